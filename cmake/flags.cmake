@@ -17,11 +17,16 @@ add_library(basalt_flags INTERFACE)
 target_compile_definitions(basalt_flags INTERFACE _GNU_SOURCE)
 target_compile_options(basalt_flags INTERFACE
     -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Wswitch-enum -Wstrict-prototypes -Wvla -Wundef
+    -fno-semantic-interposition # no function is replaced at run time, so any may be inlined
     $<$<CONFIG:Debug>:-fno-omit-frame-pointer>
     # __FILE__ is the path from the repository root, whatever the checkout is called.
     -fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=)
 if(BASALT_WERROR)
     target_compile_options(basalt_flags INTERFACE -Werror)
+endif()
+if(CMAKE_C_COMPILER_ID STREQUAL GNU AND CMAKE_SYSTEM_PROCESSOR STREQUAL x86_64)
+    # gcc clears a struct of some hundred bytes by `rep stos`, which takes 30 cycles to begin: 2 % of a SET.
+    target_compile_options(basalt_flags INTERFACE -mmemset-strategy=unrolled_loop:256:noalign,libcall:-1:noalign)
 endif()
 if(CMAKE_C_COMPILER_ID MATCHES Clang)
     # GNU's `, ##__VA_ARGS__` and empty variadic parts are accepted by gcc's -Wpedantic in system macros only;

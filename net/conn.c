@@ -90,6 +90,7 @@ static void conn_on_closed(struct io_stream *stream) {
 
 static void conn_on_soon(struct io_stream *stream, struct bytes data) {
     const struct conn *conn = CONTAINER_OF(stream, struct conn, stream);
+    prefetch_line(conn->out.ptr ? (const void *)conn->out.ptr : conn);
     if (conn->host->on_soon && conn->query.len == 0)
         conn->host->on_soon(conn, data);
 }

@@ -34,10 +34,7 @@ struct conn_request {
     uint64_t hash;                 /* of the first key, if has_hash */
     unsigned owner;                /* shard of the first key, if has_hash */
     bool has_hash;
-    /* What the host has prefetched for it; void once a command of the window has run. */
-    const struct entry *probable;
-    /* Memory that the host will prefetch shortly before it runs; never read through this. */
-    struct bytes long_value;
+    bool is_simple; /* well formed, about that one key, and never waits */
 };
 
 /* Commands of one connection that are complete in the input are cut out some at a time, so that the host can fetch the
@@ -47,7 +44,7 @@ enum { CONN_WINDOW = 32, CONN_WINDOW_ARGS = 256, CONN_WINDOW_ARGC_MAX = 32 };
 struct conn_window {
     int count;
     int arg_count;
-    int long_count; /* requests whose long_value is filled in; 0 if none is long */
+    bool is_calm; /* the host's: nothing stands in the way of simple requests */
     struct conn_request requests[CONN_WINDOW];
     struct bytes args[CONN_WINDOW_ARGS];
 };

@@ -16,7 +16,12 @@
  *       the very connection whose command it is, is late: it waits until that has been read. */
 #include "net/conn_read.h"
 
+#include "core/resp/resp_plain.h"
+
 enum { QUERY_KEEP_BYTES = 32 * 1024 };
+
+_Static_assert((int)RESP_PLAIN_ARGS_MAX <= (int)CONN_WINDOW_ARGC_MAX,
+               "a window has room for the next command");
 
 static void conn_read_too_much(struct conn *conn) {
     if (conn->host->on_misuse)
@@ -50,38 +55,55 @@ static void conn_read_protocol_error(struct conn *conn) {
     conn_close_after_reply(conn, CONN_CLOSED_BY_PROTOCOL);
 }
 
+/* Parses what resp_take_plain has refused. The arguments are in args if the command remains valid while others are
+ * parsed: not an inline one, whose words lie in the parser's scratch, nor one with many arguments. */
+static enum resp_status conn_read_other(struct conn *conn, struct bytes data, struct bytes *args,
+                                        struct conn_request *r, size_t *used_out) {
+    const struct resp_parser *p = &conn->parser;
+    enum resp_status status = resp_parse(&conn->parser, &conn->host->limits, data, used_out);
+    if (status != RESP_COMMAND)
+        return status;
+    r->argc = p->argc;
+    r->argv = p->argv;
+    if (data.ptr[0] != '*' || p->argc > CONN_WINDOW_ARGC_MAX)
+        return status;
+    for (int i = 0; i < p->argc; i++)
+        args[i] = p->argv[i];
+    r->argv = args;
+    return status;
+}
+
 /* Cuts complete commands out of data from `at` on, until the window is full or something else must be done first: the
- * input ends or is broken, or a command is there that cannot stand in the window (an inline command, whose words lie in
- * the parser's scratch, or one with many arguments) and must run before the next is parsed. Returns the parser's last
- * word; *at_out is the offset behind the last command. */
+ * input ends or is broken, or a command is there that does not stay valid and must run before the next is parsed.
+ * Returns the parser's last word; *at_out is the offset behind the last command. */
 static enum resp_status conn_read_window(struct conn *conn, struct bytes data, size_t *at_out) {
     struct conn_window *w = &conn->host->window;
     w->count = w->arg_count = 0;
-    for (;;) {
+    bool is_midway = resp_parser_is_midway(&conn->parser);
+    while (*at_out < data.len) {
         size_t used;
         struct bytes rest = bytes_of(data.ptr + *at_out, data.len - *at_out);
-        if (rest.len == 0)
-            return RESP_MORE;
-        enum resp_status status = resp_parse(&conn->parser, &conn->host->limits, rest, &used);
-        if (status != RESP_COMMAND)
-            return status;
-        *at_out += used;
-        int argc = conn->parser.argc;
-        if (argc == 0)
-            continue;
-        struct conn_request *r = &w->requests[w->count++];
-        *r = (struct conn_request){.argc = argc, .argv = conn->parser.argv, .end = *at_out};
-        if (rest.ptr[0] != '*' || argc > CONN_WINDOW_ARGC_MAX)
-            return RESP_COMMAND;
         struct bytes *args = &w->args[w->arg_count];
-        for (int i = 0; i < argc; i++)
-            args[i] = conn->parser.argv[i];
-        r->argv = args;
-        w->arg_count += argc;
+        struct conn_request *r = &w->requests[w->count];
+        *r = (struct conn_request){.argv = args};
+        r->argc = is_midway ? 0 : resp_take_plain(rest, args, &used);
+        if (UNLIKELY(r->argc == 0)) {
+            enum resp_status status = conn_read_other(conn, rest, args, r, &used);
+            if (status != RESP_COMMAND)
+                return status;
+        }
+        is_midway = false;
+        *at_out += used;
+        r->end = *at_out;
+        w->count += r->argc != 0;
+        if (UNLIKELY(r->argv != args))
+            return RESP_COMMAND;
+        w->arg_count += r->argc;
         if (w->count == CONN_WINDOW || w->arg_count + CONN_WINDOW_ARGC_MAX > CONN_WINDOW_ARGS ||
             !conn->is_authenticated)
             return RESP_COMMAND;
     }
+    return RESP_MORE;
 }
 
 /* Routes the window's commands. Returns the offset behind the last one taken; `at` if all were. */

@@ -77,7 +77,6 @@ static enum err aof_run(struct aof_loader *l, const struct aof_effect *effect) {
         .out = &out,
         .db = effect->db,
         .first_key_hash = effect->hash,
-        .has_first_key_hash = effect->hash != 0,
     };
     exec_run(&x);
     if (out.errors != 0)
@@ -85,15 +84,24 @@ static enum err aof_run(struct aof_loader *l, const struct aof_effect *effect) {
     return ERR_OK;
 }
 
+/* Fetches what the window's effects will touch; they are nearly always of one database. */
+static void aof_foresee(const struct aof_loader *l) {
+    struct keyspace *ks = l->count ? engine_find_db(l->engine, l->window[0].db) : NULL;
+    if (ks == NULL)
+        return;
+    struct keyspace_plan plan;
+    keyspace_plan_init(&plan);
+    for (unsigned i = 0; i < l->count; i++)
+        if (l->window[i].hash != 0 && l->window[i].db == l->window[0].db)
+            keyspace_plan_add(&plan, l->window[i].hash, false);
+    keyspace_foresee(ks, &plan);
+}
+
 /* What is replayed is not counted: it was, when it happened. */
 static enum err aof_run_window(struct aof_loader *l) {
     enum err e = ERR_OK;
     struct engine_stats stats = l->engine->stats;
-    for (unsigned i = 0; i < l->count; i++) {
-        const struct keyspace *ks = l->window[i].hash ? engine_find_db(l->engine, l->window[i].db) : NULL;
-        if (ks)
-            prefetch_line(keyspace_probable(ks, l->window[i].hash));
-    }
+    aof_foresee(l);
     for (unsigned i = 0; i < l->count && e == ERR_OK; i++)
         e = aof_run(l, &l->window[i]);
     l->engine->stats = stats;
@@ -121,12 +129,8 @@ static enum err aof_take(struct aof_loader *l) {
     struct bytes *args = l->args[l->count];
     memcpy(args, argv, (size_t)argc * sizeof *args);
     effect.argv = args;
-    if (argc > 1 && command->keyspec_count && command->keys[0].first == 1) {
+    if (argc > 1 && command->keyspec_count && command->keys[0].first == 1)
         effect.hash = keyhash_hash(args[1], l->engine->hash_seed);
-        const struct keyspace *ks = engine_find_db(l->engine, l->db);
-        if (ks)
-            keyspace_prefetch(ks, effect.hash);
-    }
     l->window[l->count++] = effect;
     return l->count == AOF_WINDOW ? aof_run_window(l) : ERR_OK;
 }

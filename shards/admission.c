@@ -154,3 +154,11 @@ const struct command *admission_check(struct shard *shard, struct conn *conn,
         evict_loop_keep(shard); /* so that what goes is told before the command's reply */
     return admission_again(shard, flags, error) ? command : NULL;
 }
+
+bool admission_is_open(const struct shard *shard, const struct conn *conn) {
+    const struct server *server = shard->server;
+    return !conn->is_queueing && !conn->limited_as && !conn_is_subscribed(conn) && !conn->is_monitor &&
+           !atomic_load_explicit(&server->is_loading, memory_order_acquire) &&
+           !atomic_load_explicit(&server->is_save_broken, memory_order_relaxed) &&
+           atomic_load_explicit(&server->log_fault, memory_order_relaxed) == ERR_OK;
+}

@@ -1,7 +1,7 @@
 /* batch.c: a batch's round trip: filled at home, run by the owner, delivered at home.
  *
- * The owner prefetches the table buckets of some items, then runs them: their misses overlap instead of adding up.
- * Not of all items at once: what a long batch needs would push itself out of the cache again. */
+ * While the owner runs an item, it has the memory fetched that later ones need, as for the commands of its own
+ * connections (peek.h): their misses overlap instead of adding up. */
 #include "shards/batch.h"
 
 #include "core/base/mem.h"
@@ -12,9 +12,9 @@
 #include "shards/shard.h"
 
 enum {
-    BATCH_WINDOW = 32,               /* items that are prefetched together */
-    BATCH_FETCH_BYTES = 1024,        /* of arguments that are fetched before the items run */
-    BATCH_DELIVER_BYTES = 16 * 1024, /* of replies that are kept before they are delivered at home */
+    BATCH_WINDOW = KEYSPACE_PLAN_MAX, /* items whose memory is fetched together */
+    BATCH_FETCH_BYTES = 1024,         /* of arguments that are fetched before the items run */
+    BATCH_DELIVER_BYTES = 16 * 1024,  /* of replies that are kept before they are delivered at home */
 };
 
 static void batch_run(struct shard *shard, struct message *message);
@@ -64,7 +64,7 @@ ATTR_COLD static void batch_grow(struct batch *batch) {
     batch->results = mem_realloc(batch->results, batch->cap * sizeof *batch->results);
 }
 
-void batch_add(struct batch *batch, const struct request *r) {
+ATTR_LINK_INLINE void batch_add(struct batch *batch, const struct request *r) {
     if (UNLIKELY(batch->count == batch->cap))
         batch_grow(batch);
     struct batch_item *item = &batch->items[batch->count++];
@@ -140,49 +140,29 @@ static void batch_deliver(struct shard *shard, const struct batch *batch, uint32
     reply_row_end(&row);
 }
 
-/* Begins to fetch the items of a window and their arguments from the cache of the core that has written them. */
+/* Begins to fetch some items, from `from` on, and their arguments from the cache of the core that has written them. */
 static void batch_fetch(const struct batch *batch, uint32_t from, const char *args) {
-    uint32_t count = batch->count - from < BATCH_WINDOW ? batch->count - from : BATCH_WINDOW;
-    const char *items = (const char *)&batch->items[from];
-    const char *items_end = (const char *)&batch->items[from + count];
-    for (const char *at = items; at < items_end; at += CACHE_LINE_BYTES)
-        prefetch_line(at);
-    const char *args_end = batch->args.ptr + batch->args.len;
-    if (args_end - args > BATCH_FETCH_BYTES)
-        args_end = args + BATCH_FETCH_BYTES;
-    for (; args < args_end; args += CACHE_LINE_BYTES)
-        prefetch_line(args);
+    uint32_t left = batch->count - from;
+    prefetch_lines(&batch->items[from], (left < BATCH_WINDOW ? left : BATCH_WINDOW) * sizeof *batch->items);
+    size_t args_left = (size_t)(batch->args.ptr + batch->args.len - args);
+    prefetch_lines(args, args_left < BATCH_FETCH_BYTES ? args_left : BATCH_FETCH_BYTES);
 }
 
-/* For the window that begins with item `from`: buckets first, then entries, then where their long values are. Each
- * pass finds what the one before it has asked for. Returns how many items of the window are filled in in long_values:
- * 0 if none is long. */
-static uint32_t batch_prefetch(const struct shard *shard, const struct batch *batch, uint32_t from,
-                               struct bytes long_values[BATCH_WINDOW]) {
+/* Fetches what the items from `from` on will touch; they are nearly always of one database. A write touches as much
+ * of an old value as it brings: here, what all of them bring on average. */
+static void batch_foresee(const struct shard *shard, const struct batch *batch, uint32_t from) {
     const struct batch_item *items = &batch->items[from];
-    const struct keyspace *tables[BATCH_WINDOW];
-    const struct entry *entries[BATCH_WINDOW];
-    uint32_t count = batch->count - from < BATCH_WINDOW ? batch->count - from : BATCH_WINDOW;
-    for (uint32_t i = 0; i < count; i++) {
-        tables[i] = items[i].hash ? engine_find_db(&shard->engine, items[i].db) : NULL;
-        if (tables[i])
-            keyspace_prefetch(tables[i], items[i].hash);
-    }
-    for (uint32_t i = 0; i < count; i++) {
-        entries[i] = tables[i] ? keyspace_probable(tables[i], items[i].hash) : NULL;
-        prefetch_line(entries[i]);
-    }
-    bool brings_much = batch->args.len / batch->count >= KEYSPACE_LONG_VALUE_BYTES; /* see route_peek */
-    uint32_t long_count = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        bool is_read = brings_much || !(command_get(items[i].command)->flags & CMD_WRITE);
-        long_values[i] = entries[i] && is_read ? keyspace_long_value(entries[i]) : bytes_of(NULL, 0);
-        if (UNLIKELY(long_values[i].len))
-            long_count = i + 1;
-    }
-    for (uint32_t i = 0; i < long_count && i < KEYSPACE_VALUES_AHEAD; i++)
-        prefetch_lines(long_values[i].ptr, long_values[i].len);
-    return long_count;
+    struct keyspace *ks = engine_find_db(&shard->engine, items[0].db);
+    if (ks == NULL)
+        return;
+    bool brings_much = batch->args.len / KEYSPACE_LONG_VALUE_BYTES >= batch->count;
+    struct keyspace_plan plan;
+    keyspace_plan_init(&plan);
+    for (uint32_t i = 0; i < batch->count - from && i < BATCH_WINDOW; i++)
+        if (items[i].hash != 0 && items[i].db == items[0].db)
+            keyspace_plan_add(&plan, items[i].hash,
+                              brings_much || !(command_get(items[i].command)->flags & CMD_WRITE));
+    keyspace_foresee(ks, &plan);
 }
 
 /* Runs item `at`, whose arguments stand at *args; its reply is appended to batch->replies. */
@@ -233,17 +213,12 @@ static void batch_run(struct shard *shard, struct message *message) {
     bool is_home = batch->from == shard->index;
     const char *args = batch->args.ptr;
     uint32_t delivered = 0;
-    struct bytes long_values[BATCH_WINDOW];
-    uint32_t long_count = 0;
     for (uint32_t i = 0; i < batch->count; i++) {
         batch->at = i;
         if (i % BATCH_WINDOW == 0 && batch->count > 1) {
             batch_fetch(batch, i, args);
-            long_count = batch_prefetch(shard, batch, i, long_values);
+            batch_foresee(shard, batch, i);
         }
-        uint32_t ahead = i % BATCH_WINDOW + KEYSPACE_VALUES_AHEAD;
-        if (UNLIKELY(ahead < long_count))
-            prefetch_lines(long_values[ahead].ptr, long_values[ahead].len);
         bool may_be_long = batch->items[i].flags & REQUEST_MAY_BE_LONG; /* nobody waits for that */
         if (is_home && (batch->replies.len >= BATCH_DELIVER_BYTES || UNLIKELY(may_be_long))) {
             batch_deliver(shard, batch, delivered, i);

@@ -68,7 +68,7 @@ static bool evict_loop_one(struct shard *shard) {
     return true;
 }
 
-static bool evict_loop_fits(struct shard *shard, uint64_t limit) {
+bool evict_loop_fits(struct shard *shard, uint64_t limit) {
     evict_loop_publish(shard);
     return atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed) <= limit;
 }

@@ -7,6 +7,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 struct shard;
 
@@ -27,3 +28,6 @@ void evict_loop_publish(struct shard *shard);
 /* The same if they have grown by much, before others can ask for it. Not for each small value: the shard of a client
  * would see at once what its commands have added elsewhere, and evict its own keys for all of it. */
 void evict_loop_publish_growth(struct shard *shard);
+
+/* Publishes, and says whether all shards together use at most `limit` bytes. */
+bool evict_loop_fits(struct shard *shard, uint64_t limit);

@@ -1,14 +1,17 @@
 /* route.c: routing by scope.
  *
  * A reply goes straight to the connection's output when nothing older is outstanding; else it takes a slot first
- * (net/reply_order.h), so that replies leave in order of requests whatever shard is faster. */
+ * (net/reply_order.h), so that replies leave in order of requests whatever shard is faster.
+ *
+ * Some twenty rare things can stand in a command's way. In a pipeline they are asked about once (route_is_calm), and
+ * the answer holds for the simple commands that follow in the same window: none of these changes any of them, and what
+ * another shard changes meanwhile is later than the window's bytes, which had all arrived. */
 #include "shards/route.h"
 
 #include "core/base/keyhash.h"
 #include "core/cmd/sort_plan.h"
-#include "core/command/command_hash.h"
 #include "shards/admission.h"
-#include "shards/cycles.h"
+#include "shards/evict_loop.h"
 #include "shards/fanout.h"
 #include "shards/himport.h"
 #include "shards/misuse.h"
@@ -132,7 +135,7 @@ static void route_note_destination(struct shard *shard, struct conn *conn, unsig
     conn->routed_first = -1;
 }
 
-void route_to(struct shard *shard, struct conn *conn, unsigned owner, struct request *r) {
+ATTR_LINK_INLINE void route_to(struct shard *shard, struct conn *conn, unsigned owner, struct request *r) {
     if (owner == shard->index && (conn->routed_turn != shard->turn || PLANTED(LOCAL_OVERTAKES))) {
         route_run_here(shard, conn, r);
         return;
@@ -247,97 +250,6 @@ static void route_key(struct shard *shard, struct conn *conn, struct request *r,
     int first = r->command->keyspec_count ? r->command->keys[0].first : 0;
     bool has_key = first > 0 && first < r->argc;
     route_to(shard, conn, has_key ? shard_of_key(shard->server, r->argv[first]) : shard->index, r);
-}
-
-/* Where a command names the element of a value that it will look for first; 0: nowhere. */
-static int route_element_at(const struct command *command) {
-    if (command->group == GROUP_HASH || command->group == GROUP_SET)
-        return 2;
-    switch (command->id) {
-    case COMMAND_ZRANK:
-    case COMMAND_ZREVRANK:
-    case COMMAND_ZSCORE:
-    case COMMAND_ZMSCORE:
-    case COMMAND_ZREM: return 2;
-    case COMMAND_ZADD:
-    case COMMAND_ZINCRBY: return 3;
-    default: return 0;
-    }
-}
-
-/* What the searches for these elements will read, of all of them at a time. */
-static void route_prefetch_elements(const struct conn_window *window) {
-    const struct entry *entries[CONN_WINDOW];
-    struct value_search searches[CONN_WINDOW];
-    int count = 0;
-    for (int i = 0; i < window->count; i++) {
-        const struct conn_request *p = &window->requests[i];
-        int at = p->probable ? route_element_at(p->command) : 0;
-        if (at == 0 || at >= p->argc)
-            continue;
-        entries[count] = p->probable;
-        searches[count++].element = p->argv[at];
-    }
-    for (unsigned stage = 0; stage < VALUE_PREFETCH_STAGES; stage++)
-        for (int i = 0; i < count; i++)
-            keyspace_prefetch_element(entries[i], &searches[i], stage);
-}
-
-/* The command of request `i`. Pipelines repeat themselves: the same word is the same command again, if that has keys,
- * for then it is not divided into subcommands. */
-static const struct command *route_find(const struct shard *shard, const struct conn_window *window, int i) {
-    const struct conn_request *p = &window->requests[i];
-    const struct conn_request *last = i ? p - 1 : p;
-    if (last->has_hash && last->command->parent == COMMAND_NONE &&
-        command_is_same_word(last->argv[0], p->argv[0]))
-        return last->command;
-    return command_names_find(shard->engine.names, p->argc, p->argv);
-}
-
-/* A write seldom touches more of the old value than it brings. */
-static bool route_brings_much(const struct conn_request *p) {
-    return p->argc > 2 && p->argv[2].len >= KEYSPACE_LONG_VALUE_BYTES;
-}
-
-void route_peek(struct conn *conn, struct conn_window *window) {
-    struct shard *shard = conn->host->ctx;
-    const struct keyspace *ks = engine_find_db(&shard->engine, conn->db);
-    /* Those that run now; behind a command for another shard all go into batches, which prefetch for themselves. */
-    int here = conn->routed_turn == shard->turn ? 0 : window->count;
-    shard->ticks = cycles_now();
-    window->long_count = 0;
-    for (int i = 0; i < window->count; i++) {
-        struct conn_request *p = &window->requests[i];
-        p->command = route_find(shard, window, i);
-        if (!p->command || p->command->keyspec_count == 0 || p->command->keys[0].first != 1 || p->argc < 2)
-            continue;
-        p->has_hash = true;
-        p->hash = keyhash_hash(p->argv[1], shard->engine.hash_seed);
-        p->owner = shard_of_key(shard->server, p->argv[1]);
-        if (p->owner != shard->index && i < here)
-            here = i;
-        if (ks && i < here && window->count > 1)
-            keyspace_prefetch(ks, p->hash);
-    }
-    if (!ks || here < ROUTE_PREFETCH_MIN)
-        return;
-    for (int i = 0; i < here; i++) {
-        struct conn_request *p = &window->requests[i];
-        if (!p->has_hash)
-            continue;
-        p->probable = keyspace_probable(ks, p->hash);
-        prefetch_line(p->probable);
-    }
-    for (int i = 0; i < here; i++) {
-        struct conn_request *p = &window->requests[i];
-        bool is_read = p->probable && (!(p->command->flags & CMD_WRITE) || route_brings_much(p));
-        p->long_value = is_read ? keyspace_long_value(p->probable) : bytes_of(NULL, 0);
-        if (UNLIKELY(p->long_value.len))
-            window->long_count = i + 1;
-    }
-    for (int i = 0; i < window->long_count && i < KEYSPACE_VALUES_AHEAD; i++)
-        prefetch_lines(window->requests[i].long_value.ptr, window->requests[i].long_value.len);
-    route_prefetch_elements(window);
 }
 
 static void route_say_error(struct shard *shard, struct conn *conn, const char *text) {
@@ -467,12 +379,21 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
         conn->events_until = conn->order.next;
 }
 
-bool route_command(struct conn *conn, const struct conn_request *peeked) {
-    struct shard *shard = conn->host->ctx;
-    const struct conn_window *window = &conn->host->window;
-    const struct conn_request *ahead = peeked + KEYSPACE_VALUES_AHEAD;
-    if (UNLIKELY(ahead < window->requests + window->long_count))
-        prefetch_lines(ahead->long_value.ptr, ahead->long_value.len);
+static inline struct request route_request_of(const struct conn *conn, const struct conn_request *peeked) {
+    return (struct request){
+        .command = peeked->command,
+        .argv = peeked->argv,
+        .argc = peeked->argc,
+        .db = conn->db,
+        .proto = conn->proto,
+        .flags = conn->is_no_touch ? REQUEST_NO_TOUCH : 0,
+        .user = conn->limited_as,
+    };
+}
+
+/* Any command in any state. A new reason to hold one back belongs into route_is_calm, too. */
+ATTR_NOINLINE static bool route_with_care(struct shard *shard, struct conn *conn,
+                                          const struct conn_request *peeked) {
     if (UNLIKELY(!reply_may_take(conn)))
         return false;
     if (UNLIKELY(shard_log_is_full(shard)) && route_must_stall(shard, conn, peeked))
@@ -506,15 +427,7 @@ bool route_command(struct conn *conn, const struct conn_request *peeked) {
         return false;
     }
     conn->commands++;
-    struct request r = {
-        .command = command,
-        .argv = peeked->argv,
-        .argc = peeked->argc,
-        .db = conn->db,
-        .proto = conn->proto,
-        .flags = conn->is_no_touch ? REQUEST_NO_TOUCH : 0,
-        .user = conn->limited_as,
-    };
+    struct request r = route_request_of(conn, peeked);
     if (UNLIKELY(is_busy) && script_busy_refuses(shard, &r, &error)) {
         route_reject(shard, conn, command, &error);
         return true;
@@ -532,5 +445,33 @@ bool route_command(struct conn *conn, const struct conn_request *peeked) {
     if (UNLIKELY(conn->is_listening))
         r.flags |= tracking_flag(conn, command);
     route_send(shard, conn, &r, peeked);
+    return true;
+}
+
+/* Would route_with_care just send on a simple command of this connection, as long as there is room for it? */
+static bool route_is_calm(const struct shard *shard, const struct conn *conn) {
+    return admission_is_open(shard, conn) && !conn->is_listening && !shard_log_is_full(shard) &&
+           shard->pause.until_ms == 0 && !script_busy_is_any(shard->server) &&
+           shard->engine.ops.on_event == NULL &&
+           atomic_load_explicit(&shard->server->monitor_count, memory_order_relaxed) == 0;
+}
+
+/* What each command uses up: places for replies, output, memory. */
+static bool route_has_room(struct shard *shard, const struct conn *conn) {
+    uint64_t limit = shard->engine.config->maxmemory;
+    return reply_may_take(conn) && conn->waiting.count == 0 && (limit == 0 || evict_loop_fits(shard, limit));
+}
+
+bool route_command(struct conn *conn, const struct conn_request *peeked) {
+    struct shard *shard = conn->host->ctx;
+    struct conn_window *window = &conn->host->window;
+    window->is_calm = peeked->is_simple && (window->is_calm || route_is_calm(shard, conn));
+    if (!window->is_calm || UNLIKELY(!route_has_room(shard, conn)))
+        return route_with_care(shard, conn, peeked);
+    struct request r = route_request_of(conn, peeked);
+    r.hash = peeked->hash;
+    conn->last_command = r.command->fullname;
+    conn->commands++;
+    route_to(shard, conn, peeked->owner, &r);
     return true;
 }

@@ -14,14 +14,10 @@ enum {
     ROUTE_IN_FLIGHT_BYTES =
         32 << 20, /* replies expected of commands under way, beyond which no more are taken */
     ROUTE_TURN_OUTPUT_BYTES = 8 << 20, /* output that one connection's commands may pile up in one turn */
-    ROUTE_PREFETCH_MIN = 4,            /* commands in a window from which entries are prefetched too */
     ROUTE_SCRATCH_KEEP_BYTES = 64 * 1024,
 };
 
 struct shard;
-
-/* conn_host.on_peek: finds the commands and owners of a window, and begins to fetch what the local ones will touch. */
-void route_peek(struct conn *conn, struct conn_window *window);
 
 /* conn_host.on_command: routes one command; false when the connection has too much under way. */
 bool route_command(struct conn *conn, const struct conn_request *request);

@@ -66,7 +66,6 @@ bool run_request_unlocked(struct shard *shard, const struct request *r, struct b
     resp_out_init(&reply, out, r->proto);
     struct exec x = shard_exec(shard, r, &reply);
     x.first_key_hash = r->hash;
-    x.has_first_key_hash = r->hash != 0;
     x.is_expiry_held = !locks_are_none(&shard->locks) || shard->pause.until_ms != 0;
     x.part = r->flags & REQUEST_IS_PART ? &part : NULL;
     x.conn = run_conn(shard, r);

@@ -19,6 +19,7 @@
 #include "shards/misuse.h"
 #include "shards/multi.h"
 #include "shards/output_limit.h"
+#include "shards/peek.h"
 #include "shards/process.h"
 #include "shards/recovery.h"
 #include "shards/reply.h"
@@ -158,8 +159,8 @@ static void server_conn_closing(struct conn *conn) {
 void server_set_up_shard(struct shard *shard) {
     shard->host.ctx = shard;
     shard->host.index = shard->index;
-    shard->host.on_soon = foresight_look;
-    shard->host.on_peek = route_peek;
+    shard->host.on_soon = peek_glance;
+    shard->host.on_peek = peek_window;
     shard->host.on_command = route_command;
     shard->host.on_late = script_serve_resume;
     shard->host.on_gone = accept_gone;

@@ -14,7 +14,6 @@
 #include "shards/access_log.h"
 #include "shards/baton.h"
 #include "shards/flush.h"
-#include "shards/foresight.h"
 #include "shards/functions.h"
 #include "shards/inbox.h"
 #include "shards/jobs.h"
@@ -23,6 +22,7 @@
 #include "shards/monitor.h"
 #include "shards/order_lock.h"
 #include "shards/pause.h"
+#include "shards/peek.h"
 #include "shards/promises.h"
 #include "shards/pubsub.h"
 #include "shards/request.h"
@@ -109,7 +109,7 @@ struct shard {
     /* own, thread */
     pthread_t thread;
     struct conn_host host;
-    struct foresight foresight;
+    struct peek peek;
     struct link conns; /* every connection */
     struct chains conns_by_id;
     struct link resume;           /* connections that may take commands again (conn->paused_link) */

@@ -115,8 +115,8 @@ void stats_note_slow(struct shard *shard, const struct request *r, uint64_t us) 
     slowlog_note(shard, r, us);
 }
 
-void stats_note(struct shard *shard, const struct request *r, const struct resp_out *reply, uint64_t ticks,
-                bool is_answered) {
+ATTR_LINK_INLINE void stats_note(struct shard *shard, const struct request *r, const struct resp_out *reply,
+                                 uint64_t ticks, bool is_answered) {
     struct command_stats *command = &shard->commands[r->command->id];
     unsigned error = 0;
     if (stats_is_first_part(r)) {

@@ -66,8 +66,7 @@ static void print_sizes(const struct keyspace *ks, size_t rss_before) {
 }
 
 /* Finds `count` random keys, in batches that are prefetched if `prefetch`; returns nanoseconds per key. */
-static double time_finds(const struct keyspace *ks, size_t count, uint64_t base, uint64_t range,
-                         bool prefetch) {
+static double time_finds(struct keyspace *ks, size_t count, uint64_t base, uint64_t range, bool prefetch) {
     struct rng rng;
     rng_init(&rng, 7);
     char text[BATCH][KEY_BYTES + 1];
@@ -77,16 +76,14 @@ static double time_finds(const struct keyspace *ks, size_t count, uint64_t base,
         for (size_t i = 0; i < BATCH; i++)
             make_key(text[i], base + rng_below(&rng, range));
         uint64_t begin = now_ns();
-        uint64_t hash[BATCH];
-        for (size_t i = 0; i < BATCH; i++) {
-            hash[i] = keyspace_hash(ks, bytes_of(text[i], KEY_BYTES));
-            if (prefetch)
-                keyspace_prefetch(ks, hash[i]);
-        }
-        for (size_t i = 0; prefetch && i < BATCH; i++)
-            prefetch_line(keyspace_probable(ks, hash[i]));
+        struct keyspace_plan plan;
+        keyspace_plan_init(&plan);
         for (size_t i = 0; i < BATCH; i++)
-            hits += keyspace_find(ks, bytes_of(text[i], KEY_BYTES), hash[i]) != NULL;
+            keyspace_plan_add(&plan, keyspace_hash(ks, bytes_of(text[i], KEY_BYTES)), false);
+        if (prefetch)
+            keyspace_foresee(ks, &plan);
+        for (size_t i = 0; i < BATCH; i++)
+            hits += keyspace_find_next(ks, bytes_of(text[i], KEY_BYTES), plan.hashes[i]) != NULL;
         spent += now_ns() - begin;
     }
     must(base ? hits == 0 : hits == count);

@@ -15,7 +15,16 @@
 #define ATTR_USED              __attribute__((used))
 #define ATTR_PURE              __attribute__((pure))
 #define ATTR_COLD              __attribute__((cold, noinline))
+#define ATTR_NOINLINE          __attribute__((noinline))
 #define ATTR_HOT_INLINE        static inline __attribute__((always_inline))
+
+/* Before the definition of a function that every command passes and few call: link-time optimisation puts it into its
+ * callers, in whatever file they are. Only gcc wants the keyword for that. */
+#ifdef __clang__
+#define ATTR_LINK_INLINE __attribute__((always_inline))
+#else
+#define ATTR_LINK_INLINE inline __attribute__((always_inline))
+#endif
 
 #define LIKELY(x)   __builtin_expect(!!(x), 1)
 #define UNLIKELY(x) __builtin_expect(!!(x), 0)

@@ -28,6 +28,26 @@ static inline bool bytes_equal(struct bytes a, struct bytes b) {
     return a.len == b.len && (a.len == 0 || memcmp(a.ptr, b.ptr, a.len) == 0);
 }
 
+/* The same without reading a byte behind them, where memcmp looks at 32 together and so may wait for a cache line that
+ * nobody has asked for. For what is short and probably equal: keys that were found by their hash. */
+static inline bool bytes_equal_tight(struct bytes a, struct bytes b) {
+    uint64_t x;
+    uint64_t y;
+    if (a.len != b.len)
+        return false;
+    if (UNLIKELY(a.len < sizeof x || a.len > 8 * sizeof x))
+        return bytes_equal(a, b);
+    for (size_t at = 0; at + sizeof x < a.len; at += sizeof x) {
+        memcpy(&x, a.ptr + at, sizeof x);
+        memcpy(&y, b.ptr + at, sizeof y);
+        if (x != y)
+            return false;
+    }
+    memcpy(&x, a.ptr + a.len - sizeof x, sizeof x);
+    memcpy(&y, b.ptr + b.len - sizeof y, sizeof y);
+    return x == y;
+}
+
 /* Copies them to `to`, which must not overlap them, and returns where they end there. For what is short as a rule: up
  * to sixteen bytes are copied without a call, as two halves that may overlap. */
 static inline char *bytes_copy_short(char *to, struct bytes from) {

@@ -145,7 +145,7 @@ bool cmd_open_untouched(struct exec *x, struct bytes key, struct key_view *kv_ou
     return is_there;
 }
 
-bool cmd_str_try_store(struct key_view *kv, struct bytes value, int64_t expire_ms) {
+ATTR_LINK_INLINE bool cmd_str_try_store(struct key_view *kv, struct bytes value, int64_t expire_ms) {
     struct entry *e;
     if (kv->entry != NULL && entry_type(kv->entry) == VALUE_STRING) {
         e = str_replace(kv->entry, value);

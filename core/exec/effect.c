@@ -63,7 +63,8 @@ void effect_tell(struct key_view *kv) {
         tell_changed(key_engine(kv), kv);
 }
 
-void effect_put(struct key_view *kv, int argc, const struct bytes *argv) {
+/* An effect that somebody wants to read, or to hear of. */
+ATTR_NOINLINE static void effect_put_wanted(struct key_view *kv, int argc, const struct bytes *argv) {
     if (kv->lent) {
         struct lent_effects *home = &kv->x->lent->effects[kv->lent->owner];
         home->dirty++;
@@ -81,6 +82,14 @@ void effect_put(struct key_view *kv, int argc, const struct bytes *argv) {
         effect_select(&engine->effects, &engine->effects_db, kv->db);
         effect_write(&engine->effects, argc, argv);
     }
+}
+
+void effect_put(struct key_view *kv, int argc, const struct bytes *argv) {
+    struct engine *engine = kv->x->engine;
+    if (kv->lent || kv->x->engines || engine->effects_on || engine->ops.on_changed)
+        effect_put_wanted(kv, argc, argv);
+    else
+        engine->stats.dirty++;
 }
 
 void effect_put_same(struct key_view *kv) {

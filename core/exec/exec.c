@@ -34,7 +34,7 @@ void exec_set_failures(struct exec *x, uint64_t failures) {
     x->engine->stats.errors -= failures; /* exec_run adds them */
 }
 
-void exec_run(struct exec *x) {
+ATTR_LINK_INLINE void exec_run(struct exec *x) {
     struct engine *engine = x->engine;
     struct buf *buf = x->out->buf;
     size_t before = buf->len;

@@ -182,34 +182,36 @@ size_t engine_used_bytes(const struct engine *e);
 struct exec {
     struct engine *engine;
     const struct command *command;
-    int argc;
     const struct bytes *argv; /* argv[0] is the command's name as the client wrote it */
-    struct resp_out *out;
+    int argc;
     int db;
-    uint64_t first_key_hash; /* hash of argv[first key] when has_first_key_hash */
-    bool has_first_key_hash;
-    bool is_no_touch; /* CLIENT NO-TOUCH: reads leave the access time alone */
-    /* Reads hide expired keys instead of deleting them: somebody waits for keys, or writes pause. */
-    bool is_expiry_held;
-    struct exec_part *part; /* set: runs as one part of a SCOPE_SPLIT or SCOPE_ALL command */
-    /* Set where the reply will come later: it waits, or a handler of the upper layers answers. */
-    bool is_deferred;
-    /* The same: all shards are asked (shards/gather.h), and the call is counted when it ends. */
-    bool is_gathering;
-    int64_t block_deadline_ms; /* the command has waited and is run again: its deadline; else 0 */
-    bool is_block_retry;       /* the same: it has waited */
-    bool is_waiting;           /* set by exec_block where the command now waits */
-    int64_t block_look_ms;     /* the same: exec_block.look_ms */
-    struct lent_set *lent;     /* NULL: keys are in engine; else: in this set */
-    struct engine *const *
-        engines; /* set: the command acts as all shards at once (shards/world.h); each key is where it belongs */
-    bool is_nested; /* runs inside another command (EXEC, a script): it can neither wait nor be put off */
-    /* A script that may have to be run again elsewhere: what it writes is kept there; else NULL. */
-    struct undo *undo;
-    /* Set by a handler that cannot go on here and has changed nothing: it is to be run again as all shards. */
-    bool needs_world;
+    struct resp_out *out;
     struct conn *conn; /* only for SCOPE_CONN handlers: the connection itself; else NULL */
     void *host;        /* the shard, for handlers of the upper layers (net, shards); else NULL */
+
+    /* How it runs. */
+    struct exec_part *part; /* set: as one part of a SCOPE_SPLIT or SCOPE_ALL command */
+    struct lent_set *lent;  /* NULL: keys are in engine; else: in this set */
+    /* Set: the command acts as all shards at once (shards/world.h); each key is where it belongs. */
+    struct engine *const *engines;
+    /* A script that may have to be run again elsewhere: what it writes is kept there; else NULL. */
+    struct undo *undo;
+    int64_t block_deadline_ms; /* with is_block_retry: its deadline; else 0 */
+    uint64_t first_key_hash;   /* of argv[1]; 0: not known */
+    bool is_block_retry;       /* the command has waited and is run again */
+    bool is_no_touch;          /* CLIENT NO-TOUCH: reads leave the access time alone */
+    /* Reads hide expired keys instead of deleting them: somebody waits for keys, or writes pause. */
+    bool is_expiry_held;
+    bool is_nested; /* inside another command (EXEC, a script): it can neither wait nor be put off */
+
+    /* How it has ended. */
+    bool is_deferred; /* the reply will come later: it waits, or a handler of the upper layers answers */
+    /* The same: all shards are asked (shards/gather.h), and the call is counted when it ends. */
+    bool is_gathering;
+    /* The handler cannot go on here and has changed nothing: it is to be run again as all shards. */
+    bool needs_world;
+    bool is_waiting;       /* set by exec_block where the command now waits */
+    int64_t block_look_ms; /* the same: exec_block.look_ms */
 };
 
 /* Runs the command's handler with checks around it (exactly one reply was written; error counters). */

@@ -14,33 +14,35 @@
 
 #include "core/exec/lent.h"
 
-static void key_init(struct exec *x, int db, struct bytes key, struct key_view *kv) {
+/* True if the key is not to be sought in a keyspace: the view is complete. */
+ATTR_NOINLINE static bool key_init_lent(struct lent_set *set, struct key_view *kv) {
+    kv->ks = NULL;
+    if (set->alone != NULL) {
+        kv->hash = 0;
+        kv->entry = NULL;
+        return !bytes_equal(*set->alone, kv->key); /* I5 */
+    }
+    kv->lent = lent_set_find(set, kv->db, kv->key);
+    must(kv->lent != NULL);
+    kv->hash = kv->lent->hash;
+    kv->entry = kv->lent->entry;
+    return true;
+}
+
+ATTR_HOT_INLINE void key_init(struct exec *x, int db, struct bytes key, struct key_view *kv) {
     kv->x = x;
     kv->key = key;
     kv->db = db;
     kv->lent = NULL;
     kv->is_aside = false;
-    if (UNLIKELY(x->lent != NULL) && x->lent->alone != NULL) {
-        if (!bytes_equal(*x->lent->alone, key)) { /* I5 */
-            kv->ks = NULL;
-            kv->hash = 0;
-            kv->entry = NULL;
-            return;
-        }
-    } else if (UNLIKELY(x->lent != NULL)) {
-        kv->lent = lent_set_find(x->lent, db, key);
-        must(kv->lent != NULL);
-        kv->ks = NULL;
-        kv->hash = kv->lent->hash;
-        kv->entry = kv->lent->entry;
+    if (UNLIKELY(x->lent != NULL) && key_init_lent(x->lent, kv))
         return;
-    }
     kv->ks = engine_find_db(key_engine(kv), db);
-    if (LIKELY(x->has_first_key_hash && x->argc > 1 && key.ptr == x->argv[1].ptr))
+    if (LIKELY(x->first_key_hash != 0 && x->argc > 1 && key.ptr == x->argv[1].ptr))
         kv->hash = x->first_key_hash;
     else
         kv->hash = keyhash_hash(key, x->engine->hash_seed);
-    kv->entry = kv->ks ? keyspace_find(kv->ks, key, kv->hash) : NULL;
+    kv->entry = kv->ks ? keyspace_find_next(kv->ks, key, kv->hash) : NULL;
     if (UNLIKELY(x->part != NULL))
         exec_part_note(x->part, kv->entry, x->engine->now_ms);
 }
@@ -71,7 +73,7 @@ static void key_expire_for_read(struct key_view *kv) {
         key_expire_now(kv);
 }
 
-bool key_open_quiet(struct exec *x, struct bytes key, struct key_view *kv) {
+ATTR_LINK_INLINE bool key_open_quiet(struct exec *x, struct bytes key, struct key_view *kv) {
     key_init(x, x->db, key, kv);
     if (UNLIKELY(key_is_expired(kv)))
         key_expire_for_read(kv);
@@ -106,7 +108,7 @@ bool key_open_write_db(struct exec *x, int db, struct bytes key, struct key_view
     if (!kv->entry)
         return false;
     if (kv->ks)
-        kv->edit = keyspace_edit_begin(kv->ks, kv->entry, kv->hash);
+        keyspace_edit_begin(kv->ks, kv->entry, kv->hash, &kv->edit);
     if (UNLIKELY(key_is_expired(kv))) {
         key_expire_now(kv);
         return false;
@@ -121,7 +123,7 @@ bool key_open_write(struct exec *x, struct bytes key, struct key_view *kv) {
 
 void key_edit(struct key_view *kv) {
     if (kv->ks)
-        kv->edit = keyspace_edit_begin(kv->ks, kv->entry, kv->hash);
+        keyspace_edit_begin(kv->ks, kv->entry, kv->hash, &kv->edit);
 }
 
 /* The hostile build verifies a value whenever it was changed. */
@@ -147,7 +149,7 @@ void key_put(struct key_view *kv, struct entry *e) {
         if (!kv->ks)
             kv->ks = engine_get_db(key_engine(kv), kv->db);
         keyspace_put(kv->ks, kv->hash, e);
-        kv->edit = keyspace_edit_begin(kv->ks, e, kv->hash);
+        keyspace_edit_begin(kv->ks, e, kv->hash, &kv->edit);
     }
     kv->entry = e;
     if (UNLIKELY(is_object))

@@ -108,10 +108,11 @@ static void uring_dispatch(struct io *io) {
     u->spill_next = u->spill_count = 0;
 
     struct io_uring_cq *cq = &u->ring->cq;
-    while (*cq->khead != u->reaped) {
+    for (unsigned done = 0; *cq->khead != u->reaped; done++) {
         unsigned head = *cq->khead;
-        if (u->reaped - head > URING_FORESIGHT)
-            io_uring_recv__foretell(u, head);
+        unsigned left = u->reaped - head;
+        if (done % URING_FORESIGHT == 0 && left > 1)
+            io_uring_recv__foretell(u, head, left < URING_FORESIGHT ? left : URING_FORESIGHT);
         struct io_uring_cqe cqe = cq->cqes[head & cq->ring_mask];
         io_uring_smp_store_release(cq->khead, head + 1);
         handle(u, &cqe);

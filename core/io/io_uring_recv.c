@@ -211,22 +211,23 @@ static bool is_received(const struct io_uring_cqe *cqe) {
     return cqe->user_data >> 56 == URING_RECV && (cqe->flags & IORING_CQE_F_BUFFER) && cqe->res > 0;
 }
 
-void io_uring_recv__foretell(struct uring *u, unsigned head) {
+void io_uring_recv__foretell(struct uring *u, unsigned head, unsigned count) {
     const struct io_uring_cq *cq = &u->ring->cq;
-    const struct io_uring_cqe *cqe = &cq->cqes[(head + URING_FORESIGHT) & cq->ring_mask];
-    if (!is_received(cqe))
-        return;
-    unsigned index = cqe->flags >> IORING_CQE_BUFFER_SHIFT;
-    size_t offset = u->buf_offset[index];
-    for (unsigned i = 0; i < URING_FORESIGHT; i++) {
-        const struct io_uring_cqe *before = &cq->cqes[(head + i) & cq->ring_mask];
-        if (is_received(before) && before->flags >> IORING_CQE_BUFFER_SHIFT == index)
-            offset += (size_t)before->res;
+    unsigned index = BUF_COUNT_MAX;
+    const char *at = NULL;
+    for (unsigned i = 0; i < count; i++) {
+        const struct io_uring_cqe *cqe = &cq->cqes[(head + i) & cq->ring_mask];
+        if (!is_received(cqe))
+            continue;
+        if (cqe->flags >> IORING_CQE_BUFFER_SHIFT != index) { /* buffers are filled one after the other */
+            index = cqe->flags >> IORING_CQE_BUFFER_SHIFT;
+            at = u->buf_memory + (size_t)index * u->buf_bytes + u->buf_offset[index];
+        }
+        struct io_stream *stream = io_uring_ring__object(u, cqe->user_data);
+        if (stream && stream->ops->on_soon && !(stream->flags & (IO_STREAM_ENDED | IO_STREAM_CLOSING)))
+            stream->ops->on_soon(stream, bytes_of(at, (size_t)cqe->res));
+        at += cqe->res;
     }
-    struct io_stream *stream = io_uring_ring__object(u, cqe->user_data);
-    if (stream && stream->ops->on_soon && !(stream->flags & (IO_STREAM_ENDED | IO_STREAM_CLOSING)))
-        stream->ops->on_soon(
-            stream, bytes_of(u->buf_memory + (size_t)index * u->buf_bytes + offset, (size_t)cqe->res));
 }
 
 void io_uring_recv__complete(struct uring *u, const struct io_uring_cqe *cqe) {

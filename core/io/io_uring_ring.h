@@ -111,13 +111,13 @@ static inline uint64_t io_uring_ring__user_data(const struct uring *u, enum urin
 
 /* ---- io_uring_recv.c ---- */
 
-enum { URING_FORESIGHT = 2 };
+enum { URING_FORESIGHT = 32 /* completions that are foretold together */ };
 
 enum err io_uring_recv__init(struct uring *u, const struct io_options *options);
 void io_uring_recv__deinit(struct uring *u);
 
-/* Tells of the receive that stands URING_FORESIGHT places behind the completion `head`, which is handled next. */
-void io_uring_recv__foretell(struct uring *u, unsigned head);
+/* Tells of the receives among `count` completions from `head` on, which is handled next. */
+void io_uring_recv__foretell(struct uring *u, unsigned head, unsigned count);
 
 /* Makes the buffers that were given back visible to the kernel. */
 void io_uring_recv__publish(struct uring *u);

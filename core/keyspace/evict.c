@@ -88,10 +88,14 @@ static uint8_t frequency_raised(uint8_t counter, const struct evict_rules *rules
     return (uint8_t)(counter + (rng_below(rng, height * rules->lfu_log_factor + 1) == 0));
 }
 
-static void touch(struct entry *e, const struct evict_rules *rules, struct rng *rng) {
+ATTR_NOINLINE static void touch_frequency(struct entry *e, const struct evict_rules *rules, struct rng *rng) {
+    uint8_t counter = frequency_raised(evict_frequency(e, rules), rules, rng);
+    entry_set_lru(e, evict_from_frequency(counter, rules->now_ms));
+}
+
+static inline void touch(struct entry *e, const struct evict_rules *rules, struct rng *rng) {
     if (evict_policy_is_lfu(rules->policy)) {
-        uint8_t counter = frequency_raised(evict_frequency(e, rules), rules, rng);
-        entry_set_lru(e, evict_from_frequency(counter, rules->now_ms));
+        touch_frequency(e, rules, rng);
         return;
     }
     uint32_t now = clock_seconds(rules->now_ms);

@@ -74,49 +74,12 @@ struct entry *keyspace_find(const struct keyspace *ks, struct bytes key, uint64_
         if (word == 0 || (word >> 44 & 7) != (place >> 8 & 7))
             continue;
         struct entry *e = bucket_word_entry(word);
-        if (LIKELY(bytes_equal(entry_key(e), key)))
+        if (LIKELY(bytes_equal_tight(entry_key(e), key)))
             return e;
     }
     if (LIKELY(bucket_reach(b) == 0))
         return NULL;
     return keyspace_find_strayed(ks, key, hash, ref, place);
-}
-
-void keyspace_prefetch(const struct keyspace *ks, uint64_t hash) {
-    uint64_t ref = directory_ref(&ks->directory, hash);
-    uint32_t place = segment_place(hash, segment_ref_depth(ref));
-    prefetch_line(segment_ref_buckets(ref) + segment_home(place, segment_ref_bucket_count(ref)));
-}
-
-const struct entry *keyspace_probable(const struct keyspace *ks, uint64_t hash) {
-    uint64_t ref = directory_ref(&ks->directory, hash);
-    uint32_t place = segment_place(hash, segment_ref_depth(ref));
-    const struct bucket *buckets = segment_ref_buckets(ref);
-    uint32_t home = segment_home(place, segment_ref_bucket_count(ref));
-    const struct entry *e = bucket_guess(&buckets[home], bucket_match(&buckets[home], (uint8_t)place), place);
-    return LIKELY(e != NULL) ? e : segment_guess_strayed(buckets, segment_ref_bucket_count(ref), home, place);
-}
-
-void keyspace_prefetch_entry(const struct keyspace *ks, uint64_t hash) {
-    const struct entry *e = keyspace_probable(ks, hash);
-    if (e == NULL || ks->count == 0)
-        return;
-    size_t mean_bytes = ks->bytes / ks->count;
-    prefetch_lines(e, mean_bytes < KEYSPACE_FORESEEN_BYTES ? mean_bytes : KEYSPACE_FORESEEN_BYTES);
-}
-
-struct bytes keyspace_long_value(const struct entry *e) {
-    if (e->val_len != ENTRY_VALUE_WIDE || entry_payload(e) != ENTRY_INLINE)
-        return bytes_of(NULL, 0);
-    return bytes_of((const char *)e + CACHE_LINE_BYTES, entry_size(e) - CACHE_LINE_BYTES);
-}
-
-void keyspace_prefetch_element(const struct entry *e, struct value_search *search, unsigned stage) {
-    if (entry_payload(e) != ENTRY_OBJECT)
-        return;
-    const struct value_ops *ops = value_ops(entry_type(e));
-    if (ops->prefetch != NULL)
-        ops->prefetch(entry_object(e), entry_object_encoding(e), search, stage);
 }
 
 void keyspace__note_expiry(struct keyspace *ks, const struct directory_spot *spot, int64_t due_ms) {
@@ -190,6 +153,7 @@ bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
         ks->expiring += (size_t)entry_has_expire(e) - (size_t)entry_has_expire(old);
         ks->subexpiring += (size_t)has_parts_due(e) - (size_t)has_parts_due(old);
         segment_replace(&spot.segment, site, e);
+        foreseen_forget(&ks->foreseen, old);
         entry_bin_put(ks->bin, old);
     } else {
         keyspace_insert(ks, &spot, hash, e);
@@ -200,6 +164,7 @@ bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
 
 struct entry *keyspace__remove(struct keyspace *ks, struct directory_spot *spot, struct segment_site site) {
     struct entry *e = segment_remove(&spot->segment, site);
+    foreseen_forget(&ks->foreseen, e);
     keyspace__touch(ks, e);
     ks->count--;
     ks->expiring -= entry_has_expire(e);
@@ -244,18 +209,20 @@ bool keyspace_delete(struct keyspace *ks, struct bytes key, uint64_t hash) {
     return e != NULL;
 }
 
-static inline struct keyspace_edit keyspace_edit_of(const struct entry *e, uint64_t hash) {
-    return (struct keyspace_edit){.before = e,
-                                  .hash = hash,
-                                  .size = entry_size(e),
-                                  .hanging_bytes = entry_hanging_bytes(e),
-                                  .expire_ms = entry_expire_ms(e),
-                                  .parts_due_ms = entry_parts_due_ms(e)};
+static inline void keyspace_edit_note(struct keyspace_edit *edit, const struct entry *e) {
+    edit->before = e;
+    edit->size = entry_size(e);
+    edit->is_bare = entry_is_bare(e);
+    edit->hanging_bytes = edit->is_bare ? 0 : entry_hanging_bytes(e);
+    edit->expire_ms = entry_expire_ms(e);
+    edit->parts_due_ms = edit->is_bare ? ENTRY_NO_EXPIRE : entry_parts_due_ms(e);
 }
 
-struct keyspace_edit keyspace_edit_begin(struct keyspace *ks, struct entry *e, uint64_t hash) {
+ATTR_LINK_INLINE void keyspace_edit_begin(struct keyspace *ks, struct entry *e, uint64_t hash,
+                                          struct keyspace_edit *edit_out) {
     keyspace__touch(ks, e);
-    return keyspace_edit_of(e, hash);
+    edit_out->hash = hash;
+    keyspace_edit_note(edit_out, e);
 }
 
 /* The entry has moved, or is due at another time. */
@@ -268,22 +235,31 @@ static void keyspace_edit_settle(struct keyspace *ks, const struct keyspace_edit
     struct segment_site site = segment_locate(&spot.segment, edit->hash, BYTES_NONE, edit->before);
     must(site.found);
     segment_replace(&spot.segment, site, now);
+    foreseen_forget(&ks->foreseen, edit->before);
     ks->expiring += (size_t)(expire_ms != ENTRY_NO_EXPIRE) - (size_t)(edit->expire_ms != ENTRY_NO_EXPIRE);
     ks->subexpiring +=
         (size_t)(parts_due_ms != ENTRY_NO_EXPIRE) - (size_t)(edit->parts_due_ms != ENTRY_NO_EXPIRE);
     keyspace__note_expiry(ks, &spot, entry_due_ms(now));
 }
 
-void keyspace_edit_end(struct keyspace *ks, struct keyspace_edit *edit, struct entry *now) {
+/* The entry may have another size or expiry. */
+ATTR_NOINLINE static void keyspace_edit_recount(struct keyspace *ks, struct keyspace_edit *edit,
+                                                struct entry *now) {
     size_t hanging_bytes = entry_hanging_bytes(now);
     ks->bytes += hanging_bytes - edit->hanging_bytes;
     edit->hanging_bytes = hanging_bytes;
-    entry_set_side(now, ks->side);
+    edit->is_bare = entry_is_bare(now);
     if (LIKELY(now == edit->before && entry_expire_ms(now) == edit->expire_ms &&
                entry_parts_due_ms(now) == edit->parts_due_ms))
         return;
     keyspace_edit_settle(ks, edit, now);
-    *edit = keyspace_edit_of(now, edit->hash);
+    keyspace_edit_note(edit, now);
+}
+
+void keyspace_edit_end(struct keyspace *ks, struct keyspace_edit *edit, struct entry *now) {
+    entry_set_side(now, ks->side);
+    if (now != edit->before || !edit->is_bare || !entry_is_bare(now))
+        keyspace_edit_recount(ks, edit, now);
 }
 
 void keyspace_account(struct keyspace *ks, int64_t delta_bytes) {
@@ -381,6 +357,10 @@ void keyspace_check(const struct keyspace *ks) {
     must(sums.count == ks->count); /* I1 */
     must(sums.expiring == ks->expiring);
     must(sums.subexpiring == ks->subexpiring);
+    for (unsigned i = 0; i < KEYSPACE_PLAN_MAX; i++) {
+        const struct entry *e = keyspace_foreseen(ks, i);
+        must(e == NULL || keyspace_find(ks, entry_key(e), keyspace_hash(ks, entry_key(e))) == e); /* its I1 */
+    }
 }
 
 void keyspace_dump(const struct keyspace *ks) {

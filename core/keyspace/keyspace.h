@@ -23,10 +23,8 @@ struct entry_bin;
 struct keyspace;
 
 enum {
-    KEYSPACE_LONG_VALUE_BYTES =
-        256,                   /* worth fetching besides an entry's first line; more than ENTRY_VALUE_WIDE */
-    KEYSPACE_VALUES_AHEAD = 4, /* keys from asking for a long value to using it */
-    KEYSPACE_FORESEEN_BYTES = 512,
+    KEYSPACE_LONG_VALUE_BYTES = 256, /* worth fetching besides an entry's first line */
+    KEYSPACE_PLAN_MAX = 32,
 };
 
 struct keyspace_options {
@@ -51,26 +49,6 @@ uint64_t keyspace_hash(const struct keyspace *ks, struct bytes key);
 /* The entry of a key, or NULL. `hash` is keyspace_hash(ks, key), here and below. */
 struct entry *keyspace_find(const struct keyspace *ks, struct bytes key, uint64_t hash);
 
-/* Starts loading the cache line where the search for a hash begins. */
-void keyspace_prefetch(const struct keyspace *ks, uint64_t hash);
-
-/* The entry that a search for the hash will probably compare, or NULL; call it a while after keyspace_prefetch. It is
- * only good for prefetching, until the table changes; its memory is not read here. */
-const struct entry *keyspace_probable(const struct keyspace *ks, uint64_t hash);
-
-/* Starts loading the entry that a search for the hash will probably compare, as much of it as entries here have on
- * average, but not more than KEYSPACE_FORESEEN_BYTES; call it a while after keyspace_prefetch. */
-void keyspace_prefetch_entry(const struct keyspace *ks, uint64_t hash);
-
-/* What a probable entry (not NULL) has behind its first cache line if its value is long, else nothing: to be
- * prefetched shortly before it is read, for many long values push each other out of the cache. Prefetch the entry
- * itself a while before: this reads its header. */
-struct bytes keyspace_long_value(const struct entry *e);
-
-/* Starts loading what a search for an element of a probable entry's value (not NULL) will read, stage by stage; see
- * value_ops.prefetch. */
-void keyspace_prefetch_element(const struct entry *e, struct value_search *search, unsigned stage);
-
 /* Takes e; an older entry with the same key is freed. True if there was one. */
 bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e);
 
@@ -80,9 +58,46 @@ struct entry *keyspace_take(struct keyspace *ks, struct bytes key, uint64_t hash
 /* Removes and frees the entry of a key. False if there is none. */
 bool keyspace_delete(struct keyspace *ks, struct bytes key, uint64_t hash);
 
+/* Looking ahead (foresee.c). None of this is needed, and no plan has to be kept to: it makes searches quick. */
+
+/* Searches to come, in their order. */
+struct keyspace_plan {
+    unsigned count;
+    uint32_t values; /* a bit for each that will touch all of the value */
+    uint64_t hashes[KEYSPACE_PLAN_MAX];
+};
+
+static inline void keyspace_plan_init(struct keyspace_plan *plan) {
+    plan->count = 0;
+    plan->values = 0;
+}
+
+static inline void keyspace_plan_add(struct keyspace_plan *plan, uint64_t hash, bool touches_value) {
+    dcheck(plan->count < KEYSPACE_PLAN_MAX);
+    plan->values |= (uint32_t)touches_value << plan->count;
+    plan->hashes[plan->count++] = hash;
+}
+
+/* Begins to load what these searches will read: their buckets, then their entries. An earlier plan is given up. */
+void keyspace_foresee(struct keyspace *ks, const struct keyspace_plan *plan);
+
+/* keyspace_find; quicker if it is the next search of the plan. */
+struct entry *keyspace_find_next(struct keyspace *ks, struct bytes key, uint64_t hash);
+
+/* The entry that the plan's nth search will probably find; or NULL. */
+const struct entry *keyspace_foreseen(const struct keyspace *ks, unsigned nth);
+
+/* Begins to load the bucket where the search for one hash begins. */
+void keyspace_prefetch(const struct keyspace *ks, uint64_t hash);
+
+/* Begins to load what a search for an element of a foreseen entry's value (not NULL) will read, stage by stage; see
+ * value_ops.prefetch. */
+void keyspace_prefetch_element(const struct entry *e, struct value_search *search, unsigned stage);
+
 /* Changing an entry that stays in the table:
  *
- *     struct keyspace_edit edit = keyspace_edit_begin(ks, e, hash);
+ *     struct keyspace_edit edit;
+ *     keyspace_edit_begin(ks, e, hash, &edit);
  *     e = str_append(e, tail);
  *     keyspace_edit_end(ks, &edit, e);
  *
@@ -91,12 +106,13 @@ struct keyspace_edit {
     const struct entry *before; /* compared only, never followed */
     uint64_t hash;
     size_t size;          /* entry_size */
+    bool is_bare;         /* entry_is_bare */
     size_t hanging_bytes; /* entry_hanging_bytes */
     int64_t expire_ms;
     int64_t parts_due_ms;
 };
 
-struct keyspace_edit keyspace_edit_begin(struct keyspace *ks, struct entry *e, uint64_t hash);
+void keyspace_edit_begin(struct keyspace *ks, struct entry *e, uint64_t hash, struct keyspace_edit *edit_out);
 
 /* Tells the table where the entry is now, and settles bytes and expiry. Costs no table access when the entry has
  * neither moved nor become due earlier. The edit is then as begun anew, for the next change. */

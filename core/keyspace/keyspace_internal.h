@@ -2,6 +2,7 @@
 #pragma once
 
 #include "core/keyspace/directory.h"
+#include "core/keyspace/foreseen.h"
 #include "core/keyspace/keyspace.h"
 #include "core/keyspace/keyspace_cut.h"
 
@@ -18,6 +19,7 @@ struct keyspace {
     uint64_t expire_hash;  /* where active expiry goes on */
     const struct keyspace_cut *cut; /* under way; NULL: none */
     uint8_t side;                   /* the bit of entries that the cut needs not to tell (keyspace_cut.c) */
+    struct foreseen foreseen;
 };
 
 /* Tells the cut of the entry, unless it knows. */

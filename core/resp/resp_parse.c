@@ -44,7 +44,6 @@ enum {
     LENGTH_DIGITS_MAX = 18,        /* so many digits always fit an int64_t */
     UNAUTHENTICATED_ARGS_MAX = 10, /* as in Redis: a stranger cannot make the server buffer much */
     UNAUTHENTICATED_BULK_MAX = 16384,
-    PLAIN_BULK_MAX = 99, /* see take_plain_args */
 };
 
 #define NO_POSITION SIZE_MAX
@@ -270,35 +269,6 @@ ATTR_COLD static void parser_resolve(struct resp_parser *p, struct bytes data, s
         p->argv[i].ptr = data.ptr + (uintptr_t)p->argv[i].ptr;
 }
 
-/* Takes arguments as long as they are of the plainest kind: all there, their lengths of one or two digits. Nearly all
- * are. Returns how many there are now; *at_out is moved behind the last one. */
-static inline size_t take_plain_args(struct resp_parser *p, struct bytes data, size_t done, size_t total,
-                                     size_t *at_out) {
-    enum { PLAIN_HEAD_MAX = 5 }; /* "$12\r\n" */
-    const char *in = data.ptr + *at_out;
-    const char *end = data.ptr + data.len;
-    size_t max = total < p->args_cap ? total : p->args_cap;
-    for (; done < max && end - in > PLAIN_HEAD_MAX && in[0] == '$'; done++) {
-        unsigned len = (unsigned)(unsigned char)in[1] - '0';
-        const char *text = in + 4;
-        if (len > 9)
-            break;
-        if (in[2] != '\r') {
-            unsigned digit = (unsigned)(unsigned char)in[2] - '0';
-            if (digit > 9 || len == 0 || in[3] != '\r')
-                break;
-            len = len * 10 + digit;
-            text++;
-        }
-        if ((size_t)(end - text) < len + 2)
-            break;
-        p->argv[done] = bytes_of(text, len);
-        in = text + len + 2;
-    }
-    *at_out = (size_t)(in - data.ptr);
-    return done;
-}
-
 static enum resp_status parse_array(struct resp_parser *p, const struct resp_limits *limits,
                                     struct bytes data, size_t *used_out) {
     if (p->args_left < 0 && !read_array_header(p, limits, data))
@@ -313,9 +283,7 @@ static enum resp_status parse_array(struct resp_parser *p, const struct resp_lim
 
     size_t at = p->at;
     int64_t bulk_bytes = p->bulk_bytes;
-    size_t done =
-        bulk_bytes < 0 && bulk_max >= PLAIN_BULK_MAX ? take_plain_args(p, data, first, total, &at) : first;
-    for (; done < total; done++) {
+    for (size_t done = first; done < total; done++) {
         if (LIKELY(bulk_bytes < 0)) {
             const char *behind = NULL;
             if (LIKELY(at < data.len && data.ptr[at] == '$'))

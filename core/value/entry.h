@@ -121,6 +121,13 @@ static inline int64_t entry_expire_ms(const struct entry *e) {
     return ms;
 }
 
+/* Nothing hangs on it, and it never expires: a short string or a number. */
+static inline bool entry_is_bare(const struct entry *e) {
+    _Static_assert((ENTRY_BIG & ENTRY_OBJECT) == 2 && (ENTRY_INT | ENTRY_INLINE) == 1,
+                   "bit 1: something hangs on it");
+    return (e->flags & (2 | ENTRY_FLAG_EXPIRES)) == 0;
+}
+
 /* True when it has an expiry that is not later than now. */
 static inline bool entry_is_expired(const struct entry *e, int64_t now_ms) {
     return UNLIKELY(entry_has_expire(e)) && entry_expire_ms(e) <= now_ms;

@@ -80,7 +80,7 @@ static struct entry *str_replace_big(struct entry *e, struct bytes value) {
     return e;
 }
 
-struct entry *str_replace(struct entry *e, struct bytes value) {
+ATTR_LINK_INLINE struct entry *str_replace(struct entry *e, struct bytes value) {
     int64_t number;
     if (value.len < NUM_INT_TEXT_MAX && num_parse_int(value, &number))
         return str_set_int(e, number);

@@ -8,6 +8,7 @@
 #include "core/base/rng.h"
 #include "core/resp/resp_glance.h"
 #include "core/resp/resp_parse.h"
+#include "core/resp/resp_plain.h"
 #include "core/resp/resp_read.h"
 
 #include <stdio.h>
@@ -58,6 +59,23 @@ static void read_pieces(const struct resp_limits *limits, struct bytes data, uin
     resp_parser_deinit(&p);
 }
 
+/* What the quick way takes is the same command for the parser, under the lowest limits that a server has. */
+static void check_plain(struct bytes data) {
+    struct resp_limits limits = {
+        .bulk_max_bytes = 1 << 20, .args_max = 1 << 20, .inline_max_bytes = 64 << 10};
+    struct bytes args[RESP_PLAIN_ARGS_MAX];
+    size_t used, parsed;
+    int argc = resp_take_plain(data, args, &used);
+    if (argc == 0)
+        return;
+    struct resp_parser p;
+    resp_parser_init(&p);
+    must(resp_parse(&p, &limits, data, &parsed) == RESP_COMMAND);
+    must(p.argc == argc && parsed == used);
+    must(memcmp(args, p.argv, (size_t)argc * sizeof *args) == 0);
+    resp_parser_deinit(&p);
+}
+
 static void check_replies(struct bytes data) {
     size_t whole = resp_reply_skip(data);
     if (whole == 0 || whole == RESP_REPLY_BROKEN)
@@ -90,6 +108,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     must(bytes_equal(buf_bytes(&whole), buf_bytes(&cut)));
     buf_deinit(&whole);
     buf_deinit(&cut);
+    check_plain(input);
     check_replies(input);
     return 0;
 }

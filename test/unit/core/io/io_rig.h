@@ -22,7 +22,7 @@
 #include <unistd.h>
 
 #define RIG_CONNS_MAX 1200
-#define RIG_SOON_MAX  8
+#define RIG_SOON_MAX  32
 
 struct rig;
 

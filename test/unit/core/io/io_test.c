@@ -253,10 +253,8 @@ Test(io, a_thousand_connections_each_get_their_own_bytes, .timeout = 60) {
     }
 }
 
-/* Else every message would come to memory that has long left the cache. Kernels before 6.12 spend a buffer on each:
- * nothing can be done there. */
 Test(io, io_uring_foretells_what_others_receive_in_the_same_turn) {
-    enum { PEERS = 6, NOT_FORETOLD = 2 };
+    enum { PEERS = 6 };
     FOR_EACH_BACKEND(rig) {
         struct peer peers[PEERS];
         for (unsigned i = 0; i < PEERS; i++)
@@ -270,12 +268,14 @@ Test(io, io_uring_foretells_what_others_receive_in_the_same_turn) {
             RIG_UNTIL(rig, rig->conns[i]->received == len);
         }
         if (rig_i == 0)
-            cr_assert_eq(rig->foretold, PEERS - NOT_FORETOLD);
+            cr_assert_eq(rig->foretold, PEERS);
         for (unsigned i = 0; i < PEERS; i++)
             peer_close(peers[i]);
     }
 }
 
+/* Else every message would come to memory that has long left the cache. Kernels before 6.12 spend a buffer on each:
+ * nothing can be done there. */
 Test(io, what_was_read_makes_room_for_what_comes_next) {
     if (!rig_open(rig, (struct io_options){.backend = IO_URING}))
         return;

@@ -103,7 +103,8 @@ Test(expire, an_expiry_that_is_moved_earlier_counts) {
     struct bytes key = BYTES_LIT("k2");
     uint64_t hash = keyspace_hash(ks, key);
     struct entry *e = keyspace_find(ks, key, hash);
-    struct keyspace_edit edit = keyspace_edit_begin(ks, e, hash);
+    struct keyspace_edit edit;
+    keyspace_edit_begin(ks, e, hash, &edit);
     e = entry_set_expire(e, 500);
     keyspace_edit_end(ks, &edit, e);
     cr_assert_eq(keyspace_expiring_count(ks), 501);

@@ -74,7 +74,8 @@ static void edit(struct model *m, size_t id, int64_t value) {
     struct bytes key = key_of(text, id);
     uint64_t hash = keyspace_hash(m->ks, key);
     struct entry *e = keyspace_find(m->ks, key, hash);
-    struct keyspace_edit edit = keyspace_edit_begin(m->ks, e, hash);
+    struct keyspace_edit edit;
+    keyspace_edit_begin(m->ks, e, hash, &edit);
     e = rng_below(&m->rng, 2) ? str_set_int(e, value) : str_replace(e, BYTES_LIT("7"));
     if (rng_below(&m->rng, 3) == 0)
         e = entry_set_expire(e, ENTRY_NO_EXPIRE); /* may move it */

@@ -116,7 +116,8 @@ static void step_edit(struct model *m, size_t id) {
     cr_assert_eq(e != NULL, m->twin[id].present);
     if (!e)
         return;
-    struct keyspace_edit edit = keyspace_edit_begin(m->ks, e, hash);
+    struct keyspace_edit edit;
+    keyspace_edit_begin(m->ks, e, hash, &edit);
     int64_t value = m->twin[id].value;
     int64_t expire_ms = m->twin[id].expire_ms;
     if (rng_below(&m->rng, 2)) {
@@ -134,9 +135,7 @@ static void step_find(struct model *m, size_t id) {
     char text[KEY_TEXT_MAX];
     struct bytes key = key_of(text, id);
     uint64_t hash = keyspace_hash(m->ks, key);
-    keyspace_prefetch(m->ks, hash);
-    (void)keyspace_probable(m->ks, hash);
-    struct entry *e = keyspace_find(m->ks, key, hash);
+    struct entry *e = keyspace_find_next(m->ks, key, hash);
     cr_assert_eq(e != NULL, m->twin[id].present);
     if (!e)
         return;
@@ -390,7 +389,8 @@ Test(keyspace, guesses_where_a_key_is) {
         char text[KEY_TEXT_MAX];
         struct bytes key = key_of(text, id);
         uint64_t hash = keyspace_hash(ks, key);
-        wrong += keyspace_probable(ks, hash) != keyspace_find(ks, key, hash);
+        keyspace_foresee(ks, &(struct keyspace_plan){.count = 1, .hashes = {hash}});
+        wrong += keyspace_foreseen(ks, 0) != keyspace_find(ks, key, hash);
     }
     cr_assert_lt(wrong, KEYS / 50, "%zu", wrong);
     keyspace_free(ks);

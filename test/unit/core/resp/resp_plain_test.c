@@ -1,0 +1,55 @@
+/* What the quick way takes, the parser would have read in the same way. */
+#include "core/resp/resp_plain.h"
+
+#include "core/base/buf.h"
+#include "core/base/mem.h"
+#include "core/resp/resp_parse.h"
+
+#include <criterion/criterion.h>
+
+/* Is it taken? In memory of its own, so that a look behind the end is a sanitizer's report. */
+static bool is_taken(struct bytes text) {
+    static const struct resp_limits stranger = {
+        .bulk_max_bytes = 1 << 20, .args_max = 1 << 20, .inline_max_bytes = 64 << 10};
+    char *copy = memcpy(mem_alloc(text.len), text.ptr, text.len);
+    struct bytes args[RESP_PLAIN_ARGS_MAX];
+    size_t used = 0;
+    int argc = resp_take_plain(bytes_of(copy, text.len), args, &used);
+    if (argc != 0) {
+        struct resp_parser p;
+        size_t parsed;
+        resp_parser_init(&p);
+        cr_assert_eq(resp_parse(&p, &stranger, bytes_of(copy, text.len), &parsed), RESP_COMMAND);
+        cr_assert(argc == p.argc && used == parsed);
+        for (int i = 0; i < argc; i++)
+            cr_assert(args[i].ptr == p.argv[i].ptr && args[i].len == p.argv[i].len);
+        resp_parser_deinit(&p);
+    }
+    mem_free(copy);
+    return argc != 0;
+}
+
+Test(resp_plain, takes_whole_commands_up_to_its_limits) {
+    static const int lengths[] = {0, 1, 9, 10, 99, 100, 999, 1000, 9999, 10000};
+    for (size_t i = 0; i < COUNT_OF(lengths); i++) {
+        struct buf text;
+        buf_init(&text);
+        buf_printf(&text, "*2\r\n$4\r\nECHO\r\n$%d\r\n%*s\r\n", lengths[i], lengths[i], "");
+        cr_assert_eq(is_taken(buf_bytes(&text)), lengths[i] <= RESP_PLAIN_ARG_BYTES_MAX);
+        for (size_t len = 1; len < text.len; len++)
+            cr_assert_not(is_taken(bytes_of(text.ptr, len)));
+        buf_deinit(&text);
+    }
+}
+
+Test(resp_plain, agrees_with_the_parser_whatever_byte_is_wrong) {
+    char text[] = "*3\r\n$3\r\nSET\r\n$12\r\n123456789012\r\n$0\r\n\r\n";
+    for (size_t at = 0; at < sizeof text - 1; at++) {
+        char right = text[at];
+        for (int byte = 0; byte < 256; byte++) {
+            text[at] = (char)byte;
+            cr_assert(is_taken(bytes_of(text, sizeof text - 1)) || text[at] != right);
+        }
+        text[at] = right;
+    }
+}
