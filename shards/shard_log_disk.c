@@ -258,7 +258,7 @@ static void log_write(struct shard_log *log) {
         return;
     if (aof_writer_flush(&log->writer, log->sync) && is_always) {
         group_commit_begin(&log->group);
-        io_file_begin(io);
+        io_file_begin(io, log->group.carried);
     }
 }
 

@@ -195,9 +195,9 @@ void io_stream_close(struct io *io, struct io_stream *stream) {
     io->ops->stream_close(io, stream);
 }
 
-void io_file_begin(struct io *io) {
+void io_file_begin(struct io *io, uint64_t waiter_count) {
     if (io->ops->file_begin)
-        io->ops->file_begin(io);
+        io->ops->file_begin(io, waiter_count);
     if (io->ops->has_sockets)
         sched_yield();
 }

@@ -200,8 +200,9 @@ void io_file_submit(struct io *io, struct io_file_op *op);
 
 /* Lets what was submitted begin now rather than at the next io_poll, and gives way to the thread that carries it out:
  * with one processor for both, an fsync would else wait until all of the turn's replies are sent. May be called in
- * the middle of a turn, before its first io_stream_send. */
-void io_file_begin(struct io *io);
+ * the middle of a turn, before its first io_stream_send. `waiter_count` replies wait for the disk; if they are many
+ * beside those that this turn sends, that thread may have the processor between the sends, too. */
+void io_file_begin(struct io *io, uint64_t waiter_count);
 
 /* ---- synchronous files: start-up, manifest, recovery (real or simulated disk) ---- */
 

@@ -63,10 +63,21 @@ static unsigned reap(struct uring *u) {
     return events;
 }
 
+/* The kernel thread that syncs a file needs the processor again when the bytes are written, to ask for the flush; most
+ * kernels give it none while one call of ours sends. But quicker fsyncs are more fsyncs, which clients that do not wait
+ * for them only pay for (docs/adr/0031). */
+static void give_way_to_file(struct uring *u) {
+    if (2 * u->file_waiter_count >= io_uring_sq_ready(u->ring))
+        io_uring_ring__submit_in_pieces(u);
+    u->file_waiter_count = 0;
+}
+
 static unsigned uring_poll(struct io *io, int64_t timeout_ns) {
     struct uring *u = uring_of(io);
     io->turn++;
     io_uring_accept__retry(u, &timeout_ns);
+    if (u->file_waiter_count != 0)
+        give_way_to_file(u);
     bool may_sleep = timeout_ns != 0 && !has_reaped(u) && u->scanned == *u->ring->cq.khead;
     if (may_sleep || io_uring_ring__is_due(u))
         io_uring_ring__enter(u, may_sleep, timeout_ns);
@@ -158,7 +169,8 @@ static void uring_stream_close(struct io *io, struct io_stream *stream) {
     io_uring_send__close(uring_of(io), stream);
 }
 
-static void uring_file_begin(struct io *io) {
+static void uring_file_begin(struct io *io, uint64_t waiter_count) {
+    uring_of(io)->file_waiter_count = waiter_count;
     io_uring_ring__enter(uring_of(io), false, 0);
 }
 

@@ -31,6 +31,9 @@
 #define SQ_ENTRIES_MIN 256
 #define CQ_PER_SQ      8
 
+/* Sends of some 25 microseconds together. */
+#define PIECE_ENTRIES 4
+
 /* Kernel threads for file writes and fsyncs of one shard. */
 #define FILE_WORKERS_MAX 2
 
@@ -185,6 +188,19 @@ void io_uring_ring__enter(struct uring *u, bool wait, int64_t timeout_ns) {
         wait = false;
     }
     scan(u);
+}
+
+void io_uring_ring__submit_in_pieces(struct uring *u) {
+    struct io_uring_sq *sq = &u->ring->sq;
+    io_uring_recv__publish(u);
+    io_uring_smp_store_release(sq->ktail, sq->sqe_tail);
+    while (sq->sqe_tail - *sq->khead > PIECE_ENTRIES) {
+        if (sq->sqes[(*sq->khead + PIECE_ENTRIES - 1) & sq->ring_mask].flags & IOSQE_IO_LINK)
+            return; /* a link holds only within one submission */
+        u->base.syscalls++;
+        if (io_uring_enter2((unsigned)u->ring->enter_ring_fd, PIECE_ENTRIES, 0, u->enter_flags, NULL, 0) <= 0)
+            return;
+    }
 }
 
 /* ---- submission entries ---- */

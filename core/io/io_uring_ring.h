@@ -46,6 +46,7 @@ struct uring {
     struct io base;
     struct io_uring *ring;
     unsigned enter_flags; /* IORING_ENTER_REGISTERED_RING where the ring fd is registered */
+    uint64_t file_waiter_count; /* of an io_file_begin in this turn */
     int wake_fd;
 
     /* Completions. Those up to `scanned` were looked through for short sends; those up to `reaped` may be
@@ -93,6 +94,9 @@ void io_uring_ring__reserve(struct uring *u, unsigned count);
 /* Submits everything and, if wait is set, sleeps until a completion or the timeout (<0: none). One system call, more
  * only if the kernel took part of the entries. */
 void io_uring_ring__enter(struct uring *u, bool wait, int64_t timeout_ns);
+
+/* Submits all entries but the last ones, a few with each call. io_uring_ring__enter must follow. */
+void io_uring_ring__submit_in_pieces(struct uring *u);
 
 /* True if entering could bring something: entries to submit, or the kernel says that it has work. */
 bool io_uring_ring__is_due(const struct uring *u);
