@@ -3,6 +3,7 @@
 
     bench/compare/compare.py                         scenario one_core: ceiling, Redis, Basalt
     bench/compare/compare.py two_shards always idle  other scenarios, files in bench/scenario
+    bench/compare/compare.py stock_loads             memtier_benchmark and redis-benchmark, where they are installed
     bench/compare/compare.py --only '50 x 16' --seconds 0.8 --rounds 2
     bench/compare/compare.py --subject redis --subject 'valkey=valkey-server --port {port} --dir {dir}'
     bench/compare/compare.py --write                 puts tables and plots into docs/PERF.md
@@ -16,12 +17,13 @@ depend on which side of the connection is the bottleneck."""
 import argparse
 import json
 import pathlib
+import shutil
 import statistics
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
-from lib import doc, host, load, subject, svg, syscalls  # noqa: E402
+from lib import doc, host, load, stock_load, subject, svg, syscalls  # noqa: E402
 
 SCENARIOS = host.ROOT / "bench" / "scenario"
 
@@ -72,7 +74,6 @@ class Stable:
             server = subject.Server(
                 name, self.subjects[name], cpus=settings["cpus"], shards=shards,
                 persistence=settings["persistence"], value_bytes=value_bytes,
-                sync_us=settings.get("sync_us", 0),
             )  # fmt: skip
             self.servers[key] = server
             server.wait_ready()
@@ -106,20 +107,26 @@ def measure(scenario, subjects, options):
         for command_name, case, data_bytes, settings in cases_of(scenario):
             if options.only and options.only not in case:
                 continue
+            tool = settings.get("tool")
+            if tool and not shutil.which(tool):
+                print(f"# {case} is left out: there is no {tool}")
+                continue
             if options.seconds:
                 settings["seconds"] = options.seconds
             runs = {shown: [] for shown in entrants}
             servers = {shown: stable.get(shown, *entrant, data_bytes) for shown, entrant in entrants.items()}
             for shown, server in servers.items():
                 stable.prepare(shown, server, command_name, data_bytes)
+                if tool:
+                    stock_load.fill(server, **settings)
             # Every round draws other keys: the second ZADD of the same scores would find them there already.
             for seed in range(1, 1 + (options.rounds or scenario["rounds"])):
                 for shown, server in servers.items():
-                    runs[shown].append(load.run(server, **settings, seed=seed))
+                    runs[shown].append((stock_load if tool else load).run(server, **settings, seed=seed))
             results[case] = {shown: load.medians(rounds) for shown, rounds in runs.items()}
             for shown, rounds in runs.items():
                 results[case][shown]["server_cpu_us_by_round"] = [round(run["server_cpu_us"], 4) for run in rounds]
-            if options.syscalls:
+            if options.syscalls and not tool:
                 for shown, server in servers.items():
                     results[case][shown]["syscalls"] = syscalls.per_operation(server, settings)
             print_case(case, results[case])
@@ -157,9 +164,10 @@ def ratio(row, above, below):
     return f"{statistics.median(mine / other for mine, other in rounds):.2f} x"
 
 
-def cpu_table(results):
+def cpu_table(scenario, results):
     shown = list(next(iter(results.values())))
     pairs = [(name, base) for base in ("ceiling", "redis") for name in shown if base in shown and name not in ("ceiling", base)]
+    pairs += scenario.get("ratios", [])
     header = ["server CPU, µs per operation", *shown, *(f"{name} / {base}" for name, base in pairs)]
     if any("syscalls" in figures for row in results.values() for figures in row.values()):
         header += [f"{name}, system calls per operation" for name in shown]
@@ -204,7 +212,7 @@ def write(scenario, results, mark):
     if scenario["load"].get("idle"):
         parts.append(idle_tables(results))
     else:
-        parts += [cpu_table(results), client_table(results)]
+        parts += [cpu_table(scenario, results), client_table(results)]
         if len(next(iter(results.values()))) > 1:
             parts.append(f"![{scenario['title']}]({doc.save_plot(name, plot(scenario, results))})")
         parts.append(f"Servers were denied their core for at most {100 * denied:.0f} % of a run.")
@@ -230,6 +238,8 @@ def main():
         subjects = subject.parse(options.subject or scenario["subjects"])
         print(f"== {scenario['title']}")
         results = measure(scenario, subjects, options)
+        if results and not scenario["load"].get("idle"):
+            print(cpu_table(scenario, results))
         if options.write and results:
             write(scenario, results, mark)
 

@@ -98,8 +98,7 @@ def is_loading(client):
 class Server:
     """A running subject. Its directory is deleted when it stops, unless it was passed in."""
 
-    def __init__(self, name, make, *, cpus, shards=1, persistence="none", value_bytes=32, directory=None, options=(),
-                 sync_us=0):
+    def __init__(self, name, make, *, cpus, shards=1, persistence="none", value_bytes=32, directory=None, options=()):
         self.name = name
         self.port = free_port()
         self.cpus = cpus
@@ -113,20 +112,8 @@ class Server:
         with self.log_path.open("ab") as log:
             pinned = ["taskset", "-c", ",".join(map(str, cpus)), *argv]
             self.started = time.monotonic()
-            self.process = subprocess.Popen(
-                pinned + self.slow_options(sync_us), stdout=log, stderr=log, stdin=subprocess.DEVNULL,
-                env={**os.environ, **self.slow_environment(sync_us)},
-            )  # fmt: skip
+            self.process = subprocess.Popen(pinned, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
         self.pid = self.process.pid
-
-    def slow_options(self, sync_us):
-        """io_uring would sync without the function that is made slow."""
-        return ["--io-backend", "epoll"] if sync_us and self.name == "basalt" else []
-
-    @staticmethod
-    def slow_environment(sync_us):
-        """Makes every fdatasync last so long, at least (bench/slow_disk)."""
-        return {"LD_PRELOAD": program("basalt-slow-disk.so"), "SLOW_DISK_US": str(sync_us)} if sync_us else {}
 
     def log(self):
         return self.log_path.read_text(encoding="utf-8", errors="replace")

@@ -1,22 +1,77 @@
-/* slow_disk.c: a library to preload into servers, which makes every fdatasync last at least SLOW_DISK_US microseconds.
+/* slow_disk.c: a file in memory to which every write takes a given time; bench/lib/disk.py makes a disk of it.
  *
- * How a server does under `appendfsync always` depends on the disk, and the one at hand may be faster than most. The
- * data is really written and synced first; only the answer comes later. A server that syncs through io_uring does not
- * call this function and has to be told not to. */
-#include <stdlib.h>
-#include <sys/syscall.h>
-#include <time.h>
-#include <unistd.h>
+ *     basalt-slow-disk FILE MICROSECONDS
+ *
+ * How a server does under `appendfsync always` depends on the disk, and the one at hand may be faster than most. This
+ * stands for a volume on a network: a write costs one round trip, whatever its size; several may be under way; there
+ * is no cache to flush. It lies below the file system, so every server pays for just the writes that it causes, those
+ * of the journal too, by whatever system call. FILE is covered by a FUSE mount until the process is told to end. */
+#define FUSE_USE_VERSION 31
 
-int fdatasync(int fd) {
+#include <errno.h>
+#include <fuse.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <time.h>
+
+static const size_t DISK_BYTES = (size_t)2 << 30;
+static const long SECOND_NS = 1000000000;
+
+struct disk {
+    char *bytes;
+    long write_ns;
+};
+
+static int disk_describe(const char *path, struct stat *stat_out, struct fuse_file_info *file) {
+    (void)path, (void)file;
+    *stat_out = (struct stat){.st_mode = S_IFREG | 0600, .st_nlink = 1, .st_size = (off_t)DISK_BYTES};
+    return 0;
+}
+
+static int disk_read(const char *path, char *to, size_t len, off_t offset, struct fuse_file_info *file) {
+    const struct disk *disk = fuse_get_context()->private_data;
+    (void)path, (void)file;
+    if ((size_t)offset + len > DISK_BYTES)
+        return -EINVAL;
+    memcpy(to, disk->bytes + offset, len);
+    return (int)len;
+}
+
+static int disk_write(const char *path, const char *from, size_t len, off_t offset, struct fuse_file_info *file) {
+    const struct disk *disk = fuse_get_context()->private_data;
+    (void)path, (void)file;
+    if ((size_t)offset + len > DISK_BYTES)
+        return -ENOSPC;
     struct timespec until;
     clock_gettime(CLOCK_MONOTONIC, &until);
-    int result = (int)syscall(SYS_fdatasync, fd);
-
-    const char *text = getenv("SLOW_DISK_US");
-    until.tv_nsec += (text ? strtol(text, NULL, 10) : 0) * 1000;
-    until.tv_sec += until.tv_nsec / 1000000000;
-    until.tv_nsec %= 1000000000;
+    memcpy(disk->bytes + offset, from, len);
+    until.tv_nsec += disk->write_ns;
+    until.tv_sec += until.tv_nsec / SECOND_NS;
+    until.tv_nsec %= SECOND_NS;
     clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &until, NULL);
-    return result;
+    return (int)len;
+}
+
+int main(int argc, char **argv) {
+    static const struct fuse_operations operations = {.getattr = disk_describe, .read = disk_read, .write = disk_write};
+    long us = argc == 3 ? strtol(argv[2], NULL, 10) : 0;
+    if (us <= 0 || us > SECOND_NS / 1000) {
+        fprintf(stderr, "usage: %s FILE MICROSECONDS, at most a second\n", argv[0]);
+        return 2;
+    }
+    struct disk disk = {
+        .bytes = mmap(NULL, DISK_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0),
+        .write_ns = us * 1000,
+    };
+    if (disk.bytes == MAP_FAILED) {
+        perror("memory for the disk");
+        return 1;
+    }
+    prctl(PR_SET_TIMERSLACK, 1UL);
+    char foreground[] = "-f";
+    char *words[] = {argv[0], foreground, argv[1], NULL};
+    return fuse_main(3, words, &operations, &disk);
 }

@@ -1,4 +1,4 @@
-"""Clients that people use, unchanged: redis-cli, redis-benchmark, redis-py."""
+"""Clients that people use, unchanged: redis-cli, redis-benchmark, memtier_benchmark, redis-py."""
 
 import shutil
 import subprocess
@@ -86,6 +86,15 @@ def test_redis_benchmark_runs(server, options):
     assert "error" not in (result.stdout + result.stderr).lower().replace("error rate", "")
     for name in ("PING_INLINE", "SET", "GET", "INCR", "MSET"):
         assert name in result.stdout
+
+
+@pytest.mark.skipif(not shutil.which("memtier_benchmark"), reason="memtier_benchmark is not installed")
+@pytest.mark.parametrize("protocol", ["resp2", "resp3"])
+def test_memtier_benchmark_runs(server, protocol):
+    subprocess.run(["memtier_benchmark", "-s", "127.0.0.1", "-p", str(server.port), "-P", protocol, "-t", "2", "-c", "5",
+                    "--pipeline", "8", "--ratio", "1:0", "--key-pattern", "P:P", "--key-minimum", "1", "--key-maximum", "5000",
+                    "-n", "500"], capture_output=True, timeout=60, check=True)
+    assert server.client()("DBSIZE") == 5000
 
 
 class TestRedisPy:
