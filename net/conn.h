@@ -109,6 +109,10 @@ struct conn_host {
     const struct acl_users *users;
     uint64_t net_in_bytes;
     uint64_t net_out_bytes;
+    uint64_t reads;   /* pieces of input */
+    uint64_t writes;  /* sends */
+    uint32_t span;    /* the shard's count of periods, */
+    uint32_t senders; /* and connections that input came from in the present one */
     uint64_t protocol_errors;
 };
 
@@ -173,6 +177,7 @@ struct conn {
     bool is_reading;    /* inside conn_read: conn_resume must not re-enter */
     bool has_late;      /* one of the next two, or its socket is gone: noticed while it was read */
     bool is_end_late;   /* the peer's end */
+    uint32_t read_span; /* host->span of its last input */
     struct buf late;    /* bytes that came behind those that are read */
 
     /* output */

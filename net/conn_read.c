@@ -232,6 +232,9 @@ static void conn_take_late(struct conn *conn) {
 
 void conn_read_data(struct io_stream *stream, struct bytes data) {
     struct conn *conn = CONTAINER_OF(stream, struct conn, stream);
+    conn->host->reads++;
+    conn->host->senders += conn->read_span != conn->host->span;
+    conn->read_span = conn->host->span;
     conn->host->net_in_bytes += data.len;
     conn->net_in_bytes += data.len;
     if (UNLIKELY(conn->is_reading)) {

@@ -79,6 +79,7 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
         return true;
     conn_take_output(conn);
     conn->last_ms = host->now_ms;
+    host->writes++;
     host->net_out_bytes += conn->sending.len;
     conn->net_out_bytes += conn->sending.len;
     io_stream_send(host->io, &conn->stream, buf_bytes(&conn->sending));
@@ -134,6 +135,7 @@ static void conn_send_early(struct conn *conn) {
         !host->may_send_early(host))
         return; /* what may be over a limit is counted before it leaves; so is a stranger's output */
     size_t sent = io_stream_send_now(host->io, &conn->stream, buf_bytes(&conn->out));
+    host->writes++;
     host->net_out_bytes += sent;
     conn->net_out_bytes += sent;
     if (sent < conn->out.len) {

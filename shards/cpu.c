@@ -10,6 +10,7 @@
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 static unsigned cpu_affinity(int *cpus, unsigned max) {
     cpu_set_t set;
@@ -119,4 +120,14 @@ bool cpu_pin(int cpu) {
     CPU_ZERO(&set);
     CPU_SET((size_t)cpu, &set);
     return sched_setaffinity(0, sizeof set, &set) == 0;
+}
+
+int64_t cpu_denied_ns(void) {
+    char line[96];
+    FILE *file = fopen("/proc/thread-self/schedstat", "re");
+    if (file == NULL)
+        return 0;
+    const char *second = fgets(line, sizeof line, file) ? strchr(line, ' ') : NULL;
+    fclose(file);
+    return second ? strtoll(second, NULL, 10) : 0;
 }

@@ -3,6 +3,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 struct cpu_plan {
     unsigned shard_count;
@@ -19,3 +20,7 @@ void cpu_plan_free(struct cpu_plan *plan);
 
 /* Pins the calling thread; cpu -1 does nothing. False when the system refuses. */
 bool cpu_pin(int cpu);
+
+/* How long the calling thread has been ready to run while its processor did something else; 0 if the kernel does not
+ * tell. Takes some microseconds. */
+int64_t cpu_denied_ns(void);

@@ -42,7 +42,7 @@ static bool evict_loop_one(struct shard *shard) {
     }
     struct evict_victim best = {0};
     int best_db = -1;
-    for (int db = 0; db < engine->db_count; db++) {
+    for (int db = 0; db < engine->db_end; db++) {
         struct keyspace *ks = engine_find_db(engine, db);
         if (!ks || keyspace_count(ks) == 0)
             continue;

@@ -93,6 +93,8 @@ void info_ask(struct shard *shard, const void *question, void *answer) {
     a->calls = stats->calls;
     a->net_in_bytes = shard->host.net_in_bytes - stats->net_in_before;
     a->net_out_bytes = shard->host.net_out_bytes - stats->net_out_before;
+    a->reads = shard->host.reads - stats->reads_before;
+    a->writes = shard->host.writes - stats->writes_before;
     a->protocol_errors = shard->host.protocol_errors - stats->protocol_errors_before;
     a->clients = shard->conn_count;
     a->watching_clients = shard->watching_clients;
@@ -157,6 +159,11 @@ static void info_add_counters(struct info_shard *sum, const struct info_shard *a
     sum->shard.turns += a->shard.turns;
     sum->shard.turn_ticks += a->shard.turn_ticks;
     sum->shard.command_ticks += a->shard.command_ticks;
+    sum->shard.coalesced_wakes += a->shard.coalesced_wakes;
+    sum->shard.expiry_ns += a->shard.expiry_ns;
+    sum->shard.expiry_overruns += a->shard.expiry_overruns;
+    sum->reads += a->reads;
+    sum->writes += a->writes;
     sum->calls += a->calls;
     sum->net_in_bytes += a->net_in_bytes;
     sum->net_out_bytes += a->net_out_bytes;

@@ -34,6 +34,8 @@ struct info_shard {
     uint64_t calls;
     uint64_t net_in_bytes;
     uint64_t net_out_bytes;
+    uint64_t reads;
+    uint64_t writes;
     uint64_t protocol_errors;
     uint64_t waiting_clients; /* held by CLIENT PAUSE, or waiting for keys */
     uint64_t timed_clients;   /* waiting for keys, with a timeout */

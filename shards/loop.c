@@ -80,7 +80,7 @@ static bool loop_await_replies(struct shard *shard) {
 /* The time until the next tick or timer. Timers count in milliseconds of the wall clock, as of the last look at it. */
 static int64_t loop_wait_ns(const struct shard *shard) {
     int64_t now_ns = io_fresh_ns(shard->io);
-    int64_t at_ns = shard->next_tick_ns;
+    int64_t at_ns = shard->next_expiry_ns;
     int64_t timer_ms = waiting_next_ms(&shard->waiting) - shard->engine.now_ms;
     if (timer_ms < LOOP_TIMER_MAX_MS && io_now_ns(shard->io) + timer_ms * 1000000 < at_ns)
         at_ns = io_now_ns(shard->io) + timer_ms * 1000000;
@@ -89,6 +89,20 @@ static int64_t loop_wait_ns(const struct shard *shard) {
     if (shard->log && shard_log_next_ns(shard) < at_ns)
         at_ns = shard_log_next_ns(shard);
     return at_ns - now_ns;
+}
+
+/* A log has threads that take the processor, too, and completions that must not wait. */
+static void loop_plan_coalescing(struct shard *shard) {
+    const struct config *config = shard->engine.config;
+    struct conn_host *host = &shard->host;
+    struct coalesce_sample now = {
+        .at_ns = io_now_ns(shard->io), .reads = host->reads, .senders = host->senders};
+    if (config->wake_coalescing && config->visiting && shard->log == NULL && io_can_poll_many(shard->io) &&
+        coalesce_is_busy(&shard->coalesce, &now))
+        now.denied_ns = cpu_denied_ns();
+    coalesce_plan(&shard->coalesce, &now);
+    host->span++;
+    host->senders = 0;
 }
 
 /* Enters the kernel; sleeps, with the baton down, when nothing is due. */
@@ -101,13 +115,21 @@ static void loop_poll(struct shard *shard, bool may_sleep) {
         return;
     }
     int64_t wait_ns = loop_wait_ns(shard);
+    bool may_coalesce =
+        shard->coalesce.events != 0 && shard->flush.outstanding == 0 && wait_ns >= COALESCE_NS;
+    shard->stats.coalesced_wakes += may_coalesce;
     baton_put_down(&shard->baton);
     if (!inbox_is_empty(shard->inbox) && baton_try_take(&shard->baton, BATON_OWNER)) {
         io_poll(shard->io, 0);
         return;
     }
     YIELD_SLEEP();
-    io_poll(shard->io, wait_ns > 0 ? wait_ns : 0);
+    if (may_coalesce) {
+        unsigned events = io_poll_many(shard->io, COALESCE_NS, shard->coalesce.events);
+        coalesce_note(&shard->coalesce, events, io_now_ns(shard->io));
+    } else {
+        io_poll(shard->io, wait_ns > 0 ? wait_ns : 0);
+    }
     script_serve_take_baton(shard);
 }
 
@@ -167,6 +189,10 @@ void loop_turn(struct shard *shard, bool may_sleep) {
     loop_exchange(shard);
     if (io_now_ns(shard->io) >= shard->next_tick_ns)
         tick(shard);
+    else if (io_now_ns(shard->io) >= shard->next_expiry_ns)
+        tick_expire(shard);
+    if (coalesce_is_due(&shard->coalesce, io_now_ns(shard->io)))
+        loop_plan_coalescing(shard);
     loop_serve_waiters(shard);
     jobs_run(shard);
     if (shard->log)

@@ -13,6 +13,7 @@
 #include "net/conn.h"
 #include "shards/access_log.h"
 #include "shards/baton.h"
+#include "shards/coalesce.h"
 #include "shards/flush.h"
 #include "shards/functions.h"
 #include "shards/inbox.h"
@@ -130,6 +131,8 @@ struct shard {
     uint64_t ticks;
     uint64_t turn;
     int64_t next_tick_ns;
+    int64_t next_expiry_ns; /* of a slice of active expiry; next_tick_ns at the latest */
+    struct coalesce coalesce;
     bool has_awaited;     /* replies of other shards, in vain: it may sleep */
     bool is_cron_paused;  /* DEBUG PAUSE-CRON 1 */
     bool is_trimming_off; /* DEBUG REPLYBUFFER RESIZING 0: quiet clients keep their buffers */

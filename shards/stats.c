@@ -229,6 +229,8 @@ void stats_reset(struct shard *shard) {
     stats->sample_count = 0;
     stats->net_in_before = shard->host.net_in_bytes;
     stats->net_out_before = shard->host.net_out_bytes;
+    stats->reads_before = shard->host.reads;
+    stats->writes_before = shard->host.writes;
     stats->protocol_errors_before = shard->host.protocol_errors;
     uint64_t dirty = shard->engine.stats.dirty;
     shard->engine.stats = (struct engine_stats){.dirty = dirty};

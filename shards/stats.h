@@ -32,11 +32,14 @@ enum {
 };
 
 struct shard_stats {
-    uint64_t messages; /* taken from the inbox */
-    uint64_t batches;  /* sent */
-    uint64_t hops;     /* commands sent to another shard */
-    uint64_t visits;   /* made to others */
-    uint64_t wakes;    /* of others */
+    uint64_t messages;        /* taken from the inbox */
+    uint64_t batches;         /* sent */
+    uint64_t hops;            /* commands sent to another shard */
+    uint64_t visits;          /* made to others */
+    uint64_t wakes;           /* of others */
+    uint64_t coalesced_wakes; /* sleeps for several events (coalesce.h) */
+    uint64_t expiry_ns;       /* spent in active expiry */
+    uint64_t expiry_overruns; /* slices of it that left work undone */
     uint64_t turns;
     uint64_t turn_ticks;    /* spent in them, but for sleeping; of shards/cycles */
     uint64_t command_ticks; /* of these, in commands */
@@ -90,6 +93,8 @@ struct stats {
     struct buf *journal;    /* set: gets a struct stats_noted for each command, for stats_take_back */
     uint64_t net_in_before; /* values of the connection host's counters at the last reset */
     uint64_t net_out_before;
+    uint64_t reads_before;
+    uint64_t writes_before;
     uint64_t protocol_errors_before;
     struct stats_sample samples[STATS_SAMPLES];
     uint64_t sample_count;

@@ -1,9 +1,11 @@
 /* tick.c: periodic work of one shard, each piece within its budget.
  *
- * Active expiry runs until nothing is due or its share of the time between two ticks is used up (a quarter at most). A
- * database that has nothing due costs one comparison. Idle clients are looked for in slices, a part of the list each
- * tick, so that ten thousand connections never cost a pause; each then is as busy as it was a second ago, or quiet and
- * gives its spare buffers back. */
+ * Active expiry runs in slices. While keys are left that are due, the next slice does not wait for a tick, but only so
+ * long that expiry has a quarter of the time: else a cache would get keys faster than it loses them. A database that
+ * has nothing due costs one comparison.
+ *
+ * Idle clients are looked for in slices, a part of the list each tick, so that ten thousand connections never cost a
+ * pause; each then is as busy as it was a second ago, or quiet and gives its spare buffers back. */
 #include "shards/tick.h"
 
 #include "core/exec/field_expiry.h"
@@ -17,9 +19,8 @@
 #include "shards/shutdown.h"
 
 enum {
-    TICK_EXPIRE_SHARE = 4, /* a quarter of the tick */
-    TICK_EXPIRE_SLICE_NS =
-        1000000,           /* and not more than a millisecond in one go, times active-expire-effort */
+    TICK_EXPIRE_SLICE_NS = 500 * 1000, /* times active-expire-effort */
+    TICK_EXPIRE_REST_NS = 3 * TICK_EXPIRE_SLICE_NS,
     TICK_CLIENTS_MIN = 50, /* looked at in a tick; more when a second's ticks would not reach all */
     TICK_CLIENTS_MAX = 1000,
     TICK_QUIET_MS = 2000, /* silence after which a client's buffers are freed */
@@ -30,11 +31,13 @@ struct tick_expiry {
     struct exec x;
     int db;
     int64_t deadline_ns;
+    bool is_over; /* it has stopped for that */
 };
 
 static bool tick_expiry_is_over(void *ctx) {
     struct tick_expiry *t = ctx;
-    return io_fresh_ns(t->shard->io) >= t->deadline_ns;
+    t->is_over = io_fresh_ns(t->shard->io) >= t->deadline_ns;
+    return t->is_over;
 }
 
 /* An entry is about to be removed because its time has come: effect, event, count. */
@@ -60,10 +63,15 @@ static bool tick_may_expire(void *ctx, uint64_t hash) {
     return !locks_is_locked(&t->shard->locks, hash);
 }
 
-static void tick_expire(struct shard *shard, int64_t budget_ns) {
+void tick_expire(struct shard *shard) {
+    shard->next_expiry_ns = shard->next_tick_ns;
+    if (shard->is_cron_paused || shard->pause.until_ms != 0 || shard->engine.is_active_expiry_off ||
+        atomic_load_explicit(&shard->server->is_loading, memory_order_acquire))
+        return;
+    int64_t begun_ns = io_fresh_ns(shard->io);
+    int64_t slice_ns = (int64_t)TICK_EXPIRE_SLICE_NS * shard->engine.config->active_expire_effort;
     struct tick_expiry t = {
-        .shard = shard, .x = {.engine = &shard->engine}, .deadline_ns = io_fresh_ns(shard->io) + budget_ns};
-    int64_t begun_ns = t.deadline_ns - budget_ns;
+        .shard = shard, .x = {.engine = &shard->engine}, .deadline_ns = begun_ns + slice_ns};
     for (t.db = 0; t.db < shard->engine.db_count; t.db++) {
         struct keyspace *ks = engine_find_db(&shard->engine, t.db);
         if (!ks || expire_next_ms(ks) > shard->engine.now_ms)
@@ -76,7 +84,12 @@ static void tick_expire(struct shard *shard, int64_t budget_ns) {
                                  .ctx = &t};
         expire_step(ks, &job);
     }
-    latency_note(shard, LATENCY_EXPIRE_CYCLE, (uint64_t)(io_fresh_ns(shard->io) - begun_ns) / 1000000);
+    int64_t end_ns = io_fresh_ns(shard->io);
+    latency_note(shard, LATENCY_EXPIRE_CYCLE, (uint64_t)(end_ns - begun_ns) / 1000000);
+    shard->stats.expiry_ns += (uint64_t)(end_ns - begun_ns);
+    shard->stats.expiry_overruns += t.is_over;
+    if (t.is_over && end_ns + TICK_EXPIRE_REST_NS < shard->next_tick_ns)
+        shard->next_expiry_ns = end_ns + TICK_EXPIRE_REST_NS;
 }
 
 static bool tick_client_is_idle(const struct shard *shard, const struct conn *conn) {
@@ -125,14 +138,8 @@ void tick(struct shard *shard) {
     int hz = shard->engine.config->hz > 0 ? shard->engine.config->hz : 10;
     int64_t period_ns = 1000000000 / hz;
     shard->next_tick_ns = io_now_ns(shard->io) + period_ns;
-    int64_t budget_ns = period_ns / TICK_EXPIRE_SHARE;
-    int64_t slice_ns = (int64_t)TICK_EXPIRE_SLICE_NS * shard->engine.config->active_expire_effort;
-    if (budget_ns > slice_ns)
-        budget_ns = slice_ns;
     bool is_loading = atomic_load_explicit(&shard->server->is_loading, memory_order_acquire);
-    bool may_remove = !shard->is_cron_paused && shard->pause.until_ms == 0 && !is_loading;
-    if (may_remove && !shard->engine.is_active_expiry_off)
-        tick_expire(shard, budget_ns);
+    tick_expire(shard);
     if (!shard->is_cron_paused) {
         tick_clients(shard, hz);
         evict_loop_keep(shard);

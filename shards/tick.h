@@ -5,3 +5,6 @@ struct shard;
 
 /* Runs the periodic work that is due and sets the time of the next tick. */
 void tick(struct shard *shard);
+
+/* A slice of active expiry; sets the time of the next one. Each tick begins with one. */
+void tick_expire(struct shard *shard);

@@ -40,7 +40,8 @@ static int disk_read(const char *path, char *to, size_t len, off_t offset, struc
     return (int)len;
 }
 
-static int disk_write(const char *path, const char *from, size_t len, off_t offset, struct fuse_file_info *file) {
+static int disk_write(const char *path, const char *from, size_t len, off_t offset,
+                      struct fuse_file_info *file) {
     const struct disk *disk = fuse_get_context()->private_data;
     (void)path, (void)file;
     if ((size_t)offset + len > DISK_BYTES)
@@ -56,14 +57,16 @@ static int disk_write(const char *path, const char *from, size_t len, off_t offs
 }
 
 int main(int argc, char **argv) {
-    static const struct fuse_operations operations = {.getattr = disk_describe, .read = disk_read, .write = disk_write};
+    static const struct fuse_operations operations = {
+        .getattr = disk_describe, .read = disk_read, .write = disk_write};
     long us = argc == 3 ? strtol(argv[2], NULL, 10) : 0;
     if (us <= 0 || us > SECOND_NS / 1000) {
         fprintf(stderr, "usage: %s FILE MICROSECONDS, at most a second\n", argv[0]);
         return 2;
     }
     struct disk disk = {
-        .bytes = mmap(NULL, DISK_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0),
+        .bytes =
+            mmap(NULL, DISK_BYTES, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS | MAP_POPULATE, -1, 0),
         .write_ns = us * 1000,
     };
     if (disk.bytes == MAP_FAILED) {
@@ -72,6 +75,7 @@ int main(int argc, char **argv) {
     }
     prctl(PR_SET_TIMERSLACK, 1UL);
     char foreground[] = "-f";
-    char *words[] = {argv[0], foreground, argv[1], NULL};
-    return fuse_main(3, words, &operations, &disk);
+    char threads[] = "-omax_idle_threads=10";
+    char *words[] = {argv[0], foreground, threads, argv[1], NULL};
+    return fuse_main(4, words, &operations, &disk);
 }

@@ -34,10 +34,17 @@ void engine_deinit(struct engine *e) {
     *e = (struct engine){0};
 }
 
+static void engine_set_db(struct engine *e, int db, struct keyspace *ks) {
+    e->dbs[db] = ks;
+    if (db >= e->db_end)
+        e->db_end = db + 1;
+}
+
 struct keyspace *engine_get_db(struct engine *e, int db) {
     must(db >= 0 && db < e->db_count);
     if (UNLIKELY(!e->dbs[db]))
-        e->dbs[db] = keyspace_new(&(struct keyspace_options){.hash_seed = e->hash_seed, .bin = &e->bin});
+        engine_set_db(e, db,
+                      keyspace_new(&(struct keyspace_options){.hash_seed = e->hash_seed, .bin = &e->bin}));
     return e->dbs[db];
 }
 
@@ -63,8 +70,8 @@ void engine_drop_db(struct engine *e, int db) {
 
 void engine_swap_dbs(struct engine *e, int a, int b) {
     struct keyspace *ks = e->dbs[a];
-    e->dbs[a] = e->dbs[b];
-    e->dbs[b] = ks;
+    engine_set_db(e, a, e->dbs[b]);
+    engine_set_db(e, b, ks);
     engine_tell_replaced(e, a);
     engine_tell_replaced(e, b);
 }
@@ -90,7 +97,7 @@ bool engine_free_step(struct engine *e, size_t pieces_max) {
 
 size_t engine_used_bytes(const struct engine *e) {
     size_t sum = e->bin.bytes;
-    for (int db = 0; db < e->db_count; db++)
+    for (int db = 0; db < e->db_end; db++)
         if (e->dbs[db])
             sum += keyspace_bytes(e->dbs[db]) + keyspace_table_bytes(e->dbs[db]);
     return sum;

@@ -116,6 +116,7 @@ struct engine_ops {
 struct engine {
     struct keyspace **dbs; /* db_count pointers; each NULL until its first key */
     int db_count;
+    int db_end;                /* all from this one on are NULL */
     struct keyspace **dropped; /* dropped_count tables whose entries are still to be freed */
     size_t dropped_count;
     struct entry_bin bin;        /* large values that are still to be freed */

@@ -116,6 +116,14 @@ unsigned io_poll(struct io *io, int64_t timeout_ns) {
     return io->ops->poll(io, timeout_ns);
 }
 
+bool io_can_poll_many(const struct io *io) {
+    return io->ops->poll_many != NULL;
+}
+
+unsigned io_poll_many(struct io *io, int64_t timeout_ns, unsigned count) {
+    return io->ops->poll_many(io, timeout_ns, count);
+}
+
 void io_dispatch(struct io *io) {
     failpoint_dispatch(io);
     io->ops->dispatch(io);

@@ -69,6 +69,11 @@ const char *io_backend_name(const struct io *io);
  * io_stream_send in the turn before may be reused. */
 unsigned io_poll(struct io *io, int64_t timeout_ns);
 
+/* Can the backend sleep through events? Then io_poll_many is io_poll that returns only when about `count` of them
+ * have come, wakes included, or at the timeout. */
+bool io_can_poll_many(const struct io *io);
+unsigned io_poll_many(struct io *io, int64_t timeout_ns, unsigned count);
+
 /* Calls the handlers of everything that the last io_poll reaped. */
 void io_dispatch(struct io *io);
 

@@ -13,6 +13,7 @@ struct io_ops {
     bool has_sockets; /* descriptors of streams are real */
     void (*close)(struct io *io);
     unsigned (*poll)(struct io *io, int64_t timeout_ns);
+    unsigned (*poll_many)(struct io *io, int64_t timeout_ns, unsigned count); /* may be NULL */
     void (*dispatch)(struct io *io);
     void (*wake)(struct io *io);
     int64_t (*fresh_ns)(const struct io *io);

@@ -72,7 +72,7 @@ static void give_way_to_file(struct uring *u) {
     u->file_waiter_count = 0;
 }
 
-static unsigned uring_poll(struct io *io, int64_t timeout_ns) {
+static unsigned uring_poll_many(struct io *io, int64_t timeout_ns, unsigned count) {
     struct uring *u = uring_of(io);
     io->turn++;
     io_uring_accept__retry(u, &timeout_ns);
@@ -80,9 +80,13 @@ static unsigned uring_poll(struct io *io, int64_t timeout_ns) {
         give_way_to_file(u);
     bool may_sleep = timeout_ns != 0 && !has_reaped(u) && u->scanned == *u->ring->cq.khead;
     if (may_sleep || io_uring_ring__is_due(u))
-        io_uring_ring__enter(u, may_sleep, timeout_ns);
+        io_uring_ring__enter(u, may_sleep ? count : 0, timeout_ns);
     io__update_clock(io);
     return reap(u);
+}
+
+static unsigned uring_poll(struct io *io, int64_t timeout_ns) {
+    return uring_poll_many(io, timeout_ns, 1);
 }
 
 static void handle_missed_cancel(struct uring *u, const struct io_uring_cqe *cqe) {
@@ -171,7 +175,7 @@ static void uring_stream_close(struct io *io, struct io_stream *stream) {
 
 static void uring_file_begin(struct io *io, uint64_t waiter_count) {
     uring_of(io)->file_waiter_count = waiter_count;
-    io_uring_ring__enter(uring_of(io), false, 0);
+    io_uring_ring__enter(uring_of(io), 0, 0);
 }
 
 static void uring_file_submit(struct io *io, struct io_file_op *op) {
@@ -193,7 +197,7 @@ static void uring_close(struct io *io) {
     must(link_is_empty(&u->listeners) && link_is_empty(&u->closed));
     /* Descriptors handed to the kernel for closing are closed when this returns. */
     if (io_uring_ring__is_due(u))
-        io_uring_ring__enter(u, false, 0);
+        io_uring_ring__enter(u, 0, 0);
     uring_free(u);
 }
 
@@ -202,6 +206,7 @@ static const struct io_ops uring_ops = {
     .has_sockets = true,
     .close = uring_close,
     .poll = uring_poll,
+    .poll_many = uring_poll_many,
     .dispatch = uring_dispatch,
     .wake = uring_wake,
     .fresh_ns = uring_fresh_ns,

@@ -45,7 +45,7 @@ void io_uring_accept__stop(struct uring *u, struct io_listener *listener) {
     /* Entered at once: the caller may close the socket and bind its address again. */
     io_uring_ring__cancel(u, io_uring_ring__user_data(u, URING_ACCEPT, l->slot),
                           (uint64_t)URING_CANCEL << 56 | l->slot);
-    io_uring_ring__enter(u, false, 0);
+    io_uring_ring__enter(u, 0, 0);
     if (l->retry_at_ns != 0)
         u->retry_count--;
     io_uring_ring__free_slot(u, l->slot); /* I2 */

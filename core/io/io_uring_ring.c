@@ -165,7 +165,7 @@ ATTR_COLD static void spill(struct uring *u) {
     u->reaped = head;
 }
 
-void io_uring_ring__enter(struct uring *u, bool wait, int64_t timeout_ns) {
+void io_uring_ring__enter(struct uring *u, unsigned wait_count, int64_t timeout_ns) {
     io_uring_recv__publish(u);
     struct io_uring_sq *sq = &u->ring->sq;
     struct __kernel_timespec ts = {.tv_sec = timeout_ns / 1000000000, .tv_nsec = timeout_ns % 1000000000};
@@ -177,7 +177,7 @@ void io_uring_ring__enter(struct uring *u, bool wait, int64_t timeout_ns) {
         io_uring_smp_store_release(sq->ktail, sq->sqe_tail);
         unsigned to_submit = sq->sqe_tail - *sq->khead;
         u->base.syscalls++;
-        int result = io_uring_enter2((unsigned)u->ring->enter_ring_fd, to_submit, wait, flags,
+        int result = io_uring_enter2((unsigned)u->ring->enter_ring_fd, to_submit, wait_count, flags,
                                      (sigset_t *)&arg, sizeof arg);
         must(result >= 0 || result == -ETIME || result == -EINTR || result == -EAGAIN || result == -EBUSY);
         bool overflow = (IO_URING_READ_ONCE(*sq->kflags) & IORING_SQ_CQ_OVERFLOW) != 0;
@@ -185,7 +185,7 @@ void io_uring_ring__enter(struct uring *u, bool wait, int64_t timeout_ns) {
             spill(u);
         if (LIKELY(!overflow && sq->sqe_tail == *sq->khead))
             break;
-        wait = false;
+        wait_count = 0;
     }
     scan(u);
 }
@@ -208,7 +208,7 @@ void io_uring_ring__submit_in_pieces(struct uring *u) {
 void io_uring_ring__reserve(struct uring *u, unsigned count) {
     const struct io_uring_sq *sq = &u->ring->sq;
     if (UNLIKELY(sq->ring_entries - (sq->sqe_tail - *sq->khead) < count))
-        io_uring_ring__enter(u, false, 0);
+        io_uring_ring__enter(u, 0, 0);
 }
 
 struct io_uring_sqe *io_uring_ring__sqe(struct uring *u, int opcode, int fd, uint64_t user_data) {

@@ -45,7 +45,7 @@ struct uring_listener;
 struct uring {
     struct io base;
     struct io_uring *ring;
-    unsigned enter_flags; /* IORING_ENTER_REGISTERED_RING where the ring fd is registered */
+    unsigned enter_flags;       /* IORING_ENTER_REGISTERED_RING where the ring fd is registered */
     uint64_t file_waiter_count; /* of an io_file_begin in this turn */
     int wake_fd;
 
@@ -91,9 +91,9 @@ struct io_uring_sqe *io_uring_ring__sqe(struct uring *u, int opcode, int fd, uin
 /* Makes room for `count` entries that must be submitted together. */
 void io_uring_ring__reserve(struct uring *u, unsigned count);
 
-/* Submits everything and, if wait is set, sleeps until a completion or the timeout (<0: none). One system call, more
+/* Submits everything and sleeps until wait_count completions or the timeout (<0: none). One system call, more
  * only if the kernel took part of the entries. */
-void io_uring_ring__enter(struct uring *u, bool wait, int64_t timeout_ns);
+void io_uring_ring__enter(struct uring *u, unsigned wait_count, int64_t timeout_ns);
 
 /* Submits all entries but the last ones, a few with each call. io_uring_ring__enter must follow. */
 void io_uring_ring__submit_in_pieces(struct uring *u);

@@ -43,7 +43,12 @@ void bucket_pool_init(struct bucket_pool *pool, void (*moved)(void *, uint64_t, 
     *pool = (struct bucket_pool){.moved = moved, .ctx = ctx};
 }
 
-static void page_free(struct bucket_pool_class *c) {
+static size_t page_bytes(void) {
+    return BUCKET_POOL_PAGE_BYTES + mem_good_size(sizeof(struct bucket_pool_page));
+}
+
+static void page_free(struct bucket_pool *pool, struct bucket_pool_class *c) {
+    pool->spare_bytes -= page_bytes();
     struct bucket_pool_page *page = c->pages[--c->page_count];
     mem_free(page->memory);
     mem_free(page);
@@ -53,13 +58,15 @@ void bucket_pool_deinit(struct bucket_pool *pool) {
     for (uint32_t i = 0; i < BUCKET_POOL_CLASSES; i++) {
         struct bucket_pool_class *c = &pool->classes[i];
         while (c->page_count > 0)
-            page_free(c);
+            page_free(pool, c);
         mem_free(c->pages);
         *c = (struct bucket_pool_class){0};
     }
+    pool->spare_bytes = 0;
 }
 
-static void page_add(struct bucket_pool_class *c) {
+static void page_add(struct bucket_pool *pool, struct bucket_pool_class *c) {
+    pool->spare_bytes += page_bytes();
     if (c->page_count == c->page_cap) {
         c->page_cap = c->page_cap ? c->page_cap * 2 : 1;
         c->pages = mem_realloc(c->pages, c->page_cap * sizeof(struct bucket_pool_page *));
@@ -92,7 +99,8 @@ struct bucket *bucket_pool_take(struct bucket_pool *pool, uint32_t bucket_count,
     uint32_t per_page = blocks_per_page(bucket_count);
     uint32_t block = c->block_count++;
     if (block / per_page == c->page_count)
-        page_add(c);
+        page_add(pool, c);
+    pool->spare_bytes -= block_bytes(bucket_count);
     c->pages[block / per_page]->owners[block % per_page] = owner;
     *block_out = block;
     return memset(bucket_pool_at(pool, bucket_count, block), 0, bytes);
@@ -108,6 +116,7 @@ void bucket_pool_put(struct bucket_pool *pool, uint32_t bucket_count, struct buc
     uint32_t per_page = blocks_per_page(bucket_count);
     must(block < c->block_count);
     uint32_t last = --c->block_count;
+    pool->spare_bytes += block_bytes(bucket_count);
     if (block != last) { /* I1 */
         uint64_t owner = c->pages[last / per_page]->owners[last % per_page];
         struct bucket *hole = bucket_pool_at(pool, bucket_count, block);
@@ -116,16 +125,9 @@ void bucket_pool_put(struct bucket_pool *pool, uint32_t bucket_count, struct buc
         pool->moved(pool->ctx, owner, hole, block);
     }
     if ((c->page_count - 1) * per_page == c->block_count) /* I2 */
-        page_free(c);
+        page_free(pool, c);
 }
 
 size_t bucket_pool_spare_bytes(const struct bucket_pool *pool) {
-    size_t spare = 0;
-    for (uint32_t i = 0; i < BUCKET_POOL_CLASSES; i++) {
-        const struct bucket_pool_class *c = &pool->classes[i];
-        uint32_t bucket_count = BUCKET_POOL_BLOCK_MIN + i * BUCKET_POOL_BLOCK_STEP;
-        spare += c->page_count * (size_t)BUCKET_POOL_PAGE_BYTES - c->block_count * block_bytes(bucket_count);
-        spare += c->page_count * mem_good_size(sizeof(struct bucket_pool_page));
-    }
-    return spare;
+    return pool->spare_bytes;
 }

@@ -29,6 +29,7 @@ struct bucket_pool_class {
 
 struct bucket_pool {
     struct bucket_pool_class classes[BUCKET_POOL_CLASSES];
+    size_t spare_bytes; /* kept up to date: under maxmemory every command asks */
     /* Called when a block was moved; must not call the pool. */
     void (*moved)(void *ctx, uint64_t owner, struct bucket *buckets, uint32_t block);
     void *ctx;

@@ -283,7 +283,7 @@ size_t keyspace_bytes(const struct keyspace *ks) {
 }
 
 size_t keyspace_table_bytes(const struct keyspace *ks) {
-    return mem_good_size(sizeof(*ks)) + ks->directory.bytes + bucket_pool_spare_bytes(&ks->env.pool);
+    return sizeof(*ks) + ks->directory.bytes + bucket_pool_spare_bytes(&ks->env.pool);
 }
 
 /* Frees an entry that has left the table, or keeps it for the next step if it is large. */

@@ -235,3 +235,20 @@ def test_eviction_keeps_used_memory_near_maxmemory(new_server, shards):
     found = info(client, "memory", "stats")
     assert int(found["Stats"]["evicted_keys"]) > 1000
     assert int(found["Memory"]["used_memory"]) < 6 * 1024 * 1024
+
+
+def test_reads_and_writes_are_counted(new_server):
+    client = new_server(shards=2).client()
+    client("CONFIG", "RESETSTAT")
+    for _ in range(10):
+        client("PING")
+    stats = info(client, "stats")["Stats"]
+    assert (stats["total_reads_processed"], stats["total_writes_processed"]) == ("11", "11")  # INFO; RESETSTAT's reply
+
+
+def test_a_database_counts_wherever_it_is_swapped_to(new_server):
+    client = new_server(shards=1).client()
+    client("SETRANGE", "big", 30 << 20, "x")
+    client("SWAPDB", 0, 15)
+    client("CONFIG", "SET", "maxmemory", "20mb")
+    assert client("SET", "k", "v").startswith("OOM")

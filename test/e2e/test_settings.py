@@ -61,23 +61,29 @@ def test_tenacity_says_how_many_keys_one_command_evicts(new_server):
     assert 1500 < evicted_by_one[100] < 2500
 
 
-def expired_in_a_while(client, effort):
-    client("FLUSHALL")
+def slices_to_expire_many(client, effort):
     client("DEBUG", "SET-ACTIVE-EXPIRE", "0")
     client("CONFIG", "SET", "active-expire-effort", effort)
-    for first in range(0, 200000, 1000):
-        client.pipeline(*[("SET", f"k{i}", "v", "PX", "1") for i in range(first, first + 1000)])
-    before = stat(client, "expired_keys")
+    client("EVAL", "for i = 1, 300000 do redis.call('SET', 'k' .. i, 'v', 'PX', 1) end", 0)
+    client("CONFIG", "RESETSTAT")
     client("DEBUG", "SET-ACTIVE-EXPIRE", "1")
-    time.sleep(0.25)
-    return stat(client, "expired_keys") - before
+    deadline = time.monotonic() + 10
+    while client("DBSIZE") > 0:
+        assert time.monotonic() < deadline
+        time.sleep(0.1)
+    assert stat(client, "expire_cycle_cpu_milliseconds") > 0
+    return stat(client, "expired_time_cap_reached_count")
+
+
+def test_expiry_that_is_behind_does_not_wait_for_the_next_tick(new_server):
+    client = new_server(shards=1, args={"enable-debug-command": "yes", "hz": "1"}).client()
+    assert slices_to_expire_many(client, 1) > 0
 
 
 def test_more_effort_finds_more_expired_keys(new_server):
     client = new_server(shards=1, args={"enable-debug-command": "yes"}).client()
-    little, much = expired_in_a_while(client, 1), expired_in_a_while(client, 10)
-    assert little > 0
-    assert much > 1.4 * little, (little, much)  # some nine times as many, where nothing else wants the core
+    little, much = slices_to_expire_many(client, 1), slices_to_expire_many(client, 10)
+    assert little > 1.4 * much, (little, much)  # ten times as many, where nothing else wants the core
 
 
 def test_directives_without_effect_are_named_at_the_start(new_server):
