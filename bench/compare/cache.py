@@ -17,6 +17,7 @@ from lib import doc, host, load, subject  # noqa: E402
 CASES = {
     "keys live a second": ("SET __key__ __data__ PX 1000", []),
     "64 MB, allkeys-lru": ("SET __key__ __data__", ["--maxmemory", "64mb", "--maxmemory-policy", "allkeys-lru"]),
+    "64 MB, volatile-lru": ("SET __key__ __data__ EX 1000", ["--maxmemory", "64mb", "--maxmemory-policy", "volatile-lru"]),
 }
 
 

@@ -5,6 +5,9 @@
  * best candidates of earlier samples brings that close to the true order, because what was nearly chosen last time is
  * compared again with fresh samples.
  *
+ * In a large table each sample is two misses of the cache. So some forty are taken at once, for the next eight victims:
+ * all keys of five buckets, which have nothing in common but bits of their hashes, and are fetched together.
+ *
  * I1  The pool is ascending by score and holds each hash once.
  * I2  The pool holds hashes, not entries: an entry may have gone, moved, or been used since. A candidate is looked up
  *     and its score computed again before it is given up; if it has become younger it is dropped from the pool.
@@ -19,7 +22,11 @@
 #define EVICT_CLOCK_MASK  0xffffffu
 #define EVICT_MINUTE_MASK 0xffffu
 
-enum { EVICT_TRIES_MAX = 8 /* rounds of sampling until nothing is said to be there */ };
+enum {
+    EVICT_TRIES_MAX = 8,         /* rounds of sampling until nothing is said to be there */
+    EVICT_BY_BUCKETS_MIN = 1024, /* keys to choose from */
+    EVICT_BY_BUCKETS_SHARE = 16, /* which are at least one in so many */
+};
 
 static const char *const policy_names[EVICT_POLICY_COUNT] = {
     [EVICT_NOEVICTION] = "noeviction",           [EVICT_ALLKEYS_LRU] = "allkeys-lru",
@@ -159,11 +166,38 @@ static struct evict_victim victim_of(const struct keyspace *ks, struct entry *e,
     return (struct evict_victim){e, keyspace_hash(ks, entry_key(e)), score_of(e, rules)};
 }
 
+/* Looks at as many keys as a victim is to be chosen from, unless that was done ahead. */
+static void pool_fill(const struct keyspace *ks, struct evict_pool *pool, const struct evict_rules *rules,
+                      struct rng *rng) {
+    bool is_volatile = evict_policy_is_volatile(rules->policy);
+    size_t eligible = is_volatile ? ks->expiring : ks->count;
+    bool is_by_buckets = eligible >= EVICT_BY_BUCKETS_MIN && eligible >= ks->count / EVICT_BY_BUCKETS_SHARE;
+    if (pool->count == 0)
+        pool->sampled = 0;
+    while (pool->sampled < rules->samples) {
+        uint32_t before = pool->sampled;
+        struct entry *entries[KEYSPACE_SAMPLE_MAX];
+        unsigned count = is_by_buckets ? keyspace__sample(ks, rng, is_volatile, entries) : 0;
+        if (count == 0)
+            entries[count++] = sample_one(ks, rules, rng);
+        for (unsigned i = 0; i < count; i++) {
+            if (is_volatile && !entry_has_expire(entries[i])) /* only fields of it expire */
+                continue;
+            pool->sampled++;
+            uint64_t score = score_of(entries[i], rules);
+            if (pool->count < EVICT_POOL_MAX || score > pool->best[0].score)
+                pool_add(pool, keyspace_hash(ks, entry_key(entries[i])), score);
+        }
+        is_by_buckets = is_by_buckets && pool->sampled > before; /* or this might never end */
+    }
+}
+
 /* The best candidate that is still what it was; worse ones stay for the next time. */
 static struct evict_victim pool_take(const struct keyspace *ks, struct evict_pool *pool,
                                      const struct evict_rules *rules) {
     while (pool->count > 0) {
         struct evict_candidate best = pool->best[--pool->count];
+        pool->sampled = pool->sampled > rules->samples ? pool->sampled - rules->samples : 0;
         struct entry *e = keyspace__find_hash(ks, best.hash);
         if (!e || (evict_policy_is_volatile(rules->policy) && !entry_has_expire(e)))
             continue;
@@ -188,10 +222,7 @@ struct evict_victim evict_pick(struct keyspace *ks, struct evict_pool *pool, con
         pool->policy = policy;
     }
     for (uint32_t round = 0; round < EVICT_TRIES_MAX; round++) {
-        for (uint32_t i = 0; i < rules->samples; i++) {
-            struct entry *e = sample_one(ks, rules, rng);
-            pool_add(pool, keyspace_hash(ks, entry_key(e)), score_of(e, rules));
-        }
+        pool_fill(ks, pool, rules, rng);
         struct evict_victim victim = pool_take(ks, pool, rules);
         if (victim.entry)
             return victim;

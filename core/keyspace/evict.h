@@ -84,6 +84,7 @@ struct evict_candidate {
 struct evict_pool {
     struct evict_candidate best[EVICT_POOL_MAX]; /* ascending by score */
     uint32_t count;
+    uint32_t sampled;         /* keys that were looked at ahead, for the next victims */
     enum evict_policy policy; /* the one that the scores were made under */
 };
 

@@ -43,3 +43,10 @@ void keyspace__note_expiry(struct keyspace *ks, const struct directory_spot *spo
 
 /* Some entry with that hash, or NULL. */
 struct entry *keyspace__find_hash(const struct keyspace *ks, uint64_t hash);
+
+enum { KEYSPACE_SAMPLE_BUCKETS = 5, KEYSPACE_SAMPLE_MAX = KEYSPACE_SAMPLE_BUCKETS * BUCKET_SLOTS };
+
+/* The entries of some random buckets, or those of them of which something expires; their memory is on its way. Each
+ * has the same chance, but for those in a stash. Returns how many they are: perhaps none. */
+unsigned keyspace__sample(const struct keyspace *ks, struct rng *rng, bool expiring,
+                          struct entry *entries_out[KEYSPACE_SAMPLE_MAX]);

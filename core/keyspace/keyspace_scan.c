@@ -135,6 +135,37 @@ struct entry *keyspace_random_expiring(const struct keyspace *ks, struct rng *rn
     return choose_by_search(ks, rng, true);
 }
 
+static const struct bucket *choose_bucket(const struct keyspace *ks, struct rng *rng) {
+    uint32_t depth_max = directory_depth(&ks->directory);
+    for (uint32_t draw = 1;; draw++) {
+        uint64_t ref = directory_ref(&ks->directory, rng_next(rng));
+        uint32_t count = segment_ref_bucket_count(ref);
+        if (draw == KEYSPACE_CHOICES_MAX ||
+            accept(rng, count, segment_ref_depth(ref), SEGMENT_BUCKETS_MAX, depth_max))
+            return segment_ref_buckets(ref) + rng_below(rng, count);
+    }
+}
+
+unsigned keyspace__sample(const struct keyspace *ks, struct rng *rng, bool expiring,
+                          struct entry *entries_out[KEYSPACE_SAMPLE_MAX]) {
+    const struct bucket *buckets[KEYSPACE_SAMPLE_BUCKETS];
+    for (unsigned i = 0; i < KEYSPACE_SAMPLE_BUCKETS; i++)
+        buckets[i] = choose_bucket(ks, rng);
+    for (unsigned i = 0; i < KEYSPACE_SAMPLE_BUCKETS; i++)
+        prefetch_line(buckets[i]);
+    unsigned count = 0;
+    for (unsigned i = 0; i < KEYSPACE_SAMPLE_BUCKETS; i++) {
+        for (unsigned slot = 0; slot < BUCKET_SLOTS; slot++) {
+            uint64_t word = bucket_word(buckets[i], slot);
+            entries_out[count] = bucket_word_entry(word);
+            count += expiring ? bucket_word_expiring(word) : word != 0;
+        }
+    }
+    for (unsigned i = 0; i < count; i++)
+        prefetch_line(entries_out[i]);
+    return count;
+}
+
 struct keyspace_wanted {
     uint64_t hash;
     struct entry *found;
@@ -149,8 +180,15 @@ static void wanted_visit(void *ctx, struct entry *e, uint64_t hash) {
 struct entry *keyspace__find_hash(const struct keyspace *ks, uint64_t hash) {
     struct directory_spot spot = directory_open(&ks->directory, hash);
     const struct segment *s = &spot.segment;
+    uint32_t place = segment_place(hash, s->depth);
+    uint32_t home = segment_home(place, s->bucket_count);
+    const struct entry *e =
+        bucket_guess(&s->buckets[home], bucket_match(&s->buckets[home], (uint8_t)place), place);
+    if (e == NULL)
+        e = segment_guess_strayed(s->buckets, s->bucket_count, home, place);
+    if (e != NULL && keyspace_hash(ks, entry_key(e)) == hash)
+        return (struct entry *)(uintptr_t)e;
     struct keyspace_wanted wanted = {hash, NULL};
-    segment_each_at_home(s, segment_home(segment_place(hash, s->depth), s->bucket_count), &ks->env,
-                         wanted_visit, &wanted);
+    segment_each_at_home(s, home, &ks->env, wanted_visit, &wanted);
     return wanted.found;
 }

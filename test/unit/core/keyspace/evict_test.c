@@ -152,6 +152,25 @@ Test(evict, volatile_policies_touch_expiring_entries_only) {
     }
 }
 
+/* Many enough to be sampled by buckets at first, and one by one in the end. */
+Test(evict, every_expiring_entry_of_a_large_table_is_found_and_no_other) {
+    enum { KEYS = 20000, ONE_IN = 4 };
+    struct keyspace *ks = keyspace_new(&(struct keyspace_options){.hash_seed = 14});
+    for (size_t id = 0; id < KEYS; id++)
+        put(ks, id, id % ONE_IN ? ENTRY_NO_EXPIRE : 2000000000);
+    struct rng rng;
+    rng_init(&rng, 4);
+    struct evict_rules rules = rules_of(EVICT_VOLATILE_LRU, 1000000000);
+    struct evict_pool pool = {0};
+    for (size_t i = 0; i < KEYS / ONE_IN; i++) {
+        struct evict_victim victim = evict_pick(ks, &pool, &rules, &rng);
+        cr_assert(victim.entry != NULL && entry_has_expire(victim.entry));
+        cr_assert(keyspace_delete(ks, entry_key(victim.entry), victim.hash));
+    }
+    cr_assert_null(evict_pick(ks, &pool, &rules, &rng).entry);
+    keyspace_free(ks);
+}
+
 Test(evict, a_candidate_that_was_used_meanwhile_is_spared) {
     struct keyspace *ks = keyspace_new(&(struct keyspace_options){.hash_seed = 13});
     struct rng rng;
