@@ -150,7 +150,8 @@ const struct command *admission_check(struct shard *shard, struct conn *conn,
     if (UNLIKELY(command->id == COMMAND_PING) && !admission_save(shard, true, error))
         return NULL;
     uint32_t flags = multi_flags(conn, command);
-    if (UNLIKELY(shard->engine.config->maxmemory != 0) && !(flags & CMD_DENYOOM))
+    if (UNLIKELY(shard->engine.config->maxmemory != 0) && !(flags & CMD_DENYOOM) &&
+        !evict_loop_is_spared(shard))
         evict_loop_keep(shard); /* so that what goes is told before the command's reply */
     return admission_again(shard, flags, error) ? command : NULL;
 }

@@ -4,7 +4,10 @@
  * one load. A shard evicts only its own keys. When the process is over the limit, each shard that gets a write evicts
  * until the sum fits or some keys are gone (maxmemory-eviction-tenacity says how many); then the command runs anyway
  * if the shard could go on evicting, or is within its own share, so that one shard is not emptied because another is
- * large. */
+ * large.
+ *
+ * A shard with busy clients is the first to see what their commands have added elsewhere, and would pay for it with its
+ * own keys until it has none. So one that has less than its share leaves a small excess to the others. */
 #include "shards/evict_loop.h"
 
 #include "core/exec/key_view.h"
@@ -17,6 +20,8 @@ enum {
     EVICT_TENACITY_FULL = 100,
     EVICT_LOOP_PIECES = 1024, /* of large values that are being freed, in place of one key */
     EVICT_LOOP_GROWTH_BYTES = 64 * 1024,
+    EVICT_LOOP_LACK_PART = 4,    /* of what a shard lacks of its share: the excess that it leaves to others */
+    EVICT_LOOP_EXCESS_PART = 64, /* of maxmemory: but no more */
 };
 
 void evict_loop_publish(struct shard *shard) {
@@ -101,29 +106,44 @@ static bool evict_loop_some(struct shard *shard, uint64_t limit) {
     return has_victims;
 }
 
+bool evict_loop_is_spared(struct shard *shard) {
+    uint64_t limit = shard->engine.config->maxmemory;
+    uint64_t share = limit / shard->server->shard_count;
+    evict_loop_publish(shard);
+    if (shard->published_bytes >= share)
+        return false;
+    uint64_t excess = (share - shard->published_bytes) / EVICT_LOOP_LACK_PART;
+    uint64_t excess_max = limit / EVICT_LOOP_EXCESS_PART;
+    return evict_loop_fits(shard, limit + (excess < excess_max ? excess : excess_max));
+}
+
 bool evict_loop_make_room(struct shard *shard) {
     uint64_t limit = shard->engine.config->maxmemory;
     if (LIKELY(limit == 0) || evict_loop_fits(shard, limit))
         return true;
     if (shard->engine.evict.policy == EVICT_NOEVICTION)
         return false;
+    if (evict_loop_is_spared(shard))
+        return true;
     bool has_victims = evict_loop_some(shard, limit);
     return evict_loop_fits(shard, limit) || has_victims ||
            shard->published_bytes <= limit / shard->server->shard_count;
 }
 
 static bool evict_loop_may_remove(const struct shard *shard) {
-    return shard->engine.config->maxmemory != 0 && shard->pause.until_ms == 0 &&
+    return shard->engine.config->maxmemory != 0 && shard->engine.evict.policy != EVICT_NOEVICTION &&
+           shard->pause.until_ms == 0 &&
            !atomic_load_explicit(&shard->server->is_loading, memory_order_acquire);
 }
 
 void evict_loop_keep(struct shard *shard) {
-    if (evict_loop_may_remove(shard))
-        (void)evict_loop_make_room(shard);
+    uint64_t limit = shard->engine.config->maxmemory;
+    if (evict_loop_may_remove(shard) && !evict_loop_fits(shard, limit))
+        (void)evict_loop_some(shard, limit);
 }
 
 bool evict_loop_is_stuck(struct shard *shard) {
     uint64_t limit = shard->engine.config->maxmemory;
-    return evict_loop_may_remove(shard) && shard->engine.evict.policy != EVICT_NOEVICTION &&
-           !evict_loop_fits(shard, limit) && !evict_loop_some(shard, limit) && !evict_loop_fits(shard, limit);
+    return evict_loop_may_remove(shard) && !evict_loop_fits(shard, limit) && !evict_loop_is_spared(shard) &&
+           !evict_loop_some(shard, limit) && !evict_loop_fits(shard, limit);
 }

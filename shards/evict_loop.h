@@ -19,7 +19,10 @@ bool evict_loop_make_room(struct shard *shard);
  * loading). */
 void evict_loop_keep(struct shard *shard);
 
-/* Does as evict_loop_keep; true if it is still too much, and this shard has nothing that may be evicted. */
+/* True if commands need not make this shard evict: it has less than its share, and the excess is small. */
+bool evict_loop_is_spared(struct shard *shard);
+
+/* Does as evict_loop_keep unless spared; true if it is still too much, and nothing here may be evicted. */
 bool evict_loop_is_stuck(struct shard *shard);
 
 /* Publishes this shard's accounted bytes; once a turn. */
