@@ -53,6 +53,16 @@ def is_known(command, ours, theirs):
     return str(ours).startswith("ERR value is out of range, value must between") and str(-INT64) in text
 
 
+def timeless(command, result):
+    """Without how long entries have been pending: a millisecond may end between two commands, or not."""
+    reply, digest = result
+    if command[0] != "XPENDING" or not isinstance(reply, list):
+        return result
+    if command[3] == "IDLE" and command[4].isdigit() and 0 < int(command[4]) < 60000:
+        return "whichever are that old", digest
+    return [[entry, consumer, deliveries] for entry, consumer, _idle_ms, deliveries in reply], digest
+
+
 def cells():
     for before, templates in COMMANDS.items():
         for template in templates:
@@ -78,6 +88,7 @@ def test_numbers_at_the_edges(new_server, shards):
     with redis_server({"enable-debug-command": "yes"}) as redis:
         theirs, commands = play(redis, table)
     ours, _ = play(new_server(shards=shards, args={"enable-debug-command": "yes"}), table)
+    ours, theirs = map(timeless, commands, ours), map(timeless, commands, theirs)
     found = [f"{quote(command)}\n    Redis:  {b}\n    Basalt: {a}" for command, a, b in zip(commands, ours, theirs)
              if a != b and (a[0] == b[0] or not is_known(command, a[0], b[0]))]
     assert not found, f"{len(found)} of {len(table)} differ:\n" + "\n".join(found)
