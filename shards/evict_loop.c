@@ -147,3 +147,9 @@ bool evict_loop_is_stuck(struct shard *shard) {
     return evict_loop_may_remove(shard) && !evict_loop_fits(shard, limit) && !evict_loop_is_spared(shard) &&
            !evict_loop_some(shard, limit) && !evict_loop_fits(shard, limit);
 }
+
+bool evict_loop_step(struct shard *shard) {
+    uint64_t limit = shard->engine.config->maxmemory;
+    return evict_loop_may_remove(shard) && !evict_loop_fits(shard, limit) &&
+           shard->published_bytes > limit / shard->server->shard_count && evict_loop_one(shard);
+}

@@ -19,6 +19,10 @@ bool evict_loop_make_room(struct shard *shard);
  * loading). */
 void evict_loop_keep(struct shard *shard);
 
+/* For the background: evicts one key if memory is too much and this shard has more than its share. False: it is not
+ * so, or nothing may be evicted. */
+bool evict_loop_step(struct shard *shard);
+
 /* True if commands need not make this shard evict: it has less than its share, and the excess is small. */
 bool evict_loop_is_spared(struct shard *shard);
 

@@ -80,7 +80,7 @@ static bool loop_await_replies(struct shard *shard) {
 /* The time until the next tick or timer. Timers count in milliseconds of the wall clock, as of the last look at it. */
 static int64_t loop_wait_ns(const struct shard *shard) {
     int64_t now_ns = io_fresh_ns(shard->io);
-    int64_t at_ns = shard->next_expiry_ns;
+    int64_t at_ns = shard->next_removal_ns;
     int64_t timer_ms = waiting_next_ms(&shard->waiting) - shard->engine.now_ms;
     if (timer_ms < LOOP_TIMER_MAX_MS && io_now_ns(shard->io) + timer_ms * 1000000 < at_ns)
         at_ns = io_now_ns(shard->io) + timer_ms * 1000000;
@@ -189,8 +189,8 @@ void loop_turn(struct shard *shard, bool may_sleep) {
     loop_exchange(shard);
     if (io_now_ns(shard->io) >= shard->next_tick_ns)
         tick(shard);
-    else if (io_now_ns(shard->io) >= shard->next_expiry_ns)
-        tick_expire(shard);
+    else if (io_now_ns(shard->io) >= shard->next_removal_ns)
+        tick_remove_keys(shard);
     if (coalesce_is_due(&shard->coalesce, io_now_ns(shard->io)))
         loop_plan_coalescing(shard);
     loop_serve_waiters(shard);

@@ -131,7 +131,7 @@ struct shard {
     uint64_t ticks;
     uint64_t turn;
     int64_t next_tick_ns;
-    int64_t next_expiry_ns; /* of a slice of active expiry; next_tick_ns at the latest */
+    int64_t next_removal_ns; /* of tick_remove_keys; next_tick_ns at the latest */
     struct coalesce coalesce;
     bool has_awaited;     /* replies of other shards, in vain: it may sleep */
     bool is_cron_paused;  /* DEBUG PAUSE-CRON 1 */

@@ -2,7 +2,7 @@
  *
  * Active expiry runs in slices. While keys are left that are due, the next slice does not wait for a tick, but only so
  * long that expiry has a quarter of the time: else a cache would get keys faster than it loses them. A database that
- * has nothing due costs one comparison.
+ * has nothing due costs one comparison. What is left of a slice evicts, where maxmemory has been lowered.
  *
  * Idle clients are looked for in slices, a part of the list each tick, so that ten thousand connections never cost a
  * pause; each then is as busy as it was a second ago, or quiet and gives its spare buffers back. */
@@ -19,9 +19,10 @@
 #include "shards/shutdown.h"
 
 enum {
-    TICK_EXPIRE_SLICE_NS = 500 * 1000, /* times active-expire-effort */
-    TICK_EXPIRE_REST_NS = 3 * TICK_EXPIRE_SLICE_NS,
-    TICK_CLIENTS_MIN = 50, /* looked at in a tick; more when a second's ticks would not reach all */
+    TICK_SLICE_NS = 500 * 1000, /* times active-expire-effort */
+    TICK_REST_NS = 3 * TICK_SLICE_NS,
+    TICK_EVICTIONS_MAX = 1024, /* tries in a slice */
+    TICK_CLIENTS_MIN = 50,     /* looked at in a tick; more when a second's ticks would not reach all */
     TICK_CLIENTS_MAX = 1000,
     TICK_QUIET_MS = 2000, /* silence after which a client's buffers are freed */
 };
@@ -63,15 +64,9 @@ static bool tick_may_expire(void *ctx, uint64_t hash) {
     return !locks_is_locked(&t->shard->locks, hash);
 }
 
-void tick_expire(struct shard *shard) {
-    shard->next_expiry_ns = shard->next_tick_ns;
-    if (shard->is_cron_paused || shard->pause.until_ms != 0 || shard->engine.is_active_expiry_off ||
-        atomic_load_explicit(&shard->server->is_loading, memory_order_acquire))
-        return;
-    int64_t begun_ns = io_fresh_ns(shard->io);
-    int64_t slice_ns = (int64_t)TICK_EXPIRE_SLICE_NS * shard->engine.config->active_expire_effort;
-    struct tick_expiry t = {
-        .shard = shard, .x = {.engine = &shard->engine}, .deadline_ns = begun_ns + slice_ns};
+/* True: time was over first. */
+static bool tick_expire(struct shard *shard, int64_t begun_ns, int64_t deadline_ns) {
+    struct tick_expiry t = {.shard = shard, .x = {.engine = &shard->engine}, .deadline_ns = deadline_ns};
     for (t.db = 0; t.db < shard->engine.db_count; t.db++) {
         struct keyspace *ks = engine_find_db(&shard->engine, t.db);
         if (!ks || expire_next_ms(ks) > shard->engine.now_ms)
@@ -88,8 +83,22 @@ void tick_expire(struct shard *shard) {
     latency_note(shard, LATENCY_EXPIRE_CYCLE, (uint64_t)(end_ns - begun_ns) / 1000000);
     shard->stats.expiry_ns += (uint64_t)(end_ns - begun_ns);
     shard->stats.expiry_overruns += t.is_over;
-    if (t.is_over && end_ns + TICK_EXPIRE_REST_NS < shard->next_tick_ns)
-        shard->next_expiry_ns = end_ns + TICK_EXPIRE_REST_NS;
+    return t.is_over;
+}
+
+void tick_remove_keys(struct shard *shard) {
+    shard->next_removal_ns = shard->next_tick_ns;
+    if (shard->is_cron_paused || shard->pause.until_ms != 0 ||
+        atomic_load_explicit(&shard->server->is_loading, memory_order_acquire))
+        return;
+    int64_t begun_ns = io_fresh_ns(shard->io);
+    int64_t deadline_ns = begun_ns + (int64_t)TICK_SLICE_NS * shard->engine.config->active_expire_effort;
+    bool is_behind = !shard->engine.is_active_expiry_off && tick_expire(shard, begun_ns, deadline_ns);
+    for (unsigned count = 1; !is_behind && evict_loop_step(shard); count++)
+        is_behind = count == TICK_EVICTIONS_MAX || io_fresh_ns(shard->io) >= deadline_ns;
+    int64_t again_ns = io_fresh_ns(shard->io) + TICK_REST_NS;
+    if (is_behind && again_ns < shard->next_tick_ns)
+        shard->next_removal_ns = again_ns;
 }
 
 static bool tick_client_is_idle(const struct shard *shard, const struct conn *conn) {
@@ -139,7 +148,7 @@ void tick(struct shard *shard) {
     int64_t period_ns = 1000000000 / hz;
     shard->next_tick_ns = io_now_ns(shard->io) + period_ns;
     bool is_loading = atomic_load_explicit(&shard->server->is_loading, memory_order_acquire);
-    tick_expire(shard);
+    tick_remove_keys(shard);
     if (!shard->is_cron_paused) {
         tick_clients(shard, hz);
         evict_loop_keep(shard);

@@ -6,5 +6,5 @@ struct shard;
 /* Runs the periodic work that is due and sets the time of the next tick. */
 void tick(struct shard *shard);
 
-/* A slice of active expiry; sets the time of the next one. Each tick begins with one. */
-void tick_expire(struct shard *shard);
+/* A slice of active expiry and eviction; sets the time of the next one. Each tick begins with one. */
+void tick_remove_keys(struct shard *shard);

@@ -1,12 +1,28 @@
 """A full cache keeps as many keys on the shard of its only client as on the others."""
 
 import re
+import time
+
+
+def assert_even(client):
+    keys = [int(count) for count in re.findall(rb"clients=\d+,keys=(\d+)", client("INFO", "threads"))]
+    assert len(keys) == 4
+    assert min(keys) > sum(keys) / 4 * 0.6, keys
 
 
 def test_the_shard_of_a_busy_client_keeps_its_share(new_server):
     client = new_server(shards=4, args={"maxmemory": "32mb", "maxmemory-policy": "allkeys-lru"}).client()
     for i in range(4000):
         assert client("SETRANGE", f"key:{i}", 70000, "x") == 70001
-    keys = [int(count) for count in re.findall(rb"clients=\d+,keys=(\d+)", client("INFO", "threads"))]
-    assert len(keys) == 4
-    assert min(keys) > sum(keys) / 4 * 0.6, keys
+    assert_even(client)
+
+
+def test_a_much_lower_limit_is_reached_without_traffic(new_server):
+    client = new_server(shards=4, args={"enable-debug-command": "yes", "maxmemory-policy": "allkeys-lru"}).client()
+    client("DEBUG", "POPULATE", 300000, "key", 100)
+    client("CONFIG", "SET", "maxmemory", "10mb")
+    deadline = time.monotonic() + 10
+    while client("DBSIZE") > 100000:
+        assert time.monotonic() < deadline
+        time.sleep(0.1)
+    assert_even(client)
