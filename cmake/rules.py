@@ -119,6 +119,17 @@ def read_head(source, head, start, end):
 # ---- rules over the source text: each yields (path, line, message)
 
 
+TOP_LEVEL = ("core", "shards", "net", "persist", "cluster", "bench", "test", "cmake", "docs", "findings", "CMakeLists.txt",
+             "CMakePresets.json", "README.md", "CHANGELOG.md", "LICENSE")
+
+
+def rule_top_level(tree):
+    """The top level holds only the listed entries and dotfiles."""
+    for entry in sorted({source.path.split("/")[0] for source in tree}):
+        if entry not in TOP_LEVEL and not entry.startswith("."):
+            yield entry, 1, "is not an allowed top-level entry: move it into an existing directory"
+
+
 def rule_file_size(tree):
     """A file has at most 800 lines."""
     for source in tree:
@@ -314,7 +325,8 @@ def rule_links(tree, root=None):
                     yield source.path, source.line_of(match.start()), f"the link to {match[1]} leads nowhere"
 
 
-RULES = [rule_file_size, rule_function_size, rule_comment_width, rule_prefix, rule_includes, rule_atomics, rule_calls, rule_prefetch,
+RULES = [rule_top_level,
+         rule_file_size, rule_function_size, rule_comment_width, rule_prefix, rule_includes, rule_atomics, rule_calls, rule_prefetch,
          rule_markers, rule_paths, rule_opening, rule_typedefs, rule_dead_headers, rule_links]
 
 

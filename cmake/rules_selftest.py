@@ -12,6 +12,9 @@ LONG_BODY = "    x++;\n" * 75
 
 # rule, path, text, expected number of findings
 CASES = [
+    (rules.rule_top_level, "scripts/a.sh", "", 1),
+    (rules.rule_top_level, "findings/a.sh", "", 0),
+    (rules.rule_top_level, ".ci/run", "", 0),
     (rules.rule_file_size, "core/ds/a.c", THEORY * 801, 1),
     (rules.rule_file_size, "core/ds/a.c", THEORY * 800, 0),
     (rules.rule_function_size, "core/ds/a.c", "int a_f(int x) {\n" + LONG_BODY + "}\n", 1),
