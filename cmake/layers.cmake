@@ -19,7 +19,7 @@ function(add_layer dir)
         file(CREATE_LINK ${CMAKE_SOURCE_DIR}/${granted} ${root}/${granted} SYMBOLIC)
     endforeach()
 
-    file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/${dir}/*.c)
+    file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/${dir}/*.c)
     foreach(file ${arg_EXCEPT})
         list(REMOVE_ITEM sources ${CMAKE_SOURCE_DIR}/${dir}/${file})
     endforeach()

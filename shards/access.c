@@ -3,7 +3,7 @@
  * A container without a known subcommand is let through: it does nothing but say so. */
 #include "shards/access.h"
 
-#include "core/cmd/sort_plan.h"
+#include "core/cmd/generic/sort_plan.h"
 #include "net/conn_user.h"
 #include "shards/access_log.h"
 #include "shards/output_limit.h"

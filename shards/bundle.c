@@ -7,7 +7,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
-#include "core/cmd/sort_plan.h"
+#include "core/cmd/generic/sort_plan.h"
 #include "shards/himport.h"
 #include "shards/server.h"
 #include "shards/watch.h"

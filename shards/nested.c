@@ -12,7 +12,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
-#include "core/cmd/sort_plan.h"
+#include "core/cmd/generic/sort_plan.h"
 #include "core/exec/lent.h"
 #include "shards/bundle.h"
 #include "shards/cycles.h"

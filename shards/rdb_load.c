@@ -6,7 +6,7 @@
 
 #include "core/base/crc64.h"
 #include "core/base/keyhash.h"
-#include "core/cmd/cmd_dump.h"
+#include "core/cmd/generic/cmd_dump.h"
 
 #include <inttypes.h>
 #include <stdio.h>

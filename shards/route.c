@@ -9,7 +9,7 @@
 #include "shards/route.h"
 
 #include "core/base/keyhash.h"
-#include "core/cmd/sort_plan.h"
+#include "core/cmd/generic/sort_plan.h"
 #include "shards/admission.h"
 #include "shards/evict_loop.h"
 #include "shards/fanout.h"

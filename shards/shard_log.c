@@ -19,7 +19,7 @@
 #include "shards/shard_log.h"
 
 #include "core/base/mem.h"
-#include "core/cmd/sort_plan.h"
+#include "core/cmd/generic/sort_plan.h"
 #include "shards/fanout.h"
 #include "shards/planted.h"
 #include "shards/run.h"

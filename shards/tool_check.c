@@ -5,7 +5,7 @@
 #include "shards/tool_check.h"
 
 #include "core/base/mem.h"
-#include "core/cmd/cmd_dump.h"
+#include "core/cmd/generic/cmd_dump.h"
 #include "persist/aof_cut.h"
 #include "persist/redis_files.h"
 #include "persist/redis_log.h"

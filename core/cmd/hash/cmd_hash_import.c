@@ -1,0 +1,27 @@
+/* cmd_hash_import.c: HIMPORT SET, a whole hash of fields that the client has named before.
+ *
+ * The names belong to the connection (net/fieldsets.h), the key to a shard. On its way the command is given the names
+ * (shards/himport.h), so what arrives here is
+ *
+ *     HIMPORT SET key fieldset field value [field value ...]
+ *
+ * Whatever the key was is replaced, with its time to live, as SET does. */
+#include "core/cmd/hash/cmd_hash.h"
+
+void cmd_himport_set(struct exec *x) {
+    struct key_view kv;
+    (void)key_open_write(x, x->argv[2], &kv);
+    struct hash_limits limits = cmd_hash_limits(&kv);
+    struct entry *e = hash_new_entry(kv.key);
+    hash_expect(e, &limits, (size_t)(x->argc - 4) / 2);
+    for (int i = 4; i < x->argc; i += 2)
+        if (UNLIKELY(hash_put(e, &limits, x->argv[i], x->argv[i + 1], HASH_NO_EXPIRE) == HASH_NO_MEMORY)) {
+            entry_free(e);
+            cmd_reply_no_memory(x);
+            return;
+        }
+    key_put(&kv, e);
+    resp_ok(x->out);
+    cmd_effect_whole(&kv);
+    exec_event(&kv, EVENT_HASH, "hset");
+}
