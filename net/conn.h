@@ -13,7 +13,7 @@
 #include "core/acl/acl_users.h"
 #include "core/base/buf.h"
 #include "core/config/config.h"
-#include "core/ds/chains.h"
+#include "core/ds/hashtable.h"
 #include "core/io/io.h"
 #include "core/resp/resp_parse.h"
 #include "net/out_queue.h"
@@ -163,9 +163,9 @@ enum {
 struct conn {
     struct io_stream stream;
     struct conn_host *host;
-    struct link all_link;      /* every connection of the shard */
-    struct chain_node id_node; /* the same, by number; in the table from the accept to conn_close */
-    struct link output_link;   /* host->with_output */
+    struct link all_link;          /* every connection of the shard */
+    struct hashtable_node id_node; /* the same, by number; in the table from the accept to conn_close */
+    struct link output_link;       /* host->with_output */
     struct link paused_link;  /* shard's lists of connections whose input waits (CLIENT PAUSE) or may go on */
     struct link monitor_link; /* shard's connections that MONITOR */
 

@@ -16,11 +16,11 @@
  *       the very connection whose command it is, is late: it waits until that has been read. */
 #include "net/conn_read.h"
 
-#include "core/resp/resp_plain.h"
+#include "core/resp/resp_parse_fast.h"
 
 enum { QUERY_KEEP_BYTES = 32 * 1024 };
 
-_Static_assert((int)RESP_PLAIN_ARGS_MAX <= (int)CONN_WINDOW_ARGC_MAX,
+_Static_assert((int)RESP_PARSE_FAST_ARGS_MAX <= (int)CONN_WINDOW_ARGC_MAX,
                "a window has room for the next command");
 
 static void conn_read_too_much(struct conn *conn) {
@@ -55,7 +55,7 @@ static void conn_read_protocol_error(struct conn *conn) {
     conn_close_after_reply(conn, CONN_CLOSED_BY_PROTOCOL);
 }
 
-/* Parses what resp_take_plain has refused. The arguments are in args if the command remains valid while others are
+/* Parses what resp_parse_fast has refused. The arguments are in args if the command remains valid while others are
  * parsed: not an inline one, whose words lie in the parser's scratch, nor one with many arguments. */
 static enum resp_status conn_read_other(struct conn *conn, struct bytes data, struct bytes *args,
                                         struct conn_request *r, size_t *used_out) {
@@ -86,7 +86,7 @@ static enum resp_status conn_read_window(struct conn *conn, struct bytes data, s
         struct bytes *args = &w->args[w->arg_count];
         struct conn_request *r = &w->requests[w->count];
         *r = (struct conn_request){.argv = args};
-        r->argc = is_midway ? 0 : resp_take_plain(rest, args, &used);
+        r->argc = is_midway ? 0 : resp_parse_fast(rest, args, &used);
         if (UNLIKELY(r->argc == 0)) {
             enum resp_status status = conn_read_other(conn, rest, args, r, &used);
             if (status != RESP_COMMAND)

@@ -94,7 +94,7 @@ static void aof_foresee(const struct aof_loader *l) {
     for (unsigned i = 0; i < l->count; i++)
         if (l->window[i].hash != 0 && l->window[i].db == l->window[0].db)
             keyspace_plan_add(&plan, l->window[i].hash, false);
-    keyspace_foresee(ks, &plan);
+    keyspace_prefetch_batch(ks, &plan);
 }
 
 /* What is replayed is not counted: it was, when it happened. */

@@ -62,7 +62,7 @@ static void accept_open(struct shard *shard, int fd, uint64_t id) {
     conn_user_begin(conn);
     link_push_back(&shard->conns, &conn->all_link);
     conn->id_node.hash = id;
-    chains_add(&shard->conns_by_id, &conn->id_node);
+    hashtable_add(&shard->conns_by_id, &conn->id_node);
     shard->conn_count++;
     shard->stats.connections++;
     if (shard->host.on_weigh != NULL)

@@ -162,7 +162,7 @@ static void batch_foresee(const struct shard *shard, const struct batch *batch, 
         if (items[i].hash != 0 && items[i].db == items[0].db)
             keyspace_plan_add(&plan, items[i].hash,
                               brings_much || !(command_get(items[i].command)->flags & CMD_WRITE));
-    keyspace_foresee(ks, &plan);
+    keyspace_prefetch_batch(ks, &plan);
 }
 
 /* Runs item `at`, whose arguments stand at *args; its reply is appended to batch->replies. */

@@ -41,8 +41,8 @@ void evict_loop_publish_growth(struct shard *shard) {
 /* Evicts the best victim over this shard's databases. False when there is none. */
 static bool evict_loop_one(struct shard *shard) {
     struct engine *engine = &shard->engine;
-    if (engine->bin.count != 0) { /* memory that is on its way already */
-        entry_bin_step(&engine->bin, EVICT_LOOP_PIECES);
+    if (engine->lazyfree.count != 0) { /* memory that is on its way already */
+        lazyfree_step(&engine->lazyfree, EVICT_LOOP_PIECES);
         return true;
     }
     struct evict_victim best = {0};
@@ -69,7 +69,7 @@ static bool evict_loop_one(struct shard *shard) {
     engine->stats.evicted++;
     struct entry *taken = keyspace_take(engine->dbs[best_db], kv.key, best.hash);
     must(taken == best.entry);
-    entry_bin_put(&engine->bin, taken);
+    lazyfree_put(&engine->lazyfree, taken);
     return true;
 }
 

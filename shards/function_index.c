@@ -17,25 +17,25 @@ static bool place_is(const struct function_place *place, struct bytes name, bool
 }
 
 void function_index_init(struct function_index *index) {
-    chains_init(&index->places);
+    hashtable_init(&index->places);
 }
 
 void function_index_deinit(struct function_index *index) {
     for (size_t b = 0; b < index->places.bucket_count; b++) {
-        struct chain_node *next;
-        for (struct chain_node *n = chains_bucket(&index->places, b); n; n = next) {
+        struct hashtable_node *next;
+        for (struct hashtable_node *n = hashtable_bucket(&index->places, b); n; n = next) {
             next = n->next;
             mem_free(CONTAINER_OF(n, struct function_place, node));
         }
     }
-    chains_deinit(&index->places);
+    hashtable_deinit(&index->places);
 }
 
 struct function_place *function_index_find(const struct function_index *index, struct bytes name,
                                            bool is_library) {
-    struct chain_node *n = chains_find(&index->places, index_hash(name));
+    struct hashtable_node *n = hashtable_find(&index->places, index_hash(name));
     while (n && !place_is(CONTAINER_OF(n, struct function_place, node), name, is_library))
-        n = chains_find_next(n);
+        n = hashtable_find_next(n);
     return n ? CONTAINER_OF(n, struct function_place, node) : NULL;
 }
 
@@ -43,10 +43,10 @@ void function_index_add(struct function_index *index, struct bytes name, void *o
     struct function_place *place = mem_alloc(sizeof *place);
     *place = (struct function_place){
         .node.hash = index_hash(name), .name = name, .owner = owner, .function = function};
-    chains_add(&index->places, &place->node);
+    hashtable_add(&index->places, &place->node);
 }
 
 void function_index_remove(struct function_index *index, struct function_place *place) {
-    chains_remove(&index->places, &place->node);
+    hashtable_remove(&index->places, &place->node);
     mem_free(place);
 }

@@ -5,19 +5,19 @@
 #pragma once
 
 #include "core/base/bytes.h"
-#include "core/ds/chains.h"
+#include "core/ds/hashtable.h"
 
 enum { FUNCTION_INDEX_LIBRARY = -1 };
 
 struct function_place {
-    struct chain_node node;
+    struct hashtable_node node;
     struct bytes name;
     void *owner;
     int function; /* which one of its library, or FUNCTION_INDEX_LIBRARY */
 };
 
 struct function_index {
-    struct chains places;
+    struct hashtable places;
 };
 
 void function_index_init(struct function_index *index);

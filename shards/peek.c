@@ -3,7 +3,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/command/command_hash.h"
-#include "core/resp/resp_glance.h"
+#include "core/resp/resp_lookahead.h"
 #include "shards/cycles.h"
 #include "shards/server.h"
 
@@ -18,7 +18,7 @@ void peek_glance(const struct conn *conn, struct bytes data) {
         peek->db = conn->db;
     if (peek->plan.count == KEYSPACE_PLAN_MAX || peek->db != conn->db)
         return;
-    struct bytes key = resp_glance_key(data);
+    struct bytes key = resp_lookahead_key(data);
     if (key.len != 0 && shard_of_key(shard->server, key) == shard->index)
         keyspace_plan_add(&peek->plan, keyhash_hash(key, shard->engine.hash_seed), true);
 }
@@ -51,7 +51,7 @@ static void peek_elements(const struct keyspace *ks, const struct conn_window *w
         keys += p->has_hash;
         if (at == 0 || at >= p->argc)
             continue;
-        entries[count] = keyspace_foreseen(ks, keys - 1);
+        entries[count] = keyspace_prefetched_entry(ks, keys - 1);
         searches[count].element = p->argv[at];
         count += entries[count] != NULL;
     }
@@ -83,7 +83,7 @@ static bool peek_touches_much(const struct conn_request *p) {
 static struct keyspace *peek_fetch(struct shard *shard, int db, const struct keyspace_plan *plan) {
     struct keyspace *ks = plan->count >= PEEK_FETCH_MIN ? engine_find_db(&shard->engine, db) : NULL;
     if (ks != NULL)
-        keyspace_foresee(ks, plan);
+        keyspace_prefetch_batch(ks, plan);
     return ks;
 }
 

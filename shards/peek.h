@@ -1,9 +1,10 @@
 /* peek.h: looks at commands before they run, and fetches the memory that they will need.
  *
  * With a hundred thousand keys a command misses the cache at least twice, for the bucket and for the entry; those of
- * many commands can be fetched together (core/keyspace/foresee.c). Of a pipeline, all commands of a window are known
- * before the first one runs. With clients that send one command and wait, the shard glances at the bytes of several
- * clients before it reads the first one's. All this is a guess: whatever happens meanwhile, only time is lost. */
+ * many commands can be fetched together (core/keyspace/keyspace_prefetch.c). Of a pipeline, all commands of a window
+ * are known before the first one runs. With clients that send one command and wait, the shard glances at the bytes of
+ * several clients before it reads the first one's. All this is a guess: whatever happens meanwhile, only time is
+ * lost. */
 #pragma once
 
 #include "core/keyspace/keyspace.h"

@@ -78,7 +78,7 @@ static struct keyspace *load_db(struct loader *l) {
         return ks;
     uint64_t keys = l->f.db_keys, keys_max = l->file->size / LOAD_RECORD_BYTES_MIN;
     ks = engine_get_db(l->engine, (int)l->f.db);
-    keyspace_expect(ks, (size_t)(keys < keys_max ? keys : keys_max) / l->file->share_count);
+    keyspace_reserve(ks, (size_t)(keys < keys_max ? keys : keys_max) / l->file->share_count);
     return ks;
 }
 
@@ -95,7 +95,7 @@ static enum err load_put(struct loader *l, struct entry *e) {
     struct load_entry *item = &l->group[l->count++];
     const struct rdb_access *access = &l->f.access;
     int64_t value = access->value > INT64_MAX ? INT64_MAX : (int64_t)access->value;
-    entry_set_lru(e, evict_fresh(&l->engine->evict));
+    entry_set_lru(e, evict_initial_lru(&l->engine->evict));
     if (access->kind != RDB_ACCESS_NONE)
         cmd_dump_set_access(l->engine, e, access->kind == RDB_ACCESS_IDLE ? value : -1,
                             access->kind == RDB_ACCESS_FREQ ? value : -1);

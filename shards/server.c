@@ -150,7 +150,7 @@ static void server_conn_reset(struct conn *conn) {
 
 static void server_conn_closing(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
-    chains_remove(&shard->conns_by_id, &conn->id_node);
+    hashtable_remove(&shard->conns_by_id, &conn->id_node);
     waiting_conn_closing(conn);
     server_conn_hush(conn);
     client_limit_forget(conn);

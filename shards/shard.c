@@ -54,7 +54,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
     promises_init(&shard->promises, server->shard_count);
     pubsub_init(&shard->pubsub);
     tracking_init(&shard->tracking);
-    chains_init(&shard->conns_by_id);
+    hashtable_init(&shard->conns_by_id);
     stats_init(shard);
     slowlog_init(&shard->slowlog);
     access_log_init(&shard->access_log);
@@ -103,7 +103,7 @@ void shard_free(struct shard *shard) {
     promises_deinit(&shard->promises, shard->server->shard_count);
     pubsub_deinit(&shard->pubsub);
     tracking_deinit(&shard->tracking);
-    chains_deinit(&shard->conns_by_id);
+    hashtable_deinit(&shard->conns_by_id);
     monitor_deinit(&shard->monitor);
     buf_deinit(&shard->scratch);
     buf_deinit(&shard->notify_text);
@@ -121,7 +121,7 @@ void shard_free(struct shard *shard) {
 }
 
 struct conn *shard_find_conn(const struct shard *shard, uint64_t id) {
-    struct chain_node *node = chains_find(&shard->conns_by_id, id);
+    struct hashtable_node *node = hashtable_find(&shard->conns_by_id, id);
     return node ? CONTAINER_OF(node, struct conn, id_node) : NULL;
 }
 

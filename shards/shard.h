@@ -112,7 +112,7 @@ struct shard {
     struct conn_host host;
     struct peek peek;
     struct link conns; /* every connection */
-    struct chains conns_by_id;
+    struct hashtable conns_by_id;
     struct link resume;           /* connections that may take commands again (conn->paused_link) */
     struct link stalled;          /* connections whose writes wait for the log (conn->paused_link) */
     struct link questions;        /* of gather.h, waiting for our thread */

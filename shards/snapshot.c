@@ -119,7 +119,7 @@ void snapshot_protect_key(struct shard *shard, int db, struct bytes key, uint64_
     bool has_db = db >= 0 && db < shard->engine.db_count; /* COPY may name another */
     struct keyspace *ks = has_db ? engine_find_db(&shard->engine, db) : NULL;
     struct entry *e = ks == NULL ? NULL : keyspace_find(ks, key, hash);
-    if (LIKELY(e == NULL || !keyspace_cut_owes(ks, e) || entry_bytes(e) < LARGE_BYTES) ||
+    if (LIKELY(e == NULL || !keyspace_snapshot_is_pending(ks, e) || entry_bytes(e) < LARGE_BYTES) ||
         locks_is_locked(&shard->locks, hash))
         return;
     struct snapshot_wanted *wanted = mem_zalloc(sizeof *wanted);
@@ -166,13 +166,13 @@ static void wanted_end(struct snapshot_share *share, struct snapshot_wanted *wan
 static bool wanted_step(struct snapshot_share *share, struct snapshot_wanted *wanted) {
     struct snapshot_writer *w = &share->writer;
     struct snapshot_stream *stream = w->walk.record.entry == wanted->entry ? &w->walk : &w->apart;
-    if (!keyspace_cut_owes(wanted->ks, wanted->entry))
+    if (!keyspace_snapshot_is_pending(wanted->ks, wanted->entry))
         return true;
     if (stream->record.entry == NULL)
         snapshot_writer_begin(stream, w, wanted->db, wanted->entry);
     if (!snapshot_writer_step(stream, w))
         return false;
-    keyspace_cut_settle(wanted->ks, wanted->entry);
+    keyspace_snapshot_mark_saved(wanted->ks, wanted->entry);
     return true;
 }
 
@@ -198,13 +198,13 @@ static bool share_is_late(struct snapshot_share *share) {
            snapshot_writer_memory(&share->writer) >= WALK_BYTES_MAX;
 }
 
-static enum keyspace_cut_answer share_visit(void *ctx, int db, struct entry *e) {
+static enum keyspace_snapshot_action share_visit(void *ctx, int db, struct entry *e) {
     struct snapshot_share *share = ctx;
     struct snapshot_writer *w = &share->writer;
     snapshot_writer_begin(&w->walk, w, db, e);
     if (!snapshot_writer_step(&w->walk, w))
-        return KEYSPACE_CUT_LATER;
-    return share_is_late(share) ? KEYSPACE_CUT_PAUSE : KEYSPACE_CUT_SAVED;
+        return KEYSPACE_SNAPSHOT_LATER;
+    return share_is_late(share) ? KEYSPACE_SNAPSHOT_PAUSE : KEYSPACE_SNAPSHOT_SAVED;
 }
 
 /* Goes on until time or memory is used up. */

@@ -73,7 +73,7 @@ static bool tick_expire(struct shard *shard, int64_t begun_ns, int64_t deadline_
             continue;
         struct expire_job job = {.now_ms = shard->engine.now_ms,
                                  .on_expired = tick_on_expired,
-                                 .expire_parts = tick_expire_fields,
+                                 .expire_fields = tick_expire_fields,
                                  .may_remove = locks_are_none(&shard->locks) ? NULL : tick_may_expire,
                                  .is_over = tick_expiry_is_over,
                                  .ctx = &t};

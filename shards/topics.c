@@ -14,7 +14,7 @@ enum { TOPICS_FIRST_CAP = 4 };
 
 void topics_init(struct topics *topics, enum conn_topic_kind kind) {
     *topics = (struct topics){.kind = kind};
-    chains_init(&topics->names);
+    hashtable_init(&topics->names);
     link_init_head(&topics->all);
 }
 
@@ -26,11 +26,11 @@ void topics_deinit(struct topics *topics) {
         mem_free(topic->listeners);
         mem_free(topic);
     }
-    chains_deinit(&topics->names);
+    hashtable_deinit(&topics->names);
 }
 
 struct topic *topics_find(const struct topics *topics, struct bytes name, uint64_t hash) {
-    for (struct chain_node *n = chains_find(&topics->names, hash); n; n = chains_find_next(n)) {
+    for (struct hashtable_node *n = hashtable_find(&topics->names, hash); n; n = hashtable_find_next(n)) {
         struct topic *topic = CONTAINER_OF(n, struct topic, node);
         if (bytes_equal(topic_name(topic), name))
             return topic;
@@ -47,7 +47,7 @@ struct topic *topics_get(struct topics *topics, struct bytes name, uint64_t hash
     topic->name_len = (uint32_t)name.len;
     if (name.len)
         memcpy(topic->name, name.ptr, name.len);
-    chains_add(&topics->names, &topic->node);
+    hashtable_add(&topics->names, &topic->node);
     link_push_back(&topics->all, &topic->link);
     return topic;
 }
@@ -55,7 +55,7 @@ struct topic *topics_get(struct topics *topics, struct bytes name, uint64_t hash
 void topics_release(struct topics *topics, struct topic *topic) {
     if (topic->count != 0 || topic->pins != 0 || topic->shards != 0)
         return;
-    chains_remove(&topics->names, &topic->node);
+    hashtable_remove(&topics->names, &topic->node);
     link_remove(&topic->link);
     mem_free(topic->listeners);
     mem_free(topic);
@@ -144,7 +144,7 @@ void topics_forget_conn(struct conn *conn) {
 
 void topics_check(const struct topics *topics) {
     uint32_t listeners = 0;
-    chains_check(&topics->names);
+    hashtable_check(&topics->names);
     for (const struct link *node = topics->all.next; node != &topics->all; node = node->next) {
         const struct topic *topic = CONTAINER_OF(node, const struct topic, link);
         must(topic->count != 0 || topic->pins != 0 || topic->shards != 0);

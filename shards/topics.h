@@ -10,7 +10,7 @@
 
 #include "core/base/bytes.h"
 #include "core/base/link.h"
-#include "core/ds/chains.h"
+#include "core/ds/hashtable.h"
 #include "net/conn.h"
 
 /* The listener knows at which place of its own list the topic stands, and the topic the other way round. */
@@ -20,7 +20,7 @@ struct topic_listener {
 };
 
 struct topic {
-    struct chain_node node;
+    struct hashtable_node node;
     struct link link;
     struct topic_listener *listeners;
     uint32_t count;
@@ -34,7 +34,7 @@ struct topic {
 
 struct topics {
     enum conn_topic_kind kind;
-    struct chains names;
+    struct hashtable names;
     struct link all;    /* every topic, the oldest first */
     uint32_t listeners; /* of all topics together */
 };

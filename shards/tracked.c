@@ -13,7 +13,7 @@ enum { TRACKED_FIRST_CAP = 4 };
 
 void tracked_init(struct tracked *tracked) {
     *tracked = (struct tracked){0};
-    chains_init(&tracked->keys);
+    hashtable_init(&tracked->keys);
 }
 
 static size_t tracked_bytes(const struct tracked_key *key) {
@@ -28,17 +28,17 @@ void tracked_free_key(struct tracked_key *key) {
 
 void tracked_deinit(struct tracked *tracked) {
     for (size_t b = 0; b < tracked->keys.bucket_count; b++) {
-        struct chain_node *next;
-        for (struct chain_node *n = chains_bucket(&tracked->keys, b); n; n = next) {
+        struct hashtable_node *next;
+        for (struct hashtable_node *n = hashtable_bucket(&tracked->keys, b); n; n = next) {
             next = n->next;
             tracked_free_key(CONTAINER_OF(n, struct tracked_key, node));
         }
     }
-    chains_deinit(&tracked->keys);
+    hashtable_deinit(&tracked->keys);
 }
 
 static struct tracked_key *tracked_find(const struct tracked *tracked, struct bytes name, uint64_t hash) {
-    for (struct chain_node *n = chains_find(&tracked->keys, hash); n; n = chains_find_next(n)) {
+    for (struct hashtable_node *n = hashtable_find(&tracked->keys, hash); n; n = hashtable_find_next(n)) {
         struct tracked_key *key = CONTAINER_OF(n, struct tracked_key, node);
         if (bytes_equal(tracked_name(key), name))
             return key;
@@ -78,7 +78,7 @@ void tracked_add(struct tracked *tracked, struct bytes name, uint64_t hash, uint
         key->readers = &key->first;
         if (name.len)
             memcpy(key->name, name.ptr, name.len);
-        chains_add(&tracked->keys, &key->node);
+        hashtable_add(&tracked->keys, &key->node);
         tracked->items++;
         tracked->bytes += tracked_bytes(key);
         return;
@@ -98,7 +98,7 @@ void tracked_add(struct tracked *tracked, struct bytes name, uint64_t hash, uint
 }
 
 static struct tracked_key *tracked_remove(struct tracked *tracked, struct tracked_key *key) {
-    chains_remove(&tracked->keys, &key->node);
+    hashtable_remove(&tracked->keys, &key->node);
     tracked->items -= key->count; /* I2 */
     tracked->bytes -= tracked_bytes(key);
     return key;
@@ -112,18 +112,18 @@ struct tracked_key *tracked_take(struct tracked *tracked, struct bytes name, uin
 struct tracked_key *tracked_take_any(struct tracked *tracked, uint64_t random) {
     must(tracked->keys.count != 0);
     size_t bucket = (size_t)(random % tracked->keys.bucket_count);
-    while (!chains_bucket(&tracked->keys, bucket))
+    while (!hashtable_bucket(&tracked->keys, bucket))
         bucket = (bucket + 1) % tracked->keys.bucket_count;
     return tracked_remove(tracked,
-                          CONTAINER_OF(chains_bucket(&tracked->keys, bucket), struct tracked_key, node));
+                          CONTAINER_OF(hashtable_bucket(&tracked->keys, bucket), struct tracked_key, node));
 }
 
 void tracked_check(const struct tracked *tracked) {
     uint64_t items = 0;
     size_t bytes = 0;
-    chains_check(&tracked->keys);
+    hashtable_check(&tracked->keys);
     for (size_t b = 0; b < tracked->keys.bucket_count; b++)
-        for (struct chain_node *n = chains_bucket(&tracked->keys, b); n; n = n->next) {
+        for (struct hashtable_node *n = hashtable_bucket(&tracked->keys, b); n; n = n->next) {
             const struct tracked_key *key = CONTAINER_OF(n, struct tracked_key, node);
             must(key->count != 0 && key->count <= key->cap); /* I1 */
             for (uint32_t i = 1; i < key->count; i++)

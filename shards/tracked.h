@@ -7,12 +7,12 @@
 #pragma once
 
 #include "core/base/bytes.h"
-#include "core/ds/chains.h"
+#include "core/ds/hashtable.h"
 
 enum { TRACKED_SHARD_BITS = 8 };
 
 struct tracked_key {
-    struct chain_node node;
+    struct hashtable_node node;
     uint64_t *readers; /* in ascending order; &first while there is one */
     uint64_t first;
     uint32_t count;
@@ -22,7 +22,7 @@ struct tracked_key {
 };
 
 struct tracked {
-    struct chains keys;
+    struct hashtable keys;
     uint64_t items; /* readers of all keys together */
     size_t bytes;
 };

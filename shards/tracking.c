@@ -46,7 +46,7 @@ struct tracking_mail {
 void tracking_init(struct tracking *tracking) {
     *tracking = (struct tracking){0};
     tracked_init(&tracking->known);
-    chains_init(&tracking->changed);
+    hashtable_init(&tracking->changed);
     link_init_head(&tracking->dropped);
 }
 
@@ -69,7 +69,7 @@ void tracking_deinit(struct tracking *tracking) {
     while ((node = link_pop_front(&tracking->dropped)) != NULL)
         tracking_free_dropped(CONTAINER_OF(node, struct tracking_dropped, link));
     tracked_deinit(&tracking->known);
-    chains_deinit(&tracking->changed);
+    hashtable_deinit(&tracking->changed);
 }
 
 /* ---- telling a client ---- */

@@ -21,13 +21,13 @@ struct shard;
 struct conn;
 
 struct tracking {
-    struct tracked known;  /* our keys, and who has read them */
-    struct chains changed; /* keys to be broadcast to our clients at the end of the turn */
-    uint64_t changed_by;   /* the client whose transaction brings keys home now; else 0 */
-    struct link dropped;   /* what FLUSHALL has left of `known`, until it is freed */
-    bool is_broadcasting;  /* somebody may want to hear of all our changes */
-    uint64_t flushed_at;   /* number of the command that has emptied databases last */
-    uint32_t clients;      /* our connections with tracking on */
+    struct tracked known;     /* our keys, and who has read them */
+    struct hashtable changed; /* keys to be broadcast to our clients at the end of the turn */
+    uint64_t changed_by;      /* the client whose transaction brings keys home now; else 0 */
+    struct link dropped;      /* what FLUSHALL has left of `known`, until it is freed */
+    bool is_broadcasting;     /* somebody may want to hear of all our changes */
+    uint64_t flushed_at;      /* number of the command that has emptied databases last */
+    uint32_t clients;         /* our connections with tracking on */
 };
 
 void tracking_init(struct tracking *tracking);

@@ -11,7 +11,7 @@
 
 struct changed_key {
     struct message message;
-    struct chain_node node;
+    struct hashtable_node node;
     uint64_t writer; /* who changed it last */
     uint32_t name_len;
     char name[];
@@ -24,8 +24,8 @@ static struct bytes changed_name(const struct changed_key *key) {
 /* Notes the key for the end of the turn; takes it. */
 static void broadcast_arrive(struct shard *shard, struct message *message) {
     struct changed_key *key = CONTAINER_OF(message, struct changed_key, message);
-    struct chains *changed = &shard->tracking.changed;
-    for (struct chain_node *n = chains_find(changed, key->node.hash); n; n = chains_find_next(n)) {
+    struct hashtable *changed = &shard->tracking.changed;
+    for (struct hashtable_node *n = hashtable_find(changed, key->node.hash); n; n = hashtable_find_next(n)) {
         struct changed_key *known = CONTAINER_OF(n, struct changed_key, node);
         if (!bytes_equal(changed_name(known), changed_name(key)))
             continue;
@@ -33,7 +33,7 @@ static void broadcast_arrive(struct shard *shard, struct message *message) {
         mem_free(key);
         return;
     }
-    chains_add(changed, &key->node);
+    hashtable_add(changed, &key->node);
     atomic_store_explicit(&shard->wants_owner, true,
                           memory_order_release); /* a visitor ends no turn of ours */
 }
@@ -109,12 +109,12 @@ static void broadcast_prefix(struct shard *shard, const struct changed_list *lis
 }
 
 void tracking_flush(struct shard *shard) {
-    struct chains *changed = &shard->tracking.changed;
+    struct hashtable *changed = &shard->tracking.changed;
     if (LIKELY(changed->count == 0))
         return;
     struct changed_list list = {.keys = mem_alloc(changed->count * sizeof *list.keys)};
     for (size_t b = 0; b < changed->bucket_count; b++)
-        for (struct chain_node *n = chains_bucket(changed, b); n; n = n->next)
+        for (struct hashtable_node *n = hashtable_bucket(changed, b); n; n = n->next)
             list.keys[list.count++] = CONTAINER_OF(n, struct changed_key, node);
     qsort(list.keys, list.count, sizeof *list.keys, changed_compare);
     const struct topics *prefixes = &shard->pubsub.of[CONN_PREFIXES];
@@ -126,5 +126,5 @@ void tracking_flush(struct shard *shard) {
     for (size_t i = 0; i < list.count; i++)
         mem_free(list.keys[i]);
     mem_free(list.keys);
-    chains_deinit(changed);
+    hashtable_deinit(changed);
 }

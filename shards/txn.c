@@ -162,7 +162,7 @@ static void txn_take_key(struct shard *shard, const struct lend *lend, struct le
     engine->stats.expired++;
     effect_put_gone(&kv);
     exec_event(&kv, EVENT_EXPIRED, "expired");
-    entry_bin_put(&engine->bin, key->entry);
+    lazyfree_put(&engine->lazyfree, key->entry);
     key->entry = NULL;
     key->is_ready = true;
 }

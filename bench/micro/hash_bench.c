@@ -87,8 +87,8 @@ static double walk(const struct bench *b) {
     size_t seen = 0;
     uint64_t begin = now_ns();
     for (size_t i = 0; i < b->hash_count; i++) {
-        struct hash_walk w = hash_walk_begin(b->hashes[i]);
-        while (hash_walk_next(&w, &item))
+        struct hash_iter w = hash_iter_begin(b->hashes[i]);
+        while (hash_iter_next(&w, &item))
             seen += item.value.len > 0;
     }
     return (double)(now_ns() - begin) / (double)seen;

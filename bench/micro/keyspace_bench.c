@@ -81,7 +81,7 @@ static double time_finds(struct keyspace *ks, size_t count, uint64_t base, uint6
         for (size_t i = 0; i < BATCH; i++)
             keyspace_plan_add(&plan, keyspace_hash(ks, bytes_of(text[i], KEY_BYTES)), false);
         if (prefetch)
-            keyspace_foresee(ks, &plan);
+            keyspace_prefetch_batch(ks, &plan);
         for (size_t i = 0; i < BATCH; i++)
             hits += keyspace_find_next(ks, bytes_of(text[i], KEY_BYTES), plan.hashes[i]) != NULL;
         spent += now_ns() - begin;

@@ -78,19 +78,19 @@ static void bench_geohash(void) {
     struct geohash_shape shape = {.radius = 10000};
     uint64_t begin = now_ns();
     for (int i = 0; i < PLACES; i++)
-        sum += geohash_encode((struct geohash_place){rng_unit(&rng) * 360 - 180, rng_unit(&rng) * 170 - 85});
+        sum += geohash_encode((struct geohash_point){rng_unit(&rng) * 360 - 180, rng_unit(&rng) * 170 - 85});
     double encode_ns = per(begin, PLACES);
     begin = now_ns();
     for (int i = 0; i < PLACES; i++) {
         double distance;
-        struct geohash_place place = geohash_decode(rng_next(&rng) >> 12);
+        struct geohash_point place = geohash_decode(rng_next(&rng) >> 12);
         sum += geohash_is_inside(&shape, place, &distance);
     }
     double inside_ns = per(begin, PLACES);
     begin = now_ns();
     for (int i = 0; i < PLACES; i++) {
         struct geohash_range ranges[GEOHASH_CELLS_MAX];
-        shape.centre = (struct geohash_place){rng_unit(&rng) * 360 - 180, rng_unit(&rng) * 170 - 85};
+        shape.centre = (struct geohash_point){rng_unit(&rng) * 360 - 180, rng_unit(&rng) * 170 - 85};
         sum += geohash_cover(&shape, ranges);
     }
     printf("geohash: encode %.1f ns, decode and compare %.1f ns, cover %.1f ns (%d)\n", encode_ns, inside_ns,

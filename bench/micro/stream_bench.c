@@ -74,7 +74,7 @@ static void bench_pending(struct stream *s, uint64_t count) {
     size_t before = s->bytes;
     uint64_t begun = now_ns();
     for (uint64_t i = 0; i < count; i++)
-        stream_pend(g, id_of(i), consumers[i & 1], (int64_t)i, 1);
+        stream_set_pending(g, id_of(i), consumers[i & 1], (int64_t)i, 1);
     print_time("become pending", begun, count);
     printf("%-40s %8.1f bytes\n", "pending message", (double)(s->bytes - before) / (double)count);
     begun = now_ns();

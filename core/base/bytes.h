@@ -30,7 +30,7 @@ static inline bool bytes_equal(struct bytes a, struct bytes b) {
 
 /* The same without reading a byte behind them, where memcmp looks at 32 together and so may wait for a cache line that
  * nobody has asked for. For what is short and probably equal: keys that were found by their hash. */
-static inline bool bytes_equal_tight(struct bytes a, struct bytes b) {
+static inline bool bytes_equal_short(struct bytes a, struct bytes b) {
     uint64_t x;
     uint64_t y;
     if (a.len != b.len)

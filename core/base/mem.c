@@ -42,7 +42,7 @@ static bool mem_should_end(void) {
 #else
 static _Thread_local uint64_t mem_end_countdown;
 
-void mem_end_nth(uint64_t n) {
+void mem_abort_nth(uint64_t n) {
     mem_end_countdown = n;
 }
 

@@ -56,5 +56,5 @@ void mem_fail_nth(uint64_t n);
 
 #ifndef NDEBUG
 /* The same for the functions that never return NULL: the n-th call of one of them ends the process. */
-void mem_end_nth(uint64_t n);
+void mem_abort_nth(uint64_t n);
 #endif

@@ -71,7 +71,7 @@ static double stripe_edge(uint64_t number, double max, unsigned step) {
     return -max + ((double)number / (double)((uint64_t)1 << step)) * (2 * max);
 }
 
-uint64_t geohash_encode(struct geohash_place place) {
+uint64_t geohash_encode(struct geohash_point place) {
     return interleave(stripe(place.lon, GEOHASH_LON_MAX, GEOHASH_STEP_MAX),
                       stripe(place.lat, GEOHASH_LAT_MAX, GEOHASH_STEP_MAX));
 }
@@ -83,12 +83,12 @@ static double middle(uint32_t number, double max) {
     return value > max ? max : value < -max ? -max : value;
 }
 
-struct geohash_place geohash_decode(uint64_t hash) {
-    return (struct geohash_place){middle(gather(hash >> 1), GEOHASH_LON_MAX),
+struct geohash_point geohash_decode(uint64_t hash) {
+    return (struct geohash_point){middle(gather(hash >> 1), GEOHASH_LON_MAX),
                                   middle(gather(hash), GEOHASH_LAT_MAX)};
 }
 
-void geohash_text(struct geohash_place place, char text[GEOHASH_TEXT_BYTES]) {
+void geohash_text(struct geohash_point place, char text[GEOHASH_TEXT_BYTES]) {
     static const char letters[] = "0123456789bcdefghjkmnpqrstuvwxyz";
     uint64_t hash =
         interleave(stripe(place.lon, 180.0, GEOHASH_STEP_MAX), stripe(place.lat, 90.0, GEOHASH_STEP_MAX));
@@ -104,7 +104,7 @@ static double lat_distance(double a, double b) {
 }
 
 /* The haversine formula. */
-double geohash_distance(struct geohash_place a, struct geohash_place b) {
+double geohash_distance(struct geohash_point a, struct geohash_point b) {
     double v = sin((radians(b.lon) - radians(a.lon)) / 2);
     if (v == 0.0)
         return lat_distance(a.lat, b.lat);
@@ -114,10 +114,10 @@ double geohash_distance(struct geohash_place a, struct geohash_place b) {
     return 2.0 * EARTH_RADIUS * asin(sqrt(u * u + cos(lat_a) * cos(lat_b) * v * v));
 }
 
-bool geohash_is_inside(const struct geohash_shape *shape, struct geohash_place place, double *distance_out) {
+bool geohash_is_inside(const struct geohash_shape *shape, struct geohash_point place, double *distance_out) {
     *distance_out = 0;
     if (shape->is_box) {
-        struct geohash_place same_lat = {shape->centre.lon, place.lat};
+        struct geohash_point same_lat = {shape->centre.lon, place.lat};
         if (lat_distance(place.lat, shape->centre.lat) > shape->height / 2 ||
             geohash_distance(place, same_lat) > shape->width / 2)
             return false;
@@ -171,7 +171,7 @@ struct cell {
     unsigned step;
 };
 
-static struct cell cell_of(struct geohash_place place, unsigned step) {
+static struct cell cell_of(struct geohash_point place, unsigned step) {
     return (struct cell){stripe(place.lon, GEOHASH_LON_MAX, step), stripe(place.lat, GEOHASH_LAT_MAX, step),
                          step};
 }
@@ -259,7 +259,7 @@ void geohash_check(const struct geohash_shape *shape, const struct geohash_range
 
 void geohash_dump(const struct geohash_range *ranges, unsigned count) {
     for (unsigned i = 0; i < count; i++) {
-        struct geohash_place place = geohash_decode(ranges[i].from + (ranges[i].to - ranges[i].from) / 2);
+        struct geohash_point place = geohash_decode(ranges[i].from + (ranges[i].to - ranges[i].from) / 2);
         fprintf(stderr, "cell %u: %" PRIx64 " .. %" PRIx64 ", middle %f %f\n", i, ranges[i].from,
                 ranges[i].to - 1, place.lon, place.lat);
     }

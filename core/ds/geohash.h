@@ -17,14 +17,14 @@ enum {
 #define GEOHASH_LON_MAX 180.0
 #define GEOHASH_LAT_MAX 85.05112878
 
-struct geohash_place {
+struct geohash_point {
     double lon;
     double lat;
 };
 
 /* Circle or box around a place. */
 struct geohash_shape {
-    struct geohash_place centre;
+    struct geohash_point centre;
     bool is_box;
     double radius; /* metres, of a circle */
     double width;  /* metres, of a box, from edge to edge */
@@ -38,25 +38,25 @@ struct geohash_range {
 };
 
 /* True for places that the grid covers. */
-static inline bool geohash_has_place(struct geohash_place place) {
+static inline bool geohash_is_valid_point(struct geohash_point place) {
     return place.lon >= -GEOHASH_LON_MAX && place.lon <= GEOHASH_LON_MAX && place.lat >= -GEOHASH_LAT_MAX &&
            place.lat <= GEOHASH_LAT_MAX;
 }
 
 /* The geohash of a place that the grid covers. */
-uint64_t geohash_encode(struct geohash_place place);
+uint64_t geohash_encode(struct geohash_point place);
 
 /* The middle of a geohash's cell. */
-struct geohash_place geohash_decode(uint64_t hash);
+struct geohash_point geohash_decode(uint64_t hash);
 
 /* Writes the place as the usual text of 11 letters, whose grid goes to the poles. */
-void geohash_text(struct geohash_place place, char text[GEOHASH_TEXT_BYTES]);
+void geohash_text(struct geohash_point place, char text[GEOHASH_TEXT_BYTES]);
 
 /* Great-circle distance, of a sphere with the radius of 6372797.560856 m. */
-double geohash_distance(struct geohash_place a, struct geohash_place b);
+double geohash_distance(struct geohash_point a, struct geohash_point b);
 
 /* True if the place lies in the shape; *distance_out is then how far it is from the centre. */
-bool geohash_is_inside(const struct geohash_shape *shape, struct geohash_place place, double *distance_out);
+bool geohash_is_inside(const struct geohash_shape *shape, struct geohash_point place, double *distance_out);
 
 /* Gives ranges of geohashes that hold every place of the shape, and others; at most GEOHASH_CELLS_MAX, returned is
  * their number. The first is the centre's; then north, south, east, west, and the corners. */

@@ -59,7 +59,7 @@ static unsigned element_value(struct bytes element, unsigned *index_out) {
 
 /* ---- header ---- */
 
-bool hll_is_sound_header(struct bytes hll) {
+bool hll_has_valid_header(struct bytes hll) {
     if (hll.len < HLL_HEADER_BYTES || memcmp(hll.ptr, "HYLL", 4) != 0)
         return false;
     return hll.ptr[4] == SPARSE || (hll.ptr[4] == DENSE && hll.len == HLL_DENSE_BYTES);
@@ -379,7 +379,7 @@ void hll_check(struct bytes hll) {
     uint8_t registers[HLL_REGISTERS] = {0};
     uint64_t count;
     uint64_t cached;
-    must(hll_is_sound_header(hll));
+    must(hll_has_valid_header(hll));
     must(hll_merge(registers, hll));
     for (unsigned i = 0; i < HLL_REGISTERS; i++)
         must(registers[i] <= VALUE_BITS + 1);

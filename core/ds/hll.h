@@ -16,7 +16,7 @@
  *   01LLLLLL LLLLLLLL   1..16384 registers that are 0, high bits first             (length less 1)
  *   1VVVVVLL            1..4 registers with the same value 1..32                   (value less 1, length less 1)
  *
- * A HyperLogLog here is a struct buf or a view of such bytes; functions that take one expect hll_is_sound_header.
+ * A HyperLogLog here is a struct buf or a view of such bytes; functions that take one expect hll_has_valid_header.
  * Bytes from a stranger may still have runs that do not make 16384 registers: functions that find that out say
  * "corrupt". */
 #pragma once
@@ -36,7 +36,7 @@ enum hll_added {
 };
 
 /* True if the bytes begin as a HyperLogLog and, if dense, have its length. */
-bool hll_is_sound_header(struct bytes hll);
+bool hll_has_valid_header(struct bytes hll);
 
 bool hll_is_dense(struct bytes hll);
 

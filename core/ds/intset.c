@@ -149,7 +149,7 @@ unsigned char *intset_remove_at(unsigned char *is, size_t place) {
     return mem_realloc(is, INTSET_HEADER_BYTES + (count - 1) * width);
 }
 
-bool intset_is_sound(const unsigned char *is, size_t size) {
+bool intset_is_valid(const unsigned char *is, size_t size) {
     if (size < INTSET_HEADER_BYTES)
         return false;
     size_t width = width_of(is);
@@ -164,7 +164,7 @@ bool intset_is_sound(const unsigned char *is, size_t size) {
 }
 
 void intset_check(const unsigned char *is) {
-    must(intset_is_sound(is, intset_bytes(is))); /* I1 I2 */
+    must(intset_is_valid(is, intset_bytes(is))); /* I1 I2 */
     must(mem_usable(is) >= intset_bytes(is));
 }
 

@@ -48,7 +48,7 @@ unsigned char *intset_add(unsigned char *is, int64_t value, bool *is_added_out) 
 unsigned char *intset_remove_at(unsigned char *is, size_t place) ATTR_MUST_USE;
 
 /* True if `size` bytes from a stranger are a whole, sorted intset without duplicates. */
-bool intset_is_sound(const unsigned char *is, size_t size);
+bool intset_is_valid(const unsigned char *is, size_t size);
 
 /* Verifies the same of our own; a bug if it is broken. */
 void intset_check(const unsigned char *is);

@@ -30,7 +30,7 @@
  *   I3  What is stored here as a string is not the text of a 64-bit integer, and integers take the narrowest form.
  *       Strangers' listpacks need not keep to that: comparing looks at the element's form, never trusts I3.
  *   I4  Every element's two lengths agree. Nothing is checked while walking: a stranger's block must have passed
- *       listpack_is_sound before anything else looks at it.
+ *       listpack_is_valid before anything else looks at it.
  *
  * Cost: reading from the ends O(1); by index, finding, any change but at the end O(bytes), as one walk and one
  * memmove. The block is grown to what is needed and not ahead: the allocator's size classes are steps of an eighth to
@@ -575,7 +575,7 @@ void listpack_cut_back(unsigned char *lp) {
 
 /* ---- trust ---- */
 
-bool listpack_is_sound(const unsigned char *lp, size_t size) {
+bool listpack_is_valid(const unsigned char *lp, size_t size) {
     if (size < LISTPACK_EMPTY_BYTES || size > LISTPACK_BYTES_MAX || listpack_bytes(lp) != size)
         return false;
     if (lp[size - 1] != LISTPACK_END)
@@ -598,7 +598,7 @@ bool listpack_is_sound(const unsigned char *lp, size_t size) {
 }
 
 void listpack_check(const unsigned char *lp) {
-    must(listpack_is_sound(lp, listpack_bytes(lp)));
+    must(listpack_is_valid(lp, listpack_bytes(lp)));
 }
 
 void listpack_dump(const unsigned char *lp) {

@@ -113,7 +113,7 @@ void listpack_cut_back(unsigned char *lp);
 /* ---- trust ---- */
 
 /* True if `size` bytes from a stranger are a whole, sound listpack (deep: every element is walked). */
-bool listpack_is_sound(const unsigned char *lp, size_t size);
+bool listpack_is_valid(const unsigned char *lp, size_t size);
 
 /* Verifies every invariant; a bug if one is broken. */
 void listpack_check(const unsigned char *lp);

@@ -138,7 +138,7 @@ static size_t node_rank(const struct ordset *set, const unsigned char *keys, siz
 }
 
 /* Descends to the leaf where `wanted` is or belongs, noting the path; gives its rank in that leaf. */
-static size_t descend(const struct ordset *set, const void *wanted, struct ordset_place *place,
+static size_t descend(const struct ordset *set, const void *wanted, struct ordset_iter *place,
                       bool *is_equal_out) {
     struct ordset_node *node = set->root;
     place->set = set;
@@ -154,7 +154,7 @@ static size_t descend(const struct ordset *set, const void *wanted, struct ordse
 }
 
 /* Descends along one edge from `level` on, whose node and position are set already. */
-static void *edge(struct ordset_place *place, size_t level, bool is_last) {
+static void *edge(struct ordset_iter *place, size_t level, bool is_last) {
     while (level > 0) {
         struct ordset_node *node = inner_children(place->nodes[level])[place->at[level]];
         level--;
@@ -165,7 +165,7 @@ static void *edge(struct ordset_place *place, size_t level, bool is_last) {
     return ordset_item(place);
 }
 
-static void *seek_edge(const struct ordset *set, struct ordset_place *place, bool is_last) {
+static void *seek_edge(const struct ordset *set, struct ordset_iter *place, bool is_last) {
     place->set = set;
     place->is_valid = false;
     if (set->root == NULL)
@@ -177,7 +177,7 @@ static void *seek_edge(const struct ordset *set, struct ordset_place *place, boo
 }
 
 void *ordset_find(const struct ordset *set, const void *wanted) {
-    struct ordset_place place;
+    struct ordset_iter place;
     bool is_equal;
     if (set->root == NULL)
         return NULL;
@@ -203,12 +203,12 @@ void *ordset_last(const struct ordset *set) {
     return leaf_item(set, node, node->count - 1u);
 }
 
-void *ordset_item(const struct ordset_place *place) {
+void *ordset_item(const struct ordset_iter *place) {
     dcheck(place->is_valid);
     return leaf_item(place->set, place->nodes[0], place->at[0]);
 }
 
-void *ordset_seek_le(const struct ordset *set, const void *wanted, struct ordset_place *place) {
+void *ordset_seek_le(const struct ordset *set, const void *wanted, struct ordset_iter *place) {
     bool is_equal;
     place->is_valid = false;
     place->set = set;
@@ -222,7 +222,7 @@ void *ordset_seek_le(const struct ordset *set, const void *wanted, struct ordset
     return ordset_item(place);
 }
 
-void *ordset_seek_ge(const struct ordset *set, const void *wanted, struct ordset_place *place) {
+void *ordset_seek_ge(const struct ordset *set, const void *wanted, struct ordset_iter *place) {
     bool is_equal;
     place->is_valid = false;
     place->set = set;
@@ -238,15 +238,15 @@ void *ordset_seek_ge(const struct ordset *set, const void *wanted, struct ordset
     return ordset_item(place);
 }
 
-void *ordset_seek_first(const struct ordset *set, struct ordset_place *place) {
+void *ordset_seek_first(const struct ordset *set, struct ordset_iter *place) {
     return seek_edge(set, place, false);
 }
 
-void *ordset_seek_last(const struct ordset *set, struct ordset_place *place) {
+void *ordset_seek_last(const struct ordset *set, struct ordset_iter *place) {
     return seek_edge(set, place, true);
 }
 
-void *ordset_next(struct ordset_place *place) {
+void *ordset_next(struct ordset_iter *place) {
     dcheck(place->is_valid);
     for (size_t level = 0; level < place->set->height; level++) {
         if (place->at[level] + 1 < place->nodes[level]->count) {
@@ -258,7 +258,7 @@ void *ordset_next(struct ordset_place *place) {
     return NULL;
 }
 
-void *ordset_prev(struct ordset_place *place) {
+void *ordset_prev(struct ordset_iter *place) {
     dcheck(place->is_valid);
     for (size_t level = 0; level < place->set->height; level++) {
         if (place->at[level] > 0) {
@@ -273,7 +273,7 @@ void *ordset_prev(struct ordset_place *place) {
 /* ---- adding ---- */
 
 /* Upholds I2 above a node at `level` whose first key may have changed. */
-static void keys_settle(struct ordset *set, struct ordset_place *path, size_t level) {
+static void keys_settle(struct ordset *set, struct ordset_iter *path, size_t level) {
     for (; level + 1 < set->height; level++) {
         struct ordset_node *parent = path->nodes[level + 1];
         size_t at = path->at[level + 1];
@@ -318,7 +318,7 @@ static void node_move_tail(struct ordset *set, struct ordset_node *node, struct 
 }
 
 /* Hangs `sibling`, a new node, behind the node at `level` of the path; splits upwards as far as needed. */
-static void hang(struct ordset *set, struct ordset_place *path, struct ordset_node *sibling, size_t level) {
+static void hang(struct ordset *set, struct ordset_iter *path, struct ordset_node *sibling, size_t level) {
     for (;;) {
         if (level + 1 == set->height) { /* the root was split: one level more */
             struct ordset_node *root = inner_new(set);
@@ -350,7 +350,7 @@ static void hang(struct ordset *set, struct ordset_place *path, struct ordset_no
 }
 
 /* True if the leaf of the path is the rightmost of all. */
-static bool is_rightmost(const struct ordset *set, const struct ordset_place *path) {
+static bool is_rightmost(const struct ordset *set, const struct ordset_iter *path) {
     for (size_t level = 1; level < set->height; level++) {
         if (path->at[level] + 1 != path->nodes[level]->count)
             return false;
@@ -359,7 +359,7 @@ static bool is_rightmost(const struct ordset *set, const struct ordset_place *pa
 }
 
 /* Adds to a full leaf. */
-static void *add_split(struct ordset *set, struct ordset_place *path, size_t rank, const void *item) {
+static void *add_split(struct ordset *set, struct ordset_iter *path, size_t rank, const void *item) {
     struct ordset_node *leaf = path->nodes[0];
     if (rank == leaf->count && is_rightmost(set, path)) {
         struct ordset_node *next = leaf_new(set, LEAF_ITEMS_MIN);
@@ -379,7 +379,7 @@ static void *add_split(struct ordset *set, struct ordset_place *path, size_t ran
 }
 
 void *ordset_add(struct ordset *set, const void *wanted, const void *item) {
-    struct ordset_place path;
+    struct ordset_iter path;
     bool is_equal;
     set->count++;
     if (set->root == NULL) {
@@ -440,7 +440,7 @@ static bool join(struct ordset *set, struct ordset_node *parent, size_t at, size
 }
 
 /* Upholds I3 after something was taken from the leaf of the path. */
-static void shrink(struct ordset *set, struct ordset_place *path) {
+static void shrink(struct ordset *set, struct ordset_iter *path) {
     for (size_t level = 0; level + 1 < set->height; level++) {
         struct ordset_node *node = path->nodes[level];
         struct ordset_node *parent = path->nodes[level + 1];
@@ -473,7 +473,7 @@ static void shrink(struct ordset *set, struct ordset_place *path) {
     }
 }
 
-static void remove_at(struct ordset *set, struct ordset_place *path, size_t at, void *item_out) {
+static void remove_at(struct ordset *set, struct ordset_iter *path, size_t at, void *item_out) {
     struct ordset_node *leaf = path->nodes[0];
     unsigned char *item = leaf_item(set, leaf, at);
     if (item_out != NULL)
@@ -488,7 +488,7 @@ static void remove_at(struct ordset *set, struct ordset_place *path, size_t at, 
 }
 
 bool ordset_remove(struct ordset *set, const void *wanted, void *item_out) {
-    struct ordset_place path;
+    struct ordset_iter path;
     bool is_equal = false;
     if (set->root == NULL)
         return false;
@@ -500,7 +500,7 @@ bool ordset_remove(struct ordset *set, const void *wanted, void *item_out) {
 }
 
 bool ordset_pop_last(struct ordset *set, void *item_out) {
-    struct ordset_place path;
+    struct ordset_iter path;
     if (ordset_seek_last(set, &path) == NULL)
         return false;
     remove_at(set, &path, path.at[0], item_out);
@@ -532,7 +532,7 @@ void ordset_clear(struct ordset *set) {
 }
 
 bool ordset_clear_step(struct ordset *set, size_t leaves_max) {
-    struct ordset_place path;
+    struct ordset_iter path;
     for (size_t i = 0; i < leaves_max && ordset_seek_last(set, &path) != NULL; i++) {
         set->count -= path.nodes[0]->count;
         path.nodes[0]->count = 0;

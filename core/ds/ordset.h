@@ -5,7 +5,7 @@
  * native 64-bit numbers, the more significant one first), unless the type brings a function of its own: then the key of
  * an item is a pointer to something that begins with its name. No two items have the same key.
  *
- * A *place* (struct ordset_place) is a position in the set, to walk from it in both directions; it lies on the caller's
+ * A *place* (struct ordset_iter) is a position in the set, to walk from it in both directions; it lies on the caller's
  * stack and is void after any change of the set, as is every pointer to an item. Items may be changed where they are,
  * but not their keys.
  *
@@ -51,7 +51,7 @@ struct ordset {
     uint8_t height;    /* levels; 0 while empty */
 };
 
-struct ordset_place {
+struct ordset_iter {
     const struct ordset *set;
     struct ordset_node *nodes[ORDSET_HEIGHT_MAX]; /* [0] is the leaf */
     uint16_t at[ORDSET_HEIGHT_MAX];
@@ -81,17 +81,17 @@ void *ordset_last(const struct ordset *set);
 
 /* Goes to the first item that is not before `wanted` (ge), the last one that is not behind it (le), the smallest, the
  * greatest. Gives the item, or NULL when there is none: the place is then not valid. */
-void *ordset_seek_ge(const struct ordset *set, const void *wanted, struct ordset_place *place_out);
-void *ordset_seek_le(const struct ordset *set, const void *wanted, struct ordset_place *place_out);
-void *ordset_seek_first(const struct ordset *set, struct ordset_place *place_out);
-void *ordset_seek_last(const struct ordset *set, struct ordset_place *place_out);
+void *ordset_seek_ge(const struct ordset *set, const void *wanted, struct ordset_iter *place_out);
+void *ordset_seek_le(const struct ordset *set, const void *wanted, struct ordset_iter *place_out);
+void *ordset_seek_first(const struct ordset *set, struct ordset_iter *place_out);
+void *ordset_seek_last(const struct ordset *set, struct ordset_iter *place_out);
 
 /* Goes one item on or back from a valid place; NULL at the end: the place is then not valid. */
-void *ordset_next(struct ordset_place *place);
-void *ordset_prev(struct ordset_place *place);
+void *ordset_next(struct ordset_iter *place);
+void *ordset_prev(struct ordset_iter *place);
 
 /* The item at a valid place. */
-void *ordset_item(const struct ordset_place *place);
+void *ordset_item(const struct ordset_iter *place);
 
 /* ---- changing ---- */
 

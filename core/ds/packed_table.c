@@ -310,7 +310,7 @@ size_t packed_table_bytes(const struct packed_table *t) {
     return t->bytes;
 }
 
-size_t packed_table_pieces(const struct packed_table *t) {
+size_t packed_table_free_effort(const struct packed_table *t) {
     return t->node_count + t->outside + t->chunk_count + 2;
 }
 

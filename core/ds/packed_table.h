@@ -79,7 +79,7 @@ size_t packed_table_count(const struct packed_table *t);
 size_t packed_table_bytes(const struct packed_table *t);
 
 /* Number of allocations; O(1). */
-size_t packed_table_pieces(const struct packed_table *t);
+size_t packed_table_free_effort(const struct packed_table *t);
 
 /* ---- single items ---- */
 

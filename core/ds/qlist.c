@@ -96,31 +96,31 @@ static void span_split(struct qlist *q, struct qlist_span *span, uint32_t from) 
 
 /* Gives a place with room for one more node in its span, at the same position of the list: in front of the node at
  * `at`, whose slot may be one behind the last of its span. */
-static struct qlist_place make_room(struct qlist *q, struct qlist_place at) {
+static struct qlist_pos make_room(struct qlist *q, struct qlist_pos at) {
     struct qlist_span *span = at.span;
     if (span->used < span->capacity)
         return at;
     if (span->capacity < QLIST_SPAN_MAX)
-        return (struct qlist_place){span_grow(q, span), at.slot};
+        return (struct qlist_pos){span_grow(q, span), at.slot};
     if (at.slot == span->first || at.slot == span->first + span->used) {
         bool is_front = at.slot == span->first;
         struct qlist_span *fresh = span_new(q, QLIST_SPAN_MAX);
         fresh->first = is_front ? QLIST_SPAN_MAX : 0;
         span_link(q, fresh, is_front ? span->prev : span, is_front ? span : span->next);
-        return (struct qlist_place){fresh, fresh->first};
+        return (struct qlist_pos){fresh, fresh->first};
     }
     uint32_t middle = span->first + span->used / 2;
     span_split(q, span, middle);
     if (at.slot <= middle)
         return at;
-    return (struct qlist_place){span->next, span->next->first + (at.slot - middle)};
+    return (struct qlist_pos){span->next, span->next->first + (at.slot - middle)};
 }
 
-struct qlist_place qlist__add_node(struct qlist *q, struct qlist_place at, struct qlist_node node) {
+struct qlist_pos qlist__add_node(struct qlist *q, struct qlist_pos at, struct qlist_node node) {
     if (at.span == NULL) {
         if (q->tail == NULL)
             span_link(q, span_new(q, QLIST_SPAN_MIN), NULL, NULL);
-        at = (struct qlist_place){q->tail, q->tail->first + q->tail->used};
+        at = (struct qlist_pos){q->tail, q->tail->first + q->tail->used};
     }
     at = make_room(q, at);
     struct qlist_span *span = at.span;
@@ -140,12 +140,12 @@ struct qlist_place qlist__add_node(struct qlist *q, struct qlist_place at, struc
     return at;
 }
 
-struct qlist_place qlist__drop_node(struct qlist *q, struct qlist_place at) {
+struct qlist_pos qlist__drop_node(struct qlist *q, struct qlist_pos at) {
     struct qlist_span *span = at.span;
     qlist__count(q, at, 0, qlist__node(at)->count);
     qlist_node_free(qlist__node(at), &q->bytes);
     q->nodes--;
-    struct qlist_place next = qlist__next(at);
+    struct qlist_pos next = qlist__next(at);
     if (--span->used == 0) { /* I1 */
         span_free(q, span);
         return next;
@@ -159,7 +159,7 @@ struct qlist_place qlist__drop_node(struct qlist *q, struct qlist_place at) {
     return next.span == span ? at : next;
 }
 
-struct qlist_place qlist__find(const struct qlist *q, size_t index, size_t *offset_out) {
+struct qlist_pos qlist__find(const struct qlist *q, size_t index, size_t *offset_out) {
     dcheck(index < q->count);
     struct qlist_span *span;
     if (index < q->count / 2) {
@@ -175,13 +175,13 @@ struct qlist_place qlist__find(const struct qlist *q, size_t index, size_t *offs
     for (; index >= span->nodes[slot].count; slot++)
         index -= span->nodes[slot].count;
     *offset_out = index;
-    return (struct qlist_place){span, slot};
+    return (struct qlist_pos){span, slot};
 }
 
 /* ---- compression ---- */
 
 /* True if fewer than `distance` nodes are between the node and the head, or the tail. */
-static bool is_near_end(struct qlist_place at, size_t distance) {
+static bool is_near_end(struct qlist_pos at, size_t distance) {
     size_t before = at.slot - at.span->first;
     for (const struct qlist_span *s = at.span->prev; s != NULL && before < distance; s = s->prev)
         before += s->used;
@@ -191,18 +191,18 @@ static bool is_near_end(struct qlist_place at, size_t distance) {
     return before < distance || behind < distance;
 }
 
-void qlist__rest(struct qlist *q, struct qlist_place at) {
+void qlist__compress_interior(struct qlist *q, struct qlist_pos at) {
     if (q->limits.depth > 0 && !is_near_end(at, q->limits.depth))
         qlist_node_compress(qlist__node(at), &q->bytes);
 }
 
-void qlist__settle(struct qlist *q) {
+void qlist__apply_compress_depth(struct qlist *q) {
     if (LIKELY(q->limits.depth == 0))
         return;
-    struct qlist_place head = qlist__first(q), tail = qlist__last(q);
+    struct qlist_pos head = qlist__first(q), tail = qlist__last(q);
     for (size_t i = 0; i < q->limits.depth && i < q->nodes; i++) { /* I3 */
-        qlist_node_expand(qlist__node(head), &q->bytes);
-        qlist_node_expand(qlist__node(tail), &q->bytes);
+        qlist_node_decompress(qlist__node(head), &q->bytes);
+        qlist_node_decompress(qlist__node(tail), &q->bytes);
         head = qlist__next(head);
         tail = qlist__prev(tail);
     }
@@ -229,7 +229,7 @@ static size_t fresh_capacity(const struct qlist *q) {
 }
 
 bool qlist_push(struct qlist *q, enum qlist_end end, struct bytes value) {
-    struct qlist_place at = end == QLIST_HEAD ? qlist__first(q) : qlist__last(q);
+    struct qlist_pos at = end == QLIST_HEAD ? qlist__first(q) : qlist__last(q);
     if (LIKELY(at.span != NULL && qlist_node_allows(qlist__node(at), &q->limits, value.len))) {
         qlist_node_push(qlist__node(at), end, value, q->limits.bytes_max, &q->bytes);
         qlist__count(q, at, 1, 0);
@@ -238,13 +238,13 @@ bool qlist_push(struct qlist *q, enum qlist_end end, struct bytes value) {
     struct qlist_node node;
     if (!qlist__node_for(q, value, end, fresh_capacity(q), &node))
         return false;
-    qlist__add_node(q, end == QLIST_HEAD ? at : (struct qlist_place){NULL, 0}, node);
-    qlist__settle(q);
+    qlist__add_node(q, end == QLIST_HEAD ? at : (struct qlist_pos){NULL, 0}, node);
+    qlist__apply_compress_depth(q);
     return true;
 }
 
 struct bytes qlist_peek(const struct qlist *q, enum qlist_end end, char scratch[NUM_INT_TEXT_MAX]) {
-    struct qlist_place at = end == QLIST_HEAD ? qlist__first(q) : qlist__last(q);
+    struct qlist_pos at = end == QLIST_HEAD ? qlist__first(q) : qlist__last(q);
     must(at.span != NULL);
     if (UNLIKELY(qlist__node(at)->kind == QLIST_PLAIN))
         return qlist_node_plain(qlist__node(at));
@@ -253,7 +253,7 @@ struct bytes qlist_peek(const struct qlist *q, enum qlist_end end, char scratch[
 }
 
 void qlist_pop(struct qlist *q, enum qlist_end end) {
-    struct qlist_place at = end == QLIST_HEAD ? qlist__first(q) : qlist__last(q);
+    struct qlist_pos at = end == QLIST_HEAD ? qlist__first(q) : qlist__last(q);
     must(at.span != NULL);
     if (LIKELY(qlist__node(at)->count > 1)) {
         qlist_node_pop(qlist__node(at), end, &q->bytes);
@@ -261,7 +261,7 @@ void qlist_pop(struct qlist *q, enum qlist_end end) {
         return;
     }
     qlist__drop_node(q, at);
-    qlist__settle(q);
+    qlist__apply_compress_depth(q);
 }
 
 void qlist_append_listpack(struct qlist *q, unsigned char *lp) {
@@ -269,8 +269,8 @@ void qlist_append_listpack(struct qlist *q, unsigned char *lp) {
         listpack_free(lp);
         return;
     }
-    qlist__add_node(q, (struct qlist_place){NULL, 0}, qlist_node_of(lp, &q->bytes));
-    qlist__settle(q);
+    qlist__add_node(q, (struct qlist_pos){NULL, 0}, qlist_node_of(lp, &q->bytes));
+    qlist__apply_compress_depth(q);
 }
 
 const unsigned char *qlist_only_listpack(const struct qlist *q) {

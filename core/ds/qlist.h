@@ -96,14 +96,14 @@ bool qlist_iter_next(struct qlist_iter *it, char scratch[NUM_INT_TEXT_MAX], stru
 bool qlist_iter_next_is(struct qlist_iter *it, struct bytes value, bool *is_equal_out);
 
 /* A node as a file wants it. */
-struct qlist_piece {
+struct qlist_raw_node {
     bool is_plain;
     struct bytes data; /* the listpack, or the element, as it is or compressed */
     size_t lzf_of;     /* 0: as it is; else: it is LZF of that many bytes */
 };
 
 /* The node with this number (0 .. nodes - 1). O(nodes / 128). */
-struct qlist_piece qlist_piece(const struct qlist *q, size_t number);
+struct qlist_raw_node qlist_raw_node(const struct qlist *q, size_t number);
 
 /* ---- */
 

@@ -11,7 +11,7 @@
 
 /* Splits a packed node in front of its element `offset` (neither the first nor behind the last); gives the second
  * half's place. */
-static struct qlist_place split_node(struct qlist *q, struct qlist_place at, size_t offset) {
+static struct qlist_pos split_node(struct qlist *q, struct qlist_pos at, size_t offset) {
     struct qlist_node *node = qlist__node(at);
     size_t count = node->count;
     unsigned char *left = qlist_node_take(node, &q->bytes);
@@ -19,22 +19,22 @@ static struct qlist_place split_node(struct qlist *q, struct qlist_place at, siz
     left = listpack_shrink(listpack_remove_range(left, (int64_t)offset, count - offset));
     qlist_node_put(node, left, &q->bytes);
     qlist__count(q, at, 0, count - offset);
-    struct qlist_place next = qlist__next(at);
+    struct qlist_pos next = qlist__next(at);
     if (next.span != at.span) /* stay in this span, behind its last node */
-        next = (struct qlist_place){at.span, at.slot + 1};
+        next = (struct qlist_pos){at.span, at.slot + 1};
     return qlist__add_node(q, next, qlist_node_of(listpack_shrink(right), &q->bytes));
 }
 
 /* The place behind `at`, for a node that is to be added there. */
-static struct qlist_place behind(struct qlist_place at) {
-    return (struct qlist_place){at.span, at.slot + 1};
+static struct qlist_pos behind(struct qlist_pos at) {
+    return (struct qlist_pos){at.span, at.slot + 1};
 }
 
 /* Puts a long element, whose node is ready, in front of element `offset` of the node at `at`. */
-static void insert_node(struct qlist *q, struct qlist_place at, size_t offset, struct qlist_node node) {
+static void insert_node(struct qlist *q, struct qlist_pos at, size_t offset, struct qlist_node node) {
     size_t count = qlist__node(at)->count;
     if (offset > 0 && offset < count) {
-        qlist_node_expand(qlist__node(at), &q->bytes);
+        qlist_node_decompress(qlist__node(at), &q->bytes);
         at = split_node(q, at, offset);
         offset = 0;
     }
@@ -42,7 +42,7 @@ static void insert_node(struct qlist *q, struct qlist_place at, size_t offset, s
 }
 
 /* Puts an element into a packed node that has room for it. */
-static void insert_packed(struct qlist *q, struct qlist_place at, size_t offset, struct bytes value) {
+static void insert_packed(struct qlist *q, struct qlist_pos at, size_t offset, struct bytes value) {
     struct qlist_node *node = qlist__node(at);
     if (offset == 0 || offset == node->count) {
         qlist_node_push(node, offset == 0 ? QLIST_HEAD : QLIST_TAIL, value, q->limits.bytes_max, &q->bytes);
@@ -56,16 +56,16 @@ static void insert_packed(struct qlist *q, struct qlist_place at, size_t offset,
 }
 
 /* Puts a short element in front of element `offset` of the node at `at`, or behind its last. */
-static void insert_short(struct qlist *q, struct qlist_place at, size_t offset, struct bytes value) {
+static void insert_short(struct qlist *q, struct qlist_pos at, size_t offset, struct bytes value) {
     for (;;) {
         struct qlist_node *node = qlist__node(at);
-        qlist_node_expand(node, &q->bytes);
+        qlist_node_decompress(node, &q->bytes);
         if (qlist_node_allows(node, &q->limits, value.len)) {
             insert_packed(q, at, offset, value);
             break;
         }
         if (offset == 0 || offset == node->count) {
-            struct qlist_place beside = offset == 0 ? qlist__prev(at) : qlist__next(at);
+            struct qlist_pos beside = offset == 0 ? qlist__prev(at) : qlist__next(at);
             if (beside.span != NULL && qlist_node_allows(qlist__node(beside), &q->limits, value.len)) {
                 insert_packed(q, beside, offset == 0 ? qlist__node(beside)->count : 0, value);
             } else {
@@ -75,7 +75,7 @@ static void insert_short(struct qlist *q, struct qlist_place at, size_t offset, 
             break;
         }
         size_t middle = node->count / 2;
-        struct qlist_place second = split_node(q, at, middle);
+        struct qlist_pos second = split_node(q, at, middle);
         if (offset > middle) {
             at = second;
             offset -= middle;
@@ -89,13 +89,13 @@ static void insert_short(struct qlist *q, struct qlist_place at, size_t offset, 
 static void rest_around(struct qlist *q, size_t index) {
     if (q->limits.depth == 0)
         return;
-    qlist__settle(q);
+    qlist__apply_compress_depth(q);
     size_t offset;
-    struct qlist_place at = qlist__find(q, index, &offset);
-    struct qlist_place near[3] = {at, qlist__prev(at), qlist__next(at)};
+    struct qlist_pos at = qlist__find(q, index, &offset);
+    struct qlist_pos near[3] = {at, qlist__prev(at), qlist__next(at)};
     for (size_t i = 0; i < COUNT_OF(near); i++) {
         if (near[i].span != NULL)
-            qlist__rest(q, near[i]);
+            qlist__compress_interior(q, near[i]);
     }
 }
 
@@ -104,7 +104,7 @@ bool qlist_insert(struct qlist *q, size_t index, struct bytes value) {
     if (index == 0 || index == q->count)
         return qlist_push(q, index == 0 ? QLIST_HEAD : QLIST_TAIL, value);
     size_t offset;
-    struct qlist_place at = qlist__find(q, index, &offset);
+    struct qlist_pos at = qlist__find(q, index, &offset);
     if (UNLIKELY(value.len > q->limits.element_max)) {
         struct qlist_node node;
         if (!qlist_node_new_plain(value, &q->bytes, &node))
@@ -118,7 +118,7 @@ bool qlist_insert(struct qlist *q, size_t index, struct bytes value) {
 }
 
 /* Puts another node in the place of a node of one element. */
-static bool replace_node(struct qlist *q, struct qlist_place at, struct bytes value) {
+static bool replace_node(struct qlist *q, struct qlist_pos at, struct bytes value) {
     struct qlist_node node;
     if (!qlist__node_for(q, value, QLIST_TAIL, 0, &node))
         return false;
@@ -130,7 +130,7 @@ static bool replace_node(struct qlist *q, struct qlist_place at, struct bytes va
 bool qlist_replace(struct qlist *q, size_t index, struct bytes value) {
     must(index < q->count);
     size_t offset;
-    struct qlist_place at = qlist__find(q, index, &offset);
+    struct qlist_pos at = qlist__find(q, index, &offset);
     struct qlist_node *node = qlist__node(at);
     if (node->count == 1) {
         if (!replace_node(q, at, value))
@@ -139,7 +139,7 @@ bool qlist_replace(struct qlist *q, size_t index, struct bytes value) {
         return true;
     }
     if (value.len <= q->limits.element_max) {
-        qlist_node_expand(node, &q->bytes);
+        qlist_node_decompress(node, &q->bytes);
         char scratch[NUM_INT_TEXT_MAX];
         unsigned char *lp = qlist_node_take(node, &q->bytes);
         unsigned char *place = listpack_at(lp, (int64_t)offset);
@@ -166,7 +166,7 @@ void qlist_remove(struct qlist *q, size_t index, size_t count) {
     if (count == 0)
         return;
     size_t offset;
-    struct qlist_place at = qlist__find(q, index, &offset);
+    struct qlist_pos at = qlist__find(q, index, &offset);
     while (count > 0) {
         struct qlist_node *node = qlist__node(at);
         if (offset == 0 && count >= node->count) {
@@ -176,7 +176,7 @@ void qlist_remove(struct qlist *q, size_t index, size_t count) {
         }
         size_t here = node->count - offset < count ? node->count - offset : count;
         bool was_resting = node->kind == QLIST_LZF;
-        qlist_node_expand(node, &q->bytes);
+        qlist_node_decompress(node, &q->bytes);
         unsigned char *lp = qlist_node_take(node, &q->bytes);
         lp = listpack_remove_range(lp, (int64_t)offset, here);
         qlist_node_put(node, lp, &q->bytes);
@@ -187,7 +187,7 @@ void qlist_remove(struct qlist *q, size_t index, size_t count) {
         offset = 0;
         at = qlist__next(at);
     }
-    qlist__settle(q);
+    qlist__apply_compress_depth(q);
 }
 
 /* ---- removing by value ---- */
@@ -213,7 +213,7 @@ static unsigned char *remove_equal(unsigned char *lp, enum qlist_end end, struct
 static size_t count_equal(const struct qlist_node *node, struct bytes value, size_t limit) {
     if (node->kind == QLIST_PLAIN)
         return bytes_equal(qlist_node_plain(node), value) ? 1 : 0;
-    unsigned char *expanded = node->kind == QLIST_LZF ? qlist_node_expanded(node) : NULL;
+    unsigned char *expanded = node->kind == QLIST_LZF ? qlist_node_decompressed_copy(node) : NULL;
     const unsigned char *lp = expanded ? expanded : qlist_node_packed(node);
     size_t count = 0;
     const unsigned char *at = listpack_first(lp);
@@ -227,11 +227,11 @@ static size_t count_equal(const struct qlist_node *node, struct bytes value, siz
 }
 
 /* Removes `count` elements that equal `value` from a packed or compressed node, which has more elements. */
-static void remove_in_node(struct qlist *q, struct qlist_place at, enum qlist_end end, struct bytes value,
+static void remove_in_node(struct qlist *q, struct qlist_pos at, enum qlist_end end, struct bytes value,
                            size_t count) {
     struct qlist_node *node = qlist__node(at);
     bool was_resting = node->kind == QLIST_LZF;
-    qlist_node_expand(node, &q->bytes);
+    qlist_node_decompress(node, &q->bytes);
     unsigned char *lp = qlist_node_take(node, &q->bytes);
     qlist_node_put(node, remove_equal(lp, end, value, count), &q->bytes);
     qlist__count(q, at, 0, count);
@@ -241,9 +241,9 @@ static void remove_in_node(struct qlist *q, struct qlist_place at, enum qlist_en
 
 size_t qlist_remove_equal(struct qlist *q, enum qlist_end end, struct bytes value, size_t limit) {
     size_t left = limit;
-    struct qlist_place at = end == QLIST_HEAD ? qlist__first(q) : qlist__last(q);
+    struct qlist_pos at = end == QLIST_HEAD ? qlist__first(q) : qlist__last(q);
     while (at.span != NULL && left > 0) {
-        struct qlist_place prev = qlist__prev(at), next = qlist__next(at);
+        struct qlist_pos prev = qlist__prev(at), next = qlist__next(at);
         size_t here = count_equal(qlist__node(at), value, left);
         left -= here;
         if (here == qlist__node(at)->count)
@@ -252,6 +252,6 @@ size_t qlist_remove_equal(struct qlist *q, enum qlist_end end, struct bytes valu
             remove_in_node(q, at, end, value, here);
         at = end == QLIST_HEAD ? next : prev;
     }
-    qlist__settle(q);
+    qlist__apply_compress_depth(q);
     return limit - left;
 }

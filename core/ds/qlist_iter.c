@@ -22,7 +22,7 @@ static void enter_node(struct qlist_iter *it) {
         it->is_plain = true;
         it->plain = qlist_node_plain(node);
     } else if (node->kind == QLIST_LZF) {
-        it->lp = it->expanded = qlist_node_expanded(node);
+        it->lp = it->expanded = qlist_node_decompressed_copy(node);
     } else {
         it->lp = qlist_node_packed(node);
     }
@@ -33,7 +33,7 @@ void qlist_iter_init(struct qlist_iter *it, const struct qlist *q, size_t index,
     if (q->count == 0)
         return;
     size_t offset;
-    struct qlist_place at = qlist__find(q, index, &offset);
+    struct qlist_pos at = qlist__find(q, index, &offset);
     it->span = at.span;
     it->slot = at.slot;
     enter_node(it);
@@ -113,7 +113,7 @@ bool qlist_iter_next_is(struct qlist_iter *it, struct bytes value, bool *is_equa
     return true;
 }
 
-struct qlist_piece qlist_piece(const struct qlist *q, size_t number) {
+struct qlist_raw_node qlist_raw_node(const struct qlist *q, size_t number) {
     dcheck(number < q->nodes);
     const struct qlist_span *span = q->head;
     for (; number >= span->used; span = span->next)
@@ -122,11 +122,11 @@ struct qlist_piece qlist_piece(const struct qlist *q, size_t number) {
     switch ((enum qlist_kind)node->kind) {
     case QLIST_PACKED: {
         const unsigned char *lp = qlist_node_packed(node);
-        return (struct qlist_piece){.data = bytes_of(lp, listpack_bytes(lp))};
+        return (struct qlist_raw_node){.data = bytes_of(lp, listpack_bytes(lp))};
     }
-    case QLIST_PLAIN: return (struct qlist_piece){.is_plain = true, .data = qlist_node_plain(node)};
+    case QLIST_PLAIN: return (struct qlist_raw_node){.is_plain = true, .data = qlist_node_plain(node)};
     case QLIST_LZF: {
-        struct qlist_piece piece;
+        struct qlist_raw_node piece;
         piece.is_plain = false;
         piece.data = qlist_node_lzf(node, &piece.lzf_of);
         return piece;

@@ -231,7 +231,7 @@ void qlist_node_compress(struct qlist_node *node, size_t *used) {
     *used += mem_usable(node->block);
 }
 
-unsigned char *qlist_node_expanded(const struct qlist_node *node) {
+unsigned char *qlist_node_decompressed_copy(const struct qlist_node *node) {
     dcheck(node->kind == QLIST_LZF);
     struct lzf_head head = lzf_head(node);
     unsigned char *lp = mem_alloc(head.bytes);
@@ -239,10 +239,10 @@ unsigned char *qlist_node_expanded(const struct qlist_node *node) {
     return lp;
 }
 
-void qlist_node_expand(struct qlist_node *node, size_t *used) {
+void qlist_node_decompress(struct qlist_node *node, size_t *used) {
     if (node->kind != QLIST_LZF)
         return;
-    unsigned char *lp = qlist_node_expanded(node);
+    unsigned char *lp = qlist_node_decompressed_copy(node);
     qlist_node_free(node, used);
     *node = qlist_node_of(lp, used);
 }
@@ -255,7 +255,7 @@ void qlist_node_check(const struct qlist_node *node) {
         listpack_check(qlist_node_packed(node));
         must(listpack_count(qlist_node_packed(node)) == node->count); /* I1 */
     } else if (node->kind == QLIST_LZF) {
-        unsigned char *lp = qlist_node_expanded(node);
+        unsigned char *lp = qlist_node_decompressed_copy(node);
         listpack_check(lp);
         must(listpack_count(lp) == node->count);
         listpack_free(lp);

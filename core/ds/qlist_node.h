@@ -74,10 +74,10 @@ void qlist_node_put(struct qlist_node *node, unsigned char *lp, size_t *used);
 void qlist_node_compress(struct qlist_node *node, size_t *used);
 
 /* LZF to packed; other nodes stay. */
-void qlist_node_expand(struct qlist_node *node, size_t *used);
+void qlist_node_decompress(struct qlist_node *node, size_t *used);
 
 /* Gives the listpack of an LZF node in a block of its own. */
-unsigned char *qlist_node_expanded(const struct qlist_node *node);
+unsigned char *qlist_node_decompressed_copy(const struct qlist_node *node);
 
 /* Verifies the node; a bug if it is broken. */
 void qlist_node_check(const struct qlist_node *node);

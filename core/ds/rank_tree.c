@@ -40,14 +40,15 @@ void rank_tree_init(struct rank_tree *t) {
 
 /* ---- searching ---- */
 
-static bool name_is_before(const struct ranked *e, const struct rank_probe *probe, bool is_equal_before) {
-    int order = bytes_compare(ranked_name(e), probe->name);
+static bool name_is_before(const struct zset_member *e, const struct rank_probe *probe,
+                           bool is_equal_before) {
+    int order = bytes_compare(zset_member_name(e), probe->name);
     return order < 0 || (order == 0 && is_equal_before);
 }
 
 /* True if an element with this score stands before the probe. The element is looked at only where the score does not
  * say. */
-static inline bool is_before(double score, const struct ranked *e, const struct rank_probe *probe) {
+static inline bool is_before(double score, const struct zset_member *e, const struct rank_probe *probe) {
     switch (probe->side) {
     case RANK_BEFORE_SCORE: return score < probe->score;
     case RANK_AFTER_SCORE: return score <= probe->score;
@@ -140,16 +141,17 @@ void rank_tree__find_probe(struct rank_path *path, const struct rank_probe *prob
     unsigned low = 0;
     unsigned high = leaf->count;
     if (probe->side < RANK_BEFORE_NAME) { /* I4: only equal rough scores have to be looked at */
-        uint64_t rough = rank_tree__rough(leaf, probe->score);
-        low = count_words_below(leaf->words, high, rough << RANKED_ADDRESS_BITS);
-        if (low < high && ranked_word_tag(leaf->words[low]) != rough)
+        uint64_t rough = rank_tree__approx(leaf, probe->score);
+        low = count_words_below(leaf->words, high, rough << ZSET_MEMBER_ADDRESS_BITS);
+        if (low < high && zset_member_word_tag(leaf->words[low]) != rough)
             high = low;
-        else if (rough != RANK_ROUGH_MAX)
-            high = low + count_words_below(leaf->words + low, high - low, (rough + 1) << RANKED_ADDRESS_BITS);
+        else if (rough != RANK_APPROX_MAX)
+            high = low +
+                   count_words_below(leaf->words + low, high - low, (rough + 1) << ZSET_MEMBER_ADDRESS_BITS);
     }
     while (low < high) {
         unsigned middle = (low + high) / 2;
-        const struct ranked *e = ranked_of_word(leaf->words[middle]);
+        const struct zset_member *e = zset_member_of_word(leaf->words[middle]);
         if (is_before(e->score, e, probe))
             low = middle + 1;
         else
@@ -158,11 +160,11 @@ void rank_tree__find_probe(struct rank_path *path, const struct rank_probe *prob
     path->at = low;
 }
 
-void rank_tree__find_element(struct rank_path *path, const struct ranked *e) {
+void rank_tree__find_element(struct rank_path *path, const struct zset_member *e) {
     const struct rank_leaf *leaf = path->leaf;
-    uint64_t word = ranked_word(e, rank_tree__rough(leaf, e->score));
-    unsigned at =
-        count_words_below(leaf->words, leaf->count, word >> RANKED_ADDRESS_BITS << RANKED_ADDRESS_BITS);
+    uint64_t word = zset_member_word(e, rank_tree__approx(leaf, e->score));
+    unsigned at = count_words_below(leaf->words, leaf->count,
+                                    word >> ZSET_MEMBER_ADDRESS_BITS << ZSET_MEMBER_ADDRESS_BITS);
     while (at < leaf->count && leaf->words[at] != word)
         at++;
     must(at < leaf->count);
@@ -202,7 +204,7 @@ size_t rank_tree_find(const struct rank_tree *t, const struct rank_probe *probe)
     return before + path.at;
 }
 
-size_t rank_tree_rank(const struct rank_tree *t, const struct ranked *e) {
+size_t rank_tree_rank(const struct rank_tree *t, const struct zset_member *e) {
     struct rank_probe probe = rank_tree__probe_of(e, RANK_AFTER_MEMBER);
     struct rank_path path;
     rank_tree__descend(t, &probe, &path);

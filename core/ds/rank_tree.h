@@ -1,20 +1,20 @@
 /* rank_tree.h: the elements of a ranking in order; a B+ tree that counts.
  *
  * An element's *rank* is the number of elements before it. The tree finds places by score, by name, by rank, and
- * tells the rank of each, all in O(log n). It owns its nodes, not the elements (ranked.h), of which it holds the
+ * tells the rank of each, all in O(log n). It owns its nodes, not the elements (zset_member.h), of which it holds the
  * addresses. Thread: the owner's. A *cursor* is a place in the tree, void after any change.
  *
  * Searching is by a *probe*: a place between elements, said in one of six ways. rank_tree_find gives the number of
  * elements before it, so the ends of every kind of range are two probes. */
 #pragma once
 
-#include "core/ds/ranked.h"
+#include "core/ds/zset_member.h"
 
 enum {
     RANK_LEAF_MAX = 60,
     RANK_NODE_MAX = 63,
-    RANK_DEPTH_MAX = 12, /* levels of nodes above the leaves, at most */
-    RANK_AHEAD = 6,      /* elements that a cursor fetches in advance */
+    RANK_DEPTH_MAX = 12,        /* levels of nodes above the leaves, at most */
+    RANK_PREFETCH_DISTANCE = 6, /* elements that a cursor fetches in advance */
 };
 
 enum rank_side {
@@ -70,14 +70,14 @@ void rank_tree_deinit(struct rank_tree *t);
 size_t rank_tree_find(const struct rank_tree *t, const struct rank_probe *probe);
 
 /* The rank of an element that is there. */
-size_t rank_tree_rank(const struct rank_tree *t, const struct ranked *e);
+size_t rank_tree_rank(const struct rank_tree *t, const struct zset_member *e);
 
 /* The place of a rank; a cursor beyond the end where there are not so many. */
 struct rank_cursor rank_tree_at(const struct rank_tree *t, size_t rank);
 
 /* The element under the cursor, or NULL. */
-static inline struct ranked *rank_cursor_get(const struct rank_cursor *c) {
-    return c->leaf == NULL ? NULL : ranked_of_word(c->leaf->words[c->at]);
+static inline struct zset_member *rank_cursor_get(const struct rank_cursor *c) {
+    return c->leaf == NULL ? NULL : zset_member_of_word(c->leaf->words[c->at]);
 }
 
 /* Asks the memory for the elements that a walk looks at first: all at once, where it would wait for one after the
@@ -85,17 +85,19 @@ static inline struct ranked *rank_cursor_get(const struct rank_cursor *c) {
 static inline void rank_cursor_prefetch(const struct rank_cursor *c, bool is_backward) {
     if (c->leaf == NULL)
         return;
-    unsigned from = !is_backward ? c->at : c->at < RANK_AHEAD ? 0 : c->at - RANK_AHEAD;
-    for (unsigned i = from; i <= from + RANK_AHEAD && i < c->leaf->count; i++)
-        prefetch_line(ranked_of_word(c->leaf->words[i]));
+    unsigned from = !is_backward                     ? c->at
+                    : c->at < RANK_PREFETCH_DISTANCE ? 0
+                                                     : c->at - RANK_PREFETCH_DISTANCE;
+    for (unsigned i = from; i <= from + RANK_PREFETCH_DISTANCE && i < c->leaf->count; i++)
+        prefetch_line(zset_member_of_word(c->leaf->words[i]));
 }
 
 /* Moves the cursor, and asks the memory for what will be looked at soon. */
 static inline void rank_cursor_next(struct rank_cursor *c) {
     if (LIKELY(c->at + 1 < c->leaf->count)) {
         c->at++;
-        if (c->at + RANK_AHEAD < c->leaf->count)
-            prefetch_line(ranked_of_word(c->leaf->words[c->at + RANK_AHEAD]));
+        if (c->at + RANK_PREFETCH_DISTANCE < c->leaf->count)
+            prefetch_line(zset_member_of_word(c->leaf->words[c->at + RANK_PREFETCH_DISTANCE]));
     } else {
         c->leaf = c->leaf->next;
         c->at = 0;
@@ -105,8 +107,8 @@ static inline void rank_cursor_next(struct rank_cursor *c) {
 static inline void rank_cursor_prev(struct rank_cursor *c) {
     if (LIKELY(c->at > 0)) {
         c->at--;
-        if (c->at >= RANK_AHEAD)
-            prefetch_line(ranked_of_word(c->leaf->words[c->at - RANK_AHEAD]));
+        if (c->at >= RANK_PREFETCH_DISTANCE)
+            prefetch_line(zset_member_of_word(c->leaf->words[c->at - RANK_PREFETCH_DISTANCE]));
     } else {
         c->leaf = c->leaf->prev;
         c->at = c->leaf == NULL ? 0 : c->leaf->count - 1u;
@@ -116,17 +118,17 @@ static inline void rank_cursor_prev(struct rank_cursor *c) {
 /* ---- changing ---- */
 
 /* Adds an element; it must not be there. */
-void rank_tree_add(struct rank_tree *t, struct ranked *e);
+void rank_tree_add(struct rank_tree *t, struct zset_member *e);
 
 /* Removes an element that is there. */
-void rank_tree_remove(struct rank_tree *t, const struct ranked *e);
+void rank_tree_remove(struct rank_tree *t, const struct zset_member *e);
 
 /* Gives an element that is there another score, and its new place. */
-void rank_tree_rescore(struct rank_tree *t, struct ranked *e, double score);
+void rank_tree_rescore(struct rank_tree *t, struct zset_member *e, double score);
 
 /* Removes the elements of ranks from .. from + count - 1, and gives each to `drop`. */
 void rank_tree_remove_range(struct rank_tree *t, size_t from, size_t count,
-                            void (*drop)(void *ctx, struct ranked *e), void *ctx);
+                            void (*drop)(void *ctx, struct zset_member *e), void *ctx);
 
 /* Frees about `elements_max` elements from the end, and what held them; true when the tree is empty and gone. Nothing
  * else may be done with it in between. */

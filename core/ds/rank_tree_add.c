@@ -31,13 +31,14 @@ void rank_tree__refresh(struct rank_leaf *leaf) {
     leaf->shift = 0;
     if (leaf->count == 0)
         return;
-    leaf->base = rank_tree__ordered(ranked_of_word(leaf->words[0])->score);
-    uint64_t width = rank_tree__ordered(ranked_of_word(leaf->words[leaf->count - 1])->score) - leaf->base;
-    while (width >> leaf->shift >> RANK_ROUGH_BITS != 0)
+    leaf->base = rank_tree__ordered(zset_member_of_word(leaf->words[0])->score);
+    uint64_t width =
+        rank_tree__ordered(zset_member_of_word(leaf->words[leaf->count - 1])->score) - leaf->base;
+    while (width >> leaf->shift >> RANK_APPROX_BITS != 0)
         leaf->shift++;
     for (unsigned i = 0; i < leaf->count; i++) {
-        struct ranked *e = ranked_of_word(leaf->words[i]);
-        leaf->words[i] = ranked_word(e, rank_tree__rough(leaf, e->score));
+        struct zset_member *e = zset_member_of_word(leaf->words[i]);
+        leaf->words[i] = zset_member_word(e, rank_tree__approx(leaf, e->score));
     }
 }
 
@@ -45,28 +46,28 @@ void rank_tree__refresh(struct rank_leaf *leaf) {
 static void leaf_refresh_if_rough(struct rank_leaf *leaf) {
     if (leaf->count < 2)
         return;
-    unsigned span = ranked_word_tag(leaf->words[leaf->count - 1]) - ranked_word_tag(leaf->words[0]);
+    unsigned span = zset_member_word_tag(leaf->words[leaf->count - 1]) - zset_member_word_tag(leaf->words[0]);
     if (leaf->misfits > 0 || (span < ROUGH_SPAN_MIN && leaf->shift > 0))
         rank_tree__refresh(leaf);
 }
 
 /* Writes the word of an element that has just come to this place (I4). */
-static void leaf_put(struct rank_leaf *leaf, unsigned at, struct ranked *e) {
-    uint64_t rough = rank_tree__rough(leaf, e->score);
-    leaf->words[at] = ranked_word(e, rough);
-    bool is_misfit = (at == 0 && rank_tree__ordered(e->score) < leaf->base) || rough == RANK_ROUGH_MAX;
+static void leaf_put(struct rank_leaf *leaf, unsigned at, struct zset_member *e) {
+    uint64_t rough = rank_tree__approx(leaf, e->score);
+    leaf->words[at] = zset_member_word(e, rough);
+    bool is_misfit = (at == 0 && rank_tree__ordered(e->score) < leaf->base) || rough == RANK_APPROX_MAX;
     if (leaf->count == 1 || (is_misfit && ++leaf->misfits >= MISFITS_MIN + leaf->count / 4))
         rank_tree__refresh(leaf);
 }
 
-static void leaf_insert(struct rank_leaf *leaf, unsigned at, struct ranked *e) {
+static void leaf_insert(struct rank_leaf *leaf, unsigned at, struct zset_member *e) {
     memmove(leaf->words + at + 1, leaf->words + at, (leaf->count - at) * sizeof(leaf->words[0]));
     leaf->count++;
     leaf_put(leaf, at, e);
 }
 
 void rank_tree__fix_first(const struct rank_tree *t, const struct rank_path *path) {
-    struct ranked *first = ranked_of_word(path->leaf->words[0]);
+    struct zset_member *first = zset_member_of_word(path->leaf->words[0]);
     for (unsigned level = t->depth; level-- > 0;) {
         struct rank_node *node = path->steps[level].node;
         unsigned at = path->steps[level].at;
@@ -124,7 +125,7 @@ static struct rank_node *node_split(struct rank_tree *t, struct rank_node *node,
 struct child {
     void *ptr;
     uint64_t size;
-    struct ranked *first;
+    struct zset_member *first;
 };
 
 static void node_insert(struct rank_node *node, unsigned at, struct child child) {
@@ -175,7 +176,8 @@ static void insert_child(struct rank_tree *t, struct rank_path *path, unsigned l
             node_insert(node, at + 1, right);
             return;
         }
-        bool is_rightmost = right.ptr == (void *)t->last || right.first == ranked_of_word(t->last->words[0]);
+        bool is_rightmost =
+            right.ptr == (void *)t->last || right.first == zset_member_of_word(t->last->words[0]);
         unsigned from = at + 1 == RANK_NODE_MAX && is_rightmost ? RANK_NODE_MAX : RANK_NODE_MAX / 2;
         struct rank_node *next = node_split(t, node, from);
         if (at + 1 <= from && from != RANK_NODE_MAX)
@@ -187,7 +189,7 @@ static void insert_child(struct rank_tree *t, struct rank_path *path, unsigned l
     }
 }
 
-static void add_at(struct rank_tree *t, struct rank_path *path, struct ranked *e) {
+static void add_at(struct rank_tree *t, struct rank_path *path, struct zset_member *e) {
     struct rank_leaf *leaf = path->leaf;
     unsigned at = path->at;
     t->count++;
@@ -207,11 +209,11 @@ static void add_at(struct rank_tree *t, struct rank_path *path, struct ranked *e
         leaf_insert(right, at - from, e);
     if (at == 0)
         rank_tree__fix_first(t, path);
-    insert_child(t, path, t->depth, (struct child){leaf, leaf->count, ranked_of_word(leaf->words[0])},
-                 (struct child){right, right->count, ranked_of_word(right->words[0])});
+    insert_child(t, path, t->depth, (struct child){leaf, leaf->count, zset_member_of_word(leaf->words[0])},
+                 (struct child){right, right->count, zset_member_of_word(right->words[0])});
 }
 
-void rank_tree_add(struct rank_tree *t, struct ranked *e) {
+void rank_tree_add(struct rank_tree *t, struct zset_member *e) {
     must(!isnan(e->score));
     struct rank_probe probe = rank_tree__probe_of(e, RANK_BEFORE_MEMBER);
     struct rank_path path;
@@ -224,7 +226,7 @@ void rank_tree_add(struct rank_tree *t, struct ranked *e) {
 static void move_within(const struct rank_tree *t, struct rank_path *path, unsigned to, double score) {
     struct rank_leaf *leaf = path->leaf;
     unsigned from = path->at;
-    struct ranked *e = ranked_of_word(leaf->words[from]);
+    struct zset_member *e = zset_member_of_word(leaf->words[from]);
     if (to > from) {
         to--;
         memmove(leaf->words + from, leaf->words + from + 1, (to - from) * sizeof(leaf->words[0]));
@@ -237,10 +239,10 @@ static void move_within(const struct rank_tree *t, struct rank_path *path, unsig
         rank_tree__fix_first(t, path);
 }
 
-void rank_tree_rescore(struct rank_tree *t, struct ranked *e, double score) {
+void rank_tree_rescore(struct rank_tree *t, struct zset_member *e, double score) {
     must(!isnan(score));
     struct rank_probe probes[2] = {rank_tree__probe_of(e, RANK_AFTER_MEMBER),
-                                   {.side = RANK_BEFORE_MEMBER, .score = score, .name = ranked_name(e)}};
+                                   {.side = RANK_BEFORE_MEMBER, .score = score, .name = zset_member_name(e)}};
     struct rank_path paths[2];
     rank_tree__descend_both(t, probes, paths);
     rank_tree__find_element(&paths[0], e);
@@ -249,7 +251,7 @@ void rank_tree_rescore(struct rank_tree *t, struct ranked *e, double score) {
         move_within(t, &paths[0], paths[1].at, score);
         return;
     }
-    bool is_reshaped = rank_tree__cut(t, &paths[0], 1);
+    bool is_reshaped = rank_tree__remove_at(t, &paths[0], 1);
     e->score = score;
     if (UNLIKELY(is_reshaped))
         rank_tree_add(t, e);

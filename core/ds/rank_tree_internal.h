@@ -4,17 +4,17 @@
 #include "core/ds/rank_tree.h"
 
 enum {
-    RANK_ROUGH_BITS = 64 - RANKED_ADDRESS_BITS,
-    RANK_ROUGH_MAX = (1 << RANK_ROUGH_BITS) - 1,
+    RANK_APPROX_BITS = 64 - ZSET_MEMBER_ADDRESS_BITS,
+    RANK_APPROX_MAX = (1 << RANK_APPROX_BITS) - 1,
 };
 
 /* A node: its children are leaves or nodes, all on one level. */
 struct rank_node {
     uint64_t count;
     void *children[RANK_NODE_MAX];
-    uint64_t sizes[RANK_NODE_MAX];        /* elements below each child */
-    double scores[RANK_NODE_MAX];         /* of the first element below each child */
-    struct ranked *firsts[RANK_NODE_MAX]; /* that element */
+    uint64_t sizes[RANK_NODE_MAX];             /* elements below each child */
+    double scores[RANK_NODE_MAX];              /* of the first element below each child */
+    struct zset_member *firsts[RANK_NODE_MAX]; /* that element */
 };
 
 /* The way from the root to a leaf: nodes, and which child was taken. */
@@ -36,12 +36,12 @@ static inline uint64_t rank_tree__ordered(double score) {
 }
 
 /* The 16 bits that say roughly where a score lies in the leaf. */
-static inline uint64_t rank_tree__rough(const struct rank_leaf *leaf, double score) {
+static inline uint64_t rank_tree__approx(const struct rank_leaf *leaf, double score) {
     uint64_t ordered = rank_tree__ordered(score);
     if (ordered <= leaf->base)
         return 0;
     uint64_t rough = (ordered - leaf->base) >> leaf->shift;
-    return rough < RANK_ROUGH_MAX ? rough : RANK_ROUGH_MAX;
+    return rough < RANK_APPROX_MAX ? rough : RANK_APPROX_MAX;
 }
 
 /* Chooses base and shift for what is in the leaf now. */
@@ -60,7 +60,7 @@ void rank_tree__descend_both(const struct rank_tree *t, const struct rank_probe 
 void rank_tree__find_probe(struct rank_path *path, const struct rank_probe *probe);
 
 /* Sets path->at to the place of an element that is in the leaf. */
-void rank_tree__find_element(struct rank_path *path, const struct ranked *e);
+void rank_tree__find_element(struct rank_path *path, const struct zset_member *e);
 
 /* Goes down to the element of a rank below the count. */
 void rank_tree__descend_rank(const struct rank_tree *t, size_t rank, struct rank_path *path);
@@ -70,8 +70,8 @@ void rank_tree__fix_first(const struct rank_tree *t, const struct rank_path *pat
 
 /* Takes `count` words out of the path's leaf, from path->at on, and joins or frees what has become small. True if
  * it did: other paths are void then. */
-bool rank_tree__cut(struct rank_tree *t, struct rank_path *path, unsigned count);
+bool rank_tree__remove_at(struct rank_tree *t, struct rank_path *path, unsigned count);
 
-static inline struct rank_probe rank_tree__probe_of(const struct ranked *e, enum rank_side side) {
-    return (struct rank_probe){.side = side, .score = e->score, .name = ranked_name(e)};
+static inline struct rank_probe rank_tree__probe_of(const struct zset_member *e, enum rank_side side) {
+    return (struct rank_probe){.side = side, .score = e->score, .name = zset_member_name(e)};
 }

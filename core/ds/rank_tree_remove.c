@@ -130,7 +130,7 @@ static void remove_leaf(struct rank_tree *t, struct rank_path *path) {
     shrink_root(t);
 }
 
-bool rank_tree__cut(struct rank_tree *t, struct rank_path *path, unsigned count) {
+bool rank_tree__remove_at(struct rank_tree *t, struct rank_path *path, unsigned count) {
     struct rank_leaf *leaf = path->leaf;
     must(path->at + count <= leaf->count);
     memmove(leaf->words + path->at, leaf->words + path->at + count,
@@ -157,16 +157,16 @@ bool rank_tree__cut(struct rank_tree *t, struct rank_path *path, unsigned count)
     return true;
 }
 
-void rank_tree_remove(struct rank_tree *t, const struct ranked *e) {
+void rank_tree_remove(struct rank_tree *t, const struct zset_member *e) {
     struct rank_probe probe = rank_tree__probe_of(e, RANK_AFTER_MEMBER);
     struct rank_path path;
     rank_tree__descend(t, &probe, &path);
     rank_tree__find_element(&path, e);
-    rank_tree__cut(t, &path, 1);
+    rank_tree__remove_at(t, &path, 1);
 }
 
 void rank_tree_remove_range(struct rank_tree *t, size_t from, size_t count,
-                            void (*drop)(void *ctx, struct ranked *e), void *ctx) {
+                            void (*drop)(void *ctx, struct zset_member *e), void *ctx) {
     must(from <= t->count && count <= t->count - from);
     while (count > 0) {
         struct rank_path path;
@@ -174,10 +174,10 @@ void rank_tree_remove_range(struct rank_tree *t, size_t from, size_t count,
         unsigned here = path.leaf->count - path.at;
         if (here > count)
             here = (unsigned)count;
-        struct ranked *gone[RANK_LEAF_MAX]; /* dropped when the tree does not look at them any more */
+        struct zset_member *gone[RANK_LEAF_MAX]; /* dropped when the tree does not look at them any more */
         for (unsigned i = 0; i < here; i++)
-            gone[i] = ranked_of_word(path.leaf->words[path.at + i]);
-        rank_tree__cut(t, &path, here);
+            gone[i] = zset_member_of_word(path.leaf->words[path.at + i]);
+        rank_tree__remove_at(t, &path, here);
         for (unsigned i = 0; i < here; i++)
             drop(ctx, gone[i]);
         count -= here;
@@ -207,7 +207,7 @@ bool rank_tree_free_step(struct rank_tree *t, size_t elements_max) {
     for (size_t done = 0; t->root != NULL && done < elements_max;) {
         struct rank_leaf *leaf = t->last;
         for (unsigned i = 0; i < leaf->count; i++)
-            mem_free(ranked_of_word(leaf->words[i]));
+            mem_free(zset_member_of_word(leaf->words[i]));
         done += leaf->count + 1u;
         t->count -= leaf->count;
         drop_last_leaf(t);
@@ -224,8 +224,8 @@ void rank_tree_deinit(struct rank_tree *t) {
 
 struct check {
     const struct rank_tree *t;
-    const struct rank_leaf *leaf; /* seen last */
-    const struct ranked *last;    /* seen last */
+    const struct rank_leaf *leaf;   /* seen last */
+    const struct zset_member *last; /* seen last */
     size_t bytes;
 };
 
@@ -234,11 +234,12 @@ static size_t check_leaf(struct check *c, const struct rank_leaf *leaf) {
     must(c->leaf == NULL ? c->t->first == leaf : c->leaf->next == leaf);
     must(leaf->count <= RANK_LEAF_MAX);
     for (unsigned i = 0; i < leaf->count; i++) {
-        const struct ranked *e = ranked_of_word(leaf->words[i]);
-        must(ranked_word_tag(leaf->words[i]) == rank_tree__rough(leaf, e->score)); /* I4 */
+        const struct zset_member *e = zset_member_of_word(leaf->words[i]);
+        must(zset_member_word_tag(leaf->words[i]) == rank_tree__approx(leaf, e->score)); /* I4 */
         if (c->last != NULL) {
             must(c->last->score <= e->score); /* I1 */
-            must(c->last->score < e->score || bytes_compare(ranked_name(c->last), ranked_name(e)) < 0);
+            must(c->last->score < e->score ||
+                 bytes_compare(zset_member_name(c->last), zset_member_name(e)) < 0);
         }
         c->last = e;
     }
@@ -247,10 +248,10 @@ static size_t check_leaf(struct check *c, const struct rank_leaf *leaf) {
     return leaf->count;
 }
 
-static const struct ranked *check_first(const void *at, unsigned depth) {
+static const struct zset_member *check_first(const void *at, unsigned depth) {
     for (; depth > 0; depth--)
         at = ((const struct rank_node *)at)->children[0];
-    return ranked_of_word(((const struct rank_leaf *)at)->words[0]);
+    return zset_member_of_word(((const struct rank_leaf *)at)->words[0]);
 }
 
 /* Recursion ends after RANK_DEPTH_MAX levels. */
@@ -286,6 +287,7 @@ void rank_tree_dump(const struct rank_tree *t) {
     fprintf(stderr, "rank_tree: %zu elements, %zu bytes, %u levels of nodes; leaves:", t->count, t->bytes,
             t->depth);
     for (const struct rank_leaf *leaf = t->first; leaf != NULL; leaf = leaf->next)
-        fprintf(stderr, " %u/%g", leaf->count, leaf->count == 0 ? 0 : ranked_of_word(leaf->words[0])->score);
+        fprintf(stderr, " %u/%g", leaf->count,
+                leaf->count == 0 ? 0 : zset_member_of_word(leaf->words[0])->score);
     fprintf(stderr, "\n");
 }

@@ -29,7 +29,7 @@ void engine_deinit(struct engine *e) {
     for (size_t i = 0; i < e->dropped_count; i++)
         keyspace_free(e->dropped[i]);
     mem_free(e->dropped);
-    entry_bin_deinit(&e->bin);
+    lazyfree_deinit(&e->lazyfree);
     buf_deinit(&e->effects);
     *e = (struct engine){0};
 }
@@ -43,8 +43,9 @@ static void engine_set_db(struct engine *e, int db, struct keyspace *ks) {
 struct keyspace *engine_get_db(struct engine *e, int db) {
     must(db >= 0 && db < e->db_count);
     if (UNLIKELY(!e->dbs[db]))
-        engine_set_db(e, db,
-                      keyspace_new(&(struct keyspace_options){.hash_seed = e->hash_seed, .bin = &e->bin}));
+        engine_set_db(
+            e, db,
+            keyspace_new(&(struct keyspace_options){.hash_seed = e->hash_seed, .lazyfree = &e->lazyfree}));
     return e->dbs[db];
 }
 
@@ -77,9 +78,9 @@ void engine_swap_dbs(struct engine *e, int a, int b) {
 }
 
 bool engine_free_step(struct engine *e, size_t pieces_max) {
-    size_t waiting = e->bin.count;
-    bool is_empty = entry_bin_step(&e->bin, pieces_max);
-    e->stats.lazyfreed += waiting - e->bin.count;
+    size_t waiting = e->lazyfree.count;
+    bool is_empty = lazyfree_step(&e->lazyfree, pieces_max);
+    e->stats.lazyfreed += waiting - e->lazyfree.count;
     if (!is_empty)
         return false;
     if (LIKELY(e->dropped_count == 0))
@@ -96,7 +97,7 @@ bool engine_free_step(struct engine *e, size_t pieces_max) {
 }
 
 size_t engine_used_bytes(const struct engine *e) {
-    size_t sum = e->bin.bytes;
+    size_t sum = e->lazyfree.bytes;
     for (int db = 0; db < e->db_end; db++)
         if (e->dbs[db])
             sum += keyspace_bytes(e->dbs[db]) + keyspace_table_bytes(e->dbs[db]);

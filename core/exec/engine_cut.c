@@ -14,10 +14,10 @@ static void save_from_table(void *ctx, struct keyspace *ks, struct entry *e) {
         source->cut->ops.save(source->cut->ops.ctx, source->db, e);
 }
 
-static enum keyspace_cut_answer visit_in_table(void *ctx, struct entry *e) {
+static enum keyspace_snapshot_action visit_in_table(void *ctx, struct entry *e) {
     const struct engine_cut_source *source = ctx;
     if (source->cut->is_muted)
-        return KEYSPACE_CUT_SAVED;
+        return KEYSPACE_SNAPSHOT_SAVED;
     return source->cut->ops.visit(source->cut->ops.ctx, source->db, e);
 }
 
@@ -31,7 +31,7 @@ void engine_cut_begin(struct engine_cut *cut, struct engine *engine, const struc
             continue;
         struct engine_cut_source *source = &cut->sources[cut->source_count++];
         *source = (struct engine_cut_source){{save_from_table, source}, cut, ks, db, false};
-        keyspace_cut_begin(ks, &source->hook);
+        keyspace_snapshot_begin(ks, &source->hook);
         cut->key_count += keyspace_count(ks);
     }
     engine->cut = cut;
@@ -39,7 +39,7 @@ void engine_cut_begin(struct engine_cut *cut, struct engine *engine, const struc
 
 /* The walk is through a table. */
 static void close_source(struct engine_cut *cut, struct engine_cut_source *source) {
-    keyspace_cut_end(source->ks);
+    keyspace_snapshot_end(source->ks);
     if (source->is_dropped)
         engine_discard(cut->engine, source->ks); /* I2 */
     source->ks = NULL;
@@ -55,12 +55,12 @@ static void close_cut(struct engine_cut *cut) {
 bool engine_cut_step(struct engine_cut *cut) {
     if (cut->at < cut->source_count) {
         struct engine_cut_source *source = &cut->sources[cut->at];
-        if (!keyspace_cut_step(source->ks, &cut->place,
-                               (struct keyspace_cut_visitor){visit_in_table, source}))
+        if (!keyspace_snapshot_step(source->ks, &cut->place,
+                                    (struct keyspace_snapshot_visitor){visit_in_table, source}))
             return false;
         close_source(cut, source);
         cut->at++;
-        cut->place = (struct keyspace_cut_place){0};
+        cut->place = (struct keyspace_snapshot_cursor){0};
     }
     if (cut->at < cut->source_count)
         return false;
@@ -77,7 +77,7 @@ int engine_cut_db(const struct engine_cut *cut, const struct keyspace *ks) {
 }
 
 void engine_cut_settle(struct engine_cut *cut, struct entry *e) {
-    keyspace_cut_settle(cut->sources[cut->at].ks, e);
+    keyspace_snapshot_mark_saved(cut->sources[cut->at].ks, e);
 }
 
 void engine_cut_mute(struct engine_cut *cut) {

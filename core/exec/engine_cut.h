@@ -1,5 +1,5 @@
-/* engine_cut.h: all databases of an engine as they were at one moment (core/keyspace/keyspace_cut.h), while commands
- * go on.
+/* engine_cut.h: all databases of an engine as they were at one moment (core/keyspace/keyspace_snapshot.h), while
+ * commands go on.
  *
  * Entries are told with the number that their database had at the cut, whatever SWAPDB does meanwhile. Databases that
  * FLUSHALL drops are kept until the walk has been through them; their keys are told from there, and nothing is hurried.
@@ -8,18 +8,18 @@
 #pragma once
 
 #include "core/exec/exec.h"
-#include "core/keyspace/keyspace_cut.h"
+#include "core/keyspace/keyspace_snapshot.h"
 
 struct engine_cut_ops {
     /* The entry is about to change or to leave its table: it must be dealt with now. */
     void (*save)(void *ctx, int db, struct entry *e);
     /* Its turn in the walk has come. */
-    enum keyspace_cut_answer (*visit)(void *ctx, int db, struct entry *e);
+    enum keyspace_snapshot_action (*visit)(void *ctx, int db, struct entry *e);
     void *ctx;
 };
 
 struct engine_cut_source {
-    struct keyspace_cut hook;
+    struct keyspace_snapshot hook;
     struct engine_cut *cut;
     struct keyspace *ks; /* NULL: the walk is through it */
     int db;
@@ -32,8 +32,8 @@ struct engine_cut {
     struct engine_cut_source *sources; /* those from `at` on are to be walked */
     unsigned source_count;
     unsigned at;
-    struct keyspace_cut_place place; /* where the walk through sources[at] stands */
-    uint64_t key_count;              /* of all sources at the cut */
+    struct keyspace_snapshot_cursor place; /* where the walk through sources[at] stands */
+    uint64_t key_count;                    /* of all sources at the cut */
     bool is_muted;
 };
 

@@ -18,7 +18,7 @@
 #include "core/keyspace/evict.h"
 #include "core/resp/reply_err.h"
 #include "core/resp/resp_write.h"
-#include "core/value/entry_bin.h"
+#include "core/value/lazyfree.h"
 
 struct conn;
 struct engine;
@@ -119,7 +119,7 @@ struct engine {
     int db_end;                /* all from this one on are NULL */
     struct keyspace **dropped; /* dropped_count tables whose entries are still to be freed */
     size_t dropped_count;
-    struct entry_bin bin;        /* large values that are still to be freed */
+    struct lazyfree lazyfree;    /* large values that are still to be freed */
     struct engine_cut *cut;      /* a snapshot that is being taken; NULL: none */
     uint64_t hash_seed;          /* the same in every shard of a server */
     const struct config *config; /* snapshot, replaced by a message; never written here */
@@ -171,7 +171,7 @@ void engine_swap_dbs(struct engine *e, int a, int b);
 
 /* True when something is waiting to be freed. */
 static inline bool engine_has_garbage(const struct engine *e) {
-    return e->dropped_count != 0 || e->bin.count != 0;
+    return e->dropped_count != 0 || e->lazyfree.count != 0;
 }
 
 /* Frees about `pieces_max` pieces of large values and of dropped databases; true when nothing is left. */

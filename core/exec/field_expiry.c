@@ -53,8 +53,8 @@ static void collect_expired(void *ctx, const struct hash_item *item) {
 static size_t remove_past(struct key_view *kv, size_t max) {
     struct expired_fields fields = {.kv = kv};
     buf_init(&fields.text);
-    (void)hash_remove_due(kv->entry, kv->x->engine->now_ms, max,
-                          (struct hash_visitor){collect_expired, &fields});
+    (void)hash_remove_expired(kv->entry, kv->x->engine->now_ms, max,
+                              (struct hash_visitor){collect_expired, &fields});
     flush_expired(&fields); /* I1 */
     buf_deinit(&fields.text);
     return fields.total;

@@ -141,9 +141,9 @@ void key_put(struct key_view *kv, struct entry *e) {
     bool is_new = kv->entry == NULL;
     bool is_object =
         entry_payload(e) == ENTRY_OBJECT || (kv->entry && entry_payload(kv->entry) == ENTRY_OBJECT);
-    entry_set_lru(e, evict_fresh(&kv->x->engine->evict));
+    entry_set_lru(e, evict_initial_lru(&kv->x->engine->evict));
     if (kv->lent) { /* I2 */
-        entry_bin_put(&kv->x->engine->bin, kv->lent->entry);
+        lazyfree_put(&kv->x->engine->lazyfree, kv->lent->entry);
         kv->lent->entry = e;
     } else {
         if (!kv->ks)
@@ -196,7 +196,7 @@ bool key_delete(struct key_view *kv) {
     struct entry *e = key_take(kv);
     if (!e)
         return false;
-    entry_bin_put(&kv->x->engine->bin, e); /* whoever frees it */
+    lazyfree_put(&kv->x->engine->lazyfree, e); /* whoever frees it */
     return true;
 }
 

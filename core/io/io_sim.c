@@ -131,7 +131,7 @@ static int64_t earlier(int64_t a, int64_t b) {
     return a < b ? a : b;
 }
 
-static int64_t stream_due(const struct sim_io *s, const struct io_stream *stream) {
+static int64_t stream_delivery(const struct sim_io *s, const struct io_stream *stream) {
     if (stream->flags & (SIM_PREPARED | IO_STREAM_CLOSING))
         return 0;
     int64_t at = SIM_NEVER;
@@ -156,7 +156,7 @@ static int64_t file_op_due(const struct sim_io *s, const struct sim_file_op *f) 
 static int64_t io_due(const struct sim_io *s) {
     int64_t at = io_reaped__waiting(&s->reaped) > 0 ? 0 : SIM_NEVER;
     for (struct link *n = s->streams.next; n != &s->streams; n = n->next)
-        at = earlier(at, stream_due(s, CONTAINER_OF(n, struct io_stream, link)));
+        at = earlier(at, stream_delivery(s, CONTAINER_OF(n, struct io_stream, link)));
     for (struct link *n = s->listeners.next; n != &s->listeners; n = n->next)
         at = earlier(at, listener_due(CONTAINER_OF(n, struct sim_listener, link)));
     for (struct link *n = s->file_ops.next; n != &s->file_ops; n = n->next)

@@ -24,8 +24,8 @@
 
 enum {
     BUCKET_SLOTS = 9,
-    BUCKET_REACH_MAX = 14,
-    BUCKET_REACH_STASH = 15,
+    BUCKET_PROBE_MAX = 14,
+    BUCKET_PROBE_STASH = 15,
     BUCKET_FRAGMENT_BITS = 11,
 };
 
@@ -78,19 +78,19 @@ static inline void bucket_clear(struct bucket *b, unsigned slot) {
     b->tags[slot] = 0;
 }
 
-static inline unsigned bucket_reach(const struct bucket *b) {
+static inline unsigned bucket_probe_len(const struct bucket *b) {
     return b->control & 15;
 }
 
-static inline unsigned bucket_strangers(const struct bucket *b) {
+static inline unsigned bucket_displaced(const struct bucket *b) {
     return b->control >> 4;
 }
 
-static inline void bucket_set_reach(struct bucket *b, unsigned reach) {
+static inline void bucket_set_probe_len(struct bucket *b, unsigned reach) {
     b->control = (uint8_t)((b->control & 0xf0) | reach);
 }
 
-static inline void bucket_set_strangers(struct bucket *b, unsigned strangers) {
+static inline void bucket_set_displaced(struct bucket *b, unsigned strangers) {
     b->control = (uint8_t)((b->control & 0x0f) | strangers << 4);
 }
 
@@ -109,7 +109,8 @@ static inline unsigned bucket_match(const struct bucket *b, uint8_t tag) {
 }
 
 /* The first entry among `candidates` whose fragment is that of `place`, or NULL. */
-static inline const struct entry *bucket_guess(const struct bucket *b, unsigned candidates, uint32_t place) {
+static inline const struct entry *bucket_candidate(const struct bucket *b, unsigned candidates,
+                                                   uint32_t place) {
     for (; candidates != 0; candidates &= candidates - 1) {
         uint64_t word = bucket_word(b, (unsigned)__builtin_ctz(candidates));
         if (word != 0 && (word >> 44 & 7) == (place >> 8 & 7))
@@ -121,14 +122,14 @@ static inline const struct entry *bucket_guess(const struct bucket *b, unsigned 
 /* An empty place among those of entries at home, or BUCKET_SLOTS if there is none. */
 static inline unsigned bucket_free_slot(const struct bucket *b) {
     unsigned slot = 0;
-    unsigned end = BUCKET_SLOTS - bucket_strangers(b);
+    unsigned end = BUCKET_SLOTS - bucket_displaced(b);
     while (slot < end && bucket_word(b, slot) != 0)
         slot++;
     return slot < end ? slot : BUCKET_SLOTS;
 }
 
 /* Puts an entry at home here; false if the bucket is full. */
-static inline bool bucket_add_native(struct bucket *b, uint64_t word, unsigned fragment) {
+static inline bool bucket_add_home(struct bucket *b, uint64_t word, unsigned fragment) {
     unsigned slot = bucket_free_slot(b);
     if (slot == BUCKET_SLOTS)
         return false;
@@ -137,27 +138,27 @@ static inline bool bucket_add_native(struct bucket *b, uint64_t word, unsigned f
 }
 
 /* Puts a stranger here; false if the bucket is full. */
-static inline bool bucket_add_stranger(struct bucket *b, uint64_t word, unsigned fragment) {
+static inline bool bucket_add_displaced(struct bucket *b, uint64_t word, unsigned fragment) {
     unsigned slot = bucket_free_slot(b);
     if (slot == BUCKET_SLOTS)
         return false;
-    unsigned border = BUCKET_SLOTS - 1 - bucket_strangers(b);
+    unsigned border = BUCKET_SLOTS - 1 - bucket_displaced(b);
     if (slot != border) /* who is at home there moves to the empty place */
         bucket_put(b, slot, bucket_word(b, border), bucket_fragment(b, border));
     bucket_put(b, border, word, fragment);
-    bucket_set_strangers(b, bucket_strangers(b) + 1);
+    bucket_set_displaced(b, bucket_displaced(b) + 1);
     return true;
 }
 
 /* Empties a place. If a stranger stood there, the first stranger moves into it: whoever looks at the places in
  * ascending order has seen that one already. */
 static inline void bucket_remove(struct bucket *b, unsigned slot) {
-    unsigned strangers = bucket_strangers(b);
+    unsigned strangers = bucket_displaced(b);
     unsigned first = BUCKET_SLOTS - strangers;
     if (slot >= first) {
         if (slot != first)
             bucket_put(b, slot, bucket_word(b, first), bucket_fragment(b, first));
-        bucket_set_strangers(b, strangers - 1);
+        bucket_set_displaced(b, strangers - 1);
         slot = first;
     }
     bucket_clear(b, slot);

@@ -63,7 +63,7 @@ static size_t roots_size(const struct directory *d) {
 /* The pool has moved the buckets of a segment. */
 static void directory_moved(void *ctx, uint64_t first_hash, struct bucket *buckets, uint32_t block) {
     struct directory *d = ctx;
-    struct directory_spot spot = directory_open(d, first_hash);
+    struct directory_handle spot = directory_open(d, first_hash);
     dcheck(spot.segment.first_hash == first_hash);
     spot.segment.buckets = buckets;
     spot.segment.info->block = block;
@@ -107,7 +107,7 @@ void directory_deinit(struct directory *d, struct segment_env *env) {
     d->roots = NULL;
 }
 
-struct directory_spot directory_open(const struct directory *d, uint64_t hash) {
+struct directory_handle directory_open(const struct directory *d, uint64_t hash) {
     uint32_t root = (uint32_t)(hash >> 1 >> (63 - d->root_bits));
     struct directory_root *r = &d->roots[root];
     uint32_t at = (uint32_t)(hash << r->depth >> 1 >> (63 - r->bits));
@@ -118,10 +118,10 @@ struct directory_spot directory_open(const struct directory *d, uint64_t hash) {
     uint64_t first_hash = depth ? hash >> (64 - depth) << (64 - depth) : 0;
     struct segment segment = {segment_ref_buckets(ref), segment_ref_bucket_count(ref), depth, first_hash,
                               &table_infos(r->table, r->bits)[first]};
-    return (struct directory_spot){segment, root & ~((1u << (d->root_bits - r->depth)) - 1), first, span};
+    return (struct directory_handle){segment, root & ~((1u << (d->root_bits - r->depth)) - 1), first, span};
 }
 
-void directory_close(struct directory *d, const struct directory_spot *spot) {
+void directory_close(struct directory *d, const struct directory_handle *spot) {
     struct directory_table *table = d->roots[spot->root].table;
     uint64_t ref = segment_ref(spot->segment.buckets, spot->segment.bucket_count, spot->segment.depth);
     uint64_t old = table->refs[spot->first];
@@ -132,7 +132,7 @@ void directory_close(struct directory *d, const struct directory_spot *spot) {
         table->refs[spot->first + i] = ref;
 }
 
-void directory_note_visit(struct directory *d, const struct directory_spot *spot, int64_t visit_ms) {
+void directory_schedule_expiry(struct directory *d, const struct directory_handle *spot, int64_t visit_ms) {
     struct directory_table *table = d->roots[spot->root].table;
     if (visit_ms >= spot->segment.info->visit_ms)
         return;
@@ -192,8 +192,8 @@ static bool directory_refine(struct directory *d, uint32_t root) {
     return true;
 }
 
-bool directory_split(struct directory *d, const struct directory_spot *spot, struct segment_env *env) {
-    struct directory_spot from = *spot;
+bool directory_split(struct directory *d, const struct directory_handle *spot, struct segment_env *env) {
+    struct directory_handle from = *spot;
     if (from.span == 1) {
         if (!directory_refine(d, from.root))
             return false;
@@ -210,7 +210,7 @@ bool directory_split(struct directory *d, const struct directory_spot *spot, str
     struct segment high = {NULL, 0, depth + 1, middle, &table_infos(r->table, r->bits)[from.first + half]};
     segment_split(&whole, &low, &high, env);
 
-    struct directory_spot side = {low, from.root, from.first, half};
+    struct directory_handle side = {low, from.root, from.first, half};
     uint64_t old = r->table->refs[from.first];
     directory_close(d, &side);
     /* Both sides have replaced the old buckets in the books; once is right. */
@@ -258,21 +258,21 @@ static void directory_join_tables(struct directory *d, uint32_t root) {
 
 void directory_merge(struct directory *d, uint64_t hash, struct segment_env *env) {
     for (;;) {
-        struct directory_spot one = directory_open(d, hash);
+        struct directory_handle one = directory_open(d, hash);
         directory_fold(d, one.root);
         directory_join_tables(d, one.root);
         one = directory_open(d, hash);
         uint32_t depth = one.segment.depth;
         if (depth == d->roots[one.root].depth)
             return;
-        struct directory_spot other = directory_open(d, hash ^ UINT64_C(1) << (64 - depth));
+        struct directory_handle other = directory_open(d, hash ^ UINT64_C(1) << (64 - depth));
         if (other.segment.depth != depth ||
             one.segment.info->used + other.segment.info->used > DIRECTORY_MERGE_MAX)
             return;
 
         bool is_low = one.first < other.first;
-        struct directory_spot to = is_low ? one : other;
-        struct directory_spot from = is_low ? other : one;
+        struct directory_handle to = is_low ? one : other;
+        struct directory_handle from = is_low ? other : one;
         d->bytes -= buckets_bytes(d->roots[to.root].table->refs[from.first]); /* I5 */
         to.segment.depth = from.segment.depth = depth - 1;
         segment_merge(&to.segment, &from.segment, env);
@@ -317,7 +317,7 @@ void directory_check(const struct directory *d, const struct segment_env *env) {
     uint64_t hash = 0;
     const struct directory_table *table = NULL;
     do {
-        struct directory_spot spot = directory_open(d, hash);
+        struct directory_handle spot = directory_open(d, hash);
         const struct directory_root *r = &d->roots[spot.root];
         must(r->depth <= d->root_bits); /* I3 */
         must(r->bits <= DIRECTORY_TABLE_BITS_MAX);

@@ -40,7 +40,7 @@ struct directory {
 };
 
 /* A segment opened for work: changes of `segment` are written back by directory_close. */
-struct directory_spot {
+struct directory_handle {
     struct segment segment;
     uint32_t root;  /* index of the leading root */
     uint32_t first; /* index of the leading ref */
@@ -64,22 +64,22 @@ static inline uint64_t directory_ref(const struct directory *d, uint64_t hash) {
 }
 
 /* Opens the segment of a hash. Void after the next split, merge or fold. */
-struct directory_spot directory_open(const struct directory *d, uint64_t hash);
+struct directory_handle directory_open(const struct directory *d, uint64_t hash);
 
 /* Writes back where the segment's buckets are. */
-void directory_close(struct directory *d, const struct directory_spot *spot);
+void directory_close(struct directory *d, const struct directory_handle *spot);
 
 /* Notes that the opened segment must be visited at that time or earlier. */
-void directory_note_visit(struct directory *d, const struct directory_spot *spot, int64_t visit_ms);
+void directory_schedule_expiry(struct directory *d, const struct directory_handle *spot, int64_t visit_ms);
 
 /* Splits the opened segment; the spot is void afterwards. False if the directory is as deep as can be. */
-bool directory_split(struct directory *d, const struct directory_spot *spot, struct segment_env *env);
+bool directory_split(struct directory *d, const struct directory_handle *spot, struct segment_env *env);
 
 /* Merges the segment of a hash with its sibling, if both are small, and folds tables that hold one segment only. */
 void directory_merge(struct directory *d, uint64_t hash, struct segment_env *env);
 
 /* The smallest hash behind the opened segment; 0 after the last segment. */
-static inline uint64_t directory_next_hash(const struct directory_spot *spot, uint64_t hash) {
+static inline uint64_t directory_next_hash(const struct directory_handle *spot, uint64_t hash) {
     uint32_t depth = spot->segment.depth;
     if (depth == 0)
         return 0;

@@ -67,7 +67,7 @@ uint32_t evict_from_frequency(uint8_t frequency, int64_t now_ms) {
     return clock_minutes(now_ms) << 8 | frequency;
 }
 
-uint32_t evict_fresh(const struct evict_rules *rules) {
+uint32_t evict_initial_lru(const struct evict_rules *rules) {
     if (evict_policy_is_lfu(rules->policy))
         return evict_from_frequency(EVICT_LFU_START, rules->now_ms);
     return clock_seconds(rules->now_ms);

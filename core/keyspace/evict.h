@@ -59,7 +59,7 @@ static inline bool evict_policy_is_volatile(enum evict_policy p) {
 }
 
 /* The bits of a new entry. */
-uint32_t evict_fresh(const struct evict_rules *rules);
+uint32_t evict_initial_lru(const struct evict_rules *rules);
 
 /* Notes a read of the entry, or a write of it. */
 void evict_touch_read(struct entry *e, const struct evict_rules *rules, struct rng *rng);

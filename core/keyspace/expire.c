@@ -22,7 +22,7 @@
 
 #include "core/keyspace/keyspace_internal.h"
 
-#include "core/value/entry_bin.h"
+#include "core/value/lazyfree.h"
 
 enum { EXPIRE_ASK_EVERY = 32 /* entries looked at between two questions whether time is over */ };
 
@@ -47,34 +47,34 @@ static void lower(int64_t *earliest_ms, int64_t due_ms) {
 }
 
 static bool has_due_parts(const struct entry *e, int64_t now_ms) {
-    int64_t due_ms = entry_parts_due_ms(e);
+    int64_t due_ms = entry_field_expire_ms(e);
     return due_ms != ENTRY_NO_EXPIRE && due_ms <= now_ms;
 }
 
 /* Takes the parts of an entry away that are due, as far as time allows. True if nothing is left of it. */
-static bool visit_parts(struct keyspace *ks, struct expire_visit *v, struct directory_spot *spot,
+static bool visit_parts(struct keyspace *ks, struct expire_visit *v, struct directory_handle *spot,
                         uint32_t choice, struct entry *e, uint64_t hash) {
-    if (!v->job->expire_parts)
+    if (!v->job->expire_fields)
         return false;
-    keyspace__touch(ks, e);
+    keyspace__before_change(ks, e);
     size_t bytes = entry_bytes(e);
     bool is_empty = false;
     while (!is_empty && has_due_parts(e, v->job->now_ms) && !visit_is_over(v)) {
-        is_empty = v->job->expire_parts(v->job->ctx, e, hash);
+        is_empty = v->job->expire_fields(v->job->ctx, e, hash);
         v->looked += EXPIRE_ASK_EVERY;
     }
     ks->bytes += entry_bytes(e) - bytes;
-    if (entry_parts_due_ms(e) == ENTRY_NO_EXPIRE) {
+    if (entry_field_expire_ms(e) == ENTRY_NO_EXPIRE) {
         ks->subexpiring--;
-        segment_replace(&spot->segment, segment_site_of_choice(&spot->segment, choice), e);
+        segment_replace(&spot->segment, segment_pos_of_slot(&spot->segment, choice), e);
     }
     return is_empty;
 }
 
 /* Removes the entry at a site if it is due; else lowers *earliest_ms to the time it will be. */
-static bool visit_entry(struct keyspace *ks, struct expire_visit *v, struct directory_spot *spot,
+static bool visit_entry(struct keyspace *ks, struct expire_visit *v, struct directory_handle *spot,
                         uint32_t choice, int64_t *earliest_ms) {
-    uint64_t word = segment_choice(&spot->segment, choice);
+    uint64_t word = segment_slot_word(&spot->segment, choice);
     if (!bucket_word_expiring(word))
         return false;
     struct entry *e = bucket_word_entry(word);
@@ -97,19 +97,19 @@ static bool visit_entry(struct keyspace *ks, struct expire_visit *v, struct dire
     } else if (v->job->on_expired) {
         v->job->on_expired(v->job->ctx, e, hash);
     }
-    entry_bin_put(ks->bin, keyspace__remove(ks, spot, segment_site_of_choice(&spot->segment, choice)));
+    lazyfree_put(ks->lazyfree, keyspace__remove(ks, spot, segment_pos_of_slot(&spot->segment, choice)));
     v->removed++;
     return true;
 }
 
 /* Visits one segment whose time has come. False if time was over before the end. */
 static bool visit_segment(struct keyspace *ks, struct expire_visit *v, uint64_t hash) {
-    struct directory_spot spot = directory_open(&ks->directory, hash);
+    struct directory_handle spot = directory_open(&ks->directory, hash);
     struct segment *s = &spot.segment;
     int64_t earliest_ms = INT64_MAX;
     uint32_t removed = 0;
     segment_prefetch(s, true);
-    for (uint32_t i = 0; i < segment_choice_count(s) && !visit_is_over(v);) {
+    for (uint32_t i = 0; i < segment_slot_count(s) && !visit_is_over(v);) {
         /* Removing brings another entry to this place only from places that were looked at already, or from the
          * stash's end. */
         bool gone = visit_entry(ks, v, &spot, i, &earliest_ms);
@@ -120,12 +120,12 @@ static bool visit_segment(struct keyspace *ks, struct expire_visit *v, uint64_t 
     if (!v->is_over) {
         s->info->visit_ms = INT64_MAX;
         if (s->info->expiring > 0)
-            keyspace__note_expiry(ks, &spot, earliest_ms); /* I1 */
+            keyspace__schedule_expiry(ks, &spot, earliest_ms); /* I1 */
     } else if (s->info->expiring == 0) {
         s->info->visit_ms = INT64_MAX;
     }
     if (removed > 0)
-        keyspace__settle(ks, &spot, hash);
+        keyspace__compact(ks, &spot, hash);
     return !v->is_over;
 }
 
@@ -144,7 +144,7 @@ size_t expire_step(struct keyspace *ks, const struct expire_job *job) {
         if (r->table->visit_ms > job->now_ms) {
             next = directory_table_end(r, hash);
         } else {
-            struct directory_spot spot = directory_open(d, hash);
+            struct directory_handle spot = directory_open(d, hash);
             bool is_due = spot.segment.info->visit_ms <= job->now_ms;
             next = directory_next_hash(&spot, hash);
             uint64_t end = directory_table_end(r, hash);

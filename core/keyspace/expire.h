@@ -20,7 +20,7 @@ struct expire_job {
     /* Takes away some of the parts of an entry that are due (a few dozen; it is called again), or finds that none is;
      * true when the entry has become empty, which then is removed and freed like one that expired, without
      * on_expired. It may change the entry's object in place but neither the entry nor the table. NULL: parts stay. */
-    bool (*expire_parts)(void *ctx, struct entry *e, uint64_t hash);
+    bool (*expire_fields)(void *ctx, struct entry *e, uint64_t hash);
     /* Asked before: false leaves the entry for a later step. NULL: all may go. */
     bool (*may_remove)(void *ctx, uint64_t hash);
     /* Asked every few dozen entries; true ends the step. NULL: no limit. */

@@ -18,7 +18,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/keyspace/expire.h"
-#include "core/value/entry_bin.h"
+#include "core/value/lazyfree.h"
 
 #include <stdio.h>
 
@@ -34,7 +34,7 @@ struct keyspace *keyspace_new(const struct keyspace_options *options) {
     struct keyspace *ks = mem_zalloc(sizeof(*ks));
     ks->env.hash = options->hash ? options->hash : keyhash_hash;
     ks->env.seed = options->hash_seed;
-    ks->bin = options->bin;
+    ks->lazyfree = options->lazyfree;
     directory_init(&ks->directory, &ks->env);
     return ks;
 }
@@ -42,7 +42,7 @@ struct keyspace *keyspace_new(const struct keyspace_options *options) {
 void keyspace_free(struct keyspace *ks) {
     if (!ks)
         return;
-    keyspace_cut_end(ks);
+    keyspace_snapshot_end(ks);
     while (!keyspace_clear_step(ks, SIZE_MAX))
         ;
     directory_deinit(&ks->directory, &ks->env);
@@ -59,51 +59,51 @@ static struct entry *keyspace_find_strayed(const struct keyspace *ks, struct byt
     const struct bucket *buckets = segment_ref_buckets(ref);
     uint32_t bucket_count = segment_ref_bucket_count(ref);
     uint32_t home = segment_home(place, bucket_count);
-    struct entry *e = segment_find_strayed(buckets, bucket_count, home, place, key);
-    if (!e && bucket_reach(&buckets[home]) == BUCKET_REACH_STASH)
+    struct entry *e = segment_find_displaced(buckets, bucket_count, home, place, key);
+    if (!e && bucket_probe_len(&buckets[home]) == BUCKET_PROBE_STASH)
         e = segment_find_stashed(directory_open(&ks->directory, hash).segment.info->stash, key);
     return e;
 }
 
 struct entry *keyspace_find(const struct keyspace *ks, struct bytes key, uint64_t hash) {
     uint64_t ref = directory_ref(&ks->directory, hash);
-    uint32_t place = segment_place(hash, segment_ref_depth(ref));
+    uint32_t place = segment_subhash(hash, segment_ref_depth(ref));
     const struct bucket *b = segment_ref_buckets(ref) + segment_home(place, segment_ref_bucket_count(ref));
     for (unsigned match = bucket_match(b, (uint8_t)place); match != 0; match &= match - 1) {
         uint64_t word = bucket_word(b, (unsigned)__builtin_ctz(match));
         if (word == 0 || (word >> 44 & 7) != (place >> 8 & 7))
             continue;
         struct entry *e = bucket_word_entry(word);
-        if (LIKELY(bytes_equal_tight(entry_key(e), key)))
+        if (LIKELY(bytes_equal_short(entry_key(e), key)))
             return e;
     }
-    if (LIKELY(bucket_reach(b) == 0))
+    if (LIKELY(bucket_probe_len(b) == 0))
         return NULL;
     return keyspace_find_strayed(ks, key, hash, ref, place);
 }
 
-void keyspace__note_expiry(struct keyspace *ks, const struct directory_spot *spot, int64_t due_ms) {
+void keyspace__schedule_expiry(struct keyspace *ks, const struct directory_handle *spot, int64_t due_ms) {
     if (due_ms == ENTRY_NO_EXPIRE)
         return;
     int64_t lateness_ms = (int64_t)spot->segment.info->used * KEYSPACE_LATENESS_PER_ENTRY_MS;
     if (lateness_ms > EXPIRE_LATENESS_MS)
         lateness_ms = EXPIRE_LATENESS_MS;
     int64_t visit_ms = due_ms < INT64_MAX - 1 - lateness_ms ? due_ms + lateness_ms : INT64_MAX - 1;
-    directory_note_visit(&ks->directory, spot, visit_ms); /* I2 */
+    directory_schedule_expiry(&ks->directory, spot, visit_ms); /* I2 */
 }
 
 static bool has_parts_due(const struct entry *e) {
-    return entry_parts_due_ms(e) != ENTRY_NO_EXPIRE;
+    return entry_field_expire_ms(e) != ENTRY_NO_EXPIRE;
 }
 
 /* Adds an entry whose key is not in the table, making room as needed. */
-static void keyspace_insert(struct keyspace *ks, struct directory_spot *spot, uint64_t hash,
+static void keyspace_insert(struct keyspace *ks, struct directory_handle *spot, uint64_t hash,
                             struct entry *e) {
     struct segment *s = &spot->segment;
     bool force = false;
     while (!segment_add(s, hash, e, force)) {
         uint32_t next = segment_is_empty(s) ? 1 : segment_next_size(s->bucket_count);
-        if (!segment_is_empty(s) && !segment_can_gain(s)) {
+        if (!segment_is_empty(s) && !segment_should_grow(s)) {
             force = true;
         } else if (next != 0) {
             segment_rebuild(s, next, &ks->env);
@@ -120,19 +120,19 @@ static void keyspace_insert(struct keyspace *ks, struct directory_spot *spot, ui
     ks->bytes += entry_bytes(e);
 }
 
-void keyspace_expect(struct keyspace *ks, size_t count) {
+void keyspace_reserve(struct keyspace *ks, size_t count) {
     uint32_t depth = 0;
     while (count >> depth > KEYSPACE_EXPECTED_MAX && depth < KEYSPACE_EXPECTED_DEPTH_MAX)
         depth++;
     uint64_t hash = 0;
     while (ks->count == 0 && count > 0) {
-        struct directory_spot spot = directory_open(&ks->directory, hash);
+        struct directory_handle spot = directory_open(&ks->directory, hash);
         if (spot.segment.depth < depth) {
             if (!directory_split(&ks->directory, &spot, &ks->env))
                 return;
             continue;
         }
-        segment_rebuild(&spot.segment, segment_fitting((uint32_t)(count >> depth) + 1), &ks->env);
+        segment_rebuild(&spot.segment, segment_size_for((uint32_t)(count >> depth) + 1), &ks->env);
         directory_close(&ks->directory, &spot);
         hash = directory_next_hash(&spot, hash);
         if (hash == 0)
@@ -141,31 +141,31 @@ void keyspace_expect(struct keyspace *ks, size_t count) {
 }
 
 bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
-    struct directory_spot spot = directory_open(&ks->directory, hash);
-    struct segment_site site = segment_locate(&spot.segment, hash, entry_key(e), NULL);
+    struct directory_handle spot = directory_open(&ks->directory, hash);
+    struct segment_pos site = segment_locate(&spot.segment, hash, entry_key(e), NULL);
     struct entry *old = NULL;
-    entry_set_side(e, ks->side);
+    entry_set_snapshot_bit(e, ks->side);
     if (site.found) {
-        old = bucket_word_entry(segment_site_word(&spot.segment, site));
+        old = bucket_word_entry(segment_pos_word(&spot.segment, site));
         must(old != e);
-        keyspace__touch(ks, old);
+        keyspace__before_change(ks, old);
         ks->bytes += entry_bytes(e) - entry_bytes(old);
         ks->expiring += (size_t)entry_has_expire(e) - (size_t)entry_has_expire(old);
         ks->subexpiring += (size_t)has_parts_due(e) - (size_t)has_parts_due(old);
         segment_replace(&spot.segment, site, e);
-        foreseen_forget(&ks->foreseen, old);
-        entry_bin_put(ks->bin, old);
+        prefetch_cache_invalidate(&ks->foreseen, old);
+        lazyfree_put(ks->lazyfree, old);
     } else {
         keyspace_insert(ks, &spot, hash, e);
     }
-    keyspace__note_expiry(ks, &spot, entry_due_ms(e));
+    keyspace__schedule_expiry(ks, &spot, entry_due_ms(e));
     return old != NULL;
 }
 
-struct entry *keyspace__remove(struct keyspace *ks, struct directory_spot *spot, struct segment_site site) {
+struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *spot, struct segment_pos site) {
     struct entry *e = segment_remove(&spot->segment, site);
-    foreseen_forget(&ks->foreseen, e);
-    keyspace__touch(ks, e);
+    prefetch_cache_invalidate(&ks->foreseen, e);
+    keyspace__before_change(ks, e);
     ks->count--;
     ks->expiring -= entry_has_expire(e);
     ks->subexpiring -= has_parts_due(e);
@@ -173,15 +173,15 @@ struct entry *keyspace__remove(struct keyspace *ks, struct directory_spot *spot,
     return e;
 }
 
-void keyspace__settle(struct keyspace *ks, struct directory_spot *spot, uint64_t hash) {
+void keyspace__compact(struct keyspace *ks, struct directory_handle *spot, uint64_t hash) {
     struct segment *s = &spot->segment;
     uint32_t used = s->info->used;
     uint32_t slots = s->bucket_count * BUCKET_SLOTS;
     if (used == 0)
         segment_drop(s, &ks->env);
     else if (used * 100 < slots * KEYSPACE_SHRINK_PERCENT &&
-             segment_fitting(used + used / 4) < s->bucket_count)
-        segment_rebuild(s, segment_fitting(used + used / 4), &ks->env);
+             segment_size_for(used + used / 4) < s->bucket_count)
+        segment_rebuild(s, segment_size_for(used + used / 4), &ks->env);
     else if (s->info->removed > slots)
         segment_rebuild(s, s->bucket_count, &ks->env);
     directory_close(&ks->directory, spot);
@@ -194,18 +194,18 @@ void keyspace__settle(struct keyspace *ks, struct directory_spot *spot, uint64_t
 }
 
 struct entry *keyspace_take(struct keyspace *ks, struct bytes key, uint64_t hash) {
-    struct directory_spot spot = directory_open(&ks->directory, hash);
-    struct segment_site site = segment_locate(&spot.segment, hash, key, NULL);
+    struct directory_handle spot = directory_open(&ks->directory, hash);
+    struct segment_pos site = segment_locate(&spot.segment, hash, key, NULL);
     if (!site.found)
         return NULL;
     struct entry *e = keyspace__remove(ks, &spot, site);
-    keyspace__settle(ks, &spot, hash);
+    keyspace__compact(ks, &spot, hash);
     return e;
 }
 
 bool keyspace_delete(struct keyspace *ks, struct bytes key, uint64_t hash) {
     struct entry *e = keyspace_take(ks, key, hash);
-    entry_bin_put(ks->bin, e);
+    lazyfree_put(ks->lazyfree, e);
     return e != NULL;
 }
 
@@ -213,14 +213,14 @@ static inline void keyspace_edit_note(struct keyspace_edit *edit, const struct e
     edit->before = e;
     edit->size = entry_size(e);
     edit->is_bare = entry_is_bare(e);
-    edit->hanging_bytes = edit->is_bare ? 0 : entry_hanging_bytes(e);
+    edit->external_bytes = edit->is_bare ? 0 : entry_external_bytes(e);
     edit->expire_ms = entry_expire_ms(e);
-    edit->parts_due_ms = edit->is_bare ? ENTRY_NO_EXPIRE : entry_parts_due_ms(e);
+    edit->field_expire_ms = edit->is_bare ? ENTRY_NO_EXPIRE : entry_field_expire_ms(e);
 }
 
 ATTR_LINK_INLINE void keyspace_edit_begin(struct keyspace *ks, struct entry *e, uint64_t hash,
                                           struct keyspace_edit *edit_out) {
-    keyspace__touch(ks, e);
+    keyspace__before_change(ks, e);
     edit_out->hash = hash;
     keyspace_edit_note(edit_out, e);
 }
@@ -228,36 +228,36 @@ ATTR_LINK_INLINE void keyspace_edit_begin(struct keyspace *ks, struct entry *e, 
 /* The entry has moved, or is due at another time. */
 static void keyspace_edit_settle(struct keyspace *ks, const struct keyspace_edit *edit, struct entry *now) {
     int64_t expire_ms = entry_expire_ms(now);
-    int64_t parts_due_ms = entry_parts_due_ms(now);
+    int64_t field_expire_ms = entry_field_expire_ms(now);
     if (now != edit->before)
         ks->bytes += mem_good_size(entry_size(now)) - mem_good_size(edit->size);
-    struct directory_spot spot = directory_open(&ks->directory, edit->hash);
-    struct segment_site site = segment_locate(&spot.segment, edit->hash, BYTES_NONE, edit->before);
+    struct directory_handle spot = directory_open(&ks->directory, edit->hash);
+    struct segment_pos site = segment_locate(&spot.segment, edit->hash, BYTES_NONE, edit->before);
     must(site.found);
     segment_replace(&spot.segment, site, now);
-    foreseen_forget(&ks->foreseen, edit->before);
+    prefetch_cache_invalidate(&ks->foreseen, edit->before);
     ks->expiring += (size_t)(expire_ms != ENTRY_NO_EXPIRE) - (size_t)(edit->expire_ms != ENTRY_NO_EXPIRE);
     ks->subexpiring +=
-        (size_t)(parts_due_ms != ENTRY_NO_EXPIRE) - (size_t)(edit->parts_due_ms != ENTRY_NO_EXPIRE);
-    keyspace__note_expiry(ks, &spot, entry_due_ms(now));
+        (size_t)(field_expire_ms != ENTRY_NO_EXPIRE) - (size_t)(edit->field_expire_ms != ENTRY_NO_EXPIRE);
+    keyspace__schedule_expiry(ks, &spot, entry_due_ms(now));
 }
 
 /* The entry may have another size or expiry. */
 ATTR_NOINLINE static void keyspace_edit_recount(struct keyspace *ks, struct keyspace_edit *edit,
                                                 struct entry *now) {
-    size_t hanging_bytes = entry_hanging_bytes(now);
-    ks->bytes += hanging_bytes - edit->hanging_bytes;
-    edit->hanging_bytes = hanging_bytes;
+    size_t external_bytes = entry_external_bytes(now);
+    ks->bytes += external_bytes - edit->external_bytes;
+    edit->external_bytes = external_bytes;
     edit->is_bare = entry_is_bare(now);
     if (LIKELY(now == edit->before && entry_expire_ms(now) == edit->expire_ms &&
-               entry_parts_due_ms(now) == edit->parts_due_ms))
+               entry_field_expire_ms(now) == edit->field_expire_ms))
         return;
     keyspace_edit_settle(ks, edit, now);
     keyspace_edit_note(edit, now);
 }
 
 void keyspace_edit_end(struct keyspace *ks, struct keyspace_edit *edit, struct entry *now) {
-    entry_set_side(now, ks->side);
+    entry_set_snapshot_bit(now, ks->side);
     if (now != edit->before || !edit->is_bare || !entry_is_bare(now))
         keyspace_edit_recount(ks, edit, now);
 }
@@ -288,7 +288,7 @@ size_t keyspace_table_bytes(const struct keyspace *ks) {
 
 /* Frees an entry that has left the table, or keeps it for the next step if it is large. */
 static size_t keyspace_bury(struct keyspace *ks, struct entry *e, size_t pieces_max) {
-    size_t pieces = entry_pieces(e);
+    size_t pieces = entry_free_effort(e);
     if (!entry_free_step(e, pieces_max))
         ks->dying = e;
     return pieces < pieces_max ? pieces : pieces_max;
@@ -304,17 +304,17 @@ bool keyspace_clear_step(struct keyspace *ks, size_t count_max) {
     }
     while (ks->count > 0 && freed < count_max) {
         uint64_t hash = ks->clear_hash;
-        struct directory_spot spot = directory_open(&ks->directory, hash);
+        struct directory_handle spot = directory_open(&ks->directory, hash);
         struct segment *s = &spot.segment;
         if (count_max - freed >= s->info->used)
             segment_prefetch(s, false);
         /* Removing brings another entry to a place only from places before it, which are empty, or from the stash's
          * end. */
-        for (uint32_t i = 0; i < segment_choice_count(s) && freed < count_max && !ks->dying;) {
-            if (segment_choice(s, i) == 0)
+        for (uint32_t i = 0; i < segment_slot_count(s) && freed < count_max && !ks->dying;) {
+            if (segment_slot_word(s, i) == 0)
                 i++;
             else
-                freed += keyspace_bury(ks, keyspace__remove(ks, &spot, segment_site_of_choice(s, i)),
+                freed += keyspace_bury(ks, keyspace__remove(ks, &spot, segment_pos_of_slot(s, i)),
                                        count_max - freed);
         }
         if (s->info->used == 0) {
@@ -347,7 +347,7 @@ static void check_visit(void *ctx, struct entry *e, uint64_t hash) {
     sums->expiring += entry_has_expire(e);
     sums->subexpiring += has_parts_due(e);
     if (sums->ks->cut == NULL)
-        must(entry_side(e) == sums->ks->side); /* I3 of keyspace_cut.c */
+        must(entry_snapshot_bit(e) == sums->ks->side); /* I3 of keyspace_snapshot.c */
 }
 
 void keyspace_check(const struct keyspace *ks) {
@@ -358,7 +358,7 @@ void keyspace_check(const struct keyspace *ks) {
     must(sums.expiring == ks->expiring);
     must(sums.subexpiring == ks->subexpiring);
     for (unsigned i = 0; i < KEYSPACE_PLAN_MAX; i++) {
-        const struct entry *e = keyspace_foreseen(ks, i);
+        const struct entry *e = keyspace_prefetched_entry(ks, i);
         must(e == NULL || keyspace_find(ks, entry_key(e), keyspace_hash(ks, entry_key(e))) == e); /* its I1 */
     }
 }
@@ -368,7 +368,7 @@ void keyspace_dump(const struct keyspace *ks) {
     size_t used[SEGMENT_BUCKETS_MAX + 1] = {0};
     uint64_t hash = 0;
     do {
-        struct directory_spot spot = directory_open(&ks->directory, hash);
+        struct directory_handle spot = directory_open(&ks->directory, hash);
         uint32_t size = segment_is_empty(&spot.segment) ? 0 : spot.segment.bucket_count;
         segments[size]++;
         used[size] += spot.segment.info->used;

@@ -19,7 +19,7 @@
 #include "core/base/rng.h"
 #include "core/value/entry.h"
 
-struct entry_bin;
+struct lazyfree;
 struct keyspace;
 
 enum {
@@ -32,7 +32,7 @@ struct keyspace_options {
     /* The hash function; NULL means keyhash_hash. Tests put a bad one here. */
     uint64_t (*hash)(struct bytes key, uint64_t seed);
     /* Where entries go that the table removes and frees; NULL: they are freed at once. Outlives the table. */
-    struct entry_bin *bin;
+    struct lazyfree *lazyfree;
 };
 
 /* Gives an empty table; some hundred bytes. */
@@ -58,7 +58,8 @@ struct entry *keyspace_take(struct keyspace *ks, struct bytes key, uint64_t hash
 /* Removes and frees the entry of a key. False if there is none. */
 bool keyspace_delete(struct keyspace *ks, struct bytes key, uint64_t hash);
 
-/* Looking ahead (foresee.c). None of this is needed, and no plan has to be kept to: it makes searches quick. */
+/* Looking ahead (keyspace_prefetch.c). None of this is needed, and no plan has to be kept to: it makes searches
+ * quick. */
 
 /* Searches to come, in their order. */
 struct keyspace_plan {
@@ -79,13 +80,13 @@ static inline void keyspace_plan_add(struct keyspace_plan *plan, uint64_t hash, 
 }
 
 /* Begins to load what these searches will read: their buckets, then their entries. An earlier plan is given up. */
-void keyspace_foresee(struct keyspace *ks, const struct keyspace_plan *plan);
+void keyspace_prefetch_batch(struct keyspace *ks, const struct keyspace_plan *plan);
 
 /* keyspace_find; quicker if it is the next search of the plan. */
 struct entry *keyspace_find_next(struct keyspace *ks, struct bytes key, uint64_t hash);
 
 /* The entry that the plan's nth search will probably find; or NULL. */
-const struct entry *keyspace_foreseen(const struct keyspace *ks, unsigned nth);
+const struct entry *keyspace_prefetched_entry(const struct keyspace *ks, unsigned nth);
 
 /* Begins to load the bucket where the search for one hash begins. */
 void keyspace_prefetch(const struct keyspace *ks, uint64_t hash);
@@ -105,11 +106,11 @@ void keyspace_prefetch_element(const struct entry *e, struct value_search *searc
 struct keyspace_edit {
     const struct entry *before; /* compared only, never followed */
     uint64_t hash;
-    size_t size;          /* entry_size */
-    bool is_bare;         /* entry_is_bare */
-    size_t hanging_bytes; /* entry_hanging_bytes */
+    size_t size;           /* entry_size */
+    bool is_bare;          /* entry_is_bare */
+    size_t external_bytes; /* entry_external_bytes */
     int64_t expire_ms;
-    int64_t parts_due_ms;
+    int64_t field_expire_ms;
 };
 
 void keyspace_edit_begin(struct keyspace *ks, struct entry *e, uint64_t hash, struct keyspace_edit *edit_out);
@@ -123,7 +124,7 @@ void keyspace_account(struct keyspace *ks, int64_t delta_bytes);
 
 /* Many entries are coming into an empty table: makes room for about `count`, so that it need not grow step by step.
  * Takes memory for them at once. A table that is not empty stays as it is. */
-void keyspace_expect(struct keyspace *ks, size_t count);
+void keyspace_reserve(struct keyspace *ks, size_t count);
 
 /* All keys */
 

@@ -43,16 +43,16 @@ uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t coun
         return KEYSPACE_POSITION_END;
     uint64_t hash = position << (64 - KEYSPACE_POSITION_BITS);
     do {
-        struct directory_spot spot = directory_open(&ks->directory, hash);
+        struct directory_handle spot = directory_open(&ks->directory, hash);
         const struct segment *s = &spot.segment;
-        uint32_t home = segment_home(segment_place(hash, s->depth), s->bucket_count);
+        uint32_t home = segment_home(segment_subhash(hash, s->depth), s->bucket_count);
         segment_each_at_home(s, home, &ks->env, walk_visit, &walk);
 
         uint64_t begin = s->depth ? hash >> (64 - s->depth) << (64 - s->depth) : 0;
         if (home + 1 < s->bucket_count)
-            hash = begin +
-                   ((uint64_t)segment_first_place(home + 1, s->bucket_count) << (64 - SEGMENT_PLACE_BITS) >>
-                    s->depth);
+            hash = begin + ((uint64_t)segment_first_subhash(home + 1, s->bucket_count)
+                                << (64 - SEGMENT_SUBHASH_BITS) >>
+                            s->depth);
         else
             hash = directory_next_hash(&spot, hash);
         buckets++;
@@ -68,8 +68,8 @@ static struct entry *choose_in(const struct segment *s, struct rng *rng, bool ex
         return NULL;
     uint64_t nth = rng_below(rng, candidates);
     struct entry *first = NULL;
-    for (uint32_t i = 0; i < segment_choice_count(s); i++) {
-        uint64_t word = segment_choice(s, i);
+    for (uint32_t i = 0; i < segment_slot_count(s); i++) {
+        uint64_t word = segment_slot_word(s, i);
         if (word == 0 || (expiring && !bucket_word_expiring(word)))
             continue;
         struct entry *e = bucket_word_entry(word);
@@ -88,7 +88,7 @@ static struct entry *choose_in(const struct segment *s, struct rng *rng, bool ex
 static struct entry *choose_by_search(const struct keyspace *ks, struct rng *rng, bool expiring) {
     uint64_t hash = rng_next(rng);
     for (;;) {
-        struct directory_spot spot = directory_open(&ks->directory, hash);
+        struct directory_handle spot = directory_open(&ks->directory, hash);
         struct entry *e = choose_in(&spot.segment, rng, expiring);
         if (e)
             return e;
@@ -106,12 +106,12 @@ struct entry *keyspace_random(const struct keyspace *ks, struct rng *rng) {
         return NULL;
     uint32_t depth_max = directory_depth(&ks->directory);
     for (uint32_t draw = 0; depth_max > 0 && draw < KEYSPACE_CHOICES_MAX; draw++) {
-        struct directory_spot spot = directory_open(&ks->directory, rng_next(rng));
+        struct directory_handle spot = directory_open(&ks->directory, rng_next(rng));
         const struct segment *s = &spot.segment;
-        uint32_t slots = segment_choice_count(s);
+        uint32_t slots = segment_slot_count(s);
         if (!accept(rng, slots, s->depth, SEGMENT_SLOTS_MAX, depth_max))
             continue;
-        uint64_t word = segment_choice(s, (uint32_t)rng_below(rng, slots));
+        uint64_t word = segment_slot_word(s, (uint32_t)rng_below(rng, slots));
         if (word != 0)
             return bucket_word_entry(word);
     }
@@ -124,7 +124,7 @@ struct entry *keyspace_random_expiring(const struct keyspace *ks, struct rng *rn
         return NULL;
     uint32_t depth_max = directory_depth(&ks->directory);
     for (uint32_t draw = 0; depth_max > 0 && draw < DRAWS_MAX; draw++) {
-        struct directory_spot spot = directory_open(&ks->directory, rng_next(rng));
+        struct directory_handle spot = directory_open(&ks->directory, rng_next(rng));
         const struct segment *s = &spot.segment;
         if (!accept(rng, s->info->expiring, s->depth, SEGMENT_SLOTS_MAX, depth_max))
             continue;
@@ -178,14 +178,14 @@ static void wanted_visit(void *ctx, struct entry *e, uint64_t hash) {
 }
 
 struct entry *keyspace__find_hash(const struct keyspace *ks, uint64_t hash) {
-    struct directory_spot spot = directory_open(&ks->directory, hash);
+    struct directory_handle spot = directory_open(&ks->directory, hash);
     const struct segment *s = &spot.segment;
-    uint32_t place = segment_place(hash, s->depth);
+    uint32_t place = segment_subhash(hash, s->depth);
     uint32_t home = segment_home(place, s->bucket_count);
     const struct entry *e =
-        bucket_guess(&s->buckets[home], bucket_match(&s->buckets[home], (uint8_t)place), place);
+        bucket_candidate(&s->buckets[home], bucket_match(&s->buckets[home], (uint8_t)place), place);
     if (e == NULL)
-        e = segment_guess_strayed(s->buckets, s->bucket_count, home, place);
+        e = segment_displaced_candidate(s->buckets, s->bucket_count, home, place);
     if (e != NULL && keyspace_hash(ks, entry_key(e)) == hash)
         return (struct entry *)(uintptr_t)e;
     struct keyspace_wanted wanted = {hash, NULL};

@@ -10,7 +10,7 @@
  * strangers (about one in ten), in small segments, and when a split needs one more bit of the hash.
  *
  * I1  An entry whose home is h stands in bucket h, in one of the reach(h) buckets behind it (the last one is followed
- *     by the first), or, if reach(h) is BUCKET_REACH_STASH, in the stash. So a search knows when to stop.
+ *     by the first), or, if reach(h) is BUCKET_PROBE_STASH, in the stash. So a search knows when to stop.
  * I2  In a bucket with k strangers, the last k places hold these and the places before hold only entries at home.
  * I3  A place is empty exactly if its word is 0; its tag is 0 then.
  * I4  info->used, info->expiring count the entries and the words marked expiring, stash included. A word is
@@ -46,7 +46,7 @@ static uint32_t segment_limit(uint32_t bucket_count) {
     return bucket_count <= SEGMENT_TINY_BUCKETS ? slots : slots * SEGMENT_FULL_PERCENT / 100;
 }
 
-uint32_t segment_fitting(uint32_t used) {
+uint32_t segment_size_for(uint32_t used) {
     for (size_t i = 0; i < COUNT_OF(segment_sizes); i++)
         if (segment_limit(segment_sizes[i]) >= used + used / 16)
             return segment_sizes[i];
@@ -70,9 +70,9 @@ static uint32_t stash_count(const struct segment *s) {
 
 /* Buckets behind a home bucket that may hold its entries. */
 static uint32_t stray_count(const struct bucket *home, uint32_t bucket_count) {
-    uint32_t reach = bucket_reach(home);
-    if (reach > BUCKET_REACH_MAX)
-        reach = BUCKET_REACH_MAX;
+    uint32_t reach = bucket_probe_len(home);
+    if (reach > BUCKET_PROBE_MAX)
+        reach = BUCKET_PROBE_MAX;
     return reach < bucket_count ? reach : bucket_count - 1;
 }
 
@@ -83,7 +83,7 @@ static uint32_t bucket_behind(uint32_t bucket, uint32_t distance, uint32_t bucke
 
 /* Where strangers stand, a bit each (I2). */
 static unsigned bucket_stranger_slots(const struct bucket *b) {
-    return ~0u << (BUCKET_SLOTS - bucket_strangers(b));
+    return ~0u << (BUCKET_SLOTS - bucket_displaced(b));
 }
 
 /* The place among `candidates` that holds what is sought, or BUCKET_SLOTS. */
@@ -101,31 +101,31 @@ static inline unsigned match_slot(const struct bucket *b, unsigned candidates, u
     return BUCKET_SLOTS;
 }
 
-static struct segment_site locate_strayed(const struct bucket *buckets, uint32_t bucket_count, uint32_t home,
-                                          uint32_t place, struct bytes key, const struct entry *identity) {
+static struct segment_pos locate_strayed(const struct bucket *buckets, uint32_t bucket_count, uint32_t home,
+                                         uint32_t place, struct bytes key, const struct entry *identity) {
     uint32_t behind = stray_count(&buckets[home], bucket_count);
     for (uint32_t d = 1; d <= behind; d++) {
         const struct bucket *b = &buckets[bucket_behind(home, d, bucket_count)];
         unsigned slot =
             match_slot(b, bucket_match(b, (uint8_t)place) & bucket_stranger_slots(b), place, key, identity);
         if (slot < BUCKET_SLOTS)
-            return (struct segment_site){(struct bucket *)(uintptr_t)b, slot, true};
+            return (struct segment_pos){(struct bucket *)(uintptr_t)b, slot, true};
     }
-    return (struct segment_site){NULL, 0, false};
+    return (struct segment_pos){NULL, 0, false};
 }
 
-struct entry *segment_find_strayed(const struct bucket *buckets, uint32_t bucket_count, uint32_t home,
-                                   uint32_t place, struct bytes key) {
-    struct segment_site site = locate_strayed(buckets, bucket_count, home, place, key, NULL);
+struct entry *segment_find_displaced(const struct bucket *buckets, uint32_t bucket_count, uint32_t home,
+                                     uint32_t place, struct bytes key) {
+    struct segment_pos site = locate_strayed(buckets, bucket_count, home, place, key, NULL);
     return site.found ? bucket_word_entry(bucket_word(site.bucket, site.slot)) : NULL;
 }
 
-const struct entry *segment_guess_strayed(const struct bucket *buckets, uint32_t bucket_count, uint32_t home,
-                                          uint32_t place) {
+const struct entry *segment_displaced_candidate(const struct bucket *buckets, uint32_t bucket_count,
+                                                uint32_t home, uint32_t place) {
     const struct entry *e = NULL;
     for (uint32_t d = 1; !e && d <= stray_count(&buckets[home], bucket_count); d++) {
         const struct bucket *b = &buckets[bucket_behind(home, d, bucket_count)];
-        e = bucket_guess(b, bucket_match(b, (uint8_t)place) & bucket_stranger_slots(b), place);
+        e = bucket_candidate(b, bucket_match(b, (uint8_t)place) & bucket_stranger_slots(b), place);
     }
     return e;
 }
@@ -137,26 +137,26 @@ struct entry *segment_find_stashed(const struct segment_stash *stash, struct byt
     return NULL;
 }
 
-struct segment_site segment_locate(const struct segment *s, uint64_t hash, struct bytes key,
-                                   const struct entry *identity) {
-    uint32_t place = segment_place(hash, s->depth);
+struct segment_pos segment_locate(const struct segment *s, uint64_t hash, struct bytes key,
+                                  const struct entry *identity) {
+    uint32_t place = segment_subhash(hash, s->depth);
     uint32_t home = segment_home(place, s->bucket_count);
     struct bucket *b = &s->buckets[home];
     unsigned slot = match_slot(b, bucket_match(b, (uint8_t)place), place, key, identity);
     if (slot < BUCKET_SLOTS)
-        return (struct segment_site){b, slot, true};
-    struct segment_site site = locate_strayed(s->buckets, s->bucket_count, home, place, key, identity);
-    if (site.found || bucket_reach(b) != BUCKET_REACH_STASH) /* I1 */
+        return (struct segment_pos){b, slot, true};
+    struct segment_pos site = locate_strayed(s->buckets, s->bucket_count, home, place, key, identity);
+    if (site.found || bucket_probe_len(b) != BUCKET_PROBE_STASH) /* I1 */
         return site;
     for (uint32_t i = 0; i < stash_count(s); i++) {
         const struct entry *e = s->info->stash->entries[i];
         if (identity ? e == identity : bytes_equal(entry_key(e), key))
-            return (struct segment_site){NULL, i, true};
+            return (struct segment_pos){NULL, i, true};
     }
-    return (struct segment_site){NULL, 0, false};
+    return (struct segment_pos){NULL, 0, false};
 }
 
-uint64_t segment_site_word(const struct segment *s, struct segment_site site) {
+uint64_t segment_pos_word(const struct segment *s, struct segment_pos site) {
     dcheck(site.found);
     return site.bucket ? bucket_word(site.bucket, site.slot)
                        : bucket_word_of(s->info->stash->entries[site.slot]);
@@ -165,12 +165,12 @@ uint64_t segment_site_word(const struct segment *s, struct segment_site site) {
 /* The stashed entry that was replaced may be gone already, so nobody can say whether it was expiring: counts anew. */
 static uint32_t count_expiring(const struct segment *s) {
     uint32_t expiring = 0;
-    for (uint32_t i = 0; i < segment_choice_count(s); i++)
-        expiring += bucket_word_expiring(segment_choice(s, i));
+    for (uint32_t i = 0; i < segment_slot_count(s); i++)
+        expiring += bucket_word_expiring(segment_slot_word(s, i));
     return expiring;
 }
 
-void segment_replace(struct segment *s, struct segment_site site, struct entry *e) {
+void segment_replace(struct segment *s, struct segment_pos site, struct entry *e) {
     struct segment_info *info = s->info;
     uint64_t word = bucket_word_of(e);
     if (site.bucket) {
@@ -202,17 +202,17 @@ static void stash_push(struct segment_info *info, struct entry *e) {
 static bool segment_stray(struct segment *s, uint64_t word, uint32_t place, bool force) {
     uint32_t home = segment_home(place, s->bucket_count);
     struct bucket *h = &s->buckets[home];
-    for (uint32_t d = 1; d <= BUCKET_REACH_MAX && d < s->bucket_count; d++) {
+    for (uint32_t d = 1; d <= BUCKET_PROBE_MAX && d < s->bucket_count; d++) {
         struct bucket *b = &s->buckets[bucket_behind(home, d, s->bucket_count)];
-        if (!bucket_add_stranger(b, word, place))
+        if (!bucket_add_displaced(b, word, place))
             continue;
-        if (bucket_reach(h) < d) /* I1 */
-            bucket_set_reach(h, d);
+        if (bucket_probe_len(h) < d) /* I1 */
+            bucket_set_probe_len(h, d);
         return true;
     }
     if (force) {
         stash_push(s->info, bucket_word_entry(word));
-        bucket_set_reach(h, BUCKET_REACH_STASH); /* I1 */
+        bucket_set_probe_len(h, BUCKET_PROBE_STASH); /* I1 */
     }
     return force;
 }
@@ -222,23 +222,23 @@ bool segment_add(struct segment *s, uint64_t hash, struct entry *e, bool force) 
         return false;
     if (!force && s->info->used >= segment_limit(s->bucket_count))
         return false;
-    uint32_t place = segment_place(hash, s->depth);
+    uint32_t place = segment_subhash(hash, s->depth);
     uint64_t word = bucket_word_of(e);
     struct bucket *home = &s->buckets[segment_home(place, s->bucket_count)];
-    if (!bucket_add_native(home, word, place) && !segment_stray(s, word, place, force))
+    if (!bucket_add_home(home, word, place) && !segment_stray(s, word, place, force))
         return false;
     s->info->used++;
     s->info->expiring += bucket_word_expiring(word);
     return true;
 }
 
-bool segment_can_gain(const struct segment *s) {
+bool segment_should_grow(const struct segment *s) {
     return s->info->used * 2 >= s->bucket_count * BUCKET_SLOTS;
 }
 
-struct entry *segment_remove(struct segment *s, struct segment_site site) {
+struct entry *segment_remove(struct segment *s, struct segment_pos site) {
     struct segment_info *info = s->info;
-    uint64_t word = segment_site_word(s, site);
+    uint64_t word = segment_pos_word(s, site);
     if (site.bucket)
         bucket_remove(site.bucket, site.slot);
     else
@@ -258,11 +258,11 @@ static void segment_collect(const struct segment *s, struct segment_item *items,
     uint16_t unknown[UNKNOWN_MAX];
     uint32_t unknown_count = 0;
     uint32_t count = 0;
-    bool tells_place = !whole && s->bucket_count >= SEGMENT_KNOWN_PLACE_MIN;
+    bool tells_place = !whole && s->bucket_count >= SEGMENT_KNOWN_SUBHASH_MIN;
     for (uint32_t at = 0; at < s->bucket_count; at++) {
         const struct bucket *b = &s->buckets[at];
-        uint32_t first_place = segment_first_place(at, s->bucket_count);
-        unsigned native_end = BUCKET_SLOTS - bucket_strangers(b);
+        uint32_t first_place = segment_first_subhash(at, s->bucket_count);
+        unsigned native_end = BUCKET_SLOTS - bucket_displaced(b);
         for (unsigned slot = 0; slot < BUCKET_SLOTS; slot++) {
             uint64_t word = bucket_word(b, slot);
             if (word == 0)
@@ -271,7 +271,8 @@ static void segment_collect(const struct segment *s, struct segment_item *items,
             if (tells_place && slot < native_end) { /* I2 */
                 uint32_t ahead =
                     (bucket_fragment(b, slot) - first_place) & ((1u << BUCKET_FRAGMENT_BITS) - 1);
-                items[count].hash = (uint64_t)(first_place + ahead) << (64 - SEGMENT_PLACE_BITS) >> s->depth;
+                items[count].hash =
+                    (uint64_t)(first_place + ahead) << (64 - SEGMENT_SUBHASH_BITS) >> s->depth;
             } else {
                 prefetch_line(bucket_word_entry(word));
                 unknown[unknown_count++] = (uint16_t)count;
@@ -300,7 +301,7 @@ static void segment_fill(struct segment *s, uint32_t bucket_count, const struct 
     info->expiring = 0;
     info->removed = 0;
     for (uint32_t i = 0; i < count; i++) {
-        uint32_t place = segment_place(items[i].hash, s->depth);
+        uint32_t place = segment_subhash(items[i].hash, s->depth);
         uint32_t home = segment_home(place, bucket_count);
         info->expiring += bucket_word_expiring(items[i].word);
         if (fill[home] < BUCKET_SLOTS)
@@ -311,7 +312,7 @@ static void segment_fill(struct segment *s, uint32_t bucket_count, const struct 
     /* The same again for those who found their home full: a home that overflowed is met in the same order. */
     uint8_t seen[SEGMENT_BUCKETS_MAX] = {0};
     for (uint32_t i = 0; i < count; i++) {
-        uint32_t place = segment_place(items[i].hash, s->depth);
+        uint32_t place = segment_subhash(items[i].hash, s->depth);
         uint32_t home = segment_home(place, bucket_count);
         if (fill[home] <= BUCKET_SLOTS)
             continue;
@@ -375,8 +376,8 @@ void segment_split(const struct segment *s, struct segment *low, struct segment 
         items[low_count++] = item;
     }
     low->info->visit_ms = high->info->visit_ms = visit_ms;
-    segment_fill(low, segment_fitting(low_count), items, low_count, env);
-    segment_fill(high, segment_fitting(count - low_count), items + low_count, count - low_count, env);
+    segment_fill(low, segment_size_for(low_count), items, low_count, env);
+    segment_fill(high, segment_size_for(count - low_count), items + low_count, count - low_count, env);
     items_end(items, on_stack);
 }
 
@@ -391,14 +392,14 @@ void segment_merge(struct segment *s, const struct segment *from, struct segment
     segment_drop(&void_now, env);
     segment_drop(s, env);
     s->info->visit_ms = visit_ms;
-    segment_fill(s, segment_fitting(count), on_stack, count, env);
+    segment_fill(s, segment_size_for(count), on_stack, count, env);
 }
 
-uint32_t segment_choice_count(const struct segment *s) {
+uint32_t segment_slot_count(const struct segment *s) {
     return s->bucket_count * BUCKET_SLOTS + stash_count(s);
 }
 
-uint64_t segment_choice(const struct segment *s, uint32_t index) {
+uint64_t segment_slot_word(const struct segment *s, uint32_t index) {
     uint32_t slots = s->bucket_count * BUCKET_SLOTS;
     if (index < slots)
         return bucket_word(&s->buckets[index / BUCKET_SLOTS], index % BUCKET_SLOTS);
@@ -416,7 +417,7 @@ void segment_prefetch(const struct segment *s, bool expiring_only) {
 void segment_each_at_home(const struct segment *s, uint32_t home, const struct segment_env *env,
                           void (*visit)(void *ctx, struct entry *e, uint64_t hash), void *ctx) {
     const struct bucket *h = &s->buckets[home];
-    unsigned native_end = BUCKET_SLOTS - bucket_strangers(h);
+    unsigned native_end = BUCKET_SLOTS - bucket_displaced(h);
     for (unsigned slot = 0; slot < native_end; slot++) {
         uint64_t word = bucket_word(h, slot);
         if (word != 0)
@@ -425,19 +426,19 @@ void segment_each_at_home(const struct segment *s, uint32_t home, const struct s
     uint32_t behind = stray_count(h, s->bucket_count);
     for (uint32_t d = 1; d <= behind; d++) {
         const struct bucket *b = &s->buckets[bucket_behind(home, d, s->bucket_count)];
-        for (unsigned slot = BUCKET_SLOTS - bucket_strangers(b); slot < BUCKET_SLOTS; slot++) {
+        for (unsigned slot = BUCKET_SLOTS - bucket_displaced(b); slot < BUCKET_SLOTS; slot++) {
             struct entry *e = bucket_word_entry(bucket_word(b, slot));
             uint64_t hash = hash_of(env, e);
-            if (segment_home(segment_place(hash, s->depth), s->bucket_count) == home)
+            if (segment_home(segment_subhash(hash, s->depth), s->bucket_count) == home)
                 visit(ctx, e, hash);
         }
     }
-    if (bucket_reach(h) != BUCKET_REACH_STASH)
+    if (bucket_probe_len(h) != BUCKET_PROBE_STASH)
         return;
     for (uint32_t i = 0; i < stash_count(s); i++) {
         struct entry *e = s->info->stash->entries[i];
         uint64_t hash = hash_of(env, e);
-        if (segment_home(segment_place(hash, s->depth), s->bucket_count) == home)
+        if (segment_home(segment_subhash(hash, s->depth), s->bucket_count) == home)
             visit(ctx, e, hash);
     }
 }
@@ -452,7 +453,7 @@ static uint32_t check_entry(const struct segment *s, const struct segment_env *e
     uint64_t hash = hash_of(env, e);
     entry_check(e);
     must(s->depth == 0 || (hash ^ s->first_hash) >> (64 - s->depth) == 0);
-    return segment_home(segment_place(hash, s->depth), s->bucket_count);
+    return segment_home(segment_subhash(hash, s->depth), s->bucket_count);
 }
 
 void segment_check(const struct segment *s, const struct segment_env *env) {
@@ -464,10 +465,10 @@ void segment_check(const struct segment *s, const struct segment_env *env) {
     uint32_t expiring = 0;
     for (uint32_t at = 0; at < s->bucket_count; at++) {
         const struct bucket *b = &s->buckets[at];
-        must(bucket_strangers(b) <= BUCKET_SLOTS);
+        must(bucket_displaced(b) <= BUCKET_SLOTS);
         for (unsigned slot = 0; slot < BUCKET_SLOTS; slot++) {
             uint64_t word = bucket_word(b, slot);
-            bool stranger = slot >= BUCKET_SLOTS - bucket_strangers(b);
+            bool stranger = slot >= BUCKET_SLOTS - bucket_displaced(b);
             if (word == 0) {
                 must(b->tags[slot] == 0); /* I3 */
                 must(!stranger);          /* I2 */
@@ -476,7 +477,7 @@ void segment_check(const struct segment *s, const struct segment_env *env) {
             const struct entry *e = bucket_word_entry(word);
             uint32_t home = check_entry(s, env, e);
             uint32_t distance = at >= home ? at - home : at + s->bucket_count - home;
-            uint32_t place = segment_place(hash_of(env, e), s->depth);
+            uint32_t place = segment_subhash(hash_of(env, e), s->depth);
             must(bucket_fragment(b, slot) == (place & ((1u << BUCKET_FRAGMENT_BITS) - 1)));
             must(stranger == (distance != 0));                                        /* I2 */
             must(distance <= stray_count(&s->buckets[home], s->bucket_count));        /* I1 */
@@ -487,7 +488,7 @@ void segment_check(const struct segment *s, const struct segment_env *env) {
     }
     for (uint32_t i = 0; i < stash_count(s); i++) {
         const struct entry *e = s->info->stash->entries[i];
-        must(bucket_reach(&s->buckets[check_entry(s, env, e)]) == BUCKET_REACH_STASH); /* I1 */
+        must(bucket_probe_len(&s->buckets[check_entry(s, env, e)]) == BUCKET_PROBE_STASH); /* I1 */
         used++;
         expiring += entry_due_ms(e) != ENTRY_NO_EXPIRE;
     }

@@ -16,10 +16,10 @@
 enum {
     SEGMENT_BUCKETS_MAX = 64,
     SEGMENT_SLOTS_MAX = SEGMENT_BUCKETS_MAX * BUCKET_SLOTS,
-    SEGMENT_PLACE_BITS = 16,
+    SEGMENT_SUBHASH_BITS = 16,
     /* From so many buckets on, a bucket's share of places is at most 2^BUCKET_FRAGMENT_BITS wide, so that number of
      * bucket and fragment together give the place. */
-    SEGMENT_KNOWN_PLACE_MIN = 1 << (SEGMENT_PLACE_BITS - BUCKET_FRAGMENT_BITS),
+    SEGMENT_KNOWN_SUBHASH_MIN = 1 << (SEGMENT_SUBHASH_BITS - BUCKET_FRAGMENT_BITS),
 };
 
 /* Entries that found no room within reach; happens with bad hash functions only. */
@@ -54,7 +54,7 @@ struct segment_env {
 };
 
 /* Where an entry stands: in a bucket, or, when bucket is NULL, in the stash. */
-struct segment_site {
+struct segment_pos {
     struct bucket *bucket;
     uint32_t slot;
     bool found;
@@ -88,56 +88,56 @@ static inline bool segment_is_empty(const struct segment *s) {
     return s->buckets == &segment_empty_bucket;
 }
 
-static inline uint32_t segment_place(uint64_t hash, uint32_t depth) {
-    return (uint32_t)(hash << depth >> (64 - SEGMENT_PLACE_BITS));
+static inline uint32_t segment_subhash(uint64_t hash, uint32_t depth) {
+    return (uint32_t)(hash << depth >> (64 - SEGMENT_SUBHASH_BITS));
 }
 
 static inline uint32_t segment_home(uint32_t place, uint32_t bucket_count) {
-    return place * bucket_count >> SEGMENT_PLACE_BITS;
+    return place * bucket_count >> SEGMENT_SUBHASH_BITS;
 }
 
 /* The first place whose home is `bucket`, or a later one. */
-static inline uint32_t segment_first_place(uint32_t bucket, uint32_t bucket_count) {
-    return ((bucket << SEGMENT_PLACE_BITS) + bucket_count - 1) / bucket_count;
+static inline uint32_t segment_first_subhash(uint32_t bucket, uint32_t bucket_count) {
+    return ((bucket << SEGMENT_SUBHASH_BITS) + bucket_count - 1) / bucket_count;
 }
 
 /* The entry with the key among those whose home is `home`, but which do not stand there. NULL if it is in neither
  * bucket nor stash; `stash` may be NULL. */
-struct entry *segment_find_strayed(const struct bucket *buckets, uint32_t bucket_count, uint32_t home,
-                                   uint32_t place, struct bytes key);
+struct entry *segment_find_displaced(const struct bucket *buckets, uint32_t bucket_count, uint32_t home,
+                                     uint32_t place, struct bytes key);
 
 /* Of the entries with this place that stand in buckets behind their home, the first that a search will meet, or NULL.
  * Keys are not looked at. */
-const struct entry *segment_guess_strayed(const struct bucket *buckets, uint32_t bucket_count, uint32_t home,
-                                          uint32_t place);
+const struct entry *segment_displaced_candidate(const struct bucket *buckets, uint32_t bucket_count,
+                                                uint32_t home, uint32_t place);
 
 /* The same in the stash. */
 struct entry *segment_find_stashed(const struct segment_stash *stash, struct bytes key);
 
 /* Where an entry stands. By its key, or, when `identity` is not NULL, by its address, which is not followed. */
-struct segment_site segment_locate(const struct segment *s, uint64_t hash, struct bytes key,
-                                   const struct entry *identity);
+struct segment_pos segment_locate(const struct segment *s, uint64_t hash, struct bytes key,
+                                  const struct entry *identity);
 
 /* The word at a site: the entry and whether it counts as expiring. */
-uint64_t segment_site_word(const struct segment *s, struct segment_site site);
+uint64_t segment_pos_word(const struct segment *s, struct segment_pos site);
 
 /* Puts another entry of the same hash at a site; counts are settled. */
-void segment_replace(struct segment *s, struct segment_site site, struct entry *e);
+void segment_replace(struct segment *s, struct segment_pos site, struct entry *e);
 
 /* Adds an entry whose key is not there. False if the segment should grow first; never false after `force`. */
 bool segment_add(struct segment *s, uint64_t hash, struct entry *e, bool force);
 
 /* Takes the entry at a site out of the segment. */
-struct entry *segment_remove(struct segment *s, struct segment_site site);
+struct entry *segment_remove(struct segment *s, struct segment_pos site);
 
 /* The number of buckets for `used` entries with a little room; at most SEGMENT_BUCKETS_MAX. */
-uint32_t segment_fitting(uint32_t used);
+uint32_t segment_size_for(uint32_t used);
 
 /* The next larger number of buckets, or 0 if there is none. */
 uint32_t segment_next_size(uint32_t bucket_count);
 
 /* True if a segment that refused an entry is full enough to gain by growing or splitting. */
-bool segment_can_gain(const struct segment *s);
+bool segment_should_grow(const struct segment *s);
 
 /* Gives the segment another number of buckets, or, with the same number, everybody home who can be. */
 void segment_rebuild(struct segment *s, uint32_t bucket_count, struct segment_env *env);
@@ -154,14 +154,14 @@ void segment_merge(struct segment *s, const struct segment *from, struct segment
 void segment_drop(struct segment *s, struct segment_env *env);
 
 /* Places to choose from at random, and the word at one of them (0: empty). */
-uint32_t segment_choice_count(const struct segment *s);
-uint64_t segment_choice(const struct segment *s, uint32_t index);
+uint32_t segment_slot_count(const struct segment *s);
+uint64_t segment_slot_word(const struct segment *s, uint32_t index);
 
-static inline struct segment_site segment_site_of_choice(const struct segment *s, uint32_t index) {
+static inline struct segment_pos segment_pos_of_slot(const struct segment *s, uint32_t index) {
     uint32_t slots = s->bucket_count * BUCKET_SLOTS;
     if (index >= slots)
-        return (struct segment_site){NULL, index - slots, true};
-    return (struct segment_site){&s->buckets[index / BUCKET_SLOTS], index % BUCKET_SLOTS, true};
+        return (struct segment_pos){NULL, index - slots, true};
+    return (struct segment_pos){&s->buckets[index / BUCKET_SLOTS], index % BUCKET_SLOTS, true};
 }
 
 /* Starts loading all entries, or the expiring ones. */

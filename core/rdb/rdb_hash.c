@@ -27,16 +27,16 @@ enum { PAIR_BYTES_MIN = 2 };
 static enum rdb_type hash_type_of(const struct entry *e, enum rdb_reach reach) {
     (void)reach;
     if (hash_listpack(e) != NULL)
-        return hash_is_timed(e) ? RDB_HASH_LISTPACK_EX : RDB_HASH_LISTPACK;
-    return hash_is_timed(e) ? RDB_HASH_METADATA : RDB_HASH;
+        return hash_has_ttls(e) ? RDB_HASH_LISTPACK_EX : RDB_HASH_LISTPACK;
+    return hash_has_ttls(e) ? RDB_HASH_METADATA : RDB_HASH;
 }
 
 /* The time that all others are counted from: not later than any. 0: no field has one. */
 static int64_t earliest_of(const struct entry *e) {
-    struct hash_walk walk = hash_walk_begin(e);
+    struct hash_iter walk = hash_iter_begin(e);
     struct hash_item item;
     int64_t earliest = INT64_MAX;
-    while (hash_walk_next(&walk, &item))
+    while (hash_iter_next(&walk, &item))
         if (item.expire_ms != HASH_NO_EXPIRE && item.expire_ms < earliest)
             earliest = item.expire_ms;
     return earliest == INT64_MAX ? 0 : earliest;
@@ -52,7 +52,7 @@ static bool save_listpack(struct rdb_saver *saver, struct rdb_writer *w) {
 
 static void begin_walk(struct rdb_saver *saver, struct rdb_writer *w) {
     struct rdb_hash_cursor *at = &saver->at.hash;
-    at->walk = hash_walk_begin(saver->entry);
+    at->walk = hash_iter_begin(saver->entry);
     if (saver->type == RDB_HASH_METADATA) {
         at->earliest_ms = earliest_of(saver->entry);
         rdb_writer_time(w, at->earliest_ms);
@@ -69,7 +69,7 @@ static bool hash_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
         begin_walk(saver, w);
     while (w->out->len - before < bytes_max) {
         struct hash_item item;
-        if (!hash_walk_next(&saver->at.hash.walk, &item))
+        if (!hash_iter_next(&saver->at.hash.walk, &item))
             return true;
         if (saver->type == RDB_HASH_METADATA) {
             bool has_time = item.expire_ms != HASH_NO_EXPIRE;
@@ -120,7 +120,7 @@ static void load_pairs(struct rdb_reader *r, enum rdb_type type, struct entry *e
                        enum rdb_loaded *result_out) {
     int64_t earliest_ms = type == RDB_HASH_METADATA ? rdb_reader_time(r) : 0;
     uint64_t count = rdb_reader_count(r, PAIR_BYTES_MIN);
-    hash_expect(e, &how->rules->hash, (size_t)count);
+    hash_reserve(e, &how->rules->hash, (size_t)count);
     for (uint64_t i = 0; i < count && !rdb_reader_is_broken(r) && *result_out == RDB_LOADED; i++) {
         struct rdb_text field;
         struct rdb_text value;
@@ -149,7 +149,7 @@ static unsigned char *read_block(struct rdb_reader *r, enum rdb_type type) {
             lp = rdb_old_blocks_zipmap(block.bytes);
         else if (type == RDB_HASH_ZIPLIST)
             lp = rdb_old_blocks_ziplist(block.bytes);
-        else if (listpack_is_sound(bytes, block.bytes.len))
+        else if (listpack_is_valid(bytes, block.bytes.len))
             lp = listpack_dup(bytes);
     }
     rdb_text_deinit(&block);
@@ -198,7 +198,7 @@ static struct entry *hash_load(struct rdb_reader *r, enum rdb_type type, const s
                                enum rdb_loaded *result_out) {
     struct entry *e = hash_new_entry(how->key);
     if (type == RDB_HASH_METADATA || type == RDB_HASH_LISTPACK_EX || type == RDB_HASH_VALKEY)
-        hash_make_timed(e);
+        hash_enable_ttls(e);
     if (type == RDB_HASH || type == RDB_HASH_METADATA || type == RDB_HASH_VALKEY)
         load_pairs(r, type, e, how, result_out);
     else

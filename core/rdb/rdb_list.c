@@ -19,7 +19,7 @@ static enum rdb_type list_type_of(const struct entry *e, enum rdb_reach reach) {
     return RDB_LIST_QUICKLIST_2;
 }
 
-static void write_piece(struct rdb_writer *w, const struct qlist_piece *piece) {
+static void write_piece(struct rdb_writer *w, const struct qlist_raw_node *piece) {
     rdb_writer_length(w, piece->is_plain ? RDB_NODE_PLAIN : RDB_NODE_PACKED);
     if (piece->lzf_of != 0)
         rdb_writer_packed(w, piece->data, piece->lzf_of);
@@ -29,13 +29,13 @@ static void write_piece(struct rdb_writer *w, const struct qlist_piece *piece) {
 
 static bool list_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
     struct list list = list_of(saver->entry);
-    size_t pieces = list_pieces(&list);
+    size_t pieces = list_node_count(&list);
     size_t before = w->out->len;
     if (!saver->is_begun)
         rdb_writer_length(w, pieces);
     saver->is_begun = true;
     while (saver->at.piece < pieces && w->out->len - before < bytes_max) {
-        struct qlist_piece piece = list_piece(&list, saver->at.piece++);
+        struct qlist_raw_node piece = list_raw_node(&list, saver->at.piece++);
         write_piece(w, &piece);
     }
     return saver->at.piece == pieces;
@@ -69,7 +69,7 @@ static void append_block(struct rdb_reader *r, struct list *list, const struct r
         const unsigned char *bytes = (const unsigned char *)block.bytes.ptr;
         if (!is_listpack)
             lp = rdb_old_blocks_ziplist(block.bytes);
-        else if (listpack_is_sound(bytes, block.bytes.len))
+        else if (listpack_is_valid(bytes, block.bytes.len))
             lp = listpack_dup(bytes);
     }
     if (lp == NULL)
@@ -110,7 +110,7 @@ static struct entry *list_load(struct rdb_reader *r, enum rdb_type type, const s
         list_free(&list);
         return NULL;
     }
-    list_settle(&list, &how->rules->list);
+    list_compact(&list, &how->rules->list);
     return entry_set_expire(list_entry(&list, how->key), how->expire_ms);
 }
 

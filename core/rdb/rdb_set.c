@@ -86,7 +86,7 @@ static struct set load_intset(struct rdb_reader *r, const struct rdb_load *how, 
     struct rdb_text block;
     rdb_reader_string(r, &block);
     const unsigned char *is = (const unsigned char *)block.bytes.ptr;
-    if (rdb_reader_is_broken(r) || !intset_is_sound(is, block.bytes.len)) {
+    if (rdb_reader_is_broken(r) || !intset_is_valid(is, block.bytes.len)) {
         rdb_reader_break(r);
     } else if (intset_count(is) == 0) {
         *result_out = RDB_LOAD_EMPTY;
@@ -114,7 +114,7 @@ static struct set load_listpack(struct rdb_reader *r, const struct rdb_load *how
     struct rdb_text block;
     rdb_reader_string(r, &block);
     const unsigned char *lp = (const unsigned char *)block.bytes.ptr;
-    if (rdb_reader_is_broken(r) || !listpack_is_sound(lp, block.bytes.len)) {
+    if (rdb_reader_is_broken(r) || !listpack_is_valid(lp, block.bytes.len)) {
         rdb_reader_break(r);
     } else if (listpack_count(lp) == 0) {
         *result_out = RDB_LOAD_EMPTY;

@@ -119,7 +119,7 @@ static void begin_groups(struct rdb_stream_cursor *at, const struct stream *s, s
 static void write_producers(struct rdb_writer *w, const struct stream_idmp *idmp) {
     static const struct stream_idmp none = {.duration_s = STREAM_IDMP_DURATION_S,
                                             .max_size = STREAM_IDMP_MAX_SIZE};
-    struct ordset_place place;
+    struct ordset_iter place;
     bool is_empty = idmp == NULL;
     if (is_empty)
         idmp = &none;
@@ -245,7 +245,7 @@ static bool stream_save_step(struct rdb_saver *saver, struct rdb_writer *w, size
 
 /* Is a pending message without a consumer? */
 static bool has_released(const struct stream *s) {
-    struct ordset_place place;
+    struct ordset_iter place;
     void *item = ordset_seek_first(&s->groups, &place);
     while (item != NULL && stream_group_at(item)->released_count == 0)
         item = ordset_next(&place);
@@ -306,7 +306,7 @@ static void load_node(struct rdb_reader *r, struct stream *s, struct stream_id *
         id.bytes.len == ID_BYTES ? id_from_raw((const unsigned char *)id.bytes.ptr) : STREAM_ID_MIN;
     bool is_behind = s->log.count == 0 || stream_id_compare(first, *last) > 0;
     if (rdb_reader_is_broken(r) || id.bytes.len != ID_BYTES || !is_behind ||
-        !stream_node_is_sound((const unsigned char *)lp.bytes.ptr, lp.bytes.len, first, &live, last))
+        !stream_node_is_valid((const unsigned char *)lp.bytes.ptr, lp.bytes.len, first, &live, last))
         rdb_reader_break(r);
     else
         stream_put_node(s, first, listpack_dup((const unsigned char *)lp.bytes.ptr), live);
@@ -327,7 +327,7 @@ static void load_counts(struct rdb_reader *r, struct stream *s, enum rdb_type ty
         stream_id_compare(s->max_deleted_id, s->last_id) > 0)
         rdb_reader_break(r);
     else
-        stream_settle(s);
+        stream_update_first_id(s);
 }
 
 struct pending {
@@ -383,7 +383,7 @@ static void load_consumer(struct rdb_reader *r, struct stream *s, struct stream_
     for (uint64_t i = 0; i < count && !rdb_reader_is_broken(r); i++) {
         const struct pending *p = take_pending(r, pending);
         if (p != NULL)
-            stream_pend(g, p->id, c, p->delivery_ms, p->deliveries);
+            stream_set_pending(g, p->id, c, p->delivery_ms, p->deliveries);
     }
 }
 
@@ -432,7 +432,7 @@ static void load_group(struct rdb_reader *r, struct stream *s, enum rdb_type typ
     for (uint64_t i = 0; i < released && !rdb_reader_is_broken(r); i++) {
         const struct pending *p = take_pending(r, &pending);
         if (p != NULL)
-            stream_pend(g, p->id, NULL, STREAM_RELEASED_MS, p->deliveries);
+            stream_set_pending(g, p->id, NULL, STREAM_RELEASED_MS, p->deliveries);
     }
     for (uint64_t i = 0; i < pending.count && !rdb_reader_is_broken(r); i++)
         if (!pending.items[i].is_taken)

@@ -30,19 +30,19 @@ struct rdb_stream_cursor {
     const void *outer_item;
     const void *middle_item;
     const void *inner_item;
-    struct ordset_place outer;
-    struct ordset_place middle;
-    struct ordset_place inner;
+    struct ordset_iter outer;
+    struct ordset_iter middle;
+    struct ordset_iter inner;
 };
 
 struct rdb_hash_cursor {
-    struct hash_walk walk;
+    struct hash_iter walk;
     int64_t earliest_ms;
 };
 
 struct rdb_zset_cursor {
     struct zset zset;
-    struct zset_walk walk; /* points to `zset`, so a saver that has begun may not move */
+    struct zset_iter walk; /* points to `zset`, so a saver that has begun may not move */
 };
 
 struct rdb_saver {

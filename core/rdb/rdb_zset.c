@@ -28,7 +28,7 @@ static void begin_walk(struct rdb_saver *saver, struct rdb_writer *w) {
     at->zset = zset_of(saver->entry);
     size_t count = zset_count(&at->zset);
     rdb_writer_length(w, count);
-    zset_walk_begin(&at->walk, &at->zset, count - 1, true);
+    zset_iter_begin(&at->walk, &at->zset, count - 1, true);
     saver->is_begun = true;
 }
 
@@ -42,7 +42,7 @@ static bool zset_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
     if (!saver->is_begun)
         begin_walk(saver, w);
     while (w->out->len - before < bytes_max) {
-        if (!zset_walk_next(&saver->at.zset.walk))
+        if (!zset_iter_next(&saver->at.zset.walk))
             return true;
         rdb_writer_string(w, saver->at.zset.walk.name);
         rdb_writer_double(w, saver->at.zset.walk.score);
@@ -58,7 +58,7 @@ static void add_element(struct rdb_reader *r, struct zset *zset, const struct rd
         rdb_reader_break(r);
     if (rdb_reader_is_broken(r))
         return;
-    struct zset_spot spot = zset_look(zset, name);
+    struct zset_pos spot = zset_lookup(zset, name);
     if (spot.is_there)
         rdb_reader_break(r);
     else if (!zset_set(zset, &how->rules->zset, &spot, name, score))
@@ -74,7 +74,7 @@ static struct zset load_elements(struct rdb_reader *r, enum rdb_type type, const
         rdb_reader_string(r, &name);
         double score = type == RDB_ZSET ? rdb_reader_double_text(r) : rdb_reader_double(r);
         if (score == 0 && signbit(score)) /* a listpack would turn it into 0, and a long name may follow */
-            zset_prepare(&zset, &how->rules->zset, SIZE_MAX);
+            zset_reserve(&zset, &how->rules->zset, SIZE_MAX);
         add_element(r, &zset, how, name.bytes, score, result_out);
         rdb_text_deinit(&name);
     }
@@ -103,7 +103,7 @@ static unsigned char *read_block(struct rdb_reader *r, enum rdb_type type) {
         const unsigned char *bytes = (const unsigned char *)block.bytes.ptr;
         if (type == RDB_ZSET_ZIPLIST)
             lp = rdb_old_blocks_ziplist(block.bytes);
-        else if (listpack_is_sound(bytes, block.bytes.len))
+        else if (listpack_is_valid(bytes, block.bytes.len))
             lp = listpack_dup(bytes);
     }
     rdb_text_deinit(&block);

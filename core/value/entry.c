@@ -89,8 +89,8 @@ struct entry *entry__make(struct bytes key, enum entry_payload payload, size_t i
     return e;
 }
 
-struct entry *entry__reform(struct entry *e, enum entry_payload payload, size_t inline_len,
-                            int64_t expire_ms) {
+struct entry *entry__relayout(struct entry *e, enum entry_payload payload, size_t inline_len,
+                              int64_t expire_ms) {
     struct entry_shape was = shape_of(e);
     struct entry_shape now = {payload, expire_ms != ENTRY_NO_EXPIRE, was.key_len,
                               payload == ENTRY_INLINE ? inline_len : 0};
@@ -153,8 +153,8 @@ struct entry *entry_new_object(struct bytes key, enum value_type type, uint8_t e
     return e;
 }
 
-int64_t entry_parts_due_ms(const struct entry *e) {
-    if (!entry_has_timed_parts(e))
+int64_t entry_field_expire_ms(const struct entry *e) {
+    if (!entry_has_field_ttls(e))
         return ENTRY_NO_EXPIRE;
     return value_ops(entry_type(e))->due_ms(entry_object(e), entry_object_encoding(e));
 }
@@ -186,7 +186,7 @@ bool entry_free_step(struct entry *e, size_t pieces_max) {
     return true;
 }
 
-size_t entry_pieces(const struct entry *e) {
+size_t entry_free_effort(const struct entry *e) {
     if (entry_payload(e) == ENTRY_OBJECT)
         return 1 + value_ops(entry_type(e))->pieces(entry_object(e), entry_object_encoding(e));
     return entry_payload(e) == ENTRY_BIG ? 2 : 1;
@@ -241,14 +241,14 @@ struct entry *entry_rekey(struct entry *e, struct bytes key) {
     return renamed;
 }
 
-size_t entry_hanging_bytes(const struct entry *e) {
+size_t entry_external_bytes(const struct entry *e) {
     if (entry_payload(e) == ENTRY_OBJECT)
         return value_ops(entry_type(e))->bytes(entry_object(e), entry_object_encoding(e));
     return UNLIKELY(entry_payload(e) == ENTRY_BIG) ? entry__big(e).cap : 0;
 }
 
 size_t entry_bytes(const struct entry *e) {
-    return mem_good_size(entry_size(e)) + entry_hanging_bytes(e); /* I1 */
+    return mem_good_size(entry_size(e)) + entry_external_bytes(e); /* I1 */
 }
 
 const char *entry_encoding_name(const struct entry *e) {
@@ -273,7 +273,7 @@ struct entry *entry_set_expire(struct entry *e, int64_t expire_ms) {
     enum entry_payload payload = entry_payload(e);
     uint8_t raw = e->flags & ENTRY_FLAG_RAW;
     memcpy(saved, e->parts + entry_payload_offset(e), payload_bytes[payload]);
-    e = entry__reform(e, payload, payload == ENTRY_INLINE ? entry__inline_len(e) : 0, expire_ms);
+    e = entry__relayout(e, payload, payload == ENTRY_INLINE ? entry__inline_len(e) : 0, expire_ms);
     memcpy(e->parts + entry_payload_offset(e), saved, payload_bytes[payload]);
     e->flags |= raw;
     return e;

@@ -48,7 +48,8 @@ enum {
     ENTRY_FLAG_EXPIRES = 0x04, /* the expire part is there */
     ENTRY_FLAG_WIDE = 0x08,    /* the wide part is there */
     ENTRY_FLAG_RAW = 0x10,     /* a string changed in place: OBJECT ENCODING says raw whatever its length */
-    ENTRY_FLAG_SIDE = 0x20,    /* on which side of the table's last cut it is: core/keyspace/keyspace_cut.h */
+    ENTRY_FLAG_SNAPSHOT =
+        0x20, /* on which side of the table's last cut it is: core/keyspace/keyspace_snapshot.h */
 };
 
 /* Read it through the functions below only; it is public so that they can be inlined. */
@@ -91,7 +92,7 @@ void entry_free(struct entry *e);
 bool entry_free_step(struct entry *e, size_t pieces_max);
 
 /* How many allocations freeing it takes, roughly; 1 for a short string. */
-size_t entry_pieces(const struct entry *e);
+size_t entry_free_effort(const struct entry *e);
 
 /* Gives a copy of the entry, deep, under another key, with the same expiry. NULL as in entry_new_str. */
 struct entry *entry_dup(const struct entry *e, struct bytes key);
@@ -134,19 +135,19 @@ static inline bool entry_is_expired(const struct entry *e, int64_t now_ms) {
 }
 
 /* Unix milliseconds at which the first part of the entry's object expires (a field of a hash), or ENTRY_NO_EXPIRE. */
-int64_t entry_parts_due_ms(const struct entry *e);
+int64_t entry_field_expire_ms(const struct entry *e);
 
 /* True if the object is of an encoding whose parts may expire. */
-static inline bool entry_has_timed_parts(const struct entry *e) {
-    return (e->meta >> 28 & VALUE_ENCODING_TIMED) != 0;
+static inline bool entry_has_field_ttls(const struct entry *e) {
+    return (e->meta >> 28 & VALUE_ENCODING_TTL) != 0;
 }
 
 /* When something of the entry expires first: itself, or a part of its object. ENTRY_NO_EXPIRE: nothing ever does. */
 static inline int64_t entry_due_ms(const struct entry *e) {
     int64_t expire_ms = entry_expire_ms(e);
-    if (LIKELY(!entry_has_timed_parts(e)))
+    if (LIKELY(!entry_has_field_ttls(e)))
         return expire_ms;
-    int64_t parts_ms = entry_parts_due_ms(e);
+    int64_t parts_ms = entry_field_expire_ms(e);
     return expire_ms == ENTRY_NO_EXPIRE || (parts_ms != ENTRY_NO_EXPIRE && parts_ms < expire_ms) ? parts_ms
                                                                                                  : expire_ms;
 }
@@ -198,7 +199,7 @@ static inline size_t entry_size(const struct entry *e) {
 }
 
 /* Bytes of what hangs on it, by mem_usable's measure: a long string's block, or an object. */
-size_t entry_hanging_bytes(const struct entry *e);
+size_t entry_external_bytes(const struct entry *e);
 
 /* Bytes it occupies by mem_usable's measure, what hangs on it included. */
 size_t entry_bytes(const struct entry *e);
@@ -216,13 +217,13 @@ static inline void entry_set_lru(struct entry *e, uint32_t lru) {
     e->meta = (e->meta & 0xff000000u) | lru;
 }
 
-/* The table's bit: ENTRY_FLAG_SIDE or 0. What changes an entry may lose it. */
-static inline uint8_t entry_side(const struct entry *e) {
-    return e->flags & ENTRY_FLAG_SIDE;
+/* The table's bit: ENTRY_FLAG_SNAPSHOT or 0. What changes an entry may lose it. */
+static inline uint8_t entry_snapshot_bit(const struct entry *e) {
+    return e->flags & ENTRY_FLAG_SNAPSHOT;
 }
 
-static inline void entry_set_side(struct entry *e, uint8_t side) {
-    e->flags = (uint8_t)((e->flags & ~ENTRY_FLAG_SIDE) | side);
+static inline void entry_set_snapshot_bit(struct entry *e, uint8_t side) {
+    e->flags = (uint8_t)((e->flags & ~ENTRY_FLAG_SNAPSHOT) | side);
 }
 
 /* Changing */

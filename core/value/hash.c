@@ -7,7 +7,7 @@
  * Which form a hash has is in the entry's encoding, so the object is just the listpack or the table: an object of five
  * fields is one block.
  *
- *   I1  An encoding without VALUE_ENCODING_TIMED has no field with an expiry.
+ *   I1  An encoding without VALUE_ENCODING_TTL has no field with an expiry.
  *   I2  The listpack of a timed hash has rows of three elements, of any other rows of two.
  *
  * Making a table first and filling it afterwards means that a failure leaves the hash as it was. */
@@ -58,7 +58,7 @@ struct entry *hash_new_entry(struct bytes key) {
 }
 
 struct entry *hash_new_from_listpack(struct bytes key, unsigned char *lp, bool is_timed) {
-    return entry_new_object(key, VALUE_HASH, is_timed ? HASH_LISTPACK_TIMED : HASH_LISTPACK, lp);
+    return entry_new_object(key, VALUE_HASH, is_timed ? HASH_LISTPACK_TTL : HASH_LISTPACK, lp);
 }
 
 /* True unless there was no memory for a long string. */
@@ -74,31 +74,31 @@ static bool table_put_new(struct packed_table *t, struct bytes field, struct byt
 /* Makes the listpack a table. False: no memory, the hash is as it was. */
 static bool become_table(struct entry *e, const struct hash_limits *limits) {
     struct packed_table *t = packed_table_new(true, limits->seed);
-    struct hash_walk walk = hash_walk_begin(e);
+    struct hash_iter walk = hash_iter_begin(e);
     struct hash_item item;
-    while (hash_walk_next(&walk, &item)) {
+    while (hash_iter_next(&walk, &item)) {
         if (!table_put_new(t, item.field, item.value, item.expire_ms)) {
             packed_table_free(t);
             return false;
         }
     }
     listpack_free(rows_of(e));
-    entry_set_object(e, hash_is_timed(e) ? HASH_TABLE_TIMED : HASH_TABLE, t);
+    entry_set_object(e, hash_has_ttls(e) ? HASH_TABLE_TTL : HASH_TABLE, t);
     return true;
 }
 
-void hash_expect(struct entry *e, const struct hash_limits *limits, size_t fields) {
+void hash_reserve(struct entry *e, const struct hash_limits *limits, size_t fields) {
     if (UNLIKELY(fields > limits->fields_max) && !is_table(e))
         (void)become_table(e, limits); /* if that fails, hash_put tries again and says so */
 }
 
-void hash_make_timed(struct entry *e) {
-    if (hash_is_timed(e))
+void hash_enable_ttls(struct entry *e) {
+    if (hash_has_ttls(e))
         return;
     if (is_table(e))
-        entry_set_object(e, HASH_TABLE_TIMED, table_of(e));
+        entry_set_object(e, HASH_TABLE_TTL, table_of(e));
     else
-        entry_set_object(e, HASH_LISTPACK_TIMED, hash__rows_make_timed(rows_of(e))); /* I2 */
+        entry_set_object(e, HASH_LISTPACK_TTL, hash__rows_enable_ttls(rows_of(e))); /* I2 */
 }
 
 /* ---- looking ---- */
@@ -106,7 +106,7 @@ void hash_make_timed(struct entry *e) {
 size_t hash_count(const struct entry *e) {
     if (is_table(e))
         return packed_table_count(table_of(e));
-    return listpack_count(rows_of(e)) / hash__width(hash_is_timed(e));
+    return listpack_count(rows_of(e)) / hash__width(hash_has_ttls(e));
 }
 
 bool hash_find(const struct entry *e, struct bytes field, struct hash_item *item_out) {
@@ -118,10 +118,10 @@ bool hash_find(const struct entry *e, struct bytes field, struct hash_item *item
         item_of(&packed, item_out);
         return true;
     }
-    unsigned char *row = hash__row_find(rows_of(e), hash_is_timed(e), field);
+    unsigned char *row = hash__row_find(rows_of(e), hash_has_ttls(e), field);
     if (row == NULL)
         return false;
-    hash__row_read(rows_of(e), row, hash_is_timed(e), item_out);
+    hash__row_read(rows_of(e), row, hash_has_ttls(e), item_out);
     return true;
 }
 
@@ -139,7 +139,7 @@ static enum hash_result table_put(struct entry *e, struct bytes field, struct by
     if (result == PACKED_NO_MEMORY || (result == PACKED_PRESENT && !packed_table_set_value(t, &at, value)))
         return HASH_NO_MEMORY;
     /* Without times in the table there is nothing to keep and nothing to take away. */
-    if (expire_ms != HASH_KEEP_EXPIRE && hash_is_timed(e) &&
+    if (expire_ms != HASH_KEEP_EXPIRE && hash_has_ttls(e) &&
         (result == PACKED_PRESENT || expire_ms != HASH_NO_EXPIRE))
         packed_table_set_expire(t, &at, to_packed(expire_ms));
     return result == PACKED_PRESENT ? HASH_REPLACED : HASH_ADDED;
@@ -156,10 +156,10 @@ static bool rows_may_take(const struct entry *e, const struct hash_limits *limit
 enum hash_result hash_put(struct entry *e, const struct hash_limits *limits, struct bytes field,
                           struct bytes value, int64_t expire_ms) {
     if (UNLIKELY(expire_ms >= 0))
-        hash_make_timed(e); /* I1 */
+        hash_enable_ttls(e); /* I1 */
     if (is_table(e))
         return table_put(e, field, value, expire_ms);
-    bool is_timed = hash_is_timed(e);
+    bool is_timed = hash_has_ttls(e);
     unsigned char *lp = rows_of(e);
     unsigned char *row = hash__row_find(lp, is_timed, field);
     if (UNLIKELY(!rows_may_take(e, limits, row, field, value)))
@@ -174,7 +174,7 @@ enum hash_result hash_put(struct entry *e, const struct hash_limits *limits, str
 
 bool hash_set_expire(struct entry *e, struct bytes field, int64_t expire_ms) {
     if (expire_ms != HASH_NO_EXPIRE)
-        hash_make_timed(e); /* I1 */
+        hash_enable_ttls(e); /* I1 */
     if (is_table(e)) {
         struct packed_at at;
         if (!packed_table_find(table_of(e), field, &at))
@@ -182,10 +182,10 @@ bool hash_set_expire(struct entry *e, struct bytes field, int64_t expire_ms) {
         packed_table_set_expire(table_of(e), &at, to_packed(expire_ms));
         return true;
     }
-    unsigned char *row = hash__row_find(rows_of(e), hash_is_timed(e), field);
+    unsigned char *row = hash__row_find(rows_of(e), hash_has_ttls(e), field);
     if (row == NULL)
         return false;
-    if (hash_is_timed(e))
+    if (hash_has_ttls(e))
         set_rows(e, hash__row_set_expire(rows_of(e), row, expire_ms));
     return true;
 }
@@ -193,10 +193,10 @@ bool hash_set_expire(struct entry *e, struct bytes field, int64_t expire_ms) {
 bool hash_remove(struct entry *e, struct bytes field) {
     if (is_table(e))
         return packed_table_remove_field(table_of(e), field);
-    unsigned char *row = hash__row_find(rows_of(e), hash_is_timed(e), field);
+    unsigned char *row = hash__row_find(rows_of(e), hash_has_ttls(e), field);
     if (row == NULL)
         return false;
-    set_rows(e, hash__row_remove(rows_of(e), hash_is_timed(e), row));
+    set_rows(e, hash__row_remove(rows_of(e), hash_has_ttls(e), row));
     return true;
 }
 
@@ -225,8 +225,8 @@ static bool rows_remove_due(struct entry *e, int64_t now_ms, size_t max, struct 
     return next_ms == HASH_NO_EXPIRE || next_ms > now_ms;
 }
 
-bool hash_remove_due(struct entry *e, int64_t now_ms, size_t max, struct hash_visitor visitor) {
-    if (!hash_is_timed(e))
+bool hash_remove_expired(struct entry *e, int64_t now_ms, size_t max, struct hash_visitor visitor) {
+    if (!hash_has_ttls(e))
         return true;
     if (!is_table(e))
         return rows_remove_due(e, now_ms, max, visitor);
@@ -235,8 +235,8 @@ bool hash_remove_due(struct entry *e, int64_t now_ms, size_t max, struct hash_vi
 
 /* ---- walking ---- */
 
-struct hash_walk hash_walk_begin(const struct entry *e) {
-    struct hash_walk walk = {.entry = e};
+struct hash_iter hash_iter_begin(const struct entry *e) {
+    struct hash_iter walk = {.entry = e};
     if (is_table(e)) {
         walk.node = PACKED_AT_START.node;
         walk.slot = PACKED_AT_START.slot;
@@ -246,7 +246,7 @@ struct hash_walk hash_walk_begin(const struct entry *e) {
     return walk;
 }
 
-bool hash_walk_next(struct hash_walk *walk, struct hash_item *item_out) {
+bool hash_iter_next(struct hash_iter *walk, struct hash_item *item_out) {
     const struct entry *e = walk->entry;
     if (is_table(e)) {
         struct packed_at at = {walk->node, walk->slot};
@@ -260,7 +260,7 @@ bool hash_walk_next(struct hash_walk *walk, struct hash_item *item_out) {
     }
     if (walk->place == NULL)
         return false;
-    walk->place = hash__row_read(rows_of(e), walk->place, hash_is_timed(e), item_out);
+    walk->place = hash__row_read(rows_of(e), walk->place, hash_has_ttls(e), item_out);
     return true;
 }
 
@@ -286,9 +286,9 @@ uint64_t hash_scan(const struct entry *e, uint64_t cursor, size_t count, struct 
         } while (cursor != 0 && counting.visited < count && steps / 10 < count);
         return cursor;
     }
-    struct hash_walk walk = hash_walk_begin(e);
+    struct hash_iter walk = hash_iter_begin(e);
     struct hash_item item;
-    while (hash_walk_next(&walk, &item))
+    while (hash_iter_next(&walk, &item))
         visitor.visit(visitor.ctx, &item);
     return 0;
 }
@@ -314,7 +314,7 @@ static size_t hash_object_bytes(const void *object, uint8_t encoding) {
 }
 
 static size_t hash_object_pieces(const void *object, uint8_t encoding) {
-    return hash__is_table(encoding) ? packed_table_pieces(object) : 1;
+    return hash__is_table(encoding) ? packed_table_free_effort(object) : 1;
 }
 
 static int64_t hash_object_due_ms(const void *object, uint8_t encoding) {
@@ -370,13 +370,13 @@ static void hash_object_digest(const void *object, uint8_t encoding, struct dige
         return;
     }
     for (unsigned char *row = listpack_first(object); row != NULL;) {
-        row = hash__row_read(object, row, encoding == HASH_LISTPACK_TIMED, &item);
+        row = hash__row_read(object, row, encoding == HASH_LISTPACK_TTL, &item);
         digest_item(digest, &item);
     }
 }
 
 static void hash_object_check(const void *object, uint8_t encoding) {
-    bool is_timed = (encoding & VALUE_ENCODING_TIMED) != 0;
+    bool is_timed = (encoding & VALUE_ENCODING_TTL) != 0;
     if (!hash__is_table(encoding)) {
         hash__rows_check(object, is_timed); /* I2 */
         return;
@@ -406,10 +406,10 @@ void hash_check(const struct entry *e) {
 }
 
 void hash_dump(const struct entry *e) {
-    struct hash_walk walk = hash_walk_begin(e);
+    struct hash_iter walk = hash_iter_begin(e);
     struct hash_item item;
     fprintf(stderr, "hash (%s), %zu fields\n", entry_encoding_name(e), hash_count(e));
-    while (hash_walk_next(&walk, &item))
+    while (hash_iter_next(&walk, &item))
         fprintf(stderr, "  %.*s = %.*s, expires %lld\n", (int)item.field.len, item.field.ptr,
                 (int)item.value.len, item.value.ptr, (long long)item.expire_ms);
 }

@@ -26,8 +26,8 @@
 enum hash_encoding {
     HASH_LISTPACK,
     HASH_TABLE,
-    HASH_LISTPACK_TIMED = HASH_LISTPACK | VALUE_ENCODING_TIMED,
-    HASH_TABLE_TIMED = HASH_TABLE | VALUE_ENCODING_TIMED,
+    HASH_LISTPACK_TTL = HASH_LISTPACK | VALUE_ENCODING_TTL,
+    HASH_TABLE_TTL = HASH_TABLE | VALUE_ENCODING_TTL,
 };
 
 /* Up to where a hash stays a listpack, and what a table is made with. */
@@ -62,7 +62,7 @@ struct entry *hash_new_entry(struct bytes key);
 struct entry *hash_new_from_listpack(struct bytes key, unsigned char *lp, bool is_timed);
 
 /* Makes the hash a table at once if it will have more than limits->fields_max fields. */
-void hash_expect(struct entry *e, const struct hash_limits *limits, size_t fields);
+void hash_reserve(struct entry *e, const struct hash_limits *limits, size_t fields);
 
 /* ---- looking ---- */
 
@@ -75,8 +75,8 @@ bool hash_find(const struct entry *e, struct bytes field, struct hash_item *item
 const unsigned char *hash_listpack(const struct entry *e);
 
 /* True if a field expires, or did once. */
-static inline bool hash_is_timed(const struct entry *e) {
-    return entry_has_timed_parts(e);
+static inline bool hash_has_ttls(const struct entry *e) {
+    return entry_has_field_ttls(e);
 }
 
 /* ---- changing ---- */
@@ -89,7 +89,7 @@ enum hash_result hash_put(struct entry *e, const struct hash_limits *limits, str
 bool hash_set_expire(struct entry *e, struct bytes field, int64_t expire_ms);
 
 /* Makes the hash timed, as setting an expiry does. */
-void hash_make_timed(struct entry *e);
+void hash_enable_ttls(struct entry *e);
 
 /* Removes a field; false if there is none. */
 bool hash_remove(struct entry *e, struct bytes field);
@@ -101,22 +101,22 @@ struct hash_visitor {
 
 /* Removes fields whose expiry is not later than now, showing each to the visitor before it goes, until about `max` are
  * gone. True when none is left that is due. */
-bool hash_remove_due(struct entry *e, int64_t now_ms, size_t max, struct hash_visitor visitor);
+bool hash_remove_expired(struct entry *e, int64_t now_ms, size_t max, struct hash_visitor visitor);
 
 /* ---- walking ---- */
 
 /* Goes through all fields in the hash's own order, while it does not change:
- *     struct hash_walk walk = hash_walk_begin(e);
- *     while (hash_walk_next(&walk, &item)) ... */
-struct hash_walk {
+ *     struct hash_iter walk = hash_iter_begin(e);
+ *     while (hash_iter_next(&walk, &item)) ... */
+struct hash_iter {
     const struct entry *entry;
     unsigned char *place; /* listpack: the element to come */
     size_t node;          /* table: the item seen last */
     uint32_t slot;
 };
 
-struct hash_walk hash_walk_begin(const struct entry *e);
-bool hash_walk_next(struct hash_walk *walk, struct hash_item *item_out);
+struct hash_iter hash_iter_begin(const struct entry *e);
+bool hash_iter_next(struct hash_iter *walk, struct hash_item *item_out);
 
 /* Visits about `count` fields and gives the cursor to go on with, 0 at the end; begin with 0. A field that is there
  * all the time is visited at least once, whatever else happens to the hash between two calls. A listpack is visited
@@ -124,10 +124,10 @@ bool hash_walk_next(struct hash_walk *walk, struct hash_item *item_out);
 uint64_t hash_scan(const struct entry *e, uint64_t cursor, size_t count, struct hash_visitor visitor);
 
 /* Draws `count` fields, each time any with the same probability, and visits them in the order drawn. Not empty. */
-void hash_draw(const struct entry *e, size_t count, struct rng *rng, struct hash_visitor visitor);
+void hash_sample(const struct entry *e, size_t count, struct rng *rng, struct hash_visitor visitor);
 
 /* The same, but no field twice, and in any order; `count` is at most hash_count. */
-void hash_draw_distinct(const struct entry *e, size_t count, struct rng *rng, struct hash_visitor visitor);
+void hash_sample_distinct(const struct entry *e, size_t count, struct rng *rng, struct hash_visitor visitor);
 
 /* Verifies every invariant; a bug if one is broken. */
 void hash_check(const struct entry *e);

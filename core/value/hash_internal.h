@@ -7,10 +7,10 @@
 #include "core/ds/listpack.h"
 #include "core/value/hash.h"
 
-enum { HASH_ROW_FOREVER = 0 /* the third element of a row that does not expire */ };
+enum { HASH_ROW_NO_TTL = 0 /* the third element of a row that does not expire */ };
 
 static inline bool hash__is_table(uint8_t encoding) {
-    return (encoding & ~VALUE_ENCODING_TIMED) == HASH_TABLE;
+    return (encoding & ~VALUE_ENCODING_TTL) == HASH_TABLE;
 }
 
 static inline size_t hash__width(bool is_timed) {
@@ -41,7 +41,7 @@ unsigned char *hash__row_change(unsigned char *lp, bool is_timed, unsigned char 
 unsigned char *hash__row_set_expire(unsigned char *lp, unsigned char *row, int64_t expire_ms) ATTR_MUST_USE;
 
 /* Gives every row a third element. */
-unsigned char *hash__rows_make_timed(unsigned char *lp) ATTR_MUST_USE;
+unsigned char *hash__rows_enable_ttls(unsigned char *lp) ATTR_MUST_USE;
 
 /* Verifies the rows; a bug if they are not what they should be. */
 void hash__rows_check(const unsigned char *lp, bool is_timed);

@@ -19,15 +19,15 @@
 enum { ROW_COPY_BYTES = 256 /* a longer value is copied to the heap while its row moves */ };
 
 static int64_t expire_of(const unsigned char *place) {
-    int64_t ms = HASH_ROW_FOREVER;
+    int64_t ms = HASH_ROW_NO_TTL;
     must(place != NULL && listpack_get_int(place, &ms)); /* I2 */
-    return ms == HASH_ROW_FOREVER ? HASH_NO_EXPIRE : ms;
+    return ms == HASH_ROW_NO_TTL ? HASH_NO_EXPIRE : ms;
 }
 
 /* The time as it is stored. Zero stands for none, so what expired at the epoch is stored as a millisecond later. */
 static int64_t stored_expire(int64_t expire_ms) {
     if (expire_ms == HASH_NO_EXPIRE)
-        return HASH_ROW_FOREVER;
+        return HASH_ROW_NO_TTL;
     return expire_ms < 1 ? 1 : expire_ms;
 }
 
@@ -58,7 +58,7 @@ int64_t hash__rows_due_ms(const unsigned char *lp) {
 
 /* The first row that does not expire before `stored`, or NULL: a row with that time belongs in front of it. */
 static unsigned char *place_for(const unsigned char *lp, int64_t stored) {
-    unsigned char *row = stored == HASH_ROW_FOREVER ? NULL : listpack_first(lp);
+    unsigned char *row = stored == HASH_ROW_NO_TTL ? NULL : listpack_first(lp);
     while (row != NULL) {
         unsigned char *last = listpack_next(lp, listpack_next(lp, row));
         int64_t expire_ms = expire_of(last);
@@ -118,7 +118,7 @@ unsigned char *hash__row_set_expire(unsigned char *lp, unsigned char *row, int64
     return lp;
 }
 
-unsigned char *hash__rows_make_timed(unsigned char *lp) {
+unsigned char *hash__rows_enable_ttls(unsigned char *lp) {
     unsigned char *timed = listpack_new(listpack_bytes(lp) + listpack_count(lp));
     struct hash_item item;
     for (unsigned char *row = listpack_first(lp); row != NULL;) {

@@ -115,7 +115,7 @@ void list_shrink(struct list *l, const struct list_rules *rules) {
         try_listpack(l, rules, 2);
 }
 
-void list_settle(struct list *l, const struct list_rules *rules) {
+void list_compact(struct list *l, const struct list_rules *rules) {
     if (l->encoding == LIST_QUICKLIST)
         try_listpack(l, rules, 1);
     else
@@ -201,14 +201,14 @@ void list_append_listpack(struct list *l, const struct list_rules *rules, unsign
     qlist_append_listpack(l->object, lp);
 }
 
-size_t list_pieces(const struct list *l) {
+size_t list_node_count(const struct list *l) {
     return l->encoding == LIST_LISTPACK ? 1 : qlist_nodes(l->object);
 }
 
-struct qlist_piece list_piece(const struct list *l, size_t number) {
+struct qlist_raw_node list_raw_node(const struct list *l, size_t number) {
     if (l->encoding == LIST_QUICKLIST)
-        return qlist_piece(l->object, number);
-    return (struct qlist_piece){.data = bytes_of(l->object, listpack_bytes(l->object))};
+        return qlist_raw_node(l->object, number);
+    return (struct qlist_raw_node){.data = bytes_of(l->object, listpack_bytes(l->object))};
 }
 
 /* ---- checking ---- */

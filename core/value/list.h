@@ -107,15 +107,15 @@ size_t list_remove_equal(struct list *l, enum list_end end, struct bytes value, 
 /* ---- files ---- */
 
 /* For loading: takes a sound listpack and appends its elements; the list takes the form of a qlist. A loaded list is
- * finished by list_settle. */
+ * finished by list_compact. */
 void list_append_listpack(struct list *l, const struct list_rules *rules, unsigned char *lp);
 
 /* Takes the form that suits a list which was built up whatever way. */
-void list_settle(struct list *l, const struct list_rules *rules);
+void list_compact(struct list *l, const struct list_rules *rules);
 
-/* For saving: the nodes, 0 .. list_pieces - 1; a listpack is one node. */
-size_t list_pieces(const struct list *l);
-struct qlist_piece list_piece(const struct list *l, size_t number);
+/* For saving: the nodes, 0 .. list_node_count - 1; a listpack is one node. */
+size_t list_node_count(const struct list *l);
+struct qlist_raw_node list_raw_node(const struct list *l, size_t number);
 
 /* Verifies the list; a bug if it is broken. */
 void list_check(const struct list *l);

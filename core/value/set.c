@@ -294,13 +294,13 @@ bool set_remove(struct set *set, const struct set_member *member) {
     must(false);
 }
 
-void set_expect(struct set *set, size_t members, const struct set_rules *rules) {
+void set_reserve(struct set *set, size_t members, const struct set_rules *rules) {
     if ((set->encoding == SET_LISTPACK && members > rules->listpack_max) ||
         (set->encoding == SET_INTSET && members > intset_max(rules)))
         (void)convert(set, SET_TABLE, rules); /* without memory for it the set stays what it is */
 }
 
-void set_settle(struct set *set, const struct set_rules *rules) {
+void set_compact(struct set *set, const struct set_rules *rules) {
     struct set_iter iter = {0};
     struct set_member member;
     int64_t number;
@@ -337,7 +337,7 @@ static size_t op_bytes(const void *object, uint8_t encoding) {
 }
 
 static size_t op_pieces(const void *object, uint8_t encoding) {
-    return encoding == SET_TABLE ? packed_table_pieces(object) : 1;
+    return encoding == SET_TABLE ? packed_table_free_effort(object) : 1;
 }
 
 static void op_prefetch(const void *object, uint8_t encoding, struct value_search *search, unsigned stage) {

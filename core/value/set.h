@@ -1,7 +1,7 @@
 /* set.h: sets: different strings without an order.
  *
  * Three encodings, with Redis's thresholds: an intset while all members are integers, a listpack while members are
- * few and short, else a packed table. A set goes that way only, except where set_settle is asked to look for integers
+ * few and short, else a packed table. A set goes that way only, except where set_compact is asked to look for integers
  * again.
  *
  * A struct set is a set outside its entry: the object and its encoding, held by value. Take it from an entry with
@@ -113,11 +113,11 @@ enum set_added set_add(struct set *set, const struct set_member *member,
 bool set_remove(struct set *set, const struct set_member *member);
 
 /* Makes a table of it if `members` more would not suit its encoding: spares converting it while they are added. */
-void set_expect(struct set *set, size_t members, const struct set_rules *rules);
+void set_reserve(struct set *set, size_t members, const struct set_rules *rules);
 
 /* For a set that has been put together as a result: makes an intset of it if there are only integers and few enough,
  * and lets a listpack have no spare room. */
-void set_settle(struct set *set, const struct set_rules *rules);
+void set_compact(struct set *set, const struct set_rules *rules);
 
 /* ---- trust ---- */
 

@@ -53,7 +53,7 @@ static void str_drop_block(struct entry *e) {
 struct entry *str_set_int(struct entry *e, int64_t value) {
     if (entry_payload(e) != ENTRY_INT) {
         str_drop_block(e);
-        e = entry__reform(e, ENTRY_INT, 0, entry_expire_ms(e));
+        e = entry__relayout(e, ENTRY_INT, 0, entry_expire_ms(e));
     }
     entry__put_int(e, value);
     return e;
@@ -72,7 +72,7 @@ static struct entry *str_replace_big(struct entry *e, struct bytes value) {
         str_drop_block(e);
         big.ptr = block;
         big.cap = mem_usable(block);
-        e = entry__reform(e, ENTRY_BIG, 0, entry_expire_ms(e));
+        e = entry__relayout(e, ENTRY_BIG, 0, entry_expire_ms(e));
     }
     copy_cold(big.ptr, value.ptr, value.len);
     big.len = value.len;
@@ -90,7 +90,7 @@ ATTR_LINK_INLINE struct entry *str_replace(struct entry *e, struct bytes value) 
         e->flags &= (uint8_t)~ENTRY_FLAG_RAW;
     } else {
         str_drop_block(e);
-        e = entry__reform(e, ENTRY_INLINE, value.len, entry_expire_ms(e));
+        e = entry__relayout(e, ENTRY_INLINE, value.len, entry_expire_ms(e));
     }
     if (value.len > 0)
         memcpy(entry__inline_ptr(e), value.ptr, value.len);
@@ -111,7 +111,7 @@ static struct entry *str_move_out(struct entry *e, size_t len) {
     if (text.len > 0)
         memcpy(block, text.ptr, text.len);
     struct entry_big big = {block, text.len, mem_usable(block)};
-    e = entry__reform(e, ENTRY_BIG, 0, entry_expire_ms(e));
+    e = entry__relayout(e, ENTRY_BIG, 0, entry_expire_ms(e));
     entry__put_big(e, big);
     return e;
 }
@@ -123,14 +123,14 @@ static struct entry *str_grow(struct entry *e, size_t len) {
         char scratch[NUM_INT_TEXT_MAX];
         struct bytes text = str_view(e, scratch);
         if (len <= ENTRY_INLINE_MAX) {
-            e = entry__reform(e, ENTRY_INLINE, text.len, entry_expire_ms(e));
+            e = entry__relayout(e, ENTRY_INLINE, text.len, entry_expire_ms(e));
             memcpy(entry__inline_ptr(e), text.ptr, text.len);
         }
     }
     if (entry_payload(e) == ENTRY_INLINE && len <= ENTRY_INLINE_MAX) {
         size_t old = entry__inline_len(e);
         if (old != len)
-            e = entry__reform(e, ENTRY_INLINE, len, entry_expire_ms(e));
+            e = entry__relayout(e, ENTRY_INLINE, len, entry_expire_ms(e));
         memset(entry__inline_ptr(e) + old, 0, len - old);
         e->flags |= ENTRY_FLAG_RAW; /* I3 */
         return e;

@@ -59,7 +59,7 @@ void stream_put_node(struct stream *s, struct stream_id first, unsigned char *lp
     s->length += live;          /* I1 */
 }
 
-void stream_settle(struct stream *s) {
+void stream_update_first_id(struct stream *s) {
     struct stream_iter it;
     stream_iter_init(&it, s, STREAM_ID_MIN, STREAM_ID_MAX, false);
     s->first_id = stream_iter_next(&it) ? it.id : STREAM_ID_MIN; /* I3 */
@@ -138,14 +138,14 @@ bool stream_delete(struct stream *s, struct stream_id id) {
     } else {
         size_t before = mem_usable(node->lp);
         unsigned char *flags = (unsigned char *)it.flags;
-        unsigned char *lp = stream_node_mark(node->lp, &flags);
+        unsigned char *lp = stream_node_mark_deleted(node->lp, &flags);
         node_put(s, node, stream_node_set_counts(lp, head.live - 1, head.deleted + 1), before);
     }
     s->length--;
     if (stream_id_compare(id, s->max_deleted_id) > 0)
         s->max_deleted_id = id;
     if (stream_id_compare(id, s->first_id) == 0)
-        stream_settle(s); /* I3 */
+        stream_update_first_id(s); /* I3 */
     return true;
 }
 
@@ -160,9 +160,9 @@ static bool is_trimmed_enough(const struct stream *s, const struct stream_trim *
 /* True if the entry may go, and its references with it. */
 static bool let_go(struct stream *s, enum stream_refs refs, struct stream_id id) {
     if (refs == STREAM_ACKED)
-        return !stream_is_needed(s, id);
+        return !stream_is_referenced(s, id);
     if (refs == STREAM_DELREF)
-        stream_forget(s, id);
+        stream_ack_all_groups(s, id);
     return true;
 }
 
@@ -193,13 +193,13 @@ static uint64_t trim_node(struct stream *s, struct stream_node *node, const stru
         if (!entry.is_deleted && let_go(s, how->refs, entry.id)) {
             size_t offset = (size_t)(flags - lp);
             unsigned char *place = (unsigned char *)flags;
-            lp = stream_node_mark(lp, &place);
+            lp = stream_node_mark_deleted(lp, &place);
             flags = lp + offset; /* a number below 128 takes one byte, whichever it is */
             stream_node_entry(lp, &head, node->first, flags, &entry);
             live--;
             s->length--;
         }
-        flags = stream_node_behind(lp, &entry);
+        flags = stream_node_next(lp, &entry);
     }
     uint64_t deleted = head.live - live;
     node_put(s, node, stream_node_set_counts(lp, live, head.deleted + deleted), before);
@@ -218,7 +218,7 @@ static bool is_node_wanted_whole(const struct stream *s, const struct stream_nod
 
 uint64_t stream_trim(struct stream *s, const struct stream_trim *how) {
     uint64_t deleted = 0;
-    struct ordset_place place;
+    struct ordset_iter place;
     if (how->by == STREAM_TRIM_NONE)
         return 0;
     struct stream_node *node = ordset_seek_first(&s->log, &place);
@@ -246,7 +246,7 @@ uint64_t stream_trim(struct stream *s, const struct stream_trim *how) {
             node = ordset_next(&place);
     }
     if (deleted != 0)
-        stream_settle(s); /* I3 */
+        stream_update_first_id(s); /* I3 */
     return deleted;
 }
 
@@ -264,7 +264,7 @@ struct stream_id stream_last_entry_id(const struct stream *s) {
     return stream_iter_next(&it) ? it.id : STREAM_ID_MIN;
 }
 
-bool stream_has_holes_from(const struct stream *s, struct stream_id from) {
+bool stream_has_tombstones_from(const struct stream *s, struct stream_id from) {
     return s->length != 0 && !stream_id_is_zero(s->max_deleted_id) &&
            stream_id_compare(from, s->max_deleted_id) <= 0;
 }

@@ -100,7 +100,7 @@ bool stream_has(const struct stream *s, struct stream_id id);
 struct stream_id stream_last_entry_id(const struct stream *s);
 
 /* True if an entry at or behind `from` may be missing because it was deleted. */
-bool stream_has_holes_from(const struct stream *s, struct stream_id from);
+bool stream_has_tombstones_from(const struct stream *s, struct stream_id from);
 
 /* The number of entries that had been added when `id` was the last one, as far as it can be known; else -1. */
 int64_t stream_count_until(const struct stream *s, struct stream_id id);
@@ -109,15 +109,15 @@ int64_t stream_count_until(const struct stream *s, struct stream_id id);
 
 /* True if `size` bytes from a stranger are a whole, sound node whose first entry has this ID and whose entries ascend.
  * Gives the number of its entries that are not deleted, at least one, and the ID of the last entry, deleted or not. */
-bool stream_node_is_sound(const unsigned char *lp, size_t size, struct stream_id first, uint64_t *live_out,
+bool stream_node_is_valid(const unsigned char *lp, size_t size, struct stream_id first, uint64_t *live_out,
                           struct stream_id *last_out);
 
 /* Takes `lp`, a sound node behind all others of the stream, with `live` entries that are not deleted. The caller sets
- * the stream's other fields afterwards, except first_id, which stream_settle does. */
+ * the stream's other fields afterwards, except first_id, which stream_update_first_id does. */
 void stream_put_node(struct stream *s, struct stream_id first, unsigned char *lp, uint64_t live);
 
 /* Finds first_id anew. */
-void stream_settle(struct stream *s);
+void stream_update_first_id(struct stream *s);
 
 /* ---- inspection ---- */
 

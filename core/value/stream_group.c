@@ -27,7 +27,7 @@ static const struct ordset_type named_type = {sizeof(void *), sizeof(void *), na
 static const struct ordset_type pending_type = {sizeof(struct stream_pending), sizeof(struct stream_id),
                                                 NULL};
 static const struct ordset_type id_type = {sizeof(struct stream_id), sizeof(struct stream_id), NULL};
-static const struct ordset_type due_type = {sizeof(struct stream_due), 2 * sizeof(uint64_t), NULL};
+static const struct ordset_type due_type = {sizeof(struct stream_delivery), 2 * sizeof(uint64_t), NULL};
 
 _Static_assert(offsetof(struct stream_group, name) == 0, "found by the name it begins with");
 _Static_assert(offsetof(struct stream_consumer, name) == 0, "found by the name it begins with");
@@ -117,7 +117,7 @@ bool stream_groups_free_step(struct stream *s, size_t pieces_max) {
 bool stream_group_deliver(const struct stream *s, struct stream_group *g, struct stream_id id) {
     if (stream_id_compare(id, g->last_id) <= 0)
         return false;
-    if (g->entries_read != STREAM_ENTRIES_READ_UNKNOWN && !stream_has_holes_from(s, g->last_id))
+    if (g->entries_read != STREAM_ENTRIES_READ_UNKNOWN && !stream_has_tombstones_from(s, g->last_id))
         g->entries_read++;
     else if (s->entries_added != 0)
         g->entries_read = stream_count_until(s, id);
@@ -132,7 +132,7 @@ int64_t stream_group_lag(const struct stream *s, const struct stream_group *g) {
         stream_id_compare(s->max_deleted_id, s->first_id) < 0)
         return (int64_t)s->length;
     int64_t read = g->entries_read;
-    if (read == STREAM_ENTRIES_READ_UNKNOWN || stream_has_holes_from(s, g->last_id))
+    if (read == STREAM_ENTRIES_READ_UNKNOWN || stream_has_tombstones_from(s, g->last_id))
         read = stream_count_until(s, g->last_id);
     return read == STREAM_ENTRIES_READ_UNKNOWN ? -1 : (int64_t)s->entries_added - read;
 }
@@ -178,8 +178,8 @@ struct stream_pending *stream_find_pending(const struct stream_group *g, struct 
     return ordset_find(&g->pel, &id);
 }
 
-static struct stream_due due_of(const struct stream_pending *p) {
-    return (struct stream_due){(uint64_t)p->delivery_ms, p->serial, p->id};
+static struct stream_delivery due_of(const struct stream_pending *p) {
+    return (struct stream_delivery){(uint64_t)p->delivery_ms, p->serial, p->id};
 }
 
 /* Takes the message out of all lists but the group's. */
@@ -189,13 +189,13 @@ static void detach(struct stream_group *g, const struct stream_pending *p) {
     else
         g->released_count--; /* I3 */
     if (g->has_by_time) {
-        struct stream_due due = due_of(p);
+        struct stream_delivery due = due_of(p);
         ordset_remove(&g->by_time, &due, NULL); /* I2 */
     }
 }
 
-void stream_pend(struct stream_group *g, struct stream_id id, struct stream_consumer *c, int64_t delivery_ms,
-                 int64_t deliveries) {
+void stream_set_pending(struct stream_group *g, struct stream_id id, struct stream_consumer *c,
+                        int64_t delivery_ms, int64_t deliveries) {
     struct stream_pending now = {id, delivery_ms, deliveries, c, g->next_serial++};
     struct stream_pending *p = g->pel.count == 0 ? NULL : ordset_find(&g->pel, &id);
     bool has_id = p != NULL && p->consumer == c && c != NULL;
@@ -213,7 +213,7 @@ void stream_pend(struct stream_group *g, struct stream_id id, struct stream_cons
     else if (!has_id)
         ordset_add(&c->pel, &id, &id); /* I1 */
     if (g->has_by_time) {
-        struct stream_due due = due_of(&now);
+        struct stream_delivery due = due_of(&now);
         ordset_add(&g->by_time, &due, &due); /* I2 */
     }
 }
@@ -227,11 +227,11 @@ bool stream_ack(struct stream_group *g, struct stream_id id) {
 }
 
 const struct ordset *stream_by_time(struct stream_group *g) {
-    struct ordset_place place;
+    struct ordset_iter place;
     if (g->has_by_time)
         return &g->by_time;
     for (struct stream_pending *p = ordset_seek_first(&g->pel, &place); p != NULL; p = ordset_next(&place)) {
-        struct stream_due due = due_of(p);
+        struct stream_delivery due = due_of(p);
         ordset_add(&g->by_time, &due, &due); /* I2 */
     }
     g->has_by_time = true;
@@ -240,8 +240,8 @@ const struct ordset *stream_by_time(struct stream_group *g) {
 
 /* ---- entries and groups ---- */
 
-bool stream_is_needed(const struct stream *s, struct stream_id id) {
-    struct ordset_place place;
+bool stream_is_referenced(const struct stream *s, struct stream_id id) {
+    struct ordset_iter place;
     for (void *item = ordset_seek_first(&s->groups, &place); item != NULL; item = ordset_next(&place)) {
         const struct stream_group *g = stream_group_at(item);
         if (stream_id_compare(id, g->last_id) > 0 || stream_find_pending(g, id) != NULL)
@@ -250,8 +250,8 @@ bool stream_is_needed(const struct stream *s, struct stream_id id) {
     return false;
 }
 
-void stream_forget(struct stream *s, struct stream_id id) {
-    struct ordset_place place;
+void stream_ack_all_groups(struct stream *s, struct stream_id id) {
+    struct ordset_iter place;
     for (void *item = ordset_seek_first(&s->groups, &place); item != NULL; item = ordset_next(&place))
         stream_ack(stream_group_at(item), id);
 }
@@ -260,7 +260,7 @@ void stream_forget(struct stream *s, struct stream_id id) {
 
 static void group_dup(const struct stream_group *from, struct stream *s) {
     struct stream_group *to = stream_add_group(s, from->name, from->last_id, from->entries_read);
-    struct ordset_place place;
+    struct ordset_iter place;
     for (void *item = ordset_seek_first(&from->consumers, &place); item != NULL; item = ordset_next(&place)) {
         const struct stream_consumer *c = stream_consumer_at(item);
         stream_add_consumer(s, to, c->name, c->seen_ms)->active_ms = c->active_ms;
@@ -274,19 +274,19 @@ static void group_dup(const struct stream_group *from, struct stream *s) {
         if (p->consumer != NULL)
             last = p->consumer;
         to->next_serial = p->serial; /* I4: as it was */
-        stream_pend(to, p->id, p->consumer == NULL ? NULL : twin, p->delivery_ms, p->deliveries);
+        stream_set_pending(to, p->id, p->consumer == NULL ? NULL : twin, p->delivery_ms, p->deliveries);
     }
     to->next_serial = from->next_serial;
 }
 
 void stream_groups_dup(const struct stream *from, struct stream *to) {
-    struct ordset_place place;
+    struct ordset_iter place;
     for (void *item = ordset_seek_first(&from->groups, &place); item != NULL; item = ordset_next(&place))
         group_dup(stream_group_at(item), to);
 }
 
 static size_t group_check(const struct stream_group *g) {
-    struct ordset_place place;
+    struct ordset_iter place;
     size_t bytes =
         mem_usable(g) + ordset_check(&g->pel) + ordset_check(&g->consumers) + ordset_check(&g->by_time);
     size_t owned = 0;
@@ -297,7 +297,7 @@ static size_t group_check(const struct stream_group *g) {
         owned += c->pel.count;
     }
     for (struct stream_pending *p = ordset_seek_first(&g->pel, &place); p != NULL; p = ordset_next(&place)) {
-        struct stream_due due = due_of(p);
+        struct stream_delivery due = due_of(p);
         released += p->consumer == NULL ? 1 : 0;
         must(p->consumer == NULL || ordset_find(&p->consumer->pel, &p->id) != NULL); /* I1 */
         must(p->consumer != NULL || p->delivery_ms == STREAM_RELEASED_MS);           /* I3 */
@@ -311,7 +311,7 @@ static size_t group_check(const struct stream_group *g) {
 }
 
 size_t stream_groups_check(const struct stream *s) {
-    struct ordset_place place;
+    struct ordset_iter place;
     size_t bytes = ordset_check(&s->groups);
     for (void *item = ordset_seek_first(&s->groups, &place); item != NULL; item = ordset_next(&place))
         bytes += group_check(stream_group_at(item));

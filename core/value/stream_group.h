@@ -40,7 +40,7 @@ struct stream_pending {
 };
 
 /* An item of group->by_time. */
-struct stream_due {
+struct stream_delivery {
     uint64_t delivery_ms;
     uint64_t serial;
     struct stream_id id;
@@ -52,7 +52,7 @@ struct stream_group {
     int64_t entries_read;    /* entries of the stream up to last_id; STREAM_ENTRIES_READ_UNKNOWN */
     struct ordset pel;       /* struct stream_pending */
     struct ordset consumers; /* struct stream_consumer *, by name */
-    struct ordset by_time;   /* struct stream_due; only if has_by_time */
+    struct ordset by_time;   /* struct stream_delivery; only if has_by_time */
     bool has_by_time;
     uint64_t next_serial;
     size_t released_count;
@@ -97,22 +97,22 @@ size_t stream_remove_consumer(struct stream *s, struct stream_group *g, struct s
 struct stream_pending *stream_find_pending(const struct stream_group *g, struct stream_id id);
 
 /* Makes the message pending for the consumer (NULL: released), whatever it was before. */
-void stream_pend(struct stream_group *g, struct stream_id id, struct stream_consumer *c, int64_t delivery_ms,
-                 int64_t deliveries);
+void stream_set_pending(struct stream_group *g, struct stream_id id, struct stream_consumer *c,
+                        int64_t delivery_ms, int64_t deliveries);
 
 /* The message is pending no longer; false: it was not. */
 bool stream_ack(struct stream_group *g, struct stream_id id);
 
-/* The pending messages by delivery time, for walking: struct stream_due. */
+/* The pending messages by delivery time, for walking: struct stream_delivery. */
 const struct ordset *stream_by_time(struct stream_group *g);
 
 /* ---- entries and groups ---- */
 
 /* True if a group still needs the entry: it is pending there, or was not delivered yet. */
-bool stream_is_needed(const struct stream *s, struct stream_id id);
+bool stream_is_referenced(const struct stream *s, struct stream_id id);
 
 /* The message is pending in no group any longer. */
-void stream_forget(struct stream *s, struct stream_id id);
+void stream_ack_all_groups(struct stream *s, struct stream_id id);
 
 /* ---- for stream.c and stream_ops.c ---- */
 

@@ -121,7 +121,7 @@ static bool forget_old(struct stream *s, struct stream_producer *p, int64_t now_
 /* Looks at the next producer in the order of names. */
 static void sweep(struct stream *s, int64_t now_ms) {
     struct stream_idmp *idmp = s->idmp;
-    struct ordset_place place;
+    struct ordset_iter place;
     void *item = NULL;
     if (idmp->swept != NULL && ordset_seek_ge(&idmp->producers, &idmp->swept->name, &place) != NULL)
         item = ordset_next(&place);
@@ -196,7 +196,7 @@ bool stream_idmp_free_step(struct stream *s, size_t *pieces) {
 }
 
 void stream_idmp_dup(const struct stream *from, struct stream *to) {
-    struct ordset_place place;
+    struct ordset_iter place;
     if (from->idmp == NULL)
         return;
     struct stream_idmp *idmp = get_idmp(to);
@@ -216,7 +216,7 @@ void stream_idmp_dup(const struct stream *from, struct stream *to) {
 }
 
 size_t stream_idmp_check(const struct stream *s) {
-    struct ordset_place place;
+    struct ordset_iter place;
     uint64_t count = 0;
     if (s->idmp == NULL)
         return 0;

@@ -22,7 +22,7 @@ struct stream_iter {
     size_t pair_count;
 
     /* The rest is its own. */
-    struct ordset_place place;
+    struct ordset_iter place;
     struct stream_id start;
     struct stream_id end;
     bool is_reverse;

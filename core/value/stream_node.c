@@ -81,7 +81,7 @@ void stream_node_entry(const unsigned char *lp, const struct stream_node_head *h
     e->body = at;
 }
 
-const unsigned char *stream_node_behind(const unsigned char *lp, const struct stream_node_entry *e) {
+const unsigned char *stream_node_next(const unsigned char *lp, const struct stream_node_entry *e) {
     return skip(lp, e->body, e->body_count + 1);
 }
 
@@ -144,7 +144,7 @@ unsigned char *stream_node_append(unsigned char *lp, struct stream_id first, str
     return listpack_replace_int(lp, &live, (int64_t)head.live + 1); /* I1 */
 }
 
-unsigned char *stream_node_mark(unsigned char *lp, unsigned char **flags) {
+unsigned char *stream_node_mark_deleted(unsigned char *lp, unsigned char **flags) {
     return listpack_replace_int(lp, flags, get_int(*flags) | FLAG_DELETED);
 }
 
@@ -206,7 +206,7 @@ static bool take_entry(struct stranger *s, size_t field_count, struct stream_id 
            count == ENTRY_FIXED + pairs + (shared ? 0 : pairs + 1); /* I3 */
 }
 
-bool stream_node_is_sound(const unsigned char *lp, size_t size, struct stream_id first, uint64_t *live_out,
+bool stream_node_is_valid(const unsigned char *lp, size_t size, struct stream_id first, uint64_t *live_out,
                           struct stream_id *last_out) {
     size_t live;
     size_t deleted;
@@ -214,7 +214,7 @@ bool stream_node_is_sound(const unsigned char *lp, size_t size, struct stream_id
     int64_t zero;
     *live_out = 0;
     *last_out = first;
-    if (!listpack_is_sound(lp, size))
+    if (!listpack_is_valid(lp, size))
         return false;
     struct stranger s = {lp, listpack_first(lp), listpack_count(lp)};
     if (!take_count(&s, &live) || !take_count(&s, &deleted) || !take_count(&s, &field_count) ||

@@ -36,7 +36,7 @@ void stream_node_entry(const unsigned char *lp, const struct stream_node_head *h
                        const unsigned char *flags, struct stream_node_entry *entry_out);
 
 /* Where the entry behind this one begins; NULL at the end. */
-const unsigned char *stream_node_behind(const unsigned char *lp, const struct stream_node_entry *entry);
+const unsigned char *stream_node_next(const unsigned char *lp, const struct stream_node_entry *entry);
 
 /* Where the entry that ends with the element `count` begins; NULL when that is the end of the master entry. */
 const unsigned char *stream_node_begin(const unsigned char *lp, const unsigned char *count);
@@ -49,9 +49,9 @@ unsigned char *stream_node_append(unsigned char *lp, struct stream_id first, str
                                   const struct bytes *pairs, size_t pair_count) ATTR_MUST_USE;
 
 /* Marks the entry that begins at *flags as deleted; *flags is then the same element. Counters are left alone. */
-unsigned char *stream_node_mark(unsigned char *lp, unsigned char **flags) ATTR_MUST_USE;
+unsigned char *stream_node_mark_deleted(unsigned char *lp, unsigned char **flags) ATTR_MUST_USE;
 
 /* Writes the counters of the master entry. */
 unsigned char *stream_node_set_counts(unsigned char *lp, size_t live, size_t deleted) ATTR_MUST_USE;
 
-/* stream_node_is_sound of stream.h is here, too. */
+/* stream_node_is_valid of stream.h is here, too. */

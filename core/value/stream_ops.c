@@ -49,7 +49,7 @@ static size_t ops_pieces(const void *object, uint8_t encoding) {
 static void *ops_dup(const void *object, uint8_t encoding) {
     const struct stream *from = object;
     struct stream *to = stream_new();
-    struct ordset_place place;
+    struct ordset_iter place;
     (void)encoding;
     for (struct stream_node *node = ordset_seek_first(&from->log, &place); node != NULL;
          node = ordset_next(&place))
@@ -108,7 +108,7 @@ const struct value_ops stream_value_ops = {
 /* ---- inspection ---- */
 
 void stream_check(const struct stream *s) {
-    struct ordset_place place;
+    struct ordset_iter place;
     struct stream_iter it;
     struct stream_id before = STREAM_ID_MIN;
     size_t bytes = mem_usable(s) + ordset_check(&s->log) + stream_groups_check(s) + stream_idmp_check(s);
@@ -118,7 +118,7 @@ void stream_check(const struct stream *s) {
          node = ordset_next(&place)) {
         uint64_t live;
         struct stream_id last;
-        must(stream_node_is_sound(node->lp, listpack_bytes(node->lp), node->first, &live, &last));
+        must(stream_node_is_valid(node->lp, listpack_bytes(node->lp), node->first, &live, &last));
         must(live > 0);                                               /* I1 */
         must(is_first || stream_id_compare(before, node->first) < 0); /* I2 */
         bytes += mem_usable(node->lp);
@@ -135,7 +135,7 @@ void stream_check(const struct stream *s) {
 }
 
 void stream_dump(const struct stream *s) {
-    struct ordset_place place;
+    struct ordset_iter place;
     fprintf(stderr, "stream: %" PRIu64 " entries in %zu nodes, %zu bytes, last %" PRIu64 "-%" PRIu64 "\n",
             s->length, s->log.count, s->bytes, s->last_id.ms, s->last_id.seq);
     for (void *item = ordset_seek_first(&s->groups, &place); item != NULL; item = ordset_next(&place)) {

@@ -14,7 +14,7 @@ struct digest;
 
 /* Encodings of objects are numbers below 16. This bit in one says that parts of the object may expire on their own
  * (fields of a hash): value_ops.due_ms tells when. */
-enum { VALUE_ENCODING_TIMED = 8 };
+enum { VALUE_ENCODING_TTL = 8 };
 
 enum { VALUE_PREFETCH_STAGES = 3 };
 
@@ -51,7 +51,7 @@ struct value_ops {
     size_t (*pieces)(const void *object, uint8_t encoding);
 
     /* Unix milliseconds at which the first part of the object expires, or VALUE_NEVER_DUE. It may be early, never
-     * late, and must not walk the object. Asked for encodings with VALUE_ENCODING_TIMED only; NULL: the type has
+     * late, and must not walk the object. Asked for encodings with VALUE_ENCODING_TTL only; NULL: the type has
      * none. */
     int64_t (*due_ms)(const void *object, uint8_t encoding);
 

@@ -21,8 +21,8 @@ static unsigned char *listpack_in(const struct zset *z) {
     return z->object;
 }
 
-static struct ranking *ranking_in(const struct zset *z) {
-    dcheck(z->encoding == ZSET_RANKING);
+static struct zset_index *zset_index_in(const struct zset *z) {
+    dcheck(z->encoding == ZSET_INDEX);
     return z->object;
 }
 
@@ -55,14 +55,14 @@ static bool is_small(const struct zset_limits *limits, size_t count, size_t name
 struct zset zset_new(const struct zset_limits *limits, size_t count, size_t name_bytes) {
     if (is_small(limits, count, name_bytes))
         return (struct zset){listpack_new(0), ZSET_LISTPACK};
-    return (struct zset){ranking_new(limits->seed), ZSET_RANKING};
+    return (struct zset){zset_index_new(limits->seed), ZSET_INDEX};
 }
 
 static void ops_free(void *object, uint8_t encoding) {
     if (encoding == ZSET_LISTPACK)
         listpack_free(object);
     else
-        ranking_free(object);
+        zset_index_free(object);
 }
 
 void zset_free(struct zset *z) {
@@ -84,16 +84,16 @@ void zset_put_back(struct entry *e, const struct zset *z) {
 }
 
 static void become_ranking(struct zset *z, const struct zset_limits *limits) {
-    struct ranking *r = ranking_new(limits->seed);
-    struct zset_walk w;
-    zset_walk_begin(&w, z, 0, false);
-    while (zset_walk_next(&w))
-        ranking_add_needed(r, w.name, w.score);
+    struct zset_index *r = zset_index_new(limits->seed);
+    struct zset_iter w;
+    zset_iter_begin(&w, z, 0, false);
+    while (zset_iter_next(&w))
+        zset_index_must_add(r, w.name, w.score);
     zset_free(z);
-    *z = (struct zset){r, ZSET_RANKING};
+    *z = (struct zset){r, ZSET_INDEX};
 }
 
-void zset_prepare(struct zset *z, const struct zset_limits *limits, size_t count) {
+void zset_reserve(struct zset *z, const struct zset_limits *limits, size_t count) {
     if (z->encoding == ZSET_LISTPACK && count > limits->entries_max)
         become_ranking(z, limits);
 }
@@ -101,10 +101,10 @@ void zset_prepare(struct zset *z, const struct zset_limits *limits, size_t count
 void zset_compact(struct zset *z, const struct zset_limits *limits) {
     if (z->encoding == ZSET_LISTPACK || zset_count(z) > limits->entries_max)
         return;
-    struct zset_walk w;
+    struct zset_iter w;
     size_t bytes = 0;
-    zset_walk_begin(&w, z, 0, false);
-    while (zset_walk_next(&w)) {
+    zset_iter_begin(&w, z, 0, false);
+    while (zset_iter_next(&w)) {
         if (w.name.len > limits->value_max)
             return;
         bytes += w.name.len + NUM_DOUBLE_SHORT_MAX;
@@ -114,8 +114,8 @@ void zset_compact(struct zset *z, const struct zset_limits *limits) {
         listpack_free(lp);
         return;
     }
-    zset_walk_begin(&w, z, 0, false);
-    while (zset_walk_next(&w)) {
+    zset_iter_begin(&w, z, 0, false);
+    while (zset_iter_next(&w)) {
         unsigned char *end = NULL;
         lp = listpack_append(lp, w.name);
         lp = insert_score(lp, &end, w.score);
@@ -127,17 +127,17 @@ void zset_compact(struct zset *z, const struct zset_limits *limits) {
 /* ---- looking ---- */
 
 static size_t ops_count(const void *object, uint8_t encoding) {
-    return encoding == ZSET_LISTPACK ? listpack_count(object) / 2 : ranking_count(object);
+    return encoding == ZSET_LISTPACK ? listpack_count(object) / 2 : zset_index_count(object);
 }
 
 size_t zset_count(const struct zset *z) {
     return ops_count(z->object, (uint8_t)z->encoding);
 }
 
-struct zset_spot zset_look(const struct zset *z, struct bytes name) {
-    struct zset_spot spot = {.is_there = false};
-    if (z->encoding == ZSET_RANKING) {
-        spot.element = ranking_find(ranking_in(z), name);
+struct zset_pos zset_lookup(const struct zset *z, struct bytes name) {
+    struct zset_pos spot = {.is_there = false};
+    if (z->encoding == ZSET_INDEX) {
+        spot.element = zset_index_find(zset_index_in(z), name);
         spot.is_there = spot.element != NULL;
         spot.score = spot.is_there ? spot.element->score : 0;
         return spot;
@@ -180,8 +180,8 @@ static unsigned char *find_pair(const unsigned char *lp, const struct rank_probe
 
 size_t zset_find(const struct zset *z, const struct rank_probe *probe) {
     size_t rank;
-    if (z->encoding == ZSET_RANKING)
-        return rank_tree_find(&ranking_in(z)->tree, probe);
+    if (z->encoding == ZSET_INDEX)
+        return rank_tree_find(&zset_index_in(z)->tree, probe);
     find_pair(listpack_in(z), probe, &rank);
     return rank;
 }
@@ -189,12 +189,12 @@ size_t zset_find(const struct zset *z, const struct rank_probe *probe) {
 bool zset_rank(const struct zset *z, struct bytes name, size_t *rank_out, double *score_out) {
     *rank_out = 0;
     *score_out = 0;
-    if (z->encoding == ZSET_RANKING) {
-        const struct ranked *e = ranking_find(ranking_in(z), name);
+    if (z->encoding == ZSET_INDEX) {
+        const struct zset_member *e = zset_index_find(zset_index_in(z), name);
         if (e == NULL)
             return false;
         *score_out = e->score;
-        *rank_out = rank_tree_rank(&ranking_in(z)->tree, e);
+        *rank_out = rank_tree_rank(&zset_index_in(z)->tree, e);
         return true;
     }
     const unsigned char *lp = listpack_in(z);
@@ -211,26 +211,26 @@ bool zset_rank(const struct zset *z, struct bytes name, size_t *rank_out, double
     return false;
 }
 
-void zset_walk_begin(struct zset_walk *w, const struct zset *z, size_t rank, bool is_backward) {
+void zset_iter_begin(struct zset_iter *w, const struct zset *z, size_t rank, bool is_backward) {
     w->z = z;
     w->is_backward = is_backward;
     w->at = NULL;
     w->cursor = (struct rank_cursor){NULL, 0};
     if (rank >= zset_count(z))
         return;
-    if (z->encoding == ZSET_RANKING)
-        w->cursor = rank_tree_at(&ranking_in(z)->tree, rank);
+    if (z->encoding == ZSET_INDEX)
+        w->cursor = rank_tree_at(&zset_index_in(z)->tree, rank);
     else
         w->at = listpack_at(listpack_in(z), 2 * (int64_t)rank);
     rank_cursor_prefetch(&w->cursor, is_backward);
 }
 
-bool zset_walk_next(struct zset_walk *w) {
-    if (w->z->encoding == ZSET_RANKING) {
-        const struct ranked *e = rank_cursor_get(&w->cursor);
+bool zset_iter_next(struct zset_iter *w) {
+    if (w->z->encoding == ZSET_INDEX) {
+        const struct zset_member *e = rank_cursor_get(&w->cursor);
         if (e == NULL)
             return false;
-        w->name = ranked_name(e);
+        w->name = zset_member_name(e);
         w->score = e->score;
         if (w->is_backward)
             rank_cursor_prev(&w->cursor);
@@ -253,18 +253,18 @@ bool zset_walk_next(struct zset_walk *w) {
     return true;
 }
 
-static void scan_visit(void *ctx, struct ranked *e) {
+static void scan_visit(void *ctx, struct zset_member *e) {
     const struct zset_visitor *visitor = ctx;
-    visitor->visit(visitor->ctx, ranked_name(e), e->score);
+    visitor->visit(visitor->ctx, zset_member_name(e), e->score);
 }
 
 uint64_t zset_scan(const struct zset *z, uint64_t cursor, size_t count, struct zset_visitor visitor) {
-    if (z->encoding == ZSET_RANKING)
-        return rank_index_scan(&ranking_in(z)->index, cursor, count,
-                               (struct rank_index_visitor){scan_visit, &visitor});
-    struct zset_walk w;
-    zset_walk_begin(&w, z, 0, false);
-    while (zset_walk_next(&w))
+    if (z->encoding == ZSET_INDEX)
+        return zset_dict_scan(&zset_index_in(z)->index, cursor, count,
+                              (struct zset_dict_visitor){scan_visit, &visitor});
+    struct zset_iter w;
+    zset_iter_begin(&w, z, 0, false);
+    while (zset_iter_next(&w))
         visitor.visit(visitor.ctx, w.name, w.score);
     return 0;
 }
@@ -283,12 +283,12 @@ static void insert_pair(struct zset *z, struct bytes name, double score) {
     z->object = insert_score(lp, &at, score);
 }
 
-bool zset_set(struct zset *z, const struct zset_limits *limits, const struct zset_spot *spot,
+bool zset_set(struct zset *z, const struct zset_limits *limits, const struct zset_pos *spot,
               struct bytes name, double score) {
     must(!isnan(score));
     if (z->encoding == ZSET_LISTPACK) {
         if (spot->is_there) {
-            zset_take(z, spot);
+            zset_remove(z, spot);
             insert_pair(z, name, score);
             return true;
         }
@@ -299,16 +299,16 @@ bool zset_set(struct zset *z, const struct zset_limits *limits, const struct zse
         }
         become_ranking(z, limits);
     } else if (spot->is_there) {
-        ranking_rescore(ranking_in(z), spot->element, score);
+        zset_index_rescore(zset_index_in(z), spot->element, score);
         return true;
     }
-    return ranking_add(ranking_in(z), name, score);
+    return zset_index_add(zset_index_in(z), name, score);
 }
 
-void zset_take(struct zset *z, const struct zset_spot *spot) {
+void zset_remove(struct zset *z, const struct zset_pos *spot) {
     must(spot->is_there);
-    if (z->encoding == ZSET_RANKING) {
-        ranking_remove(ranking_in(z), spot->element);
+    if (z->encoding == ZSET_INDEX) {
+        zset_index_remove(zset_index_in(z), spot->element);
         return;
     }
     unsigned char *at = spot->at;
@@ -316,31 +316,31 @@ void zset_take(struct zset *z, const struct zset_spot *spot) {
 }
 
 void zset_remove_range(struct zset *z, size_t from, size_t count) {
-    if (z->encoding == ZSET_RANKING)
-        ranking_remove_range(ranking_in(z), from, count);
+    if (z->encoding == ZSET_INDEX)
+        zset_index_remove_range(zset_index_in(z), from, count);
     else if (count > 0)
         z->object = listpack_remove_range(listpack_in(z), 2 * (int64_t)from, 2 * count);
 }
 
 void zset_check(const struct zset *z) {
-    if (z->encoding == ZSET_RANKING) {
-        ranking_check(ranking_in(z));
+    if (z->encoding == ZSET_INDEX) {
+        zset_index_check(zset_index_in(z));
         return;
     }
     listpack_check(listpack_in(z));
     must(listpack_count(listpack_in(z)) % 2 == 0);
-    struct zset_walk w;
-    zset_walk_begin(&w, z, 0, false);
-    for (size_t rank = 0; zset_walk_next(&w); rank++) {
+    struct zset_iter w;
+    zset_iter_begin(&w, z, 0, false);
+    for (size_t rank = 0; zset_iter_next(&w); rank++) {
         struct rank_probe probe = {.side = RANK_AFTER_MEMBER, .score = w.score, .name = w.name};
         must(zset_find(z, &probe) == rank + 1); /* I1 */
-        must(zset_look(z, w.name).score == w.score);
+        must(zset_lookup(z, w.name).score == w.score);
     }
 }
 
 void zset_dump(const struct zset *z) {
-    if (z->encoding == ZSET_RANKING)
-        ranking_dump(ranking_in(z));
+    if (z->encoding == ZSET_INDEX)
+        zset_index_dump(zset_index_in(z));
     else
         listpack_dump(listpack_in(z));
 }
@@ -348,18 +348,18 @@ void zset_dump(const struct zset *z) {
 /* ---- what entries ask for ---- */
 
 static bool ops_free_step(void *object, uint8_t encoding, size_t pieces_max) {
-    if (encoding == ZSET_RANKING)
-        return ranking_free_step(object, pieces_max);
+    if (encoding == ZSET_INDEX)
+        return zset_index_free_step(object, pieces_max);
     listpack_free(object);
     return true;
 }
 
 static size_t ops_bytes(const void *object, uint8_t encoding) {
-    return encoding == ZSET_LISTPACK ? mem_usable(object) : ranking_bytes(object);
+    return encoding == ZSET_LISTPACK ? mem_usable(object) : zset_index_bytes(object);
 }
 
 static size_t ops_pieces(const void *object, uint8_t encoding) {
-    return encoding == ZSET_LISTPACK ? 1 : ranking_count(object);
+    return encoding == ZSET_LISTPACK ? 1 : zset_index_count(object);
 }
 
 static void ops_prefetch(const void *object, uint8_t encoding, struct value_search *search, unsigned stage) {
@@ -368,14 +368,14 @@ static void ops_prefetch(const void *object, uint8_t encoding, struct value_sear
             prefetch_line(object);
         return;
     }
-    const struct ranking *ranking = object;
+    const struct zset_index *ranking = object;
     if (stage == 0)
-        search->hash = rank_index_hash(&ranking->index, search->element);
-    rank_index_prefetch(&ranking->index, search->hash, stage);
+        search->hash = zset_dict_hash(&ranking->index, search->element);
+    zset_dict_prefetch(&ranking->index, search->hash, stage);
 }
 
 static void *ops_dup(const void *object, uint8_t encoding) {
-    return encoding == ZSET_LISTPACK ? (void *)listpack_dup(object) : (void *)ranking_dup(object);
+    return encoding == ZSET_LISTPACK ? (void *)listpack_dup(object) : (void *)zset_index_dup(object);
 }
 
 static const char *ops_encoding_name(const void *object, uint8_t encoding) {
@@ -395,9 +395,9 @@ static struct zset as_zset(const void *object, uint8_t encoding) {
 /* Redis's digest has the score with 17 digits, whatever it prints elsewhere. */
 static void ops_digest(const void *object, uint8_t encoding, struct digest *digest) {
     struct zset z = as_zset(object, encoding);
-    struct zset_walk w;
-    zset_walk_begin(&w, &z, 0, false);
-    while (zset_walk_next(&w)) {
+    struct zset_iter w;
+    zset_iter_begin(&w, &z, 0, false);
+    while (zset_iter_next(&w)) {
         struct digest element = {{0}};
         char text[64];
         int len = snprintf(text, sizeof(text), "%.17g", w.score);

@@ -6,9 +6,9 @@
 #include "core/base/buf.h"
 #include "core/base/mem.h"
 #include "core/base/rng.h"
-#include "core/resp/resp_glance.h"
+#include "core/resp/resp_lookahead.h"
 #include "core/resp/resp_parse.h"
-#include "core/resp/resp_plain.h"
+#include "core/resp/resp_parse_fast.h"
 #include "core/resp/resp_read.h"
 
 #include <stdio.h>
@@ -34,7 +34,7 @@ static void read_pieces(const struct resp_limits *limits, struct bytes data, uin
         enum resp_status status = resp_parse(&p, limits, bytes_of(copy, len), &used);
         if (status == RESP_COMMAND) {
             must(used > 0 && used <= len);
-            struct bytes key = resp_glance_key(bytes_of(copy, len));
+            struct bytes key = resp_lookahead_key(bytes_of(copy, len));
             must(key.len == 0 || p.argc < 2 || (key.ptr == p.argv[1].ptr && key.len == p.argv[1].len));
             buf_printf(notes, "%d:", p.argc);
             for (int i = 0; i < p.argc; i++) {
@@ -63,9 +63,9 @@ static void read_pieces(const struct resp_limits *limits, struct bytes data, uin
 static void check_plain(struct bytes data) {
     struct resp_limits limits = {
         .bulk_max_bytes = 1 << 20, .args_max = 1 << 20, .inline_max_bytes = 64 << 10};
-    struct bytes args[RESP_PLAIN_ARGS_MAX];
+    struct bytes args[RESP_PARSE_FAST_ARGS_MAX];
     size_t used, parsed;
-    int argc = resp_take_plain(data, args, &used);
+    int argc = resp_parse_fast(data, args, &used);
     if (argc == 0)
         return;
     struct resp_parser p;

@@ -134,10 +134,10 @@ static void put_list_facts(const struct exec *x, const struct entry *e, struct b
     struct list list = list_of(e);
     if (list.encoding != LIST_QUICKLIST)
         return;
-    size_t nodes = list_pieces(&list);
+    size_t nodes = list_node_count(&list);
     size_t bytes = 0;
     for (size_t i = 0; i < nodes; i++) {
-        struct qlist_piece piece = list_piece(&list, i);
+        struct qlist_raw_node piece = list_raw_node(&list, i);
         bytes += piece.lzf_of ? piece.lzf_of : piece.data.len;
     }
     struct list_rules rules = cmd_list_rules(x);

@@ -44,10 +44,10 @@ static void visit_set(const struct entry *e, const struct sort_elements *how) {
 
 static void visit_zset(const struct entry *e, const struct sort_elements *how) {
     struct zset zset = zset_of(e);
-    struct zset_walk walk;
-    zset_walk_begin(&walk, &zset, how->is_reverse ? zset_count(&zset) - 1 - how->first : how->first,
+    struct zset_iter walk;
+    zset_iter_begin(&walk, &zset, how->is_reverse ? zset_count(&zset) - 1 - how->first : how->first,
                     how->is_reverse);
-    for (size_t i = 0; i < how->count && zset_walk_next(&walk); i++)
+    for (size_t i = 0; i < how->count && zset_iter_next(&walk); i++)
         how->add(how->ctx, walk.name);
 }
 

@@ -82,7 +82,7 @@ size_t cmd_hash_put_pairs(struct key_view *kv, const struct cmd_hash_pairs *pair
     struct entry *e = kv->entry != NULL ? kv->entry : hash_new_entry(kv->key);
     size_t done = 0;
     *added_out = 0;
-    hash_expect(e, &limits, pairs->count);
+    hash_reserve(e, &limits, pairs->count);
     for (; done < pairs->count; done++) {
         const struct bytes *pair = &kv->x->argv[pairs->first + 2 * (int)done];
         enum hash_result result = hash_put(e, &limits, pair[0], pair[1], expire_ms);

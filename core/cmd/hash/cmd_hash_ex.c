@@ -216,7 +216,7 @@ static void hsetex_delete(struct key_view *kv, const struct hsetex_request *r) {
     size_t removed = 0;
     cmd_hash_effect_begin(&effect, kv, "HDEL", r->pairs.count);
     if (kv->entry != NULL)
-        hash_make_timed(kv->entry); /* as a time that has not passed would */
+        hash_enable_ttls(kv->entry); /* as a time that has not passed would */
     for (size_t i = 0; i < r->pairs.count && kv->entry != NULL; i++) {
         struct bytes field = kv->x->argv[r->pairs.first + 2 * (int)i];
         if (!hash_remove(kv->entry, field))

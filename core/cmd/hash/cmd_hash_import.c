@@ -13,7 +13,7 @@ void cmd_himport_set(struct exec *x) {
     (void)key_open_write(x, x->argv[2], &kv);
     struct hash_limits limits = cmd_hash_limits(&kv);
     struct entry *e = hash_new_entry(kv.key);
-    hash_expect(e, &limits, (size_t)(x->argc - 4) / 2);
+    hash_reserve(e, &limits, (size_t)(x->argc - 4) / 2);
     for (int i = 4; i < x->argc; i += 2)
         if (UNLIKELY(hash_put(e, &limits, x->argv[i], x->argv[i + 1], HASH_NO_EXPIRE) == HASH_NO_MEMORY)) {
             entry_free(e);

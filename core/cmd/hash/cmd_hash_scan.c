@@ -22,10 +22,10 @@ static void reply_item(struct resp_out *out, const struct hash_item *item, unsig
 
 /* Writes all fields that exist; gives their number. */
 static size_t reply_items(struct exec *x, const struct entry *e, unsigned what) {
-    struct hash_walk walk = hash_walk_begin(e);
+    struct hash_iter walk = hash_iter_begin(e);
     struct hash_item item;
     size_t count = 0;
-    while (hash_walk_next(&walk, &item)) {
+    while (hash_iter_next(&walk, &item)) {
         if (field_expiry_is_past(x->engine, item.expire_ms))
             continue;
         reply_item(x->out, &item, what);
@@ -42,7 +42,7 @@ static void reply_whole(struct exec *x, unsigned what) {
         return;
     size_t mark = resp_defer(x->out);
     size_t count = is_there ? hash_count(kv.entry) : 0;
-    if (is_there && hash_is_timed(kv.entry)) {
+    if (is_there && hash_has_ttls(kv.entry)) {
         count = reply_items(x, kv.entry, what);
         if (is_map)
             resp_defer_map(x->out, mark, count);
@@ -146,14 +146,14 @@ static bool urn_open(struct exec *x, struct hash_urn *urn) {
     urn->hash = urn->copy = NULL;
     if (!key_check_type(&urn->kv, VALUE_HASH))
         return false;
-    if (is_there && UNLIKELY(field_expiry_is_past(x->engine, entry_parts_due_ms(urn->kv.entry)))) {
+    if (is_there && UNLIKELY(field_expiry_is_past(x->engine, entry_field_expire_ms(urn->kv.entry)))) {
         if (field_expiry_reader_may_delete(&urn->kv)) {
             key_edit(&urn->kv);
             field_expiry_purge(&urn->kv);
         } else {
             urn->copy = entry_dup(urn->kv.entry, urn->kv.key);
-            (void)hash_remove_due(urn->copy, x->engine->now_ms, SIZE_MAX,
-                                  (struct hash_visitor){drop_item, NULL});
+            (void)hash_remove_expired(urn->copy, x->engine->now_ms, SIZE_MAX,
+                                      (struct hash_visitor){drop_item, NULL});
         }
     }
     urn->hash = urn->copy != NULL ? urn->copy : urn->kv.entry;
@@ -181,9 +181,9 @@ static void draw_counted(struct exec *x, const struct entry *hash, int64_t count
     struct hash_visitor visitor = {draw_item, &drawing};
     resp_array(x->out, has_values && x->out->proto < 3 ? 2 * wanted : wanted);
     if (is_distinct)
-        hash_draw_distinct(hash, wanted, &x->engine->rng, visitor);
+        hash_sample_distinct(hash, wanted, &x->engine->rng, visitor);
     else
-        hash_draw(hash, wanted, &x->engine->rng, visitor);
+        hash_sample(hash, wanted, &x->engine->rng, visitor);
 }
 
 /* HRANDFIELD key */
@@ -193,7 +193,7 @@ static void draw_one(struct exec *x) {
     if (!urn_open(x, &urn))
         return;
     if (urn.hash != NULL)
-        hash_draw(urn.hash, 1, &x->engine->rng, (struct hash_visitor){draw_item, &drawing});
+        hash_sample(urn.hash, 1, &x->engine->rng, (struct hash_visitor){draw_item, &drawing});
     else
         resp_null(x->out);
     urn_close(&urn);

@@ -68,7 +68,7 @@ void cmd_hash_timing_begin(struct cmd_hash_timing *timing, struct key_view *kv, 
     const char *name = timing->is_past ? "HDEL" : is_time ? "HPEXPIREAT" : "HPERSIST";
     cmd_hash_effect_begin(&timing->effect, kv, name, count + EFFECT_WORDS);
     if (is_time)
-        hash_make_timed(kv->entry);
+        hash_enable_ttls(kv->entry);
     if (timing->is_past)
         return;
     if (is_time)

@@ -89,7 +89,7 @@ void cmd_sadd(struct exec *x) {
         if (!key_check_type(&kv, VALUE_SET))
             return;
         set = set_of(kv.entry);
-        set_expect(&set, (size_t)x->argc - 2, &rules);
+        set_reserve(&set, (size_t)x->argc - 2, &rules);
         added = add_all(x, &set, &rules);
         cmd_set_put_back(&kv, set);
     } else {

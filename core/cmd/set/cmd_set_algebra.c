@@ -300,7 +300,7 @@ static void store_result(struct exec *x, struct sink *sink, const char *event) {
         resp_int(x->out, 0);
         return;
     }
-    set_settle(&sink->set, &sink->rules);
+    set_compact(&sink->set, &sink->rules);
     key_put(&kv, entry_new_object(kv.key, VALUE_SET, (uint8_t)sink->set.encoding, sink->set.object));
     cmd_effect_whole(&kv);
     exec_event(&kv, EVENT_SET, event);

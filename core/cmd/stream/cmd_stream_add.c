@@ -374,8 +374,8 @@ enum {
 
 static int64_t delete_one(struct stream *s, struct stream_id id, enum stream_refs refs) {
     if (refs == STREAM_DELREF)
-        stream_forget(s, id);
-    if (refs == STREAM_ACKED && stream_has(s, id) && stream_is_needed(s, id))
+        stream_ack_all_groups(s, id);
+    if (refs == STREAM_ACKED && stream_has(s, id) && stream_is_referenced(s, id))
         return DELEX_NEEDED;
     return stream_delete(s, id) ? DELEX_DELETED : DELEX_NONE;
 }

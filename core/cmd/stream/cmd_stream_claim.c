@@ -47,7 +47,7 @@ static bool claim_one(struct claim *c, struct stream_id id, const struct stream_
         deliveries = c->retries;
     else if (!c->is_justid && deliveries < INT64_MAX)
         deliveries++;
-    stream_pend(c->group, id, c->consumer, c->delivery_ms, deliveries);
+    stream_set_pending(c->group, id, c->consumer, c->delivery_ms, deliveries);
     cmd_stream_claims_put(&c->claims, id, deliveries);
     c->consumer->active_ms = x->engine->now_ms;
     if (c->is_justid)
@@ -188,7 +188,7 @@ static bool read_autoclaim(struct exec *x, struct claim *c, struct stream_id *st
 
 /* Walks the pending messages from `at` on; gives how many were claimed, and in *at where to go on (0-0: at the end). */
 static size_t autoclaim(struct claim *c, struct stream_id *at, int64_t count) {
-    struct ordset_place place;
+    struct ordset_iter place;
     size_t claimed = 0;
     const struct stream_pending *p = ordset_seek_ge(&c->group->pel, at, &place);
     for (int64_t tries = count * AUTOCLAIM_TRIES; p != NULL && tries > 0 && count > 0; tries--) {

@@ -47,7 +47,7 @@ static bool open_stream(struct exec *x, struct key_view *kv) {
 /* At most `max` pending messages of a group or a consumer, 0: all. Items of both lists begin with the ID. */
 static void put_pending(struct exec *x, const struct stream_group *g, const struct stream_consumer *c,
                         uint64_t max) {
-    struct ordset_place place;
+    struct ordset_iter place;
     const struct ordset *list = c == NULL ? &g->pel : &c->pel;
     uint64_t count = max == 0 || max > list->count ? list->count : max;
     resp_bulk_cstr(x->out, "pending");
@@ -76,7 +76,7 @@ static void put_full_consumer(struct exec *x, const struct stream_group *g, cons
 
 static void put_full_group(struct exec *x, const struct stream *s, const struct stream_group *g,
                            uint64_t max) {
-    struct ordset_place place;
+    struct ordset_iter place;
     resp_map(x->out, 7);
     put_name(x, g->name);
     put_id(x, "last-delivered-id", g->last_id);
@@ -91,7 +91,7 @@ static void put_full_group(struct exec *x, const struct stream *s, const struct 
 }
 
 static void put_full(struct exec *x, const struct stream *s, uint64_t max) {
-    struct ordset_place place;
+    struct ordset_iter place;
     resp_bulk_cstr(x->out, "entries");
     cmd_stream_reply_range(x, s, STREAM_ID_MIN, STREAM_ID_MAX, max, false);
     resp_bulk_cstr(x->out, "groups");
@@ -176,7 +176,7 @@ void cmd_xinfo_stream(struct exec *x) {
 /* XINFO GROUPS key */
 void cmd_xinfo_groups(struct exec *x) {
     struct key_view kv;
-    struct ordset_place place;
+    struct ordset_iter place;
     if (!open_stream(x, &kv))
         return;
     const struct stream *s = cmd_stream(&kv);
@@ -196,7 +196,7 @@ void cmd_xinfo_groups(struct exec *x) {
 /* XINFO CONSUMERS key group */
 void cmd_xinfo_consumers(struct exec *x) {
     struct key_view kv;
-    struct ordset_place place;
+    struct ordset_iter place;
     int64_t now_ms = x->engine->now_ms;
     if (!open_stream(x, &kv))
         return;

@@ -64,10 +64,10 @@ static int64_t ackdel_one(struct stream *s, struct stream_group *g, struct strea
     if (!stream_ack(g, id))
         return ACKDEL_NONE;
     cmd_stream_ids_put(&done->acked, id);
-    if (refs == STREAM_ACKED && stream_is_needed(s, id))
+    if (refs == STREAM_ACKED && stream_is_referenced(s, id))
         return ACKDEL_NEEDED;
     if (refs == STREAM_DELREF)
-        stream_forget(s, id);
+        stream_ack_all_groups(s, id);
     if (stream_delete(s, id))
         cmd_stream_ids_put(&done->deleted, id);
     return ACKDEL_DELETED;
@@ -181,7 +181,8 @@ void cmd_xnack(struct exec *x) {
         const struct stream_pending *p = stream_find_pending(g, id);
         if (p == NULL && !(args.is_force && stream_has(cmd_stream(&kv), id)))
             continue;
-        stream_pend(g, id, NULL, STREAM_RELEASED_MS, nacked_deliveries(&args, p == NULL ? 0 : p->deliveries));
+        stream_set_pending(g, id, NULL, STREAM_RELEASED_MS,
+                           nacked_deliveries(&args, p == NULL ? 0 : p->deliveries));
         released++;
     }
     if (g != NULL) {
@@ -198,7 +199,7 @@ void cmd_xnack(struct exec *x) {
 /* ---- XPENDING ---- */
 
 static void pending_summary(struct exec *x, const struct stream_group *g) {
-    struct ordset_place place;
+    struct ordset_iter place;
     resp_array(x->out, 4);
     resp_int(x->out, (int64_t)g->pel.count);
     if (g->pel.count == 0) {
@@ -268,7 +269,7 @@ static void reply_pending(struct exec *x, const struct stream_pending *p) {
 
 static void pending_range(struct exec *x, const struct stream_group *g, const struct pending_args *args) {
     const struct stream_consumer *c = NULL;
-    struct ordset_place place;
+    struct ordset_iter place;
     int64_t count = 0;
     if (args->consumer_at != 0) {
         c = stream_find_consumer(g, x->argv[args->consumer_at]);

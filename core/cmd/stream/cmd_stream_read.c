@@ -288,7 +288,7 @@ static void serve_plain(struct exec *x, const struct read_args *args, int i, con
 static void serve_history(struct key_view *kv, const struct read_args *args, struct stream_group *g,
                           struct stream_consumer *c, struct stream_id after, struct read_reply *reply) {
     struct exec *x = kv->x;
-    struct ordset_place place;
+    struct ordset_iter place;
     struct stream_claims claims;
     uint64_t count = 0;
     size_t mark = resp_defer(x->out);
@@ -301,7 +301,7 @@ static void serve_history(struct key_view *kv, const struct read_args *args, str
         if (cmd_stream_reply_one(x, cmd_stream(kv), id)) {
             int64_t deliveries = stream_find_pending(g, id)->deliveries;
             deliveries += deliveries < INT64_MAX ? 1 : 0;
-            stream_pend(g, id, c, x->engine->now_ms, deliveries);
+            stream_set_pending(g, id, c, x->engine->now_ms, deliveries);
             cmd_stream_claims_put(&claims, id, deliveries);
             ordset_seek_ge(&c->pel, &id, &place); /* the list was perhaps changed */
         } else {
@@ -332,8 +332,8 @@ static void reply_claimed(struct exec *x, struct stream_iter *it, int64_t idle_m
 }
 
 /* The message that has been pending for longest, if that is long enough; NULL: none is due. */
-static const struct stream_due *find_due(struct stream_group *g, int64_t now_ms, int64_t min_idle_ms) {
-    const struct stream_due *due = ordset_first(stream_by_time(g));
+static const struct stream_delivery *find_due(struct stream_group *g, int64_t now_ms, int64_t min_idle_ms) {
+    const struct stream_delivery *due = ordset_first(stream_by_time(g));
     bool is_due = due != NULL && now_ms - (int64_t)due->delivery_ms >= min_idle_ms;
     return is_due ? due : NULL;
 }
@@ -348,7 +348,7 @@ static uint64_t serve_due(struct key_view *kv, const struct read_args *args, str
     uint64_t last_serial = g->next_serial; /* what is claimed now gets greater ones */
     struct stream_claims claims;
     struct stream_ids gone;
-    const struct stream_due *due;
+    const struct stream_delivery *due;
     cmd_stream_claims_init(&claims, kv, g, c->name, now_ms);
     cmd_stream_ids_init(&gone);
     while ((args->count == 0 || count < args->count) && has_room(x, args, reply) &&
@@ -364,7 +364,7 @@ static uint64_t serve_due(struct key_view *kv, const struct read_args *args, str
         int64_t deliveries = stream_find_pending(g, id)->deliveries;
         reply_claimed(x, &it, now_ms - (int64_t)due->delivery_ms, deliveries);
         deliveries += deliveries < INT64_MAX ? 1 : 0;
-        stream_pend(g, id, c, now_ms, deliveries);
+        stream_set_pending(g, id, c, now_ms, deliveries);
         cmd_stream_claims_put(&claims, id, deliveries);
         c->active_ms = now_ms;
         reply->entries++;
@@ -395,7 +395,7 @@ static uint64_t serve_new(struct key_view *kv, const struct read_args *args, str
         else
             cmd_stream_reply_entry(x, &it);
         if (!args->is_noack) {
-            stream_pend(g, it.id, c, x->engine->now_ms, 1);
+            stream_set_pending(g, it.id, c, x->engine->now_ms, 1);
             cmd_stream_claims_put(&claims, it.id, 1);
             c->active_ms = x->engine->now_ms;
         }
@@ -466,7 +466,7 @@ static int64_t next_due_ms(struct exec *x, const struct read_args *args) {
         if (!key_open_peek(x, x->argv[args->first_key + i], &kv))
             continue;
         struct stream_group *g = stream_find_group(cmd_stream(&kv), x->argv[args->group_at]);
-        const struct stream_due *due = ordset_first(stream_by_time(g));
+        const struct stream_delivery *due = ordset_first(stream_by_time(g));
         if (due != NULL && (int64_t)due->delivery_ms + args->min_idle_ms < next_ms)
             next_ms = (int64_t)due->delivery_ms + args->min_idle_ms;
     }

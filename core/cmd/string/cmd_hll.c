@@ -24,7 +24,7 @@ static bool pf_view(struct key_view *kv, struct bytes *hll_out) {
     if (!key_check_type(kv, VALUE_STRING))
         return false;
     *hll_out = str_view(kv->entry, scratch);
-    if (entry_payload(kv->entry) != ENTRY_INT && hll_is_sound_header(*hll_out))
+    if (entry_payload(kv->entry) != ENTRY_INT && hll_has_valid_header(*hll_out))
         return true;
     resp_err(kv->x->out, REPLY_ERR_NOT_HLL);
     return false;

@@ -6,15 +6,15 @@
 #include <math.h>
 #include <stdio.h>
 
-struct geohash_place cmd_geo_place(double score) {
+struct geohash_point cmd_geo_place(double score) {
     return geohash_decode(score >= 0 && score < 0x1p63 ? (uint64_t)score : 0);
 }
 
-bool cmd_geo_arg_place(struct exec *x, int i, struct geohash_place *place_out) {
-    *place_out = (struct geohash_place){0, 0};
+bool cmd_geo_arg_place(struct exec *x, int i, struct geohash_point *place_out) {
+    *place_out = (struct geohash_point){0, 0};
     if (!cmd_zset_arg_score(x, i, &place_out->lon) || !cmd_zset_arg_score(x, i + 1, &place_out->lat))
         return false;
-    if (geohash_has_place(*place_out))
+    if (geohash_is_valid_point(*place_out))
         return true;
     resp_errorf(x->out, "ERR invalid longitude,latitude pair %f,%f", place_out->lon, place_out->lat);
     return false;
@@ -43,7 +43,7 @@ void cmd_geo_reply_distance(struct exec *x, double distance) {
     resp_bulk(x->out, bytes_of(text, (size_t)len));
 }
 
-void cmd_geo_reply_place(struct exec *x, struct geohash_place place) {
+void cmd_geo_reply_place(struct exec *x, struct geohash_point place) {
     resp_array(x->out, 2);
     resp_double(x->out, place.lon);
     resp_double(x->out, place.lat);
@@ -57,7 +57,7 @@ static bool geoadd_words(struct exec *x, int options, int places, struct bytes *
     memcpy(argv, x->argv, (size_t)options * sizeof(*argv));
     argv[0] = BYTES_LIT("ZADD");
     for (int i = 0; i < places; i++) {
-        struct geohash_place place;
+        struct geohash_point place;
         if (!cmd_geo_arg_place(x, options + 3 * i, &place))
             return false;
         argv[options + 2 * i] = bytes_of(texts[i], num_from_uint(texts[i], geohash_encode(place)));
@@ -112,11 +112,11 @@ void cmd_geodist(struct exec *x) {
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
     if (found == CMD_ZSET_WRONG)
         return;
-    struct zset_spot a = {.is_there = false};
-    struct zset_spot b = {.is_there = false};
+    struct zset_pos a = {.is_there = false};
+    struct zset_pos b = {.is_there = false};
     if (found == CMD_ZSET_OPEN) {
-        a = zset_look(&z, x->argv[2]);
-        b = zset_look(&z, x->argv[3]);
+        a = zset_lookup(&z, x->argv[2]);
+        b = zset_lookup(&z, x->argv[3]);
     }
     if (a.is_there && b.is_there)
         cmd_geo_reply_distance(x, geohash_distance(cmd_geo_place(a.score), cmd_geo_place(b.score)) / metres);
@@ -132,10 +132,10 @@ static void reply_each(struct exec *x, bool is_text) {
         return;
     resp_array(x->out, (size_t)x->argc - 2);
     for (int i = 2; i < x->argc; i++) {
-        struct zset_spot spot = {.is_there = false};
+        struct zset_pos spot = {.is_there = false};
         char text[GEOHASH_TEXT_BYTES];
         if (found == CMD_ZSET_OPEN)
-            spot = zset_look(&z, x->argv[i]);
+            spot = zset_lookup(&z, x->argv[i]);
         if (spot.is_there && is_text) {
             geohash_text(cmd_geo_place(spot.score), text);
             resp_bulk(x->out, bytes_of(text, sizeof(text)));

@@ -37,7 +37,7 @@ struct geo_query {
 
 /* One place that was found. */
 struct geo_point {
-    struct geohash_place place;
+    struct geohash_point place;
     double distance; /* metres */
     double score;
     size_t name_at; /* in the names of the list */
@@ -58,7 +58,7 @@ static struct geo_point *geo_points(const struct geo_list *list) {
 /* ---- arguments ---- */
 
 static bool read_member(struct exec *x, int i, struct geo_query *q) {
-    struct zset_spot spot = zset_look(q->z, x->argv[i]);
+    struct zset_pos spot = zset_lookup(q->z, x->argv[i]);
     if (!spot.is_there) {
         resp_error(x->out, BYTES_LIT("ERR could not decode requested zset member"));
         return false;
@@ -234,9 +234,9 @@ static void search(const struct geo_query *q, size_t max, struct geo_list *list)
     unsigned count = geohash_cover(&shape, ranges);
     for (unsigned i = 0; i < count && list->count < max; i++) {
         struct rank_probe from = {.side = RANK_BEFORE_SCORE, .score = (double)ranges[i].from};
-        struct zset_walk w;
-        zset_walk_begin(&w, q->z, zset_find(q->z, &from), false);
-        while (list->count < max && zset_walk_next(&w) && w.score < (double)ranges[i].to) {
+        struct zset_iter w;
+        zset_iter_begin(&w, q->z, zset_find(q->z, &from), false);
+        while (list->count < max && zset_iter_next(&w) && w.score < (double)ranges[i].to) {
             struct geo_point point = {.place = cmd_geo_place(w.score), .score = w.score};
             if (geohash_is_inside(&shape, point.place, &point.distance))
                 list_add(list, &point, w.name);
@@ -287,7 +287,7 @@ static void store_points(struct exec *x, const struct geo_query *q, const struct
     for (size_t i = 0; i < count && is_good; i++) {
         struct bytes name = bytes_of(list->names.ptr + points[i].name_at, points[i].name_len);
         double score = q->is_dist_stored ? points[i].distance / q->metres : points[i].score;
-        is_good = zset_set(&result, &limits, &(struct zset_spot){.is_there = false}, name, score);
+        is_good = zset_set(&result, &limits, &(struct zset_pos){.is_there = false}, name, score);
     }
     if (!is_good) {
         zset_free(&result);

@@ -27,7 +27,7 @@ struct zinput {
 /* A walk over one input. */
 struct zinput_walk {
     const struct zinput *input;
-    struct zset_walk zset;
+    struct zset_iter zset;
     struct set_iter set;
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes name;
@@ -77,7 +77,7 @@ static void walk_begin(struct zinput_walk *w, const struct zinput *input) {
     w->input = input;
     w->set = (struct set_iter){0};
     if (input->kind == ZINPUT_ZSET)
-        zset_walk_begin(&w->zset, &input->zset, 0, false);
+        zset_iter_begin(&w->zset, &input->zset, 0, false);
 }
 
 static bool walk_next(struct zinput_walk *w) {
@@ -85,7 +85,7 @@ static bool walk_next(struct zinput_walk *w) {
     switch (w->input->kind) {
     case ZINPUT_NONE: return false;
     case ZINPUT_ZSET:
-        if (!zset_walk_next(&w->zset))
+        if (!zset_iter_next(&w->zset))
             return false;
         w->name = w->zset.name;
         w->score = w->zset.score;
@@ -106,7 +106,7 @@ static bool input_find(const struct zinput *input, struct bytes name, double *sc
     case ZINPUT_NONE: return false;
     case ZINPUT_SET: return set_has(input->set, &(struct set_member){name, 0});
     case ZINPUT_ZSET: {
-        struct zset_spot spot = zset_look(&input->zset, name);
+        struct zset_pos spot = zset_lookup(&input->zset, name);
         *score_out = spot.score;
         return spot.is_there;
     }
@@ -216,8 +216,7 @@ struct zresult {
     struct zset_limits limits;
 };
 
-static bool result_put(struct zresult *result, const struct zset_spot *spot, struct bytes name,
-                       double score) {
+static bool result_put(struct zresult *result, const struct zset_pos *spot, struct bytes name, double score) {
     return zset_set(&result->z, &result->limits, spot, name, score);
 }
 
@@ -229,7 +228,7 @@ static bool make_union(const struct zalgebra *a, struct zresult *result) {
         while (is_good && walk_next(&w)) {
             double score = weigh(a, &a->inputs[i], w.score);
             score = isnan(score) ? 0 : score;
-            struct zset_spot spot = zset_look(&result->z, w.name);
+            struct zset_pos spot = zset_lookup(&result->z, w.name);
             if (spot.is_there)
                 score = aggregate(a, spot.score, score);
             if (!spot.is_there || score != spot.score || signbit(score) != signbit(spot.score))
@@ -263,7 +262,7 @@ static bool make_inter(const struct zalgebra *a, struct zresult *result, uint64_
         ++*count_out;
         if (result == NULL && a->limit != 0 && *count_out >= (uint64_t)a->limit)
             break;
-        if (result != NULL && !result_put(result, &(struct zset_spot){.is_there = false}, w.name, score))
+        if (result != NULL && !result_put(result, &(struct zset_pos){.is_there = false}, w.name, score))
             return false;
     }
     return true;
@@ -277,7 +276,7 @@ static bool make_diff(const struct zalgebra *a, struct zresult *result) {
         double score;
         for (size_t i = 1; i < a->input_count && !is_elsewhere; i++)
             is_elsewhere = input_find(&a->inputs[i], w.name, &score);
-        if (!is_elsewhere && !result_put(result, &(struct zset_spot){.is_there = false}, w.name, w.score))
+        if (!is_elsewhere && !result_put(result, &(struct zset_pos){.is_there = false}, w.name, w.score))
             return false;
     }
     return true;
@@ -300,10 +299,10 @@ static bool make_result(struct exec *x, const struct zalgebra *a, struct zresult
 }
 
 static void reply_result(struct exec *x, struct zset *z, bool has_scores) {
-    struct zset_walk w;
+    struct zset_iter w;
     cmd_zset_reply_header(x, zset_count(z), has_scores);
-    zset_walk_begin(&w, z, 0, false);
-    while (zset_walk_next(&w))
+    zset_iter_begin(&w, z, 0, false);
+    while (zset_iter_next(&w))
         cmd_zset_reply_element(x, w.name, w.score, has_scores);
     zset_free(z);
 }

@@ -39,9 +39,9 @@ static void zpop(struct exec *x, struct key_view *kv, struct zset *z, enum zpop_
     if (count > size)
         count = size;
     zpop_reply_header(x, kv->key, (size_t)count, style);
-    struct zset_walk w;
-    zset_walk_begin(&w, z, end == ZPOP_MIN ? 0 : size - 1, end == ZPOP_MAX);
-    for (uint64_t i = 0; i < count && zset_walk_next(&w); i++) {
+    struct zset_iter w;
+    zset_iter_begin(&w, z, end == ZPOP_MIN ? 0 : size - 1, end == ZPOP_MAX);
+    for (uint64_t i = 0; i < count && zset_iter_next(&w); i++) {
         if (style == ZPOP_PAIRS || style == ZPOP_NESTED)
             resp_array(x->out, 2);
         resp_bulk(x->out, w.name);

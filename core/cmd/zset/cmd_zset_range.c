@@ -110,9 +110,9 @@ static void reply_range(struct exec *x, const struct zrange_form *form) {
     cmd_zset_reply_header(x, count, r.has_scores);
     if (count == 0)
         return;
-    struct zset_walk w;
-    zset_walk_begin(&w, &z, first, r.is_reverse);
-    for (; count > 0 && zset_walk_next(&w); count--)
+    struct zset_iter w;
+    zset_iter_begin(&w, &z, first, r.is_reverse);
+    for (; count > 0 && zset_iter_next(&w); count--)
         cmd_zset_reply_element(x, w.name, w.score, r.has_scores);
 }
 
@@ -161,12 +161,12 @@ void cmd_zrangestore(struct exec *x) {
     size_t first = 0;
     size_t count = found == CMD_ZSET_OPEN ? limited_ranks(&z, &r, &first) : 0;
     struct zset result = zset_new(&limits, count, 0);
-    struct zset_walk w;
+    struct zset_iter w;
     bool is_good = true;
     if (count > 0)
-        zset_walk_begin(&w, &z, first, r.is_reverse);
-    for (; count > 0 && is_good && zset_walk_next(&w); count--) {
-        struct zset_spot nowhere = {.is_there = false};
+        zset_iter_begin(&w, &z, first, r.is_reverse);
+    for (; count > 0 && is_good && zset_iter_next(&w); count--) {
+        struct zset_pos nowhere = {.is_there = false};
         is_good = zset_set(&result, &limits, &nowhere, w.name, w.score);
     }
     if (!is_good) {

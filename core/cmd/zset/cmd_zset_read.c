@@ -13,7 +13,7 @@ void cmd_zcard(struct exec *x) {
         resp_int(x->out, found == CMD_ZSET_OPEN ? (int64_t)zset_count(&z) : 0);
 }
 
-static void reply_score(struct exec *x, const struct zset_spot *spot) {
+static void reply_score(struct exec *x, const struct zset_pos *spot) {
     if (spot->is_there)
         resp_double(x->out, spot->score);
     else
@@ -24,10 +24,10 @@ static void reply_score(struct exec *x, const struct zset_spot *spot) {
 void cmd_zscore(struct exec *x) {
     struct key_view kv;
     struct zset z;
-    struct zset_spot spot = {.is_there = false};
+    struct zset_pos spot = {.is_there = false};
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
     if (found == CMD_ZSET_OPEN)
-        spot = zset_look(&z, x->argv[2]);
+        spot = zset_lookup(&z, x->argv[2]);
     if (found != CMD_ZSET_WRONG)
         reply_score(x, &spot);
 }
@@ -41,9 +41,9 @@ void cmd_zmscore(struct exec *x) {
         return;
     resp_array(x->out, (size_t)x->argc - 2);
     for (int i = 2; i < x->argc; i++) {
-        struct zset_spot spot = {.is_there = false};
+        struct zset_pos spot = {.is_there = false};
         if (found == CMD_ZSET_OPEN)
-            spot = zset_look(&z, x->argv[i]);
+            spot = zset_lookup(&z, x->argv[i]);
         reply_score(x, &spot);
     }
 }
@@ -115,9 +115,9 @@ void cmd_zlexcount(struct exec *x) {
 /* ---- ZRANDMEMBER ---- */
 
 static void reply_element_at(struct exec *x, const struct zset *z, size_t rank, bool has_scores) {
-    struct zset_walk w;
-    zset_walk_begin(&w, z, rank, false);
-    must(zset_walk_next(&w));
+    struct zset_iter w;
+    zset_iter_begin(&w, z, rank, false);
+    must(zset_iter_next(&w));
     cmd_zset_reply_element(x, w.name, w.score, has_scores);
 }
 
@@ -167,11 +167,11 @@ static void reply_random(struct exec *x, const struct zset *z, int64_t count, bo
             reply_element_at(x, z, rng_below(&x->engine->rng, size), has_scores);
         return;
     }
-    struct zset_walk w;
+    struct zset_iter w;
     if ((size_t)count >= size) {
         cmd_zset_reply_header(x, size, has_scores);
-        zset_walk_begin(&w, z, 0, false);
-        while (zset_walk_next(&w))
+        zset_iter_begin(&w, z, 0, false);
+        while (zset_iter_next(&w))
             cmd_zset_reply_element(x, w.name, w.score, has_scores);
         return;
     }

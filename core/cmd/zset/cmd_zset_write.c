@@ -34,7 +34,7 @@ static bool zadd_may_update(uint32_t options, double old, double score) {
 
 /* One element. False: an error was replied. */
 static bool zadd_one(struct zadd *a, struct bytes name, double score) {
-    struct zset_spot spot = zset_look(&a->z, name);
+    struct zset_pos spot = zset_lookup(&a->z, name);
     a->is_refused = spot.is_there ? (a->options & OPT_NX) != 0 : (a->options & OPT_XX) != 0;
     a->score = spot.score;
     if (a->is_refused)
@@ -82,7 +82,7 @@ static void zadd_all(struct zadd *a, const double *scores, int at, size_t count)
     if (is_new)
         a->z = zset_new(&a->limits, count, x->argv[at + 1].len);
     else
-        zset_prepare(&a->z, &a->limits, count);
+        zset_reserve(&a->z, &a->limits, count);
     size_t done = 0;
     while (done < count && zadd_one(a, x->argv[at + 1 + 2 * (int)done], scores[done]))
         done++;
@@ -169,10 +169,10 @@ void cmd_zrem(struct exec *x) {
     if (found == CMD_ZSET_WRONG)
         return;
     for (int i = 2; found == CMD_ZSET_OPEN && i < x->argc && zset_count(&z) > 0; i++) {
-        struct zset_spot spot = zset_look(&z, x->argv[i]);
+        struct zset_pos spot = zset_lookup(&z, x->argv[i]);
         if (!spot.is_there)
             continue;
-        zset_take(&z, &spot);
+        zset_remove(&z, &spot);
         removed++;
     }
     if (removed > 0) {

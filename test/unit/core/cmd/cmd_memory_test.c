@@ -7,7 +7,7 @@
  * Everything else is needed: the process ends at once with a message, and never goes on with half a change. The
  * second table has the structures; a child process for each allocation finds none there. */
 #include "core/cmd/cmd.h"
-#include "core/ds/chains.h"
+#include "core/ds/hashtable.h"
 #include "core/ds/hll.h"
 #include "core/ds/intset.h"
 #include "core/value/list.h"
@@ -156,7 +156,7 @@ Test(cmd_memory, a_refused_command_changes_nothing) {
 static uint64_t ending;
 
 /* What comes before this line of a row is there already; what comes behind it is tried with too little memory. */
-#define WITHOUT_MEMORY() mem_end_nth(ending)
+#define WITHOUT_MEMORY() mem_abort_nth(ending)
 
 static struct bytes numbered(char text[24], int i) {
     return bytes_of(text, (size_t)snprintf(text, 24, "member:%04d", i));
@@ -207,17 +207,17 @@ static void end_ordset(void) {
     ordset_clear(&set);
 }
 
-static void end_chains(void) {
-    static struct chain_node nodes[70];
-    struct chains chains;
-    chains_init(&chains);
+static void end_hashtable(void) {
+    static struct hashtable_node nodes[70];
+    struct hashtable chains;
+    hashtable_init(&chains);
     WITHOUT_MEMORY();
     for (size_t i = 0; i < COUNT_OF(nodes); i++) {
         nodes[i].hash = i * UINT64_C(0x9e3779b97f4a7c15);
-        chains_add(&chains, &nodes[i]);
+        hashtable_add(&chains, &nodes[i]);
     }
-    chains_check(&chains);
-    chains_deinit(&chains);
+    hashtable_check(&chains);
+    hashtable_deinit(&chains);
 }
 
 static void end_packed_table(void) {
@@ -240,24 +240,24 @@ static void end_packed_table(void) {
     packed_table_free(t);
 }
 
-static void end_ranking(void) {
-    static char longer[RANKED_TRY_BYTES * 2];
-    struct ranking *r = ranking_new(5);
+static void end_zset_index(void) {
+    static char longer[ZSET_MEMBER_TRY_BYTES * 2];
+    struct zset_index *r = zset_index_new(5);
     char text[24];
     memset(longer, 'x', sizeof longer);
-    must(ranking_add(r, bytes_of(longer, sizeof longer), 0));
+    must(zset_index_add(r, bytes_of(longer, sizeof longer), 0));
     for (int i = 1; i < RANK_LEAF_MAX - 2; i++)
-        must(ranking_add(r, numbered(text, i), i));
+        must(zset_index_add(r, numbered(text, i), i));
     WITHOUT_MEMORY();
     for (int i = RANK_LEAF_MAX - 2; i < RANK_LEAF_MAX + 5; i++)
-        must(ranking_add(r, numbered(text, i), i));
-    ranking_rescore(r, ranking_find(r, numbered(text, 3)), 1000);
-    ranking_remove_range(r, 3, RANK_LEAF_MAX - 8);
-    struct ranking *copy = ranking_dup(r);
-    ranking_check(r);
-    ranking_check(copy);
-    ranking_free(copy);
-    ranking_free(r);
+        must(zset_index_add(r, numbered(text, i), i));
+    zset_index_rescore(r, zset_index_find(r, numbered(text, 3)), 1000);
+    zset_index_remove_range(r, 3, RANK_LEAF_MAX - 8);
+    struct zset_index *copy = zset_index_dup(r);
+    zset_index_check(r);
+    zset_index_check(copy);
+    zset_index_free(copy);
+    zset_index_free(r);
 }
 
 static void end_qlist(void) {
@@ -366,14 +366,14 @@ static void end_hash(void) {
 
 static void end_zset(void) {
     struct zset_limits limits = {.entries_max = 3, .value_max = 1000, .seed = 5};
-    static char longer[RANKED_TRY_BYTES * 2];
+    static char longer[ZSET_MEMBER_TRY_BYTES * 2];
     char text[24];
     memset(longer, 'x', sizeof longer);
     WITHOUT_MEMORY();
     struct zset z = zset_new(&limits, 1, 5);
     for (int i = 0; i < 6; i++) {
         struct bytes name = i == 0 ? bytes_of(longer, sizeof longer) : numbered(text, i);
-        struct zset_spot spot = zset_look(&z, name);
+        struct zset_pos spot = zset_lookup(&z, name);
         must(zset_set(&z, &limits, &spot, name, i));
     }
     zset_check(&z);
@@ -389,7 +389,7 @@ static void end_stream(void) {
              STREAM_APPENDED);
     struct stream_group *g = stream_add_group(s, BYTES_LIT("g"), STREAM_ID_MIN, 0);
     struct stream_consumer *c = stream_add_consumer(s, g, BYTES_LIT("c"), 1);
-    stream_pend(g, (struct stream_id){1, 0}, c, 5, 1);
+    stream_set_pending(g, (struct stream_id){1, 0}, c, 5, 1);
     (void)stream_by_time(g);
     stream_idmp_put(s, BYTES_LIT("p"), BYTES_LIT("i"), (struct stream_id){5, 0}, 1);
     struct stream *copy = stream_value_ops.dup(s, STREAM_ENCODING);
@@ -406,9 +406,9 @@ static const struct {
     {"listpack", end_listpack},
     {"intset", end_intset},
     {"ordset", end_ordset},
-    {"chains", end_chains},
+    {"chains", end_hashtable},
     {"packed_table", end_packed_table},
-    {"ranking", end_ranking},
+    {"ranking", end_zset_index},
     {"qlist", end_qlist},
     {"hll", end_hll},
     {"keyspace", end_keyspace},

@@ -8,7 +8,7 @@
 
 Test(geohash, known_places_have_the_numbers_of_redis) {
     static const struct {
-        struct geohash_place place;
+        struct geohash_point place;
         uint64_t hash;
         const char *text;
     } cases[] = {
@@ -25,24 +25,24 @@ Test(geohash, known_places_have_the_numbers_of_redis) {
     }
 }
 
-static struct geohash_place any_place(struct rng *rng) {
-    return (struct geohash_place){rng_unit(rng) * 360 - 180, (rng_unit(rng) * 2 - 1) * GEOHASH_LAT_MAX};
+static struct geohash_point any_place(struct rng *rng) {
+    return (struct geohash_point){rng_unit(rng) * 360 - 180, (rng_unit(rng) * 2 - 1) * GEOHASH_LAT_MAX};
 }
 
 Test(geohash, decoding_comes_within_a_metre) {
     struct rng rng;
     rng_init(&rng, 1);
     for (int i = 0; i < 100000; i++) {
-        struct geohash_place place = any_place(&rng);
-        struct geohash_place back = geohash_decode(geohash_encode(place));
+        struct geohash_point place = any_place(&rng);
+        struct geohash_point back = geohash_decode(geohash_encode(place));
         cr_assert_lt(geohash_distance(place, back), 1.0);
         cr_assert_eq(geohash_encode(back), geohash_encode(place));
     }
 }
 
 Test(geohash, distances_are_those_of_redis) {
-    struct geohash_place palermo = geohash_decode(3479099956230698);
-    struct geohash_place catania = geohash_decode(3479447370796909);
+    struct geohash_point palermo = geohash_decode(3479099956230698);
+    struct geohash_point catania = geohash_decode(3479447370796909);
     cr_assert_float_eq(geohash_distance(palermo, catania), 166274.1516, 0.0001);
     cr_assert_eq(geohash_distance(palermo, palermo), 0);
 }
@@ -59,7 +59,7 @@ Test(geohash, a_cover_holds_every_place_of_the_shape) {
     struct rng rng;
     rng_init(&rng, 2);
     for (int i = 0; i < 20000; i++) {
-        struct geohash_place centre = {rng_unit(&rng) * 200 - 100, rng_unit(&rng) * 100 - 50};
+        struct geohash_point centre = {rng_unit(&rng) * 200 - 100, rng_unit(&rng) * 100 - 50};
         double reach = pow(10, rng_unit(&rng) * 5.5); /* metres, up to some 300 km */
         struct geohash_shape shape = {.centre = centre,
                                       .is_box = i % 2 == 0,
@@ -71,7 +71,7 @@ Test(geohash, a_cover_holds_every_place_of_the_shape) {
         geohash_check(&shape, ranges, count);
         for (int j = 0; j < 50; j++) {
             double degrees = reach / 111000 * 1.5;
-            struct geohash_place place = {centre.lon + (rng_unit(&rng) * 2 - 1) * degrees /
+            struct geohash_point place = {centre.lon + (rng_unit(&rng) * 2 - 1) * degrees /
                                                            cos(centre.lat * M_PI / 180),
                                           centre.lat + (rng_unit(&rng) * 2 - 1) * degrees};
             double distance;

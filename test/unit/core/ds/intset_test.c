@@ -118,5 +118,5 @@ Test(intset, what_is_not_sound_is_refused) {
         {{2, 0, 0, 0, 0, 0, 0}, 7, false},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++)
-        cr_assert_eq(intset_is_sound(rows[i].bytes, rows[i].size), rows[i].is_sound, "row %zu", i);
+        cr_assert_eq(intset_is_valid(rows[i].bytes, rows[i].size), rows[i].is_sound, "row %zu", i);
 }

@@ -169,7 +169,7 @@ Test(listpack, a_number_that_a_stranger_wrote_too_wide_or_as_text_is_found) {
     /* 7 as 64-bit integer, then "7" as a string. */
     static const unsigned char raw[] = {20, 0, 0, 0, 2, 0, 0xf4, 7,   0, 0,
                                         0,  0, 0, 0, 0, 9, 0x81, '7', 2, 0xff};
-    cr_assert(listpack_is_sound(raw, sizeof raw));
+    cr_assert(listpack_is_valid(raw, sizeof raw));
     cr_assert(listpack_equals(listpack_at(raw, 0), BYTES_LIT("7")));
     cr_assert(listpack_equals(listpack_at(raw, 1), BYTES_LIT("7")));
 }
@@ -233,7 +233,7 @@ Test(listpack, any_damage_to_a_byte_is_refused_or_leaves_a_sound_listpack) {
         memcpy(copy, lp, len);
         for (uint64_t n = 1 + rng_below(&rng, 3); n > 0 && len > 0; n--)
             copy[rng_below(&rng, len)] = (unsigned char)rng_next(&rng);
-        if (!listpack_is_sound(copy, len)) {
+        if (!listpack_is_valid(copy, len)) {
             refused++;
         } else {
             size_t forward = 0, backward = 0;

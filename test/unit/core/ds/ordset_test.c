@@ -93,7 +93,7 @@ static void same(const struct thing *thing, const struct model *m, size_t at) {
 
 /* Looks for `id` in all ways and walks a little from there. */
 static void model_look(const struct model *m, struct ordset_id id) {
-    struct ordset_place place;
+    struct ordset_iter place;
     size_t at = model_rank(m, id);
     same(ordset_seek_ge(&m->set, &id, &place), m, at);
     for (size_t i = at + 1; place.is_valid && i < at + 70; i++)
@@ -107,7 +107,7 @@ static void model_look(const struct model *m, struct ordset_id id) {
 static void model_check(const struct model *m) {
     cr_assert_eq(ordset_check(&m->set), m->bytes);
     cr_assert_eq(m->set.count, m->count);
-    struct ordset_place place;
+    struct ordset_iter place;
     same(ordset_first(&m->set), m, 0);
     same(ordset_last(&m->set), m, m->count - 1);
     struct thing *thing = ordset_seek_first(&m->set, &place);

@@ -91,7 +91,7 @@ Test(qlist, inner_nodes_are_compressed_and_come_back) {
         assert_at(q, i, (int64_t)i);
     size_t compressed = 0;
     for (size_t i = 0; i < qlist_nodes(q); i++)
-        compressed += qlist_piece(q, i).lzf_of != 0;
+        compressed += qlist_raw_node(q, i).lzf_of != 0;
     cr_assert_eq(compressed, qlist_nodes(q) - 4);
     while (qlist_count(q) > 1000)
         qlist_pop(q, QLIST_HEAD);

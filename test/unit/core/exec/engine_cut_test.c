@@ -40,14 +40,14 @@ static void on_save(void *ctx, int db, struct entry *e) {
     tell(ctx, db, e);
 }
 
-static enum keyspace_cut_answer on_visit(void *ctx, int db, struct entry *e) {
+static enum keyspace_snapshot_action on_visit(void *ctx, int db, struct entry *e) {
     struct model *m = ctx;
     if (rng_below(&m->rng, 100) == 0) {
         m->put_off = e;
-        return KEYSPACE_CUT_LATER;
+        return KEYSPACE_SNAPSHOT_LATER;
     }
     tell(m, db, e);
-    return KEYSPACE_CUT_SAVED;
+    return KEYSPACE_SNAPSHOT_SAVED;
 }
 
 static void forget(int64_t *keys) {

@@ -39,12 +39,12 @@ Test(bucket_pool, moves_the_last_block_into_each_hole) {
             o->buckets = bucket_pool_take(&pool, o->bucket_count, at, &o->block);
             for (uint32_t b = 0; b < o->bucket_count; b++) {
                 cr_assert_eq(o->buckets[b].control, 0);
-                bucket_set_reach(&o->buckets[b], (unsigned)(at + b) % 15);
+                bucket_set_probe_len(&o->buckets[b], (unsigned)(at + b) % 15);
             }
         }
         o = &owners[rng_below(&rng, OWNERS)];
         for (uint32_t b = 0; o->buckets && b < o->bucket_count; b++)
-            cr_assert_eq(bucket_reach(&o->buckets[b]), (unsigned)(o - owners + b) % 15);
+            cr_assert_eq(bucket_probe_len(&o->buckets[b]), (unsigned)(o - owners + b) % 15);
         if (o->buckets && o->bucket_count >= BUCKET_POOL_BLOCK_MIN) {
             cr_assert_eq(bucket_pool_at(&pool, o->bucket_count, o->block), o->buckets);
             cr_assert_eq(bucket_pool_owner(&pool, o->bucket_count, o->block), (uint64_t)(o - owners));

@@ -72,7 +72,7 @@ Test(evict, the_lfu_counter_rises_logarithmically_and_decays) {
     struct rng rng;
     rng_init(&rng, 1);
     struct evict_rules rules = rules_of(EVICT_ALLKEYS_LFU, 6000000);
-    entry_set_lru(e, evict_fresh(&rules));
+    entry_set_lru(e, evict_initial_lru(&rules));
     cr_assert_eq(evict_frequency(e, &rules), EVICT_LFU_START);
     uint8_t at[4];
     size_t hits = 0;

@@ -136,17 +136,17 @@ struct parts_witness {
     int64_t now_ms;
 };
 
-static bool expire_parts(void *ctx, struct entry *e, uint64_t hash) {
+static bool expire_fields(void *ctx, struct entry *e, uint64_t hash) {
     struct parts_witness *w = ctx;
     (void)hash;
-    cr_assert(hash_remove_due(e, w->now_ms, 10, (struct hash_visitor){forget, &w->removed}));
+    cr_assert(hash_remove_expired(e, w->now_ms, 10, (struct hash_visitor){forget, &w->removed}));
     return hash_count(e) == 0;
 }
 
 Test(expire, parts_of_entries_expire_and_the_empty_entry_goes) {
     struct keyspace *ks = filled(2000, 1000000, 10);
     struct parts_witness w = {0, 999};
-    struct expire_job job = {.expire_parts = expire_parts, .ctx = &w};
+    struct expire_job job = {.expire_fields = expire_fields, .ctx = &w};
     for (size_t id = 0; id < 300; id++)
         put_hash(ks, id, 1000 + (int64_t)id, id % 3 ? ENTRY_NO_EXPIRE : 500000);
     cr_assert_eq(keyspace_subexpiring_count(ks), 300);

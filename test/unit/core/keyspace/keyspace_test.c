@@ -389,8 +389,8 @@ Test(keyspace, guesses_where_a_key_is) {
         char text[KEY_TEXT_MAX];
         struct bytes key = key_of(text, id);
         uint64_t hash = keyspace_hash(ks, key);
-        keyspace_foresee(ks, &(struct keyspace_plan){.count = 1, .hashes = {hash}});
-        wrong += keyspace_foreseen(ks, 0) != keyspace_find(ks, key, hash);
+        keyspace_prefetch_batch(ks, &(struct keyspace_plan){.count = 1, .hashes = {hash}});
+        wrong += keyspace_prefetched_entry(ks, 0) != keyspace_find(ks, key, hash);
     }
     cr_assert_lt(wrong, KEYS / 50, "%zu", wrong);
     keyspace_free(ks);
@@ -431,7 +431,7 @@ Test(keyspace, a_table_that_knows_what_comes_takes_it_as_any_other) {
     for (size_t i = 0; i < COUNT_OF(expected); i++)
         for (size_t real = expected[i] / 4; real <= expected[i] * 4; real += 1 + expected[i]) {
             struct keyspace *ks = keyspace_new(&(struct keyspace_options){.hash_seed = 3});
-            keyspace_expect(ks, expected[i]);
+            keyspace_reserve(ks, expected[i]);
             keyspace_check(ks);
             for (size_t id = 0; id < real; id++) {
                 char text[KEY_TEXT_MAX];

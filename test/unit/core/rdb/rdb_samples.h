@@ -58,8 +58,8 @@ static inline void sample_stream_group(struct rng *rng, struct stream *s, int nu
     for (size_t i = 0; i < count; i++) {
         struct stream_consumer *c = consumers[rng_below(rng, 8) == 0 ? 0 : 1 + rng_below(rng, 2)];
         struct stream_id id = {rng_below(rng, 300), rng_below(rng, 3)};
-        stream_pend(g, id, c, c == NULL ? STREAM_RELEASED_MS : (int64_t)rng_below(rng, 5000),
-                    (int64_t)rng_below(rng, 9));
+        stream_set_pending(g, id, c, c == NULL ? STREAM_RELEASED_MS : (int64_t)rng_below(rng, 5000),
+                           (int64_t)rng_below(rng, 9));
     }
 }
 
@@ -111,7 +111,7 @@ static inline struct entry *sample_zset(struct rng *rng) {
     for (size_t i = 0; i < count; i++) {
         struct sample_text name;
         double score = (double)(int64_t)rng_below(rng, 100) / (double)(1 + rng_below(rng, 10));
-        struct zset_spot spot = zset_look(&zset, sample_text(rng, &name));
+        struct zset_pos spot = zset_lookup(&zset, sample_text(rng, &name));
         cr_assert(zset_set(&zset, &sample_rules.zset, &spot, name.bytes, score));
     }
     return zset_entry(SAMPLE_KEY, &zset);

@@ -125,7 +125,7 @@ Test(entry, adopts_a_block_without_copying) {
     struct entry *e = entry_new_big(BYTES_LIT("k"), block, 5000, ENTRY_NO_EXPIRE);
     char scratch[NUM_INT_TEXT_MAX];
     cr_assert_eq(str_view(e, scratch).ptr, block);
-    cr_assert_eq(entry_pieces(e), 2);
+    cr_assert_eq(entry_free_effort(e), 2);
     cr_assert_geq(entry_bytes(e), 5000);
     entry_free(e);
 }

@@ -91,12 +91,12 @@ static int64_t twin_due_ms(const struct twin *twin) {
 
 static void expect_same(const struct entry *e, struct twin *twin, struct rng *rng) {
     struct hash_item item;
-    struct hash_walk walk = hash_walk_begin(e);
+    struct hash_iter walk = hash_iter_begin(e);
     uint64_t cursor = 0;
     hash_check(e);
     entry_check(e);
     cr_assert_eq(hash_count(e), twin->count);
-    while (hash_walk_next(&walk, &item))
+    while (hash_iter_next(&walk, &item))
         note_item(twin, &item);
     expect_seen(twin, true);
     do
@@ -107,12 +107,12 @@ static void expect_same(const struct entry *e, struct twin *twin, struct rng *rn
         cr_assert(hash_find(e, field_of(&twin->rows[i]), &item));
         expect_item(&twin->rows[i], &item);
     }
-    int64_t due_ms = entry_parts_due_ms(e);
+    int64_t due_ms = entry_field_expire_ms(e);
     int64_t wanted_ms = twin_due_ms(twin);
     cr_assert_eq(due_ms == HASH_NO_EXPIRE, wanted_ms == HASH_NO_EXPIRE);
     cr_assert_leq(due_ms, wanted_ms);
     if (twin->count > 0) {
-        hash_draw_distinct(e, twin->count, rng, (struct hash_visitor){note_item, twin});
+        hash_sample_distinct(e, twin->count, rng, (struct hash_visitor){note_item, twin});
         expect_seen(twin, true);
     }
 }
@@ -172,7 +172,7 @@ static struct entry *model_step(struct entry *e, struct twin *twin, struct rng *
     case 3: {
         *now_ms += 3;
         struct due_note note = {twin, *now_ms};
-        while (!hash_remove_due(e, *now_ms, 2, (struct hash_visitor){note_due, &note}))
+        while (!hash_remove_expired(e, *now_ms, 2, (struct hash_visitor){note_due, &note}))
             ;
         int64_t due_ms = twin_due_ms(twin);
         cr_assert(due_ms == HASH_NO_EXPIRE || due_ms > *now_ms);
@@ -212,7 +212,7 @@ static void model_run(uint64_t seed, size_t fields_max, bool has_times) {
     for (int i = 0; i < 600; i++) {
         e = model_step(e, &twin, &rng, &limits, &now_ms, has_times);
         expect_same(e, &twin, &rng);
-        cr_assert(has_times || !hash_is_timed(e));
+        cr_assert(has_times || !hash_has_ttls(e));
     }
     entry_free(e);
 }
@@ -240,12 +240,12 @@ Test(hash, a_listpack_of_rows_with_times_is_in_the_order_of_redis) {
         cr_assert_eq(hash_put(e, &limits, bytes_cstr(puts[i].field), BYTES_LIT("v"), puts[i].expire_ms),
                      HASH_ADDED);
     char order[COUNT_OF(puts) + 1] = "";
-    struct hash_walk walk = hash_walk_begin(e);
+    struct hash_iter walk = hash_iter_begin(e);
     struct hash_item item;
-    for (size_t i = 0; hash_walk_next(&walk, &item); i++)
+    for (size_t i = 0; hash_iter_next(&walk, &item); i++)
         order[i] = item.field.ptr[0];
     cr_assert_str_eq(order, "fcebad");
-    cr_assert_eq(entry_parts_due_ms(e), 10);
+    cr_assert_eq(entry_field_expire_ms(e), 10);
     cr_assert_not_null(hash_listpack(e));
     cr_assert_eq(listpack_count(hash_listpack(e)), 3 * COUNT_OF(puts));
     entry_free(e);
@@ -278,9 +278,9 @@ static void expect_fair(size_t fields_max, size_t wanted, bool is_distinct) {
     for (int i = 0; i < ROUNDS; i++) {
         struct hash_visitor visitor = {note_drawn, &drawn};
         if (is_distinct)
-            hash_draw_distinct(e, wanted, &rng, visitor);
+            hash_sample_distinct(e, wanted, &rng, visitor);
         else
-            hash_draw(e, wanted, &rng, visitor);
+            hash_sample(e, wanted, &rng, visitor);
     }
     double p = (double)wanted / FIELDS;
     double mean = ROUNDS * p;
@@ -334,7 +334,7 @@ Test(hash, a_large_hash_is_freed_in_steps) {
         struct bytes field = bytes_of(text, (size_t)snprintf(text, sizeof text, "field:%d", i));
         cr_assert_eq(hash_put(e, &limits, field, field, HASH_NO_EXPIRE), HASH_ADDED);
     }
-    size_t pieces = entry_pieces(e);
+    size_t pieces = entry_free_effort(e);
     size_t steps = 1;
     cr_assert_gt(pieces, 500);
     while (!entry_free_step(e, 50))

@@ -68,7 +68,7 @@ Test(list, settling_uses_the_whole_limit) {
     list_pop(&l, LIST_TAIL);
     list_shrink(&l, &usual);
     cr_assert_eq(l.encoding, LIST_QUICKLIST);
-    list_settle(&l, &usual);
+    list_compact(&l, &usual);
     cr_assert_eq(l.encoding, LIST_LISTPACK);
     list_free(&l);
 }
@@ -78,12 +78,12 @@ Test(list, a_long_element_makes_the_large_form_and_is_a_piece_of_its_own) {
     struct list l = list_of_length(&usual, 3);
     push(&l, &usual, bytes_of(big, sizeof big));
     cr_assert_eq(l.encoding, LIST_QUICKLIST);
-    cr_assert_eq(list_pieces(&l), 2);
-    cr_assert_not(list_piece(&l, 0).is_plain);
-    cr_assert(
-        listpack_is_sound((const unsigned char *)list_piece(&l, 0).data.ptr, list_piece(&l, 0).data.len));
-    cr_assert(list_piece(&l, 1).is_plain);
-    cr_assert_eq(list_piece(&l, 1).data.len, sizeof big);
+    cr_assert_eq(list_node_count(&l), 2);
+    cr_assert_not(list_raw_node(&l, 0).is_plain);
+    cr_assert(listpack_is_valid((const unsigned char *)list_raw_node(&l, 0).data.ptr,
+                                list_raw_node(&l, 0).data.len));
+    cr_assert(list_raw_node(&l, 1).is_plain);
+    cr_assert_eq(list_raw_node(&l, 1).data.len, sizeof big);
     list_check(&l);
     list_free(&l);
 }
@@ -96,7 +96,7 @@ Test(list, loading_joins_listpacks_of_any_length) {
         cr_assert_eq(part.encoding, LIST_LISTPACK);
         list_append_listpack(&l, &rules, part.object);
     }
-    list_settle(&l, &rules);
+    list_compact(&l, &rules);
     list_check(&l);
     cr_assert_eq(list_count(&l), 30);
     list_free(&l);

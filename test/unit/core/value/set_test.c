@@ -103,7 +103,7 @@ static void run_model(struct rng *rng, const struct set_rules *rules, bool has_t
             }
         }
         if (rng_below(rng, 100) == 0)
-            set_settle(&set, rules);
+            set_compact(&set, rules);
         seen_encodings[set.encoding] = true;
         expect_same(set, twin, rng);
         if (round % 100 == 0) {
@@ -151,10 +151,10 @@ Test(set, encodings_change_at_the_thresholds) {
     cr_assert_eq(set.encoding, SET_INTSET);
     must(add_text(&set, "10", &rules) == SET_ADDED);
     cr_assert_eq(set.encoding, SET_TABLE);
-    set_settle(&set, &rules);
+    set_compact(&set, &rules);
     cr_assert_eq(set.encoding, SET_TABLE);
     must(set_remove(&set, &first));
-    set_settle(&set, &rules);
+    set_compact(&set, &rules);
     cr_assert_eq(set.encoding, SET_INTSET);
     must(add_text(&set, "a", &rules) == SET_ADDED);
     cr_assert_eq(set.encoding, SET_LISTPACK);
@@ -162,7 +162,7 @@ Test(set, encodings_change_at_the_thresholds) {
     cr_assert_eq(set.encoding, SET_TABLE);
     set_free(set);
     cr_assert_eq((set = set_new(&word, 20, &rules)).encoding, SET_LISTPACK);
-    set_expect(&set, 21, &rules);
+    set_reserve(&set, 21, &rules);
     cr_assert_eq(set.encoding, SET_TABLE);
     set_free(set);
     cr_assert_eq((set = set_new(&first, 11, &rules)).encoding, SET_LISTPACK);

@@ -47,7 +47,8 @@ static void twin_pend(struct twin *t, size_t i) {
     bool is_released = owner == RELEASED;
     struct twin_message m = {owner, is_released ? STREAM_RELEASED_MS : (int64_t)rng_below(&t->rng, 20),
                              (int64_t)rng_below(&t->rng, 9), ++t->order};
-    stream_pend(t->group, id_of(i), is_released ? NULL : consumer_of(t, owner), m.delivery_ms, m.deliveries);
+    stream_set_pending(t->group, id_of(i), is_released ? NULL : consumer_of(t, owner), m.delivery_ms,
+                       m.deliveries);
     t->messages[i] = m;
 }
 
@@ -72,10 +73,10 @@ static bool is_before(const struct twin_message *a, const struct twin_message *b
 
 /* The list by time names every message, in the order of times and, among equal ones, of changes. */
 static void check_by_time(struct twin *t) {
-    struct ordset_place place;
+    struct ordset_iter place;
     const struct twin_message *before = NULL;
     size_t count = 0;
-    for (struct stream_due *due = ordset_seek_first(stream_by_time(t->group), &place); due != NULL;
+    for (struct stream_delivery *due = ordset_seek_first(stream_by_time(t->group), &place); due != NULL;
          due = ordset_next(&place)) {
         size_t i = 0;
         while (stream_id_compare(id_of(i), due->id) != 0)
@@ -164,18 +165,18 @@ Test(stream_group, keeps_the_order_of_delivery_times_from_the_beginning) {
 Test(stream_group, an_entry_is_needed_until_every_group_has_acknowledged_it) {
     struct stream *s = stream_new();
     struct stream_id id = {5, 0};
-    cr_assert_not(stream_is_needed(s, id));
+    cr_assert_not(stream_is_referenced(s, id));
     struct stream_group *g = stream_add_group(s, BYTES_LIT("g"), STREAM_ID_MIN, 0);
     struct stream_group *h = stream_add_group(s, BYTES_LIT("h"), id, 0);
-    cr_assert(stream_is_needed(s, id));
+    cr_assert(stream_is_referenced(s, id));
     g->last_id = id;
-    cr_assert_not(stream_is_needed(s, id));
-    stream_pend(g, id, stream_add_consumer(s, g, BYTES_LIT("c"), 1), 1, 1);
-    stream_pend(h, id, NULL, STREAM_RELEASED_MS, 1);
+    cr_assert_not(stream_is_referenced(s, id));
+    stream_set_pending(g, id, stream_add_consumer(s, g, BYTES_LIT("c"), 1), 1, 1);
+    stream_set_pending(h, id, NULL, STREAM_RELEASED_MS, 1);
     stream_ack(g, id);
-    cr_assert(stream_is_needed(s, id));
-    stream_forget(s, id);
-    cr_assert_not(stream_is_needed(s, id));
+    cr_assert(stream_is_referenced(s, id));
+    stream_ack_all_groups(s, id);
+    cr_assert_not(stream_is_referenced(s, id));
     stream_check(s);
     stream_free(s);
 }

@@ -207,7 +207,7 @@ Test(stream, is_freed_in_steps) {
     struct stream_group *g = stream_add_group(s, BYTES_LIT("g"), STREAM_ID_MIN, 0);
     struct stream_consumer *c = stream_add_consumer(s, g, BYTES_LIT("c"), 1);
     for (uint64_t i = 1; i <= 1000; i++)
-        stream_pend(g, (struct stream_id){i, 0}, c, 5, 1);
+        stream_set_pending(g, (struct stream_id){i, 0}, c, 5, 1);
     stream_check(s);
     int steps = 1;
     while (!stream_value_ops.free_step(s, STREAM_ENCODING, 7))
@@ -239,7 +239,7 @@ Test(stream, refuses_an_entry_there_is_no_memory_for) {
 static bool is_sound(const unsigned char *lp) {
     uint64_t live;
     struct stream_id last;
-    return stream_node_is_sound(lp, listpack_bytes(lp), (struct stream_id){1, 0}, &live, &last);
+    return stream_node_is_valid(lp, listpack_bytes(lp), (struct stream_id){1, 0}, &live, &last);
 }
 
 Test(stream, takes_only_sound_nodes_from_strangers) {
@@ -278,10 +278,10 @@ Test(stream, counts_entries_up_to_an_id_only_where_nothing_was_deleted) {
     cr_assert_eq(stream_count_until(s, (struct stream_id){5, 0}), -1);
     cr_assert_eq(stream_count_until(s, (struct stream_id){10, 0}), 10);
     cr_assert_eq(stream_count_until(s, (struct stream_id){11, 0}), -1);
-    cr_assert_not(stream_has_holes_from(s, STREAM_ID_MIN));
+    cr_assert_not(stream_has_tombstones_from(s, STREAM_ID_MIN));
     cr_assert(stream_delete(s, (struct stream_id){3, 0}));
-    cr_assert(stream_has_holes_from(s, (struct stream_id){3, 0}));
-    cr_assert_not(stream_has_holes_from(s, (struct stream_id){4, 0}));
+    cr_assert(stream_has_tombstones_from(s, (struct stream_id){3, 0}));
+    cr_assert_not(stream_has_tombstones_from(s, (struct stream_id){4, 0}));
     cr_assert_eq(stream_count_until(s, (struct stream_id){1, 0}), -1);
     cr_assert_eq(stream_count_until(s, (struct stream_id){10, 0}), 10);
     stream_free(s);

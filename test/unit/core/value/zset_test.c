@@ -13,7 +13,7 @@ static const struct zset_limits small = {.entries_max = 128, .value_max = 64, .s
 static const struct zset_limits tiny = {.entries_max = 8, .value_max = 12, .seed = 5};
 
 static void put(struct zset *z, const struct zset_limits *limits, const char *name, double score) {
-    struct zset_spot spot = zset_look(z, bytes_cstr(name));
+    struct zset_pos spot = zset_lookup(z, bytes_cstr(name));
     cr_assert(zset_set(z, limits, &spot, bytes_cstr(name), score));
 }
 
@@ -50,7 +50,7 @@ static void compare(const struct zset *z, const struct twin *t) {
     for (unsigned n = 0; n < NAMES; n++) {
         char name[16];
         name_of(n, name);
-        struct zset_spot spot = zset_look(z, bytes_cstr(name));
+        struct zset_pos spot = zset_lookup(z, bytes_cstr(name));
         cr_assert_eq(spot.is_there, t->is_there[n]);
         size_t rank;
         double score;
@@ -59,17 +59,17 @@ static void compare(const struct zset *z, const struct twin *t) {
             continue;
         cr_assert(spot.score == t->score[n] && score == t->score[n]);
         cr_assert_eq(rank, twin_rank(t, n));
-        struct zset_walk w;
+        struct zset_iter w;
         for (int back = 0; back <= 1; back++) {
-            zset_walk_begin(&w, z, rank, back);
-            cr_assert(zset_walk_next(&w));
+            zset_iter_begin(&w, z, rank, back);
+            cr_assert(zset_iter_next(&w));
             cr_assert(bytes_equal(w.name, bytes_cstr(name)));
         }
     }
     size_t seen = 0;
-    struct zset_walk w;
-    zset_walk_begin(&w, z, t->count - 1, true);
-    while (zset_walk_next(&w))
+    struct zset_iter w;
+    zset_iter_begin(&w, z, t->count - 1, true);
+    while (zset_iter_next(&w))
         seen++;
     cr_assert_eq(seen, t->count);
 }
@@ -80,12 +80,12 @@ static void step(struct zset *z, const struct zset_limits *limits, struct twin *
     unsigned n = (unsigned)rng_below(rng, NAMES);
     char name[16];
     name_of(n, name);
-    struct zset_spot spot = zset_look(z, bytes_cstr(name));
+    struct zset_pos spot = zset_lookup(z, bytes_cstr(name));
     switch (rng_below(rng, 8)) {
     case 0:
         if (!spot.is_there)
             return;
-        zset_take(z, &spot);
+        zset_remove(z, &spot);
         t->is_there[n] = false;
         t->count--;
         return;
@@ -151,7 +151,7 @@ Test(zset, a_listpack_becomes_a_ranking_at_the_limits) {
     put(&z, &small, "5", 77);
     cr_assert_eq(z.encoding, ZSET_LISTPACK);
     put(&z, &small, "new", 1);
-    cr_assert_eq(z.encoding, ZSET_RANKING);
+    cr_assert_eq(z.encoding, ZSET_INDEX);
     zset_check(&z);
     zset_free(&z);
     z = zset_new(&small, 1, 1);
@@ -162,12 +162,12 @@ Test(zset, a_listpack_becomes_a_ranking_at_the_limits) {
     name[64] = 'x';
     name[65] = '\0';
     put(&z, &small, name, 1);
-    cr_assert_eq(z.encoding, ZSET_RANKING);
+    cr_assert_eq(z.encoding, ZSET_INDEX);
     zset_compact(&z, &small);
-    cr_assert_eq(z.encoding, ZSET_RANKING);
+    cr_assert_eq(z.encoding, ZSET_INDEX);
     zset_free(&z);
     z = zset_new(&small, 129, 1);
-    cr_assert_eq(z.encoding, ZSET_RANKING);
+    cr_assert_eq(z.encoding, ZSET_INDEX);
     zset_free(&z);
 }
 
@@ -216,12 +216,12 @@ Test(zset, a_long_name_may_be_refused) {
     struct zset z = zset_new(&small, 1, 1);
     static char name[5000];
     memset(name, 'x', sizeof name - 1);
-    struct zset_spot spot = zset_look(&z, bytes_cstr(name));
+    struct zset_pos spot = zset_lookup(&z, bytes_cstr(name));
     mem_fail_nth(1);
     bool is_set = zset_set(&z, &small, &spot, bytes_cstr(name), 1);
     mem_fail_nth(0);
     cr_assert(is_set || zset_count(&z) == 0);
-    cr_assert_eq(zset_look(&z, bytes_cstr(name)).is_there, is_set);
+    cr_assert_eq(zset_lookup(&z, bytes_cstr(name)).is_there, is_set);
     zset_check(&z);
     zset_free(&z);
 }

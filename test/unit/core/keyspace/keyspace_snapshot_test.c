@@ -1,5 +1,5 @@
 /* Random changes between the steps of a walk; what was told is compared with a copy made at the cut. */
-#include "core/keyspace/keyspace_cut.h"
+#include "core/keyspace/keyspace_snapshot.h"
 
 #include "core/base/mem.h"
 #include "core/keyspace/expire.h"
@@ -17,7 +17,7 @@ struct model {
     int64_t at_cut[KEYS]; /* the same as of the cut */
     int64_t told[KEYS];
     size_t told_early;
-    struct keyspace_cut cut;
+    struct keyspace_snapshot cut;
     int64_t clock_ms;
 };
 
@@ -53,12 +53,12 @@ static void on_save(void *ctx, struct keyspace *ks, struct entry *e) {
     m->told_early++;
 }
 
-static enum keyspace_cut_answer on_visit(void *ctx, struct entry *e) {
+static enum keyspace_snapshot_action on_visit(void *ctx, struct entry *e) {
     struct model *m = ctx;
     if (rng_below(&m->rng, 200) == 0)
-        return KEYSPACE_CUT_LATER;
+        return KEYSPACE_SNAPSHOT_LATER;
     tell(m, e);
-    return rng_below(&m->rng, 50) == 0 ? KEYSPACE_CUT_PAUSE : KEYSPACE_CUT_SAVED;
+    return rng_below(&m->rng, 50) == 0 ? KEYSPACE_SNAPSHOT_PAUSE : KEYSPACE_SNAPSHOT_SAVED;
 }
 
 static void put(struct model *m, size_t id, int64_t value) {
@@ -112,24 +112,24 @@ static void change(struct model *m) {
 }
 
 static void run_cut(struct model *m, size_t changes_max) {
-    struct keyspace_cut_place place = {0};
+    struct keyspace_snapshot_cursor place = {0};
     memcpy(m->at_cut, m->now, sizeof m->now);
     for (size_t i = 0; i < KEYS; i++)
         m->told[i] = ABSENT;
-    m->cut = (struct keyspace_cut){on_save, m};
-    keyspace_cut_begin(m->ks, &m->cut);
+    m->cut = (struct keyspace_snapshot){on_save, m};
+    keyspace_snapshot_begin(m->ks, &m->cut);
     do {
         for (size_t i = rng_below(&m->rng, changes_max); i > 0; i--)
             change(m);
         keyspace_check(m->ks);
-    } while (!keyspace_cut_step(m->ks, &place, (struct keyspace_cut_visitor){on_visit, m}));
-    keyspace_cut_end(m->ks);
+    } while (!keyspace_snapshot_step(m->ks, &place, (struct keyspace_snapshot_visitor){on_visit, m}));
+    keyspace_snapshot_end(m->ks);
     keyspace_check(m->ks);
     for (size_t i = 0; i < KEYS; i++)
         cr_assert_eq(m->told[i], m->at_cut[i], "key%zu: told %ld, was %ld", i, m->told[i], m->at_cut[i]);
 }
 
-Test(keyspace_cut, tells_what_was_there_at_the_cut) {
+Test(keyspace_snapshot, tells_what_was_there_at_the_cut) {
     for (uint64_t seed = 1; seed <= 20; seed++) {
         struct model *m = mem_zalloc(sizeof *m);
         rng_init(&m->rng, seed);

@@ -1,5 +1,5 @@
 /* The index of names: a scan gives what is there all the time, exactly once, whatever happens meanwhile. */
-#include "core/ds/rank_index.h"
+#include "core/ds/zset_dict.h"
 
 #include "core/base/rng.h"
 
@@ -8,32 +8,32 @@
 
 enum { STABLE = 2000, PASSING = 20000 };
 
-static struct ranked *stable[STABLE];
-static struct ranked *passing[PASSING];
+static struct zset_member *stable[STABLE];
+static struct zset_member *passing[PASSING];
 
-static struct ranked *element(const char *kind, unsigned n) {
+static struct zset_member *element(const char *kind, unsigned n) {
     char name[32];
     snprintf(name, sizeof name, "%s%u", kind, n);
-    return ranked_new(bytes_cstr(name), n, true);
+    return zset_member_new(bytes_cstr(name), n, true);
 }
 
-static void add(struct rank_index *ix, struct ranked *e) {
-    rank_index_add(ix, e, rank_index_hash(ix, ranked_name(e)));
+static void add(struct zset_dict *ix, struct zset_member *e) {
+    zset_dict_add(ix, e, zset_dict_hash(ix, zset_member_name(e)));
 }
 
-static void take(struct rank_index *ix, struct ranked *e) {
-    rank_index_remove(ix, e, rank_index_hash(ix, ranked_name(e)));
+static void take(struct zset_dict *ix, struct zset_member *e) {
+    zset_dict_remove(ix, e, zset_dict_hash(ix, zset_member_name(e)));
     mem_free(e);
 }
 
-static void count_visit(void *ctx, struct ranked *e) {
+static void count_visit(void *ctx, struct zset_member *e) {
     unsigned *seen = ctx;
-    if (ranked_name(e).ptr[0] == 's')
+    if (zset_member_name(e).ptr[0] == 's')
         seen[(size_t)e->score]++;
 }
 
 /* Adds and removes elements that come and go. */
-static void churn(struct rank_index *ix, struct rng *rng, unsigned times, unsigned range) {
+static void churn(struct zset_dict *ix, struct rng *rng, unsigned times, unsigned range) {
     for (unsigned i = 0; i < times; i++) {
         unsigned n = (unsigned)rng_below(rng, range);
         if (passing[n] == NULL) {
@@ -46,25 +46,25 @@ static void churn(struct rank_index *ix, struct rng *rng, unsigned times, unsign
     }
 }
 
-Test(rank_index, a_scan_gives_what_stays_exactly_once) {
+Test(zset_dict, a_scan_gives_what_stays_exactly_once) {
     static const size_t counts[] = {1, 10, 100, 1000};
     for (uint64_t seed = 1; seed <= 8; seed++) {
         struct rng rng;
         rng_init(&rng, seed);
-        struct rank_index ix;
-        rank_index_init(&ix, seed);
+        struct zset_dict ix;
+        zset_dict_init(&ix, seed);
         unsigned stable_count = seed % 2 == 0 ? STABLE : 60;
         for (unsigned i = 0; i < stable_count; i++)
             add(&ix, stable[i] = element("s", i));
         unsigned seen[STABLE] = {0};
         uint64_t cursor = 0;
         do {
-            cursor = rank_index_scan(&ix, cursor, counts[seed % 4],
-                                     (struct rank_index_visitor){count_visit, seen});
+            cursor =
+                zset_dict_scan(&ix, cursor, counts[seed % 4], (struct zset_dict_visitor){count_visit, seen});
             cr_assert_lt(cursor, (uint64_t)1 << 48);
             churn(&ix, &rng, 300, rng_below(&rng, 3) == 0 ? PASSING : PASSING / 16);
         } while (cursor != 0);
-        rank_index_check(&ix);
+        zset_dict_check(&ix);
         for (unsigned i = 0; i < stable_count; i++)
             cr_assert_eq(seen[i], 1, "seed %llu: %u came %u times", (unsigned long long)seed, i, seen[i]);
         for (unsigned i = 0; i < PASSING; i++)
@@ -72,38 +72,38 @@ Test(rank_index, a_scan_gives_what_stays_exactly_once) {
                 take(&ix, passing[i]);
                 passing[i] = NULL;
             }
-        rank_index_check(&ix);
+        zset_dict_check(&ix);
         for (unsigned i = 0; i < stable_count; i++)
             take(&ix, stable[i]);
-        rank_index_check(&ix);
+        zset_dict_check(&ix);
         cr_assert_eq(ix.count, 0);
-        rank_index_deinit(&ix);
+        zset_dict_deinit(&ix);
     }
 }
 
-Test(rank_index, finds_all_and_nothing_else_while_it_grows_and_shrinks) {
-    struct rank_index ix;
-    rank_index_init(&ix, 3);
+Test(zset_dict, finds_all_and_nothing_else_while_it_grows_and_shrinks) {
+    struct zset_dict ix;
+    zset_dict_init(&ix, 3);
     for (unsigned i = 0; i < PASSING; i++) {
-        struct ranked *e = passing[i] = element("p", i);
-        struct bytes name = ranked_name(e);
-        uint64_t hash = rank_index_hash(&ix, name);
-        cr_assert_null(rank_index_find(&ix, name, hash));
-        rank_index_add(&ix, e, hash);
-        cr_assert_eq(rank_index_find(&ix, name, hash), e);
+        struct zset_member *e = passing[i] = element("p", i);
+        struct bytes name = zset_member_name(e);
+        uint64_t hash = zset_dict_hash(&ix, name);
+        cr_assert_null(zset_dict_find(&ix, name, hash));
+        zset_dict_add(&ix, e, hash);
+        cr_assert_eq(zset_dict_find(&ix, name, hash), e);
         if (i < 600 || i % 1000 == 0)
-            rank_index_check(&ix);
+            zset_dict_check(&ix);
     }
     cr_expect_leq((double)ix.bytes / PASSING, 14.0);
     for (unsigned i = 0; i < PASSING; i++) {
-        struct bytes name = ranked_name(passing[i]);
-        uint64_t hash = rank_index_hash(&ix, name);
-        cr_assert_eq(rank_index_find(&ix, name, hash), passing[i]);
-        rank_index_remove(&ix, passing[i], hash);
-        cr_assert_null(rank_index_find(&ix, name, hash));
+        struct bytes name = zset_member_name(passing[i]);
+        uint64_t hash = zset_dict_hash(&ix, name);
+        cr_assert_eq(zset_dict_find(&ix, name, hash), passing[i]);
+        zset_dict_remove(&ix, passing[i], hash);
+        cr_assert_null(zset_dict_find(&ix, name, hash));
         mem_free(passing[i]);
         if (i > PASSING - 600 || i % 1000 == 0)
-            rank_index_check(&ix);
+            zset_dict_check(&ix);
     }
-    rank_index_deinit(&ix);
+    zset_dict_deinit(&ix);
 }

@@ -1,4 +1,4 @@
-/* rank_index.c: a hash table of words in segments.
+/* zset_dict.c: a hash table of words in segments.
  *
  * The problem: from a name to its element, for ten elements or a hundred millions, with few bytes beyond the 8 of an
  * address, no pause when it grows, and a scan that survives growth.
@@ -29,7 +29,7 @@
  *
  * Why not a table that doubles: its spike of memory and its pause. Why not chains: 8 bytes more for each element.
  * Cost: some 10 bytes for each element; one or two cache lines and one element for a search. */
-#include "core/ds/rank_index.h"
+#include "core/ds/zset_dict.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -43,7 +43,7 @@ enum {
     DIRECTORY_SHARE = 16, /* directory entries freed count as this share of a segment */
 };
 
-struct rank_segment {
+struct zset_dict_segment {
     uint16_t used;
     uint16_t cap;
     uint8_t depth;
@@ -51,13 +51,13 @@ struct rank_segment {
     uint64_t words[];
 };
 
-_Static_assert(sizeof(struct rank_segment) == HEADER_BYTES, "the header is one word");
+_Static_assert(sizeof(struct zset_dict_segment) == HEADER_BYTES, "the header is one word");
 
 static const uint16_t segment_sizes[] = {64,  96,  128,  160,  192,  224,  256,  320,  384,  448,  512, 640,
                                          768, 896, 1024, 1280, 1536, 1792, 2048, 2560, 3072, 3584, 4096};
 
-static struct rank_segment *segment_new(struct rank_index *ix, unsigned size, unsigned depth) {
-    struct rank_segment *s = mem_zalloc(segment_sizes[size]);
+static struct zset_dict_segment *segment_new(struct zset_dict *ix, unsigned size, unsigned depth) {
+    struct zset_dict_segment *s = mem_zalloc(segment_sizes[size]);
     s->cap = (uint16_t)((segment_sizes[size] - HEADER_BYTES) / sizeof(uint64_t));
     s->size = (uint8_t)size;
     s->depth = (uint8_t)depth;
@@ -65,7 +65,7 @@ static struct rank_segment *segment_new(struct rank_index *ix, unsigned size, un
     return s;
 }
 
-static void segment_free(struct rank_index *ix, struct rank_segment *s) {
+static void segment_free(struct zset_dict *ix, struct zset_dict_segment *s) {
     ix->bytes -= mem_good_size(segment_sizes[s->size]);
     mem_free(s);
 }
@@ -87,27 +87,27 @@ static unsigned segment_tag(uint64_t hash, unsigned depth) {
     return (unsigned)(hash << depth >> (64 - TAG_BITS));
 }
 
-static unsigned segment_home(const struct rank_segment *s, unsigned tag) {
+static unsigned segment_home(const struct zset_dict_segment *s, unsigned tag) {
     return tag * s->cap >> TAG_BITS;
 }
 
-static unsigned segment_next(const struct rank_segment *s, unsigned at) {
+static unsigned segment_next(const struct zset_dict_segment *s, unsigned at) {
     return at + 1 == s->cap ? 0 : at + 1;
 }
 
 /* How far the word at `at` stands behind its home. */
-static unsigned segment_distance(const struct rank_segment *s, unsigned at, uint64_t word) {
-    unsigned home = segment_home(s, ranked_word_tag(word));
+static unsigned segment_distance(const struct zset_dict_segment *s, unsigned at, uint64_t word) {
+    unsigned home = segment_home(s, zset_member_word_tag(word));
     return at >= home ? at - home : at + s->cap - home;
 }
 
 /* Puts a word behind all of smaller or equal tags (I1); there must be a gap. */
-static void segment_put(struct rank_segment *s, uint64_t word) {
-    unsigned tag = ranked_word_tag(word);
+static void segment_put(struct zset_dict_segment *s, uint64_t word) {
+    unsigned tag = zset_member_word_tag(word);
     unsigned at = segment_home(s, tag);
     for (unsigned distance = 0; s->words[at] != 0; distance++, at = segment_next(s, at)) {
         unsigned other = segment_distance(s, at, s->words[at]);
-        if (other < distance || (other == distance && ranked_word_tag(s->words[at]) > tag))
+        if (other < distance || (other == distance && zset_member_word_tag(s->words[at]) > tag))
             break;
     }
     while (word != 0) {
@@ -119,34 +119,35 @@ static void segment_put(struct rank_segment *s, uint64_t word) {
     s->used++;
 }
 
-static struct rank_segment **directory_at(const struct rank_index *ix, uint64_t hash) {
+static struct zset_dict_segment **directory_at(const struct zset_dict *ix, uint64_t hash) {
     return &ix->directory[ix->depth == 0 ? 0 : hash >> (64 - ix->depth)];
 }
 
 /* The first of the directory's places for the hash's segment, and their number (I4). */
-static struct rank_segment **directory_range(const struct rank_index *ix, uint64_t hash, size_t *len_out) {
-    struct rank_segment **at = directory_at(ix, hash);
+static struct zset_dict_segment **directory_range(const struct zset_dict *ix, uint64_t hash,
+                                                  size_t *len_out) {
+    struct zset_dict_segment **at = directory_at(ix, hash);
     *len_out = (size_t)1 << (ix->depth - (*at)->depth);
     size_t first = (size_t)(at - ix->directory) & ~(*len_out - 1);
     return ix->directory + first;
 }
 
-void rank_index_init(struct rank_index *ix, uint64_t seed) {
-    *ix = (struct rank_index){.seed = seed, .directory_len = 1};
+void zset_dict_init(struct zset_dict *ix, uint64_t seed) {
+    *ix = (struct zset_dict){.seed = seed, .directory_len = 1};
     ix->directory = mem_alloc(sizeof(*ix->directory));
     ix->bytes = mem_good_size(sizeof(*ix->directory));
     ix->directory[0] = segment_new(ix, 0, 0);
 }
 
-void rank_index_deinit(struct rank_index *ix) {
-    while (!rank_index_free_step(ix, SIZE_MAX))
+void zset_dict_deinit(struct zset_dict *ix) {
+    while (!zset_dict_free_step(ix, SIZE_MAX))
         continue;
 }
 
-bool rank_index_free_step(struct rank_index *ix, size_t segments_max) {
+bool zset_dict_free_step(struct zset_dict *ix, size_t segments_max) {
     size_t places = 0;
     while (ix->directory_len > 0 && segments_max > 0) {
-        struct rank_segment *s = ix->directory[--ix->directory_len];
+        struct zset_dict_segment *s = ix->directory[--ix->directory_len];
         if (ix->directory_len == 0 || ix->directory[ix->directory_len - 1] != s) {
             segment_free(ix, s);
             segments_max--;
@@ -166,12 +167,12 @@ bool rank_index_free_step(struct rank_index *ix, size_t segments_max) {
 /* ---- looking ---- */
 
 /* The place of the first word with this tag that names `name`, or -1. */
-static int segment_find(const struct rank_segment *s, unsigned tag, struct bytes name) {
+static int segment_find(const struct zset_dict_segment *s, unsigned tag, struct bytes name) {
     unsigned at = segment_home(s, tag);
     for (unsigned distance = 0; s->words[at] != 0; distance++, at = segment_next(s, at)) {
         uint64_t word = s->words[at];
-        if (ranked_word_tag(word) == tag) {
-            if (LIKELY(bytes_equal(ranked_name(ranked_of_word(word)), name)))
+        if (zset_member_word_tag(word) == tag) {
+            if (LIKELY(bytes_equal(zset_member_name(zset_member_of_word(word)), name)))
                 return (int)at;
         } else if (segment_distance(s, at, word) < distance) {
             break;
@@ -180,14 +181,14 @@ static int segment_find(const struct rank_segment *s, unsigned tag, struct bytes
     return -1;
 }
 
-struct ranked *rank_index_find(const struct rank_index *ix, struct bytes name, uint64_t hash) {
-    const struct rank_segment *s = *directory_at(ix, hash);
+struct zset_member *zset_dict_find(const struct zset_dict *ix, struct bytes name, uint64_t hash) {
+    const struct zset_dict_segment *s = *directory_at(ix, hash);
     int at = segment_find(s, segment_tag(hash, s->depth), name);
-    return at < 0 ? NULL : ranked_of_word(s->words[at]);
+    return at < 0 ? NULL : zset_member_of_word(s->words[at]);
 }
 
-void rank_index_prefetch(const struct rank_index *ix, uint64_t hash, unsigned stage) {
-    const struct rank_segment *s = *directory_at(ix, hash);
+void zset_dict_prefetch(const struct zset_dict *ix, uint64_t hash, unsigned stage) {
+    const struct zset_dict_segment *s = *directory_at(ix, hash);
     if (stage == 0) {
         prefetch_line(s);
         return;
@@ -199,9 +200,9 @@ void rank_index_prefetch(const struct rank_index *ix, uint64_t hash, unsigned st
         return;
     }
     for (unsigned looks = 0; looks < PREFETCH_LOOK && s->words[at] != 0; looks++, at = segment_next(s, at)) {
-        if (ranked_word_tag(s->words[at]) != tag)
+        if (zset_member_word_tag(s->words[at]) != tag)
             continue;
-        prefetch_line(ranked_of_word(s->words[at]));
+        prefetch_line(zset_member_of_word(s->words[at]));
         return;
     }
 }
@@ -209,7 +210,7 @@ void rank_index_prefetch(const struct rank_index *ix, uint64_t hash, unsigned st
 /* Words of a segment from `tag` on, in order of tags; a circular walk that leaves out those that have wrapped around
  * until it has wrapped around itself. */
 struct segment_walk {
-    const struct rank_segment *s;
+    const struct zset_dict_segment *s;
     unsigned tag;
     unsigned at;
     bool is_wrapped;
@@ -226,30 +227,30 @@ static uint64_t segment_walk_next(struct segment_walk *w) {
         }
         unsigned at = w->at++;
         uint64_t word = w->s->words[at];
-        bool has_wrapped = word != 0 && segment_home(w->s, ranked_word_tag(word)) > at;
+        bool has_wrapped = word != 0 && segment_home(w->s, zset_member_word_tag(word)) > at;
         if (w->is_wrapped && !has_wrapped)
             return 0;
-        if (word != 0 && has_wrapped == w->is_wrapped && ranked_word_tag(word) >= w->tag)
+        if (word != 0 && has_wrapped == w->is_wrapped && zset_member_word_tag(word) >= w->tag)
             return word;
     }
 }
 
-uint64_t rank_index_scan(const struct rank_index *ix, uint64_t cursor, size_t count,
-                         struct rank_index_visitor visitor) {
+uint64_t zset_dict_scan(const struct zset_dict *ix, uint64_t cursor, size_t count,
+                        struct zset_dict_visitor visitor) {
     uint64_t hash = cursor << TAG_BITS; /* the smallest hash not seen yet */
     size_t seen = 0;
     for (;;) {
-        const struct rank_segment *s = *directory_at(ix, hash);
+        const struct zset_dict_segment *s = *directory_at(ix, hash);
         unsigned tag = segment_tag(hash, s->depth);
         uint64_t first_hash = s->depth == 0 ? 0 : hash >> (64 - s->depth) << (64 - s->depth);
         struct segment_walk walk = {s, tag, segment_home(s, tag), false};
         unsigned last_tag = tag;
         for (uint64_t word; (word = segment_walk_next(&walk)) != 0;) {
-            unsigned word_tag = ranked_word_tag(word);
+            unsigned word_tag = zset_member_word_tag(word);
             if (seen >= count && word_tag != last_tag)
                 return (first_hash | (uint64_t)word_tag << (64 - TAG_BITS - s->depth)) >> TAG_BITS;
             last_tag = word_tag;
-            visitor.visit(visitor.ctx, ranked_of_word(word));
+            visitor.visit(visitor.ctx, zset_member_of_word(word));
             seen++;
         }
         uint64_t width = s->depth == 0 ? 0 : (uint64_t)1 << (64 - s->depth);
@@ -264,11 +265,11 @@ uint64_t rank_index_scan(const struct rank_index *ix, uint64_t cursor, size_t co
 /* ---- changing ---- */
 
 /* Puts a segment of another size in the place of the hash's; words keep their tags. */
-static struct rank_segment *segment_resize(struct rank_index *ix, uint64_t hash, unsigned size) {
+static struct zset_dict_segment *segment_resize(struct zset_dict *ix, uint64_t hash, unsigned size) {
     size_t places;
-    struct rank_segment **range = directory_range(ix, hash, &places);
-    struct rank_segment *old = *range;
-    struct rank_segment *s = segment_new(ix, size, old->depth);
+    struct zset_dict_segment **range = directory_range(ix, hash, &places);
+    struct zset_dict_segment *old = *range;
+    struct zset_dict_segment *s = segment_new(ix, size, old->depth);
     for (unsigned i = 0; i < old->cap; i++)
         if (old->words[i] != 0)
             segment_put(s, old->words[i]);
@@ -278,7 +279,7 @@ static struct rank_segment *segment_resize(struct rank_index *ix, uint64_t hash,
     return s;
 }
 
-static void directory_double(struct rank_index *ix) {
+static void directory_double(struct zset_dict *ix) {
     size_t len = ix->directory_len;
     ix->bytes -= mem_good_size(len * sizeof(*ix->directory));
     ix->directory = mem_realloc(ix->directory, 2 * len * sizeof(*ix->directory));
@@ -290,35 +291,35 @@ static void directory_double(struct rank_index *ix) {
 }
 
 /* Makes two segments, one bit deeper, out of the hash's. */
-static void segment_split(struct rank_index *ix, uint64_t hash) {
+static void segment_split(struct zset_dict *ix, uint64_t hash) {
     must((*directory_at(ix, hash))->depth < DEPTH_MAX);
     if ((*directory_at(ix, hash))->depth == ix->depth)
         directory_double(ix);
     size_t places;
-    struct rank_segment **range = directory_range(ix, hash, &places);
-    struct rank_segment *old = *range;
+    struct zset_dict_segment **range = directory_range(ix, hash, &places);
+    struct zset_dict_segment *old = *range;
     unsigned depth = old->depth + 1u;
     unsigned upper = 0;
     for (unsigned i = 0; i < old->cap; i++)
         upper += (unsigned)(old->words[i] >> 63);
-    struct rank_segment *halves[2] = {segment_new(ix, size_for(old->used - upper), depth),
-                                      segment_new(ix, size_for(upper), depth)};
+    struct zset_dict_segment *halves[2] = {segment_new(ix, size_for(old->used - upper), depth),
+                                           segment_new(ix, size_for(upper), depth)};
     for (unsigned i = 0; i < old->cap; i++) {
         if (i + PREFETCH_AHEAD < old->cap)
-            prefetch_line(ranked_of_word(old->words[i + PREFETCH_AHEAD]));
+            prefetch_line(zset_member_of_word(old->words[i + PREFETCH_AHEAD]));
         if (old->words[i] == 0)
             continue;
-        struct ranked *e = ranked_of_word(old->words[i]);
-        uint64_t h = rank_index_hash(ix, ranked_name(e));
-        segment_put(halves[old->words[i] >> 63], ranked_word(e, segment_tag(h, depth)));
+        struct zset_member *e = zset_member_of_word(old->words[i]);
+        uint64_t h = zset_dict_hash(ix, zset_member_name(e));
+        segment_put(halves[old->words[i] >> 63], zset_member_word(e, segment_tag(h, depth)));
     }
     segment_free(ix, old);
     for (size_t i = 0; i < places; i++)
         range[i] = halves[i >= places / 2];
 }
 
-void rank_index_add(struct rank_index *ix, struct ranked *e, uint64_t hash) {
-    struct rank_segment *s = *directory_at(ix, hash);
+void zset_dict_add(struct zset_dict *ix, struct zset_member *e, uint64_t hash) {
+    struct zset_dict_segment *s = *directory_at(ix, hash);
     while (UNLIKELY(s->used >= segment_used_max(s->cap))) {
         if (s->size + 1u < COUNT_OF(segment_sizes)) {
             s = segment_resize(ix, hash, s->size + 1u);
@@ -327,14 +328,14 @@ void rank_index_add(struct rank_index *ix, struct ranked *e, uint64_t hash) {
             s = *directory_at(ix, hash);
         }
     }
-    segment_put(s, ranked_word(e, segment_tag(hash, s->depth)));
+    segment_put(s, zset_member_word(e, segment_tag(hash, s->depth)));
     ix->count++;
 }
 
-void rank_index_remove(struct rank_index *ix, const struct ranked *e, uint64_t hash) {
-    struct rank_segment *s = *directory_at(ix, hash);
-    uint64_t word = ranked_word(e, segment_tag(hash, s->depth));
-    unsigned at = segment_home(s, ranked_word_tag(word));
+void zset_dict_remove(struct zset_dict *ix, const struct zset_member *e, uint64_t hash) {
+    struct zset_dict_segment *s = *directory_at(ix, hash);
+    uint64_t word = zset_member_word(e, segment_tag(hash, s->depth));
+    unsigned at = segment_home(s, zset_member_word_tag(word));
     for (unsigned steps = 0; s->words[at] != word; steps++, at = segment_next(s, at))
         must(steps < s->cap);
     for (;;) { /* those behind it move up, until one is at home (I1) */
@@ -354,7 +355,8 @@ void rank_index_remove(struct rank_index *ix, const struct ranked *e, uint64_t h
 
 /* ---- trust ---- */
 
-static void segment_check(const struct rank_index *ix, const struct rank_segment *s, uint64_t first_hash) {
+static void segment_check(const struct zset_dict *ix, const struct zset_dict_segment *s,
+                          uint64_t first_hash) {
     unsigned used = 0;
     must(s->cap == segment_sizes[s->size] / 8 - 1);
     for (unsigned at = 0; at < s->cap; at++) {
@@ -362,8 +364,8 @@ static void segment_check(const struct rank_index *ix, const struct rank_segment
         if (word == 0)
             continue;
         used++;
-        uint64_t hash = rank_index_hash(ix, ranked_name(ranked_of_word(word)));
-        must(ranked_word_tag(word) == segment_tag(hash, s->depth)); /* I3 */
+        uint64_t hash = zset_dict_hash(ix, zset_member_name(zset_member_of_word(word)));
+        must(zset_member_word_tag(word) == segment_tag(hash, s->depth)); /* I3 */
         must(s->depth == 0 || hash >> (64 - s->depth) == first_hash >> (64 - s->depth));
         unsigned distance = segment_distance(s, at, word);
         unsigned before = at == 0 ? s->cap - 1u : at - 1;
@@ -372,18 +374,19 @@ static void segment_check(const struct rank_index *ix, const struct rank_segment
         must(s->words[before] != 0); /* I1 */
         unsigned before_distance = segment_distance(s, before, s->words[before]);
         must(before_distance + 1 >= distance);
-        must(before_distance + 1 > distance || ranked_word_tag(s->words[before]) <= ranked_word_tag(word));
+        must(before_distance + 1 > distance ||
+             zset_member_word_tag(s->words[before]) <= zset_member_word_tag(word));
     }
     must(used == s->used);
     must(used <= segment_used_max(s->cap)); /* I2 */
 }
 
-void rank_index_check(const struct rank_index *ix) {
+void zset_dict_check(const struct zset_dict *ix) {
     must(ix->directory_len == (size_t)1 << ix->depth);
     size_t count = 0;
     size_t bytes = mem_good_size(ix->directory_len * sizeof(*ix->directory));
     for (size_t i = 0; i < ix->directory_len;) {
-        const struct rank_segment *s = ix->directory[i];
+        const struct zset_dict_segment *s = ix->directory[i];
         must(s->depth <= ix->depth);
         size_t places = (size_t)1 << (ix->depth - s->depth);
         must(i % places == 0); /* I4 */
@@ -398,8 +401,8 @@ void rank_index_check(const struct rank_index *ix) {
     must(bytes == ix->bytes); /* I5 */
 }
 
-void rank_index_dump(const struct rank_index *ix) {
-    fprintf(stderr, "rank_index: %zu elements, %zu bytes, depth %u\n", ix->count, ix->bytes, ix->depth);
+void zset_dict_dump(const struct zset_dict *ix) {
+    fprintf(stderr, "zset_dict: %zu elements, %zu bytes, depth %u\n", ix->count, ix->bytes, ix->depth);
     for (size_t i = 0; i < ix->directory_len; i++)
         if (i == 0 || ix->directory[i] != ix->directory[i - 1])
             fprintf(stderr, "  %zu: depth %u, %u of %u\n", i, ix->directory[i]->depth, ix->directory[i]->used,

@@ -1,4 +1,4 @@
-/* foresee.c: loading what searches will read, before they do.
+/* keyspace_prefetch.c: loading what searches will read, before they do.
  *
  * Where a table is larger than the cache, a search waits for its bucket and then for the entry. Those of many searches
  * can be waited for together, if the prefetches follow each other closely: only then does the processor look up their
@@ -20,18 +20,18 @@ struct start {
 static inline struct start start_of(const struct keyspace *ks, uint64_t hash) {
     uint64_t ref = directory_ref(&ks->directory, hash);
     uint32_t bucket_count = segment_ref_bucket_count(ref);
-    uint32_t place = segment_place(hash, segment_ref_depth(ref));
+    uint32_t place = segment_subhash(hash, segment_ref_depth(ref));
     return (struct start){segment_ref_buckets(ref), bucket_count, place, segment_home(place, bucket_count)};
 }
 
 /* Looks into the home buckets. Returns a bit for each search that has to look further, and has asked for the next. */
-static uint32_t guess_at_home(struct foreseen *f, const struct start *starts) {
+static uint32_t guess_at_home(struct prefetch_cache *f, const struct start *starts) {
     uint32_t strayed = 0;
     for (unsigned i = 0; i < f->count; i++) {
         const struct start *s = &starts[i];
         const struct bucket *home = &s->buckets[s->home];
-        f->entries[i] = bucket_guess(home, bucket_match(home, (uint8_t)s->place), s->place);
-        if (UNLIKELY(f->entries[i] == NULL) && bucket_reach(home) != 0) {
+        f->entries[i] = bucket_candidate(home, bucket_match(home, (uint8_t)s->place), s->place);
+        if (UNLIKELY(f->entries[i] == NULL) && bucket_probe_len(home) != 0) {
             prefetch_line(home + 1);
             strayed |= 1U << i;
         }
@@ -40,15 +40,15 @@ static uint32_t guess_at_home(struct foreseen *f, const struct start *starts) {
 }
 
 /* What entry i has behind its first cache line, if that is long and wanted. */
-static inline void fetch_value(const struct foreseen *f, unsigned i) {
+static inline void fetch_value(const struct prefetch_cache *f, unsigned i) {
     const struct entry *e = f->long_values >> i & 1 ? f->entries[i] : NULL;
     if (e != NULL && e->val_len == ENTRY_VALUE_WIDE && entry_payload(e) == ENTRY_INLINE)
         prefetch_lines((const char *)e + CACHE_LINE_BYTES, entry_size(e) - CACHE_LINE_BYTES);
 }
 
-void keyspace_foresee(struct keyspace *ks, const struct keyspace_plan *plan) {
+void keyspace_prefetch_batch(struct keyspace *ks, const struct keyspace_plan *plan) {
     struct start starts[KEYSPACE_PLAN_MAX];
-    struct foreseen *f = &ks->foreseen;
+    struct prefetch_cache *f = &ks->foreseen;
     unsigned count = plan->count;
     f->next = 0;
     f->count = count;
@@ -65,7 +65,7 @@ void keyspace_foresee(struct keyspace *ks, const struct keyspace_plan *plan) {
     for (; strayed != 0; strayed &= strayed - 1) {
         unsigned i = (unsigned)__builtin_ctz(strayed);
         const struct start *s = &starts[i];
-        f->entries[i] = segment_guess_strayed(s->buckets, s->bucket_count, s->home, s->place);
+        f->entries[i] = segment_displaced_candidate(s->buckets, s->bucket_count, s->home, s->place);
         if (f->entries[i] != NULL)
             prefetch_line(f->entries[i]);
     }
@@ -74,7 +74,7 @@ void keyspace_foresee(struct keyspace *ks, const struct keyspace_plan *plan) {
 }
 
 ATTR_LINK_INLINE struct entry *keyspace_find_next(struct keyspace *ks, struct bytes key, uint64_t hash) {
-    struct foreseen *f = &ks->foreseen;
+    struct prefetch_cache *f = &ks->foreseen;
     unsigned i = f->next;
     if (i < f->count && UNLIKELY(f->hashes[i] != hash))
         i++; /* perhaps a command was refused */
@@ -84,12 +84,12 @@ ATTR_LINK_INLINE struct entry *keyspace_find_next(struct keyspace *ks, struct by
     if (f->long_values != 0)
         fetch_value(f, i + VALUES_AHEAD);
     const struct entry *e = f->entries[i];
-    if (LIKELY(e != NULL) && LIKELY(bytes_equal_tight(entry_key(e), key)))
+    if (LIKELY(e != NULL) && LIKELY(bytes_equal_short(entry_key(e), key)))
         return (struct entry *)(uintptr_t)e;
     return keyspace_find(ks, key, hash);
 }
 
-const struct entry *keyspace_foreseen(const struct keyspace *ks, unsigned nth) {
+const struct entry *keyspace_prefetched_entry(const struct keyspace *ks, unsigned nth) {
     return nth >= ks->foreseen.next && nth < ks->foreseen.count ? ks->foreseen.entries[nth] : NULL;
 }
 

@@ -52,7 +52,7 @@ static void follow_plans(uint64_t (*hash)(struct bytes, uint64_t)) {
             keys[i] = key_of(texts[i], rng_below(&rng, KEYS));
             keyspace_plan_add(&plan, keyspace_hash(ks, keys[i]), true);
         }
-        keyspace_foresee(ks, &plan);
+        keyspace_prefetch_batch(ks, &plan);
         for (unsigned i = 0; i < plan.count; i++) {
             change(ks, &rng);
             keyspace_check(ks);
@@ -64,10 +64,10 @@ static void follow_plans(uint64_t (*hash)(struct bytes, uint64_t)) {
     keyspace_free(ks);
 }
 
-Test(foresee, entries_go_and_move_before_they_are_sought) {
+Test(keyspace_prefetch, entries_go_and_move_before_they_are_sought) {
     follow_plans(NULL);
 }
 
-Test(foresee, entries_that_were_taken_for_another_key_go_and_move) {
+Test(keyspace_prefetch, entries_that_were_taken_for_another_key_go_and_move) {
     follow_plans(hash_alike);
 }

@@ -1,4 +1,4 @@
-/* hash_draw.c: fields at random.
+/* hash_sample.c: fields at random.
  *
  * With repetition each draw stands for itself. A table draws an item; in a listpack, where reaching the n-th row means
  * walking, the places of all rows are noted first if more than a few are wanted.
@@ -47,10 +47,10 @@ static void draw_rows(const unsigned char *lp, bool is_timed, size_t rows, size_
     mem_free(places);
 }
 
-void hash_draw(const struct entry *e, size_t count, struct rng *rng, struct hash_visitor visitor) {
+void hash_sample(const struct entry *e, size_t count, struct rng *rng, struct hash_visitor visitor) {
     must(hash_count(e) > 0);
     if (!hash__is_table(entry_object_encoding(e))) {
-        draw_rows(entry_object(e), hash_is_timed(e), hash_count(e), count, rng, visitor);
+        draw_rows(entry_object(e), hash_has_ttls(e), hash_count(e), count, rng, visitor);
         return;
     }
     const struct packed_table *t = entry_object(e);
@@ -87,16 +87,16 @@ static void draw_sparse(const struct packed_table *t, size_t count, struct rng *
     mem_free(set);
 }
 
-void hash_draw_distinct(const struct entry *e, size_t count, struct rng *rng, struct hash_visitor visitor) {
+void hash_sample_distinct(const struct entry *e, size_t count, struct rng *rng, struct hash_visitor visitor) {
     size_t left = hash_count(e);
     must(count <= left);
     if (hash__is_table(entry_object_encoding(e)) && count < left / DRAW_SPARSE_TIMES) {
         draw_sparse(entry_object(e), count, rng, visitor);
         return;
     }
-    struct hash_walk walk = hash_walk_begin(e);
+    struct hash_iter walk = hash_iter_begin(e);
     struct hash_item item;
-    for (; count > 0 && hash_walk_next(&walk, &item); left--) {
+    for (; count > 0 && hash_iter_next(&walk, &item); left--) {
         if (rng_below(rng, left) >= count)
             continue;
         visitor.visit(visitor.ctx, &item);

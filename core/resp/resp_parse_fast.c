@@ -1,18 +1,18 @@
-/* resp_plain.c: "*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n", with one digit at the star and up to four at a dollar.
+/* resp_parse_fast.c: "*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n", with one digit at the star and up to four at a dollar.
  *
  * As in resp_parse.c, the byte behind a line's CR and the two behind an argument are skipped unseen. */
-#include "core/resp/resp_plain.h"
+#include "core/resp/resp_parse_fast.h"
 
 enum { PLAIN_HEAD_BYTES = 4 /* "*3\r\n" */, PLAIN_ARG_BYTES_MIN = 6 /* "$0\r\n\r\n" */ };
 
-ATTR_LINK_INLINE int resp_take_plain(struct bytes data, struct bytes args[RESP_PLAIN_ARGS_MAX],
+ATTR_LINK_INLINE int resp_parse_fast(struct bytes data, struct bytes args[RESP_PARSE_FAST_ARGS_MAX],
                                      size_t *used_out) {
     const char *in = data.ptr;
     const char *end = in + data.len;
     if (data.len < PLAIN_HEAD_BYTES || in[0] != '*' || in[2] != '\r')
         return 0;
     unsigned argc = (unsigned)(unsigned char)in[1] - '0';
-    if (UNLIKELY(argc > RESP_PLAIN_ARGS_MAX))
+    if (UNLIKELY(argc > RESP_PARSE_FAST_ARGS_MAX))
         return 0;
     in += PLAIN_HEAD_BYTES;
     for (struct bytes *arg = args; arg < args + argc; arg++) {
@@ -23,7 +23,7 @@ ATTR_LINK_INLINE int resp_take_plain(struct bytes data, struct bytes args[RESP_P
             return 0;
         for (in += 2; *in != '\r'; in++) { /* at most three more digits: all in the bytes that are there */
             unsigned digit = (unsigned)(unsigned char)*in - '0';
-            if (UNLIKELY(digit > 9 || len == 0 || len > RESP_PLAIN_ARG_BYTES_MAX / 10))
+            if (UNLIKELY(digit > 9 || len == 0 || len > RESP_PARSE_FAST_ARG_BYTES_MAX / 10))
                 return 0;
             len = len * 10 + digit;
         }

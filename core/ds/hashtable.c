@@ -1,4 +1,4 @@
-/* chains.c: linear hashing.
+/* hashtable.c: linear hashing.
  *
  * A table that doubles at once stops its shard for as long as it takes to visit every object. Here the number of chains
  * grows by one with each addition, and only one chain is cut in two:
@@ -10,68 +10,69 @@
  *
  * Chain number b stands in segment s, where segment 0 has 16 chains and each other as many as all before it together,
  * so growing never copies the table itself. */
-#include "core/ds/chains.h"
+#include "core/ds/hashtable.h"
 
 #include "core/base/mem.h"
 
-enum { CHAINS_FIRST_BITS = 4, CHAINS_FIRST = 1 << CHAINS_FIRST_BITS };
+enum { HASHTABLE_FIRST_BITS = 4, HASHTABLE_FIRST = 1 << HASHTABLE_FIRST_BITS };
 
 static unsigned top_bit(size_t n) {
     return 63 - (unsigned)__builtin_clzll((unsigned long long)n);
 }
 
-static struct chain_node **bucket_at(const struct chains *chains, size_t bucket) {
-    if (bucket < CHAINS_FIRST)
+static struct hashtable_node **bucket_at(const struct hashtable *chains, size_t bucket) {
+    if (bucket < HASHTABLE_FIRST)
         return &chains->segments[0][bucket];
     unsigned top = top_bit(bucket);
-    return &chains->segments[top - CHAINS_FIRST_BITS + 1][bucket - ((size_t)1 << top)];
+    return &chains->segments[top - HASHTABLE_FIRST_BITS + 1][bucket - ((size_t)1 << top)];
 }
 
-static size_t bucket_of(const struct chains *chains, uint64_t hash) {
+static size_t bucket_of(const struct hashtable *chains, uint64_t hash) {
     size_t mask = ((size_t)2 << top_bit(chains->bucket_count - 1)) - 1;
     size_t bucket = (size_t)hash & mask;
     return bucket < chains->bucket_count ? bucket : bucket & (mask >> 1); /* I1 */
 }
 
-void chains_init(struct chains *chains) {
-    *chains = (struct chains){0};
+void hashtable_init(struct hashtable *chains) {
+    *chains = (struct hashtable){0};
 }
 
-void chains_deinit(struct chains *chains) {
-    for (int s = 0; s < CHAINS_SEGMENTS; s++)
+void hashtable_deinit(struct hashtable *chains) {
+    for (int s = 0; s < HASHTABLE_SEGMENTS; s++)
         mem_free(chains->segments[s]);
-    chains_init(chains);
+    hashtable_init(chains);
 }
 
-struct chain_node *chains_find(const struct chains *chains, uint64_t hash) {
+struct hashtable_node *hashtable_find(const struct hashtable *chains, uint64_t hash) {
     if (chains->count == 0)
         return NULL;
-    struct chain_node *node = *bucket_at(chains, bucket_of(chains, hash));
+    struct hashtable_node *node = *bucket_at(chains, bucket_of(chains, hash));
     while (node && node->hash != hash)
         node = node->next;
     return node;
 }
 
-struct chain_node *chains_find_next(const struct chain_node *node) {
-    struct chain_node *next = node->next;
+struct hashtable_node *hashtable_find_next(const struct hashtable_node *node) {
+    struct hashtable_node *next = node->next;
     while (next && next->hash != node->hash)
         next = next->next;
     return next;
 }
 
 /* One chain more: what belongs there leaves the chain that has kept it until now. */
-static void chains_split(struct chains *chains) {
+static void hashtable_split(struct hashtable *chains) {
     size_t fresh = chains->bucket_count;
     unsigned top = top_bit(fresh);
     if (fresh == (size_t)1 << top) {
-        must(top - CHAINS_FIRST_BITS + 1 < CHAINS_SEGMENTS);
-        chains->segments[top - CHAINS_FIRST_BITS + 1] = mem_zalloc(fresh * sizeof(struct chain_node *));
+        must(top - HASHTABLE_FIRST_BITS + 1 < HASHTABLE_SEGMENTS);
+        chains->segments[top - HASHTABLE_FIRST_BITS + 1] =
+            mem_zalloc(fresh * sizeof(struct hashtable_node *));
     }
     chains->bucket_count++;
-    struct chain_node **from = bucket_at(chains, fresh - ((size_t)1 << top));
-    struct chain_node **to = bucket_at(chains, fresh);
+    struct hashtable_node **from = bucket_at(chains, fresh - ((size_t)1 << top));
+    struct hashtable_node **to = bucket_at(chains, fresh);
     while (*from) {
-        struct chain_node *node = *from;
+        struct hashtable_node *node = *from;
         if (((size_t)node->hash >> top & 1) == 0) {
             from = &node->next;
             continue;
@@ -84,56 +85,57 @@ static void chains_split(struct chains *chains) {
 }
 
 /* One chain less: the last one goes back to where it came from. */
-static void chains_merge(struct chains *chains) {
+static void hashtable_merge(struct hashtable *chains) {
     size_t last = --chains->bucket_count;
     unsigned top = top_bit(last);
-    struct chain_node **to = bucket_at(chains, last - ((size_t)1 << top));
+    struct hashtable_node **to = bucket_at(chains, last - ((size_t)1 << top));
     while (*to)
         to = &(*to)->next;
     *to = *bucket_at(chains, last);
     *bucket_at(chains, last) = NULL;
     if (last == (size_t)1 << top) {
-        mem_free(chains->segments[top - CHAINS_FIRST_BITS + 1]);
-        chains->segments[top - CHAINS_FIRST_BITS + 1] = NULL;
+        mem_free(chains->segments[top - HASHTABLE_FIRST_BITS + 1]);
+        chains->segments[top - HASHTABLE_FIRST_BITS + 1] = NULL;
     }
 }
 
-void chains_add(struct chains *chains, struct chain_node *node) {
+void hashtable_add(struct hashtable *chains, struct hashtable_node *node) {
     if (chains->bucket_count == 0) {
-        chains->segments[0] = mem_zalloc(CHAINS_FIRST * sizeof(struct chain_node *));
-        chains->bucket_count = CHAINS_FIRST;
+        chains->segments[0] = mem_zalloc(HASHTABLE_FIRST * sizeof(struct hashtable_node *));
+        chains->bucket_count = HASHTABLE_FIRST;
     }
-    struct chain_node **bucket = bucket_at(chains, bucket_of(chains, node->hash));
+    struct hashtable_node **bucket = bucket_at(chains, bucket_of(chains, node->hash));
     node->next = *bucket;
     *bucket = node;
     if (++chains->count > chains->bucket_count) /* I2 */
-        chains_split(chains);
+        hashtable_split(chains);
 }
 
-void chains_remove(struct chains *chains, struct chain_node *node) {
-    struct chain_node **at = bucket_at(chains, bucket_of(chains, node->hash));
+void hashtable_remove(struct hashtable *chains, struct hashtable_node *node) {
+    struct hashtable_node **at = bucket_at(chains, bucket_of(chains, node->hash));
     while (*at != node) {
         must(*at != NULL);
         at = &(*at)->next;
     }
     *at = node->next;
     chains->count--;
-    for (int i = 0; i < 2 && chains->bucket_count > CHAINS_FIRST && chains->bucket_count > 2 * chains->count;
+    for (int i = 0;
+         i < 2 && chains->bucket_count > HASHTABLE_FIRST && chains->bucket_count > 2 * chains->count;
          i++) /* I2 */
-        chains_merge(chains);
+        hashtable_merge(chains);
 }
 
-struct chain_node *chains_bucket(const struct chains *chains, size_t bucket) {
+struct hashtable_node *hashtable_bucket(const struct hashtable *chains, size_t bucket) {
     return *bucket_at(chains, bucket);
 }
 
-void chains_check(const struct chains *chains) {
+void hashtable_check(const struct hashtable *chains) {
     size_t count = 0;
     for (size_t b = 0; b < chains->bucket_count; b++)
-        for (const struct chain_node *node = chains_bucket(chains, b); node; node = node->next) {
+        for (const struct hashtable_node *node = hashtable_bucket(chains, b); node; node = node->next) {
             must(bucket_of(chains, node->hash) == b); /* I1 */
             count++;
         }
     must(count == chains->count);
-    must(chains->bucket_count <= CHAINS_FIRST || chains->bucket_count <= 2 * count + 2);
+    must(chains->bucket_count <= HASHTABLE_FIRST || chains->bucket_count <= 2 * count + 2);
 }

@@ -1,13 +1,13 @@
-/* ranking_bench.c: bytes per element and nanoseconds per operation of rankings (large sorted sets).
+/* zset_index_bench.c: bytes per element and nanoseconds per operation of rankings (large sorted sets).
  *
- *   basalt-micro-ranking_bench            100 thousand, one million, and five million elements
- *   basalt-micro-ranking_bench COUNT      another number
+ *   basalt-micro-zset_index_bench            100 thousand, one million, and five million elements
+ *   basalt-micro-zset_index_bench COUNT      another number
  *
  * Names are 16 bytes, scores random; "rss" is the growth of the resident set per element, which includes what an
  * earlier, freed one has left behind. "pause" is the longest single add. Times are processor times, with random
- * names. "Rank+" is a find and rank whose reads were asked for beforehand, sixteen at a time (rank_index_prefetch). */
+ * names. "Rank+" is a find and rank whose reads were asked for beforehand, sixteen at a time (zset_dict_prefetch). */
 #include "core/base/rng.h"
-#include "core/ds/ranking.h"
+#include "core/ds/zset_index.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -42,16 +42,16 @@ static struct bytes make_name(char name[NAME_BYTES + 8], uint64_t n) {
 }
 
 /* Adds `count` elements; with `longest_out` the clock is read around each of them. */
-static struct ranking *fill(size_t count, uint64_t *longest_out) {
+static struct zset_index *fill(size_t count, uint64_t *longest_out) {
     struct rng rng;
     rng_init(&rng, 1);
-    struct ranking *r = ranking_new(1);
+    struct zset_index *r = zset_index_new(1);
     char text[NAME_BYTES + 8];
     for (size_t i = 0; i < count; i++) {
         struct bytes name = make_name(text, i * 7919 % count);
         double score = rng_unit(&rng);
         uint64_t begin = longest_out != NULL ? now_ns() : 0;
-        if (ranking_find(r, name) == NULL && !ranking_add(r, name, score))
+        if (zset_index_find(r, name) == NULL && !zset_index_add(r, name, score))
             abort();
         uint64_t took = longest_out != NULL ? now_ns() - begin : 0;
         if (longest_out != NULL && took > *longest_out)
@@ -61,18 +61,18 @@ static struct ranking *fill(size_t count, uint64_t *longest_out) {
 }
 
 /* The times of adding: the mean of all, and the longest single one. */
-static struct ranking *time_fill(size_t count) {
+static struct zset_index *time_fill(size_t count) {
     uint64_t longest = 0;
-    ranking_free(fill(count, &longest));
+    zset_index_free(fill(count, &longest));
     uint64_t begin = now_ns();
-    struct ranking *r = fill(count, NULL);
+    struct zset_index *r = fill(count, NULL);
     printf("  find and add %.0f ns, pause %.0f us\n", (double)(now_ns() - begin) / (double)count,
            (double)longest / 1000);
     return r;
 }
 
 /* With or without prefetching; making the names is not counted. */
-static double time_batches(const struct ranking *r, size_t count, bool has_prefetch) {
+static double time_batches(const struct zset_index *r, size_t count, bool has_prefetch) {
     struct rng rng;
     rng_init(&rng, 3);
     char rooms[BATCH][NAME_BYTES + 8];
@@ -85,18 +85,18 @@ static double time_batches(const struct ranking *r, size_t count, bool has_prefe
             names[i] = make_name(rooms[i], rng_below(&rng, count));
         uint64_t begin = now_ns();
         for (size_t i = 0; i < BATCH && has_prefetch; i++)
-            hashes[i] = rank_index_hash(&r->index, names[i]);
+            hashes[i] = zset_dict_hash(&r->index, names[i]);
         for (unsigned stage = 0; stage < 3 && has_prefetch; stage++)
             for (size_t i = 0; i < BATCH; i++)
-                rank_index_prefetch(&r->index, hashes[i], stage);
+                zset_dict_prefetch(&r->index, hashes[i], stage);
         for (size_t i = 0; i < BATCH; i++)
-            ranks += rank_tree_rank(&r->tree, ranking_find(r, names[i]));
+            ranks += rank_tree_rank(&r->tree, zset_index_find(r, names[i]));
         spent += now_ns() - begin;
     }
     return ranks == 0 ? 0 : (double)spent / LOOKUPS;
 }
 
-static void time_lookups(struct ranking *r, size_t count) {
+static void time_lookups(struct zset_index *r, size_t count) {
     struct rng rng;
     rng_init(&rng, 2);
     char text[NAME_BYTES + 8];
@@ -107,15 +107,15 @@ static void time_lookups(struct ranking *r, size_t count) {
     uint64_t name_ns = now_ns() - begin;
     begin = now_ns();
     for (size_t i = 0; i < LOOKUPS; i++)
-        ranks += ranking_find(r, make_name(text, rng_below(&rng, count))) != NULL;
+        ranks += zset_index_find(r, make_name(text, rng_below(&rng, count))) != NULL;
     uint64_t find_ns = now_ns() - begin - name_ns;
     begin = now_ns();
     for (size_t i = 0; i < LOOKUPS; i++)
-        ranks += rank_tree_rank(&r->tree, ranking_find(r, make_name(text, rng_below(&rng, count))));
+        ranks += rank_tree_rank(&r->tree, zset_index_find(r, make_name(text, rng_below(&rng, count))));
     uint64_t rank_ns = now_ns() - begin - name_ns;
     begin = now_ns();
     for (size_t i = 0; i < LOOKUPS; i++)
-        ranking_rescore(r, ranking_find(r, make_name(text, rng_below(&rng, count))), rng_unit(&rng));
+        zset_index_rescore(r, zset_index_find(r, make_name(text, rng_below(&rng, count))), rng_unit(&rng));
     uint64_t rescore_ns = now_ns() - begin - name_ns;
     begin = now_ns();
     double sum = 0;
@@ -130,11 +130,11 @@ static void time_lookups(struct ranking *r, size_t count) {
 static void measure(size_t count) {
     size_t rss = rss_bytes();
     printf("%zu elements\n", count);
-    struct ranking *r = time_fill(count);
+    struct zset_index *r = time_fill(count);
     double n = (double)count;
     printf("  bytes: elements %.2f, tree %.2f, index %.2f, all %.2f, rss %.2f\n",
            (double)r->element_bytes / n, (double)r->tree.bytes / n, (double)r->index.bytes / n,
-           (double)ranking_bytes(r) / n, (double)(rss_bytes() - rss) / n);
+           (double)zset_index_bytes(r) / n, (double)(rss_bytes() - rss) / n);
     time_lookups(r, count);
     printf("  batches: rank %.0f ns, rank+ %.0f ns\n", time_batches(r, count, false),
            time_batches(r, count, true));
@@ -143,7 +143,7 @@ static void measure(size_t count) {
     bool is_gone;
     do {
         uint64_t step = now_ns();
-        is_gone = ranking_free_step(r, 1000);
+        is_gone = zset_index_free_step(r, 1000);
         uint64_t took = now_ns() - step;
         longest = took > longest ? took : longest;
     } while (!is_gone);

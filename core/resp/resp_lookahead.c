@@ -1,5 +1,5 @@
-/* resp_glance.c: reads "*3\r\n$3\r\nSET\r\n$7\r\nthe-key\r\n..." up to the key, and nothing that looks different. */
-#include "core/resp/resp_glance.h"
+/* resp_lookahead.c: reads "*3\r\n$3\r\nSET\r\n$7\r\nthe-key\r\n..." up to the key, and nothing that looks different. */
+#include "core/resp/resp_lookahead.h"
 
 enum { GLANCE_DIGITS_MAX = 3 };
 
@@ -18,7 +18,7 @@ static int glance_header(struct bytes data, size_t *at, char mark) {
     return value;
 }
 
-struct bytes resp_glance_key(struct bytes data) {
+struct bytes resp_lookahead_key(struct bytes data) {
     size_t at = 0;
     if (glance_header(data, &at, '*') < 2)
         return BYTES_NONE;

@@ -1,4 +1,4 @@
-/* keyspace_cut.h: what a table held at one moment, told entry by entry while it goes on changing.
+/* keyspace_snapshot.h: what a table held at one moment, told entry by entry while it goes on changing.
  *
  * A *cut* begins at that moment. From then on each entry that was there is told exactly once, as it stood there: when
  * the walk comes to it, or right before it changes or leaves the table, whichever is first. Entries that come later
@@ -10,42 +10,42 @@
 
 #include "core/keyspace/keyspace.h"
 
-struct keyspace_cut {
+struct keyspace_snapshot {
     /* The entry is about to change or to leave. It must not be changed here, nor the table. */
     void (*save)(void *ctx, struct keyspace *ks, struct entry *e);
     void *ctx;
 };
 
-/* Begins a cut; none may be under way. Borrows `cut` until keyspace_cut_end. */
-void keyspace_cut_begin(struct keyspace *ks, const struct keyspace_cut *cut);
+/* Begins a cut; none may be under way. Borrows `cut` until keyspace_snapshot_end. */
+void keyspace_snapshot_begin(struct keyspace *ks, const struct keyspace_snapshot *cut);
 
-enum keyspace_cut_answer {
-    KEYSPACE_CUT_SAVED, /* go on */
-    KEYSPACE_CUT_PAUSE, /* it was saved; enough for now */
-    KEYSPACE_CUT_LATER, /* it was not saved: the walk ends here, and comes back to it unless it is told before */
+enum keyspace_snapshot_action {
+    KEYSPACE_SNAPSHOT_SAVED, /* go on */
+    KEYSPACE_SNAPSHOT_PAUSE, /* it was saved; enough for now */
+    KEYSPACE_SNAPSHOT_LATER, /* it was not saved: the walk ends here, and comes back to it unless it is told before */
 };
 
-struct keyspace_cut_visitor {
-    enum keyspace_cut_answer (*visit)(void *ctx, struct entry *e);
+struct keyspace_snapshot_visitor {
+    enum keyspace_snapshot_action (*visit)(void *ctx, struct entry *e);
     void *ctx;
 };
 
 /* Where a walk stands; all zero at first. */
-struct keyspace_cut_place {
+struct keyspace_snapshot_cursor {
     uint64_t hash;  /* in the segment that it is at */
     uint32_t first; /* place of that segment to look at first; a hint, the others are looked at as well */
 };
 
 /* The walk: shows the entries that were not told yet, some hundred at most. True when it is over: all have been
  * told. */
-bool keyspace_cut_step(struct keyspace *ks, struct keyspace_cut_place *at,
-                       struct keyspace_cut_visitor visitor);
+bool keyspace_snapshot_step(struct keyspace *ks, struct keyspace_snapshot_cursor *at,
+                            struct keyspace_snapshot_visitor visitor);
 
 /* True if the entry was there at the cut and has not been told. */
-bool keyspace_cut_owes(const struct keyspace *ks, const struct entry *e);
+bool keyspace_snapshot_is_pending(const struct keyspace *ks, const struct entry *e);
 
-/* The entry, for which the visitor had answered KEYSPACE_CUT_LATER, has been saved. */
-void keyspace_cut_settle(struct keyspace *ks, struct entry *e);
+/* The entry, for which the visitor had answered KEYSPACE_SNAPSHOT_LATER, has been saved. */
+void keyspace_snapshot_mark_saved(struct keyspace *ks, struct entry *e);
 
 /* Ends a cut whose walk is over. */
-void keyspace_cut_end(struct keyspace *ks);
+void keyspace_snapshot_end(struct keyspace *ks);

@@ -1,5 +1,5 @@
 /* What the quick way takes, the parser would have read in the same way. */
-#include "core/resp/resp_plain.h"
+#include "core/resp/resp_parse_fast.h"
 
 #include "core/base/buf.h"
 #include "core/base/mem.h"
@@ -12,9 +12,9 @@ static bool is_taken(struct bytes text) {
     static const struct resp_limits stranger = {
         .bulk_max_bytes = 1 << 20, .args_max = 1 << 20, .inline_max_bytes = 64 << 10};
     char *copy = memcpy(mem_alloc(text.len), text.ptr, text.len);
-    struct bytes args[RESP_PLAIN_ARGS_MAX];
+    struct bytes args[RESP_PARSE_FAST_ARGS_MAX];
     size_t used = 0;
-    int argc = resp_take_plain(bytes_of(copy, text.len), args, &used);
+    int argc = resp_parse_fast(bytes_of(copy, text.len), args, &used);
     if (argc != 0) {
         struct resp_parser p;
         size_t parsed;
@@ -29,20 +29,20 @@ static bool is_taken(struct bytes text) {
     return argc != 0;
 }
 
-Test(resp_plain, takes_whole_commands_up_to_its_limits) {
+Test(resp_parse_fast, takes_whole_commands_up_to_its_limits) {
     static const int lengths[] = {0, 1, 9, 10, 99, 100, 999, 1000, 9999, 10000};
     for (size_t i = 0; i < COUNT_OF(lengths); i++) {
         struct buf text;
         buf_init(&text);
         buf_printf(&text, "*2\r\n$4\r\nECHO\r\n$%d\r\n%*s\r\n", lengths[i], lengths[i], "");
-        cr_assert_eq(is_taken(buf_bytes(&text)), lengths[i] <= RESP_PLAIN_ARG_BYTES_MAX);
+        cr_assert_eq(is_taken(buf_bytes(&text)), lengths[i] <= RESP_PARSE_FAST_ARG_BYTES_MAX);
         for (size_t len = 1; len < text.len; len++)
             cr_assert_not(is_taken(bytes_of(text.ptr, len)));
         buf_deinit(&text);
     }
 }
 
-Test(resp_plain, agrees_with_the_parser_whatever_byte_is_wrong) {
+Test(resp_parse_fast, agrees_with_the_parser_whatever_byte_is_wrong) {
     char text[] = "*3\r\n$3\r\nSET\r\n$12\r\n123456789012\r\n$0\r\n\r\n";
     for (size_t at = 0; at < sizeof text - 1; at++) {
         char right = text[at];

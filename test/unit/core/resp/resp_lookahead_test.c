@@ -1,5 +1,5 @@
 /* The key of a command that nobody has parsed. */
-#include "core/resp/resp_glance.h"
+#include "core/resp/resp_lookahead.h"
 
 #include "core/base/mem.h"
 
@@ -11,19 +11,19 @@ static void assert_key(struct bytes data, const char *want) {
     copy = mem_realloc(copy, data.len ? data.len : 1);
     if (data.len)
         memcpy(copy, data.ptr, data.len);
-    struct bytes key = resp_glance_key(bytes_of(copy, data.len));
+    struct bytes key = resp_lookahead_key(bytes_of(copy, data.len));
     cr_assert(bytes_equal(key, bytes_cstr(want)), "'%.*s': key '%.*s', want '%s'", (int)data.len, data.ptr,
               (int)key.len, key.ptr, want);
     mem_free(copy);
 }
 
-Test(resp_glance, finds_the_second_argument) {
+Test(resp_lookahead, finds_the_second_argument) {
     assert_key(BYTES_LIT("*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n"), "key");
     assert_key(BYTES_LIT("*3\r\n$3\r\nSET\r\n$12\r\na longer key\r\n$5\r\nval"), "a longer key");
     assert_key(BYTES_LIT("*12\r\n$5\r\nRPUSH\r\n$1\r\nk\r\n$1\r\n"), "k");
 }
 
-Test(resp_glance, finds_nothing_in_anything_else) {
+Test(resp_lookahead, finds_nothing_in_anything_else) {
     static const char *const texts[] = {
         "",
         "GET key\r\n",
@@ -39,7 +39,7 @@ Test(resp_glance, finds_nothing_in_anything_else) {
         assert_key(bytes_cstr(texts[i]), "");
 }
 
-Test(resp_glance, a_part_of_a_command_has_its_key_when_that_is_whole) {
+Test(resp_lookahead, a_part_of_a_command_has_its_key_when_that_is_whole) {
     const struct bytes all = BYTES_LIT("*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n");
     for (size_t len = 0; len <= all.len; len++)
         assert_key(bytes_of(all.ptr, len), len >= all.len - 2 ? "key" : "");

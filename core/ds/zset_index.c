@@ -1,0 +1,107 @@
+/* zset_index.c: one set of elements under a tree and an index.
+ *
+ * I1  The tree and the index hold the same elements.
+ * I2  element_bytes is the sum of zset_member_bytes over them.
+ *
+ * Each element is one block, at which both point: score and name are stored once. Together 8 bytes for the score, the
+ * name with one byte of length, some 10 bytes for the index and 8 to 12 for the tree. */
+#include "core/ds/zset_index.h"
+
+struct zset_index *zset_index_new(uint64_t seed) {
+    struct zset_index *r = mem_alloc(sizeof(*r));
+    rank_tree_init(&r->tree);
+    zset_dict_init(&r->index, seed);
+    r->element_bytes = 0;
+    return r;
+}
+
+void zset_index_free(struct zset_index *r) {
+    while (!zset_index_free_step(r, SIZE_MAX))
+        continue;
+}
+
+bool zset_index_free_step(struct zset_index *r, size_t pieces_max) {
+    if (!rank_tree_free_step(&r->tree, pieces_max))
+        return false;
+    if (r->index.directory != NULL && !zset_dict_free_step(&r->index, pieces_max))
+        return false;
+    mem_free(r);
+    return true;
+}
+
+struct zset_index *zset_index_dup(const struct zset_index *r) {
+    struct zset_index *copy = zset_index_new(r->index.seed);
+    for (struct rank_cursor c = rank_tree_at(&r->tree, 0); c.leaf != NULL; rank_cursor_next(&c)) {
+        const struct zset_member *e = rank_cursor_get(&c);
+        zset_index_must_add(copy, zset_member_name(e), e->score);
+    }
+    return copy;
+}
+
+size_t zset_index_bytes(const struct zset_index *r) {
+    return mem_good_size(sizeof(*r)) + r->element_bytes + r->tree.bytes + r->index.bytes;
+}
+
+struct zset_member *zset_index_find(const struct zset_index *r, struct bytes name) {
+    return zset_dict_find(&r->index, name, zset_dict_hash(&r->index, name));
+}
+
+/* Takes an element whose name is not there. */
+static void take(struct zset_index *r, struct zset_member *e) {
+    struct bytes name = zset_member_name(e);
+    zset_dict_add(&r->index, e, zset_dict_hash(&r->index, name));
+    rank_tree_add(&r->tree, e);
+    r->element_bytes += zset_member_block_bytes(name.len); /* I2 */
+}
+
+bool zset_index_add(struct zset_index *r, struct bytes name, double score) {
+    struct zset_member *e = zset_member_new(name, score, false);
+    if (UNLIKELY(e == NULL))
+        return false;
+    take(r, e);
+    return true;
+}
+
+void zset_index_must_add(struct zset_index *r, struct bytes name, double score) {
+    take(r, zset_member_new(name, score, true));
+}
+
+void zset_index_rescore(struct zset_index *r, struct zset_member *e, double score) {
+    rank_tree_rescore(&r->tree, e, score);
+}
+
+/* Takes an element that the tree does not hold any more. */
+static void drop(void *ctx, struct zset_member *e) {
+    struct zset_index *r = ctx;
+    struct bytes name = zset_member_name(e);
+    zset_dict_remove(&r->index, e, zset_dict_hash(&r->index, name));
+    r->element_bytes -= zset_member_block_bytes(name.len);
+    mem_free(e);
+}
+
+void zset_index_remove(struct zset_index *r, struct zset_member *e) {
+    rank_tree_remove(&r->tree, e);
+    drop(r, e);
+}
+
+void zset_index_remove_range(struct zset_index *r, size_t from, size_t count) {
+    rank_tree_remove_range(&r->tree, from, count, drop, r);
+}
+
+void zset_index_check(const struct zset_index *r) {
+    rank_tree_check(&r->tree);
+    zset_dict_check(&r->index);
+    must(r->tree.count == r->index.count); /* I1 */
+    size_t bytes = 0;
+    for (struct rank_cursor c = rank_tree_at(&r->tree, 0); c.leaf != NULL; rank_cursor_next(&c)) {
+        const struct zset_member *e = rank_cursor_get(&c);
+        must(zset_index_find(r, zset_member_name(e)) == e); /* I1 */
+        bytes += zset_member_bytes(e);
+    }
+    must(bytes == r->element_bytes); /* I2 */
+}
+
+void zset_index_dump(const struct zset_index *r) {
+    rank_tree_dump(&r->tree);
+    zset_dict_dump(&r->index);
+}
