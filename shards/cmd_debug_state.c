@@ -23,7 +23,7 @@ static void debug_shards_ask(struct shard *shard, const void *question, void *an
         .turn = shard->turn,
         .outstanding = shard->flush.outstanding,
         .waiters = shard->locks.waiters,
-        .locked_keys = shard->locks.count,
+        .locked_keys = (unsigned)shard->locks.keys.count,
         .conns = shard->conn_count,
         .effects_bytes = shard->engine.effects.len,
         .is_awake = pthread_equal(pthread_self(), shard->thread) != 0,

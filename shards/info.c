@@ -98,7 +98,7 @@ void info_ask(struct shard *shard, const void *question, void *answer) {
     a->protocol_errors = shard->host.protocol_errors - stats->protocol_errors_before;
     a->clients = shard->conn_count;
     a->watching_clients = shard->watching_clients;
-    a->watched_keys = shard->watch.count;
+    a->watched_keys = shard->watch.keys.count;
     a->pubsub_clients = shard->pubsub.clients;
     a->tracking_clients = shard->tracking.clients;
     a->tracked_keys = shard->tracking.known.keys.count;
@@ -114,7 +114,7 @@ void info_ask(struct shard *shard, const void *question, void *answer) {
     a->function_bytes = shard->functions.vm ? script_vm_used_bytes(shard->functions.vm) : 0;
     a->input_max_bytes = stats->recent_max_input_bytes;
     a->output_max_bytes = stats->recent_max_output_bytes;
-    a->locked_keys = shard->locks.count;
+    a->locked_keys = shard->locks.keys.count;
     a->waiters = shard->locks.waiters;
     a->cpu_us = info_cpu_us(shard);
     struct shard_log_sizes log = shard_log_sizes(shard);

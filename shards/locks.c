@@ -1,12 +1,9 @@
 /* locks.c: queues of waiters per locked key.
  *
- *   I1  a key_lock exists exactly while its queue is not empty; `count` is their number.
+ *   I1  a key_lock exists exactly while its queue is not empty.
  *   I2  waiter->waiting counts its places that are not first in their queue.
  *   I3  a barrier that is pending stands first in `behind`; nobody enters a queue while `behind` is not empty.
- *   I4  the barrier becomes ready when no queue is left; those behind it enter when it leaves, in their order.
- *
- * The table is small and chained, for as a rule few transactions are under way, each with few keys; but one may have
- * a hundred thousand, and then it grows, until it is empty again. */
+ *   I4  the barrier becomes ready when no queue is left; those behind it enter when it leaves, in their order. */
 #include "shards/locks.h"
 
 #include "core/base/mem.h"
@@ -15,79 +12,52 @@
 #include <string.h>
 
 struct key_lock {
-    struct key_lock *next;
-    uint64_t hash;
+    struct hashtable_node node;
     struct link queue; /* struct lock_place */
 };
 
-enum { LOCKS_BUCKETS = 256 };
-
 void locks_init(struct locks *locks) {
-    *locks = (struct locks){.bucket_count = LOCKS_BUCKETS};
-    locks->buckets = mem_zalloc(LOCKS_BUCKETS * sizeof *locks->buckets);
+    *locks = (struct locks){0};
     link_init_head(&locks->ready);
     link_init_head(&locks->behind);
 }
 
 void locks_deinit(struct locks *locks) {
     must(locks->waiters == 0);
-    mem_free(locks->buckets);
+    hashtable_deinit(&locks->keys);
 }
 
-static struct key_lock **locks_slot(const struct locks *locks, uint64_t hash) {
-    struct key_lock **slot = &locks->buckets[hash & (locks->bucket_count - 1)];
-    while (*slot && (*slot)->hash != hash)
-        slot = &(*slot)->next;
-    return slot;
+static struct key_lock *locks_find(const struct locks *locks, uint64_t hash) {
+    struct hashtable_node *node = hashtable_find(&locks->keys, hash);
+    return node ? CONTAINER_OF(node, struct key_lock, node) : NULL;
 }
 
 bool locks_is_locked(const struct locks *locks, uint64_t hash) {
-    return !link_is_empty(&locks->behind) || *locks_slot(locks, hash) != NULL;
+    return !link_is_empty(&locks->behind) || locks_find(locks, hash) != NULL;
 }
 
 bool locks_is_held_by(const struct locks *locks, uint64_t hash, const struct lock_waiter *waiter) {
-    const struct key_lock *lock = *locks_slot(locks, hash);
+    const struct key_lock *lock = locks_find(locks, hash);
     return lock && CONTAINER_OF(lock->queue.next, const struct lock_place, link)->waiter == waiter;
-}
-
-static void locks_resize(struct locks *locks, unsigned bucket_count) {
-    struct key_lock **old = locks->buckets;
-    unsigned old_count = locks->bucket_count;
-    locks->bucket_count = bucket_count;
-    locks->buckets = mem_zalloc(bucket_count * sizeof *locks->buckets);
-    for (unsigned b = 0; b < old_count; b++)
-        for (struct key_lock *lock = old[b]; lock;) {
-            struct key_lock *next = lock->next;
-            struct key_lock **bucket = &locks->buckets[lock->hash & (bucket_count - 1)];
-            lock->next = *bucket;
-            *bucket = lock;
-            lock = next;
-        }
-    mem_free(old);
 }
 
 /* False: the waiter stands there already. */
 static bool locks_stand(struct locks *locks, struct lock_waiter *waiter, struct lock_place *place,
                         uint64_t hash) {
-    struct key_lock **slot = locks_slot(locks, hash);
-    if (*slot && CONTAINER_OF((*slot)->queue.prev, struct lock_place, link)->waiter == waiter)
+    struct key_lock *lock = locks_find(locks, hash);
+    if (lock && CONTAINER_OF(lock->queue.prev, struct lock_place, link)->waiter == waiter)
         return false;
-    if (!*slot) {
-        if (locks->count == locks->bucket_count) {
-            locks_resize(locks, 4 * locks->bucket_count);
-            slot = locks_slot(locks, hash);
-        }
-        struct key_lock *lock = mem_zalloc(sizeof *lock);
-        lock->hash = hash;
+    if (!lock) {
+        lock = mem_zalloc(sizeof *lock);
+        lock->node.hash = hash;
         link_init_head(&lock->queue);
-        *slot = lock;
-        locks->count++;
+        hashtable_add(&locks->keys, &lock->node);
     } else {
         waiter->waiting++; /* I2 */
     }
     place->waiter = waiter;
-    place->lock = *slot;
-    link_push_back(&(*slot)->queue, &place->link);
+    place->lock = lock;
+    link_push_back(&lock->queue, &place->link);
     return true;
 }
 
@@ -103,7 +73,7 @@ static void locks_enter_queues(struct locks *locks, struct lock_waiter *waiter, 
 static void locks_enter_barrier(struct locks *locks, struct lock_waiter *waiter) {
     waiter->is_barrier = true;
     link_push_back(&locks->behind, &waiter->link); /* I3 */
-    if (locks->count == 0 && locks->behind.next == &waiter->link) {
+    if (locks->keys.count == 0 && locks->behind.next == &waiter->link) {
         /* I4: it stays first in `behind`, and runs through a second link. */
         waiter->waiting = 0;
     } else {
@@ -141,10 +111,8 @@ static void locks_leave_place(struct locks *locks, struct lock_place *place) {
     dcheck(lock->queue.next == &place->link);
     link_remove(&place->link);
     if (link_is_empty(&lock->queue)) { /* I1 */
-        *locks_slot(locks, lock->hash) = lock->next;
+        hashtable_remove(&locks->keys, &lock->node);
         mem_free(lock);
-        if (--locks->count == 0 && locks->bucket_count != LOCKS_BUCKETS)
-            locks_resize(locks, LOCKS_BUCKETS);
         return;
     }
     struct lock_waiter *first = CONTAINER_OF(lock->queue.next, struct lock_place, link)->waiter;
@@ -186,7 +154,7 @@ void locks_leave(struct locks *locks, struct lock_waiter *waiter) {
 
 /* The barrier whose time has come, or NULL (I4). */
 static struct lock_waiter *locks_due_barrier(struct locks *locks) {
-    if (locks->count != 0 || link_is_empty(&locks->behind) || !link_is_empty(&locks->ready))
+    if (locks->keys.count != 0 || link_is_empty(&locks->behind) || !link_is_empty(&locks->ready))
         return NULL;
     struct lock_waiter *waiter = CONTAINER_OF(locks->behind.next, struct lock_waiter, link);
     return waiter->is_barrier && !waiter->is_running ? waiter : NULL;
@@ -213,23 +181,21 @@ static unsigned locks_length(const struct link *head) {
 }
 
 void locks_describe(const struct locks *locks, int64_t now_ms, struct buf *text) {
-    for (unsigned b = 0; b < locks->bucket_count; b++)
-        for (const struct key_lock *lock = locks->buckets[b]; lock; lock = lock->next) {
-            const struct lock_place *first = CONTAINER_OF(lock->queue.next, const struct lock_place, link);
-            buf_printf(text, "  key %016" PRIx64 ": %u in its queue, the first for %" PRId64 " ms%s\n",
-                       lock->hash, locks_length(&lock->queue), now_ms - first->waiter->entered_ms,
-                       first->waiter->waiting ? ", which waits for other keys too" : "");
-        }
+    for (struct hashtable_node *n = hashtable_first(&locks->keys); n; n = hashtable_next(&locks->keys, n)) {
+        const struct key_lock *lock = CONTAINER_OF(n, struct key_lock, node);
+        const struct lock_place *first = CONTAINER_OF(lock->queue.next, const struct lock_place, link);
+        buf_printf(text, "  key %016" PRIx64 ": %u in its queue, the first for %" PRId64 " ms%s\n", n->hash,
+                   locks_length(&lock->queue), now_ms - first->waiter->entered_ms,
+                   first->waiter->waiting ? ", which waits for other keys too" : "");
+    }
     if (!link_is_empty(&locks->behind))
         buf_printf(text, "  a barrier waits, and %u behind it\n", locks_length(&locks->behind) - 1);
 }
 
 void locks_check(const struct locks *locks) {
-    unsigned count = 0;
-    for (unsigned b = 0; b < locks->bucket_count; b++)
-        for (const struct key_lock *lock = locks->buckets[b]; lock; lock = lock->next) {
-            must(!link_is_empty(&lock->queue));
-            count++;
-        }
-    must(count == locks->count);
+    hashtable_check(&locks->keys);
+    for (struct hashtable_node *n = hashtable_first(&locks->keys); n; n = hashtable_next(&locks->keys, n)) {
+        const struct key_lock *lock = CONTAINER_OF(n, struct key_lock, node);
+        must(!link_is_empty(&lock->queue));
+    }
 }

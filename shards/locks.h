@@ -14,6 +14,7 @@
 
 #include "core/base/buf.h"
 #include "core/base/link.h"
+#include "core/ds/hashtable.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -43,12 +44,10 @@ struct lock_waiter {
 };
 
 struct locks {
-    struct key_lock **buckets;
-    unsigned bucket_count;
-    unsigned count;     /* locked keys */
-    unsigned waiters;   /* waiters that have entered and not left */
-    struct link ready;  /* waiters whose on_ready is due */
-    struct link behind; /* waiters behind the pending barrier, the barrier first */
+    unsigned waiters;      /* waiters that have entered and not left */
+    struct link ready;     /* waiters whose on_ready is due */
+    struct link behind;    /* waiters behind the pending barrier, the barrier first */
+    struct hashtable keys; /* struct key_lock: the locked keys */
 };
 
 void locks_init(struct locks *locks);

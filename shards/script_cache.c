@@ -3,91 +3,64 @@
  * EVAL sends the whole text each time. Its SHA-1 would cost more than running a short script, so a text that is known
  * is found by a fast hash and a comparison, and SHA-1 is computed once.
  *
- * An entry whose text the store has dropped is a miss; such entries are swept out when many have gathered, or the table
- * would grow. */
+ * An entry whose text the store has dropped is a miss; such entries are swept out when many have gathered. */
 #include "shards/script_cache.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/script/script_flags.h"
 
-enum { CACHE_SIZE_MIN = 64, CACHE_SWEEP_AFTER = 256 };
+enum { CACHE_SWEEP_AFTER = 256 };
 
 void script_cache_init(struct script_cache *cache, struct script_store *store, struct script_vm *vm,
                        uint64_t hash_seed) {
     *cache = (struct script_cache){.store = store, .vm = vm, .hash_seed = hash_seed};
 }
 
-static uint64_t sha_hash(const char *sha) {
-    uint64_t digits;
-    memcpy(&digits, sha, sizeof digits);
-    return (digits * 0x9E3779B97F4A7C15ULL) >> 32;
-}
-
-static void cache_link(struct script_cache *cache, struct script_entry *entry) {
-    struct script_entry **sha = &cache->by_sha[sha_hash(entry->text->sha) & (cache->size - 1)];
-    struct script_entry **text = &cache->by_text[entry->text_hash & (cache->size - 1)];
-    entry->next_by_sha = *sha;
-    *sha = entry;
-    entry->next_by_text = *text;
-    *text = entry;
-}
-
 static void cache_free_entry(struct script_cache *cache, struct script_entry *entry) {
     script_vm_drop(cache->vm, entry->function);
     script_store_release(entry->text);
     mem_free(entry);
-    cache->count--;
 }
 
-/* Makes tables of the new size, without the entries that the store has dropped. */
-static void cache_rebuild(struct script_cache *cache, unsigned size) {
-    struct script_entry **old = cache->by_sha;
-    unsigned old_size = cache->size;
-    mem_free(cache->by_text);
-    cache->size = size;
-    cache->by_sha = mem_zalloc(size * sizeof(struct script_entry *));
-    cache->by_text = mem_zalloc(size * sizeof(struct script_entry *));
-    cache->drops = atomic_load_explicit(&cache->store->drops, memory_order_relaxed);
-    for (unsigned i = 0; i < old_size; i++) {
-        struct script_entry *next;
-        for (struct script_entry *entry = old[i]; entry; entry = next) {
-            next = entry->next_by_sha;
-            if (atomic_load_explicit(&entry->text->is_dropped, memory_order_acquire))
-                cache_free_entry(cache, entry);
-            else
-                cache_link(cache, entry);
-        }
-    }
-    mem_free(old);
+static bool entry_is_live(const struct script_entry *entry) {
+    return LIKELY(!atomic_load_explicit(&entry->text->is_dropped, memory_order_acquire));
+}
+
+static bool cache_free_if_dropped(void *ctx, struct hashtable_node *sha_node) {
+    struct script_cache *cache = ctx;
+    struct script_entry *entry = CONTAINER_OF(sha_node, struct script_entry, sha_node);
+    if (entry_is_live(entry))
+        return false;
+    hashtable_remove(&cache->by_text, &entry->text_node);
+    cache_free_entry(cache, entry);
+    return true;
 }
 
 void script_cache_deinit(struct script_cache *cache) {
-    for (unsigned i = 0; i < cache->size; i++) {
-        while (cache->by_sha[i]) {
-            struct script_entry *entry = cache->by_sha[i];
-            cache->by_sha[i] = entry->next_by_sha;
-            cache_free_entry(cache, entry);
-        }
+    for (struct hashtable_node *n = hashtable_first(&cache->by_sha), *next; n; n = next) {
+        next = hashtable_next(&cache->by_sha, n);
+        cache_free_entry(cache, CONTAINER_OF(n, struct script_entry, sha_node));
     }
-    mem_free(cache->by_sha);
-    mem_free(cache->by_text);
+    hashtable_deinit(&cache->by_sha);
+    hashtable_deinit(&cache->by_text);
 }
 
 /* Takes over the reference to `text`. NULL if Lua does not take it (there is no memory). */
 static struct script_entry *cache_add(struct script_cache *cache, struct script_text *text,
                                       uint64_t text_hash, int function) {
     uint64_t drops = atomic_load_explicit(&cache->store->drops, memory_order_relaxed);
-    if (cache->count == cache->size)
-        cache_rebuild(cache, cache->size ? 2 * cache->size : CACHE_SIZE_MIN);
-    else if (drops - cache->drops >= CACHE_SWEEP_AFTER)
-        cache_rebuild(cache, cache->size);
+    if (drops - cache->drops >= CACHE_SWEEP_AFTER) {
+        cache->drops = drops;
+        hashtable_remove_if(&cache->by_sha, cache_free_if_dropped, cache);
+    }
     struct script_entry *entry = mem_zalloc(sizeof *entry);
     entry->text = text;
     entry->function = function;
-    entry->text_hash = text_hash;
-    cache_link(cache, entry);
-    cache->count++;
+    entry->sha_node.hash = script_store_sha_hash(text->sha);
+    entry->text_node.hash = text_hash;
+    hashtable_add(&cache->by_sha, &entry->sha_node);
+    hashtable_add(&cache->by_text, &entry->text_node);
     return entry;
 }
 
@@ -96,10 +69,6 @@ static struct script_entry *cache_use(const struct script_cache *cache, struct s
     if (UNLIKELY(atomic_load_explicit(&entry->text->used_at, memory_order_relaxed) != now))
         atomic_store_explicit(&entry->text->used_at, now, memory_order_relaxed);
     return entry;
-}
-
-static bool entry_is_live(const struct script_entry *entry) {
-    return LIKELY(!atomic_load_explicit(&entry->text->is_dropped, memory_order_acquire));
 }
 
 static int cache_compile(struct script_cache *cache, struct bytes text, size_t skip, struct buf *error) {
@@ -115,10 +84,12 @@ struct script_entry *script_cache_find(struct script_cache *cache, struct bytes 
     if (UNLIKELY(memcmp(digits, sha.ptr, sizeof digits) != 0) &&
         !bytes_equal_nocase(bytes_of(digits, sizeof digits), sha))
         return NULL;
-    struct script_entry *entry = cache->size ? cache->by_sha[sha_hash(digits) & (cache->size - 1)] : NULL;
-    for (; entry; entry = entry->next_by_sha)
+    for (struct hashtable_node *n = hashtable_find(&cache->by_sha, script_store_sha_hash(digits)); n;
+         n = hashtable_find_next(n)) {
+        struct script_entry *entry = CONTAINER_OF(n, struct script_entry, sha_node);
         if (memcmp(entry->text->sha, digits, sizeof digits) == 0 && entry_is_live(entry))
             return cache_use(cache, entry);
+    }
 
     struct script_text *text = script_store_find(cache->store, digits);
     if (!text)
@@ -134,13 +105,20 @@ struct script_entry *script_cache_find(struct script_cache *cache, struct bytes 
     return cache_use(cache, cache_add(cache, text, keyhash_hash(text->text, cache->hash_seed), function));
 }
 
+static struct script_entry *cache_find_text(const struct script_cache *cache, struct bytes text,
+                                            uint64_t hash) {
+    for (struct hashtable_node *n = hashtable_find(&cache->by_text, hash); n; n = hashtable_find_next(n)) {
+        struct script_entry *entry = CONTAINER_OF(n, struct script_entry, text_node);
+        if (bytes_equal(entry->text->text, text) && entry_is_live(entry))
+            return entry;
+    }
+    return NULL;
+}
+
 struct script_entry *script_cache_get(struct script_cache *cache, struct bytes text, bool is_loaded,
                                       struct buf *error) {
     uint64_t hash = keyhash_hash(text, cache->hash_seed);
-    struct script_entry *entry = cache->size ? cache->by_text[hash & (cache->size - 1)] : NULL;
-    for (; entry; entry = entry->next_by_text)
-        if (entry->text_hash == hash && bytes_equal(entry->text->text, text) && entry_is_live(entry))
-            break;
+    struct script_entry *entry = cache_find_text(cache, text, hash);
     if (entry && !is_loaded)
         return cache_use(cache, entry);
     char sha[SHA1_HEX_BYTES];

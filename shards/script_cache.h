@@ -10,19 +10,16 @@
 struct script_entry {
     struct script_text *text; /* a reference */
     int function;             /* in the shard's VM */
-    uint64_t text_hash;
-    struct script_entry *next_by_sha;
-    struct script_entry *next_by_text;
+    struct hashtable_node sha_node;
+    struct hashtable_node text_node;
 };
 
 struct script_cache {
     struct script_store *store;
     struct script_vm *vm;
     uint64_t hash_seed;
-    struct script_entry **by_sha; /* size buckets each, a power of two; NULL while there is nothing */
-    struct script_entry **by_text;
-    unsigned size;
-    unsigned count;
+    struct hashtable by_sha;
+    struct hashtable by_text;
     uint64_t drops; /* store->drops when the cache was last looked through */
 };
 

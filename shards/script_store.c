@@ -12,6 +12,7 @@
 
 void script_store_init(struct script_store *store) {
     pthread_mutex_init(&store->mutex, NULL);
+    hashtable_init(&store->by_sha);
     link_init_head(&store->evals);
 }
 
@@ -20,22 +21,16 @@ void script_store_deinit(struct script_store *store) {
     pthread_mutex_destroy(&store->mutex);
 }
 
-/* The digits are as good as random: four of them choose the bucket. */
-static struct script_text **store_bucket(struct script_store *store, const char *sha) {
-    uint32_t digits;
-    memcpy(&digits, sha, sizeof digits);
-    return &store->buckets[(digits * 0x9E3779B1U) >> 22];
-}
-
-_Static_assert(SCRIPT_STORE_BUCKETS == 1 << (32 - 22), "store_bucket keeps ten bits");
-
 static struct script_text *store_get(struct script_store *store, const char *sha) {
-    struct script_text *text = *store_bucket(store, sha);
-    while (text && memcmp(text->sha, sha, SHA1_HEX_BYTES) != 0)
-        text = text->next;
-    if (text)
-        atomic_fetch_add_explicit(&text->refs, 1, memory_order_relaxed);
-    return text;
+    for (struct hashtable_node *n = hashtable_find(&store->by_sha, script_store_sha_hash(sha)); n;
+         n = hashtable_find_next(n)) {
+        struct script_text *text = CONTAINER_OF(n, struct script_text, node);
+        if (memcmp(text->sha, sha, SHA1_HEX_BYTES) == 0) {
+            atomic_fetch_add_explicit(&text->refs, 1, memory_order_relaxed);
+            return text;
+        }
+    }
+    return NULL;
 }
 
 struct script_text *script_store_find(struct script_store *store, const char *sha) {
@@ -54,12 +49,8 @@ static size_t store_bytes(const struct script_text *text) {
     return sizeof *text + text->text.len;
 }
 
-/* Takes it out of the table; whoever still runs it has a reference. */
+/* Releases a script that the caller removes from by_sha. Shards that still run it hold their own reference. */
 static void store_drop(struct script_store *store, struct script_text *text) {
-    struct script_text **at = store_bucket(store, text->sha);
-    while (*at != text)
-        at = &(*at)->next;
-    *at = text->next;
     if (link_is_linked(&text->link)) {
         link_remove(&text->link);
         store->eval_count--;
@@ -85,6 +76,7 @@ static void store_evict(struct script_store *store) {
     for (;;) {
         struct script_text *text = CONTAINER_OF(store->evals.next, struct script_text, link);
         if (atomic_load_explicit(&text->used_at, memory_order_relaxed) <= text->placed_at) {
+            hashtable_remove(&store->by_sha, &text->node);
             store_drop(store, text);
             store->evicted++;
             return;
@@ -106,9 +98,8 @@ static struct script_text *store_insert(struct script_store *store, struct bytes
     made->skip = skip;
     made->is_declared = script_reach_is_declared(bytes_of(copy + skip, text.len - skip));
     atomic_init(&made->refs, 2); /* the store's and the caller's */
-    struct script_text **bucket = store_bucket(store, sha);
-    made->next = *bucket;
-    *bucket = made;
+    made->node.hash = script_store_sha_hash(sha);
+    hashtable_add(&store->by_sha, &made->node);
     store->count++;
     store->bytes += store_bytes(made);
     return made;
@@ -137,9 +128,11 @@ struct script_text *script_store_add(struct script_store *store, struct bytes te
 
 void script_store_flush(struct script_store *store) {
     pthread_mutex_lock(&store->mutex);
-    for (unsigned i = 0; i < SCRIPT_STORE_BUCKETS; i++)
-        while (store->buckets[i])
-            store_drop(store, store->buckets[i]);
+    for (struct hashtable_node *n = hashtable_first(&store->by_sha), *next; n; n = next) {
+        next = hashtable_next(&store->by_sha, n);
+        store_drop(store, CONTAINER_OF(n, struct script_text, node));
+    }
+    hashtable_deinit(&store->by_sha);
     atomic_fetch_add_explicit(&store->flushes, 1, memory_order_release);
     pthread_mutex_unlock(&store->mutex);
 }

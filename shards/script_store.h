@@ -10,13 +10,13 @@
 #include "core/base/bytes.h"
 #include "core/base/link.h"
 #include "core/base/sha1.h"
+#include "core/ds/hashtable.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
 
 enum {
     SCRIPT_STORE_EVALS_MAX = 500,
-    SCRIPT_STORE_BUCKETS = 1024,
     SCRIPT_STORE_QUICK_RUNS = 16, /* after so many a script is taken for a quick one */
 };
 
@@ -32,7 +32,7 @@ struct script_text {
     atomic_uint refs;             /* the store's, and one for each shard that keeps it */
     atomic_bool is_dropped;       /* the store does not know it any more */
     atomic_uint_fast64_t used_at; /* store->comers when it last ran */
-    struct script_text *next;     /* in its bucket */
+    struct hashtable_node node;   /* in store->by_sha */
     struct link link;             /* among those of EVAL; else unlinked */
     uint64_t placed_at;           /* used_at when it got its place there */
 };
@@ -51,7 +51,7 @@ static inline void script_text_note_run(struct script_text *text, bool was_quick
 
 struct script_store {
     pthread_mutex_t mutex;
-    struct script_text *buckets[SCRIPT_STORE_BUCKETS];
+    struct hashtable by_sha;
     struct link evals; /* I1: in the order of placed_at, lowest first */
     unsigned eval_count;
     atomic_uint_fast64_t comers; /* scripts of EVAL that have ever come: the time by which use is ordered */
@@ -61,6 +61,13 @@ struct script_store {
     atomic_uint flushes;        /* tells the shards to give their interpreters up */
     atomic_uint_fast64_t drops; /* texts dropped so far: tells the shards when to look through theirs */
 };
+
+/* The hash table hash of a SHA-1 given as lower-case hex digits. */
+static inline uint64_t script_store_sha_hash(const char *sha) {
+    uint64_t digits;
+    memcpy(&digits, sha, sizeof digits);
+    return (digits * 0x9E3779B97F4A7C15ULL) >> 32;
+}
 
 void script_store_init(struct script_store *store);
 void script_store_deinit(struct script_store *store);

@@ -28,14 +28,14 @@ static void shard_on_broken_payload(void *ctx, const char *what) {
 
 static void shard_on_changed(void *ctx, int db, struct bytes key, uint64_t hash) {
     struct shard *shard = ctx;
-    if (shard->watch.count != 0)
+    if (shard->watch.keys.count != 0)
         watch_note_changed(shard, db, key, hash);
     if (tracking_is_on(&shard->tracking))
         tracking_note_changed(shard, key, hash);
 }
 
 void shard_hear_changes(struct shard *shard) {
-    bool is_wanted = shard->watch.count != 0 || tracking_is_on(&shard->tracking);
+    bool is_wanted = shard->watch.keys.count != 0 || tracking_is_on(&shard->tracking);
     shard->engine.ops.on_changed = is_wanted ? shard_on_changed : NULL;
 }
 

@@ -1,17 +1,13 @@
 /* waiters.c: queues of tickets, one for each key that is waited for.
  *
- *   I1  a waited_key exists while tickets stand in its queue, or while it is about to be served; `count` is their
- *       number.
+ *   I1  a waited_key exists while tickets stand in its queue, or while it is about to be served.
  *   I2  tickets of a queue stand in the order in which their commands found the key empty.
  *   I3  engine_ops.on_ready is set exactly while somebody waits: a server without blocked clients pays one comparison.
  *
  * Why a wake-up cannot be lost: a ticket is taken in the same step in which the key was seen empty (for lent keys: in
  * the step in which they come home and are unlocked), so whatever makes the key ready comes later and finds the
  * ticket. It is then served at once, or found TAKEN, and who has it looks again (waiter.h), or a run is under way
- * that looks at the key after this moment (is_told).
- *
- * A chained table that doubles: it has an entry for each key that is waited for, which are few beside the clients that
- * wait. */
+ * that looks at the key after this moment (is_told). */
 #include "shards/waiters_internal.h"
 
 #include "core/base/keyhash.h"
@@ -19,8 +15,6 @@
 #include "core/exec/lent.h"
 #include "shards/server.h"
 #include "shards/waiting.h"
-
-enum { WAITERS_FIRST_BUCKETS = 64 };
 
 void waiters_init(struct waiters *waiters) {
     *waiters = (struct waiters){0};
@@ -30,60 +24,37 @@ void waiters_init(struct waiters *waiters) {
 }
 
 void waiters_deinit(struct waiters *waiters) {
-    for (unsigned b = 0; b < waiters->bucket_count; b++) {
-        for (struct waited_key *key = waiters->buckets[b], *next; key; key = next) {
-            next = key->next;
-            mem_free(key);
-        }
+    for (struct hashtable_node *n = hashtable_first(&waiters->keys), *next; n; n = next) {
+        next = hashtable_next(&waiters->keys, n);
+        mem_free(CONTAINER_OF(n, struct waited_key, node));
     }
-    mem_free(waiters->buckets);
+    hashtable_deinit(&waiters->keys);
 }
 
 /* ---- the table ---- */
 
-static struct waited_key **slot_of(const struct waiters *waiters, int db, struct bytes name, uint64_t hash) {
-    struct waited_key **slot = &waiters->buckets[hash & (waiters->bucket_count - 1)];
-    while (*slot && ((*slot)->hash != hash || (*slot)->db != db ||
-                     !bytes_equal(bytes_of((*slot)->name, (*slot)->name_bytes), name)))
-        slot = &(*slot)->next;
-    return slot;
-}
-
 static struct waited_key *find_key(const struct waiters *waiters, int db, struct bytes name, uint64_t hash) {
-    return waiters->count ? *slot_of(waiters, db, name, hash) : NULL;
-}
-
-static void grow_table(struct waiters *waiters) {
-    unsigned bucket_count = waiters->bucket_count ? waiters->bucket_count * 2 : WAITERS_FIRST_BUCKETS;
-    struct waited_key **buckets = mem_zalloc(bucket_count * sizeof(struct waited_key *));
-    for (unsigned b = 0; b < waiters->bucket_count; b++) {
-        for (struct waited_key *key = waiters->buckets[b], *next; key; key = next) {
-            next = key->next;
-            key->next = buckets[key->hash & (bucket_count - 1)];
-            buckets[key->hash & (bucket_count - 1)] = key;
-        }
+    for (struct hashtable_node *n = hashtable_find(&waiters->keys, hash); n; n = hashtable_find_next(n)) {
+        struct waited_key *key = CONTAINER_OF(n, struct waited_key, node);
+        if (key->db == db && bytes_equal(bytes_of(key->name, key->name_bytes), name))
+            return key;
     }
-    mem_free(waiters->buckets);
-    waiters->buckets = buckets;
-    waiters->bucket_count = bucket_count;
+    return NULL;
 }
 
 static struct waited_key *get_key(struct shard *shard, int db, struct bytes name, uint64_t hash) {
     struct waiters *waiters = &shard->waiters;
-    if (waiters->count == waiters->bucket_count)
-        grow_table(waiters);
-    struct waited_key **slot = slot_of(waiters, db, name, hash);
-    if (*slot)
-        return *slot;
-    struct waited_key *key = mem_zalloc(sizeof *key + name.len + 1);
-    key->hash = hash;
+    struct waited_key *key = find_key(waiters, db, name, hash);
+    if (key)
+        return key;
+    key = mem_zalloc(sizeof *key + name.len + 1);
+    key->node.hash = hash;
     key->db = db;
     key->name_bytes = name.len;
     if (name.len)
         memcpy(key->name, name.ptr, name.len);
     link_init_head(&key->tickets);
-    *slot = key;
-    waiters->count++;
+    hashtable_add(&waiters->keys, &key->node);
     shard->engine.ops.on_ready = waiters_note_ready; /* I3 */
     return key;
 }
@@ -92,9 +63,9 @@ static struct waited_key *get_key(struct shard *shard, int db, struct bytes name
 void waiters__drop_key(struct shard *shard, struct waited_key *key) {
     if (key->count || key->is_busy || link_is_linked(&key->ready))
         return;
-    *slot_of(&shard->waiters, key->db, bytes_of(key->name, key->name_bytes), key->hash) = key->next;
+    hashtable_remove(&shard->waiters.keys, &key->node);
     mem_free(key);
-    if (--shard->waiters.count == 0)
+    if (shard->waiters.keys.count == 0)
         shard->engine.ops.on_ready = NULL; /* I3 */
 }
 
@@ -168,10 +139,12 @@ void waiters_note_home(struct shard *shard, int db, struct bytes name, uint64_t 
 
 void waiters_note_replaced(struct shard *shard, int db) {
     const struct waiters *waiters = &shard->waiters;
-    for (unsigned b = 0; b < waiters->bucket_count && waiters->count; b++)
-        for (struct waited_key *key = waiters->buckets[b]; key; key = key->next)
-            if (key->db == db)
-                note_event(shard, key);
+    for (struct hashtable_node *n = hashtable_first(&waiters->keys); n;
+         n = hashtable_next(&waiters->keys, n)) {
+        struct waited_key *key = CONTAINER_OF(n, struct waited_key, node);
+        if (key->db == db)
+            note_event(shard, key);
+    }
 }
 
 /* Only commands that need all their keys are served by time alone. Those over keys of several owners are their
@@ -187,10 +160,14 @@ static bool is_time_due(const struct shard *shard, const struct waited_key *key)
 
 void waiters_note_time(struct shard *shard) {
     const struct waiters *waiters = &shard->waiters;
-    for (unsigned b = 0; b < waiters->bucket_count && waiters->looking; b++)
-        for (struct waited_key *key = waiters->buckets[b]; key; key = key->next)
-            if (key->needy_count != 0 && is_time_due(shard, key))
-                note_event(shard, key);
+    if (waiters->looking == 0)
+        return;
+    for (struct hashtable_node *n = hashtable_first(&waiters->keys); n;
+         n = hashtable_next(&waiters->keys, n)) {
+        struct waited_key *key = CONTAINER_OF(n, struct waited_key, node);
+        if (key->needy_count != 0 && is_time_due(shard, key))
+            note_event(shard, key);
+    }
 }
 
 /* ---- beginning to wait ---- */
@@ -258,38 +235,39 @@ bool waiters_block(void *ctx, struct exec *x, const struct exec_block *how) {
 
 unsigned waiters_needy_count(const struct waiters *waiters) {
     unsigned count = 0;
-    for (unsigned b = 0; b < waiters->bucket_count && waiters->count; b++)
-        for (const struct waited_key *key = waiters->buckets[b]; key; key = key->next)
-            count += key->needy_count != 0;
+    for (struct hashtable_node *n = hashtable_first(&waiters->keys); n;
+         n = hashtable_next(&waiters->keys, n)) {
+        const struct waited_key *key = CONTAINER_OF(n, struct waited_key, node);
+        count += key->needy_count != 0;
+    }
     return count;
 }
 
 void waiters_check(const struct waiters *waiters) {
-    unsigned keys = 0;
-    for (unsigned b = 0; b < waiters->bucket_count; b++) {
-        for (const struct waited_key *key = waiters->buckets[b]; key; key = key->next) {
-            unsigned count = 0;
-            unsigned needy = 0;
-            for (const struct link *node = key->tickets.next; node != &key->tickets; node = node->next) {
-                const struct ticket *ticket = CONTAINER_OF(node, struct ticket, link);
-                must(ticket->key == key);
-                must(ticket->hash == key->hash);
-                count++;
-                needy += ticket->part->waiter->needs_all_keys;
-            }
-            must(count == key->count); /* I1 */
-            must(needy == key->needy_count);
-            must(count != 0 || key->is_busy || link_is_linked(&key->ready));
-            keys++;
+    hashtable_check(&waiters->keys);
+    for (struct hashtable_node *n = hashtable_first(&waiters->keys); n;
+         n = hashtable_next(&waiters->keys, n)) {
+        const struct waited_key *key = CONTAINER_OF(n, struct waited_key, node);
+        unsigned count = 0;
+        unsigned needy = 0;
+        for (const struct link *node = key->tickets.next; node != &key->tickets; node = node->next) {
+            const struct ticket *ticket = CONTAINER_OF(node, struct ticket, link);
+            must(ticket->key == key);
+            must(ticket->hash == key->node.hash);
+            count++;
+            needy += ticket->part->waiter->needs_all_keys;
         }
+        must(count == key->count); /* I1 */
+        must(needy == key->needy_count);
+        must(count != 0 || key->is_busy || link_is_linked(&key->ready));
     }
-    must(keys == waiters->count);
 }
 
 void waiters_dump(const struct waiters *waiters, struct buf *text) {
-    for (unsigned b = 0; b < waiters->bucket_count; b++)
-        for (const struct waited_key *key = waiters->buckets[b]; key; key = key->next)
-            buf_printf(text, "db %d key %.*s: %u wait%s%s\n", key->db, (int)key->name_bytes, key->name,
-                       key->count, key->is_held ? ", held" : "",
-                       link_is_linked(&key->ready) ? ", ready" : "");
+    for (struct hashtable_node *n = hashtable_first(&waiters->keys); n;
+         n = hashtable_next(&waiters->keys, n)) {
+        const struct waited_key *key = CONTAINER_OF(n, struct waited_key, node);
+        buf_printf(text, "db %d key %.*s: %u wait%s%s\n", key->db, (int)key->name_bytes, key->name,
+                   key->count, key->is_held ? ", held" : "", link_is_linked(&key->ready) ? ", ready" : "");
+    }
 }

@@ -14,14 +14,12 @@
  * Owner: whoever acts as the shard. */
 #pragma once
 
+#include "core/ds/hashtable.h"
 #include "shards/waiter.h"
 
 struct shard;
 
 struct waiters {
-    struct waited_key **buckets; /* NULL before the first */
-    unsigned bucket_count;
-    unsigned count;       /* keys that are waited for */
     unsigned looking;     /* tickets whose command may be served by time alone */
     struct link ready;    /* waited keys that have become ready */
     struct link served;   /* waiters to be answered (waiter.served_link) */
@@ -31,6 +29,8 @@ struct waiters {
     bool is_running; /* a command that has waited runs at this moment */
     bool is_in_hand; /* of serving: the ready keys are ours, locked or not */
     bool has_place;  /* of serving: inside a frame of the log whose place was kept */
+
+    struct hashtable keys; /* struct waited_key */
 };
 
 void waiters_init(struct waiters *waiters);
@@ -87,7 +87,7 @@ void waiters_note_home(struct shard *shard, int db, struct bytes key, uint64_t h
 
 /* The number of keys that somebody waits for here. */
 static inline unsigned waiters_key_count(const struct waiters *waiters) {
-    return waiters->count;
+    return (unsigned)waiters->keys.count;
 }
 
 /* The number of those among them whose end is waited for, too. */

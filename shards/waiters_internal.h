@@ -4,8 +4,7 @@
 #include "shards/waiters.h"
 
 struct waited_key {
-    struct waited_key *next;
-    uint64_t hash;
+    struct hashtable_node node;
     int db;
     unsigned count;
     uint64_t events;      /* times that it has become ready */

@@ -91,7 +91,8 @@ static void try_to_serve(struct shard *shard, struct waiter_part *part, const st
 /* The value under the key, or NULL. */
 static const struct entry *value_of(const struct shard *shard, const struct waited_key *key) {
     const struct keyspace *ks = engine_find_db(&shard->engine, key->db);
-    const struct entry *e = ks ? keyspace_find(ks, bytes_of(key->name, key->name_bytes), key->hash) : NULL;
+    const struct entry *e =
+        ks ? keyspace_find(ks, bytes_of(key->name, key->name_bytes), key->node.hash) : NULL;
     return e && !entry_is_expired(e, shard->engine.now_ms) ? e : NULL;
 }
 
@@ -104,7 +105,7 @@ static bool has_free_keys(const struct shard *shard, const struct waiter *w, con
     if (count > WAITERS_HASHES)
         return false;
     for (unsigned i = 0; i < count; i++)
-        if (hashes[i] != key->hash && locks_is_locked(&shard->locks, hashes[i]))
+        if (hashes[i] != key->node.hash && locks_is_locked(&shard->locks, hashes[i]))
             return false;
     return true;
 }
@@ -156,7 +157,7 @@ static void serve_key(struct shard *shard, struct waited_key *key) {
         const struct waiter *w = ticket->part->waiter;
         next = next_ticket(node);
         const struct entry *e = value_of(shard, key);
-        if (!e && !shard->waiters.is_in_hand && locks_is_locked(&shard->locks, key->hash))
+        if (!e && !shard->waiters.is_in_hand && locks_is_locked(&shard->locks, key->node.hash))
             key->is_held = true; /* perhaps it is only lent away: it is looked at again when it comes home */
         if (!e && key->needy_count == 0)
             return;

@@ -11,15 +11,13 @@
 #pragma once
 
 #include "core/base/bytes.h"
+#include "core/ds/hashtable.h"
 
 struct conn;
 struct shard;
-struct watched_key;
 
 struct watch {
-    struct watched_key **buckets; /* NULL before the first */
-    unsigned bucket_count;        /* a power of two */
-    unsigned count;               /* watched keys */
+    struct hashtable keys; /* struct watched_key */
 };
 
 void watch_deinit(struct watch *watch);

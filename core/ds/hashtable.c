@@ -20,33 +20,33 @@ static unsigned top_bit(size_t n) {
     return 63 - (unsigned)__builtin_clzll((unsigned long long)n);
 }
 
-static struct hashtable_node **bucket_at(const struct hashtable *chains, size_t bucket) {
+static struct hashtable_node **bucket_at(const struct hashtable *table, size_t bucket) {
     if (bucket < HASHTABLE_FIRST)
-        return &chains->segments[0][bucket];
+        return &table->segments[0][bucket];
     unsigned top = top_bit(bucket);
-    return &chains->segments[top - HASHTABLE_FIRST_BITS + 1][bucket - ((size_t)1 << top)];
+    return &table->segments[top - HASHTABLE_FIRST_BITS + 1][bucket - ((size_t)1 << top)];
 }
 
-static size_t bucket_of(const struct hashtable *chains, uint64_t hash) {
-    size_t mask = ((size_t)2 << top_bit(chains->bucket_count - 1)) - 1;
+static size_t bucket_of(const struct hashtable *table, uint64_t hash) {
+    size_t mask = ((size_t)2 << top_bit(table->bucket_count - 1)) - 1;
     size_t bucket = (size_t)hash & mask;
-    return bucket < chains->bucket_count ? bucket : bucket & (mask >> 1); /* I1 */
+    return bucket < table->bucket_count ? bucket : bucket & (mask >> 1); /* I1 */
 }
 
-void hashtable_init(struct hashtable *chains) {
-    *chains = (struct hashtable){0};
+void hashtable_init(struct hashtable *table) {
+    *table = (struct hashtable){0};
 }
 
-void hashtable_deinit(struct hashtable *chains) {
+void hashtable_deinit(struct hashtable *table) {
     for (int s = 0; s < HASHTABLE_SEGMENTS; s++)
-        mem_free(chains->segments[s]);
-    hashtable_init(chains);
+        mem_free(table->segments[s]);
+    hashtable_init(table);
 }
 
-struct hashtable_node *hashtable_find(const struct hashtable *chains, uint64_t hash) {
-    if (chains->count == 0)
+struct hashtable_node *hashtable_find(const struct hashtable *table, uint64_t hash) {
+    if (table->count == 0)
         return NULL;
-    struct hashtable_node *node = *bucket_at(chains, bucket_of(chains, hash));
+    struct hashtable_node *node = *bucket_at(table, bucket_of(table, hash));
     while (node && node->hash != hash)
         node = node->next;
     return node;
@@ -60,17 +60,16 @@ struct hashtable_node *hashtable_find_next(const struct hashtable_node *node) {
 }
 
 /* One chain more: what belongs there leaves the chain that has kept it until now. */
-static void hashtable_split(struct hashtable *chains) {
-    size_t fresh = chains->bucket_count;
+static void hashtable_split(struct hashtable *table) {
+    size_t fresh = table->bucket_count;
     unsigned top = top_bit(fresh);
     if (fresh == (size_t)1 << top) {
         must(top - HASHTABLE_FIRST_BITS + 1 < HASHTABLE_SEGMENTS);
-        chains->segments[top - HASHTABLE_FIRST_BITS + 1] =
-            mem_zalloc(fresh * sizeof(struct hashtable_node *));
+        table->segments[top - HASHTABLE_FIRST_BITS + 1] = mem_zalloc(fresh * sizeof(struct hashtable_node *));
     }
-    chains->bucket_count++;
-    struct hashtable_node **from = bucket_at(chains, fresh - ((size_t)1 << top));
-    struct hashtable_node **to = bucket_at(chains, fresh);
+    table->bucket_count++;
+    struct hashtable_node **from = bucket_at(table, fresh - ((size_t)1 << top));
+    struct hashtable_node **to = bucket_at(table, fresh);
     while (*from) {
         struct hashtable_node *node = *from;
         if (((size_t)node->hash >> top & 1) == 0) {
@@ -85,57 +84,91 @@ static void hashtable_split(struct hashtable *chains) {
 }
 
 /* One chain less: the last one goes back to where it came from. */
-static void hashtable_merge(struct hashtable *chains) {
-    size_t last = --chains->bucket_count;
+static void hashtable_merge(struct hashtable *table) {
+    size_t last = --table->bucket_count;
     unsigned top = top_bit(last);
-    struct hashtable_node **to = bucket_at(chains, last - ((size_t)1 << top));
+    struct hashtable_node **to = bucket_at(table, last - ((size_t)1 << top));
     while (*to)
         to = &(*to)->next;
-    *to = *bucket_at(chains, last);
-    *bucket_at(chains, last) = NULL;
+    *to = *bucket_at(table, last);
+    *bucket_at(table, last) = NULL;
     if (last == (size_t)1 << top) {
-        mem_free(chains->segments[top - HASHTABLE_FIRST_BITS + 1]);
-        chains->segments[top - HASHTABLE_FIRST_BITS + 1] = NULL;
+        mem_free(table->segments[top - HASHTABLE_FIRST_BITS + 1]);
+        table->segments[top - HASHTABLE_FIRST_BITS + 1] = NULL;
     }
 }
 
-void hashtable_add(struct hashtable *chains, struct hashtable_node *node) {
-    if (chains->bucket_count == 0) {
-        chains->segments[0] = mem_zalloc(HASHTABLE_FIRST * sizeof(struct hashtable_node *));
-        chains->bucket_count = HASHTABLE_FIRST;
+/* Restores I2, which takes at most two merges per removed node. */
+static void hashtable_shrink(struct hashtable *table) {
+    while (table->bucket_count > HASHTABLE_FIRST && table->bucket_count > 2 * table->count)
+        hashtable_merge(table);
+}
+
+void hashtable_add(struct hashtable *table, struct hashtable_node *node) {
+    if (table->bucket_count == 0) {
+        table->segments[0] = mem_zalloc(HASHTABLE_FIRST * sizeof(struct hashtable_node *));
+        table->bucket_count = HASHTABLE_FIRST;
     }
-    struct hashtable_node **bucket = bucket_at(chains, bucket_of(chains, node->hash));
+    struct hashtable_node **bucket = bucket_at(table, bucket_of(table, node->hash));
     node->next = *bucket;
     *bucket = node;
-    if (++chains->count > chains->bucket_count) /* I2 */
-        hashtable_split(chains);
+    if (++table->count > table->bucket_count) /* I2 */
+        hashtable_split(table);
 }
 
-void hashtable_remove(struct hashtable *chains, struct hashtable_node *node) {
-    struct hashtable_node **at = bucket_at(chains, bucket_of(chains, node->hash));
+void hashtable_remove(struct hashtable *table, struct hashtable_node *node) {
+    struct hashtable_node **at = bucket_at(table, bucket_of(table, node->hash));
     while (*at != node) {
         must(*at != NULL);
         at = &(*at)->next;
     }
     *at = node->next;
-    chains->count--;
-    for (int i = 0;
-         i < 2 && chains->bucket_count > HASHTABLE_FIRST && chains->bucket_count > 2 * chains->count;
-         i++) /* I2 */
-        hashtable_merge(chains);
+    table->count--;
+    hashtable_shrink(table);
 }
 
-struct hashtable_node *hashtable_bucket(const struct hashtable *chains, size_t bucket) {
-    return *bucket_at(chains, bucket);
+void hashtable_remove_if(struct hashtable *table, bool (*take)(void *ctx, struct hashtable_node *node),
+                         void *ctx) {
+    for (size_t b = 0; b < table->bucket_count; b++) {
+        for (struct hashtable_node **at = bucket_at(table, b); *at;) {
+            struct hashtable_node *next = (*at)->next;
+            if (take(ctx, *at)) {
+                *at = next;
+                table->count--;
+            } else {
+                at = &(*at)->next;
+            }
+        }
+    }
+    hashtable_shrink(table);
 }
 
-void hashtable_check(const struct hashtable *chains) {
+static struct hashtable_node *first_from(const struct hashtable *table, size_t bucket) {
+    for (; bucket < table->bucket_count; bucket++)
+        if (*bucket_at(table, bucket))
+            return *bucket_at(table, bucket);
+    return NULL;
+}
+
+struct hashtable_node *hashtable_first(const struct hashtable *table) {
+    return table->count ? first_from(table, 0) : NULL;
+}
+
+struct hashtable_node *hashtable_next(const struct hashtable *table, const struct hashtable_node *node) {
+    return node->next ? node->next : first_from(table, bucket_of(table, node->hash) + 1);
+}
+
+struct hashtable_node *hashtable_bucket(const struct hashtable *table, size_t bucket) {
+    return *bucket_at(table, bucket);
+}
+
+void hashtable_check(const struct hashtable *table) {
     size_t count = 0;
-    for (size_t b = 0; b < chains->bucket_count; b++)
-        for (const struct hashtable_node *node = hashtable_bucket(chains, b); node; node = node->next) {
-            must(bucket_of(chains, node->hash) == b); /* I1 */
+    for (size_t b = 0; b < table->bucket_count; b++)
+        for (const struct hashtable_node *node = hashtable_bucket(table, b); node; node = node->next) {
+            must(bucket_of(table, node->hash) == b); /* I1 */
             count++;
         }
-    must(count == chains->count);
-    must(chains->bucket_count <= HASHTABLE_FIRST || chains->bucket_count <= 2 * count + 2);
+    must(count == table->count);
+    must(table->bucket_count <= HASHTABLE_FIRST || table->bucket_count <= 2 * count + 2);
 }

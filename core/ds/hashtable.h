@@ -24,28 +24,37 @@ struct hashtable_node {
 };
 
 struct hashtable {
-    struct hashtable_node **segments[HASHTABLE_SEGMENTS];
-    size_t bucket_count;
     size_t count;
+    size_t bucket_count;
+    struct hashtable_node **segments[HASHTABLE_SEGMENTS];
 };
 
-void hashtable_init(struct hashtable *chains);
+void hashtable_init(struct hashtable *table);
 
 /* Frees the table; what is in it must have been removed, or is forgotten. */
-void hashtable_deinit(struct hashtable *chains);
+void hashtable_deinit(struct hashtable *table);
 
 /* The first node with this hash, or NULL; hashtable_find_next gives the others. */
-struct hashtable_node *hashtable_find(const struct hashtable *chains, uint64_t hash);
+struct hashtable_node *hashtable_find(const struct hashtable *table, uint64_t hash);
 struct hashtable_node *hashtable_find_next(const struct hashtable_node *node);
 
 /* Adds the node, whose hash is set. */
-void hashtable_add(struct hashtable *chains, struct hashtable_node *node);
+void hashtable_add(struct hashtable *table, struct hashtable_node *node);
 
 /* Removes a node that is in the table. */
-void hashtable_remove(struct hashtable *chains, struct hashtable_node *node);
+void hashtable_remove(struct hashtable *table, struct hashtable_node *node);
+
+/* Removes every node for which `take` returns true; `take` may free that node but must not use the table. O(n). */
+void hashtable_remove_if(struct hashtable *table, bool (*take)(void *ctx, struct hashtable_node *node),
+                         void *ctx);
+
+/* Iterates in no particular order; NULL at the end. Do not add or remove nodes meanwhile. A node is not read again
+ * once hashtable_next has been called on it, so the last pass before hashtable_deinit may free it. */
+struct hashtable_node *hashtable_first(const struct hashtable *table);
+struct hashtable_node *hashtable_next(const struct hashtable *table, const struct hashtable_node *node);
 
 /* The chain with this number, 0 .. bucket_count - 1, for walks over everything; `next` leads on. */
-struct hashtable_node *hashtable_bucket(const struct hashtable *chains, size_t bucket);
+struct hashtable_node *hashtable_bucket(const struct hashtable *table, size_t bucket);
 
 /* Verifies the structure; must() on damage. */
-void hashtable_check(const struct hashtable *chains);
+void hashtable_check(const struct hashtable *table);

@@ -90,7 +90,7 @@ Test(watch, an_emptied_database_changes_only_keys_that_were_there) {
     cr_assert(!take(&site, &client, 0, BYTES_LIT("there")));
     cr_assert(take(&site, &client, 0, BYTES_LIT("absent")));
     cr_assert(take(&site, &client, 1, BYTES_LIT("there")));
-    cr_assert_eq(site.shard->watch.count, 0);
+    cr_assert_eq(site.shard->watch.keys.count, 0);
     cr_assert(site.shard->engine.ops.on_changed == NULL, "nobody cares any more");
     end(&site);
 }

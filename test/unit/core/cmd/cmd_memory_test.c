@@ -209,15 +209,15 @@ static void end_ordset(void) {
 
 static void end_hashtable(void) {
     static struct hashtable_node nodes[70];
-    struct hashtable chains;
-    hashtable_init(&chains);
+    struct hashtable table;
+    hashtable_init(&table);
     WITHOUT_MEMORY();
     for (size_t i = 0; i < COUNT_OF(nodes); i++) {
         nodes[i].hash = i * UINT64_C(0x9e3779b97f4a7c15);
-        hashtable_add(&chains, &nodes[i]);
+        hashtable_add(&table, &nodes[i]);
     }
-    hashtable_check(&chains);
-    hashtable_deinit(&chains);
+    hashtable_check(&table);
+    hashtable_deinit(&table);
 }
 
 static void end_packed_table(void) {
@@ -406,9 +406,9 @@ static const struct {
     {"listpack", end_listpack},
     {"intset", end_intset},
     {"ordset", end_ordset},
-    {"chains", end_hashtable},
+    {"hashtable", end_hashtable},
     {"packed_table", end_packed_table},
-    {"ranking", end_zset_index},
+    {"zset_index", end_zset_index},
     {"qlist", end_qlist},
     {"hll", end_hll},
     {"keyspace", end_keyspace},
