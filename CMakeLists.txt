@@ -45,10 +45,12 @@ add_layer(shards        USES core/base core/ds core/io core/resp core/config cor
 
 include(cmake/command_index.cmake)
 layer_library(core_base lib_mimalloc)
+layer_library(core_base lib_crypto)
 layer_library(core_ds lib_lzf)
 layer_library(core_io lib_uring)
 layer_library(core_script lib_lua)
 layer_library(shards lib_ck)
+layer_library(shards lib_systemd)
 
 if(EXISTS ${CMAKE_SOURCE_DIR}/shards/main.c)
     add_executable(basalt-server shards/main.c)

@@ -13,6 +13,8 @@ endfunction()
 pkg_lib(uring liburing)
 pkg_lib(ck ck)
 pkg_lib(lzf liblzf)
+pkg_lib(crypto libcrypto)
+pkg_lib(systemd libsystemd)
 
 # xxhash is used header-only (XXH_INLINE_ALL): the header must be there, nothing is linked.
 find_path(XXHASH_INCLUDE xxhash.h REQUIRED)

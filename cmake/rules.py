@@ -189,6 +189,8 @@ INCLUDERS = [
     (r"liburing(/.*)?\.h|linux/io_uring\.h", r"core/io/io_uring\w*\.[ch]"),
     (r"ck_\w+\.h", r"shards/inbox\.c"),
     (r"mimalloc.*\.h", r"core/base/mem\.c"),
+    (r"openssl/.*", r"core/base/sha\d+\.[ch]"),
+    (r"systemd/.*", r"shards/(.*/)?process\.c"),
     (r"(.*/)?lzf\.h", r"core/ds/compress\.c"),
     (r"(lua|lauxlib|lualib|luaconf|lua-cjson)\.h", r"core/script/.*"),
     (r"stdatomic\.h", r"shards/.*|core/io/.*|core/base/mem\.c"),

@@ -8,7 +8,7 @@
 set -eu
 
 build="gcc libc6-dev make cmake ninja-build pkg-config
-       liburing-dev libmimalloc-dev libck-dev libxxhash-dev liblua5.4-dev lua-cjson-dev liblzf-dev"
+       liburing-dev libmimalloc-dev libck-dev libxxhash-dev liblua5.4-dev lua-cjson-dev liblzf-dev libssl-dev libsystemd-dev"
 test="git clang clang-format clang-tidy libclang-rt-14-dev llvm libcriterion-dev libfuse3-dev spin binutils
       python3 python3-pytest python3-pytest-xdist redis-server redis-tools procps
       python3-redis python3-celery python3-rq ruby-sidekiq"

@@ -4,12 +4,12 @@
 
 #include "core/base/bytes.h"
 
+#include <openssl/sha.h>
+
 enum { SHA1_DIGEST_BYTES = 20, SHA1_HEX_BYTES = 40 };
 
 struct sha1 {
-    uint64_t total_bytes; /* fed so far */
-    uint32_t state[5];
-    uint8_t block[64]; /* the first total_bytes % 64 bytes wait for a full block */
+    SHA_CTX context;
 };
 
 void sha1_init(struct sha1 *s);
