@@ -21,7 +21,7 @@ void conn_user_begin(struct conn *conn) {
 
 bool conn_user_login(struct conn *conn, struct bytes word, struct bytes name, struct bytes password) {
     const struct acl_user *user = acl_users_find(conn->host->users, name);
-    if (!user || !acl_user_lets_in(user, password)) {
+    if (!user || !acl_user_authenticate(user, password)) {
         if (conn->host->on_wrong_login)
             conn->host->on_wrong_login(conn, word, name);
         return false;

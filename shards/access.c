@@ -62,7 +62,7 @@ static void access_put_error(const struct access_wish *wish, enum acl_verdict ve
 static bool access_check_patterns(const struct acl_user *user, const struct access_wish *wish,
                                   struct buf *error) {
     struct sort_plan plan;
-    (void)!sort_plan_read(&plan, wish->command, wish->argc, wish->argv, NULL);
+    (void)!sort_plan_parse(&plan, wish->command, wish->argc, wish->argv, NULL);
     int get_at = plan.get_count ? plan.gets[0] : 0;
     bool has_patterns = plan.by_at || get_at;
     bool is_by = plan.by_at && (!get_at || plan.by_at < get_at);

@@ -18,7 +18,8 @@
 
 struct acl_rules access_change_rules(const struct server *server) {
     return (struct acl_rules){.catalog = &server->acl_catalog,
-                              .gives_channels = server->config->acl_pubsub_default == ACL_PUBSUB_ALLCHANNELS};
+                              .has_all_channels_by_default =
+                                  server->config->acl_pubsub_default == ACL_PUBSUB_ALLCHANNELS};
 }
 
 bool access_change_has_file(const struct server *server) {
@@ -196,17 +197,17 @@ static bool access_change_load_line(struct server *server, const struct config_l
         BUF_PUT_LIT(error, "Duplicate user found. A user can only be defined once in config files");
         return false;
     }
-    if (acl_text_has_blanks(name)) {
+    if (acl_text_has_whitespace(name)) {
         BUF_PUT_LIT(error, "Spaces not allowed in ACL usernames");
         return false;
     }
     struct acl_user *user = acl_user_new(name, &rules);
     if (acl_users_find(server->users, name))
-        must(acl_user_apply(user, &rules, BYTES_LIT("reset")) == ACL_FAULT_NONE);
+        must(acl_user_apply(user, &rules, BYTES_LIT("reset")) == ACL_ERROR_NONE);
     struct bytes *words = mem_alloc(line->count * sizeof *words);
     for (size_t i = 1; i < line->count; i++)
         words[i - 1] = bytes_cstr(line->items[i]);
-    bool is_done = acl_user_apply_words(user, &rules, words, line->count - 1, error);
+    bool is_done = acl_user_apply_args(user, &rules, words, line->count - 1, error);
     mem_free(words);
     if (!is_done) {
         acl_user_free(user);

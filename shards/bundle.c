@@ -58,8 +58,8 @@ static enum bundle_place bundle_item_place(struct shard *shard, const struct bun
     case SCOPE_LEND:
         return sort_plan_has_patterns(item->command, item->argc, item->argv) ? BUNDLE_EVERYWHERE
                                                                              : BUNDLE_WHOLE;
-    case SCOPE_CONN: return command_asks_all(item->command) ? BUNDLE_EVERYWHERE : BUNDLE_LENT;
-    case SCOPE_LISTENERS: return bundle_message_place(shard, item);
+    case SCOPE_CONN: return command_queries_all_shards(item->command) ? BUNDLE_EVERYWHERE : BUNDLE_LENT;
+    case SCOPE_SUBSCRIBERS: return bundle_message_place(shard, item);
     case SCOPE_ALL:
     case SCOPE_NODE:
     case SCOPE_MULTI: break;

@@ -77,7 +77,7 @@ static void acl_reply_flags(struct exec *x, const struct acl_user *user) {
     flags[count++] = user->is_on ? "on" : "off";
     if (user->is_nopass)
         flags[count++] = "nopass";
-    if (user->sanitize != ACL_SANITIZE_UNSAID)
+    if (user->sanitize != ACL_SANITIZE_UNSET)
         flags[count++] = user->sanitize == ACL_SANITIZE_SKIP ? "skip-sanitize-payload" : "sanitize-payload";
     resp_set(x->out, count);
     for (size_t i = 0; i < count; i++)
@@ -204,7 +204,7 @@ void cmd_acl_setuser(struct exec *x) {
     struct server *server = shard->server;
     struct acl_rules rules = access_change_rules(server);
     struct bytes name = x->argv[2];
-    if (acl_text_has_blanks(name)) {
+    if (acl_text_has_whitespace(name)) {
         resp_errorf(x->out, "ERR Usernames can't contain spaces or null characters");
         return;
     }
@@ -212,7 +212,7 @@ void cmd_acl_setuser(struct exec *x) {
     buf_init(&error);
     const struct acl_user *old = acl_users_find(server->users, name);
     struct acl_user *user = old ? acl_user_copy(old) : acl_user_new(name, &rules);
-    if (acl_user_apply_words(user, &rules, x->argv + 3, (size_t)x->argc - 3, &error)) {
+    if (acl_user_apply_args(user, &rules, x->argv + 3, (size_t)x->argc - 3, &error)) {
         struct acl_users *users = acl_users_copy(server->users);
         acl_users_put(users, user, rules.catalog);
         access_change_publish(x, users, -1);

@@ -20,7 +20,7 @@ static void eval_run(struct exec *x, const struct script_entry *entry, struct sc
     call->function = entry->function;
     call->text = entry->text;
     if (!scripting_run(x->host, &run, call))
-        atomic_store_explicit(&entry->text->needs_world, true, memory_order_relaxed);
+        atomic_store_explicit(&entry->text->needs_global_txn, true, memory_order_relaxed);
 }
 
 static void eval_text(struct exec *x, bool is_read_only) {

@@ -37,7 +37,7 @@ void cmd_unwatch(struct exec *x) {
 void cmd_watch(struct exec *x) {
     struct shard *shard = x->host;
     for (int i = 1; i < x->argc; i++) {
-        key_expire_due(x, x->argv[i]); /* what expired before it was watched is no change */
+        key_expire_if_due(x, x->argv[i]); /* what expired before it was watched is no change */
         uint64_t hash = keyhash_hash(x->argv[i], x->engine->hash_seed);
         watch_add(shard, shard->current->to.conn, x->db, x->argv[i], hash);
     }

@@ -56,7 +56,7 @@ void cmd_bgrewriteaof(struct exec *x) {
 void cmd_debug_reload(struct exec *x) {
     const struct shard *shard = x->host;
     if (x->argc != 3 || !bytes_is_word(x->argv[2], "nosave"))
-        cmd_debug_recode(x);
+        cmd_debug_reload_in_memory(x);
     else if (shard->index == 0)
         reload_begin_snapshot(x);
     else

@@ -63,7 +63,7 @@ static bool evict_loop_one(struct shard *shard) {
         return true; /* it belongs to requests that wait for it; another one is found next time */
     struct exec x = {.engine = engine, .db = best_db};
     struct key_view kv = {.x = &x, .key = entry_key(best.entry), .hash = best.hash, .db = best_db};
-    effect_put_gone(&kv);
+    effect_put_implicit_del(&kv);
     exec_event(&kv, EVENT_EVICTED, "evicted");
     exec_ready(&kv);
     engine->stats.evicted++;

@@ -4,11 +4,11 @@
 enum { CLOCK_TRAILER_BYTES = sizeof(int64_t) + sizeof(uint32_t) };
 
 void fanout_clock_close(struct exec_part *part, int64_t now_ms, struct buf *reply) {
-    uint32_t count = (uint32_t)(part->soon.len / sizeof(struct exec_soon));
-    buf_put_bytes(reply, buf_bytes(&part->soon));
+    uint32_t count = (uint32_t)(part->expiring.len / sizeof(struct exec_expiring_key));
+    buf_put_bytes(reply, buf_bytes(&part->expiring));
     buf_put(reply, (const char *)&count, sizeof count);
     buf_put(reply, (const char *)&now_ms, sizeof now_ms);
-    buf_deinit(&part->soon);
+    buf_deinit(&part->expiring);
 }
 
 struct bytes fanout_clock_split(struct bytes reply, struct fanout_clock *clock) {
@@ -16,16 +16,16 @@ struct bytes fanout_clock_split(struct bytes reply, struct fanout_clock *clock) 
     const char *tail = reply.ptr + reply.len - CLOCK_TRAILER_BYTES;
     memcpy(&clock->soon_count, tail, sizeof clock->soon_count);
     memcpy(&clock->now_ms, tail + sizeof clock->soon_count, sizeof clock->now_ms);
-    size_t soon_bytes = clock->soon_count * sizeof(struct exec_soon);
+    size_t soon_bytes = clock->soon_count * sizeof(struct exec_expiring_key);
     must(reply.len >= CLOCK_TRAILER_BYTES + soon_bytes);
-    clock->soon = tail - soon_bytes;
+    clock->expiring = tail - soon_bytes;
     return bytes_of(reply.ptr, reply.len - CLOCK_TRAILER_BYTES - soon_bytes);
 }
 
-static struct exec_soon clock_soon(const struct fanout_clock *clock, uint32_t i) {
-    struct exec_soon soon;
-    memcpy(&soon, clock->soon + i * sizeof soon, sizeof soon);
-    return soon;
+static struct exec_expiring_key clock_soon(const struct fanout_clock *clock, uint32_t i) {
+    struct exec_expiring_key expiring;
+    memcpy(&expiring, clock->expiring + i * sizeof expiring, sizeof expiring);
+    return expiring;
 }
 
 bool fanout_clock_is_gone(const struct fanout_clock *clock, uint32_t nth, int64_t now_ms) {
@@ -33,10 +33,10 @@ bool fanout_clock_is_gone(const struct fanout_clock *clock, uint32_t nth, int64_
     uint32_t to = clock->soon_count;
     while (from < to) {
         uint32_t middle = from + (to - from) / 2;
-        struct exec_soon soon = clock_soon(clock, middle);
-        if (soon.nth == nth)
-            return soon.expire_ms <= now_ms;
-        if (soon.nth < nth)
+        struct exec_expiring_key expiring = clock_soon(clock, middle);
+        if (expiring.nth == nth)
+            return expiring.expire_ms <= now_ms;
+        if (expiring.nth < nth)
             from = middle + 1;
         else
             to = middle;

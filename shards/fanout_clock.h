@@ -21,7 +21,7 @@ void fanout_clock_close(struct exec_part *part, int64_t now_ms, struct buf *repl
 struct fanout_clock {
     int64_t now_ms;
     uint32_t soon_count;
-    const char *soon; /* packed struct exec_soon */
+    const char *expiring; /* packed struct exec_expiring_key */
 };
 
 struct bytes fanout_clock_split(struct bytes reply, struct fanout_clock *clock_out);

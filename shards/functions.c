@@ -110,7 +110,7 @@ bool functions_find(struct shard *shard, struct bytes name, struct functions_fou
     *found_out = (struct functions_found){
         .vm = shard->functions.vm,
         .function = &known->made.functions[function],
-        .needs_world = &known->library->need_world[function],
+        .needs_global_txn = &known->library->need_world[function],
     };
     return true;
 }

@@ -20,7 +20,7 @@ struct functions {
 struct functions_found {
     struct script_vm *vm;
     const struct script_function *function; /* there */
-    atomic_bool *needs_world;               /* to be noted here, for all shards */
+    atomic_bool *needs_global_txn;          /* to be noted here, for all shards */
 };
 
 void functions_init(struct functions *f);

@@ -83,7 +83,7 @@ struct put_off {
     struct job job;
     struct lock_waiter waiter;
     struct parked *parked;
-    struct exec_rest *rest;
+    struct exec_task *rest;
 };
 
 /* Goes on until the deadline; true when there is more to do. */
@@ -119,7 +119,7 @@ static bool put_off_step(struct shard *shard, struct job *job, int64_t deadline_
     return false;
 }
 
-void jobs_put_off(void *ctx, struct exec *x, struct exec_rest *rest) {
+void jobs_put_off(void *ctx, struct exec *x, struct exec_task *rest) {
     struct shard *shard = ctx;
     struct put_off *p = mem_zalloc(sizeof *p);
     p->job.step = put_off_step;

@@ -70,8 +70,8 @@ static bool nested_reaches(const struct shard *shard, const struct exec *outer,
     case SCOPE_KEY:
     case SCOPE_SPLIT:
     case SCOPE_LEND: return nested_reaches_keys(shard, outer, call);
-    case SCOPE_CONN: return !command_asks_all(call->command);
-    case SCOPE_LISTENERS: return nested_reaches_listeners(shard, outer, call);
+    case SCOPE_CONN: return !command_queries_all_shards(call->command);
+    case SCOPE_SUBSCRIBERS: return nested_reaches_listeners(shard, outer, call);
     case SCOPE_ALL:
     case SCOPE_NODE:
     case SCOPE_MULTI: break;
@@ -105,7 +105,7 @@ static struct exec nested_exec(const struct exec *outer, const struct nested_cal
         .out = out,
         .db = *call->db,
         .is_no_touch = outer->is_no_touch,
-        .is_expiry_held = outer->is_expiry_held,
+        .is_lazy_expiry_paused = outer->is_lazy_expiry_paused,
         .is_nested = true,
         .lent = outer->lent,
         .conn = outer->conn,
@@ -199,7 +199,7 @@ enum nested_end nested_run(struct exec *outer, const struct nested_call *call, s
     const struct request *current = host->current;
     host->current = &request;
     uint64_t begun = cycles_now();
-    if (call->command->scope == SCOPE_LISTENERS && outer->undo != NULL) {
+    if (call->command->scope == SCOPE_SUBSCRIBERS && outer->undo != NULL) {
         resp_int(&out, (int64_t)undo_keep_message(outer->undo, call->command, call->argv));
     } else if (call->command->id == COMMAND_SELECT) {
         nested_select(outer, call, &out);
@@ -207,7 +207,7 @@ enum nested_end nested_run(struct exec *outer, const struct nested_call *call, s
     } else if (himport_is_set(call->command)) {
         nested_import(outer, call, &out);
     } else if (outer->engines != NULL &&
-               (call->command->scope == SCOPE_ALL || call->command->scope == SCOPE_LISTENERS)) {
+               (call->command->scope == SCOPE_ALL || call->command->scope == SCOPE_SUBSCRIBERS)) {
         nested_run_all(outer, call, &out);
     } else {
         struct exec x = nested_exec(outer, call, &out);

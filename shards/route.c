@@ -365,7 +365,7 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
         break;
     case SCOPE_ALL: route_all(shard, conn, r); break;
     case SCOPE_CONN: route_run_here(shard, conn, r); break;
-    case SCOPE_LISTENERS: route_message(shard, conn, r); break;
+    case SCOPE_SUBSCRIBERS: route_message(shard, conn, r); break;
     case SCOPE_NODE:
         route_to(shard, conn, 0, r);
         if (r->command->flags & CMD_WRITE) /* FUNCTION LOAD: all shards see what it changes */
@@ -375,7 +375,7 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
     }
     if (UNLIKELY(r->command->flags & (CMD_BLOCKING | CMD_ADMIN)) && route_is_barrier(r))
         conn->barrier = conn->order.next;
-    if (UNLIKELY(shard->engine.ops.on_event != NULL) && r->command->scope != SCOPE_LISTENERS)
+    if (UNLIKELY(shard->engine.ops.on_event != NULL) && r->command->scope != SCOPE_SUBSCRIBERS)
         conn->events_until = conn->order.next;
 }
 

@@ -40,7 +40,7 @@ unsigned run_key_hashes(const struct shard *shard, const struct request *r, uint
 static bool run_must_wait(const struct shard *shard, const struct request *r) {
     if (r->command->scope == SCOPE_ALL)
         return true;
-    bool has_keys = r->command->keyspec_count != 0 && r->command->scope != SCOPE_LISTENERS;
+    bool has_keys = r->command->keyspec_count != 0 && r->command->scope != SCOPE_SUBSCRIBERS;
     if (!has_keys && r->command->id != COMMAND_EXEC)
         return false;
     uint64_t hashes[RUN_HASHES];
@@ -66,7 +66,7 @@ bool run_request_unlocked(struct shard *shard, const struct request *r, struct b
     resp_out_init(&reply, out, r->proto);
     struct exec x = shard_exec(shard, r, &reply);
     x.first_key_hash = r->hash;
-    x.is_expiry_held = !locks_are_none(&shard->locks) || shard->pause.until_ms != 0;
+    x.is_lazy_expiry_paused = !locks_are_none(&shard->locks) || shard->pause.until_ms != 0;
     x.part = r->flags & REQUEST_IS_PART ? &part : NULL;
     x.conn = run_conn(shard, r);
     const struct request *outer = shard->current;
@@ -78,9 +78,9 @@ bool run_request_unlocked(struct shard *shard, const struct request *r, struct b
         shard_log_begin(shard, r);
     exec_run(&x);
     shard->ticks = cycles_now();
-    if (LIKELY(!x.is_waiting && !x.needs_world && !x.is_gathering))
+    if (LIKELY(!x.is_waiting && !x.needs_global_txn && !x.is_gathering))
         stats_note(shard, r, &reply, shard->ticks - begun, !x.is_deferred);
-    if (UNLIKELY(x.needs_world))
+    if (UNLIKELY(x.needs_global_txn))
         world_again(shard, r);
     bool has_woken = waiters_are_due(&shard->waiters);
     if (UNLIKELY(has_woken)) {
@@ -95,7 +95,7 @@ bool run_request_unlocked(struct shard *shard, const struct request *r, struct b
     shard->current = outer;
     if (UNLIKELY(r->flags & REQUEST_IS_PART) && !x.is_deferred)
         fanout_clock_close(&part, shard->engine.now_ms, out);
-    return !x.is_deferred && !x.needs_world;
+    return !x.is_deferred && !x.needs_global_txn;
 }
 
 /* Admission has made room on the coordinator, which may have few keys or none; the shard that grows gives up its
@@ -114,7 +114,7 @@ bool run_request(struct shard *shard, const struct request *r, struct buf *out, 
             world_hold(shard, r);
         return false;
     }
-    if (UNLIKELY(shard->engine.cut != NULL))
+    if (UNLIKELY(shard->engine.snapshot != NULL))
         snapshot_protect(shard, r);
     if (UNLIKELY(!locks_are_none(&shard->locks)) && run_must_wait(shard, r)) {
         parked_wait(shard, r);

@@ -301,7 +301,7 @@ static uint64_t busy_among(struct shard *shard, const struct request *r) {
     struct shard_set listening;
     struct key_list keys;
     switch ((enum command_scope)r->command->scope) {
-    case SCOPE_LISTENERS:
+    case SCOPE_SUBSCRIBERS:
         (void)pubsub_find_shards(shard, r->command, r->argv[1], &listening);
         for (unsigned i = shard_set_next(&listening, 0); i < SHARDS_MAX && word == 0;
              i = shard_set_next(&listening, i + 1))

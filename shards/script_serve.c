@@ -83,7 +83,7 @@ void script_serve_run(struct shard *shard, struct conn *conn, struct request *r)
     const struct request *outer = shard->current;
     shard->current = r;
     exec_run(&x);
-    must(!x.is_deferred && !x.needs_world);
+    must(!x.is_deferred && !x.needs_global_txn);
     shard->current = outer; /* I2 */
     route_answer(shard, conn, buf_bytes(&text), 0);
     buf_deinit(&text);

@@ -197,8 +197,8 @@ bool scripting_run(struct shard *shard, struct script_run *run, const struct scr
     if (call->text)
         script_text_note_run(call->text, was_quick);
     if (run->stop == SCRIPT_ELSEWHERE) {
-        x->needs_world = has_undo && undo_back(&undo);
-        if (x->needs_world)
+        x->needs_global_txn = has_undo && undo_back(&undo);
+        if (x->needs_global_txn)
             shard->monitor.lines.len = shown_before; /* the next run will be shown */
         else
             resp_error(x->out,
@@ -246,7 +246,7 @@ enum scripting_reach scripting_reach(struct shard *shard, const struct command *
         return SCRIPTING_UNSURE;
     if (may_be_long_out)
         *may_be_long_out = !script_text_is_quick(text);
-    if (atomic_load_explicit(&text->needs_world, memory_order_relaxed))
+    if (atomic_load_explicit(&text->needs_global_txn, memory_order_relaxed))
         return SCRIPTING_WORLD;
     return text->is_declared ? SCRIPTING_DECLARED : SCRIPTING_UNSURE;
 }

@@ -47,7 +47,7 @@ bool scripting_read_keys(struct exec *x, struct scripting_call *call_out,
                          struct bytes not_a_number) ATTR_MUST_USE;
 
 /* Runs a script or function, after the checks that Redis makes before. Exactly one reply is written, or
- * x->needs_world is set: false then, and also when it wanted more keys than can be reached here, and could not be
+ * x->needs_global_txn is set: false then, and also when it wanted more keys than can be reached here, and could not be
  * taken back any more. */
 bool scripting_run(struct shard *shard, struct script_run *run, const struct scripting_call *call);
 

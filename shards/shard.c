@@ -74,10 +74,10 @@ struct shard *shard_new(struct server *server, unsigned index) {
     waiting_init(&shard->waiting);
     shard->engine.ops = (struct engine_ops){
         .ctx = shard,
-        .put_off = jobs_put_off,
+        .defer = jobs_put_off,
         .block = waiters_block,
         .on_db_replaced = shard_on_db_replaced,
-        .on_broken_payload = shard_on_broken_payload,
+        .on_corrupt_payload = shard_on_broken_payload,
         .on_flushed = index == 0 ? save_on_flushed : NULL,
     };
     monitor_init(&shard->monitor);

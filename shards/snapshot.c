@@ -32,7 +32,7 @@ void snapshot_fail(struct snapshot *s, enum err why) {
 }
 
 static struct snapshot_share *share_of(struct shard *shard) {
-    return CONTAINER_OF(shard->engine.cut, struct snapshot_share, cut);
+    return CONTAINER_OF(shard->engine.snapshot, struct snapshot_share, cut);
 }
 
 static bool has_failed(const struct snapshot *s) {
@@ -125,7 +125,7 @@ void snapshot_protect_key(struct shard *shard, int db, struct bytes key, uint64_
     struct snapshot_wanted *wanted = mem_zalloc(sizeof *wanted);
     wanted->ks = ks;
     wanted->entry = e;
-    wanted->db = engine_cut_db(shard->engine.cut, ks);
+    wanted->db = engine_snapshot_db(shard->engine.snapshot, ks);
     wanted->waiter.on_ready = wanted_ready;
     locks_enter(&shard->locks, &wanted->waiter, &hash, 1, shard->engine.now_ms);
     locks_run_ready(shard, &shard->locks);
@@ -213,9 +213,9 @@ static void share_walk(struct snapshot_share *share) {
     do {
         const struct entry *large = w->walk.record.entry;
         if (large == NULL)
-            share->is_walked = engine_cut_step(&share->cut);
+            share->is_walked = engine_snapshot_step(&share->cut);
         else if (snapshot_writer_step(&w->walk, w))
-            engine_cut_settle(&share->cut, (struct entry *)(uintptr_t)large);
+            engine_snapshot_mark_saved(&share->cut, (struct entry *)(uintptr_t)large);
         share->looked = LOOK_EVERY;
     } while (!share->is_walked && !share_is_late(share));
     if (share->is_walked)
@@ -224,7 +224,7 @@ static void share_walk(struct snapshot_share *share) {
 
 static void share_give_up(struct snapshot_share *share) {
     if (!share->is_walked)
-        engine_cut_mute(&share->cut);
+        engine_snapshot_cancel(&share->cut);
     snapshot_writer_drop(&share->writer);
     share_check_memory(share);
     while (!link_is_empty(&share->wanted))
@@ -326,7 +326,7 @@ static uint64_t share_reserve(void *ctx, uint64_t bytes) {
 static void share_announce(struct snapshot_share *share) {
     uint64_t shards = share->shard->server->shard_count;
     for (unsigned i = 0; i < share->cut.source_count; i++) {
-        const struct engine_cut_source *source = &share->cut.sources[i];
+        const struct engine_snapshot_source *source = &share->cut.sources[i];
         snapshot_writer_announce(&share->writer, source->db, keyspace_count(source->ks) * shards,
                                  keyspace_expiring_count(source->ks) * shards);
     }
@@ -343,7 +343,7 @@ static void share_put_functions(struct snapshot_share *share) {
 static void share_begin(struct shard *shard, struct lock_waiter *waiter) {
     struct snapshot_share *share = CONTAINER_OF(waiter, struct snapshot_share, waiter);
     struct snapshot *s = share->snapshot;
-    struct engine_cut_ops ops = {share_save, share_visit, share};
+    struct engine_snapshot_ops ops = {share_save, share_visit, share};
     struct snapshot_writer_options options = {
         .reserve = share_reserve,
         .on_written = share_on_written,
@@ -356,7 +356,7 @@ static void share_begin(struct shard *shard, struct lock_waiter *waiter) {
     locks_leave(&shard->locks, waiter);
     link_init_head(&share->wanted);
     snapshot_writer_init(&share->writer, &options);
-    engine_cut_begin(&share->cut, &shard->engine, &ops);
+    engine_snapshot_begin(&share->cut, &shard->engine, &ops);
     if (shard->index == 0)
         share_put_functions(share);
     share_announce(share);

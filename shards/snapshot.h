@@ -2,7 +2,7 @@
  *
  * Shard 0 sends a *cut* to all shards at one place of the order of arrival, as it does with marks (log_mark.h). Each
  * shard, as soon as what arrived before has run and nothing of it is lent, begins to walk through its tables
- * (engine_cut.h), in slices between its turns, and writes what it finds into a file (persist/snapshot_writer.h).
+ * (engine_snapshot.h), in slices between its turns, and writes what it finds into a file (persist/snapshot_writer.h).
  * Whatever is about to change is written down first. So the file holds what a single-threaded server would have held
  * at that place of the order.
  *
@@ -16,7 +16,7 @@
  * One snapshot at a time; save.h and the log's rewriting are its users. Begun and ended on shard 0. */
 #pragma once
 
-#include "core/exec/engine_cut.h"
+#include "core/exec/engine_snapshot.h"
 #include "persist/snapshot_frame.h"
 #include "persist/snapshot_writer.h"
 #include "shards/jobs.h"
@@ -38,7 +38,7 @@ struct snapshot_share {
     struct snapshot *snapshot;
     struct shard *shard;
     struct lock_waiter waiter;
-    struct engine_cut cut;
+    struct engine_snapshot cut;
     struct snapshot_writer writer;
     struct job job;
     int64_t deadline_ns; /* of the slice */
@@ -85,7 +85,7 @@ void snapshot_begin(struct shard *shard, struct snapshot *snapshot);
 void snapshot_fail(struct snapshot *snapshot, enum err why);
 
 /* The request is about to run: locks those of its keys whose values are large and not written down yet. To be called
- * while shard->engine.cut is set, before the keys' locks are looked at. */
+ * while shard->engine.snapshot is set, before the keys' locks are looked at. */
 void snapshot_protect(struct shard *shard, const struct request *request);
 
 /* The same for one key. */

@@ -46,7 +46,7 @@ static void tick_on_expired(void *ctx, struct entry *e, uint64_t hash) {
     struct tick_expiry *t = ctx;
     struct key_view kv = {.x = &t->x, .key = entry_key(e), .hash = hash, .db = t->db};
     t->shard->engine.stats.expired++;
-    effect_put_gone(&kv);
+    effect_put_implicit_del(&kv);
     exec_event(&kv, EVENT_EXPIRED, "expired");
     exec_ready(&kv);
 }

@@ -65,7 +65,7 @@ struct txn {
     struct buf reply;
     struct reply_source *sources;
     struct waiter *waiter; /* this is another run of a command that has waited; NULL: the first run */
-    bool needs_world;      /* the handler wants to be run again as all shards */
+    bool needs_global_txn; /* the handler wants to be run again as all shards */
     struct bundle *bundle; /* of EXEC, else NULL; owners read it while they lend */
 };
 
@@ -160,7 +160,7 @@ static void txn_take_key(struct shard *shard, const struct lend *lend, struct le
     struct exec x = {.engine = engine, .db = key->db};
     struct key_view kv = {.x = &x, .key = key->key, .hash = key->hash, .db = key->db};
     engine->stats.expired++;
-    effect_put_gone(&kv);
+    effect_put_implicit_del(&kv);
     exec_event(&kv, EVENT_EXPIRED, "expired");
     lazyfree_put(&engine->lazyfree, key->entry);
     key->entry = NULL;
@@ -227,7 +227,7 @@ void txn_lend(struct shard *shard, const struct request *r) {
         txn_lend_add(shard, lend, db, r->argv[i + 1], hashes[hash_count - 1], &name_at);
         if (UNLIKELY(r->flags & REQUEST_TRACK) && tracking_is_read(r->command))
             tracking_note_key(shard, tracking_reader(r), r->argv[i + 1], hashes[hash_count - 1]);
-        if (UNLIKELY(shard->engine.cut != NULL))
+        if (UNLIKELY(shard->engine.snapshot != NULL))
             snapshot_protect_key(shard, db, r->argv[i + 1], hashes[hash_count - 1]);
     }
     lent_index_deinit(&lend->index);
@@ -319,13 +319,13 @@ static bool txn_exec(struct shard *shard, struct txn *txn, struct lent_set *set)
     shard->current = &txn->request;
     exec_run(&x);
     shard->current = outer;
-    txn->needs_world = x.needs_world;
-    if (x.needs_world)
+    txn->needs_global_txn = x.needs_global_txn;
+    if (x.needs_global_txn)
         return false;
     if (!x.is_waiting)
         stats_note(shard, &txn->request, &reply, cycles_now() - begun, true);
     else if (txn->waiter)
-        txn->waiter->look_ms = x.block_look_ms;
+        txn->waiter->retry_at_ms = x.block_retry_at_ms;
     return !x.is_waiting;
 }
 
@@ -362,7 +362,7 @@ static void txn_run(struct shard *shard, struct txn *txn) {
     txn_set_clock(shard, txn);
     bool is_answered = waiter ? txn_exec_again(shard, txn, &set, &was_claimed) : txn_exec(shard, txn, &set);
     struct waiter *fresh =
-        !waiter && !is_answered && !txn->needs_world ? waiters_take_fresh(&shard->waiters) : NULL;
+        !waiter && !is_answered && !txn->needs_global_txn ? waiters_take_fresh(&shard->waiters) : NULL;
     if (fresh) {
         fresh->request.to =
             (struct reply_to){.conn = txn->conn, .slot = txn->slot, .coordinator = (uint16_t)shard->index};
@@ -380,7 +380,7 @@ static void txn_run(struct shard *shard, struct txn *txn) {
         waiting_txn_ran(shard, waiter, was_claimed && is_answered);
     if (wants_done)
         return;
-    if (UNLIKELY(txn->needs_world)) {
+    if (UNLIKELY(txn->needs_global_txn)) {
         txn->request.to =
             (struct reply_to){.conn = txn->conn, .slot = txn->slot, .coordinator = (uint16_t)shard->index};
         world_again(shard, &txn->request);

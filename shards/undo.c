@@ -54,7 +54,7 @@ static bool undo_has(const struct undo *undo, const struct key_place *place) {
 static const struct entry *undo_look(const struct undo *undo, const struct key_place *place) {
     struct exec x = {.engine = undo->x->engine, .lent = undo->x->lent, .db = place->db};
     struct key_view kv;
-    return key_open_peek(&x, place->name, &kv) ? kv.entry : NULL;
+    return key_open_no_effects(&x, place->name, &kv) ? kv.entry : NULL;
 }
 
 static bool undo_keep_one(struct undo *undo, const struct key_place *place) {

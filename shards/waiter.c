@@ -95,7 +95,7 @@ struct waiter *waiter_new(const struct exec *x, const struct request *request, c
                           enum waiter_mode mode, unsigned part_count, const unsigned *key_part) {
     struct waiter *w = make(request, x->argc, how->argv ? how->argv : x->argv);
     w->deadline_ms = how->deadline_ms;
-    w->look_ms = how->look_ms;
+    w->retry_at_ms = how->retry_at_ms;
     w->is_null_array = how->is_null_array;
     w->needs_all_keys = how->needs_all_keys;
     w->mode = mode;

@@ -118,8 +118,8 @@ struct waiter {
     struct message served;   /* to the coordinator, with the reply; at first: that it waits */
     struct link served_link; /* waiters.served */
     struct buf reply;
-    /* exec_block.look_ms of its last run. WAITER_WHOLE: the owner's; WAITER_TXN: the coordinator's. */
-    int64_t look_ms;
+    /* exec_block.retry_at_ms of its last run. WAITER_WHOLE: the owner's; WAITER_TXN: the coordinator's. */
+    int64_t retry_at_ms;
     unsigned served_by;
     uint64_t ticket; /* log record that the reply stands on */
 
@@ -148,7 +148,7 @@ void waiter_free(struct waiter *w);
 /* True if time alone may let it be served, and the side that `mode` names must look. Does not change during the
  * wait. */
 static inline bool waiter_is_looking(const struct waiter *w, enum waiter_mode mode) {
-    return w->mode == mode && w->look_ms != 0;
+    return w->mode == mode && w->retry_at_ms != 0;
 }
 
 static inline bool waiter_is_done(const struct waiter *w) {

@@ -152,7 +152,7 @@ void waiters_note_replaced(struct shard *shard, int db) {
 static bool is_time_due(const struct shard *shard, const struct waited_key *key) {
     for (const struct link *node = key->tickets.next; node != &key->tickets; node = node->next) {
         const struct waiter *w = CONTAINER_OF(node, struct ticket, link)->part->waiter;
-        if (waiter_is_looking(w, WAITER_WHOLE) && w->look_ms <= shard->engine.now_ms)
+        if (waiter_is_looking(w, WAITER_WHOLE) && w->retry_at_ms <= shard->engine.now_ms)
             return true;
     }
     return false;

@@ -43,11 +43,11 @@ static bool admit(struct shard *shard, struct waiter *w) {
  * w->reply. False: it could not be served. */
 static bool run_waiter(struct shard *shard, struct waiter *w, const struct bytes *alone) {
     const struct request *r = &w->request;
-    struct lent_set veil = {.alone = alone};
+    struct lent_set veil = {.only_key = alone};
     struct resp_out reply;
     resp_out_init(&reply, &w->reply, r->proto);
     struct exec x = shard_exec(shard, r, &reply);
-    x.is_expiry_held = !locks_are_none(&shard->locks) || shard->pause.until_ms != 0;
+    x.is_lazy_expiry_paused = !locks_are_none(&shard->locks) || shard->pause.until_ms != 0;
     x.block_deadline_ms = w->deadline_ms;
     x.is_block_retry = true;
     x.lent = alone ? &veil : NULL;
@@ -60,7 +60,7 @@ static bool run_waiter(struct shard *shard, struct waiter *w, const struct bytes
     if (!x.is_waiting)
         stats_note(shard, r, &reply, cycles_now() - begun, true);
     else
-        w->look_ms = x.block_look_ms;
+        w->retry_at_ms = x.block_retry_at_ms;
     shard->current = outer;
     return !x.is_waiting;
 }

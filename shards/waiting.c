@@ -197,7 +197,7 @@ void waiting_note_time(struct shard *shard) {
         return;
     for (struct link *node = shard->waiting.all.next; node != &shard->waiting.all; node = node->next) {
         struct waiter *w = CONTAINER_OF(node, struct waiter, link);
-        if (waiter_is_looking(w, WAITER_TXN) && w->look_ms <= shard->engine.now_ms)
+        if (waiter_is_looking(w, WAITER_TXN) && w->retry_at_ms <= shard->engine.now_ms)
             run_again(shard, w);
     }
 }

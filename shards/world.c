@@ -242,7 +242,7 @@ static uint64_t world_exec(struct shard *shard, struct world *world, struct buf 
     resp_out_init(&reply, text, world->request.proto);
     struct exec x = shard_exec(shard, &world->request, &reply);
     x.engines = engines;
-    x.is_expiry_held = !request_may_write(&world->request);
+    x.is_lazy_expiry_paused = !request_may_write(&world->request);
     x.is_nested = true; /* it can neither wait nor be put off */
     x.conn = world->request.command->scope == SCOPE_MULTI ? world->conn : NULL;
     const struct request *outer = shard->current;

@@ -29,7 +29,7 @@ struct shard;
 /* On the coordinator: the command will run this way, and its reply go to `slot`. Copies the arguments. */
 void world_begin(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request);
 
-/* Where a command has found that it needs all shards (exec.needs_world): its coordinator runs it again this way.
+/* Where a command has found that it needs all shards (exec.needs_global_txn): its coordinator runs it again this way.
  * Copies the request. Its connection has routed nothing behind it meanwhile. */
 void world_again(struct shard *shard, const struct request *request);
 

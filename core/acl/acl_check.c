@@ -36,7 +36,7 @@ static bool allows_command(const struct acl_selector *selector, const struct see
         return true;
     for (size_t i = 0; i < selector->first_args.count && seen->argc > 1; i++) {
         const struct acl_pattern *arg = &selector->first_args.items[i];
-        if (arg->about == c->id && bytes_equal_nocase(acl_pattern_text(arg), seen->argv[1]))
+        if (arg->tag == c->id && bytes_equal_nocase(acl_pattern_text(arg), seen->argv[1]))
             return true;
     }
     return false;
@@ -52,7 +52,7 @@ static unsigned rights_for(uint16_t key_flags) {
 static bool allows_key(const struct acl_selector *selector, struct bytes key, unsigned rights) {
     for (size_t i = 0; i < selector->keys.count; i++) {
         const struct acl_pattern *p = &selector->keys.items[i];
-        if ((p->about & rights) == rights && glob_match(acl_pattern_text(p), key, GLOB_CASE))
+        if ((p->tag & rights) == rights && glob_match(acl_pattern_text(p), key, GLOB_CASE))
             return true;
     }
     return false;
@@ -157,7 +157,7 @@ static bool reads_all(const struct acl_selector *selector) {
         return true;
     for (size_t i = 0; i < selector->keys.count; i++) {
         const struct acl_pattern *p = &selector->keys.items[i];
-        if ((p->about & ACL_READ) && bytes_equal(acl_pattern_text(p), BYTES_LIT("*")))
+        if ((p->tag & ACL_READ) && bytes_equal(acl_pattern_text(p), BYTES_LIT("*")))
             return true;
     }
     return false;

@@ -36,7 +36,7 @@ void acl_catalog_init(struct acl_catalog *catalog) {
             if (!(bits >> k & 1))
                 continue;
             put_bit(&catalog->members[k], id, true);
-            acl_commands_change(&catalog->brought[k], c, true);
+            acl_commands_change(&catalog->expanded[k], c, true);
         }
     }
 }

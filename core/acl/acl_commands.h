@@ -29,7 +29,7 @@ struct acl_commands acl_commands_all(bool is_in);
  * how well a set suits a category is judged by the members alone. Constant once made; any thread may read it. */
 struct acl_catalog {
     struct acl_commands members[CATEGORY_COUNT];
-    struct acl_commands brought[CATEGORY_COUNT];
+    struct acl_commands expanded[CATEGORY_COUNT];
 };
 
 void acl_catalog_init(struct acl_catalog *catalog);

@@ -64,9 +64,9 @@ static unsigned best_category(const struct describer *d, uint32_t done) {
 static void say_categories(struct describer *d) {
     uint32_t done = 0;
     for (unsigned best; (best = best_category(d, done)) != CATEGORY_COUNT; done |= 1U << best) {
-        const struct acl_commands *brought = &d->catalog->brought[best];
-        change_all(&d->said, brought, d->is_adding); /* I1 */
-        change_all(&d->left, brought, !d->is_adding);
+        const struct acl_commands *expanded = &d->catalog->expanded[best];
+        change_all(&d->said, expanded, d->is_adding); /* I1 */
+        change_all(&d->left, expanded, !d->is_adding);
         buf_printf(d->text, " %c@%s", d->is_adding ? '+' : '-',
                    command_category_name((enum command_category)best));
     }
@@ -83,7 +83,7 @@ static void say_command(struct describer *d, const struct command *c) {
 static void say_first_args(const struct acl_selector *selector, const struct command *c, struct buf *text) {
     for (size_t i = 0; i < selector->first_args.count; i++) {
         const struct acl_pattern *arg = &selector->first_args.items[i];
-        if (arg->about == c->id && !acl_commands_has(&selector->commands, c->id))
+        if (arg->tag == c->id && !acl_commands_has(&selector->commands, c->id))
             buf_printf(text, " +%s|%s", c->fullname, arg->text);
     }
 }
@@ -120,7 +120,7 @@ void acl_describe_keys(const struct acl_selector *selector, struct buf *text) {
         BUF_PUT_LIT(text, "~*");
     for (size_t i = 0; i < selector->keys.count; i++) {
         const struct acl_pattern *key = &selector->keys.items[i];
-        buf_printf(text, "%s%s%s", i ? " " : "", before[key->about], key->text);
+        buf_printf(text, "%s%s%s", i ? " " : "", before[key->tag], key->text);
     }
 }
 
@@ -148,7 +148,7 @@ static void describe_selector(const struct acl_selector *selector, const struct 
 
 void acl_describe_user(const struct acl_user *user, const struct acl_catalog *catalog, struct buf *text) {
     static const char *const sanitize[] = {
-        [ACL_SANITIZE_UNSAID] = "",
+        [ACL_SANITIZE_UNSET] = "",
         [ACL_SANITIZE_SKIP] = "skip-sanitize-payload ",
         [ACL_SANITIZE_YES] = "sanitize-payload ",
     };

@@ -9,27 +9,27 @@
 
 #include "core/base/mem.h"
 
-const char *acl_fault_text(enum acl_fault fault) {
-    static const char *const texts[ACL_FAULT_COUNT] = {
-        [ACL_FAULT_NONE] = "",
-        [ACL_FAULT_COMMAND] = "Unknown command or category name in ACL",
-        [ACL_FAULT_SYNTAX] = "Syntax error",
-        [ACL_FAULT_ALL_KEYS] =
+const char *acl_error_text(enum acl_error error) {
+    static const char *const texts[ACL_ERROR_COUNT] = {
+        [ACL_ERROR_NONE] = "",
+        [ACL_ERROR_COMMAND] = "Unknown command or category name in ACL",
+        [ACL_ERROR_SYNTAX] = "Syntax error",
+        [ACL_ERROR_ALL_KEYS] =
             "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any "
             "effect. Try 'resetkeys' to start with an empty list of patterns",
-        [ACL_FAULT_ALL_CHANNELS] =
+        [ACL_ERROR_ALL_CHANNELS] =
             "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have "
             "any effect. Try 'resetchannels' to start with an empty list of channels",
-        [ACL_FAULT_NO_PASSWORD] = "The password you are trying to remove from the user does not exist",
-        [ACL_FAULT_HASH] =
+        [ACL_ERROR_NO_PASSWORD] = "The password you are trying to remove from the user does not exist",
+        [ACL_ERROR_HASH] =
             "The password hash must be exactly 64 characters and contain only lowercase hexadecimal "
             "characters",
-        [ACL_FAULT_SUBCOMMAND] = "Allowing first-arg of a subcommand is not supported",
+        [ACL_ERROR_SUBCOMMAND] = "Allowing first-arg of a subcommand is not supported",
     };
-    return texts[fault];
+    return texts[error];
 }
 
-bool acl_text_has_blanks(struct bytes text) {
+bool acl_text_has_whitespace(struct bytes text) {
     for (size_t i = 0; i < text.len; i++) {
         char c = text.ptr[i];
         if (c == ' ' || c == '\0' || (c >= '\t' && c <= '\r'))
@@ -47,10 +47,10 @@ static void patterns_clear(struct acl_patterns *list) {
     *list = (struct acl_patterns){0};
 }
 
-static void patterns_add(struct acl_patterns *list, struct bytes text, unsigned about) {
+static void patterns_add(struct acl_patterns *list, struct bytes text, unsigned tag) {
     list->items = mem_realloc(list->items, (list->count + 1) * sizeof *list->items);
     struct acl_pattern *p = &list->items[list->count++];
-    *p = (struct acl_pattern){.text = mem_alloc(text.len + 1), .len = text.len, .about = about};
+    *p = (struct acl_pattern){.text = mem_alloc(text.len + 1), .len = text.len, .tag = tag};
     if (text.len)
         memcpy(p->text, text.ptr, text.len);
     p->text[text.len] = '\0';
@@ -66,7 +66,7 @@ static struct acl_pattern *patterns_find(const struct acl_patterns *list, struct
 static void patterns_copy(const struct acl_patterns *list, struct acl_patterns *copy) {
     *copy = (struct acl_patterns){0};
     for (size_t i = 0; i < list->count; i++)
-        patterns_add(copy, acl_pattern_text(&list->items[i]), list->items[i].about);
+        patterns_add(copy, acl_pattern_text(&list->items[i]), list->items[i].tag);
 }
 
 /* ---- life ---- */
@@ -124,7 +124,7 @@ static void forget_first_args(struct acl_selector *selector, const struct acl_co
     struct acl_patterns *list = &selector->first_args;
     size_t kept = 0;
     for (size_t i = 0; i < list->count; i++) {
-        if (acl_commands_has(of, list->items[i].about))
+        if (acl_commands_has(of, list->items[i].tag))
             mem_free(list->items[i].text);
         else
             list->items[kept++] = list->items[i];
@@ -139,60 +139,60 @@ static void change_command(struct acl_selector *selector, const struct command *
     forget_first_args(selector, &changed);
 }
 
-static enum acl_fault change_category(struct acl_selector *selector, const struct acl_catalog *catalog,
+static enum acl_error change_category(struct acl_selector *selector, const struct acl_catalog *catalog,
                                       struct bytes name, bool is_in) {
     enum command_category category = command_category_find(name);
     if (category == CATEGORY_COUNT)
-        return ACL_FAULT_COMMAND;
-    const struct acl_commands *brought = &catalog->brought[category];
+        return ACL_ERROR_COMMAND;
+    const struct acl_commands *expanded = &catalog->expanded[category];
     for (size_t i = 0; i < ACL_WORDS; i++) {
         if (is_in)
-            selector->commands.words[i] |= brought->words[i];
+            selector->commands.words[i] |= expanded->words[i];
         else
-            selector->commands.words[i] &= ~brought->words[i];
+            selector->commands.words[i] &= ~expanded->words[i];
     }
-    forget_first_args(selector, brought);
-    return ACL_FAULT_NONE;
+    forget_first_args(selector, expanded);
+    return ACL_ERROR_NONE;
 }
 
 static void add_first_arg(struct acl_selector *selector, const struct command *command, struct bytes arg) {
     struct acl_patterns *list = &selector->first_args;
     for (size_t i = 0; i < list->count; i++)
-        if (list->items[i].about == command->id && bytes_equal_nocase(acl_pattern_text(&list->items[i]), arg))
+        if (list->items[i].tag == command->id && bytes_equal_nocase(acl_pattern_text(&list->items[i]), arg))
             return;
     patterns_add(list, arg, command->id);
 }
 
 /* `+get`, `+config|get`, or `+select|0`: the command with this first argument only. */
-static enum acl_fault allow_command(struct acl_selector *selector, struct bytes name) {
+static enum acl_error allow_command(struct acl_selector *selector, struct bytes name) {
     const char *bar = name.len ? memrchr(name.ptr, '|', name.len) : NULL;
     size_t before = bar ? (size_t)(bar - name.ptr) : name.len;
     const struct command *command = acl_command_find(bytes_of(name.ptr, before));
     if (!command)
-        return ACL_FAULT_COMMAND;
+        return ACL_ERROR_COMMAND;
     if (!bar) {
         change_command(selector, command, true);
-        return ACL_FAULT_NONE;
+        return ACL_ERROR_NONE;
     }
     struct bytes arg = bytes_of(bar + 1, name.len - before - 1);
     if (command->parent != COMMAND_NONE)
-        return ACL_FAULT_SUBCOMMAND;
+        return ACL_ERROR_SUBCOMMAND;
     if (arg.len == 0)
-        return ACL_FAULT_SYNTAX;
+        return ACL_ERROR_SYNTAX;
     if (!acl_command_is_container(command)) {
-        if (acl_text_has_blanks(arg))
-            return ACL_FAULT_SYNTAX;
+        if (acl_text_has_whitespace(arg))
+            return ACL_ERROR_SYNTAX;
         add_first_arg(selector, command, arg);
-        return ACL_FAULT_NONE;
+        return ACL_ERROR_NONE;
     }
     command = acl_command_find(name);
     if (!command)
-        return ACL_FAULT_COMMAND;
+        return ACL_ERROR_COMMAND;
     change_command(selector, command, true);
-    return ACL_FAULT_NONE;
+    return ACL_ERROR_NONE;
 }
 
-static enum acl_fault apply_commands(struct acl_selector *selector, const struct acl_catalog *catalog,
+static enum acl_error apply_commands(struct acl_selector *selector, const struct acl_catalog *catalog,
                                      struct bytes rule) {
     bool is_in = rule.ptr[0] == '+';
     struct bytes name = bytes_of(rule.ptr + 1, rule.len - 1);
@@ -202,9 +202,9 @@ static enum acl_fault apply_commands(struct acl_selector *selector, const struct
         return allow_command(selector, name);
     const struct command *command = acl_command_find(name);
     if (!command)
-        return ACL_FAULT_COMMAND;
+        return ACL_ERROR_COMMAND;
     change_command(selector, command, false);
-    return ACL_FAULT_NONE;
+    return ACL_ERROR_NONE;
 }
 
 /* ---- keys and channels ---- */
@@ -227,39 +227,39 @@ static size_t read_rights(struct bytes rule, unsigned *rights_out) {
     return *rights_out ? rule.len : 0;
 }
 
-static enum acl_fault apply_key(struct acl_selector *selector, struct bytes rule) {
+static enum acl_error apply_key(struct acl_selector *selector, struct bytes rule) {
     unsigned rights;
     if (selector->has_all_keys)
-        return ACL_FAULT_ALL_KEYS;
+        return ACL_ERROR_ALL_KEYS;
     size_t at = read_rights(rule, &rights);
     struct bytes pattern = bytes_of(rule.ptr + at, rule.len - at);
-    if (at == 0 || acl_text_has_blanks(pattern))
-        return ACL_FAULT_SYNTAX;
+    if (at == 0 || acl_text_has_whitespace(pattern))
+        return ACL_ERROR_SYNTAX;
     struct acl_pattern *old = patterns_find(&selector->keys, pattern);
     if (old)
-        old->about |= rights;
+        old->tag |= rights;
     else
         patterns_add(&selector->keys, pattern, rights);
-    return ACL_FAULT_NONE;
+    return ACL_ERROR_NONE;
 }
 
-static enum acl_fault apply_channel(struct acl_selector *selector, struct bytes rule) {
+static enum acl_error apply_channel(struct acl_selector *selector, struct bytes rule) {
     struct bytes pattern = bytes_of(rule.ptr + 1, rule.len - 1);
     if (selector->has_all_channels)
-        return ACL_FAULT_ALL_CHANNELS;
-    if (acl_text_has_blanks(pattern))
-        return ACL_FAULT_SYNTAX;
+        return ACL_ERROR_ALL_CHANNELS;
+    if (acl_text_has_whitespace(pattern))
+        return ACL_ERROR_SYNTAX;
     if (!patterns_find(&selector->channels, pattern))
         patterns_add(&selector->channels, pattern, 0);
-    return ACL_FAULT_NONE;
+    return ACL_ERROR_NONE;
 }
 
-enum acl_fault acl_selector_apply(struct acl_selector *selector, const struct acl_catalog *catalog,
+enum acl_error acl_selector_apply(struct acl_selector *selector, const struct acl_catalog *catalog,
                                   struct bytes rule) {
     for (size_t i = 0; i < COUNT_OF(words); i++) {
         if (bytes_is_word(rule, words[i].word)) {
             words[i].set(selector, words[i].is_all);
-            return ACL_FAULT_NONE;
+            return ACL_ERROR_NONE;
         }
     }
     switch (rule.len ? rule.ptr[0] : '\0') {
@@ -268,6 +268,6 @@ enum acl_fault acl_selector_apply(struct acl_selector *selector, const struct ac
     case '~':
     case '%': return apply_key(selector, rule);
     case '&': return apply_channel(selector, rule);
-    default: return ACL_FAULT_SYNTAX;
+    default: return ACL_ERROR_SYNTAX;
     }
 }

@@ -8,27 +8,27 @@
 #include "core/acl/acl_commands.h"
 
 /* What is wrong with a rule. */
-enum acl_fault {
-    ACL_FAULT_NONE,
-    ACL_FAULT_COMMAND, /* there is no such command or category */
-    ACL_FAULT_SYNTAX,
-    ACL_FAULT_ALL_KEYS,     /* a pattern where all keys are allowed already */
-    ACL_FAULT_ALL_CHANNELS, /* the same for channels */
-    ACL_FAULT_NO_PASSWORD,  /* to be removed, and not there */
-    ACL_FAULT_HASH,         /* not 64 lower-case hexadecimal digits */
-    ACL_FAULT_SUBCOMMAND,   /* a first argument of a subcommand */
-    ACL_FAULT_COUNT
+enum acl_error {
+    ACL_ERROR_NONE,
+    ACL_ERROR_COMMAND, /* there is no such command or category */
+    ACL_ERROR_SYNTAX,
+    ACL_ERROR_ALL_KEYS,     /* a pattern where all keys are allowed already */
+    ACL_ERROR_ALL_CHANNELS, /* the same for channels */
+    ACL_ERROR_NO_PASSWORD,  /* to be removed, and not there */
+    ACL_ERROR_HASH,         /* not 64 lower-case hexadecimal digits */
+    ACL_ERROR_SUBCOMMAND,   /* a first argument of a subcommand */
+    ACL_ERROR_COUNT
 };
 
 /* Redis's text, without a full stop. */
-const char *acl_fault_text(enum acl_fault fault);
+const char *acl_error_text(enum acl_error error);
 
-enum acl_right { ACL_READ = 1, ACL_WRITE = 2 };
+enum acl_permission { ACL_READ = 1, ACL_WRITE = 2 };
 
 struct acl_pattern {
     char *text;
     size_t len;
-    unsigned about; /* of a key: enum acl_right, one or both; of a first argument: the command's id */
+    unsigned tag; /* of a key: enum acl_permission, one or both; of a first argument: the command's id */
 };
 
 struct acl_patterns {
@@ -53,11 +53,11 @@ void acl_selector_deinit(struct acl_selector *selector);
 void acl_selector_copy(const struct acl_selector *selector, struct acl_selector *copy_out);
 
 /* Changes the selector by one rule; after a fault it is as it was. */
-enum acl_fault acl_selector_apply(struct acl_selector *selector, const struct acl_catalog *catalog,
+enum acl_error acl_selector_apply(struct acl_selector *selector, const struct acl_catalog *catalog,
                                   struct bytes rule) ATTR_MUST_USE;
 
 /* Names and patterns have neither blanks nor NULs, so that rules can be written in a line. */
-bool acl_text_has_blanks(struct bytes text);
+bool acl_text_has_whitespace(struct bytes text);
 
 static inline struct bytes acl_pattern_text(const struct acl_pattern *pattern) {
     return bytes_of(pattern->text, pattern->len);

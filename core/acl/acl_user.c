@@ -4,7 +4,7 @@
 #include "core/acl/acl_user.h"
 
 #include "core/acl/acl_describe.h"
-#include "core/acl/acl_words.h"
+#include "core/acl/acl_rule_iter.h"
 #include "core/base/mem.h"
 
 /* ---- life ---- */
@@ -25,7 +25,7 @@ static struct acl_selector *add_selector(struct acl_user *user) {
 struct acl_user *acl_user_new(struct bytes name, const struct acl_rules *rules) {
     struct acl_user *user = mem_zalloc(sizeof *user);
     set_name(user, name);
-    acl_selector_init(add_selector(user), rules->gives_channels);
+    acl_selector_init(add_selector(user), rules->has_all_channels_by_default);
     return user;
 }
 
@@ -123,14 +123,14 @@ static void reset(struct acl_user *user, const struct acl_rules *rules) {
     set_resetpass(user);
     set_sanitize(user);
     keep_selectors(user, 0);
-    acl_selector_init(add_selector(user), rules->gives_channels);
+    acl_selector_init(add_selector(user), rules->has_all_channels_by_default);
 }
 
 void acl_user_allow_all(struct acl_user *user, const struct acl_rules *rules) {
     static const char *const words[] = {"on", "nopass", "~*", "&*", "+@all"};
     for (size_t i = 0; i < COUNT_OF(words); i++) {
-        enum acl_fault fault = acl_user_apply(user, rules, bytes_cstr(words[i]));
-        must(fault == ACL_FAULT_NONE);
+        enum acl_error error = acl_user_apply(user, rules, bytes_cstr(words[i]));
+        must(error == ACL_ERROR_NONE);
     }
 }
 
@@ -151,14 +151,14 @@ static void add_password(struct acl_user *user, const struct acl_password *passw
     user->passwords[user->password_count++] = *password;
 }
 
-static enum acl_fault remove_password(struct acl_user *user, const struct acl_password *password) {
+static enum acl_error remove_password(struct acl_user *user, const struct acl_password *password) {
     size_t at = find_password(user, password);
     if (at == user->password_count)
-        return ACL_FAULT_NO_PASSWORD;
+        return ACL_ERROR_NO_PASSWORD;
     user->password_count--;
     memmove(&user->passwords[at], &user->passwords[at + 1],
             (user->password_count - at) * sizeof *user->passwords);
-    return ACL_FAULT_NONE;
+    return ACL_ERROR_NONE;
 }
 
 static bool is_hash(struct bytes text) {
@@ -171,7 +171,7 @@ static bool is_hash(struct bytes text) {
 }
 
 /* `>secret` and `#digest` add a password, `<secret` and `!digest` remove it. */
-static enum acl_fault apply_password(struct acl_user *user, struct bytes rule) {
+static enum acl_error apply_password(struct acl_user *user, struct bytes rule) {
     struct acl_password password;
     char kind = rule.ptr[0];
     struct bytes text = bytes_of(rule.ptr + 1, rule.len - 1);
@@ -180,11 +180,11 @@ static enum acl_fault apply_password(struct acl_user *user, struct bytes rule) {
     else if (is_hash(text))
         memcpy(password.hex, text.ptr, text.len);
     else
-        return ACL_FAULT_HASH;
+        return ACL_ERROR_HASH;
     if (kind == '<' || kind == '!')
         return remove_password(user, &password);
     add_password(user, &password);
-    return ACL_FAULT_NONE;
+    return ACL_ERROR_NONE;
 }
 
 void acl_user_set_password(struct acl_user *user, struct bytes password) {
@@ -198,7 +198,7 @@ void acl_user_set_password(struct acl_user *user, struct bytes password) {
     add_password(user, &digest);
 }
 
-bool acl_user_lets_in(const struct acl_user *user, struct bytes password) {
+bool acl_user_authenticate(const struct acl_user *user, struct bytes password) {
     if (!user->is_on || user->is_nopass)
         return user->is_on;
     struct acl_password given;
@@ -218,66 +218,66 @@ static bool is_blank(char c) {
 
 /* `(~a* +get)`: a new selector, if all of its rules are right. A rule that itself ends with `)` is refused:
  * written down among others it would end the selector early, and the ACL file could not be read back. */
-static enum acl_fault apply_selector(struct acl_user *user, const struct acl_rules *rules,
+static enum acl_error apply_selector(struct acl_user *user, const struct acl_rules *rules,
                                      struct bytes text) {
     struct acl_selector selector;
-    enum acl_fault fault = ACL_FAULT_NONE;
-    acl_selector_init(&selector, rules->gives_channels);
-    for (size_t at = 0; at < text.len && fault == ACL_FAULT_NONE;) {
+    enum acl_error error = ACL_ERROR_NONE;
+    acl_selector_init(&selector, rules->has_all_channels_by_default);
+    for (size_t at = 0; at < text.len && error == ACL_ERROR_NONE;) {
         size_t begin = at;
         while (at < text.len && !is_blank(text.ptr[at]))
             at++;
         if (at == begin)
             at++;
         else if (text.ptr[at - 1] == ')')
-            fault = ACL_FAULT_SYNTAX;
+            error = ACL_ERROR_SYNTAX;
         else
-            fault = acl_selector_apply(&selector, rules->catalog, bytes_of(text.ptr + begin, at - begin));
+            error = acl_selector_apply(&selector, rules->catalog, bytes_of(text.ptr + begin, at - begin));
     }
-    if (fault == ACL_FAULT_NONE)
+    if (error == ACL_ERROR_NONE)
         *add_selector(user) = selector;
     else
         acl_selector_deinit(&selector);
-    return fault;
+    return error;
 }
 
-enum acl_fault acl_user_apply(struct acl_user *user, const struct acl_rules *rules, struct bytes rule) {
+enum acl_error acl_user_apply(struct acl_user *user, const struct acl_rules *rules, struct bytes rule) {
     if (rule.len == 0)
-        return ACL_FAULT_NONE;
+        return ACL_ERROR_NONE;
     if (memchr("><#!", rule.ptr[0], 4))
         return apply_password(user, rule);
     if (rule.len >= 2 && rule.ptr[0] == '(' && rule.ptr[rule.len - 1] == ')')
         return apply_selector(user, rules, bytes_of(rule.ptr + 1, rule.len - 2));
     if (bytes_is_word(rule, "reset")) {
         reset(user, rules);
-        return ACL_FAULT_NONE;
+        return ACL_ERROR_NONE;
     }
     for (size_t i = 0; i < COUNT_OF(words_of_one); i++) {
         if (bytes_is_word(rule, words_of_one[i].word)) {
             words_of_one[i].set(user);
-            return ACL_FAULT_NONE;
+            return ACL_ERROR_NONE;
         }
     }
     return acl_selector_apply(&user->selectors[0], rules->catalog, rule);
 }
 
-bool acl_user_apply_words(struct acl_user *user, const struct acl_rules *rules, const struct bytes *words,
-                          size_t word_count, struct buf *error_out) {
-    size_t open = acl_words_find_open(words, word_count);
+bool acl_user_apply_args(struct acl_user *user, const struct acl_rules *rules, const struct bytes *words,
+                         size_t word_count, struct buf *error_out) {
+    size_t open = acl_rule_find_unclosed(words, word_count);
     if (open < word_count) {
         buf_printf(error_out, "ERR Unmatched parenthesis in acl selector starting at '%.*s'.",
                    (int)words[open].len, words[open].ptr);
         return false;
     }
-    struct acl_words it;
+    struct acl_rule_iter it;
     struct bytes rule;
-    enum acl_fault fault = ACL_FAULT_NONE;
-    acl_words_init(&it, words, word_count);
-    while (fault == ACL_FAULT_NONE && acl_words_next(&it, &rule))
-        fault = acl_user_apply(user, rules, rule);
-    if (fault != ACL_FAULT_NONE)
+    enum acl_error error = ACL_ERROR_NONE;
+    acl_rule_iter_init(&it, words, word_count);
+    while (error == ACL_ERROR_NONE && acl_rule_iter_next(&it, &rule))
+        error = acl_user_apply(user, rules, rule);
+    if (error != ACL_ERROR_NONE)
         buf_printf(error_out, "ERR Error in ACL SETUSER modifier '%.*s': %s", (int)rule.len, rule.ptr,
-                   acl_fault_text(fault));
-    acl_words_deinit(&it);
-    return fault == ACL_FAULT_NONE;
+                   acl_error_text(error));
+    acl_rule_iter_deinit(&it);
+    return error == ACL_ERROR_NONE;
 }

@@ -11,10 +11,11 @@
 /* What rules depend on besides the user. */
 struct acl_rules {
     const struct acl_catalog *catalog;
-    bool gives_channels; /* acl-pubsub-default allchannels: what is new or reset may use all channels */
+    bool
+        has_all_channels_by_default; /* acl-pubsub-default allchannels: what is new or reset may use all channels */
 };
 
-enum acl_sanitize { ACL_SANITIZE_UNSAID, ACL_SANITIZE_SKIP, ACL_SANITIZE_YES };
+enum acl_sanitize { ACL_SANITIZE_UNSET, ACL_SANITIZE_SKIP, ACL_SANITIZE_YES };
 
 struct acl_password {
     char hex[SHA256_HEX_BYTES]; /* of its digest */
@@ -47,7 +48,7 @@ struct acl_user *acl_user_copy(const struct acl_user *user);
 void acl_user_free(struct acl_user *user);
 
 /* Changes the user by one rule; after a fault it is as it was. */
-enum acl_fault acl_user_apply(struct acl_user *user, const struct acl_rules *rules,
+enum acl_error acl_user_apply(struct acl_user *user, const struct acl_rules *rules,
                               struct bytes rule) ATTR_MUST_USE;
 
 /* The root's `on nopass ~* &* +@all`, with which the default user begins. */
@@ -60,7 +61,7 @@ void acl_user_set_password(struct acl_user *user, struct bytes password);
 void acl_user_seal(struct acl_user *user, const struct acl_catalog *catalog);
 
 /* May a client log in as this user, with this password? Takes the same time whatever is wrong with the password. */
-bool acl_user_lets_in(const struct acl_user *user, struct bytes password);
+bool acl_user_authenticate(const struct acl_user *user, struct bytes password);
 
 static inline struct bytes acl_user_name(const struct acl_user *user) {
     return bytes_of(user->name, user->name_len);
@@ -72,5 +73,5 @@ static inline struct bytes acl_user_rules(const struct acl_user *user) {
 
 /* Applies words as a client or a file gives them, up to the first fault. False: `error_out` has the text of ACL
  * SETUSER, from "ERR" on. */
-bool acl_user_apply_words(struct acl_user *user, const struct acl_rules *rules, const struct bytes *words,
-                          size_t word_count, struct buf *error_out) ATTR_MUST_USE;
+bool acl_user_apply_args(struct acl_user *user, const struct acl_rules *rules, const struct bytes *words,
+                         size_t word_count, struct buf *error_out) ATTR_MUST_USE;

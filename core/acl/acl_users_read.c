@@ -3,8 +3,8 @@
  *
  * All mistakes are collected into one line, as in Redis: of a line's wrong rules those that name unknown commands are
  * all told, of others the first, and never their text, for it may be a password. */
+#include "core/acl/acl_rule_iter.h"
 #include "core/acl/acl_users.h"
-#include "core/acl/acl_words.h"
 #include "core/base/mem.h"
 
 /* One reading. */
@@ -40,22 +40,22 @@ static size_t cut(struct bytes line, struct bytes *words) {
 }
 
 static void apply(const struct reading *r, struct acl_user *user, const struct bytes *words, size_t count) {
-    struct acl_words it;
+    struct acl_rule_iter it;
     struct bytes rule;
     bool has_told = false;
-    acl_words_init(&it, words, count);
-    while (acl_words_next(&it, &rule)) {
+    acl_rule_iter_init(&it, words, count);
+    while (acl_rule_iter_next(&it, &rule)) {
         rule = trim(rule);
-        enum acl_fault fault = acl_user_apply(user, r->rules, rule);
-        if (fault == ACL_FAULT_COMMAND) {
+        enum acl_error error = acl_user_apply(user, r->rules, rule);
+        if (error == ACL_ERROR_COMMAND) {
             buf_printf(r->errors, "%s:%u: Error in applying operation '%.*s': %s. ", r->path, r->line,
-                       (int)rule.len, rule.ptr, acl_fault_text(fault));
-        } else if (fault != ACL_FAULT_NONE && !has_told) {
-            buf_printf(r->errors, "%s:%u: %s. ", r->path, r->line, acl_fault_text(fault));
+                       (int)rule.len, rule.ptr, acl_error_text(error));
+        } else if (error != ACL_ERROR_NONE && !has_told) {
+            buf_printf(r->errors, "%s:%u: %s. ", r->path, r->line, acl_error_text(error));
             has_told = true;
         }
     }
-    acl_words_deinit(&it);
+    acl_rule_iter_deinit(&it);
 }
 
 static void read_user(const struct reading *r, const struct bytes *words, size_t count) {
@@ -65,7 +65,7 @@ static void read_user(const struct reading *r, const struct bytes *words, size_t
         return;
     }
     struct bytes name = words[1];
-    if (acl_text_has_blanks(name)) {
+    if (acl_text_has_whitespace(name)) {
         buf_printf(r->errors, "'%s:%u: username '%.*s' contains invalid characters. ", r->path, r->line,
                    (int)name.len, name.ptr);
         return;
@@ -75,7 +75,7 @@ static void read_user(const struct reading *r, const struct bytes *words, size_t
                    r->line);
         return;
     }
-    if (acl_words_find_open(words + 2, count - 2) != count - 2) {
+    if (acl_rule_find_unclosed(words + 2, count - 2) != count - 2) {
         buf_printf(r->errors, "%s:%u: Unmatched parenthesis in selector definition.", r->path, r->line);
         return;
     }

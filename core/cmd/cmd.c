@@ -9,7 +9,7 @@
 #include <limits.h>
 #include <math.h>
 
-enum { CMD_DRAWS_MAX = 1 << 28 };
+enum { CMD_SAMPLE_COUNT_MAX = 1 << 28 };
 
 bool cmd_arg_int_or(struct exec *x, int i, int64_t *value_out, enum reply_err err) {
     if (LIKELY(num_parse_int(x->argv[i], value_out)))
@@ -23,8 +23,8 @@ bool cmd_arg_int(struct exec *x, int i, int64_t *value_out) {
     return cmd_arg_int_or(x, i, value_out, REPLY_ERR_NOT_INT);
 }
 
-bool cmd_draws_fit(struct exec *x, int64_t count) {
-    if (count >= -CMD_DRAWS_MAX)
+bool cmd_check_sample_count(struct exec *x, int64_t count) {
+    if (count >= -CMD_SAMPLE_COUNT_MAX)
         return true;
     resp_err(x->out, REPLY_ERR_VALUE_RANGE);
     return false;
@@ -137,7 +137,7 @@ bool cmd_open_counted(struct exec *x, struct bytes key, struct key_view *kv_out)
     return false;
 }
 
-bool cmd_open_untouched(struct exec *x, struct bytes key, struct key_view *kv_out) {
+bool cmd_open_no_touch(struct exec *x, struct bytes key, struct key_view *kv_out) {
     bool was_no_touch = x->is_no_touch;
     x->is_no_touch = true;
     bool is_there = key_open_read(x, key, kv_out);
@@ -227,7 +227,7 @@ void cmd_effect_persist(struct key_view *kv) {
     effect_put(kv, 2, argv);
 }
 
-void cmd_effect_whole(struct key_view *kv) {
+void cmd_effect_full_value(struct key_view *kv) {
     must(kv->entry != NULL);
     int64_t expire_ms = entry_expire_ms(kv->entry);
     if (entry_type(kv->entry) == VALUE_STRING) {

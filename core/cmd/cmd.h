@@ -32,7 +32,7 @@ bool cmd_arg_timeout_ms(struct exec *x, int i, int64_t *timeout_ms_out) ATTR_MUS
 
 /* A negative count asks for so many draws with repetition, from however few elements. False: nobody can want so many,
  * and the reply would end the server's memory; the error was replied. */
-bool cmd_draws_fit(struct exec *x, int64_t count) ATTR_MUST_USE;
+bool cmd_check_sample_count(struct exec *x, int64_t count) ATTR_MUST_USE;
 
 /* ---- replies ---- */
 
@@ -58,7 +58,7 @@ void cmd_container(struct exec *x);
 bool cmd_open_counted(struct exec *x, struct bytes key, struct key_view *kv_out);
 
 /* Opens for reading and leaves the access time alone (EXISTS, TTL, TYPE). */
-bool cmd_open_untouched(struct exec *x, struct bytes key, struct key_view *kv_out);
+bool cmd_open_no_touch(struct exec *x, struct bytes key, struct key_view *kv_out);
 
 /* Stores a string in an open key, whatever was there. False: no memory, nothing changed, nothing was replied. */
 bool cmd_str_try_store(struct key_view *kv, struct bytes value, int64_t expire_ms) ATTR_MUST_USE;
@@ -99,9 +99,9 @@ void cmd_effect_persist(struct key_view *kv);
 
 /* One effect that makes the key from nothing as it is now, for commands that bring a whole key to a place where its
  * history is unknown (RENAME, COPY, MOVE): SET for a string, else RESTORE. */
-void cmd_effect_whole(struct key_view *kv);
+void cmd_effect_full_value(struct key_view *kv);
 
 /* ---- commands that a layer above completes ---- */
 
 /* DEBUG RELOAD [NOFLUSH MERGE]. */
-void cmd_debug_recode(struct exec *x);
+void cmd_debug_reload_in_memory(struct exec *x);

@@ -19,9 +19,9 @@ enum command_scope {
     SCOPE_LEND, /* several keys, parts dependent: owners lend their keys to the coordinator, which runs the handler */
     SCOPE_ALL,  /* every shard runs the handler over its own part of the keyspace; replies are merged */
     SCOPE_CONN, /* about the connection: runs on its own shard, outside the keyspace */
-    SCOPE_LISTENERS, /* a message: every shard that has listeners to the channel argv[1] runs it; replies are merged */
-    SCOPE_NODE,  /* about the server: runs on shard 0, which is the only writer of process-wide state */
-    SCOPE_MULTI, /* about what MULTI has queued: shards/multi.h routes it */
+    SCOPE_SUBSCRIBERS, /* every shard that has listeners to the channel argv[1] runs it; replies are merged */
+    SCOPE_NODE,        /* about the server: runs on shard 0, which is the only writer of process-wide state */
+    SCOPE_MULTI,       /* about what MULTI has queued: shards/multi.h routes it */
 };
 
 /* How the replies of the parts of a SCOPE_SPLIT or SCOPE_ALL command become one. */
@@ -198,7 +198,7 @@ static inline bool command_may_write(const struct command *c) {
 }
 
 /* Does it, though about the connection, ask all shards? */
-static inline bool command_asks_all(const struct command *c) {
+static inline bool command_queries_all_shards(const struct command *c) {
     bool is_about_clients = (c->flags & CMD_ADMIN) || c->id == COMMAND_CLIENT_TRACKING;
     return c->scope == SCOPE_CONN && (is_about_clients || c->parent == COMMAND_PUBSUB);
 }

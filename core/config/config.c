@@ -139,10 +139,10 @@ void config_get(const struct config *cfg, const struct bytes *patterns, size_t c
             show_matching(&get, patterns[i]);
             continue;
         }
-        const char *spelled;
-        enum config_id id = config__find_spelled(patterns[i], &spelled);
+        const char *canonical;
+        enum config_id id = config__find_canonical(patterns[i], &canonical);
         if (id != CONFIG_COUNT)
-            show(&get, id, spelled != config__rows[id].name, patterns[i]);
+            show(&get, id, canonical != config__rows[id].name, patterns[i]);
     }
     buf_deinit(&get.text);
 }

@@ -25,9 +25,9 @@ static bool begins_directive(const char *word) {
 
 /* True if the word is a name alone, not a name and its value in one word as in "--port 7000". */
 static bool is_name_only(const char *word) {
-    struct config__words words;
-    bool is_only = config__words_cut_quoted(bytes_cstr(word), &words) && words.count == 1;
-    config__words_deinit(&words);
+    struct config__tokens words;
+    bool is_only = config__tokens_split_quoted(bytes_cstr(word), &words) && words.count == 1;
+    config__tokens_deinit(&words);
     return is_only;
 }
 

@@ -37,7 +37,7 @@ static bool is_forgotten(struct bytes name) {
 
 /* ---- directives that are no rows. `why` gets a reason; an empty one says that the report was written already. */
 
-static bool add_rename(struct config *cfg, const struct config__words *words, struct buf *why) {
+static bool add_rename(struct config *cfg, const struct config__tokens *words, struct buf *why) {
     if (words->items[1].len == 0)
         return refuse(why, "No such command in rename-command");
     cfg->renames = mem_realloc(cfg->renames, (cfg->rename_count + 1) * sizeof(*cfg->renames));
@@ -46,7 +46,7 @@ static bool add_rename(struct config *cfg, const struct config__words *words, st
     return true;
 }
 
-static void add_user(struct config *cfg, const struct config__words *words) {
+static void add_user(struct config *cfg, const struct config__tokens *words) {
     cfg->users = mem_realloc(cfg->users, (cfg->user_count + 1) * sizeof(*cfg->users));
     cfg->users[cfg->user_count++] = config__list_of(words->items + 1, words->count - 1);
 }
@@ -70,7 +70,7 @@ static bool include(struct reading *reading, struct bytes path_text, struct buf 
     return is_read;
 }
 
-static bool run_other(struct reading *reading, const struct config__words *words, struct buf *why) {
+static bool run_other(struct reading *reading, const struct config__tokens *words, struct buf *why) {
     struct bytes name = words->items[0];
     if (bytes_is_word(name, "include") && words->count == 2)
         return include(reading, words->items[1], why);
@@ -91,22 +91,22 @@ static bool run_other(struct reading *reading, const struct config__words *words
 
 /* ---- lines */
 
-static bool run_words(struct reading *reading, const struct config__words *words, struct buf *why) {
+static bool run_words(struct reading *reading, const struct config__tokens *words, struct buf *why) {
     enum config_id id = config_find(words->items[0]);
     if (id == CONFIG_COUNT)
         return run_other(reading, words, why);
     /* An only argument of a row that takes several may hold them all: --save "900 1". */
     if (words->count == 2)
         return config__set_text(reading->cfg, id, words->items[1], CONFIG__FILE, why);
-    return config__set_words(reading->cfg, id, words->items + 1, words->count - 1, CONFIG__FILE, why);
+    return config__set_args(reading->cfg, id, words->items + 1, words->count - 1, CONFIG__FILE, why);
 }
 
 static bool run_line(struct reading *reading, struct bytes line, struct buf *why) {
-    struct config__words words;
-    if (!config__words_cut_quoted(line, &words))
+    struct config__tokens words;
+    if (!config__tokens_split_quoted(line, &words))
         return refuse(why, "Unbalanced quotes in configuration line");
     bool is_done = words.count == 0 || run_words(reading, &words, why);
-    config__words_deinit(&words);
+    config__tokens_deinit(&words);
     return is_done;
 }
 

@@ -6,7 +6,7 @@
 /* ---- words of a line */
 
 /* A line cut into words. The views point into `storage`, or into what was cut. */
-struct config__words {
+struct config__tokens {
     struct bytes *items;
     size_t count;
     size_t cap;
@@ -15,14 +15,14 @@ struct config__words {
 
 /* Cuts at blanks and takes quotes off: "..." with \n \r \t \b \a \xHH and \ before any other byte, '...' with \'
  * only. A closing quote must end its word. False if a quote is not closed; `words_out` is then empty. */
-bool config__words_cut_quoted(struct bytes line, struct config__words *words_out);
+bool config__tokens_split_quoted(struct bytes line, struct config__tokens *words_out);
 
 /* Cuts at each single space, so that two spaces enclose an empty word; the empty text has no words. */
-void config__words_cut_spaces(struct bytes text, struct config__words *words_out);
+void config__tokens_split_spaces(struct bytes text, struct config__tokens *words_out);
 
-void config__words_deinit(struct config__words *words);
+void config__tokens_deinit(struct config__tokens *words);
 
-/* Appends `text` in double quotes so that config__words_cut_quoted gives it back. */
+/* Appends `text` in double quotes so that config__tokens_split_quoted gives it back. */
 void config__put_quoted(struct buf *out, struct bytes text);
 
 /* Appends a number of bytes with the largest unit that divides it: 100mb, 1536kb, 7. */
@@ -70,7 +70,7 @@ struct config__special {
     void (*deinit)(void *field); /* NULL if the field owns nothing; leaves zeros */
 };
 
-struct config__word {
+struct config__enum_value {
     const char *text;
     int value;
 };
@@ -80,12 +80,12 @@ struct config__row {
     const char *alias;
     enum config__kind kind;
     unsigned flags;
-    size_t offset;                    /* of the field in struct config */
-    uint64_t min;                     /* int64_t in the signed kinds */
-    uint64_t max;                     /* the same */
-    uint64_t number;                  /* default of a bool, a number or an enum */
-    const char *text;                 /* default of a string or a special row */
-    const struct config__word *words; /* of an enum; ends with a NULL text */
+    size_t offset;                          /* of the field in struct config */
+    uint64_t min;                           /* int64_t in the signed kinds */
+    uint64_t max;                           /* the same */
+    uint64_t number;                        /* default of a bool, a number or an enum */
+    const char *text;                       /* default of a string or a special row */
+    const struct config__enum_value *words; /* of an enum; ends with a NULL text */
     const struct config__special *special;
     const char *help;
 };
@@ -112,8 +112,8 @@ const void *config__field_const(const struct config *cfg, const struct config__r
 
 /* Sets one row from a line's words; all rules but immutability hold. False: the row is unchanged, and why is
  * appended. */
-bool config__set_words(struct config *cfg, enum config_id id, const struct bytes *args, size_t count,
-                       enum config__source source, struct buf *error_out);
+bool config__set_args(struct config *cfg, enum config_id id, const struct bytes *args, size_t count,
+                      enum config__source source, struct buf *error_out);
 
 /* The same from one text, as CONFIG SET gives it. */
 bool config__set_text(struct config *cfg, enum config_id id, struct bytes value, enum config__source source,
@@ -127,7 +127,7 @@ void config__free_field(struct config *cfg, enum config_id id);
 bool config__is_default(const struct config *cfg, enum config_id id);
 
 /* The row called so, and the name in the table's spelling; CONFIG_COUNT if there is none. */
-enum config_id config__find_spelled(struct bytes name, const char **spelled_out);
+enum config_id config__find_canonical(struct bytes name, const char **canonical_out);
 
 /* Empties and frees the list. */
 void config__list_deinit(struct config_list *list);

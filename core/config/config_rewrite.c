@@ -47,10 +47,10 @@ static void add_line(struct rewrite *rewrite, struct line line) {
 
 static void read_line(struct rewrite *rewrite, struct bytes text) {
     struct line line = {text, NULL, OWNER_NONE, true};
-    struct config__words words;
+    struct config__tokens words;
     if (text.len == 0 || text.ptr[0] == '#') {
         rewrite->has_signature = rewrite->has_signature || bytes_equal(text, bytes_cstr(SIGNATURE));
-    } else if (config__words_cut_quoted(text, &words)) {
+    } else if (config__tokens_split_quoted(text, &words)) {
         if (words.count && bytes_is_word(words.items[0], "user")) {
             line.owner = OWNER_USERS;
             line.is_used = false;
@@ -58,7 +58,7 @@ static void read_line(struct rewrite *rewrite, struct bytes text) {
             line.owner = config_find(words.items[0]);
             line.is_used = false;
         }
-        config__words_deinit(&words);
+        config__tokens_deinit(&words);
     }
     add_line(rewrite, line);
 }

@@ -11,7 +11,7 @@
 
 struct setting {
     enum config_id id;
-    const char *spelled; /* name or alias, from the table */
+    const char *canonical; /* name or alias, from the table */
     struct buf old_text;
     bool is_written;
     bool is_applied;
@@ -46,7 +46,7 @@ static bool judge(const struct config *cfg, const struct config_pair *pairs, str
                   size_t count, const struct config_apply *apply, struct buf *error_out) {
     for (size_t i = 0; i < count; i++) {
         struct setting *setting = &settings[i];
-        setting->id = config__find_spelled(pairs[i].name, &setting->spelled);
+        setting->id = config__find_canonical(pairs[i].name, &setting->canonical);
         if (setting->id == CONFIG_COUNT) {
             BUF_PUT_LIT(error_out, "ERR Unknown option or number of arguments for CONFIG SET - '");
             buf_put_bytes(error_out, pairs[i].name);
@@ -56,12 +56,12 @@ static bool judge(const struct config *cfg, const struct config_pair *pairs, str
         unsigned flags = config__rows[setting->id].flags;
         if ((flags & CONFIG_IMMUTABLE) &&
             !((flags & CONFIG_OWN) && has_value(cfg, setting->id, pairs[i].value)))
-            return fail(setting->spelled, BYTES_LIT("can't set immutable config"), error_out);
+            return fail(setting->canonical, BYTES_LIT("can't set immutable config"), error_out);
         if ((flags & CONFIG_PROTECTED) && !may_set_protected(cfg, apply))
-            return fail(setting->spelled, BYTES_LIT("can't set protected config"), error_out);
+            return fail(setting->canonical, BYTES_LIT("can't set protected config"), error_out);
         for (size_t k = 0; k < i; k++)
-            if (settings[k].spelled == setting->spelled)
-                return fail(setting->spelled, BYTES_LIT("duplicate parameter"), error_out);
+            if (settings[k].canonical == setting->canonical)
+                return fail(setting->canonical, BYTES_LIT("duplicate parameter"), error_out);
     }
     return true;
 }
@@ -124,7 +124,7 @@ bool config_set(struct config *cfg, const struct config_pair *pairs, size_t coun
         if (!is_done) {
             restore(cfg, settings, count, apply); /* I1 */
             *changed_out = (struct config_ids){{0}};
-            fail(settings[culprit].spelled, buf_bytes(&why), error_out);
+            fail(settings[culprit].canonical, buf_bytes(&why), error_out);
         }
     }
     for (size_t i = 0; i < count; i++)

@@ -189,7 +189,7 @@ const struct config__special config__special_oom_score_adj_values = {oom_values_
 
 /* ---- shutdown-on-sigint, shutdown-on-sigterm */
 
-static const struct config__word shutdown_words[] = {
+static const struct config__enum_value shutdown_words[] = {
     {"default", 0},
     {"save", CONFIG_SHUTDOWN_SAVE},
     {"nosave", CONFIG_SHUTDOWN_NOSAVE},

@@ -9,7 +9,7 @@
 
 /* One table of words per enum: words_<type>. */
 /* clang-format off */
-#define CONFIG_ENUM(type) static const struct config__word words_##type[] = {
+#define CONFIG_ENUM(type) static const struct config__enum_value words_##type[] = {
 #define CONFIG_WORD(enumerator, word) {word, enumerator},
 #define CONFIG_ENUM_END {NULL, 0}};
 #include "core/config/config_enum.def"
@@ -64,24 +64,24 @@ const struct config__row config__rows[CONFIG_COUNT] = {
 #include "core/config/config.def"
 };
 
-enum config_id config__find_spelled(struct bytes name, const char **spelled_out) {
+enum config_id config__find_canonical(struct bytes name, const char **canonical_out) {
     for (unsigned i = 0; i < CONFIG_COUNT; i++) {
         const struct config__row *row = &config__rows[i];
-        const char *spelled = bytes_is_word(name, row->name)                  ? row->name
-                              : row->alias && bytes_is_word(name, row->alias) ? row->alias
-                                                                              : NULL;
-        if (spelled) {
-            *spelled_out = spelled;
+        const char *canonical = bytes_is_word(name, row->name)                  ? row->name
+                                : row->alias && bytes_is_word(name, row->alias) ? row->alias
+                                                                                : NULL;
+        if (canonical) {
+            *canonical_out = canonical;
             return (enum config_id)i;
         }
     }
-    *spelled_out = NULL;
+    *canonical_out = NULL;
     return CONFIG_COUNT;
 }
 
 enum config_id config_find(struct bytes name) {
-    const char *spelled;
-    return config__find_spelled(name, &spelled);
+    const char *canonical;
+    return config__find_canonical(name, &canonical);
 }
 
 const char *config_name(enum config_id id) {

@@ -149,13 +149,13 @@ static bool set_memory(enum config_id id, uint64_t *field, struct bytes text, st
 }
 
 static bool set_enum(const struct config__row *row, int *field, struct bytes text, struct buf *error_out) {
-    for (const struct config__word *word = row->words; word->text; word++)
+    for (const struct config__enum_value *word = row->words; word->text; word++)
         if (bytes_is_word(text, word->text)) {
             *field = word->value;
             return true;
         }
     BUF_PUT_LIT(error_out, "argument(s) must be one of the following: ");
-    for (const struct config__word *word = row->words; word->text; word++)
+    for (const struct config__enum_value *word = row->words; word->text; word++)
         buf_printf(error_out, "%s%s", word == row->words ? "" : ", ", word->text);
     return false;
 }
@@ -204,8 +204,8 @@ static bool refuse_other_than_default(struct config *cfg, enum config_id id, str
     return false;
 }
 
-bool config__set_words(struct config *cfg, enum config_id id, const struct bytes *args, size_t count,
-                       enum config__source source, struct buf *error_out) {
+bool config__set_args(struct config *cfg, enum config_id id, const struct bytes *args, size_t count,
+                      enum config__source source, struct buf *error_out) {
     const struct config__row *row = &config__rows[id];
     bool is_set;
     if (row->kind == CONFIG__SPECIAL)
@@ -222,11 +222,11 @@ bool config__set_words(struct config *cfg, enum config_id id, const struct bytes
 bool config__set_text(struct config *cfg, enum config_id id, struct bytes value, enum config__source source,
                       struct buf *error_out) {
     if (!(config__rows[id].flags & CONFIG_MULTI_ARG))
-        return config__set_words(cfg, id, &value, 1, source, error_out);
-    struct config__words words;
-    config__words_cut_spaces(value, &words);
-    bool is_set = config__set_words(cfg, id, words.items, words.count, source, error_out);
-    config__words_deinit(&words);
+        return config__set_args(cfg, id, &value, 1, source, error_out);
+    struct config__tokens words;
+    config__tokens_split_spaces(value, &words);
+    bool is_set = config__set_args(cfg, id, words.items, words.count, source, error_out);
+    config__tokens_deinit(&words);
     return is_set;
 }
 
@@ -287,7 +287,7 @@ bool config__is_default(const struct config *cfg, enum config_id id) {
 /* ---- to text */
 
 static const char *word_of(const struct config__row *row, int value) {
-    const struct config__word *word = row->words;
+    const struct config__enum_value *word = row->words;
     while (word->text && word->value != value)
         word++;
     must(word->text);

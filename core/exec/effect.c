@@ -47,16 +47,16 @@ static void effect_select(struct buf *b, int *selected, int db) {
     *selected = db;
 }
 
-uint64_t *effect_changes(const struct key_view *kv) {
+uint64_t *effect_dirty_counter(const struct key_view *kv) {
     return kv->lent ? &kv->x->lent->effects[kv->lent->owner].dirty : &key_engine(kv)->stats.dirty;
 }
 
 static inline void tell_changed(const struct engine *engine, const struct key_view *kv) {
-    if (UNLIKELY(engine->ops.on_changed != NULL) && !kv->is_aside)
+    if (UNLIKELY(engine->ops.on_changed != NULL) && !kv->is_metadata_only)
         engine->ops.on_changed(engine->ops.ctx, kv->db, kv->key, kv->hash);
 }
 
-void effect_tell(struct key_view *kv) {
+void effect_signal_modified(struct key_view *kv) {
     if (kv->lent)
         kv->lent->is_changed = true; /* its owner tells */
     else
@@ -68,7 +68,7 @@ ATTR_NOINLINE static void effect_put_wanted(struct key_view *kv, int argc, const
     if (kv->lent) {
         struct lent_effects *home = &kv->x->lent->effects[kv->lent->owner];
         home->dirty++;
-        kv->lent->is_changed |= !kv->is_aside;
+        kv->lent->is_changed |= !kv->is_metadata_only;
         if (kv->x->engine->effects_on) {
             effect_select(&home->text, &home->db, kv->db);
             effect_write(&home->text, argc, argv);
@@ -92,7 +92,7 @@ void effect_put(struct key_view *kv, int argc, const struct bytes *argv) {
         engine->stats.dirty++;
 }
 
-void effect_put_same(struct key_view *kv) {
+void effect_put_verbatim(struct key_view *kv) {
     effect_put(kv, kv->x->argc, kv->x->argv);
 }
 
@@ -101,9 +101,9 @@ void effect_put_del(struct key_view *kv) {
     effect_put(kv, 2, argv);
 }
 
-void effect_put_gone(struct key_view *kv) {
+void effect_put_implicit_del(struct key_view *kv) {
     effect_put_del(kv);
-    --*effect_changes(kv);
+    --*effect_dirty_counter(kv);
 }
 
 void effect_put_global(struct exec *x, int argc, const struct bytes *argv) {

@@ -3,7 +3,7 @@
  * Databases are created when their first key comes: 16 databases times many shards would otherwise cost memory for
  * nothing. FLUSHDB takes the table away and answers; what hung in it is freed in steps between turns. */
 #include "core/base/mem.h"
-#include "core/exec/engine_cut.h"
+#include "core/exec/engine_snapshot.h"
 
 void engine_init(struct engine *e, const struct config *config, uint64_t hash_seed, unsigned shard_index,
                  unsigned shard_count, exec_handler *const *handlers) {
@@ -21,8 +21,8 @@ void engine_init(struct engine *e, const struct config *config, uint64_t hash_se
 }
 
 void engine_deinit(struct engine *e) {
-    if (e->cut != NULL)
-        engine_cut_abandon(e->cut);
+    if (e->snapshot != NULL)
+        engine_snapshot_abort(e->snapshot);
     for (int db = 0; db < e->db_count; db++)
         keyspace_free(e->dbs[db]);
     mem_free(e->dbs);
@@ -49,7 +49,7 @@ struct keyspace *engine_get_db(struct engine *e, int db) {
     return e->dbs[db];
 }
 
-static void engine_tell_replaced(struct engine *e, int db) {
+static void notify_db_replaced(struct engine *e, int db) {
     if (e->ops.on_db_replaced != NULL)
         e->ops.on_db_replaced(e->ops.ctx, db);
 }
@@ -63,18 +63,18 @@ void engine_drop_db(struct engine *e, int db) {
     struct keyspace *ks = engine_find_db(e, db);
     if (ks != NULL) {
         e->dbs[db] = NULL;
-        if (LIKELY(e->cut == NULL) || !engine_cut_keep(e->cut, ks))
+        if (LIKELY(e->snapshot == NULL) || !engine_snapshot_retain(e->snapshot, ks))
             engine_discard(e, ks);
     }
-    engine_tell_replaced(e, db);
+    notify_db_replaced(e, db);
 }
 
 void engine_swap_dbs(struct engine *e, int a, int b) {
     struct keyspace *ks = e->dbs[a];
     engine_set_db(e, a, e->dbs[b]);
     engine_set_db(e, b, ks);
-    engine_tell_replaced(e, a);
-    engine_tell_replaced(e, b);
+    notify_db_replaced(e, a);
+    notify_db_replaced(e, b);
 }
 
 bool engine_free_step(struct engine *e, size_t pieces_max) {

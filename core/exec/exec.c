@@ -5,13 +5,13 @@
 
 #include "core/resp/resp_read.h"
 
-void exec_part_note(struct exec_part *part, const struct entry *e, int64_t now_ms) {
-    struct exec_soon soon = {.nth = part->seen++};
+void exec_part_record_key(struct exec_part *part, const struct entry *e, int64_t now_ms) {
+    struct exec_expiring_key expiring = {.nth = part->seen++};
     if (e == NULL || !entry_has_expire(e))
         return;
-    soon.expire_ms = entry_expire_ms(e);
-    if (soon.expire_ms > now_ms && soon.expire_ms - now_ms <= EXEC_SOON_MS)
-        buf_put(&part->soon, (const char *)&soon, sizeof soon);
+    expiring.expire_ms = entry_expire_ms(e);
+    if (expiring.expire_ms > now_ms && expiring.expire_ms - now_ms <= EXEC_EXPIRY_WINDOW_MS)
+        buf_put(&part->expiring, (const char *)&expiring, sizeof expiring);
 }
 
 void exec_block(struct exec *x, const struct exec_block *how) {
@@ -19,10 +19,10 @@ void exec_block(struct exec *x, const struct exec_block *how) {
     if (!x->is_nested && ops->block != NULL && ops->block(ops->ctx, x, how)) {
         x->is_deferred = true;
         x->is_waiting = true;
-        x->block_look_ms = how->look_ms;
+        x->block_retry_at_ms = how->retry_at_ms;
         return;
     }
-    if (how->is_null_array && !how->is_null_at_once)
+    if (how->is_null_array && !how->is_null_if_nonblocking)
         resp_null_array(x->out);
     else
         resp_null(x->out);
@@ -42,9 +42,9 @@ ATTR_LINK_INLINE void exec_run(struct exec *x) {
     exec_handler *handler = engine->handlers[x->command->id];
     must(handler != NULL);
     handler(x);
-    dcheck((x->is_deferred || x->needs_world) == (buf->len == before));
+    dcheck((x->is_deferred || x->needs_global_txn) == (buf->len == before));
 #ifndef NDEBUG
-    if (!x->is_deferred && !x->needs_world && x->argc > 0 && !x->conn)
+    if (!x->is_deferred && !x->needs_global_txn && x->argc > 0 && !x->conn)
         dcheck(resp_reply_skip(bytes_of(buf->ptr + before, buf->len - before)) == buf->len - before);
 #endif
     engine->stats.commands++;

@@ -22,7 +22,7 @@
 
 struct conn;
 struct engine;
-struct engine_cut;
+struct engine_snapshot;
 struct exec;
 struct lent_set;
 struct function_store;
@@ -49,29 +49,29 @@ struct engine_stats {
 };
 
 /* One part of a command that several shards run. It collects which of its keys, numbered in the order in which they are
- * opened (KEYS: listed), were found alive but expire within EXEC_SOON_MS: the shards' clocks differ, and who joins the
+ * opened (KEYS: listed), were found alive but expire within EXEC_EXPIRY_WINDOW_MS: the shards' clocks differ, and who joins the
  * parts judges by one. */
-enum { EXEC_SOON_MS = 10000 };
+enum { EXEC_EXPIRY_WINDOW_MS = 10000 };
 
-struct exec_soon {
+struct exec_expiring_key {
     int64_t expire_ms;
     int64_t nth;
 };
 
 struct exec_part {
     int64_t seen;
-    struct buf soon; /* struct exec_soon each */
+    struct buf expiring; /* struct exec_expiring_key each */
 };
 
 /* Counts one more key; `e` is its entry, or NULL. */
-void exec_part_note(struct exec_part *part, const struct entry *e, int64_t now_ms);
+void exec_part_record_key(struct exec_part *part, const struct entry *e, int64_t now_ms);
 
 /* What is left of a command that is too long for one go (KEYS over a large database). It owns what it needs of the
  * arguments; commands of others run between its steps. */
-struct exec_rest {
+struct exec_task {
     /* Goes on for some tens of microseconds. True: the reply has been written to `out`, and there is no more to do. */
-    bool (*step)(struct engine *engine, struct exec_rest *rest, struct resp_out *out);
-    void (*free)(struct exec_rest *rest);
+    bool (*step)(struct engine *engine, struct exec_task *task, struct resp_out *out);
+    void (*free)(struct exec_task *task);
     struct exec_part part; /* of a command that runs in parts; who answers it takes this */
 };
 
@@ -80,9 +80,10 @@ struct exec_block {
     int first_key; /* argv positions of the keys it waits for: first_key .. first_key + key_count - 1 */
     int key_count;
     int64_t deadline_ms; /* unix time at which it is answered in vain; 0: it waits for ever */
-    int64_t look_ms; /* unix time from which on it may be served although nobody touches its keys; 0: never */
-    bool is_null_array;   /* the answer in vain: a null array, else a null */
-    bool is_null_at_once; /* where it may not wait at all the answer is a null instead (BLMOVE) */
+    int64_t
+        retry_at_ms; /* unix time from which on it may be served although nobody touches its keys; 0: never */
+    bool is_null_array;          /* the answer in vain: a null array, else a null */
+    bool is_null_if_nonblocking; /* where it may not wait at all the answer is a null instead (BLMOVE) */
     /* It is also run again when one of the keys goes away or changes its type, and never without all of them
      * (XREADGROUP). */
     bool needs_all_keys;
@@ -94,7 +95,7 @@ struct exec_block {
 struct engine_ops {
     void *ctx;
     /* Takes the rest of the running command, which will be answered later; NULL: handlers do everything at once. */
-    void (*put_off)(void *ctx, struct exec *x, struct exec_rest *rest);
+    void (*defer)(void *ctx, struct exec *x, struct exec_task *task);
     /* The running command waits; see exec_block. NULL, or false: it may not wait here (a transaction, a script). */
     bool (*block)(void *ctx, struct exec *x, const struct exec_block *how);
     /* A key that commands may be waiting for has become ready; see exec_ready. May be NULL. */
@@ -110,7 +111,7 @@ struct engine_ops {
      * NULL. */
     void (*on_flushed)(void *ctx, struct exec *x);
     /* RESTORE was given a payload whose checksum is right, but which holds no value; may be NULL. */
-    void (*on_broken_payload)(void *ctx, const char *what);
+    void (*on_corrupt_payload)(void *ctx, const char *what);
 };
 
 struct engine {
@@ -119,12 +120,12 @@ struct engine {
     int db_end;                /* all from this one on are NULL */
     struct keyspace **dropped; /* dropped_count tables whose entries are still to be freed */
     size_t dropped_count;
-    struct lazyfree lazyfree;    /* large values that are still to be freed */
-    struct engine_cut *cut;      /* a snapshot that is being taken; NULL: none */
-    uint64_t hash_seed;          /* the same in every shard of a server */
-    const struct config *config; /* snapshot, replaced by a message; never written here */
-    int64_t now_ms;              /* wall clock of this command or transaction: one value for all of it */
-    int64_t now_us;              /* the same in microseconds */
+    struct lazyfree lazyfree;         /* large values that are still to be freed */
+    struct engine_snapshot *snapshot; /* a snapshot that is being taken; NULL: none */
+    uint64_t hash_seed;               /* the same in every shard of a server */
+    const struct config *config;      /* snapshot, replaced by a message; never written here */
+    int64_t now_ms;                   /* wall clock of this command or transaction: one value for all of it */
+    int64_t now_us;                   /* the same in microseconds */
     struct rng rng;
     struct engine_stats stats;
     struct engine_ops ops;
@@ -136,7 +137,7 @@ struct engine {
     bool is_script_denial_off; /* DEBUG SET-DISABLE-DENY-SCRIPTS 1 */
     size_t list_element_max;   /* DEBUG QUICKLIST-PACKED-THRESHOLD; 0: none */
     /* DEBUG SET-SKIP-CHECKSUM-VALIDATION 1: RESTORE takes payloads with a wrong checksum. */
-    bool is_sum_ignored;
+    bool is_checksum_skipped;
     struct evict_rules evict; /* policy and clock for the access bits of entries; refreshed once a turn */
     unsigned shard_index;
     unsigned shard_count;
@@ -202,7 +203,7 @@ struct exec {
     bool is_block_retry;       /* the command has waited and is run again */
     bool is_no_touch;          /* CLIENT NO-TOUCH: reads leave the access time alone */
     /* Reads hide expired keys instead of deleting them: somebody waits for keys, or writes pause. */
-    bool is_expiry_held;
+    bool is_lazy_expiry_paused;
     bool is_nested; /* inside another command (EXEC, a script): it can neither wait nor be put off */
 
     /* How it has ended. */
@@ -210,9 +211,9 @@ struct exec {
     /* The same: all shards are asked (shards/gather.h), and the call is counted when it ends. */
     bool is_gathering;
     /* The handler cannot go on here and has changed nothing: it is to be run again as all shards. */
-    bool needs_world;
-    bool is_waiting;       /* set by exec_block where the command now waits */
-    int64_t block_look_ms; /* the same: exec_block.look_ms */
+    bool needs_global_txn;
+    bool is_waiting;           /* set by exec_block where the command now waits */
+    int64_t block_retry_at_ms; /* the same: exec_block.retry_at_ms */
 };
 
 /* Runs the command's handler with checks around it (exactly one reply was written; error counters). */
@@ -240,9 +241,9 @@ void exec_set_failures(struct exec *x, uint64_t failures);
  * being or goes away (key_put and key_take do that), an element added to a stream, a group that goes away. */
 void exec_block(struct exec *x, const struct exec_block *how);
 
-/* May the running command be answered later, when its rest is done (engine_ops.put_off)? */
-static inline bool exec_may_put_off(const struct exec *x) {
-    return x->engine->ops.put_off != NULL && !x->is_nested;
+/* May the running command be answered later, when its rest is done (engine_ops.defer)? */
+static inline bool exec_can_defer(const struct exec *x) {
+    return x->engine->ops.defer != NULL && !x->is_nested;
 }
 
 struct key_view;
@@ -257,16 +258,16 @@ void effect_put(struct key_view *kv, int argc, const struct bytes *argv);
 
 /* Tells those who watch the key, or have it in a cache, that it has changed; effects do. For commands that say so in
  * Redis though they have changed nothing. */
-void effect_tell(struct key_view *kv);
+void effect_signal_modified(struct key_view *kv);
 
 /* The client's command is deterministic: log it as it came. For a part of a split command, argv is the part's. */
-void effect_put_same(struct key_view *kv);
+void effect_put_verbatim(struct key_view *kv);
 
 /* DEL key: commands that empty a key. */
 void effect_put_del(struct key_view *kv);
 
 /* The same for keys that go by themselves, by expiry and eviction: that counts as no change. */
-void effect_put_gone(struct key_view *kv);
+void effect_put_implicit_del(struct key_view *kv);
 
 /* An effect without a key (SWAPDB); every shard emits its own, and shard 0 counts the change. */
 void effect_put_global(struct exec *x, int argc, const struct bytes *argv);
@@ -276,7 +277,7 @@ void effect_put_select(struct engine *engine, int db);
 
 /* The changes of the key's owner since the start: what save points look at, and rdb_changes_since_last_save. Every
  * effect adds one; a command that is more to Redis, or less, adds the difference. */
-uint64_t *effect_changes(const struct key_view *kv);
+uint64_t *effect_dirty_counter(const struct key_view *kv);
 
 /* ---- keyspace events: classes of notify-keyspace-events ---- */
 enum event_class {

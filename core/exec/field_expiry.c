@@ -20,7 +20,7 @@ struct expired_fields {
 };
 
 bool field_expiry_reader_may_delete(const struct key_view *kv) {
-    return kv->lent == NULL && !kv->x->is_expiry_held;
+    return kv->lent == NULL && !kv->x->is_lazy_expiry_paused;
 }
 
 /* Emits one HDEL for what was collected. */
@@ -34,7 +34,7 @@ static void flush_expired(struct expired_fields *fields) {
         from = fields->ends[i];
     }
     effect_put(fields->kv, (int)(2 + fields->count), argv);
-    --*effect_changes(fields->kv); /* as keys that expire */
+    --*effect_dirty_counter(fields->kv); /* as keys that expire */
     fields->kv->x->engine->stats.expired_fields += fields->count;
     fields->total += fields->count;
     fields->count = 0;
@@ -63,7 +63,7 @@ static size_t remove_past(struct key_view *kv, size_t max) {
 void field_expiry_remove(struct key_view *kv, struct bytes field) {
     struct bytes argv[3] = {BYTES_LIT("HDEL"), kv->key, field};
     effect_put(kv, 3, argv);
-    --*effect_changes(kv);
+    --*effect_dirty_counter(kv);
     kv->x->engine->stats.expired_fields++;
     bool was_there = hash_remove(kv->entry, field);
     must(was_there);

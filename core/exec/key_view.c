@@ -5,7 +5,7 @@
  *   I2  a lent key's entry belongs to the set: no keyspace, no accounting; the owner does both when it comes home.
  *   I3  an expired entry is never seen: whoever opens it deletes it first, with its DEL effect and event.
  *   I4  a read only hides it where a deletion would come at the wrong place of the log: the key is lent (its owner will
- *       delete it), or requests that wait for keys have kept earlier places (x->is_expiry_held).
+ *       delete it), or requests that wait for keys have kept earlier places (x->is_lazy_expiry_paused).
  *   I5  where one key is seen alone (lent_set.alone), the command is one that is served by that key and opens the
  *       others only to find them absent: it never puts one.
  *
@@ -17,10 +17,10 @@
 /* True if the key is not to be sought in a keyspace: the view is complete. */
 ATTR_NOINLINE static bool key_init_lent(struct lent_set *set, struct key_view *kv) {
     kv->ks = NULL;
-    if (set->alone != NULL) {
+    if (set->only_key != NULL) {
         kv->hash = 0;
         kv->entry = NULL;
-        return !bytes_equal(*set->alone, kv->key); /* I5 */
+        return !bytes_equal(*set->only_key, kv->key); /* I5 */
     }
     kv->lent = lent_set_find(set, kv->db, kv->key);
     must(kv->lent != NULL);
@@ -34,7 +34,7 @@ ATTR_HOT_INLINE void key_init(struct exec *x, int db, struct bytes key, struct k
     kv->key = key;
     kv->db = db;
     kv->lent = NULL;
-    kv->is_aside = false;
+    kv->is_metadata_only = false;
     if (UNLIKELY(x->lent != NULL) && key_init_lent(x->lent, kv))
         return;
     kv->ks = engine_find_db(key_engine(kv), db);
@@ -44,14 +44,14 @@ ATTR_HOT_INLINE void key_init(struct exec *x, int db, struct bytes key, struct k
         kv->hash = keyhash_hash(key, x->engine->hash_seed);
     kv->entry = kv->ks ? keyspace_find_next(kv->ks, key, kv->hash) : NULL;
     if (UNLIKELY(x->part != NULL))
-        exec_part_note(x->part, kv->entry, x->engine->now_ms);
+        exec_part_record_key(x->part, kv->entry, x->engine->now_ms);
 }
 
 static bool key_is_expired(const struct key_view *kv) {
     return kv->entry && entry_is_expired(kv->entry, kv->x->engine->now_ms) && !kv->x->engine->is_replaying;
 }
 
-bool key_open_peek(struct exec *x, struct bytes key, struct key_view *kv) {
+bool key_open_no_effects(struct exec *x, struct bytes key, struct key_view *kv) {
     key_init(x, x->db, key, kv);
     if (UNLIKELY(key_is_expired(kv)))
         kv->entry = NULL; /* I3 */
@@ -61,13 +61,13 @@ bool key_open_peek(struct exec *x, struct bytes key, struct key_view *kv) {
 /* Deletes an expired key (I3). */
 static void key_expire_now(struct key_view *kv) {
     kv->x->engine->stats.expired++;
-    effect_put_gone(kv);
+    effect_put_implicit_del(kv);
     key_delete(kv);
     exec_event(kv, EVENT_EXPIRED, "expired");
 }
 
 static void key_expire_for_read(struct key_view *kv) {
-    if (kv->lent != NULL || kv->x->is_expiry_held)
+    if (kv->lent != NULL || kv->x->is_lazy_expiry_paused)
         kv->entry = NULL; /* I4 */
     else
         key_expire_now(kv);
@@ -96,7 +96,7 @@ bool key_open_read(struct exec *x, struct bytes key, struct key_view *kv) {
     return true;
 }
 
-void key_expire_due(struct exec *x, struct bytes key) {
+void key_expire_if_due(struct exec *x, struct bytes key) {
     struct key_view kv;
     key_init(x, x->db, key, &kv);
     if (key_is_expired(&kv))
@@ -136,7 +136,7 @@ static void key_verify(const struct entry *e) {
 }
 
 void key_put(struct key_view *kv, struct entry *e) {
-    dcheck(e != NULL && (kv->x->lent == NULL || kv->x->lent->alone == NULL || kv->hash != 0)); /* I5 */
+    dcheck(e != NULL && (kv->x->lent == NULL || kv->x->lent->only_key == NULL || kv->hash != 0)); /* I5 */
     key_verify(e);
     bool is_new = kv->entry == NULL;
     bool is_object =
@@ -158,7 +158,7 @@ void key_put(struct key_view *kv, struct entry *e) {
         exec_event(kv, EVENT_NEW, "new");
 }
 
-void key_put_anew(struct key_view *kv, struct entry *e) {
+void key_put_as_new(struct key_view *kv, struct entry *e) {
     bool is_taken = kv->entry != NULL;
     key_put(kv, e);
     if (is_taken)

@@ -9,7 +9,7 @@
  *     struct key_view kv;
  *     if (!key_open_write(x, x->argv[1], &kv)) key_put(&kv, entry_new_str(x->argv[1], value, -1));
  *     else key_swap(&kv, str_append(kv.entry, value));
- *     effect_put_same(&kv);
+ *     effect_put_verbatim(&kv);
  *     exec_event(&kv, EVENT_STRING, "append");
  *
  * A view lives on the handler's stack and borrows the key's bytes. Two views of one key may not be open at once for
@@ -32,7 +32,8 @@ struct key_view {
     struct keyspace *ks;       /* NULL: database has no keys yet, or the key is lent */
     struct lent_key *lent;     /* NULL: the key is in ks */
     struct keyspace_edit edit; /* begun when an existing entry was opened for writing */
-    bool is_aside; /* what changes is not the value (a stream's groups): WATCH and caches do not mind */
+    bool
+        is_metadata_only; /* what changes is not the value (a stream's groups): WATCH and caches do not mind */
 };
 
 /* The engine that the key belongs to; not for lent keys. */
@@ -53,13 +54,13 @@ bool key_open_write(struct exec *x, struct bytes key, struct key_view *kv_out);
 bool key_open_quiet(struct exec *x, struct bytes key, struct key_view *kv_out);
 
 /* Opens without a trace: no counters, no access time; what has expired is hidden (DEBUG, MEMORY USAGE). */
-bool key_open_peek(struct exec *x, struct bytes key, struct key_view *kv_out);
+bool key_open_no_effects(struct exec *x, struct bytes key, struct key_view *kv_out);
 
 /* As key_open_write in another database (MOVE, COPY). */
 bool key_open_write_db(struct exec *x, int db, struct bytes key, struct key_view *kv_out);
 
 /* Deletes the key if it has expired, as opening it for reading does. */
-void key_expire_due(struct exec *x, struct bytes key);
+void key_expire_if_due(struct exec *x, struct bytes key);
 
 /* Begins the change of an entry that was opened for reading, for the one change that reads make: removing what has
  * expired. key_swap ends it. */
@@ -69,7 +70,7 @@ void key_edit(struct key_view *kv);
 void key_put(struct key_view *kv, struct entry *e);
 
 /* The same for commands that remove a present key and make a new one of its name (RENAME, COPY, RESTORE). */
-void key_put_anew(struct key_view *kv, struct entry *e);
+void key_put_as_new(struct key_view *kv, struct entry *e);
 
 /* The present entry was changed by a value function that took it and gave `now` (perhaps the same address). */
 void key_swap(struct key_view *kv, struct entry *now);

@@ -57,7 +57,7 @@ void lent_set_init(struct lent_set *set, unsigned key_count, unsigned owner_coun
     lent_index_init(&set->index, key_count);
     set->effects = mem_zalloc(owner_count * sizeof *set->effects);
     set->owner_count = owner_count;
-    set->alone = NULL;
+    set->only_key = NULL;
     for (unsigned i = 0; i < owner_count; i++)
         set->effects[i].db = -1;
 }

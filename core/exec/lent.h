@@ -53,7 +53,7 @@ struct lent_set {
     struct lent_effects *effects;
     unsigned owner_count;
     /* Not NULL: nothing is lent; this key is seen where it is, all others as absent. */
-    const struct bytes *alone;
+    const struct bytes *only_key;
 };
 
 /* The caller fills the keys in, and calls lent_index_add for each. */

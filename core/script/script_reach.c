@@ -240,9 +240,9 @@ static bool command_is_plain(const struct command *command) {
     case SCOPE_SPLIT:
     case SCOPE_LEND:
         return command->id != COMMAND_COPY && command->id != COMMAND_MOVE; /* into another database */
-    case SCOPE_CONN: return command->id != COMMAND_SELECT && !command_asks_all(command);
+    case SCOPE_CONN: return command->id != COMMAND_SELECT && !command_queries_all_shards(command);
     case SCOPE_ALL:
-    case SCOPE_LISTENERS:
+    case SCOPE_SUBSCRIBERS:
     case SCOPE_NODE:
     case SCOPE_MULTI: break;
     }

@@ -41,7 +41,7 @@ static void check_commands(const struct acl_user *user) {
     enum acl_verdict verdict = acl_check(user, command_find(3, argv), 3, argv, &at);
     must(!user->is_unlimited || verdict == ACL_ALLOWED);
     must((at != 0) == (verdict == ACL_DENIED_KEY));
-    (void)!acl_user_lets_in(user, BYTES_LIT("x"));
+    (void)!acl_user_authenticate(user, BYTES_LIT("x"));
     (void)!acl_may_subscribe(user, BYTES_LIT("x"), true);
 }
 
@@ -53,7 +53,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     if (!has_catalog)
         acl_catalog_init(&catalog);
     has_catalog = true;
-    struct acl_rules rules = {.catalog = &catalog, .gives_channels = size % 2 == 1};
+    struct acl_rules rules = {.catalog = &catalog, .has_all_channels_by_default = size % 2 == 1};
     struct bytes text = bytes_of(data, size);
     struct bytes *words = mem_alloc((size + 1) * sizeof *words);
     size_t count = cut(text, '\n', words);
@@ -61,10 +61,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     acl_user_seal(user, &catalog);
     for (size_t i = 0; i < count && i < 64; i++) {
         struct acl_user *before = acl_user_copy(user);
-        enum acl_fault fault = acl_user_apply(user, &rules, words[i]);
+        enum acl_error fault = acl_user_apply(user, &rules, words[i]);
         seal(before, &catalog);
         seal(user, &catalog);
-        must(fault == ACL_FAULT_NONE || bytes_equal(acl_user_rules(before), acl_user_rules(user)));
+        must(fault == ACL_ERROR_NONE || bytes_equal(acl_user_rules(before), acl_user_rules(user)));
         acl_user_free(before);
     }
     check_file(user, &rules);

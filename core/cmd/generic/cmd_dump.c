@@ -109,14 +109,14 @@ struct rdb_rules cmd_dump_rules(struct engine *engine) {
 static void reply_broken(struct exec *x) {
     const struct engine_ops *ops = &x->engine->ops;
     resp_err(x->out, REPLY_ERR_DUMP_FORMAT);
-    if (ops->on_broken_payload != NULL)
-        ops->on_broken_payload(ops->ctx,
-                               x->argv[3].len > 0 ? rdb_block_of((unsigned char)x->argv[3].ptr[0]) : "");
+    if (ops->on_corrupt_payload != NULL)
+        ops->on_corrupt_payload(ops->ctx,
+                                x->argv[3].len > 0 ? rdb_block_of((unsigned char)x->argv[3].ptr[0]) : "");
 }
 
 /* Gives the entry that argv[3] describes; NULL: an error was replied. */
 static struct entry *read_payload(struct exec *x, const struct restore *how) {
-    if (!(x->engine->is_sum_ignored ? rdb_dump_is_long(x->argv[3]) : rdb_dump_is_whole(x->argv[3]))) {
+    if (!(x->engine->is_checksum_skipped ? rdb_dump_is_long(x->argv[3]) : rdb_dump_is_whole(x->argv[3]))) {
         resp_err(x->out, REPLY_ERR_DUMP_PAYLOAD);
         return NULL;
     }
@@ -188,7 +188,7 @@ void cmd_restore(struct exec *x) {
             cmd_delete(&kv);
         return;
     }
-    key_put_anew(&kv, e);
+    key_put_as_new(&kv, e);
     cmd_dump_set_access(x->engine, kv.entry, how.idle_seconds, how.frequency);
     put_effect(&kv, &how);
     exec_event(&kv, EVENT_GENERIC, "restore");

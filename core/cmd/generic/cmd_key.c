@@ -33,7 +33,7 @@ void cmd_exists(struct exec *x) {
     int64_t count = 0;
     for (int i = 1; i < x->argc; i++) {
         struct key_view kv;
-        count += cmd_open_untouched(x, x->argv[i], &kv) ? 1 : 0;
+        count += cmd_open_no_touch(x, x->argv[i], &kv) ? 1 : 0;
     }
     resp_int(x->out, count);
 }
@@ -54,7 +54,7 @@ void cmd_touch(struct exec *x) {
 /* TYPE key */
 void cmd_type(struct exec *x) {
     struct key_view kv;
-    if (cmd_open_untouched(x, x->argv[1], &kv))
+    if (cmd_open_no_touch(x, x->argv[1], &kv))
         resp_simple(x->out, bytes_cstr(value_type_name(entry_type(kv.entry))));
     else
         RESP_SIMPLE_LIT(x->out, "none");
@@ -79,9 +79,9 @@ static void rename_key(struct exec *x, bool is_nx) {
         return;
     struct entry *e = key_take(&from);
     effect_put_del(&from);
-    --*effect_changes(&from); /* it is one change with the next */
-    key_put_anew(&to, entry_rekey(e, to.key));
-    cmd_effect_whole(&to);
+    --*effect_dirty_counter(&from); /* it is one change with the next */
+    key_put_as_new(&to, entry_rekey(e, to.key));
+    cmd_effect_full_value(&to);
     exec_event(&from, EVENT_GENERIC, "rename_from");
     exec_event(&to, EVENT_GENERIC, "rename_to");
 }
@@ -131,8 +131,8 @@ void cmd_copy(struct exec *x) {
         cmd_reply_no_memory(x);
         return;
     }
-    key_put_anew(&to, e);
-    cmd_effect_whole(&to);
+    key_put_as_new(&to, e);
+    cmd_effect_full_value(&to);
     exec_event(&to, EVENT_GENERIC, "copy_to");
     resp_int(x->out, 1);
 }
@@ -154,9 +154,9 @@ void cmd_move(struct exec *x) {
     }
     struct entry *e = key_take(&from);
     effect_put_del(&from);
-    --*effect_changes(&from); /* it is one change with the next */
+    --*effect_dirty_counter(&from); /* it is one change with the next */
     key_put(&to, e);
-    cmd_effect_whole(&to);
+    cmd_effect_full_value(&to);
     exec_event(&from, EVENT_GENERIC, "move_from");
     exec_event(&to, EVENT_GENERIC, "move_to");
     resp_int(x->out, 1);

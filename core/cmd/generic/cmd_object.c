@@ -96,7 +96,7 @@ void cmd_memory_usage(struct exec *x) {
         return;
     if (samples < 0)
         resp_err(x->out, REPLY_ERR_SYNTAX);
-    else if (key_open_peek(x, x->argv[2], &kv))
+    else if (key_open_no_effects(x, x->argv[2], &kv))
         resp_int(x->out, (int64_t)entry_bytes(kv.entry));
     else
         resp_null(x->out);
@@ -150,7 +150,7 @@ static void put_list_facts(const struct exec *x, const struct entry *e, struct b
 /* DEBUG OBJECT key */
 void cmd_debug_object(struct exec *x) {
     struct key_view kv;
-    if (!key_open_peek(x, x->argv[2], &kv) && kv.ks && !x->lent)
+    if (!key_open_no_effects(x, x->argv[2], &kv) && kv.ks && !x->lent)
         kv.entry = keyspace_find(kv.ks, kv.key, kv.hash); /* it may have expired, and still be there */
     if (!kv.entry) {
         resp_err(x->out, REPLY_ERR_NO_KEY);
@@ -173,7 +173,7 @@ void cmd_debug_object(struct exec *x) {
 /* DEBUG LISTPACK key */
 void cmd_debug_listpack(struct exec *x) {
     struct key_view kv;
-    if (!key_open_peek(x, x->argv[2], &kv)) {
+    if (!key_open_no_effects(x, x->argv[2], &kv)) {
         resp_err(x->out, REPLY_ERR_NO_KEY);
         return;
     }
@@ -193,7 +193,7 @@ void cmd_debug_digest_value(struct exec *x) {
         struct key_view kv;
         struct digest digest = {{0}};
         char hex[SHA1_HEX_BYTES];
-        if (key_open_peek(x, x->argv[i], &kv))
+        if (key_open_no_effects(x, x->argv[i], &kv))
             digest_put_value(&digest, kv.entry);
         digest_hex(&digest, hex);
         resp_simple(x->out, bytes_of(hex, sizeof(hex)));

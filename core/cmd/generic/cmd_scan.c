@@ -46,7 +46,7 @@ static void scan_delete_expired(struct exec *x, struct buf *expired) {
         size_t len;
         memcpy(&len, expired->ptr + at, sizeof len);
         at += sizeof len;
-        key_expire_due(x, bytes_of(expired->ptr + at, len));
+        key_expire_if_due(x, bytes_of(expired->ptr + at, len));
         at += len;
     }
     expired->len = 0;
@@ -67,7 +67,7 @@ static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
     }
     resp_bulk(scan->out, key);
     if (scan->part != NULL)
-        exec_part_note(scan->part, e, scan->engine->now_ms);
+        exec_part_record_key(scan->part, e, scan->engine->now_ms);
     scan->found++;
 }
 
@@ -129,8 +129,8 @@ void cmd_scan(struct exec *x) {
 
 /* ---- KEYS ---- */
 
-struct keys_rest {
-    struct exec_rest rest;
+struct keys_task {
+    struct exec_task task;
     int db;
     uint8_t proto;
     uint64_t position;
@@ -139,15 +139,15 @@ struct keys_rest {
     struct buf keys; /* the elements found so far, as they go into the reply */
 };
 
-static bool keys_step(struct engine *engine, struct exec_rest *rest, struct resp_out *out) {
-    struct keys_rest *keys = CONTAINER_OF(rest, struct keys_rest, rest);
+static bool keys_step(struct engine *engine, struct exec_task *task, struct resp_out *out) {
+    struct keys_task *keys = CONTAINER_OF(task, struct keys_task, task);
     struct keyspace *ks = engine_find_db(engine, keys->db);
     struct resp_out keys_out;
     resp_out_init(&keys_out, &keys->keys, keys->proto);
     struct scan scan = {.engine = engine,
                         .out = &keys_out,
                         .pattern = scan_args_pattern(buf_bytes(&keys->pattern)),
-                        .part = &rest->part,
+                        .part = &task->part,
                         .found = keys->found};
     if (ks != NULL)
         keys->position =
@@ -160,34 +160,34 @@ static bool keys_step(struct engine *engine, struct exec_rest *rest, struct resp
     return true;
 }
 
-static void keys_free(struct exec_rest *rest) {
-    struct keys_rest *keys = CONTAINER_OF(rest, struct keys_rest, rest);
+static void keys_free(struct exec_task *task) {
+    struct keys_task *keys = CONTAINER_OF(task, struct keys_task, task);
     buf_deinit(&keys->pattern);
     buf_deinit(&keys->keys);
-    buf_deinit(&rest->part.soon);
+    buf_deinit(&task->part.expiring);
     mem_free(keys);
 }
 
 /* KEYS pattern */
 void cmd_keys(struct exec *x) {
-    struct keys_rest *keys = mem_zalloc(sizeof *keys);
-    keys->rest = (struct exec_rest){.step = keys_step, .free = keys_free};
+    struct keys_task *keys = mem_zalloc(sizeof *keys);
+    keys->task = (struct exec_task){.step = keys_step, .free = keys_free};
     keys->db = x->db;
     keys->proto = x->out->proto;
     buf_init(&keys->pattern);
     buf_init(&keys->keys);
     buf_put_bytes(&keys->pattern, x->argv[1]);
-    for (int i = 0; !exec_may_put_off(x) || i < KEYS_FIRST_STEPS; i++) {
-        if (keys_step(x->engine, &keys->rest, x->out)) {
+    for (int i = 0; !exec_can_defer(x) || i < KEYS_FIRST_STEPS; i++) {
+        if (keys_step(x->engine, &keys->task, x->out)) {
             if (x->part != NULL) {
-                *x->part = keys->rest.part;
-                keys->rest.part = (struct exec_part){0};
+                *x->part = keys->task.part;
+                keys->task.part = (struct exec_part){0};
             }
-            keys_free(&keys->rest);
+            keys_free(&keys->task);
             return;
         }
     }
-    x->engine->ops.put_off(x->engine->ops.ctx, x, &keys->rest);
+    x->engine->ops.defer(x->engine->ops.ctx, x, &keys->task);
 }
 
 /* RANDOMKEY. As one part of several: an array of the number of keys here and the key, so that each key of the whole

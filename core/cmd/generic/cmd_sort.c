@@ -7,9 +7,9 @@
 static void sort(struct exec *x) {
     struct sort_job job;
     if (sort_job_begin(&job, x)) {
-        sort_job_look_here(&job, x);
+        sort_job_run_lookups(&job, x);
         if (sort_job_sort(&job, x)) {
-            sort_job_look_here(&job, x);
+            sort_job_run_lookups(&job, x);
             sort_job_finish(&job, x);
         }
     }

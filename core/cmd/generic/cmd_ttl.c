@@ -100,7 +100,7 @@ void cmd_pexpireat(struct exec *x) {
 /* Replies the deadline, less base_ms but not below 0, in units of unit_ms, rounded; -2: no key, -1: no deadline. */
 static void reply_deadline(struct exec *x, int64_t base_ms, int64_t unit_ms) {
     struct key_view kv;
-    if (!cmd_open_untouched(x, x->argv[1], &kv)) {
+    if (!cmd_open_no_touch(x, x->argv[1], &kv)) {
         resp_int(x->out, -2);
         return;
     }

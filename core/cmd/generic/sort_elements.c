@@ -7,7 +7,7 @@
 #include "core/value/set.h"
 #include "core/value/zset.h"
 
-bool sort_elements_has(enum value_type type) {
+bool sort_elements_is_sortable(enum value_type type) {
     return type == VALUE_LIST || type == VALUE_SET || type == VALUE_ZSET;
 }
 

@@ -6,7 +6,7 @@
 #include "core/value/list.h"
 
 /* True if values of the type can be sorted. */
-bool sort_elements_has(enum value_type type);
+bool sort_elements_is_sortable(enum value_type type);
 
 /* How many elements the value has. */
 size_t sort_elements_count(const struct entry *e);

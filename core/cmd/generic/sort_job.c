@@ -78,27 +78,27 @@ static struct bytes keep_joined(struct sort_job *job, struct bytes a, struct byt
 /* ---- questions ---- */
 
 static void ask(struct sort_job *job, const struct sort_pattern *pattern, struct bytes element) {
-    job->asked[job->asked_count++] = (struct sort_question){
-        .key = keep_joined(job, pattern->before, element, pattern->behind),
+    job->lookups[job->lookup_count++] = (struct sort_lookup){
+        .key = keep_joined(job, pattern->prefix, element, pattern->suffix),
         .field = pattern->field,
         .has_field = pattern->kind == SORT_FIELD,
     };
 }
 
-bool sort_look(struct exec *x, const struct sort_question *question, char scratch[NUM_INT_TEXT_MAX],
-               struct bytes *text_out) {
+bool sort_lookup_run(struct exec *x, const struct sort_lookup *lookup, char scratch[NUM_INT_TEXT_MAX],
+                     struct bytes *text_out) {
     struct key_view kv;
     struct hash_item item;
     *text_out = BYTES_NONE;
-    if (!key_open_read(x, question->key, &kv))
+    if (!key_open_read(x, lookup->key, &kv))
         return false;
-    if (!question->has_field) {
+    if (!lookup->has_field) {
         if (entry_type(kv.entry) != VALUE_STRING)
             return false;
         *text_out = str_view(kv.entry, scratch);
         return true;
     }
-    if (entry_type(kv.entry) != VALUE_HASH || !hash_find(kv.entry, question->field, &item))
+    if (entry_type(kv.entry) != VALUE_HASH || !hash_find(kv.entry, lookup->field, &item))
         return false;
     if (item.expire_ms != HASH_NO_EXPIRE && item.expire_ms <= x->engine->now_ms && !x->engine->is_replaying)
         return false;
@@ -110,17 +110,17 @@ bool sort_look(struct exec *x, const struct sort_question *question, char scratc
     return true;
 }
 
-void sort_job_answer(struct sort_job *job, struct sort_question *question, struct bytes text) {
-    question->answer = keep_text(job, text);
-    question->has_answer = true;
+void sort_job_set_value(struct sort_job *job, struct sort_lookup *lookup, struct bytes text) {
+    lookup->value = keep_text(job, text);
+    lookup->has_value = true;
 }
 
-void sort_job_look_here(struct sort_job *job, struct exec *x) {
+void sort_job_run_lookups(struct sort_job *job, struct exec *x) {
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes text;
-    for (size_t i = 0; i < job->asked_count; i++)
-        if (sort_look(x, &job->asked[i], scratch, &text))
-            sort_job_answer(job, &job->asked[i], text);
+    for (size_t i = 0; i < job->lookup_count; i++)
+        if (sort_lookup_run(x, &job->lookups[i], scratch, &text))
+            sort_job_set_value(job, &job->lookups[i], text);
 }
 
 /* ---- collecting ---- */
@@ -173,10 +173,10 @@ static void collect(struct sort_job *job, const struct exec *x, const struct ent
 bool sort_job_begin(struct sort_job *job, struct exec *x) {
     struct key_view kv;
     *job = (struct sort_job){0};
-    if (!sort_plan_read(&job->plan, x->command, x->argc, x->argv, x->out))
+    if (!sort_plan_parse(&job->plan, x->command, x->argc, x->argv, x->out))
         return false;
     if (key_open_read(x, x->argv[1], &kv)) {
-        if (!sort_elements_has(entry_type(kv.entry))) {
+        if (!sort_elements_is_sortable(entry_type(kv.entry))) {
             resp_err(x->out, REPLY_ERR_WRONGTYPE);
             return false;
         }
@@ -185,7 +185,7 @@ bool sort_job_begin(struct sort_job *job, struct exec *x) {
     if (job->plan.by_at == 0 || job->plan.is_unsorted)
         return true;
     struct sort_pattern by = sort_pattern_of(x->argv[job->plan.by_at]);
-    job->asked = mem_alloc((job->item_count + 1) * sizeof *job->asked);
+    job->lookups = mem_alloc((job->item_count + 1) * sizeof *job->lookups);
     for (size_t i = 0; i < job->item_count; i++)
         ask(job, &by, job->items[i].text); /* I2 */
     return true;
@@ -210,11 +210,11 @@ static bool read_number(struct bytes text, double *number_out) {
 
 /* False: a weight is no number. An element without a weight has number 0, or stands in front of all texts. */
 static bool weigh(struct sort_job *job) {
-    bool is_by = job->asked_count != 0;
+    bool is_by = job->lookup_count != 0;
     for (size_t i = 0; i < job->item_count; i++) {
         struct sort_item *item = &job->items[i];
-        item->has_weight = !is_by || job->asked[i].has_answer;
-        item->weight = is_by ? job->asked[i].answer : item->text;
+        item->has_weight = !is_by || job->lookups[i].has_value;
+        item->weight = is_by ? job->lookups[i].value : item->text;
         if (item->has_weight && !job->plan.is_alpha && !read_number(item->weight, &item->number))
             return false;
     }
@@ -254,11 +254,11 @@ static void merge_sort(const struct sort_plan *plan, struct sort_item *items, st
 
 /* Asks for what GET names (I2). */
 static void ask_values(struct sort_job *job, const struct exec *x) {
-    job->asked_count = 0;
+    job->lookup_count = 0;
     size_t wanted = job->to - job->from;
     if (job->plan.get_count == 0 || wanted == 0)
         return;
-    job->asked = mem_realloc(job->asked, wanted * (size_t)job->plan.get_count * sizeof *job->asked);
+    job->lookups = mem_realloc(job->lookups, wanted * (size_t)job->plan.get_count * sizeof *job->lookups);
     for (size_t i = job->from; i < job->to; i++) {
         for (int g = 0; g < job->plan.get_count; g++) {
             struct sort_pattern pattern = sort_pattern_of(x->argv[job->plan.gets[g]]);
@@ -291,7 +291,7 @@ struct result_sink {
 
 /* Gives every text of the result, in order. */
 static void give_results(const struct sort_job *job, const struct exec *x, struct result_sink sink) {
-    size_t answer = 0;
+    size_t value = 0;
     for (size_t i = job->from; i < job->to; i++) {
         if (job->plan.get_count == 0)
             sink.put(sink.ctx, true, job->items[i].text);
@@ -302,12 +302,12 @@ static void give_results(const struct sort_job *job, const struct exec *x, struc
             } else if (pattern.kind == SORT_NOTHING) {
                 sink.put(sink.ctx, false, BYTES_NONE);
             } else {
-                const struct sort_question *q = &job->asked[answer++];
-                sink.put(sink.ctx, q->has_answer, q->answer);
+                const struct sort_lookup *q = &job->lookups[value++];
+                sink.put(sink.ctx, q->has_value, q->value);
             }
         }
     }
-    dcheck(answer == job->asked_count);
+    dcheck(value == job->lookup_count);
 }
 
 static void put_reply(void *ctx, bool is_there, struct bytes text) {
@@ -336,8 +336,8 @@ static bool store(struct sort_job *job, struct exec *x, size_t count) {
         return false;
     }
     key_put(&kv, e);
-    cmd_effect_whole(&kv);
-    *effect_changes(&kv) += count - 1;
+    cmd_effect_full_value(&kv);
+    *effect_dirty_counter(&kv) += count - 1;
     exec_event(&kv, EVENT_LIST, "sortstore");
     return true;
 }
@@ -362,6 +362,6 @@ void sort_job_deinit(struct sort_job *job) {
         job->chunks = next;
     }
     mem_free(job->items);
-    mem_free(job->asked);
+    mem_free(job->lookups);
     *job = (struct sort_job){0};
 }

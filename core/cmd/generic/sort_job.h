@@ -6,7 +6,7 @@
  *     (somebody answers job->asked)
  *     sort_job_finish   replies or stores
  *
- * On one shard the same handler answers between the stages (sort_job_look_here). Over several shards the coordinator
+ * On one shard the same handler answers between the stages (sort_job_run_lookups). Over several shards the coordinator
  * holds all of them still meanwhile and lets each answer for its own keys (shards/txn_sort.h). A stage that answers
  * false has replied; nothing is left but sort_job_deinit.
  *
@@ -19,12 +19,12 @@ struct sort_chunk;
 struct sort_item;
 
 /* A key that the job wants to know about. */
-struct sort_question {
+struct sort_lookup {
     struct bytes key;
     struct bytes field; /* with has_field */
     bool has_field;
-    bool has_answer; /* the key, or the field, is there and holds a string: */
-    struct bytes answer;
+    bool has_value; /* the key, or the field, is there and holds a string: */
+    struct bytes value;
 };
 
 struct sort_job {
@@ -35,8 +35,8 @@ struct sort_job {
     size_t item_cap;
     size_t from; /* the part of the items that is wanted, once they are sorted: from .. to - 1 */
     size_t to;
-    struct sort_question *asked;
-    size_t asked_count;
+    struct sort_lookup *lookups;
+    size_t lookup_count;
 };
 
 bool sort_job_begin(struct sort_job *job, struct exec *x) ATTR_MUST_USE;
@@ -45,11 +45,11 @@ void sort_job_finish(struct sort_job *job, struct exec *x);
 void sort_job_deinit(struct sort_job *job);
 
 /* Looks up one key in x's engine. True: there is a string, in `text` or `scratch`, valid until the next change. */
-bool sort_look(struct exec *x, const struct sort_question *question, char scratch[NUM_INT_TEXT_MAX],
-               struct bytes *text_out);
+bool sort_lookup_run(struct exec *x, const struct sort_lookup *lookup, char scratch[NUM_INT_TEXT_MAX],
+                     struct bytes *text_out);
 
 /* Notes the answer to a question, copying it. */
-void sort_job_answer(struct sort_job *job, struct sort_question *question, struct bytes text);
+void sort_job_set_value(struct sort_job *job, struct sort_lookup *lookup, struct bytes text);
 
 /* Answers all questions from x's engine. */
-void sort_job_look_here(struct sort_job *job, struct exec *x);
+void sort_job_run_lookups(struct sort_job *job, struct exec *x);

@@ -25,20 +25,20 @@ static void read_by(struct sort_plan *plan, const struct bytes *argv, int at) {
 }
 
 /* How many arguments the word at `i` and what belongs to it take; 0: it is no word, or it is incomplete. */
-static int word_args(bool is_readonly, struct bytes word, int behind) {
+static int word_args(bool is_readonly, struct bytes word, int suffix) {
     if (bytes_is_word(word, "asc") || bytes_is_word(word, "desc") || bytes_is_word(word, "alpha"))
         return 1;
     if (bytes_is_word(word, "limit"))
-        return behind >= 2 ? 3 : 0;
+        return suffix >= 2 ? 3 : 0;
     if (bytes_is_word(word, "store"))
-        return behind >= 1 && !is_readonly ? 2 : 0;
+        return suffix >= 1 && !is_readonly ? 2 : 0;
     if (bytes_is_word(word, "by") || bytes_is_word(word, "get"))
-        return behind >= 1 ? 2 : 0;
+        return suffix >= 1 ? 2 : 0;
     return 0;
 }
 
-bool sort_plan_read(struct sort_plan *plan, const struct command *command, int argc, const struct bytes *argv,
-                    struct resp_out *out) {
+bool sort_plan_parse(struct sort_plan *plan, const struct command *command, int argc,
+                     const struct bytes *argv, struct resp_out *out) {
     bool is_readonly = (command->flags & CMD_READONLY) != 0;
     *plan = (struct sort_plan){.limit_count = -1};
     plan->gets = mem_alloc((size_t)argc * sizeof *plan->gets);
@@ -86,12 +86,12 @@ struct sort_pattern sort_pattern_of(struct bytes text) {
         return p;
     const char *end = text.ptr + text.len;
     p.kind = SORT_KEY;
-    p.before = bytes_of(text.ptr, (size_t)(star - text.ptr));
-    p.behind = bytes_of(star + 1, (size_t)(end - star - 1));
-    const char *arrow = p.behind.len < 3 ? NULL : memmem(p.behind.ptr, p.behind.len, "->", 2);
+    p.prefix = bytes_of(text.ptr, (size_t)(star - text.ptr));
+    p.suffix = bytes_of(star + 1, (size_t)(end - star - 1));
+    const char *arrow = p.suffix.len < 3 ? NULL : memmem(p.suffix.ptr, p.suffix.len, "->", 2);
     if (arrow != NULL && arrow + 2 < end) {
         p.kind = SORT_FIELD;
-        p.behind.len = (size_t)(arrow - p.behind.ptr);
+        p.suffix.len = (size_t)(arrow - p.suffix.ptr);
         p.field = bytes_of(arrow + 2, (size_t)(end - arrow - 2));
     }
     return p;
@@ -102,7 +102,7 @@ bool sort_plan_has_patterns(const struct command *command, int argc, const struc
         return false;
     struct sort_plan plan;
     bool has_keys = false;
-    if (sort_plan_read(&plan, command, argc, argv, NULL)) {
+    if (sort_plan_parse(&plan, command, argc, argv, NULL)) {
         has_keys = plan.by_at != 0;
         for (int i = 0; i < plan.get_count && !has_keys; i++) {
             struct sort_pattern pattern = sort_pattern_of(argv[plan.gets[i]]);
@@ -114,10 +114,10 @@ bool sort_plan_has_patterns(const struct command *command, int argc, const struc
 }
 
 bool sort_pattern_is_tagged(const struct sort_pattern *p) {
-    const char *open = find_byte(p->before, '{');
+    const char *open = find_byte(p->prefix, '{');
     if (open == NULL)
         return false;
-    struct bytes rest = bytes_of(open + 1, (size_t)(p->before.ptr + p->before.len - open - 1));
+    struct bytes rest = bytes_of(open + 1, (size_t)(p->prefix.ptr + p->prefix.len - open - 1));
     const char *close = find_byte(rest, '}');
     return close != NULL && close != rest.ptr;
 }

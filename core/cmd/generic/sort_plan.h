@@ -23,15 +23,15 @@ struct sort_plan {
 
 /* Reads the arguments. False: they are wrong, and the error was written to `out` unless that is NULL. Free the plan
  * with sort_plan_deinit in either case. */
-bool sort_plan_read(struct sort_plan *plan, const struct command *command, int argc, const struct bytes *argv,
-                    struct resp_out *out) ATTR_MUST_USE;
+bool sort_plan_parse(struct sort_plan *plan, const struct command *command, int argc,
+                     const struct bytes *argv, struct resp_out *out) ATTR_MUST_USE;
 void sort_plan_deinit(struct sort_plan *plan);
 
 /* A pattern taken apart. */
 struct sort_pattern {
     enum { SORT_NOTHING, SORT_ELEMENT, SORT_KEY, SORT_FIELD } kind;
-    struct bytes before; /* what stands before the star */
-    struct bytes behind; /* what stands behind it, up to the arrow */
+    struct bytes prefix; /* what stands before the star */
+    struct bytes suffix; /* what stands behind it, up to the arrow */
     struct bytes field;  /* SORT_FIELD */
 };
 

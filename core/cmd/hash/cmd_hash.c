@@ -121,7 +121,7 @@ static void set_pairs(struct exec *x, bool is_count_replied) {
     if (UNLIKELY(done == 0))
         return;
     effect_put(&kv, 2 + 2 * (int)done, x->argv);
-    *effect_changes(&kv) += done - 1;
+    *effect_dirty_counter(&kv) += done - 1;
     exec_event(&kv, EVENT_HASH, "hset");
 }
 
@@ -165,7 +165,7 @@ void cmd_hsetnx(struct exec *x) {
     if (!put_one(&kv, x->argv[2], x->argv[3], HASH_NO_EXPIRE))
         return;
     resp_int(x->out, 1);
-    effect_put_same(&kv);
+    effect_put_verbatim(&kv);
     exec_event(&kv, EVENT_HASH, "hset");
 }
 
@@ -194,7 +194,7 @@ void cmd_hincrby(struct exec *x) {
     if (!put_one(&kv, x->argv[2], bytes_of(text, num_from_int(text, value)), HASH_KEEP_EXPIRE))
         return;
     resp_int(x->out, value);
-    effect_put_same(&kv);
+    effect_put_verbatim(&kv);
     exec_event(&kv, EVENT_HASH, "hincrby");
 }
 
@@ -329,7 +329,7 @@ void cmd_hdel(struct exec *x) {
     resp_int(x->out, removed);
     if (removed == 0)
         return;
-    effect_put_same(&kv);
-    *effect_changes(&kv) += (uint64_t)removed - 1;
+    effect_put_verbatim(&kv);
+    *effect_dirty_counter(&kv) += (uint64_t)removed - 1;
     cmd_hash_settle(&kv, false, "hdel");
 }

@@ -87,7 +87,7 @@ void cmd_hgetdel(struct exec *x) {
         removed++;
     }
     cmd_hash_effect_end(&effect, &kv, removed > 0);
-    *effect_changes(&kv) += removed > 0 ? (uint64_t)removed - 1 : 0;
+    *effect_dirty_counter(&kv) += removed > 0 ? (uint64_t)removed - 1 : 0;
     if (removed + expired > 0)
         cmd_hash_settle(&kv, expired > 0, removed > 0 ? "hdel" : NULL);
 }
@@ -207,7 +207,7 @@ static void hsetex_effect(struct key_view *kv, const struct hsetex_request *r, s
     for (size_t i = 0; i < 2 * pairs; i++)
         cmd_hash_effect_add(&effect, kv->x->argv[r->pairs.first + (int)i]);
     cmd_hash_effect_end(&effect, kv, true);
-    *effect_changes(kv) += pairs - 1;
+    *effect_dirty_counter(kv) += pairs - 1;
 }
 
 /* The time has passed: what would be set is deleted. */
@@ -225,7 +225,7 @@ static void hsetex_delete(struct key_view *kv, const struct hsetex_request *r) {
         removed++;
     }
     cmd_hash_effect_end(&effect, kv, removed > 0);
-    *effect_changes(kv) += removed > 0 ? removed - 1 : 0;
+    *effect_dirty_counter(kv) += removed > 0 ? removed - 1 : 0;
     kv->x->engine->stats.expired_fields += r->pairs.count;
     resp_int(kv->x->out, 1);
     bool was_there = kv->entry != NULL;

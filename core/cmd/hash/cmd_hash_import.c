@@ -22,6 +22,6 @@ void cmd_himport_set(struct exec *x) {
         }
     key_put(&kv, e);
     resp_ok(x->out);
-    cmd_effect_whole(&kv);
+    cmd_effect_full_value(&kv);
     exec_event(&kv, EVENT_HASH, "hset");
 }

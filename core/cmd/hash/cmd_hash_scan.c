@@ -171,7 +171,7 @@ static void draw_counted(struct exec *x, const struct entry *hash, int64_t count
         resp_array(x->out, 0);
         return;
     }
-    if (!cmd_draws_fit(x, count))
+    if (!cmd_check_sample_count(x, count))
         return;
     size_t wanted = (size_t)(count < 0 ? -count : count);
     bool is_distinct = count > 0;

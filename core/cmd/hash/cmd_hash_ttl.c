@@ -120,7 +120,7 @@ void cmd_hash_timing_end(struct cmd_hash_timing *timing) {
         timing->effect.argv[2] = bytes_of(time, num_from_int(time, timing->expire_ms));
     cmd_hash_effect_end(&timing->effect, timing->kv, timing->changed > 0);
     if (is_time && timing->changed > 0)
-        *effect_changes(timing->kv) += timing->changed - 1;
+        *effect_dirty_counter(timing->kv) += timing->changed - 1;
     cmd_hash_settle(timing->kv, timing->expired > 0, timing->changed > 0 ? event : NULL);
 }
 

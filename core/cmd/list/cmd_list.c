@@ -71,8 +71,8 @@ static void push(struct exec *x, enum list_end end, bool is_x) {
     }
     if (!cmd_list_push(&kv, end, x->argv + 2, (size_t)x->argc - 2))
         return;
-    effect_put_same(&kv);
-    *effect_changes(&kv) += (uint64_t)x->argc - 3;
+    effect_put_verbatim(&kv);
+    *effect_dirty_counter(&kv) += (uint64_t)x->argc - 3;
     struct list l = list_of(kv.entry);
     resp_int(x->out, (int64_t)list_count(&l));
 }
@@ -154,7 +154,7 @@ void cmd_list_effect_pop(struct key_view *kv, enum list_end end, size_t count) {
     if (count > 0)
         argv[2] = bytes_of(text, num_from_uint(text, count));
     effect_put(kv, count > 0 ? 3 : 2, argv);
-    *effect_changes(kv) += count > 0 ? count - 1 : 0;
+    *effect_dirty_counter(kv) += count > 0 ? count - 1 : 0;
 }
 
 static void pop(struct exec *x, enum list_end end) {
@@ -185,8 +185,8 @@ static void pop(struct exec *x, enum list_end end) {
     if (count == 0)
         return;
     cmd_list_pop(&kv, end, (size_t)count);
-    effect_put_same(&kv);
-    *effect_changes(&kv) += (uint64_t)count - 1;
+    effect_put_verbatim(&kv);
+    *effect_dirty_counter(&kv) += (uint64_t)count - 1;
 }
 
 /* LPOP key [count] */
@@ -292,8 +292,8 @@ void cmd_ltrim(struct exec *x) {
     int64_t count = (int64_t)list_count(&l);
     if (!clip_range(&start, &stop, count)) {
         key_delete(&kv);
-        effect_put_same(&kv);
-        *effect_changes(&kv) += (uint64_t)count - 1;
+        effect_put_verbatim(&kv);
+        *effect_dirty_counter(&kv) += (uint64_t)count - 1;
         exec_event(&kv, EVENT_LIST, "ltrim");
         exec_event(&kv, EVENT_GENERIC, "del");
         return;
@@ -303,10 +303,10 @@ void cmd_ltrim(struct exec *x) {
         list_remove(&l, 0, (size_t)start);
         list_shrink(&l, &rules);
         cmd_list_close(&kv, &l);
-        effect_put_same(&kv);
-        *effect_changes(&kv) += (uint64_t)(start + count - 1 - stop) - 1;
+        effect_put_verbatim(&kv);
+        *effect_dirty_counter(&kv) += (uint64_t)(start + count - 1 - stop) - 1;
     } else {
-        effect_tell(&kv);
+        effect_signal_modified(&kv);
     }
     exec_event(&kv, EVENT_LIST, "ltrim");
 }

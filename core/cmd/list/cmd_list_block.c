@@ -47,7 +47,7 @@ static void move_or_wait(struct exec *x, enum list_end from, enum list_end to, i
                                            .key_count = 1,
                                            .deadline_ms = deadline_ms,
                                            .is_null_array = true,
-                                           .is_null_at_once = true});
+                                           .is_null_if_nonblocking = true});
 }
 
 /* BLMOVE source destination LEFT|RIGHT LEFT|RIGHT timeout */

@@ -32,7 +32,7 @@ void cmd_lset(struct exec *x) {
         cmd_reply_no_memory(x);
         return;
     }
-    effect_put_same(&kv);
+    effect_put_verbatim(&kv);
     exec_event(&kv, EVENT_LIST, "lset");
     resp_ok(x->out);
 }
@@ -78,7 +78,7 @@ void cmd_linsert(struct exec *x) {
         cmd_reply_no_memory(x);
         return;
     }
-    effect_put_same(&kv);
+    effect_put_verbatim(&kv);
     exec_event(&kv, EVENT_LIST, "linsert");
     resp_int(x->out, count);
 }
@@ -120,8 +120,8 @@ void cmd_lrem(struct exec *x) {
         return;
     if (is_empty)
         key_delete(&kv);
-    effect_put_same(&kv);
-    *effect_changes(&kv) += removed - 1;
+    effect_put_verbatim(&kv);
+    *effect_dirty_counter(&kv) += removed - 1;
     exec_event(&kv, EVENT_LIST, "lrem");
     if (is_empty)
         exec_event(&kv, EVENT_GENERIC, "del");

@@ -64,7 +64,7 @@ void cmd_list_move(struct exec *x, enum list_end from, enum list_end to) {
     effect_put(&destination, 3, argv);
     cmd_list_pop(&source, from, 1);
     cmd_list_effect_pop(&source, from, 0);
-    --*effect_changes(&source); /* the move is one change */
+    --*effect_dirty_counter(&source); /* the move is one change */
 }
 
 /* LMOVE source destination LEFT|RIGHT LEFT|RIGHT */

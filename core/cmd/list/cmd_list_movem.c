@@ -118,7 +118,7 @@ static void movem_rotate(struct key_view *kv, const struct movem *args, size_t c
                             bytes_of(text, num_from_uint(text, count)),
                             args->is_one_by_one ? BYTES_LIT("OBO") : BYTES_LIT("BULK")};
     effect_put(kv, 8, argv);
-    *effect_changes(kv) += count - 1;
+    *effect_dirty_counter(kv) += count - 1;
     exec_event(kv, EVENT_LIST, args->from == LIST_HEAD ? "lpop" : "rpop");
     batch_deinit(&b);
 }
@@ -154,7 +154,7 @@ static bool movem_try(struct exec *x, const struct movem *args) {
         effect_put(&destination, (int)count + 2, b.argv);
         cmd_list_pop(&source, args->from, count);
         cmd_list_effect_pop(&source, args->from, count);
-        --*effect_changes(&source); /* as LMOVE: one for each element */
+        --*effect_dirty_counter(&source); /* as LMOVE: one for each element */
     }
     batch_deinit(&b);
     return true;

@@ -80,7 +80,7 @@ void cmd_debug_set_skip_checksum(struct exec *x) {
     int64_t is_on;
     if (!cmd_arg_int(x, 2, &is_on))
         return;
-    x->engine->is_sum_ignored = is_on != 0;
+    x->engine->is_checksum_skipped = is_on != 0;
     resp_ok(x->out);
 }
 

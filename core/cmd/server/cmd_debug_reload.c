@@ -67,7 +67,7 @@ static size_t reload_db(struct exec *x, struct keyspace *ks) {
 }
 
 /* Keys come back in the place of the old ones either way; NOFLUSH alone would find every key taken. */
-void cmd_debug_recode(struct exec *x) {
+void cmd_debug_reload_in_memory(struct exec *x) {
     bool is_noflush = false, is_merge = false;
     for (int i = 2; i < x->argc; i++) {
         if (bytes_is_word(x->argv[i], "nosave")) {

@@ -36,7 +36,7 @@ void cmd_set_reply(struct resp_out *out, const struct set_member *member) {
         resp_bulk_int(out, member->number);
 }
 
-bool cmd_set_put_back(struct key_view *kv, struct set set) {
+bool cmd_set_close(struct key_view *kv, struct set set) {
     entry_set_object(kv->entry, (uint8_t)set.encoding, set.object);
     key_swap(kv, kv->entry);
     return set_count(set) == 0 && key_delete(kv);
@@ -91,7 +91,7 @@ void cmd_sadd(struct exec *x) {
         set = set_of(kv.entry);
         set_reserve(&set, (size_t)x->argc - 2, &rules);
         added = add_all(x, &set, &rules);
-        cmd_set_put_back(&kv, set);
+        cmd_set_close(&kv, set);
     } else {
         struct set_member first = set_member_text(x->argv[2]);
         set = set_new(&first, (size_t)x->argc - 2, &rules);
@@ -106,8 +106,8 @@ void cmd_sadd(struct exec *x) {
         return;
     }
     if (added > 0) {
-        effect_put_same(&kv);
-        *effect_changes(&kv) += (uint64_t)added - 1;
+        effect_put_verbatim(&kv);
+        *effect_dirty_counter(&kv) += (uint64_t)added - 1;
         exec_event(&kv, EVENT_SET, "sadd");
     }
     resp_int(x->out, added);
@@ -128,11 +128,11 @@ void cmd_srem(struct exec *x) {
             struct set_member member = set_member_text(x->argv[i]);
             removed += set_remove(&set, &member);
         }
-        is_deleted = cmd_set_put_back(&kv, set);
+        is_deleted = cmd_set_close(&kv, set);
     }
     if (removed > 0) {
-        effect_put_same(&kv);
-        *effect_changes(&kv) += (uint64_t)removed - 1;
+        effect_put_verbatim(&kv);
+        *effect_dirty_counter(&kv) += (uint64_t)removed - 1;
         exec_event(&kv, EVENT_SET, "srem");
         if (is_deleted)
             exec_event(&kv, EVENT_GENERIC, "del");
@@ -149,7 +149,7 @@ static bool put_member(struct exec *x, struct key_view *kv, const struct set_mem
     enum set_added result = set_add(&set, member, &rules);
     *is_added_out = result == SET_ADDED;
     if (is_there)
-        cmd_set_put_back(kv, set);
+        cmd_set_close(kv, set);
     else if (result == SET_ADDED)
         key_put(kv, entry_new_object(kv->key, VALUE_SET, (uint8_t)set.encoding, set.object));
     else
@@ -161,7 +161,7 @@ static bool put_member(struct exec *x, struct key_view *kv, const struct set_mem
 static void take_member(struct key_view *kv, const struct set_member *member) {
     struct set set = set_of(kv->entry);
     must(set_remove(&set, member));
-    bool is_deleted = cmd_set_put_back(kv, set);
+    bool is_deleted = cmd_set_close(kv, set);
     effect_put(kv, 3, (struct bytes[]){BYTES_LIT("SREM"), kv->key, member->text});
     exec_event(kv, EVENT_SET, "srem");
     if (is_deleted)

@@ -16,4 +16,4 @@ void cmd_set_reply(struct resp_out *out, const struct set_member *member);
 
 /* Puts the changed set back into the open entry and ends the edit; deletes the key if the set is empty (effects and
  * events are the caller's). True: it was deleted. */
-bool cmd_set_put_back(struct key_view *kv, struct set set);
+bool cmd_set_close(struct key_view *kv, struct set set);

@@ -125,7 +125,7 @@ static void pop_one(struct exec *x, struct key_view *kv) {
     must(next_kept(&kept, &at, &member));
     cmd_set_reply(x->out, &member);
     must(set_remove(&set, &member));
-    bool is_deleted = cmd_set_put_back(kv, set);
+    bool is_deleted = cmd_set_close(kv, set);
     effect_put(kv, 3, (struct bytes[]){BYTES_LIT("SREM"), kv->key, member.text});
     exec_event(kv, EVENT_SET, "spop");
     if (is_deleted)
@@ -141,11 +141,11 @@ static void pop_some(struct exec *x, struct key_view *kv, size_t count) {
     draw(set, count, &x->engine->rng, &kept);
     for (size_t at = 0; next_kept(&kept, &at, &member);)
         must(set_remove(&set, &member));
-    cmd_set_put_back(kv, set);
+    cmd_set_close(kv, set);
     resp_set(x->out, kept.count);
     reply_kept(x, &kept);
     effect_srem(kv, &kept);
-    *effect_changes(kv) += kept.count - 1;
+    *effect_dirty_counter(kv) += kept.count - 1;
     exec_event(kv, EVENT_SET, "spop");
     buf_deinit(&kept.text);
 }
@@ -161,7 +161,7 @@ static void pop_all(struct exec *x, struct key_view *kv) {
         cmd_set_reply(x->out, &member);
     key_delete(kv);
     effect_put_del(kv);
-    *effect_changes(kv) += count - 1;
+    *effect_dirty_counter(kv) += count - 1;
     exec_event(kv, EVENT_SET, "spop");
     exec_event(kv, EVENT_GENERIC, "del");
 }
@@ -253,7 +253,7 @@ void cmd_srandmember(struct exec *x) {
     } else if (!is_there || count == 0) {
         resp_array(x->out, 0);
     } else if (count < 0) {
-        if (cmd_draws_fit(x, count))
+        if (cmd_check_sample_count(x, count))
             reply_draws(x, set, (uint64_t)-count);
     } else {
         reply_different(x, set, (uint64_t)count);

@@ -128,7 +128,7 @@ bool cmd_stream_arg_refs_ids(struct exec *x, int from, enum stream_refs *refs_ou
 struct stream_group *cmd_stream_open_group(struct exec *x, int at_key, struct key_view *kv) {
     struct stream_group *g = NULL;
     bool is_there = cmd_open_counted(x, x->argv[at_key], kv);
-    kv->is_aside = true;
+    kv->is_metadata_only = true;
     if (is_there && !key_check_type(kv, VALUE_STREAM))
         return NULL;
     if (is_there)

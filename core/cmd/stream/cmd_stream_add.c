@@ -201,7 +201,7 @@ static void effect_add(struct key_view *kv, const struct add_args *args, struct 
     char id_text[STREAM_ID_TEXT_MAX];
     size_t pairs = (size_t)(x->argc - args->id_at - 1);
     if (!x->engine->effects_on) {
-        effect_put_same(kv); /* only counted */
+        effect_put_verbatim(kv); /* only counted */
         return;
     }
     struct bytes *argv = pairs + 7 <= EFFECT_ARGS_FEW ? few : mem_alloc((pairs + 7) * sizeof(*argv));
@@ -332,7 +332,7 @@ void cmd_xtrim(struct exec *x) {
     cmd_stream_changed(&kv);
     if (trimmed != 0) {
         effect_trim(&kv, &args.trim);
-        *effect_changes(&kv) += trimmed - 1;
+        *effect_dirty_counter(&kv) += trimmed - 1;
         exec_event(&kv, EVENT_STREAM, "xtrim");
     }
     resp_int(x->out, (int64_t)trimmed);
@@ -357,8 +357,8 @@ void cmd_xdel(struct exec *x) {
             deleted += stream_delete(cmd_stream(&kv), ids.ids[i]) ? 1 : 0;
         cmd_stream_changed(&kv);
         if (deleted != 0) {
-            effect_put_same(&kv);
-            *effect_changes(&kv) += (uint64_t)deleted - 1;
+            effect_put_verbatim(&kv);
+            *effect_dirty_counter(&kv) += (uint64_t)deleted - 1;
             exec_event(&kv, EVENT_STREAM, "xdel");
         }
         resp_int(x->out, deleted);
@@ -400,7 +400,7 @@ void cmd_xdelex(struct exec *x) {
         if (is_there) {
             cmd_stream_changed(&kv);
             if (refs == STREAM_DELREF)
-                effect_put_same(&kv);
+                effect_put_verbatim(&kv);
             else
                 cmd_stream_effect_ids(&kv, "XDEL", NULL, &gone);
             if (gone.count > 0)
@@ -484,8 +484,8 @@ void cmd_xsetid(struct exec *x) {
     if (!stream_id_is_zero(args.max_deleted))
         s->max_deleted_id = args.max_deleted;
     cmd_stream_changed(&kv);
-    kv.is_aside = true;
-    effect_put_same(&kv);
+    kv.is_metadata_only = true;
+    effect_put_verbatim(&kv);
     exec_event(&kv, EVENT_STREAM, "xsetid");
     resp_ok(x->out);
 }

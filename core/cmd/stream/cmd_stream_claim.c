@@ -61,7 +61,7 @@ static void claim_begin(struct claim *c, struct bytes consumer) {
     c->consumer = cmd_stream_see_consumer(c->kv, c->group, consumer);
     cmd_stream_claims_init(&c->claims, c->kv, c->group, consumer, c->delivery_ms);
     cmd_stream_ids_init(&c->gone);
-    c->changes = *effect_changes(c->kv);
+    c->changes = *effect_dirty_counter(c->kv);
 }
 
 /* Each message that was claimed or was gone is a change. */
@@ -69,7 +69,7 @@ static void claim_end(struct claim *c, size_t claimed) {
     cmd_stream_changed(c->kv);
     cmd_stream_claims_end(&c->claims);
     cmd_stream_effect_ids(c->kv, "XACK", c->group, &c->gone);
-    *effect_changes(c->kv) = c->changes + claimed + c->gone.count;
+    *effect_dirty_counter(c->kv) = c->changes + claimed + c->gone.count;
     cmd_stream_ids_deinit(&c->gone);
 }
 

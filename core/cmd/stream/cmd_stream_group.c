@@ -44,7 +44,7 @@ static bool open_stream(struct exec *x, bool may_miss, struct key_view *kv) {
                       "want to use the MKSTREAM option to create an empty stream automatically."));
         return false;
     }
-    kv->is_aside = is_there;
+    kv->is_metadata_only = is_there;
     return true;
 }
 
@@ -101,7 +101,7 @@ void cmd_xgroup_create(struct exec *x) {
         key_put(&kv, entry_new_object(kv.key, VALUE_STREAM, STREAM_ENCODING, s));
     else
         cmd_stream_changed(&kv);
-    effect_put_same(&kv);
+    effect_put_verbatim(&kv);
     exec_event(&kv, EVENT_STREAM, "xgroup-create");
     resp_ok(x->out);
 }
@@ -125,7 +125,7 @@ void cmd_xgroup_setid(struct exec *x) {
     g->last_id = id;
     g->entries_read = args.entries_read;
     cmd_stream_changed(&kv);
-    effect_put_same(&kv);
+    effect_put_verbatim(&kv);
     exec_event(&kv, EVENT_STREAM, "xgroup-setid");
     resp_ok(x->out);
 }
@@ -139,7 +139,7 @@ void cmd_xgroup_destroy(struct exec *x) {
     if (g != NULL) {
         stream_remove_group(cmd_stream(&kv), g);
         cmd_stream_changed(&kv);
-        effect_put_same(&kv);
+        effect_put_verbatim(&kv);
         exec_event(&kv, EVENT_STREAM, "xgroup-destroy");
         exec_ready(&kv);
     }
@@ -173,7 +173,7 @@ void cmd_xgroup_delconsumer(struct exec *x) {
     if (c != NULL) {
         pending = stream_remove_consumer(cmd_stream(&kv), g, c);
         cmd_stream_changed(&kv);
-        effect_put_same(&kv);
+        effect_put_verbatim(&kv);
         exec_event(&kv, EVENT_STREAM, "xgroup-delconsumer");
     }
     resp_int(x->out, (int64_t)pending);

@@ -30,7 +30,7 @@ void cmd_xack(struct exec *x) {
         resp_int(x->out, 0);
         return;
     }
-    kv.is_aside = true;
+    kv.is_metadata_only = true;
     cmd_stream_ids_init(&ids);
     if (cmd_stream_arg_ids(x, 3, x->argc, &ids)) {
         int64_t acked = 0;
@@ -38,8 +38,8 @@ void cmd_xack(struct exec *x) {
             acked += stream_ack(g, ids.ids[i]) ? 1 : 0;
         cmd_stream_changed(&kv);
         if (acked != 0) {
-            effect_put_same(&kv);
-            *effect_changes(&kv) += (uint64_t)acked - 1;
+            effect_put_verbatim(&kv);
+            *effect_dirty_counter(&kv) += (uint64_t)acked - 1;
         }
         resp_int(x->out, acked);
     }
@@ -92,9 +92,9 @@ void cmd_xackdel(struct exec *x) {
                      g == NULL ? ACKDEL_NONE : ackdel_one(cmd_stream(&kv), g, ids.ids[i], refs, &done));
         if (g != NULL)
             cmd_stream_changed(&kv);
-        kv.is_aside = done.deleted.count == 0;
+        kv.is_metadata_only = done.deleted.count == 0;
         if (done.acked.count > 0 && refs == STREAM_DELREF) {
-            effect_put_same(&kv);
+            effect_put_verbatim(&kv);
         } else if (done.acked.count > 0) {
             cmd_stream_effect_ids(&kv, "XACK", g, &done.acked);
             cmd_stream_effect_ids(&kv, "XDEL", NULL, &done.deleted);
@@ -188,7 +188,7 @@ void cmd_xnack(struct exec *x) {
     if (g != NULL) {
         cmd_stream_changed(&kv);
         if (released > 0) {
-            effect_put_same(&kv);
+            effect_put_verbatim(&kv);
             exec_ready(&kv);
         }
         resp_int(x->out, released);

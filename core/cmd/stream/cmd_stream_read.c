@@ -264,7 +264,7 @@ static void end_reply(struct exec *x, const struct read_reply *reply) {
 static void serve_plain(struct exec *x, const struct read_args *args, int i, const struct read_from *from,
                         struct read_reply *reply) {
     struct key_view kv;
-    if (!key_open_peek(x, x->argv[args->first_key + i], &kv))
+    if (!key_open_no_effects(x, x->argv[args->first_key + i], &kv))
         return;
     const struct stream *s = cmd_stream(&kv);
     struct stream_id start = from->after;
@@ -437,10 +437,10 @@ static void serve_group(struct exec *x, const struct read_args *args, int i, con
     struct key_view kv;
     if (!key_open_write(x, x->argv[args->first_key + i], &kv))
         return;
-    kv.is_aside = true;
+    kv.is_metadata_only = true;
     struct stream_group *g = stream_find_group(cmd_stream(&kv), x->argv[args->group_at]);
     struct stream_consumer *c = cmd_stream_see_consumer(&kv, g, x->argv[args->group_at + 1]);
-    uint64_t changes = *effect_changes(&kv);
+    uint64_t changes = *effect_dirty_counter(&kv);
     size_t served = reply->served;
     if (from->is_new) {
         serve_fresh(&kv, args, g, c, reply);
@@ -449,7 +449,7 @@ static void serve_group(struct exec *x, const struct read_args *args, int i, con
         serve_history(&kv, args, g, c, from->after, reply);
     }
     cmd_stream_changed(&kv);
-    *effect_changes(&kv) =
+    *effect_dirty_counter(&kv) =
         changes + (from->is_new ? reply->served - served : 0); /* the history is no change */
 }
 
@@ -463,7 +463,7 @@ static int64_t next_due_ms(struct exec *x, const struct read_args *args) {
     int64_t next_ms = now_ms + args->min_idle_ms;
     for (int i = 0; i < args->streams; i++) {
         struct key_view kv;
-        if (!key_open_peek(x, x->argv[args->first_key + i], &kv))
+        if (!key_open_no_effects(x, x->argv[args->first_key + i], &kv))
             continue;
         struct stream_group *g = stream_find_group(cmd_stream(&kv), x->argv[args->group_at]);
         const struct stream_delivery *due = ordset_first(stream_by_time(g));
@@ -481,7 +481,7 @@ static void wait_for_streams(struct exec *x, const struct read_args *args, const
                              .is_null_array = true,
                              .needs_all_keys = args->is_group};
     if (args->has_claim)
-        how.look_ms = next_due_ms(x, args);
+        how.retry_at_ms = next_due_ms(x, args);
     if (x->is_block_retry)
         how.deadline_ms = x->block_deadline_ms;
     else if (args->timeout_ms != 0)

@@ -69,7 +69,7 @@ void cmd_setbit(struct exec *x) {
     uint64_t old = bitops_get(bytes_of(bits, (size_t)(offset / 8) + 1), offset, 1);
     if (grew || old != (uint64_t)bit) {
         bitops_set(bits, offset, 1, (uint64_t)bit);
-        effect_put_same(&kv);
+        effect_put_verbatim(&kv);
         exec_event(&kv, EVENT_STRING, "setbit");
     }
     resp_int(x->out, (int64_t)old);
@@ -277,7 +277,7 @@ static void store_block(struct exec *x, char *block, size_t len) {
         e = entry_new_big(kv.key, block, len, ENTRY_NO_EXPIRE);
     }
     key_put(&kv, e);
-    cmd_effect_whole(&kv);
+    cmd_effect_full_value(&kv);
     exec_event(&kv, EVENT_STRING, "set");
 }
 

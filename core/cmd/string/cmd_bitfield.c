@@ -186,8 +186,8 @@ static void bitfield(struct exec *x, bool is_ro) {
     resp_array(x->out, count);
     uint64_t changes = run_all(x, bits, str_len(kv.entry));
     if (changes > 0 || grew) {
-        effect_put_same(&kv);
-        *effect_changes(&kv) += changes > 0 ? changes - 1 : 0;
+        effect_put_verbatim(&kv);
+        *effect_dirty_counter(&kv) += changes > 0 ? changes - 1 : 0;
         exec_event(&kv, EVENT_STRING, "setbit");
     }
 }

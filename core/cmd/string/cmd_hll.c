@@ -93,8 +93,8 @@ void cmd_pfadd(struct exec *x) {
     if (!(is_dense ? add_dense(x, &kv, &changes) : add_copied(x, &kv, present, &changes)))
         return;
     if (changes > 0) {
-        effect_put_same(&kv);
-        *effect_changes(&kv) += changes - 1;
+        effect_put_verbatim(&kv);
+        *effect_dirty_counter(&kv) += changes - 1;
         exec_event(&kv, EVENT_STRING, "pfadd");
     }
     resp_int(x->out, changes > 0);
@@ -117,7 +117,7 @@ static bool count_one(struct exec *x, struct key_view *kv, struct bytes hll, uin
         return false;
     hll_set_cached_count(bytes, *count_out);
     key_swap(kv, e);
-    effect_put_same(kv);
+    effect_put_verbatim(kv);
     return true;
 }
 

@@ -39,7 +39,7 @@ static void increment(struct exec *x, int64_t by) {
     }
     store_int(&kv, value);
     resp_int(x->out, value);
-    effect_put_same(&kv);
+    effect_put_verbatim(&kv);
     exec_event(&kv, EVENT_STRING, "incrby");
 }
 

@@ -27,7 +27,7 @@ void cmd_append(struct exec *x) {
             return;
     }
     resp_int(x->out, (int64_t)str_len(kv.entry));
-    effect_put_same(&kv);
+    effect_put_verbatim(&kv);
     exec_event(&kv, EVENT_STRING, "append");
 }
 
@@ -64,7 +64,7 @@ void cmd_setrange(struct exec *x) {
     if (is_there)
         key_swap(&kv, changed);
     resp_int(x->out, (int64_t)str_len(kv.entry));
-    effect_put_same(&kv);
+    effect_put_verbatim(&kv);
     exec_event(&kv, EVENT_STRING, "setrange");
 }
 

@@ -6,11 +6,11 @@
 #include <math.h>
 #include <stdio.h>
 
-struct geohash_point cmd_geo_place(double score) {
+struct geohash_point cmd_geo_decode(double score) {
     return geohash_decode(score >= 0 && score < 0x1p63 ? (uint64_t)score : 0);
 }
 
-bool cmd_geo_arg_place(struct exec *x, int i, struct geohash_point *place_out) {
+bool cmd_geo_arg_coords(struct exec *x, int i, struct geohash_point *place_out) {
     *place_out = (struct geohash_point){0, 0};
     if (!cmd_zset_arg_score(x, i, &place_out->lon) || !cmd_zset_arg_score(x, i + 1, &place_out->lat))
         return false;
@@ -43,7 +43,7 @@ void cmd_geo_reply_distance(struct exec *x, double distance) {
     resp_bulk(x->out, bytes_of(text, (size_t)len));
 }
 
-void cmd_geo_reply_place(struct exec *x, struct geohash_point place) {
+void cmd_geo_reply_coords(struct exec *x, struct geohash_point place) {
     resp_array(x->out, 2);
     resp_double(x->out, place.lon);
     resp_double(x->out, place.lat);
@@ -58,7 +58,7 @@ static bool geoadd_words(struct exec *x, int options, int places, struct bytes *
     argv[0] = BYTES_LIT("ZADD");
     for (int i = 0; i < places; i++) {
         struct geohash_point place;
-        if (!cmd_geo_arg_place(x, options + 3 * i, &place))
+        if (!cmd_geo_arg_coords(x, options + 3 * i, &place))
             return false;
         argv[options + 2 * i] = bytes_of(texts[i], num_from_uint(texts[i], geohash_encode(place)));
         argv[options + 2 * i + 1] = x->argv[options + 3 * i + 2];
@@ -110,7 +110,7 @@ void cmd_geodist(struct exec *x) {
     if (x->argc == 5 && !cmd_geo_arg_unit(x, 4, &metres))
         return;
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
-    if (found == CMD_ZSET_WRONG)
+    if (found == CMD_ZSET_WRONGTYPE)
         return;
     struct zset_pos a = {.is_there = false};
     struct zset_pos b = {.is_there = false};
@@ -119,7 +119,8 @@ void cmd_geodist(struct exec *x) {
         b = zset_lookup(&z, x->argv[3]);
     }
     if (a.is_there && b.is_there)
-        cmd_geo_reply_distance(x, geohash_distance(cmd_geo_place(a.score), cmd_geo_place(b.score)) / metres);
+        cmd_geo_reply_distance(x,
+                               geohash_distance(cmd_geo_decode(a.score), cmd_geo_decode(b.score)) / metres);
     else
         resp_null(x->out);
 }
@@ -128,7 +129,7 @@ static void reply_each(struct exec *x, bool is_text) {
     struct key_view kv;
     struct zset z;
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
-    if (found == CMD_ZSET_WRONG)
+    if (found == CMD_ZSET_WRONGTYPE)
         return;
     resp_array(x->out, (size_t)x->argc - 2);
     for (int i = 2; i < x->argc; i++) {
@@ -137,10 +138,10 @@ static void reply_each(struct exec *x, bool is_text) {
         if (found == CMD_ZSET_OPEN)
             spot = zset_lookup(&z, x->argv[i]);
         if (spot.is_there && is_text) {
-            geohash_text(cmd_geo_place(spot.score), text);
+            geohash_text(cmd_geo_decode(spot.score), text);
             resp_bulk(x->out, bytes_of(text, sizeof(text)));
         } else if (spot.is_there) {
-            cmd_geo_reply_place(x, cmd_geo_place(spot.score));
+            cmd_geo_reply_coords(x, cmd_geo_decode(spot.score));
         } else if (is_text) {
             resp_null(x->out);
         } else {

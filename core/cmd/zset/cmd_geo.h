@@ -8,10 +8,10 @@
 void cmd_zadd(struct exec *x);
 
 /* The place that a score stands for; scores that are no geohashes stand for some place, too. */
-struct geohash_point cmd_geo_place(double score);
+struct geohash_point cmd_geo_decode(double score);
 
 /* Reads argv[i] and argv[i + 1] as longitude and latitude. False: an error was replied. */
-bool cmd_geo_arg_place(struct exec *x, int i, struct geohash_point *place_out) ATTR_MUST_USE;
+bool cmd_geo_arg_coords(struct exec *x, int i, struct geohash_point *place_out) ATTR_MUST_USE;
 
 /* Reads argv[i] as a unit of length. False: an error was replied. */
 bool cmd_geo_arg_unit(struct exec *x, int i, double *metres_out) ATTR_MUST_USE;
@@ -20,4 +20,4 @@ bool cmd_geo_arg_unit(struct exec *x, int i, double *metres_out) ATTR_MUST_USE;
 void cmd_geo_reply_distance(struct exec *x, double distance);
 
 /* Longitude and latitude. */
-void cmd_geo_reply_place(struct exec *x, struct geohash_point place);
+void cmd_geo_reply_coords(struct exec *x, struct geohash_point place);

@@ -63,7 +63,7 @@ static bool read_member(struct exec *x, int i, struct geo_query *q) {
         resp_error(x->out, BYTES_LIT("ERR could not decode requested zset member"));
         return false;
     }
-    q->shape.centre = cmd_geo_place(spot.score);
+    q->shape.centre = cmd_geo_decode(spot.score);
     return true;
 }
 
@@ -139,7 +139,7 @@ static int read_shape(struct exec *x, int i, struct geo_query *q) {
     }
     if (left >= 2 && !q->has_centre_member && bytes_is_word(word, "fromlonlat")) {
         q->has_centre_place = true;
-        return cmd_geo_arg_place(x, i + 1, &q->shape.centre) ? 3 : -1;
+        return cmd_geo_arg_coords(x, i + 1, &q->shape.centre) ? 3 : -1;
     }
     if (left >= 2 && !q->has_box && bytes_is_word(word, "byradius")) {
         q->has_circle = true;
@@ -203,7 +203,7 @@ static bool read_query(struct exec *x, struct geo_query *q) {
     switch (q->form->kind) {
     case GEO_SEARCH: q->store_at = q->form->is_store ? 1 : 0; break;
     case GEO_RADIUS:
-        if (!cmd_geo_arg_place(x, 2, &q->shape.centre) || !read_radius(x, 4, q))
+        if (!cmd_geo_arg_coords(x, 2, &q->shape.centre) || !read_radius(x, 4, q))
             return false;
         break;
     case GEO_RADIUS_BY_MEMBER:
@@ -237,7 +237,7 @@ static void search(const struct geo_query *q, size_t max, struct geo_list *list)
         struct zset_iter w;
         zset_iter_begin(&w, q->z, zset_find(q->z, &from), false);
         while (list->count < max && zset_iter_next(&w) && w.score < (double)ranges[i].to) {
-            struct geo_point point = {.place = cmd_geo_place(w.score), .score = w.score};
+            struct geo_point point = {.place = cmd_geo_decode(w.score), .score = w.score};
             if (geohash_is_inside(&shape, point.place, &point.distance))
                 list_add(list, &point, w.name);
         }
@@ -274,7 +274,7 @@ static void reply_points(struct exec *x, const struct geo_query *q, const struct
         if (q->with_hash)
             resp_int(x->out, (int64_t)points[i].score);
         if (q->with_coord)
-            cmd_geo_reply_place(x, points[i].place);
+            cmd_geo_reply_coords(x, points[i].place);
     }
 }
 
@@ -297,7 +297,7 @@ static void store_points(struct exec *x, const struct geo_query *q, const struct
     struct key_view target;
     key_open_write(x, x->argv[q->store_at], &target);
     cmd_zset_store(&target, &result, q->form->kind == GEO_SEARCH ? "geosearchstore" : "georadiusstore");
-    *effect_changes(&target) += count > 0 ? count - 1 : 0;
+    *effect_dirty_counter(&target) += count > 0 ? count - 1 : 0;
 }
 
 static void run(struct exec *x, const struct geo_form *form) {
@@ -305,7 +305,7 @@ static void run(struct exec *x, const struct geo_form *form) {
     struct zset z;
     struct geo_query q = {.form = form, .metres = 1};
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[form->key_at], &kv, &z);
-    if (found == CMD_ZSET_WRONG)
+    if (found == CMD_ZSET_WRONGTYPE)
         return;
     q.z = found == CMD_ZSET_OPEN ? &z : NULL;
     if (!read_query(x, &q))

@@ -13,7 +13,7 @@ static enum cmd_zset_found found(struct key_view *kv, struct zset *z_out) {
     if (kv->entry == NULL)
         return CMD_ZSET_NONE;
     if (!key_check_type(kv, VALUE_ZSET))
-        return CMD_ZSET_WRONG;
+        return CMD_ZSET_WRONGTYPE;
     *z_out = zset_of(kv->entry);
     return CMD_ZSET_OPEN;
 }
@@ -57,7 +57,7 @@ void cmd_zset_store(struct key_view *kv, struct zset *z, const char *event) {
         return;
     }
     key_put(kv, zset_entry(kv->key, z));
-    cmd_effect_whole(kv);
+    cmd_effect_full_value(kv);
     exec_event(kv, EVENT_ZSET, event);
     resp_int(x->out, (int64_t)count);
 }

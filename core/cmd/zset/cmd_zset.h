@@ -6,9 +6,9 @@
 
 /* What opening a key found. */
 enum cmd_zset_found {
-    CMD_ZSET_NONE,  /* no such key, nothing was replied */
-    CMD_ZSET_OPEN,  /* *z_out is the sorted set */
-    CMD_ZSET_WRONG, /* the key holds something else; the error was replied */
+    CMD_ZSET_NONE,      /* no such key, nothing was replied */
+    CMD_ZSET_OPEN,      /* *z_out is the sorted set */
+    CMD_ZSET_WRONGTYPE, /* the key holds something else; the error was replied */
 };
 
 enum cmd_zset_found cmd_zset_open_read(struct exec *x, struct bytes key, struct key_view *kv_out,

@@ -59,7 +59,7 @@ static void zpop(struct exec *x, struct key_view *kv, struct zset *z, enum zpop_
                             BYTES_NONE};
     argv[2] = bytes_of(text, num_from_uint(text, count));
     effect_put(kv, 3, argv);
-    *effect_changes(kv) += count - 1;
+    *effect_dirty_counter(kv) += count - 1;
     exec_event(kv, EVENT_ZSET, end == ZPOP_MIN ? "zpopmin" : "zpopmax");
     if (is_gone)
         exec_event(kv, EVENT_GENERIC, "del");
@@ -79,7 +79,7 @@ static void zpop_one_key(struct exec *x, enum zpop_end end) {
         return;
     }
     enum cmd_zset_found found = cmd_zset_open_write(x, x->argv[1], &kv, &z);
-    if (found == CMD_ZSET_WRONG)
+    if (found == CMD_ZSET_WRONGTYPE)
         return;
     if (found == CMD_ZSET_NONE || count == 0)
         resp_array(x->out, 0);
@@ -105,7 +105,7 @@ static bool zpop_first(struct exec *x, int first_key, int key_count, enum zpop_e
         struct zset z;
         switch (cmd_zset_open_write(x, x->argv[i], &kv, &z)) {
         case CMD_ZSET_NONE: continue;
-        case CMD_ZSET_WRONG: return true;
+        case CMD_ZSET_WRONGTYPE: return true;
         case CMD_ZSET_OPEN: zpop(x, &kv, &z, end, count, style); return true;
         }
     }

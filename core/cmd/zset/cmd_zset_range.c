@@ -99,7 +99,7 @@ static void reply_range(struct exec *x, const struct zrange_form *form) {
     if (!read_arguments(x, form, &r))
         return;
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[form->key_at], &kv, &z);
-    if (found == CMD_ZSET_WRONG)
+    if (found == CMD_ZSET_WRONGTYPE)
         return;
     if (found == CMD_ZSET_NONE) {
         resp_array(x->out, 0);
@@ -156,7 +156,7 @@ void cmd_zrangestore(struct exec *x) {
     if (!read_arguments(x, &(struct zrange_form){ZRANGE_FREE, false, 2, true}, &r))
         return;
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[2], &source, &z);
-    if (found == CMD_ZSET_WRONG)
+    if (found == CMD_ZSET_WRONGTYPE)
         return;
     size_t first = 0;
     size_t count = found == CMD_ZSET_OPEN ? limited_ranks(&z, &r, &first) : 0;

@@ -9,7 +9,7 @@ void cmd_zcard(struct exec *x) {
     struct key_view kv;
     struct zset z;
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
-    if (found != CMD_ZSET_WRONG)
+    if (found != CMD_ZSET_WRONGTYPE)
         resp_int(x->out, found == CMD_ZSET_OPEN ? (int64_t)zset_count(&z) : 0);
 }
 
@@ -28,7 +28,7 @@ void cmd_zscore(struct exec *x) {
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
     if (found == CMD_ZSET_OPEN)
         spot = zset_lookup(&z, x->argv[2]);
-    if (found != CMD_ZSET_WRONG)
+    if (found != CMD_ZSET_WRONGTYPE)
         reply_score(x, &spot);
 }
 
@@ -37,7 +37,7 @@ void cmd_zmscore(struct exec *x) {
     struct key_view kv;
     struct zset z;
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
-    if (found == CMD_ZSET_WRONG)
+    if (found == CMD_ZSET_WRONGTYPE)
         return;
     resp_array(x->out, (size_t)x->argc - 2);
     for (int i = 2; i < x->argc; i++) {
@@ -63,7 +63,7 @@ static void reply_rank(struct exec *x, bool is_reverse) {
         return;
     }
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
-    if (found == CMD_ZSET_WRONG)
+    if (found == CMD_ZSET_WRONGTYPE)
         return;
     if (found == CMD_ZSET_NONE || !zset_rank(&z, x->argv[2], &rank, &score)) {
         if (has_score)
@@ -97,7 +97,7 @@ static void reply_count(struct exec *x, enum cmd_zset_by by) {
     if (!cmd_zset_arg_range(x, by, 2, 3, &range))
         return;
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
-    if (found != CMD_ZSET_WRONG)
+    if (found != CMD_ZSET_WRONGTYPE)
         resp_int(x->out,
                  found == CMD_ZSET_OPEN ? (int64_t)cmd_zset_range_ranks(&z, &range, false, &from) : 0);
 }
@@ -159,7 +159,7 @@ static size_t *choose_ranks(struct rng *rng, size_t size, size_t count) {
 
 static void reply_random(struct exec *x, const struct zset *z, int64_t count, bool has_scores) {
     size_t size = zset_count(z);
-    if (!cmd_draws_fit(x, count))
+    if (!cmd_check_sample_count(x, count))
         return;
     if (count < 0) { /* the same one may come again */
         cmd_zset_reply_header(x, (size_t)-count, has_scores);
@@ -206,7 +206,7 @@ void cmd_zrandmember(struct exec *x) {
         return;
     }
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
-    if (found == CMD_ZSET_WRONG)
+    if (found == CMD_ZSET_WRONGTYPE)
         return;
     if (has_count && found == CMD_ZSET_NONE)
         resp_array(x->out, 0);
@@ -245,7 +245,7 @@ void cmd_zscan(struct exec *x) {
     if (!scan_args_cursor(x, 2, &args.cursor) || !scan_args_options(x, 3, false, &args))
         return;
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
-    if (found == CMD_ZSET_WRONG)
+    if (found == CMD_ZSET_WRONGTYPE)
         return;
     struct zscan scan = {.args = &args};
     buf_init(&elements);

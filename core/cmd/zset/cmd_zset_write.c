@@ -104,7 +104,7 @@ static void zadd_all(struct zadd *a, const double *scores, int at, size_t count)
         resp_double(x->out, a->score);
     if (is_changed) {
         zadd_effect(a, x->argv[at + 1], at + 2 * (int)done);
-        *effect_changes(&a->kv) += a->added + a->updated - 1;
+        *effect_dirty_counter(&a->kv) += a->added + a->updated - 1;
         exec_event(&a->kv, EVENT_ZSET, a->options & ZADD_INCR ? "zincr" : "zadd");
     }
 }
@@ -124,7 +124,7 @@ static void zadd_pairs(struct exec *x, uint32_t options, int at, size_t count) {
                 resp_null(x->out);
             else
                 resp_int(x->out, 0);
-        } else if (found != CMD_ZSET_WRONG) {
+        } else if (found != CMD_ZSET_WRONGTYPE) {
             zadd_all(&a, scores, at, count);
         }
     }
@@ -166,7 +166,7 @@ void cmd_zrem(struct exec *x) {
     struct zset z;
     int64_t removed = 0;
     enum cmd_zset_found found = cmd_zset_open_write(x, x->argv[1], &kv, &z);
-    if (found == CMD_ZSET_WRONG)
+    if (found == CMD_ZSET_WRONGTYPE)
         return;
     for (int i = 2; found == CMD_ZSET_OPEN && i < x->argc && zset_count(&z) > 0; i++) {
         struct zset_pos spot = zset_lookup(&z, x->argv[i]);
@@ -177,8 +177,8 @@ void cmd_zrem(struct exec *x) {
     }
     if (removed > 0) {
         bool is_gone = cmd_zset_close(&kv, &z);
-        effect_put_same(&kv);
-        *effect_changes(&kv) += (uint64_t)removed - 1;
+        effect_put_verbatim(&kv);
+        *effect_dirty_counter(&kv) += (uint64_t)removed - 1;
         exec_event(&kv, EVENT_ZSET, "zrem");
         if (is_gone)
             exec_event(&kv, EVENT_GENERIC, "del");
@@ -194,7 +194,7 @@ static void remove_range(struct exec *x, enum cmd_zset_by by, const char *event)
     if (!cmd_zset_arg_range(x, by, 2, 3, &range))
         return;
     enum cmd_zset_found found = cmd_zset_open_write(x, x->argv[1], &kv, &z);
-    if (found == CMD_ZSET_WRONG)
+    if (found == CMD_ZSET_WRONGTYPE)
         return;
     size_t count = found == CMD_ZSET_NONE ? 0 : cmd_zset_range_ranks(&z, &range, false, &from);
     if (count > 0) {
@@ -205,8 +205,8 @@ static void remove_range(struct exec *x, enum cmd_zset_by by, const char *event)
             zset_remove_range(&z, from, count);
             cmd_zset_close(&kv, &z);
         }
-        effect_put_same(&kv);
-        *effect_changes(&kv) += count - 1;
+        effect_put_verbatim(&kv);
+        *effect_dirty_counter(&kv) += count - 1;
         exec_event(&kv, EVENT_ZSET, event);
         if (is_gone)
             exec_event(&kv, EVENT_GENERIC, "del");

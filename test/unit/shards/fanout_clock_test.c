@@ -10,7 +10,7 @@ enum { NOW_MS = 1000000 };
 
 static void note(struct exec_part *part, int64_t expire_ms) {
     struct entry *e = entry_new_str(BYTES_LIT("k"), BYTES_LIT("v"), expire_ms);
-    exec_part_note(part, e, NOW_MS);
+    exec_part_record_key(part, e, NOW_MS);
     entry_free(e);
 }
 
@@ -20,8 +20,8 @@ Test(fanout_clock, a_part_without_keys_that_expire_soon_has_an_empty_trailer) {
     buf_init(&reply);
     BUF_PUT_LIT(&reply, "*1\r\n$1\r\nv\r\n");
     note(&part, ENTRY_NO_EXPIRE);
-    note(&part, NOW_MS + EXEC_SOON_MS + 1);
-    exec_part_note(&part, NULL, NOW_MS);
+    note(&part, NOW_MS + EXEC_EXPIRY_WINDOW_MS + 1);
+    exec_part_record_key(&part, NULL, NOW_MS);
     fanout_clock_close(&part, NOW_MS, &reply);
     struct fanout_clock clock;
     struct bytes text = fanout_clock_split(buf_bytes(&reply), &clock);
@@ -37,11 +37,11 @@ Test(fanout_clock, keys_are_judged_by_their_place_and_by_the_clock_that_is_asked
     struct buf reply;
     buf_init(&reply);
     BUF_PUT_LIT(&reply, ":4\r\n");
-    note(&part, NOW_MS + 1);             /* 0 */
-    exec_part_note(&part, NULL, NOW_MS); /* 1: absent */
-    note(&part, NOW_MS + 3);             /* 2 */
-    note(&part, ENTRY_NO_EXPIRE);        /* 3 */
-    note(&part, NOW_MS + 2);             /* 4 */
+    note(&part, NOW_MS + 1);                   /* 0 */
+    exec_part_record_key(&part, NULL, NOW_MS); /* 1: absent */
+    note(&part, NOW_MS + 3);                   /* 2 */
+    note(&part, ENTRY_NO_EXPIRE);              /* 3 */
+    note(&part, NOW_MS + 2);                   /* 4 */
     fanout_clock_close(&part, NOW_MS, &reply);
     struct fanout_clock clock;
     fanout_clock_split(buf_bytes(&reply), &clock);

@@ -111,7 +111,7 @@ Test(watch, agrees_with_a_naive_twin) {
         struct bytes key = bytes_of(name, (size_t)snprintf(name, sizeof name, "key:%d", k));
         struct exec x = {.engine = &site.shard->engine, .db = db};
         struct key_view kv;
-        bool was_there = key_open_peek(&x, key, &kv);
+        bool was_there = key_open_no_effects(&x, key, &kv);
         unsigned what = (unsigned)rng_below(&rng, 4);
         if (what == 0) {
             is_dirty[c][db][k] &= is_watched[c][db][k];

@@ -23,7 +23,7 @@ static struct acl_user *make(const char *line) {
     buf_init(&error);
     size_t count = cut(line, words);
     struct acl_user *user = acl_user_new(BYTES_LIT("u"), &rules);
-    cr_assert(acl_user_apply_words(user, &rules, words, count, &error), "%s: %.*s", line, (int)error.len,
+    cr_assert(acl_user_apply_args(user, &rules, words, count, &error), "%s: %.*s", line, (int)error.len,
               error.ptr);
     acl_user_seal(user, &catalog);
     return user;

@@ -35,7 +35,7 @@ static struct acl_user *make(const char *line, struct buf *error) {
     struct bytes words[WORDS_MAX];
     size_t count = cut(line, words);
     struct acl_user *user = acl_user_new(BYTES_LIT("anna"), &rules);
-    if (acl_user_apply_words(user, &rules, words, count, error)) {
+    if (acl_user_apply_args(user, &rules, words, count, error)) {
         acl_user_seal(user, &catalog);
         return user;
     }
@@ -135,7 +135,7 @@ Test(acl_user, logging_in) {
     buf_init(&error);
     for (size_t i = 0; i < COUNT_OF(table); i++) {
         struct acl_user *user = make(table[i].rules, &error);
-        cr_expect_eq(acl_user_lets_in(user, bytes_cstr(table[i].password)), table[i].is_let_in, "%s, %s",
+        cr_expect_eq(acl_user_authenticate(user, bytes_cstr(table[i].password)), table[i].is_let_in, "%s, %s",
                      table[i].rules, table[i].password);
         acl_user_free(user);
     }
@@ -168,7 +168,7 @@ Test(acl_user, a_description_gives_the_same_rights_again) {
         struct acl_user *user = acl_user_new(BYTES_LIT("u"), &rules);
         for (unsigned n = (unsigned)rng_below(&rng, 12); n > 0; n--) {
             char room[64];
-            cr_assert_eq(acl_user_apply(user, &rules, random_rule(&rng, room, sizeof room)), ACL_FAULT_NONE);
+            cr_assert_eq(acl_user_apply(user, &rules, random_rule(&rng, room, sizeof room)), ACL_ERROR_NONE);
         }
         acl_user_seal(user, &catalog);
         struct acl_user *again = make(user->rules, &error);

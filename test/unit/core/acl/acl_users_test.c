@@ -63,7 +63,7 @@ Test(acl_users, a_newer_table_leaves_the_old_one_as_it_was) {
     uint32_t id = acl_users_find(old, BYTES_LIT("anna"))->id;
     struct acl_users *new = acl_users_copy(old);
     struct acl_user *user = acl_user_copy(acl_users_find(new, BYTES_LIT("anna")));
-    cr_assert_eq(acl_user_apply(user, &rules, BYTES_LIT("on")), ACL_FAULT_NONE);
+    cr_assert_eq(acl_user_apply(user, &rules, BYTES_LIT("on")), ACL_ERROR_NONE);
     acl_users_put(new, user, &catalog);
     cr_assert(acl_users_remove(new, BYTES_LIT("ben")));
     cr_assert_not(acl_users_find(old, BYTES_LIT("anna"))->is_on);

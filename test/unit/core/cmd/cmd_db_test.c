@@ -119,12 +119,12 @@ Test(cmd_db, a_walk_goes_on_in_the_next_shard) {
 }
 
 struct put_off_test {
-    struct exec_rest *rest;
+    struct exec_task *task;
 };
 
-static void put_off_test_take(void *ctx, struct exec *x, struct exec_rest *rest) {
+static void put_off_test_take(void *ctx, struct exec *x, struct exec_task *task) {
     x->is_deferred = true;
-    ((struct put_off_test *)ctx)->rest = rest;
+    ((struct put_off_test *)ctx)->task = task;
 }
 
 Test(cmd_db, listing_many_keys_is_put_off_and_misses_nothing_that_stays) {
@@ -140,14 +140,14 @@ Test(cmd_db, listing_many_keys_is_put_off_and_misses_nothing_that_stays) {
         (void)key_open_write(&x, bytes_of(key, (size_t)len), &kv);
         key_put(&kv, entry_new_int(kv.key, i, ENTRY_NO_EXPIRE));
     }
-    h.engine.ops = (struct engine_ops){.ctx = &test, .put_off = put_off_test_take};
+    h.engine.ops = (struct engine_ops){.ctx = &test, .defer = put_off_test_take};
     harness_feed(&h.engine, &h.db, 2, BYTES_LIT("KEYS k*\r\n"), &h.reply, NULL);
-    cr_assert_not_null(test.rest);
+    cr_assert_not_null(test.task);
     cr_assert_eq(h.reply.len, 0);
     struct resp_out out;
     resp_out_init(&out, &h.reply, 2);
     int steps = 0;
-    for (; !test.rest->step(&h.engine, test.rest, &out); steps++) {
+    for (; !test.task->step(&h.engine, test.task, &out); steps++) {
         int len = snprintf(key, sizeof(key), "k%d", steps); /* some go, others come */
         if (key_open_write(&x, bytes_of(key, (size_t)len), &kv))
             key_delete(&kv);
@@ -155,7 +155,7 @@ Test(cmd_db, listing_many_keys_is_put_off_and_misses_nothing_that_stays) {
         (void)key_open_write(&x, bytes_of(key, (size_t)len), &kv);
         key_put(&kv, entry_new_int(kv.key, 0, ENTRY_NO_EXPIRE));
     }
-    test.rest->free(test.rest);
+    test.task->free(test.task);
     cr_assert_gt(steps, 4);
     static unsigned char seen[KEYS];
     const char *p = harness_flatten(&h.reply);

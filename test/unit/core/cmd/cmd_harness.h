@@ -31,10 +31,10 @@
 #define HARNESS_SCOPE_SPLIT
 #define HARNESS_SCOPE_LEND
 #define HARNESS_SCOPE_ALL
-#define HARNESS_SCOPE_CONN      __attribute__((weak))
-#define HARNESS_SCOPE_LISTENERS __attribute__((weak))
-#define HARNESS_SCOPE_NODE      __attribute__((weak))
-#define HARNESS_SCOPE_MULTI     __attribute__((weak))
+#define HARNESS_SCOPE_CONN        __attribute__((weak))
+#define HARNESS_SCOPE_SUBSCRIBERS __attribute__((weak))
+#define HARNESS_SCOPE_NODE        __attribute__((weak))
+#define HARNESS_SCOPE_MULTI       __attribute__((weak))
 /* Scripts borrow keys, too, and live above, as what loads a snapshot. */
 #pragma weak cmd_debug_reload
 #pragma weak cmd_eval

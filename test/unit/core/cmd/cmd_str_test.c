@@ -142,10 +142,10 @@ Test(cmd_str, reads_hide_expired_keys_while_expiry_is_held) {
     harness_init(&h);
     harness_steps(&h, steps, COUNT_OF(steps));
     struct key_view kv;
-    struct exec x = {.engine = &h.engine, .is_expiry_held = true};
+    struct exec x = {.engine = &h.engine, .is_lazy_expiry_paused = true};
     cr_assert_not(key_open_read(&x, BYTES_LIT("k"), &kv));
     cr_assert_eq(keyspace_count(h.engine.dbs[0]), 1);
-    x.is_expiry_held = false;
+    x.is_lazy_expiry_paused = false;
     cr_assert_not(key_open_read(&x, BYTES_LIT("k"), &kv));
     cr_assert_eq(keyspace_count(h.engine.dbs[0]), 0);
     harness_deinit(&h);

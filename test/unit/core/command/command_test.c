@@ -48,7 +48,7 @@ Test(command, rows_make_sense) {
         bool is_keyed = c->scope == SCOPE_KEY || c->scope == SCOPE_SPLIT || c->scope == SCOPE_LEND;
         cr_assert_neq(c->arity, 0, "%s", c->fullname);
         cr_assert(!is_keyed || has_keys, "%s", c->fullname);
-        bool has_parts = c->scope == SCOPE_SPLIT || c->scope == SCOPE_ALL || c->scope == SCOPE_LISTENERS ||
+        bool has_parts = c->scope == SCOPE_SPLIT || c->scope == SCOPE_ALL || c->scope == SCOPE_SUBSCRIBERS ||
                          c->id == COMMAND_WATCH;
         cr_assert(has_parts == (c->merge != MERGE_NONE), "%s", c->fullname);
         cr_assert((c->flags & (CMD_WRITE | CMD_READONLY)) != (CMD_WRITE | CMD_READONLY), "%s", c->fullname);

@@ -7,10 +7,10 @@
 
 /* Words joined by '|', or "!" for a line that is refused. */
 static void expect_words(const char *line, const char *expected) {
-    struct config__words words;
+    struct config__tokens words;
     struct buf joined;
     buf_init(&joined);
-    if (!config__words_cut_quoted(bytes_cstr(line), &words))
+    if (!config__tokens_split_quoted(bytes_cstr(line), &words))
         BUF_PUT_LIT(&joined, "!");
     for (size_t i = 0; i < words.count; i++) {
         if (i)
@@ -19,11 +19,11 @@ static void expect_words(const char *line, const char *expected) {
     }
     cr_expect(bytes_equal(buf_bytes(&joined), bytes_cstr(expected)), "[%s] gives [%.*s], not [%s]", line,
               (int)joined.len, joined.ptr ? joined.ptr : "", expected);
-    config__words_deinit(&words);
+    config__tokens_deinit(&words);
     buf_deinit(&joined);
 }
 
-Test(config_words, blanks_and_quotes_part_words) {
+Test(config_tokens, blanks_and_quotes_part_words) {
     static const char *const table[][2] = {
         {"", ""},
         {"  \t ", ""},
@@ -47,20 +47,20 @@ Test(config_words, blanks_and_quotes_part_words) {
         expect_words(table[i][0], table[i][1]);
 }
 
-Test(config_words, each_single_space_ends_a_word) {
+Test(config_tokens, each_single_space_ends_a_word) {
     static const struct {
         const char *text;
         size_t count;
     } table[] = {{"", 0}, {"a", 1}, {"a b", 2}, {"a  b", 3}, {" a", 2}, {"a ", 2}};
     for (size_t i = 0; i < COUNT_OF(table); i++) {
-        struct config__words words;
-        config__words_cut_spaces(bytes_cstr(table[i].text), &words);
+        struct config__tokens words;
+        config__tokens_split_spaces(bytes_cstr(table[i].text), &words);
         cr_expect_eq(words.count, table[i].count, "[%s]", table[i].text);
-        config__words_deinit(&words);
+        config__tokens_deinit(&words);
     }
 }
 
-Test(config_words, whatever_bytes_are_quoted_come_back) {
+Test(config_tokens, whatever_bytes_are_quoted_come_back) {
     struct rng rng;
     rng_init(&rng, 42);
     for (int round = 0; round < 2000; round++) {
@@ -71,16 +71,16 @@ Test(config_words, whatever_bytes_are_quoted_come_back) {
         struct buf quoted;
         buf_init(&quoted);
         config__put_quoted(&quoted, bytes_of(text, len));
-        struct config__words words;
-        cr_assert(config__words_cut_quoted(buf_bytes(&quoted), &words), "round %d of seed 42", round);
+        struct config__tokens words;
+        cr_assert(config__tokens_split_quoted(buf_bytes(&quoted), &words), "round %d of seed 42", round);
         cr_assert_eq(words.count, 1);
         cr_assert(bytes_equal(words.items[0], bytes_of(text, len)), "round %d of seed 42", round);
-        config__words_deinit(&words);
+        config__tokens_deinit(&words);
         buf_deinit(&quoted);
     }
 }
 
-Test(config_words, memory_is_written_with_the_largest_unit_that_fits) {
+Test(config_tokens, memory_is_written_with_the_largest_unit_that_fits) {
     static const struct {
         uint64_t bytes;
         const char *text;

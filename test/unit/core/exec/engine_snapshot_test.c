@@ -1,5 +1,5 @@
 /* Databases that are changed, dropped and exchanged while a cut is walked, compared with a copy. */
-#include "core/exec/engine_cut.h"
+#include "core/exec/engine_snapshot.h"
 
 #include "core/base/mem.h"
 #include "core/value/str.h"
@@ -13,7 +13,7 @@ struct model {
     struct rng rng;
     struct config config;
     struct engine engine;
-    struct engine_cut cut;
+    struct engine_snapshot snapshot;
     int64_t now[DBS][KEYS];
     int64_t at_cut[DBS][KEYS];
     int64_t told[DBS][KEYS];
@@ -86,26 +86,26 @@ static void change(struct model *m) {
     engine_free_step(&m->engine, 20);
 }
 
-static void run_cut(struct model *m, bool is_muted) {
+static void run_cut(struct model *m, bool is_cancelled) {
     memcpy(m->at_cut, m->now, sizeof m->now);
     for (int db = 0; db < DBS; db++)
         forget(m->told[db]);
     m->put_off = NULL;
-    struct engine_cut_ops ops = {on_save, on_visit, m};
-    engine_cut_begin(&m->cut, &m->engine, &ops);
-    if (is_muted)
-        engine_cut_mute(&m->cut);
+    struct engine_snapshot_ops ops = {on_save, on_visit, m};
+    engine_snapshot_begin(&m->snapshot, &m->engine, &ops);
+    if (is_cancelled)
+        engine_snapshot_cancel(&m->snapshot);
     do {
         for (size_t i = rng_below(&m->rng, 300); i > 0; i--)
             change(m);
         if (m->put_off != NULL && rng_below(&m->rng, 2)) {
             struct entry *e = m->put_off;
-            tell(m, engine_cut_db(&m->cut, m->cut.sources[m->cut.at].ks), e);
-            engine_cut_settle(&m->cut, e);
+            tell(m, engine_snapshot_db(&m->snapshot, m->snapshot.sources[m->snapshot.at].ks), e);
+            engine_snapshot_mark_saved(&m->snapshot, e);
         }
-    } while (!engine_cut_step(&m->cut));
-    cr_assert_null(m->engine.cut);
-    for (int db = 0; db < DBS && !is_muted; db++)
+    } while (!engine_snapshot_step(&m->snapshot));
+    cr_assert_null(m->engine.snapshot);
+    for (int db = 0; db < DBS && !is_cancelled; db++)
         for (size_t i = 0; i < KEYS; i++)
             cr_assert_eq(m->told[db][i], m->at_cut[db][i], "k%zu of database %d", i, db);
     for (int db = 0; db < DBS; db++)
@@ -113,7 +113,7 @@ static void run_cut(struct model *m, bool is_muted) {
             keyspace_check(m->engine.dbs[db]);
 }
 
-Test(engine_cut, tells_all_databases_as_they_were) {
+Test(engine_snapshot, tells_all_databases_as_they_were) {
     static struct model model;
     for (uint64_t seed = 1; seed <= 20; seed++) {
         struct model *m = &model;
@@ -128,8 +128,8 @@ Test(engine_cut, tells_all_databases_as_they_were) {
             change(m);
         for (int round = 0; round < 6; round++)
             run_cut(m, round % 3 == 2);
-        struct engine_cut_ops ops = {on_save, on_visit, m};
-        engine_cut_begin(&m->cut, &m->engine, &ops);
+        struct engine_snapshot_ops ops = {on_save, on_visit, m};
+        engine_snapshot_begin(&m->snapshot, &m->engine, &ops);
         engine_drop_db(&m->engine, 0);
         engine_deinit(&m->engine); /* in the middle of one */
         config_deinit(&m->config);

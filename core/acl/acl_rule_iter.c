@@ -1,5 +1,5 @@
-/* acl_words.c: a selector begins with a word that opens a parenthesis and ends with the next one that closes it. */
-#include "core/acl/acl_words.h"
+/* acl_rule_iter.c: a selector begins with a word that opens a parenthesis and ends with the next one that closes it. */
+#include "core/acl/acl_rule_iter.h"
 
 static bool is_closing(struct bytes word) {
     return word.len && word.ptr[word.len - 1] == ')';
@@ -9,15 +9,15 @@ static bool is_opening(struct bytes word) {
     return word.len && word.ptr[0] == '(' && !is_closing(word);
 }
 
-void acl_words_init(struct acl_words *it, const struct bytes *words, size_t count) {
-    *it = (struct acl_words){.words = words, .count = count};
+void acl_rule_iter_init(struct acl_rule_iter *it, const struct bytes *words, size_t count) {
+    *it = (struct acl_rule_iter){.words = words, .count = count};
 }
 
-void acl_words_deinit(struct acl_words *it) {
+void acl_rule_iter_deinit(struct acl_rule_iter *it) {
     buf_deinit(&it->joined);
 }
 
-bool acl_words_next(struct acl_words *it, struct bytes *rule_out) {
+bool acl_rule_iter_next(struct acl_rule_iter *it, struct bytes *rule_out) {
     if (it->next == it->count)
         return false;
     *rule_out = it->words[it->next++];
@@ -36,7 +36,7 @@ bool acl_words_next(struct acl_words *it, struct bytes *rule_out) {
     return true;
 }
 
-size_t acl_words_find_open(const struct bytes *words, size_t count) {
+size_t acl_rule_find_unclosed(const struct bytes *words, size_t count) {
     size_t open = count;
     for (size_t i = 0; i < count; i++) {
         if (is_opening(words[i]))

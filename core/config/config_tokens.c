@@ -1,4 +1,4 @@
-/* config_words.c: cutting a line into words, and quoting words again.
+/* config_tokens.c: cutting a line into words, and quoting words again.
  *
  * The language of redis.conf is one directive per line: words parted by blanks, with C-like double quotes and plain
  * single quotes. A quote may also open inside a word (a"b c" is one word), but must end it.
@@ -15,7 +15,7 @@ static bool is_blank(char c) {
     return c == ' ' || (c >= '\t' && c <= '\r');
 }
 
-static void words_add(struct config__words *words, struct bytes word) {
+static void words_add(struct config__tokens *words, struct bytes word) {
     if (words->count == words->cap) {
         words->cap = words->cap ? words->cap * 2 : 8;
         words->items = mem_realloc(words->items, words->cap * sizeof(*words->items));
@@ -23,10 +23,10 @@ static void words_add(struct config__words *words, struct bytes word) {
     words->items[words->count++] = word;
 }
 
-void config__words_deinit(struct config__words *words) {
+void config__tokens_deinit(struct config__tokens *words) {
     mem_free(words->items);
     mem_free(words->storage);
-    *words = (struct config__words){0};
+    *words = (struct config__tokens){0};
 }
 
 static int hex_digit(char c) {
@@ -77,8 +77,8 @@ static bool read_quoted(struct bytes line, size_t *at, char **to) {
     return *at == line.len || is_blank(line.ptr[*at]);
 }
 
-bool config__words_cut_quoted(struct bytes line, struct config__words *words_out) {
-    *words_out = (struct config__words){.storage = mem_alloc(line.len + 1)};
+bool config__tokens_split_quoted(struct bytes line, struct config__tokens *words_out) {
+    *words_out = (struct config__tokens){.storage = mem_alloc(line.len + 1)};
     char *to = words_out->storage; /* I1 */
     size_t at = 0;
     for (;;) {
@@ -90,7 +90,7 @@ bool config__words_cut_quoted(struct bytes line, struct config__words *words_out
         while (at < line.len && !is_blank(line.ptr[at])) {
             if (line.ptr[at] == '"' || line.ptr[at] == '\'') {
                 if (!read_quoted(line, &at, &to)) {
-                    config__words_deinit(words_out);
+                    config__tokens_deinit(words_out);
                     return false;
                 }
                 break;
@@ -101,8 +101,8 @@ bool config__words_cut_quoted(struct bytes line, struct config__words *words_out
     }
 }
 
-void config__words_cut_spaces(struct bytes text, struct config__words *words_out) {
-    *words_out = (struct config__words){0};
+void config__tokens_split_spaces(struct bytes text, struct config__tokens *words_out) {
+    *words_out = (struct config__tokens){0};
     if (text.len == 0)
         return;
     size_t begin = 0;

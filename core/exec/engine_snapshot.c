@@ -1,0 +1,99 @@
+/* engine_snapshot.c: one source per table, walked one after the other.
+ *
+ *   I1  sources[at ..] have a cut under way in their tables, those before have none.
+ *   I2  a dropped table is reachable from its source only; when the walk is through it, it goes to the engine's
+ *       garbage. */
+#include "core/exec/engine_snapshot.h"
+
+#include "core/base/mem.h"
+
+static void save_from_table(void *ctx, struct keyspace *ks, struct entry *e) {
+    const struct engine_snapshot_source *source = ctx;
+    (void)ks;
+    if (!source->snapshot->is_cancelled)
+        source->snapshot->ops.save(source->snapshot->ops.ctx, source->db, e);
+}
+
+static enum keyspace_snapshot_action visit_in_table(void *ctx, struct entry *e) {
+    const struct engine_snapshot_source *source = ctx;
+    if (source->snapshot->is_cancelled)
+        return KEYSPACE_SNAPSHOT_SAVED;
+    return source->snapshot->ops.visit(source->snapshot->ops.ctx, source->db, e);
+}
+
+void engine_snapshot_begin(struct engine_snapshot *snapshot, struct engine *engine,
+                           const struct engine_snapshot_ops *ops) {
+    must(engine->snapshot == NULL);
+    *snapshot = (struct engine_snapshot){.engine = engine, .ops = *ops};
+    snapshot->sources = mem_zalloc((size_t)engine->db_count * sizeof *snapshot->sources);
+    for (int db = 0; db < engine->db_count; db++) {
+        struct keyspace *ks = engine_find_db(engine, db);
+        if (ks == NULL || keyspace_count(ks) == 0)
+            continue;
+        struct engine_snapshot_source *source = &snapshot->sources[snapshot->source_count++];
+        *source = (struct engine_snapshot_source){{save_from_table, source}, snapshot, ks, db, false};
+        keyspace_snapshot_begin(ks, &source->hook);
+        snapshot->key_count += keyspace_count(ks);
+    }
+    engine->snapshot = snapshot;
+}
+
+/* The walk is through a table. */
+static void close_source(struct engine_snapshot *snapshot, struct engine_snapshot_source *source) {
+    keyspace_snapshot_end(source->ks);
+    if (source->is_dropped)
+        engine_discard(snapshot->engine, source->ks); /* I2 */
+    source->ks = NULL;
+}
+
+static void close_snapshot(struct engine_snapshot *snapshot) {
+    mem_free(snapshot->sources);
+    snapshot->sources = NULL;
+    snapshot->source_count = snapshot->at = 0;
+    snapshot->engine->snapshot = NULL;
+}
+
+bool engine_snapshot_step(struct engine_snapshot *snapshot) {
+    if (snapshot->at < snapshot->source_count) {
+        struct engine_snapshot_source *source = &snapshot->sources[snapshot->at];
+        if (!keyspace_snapshot_step(source->ks, &snapshot->cursor,
+                                    (struct keyspace_snapshot_visitor){visit_in_table, source}))
+            return false;
+        close_source(snapshot, source);
+        snapshot->at++;
+        snapshot->cursor = (struct keyspace_snapshot_cursor){0};
+    }
+    if (snapshot->at < snapshot->source_count)
+        return false;
+    close_snapshot(snapshot);
+    return true;
+}
+
+int engine_snapshot_db(const struct engine_snapshot *snapshot, const struct keyspace *ks) {
+    unsigned i = snapshot->at;
+    while (i < snapshot->source_count && snapshot->sources[i].ks != ks)
+        i++;
+    must(i < snapshot->source_count);
+    return snapshot->sources[i].db;
+}
+
+void engine_snapshot_mark_saved(struct engine_snapshot *snapshot, struct entry *e) {
+    keyspace_snapshot_mark_saved(snapshot->sources[snapshot->at].ks, e);
+}
+
+void engine_snapshot_cancel(struct engine_snapshot *snapshot) {
+    snapshot->is_cancelled = true;
+}
+
+void engine_snapshot_abort(struct engine_snapshot *snapshot) {
+    for (; snapshot->at < snapshot->source_count; snapshot->at++)
+        close_source(snapshot, &snapshot->sources[snapshot->at]);
+    close_snapshot(snapshot);
+}
+
+bool engine_snapshot_retain(struct engine_snapshot *snapshot, struct keyspace *ks) {
+    for (unsigned i = snapshot->at; i < snapshot->source_count; i++)
+        if (snapshot->sources[i].ks == ks)
+            return snapshot->sources[i].is_dropped = true;
+    return false;
+}
