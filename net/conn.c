@@ -183,3 +183,7 @@ void conn_trim(struct conn *conn) {
     if (reply_order_is_idle(&conn->order))
         reply_order_trim(&conn->order);
 }
+
+bool conn_is_local(const struct conn *conn) {
+    return conn->is_unix || strncmp(conn->addr, "127.", 4) == 0 || strncmp(conn->addr, "[::1]:", 6) == 0;
+}

@@ -330,3 +330,6 @@ static inline size_t conn_output_bytes(const struct conn *conn) {
 
 /* Frees the buffers that a quiet connection does not need. Not between io_stream_send and the next io_poll. */
 void conn_trim(struct conn *conn);
+
+/* Does the client come from this machine (for settings that say "local")? */
+bool conn_is_local(const struct conn *conn);

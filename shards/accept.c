@@ -148,6 +148,5 @@ void accept_gone(struct conn *conn) {
     stats_forget_client(shard, conn);
     atomic_fetch_sub(&shard->load, 1);
     atomic_fetch_sub(&shard->server->conn_count, 1);
-    multi_forget(conn);
     conn_free(conn);
 }

@@ -6,6 +6,7 @@
 #include "shards/evict_loop.h"
 #include "shards/multi.h"
 #include "shards/server.h"
+#include "shards/write_check.h"
 
 enum { ADMISSION_QUOTE_MAX = 128 };
 
@@ -21,33 +22,6 @@ static void admission_unknown(const struct conn_request *request, struct buf *er
     }
 }
 
-/* Commands that change data are refused while the server cannot save it, and so is PING, which watchers send. */
-static bool admission_save(const struct shard *shard, bool is_concerned, struct buf *error) {
-    const struct config *config = shard->engine.config;
-    if (LIKELY(!atomic_load_explicit(&shard->server->is_save_broken, memory_order_relaxed)) ||
-        !config->stop_writes_on_bgsave_error || config->save.count == 0 || !is_concerned)
-        return true;
-    BUF_PUT_LIT(error,
-                "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to "
-                "disk. Commands that may modify the data set are disabled, because this instance is "
-                "configured to report errors during writes if RDB snapshotting fails "
-                "(stop-writes-on-bgsave-error option). Please check the Redis logs for details about the "
-                "RDB error.");
-    return false;
-}
-
-bool admission_log(struct shard *shard, uint32_t flags, struct buf *error) {
-    enum err fault = (enum err)atomic_load_explicit(&shard->server->log_fault, memory_order_relaxed);
-    if (LIKELY(fault == ERR_OK) || !(flags & CMD_WRITE))
-        return true;
-    buf_printf(error, "MISCONF Errors writing to the AOF file: %s", err_text(fault));
-    return false;
-}
-
-bool admission_is_local(const struct conn *conn) {
-    return conn->is_unix || strncmp(conn->addr, "127.", 4) == 0 || strncmp(conn->addr, "[::1]:", 6) == 0;
-}
-
 /* DEBUG is for those whom enable-debug-command names. */
 static bool admission_debug(const struct shard *shard, const struct conn *conn, const struct command *command,
                             struct buf *error) {
@@ -56,7 +30,7 @@ static bool admission_debug(const struct shard *shard, const struct conn *conn, 
     switch (shard->engine.config->enable_debug_command) {
     case PROTECTED_ACTION_YES: return true;
     case PROTECTED_ACTION_LOCAL:
-        if (admission_is_local(conn))
+        if (conn_is_local(conn))
             return true;
         break;
     case PROTECTED_ACTION_NO: break;
@@ -90,15 +64,6 @@ static bool admission_listener(const struct conn *conn, const struct command *co
                "allowed in this context",
                command->fullname);
     return false;
-}
-
-bool admission_again(struct shard *shard, uint32_t flags, struct buf *error) {
-    if (UNLIKELY(shard->engine.config->maxmemory != 0) && (flags & CMD_DENYOOM) &&
-        !evict_loop_make_room(shard)) {
-        buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
-        return false;
-    }
-    return admission_save(shard, (flags & CMD_WRITE) != 0, error) && admission_log(shard, flags, error);
 }
 
 const struct command *admission_hear(struct shard *shard, struct conn *conn,
@@ -147,13 +112,13 @@ const struct command *admission_check(struct shard *shard, struct conn *conn,
     const struct command *command = admission_hear(shard, conn, request, error);
     if (UNLIKELY(!command))
         return NULL;
-    if (UNLIKELY(command->id == COMMAND_PING) && !admission_save(shard, true, error))
+    if (UNLIKELY(command->id == COMMAND_PING) && !write_check_rdb(shard, true, error))
         return NULL;
     uint32_t flags = multi_flags(conn, command);
     if (UNLIKELY(shard->engine.config->maxmemory != 0) && !(flags & CMD_DENYOOM) &&
         !evict_loop_is_spared(shard))
         evict_loop_keep(shard); /* so that what goes is told before the command's reply */
-    return admission_again(shard, flags, error) ? command : NULL;
+    return write_check(shard, flags, error) ? command : NULL;
 }
 
 bool admission_is_open(const struct shard *shard, const struct conn *conn) {

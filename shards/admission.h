@@ -17,13 +17,3 @@ bool admission_is_open(const struct shard *shard, const struct conn *conn);
 /* The part of these checks that looks at the client and the command only, not at memory, snapshots and log. */
 const struct command *admission_hear(struct shard *shard, struct conn *conn,
                                      const struct conn_request *request, struct buf *error);
-
-/* The same for a command that was admitted once, has waited since, and is about to run again: the reasons that may have
- * come up meanwhile. False: the error reply is in `error`. */
-bool admission_again(struct shard *shard, uint32_t flags, struct buf *error);
-
-/* Can the effects of a command with these flags be logged? False: the error reply is in `error`. */
-bool admission_log(struct shard *shard, uint32_t flags, struct buf *error);
-
-/* Does the client come from this machine (for settings that say "local")? */
-bool admission_is_local(const struct conn *conn);

@@ -13,7 +13,7 @@ enum { BATON_SPINS = 2000 };
 
 void baton_pause(unsigned spins) {
     if (spins < BATON_SPINS)
-        order_lock_pause();
+        spin_pause();
     else
         sched_yield();
     YIELD_SPIN();

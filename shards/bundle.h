@@ -42,23 +42,8 @@ void bundle_free(struct bundle *bundle);
 /* Copies the arguments. */
 void bundle_add(struct bundle *bundle, const struct command *command, int argc, const struct bytes *argv);
 
-/* Where it can run. */
-enum bundle_place {
-    BUNDLE_WHOLE, /* all keys have one owner, who runs it */
-    /* Several have, who lend them to the coordinator; or commands are about the connection, or messages for its
-     * shard. */
-    BUNDLE_LENT,
-    BUNDLE_EVERYWHERE, /* a command is about all keys or about the server: it acts as all shards */
-};
-
-/* Fills `keys` and decides; *owner_out is for BUNDLE_WHOLE. */
-enum bundle_place bundle_plan(struct bundle *bundle, struct shard *shard, unsigned *owner_out);
-
 /* The bundle of an EXEC request. */
 struct bundle *bundle_of(int argc, const struct bytes *argv);
 
 /* The hashes of its keys, as run_key_hashes. */
 unsigned bundle_key_hashes(const struct bundle *bundle, uint64_t seed, uint64_t *hashes, unsigned max);
-
-/* Forgets what its client watches among the keys of this shard. False: some of it has changed. */
-bool bundle_take_marks(const struct bundle *bundle, struct shard *shard);

@@ -63,7 +63,7 @@ static void config_swap_finish(struct shard *shard, struct gather *gather, struc
 
 static void config_change_free(void *question) {
     struct config_change *change = question;
-    settings_free(change->before);
+    config_free(change->before);
     mem_free(change);
 }
 
@@ -109,14 +109,14 @@ static void config_change_master(struct shard *shard, const struct request *r,
     for (size_t i = 0; i < count; i++)
         pairs[i] = (struct config_pair){r->argv[2 + 2 * i], r->argv[3 + 2 * i]};
     struct config_apply apply = {
-        .owner = server, .apply = settings_apply, .caller_is_local = conn && admission_is_local(conn)};
+        .owner = server, .apply = settings_apply, .caller_is_local = conn && conn_is_local(conn)};
     if (config_set(server->config, pairs, count, &apply, &changed, &outcome->error) &&
         !config_ids_are_none(&changed)) {
         if (config_ids_has(&changed, CONFIG_dir))
             config_note_dir(server->config);
         outcome->change = mem_alloc(sizeof *outcome->change);
         outcome->change->before = server->snapshot;
-        outcome->change->after = server->snapshot = settings_snapshot(server->config);
+        outcome->change->after = server->snapshot = config_clone(server->config);
         outcome->change->has_password = config_ids_has(&changed, CONFIG_requirepass);
     }
     mem_free(pairs);
@@ -200,6 +200,12 @@ static void config_reset_ask(struct shard *shard, const void *question, void *an
     (void)question;
     (void)answer;
     stats_reset(shard);
+    struct server *server = shard->server;
+    if (shard == server->shards[0]) { /* what the server counts as a whole is its */
+        server->save.saves = 0;
+        server->rewrite.count = 0;
+        atomic_store(&server->scripts.evicted, 0);
+    }
 }
 
 static const struct gather_how config_reset = {.ask = config_reset_ask, .finish = config_swap_finish};

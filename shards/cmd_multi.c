@@ -52,10 +52,10 @@ static bool exec_is_clean(struct exec *x, const struct bundle *bundle) {
     if (x->lent != NULL)
         return !bundle->has_changed; /* the owners have looked when they lent */
     if (x->engines == NULL)
-        return bundle_take_marks(bundle, shard);
+        return watch_take_all(bundle, shard);
     bool is_clean = true;
     for (unsigned i = 0; i < shard->server->shard_count; i++)
-        is_clean &= bundle_take_marks(bundle, shard->server->shards[i]);
+        is_clean &= watch_take_all(bundle, shard->server->shards[i]);
     return is_clean;
 }
 

@@ -50,15 +50,3 @@ void cmd_bgrewriteaof(struct exec *x) {
         resp_errorf(x->out, "ERR Background append only file rewriting already in progress");
     }
 }
-
-/* DEBUG RELOAD comes to every shard. Each encodes and decodes its own values; where these are to be those of the last
- * snapshot, the first shard calls all. */
-void cmd_debug_reload(struct exec *x) {
-    const struct shard *shard = x->host;
-    if (x->argc != 3 || !bytes_is_word(x->argv[2], "nosave"))
-        cmd_debug_reload_in_memory(x);
-    else if (shard->index == 0)
-        reload_begin_snapshot(x);
-    else
-        resp_ok(x->out);
-}

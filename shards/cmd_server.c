@@ -68,7 +68,7 @@ void cmd_lolwut(struct exec *x) {
 
 static void shutdown_abort(struct exec *x) {
     struct shard *shard = x->host;
-    bool was_asked = shutdown_forget_signal(shard->server);
+    bool was_asked = server_cancel_stop_signal(shard->server);
     if (save_abort_stop(shard) || was_asked)
         resp_ok(x->out);
     else

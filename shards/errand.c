@@ -4,6 +4,7 @@
  * R2), and wakes shard 0 itself, because it cannot act for it. */
 #include "shards/errand.h"
 
+#include "shards/delivery.h"
 #include "shards/server.h"
 
 #include <sched.h>
@@ -22,11 +23,8 @@ bool errand_post(struct server *server, struct message *message) {
     struct shard *first = server->shards[0];
     pthread_mutex_lock(&server->start_mutex);
     bool is_open = first->is_open;
-    if (is_open) {
-        order_lock_wait(&first->order);
-        inbox_push(first->inbox, message);
-        io_wake(first->io);
-    }
+    if (is_open)
+        delivery_post(first, message);
     pthread_mutex_unlock(&server->start_mutex);
     return is_open;
 }

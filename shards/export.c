@@ -10,6 +10,7 @@
 #include "shards/rdb_write.h"
 #include "shards/recovery.h"
 #include "shards/server.h"
+#include "shards/server_hooks.h"
 #include "shards/shard_life.h"
 
 #include <fcntl.h>

@@ -127,7 +127,7 @@ void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct
     for (unsigned i = 0; i < f->part_count; i++)
         sources[i] = (struct reply_source){f->parts[i].shard, f->parts[i].ticket};
     struct resp_out out;
-    buf_clear(&shard->scratch, ROUTE_SCRATCH_KEEP_BYTES);
+    buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     resp_out_init(&out, &shard->scratch, f->proto);
     fanout_merge(f, &out, &shard->engine.rng);
     reply_deliver_merged(shard, f->conn, f->slot, buf_bytes(&shard->scratch), sources, f->part_count);

@@ -6,15 +6,16 @@
 
 #include "core/base/mem.h"
 #include "shards/batch.h"
-#include "shards/planted.h"
+#include "shards/delivery.h"
 #include "shards/server.h"
 #include "shards/visit.h"
 #include "shards/yield.h"
 
 enum { FLUSH_FREE_MAX = 64 };
 
-void flush_init(struct flush *flush, unsigned shard_count) {
-    *flush = (struct flush){0};
+void flush_init(struct flush *flush, unsigned shard_count,
+                void (*run_batch)(struct shard *shard, struct message *message)) {
+    *flush = (struct flush){.run_batch = run_batch};
     flush->to = mem_zalloc(shard_count * sizeof(struct batch *));
 }
 
@@ -41,6 +42,7 @@ ATTR_COLD static void flush_begin_batch(struct shard *shard, unsigned to) {
         batch = batch_new(shard->index);
     }
     batch->to = to;
+    batch->message.run = flush->run_batch;
     flush->to[to] = batch;
     shard_set_add(&flush->filled, to);
 }
@@ -55,40 +57,22 @@ void flush_add(struct shard *shard, unsigned to, const struct request *request) 
     batch_add(flush->to[to], request);
 }
 
-static void flush_push_one(struct shard *shard, unsigned to) {
+/* Gives the filled batch for shard `to` and counts it as sent. */
+static struct message *flush_take_batch(struct shard *shard, unsigned to) {
     struct flush *flush = &shard->flush;
     struct batch *batch = flush->to[to];
     flush->to[to] = NULL;
     flush->outstanding++;
     shard->stats.batches++;
-    YIELD_POINT();
-    inbox_push(shard->server->shards[to]->inbox, &batch->message);
-    YIELD_POINT();
-    shard_set_add(&flush->to_look_at, to);
+    return &batch->message;
 }
 
-static void flush_release(struct shard *shard, const struct shard_set *set) {
-    for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX && !PLANTED(NO_ORDER_LOCK);
-         to = shard_set_next(set, to + 1))
-        order_lock_release(&shard->server->shards[to]->order);
-}
-
-/* R1: all order locks of the destinations, ascending; push; release. */
 static void flush_push_ordered(struct shard *shard, const struct shard_set *set) {
-    struct shard **shards = shard->server->shards;
+    struct message *messages[SHARDS_MAX];
+    for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX; to = shard_set_next(set, to + 1))
+        messages[to] = flush_take_batch(shard, to);
     shard->stats.order_locks++;
-    for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX && !PLANTED(NO_ORDER_LOCK);
-         to = shard_set_next(set, to + 1))
-        order_lock_take(&shards[to]->order);
-    YIELD_POINT();
-    for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX; to = shard_set_next(set, to + 1)) {
-        flush_push_one(shard, to);
-        PLANTED_PAUSE();
-        if (PLANTED(EARLY_RELEASE) && to == shard_set_next(set, 0))
-            flush_release(shard, set);
-    }
-    if (!PLANTED(EARLY_RELEASE))
-        flush_release(shard, set);
+    delivery_multicast(shard, set, messages);
 }
 
 void flush_push(struct shard *shard) {
@@ -100,11 +84,8 @@ void flush_push(struct shard *shard) {
     for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
         alone.words[w] &= ~ordered.words[w];
     flush->filled = flush->ordered = (struct shard_set){{0}};
-    for (unsigned to = shard_set_next(&alone, 0); to < SHARDS_MAX; to = shard_set_next(&alone, to + 1)) {
-        if (!PLANTED(NO_LOOK))
-            order_lock_wait(&shard->server->shards[to]->order); /* R2 */
-        flush_push_one(shard, to);
-    }
+    for (unsigned to = shard_set_next(&alone, 0); to < SHARDS_MAX; to = shard_set_next(&alone, to + 1))
+        delivery_send(shard, to, flush_take_batch(shard, to));
     if (!shard_set_is_empty(&ordered))
         flush_push_ordered(shard, &ordered);
 }

@@ -15,6 +15,8 @@ struct batch;
 struct request;
 
 struct flush {
+    /* The message handler of every batch. */
+    void (*run_batch)(struct shard *shard, struct message *message);
     struct batch **to;           /* per shard: the batch being filled, or NULL */
     struct shard_set filled;     /* shards with a batch */
     struct shard_set ordered;    /* of these, the ones whose batch needs the order locks */
@@ -26,7 +28,8 @@ struct flush {
     uint64_t outstanding; /* batches that have not come back */
 };
 
-void flush_init(struct flush *flush, unsigned shard_count);
+void flush_init(struct flush *flush, unsigned shard_count,
+                void (*run_batch)(struct shard *shard, struct message *message));
 void flush_deinit(struct flush *flush, unsigned shard_count);
 
 /* Puts a request into the batch for `to`. */

@@ -106,7 +106,7 @@ static void gather_ask_inline(struct shard *shard, struct gather *g) {
         g->asker = server->actor->index;
         for (unsigned i = 0; i < g->count; i++)
             shard_send(server->actor, i, &g->parts[i].message);
-        world_breathe(server->actor, gather_is_answered, g);
+        server->hooks->yield_global(server->actor, gather_is_answered, g);
     } else if (g->how->ask) {
         for (unsigned i = 0; i < g->count; i++)
             g->how->ask(server->shards[i], g->question, gather_answer(g, i));

@@ -32,15 +32,3 @@ struct himport himport_open(const struct conn *conn, int argc, const struct byte
 void himport_close(struct himport *import) {
     mem_free(import->argv);
 }
-
-void himport_route(struct shard *shard, struct conn *conn, struct request *r) {
-    struct himport import = himport_open(conn, r->argc, r->argv);
-    if (import.error) {
-        route_fail(shard, conn, r->command, import.error);
-    } else {
-        r->argc = import.argc;
-        r->argv = import.argv;
-        route_to(shard, conn, shard_of_key(shard->server, r->argv[2]), r);
-    }
-    himport_close(&import);
-}

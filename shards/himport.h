@@ -24,6 +24,3 @@ static inline bool himport_is_set(const struct command *command) {
 struct himport himport_open(const struct conn *conn, int argc, const struct bytes *argv);
 
 void himport_close(struct himport *import);
-
-/* Sends one that stands alone to the owner of its key, or answers what is wrong. */
-void himport_route(struct shard *shard, struct conn *conn, struct request *r);

@@ -47,6 +47,3 @@ void jobs_rest(struct shard *shard, struct job *job, int64_t until_ns);
 
 /* When the first resting job wants to go on; INT64_MAX when none rests. */
 int64_t jobs_next_ns(const struct shard *shard);
-
-/* engine_ops.defer: the running command will be answered when its rest is done. `ctx` is the shard. */
-void jobs_put_off(void *ctx, struct exec *x, struct exec_task *rest);

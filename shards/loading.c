@@ -8,11 +8,10 @@
  * rise. */
 #include "shards/loading.h"
 
-#include "shards/loop.h"
 #include "shards/server.h"
 
 bool loading_pause(struct shard *shard) {
-    loop_turn(shard, false);
+    shard_run_loop_once(shard, false);
     return !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
 }
 
@@ -22,7 +21,7 @@ void loading_meet(struct shard *shard) {
     unsigned round = atomic_load_explicit(&loading->round, memory_order_acquire);
     if (atomic_fetch_add_explicit(&loading->met, 1, memory_order_acq_rel) + 1 < server->shard_count) {
         while (atomic_load_explicit(&loading->round, memory_order_acquire) == round)
-            loop_turn(shard, true);
+            shard_run_loop_once(shard, true);
         return;
     }
     atomic_store_explicit(&loading->met, 0, memory_order_relaxed);

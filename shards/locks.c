@@ -7,6 +7,7 @@
 #include "shards/locks.h"
 
 #include "core/base/mem.h"
+#include "shards/shard.h"
 
 #include <inttypes.h>
 #include <string.h>

@@ -47,7 +47,7 @@ bool log_mark_serve(struct shard *shard, struct message *message) {
     if (message->run != log_mark_arrive)
         return false;
     const struct log_mark *mark = CONTAINER_OF(message, struct log_mark, message);
-    bool is_actor = atomic_load_explicit(&shard->scripting.busy.word, memory_order_relaxed) != 0;
+    bool is_actor = atomic_load_explicit(&shard->busy.word, memory_order_relaxed) != 0;
     if (shard->log && is_actor && !shard_log_mark_inside(shard, mark->epoch, mark->settled, mark->sync))
         return false;
     if (shard->log && !is_actor)

@@ -24,6 +24,7 @@
 #include "shards/shard_life.h"
 #include "shards/shard_log.h"
 #include "shards/tick.h"
+#include "shards/txn.h"
 #include "shards/visit.h"
 #include "shards/world.h"
 #include "shards/yield.h"
@@ -63,7 +64,7 @@ static bool loop_spin(const struct shard *shard) {
     for (int i = 0; i < LOOP_SPINS; i++) {
         if (!inbox_is_empty(shard->inbox))
             return true;
-        order_lock_pause();
+        spin_pause();
         YIELD_POINT();
     }
     return false;
@@ -182,7 +183,7 @@ void loop_turn(struct shard *shard, bool may_sleep) {
     accept_newcomers(shard);
     gather_run_waiting(shard);
     loop_resume(shard);
-    waiting_run_due(shard);
+    txn_retry_blocked(shard);
     world_run_due(shard);
     io_dispatch(shard->io);
     monitor_flush(shard);

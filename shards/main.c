@@ -6,6 +6,7 @@
 #include "shards/crash.h"
 #include "shards/process.h"
 #include "shards/server.h"
+#include "shards/server_life.h"
 #include "shards/signals.h"
 #include "shards/tool.h"
 #include "shards/version.h"

@@ -85,16 +85,6 @@ uint32_t multi_flags(const struct conn *conn, const struct command *command) {
     return command->flags | (multi_wants(conn, command) ? CMD_DENYOOM : 0);
 }
 
-bool multi_may_write(struct shard *shard, const struct conn *conn, const struct conn_request *request) {
-    if (!conn->is_queueing || request->command->id != COMMAND_EXEC)
-        return scripting_may_write(shard, request->command, request->argv);
-    const struct bundle *queue = conn->multi->queue;
-    for (unsigned i = 0; i < queue->count; i++)
-        if (scripting_may_write(shard, queue->items[i].command, queue->items[i].argv))
-            return true;
-    return false;
-}
-
 bool multi_open(struct conn *conn) {
     if (conn->is_queueing)
         return false;
@@ -112,7 +102,7 @@ struct multi_farewell {
 
 static void multi_farewell_arrive(struct shard *shard, struct message *message) {
     struct multi_farewell *farewell = CONTAINER_OF(message, struct multi_farewell, message);
-    (void)bundle_take_marks(farewell->bundle, shard);
+    (void)watch_take_all(farewell->bundle, shard);
     bundle_free(farewell->bundle);
     mem_free(farewell);
 }
@@ -177,7 +167,7 @@ static bool multi_is_watched(const struct multi *multi, struct bytes name, int d
     return false;
 }
 
-static void multi_watch(struct shard *shard, struct conn *conn, struct request *r) {
+void multi_watch(struct shard *shard, struct conn *conn, const struct request *r) {
     struct multi *multi = multi_get(conn);
     for (int i = 1; i < r->argc; i++) {
         if (multi_is_watched(multi, r->argv[i], r->db))
@@ -188,67 +178,26 @@ static void multi_watch(struct shard *shard, struct conn *conn, struct request *
         conn->watched_bytes += MULTI_WATCH_BYTES + 2 * r->argv[i].len;
     }
     multi_settle(conn);
-    route_keys(shard, conn, r);
-    conn->barrier = conn->order.next; /* I2 */
 }
 
 /* ---- EXEC ---- */
 
-/* Commands about the connection change what the next ones must know, or know what these would change: they are waited
- * for. */
-static bool multi_is_about_conn(const struct bundle *bundle) {
-    for (unsigned i = 0; i < bundle->count; i++)
-        if (bundle->items[i].command->scope == SCOPE_CONN || himport_is_set(bundle->items[i].command))
-            return true;
-    return false;
+const struct bundle *multi_queued(const struct conn *conn) {
+    return conn->multi->queue;
 }
 
-static void multi_send(struct shard *shard, struct conn *conn, struct request *r, struct bundle *bundle) {
-    unsigned owner;
-    enum bundle_place place = bundle_plan(bundle, shard, &owner);
-    struct bytes argv[2] = {r->argv[0], bytes_of(&bundle, sizeof bundle)};
-    bool is_about_conn = multi_is_about_conn(bundle); /* it may be gone when it was routed */
-    r->argv = argv;
-    r->argc = 2;
-    if (bundle->flags & (CMD_WRITE | CMD_MAY_WRITE | CMD_MAY_REPLICATE))
-        r->flags |= REQUEST_MAY_WRITE;
-    switch (place) {
-    case BUNDLE_WHOLE: route_to(shard, conn, owner, r); break;
-    case BUNDLE_LENT:
-        txn_begin(shard, conn, route_open_slot_everywhere(shard, conn), r, &bundle->keys);
-        break;
-    case BUNDLE_EVERYWHERE: world_begin(shard, conn, route_open_slot_everywhere(shard, conn), r); break;
-    }
-    if (is_about_conn)
-        conn->barrier = conn->order.next;
-}
-
-static void multi_exec(struct shard *shard, struct conn *conn, struct request *r) {
+struct bundle *multi_take(struct conn *conn, int db) {
     struct multi *multi = conn->multi;
-    if (!conn->is_queueing) {
-        route_fail(shard, conn, r->command, "ERR EXEC without MULTI");
-        return;
-    }
     if (multi->is_broken) {
         multi_discard(conn);
-        route_fail(shard, conn, r->command, "EXECABORT Transaction discarded because of previous errors.");
-        return;
+        return NULL;
     }
     struct bundle *bundle = multi->queue;
-    bundle->db = r->db;
+    bundle->db = db;
     bundle->watched = multi->watched; /* I3 */
     bundle->watcher = bundle->watched.count ? conn : NULL;
     multi->queue = NULL;
     key_list_init(&multi->watched);
     multi_settle(conn);
-    multi_send(shard, conn, r, bundle);
-}
-
-void multi_route(struct shard *shard, struct conn *conn, struct request *r) {
-    if (r->command->id == COMMAND_EXEC)
-        multi_exec(shard, conn, r);
-    else if (conn->is_queueing)
-        route_fail(shard, conn, r->command, "ERR WATCH inside MULTI is not allowed");
-    else
-        multi_watch(shard, conn, r);
+    return bundle;
 }

@@ -10,6 +10,7 @@
 #include "net/conn.h"
 #include "shards/request.h"
 
+struct bundle;
 struct shard;
 
 /* True while the connection queues commands; then this one, unless it is one that steers the transaction. */
@@ -24,18 +25,12 @@ void multi_note_refused(struct conn *conn);
 /* Flags (enum command_flag) of everything that this command will run: its own, and for EXEC those of the queue. */
 uint32_t multi_flags(const struct conn *conn, const struct command *command);
 
-/* scripting_may_write for everything that this command will run. */
-bool multi_may_write(struct shard *shard, const struct conn *conn, const struct conn_request *request);
-
 /* Begins and gives up a transaction; false when there is one already, or none. */
 bool multi_open(struct conn *conn);
 bool multi_discard(struct conn *conn);
 
 /* Forgets all watched keys. */
 void multi_unwatch(struct conn *conn);
-
-/* SCOPE_MULTI: routes WATCH and EXEC. */
-void multi_route(struct shard *shard, struct conn *conn, struct request *request);
 
 /* Shows the command to those who MONITOR; before EXEC, what it runs. */
 void multi_monitor(struct shard *shard, const struct conn *conn, const struct command *command, int argc,
@@ -44,3 +39,13 @@ void multi_monitor(struct shard *shard, const struct conn *conn, const struct co
 /* Frees what the connection has; its marks at other shards are taken back by message. When nothing of it is under
  * way. */
 void multi_forget(struct conn *conn);
+
+/* Copies the key names of a WATCH request. The caller routes the request to their owners. */
+void multi_watch(struct shard *shard, struct conn *conn, const struct request *request);
+
+/* The commands queued so far. MULTI must be open. */
+const struct bundle *multi_queued(const struct conn *conn);
+
+/* Closes the open MULTI for EXEC and gives its commands and watched keys; `db` is the selected database. Returns NULL,
+ * and discards the transaction, if a command was refused while queueing. */
+struct bundle *multi_take(struct conn *conn, int db);

@@ -20,6 +20,7 @@
 #include "shards/fanout_merge.h"
 #include "shards/himport.h"
 #include "shards/key_list.h"
+#include "shards/notify.h"
 #include "shards/server.h"
 #include "shards/undo.h"
 
@@ -200,7 +201,7 @@ enum nested_end nested_run(struct exec *outer, const struct nested_call *call, s
     host->current = &request;
     uint64_t begun = cycles_now();
     if (call->command->scope == SCOPE_SUBSCRIBERS && outer->undo != NULL) {
-        resp_int(&out, (int64_t)undo_keep_message(outer->undo, call->command, call->argv));
+        resp_int(&out, (int64_t)notify_hold_message(outer->undo, call->command, call->argv));
     } else if (call->command->id == COMMAND_SELECT) {
         nested_select(outer, call, &out);
         outer->engine->stats.errors += out.errors; /* as exec_run does */

@@ -95,6 +95,43 @@ void notify_tell(struct shard *shard, int db, struct bytes key, const char *name
         notify_deliver(shard, by_key, by_event, key, name);
 }
 
+/* Something to be told. Behind it stand the channel and the text, or the key. */
+struct held_message {
+    const struct command *command; /* NULL: an event */
+    const char *event;
+    int db;
+    size_t first_len;
+    size_t text_len;
+};
+
+uint64_t notify_hold_message(struct undo *undo, const struct command *command, const struct bytes *argv) {
+    struct held_message m = {.command = command, .first_len = argv[1].len, .text_len = argv[2].len};
+    buf_put(&undo->messages, &m, sizeof m);
+    buf_put_bytes(&undo->messages, argv[1]);
+    buf_put_bytes(&undo->messages, argv[2]);
+    return pubsub_count(undo->x->host, pubsub_kind(command), argv[1]);
+}
+
+static void notify_hold_event(struct undo *undo, int db, struct bytes key, const char *name) {
+    struct held_message m = {.event = name, .db = db, .first_len = key.len};
+    buf_put(&undo->messages, &m, sizeof m);
+    buf_put_bytes(&undo->messages, key);
+}
+
+void notify_release_held(const struct undo *undo) {
+    for (size_t at = 0; at < undo->messages.len;) {
+        struct held_message m;
+        memcpy(&m, undo->messages.ptr + at, sizeof m);
+        struct bytes first = bytes_of(undo->messages.ptr + at + sizeof m, m.first_len);
+        if (m.command)
+            pubsub_deliver(undo->x->host, pubsub_kind(m.command), first,
+                           bytes_of(first.ptr + first.len, m.text_len));
+        else
+            notify_tell(undo->x->host, m.db, first, m.event);
+        at += sizeof m + m.first_len + m.text_len;
+    }
+}
+
 /* engine_ops.on_event */
 static void notify_on_event(void *ctx, int db, struct bytes key, unsigned event_class, const char *name) {
     struct shard *shard = ctx;
@@ -102,7 +139,7 @@ static void notify_on_event(void *ctx, int db, struct bytes key, unsigned event_
     if (!(wanted & notify_letter(event_class)) || shard->engine.is_replaying)
         return;
     if (UNLIKELY(shard->undo != NULL))
-        undo_keep_event(shard->undo, db, key, name);
+        notify_hold_event(shard->undo, db, key, name);
     else
         notify_tell(shard, db, key, name);
 }

@@ -12,10 +12,19 @@
 
 #include "core/base/bytes.h"
 
+struct command;
 struct shard;
+struct undo;
 
 /* Tells an event that somebody wants to hear. */
 void notify_tell(struct shard *shard, int db, struct bytes key, const char *name);
 
 /* Puts the shard's configuration to work. */
 void notify_configure(struct shard *shard);
+
+/* PUBLISH or SPUBLISH to listeners of this shard: keeps the message, and gives the number of those whom it will
+ * reach. */
+uint64_t notify_hold_message(struct undo *undo, const struct command *command, const struct bytes *argv);
+
+/* Delivers the messages and events that were held and not rolled back. Call it before undo_end. */
+void notify_release_held(const struct undo *undo);

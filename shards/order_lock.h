@@ -19,6 +19,7 @@
 #pragma once
 
 #include "core/base/attr.h"
+#include "shards/spin.h"
 #include "shards/yield.h"
 
 #include <sched.h>
@@ -31,18 +32,10 @@ struct order_lock {
     _Alignas(CACHE_LINE_BYTES) atomic_bool is_held;
 };
 
-static inline void order_lock_pause(void) {
-#if defined(__x86_64__)
-    __builtin_ia32_pause();
-#elif defined(__aarch64__)
-    __asm__ volatile("yield");
-#endif
-}
-
 static inline void order_lock_wait(struct order_lock *lock) {
     for (int spins = 0; UNLIKELY(atomic_load_explicit(&lock->is_held, memory_order_acquire)); spins++) {
         if (spins < ORDER_LOCK_SPINS)
-            order_lock_pause();
+            spin_pause();
         else
             sched_yield();
         YIELD_SPIN();

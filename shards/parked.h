@@ -26,22 +26,6 @@ struct parked {
 /* Gives a copy of the request, for whoever will answer it. */
 struct parked *parked_new(struct shard *shard, const struct request *request);
 
-/* Copies the request and waits for its keys; runs and answers when they are free. While a script is busy it is
- * refused, if it may be. */
-void parked_wait(struct shard *shard, const struct request *request);
-
-/* May a request that has come to its owner be refused because a script is busy? What other shards have begun must
- * wait, unless it only reads; so must what the coordinator has taken for done (WATCH, EXEC), and what the script's
- * own client has sent behind it. */
-bool parked_may_refuse(const struct shard *shard, const struct request *request);
-
-/* Answers such a request with an error. It must not run. */
-void parked_refuse(struct shard *shard, const struct request *request, struct bytes error);
-
-/* A script has become busy: refuses those that wait for keys already. It may have these, or a transaction that waits
- * for it. */
-void parked_refuse_waiting(struct shard *shard);
-
 /* For a handler that answers later: the running request, copied. Write the reply to parked->reply and call
  * parked_answer. Marks x as deferred. */
 struct parked *parked_defer(struct exec *x);

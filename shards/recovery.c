@@ -51,7 +51,7 @@ struct recovery *recovery_new(struct server *server) {
     struct recovery *r = mem_zalloc(sizeof *r);
     r->server = server;
     r->threads = server->shard_count;
-    r->config = settings_snapshot(server->config);
+    r->config = config_clone(server->config);
     r->is_log = server->config->appendonly;
     r->what = r->is_log ? "The append-only log" : "The snapshot";
     r->place = (struct manifest_place){server->sim ? io_sim_fs(server->sim, 0) : io_fs_real(),
@@ -66,7 +66,7 @@ void recovery_free(struct recovery *r) {
     must(!r->segments && !r->engines);
     recovery__rdb_close(r);
     manifest_deinit(&r->manifest);
-    settings_free(r->config);
+    config_free(r->config);
     pthread_barrier_destroy(&r->barrier);
     mem_free(r);
 }

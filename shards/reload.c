@@ -12,7 +12,6 @@
 
 #include "shards/fanout_clock.h"
 #include "shards/loading.h"
-#include "shards/loop.h"
 #include "shards/parked.h"
 #include "shards/recovery.h"
 #include "shards/server.h"
@@ -98,7 +97,7 @@ static void reload_judge(struct shard *shard) {
 static bool reload_wait_until_quiet(struct shard *shard) {
     struct reload *reload = &shard->server->reload;
     for (;;) {
-        loop_turn(shard, false);
+        shard_run_loop_once(shard, false);
         loading_meet(shard);
         if (reload_is_busy(shard))
             atomic_fetch_add(&reload->busy, 1);
@@ -116,7 +115,7 @@ static bool reload_data(struct shard *shard) {
     if (shard->log && shard_log_close(shard, server->log_epoch + 1) != ERR_OK)
         atomic_store(&server->log_fault, ERR_IO);
     loading_meet(shard);
-    loop_turn(shard, false); /* I4 */
+    shard_run_loop_once(shard, false); /* I4 */
     loading_meet(shard);
     if (atomic_load(&server->log_fault) != ERR_OK)
         return false;
@@ -169,7 +168,7 @@ static bool reload_assemble(struct shard *shard) {
         if (atomic_load(&server->is_stopping))
             atomic_compare_exchange_strong(&reload->state, &called, RELOAD_OFF);
         else
-            loop_turn(shard, true);
+            shard_run_loop_once(shard, true);
     }
     return atomic_load(&reload->state) == RELOAD_ON;
 }

@@ -5,6 +5,13 @@
 #include "net/conn.h"
 #include "shards/request.h"
 
+enum {
+    REPLY_IN_FLIGHT_MAX = 1024, /* commands of one connection whose replies have not left */
+    REPLY_IN_FLIGHT_BYTES =
+        32 << 20, /* replies expected of commands under way, beyond which no more are taken */
+    REPLY_SCRATCH_KEEP_BYTES = 64 * 1024,
+};
+
 struct shard;
 
 /* A reply for `to` came from shard `from`, standing on log record `ticket` of it (0: none). Copies the bytes. */
@@ -38,9 +45,6 @@ bool reply_may_take(const struct conn *conn);
 /* Lets a connection that was refused commands go on, if nothing keeps it any more: no pause, not too many commands
  * under way. */
 void reply_check_resume(struct conn *conn);
-
-/* Output may leave in the middle of a turn unless effects of the turn are still to be written to the log. */
-bool reply_may_send_early(const struct conn_host *host);
 
 struct reply_source {
     unsigned from;

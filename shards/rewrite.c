@@ -30,7 +30,6 @@
 #include "persist/manifest.h"
 #include "shards/errand.h"
 #include "shards/log_mark.h"
-#include "shards/loop.h"
 #include "shards/recovery_files.h"
 #include "shards/server.h"
 #include "shards/shard_log.h"
@@ -533,5 +532,5 @@ void rewrite_end(struct shard *shard) {
     struct rewrite *rewrite = &shard->server->rewrite;
     rewrite_cancel(shard->server);
     while (rewrite->run != NULL)
-        loop_turn(shard, true);
+        shard_run_loop_once(shard, true);
 }

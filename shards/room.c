@@ -59,7 +59,7 @@ static void room_ask(struct shard *shard) {
 
 bool room_must_wait(struct shard *shard, struct conn *conn) {
     struct room *room = &shard->room;
-    if (shard->server->shard_count == 1 || room->is_resting || script_busy_is_any(shard->server) ||
+    if (shard->server->shard_count == 1 || room->is_resting || busy_is_any(shard->server) ||
         !evict_loop_is_stuck(shard))
         return false;
     if (room->outstanding == 0)

@@ -24,18 +24,6 @@
 #include "shards/txn.h"
 #include "shards/world.h"
 
-uint64_t shard_next_txn_id(struct shard *shard) {
-    return (++shard->txn_count << 8) | shard->index;
-}
-
-unsigned shard_of_slot(const struct server *server, unsigned slot) {
-    return keyhash_owner(slot, server->shard_count);
-}
-
-unsigned shard_of_key(const struct server *server, struct bytes key) {
-    return server->shard_count == 1 ? 0 : shard_of_slot(server, keyhash_slot(key));
-}
-
 /* CLIENT REPLY OFF and SKIP: is the reply of the command that takes a slot now dropped? */
 static bool route_is_muted(struct conn *conn) {
     if (LIKELY(conn->reply_mode == CONN_REPLY_ON))
@@ -66,7 +54,7 @@ static void route_run_alone(struct shard *shard, struct conn *conn, struct reque
     bool is_direct = reply_order_is_idle(&conn->order) && conn->reply_mode == CONN_REPLY_ON;
     struct buf *out = is_direct ? &conn->out : &shard->scratch;
     if (!is_direct)
-        buf_clear(out, ROUTE_SCRATCH_KEEP_BYTES);
+        buf_clear(out, REPLY_SCRATCH_KEEP_BYTES);
     size_t before = out->len;
     uint64_t ticket;
     /* A request that cannot be answered now needs its slot before it is parked. A spare one is taken back below. */
@@ -102,7 +90,7 @@ static void route_run_alone(struct shard *shard, struct conn *conn, struct reque
         return;
     }
     /* Held until it is durable: move it from the output to a slot. */
-    buf_clear(&shard->scratch, ROUTE_SCRATCH_KEEP_BYTES);
+    buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     buf_put(&shard->scratch, out->ptr + before, out->len - before);
     out->len = before;
     route_answer(shard, conn, buf_bytes(&shard->scratch), ticket);
@@ -236,6 +224,19 @@ static void route_message(struct shard *shard, struct conn *conn, struct request
         fanout_whole(shard, conn, route_open_slot_everywhere(shard, conn), r, &listening);
 }
 
+/* Expands HIMPORT SET and sends it to the owner of its key, or replies with the error. */
+static void route_himport(struct shard *shard, struct conn *conn, struct request *r) {
+    struct himport import = himport_open(conn, r->argc, r->argv);
+    if (import.error) {
+        route_fail(shard, conn, r->command, import.error);
+    } else {
+        r->argc = import.argc;
+        r->argv = import.argv;
+        route_to(shard, conn, shard_of_key(shard->server, r->argv[2]), r);
+    }
+    himport_close(&import);
+}
+
 static void route_key(struct shard *shard, struct conn *conn, struct request *r,
                       const struct conn_request *peeked) {
     if (LIKELY(peeked->has_hash)) {
@@ -244,7 +245,7 @@ static void route_key(struct shard *shard, struct conn *conn, struct request *r,
         return;
     }
     if (himport_is_set(r->command)) {
-        himport_route(shard, conn, r);
+        route_himport(shard, conn, r);
         return;
     }
     int first = r->command->keyspec_count ? r->command->keys[0].first : 0;
@@ -254,7 +255,7 @@ static void route_key(struct shard *shard, struct conn *conn, struct request *r,
 
 static void route_say_error(struct shard *shard, struct conn *conn, const char *text) {
     struct resp_out out;
-    buf_clear(&shard->scratch, ROUTE_SCRATCH_KEEP_BYTES);
+    buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     resp_out_init(&out, &shard->scratch, conn->proto);
     resp_error(&out, bytes_cstr(text));
     route_answer(shard, conn, buf_bytes(&shard->scratch), 0);
@@ -293,7 +294,7 @@ void route_queue(struct shard *shard, struct conn *conn, const struct command *c
 /* Writes wait while a log cannot take more; the next tick lets the connection try again. Beside a busy script they
  * are refused instead. */
 static bool route_must_stall(struct shard *shard, struct conn *conn, const struct conn_request *peeked) {
-    if ((peeked->command && !command_may_write(peeked->command)) || script_busy_is_any(shard->server))
+    if ((peeked->command && !command_may_write(peeked->command)) || busy_is_any(shard->server))
         return false;
     if (!link_is_linked(&conn->paused_link))
         link_push_back(&shard->stalled, &conn->paused_link);
@@ -371,7 +372,7 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
         if (r->command->flags & CMD_WRITE) /* FUNCTION LOAD: all shards see what it changes */
             conn->barrier = conn->order.next;
         break;
-    case SCOPE_MULTI: multi_route(shard, conn, r); break;
+    case SCOPE_MULTI: route_multi(shard, conn, r); break;
     }
     if (UNLIKELY(r->command->flags & (CMD_BLOCKING | CMD_ADMIN)) && route_is_barrier(r))
         conn->barrier = conn->order.next;
@@ -411,7 +412,7 @@ ATTR_NOINLINE static bool route_with_care(struct shard *shard, struct conn *conn
         route_reject(shard, conn, peeked->command, &error);
         return true;
     }
-    if (UNLIKELY(shard->pause.until_ms) && pause_holds(shard, conn, multi_may_write(shard, conn, peeked))) {
+    if (UNLIKELY(shard->pause.until_ms) && pause_holds(shard, conn, route_may_write(shard, conn, peeked))) {
         pause_wait(shard, conn);
         buf_deinit(&error);
         return false;
@@ -421,8 +422,8 @@ ATTR_NOINLINE static bool route_with_care(struct shard *shard, struct conn *conn
         buf_deinit(&error);
         return false;
     }
-    bool is_busy = script_busy_is_any(shard->server);
-    if (UNLIKELY(is_busy) && script_busy_is_of(shard->server, conn)) {
+    bool is_busy = busy_is_any(shard->server);
+    if (UNLIKELY(is_busy) && busy_is_caller(shard->server, conn)) {
         buf_deinit(&error);
         return false;
     }
@@ -439,7 +440,7 @@ ATTR_NOINLINE static bool route_with_care(struct shard *shard, struct conn *conn
     if (UNLIKELY(atomic_load_explicit(&shard->server->monitor_count, memory_order_relaxed)))
         multi_monitor(shard, conn, command, peeked->argc, peeked->argv);
     if (UNLIKELY(is_busy) && (command->flags & CMD_ALLOW_BUSY) && command->scope == SCOPE_NODE) {
-        script_serve_run(shard, conn, &r); /* shard 0 may be the busy one */
+        route_busy_run(shard, conn, &r); /* shard 0 may be the busy one */
         return true;
     }
     if (UNLIKELY(conn->is_listening))
@@ -451,8 +452,7 @@ ATTR_NOINLINE static bool route_with_care(struct shard *shard, struct conn *conn
 /* Would route_with_care just send on a simple command of this connection, as long as there is room for it? */
 static bool route_is_calm(const struct shard *shard, const struct conn *conn) {
     return admission_is_open(shard, conn) && !conn->is_listening && !shard_log_is_full(shard) &&
-           shard->pause.until_ms == 0 && !script_busy_is_any(shard->server) &&
-           shard->engine.ops.on_event == NULL &&
+           shard->pause.until_ms == 0 && !busy_is_any(shard->server) && shard->engine.ops.on_event == NULL &&
            atomic_load_explicit(&shard->server->monitor_count, memory_order_relaxed) == 0;
 }
 

@@ -10,11 +10,7 @@
 #include "shards/request.h"
 
 enum {
-    ROUTE_IN_FLIGHT_MAX = 1024, /* commands of one connection whose replies have not left */
-    ROUTE_IN_FLIGHT_BYTES =
-        32 << 20, /* replies expected of commands under way, beyond which no more are taken */
     ROUTE_TURN_OUTPUT_BYTES = 8 << 20, /* output that one connection's commands may pile up in one turn */
-    ROUTE_SCRATCH_KEEP_BYTES = 64 * 1024,
 };
 
 struct shard;
@@ -47,5 +43,11 @@ void route_reject(struct shard *shard, struct conn *conn, const struct command *
 /* The command ran here and failed: answers at once with an error (its line, without CR LF). */
 void route_fail(struct shard *shard, struct conn *conn, const struct command *command, const char *text);
 
-/* The number of the next transaction that this shard coordinates; unique in the server. */
-uint64_t shard_next_txn_id(struct shard *shard);
+/* Runs a command that is allowed while a script is busy, on the connection's shard, and answers it. */
+void route_busy_run(struct shard *shard, struct conn *conn, struct request *request);
+
+/* SCOPE_MULTI: routes WATCH and EXEC. */
+void route_multi(struct shard *shard, struct conn *conn, struct request *request);
+
+/* scripting_may_write for everything that this command will run. */
+bool route_may_write(struct shard *shard, const struct conn *conn, const struct conn_request *request);

@@ -10,7 +10,9 @@
 #include "shards/cycles.h"
 #include "shards/evict_loop.h"
 #include "shards/fanout_clock.h"
+#include "shards/lock_wait.h"
 #include "shards/parked.h"
+#include "shards/run_keys.h"
 #include "shards/server.h"
 #include "shards/shard_log.h"
 #include "shards/snapshot.h"
@@ -19,22 +21,6 @@
 #include "shards/world.h"
 
 enum { RUN_HASHES = 64 };
-
-unsigned run_key_hashes(const struct shard *shard, const struct request *r, uint64_t *hashes, unsigned max) {
-    if (r->command->scope == SCOPE_ALL)
-        return 0;
-    if (r->command->id == COMMAND_EXEC)
-        return bundle_key_hashes(bundle_of(r->argc, r->argv), shard->engine.hash_seed, hashes, max);
-    struct command_keys keys;
-    command_keys_init(&keys);
-    unsigned count = 0;
-    if (command_keys_find(r->command, r->argc, r->argv, &keys))
-        for (; count < (unsigned)keys.count; count++)
-            if (count < max)
-                hashes[count] = keyhash_hash(r->argv[keys.index[count]], shard->engine.hash_seed);
-    command_keys_deinit(&keys);
-    return count;
-}
 
 /* Must the request wait for a lent key? */
 static bool run_must_wait(const struct shard *shard, const struct request *r) {
@@ -117,7 +103,7 @@ bool run_request(struct shard *shard, const struct request *r, struct buf *out, 
     if (UNLIKELY(shard->engine.snapshot != NULL))
         snapshot_protect(shard, r);
     if (UNLIKELY(!locks_are_none(&shard->locks)) && run_must_wait(shard, r)) {
-        parked_wait(shard, r);
+        lock_wait_begin(shard, r);
         return false;
     }
     if (UNLIKELY(shard->engine.config->maxmemory != 0))

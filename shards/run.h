@@ -14,8 +14,3 @@ bool run_request(struct shard *shard, const struct request *request, struct buf 
 /* The same for a request whose keys are known to be free (a parked one whose turn has come). */
 bool run_request_unlocked(struct shard *shard, const struct request *request, struct buf *out,
                           uint64_t *ticket_out);
-
-/* Collects the hashes of all keys of the request into `hashes` (at most max); returns their number, which may be more
- * than max. */
-unsigned run_key_hashes(const struct shard *shard, const struct request *request, uint64_t *hashes,
-                        unsigned max);

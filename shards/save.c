@@ -5,7 +5,6 @@
 #include "shards/save.h"
 
 #include "shards/fanout_clock.h"
-#include "shards/loop.h"
 #include "shards/parked.h"
 #include "shards/save_run.h"
 #include "shards/server.h"
@@ -245,6 +244,6 @@ void save_end(struct shard *shard) {
     if (save->run != NULL)
         snapshot_fail(&save->run->snapshot, ERR_CANCELED);
     while (save->run != NULL)
-        loop_turn(shard, true);
+        shard_run_loop_once(shard, true);
     save_answer_flushed(shard, &save->flushed);
 }

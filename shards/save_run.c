@@ -81,7 +81,7 @@ static void run_over(struct shard *shard, struct save_run *run) {
         server_stop(shard->server);
     } else if (run->wish.kind == SAVE_FINAL) {
         run_answer(shard, run, "ERR Errors trying to SHUTDOWN. Check logs.", NULL);
-        (void)shutdown_forget_signal(shard->server);
+        (void)server_cancel_stop_signal(shard->server);
         atomic_fetch_sub(&shard->server->logs_full, 1); /* writes need not wait any more */
     } else {
         run_answer(shard, run, ok ? NULL : "ERR", "OK");

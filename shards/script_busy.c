@@ -13,21 +13,11 @@
 #include "core/base/mem.h"
 #include "shards/cycles.h"
 #include "shards/key_list.h"
+#include "shards/lock_wait.h"
 #include "shards/parked.h"
 #include "shards/server.h"
 #include "shards/shard_log.h"
 #include "shards/world.h"
-
-enum busy_state {
-    BUSY_MAY_BE_KILLED = 1,
-    BUSY_HAS_WRITTEN = 2,
-    BUSY_KILLED = 3,
-    BUSY_STATE_BITS = 3,
-    BUSY_IS_FUNCTION = 4, /* beside one of the states */
-    BUSY_IS_EVERYWHERE =
-        8, /* it has taken keys of other shards, or acts as all of them: nobody can be served */
-    BUSY_RUN_SHIFT = 4,
-};
 
 enum {
     BUSY_LOOK_US = 5000, /* in commands, after which the time is looked at */
@@ -58,7 +48,7 @@ static void busy_tell_story(struct shard *shard, const struct script_run *run) {
 static void busy_refuse_arrive(struct shard *shard, struct message *message) {
     mem_free(message);
     if (atomic_load_explicit(&shard->server->busy_scripts, memory_order_relaxed))
-        parked_refuse_waiting(shard);
+        lock_wait_refuse_all(shard);
 }
 
 bool script_busy_serve(struct shard *shard, struct message *message) {
@@ -73,7 +63,7 @@ static void busy_refuse_waiting(struct shard *shard, bool is_world) {
     struct server *server = shard->server;
     for (unsigned i = 0; i < server->shard_count; i++) {
         if (is_world || i == shard->index) {
-            parked_refuse_waiting(server->shards[i]);
+            lock_wait_refuse_all(server->shards[i]);
             continue;
         }
         struct message *message = mem_zalloc(sizeof *message);
@@ -84,17 +74,17 @@ static void busy_refuse_waiting(struct shard *shard, bool is_world) {
 
 static void busy_announce(struct shard *shard, const struct script_run *run, int64_t elapsed_ms) {
     struct script_busy *busy = busy_of(shard);
-    busy->host = script_serve_begin(shard);
+    busy->host = shard->server->hooks->busy_loop.begin(shard);
     if (run->is_function)
         busy_tell_story(shard, run);
-    atomic_store_explicit(&busy->client, (uintptr_t)shard->current->to.conn, memory_order_relaxed);
+    atomic_store_explicit(&shard->busy.client, (uintptr_t)shard->current->to.conn, memory_order_relaxed);
     uint64_t word =
         ++busy->run << BUSY_RUN_SHIFT | (run->has_written ? BUSY_HAS_WRITTEN : BUSY_MAY_BE_KILLED);
     if (run->is_function)
         word |= BUSY_IS_FUNCTION;
     if (run->x->engines != NULL || run->x->lent != NULL)
         word |= BUSY_IS_EVERYWHERE;
-    atomic_store_explicit(&busy->word, word, memory_order_release);
+    atomic_store_explicit(&shard->busy.word, word, memory_order_release);
     atomic_fetch_add_explicit(&shard->server->busy_scripts, 1, memory_order_relaxed);
     logger_say(
         &shard->server->logger, LOGLEVEL_WARNING,
@@ -135,7 +125,7 @@ bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
         busy->seen_ns = now_ns;
         return false;
     }
-    uint64_t word = atomic_load_explicit(&busy->word, memory_order_relaxed);
+    uint64_t word = atomic_load_explicit(&shard->busy.word, memory_order_relaxed);
     int64_t threshold_ms = shard->engine.config->busy_reply_threshold;
     int64_t elapsed_ms = (now_ns - busy->seen_ns) / 1000000;
     if (word == 0) {
@@ -144,25 +134,24 @@ bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
         return false;
     }
     if (busy->host)
-        script_serve(busy->host, shard);
+        shard->server->hooks->busy_loop.poll(busy->host, shard);
     if (run->x->engines != NULL && now_ns >= busy->breath_ns) {
         struct breath breath = {shard->io, now_ns + BUSY_BREATH_NS};
         world_breathe(shard, breath_is_over, &breath);
         busy->breath_ns = now_ns + BUSY_BREATH_EVERY_NS;
     }
-    word = atomic_load_explicit(&busy->word, memory_order_acquire);
+    word = atomic_load_explicit(&shard->busy.word, memory_order_acquire);
     return (word & BUSY_STATE_BITS) == BUSY_KILLED;
 }
 
 bool script_busy_may_write(struct shard *shard) {
-    struct script_busy *busy = busy_of(shard);
-    uint_fast64_t word = atomic_load_explicit(&busy->word, memory_order_relaxed);
+    uint_fast64_t word = atomic_load_explicit(&shard->busy.word, memory_order_relaxed);
     if (word == 0)
         return true;
     uint_fast64_t written = (word & ~(uint_fast64_t)BUSY_STATE_BITS) | BUSY_HAS_WRITTEN;
     return (word & BUSY_STATE_BITS) == BUSY_HAS_WRITTEN ||
            ((word & BUSY_STATE_BITS) == BUSY_MAY_BE_KILLED &&
-            atomic_compare_exchange_strong_explicit(&busy->word, &word, written, memory_order_acq_rel,
+            atomic_compare_exchange_strong_explicit(&shard->busy.word, &word, written, memory_order_acq_rel,
                                                     memory_order_relaxed));
 }
 
@@ -170,10 +159,10 @@ void script_busy_end(struct shard *shard) {
     struct script_busy *busy = busy_of(shard);
     busy->seen_ns = 0;
     busy->breath_ns = 0;
-    if (atomic_exchange_explicit(&busy->word, 0, memory_order_acq_rel) == 0)
+    if (atomic_exchange_explicit(&shard->busy.word, 0, memory_order_acq_rel) == 0)
         return;
     if (busy->host)
-        script_serve_end(busy->host, shard);
+        shard->server->hooks->busy_loop.end(busy->host, shard);
     busy->host = NULL;
     pthread_mutex_lock(&shard->server->busy_mutex);
     buf_deinit(&busy->story);
@@ -187,7 +176,7 @@ static bool busy_kill(struct shard *shard, uint_fast64_t word) {
     if ((word & BUSY_STATE_BITS) != BUSY_MAY_BE_KILLED)
         return (word & BUSY_STATE_BITS) == BUSY_KILLED;
     uint_fast64_t killed = (word & ~(uint_fast64_t)BUSY_STATE_BITS) | BUSY_KILLED;
-    return atomic_compare_exchange_strong_explicit(&busy_of(shard)->word, &word, killed, memory_order_acq_rel,
+    return atomic_compare_exchange_strong_explicit(&shard->busy.word, &word, killed, memory_order_acq_rel,
                                                    memory_order_relaxed);
 }
 
@@ -196,7 +185,7 @@ void script_busy_kill(struct server *server, bool is_function, struct resp_out *
     bool has_written = false;
     bool is_killed = false;
     for (unsigned i = 0; i < server->shard_count; i++) {
-        uint_fast64_t word = atomic_load_explicit(&busy_of(server->shards[i])->word, memory_order_acquire);
+        uint_fast64_t word = atomic_load_explicit(&server->shards[i]->busy.word, memory_order_acquire);
         if (word == 0)
             continue;
         if (((word & BUSY_IS_FUNCTION) != 0) != is_function)
@@ -216,56 +205,13 @@ void script_busy_kill(struct server *server, bool is_function, struct resp_out *
         resp_err(out, REPLY_ERR_NOTBUSY);
 }
 
-/* The word of the script that keeps this shard busy. */
-static uint64_t busy_word(const struct server *server, unsigned index) {
-    uint64_t found = 0;
-    for (unsigned i = 0; i < server->shard_count; i++) {
-        uint64_t word = atomic_load_explicit(&server->shards[i]->scripting.busy.word, memory_order_acquire);
-        if (word != 0 && (i == index || (word & BUSY_IS_EVERYWHERE)))
-            found = word;
-    }
-    return found;
-}
-
-static uint64_t busy_any_word(const struct server *server) {
-    uint64_t word = 0;
-    for (unsigned i = 0; i < server->shard_count && word == 0; i++)
-        word = busy_word(server, i);
-    return word;
-}
-
-bool script_busy_is_any(const struct server *server) {
-    return atomic_load_explicit(&server->busy_scripts, memory_order_relaxed) != 0;
-}
-
-bool script_busy_is_of(const struct server *server, const struct conn *conn) {
-    for (unsigned i = 0; i < server->shard_count; i++) {
-        const struct script_busy *busy = &server->shards[i]->scripting.busy;
-        if (atomic_load_explicit(&busy->word, memory_order_acquire) != 0 &&
-            atomic_load_explicit(&busy->client, memory_order_relaxed) == (uintptr_t)conn)
-            return true;
-    }
-    return false;
-}
-
-static void busy_say(uint64_t word, struct buf *error) {
-    buf_put_bytes(error,
-                  reply_err_text(word & BUSY_IS_FUNCTION ? REPLY_ERR_BUSY_FUNCTION : REPLY_ERR_BUSY_SCRIPT));
-}
-
-void script_busy_say(const struct server *server, struct buf *error) {
-    busy_say(busy_any_word(server), error);
-}
-
-void script_busy_shutdown(struct server *server) {
+bool script_busy_kill_all(struct server *server) {
     bool has_written = false;
     for (unsigned i = 0; i < server->shard_count; i++) {
-        uint_fast64_t word = atomic_load_explicit(&busy_of(server->shards[i])->word, memory_order_acquire);
+        uint_fast64_t word = atomic_load_explicit(&server->shards[i]->busy.word, memory_order_acquire);
         has_written |= word != 0 && !busy_kill(server->shards[i], word);
     }
-    if (has_written)
-        server_leave(server);
-    server_stop(server);
+    return !has_written;
 }
 
 bool script_busy_show(struct server *server, struct resp_out *out) {
@@ -335,6 +281,6 @@ bool script_busy_refuses(struct shard *shard, const struct request *request, str
     uint64_t word =
         busy_endangers(shard, request) ? busy_any_word(shard->server) : busy_among(shard, request);
     if (word != 0)
-        busy_say(word, error);
+        busy_put_word_error(word, error);
     return word != 0;
 }

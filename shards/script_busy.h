@@ -19,14 +19,12 @@ struct server;
 struct shard;
 
 struct script_busy {
-    atomic_uint_fast64_t word; /* any thread: number of the run, and enum busy_state; 0: no long script */
-    uint64_t run;              /* own: how many long scripts there have been */
-    uint64_t asked_ticks;      /* own: of shards/cycles, when it was last asked, or its turn began */
-    int64_t seen_ns;           /* own: when the running script was first noticed to take time; 0: not yet */
-    int64_t breath_ns;         /* own: when the other shards may go on for a moment, if it acts as all */
-    atomic_uintptr_t client;   /* any thread: the connection that waits for it, not to be followed */
-    struct shard *host;        /* own: whose thread runs it; NULL: nobody is served there */
-    struct buf story;          /* under server->busy_mutex: a function's name and its command, as replies */
+    uint64_t run;         /* own: how many long scripts there have been */
+    uint64_t asked_ticks; /* own: of shards/cycles, when it was last asked, or its turn began */
+    int64_t seen_ns;      /* own: when the running script was first noticed to take time; 0: not yet */
+    int64_t breath_ns;    /* own: when the other shards may go on for a moment, if it acts as all */
+    struct shard *host;   /* own: whose thread runs it; NULL: nobody is served there */
+    struct buf story;     /* under server->busy_mutex: a function's name and its command, as replies */
 };
 
 /* The running script's question whether it has to stop, asked now and then. */
@@ -42,26 +40,12 @@ bool script_busy_serve(struct shard *shard, struct message *message);
 /* It is about to write for the first time, and cannot be ended any more. False: it has been ended just before. */
 bool script_busy_may_write(struct shard *shard);
 
-/* Is any script busy? */
-bool script_busy_is_any(const struct server *server);
-
-/* Does the connection wait for a long script of its own? Its later commands then wait, too, as with a server of one
- * thread. */
-bool script_busy_is_of(const struct server *server, const struct conn *conn);
-
 /* It is over. */
 void script_busy_end(struct shard *shard);
 
 static inline bool script_busy_is_noticed(const struct script_busy *busy) {
     return __builtin_expect(busy->seen_ns != 0, 0);
 }
-
-/* Appends the -BUSY error that tells which script it is; that of a script if none is busy any more. */
-void script_busy_say(const struct server *server, struct buf *error);
-
-/* SHUTDOWN NOSAVE while a script is busy: ends all long scripts and stops the server; where one has written, and
- * would leave half of its work in the log, the process ends at once. Any thread. */
-void script_busy_shutdown(struct server *server);
 
 /* What FUNCTION STATS says about the long function that runs, or null. False: it is a script, and the error was
  * written. */
@@ -74,3 +58,6 @@ void script_busy_kill(struct server *server, bool is_function, struct resp_out *
 /* Must the request be refused, for it needs a shard that is busy, or an answer of its thread? The reply's text is in
  * `error` then. */
 bool script_busy_refuses(struct shard *shard, const struct request *request, struct buf *error);
+
+/* Kills all busy scripts. Returns false if one has written and cannot be killed. Any thread. */
+bool script_busy_kill_all(struct server *server);

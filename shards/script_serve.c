@@ -12,6 +12,8 @@
 #include "shards/accept.h"
 #include "shards/admission.h"
 #include "shards/batch.h"
+#include "shards/batch_run.h"
+#include "shards/delivery.h"
 #include "shards/log_mark.h"
 #include "shards/misuse.h"
 #include "shards/multi.h"
@@ -46,49 +48,6 @@ enum serve_hand { SERVE_CLOSED, SERVE_OPEN, SERVE_ASKED, SERVE_GRANTED };
 
 /* ---- commands ---- */
 
-/* SHUTDOWN: only without saving, for that would have to wait for the script. A shutdown that waits already is known
- * to shard 0. */
-static void serve_shutdown(struct shard *shard, struct conn *conn, const struct request *r) {
-    unsigned options;
-    if (!shutdown_read_options(r->argc, r->argv, &options)) {
-        route_fail(shard, conn, r->command, "ERR syntax error");
-    } else if ((options & SHUTDOWN_ABORT) && shard->index == 0) {
-        bool was_asked = shutdown_forget_signal(shard->server);
-        if (save_abort_stop(shard) || was_asked)
-            route_answer(shard, conn, BYTES_LIT("+OK\r\n"), 0);
-        else
-            route_fail(shard, conn, r->command, "ERR No shutdown in progress.");
-    } else if (!(options & CONFIG_SHUTDOWN_NOSAVE)) {
-        struct buf error;
-        buf_init(&error);
-        script_busy_say(shard->server, &error);
-        route_reject(shard, conn, r->command, &error);
-    } else {
-        logger_say(&shard->server->logger, LOGLEVEL_WARNING, "User requested shutdown...");
-        script_busy_shutdown(shard->server);
-    }
-}
-
-void script_serve_run(struct shard *shard, struct conn *conn, struct request *r) {
-    if (r->command->id == COMMAND_SHUTDOWN) {
-        serve_shutdown(shard, conn, r);
-        return;
-    }
-    struct buf text;
-    struct resp_out reply;
-    buf_init(&text);
-    resp_out_init(&reply, &text, conn->proto);
-    struct exec x = shard_exec(shard, r, &reply);
-    x.conn = conn;
-    const struct request *outer = shard->current;
-    shard->current = r;
-    exec_run(&x);
-    must(!x.is_deferred && !x.needs_global_txn);
-    shard->current = outer; /* I2 */
-    route_answer(shard, conn, buf_bytes(&text), 0);
-    buf_deinit(&text);
-}
-
 static void serve_peek(struct conn *conn, struct conn_window *window) {
     const struct shard *shard = conn->host->ctx;
     for (int i = 0; i < window->count; i++) {
@@ -114,7 +73,7 @@ static bool serve_command(struct conn *conn, const struct conn_request *peeked) 
     buf_init(&error);
     const struct command *command = admission_hear(shard, conn, peeked, &error);
     if (command && !(command->flags & CMD_ALLOW_BUSY)) {
-        script_busy_say(shard->server, &error);
+        busy_put_error(shard->server, &error);
         command = NULL;
     }
     if (!command) {
@@ -135,7 +94,7 @@ static bool serve_command(struct conn *conn, const struct conn_request *peeked) 
             .proto = conn->proto,
             .user = conn->limited_as,
         };
-        script_serve_run(shard, conn, &r);
+        route_busy_run(shard, conn, &r);
     }
     conn->commands++;
     return true;
@@ -163,20 +122,26 @@ static void serve_messages(struct shard *shard, struct message *message, struct 
     }
 }
 
-void script_serve_inbox(struct shard *shard) {
-    order_lock_wait(&shard->order); /* R2 */
+static void serve_inbox(struct shard *shard) {
     struct message *taken = shard->taken;
-    struct message *fresh = inbox_take(shard->inbox);
+    struct message *fresh = delivery_receive(shard);
     shard->taken = NULL;
     if (!taken && !fresh && !shard->running)
         return;
     struct buf error;
     buf_init(&error);
-    script_busy_say(shard->server, &error);
+    busy_put_error(shard->server, &error);
     shard->serve.is_clear = batch_serve_running(shard, shard->running, buf_bytes(&error));
     serve_messages(shard, taken, buf_bytes(&error));
     serve_messages(shard, fresh, buf_bytes(&error));
     buf_deinit(&error);
+}
+
+void script_serve_inbox(struct shard *shard) {
+    if (shard->serve.is_on)
+        serve_inbox(shard);
+    else
+        shard_run_inbox(shard);
 }
 
 /* ---- the log ---- */
@@ -196,7 +161,7 @@ static void serve_log(struct shard *shard) {
 
 /* Are effects of before the script still to be written? Its own do not count. */
 static bool serve_has_effects(const struct shard *shard) {
-    bool is_actor = atomic_load_explicit(&shard->scripting.busy.word, memory_order_relaxed) != 0;
+    bool is_actor = atomic_load_explicit(&shard->busy.word, memory_order_relaxed) != 0;
     return is_actor ? shard->scripting.has_effects_before : shard->engine.effects.len != 0;
 }
 
@@ -232,7 +197,7 @@ static void serve_turn(struct shard *shard) {
     shard->turn++; /* what was routed before is on its way */
     io_poll(shard->io, 0);
     host->now_ms = io_wall_ms(shard->io);
-    script_serve_inbox(shard);
+    serve_inbox(shard);
     accept_newcomers(shard);
     io_dispatch(shard->io);
     serve_log(shard);

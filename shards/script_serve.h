@@ -48,7 +48,7 @@ struct shard *script_serve_begin(struct shard *actor);
 /* Serves clients once, without waiting for any. Inside the script. */
 void script_serve(struct shard *host, struct shard *actor);
 
-/* What of this can be done without a look at the sockets. */
+/* Processes the inbox without polling the sockets: restricted while a script is busy here, in full otherwise. */
 void script_serve_inbox(struct shard *shard);
 
 /* The script is over: what was held and kept goes its ordinary way. */
@@ -60,6 +60,3 @@ void script_serve_take_baton(struct shard *shard);
 
 /* conn_host.on_late: lets the connection go on in the next turn. */
 void script_serve_resume(struct conn *conn);
-
-/* Runs a command that is allowed while a script is busy, on the connection's shard, and answers it. */
-void script_serve_run(struct shard *shard, struct conn *conn, struct request *request);

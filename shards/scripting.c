@@ -10,8 +10,10 @@
 #include "shards/admission.h"
 #include "shards/evict_loop.h"
 #include "shards/nested.h"
+#include "shards/notify.h"
 #include "shards/server.h"
 #include "shards/undo.h"
+#include "shards/write_check.h"
 
 enum { SCRIPTING_MEMORY_MAX = 1024 * 1024 * 1024 };
 
@@ -24,7 +26,7 @@ static bool scripting_refuses(struct shard *shard, const struct script_run *run,
         BUF_PUT_LIT(error, "ERR Script killed by user with SCRIPT KILL...");
         return true;
     }
-    if (!admission_log(shard, command->flags, error))
+    if (!write_check_aof(shard, command->flags, error))
         return true;
     if (!shard->scripting.is_full || !(command->flags & CMD_DENYOOM) || (run->flags & SCRIPT_ALLOW_OOM))
         return false;
@@ -205,8 +207,10 @@ bool scripting_run(struct shard *shard, struct script_run *run, const struct scr
                        BYTES_LIT("ERR Script attempted to access a key that it did not declare, after it had "
                                  "changed large values"));
     }
-    if (has_undo)
+    if (has_undo) {
+        notify_release_held(&undo);
         undo_end(&undo);
+    }
     monitor_flush(shard);
     return run->stop != SCRIPT_ELSEWHERE;
 }

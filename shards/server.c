@@ -5,7 +5,7 @@
  * Stop: is_stopping is raised and every thread is woken; each closes its connections, which waits for what they have
  * under way elsewhere; shards go on serving each other until all have come so far (server_meet), so that nobody is sent
  * to, visited or woken after its io is closed. */
-#include "shards/server.h"
+#include "shards/server_life.h"
 
 #include "core/base/mem.h"
 #include "shards/accept.h"
@@ -13,8 +13,12 @@
 #include "shards/access_change.h"
 #include "shards/banner.h"
 #include "shards/client_limit.h"
+#include "shards/cpu.h"
 #include "shards/cycles.h"
 #include "shards/dispatch.h"
+#include "shards/interest.h"
+#include "shards/listeners.h"
+#include "shards/logger.h"
 #include "shards/loop.h"
 #include "shards/misuse.h"
 #include "shards/multi.h"
@@ -22,8 +26,13 @@
 #include "shards/peek.h"
 #include "shards/process.h"
 #include "shards/recovery.h"
+#include "shards/reload.h"
 #include "shards/reply.h"
+#include "shards/rewrite.h"
 #include "shards/route.h"
+#include "shards/save.h"
+#include "shards/server.h"
+#include "shards/server_hooks.h"
 #include "shards/settings.h"
 #include "shards/shard_life.h"
 #include "shards/shard_log.h"
@@ -36,20 +45,6 @@
 #include <sys/random.h>
 #include <time.h>
 #include <unistd.h>
-
-static uint64_t server_random(void) {
-    uint64_t value = 0;
-    if (getrandom(&value, sizeof value, 0) != (ssize_t)sizeof value)
-        value = (uint64_t)time(NULL) ^ ((uint64_t)getpid() << 32);
-    return YIELD_RANDOM(value);
-}
-
-void server_make_id(char *id) {
-    for (int i = 0; i < RUN_ID_CHARS; i += 8) {
-        uint64_t bits = server_random();
-        num_hex(id + i, &bits, 8);
-    }
-}
 
 static enum io_backend server_backend(const struct config *config) {
     switch (config->io_backend) {
@@ -69,11 +64,12 @@ struct server *server_new(struct config *config, const char *executable, char *w
     }
     server->config = config;
     server->log_lock = -1;
-    server->snapshot = settings_snapshot(config);
+    server->snapshot = config_clone(config);
     access_change_init(server);
     server->shard_count = server->cpus.shard_count;
     server->hash_seed = server_random();
     server->handlers = dispatch_handlers();
+    server->hooks = server_hooks();
     server->backend = server_backend(config);
     server->start_ms = (int64_t)time(NULL) * 1000;
     save_init(&server->save, server->start_ms / 1000);
@@ -115,7 +111,7 @@ void server_free(struct server *server) {
     if (server->log_lock >= 0)
         close(server->log_lock);
     access_change_deinit(server);
-    settings_free(server->snapshot);
+    config_free(server->snapshot);
     cpu_plan_free(&server->cpus);
     pthread_mutex_destroy(&server->start_mutex);
     pthread_mutex_destroy(&server->busy_mutex);
@@ -135,113 +131,6 @@ static void server_count_start(struct shard *shard, bool is_ok) {
     while (is_ok && !server->may_serve && server->failed == 0)
         pthread_cond_wait(&server->start_changed, &server->start_mutex);
     pthread_mutex_unlock(&server->start_mutex);
-}
-
-/* It is told nothing any more that it does not ask for. */
-static void server_conn_hush(struct conn *conn) {
-    tracking_stop(conn);
-    pubsub_leave_all(conn);
-}
-
-static void server_conn_reset(struct conn *conn) {
-    multi_forget(conn);
-    server_conn_hush(conn);
-}
-
-static void server_conn_closing(struct conn *conn) {
-    struct shard *shard = conn->host->ctx;
-    hashtable_remove(&shard->conns_by_id, &conn->id_node);
-    waiting_conn_closing(conn);
-    server_conn_hush(conn);
-    client_limit_forget(conn);
-}
-
-void server_set_up_shard(struct shard *shard) {
-    shard->host.ctx = shard;
-    shard->host.index = shard->index;
-    shard->host.on_soon = peek_glance;
-    shard->host.on_peek = peek_window;
-    shard->host.on_command = route_command;
-    shard->host.on_late = script_serve_resume;
-    shard->host.on_gone = accept_gone;
-    shard->host.on_closing = server_conn_closing;
-    shard->host.on_reset = server_conn_reset;
-    shard->host.on_monitor = monitor_switch;
-    shard->host.on_wrong_login = access_wrong_login;
-    shard->host.on_misuse = misuse_report;
-    shard->host.on_output_watch = output_limit_check;
-    shard->host.on_growth = stats_note_growth;
-    shard->host.may_send_early = reply_may_send_early;
-    shard->engine.names = shard->server->names;
-    shard->host.users = shard->server->users;
-    settings_install(shard, shard->server->snapshot);
-}
-
-static bool server_open_listener(struct server *server, const char *address, int port) {
-    char why[256] = "";
-    struct listener *listener = &server->listeners[server->listener_count];
-    enum err e =
-        port ? listener_open_tcp(listener, address, port, server->config->tcp_backlog, why, sizeof why)
-             : listener_open_unix(listener, address, server->config->unixsocketperm,
-                                  server->config->tcp_backlog, why, sizeof why);
-    if (e == ERR_NOTFOUND && address[0] == '-')
-        return true;
-    if (e != ERR_OK) {
-        logger_say(&server->logger, LOGLEVEL_WARNING, "%s: %s",
-                   port ? "Could not create server TCP listening socket" : "Failed opening Unix socket", why);
-        if (port)
-            logger_say(&server->logger, LOGLEVEL_WARNING, "Failed listening on port %d (TCP), aborting.",
-                       port);
-        return false;
-    }
-    listener->ctx = server->shards[0];
-    listener->io.on_accept = accept_take;
-    listener->io.on_accept_error = misuse_accept_failed;
-    if (io_listener_start(server->shards[0]->io, &listener->io) != ERR_OK)
-        return false;
-    server->listener_count++;
-    return true;
-}
-
-/* On shard 0's thread. */
-static bool server_listen(struct server *server) {
-    const struct config *config = server->config;
-    bool ok = true;
-    for (size_t i = 0; config->port && i < config->bind.count && server->listener_count < LISTENERS_MAX; i++)
-        ok = server_open_listener(server, config->bind.items[i], config->port) && ok;
-    if (config->unixsocket && config->unixsocket[0] && server->listener_count < LISTENERS_MAX)
-        ok = server_open_listener(server, config->unixsocket, 0) && ok;
-    return ok && (!config->port || server->listener_count != 0);
-}
-
-static void server_say_ready(const struct server *server) {
-    const struct config *config = server->config;
-    if (config->port)
-        logger_say(&server->logger, LOGLEVEL_NOTICE, "Ready to accept connections tcp");
-    if (config->unixsocket && config->unixsocket[0])
-        logger_say(&server->logger, LOGLEVEL_NOTICE, "Ready to accept connections unix");
-    if (server->is_notifying)
-        process_notify("STATUS=Ready to accept connections\nREADY=1\n");
-}
-
-static void server_unlisten(struct server *server) {
-    for (unsigned i = 0; i < server->listener_count; i++) {
-        io_listener_stop(server->shards[0]->io, &server->listeners[i].io);
-        listener_close(&server->listeners[i]);
-    }
-    if (server->config->unixsocket && server->config->unixsocket[0])
-        unlink(server->config->unixsocket);
-    server->listener_count = 0;
-}
-
-bool server_relisten(struct server *server) {
-    server_unlisten(server);
-    bool ok = server_listen(server);
-    if (ok)
-        server_say_ready(server);
-    else
-        server_unlisten(server);
-    return ok;
 }
 
 /* Turns until every shard has come to this point of the stop. `met` counts arrivals at it. */
@@ -265,7 +154,7 @@ void server_end_shard(struct shard *shard) {
     if (shard->index == 0 && server->is_notifying)
         process_notify("STOPPING=1\n");
     if (shard->index == 0)
-        server_unlisten(server);
+        listeners_close(server);
     if (shard->index == 0) {
         save_end(shard);
         rewrite_end(shard);
@@ -297,7 +186,7 @@ static void server_abandon_shard(struct shard *shard) {
 static void server_begin_shard(struct shard *shard) {
     struct server *server = shard->server;
     bool is_first = shard->index == 0;
-    bool ok = !is_first || server_listen(server);
+    bool ok = !is_first || listeners_open(server);
     if (!ok)
         server_stop(server);
     else if (is_first)
@@ -307,14 +196,14 @@ static void server_begin_shard(struct shard *shard) {
         return;
     bool is_stopped = atomic_load(&server->is_stopping);
     if (ok && is_loaded && !is_stopped)
-        server_say_ready(server);
+        listeners_report_ready(server);
     if (ok && (is_loaded || is_stopped))
         return;
     server->has_failed = true;
     server_stop(server);
 }
 
-void *shard_main(void *context) {
+void *server_shard_main(void *context) {
     struct shard *shard = context;
     struct server *server = shard->server;
     char why[256] = "";
@@ -348,26 +237,6 @@ void *shard_main(void *context) {
     return NULL;
 }
 
-void server_stop(struct server *server) {
-    atomic_store_explicit(&server->is_stopping, true, memory_order_release);
-    pthread_mutex_lock(&server->start_mutex); /* nobody closes its io meanwhile */
-    for (unsigned i = 0; i < server->shard_count; i++)
-        if (server->shards[i]->is_open)
-            io_wake(server->shards[i]->io);
-    pthread_mutex_unlock(&server->start_mutex);
-}
-
-void server_leave(struct server *server) {
-    logger_say(&server->logger, LOGLEVEL_WARNING, "A script that has written is given up: exiting at once");
-    if (server->log_lock >= 0)
-        (void)syncfs(server->log_lock);
-    if (server->config->unixsocket && server->config->unixsocket[0])
-        unlink(server->config->unixsocket);
-    if (server->pid_path)
-        unlink(server->pid_path);
-    _exit(0);
-}
-
 /* Waits until every shard has opened its io or failed to. */
 static bool server_wait_started(struct server *server) {
     pthread_mutex_lock(&server->start_mutex);
@@ -388,7 +257,7 @@ int server_run(struct server *server) {
     if (recovery_is_needed(server))
         server_prepare_recovery(server);
     for (unsigned i = 0; i < server->shard_count; i++) {
-        int e = pthread_create(&server->shards[i]->thread, NULL, shard_main, server->shards[i]);
+        int e = pthread_create(&server->shards[i]->thread, NULL, server_shard_main, server->shards[i]);
         if (e != 0) {
             logger_say(&server->logger, LOGLEVEL_WARNING, "Cannot start shard %u: %s", i, strerror(e));
             return 1;

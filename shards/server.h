@@ -9,6 +9,7 @@
 #include "net/listener.h"
 #include "shards/cpu.h"
 #include "shards/function_store.h"
+#include "shards/hooks.h"
 #include "shards/interest.h"
 #include "shards/loading.h"
 #include "shards/logger.h"
@@ -35,6 +36,7 @@ struct server {
     int64_t start_ms;
     struct acl_catalog acl_catalog;
     exec_handler *const *handlers;
+    const struct hooks *hooks;
     const struct command_names *names; /* borrowed; NULL: nothing was renamed */
     const char *pid_path;              /* the file with our process id; NULL: there is none */
     bool is_notifying;                 /* systemd wants to be told when we are ready and when we stop */
@@ -120,26 +122,14 @@ struct server {
     pthread_mutex_t busy_mutex; /* guards script_busy.story */
 };
 
-/* Makes shards and their engines from the configuration (borrowed until server_free); no thread runs yet. NULL: `why`
- * says what is wrong. */
-struct server *server_new(struct config *config, const char *executable, char *why, size_t why_size);
-void server_free(struct server *server);
-
-/* Starts the shards' threads, recovers the data, opens the listeners, and returns when the server has been stopped. The
- * value is the exit code of the process. */
-int server_run(struct server *server);
-
 /* Fills in a new random name of RUN_ID_CHARS digits. */
 void server_make_id(char *id);
-
-/* Closes the listeners and opens those that the configuration names now; connections stay. False when one cannot be
- * opened: then none is. On shard 0's own thread. */
-bool server_relisten(struct server *server);
 
 /* Asks all shards to stop; any thread. */
 void server_stop(struct server *server);
 
-/* Ends the process at once, in the middle of whatever it does: for when a shard can neither go on nor give up. The
- * log is left as by a crash: with appendfsync always nothing is lost that was answered, else perhaps the last
- * moments. Any thread. */
-_Noreturn void server_leave(struct server *server);
+/* Forgets the signal that has asked the server to end. False: there was none. Any thread. */
+bool server_cancel_stop_signal(struct server *server);
+
+/* 64 random bits from the kernel, or from the seed in the simulator. Any thread. */
+uint64_t server_random(void);

@@ -10,6 +10,7 @@
 #include "shards/access_change.h"
 #include "shards/client_limit.h"
 #include "shards/crash.h"
+#include "shards/listeners.h"
 #include "shards/log_switch.h"
 #include "shards/notify.h"
 #include "shards/output_limit.h"
@@ -24,17 +25,6 @@ enum {
     SETTINGS_SPARE_FDS = 32, /* besides clients: rings, logs, listeners */
     SETTINGS_INLINE_MAX = 64 * 1024,
 };
-
-struct config *settings_snapshot(const struct config *config) {
-    struct config *snapshot = mem_alloc(sizeof *snapshot);
-    config_copy(config, snapshot);
-    return snapshot;
-}
-
-void settings_free(struct config *snapshot) {
-    config_deinit(snapshot);
-    mem_free(snapshot);
-}
 
 void settings_install(struct shard *shard, const struct config *config) {
     shard->engine.config = config;
@@ -115,7 +105,7 @@ static bool apply_crash_log(struct server *server, const struct config *config, 
 
 static bool apply_port(struct server *server, const struct config *config, struct buf *error_out) {
     (void)config;
-    if (server_relisten(server))
+    if (listeners_reopen(server))
         return true;
     BUF_PUT_LIT(error_out, "Unable to listen on this port. Check server logs.");
     return false;
@@ -123,7 +113,7 @@ static bool apply_port(struct server *server, const struct config *config, struc
 
 static bool apply_bind(struct server *server, const struct config *config, struct buf *error_out) {
     (void)config;
-    if (server_relisten(server))
+    if (listeners_reopen(server))
         return true;
     BUF_PUT_LIT(error_out, "Failed to bind to specified addresses.");
     return false;

@@ -9,10 +9,6 @@
 struct server;
 struct shard;
 
-/* Gives an independent copy of the master, to be freed by settings_free. */
-struct config *settings_snapshot(const struct config *config);
-void settings_free(struct config *snapshot);
-
 /* The shard works with this snapshot from now on; borrowed until the next call. Owner: whoever acts as the shard. */
 void settings_install(struct shard *shard, const struct config *snapshot);
 

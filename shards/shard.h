@@ -13,6 +13,7 @@
 #include "net/conn.h"
 #include "shards/access_log.h"
 #include "shards/baton.h"
+#include "shards/busy.h"
 #include "shards/coalesce.h"
 #include "shards/flush.h"
 #include "shards/functions.h"
@@ -85,6 +86,8 @@ struct shard {
     struct buf notify_text;   /* names of channels, while an event is told */
     struct pubsub pubsub;     /* what our clients listen to */
     const struct request *current; /* the request that is running, for handlers that answer later */
+    bool is_retry;                 /* `current` was blocked and is running again */
+    int change_observers;          /* see shard_observe_changes */
     struct buf scratch;            /* replies that go through a slot */
     struct bytes *argv;            /* decoded arguments of a batch item */
     int argv_cap;
@@ -104,6 +107,7 @@ struct shard {
     struct pause pause;
     struct room room;
     struct jobs jobs;
+    struct busy busy;
     struct scripting scripting;
     struct functions functions;
 
@@ -157,9 +161,6 @@ void shard_set_clock(struct shard *shard, int64_t wall_us);
  * have gone on meanwhile: other turns run inside some commands. */
 void shard_pass_time(struct shard *shard, int64_t begun_us, uint64_t ticks);
 
-/* Somebody has begun or ceased to care about changes of our keys: installs engine_ops.on_changed, or takes it away. */
-void shard_hear_changes(struct shard *shard);
-
 /* What a handler sees of a request that this shard runs; the caller adds what is particular. */
 static inline struct exec shard_exec(struct shard *shard, const struct request *r, struct resp_out *out) {
     return (struct exec){
@@ -180,3 +181,13 @@ void shard_send(struct shard *from, unsigned to, struct message *message);
 
 /* Takes and runs the whole inbox; the caller holds the baton. Returns whether there was anything. */
 bool shard_run_inbox(struct shard *shard);
+
+/* The number of the next transaction that this shard coordinates; unique in the server. */
+uint64_t shard_next_txn_id(struct shard *shard);
+
+/* Registers or removes one observer of key changes; hooks.on_key_changed is called while there is any.
+ * `is_registered` is the observer's own flag, initially false, which makes repeated calls harmless. */
+void shard_observe_changes(struct shard *shard, bool *is_registered, bool is_wanted);
+
+/* Runs one event loop iteration while the caller waits for something. Only on the shard's own thread. */
+void shard_run_loop_once(struct shard *shard, bool may_sleep);

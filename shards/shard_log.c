@@ -23,6 +23,7 @@
 #include "shards/fanout.h"
 #include "shards/planted.h"
 #include "shards/run.h"
+#include "shards/run_keys.h"
 #include "shards/server.h"
 #include "shards/shard_log_internal.h"
 

@@ -18,6 +18,27 @@
 #include "shards/server.h"
 
 #include <signal.h>
+#include <unistd.h>
+
+/* Ends the process at once, in the middle of whatever it does: for when a shard can neither go on nor give up. The
+ * log is left as by a crash: with appendfsync always nothing is lost that was answered, else perhaps the last
+ * moments. Any thread. */
+_Noreturn static void shutdown_exit_now(struct server *server) {
+    logger_say(&server->logger, LOGLEVEL_WARNING, "A script that has written is given up: exiting at once");
+    if (server->log_lock >= 0)
+        (void)syncfs(server->log_lock);
+    if (server->config->unixsocket && server->config->unixsocket[0])
+        unlink(server->config->unixsocket);
+    if (server->pid_path)
+        unlink(server->pid_path);
+    _exit(0);
+}
+
+void shutdown_while_busy(struct server *server) {
+    if (!script_busy_kill_all(server))
+        shutdown_exit_now(server);
+    server_stop(server);
+}
 
 bool shutdown_must_save(const struct server *server, unsigned options) {
     if (atomic_load(&server->is_loading) || (options & CONFIG_SHUTDOWN_NOSAVE))
@@ -84,7 +105,7 @@ static void stop_refuse(struct shard *shard, struct stop *stop) {
     logger_say(&shard->server->logger, LOGLEVEL_WARNING,
                "%s received but errors trying to shut down the server, check the logs for more information",
                stop->number == SIGTERM ? "SIGTERM" : "SIGINT");
-    (void)shutdown_forget_signal(shard->server);
+    (void)server_cancel_stop_signal(shard->server);
 }
 
 static void stop_begin(struct shard *shard, struct stop *stop) {
@@ -129,11 +150,11 @@ void shutdown_by_command(struct shard *shard, unsigned options, struct parked *c
 static void stop_meet_busy(struct shard *shard, struct stop *stop) {
     struct buf error;
     if (stop->options & CONFIG_SHUTDOWN_NOSAVE) {
-        script_busy_shutdown(shard->server);
+        shutdown_while_busy(shard->server);
         return;
     }
     buf_init(&error);
-    script_busy_say(shard->server, &error);
+    busy_put_error(shard->server, &error);
     stop_answer(shard, stop, buf_bytes(&error));
     buf_deinit(&error);
 }
@@ -156,10 +177,6 @@ void shutdown_tick(struct shard *shard) {
 }
 
 /* ---- signals ---- */
-
-bool shutdown_forget_signal(struct server *server) {
-    return atomic_exchange(&server->stop_signal, 0) != 0;
-}
 
 static void stop_wish_arrive(struct shard *shard, struct message *message) {
     mem_free(message);

@@ -25,11 +25,12 @@ void shutdown_by_command(struct shard *shard, unsigned options, struct parked *c
 /* On shard 0, now and then: looks after wishes that meet a long script. */
 void shutdown_tick(struct shard *shard);
 
-/* Forgets the signal that has asked the server to end. False: there was none. Any thread. */
-bool shutdown_forget_signal(struct server *server);
-
 /* Whether a stop with these options saves a snapshot first. On shard 0. */
 bool shutdown_must_save(const struct server *server, unsigned options);
 
 /* False, with a line in the server's log: the data would be in no file that the next start reads. On shard 0. */
 bool shutdown_may_begin(struct server *server, unsigned options);
+
+/* SHUTDOWN NOSAVE while a script is busy: ends all long scripts and stops the server; where one has written, and
+ * would leave half of its work in the log, the process ends at once. Any thread. */
+void shutdown_while_busy(struct server *server);

@@ -97,7 +97,7 @@ static void slowlog_copy_args(struct slowlog_entry *entry, const struct request 
 
 /* On the coordinator: notes who sent the command, and keeps the entry. */
 static void slowlog_settle(struct shard *shard, struct slowlog_entry *entry) {
-    const struct conn *conn = entry->to.fanout ? entry->to.fanout->conn : entry->to.conn;
+    const struct conn *conn = entry->to.conn;
     if (conn) {
         memcpy(entry->addr, conn->addr, sizeof entry->addr);
         if (conn->name) {

@@ -14,6 +14,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "shards/bundle.h"
+#include "shards/delivery.h"
 #include "shards/server.h"
 
 enum {
@@ -388,14 +389,11 @@ void snapshot_begin(struct shard *shard, struct snapshot *s) {
     s->shares = mem_zalloc(server->shard_count * sizeof *s->shares);
     snapshot_frame_init(&s->frame, &info, s->is_summing);
     atomic_store(&s->end, s->frame.end);
+    struct message *messages[SHARDS_MAX];
     for (unsigned i = 0; i < server->shard_count; i++) {
         s->shares[i].snapshot = s;
         s->shares[i].message.run = share_cut_arrive;
+        messages[i] = &s->shares[i].message;
     }
-    for (unsigned i = 0; i < server->shard_count; i++)
-        order_lock_take(&server->shards[i]->order);
-    for (unsigned i = 0; i < server->shard_count; i++)
-        shard_send(shard, i, &s->shares[i].message);
-    for (unsigned i = 0; i < server->shard_count; i++)
-        order_lock_release(&server->shards[i]->order);
+    delivery_broadcast(shard, messages);
 }

@@ -235,10 +235,4 @@ void stats_reset(struct shard *shard) {
     uint64_t dirty = shard->engine.stats.dirty;
     shard->engine.stats = (struct engine_stats){.dirty = dirty};
     shard->stats = (struct shard_stats){0};
-    struct server *server = shard->server;
-    if (shard == server->shards[0]) { /* what the server counts as a whole is its */
-        server->save.saves = 0;
-        server->rewrite.count = 0;
-        atomic_store(&server->scripts.evicted, 0);
-    }
 }

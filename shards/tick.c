@@ -8,8 +8,7 @@
  * pause; each then is as busy as it was a second ago, or quiet and gives its spare buffers back. */
 #include "shards/tick.h"
 
-#include "core/exec/field_expiry.h"
-#include "core/keyspace/expire.h"
+#include "shards/active_expire.h"
 #include "shards/evict_loop.h"
 #include "shards/log_mark.h"
 #include "shards/log_switch.h"
@@ -27,65 +26,6 @@ enum {
     TICK_QUIET_MS = 2000, /* silence after which a client's buffers are freed */
 };
 
-struct tick_expiry {
-    struct shard *shard;
-    struct exec x;
-    int db;
-    int64_t deadline_ns;
-    bool is_over; /* it has stopped for that */
-};
-
-static bool tick_expiry_is_over(void *ctx) {
-    struct tick_expiry *t = ctx;
-    t->is_over = io_fresh_ns(t->shard->io) >= t->deadline_ns;
-    return t->is_over;
-}
-
-/* An entry is about to be removed because its time has come: effect, event, count. */
-static void tick_on_expired(void *ctx, struct entry *e, uint64_t hash) {
-    struct tick_expiry *t = ctx;
-    struct key_view kv = {.x = &t->x, .key = entry_key(e), .hash = hash, .db = t->db};
-    t->shard->engine.stats.expired++;
-    effect_put_implicit_del(&kv);
-    exec_event(&kv, EVENT_EXPIRED, "expired");
-    exec_ready(&kv);
-}
-
-/* Fields of a hash are due. True if none is left. */
-static bool tick_expire_fields(void *ctx, struct entry *e, uint64_t hash) {
-    struct tick_expiry *t = ctx;
-    return field_expiry_step(&t->x, t->db, e, hash);
-}
-
-/* A locked key belongs to the requests that wait for it: a deletion now would stand in the log behind the places that
- * they have kept, and undo them when it is replayed. */
-static bool tick_may_expire(void *ctx, uint64_t hash) {
-    const struct tick_expiry *t = ctx;
-    return !locks_is_locked(&t->shard->locks, hash);
-}
-
-/* True: time was over first. */
-static bool tick_expire(struct shard *shard, int64_t begun_ns, int64_t deadline_ns) {
-    struct tick_expiry t = {.shard = shard, .x = {.engine = &shard->engine}, .deadline_ns = deadline_ns};
-    for (t.db = 0; t.db < shard->engine.db_count; t.db++) {
-        struct keyspace *ks = engine_find_db(&shard->engine, t.db);
-        if (!ks || expire_next_ms(ks) > shard->engine.now_ms)
-            continue;
-        struct expire_job job = {.now_ms = shard->engine.now_ms,
-                                 .on_expired = tick_on_expired,
-                                 .expire_fields = tick_expire_fields,
-                                 .may_remove = locks_are_none(&shard->locks) ? NULL : tick_may_expire,
-                                 .is_over = tick_expiry_is_over,
-                                 .ctx = &t};
-        expire_step(ks, &job);
-    }
-    int64_t end_ns = io_fresh_ns(shard->io);
-    latency_note(shard, LATENCY_EXPIRE_CYCLE, (uint64_t)(end_ns - begun_ns) / 1000000);
-    shard->stats.expiry_ns += (uint64_t)(end_ns - begun_ns);
-    shard->stats.expiry_overruns += t.is_over;
-    return t.is_over;
-}
-
 void tick_remove_keys(struct shard *shard) {
     shard->next_removal_ns = shard->next_tick_ns;
     if (shard->is_cron_paused || shard->pause.until_ms != 0 ||
@@ -93,7 +33,7 @@ void tick_remove_keys(struct shard *shard) {
         return;
     int64_t begun_ns = io_fresh_ns(shard->io);
     int64_t deadline_ns = begun_ns + (int64_t)TICK_SLICE_NS * shard->engine.config->active_expire_effort;
-    bool is_behind = !shard->engine.is_active_expiry_off && tick_expire(shard, begun_ns, deadline_ns);
+    bool is_behind = !shard->engine.is_active_expiry_off && active_expire_cycle(shard, begun_ns, deadline_ns);
     for (unsigned count = 1; !is_behind && evict_loop_step(shard); count++)
         is_behind = count == TICK_EVICTIONS_MAX || io_fresh_ns(shard->io) >= deadline_ns;
     int64_t again_ns = io_fresh_ns(shard->io) + TICK_REST_NS;
@@ -137,7 +77,7 @@ static void tick_clients(struct shard *shard, int hz) {
 /* Connections whose writes had to wait for the log may try again. */
 static void tick_stalled(struct shard *shard) {
     struct link *node;
-    if (shard_log_is_full(shard) && !script_busy_is_any(shard->server))
+    if (shard_log_is_full(shard) && !busy_is_any(shard->server))
         return;
     while ((node = link_pop_front(&shard->stalled)) != NULL)
         link_push_back(&shard->resume, node);

@@ -2,6 +2,8 @@
 #include "shards/tool.h"
 
 #include "core/base/attr.h"
+#include "shards/tool_check.h"
+#include "shards/tool_fix.h"
 
 #include <string.h>
 

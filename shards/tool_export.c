@@ -5,6 +5,7 @@
  * written last. */
 #include "shards/export.h"
 #include "shards/server.h"
+#include "shards/server_life.h"
 #include "shards/tool.h"
 
 #include <errno.h>

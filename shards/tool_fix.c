@@ -9,6 +9,7 @@
  *   I1  nothing is changed in place. What is kept is copied to a new file, which takes the name of the old one when
  *       it is on the disk; the old one is kept beside it, under a name that nothing has.
  *   I2  the manifest is replaced last. Until then the tool can be run again, and finds the same cut. */
+#include "shards/tool_fix.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "persist/aof_cut.h"

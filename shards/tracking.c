@@ -1,7 +1,7 @@
 /* tracking.c: from a changed key to those who have read it.
  *
  *   I1  while a key of ours is known to anybody, or broadcasts are wanted, engine_ops.on_changed is set
- *       (shard_hear_changes).
+ *       (shard_observe_changes).
  *   I2  a message for a client names it by number and is dropped where it does not exist any more.
  *   I3  a client whose command has waited hears of what that command did behind its reply, though a command that
  *       waits is overtaken by all else: whoever runs it marks the news, which come before the reply.
@@ -205,7 +205,7 @@ static void tracking_forget(struct shard *shard, struct tracked_key *key, uint64
     for (uint32_t i = 0; i < key->count; i++)
         shard_set_add(&shards, tracked_reader_shard(key->readers[i]));
     for (unsigned to = shard_set_next(&shards, 0); to < SHARDS_MAX; to = shard_set_next(&shards, to + 1)) {
-        struct tracking_change *c = tracking_change_new(key, writer, shard->waiters.is_running, to);
+        struct tracking_change *c = tracking_change_new(key, writer, shard->is_retry, to);
         if (to == shard->index)
             tracking_change_arrive(shard, &c->message);
         else
@@ -230,12 +230,12 @@ void tracking_note_changed(struct shard *shard, struct bytes key, uint64_t hash)
     if (t->is_broadcasting)
         t->is_broadcasting = tracking_broadcast(shard, key, hash, writer);
     if (UNLIKELY(!tracking_is_on(t)))
-        shard_hear_changes(shard); /* I1 */
+        shard_observe_changes(shard, &t->is_observing, false); /* I1 */
 }
 
 void tracking_begin_broadcast(struct shard *shard) {
     shard->tracking.is_broadcasting = true;
-    shard_hear_changes(shard); /* I1 */
+    shard_observe_changes(shard, &shard->tracking.is_observing, true); /* I1 */
 }
 
 /* ---- who reads what ---- */
@@ -271,8 +271,7 @@ uint64_t tracking_reader(const struct request *r) {
 void tracking_note_key(struct shard *shard, uint64_t reader, struct bytes key, uint64_t hash) {
     tracked_add(&shard->tracking.known, key, hash, reader);
     tracking_publish(shard);
-    if (shard->engine.ops.on_changed == NULL)
-        shard_hear_changes(shard); /* I1 */
+    shard_observe_changes(shard, &shard->tracking.is_observing, true); /* I1 */
     tracking_keep_limit(shard);
 }
 

@@ -28,6 +28,7 @@ struct tracking {
     bool is_broadcasting;     /* somebody may want to hear of all our changes */
     uint64_t flushed_at;      /* number of the command that has emptied databases last */
     uint32_t clients;         /* our connections with tracking on */
+    bool is_observing;        /* see shard_observe_changes */
 };
 
 void tracking_init(struct tracking *tracking);

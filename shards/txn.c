@@ -22,10 +22,12 @@
 #include "shards/route.h"
 #include "shards/server.h"
 #include "shards/shard_log.h"
+#include "shards/shard_log_internal.h"
 #include "shards/snapshot.h"
 #include "shards/waiters.h"
 #include "shards/waiting.h"
 #include "shards/world.h"
+#include "shards/write_check.h"
 
 /* One owner's share of a transaction. */
 struct lend {
@@ -125,7 +127,9 @@ void txn_begin(struct shard *shard, struct conn *conn, uint64_t slot, const stru
     txn_start(shard, conn, slot, request, keys, NULL);
 }
 
-void txn_begin_again(struct shard *shard, struct waiter *waiter) {
+/* Runs a waiting command again, whose keys have several owners. It holds the keys when it runs, so it may find that
+ * somebody was faster; then it waits on. On the shard's own thread. */
+static void txn_begin_again(struct shard *shard, struct waiter *waiter) {
     const struct request *r = &waiter->request;
     struct key_list keys;
     key_list_init(&keys);
@@ -133,6 +137,12 @@ void txn_begin_again(struct shard *shard, struct waiter *waiter) {
     must(keys.count != 0);
     txn_start(shard, r->to.conn, r->to.slot, r, &keys, waiter);
     key_list_deinit(&keys);
+}
+
+void txn_retry_blocked(struct shard *shard) {
+    struct waiter *waiter;
+    while ((waiter = waiting_take_due(shard)) != NULL)
+        txn_begin_again(shard, waiter);
 }
 
 /* ---- owner: lending ---- */
@@ -170,7 +180,7 @@ static void txn_take_key(struct shard *shard, const struct lend *lend, struct le
 static void txn_lend_ready(struct shard *shard, struct lock_waiter *waiter) {
     struct lend *lend = CONTAINER_OF(waiter, struct lend, waiter);
     if (UNLIKELY(lend->txn->bundle != NULL))
-        lend->has_changed = !bundle_take_marks(lend->txn->bundle, shard);
+        lend->has_changed = !watch_take_all(lend->txn->bundle, shard);
     if (shard->log)
         shard_log_begin_place(shard, lend->log_slot);
     for (unsigned i = 0; i < lend->key_count; i++)
@@ -340,7 +350,7 @@ static bool txn_exec_again(struct shard *shard, struct txn *txn, struct lent_set
     struct buf error;
     buf_init(&error);
     bool is_served = true;
-    if (admission_again(shard, w->request.command->flags, &error)) {
+    if (write_check(shard, w->request.command->flags, &error)) {
         is_served = txn_exec(shard, txn, set);
     } else {
         struct resp_out reply;

@@ -86,43 +86,6 @@ bool undo_keep(struct undo *undo, const struct key_list *keys) {
     return true;
 }
 
-/* Something to be told. Behind it stand the channel and the text, or the key. */
-struct undo_message {
-    const struct command *command; /* NULL: an event */
-    const char *event;
-    int db;
-    size_t first_len;
-    size_t text_len;
-};
-
-uint64_t undo_keep_message(struct undo *undo, const struct command *command, const struct bytes *argv) {
-    struct undo_message m = {.command = command, .first_len = argv[1].len, .text_len = argv[2].len};
-    buf_put(&undo->messages, &m, sizeof m);
-    buf_put_bytes(&undo->messages, argv[1]);
-    buf_put_bytes(&undo->messages, argv[2]);
-    return pubsub_count(undo->x->host, pubsub_kind(command), argv[1]);
-}
-
-void undo_keep_event(struct undo *undo, int db, struct bytes key, const char *name) {
-    struct undo_message m = {.event = name, .db = db, .first_len = key.len};
-    buf_put(&undo->messages, &m, sizeof m);
-    buf_put_bytes(&undo->messages, key);
-}
-
-static void undo_send_messages(const struct undo *undo) {
-    for (size_t at = 0; at < undo->messages.len;) {
-        struct undo_message m;
-        memcpy(&m, undo->messages.ptr + at, sizeof m);
-        struct bytes first = bytes_of(undo->messages.ptr + at + sizeof m, m.first_len);
-        if (m.command)
-            pubsub_deliver(undo->x->host, pubsub_kind(m.command), first,
-                           bytes_of(first.ptr + first.len, m.text_len));
-        else
-            notify_tell(undo->x->host, m.db, first, m.event);
-        at += sizeof m + m.first_len + m.text_len;
-    }
-}
-
 static void undo_key(struct undo *undo, struct undo_key *key) {
     struct exec x = {.engine = undo->x->engine, .lent = undo->x->lent, .db = key->db};
     struct key_view kv;
@@ -177,7 +140,6 @@ void undo_end(struct undo *undo) {
     shard->undo = NULL;
     shard->counted.journal = NULL;
     buf_deinit(&undo->noted);
-    undo_send_messages(undo);
     buf_deinit(&undo->messages);
     for (unsigned i = 0; i < undo->count; i++) {
         mem_free((void *)(uintptr_t)undo->keys[i].name.ptr);

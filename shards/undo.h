@@ -40,18 +40,11 @@ void undo_begin(struct undo *undo, struct exec *x, bool is_trusting);
 /* These keys are about to be written. False: they must not be, here. */
 bool undo_keep(struct undo *undo, const struct key_list *keys) ATTR_MUST_USE;
 
-/* PUBLISH or SPUBLISH to listeners of this shard: keeps the message, and gives the number of those whom it will
- * reach. */
-uint64_t undo_keep_message(struct undo *undo, const struct command *command, const struct bytes *argv);
-
-/* An event of a key that somebody wants to hear; `name` is constant. */
-void undo_keep_event(struct undo *undo, int db, struct bytes key, const char *name);
-
 /* So many bytes in front of the effects have gone their own way. */
 void undo_note_parted(struct undo *undo, size_t bytes);
 
 /* Takes everything back. False: that is impossible, and nothing was done. */
 bool undo_back(struct undo *undo) ATTR_MUST_USE;
 
-/* Sends the messages that were not taken back and frees the copies; x->undo is NULL again. */
+/* Frees the copies; x->undo is NULL again. */
 void undo_end(struct undo *undo);

@@ -26,7 +26,6 @@ struct waiters {
     struct link to_queue; /* parts whose keys are lent away (waiter_part.link) */
     struct waiter *fresh; /* made by the transaction that is running here */
     bool is_serving;
-    bool is_running; /* a command that has waited runs at this moment */
     bool is_in_hand; /* of serving: the ready keys are ours, locked or not */
     bool has_place;  /* of serving: inside a frame of the log whose place was kept */
 

@@ -18,10 +18,12 @@
 #include "shards/cycles.h"
 #include "shards/planted.h"
 #include "shards/run.h"
+#include "shards/run_keys.h"
 #include "shards/server.h"
 #include "shards/shard_log.h"
 #include "shards/waiters_internal.h"
 #include "shards/waiting.h"
+#include "shards/write_check.h"
 
 enum { WAITERS_HASHES = 64 };
 
@@ -29,7 +31,7 @@ enum { WAITERS_HASHES = 64 };
 static bool admit(struct shard *shard, struct waiter *w) {
     struct buf error;
     buf_init(&error);
-    if (admission_again(shard, w->request.command->flags, &error))
+    if (write_check(shard, w->request.command->flags, &error))
         return true;
     struct resp_out reply;
     resp_out_init(&reply, &w->reply, w->request.proto);
@@ -54,9 +56,9 @@ static bool run_waiter(struct shard *shard, struct waiter *w, const struct bytes
     const struct request *outer = shard->current;
     shard->current = r;
     uint64_t begun = cycles_now();
-    shard->waiters.is_running = true;
+    shard->is_retry = true;
     exec_run(&x);
-    shard->waiters.is_running = false;
+    shard->is_retry = false;
     if (!x.is_waiting)
         stats_note(shard, r, &reply, cycles_now() - begun, true);
     else

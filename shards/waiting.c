@@ -213,7 +213,7 @@ void waiting_note_copies(struct shard *shard) {
     }
 }
 
-void waiting_run_due(struct shard *shard) {
+struct waiter *waiting_take_due(struct shard *shard) {
     struct link *node;
     while ((node = link_pop_front(&shard->waiting.due)) != NULL) {
         struct waiter *w = CONTAINER_OF(node, struct waiter, due);
@@ -222,8 +222,9 @@ void waiting_run_due(struct shard *shard) {
             continue;
         }
         w->is_running = true;
-        txn_begin_again(shard, w);
+        return w;
     }
+    return NULL;
 }
 
 void waiting_txn_ran(struct shard *shard, struct waiter *w, bool is_served) {

@@ -67,8 +67,8 @@ void waiting_note_copies(struct shard *shard);
 /* Once a turn: ends the waits whose time is over. */
 void waiting_tick(struct shard *shard);
 
-/* Once a turn: sends the transactions that are due. */
-void waiting_run_due(struct shard *shard);
-
 /* The time, in milliseconds of the wall clock, at which waiting_tick has something to do; INT64_MAX: never. */
 int64_t waiting_next_ms(const struct waiting *waiting);
+
+/* The next blocked command to retry as a transaction, or NULL. The caller runs it and calls waiting_txn_ran. */
+struct waiter *waiting_take_due(struct shard *shard);

@@ -1,7 +1,7 @@
 /* watch.c: a small chained table of watched keys, each with the marks of its watchers.
  *
  *   I1  a watched key is in the table exactly while it has marks.
- *   I2  engine_ops.on_changed leads here while there are watched keys (shard_hear_changes).
+ *   I2  engine_ops.on_changed leads here while there are watched keys (shard_observe_changes).
  *   I3  was_there tells whether the key existed when its marks were made, as long as one of them is clean: a change
  *       would have made them dirty. Where a whole database is replaced, a key that is there neither before nor after
  *       has not changed.
@@ -9,7 +9,9 @@
  * A key whose time is over when it is first watched is deleted then, so that a later deletion is a change. */
 #include "shards/watch.h"
 
+#include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "shards/bundle.h"
 #include "shards/shard.h"
 
 struct watch_mark {
@@ -68,7 +70,7 @@ void watch_add(struct shard *shard, const struct conn *client, int db, struct by
         if (key.len)
             memcpy(watched->name, key.ptr, key.len);
         hashtable_add(&watch->keys, &watched->node); /* I1 */
-        shard_hear_changes(shard);
+        shard_observe_changes(shard, &watch->is_observing, watch->keys.count != 0);
     }
     for (const struct watch_mark *mark = watched->marks; mark; mark = mark->next)
         if (mark->client == client)
@@ -97,7 +99,7 @@ bool watch_take(struct shard *shard, const struct conn *client, int db, struct b
     if (!watched->marks) { /* I1 */
         hashtable_remove(&watch->keys, &watched->node);
         mem_free(watched);
-        shard_hear_changes(shard);
+        shard_observe_changes(shard, &watch->is_observing, watch->keys.count != 0);
     }
     return is_clean;
 }
@@ -127,4 +129,16 @@ void watch_check(const struct watch *watch) {
         const struct watched_key *key = CONTAINER_OF(n, struct watched_key, node);
         must(key->marks != NULL);
     }
+}
+
+bool watch_take_all(const struct bundle *bundle, struct shard *shard) {
+    bool is_clean = true;
+    for (unsigned i = 0; i < bundle->watched.count; i++) {
+        const struct key_place *place = &bundle->watched.places[i];
+        if (place->owner != shard->index)
+            continue;
+        uint64_t hash = keyhash_hash(place->name, shard->engine.hash_seed);
+        is_clean &= watch_take(shard, bundle->watcher, place->db, place->name, hash);
+    }
+    return is_clean;
 }

@@ -13,11 +13,13 @@
 #include "core/base/bytes.h"
 #include "core/ds/hashtable.h"
 
+struct bundle;
 struct conn;
 struct shard;
 
 struct watch {
     struct hashtable keys; /* struct watched_key */
+    bool is_observing;     /* see shard_observe_changes */
 };
 
 void watch_deinit(struct watch *watch);
@@ -36,3 +38,6 @@ void watch_note_replaced(struct shard *shard, int db);
 
 /* Verifies counts and lists; must() on damage. */
 void watch_check(const struct watch *watch);
+
+/* Forgets what its client watches among the keys of this shard. False: some of it has changed. */
+bool watch_take_all(const struct bundle *bundle, struct shard *shard);

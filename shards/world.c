@@ -23,6 +23,7 @@
 #include "shards/route.h"
 #include "shards/server.h"
 #include "shards/shard_log.h"
+#include "shards/shard_log_internal.h"
 #include "shards/visit.h"
 #include "shards/waiters.h"
 
@@ -152,7 +153,7 @@ void world_stand_aside(struct shard *shard) {
     baton_put_down(&shard->baton);
     for (unsigned spins = 0; atomic_load_explicit(worlds, memory_order_acquire) != 0; spins++) {
         if (spins < WORLD_SPINS)
-            order_lock_pause();
+            spin_pause();
         else
             sched_yield();
         YIELD_SPIN();
@@ -168,7 +169,7 @@ static void world_take_batons(struct shard *shard) {
             continue;
         for (unsigned spins = 0; !baton_try_take(&server->shards[i]->baton, BATON_VISITOR); spins++) {
             if (spins < WORLD_SPINS)
-                order_lock_pause();
+                spin_pause();
             else
                 sched_yield();
             YIELD_SPIN();
@@ -211,10 +212,7 @@ void world_breathe(struct shard *shard, bool (*is_over)(const void *ctx), const 
     world_put_down_batons(shard);
     while (!is_over(ctx)) {
         flush_look(shard);
-        if (shard->serve.is_on) /* a script stands in the middle of a command */
-            script_serve_inbox(shard);
-        else
-            shard_run_inbox(shard);
+        shard->server->hooks->busy_loop.run_inbox(shard);
         sched_yield();
         YIELD_SPIN();
     }

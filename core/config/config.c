@@ -156,3 +156,14 @@ void config_print_notes(const struct config *cfg, struct buf *lines_out) {
                        config_name(id), id == CONFIG_io_threads ? "; set 'shards' instead" : "");
     }
 }
+
+struct config *config_clone(const struct config *config) {
+    struct config *snapshot = mem_alloc(sizeof *snapshot);
+    config_copy(config, snapshot);
+    return snapshot;
+}
+
+void config_free(struct config *snapshot) {
+    config_deinit(snapshot);
+    mem_free(snapshot);
+}

@@ -180,6 +180,10 @@ void config_deinit(struct config *cfg);
 /* Makes `copy_out` (not initialised) an independent copy. */
 void config_copy(const struct config *cfg, struct config *copy_out);
 
+/* Gives an independent copy on the heap; config_free frees it. */
+struct config *config_clone(const struct config *config);
+void config_free(struct config *snapshot);
+
 /* ---- loading, before the server starts */
 
 enum config_args {

@@ -12,6 +12,7 @@
 #include "core/script/script_lua.h"
 #include "core/script/script_reach.h"
 #include "shards/dispatch.h"
+#include "shards/server.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t max_size, unsigned seed);

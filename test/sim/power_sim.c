@@ -29,7 +29,10 @@
 #include "shards/accept.h"
 #include "shards/loop.h"
 #include "shards/recovery.h"
+#include "shards/recovery_internal.h"
 #include "shards/server.h"
+#include "shards/server_hooks.h"
+#include "shards/server_life.h"
 #include "shards/shard_life.h"
 #include "shards/shard_log.h"
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "shards/server.h"
+#include "shards/server_life.h"
 #include "test/stress/stress.h"
 
 #include <ftw.h>

@@ -1,4 +1,4 @@
-/* node.c: what server_run and shard_main do with threads, with tasks. */
+/* node.c: what server_run and server_shard_main do with threads, with tasks. */
 #include "test/sim/world/node.h"
 
 #include "core/base/mem.h"
@@ -6,6 +6,8 @@
 #include "shards/accept.h"
 #include "shards/loop.h"
 #include "shards/recovery.h"
+#include "shards/server_hooks.h"
+#include "shards/server_life.h"
 #include "shards/shard_life.h"
 #include "test/sim/world/coro.h"
 

@@ -6,8 +6,11 @@
 #include "core/value/str.h"
 #include "shards/loop.h"
 #include "shards/recovery.h"
+#include "shards/recovery_internal.h"
 #include "shards/run.h"
 #include "shards/server.h"
+#include "shards/server_hooks.h"
+#include "shards/server_life.h"
 #include "shards/shard_life.h"
 #include "shards/shard_log.h"
 

@@ -2,6 +2,7 @@
 #include "shards/shard_log.h"
 
 #include "persist/segment_reader.h"
+#include "shards/shard_log_internal.h"
 #include "test/unit/shards/log_site.h"
 
 /* Runs a command on shard 0 of a server with one shard; gives its ticket. */

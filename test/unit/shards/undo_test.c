@@ -3,6 +3,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "shards/notify.h"
 #include "shards/server.h"
 
 #include <criterion/criterion.h>
@@ -26,7 +27,7 @@ static void stage_begin(struct stage *s) {
     topics_join(channels, topics_get(channels, publish[1], keyhash_hash(publish[1], 0)), &s->conn);
     s->x = (struct exec){.engine = &s->shard->engine, .host = s->shard};
     undo_begin(&s->undo, &s->x, false);
-    cr_expect_eq(undo_keep_message(&s->undo, command_get(COMMAND_PUBLISH), publish), 1);
+    cr_expect_eq(notify_hold_message(&s->undo, command_get(COMMAND_PUBLISH), publish), 1);
     cr_expect_eq(s->conn.out.len, 0);
 }
 
@@ -44,6 +45,7 @@ static void stage_end(struct stage *s) {
 Test(undo, a_message_is_sent_when_the_script_has_ended) {
     struct stage s;
     stage_begin(&s);
+    notify_release_held(&s.undo);
     undo_end(&s.undo);
     cr_expect(
         bytes_equal(buf_bytes(&s.conn.out), BYTES_LIT("*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$1\r\nx\r\n")));
@@ -54,6 +56,7 @@ Test(undo, a_message_that_was_taken_back_is_never_sent) {
     struct stage s;
     stage_begin(&s);
     cr_expect(undo_back(&s.undo));
+    notify_release_held(&s.undo);
     undo_end(&s.undo);
     cr_expect_eq(s.conn.out.len, 0);
     stage_end(&s);

@@ -7,6 +7,8 @@
 #include "shards/route.h"
 #include "shards/run.h"
 #include "shards/server.h"
+#include "shards/server_hooks.h"
+#include "shards/server_life.h"
 #include "shards/shard_life.h"
 #include "shards/txn.h"
 #include "shards/waiting.h"
@@ -77,7 +79,7 @@ static void settle(struct twin *t) {
     for (unsigned i = 0; quiet <= t->server->shard_count; i = (i + 1) % t->server->shard_count) {
         struct shard *shard = t->server->shards[i];
         bool has_sent = !shard_set_is_empty(&shard->flush.filled) || !link_is_empty(&shard->waiting.due);
-        waiting_run_due(shard);
+        txn_retry_blocked(shard);
         flush_push(shard);
         quiet = shard_run_inbox(shard) || has_sent ? 0 : quiet + 1;
     }

@@ -7,6 +7,7 @@
 #include "core/exec/key_view.h"
 #include "core/value/str.h"
 #include "shards/server.h"
+#include "shards/server_life.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>

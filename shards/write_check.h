@@ -1,0 +1,20 @@
+/* write_check.h: refuses writes while memory is full (OOM) or persistence is failing (MISCONF).
+ *
+ * `flags` are enum command_flag bits. A function that returns false has appended the error line, without CR LF, to
+ * `error`. The caller holds the shard's baton. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct buf;
+struct shard;
+
+/* Checks maxmemory, evicting keys if needed, then RDB and AOF errors. Runs again when a blocked command is retried. */
+bool write_check(struct shard *shard, uint32_t flags, struct buf *error);
+
+/* Applies stop-writes-on-bgsave-error, if the command `is_concerned` by it. */
+bool write_check_rdb(const struct shard *shard, bool is_concerned, struct buf *error);
+
+/* Can the effects of a command with these flags be logged? False: the error reply is in `error`. */
+bool write_check_aof(struct shard *shard, uint32_t flags, struct buf *error);
