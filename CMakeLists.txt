@@ -3,7 +3,7 @@
 cmake_minimum_required(VERSION 3.25)
 project(basalt VERSION 0.1.0 LANGUAGES C DESCRIPTION "A Redis-compatible in-memory store, one pinned thread per core")
 
-option(BASALT_WERROR "Treat compiler warnings as errors" ON)
+option(BASALT_WERROR "Treat compiler warnings as errors" OFF)
 option(BASALT_TESTS "Build the unit, stress and simulation tests" ON)
 option(BASALT_BENCH "Build the benchmark programs" ON)
 option(BASALT_FUZZ "Build the libFuzzer targets instead of the other tests (needs clang)" OFF)

@@ -193,7 +193,7 @@ def stage_clang(_tally):
 
 def stage_release(_tally):
     """The optimised server and the benchmarks"""
-    build("release")
+    build("release", options=["-DBASALT_WERROR=ON"])
 
 
 def stage_asan(tally):

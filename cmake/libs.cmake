@@ -16,6 +16,18 @@ pkg_lib(lzf liblzf)
 pkg_lib(crypto libcrypto)
 pkg_lib(systemd libsystemd)
 
+# liburing 2.4 renamed io_uring_buf_reg.pad to flags. The result is not cached, so that it follows a library upgrade.
+include(CheckStructHasMember)
+block()
+    set(CMAKE_REQUIRED_DEFINITIONS -D_GNU_SOURCE)
+    set(CMAKE_REQUIRED_INCLUDES ${uring_INCLUDE_DIRS})
+    unset(HAVE_URING_BUF_REG_FLAGS CACHE)
+    check_struct_has_member("struct io_uring_buf_reg" flags liburing.h HAVE_URING_BUF_REG_FLAGS)
+endblock()
+if(HAVE_URING_BUF_REG_FLAGS)
+    target_compile_definitions(lib_uring INTERFACE HAVE_URING_BUF_REG_FLAGS)
+endif()
+
 # xxhash is used header-only (XXH_INLINE_ALL): the header must be there, nothing is linked.
 find_path(XXHASH_INCLUDE xxhash.h REQUIRED)
 

@@ -1,15 +1,18 @@
 #!/bin/sh
-# Installs what Basalt needs on Debian 12, and only what is missing. Usage: cmake/setup.sh [build|test]
-#   build  compiler, CMake and libraries: enough to build and run the server (the default)
-#   test   also what the tests need: clang, Criterion, spin, pytest, stock Redis to compare with, and clients that people use
+# Installs what Basalt needs on Debian 12 or later, and only what is missing. Usage: cmake/setup.sh [build|test|aarch64]
+#   build    compiler, CMake and libraries: enough to build and run the server (the default)
+#   test     also what the tests need: clang, Criterion, spin, pytest, stock Redis to compare with, and client libraries
+#   aarch64  the cross compiler and arm64 libraries. Some replace the native ones: use a chroot or a container.
 # Runs apt as root or through sudo, or not at all where nothing is missing. Another distribution needs the packages of
 # the same meaning; the build says by name what it does not find.
 # make is there because gcc runs the parallel half of link-time optimisation with it.
 set -eu
 
-build="gcc libc6-dev make cmake ninja-build pkg-config
-       liburing-dev libmimalloc-dev libck-dev libxxhash-dev liblua5.4-dev lua-cjson-dev liblzf-dev libssl-dev libsystemd-dev"
-test="git clang clang-format clang-tidy libclang-rt-14-dev llvm libcriterion-dev libfuse3-dev spin binutils
+tools="make cmake ninja-build pkgconf"
+libraries="libc6-dev liburing-dev libmimalloc-dev libck-dev libxxhash-dev liblua5.4-dev lua-cjson-dev liblzf-dev
+           libssl-dev libsystemd-dev"
+build="gcc $tools $libraries"
+test="git clang clang-format-19 clang-tidy libclang-rt-dev llvm libcriterion-dev libfuse3-dev spin binutils
       python3 python3-pytest python3-pytest-xdist redis-server redis-tools procps
       python3-redis python3-celery python3-rq ruby-sidekiq"
 
@@ -19,7 +22,8 @@ test)
     wanted="$build $test"
     command -v npm >/dev/null 2>&1 || wanted="$wanted nodejs npm"
     ;;
-*) echo "usage: $0 [build|test]" >&2; exit 2 ;;
+aarch64) wanted="gcc-aarch64-linux-gnu qemu-user $tools $(printf '%s:arm64 ' $libraries)" ;;
+*) echo "usage: $0 [build|test|aarch64]" >&2; exit 2 ;;
 esac
 
 if ! command -v apt-get >/dev/null 2>&1; then
@@ -84,6 +88,7 @@ case "$missing" in
 esac
 
 echo "setup: installing$missing"
+[ "${1:-build}" != aarch64 ] || $root dpkg --add-architecture arm64
 $root apt-get update -qq
 $root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $missing >/dev/null
 

@@ -88,7 +88,11 @@ static bool register_ring(struct uring *u, unsigned count, unsigned flags) {
         .ring_addr = (uint64_t)(uintptr_t)u->bufs,
         .ring_entries = count,
         .bgid = BUF_GROUP,
-        .pad = (uint16_t)flags, /* the field is called flags in newer headers */
+#ifdef HAVE_URING_BUF_REG_FLAGS
+        .flags = (uint16_t)flags,
+#else
+        .pad = (uint16_t)flags,
+#endif
     };
     if (io_uring_register_buf_ring(u->ring, &reg, 0) == 0) {
         u->buf_count = count;

@@ -1,0 +1,174 @@
+#!/usr/bin/python3
+"""Checks that the README's two commands work on bare Debian systems and that the server cross-compiles for aarch64.
+
+Each system is a minimal root made by debootstrap, with a checkout of HEAD in /src (uncommitted changes are not tested).
+Commands run in private mount and PID namespaces, so no mount or process outlives them. Needs root, git and debootstrap.
+"""
+
+import argparse
+import contextlib
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+sys.path.insert(0, str(ROOT / "test"))
+
+from support.resp import Client, Closed  # noqa: E402
+
+NAMESPACES = ["unshare", "--mount", "--propagation=private", "--pid", "--kill-child", "--mount-proc"]
+# The root is moved onto /, so that tests can create namespaces in it. The inner shell stays as PID 1 to reap orphans.
+ENTER = """set -e
+mount --bind "$1" "$1"
+cd "$1"
+for directory in dev proc sys; do mount --rbind /$directory $directory; done
+mount --move . /
+exec chroot . sh -c "cd /src && $2; exit"
+"""
+HOST_CERTIFICATES = Path("/etc/ssl/certs/ca-certificates.crt")
+HOST_APT_OPTIONS = ("Acquire::http", "Acquire::https", "Acquire::Check-Date", "Acquire::Check-Valid-Until")
+ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LC_ALL": "C.UTF-8",
+               "NODE_EXTRA_CA_CERTS": "/etc/host-certificates.crt",
+               **{name: value for name, value in os.environ.items() if name.lower().endswith("_proxy")}}
+SERVER_ARGUMENTS = "--port 0 --unixsocket /basalt.sock --shards 2 --appendonly yes"
+BUILD_SECONDS_MAX = 3600
+
+# Commands and their replies. Together they use every external library and both shards.
+SMOKE_TEST = [
+    (("MSET", "a", "1", "b", "x" * 1000), "OK"),
+    (("EVAL", "return cjson.encode({redis.call('INCR', KEYS[1])}) .. 6 / 2", 1, "a"), b"[2]3"),
+    (("SCRIPT", "LOAD", "return 1"), b"e0e1f9fabfc9d4800c877a703b823ac0578ff8db"),
+    (("SAVE",), "OK"),
+    (("MGET", "a", "b"), [b"2", b"x" * 1000]),
+]
+
+
+class TargetFailed(Exception):
+    """The message says what went wrong."""
+
+
+def output(*command):
+    return subprocess.run(command, check=True, text=True, stdout=subprocess.PIPE).stdout
+
+
+def mirror():
+    """BASALT_MIRROR, or else the Debian mirror that the host's apt uses."""
+    found = os.environ.get("BASALT_MIRROR") or output("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian")
+    if not found.split():
+        raise TargetFailed("apt knows no Debian mirror: run apt-get update or set BASALT_MIRROR")
+    return found.split()[0]
+
+
+def prepare(root, suite):
+    """Creates the root unless it exists, gives it the host's network settings and checks out HEAD."""
+    if not root.exists():
+        partial = root.with_suffix(".partial")
+        shutil.rmtree(partial, ignore_errors=True)
+        no_fsync = ["eatmydata"] if shutil.which("eatmydata") else []
+        output(*NAMESPACES, *no_fsync, "debootstrap", "--variant=minbase", suite, partial, mirror())
+        partial.rename(root)
+    (root / "etc/dpkg/dpkg.cfg.d/unsafe-io").write_text("force-unsafe-io\n")
+    (root / "etc/apt/apt.conf.d/99host").write_text(output("apt-config", "dump", "--no-empty", *HOST_APT_OPTIONS))
+    for name in ("hosts", "resolv.conf"):
+        shutil.copyfile(f"/etc/{name}", root / "etc" / name)
+    if HOST_CERTIFICATES.exists():
+        shutil.copyfile(HOST_CERTIFICATES, root / "etc/host-certificates.crt")
+    output("git", "init", "-q", root / "src")
+    output("git", "-C", root / "src", "fetch", "-q", "--depth=1", ROOT, "HEAD")
+    output("git", "-C", root / "src", "checkout", "-qf", "FETCH_HEAD")
+
+
+@contextlib.contextmanager
+def running(root, command):
+    """Starts a shell command in the root's checkout; kills it and its children on leaving the block."""
+    with subprocess.Popen([*NAMESPACES, "sh", "-c", ENTER, "sh", root, command], env=ENVIRONMENT,
+                          stdin=subprocess.DEVNULL) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def wait_until_ready(process, socket_path):
+    deadline = time.monotonic() + BUILD_SECONDS_MAX
+    while process.poll() is None and time.monotonic() < deadline:
+        with contextlib.suppress(OSError, Closed), Client(None, path=socket_path) as client:
+            if client("DBSIZE") == 0:
+                return
+        time.sleep(0.5)
+    raise TargetFailed(f"the server did not start (exit status {process.poll()})")
+
+
+def check_server(root, command):
+    """The command must start a server that passes the smoke test and shuts down cleanly."""
+    socket_path = str(root / "basalt.sock")
+    with running(root, f"rm -rf data && {command} {SERVER_ARGUMENTS}") as process:
+        wait_until_ready(process, socket_path)
+        with Client(None, path=socket_path, timeout=60) as client:
+            for request, expected in SMOKE_TEST:
+                if (reply := client(*request)) != expected:
+                    raise TargetFailed(f"{request[0]} replied {reply!r}, expected {expected!r}")
+            with contextlib.suppress(Closed, ConnectionError):
+                client("SHUTDOWN")
+        if process.wait(60) != 0:
+            raise TargetFailed(f"the server exited with status {process.returncode}")
+
+
+def check_status(root, command):
+    """The command must exit with status 0."""
+    with running(root, command) as process:
+        if process.wait() != 0:
+            raise TargetFailed(f"{command} exited with status {process.returncode}")
+
+
+CROSS_COMPILE = ("cmake/setup.sh aarch64 && cmake --preset aarch64 && cmake --build build/aarch64 --target basalt-server && "
+                 "mkdir data && qemu-aarch64 build/aarch64/basalt-server --dir data")
+
+# target: root, Debian suite, check, command. The test targets come last, because they install more packages.
+TARGETS = {
+    "debian12": ("debian12", "bookworm", check_server, "cmake/run.sh"),
+    "debian13": ("debian13", "trixie", check_server, "cmake/run.sh"),
+    "testing": ("testing", "testing", check_server, "cmake/run.sh"),
+    "aarch64": ("aarch64", "trixie", check_server, CROSS_COMPILE),
+    "debian12-test": ("debian12", "bookworm", check_status, "cmake/test.sh {test_args}"),
+    "debian13-test": ("debian13", "trixie", check_status, "cmake/test.sh {test_args}"),
+}
+
+
+def run_target(target, roots, test_args):
+    """Returns "ok" or the reason for the failure."""
+    name, suite, check, command = TARGETS[target]
+    print(f"======== {target}", flush=True)
+    try:
+        prepare(roots / name, suite)
+        check(roots / name, command.format(test_args=test_args))
+    except (TargetFailed, subprocess.SubprocessError, OSError, Closed) as failure:
+        return f"FAILED: {failure}"
+    return "ok"
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, epilog="BASALT_MIRROR overrides the host's Debian mirror.")
+    parser.add_argument("targets", nargs="*", default=list(TARGETS), help=f"default: {' '.join(TARGETS)}")
+    parser.add_argument("--roots", help="keep the roots in this directory and reuse them, with their packages and builds")
+    parser.add_argument("--test-args", default="", help="arguments for cmake/test.sh")
+    arguments = parser.parse_args()
+    if unknown := set(arguments.targets) - set(TARGETS):
+        parser.error(f"no such target: {', '.join(sorted(unknown))}")
+    if os.geteuid() != 0 or not shutil.which("debootstrap"):
+        parser.error("run this as root, after: apt-get install debootstrap")
+    with tempfile.TemporaryDirectory(prefix="basalt-roots-", dir="/var/tmp") as temporary:
+        roots = Path(arguments.roots or temporary).resolve()
+        roots.mkdir(mode=0o700, parents=True, exist_ok=True)
+        results = {target: run_target(target, roots, arguments.test_args) for target in TARGETS if target in arguments.targets}
+    for target, result in results.items():
+        print(f"{target:14} {result}")
+    return 0 if set(results.values()) == {"ok"} else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
