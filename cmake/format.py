@@ -1,4 +1,4 @@
-"""Formats the C files that git tracks with clang-format 14; --check only says which ones differ."""
+"""Formats the C files that git tracks with clang-format 19; --check only says which ones differ."""
 
 import argparse
 import shutil
@@ -12,9 +12,10 @@ def main():
     parser = argparse.ArgumentParser(description="Formats the C files, or checks that they are formatted.")
     parser.add_argument("--check", action="store_true", help="change nothing, fail where something would change")
     arguments = parser.parse_args()
-    tool = shutil.which("clang-format-14") or shutil.which("clang-format")
+    # Versions format differently; Debian 12 and 13 both package this one.
+    tool = shutil.which("clang-format-19")
     if not tool:
-        print("clang-format is missing: run cmake/setup.sh test")
+        print("clang-format-19 is missing: run cmake/setup.sh test")
         return 1
     # Model checkers' Promela and tables in .def files have a layout of their own.
     files = [path for path in tracked_files() if path.endswith((".c", ".h"))]
