@@ -10,7 +10,7 @@ function(pkg_lib name module)
     target_link_libraries(lib_${name} INTERFACE PkgConfig::${name})
 endfunction()
 
-pkg_lib(uring liburing)
+pkg_lib(uring liburing>=2.3)
 pkg_lib(ck ck)
 pkg_lib(lzf liblzf)
 pkg_lib(crypto libcrypto)

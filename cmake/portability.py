@@ -125,14 +125,16 @@ def check_status(root, command):
             raise TargetFailed(f"{command} exited with status {process.returncode}")
 
 
+# Naming the backend turns a fallback to epoll into a failure. QEMU does not emulate io_uring.
+RUN = "cmake/run.sh --io-backend io_uring"
 CROSS_COMPILE = ("cmake/setup.sh aarch64 && cmake --preset aarch64 && cmake --build build/aarch64 --target basalt-server && "
                  "mkdir data && qemu-aarch64 build/aarch64/basalt-server --dir data")
 
 # target: root, Debian suite, check, command. The test targets come last, because they install more packages.
 TARGETS = {
-    "debian12": ("debian12", "bookworm", check_server, "cmake/run.sh"),
-    "debian13": ("debian13", "trixie", check_server, "cmake/run.sh"),
-    "testing": ("testing", "testing", check_server, "cmake/run.sh"),
+    "debian12": ("debian12", "bookworm", check_server, RUN),
+    "debian13": ("debian13", "trixie", check_server, RUN),
+    "testing": ("testing", "testing", check_server, RUN),
     "aarch64": ("aarch64", "trixie", check_server, CROSS_COMPILE),
     "debian12-test": ("debian12", "bookworm", check_status, "cmake/test.sh {test_args}"),
     "debian13-test": ("debian13", "trixie", check_status, "cmake/test.sh {test_args}"),

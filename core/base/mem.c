@@ -161,8 +161,12 @@ void mem_allocator_name(char *text, size_t size) {
 #if MEM_LIBC
     snprintf(text, size, "libc");
 #else
+    /* Newer releases give the patch and minor numbers two digits: 209 is 2.0.9, 30600 is 3.6.0. */
     int v = mi_version();
-    snprintf(text, size, "mimalloc-%d.%d.%d", v / 100, v / 10 % 10, v % 10);
+    int patch_base = v < 1000 ? 10 : 100;
+    int minor_base = v < 10000 ? 10 : 100;
+    snprintf(text, size, "mimalloc-%d.%d.%d", v / patch_base / minor_base, v / patch_base % minor_base,
+             v % patch_base);
 #endif
 }
 

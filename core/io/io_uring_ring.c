@@ -2,8 +2,8 @@
  *
  * The ring: one issuer, deferred task work (completions are made when the owner enters the kernel, never by an
  * interrupt of its user code), no stop at a bad entry, and a completion queue eight times the submission queue,
- * because multishot operations complete many times. NO_SQARRAY and the registered descriptor save a little each and
- * are left out where the kernel does not know them. What we cannot do without (deferred task work, multishot receive,
+ * because multishot operations complete many times. The registered descriptor saves a little time per system call and
+ * is left out where the kernel refuses it. What we cannot do without (deferred task work, multishot receive,
  * provided buffer rings) exists since Linux 6.1; older kernels are refused, and io_open falls back to epoll.
  *
  * The completion queue is read directly instead of through liburing's helpers, since io_poll and io_dispatch look at
@@ -11,7 +11,7 @@
  * short send among them must be seen before io_poll returns, so the visible ones are moved aside until the list is
  * empty.
  *
- * I1. The submission array, where there is one, is the identity: entry i is submitted from place i.
+ * I1. The submission array, where there is one, is the identity; liburing initialises it that way.
  * I2. A slot's generation differs from that in any user_data made before the slot was freed last (up to a wrap of
  *     2^24).
  * I3. scanned - khead <= entries, and every completion before `scanned` went through io_uring_send__scan once. */
@@ -23,9 +23,6 @@
 #include <errno.h>
 #include <stdio.h>
 #include <unistd.h>
-
-/* Newer than the headers this is built with. */
-#define URING_SETUP_NO_SQARRAY (1U << 16)
 
 #define SQ_ENTRIES     4096
 #define SQ_ENTRIES_MIN 256
@@ -59,47 +56,28 @@ static void explain_refusal(const struct io_options *options, int error) {
     }
 }
 
-/* Tries ever more modest rings. Gives the descriptor or -errno. */
-static int setup(unsigned entries, struct io_uring_params *params_out) {
-    const unsigned base = IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_DEFER_TASKRUN |
-                          IORING_SETUP_TASKRUN_FLAG | IORING_SETUP_SUBMIT_ALL | IORING_SETUP_CQSIZE |
-                          IORING_SETUP_CLAMP;
-    unsigned flags = base | URING_SETUP_NO_SQARRAY;
-    for (;;) {
-        *params_out = (struct io_uring_params){.flags = flags, .cq_entries = entries * CQ_PER_SQ};
-        int fd = io_uring_setup(entries, params_out);
-        if (fd >= 0)
-            return fd;
-        if (fd == -EINVAL && flags != base)
-            flags = base;
-        else if (fd == -ENOMEM && entries > SQ_ENTRIES_MIN)
-            entries /= 2;
-        else
-            return fd;
+/* Creates the ring, with fewer entries if memory is short. Returns 0 or -errno. */
+static int setup(unsigned entries, struct io_uring *ring) {
+    const unsigned flags = IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_DEFER_TASKRUN |
+                           IORING_SETUP_TASKRUN_FLAG | IORING_SETUP_SUBMIT_ALL | IORING_SETUP_CQSIZE |
+                           IORING_SETUP_CLAMP;
+    for (;; entries /= 2) {
+        struct io_uring_params params = {.flags = flags, .cq_entries = entries * CQ_PER_SQ};
+        int error = io_uring_queue_init_params(entries, ring, &params); /* I1 */
+        if (error != -ENOMEM || entries <= SQ_ENTRIES_MIN)
+            return error;
     }
 }
 
 enum err io_uring_ring__init(struct uring *u, const struct io_options *options) {
-    struct io_uring_params params;
-    int fd = setup(options->ring_entries ? options->ring_entries : SQ_ENTRIES, &params);
-    if (fd < 0) {
-        explain_refusal(options, -fd);
-        return ERR_UNSUPPORTED;
-    }
     struct io_uring *ring = mem_zalloc(sizeof *ring);
-    int error = io_uring_queue_mmap(fd, &params, ring);
+    int error = setup(options->ring_entries ? options->ring_entries : SQ_ENTRIES, ring);
     if (error < 0) {
-        close(fd);
         mem_free(ring);
         explain_refusal(options, -error);
         return ERR_UNSUPPORTED;
     }
-    ring->features = params.features;
     u->ring = ring;
-    if (!(params.flags & URING_SETUP_NO_SQARRAY)) {
-        for (unsigned i = 0; i < params.sq_entries; i++)
-            ring->sq.array[i] = i; /* I1 */
-    }
     u->slot_free = UINT32_MAX;
     u->scanned = u->reaped = *ring->cq.khead;
     if (io_uring_register_ring_fd(ring) == 1)
