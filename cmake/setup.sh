@@ -56,7 +56,30 @@ other_servers() {
     done
 }
 
+# The comparison tests expect the replies of Redis 7.0. Where the system's Redis is another version, Debian 12's packages
+# are unpacked into build/redis-7.0, from the system's mirror, without changing apt's configuration or state.
+reference_redis() {
+    [ "$1" = test ] && [ ! -d build/redis-7.0 ] || return 0
+    case $(redis-server --version) in *" v=7.0."*) return 0 ;; esac
+    echo "setup: unpacking Debian 12's Redis 7.0 into build/redis-7.0"
+    work=$PWD/build/redis-7.0.partial
+    rm -rf "$work"
+    mkdir -p "$work/lists/partial"
+    mirror=${BASALT_MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | head -n 1)}
+    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror bookworm main" >"$work/sources.list"
+    set -- -qq -o Dir::Etc::SourceList="$work/sources.list" -o Dir::Etc::SourceParts=/dev/null -o Dir::Cache="$work" \
+        -o Dir::State::Lists="$work/lists" -o Dir::State::Status=/dev/null
+    if (cd "$work" && apt-get "$@" update && apt-get "$@" download redis-server redis-tools); then
+        for archive in "$work"/*.deb; do dpkg-deb --extract "$archive" "$work/files"; done
+        mv "$work/files" build/redis-7.0
+    else
+        echo "setup: no Redis 7.0, so comparison tests will fail; set BASALT_MIRROR to a mirror that has Debian 12" >&2
+    fi
+    rm -rf "$work"
+}
+
 extras() {
+    reference_redis "$1"
     node_clients "$1"
     other_servers "$1"
 }

@@ -17,7 +17,8 @@ from pathlib import Path
 from support.resp import Client, Closed, Error
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-REDIS = shutil.which("redis-server") or "/usr/bin/redis-server"
+# The comparison peer is Redis 7.0; cmake/setup.sh unpacks it into build/ where the system has another version.
+REDIS = shutil.which(str(ROOT / "build/redis-7.0/usr/bin/redis-server")) or shutil.which("redis-server") or "/usr/bin/redis-server"
 
 START_SECONDS_MAX = 30
 STOP_SECONDS_MAX = 20
