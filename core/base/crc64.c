@@ -29,7 +29,7 @@
 #define X_127      0x381d0015c96f4444 /* x^127 modulo P */
 #define X_191      0xd9d7be7d505da32c
 
-#define BIT(x, j, c) (((x) >> (j)&1) ? (uint64_t)(c) : 0)
+#define BIT(x, j, c) (((x) >> (j) & 1) ? (uint64_t)(c) : 0)
 #define ENTRY(x, c0, c1, c2, c3, c4, c5, c6, c7)                                                             \
     (BIT(x, 0, c0) ^ BIT(x, 1, c1) ^ BIT(x, 2, c2) ^ BIT(x, 3, c3) ^ BIT(x, 4, c4) ^ BIT(x, 5, c5) ^         \
      BIT(x, 6, c6) ^ BIT(x, 7, c7))
@@ -43,10 +43,8 @@
     ENTRIES_16(x, __VA_ARGS__), ENTRIES_16((x) + 16, __VA_ARGS__), ENTRIES_16((x) + 32, __VA_ARGS__),        \
         ENTRIES_16((x) + 48, __VA_ARGS__)
 #define TABLE(...)                                                                                           \
-    {                                                                                                        \
-        ENTRIES_64(0, __VA_ARGS__), ENTRIES_64(64, __VA_ARGS__), ENTRIES_64(128, __VA_ARGS__),               \
-            ENTRIES_64(192, __VA_ARGS__)                                                                     \
-    }
+    {ENTRIES_64(0, __VA_ARGS__), ENTRIES_64(64, __VA_ARGS__), ENTRIES_64(128, __VA_ARGS__),                  \
+     ENTRIES_64(192, __VA_ARGS__)}
 
 static const uint64_t tables[8][256] = {
     TABLE(0x7ad870c830358979, 0xf5b0e190606b12f2, 0xc038e5739841b68f, 0xab28ecb46814fe75, 0x7d08ff3b88be6f81,
