@@ -33,13 +33,14 @@ end
 # Sidekiq spreads its processes over time: it waits up to 5 seconds before the first look at jobs that are due, and 15
 # and more before a retry. All else about both is its own.
 module Sidekiq
-  options[:poll_interval_average] = 0.1
-
   class Scheduled::Poller
     def initial_wait; end
+    def poll_interval_average(*) = 0.1
   end
 
   class JobRetry
-    def delay_for(*) = 0.2
+    # Sidekiq 7 expects a strategy with the delay, and adds random seconds to it.
+    def delay_for(*) = VERSION.to_i < 7 ? 0.2 : [:default, 0.2]
+    def rand(*) = 0
   end
 end
