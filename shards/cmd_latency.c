@@ -185,8 +185,7 @@ static void latency_histogram_ask(struct shard *shard, const void *question, voi
         if (!shard->commands[c].times)
             continue;
         a->commands[c].calls = shard->commands[c].calls;
-        a->commands[c].times = mem_alloc(sizeof(struct histogram));
-        memcpy(a->commands[c].times, shard->commands[c].times, sizeof(struct histogram));
+        a->commands[c].times = histogram_clone(shard->commands[c].times);
     }
 }
 
@@ -203,17 +202,19 @@ static void latency_histogram_free(struct gather *gather) {
  * Nothing is written, and the value is false, when it was never called. */
 static bool latency_histogram_put(const struct gather *gather, double ticks_per_us, unsigned c,
                                   struct resp_out *out) {
-    struct histogram sum = {{0}};
+    struct histogram *sum = histogram_new(STATS_PRECISION);
     uint64_t calls = 0;
     for (unsigned s = 0; s < gather_count(gather); s++) {
         const struct command_stats *stats =
             &((struct histogram_answer *)gather_answer(gather, s))->commands[c];
         calls += stats->calls;
         if (stats->times)
-            histogram_merge(&sum, stats->times);
+            histogram_merge(sum, stats->times);
     }
-    if (calls == 0)
+    if (calls == 0) {
+        mem_free(sum);
         return false;
+    }
     resp_bulk_cstr(out, command_get((enum command_id)c)->fullname);
     resp_map(out, 2);
     resp_bulk_cstr(out, "calls");
@@ -227,7 +228,7 @@ static bool latency_histogram_put(const struct gather *gather, double ticks_per_
         uint64_t limit_ns = (uint64_t)HISTOGRAM_FIRST_NS << step;
         limit_ns += is_last ? 0 : limit_ns / 128;
         uint64_t limit = is_last ? UINT64_MAX : (uint64_t)((double)limit_ns / 1000 * ticks_per_us);
-        uint64_t count = histogram_count_to(&sum, limit);
+        uint64_t count = histogram_count_to(sum, limit);
         if (count == before)
             continue;
         resp_int(out, (int64_t)(limit_ns / 1000));
@@ -236,6 +237,7 @@ static bool latency_histogram_put(const struct gather *gather, double ticks_per_
         steps++;
     }
     resp_defer_map(out, mark, steps);
+    mem_free(sum);
     return true;
 }
 

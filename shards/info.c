@@ -70,8 +70,7 @@ static void info_ask_commands(const struct shard *shard, bool wants_times, struc
         a->commands[c].times = NULL;
         if (!wants_times || !shard->commands[c].times)
             continue;
-        a->commands[c].times = mem_alloc(sizeof(struct histogram));
-        memcpy(a->commands[c].times, shard->commands[c].times, sizeof(struct histogram));
+        a->commands[c].times = histogram_clone(shard->commands[c].times);
     }
 }
 
@@ -221,7 +220,7 @@ static void info_add_commands(struct info_shard *sum, const struct info_shard *a
         if (!from->times)
             continue;
         if (!to->times)
-            to->times = mem_zalloc(sizeof *to->times);
+            to->times = histogram_new(STATS_PRECISION);
         histogram_merge(to->times, from->times);
     }
 }

@@ -129,8 +129,8 @@ ATTR_LINK_INLINE void stats_note(struct shard *shard, const struct request *r, c
     shard->stats.command_ticks += ticks;
     if (LIKELY(shard->counted.is_timing)) {
         if (UNLIKELY(!command->times))
-            command->times = mem_zalloc(sizeof *command->times);
-        histogram_add(command->times, ticks);
+            command->times = histogram_new(STATS_PRECISION);
+        histogram_add(command->times, ticks, 1);
     }
     if (UNLIKELY(shard->counted.journal != NULL))
         stats_write_down(&shard->counted, r->command, error, false, ticks);

@@ -4,8 +4,8 @@
  * shards/gather: every shard copies its counters into an answer. The fields of INFO are rows of stats.def. */
 #pragma once
 
+#include "core/base/histogram.h"
 #include "core/exec/exec.h"
-#include "shards/histogram.h"
 #include "shards/request.h"
 
 struct conn;
@@ -28,6 +28,7 @@ struct error_stats {
 
 enum {
     STATS_ERRORS_MAX = 128, /* codes told apart on a shard; the rest count as the last one */
+    STATS_PRECISION = 4,    /* of command_stats.times, in bits */
     STATS_SAMPLES = 16,     /* of rates, one per tick */
 };
 

@@ -6,6 +6,7 @@
 #include "bench/load/proc_cpu.h"
 #include "bench/load/worker.h"
 #include "core/base/attr.h"
+#include "core/base/mem.h"
 
 #include <errno.h>
 #include <sched.h>
@@ -33,7 +34,9 @@ struct result {
     uint64_t received_bytes;
     uint64_t closed;
     struct reply_counts counts;
-    struct histogram latency;
+    struct histogram *latency; /* in nanoseconds */
+    uint64_t latency_max_ns;
+    double latency_sum_ns;
 };
 
 static struct sample sample_take(const struct options *o) {
@@ -58,7 +61,10 @@ static void result_add(struct result *r, const struct worker *w) {
     r->sent_bytes += w->bytes_sent;
     r->received_bytes += w->bytes_received;
     r->closed += w->closed_count;
-    histogram_merge(&r->latency, &w->latency);
+    histogram_merge(r->latency, w->latency);
+    r->latency_sum_ns += w->latency_sum_ns;
+    if (w->latency_max_ns > r->latency_max_ns)
+        r->latency_max_ns = w->latency_max_ns;
     if (r->counts.first_error_len == 0)
         memcpy(r->counts.first_error, w->counts.first_error, sizeof r->counts.first_error);
     if (w->counts.first_error_len > r->counts.first_error_len)
@@ -80,15 +86,16 @@ static void result_span(struct result *r, const struct sample *begin, const stru
 }
 
 static double us(const struct result *r, double fraction) {
-    return (double)histogram_percentile(&r->latency, fraction) / 1000;
+    uint64_t ns = histogram_percentile(r->latency, 100 * fraction);
+    return (double)(ns < r->latency_max_ns ? ns : r->latency_max_ns) / 1000;
 }
 
 static void print_json(const struct result *r, const struct options *o) {
-    double mean = r->latency.total ? r->latency.sum_ns / (double)r->latency.total / 1000 : 0;
+    double mean = r->ops ? r->latency_sum_ns / (double)r->ops / 1000 : 0;
     printf("{\"ops\": %llu, \"seconds\": %.6f, \"ops_per_s\": %.1f, ", (unsigned long long)r->ops, r->seconds,
            (double)r->ops / r->seconds);
     printf("\"mean_us\": %.2f, \"p50_us\": %.2f, \"p99_us\": %.2f, \"p99_9_us\": %.2f, \"max_us\": %.2f, ",
-           mean, us(r, 0.5), us(r, 0.99), us(r, 0.999), (double)r->latency.max_ns / 1000);
+           mean, us(r, 0.5), us(r, 0.99), us(r, 0.999), (double)r->latency_max_ns / 1000);
     printf("\"load_cpu_us\": %.4f, ", r->own_cpu_us);
     if (o->pid_count > 0)
         printf("\"server_cpu_us\": %.4f, \"server_cpu_s\": %.6f, \"server_wait\": %.4f, \"server_switches\": "
@@ -109,7 +116,7 @@ static void print_json(const struct result *r, const struct options *o) {
 static void print_line(const struct result *r, const struct options *o) {
     printf("%.0f op/s  p50 %.0f  p99 %.0f  p99.9 %.0f  max %.0f us  load %.3f us/op",
            (double)r->ops / r->seconds, us(r, 0.5), us(r, 0.99), us(r, 0.999),
-           (double)r->latency.max_ns / 1000, r->own_cpu_us);
+           (double)r->latency_max_ns / 1000, r->own_cpu_us);
     if (o->pid_count > 0)
         printf("  server %.3f us/op (denied %.1f %%)", r->server_cpu_us, 100 * r->server_wait);
     if (r->counts.nils > 0)
@@ -140,6 +147,7 @@ int main(int argc, char **argv) {
     pthread_barrier_t barrier;
     struct schedule schedule = {.start_ns = 0};
     must(map != NULL && workers != NULL && result != NULL);
+    result->latency = histogram_new(WORKER_LATENCY_PRECISION);
     if (o.is_cluster)
         cluster_map_read(map, o.host, o.port);
     pthread_barrier_init(&barrier, NULL, o.threads + 1);
@@ -173,6 +181,7 @@ int main(int argc, char **argv) {
         worker_deinit(&workers[i]);
     bool is_clean = result->counts.errors == 0 && result->closed == 0;
     free(workers);
+    mem_free(result->latency);
     free(result);
     free(map);
     return is_clean ? 0 : 1;

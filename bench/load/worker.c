@@ -12,6 +12,7 @@
 
 #include "bench/load/connect.h"
 #include "core/base/attr.h"
+#include "core/base/mem.h"
 
 #include <errno.h>
 #include <sched.h>
@@ -47,6 +48,7 @@ void worker_init(struct worker *w, const struct options *o, const struct schedul
     uint64_t first = o->requests ? w->first_request : o->keys / o->threads * index;
     keys_init(&w->keys, o, first, o->seed * OPTIONS_THREADS_MAX + index);
     key_form_init(&w->form, o);
+    w->latency = histogram_new(WORKER_LATENCY_PRECISION);
     for (uint32_t i = 0; i < o->command_count; i++) {
         template_init(&w->templates[i], o->commands[i], o, &w->form);
         w->weight_total += o->weights[i];
@@ -70,6 +72,7 @@ void worker_deinit(struct worker *w) {
     key_form_deinit(&w->form);
     free(w->conns);
     free(w->idle);
+    mem_free(w->latency);
 }
 
 static struct out_conn *out_conn_find(void *owner, uint32_t gen, uint32_t id) {
@@ -180,7 +183,11 @@ static void on_done(struct worker *w, struct load_conn *c, uint64_t count) {
     }
     if (now_ns >= w->schedule->measure_ns && now_ns < w->schedule->end_ns) {
         w->measured += count;
-        histogram_add(&w->latency, now_ns - c->start_ns, count);
+        uint64_t ns = now_ns - c->start_ns;
+        histogram_add(w->latency, ns, (uint32_t)count);
+        w->latency_sum_ns += (double)ns * (double)count;
+        if (ns > w->latency_max_ns)
+            w->latency_max_ns = ns;
     }
     c->outstanding -= (uint32_t)count;
     w->outstanding -= count; /* I2 */

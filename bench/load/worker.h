@@ -5,15 +5,17 @@
 #pragma once
 
 #include "bench/load/cluster_map.h"
-#include "bench/load/histogram.h"
 #include "bench/load/keys.h"
 #include "bench/load/options.h"
 #include "bench/load/reply.h"
 #include "bench/load/template.h"
 #include "bench/wire/outbox.h"
 #include "bench/wire/ring.h"
+#include "core/base/histogram.h"
 
 #include <pthread.h>
+
+enum { WORKER_LATENCY_PRECISION = 6 }; /* bits: a percentile is at most 1.6 % too large */
 
 /* When things happen, on the monotonic clock. Set once, between the two waits at the barrier. */
 struct schedule {
@@ -60,7 +62,9 @@ struct worker {
     uint8_t key_endpoint; /* cluster: where the command being rendered goes */
 
     struct reply_counts counts;
-    struct histogram latency;
+    struct histogram *latency; /* in nanoseconds */
+    uint64_t latency_max_ns;
+    double latency_sum_ns;
     uint64_t measured; /* operations done within the measured time */
     uint64_t finished_ns;
     uint64_t bytes_sent;

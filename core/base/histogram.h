@@ -1,0 +1,59 @@
+/* histogram.h: a log-linear histogram of durations, for percentiles with bounded relative error.
+ *
+ * Each power of two is divided into 2^precision equal buckets, so a percentile is at most 2^-precision too large and
+ * never too small. Adding a value is O(1). The caller chooses the unit. Not thread-safe. */
+#pragma once
+
+#include <stdint.h>
+
+enum { HISTOGRAM_OCTAVES = 40 }; /* values from 2^(precision + 40) up count in the last bucket */
+
+struct histogram {
+    unsigned precision; /* in bits */
+    uint32_t counts[];  /* histogram_bucket_count entries; each saturates */
+};
+
+/* Both give a histogram, to be freed with mem_free. It takes 164 << precision bytes. */
+struct histogram *histogram_new(unsigned precision);
+struct histogram *histogram_clone(const struct histogram *h);
+
+static inline unsigned histogram_bucket_count(unsigned precision) {
+    return (HISTOGRAM_OCTAVES + 1U) << precision;
+}
+
+/* The index of the bucket that counts `value`. */
+static inline unsigned histogram_bucket(unsigned precision, uint64_t value) {
+    if (value >> precision == 0)
+        return (unsigned)value;
+    unsigned octave = 63 - (unsigned)__builtin_clzll(value) - precision;
+    if (octave >= HISTOGRAM_OCTAVES)
+        return histogram_bucket_count(precision) - 1;
+    return (octave << precision) + (unsigned)(value >> octave);
+}
+
+/* The largest value of a bucket. */
+uint64_t histogram_bucket_end(unsigned precision, unsigned bucket);
+
+/* Records `value` `count` times. */
+static inline void histogram_add(struct histogram *h, uint64_t value, uint32_t count) {
+    uint32_t *slot = &h->counts[histogram_bucket(h->precision, value)];
+    if (__builtin_add_overflow(*slot, count, slot))
+        *slot = UINT32_MAX;
+}
+
+/* Removes one occurrence of `value`. */
+static inline void histogram_remove(struct histogram *h, uint64_t value) {
+    uint32_t *slot = &h->counts[histogram_bucket(h->precision, value)];
+    *slot -= *slot != 0;
+}
+
+/* Adds the counts of `other`, which must have the same precision. */
+void histogram_merge(struct histogram *h, const struct histogram *other);
+
+uint64_t histogram_count(const struct histogram *h);
+
+/* The value (end of its bucket) below or at which `percent` of all lie; 0 when there are none. */
+uint64_t histogram_percentile(const struct histogram *h, double percent);
+
+/* How many values are at most `limit`, by the ends of their buckets. */
+uint64_t histogram_count_to(const struct histogram *h, uint64_t limit);
