@@ -16,12 +16,17 @@ from pathlib import Path
 import pytest
 
 from support import history
+from support.matrix import BACKENDS, select
 from support.pool import Pool, make_clean
 from support.server import REDIS, Server, program_under_test, redis_server
 
 SHARDS = (1, 2, 7)
-BACKENDS = ("io_uring", "epoll")
 RESPS = (2, 3)
+
+
+def pytest_addoption(parser):
+    parser.addoption("--matrix", type=int, default=0, metavar="N",
+                     help="run each test in N combinations of shards, backend and protocol (default: all)")
 
 
 def pytest_configure(config):
@@ -32,7 +37,11 @@ def pytest_report_header():
     return f"server: {program_under_test()}, oracle: {REDIS}"
 
 
-def pytest_collection_modifyitems(items):
+def pytest_collection_modifyitems(config, items):
+    if config.getoption("matrix"):
+        selected = select(items, config.getoption("matrix"), os.environ.get("BASALT_ROTATION", "0"))
+        config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in selected])
+        items[:] = [item for item in items if item.nodeid in selected]
     if program_under_test() is None:
         reason = pytest.mark.skip(reason="no server: build it or set BASALT_SERVER")
         for item in items:

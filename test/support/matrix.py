@@ -1,0 +1,48 @@
+"""Selects a deterministic subset of the shards x backend x protocol matrix (pytest --matrix=N).
+
+Cases of one test function that differ only in those parameters form a group. Every group keeps at least one case, so no
+test function and no row of its own parameter table is dropped. A hash of the case's id decides which, so the
+configurations rotate over the suite and adding a test does not change the selection for any other.
+"""
+
+import hashlib
+from collections import defaultdict
+
+AXES = ("shards", "backend", "resp")
+BACKENDS = ("io_uring", "epoll")
+
+
+def split_parameters(item):
+    """Returns a case's position in the matrix as {axis: value}, and a hashable key of its other parameters.
+
+    A parameter belongs to the matrix if it is named after an axis or if its value is a (shards, backend) pair."""
+    position, others = {}, []
+    for name, value in item.callspec.params.items() if hasattr(item, "callspec") else ():
+        if name in AXES:
+            position[name] = value
+        elif isinstance(value, tuple) and len(value) == 2 and isinstance(value[0], int) and value[1] in BACKENDS:
+            position["shards"], position["backend"] = value
+        else:
+            others.append((name, repr(value)))
+    return position, tuple(others)
+
+
+def choose(positions, count, rotation):
+    """Picks up to `count` ids from {id: position}: first one with several shards, then those that add most axis values."""
+    remaining = sorted(positions, key=lambda case: hashlib.sha256(f"{rotation} {case}".encode()).digest())
+    chosen = [max(remaining, key=lambda case: positions[case].get("shards") != 1)]
+    while len(chosen) < min(count, len(positions)):
+        remaining.remove(chosen[-1])
+        covered = {pair for case in chosen for pair in positions[case].items()}
+        chosen.append(max(remaining, key=lambda case: len(positions[case].items() - covered)))
+    return chosen
+
+
+def select(items, count, rotation):
+    """Returns the ids of the pytest items to run: `count` per group, or one if the test is marked slow."""
+    groups = defaultdict(dict)
+    for item in items:
+        position, others = split_parameters(item)
+        limit = 1 if item.get_closest_marker("slow") else count
+        groups[item.nodeid.partition("[")[0], others, limit][item.nodeid] = position
+    return {case for (_, _, limit), positions in groups.items() for case in choose(positions, limit, rotation)}
