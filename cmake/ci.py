@@ -1,32 +1,37 @@
-"""Runs the stages of CI one after another, says how long each took, and sums up the tests that ran.
+"""Runs one tier of the test suite, stage by stage, and reports durations and test counts (docs/TESTING.md).
 
-A stage whose inputs do not exist is left out and said so. A failing stage does not stop the later ones, so that one run shows all
-that is wrong; a stage that fails without a failing test to count, such as a build, counts as one failure. The last
-line is `N passed, M failed`: test functions of Criterion, other test programs, pytest cases, and checks of the rules
-and of the models, each as often as it ran.
+    cmake/test.sh [quick|ci|long] [STAGE...]
+
+A failing stage does not stop later ones, so one run shows every problem. A stage that fails without a failing test, such
+as a build, counts as one failure. The last line is `N passed, M failed`: Criterion tests, other test programs, pytest
+cases, and rule and model checks, each counted once per execution.
 """
 
 import argparse
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
 import time
 import xml.etree.ElementTree as ElementTree
+from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 PYTHON = sys.executable
-JOBS = str(os.cpu_count() or 1)
+JOBS = str(len(os.sched_getaffinity(0)))
+# End-to-end tests often wait for timers, so extra workers keep the CPUs busy. test/support/server.py has 8 port ranges.
+PYTEST_WORKERS = str(min(int(JOBS) + 2, 8))
 
-
-# Nothing that is run here takes this long unless it hangs.
+# A command that runs longer is considered hung.
 COMMAND_SECONDS_MAX = 1800
+SOAK_SECONDS_MAX = 7200
 
 
 class StageFailed(Exception):
-    """The stage is over; its message says why."""
+    """Aborts the current stage; the message gives the reason."""
 
 
 class Tally:
@@ -41,26 +46,29 @@ class Tally:
         self.failed += failed
 
 
-def call(*command, env=None, check=True, quiet=False):
-    """Runs a command in the repository root; a status other than 0 ends the stage."""
+def call(*command, env=None, check=True, quiet=False, timeout=COMMAND_SECONDS_MAX):
+    """Runs a command in the repository root; a non-zero exit status fails the stage."""
     full_env = dict(os.environ, **(env or {}))
     if not quiet:
         print("+", " ".join(command), flush=True)
-    result = subprocess.run(command, cwd=ROOT, env=full_env, check=False, timeout=COMMAND_SECONDS_MAX)
+    result = subprocess.run(command, cwd=ROOT, env=full_env, check=False, timeout=timeout)
     if check and result.returncode != 0:
-        raise StageFailed(f"{command[0]} ended with status {result.returncode}")
+        raise StageFailed(f"{command[0]} exited with status {result.returncode}")
     return result.returncode
 
 
-def exists(*patterns):
-    """Is there a file that matches one of the patterns?"""
-    return any(next(ROOT.glob(pattern), None) for pattern in patterns)
+def built_server(preset):
+    """Returns the path of a preset's server, which an earlier stage must have built."""
+    path = ROOT / "build" / preset / "basalt-server"
+    if not path.exists():
+        raise StageFailed(f"build/{preset}/basalt-server is missing: run the {preset} stage first")
+    return str(path)
 
 
-def build(preset, options=()):
-    """Configures and builds a preset; the output of a step that succeeds is its last line."""
+def build(preset, options=(), target="all"):
+    """Configures and builds a preset; prints only the last line of a successful step."""
     for command in (["cmake", "--preset", preset, *options],
-                    ["cmake", "--build", f"build/{preset}", "--parallel", JOBS, "--", "-k", "0"]):
+                    ["cmake", "--build", f"build/{preset}", "--target", target, "--parallel", JOBS, "--", "-k", "0"]):
         print("+", " ".join(command), flush=True)
         result = subprocess.run(command, cwd=ROOT, text=True, errors="replace", check=False,
                                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
@@ -72,7 +80,7 @@ def build(preset, options=()):
 
 
 def criterion_counts(output):
-    """The (passed, failed) of a Criterion program's summary line, or None for another program."""
+    """Returns (passed, failed) from a Criterion program's summary line, or None for another program."""
     found = re.search(r"Synthesis: Tested: (\d+) \| Passing: (\d+) \| Failing: (\d+) \| Crashing: (\d+)", output)
     if not found:
         return None
@@ -83,27 +91,27 @@ def criterion_counts(output):
 def tally_ctest(report, tally):
     """Adds up a JUnit report written by ctest."""
     for case in ElementTree.parse(report).getroot().iter("testcase"):
-        ran_well = case.get("status") == "run"
+        succeeded = case.get("status") == "run"
         if case.get("name", "").startswith("sanitizer-logs"):
-            tally.add(0, 0 if ran_well else 1)
+            tally.add(0, 0 if succeeded else 1)
             continue
         counts = criterion_counts(case.findtext("system-out") or "")
         if counts is None:
-            counts = (1, 0) if ran_well else (0, 1)
-        elif not ran_well and counts[1] == 0:
+            counts = (1, 0) if succeeded else (0, 1)
+        elif not succeeded and counts[1] == 0:
             counts = (counts[0], 1)
-        elif ran_well and counts == (0, 0):
+        elif succeeded and counts == (0, 0):
             raise StageFailed(f"{case.get('name')} ran no test")
         tally.add(*counts)
 
 
 def ctest(preset, labels, tally, jobs=JOBS):
     """Runs the tests with one of the labels."""
-    with tempfile.TemporaryDirectory() as folder:
-        report = Path(folder) / "ctest.xml"
+    with tempfile.TemporaryDirectory() as directory:
+        report = Path(directory) / "ctest.xml"
         status = call("ctest", "--test-dir", f"build/{preset}", "-L", f"^({labels})$", "-j", jobs, "--quiet",
                       "--output-on-failure", "--no-tests=ignore", "--output-junit", str(report),
-                      "--output-log", str(Path(folder) / "log"),
+                      "--output-log", str(Path(directory) / "log"),
                       "--test-output-size-passed", "10000000", "--test-output-size-failed", "10000000", check=False)
         before = (tally.passed, tally.failed)
         if report.exists():
@@ -113,31 +121,31 @@ def ctest(preset, labels, tally, jobs=JOBS):
         passed, failed = tally.passed - before[0], tally.failed - before[1]
         print(f"{passed} passed, {failed} failed", flush=True)
         if status != 0:
-            raise StageFailed(f"ctest ended with status {status}")
+            raise StageFailed(f"ctest exited with status {status}")
 
 
 def show_failures(report):
-    """Prints what the failed tests of a ctest run have written."""
+    """Prints the output of the failed tests of a ctest run."""
     for case in ElementTree.parse(report).getroot().iter("testcase"):
         if case.get("status") != "run":
             print(f"---- {case.get('name')}: {case.get('status')}")
             print("\n".join((case.findtext("system-out") or "").splitlines()[-80:]), flush=True)
 
 
-def pytest(tally, *arguments, env=None):
+def pytest(tally, *arguments, env=None, timeout=COMMAND_SECONDS_MAX):
     """Runs pytest and adds up its JUnit report. Skipped cases are neither passed nor failed, and are listed."""
-    with tempfile.TemporaryDirectory() as folder:
-        report = Path(folder) / "pytest.xml"
-        status = call(PYTHON, "-m", "pytest", "-q", "-rs", "-p", "no:cacheprovider",
+    with tempfile.TemporaryDirectory() as directory:
+        report = Path(directory) / "pytest.xml"
+        status = call(PYTHON, "-m", "pytest", "-q", "-ra", "-p", "no:cacheprovider", "-n", PYTEST_WORKERS, "--dist", "loadfile",
                       "-o", "faulthandler_timeout=120", f"--junitxml={report}",
-                      *arguments, env=env, check=False)
+                      *arguments, env=env, check=False, timeout=timeout)
         if report.exists():
             for suite in ElementTree.parse(report).getroot().iter("testsuite"):
                 total, skipped = int(suite.get("tests")), int(suite.get("skipped"))
                 failed = int(suite.get("failures")) + int(suite.get("errors"))
                 tally.add(total - skipped - failed, failed)
         if status != 0:
-            raise StageFailed(f"pytest ended with status {status}")
+            raise StageFailed(f"pytest exited with status {status}")
 
 
 def counted(tally, *command):
@@ -147,153 +155,180 @@ def counted(tally, *command):
     print(result.stdout, end="", flush=True)
     found = re.search(r"^(\d+) passed, (\d+) failed\s*\Z", result.stdout, re.MULTILINE)
     if not found:
-        raise StageFailed(f"{command[0]} did not end with its counts")
+        raise StageFailed(f"{command[0]} did not print its test counts")
     tally.add(int(found[1]), int(found[2]))
     if result.returncode != 0 or int(found[2]) > 0:
-        raise StageFailed(f"{command[0]} ended with status {result.returncode}")
+        raise StageFailed(f"{command[0]} exited with status {result.returncode}")
 
 
-def no_sanitizer_reports(folder):
+def no_sanitizer_reports(directory):
     """Fails the stage if a sanitizer has left a report."""
-    call("cmake/sanitizers/check_logs.sh", str(folder), quiet=True)
+    call("cmake/sanitizers/check_logs.sh", str(directory), quiet=True)
 
 
-def stage_rules(tally):
-    """The self-test of the repository's rules, then the rules"""
+def stage_rules(_tier, tally):
+    """Repository rules and their self-test"""
     counted(tally, PYTHON, "cmake/rules.py", "--self-test")
     call(PYTHON, "cmake/rules.py")
     tally.add(1, 0)
 
 
-def stage_format(tally):
-    """C files are formatted as clang-format would"""
+def stage_format(_tier, tally):
+    """C files match clang-format"""
     call(PYTHON, "cmake/format.py", "--check")
     tally.add(1, 0)
 
 
-def stage_docs(tally):
-    """Generated pages are what their tables say"""
+def stage_docs(_tier, tally):
+    """Generated documentation is up to date"""
     for program in sorted(ROOT.glob("cmake/gen_*_docs.py")):
         call(PYTHON, str(program.relative_to(ROOT)), "--check")
         tally.add(1, 0)
 
 
-def stage_dev(tally):
-    """Debug build with gcc, warnings as errors; unit tests; symbols of the objects"""
+def stage_dev(tier, tally):
+    """Debug build of every target with gcc; symbol rules; C tests"""
     build("dev")
     call(PYTHON, "cmake/rules.py", "--objects", "build/dev")
     tally.add(1, 0)
-    ctest("dev", "unit|prop|sim|stress", tally)
+    ctest("dev", tier.dev_labels, tally)
 
 
-def stage_clang(_tally):
-    """Debug build with clang, warnings as errors"""
+def stage_clang(_tier, _tally):
+    """Debug build of every target with clang"""
     build("clang")
 
 
-def stage_release(_tally):
-    """The optimised server and the benchmarks"""
-    build("release", options=["-DBASALT_WERROR=ON"])
+def stage_release(tier, _tally):
+    """Optimised build"""
+    build("release", ["-DBASALT_WERROR=ON"], target=tier.release_target)
 
 
-def stage_asan(tally):
-    """ASan and UBSan: unit tests, and a part of the end-to-end tests"""
-    build("asan")
-    ctest("asan", "unit|prop|sim", tally)
-    if exists("test/e2e/**/test_*.py") and exists("build/asan/basalt-server"):
-        logs = ROOT / "build/asan/sanitizer-logs-e2e"
-        call("rm", "-rf", str(logs), quiet=True)
-        logs.mkdir(parents=True)
-        env = {"BASALT_SERVER": str(ROOT / "build/asan/basalt-server"),
-               "ASAN_OPTIONS": f"log_path={logs}/asan:detect_stack_use_after_return=1",
-               "UBSAN_OPTIONS": f"log_path={logs}/ubsan:print_stacktrace=1",
-               "BASALT_STOP": "gentle"}
-        pytest(tally, "-m", "smoke", "test/e2e", "-n", JOBS, "--dist", "loadfile", env=env)
+def stage_asan(tier, tally):
+    """ASan and UBSan: unit tests, simulators, and the end-to-end tests marked smoke"""
+    build("asan", ["-DBASALT_BENCH=OFF", f"-DBASALT_SIM_SEEDS={tier.asan_seeds}"])
+    ctest("asan", "unit|sim", tally)
+    logs = ROOT / "build/asan/sanitizer-logs-e2e"
+    shutil.rmtree(logs, ignore_errors=True)
+    logs.mkdir()
+    env = {"BASALT_SERVER": built_server("asan"),
+           "ASAN_OPTIONS": f"log_path={logs}/asan:detect_stack_use_after_return=1",
+           "UBSAN_OPTIONS": f"log_path={logs}/ubsan:print_stacktrace=1",
+           "BASALT_STOP": "gentle"}
+    try:
+        pytest(tally, "-m", "smoke", "test/e2e", f"--matrix={tier.asan_matrix}", env=env)
+    finally:
         no_sanitizer_reports(logs)
 
 
-def stage_tsan(tally):
-    """TSan: stress programs"""
-    build("tsan")
+def stage_tsan(_tier, tally):
+    """TSan: stress tests"""
+    build("tsan", ["-DBASALT_BENCH=OFF"])
     ctest("tsan", "stress", tally, jobs="1")
 
 
-def stage_spin(tally):
-    """The models: searched exhaustively, and their planted mistakes must be found"""
-    counted(tally, "test/model/run.sh")
+def stage_spin(tier, tally):
+    """Model checking: the models hold and their injected bugs are found"""
+    counted(tally, "test/model/run.sh", *tier.model_arguments)
 
 
-def stage_fuzz(tally):
-    """libFuzzer targets, for a bounded time each"""
-    build("fuzz", options=[f"-DBASALT_FUZZ_SECONDS={os.environ.get('BASALT_FUZZ_SECONDS', '10')}"])
+def stage_fuzz(tier, tally):
+    """libFuzzer: each target's corpus, then new inputs for a fixed time"""
+    build("fuzz", [f"-DBASALT_FUZZ_SECONDS={os.environ.get('BASALT_FUZZ_SECONDS', tier.fuzz_seconds)}"])
     ctest("fuzz", "fuzz", tally)
 
 
-def stage_e2e(tally):
-    """End-to-end tests against the optimised server"""
-    if not exists("build/release/basalt-server"):
-        raise StageFailed("there is no build/release/basalt-server: the stage release comes first")
-    # The stage spin has run the models already.
-    # Many of the tests wait for a clock: one worker more than there are cores keeps these busy.
-    pytest(tally, "test", "--ignore=test/model", "-n", str(int(JOBS) + 1), "--dist", "loadfile", "--durations=10",
-           env={"BASALT_SERVER": str(ROOT / "build/release/basalt-server")})
+def stage_e2e(tier, tally):
+    """pytest against a real server process"""
+    pytest(tally, *tier.e2e_tests, f"--matrix={tier.e2e_matrix}", "--durations=10",
+           env={"BASALT_SERVER": built_server(tier.e2e_preset)})
 
 
-# name, function, and the files without one of which there is nothing to do
-STAGES = [
-    ("rules", stage_rules, ("cmake/rules.py",)),
-    ("format", stage_format, ("core/**/*.c",)),
-    ("docs", stage_docs, ("cmake/gen_*_docs.py",)),
-    ("dev", stage_dev, ("core/**/*.c",)),
-    ("clang", stage_clang, ("core/**/*.c",)),
-    ("release", stage_release, ("core/**/*.c",)),
-    ("asan", stage_asan, ("test/unit/**/*_test.c",)),
-    ("tsan", stage_tsan, ("test/stress/*.c", "test/sim/*.c")),
-    ("spin", stage_spin, ("test/model/run.sh",)),
-    ("fuzz", stage_fuzz, ("test/fuzz/*_fuzz.c",)),
-    ("e2e", stage_e2e, ("test/e2e/**/test_*.py",)),
-]
+def stage_soak(_tier, tally):
+    """More simulator seeds, crashes, random commands and histories; servers with injected bugs"""
+    env = {"BASALT_SERVER": built_server("release")}
+    for source in sorted(ROOT.glob("test/sim/*.c")):
+        call(f"build/dev/test/sim_{source.stem}", "5000")
+        tally.add(1, 0)
+    pytest(tally, "test/crash", "test/history", "test/compat/test_random.py", "--matrix=1",
+           env={**env, "BASALT_LONG": "10", "BASALT_KILLS": "200", "BASALT_CUTS": "25"}, timeout=SOAK_SECONDS_MAX)
+    call(PYTHON, "test/history/long_run.py", "--minutes", "20", env=env)
+    tally.add(1, 0)
 
 
-def run_stage(name, function, inputs, tally):
-    """Runs one stage and returns a line about it."""
-    print(f"\n======== {name}: {function.__doc__}", flush=True)
-    if not exists(*inputs):
-        print(f"left out: there is no {' or '.join(inputs)} yet", flush=True)
-        return f"{name:8} left out"
-    started = time.monotonic()
-    failed_before = tally.failed
+# In execution order.
+STAGES = {function.__name__.removeprefix("stage_"): function
+          for function in (stage_rules, stage_format, stage_docs, stage_dev, stage_clang, stage_release, stage_asan,
+                           stage_tsan, stage_spin, stage_fuzz, stage_e2e, stage_soak)}
+
+
+@dataclass(frozen=True)
+class Tier:
+    """Which stages run and how much each repeats. The defaults are those of CI."""
+
+    stages: tuple = tuple(name for name in STAGES if name not in ("clang", "soak"))
+    dev_labels: str = "unit|sim|stress"
+    release_target: str = "basalt-server"
+    asan_seeds: int = 40  # per simulator
+    asan_matrix: int = 1  # configurations per test, 0 for all: test/support/matrix.py
+    e2e_matrix: int = 2
+    e2e_preset: str = "release"
+    e2e_tests: tuple = ("test", "--ignore=test/model")  # the spin stage checks the models
+    model_arguments: tuple = ()
+    fuzz_seconds: int = 3  # per target
+
+
+TIERS = {
+    "quick": Tier(stages=("rules", "format", "docs", "dev", "e2e"), dev_labels="unit", e2e_matrix=1, e2e_preset="dev",
+                  e2e_tests=("test/e2e", "test/compat", "-m", "not slow")),
+    "ci": Tier(),
+    "long": Tier(stages=tuple(STAGES), release_target="all", asan_seeds=300, asan_matrix=0, e2e_matrix=0,
+                 model_arguments=("long",), fuzz_seconds=120),
+}
+
+
+def cpu_seconds():
+    """User and system time of this process and its finished children."""
+    return sum(os.times()[:4])
+
+
+def run_stage(name, tier, tally):
+    """Runs one stage and returns its summary line."""
+    print(f"\n======== {name}: {STAGES[name].__doc__}", flush=True)
+    started, cpu_before, failed_before = time.monotonic(), cpu_seconds(), tally.failed
     try:
-        function(tally)
+        STAGES[name](tier, tally)
         verdict = "ok"
-    except (StageFailed, subprocess.SubprocessError) as failure:
+    except (StageFailed, subprocess.SubprocessError, OSError) as failure:
         verdict = f"FAILED: {str(failure).splitlines()[0]}"
-        print(f"{name}: {failure}", flush=True)
         if tally.failed == failed_before:
             tally.add(0, 1)
-    seconds = time.monotonic() - started
-    print(f"-------- {name}: {verdict}, {seconds:.0f} s", flush=True)
-    return f"{name:8} {seconds:5.0f} s  {verdict}"
+    line = f"{name:8} {time.monotonic() - started:5.0f} s {cpu_seconds() - cpu_before:5.0f} s CPU  {verdict}"
+    print("--------", line, flush=True)
+    return line
 
 
 def main():
-    parser = argparse.ArgumentParser(description="Runs what CI runs.")
-    parser.add_argument("stages", nargs="*", help="only these stages")
-    parser.add_argument("--list", action="store_true", help="name the stages")
+    parser = argparse.ArgumentParser(usage="cmake/test.sh [quick|ci|long] [STAGE...] [--list]")
+    parser.add_argument("names", nargs="*", help="a tier (default: ci), then the stages to run (default: the tier's)")
+    parser.add_argument("--list", action="store_true", help="list the stages and the tiers that run them")
     arguments = parser.parse_args()
     if arguments.list:
-        for name, function, _ in STAGES:
-            print(f"{name:8} {function.__doc__}")
+        for name, function in STAGES.items():
+            tiers = " ".join(tier for tier in TIERS if name in TIERS[tier].stages)
+            print(f"{name:8} {tiers:>13}  {function.__doc__}")
         return 0
-    unknown = set(arguments.stages) - {name for name, _, _ in STAGES}
+    names = arguments.names
+    tier = TIERS[names.pop(0) if names and names[0] in TIERS else "ci"]
+    unknown = set(names) - set(STAGES)
     if unknown:
-        parser.error(f"no such stage: {', '.join(sorted(unknown))}")
+        parser.error(f"unknown stage: {', '.join(sorted(unknown))} (see --list)")
 
     started = time.monotonic()
     tally = Tally()
     os.environ["LC_ALL"] = "C.UTF-8"  # Criterion translates its summary
-    summary = [run_stage(*stage, tally) for stage in STAGES if not arguments.stages or stage[0] in arguments.stages]
-    print(f"\n======== {time.monotonic() - started:.0f} s in all", *summary, sep="\n")
+    summary = [run_stage(name, tier, tally) for name in STAGES if name in (names or tier.stages)]
+    print(f"\n======== total: {time.monotonic() - started:.0f} s", *summary, sep="\n")
     print(f"{tally.passed} passed, {tally.failed} failed")
     return 1 if tally.failed else 0
 

@@ -55,6 +55,8 @@ if(BASALT_FUZZ)
     set(sanitize "address,undefined,fuzzer-no-link")
 endif()
 if(sanitize)
+    # Sanitizer reports need only line tables, which compile and link faster than full debug information.
+    set(CMAKE_C_FLAGS_DEBUG "-O1 -g1")
     add_compile_options(-fsanitize=${sanitize} -fno-sanitize-recover=all)
     add_link_options(-fsanitize=${sanitize})
 endif()

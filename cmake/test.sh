@@ -1,6 +1,6 @@
 #!/bin/sh
-# Sets the machine up for testing and runs what CI runs. `cmake/test.sh --list` names the stages, `cmake/test.sh dev e2e`
-# runs only those.
+# Installs the test dependencies and runs one tier of tests; see docs/TESTING.md.
+# Usage: cmake/test.sh [quick|ci|long] [STAGE...] [--list]
 set -eu
 cd "$(dirname "$0")/.."
 

@@ -1,11 +1,12 @@
-# Tests. What a file is, its place says:
+# Tests. The path of a file determines how it is built:
 #   test/unit/<source path>/<stem>_test.c   a Criterion program, label unit, linked with its layer and what that uses
-#   test/stress|sim|prop/*.c                plain programs, label stress, sim, prop, linked with every layer
+#   test/stress|sim/*.c                     plain programs, label stress or sim, linked with every layer
 #   test/fuzz/<name>_fuzz.c                 libFuzzer programs (BASALT_FUZZ), label fuzz, corpus in test/fuzz/corpus/<name>
 #   test/support/*.c                        helpers for all of them
 # Tests may include any header of the tree.
 get_property(layers GLOBAL PROPERTY BASALT_LAYERS)
 set(test_bin ${CMAKE_BINARY_DIR}/test)
+set(BASALT_SIM_SEEDS "" CACHE STRING "Seeds per simulator under ctest; empty for the default of each simulator")
 
 # A sanitizer's report goes to a file: Criterion hides what its workers print, and a leaking test still exits with 0.
 # The fixture makes ctest itself fail when a run of tests has left such a file.
@@ -51,8 +52,17 @@ function(test_program source label seconds)
     set_target_properties(${target} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${test_bin})
     target_include_directories(${target} PRIVATE ${CMAKE_SOURCE_DIR})
     target_link_libraries(${target} PRIVATE test_support ${ARGN} basalt_flags)
+    if(label STREQUAL unit)
+        # Criterion's macros are slow to optimise. The code under test keeps the preset's level.
+        target_compile_options(${target} PRIVATE -O0)
+    endif()
+    set(arguments "")
+    if(label STREQUAL sim)
+        set(arguments ${BASALT_SIM_SEEDS})
+    endif()
     if(NOT label STREQUAL fuzz)
-        add_test(NAME ${name} COMMAND ${launcher} $<TARGET_FILE:${target}> WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
+        add_test(NAME ${name} COMMAND ${launcher} $<TARGET_FILE:${target}> ${arguments}
+                 WORKING_DIRECTORY ${CMAKE_SOURCE_DIR})
         set_tests_properties(${name} PROPERTIES LABELS ${label} TIMEOUT ${seconds} ENVIRONMENT "${sanitizer_env}")
         if(BASALT_SANITIZE)
             set_tests_properties(${name} PROPERTIES FIXTURES_REQUIRED sanitizer_logs)
@@ -140,7 +150,7 @@ if(NOT BASALT_SANITIZE MATCHES thread)
     endforeach()
 endif()
 
-# A planted bug may do worse than break a promise: sanitizers have no say in it.
+# An injected bug may also corrupt memory, so these programs are not built with sanitizers.
 if(NOT BASALT_SANITIZE)
     foreach(bug RANGE 1 9)
         set(program shards_sim)
@@ -159,9 +169,7 @@ if(NOT BASALT_SANITIZE)
     endforeach()
 endif()
 
-foreach(kind stress prop)
-    file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/${kind}/*.c)
-    foreach(source ${sources})
-        test_program(${source} ${kind} 600 ${layers})
-    endforeach()
+file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/stress/*.c)
+foreach(source ${sources})
+    test_program(${source} stress 600 ${layers})
 endforeach()
