@@ -29,7 +29,7 @@ from pathlib import Path
 
 from support.resp import Client, Closed, Error, Map, SetReply, Status, encode, show, split_line
 
-SILENCE_SECONDS = 0.08
+SILENCE_SECONDS = 0.02
 
 
 @dataclass
@@ -92,7 +92,7 @@ class Answer:
 def drain(client, wanted=None):
     """Reads until the server is silent, closes, or `wanted` bytes have come."""
     closed = False
-    deadline = time.monotonic() + (2.0 if wanted is not None else 30.0)
+    deadline = time.monotonic() + 30
     while time.monotonic() < deadline:
         if wanted is not None and len(client.buffer) >= wanted.size and not wanted.closed:
             client.is_silent(0.01)
@@ -104,6 +104,13 @@ def drain(client, wanted=None):
     raw = bytes(client.buffer)
     client.buffer.clear()
     return Answer(raw, [], closed)
+
+
+def wait_for_event_loop(redis):
+    """Returns once Redis has processed what was sent to it: it has one thread, which reads every ready socket per iteration."""
+    with Client(redis.port) as client:
+        for _ in range(10):
+            client("PING")
 
 
 def read_more(client, seconds):
@@ -167,6 +174,8 @@ class Player:
             return self.read_more(client, int(line.args[1]) if len(line.args) > 1 else 1)
         if word == b"@raw":
             client.send_raw(line.args[1])
+            if not expected:
+                wait_for_event_loop(self.server)
             return drain(client, Wanted(len(expected.raw), expected.closed) if expected else None)
         try:
             if line.how == "scan":

@@ -12,6 +12,7 @@ import pytest
 
 from support.resp import info_dict
 from support.server import tool
+from support.wait import wait_until
 
 DAY = 86400
 
@@ -41,13 +42,6 @@ def set_clock(library, tmp_path, monkeypatch):
 
 def told(client):
     return info_dict(client("INFO", "persistence"))
-
-
-def wait_until(is_true, seconds=20):
-    deadline = time.monotonic() + seconds
-    while not is_true():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
 
 
 def wait_for_clock(client, about):

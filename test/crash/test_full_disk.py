@@ -9,6 +9,7 @@ import time
 import pytest
 
 from support.resp import info_dict
+from support.wait import wait_until
 
 SPARE_BYTES = 4 << 20
 VALUE = "v" * 20000
@@ -36,13 +37,6 @@ def fill(client, begin):
         if client.is_silent(2) or client.reply() != "OK":
             return number
     raise AssertionError("the disk never gets full")
-
-
-def wait_until(is_true):
-    deadline = time.monotonic() + 30
-    while not is_true():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
 
 
 @pytest.mark.parametrize("policy", ["everysec", "always"])

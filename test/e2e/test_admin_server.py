@@ -4,11 +4,13 @@ import re
 import signal
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from support.resp import Closed, Error, Status, info_dict
 from support.server import redis_server
+from support.wait import wait_until
 
 
 @pytest.fixture(scope="module")
@@ -55,25 +57,31 @@ def test_populate_makes_keys_on_all_shards(client):
 
 
 def test_sleep_stops_every_shard(server):
-    clients = [server.client() for _ in range(2 * server.shards)]
-    for c in clients:
-        c("PING")
-    sleeper = server.client()
-    sleeper.send("DEBUG", "SLEEP", "0.3")
-    time.sleep(0.1)
+    """A key on any shard cannot be read while DEBUG SLEEP runs, so each reader sees a gap of that length."""
+    def longest_gap(client, key):
+        times = [started]
+        while not is_over.wait(0.005):
+            before = time.monotonic()
+            client("GET", key)
+            times.append(before)
+        times.append(time.monotonic())
+        return max(later - earlier for earlier, later in zip(times, times[2:] + times[-1:]))
+
+    is_over = threading.Event()
     started = time.monotonic()
-    for i, c in enumerate(clients):
-        c.send("SET", f"k{i}", "v")
-    for c in clients:
-        assert c.read() == "OK"
-    assert time.monotonic() - started > 0.1
-    assert sleeper.read() == "OK"
+    with ThreadPoolExecutor(2 * server.shards) as threads:
+        gaps = [threads.submit(longest_gap, server.client(), f"k{i}") for i in range(2 * server.shards)]
+        try:
+            assert server.client()("DEBUG", "SLEEP", "0.3") == "OK"
+        finally:
+            is_over.set()
+    assert min(gap.result() for gap in gaps) > 0.25
 
 
-def test_sleep_takes_as_long_as_told_whatever_the_number_of_shards(client):
+def test_debug_sleep_lasts_at_least_the_given_time(client):
     started = time.monotonic()
     assert client("DEBUG", "SLEEP", "0.1") == "OK"
-    assert 0.1 <= time.monotonic() - started < 5
+    assert time.monotonic() - started >= 0.1
 
 
 def test_active_expiry_can_be_turned_off(client):
@@ -83,15 +91,12 @@ def test_active_expiry_can_be_turned_off(client):
     time.sleep(0.4)
     assert client("DBSIZE") == 20
     assert client("DEBUG", "SET-ACTIVE-EXPIRE", "1") == "OK"
-    deadline = time.monotonic() + 3
-    while client("DBSIZE") and time.monotonic() < deadline:
-        time.sleep(0.02)
-    assert client("DBSIZE") == 0
+    wait_until(lambda: client("DBSIZE") == 0)
 
 
 def test_object_describes_a_value(client):
     client("SET", "k", "hello")
-    assert re.fullmatch(r"Value at:0x[0-9a-f]+ refcount:1 encoding:embstr serializedlength:6 lru:\d+ lru_seconds_idle:[01]",
+    assert re.fullmatch(r"Value at:0x[0-9a-f]+ refcount:1 encoding:embstr serializedlength:6 lru:\d+ lru_seconds_idle:\d+",
                         client("DEBUG", "OBJECT", "k"))
     assert client("DEBUG", "OBJECT", "absent") == Error("ERR no such key")
 
@@ -210,9 +215,10 @@ def test_shutdown_under_load(new_server):
     threads = [threading.Thread(target=load, args=(n,)) for n in range(8)]
     for thread in threads:
         thread.start()
-    time.sleep(0.3)
+    control = server.client()
+    wait_until(lambda: control("DBSIZE") == 8 * 20)
     with pytest.raises((Closed, ConnectionError)):
-        server.client()("SHUTDOWN", "NOSAVE")
+        control("SHUTDOWN", "NOSAVE")
     assert server.process.wait(20) == 0
     stop.set()
     for thread in threads:

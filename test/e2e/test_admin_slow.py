@@ -18,10 +18,13 @@ def test_slow_commands_are_logged_newest_first(client):
     client("DEBUG", "SLEEP", "0.02")
     client("DEBUG", "SLEEP", "0.03")
     client("GET", "fast")
-    assert client("SLOWLOG", "LEN") == 2
-    newest, oldest = client("SLOWLOG", "GET")
+    client("CONFIG", "SET", "slowlog-log-slower-than", "-1")
+    entries = client("SLOWLOG", "GET")
+    assert client("SLOWLOG", "LEN") == len(entries)
+    assert all(entry[2] >= 10000 for entry in entries)  # any command is slow if its thread is preempted
+    newest, oldest = [entry for entry in entries if entry[3][0] == b"DEBUG"]
     assert newest[0] > oldest[0]
-    assert abs(newest[1] - started) <= 2
+    assert started - 1 <= newest[1] <= time.time()
     assert newest[2] >= 30000 and oldest[2] >= 20000
     assert newest[3] == [b"DEBUG", b"SLEEP", b"0.03"]
     assert newest[4].startswith(b"127.0.0.1:")
@@ -92,22 +95,24 @@ def test_latency_is_silent_without_a_threshold(client):
 
 def test_latency_records_slow_moments(client):
     client("LATENCY", "RESET")
+    started = time.time()
     client("CONFIG", "SET", "latency-monitor-threshold", "5")
     client("DEBUG", "SLEEP", "0.01")
-    time.sleep(1.1)
+    time.sleep(1.1)  # there is one sample per second
     client("DEBUG", "SLEEP", "0.02")
-    (name, when, last, worst), = client("LATENCY", "LATEST")
-    assert name == b"command"
-    assert abs(when - time.time()) <= 2
-    assert 20 <= last <= worst < 1000
+    client("CONFIG", "SET", "latency-monitor-threshold", "0")
+    events = {name: rest for name, *rest in client("LATENCY", "LATEST")}  # preemption may add events and samples
+    when, last, worst = events[b"command"]
+    assert started <= when <= time.time()
+    assert 5 <= last <= worst and 20 <= worst <= (time.time() - started) * 1000
     history = client("LATENCY", "HISTORY", "command")
-    assert len(history) == 2 and history[0][0] < history[1][0]
+    assert len(history) >= 2 and history[0][0] < history[1][0]
     graph = client("LATENCY", "GRAPH", "command").decode().split("\n")
     assert graph[0].startswith("command - high ")
     assert graph[1] == "-" * 80
-    assert b"1. command: 2 slow moments" in client("LATENCY", "DOCTOR")
+    assert b". command: %d " % len(history) in client("LATENCY", "DOCTOR")
     assert client("LATENCY", "RESET", "no-such-event") == 0
-    assert client("LATENCY", "RESET", "command", "fast-command") == 1
+    assert client("LATENCY", "RESET", "no-such-event", *events) == len(events)
     assert client("LATENCY", "LATEST") == []
     assert client("LATENCY", "HISTORY", "command") == []
 

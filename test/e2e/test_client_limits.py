@@ -8,6 +8,7 @@ import time
 import pytest
 
 from support.resp import Client, Closed, Error, Status, encode, info_dict
+from support.wait import wait_for_info, wait_until
 
 
 def flood(client, command, count):
@@ -16,13 +17,6 @@ def flood(client, command, count):
 
 def fill(client, key, size):
     assert client("SETRANGE", key, size - 1, "x") == size
-
-
-def wait_until(what, seconds=10):
-    deadline = time.monotonic() + seconds
-    while not what():
-        assert time.monotonic() < deadline, "did not come true"
-        time.sleep(0.01)
 
 
 def log_has(server, text):
@@ -72,8 +66,8 @@ def test_a_soft_output_limit_closes_after_its_time(server):
     assert control("CONFIG", "SET", "client-output-buffer-limit", "normal 0 5000000 1") == "OK"
     greedy = server.client()
     number = greedy("CLIENT", "ID")
-    flood(greedy, b"GET big\r\n", 30)
     begun = time.monotonic()
+    flood(greedy, b"GET big\r\n", 30)
     wait_until(lambda: control("CLIENT", "LIST", "ID", number) == b"", seconds=20)
     assert time.monotonic() - begun > 0.9
 
@@ -170,9 +164,7 @@ def test_idle_clients_are_disconnected(server):
     for c in quiet:
         c("PING")
     control("CONFIG", "SET", "timeout", "1")
-    for _ in range(40):
-        time.sleep(0.05)
-        assert control("PING") == "PONG"
+    wait_for_info(control, "clients", "connected_clients", 1)
     for c in quiet:
         assert c.is_closed()
     assert control("PING") == "PONG"
@@ -181,20 +173,18 @@ def test_idle_clients_are_disconnected(server):
 def test_a_monitor_is_not_idle(server):
     control, watcher = server.client(), server.client()
     watcher("MONITOR")
+    idle = server.client()("CLIENT", "ID")
     control("CONFIG", "SET", "timeout", "1")
-    deadline = time.monotonic() + 2
-    while time.monotonic() < deadline:
-        control("PING")
-        time.sleep(0.2)
+    wait_until(lambda: control("CLIENT", "LIST", "ID", idle) == b"")
     assert b" flags=O " in control("CLIENT", "LIST")
 
 
 def test_one_client_too_many_is_told_so(new_server):
     for shards in (1, 2, 7):
         server = new_server(shards=shards, args={"maxclients": "10"})
-        clients = []
-        time.sleep(0.05)
-        for _ in range(10):
+        clients = [server.client()]
+        wait_for_info(clients[0], "clients", "connected_clients", 1)  # the readiness probe has disconnected
+        for _ in range(9):
             clients.append(server.client())
             assert clients[-1]("PING") == "PONG"
         extra = server.client()

@@ -77,7 +77,7 @@ def test_a_line_tells_what_of_the_input_is_used(server):
     assert rows(client("CLIENT", "INFO"))[0]["qbuf"] == "26"
     assert rows(client("CLIENT", "LIST", "ID", number))[0]["qbuf"] == "0"
     other.send_raw(b"*2\r\n$4\r\nECHO\r\n$5000\r\n" + b"x" * 3000)
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + 30
     while (row := rows(client("CLIENT", "LIST", "ID", number))[0])["qbuf"] != "3000":  # what has been understood is in argv-mem
         assert time.monotonic() < deadline
     assert int(row["argv-mem"]) >= 21 and int(row["tot-mem"]) > 3000

@@ -139,7 +139,7 @@ def test_it_shows_in_the_client_list_and_ends_with_its_connection(server):
     watcher.close()
     for _ in range(100):
         client("PING")
-    deadline = time.monotonic() + 5
+    deadline = time.monotonic() + 30
     while b" flags=O " in client("CLIENT", "LIST"):
         assert time.monotonic() < deadline
 

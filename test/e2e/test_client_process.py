@@ -13,16 +13,7 @@ import pytest
 
 from support.resp import Client, Closed, Error
 from support.server import free_port, program_under_test
-
-
-def wait_until(what, seconds=10):
-    deadline = time.monotonic() + seconds
-    while True:
-        got = what()
-        if got:
-            return got
-        assert time.monotonic() < deadline, "did not come true"
-        time.sleep(0.01)
+from support.wait import wait_until
 
 
 @pytest.mark.parametrize("shards", (1, 2, 7))
@@ -188,13 +179,12 @@ def test_without_free_descriptors_clients_wait_in_the_queue(new_server, backend)
     wait_until(lambda: "Accepting client connection: Too many open files" in server.log_since_start())
     time.sleep(0.3)
     assert control("PING") == "PONG"
-    served = [c for c in clients if not c.is_silent(0.001)]
+    served = wait_until(lambda: [c for c in clients if not c.is_silent(0.001)])
     waiting = [c for c in clients if c not in served]
     assert served and waiting
     while waiting:
         for c in served:
             c.close()
-        served = [c for c in waiting if not c.is_silent(1)]
-        assert served
+        served = wait_until(lambda: [c for c in waiting if not c.is_silent(0.001)])
         waiting = [c for c in waiting if c not in served]
     assert server.log_since_start().count("Accepting client connection") == 1

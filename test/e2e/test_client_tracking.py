@@ -2,20 +2,13 @@
 
 import random
 import threading
-import time
 
 import pytest
 
 from support.resp import Push, info_dict
+from support.wait import wait_until
 
 pytestmark = pytest.mark.smoke
-
-
-def wait_until(condition, seconds=20):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
 
 
 class Cache:
@@ -149,11 +142,10 @@ def test_nobody_is_told_of_his_own_changes_if_he_says_so(server):
 
 
 def test_keys_that_expire_are_told(server):
-    client, writer = server.client(3), server.client()
+    client = server.client(3)
     client("CLIENT", "TRACKING", "ON")
-    writer("SET", "k", "v", "PX", 50)
-    assert client("GET", "k") == b"v"
-    assert client.read() == Push([b"invalidate", [b"k"]])
+    assert client.pipeline("MULTI", "SET expiring v PX 50", "GET expiring", "EXEC")[-1] == ["OK", b"v"]
+    assert (client.pushes or [client.read()])[0] == Push([b"invalidate", [b"expiring"]])
 
 
 def test_what_must_go_for_a_command_is_told_before_its_reply(server):

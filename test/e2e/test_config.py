@@ -5,6 +5,7 @@ import time
 import pytest
 
 from support.resp import Closed, Error, Map, info_dict
+from support.wait import wait_for_info, wait_until
 
 
 @pytest.mark.smoke
@@ -97,14 +98,16 @@ def test_resetstat_zeroes_what_the_server_counts_as_a_whole(new_server):
 
 def test_maxclients_refuses_politely(new_server):
     server = new_server(shards=2, args={"maxclients": "10"})
-    crowd = [server.client() for _ in range(10)]
+    crowd = [server.client()]
+    wait_for_info(crowd[0], "clients", "connected_clients", 1)  # the readiness probe has disconnected
+    crowd += [server.client() for _ in range(9)]
     for client in crowd:
         assert client("PING") == "PONG"
     extra = server.client()
     assert extra.reply() == "ERR max number of clients reached"
     assert extra.is_closed()
     crowd.pop().close()
-    deadline = time.monotonic() + 5
+    deadline = time.monotonic() + 30
     while time.monotonic() < deadline:
         late = server.client()
         try:
@@ -132,12 +135,8 @@ def test_maxclients_counts_over_all_shards(new_server):
 
 def test_idle_clients_are_disconnected(new_server):
     server = new_server(shards=2, args={"timeout": "1"})
-    idle, busy = server.client(), server.client()
-    began = time.monotonic()
-    while time.monotonic() - began < 2.6:
-        assert busy("PING") == "PONG"
-        time.sleep(0.1)
-    assert idle.is_closed(1)
+    busy, idle = server.client(), server.client()
+    wait_until(lambda: busy("PING") == "PONG" and idle.is_closed(0.01))
     assert busy("PING") == "PONG"
 
 

@@ -278,7 +278,7 @@ def test_paused_periodic_work_leaves_expired_keys_alone(new_server):
     time.sleep(0.4)
     assert info_dict(client("INFO", "keyspace"))["db0"].startswith("keys=10,")
     assert client("DEBUG", "PAUSE-CRON", 0) == "OK"
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + 30
     while client("DBSIZE"):
         assert time.monotonic() < deadline
         time.sleep(0.01)

@@ -21,7 +21,7 @@ def test_a_much_lower_limit_is_reached_without_traffic(new_server):
     client = new_server(shards=4, args={"enable-debug-command": "yes", "maxmemory-policy": "allkeys-lru"}).client()
     client("DEBUG", "POPULATE", 300000, "key", 100)
     client("CONFIG", "SET", "maxmemory", "10mb")
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + 30
     while client("DBSIZE") > 100000:
         assert time.monotonic() < deadline
         time.sleep(0.1)

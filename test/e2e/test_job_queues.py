@@ -18,12 +18,12 @@ JOBS = Path(__file__).parent / "jobs"
 
 def run_jobs(server, worker, client):
     """Runs the client while the worker does its jobs. What either wrote is shown if the test fails."""
-    options = {"cwd": JOBS, "text": True, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT,
+    options = {"cwd": JOBS, "text": True, "stdout": subprocess.PIPE,
                "env": dict(os.environ, REDIS_URL=f"redis://127.0.0.1:{server.port}/0", PYTHONDONTWRITEBYTECODE="1")}
-    with subprocess.Popen(worker, **options) as process:
+    with subprocess.Popen(worker, stderr=subprocess.STDOUT, **options) as process:
         try:
-            result = subprocess.run(client, timeout=60, check=False, **options)
-            print(result.stdout)
+            result = subprocess.run(client, timeout=120, check=False, stderr=subprocess.PIPE, **options)
+            print(result.stdout, result.stderr)
             worker_lived = process.poll() is None
         finally:
             process.terminate()
@@ -31,7 +31,8 @@ def run_jobs(server, worker, client):
                 print(process.communicate(timeout=20)[0])
             finally:
                 process.kill()
-    assert result.returncode == 0 and result.stdout.endswith(": ok\n")
+    assert result.returncode == 0
+    assert ": ok\n" in result.stdout  # libraries may print warnings at exit, as Celery 5.2 does with hiredis 1.0
     assert worker_lived
 
 

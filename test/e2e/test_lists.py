@@ -12,7 +12,7 @@ pytestmark = pytest.mark.smoke
 PAIRS = [(f"from:{i}", f"to:{i}") for i in range(8)]  # on several shards, where there are several
 
 
-def waits(server, count=1, timeout=5.0):
+def waits(server, count=1, timeout=30.0):
     with server.client() as watcher:
         deadline = time.monotonic() + timeout
         while time.monotonic() < deadline:

@@ -61,7 +61,7 @@ def test_dropped_databases_are_freed_soon(server):
     fill(client)
     client("FLUSHALL")
     assert client("DBSIZE") == 0
-    deadline = time.monotonic() + 5
+    deadline = time.monotonic() + 30
     while int(info_dict(client("INFO", "memory"))["lazyfree_pending_objects"]) > 0:
         assert time.monotonic() < deadline
 

@@ -152,7 +152,7 @@ def test_what_is_freed_in_the_background_is_counted(client):
     client("SADD", "small", "a")
     client("SADD", "large", *(f"member:{i}" for i in range(1000)))
     client("UNLINK", "small", "large")
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + 30
     while info_dict(client("INFO", "memory"))["lazyfreed_objects"] == "0":
         assert time.monotonic() < deadline
         time.sleep(0.01)
@@ -163,7 +163,7 @@ def flood(server, client):
     greedy = [server.client() for _ in range(4)]
     for c in greedy:
         c.send_raw(b"GET big\r\n" * 60)
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + 30
     while int(info_dict(client("INFO", "memory"))["mem_clients_normal"]) < 20_000_000:
         assert time.monotonic() < deadline
         time.sleep(0.01)
@@ -176,7 +176,7 @@ def test_keys_make_room_for_replies_that_nobody_reads(server, client):
     client("CONFIG", "SET", "maxmemory-policy", "allkeys-random")
     limit_here(client, 5_000_000)
     greedy = flood(server, client)
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + 30
     while info_dict(client("INFO", "stats"))["evicted_keys"] == "0":
         assert time.monotonic() < deadline
         time.sleep(0.01)
@@ -192,7 +192,7 @@ def test_the_memory_of_clients_that_are_gone_is_free_at_once(server, client):
     try:
         for c in greedy:
             c.close()
-        deadline = time.monotonic() + 10
+        deadline = time.monotonic() + 30
         while info_dict(client("INFO", "clients"))["connected_clients"] != "1":
             assert time.monotonic() < deadline
             time.sleep(0.01)

@@ -178,7 +178,7 @@ def test_keys_of_a_whole_command_expire_together(server):
     keys = [f"e{i}" for i in range(12)]
     words = [word for key in keys for word in (key, "v")]
     client("MSETEX", len(keys), *words, "PX", 60)
-    deadline = time.monotonic() + 2
+    deadline = time.monotonic() + 30
     seen = set()
     while time.monotonic() < deadline:
         count = client("EXISTS", *keys)

@@ -20,4 +20,4 @@ def test_node(server, program):
     result = subprocess.run(["node", program, str(server.port)], cwd=NODE, text=True, capture_output=True, timeout=60,
                             check=False)
     assert result.returncode == 0, result.stdout + result.stderr
-    assert result.stdout.strip().endswith(": ok")
+    assert ": ok\n" in result.stdout  # libraries may print more at exit

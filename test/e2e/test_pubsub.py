@@ -1,11 +1,11 @@
 """Channels: everybody who listens hears, on whatever shard, in one order, and finds what was written before."""
 
 import threading
-import time
 
 import pytest
 
 from support.resp import Error, Push, encode, info_dict
+from support.wait import wait_until
 
 pytestmark = pytest.mark.smoke
 
@@ -101,13 +101,6 @@ def test_what_clients_list_and_info_show(server):
     wait_until(lambda: info_dict(asker("INFO"))["pubsub_clients"] == "0")
     assert asker("PUBSUB", "CHANNELS") == []
     assert asker("PUBSUB", "NUMPAT") == 0
-
-
-def wait_until(condition, seconds=20):
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
 
 
 def test_one_who_left_hears_nothing(server):

@@ -63,7 +63,7 @@ def test_redis_cli_watches_the_server(server):
     with subprocess.Popen(command, text=True, stdout=subprocess.PIPE) as process:
         head, columns, numbers = (process.stdout.readline().split() for _ in range(3))
         process.kill()
-    assert head[1:3] == ["data", "------"] and columns[:3] == ["keys", "mem", "clients"]
+    assert "data" in head and columns[:3] == ["keys", "mem", "clients"]
     assert numbers[0] == "1" and int(numbers[2]) >= 2
 
 
@@ -82,8 +82,7 @@ def test_redis_benchmark_runs(server, options):
     result = subprocess.run(["redis-benchmark", "-h", "127.0.0.1", "-p", str(server.port), "-q", "-n", "3000", "-r", "1000",
                              "-t", "ping,set,get,incr,mset", *options], text=True, capture_output=True, timeout=60,
                             check=False)
-    assert result.returncode == 0, result.stderr
-    assert "error" not in (result.stdout + result.stderr).lower().replace("error rate", "")
+    assert result.returncode == 0, result.stderr  # an error reply makes it exit with status 1
     for name in ("PING_INLINE", "SET", "GET", "INCR", "MSET"):
         assert name in result.stdout
 

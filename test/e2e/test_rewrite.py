@@ -67,7 +67,7 @@ def test_killed_at_any_step_of_a_rewrite(new_server, seed, policy):
     for life in range(5):
         writer = Writer(server, "w", begin=now)
         writer.start()
-        time.sleep(0.02)
+        writer.wait_for_round(now + 2)
         client("BGREWRITEAOF")
         time.sleep(chance.uniform(0, 0.08))
         server.kill()

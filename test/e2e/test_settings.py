@@ -67,7 +67,7 @@ def slices_to_expire_many(client, effort):
     client("EVAL", "for i = 1, 300000 do redis.call('SET', 'k' .. i, 'v', 'PX', 1) end", 0)
     client("CONFIG", "RESETSTAT")
     client("DEBUG", "SET-ACTIVE-EXPIRE", "1")
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + 30
     while client("DBSIZE") > 0:
         assert time.monotonic() < deadline
         time.sleep(0.1)

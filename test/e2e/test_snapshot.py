@@ -225,7 +225,7 @@ def test_the_last_snapshot_has_all_that_was_acknowledged(new_server, judge, how)
     client = server.client()
     client("SET", "a", 1)
     writer.start()
-    time.sleep(0.05)
+    writer.wait_for_round(3)
     if how == "SIGTERM":
         assert server.terminate() == 0
     else:
@@ -247,7 +247,7 @@ def test_a_killed_server_leaves_a_whole_snapshot(new_server, judge, seed):
     for _ in range(4):
         writer = Writer(server, "w", begin=now)
         writer.start()
-        time.sleep(0.02)
+        writer.wait_for_round(now + 2)
         server.client()("BGSAVE")
         time.sleep(chance.uniform(0, 0.06))
         server.kill()

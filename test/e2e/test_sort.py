@@ -2,11 +2,11 @@
 
 import itertools
 import threading
-import time
 
 import pytest
 
 from support.resp import Error
+from support.wait import wait_for_info, wait_until
 
 pytestmark = pytest.mark.smoke
 
@@ -26,7 +26,7 @@ def is_of_one_moment(found):
 
 
 @pytest.mark.parametrize("shards, backend", [(1, "io_uring"), (2, "epoll"), (7, "io_uring")])
-def test_no_weight_is_from_another_moment(new_server, shards, backend):
+def test_no_weight_is_from_another_moment(new_server, shards, backend, long):
     server = new_server(shards=shards, backend=backend)
     client = server.client()
     client("RPUSH", "list", *ELEMENTS)
@@ -60,12 +60,13 @@ def test_no_weight_is_from_another_moment(new_server, shards, backend):
     threads = [threading.Thread(target=repeat(work)) for work in (write, write, move, look, look)]
     for thread in threads:
         thread.start()
-    time.sleep(3)
-    stop.set()
+    try:
+        wait_until(lambda: wrong or (len(full) > 2000 * long and full.count(len(ELEMENTS)) > 20), 120)
+    finally:
+        stop.set()
     for thread in threads:
         thread.join()
     assert not wrong, wrong[0]
-    assert full.count(len(ELEMENTS)) > 20
 
 
 @pytest.mark.parametrize("shards", [1, 3, 7])
@@ -113,9 +114,9 @@ def test_who_waits_for_the_list_is_served(new_server, shards):
     for options in ([], ["BY", "w_*"], ["BY", "w_*", "GET", "w_*"]):
         waiter = server.client()
         answer = []
-        thread = threading.Thread(target=lambda waiter=waiter, answer=answer: answer.append(waiter("BLPOP", "to", 5)))
+        thread = threading.Thread(target=lambda waiter=waiter, answer=answer: answer.append(waiter("BLPOP", "to", 0)))
         thread.start()
-        time.sleep(0.1)
+        wait_for_info(client, "clients", "blocked_clients", 1)
         assert client("SORT", "list", *options, "STORE", "to") == 3
         thread.join()
         assert answer[0][0] == b"to"

@@ -1,11 +1,11 @@
 """Sorted sets and places: options newer than the Redis we compare with, waiting, large ones, restarts."""
 
 import random
-import time
 
 import pytest
 
 from support.resp import info_dict
+from support.wait import wait_for_info
 
 pytestmark = pytest.mark.smoke
 
@@ -69,7 +69,7 @@ def test_a_zadd_serves_the_client_that_waits(server, client, command, reply):
         key = f"key:{number}"
         with server.client() as waiter:
             waiter.send(*(word.format(key) for word in command))
-            time.sleep(0.02)
+            wait_for_info(client, "clients", "blocked_clients", 1)
             client("ZADD", key, "2", "high", "1", "low")
             got = waiter.read()
             got = flat(flat(got)) if command[0] == "BZMPOP" else got
@@ -80,7 +80,7 @@ def test_a_stored_result_serves_the_client_that_waits(server, client):
     client("ZADD", "a", "1", "m")
     with server.client() as waiter:
         waiter.send("BZPOPMIN", "out", "0")
-        time.sleep(0.02)
+        wait_for_info(client, "clients", "blocked_clients", 1)
         assert client("ZUNIONSTORE", "out", "1", "a") == 1
         assert waiter.read() == [b"out", b"m", b"1"]
     assert client("EXISTS", "out") == 0

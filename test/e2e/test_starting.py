@@ -7,6 +7,7 @@ import time
 import pytest
 
 from support.resp import Closed, Error, info_dict
+from support.wait import wait_until
 
 DEBUG = {"enable-debug-command": "yes"}
 
@@ -89,7 +90,7 @@ def test_snapshots_can_be_made_to_take_long(new_server, shards):
     client("BGSAVE")
     assert info_dict(client("INFO", "persistence"))["rdb_bgsave_in_progress"] == "1"
     client("CONFIG", "SET", "rdb-key-save-delay", 0)
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + 30
     while info_dict(client("INFO", "persistence"))["rdb_bgsave_in_progress"] == "1":
         assert time.monotonic() < deadline
         time.sleep(0.01)
@@ -101,16 +102,12 @@ def test_loading_can_be_made_to_take_long(new_server):
     server.client()("DEBUG", "POPULATE", 200)
     server.client()("SAVE")
     server.kill()
-    server.start(wait=False)
     started = time.monotonic()
-    while "Server initialized" not in server.log_since_start():
-        assert time.monotonic() < started + 10
-        time.sleep(0.01)
+    server.start(wait=False)
+    wait_until(lambda: "Server initialized" in server.log_since_start())
     reply = server.client()("CONFIG", "SET", "dir", "/nowhere")
     assert reply == Error("LOADING Redis is loading the dataset in memory") or "Ready to accept" in server.log_since_start()
-    while "Ready to accept" not in server.log_since_start():
-        assert time.monotonic() < started + 10
-        time.sleep(0.01)
+    wait_until(lambda: "Ready to accept" in server.log_since_start())
     assert time.monotonic() - started > 0.2  # each shard has some hundred keys
     assert server.client()("DBSIZE") == 200
 

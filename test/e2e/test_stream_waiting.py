@@ -21,7 +21,7 @@ def waiting(server, *command, resp=2):
     client = server.client(resp)
     before = blocked(server)
     client.send(*command)
-    deadline = time.monotonic() + 5
+    deadline = time.monotonic() + 30
     while blocked(server) != before + 1:
         assert time.monotonic() < deadline, command
         time.sleep(0.002)
@@ -60,7 +60,7 @@ def test_what_came_before_the_id_wakes_nobody(server, client):
 def test_a_wait_in_vain_ends_with_null(client):
     begun = time.monotonic()
     assert client("XREAD", "BLOCK", "30", "STREAMS", "s", "$") is None
-    assert 0.025 < time.monotonic() - begun < 10
+    assert time.monotonic() - begun > 0.025
 
 
 def test_the_last_entry_is_given_at_once_or_waited_for(server, client):

@@ -194,7 +194,7 @@ def _argument(text, i):
 class Client:
     """One connection. Calls time out rather than hang a test."""
 
-    def __init__(self, port=None, path=None, host="127.0.0.1", resp=2, timeout=10.0):
+    def __init__(self, port=None, path=None, host="127.0.0.1", resp=2, timeout=30.0):
         if path:
             self.sock = socket.socket(socket.AF_UNIX)
             self.sock.settimeout(timeout)
@@ -266,7 +266,7 @@ class Client:
         self.sock.sendall(b"".join(encode(*c) for c in commands))
         return [self.reply() for _ in commands]
 
-    def is_closed(self, timeout=5.0):
+    def is_closed(self, timeout=30.0):
         """Waits for the server to close; False if it does not in time. What it still sends is read away."""
         deadline = time.monotonic() + timeout
         while time.monotonic() < deadline:

@@ -143,7 +143,7 @@ class Server:
         self.process.wait()
         return False
 
-    def client(self, resp=2, timeout=10.0, unix=False):
+    def client(self, resp=2, timeout=30.0, unix=False):
         """A new connection, closed with the server."""
         client = Client(self.port, path=self.unix_path if unix else None, resp=resp, timeout=timeout)
         self.clients.append(client)
