@@ -1,8 +1,8 @@
 """Writes docs/CONFIG.md from core/config/config.def and config_enum.def.
 
     cmake/gen_config_docs.py           writes the page
-    cmake/gen_config_docs.py --check   fails if the page is not what would be written
-    cmake/gen_config_docs.py --audit   compares each row's grade with the code: fails for rows that claim an effect
+    cmake/gen_config_docs.py --check   fails if the page is out of date
+    cmake/gen_config_docs.py --audit   compares each row's Effect with the code: fails for rows that claim an effect
                                        though nothing outside core/config reads their field, and for rows that deny
                                        one though something does
 """
@@ -24,17 +24,17 @@ PREAMBLE = """\
 
 *Generated from core/config/config.def by cmake/gen_config_docs.py; edit the table, not this page.*
 
-The configuration file has the format of redis.conf: one directive per line, words parted by blanks, `#` begins a
-comment line, texts with blanks stand in quotes. Every directive can be given on the command line too
-(`basalt-server basalt.conf --port 7000 --save ""`), where it wins over the file, and most can be changed while the server runs
+The configuration file has the format of redis.conf: one directive per line, arguments separated by spaces. `#` starts a
+comment line; quote values that contain spaces. Every directive can be given on the command line too
+(`basalt-server basalt.conf --port 7000 --save ""`), where it overrides the file, and most can be changed while the server runs
 (`CONFIG SET`) and written back to the file (`CONFIG REWRITE`).
 
 How to read the tables:
 
 * **Set** says when: *any time*, *start* (file or command line only), or *protected* (by CONFIG SET only as
   `enable-protected-configs` allows).
-* **Effect** is *yes*; *none* (stock files load and the value is shown, but it changes nothing: the server logs that
-  at its start); or *refused* (the feature is not there, so any value but the default is an error).
+* **Effect** is *yes*; *none* (accepted so that Redis configuration files load, but ignored; the server logs this
+  at startup); or *refused* (the feature is not supported, so any value but the default is an error).
 * Memory sizes take the units `k`, `m`, `g` (powers of 1000) and `kb`, `mb`, `gb` (powers of 1024).
 
 Besides the directives below, a file may hold `include PATH` (a pattern may match several files, or none),
@@ -43,7 +43,7 @@ Besides the directives below, a file may hold `include PATH` (a pattern may matc
 
 
 def words_by_enum():
-    """The words of each enum, and the word of each enumerator."""
+    """Returns ({enum: accepted values}, {enumerator: value})."""
     words, word_of, current = {}, {}, None
     for line in ENUMS.read_text().splitlines():
         if found := re.match(r"CONFIG_ENUM\((\w+)\)", line):
@@ -55,12 +55,12 @@ def words_by_enum():
 
 
 def split_arguments(text):
-    """Cuts a macro's arguments at the commas outside quotes."""
+    """Splits a macro's arguments at the commas outside quotes."""
     return [part.strip() for part in re.findall(r'\s*((?:"(?:\\.|[^"\\])*"|[^,"])+)', text)]
 
 
 def unquote(text):
-    """A C string as its text; NULL as the empty text."""
+    """Converts a C string literal to str, and NULL to ""."""
     return "" if text == "NULL" else ast.literal_eval(text)
 
 
@@ -162,7 +162,7 @@ def page(groups):
 
 
 def fields_in_use():
-    """Every member of something called cfg or config that the code names; of core/config only where it obeys a row."""
+    """Returns the config fields that the code reads. Within core/config only config_set.c counts."""
     used = set()
     for folder in CODE_FOLDERS:
         for path in (ROOT / folder).rglob("*.[ch]"):
@@ -197,7 +197,7 @@ def main():
     text = page(groups)
     if arguments.check:
         if not PAGE.exists() or PAGE.read_text() != text:
-            print("docs/CONFIG.md is not what cmake/gen_config_docs.py writes: run it")
+            print("docs/CONFIG.md is out of date: run cmake/gen_config_docs.py")
             return 1
         return 0
     PAGE.write_text(text)

@@ -1,7 +1,7 @@
 """Writes docs/STATS.md from shards/stats.def.
 
     cmake/gen_stats_docs.py           writes the page
-    cmake/gen_stats_docs.py --check   fails if the page is not what would be written
+    cmake/gen_stats_docs.py --check   fails if the page is out of date
 """
 
 import argparse
@@ -19,20 +19,20 @@ PREAMBLE = """\
 *Generated from shards/stats.def by cmake/gen_stats_docs.py; edit the table, not this page.*
 
 `INFO` prints the sections marked *default*; `INFO all` those marked *all* too; `INFO everything` every one. Several
-sections may be named: `INFO memory keyspace`. Numbers are summed over the shards, each true for the moment when its
-shard was asked.
+sections may be named: `INFO memory keyspace`. Numbers are summed over the shards, which are sampled at slightly
+different times.
 
-A *gauge* tells how things are now. A *counter* counts since the start, or since `CONFIG RESETSTAT`.
+A *gauge* is a current value. A *counter* accumulates since startup or the last `CONFIG RESETSTAT`.
 
-Where Redis has something that this server lacks, and tools insist on the field, it shows what Redis shows before that
-thing was ever used.
+Some fields describe Redis features that Basalt lacks. They exist because tools expect them, and show the value that Redis
+reports when the feature is unused.
 """
 
 KINDS = {"GAUGE": "gauge", "COUNTER": "counter"}
 
 
 def arguments(text):
-    """Cuts a macro's arguments at the commas that stand outside quotes and parentheses."""
+    """Splits a macro's arguments at the commas that stand outside quotes and parentheses."""
     found, depth, quoted, current = [], 0, False, ""
     for i, char in enumerate(text):
         if char == '"' and text[i - 1] != "\\":
@@ -86,7 +86,7 @@ def main():
     parser.add_argument("--check", action="store_true")
     if parser.parse_args().check:
         if not PAGE.exists() or PAGE.read_text() != page():
-            print("docs/STATS.md is not what cmake/gen_stats_docs.py writes: run it")
+            print("docs/STATS.md is out of date: run cmake/gen_stats_docs.py")
             return 1
         return 0
     PAGE.write_text(page())

@@ -1,11 +1,11 @@
-"""Checks the repository against its own rules (docs/STYLE.md), in seconds and without building.
+"""Checks the repository against the rules of docs/STYLE.md.
 
-    cmake/rules.py                    every rule that can be read off the source text
-    cmake/rules.py --objects build/dev   rules about the symbols of compiled objects
-    cmake/rules.py --self-test        plants an offence against each rule and sees whether it is caught
+    cmake/rules.py                       source rules; needs no build
+    cmake/rules.py --objects build/dev   symbol rules for compiled objects
+    cmake/rules.py --self-test           verifies that each rule detects a violation
 
-A rule is a function from the tree to findings. A finding fails the run; a note does not. What the compiler enforces (which layer may
-include which) is not repeated here.
+A rule is a function from the source tree to findings. A finding fails the run; a note does not. Which layer may include
+which is enforced by the build (layers.cmake).
 """
 
 import argparse
@@ -35,13 +35,13 @@ class Source:
         self.suffix = Path(path).suffix
         self.stem = Path(path).stem
         self.is_c = self.suffix in (".c", ".h", ".def")
-        # A *_gen.c is a program that runs while building, and no part of its layer.
+        # A *_gen.c is a build-time generator and not part of its layer.
         self.in_layer = path.startswith(LAYER_FOLDERS) and not path.endswith("_gen.c")
         self._code = None
 
     @property
     def code(self):
-        """The text without what is inside comments, strings and characters; line numbers stay."""
+        """The text with comments and literals blanked out; line numbers are preserved."""
         if self._code is None:
             self._code = blank_literals(self.text) if self.is_c else self.text
         return self._code
@@ -66,7 +66,7 @@ def blank_literals(text):
 
 
 class Function:
-    """A C function's definition: where it stands, and whether other files can see it."""
+    """A C function definition: its line range and linkage."""
 
     def __init__(self, name, first_line, last_line, is_static):
         self.name = name
@@ -134,7 +134,7 @@ def rule_file_size(tree):
     """A file has at most 800 lines."""
     for source in tree:
         if source.suffix in (".c", ".h", ".py", ".sh", ".cmake") and len(source.lines) > FILE_LINES_MAX:
-            yield source.path, len(source.lines), f"{len(source.lines)} lines; {FILE_LINES_MAX} is the end"
+            yield source.path, len(source.lines), f"{len(source.lines)} lines; the limit is {FILE_LINES_MAX}"
 
 
 def rule_function_size(tree):
@@ -142,7 +142,7 @@ def rule_function_size(tree):
     for source in tree:
         for name, first, last in function_spans(source):
             if last - first + 1 > FUNCTION_LINES_MAX and not is_waived(source, first, last):
-                yield source.path, first, f"{name} has {last - first + 1} lines; {FUNCTION_LINES_MAX} is the end"
+                yield source.path, first, f"{name} has {last - first + 1} lines; the limit is {FUNCTION_LINES_MAX}"
 
 
 def function_spans(source):
@@ -161,7 +161,7 @@ def is_waived(source, first, last):
 
 
 def rule_prefix(tree):
-    """What a file exports begins with its stem, with leading words of its stem, or with the name of its folder."""
+    """Exported names start with the file's stem, a prefix of the stem, or the directory name."""
     for source in tree:
         if source.suffix != ".c" or not source.in_layer:
             continue
@@ -184,7 +184,7 @@ def has_prefix(name, prefixes):
     return name == "main" or any(name == prefix or name.startswith(prefix + "_") for prefix in prefixes)
 
 
-# header pattern -> where it may be included, among the folders of the layers
+# header pattern -> where it may be included, within the layers
 INCLUDERS = [
     (r"liburing(/.*)?\.h|linux/io_uring\.h", r"core/io/io_uring\w*\.[ch]"),
     (r"ck_\w+\.h", r"shards/inbox\.c"),
@@ -202,7 +202,7 @@ ATOMIC = re.compile(r"\b(?:_Atomic\b|__atomic_\w+|__sync_\w+|atomic_(?:load|stor
 
 
 def rule_includes(tree):
-    """Headers are named from the repository root; a few may be included in few places only."""
+    """Include paths are relative to the repository root; some headers are restricted to certain files."""
     for source in tree:
         if not source.is_c:
             continue
@@ -234,7 +234,7 @@ CALL = re.compile(r"(?<![\w.>])(" + "|".join(BANNED + ALLOCATORS) + r")\s*\(")
 
 
 def rule_calls(tree):
-    """Some functions of the C library are not called; memory comes from core/base/mem.h."""
+    """Unsafe libc functions are banned, and layers allocate only through core/base/mem.h."""
     for source in tree:
         if source.suffix not in (".c", ".h"):
             continue
@@ -245,7 +245,7 @@ def rule_calls(tree):
 
 
 def rule_prefetch(tree):
-    """A function that only prefetches is dead code to GCC, unless it does so by core/base/attr.h."""
+    """Prefetches use core/base/attr.h: GCC otherwise removes a function that only prefetches."""
     for source in tree:
         if source.is_c and source.path != "core/base/attr.h":
             for match in re.finditer(r"\b__builtin_prefetch\b", source.code):
@@ -261,7 +261,7 @@ def rule_markers(tree):
 
 
 def rule_paths(tree, checkout=None):
-    """Nothing names a place of one machine: a home directory, or where this checkout happens to lie."""
+    """No machine-specific paths: home directories or the location of this checkout."""
     places = [r"/(?:home|Users)/[A-Za-z]", r"/(?:root)/"]
     checkout = Path(checkout or ROOT)
     for place in (checkout, checkout.parent):
@@ -270,11 +270,11 @@ def rule_paths(tree, checkout=None):
     pattern = re.compile(r"(?<![\w.])(?:" + "|".join(places) + ")")
     for source in tree:
         for match in pattern.finditer(source.text):
-            yield source.path, source.line_of(match.start()), f"{match[0]}... is a path of one machine"
+            yield source.path, source.line_of(match.start()), f"{match[0]}... is a machine-specific path"
 
 
 def rule_opening(tree):
-    """A header begins with #pragma once, a .c with its theory in a comment."""
+    """A header starts with #pragma once, a .c file with an overview comment."""
     for source in tree:
         if source.suffix == ".h":
             first = re.search(r"^[ \t]*(\S[^\n]*)", source.code, re.MULTILINE)
@@ -285,17 +285,17 @@ def rule_opening(tree):
 
 
 def rule_comment_width(tree):
-    """Comments are as wide as the eye is: clang-format leaves them alone."""
+    """Comments fit in 120 columns; clang-format does not reflow them."""
     for source in tree:
         if source.suffix not in (".c", ".h"):
             continue
         for number, (line, code) in enumerate(zip(source.lines, source.code.splitlines()), 1):
             if len(line) > COMMENT_COLUMNS and len(code.rstrip()) < len(line) and "\"" not in code:
-                yield source.path, number, f"a comment that ends in column {len(line)}; {COMMENT_COLUMNS} are the limit"
+                yield source.path, number, f"a comment that ends in column {len(line)}; the limit is {COMMENT_COLUMNS}"
 
 
 def rule_typedefs(tree):
-    """A struct is called a struct: no typedef names that end in _t."""
+    """No typedef names that end in _t."""
     for source in tree:
         if source.is_c:
             for match in re.finditer(r"\btypedef\b[^;]*?\b(\w+_t)\s*;", re.sub(r"\{[^{}]*\}", blank_braces, source.code)):
@@ -307,24 +307,24 @@ def blank_braces(match):
 
 
 def rule_dead_headers(tree):
-    """A header or table that nobody includes is dead."""
+    """Every header and .def table is included somewhere."""
     included = {match[2] for source in tree if source.is_c for match in INCLUDE.finditer(source.text)}
     for source in tree:
         if source.in_layer and source.suffix in (".h", ".def") and source.path not in included:
-            yield source.path, 1, "is included by nobody"
+            yield source.path, 1, "is never included"
 
 
 LINK = re.compile(r"\]\((?!https?://|mailto:|#)([^)#\s]+)(?:#[^)\s]*)?\)")
 
 
 def rule_links(tree, root=None):
-    """A link from one page to another leads somewhere."""
+    """Relative links in Markdown files resolve."""
     for source in tree:
         if source.suffix == ".md":
             folder = (Path(root or ROOT) / source.path).parent
             for match in LINK.finditer(source.text):
                 if not (folder / match[1]).exists():
-                    yield source.path, source.line_of(match.start()), f"the link to {match[1]} leads nowhere"
+                    yield source.path, source.line_of(match.start()), f"the link to {match[1]} is broken"
 
 
 RULES = [rule_top_level,
@@ -336,7 +336,7 @@ RULES = [rule_top_level,
 
 
 def object_files(build):
-    """(source path, object file) of each layer's objects in a build folder."""
+    """(source path, object file) of each layer's objects in a build directory."""
     for object_file in sorted(Path(build).glob("CMakeFiles/*.dir/**/*.c.o")):
         path = str(object_file.relative_to(build)).split(".dir/", 1)[1][:-2]
         if path.startswith(LAYER_FOLDERS) and (ROOT / path).exists():
@@ -369,7 +369,7 @@ MUTABLE_SECTION = re.compile(r"\.(data|bss|tdata|tbss)\b(?!\.rel\.ro)")
 
 
 def check_objects(objects, allowed):
-    """Mutable globals that are not on the list, list entries without a symbol, exported data with a foreign prefix."""
+    """Reports unlisted mutable globals, stale allow-list entries, and exported symbols with the wrong prefix."""
     used = set()
     for path, object_file in objects:
         for name, binding, section in symbols_of(object_file):
@@ -378,7 +378,7 @@ def check_objects(objects, allowed):
                 if (path, plain) in allowed:
                     used.add((path, plain))
                 else:
-                    yield path, 1, f"{plain} is mutable and lives as long as the process ({section})"
+                    yield path, 1, f"{plain} is a mutable global ({section})"
             prefixes = allowed_prefixes(path)
             is_wrapper = plain.startswith("__wrap_")  # the linker prescribes the name (ld --wrap)
             if binding.isupper() and not is_wrapper and not has_prefix(plain, prefixes):
@@ -420,7 +420,7 @@ def report(findings):
 def main():
     parser = argparse.ArgumentParser(description="Checks the repository against its own rules.")
     parser.add_argument("--objects", metavar="BUILD", help="check the symbols of this build's objects instead")
-    parser.add_argument("--self-test", action="store_true", help="see whether each rule catches a planted offence")
+    parser.add_argument("--self-test", action="store_true", help="verify that each rule detects a violation")
     arguments = parser.parse_args()
     if arguments.self_test:
         import rules_selftest

@@ -1,4 +1,4 @@
-"""Shows that rules.py catches what it should: each case plants one offence, or something that only looks like one."""
+"""Tests rules.py: each case is a violation that must be reported, or similar valid code that must not be."""
 
 import subprocess
 import tempfile
@@ -129,6 +129,6 @@ def run():
     unproven = {rule.__name__ for rule in rules.RULES} - {case[0].__name__ for case in CASES if case[3] > 0}
     if unproven:
         failed += 1
-        print(f"no planted offence for {unproven}")
+        print(f"no failing case for {unproven}")
     print(f"{len(CASES) + len(OBJECT_CASES) + 1 - failed} passed, {failed} failed")
     return 1 if failed else 0

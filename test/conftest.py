@@ -1,10 +1,8 @@
-"""Fixtures of the end-to-end tests: servers of every kind we promise to behave alike, and a stock Redis beside them.
+"""Fixtures for the end-to-end tests: Basalt in each tested configuration, and Redis as a reference.
 
-A `server` is started once for each combination of shards and backend and lives as long as the session; each test finds it
-empty and with its defaults. A test that changes what a server is (flags, restarts, kills) asks for `new_server`
-instead. Either way the test fails when the server has died or reported a fault, and its log is shown.
-
-BASALT_LONG=N makes what repeats itself N times longer.
+`server` is shared: one process per shard count and backend, flushed and reset to its default configuration before each
+test. A test that needs its own options, restarts or kills uses `new_server`. Both fail the test and print the server log
+if the server crashed or reported an internal error. docs/TESTING.md lists the environment variables.
 """
 
 import fcntl
@@ -51,7 +49,7 @@ def pytest_collection_modifyitems(config, items):
 
 @pytest.fixture(scope="session")
 def long(request):
-    """How much longer than usual repetitive tests shall run."""
+    """Multiplier for iteration counts and load durations (BASALT_LONG)."""
     return request.config.long
 
 
@@ -72,7 +70,7 @@ def pytest_runtest_makereport(item, call):
             for name in ("server", "new_server"):
                 holder = item.funcargs.get(name)
                 for server in getattr(holder, "made", [holder] if isinstance(holder, Server) else []):
-                    report.sections.append((f"log of the server, {server.shards} shards, {server.backend}", server.log()))
+                    report.sections.append((f"server log, {server.shards} shards, {server.backend}", server.log()))
 
 
 def matrix(shards=SHARDS, backends=BACKENDS):
@@ -81,18 +79,18 @@ def matrix(shards=SHARDS, backends=BACKENDS):
 
 @pytest.fixture(params=matrix())
 def server(request, pool):
-    """A running server, empty; every number of shards with every backend."""
+    """An empty shared server, parametrised over shard counts and backends."""
     server = pool.get(*request.param)
     make_clean(server)
     yield server
     server.close_clients()
     server.check()
-    assert server.is_alive(), f"the server has died:\n{server.log()}"
+    assert server.is_alive(), f"the server exited unexpectedly:\n{server.log()}"
 
 
 @pytest.fixture(params=RESPS, ids=("resp2", "resp3"))
 def resp(request):
-    """The protocol version to speak."""
+    """The RESP version."""
     return request.param
 
 
@@ -102,7 +100,7 @@ def client(server, resp):
     return server.client(resp)
 
 
-class Maker:
+class ServerFactory:
     """Starts servers for one test."""
 
     def __init__(self):
@@ -116,20 +114,20 @@ class Maker:
 
 @pytest.fixture
 def new_server():
-    """Starts servers that belong to this test alone: new_server(shards=2, args={"appendonly": "yes"})."""
-    maker = Maker()
-    yield maker
+    """Starts servers private to this test: new_server(shards=2, args={"appendonly": "yes"})."""
+    factory = ServerFactory()
+    yield factory
     try:
-        for server in maker.made:
+        for server in factory.made:
             server.check()
     finally:
-        for server in maker.made:
+        for server in factory.made:
             server.stop()
 
 
 @pytest.fixture(scope="session")
 def redis_oracle():
-    """A stock Redis, for the whole session."""
+    """The reference Redis server, shared by all tests of a worker."""
     with redis_server() as server:
         yield server
 
@@ -137,27 +135,27 @@ def redis_oracle():
 @pytest.fixture(scope="session")
 def history_program(tmp_path_factory):
     """The history checker, built once for all workers."""
-    folder = tmp_path_factory.getbasetemp()
+    directory = tmp_path_factory.getbasetemp()
     if "PYTEST_XDIST_WORKER" in os.environ:
-        folder = folder.parent
-    with open(folder / "history.lock", "w") as lock:
+        directory = directory.parent
+    with open(directory / "history.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        program = folder / "history"
-        return program if program.exists() else history.build(folder)
+        program = directory / "history"
+        return program if program.exists() else history.build(directory)
 
 
 @pytest.fixture
 def planted_server(tmp_path, long):
-    """Gives the program of a server with a deliberate bug; BASALT_PLANTED_BUILDS may name a folder with finished builds."""
+    """Maps a bug number to a server binary with that bug injected. BASALT_PLANTED_BUILDS may name a directory of builds."""
     builds = os.environ.get("BASALT_PLANTED_BUILDS")
     if builds is None and long < 2:
-        pytest.skip("builds servers: with BASALT_LONG=2 or more")
+        pytest.skip("builds extra servers: runs in the long tier, or with BASALT_LONG=2")
     return lambda bug: history.planted_server(bug, Path(builds or tmp_path))
 
 
 @pytest.fixture
 def seed(request):
-    """A seed, printed with a failing test; BASALT_SEED repeats it."""
+    """A random seed, printed when the test fails; set BASALT_SEED to reproduce it."""
     value = int(os.environ.get("BASALT_SEED") or random.randrange(1 << 32))
     request.node.user_properties.append(("seed", value))
     print(f"BASALT_SEED={value}")

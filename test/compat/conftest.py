@@ -1,4 +1,4 @@
-"""What the comparisons share: one stock Redis, and its answers kept so that each section asks it once."""
+"""Import path and fixtures for the differential tests against Redis."""
 
 import sys
 from pathlib import Path
@@ -10,5 +10,5 @@ sys.path.insert(0, str(Path(__file__).resolve().parent))
 
 @pytest.fixture(scope="session")
 def redis_answers():
-    """Answers of the oracle by (section, protocol)."""
+    """Cache of Redis's replies, keyed by (section, protocol)."""
     return {}

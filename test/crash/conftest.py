@@ -1,4 +1,4 @@
-"""The crash tests' own modules are found beside them."""
+"""Makes the helper modules of the crash tests importable."""
 
 import sys
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The history checker (test/history), and servers with a planted bug that it has to find."""
+"""Builds the history checker (test/history) and the servers with injected bugs that it must detect."""
 
 import os
 import subprocess
@@ -9,7 +9,7 @@ SOURCES = ROOT / "test" / "history"
 
 
 def build(folder):
-    """The checker; gives its path."""
+    """Compiles the checker and returns its path."""
     program = folder / "history"
     sources = [str(path.relative_to(ROOT)) for path in sorted(SOURCES.glob("*.c"))]
     subprocess.run([os.environ.get("CC", "cc"), "-std=c11", "-D_GNU_SOURCE", "-O2", "-g", "-pthread", "-I.", "-o", str(program), *sources],
@@ -18,7 +18,7 @@ def build(folder):
 
 
 def planted_server(bug, folder):
-    """The program of a server without one rule (shards/planted.h), built in `folder`/`bug` if it is not there yet."""
+    """Returns a server binary with one injected bug (planted.h), building it in `folder`/`bug` if necessary."""
     place = folder / str(bug)
     if not (place / "basalt-server").exists():
         subprocess.run(["cmake", "-G", "Ninja", "-S", str(ROOT), "-B", str(place), "-DCMAKE_BUILD_TYPE=Release",

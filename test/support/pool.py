@@ -5,7 +5,7 @@ from support.server import Server
 
 
 class Pool:
-    """The session's servers, started when first asked for."""
+    """Shared servers, started on first use."""
 
     def __init__(self):
         self.servers = {}
@@ -38,7 +38,7 @@ def config_of(client):
 
 
 def make_clean(server):
-    """An empty server with its first configuration."""
+    """Flushes the server and restores its initial configuration."""
     with server.client() as client:
         client("CLIENT", "UNPAUSE")
         client("FLUSHALL")

@@ -1,4 +1,4 @@
-"""A small RESP client of our own, made for tests: it shows the exact bytes of each reply beside its meaning.
+"""A small RESP client for tests. It exposes both the parsed value and the exact bytes of each reply.
 
 Types. A status is a `Status`, an error an `Error` (a value, never raised), a bulk string `bytes`, a null `None`,
 an array `list`. RESP3 adds `float`, `bool`, `Map` (a list of pairs, in order), `SetReply`, `Push`, `Verbatim` and `BigNumber`.
@@ -23,7 +23,7 @@ class Error(str):
 
 
 class Map(list):
-    """A RESP3 map: pairs in the order they came."""
+    """A RESP3 map: pairs in wire order."""
 
     def as_dict(self):
         return dict(self)
@@ -38,7 +38,7 @@ class Push(list):
 
 
 class Verbatim(bytes):
-    """A RESP3 verbatim string, its three letter format left off."""
+    """A RESP3 verbatim string without its format prefix."""
 
 
 class BigNumber(int):
@@ -50,7 +50,7 @@ class Incomplete(Exception):
 
 
 class ProtocolError(Exception):
-    """The bytes are no reply."""
+    """The bytes are not valid RESP."""
 
 
 class Closed(Exception):
@@ -69,7 +69,7 @@ def _sized(buffer, at, size):
     if len(buffer) < end + 2:
         raise Incomplete
     if buffer[end:end + 2] != b"\r\n":
-        raise ProtocolError(f"no line end after a string: {bytes(buffer[at:end + 2])!r}")
+        raise ProtocolError(f"missing CRLF after a bulk string: {bytes(buffer[at:end + 2])!r}")
     return bytes(buffer[at:end]), end + 2
 
 
@@ -87,7 +87,7 @@ def _pairs(buffer, at, count):
 
 
 def parse(buffer, at=0):
-    """Returns (reply, position behind it); raises Incomplete or ProtocolError."""
+    """Returns (reply, offset after it); raises Incomplete or ProtocolError."""
     if len(buffer) <= at:
         raise Incomplete
     kind = buffer[at:at + 1]
@@ -137,7 +137,7 @@ def _parse_resp3(kind, line, buffer, at):
 
 
 def encode(*args):
-    """One command as RESP; text is sent as UTF-8, numbers as they print."""
+    """Encodes one command as RESP: str as UTF-8, numbers in decimal."""
     out = [b"*%d\r\n" % len(args)]
     for arg in args:
         if not isinstance(arg, (bytes, bytearray)):
@@ -240,7 +240,7 @@ class Client:
             self.buffer += more
 
     def reply(self, timeout=None):
-        """The next reply that is no push; pushes on the way are kept in `pushes`."""
+        """Returns the next reply, appending any push messages before it to `pushes`."""
         while True:
             reply = self.read(timeout)
             if not isinstance(reply, Push):
@@ -267,7 +267,7 @@ class Client:
         return [self.reply() for _ in commands]
 
     def is_closed(self, timeout=30.0):
-        """Waits for the server to close; False if it does not in time. What it still sends is read away."""
+        """Waits for the server to close the connection; False on timeout. Received data is appended to `buffer`."""
         deadline = time.monotonic() + timeout
         while time.monotonic() < deadline:
             self.sock.settimeout(max(0.01, deadline - time.monotonic()))
@@ -283,7 +283,7 @@ class Client:
         return False
 
     def is_silent(self, seconds=0.05):
-        """True when nothing arrives for so long."""
+        """Returns True if nothing arrives within `seconds`."""
         if self.buffer:
             return False
         self.sock.settimeout(seconds)
@@ -305,12 +305,12 @@ class Client:
 
 
 def show(raw):
-    """Bytes as a person reads them."""
+    """Formats RESP bytes for a failure message."""
     return raw.decode("latin-1").replace("\r\n", "\\r\\n ").strip()
 
 
 def info_dict(text):
-    """The fields of INFO's text."""
+    """Parses an INFO reply into {field: value}."""
     lines = bytes(text).decode().splitlines()
     return dict(line.split(":", 1) for line in lines if ":" in line and not line.startswith("#"))
 

@@ -1,13 +1,14 @@
-"""Writers whose data show whether they are of one moment."""
+"""A write workload whose data shows whether a snapshot or a recovered AOF is point-in-time consistent."""
 
 import threading
 import time
 
 
 class Writer(threading.Thread):
-    """Writes rounds: the pair of a round in one command or transaction, and its steps one after the other. So at any moment both of the pair
-    are equal, and each step is of the same round as the one before it, or of the round before that. `begin` is what
-    check_rounds said of an earlier writer's data."""
+    """Writes numbered rounds: first a pair of keys atomically, then STEPS keys one by one.
+
+    Invariant: both keys of the pair are equal, and the steps are in order and at most one round behind the pair.
+    To continue an earlier writer's data, pass the result of check_rounds as `begin`."""
 
     STEPS = 6
 
@@ -15,7 +16,7 @@ class Writer(threading.Thread):
         super().__init__()
         self.client = server.client(timeout=30)
         self.name = name
-        self.round_number = max(begin - 1, 0)  # the round that an earlier writer may have left unfinished is written again
+        self.round_number = max(begin - 1, 0)  # repeat the round that may be incomplete
         self.is_over = False
         self.failure = None
 
@@ -51,7 +52,7 @@ def check_rounds(reader, name):
     def rounds(key):
         return int(reader("GET", f"{name}:{key}") or 0)
 
-    # A rename is one moment, too: the pair's left is there under one of two names.
+    # RENAME is atomic, so the left key exists under one of its two names.
     left = rounds("left") or rounds("other")
     assert left == rounds("right")
     steps = [left] + [rounds(step) for step in range(Writer.STEPS)]

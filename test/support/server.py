@@ -1,7 +1,7 @@
-"""A server process of one's own: started on a random loopback port, watched, killed, started again in the same folder.
+"""Runs a server process for a test: starts it on a random loopback port, monitors, kills and restarts it.
 
-`BASALT_SERVER` names the program under test; without it the first of build/release, build/dev that exists is taken. A
-program called redis-server is started without the flags that only Basalt has, so that the tests can be tried on it.
+BASALT_SERVER names the binary; the default is the one in build/release, else build/dev. Redis and Valkey binaries are started
+without Basalt's own options, so the tests can also run against them.
 """
 
 import os
@@ -23,13 +23,13 @@ REDIS = shutil.which(str(ROOT / "build/redis-7.0/usr/bin/redis-server")) or shut
 START_SECONDS_MAX = 30
 STOP_SECONDS_MAX = 20
 
-# What a server must never write: reports of sanitizers and of our own checks.
+# Log lines that fail a test: sanitizer reports, failed assertions and crash reports.
 ALARMS = re.compile(r"AddressSanitizer|LeakSanitizer|ThreadSanitizer|UndefinedBehaviorSanitizer|runtime error:"
                     r"|must\(|dcheck\(|Assertion|=== REDIS BUG REPORT|crash report", re.IGNORECASE)
 
 
 class ServerDied(AssertionError):
-    """The process ended without being asked to."""
+    """The process exited unexpectedly, or failed to start or stop."""
 
 
 def program_under_test():
@@ -48,10 +48,10 @@ def is_redis(program):
 
 
 def free_port():
-    """A port that nobody listens on now. Somebody else may take it before we do: callers try again.
+    """Returns a port that is free now. Another process may bind it first, so callers must handle that.
 
-    Each worker of pytest-xdist has ports of its own. All are below those that Linux gives to clients: one that asks for a port
-    where nobody listens yet may be given that very port, and then talks to itself."""
+    Each pytest-xdist worker has its own set of ports. All are below Linux's ephemeral range, in which a client that connects
+    before the server listens can end up connected to itself."""
     import socket
     worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:])
     while True:
@@ -65,7 +65,7 @@ def free_port():
 
 
 class Server:
-    """One server process and its folder. `args` are flags as on the command line, without leading dashes."""
+    """One server process and its data directory (`folder`). `args` maps option names, without dashes, to values."""
 
     def __init__(self, program=None, shards=1, backend="io_uring", args=None, folder=None, unix=False):
         self.program = str(Path(program).absolute()) if program else program_under_test()
@@ -105,7 +105,7 @@ class Server:
         return env
 
     def start(self, wait=True, **changes):
-        """Starts the process; keyword `shards`, `backend` or `args` change what it was before."""
+        """Starts the process. The keywords `shards`, `backend` and `args` override the previous settings."""
         assert self.process is None, "already running"
         self.shards = changes.get("shards", self.shards)
         self.backend = changes.get("backend", self.backend)
@@ -158,14 +158,14 @@ class Server:
         self.clients.clear()
 
     def kill(self):
-        """kill -9: no chance to write anything."""
+        """Sends SIGKILL and waits for the process to exit."""
         self.process.send_signal(signal.SIGKILL)
         self.process.wait()
         self.process = None
         self.close_clients()
 
     def terminate(self):
-        """SIGTERM, as an operator stops it; returns the exit status."""
+        """Sends SIGTERM and returns the exit status."""
         self.process.send_signal(signal.SIGTERM)
         try:
             status = self.process.wait(STOP_SECONDS_MAX)
@@ -173,20 +173,20 @@ class Server:
             self.process.send_signal(signal.SIGABRT)
             self.process.wait()
             self.process = None
-            raise ServerDied(f"does not end at SIGTERM:\n{self.log()}") from None
+            raise ServerDied(f"did not exit after SIGTERM:\n{self.log()}") from None
         self.process = None
         self.close_clients()
         return status
 
     def wait_for_exit(self, seconds=STOP_SECONDS_MAX):
-        """Waits until the process has ended by itself; returns its status."""
+        """Waits for the process to exit and returns its status."""
         status = self.process.wait(seconds)
         self.process = None
         self.close_clients()
         return status
 
     def log(self, lines=60):
-        """The end of what it has written."""
+        """Returns the last lines of the server log."""
         if not self.log_path.exists():
             return ""
         return "\n".join(self.log_path.read_text(errors="replace").splitlines()[-lines:])
@@ -197,7 +197,7 @@ class Server:
         return self.log_path.read_bytes()[self.log_mark:].decode(errors="replace")
 
     def alarms(self):
-        """Reports of sanitizers or checks, as text; empty when all is well."""
+        """Returns sanitizer reports and failed assertions as text; empty if there are none."""
         found = []
         if self.log_path.exists():
             text = self.log_path.read_text(errors="replace")
@@ -207,23 +207,23 @@ class Server:
         return "\n".join(found)
 
     def check(self):
-        """Fails when the process has died, or has reported a fault."""
+        """Fails if the process has exited or reported an internal error."""
         if self.process is not None and self.process.poll() is not None:
             status = self.process.returncode
             self.process = None
-            raise ServerDied(f"the server died with status {status}:\n{self.log()}\n{self.alarms()}")
+            raise ServerDied(f"the server exited with status {status}:\n{self.log()}\n{self.alarms()}")
         alarms = self.alarms()
-        assert not alarms, f"the server reported a fault:\n{alarms}"
+        assert not alarms, f"the server reported an internal error:\n{alarms}"
 
     def stop(self):
-        """Ends the process if it runs, and removes the folder if it was made here. Checks nothing, unless BASALT_STOP is
-        gentle: then the process ends by itself, so that it can report leaks, and a report is a failure."""
+        """Kills the process and removes its temporary directory. With BASALT_STOP=gentle it sends SIGTERM instead, so that
+        LeakSanitizer runs, and fails on any report."""
         self.close_clients()
         try:
             if self.is_alive() and os.environ.get("BASALT_STOP") == "gentle" and not is_redis(self.program):
                 self.terminate()
                 alarms = self.alarms()
-                assert not alarms, f"the server reported a fault at its end:\n{alarms}"
+                assert not alarms, f"the server reported an error during shutdown:\n{alarms}"
         finally:
             if self.process is not None:
                 if self.process.poll() is None:
@@ -245,12 +245,12 @@ class Server:
 
 
 def redis_server(args=None):
-    """A stock Redis to compare with, not yet started."""
+    """Returns a reference Redis server, not yet started."""
     return Server(program=REDIS, args=args)
 
 
 def tool(*words, code=0):
-    """Runs the program under test as one of its tools; gives what it prints."""
+    """Runs the server binary as an offline tool, checks its exit status and returns its standard output."""
     done = subprocess.run([program_under_test(), *map(str, words)], capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == code, done.stdout + done.stderr
     return done.stdout
