@@ -1,6 +1,7 @@
 #!/bin/sh
 # Explores inbox.pml: it must hold as it stands, and every planted bug must be found.
 # Prints one line per run and, last, "N passed, M failed".  Needs spin and a C compiler.
+# `run.sh long` also verifies alternative designs of the protocol.
 set -eu
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -18,7 +19,7 @@ explore() {
     cp "$here/inbox.pml" "$dir"
     verdict=fail
     detail=
-    if (cd "$dir" && spin -a "$@" inbox.pml && "${CC:-cc}" -w -O2 -DSAFETY -DCOLLAPSE -o pan pan.c) >"$dir/build" 2>&1; then
+    if (cd "$dir" && spin -a "$@" inbox.pml && "${CC:-cc}" -w -O1 -DSAFETY -DCOLLAPSE -o pan pan.c) >"$dir/build" 2>&1; then
         (cd "$dir" && ./pan -E -m100000 -w25) >"$dir/out" 2>&1 || true
         detail=$(awk '/errors: /{e=$NF} /states, stored/{s=$1} /elapsed/{t=$4} END{print "errors " e ", " s " states, " t " s"}' "$dir/out")
         if [ "$expect" = holds ] && grep -q 'errors: 0' "$dir/out" && ! grep -q 'Search not completed' "$dir/out" &&
@@ -46,15 +47,18 @@ start() {
 }
 
 start as_it_stands holds -DPLAIN
-start VISIT_LOOKS holds -DVISIT_LOOKS
-start HAND_OVER holds -DHAND_OVER
-start UNLOCK_EACH holds -DUNLOCK_EACH
 # Of one set of pipelines; over all of them it has 74 million states, and held on 23 December 2026.
 start WAKES holds -DWAKES -DM0=1 -DM1=2 -DM2=2 -DM3=1 -DM4=3 -DM5=0
 for bug in NO_ORDER_LOCK LOCKS_ONE_BY_ONE NO_LOOK EARLY_UNLOCK LOCAL_OVERTAKES REAP_LATE TAKE_NO_LOOK TAKE_LOOKS_LATE \
     TAKE_STOPS_AT_GAP BATON_NO_RECHECK SLEEP_NO_RECHECK NO_OWNER_WAKE NO_HANDOVER BATON_NO_CAS NO_NOTICE; do
     start "$bug" found "-D$bug"
 done
+
+if [ "${1:-}" = long ]; then
+    for variant in VISIT_LOOKS HAND_OVER UNLOCK_EACH; do
+        start "$variant" holds "-D$variant"
+    done
+fi
 
 if [ -n "${MODEL_FULL:-}" ]; then
     # Every combination; command 4 never touches shard 1 alone, for the two shards are alike.
