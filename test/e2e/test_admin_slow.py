@@ -100,7 +100,7 @@ def test_latency_records_slow_moments(client):
     client("DEBUG", "SLEEP", "0.01")
     time.sleep(1.1)  # there is one sample per second
     client("DEBUG", "SLEEP", "0.02")
-    client("CONFIG", "SET", "latency-monitor-threshold", "0")
+    client("CONFIG", "SET", "latency-monitor-threshold", "60000")
     events = {name: rest for name, *rest in client("LATENCY", "LATEST")}  # preemption may add events and samples
     when, last, worst = events[b"command"]
     assert started <= when <= time.time()

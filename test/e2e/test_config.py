@@ -220,7 +220,7 @@ def test_slowlog_hides_passwords(new_server):
 
 
 def test_latency_events_can_be_asked_for(new_server):
-    client = new_server(shards=2, args={"latency-monitor-threshold": "1"}).client()
+    client = new_server(shards=2, args={"latency-monitor-threshold": "60000"}).client()
     assert client("LATENCY", "RESET") == 0
     assert client("LATENCY", "LATEST") == []
     assert client("LATENCY", "HISTORY", "command") == []

@@ -232,7 +232,7 @@ class Client:
                 del self.buffer[:end]
                 return reply
             try:
-                more = self.sock.recv(1 << 16)
+                more = self.sock.recv(max(1 << 16, 8 * len(self.buffer)))  # parsing restarts after every read
             except ConnectionResetError:
                 more = b""
             if not more:
