@@ -335,6 +335,7 @@ static void sync_sometimes(struct snapshot_writer *w, struct io *io, int fd) {
     w->flying++;
     w->sync = (struct io_file_op){
         .kind = IO_FILE_FSYNC,
+        .queue = IO_QUEUE_SNAPSHOT,
         .fd = fd,
         .drops_cache = true,
         .on_done = on_synced,
@@ -351,6 +352,7 @@ void snapshot_writer_submit(struct snapshot_writer *w, struct io *io, int fd) {
             w->sum ^= snapshot_sum_of_block(block->crc, block->offset + block->data.len);
         block->op = (struct io_file_op){
             .kind = IO_FILE_WRITE,
+            .queue = IO_QUEUE_SNAPSHOT,
             .fd = fd,
             .offset = block->offset,
             .data = buf_bytes(&block->data),

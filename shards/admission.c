@@ -126,5 +126,6 @@ bool admission_is_open(const struct shard *shard, const struct conn *conn) {
     return !conn->is_queueing && !conn->limited_as && !conn_is_subscribed(conn) && !conn->is_monitor &&
            !atomic_load_explicit(&server->is_loading, memory_order_acquire) &&
            !atomic_load_explicit(&server->is_save_broken, memory_order_relaxed) &&
+           !disk_stall_is_any(server) &&
            atomic_load_explicit(&server->log_fault, memory_order_relaxed) == ERR_OK;
 }

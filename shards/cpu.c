@@ -6,6 +6,7 @@
 #include "shards/cpu.h"
 
 #include "core/base/mem.h"
+#include "shards/cgroup.h"
 
 #include <sched.h>
 #include <stdio.h>
@@ -21,38 +22,6 @@ static unsigned cpu_affinity(int *cpus, unsigned max) {
         if (CPU_ISSET(cpu, &set))
             cpus[count++] = (int)cpu;
     return count;
-}
-
-/* Reads two numbers from a cgroup file; false when it is missing or says "max". */
-static bool cpu_read_quota(const char *path, long long *quota, long long *period) {
-    FILE *file = fopen(path, "re");
-    if (!file)
-        return false;
-    bool ok = fscanf(file, "%lld %lld", quota, period) == 2;
-    fclose(file);
-    return ok;
-}
-
-/* Processors' worth of time that the cgroup grants; 0: no limit. */
-static unsigned cpu_quota(void) {
-    long long quota = 0, period = 0;
-    if (!cpu_read_quota("/sys/fs/cgroup/cpu.max", &quota, &period)) {
-        FILE *file = fopen("/sys/fs/cgroup/cpu/cpu.cfs_quota_us", "re");
-        if (!file)
-            return 0;
-        bool ok = fscanf(file, "%lld", &quota) == 1;
-        fclose(file);
-        file = fopen("/sys/fs/cgroup/cpu/cpu.cfs_period_us", "re");
-        ok = ok && file && fscanf(file, "%lld", &period) == 1;
-        if (file)
-            fclose(file);
-        if (!ok)
-            return 0;
-    }
-    if (quota <= 0 || period <= 0)
-        return 0;
-    long long n = (quota + period - 1) / period;
-    return (unsigned)(n > 0 ? n : 1);
 }
 
 /* Reads "0-3,8" into cpus; returns the count, 0 when the text is wrong. */
@@ -95,7 +64,7 @@ bool cpu_plan_make(struct cpu_plan *plan, unsigned wanted, const char *list, uns
         usable = 1;
         usable_cpus[0] = -1;
     }
-    unsigned quota = has_list ? 0 : cpu_quota();
+    unsigned quota = has_list ? 0 : cgroup_cpu_quota("");
     unsigned worth = quota && quota < usable ? quota : usable;
     plan->usable = worth;
     plan->shard_count = wanted ? wanted : worth;

@@ -6,6 +6,7 @@
  *   rdb_write_end     0     and the file gets its name */
 #include "shards/export.h"
 
+#include "core/io/io_worker.h"
 #include "shards/loop.h"
 #include "shards/rdb_write.h"
 #include "shards/recovery.h"
@@ -17,6 +18,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 enum { EXPORT_PATH_MAX = 4096 };
 
@@ -132,7 +134,11 @@ int export_run(struct server *server, const char *path) {
     for (unsigned i = 0; i < server->shard_count; i++) {
         threads[i] = (struct export_thread){.export = &x, .shard = server->shards[i]};
         int e = pthread_create(&threads[i].thread, NULL, export_thread_main, &threads[i]);
-        must(e == 0);
+        if (e != 0) { /* the other threads wait at the barrier and have written nothing */
+            logger_say(&server->logger, LOGLEVEL_WARNING,
+                       "Cannot create a thread (%s): " IO_WORKER_LIMIT_ADVICE, strerror(e));
+            _exit(1);
+        }
     }
     for (unsigned i = 0; i < server->shard_count; i++)
         pthread_join(threads[i].thread, NULL);

@@ -66,6 +66,8 @@ static int64_t info_is_loading(const struct info *i) {
 }
 
 static const char *info_log_status(const struct info *i) {
+    if (disk_stall_is_active(&i->server->aof_stall))
+        return "err";
     return atomic_load_explicit(&i->server->log_fault, memory_order_relaxed) == ERR_OK ? "ok" : "err";
 }
 

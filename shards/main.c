@@ -8,6 +8,7 @@
 #include "shards/server.h"
 #include "shards/server_life.h"
 #include "shards/signals.h"
+#include "shards/syscall_probe.h"
 #include "shards/tool.h"
 #include "shards/version.h"
 
@@ -63,6 +64,21 @@ static void main_ask_kernel(struct server *server) {
     (void)oom_score_apply(&server->oom_score, config, &server->logger);
 }
 
+/* Turns off the features that a seccomp filter would kill the process for. */
+static void main_probe_syscalls(struct server *server) {
+    if (server->cpus.cpus[0] >= 0 && !syscall_probe_affinity()) {
+        logger_say(&server->logger, LOGLEVEL_NOTICE,
+                   "Shards are not pinned to CPUs: the system call filter denies sched_setaffinity");
+        for (unsigned i = 0; i < server->shard_count; i++)
+            server->cpus.cpus[i] = -1;
+    }
+    if (server->backend != IO_EPOLL && !syscall_probe_io_uring()) {
+        logger_say(&server->logger, LOGLEVEL_WARNING,
+                   "Using epoll instead of io_uring: the system call filter denies io_uring");
+        server->backend = IO_EPOLL;
+    }
+}
+
 /* Serves until told to stop. */
 static int main_serve(struct server *server) {
     const struct config *config = server->config;
@@ -84,11 +100,14 @@ static int main_serve(struct server *server) {
         return 1;
     }
     main_ask_kernel(server);
+    main_probe_syscalls(server);
     if (config->crash_log_enabled)
         crash_start(server);
-    signals_start(server);
-    int code = server_run(server);
-    signals_stop(server);
+    int code = 1;
+    if (signals_start(server)) {
+        code = server_run(server);
+        signals_stop(server);
+    }
     crash_stop();
     if (server->pid_path)
         unlink(server->pid_path);

@@ -294,7 +294,7 @@ void route_queue(struct shard *shard, struct conn *conn, const struct command *c
 /* Writes wait while a log cannot take more; the next tick lets the connection try again. Beside a busy script they
  * are refused instead. */
 static bool route_must_stall(struct shard *shard, struct conn *conn, const struct conn_request *peeked) {
-    if ((peeked->command && !command_may_write(peeked->command)) || busy_is_any(shard->server))
+    if (!command_may_write(peeked->command) || busy_is_any(shard->server))
         return false;
     if (!link_is_linked(&conn->paused_link))
         link_push_back(&shard->stalled, &conn->paused_link);
@@ -397,8 +397,6 @@ ATTR_NOINLINE static bool route_with_care(struct shard *shard, struct conn *conn
                                           const struct conn_request *peeked) {
     if (UNLIKELY(!reply_may_take(conn)))
         return false;
-    if (UNLIKELY(shard_log_is_full(shard)) && route_must_stall(shard, conn, peeked))
-        return false;
     if (UNLIKELY(conn->waiting.count) && route_must_yield(shard, conn))
         return false;
     if (UNLIKELY(shard->engine.config->maxmemory != 0) && room_must_wait(shard, conn))
@@ -412,6 +410,9 @@ ATTR_NOINLINE static bool route_with_care(struct shard *shard, struct conn *conn
         route_reject(shard, conn, peeked->command, &error);
         return true;
     }
+    /* After admission: when the disk has stalled, writes get MISCONF instead of waiting. */
+    if (UNLIKELY(shard_log_is_full(shard)) && route_must_stall(shard, conn, peeked))
+        return false;
     if (UNLIKELY(shard->pause.until_ms) && pause_holds(shard, conn, route_may_write(shard, conn, peeked))) {
         pause_wait(shard, conn);
         buf_deinit(&error);

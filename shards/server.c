@@ -8,6 +8,7 @@
 #include "shards/server_life.h"
 
 #include "core/base/mem.h"
+#include "core/io/io_worker.h"
 #include "shards/accept.h"
 #include "shards/access.h"
 #include "shards/access_change.h"
@@ -16,6 +17,7 @@
 #include "shards/cpu.h"
 #include "shards/cycles.h"
 #include "shards/dispatch.h"
+#include "shards/errand.h"
 #include "shards/interest.h"
 #include "shards/listeners.h"
 #include "shards/logger.h"
@@ -128,7 +130,7 @@ static void server_count_start(struct shard *shard, bool is_ok) {
     server->started += is_ok;
     server->failed += !is_ok;
     pthread_cond_broadcast(&server->start_changed);
-    while (is_ok && !server->may_serve && server->failed == 0)
+    while (is_ok && !server->may_serve)
         pthread_cond_wait(&server->start_changed, &server->start_mutex);
     pthread_mutex_unlock(&server->start_mutex);
 }
@@ -253,16 +255,28 @@ static void server_prepare_recovery(struct server *server) {
     atomic_store(&server->is_loading, true);
 }
 
+/* Returns how many shard threads were created; the others count as failed. */
+static unsigned server_create_threads(struct server *server) {
+    unsigned count = 0;
+    server->errand_worker = errand_worker_new(server);
+    int error = server->errand_worker ? 0 : errno;
+    while (error == 0 && count < server->shard_count) {
+        error =
+            pthread_create(&server->shards[count]->thread, NULL, server_shard_main, server->shards[count]);
+        count += error == 0;
+    }
+    if (error != 0)
+        logger_say(&server->logger, LOGLEVEL_WARNING, "Cannot create a thread (%s): " IO_WORKER_LIMIT_ADVICE,
+                   strerror(error));
+    for (unsigned i = count; i < server->shard_count; i++)
+        server_count_start(server->shards[i], false);
+    return count;
+}
+
 int server_run(struct server *server) {
     if (recovery_is_needed(server))
         server_prepare_recovery(server);
-    for (unsigned i = 0; i < server->shard_count; i++) {
-        int e = pthread_create(&server->shards[i]->thread, NULL, server_shard_main, server->shards[i]);
-        if (e != 0) {
-            logger_say(&server->logger, LOGLEVEL_WARNING, "Cannot start shard %u: %s", i, strerror(e));
-            return 1;
-        }
-    }
+    unsigned thread_count = server_create_threads(server);
     bool ok = server_wait_started(server);
     if (ok)
         logger_say(&server->logger, LOGLEVEL_NOTICE, "%u shards, multiplexing by %s", server->shard_count,
@@ -273,7 +287,9 @@ int server_run(struct server *server) {
     server->may_serve = true;
     pthread_cond_broadcast(&server->start_changed);
     pthread_mutex_unlock(&server->start_mutex);
-    for (unsigned i = 0; i < server->shard_count; i++)
+    for (unsigned i = 0; i < thread_count; i++)
         pthread_join(server->shards[i]->thread, NULL);
+    io_worker_free(server->errand_worker);
+    server->errand_worker = NULL;
     return server->failed || server->has_failed ? 1 : 0;
 }

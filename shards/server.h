@@ -8,6 +8,7 @@
 #include "core/io/io.h"
 #include "net/listener.h"
 #include "shards/cpu.h"
+#include "shards/disk_stall.h"
 #include "shards/function_store.h"
 #include "shards/hooks.h"
 #include "shards/interest.h"
@@ -49,7 +50,7 @@ struct server {
     struct listener listeners[LISTENERS_MAX];
     unsigned listener_count;
     pthread_t signal_thread;
-    bool has_signal_thread;
+    struct io_worker *errand_worker; /* exists during server_run; NULL in a simulation */
 
     /* shard 0 writes; other shards have a snapshot through their engine */
     struct config *config;
@@ -116,6 +117,8 @@ struct server {
     struct save save;           /* shard 0 */
     struct rewrite rewrite;     /* shard 0 */
     atomic_bool is_save_broken; /* the last snapshot could not be saved */
+    struct disk_stall aof_stall;
+    struct disk_stall rdb_stall;
     struct script_store scripts;
     struct function_store functions;
     atomic_uint busy_scripts;   /* that other clients have to be told of; see script_busy.h */

@@ -3,6 +3,7 @@
  * ends. */
 #include "shards/signals.h"
 
+#include "core/io/io_worker.h"
 #include "shards/server.h"
 #include "shards/shutdown.h"
 
@@ -36,19 +37,20 @@ static void *signals_main(void *context) {
     }
 }
 
-void signals_start(struct server *server) {
+bool signals_start(struct server *server) {
     sigset_t set;
     signals_set(&set);
     pthread_sigmask(SIG_BLOCK, &set, NULL);
     signal(SIGPIPE, SIG_IGN);
     signal(SIGHUP, SIG_IGN);
-    if (pthread_create(&server->signal_thread, NULL, signals_main, server) == 0)
-        server->has_signal_thread = true;
+    int error = pthread_create(&server->signal_thread, NULL, signals_main, server);
+    if (error != 0)
+        logger_say(&server->logger, LOGLEVEL_WARNING, "Cannot create a thread (%s): " IO_WORKER_LIMIT_ADVICE,
+                   strerror(error));
+    return error == 0;
 }
 
 void signals_stop(struct server *server) {
-    if (!server->has_signal_thread)
-        return;
     pthread_kill(server->signal_thread, SIGUSR2);
     pthread_join(server->signal_thread, NULL);
 }

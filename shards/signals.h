@@ -1,10 +1,13 @@
 /* signals.h: SIGTERM and SIGINT end the server in order. */
 #pragma once
 
+#include <stdbool.h>
+
 struct server;
 
-/* Blocks the signals in all threads made from now on and starts a thread that waits for them. */
-void signals_start(struct server *server);
+/* Blocks the signals in all threads made from now on and starts a thread that waits for them. False: the thread
+ * cannot be created, which has been logged. */
+bool signals_start(struct server *server);
 
 /* Ends that thread. */
 void signals_stop(struct server *server);

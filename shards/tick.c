@@ -77,7 +77,7 @@ static void tick_clients(struct shard *shard, int hz) {
 /* Connections whose writes had to wait for the log may try again. */
 static void tick_stalled(struct shard *shard) {
     struct link *node;
-    if (shard_log_is_full(shard) && !busy_is_any(shard->server))
+    if (shard_log_is_full(shard) && !busy_is_any(shard->server) && !disk_stall_is_any(shard->server))
         return;
     while ((node = link_pop_front(&shard->stalled)) != NULL)
         link_push_back(&shard->resume, node);
@@ -110,6 +110,7 @@ void tick(struct shard *shard) {
     if (shard->index != 0 || is_loading)
         return;
     log_mark_tick(shard);
+    disk_stall_tick(shard->server);
     shutdown_tick(shard);
     save_tick(shard);
     rewrite_tick(shard);

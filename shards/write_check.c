@@ -11,8 +11,10 @@
 /* Commands that change data are refused while the server cannot save it, and so is PING, which watchers send. */
 bool write_check_rdb(const struct shard *shard, bool is_concerned, struct buf *error) {
     const struct config *config = shard->engine.config;
-    if (LIKELY(!atomic_load_explicit(&shard->server->is_save_broken, memory_order_relaxed)) ||
-        !config->stop_writes_on_bgsave_error || config->save.count == 0 || !is_concerned)
+    bool is_failing = atomic_load_explicit(&shard->server->is_save_broken, memory_order_relaxed) ||
+                      disk_stall_is_active(&shard->server->rdb_stall);
+    if (LIKELY(!is_failing) || !config->stop_writes_on_bgsave_error || config->save.count == 0 ||
+        !is_concerned)
         return true;
     BUF_PUT_LIT(error,
                 "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to "
@@ -25,6 +27,8 @@ bool write_check_rdb(const struct shard *shard, bool is_concerned, struct buf *e
 
 bool write_check_aof(struct shard *shard, uint32_t flags, struct buf *error) {
     enum err fault = (enum err)atomic_load_explicit(&shard->server->log_fault, memory_order_relaxed);
+    if (UNLIKELY(disk_stall_is_active(&shard->server->aof_stall)) && shard->engine.config->appendonly)
+        fault = ERR_STALLED;
     if (LIKELY(fault == ERR_OK) || !(flags & CMD_WRITE))
         return true;
     buf_printf(error, "MISCONF Errors writing to the AOF file: %s", err_text(fault));

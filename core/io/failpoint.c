@@ -1,22 +1,14 @@
 /* failpoint.c: what is ordered for each place, and how a failure comes back.
  *
- * The functions of io_fs.c ask here before they do anything. An asynchronous operation for which something is ordered
- * never reaches its backend: a thread of its own carries it out by those same functions, and puts it on the list
- * `over`, from where its owner's next dispatch takes it. So callers see what a backend would show them, a completion
- * in a later turn, and what an order means is said only once.
+ * io_fs.c and io_pool.c call this module before each operation, on the thread that performs it.
  *
- *   I1  an operation that was taken is with its thread, or on `over`.
- *   I2  the lock guards all of failpoint_state; over_count may be read without it. */
+ *   I1  the lock guards all of failpoint_state. */
 #include "core/io/failpoint.h"
 
 #if BASALT_FAILPOINTS
 
-#include "core/base/mem.h"
-#include "core/io/io_backend.h"
-
 #include <limits.h>
 #include <pthread.h>
-#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
@@ -34,20 +26,12 @@ static const struct failpoint_row {
 
 enum { FAILPOINTS = COUNT_OF(failpoint_rows) };
 
-/* An asynchronous operation. */
-struct failpoint_taken {
-    struct io *io;
-    struct io_file_op *op;
-    struct failpoint_taken *next; /* of `over` */
-};
-
 static struct {
     pthread_mutex_t lock;
+    pthread_cond_t changed;
     struct failpoint_order orders[FAILPOINTS];
     uint64_t seen[FAILPOINTS];
-    struct failpoint_taken *over;
-    atomic_uint over_count;
-} failpoint_state = {.lock = PTHREAD_MUTEX_INITIALIZER};
+} failpoint_state = {.lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
 
 /* ---- orders ---- */
 
@@ -59,7 +43,7 @@ bool failpoint_find(struct bytes name, unsigned *point_out) {
 }
 
 bool failpoint_parse(struct bytes action, struct failpoint_order *order_out) {
-    static const char *const words[] = {"off", "eio", "enospc", "short", "delay", "exit"};
+    static const char *const words[] = {"off", "eio", "enospc", "short", "delay", "exit", "hang"};
     char text[32];
     *order_out = (struct failpoint_order){0};
     snprintf(text, sizeof text, "%.*s", (int)action.len, action.ptr);
@@ -81,6 +65,7 @@ void failpoint_set(unsigned point, const struct failpoint_order *order) {
     must(point < FAILPOINTS);
     pthread_mutex_lock(&failpoint_state.lock);
     failpoint_state.orders[point] = *order;
+    pthread_cond_broadcast(&failpoint_state.changed);
     pthread_mutex_unlock(&failpoint_state.lock);
 }
 
@@ -157,12 +142,20 @@ static void sleep_ms(uint64_t ms) {
     }
 }
 
+static void wait_while_hanging(unsigned point) {
+    pthread_mutex_lock(&failpoint_state.lock);
+    while (failpoint_state.orders[point].action == FAILPOINT_HANG)
+        pthread_cond_wait(&failpoint_state.changed, &failpoint_state.lock);
+    pthread_mutex_unlock(&failpoint_state.lock);
+}
+
 static enum err point_answer(unsigned point, struct bytes *data) {
     struct failpoint_order order = point_pass(point);
     size_t written = 0;
     switch (order.action) {
     case FAILPOINT_OFF: return ERR_OK;
     case FAILPOINT_DELAY: sleep_ms(order.delay_ms); return ERR_OK;
+    case FAILPOINT_HANG: wait_while_hanging(point); return ERR_OK;
     case FAILPOINT_EXIT:
         dprintf(STDERR_FILENO, "failpoint %s: the process ends here\n", failpoint_rows[point].name);
         _exit(FAILPOINT_EXIT_STATUS);
@@ -185,81 +178,6 @@ enum err failpoint_file(enum failpoint_operation operation, int fd) {
 
 enum err failpoint_write(int fd, struct bytes *data) {
     return point_answer(point_of_file(FAILPOINT_WRITE, fd), data);
-}
-
-/* ---- asynchronous operations ---- */
-
-static void *taken_main(void *arg) {
-    struct failpoint_taken *taken = arg;
-    struct io_file_op *op = taken->op;
-    if (op->kind != IO_FILE_FSYNC) {
-        op->result = io_fs_write(io_fs_real(), op->fd, op->data, op->offset);
-        op->done_bytes = op->result == ERR_OK ? op->data.len : 0;
-    }
-    if (op->kind != IO_FILE_WRITE && op->result == ERR_OK) {
-        op->result = io_fs_fsync(io_fs_real(), op->fd);
-        op->fsync_failed = op->result != ERR_OK;
-    }
-    pthread_mutex_lock(&failpoint_state.lock);
-    taken->next = failpoint_state.over;
-    failpoint_state.over = taken;
-    atomic_fetch_add(&failpoint_state.over_count, 1);
-    io_wake(taken->io); /* under the lock: once the owner has the operation, it may close its io */
-    pthread_mutex_unlock(&failpoint_state.lock);
-    return NULL;
-}
-
-/* Is anything ordered for the place? If not, the operation is counted here. */
-static bool point_is_ordered(enum failpoint_operation operation, int fd) {
-    unsigned point = point_of_file(operation, fd);
-    if (point == FAILPOINTS)
-        return false;
-    pthread_mutex_lock(&failpoint_state.lock);
-    bool is_ordered = failpoint_state.orders[point].action != FAILPOINT_OFF;
-    failpoint_state.seen[point] += !is_ordered;
-    pthread_mutex_unlock(&failpoint_state.lock);
-    return is_ordered;
-}
-
-bool failpoint_take(struct io *io, struct io_file_op *op) {
-    pthread_t thread;
-    if (!io->ops->has_sockets) /* a simulation */
-        return false;
-    bool is_ordered = op->kind != IO_FILE_FSYNC && point_is_ordered(FAILPOINT_WRITE, op->fd);
-    if (op->kind != IO_FILE_WRITE && !is_ordered)
-        is_ordered = point_is_ordered(FAILPOINT_FSYNC, op->fd);
-    if (!is_ordered)
-        return false;
-    struct failpoint_taken *taken = mem_zalloc(sizeof *taken);
-    taken->io = io;
-    taken->op = op;
-    must(pthread_create(&thread, NULL, taken_main, taken) == 0);
-    must(pthread_detach(thread) == 0);
-    return true;
-}
-
-/* Gives one operation of this io that is over, or NULL. */
-static struct io_file_op *take_over(const struct io *io) {
-    struct io_file_op *op = NULL;
-    pthread_mutex_lock(&failpoint_state.lock);
-    struct failpoint_taken **at = &failpoint_state.over;
-    while (*at != NULL && (*at)->io != io)
-        at = &(*at)->next;
-    struct failpoint_taken *taken = *at;
-    if (taken != NULL) {
-        *at = taken->next;
-        op = taken->op;
-        atomic_fetch_sub(&failpoint_state.over_count, 1);
-    }
-    pthread_mutex_unlock(&failpoint_state.lock);
-    mem_free(taken);
-    return op;
-}
-
-void failpoint_dispatch(struct io *io) {
-    struct io_file_op *op;
-    while (atomic_load(&failpoint_state.over_count) > 0 && (op = take_over(io)) != NULL)
-        op->on_done(op, op->result, op->done_bytes);
 }
 
 #endif

@@ -1,12 +1,11 @@
 /* failpoint.h: making real disks fail on purpose, in builds for tests only (BASALT_FAILPOINTS).
  *
- * Neither strace nor an LD_PRELOAD library can make an operation of io_uring fail, and a full or broken disk is hard
+ * A full or broken disk is hard
  * to come by at the one moment that a test is about. So such a build looks at every operation on a real file before
  * it is carried out. What the file is for is told by its name; failpoints.def lists the places. DEBUG FAILPOINT sets
  * them. The simulated disk has faults of its own (io_sim.h).
  *
- * In all other builds nothing of this exists, and what the rest of core/io calls is empty. Any thread, but for the
- * functions that take an io: its owner. */
+ * In all other builds nothing of this exists, and what the rest of core/io calls is empty. Any thread. */
 #pragma once
 
 #include "core/io/io.h"
@@ -30,6 +29,7 @@ enum failpoint_action {
     FAILPOINT_SHORT,  /* of a write, the first half; then ERR_NOSPACE */
     FAILPOINT_DELAY,  /* it is done later */
     FAILPOINT_EXIT, /* the process ends before it, with status FAILPOINT_EXIT_STATUS, as if it were killed there */
+    FAILPOINT_HANG, /* it blocks until the failpoint is set to another action */
 };
 
 enum { FAILPOINT_EXIT_STATUS = 86 };
@@ -63,13 +63,6 @@ enum err failpoint_path(enum failpoint_operation operation, const char *path);
 enum err failpoint_file(enum failpoint_operation operation, int fd);
 enum err failpoint_write(int fd, struct bytes *data);
 
-/* True: something is ordered for this operation, and it is no business of the backend's any more. What has failed in
- * it tells 0 bytes written. */
-bool failpoint_take(struct io *io, struct io_file_op *op);
-
-/* Calls on_done of what was taken and is over. */
-void failpoint_dispatch(struct io *io);
-
 #else
 
 static inline void failpoint_read_environment(void) {
@@ -91,16 +84,6 @@ static inline enum err failpoint_write(int fd, struct bytes *data) {
     (void)fd;
     (void)data;
     return ERR_OK;
-}
-
-static inline bool failpoint_take(struct io *io, struct io_file_op *op) {
-    (void)io;
-    (void)op;
-    return false;
-}
-
-static inline void failpoint_dispatch(struct io *io) {
-    (void)io;
 }
 
 #endif

@@ -12,8 +12,10 @@
 #include "core/io/io_backend.h"
 
 #include "core/base/mem.h"
-#include "core/io/failpoint.h"
+#include "core/io/io_pool.h"
+#include "core/io/io_worker.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -36,12 +38,13 @@ void io__set_why(const struct io_options *options, const char *format, ...) {
 
 void io__init(struct io *io, const struct io_ops *ops) {
     io->ops = ops;
+    io->pool = NULL;
     io->turn = 1;
     io->syscalls = 0;
     io->now_ns = io->wall_ms = io->wall_read_ns = io->wall_read_ms = 0;
 }
 
-enum err io_open(const struct io_options *options, struct io **io_out) {
+static enum err open_backend(const struct io_options *options, struct io **io_out) {
     *io_out = NULL;
     if (options->why && options->why_size > 0)
         options->why[0] = '\0';
@@ -57,7 +60,23 @@ enum err io_open(const struct io_options *options, struct io **io_out) {
     return ERR_INVALID;
 }
 
+enum err io_open(const struct io_options *options, struct io **io_out) {
+    enum err e = open_backend(options, io_out);
+    struct io *io = *io_out;
+    if (e != ERR_OK || io->ops->file_submit)
+        return e;
+    io->pool = io_pool_new(io);
+    if (io->pool)
+        return ERR_OK;
+    io__set_why(options, "cannot create a file I/O thread (%s): " IO_WORKER_LIMIT_ADVICE, strerror(errno));
+    io_close(io);
+    *io_out = NULL;
+    return ERR_LIMIT;
+}
+
 void io_close(struct io *io) {
+    if (io->pool)
+        io_pool_free(io->pool);
     io->ops->close(io);
 }
 
@@ -112,8 +131,13 @@ uint64_t io_syscalls(const struct io *io) {
 
 /* ---- the turn ---- */
 
+static unsigned reap_files(struct io *io) {
+    return io->pool ? io_pool_reap(io->pool) : 0;
+}
+
 unsigned io_poll(struct io *io, int64_t timeout_ns) {
-    return io->ops->poll(io, timeout_ns);
+    unsigned events = io->ops->poll(io, reap_files(io) ? 0 : timeout_ns);
+    return events + reap_files(io);
 }
 
 bool io_can_poll_many(const struct io *io) {
@@ -121,11 +145,13 @@ bool io_can_poll_many(const struct io *io) {
 }
 
 unsigned io_poll_many(struct io *io, int64_t timeout_ns, unsigned count) {
-    return io->ops->poll_many(io, timeout_ns, count);
+    unsigned events = io->ops->poll_many(io, reap_files(io) ? 0 : timeout_ns, count);
+    return events + reap_files(io);
 }
 
 void io_dispatch(struct io *io) {
-    failpoint_dispatch(io);
+    if (io->pool)
+        io_pool_dispatch(io->pool);
     io->ops->dispatch(io);
 }
 
@@ -214,10 +240,15 @@ void io_file_submit(struct io *io, struct io_file_op *op) {
     op->fsync_failed = false;
     op->done_bytes = 0;
     op->result = ERR_OK;
-    op->pending = 0;
     op->link = (struct link){NULL, NULL};
-    if (!failpoint_take(io, op))
+    if (io->pool)
+        io_pool_submit(io->pool, op);
+    else
         io->ops->file_submit(io, op);
+}
+
+int64_t io_file_busy_ns(const struct io *io, enum io_file_queue queue) {
+    return io->pool ? io_pool_busy_ns(io->pool, queue) : 0;
 }
 
 /* ---- shared by the backends ---- */

@@ -9,7 +9,7 @@
  * Reaping and dispatching are two calls because of the order rule above: a backend must have *read* the bytes of a
  * socket before io_poll returns (the epoll backend therefore calls recv inside io_poll).
  *
- * Backends: io_uring, epoll (file operations on its own small thread pool, so that a disk never blocks a shard), and
+ * Backends: io_uring, epoll (both run file operations on two threads that io_open creates), and
  * a seeded simulation (network, disk and clock; short reads, torn writes, lost fsyncs, stalls). io_open(IO_AUTO)
  * probes for io_uring and takes epoll where it is refused.
  *
@@ -52,7 +52,8 @@ struct io_options {
 };
 
 /* Gives an io. Called on the owner's thread: io_uring binds the ring to the thread that makes it. ERR_UNSUPPORTED when
- * the wished backend is refused here (IO_AUTO falls back and succeeds). io_wake works from here on, before any poll. */
+ * the wished backend is refused here (IO_AUTO falls back and succeeds). io_wake works from here on, before any poll.
+ * ERR_LIMIT when the file I/O threads cannot be created; options->why then says what to do. */
 enum err io_open(const struct io_options *options, struct io **io_out) ATTR_MUST_USE;
 
 /* Takes the io. All streams and listeners must have been closed, all file operations have completed. On the owner's
@@ -180,8 +181,12 @@ enum io_file_kind {
     IO_FILE_WRITE_FSYNC, /* the write, and after it succeeded the fdatasync: one completion */
 };
 
+/* Each queue has its own thread, so the AOF never waits behind a snapshot. */
+enum io_file_queue { IO_QUEUE_AOF, IO_QUEUE_SNAPSHOT };
+
 struct io_file_op {
     enum io_file_kind kind;
+    enum io_file_queue queue;
     int fd;
     uint64_t offset;
     struct bytes data; /* borrowed until on_done */
@@ -194,8 +199,6 @@ struct io_file_op {
     /* The backend's. */
     size_t done_bytes;
     enum err result;
-    unsigned pending; /* completions still to come */
-    bool is_pair;     /* io_uring: write and fsync are two requests */
     struct link link;
 };
 
@@ -203,7 +206,10 @@ struct io_file_op {
  * in any order: only the two halves of IO_FILE_WRITE_FSYNC are ordered. Borrows op until on_done. */
 void io_file_submit(struct io *io, struct io_file_op *op);
 
-/* Lets what was submitted begin now rather than at the next io_poll, and gives way to the thread that carries it out:
+/* How long the queue's current operation has been running; 0 when idle, and in a simulation. Any thread. */
+int64_t io_file_busy_ns(const struct io *io, enum io_file_queue queue);
+
+/* Yields the CPU to the thread that carries out what was submitted:
  * with one processor for both, an fsync would else wait until all of the turn's replies are sent. May be called in
  * the middle of a turn, before its first io_stream_send. `waiter_count` replies wait for the disk; if they are many
  * beside those that this turn sends, that thread may have the processor between the sends, too. */

@@ -24,12 +24,13 @@ struct io_ops {
     void (*stream_resume)(struct io *io, struct io_stream *stream);
     void (*stream_send)(struct io *io, struct io_stream *stream);
     void (*stream_close)(struct io *io, struct io_stream *stream);
-    void (*file_submit)(struct io *io, struct io_file_op *op);
-    void (*file_begin)(struct io *io, uint64_t waiter_count); /* NULL: operations begin by themselves */
+    void (*file_submit)(struct io *io, struct io_file_op *op); /* NULL: io_pool.h runs them */
+    void (*file_begin)(struct io *io, uint64_t waiter_count);  /* may be NULL */
 };
 
 struct io {
     const struct io_ops *ops;
+    struct io_pool *pool; /* NULL if the backend has file_submit */
     uint64_t turn; /* number of polls so far, counted from 1; a stream whose sent_turn equals it has sent */
     uint64_t syscalls;
     int64_t now_ns;       /* monotonic clock of the last poll */

@@ -16,7 +16,6 @@
  * I2. WATCH_IN and WATCH_OUT say what the kernel's set holds; none of them set means the descriptor is not in it.
  * I3. epoll_event.data is an aligned address plus a tag in its low bits. */
 #include "core/io/io_backend.h"
-#include "core/io/io_pool.h"
 #include "core/io/io_reaped.h"
 
 #include "core/base/mem.h"
@@ -33,7 +32,6 @@
 #define RECV_BYTES       ((size_t)64 << 10)
 #define RECV_BYTES_MIN   ((size_t)16 << 10) /* less room than this waits for the next turn */
 #define ACCEPTS_PER_TURN 256
-#define FILE_THREADS     2
 
 enum { TAG_STREAM = 0, TAG_LISTENER = 1, TAG_WAKE = 2, TAG_MASK = 3 };
 
@@ -52,8 +50,6 @@ struct epoll {
     struct link closes;
     struct link listeners;
     struct io_reaped reaped;
-    struct io_pool *pool; /* NULL until the first file operation */
-    unsigned files_pending;
     struct epoll_event events[EVENTS_PER_TURN];
 };
 
@@ -285,33 +281,6 @@ static void epoll_listener_stop(struct io *io, struct io_listener *listener) {
     listener->backend = NULL;
 }
 
-/* ---- files ---- */
-
-static void take_files(struct epoll *e) {
-    if (e->files_pending == 0)
-        return;
-    struct link done;
-    link_init_head(&done);
-    io_pool_take_done(e->pool, &done);
-    for (struct link *node; (node = link_pop_front(&done)) != NULL;) {
-        e->files_pending--;
-        io_reaped__file(&e->reaped, CONTAINER_OF(node, struct io_file_op, link));
-    }
-}
-
-static void epoll_file_submit(struct io *io, struct io_file_op *op) {
-    struct epoll *e = epoll_of(io);
-    if (!e->pool)
-        e->pool = io_pool_new(FILE_THREADS, e->wake_fd);
-    if (!e->pool) {
-        op->result = ERR_LIMIT;
-        io_reaped__file(&e->reaped, op);
-        return;
-    }
-    e->files_pending++;
-    io_pool_submit(e->pool, op);
-}
-
 /* ---- the turn ---- */
 
 static int timeout_to_ms(int64_t timeout_ns) {
@@ -340,7 +309,6 @@ static unsigned epoll_poll(struct io *io, int64_t timeout_ns) {
         else if ((data & TAG_MASK) == TAG_LISTENER)
             accept_all(e, object);
     }
-    take_files(e);
     io__update_clock(io);
     return io_reaped__waiting(&e->reaped);
 }
@@ -391,9 +359,6 @@ static void epoll_stream_close(struct io *io, struct io_stream *stream) {
 static void epoll_close(struct io *io) {
     struct epoll *e = epoll_of(io);
     must(link_is_empty(&e->listeners) && link_is_empty(&e->sends) && link_is_empty(&e->closes));
-    must(e->files_pending == 0);
-    if (e->pool)
-        io_pool_free(e->pool);
     io_reaped__deinit(&e->reaped);
     if (e->wake_fd >= 0)
         close(e->wake_fd);
@@ -417,7 +382,6 @@ static const struct io_ops epoll_ops = {
     .stream_resume = epoll_stream_watch,
     .stream_send = epoll_stream_send,
     .stream_close = epoll_stream_close,
-    .file_submit = epoll_file_submit,
 };
 
 enum err io_epoll__open(const struct io_options *options, struct io **io_out) {

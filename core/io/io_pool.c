@@ -1,145 +1,130 @@
-/* io_pool.c: two lists under one lock, a condition variable towards the threads, an eventfd towards the owner.
+/* io_pool.c: runs pwrite and fdatasync on worker threads and returns the results to the event loop.
  *
- * A disk operation takes at least tens of microseconds, so the lock is never what one waits for, and nothing cleverer
- * is worth its proof.
+ * io_uring is not used for files. It runs them on kernel workers that it creates on demand, and at the thread limit
+ * it cancels the request instead.
  *
- * I1. An operation is on `todo`, in the hands of exactly one thread, or on `done`.
- * I2. Fields of an operation are written by a thread only between taking it off `todo` and putting it on `done`, both
- *     under the lock: that orders them with the owner's reads. */
+ * I1. An operation is with its worker, on `done` (under the lock) or on `reaped` (owner only).
+ * I2. done_count is the length of `done`. A worker raises it before io_wake and the owner reads it after polling, so
+ *     no completion is missed. */
 #include "core/io/io_pool.h"
 
 #include "core/base/mem.h"
+#include "core/io/failpoint.h"
 #include "core/io/io_backend.h"
+#include "core/io/io_worker.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
-#include <signal.h>
+#include <stdatomic.h>
 #include <unistd.h>
 
-#define THREADS_MAX 8
+/* Snapshot writes of this size start writeback at once, so that the next fsync holds up their queue only briefly. */
+enum { WRITEBACK_BYTES_MIN = 64 * 1024 };
+
+static const char *const thread_names[] = {
+    [IO_QUEUE_AOF] = "basalt-aof", [IO_QUEUE_SNAPSHOT] = "basalt-snapshot"};
 
 struct io_pool {
+    struct io *io;
+    struct io_worker *workers[COUNT_OF(thread_names)];
+    struct link reaped;
+    unsigned reaped_count;
     pthread_mutex_t lock;
-    pthread_cond_t has_todo;
-    struct link todo;
     struct link done;
-    bool is_stopping;
-    int notify_fd;
-    unsigned thread_count;
-    pthread_t threads[THREADS_MAX];
+    atomic_uint done_count;
 };
 
-/* ---- the threads ---- */
+/* ---- worker threads ---- */
 
+/* Each iteration makes progress or fails. Workers block signals, so EINTR is a file system error like any other. */
 static enum err write_all(struct io_file_op *op) {
-    while (op->done_bytes < op->data.len) {
-        size_t left = op->data.len - op->done_bytes;
+    struct bytes data = op->data;
+    enum err injected = failpoint_write(op->fd, &data);
+    while (op->done_bytes < data.len) {
+        size_t left = data.len - op->done_bytes;
         size_t piece = left < IO_TRANSFER_BYTES_MAX ? left : IO_TRANSFER_BYTES_MAX;
-        ssize_t n =
-            pwrite(op->fd, op->data.ptr + op->done_bytes, piece, (off_t)(op->offset + op->done_bytes));
-        if (n < 0 && errno == EINTR)
-            continue;
-        if (n < 0)
-            return err_from_errno(errno);
-        if (n == 0)
-            return ERR_IO;
+        ssize_t n = pwrite(op->fd, data.ptr + op->done_bytes, piece, (off_t)(op->offset + op->done_bytes));
+        if (n <= 0)
+            return n < 0 ? err_from_errno(errno) : ERR_IO;
         op->done_bytes += (size_t)n;
     }
-    return ERR_OK;
+    if (op->queue == IO_QUEUE_SNAPSHOT && data.len >= WRITEBACK_BYTES_MIN)
+        (void)sync_file_range(op->fd, (off_t)op->offset, (off_t)data.len, SYNC_FILE_RANGE_WRITE);
+    return injected;
 }
 
 static void perform(struct io_file_op *op) {
     if (op->kind != IO_FILE_FSYNC)
         op->result = write_all(op);
-    if (op->kind != IO_FILE_WRITE && op->result == ERR_OK && fdatasync(op->fd) < 0) {
-        op->result = err_from_errno(errno);
-        op->fsync_failed = true;
+    if (op->kind != IO_FILE_WRITE && op->result == ERR_OK) {
+        op->result = io_fs_fsync(io_fs_real(), op->fd);
+        op->fsync_failed = op->result != ERR_OK;
     }
     if (op->drops_cache && op->result == ERR_OK)
         (void)posix_fadvise(op->fd, 0, 0, POSIX_FADV_DONTNEED);
 }
 
-static void notify(const struct io_pool *pool) {
-    const uint64_t one = 1;
-    ssize_t n = write(pool->notify_fd, &one, sizeof one);
-    (void)n;
-}
-
-static void *thread_main(void *arg) {
-    struct io_pool *pool = arg;
+static void run_task(void *ctx, struct link *task) {
+    struct io_pool *pool = ctx;
+    perform(CONTAINER_OF(task, struct io_file_op, link));
     pthread_mutex_lock(&pool->lock);
-    for (;;) {
-        struct link *node = link_pop_front(&pool->todo);
-        if (!node && pool->is_stopping)
-            break;
-        if (!node) {
-            pthread_cond_wait(&pool->has_todo, &pool->lock);
-            continue;
-        }
-        pthread_mutex_unlock(&pool->lock);
-        perform(CONTAINER_OF(node, struct io_file_op, link)); /* I2 */
-        pthread_mutex_lock(&pool->lock);
-        link_push_back(&pool->done, node);
-        notify(pool);
-    }
+    link_push_back(&pool->done, task);
+    atomic_fetch_add(&pool->done_count, 1); /* I2 */
     pthread_mutex_unlock(&pool->lock);
-    return NULL;
+    io_wake(pool->io); /* still open: io_close joins the workers first */
 }
 
 /* ---- the owner ---- */
 
-struct io_pool *io_pool_new(unsigned thread_count, int notify_fd) {
-    must(thread_count > 0 && thread_count <= THREADS_MAX);
+struct io_pool *io_pool_new(struct io *io) {
     struct io_pool *pool = mem_zalloc(sizeof *pool);
+    pool->io = io;
     must(pthread_mutex_init(&pool->lock, NULL) == 0);
-    must(pthread_cond_init(&pool->has_todo, NULL) == 0);
-    link_init_head(&pool->todo);
     link_init_head(&pool->done);
-    pool->notify_fd = notify_fd;
-
-    /* Signals are for the server's own threads. */
-    sigset_t all, old;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &old);
-    while (pool->thread_count < thread_count &&
-           pthread_create(&pool->threads[pool->thread_count], NULL, thread_main, pool) == 0)
-        pool->thread_count++;
-    pthread_sigmask(SIG_SETMASK, &old, NULL);
-    cpu_set_t cpus;
-    bool are_known = io__process_cpus(&cpus);
-    for (unsigned i = 0; are_known && i < pool->thread_count; i++)
-        (void)pthread_setaffinity_np(pool->threads[i], sizeof cpus, &cpus);
-    if (pool->thread_count == 0) {
-        io_pool_free(pool);
-        return NULL;
+    link_init_head(&pool->reaped);
+    for (size_t i = 0; i < COUNT_OF(pool->workers); i++) {
+        pool->workers[i] = io_worker_new(thread_names[i], run_task, pool);
+        if (!pool->workers[i]) {
+            int error = errno;
+            io_pool_free(pool);
+            errno = error;
+            return NULL;
+        }
     }
     return pool;
 }
 
 void io_pool_free(struct io_pool *pool) {
-    pthread_mutex_lock(&pool->lock);
-    pool->is_stopping = true;
-    pthread_cond_broadcast(&pool->has_todo);
-    pthread_mutex_unlock(&pool->lock);
-    for (unsigned i = 0; i < pool->thread_count; i++)
-        pthread_join(pool->threads[i], NULL);
-    must(link_is_empty(&pool->todo) && link_is_empty(&pool->done));
-    pthread_cond_destroy(&pool->has_todo);
+    for (size_t i = 0; i < COUNT_OF(pool->workers); i++)
+        io_worker_free(pool->workers[i]);
+    must(io_pool_reap(pool) == 0);
     pthread_mutex_destroy(&pool->lock);
     mem_free(pool);
 }
 
 void io_pool_submit(struct io_pool *pool, struct io_file_op *op) {
-    pthread_mutex_lock(&pool->lock);
-    link_push_back(&pool->todo, &op->link);
-    pthread_cond_signal(&pool->has_todo);
-    pthread_mutex_unlock(&pool->lock);
+    io_worker_submit(pool->workers[op->queue], &op->link);
 }
 
-void io_pool_take_done(struct io_pool *pool, struct link *into) {
-    pthread_mutex_lock(&pool->lock);
-    for (struct link *node; (node = link_pop_front(&pool->done)) != NULL;)
-        link_push_back(into, node);
-    pthread_mutex_unlock(&pool->lock);
+unsigned io_pool_reap(struct io_pool *pool) {
+    if (atomic_load(&pool->done_count) != 0) {
+        pthread_mutex_lock(&pool->lock);
+        link_move_all(&pool->reaped, &pool->done);
+        pool->reaped_count += atomic_exchange(&pool->done_count, 0);
+        pthread_mutex_unlock(&pool->lock);
+    }
+    return pool->reaped_count;
+}
+
+void io_pool_dispatch(struct io_pool *pool) {
+    for (struct link *node; (node = link_pop_front(&pool->reaped)) != NULL;) {
+        struct io_file_op *op = CONTAINER_OF(node, struct io_file_op, link);
+        pool->reaped_count--;
+        op->on_done(op, op->result, op->done_bytes);
+    }
+}
+
+int64_t io_pool_busy_ns(const struct io_pool *pool, enum io_file_queue queue) {
+    return io_worker_busy_ns(pool->workers[queue]);
 }

@@ -1,22 +1,25 @@
-/* io_pool.h: a few threads that write and sync files for the epoll backend, so that a disk never blocks a shard.
- * Private to this folder.
- *
- * Operations come from one owner thread, are done by any of the threads, and are taken back by the owner. */
+/* io_pool.h: asynchronous file operations for the io_uring and epoll backends: one worker per io_file_queue.
+ * Private to this directory. Functions are for the io's owner unless they say otherwise. */
 #pragma once
 
 #include "core/io/io.h"
 
 struct io_pool;
 
-/* Starts the threads. `notify_fd` is an eventfd, borrowed, written whenever something was done. NULL if not even one
- * thread can be started. */
-struct io_pool *io_pool_new(unsigned thread_count, int notify_fd);
+/* Gives a pool that wakes `io` after each operation. NULL: a thread cannot be created, and errno says why. */
+struct io_pool *io_pool_new(struct io *io);
 
-/* Takes the pool. Every operation must have been taken back. */
+/* Takes the pool. Every operation must have been dispatched. */
 void io_pool_free(struct io_pool *pool);
 
-/* Borrows op until io_pool_take_done gives it back, with op->result, op->done_bytes and op->fsync_failed filled in. */
+/* Borrows op until its on_done is called. */
 void io_pool_submit(struct io_pool *pool, struct io_file_op *op);
 
-/* Moves all operations that are done to the end of the list `into`. */
-void io_pool_take_done(struct io_pool *pool, struct link *into);
+/* Collects completed operations; returns how many await io_pool_dispatch. */
+unsigned io_pool_reap(struct io_pool *pool);
+
+/* Calls on_done of the reaped operations. */
+void io_pool_dispatch(struct io_pool *pool);
+
+/* See io_file_busy_ns. Any thread. */
+int64_t io_pool_busy_ns(const struct io_pool *pool, enum io_file_queue queue);

@@ -63,7 +63,7 @@ static unsigned reap(struct uring *u) {
     return events;
 }
 
-/* The kernel thread that syncs a file needs the processor again when the bytes are written, to ask for the flush; most
+/* The thread that syncs a file needs the processor again when the bytes are written, to ask for the flush; most
  * kernels give it none while one call of ours sends. But quicker fsyncs are more fsyncs, which clients that do not wait
  * for them only pay for (docs/adr/0031). */
 static void give_way_to_file(struct uring *u) {
@@ -101,9 +101,6 @@ static void handle(struct uring *u, const struct io_uring_cqe *cqe) {
     case URING_SEND: io_uring_send__complete(u, cqe); return;
     case URING_RESEND: io_uring_send__resent(u, cqe); return;
     case URING_ACCEPT: io_uring_accept__complete(u, cqe); return;
-    case URING_WRITE:
-    case URING_FSYNC:
-    case URING_FORGET: io_uring_file__complete(u, cqe); return;
     case URING_WAKE:
         if (!(cqe->flags & IORING_CQE_F_MORE))
             arm_wake(u);
@@ -175,11 +172,6 @@ static void uring_stream_close(struct io *io, struct io_stream *stream) {
 
 static void uring_file_begin(struct io *io, uint64_t waiter_count) {
     uring_of(io)->file_waiter_count = waiter_count;
-    io_uring_ring__enter(uring_of(io), 0, 0);
-}
-
-static void uring_file_submit(struct io *io, struct io_file_op *op) {
-    io_uring_file__submit(uring_of(io), op);
 }
 
 /* ---- opening and closing ---- */
@@ -217,7 +209,6 @@ static const struct io_ops uring_ops = {
     .stream_resume = uring_stream_resume,
     .stream_send = uring_stream_send,
     .stream_close = uring_stream_close,
-    .file_submit = uring_file_submit,
     .file_begin = uring_file_begin,
 };
 

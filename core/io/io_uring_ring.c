@@ -31,8 +31,8 @@
 /* Sends of some 25 microseconds together. */
 #define PIECE_ENTRIES 4
 
-/* Kernel threads for file writes and fsyncs of one shard. */
-#define FILE_WORKERS_MAX 2
+/* Kernel workers per ring. The kernel uses one only for a socket request that it has stopped polling. */
+#define WORKERS_MAX 2
 
 /* ---- making ---- */
 
@@ -82,7 +82,7 @@ enum err io_uring_ring__init(struct uring *u, const struct io_options *options) 
     u->scanned = u->reaped = *ring->cq.khead;
     if (io_uring_register_ring_fd(ring) == 1)
         u->enter_flags = IORING_ENTER_REGISTERED_RING;
-    unsigned workers[2] = {FILE_WORKERS_MAX, FILE_WORKERS_MAX};
+    unsigned workers[2] = {WORKERS_MAX, WORKERS_MAX};
     (void)io_uring_register_iowq_max_workers(ring, workers);
     cpu_set_t cpus;
     if (io__process_cpus(&cpus))
@@ -173,8 +173,6 @@ void io_uring_ring__submit_in_pieces(struct uring *u) {
     io_uring_recv__publish(u);
     io_uring_smp_store_release(sq->ktail, sq->sqe_tail);
     while (sq->sqe_tail - *sq->khead > PIECE_ENTRIES) {
-        if (sq->sqes[(*sq->khead + PIECE_ENTRIES - 1) & sq->ring_mask].flags & IOSQE_IO_LINK)
-            return; /* a link holds only within one submission */
         u->base.syscalls++;
         if (io_uring_enter2((unsigned)u->ring->enter_ring_fd, PIECE_ENTRIES, 0, u->enter_flags, NULL, 0) <= 0)
             return;
@@ -183,15 +181,10 @@ void io_uring_ring__submit_in_pieces(struct uring *u) {
 
 /* ---- submission entries ---- */
 
-void io_uring_ring__reserve(struct uring *u, unsigned count) {
-    const struct io_uring_sq *sq = &u->ring->sq;
-    if (UNLIKELY(sq->ring_entries - (sq->sqe_tail - *sq->khead) < count))
-        io_uring_ring__enter(u, 0, 0);
-}
-
 struct io_uring_sqe *io_uring_ring__sqe(struct uring *u, int opcode, int fd, uint64_t user_data) {
-    io_uring_ring__reserve(u, 1);
     struct io_uring_sq *sq = &u->ring->sq;
+    if (UNLIKELY(sq->sqe_tail - *sq->khead == sq->ring_entries))
+        io_uring_ring__enter(u, 0, 0);
     struct io_uring_sqe *sqe = &sq->sqes[sq->sqe_tail++ & sq->ring_mask];
     memset(sqe, 0, sizeof *sqe);
     sqe->opcode = (uint8_t)opcode;

@@ -5,7 +5,6 @@
  *     io_uring_recv.c    provided buffers and receiving
  *     io_uring_send.c    sending, short sends, closing
  *     io_uring_accept.c  listeners
- *     io_uring_file.c    files
  *     io_uring.c         the table of operations and the turn */
 #pragma once
 
@@ -16,8 +15,8 @@ struct io_uring_sqe;
 struct io_uring_cqe;
 struct io_uring_buf_ring;
 
-/* What a completion is about: the top byte of its user_data. For the file kinds the other 56 bits are the address of
- * the struct io_file_op, else a slot (32 bits) and its generation (24 bits). */
+/* What a completion is about: the top byte of its user_data. The rest is
+ * a slot (32 bits) and its generation (24 bits). */
 enum uring_kind {
     URING_WAKE = 1, /* no events of the owner's: */
     URING_CANCEL,
@@ -26,9 +25,6 @@ enum uring_kind {
     URING_RECV,
     URING_SEND,
     URING_RESEND,
-    URING_WRITE,
-    URING_FSYNC,
-    URING_FORGET,
 };
 
 #define URING_GENERATION_BITS 24
@@ -87,9 +83,6 @@ void io_uring_ring__deinit(struct uring *u);
 
 /* A submission entry for `fd` with everything else zero; enters the kernel if the queue is full. */
 struct io_uring_sqe *io_uring_ring__sqe(struct uring *u, int opcode, int fd, uint64_t user_data);
-
-/* Makes room for `count` entries that must be submitted together. */
-void io_uring_ring__reserve(struct uring *u, unsigned count);
 
 /* Submits everything and sleeps until wait_count completions or the timeout (<0: none). One system call, more
  * only if the kernel took part of the entries. */
@@ -163,8 +156,3 @@ void io_uring_accept__complete(struct uring *u, const struct io_uring_cqe *cqe);
 
 /* Re-arms listeners whose pause is over; shortens the timeout to the next such moment. */
 void io_uring_accept__retry(struct uring *u, int64_t *timeout_ns);
-
-/* ---- io_uring_file.c ---- */
-
-void io_uring_file__submit(struct uring *u, struct io_file_op *op);
-void io_uring_file__complete(struct uring *u, const struct io_uring_cqe *cqe);

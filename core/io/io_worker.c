@@ -1,0 +1,104 @@
+/* io_worker.c: a queue, a mutex and a condition variable. Disk operations are far slower than the lock.
+ *
+ * I1. `queue` and `is_stopping` are accessed under the lock, which also publishes a task's fields to the thread.
+ * I2. Only the thread writes busy_since_ns. It is nonzero while a task runs and publishes no other data. */
+#include "core/io/io_worker.h"
+
+#include "core/base/mem.h"
+#include "core/io/io_backend.h"
+
+#include <errno.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+
+struct io_worker {
+    io_worker_run *run;
+    void *ctx;
+    pthread_t thread;
+    pthread_mutex_t lock;
+    pthread_cond_t changed;
+    struct link queue;
+    bool is_stopping;
+    atomic_int_fast64_t busy_since_ns;
+};
+
+/* NULL: the queue is empty and the worker is stopping. */
+static struct link *wait_for_task(struct io_worker *worker) {
+    pthread_mutex_lock(&worker->lock);
+    while (link_is_empty(&worker->queue) && !worker->is_stopping)
+        pthread_cond_wait(&worker->changed, &worker->lock);
+    struct link *task = link_pop_front(&worker->queue);
+    pthread_mutex_unlock(&worker->lock);
+    return task;
+}
+
+static void *thread_main(void *arg) {
+    struct io_worker *worker = arg;
+    for (struct link *task; (task = wait_for_task(worker)) != NULL;) {
+        atomic_store(&worker->busy_since_ns, io__monotonic_ns()); /* I2 */
+        worker->run(worker->ctx, task);
+        atomic_store(&worker->busy_since_ns, 0);
+    }
+    return NULL;
+}
+
+/* Undoes pinning inherited from the creator. A seccomp filter may kill on sched_setaffinity, so it is called only
+ * when the creator is pinned, which shows that the call is allowed. */
+static void unpin(pthread_t thread) {
+    cpu_set_t own, all;
+    if (sched_getaffinity(0, sizeof own, &own) == 0 && io__process_cpus(&all) && !CPU_EQUAL(&own, &all))
+        (void)pthread_setaffinity_np(thread, sizeof all, &all);
+}
+
+static void destroy(struct io_worker *worker) {
+    pthread_cond_destroy(&worker->changed);
+    pthread_mutex_destroy(&worker->lock);
+    mem_free(worker);
+}
+
+struct io_worker *io_worker_new(const char *name, io_worker_run *run, void *ctx) {
+    struct io_worker *worker = mem_zalloc(sizeof *worker);
+    worker->run = run;
+    worker->ctx = ctx;
+    must(pthread_mutex_init(&worker->lock, NULL) == 0);
+    must(pthread_cond_init(&worker->changed, NULL) == 0);
+    link_init_head(&worker->queue);
+
+    sigset_t all, old;
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &old);
+    int error = pthread_create(&worker->thread, NULL, thread_main, worker);
+    pthread_sigmask(SIG_SETMASK, &old, NULL);
+    if (error != 0) {
+        destroy(worker);
+        errno = error;
+        return NULL;
+    }
+    (void)pthread_setname_np(worker->thread, name);
+    unpin(worker->thread);
+    return worker;
+}
+
+void io_worker_free(struct io_worker *worker) {
+    if (!worker)
+        return;
+    pthread_mutex_lock(&worker->lock);
+    worker->is_stopping = true;
+    pthread_mutex_unlock(&worker->lock);
+    pthread_cond_signal(&worker->changed);
+    pthread_join(worker->thread, NULL);
+    destroy(worker);
+}
+
+void io_worker_submit(struct io_worker *worker, struct link *task) {
+    pthread_mutex_lock(&worker->lock);
+    link_push_back(&worker->queue, task);
+    pthread_mutex_unlock(&worker->lock);
+    pthread_cond_signal(&worker->changed); /* after unlocking: the thread often preempts the caller */
+}
+
+int64_t io_worker_busy_ns(const struct io_worker *worker) {
+    int64_t since_ns = atomic_load(&worker->busy_since_ns);
+    return since_ns ? io__monotonic_ns() - since_ns : 0;
+}

@@ -1,0 +1,32 @@
+/* io_worker.h: one thread that runs blocking tasks in submission order.
+ *
+ * Workers are created at start-up, so a thread limit reached later cannot stop persistence (docs/HOSTS.md). The queue
+ * is intrusive: its length is bounded by the tasks that callers own. */
+#pragma once
+
+#include "core/base/link.h"
+
+#include <stdint.h>
+
+/* Advice for the operator when a thread cannot be created. */
+#define IO_WORKER_LIMIT_ADVICE                                                                               \
+    "the server needs 3 threads per shard plus 3; raise the limit (ulimit -u, TasksMax, pids.max) or lower " \
+    "'shards'"
+
+struct io_worker;
+
+/* Runs on the worker's thread. The worker does not access the task once this has been called. */
+typedef void io_worker_run(void *ctx, struct link *task);
+
+/* Gives a worker. Its thread is called `name` (15 bytes at most), blocks all signals and may use every CPU of the
+ * process. NULL: the thread cannot be created, and errno says why. */
+struct io_worker *io_worker_new(const char *name, io_worker_run *run, void *ctx);
+
+/* Takes the worker, which may be NULL. Waits until all submitted tasks have run. */
+void io_worker_free(struct io_worker *worker);
+
+/* Queues a task and borrows it until it runs. Any thread. */
+void io_worker_submit(struct io_worker *worker, struct link *task);
+
+/* How long the current task has been running; 0 when idle. Any thread. */
+int64_t io_worker_busy_ns(const struct io_worker *worker);

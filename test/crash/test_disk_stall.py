@@ -1,0 +1,70 @@
+"""A file operation that hangs shows in the log and INFO, and writes get MISCONF until it returns (docs/HOSTS.md).
+
+The replies and status fields are those that Redis 8.8 uses for a failed write.
+"""
+
+import pytest
+from test_failpoints import program, told, wait_until
+
+from support.resp import Error
+
+AOF = ({"appendonly": "yes"}, "AOF", "aof_last_write_status", "aof_pending_io_ms")
+RDB = ({"save": "3600 1"}, "Snapshot", "rdb_last_bgsave_status", "rdb_pending_io_ms")
+CASES = {
+    "log_fsync": ("SET key 1", *AOF),
+    "base_write": ("BGREWRITEAOF", *AOF),
+    "snapshot_write": ("BGSAVE", *RDB),
+    "snapshot_rename": ("BGSAVE", *RDB),
+}
+
+
+def start_hanging(new_server, point, args, **layout):
+    server = new_server(program=program(), args={**args, "enable-debug-command": "yes"}, **layout)
+    client = server.client()
+    assert client("SET", "key", 1) == "OK"
+    assert client("DEBUG", "FAILPOINT", point, "hang") == "OK"
+    return server, client
+
+
+def is_misconf(reply):
+    return isinstance(reply, Error) and reply.code == "MISCONF"
+
+
+@pytest.mark.parametrize("backend", ["io_uring", "epoll"])
+@pytest.mark.parametrize("shards", [1, 4, 16])
+@pytest.mark.parametrize("point", CASES)
+def test_a_stall_is_reported_and_ends_with_the_operation(new_server, point, shards, backend):
+    trigger, args, name, status, age = CASES[point]
+    server, client = start_hanging(new_server, point, args, shards=shards, backend=backend)
+    assert not isinstance(client.do(trigger), Error)
+    wait_until(lambda: int(told(client)[age]) > 0)
+    assert client("CONFIG", "SET", "disk-stall-timeout", 100) == "OK"
+    wait_until(lambda: told(client)[status] == "err" and is_misconf(client("SET", "other", 1)))
+    assert f"{name} I/O is stalled" in server.log()
+    assert client("GET", "key") == b"1"
+    assert client("DEBUG", "FAILPOINT", point, "off") == "OK"
+    wait_until(lambda: told(client)[status] == "ok" and client("SET", "other", 1) == "OK")
+    assert f"{name} I/O is no longer stalled" in server.log()
+
+
+def test_a_write_that_waits_for_the_final_snapshot_gets_misconf(new_server):
+    server, client = start_hanging(new_server, "snapshot_write", {"save": "3600 1", "disk-stall-timeout": 0}, shards=4)
+    server.process.terminate()
+    wait_until(lambda: int(told(client)["rdb_pending_io_ms"]) > 0)
+    writer = server.client()
+    writer.send("SET", "key", 2)
+    assert writer.is_silent()
+    assert client("CONFIG", "SET", "disk-stall-timeout", 100) == "OK"
+    assert is_misconf(writer.reply())
+    client.send("DEBUG", "FAILPOINT", "snapshot_write", "off")
+    assert server.wait_for_exit() == 0
+    assert server.start().client()("GET", "key") == b"1"
+
+
+def test_the_aof_does_not_wait_behind_a_stalled_snapshot(new_server):
+    _, client = start_hanging(new_server, "snapshot_write", {"appendonly": "yes", "appendfsync": "always"})
+    assert client("DEBUG", "POPULATE", 100000) == "OK"
+    assert "started" in client("BGSAVE")
+    wait_until(lambda: int(told(client)["rdb_pending_io_ms"]) > 200)
+    assert client("SET", "key", 2) == "OK"
+    assert client("DEBUG", "FAILPOINT", "snapshot_write", "off") == "OK"
