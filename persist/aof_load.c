@@ -9,7 +9,7 @@
 #include "persist/aof_load.h"
 
 #include "core/base/keyhash.h"
-#include "core/resp/resp_parse.h"
+#include "persist/aof_command.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -24,8 +24,7 @@ enum {
 /* An effect that is ready to run. */
 struct aof_effect {
     const struct command *command;
-    const struct bytes *argv;
-    int argc;
+    struct aof_command source;
     int db;
     uint64_t hash; /* of its first key; 0: unknown */
 };
@@ -42,27 +41,10 @@ struct aof_loader {
     size_t why_size;
 };
 
-static const struct resp_limits aof_limits = {
-    .bulk_max_bytes = INT64_MAX,
-    .args_max = INT32_MAX,
-    .inline_max_bytes = 64 * 1024,
-    .authenticated = true,
-};
-
-static enum err aof_refuse(struct aof_loader *l, const char *what, struct bytes detail) {
-    snprintf(l->why, l->why_size, "%s: %.*s", what, (int)(detail.len < 128 ? detail.len : 128),
-             detail.len ? detail.ptr : "");
+static enum err aof_refuse(struct aof_loader *l, const char *what, uint64_t offset) {
+    snprintf(l->why, l->why_size, "%s at offset %" PRIu64 ". Restore the AOF directory from a backup", what,
+             offset);
     return ERR_CORRUPT;
-}
-
-static enum err aof_select(struct aof_loader *l) {
-    int64_t db;
-    if (l->parser.argc != 2 || !num_parse_int(l->parser.argv[1], &db) || db < 0)
-        return aof_refuse(l, "a SELECT without a database", BYTES_LIT("SELECT"));
-    if (db >= l->engine->db_count)
-        return aof_refuse(l, "a database beyond the number of databases configured", l->parser.argv[1]);
-    l->db = (int)db;
-    return ERR_OK;
 }
 
 static enum err aof_run(struct aof_loader *l, const struct aof_effect *effect) {
@@ -72,16 +54,17 @@ static enum err aof_run(struct aof_loader *l, const struct aof_effect *effect) {
     struct exec x = {
         .engine = l->engine,
         .command = effect->command,
-        .argc = effect->argc,
-        .argv = effect->argv,
+        .argc = effect->source.argc,
+        .argv = effect->source.argv,
         .out = &out,
         .db = effect->db,
         .first_key_hash = effect->hash,
     };
     exec_run(&x);
-    if (out.errors != 0)
-        return aof_refuse(l, "an effect cannot be repeated, it answers", buf_bytes(&l->reply));
-    return ERR_OK;
+    if (out.errors == 0)
+        return ERR_OK;
+    aof_command_report_error(&effect->source, buf_bytes(&l->reply), l->why, l->why_size);
+    return ERR_CORRUPT;
 }
 
 /* Fetches what the window's effects will touch; they are nearly always of one database. */
@@ -110,17 +93,22 @@ static enum err aof_run_window(struct aof_loader *l) {
 }
 
 /* Puts the effect that was parsed into the window; runs it when that is full, or cannot hold it. */
-static enum err aof_take(struct aof_loader *l) {
+static enum err aof_take(struct aof_loader *l, uint64_t offset) {
     const struct bytes *argv = l->parser.argv;
     int argc = l->parser.argc;
-    if (bytes_is_word(argv[0], "SELECT"))
-        return aof_select(l);
-    struct aof_effect effect = {.command = command_find(argc, argv), .argv = argv, .argc = argc, .db = l->db};
+    struct aof_effect effect = {.source = {argv, argc, offset}, .db = l->db};
+    switch (aof_command_classify(&effect.source, &effect.command, l->why, l->why_size)) {
+    case AOF_ACTION_RUN: break;
+    case AOF_ACTION_SELECT:
+        return aof_command_select(&effect.source, l->engine->db_count, &l->db, l->why, l->why_size)
+                   ? ERR_OK
+                   : ERR_CORRUPT;
+    case AOF_ACTION_IGNORE: return aof_refuse(l, "a command that is not a write", offset);
+    case AOF_ACTION_REFUSE: return ERR_CORRUPT;
+    }
     const struct command *command = effect.command;
     if (l->db < 0)
-        return aof_refuse(l, "a payload without a database", argv[0]);
-    if (!command || !(command->flags & (CMD_WRITE | CMD_MAY_REPLICATE)) || !command_arity_ok(command, argc))
-        return aof_refuse(l, "no effect that this version knows", argv[0]);
+        return aof_refuse(l, "missing SELECT before the command", offset);
     if (argc > AOF_WINDOW_ARGC_MAX) {
         enum err e = aof_run_window(l);
         l->window[l->count++] = effect;
@@ -128,23 +116,22 @@ static enum err aof_take(struct aof_loader *l) {
     }
     struct bytes *args = l->args[l->count];
     memcpy(args, argv, (size_t)argc * sizeof *args);
-    effect.argv = args;
+    effect.source.argv = args;
     if (argc > 1 && command->keyspec_count && command->keys[0].first == 1)
         effect.hash = keyhash_hash(args[1], l->engine->hash_seed);
     l->window[l->count++] = effect;
     return l->count == AOF_WINDOW ? aof_run_window(l) : ERR_OK;
 }
 
-/* Each payload selects its database itself. */
-static enum err aof_load_payload(struct aof_loader *l, struct bytes payload, uint64_t *effects) {
+/* Each payload selects its database itself. `end` is the file offset after the payload. */
+static enum err aof_load_payload(struct aof_loader *l, struct bytes payload, uint64_t end,
+                                 uint64_t *effects) {
     l->db = -1;
     while (payload.len > 0) {
         size_t used;
-        if (resp_parse(&l->parser, &aof_limits, payload, &used) != RESP_COMMAND || l->parser.argc == 0)
-            return aof_refuse(l, "a payload that is not made of commands", payload);
-        if (payload.ptr[0] != '*')
-            return aof_refuse(l, "a payload that is not made of arrays", payload);
-        enum err e = aof_take(l);
+        if (aof_command_parse(&l->parser, payload, &used) != RESP_COMMAND)
+            return aof_refuse(l, "no RESP command", end - payload.len);
+        enum err e = aof_take(l, end - payload.len);
         if (e != ERR_OK)
             return e;
         payload = bytes_of(payload.ptr + used, payload.len - used);
@@ -163,8 +150,8 @@ static enum err aof_load_frames(struct aof_loader *l, struct segment_reader *r, 
         if (found == SEGMENT_READ_FAULT)
             return fault;
         if (found != SEGMENT_READ_FRAME)
-            return aof_refuse(l, "the file has changed while it was being loaded", BYTES_NONE);
-        fault = aof_load_payload(l, r->payload, &stats->effects);
+            return aof_refuse(l, "the file has changed while it was being loaded", r->next);
+        fault = aof_load_payload(l, r->payload, r->next, &stats->effects);
         if (fault != ERR_OK)
             return fault;
         stats->frames++;
@@ -196,11 +183,5 @@ enum err aof_load(struct segment_reader *r, uint64_t end, struct engine *engine,
     buf_deinit(&l.reply);
     if (e != ERR_OK && e != ERR_CORRUPT)
         snprintf(why, why_size, "cannot be read: %s", err_text(e));
-    else if (e == ERR_CORRUPT) {
-        char where[64];
-        size_t len = strlen(why);
-        snprintf(where, sizeof where, " (in the frame at offset %" PRIu64 ")", r->at);
-        snprintf(why + len, why_size - len, "%s", where);
-    }
     return e;
 }

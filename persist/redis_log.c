@@ -11,13 +11,6 @@
 
 enum { LOG_WINDOW_BYTES = 256 << 10, LOG_ANNOTATION_MAX = 1024 };
 
-static const struct resp_limits log_limits = {
-    .bulk_max_bytes = INT64_MAX,
-    .args_max = INT32_MAX,
-    .inline_max_bytes = 64 * 1024,
-    .authenticated = true,
-};
-
 void redis_log_open(struct redis_log *log, struct io_fs *fs, int fd, uint64_t offset) {
     *log = (struct redis_log){.fs = fs, .fd = fd, .valid = offset, .next = offset, .window_at = offset};
     resp_parser_init(&log->parser);
@@ -100,13 +93,13 @@ static enum redis_log_found log_read(struct redis_log *log) {
             continue;
         }
         size_t used;
-        enum resp_status status =
-            rest.ptr[0] == '*' ? resp_parse(&log->parser, &log_limits, rest, &used) : RESP_ERROR;
+        enum resp_status status = aof_command_parse(&log->parser, rest, &used);
         if (status == RESP_ERROR)
             return REDIS_LOG_BAD;
         if (status == RESP_COMMAND) {
+            log->command = (struct aof_command){log->parser.argv, log->parser.argc, log->next};
             log->next += used;
-            return log->parser.argc > 0 ? REDIS_LOG_COMMAND : REDIS_LOG_BAD;
+            return REDIS_LOG_COMMAND;
         }
         if (!log_slide(log))
             return log->fault != ERR_OK ? REDIS_LOG_FAULT : REDIS_LOG_TORN;

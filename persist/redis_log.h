@@ -10,10 +10,10 @@
 
 #include "core/base/err.h"
 #include "core/io/io.h"
-#include "core/resp/resp_parse.h"
+#include "persist/aof_command.h"
 
 enum redis_log_found {
-    REDIS_LOG_COMMAND, /* parser.argc, parser.argv */
+    REDIS_LOG_COMMAND, /* `command` */
     REDIS_LOG_END,
     REDIS_LOG_TORN, /* the file ends in the middle of a command or a transaction: all before `valid` is good */
     REDIS_LOG_BAD,  /* at `valid` stands something that is no command */
@@ -24,7 +24,8 @@ struct redis_log {
     struct io_fs *fs;
     int fd;
     struct resp_parser parser;
-    uint64_t valid; /* offset behind the last command or transaction that was read as a whole */
+    struct aof_command command; /* the last one read */
+    uint64_t valid;             /* offset behind the last command or transaction that was read as a whole */
     enum err fault;
 
     /* May be set; called before another piece is read, with its offset. Anything but ERR_OK becomes the fault. */

@@ -1,19 +1,13 @@
-/* redis_replay.h: running the commands of a stock Redis's append-only file in an engine that has all keys.
+/* redis_replay.h: replays an AOF written by Redis or Valkey into one engine that holds all keys.
  *
- * Redis runs such commands again as it ran them first, whatever they answer, and so does this. Owner: one thread, the
- * engine's. */
+ * Thread: the engine's. */
 #pragma once
 
 #include "core/exec/exec.h"
 #include "persist/redis_log.h"
 
-struct redis_replay_stats {
-    uint64_t commands;
-    uint64_t errors;       /* commands that answered an error */
-    char first_error[256]; /* of the first of them: its name, and the answer */
-};
-
-/* Runs what the log gives until that ends. Gives REDIS_LOG_END, or why it ended otherwise; REDIS_LOG_BAD, too, when a
- * command cannot be run here: then `why` tells, else it is empty. */
-enum redis_log_found redis_replay(struct redis_log *log, struct engine *engine,
-                                  struct redis_replay_stats *stats_out, char *why, size_t why_size);
+/* Replays to the end of the file and counts the commands. Returns REDIS_LOG_END or the reader's failure, with `why`
+ * empty. A command that is unknown or fails gives REDIS_LOG_BAD and a message in `why`; the engine then holds partial
+ * data and must be discarded. */
+enum redis_log_found redis_replay(struct redis_log *log, struct engine *engine, uint64_t *commands_out,
+                                  char *why, size_t why_size);

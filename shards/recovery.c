@@ -11,9 +11,9 @@
  *   for each generation:
  *     scan       all   read and verify every segment
  *     cut        0     how much of each is kept (persist/aof_cut.h)
- *     trim       all   cut the files there, and sync that
  *     move       all   bring the keys loaded so far to engines of as many shards as the generation had (4 steps)
  *     replay     all   run its effects
+ *     trim       all   truncate and fsync the files; last, so that a failed replay leaves them unchanged
  *   move         all   bring the keys to the shards
  *   renew        0     with another number of shards than the last generation: begin a new one
  *   open         all   begin logging behind the last frame, with a mark
@@ -512,13 +512,13 @@ static enum recovery_step recovery_next(struct recovery *r) {
     case STEP_REDIS_ADOPT: return STEP_OPEN;
     case STEP_NEXT_GENERATION: return STEP_SCAN;
     case STEP_SCAN: return STEP_CUT;
-    case STEP_CUT: return STEP_TRIM;
-    case STEP_TRIM: return recovery_must_move(r) ? STEP_TURN_OVER : STEP_REPLAY;
+    case STEP_CUT: return recovery_must_move(r) ? STEP_TURN_OVER : STEP_REPLAY;
     case STEP_TURN_OVER: return STEP_TAKE;
     case STEP_TAKE: return STEP_PUT;
     case STEP_PUT: return STEP_DROP;
     case STEP_DROP: return recovery_after_move(r);
-    case STEP_REPLAY:
+    case STEP_REPLAY: return STEP_TRIM;
+    case STEP_TRIM:
         if (++r->generations_done < r->manifest.count)
             return STEP_NEXT_GENERATION;
         return recovery_must_move(r) ? STEP_TURN_OVER : recovery_after_move(r);

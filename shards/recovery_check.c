@@ -146,7 +146,6 @@ void recovery__cut(struct recovery *r) {
     for (unsigned k = 0; k < r->generation->shard_count; k++) {
         const struct recovery_segment *s = &r->segments[k];
         const struct segment_mark *last = segment_scan_mark(&s->scan, UINT64_MAX);
-        recovery_tell_cut(r, k);
         if (is_last && last && last->epoch > r->epoch)
             r->epoch = last->epoch;
         if (s->scan.txn_count > r->txn_count)
@@ -184,6 +183,7 @@ void recovery__trim(struct recovery *r, unsigned k) {
     char path[MANIFEST_PATH_MAX];
     if (r->generation->segments[k].is_closed)
         return;
+    recovery_tell_cut(r, k);
     if (r->is_looking) {
         s->reader.limit = s->tail.end;
         return;

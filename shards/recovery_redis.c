@@ -59,7 +59,7 @@ static void redis_fail_to_open(struct recovery *r, const char *path, enum err e)
 static enum err redis_look(struct recovery *r, bool *has_rdb_out, bool *has_commands_out) {
     const struct redis_files *files = &r->redis->files;
     *has_rdb_out = false;
-    *has_commands_out = files->kind == REDIS_FILES_SINGLE;
+    *has_commands_out = files->kind != REDIS_FILES_SNAPSHOT; /* a base may have some after its RDB preamble */
     for (size_t i = 0; i < files->count; i++) {
         uint64_t size;
         bool is_rdb;
@@ -132,7 +132,8 @@ static bool redis_judge(struct recovery *r, const char *path, bool is_last, enum
     case REDIS_LOG_BAD:
         if (!why[0])
             snprintf(why, why_size,
-                     "Bad file format reading the append only file: at offset %" PRIu64 " stands no command",
+                     "Bad file format reading the append only file: invalid RESP after offset %" PRIu64
+                     ". Restore a backup, or drop the rest of the file with basalt-server --fix-aof",
                      log->valid);
         break;
     case REDIS_LOG_TORN:
@@ -156,7 +157,7 @@ static bool redis_judge(struct recovery *r, const char *path, bool is_last, enum
 static bool redis_replay_file(struct recovery *r, size_t i) {
     const struct redis_files *files = &r->redis->files;
     struct redis_log log;
-    struct redis_replay_stats stats;
+    uint64_t commands;
     char why[RECOVERY_WHY_MAX];
     int fd;
     enum err e = io_fs_open(r->place.fs, files->paths[i], O_RDONLY, 0, &fd);
@@ -167,17 +168,13 @@ static bool redis_replay_file(struct recovery *r, size_t i) {
     redis_log_open(&log, r->place.fs, fd, i == 0 ? r->rdb_end : 0);
     log.on_piece = redis_on_piece;
     log.ctx = r;
-    enum redis_log_found found = redis_replay(&log, r->engines[0], &stats, why, sizeof why);
+    enum redis_log_found found = redis_replay(&log, r->engines[0], &commands, why, sizeof why);
     bool ok = redis_judge(r, files->paths[i], i + 1 == files->count, found, &log, why, sizeof why);
-    r->effects += stats.commands;
+    r->effects += commands;
     r->bytes += log.valid;
     atomic_fetch_add(&r->server->loading.loaded_bytes, log.valid);
     redis_log_close(&log);
     io_fs_close(r->place.fs, fd);
-    if (ok && stats.errors)
-        logger_say(&r->server->logger, LOGLEVEL_WARNING,
-                   "%s: %" PRIu64 " commands answered an error when they were run again; the first was %s",
-                   files->paths[i], stats.errors, stats.first_error);
     return ok;
 }
 

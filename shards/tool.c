@@ -2,10 +2,19 @@
 #include "shards/tool.h"
 
 #include "core/base/attr.h"
+#include "shards/dispatch.h"
 #include "shards/tool_check.h"
 #include "shards/tool_fix.h"
 
 #include <string.h>
+
+static int run_check_aof(int argc, char **argv) {
+    return tool_check_aof(argc, argv, dispatch_handlers());
+}
+
+static int run_fix_aof(int argc, char **argv) {
+    return tool_fix_aof(argc, argv, dispatch_handlers());
+}
 
 static const struct {
     const char *name;
@@ -16,9 +25,9 @@ static const struct {
 } tools[] = {
     {"--check-rdb", "FILE", 3, tool_check_rdb,
      "Reads an RDB file, of this server or any Redis, and tells whether it is whole."},
-    {"--check-aof", "FILE|FOLDER", 3, tool_check_aof,
+    {"--check-aof", "FILE|FOLDER", 3, run_check_aof,
      "Does the same with an append-only file, or with a folder of them and its manifest."},
-    {"--fix-aof", "FILE|FOLDER", 3, tool_fix_aof,
+    {"--fix-aof", "FILE|FOLDER", 3, run_fix_aof,
      "Lets a damaged log end before the damage. The original files are kept beside it, as NAME.damaged."},
     {"--cut-aof", "SECONDS FOLDER", 4, tool_cut_aof,
      "Lets a log that was written with aof-timestamp-enabled end at that Unix time. The original files are "

@@ -105,16 +105,18 @@ static bool begins_with(int fd, const char *text) {
            memcmp(head, text, len) == 0;
 }
 
-static struct tool_check check_commands(const char *path, int fd, uint64_t from) {
+static struct tool_check check_commands(struct aof_verifier *v, const char *path, int fd, uint64_t from) {
     struct redis_log log;
     uint64_t size = 0, count = 0;
     enum redis_log_found found;
     redis_log_open(&log, io_fs_real(), fd, from);
-    while ((found = redis_log_next(&log)) == REDIS_LOG_COMMAND)
+    while ((found = redis_log_next(&log)) == REDIS_LOG_COMMAND && (!v || aof_verify_command(v, &log.command)))
         count++;
     struct tool_check check = {found == REDIS_LOG_END, found == REDIS_LOG_TORN, log.valid};
     if (found == REDIS_LOG_FAULT || io_fs_size(io_fs_real(), fd, &size) != ERR_OK)
         printf("%s: cannot be read\n", path);
+    else if (v && found == REDIS_LOG_COMMAND)
+        printf("%s: %s\n", path, v->why);
     else if (found == REDIS_LOG_END)
         printf("%s: %" PRIu64 " commands\n", path, count);
     else
@@ -126,7 +128,7 @@ static struct tool_check check_commands(const char *path, int fd, uint64_t from)
     return check;
 }
 
-struct tool_check tool_check_redis_file(const char *path) {
+struct tool_check tool_check_redis_file(struct aof_verifier *v, const char *path) {
     struct tool_check check = {0};
     uint64_t from = 0;
     int fd;
@@ -137,21 +139,22 @@ struct tool_check tool_check_redis_file(const char *path) {
     }
     bool has_rdb = begins_with(fd, "REDIS") || begins_with(fd, "VALKEY");
     if (!has_rdb || tool_check_rdb_file(path, &from))
-        check = check_commands(path, fd, from);
+        check = check_commands(v, path, fd, from);
     io_fs_close(io_fs_real(), fd);
     return check;
 }
 
-static bool check_redis_files(const struct redis_files *files) {
+static bool check_redis_files(struct aof_verifier *v, const struct redis_files *files) {
     bool is_good = true;
     for (size_t i = 0; i < files->count; i++)
-        is_good = tool_check_redis_file(files->paths[i]).is_good && is_good;
+        is_good = tool_check_redis_file(v, files->paths[i]).is_good && is_good;
     return is_good;
 }
 
 /* ---- our own ---- */
 
-static bool check_segment(const char *path, struct segment_reader *reader, struct segment_scan *scan) {
+static bool check_segment(struct aof_verifier *v, const char *path, struct segment_reader *reader,
+                          struct segment_scan *scan) {
     char why[CHECK_WHY_MAX];
     enum err e = segment_reader_open(reader, io_fs_real(), path);
     if (e != ERR_OK) {
@@ -161,6 +164,10 @@ static bool check_segment(const char *path, struct segment_reader *reader, struc
     }
     if (segment_scan(reader, scan, why, sizeof why) != ERR_OK) {
         printf("%s: damaged: %s\n", path, why);
+        return false;
+    }
+    if (!aof_verify_segment(v, reader, scan->end)) {
+        printf("%s: %s\n", path, v->why);
         return false;
     }
     printf("%s: %" PRIu64 " frames%s\n", path, scan->seq,
@@ -181,7 +188,8 @@ static bool check_cut(struct segment_reader *readers, const struct segment_scan 
     return is_good;
 }
 
-static bool check_generation(const struct manifest_place *place, const struct manifest_generation *g) {
+static bool check_generation(struct aof_verifier *v, const struct manifest_place *place,
+                             const struct manifest_generation *g) {
     struct segment_reader *readers = mem_zalloc(g->shard_count * sizeof *readers);
     struct segment_scan *scans = mem_zalloc(g->shard_count * sizeof *scans);
     bool is_good = true;
@@ -190,7 +198,7 @@ static bool check_generation(const struct manifest_place *place, const struct ma
         const struct manifest_segment *m = &g->segments[k];
         manifest_segment_path(place, g, k, path);
         readers[k].fd = -1;
-        bool is_read = check_segment(path, &readers[k], &scans[k]);
+        bool is_read = check_segment(v, path, &readers[k], &scans[k]);
         if (is_read && (readers[k].header.id != m->id ||
                         (m->is_closed && (scans[k].end != m->end_bytes || scans[k].seq != m->end_frames)))) {
             printf("%s: is not the file that the manifest means, or not as it was closed\n", path);
@@ -210,7 +218,7 @@ static bool check_generation(const struct manifest_place *place, const struct ma
     return is_good;
 }
 
-static bool check_manifest(const struct manifest_place *place) {
+static bool check_manifest(struct aof_verifier *v, const struct manifest_place *place) {
     struct manifest manifest;
     char why[CHECK_WHY_MAX];
     uint64_t end;
@@ -227,12 +235,12 @@ static bool check_manifest(const struct manifest_place *place) {
         }
     }
     for (size_t i = 0; i < manifest.count; i++)
-        is_good = check_generation(place, &manifest.generations[i]) && is_good;
+        is_good = check_generation(v, place, &manifest.generations[i]) && is_good;
     manifest_deinit(&manifest);
     return is_good;
 }
 
-static bool check_folder(const struct manifest_place *place) {
+static bool check_folder(struct aof_verifier *v, const struct manifest_place *place) {
     struct redis_files files = {0};
     struct buf text;
     char why[CHECK_WHY_MAX];
@@ -242,9 +250,9 @@ static bool check_folder(const struct manifest_place *place) {
     if (!is_good)
         printf("%s/%s.manifest: %s\n", place->dir, place->name, err_text(e));
     else if (!redis_files_is_manifest(buf_bytes(&text)))
-        is_good = check_manifest(place);
+        is_good = check_manifest(v, place);
     else if (redis_files_parse(place, buf_bytes(&text), &files, why, sizeof why))
-        is_good = check_redis_files(&files);
+        is_good = check_redis_files(v, &files);
     else {
         printf("%s/%s.manifest: %s\n", place->dir, place->name, why);
         is_good = false;
@@ -279,12 +287,12 @@ bool tool_check_find_place(const char *path, char *dir, char *name, struct manif
     return name[0] != '\0';
 }
 
-static bool check_path(const char *path) {
+static bool check_path(struct aof_verifier *v, const char *path) {
     char dir[MANIFEST_PATH_MAX], name[MANIFEST_PATH_MAX];
     struct manifest_place place;
     struct stat status;
     if (tool_check_find_place(path, dir, name, &place))
-        return check_folder(&place);
+        return check_folder(v, &place);
     if (stat(path, &status) == 0 && S_ISDIR(status.st_mode)) {
         printf("%s: there is no manifest in it\n", path);
         return false;
@@ -298,19 +306,22 @@ static bool check_path(const char *path) {
         io_fs_close(io_fs_real(), fd);
     }
     if (!is_segment)
-        return tool_check_redis_file(path).is_good;
+        return tool_check_redis_file(v, path).is_good;
     reader.fd = -1;
-    bool is_good = check_segment(path, &reader, &scan);
+    bool is_good = check_segment(v, path, &reader, &scan);
     if (reader.fd >= 0)
         segment_reader_close(&reader);
     segment_scan_deinit(&scan);
     return is_good;
 }
 
-int tool_check_aof(int argc, char **argv) {
+int tool_check_aof(int argc, char **argv, exec_handler *const *handlers) {
+    struct aof_verifier verifier;
+    aof_verify_init(&verifier, handlers);
     bool is_good = true;
     for (int i = 2; i < argc; i++)
-        is_good = check_path(argv[i]) && is_good;
+        is_good = check_path(&verifier, argv[i]) && is_good;
+    aof_verify_deinit(&verifier);
     if (is_good)
         printf("All is well.\n");
     return is_good ? 0 : 1;

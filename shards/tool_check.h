@@ -2,6 +2,7 @@
  * beginning with the path. */
 #pragma once
 
+#include "persist/aof_verify.h"
 #include "persist/manifest.h"
 
 /* What a check found out about one file. */
@@ -14,8 +15,8 @@ struct tool_check {
 /* The RDB file, or the one that the file begins with; *end_out is behind it. */
 bool tool_check_rdb_file(const char *path, uint64_t *end_out);
 
-/* An append-only file of Redis: commands, perhaps behind an RDB file. */
-struct tool_check tool_check_redis_file(const char *path);
+/* An append-only file of Redis: commands, perhaps behind an RDB file. With v == NULL only the framing is checked. */
+struct tool_check tool_check_redis_file(struct aof_verifier *v, const char *path);
 
 /* The place that a path means: a folder with one manifest, or that manifest. False: it is none. `dir` and `name` have
  * room for MANIFEST_PATH_MAX bytes each, and are borrowed by *place_out. */
@@ -23,4 +24,4 @@ bool tool_check_find_place(const char *path, char *dir, char *name, struct manif
 
 /* Entry points: argv[0] is the program, argv[1] the option that names the tool. They return the exit code. */
 int tool_check_rdb(int argc, char **argv);
-int tool_check_aof(int argc, char **argv);
+int tool_check_aof(int argc, char **argv, exec_handler *const *handlers);

@@ -88,7 +88,7 @@ static bool keep_front(const char *path, uint64_t bytes, const char *ending) {
 }
 
 static bool fix_redis_file(const char *path) {
-    struct tool_check check = tool_check_redis_file(path);
+    struct tool_check check = tool_check_redis_file(NULL, path); /* an unknown command is not damage */
     if (check.is_good)
         return true;
     if (check.valid == 0) {
@@ -273,7 +273,7 @@ static bool fix_folder(const struct manifest_place *place) {
     return is_good;
 }
 
-int tool_fix_aof(int argc, char **argv) {
+int tool_fix_aof(int argc, char **argv, exec_handler *const *handlers) {
     char dir[MANIFEST_PATH_MAX], name[MANIFEST_PATH_MAX];
     struct manifest_place place;
     bool is_good = true;
@@ -281,9 +281,7 @@ int tool_fix_aof(int argc, char **argv) {
         is_good = (tool_check_find_place(argv[i], dir, name, &place) ? fix_folder(&place)
                                                                      : fix_redis_file(argv[i])) &&
                   is_good;
-    if (is_good)
-        printf("All is well now.\n");
-    return is_good ? 0 : 1;
+    return is_good ? tool_check_aof(argc, argv, handlers) : 1;
 }
 
 int tool_cut_aof(int argc, char **argv) {

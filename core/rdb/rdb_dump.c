@@ -26,7 +26,8 @@ bool rdb_dump_open(struct bytes dump, struct bytes *rest_out) {
     size_t summed = dump.len - FOOTER_BYTES + VERSION_BYTES;
     rdb_reader_init(&r, bytes_of(dump.ptr + summed, dump.len - summed));
     *rest_out = bytes_of(dump.ptr, dump.len - FOOTER_BYTES);
-    return rdb_reader_u64(&r) == crc64_feed(0, dump.ptr, summed);
+    uint64_t checksum = rdb_reader_u64(&r);
+    return checksum == 0 || checksum == crc64_feed(0, dump.ptr, summed);
 }
 
 void rdb_dump(const struct entry *e, enum rdb_reach reach, bool is_compressing, struct buf *out) {

@@ -4,7 +4,7 @@
  *        0            1  type
  *        1            n  body
  *      n+1            2  RDB version, little endian
- *      n+3            8  CRC64 of everything before, little endian */
+ *      n+3            8  CRC64 of everything before, little endian; 0: not computed (Redis 8.8 slot migration) */
 #pragma once
 
 #include "core/rdb/rdb_value.h"

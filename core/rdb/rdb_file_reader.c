@@ -233,6 +233,11 @@ static bool file_read_attribute(struct rdb_file_reader *f, unsigned opcode) {
         f->db_keys = rdb_reader_length(r);
         (void)rdb_reader_length(r);
         return true;
+    case RDB_OP_SLOT_IMPORT:
+        if (f->version < RDB_VERSION_VALKEY)
+            return false;
+        rdb_skip(&f->window, "s(ll)");
+        return true;
     case RDB_OP_SLOT_INFO: rdb_skip(&f->window, "lll"); return true;
     default: return false;
     }

@@ -21,32 +21,34 @@
 
 enum rdb_type {
     RDB_STRING = 0,
-    RDB_LIST = 1,                /* count, elements */
-    RDB_SET = 2,                 /* count, members */
-    RDB_ZSET = 3,                /* count, (member, score as text) */
-    RDB_HASH = 4,                /* count, (field, value) */
-    RDB_ZSET_2 = 5,              /* count, (member, score in binary) */
-    RDB_MODULE = 7,              /* the module's number, and what it likes: never held here */
-    RDB_HASH_ZIPMAP = 9,         /* one string: a zipmap */
-    RDB_LIST_ZIPLIST = 10,       /* one string: a ziplist */
-    RDB_SET_INTSET = 11,         /* one string: an intset */
-    RDB_ZSET_ZIPLIST = 12,       /* one string: a ziplist of member, score */
-    RDB_HASH_ZIPLIST = 13,       /* one string: a ziplist of field, value */
-    RDB_LIST_QUICKLIST = 14,     /* count, ziplists */
-    RDB_STREAM_LISTPACKS = 15,   /* up to Redis 6 */
-    RDB_HASH_LISTPACK = 16,      /* one string: a listpack of field, value */
-    RDB_ZSET_LISTPACK = 17,      /* one string: a listpack of member, score */
-    RDB_LIST_QUICKLIST_2 = 18,   /* count, (kind of node, listpack or single element) */
-    RDB_STREAM_LISTPACKS_2 = 19, /* adds what Redis 7.0 counts */
-    RDB_SET_LISTPACK = 20,       /* one string: a listpack of members */
-    RDB_STREAM_LISTPACKS_3 = 21, /* adds when a consumer was last active */
-    RDB_HASH_METADATA = 24,      /* earliest time, count, (time to live, field, value) */
-    RDB_HASH_LISTPACK_EX = 25,   /* earliest time, one string: a listpack of field, value, time */
-    RDB_STREAM_LISTPACKS_4 = 26, /* adds what XADD IDMP remembers */
-    RDB_STREAM_LISTPACKS_5 = 27, /* pending messages may have no consumer */
-    RDB_ARRAY = 28,              /* never held here */
-    RDB_HASH_VALKEY = 222,       /* Valkey's 22: count, (field, value, time or -1) */
-    RDB_TYPE_NONE = 223,         /* a number of Valkey that is not known */
+    RDB_LIST = 1,                 /* count, elements */
+    RDB_SET = 2,                  /* count, members */
+    RDB_ZSET = 3,                 /* count, (member, score as text) */
+    RDB_HASH = 4,                 /* count, (field, value) */
+    RDB_ZSET_2 = 5,               /* count, (member, score in binary) */
+    RDB_MODULE = 7,               /* the module's number, and what it likes: never held here */
+    RDB_HASH_ZIPMAP = 9,          /* one string: a zipmap */
+    RDB_LIST_ZIPLIST = 10,        /* one string: a ziplist */
+    RDB_SET_INTSET = 11,          /* one string: an intset */
+    RDB_ZSET_ZIPLIST = 12,        /* one string: a ziplist of member, score */
+    RDB_HASH_ZIPLIST = 13,        /* one string: a ziplist of field, value */
+    RDB_LIST_QUICKLIST = 14,      /* count, ziplists */
+    RDB_STREAM_LISTPACKS = 15,    /* up to Redis 6 */
+    RDB_HASH_LISTPACK = 16,       /* one string: a listpack of field, value */
+    RDB_ZSET_LISTPACK = 17,       /* one string: a listpack of member, score */
+    RDB_LIST_QUICKLIST_2 = 18,    /* count, (kind of node, listpack or single element) */
+    RDB_STREAM_LISTPACKS_2 = 19,  /* adds what Redis 7.0 counts */
+    RDB_SET_LISTPACK = 20,        /* one string: a listpack of members */
+    RDB_STREAM_LISTPACKS_3 = 21,  /* adds when a consumer was last active */
+    RDB_HASH_METADATA_RC = 22,    /* Redis 7.4 release candidates: count, (expiry or 0, field, value) */
+    RDB_HASH_LISTPACK_EX_RC = 23, /* likewise: type 25 without the earliest expiry */
+    RDB_HASH_METADATA = 24,       /* earliest time, count, (time to live, field, value) */
+    RDB_HASH_LISTPACK_EX = 25,    /* earliest time, one string: a listpack of field, value, time */
+    RDB_STREAM_LISTPACKS_4 = 26,  /* adds what XADD IDMP remembers */
+    RDB_STREAM_LISTPACKS_5 = 27,  /* pending messages may have no consumer */
+    RDB_ARRAY = 28,               /* never held here */
+    RDB_HASH_VALKEY = 222,        /* Valkey's 22: count, (field, value, time or -1) */
+    RDB_TYPE_NONE = 223,          /* a number of Valkey that is not known */
 };
 
 enum {
@@ -80,6 +82,7 @@ enum {
  *   IDLE, FREQ     length: seconds since the last access; one byte: frequency of access
  *   END            and behind it 8 bytes: CRC64 of everything before, little endian; 0: there is none */
 enum rdb_opcode {
+    RDB_OP_SLOT_IMPORT = 243, /* Valkey only: job name, count, (first slot, last slot) */
     RDB_OP_SLOT_INFO = 244,
     RDB_OP_FUNCTION = 245,
     RDB_OP_FUNCTION_EARLY = 246, /* of release candidates of Redis 7.0 */

@@ -118,14 +118,16 @@ static int64_t read_absolute_time(struct rdb_reader *r) {
 
 static void load_pairs(struct rdb_reader *r, enum rdb_type type, struct entry *e, const struct rdb_load *how,
                        enum rdb_loaded *result_out) {
-    int64_t earliest_ms = type == RDB_HASH_METADATA ? rdb_reader_time(r) : 0;
+    bool has_ttls = type == RDB_HASH_METADATA || type == RDB_HASH_METADATA_RC;
+    /* With a base of 1, relative TTLs are the absolute times of RDB_HASH_METADATA_RC. */
+    int64_t earliest_ms = type == RDB_HASH_METADATA ? rdb_reader_time(r) : 1;
     uint64_t count = rdb_reader_count(r, PAIR_BYTES_MIN);
     hash_reserve(e, &how->rules->hash, (size_t)count);
     for (uint64_t i = 0; i < count && !rdb_reader_is_broken(r) && *result_out == RDB_LOADED; i++) {
         struct rdb_text field;
         struct rdb_text value;
         struct hash_item item;
-        item.expire_ms = type == RDB_HASH_METADATA ? read_time(r, earliest_ms) : HASH_NO_EXPIRE;
+        item.expire_ms = has_ttls ? read_time(r, earliest_ms) : HASH_NO_EXPIRE;
         rdb_reader_string(r, &field);
         rdb_reader_string(r, &value);
         if (type == RDB_HASH_VALKEY)
@@ -170,8 +172,8 @@ static int64_t time_of(struct rdb_reader *r, const unsigned char *at) {
 
 static void load_block(struct rdb_reader *r, enum rdb_type type, struct entry *e, const struct rdb_load *how,
                        enum rdb_loaded *result_out) {
-    bool is_timed = type == RDB_HASH_LISTPACK_EX;
-    if (is_timed)
+    bool is_timed = type == RDB_HASH_LISTPACK_EX || type == RDB_HASH_LISTPACK_EX_RC;
+    if (type == RDB_HASH_LISTPACK_EX)
         (void)rdb_reader_time(r); /* the earliest: found anew */
     unsigned char *lp = read_block(r, type);
     size_t per_field = is_timed ? 3 : 2;
@@ -197,9 +199,10 @@ static void load_block(struct rdb_reader *r, enum rdb_type type, struct entry *e
 static struct entry *hash_load(struct rdb_reader *r, enum rdb_type type, const struct rdb_load *how,
                                enum rdb_loaded *result_out) {
     struct entry *e = hash_new_entry(how->key);
-    if (type == RDB_HASH_METADATA || type == RDB_HASH_LISTPACK_EX || type == RDB_HASH_VALKEY)
+    if (rdb_version_of(type) >= RDB_VERSION_FIELD_TTL)
         hash_enable_ttls(e);
-    if (type == RDB_HASH || type == RDB_HASH_METADATA || type == RDB_HASH_VALKEY)
+    if (type == RDB_HASH || type == RDB_HASH_METADATA || type == RDB_HASH_METADATA_RC ||
+        type == RDB_HASH_VALKEY)
         load_pairs(r, type, e, how, result_out);
     else
         load_block(r, type, e, how, result_out);

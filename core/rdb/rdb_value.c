@@ -40,6 +40,8 @@ static const struct {
     [RDB_STREAM_LISTPACKS] = {&rdb_stream_ops, 9, "(ss)lll(sll(i8l)(s8(i)))", "Stream listpack"},
     [RDB_STREAM_LISTPACKS_2] = {&rdb_stream_ops, 10, "(ss)llllllll(slll(i8l)(s8(i)))", "Stream listpack"},
     [RDB_STREAM_LISTPACKS_3] = {&rdb_stream_ops, 11, "(ss)llllllll(slll(i8l)(s88(i)))", "Stream listpack"},
+    [RDB_HASH_METADATA_RC] = {&rdb_hash_ops, RDB_VERSION_FIELD_TTL, "(lss)", "its"},
+    [RDB_HASH_LISTPACK_EX_RC] = {&rdb_hash_ops, RDB_VERSION_FIELD_TTL, "s", "Hash listpack"},
     [RDB_HASH_METADATA] = {&rdb_hash_ops, RDB_VERSION_FIELD_TTL, "8(lss)", "its"},
     [RDB_HASH_LISTPACK_EX] = {&rdb_hash_ops, RDB_VERSION_FIELD_TTL, "8s", "Hash listpack"},
     [RDB_HASH_VALKEY] = {&rdb_hash_ops, RDB_VERSION_VALKEY, "(ss8)", "its"},

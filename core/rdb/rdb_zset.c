@@ -63,6 +63,8 @@ static void add_element(struct rdb_reader *r, struct zset *zset, const struct rd
         rdb_reader_break(r);
     else if (!zset_set(zset, &how->rules->zset, &spot, name, score))
         *result_out = RDB_LOAD_NO_MEMORY;
+    else if (score == 0 && signbit(score))
+        zset_keep_negative_zero(zset, name);
 }
 
 static struct zset load_elements(struct rdb_reader *r, enum rdb_type type, const struct rdb_load *how,

@@ -2,7 +2,7 @@
  *
  * I1  A listpack holds pairs: a name, then its score; pairs are in order of score, then name; no name comes twice.
  * I2  A score in a listpack is an integer element when it is one and at most 2^62 in size, else the text that
- *     num_from_double gives. So -0 is stored as 0, as in Redis.
+ *     num_from_double gives. So -0 is stored as 0, as in Redis, except by zset_keep_negative_zero.
  *
  * A small sorted set is searched from its beginning: with 128 elements that is some hundreds of nanoseconds, and
  * saves the two thirds of its memory that pointers would take. */
@@ -281,6 +281,16 @@ static void insert_pair(struct zset *z, struct bytes name, double score) {
     lp = listpack_insert(lp, &at, name);
     at = is_last ? NULL : listpack_next(lp, at);
     z->object = insert_score(lp, &at, score);
+}
+
+void zset_keep_negative_zero(struct zset *z, struct bytes name) {
+    if (z->encoding != ZSET_LISTPACK)
+        return;
+    struct rank_probe probe = {.side = RANK_BEFORE_MEMBER, .score = 0, .name = name};
+    size_t rank;
+    unsigned char *lp = listpack_in(z);
+    unsigned char *at = listpack_next(lp, find_pair(lp, &probe, &rank));
+    z->object = listpack_replace(lp, &at, BYTES_LIT("-0"));
 }
 
 bool zset_set(struct zset *z, const struct zset_limits *limits, const struct zset_pos *spot,

@@ -107,6 +107,10 @@ uint64_t zset_scan(const struct zset *z, uint64_t cursor, size_t count, struct z
 bool zset_set(struct zset *z, const struct zset_limits *limits, const struct zset_pos *spot,
               struct bytes name, double score) ATTR_MUST_USE;
 
+/* Call after zset_set with the score -0, which a listpack stores as 0, to keep the sign. For RDB loading: old Redis
+ * versions wrote "-0" into ziplists, and Redis 8.8 preserves it. */
+void zset_keep_negative_zero(struct zset *z, struct bytes name);
+
 /* Removes the element of the spot, which must be there. */
 void zset_remove(struct zset *z, const struct zset_pos *spot);
 

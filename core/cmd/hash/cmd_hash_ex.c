@@ -5,23 +5,6 @@
  * once. */
 #include "core/cmd/hash/cmd_hash_ttl.h"
 
-#include <limits.h>
-
-enum { HASH_EXPIRE_WORDS = OPT_TIMES | OPT_KEEPTTL | OPT_PERSIST };
-
-/* The expiry option that a word is, or 0. */
-static uint32_t expiry_word(struct bytes word) {
-    static const struct {
-        const char *word;
-        uint32_t bit;
-    } words[] = {{"ex", OPT_EX},     {"px", OPT_PX},           {"exat", OPT_EXAT},
-                 {"pxat", OPT_PXAT}, {"keepttl", OPT_KEEPTTL}, {"persist", OPT_PERSIST}};
-    for (size_t i = 0; i < COUNT_OF(words); i++)
-        if (bytes_is_word(word, words[i].word))
-            return words[i].bit;
-    return 0;
-}
-
 /* ---- HGETEX, HGETDEL ---- */
 
 /* Answers the field as it is; false: there is none. */
@@ -38,23 +21,20 @@ static bool reply_field(struct key_view *kv, struct bytes field, size_t *expired
 /* HGETEX key [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | PERSIST] FIELDS numfields field
  * [field ...] */
 void cmd_hgetex(struct exec *x) {
+    static const struct cmd_hash_grammar grammar = {2, OPT_TIMES | OPT_PERSIST, 1,
+                                                    "ERR invalid number of fields"};
     struct key_view kv;
-    struct cmd_hash_fields fields;
+    struct cmd_hash_args args;
     struct cmd_hash_timing timing;
-    int64_t expire_ms = HASH_NO_EXPIRE;
     size_t expired = 0;
     (void)key_open_write(x, x->argv[1], &kv);
-    if (!key_check_type(&kv, VALUE_HASH))
+    if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_args_parse(x, &grammar, &args))
         return;
-    uint32_t option = expiry_word(x->argv[2]) & (OPT_TIMES | OPT_PERSIST);
-    if ((option & OPT_TIMES) && !cmd_hash_expire_at(x, 3, option, &expire_ms))
-        return;
-    if (!cmd_hash_fields(x, option == 0 ? 2 : option == OPT_PERSIST ? 3 : 4, CMD_HASH_COUNT_ERROR, &fields))
-        return;
-    bool is_timing = option != 0 && kv.entry != NULL;
+    struct cmd_hash_fields fields = args.fields;
+    bool is_timing = args.seen != 0 && kv.entry != NULL;
     resp_array(x->out, fields.count);
     if (is_timing)
-        cmd_hash_timing_begin(&timing, &kv, expire_ms, 0, fields.count);
+        cmd_hash_timing_begin(&timing, &kv, args.expire_ms, 0, fields.count);
     for (size_t i = 0; i < fields.count; i++) {
         struct bytes field = x->argv[fields.first + (int)i];
         if (reply_field(&kv, field, is_timing ? &timing.expired : &expired) && is_timing)
@@ -74,7 +54,7 @@ void cmd_hgetdel(struct exec *x) {
     size_t expired = 0;
     size_t removed = 0;
     (void)key_open_write(x, x->argv[1], &kv);
-    if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_fields(x, 2, CMD_HASH_COUNT_ERROR, &fields))
+    if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_fields(x, 2, &fields))
         return;
     resp_array(x->out, fields.count);
     cmd_hash_effect_begin(&effect, &kv, "HDEL", fields.count);
@@ -94,11 +74,7 @@ void cmd_hgetdel(struct exec *x) {
 
 /* ---- HSETEX ---- */
 
-enum {
-    HSETEX_FNX = OPT_OWN,
-    HSETEX_FXX = OPT_OWN << 1,
-    HSETEX_CONDITIONS = HSETEX_FNX | HSETEX_FXX,
-};
+enum { HSETEX_CONDITIONS = CMD_HASH_FNX | CMD_HASH_FXX };
 
 struct hsetex_request {
     uint32_t seen;
@@ -106,70 +82,16 @@ struct hsetex_request {
     struct cmd_hash_pairs pairs;
 };
 
-/* Reads "FIELDS numfields field value ..." at argv[i], the last of the arguments. */
-static bool hsetex_pairs(struct exec *x, int i, struct hsetex_request *r) {
-    int64_t count;
-    if (i + 1 >= x->argc) {
-        cmd_reply_arity(x);
-        return false;
-    }
-    if (!num_parse_int(x->argv[i + 1], &count) || count < 1 || count > INT_MAX) {
-        resp_error(x->out, BYTES_LIT("ERR invalid number of fields"));
-        return false;
-    }
-    if (2 * count != x->argc - i - 2) {
-        cmd_reply_arity(x);
-        return false;
-    }
-    r->pairs = (struct cmd_hash_pairs){i + 2, (size_t)count};
-    return true;
-}
-
-/* Reads the option at argv[*i] and leaves *i at its last word. */
-static bool hsetex_option(struct exec *x, int *i, struct hsetex_request *r) {
-    struct bytes word = x->argv[*i];
-    bool is_fnx = bytes_is_word(word, "fnx");
-    uint32_t expiry = expiry_word(word) & (OPT_TIMES | OPT_KEEPTTL);
-    if (is_fnx || bytes_is_word(word, "fxx")) {
-        if (r->seen & HSETEX_CONDITIONS) {
-            resp_error(x->out, BYTES_LIT("ERR Only one of FXX or FNX arguments can be specified"));
-            return false;
-        }
-        r->seen |= is_fnx ? HSETEX_FNX : HSETEX_FXX;
-        return true;
-    }
-    if (expiry == 0) {
-        int shown = word.len > 128 ? 128 : (int)word.len;
-        resp_errorf(x->out, "ERR unknown argument: %.*s", shown, word.ptr);
-        return false;
-    }
-    if (r->seen & HASH_EXPIRE_WORDS) {
-        resp_error(x->out,
-                   BYTES_LIT("ERR Only one of EX, PX, EXAT, PXAT or KEEPTTL arguments can be specified"));
-        return false;
-    }
-    r->seen |= expiry;
-    if (expiry == OPT_KEEPTTL) {
-        r->expire_ms = HASH_KEEP_EXPIRE;
-        return true;
-    }
-    if (++*i >= x->argc) {
-        cmd_reply_arity(x);
-        return false;
-    }
-    return cmd_hash_expire_at(x, *i, expiry, &r->expire_ms);
-}
-
 static bool hsetex_parse(struct exec *x, struct hsetex_request *r) {
-    *r = (struct hsetex_request){.expire_ms = HASH_NO_EXPIRE};
-    for (int i = 2; i < x->argc; i++) {
-        if (bytes_is_word(x->argv[i], "fields"))
-            return hsetex_pairs(x, i, r);
-        if (!hsetex_option(x, &i, r))
-            return false;
-    }
-    cmd_reply_arity(x);
-    return false;
+    static const struct cmd_hash_grammar grammar = {2, OPT_TIMES | OPT_KEEPTTL | HSETEX_CONDITIONS, 2,
+                                                    "ERR invalid number of fields"};
+    struct cmd_hash_args args;
+    if (!cmd_hash_args_parse(x, &grammar, &args))
+        return false;
+    r->seen = args.seen;
+    r->expire_ms = args.seen & OPT_KEEPTTL ? HASH_KEEP_EXPIRE : args.expire_ms;
+    r->pairs = (struct cmd_hash_pairs){args.fields.first, args.fields.count};
+    return true;
 }
 
 /* Looks at all fields where their presence matters, and takes away those that have expired. True if the condition is
@@ -182,7 +104,7 @@ static bool hsetex_look(struct key_view *kv, const struct hsetex_request *r, siz
         struct hash_item item;
         struct bytes field = kv->x->argv[r->pairs.first + 2 * (int)i];
         bool is_there = cmd_hash_find_one(kv, field, CMD_HASH_WRITE, expired, &item);
-        if ((r->seen & HSETEX_FNX && is_there) || (r->seen & HSETEX_FXX && !is_there))
+        if ((r->seen & CMD_HASH_FNX && is_there) || (r->seen & CMD_HASH_FXX && !is_there))
             is_met = false;
     }
     return is_met;

@@ -14,7 +14,7 @@ enum { EFFECT_WORDS = 3 /* time, FIELDS, the number of fields */ };
 
 /* ---- arguments ---- */
 
-bool cmd_hash_fields(struct exec *x, int at, const char *count_error, struct cmd_hash_fields *fields_out) {
+bool cmd_hash_fields(struct exec *x, int at, struct cmd_hash_fields *fields_out) {
     int64_t count;
     *fields_out = (struct cmd_hash_fields){0};
     if (at + 1 >= x->argc) {
@@ -27,7 +27,7 @@ bool cmd_hash_fields(struct exec *x, int at, const char *count_error, struct cmd
         return false;
     }
     if (!num_parse_int(x->argv[at + 1], &count) || count < 1) {
-        resp_error(x->out, bytes_cstr(count_error));
+        resp_error(x->out, BYTES_LIT("ERR Number of fields must be a positive integer"));
         return false;
     }
     if (count != x->argc - at - 2) {
@@ -126,23 +126,17 @@ void cmd_hash_timing_end(struct cmd_hash_timing *timing) {
 
 /* HEXPIRE and its relatives: key time [NX | XX | GT | LT] FIELDS numfields field [field ...] */
 static void expire_fields(struct exec *x, uint32_t unit) {
-    static const struct {
-        const char *word;
-        uint32_t bit;
-    } conditions[] = {{"nx", OPT_NX}, {"xx", OPT_XX}, {"gt", OPT_GT}, {"lt", OPT_LT}};
+    static const struct cmd_hash_grammar grammar = {3, OPT_NX | OPT_XX | OPT_GT | OPT_LT, 1,
+                                                    "ERR Parameter `numFields` should be greater than 0"};
     struct key_view kv;
-    struct cmd_hash_fields fields;
+    struct cmd_hash_args args;
     int64_t expire_ms;
-    uint32_t condition = 0;
     bool is_there = key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_expire_at(x, 2, unit, &expire_ms))
         return;
-    for (size_t i = 0; i < COUNT_OF(conditions); i++)
-        if (bytes_is_word(x->argv[3], conditions[i].word))
-            condition = conditions[i].bit;
-    if (!cmd_hash_fields(x, condition != 0 ? 4 : 3, "ERR Parameter `numFields` should be greater than 0",
-                         &fields))
+    if (!cmd_hash_args_parse(x, &grammar, &args))
         return;
+    struct cmd_hash_fields fields = args.fields;
     resp_array(x->out, fields.count);
     if (!is_there) {
         for (size_t i = 0; i < fields.count; i++)
@@ -150,7 +144,7 @@ static void expire_fields(struct exec *x, uint32_t unit) {
         return;
     }
     struct cmd_hash_timing timing;
-    cmd_hash_timing_begin(&timing, &kv, expire_ms, condition, fields.count);
+    cmd_hash_timing_begin(&timing, &kv, expire_ms, args.seen, fields.count);
     for (size_t i = 0; i < fields.count; i++)
         resp_int(x->out, cmd_hash_timing_put(&timing, x->argv[fields.first + (int)i]));
     cmd_hash_timing_end(&timing);
@@ -183,7 +177,7 @@ static void reply_times(struct exec *x, int64_t base_ms, int64_t unit_ms) {
     struct cmd_hash_fields fields;
     struct hash_item item;
     bool is_there = key_open_read(x, x->argv[1], &kv);
-    if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_fields(x, 2, CMD_HASH_COUNT_ERROR, &fields))
+    if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_fields(x, 2, &fields))
         return;
     resp_array(x->out, fields.count);
     for (size_t i = 0; i < fields.count; i++) {
@@ -221,7 +215,7 @@ void cmd_hpersist(struct exec *x) {
     struct cmd_hash_fields fields;
     struct cmd_hash_timing timing;
     bool is_there = key_open_write(x, x->argv[1], &kv);
-    if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_fields(x, 2, CMD_HASH_COUNT_ERROR, &fields))
+    if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_fields(x, 2, &fields))
         return;
     resp_array(x->out, fields.count);
     if (is_there)

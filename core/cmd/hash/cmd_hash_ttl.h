@@ -3,18 +3,34 @@
 
 #include "core/cmd/hash/cmd_hash.h"
 
-/* The fields that a command names: argv[first] and the `count - 1` behind it, which are its last arguments. */
+/* The fields that a command names: argv[first] and the `count - 1` behind it. */
 struct cmd_hash_fields {
     int first;
     size_t count;
 };
 
-/* Reads FIELDS numfields field [field ...] at argv[at]; false: an error was replied, `count_error` if the number is
- * none. */
-bool cmd_hash_fields(struct exec *x, int at, const char *count_error,
-                     struct cmd_hash_fields *fields_out) ATTR_MUST_USE;
+/* Reads FIELDS numfields field [field ...] at argv[at]; false: an error was replied. */
+bool cmd_hash_fields(struct exec *x, int at, struct cmd_hash_fields *fields_out) ATTR_MUST_USE;
 
-#define CMD_HASH_COUNT_ERROR "ERR Number of fields must be a positive integer"
+enum { CMD_HASH_FNX = OPT_OWN, CMD_HASH_FXX = OPT_OWN << 1 };
+
+struct cmd_hash_grammar {
+    int first;               /* argv index at which options begin */
+    uint32_t allowed;        /* OPT_* and CMD_HASH_* bits */
+    int args_per_field;      /* 1, or 2 with values */
+    const char *count_error; /* reply to an invalid numfields */
+};
+
+struct cmd_hash_args {
+    uint32_t seen;     /* option bits */
+    int64_t expire_ms; /* unix time of EX, PX, EXAT or PXAT; else HASH_NO_EXPIRE */
+    struct cmd_hash_fields fields;
+};
+
+/* Parses HSETEX, HGETEX or the HEXPIRE family. As in Redis 8.8, options may come before or after the FIELDS block.
+ * Returns false after replying with an error. */
+bool cmd_hash_args_parse(struct exec *x, const struct cmd_hash_grammar *grammar,
+                         struct cmd_hash_args *args_out) ATTR_MUST_USE;
 
 /* Reads argv[i] as a time in the unit of `bit` (OPT_EX, OPT_PX, OPT_EXAT, OPT_PXAT); gives unix milliseconds. */
 bool cmd_hash_expire_at(struct exec *x, int i, uint32_t bit, int64_t *expire_ms_out) ATTR_MUST_USE;

@@ -230,6 +230,11 @@ static bool is_duplicate(struct key_view *kv, const struct add_args *args) {
     struct stream *s = cmd_stream(kv);
     struct stream_id id;
     char room[CMD_STREAM_IID_BYTES];
+    if (args->producer_at != 0 && !args->has_id && x->engine->is_replaying) {
+        /* Redis 8.8 leaves the * only in a duplicate. The original may have aged out of the window by now. */
+        resp_null(x->out);
+        return true;
+    }
     if (args->producer_at == 0 || s->idmp == NULL || args->has_id) /* with an ID it was added there */
         return false;
     bool is_known =

@@ -117,29 +117,39 @@ struct nack_args {
     bool is_force;
 };
 
+/* Parses "numids id [id ...]" at argv[at]. */
+static bool read_nack_ids(struct exec *x, int at, struct stream_ids *ids) {
+    int64_t count;
+    if (!num_parse_int(x->argv[at], &count) || count <= 0) {
+        resp_error(x->out, BYTES_LIT("ERR Number of IDs must be a positive integer"));
+        return false;
+    }
+    if (count > x->argc - at - 1) {
+        resp_error(x->out, BYTES_LIT("ERR The `numids` parameter must match the number of arguments"));
+        return false;
+    }
+    return cmd_stream_arg_ids(x, at + 1, at + 1 + (int)count, ids);
+}
+
+/* As in Redis 8.8, options may come before or after the IDS block. */
 static bool read_nack(struct exec *x, struct nack_args *args, struct stream_ids *ids) {
     static const char *const modes[] = {
         [NACK_SILENT] = "silent", [NACK_FAIL] = "fail", [NACK_FATAL] = "fatal"};
     size_t mode = 0;
-    int64_t count = 0;
     *args = (struct nack_args){.retries = -1};
     while (mode < COUNT_OF(modes) && !bytes_is_word(x->argv[3], modes[mode]))
         mode++;
-    if (mode == COUNT_OF(modes) || !bytes_is_word(x->argv[4], "ids")) {
+    if (mode == COUNT_OF(modes)) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return false;
     }
     args->mode = (enum nack_mode)mode;
-    if (!num_parse_int(x->argv[5], &count) || count <= 0) {
-        resp_error(x->out, BYTES_LIT("ERR Number of IDs must be a positive integer"));
-        return false;
-    }
-    if (count > x->argc - 6) {
-        resp_error(x->out, BYTES_LIT("ERR The `numids` parameter must match the number of arguments"));
-        return false;
-    }
-    for (int i = 6 + (int)count; i < x->argc; i++) {
-        if (bytes_is_word(x->argv[i], "force")) {
+    for (int i = 4; i < x->argc; i++) {
+        if (bytes_is_word(x->argv[i], "ids") && i + 1 < x->argc && ids->count == 0) {
+            if (!read_nack_ids(x, i + 1, ids))
+                return false;
+            i += 1 + (int)ids->count;
+        } else if (bytes_is_word(x->argv[i], "force")) {
             args->is_force = true;
         } else if (bytes_is_word(x->argv[i], "retrycount") && i + 1 < x->argc) {
             if (!cmd_arg_int(x, ++i, &args->retries))
@@ -153,7 +163,9 @@ static bool read_nack(struct exec *x, struct nack_args *args, struct stream_ids 
             return false;
         }
     }
-    return cmd_stream_arg_ids(x, 6, 6 + (int)count, ids);
+    if (ids->count == 0)
+        resp_err(x->out, REPLY_ERR_SYNTAX);
+    return ids->count != 0;
 }
 
 /* The count of deliveries that a message has after it was released. */

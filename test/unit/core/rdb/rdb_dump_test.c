@@ -162,7 +162,7 @@ Test(rdb_dump, numbers_of_types_are_valkeys_in_its_versions) {
     enum rdb_loaded result;
     buf_init(&out);
     cr_expect_null(undump(frame(&out, BYTES_LIT(hash), 12), &result));
-    cr_expect_eq(result, RDB_LOAD_UNKNOWN);
+    cr_expect_eq(result, RDB_LOAD_BROKEN); /* in Redis, type 22 has another layout */
     struct entry *e = undump(frame(&out, BYTES_LIT(hash), 80), &result);
     cr_assert_not_null(e);
     cr_expect_eq(hash_count(e), 1);

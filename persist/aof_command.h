@@ -1,0 +1,34 @@
+/* aof_command.h: decides whether a command found in an AOF can be replayed, and reports one that cannot.
+ *
+ * Shared by the segment loader, the importer of Redis and Valkey AOFs, and --check-aof. Thread: any. */
+#pragma once
+
+#include "core/command/command.h"
+#include "core/resp/resp_parse.h"
+
+/* A command read from an AOF. */
+struct aof_command {
+    const struct bytes *argv; /* borrowed */
+    int argc;                 /* at least 1 */
+    uint64_t offset;          /* of its first byte in the file */
+};
+
+enum aof_action {
+    AOF_ACTION_RUN,    /* a write whose handler needs only an engine */
+    AOF_ACTION_SELECT, /* see aof_command_select */
+    AOF_ACTION_IGNORE, /* known to change no data */
+    AOF_ACTION_REFUSE, /* loading must stop */
+};
+
+/* resp_parse for AOF data: no size limits, and only non-empty arrays are commands. `input` must not be empty. */
+enum resp_status aof_command_parse(struct resp_parser *parser, struct bytes input, size_t *used_out);
+
+/* Checks name and arity. *command_out is the table row for AOF_ACTION_RUN. AOF_ACTION_REFUSE fills `why`. */
+enum aof_action aof_command_classify(const struct aof_command *c, const struct command **command_out,
+                                     char *why, size_t why_size);
+
+/* Sets *db to the argument of a SELECT. Returns false and fills `why` unless it is in [0, db_count). */
+bool aof_command_select(const struct aof_command *c, int db_count, int *db, char *why, size_t why_size);
+
+/* Fills `why` with the offset, the command, its RESP error `reply` and the remedy. */
+void aof_command_report_error(const struct aof_command *c, struct bytes reply, char *why, size_t why_size);

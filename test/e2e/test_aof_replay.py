@@ -1,0 +1,197 @@
+"""Loading never skips a write: each command in an AOF is applied, or the start stops and explains why.
+
+`python3 test/e2e/test_aof_replay.py PROGRAM NAME` records others/NAME-writes.aof from a real Redis 8.8.0 or Valkey 9.1.0, and in
+NAME-writes.txt the data which that server held."""
+
+import ast
+import ctypes
+import shutil
+import struct
+import sys
+from pathlib import Path
+
+import pytest
+
+if __name__ == "__main__":
+    sys.path.insert(0, str(Path(__file__).parent.parent))
+
+from support import peer_writes  # noqa: E402
+from support.every_value import describe  # noqa: E402
+from support.resp import encode, split_line  # noqa: E402
+from support.server import Server, tool  # noqa: E402
+
+RECORDED = Path(__file__).parent / "others"
+AOF = {"appendonly": "yes", "enable-debug-command": "yes"}
+EXPIRY_MS = peer_writes.EXPIRY_MS
+
+
+@pytest.fixture(params=[(n, backend) for n in (1, 4, 16) for backend in ("io_uring", "epoll")], ids="{0[0]}-{0[1]}".format)
+def stopped(request, new_server):
+    """A server with appendonly yes that has not been started."""
+    return new_server(start=False, shards=request.param[0], backend=request.param[1], args=AOF)
+
+
+def commands(*lines):
+    return b"".join(encode(*split_line(line)) for line in lines)
+
+
+def dataset(client):
+    """Type, value and expiry by key, without the IDMP counters, which change with time."""
+    found = {name[1]: value[:3] for name, value in describe(client).items() if name != "functions"}
+    for kind, value, _ in found.values():
+        if kind == "stream":
+            del value[0][b"pids-tracked"], value[0][b"iids-tracked"]
+    return found
+
+
+# ---- accepted commands ----
+
+@pytest.mark.parametrize("peer", ["redis-8.8", "valkey-9.1"])
+def test_a_peer_aof_gives_the_data_that_the_peer_held(stopped, peer):
+    expected = dict(map(ast.literal_eval, (RECORDED / f"{peer}-writes.txt").read_text().splitlines()))
+    path = shutil.copy(RECORDED / f"{peer}-writes.aof", stopped.folder / "appendonly.aof")
+    tool("--check-aof", path)
+    assert dataset(stopped.start().client()) == expected
+
+
+def test_a_duplicate_xadd_stays_a_duplicate_after_its_window(new_server):
+    """Redis 8.8 logs the duplicate too, with the ID *."""
+    server = new_server(start=False, args=AOF)
+    (server.folder / "appendonly.aof").write_bytes(commands("XADD s IDMP p i 1-0 f v", "XADD s IDMP p i * f v", "XADD s 2-0 f v"))
+    assert [entry[0] for entry in server.start().client().do("XRANGE s - +")] == [b"1-0", b"2-0"]
+
+
+def test_commands_after_the_preamble_of_a_base_are_replayed(stopped):
+    """Redis 7 adopts the single AOF of an older version as its base, and adds an empty incremental file."""
+    directory = stopped.folder / "appendonlydir"
+    directory.mkdir()
+    (directory / "appendonly.aof").write_bytes(rdb(b"REDIS0009", b"\0" + string(b"a") + string(b"1")) + commands("SET b 2"))
+    (directory / "appendonly.aof.1.incr.aof").touch()
+    (directory / "appendonly.aof.manifest").write_text("file appendonly.aof seq 1 type b\nfile appendonly.aof.1.incr.aof seq 1 type i\n")
+    assert stopped.start().client().do("MGET a b") == [b"1", b"2"]
+
+
+# ---- refused commands ----
+
+def aof_files(server):
+    return {path: path.read_bytes() for path in server.folder.rglob("appendonly.aof*")}
+
+
+def assert_refused(server, path, line, offline_tools=(), remedy="BGREWRITEAOF"):
+    """The start, the export and `offline_tools` fail with file, offset, command and remedy, and change no file."""
+    before = aof_files(server)
+    server.start(wait=False)
+    assert server.wait_for_exit() == 1
+    export = server.folder / "export.rdb"
+    outputs = [server.log_since_start(), tool("--export-rdb", export, "--dir", server.folder, "--appendonly", "yes", code=1)]
+    outputs += [tool(name, path.parent if path.suffix == ".seg" else path, code=1) for name in offline_tools]
+    message = f"{path.name}: cannot replay the command at offset {before[path].index(commands(line))} ({' '.join(line.split()[:2])})"
+    for output in outputs:
+        assert message in output and remedy in output
+    assert aof_files(server) == before and not export.exists()
+
+
+@pytest.mark.parametrize("line", ["NEWCOMMAND k v", "SET k v NEWOPTION", "SET k", "HSETEX h FIELDS 1 a 1 NEWOPTION", "FCALL f 0",
+                                  "EVAL return 0", "XGROUP NEWSUBCOMMAND s g", "CLUSTER FLUSHSLOT 1", "RESTORE k 0 text"])
+def test_an_unsupported_command_stops_the_start(new_server, line):
+    server = new_server(start=False, args=AOF)
+    path = server.folder / "appendonly.aof"
+    path.write_bytes(commands("SET a 1") + b"#TS:1\r\n" + commands(line, "SET b 2"))
+    assert_refused(server, path, line, ("--check-aof", "--fix-aof"))
+
+
+def test_a_failing_command_in_multi_stops_the_start(stopped):
+    path = stopped.folder / "appendonly.aof"
+    path.write_bytes(commands("MULTI", "SET a 1", "LPUSH a 1", "SET b 2", "EXEC"))
+    assert_refused(stopped, path, "LPUSH a 1")
+
+
+def test_too_few_databases_stop_the_start(new_server):
+    server = new_server(start=False, args=AOF)
+    path = server.folder / "appendonly.aof"
+    path.write_bytes(commands("SELECT 16", "SET a 1"))
+    assert_refused(server, path, "SELECT 16", remedy="'databases'")
+
+
+def replace_in_segment(data, old, new):
+    """Replaces bytes of equal length in one frame and corrects its checksum (docs/FORMATS.md)."""
+    xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits_withSeed
+    xxh3.argtypes, xxh3.restype = (ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64), ctypes.c_uint64
+    assert len(old) == len(new)
+    start = data.rindex(b"#", 0, data.index(old))
+    end = data.index(b"\r\n", start)
+    data = data.replace(old, new)
+    header = data[start:end - 16]
+    seed = xxh3(data[end + 2:], int(header.split()[2], 16), int(data.split()[2], 16))
+    return data[:end - 16] + b"%016x" % xxh3(header, len(header), seed) + data[end:]
+
+
+def test_an_unsupported_command_in_a_segment_stops_the_start(stopped):
+    """As after a downgrade. Not even the torn tail is truncated."""
+    original = commands("RPUSH list a b")
+    stopped.start().client().pipeline("MULTI", "MSET a 1 b 2 c 3", "RPUSH list a b", "EXEC")
+    assert stopped.terminate() == 0
+    (path, data), = ((path, data) for path, data in aof_files(stopped).items() if original in data)
+    for line in ("NEWER list a b", "XTRIM list a b"):
+        path.write_bytes(replace_in_segment(data.rstrip(b"\0"), original, commands(line)) + b"#e 9")
+        assert_refused(stopped, path, line, ("--check-aof",))
+
+
+# ---- RDB encodings (expected values: Redis 8.8.0; opcode 243: Valkey 9.1.0) ----
+
+def string(data):
+    assert len(data) < 64
+    return bytes([len(data)]) + data
+
+
+def rdb(magic, records):
+    return magic + b"\xfe\0" + records + b"\xff" + bytes(8)
+
+
+def listpack(*items):
+    elements = [b"\xf4" + struct.pack("<q", item) if isinstance(item, int) else bytes([0x80 | len(item)]) + item for item in items]
+    body = b"".join(element + bytes([len(element)]) for element in elements)
+    return string(struct.pack("<IH", len(body) + 7, len(items)) + body + b"\xff")
+
+
+def load_rdb(server, data):
+    (server.folder / "dump.rdb").write_bytes(data)
+    return server.start(args={"appendonly": "no"}).client()
+
+
+def test_rdb_encodings_of_older_versions(stopped):
+    """Types 22 and 23 of the Redis 7.4 release candidates, and the score -0 in a ziplist."""
+    table = b"\2\x81" + struct.pack(">Q", EXPIRY_MS) + string(b"a") + string(b"x") + b"\0" + string(b"b") + string(b"y")
+    ziplist = struct.pack("<IIH", 18, 13, 2) + b"\0" + string(b"m") + b"\3" + string(b"-0") + b"\xff"
+    records = {22: table, 23: listpack(b"a", b"x", EXPIRY_MS, b"b", b"y", 0), 12: string(ziplist)}
+    client = load_rdb(stopped, rdb(b"REDIS0012", b"".join(bytes([n]) + string(b"type%d" % n) + body for n, body in records.items())))
+    for key in ("type22", "type23"):
+        assert client.do(f"HMGET {key} a b") == [b"x", b"y"]
+        assert client.do(f"HPEXPIRETIME {key} FIELDS 2 a b") == [EXPIRY_MS, -1]
+    assert client.pipeline("ZSCORE type12 m", "OBJECT ENCODING type12", "DEBUG RELOAD", "ZSCORE type12 m") == [b"-0", b"listpack", "OK", b"-0"]
+
+
+def test_rdb_saved_during_a_valkey_slot_import(stopped):
+    job = b"\xf3" + string(b"a" * 40) + b"\2" + b"\0\5" + b"\x4c\xe4\x7f\xff"  # slots 0-5 and 3300-16383
+    assert load_rdb(stopped, rdb(b"VALKEY080", job + b"\0" + string(b"k") + string(b"v")))("GET", "k") == b"v"
+
+
+def test_restore_accepts_a_zero_checksum(stopped):
+    payload = b"\0" + string(b"v") + struct.pack("<H", 14)
+    (stopped.folder / "appendonly.aof").write_bytes(encode("RESTORE", "a", 0, payload + bytes(8), "ABSTTL"))
+    client = stopped.start().client()
+    assert client("RESTORE", "b", 0, payload + bytes(8)) == "OK"
+    assert "checksum" in client("RESTORE", "c", 0, payload + b"\1" + bytes(7))
+    assert client.do("MGET a b c") == [b"v", b"v", None]
+
+
+def record(program, name):
+    with Server(program=program, args={**AOF, "appendfsync": "always"}) as peer:
+        client = peer.client()
+        peer_writes.run_scenarios(client, peer_writes.COMMON + (peer_writes.VALKEY if "valkey" in name else peer_writes.REDIS))
+        shutil.copy(next(peer.folder.glob("appendonlydir/*.incr.aof")), RECORDED / f"{name}-writes.aof")
+        (RECORDED / f"{name}-writes.txt").write_text("".join(f"{item!r}\n" for item in dataset(client).items()))
+
+
+if __name__ == "__main__":
+    record(*sys.argv[1:])
