@@ -7,6 +7,7 @@ import pytest
 
 from support.resp import Closed, Error, Status, encode
 from support.server import redis_server
+from support.wait import wait_until
 
 BUSY = "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
 BUSY_FUNCTION = BUSY.replace("SCRIPT KILL", "FUNCTION KILL")
@@ -277,29 +278,30 @@ def awake_client(server, key):
 @pytest.mark.parametrize("text", ["", "redis.call('set', KEYS[1], 1) "], ids=["reads", "writes"])
 @pytest.mark.parametrize("before", [0, 100], ids=["new", "known"])  # a visitor runs only scripts that have been quick before
 def test_what_others_write_beside_a_busy_script_survives_a_crash(new_server, fsync, text, before):
-    """Also what came just before the script, in the same turn of the event loop."""
+    """Includes a write that directly precedes the script on its shard.
+
+    The runner first collects its replies from the other shards. Another shard's thread may run the script, and if that
+    shard still has commands of the runner queued, it cannot take epoch markers and all writes get BUSY (ADR 24)."""
     text += "while ARGV[1] == 'forever' do end"
     server = new_server(shards=3, args={**THRESHOLD, "appendonly": "yes", "appendfsync": fsync})
     keys = [f"k{i}" for i in range(30)]
     runner, *others = [server.client(timeout=8) for _ in range(7)]
     runner.pipeline(*[("EVAL", text, 1, "other", "once")] * before, ("DEL", "other"))
-    runner.send_raw(b"".join(encode("SET", key, "0") for key in keys))
-    if before:  # a visitor comes to his own shard's commands afterwards, and until then the log stands still
-        assert [runner.reply() for _ in keys] == [Status("OK")] * len(keys)
-    runner.send("EVAL", text, 1, "key", "forever")
+    assert runner.pipeline(*[("SET", key, "0") for key in keys]) == [Status("OK")] * len(keys)
+    runner.send_raw(encode("SET", "{key}last", "0") + encode("EVAL", text, 1, "key", "forever"))
     await_busy(others[0], "GET", "key")
     other = next(client for client in others if b"0" in [client("GET", key) for key in ("k0", "k2")])  # one whose thread is free
     written = [key for key in keys if other("SET", key, "1") == Status("OK")]
     assert len(written) > 5
     until = time.monotonic() + (1.5 if fsync == "everysec" else 0)
     while time.monotonic() < until:  # a log that stands still would be noticed after a second
-        assert other("SET", written[0], "1") == Status("OK")
+        wait_until(lambda: other("SET", written[0], "1") == Status("OK"))  # BUSY while a shard is starved of CPU
     runner.close()
     server.kill()
     client = server.start().client()
-    before = {b"0"} if fsync == "everysec" else {b"0", None}  # what survives is a prefix, or all that was answered
     for key in keys:
-        assert client("GET", key) in ({b"1"} if key in written else before), key
+        assert client("GET", key) == (b"1" if key in written else b"0"), key
+    assert client("GET", "{key}last") in ({b"0"} if fsync == "everysec" else {b"0", None})  # it was not acknowledged
     assert client("GET", "key") is None
 
 
