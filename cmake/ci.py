@@ -250,7 +250,8 @@ def stage_soak(_tier, tally):
     for source in sorted(ROOT.glob("test/sim/*.c")):
         call(f"build/dev/test/sim_{source.stem}", "5000")
         tally.add(1, 0)
-    pytest(tally, "test/crash", "test/history", "test/compat/test_random.py", "--matrix=1",
+    pytest(tally, "test/crash", "test/history", "test/compat/test_random.py", "test/e2e/test_whole_values.py",
+           "test/e2e/test_sort.py", "--matrix=1",
            env={**env, "BASALT_LONG": "10", "BASALT_KILLS": "200", "BASALT_CUTS": "25"}, timeout=SOAK_SECONDS_MAX)
     call(PYTHON, "test/history/long_run.py", "--minutes", "20", env=env)
     tally.add(1, 0)

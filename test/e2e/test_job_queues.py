@@ -36,6 +36,7 @@ def run_jobs(server, worker, client):
     assert worker_lived
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not importlib.util.find_spec("celery"), reason="python3-celery is not installed")
 def test_celery(server):
     # Without "mingle", which only waits for a second to hear of other workers.
@@ -43,12 +44,14 @@ def test_celery(server):
              [sys.executable, "celery_client.py"])
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not importlib.util.find_spec("rq"), reason="python3-rq is not installed")
 def test_rq(server):
     run_jobs(server, [sys.executable, "-m", "rq.cli", "worker", "--url", f"redis://127.0.0.1:{server.port}/0", "--with-scheduler"],
              [sys.executable, "rq_client.py"])
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("sidekiq"), reason="ruby-sidekiq is not installed")
 def test_sidekiq(server):
     run_jobs(server, ["sidekiq", "--require", "./sidekiq_jobs.rb", "--concurrency", "3", "--timeout", "1"],

@@ -6,6 +6,8 @@ import pytest
 
 from support.resp import info_dict
 
+pytestmark = pytest.mark.slow
+
 LOADING = "LOADING Redis is loading the dataset in memory"
 COUNT = 600_000
 PIECE = 20_000

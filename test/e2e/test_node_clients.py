@@ -9,6 +9,7 @@ import pytest
 NODE = Path(__file__).parent / "node"
 
 pytestmark = [
+    pytest.mark.slow,
     pytest.mark.parametrize("server", [(1, "io_uring"), (3, "epoll")], indirect=True, ids=lambda pair: f"{pair[0]}-{pair[1]}"),
     pytest.mark.skipif(not shutil.which("node") or not (NODE / "node_modules").exists(),
                        reason="node or its packages are missing: npm ci in test/e2e/node"),

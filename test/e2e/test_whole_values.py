@@ -216,7 +216,7 @@ def test_damaged_dumps_are_refused_or_make_sound_values(new_server, shards, seed
     small = [key for key in keys if key not in (b"long", b"quicklist", b"set", b"zset", b"hash")] + [b"timed"]
     bodies = {key: client("DUMP", key)[:-10] for key in keys + [b"timed"]}
     taken = 0
-    for _ in range(int(4000 * long)):
+    for _ in range(int(800 * long)):
         key = rng.choice(small) if rng.random() < 0.8 else rng.choice(keys)
         answer = client("RESTORE", "victim", "0", with_footer(damaged(bodies[key], rng), 12))
         if answer == "OK":

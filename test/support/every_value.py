@@ -1,15 +1,15 @@
 """Data of every type in every encoding, and reading them back: for files that one server writes and another one loads.
 
 `fill` plays the same commands on any server, and leaves out what that one does not know. Every ID and every time is fixed, so that two
-servers filled alike hold the same. `describe` reads all values back in a form that does not depend on who answers."""
+servers filled alike hold the same. `describe` reads all values back in a form that is the same for every server."""
 
 
 from support.resp import Error
 
-FAR_MS = 4_000_000_000_000  # a time of keys and fields, in the year 2096
+FAR_MS = 4_000_000_000_000  # expiry time for keys and fields, in the year 2096
 LIBRARY = "#!lua name=kept\nredis.register_function('kept', function(keys, args) return 'kept' end)"
 
-# Values grow out of their small encodings sooner; where a server refuses a setting, it has another name for it.
+# Low thresholds for the compact encodings. Some versions reject a setting because they name it differently.
 SMALL = (("hash-max-listpack-entries", 2), ("hash-max-ziplist-entries", 2), ("zset-max-listpack-entries", 2),
          ("zset-max-ziplist-entries", 2), ("set-max-intset-entries", 2), ("set-max-listpack-entries", 2),
          ("list-max-listpack-size", 3), ("list-max-ziplist-size", 3), ("list-compress-depth", 1), ("stream-node-max-entries", 2))
@@ -21,7 +21,7 @@ FRACTIONS = ("0.1", "3.0000000000000001e-300", "1e300", "-2.2250738585072014e-30
 
 
 class Filler:
-    """Plays commands and sees to it that only unknown ones fail."""
+    """Runs commands and checks that only unsupported ones fail."""
 
     def __init__(self, client, known=None):
         self.client = client
@@ -42,8 +42,8 @@ def commands_of(client):
 
 
 def fill(client, known=None, is_kept=False):
-    """`known`: the only commands to use, as for a server that reads the file and is older. `is_kept`: for a small file, without IDs of the
-    time when it is made."""
+    """`known`: the only commands to use, for files that an older server must load. `is_kept`: generate a small fixture without
+    time-based IDs."""
     run = Filler(client, known)
     run("FUNCTION", "LOAD", LIBRARY)
     for profile in ("plain", "small"):
@@ -52,7 +52,7 @@ def fill(client, known=None, is_kept=False):
             part(run, profile)
         client("SELECT", 3)
         fill_lists(run, profile)
-        client("DEBUG", "QUICKLIST-PACKED-THRESHOLD", "100b")  # elements of their own nodes; later versions do it by size
+        client("DEBUG", "QUICKLIST-PACKED-THRESHOLD", "100b")  # force plain nodes; later versions do it by size
         for name, value in SMALL:
             client("CONFIG", "SET", name, value)
     client("SELECT", 15)
@@ -136,7 +136,7 @@ def fill_streams(run, profile):
 
 
 def fill_producers(run, profile):
-    """Messages that are remembered for a while, by an ID that the server gives."""
+    """Adds idempotent stream entries, with server-generated IDs."""
     if "xcfgset" in run.known:
         for producer, name in (("p", "one"), ("p", "two"), ("q", "one"), ("p", "one")):
             run("XADD", f"{profile}:stream:producers", "IDMP", producer, name, "*", "a", "b")
@@ -145,8 +145,8 @@ def fill_producers(run, profile):
 # ---- reading back ----
 
 def describe(client, without_digest=()):
-    """What is in all databases: by (database, key), the value, its time and the server's own digest of it. Digests are made of texts;
-    since Redis 7.2 those of fractions are others. `without_digest`: more parts of keys for which that holds."""
+    """Maps (database, key) to value, expiry time and digest. Digests of fractional numbers changed in Redis 7.2;
+    `without_digest` lists further key substrings whose digests are not comparable."""
     found = {}
     for db in range(16):
         client("SELECT", db)
@@ -176,10 +176,10 @@ def read_zset(client, key):
     return [(member, float(score)) for member, score in zip(flat[::2], flat[1::2])]
 
 
-# What Redis 8.6 says of each stream, and Basalt only of those that had a producer.
+# Fields that Redis 8.6 reports for every stream, and Basalt only for streams that had a producer.
 UNUSED = {b"idmp-duration": 100, b"idmp-maxsize": 100, b"pids-tracked": 0, b"iids-tracked": 0, b"iids-added": 0}
 
-# Of XINFO STREAM FULL: what every version has, and what is no place in memory and no time of asking.
+# Fields of XINFO STREAM FULL that all versions have and that depend on neither memory layout nor the current time.
 STREAM_FIELDS = (b"length", b"last-generated-id", b"max-deleted-entry-id", b"entries-added", b"recorded-first-entry-id", b"entries",
                  *UNUSED)
 
