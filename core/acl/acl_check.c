@@ -1,27 +1,25 @@
-/* acl_check.c: the positions of keys come from the table of commands, and are looked up once for all selectors, if
- * any of them asks.
+/* acl_check.c: checks a call against each selector. Key positions are extracted on demand, once for all selectors.
  *
- * Arguments that do not fit the command's key specification have no keys: the handler will answer what is wrong with
- * them. A pattern of channels that somebody subscribes to is not matched but compared: `news.*` may be subscribed to
- * by who has the permission `news.*`, not by who has `*.*`. */
+ * Arguments that do not match the key specification are treated as having no keys; the handler rejects them later.
+ * PSUBSCRIBE patterns are compared literally: `&news.*` allows the pattern `news.*`, but `&*.*` does not. */
 #include "core/acl/acl_check.h"
 
 #include "core/ds/glob.h"
 
-/* A command with its arguments, seen by one selector after another. */
-struct seen {
+/* The call being checked. */
+struct call {
     const struct command *command;
     int argc;
     const struct bytes *argv;
     struct command_keys keys;
-    bool has_keys; /* keys are filled in */
-    int at;        /* position of the last key or channel that was denied */
+    bool has_keys; /* `keys` has been extracted */
+    int at;        /* argv index of the last denied key or channel */
 };
 
-/* Which arguments are channels. Unsubscribing is free. */
+/* Commands whose arguments are channels. Unsubscribing needs no channel permission. */
 static const struct {
     const char *command;
-    bool is_one; /* only the first */
+    bool is_first_only; /* only argv[1] is a channel */
     bool is_pattern;
 } channel_commands[] = {
     {"publish", true, false},     {"spublish", true, false},   {"subscribe", false, false},
@@ -30,13 +28,13 @@ static const struct {
 
 /* ---- commands ---- */
 
-static bool allows_command(const struct acl_selector *selector, const struct seen *seen) {
-    const struct command *c = acl_command_of(seen->command);
+static bool allows_command(const struct acl_selector *selector, const struct call *call) {
+    const struct command *c = acl_command_of(call->command);
     if (acl_commands_has(&selector->commands, c->id) || (c->flags & CMD_NO_AUTH))
         return true;
-    for (size_t i = 0; i < selector->first_args.count && seen->argc > 1; i++) {
+    for (size_t i = 0; i < selector->first_args.count && call->argc > 1; i++) {
         const struct acl_pattern *arg = &selector->first_args.items[i];
-        if (arg->tag == c->id && bytes_equal_nocase(acl_pattern_text(arg), seen->argv[1]))
+        if (arg->tag == c->id && bytes_equal_nocase(acl_pattern_text(arg), call->argv[1]))
             return true;
     }
     return false;
@@ -44,34 +42,34 @@ static bool allows_command(const struct acl_selector *selector, const struct see
 
 /* ---- keys ---- */
 
-static unsigned rights_for(uint16_t key_flags) {
-    unsigned rights = key_flags & KEY_ACCESS ? ACL_READ : 0;
-    return key_flags & (KEY_INSERT | KEY_UPDATE | KEY_DELETE) ? rights | ACL_WRITE : rights;
+static unsigned required_permissions(uint16_t key_flags) {
+    unsigned permissions = key_flags & KEY_ACCESS ? ACL_READ : 0;
+    return key_flags & (KEY_INSERT | KEY_UPDATE | KEY_DELETE) ? permissions | ACL_WRITE : permissions;
 }
 
-static bool allows_key(const struct acl_selector *selector, struct bytes key, unsigned rights) {
+static bool allows_key(const struct acl_selector *selector, struct bytes key, unsigned permissions) {
     for (size_t i = 0; i < selector->keys.count; i++) {
         const struct acl_pattern *p = &selector->keys.items[i];
-        if ((p->tag & rights) == rights && glob_match(acl_pattern_text(p), key, GLOB_CASE))
+        if ((p->tag & permissions) == permissions && glob_match(acl_pattern_text(p), key, GLOB_CASE))
             return true;
     }
     return false;
 }
 
-static bool allows_keys(const struct acl_selector *selector, struct seen *seen) {
-    if (selector->has_all_keys || seen->command->keyspec_count == 0)
+static bool allows_keys(const struct acl_selector *selector, struct call *call) {
+    if (selector->has_all_keys || call->command->keyspec_count == 0)
         return true;
-    if (!seen->has_keys) {
-        seen->has_keys = true;
-        if (!command_keys_find(seen->command, seen->argc, seen->argv, &seen->keys))
+    if (!call->has_keys) {
+        call->has_keys = true;
+        if (!command_keys_find(call->command, call->argc, call->argv, &call->keys))
             return true;
     }
-    for (int i = 0; i < seen->keys.count; i++) {
-        int at = seen->keys.index[i];
-        if ((seen->keys.flags[i] & KEY_NOT_KEY) || /* a shard channel */
-            allows_key(selector, seen->argv[at], rights_for(seen->keys.flags[i])))
+    for (int i = 0; i < call->keys.count; i++) {
+        int at = call->keys.index[i];
+        if ((call->keys.flags[i] & KEY_NOT_KEY) || /* a shard channel */
+            allows_key(selector, call->argv[at], required_permissions(call->keys.flags[i])))
             continue;
-        seen->at = at;
+        call->at = at;
         return false;
     }
     return true;
@@ -90,65 +88,65 @@ static bool allows_channel(const struct acl_selector *selector, struct bytes cha
     return false;
 }
 
-static bool allows_channels(const struct acl_selector *selector, struct seen *seen) {
-    if (selector->has_all_channels || seen->command->group != GROUP_PUBSUB)
+static bool allows_channels(const struct acl_selector *selector, struct call *call) {
+    if (selector->has_all_channels || call->command->group != GROUP_PUBSUB)
         return true;
     size_t k = 0;
     while (k < COUNT_OF(channel_commands) &&
-           strcmp(channel_commands[k].command, seen->command->fullname) != 0)
+           strcmp(channel_commands[k].command, call->command->fullname) != 0)
         k++;
     if (k == COUNT_OF(channel_commands))
         return true;
-    int end = channel_commands[k].is_one ? 2 : seen->argc;
+    int end = channel_commands[k].is_first_only ? 2 : call->argc;
     for (int i = 1; i < end; i++) {
-        if (allows_channel(selector, seen->argv[i], channel_commands[k].is_pattern))
+        if (allows_channel(selector, call->argv[i], channel_commands[k].is_pattern))
             continue;
-        seen->at = i;
+        call->at = i;
         return false;
     }
     return true;
 }
 
-/* ---- all together ---- */
+/* ---- complete check ---- */
 
-static enum acl_verdict judge(const struct acl_selector *selector, struct seen *seen) {
-    if (!allows_command(selector, seen))
+static enum acl_verdict check_selector(const struct acl_selector *selector, struct call *call) {
+    if (!allows_command(selector, call))
         return ACL_DENIED_COMMAND;
-    if (!allows_keys(selector, seen))
+    if (!allows_keys(selector, call))
         return ACL_DENIED_KEY;
-    return allows_channels(selector, seen) ? ACL_ALLOWED : ACL_DENIED_CHANNEL;
+    return allows_channels(selector, call) ? ACL_ALLOWED : ACL_DENIED_CHANNEL;
 }
 
-static void seen_init(struct seen *seen, const struct command *command, int argc, const struct bytes *argv) {
-    seen->command = command;
-    seen->argc = argc;
-    seen->argv = argv;
-    seen->has_keys = false;
-    seen->at = 0;
-    command_keys_init(&seen->keys);
+static void call_init(struct call *call, const struct command *command, int argc, const struct bytes *argv) {
+    call->command = command;
+    call->argc = argc;
+    call->argv = argv;
+    call->has_keys = false;
+    call->at = 0;
+    command_keys_init(&call->keys);
 }
 
 enum acl_verdict acl_check(const struct acl_user *user, const struct command *command, int argc,
                            const struct bytes *argv, int *at_out) {
-    struct seen seen;
+    struct call call;
     enum acl_verdict worst = ACL_DENIED_COMMAND;
     *at_out = 0;
     if (user->is_unlimited)
         return ACL_ALLOWED;
-    seen_init(&seen, command, argc, argv);
+    call_init(&call, command, argc, argv);
     for (size_t i = 0; i < user->selector_count; i++) {
-        enum acl_verdict verdict = judge(&user->selectors[i], &seen);
+        enum acl_verdict verdict = check_selector(&user->selectors[i], &call);
         if (verdict == ACL_ALLOWED) {
             worst = ACL_ALLOWED;
             *at_out = 0;
             break;
         }
-        if (verdict > worst || (verdict == worst && seen.at > *at_out)) {
+        if (verdict > worst || (verdict == worst && call.at > *at_out)) {
             worst = verdict;
-            *at_out = seen.at;
+            *at_out = call.at;
         }
     }
-    command_keys_deinit(&seen.keys);
+    command_keys_deinit(&call.keys);
     return worst;
 }
 
@@ -165,13 +163,14 @@ static bool reads_all(const struct acl_selector *selector) {
 
 bool acl_may_read_all(const struct acl_user *user, const struct command *command, int argc,
                       const struct bytes *argv) {
-    struct seen seen;
-    bool may = user->is_unlimited;
-    seen_init(&seen, command, argc, argv);
-    for (size_t i = 0; i < user->selector_count && !may; i++)
-        may = reads_all(&user->selectors[i]) && judge(&user->selectors[i], &seen) == ACL_ALLOWED;
-    command_keys_deinit(&seen.keys);
-    return may;
+    struct call call;
+    bool is_allowed = user->is_unlimited;
+    call_init(&call, command, argc, argv);
+    for (size_t i = 0; i < user->selector_count && !is_allowed; i++)
+        is_allowed =
+            reads_all(&user->selectors[i]) && check_selector(&user->selectors[i], &call) == ACL_ALLOWED;
+    command_keys_deinit(&call.keys);
+    return is_allowed;
 }
 
 bool acl_may_subscribe(const struct acl_user *user, struct bytes channel, bool is_pattern) {

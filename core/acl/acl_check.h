@@ -1,28 +1,27 @@
-/* acl_check.h: whether a user may run a command with its arguments. Pure; any thread.
+/* acl_check.h: ACL permission checks. Pure functions, usable from any thread.
  *
- * One selector must allow everything: the command, each key with what is done to it, each channel. */
+ * A call is allowed if a single selector permits the command, the required access to every key, and every channel. */
 #pragma once
 
 #include "core/acl/acl_user.h"
 
-/* In the order in which one reason outweighs another, when selectors deny for different ones. */
+/* If selectors deny a call for different reasons, the highest value is reported. */
 enum acl_verdict {
     ACL_ALLOWED,
     ACL_DENIED_COMMAND,
     ACL_DENIED_KEY,
     ACL_DENIED_CHANNEL,
-    ACL_DENIED_LOGIN, /* not by acl_check: a wrong password */
+    ACL_DENIED_LOGIN, /* failed authentication; never returned by acl_check */
     ACL_VERDICT_COUNT
 };
 
-/* *at_out is the argv position of the key or channel that was denied, else 0. The command is known and its arity
- * right. */
+/* Checks one call, whose arity must be valid. Sets *at_out to the argv index of the denied key or channel, or to 0. */
 enum acl_verdict acl_check(const struct acl_user *user, const struct command *command, int argc,
                            const struct bytes *argv, int *at_out) ATTR_MUST_USE;
 
-/* May the user run this command even if it reads keys that its arguments do not name (the patterns of SORT)? */
+/* True if one selector allows both this call and reading any key, as SORT with BY or GET patterns requires. */
 bool acl_may_read_all(const struct acl_user *user, const struct command *command, int argc,
                       const struct bytes *argv) ATTR_MUST_USE;
 
-/* May the user be subscribed to this channel, or to this pattern? */
+/* True if the user may subscribe to this channel or pattern. */
 bool acl_may_subscribe(const struct acl_user *user, struct bytes channel, bool is_pattern) ATTR_MUST_USE;

@@ -1,6 +1,5 @@
-/* acl_commands.c: the catalog is a few kilobytes that are computed from the table of commands when a server starts.
- * It is handed around rather than kept here, because a table filled at run time would be mutable state of the
- * process. */
+/* acl_commands.c: command bitmaps. The catalog (a few kilobytes) is computed from the command table at startup and
+ * passed explicitly, to avoid mutable global state. */
 #include "core/acl/acl_commands.h"
 
 static void put_bit(struct acl_commands *set, unsigned id, bool is_in) {

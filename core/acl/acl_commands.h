@@ -1,10 +1,9 @@
-/* acl_commands.h: sets of commands, and the categories as such sets.
+/* acl_commands.h: bitmaps of commands, and the bitmap of each ACL category.
  *
- * A set has a bit for each command and subcommand. The bit of COMMAND_NONE stands for commands that are yet to come:
- * it is set by `+@all` alone, and decides whether a set is described by what it has or by what it lacks.
+ * There is one bit per command and subcommand. The COMMAND_NONE bit represents future commands. Only `+@all` sets
+ * it, and it determines whether a description starts with `+@all` or `-@all`.
  *
- * Rows that exist for routing only (CMD_INTERNAL) have no bit; who may run the command that they belong to may run
- * them. */
+ * Routing-only rows (CMD_INTERNAL) use the bit of their parent command. */
 #pragma once
 
 #include "core/command/command_category.h"
@@ -19,14 +18,14 @@ static inline bool acl_commands_has(const struct acl_commands *set, unsigned id)
     return set->words[id / 64] >> (id % 64) & 1;
 }
 
-/* Adds the command with all its subcommands to the set, or takes them out. */
+/* Adds (is_in) or removes a command and all its subcommands. */
 void acl_commands_change(struct acl_commands *set, const struct command *command, bool is_in);
 
-/* The set of all commands, present and to come, or of none. */
+/* Returns the full set, including future commands, if is_in; otherwise the empty set. */
 struct acl_commands acl_commands_all(bool is_in);
 
-/* The categories. A container in a category brings its subcommands with it, even those that are not in the category;
- * how well a set suits a category is judged by the members alone. Constant once made; any thread may read it. */
+/* The commands of each category. `members` is the exact membership; `expanded` adds all subcommands of member
+ * containers and is what `+@category` grants. Immutable after acl_catalog_init; any thread may read it. */
 struct acl_catalog {
     struct acl_commands members[CATEGORY_COUNT];
     struct acl_commands expanded[CATEGORY_COUNT];
@@ -34,10 +33,10 @@ struct acl_catalog {
 
 void acl_catalog_init(struct acl_catalog *catalog);
 
-/* The command whose bit counts for this row: the row itself, or its container's. */
+/* Returns the command whose bit applies to `row`: its parent for a CMD_INTERNAL row, otherwise the row itself. */
 const struct command *acl_command_of(const struct command *row);
 
-/* The command called so ("get", "config|get"), in any case; NULL: there is none. */
+/* Looks up a full name ("get", "config|get"), case-insensitively. Returns NULL if it is unknown or internal. */
 const struct command *acl_command_find(struct bytes name);
 
 /* True if the command has subcommands with bits of their own. */

@@ -1,15 +1,13 @@
-/* acl_describe.c: finding few rules that say what a set of commands is.
+/* acl_describe.c: derives a short list of rules from a selector.
  *
- * Problem: a selector keeps which commands it allows, not by which rules that came about. People want to read rules,
- * and files must give the same set again.
+ * A selector stores a bitmap of commands, not the rules that produced it. The description starts with `+@all` if
+ * future commands are allowed, otherwise with `-@all`. It then greedily removes or adds the category with the fewest
+ * exceptions, as long as most of a category's commands match. Rules for single commands fix the remainder. The
+ * compatibility tests compare this output with Redis's.
  *
- * The way is Redis's, because its texts are compared with ours: begin with `+@all` if commands to come are allowed,
- * else with `-@all`. Then take categories greedily, each time the one in which the set differs least from "all of it"
- * (or "none of it"), as long as more of it agrees than differs. At last name single commands until the set is exact.
+ *   I1  `emitted` is the set produced by the rules written so far.
  *
- * I1  `said` is the set that the rules written so far give.
- *
- * Cost: categories squared times the words of a set; some microseconds. */
+ * Cost: O(categories^2 * bitmap words), a few microseconds. */
 #include "core/acl/acl_describe.h"
 
 #include <limits.h>
@@ -17,9 +15,9 @@
 struct describer {
     const struct acl_catalog *catalog;
     const struct acl_commands *wanted;
-    struct acl_commands said;
-    struct acl_commands left; /* the wanted set, where categories that were said count as settled */
-    bool is_adding;           /* from -@all, by plus */
+    struct acl_commands emitted;
+    struct acl_commands left; /* the target set, ignoring categories already emitted */
+    bool is_adding;           /* starts from -@all and emits + rules */
     struct buf *text;
 };
 
@@ -39,7 +37,7 @@ static void change_all(struct acl_commands *set, const struct acl_commands *by, 
     }
 }
 
-/* The category that says most with the fewest exceptions; CATEGORY_COUNT if none is worth it. */
+/* Returns the category with the fewest exceptions (ties: most matches), or CATEGORY_COUNT if none helps. */
 static unsigned best_category(const struct describer *d, uint32_t done) {
     unsigned best = CATEGORY_COUNT;
     unsigned fewest = UINT_MAX;
@@ -61,26 +59,26 @@ static unsigned best_category(const struct describer *d, uint32_t done) {
     return best;
 }
 
-static void say_categories(struct describer *d) {
+static void emit_categories(struct describer *d) {
     uint32_t done = 0;
     for (unsigned best; (best = best_category(d, done)) != CATEGORY_COUNT; done |= 1U << best) {
         const struct acl_commands *expanded = &d->catalog->expanded[best];
-        change_all(&d->said, expanded, d->is_adding); /* I1 */
+        change_all(&d->emitted, expanded, d->is_adding); /* I1 */
         change_all(&d->left, expanded, !d->is_adding);
         buf_printf(d->text, " %c@%s", d->is_adding ? '+' : '-',
                    command_category_name((enum command_category)best));
     }
 }
 
-static void say_command(struct describer *d, const struct command *c) {
+static void emit_command(struct describer *d, const struct command *c) {
     bool is_in = acl_commands_has(d->wanted, c->id);
-    if (is_in == acl_commands_has(&d->said, c->id))
+    if (is_in == acl_commands_has(&d->emitted, c->id))
         return;
-    acl_commands_change(&d->said, c, is_in); /* I1 */
+    acl_commands_change(&d->emitted, c, is_in); /* I1 */
     buf_printf(d->text, " %c%s", is_in ? '+' : '-', c->fullname);
 }
 
-static void say_first_args(const struct acl_selector *selector, const struct command *c, struct buf *text) {
+static void emit_first_args(const struct acl_selector *selector, const struct command *c, struct buf *text) {
     for (size_t i = 0; i < selector->first_args.count; i++) {
         const struct acl_pattern *arg = &selector->first_args.items[i];
         if (arg->tag == c->id && !acl_commands_has(&selector->commands, c->id))
@@ -94,20 +92,20 @@ void acl_describe_commands(const struct acl_selector *selector, const struct acl
     struct describer d = {
         .catalog = catalog,
         .wanted = &selector->commands,
-        .said = acl_commands_all(!is_adding),
+        .emitted = acl_commands_all(!is_adding),
         .left = selector->commands,
         .is_adding = is_adding,
         .text = text,
     };
     buf_printf(text, "%c@all", is_adding ? '-' : '+');
-    say_categories(&d);
+    emit_categories(&d);
     for (unsigned id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
         const struct command *c = command_get((enum command_id)id);
         if (c->flags & CMD_INTERNAL)
             continue;
-        say_command(&d, c);
+        emit_command(&d, c);
         if (selector->first_args.count)
-            say_first_args(selector, c, text);
+            emit_first_args(selector, c, text);
     }
 }
 

@@ -1,6 +1,6 @@
-/* acl_describe.h: users as text, in the canonical form of ACL LIST and ACL GETUSER.
+/* acl_describe.h: formats users in the canonical form of ACL LIST and ACL GETUSER.
  *
- * Reading a description as rules gives the same rights again. */
+ * Each function appends to `text`. Parsing the output as rules reproduces the same permissions. */
 #pragma once
 
 #include "core/acl/acl_user.h"

@@ -1,4 +1,4 @@
-/* acl_rule_iter.c: a selector begins with a word that opens a parenthesis and ends with the next one that closes it. */
+/* acl_rule_iter.c: a selector runs from an argument that starts with `(` to the next one that ends with `)`. */
 #include "core/acl/acl_rule_iter.h"
 
 static bool is_closing(struct bytes word) {
@@ -9,8 +9,8 @@ static bool is_opening(struct bytes word) {
     return word.len && word.ptr[0] == '(' && !is_closing(word);
 }
 
-void acl_rule_iter_init(struct acl_rule_iter *it, const struct bytes *words, size_t count) {
-    *it = (struct acl_rule_iter){.words = words, .count = count};
+void acl_rule_iter_init(struct acl_rule_iter *it, const struct bytes *args, size_t count) {
+    *it = (struct acl_rule_iter){.args = args, .count = count};
 }
 
 void acl_rule_iter_deinit(struct acl_rule_iter *it) {
@@ -20,13 +20,13 @@ void acl_rule_iter_deinit(struct acl_rule_iter *it) {
 bool acl_rule_iter_next(struct acl_rule_iter *it, struct bytes *rule_out) {
     if (it->next == it->count)
         return false;
-    *rule_out = it->words[it->next++];
+    *rule_out = it->args[it->next++];
     if (!is_opening(*rule_out))
         return true;
     it->joined.len = 0;
     buf_put_bytes(&it->joined, *rule_out);
     while (it->next < it->count) {
-        struct bytes word = it->words[it->next++];
+        struct bytes word = it->args[it->next++];
         buf_put_char(&it->joined, ' ');
         buf_put_bytes(&it->joined, word);
         if (is_closing(word))
@@ -36,12 +36,12 @@ bool acl_rule_iter_next(struct acl_rule_iter *it, struct bytes *rule_out) {
     return true;
 }
 
-size_t acl_rule_find_unclosed(const struct bytes *words, size_t count) {
+size_t acl_rule_find_unclosed(const struct bytes *args, size_t count) {
     size_t open = count;
     for (size_t i = 0; i < count; i++) {
-        if (is_opening(words[i]))
+        if (is_opening(args[i]))
             open = i;
-        else if (open < count && is_closing(words[i]))
+        else if (open < count && is_closing(args[i]))
             open = count;
     }
     return open;

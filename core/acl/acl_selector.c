@@ -1,10 +1,9 @@
-/* acl_selector.c: rules about commands, keys and channels.
+/* acl_selector.c: applies command, key and channel rules.
  *
- * Rules that are one word are a table; others are told apart by their first character. Lists of patterns are short
- * arrays, searched from end to end.
+ * Keyword rules are in a table; the others are dispatched on their first character. Pattern lists are short arrays,
+ * searched linearly.
  *
- * I1  A first argument stands in the list only while its command's own bit is not set by a later rule: whatever
- *     changes the command forgets its first arguments. */
+ *   I1  A rule that allows or denies a command also removes that command's first-argument rules. */
 #include "core/acl/acl_selector.h"
 
 #include "core/base/mem.h"
@@ -38,7 +37,7 @@ bool acl_text_has_whitespace(struct bytes text) {
     return false;
 }
 
-/* ---- lists of patterns ---- */
+/* ---- pattern lists ---- */
 
 static void patterns_clear(struct acl_patterns *list) {
     for (size_t i = 0; i < list->count; i++)
@@ -69,7 +68,7 @@ static void patterns_copy(const struct acl_patterns *list, struct acl_patterns *
         patterns_add(copy, acl_pattern_text(&list->items[i]), list->items[i].tag);
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 void acl_selector_init(struct acl_selector *selector, bool has_all_channels) {
     *selector = (struct acl_selector){.has_all_channels = has_all_channels};
@@ -88,7 +87,7 @@ void acl_selector_copy(const struct acl_selector *selector, struct acl_selector 
     patterns_copy(&selector->first_args, &copy_out->first_args);
 }
 
-/* ---- rules of one word ---- */
+/* ---- keyword rules ---- */
 
 static void set_keys(struct acl_selector *selector, bool is_all) {
     selector->has_all_keys = is_all;
@@ -109,7 +108,7 @@ static const struct {
     const char *word;
     void (*set)(struct acl_selector *selector, bool is_all);
     bool is_all;
-} words[] = {
+} keyword_rules[] = {
     {"allkeys", set_keys, true},         {"~*", set_keys, true},
     {"resetkeys", set_keys, false},      {"allchannels", set_channels, true},
     {"&*", set_channels, true},          {"resetchannels", set_channels, false},
@@ -120,7 +119,7 @@ static const struct {
 /* ---- commands ---- */
 
 /* I1 */
-static void forget_first_args(struct acl_selector *selector, const struct acl_commands *of) {
+static void remove_first_args(struct acl_selector *selector, const struct acl_commands *of) {
     struct acl_patterns *list = &selector->first_args;
     size_t kept = 0;
     for (size_t i = 0; i < list->count; i++) {
@@ -136,7 +135,7 @@ static void change_command(struct acl_selector *selector, const struct command *
     struct acl_commands changed = acl_commands_all(false);
     acl_commands_change(&changed, command, true);
     acl_commands_change(&selector->commands, command, is_in);
-    forget_first_args(selector, &changed);
+    remove_first_args(selector, &changed);
 }
 
 static enum acl_error change_category(struct acl_selector *selector, const struct acl_catalog *catalog,
@@ -147,11 +146,11 @@ static enum acl_error change_category(struct acl_selector *selector, const struc
     const struct acl_commands *expanded = &catalog->expanded[category];
     for (size_t i = 0; i < ACL_WORDS; i++) {
         if (is_in)
-            selector->commands.words[i] |= expanded->words[i];
+            selector->commands.keyword_rules[i] |= expanded->keyword_rules[i];
         else
-            selector->commands.words[i] &= ~expanded->words[i];
+            selector->commands.keyword_rules[i] &= ~expanded->keyword_rules[i];
     }
-    forget_first_args(selector, expanded);
+    remove_first_args(selector, expanded);
     return ACL_ERROR_NONE;
 }
 
@@ -163,7 +162,7 @@ static void add_first_arg(struct acl_selector *selector, const struct command *c
     patterns_add(list, arg, command->id);
 }
 
-/* `+get`, `+config|get`, or `+select|0`: the command with this first argument only. */
+/* Applies `+get`, `+config|get`, or a first-argument rule such as `+select|0`. */
 static enum acl_error allow_command(struct acl_selector *selector, struct bytes name) {
     const char *bar = name.len ? memrchr(name.ptr, '|', name.len) : NULL;
     size_t before = bar ? (size_t)(bar - name.ptr) : name.len;
@@ -209,37 +208,37 @@ static enum acl_error apply_commands(struct acl_selector *selector, const struct
 
 /* ---- keys and channels ---- */
 
-/* Reads what stands before the pattern: `~`, or `%` with R, W or both. Returns its length; 0: it is wrong. */
-static size_t read_rights(struct bytes rule, unsigned *rights_out) {
-    *rights_out = ACL_READ | ACL_WRITE;
+/* Parses the prefix of a key rule: `~`, `%R~`, `%W~` or `%RW~`. Returns its length, or 0 if it is invalid. */
+static size_t parse_permissions(struct bytes rule, unsigned *permissions_out) {
+    *permissions_out = ACL_READ | ACL_WRITE;
     if (rule.ptr[0] == '~')
         return 1;
-    *rights_out = 0;
+    *permissions_out = 0;
     for (size_t i = 1; i < rule.len; i++) {
         char c = rule.ptr[i];
-        unsigned right = c == 'R' || c == 'r' ? ACL_READ : c == 'W' || c == 'w' ? ACL_WRITE : 0;
-        if (c == '~' && *rights_out)
+        unsigned permission = c == 'R' || c == 'r' ? ACL_READ : c == 'W' || c == 'w' ? ACL_WRITE : 0;
+        if (c == '~' && *permissions_out)
             return i + 1;
-        if (!right || (*rights_out & right))
+        if (!permission || (*permissions_out & permission))
             return 0;
-        *rights_out |= right;
+        *permissions_out |= permission;
     }
-    return *rights_out ? rule.len : 0;
+    return *permissions_out ? rule.len : 0;
 }
 
 static enum acl_error apply_key(struct acl_selector *selector, struct bytes rule) {
-    unsigned rights;
+    unsigned permissions;
     if (selector->has_all_keys)
         return ACL_ERROR_ALL_KEYS;
-    size_t at = read_rights(rule, &rights);
+    size_t at = parse_permissions(rule, &permissions);
     struct bytes pattern = bytes_of(rule.ptr + at, rule.len - at);
     if (at == 0 || acl_text_has_whitespace(pattern))
         return ACL_ERROR_SYNTAX;
     struct acl_pattern *old = patterns_find(&selector->keys, pattern);
     if (old)
-        old->tag |= rights;
+        old->tag |= permissions;
     else
-        patterns_add(&selector->keys, pattern, rights);
+        patterns_add(&selector->keys, pattern, permissions);
     return ACL_ERROR_NONE;
 }
 
@@ -256,9 +255,9 @@ static enum acl_error apply_channel(struct acl_selector *selector, struct bytes 
 
 enum acl_error acl_selector_apply(struct acl_selector *selector, const struct acl_catalog *catalog,
                                   struct bytes rule) {
-    for (size_t i = 0; i < COUNT_OF(words); i++) {
-        if (bytes_is_word(rule, words[i].word)) {
-            words[i].set(selector, words[i].is_all);
+    for (size_t i = 0; i < COUNT_OF(keyword_rules); i++) {
+        if (bytes_is_word(rule, keyword_rules[i].word)) {
+            keyword_rules[i].set(selector, keyword_rules[i].is_all);
             return ACL_ERROR_NONE;
         }
     }

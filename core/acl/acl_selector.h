@@ -1,26 +1,25 @@
-/* acl_selector.h: one set of permissions: commands, patterns of keys, patterns of channels.
+/* acl_selector.h: an ACL selector: a set of allowed commands, key patterns and channel patterns.
  *
- * A user has one such set for itself (the root) and may have more, written in parentheses; a command may run if one
- * of them allows all of it. Rules change a selector one after another: `+get`, `-@string`, `~cache:*`, `%R~*`,
- * `&news`. */
+ * A user has a root selector and optionally more, written in parentheses. Rules such as `+get`, `-@string`,
+ * `~cache:*`, `%R~*` and `&news` are applied to a selector in order. */
 #pragma once
 
 #include "core/acl/acl_commands.h"
 
-/* What is wrong with a rule. */
+/* Reasons for rejecting a rule. */
 enum acl_error {
     ACL_ERROR_NONE,
-    ACL_ERROR_COMMAND, /* there is no such command or category */
+    ACL_ERROR_COMMAND, /* unknown command or category */
     ACL_ERROR_SYNTAX,
-    ACL_ERROR_ALL_KEYS,     /* a pattern where all keys are allowed already */
-    ACL_ERROR_ALL_CHANNELS, /* the same for channels */
-    ACL_ERROR_NO_PASSWORD,  /* to be removed, and not there */
+    ACL_ERROR_ALL_KEYS,     /* key pattern added after allkeys */
+    ACL_ERROR_ALL_CHANNELS, /* channel pattern added after allchannels */
+    ACL_ERROR_NO_PASSWORD,  /* the password to remove does not exist */
     ACL_ERROR_HASH,         /* not 64 lower-case hexadecimal digits */
-    ACL_ERROR_SUBCOMMAND,   /* a first argument of a subcommand */
+    ACL_ERROR_SUBCOMMAND,   /* first-argument rule on a subcommand */
     ACL_ERROR_COUNT
 };
 
-/* Redis's text, without a full stop. */
+/* Returns the Redis-compatible message as a static string without a trailing period. */
 const char *acl_error_text(enum acl_error error);
 
 enum acl_permission { ACL_READ = 1, ACL_WRITE = 2 };
@@ -28,7 +27,7 @@ enum acl_permission { ACL_READ = 1, ACL_WRITE = 2 };
 struct acl_pattern {
     char *text;
     size_t len;
-    unsigned tag; /* of a key: enum acl_permission, one or both; of a first argument: the command's id */
+    unsigned tag; /* key pattern: enum acl_permission bits; first argument: the command id */
 };
 
 struct acl_patterns {
@@ -45,18 +44,18 @@ struct acl_selector {
     struct acl_patterns first_args; /* `+select|0`: commands that may run with these first arguments only */
 };
 
-/* Allows nothing, except all channels if `acl-pubsub-default` says so. */
+/* Initializes a selector with no commands and no keys. has_all_channels comes from `acl-pubsub-default`. */
 void acl_selector_init(struct acl_selector *selector, bool has_all_channels);
 void acl_selector_deinit(struct acl_selector *selector);
 
-/* Makes `copy_out` (not initialised) an independent copy. */
+/* Initializes `copy_out` with a deep copy. */
 void acl_selector_copy(const struct acl_selector *selector, struct acl_selector *copy_out);
 
-/* Changes the selector by one rule; after a fault it is as it was. */
+/* Applies one rule. On error the selector is unchanged. */
 enum acl_error acl_selector_apply(struct acl_selector *selector, const struct acl_catalog *catalog,
                                   struct bytes rule) ATTR_MUST_USE;
 
-/* Names and patterns have neither blanks nor NULs, so that rules can be written in a line. */
+/* True if `text` contains whitespace or NUL. Names and patterns must not, so that they can be saved in an ACL file. */
 bool acl_text_has_whitespace(struct bytes text);
 
 static inline struct bytes acl_pattern_text(const struct acl_pattern *pattern) {

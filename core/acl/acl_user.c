@@ -1,13 +1,14 @@
-/* acl_user.c: rules about logging in, and selectors in parentheses; all others are the root selector's.
+/* acl_user.c: applies authentication rules and parenthesized selectors; other rules go to the root selector.
  *
- * Passwords are kept as digests, and a login compares with all of them, whether one has matched or not. */
+ * Passwords are stored as SHA-256 hashes. Authentication always compares against all of them, so that timing does
+ * not reveal which one matched. */
 #include "core/acl/acl_user.h"
 
 #include "core/acl/acl_describe.h"
 #include "core/acl/acl_rule_iter.h"
 #include "core/base/mem.h"
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static void set_name(struct acl_user *user, struct bytes name) {
     user->name = mem_alloc(name.len + 1);
@@ -46,13 +47,13 @@ struct acl_user *acl_user_copy(const struct acl_user *user) {
     return copy;
 }
 
-static void keep_selectors(struct acl_user *user, size_t count) {
+static void truncate_selectors(struct acl_user *user, size_t count) {
     while (user->selector_count > count)
         acl_selector_deinit(&user->selectors[--user->selector_count]);
 }
 
 void acl_user_free(struct acl_user *user) {
-    keep_selectors(user, 0);
+    truncate_selectors(user, 0);
     mem_free(user->selectors);
     mem_free(user->passwords);
     mem_free(user->rules);
@@ -73,7 +74,7 @@ void acl_user_seal(struct acl_user *user, const struct acl_catalog *catalog) {
     user->rules_len = text.len - 1;
 }
 
-/* ---- rules of one word ---- */
+/* ---- keyword rules ---- */
 
 static void set_off(struct acl_user *user) {
     user->is_on = false;
@@ -102,13 +103,13 @@ static void set_sanitize(struct acl_user *user) {
 }
 
 static void set_clearselectors(struct acl_user *user) {
-    keep_selectors(user, 1);
+    truncate_selectors(user, 1);
 }
 
 static const struct {
     const char *word;
     void (*set)(struct acl_user *user);
-} words_of_one[] = {
+} keyword_rules[] = {
     {"on", set_on},
     {"off", set_off},
     {"nopass", set_nopass},
@@ -122,14 +123,14 @@ static void reset(struct acl_user *user, const struct acl_rules *rules) {
     set_off(user);
     set_resetpass(user);
     set_sanitize(user);
-    keep_selectors(user, 0);
+    truncate_selectors(user, 0);
     acl_selector_init(add_selector(user), rules->has_all_channels_by_default);
 }
 
 void acl_user_allow_all(struct acl_user *user, const struct acl_rules *rules) {
-    static const char *const words[] = {"on", "nopass", "~*", "&*", "+@all"};
-    for (size_t i = 0; i < COUNT_OF(words); i++) {
-        enum acl_error error = acl_user_apply(user, rules, bytes_cstr(words[i]));
+    static const char *const args[] = {"on", "nopass", "~*", "&*", "+@all"};
+    for (size_t i = 0; i < COUNT_OF(args); i++) {
+        enum acl_error error = acl_user_apply(user, rules, bytes_cstr(args[i]));
         must(error == ACL_ERROR_NONE);
     }
 }
@@ -202,22 +203,22 @@ bool acl_user_authenticate(const struct acl_user *user, struct bytes password) {
     if (!user->is_on || user->is_nopass)
         return user->is_on;
     struct acl_password given;
-    bool is_right = false;
+    bool is_match = false;
     sha256_hex(password, given.hex);
     for (size_t i = 0; i < user->password_count; i++)
-        is_right |= bytes_equal_secret(bytes_of(given.hex, sizeof given.hex),
+        is_match |= bytes_equal_secret(bytes_of(given.hex, sizeof given.hex),
                                        bytes_of(user->passwords[i].hex, sizeof given.hex));
-    return is_right;
+    return is_match;
 }
 
-/* ---- all rules ---- */
+/* ---- rule dispatch ---- */
 
 static bool is_blank(char c) {
     return c == ' ' || c == '\0' || (c >= '\t' && c <= '\r');
 }
 
-/* `(~a* +get)`: a new selector, if all of its rules are right. A rule that itself ends with `)` is refused:
- * written down among others it would end the selector early, and the ACL file could not be read back. */
+/* Adds a selector such as `(~a* +get)` if all its rules are valid. An inner rule ending in `)` is rejected, because
+ * it would close the selector early when the saved ACL file is loaded. */
 static enum acl_error apply_selector(struct acl_user *user, const struct acl_rules *rules,
                                      struct bytes text) {
     struct acl_selector selector;
@@ -252,27 +253,27 @@ enum acl_error acl_user_apply(struct acl_user *user, const struct acl_rules *rul
         reset(user, rules);
         return ACL_ERROR_NONE;
     }
-    for (size_t i = 0; i < COUNT_OF(words_of_one); i++) {
-        if (bytes_is_word(rule, words_of_one[i].word)) {
-            words_of_one[i].set(user);
+    for (size_t i = 0; i < COUNT_OF(keyword_rules); i++) {
+        if (bytes_is_word(rule, keyword_rules[i].word)) {
+            keyword_rules[i].set(user);
             return ACL_ERROR_NONE;
         }
     }
     return acl_selector_apply(&user->selectors[0], rules->catalog, rule);
 }
 
-bool acl_user_apply_args(struct acl_user *user, const struct acl_rules *rules, const struct bytes *words,
-                         size_t word_count, struct buf *error_out) {
-    size_t open = acl_rule_find_unclosed(words, word_count);
-    if (open < word_count) {
+bool acl_user_apply_args(struct acl_user *user, const struct acl_rules *rules, const struct bytes *args,
+                         size_t arg_count, struct buf *error_out) {
+    size_t open = acl_rule_find_unclosed(args, arg_count);
+    if (open < arg_count) {
         buf_printf(error_out, "ERR Unmatched parenthesis in acl selector starting at '%.*s'.",
-                   (int)words[open].len, words[open].ptr);
+                   (int)args[open].len, args[open].ptr);
         return false;
     }
     struct acl_rule_iter it;
     struct bytes rule;
     enum acl_error error = ACL_ERROR_NONE;
-    acl_rule_iter_init(&it, words, word_count);
+    acl_rule_iter_init(&it, args, arg_count);
     while (error == ACL_ERROR_NONE && acl_rule_iter_next(&it, &rule))
         error = acl_user_apply(user, rules, rule);
     if (error != ACL_ERROR_NONE)

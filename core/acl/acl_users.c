@@ -1,5 +1,5 @@
-/* acl_users.c: two arrays of the same users, sorted by name and by id, both searched by halving. A change copies
- * both: that is a few microseconds for a thousand users, and changes are rare. */
+/* acl_users.c: keeps the users in two arrays, sorted by name and by id, for binary search. Each change copies both,
+ * which takes a few microseconds for a thousand users. */
 #include "core/acl/acl_users.h"
 
 #include "core/base/mem.h"
@@ -8,8 +8,8 @@ static const struct bytes default_name = {"default", 7};
 
 /* ---- searching ---- */
 
-/* The first position whose name is not before `name`. */
-static size_t place_of(const struct acl_users *users, struct bytes name) {
+/* Returns the index of the first user whose name is >= `name`. */
+static size_t lower_bound(const struct acl_users *users, struct bytes name) {
     size_t from = 0;
     size_t to = users->count;
     while (from < to) {
@@ -22,7 +22,7 @@ static size_t place_of(const struct acl_users *users, struct bytes name) {
     return from;
 }
 
-static size_t place_of_id(const struct acl_users *users, uint32_t id) {
+static size_t lower_bound_id(const struct acl_users *users, uint32_t id) {
     size_t from = 0;
     size_t to = users->count;
     while (from < to) {
@@ -36,13 +36,13 @@ static size_t place_of_id(const struct acl_users *users, uint32_t id) {
 }
 
 const struct acl_user *acl_users_find(const struct acl_users *users, struct bytes name) {
-    size_t at = place_of(users, name);
+    size_t at = lower_bound(users, name);
     return at < users->count && bytes_equal(acl_user_name(users->by_name[at]), name) ? users->by_name[at]
                                                                                      : NULL;
 }
 
 const struct acl_user *acl_users_find_id(const struct acl_users *users, uint32_t id) {
-    size_t at = place_of_id(users, id);
+    size_t at = lower_bound_id(users, id);
     return at < users->count && users->by_id[at]->id == id ? users->by_id[at] : NULL;
 }
 
@@ -52,7 +52,7 @@ const struct acl_user *acl_users_default(const struct acl_users *users) {
     return user;
 }
 
-/* ---- life ---- */
+/* ---- lifecycle ---- */
 
 static void release(struct acl_user *user) {
     if (--user->references == 0)
@@ -86,7 +86,7 @@ void acl_users_free(struct acl_users *users) {
     mem_free(users);
 }
 
-/* ---- making ---- */
+/* ---- modification ---- */
 
 static void insert(struct acl_user **items, size_t count, size_t at, struct acl_user *user) {
     memmove(&items[at + 1], &items[at], (count - at) * sizeof *items);
@@ -98,14 +98,14 @@ static void erase(struct acl_user **items, size_t count, size_t at) {
 }
 
 void acl_users_put(struct acl_users *users, struct acl_user *user, const struct acl_catalog *catalog) {
-    size_t at = place_of(users, acl_user_name(user));
+    size_t at = lower_bound(users, acl_user_name(user));
     struct acl_user *old = at < users->count ? users->by_name[at] : NULL;
     acl_user_seal(user, catalog);
     user->references = 1;
     if (old && bytes_equal(acl_user_name(old), acl_user_name(user))) {
         user->id = old->id;
         users->by_name[at] = user;
-        users->by_id[place_of_id(users, user->id)] = user;
+        users->by_id[lower_bound_id(users, user->id)] = user;
         release(old);
         return;
     }
@@ -115,7 +115,7 @@ void acl_users_put(struct acl_users *users, struct acl_user *user, const struct 
     users->by_name = mem_realloc(users->by_name, bytes);
     users->by_id = mem_realloc(users->by_id, bytes);
     insert(users->by_name, users->count, at, user);
-    insert(users->by_id, users->count, place_of_id(users, user->id), user);
+    insert(users->by_id, users->count, lower_bound_id(users, user->id), user);
     users->count++;
 }
 
@@ -132,9 +132,9 @@ bool acl_users_remove(struct acl_users *users, struct bytes name) {
     const struct acl_user *found = acl_users_find(users, name);
     if (!found)
         return false;
-    size_t at = place_of(users, name);
+    size_t at = lower_bound(users, name);
     struct acl_user *user = users->by_name[at];
-    erase(users->by_id, users->count, place_of_id(users, user->id));
+    erase(users->by_id, users->count, lower_bound_id(users, user->id));
     erase(users->by_name, users->count, at);
     users->count--;
     release(user);

@@ -1,14 +1,14 @@
-/* acl_users_read.c: an aclfile: a line "user NAME RULE..." for each user, and blank lines. Comments are mistakes, for
- * the file is written anew by ACL SAVE.
+/* acl_users_read.c: parses an ACL file, which has one "user NAME RULE..." line per user. Blank lines are allowed.
+ * Comments are errors, since ACL SAVE would discard them.
  *
- * All mistakes are collected into one line, as in Redis: of a line's wrong rules those that name unknown commands are
- * all told, of others the first, and never their text, for it may be a password. */
+ * As in Redis, all errors are collected into one message. Every unknown command is reported. Of the other invalid
+ * rules, only the first on each line is reported, without its text, which may be a password. */
 #include "core/acl/acl_rule_iter.h"
 #include "core/acl/acl_users.h"
 #include "core/base/mem.h"
 
-/* One reading. */
-struct reading {
+/* Parser state. */
+struct parser {
     struct acl_users *users;
     const struct acl_users *before;
     const struct acl_rules *rules;
@@ -26,45 +26,45 @@ static struct bytes trim(struct bytes text) {
     return text;
 }
 
-/* Cuts at each space; two spaces enclose an empty word, which is no rule. */
-static size_t cut(struct bytes line, struct bytes *words) {
+/* Splits at every space. Consecutive spaces yield empty tokens, which are ignored as rules. */
+static size_t split_spaces(struct bytes line, struct bytes *args) {
     size_t count = 0;
     size_t begin = 0;
     for (size_t i = 0; i <= line.len; i++) {
         if (i < line.len && line.ptr[i] != ' ')
             continue;
-        words[count++] = bytes_of(line.ptr + begin, i - begin);
+        args[count++] = bytes_of(line.ptr + begin, i - begin);
         begin = i + 1;
     }
     return count;
 }
 
-static void apply(const struct reading *r, struct acl_user *user, const struct bytes *words, size_t count) {
+static void apply(const struct parser *r, struct acl_user *user, const struct bytes *args, size_t count) {
     struct acl_rule_iter it;
     struct bytes rule;
-    bool has_told = false;
-    acl_rule_iter_init(&it, words, count);
+    bool has_reported = false;
+    acl_rule_iter_init(&it, args, count);
     while (acl_rule_iter_next(&it, &rule)) {
         rule = trim(rule);
         enum acl_error error = acl_user_apply(user, r->rules, rule);
         if (error == ACL_ERROR_COMMAND) {
             buf_printf(r->errors, "%s:%u: Error in applying operation '%.*s': %s. ", r->path, r->line,
                        (int)rule.len, rule.ptr, acl_error_text(error));
-        } else if (error != ACL_ERROR_NONE && !has_told) {
+        } else if (error != ACL_ERROR_NONE && !has_reported) {
             buf_printf(r->errors, "%s:%u: %s. ", r->path, r->line, acl_error_text(error));
-            has_told = true;
+            has_reported = true;
         }
     }
     acl_rule_iter_deinit(&it);
 }
 
-static void read_user(const struct reading *r, const struct bytes *words, size_t count) {
-    if (count < 2 || !bytes_equal(words[0], BYTES_LIT("user"))) {
+static void read_user(const struct parser *r, const struct bytes *args, size_t count) {
+    if (count < 2 || !bytes_equal(args[0], BYTES_LIT("user"))) {
         buf_printf(r->errors, "%s:%u should start with user keyword followed by the username. ", r->path,
                    r->line);
         return;
     }
-    struct bytes name = words[1];
+    struct bytes name = args[1];
     if (acl_text_has_whitespace(name)) {
         buf_printf(r->errors, "'%s:%u: username '%.*s' contains invalid characters. ", r->path, r->line,
                    (int)name.len, name.ptr);
@@ -75,34 +75,34 @@ static void read_user(const struct reading *r, const struct bytes *words, size_t
                    r->line);
         return;
     }
-    if (acl_rule_find_unclosed(words + 2, count - 2) != count - 2) {
+    if (acl_rule_find_unclosed(args + 2, count - 2) != count - 2) {
         buf_printf(r->errors, "%s:%u: Unmatched parenthesis in selector definition.", r->path, r->line);
         return;
     }
     const struct acl_user *old = r->before ? acl_users_find(r->before, name) : NULL;
     struct acl_user *user = acl_user_new(name, r->rules);
     user->id = old ? old->id : 0;
-    apply(r, user, words + 2, count - 2);
+    apply(r, user, args + 2, count - 2);
     acl_users_put(r->users, user, r->rules->catalog);
 }
 
-static void read_lines(struct reading *r, struct bytes text) {
-    struct bytes *words = mem_alloc((text.len + 1) * sizeof *words);
+static void read_lines(struct parser *r, struct bytes text) {
+    struct bytes *args = mem_alloc((text.len + 1) * sizeof *args);
     for (size_t begin = 0; begin < text.len; r->line++) {
         const char *newline = memchr(text.ptr + begin, '\n', text.len - begin);
         size_t len = newline ? (size_t)(newline - text.ptr) - begin : text.len - begin;
         struct bytes line = trim(bytes_of(text.ptr + begin, len));
         begin += len + 1;
         if (line.len)
-            read_user(r, words, cut(line, words));
+            read_user(r, args, split_spaces(line, args));
     }
-    mem_free(words);
+    mem_free(args);
 }
 
 struct acl_users *acl_users_read(struct bytes text, const char *path, const struct acl_rules *rules,
                                  const struct acl_users *before, struct buf *errors_out) {
     struct acl_users *users = acl_users_new(before);
-    struct reading r = {users, before, rules, path, 1, errors_out};
+    struct parser r = {users, before, rules, path, 1, errors_out};
     size_t errors_before = errors_out->len;
     read_lines(&r, text);
     if (errors_out->len != errors_before) {

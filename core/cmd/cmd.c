@@ -1,7 +1,7 @@
-/* cmd.c: the handlers' common parts.
+/* cmd.c: helpers shared by all handlers.
  *
- * Effects are written here in the form the log prefers: whatever a client said about time has become an absolute unix
- * time in milliseconds, and conditions are gone, because they were met. */
+ * Effects are normalized: expire times become absolute Unix milliseconds, and conditions such as NX are dropped
+ * because they have already been checked. */
 #include "core/cmd/cmd.h"
 
 #include "core/rdb/rdb_dump.h"
@@ -140,9 +140,9 @@ bool cmd_open_counted(struct exec *x, struct bytes key, struct key_view *kv_out)
 bool cmd_open_no_touch(struct exec *x, struct bytes key, struct key_view *kv_out) {
     bool was_no_touch = x->is_no_touch;
     x->is_no_touch = true;
-    bool is_there = key_open_read(x, key, kv_out);
+    bool exists = key_open_read(x, key, kv_out);
     x->is_no_touch = was_no_touch;
-    return is_there;
+    return exists;
 }
 
 ATTR_LINK_INLINE bool cmd_str_try_store(struct key_view *kv, struct bytes value, int64_t expire_ms) {
@@ -170,12 +170,12 @@ bool cmd_str_store(struct key_view *kv, struct bytes value, int64_t expire_ms) {
     return false;
 }
 
-bool cmd_str_swap(struct key_view *kv, struct entry *now) {
-    if (UNLIKELY(now == NULL)) {
+bool cmd_str_swap(struct key_view *kv, struct entry *updated) {
+    if (UNLIKELY(updated == NULL)) {
         cmd_reply_no_memory(kv->x);
         return false;
     }
-    key_swap(kv, now);
+    key_swap(kv, updated);
     return true;
 }
 
@@ -235,7 +235,7 @@ void cmd_effect_full_value(struct key_view *kv) {
         cmd_effect_set(kv, str_view(kv->entry, scratch), expire_ms);
         return;
     }
-    if (!kv->x->engine->effects_on) { /* only counted: no dump for nothing */
+    if (!kv->x->engine->effects_on) { /* only count the change; skip serialization */
         effect_put(kv, 0, NULL);
         return;
     }

@@ -1,8 +1,7 @@
-/* cmd.h: what the command handlers of this folder share: reading arguments, replying with strings, storing strings,
- * and the effects that several commands have in common.
+/* cmd.h: helpers for all command handlers: argument parsing, replies, storing strings, and common effects.
  *
- * Functions that read an argument or store a value write the error reply themselves and answer false; the handler then
- * returns at once. */
+ * Unless noted, a function that parses, validates or stores writes the error reply itself and returns false. The
+ * handler must then return without replying again. */
 #pragma once
 
 #include "core/exec/key_view.h"
@@ -10,77 +9,76 @@
 
 /* ---- arguments ---- */
 
-/* Reads argv[i] as a 64-bit integer; false: `err` was replied. */
+/* Parses argv[i] as a 64-bit integer; replies with `err` on failure. */
 bool cmd_arg_int_or(struct exec *x, int i, int64_t *value_out, enum reply_err err) ATTR_MUST_USE;
 
-/* The same with "value is not an integer or out of range". */
+/* Like cmd_arg_int_or, with the error "value is not an integer or out of range". */
 bool cmd_arg_int(struct exec *x, int i, int64_t *value_out) ATTR_MUST_USE;
 
-/* Reads argv[i] as a database index; false: an error was replied. */
+/* Parses argv[i] as a valid database index. */
 bool cmd_arg_db(struct exec *x, int i, int *db_out) ATTR_MUST_USE;
 
-/* True if there is such a database; else the error was replied. */
+/* Checks that `db` is a valid database index. */
 bool cmd_db_exists(struct exec *x, int64_t db) ATTR_MUST_USE;
 
-/* Reads argv[i] as how long a blocking command waits, in seconds, and gives the unix time in milliseconds at which it
- * has waited long enough; 0: for ever. A command that is run again keeps the deadline of its first run. False: an
- * error was replied. */
+/* Parses argv[i] as a blocking timeout in (fractional) seconds and converts it to a Unix time in milliseconds, or 0
+ * for no timeout. A retried command keeps its original deadline. */
 bool cmd_arg_deadline(struct exec *x, int i, int64_t *deadline_ms_out) ATTR_MUST_USE;
 
-/* Reads argv[i] as a time in milliseconds from now on, whose end the clock can tell. False: an error was replied. */
+/* Parses argv[i] as a non-negative timeout in milliseconds that can be added to the current time without overflow. */
 bool cmd_arg_timeout_ms(struct exec *x, int i, int64_t *timeout_ms_out) ATTR_MUST_USE;
 
-/* A negative count asks for so many draws with repetition, from however few elements. False: nobody can want so many,
- * and the reply would end the server's memory; the error was replied. */
+/* Checks the count of SRANDMEMBER, HRANDFIELD or ZRANDMEMBER. A negative count samples with replacement, so the
+ * collection does not bound the reply size; counts below -2^28 are rejected. */
 bool cmd_check_sample_count(struct exec *x, int64_t count) ATTR_MUST_USE;
 
 /* ---- replies ---- */
 
-/* The string of an entry as a bulk string. */
+/* Replies with the entry's string value as a bulk string. */
 void cmd_reply_str(struct exec *x, const struct entry *e);
 
-/* "wrong number of arguments for 'name' command", for the commands whose arity does not say all. */
+/* Replies "wrong number of arguments for 'name' command", for constraints that the arity cannot express. */
 void cmd_reply_arity(struct exec *x);
 
-/* There is no memory for a value of the size that the client asked for. */
+/* Replies with an OOM error after an allocation of client-controlled size has failed. */
 void cmd_reply_no_memory(struct exec *x);
 
-/* A reply of simple strings, as HELP subcommands give: `title` is "NAME <subcommand> ...", lines come from the handler,
- * the lines about HELP itself are added. */
+/* Writes a HELP reply, an array of simple strings: a title for command `name`, then `lines`, then HELP's own entry. */
 void cmd_reply_help(struct exec *x, const char *name, const char *const *lines, size_t count);
 
-/* Handler of containers: reached when the subcommand is missing or unknown. */
+/* Handler of container commands: reports a missing or unknown subcommand. */
 void cmd_container(struct exec *x);
 
 /* ---- keys ---- */
 
-/* Opens for writing and counts hit or miss as a read does, for commands that answer the old value. */
+/* Like key_open_write, but counts a hit or miss. For writes that return the old value. */
 bool cmd_open_counted(struct exec *x, struct bytes key, struct key_view *kv_out);
 
-/* Opens for reading and leaves the access time alone (EXISTS, TTL, TYPE). */
+/* Like key_open_read, without updating LRU/LFU data (EXISTS, TTL, TYPE). */
 bool cmd_open_no_touch(struct exec *x, struct bytes key, struct key_view *kv_out);
 
-/* Stores a string in an open key, whatever was there. False: no memory, nothing changed, nothing was replied. */
+/* Copies `value` into an open key, replacing a value of any type. expire_ms is a Unix time or ENTRY_NO_EXPIRE. If
+ * out of memory, returns false without changing the key or replying. */
 bool cmd_str_try_store(struct key_view *kv, struct bytes value, int64_t expire_ms) ATTR_MUST_USE;
 
-/* The same, but the error was replied. */
+/* Like cmd_str_try_store, but replies with the error. */
 bool cmd_str_store(struct key_view *kv, struct bytes value, int64_t expire_ms) ATTR_MUST_USE;
 
-/* The same after a value function: `now` is what it gave, NULL for no memory. */
-bool cmd_str_swap(struct key_view *kv, struct entry *now) ATTR_MUST_USE;
+/* Like key_swap, but `updated` may be NULL (out of memory), which is reported as an error. */
+bool cmd_str_swap(struct key_view *kv, struct entry *updated) ATTR_MUST_USE;
 
-/* True if a string of offset + len bytes is allowed; else the error was replied. */
+/* Checks that a string of offset + len bytes is within proto-max-bulk-len. */
 bool cmd_str_fits(struct exec *x, uint64_t offset, uint64_t len) ATTR_MUST_USE;
 
-/* The expiry of the present entry, or ENTRY_NO_EXPIRE. */
+/* Returns the key's expire time in Unix milliseconds, or ENTRY_NO_EXPIRE if it has none or does not exist. */
 static inline int64_t cmd_expire_ms(const struct key_view *kv) {
     return kv->entry == NULL ? ENTRY_NO_EXPIRE : entry_expire_ms(kv->entry);
 }
 
-/* Changes the expiry of the present entry. */
+/* Sets the expire time of an existing key. Emits no effect or event. */
 void cmd_set_expire(struct key_view *kv, int64_t expire_ms);
 
-/* Deletes the present entry, with its effect and the event "del". */
+/* Deletes an existing key, propagates DEL and publishes "del". */
 void cmd_delete(struct key_view *kv);
 
 /* ---- effects ---- */
@@ -97,11 +95,11 @@ void cmd_effect_expire(struct key_view *kv, int64_t expire_ms);
 /* PERSIST key. */
 void cmd_effect_persist(struct key_view *kv);
 
-/* One effect that makes the key from nothing as it is now, for commands that bring a whole key to a place where its
- * history is unknown (RENAME, COPY, MOVE): SET for a string, else RESTORE. */
+/* Propagates the key's complete value and TTL: SET for a string, otherwise RESTORE. For values derived from keys
+ * that may be in another shard's AOF segment (RENAME, COPY, the STORE commands). */
 void cmd_effect_full_value(struct key_view *kv);
 
-/* ---- commands that a layer above completes ---- */
+/* ---- called by handlers in upper layers ---- */
 
-/* DEBUG RELOAD [NOFLUSH MERGE]. */
+/* DEBUG RELOAD [NOFLUSH MERGE]: serializes and reloads every value of this shard in memory, and replies. */
 void cmd_debug_reload_in_memory(struct exec *x);

@@ -1,8 +1,7 @@
-/* scan_args.c: reading the arguments of SCAN, HSCAN, SSCAN and ZSCAN.
+/* scan_args.c: parses the arguments of SCAN, HSCAN, SSCAN and ZSCAN.
  *
- * A cursor is a number without state behind it, so anything that reads as one is allowed. Where several options are
- * wrong, Redis complains about the first one from the left; a COUNT that stands before a wrong word is therefore
- * judged first. */
+ * Cursors are stateless, so any 64-bit number is valid. Redis reports the leftmost error, so an invalid COUNT takes
+ * precedence over a later unknown option. */
 #include "core/cmd/scan_args.h"
 
 #include "core/ds/glob.h"
@@ -16,24 +15,24 @@ enum {
 bool scan_args_cursor(struct exec *x, int i, uint64_t *cursor_out) {
     struct bytes text = x->argv[i];
     bool has_sign = text.len > 0 && (text.ptr[0] == '-' || text.ptr[0] == '+');
-    bool is_good = !has_sign || text.len > 1;
+    bool ok = !has_sign || text.len > 1;
     uint64_t value = 0;
-    for (size_t at = has_sign ? 1 : 0; at < text.len && is_good; at++) {
+    for (size_t at = has_sign ? 1 : 0; at < text.len && ok; at++) {
         unsigned digit = (unsigned char)text.ptr[at] - (unsigned)'0';
-        is_good = digit <= 9 && !__builtin_mul_overflow(value, 10, &value) &&
-                  !__builtin_add_overflow(value, digit, &value);
+        ok = digit <= 9 && !__builtin_mul_overflow(value, 10, &value) &&
+             !__builtin_add_overflow(value, digit, &value);
     }
-    *cursor_out = is_good && has_sign && text.ptr[0] == '-' ? -value : value;
-    if (!is_good)
+    *cursor_out = ok && has_sign && text.ptr[0] == '-' ? -value : value;
+    if (!ok)
         resp_err(x->out, REPLY_ERR_CURSOR);
-    return is_good;
+    return ok;
 }
 
 struct bytes scan_args_pattern(struct bytes pattern) {
     return bytes_equal(pattern, BYTES_LIT("*")) ? BYTES_NONE : pattern.ptr == NULL ? BYTES_LIT("") : pattern;
 }
 
-bool scan_args_options(struct exec *x, int from, bool may_no_values, struct scan_args *args) {
+bool scan_args_options(struct exec *x, int from, bool allow_novalues, struct scan_args *args) {
     static const struct opt options[] = {
         {"match", SCAN_ARGS_MATCH, 0, true},
         {"count", SCAN_ARGS_COUNT, 0, true},
@@ -50,7 +49,7 @@ bool scan_args_options(struct exec *x, int from, bool may_no_values, struct scan
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return false;
     }
-    if (args->has_no_values && !may_no_values) {
+    if (args->has_no_values && !allow_novalues) {
         resp_error(x->out, BYTES_LIT("ERR NOVALUES option can only be used in HSCAN"));
         return false;
     }

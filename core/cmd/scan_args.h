@@ -1,6 +1,6 @@
-/* scan_args.h: the arguments that the commands of the SCAN family share.
+/* scan_args.h: arguments and reply header of SCAN, HSCAN, SSCAN and ZSCAN.
  *
- * Functions that read write the error reply themselves and answer false. */
+ * On invalid input, the parsing functions reply with an error and return false. */
 #pragma once
 
 #include "core/cmd/opts.h"
@@ -8,21 +8,21 @@
 struct scan_args {
     uint64_t cursor;
     size_t count;
-    struct bytes pattern; /* ptr NULL: everything */
-    bool has_no_values;   /* NOVALUES, of HSCAN */
+    struct bytes pattern; /* a NULL ptr matches everything */
+    bool has_no_values;   /* HSCAN NOVALUES */
 };
 
-/* Reads a cursor as generously as Redis does: nothing is 0, a sign is allowed and wraps. */
+/* Parses argv[i] as a cursor. As in Redis, an empty string is 0 and a negative number wraps around. */
 bool scan_args_cursor(struct exec *x, int i, uint64_t *cursor_out) ATTR_MUST_USE;
 
-/* Reads argv[from..]: MATCH, COUNT, and NOVALUES, which only HSCAN may have. The cursor is left alone. */
-bool scan_args_options(struct exec *x, int from, bool may_no_values, struct scan_args *args) ATTR_MUST_USE;
+/* Parses MATCH, COUNT and, if allowed, NOVALUES from argv[from..]. Does not set args->cursor. */
+bool scan_args_options(struct exec *x, int from, bool allow_novalues, struct scan_args *args) ATTR_MUST_USE;
 
-/* True if the pattern lets `text` through. */
+/* True if `text` matches the MATCH pattern, or there is none. */
 bool scan_args_match(const struct scan_args *args, struct bytes text);
 
-/* The pattern as struct scan_args keeps it: what matches everything costs nothing. */
+/* Normalizes a MATCH pattern: "*" becomes BYTES_NONE, which skips matching. */
 struct bytes scan_args_pattern(struct bytes pattern);
 
-/* Writes the two halves of the reply: the next cursor, and the header of `count` elements that follow. */
+/* Starts the reply with the next cursor and an array header. The caller then writes `count` elements. */
 void scan_args_reply(struct exec *x, uint64_t cursor, size_t count);

@@ -1,22 +1,18 @@
-/* command.c: the facts table, and finding things in it.
+/* command.c: the command table, lookup by name, and key extraction.
  *
- * Problem: every command that arrives must be turned from a name of unknown case into its row within some ten
- * nanoseconds, and then into the positions of its keys.
+ * Every request needs a case-insensitive name lookup, with a budget of about ten nanoseconds. `table` is
+ * commands.def expanded into constant data and indexed by id. Top-level names are found through command_index, an
+ * open-addressing table generated at build time (command_index_gen.c) to avoid mutable global state. Containers have
+ * few subcommands, so those are searched linearly.
  *
- * Structure: `table` is commands.def spread into constant data, indexed by id. Top-level names are found through
- * command_index, an open-addressing table of ids that a small program computes while the server is being built
- * (command_index_gen.c), because a table filled at run time would be mutable state of the process. Subcommands are
- * few per container and stand behind their container's row, so they are searched one by one.
+ *   I1  table[id].id == id; row 0 is unused.
+ *   I2  The subcommands of a container are exactly the rows that directly follow it and name it as parent.
+ *   I3  Every top-level command is reachable in command_index by linear probing from its hash.
  *
- * I1  table[id].id == id; row 0 is no command.
- * I2  A container's subcommands follow its row without a gap, and only they name it as their parent.
- * I3  command_index holds the id of every top-level row, reachable by linear probing from its hash.
+ * Key positions come only from the key specifications. Where the kind of access depends on the arguments (SET,
+ * BITFIELD), the specification has KEY_VARIABLE_FLAGS and exact_flags resolves it.
  *
- * Key positions come from the row's key specifications alone. The few commands whose arguments decide what is done with
- * the key (SET with GET; BITFIELD with nothing but GET) have CMD key flag VARIABLE_FLAGS and are made exact here.
- *
- * Cost: a lookup reads two words of the name, one slot of the index, one row.
- */
+ * Cost: a typical lookup reads two machine words of the name, one index slot and one row. */
 #include "core/command/command.h"
 
 #include "command_index.inc"
@@ -24,14 +20,14 @@
 #include "core/base/num.h"
 #include "core/command/command_hash.h"
 
-/* The keyspecs column of a row, as members of struct command. */
+/* Expand the `keys` column of commands.def into initializers of struct command. */
 #define NO_KEYS .keyspec_count = 0
 #define KEYS__RANGE(first_, last_, step_, flags_)                                                            \
-    {.first = first_, .last = last_, .step = step_, .flags = flags_, .find = KEYFIND_RANGE}
+    { .first = first_, .last = last_, .step = step_, .flags = flags_, .find = KEYFIND_RANGE }
 #define KEYS__COUNTED(numkeys_, first_, step_, flags_)                                                       \
-    {.first = first_, .step = step_, .numkeys = numkeys_, .flags = flags_, .find = KEYFIND_NUMKEYS}
+    { .first = first_, .step = step_, .numkeys = numkeys_, .flags = flags_, .find = KEYFIND_NUMKEYS }
 #define KEYS__WORD(word_, from_, flags_, find_)                                                              \
-    {.first = from_, .step = 1, .flags = flags_, .find = find_, .word = word_}
+    { .first = from_, .step = 1, .flags = flags_, .find = find_, .word = word_ }
 
 #define KEYS(first_, last_, step_, flags_)                                                                   \
     .keyspec_count = 1, .keys = {KEYS__RANGE(first_, last_, step_, flags_)}
@@ -53,7 +49,7 @@
 #define STREAMS(word_, from_, flags_)                                                                        \
     .keyspec_count = 1, .keys = {KEYS__WORD(word_, from_, flags_, KEYFIND_STREAMS)}
 
-/* A subcommand's full name has its parent's in front, which is as long as the parent's id. */
+/* A subcommand's name is its full name minus "parent|". The parent's ID has the same length as its name. */
 #define COMMAND(id_, name_, handler_, arity_, flags_, scope_, merge_, group_, keys_, since_, complexity_,    \
                 summary_)                                                                                    \
     [COMMAND_##id_] = {.name = name_,                                                                        \
@@ -98,8 +94,8 @@ const struct command *command_get(enum command_id id) {
     return &table[id]; /* I1 */
 }
 
-/* Equality of eight bytes with ASCII letters folded. `own` is of a command's name: the bytes of it that have bits 5
- * and 6 are its letters, and only there may the text differ, in bit 5. */
+/* Compares eight bytes case-insensitively. `own` comes from a lower-case command name, whose letters are the bytes
+ * with bits 5 and 6 set. `text` may differ only in bit 5 of those bytes. */
 static inline bool is_word_equal(uint64_t own, uint64_t text) {
     uint64_t letters = own & own >> 1 & COMMAND_HASH_FOLD;
     return ((own ^ text) & ~letters) == 0;
@@ -189,32 +185,33 @@ static void keys_reserve(struct command_keys *keys, int cap) {
     keys->cap = cap;
 }
 
-/* Where the keys of a specification stand, for these arguments. */
-struct key_run {
+/* The argv indexes that one key specification selects. */
+struct key_range {
     int first;
-    int last; /* less than first: none */
+    int last; /* less than `first` if there are no keys */
     int step;
 };
 
-static bool find_range(const struct command_keyspec *spec, int argc, struct key_run *run) {
-    run->last = spec->last >= 0 ? spec->last : argc + spec->last;
-    bool is_whole = spec->last >= 0 || (run->last + 1 - spec->first) % spec->step == 0; /* MSET k v k */
-    bool is_nothing = spec->last == -1 && spec->first == argc; /* the rest of the line: PFMERGE k */
-    return is_nothing || (spec->first < argc && run->last < argc && run->last >= spec->first && is_whole);
+static bool find_range(const struct command_keyspec *spec, int argc, struct key_range *range) {
+    range->last = spec->last >= 0 ? spec->last : argc + spec->last;
+    bool is_complete = spec->last >= 0 || (range->last + 1 - spec->first) % spec->step == 0; /* MSET k v k */
+    bool is_empty = spec->last == -1 && spec->first == argc; /* empty key list: PFMERGE k */
+    return is_empty ||
+           (spec->first < argc && range->last < argc && range->last >= spec->first && is_complete);
 }
 
-static bool find_counted(const struct command_keyspec *spec, int argc, const struct bytes *argv,
-                         struct key_run *run) {
+static bool find_numkeys(const struct command_keyspec *spec, int argc, const struct bytes *argv,
+                         struct key_range *range) {
     int64_t count;
     if (spec->numkeys >= argc || !num_parse_int(argv[spec->numkeys], &count) || count < 0 || count > argc)
         return false;
     int64_t last = spec->first + (count - 1) * spec->step;
-    run->last = count == 0 ? spec->first - 1 : (int)last;
-    return run->last < argc;
+    range->last = count == 0 ? spec->first - 1 : (int)last;
+    return range->last < argc;
 }
 
-/* How many arguments belong to an option of the commands whose keys stand behind words (SORT, GEORADIUS, XREAD), so
- * that a key, pattern or group that is called like such a word is not taken for it. */
+/* Returns the number of values of a SORT, GEORADIUS or XREAD option. The keyword search skips them, so that a key,
+ * pattern or group named like a keyword is not mistaken for one. */
 static int option_args(struct bytes word) {
     static const struct {
         const char *word;
@@ -227,42 +224,42 @@ static int option_args(struct bytes word) {
     return 0;
 }
 
-/* The key behind the last of the option's words. A word that the arguments lack gives no key and is no fault. */
+/* Finds the key after the last occurrence of the keyword. A missing keyword yields no key and is not an error. */
 static void find_option(const struct command_keyspec *spec, int argc, const struct bytes *argv,
-                        struct key_run *run) {
-    *run = (struct key_run){.first = 0, .last = -1, .step = 1};
+                        struct key_range *range) {
+    *range = (struct key_range){.first = 0, .last = -1, .step = 1};
     for (int i = spec->first; i + 1 < argc; i += 1 + option_args(argv[i])) {
         if (bytes_is_word(argv[i], spec->word))
-            *run = (struct key_run){.first = i + 1, .last = i + 1, .step = 1};
+            *range = (struct key_range){.first = i + 1, .last = i + 1, .step = 1};
     }
 }
 
 static bool find_streams(const struct command_keyspec *spec, int argc, const struct bytes *argv,
-                         struct key_run *run) {
+                         struct key_range *range) {
     for (int i = 1; i + 1 < argc; i += 1 + option_args(argv[i])) {
         if (bytes_is_word(argv[i], spec->word)) {
             int rest = argc - i - 1;
-            *run = (struct key_run){.first = i + 1, .last = i + rest / 2, .step = 1};
+            *range = (struct key_range){.first = i + 1, .last = i + rest / 2, .step = 1};
             return rest % 2 == 0;
         }
     }
     return false;
 }
 
-/* False: the arguments do not fit the specification. */
+/* Returns false if the arguments do not match the specification. */
 static bool spec_find(const struct command_keyspec *spec, int argc, const struct bytes *argv,
-                      struct key_run *run_out) {
-    *run_out = (struct key_run){.first = spec->first, .step = spec->step};
+                      struct key_range *range_out) {
+    *range_out = (struct key_range){.first = spec->first, .step = spec->step};
     switch ((enum command_keyfind)spec->find) {
-    case KEYFIND_RANGE: return find_range(spec, argc, run_out);
-    case KEYFIND_NUMKEYS: return find_counted(spec, argc, argv, run_out);
-    case KEYFIND_OPTION: find_option(spec, argc, argv, run_out); return true;
-    case KEYFIND_STREAMS: return find_streams(spec, argc, argv, run_out);
+    case KEYFIND_RANGE: return find_range(spec, argc, range_out);
+    case KEYFIND_NUMKEYS: return find_numkeys(spec, argc, argv, range_out);
+    case KEYFIND_OPTION: find_option(spec, argc, argv, range_out); return true;
+    case KEYFIND_STREAMS: return find_streams(spec, argc, argv, range_out);
     }
     return false;
 }
 
-static bool has_word(int argc, const struct bytes *argv, int from, const char *word) {
+static bool has_keyword(int argc, const struct bytes *argv, int from, const char *word) {
     for (int i = from; i < argc; i++) {
         if (bytes_is_word(argv[i], word))
             return true;
@@ -283,12 +280,12 @@ static bool bitfield_only_reads(int argc, const struct bytes *argv) {
     return true;
 }
 
-/* What these arguments really do with the key of a row with VARIABLE_FLAGS. */
+/* Resolves KEY_VARIABLE_FLAGS for the given arguments. */
 static uint16_t exact_flags(const struct command *c, int argc, const struct bytes *argv, uint16_t flags) {
     if (c->id == COMMAND_SET) {
-        bool is_read = has_word(argc, argv, 3, "get") || has_word(argc, argv, 3, "ifeq") ||
-                       has_word(argc, argv, 3, "ifne") || has_word(argc, argv, 3, "ifdeq") ||
-                       has_word(argc, argv, 3, "ifdne");
+        bool is_read = has_keyword(argc, argv, 3, "get") || has_keyword(argc, argv, 3, "ifeq") ||
+                       has_keyword(argc, argv, 3, "ifne") || has_keyword(argc, argv, 3, "ifdeq") ||
+                       has_keyword(argc, argv, 3, "ifdne");
         return is_read ? KEY_RW | KEY_ACCESS | KEY_UPDATE : KEY_OW | KEY_UPDATE;
     }
     if (c->id == COMMAND_BITFIELD) {
@@ -297,11 +294,11 @@ static uint16_t exact_flags(const struct command *c, int argc, const struct byte
     return (uint16_t)(flags & ~KEY_VARIABLE_FLAGS);
 }
 
-static void keys_add_run(struct command_keys *keys, const struct key_run *run, uint16_t flags) {
-    if (run->last < run->first)
+static void keys_add_range(struct command_keys *keys, const struct key_range *range, uint16_t flags) {
+    if (range->last < range->first)
         return;
-    keys_reserve(keys, keys->count + (run->last - run->first) / run->step + 1);
-    for (int i = run->first; i <= run->last; i += run->step) {
+    keys_reserve(keys, keys->count + (range->last - range->first) / range->step + 1);
+    for (int i = range->first; i <= range->last; i += range->step) {
         keys->index[keys->count] = i;
         keys->flags[keys->count] = flags;
         keys->count++;
@@ -311,12 +308,12 @@ static void keys_add_run(struct command_keys *keys, const struct key_run *run, u
 bool command_keys_find(const struct command *c, int argc, const struct bytes *argv,
                        struct command_keys *keys) {
     keys->count = 0;
-    struct key_run option = {.first = 0, .last = -1, .step = 1};
+    struct key_range option = {.first = 0, .last = -1, .step = 1};
     uint16_t option_flags = 0;
     for (int s = 0; s < c->keyspec_count; s++) {
         const struct command_keyspec *spec = &c->keys[s];
-        struct key_run run;
-        if (!spec_find(spec, argc, argv, &run)) {
+        struct key_range range;
+        if (!spec_find(spec, argc, argv, &range)) {
             keys->count = 0;
             return false;
         }
@@ -324,19 +321,19 @@ bool command_keys_find(const struct command *c, int argc, const struct bytes *ar
         if (UNLIKELY(flags & KEY_VARIABLE_FLAGS))
             flags = exact_flags(c, argc, argv, flags);
         if (UNLIKELY(spec->find == KEYFIND_OPTION)) {
-            if (run.first > option.first) {
-                option = run;
+            if (range.first > option.first) {
+                option = range;
                 option_flags = flags;
             }
             continue;
         }
-        keys_add_run(keys, &run, flags);
+        keys_add_range(keys, &range, flags);
     }
-    keys_add_run(keys, &option, option_flags);
+    keys_add_range(keys, &option, option_flags);
     return true;
 }
 
-/* ---- names of things ---- */
+/* ---- group names ---- */
 
 const char *command_group_name(enum command_group group) {
     static const char *const names[GROUP_COUNT] = {

@@ -1,11 +1,10 @@
-/* command.h: the facts of every command, from commands.def.
+/* command.h: command metadata, lookup by name, and key extraction.
  *
- * commands.def is the single table: each command and subcommand is one row, and everything that must know about
- * commands expands it: this module (facts), shards/dispatch (handlers), COMMAND's replies, the documentation and the
- * test that every row is exercised. The router switches on `scope` only, so adding a command never edits it.
+ * commands.def has one row per command and subcommand. It is expanded into this module's table and the handler
+ * table, and also drives COMMAND replies and the test coverage check. The router dispatches on `scope`, so adding a
+ * command does not change it.
  *
- * All facts are constant data; any thread may read them.
- */
+ * All metadata is constant and may be read from any thread. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -14,25 +13,25 @@
 
 /* Where and how a command runs. */
 enum command_scope {
-    SCOPE_KEY, /* one key: runs whole on the key's owner */
-    SCOPE_SPLIT, /* several keys, parts independent: every owner runs the same handler over its own keys; see merge */
-    SCOPE_LEND, /* several keys, parts dependent: owners lend their keys to the coordinator, which runs the handler */
-    SCOPE_ALL,  /* every shard runs the handler over its own part of the keyspace; replies are merged */
-    SCOPE_CONN, /* about the connection: runs on its own shard, outside the keyspace */
-    SCOPE_SUBSCRIBERS, /* every shard that has listeners to the channel argv[1] runs it; replies are merged */
-    SCOPE_NODE,        /* about the server: runs on shard 0, which is the only writer of process-wide state */
-    SCOPE_MULTI,       /* about what MULTI has queued: shards/multi.h routes it */
+    SCOPE_KEY,         /* single key: runs on the key's owner */
+    SCOPE_SPLIT,       /* independent keys: each owner runs the handler on its keys; replies are merged */
+    SCOPE_LEND,        /* interdependent keys: owners lend them to the coordinator, which runs the handler */
+    SCOPE_ALL,         /* runs on every shard; replies are merged */
+    SCOPE_CONN,        /* connection command: runs on the connection's shard and accesses no keys */
+    SCOPE_SUBSCRIBERS, /* runs on every shard with subscribers to channel argv[1]; replies are merged */
+    SCOPE_NODE,        /* server command: runs on shard 0, the only writer of process-wide state */
+    SCOPE_MULTI,       /* transaction command (EXEC, WATCH): routed by the MULTI implementation */
 };
 
-/* How the replies of the parts of a SCOPE_SPLIT or SCOPE_ALL command become one. */
+/* How the per-shard replies of a command are merged. */
 enum command_merge {
     MERGE_NONE,
-    MERGE_OK,     /* every part answers +OK; the first error wins */
+    MERGE_OK,     /* +OK, or the first error */
     MERGE_SUM,    /* integers are added up */
-    MERGE_KEYS,   /* arrays with one element per key, put back in the order of the keys */
-    MERGE_CONCAT, /* arrays are joined */
-    MERGE_CURSOR, /* SCAN: only the shard that the cursor names runs it */
-    MERGE_RANDOM, /* RANDOMKEY: shards answer their size first */
+    MERGE_KEYS,   /* arrays with one element per key, reassembled in argument order */
+    MERGE_CONCAT, /* arrays are concatenated */
+    MERGE_CURSOR, /* SCAN: runs only on the shard encoded in the cursor */
+    MERGE_RANDOM, /* RANDOMKEY: one reply is picked, weighted by each shard's key count */
 };
 
 /* Flags, with the names that COMMAND prints. */
@@ -71,13 +70,11 @@ enum command_flag {
 #define X(name, text) CMD_##name = 1 << COMMAND_BIT_##name,
     COMMAND_FLAGS(X)
 #undef X
-        CMD_INTERNAL =
-            1 << COMMAND_BIT_COUNT, /* a row for routing only: COMMAND does not show it (DEBUG OBJECT) */
-    CMD_MAY_WRITE =
-        1 << (COMMAND_BIT_COUNT + 1), /* commands that run inside it may write: it has a place in the log */
+        CMD_INTERNAL = 1 << COMMAND_BIT_COUNT,    /* routing-only row, hidden from COMMAND (DEBUG OBJECT) */
+    CMD_MAY_WRITE = 1 << (COMMAND_BIT_COUNT + 1), /* nested commands may write to the AOF */
 };
 
-/* What a command does with a key, with the names of COMMAND GETKEYSANDFLAGS. */
+/* Key specification flags, with the names that COMMAND GETKEYSANDFLAGS prints. */
 #define COMMAND_KEY_FLAGS(X)                                                                                 \
     X(RO, "RO")                                                                                              \
     X(RW, "RW")                                                                                              \
@@ -104,7 +101,7 @@ enum command_key_flag {
 #undef X
 };
 
-/* Groups, with the names of COMMAND DOCS. */
+/* Command groups, as in COMMAND DOCS. */
 enum command_group {
     GROUP_STRING,
     GROUP_BITMAP,
@@ -128,14 +125,14 @@ enum command_group {
 /* How a key specification finds its keys. */
 enum command_keyfind {
     KEYFIND_RANGE,   /* at `first`, first + step, ... up to `last` (negative: counted from the end) */
-    KEYFIND_NUMKEYS, /* their number stands at `numkeys`; at `first`, first + step, ... */
-    KEYFIND_OPTION, /* one key behind the last of the words `word` (of this and the next OPTION specification) */
-    KEYFIND_STREAMS, /* behind the first `word`, the first half of all that follows */
+    KEYFIND_NUMKEYS, /* argv[numkeys] keys, at `first`, first + step, ... */
+    KEYFIND_OPTION,  /* one key after the last `word`; of several such specs, the last match wins */
+    KEYFIND_STREAMS, /* the first half of the arguments after the first `word` */
 };
 
 /* One key specification. */
 struct command_keyspec {
-    int16_t first; /* KEYFIND_OPTION and KEYFIND_STREAMS: the first position where the word may stand */
+    int16_t first; /* argv index of the first key; for keyword specs, where the search starts */
     int16_t last;
     int16_t step;
     int16_t numkeys;
@@ -157,13 +154,13 @@ enum command_id {
 enum { COMMAND_KEYSPECS_MAX = 3 };
 
 struct command {
-    const char *name;     /* lower case; a subcommand's own word, e.g. "get" of CONFIG GET */
+    const char *name;     /* lower case; for a subcommand only its own name ("get" for CONFIG GET) */
     const char *fullname; /* "get", "config|get" */
     const char *since;
     const char *complexity;
     const char *summary;
     uint32_t flags; /* enum command_flag */
-    int16_t arity;  /* as Redis: counts the name; negative: at least */
+    int16_t arity;  /* argument count including the name; -n means at least n */
     uint16_t id;
     uint16_t parent; /* COMMAND_NONE for a top-level command */
     uint8_t scope;   /* enum command_scope */
@@ -177,27 +174,27 @@ struct command {
 /* The row with this id; id must be valid. */
 const struct command *command_get(enum command_id id);
 
-/* The rows of a container's subcommands: the first after `previous`, or the first of all for NULL; NULL at the end. */
+/* Iterates over the subcommands of `container`. Pass previous == NULL to start; returns NULL at the end. */
 const struct command *command_sub_next(const struct command *container, const struct command *previous);
 
-/* The command that argv names (for a container the subcommand's row when argv[1] names one, else the container's own
- * row), or NULL when argv[0] is unknown. Names are matched without regard to case. */
+/* Looks up argv[0], case-insensitively; returns NULL if it is unknown. For a container command, returns the
+ * subcommand named by argv[1], or the container itself if there is no such subcommand. */
 const struct command *command_find(int argc, const struct bytes *argv);
 
-/* A top-level command by name, or "config|get" form; NULL if unknown. */
+/* Looks up a full name ("get", "config|get"); returns NULL if it is unknown. */
 const struct command *command_find_name(struct bytes name);
 
-/* True when argc suits the command's arity. */
+/* True if argc satisfies the command's arity. */
 static inline bool command_arity_ok(const struct command *c, int argc) {
     return c->arity >= 0 ? argc == c->arity : argc >= -c->arity;
 }
 
-/* True when running it may change data, itself or by commands inside it. */
+/* True if the command, or a command nested in it, may modify data. */
 static inline bool command_may_write(const struct command *c) {
     return (c->flags & (CMD_WRITE | CMD_MAY_WRITE)) != 0;
 }
 
-/* Does it, though about the connection, ask all shards? */
+/* True for SCOPE_CONN commands that need a scatter-gather over all shards (CLIENT LIST, PUBSUB). */
 static inline bool command_queries_all_shards(const struct command *c) {
     bool is_about_clients = (c->flags & CMD_ADMIN) || c->id == COMMAND_CLIENT_TRACKING;
     return c->scope == SCOPE_CONN && (is_about_clients || c->parent == COMMAND_PUBSUB);
@@ -206,20 +203,22 @@ static inline bool command_queries_all_shards(const struct command *c) {
 /* Positions of the keys in argv. */
 struct command_keys {
     int count;
-    int *index;      /* argv positions, in order of argv */
-    uint16_t *flags; /* enum command_key_flag of each */
+    int *index;      /* argv index of each key */
+    uint16_t *flags; /* enum command_key_flag bits of each key */
     int cap;
     int inline_index[16];
     uint16_t inline_flags[16];
 };
 
+/* The struct points into itself, so it must not be copied. It can be reused for several calls before deinit. */
 void command_keys_init(struct command_keys *keys);
 void command_keys_deinit(struct command_keys *keys);
 
-/* Fills `keys` for these arguments; false (and count 0) when they do not fit the command's key specification ("Invalid
- * arguments specified for command"). count may be 0. Flags are made exact where the arguments decide about them
- * (SET with GET, BITFIELD with GET only). */
+/* Extracts the key positions of a call into `keys`, which must be initialized; there may be none. Returns false,
+ * with count 0, if the arguments do not match the key specifications. Flags that depend on the arguments (SET with
+ * GET, read-only BITFIELD) are resolved. */
 bool command_keys_find(const struct command *c, int argc, const struct bytes *argv,
                        struct command_keys *keys) ATTR_MUST_USE;
 
+/* Returns a static string such as "sorted-set". */
 const char *command_group_name(enum command_group group);

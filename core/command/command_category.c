@@ -1,5 +1,5 @@
-/* command_category.c: categories follow from a command's flags and its group; a short list names those whose categories
- * Redis has chosen otherwise. A container is in its flags' categories alone, for its subcommands have their own. */
+/* command_category.c: derives ACL categories from a command's flags and group, with a table of exceptions to match
+ * Redis. A container gets no category from its group, since its subcommands have their own. */
 #include "core/command/command_category.h"
 
 #define BIT(category) (1U << CATEGORY_##category)
@@ -35,8 +35,7 @@ static uint32_t flag_bits(const struct command *c) {
     for (size_t i = 0; i < COUNT_OF(table); i++)
         if (c->flags & table[i].flags)
             bits |= table[i].bits;
-    if ((c->flags & CMD_READONLY) &&
-        c->group != GROUP_SCRIPTING) /* who may read may not therefore run scripts */
+    if ((c->flags & CMD_READONLY) && c->group != GROUP_SCRIPTING) /* +@read must not grant scripting */
         bits |= BIT(READ);
     return bits;
 }
@@ -60,11 +59,11 @@ static uint32_t group_bits(const struct command *c) {
     return command_sub_next(c, NULL) ? 0 : table[c->group];
 }
 
-/* Those with other categories than their group's; the name of a container stands for its subcommands too. */
+/* These categories replace those of the command's group. A container's row also applies to its subcommands. */
 static const struct {
     const char *command;
     uint32_t bits;
-} others[] = {
+} overrides[] = {
     {"asking", BIT(CONNECTION)},
     {"command", BIT(CONNECTION)},
     {"dbsize", BIT(KEYSPACE)},
@@ -88,8 +87,8 @@ static const struct {
 
 uint32_t command_category_bits(const struct command *c) {
     const char *name = c->parent == COMMAND_NONE ? c->name : command_get((enum command_id)c->parent)->name;
-    for (size_t i = 0; i < COUNT_OF(others); i++)
-        if (strcmp(others[i].command, name) == 0)
-            return flag_bits(c) | others[i].bits;
+    for (size_t i = 0; i < COUNT_OF(overrides); i++)
+        if (strcmp(overrides[i].command, name) == 0)
+            return flag_bits(c) | overrides[i].bits;
     return flag_bits(c) | group_bits(c);
 }

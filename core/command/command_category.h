@@ -1,12 +1,11 @@
-/* command_category.h: the categories of commands that access control lists know (`+@read`), and which of them a
- * command is in.
+/* command_category.h: ACL command categories (`+@read`) and each command's membership in them.
  *
- * Constant data; any thread may read it. */
+ * The data is constant and may be read from any thread. */
 #pragma once
 
 #include "core/command/command.h"
 
-/* In Redis's order, with their names. */
+/* Categories and their names, in the order of Redis's ACL CAT. */
 #define COMMAND_CATEGORIES(X)                                                                                \
     X(KEYSPACE, "keyspace")                                                                                  \
     X(READ, "read")                                                                                          \
@@ -37,10 +36,11 @@ enum command_category {
         CATEGORY_COUNT
 };
 
+/* Returns a static string, without the "@". */
 const char *command_category_name(enum command_category category);
 
-/* The category called so, in any case; CATEGORY_COUNT if there is none. */
+/* Looks up a category by name, case-insensitively. Returns CATEGORY_COUNT if it is unknown. */
 enum command_category command_category_find(struct bytes name);
 
-/* The command's categories: bit 1 << enum command_category for each. */
+/* Returns the command's categories as a mask of 1 << enum command_category. */
 uint32_t command_category_bits(const struct command *c);

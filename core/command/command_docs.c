@@ -1,5 +1,5 @@
-/* command_docs.c: the table of documentation facts. It is apart from the facts table so that those stay small: they are
- * read for every command that runs, these when a client asks for help. */
+/* command_docs.c: the documentation table. It is separate from the command table so that the rows read on every
+ * request stay small. */
 #include "core/command/command_docs.h"
 
 static const struct command_docs rows[] = {

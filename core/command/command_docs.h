@@ -1,4 +1,4 @@
-/* command_docs.h: documentation facts of commands, from command_docs.def. Constant data; any thread may read it. */
+/* command_docs.h: syntax, tips and deprecation notes from command_docs.def. Constant; usable from any thread. */
 #pragma once
 
 #include "core/command/command.h"
@@ -7,9 +7,9 @@ struct command_docs {
     const char *fullname;
     const char *syntax;           /* see command_docs.def */
     const char *tips;             /* separated by spaces */
-    const char *deprecated_since; /* NULL: it is not */
+    const char *deprecated_since; /* NULL if not deprecated */
     const char *replaced_by;
 };
 
-/* The row of a command; one with empty texts when it has none. Never NULL. A linear search. */
+/* Returns the command's documentation, with empty strings if it has none; never NULL. Uses linear search. */
 const struct command_docs *command_docs_get(const struct command *c);

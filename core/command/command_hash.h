@@ -1,16 +1,16 @@
-/* command_hash.h: the hash by which commands are found, shared by the lookup (command.c) and by the program that
- * computes the index while the server is being built (command_index_gen.c).
+/* command_hash.h: the hash function for command names, shared by the lookup (command.c) and the build-time index
+ * generator (command_index_gen.c).
  *
- * It reads at most two words of the name, its first and its last eight bytes, folds ASCII letters by setting bit 5,
- * and mixes them with the length. Names that differ only in what folding hides, or only in their middle, collide; the
- * lookup compares whole names anyway. */
+ * It loads the first and last eight bytes of the name, folds case by setting bit 5 of each byte, and mixes in the
+ * length. Names that differ only in bit 5 or in the middle collide, which is harmless because the lookup compares
+ * the full name. */
 #pragma once
 
 #include "core/base/bytes.h"
 
 #define COMMAND_HASH_FOLD UINT64_C(0x2020202020202020)
 
-/* The beginning and the end of a name; together all of it, if it has at most COMMAND_WORDS_MAX bytes. */
+/* The head and tail of a name as machine words. They cover any name of up to COMMAND_WORDS_MAX bytes. */
 struct command_words {
     uint64_t head;
     uint64_t tail;
@@ -33,7 +33,7 @@ static inline struct command_words command_words(struct bytes name) {
     return words;
 }
 
-/* Are two short words the same, letter by letter? */
+/* Case-sensitive equality. Always false for strings longer than COMMAND_WORDS_MAX. */
 static inline bool command_is_same_word(struct bytes a, struct bytes b) {
     if (a.len != b.len || a.len > COMMAND_WORDS_MAX)
         return false;

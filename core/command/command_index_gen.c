@@ -1,9 +1,7 @@
-/* command_index_gen.c: a program that runs while the server is being built and prints the index of commands.def.
+/* command_index_gen.c: build-time generator of the hash index over commands.def.
  *
- * The rows are spread by X-macros, and the preprocessor cannot hash. So this program includes the same table, puts
- * every top-level command into an open-addressing table (linear probing, at most a quarter full) and prints that as
- * constant C data, which command.c includes. The server thus starts with nothing to compute and nothing mutable.
- */
+ * The preprocessor cannot hash strings. This program inserts every top-level command into an open-addressing table
+ * (linear probing, at most a quarter full) and prints it as a constant C array, which command.c includes. */
 #include "core/command/command.h"
 #include "core/command/command_hash.h"
 

@@ -1,8 +1,8 @@
-/* command_names.c: a short list of added names and a mark on each command whose own name is gone.
+/* command_names.c: a list of new names, plus a flag on each command whose original name is hidden.
  *
- * I1  An added name is no command's own name, unless that command is hidden, and stands in the list once.
+ *   I1  New names are unique and never equal a visible original name.
  *
- * Servers rename a handful of commands, so the list is searched from end to end; who renames nothing has no list. */
+ * Configurations rename only a few commands, so the list is searched linearly. */
 #include "core/command/command_names.h"
 
 #include "core/base/mem.h"

@@ -1,29 +1,28 @@
-/* command_names.h: the names under which clients reach commands, where rename-command has changed them.
+/* command_names.h: the rename-command mapping from client-visible names to commands.
  *
- * The table of commands itself never changes: the log, replies about commands and everything inside the server go on
- * using the commands' own names.
+ * The command table itself never changes. The AOF, COMMAND replies and all internal code use the original names.
  *
- * Owner: the start-up object makes it; afterwards it is constant, and any thread may look names up. */
+ * The mapping is built at startup and is immutable afterwards, so any thread may read it. */
 #pragma once
 
 #include "core/command/command.h"
 
 struct command_names;
 
-/* A set without changes. */
+/* Gives an empty mapping. */
 struct command_names *command_names_new(void);
 void command_names_free(struct command_names *names);
 
-/* The command now called `from` is called `to` from here on; an empty `to` takes it away. False: *why_out says what is
- * wrong, nothing changed. Names are matched without regard to case. */
+/* Renames the command currently called `from` (case-insensitive); an empty `to` disables it. Copies `to`. On failure
+ * returns false, changes nothing and points *why_out to a static message. */
 bool command_names_rename(struct command_names *names, struct bytes from, struct bytes to,
                           const char **why_out);
 
-/* As command_find. */
+/* Like command_find, with the renames applied. */
 const struct command *command_names_find_changed(const struct command_names *names, int argc,
                                                  const struct bytes *argv);
 
-/* The same; names may be NULL: nothing was renamed. */
+/* As above, but `names` may be NULL if nothing is renamed. */
 static inline const struct command *command_names_find(const struct command_names *names, int argc,
                                                        const struct bytes *argv) {
     return LIKELY(!names) ? command_find(argc, argv) : command_names_find_changed(names, argc, argv);

@@ -1,8 +1,7 @@
-/* config.c: the life of a configuration, and reading it out.
+/* config.c: initializing, copying and freeing a configuration, and CONFIG GET.
  *
- * A struct config is plain fields; what they mean stands in the row table. Copying goes through the rows too: numbers
- * are copied as they are, everything that owns memory is printed and set again, so that a new kind of row needs no
- * copy function of its own. A copy costs a few microseconds and happens when CONFIG SET has changed something. */
+ * config_copy formats each directive and parses it into the copy, so a new directive type needs no copy function.
+ * Copies are made only at startup and after a change. */
 #include "core/config/config.h"
 
 #include "core/base/mem.h"
@@ -98,7 +97,7 @@ bool config_put(struct config *cfg, enum config_id id, struct bytes value, struc
 
 /* ---- CONFIG GET */
 
-/* What one CONFIG GET has shown already: names and aliases apart. */
+/* State of one CONFIG GET. is_shown suppresses duplicates, tracking name and alias separately. */
 struct getter {
     const struct config *cfg;
     config_get_fn *fn;
@@ -150,8 +149,8 @@ void config_get(const struct config *cfg, const struct bytes *patterns, size_t c
 void config_print_notes(const struct config *cfg, struct buf *lines_out) {
     for (unsigned i = 0; i < CONFIG_COUNT; i++) {
         enum config_id id = (enum config_id)i;
-        bool is_true = id == CONFIG_save && cfg->save.count == 0; /* no snapshots: so it is */
-        if ((config__rows[id].flags & CONFIG_ACCEPTED) && !config__is_default(cfg, id) && !is_true)
+        bool is_honoured = id == CONFIG_save && cfg->save.count == 0; /* disabling snapshots is honoured */
+        if ((config__rows[id].flags & CONFIG_ACCEPTED) && !config__is_default(cfg, id) && !is_honoured)
             buf_printf(lines_out, "The directive '%s' is accepted but has no effect in this server%s\n",
                        config_name(id), id == CONFIG_io_threads ? "; set 'shards' instead" : "");
     }

@@ -1,15 +1,12 @@
-/* config.h: the server's configuration: what redis.conf, the command line and CONFIG SET say.
+/* config.h: the server configuration, set from a redis.conf-format file, the command line and CONFIG SET.
  *
- * Every directive is a row of config.def, and its value a field of struct config named as the directive, with
- * underscores. Three ways lead in: config_load_args (a start), config_set (CONFIG SET, all or nothing) and config_put
- * (the server corrects itself). Two lead out: config_get (CONFIG GET) and config_rewrite (CONFIG REWRITE).
+ * Each directive is a row of config.def and a field of struct config with the same name, using underscores. A
+ * directive may have an alias, which CONFIG GET also lists.
  *
- * Owner: the start-up object owns the one instance and its thread alone writes it; threads that need their own copy
- * get one by config_copy. All texts in a struct config belong to it and die with the next change of their row.
- * Errors of users are texts, appended to `error_out` without a line end; the function then answers false.
+ * Thread: one thread owns and modifies the primary instance; others use copies (config_copy). A struct config owns
+ * all its strings, and each is valid until its directive changes.
  *
- * Terms: a *row* is a directive; its *name* is what users write; an *alias* is a second name that CONFIG GET shows
- * too. */
+ * Errors: on invalid input, functions append a message to `error_out` and return false. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -29,13 +26,13 @@
 
 /* ---- field types of the special rows */
 
-/* Texts in order, for instance the addresses of bind. */
+/* A list of strings, e.g. the bind addresses. */
 struct config_list {
     char **items;
     size_t count;
 };
 
-/* A text that may hold any byte. */
+/* A binary-safe string. */
 struct config_secret {
     char *ptr; /* NULL: empty */
     size_t len;
@@ -52,7 +49,7 @@ struct config_save {
     size_t count;
 };
 
-/* Classes of clients with their own output limits. */
+/* Client classes of client-output-buffer-limit. */
 enum config_client_class {
     CONFIG_CLASS_NORMAL,
     CONFIG_CLASS_REPLICA,
@@ -127,15 +124,15 @@ struct config {
 #define ROW_SPECIAL(id, name, alias, field_type, value, flags, help) field_type id;
 #include "core/config/config.def"
 
-    /* Directives that only a file or the command line can give, and that CONFIG GET does not show. */
+    /* Startup-only directives, which CONFIG GET does not list. */
     struct config_rename *renames;
     size_t rename_count;
-    /* Of each line `user NAME RULE...`: name and rules, for the access control list. */
+    /* One list per `user NAME RULE...` line: the name, then the ACL rules. */
     struct config_list *users;
     size_t user_count;
 
-    char *config_file;  /* absolute path of the file given at the start, or NULL */
-    bool save_is_given; /* a file has named save points, so the next `save` line adds to them */
+    char *config_file;  /* absolute path of the configuration file, or NULL */
+    bool save_is_given; /* a `save` line has replaced the default, so further ones append */
 };
 
 enum config_id {
@@ -151,18 +148,18 @@ enum config_id {
 };
 
 enum config_flag {
-    CONFIG_IMMUTABLE = 1 << 0,     /* only at the start, not by CONFIG SET */
-    CONFIG_PROTECTED = 1 << 1,     /* CONFIG SET only as enable-protected-configs allows */
+    CONFIG_IMMUTABLE = 1 << 0,     /* startup only; CONFIG SET rejects it */
+    CONFIG_PROTECTED = 1 << 1,     /* CONFIG SET is subject to enable-protected-configs */
     CONFIG_SENSITIVE = 1 << 2,     /* the value must not appear in logs */
-    CONFIG_MULTI_ARG = 1 << 3,     /* several arguments in a file's line */
-    CONFIG_ACCEPTED = 1 << 4,      /* kept and shown, but has no effect */
-    CONFIG_ONLY_DEFAULT = 1 << 5,  /* any other value is refused: the feature is not there */
-    CONFIG_OWN = 1 << 6,           /* not a directive of Redis */
-    CONFIG_HIDDEN = 1 << 7,        /* for tests: CONFIG GET shows it only to who names it */
-    CONFIG_AFTER_LOADING = 1 << 8, /* CONFIG SET only when the data have been loaded */
+    CONFIG_MULTI_ARG = 1 << 3,     /* takes several arguments */
+    CONFIG_ACCEPTED = 1 << 4,      /* accepted for compatibility, but has no effect */
+    CONFIG_ONLY_DEFAULT = 1 << 5,  /* unsupported feature: only the default value is accepted */
+    CONFIG_OWN = 1 << 6,           /* Basalt-specific */
+    CONFIG_HIDDEN = 1 << 7,        /* for tests: CONFIG GET matches it by exact name only */
+    CONFIG_AFTER_LOADING = 1 << 8, /* CONFIG SET rejects it while the dataset is loading */
 };
 
-/* A set of rows. */
+/* A bitmap of directives. */
 struct config_ids {
     uint64_t words[(CONFIG_COUNT + 63) / 64];
 };
@@ -171,13 +168,13 @@ static inline bool config_ids_has(const struct config_ids *ids, enum config_id i
     return (ids->words[id / 64] >> (id % 64)) & 1;
 }
 
-/* ---- life */
+/* ---- lifecycle */
 
-/* Fills `cfg` with the defaults; config_deinit frees what it then owns. */
+/* Initializes `cfg` with the defaults. Free it with config_deinit. */
 void config_init_defaults(struct config *cfg);
 void config_deinit(struct config *cfg);
 
-/* Makes `copy_out` (not initialised) an independent copy. */
+/* Initializes `copy_out` with a deep copy. */
 void config_copy(const struct config *cfg, struct config *copy_out);
 
 /* Gives an independent copy on the heap; config_free frees it. */
@@ -188,17 +185,18 @@ void config_free(struct config *snapshot);
 
 enum config_args {
     CONFIG_ARGS_RUN,     /* cfg is ready */
-    CONFIG_ARGS_VERSION, /* --version or -v was asked for; cfg untouched */
+    CONFIG_ARGS_VERSION, /* --version or -v; cfg untouched */
     CONFIG_ARGS_HELP,    /* --help or -h; cfg untouched */
-    CONFIG_ARGS_ERROR, /* error_out has a text of several lines for standard error; cfg must be thrown away */
+    CONFIG_ARGS_ERROR,   /* error_out has a multi-line report for stderr; discard cfg */
 };
 
-/* Reads the command line as redis-server does: [file] [-] [--directive value...]... The file comes first, then what
- * stands on `standard_input` if a lone `-` is the last argument, then the options; the last word wins. */
+/* Parses a redis-server command line: [file] [-] [--directive value...]... Reads the file, then `standard_input` if
+ * the first or last argument is `-`, then the options. Later settings override earlier ones. */
 enum config_args config_load_args(struct config *cfg, int argc, char *const argv[], FILE *standard_input,
                                   struct buf *error_out);
 
-/* Reads one file, or text in its format. False: error_out has the whole report ("*** FATAL CONFIG FILE ERROR ..."). */
+/* Load directives from a file or a string. On failure error_out has the full report ("*** FATAL CONFIG FILE ERROR
+ * ...") and `cfg` may be partly updated. */
 bool config_load_file(struct config *cfg, const char *path, struct buf *error_out);
 bool config_load_text(struct config *cfg, struct bytes text, struct buf *error_out);
 
@@ -206,12 +204,12 @@ bool config_load_text(struct config *cfg, struct bytes text, struct buf *error_o
 
 typedef void config_get_fn(void *context, struct bytes name, struct bytes value);
 
-/* Calls `fn` for each row that one of the patterns matches, once per name. A pattern without wildcards is a name, and
- * is given back as the client wrote it. Views end with the callback. */
+/* Calls `fn` once for each name or alias that matches one of the glob patterns. A pattern without wildcards is
+ * echoed in the client's spelling. `name` and `value` are valid only during the callback. */
 void config_get(const struct config *cfg, const struct bytes *patterns, size_t count, config_get_fn *fn,
                 void *context);
 
-/* Appends one row's value as CONFIG GET shows it. */
+/* Appends a directive's value in CONFIG GET format. */
 void config_print(const struct config *cfg, enum config_id id, struct buf *text_out);
 
 /* ---- CONFIG SET */
@@ -221,45 +219,48 @@ struct config_pair {
     struct bytes value;
 };
 
-/* How the server puts a new value to work. Called once per changed row after all fields have been written; false, with
- * a text, undoes the whole CONFIG SET: fields are restored, and apply is called again for the rows done so far. */
+/* Hook that puts new values into effect. `apply` is called once per changed directive, after all fields are written.
+ * If it appends an error and returns false, CONFIG SET is rolled back: the fields are restored and `apply` is called
+ * again for each directive it has seen. */
 struct config_apply {
     void *owner;
     bool (*apply)(void *owner, const struct config *cfg, enum config_id id, struct buf *error_out);
-    bool caller_is_local; /* for protected rows under `enable-protected-configs local` */
+    bool caller_is_local; /* for `enable-protected-configs local` */
 };
 
-/* Sets all pairs or none. False: error_out has the reply, from "ERR" on. True: changed_out has the rows whose value is
- * another one now. `apply` may be NULL, and so may its function. */
+/* Sets all pairs atomically. On success changed_out holds the directives whose value changed; on failure error_out
+ * holds the reply ("ERR ..."). `apply` and apply->apply may be NULL. */
 bool config_set(struct config *cfg, const struct config_pair *pairs, size_t count,
                 const struct config_apply *apply, struct config_ids *changed_out, struct buf *error_out);
 
-/* Sets one row from the text that config_print gives, whatever its flags; for the server's own corrections (the real
- * working folder, a lowered maxclients). False and a text if the row does not take it. */
+/* Sets one directive, even an immutable or protected one, from a value in config_print format. For the server's own
+ * adjustments, such as the resolved working directory or a reduced maxclients. */
 bool config_put(struct config *cfg, enum config_id id, struct bytes value, struct buf *error_out);
 
 /* ---- CONFIG REWRITE */
 
-/* Replaces all lines `user ...` by copies of these, each a name and rules; for rewriting what ACL SETUSER changed. */
+/* Replaces the `user` directives with copies of `users` (each a name followed by rules), so that CONFIG REWRITE
+ * saves ACL changes. */
 void config_put_users(struct config *cfg, const struct config_list *users, size_t count);
 
-/* Appends to `text_out` the file `old_text` with cfg's present values: comments and order stay, directives that changed
- * are rewritten in place, new ones that differ from their default go to the end, and surplus lines vanish. */
+/* Appends to `text_out` the file contents `old_text`, updated to the values in `cfg`. Comments and order are
+ * preserved, existing directives are rewritten in place, other non-default ones are appended, and redundant lines
+ * are removed. */
 void config_rewrite(const struct config *cfg, struct bytes old_text, struct buf *text_out);
 
-/* The same with a line for every directive, also where it has its default. */
+/* Like config_rewrite, but also writes directives that have their default value. */
 void config_rewrite_all(const struct config *cfg, struct bytes old_text, struct buf *text_out);
 
-/* ---- facts about rows */
+/* ---- directive metadata */
 
-/* The row with this name or alias, in any case; CONFIG_COUNT if there is none. */
+/* Looks up a name or alias, case-insensitively. Returns CONFIG_COUNT if it is unknown. */
 enum config_id config_find(struct bytes name);
 
+/* Return a directive's name (a static string) and its enum config_flag bits. */
 const char *config_name(enum config_id id);
 unsigned config_flags(enum config_id id);
 
-/* Appends a line for each directive that was changed from its default but has no effect in this server, so that the
- * start can log it. */
+/* Appends a line for the startup log for each directive that has a non-default value but no effect in Basalt. */
 void config_print_notes(const struct config *cfg, struct buf *lines_out);
 
 /* The text of --help. */

@@ -1,13 +1,12 @@
-/* config_args.c: the command line, read as redis-server reads it.
+/* config_args.c: parses a redis-server style command line.
  *
  *   basalt-server [file] [-] [--directive value...]...
  *
- * The options are not interpreted here. They are turned into lines of a configuration file, `--port 7000` into
- * `port "7000"`, and read behind the file and standard input as one text. So options win over the file, obey the
- * same rules, and a mistake is reported with its line.
+ * Options are converted to configuration lines (`--port 7000` becomes `port "7000"`) and appended to the contents of
+ * the file and standard input. They therefore override the file and share its validation and error reports.
  *
- * A word with two leading minus signs begins a directive only where a value is not awaited: --requirepass --secret
- * sets a password. `--save --port 7000` is the one exception: its missing value is the empty one. */
+ * An argument starting with `--` begins a directive only where no value is expected, so `--requirepass --secret`
+ * sets a password. The exception is `--save`, whose missing value is treated as "". */
 #include "core/config/config_internal.h"
 
 #include "core/base/mem.h"
@@ -23,16 +22,16 @@ static bool begins_directive(const char *word) {
     return word[0] == '-' && word[1] == '-';
 }
 
-/* True if the word is a name alone, not a name and its value in one word as in "--port 7000". */
+/* True if the argument is only a name, unlike the single argument "--port 7000". */
 static bool is_name_only(const char *word) {
-    struct config__tokens words;
-    bool is_only = config__tokens_split_quoted(bytes_cstr(word), &words) && words.count == 1;
-    config__tokens_deinit(&words);
+    struct config__tokens tokens;
+    bool is_only = config__tokens_split_quoted(bytes_cstr(word), &tokens) && tokens.count == 1;
+    config__tokens_deinit(&tokens);
     return is_only;
 }
 
-/* Turns the words from argv[first] on into lines; true in *wants_input_out if one is a lone minus sign. */
-static void lines_of_options(int argc, char *const argv[], int first, struct buf *lines_out,
+/* Converts argv[first..] to configuration lines. Sets *wants_input_out if the first or last argument is `-`. */
+static void options_to_lines(int argc, char *const argv[], int first, struct buf *lines_out,
                              bool *wants_input_out) {
     *wants_input_out = false;
     bool awaits_value = false;
@@ -57,18 +56,18 @@ static void lines_of_options(int argc, char *const argv[], int first, struct buf
     }
 }
 
-/* The path from the root, without resolving links. */
+/* Gives an absolute version of `path`, without resolving symbolic links. */
 static char *absolute_path(const char *path) {
     if (path[0] == '/')
         return config__dup(bytes_cstr(path));
-    char folder[4096];
-    if (!getcwd(folder, sizeof(folder)))
+    char directory[4096];
+    if (!getcwd(directory, sizeof(directory)))
         return config__dup(bytes_cstr(path));
     while (path[0] == '.' && path[1] == '/')
         path += 2;
     struct buf text;
     buf_init(&text);
-    buf_printf(&text, "%s%s%s", folder, strcmp(folder, "/") == 0 ? "" : "/", path);
+    buf_printf(&text, "%s%s%s", directory, strcmp(directory, "/") == 0 ? "" : "/", path);
     char *copy = config__dup(buf_bytes(&text));
     buf_deinit(&text);
     return copy;
@@ -85,7 +84,7 @@ enum config_args config_load_args(struct config *cfg, int argc, char *const argv
     buf_init(&lines);
     bool has_file = argc > 1 && argv[1][0] != '-';
     bool wants_input = false, is_read = true;
-    lines_of_options(argc, argv, has_file ? 2 : 1, &lines, &wants_input);
+    options_to_lines(argc, argv, has_file ? 2 : 1, &lines, &wants_input);
     if (has_file) {
         mem_free(cfg->config_file);
         cfg->config_file = absolute_path(argv[1]);

@@ -1,10 +1,9 @@
-/* config_file.c: reading directives from text: a file, standard input, or the command line turned into lines.
+/* config_file.c: parses configuration text from a file, standard input or the converted command line.
  *
- * Lines are independent, except that `include` reads another file in place and that `save` lines add up. The first
- * mistake ends the reading with a report that names the line; a server must not start on half of its configuration.
+ * Lines are independent, except that `include` reads another file in place and `save` lines accumulate. Parsing
+ * stops at the first error and reports its line, so the server never starts with a partial configuration.
  *
- * I1  Includes nest at most INCLUDE_DEPTH_MAX deep, so a file that includes itself is reported instead of
- *     overflowing. */
+ *   I1  Includes nest at most INCLUDE_DEPTH_MAX deep, so a cycle is reported instead of overflowing the stack. */
 #include "core/config/config_internal.h"
 
 #include "core/base/mem.h"
@@ -14,99 +13,100 @@
 
 enum { INCLUDE_DEPTH_MAX = 16, READ_BYTES = 16384 };
 
-/* One reading: what is filled, how deep, and the report. */
-struct reading {
+/* Parser state. */
+struct parser {
     struct config *cfg;
     struct buf *error_out;
     int depth;
 };
 
-static bool read_text(struct reading *reading, struct bytes text);
-static bool read_file(struct reading *reading, const char *path);
+static bool read_text(struct parser *parser, struct bytes text);
+static bool read_file(struct parser *parser, const char *path);
 
-static bool refuse(struct buf *why, const char *text) {
+static bool reject(struct buf *why, const char *text) {
     buf_put(why, text, strlen(text));
     return false;
 }
 
-/* Directives of the first Redis versions, which no longer mean anything. */
-static bool is_forgotten(struct bytes name) {
+/* Obsolete Redis directives, which are accepted and ignored. */
+static bool is_obsolete(struct bytes name) {
     return bytes_is_word(name, "list-max-ziplist-entries") || bytes_is_word(name, "list-max-ziplist-value") ||
            bytes_is_word(name, "lua-replicate-commands");
 }
 
-/* ---- directives that are no rows. `why` gets a reason; an empty one says that the report was written already. */
+/* ---- directives outside config.def. On failure `why` has the reason, or is empty if it was already reported. */
 
-static bool add_rename(struct config *cfg, const struct config__tokens *words, struct buf *why) {
-    if (words->items[1].len == 0)
-        return refuse(why, "No such command in rename-command");
+static bool add_rename(struct config *cfg, const struct config__tokens *tokens, struct buf *why) {
+    if (tokens->items[1].len == 0)
+        return reject(why, "No such command in rename-command");
     cfg->renames = mem_realloc(cfg->renames, (cfg->rename_count + 1) * sizeof(*cfg->renames));
     cfg->renames[cfg->rename_count++] =
-        (struct config_rename){config__dup(words->items[1]), config__dup(words->items[2])};
+        (struct config_rename){config__dup(tokens->items[1]), config__dup(tokens->items[2])};
     return true;
 }
 
-static void add_user(struct config *cfg, const struct config__tokens *words) {
+static void add_user(struct config *cfg, const struct config__tokens *tokens) {
     cfg->users = mem_realloc(cfg->users, (cfg->user_count + 1) * sizeof(*cfg->users));
-    cfg->users[cfg->user_count++] = config__list_of(words->items + 1, words->count - 1);
+    cfg->users[cfg->user_count++] = config__list_of(tokens->items + 1, tokens->count - 1);
 }
 
-static bool include(struct reading *reading, struct bytes path_text, struct buf *why) {
-    if (reading->depth == INCLUDE_DEPTH_MAX)
-        return refuse(why, "include directives are nested too deeply"); /* I1 */
+static bool include(struct parser *parser, struct bytes path_text, struct buf *why) {
+    if (parser->depth == INCLUDE_DEPTH_MAX)
+        return reject(why, "include directives are nested too deeply"); /* I1 */
     char *path = config__dup(path_text);
     bool is_read = true;
     if (strpbrk(path, "*?[")) {
         glob_t found;
         if (glob(path, 0, NULL, &found) == 0) {
             for (size_t i = 0; i < found.gl_pathc && is_read; i++)
-                is_read = read_file(reading, found.gl_pathv[i]);
+                is_read = read_file(parser, found.gl_pathv[i]);
             globfree(&found);
         }
     } else {
-        is_read = read_file(reading, path);
+        is_read = read_file(parser, path);
     }
     mem_free(path);
     return is_read;
 }
 
-static bool run_other(struct reading *reading, const struct config__tokens *words, struct buf *why) {
-    struct bytes name = words->items[0];
-    if (bytes_is_word(name, "include") && words->count == 2)
-        return include(reading, words->items[1], why);
-    if (bytes_is_word(name, "rename-command") && words->count == 3)
-        return add_rename(reading->cfg, words, why);
-    if (bytes_is_word(name, "user") && words->count >= 2) {
-        add_user(reading->cfg, words);
+static bool apply_non_table_directive(struct parser *parser, const struct config__tokens *tokens,
+                                      struct buf *why) {
+    struct bytes name = tokens->items[0];
+    if (bytes_is_word(name, "include") && tokens->count == 2)
+        return include(parser, tokens->items[1], why);
+    if (bytes_is_word(name, "rename-command") && tokens->count == 3)
+        return add_rename(parser->cfg, tokens, why);
+    if (bytes_is_word(name, "user") && tokens->count >= 2) {
+        add_user(parser->cfg, tokens);
         return true;
     }
-    if (bytes_is_word(name, "loadmodule") && words->count >= 2)
-        return refuse(why, "this server cannot load modules");
+    if (bytes_is_word(name, "loadmodule") && tokens->count >= 2)
+        return reject(why, "this server cannot load modules");
     if (bytes_is_word(name, "sentinel"))
-        return refuse(why, "sentinel directive while not in sentinel mode");
-    if (is_forgotten(name) && words->count == 2)
+        return reject(why, "sentinel directive while not in sentinel mode");
+    if (is_obsolete(name) && tokens->count == 2)
         return true;
-    return refuse(why, "Bad directive or wrong number of arguments");
+    return reject(why, "Bad directive or wrong number of arguments");
 }
 
 /* ---- lines */
 
-static bool run_words(struct reading *reading, const struct config__tokens *words, struct buf *why) {
-    enum config_id id = config_find(words->items[0]);
+static bool apply_tokens(struct parser *parser, const struct config__tokens *tokens, struct buf *why) {
+    enum config_id id = config_find(tokens->items[0]);
     if (id == CONFIG_COUNT)
-        return run_other(reading, words, why);
-    /* An only argument of a row that takes several may hold them all: --save "900 1". */
-    if (words->count == 2)
-        return config__set_text(reading->cfg, id, words->items[1], CONFIG__FILE, why);
-    return config__set_args(reading->cfg, id, words->items + 1, words->count - 1, CONFIG__FILE, why);
+        return apply_non_table_directive(parser, tokens, why);
+    /* A multi-argument directive may have all its values in one argument: --save "900 1". */
+    if (tokens->count == 2)
+        return config__set_text(parser->cfg, id, tokens->items[1], CONFIG__FILE, why);
+    return config__set_args(parser->cfg, id, tokens->items + 1, tokens->count - 1, CONFIG__FILE, why);
 }
 
-static bool run_line(struct reading *reading, struct bytes line, struct buf *why) {
-    struct config__tokens words;
-    if (!config__tokens_split_quoted(line, &words))
-        return refuse(why, "Unbalanced quotes in configuration line");
-    bool is_done = words.count == 0 || run_words(reading, &words, why);
-    config__tokens_deinit(&words);
+static bool apply_line(struct parser *parser, struct bytes line, struct buf *why) {
+    struct config__tokens tokens;
+    if (!config__tokens_split_quoted(line, &tokens))
+        return reject(why, "Unbalanced quotes in configuration line");
+    bool is_done = tokens.count == 0 || apply_tokens(parser, &tokens, why);
+    config__tokens_deinit(&tokens);
     return is_done;
 }
 
@@ -121,7 +121,7 @@ static void report(struct buf *out, unsigned line_number, struct bytes line, str
     buf_put_char(out, '\n');
 }
 
-static bool read_text(struct reading *reading, struct bytes text) {
+static bool read_text(struct parser *parser, struct bytes text) {
     struct buf why;
     buf_init(&why);
     bool is_done = true;
@@ -133,9 +133,9 @@ static bool read_text(struct reading *reading, struct bytes text) {
         begin += len + 1;
         if (line.len == 0 || line.ptr[0] == '#')
             continue;
-        is_done = run_line(reading, line, &why);
+        is_done = apply_line(parser, line, &why);
         if (!is_done && why.len)
-            report(reading->error_out, number + 1, line, buf_bytes(&why));
+            report(parser->error_out, number + 1, line, buf_bytes(&why));
     }
     buf_deinit(&why);
     return is_done;
@@ -160,25 +160,25 @@ bool config__read_file(const char *path, struct buf *text_out, struct buf *error
     return is_read;
 }
 
-static bool read_file(struct reading *reading, const char *path) {
+static bool read_file(struct parser *parser, const char *path) {
     struct buf text;
     buf_init(&text);
-    bool is_read = config__read_file(path, &text, reading->error_out);
+    bool is_read = config__read_file(path, &text, parser->error_out);
     if (is_read) {
-        reading->depth++;
-        is_read = read_text(reading, buf_bytes(&text));
-        reading->depth--;
+        parser->depth++;
+        is_read = read_text(parser, buf_bytes(&text));
+        parser->depth--;
     }
     buf_deinit(&text);
     return is_read;
 }
 
 bool config_load_text(struct config *cfg, struct bytes text, struct buf *error_out) {
-    struct reading reading = {cfg, error_out, 0};
-    return read_text(&reading, text);
+    struct parser parser = {cfg, error_out, 0};
+    return read_text(&parser, text);
 }
 
 bool config_load_file(struct config *cfg, const char *path, struct buf *error_out) {
-    struct reading reading = {cfg, error_out, 0};
-    return read_file(&reading, path);
+    struct parser parser = {cfg, error_out, 0};
+    return read_file(&parser, path);
 }

@@ -1,4 +1,4 @@
-/* config_help.c: what --help prints. */
+/* config_help.c: prints the command-line help. */
 #include "core/config/config_internal.h"
 
 void config_print_help(FILE *out) {

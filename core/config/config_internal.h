@@ -1,11 +1,11 @@
-/* config_internal.h: what the files of this folder share: the row table, words of a line, and setting one row. */
+/* config_internal.h: internals of core/config: the tokenizer, the directive table, and access to one directive. */
 #pragma once
 
 #include "core/config/config.h"
 
-/* ---- words of a line */
+/* ---- tokenizing and quoting */
 
-/* A line cut into words. The views point into `storage`, or into what was cut. */
+/* The tokens of a line. They point into `storage` or, if that is NULL, into the input. */
 struct config__tokens {
     struct bytes *items;
     size_t count;
@@ -13,33 +13,34 @@ struct config__tokens {
     char *storage;
 };
 
-/* Cuts at blanks and takes quotes off: "..." with \n \r \t \b \a \xHH and \ before any other byte, '...' with \'
- * only. A closing quote must end its word. False if a quote is not closed; `words_out` is then empty. */
-bool config__tokens_split_quoted(struct bytes line, struct config__tokens *words_out);
+/* Splits at whitespace and removes quotes. "..." supports \n \r \t \b \a \xHH and a backslash before any other byte;
+ * '...' supports only \'. Returns false, with `tokens_out` empty, if a quote is unclosed or a closing quote does not
+ * end its token. */
+bool config__tokens_split_quoted(struct bytes line, struct config__tokens *tokens_out);
 
-/* Cuts at each single space, so that two spaces enclose an empty word; the empty text has no words. */
-void config__tokens_split_spaces(struct bytes text, struct config__tokens *words_out);
+/* Splits at every space, so two spaces yield an empty token. An empty string has no tokens. */
+void config__tokens_split_spaces(struct bytes text, struct config__tokens *tokens_out);
 
-void config__tokens_deinit(struct config__tokens *words);
+void config__tokens_deinit(struct config__tokens *tokens);
 
-/* Appends `text` in double quotes so that config__tokens_split_quoted gives it back. */
+/* Appends `text` quoted and escaped; the inverse of config__tokens_split_quoted. */
 void config__put_quoted(struct buf *out, struct bytes text);
 
 /* Appends a number of bytes with the largest unit that divides it: 100mb, 1536kb, 7. */
 void config__put_memory(struct buf *out, uint64_t bytes);
 
-/* A line without the blanks around it. */
+/* Returns `line` without leading and trailing whitespace. */
 struct bytes config__trim(struct bytes line);
 
-/* A copy with a NUL behind it, for mem_free. */
+/* Gives a NUL-terminated copy; free it with mem_free. */
 char *config__dup(struct bytes text);
 
 /* ---- files */
 
-/* Appends all that can still be read. False: errno says why. */
+/* Appends the rest of the stream. On failure returns false with errno set. */
 bool config__read_stream(FILE *stream, struct buf *text_out);
 
-/* Appends the file. False: error_out has a line that says why. */
+/* Appends the file's contents. On failure returns false and appends a line to error_out. */
 bool config__read_file(const char *path, struct buf *text_out, struct buf *error_out);
 
 /* ---- rows */
@@ -56,18 +57,18 @@ enum config__kind {
 
 /* Where a value comes from. */
 enum config__source {
-    CONFIG__FILE,    /* a line of a file or the command line: `save` lines add up */
+    CONFIG__FILE,    /* a file or the command line; `save` lines accumulate */
     CONFIG__COMMAND, /* CONFIG SET */
-    CONFIG__RESTORE, /* a text that config_print gave: the world outside is not asked whether it fits */
+    CONFIG__RESTORE, /* config_print output; skips file system checks */
 };
 
-/* How a special row is read and shown. `field` is the row's field. */
+/* Parser and formatter of a ROW_SPECIAL directive. `field` points to its member of struct config. */
 struct config__special {
-    /* Replaces the field, or leaves it as it is and appends why. */
+    /* On failure leaves the field unchanged, appends the reason and returns false. */
     bool (*set)(struct config *cfg, void *field, const struct bytes *args, size_t count,
                 enum config__source source, struct buf *error_out);
     void (*print)(const void *field, struct buf *out);
-    void (*deinit)(void *field); /* NULL if the field owns nothing; leaves zeros */
+    void (*deinit)(void *field); /* frees and zeroes the field; NULL if it owns no memory */
 };
 
 struct config__enum_value {
@@ -81,11 +82,11 @@ struct config__row {
     enum config__kind kind;
     unsigned flags;
     size_t offset;                          /* of the field in struct config */
-    uint64_t min;                           /* int64_t in the signed kinds */
-    uint64_t max;                           /* the same */
+    uint64_t min;                           /* cast from int64_t for signed kinds */
+    uint64_t max;                           /* likewise */
     uint64_t number;                        /* default of a bool, a number or an enum */
     const char *text;                       /* default of a string or a special row */
-    const struct config__enum_value *words; /* of an enum; ends with a NULL text */
+    const struct config__enum_value *words; /* enum values, terminated by a NULL text */
     const struct config__special *special;
     const char *help;
 };
@@ -106,31 +107,31 @@ extern const struct config__special config__special_replicaof;
 extern const struct config__special config__special_requirepass;
 extern const struct config__special config__special_masterauth;
 
-/* The row's field. */
+/* Return the address of the directive's field in `cfg`. */
 void *config__field(struct config *cfg, const struct config__row *row);
 const void *config__field_const(const struct config *cfg, const struct config__row *row);
 
-/* Sets one row from a line's words; all rules but immutability hold. False: the row is unchanged, and why is
- * appended. */
+/* Validates and sets one directive, without checking CONFIG_IMMUTABLE or CONFIG_PROTECTED. On failure leaves it
+ * unchanged, appends the reason and returns false. */
 bool config__set_args(struct config *cfg, enum config_id id, const struct bytes *args, size_t count,
                       enum config__source source, struct buf *error_out);
 
-/* The same from one text, as CONFIG SET gives it. */
+/* Like config__set_args, from a single string as passed to CONFIG SET. */
 bool config__set_text(struct config *cfg, enum config_id id, struct bytes value, enum config__source source,
                       struct buf *error_out);
 
-/* Sets the row to its default, and frees what its field owns. */
+/* set_default initializes the field with its default; free_field frees the memory it owns. */
 void config__set_default(struct config *cfg, enum config_id id);
 void config__free_field(struct config *cfg, enum config_id id);
 
 /* True if the row has its default value. */
 bool config__is_default(const struct config *cfg, enum config_id id);
 
-/* The row called so, and the name in the table's spelling; CONFIG_COUNT if there is none. */
+/* Like config_find, and sets *canonical_out to the matching name or alias as spelled in the table. */
 enum config_id config__find_canonical(struct bytes name, const char **canonical_out);
 
 /* Empties and frees the list. */
 void config__list_deinit(struct config_list *list);
 
-/* A list of copies. */
+/* Gives a list with copies of `items`. */
 struct config_list config__list_of(const struct bytes *items, size_t count);

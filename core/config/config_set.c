@@ -1,10 +1,12 @@
-/* config_set.c: CONFIG SET: several directives at once, all or none.
+/* config_set.c: atomic CONFIG SET of several directives, in three passes:
  *
- * Three passes. First every name is judged, so that a typing error changes nothing. Then the fields are written one
- * after the other, each row's old text put by. Then the server applies the rows whose text is another one now. A
- * failure in the second or third pass writes the old texts back, and whatever was applied is applied again with them.
+ *   1. Check that every name exists and may be set.
+ *   2. Write the fields, saving each old value as a string.
+ *   3. Call the apply hook for each directive whose value changed.
  *
- * I1  After a false answer every field is as it was before the call. */
+ * A failure in pass 2 or 3 restores the old values and calls the hook again where it has already run.
+ *
+ *   I1  After a failure, every field has its original value. */
 #include "core/config/config_internal.h"
 
 #include "core/base/mem.h"
@@ -41,9 +43,9 @@ static bool has_value(const struct config *cfg, enum config_id id, struct bytes 
     return is_same;
 }
 
-/* First pass: which rows are meant, and may they be set? */
-static bool judge(const struct config *cfg, const struct config_pair *pairs, struct setting *settings,
-                  size_t count, const struct config_apply *apply, struct buf *error_out) {
+/* Pass 1: resolves the names and checks that each directive may be set. */
+static bool resolve_names(const struct config *cfg, const struct config_pair *pairs, struct setting *settings,
+                          size_t count, const struct config_apply *apply, struct buf *error_out) {
     for (size_t i = 0; i < count; i++) {
         struct setting *setting = &settings[i];
         setting->id = config__find_canonical(pairs[i].name, &setting->canonical);
@@ -66,7 +68,7 @@ static bool judge(const struct config *cfg, const struct config_pair *pairs, str
     return true;
 }
 
-/* Writes the old texts back, the last first, so that a row given under both its names ends with its oldest. */
+/* Restores old values in reverse order, so a directive set by both name and alias ends with its original value. */
 static void restore(struct config *cfg, struct setting *settings, size_t count,
                     const struct config_apply *apply) {
     struct buf error;
@@ -78,19 +80,19 @@ static void restore(struct config *cfg, struct setting *settings, size_t count,
             config__set_text(cfg, settings[i].id, buf_bytes(&settings[i].old_text), CONFIG__RESTORE, &error);
         must(is_set);
     }
-    /* The server applied the old values once already, so doing it again is expected to work; its text has no reader. */
+    /* The old values were in effect before, so reapplying them should succeed. Errors are ignored. */
     for (size_t i = 0; i < count; i++)
         if (settings[i].is_applied)
             (void)apply->apply(apply->owner, cfg, settings[i].id, &error);
     buf_deinit(&error);
 }
 
-/* Second and third pass. On failure *culprit_out is the setting to blame. */
+/* Passes 2 and 3. On failure *failed_out is the index of the setting that failed. */
 static bool write_and_apply(struct config *cfg, const struct config_pair *pairs, struct setting *settings,
                             size_t count, const struct config_apply *apply, struct config_ids *changed_out,
-                            size_t *culprit_out, struct buf *why) {
+                            size_t *failed_out, struct buf *why) {
     for (size_t i = 0; i < count; i++) {
-        *culprit_out = i;
+        *failed_out = i;
         config_print(cfg, settings[i].id, &settings[i].old_text);
         if (!config__set_text(cfg, settings[i].id, pairs[i].value, CONFIG__COMMAND, why))
             return false;
@@ -98,7 +100,7 @@ static bool write_and_apply(struct config *cfg, const struct config_pair *pairs,
     }
     for (size_t i = 0; i < count; i++) {
         enum config_id id = settings[i].id;
-        *culprit_out = i;
+        *failed_out = i;
         if (config_ids_has(changed_out, id) || has_value(cfg, id, buf_bytes(&settings[i].old_text)))
             continue;
         changed_out->words[id / 64] |= (uint64_t)1 << (id % 64);
@@ -117,14 +119,14 @@ bool config_set(struct config *cfg, const struct config_pair *pairs, size_t coun
     struct setting *settings = mem_zalloc((count ? count : 1) * sizeof(*settings));
     struct buf why;
     buf_init(&why);
-    bool is_done = judge(cfg, pairs, settings, count, apply, error_out);
+    bool is_done = resolve_names(cfg, pairs, settings, count, apply, error_out);
     if (is_done) {
-        size_t culprit = 0;
-        is_done = write_and_apply(cfg, pairs, settings, count, apply, changed_out, &culprit, &why);
+        size_t failed = 0;
+        is_done = write_and_apply(cfg, pairs, settings, count, apply, changed_out, &failed, &why);
         if (!is_done) {
             restore(cfg, settings, count, apply); /* I1 */
             *changed_out = (struct config_ids){{0}};
-            fail(settings[culprit].canonical, buf_bytes(&why), error_out);
+            fail(settings[failed].canonical, buf_bytes(&why), error_out);
         }
     }
     for (size_t i = 0; i < count; i++)

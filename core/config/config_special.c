@@ -1,7 +1,7 @@
-/* config_special.c: rows whose values are no plain number, word or text.
+/* config_special.c: directives whose value is not a plain number, enum or string.
  *
- * Each has a set function, which checks all of its arguments before it touches the field, and a print function whose
- * text the set function takes back. What only one command or file format would ask for is not here. */
+ * Each has a set function, which validates all arguments before modifying the field, and a print function whose
+ * output the set function accepts. */
 #include "core/config/config_internal.h"
 
 #include "core/base/mem.h"
@@ -12,21 +12,21 @@
 
 enum {
     BIND_ADDRESS_COUNT_MAX = 16,
-    OOM_SCORE_MAX = 2000, /* the kernel takes -1000 to 1000; relative values may be twice as far off */
+    OOM_SCORE_MAX = 2000, /* the kernel's range is -1000..1000, so relative values need twice that */
     PERMISSION_MAX = 0777,
 };
 
-static bool refuse(struct buf *error_out, const char *why) {
+static bool reject(struct buf *error_out, const char *why) {
     buf_put(error_out, why, strlen(why));
     return false;
 }
 
-/* An only argument that is empty stands for no arguments: `save ""`, `bind ""`. */
-static size_t real_count(const struct bytes *args, size_t count) {
+/* A single empty argument means an empty list: `save ""`, `bind ""`. */
+static size_t effective_count(const struct bytes *args, size_t count) {
     return count == 1 && args[0].len == 0 ? 0 : count;
 }
 
-/* Reads a number as people write it in lists: a plus sign and leading zeros are allowed. */
+/* Parses an integer, allowing a plus sign and leading zeros. */
 static bool read_int(struct bytes text, int64_t *value_out) {
     if (text.len > 1 && text.ptr[0] == '+' && text.ptr[1] != '-')
         text = bytes_of(text.ptr + 1, text.len - 1);
@@ -35,7 +35,7 @@ static bool read_int(struct bytes text, int64_t *value_out) {
     return num_parse_int(text, value_out);
 }
 
-/* ---- lists of texts */
+/* ---- string lists */
 
 void config__list_deinit(struct config_list *list) {
     for (size_t i = 0; i < list->count; i++)
@@ -65,12 +65,12 @@ static bool bind_set(struct config *cfg, void *field, const struct bytes *args, 
                      enum config__source source, struct buf *error_out) {
     (void)cfg;
     (void)source;
-    count = real_count(args, count);
+    count = effective_count(args, count);
     if (count > BIND_ADDRESS_COUNT_MAX)
-        return refuse(error_out, "Too many bind addresses specified.");
+        return reject(error_out, "Too many bind addresses specified.");
     for (size_t i = 0; i < count; i++)
         if (args[i].len == 0 || memchr(args[i].ptr, 0, args[i].len) || memchr(args[i].ptr, ' ', args[i].len))
-            return refuse(error_out, "an address must not be empty, nor contain blanks");
+            return reject(error_out, "an address must not be empty, nor contain blanks");
     config__list_deinit(field);
     *(struct config_list *)field = config__list_of(args, count);
     return true;
@@ -78,19 +78,19 @@ static bool bind_set(struct config *cfg, void *field, const struct bytes *args, 
 
 const struct config__special config__special_bind = {bind_set, list_print, list_deinit};
 
-/* Replication is not there yet: the row takes what means "none", and its flag refuses the rest. */
+/* Replication is not implemented: CONFIG_ONLY_DEFAULT rejects everything except "" and "no one". */
 static bool replicaof_set(struct config *cfg, void *field, const struct bytes *args, size_t count,
                           enum config__source source, struct buf *error_out) {
     (void)cfg;
     (void)source;
-    count = real_count(args, count);
+    count = effective_count(args, count);
     if (count != 0 && count != 2)
-        return refuse(error_out, "wrong number of arguments");
+        return reject(error_out, "wrong number of arguments");
     if (count == 2 && bytes_is_word(args[0], "no") && bytes_is_word(args[1], "one"))
         count = 0;
     int64_t port;
     if (count == 2 && (!num_parse_int(args[1], &port) || port < 0 || port > 65535))
-        return refuse(error_out, "Invalid master port");
+        return reject(error_out, "Invalid master port");
     config__list_deinit(field);
     *(struct config_list *)field = config__list_of(args, count);
     return true;
@@ -98,14 +98,14 @@ static bool replicaof_set(struct config *cfg, void *field, const struct bytes *a
 
 const struct config__special config__special_replicaof = {replicaof_set, list_print, list_deinit};
 
-/* ---- requirepass, masterauth: passwords are bytes, not texts */
+/* ---- requirepass, masterauth: binary-safe strings */
 
 static bool secret_set(struct config *cfg, void *field, const struct bytes *args, size_t count,
                        enum config__source source, struct buf *error_out) {
     (void)cfg;
     (void)source;
     if (count != 1)
-        return refuse(error_out, "wrong number of arguments");
+        return reject(error_out, "wrong number of arguments");
     struct config_secret *secret = field;
     char *copy = args[0].len ? config__dup(args[0]) : NULL;
     mem_free(secret->ptr);
@@ -134,16 +134,16 @@ static bool permission_set(struct config *cfg, void *field, const struct bytes *
     (void)cfg;
     (void)source;
     if (count != 1)
-        return refuse(error_out, "wrong number of arguments");
+        return reject(error_out, "wrong number of arguments");
     unsigned value = 0;
     for (size_t i = 0; i < args[0].len; i++) {
         char c = args[0].ptr[i];
         if (c < '0' || c > '7' || args[0].len > 10)
-            return refuse(error_out, "argument couldn't be parsed as an octal number");
+            return reject(error_out, "argument couldn't be parsed as an octal number");
         value = value * 8 + (unsigned)(c - '0');
     }
     if (args[0].len == 0)
-        return refuse(error_out, "argument couldn't be parsed as an octal number");
+        return reject(error_out, "argument couldn't be parsed as an octal number");
     if (value > PERMISSION_MAX) {
         buf_printf(error_out, "argument must be between 0 and %o inclusive", (unsigned)PERMISSION_MAX);
         return false;
@@ -166,7 +166,7 @@ static bool oom_values_set(struct config *cfg, void *field, const struct bytes *
     (void)source;
     struct config_oom_values values;
     if (count != COUNT_OF(values.of))
-        return refuse(error_out, "wrong number of arguments");
+        return reject(error_out, "wrong number of arguments");
     for (size_t i = 0; i < count; i++) {
         int64_t value;
         if (!read_int(args[i], &value) || value < -OOM_SCORE_MAX || value > OOM_SCORE_MAX) {
@@ -212,10 +212,10 @@ static bool shutdown_set(struct config *cfg, void *field, const struct bytes *ar
             }
     }
     if (!are_known)
-        return refuse(error_out,
+        return reject(error_out,
                       "argument(s) must be one of the following: default, save, nosave, now, force");
     if ((bits & CONFIG_SHUTDOWN_SAVE) && (bits & CONFIG_SHUTDOWN_NOSAVE))
-        return refuse(error_out, "shutdown options SAVE and NOSAVE can't be used simultaneously");
+        return reject(error_out, "shutdown options SAVE and NOSAVE can't be used simultaneously");
     *(unsigned *)field = bits;
     return true;
 }
@@ -255,16 +255,16 @@ static bool output_limits_set(struct config *cfg, void *field, const struct byte
     (void)source;
     struct config_output_limits limits = *(struct config_output_limits *)field;
     if (count % 4 != 0)
-        return refuse(error_out, "Wrong number of arguments in buffer limit configuration.");
+        return reject(error_out, "Wrong number of arguments in buffer limit configuration.");
     for (size_t i = 0; i < count; i += 4) {
         size_t class = class_find(args[i]);
         if (class == CONFIG_CLASS_COUNT)
-            return refuse(error_out, "Invalid client class specified in buffer limit configuration.");
+            return reject(error_out, "Invalid client class specified in buffer limit configuration.");
         struct config_output_limit *limit = &limits.of[class];
         if (!num_parse_memory(args[i + 1], &limit->hard_bytes) ||
             !num_parse_memory(args[i + 2], &limit->soft_bytes) ||
             !read_int(args[i + 3], &limit->soft_seconds) || limit->soft_seconds < 0)
-            return refuse(error_out,
+            return reject(error_out,
                           "Error in hard, soft or soft_seconds setting in buffer limit configuration.");
     }
     *(struct config_output_limits *)field = limits;
@@ -290,20 +290,20 @@ static bool maxmemory_clients_set(struct config *cfg, void *field, const struct 
     (void)cfg;
     (void)source;
     if (count != 1)
-        return refuse(error_out, "wrong number of arguments");
+        return reject(error_out, "wrong number of arguments");
     struct bytes text = args[0];
     if (text.len && text.ptr[text.len - 1] == '%') {
         int64_t percent;
         if (!num_parse_int(bytes_of(text.ptr, text.len - 1), &percent) || percent < 0)
-            return refuse(error_out, "argument must be a memory or percent value");
+            return reject(error_out, "argument must be a memory or percent value");
         if (percent > 100)
-            return refuse(error_out, "percentage argument must be less or equal to 100");
+            return reject(error_out, "percentage argument must be less or equal to 100");
         *(int64_t *)field = -percent;
         return true;
     }
     uint64_t bytes = 0;
     if (text.len && (!num_parse_memory(text, &bytes) || bytes > INT64_MAX))
-        return refuse(error_out, "argument must be a memory or percent value");
+        return reject(error_out, "argument must be a memory or percent value");
     *(int64_t *)field = (int64_t)bytes;
     return true;
 }
@@ -321,13 +321,13 @@ const struct config__special config__special_maxmemory_clients = {maxmemory_clie
 
 /* ---- save */
 
-/* Lines of a file add up, from the first one on, which replaces the default; `save ""` starts over. */
+/* In a file, the first `save` line replaces the default and later ones append; `save ""` clears the list. */
 static bool save_set(struct config *cfg, void *field, const struct bytes *args, size_t count,
                      enum config__source source, struct buf *error_out) {
     struct config_save *save = field;
-    count = real_count(args, count);
+    count = effective_count(args, count);
     if (count % 2 != 0)
-        return refuse(error_out, "Invalid save parameters");
+        return reject(error_out, "Invalid save parameters");
     size_t kept = source == CONFIG__FILE && cfg->save_is_given && count ? save->count : 0;
     size_t total = kept + count / 2;
     struct config_save_point *points = total ? mem_alloc(total * sizeof(*points)) : NULL;
@@ -339,7 +339,7 @@ static bool save_set(struct config *cfg, void *field, const struct bytes *args, 
         if (!read_int(args[i], &point->seconds) || !read_int(args[i + 1], &changes) || point->seconds < 1 ||
             changes < 0 || changes > INT_MAX) {
             mem_free(points);
-            return refuse(error_out, "Invalid save parameters");
+            return reject(error_out, "Invalid save parameters");
         }
         point->changes = (int)changes;
     }
@@ -369,7 +369,7 @@ static bool percentiles_set(struct config *cfg, void *field, const struct bytes 
                             enum config__source source, struct buf *error_out) {
     (void)cfg;
     (void)source;
-    count = real_count(args, count);
+    count = effective_count(args, count);
     double *values = count ? mem_alloc(count * sizeof(*values)) : NULL;
     const char *why = NULL;
     for (size_t i = 0; i < count && !why; i++) {
@@ -378,11 +378,11 @@ static bool percentiles_set(struct config *cfg, void *field, const struct bytes 
         else if (values[i] < 0.0 || values[i] > 100.0)
             why = "latency-tracking-info-percentiles parameters should sit between [0.0,100.0]";
         else
-            values[i] = round(values[i] * 1e6) / 1e6; /* what can be printed */
+            values[i] = round(values[i] * 1e6) / 1e6; /* round to the printed precision */
     }
     if (why) {
         mem_free(values);
-        return refuse(error_out, why);
+        return reject(error_out, why);
     }
     struct config_percentiles *percentiles = field;
     mem_free(percentiles->values);
@@ -415,7 +415,7 @@ const struct config__special config__special_latency_tracking_info_percentiles =
 
 /* ---- notify-keyspace-events */
 
-/* In the order in which CONFIG GET shows them; A stands for the first ten together. */
+/* In CONFIG GET order. `A` abbreviates the first ten. */
 static const struct {
     char letter;
     unsigned bits;
@@ -432,7 +432,7 @@ static bool notify_set(struct config *cfg, void *field, const struct bytes *args
     (void)cfg;
     (void)source;
     if (count != 1)
-        return refuse(error_out, "wrong number of arguments");
+        return reject(error_out, "wrong number of arguments");
     unsigned bits = 0;
     for (size_t i = 0; i < args[0].len; i++) {
         unsigned bit = args[0].ptr[i] == 'A' ? (unsigned)CONFIG_NOTIFY_ALL : 0;
@@ -440,7 +440,7 @@ static bool notify_set(struct config *cfg, void *field, const struct bytes *args
             if (args[0].ptr[i] == notify_letters[k].letter)
                 bit = notify_letters[k].bits;
         if (bit == 0)
-            return refuse(error_out, "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
+            return reject(error_out, "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
         bits |= bit;
     }
     *(unsigned *)field = bits;

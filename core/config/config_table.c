@@ -1,13 +1,12 @@
-/* config_table.c: config.def as data: one struct config__row per directive, indexed by enum config_id.
+/* config_table.c: expands config.def into one config__row per directive, indexed by enum config_id.
  *
- * Numbers of all kinds share uint64_t slots; the kind says how to read them back. That keeps one table for every kind
- * at the price of casts in config_value.c. Looking a name up is a walk over some 190 rows: it happens at the start and
- * in CONFIG commands only. */
+ * All numeric kinds store their bounds and default as uint64_t; config_value.c casts them back. Lookup by name is a
+ * linear search, which only startup and CONFIG commands need. */
 #include "core/config/config_internal.h"
 
 #include <limits.h>
 
-/* One table of words per enum: words_<type>. */
+/* Defines a name table words_<type> for each enum. */
 /* clang-format off */
 #define CONFIG_ENUM(type) static const struct config__enum_value words_##type[] = {
 #define CONFIG_WORD(enumerator, word) {word, enumerator},

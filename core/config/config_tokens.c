@@ -1,10 +1,10 @@
-/* config_tokens.c: cutting a line into words, and quoting words again.
+/* config_tokens.c: splits configuration lines into tokens, and quotes tokens for output.
  *
- * The language of redis.conf is one directive per line: words parted by blanks, with C-like double quotes and plain
- * single quotes. A quote may also open inside a word (a"b c" is one word), but must end it.
+ * redis.conf has one directive per line. Tokens are separated by whitespace and may use C-like double quotes or
+ * plain single quotes. A quote may open inside a token (a"b c"), but the closing quote must end the token.
  *
- * I1  Unquoting never lengthens a text, so one block of the line's length holds all words, and views into it stay
- *     valid while words are added. */
+ *   I1  Unquoting never lengthens the input, so one allocation of the line's length holds all tokens and never
+ *       moves. */
 #include "core/config/config_internal.h"
 
 #include "core/base/mem.h"
@@ -15,18 +15,18 @@ static bool is_blank(char c) {
     return c == ' ' || (c >= '\t' && c <= '\r');
 }
 
-static void words_add(struct config__tokens *words, struct bytes word) {
-    if (words->count == words->cap) {
-        words->cap = words->cap ? words->cap * 2 : 8;
-        words->items = mem_realloc(words->items, words->cap * sizeof(*words->items));
+static void tokens_add(struct config__tokens *tokens, struct bytes word) {
+    if (tokens->count == tokens->cap) {
+        tokens->cap = tokens->cap ? tokens->cap * 2 : 8;
+        tokens->items = mem_realloc(tokens->items, tokens->cap * sizeof(*tokens->items));
     }
-    words->items[words->count++] = word;
+    tokens->items[tokens->count++] = word;
 }
 
-void config__tokens_deinit(struct config__tokens *words) {
-    mem_free(words->items);
-    mem_free(words->storage);
-    *words = (struct config__tokens){0};
+void config__tokens_deinit(struct config__tokens *tokens) {
+    mem_free(tokens->items);
+    mem_free(tokens->storage);
+    *tokens = (struct config__tokens){0};
 }
 
 static int hex_digit(char c) {
@@ -39,7 +39,7 @@ static int hex_digit(char c) {
     return -1;
 }
 
-/* Reads the escape at `at`, just behind a backslash inside double quotes; returns the bytes it takes. */
+/* Decodes the escape sequence at `at`, just after a backslash in double quotes. Returns the bytes consumed. */
 static size_t read_escape(struct bytes line, size_t at, char *byte_out) {
     char c = line.ptr[at];
     if (c == 'x' && at + 2 < line.len) {
@@ -55,8 +55,8 @@ static size_t read_escape(struct bytes line, size_t at, char *byte_out) {
     return 1;
 }
 
-/* Unquotes from behind the quote at *at to behind its partner, appending to *to. False if there is no partner or a
- * word goes on behind it. */
+/* Unquotes the string that opens at *at into *to, advancing both. Returns false if the closing quote is missing or
+ * does not end the token. */
 static bool read_quoted(struct bytes line, size_t *at, char **to) {
     char quote = line.ptr[*at];
     size_t i = *at + 1;
@@ -77,9 +77,9 @@ static bool read_quoted(struct bytes line, size_t *at, char **to) {
     return *at == line.len || is_blank(line.ptr[*at]);
 }
 
-bool config__tokens_split_quoted(struct bytes line, struct config__tokens *words_out) {
-    *words_out = (struct config__tokens){.storage = mem_alloc(line.len + 1)};
-    char *to = words_out->storage; /* I1 */
+bool config__tokens_split_quoted(struct bytes line, struct config__tokens *tokens_out) {
+    *tokens_out = (struct config__tokens){.storage = mem_alloc(line.len + 1)};
+    char *to = tokens_out->storage; /* I1 */
     size_t at = 0;
     for (;;) {
         while (at < line.len && is_blank(line.ptr[at]))
@@ -90,25 +90,25 @@ bool config__tokens_split_quoted(struct bytes line, struct config__tokens *words
         while (at < line.len && !is_blank(line.ptr[at])) {
             if (line.ptr[at] == '"' || line.ptr[at] == '\'') {
                 if (!read_quoted(line, &at, &to)) {
-                    config__tokens_deinit(words_out);
+                    config__tokens_deinit(tokens_out);
                     return false;
                 }
                 break;
             }
             *to++ = line.ptr[at++];
         }
-        words_add(words_out, bytes_of(begin, (size_t)(to - begin)));
+        tokens_add(tokens_out, bytes_of(begin, (size_t)(to - begin)));
     }
 }
 
-void config__tokens_split_spaces(struct bytes text, struct config__tokens *words_out) {
-    *words_out = (struct config__tokens){0};
+void config__tokens_split_spaces(struct bytes text, struct config__tokens *tokens_out) {
+    *tokens_out = (struct config__tokens){0};
     if (text.len == 0)
         return;
     size_t begin = 0;
     for (size_t i = 0; i <= text.len; i++)
         if (i == text.len || text.ptr[i] == ' ') {
-            words_add(words_out, bytes_of(text.ptr + begin, i - begin));
+            tokens_add(tokens_out, bytes_of(text.ptr + begin, i - begin));
             begin = i + 1;
         }
 }

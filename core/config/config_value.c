@@ -1,9 +1,9 @@
-/* config_value.c: one row's value: from text, to text, to its default.
+/* config_value.c: parses, formats and resets the value of one directive.
  *
- * I1  A field changes only after its new value was accepted in full: a false answer leaves it as it was.
- * I2  config_print gives a text from which config__set_text (CONFIG__RESTORE) makes the same value again. Undoing a
- *     CONFIG SET, copying a configuration and the tests rely on it.
- * I3  A string field is NULL if and only if its text is empty. */
+ *   I1  A value that fails validation leaves the field unchanged.
+ *   I2  config_print output round-trips through config__set_text with CONFIG__RESTORE. CONFIG SET rollback and
+ *       config_copy depend on this.
+ *   I3  A string field is NULL if and only if it is empty. */
 #include "core/config/config_internal.h"
 
 #include "core/base/mem.h"
@@ -14,7 +14,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
-/* Values beyond these are moved to them, not refused. */
+/* Values outside these limits are clamped, not rejected. */
 enum { HZ_MIN = 1, HZ_MAX = 500, BACKLOG_BYTES_MIN = 16384 };
 
 void *config__field(struct config *cfg, const struct config__row *row) {
@@ -25,14 +25,14 @@ const void *config__field_const(const struct config *cfg, const struct config__r
     return (const char *)cfg + row->offset;
 }
 
-static bool refuse(struct buf *error_out, const char *why) {
+static bool reject(struct buf *error_out, const char *why) {
     buf_put(error_out, why, strlen(why));
     return false;
 }
 
-/* ---- checks of single string rows, beyond being a text */
+/* ---- validation of specific string directives */
 
-/* {variable} stands for its value, {{ for a brace. */
+/* Validates proc-title-template: each {variable} must be known, and {{ is a literal brace. */
 static bool check_title(const char *text) {
     static const char *const variables[] = {"title",    "listen-addr", "server-mode", "port",
                                             "tls-port", "unixsocket",  "config-file"};
@@ -70,19 +70,19 @@ static bool check_file_name(enum config_id id, const char *text, struct buf *err
     return true;
 }
 
-static bool check_folder(const char *text, struct buf *error_out) {
-    struct stat facts;
-    if (stat(text, &facts) != 0)
-        return refuse(error_out, strerror(errno));
-    return S_ISDIR(facts.st_mode) || refuse(error_out, strerror(ENOTDIR));
+static bool check_directory(const char *text, struct buf *error_out) {
+    struct stat info;
+    if (stat(text, &info) != 0)
+        return reject(error_out, strerror(errno));
+    return S_ISDIR(info.st_mode) || reject(error_out, strerror(ENOTDIR));
 }
 
 static bool check_hostname(const char *text, struct buf *error_out) {
     if (strlen(text) >= 256)
-        return refuse(error_out, "Hostnames must be less than 256 characters");
+        return reject(error_out, "Hostnames must be less than 256 characters");
     static const char allowed[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-.";
     return text[strspn(text, allowed)] == 0 ||
-           refuse(error_out, "Hostnames may only contain alphanumeric characters, hyphens or dots");
+           reject(error_out, "Hostnames may only contain alphanumeric characters, hyphens or dots");
 }
 
 static bool check_string(enum config_id id, const char *text, enum config__source source,
@@ -90,30 +90,30 @@ static bool check_string(enum config_id id, const char *text, enum config__sourc
     if (id == CONFIG_dbfilename || id == CONFIG_appendfilename || id == CONFIG_appenddirname)
         return check_file_name(id, text, error_out);
     if (id == CONFIG_dir && source != CONFIG__RESTORE)
-        return check_folder(text, error_out);
+        return check_directory(text, error_out);
     if (id == CONFIG_cluster_announce_hostname)
         return check_hostname(text, error_out);
     if (id == CONFIG_proc_title_template && !check_title(text))
-        return refuse(error_out, "template format is invalid or contains unknown variables");
+        return reject(error_out, "template format is invalid or contains unknown variables");
     return true;
 }
 
-/* ---- from text, per kind */
+/* ---- parsing */
 
 static bool set_bool(bool *field, struct bytes text, struct buf *error_out) {
     bool is_yes = bytes_is_word(text, "yes");
     if (!is_yes && !bytes_is_word(text, "no"))
-        return refuse(error_out, "argument must be 'yes' or 'no'");
+        return reject(error_out, "argument must be 'yes' or 'no'");
     *field = is_yes;
     return true;
 }
 
-/* Reads a number between the row's bounds. */
+/* Parses an integer and checks it against the directive's bounds. */
 static bool read_int(const struct config__row *row, struct bytes text, int64_t *value_out,
                      struct buf *error_out) {
     int64_t value, min = (int64_t)row->min, max = (int64_t)row->max;
     if (!num_parse_int(text, &value))
-        return refuse(error_out, "argument couldn't be parsed into an integer");
+        return reject(error_out, "argument couldn't be parsed into an integer");
     if (value < min || value > max) {
         buf_printf(error_out, "argument must be between %" PRId64 " and %" PRId64 " inclusive", min, max);
         return false;
@@ -134,9 +134,9 @@ static bool set_int(enum config_id id, int *field, struct bytes text, struct buf
 
 static bool set_memory(enum config_id id, uint64_t *field, struct bytes text, struct buf *error_out) {
     const struct config__row *row = &config__rows[id];
-    uint64_t value = 0; /* what an empty text means */
+    uint64_t value = 0; /* an empty string means 0 */
     if (text.len && !num_parse_memory(text, &value))
-        return refuse(error_out, "argument must be a memory value");
+        return reject(error_out, "argument must be a memory value");
     if (value < row->min || value > row->max) {
         buf_printf(error_out, "argument must be between %" PRIu64 " and %" PRIu64 " inclusive", row->min,
                    row->max);
@@ -163,7 +163,7 @@ static bool set_enum(const struct config__row *row, int *field, struct bytes tex
 static bool set_string(enum config_id id, char **field, struct bytes text, enum config__source source,
                        struct buf *error_out) {
     if (text.len && memchr(text.ptr, 0, text.len))
-        return refuse(error_out, "argument must not contain a zero byte");
+        return reject(error_out, "argument must not contain a zero byte");
     char *copy = config__dup(text);
     if (!check_string(id, copy, source, error_out)) {
         mem_free(copy);
@@ -195,8 +195,8 @@ static bool set_single(struct config *cfg, enum config_id id, struct bytes text,
     return false;
 }
 
-/* Undoes a value that a CONFIG_ONLY_DEFAULT row took, and says why. */
-static bool refuse_other_than_default(struct config *cfg, enum config_id id, struct buf *error_out) {
+/* Resets a CONFIG_ONLY_DEFAULT directive and reports that the feature is unsupported. */
+static bool reject_non_default(struct config *cfg, enum config_id id, struct buf *error_out) {
     config__free_field(cfg, id);
     config__set_default(cfg, id);
     buf_printf(error_out, "this server does not have the feature behind '%s'; leave it at its default",
@@ -211,11 +211,11 @@ bool config__set_args(struct config *cfg, enum config_id id, const struct bytes 
     if (row->kind == CONFIG__SPECIAL)
         is_set = row->special->set(cfg, config__field(cfg, row), args, count, source, error_out);
     else if (count != 1)
-        return refuse(error_out, "wrong number of arguments");
+        return reject(error_out, "wrong number of arguments");
     else
         is_set = set_single(cfg, id, args[0], source, error_out);
     if (is_set && (row->flags & CONFIG_ONLY_DEFAULT) && !config__is_default(cfg, id))
-        return refuse_other_than_default(cfg, id, error_out);
+        return reject_non_default(cfg, id, error_out);
     return is_set;
 }
 
@@ -284,9 +284,9 @@ bool config__is_default(const struct config *cfg, enum config_id id) {
     return is_default;
 }
 
-/* ---- to text */
+/* ---- formatting */
 
-static const char *word_of(const struct config__row *row, int value) {
+static const char *enum_name(const struct config__row *row, int value) {
     const struct config__enum_value *word = row->words;
     while (word->text && word->value != value)
         word++;
@@ -302,7 +302,7 @@ void config_print(const struct config *cfg, enum config_id id, struct buf *text_
     case CONFIG__INT: buf_printf(text_out, "%d", *(const int *)field); break;
     case CONFIG__INT64: buf_printf(text_out, "%" PRId64, *(const int64_t *)field); break;
     case CONFIG__MEMORY: buf_printf(text_out, "%" PRIu64, *(const uint64_t *)field); break;
-    case CONFIG__ENUM: buf_printf(text_out, "%s", word_of(row, *(const int *)field)); break;
+    case CONFIG__ENUM: buf_printf(text_out, "%s", enum_name(row, *(const int *)field)); break;
     case CONFIG__STRING: {
         const char *text = *(char *const *)field;
         buf_put_bytes(text_out, text ? bytes_cstr(text) : BYTES_NONE);

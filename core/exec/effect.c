@@ -1,11 +1,11 @@
-/* effect.c: mutations as text.
+/* effect.c: encodes mutations for the AOF and replicas.
  *
- * An effect is a RESP command that repeats the mutation whatever the clock says: relative times have become absolute,
- * random choices have become results. Effects of a shard are collected in engine->effects and leave with the turn;
- * those on lent keys are collected per owner and go home with the keys. A SELECT is put in front where the database
- * changes; every collection starts at "unknown", so that each piece of text can stand alone.
+ * An effect is a deterministic RESP command: relative times are made absolute and random choices are replaced by
+ * their results. Effects accumulate in engine->effects, which the shard drains every event loop iteration. Effects
+ * on lent keys are buffered per owner and returned with the keys.
  *
- * Changes are counted also where nobody wants their text. */
+ * A SELECT is inserted whenever the database changes. Each buffer starts with no database selected, so it is
+ * self-contained. The dirty counter is updated even when effects are off. */
 #include "core/exec/key_view.h"
 #include "core/exec/lent.h"
 
@@ -51,33 +51,33 @@ uint64_t *effect_dirty_counter(const struct key_view *kv) {
     return kv->lent ? &kv->x->lent->effects[kv->lent->owner].dirty : &key_engine(kv)->stats.dirty;
 }
 
-static inline void tell_changed(const struct engine *engine, const struct key_view *kv) {
+static inline void signal_modified(const struct engine *engine, const struct key_view *kv) {
     if (UNLIKELY(engine->ops.on_changed != NULL) && !kv->is_metadata_only)
         engine->ops.on_changed(engine->ops.ctx, kv->db, kv->key, kv->hash);
 }
 
 void effect_signal_modified(struct key_view *kv) {
     if (kv->lent)
-        kv->lent->is_changed = true; /* its owner tells */
+        kv->lent->is_changed = true; /* the owner signals it later */
     else
-        tell_changed(key_engine(kv), kv);
+        signal_modified(key_engine(kv), kv);
 }
 
-/* An effect that somebody wants to read, or to hear of. */
-ATTR_NOINLINE static void effect_put_wanted(struct key_view *kv, int argc, const struct bytes *argv) {
+/* Slow path: the effect may have to be encoded, signalled or charged to another shard. */
+ATTR_NOINLINE static void effect_put_slow(struct key_view *kv, int argc, const struct bytes *argv) {
     if (kv->lent) {
-        struct lent_effects *home = &kv->x->lent->effects[kv->lent->owner];
-        home->dirty++;
+        struct lent_effects *owner_effects = &kv->x->lent->effects[kv->lent->owner];
+        owner_effects->dirty++;
         kv->lent->is_changed |= !kv->is_metadata_only;
         if (kv->x->engine->effects_on) {
-            effect_select(&home->text, &home->db, kv->db);
-            effect_write(&home->text, argc, argv);
+            effect_select(&owner_effects->text, &owner_effects->db, kv->db);
+            effect_write(&owner_effects->text, argc, argv);
         }
         return;
     }
     struct engine *engine = key_engine(kv);
     engine->stats.dirty++;
-    tell_changed(engine, kv);
+    signal_modified(engine, kv);
     if (engine->effects_on) {
         effect_select(&engine->effects, &engine->effects_db, kv->db);
         effect_write(&engine->effects, argc, argv);
@@ -87,7 +87,7 @@ ATTR_NOINLINE static void effect_put_wanted(struct key_view *kv, int argc, const
 void effect_put(struct key_view *kv, int argc, const struct bytes *argv) {
     struct engine *engine = kv->x->engine;
     if (kv->lent || kv->x->engines || engine->effects_on || engine->ops.on_changed)
-        effect_put_wanted(kv, argc, argv);
+        effect_put_slow(kv, argc, argv);
     else
         engine->stats.dirty++;
 }

@@ -1,7 +1,7 @@
-/* engine.c: one shard's engine: its databases and its clock.
+/* engine.c: the databases and clock of one shard.
  *
- * Databases are created when their first key comes: 16 databases times many shards would otherwise cost memory for
- * nothing. FLUSHDB takes the table away and answers; what hung in it is freed in steps between turns. */
+ * A keyspace is allocated on its first write, so unused databases cost no memory on any shard. FLUSHDB only detaches
+ * the keyspace; its entries are freed incrementally by the event loop. */
 #include "core/base/mem.h"
 #include "core/exec/engine_snapshot.h"
 
@@ -77,9 +77,9 @@ void engine_swap_dbs(struct engine *e, int a, int b) {
     notify_db_replaced(e, b);
 }
 
-bool engine_free_step(struct engine *e, size_t pieces_max) {
+bool engine_free_step(struct engine *e, size_t effort_max) {
     size_t waiting = e->lazyfree.count;
-    bool is_empty = lazyfree_step(&e->lazyfree, pieces_max);
+    bool is_empty = lazyfree_step(&e->lazyfree, effort_max);
     e->stats.lazyfreed += waiting - e->lazyfree.count;
     if (!is_empty)
         return false;
@@ -87,7 +87,7 @@ bool engine_free_step(struct engine *e, size_t pieces_max) {
         return true;
     struct keyspace *last = e->dropped[e->dropped_count - 1];
     size_t keys = keyspace_count(last);
-    bool is_clear = keyspace_clear_step(last, pieces_max);
+    bool is_clear = keyspace_clear_step(last, effort_max);
     e->stats.lazyfreed += keys - keyspace_count(last);
     if (is_clear) {
         keyspace_free(last);
@@ -104,7 +104,7 @@ size_t engine_used_bytes(const struct engine *e) {
     return sum;
 }
 
-/* The configuration and the table each have their own list of policies; this is where they meet. */
+/* Maps the core/config enum to the core/keyspace one; the two layers do not depend on each other. */
 static enum evict_policy engine_evict_policy(enum maxmemory_policy policy) {
     static const enum evict_policy map[] = {
         [MAXMEMORY_NOEVICTION] = EVICT_NOEVICTION,           [MAXMEMORY_ALLKEYS_LRU] = EVICT_ALLKEYS_LRU,

@@ -1,8 +1,7 @@
-/* engine_snapshot.c: one source per table, walked one after the other.
+/* engine_snapshot.c: scans the non-empty databases (sources) one after another.
  *
- *   I1  sources[at ..] have a cut under way in their tables, those before have none.
- *   I2  a dropped table is reachable from its source only; when the walk is through it, it goes to the engine's
- *       garbage. */
+ *   I1  The keyspaces of sources[at..] have a snapshot in progress; earlier ones do not.
+ *   I2  A dropped keyspace is reachable only from its source, and is queued for lazy free once scanned. */
 #include "core/exec/engine_snapshot.h"
 
 #include "core/base/mem.h"
@@ -38,7 +37,7 @@ void engine_snapshot_begin(struct engine_snapshot *snapshot, struct engine *engi
     engine->snapshot = snapshot;
 }
 
-/* The walk is through a table. */
+/* Ends the snapshot of one keyspace. */
 static void close_source(struct engine_snapshot *snapshot, struct engine_snapshot_source *source) {
     keyspace_snapshot_end(source->ks);
     if (source->is_dropped)

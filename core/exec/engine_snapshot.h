@@ -1,19 +1,19 @@
-/* engine_snapshot.h: all databases of an engine as they were at one moment (core/keyspace/keyspace_snapshot.h), while
- * commands go on.
+/* engine_snapshot.h: point-in-time iteration over all databases of an engine while commands keep running. Built on
+ * core/keyspace/keyspace_snapshot.h.
  *
- * Entries are told with the number that their database had at the cut, whatever SWAPDB does meanwhile. Databases that
- * FLUSHALL drops are kept until the walk has been through them; their keys are told from there, and nothing is hurried.
+ * Each entry is reported with the index its database had when the snapshot began, regardless of later SWAPDBs. A
+ * database dropped by FLUSHDB or FLUSHALL is kept alive until it has been scanned.
  *
- * One cut at a time per engine; engine->snapshot points to it. Thread: the shard's. */
+ * An engine has at most one snapshot at a time (engine->snapshot). Thread: the one that runs the shard. */
 #pragma once
 
 #include "core/exec/exec.h"
 #include "core/keyspace/keyspace_snapshot.h"
 
 struct engine_snapshot_ops {
-    /* The entry is about to change or to leave its table: it must be dealt with now. */
+    /* Called just before an unsaved entry is modified or removed. Must save it before returning. */
     void (*save)(void *ctx, int db, struct entry *e);
-    /* Its turn in the walk has come. */
+    /* Called when the scan reaches an unsaved entry. */
     enum keyspace_snapshot_action (*visit)(void *ctx, int db, struct entry *e);
     void *ctx;
 };
@@ -21,39 +21,40 @@ struct engine_snapshot_ops {
 struct engine_snapshot_source {
     struct keyspace_snapshot hook;
     struct engine_snapshot *snapshot;
-    struct keyspace *ks; /* NULL: the walk is through it */
+    struct keyspace *ks; /* NULL once fully scanned */
     int db;
-    bool is_dropped; /* it belongs to the cut */
+    bool is_dropped; /* the database was flushed; the snapshot now owns `ks` */
 };
 
 struct engine_snapshot {
     struct engine *engine;
     struct engine_snapshot_ops ops;
-    struct engine_snapshot_source *sources; /* those from `at` on are to be walked */
+    struct engine_snapshot_source *sources; /* one per non-empty database; sources[at..] remain */
     unsigned source_count;
     unsigned at;
-    struct keyspace_snapshot_cursor cursor; /* where the walk through sources[at] stands */
-    uint64_t key_count;                     /* of all sources at the cut */
+    struct keyspace_snapshot_cursor cursor; /* scan position in sources[at] */
+    uint64_t key_count;                     /* total keys when the snapshot began */
     bool is_cancelled;
 };
 
+/* Starts a snapshot; none may be in progress. Copies `ops`. `snapshot` must not move until it is complete. */
 void engine_snapshot_begin(struct engine_snapshot *snapshot, struct engine *engine,
                            const struct engine_snapshot_ops *ops);
 
-/* Walks through some hundred entries at most. True: all have been told, the cut is over and owns nothing any more. */
+/* Scans at most a few hundred entries. Returns true when the snapshot is complete and has freed its state. */
 bool engine_snapshot_step(struct engine_snapshot *snapshot);
 
-/* The number that this table had at the cut. It must be one that the walk is not through. */
+/* Returns the database index that `ks` had when the snapshot began. `ks` must not be fully scanned yet. */
 int engine_snapshot_db(const struct engine_snapshot *snapshot, const struct keyspace *ks);
 
-/* The entry that `visit` had put off has been saved. */
+/* Marks an entry as saved after `visit` deferred it. */
 void engine_snapshot_mark_saved(struct engine_snapshot *snapshot, struct entry *e);
 
-/* Nothing is told any more; the steps must be taken to their end all the same. */
+/* Suppresses all further callbacks. The caller must still call engine_snapshot_step until it returns true. */
 void engine_snapshot_cancel(struct engine_snapshot *snapshot);
 
-/* The engine ends before the cut does: frees what this one has. */
+/* Frees an unfinished snapshot. Only for engine teardown. */
 void engine_snapshot_abort(struct engine_snapshot *snapshot);
 
-/* For engine_drop_db: true if the cut takes the table, which it still has to go through. */
+/* For engine_drop_db: takes ownership of `ks` and returns true if the snapshot has yet to finish scanning it. */
 bool engine_snapshot_retain(struct engine_snapshot *snapshot, struct keyspace *ks);

@@ -1,6 +1,6 @@
-/* exec.c: running one command's handler.
+/* exec.c: calls a command's handler.
  *
- * The check that a handler wrote exactly one reply is a debug check: it walks the reply. */
+ * Verifying that the handler wrote exactly one reply requires parsing it, so only debug builds do that. */
 #include "core/exec/exec.h"
 
 #include "core/resp/resp_read.h"

@@ -1,14 +1,13 @@
-/* exec.h: all that a command handler may see.
+/* exec.h: the execution context of a command handler, and the per-shard engine behind it.
  *
- * A handler is `void cmd_xyz(struct exec *x)`. It reads x->argv, opens keys (core/exec/key_view.h), writes exactly one
- * reply to x->out, and reports every mutation as an effect. It cannot tell whether its keys are local or were lent by
- * other shards, which protocol the client speaks, or whether a client, a script or the log's replay called it.
+ * A handler is `void cmd_xyz(struct exec *x)`. It reads x->argv, opens keys (core/exec/key_view.h), writes exactly
+ * one reply to x->out, and propagates every mutation as an effect. The same handler serves local keys and keys lent
+ * by other shards, RESP2 and RESP3, and calls from clients, scripts and AOF replay.
  *
- * struct engine is one shard's engine: its keyspaces, clock, configuration and counters. It belongs to whoever acts as
- * the shard (its own thread, or a visitor that holds its baton).
+ * struct engine holds one shard's keyspaces, clock, configuration and statistics. It is not thread-safe: only the
+ * thread currently running the shard may use it.
  *
- * Admission (arity, authentication, memory limit, MISCONF) has been decided before a handler runs.
- */
+ * Arity, authentication, maxmemory and MISCONF checks happen before the handler is called. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -34,13 +33,13 @@ enum {
     ENGINE_CURSOR_SHARDS = 1024, /* a SCAN cursor is position * this + shard */
 };
 
-/* Counters of one engine; the owner adds, INFO sums over shards. */
+/* Per-engine counters. INFO sums them over all shards. */
 struct engine_stats {
     uint64_t commands;
     uint64_t hits;
     uint64_t misses;
     uint64_t expired;
-    uint64_t expired_fields; /* of hashes */
+    uint64_t expired_fields; /* hash fields */
     uint64_t expired_stale_permille;
     uint64_t evicted;
     uint64_t dirty;  /* changes since the last save */
@@ -48,9 +47,9 @@ struct engine_stats {
     uint64_t lazyfreed;
 };
 
-/* One part of a command that several shards run. It collects which of its keys, numbered in the order in which they are
- * opened (KEYS: listed), were found alive but expire within EXEC_EXPIRY_WINDOW_MS: the shards' clocks differ, and who joins the
- * parts judges by one. */
+/* Shard clocks differ slightly, but a multi-shard reply must apply one expiry time to all keys. Each shard's part of
+ * the command (struct exec_part) therefore records its live keys that expire within this window, and the coordinator
+ * rechecks them when merging. Keys are numbered (`nth`) in the order they are opened or, for KEYS, listed. */
 enum { EXEC_EXPIRY_WINDOW_MS = 10000 };
 
 struct exec_expiring_key {
@@ -60,223 +59,223 @@ struct exec_expiring_key {
 
 struct exec_part {
     int64_t seen;
-    struct buf expiring; /* struct exec_expiring_key each */
+    struct buf expiring; /* array of struct exec_expiring_key */
 };
 
-/* Counts one more key; `e` is its entry, or NULL. */
+/* Counts a key and records it if it expires within the window. `e` is its entry, or NULL if the key is missing. */
 void exec_part_record_key(struct exec_part *part, const struct entry *e, int64_t now_ms);
 
-/* What is left of a command that is too long for one go (KEYS over a large database). It owns what it needs of the
- * arguments; commands of others run between its steps. */
+/* The remaining work of a long command (KEYS on a large database), run incrementally with other commands in between.
+ * The task owns copies of the arguments it needs. */
 struct exec_task {
-    /* Goes on for some tens of microseconds. True: the reply has been written to `out`, and there is no more to do. */
+    /* Runs for a few tens of microseconds. Returns true when done, with the reply written to `out`. */
     bool (*step)(struct engine *engine, struct exec_task *task, struct resp_out *out);
     void (*free)(struct exec_task *task);
-    struct exec_part part; /* of a command that runs in parts; who answers it takes this */
+    struct exec_part part; /* for a multi-shard command; taken by the code that sends the reply */
 };
 
-/* What a blocking command waits for; see exec_block. */
+/* Parameters of exec_block(). */
 struct exec_block {
-    int first_key; /* argv positions of the keys it waits for: first_key .. first_key + key_count - 1 */
+    int first_key; /* the command blocks on argv[first_key .. first_key + key_count - 1] */
     int key_count;
-    int64_t deadline_ms; /* unix time at which it is answered in vain; 0: it waits for ever */
-    int64_t
-        retry_at_ms; /* unix time from which on it may be served although nobody touches its keys; 0: never */
-    bool is_null_array;          /* the answer in vain: a null array, else a null */
-    bool is_null_if_nonblocking; /* where it may not wait at all the answer is a null instead (BLMOVE) */
-    /* It is also run again when one of the keys goes away or changes its type, and never without all of them
-     * (XREADGROUP). */
+    int64_t deadline_ms;         /* Unix time of the timeout; 0: no timeout */
+    int64_t retry_at_ms;         /* Unix time at which to retry even if no key changes; 0: never */
+    bool is_null_array;          /* the timeout reply is a null array instead of a null */
+    bool is_null_if_nonblocking; /* reply a plain null where blocking is not allowed (BLMOVE) */
+    /* Retry also when a key is deleted or changes type, and always with access to all keys (XREADGROUP). */
     bool needs_all_keys;
-    /* The command as it is to be run again ("$" of XREAD resolved); NULL: as it came. */
+    /* Arguments for the retry, e.g. XREAD with "$" resolved; NULL: the original ones. Borrowed for the call. */
     const struct bytes *argv;
 };
 
-/* Upward calls of the engine, owned by it, filled by the shard. */
+/* Callbacks from the engine to the shard that hosts it. */
 struct engine_ops {
     void *ctx;
-    /* Takes the rest of the running command, which will be answered later; NULL: handlers do everything at once. */
+    /* Takes `task` and replies when it completes. If NULL, handlers run to completion. */
     void (*defer)(void *ctx, struct exec *x, struct exec_task *task);
-    /* The running command waits; see exec_block. NULL, or false: it may not wait here (a transaction, a script). */
+    /* Blocks the client; see exec_block. A false result or a NULL callback means blocking is not allowed. */
     bool (*block)(void *ctx, struct exec *x, const struct exec_block *how);
-    /* A key that commands may be waiting for has become ready; see exec_ready. May be NULL. */
+    /* A key may now be able to serve blocked clients; see exec_ready. May be NULL. */
     void (*on_ready)(void *ctx, int db, struct bytes key, uint64_t hash);
-    /* Something happened to a key (keyspace notification); may be NULL. */
+    /* Publishes a keyspace notification. May be NULL. */
     void (*on_event)(void *ctx, int db, struct bytes key, unsigned event_class, const char *event);
-    /* A key of this shard was changed, made or removed, by whatever means (WATCH, client tracking). Called once or more
-     * for each mutation, with its effect; for lent keys when they have come home. NULL: nobody wants to know. */
+    /* A key of this shard was created, modified or deleted (for WATCH and client tracking). Called at least once per
+     * mutation, when its effect is emitted; for a lent key, when it is returned to its owner. May be NULL. */
     void (*on_changed)(void *ctx, int db, struct bytes key, uint64_t hash);
-    /* All keys of a database are gone, or others have come in their place (FLUSHDB, SWAPDB); may be NULL. */
+    /* A database was flushed or swapped. May be NULL. */
     void (*on_db_replaced)(void *ctx, int db);
-    /* FLUSHALL has emptied this shard. Whoever hears it may answer for the handler, later (x->is_deferred); may be
-     * NULL. */
+    /* FLUSHALL has emptied this shard. The callback may take over the reply by setting x->is_deferred. May be NULL. */
     void (*on_flushed)(void *ctx, struct exec *x);
-    /* RESTORE was given a payload whose checksum is right, but which holds no value; may be NULL. */
+    /* RESTORE received a payload with a valid checksum but malformed contents. May be NULL. */
     void (*on_corrupt_payload)(void *ctx, const char *what);
 };
 
 struct engine {
     struct keyspace **dbs; /* db_count pointers; each NULL until its first key */
     int db_count;
-    int db_end;                /* all from this one on are NULL */
-    struct keyspace **dropped; /* dropped_count tables whose entries are still to be freed */
+    int db_end;                /* dbs[db_end..] are all NULL */
+    struct keyspace **dropped; /* flushed keyspaces awaiting lazy free */
     size_t dropped_count;
-    struct lazyfree lazyfree;         /* large values that are still to be freed */
-    struct engine_snapshot *snapshot; /* a snapshot that is being taken; NULL: none */
+    struct lazyfree lazyfree;         /* large values awaiting lazy free */
+    struct engine_snapshot *snapshot; /* the snapshot in progress, or NULL */
     uint64_t hash_seed;               /* the same in every shard of a server */
-    const struct config *config;      /* snapshot, replaced by a message; never written here */
-    int64_t now_ms;                   /* wall clock of this command or transaction: one value for all of it */
+    const struct config *config;      /* borrowed, read-only; CONFIG SET replaces the pointer */
+    int64_t now_ms;                   /* Unix time, constant during a command or transaction */
     int64_t now_us;                   /* the same in microseconds */
     struct rng rng;
     struct engine_stats stats;
     struct engine_ops ops;
-    struct buf effects;        /* effects of the turn, RESP commands; see effect.h */
-    int effects_db;            /* database that the text in `effects` has selected */
-    bool effects_on;           /* false: nobody wants effects (no log, no replica) */
-    bool is_replaying;         /* loading: expired keys are kept, effects are off */
+    struct buf effects;        /* RESP commands to propagate, from this event loop iteration */
+    int effects_db;            /* database last SELECTed in `effects`; -1: none */
+    bool effects_on;           /* false if there is neither an AOF nor a replica */
+    bool is_replaying;         /* loading data: keys do not expire and no effects are written */
     bool is_active_expiry_off; /* DEBUG SET-ACTIVE-EXPIRE 0 */
     bool is_script_denial_off; /* DEBUG SET-DISABLE-DENY-SCRIPTS 1 */
     size_t list_element_max;   /* DEBUG QUICKLIST-PACKED-THRESHOLD; 0: none */
-    /* DEBUG SET-SKIP-CHECKSUM-VALIDATION 1: RESTORE takes payloads with a wrong checksum. */
+    /* DEBUG SET-SKIP-CHECKSUM-VALIDATION 1: RESTORE accepts payloads with a bad checksum. */
     bool is_checksum_skipped;
-    struct evict_rules evict; /* policy and clock for the access bits of entries; refreshed once a turn */
+    struct evict_rules evict; /* eviction policy and LRU/LFU clock; set by engine_set_clock */
     unsigned shard_index;
     unsigned shard_count;
-    exec_handler *const *handlers;     /* by command id */
-    const struct command_names *names; /* what clients call commands; NULL: nothing was renamed */
-    /* The server's, for the handlers of FUNCTION (shards/function_store.h). */
+    exec_handler *const *handlers;     /* indexed by enum command_id */
+    const struct command_names *names; /* rename-command mapping; NULL if nothing is renamed */
+    /* The server-wide function libraries, for the FUNCTION handlers. Borrowed. */
     struct function_store *functions;
 };
 
+/* Initializes an empty engine. Borrows `config` and `handlers` (COMMAND_COUNT entries). */
 void engine_init(struct engine *e, const struct config *config, uint64_t hash_seed, unsigned shard_index,
                  unsigned shard_count, exec_handler *const *handlers);
 void engine_deinit(struct engine *e);
 
-/* Sets the clock for the commands to come (wall clock, microseconds since 1970), and what depends on clock and
- * configuration. Once a turn. */
+/* Sets the time seen by subsequent commands (Unix time in microseconds) and refreshes the eviction settings. Called
+ * once per event loop iteration. */
 void engine_set_clock(struct engine *e, int64_t wall_us);
 
-/* The keyspace of a database, created when missing (get) or NULL (find). */
+/* Return the keyspace of database `db`. If it has none yet, get creates one and find returns NULL. */
 struct keyspace *engine_get_db(struct engine *e, int db);
 static inline struct keyspace *engine_find_db(const struct engine *e, int db) {
     return e->dbs[db];
 }
 
-/* Empties a database at once; its entries are freed later, by engine_free_step. Calls on_db_replaced. */
+/* Empties a database in O(1); engine_free_step frees the entries later. Calls on_db_replaced. */
 void engine_drop_db(struct engine *e, int db);
 
-/* Takes a table that nobody reaches any more; its entries are freed later. */
+/* Takes a detached keyspace and queues it for lazy free. */
 void engine_discard(struct engine *e, struct keyspace *ks);
 
 /* Exchanges two databases. Calls on_db_replaced for both. */
 void engine_swap_dbs(struct engine *e, int a, int b);
 
-/* True when something is waiting to be freed. */
+/* True if lazy free work is pending. */
 static inline bool engine_has_garbage(const struct engine *e) {
     return e->dropped_count != 0 || e->lazyfree.count != 0;
 }
 
-/* Frees about `pieces_max` pieces of large values and of dropped databases; true when nothing is left. */
-bool engine_free_step(struct engine *e, size_t pieces_max);
+/* Does about `effort_max` units of lazy free work (see entry_free_effort). Returns true when none is left. */
+bool engine_free_step(struct engine *e, size_t effort_max);
 
-/* Accounted bytes of all its keyspaces. */
+/* Returns the bytes used by all databases and by large values awaiting lazy free. */
 size_t engine_used_bytes(const struct engine *e);
 
 struct exec {
     struct engine *engine;
     const struct command *command;
-    const struct bytes *argv; /* argv[0] is the command's name as the client wrote it */
+    const struct bytes *argv; /* borrowed; argv[0] is the command name as the client sent it */
     int argc;
     int db;
     struct resp_out *out;
-    struct conn *conn; /* only for SCOPE_CONN handlers: the connection itself; else NULL */
-    void *host;        /* the shard, for handlers of the upper layers (net, shards); else NULL */
+    struct conn *conn; /* the client connection for SCOPE_CONN handlers, otherwise NULL */
+    void *host;        /* the shard for handlers in net/ and shards/, otherwise NULL */
 
-    /* How it runs. */
-    struct exec_part *part; /* set: as one part of a SCOPE_SPLIT or SCOPE_ALL command */
-    struct lent_set *lent;  /* NULL: keys are in engine; else: in this set */
-    /* Set: the command acts as all shards at once (shards/world.h); each key is where it belongs. */
+    /* Inputs, set by the caller. */
+    struct exec_part *part; /* non-NULL for one shard's part of a SCOPE_SPLIT or SCOPE_ALL command */
+    struct lent_set *lent;  /* if non-NULL, keys are looked up here instead of in `engine` */
+    /* In a global transaction, the engines of all shards by shard index; otherwise NULL. */
     struct engine *const *engines;
-    /* A script that may have to be run again elsewhere: what it writes is kept there; else NULL. */
+    /* Undo log of a script that may have to be rolled back and restarted; otherwise NULL. */
     struct undo *undo;
-    int64_t block_deadline_ms; /* with is_block_retry: its deadline; else 0 */
-    uint64_t first_key_hash;   /* of argv[1]; 0: not known */
-    bool is_block_retry;       /* the command has waited and is run again */
-    bool is_no_touch;          /* CLIENT NO-TOUCH: reads leave the access time alone */
-    /* Reads hide expired keys instead of deleting them: somebody waits for keys, or writes pause. */
+    int64_t block_deadline_ms; /* with is_block_retry, the original deadline; otherwise 0 */
+    uint64_t first_key_hash;   /* precomputed hash of argv[1], or 0 */
+    bool is_block_retry;       /* a blocked command is being retried */
+    bool is_no_touch;          /* CLIENT NO-TOUCH: reads do not update LRU/LFU data */
+    /* Reads hide expired keys instead of deleting them, because requests are queued on key locks or writes are
+     * paused. */
     bool is_lazy_expiry_paused;
-    bool is_nested; /* inside another command (EXEC, a script): it can neither wait nor be put off */
+    bool is_nested; /* inside EXEC or a script: the command can neither block nor be deferred */
 
-    /* How it has ended. */
-    bool is_deferred; /* the reply will come later: it waits, or a handler of the upper layers answers */
-    /* The same: all shards are asked (shards/gather.h), and the call is counted when it ends. */
+    /* Outputs, set by the handler. */
+    bool is_deferred; /* no reply yet: the client is blocked, or an upper layer replies later */
+    /* Deferred to a scatter-gather over all shards; the call is counted in the statistics when that completes. */
     bool is_gathering;
-    /* The handler cannot go on here and has changed nothing: it is to be run again as all shards. */
+    /* The handler changed nothing and must be restarted as a global transaction. */
     bool needs_global_txn;
-    bool is_waiting;           /* set by exec_block where the command now waits */
-    int64_t block_retry_at_ms; /* the same: exec_block.retry_at_ms */
+    bool is_waiting;           /* exec_block has blocked the client */
+    int64_t block_retry_at_ms; /* with is_waiting, a copy of exec_block.retry_at_ms */
 };
 
-/* Runs the command's handler with checks around it (exactly one reply was written; error counters). */
+/* Calls the command's handler and updates the command and error counters. Debug builds check that it wrote exactly
+ * one reply. */
 void exec_run(struct exec *x);
 
-/* For a handler whose reply may hold several errors and that has counted each by itself: for the command they are so
- * many failures. */
+/* Sets the number of failures charged to this command. For handlers whose reply may nest errors that were already
+ * counted individually. */
 void exec_set_failures(struct exec *x, uint64_t failures);
 
-/* ---- waiting ----
+/* ---- blocking ----
  *
- * A blocking handler (BLPOP, XREAD BLOCK) first looks whether it can be served, and then does what its non-blocking
- * sister does. When it cannot, it changes nothing and ends with
+ * A blocking handler (BLPOP, XREAD BLOCK) first tries the non-blocking operation. If there is nothing to serve, it
+ * changes nothing and calls exec_block, which blocks the client or, where that is not allowed, writes the timeout
+ * reply.
  *
- *     exec_block(x, &how);
+ * When one of the keys becomes ready, the handler is called again with x->is_block_retry set and the original
+ * deadline in x->block_deadline_ms. If it calls exec_block again, the client keeps its queue position and its
+ * original keys and arguments.
  *
- * which either lets the command wait, or writes the answer in vain. Once one of its keys has become ready the command
- * is run again from its beginning, with x->is_block_retry set and the deadline of the first run in
- * x->block_deadline_ms, over local or lent keys as always; it may call exec_block again, and then waits on in its old
- * place, for the keys and with the arguments of the first time. A command that waits for all its keys and can be served
- * by any one of them may find the others absent although they exist: it is run where one key is ready, and the rest is
- * not asked. A command that waits for some of its keys only (BLMOVE) is always given all.
+ * A command that any one of its keys can serve may be retried on the owner of the ready key only; its other keys
+ * then appear to be missing. A command that blocks on a subset of its keys (BLMOVE) always sees all of them.
  *
- * Whoever makes something that can be waited for says so with exec_ready: a list, sorted set or stream that comes into
- * being or goes away (key_put and key_take do that), an element added to a stream, a group that goes away. */
+ * Any mutation that can unblock a client must call exec_ready, e.g. appending to a stream or destroying a consumer
+ * group. key_put and key_take call it when a collection is created or deleted. */
 void exec_block(struct exec *x, const struct exec_block *how);
 
-/* May the running command be answered later, when its rest is done (engine_ops.defer)? */
+/* True if the running command may hand its remaining work to engine_ops.defer. */
 static inline bool exec_can_defer(const struct exec *x) {
     return x->engine->ops.defer != NULL && !x->is_nested;
 }
 
 struct key_view;
 
-/* The key has become ready for those who wait for it; call it after the mutation. Cheap when nobody waits. */
+/* Signals that the key may now serve blocked clients. Call it after the mutation. Cheap if no client is blocked. */
 void exec_ready(struct key_view *kv);
 
-/* ---- effects: the only way a mutation reaches the log and the replicas (effect.c) ---- */
+/* ---- effects: the only way to propagate a mutation to the AOF and replicas (effect.c) ---- */
 
-/* Appends one effect that belongs to the key: a deterministic command that repeats the mutation. */
+/* Propagates argv, a deterministic command that reproduces a mutation of the key. Copies argv. Also increments the
+ * dirty counter and signals the key as modified. */
 void effect_put(struct key_view *kv, int argc, const struct bytes *argv);
 
-/* Tells those who watch the key, or have it in a cache, that it has changed; effects do. For commands that say so in
- * Redis though they have changed nothing. */
+/* Signals the key as modified to WATCH and client tracking without propagating anything. For commands that do so in
+ * Redis even when they change nothing. */
 void effect_signal_modified(struct key_view *kv);
 
-/* The client's command is deterministic: log it as it came. For a part of a split command, argv is the part's. */
+/* Propagates x->argv unchanged; the command must be deterministic. For a split command, that is this shard's part. */
 void effect_put_verbatim(struct key_view *kv);
 
-/* DEL key: commands that empty a key. */
+/* Propagates DEL key. */
 void effect_put_del(struct key_view *kv);
 
-/* The same for keys that go by themselves, by expiry and eviction: that counts as no change. */
+/* Propagates DEL key for an expired or evicted key, without incrementing the dirty counter. */
 void effect_put_implicit_del(struct key_view *kv);
 
-/* An effect without a key (SWAPDB); every shard emits its own, and shard 0 counts the change. */
+/* Propagates a keyless command (SWAPDB). Every shard emits its own copy; only shard 0 counts it as a change. */
 void effect_put_global(struct exec *x, int argc, const struct bytes *argv);
 
-/* What follows in engine->effects is about this database. */
+/* Appends SELECT db to engine->effects unless that database is already selected. */
 void effect_put_select(struct engine *engine, int db);
 
-/* The changes of the key's owner since the start: what save points look at, and rdb_changes_since_last_save. Every
- * effect adds one; a command that is more to Redis, or less, adds the difference. */
+/* Returns the dirty counter of the key's owner, which drives save points and rdb_changes_since_last_save. Each
+ * effect adds one; handlers adjust the counter where Redis counts differently. */
 uint64_t *effect_dirty_counter(const struct key_view *kv);
 
 /* ---- keyspace events: classes of notify-keyspace-events ---- */
@@ -294,5 +293,5 @@ enum event_class {
     EVENT_KEY_MISS = 1 << 10,
 };
 
-/* Tells the event `name` ("set", "expire", "del" ...) of the key; call it after the mutation. */
+/* Publishes the keyspace notification `name` ("set", "expire", "del" ...). Call it after the mutation. */
 void exec_event(struct key_view *kv, enum event_class event_class, const char *name);

@@ -1,12 +1,11 @@
-/* field_expiry.c: removing fields whose time has come.
+/* field_expiry.c: removes expired hash fields.
  *
- * Effects name the fields, never the time, so the log and the replicas follow whatever their clocks say. Active expiry
- * collects the fields of a step into one HDEL: a log of a million expiring fields would otherwise repeat the key a
- * million times.
+ * Expiry is propagated as an explicit HDEL, so replay does not depend on the clock. Active expiry batches the fields
+ * of one step into one HDEL to avoid repeating the key name for each.
  *
- *   I1  A field is removed only after its HDEL has been emitted, or together with it in the same step.
- *   I2  The key of an empty hash is deleted before anybody else sees it, without an effect of its own: HDEL of the last
- *       field deletes the key wherever it is replayed. */
+ *   I1  A field's HDEL is emitted before its removal or in the same step.
+ *   I2  An emptied hash is deleted before any other command can see it. No DEL is needed, because replaying the last
+ *       HDEL deletes the key. */
 #include "core/exec/field_expiry.h"
 
 enum { FIELD_EXPIRY_STEP = 64 };
@@ -23,7 +22,7 @@ bool field_expiry_reader_may_delete(const struct key_view *kv) {
     return kv->lent == NULL && !kv->x->is_lazy_expiry_paused;
 }
 
-/* Emits one HDEL for what was collected. */
+/* Propagates the collected fields as one HDEL. */
 static void flush_expired(struct expired_fields *fields) {
     struct bytes argv[2 + FIELD_EXPIRY_STEP] = {BYTES_LIT("HDEL"), fields->kv->key};
     if (fields->count == 0)
@@ -34,7 +33,7 @@ static void flush_expired(struct expired_fields *fields) {
         from = fields->ends[i];
     }
     effect_put(fields->kv, (int)(2 + fields->count), argv);
-    --*effect_dirty_counter(fields->kv); /* as keys that expire */
+    --*effect_dirty_counter(fields->kv); /* expiry does not count as a change */
     fields->kv->x->engine->stats.expired_fields += fields->count;
     fields->total += fields->count;
     fields->count = 0;
@@ -49,8 +48,8 @@ static void collect_expired(void *ctx, const struct hash_item *item) {
         flush_expired(fields);
 }
 
-/* Removes about `max` fields that are past, with their effects; how many. */
-static size_t remove_past(struct key_view *kv, size_t max) {
+/* Removes up to about `max` expired fields, propagates that, and returns their number. */
+static size_t remove_expired(struct key_view *kv, size_t max) {
     struct expired_fields fields = {.kv = kv};
     buf_init(&fields.text);
     (void)hash_remove_expired(kv->entry, kv->x->engine->now_ms, max,
@@ -65,13 +64,13 @@ void field_expiry_remove(struct key_view *kv, struct bytes field) {
     effect_put(kv, 3, argv);
     --*effect_dirty_counter(kv);
     kv->x->engine->stats.expired_fields++;
-    bool was_there = hash_remove(kv->entry, field);
-    must(was_there);
+    bool existed = hash_remove(kv->entry, field);
+    must(existed);
     key_swap(kv, kv->entry);
 }
 
 void field_expiry_purge(struct key_view *kv) {
-    if (kv->x->engine->is_replaying || remove_past(kv, SIZE_MAX) == 0)
+    if (kv->x->engine->is_replaying || remove_expired(kv, SIZE_MAX) == 0)
         return;
     key_swap(kv, kv->entry);
     exec_event(kv, EVENT_HASH, "hexpired");
@@ -83,7 +82,7 @@ void field_expiry_purge(struct key_view *kv) {
 
 bool field_expiry_step(struct exec *x, int db, struct entry *e, uint64_t hash) {
     struct key_view kv = {.x = x, .key = entry_key(e), .hash = hash, .db = db, .entry = e};
-    if (remove_past(&kv, FIELD_EXPIRY_STEP) == 0)
+    if (remove_expired(&kv, FIELD_EXPIRY_STEP) == 0)
         return false;
     exec_event(&kv, EVENT_HASH, "hexpired");
     if (hash_count(e) > 0)

@@ -1,30 +1,29 @@
-/* field_expiry.h: fields of hashes whose time has come.
+/* field_expiry.h: expiry of hash fields.
  *
- * A field expires as a key does: lazily, when a command comes across it, and actively, when the tick does. Whoever
- * removes it says so: an HDEL effect, the event "hexpired", and "del" when it was the last field and the key is gone
- * with it. */
+ * Like keys, fields expire lazily on access and actively in the background. Expiring a field propagates HDEL and
+ * publishes "hexpired", followed by "del" if it was the last field of the hash. */
 #pragma once
 
 #include "core/exec/key_view.h"
 #include "core/value/hash.h"
 
-/* True if a field with this expiry does not exist any more for the commands of this engine. While the log is replayed
- * all exist: their deletions are in the log. */
+/* True if a field with this expire time has expired. Always false during AOF replay, since the AOF contains the
+ * deletions. */
 static inline bool field_expiry_is_past(const struct engine *engine, int64_t expire_ms) {
     return UNLIKELY(expire_ms != HASH_NO_EXPIRE) && expire_ms <= engine->now_ms && !engine->is_replaying;
 }
 
-/* True if commands that only read may delete what has expired in this key; else they just do not see it (a lent key
- * belongs to its owner; requests that wait for keys have kept earlier places in the log). */
+/* True if a read command may delete expired fields of this key. Otherwise it must only hide them, for the same
+ * reasons as expired keys (key_view.c, I4). */
 bool field_expiry_reader_may_delete(const struct key_view *kv);
 
-/* Removes one field of an open hash that is past, and emits its effect; kv must have been opened for writing, or the
- * edit begun (key_edit). No event is told, and the key stays, even empty: that is the caller's. */
+/* Removes one expired field and propagates HDEL. kv must be open for writing or have had key_edit called. The caller
+ * publishes the events and deletes the key if the hash is now empty. */
 void field_expiry_remove(struct key_view *kv, struct bytes field);
 
-/* Removes all fields of an open hash that are past, tells the events, and deletes the key if nothing is left of it. */
+/* Removes all expired fields of an open hash, publishes the events, and deletes the key if no field is left. */
 void field_expiry_purge(struct key_view *kv);
 
-/* One step of active expiry: removes some dozen fields that are past from an entry that hangs in a table, with effect
- * and events. True if the hash is empty now: the caller removes the entry. */
+/* One step of active expiry: removes a few dozen expired fields from `e`, an entry in database `db`, with effect and
+ * events. Returns true if the hash is now empty; the caller must then delete the entry. */
 bool field_expiry_step(struct exec *x, int db, struct entry *e, uint64_t hash);

@@ -1,20 +1,18 @@
-/* key_view.c: opening, changing and closing keys, local or lent.
+/* key_view.c: opens and modifies local and lent keys.
  *
- * Invariants:
- *   I1  an entry hanging in a keyspace changes only between the edit begun at its opening and key_swap, which ends it.
- *   I2  a lent key's entry belongs to the set: no keyspace, no accounting; the owner does both when it comes home.
- *   I3  an expired entry is never seen: whoever opens it deletes it first, with its DEL effect and event.
- *   I4  a read only hides it where a deletion would come at the wrong place of the log: the key is lent (its owner will
- *       delete it), or requests that wait for keys have kept earlier places (x->is_lazy_expiry_paused).
- *   I5  where one key is seen alone (lent_set.alone), the command is one that is served by that key and opens the
- *       others only to find them absent: it never puts one.
+ *   I1  An entry in a keyspace is modified only between keyspace_edit_begin (on opening) and key_swap.
+ *   I2  A lent entry belongs to the lent set. Its owner updates the keyspace and accounting when it is returned.
+ *   I3  Handlers never see an expired entry: opening the key deletes it, with DEL effect and event.
+ *   I4  A read hides an expired entry instead if the DEL could be out of order in the AOF: when the key is lent, or
+ *       when requests queued on key locks have reserved earlier AOF positions (x->is_lazy_expiry_paused).
+ *   I5  With lent_set.only_key set, the handler may open other keys, which appear missing, but never creates one.
  *
- * Hiding on every read would be simpler, but then DBSIZE still counts what a client has just been told is not there. */
+ * Always hiding on reads would be simpler, but DBSIZE would then count a key that GET has just reported missing. */
 #include "core/exec/key_view.h"
 
 #include "core/exec/lent.h"
 
-/* True if the key is not to be sought in a keyspace: the view is complete. */
+/* Returns true if the view is complete, false if the key must still be looked up in the keyspace. */
 ATTR_NOINLINE static bool key_init_lent(struct lent_set *set, struct key_view *kv) {
     kv->ks = NULL;
     if (set->only_key != NULL) {
@@ -126,7 +124,7 @@ void key_edit(struct key_view *kv) {
         keyspace_edit_begin(kv->ks, kv->entry, kv->hash, &kv->edit);
 }
 
-/* The hostile build verifies a value whenever it was changed. */
+/* The hostile test build validates a value after every modification. */
 static void key_verify(const struct entry *e) {
 #if BASALT_HOSTILE
     entry_check(e);
@@ -159,21 +157,21 @@ void key_put(struct key_view *kv, struct entry *e) {
 }
 
 void key_put_as_new(struct key_view *kv, struct entry *e) {
-    bool is_taken = kv->entry != NULL;
+    bool dest_exists = kv->entry != NULL;
     key_put(kv, e);
-    if (is_taken)
+    if (dest_exists)
         exec_event(kv, EVENT_NEW, "new");
 }
 
-void key_swap(struct key_view *kv, struct entry *now) {
-    dcheck(now != NULL && kv->entry != NULL);
-    key_verify(now);
+void key_swap(struct key_view *kv, struct entry *updated) {
+    dcheck(updated != NULL && kv->entry != NULL);
+    key_verify(updated);
     if (kv->lent) { /* I2 */
-        kv->lent->entry = now;
+        kv->lent->entry = updated;
     } else {
-        keyspace_edit_end(kv->ks, &kv->edit, now); /* I1 */
+        keyspace_edit_end(kv->ks, &kv->edit, updated); /* I1 */
     }
-    kv->entry = now;
+    kv->entry = updated;
 }
 
 struct entry *key_take(struct key_view *kv) {
@@ -196,7 +194,7 @@ bool key_delete(struct key_view *kv) {
     struct entry *e = key_take(kv);
     if (!e)
         return false;
-    lazyfree_put(&kv->x->engine->lazyfree, e); /* whoever frees it */
+    lazyfree_put(&kv->x->engine->lazyfree, e); /* the executing shard frees it */
     return true;
 }
 

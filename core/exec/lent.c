@@ -1,17 +1,17 @@
-/* lent.c: a transaction's lent keys. Mostly there are few of them, and a linear search is the fastest; more than
- * LENT_FEW have an index with open addressing, at most half full. */
+/* lent.c: the lent keys of a transaction. Up to LENT_LINEAR_MAX keys are searched linearly; larger sets use an
+ * open-addressing index that is at most half full. */
 #include "core/exec/lent.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 
-enum { LENT_FEW = 16 };
+enum { LENT_LINEAR_MAX = 16 };
 
 void lent_index_init(struct lent_index *index, unsigned key_count_max) {
     *index = (struct lent_index){0};
-    if (key_count_max <= LENT_FEW)
+    if (key_count_max <= LENT_LINEAR_MAX)
         return;
-    index->slot_count = 2 * LENT_FEW;
+    index->slot_count = 2 * LENT_LINEAR_MAX;
     while (index->slot_count < 2 * key_count_max)
         index->slot_count *= 2;
     index->slots = mem_zalloc(index->slot_count * sizeof *index->slots);
@@ -31,7 +31,7 @@ void lent_index_add(struct lent_index *index, const struct lent_key *keys, unsig
     index->slots[slot] = at + 1;
 }
 
-static bool lent_is(const struct lent_key *lent, int db, struct bytes key) {
+static bool lent_key_equals(const struct lent_key *lent, int db, struct bytes key) {
     return lent->db == db && bytes_equal(lent->key, key);
 }
 
@@ -39,13 +39,13 @@ unsigned lent_index_find(const struct lent_index *index, const struct lent_key *
                          struct bytes key, uint64_t hash) {
     unsigned at = 0;
     if (!index->slots) {
-        while (at < count && !lent_is(&keys[at], db, key))
+        while (at < count && !lent_key_equals(&keys[at], db, key))
             at++;
         return at;
     }
     unsigned slot = (unsigned)hash & (index->slot_count - 1);
     for (; (at = index->slots[slot]) != 0; slot = (slot + 1) & (index->slot_count - 1))
-        if (lent_is(&keys[at - 1], db, key))
+        if (lent_key_equals(&keys[at - 1], db, key))
             return at - 1;
     return count;
 }

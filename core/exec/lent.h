@@ -1,11 +1,10 @@
-/* lent.h: keys that other shards have lent to a transaction's coordinator.
+/* lent.h: keys lent by their owning shards to the coordinator of a cross-shard transaction.
  *
- * A command with keys on several shards runs over a lent_set instead of a keyspace: each owner has locked its keys and
- * handed over their entries. Handlers see no difference (key_view.h). What they did stays here until the owners take
- * their shares back: the entries, and the effects, one buffer per owner.
+ * Each owner locks its keys and hands their entries to the coordinator, which runs the command against a lent_set
+ * instead of a keyspace. key_view.h hides the difference from handlers. Modified entries and effects (one buffer per
+ * owner) stay in the set until they are returned to the owners.
  *
- * The coordinator owns the set and, while they are lent, the entries. Memory: freed by lent_set_deinit, entries that
- * were not given back included. */
+ * The coordinator owns the set and the entries in it. lent_set_deinit frees any entry that was not returned. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -17,31 +16,32 @@ struct lent_key {
     int db;
     unsigned owner;      /* index into effects[] */
     struct entry *entry; /* NULL: absent or deleted */
-    bool is_changed;     /* there was an effect: the owner tells those who watch the key or have cached it */
-    bool is_read;        /* by a client that wants to hear when it changes */
-    bool is_ready; /* exec_ready was called: the owner tells those who wait, after the key has come home */
+    bool is_changed;     /* the owner must signal WATCH and client tracking */
+    bool is_read;        /* read by a client with tracking enabled */
+    bool is_ready;       /* the owner must serve blocked clients once the key is returned */
 };
 
-/* Effects for one owner's log. */
+/* Effects to append to one owner's AOF segment. */
 struct lent_effects {
     struct buf text;
-    int db; /* database that the text has selected; -1 at first */
+    int db; /* database last SELECTed in `text`; -1: none */
     uint64_t dirty;
 };
 
-/* Where the keys of an array stand, by their hash: an EXEC may have a hundred thousand. */
+/* Hash index over an array of lent keys. One EXEC may have 100,000 of them. */
 struct lent_index {
-    uint32_t *slots; /* position + 1, 0: free; NULL: there are so few that looking at all is faster */
+    uint32_t *slots; /* array index + 1, or 0 if empty; NULL for small arrays (linear search) */
     unsigned slot_count;
 };
 
+/* Initializes an empty index with a fixed capacity. */
 void lent_index_init(struct lent_index *index, unsigned key_count_max);
 void lent_index_deinit(struct lent_index *index);
 
-/* keys[at] has been filled in. */
+/* Adds keys[at], which must be initialized, to the index. */
 void lent_index_add(struct lent_index *index, const struct lent_key *keys, unsigned at);
 
-/* The position of the key among the first `count`, or `count`. */
+/* Returns the key's index in keys[0..count), or `count` if it is not found. */
 unsigned lent_index_find(const struct lent_index *index, const struct lent_key *keys, unsigned count, int db,
                          struct bytes key, uint64_t hash);
 
@@ -52,11 +52,11 @@ struct lent_set {
     uint64_t hash_seed;
     struct lent_effects *effects;
     unsigned owner_count;
-    /* Not NULL: nothing is lent; this key is seen where it is, all others as absent. */
+    /* If non-NULL, nothing is lent: this key is looked up locally and all others appear to be missing. */
     const struct bytes *only_key;
 };
 
-/* The caller fills the keys in, and calls lent_index_add for each. */
+/* Allocates the set. The caller fills in set->keys and calls lent_index_add for each key. */
 void lent_set_init(struct lent_set *set, unsigned key_count, unsigned owner_count, uint64_t hash_seed);
 void lent_set_deinit(struct lent_set *set);
 

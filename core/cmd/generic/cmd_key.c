@@ -1,11 +1,11 @@
-/* cmd_key.c: keys whatever their value: deleting, counting, renaming, copying, moving.
+/* cmd_key.c: type-independent key commands: DEL, UNLINK, EXISTS, TOUCH, TYPE, RENAME, RENAMENX, COPY, MOVE.
  *
- * RENAME, COPY and MOVE bring a key to a place whose log does not know it. Their effects stand alone: what was there is
- * deleted, what is there now is made from nothing. So each owner's log can be replayed without the other's, and the
- * client's command is never logged. */
+ * RENAME, COPY and MOVE are never propagated verbatim, because source and destination may be in different AOF
+ * segments. They emit the destination's full value and, where it is removed, a DEL of the source, so that each
+ * segment replays independently. */
 #include "core/cmd/opts.h"
 
-/* Deletes argv[1..] and replies how many there were. */
+/* Deletes the keys argv[1..] and replies with the number deleted. */
 static void delete_keys(struct exec *x) {
     int64_t count = 0;
     for (int i = 1; i < x->argc; i++) {
@@ -42,7 +42,7 @@ void cmd_exists(struct exec *x) {
 void cmd_touch(struct exec *x) {
     int64_t count = 0;
     bool was_no_touch = x->is_no_touch;
-    x->is_no_touch = false; /* it is what such clients have it for */
+    x->is_no_touch = false; /* TOUCH overrides CLIENT NO-TOUCH */
     for (int i = 1; i < x->argc; i++) {
         struct key_view kv;
         count += key_open_read(x, x->argv[i], &kv) ? 1 : 0;
@@ -70,16 +70,16 @@ static void rename_key(struct exec *x, bool is_nx) {
         return;
     }
     bool is_same = bytes_equal(x->argv[1], x->argv[2]);
-    bool is_taken = is_same || key_open_write(x, x->argv[2], &to);
+    bool dest_exists = is_same || key_open_write(x, x->argv[2], &to);
     if (is_nx)
-        resp_int(x->out, is_taken ? 0 : 1);
+        resp_int(x->out, dest_exists ? 0 : 1);
     else
         resp_ok(x->out);
-    if (is_same || (is_nx && is_taken))
+    if (is_same || (is_nx && dest_exists))
         return;
     struct entry *e = key_take(&from);
     effect_put_del(&from);
-    --*effect_dirty_counter(&from); /* it is one change with the next */
+    --*effect_dirty_counter(&from); /* both effects count as one change */
     key_put_as_new(&to, entry_rekey(e, to.key));
     cmd_effect_full_value(&to);
     exec_event(&from, EVENT_GENERIC, "rename_from");
@@ -154,7 +154,7 @@ void cmd_move(struct exec *x) {
     }
     struct entry *e = key_take(&from);
     effect_put_del(&from);
-    --*effect_dirty_counter(&from); /* it is one change with the next */
+    --*effect_dirty_counter(&from); /* both effects count as one change */
     key_put(&to, e);
     cmd_effect_full_value(&to);
     exec_event(&from, EVENT_GENERIC, "move_from");

@@ -1,6 +1,6 @@
-/* cmd_object.c: looking inside a key: OBJECT, MEMORY USAGE, and the parts of DEBUG that are about one key.
+/* cmd_object.c: key introspection: OBJECT, MEMORY USAGE and the per-key DEBUG subcommands.
  *
- * None of these counts as an access. */
+ * None of them updates LRU/LFU data. */
 #include "core/base/mem.h"
 #include "core/cmd/list/cmd_list.h"
 #include "core/cmd/opts.h"
@@ -9,7 +9,7 @@
 
 #include <limits.h>
 
-/* Opens argv[2]; false: there is no such key and null was replied. */
+/* Opens argv[2]. If the key is missing, replies with null and returns false. */
 static bool open_or_null(struct exec *x, struct key_view *kv_out) {
     if (key_open_quiet(x, x->argv[2], kv_out))
         return true;
@@ -52,16 +52,16 @@ void cmd_object_idletime(struct exec *x) {
                              "some time to adjust."));
 }
 
-/* Redis shares its small integers, unless a policy needs each value's own access time, and tells so here. */
+/* Emulates the refcount of Redis's shared small integers, which are disabled under LRU and LFU eviction. */
 static int64_t reference_count(const struct exec *x, const struct entry *e) {
     enum { SHARED_INTS = 10000 };
     enum evict_policy policy = x->engine->evict.policy;
-    bool has_own_times =
+    bool tracks_access =
         policy == EVICT_ALLKEYS_LRU || policy == EVICT_VOLATILE_LRU || evict_policy_is_lfu(policy);
     int64_t value;
     bool is_small_int = entry_type(e) == VALUE_STRING && entry_payload(e) == ENTRY_INT &&
                         str_int(e, &value) && value >= 0 && value < SHARED_INTS;
-    bool is_shared = is_small_int && (x->engine->config->maxmemory == 0 || !has_own_times);
+    bool is_shared = is_small_int && (x->engine->config->maxmemory == 0 || !tracks_access);
     return is_shared ? INT_MAX : 1;
 }
 
@@ -110,7 +110,7 @@ void cmd_memory_purge(struct exec *x) {
 
 /* ---- DEBUG ---- */
 
-/* Bytes of the value's body in a snapshot. */
+/* Returns the size of the value in RDB encoding. */
 static size_t serialized_bytes(const struct exec *x, const struct entry *e) {
     struct rdb_writer w;
     struct rdb_saver saver;
@@ -129,8 +129,8 @@ static size_t serialized_bytes(const struct exec *x, const struct entry *e) {
     return bytes;
 }
 
-/* What Redis tells of long lists besides. */
-static void put_list_facts(const struct exec *x, const struct entry *e, struct buf *text) {
+/* Appends the ql_* fields that Redis reports for a quicklist. */
+static void put_quicklist_info(const struct exec *x, const struct entry *e, struct buf *text) {
     struct list list = list_of(e);
     if (list.encoding != LIST_QUICKLIST)
         return;
@@ -151,7 +151,7 @@ static void put_list_facts(const struct exec *x, const struct entry *e, struct b
 void cmd_debug_object(struct exec *x) {
     struct key_view kv;
     if (!key_open_no_effects(x, x->argv[2], &kv) && kv.ks && !x->lent)
-        kv.entry = keyspace_find(kv.ks, kv.key, kv.hash); /* it may have expired, and still be there */
+        kv.entry = keyspace_find(kv.ks, kv.key, kv.hash); /* also show expired keys */
     if (!kv.entry) {
         resp_err(x->out, REPLY_ERR_NO_KEY);
         return;
@@ -165,7 +165,7 @@ void cmd_debug_object(struct exec *x) {
                (const void *)kv.entry, (long long)reference_count(x, kv.entry), entry_encoding_name(kv.entry),
                serialized_bytes(x, kv.entry), entry_lru(kv.entry), (long long)idle_seconds);
     if (entry_type(kv.entry) == VALUE_LIST)
-        put_list_facts(x, kv.entry, &text);
+        put_quicklist_info(x, kv.entry, &text);
     resp_simple(x->out, buf_bytes(&text));
     buf_deinit(&text);
 }
@@ -177,7 +177,7 @@ void cmd_debug_listpack(struct exec *x) {
         resp_err(x->out, REPLY_ERR_NO_KEY);
         return;
     }
-    /* The names are "listpack" and, of a hash whose fields expire, "listpackex"; the object of both is the listpack. */
+    /* Matches both "listpack" and "listpackex" (a hash with field TTLs). In both, the object is a listpack. */
     if (strncmp(entry_encoding_name(kv.entry), "listpack", strlen("listpack")) != 0) {
         resp_error(x->out, BYTES_LIT("ERR Not a listpack encoded object."));
         return;

@@ -1,16 +1,14 @@
-/* cmd_scan.c: walking over keys: SCAN, KEYS, RANDOMKEY.
+/* cmd_scan.c: SCAN, KEYS and RANDOMKEY.
  *
- * Each shard walks its own part of a database, in ascending order of positions (upper bits of the keys' hashes). A
- * cursor is position * ENGINE_CURSOR_SHARDS + shard: a walk goes through the shards one after another, and needs no
- * state in the server; 0 begins with the first shard, and is the answer when the last is through. A table that grows
- * or shrinks meanwhile keeps its entries' positions, so a key that is there all the time is given exactly once.
+ * Each shard scans its keys in ascending order of position (the upper bits of the key's hash). A cursor is position
+ * * ENGINE_CURSOR_SHARDS + shard, so an iteration visits the shards in turn and needs no server state. Resizing a
+ * table does not change positions, so a key that exists throughout is returned exactly once.
  *
- * Expired keys are passed over. SCAN and RANDOMKEY delete those they have met, after the walk, because a visitor must
- * not change the table.
+ * Expired keys are skipped. SCAN and RANDOMKEY delete them afterwards, because the scan callback must not modify the
+ * table.
  *
- * KEYS answers small databases in one go. Of a large one it leaves the rest to the host, which goes on between other
- * commands: the same walk as SCAN's, with the same promise, so a key that is there all the time is listed exactly
- * once. */
+ * KEYS on a large database continues as an incremental task, interleaved with other commands. It then gives the same
+ * guarantee as SCAN. */
 #include "core/base/mem.h"
 #include "core/cmd/scan_args.h"
 #include "core/ds/glob.h"
@@ -21,8 +19,8 @@ enum {
     SCAN_TYPE = OPT_OWN << 2,
     SCAN_NOVALUES = OPT_OWN << 3,
     SCAN_RANDOM_TRIES = 10000,
-    KEYS_STEP = 256,      /* keys looked at between two looks at the clock */
-    KEYS_FIRST_STEPS = 4, /* steps that the command itself takes */
+    KEYS_STEP = 256,      /* keys scanned per step */
+    KEYS_FIRST_STEPS = 4, /* steps run inline before deferring the rest */
 };
 
 struct scan {
@@ -31,16 +29,16 @@ struct scan {
     struct bytes type;    /* ptr NULL: any */
     struct resp_out *out;
     size_t found;
-    struct buf *expired;    /* gets the expired keys, each behind its length; NULL: not wanted */
-    struct exec_part *part; /* set: notes which of the keys expire soon */
+    struct buf *expired;    /* collects expired key names, length-prefixed; may be NULL */
+    struct exec_part *part; /* records keys that are about to expire; may be NULL */
 };
 
-static void scan_note_expired(struct buf *expired, struct bytes key) {
+static void scan_record_expired(struct buf *expired, struct bytes key) {
     buf_put(expired, (const char *)&key.len, sizeof key.len);
     buf_put_bytes(expired, key);
 }
 
-/* Deletes what scan_note_expired has noted, and empties the buffer. */
+/* Deletes the keys collected by scan_record_expired and clears the buffer. */
 static void scan_delete_expired(struct exec *x, struct buf *expired) {
     for (size_t at = 0; at < expired->len;) {
         size_t len;
@@ -62,7 +60,7 @@ static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
         return;
     if (entry_is_expired(e, scan->engine->now_ms)) {
         if (scan->expired != NULL)
-            scan_note_expired(scan->expired, key);
+            scan_record_expired(scan->expired, key);
         return;
     }
     resp_bulk(scan->out, key);
@@ -71,7 +69,7 @@ static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
     scan->found++;
 }
 
-/* Walks the database's part here from `position` on; gives the cursor to go on with. */
+/* Scans this shard's keys from `position` and returns the next cursor. */
 static uint64_t scan_step(struct exec *x, struct scan *scan, uint64_t position, size_t count) {
     const struct engine *engine = x->engine;
     struct keyspace *ks = engine_find_db(engine, x->db);
@@ -136,7 +134,7 @@ struct keys_task {
     uint64_t position;
     size_t found;
     struct buf pattern;
-    struct buf keys; /* the elements found so far, as they go into the reply */
+    struct buf keys; /* matches so far, RESP-encoded */
 };
 
 static bool keys_step(struct engine *engine, struct exec_task *task, struct resp_out *out) {
@@ -190,8 +188,8 @@ void cmd_keys(struct exec *x) {
     x->engine->ops.defer(x->engine->ops.ctx, x, &keys->task);
 }
 
-/* RANDOMKEY. As one part of several: an array of the number of keys here and the key, so that each key of the whole
- * database is as likely as any other. */
+/* RANDOMKEY. With several shards, each replies [key count, key], so that the coordinator can weight its choice and
+ * all keys are equally likely. */
 void cmd_randomkey(struct exec *x) {
     struct keyspace *ks = engine_find_db(x->engine, x->db);
     struct entry *e = NULL;
@@ -201,7 +199,7 @@ void cmd_randomkey(struct exec *x) {
         e = keyspace_random(ks, &x->engine->rng);
         if (e == NULL || !entry_is_expired(e, x->engine->now_ms))
             break;
-        scan_note_expired(&expired, entry_key(e));
+        scan_record_expired(&expired, entry_key(e));
         scan_delete_expired(x, &expired);
         e = NULL;
     }

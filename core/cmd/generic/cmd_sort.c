@@ -1,7 +1,8 @@
-/* cmd_sort.c: SORT and SORT_RO where every key is within reach: on one shard, or without keys that patterns name.
+/* cmd_sort.c: the SORT and SORT_RO handlers. The router ensures that all keys, including those named by patterns,
+ * are accessible.
  *
- * What is stored is logged as the list that came out, not as the command: the other keys may have changed by the time
- * a log is replayed, and elements of equal weight have no order that lasts. */
+ * STORE is propagated as the resulting list. Replaying the command would depend on other keys and on the unspecified
+ * order of elements with equal weight. */
 #include "core/cmd/generic/sort_job.h"
 
 static void sort(struct exec *x) {

@@ -1,12 +1,11 @@
-/* cmd_ttl.c: times to live.
+/* cmd_ttl.c: key TTL commands: the EXPIRE and TTL families, and PERSIST.
  *
- * An entry keeps its deadline as a unix time in milliseconds. All commands that set one come down to set_deadline,
- * and their effect is PEXPIREAT, or DEL where the deadline has passed already (not while a log is being replayed: the
- * log says itself when the key went). */
+ * An entry stores its expire time in Unix milliseconds. All EXPIRE variants propagate PEXPIREAT, or delete the key
+ * and propagate DEL if the time has passed. During AOF replay the key is kept, since the AOF records its deletion. */
 #include "core/cmd/opts.h"
 
-/* What NX, XX, GT and LT say about the new deadline. A key without one counts as living for ever. */
-static bool is_wanted(uint32_t seen, int64_t old_ms, int64_t new_ms) {
+/* Evaluates NX, XX, GT and LT. A key without a TTL counts as having an infinite one. */
+static bool is_condition_met(uint32_t seen, int64_t old_ms, int64_t new_ms) {
     bool has_old = old_ms != ENTRY_NO_EXPIRE;
     if ((seen & OPT_NX) && has_old)
         return false;
@@ -19,7 +18,7 @@ static bool is_wanted(uint32_t seen, int64_t old_ms, int64_t new_ms) {
     return true;
 }
 
-/* NX, XX, GT, LT from argv[3] on. False: an error was replied. */
+/* Parses NX, XX, GT and LT from argv[3..]. Returns false after replying with an error. */
 static bool read_conditions(struct exec *x, uint32_t *seen_out) {
     static const struct opt options[] = {
         {"nx", OPT_NX, 0, false},
@@ -46,19 +45,19 @@ static bool read_conditions(struct exec *x, uint32_t *seen_out) {
     return true;
 }
 
-static void set_deadline(struct key_view *kv, int64_t when_ms) {
+static void set_expire_time(struct key_view *kv, int64_t when_ms) {
     struct engine *engine = kv->x->engine;
     if (when_ms <= engine->now_ms && !engine->is_replaying) {
         cmd_delete(kv);
         return;
     }
-    when_ms = when_ms < 0 ? 0 : when_ms; /* -1 would mean none */
+    when_ms = when_ms < 0 ? 0 : when_ms; /* -1 would mean no TTL */
     cmd_set_expire(kv, when_ms);
     cmd_effect_expire(kv, when_ms);
     exec_event(kv, EVENT_GENERIC, "expire");
 }
 
-/* argv[2] in units of `unit_ms` milliseconds, counted from base_ms. */
+/* Sets the expire time to base_ms + argv[2] * unit_ms. */
 static void expire_from(struct exec *x, int64_t base_ms, int64_t unit_ms) {
     uint32_t seen;
     int64_t when_ms;
@@ -69,11 +68,11 @@ static void expire_from(struct exec *x, int64_t base_ms, int64_t unit_ms) {
         opts_reply_expire_error(x);
         return;
     }
-    if (!key_open_write(x, x->argv[1], &kv) || !is_wanted(seen, cmd_expire_ms(&kv), when_ms)) {
+    if (!key_open_write(x, x->argv[1], &kv) || !is_condition_met(seen, cmd_expire_ms(&kv), when_ms)) {
         resp_int(x->out, 0);
         return;
     }
-    set_deadline(&kv, when_ms);
+    set_expire_time(&kv, when_ms);
     resp_int(x->out, 1);
 }
 
@@ -97,8 +96,8 @@ void cmd_pexpireat(struct exec *x) {
     expire_from(x, 0, 1);
 }
 
-/* Replies the deadline, less base_ms but not below 0, in units of unit_ms, rounded; -2: no key, -1: no deadline. */
-static void reply_deadline(struct exec *x, int64_t base_ms, int64_t unit_ms) {
+/* Replies with max(expire time - base_ms, 0) / unit_ms, rounded; -2 if the key is missing, -1 if it has no TTL. */
+static void reply_ttl(struct exec *x, int64_t base_ms, int64_t unit_ms) {
     struct key_view kv;
     if (!cmd_open_no_touch(x, x->argv[1], &kv)) {
         resp_int(x->out, -2);
@@ -115,22 +114,22 @@ static void reply_deadline(struct exec *x, int64_t base_ms, int64_t unit_ms) {
 
 /* TTL key */
 void cmd_ttl(struct exec *x) {
-    reply_deadline(x, x->engine->now_ms, 1000);
+    reply_ttl(x, x->engine->now_ms, 1000);
 }
 
 /* PTTL key */
 void cmd_pttl(struct exec *x) {
-    reply_deadline(x, x->engine->now_ms, 1);
+    reply_ttl(x, x->engine->now_ms, 1);
 }
 
 /* EXPIRETIME key */
 void cmd_expiretime(struct exec *x) {
-    reply_deadline(x, 0, 1000);
+    reply_ttl(x, 0, 1000);
 }
 
 /* PEXPIRETIME key */
 void cmd_pexpiretime(struct exec *x) {
-    reply_deadline(x, 0, 1);
+    reply_ttl(x, 0, 1);
 }
 
 /* PERSIST key */

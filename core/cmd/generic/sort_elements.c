@@ -1,7 +1,6 @@
-/* sort_elements.c: the elements of lists, sets and sorted sets, one after the other.
+/* sort_elements.c: iterates over lists, sets and sorted sets for SORT.
  *
- * Sorting takes the elements of a sorted set in the order of their scores, which matters only where nothing is
- * sorted, or weights are equal. */
+ * Sorted sets are visited in score order, which matters only when sorting is disabled or weights are equal. */
 #include "core/cmd/generic/sort_elements.h"
 
 #include "core/value/set.h"
@@ -73,9 +72,9 @@ void sort_elements_list_begin(struct sort_elements_list *l, const struct exec *x
     };
 }
 
-void sort_elements_list_add(void *list, bool is_there, struct bytes text) {
+void sort_elements_list_add(void *list, bool exists, struct bytes text) {
     struct sort_elements_list *l = list;
-    struct bytes value = is_there ? text : BYTES_LIT("");
+    struct bytes value = exists ? text : BYTES_LIT("");
     list_grow(&l->list, &l->rules, &value, 1);
     l->has_failed = !list_push(&l->list, LIST_TAIL, value) || l->has_failed;
 }

@@ -1,18 +1,17 @@
-/* sort_elements.h: what SORT needs of the types that it sorts: their elements in order, and a list to store results
- * in. */
+/* sort_elements.h: SORT's access to values: iterating over the input and building the list for STORE. */
 #pragma once
 
 #include "core/exec/exec.h"
 #include "core/value/list.h"
 
-/* True if values of the type can be sorted. */
+/* True for lists, sets and sorted sets. */
 bool sort_elements_is_sortable(enum value_type type);
 
-/* How many elements the value has. */
+/* Returns the number of elements in a sortable value. */
 size_t sort_elements_count(const struct entry *e);
 
-/* Which elements are wanted, and who takes them: `count` of them from number `first` on, counted from the end if
- * is_reverse. The text is valid during the call. A set has some order; first and is_reverse mean nothing to it. */
+/* Options of sort_elements_visit, which calls `add` for `count` elements starting at index `first` (counted from the
+ * end if is_reverse). `text` is valid only during the call. A set is always visited in full, in no particular order. */
 struct sort_elements {
     size_t first;
     size_t count;
@@ -23,17 +22,17 @@ struct sort_elements {
 
 void sort_elements_visit(const struct entry *e, const struct sort_elements *how);
 
-/* A list that is being filled. */
+/* Builder for the result list. */
 struct sort_elements_list {
     struct list list;
     struct list_rules rules;
-    bool has_failed; /* there was no memory for an element */
+    bool has_failed; /* an element could not be allocated */
 };
 
 void sort_elements_list_begin(struct sort_elements_list *l, const struct exec *x);
 
-/* Appends a text; what is not there becomes an empty one. */
-void sort_elements_list_add(void *list, bool is_there, struct bytes text);
+/* Appends a copy of `text`, or an empty string for a missing value. */
+void sort_elements_list_add(void *list, bool exists, struct bytes text);
 
-/* Gives the entry, or NULL when there was no memory for all. */
+/* Gives the list as a new entry, or frees it and returns NULL if any allocation failed. */
 struct entry *sort_elements_list_end(struct sort_elements_list *l, struct bytes key);

@@ -1,16 +1,13 @@
-/* sort_job.c: collecting, weighing, sorting, replying.
+/* sort_job.c: the stages of SORT: collect elements, compute weights, sort, output.
  *
- * Invariants:
- *   I1  texts lie in chunks that never move, so views into them live as long as the job.
- *   I2  job->asked has one question for each item (BY), or for each wanted item and each pattern with keys (GET), in
- *       that order, so that answers need no names.
+ *   I1  Strings are stored in arena chunks that never move, so they stay valid for the life of the job.
+ *   I2  job->lookups is positional: one lookup per item for BY; for GET, one per selected item and key pattern.
  *
- * Order: a merge sort, because equal elements then keep the order they had, as with the C library that Redis is built
- * on. Numbers that are equal are ordered by their texts, so that the result is the same whatever the type's inner
- * order. Texts are compared byte by byte: Redis compares by the locale's rules, which are the same in the "C" locale.
+ * The sort is a stable merge sort, which matches Redis built with glibc. Equal numeric weights are ordered by
+ * element, so the result does not depend on the encoding. ALPHA compares bytewise, like Redis in the "C" locale.
  *
- * Why the elements are copied: GET may name the sorted key itself, and over several shards the value goes home while
- * questions are on their way. The copy costs less than the reply. */
+ * Elements are copied so that later lookups and STORE, which may access the sorted key itself, cannot invalidate
+ * them. The copy costs less than the reply. */
 #include "core/cmd/generic/sort_job.h"
 
 #include "core/base/mem.h"
@@ -33,15 +30,15 @@ struct sort_chunk {
 
 struct sort_item {
     struct bytes text;
-    struct bytes weight; /* ALPHA */
-    double number;       /* else */
+    struct bytes weight; /* sort key with ALPHA */
+    double number;       /* sort key without ALPHA */
     bool has_weight;
 };
 
-/* ---- texts ---- */
+/* ---- string arena ---- */
 
-/* Room for a text (I1). */
-static char *chunk_room(struct sort_job *job, size_t len) {
+/* Allocates `len` bytes from the arena (I1). */
+static char *arena_alloc(struct sort_job *job, size_t len) {
     struct sort_chunk *chunk = job->chunks;
     if (chunk == NULL || chunk->size - chunk->used < len) {
         size_t size = len > CHUNK_BYTES ? len : CHUNK_BYTES;
@@ -56,16 +53,16 @@ static char *chunk_room(struct sort_job *job, size_t len) {
     return at;
 }
 
-static struct bytes keep_text(struct sort_job *job, struct bytes text) {
-    char *at = chunk_room(job, text.len);
+static struct bytes arena_copy(struct sort_job *job, struct bytes text) {
+    char *at = arena_alloc(job, text.len);
     if (text.len)
         memcpy(at, text.ptr, text.len);
     return bytes_of(at, text.len);
 }
 
-static struct bytes keep_joined(struct sort_job *job, struct bytes a, struct bytes b, struct bytes c) {
+static struct bytes arena_concat(struct sort_job *job, struct bytes a, struct bytes b, struct bytes c) {
     const struct bytes parts[3] = {a, b, c};
-    char *at = chunk_room(job, a.len + b.len + c.len);
+    char *at = arena_alloc(job, a.len + b.len + c.len);
     size_t len = 0;
     for (int i = 0; i < 3; i++) {
         if (parts[i].len)
@@ -75,11 +72,11 @@ static struct bytes keep_joined(struct sort_job *job, struct bytes a, struct byt
     return bytes_of(at, len);
 }
 
-/* ---- questions ---- */
+/* ---- pattern lookups ---- */
 
-static void ask(struct sort_job *job, const struct sort_pattern *pattern, struct bytes element) {
+static void add_lookup(struct sort_job *job, const struct sort_pattern *pattern, struct bytes element) {
     job->lookups[job->lookup_count++] = (struct sort_lookup){
-        .key = keep_joined(job, pattern->prefix, element, pattern->suffix),
+        .key = arena_concat(job, pattern->prefix, element, pattern->suffix),
         .field = pattern->field,
         .has_field = pattern->kind == SORT_FIELD,
     };
@@ -102,7 +99,7 @@ bool sort_lookup_run(struct exec *x, const struct sort_lookup *lookup, char scra
         return false;
     if (item.expire_ms != HASH_NO_EXPIRE && item.expire_ms <= x->engine->now_ms && !x->engine->is_replaying)
         return false;
-    if (item.value.ptr == item.value_scratch) { /* a number: the text must outlive the item */
+    if (item.value.ptr == item.value_scratch) { /* a formatted integer; must outlive `item` */
         memcpy(scratch, item.value_scratch, item.value.len);
         item.value.ptr = scratch;
     }
@@ -111,7 +108,7 @@ bool sort_lookup_run(struct exec *x, const struct sort_lookup *lookup, char scra
 }
 
 void sort_job_set_value(struct sort_job *job, struct sort_lookup *lookup, struct bytes text) {
-    lookup->value = keep_text(job, text);
+    lookup->value = arena_copy(job, text);
     lookup->has_value = true;
 }
 
@@ -131,10 +128,10 @@ static void add_element(void *ctx, struct bytes text) {
         job->item_cap = job->item_cap == 0 ? 16 : job->item_cap * 2;
         job->items = mem_realloc(job->items, job->item_cap * sizeof *job->items);
     }
-    job->items[job->item_count++] = (struct sort_item){.text = keep_text(job, text)};
+    job->items[job->item_count++] = (struct sort_item){.text = arena_copy(job, text)};
 }
 
-/* The wanted part of `count` sorted elements, by LIMIT. */
+/* Applies LIMIT to `count` elements, setting job->from and job->to. */
 static void find_range(struct sort_job *job, size_t count) {
     const struct sort_plan *plan = &job->plan;
     uint64_t from = plan->limit_start < 0 ? 0 : (uint64_t)plan->limit_start;
@@ -145,9 +142,9 @@ static void find_range(struct sort_job *job, size_t count) {
     job->to = job->from + (size_t)wanted;
 }
 
-/* A set has no order of its own to be kept; where the order will last, or a script may build on it, it is made a
- * certain one. */
-static void settle_order(struct sort_job *job, const struct exec *x, enum value_type type) {
+/* Sets have no defined order. Forces an ALPHA sort where the result must be deterministic: with STORE, and in a
+ * script or transaction. */
+static void force_deterministic_order(struct sort_job *job, const struct exec *x, enum value_type type) {
     if (job->plan.is_unsorted && type == VALUE_SET && (job->plan.store_at || x->is_nested)) {
         job->plan.is_unsorted = false;
         job->plan.is_alpha = true;
@@ -155,13 +152,13 @@ static void settle_order(struct sort_job *job, const struct exec *x, enum value_
 }
 
 static void collect(struct sort_job *job, const struct exec *x, const struct entry *e) {
-    settle_order(job, x, entry_type(e));
+    force_deterministic_order(job, x, entry_type(e));
     size_t count = sort_elements_count(e);
     find_range(job, count);
     struct sort_elements how = {.first = 0, .count = count, .add = add_element, .ctx = job};
     if (job->plan.is_unsorted && entry_type(e) != VALUE_SET) {
         how.is_reverse = job->plan.is_desc;
-        how.first = job->from; /* only those that are wanted */
+        how.first = job->from; /* copy only the LIMIT range */
         how.count = job->to - job->from;
         job->from = 0;
         job->to = how.count;
@@ -187,13 +184,13 @@ bool sort_job_begin(struct sort_job *job, struct exec *x) {
     struct sort_pattern by = sort_pattern_of(x->argv[job->plan.by_at]);
     job->lookups = mem_alloc((job->item_count + 1) * sizeof *job->lookups);
     for (size_t i = 0; i < job->item_count; i++)
-        ask(job, &by, job->items[i].text); /* I2 */
+        add_lookup(job, &by, job->items[i].text); /* I2 */
     return true;
 }
 
 /* ---- sorting ---- */
 
-/* Reads a number as strtod does, leading blanks and the empty text included. */
+/* Parses a number with strtod, accepting leading whitespace and the empty string. */
 static bool read_number(struct bytes text, double *number_out) {
     char copy[NUMBER_TEXT_MAX];
     char *end;
@@ -208,8 +205,8 @@ static bool read_number(struct bytes text, double *number_out) {
     return *end == '\0' && errno != ERANGE && !isnan(*number_out);
 }
 
-/* False: a weight is no number. An element without a weight has number 0, or stands in front of all texts. */
-static bool weigh(struct sort_job *job) {
+/* Returns false if a numeric weight is invalid. A missing weight is 0, or sorts first with ALPHA. */
+static bool compute_weights(struct sort_job *job) {
     bool is_by = job->lookup_count != 0;
     for (size_t i = 0; i < job->item_count; i++) {
         struct sort_item *item = &job->items[i];
@@ -235,7 +232,7 @@ static int compare_items(const struct sort_plan *plan, const struct sort_item *a
     return plan->is_desc ? -order : order;
 }
 
-/* Sorts items[0..count) with the help of as many in `spare`. */
+/* Sorts items[0..count). `spare` must hold count / 2 items. */
 static void merge_sort(const struct sort_plan *plan, struct sort_item *items, struct sort_item *spare,
                        size_t count) {
     if (count < 2)
@@ -252,8 +249,8 @@ static void merge_sort(const struct sort_plan *plan, struct sort_item *items, st
     }
 }
 
-/* Asks for what GET names (I2). */
-static void ask_values(struct sort_job *job, const struct exec *x) {
+/* Lists the lookups for the GET patterns (I2). */
+static void add_get_lookups(struct sort_job *job, const struct exec *x) {
     job->lookup_count = 0;
     size_t wanted = job->to - job->from;
     if (job->plan.get_count == 0 || wanted == 0)
@@ -263,14 +260,14 @@ static void ask_values(struct sort_job *job, const struct exec *x) {
         for (int g = 0; g < job->plan.get_count; g++) {
             struct sort_pattern pattern = sort_pattern_of(x->argv[job->plan.gets[g]]);
             if (sort_pattern_has_keys(&pattern))
-                ask(job, &pattern, job->items[i].text);
+                add_lookup(job, &pattern, job->items[i].text);
         }
     }
 }
 
 bool sort_job_sort(struct sort_job *job, struct exec *x) {
     if (!job->plan.is_unsorted) {
-        if (!weigh(job)) {
+        if (!compute_weights(job)) {
             resp_errorf(x->out, "ERR One or more scores can't be converted into double");
             return false;
         }
@@ -278,20 +275,20 @@ bool sort_job_sort(struct sort_job *job, struct exec *x) {
         merge_sort(&job->plan, job->items, spare, job->item_count);
         mem_free(spare);
     }
-    ask_values(job, x);
+    add_get_lookups(job, x);
     return true;
 }
 
-/* ---- finishing ---- */
+/* ---- output ---- */
 
 struct result_sink {
-    void (*put)(void *ctx, bool is_there, struct bytes text);
+    void (*put)(void *ctx, bool exists, struct bytes text);
     void *ctx;
 };
 
-/* Gives every text of the result, in order. */
-static void give_results(const struct sort_job *job, const struct exec *x, struct result_sink sink) {
-    size_t value = 0;
+/* Passes each result value to `sink`, in order. */
+static void emit_results(const struct sort_job *job, const struct exec *x, struct result_sink sink) {
+    size_t next = 0;
     for (size_t i = job->from; i < job->to; i++) {
         if (job->plan.get_count == 0)
             sink.put(sink.ctx, true, job->items[i].text);
@@ -302,34 +299,34 @@ static void give_results(const struct sort_job *job, const struct exec *x, struc
             } else if (pattern.kind == SORT_NOTHING) {
                 sink.put(sink.ctx, false, BYTES_NONE);
             } else {
-                const struct sort_lookup *q = &job->lookups[value++];
+                const struct sort_lookup *q = &job->lookups[next++];
                 sink.put(sink.ctx, q->has_value, q->value);
             }
         }
     }
-    dcheck(value == job->lookup_count);
+    dcheck(next == job->lookup_count);
 }
 
-static void put_reply(void *ctx, bool is_there, struct bytes text) {
+static void put_reply(void *ctx, bool exists, struct bytes text) {
     struct resp_out *out = ctx;
-    if (is_there)
+    if (exists)
         resp_bulk(out, text);
     else
         resp_null(out);
 }
 
-/* False: there was no memory, and the error was replied. */
+/* Implements STORE. Returns false after replying with an OOM error. */
 static bool store(struct sort_job *job, struct exec *x, size_t count) {
     struct key_view kv;
-    bool was_there = key_open_write(x, x->argv[job->plan.store_at], &kv);
+    bool existed = key_open_write(x, x->argv[job->plan.store_at], &kv);
     if (count == 0) {
-        if (was_there)
+        if (existed)
             cmd_delete(&kv);
         return true;
     }
     struct sort_elements_list list;
     sort_elements_list_begin(&list, x);
-    give_results(job, x, (struct result_sink){sort_elements_list_add, &list});
+    emit_results(job, x, (struct result_sink){sort_elements_list_add, &list});
     struct entry *e = sort_elements_list_end(&list, kv.key);
     if (e == NULL) {
         cmd_reply_no_memory(x);
@@ -351,7 +348,7 @@ void sort_job_finish(struct sort_job *job, struct exec *x) {
         return;
     }
     resp_array(x->out, count);
-    give_results(job, x, (struct result_sink){put_reply, x->out});
+    emit_results(job, x, (struct result_sink){put_reply, x->out});
 }
 
 void sort_job_deinit(struct sort_job *job) {

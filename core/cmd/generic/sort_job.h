@@ -1,16 +1,13 @@
-/* sort_job.h: one SORT at work, in stages, so that the keys which patterns name may live anywhere.
+/* sort_job.h: executes one SORT in stages, with the lookups of pattern keys in between.
  *
- *     sort_job_begin    takes a copy of the elements and tells which keys of BY it wants to look up
- *     (somebody answers job->asked)
- *     sort_job_sort     sorts, cuts, and tells which keys of GET it wants to look up
- *     (somebody answers job->asked)
- *     sort_job_finish   replies or stores
+ *   sort_job_begin        copies the elements and lists the BY keys in job->lookups
+ *   sort_job_run_lookups
+ *   sort_job_sort         sorts, applies LIMIT and lists the GET keys in job->lookups
+ *   sort_job_run_lookups
+ *   sort_job_finish       replies or stores
  *
- * On one shard the same handler answers between the stages (sort_job_run_lookups). Over several shards the coordinator
- * holds all of them still meanwhile and lets each answer for its own keys (shards/txn_sort.h). A stage that answers
- * false has replied; nothing is left but sort_job_deinit.
- *
- * Nothing in a job points into the sorted value, except between sort_job_begin's entry and its return. */
+ * A stage that returns false has replied with an error. Call sort_job_deinit in every case. After sort_job_begin
+ * returns, the job holds no pointers into the sorted value. */
 #pragma once
 
 #include "core/cmd/generic/sort_plan.h"
@@ -18,22 +15,22 @@
 struct sort_chunk;
 struct sort_item;
 
-/* A key that the job wants to know about. */
+/* A key or hash field named by a BY or GET pattern. */
 struct sort_lookup {
     struct bytes key;
-    struct bytes field; /* with has_field */
+    struct bytes field; /* valid if has_field */
     bool has_field;
-    bool has_value; /* the key, or the field, is there and holds a string: */
+    bool has_value; /* the key or field exists and is a string */
     struct bytes value;
 };
 
 struct sort_job {
     struct sort_plan plan;
-    struct sort_chunk *chunks; /* the texts of elements, questions and answers */
+    struct sort_chunk *chunks; /* arena for elements, lookup keys and their values */
     struct sort_item *items;
     size_t item_count;
     size_t item_cap;
-    size_t from; /* the part of the items that is wanted, once they are sorted: from .. to - 1 */
+    size_t from; /* LIMIT selects the sorted items[from..to) */
     size_t to;
     struct sort_lookup *lookups;
     size_t lookup_count;
@@ -44,12 +41,13 @@ bool sort_job_sort(struct sort_job *job, struct exec *x) ATTR_MUST_USE;
 void sort_job_finish(struct sort_job *job, struct exec *x);
 void sort_job_deinit(struct sort_job *job);
 
-/* Looks up one key in x's engine. True: there is a string, in `text` or `scratch`, valid until the next change. */
+/* Performs one lookup. Returns true if it finds a string; *text_out then points into the entry or `scratch` and is
+ * valid until the key changes. */
 bool sort_lookup_run(struct exec *x, const struct sort_lookup *lookup, char scratch[NUM_INT_TEXT_MAX],
                      struct bytes *text_out);
 
-/* Notes the answer to a question, copying it. */
+/* Copies `text` as the result of a lookup. */
 void sort_job_set_value(struct sort_job *job, struct sort_lookup *lookup, struct bytes text);
 
-/* Answers all questions from x's engine. */
+/* Performs all lookups in job->lookups. */
 void sort_job_run_lookups(struct sort_job *job, struct exec *x);

@@ -1,6 +1,6 @@
-/* sort_plan.c: reading the arguments of SORT.
+/* sort_plan.c: parses the arguments of SORT.
  *
- * They are read in one go from left to right, as Redis does, because that decides which error is told: the first. */
+ * Parsing is a single left-to-right pass, so that the first error is reported, as in Redis. */
 #include "core/cmd/generic/sort_plan.h"
 
 #include "core/base/mem.h"
@@ -24,16 +24,16 @@ static void read_by(struct sort_plan *plan, const struct bytes *argv, int at) {
     plan->by_at = at;
 }
 
-/* How many arguments the word at `i` and what belongs to it take; 0: it is no word, or it is incomplete. */
-static int word_args(bool is_readonly, struct bytes word, int suffix) {
+/* Returns the number of arguments an option takes up, including its name, or 0 if it is unknown or incomplete. */
+static int option_arg_count(bool is_readonly, struct bytes word, int remaining) {
     if (bytes_is_word(word, "asc") || bytes_is_word(word, "desc") || bytes_is_word(word, "alpha"))
         return 1;
     if (bytes_is_word(word, "limit"))
-        return suffix >= 2 ? 3 : 0;
+        return remaining >= 2 ? 3 : 0;
     if (bytes_is_word(word, "store"))
-        return suffix >= 1 && !is_readonly ? 2 : 0;
+        return remaining >= 1 && !is_readonly ? 2 : 0;
     if (bytes_is_word(word, "by") || bytes_is_word(word, "get"))
-        return suffix >= 1 ? 2 : 0;
+        return remaining >= 1 ? 2 : 0;
     return 0;
 }
 
@@ -44,7 +44,7 @@ bool sort_plan_parse(struct sort_plan *plan, const struct command *command, int 
     plan->gets = mem_alloc((size_t)argc * sizeof *plan->gets);
     for (int i = 2, args; i < argc; i += args) {
         struct bytes word = argv[i];
-        args = word_args(is_readonly, word, argc - i - 1);
+        args = option_arg_count(is_readonly, word, argc - i - 1);
         if (args == 0) {
             if (out != NULL)
                 resp_err(out, REPLY_ERR_SYNTAX);

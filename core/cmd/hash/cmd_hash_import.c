@@ -1,11 +1,11 @@
-/* cmd_hash_import.c: HIMPORT SET, a whole hash of fields that the client has named before.
+/* cmd_hash_import.c: HIMPORT SET, which creates a hash from a prepared list of field names (a fieldset).
  *
- * The names belong to the connection (net/fieldsets.h), the key to a shard. On its way the command is given the names
- * (shards/himport.h), so what arrives here is
+ * Fieldsets belong to the connection. The router inserts the field names before sending the command to the key's
+ * owner, so the handler receives
  *
- *     HIMPORT SET key fieldset field value [field value ...]
+ *   HIMPORT SET key fieldset field value [field value ...]
  *
- * Whatever the key was is replaced, with its time to live, as SET does. */
+ * Like SET, it replaces any existing value and its TTL. */
 #include "core/cmd/hash/cmd_hash.h"
 
 void cmd_himport_set(struct exec *x) {

@@ -1,8 +1,7 @@
-/* cmd_hash_scan.c: whole hashes: HGETALL, HKEYS, HVALS, HSCAN, HRANDFIELD.
+/* cmd_hash_scan.c: commands that iterate over a hash: HGETALL, HKEYS, HVALS, HSCAN, HRANDFIELD.
  *
- * Walks pass over fields that have expired, so the length of a reply is known beforehand only for hashes without
- * times; the others' headers are written last. HRANDFIELD takes away what has expired before it draws, as Redis does,
- * so that every draw finds something. */
+ * Iteration skips expired fields, so a hash with field TTLs needs a deferred reply length. As in Redis, HRANDFIELD
+ * removes expired fields first, so that every sample is a live field. */
 #include "core/cmd/hash/cmd_hash.h"
 #include "core/cmd/scan_args.h"
 
@@ -20,12 +19,12 @@ static void reply_item(struct resp_out *out, const struct hash_item *item, unsig
         resp_bulk(out, item->value);
 }
 
-/* Writes all fields that exist; gives their number. */
+/* Writes all unexpired fields and returns their number. */
 static size_t reply_items(struct exec *x, const struct entry *e, unsigned what) {
-    struct hash_iter walk = hash_iter_begin(e);
+    struct hash_iter iter = hash_iter_begin(e);
     struct hash_item item;
     size_t count = 0;
-    while (hash_iter_next(&walk, &item)) {
+    while (hash_iter_next(&iter, &item)) {
         if (field_expiry_is_past(x->engine, item.expire_ms))
             continue;
         reply_item(x->out, &item, what);
@@ -34,15 +33,15 @@ static size_t reply_items(struct exec *x, const struct entry *e, unsigned what) 
     return count;
 }
 
-static void reply_whole(struct exec *x, unsigned what) {
+static void reply_all(struct exec *x, unsigned what) {
     struct key_view kv;
     bool is_map = what == (HASH_FIELDS | HASH_VALUES);
-    bool is_there = key_open_read(x, x->argv[1], &kv);
+    bool exists = key_open_read(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH))
         return;
     size_t mark = resp_defer(x->out);
-    size_t count = is_there ? hash_count(kv.entry) : 0;
-    if (is_there && hash_has_ttls(kv.entry)) {
+    size_t count = exists ? hash_count(kv.entry) : 0;
+    if (exists && hash_has_ttls(kv.entry)) {
         count = reply_items(x, kv.entry, what);
         if (is_map)
             resp_defer_map(x->out, mark, count);
@@ -54,23 +53,23 @@ static void reply_whole(struct exec *x, unsigned what) {
         resp_map(x->out, count);
     else
         resp_array(x->out, count);
-    if (is_there)
+    if (exists)
         must(reply_items(x, kv.entry, what) == count);
 }
 
 /* HGETALL key */
 void cmd_hgetall(struct exec *x) {
-    reply_whole(x, HASH_FIELDS | HASH_VALUES);
+    reply_all(x, HASH_FIELDS | HASH_VALUES);
 }
 
 /* HKEYS key */
 void cmd_hkeys(struct exec *x) {
-    reply_whole(x, HASH_FIELDS);
+    reply_all(x, HASH_FIELDS);
 }
 
 /* HVALS key */
 void cmd_hvals(struct exec *x) {
-    reply_whole(x, HASH_VALUES);
+    reply_all(x, HASH_VALUES);
 }
 
 /* ---- HSCAN ---- */
@@ -96,8 +95,8 @@ void cmd_hscan(struct exec *x) {
     struct scan_args args;
     if (!scan_args_cursor(x, 2, &args.cursor))
         return;
-    bool is_there = key_open_read(x, x->argv[1], &kv);
-    if (!is_there) {
+    bool exists = key_open_read(x, x->argv[1], &kv);
+    if (!exists) {
         scan_args_reply(x, 0, 0);
         return;
     }
@@ -116,57 +115,57 @@ void cmd_hscan(struct exec *x) {
 
 /* ---- HRANDFIELD ---- */
 
-struct hash_drawing {
+struct sample_reply {
     struct resp_out *out;
     bool has_values;
 };
 
-static void draw_item(void *ctx, const struct hash_item *item) {
-    const struct hash_drawing *drawing = ctx;
-    if (drawing->has_values && drawing->out->proto >= 3)
-        resp_array(drawing->out, 2);
-    reply_item(drawing->out, item, drawing->has_values ? HASH_FIELDS | HASH_VALUES : HASH_FIELDS);
+static void reply_sampled_item(void *ctx, const struct hash_item *item) {
+    const struct sample_reply *reply = ctx;
+    if (reply->has_values && reply->out->proto >= 3)
+        resp_array(reply->out, 2);
+    reply_item(reply->out, item, reply->has_values ? HASH_FIELDS | HASH_VALUES : HASH_FIELDS);
 }
 
-/* A hash that is drawn from: without expired fields. */
-struct hash_urn {
+/* The hash to sample from, with expired fields removed. */
+struct sample_source {
     struct key_view kv;
-    struct entry *hash; /* NULL: there is none, or it is empty */
-    struct entry *copy; /* the same, if it had to be copied */
+    struct entry *hash; /* NULL if missing or empty */
+    struct entry *copy; /* owned temporary copy, or NULL */
 };
 
 static void drop_item(void *ctx, const struct hash_item *item) {
     (void)ctx, (void)item;
 }
 
-/* Opens the hash and takes away what has expired; where that may not be deleted, from a copy. False: it is no hash, the
- * error was replied. */
-static bool urn_open(struct exec *x, struct hash_urn *urn) {
-    bool is_there = key_open_read(x, x->argv[1], &urn->kv);
-    urn->hash = urn->copy = NULL;
-    if (!key_check_type(&urn->kv, VALUE_HASH))
+/* Opens the hash and removes expired fields, from a temporary copy if this read may not modify the key. Returns
+ * false after replying WRONGTYPE. */
+static bool sample_source_open(struct exec *x, struct sample_source *source) {
+    bool exists = key_open_read(x, x->argv[1], &source->kv);
+    source->hash = source->copy = NULL;
+    if (!key_check_type(&source->kv, VALUE_HASH))
         return false;
-    if (is_there && UNLIKELY(field_expiry_is_past(x->engine, entry_field_expire_ms(urn->kv.entry)))) {
-        if (field_expiry_reader_may_delete(&urn->kv)) {
-            key_edit(&urn->kv);
-            field_expiry_purge(&urn->kv);
+    if (exists && UNLIKELY(field_expiry_is_past(x->engine, entry_field_expire_ms(source->kv.entry)))) {
+        if (field_expiry_reader_may_delete(&source->kv)) {
+            key_edit(&source->kv);
+            field_expiry_purge(&source->kv);
         } else {
-            urn->copy = entry_dup(urn->kv.entry, urn->kv.key);
-            (void)hash_remove_expired(urn->copy, x->engine->now_ms, SIZE_MAX,
+            source->copy = entry_dup(source->kv.entry, source->kv.key);
+            (void)hash_remove_expired(source->copy, x->engine->now_ms, SIZE_MAX,
                                       (struct hash_visitor){drop_item, NULL});
         }
     }
-    urn->hash = urn->copy != NULL ? urn->copy : urn->kv.entry;
-    if (urn->hash != NULL && hash_count(urn->hash) == 0)
-        urn->hash = NULL;
+    source->hash = source->copy != NULL ? source->copy : source->kv.entry;
+    if (source->hash != NULL && hash_count(source->hash) == 0)
+        source->hash = NULL;
     return true;
 }
 
-static void urn_close(struct hash_urn *urn) {
-    entry_free(urn->copy);
+static void sample_source_close(struct sample_source *source) {
+    entry_free(source->copy);
 }
 
-static void draw_counted(struct exec *x, const struct entry *hash, int64_t count, bool has_values) {
+static void reply_samples(struct exec *x, const struct entry *hash, int64_t count, bool has_values) {
     if (hash == NULL || count == 0) {
         resp_array(x->out, 0);
         return;
@@ -177,8 +176,8 @@ static void draw_counted(struct exec *x, const struct entry *hash, int64_t count
     bool is_distinct = count > 0;
     if (is_distinct && wanted > hash_count(hash))
         wanted = hash_count(hash);
-    struct hash_drawing drawing = {x->out, has_values};
-    struct hash_visitor visitor = {draw_item, &drawing};
+    struct sample_reply reply = {x->out, has_values};
+    struct hash_visitor visitor = {reply_sampled_item, &reply};
     resp_array(x->out, has_values && x->out->proto < 3 ? 2 * wanted : wanted);
     if (is_distinct)
         hash_sample_distinct(hash, wanted, &x->engine->rng, visitor);
@@ -187,24 +186,24 @@ static void draw_counted(struct exec *x, const struct entry *hash, int64_t count
 }
 
 /* HRANDFIELD key */
-static void draw_one(struct exec *x) {
-    struct hash_urn urn;
-    struct hash_drawing drawing = {x->out, false};
-    if (!urn_open(x, &urn))
+static void reply_one_sample(struct exec *x) {
+    struct sample_source source;
+    struct sample_reply reply = {x->out, false};
+    if (!sample_source_open(x, &source))
         return;
-    if (urn.hash != NULL)
-        hash_sample(urn.hash, 1, &x->engine->rng, (struct hash_visitor){draw_item, &drawing});
+    if (source.hash != NULL)
+        hash_sample(source.hash, 1, &x->engine->rng, (struct hash_visitor){reply_sampled_item, &reply});
     else
         resp_null(x->out);
-    urn_close(&urn);
+    sample_source_close(&source);
 }
 
 /* HRANDFIELD key [count [WITHVALUES]] */
 void cmd_hrandfield(struct exec *x) {
-    struct hash_urn urn;
+    struct sample_source source;
     int64_t count;
     if (x->argc == 2) {
-        draw_one(x);
+        reply_one_sample(x);
         return;
     }
     if (!cmd_arg_int(x, 2, &count))
@@ -223,8 +222,8 @@ void cmd_hrandfield(struct exec *x) {
         resp_err(x->out, REPLY_ERR_VALUE_RANGE);
         return;
     }
-    if (!urn_open(x, &urn))
+    if (!sample_source_open(x, &source))
         return;
-    draw_counted(x, urn.hash, count, has_values);
-    urn_close(&urn);
+    reply_samples(x, source.hash, count, has_values);
+    sample_source_close(&source);
 }

@@ -1,8 +1,7 @@
-/* cmd_list.c: putting in and taking out at the ends of lists, looking at them, and what all list commands share.
+/* cmd_list.c: list push and pop commands, LLEN, LINDEX, LRANGE, LTRIM, and the shared helpers.
  *
- * A list that loses its last element is gone, with its key; a command that takes all elements deletes the key without
- * emptying the list before, so that a long list is freed in steps. Effects: what a client sent is deterministic and is
- * logged as it came, except where keys or elements are chosen by what is there. */
+ * A command that removes all elements deletes the key without emptying the list first, so that a long list is freed
+ * lazily. The commands in this file are deterministic and are propagated verbatim. */
 #include "core/cmd/list/cmd_list.h"
 
 struct list_rules cmd_list_rules(const struct exec *x) {
@@ -24,7 +23,7 @@ void cmd_list_close(struct key_view *kv, struct list *l) {
     key_swap(kv, kv->entry);
 }
 
-/* ---- adding ---- */
+/* ---- push ---- */
 
 /* Adds all values or none. */
 static bool push_all(struct list *l, enum list_end end, const struct bytes *values, size_t count) {
@@ -40,18 +39,18 @@ static bool push_all(struct list *l, enum list_end end, const struct bytes *valu
 
 bool cmd_list_push(struct key_view *kv, enum list_end end, const struct bytes *values, size_t count) {
     struct list_rules rules = cmd_list_rules(kv->x);
-    bool is_there = kv->entry != NULL;
-    struct list l = is_there ? list_of(kv->entry) : list_new();
+    bool exists = kv->entry != NULL;
+    struct list l = exists ? list_of(kv->entry) : list_new();
     list_grow(&l, &rules, values, count);
     bool is_pushed = push_all(&l, end, values, count);
-    if (is_there) {
+    if (exists) {
         cmd_list_close(kv, &l);
-        exec_ready(kv); /* some wait for more than one element */
+        exec_ready(kv); /* BLMOVEM EXACTLY can block on a non-empty list */
     } else if (is_pushed) {
         key_put(kv, list_entry(&l, kv->key));
     }
     if (UNLIKELY(!is_pushed)) {
-        if (!is_there)
+        if (!exists)
             list_free(&l);
         cmd_reply_no_memory(kv->x);
         return false;
@@ -60,12 +59,12 @@ bool cmd_list_push(struct key_view *kv, enum list_end end, const struct bytes *v
     return true;
 }
 
-static void push(struct exec *x, enum list_end end, bool is_x) {
+static void push(struct exec *x, enum list_end end, bool must_exist) {
     struct key_view kv;
-    bool is_there = key_open_write(x, x->argv[1], &kv);
+    bool exists = key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_LIST))
         return;
-    if (!is_there && is_x) {
+    if (!exists && must_exist) {
         resp_int(x->out, 0);
         return;
     }
@@ -97,7 +96,7 @@ void cmd_rpushx(struct exec *x) {
     push(x, LIST_TAIL, true);
 }
 
-/* ---- taking out ---- */
+/* ---- pop ---- */
 
 void cmd_list_reply_end(struct key_view *kv, enum list_end end) {
     char scratch[NUM_INT_TEXT_MAX];
@@ -105,7 +104,7 @@ void cmd_list_reply_end(struct key_view *kv, enum list_end end) {
     resp_bulk(kv->x->out, list_peek(&l, end, scratch));
 }
 
-/* Replies with an array of the `count` elements from `index` on, which must be there. */
+/* Replies with an array of `count` elements starting at `index`. The range must be valid. */
 static void reply_range(struct exec *x, const struct list *l, size_t index, size_t count, bool is_backward) {
     struct list_iter it;
     char scratch[NUM_INT_TEXT_MAX];
@@ -199,7 +198,7 @@ void cmd_rpop(struct exec *x) {
     pop(x, LIST_TAIL);
 }
 
-/* ---- looking ---- */
+/* ---- reading ---- */
 
 /* LLEN key */
 void cmd_llen(struct exec *x) {
@@ -241,8 +240,8 @@ void cmd_lindex(struct exec *x) {
     list_iter_deinit(&it);
 }
 
-/* Makes [start, stop] (both may count from the end) a range within `count` elements; false: it is empty. */
-static bool clip_range(int64_t *start, int64_t *stop, int64_t count) {
+/* Resolves negative indexes and clamps [start, stop] to `count` elements. Returns false if the range is empty. */
+static bool clamp_range(int64_t *start, int64_t *stop, int64_t count) {
     if (*start < 0)
         *start += count;
     if (*stop < 0)
@@ -268,7 +267,7 @@ void cmd_lrange(struct exec *x) {
     if (!key_check_type(&kv, VALUE_LIST))
         return;
     struct list l = list_of(kv.entry);
-    if (clip_range(&start, &stop, (int64_t)list_count(&l)))
+    if (clamp_range(&start, &stop, (int64_t)list_count(&l)))
         reply_range(x, &l, (size_t)start, (size_t)(stop - start) + 1, false);
     else
         resp_array(x->out, 0);
@@ -281,16 +280,16 @@ void cmd_ltrim(struct exec *x) {
     int64_t stop;
     if (!cmd_arg_int(x, 2, &start) || !cmd_arg_int(x, 3, &stop))
         return;
-    bool is_there = key_open_write(x, x->argv[1], &kv);
+    bool exists = key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_LIST))
         return;
     resp_ok(x->out);
-    if (!is_there)
+    if (!exists)
         return;
     struct list_rules rules = cmd_list_rules(x);
     struct list l = list_of(kv.entry);
     int64_t count = (int64_t)list_count(&l);
-    if (!clip_range(&start, &stop, count)) {
+    if (!clamp_range(&start, &stop, count)) {
         key_delete(&kv);
         effect_put_verbatim(&kv);
         *effect_dirty_counter(&kv) += (uint64_t)count - 1;

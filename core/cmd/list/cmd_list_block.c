@@ -1,11 +1,11 @@
-/* cmd_list_block.c: the list commands that wait.
+/* cmd_list_block.c: BLPOP, BRPOP, BLMOVE, BRPOPLPUSH and BLMPOP.
  *
- * Each looks first, and does what its sister without B does when there is something to take. Else it waits; once a
- * key has become ready, the handler runs again from its beginning and looks again (core/exec/exec.h). So there is no
- * second way to serve a client, and the order of the keys in the arguments decides each time. */
+ * Each handler tries the non-blocking operation and calls exec_block if there is nothing to pop. When a key becomes
+ * ready, the same handler runs again (core/exec/exec.h). There is no separate code for serving blocked clients, and
+ * keys are always tried in argument order. */
 #include "core/cmd/list/cmd_list.h"
 
-static void pop_or_wait(struct exec *x, enum list_end end) {
+static void pop_or_block(struct exec *x, enum list_end end) {
     int64_t deadline_ms;
     if (!cmd_arg_deadline(x, x->argc - 1, &deadline_ms))
         return;
@@ -29,16 +29,16 @@ static void pop_or_wait(struct exec *x, enum list_end end) {
 
 /* BLPOP key [key ...] timeout */
 void cmd_blpop(struct exec *x) {
-    pop_or_wait(x, LIST_HEAD);
+    pop_or_block(x, LIST_HEAD);
 }
 
 /* BRPOP key [key ...] timeout */
 void cmd_brpop(struct exec *x) {
-    pop_or_wait(x, LIST_TAIL);
+    pop_or_block(x, LIST_TAIL);
 }
 
-/* Moves, or waits for the source; the destination is not looked at before. */
-static void move_or_wait(struct exec *x, enum list_end from, enum list_end to, int64_t deadline_ms) {
+/* Moves an element or blocks on the source. The destination is not checked until the source exists. */
+static void move_or_block(struct exec *x, enum list_end from, enum list_end to, int64_t deadline_ms) {
     struct key_view source;
     if (key_open_write(x, x->argv[1], &source))
         cmd_list_move(x, from, to);
@@ -56,14 +56,14 @@ void cmd_blmove(struct exec *x) {
     enum list_end to;
     int64_t deadline_ms;
     if (cmd_list_arg_end(x, 3, &from) && cmd_list_arg_end(x, 4, &to) && cmd_arg_deadline(x, 5, &deadline_ms))
-        move_or_wait(x, from, to, deadline_ms);
+        move_or_block(x, from, to, deadline_ms);
 }
 
 /* BRPOPLPUSH source destination timeout */
 void cmd_brpoplpush(struct exec *x) {
     int64_t deadline_ms;
     if (cmd_arg_deadline(x, 3, &deadline_ms))
-        move_or_wait(x, LIST_TAIL, LIST_HEAD, deadline_ms);
+        move_or_block(x, LIST_TAIL, LIST_HEAD, deadline_ms);
 }
 
 /* BLMPOP timeout numkeys key [key ...] LEFT|RIGHT [COUNT count] */

@@ -1,7 +1,7 @@
-/* cmd_list_edit.c: searching lists and changing them in the middle.
+/* cmd_list_edit.c: LSET, LINSERT, LREM and LPOS.
  *
- * All these are linear in the list's length, but for LSET. What is searched for is compared in the form in which the
- * elements are stored, so that a number costs no conversion. */
+ * All but LSET scan the list. The search value is compared in the stored encoding, so integer elements need no
+ * conversion to strings. */
 #include "core/cmd/list/cmd_list.h"
 #include "core/cmd/opts.h"
 
@@ -37,7 +37,7 @@ void cmd_lset(struct exec *x) {
     resp_ok(x->out);
 }
 
-/* The index of the first element that equals `value`; -1: there is none. */
+/* Returns the index of the first element equal to `value`, or -1. */
 static int64_t find_first(const struct list *l, struct bytes value) {
     struct list_iter it;
     bool is_equal = false;
@@ -83,7 +83,7 @@ void cmd_linsert(struct exec *x) {
     resp_int(x->out, count);
 }
 
-/* Reads argv[i] as an integer whose negative is one, too. */
+/* Parses argv[i] as an integer that can be negated, i.e. not INT64_MIN. */
 static bool arg_signed(struct exec *x, int i, int64_t *value_out) {
     if (!cmd_arg_int(x, i, value_out))
         return false;
@@ -132,14 +132,14 @@ void cmd_lrem(struct exec *x) {
 enum { LPOS_RANK = OPT_OWN, LPOS_COUNT = OPT_OWN << 1, LPOS_MAXLEN = OPT_OWN << 2 };
 
 struct lpos {
-    int64_t rank; /* which match is the first to be told; from 1 on */
+    int64_t rank; /* first match to return, 1-based */
     bool is_backward;
     bool has_count;
-    int64_t count;  /* how many are told; 0: all */
-    int64_t maxlen; /* elements looked at; 0: all */
+    int64_t count;  /* matches to return; 0: all */
+    int64_t maxlen; /* elements to compare; 0: all */
 };
 
-/* Reads an option's value that must not be negative. */
+/* Parses a non-negative option value. */
 static bool lpos_arg(struct exec *x, int i, const char *name, int64_t *value_out) {
     if (num_parse_int(x->argv[i], value_out) && *value_out >= 0)
         return true;
@@ -147,7 +147,7 @@ static bool lpos_arg(struct exec *x, int i, const char *name, int64_t *value_out
     return false;
 }
 
-/* The options are checked one by one in their order, values included. */
+/* Parses and validates the options in argument order. */
 static bool lpos_args(struct exec *x, struct lpos *args) {
     *args = (struct lpos){.rank = 1};
     for (int i = 3; i < x->argc; i += 2) {
@@ -180,24 +180,25 @@ static bool lpos_args(struct exec *x, struct lpos *args) {
     return true;
 }
 
-/* Writes the positions that are asked for; returns how many. */
+/* Writes the indexes of the requested matches and returns their number. */
 static size_t lpos_reply(struct exec *x, const struct list *l, const struct lpos *args) {
     struct list_iter it;
     bool is_equal;
     int64_t total = (int64_t)list_count(l);
     int64_t wanted = !args->has_count ? 1 : args->count == 0 ? INT64_MAX : args->count;
-    int64_t most = args->maxlen == 0 || args->maxlen > total ? total : args->maxlen;
+    int64_t scan_max = args->maxlen == 0 || args->maxlen > total ? total : args->maxlen;
     int64_t matches = 0;
-    int64_t told = 0;
+    int64_t returned = 0;
     list_iter_init(&it, l, args->is_backward ? (size_t)total - 1 : 0, args->is_backward);
-    for (int64_t i = 0; i < most && told < wanted && list_iter_next_is(&it, x->argv[2], &is_equal); i++) {
+    for (int64_t i = 0; i < scan_max && returned < wanted && list_iter_next_is(&it, x->argv[2], &is_equal);
+         i++) {
         if (is_equal && ++matches >= args->rank) {
             resp_int(x->out, args->is_backward ? total - 1 - i : i);
-            told++;
+            returned++;
         }
     }
     list_iter_deinit(&it);
-    return (size_t)told;
+    return (size_t)returned;
 }
 
 /* LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len] */
@@ -206,12 +207,12 @@ void cmd_lpos(struct exec *x) {
     struct lpos args;
     if (!lpos_args(x, &args))
         return;
-    bool is_there = key_open_read(x, x->argv[1], &kv);
+    bool exists = key_open_read(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_LIST))
         return;
     size_t mark = resp_defer(x->out);
     size_t count = 0;
-    if (is_there) {
+    if (exists) {
         struct list l = list_of(kv.entry);
         count = lpos_reply(x, &l, &args);
     }

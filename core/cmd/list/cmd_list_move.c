@@ -1,21 +1,21 @@
-/* cmd_list_move.c: elements that go from list to list, or come from the first list of several.
+/* cmd_list_move.c: LMOVE, RPOPLPUSH and LMPOP.
  *
- * The two lists of a move may live on different shards, and each one's log must make sense alone: the source's effect
- * is a pop, the destination's a push of the very element. Where both are one list, the effect is the move itself. */
+ * Source and destination may be on different shards, whose AOF segments must replay independently. A move is
+ * therefore propagated as a pop and a push of the element. A move within one list is propagated as LMOVE. */
 #include "core/cmd/list/cmd_list.h"
 
-static struct bytes end_word(enum list_end end) {
+static struct bytes end_keyword(enum list_end end) {
     return end == LIST_HEAD ? BYTES_LIT("LEFT") : BYTES_LIT("RIGHT");
 }
 
-/* From one end of a list to the other, or to the same. */
+/* LMOVE where source and destination are the same key. */
 static void rotate(struct key_view *kv, enum list_end from, enum list_end to) {
     struct exec *x = kv->x;
     struct list_rules rules = cmd_list_rules(x);
     struct list l = list_of(kv->entry);
     if (from != to && list_count(&l) > 1) {
         char scratch[NUM_INT_TEXT_MAX];
-        struct buf copy; /* a string given to a list must not lie in it */
+        struct buf copy; /* a pushed value must not point into the list */
         buf_init(&copy);
         buf_put_bytes(&copy, list_peek(&l, from, scratch));
         struct bytes value = buf_bytes(&copy);
@@ -32,7 +32,7 @@ static void rotate(struct key_view *kv, enum list_end from, enum list_end to) {
         }
     }
     cmd_list_reply_end(kv, to);
-    struct bytes argv[5] = {BYTES_LIT("LMOVE"), kv->key, kv->key, end_word(from), end_word(to)};
+    struct bytes argv[5] = {BYTES_LIT("LMOVE"), kv->key, kv->key, end_keyword(from), end_keyword(to)};
     effect_put(kv, 5, argv);
     exec_event(kv, EVENT_LIST, to == LIST_HEAD ? "lpush" : "rpush");
     exec_event(kv, EVENT_LIST, from == LIST_HEAD ? "lpop" : "rpop");
@@ -64,7 +64,7 @@ void cmd_list_move(struct exec *x, enum list_end from, enum list_end to) {
     effect_put(&destination, 3, argv);
     cmd_list_pop(&source, from, 1);
     cmd_list_effect_pop(&source, from, 0);
-    --*effect_dirty_counter(&source); /* the move is one change */
+    --*effect_dirty_counter(&source); /* both effects count as one change */
 }
 
 /* LMOVE source destination LEFT|RIGHT LEFT|RIGHT */
@@ -80,7 +80,7 @@ void cmd_rpoplpush(struct exec *x) {
     cmd_list_move(x, LIST_TAIL, LIST_HEAD);
 }
 
-/* ---- the first list of several ---- */
+/* ---- LMPOP ---- */
 
 bool cmd_list_arg_mpop(struct exec *x, int i, struct cmd_list_mpop *args_out) {
     int64_t key_count;
@@ -89,7 +89,7 @@ bool cmd_list_arg_mpop(struct exec *x, int i, struct cmd_list_mpop *args_out) {
         resp_err(x->out, REPLY_ERR_NUMKEYS);
         return false;
     }
-    if (key_count >= x->argc - i - 1) { /* behind the keys stands the end at least */
+    if (key_count >= x->argc - i - 1) { /* LEFT or RIGHT must follow the keys */
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return false;
     }

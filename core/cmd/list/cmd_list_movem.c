@@ -1,12 +1,11 @@
 /* cmd_list_movem.c: LMOVEM and BLMOVEM, which move several elements at once.
  *
- * The elements are copied out first, in the order in which they are pushed: so one push serves all of them, the
- * destination's effect can name them, and the lists may be one and the same.
+ * The elements are first copied out in push order. One push and one effect then cover all of them, and the source
+ * may be the destination.
  *
- * OBO says that the elements go one by one, as by so many LMOVEs; BULK that they keep the order they had. These
- * differ only where the end that is taken from is the end that is put to: there OBO turns the elements round, and if
- * it is the same list, moves the same element again and again. The reply shows the elements as they lie in the
- * destination. */
+ * OBO moves the elements one by one, like repeated LMOVEs; BULK preserves their order. The two differ only when
+ * popping from and pushing to the same side: OBO then reverses the elements or, within one list, moves the same
+ * element repeatedly. The reply lists the elements in destination order. */
 #include "core/base/mem.h"
 #include "core/cmd/list/cmd_list.h"
 
@@ -14,11 +13,12 @@ struct movem {
     enum list_end from;
     enum list_end to;
     size_t count;
-    bool is_exact;      /* all or none */
+    bool is_exact;      /* EXACTLY: move `count` elements or none */
     bool is_one_by_one; /* OBO */
 };
 
-/* Reads the ends at argv[3] and argv[4], and the block of options from argv[i] on; false: the error was replied. */
+/* Parses the directions in argv[3] and argv[4], and the options in argv[i..]. Returns false after replying with an
+ * error. */
 static bool movem_args(struct exec *x, int i, struct movem *args) {
     *args = (struct movem){.count = 1};
     if (!cmd_list_arg_end(x, 3, &args->from) || !cmd_list_arg_end(x, 4, &args->to))
@@ -44,7 +44,7 @@ static bool movem_args(struct exec *x, int i, struct movem *args) {
     return false;
 }
 
-/* Elements outside of their list, in the order in which they are pushed. Two more places in front are for an effect. */
+/* Copies of the elements in push order. argv[0] and argv[1] are reserved for the effect's command name and key. */
 struct batch {
     struct bytes *argv;
     struct bytes *values; /* argv + 2 */
@@ -56,8 +56,8 @@ struct batch {
 static void batch_init(struct batch *b, const struct list *l, const struct movem *args, size_t count) {
     size_t total = list_count(l);
     size_t first = args->from == LIST_HEAD ? 0 : total - count;
-    bool is_turned = args->is_one_by_one && args->from == args->to;
-    bool is_backward = is_turned != (args->to == LIST_HEAD); /* what is pushed to the head goes last first */
+    bool is_reversed = args->is_one_by_one && args->from == args->to;
+    bool is_backward = is_reversed != (args->to == LIST_HEAD); /* head pushes reverse the order */
     b->argv = mem_alloc((count + 2) * sizeof b->argv[0]);
     b->values = b->argv + 2;
     b->count = count;
@@ -86,7 +86,7 @@ static void batch_reply(struct exec *x, const struct batch *b, enum list_end to)
         resp_bulk(x->out, b->values[to == LIST_TAIL ? i : b->count - 1 - i]);
 }
 
-/* Turns the list by `count` elements; the source is the destination. */
+/* Rotates the list by `count` elements; source and destination are the same key. */
 static void movem_rotate(struct key_view *kv, const struct movem *args, size_t count) {
     struct exec *x = kv->x;
     struct list_rules rules = cmd_list_rules(x);
@@ -123,7 +123,7 @@ static void movem_rotate(struct key_view *kv, const struct movem *args, size_t c
     batch_deinit(&b);
 }
 
-/* Moves what is asked for. False: the source has too little; nothing was done, nothing replied. */
+/* Performs the move and replies. Returns false, without any change or reply, if the source has too few elements. */
 static bool movem_try(struct exec *x, const struct movem *args) {
     struct key_view source;
     struct key_view destination;
@@ -154,7 +154,7 @@ static bool movem_try(struct exec *x, const struct movem *args) {
         effect_put(&destination, (int)count + 2, b.argv);
         cmd_list_pop(&source, args->from, count);
         cmd_list_effect_pop(&source, args->from, count);
-        --*effect_dirty_counter(&source); /* as LMOVE: one for each element */
+        --*effect_dirty_counter(&source); /* one change per element, as for LMOVE */
     }
     batch_deinit(&b);
     return true;

@@ -1,13 +1,13 @@
-/* cmd_command.c: COMMAND and its subcommands: the table of commands, told to clients.
+/* cmd_command.c: COMMAND and its subcommands.
  *
- * Clients route by it (which arguments are keys), redis-cli completes and hints by it. Rows marked CMD_INTERNAL exist
- * for routing only and are not shown. */
+ * Clients use the replies to find key arguments, and redis-cli uses them for completion and hints. Routing-only rows
+ * (CMD_INTERNAL) are hidden. */
 #include "core/cmd/server/cmd_docs.h"
 #include "core/command/command_category.h"
 #include "core/command/command_docs.h"
 #include "core/ds/glob.h"
 
-/* ---- walking over the table ---- */
+/* ---- iterating over the command table ---- */
 
 static bool is_shown(const struct command *c) {
     return (c->flags & CMD_INTERNAL) == 0;
@@ -85,7 +85,7 @@ static void reply_tips(struct exec *x, const struct command *c) {
     resp_defer_set(x->out, mark, count);
 }
 
-/* First, last and step as clients before key specifications knew them: the span over all specifications. */
+/* Writes the legacy first key, last key and step, spanning all range specifications. */
 static void reply_legacy_range(struct exec *x, const struct command *c) {
     int first = 0;
     int last = 0;
@@ -158,8 +158,8 @@ static void reply_keyspec(struct exec *x, const struct command_keyspec *spec) {
     }
 }
 
-/* All of a command's facts but its subcommands. */
-static void reply_facts(struct exec *x, const struct command *c) {
+/* Writes a COMMAND INFO entry except for its last element, the subcommands. */
+static void reply_metadata(struct exec *x, const struct command *c) {
     resp_array(x->out, 10);
     resp_bulk_cstr(x->out, c->fullname);
     resp_int(x->out, c->arity);
@@ -174,7 +174,7 @@ static void reply_facts(struct exec *x, const struct command *c) {
 
 static void reply_info(struct exec *x, const struct command *c) {
     size_t subs = count_subs(c);
-    reply_facts(x, c);
+    reply_metadata(x, c);
     if (subs == 0) {
         resp_set(x->out, 0);
         return;
@@ -184,7 +184,7 @@ static void reply_info(struct exec *x, const struct command *c) {
     while ((sub = command_sub_next(c, sub)) != NULL) {
         if (!is_shown(sub))
             continue;
-        reply_facts(x, sub);
+        reply_metadata(x, sub);
         resp_set(x->out, 0);
     }
 }

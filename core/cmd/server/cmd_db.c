@@ -1,8 +1,6 @@
-/* cmd_db.c: whole databases: DBSIZE, FLUSHDB, FLUSHALL, SWAPDB, and active expiry. Every shard runs them over its own
- * part.
+/* cmd_db.c: DBSIZE, FLUSHDB, FLUSHALL, SWAPDB, and per-engine DEBUG switches. Each runs on every shard.
  *
- * A database is emptied in one step, by taking its table away; the entries are freed between later turns, whether
- * ASYNC or SYNC was said: no client ever waits for memory to be freed. */
+ * A flush detaches the keyspace in O(1). The entries are always freed lazily, with ASYNC or SYNC. */
 #include "core/cmd/cmd.h"
 
 #include <limits.h>
@@ -13,7 +11,7 @@ void cmd_dbsize(struct exec *x) {
     resp_int(x->out, ks == NULL ? 0 : (int64_t)keyspace_count(ks));
 }
 
-/* Accepts nothing, ASYNC or SYNC. False: a syntax error was replied. */
+/* Accepts an optional ASYNC or SYNC. Returns false after replying with an error. */
 static bool flush_args_ok(struct exec *x) {
     if (x->argc == 1)
         return true;
@@ -23,7 +21,7 @@ static bool flush_args_ok(struct exec *x) {
     return false;
 }
 
-/* Empties databases first .. last. What counts as changes is their keys, not the effect. */
+/* Empties databases first..last. The dirty counter grows by the number of keys removed. */
 static void flush(struct exec *x, int first, int last, struct bytes word) {
     struct engine *engine = x->engine;
     uint64_t changes = engine->stats.dirty;
@@ -55,7 +53,8 @@ void cmd_flushall(struct exec *x) {
         resp_ok(x->out);
 }
 
-/* Reads an index that fits an int, whether there is such a database or not. False: an error with `text` was replied. */
+/* Parses argv[i] as an int without checking that the database exists. On failure replies "ERR <text>" and returns
+ * false. */
 static bool read_index(struct exec *x, int i, const char *text, int64_t *index_out) {
     if (num_parse_int(x->argv[i], index_out) && *index_out >= INT_MIN && *index_out <= INT_MAX)
         return true;

@@ -1,9 +1,8 @@
-/* cmd_debug_reload.c: DEBUG RELOAD: every value out of memory and in again.
+/* cmd_debug_reload.c: DEBUG RELOAD without a file.
  *
- * Redis saves a snapshot, empties itself and loads the snapshot. What that shows is that every value survives its
- * encoding, and it leaves values in the encodings that loading chooses. The same is done here key by key, without a
- * file: dump, undump, put in the old one's place. Nothing changes for clients, so nothing is logged. A value that
- * does not survive is an error, and stays as it was. */
+ * Redis saves and reloads an RDB file, which tests serialization and leaves each value in the encoding that the
+ * loader chooses. This does the same key by key in memory. The data does not change, so nothing is propagated. A
+ * value that fails the round trip is left as it was and reported as an error. */
 #include "core/base/mem.h"
 #include "core/cmd/cmd.h"
 #include "core/cmd/generic/cmd_dump.h"
@@ -16,14 +15,14 @@ struct reload_key {
     uint64_t hash;
 };
 
-/* The keys of one step of a walk: the table must not change under it. */
+/* The keys of one scan step, collected first because the scan callback must not modify the table. */
 struct reload_step {
     struct reload_key *keys;
     size_t count;
     size_t cap;
 };
 
-static void reload_note(void *ctx, struct entry *e, uint64_t hash) {
+static void collect_key(void *ctx, struct entry *e, uint64_t hash) {
     struct reload_step *step = ctx;
     if (step->count == step->cap) {
         step->cap = step->cap ? step->cap * 2 : RELOAD_KEYS_MIN;
@@ -49,24 +48,24 @@ static bool reload_key(struct exec *x, struct keyspace *ks, const struct reload_
     return true;
 }
 
-/* The number of keys that did not survive. */
+/* Returns the number of keys that failed the round trip. */
 static size_t reload_db(struct exec *x, struct keyspace *ks) {
     struct reload_step step = {0};
     struct buf dump;
-    size_t broken = 0;
+    size_t failed = 0;
     buf_init(&dump);
     for (uint64_t at = 0; at != KEYSPACE_POSITION_END;) {
         step.count = 0;
-        at = keyspace_scan(ks, at, RELOAD_SCAN_KEYS, (struct keyspace_visitor){reload_note, &step});
+        at = keyspace_scan(ks, at, RELOAD_SCAN_KEYS, (struct keyspace_visitor){collect_key, &step});
         for (size_t i = 0; i < step.count; i++)
-            broken += reload_key(x, ks, &step.keys[i], &dump) ? 0 : 1;
+            failed += reload_key(x, ks, &step.keys[i], &dump) ? 0 : 1;
     }
     buf_deinit(&dump);
     mem_free(step.keys);
-    return broken;
+    return failed;
 }
 
-/* Keys come back in the place of the old ones either way; NOFLUSH alone would find every key taken. */
+/* Keys are always replaced in place. NOFLUSH without MERGE fails, because every key would be a duplicate. */
 void cmd_debug_reload_in_memory(struct exec *x) {
     bool is_noflush = false, is_merge = false;
     for (int i = 2; i < x->argc; i++) {
@@ -85,12 +84,12 @@ void cmd_debug_reload_in_memory(struct exec *x) {
         resp_errorf(x->out, "ERR Error trying to load the RDB dump, check server logs.");
         return;
     }
-    size_t broken = 0;
+    size_t failed = 0;
     for (int db = 0; db < x->engine->db_count; db++)
         if (engine_find_db(x->engine, db))
-            broken += reload_db(x, engine_find_db(x->engine, db));
-    if (broken)
-        resp_errorf(x->out, "ERR %zu values did not survive their encoding", broken);
+            failed += reload_db(x, engine_find_db(x->engine, db));
+    if (failed)
+        resp_errorf(x->out, "ERR %zu values did not survive their encoding", failed);
     else
         resp_ok(x->out);
 }

@@ -1,8 +1,7 @@
-/* cmd_docs.c: the documentation map of a command, and the tree of its arguments.
+/* cmd_docs.c: builds the COMMAND DOCS reply.
  *
- * The tree is built from the row's syntax text while it is read (grammar: command_docs.def), by recursive descent:
- * every function replies what it has read. The text is our own constant data, so a mistake in it is a bug; the test
- * builds the tree of every row. */
+ * A recursive descent parser reads the command's syntax string (grammar: command_docs.def) and writes the argument
+ * tree as it goes. The strings are constants, so a syntax error is a bug and asserts; a unit test parses them all. */
 #include "core/cmd/server/cmd_docs.h"
 
 #include "core/command/command_docs.h"
@@ -11,12 +10,12 @@ struct reader {
     const char *at;
 };
 
-/* One argument's facts, collected before its map is replied. */
+/* One parsed argument. */
 struct argument {
     struct bytes name;
     struct bytes type;
     struct bytes token;
-    const char *inner; /* text behind '(', or NULL */
+    const char *inner; /* start of the nested arguments after '(', or NULL */
     int key_spec;      /* -1: no key */
     bool is_optional;
     bool is_multiple;
@@ -27,7 +26,7 @@ static bool is_word_char(char c) {
     return c != '\0' && strchr(" |()[]=@.", c) == NULL;
 }
 
-/* "ip:port" and the like are names although they have a colon: a type follows only where it is known. */
+/* A colon introduces a type only if the type is known, so "ip:port" is a plain name. */
 static bool is_type(struct bytes word) {
     static const char *const types[] = {"string", "integer", "double", "key", "pattern", "unix-time"};
     for (size_t i = 0; i < COUNT_OF(types); i++) {
@@ -41,7 +40,7 @@ static struct bytes read_word(struct reader *r) {
     const char *start = r->at;
     while (is_word_char(*r->at))
         r->at++;
-    if (r->at == start && *r->at == '=') /* a word of its own: MAXLEN = 5 */
+    if (r->at == start && *r->at == '=') /* a literal "=", as in MAXLEN = 5 */
         r->at++;
     must(r->at != start);
     return bytes_of(start, (size_t)(r->at - start));
@@ -188,7 +187,7 @@ static void reply_argument(struct exec *x, const struct argument *a) {
     resp_defer_map(x->out, mark, pairs);
 }
 
-/* Replies the arguments of one level, up to ')' or the end of the text. */
+/* Writes the arguments of one nesting level, up to ')' or the end of the string. */
 static void reply_arguments(struct exec *x, const char *syntax) {
     struct reader r = {syntax};
     size_t mark = resp_defer(x->out);
@@ -214,8 +213,8 @@ static size_t reply_deprecation(struct exec *x, const struct command_docs *docs)
     return 3;
 }
 
-/* The map of one command, without its name; pairs of subcommands are added by the caller. */
-static size_t reply_facts(struct exec *x, const struct command *c) {
+/* Writes a command's map entries, except "subcommands", and returns their number. */
+static size_t reply_metadata(struct exec *x, const struct command *c) {
     const struct command_docs *docs = command_docs_get(c);
     reply_pair(x, "summary", bytes_cstr(c->summary));
     reply_pair(x, "since", bytes_cstr(c->since));
@@ -233,14 +232,14 @@ static size_t reply_facts(struct exec *x, const struct command *c) {
 static void reply_one(struct exec *x, const struct command *c) {
     resp_bulk_cstr(x->out, c->fullname);
     size_t mark = resp_defer(x->out);
-    size_t pairs = reply_facts(x, c);
+    size_t pairs = reply_metadata(x, c);
     resp_defer_map(x->out, mark, pairs);
 }
 
 void cmd_docs_reply(struct exec *x, const struct command *c) {
     resp_bulk_cstr(x->out, c->fullname);
     size_t mark = resp_defer(x->out);
-    size_t pairs = reply_facts(x, c);
+    size_t pairs = reply_metadata(x, c);
     size_t subs_mark = 0;
     size_t subs = 0;
     const struct command *sub = NULL;

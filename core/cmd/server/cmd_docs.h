@@ -3,5 +3,5 @@
 
 #include "core/cmd/cmd.h"
 
-/* Replies the name of a command and the map that documents it, its subcommands included. */
+/* Writes a command's name followed by its documentation map, including subcommands. */
 void cmd_docs_reply(struct exec *x, const struct command *c);

@@ -1,10 +1,9 @@
-/* cmd_set.c: members of one set: SADD, SREM, SMOVE, and asking for them.
+/* cmd_set.c: SADD, SREM, SMOVE, membership queries, SSCAN, and the shared helpers.
  *
- * SADD and SREM are logged as they came: doing them again gives the same set, whatever was in it. A set that becomes
- * empty is deleted, and the replay of the same SREM deletes it as well.
+ * SADD and SREM are propagated verbatim. An emptied set needs no DEL, since replaying the SREM deletes it too.
  *
- * A set may refuse a long member for lack of memory. Then SADD takes back what it has added, so that an error means
- * that nothing has changed; it needs to remember what that is only if there is a long member at all. */
+ * Adding a long member can fail for lack of memory. SADD then rolls back the members it added, so that an error
+ * leaves the set unchanged. It tracks them only if the command has a long member. */
 #include "core/cmd/set/cmd_set.h"
 
 #include "core/base/mem.h"
@@ -22,11 +21,11 @@ struct set_rules cmd_set_rules(struct exec *x) {
 
 bool cmd_set_open_read(struct exec *x, struct bytes key, struct set *set_out, bool *is_error_out) {
     struct key_view kv;
-    bool is_there = key_open_read(x, key, &kv);
+    bool exists = key_open_read(x, key, &kv);
     *is_error_out = !key_check_type(&kv, VALUE_SET);
-    is_there = is_there && !*is_error_out;
-    *set_out = is_there ? set_of(kv.entry) : (struct set){NULL, SET_INTSET};
-    return is_there;
+    exists = exists && !*is_error_out;
+    *set_out = exists ? set_of(kv.entry) : (struct set){NULL, SET_INTSET};
+    return exists;
 }
 
 void cmd_set_reply(struct resp_out *out, const struct set_member *member) {
@@ -44,7 +43,7 @@ bool cmd_set_close(struct key_view *kv, struct set set) {
 
 /* ---- SADD ---- */
 
-/* True if one of the members may be refused. */
+/* True if any member needs its own allocation, which may fail. */
 static bool has_long_member(const struct exec *x) {
     for (int i = 2; i < x->argc; i++)
         if (UNLIKELY(x->argv[i].len > PACKED_INLINE_MAX))
@@ -52,7 +51,7 @@ static bool has_long_member(const struct exec *x) {
     return false;
 }
 
-/* Adds argv[2..]; gives how many were new, or -1: no memory, and the set has the members it had before. */
+/* Adds argv[2..] and returns the number of new members. If out of memory, rolls back and returns -1. */
 static int64_t add_all(struct exec *x, struct set *set, const struct set_rules *rules) {
     bool *is_new = has_long_member(x) ? mem_alloc((size_t)x->argc * sizeof *is_new) : NULL;
     int64_t added = 0;
@@ -140,15 +139,15 @@ void cmd_srem(struct exec *x) {
     resp_int(x->out, removed);
 }
 
-/* Adds a member to the set at a key, which is made if need be. False: no memory. */
+/* Adds a member, creating the set if needed. Returns false if out of memory. */
 static bool put_member(struct exec *x, struct key_view *kv, const struct set_member *member,
                        bool *is_added_out) {
     struct set_rules rules = cmd_set_rules(x);
-    bool is_there = kv->entry != NULL;
-    struct set set = is_there ? set_of(kv->entry) : set_new(member, 1, &rules);
+    bool exists = kv->entry != NULL;
+    struct set set = exists ? set_of(kv->entry) : set_new(member, 1, &rules);
     enum set_added result = set_add(&set, member, &rules);
     *is_added_out = result == SET_ADDED;
-    if (is_there)
+    if (exists)
         cmd_set_close(kv, set);
     else if (result == SET_ADDED)
         key_put(kv, entry_new_object(kv->key, VALUE_SET, (uint8_t)set.encoding, set.object));
@@ -157,7 +156,7 @@ static bool put_member(struct exec *x, struct key_view *kv, const struct set_mem
     return result != SET_NO_MEMORY;
 }
 
-/* Removes a member that is there, with effect and events. */
+/* Removes an existing member and emits the effect and events. */
 static void take_member(struct key_view *kv, const struct set_member *member) {
     struct set set = set_of(kv->entry);
     must(set_remove(&set, member));
@@ -168,7 +167,7 @@ static void take_member(struct key_view *kv, const struct set_member *member) {
         exec_event(kv, EVENT_GENERIC, "del");
 }
 
-/* SMOVE source destination member. Each key's owner logs its part. */
+/* SMOVE source destination member. Propagated as SREM and SADD, since the keys may have different owners. */
 void cmd_smove(struct exec *x) {
     struct key_view from;
     struct key_view to;
@@ -181,16 +180,16 @@ void cmd_smove(struct exec *x) {
     (void)key_open_write(x, x->argv[2], &to);
     if (!key_check_type(&from, VALUE_SET) || !key_check_type(&to, VALUE_SET))
         return;
-    bool is_there = set_has(set_of(from.entry), &member);
-    if (!is_there || bytes_equal(from.key, to.key)) {
-        resp_int(x->out, is_there);
+    bool exists = set_has(set_of(from.entry), &member);
+    if (!exists || bytes_equal(from.key, to.key)) {
+        resp_int(x->out, exists);
         return;
     }
     if (!put_member(x, &to, &member, &is_added)) {
         cmd_reply_no_memory(x);
         return;
     }
-    (void)key_open_write(x, x->argv[1], &from); /* `to` may have moved the table */
+    (void)key_open_write(x, x->argv[1], &from); /* creating `to` may have resized the keyspace */
     take_member(&from, &member);
     if (is_added) {
         effect_put(&to, 3, (struct bytes[]){BYTES_LIT("SADD"), to.key, member.text});
@@ -199,7 +198,7 @@ void cmd_smove(struct exec *x) {
     resp_int(x->out, 1);
 }
 
-/* ---- asking ---- */
+/* ---- reading ---- */
 
 /* SISMEMBER key member */
 void cmd_sismember(struct exec *x) {
@@ -216,13 +215,13 @@ void cmd_sismember(struct exec *x) {
 void cmd_smismember(struct exec *x) {
     struct set set;
     bool is_error;
-    bool is_there = cmd_set_open_read(x, x->argv[1], &set, &is_error);
+    bool exists = cmd_set_open_read(x, x->argv[1], &set, &is_error);
     if (is_error)
         return;
     resp_array(x->out, (size_t)x->argc - 2);
     for (int i = 2; i < x->argc; i++) {
         struct set_member member = set_member_text(x->argv[i]);
-        resp_int(x->out, is_there && set_has(set, &member));
+        resp_int(x->out, exists && set_has(set, &member));
     }
 }
 
@@ -242,11 +241,11 @@ void cmd_smembers(struct exec *x) {
     struct set_iter iter = {0};
     struct set_member member;
     bool is_error;
-    bool is_there = cmd_set_open_read(x, x->argv[1], &set, &is_error);
+    bool exists = cmd_set_open_read(x, x->argv[1], &set, &is_error);
     if (is_error)
         return;
-    resp_set(x->out, is_there ? set_count(set) : 0);
-    while (is_there && set_next(set, &iter, &member))
+    resp_set(x->out, exists ? set_count(set) : 0);
+    while (exists && set_next(set, &iter, &member))
         cmd_set_reply(x->out, &member);
 }
 
@@ -277,10 +276,10 @@ void cmd_sscan(struct exec *x) {
     bool is_error;
     if (!scan_args_cursor(x, 2, &args.cursor))
         return;
-    bool is_there = cmd_set_open_read(x, x->argv[1], &set, &is_error);
+    bool exists = cmd_set_open_read(x, x->argv[1], &set, &is_error);
     if (is_error)
         return;
-    if (!is_there) {
+    if (!exists) {
         scan_args_reply(x, 0, 0);
         return;
     }
@@ -291,7 +290,7 @@ void cmd_sscan(struct exec *x) {
     buf_init(&members);
     resp_out_init(&members_out, &members, x->out->proto);
     struct sscan scan = {.args = &args, .out = &members_out};
-    size_t steps = args.count; /* nodes may be empty: a step is not a member */
+    size_t steps = args.count; /* bounds the work when nodes are empty */
     do
         args.cursor = set_scan(set, args.cursor, (struct set_visitor){sscan_visit, &scan});
     while (args.cursor != 0 && scan.visited < args.count && --steps > 0);

@@ -1,20 +1,18 @@
-/* cmd_set_algebra.c: intersection, union and difference: members, their number, or a new set.
+/* cmd_set_algebra.c: SINTER, SUNION, SDIFF and their STORE and CARD variants.
  *
- * The three operations give their result member by member to a *sink*, which replies, counts up to a limit, or adds
- * to a set. So each operation is written once.
+ * Each operation streams its result to a sink, which replies, counts up to a limit, or builds a set.
  *
- *   intersection  walks the smallest set and asks the others, smaller ones first.
- *   difference    walks the first set and asks the others, larger ones first. If asking so many costs more than putting
- *                 them together first, it asks their union instead.
- *   union         walks all sets. If members must come only once (a set as a sink sees to that itself), it asks the
- *                 sets walked before; if those are many, it remembers in a set what it has given. A set as a sink
- *                 begins as a copy of the largest one, if that is large: copying blocks is far cheaper than adding
- *                 members.
+ *   intersection  Iterates over the smallest set and probes the others, smallest first.
+ *   difference    Iterates over the first set and probes the others, largest first. If merging the others is cheaper
+ *                 than probing each, it probes their union instead.
+ *   union         Iterates over all sets. To skip duplicates it probes the earlier sets or, if there are many, a
+ *                 temporary set. A sink that builds a set needs neither; it starts as a copy of the largest input if
+ *                 that is a large hash table, since copying is much cheaper than inserting.
  *
- * Asking a large table waits for memory. So members are walked a window at a time, and what asking for them will read
- * from the first of the others is prefetched for all of a window before the first is asked for.
+ * Probing a large table misses the CPU cache. Members are therefore read in batches, and their lookups in the first
+ * probed set are prefetched.
  *
- * All reads come first, the destination is opened last: it may be one of the sources. */
+ * The destination is opened after all reads, because it may also be a source. */
 #include "core/cmd/set/cmd_set.h"
 
 #include "core/base/keyhash.h"
@@ -30,31 +28,32 @@ enum set_op {
 };
 
 enum {
-    UNION_ASK_MAX = 4,   /* sets up to which a union asks them, instead of remembering */
-    MEMBER_ADD_COST = 3, /* what adding a member costs, in lookups */
-    WINDOW = 16,         /* members that are prefetched together */
+    UNION_PROBE_MAX = 4, /* a union of more sets deduplicates with a temporary set */
+    MEMBER_ADD_COST = 3, /* cost of an insert relative to a lookup */
+    PREFETCH_BATCH = 16, /* members that are prefetched together */
 };
 
-/* The sets of a command; those that do not exist have no object. */
+/* The input sets. A missing key has a NULL object. */
 struct operands {
     struct set *sets;
     size_t count;
 };
 
 struct sink {
-    bool (*put)(struct sink *sink, const struct set_member *member); /* false: enough */
+    bool (*put)(struct sink *sink, const struct set_member *member); /* returns false to stop */
     struct exec *x;
     size_t found;
-    size_t limit; /* of found; 0: none */
+    size_t limit; /* stop when `found` reaches this; 0: no limit */
     struct set set;
     struct set_rules rules;
-    bool is_deduping; /* the same member may come twice */
+    bool is_deduping; /* the sink removes duplicates itself */
     bool is_out_of_memory;
 };
 
 /* ---- operands ---- */
 
-/* Opens the keys argv[first ...]; false: the error was replied. Free operands->sets in any case. */
+/* Opens `count` keys starting at argv[first]. Returns false after replying with an error. The caller frees
+ * operands->sets in either case. */
 static bool operands_open(struct exec *x, int first, size_t count, struct operands *operands) {
     bool is_error;
     operands->sets = mem_alloc(count * sizeof *operands->sets);
@@ -82,59 +81,60 @@ static int compare_descending(const void *a, const void *b) {
 }
 
 /* True if the member is in one of sets[0 .. count). */
-static bool is_in_some(const struct set *sets, size_t count, const struct set_member *member) {
+static bool is_in_any(const struct set *sets, size_t count, const struct set_member *member) {
     for (size_t i = 0; i < count; i++)
         if (sets[i].object != NULL && set_has(sets[i], member))
             return true;
     return false;
 }
 
-/* ---- walking ---- */
+/* ---- iteration with prefetch ---- */
 
-/* A walk over one set whose members are asked for in another. */
-struct walk {
+/* Iterates over `set` and prefetches each member's lookup in `probed`. */
+struct cursor {
     struct set set;
-    const struct set *asked; /* NULL: none */
+    const struct set *probed; /* NULL: none */
     struct set_iter iter;
-    struct set_member members[WINDOW];
+    struct set_member members[PREFETCH_BATCH];
     size_t count;
     size_t at;
 };
 
-static bool walk_refill(struct walk *walk) {
+static bool cursor_refill(struct cursor *cursor) {
     char scratch[NUM_INT_TEXT_MAX];
-    walk->at = walk->count = 0;
-    while (walk->count < WINDOW && set_next(walk->set, &walk->iter, &walk->members[walk->count]))
-        walk->count++;
+    cursor->at = cursor->count = 0;
+    while (cursor->count < PREFETCH_BATCH &&
+           set_next(cursor->set, &cursor->iter, &cursor->members[cursor->count]))
+        cursor->count++;
     bool is_prefetching =
-        walk->asked != NULL && walk->asked->object != NULL && walk->asked->encoding == SET_TABLE;
-    struct value_search searches[WINDOW];
+        cursor->probed != NULL && cursor->probed->object != NULL && cursor->probed->encoding == SET_TABLE;
+    struct value_search searches[PREFETCH_BATCH];
     for (unsigned stage = 0; stage < VALUE_PREFETCH_STAGES && is_prefetching; stage++) {
-        for (size_t i = 0; i < walk->count; i++) {
-            searches[i].element = set_member_bytes(&walk->members[i], scratch);
-            set_ops.prefetch(walk->asked->object, SET_TABLE, &searches[i], stage);
+        for (size_t i = 0; i < cursor->count; i++) {
+            searches[i].element = set_member_bytes(&cursor->members[i], scratch);
+            set_ops.prefetch(cursor->probed->object, SET_TABLE, &searches[i], stage);
         }
     }
-    return walk->count > 0;
+    return cursor->count > 0;
 }
 
 /* The next member; NULL at the end. */
-static const struct set_member *walk_next(struct walk *walk) {
-    if (walk->at == walk->count && !walk_refill(walk))
+static const struct set_member *cursor_next(struct cursor *cursor) {
+    if (cursor->at == cursor->count && !cursor_refill(cursor))
         return NULL;
-    return &walk->members[walk->at++];
+    return &cursor->members[cursor->at++];
 }
 
-/* ---- operations; false: there was no memory for what they had to remember ---- */
+/* ---- operations; each returns false if a temporary set runs out of memory ---- */
 
-static bool intersect(struct operands *operands, struct sink *sink) {
+static bool compute_inter(struct operands *operands, struct sink *sink) {
     struct set *sets = operands->sets;
     const struct set_member *member;
     qsort(sets, operands->count, sizeof *sets, compare_ascending);
     if (count_of(&sets[0]) == 0)
         return true;
-    struct walk walk = {.set = sets[0], .asked = operands->count > 1 ? &sets[1] : NULL};
-    while ((member = walk_next(&walk)) != NULL) {
+    struct cursor cursor = {.set = sets[0], .probed = operands->count > 1 ? &sets[1] : NULL};
+    while ((member = cursor_next(&cursor)) != NULL) {
         size_t i = 1;
         while (i < operands->count && (sets[i].object == sets[0].object || set_has(sets[i], member)))
             i++;
@@ -144,10 +144,11 @@ static bool intersect(struct operands *operands, struct sink *sink) {
     return true;
 }
 
-/* Adds all members of the sets to *set_out, a set for looking up, which is the caller's. */
-static bool gather(const struct set *sets, size_t count, const struct set_rules *rules, struct set *set_out) {
+/* Gives the union of the sets in *set_out, which the caller frees even on failure. */
+static bool merge_sets(const struct set *sets, size_t count, const struct set_rules *rules,
+                       struct set *set_out) {
     struct set_member first = set_member_text(BYTES_LIT(""));
-    *set_out = set_new(&first, SIZE_MAX, rules); /* a table */
+    *set_out = set_new(&first, SIZE_MAX, rules); /* forces the hash table encoding */
     for (size_t i = 0; i < count; i++) {
         struct set_iter iter = {0};
         struct set_member member;
@@ -158,40 +159,40 @@ static bool gather(const struct set *sets, size_t count, const struct set_rules 
     return true;
 }
 
-static bool subtract(struct operands *operands, struct sink *sink) {
+static bool compute_diff(struct operands *operands, struct sink *sink) {
     struct set *first = &operands->sets[0];
     struct set *others = first + 1;
     size_t other_count = operands->count - 1;
-    struct set gathered = {NULL, SET_TABLE};
+    struct set merged = {NULL, SET_TABLE};
     const struct set_member *member;
     size_t others_total = 0;
-    bool is_good = true;
+    bool ok = true;
     if (first->object == NULL)
         return true;
     for (size_t i = 0; i < other_count; i++) {
         if (others[i].object == first->object)
-            return true; /* nothing is left */
+            return true; /* the result is empty */
         others_total += count_of(&others[i]);
     }
     qsort(others, other_count, sizeof *others, compare_descending);
     while (other_count > 0 && count_of(&others[other_count - 1]) == 0)
         other_count--;
     if (other_count > 1 && set_count(*first) * (other_count - 1) / 2 >
-                               others_total * MEMBER_ADD_COST) { /* half: asking ends early */
-        is_good = gather(others, other_count, &sink->rules, &gathered);
-        others = &gathered;
+                               others_total * MEMBER_ADD_COST) { /* a hit probes half the sets */
+        ok = merge_sets(others, other_count, &sink->rules, &merged);
+        others = &merged;
         other_count = 1;
     }
-    struct walk walk = {.set = *first, .asked = other_count > 0 ? others : NULL};
-    while (is_good && (member = walk_next(&walk)) != NULL)
-        if (!is_in_some(others, other_count, member) && !sink->put(sink, member))
+    struct cursor cursor = {.set = *first, .probed = other_count > 0 ? others : NULL};
+    while (ok && (member = cursor_next(&cursor)) != NULL)
+        if (!is_in_any(others, other_count, member) && !sink->put(sink, member))
             break;
-    if (gathered.object != NULL)
-        set_free(gathered);
-    return is_good;
+    if (merged.object != NULL)
+        set_free(merged);
+    return ok;
 }
 
-/* True if the result begins as a copy of the set. */
+/* Initializes the result as a copy of `largest` where that pays off, and returns whether it did. */
 static bool copy_largest(const struct set *largest, struct sink *sink) {
     size_t count = count_of(largest);
     if (!sink->is_deduping || count <= sink->rules.intset_max || count <= sink->rules.listpack_max ||
@@ -201,46 +202,46 @@ static bool copy_largest(const struct set *largest, struct sink *sink) {
     return true;
 }
 
-static bool unite(struct operands *operands, struct sink *sink) {
+static bool compute_union(struct operands *operands, struct sink *sink) {
     struct set *sets = operands->sets;
     const struct set_member *member;
     struct set_member any = set_member_text(BYTES_LIT(""));
     qsort(sets, operands->count, sizeof *sets, compare_descending);
     while (operands->count > 0 && count_of(&sets[operands->count - 1]) == 0)
         operands->count--;
-    bool is_asking = !sink->is_deduping && operands->count <= UNION_ASK_MAX;
-    bool is_remembering = !sink->is_deduping && !is_asking;
-    bool is_going = true;
-    struct set given = {NULL, SET_TABLE};
-    const struct set *asked = is_asking ? &sets[0] : is_remembering ? &given : &sink->set;
+    bool is_probing = !sink->is_deduping && operands->count <= UNION_PROBE_MAX;
+    bool uses_seen_set = !sink->is_deduping && !is_probing;
+    bool should_continue = true;
+    struct set seen = {NULL, SET_TABLE};
+    const struct set *probed = is_probing ? &sets[0] : uses_seen_set ? &seen : &sink->set;
     enum set_added result = SET_ADDED;
-    if (is_remembering)
-        given = set_new(&any, SIZE_MAX, &sink->rules);
+    if (uses_seen_set)
+        seen = set_new(&any, SIZE_MAX, &sink->rules);
     size_t first = operands->count > 0 && copy_largest(&sets[0], sink) ? 1 : 0;
-    for (size_t i = first; i < operands->count && is_going; i++) {
-        struct walk walk = {.set = sets[i], .asked = i == 0 ? NULL : asked};
-        while (is_going && (member = walk_next(&walk)) != NULL) {
-            if (is_asking && is_in_some(sets, i, member))
+    for (size_t i = first; i < operands->count && should_continue; i++) {
+        struct cursor cursor = {.set = sets[i], .probed = i == 0 ? NULL : probed};
+        while (should_continue && (member = cursor_next(&cursor)) != NULL) {
+            if (is_probing && is_in_any(sets, i, member))
                 continue;
-            result = is_remembering ? set_add(&given, member, &sink->rules) : SET_ADDED;
-            is_going = result == SET_PRESENT || (result == SET_ADDED && sink->put(sink, member));
+            result = uses_seen_set ? set_add(&seen, member, &sink->rules) : SET_ADDED;
+            should_continue = result == SET_PRESENT || (result == SET_ADDED && sink->put(sink, member));
         }
     }
-    if (given.object != NULL)
-        set_free(given);
+    if (seen.object != NULL)
+        set_free(seen);
     return result != SET_NO_MEMORY;
 }
 
-/* Runs the operation into the sink; false: no memory. */
-static bool operate(enum set_op op, struct operands *operands, struct sink *sink) {
-    bool is_good = false;
+/* Streams the result to the sink. Returns false if out of memory. */
+static bool compute(enum set_op op, struct operands *operands, struct sink *sink) {
+    bool ok = false;
     sink->rules = cmd_set_rules(sink->x);
     switch (op) {
-    case OP_INTER: is_good = intersect(operands, sink); break;
-    case OP_UNION: is_good = unite(operands, sink); break;
-    case OP_DIFF: is_good = subtract(operands, sink); break;
+    case OP_INTER: ok = compute_inter(operands, sink); break;
+    case OP_UNION: ok = compute_union(operands, sink); break;
+    case OP_DIFF: ok = compute_diff(operands, sink); break;
     }
-    return is_good && !sink->is_out_of_memory;
+    return ok && !sink->is_out_of_memory;
 }
 
 /* ---- SINTER, SUNION, SDIFF ---- */
@@ -256,7 +257,7 @@ static void reply_members(struct exec *x, enum set_op op) {
     struct sink sink = {.put = put_reply, .x = x};
     if (operands_open(x, 1, (size_t)x->argc - 1, &operands)) {
         size_t mark = resp_defer(x->out);
-        if (operate(op, &operands, &sink)) {
+        if (compute(op, &operands, &sink)) {
             resp_defer_set(x->out, mark, sink.found);
         } else {
             resp_undo(x->out, mark);
@@ -290,12 +291,12 @@ static bool put_set(struct sink *sink, const struct set_member *member) {
     return !sink->is_out_of_memory;
 }
 
-/* Puts the result into the destination, argv[1], whatever was there. */
+/* Stores the result in argv[1], replacing any value. */
 static void store_result(struct exec *x, struct sink *sink, const char *event) {
     struct key_view kv;
-    bool is_there = key_open_write(x, x->argv[1], &kv);
+    bool exists = key_open_write(x, x->argv[1], &kv);
     if (sink->set.object == NULL) {
-        if (is_there)
+        if (exists)
             cmd_delete(&kv);
         resp_int(x->out, 0);
         return;
@@ -311,7 +312,7 @@ static void store_members(struct exec *x, enum set_op op, const char *event) {
     struct operands operands;
     struct sink sink = {.put = put_set, .x = x, .is_deduping = true};
     if (operands_open(x, 2, (size_t)x->argc - 2, &operands)) {
-        if (operate(op, &operands, &sink)) {
+        if (compute(op, &operands, &sink)) {
             store_result(x, &sink, event);
         } else {
             if (sink.set.object != NULL)
@@ -344,7 +345,7 @@ static bool put_count(struct sink *sink, const struct set_member *member) {
     return ++sink->found != sink->limit;
 }
 
-/* Reads numkeys and the options behind the keys. False: the error was replied. */
+/* Parses numkeys and the options after the keys. Returns false after replying with an error. */
 static bool card_args(struct exec *x, bool may_approximate, int64_t *keys_out, int64_t *limit_out,
                       bool *is_approximate_out) {
     *limit_out = 0;
@@ -377,8 +378,7 @@ static bool card_args(struct exec *x, bool may_approximate, int64_t *keys_out, i
     return true;
 }
 
-/* The number of members of all sets together, as a HyperLogLog tells it: nothing must be remembered but its
- * registers. */
+/* Estimates the cardinality of the union in constant memory, using a HyperLogLog. */
 static size_t approximate_union(const struct operands *operands) {
     uint8_t *registers = mem_zalloc(HLL_REGISTERS);
     for (size_t i = 0; i < operands->count; i++) {
@@ -406,7 +406,7 @@ static void reply_card(struct exec *x, enum set_op op) {
         if (is_approximate) {
             size_t count = approximate_union(&operands);
             resp_int(x->out, (int64_t)(sink.limit != 0 && count > sink.limit ? sink.limit : count));
-        } else if (operate(op, &operands, &sink)) {
+        } else if (compute(op, &operands, &sink)) {
             resp_int(x->out, (int64_t)sink.found);
         } else {
             cmd_reply_no_memory(x);

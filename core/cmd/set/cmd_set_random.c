@@ -1,128 +1,127 @@
 /* cmd_set_random.c: SPOP and SRANDMEMBER.
  *
- * What chance has chosen is logged as what it was: SPOP as an SREM of the members that went, or a DEL.
+ * SPOP is propagated as an SREM of the chosen members, or as DEL.
  *
- * To draw `count` different members out of n there are three ways. Where members stand in a row (intset, listpack),
- * one pass takes each with the probability that those still wanted bear to those still to come: every choice of count
- * members is equally likely. A table is asked for random members until enough different ones have been found, as long
- * as fewer than half are wanted; a draw then hits a new one more often than not. Of more than half, those *not*
- * wanted are drawn that way. */
+ * There are three ways to sample `count` distinct members:
+ *   - Intset or listpack: selection sampling, one pass that picks each member with probability needed / remaining.
+ *   - Hash table, up to half of the members: pick random members and reject duplicates.
+ *   - Hash table, more than half: pick the members to leave out in the same way. */
 #include "core/cmd/set/cmd_set.h"
 
 #include "core/base/mem.h"
 
-/* ---- texts of members, kept while their set changes ---- */
+/* ---- copies of members, which stay valid while the set changes ---- */
 
-struct kept {
+struct copies {
     struct buf text; /* a length (size_t) before each member */
     size_t count;
 };
 
-static void keep(struct kept *kept, const struct set_member *member) {
+static void copy_member(struct copies *copies, const struct set_member *member) {
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes text = set_member_bytes(member, scratch);
-    buf_put(&kept->text, &text.len, sizeof(text.len));
-    buf_put_bytes(&kept->text, text);
-    kept->count++;
+    buf_put(&copies->text, &text.len, sizeof(text.len));
+    buf_put_bytes(&copies->text, text);
+    copies->count++;
 }
 
-/* The member at *at, which moves on; false at the end. */
-static bool next_kept(const struct kept *kept, size_t *at, struct set_member *member_out) {
+/* Reads the member at offset *at and advances the offset. Returns false at the end. */
+static bool next_copy(const struct copies *copies, size_t *at, struct set_member *member_out) {
     size_t len;
-    if (*at >= kept->text.len)
+    if (*at >= copies->text.len)
         return false;
-    memcpy(&len, kept->text.ptr + *at, sizeof(len));
-    *member_out = set_member_text(bytes_of(kept->text.ptr + *at + sizeof(len), len));
+    memcpy(&len, copies->text.ptr + *at, sizeof(len));
+    *member_out = set_member_text(bytes_of(copies->text.ptr + *at + sizeof(len), len));
     *at += sizeof(len) + len;
     return true;
 }
 
-static void reply_kept(struct exec *x, const struct kept *kept) {
+static void reply_copies(struct exec *x, const struct copies *copies) {
     struct set_member member;
-    for (size_t at = 0; next_kept(kept, &at, &member);)
+    for (size_t at = 0; next_copy(copies, &at, &member);)
         cmd_set_reply(x->out, &member);
 }
 
 /* SREM key member ... as one effect. */
-static void effect_srem(struct key_view *kv, const struct kept *kept) {
-    if (!kv->x->engine->effects_on) { /* only counted */
+static void effect_srem(struct key_view *kv, const struct copies *copies) {
+    if (!kv->x->engine->effects_on) { /* only count the change */
         effect_put(kv, 0, NULL);
         return;
     }
-    struct bytes *argv = mem_alloc((kept->count + 2) * sizeof *argv);
+    struct bytes *argv = mem_alloc((copies->count + 2) * sizeof *argv);
     struct set_member member;
     int argc = 2;
     argv[0] = BYTES_LIT("SREM");
     argv[1] = kv->key;
-    for (size_t at = 0; next_kept(kept, &at, &member);)
+    for (size_t at = 0; next_copy(copies, &at, &member);)
         argv[argc++] = member.text;
     effect_put(kv, argc, argv);
     mem_free(argv);
 }
 
-/* ---- drawing ---- */
+/* ---- sampling ---- */
 
-/* Keeps `count` different members out of at least as many, in the order they stand. */
-static void draw_in_a_row(struct set set, size_t count, struct rng *rng, struct kept *kept) {
+/* Samples `count` distinct members in one pass, in iteration order. The set must have at least that many. */
+static void sample_sequential(struct set set, size_t count, struct rng *rng, struct copies *copies) {
     struct set_iter iter = {0};
     struct set_member member;
-    size_t to_come = set_count(set);
+    size_t remaining = set_count(set);
     while (count > 0 && set_next(set, &iter, &member)) {
-        if (rng_below(rng, to_come--) >= count)
+        if (rng_below(rng, remaining--) >= count)
             continue;
-        keep(kept, &member);
+        copy_member(copies, &member);
         count--;
     }
 }
 
-/* A table with `count` different members of a table; fewer when there is no memory for a long one. */
-static struct set draw_of_table(struct set set, size_t count, struct rng *rng) {
+/* Gives a new set of `count` distinct random members, or fewer if out of memory. */
+static struct set sample_table(struct set set, size_t count, struct rng *rng) {
     struct set_rules rules = {.seed = rng_next(rng)};
     struct set_member member = set_member_text(BYTES_LIT(""));
-    struct set drawn = set_new(&member, 1, &rules);
-    must(drawn.encoding == SET_TABLE);
-    while (set_count(drawn) < count) {
+    struct set sampled = set_new(&member, 1, &rules);
+    must(sampled.encoding == SET_TABLE);
+    while (set_count(sampled) < count) {
         member = set_random(set, rng);
-        if (set_add(&drawn, &member, &rules) == SET_NO_MEMORY)
+        if (set_add(&sampled, &member, &rules) == SET_NO_MEMORY)
             break;
     }
-    return drawn;
+    return sampled;
 }
 
-/* Keeps `count` different members. */
-static void draw(struct set set, size_t count, struct rng *rng, struct kept *kept) {
+/* Appends `count` distinct random members to `copies`. */
+static void sample_distinct(struct set set, size_t count, struct rng *rng, struct copies *copies) {
     struct set_iter iter = {0};
     struct set_member member;
     size_t total = set_count(set);
     if (set.encoding != SET_TABLE || count >= total) {
-        draw_in_a_row(set, count, rng, kept);
+        sample_sequential(set, count, rng, copies);
         return;
     }
     bool is_minority = count <= total / 2;
     size_t wanted = is_minority ? count : total - count;
-    struct set drawn = draw_of_table(set, wanted, rng);
-    if (UNLIKELY(set_count(drawn) < wanted)) { /* slower, and without copies */
-        set_free(drawn);
-        draw_in_a_row(set, count, rng, kept);
+    struct set sampled = sample_table(set, wanted, rng);
+    if (UNLIKELY(set_count(sampled) < wanted)) { /* out of memory: avoid the temporary set */
+        set_free(sampled);
+        sample_sequential(set, count, rng, copies);
         return;
     }
-    struct set walked = is_minority ? drawn : set;
-    while (set_next(walked, &iter, &member))
-        if (is_minority || !set_has(drawn, &member))
-            keep(kept, &member);
-    set_free(drawn);
+    struct set source = is_minority ? sampled : set;
+    while (set_next(source, &iter, &member))
+        if (is_minority || !set_has(sampled, &member))
+            copy_member(copies, &member);
+    set_free(sampled);
 }
 
 /* ---- SPOP ---- */
 
-/* Removes one member, which is replied. */
+/* Pops one member and replies with it. */
 static void pop_one(struct exec *x, struct key_view *kv) {
-    struct kept kept = {.count = 0};
+    struct copies copies = {.count = 0};
     struct set set = set_of(kv->entry);
     struct set_member member = set_random(set, &x->engine->rng);
     size_t at = 0;
-    keep(&kept, &member);
-    must(next_kept(&kept, &at, &member));
+    copy_member(&copies, &member);
+    must(next_copy(&copies, &at, &member));
     cmd_set_reply(x->out, &member);
     must(set_remove(&set, &member));
     bool is_deleted = cmd_set_close(kv, set);
@@ -130,27 +129,27 @@ static void pop_one(struct exec *x, struct key_view *kv) {
     exec_event(kv, EVENT_SET, "spop");
     if (is_deleted)
         exec_event(kv, EVENT_GENERIC, "del");
-    buf_deinit(&kept.text);
+    buf_deinit(&copies.text);
 }
 
-/* Removes `count` members, fewer than there are. */
+/* Pops `count` members; `count` is less than the cardinality. */
 static void pop_some(struct exec *x, struct key_view *kv, size_t count) {
-    struct kept kept = {.count = 0};
+    struct copies copies = {.count = 0};
     struct set set = set_of(kv->entry);
     struct set_member member;
-    draw(set, count, &x->engine->rng, &kept);
-    for (size_t at = 0; next_kept(&kept, &at, &member);)
+    sample_distinct(set, count, &x->engine->rng, &copies);
+    for (size_t at = 0; next_copy(&copies, &at, &member);)
         must(set_remove(&set, &member));
     cmd_set_close(kv, set);
-    resp_set(x->out, kept.count);
-    reply_kept(x, &kept);
-    effect_srem(kv, &kept);
-    *effect_dirty_counter(kv) += kept.count - 1;
+    resp_set(x->out, copies.count);
+    reply_copies(x, &copies);
+    effect_srem(kv, &copies);
+    *effect_dirty_counter(kv) += copies.count - 1;
     exec_event(kv, EVENT_SET, "spop");
-    buf_deinit(&kept.text);
+    buf_deinit(&copies.text);
 }
 
-/* Removes all members, and so the key. */
+/* Pops all members and deletes the key. */
 static void pop_all(struct exec *x, struct key_view *kv) {
     struct set set = set_of(kv->entry);
     struct set_iter iter = {0};
@@ -181,12 +180,12 @@ void cmd_spop(struct exec *x) {
         resp_err(x->out, REPLY_ERR_NOT_POSITIVE);
         return;
     }
-    bool is_there = key_open_write(x, x->argv[1], &kv);
+    bool exists = key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_SET))
         return;
-    if (!is_there && !has_count)
+    if (!exists && !has_count)
         resp_null(x->out);
-    else if (!is_there || count == 0)
+    else if (!exists || count == 0)
         resp_set(x->out, 0);
     else if (!has_count)
         pop_one(x, &kv);
@@ -198,8 +197,8 @@ void cmd_spop(struct exec *x) {
 
 /* ---- SRANDMEMBER ---- */
 
-/* `count` draws, each from all members. */
-static void reply_draws(struct exec *x, struct set set, uint64_t count) {
+/* Replies with `count` members sampled with replacement. */
+static void reply_with_replacement(struct exec *x, struct set set, uint64_t count) {
     resp_array(x->out, count);
     while (count-- > 0) {
         struct set_member member = set_random(set, &x->engine->rng);
@@ -207,8 +206,8 @@ static void reply_draws(struct exec *x, struct set set, uint64_t count) {
     }
 }
 
-/* `count` different members, or all if there are not so many. */
-static void reply_different(struct exec *x, struct set set, uint64_t count) {
+/* Replies with up to `count` distinct members. */
+static void reply_distinct(struct exec *x, struct set set, uint64_t count) {
     size_t total = set_count(set);
     struct set_iter iter = {0};
     struct set_member member;
@@ -218,11 +217,11 @@ static void reply_different(struct exec *x, struct set set, uint64_t count) {
             cmd_set_reply(x->out, &member);
         return;
     }
-    struct kept kept = {.count = 0};
-    draw(set, (size_t)count, &x->engine->rng, &kept);
-    resp_array(x->out, kept.count);
-    reply_kept(x, &kept);
-    buf_deinit(&kept.text);
+    struct copies copies = {.count = 0};
+    sample_distinct(set, (size_t)count, &x->engine->rng, &copies);
+    resp_array(x->out, copies.count);
+    reply_copies(x, &copies);
+    buf_deinit(&copies.text);
 }
 
 /* SRANDMEMBER key [count] */
@@ -242,20 +241,20 @@ void cmd_srandmember(struct exec *x) {
                     -(long long)INT64_MAX, (long long)INT64_MAX);
         return;
     }
-    bool is_there = cmd_set_open_read(x, x->argv[1], &set, &is_error);
+    bool exists = cmd_set_open_read(x, x->argv[1], &set, &is_error);
     if (is_error)
         return;
-    if (!has_count && is_there) {
+    if (!has_count && exists) {
         struct set_member member = set_random(set, &x->engine->rng);
         cmd_set_reply(x->out, &member);
     } else if (!has_count) {
         resp_null(x->out);
-    } else if (!is_there || count == 0) {
+    } else if (!exists || count == 0) {
         resp_array(x->out, 0);
     } else if (count < 0) {
         if (cmd_check_sample_count(x, count))
-            reply_draws(x, set, (uint64_t)-count);
+            reply_with_replacement(x, set, (uint64_t)-count);
     } else {
-        reply_different(x, set, (uint64_t)count);
+        reply_distinct(x, set, (uint64_t)count);
     }
 }

@@ -1,7 +1,7 @@
-/* cmd_bit.c: single bits, counting, finding, and BITOP. BITFIELD has its own file.
+/* cmd_bit.c: SETBIT, GETBIT, BITCOUNT, BITPOS and BITOP.
  *
- * Offsets are limited to proto-max-bulk-len bytes, so that nobody makes the server fill gigabytes with zeros by
- * mistake. A write that changes nothing (the bit was so already, and the string was long enough) is no mutation. */
+ * Offsets are limited to proto-max-bulk-len bytes, so that a mistaken offset cannot allocate gigabytes. A SETBIT
+ * that neither changes the bit nor extends the string is not propagated. */
 #include "core/cmd/string/cmd_bit.h"
 
 #include "core/base/mem.h"
@@ -10,14 +10,13 @@
 
 bool cmd_bit_offset(struct exec *x, int i, unsigned width, uint64_t *offset_out) {
     struct bytes text = x->argv[i];
-    bool is_counted = width != 0 && text.len > 0 && text.ptr[0] == '#'; /* counted in fields, not bits */
+    bool is_counted = width != 0 && text.len > 0 && text.ptr[0] == '#'; /* offset in fields, not bits */
     int64_t offset;
     *offset_out = 0;
     if (is_counted)
         text = bytes_of(text.ptr + 1, text.len - 1);
-    bool is_good =
-        num_parse_int(text, &offset) && (!is_counted || num_mul(offset, width, &offset)) && offset >= 0;
-    if (!is_good || (uint64_t)offset / 8 >= x->engine->config->proto_max_bulk_len) {
+    bool ok = num_parse_int(text, &offset) && (!is_counted || num_mul(offset, width, &offset)) && offset >= 0;
+    if (!ok || (uint64_t)offset / 8 >= x->engine->config->proto_max_bulk_len) {
         resp_err(x->out, REPLY_ERR_BIT_OFFSET);
         return false;
     }
@@ -29,25 +28,25 @@ char *cmd_bit_open(struct key_view *kv, struct bytes key, struct exec *x, uint64
     size_t need = (size_t)(last_bit / 8) + 1;
     size_t len;
     *grew_out = false;
-    bool is_there = key_open_write(x, key, kv);
+    bool exists = key_open_write(x, key, kv);
     if (!key_check_type(kv, VALUE_STRING))
         return NULL;
-    struct entry *e = is_there ? kv->entry : entry_new_str(key, BYTES_NONE, ENTRY_NO_EXPIRE);
+    struct entry *e = exists ? kv->entry : entry_new_str(key, BYTES_NONE, ENTRY_NO_EXPIRE);
     size_t old_len = str_len(e);
     char *bits = str_mutable(&e, need, &len);
     if (bits == NULL) {
-        if (!is_there)
+        if (!exists)
             entry_free(e);
         else
             key_swap(kv, e);
         cmd_reply_no_memory(x);
         return NULL;
     }
-    if (is_there)
+    if (exists)
         key_swap(kv, e);
     else
         key_put(kv, e);
-    *grew_out = !is_there || len != old_len;
+    *grew_out = !exists || len != old_len;
     return bits;
 }
 
@@ -93,7 +92,8 @@ void cmd_getbit(struct exec *x) {
 
 /* ---- ranges ---- */
 
-/* Reads BYTE or BIT at argv[i]; true for absent. False: a syntax error was replied. */
+/* Parses an optional BYTE (default) or BIT at argv[i] into bits per unit. Returns false after replying with an
+ * error. */
 static bool read_unit(struct exec *x, int i, int64_t *unit_out) {
     *unit_out = 8;
     if (i >= x->argc || bytes_is_word(x->argv[i], "byte"))
@@ -106,7 +106,7 @@ static bool read_unit(struct exec *x, int i, int64_t *unit_out) {
     return false;
 }
 
-/* Turns a range in units of `unit` bits into bits of the string; false when it is empty. */
+/* Converts a range in units of `unit` bits to inclusive bit offsets in `s`. Returns false if it is empty. */
 static bool range_bits(struct bytes s, int64_t unit, int64_t start, int64_t end, uint64_t *first_out,
                        uint64_t *last_out) {
     int64_t total = (int64_t)s.len * 8 / unit;
@@ -146,7 +146,7 @@ void cmd_bitcount(struct exec *x) {
         return;
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes s = str_view(kv.entry, scratch);
-    bool is_backwards = start < 0 && end < 0 && start > end; /* even where both lie before the first byte */
+    bool is_backwards = start < 0 && end < 0 && start > end; /* empty even if both clamp to 0 */
     uint64_t first;
     uint64_t last;
     if (is_backwards || !range_bits(s, unit, start, end, &first, &last))
@@ -189,7 +189,7 @@ void cmd_bitpos(struct exec *x) {
     if (range_bits(s, unit, start, end, &first, &last)) {
         found = bitops_find(s, bit != 0, first, last);
         if (found < 0 && bit == 0 && x->argc < 5)
-            found = (int64_t)s.len * 8; /* without an end, zeros go on behind the string */
+            found = (int64_t)s.len * 8; /* without an end argument, the string is zero-padded */
     }
     resp_int(x->out, found);
 }
@@ -234,8 +234,8 @@ static bool read_op(struct exec *x, enum bitops_op *op_out) {
     return false;
 }
 
-/* Views of the source strings, in one block that the caller frees, and the longest length. NULL: an error was
- * replied. */
+/* Opens the sources and outputs their strings and maximum length. Gives one allocation that backs *views_out, or
+ * returns NULL after replying with an error. */
 static struct source *open_sources(struct exec *x, struct bytes **views_out, size_t *max_len_out) {
     size_t count = (size_t)x->argc - 3;
     struct source *sources = mem_alloc(count * (sizeof(struct source) + sizeof(struct bytes)));
@@ -258,19 +258,19 @@ static struct source *open_sources(struct exec *x, struct bytes **views_out, siz
     return sources;
 }
 
-/* Stores `len` bytes at `block`, which it takes, as the new value of the key, without a time to live. */
+/* Takes `block` (`len` bytes) and stores it in the destination without a TTL. An empty result deletes the key. */
 static void store_block(struct exec *x, char *block, size_t len) {
     struct key_view kv;
-    bool is_there = key_open_write(x, x->argv[2], &kv);
+    bool exists = key_open_write(x, x->argv[2], &kv);
     if (len == 0) {
-        if (is_there)
+        if (exists)
             cmd_delete(&kv);
         mem_free(block);
         return;
     }
     struct entry *e;
     if (len <= ENTRY_INLINE_MAX) {
-        /* Appended, so that it is a plain string even where it reads like a number. */
+        /* Appending forces the raw encoding even if the bytes look like an integer. */
         e = str_append(entry_new_str(kv.key, BYTES_NONE, ENTRY_NO_EXPIRE), bytes_of(block, len));
         mem_free(block);
     } else {

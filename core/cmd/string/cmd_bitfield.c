@@ -1,10 +1,10 @@
-/* cmd_bitfield.c: BITFIELD: integers of any width packed into a string.
+/* cmd_bitfield.c: BITFIELD and BITFIELD_RO.
  *
- * The arguments are read twice: first all of them are checked and the farthest bit to be written is found, so that an
- * error changes nothing and the string grows once; then the operations run in order, each with the OVERFLOW rule that
- * stood last before it.
+ * The arguments are parsed twice. The first pass validates them and finds the highest bit written, so that an error
+ * changes nothing and the string grows only once. The second runs the operations in order, each under the most
+ * recent OVERFLOW mode.
  *
- * Sums are formed in 128 bits, where they cannot overflow, and then brought into the field's range. */
+ * Sums are computed in 128 bits, where they cannot overflow, and then reduced to the field's range. */
 #include "core/cmd/string/cmd_bit.h"
 #include "core/ds/bitops.h"
 
@@ -23,19 +23,18 @@ struct field_op {
     int64_t operand;
 };
 
-/* "i16", "u8"; at most i64 and u63. False: the error was replied. */
+/* Parses a type such as "i16" or "u8", up to i64 and u63. Returns false after replying with an error. */
 static bool read_type(struct exec *x, int i, struct field_op *op) {
     struct bytes text = x->argv[i];
     int64_t width = 0;
     char sign = text.len > 0 ? text.ptr[0] : '\0';
-    bool is_good = (sign == 'i' || sign == 'u') &&
-                   num_parse_int(bytes_of(text.ptr + 1, text.len - 1), &width) && width >= 1 &&
-                   width <= (sign == 'i' ? 64 : 63);
+    bool ok = (sign == 'i' || sign == 'u') && num_parse_int(bytes_of(text.ptr + 1, text.len - 1), &width) &&
+              width >= 1 && width <= (sign == 'i' ? 64 : 63);
     op->is_signed = sign == 'i';
     op->width = (unsigned)width;
-    if (!is_good)
+    if (!ok)
         resp_err(x->out, REPLY_ERR_BITFIELD_TYPE);
-    return is_good;
+    return ok;
 }
 
 static bool read_overflow(struct exec *x, int i, enum overflow *overflow_out) {
@@ -50,8 +49,8 @@ static bool read_overflow(struct exec *x, int i, enum overflow *overflow_out) {
     return false;
 }
 
-/* Reads the operation at argv[*i] and moves *i behind it; OVERFLOW words on the way change op->overflow. True with *i
- * at argc and *is_end_out: there is none. False: the error was replied. */
+/* Parses the operation at argv[*i], including preceding OVERFLOW options, and advances *i past it. Sets *is_end_out
+ * if no operation is left. Returns false after replying with an error. */
 static bool read_op(struct exec *x, int *i, struct field_op *op, bool *is_end_out) {
     *is_end_out = false;
     while (*i + 1 < x->argc && bytes_is_word(x->argv[*i], "overflow")) {
@@ -89,11 +88,11 @@ static int64_t field_value(const struct field_op *op, uint64_t bits) {
     return (int64_t)bits;
 }
 
-/* Brings a sum into the field's range by the overflow rule; false: the rule is to fail. */
-static bool fit(const struct field_op *op, wide_int sum, uint64_t *bits_out) {
+/* Reduces `sum` to the field's range. Returns false on overflow in FAIL mode. */
+static bool apply_overflow(const struct field_op *op, wide_int sum, uint64_t *bits_out) {
     wide_int max = (((wide_int)1) << (op->is_signed ? op->width - 1 : op->width)) - 1;
     wide_int min = op->is_signed ? -max - 1 : 0;
-    *bits_out = (uint64_t)sum; /* wrapping is taking the low bits */
+    *bits_out = (uint64_t)sum; /* WRAP keeps the low bits */
     if (sum >= min && sum <= max)
         return true;
     if (op->overflow == OVERFLOW_SAT)
@@ -101,15 +100,15 @@ static bool fit(const struct field_op *op, wide_int sum, uint64_t *bits_out) {
     return op->overflow != OVERFLOW_FAIL;
 }
 
-/* Runs one writing operation and replies; true when the bits changed. */
+/* Runs one SET or INCRBY and writes its result. Returns true if the field changed. */
 static bool run_write(struct exec *x, const struct field_op *op, char *bits, size_t len) {
     uint64_t old_bits = bitops_get(bytes_of(bits, len), op->offset, op->width);
     int64_t old = field_value(op, old_bits);
     uint64_t new_bits;
     wide_int operand = op->operand;
     if (op->verb == FIELD_SET && !op->is_signed)
-        operand = (wide_int)(uint64_t)op->operand; /* a negative number is a huge one */
-    if (!fit(op, op->verb == FIELD_SET ? operand : old + operand, &new_bits)) {
+        operand = (wide_int)(uint64_t)op->operand; /* a negative value overflows upwards */
+    if (!apply_overflow(op, op->verb == FIELD_SET ? operand : old + operand, &new_bits)) {
         resp_null(x->out);
         return false;
     }
@@ -120,8 +119,7 @@ static bool run_write(struct exec *x, const struct field_op *op, char *bits, siz
     return new_bits != old_bits;
 }
 
-/* Runs all operations over `len` bytes at `bits`, which are writable when there is any but GET; gives how many
- * changed them. */
+/* Runs all operations on bits[0..len) and returns the number that changed a field. */
 static uint64_t run_all(struct exec *x, char *bits, size_t len) {
     struct field_op op = {.overflow = OVERFLOW_WRAP};
     bool is_end;

@@ -1,11 +1,10 @@
-/* cmd_hll.c: HyperLogLogs, which are strings of a certain form: PFADD, PFCOUNT, PFMERGE, PFDEBUG, PFSELFTEST.
+/* cmd_hll.c: HyperLogLog commands: PFADD, PFCOUNT, PFMERGE, PFDEBUG and PFSELFTEST. The value is a string.
  *
- * A dense one is changed where it lies. A sparse one is short: it is changed in a copy, which is stored if anything
- * came of it; a corrupt one is thus found out before anything has changed.
+ * A dense HyperLogLog is updated in place. A sparse one is small and is updated in a copy, so corruption is detected
+ * before the key changes.
  *
- * PFCOUNT of one key stores its estimate with the key, so that the next one need not count again. That changes the
- * bytes, so it is logged, as what it is: PFCOUNT. PFMERGE is logged as the string that resulted, because the sources
- * may be in other shards' logs. */
+ * Single-key PFCOUNT caches its estimate in the value. That modifies the string, so the PFCOUNT is propagated.
+ * PFMERGE is propagated as the resulting string, because the sources may be in other shards' AOF segments. */
 #include "core/base/mem.h"
 #include "core/cmd/cmd.h"
 #include "core/ds/hll.h"
@@ -18,7 +17,8 @@ static size_t sparse_max(const struct exec *x) {
     return (size_t)x->engine->config->hll_sparse_max_bytes;
 }
 
-/* The bytes of an open key, which must be a HyperLogLog; false: the error was replied. */
+/* Outputs the bytes of an existing key after checking its HyperLogLog header. Returns false after replying with an
+ * error. */
 static bool pf_view(struct key_view *kv, struct bytes *hll_out) {
     char scratch[NUM_INT_TEXT_MAX];
     if (!key_check_type(kv, VALUE_STRING))
@@ -30,7 +30,7 @@ static bool pf_view(struct key_view *kv, struct bytes *hll_out) {
     return false;
 }
 
-/* The bytes of a dense HyperLogLog for writing; NULL: the error was replied. End with pf_swap. */
+/* Returns the writable bytes, or NULL after replying with an error. Commit with key_swap(kv, *e_out). */
 static char *pf_mutable(struct key_view *kv, struct entry **e_out) {
     size_t len;
     *e_out = kv->entry;
@@ -42,7 +42,7 @@ static char *pf_mutable(struct key_view *kv, struct entry **e_out) {
 
 /* ---- PFADD ---- */
 
-/* Counts argv[2..] in `hll`; false: the error was replied. */
+/* Adds argv[2..] to `hll`. Returns false after replying with an error. */
 static bool add_all(struct exec *x, struct buf *hll, uint64_t *changes) {
     for (int i = 2; i < x->argc; i++) {
         switch (hll_add(hll, x->argv[i], sparse_max(x))) {
@@ -72,24 +72,24 @@ static bool add_copied(struct exec *x, struct key_view *kv, struct bytes present
         buf_put_bytes(&hll, present);
     else
         hll_put_empty(&hll);
-    bool is_good = add_all(x, &hll, changes);
-    if (is_good && *changes > 0) {
+    bool ok = add_all(x, &hll, changes);
+    if (ok && *changes > 0) {
         hll_drop_cached_count(hll.ptr);
-        is_good = cmd_str_store(kv, buf_bytes(&hll), cmd_expire_ms(kv));
+        ok = cmd_str_store(kv, buf_bytes(&hll), cmd_expire_ms(kv));
     }
     buf_deinit(&hll);
-    return is_good;
+    return ok;
 }
 
 /* PFADD key [element ...] */
 void cmd_pfadd(struct exec *x) {
     struct key_view kv;
     struct bytes present = BYTES_NONE;
-    bool is_there = key_open_write(x, x->argv[1], &kv);
-    uint64_t changes = !is_there; /* a new key is one by itself */
-    if (is_there && !pf_view(&kv, &present))
+    bool exists = key_open_write(x, x->argv[1], &kv);
+    uint64_t changes = !exists; /* creating the key counts as a change */
+    if (exists && !pf_view(&kv, &present))
         return;
-    bool is_dense = is_there && hll_is_dense(present);
+    bool is_dense = exists && hll_is_dense(present);
     if (!(is_dense ? add_dense(x, &kv, &changes) : add_copied(x, &kv, present, &changes)))
         return;
     if (changes > 0) {
@@ -102,7 +102,7 @@ void cmd_pfadd(struct exec *x) {
 
 /* ---- PFCOUNT ---- */
 
-/* The estimate of the open key, from its last count or counted now; false: the error was replied. */
+/* Outputs the cached estimate, or computes and caches it. Returns false after replying with an error. */
 static bool count_one(struct exec *x, struct key_view *kv, struct bytes hll, uint64_t *count_out) {
     struct entry *e;
     if (hll_cached_count(hll, count_out))
@@ -121,7 +121,7 @@ static bool count_one(struct exec *x, struct key_view *kv, struct bytes hll, uin
     return true;
 }
 
-/* Merges argv[1..] into registers; false: the error was replied. */
+/* Merges the keys argv[1..] into `registers`. Returns false after replying with an error. */
 static bool merge_all(struct exec *x, uint8_t *registers, bool *has_dense) {
     *has_dense = false;
     for (int i = 1; i < x->argc; i++) {
@@ -161,7 +161,7 @@ void cmd_pfcount(struct exec *x) {
 
 /* ---- PFMERGE ---- */
 
-/* Raises the registers of `hll` to those given; false: it is corrupt. */
+/* Raises each register of `hll` to at least the given value. Returns false if `hll` is corrupt. */
 static bool raise_all(struct exec *x, struct buf *hll, const uint8_t *registers) {
     for (unsigned i = 0; i < HLL_REGISTERS; i++)
         if (registers[i] != 0 && hll_raise(hll, i, registers[i], sparse_max(x)) == HLL_CORRUPT)
@@ -178,11 +178,11 @@ static void merge_store(struct exec *x, const uint8_t *registers, bool is_dense)
     if (!key_open_write(x, x->argv[1], &kv)) {
         hll_put_empty(&hll);
     } else {
-        must(pf_view(&kv, &present)); /* it was merged, too */
+        must(pf_view(&kv, &present)); /* merge_all has validated it */
         buf_put_bytes(&hll, present);
     }
-    bool is_sound = (!is_dense || hll_make_dense(&hll)) && raise_all(x, &hll, registers);
-    if (!is_sound) {
+    bool is_valid = (!is_dense || hll_make_dense(&hll)) && raise_all(x, &hll, registers);
+    if (!is_valid) {
         resp_err(x->out, REPLY_ERR_HLL_CORRUPT);
     } else {
         hll_drop_cached_count(hll.ptr);
@@ -206,19 +206,19 @@ void cmd_pfmerge(struct exec *x) {
 
 /* ---- PFDEBUG ---- */
 
-/* Makes the open key dense; false: the error was replied. */
+/* Converts the key to the dense encoding. Returns false after replying with an error. */
 static bool debug_make_dense(struct key_view *kv, struct bytes hll) {
     struct buf dense;
     buf_init(&dense);
     buf_put_bytes(&dense, hll);
-    bool is_sound = hll_make_dense(&dense);
-    if (!is_sound)
+    bool is_valid = hll_make_dense(&dense);
+    if (!is_valid)
         resp_err(kv->x->out, REPLY_ERR_HLL_CORRUPT);
-    bool is_good = is_sound && cmd_str_store(kv, buf_bytes(&dense), cmd_expire_ms(kv));
-    if (is_good)
+    bool ok = is_valid && cmd_str_store(kv, buf_bytes(&dense), cmd_expire_ms(kv));
+    if (ok)
         cmd_effect_set_keepttl(kv, buf_bytes(&dense));
     buf_deinit(&dense);
-    return is_good;
+    return ok;
 }
 
 static void debug_getreg(struct exec *x, struct key_view *kv, struct bytes hll) {
@@ -270,7 +270,7 @@ void cmd_pfdebug(struct exec *x) {
 
 /* ---- PFSELFTEST ---- */
 
-/* Counts more and more elements dense and sparse at once; NULL, or what is wrong. */
+/* Adds the same elements to both encodings and checks the estimates. Returns an error message, or NULL. */
 static const char *selftest_counts(struct exec *x, struct buf *sparse, struct buf *dense) {
     uint64_t seed = rng_next(&x->engine->rng);
     uint64_t checkpoint = 1;
@@ -296,7 +296,7 @@ static const char *selftest_counts(struct exec *x, struct buf *sparse, struct bu
     return NULL;
 }
 
-/* PFSELFTEST. A tenth of the elements that Redis takes: the shard stands still meanwhile. */
+/* PFSELFTEST. Uses a tenth as many elements as Redis, because it blocks the shard. */
 void cmd_pfselftest(struct exec *x) {
     struct buf sparse;
     struct buf dense;
@@ -305,11 +305,11 @@ void cmd_pfselftest(struct exec *x) {
     hll_put_empty(&sparse);
     hll_put_empty(&dense);
     must(hll_make_dense(&dense));
-    const char *wrong = selftest_counts(x, &sparse, &dense);
-    if (wrong == NULL)
+    const char *failure = selftest_counts(x, &sparse, &dense);
+    if (failure == NULL)
         resp_ok(x->out);
     else
-        resp_errorf(x->out, "TESTFAILED %s", wrong);
+        resp_errorf(x->out, "TESTFAILED %s", failure);
     buf_deinit(&sparse);
     buf_deinit(&dense);
 }

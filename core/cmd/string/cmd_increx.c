@@ -1,11 +1,10 @@
-/* cmd_increx.c: INCREX, a counter with bounds and a time to live.
+/* cmd_increx.c: INCREX, an increment with bounds and a TTL.
  *
- * The new value is value + increment if that lies between the bounds (where none is given, the limits of the number's
- * type). If it does not, nothing at all happens and the answer says so with an applied increment of 0; with SATURATE
- * the value becomes the nearest bound. Only then is the time to live looked at. ENX sets it only where there is none.
- * A deadline that has passed deletes the key.
+ * The bounds default to the limits of the numeric type. A result outside them is clamped with SATURATE; otherwise
+ * value and TTL stay unchanged and the reply reports an increment of 0. ENX sets the TTL only if the key has none.
+ * An expire time in the past deletes the key.
  *
- * The effect is always the result: SET key value, with PXAT, KEEPTTL or neither. */
+ * The result is propagated as SET key value [PXAT ms | KEEPTTL]. */
 #include "core/cmd/opts.h"
 
 #include <float.h>
@@ -20,10 +19,10 @@ enum {
     INCREX_ENX = OPT_OWN << 5,
 };
 
-/* What is asked for; integers and decimals never mix in one call. */
+/* Parsed arguments. A call uses either the integer or the floating-point fields. */
 struct increx {
     uint32_t seen;
-    bool is_decimal;
+    bool is_float;
     int64_t by_int, low_int, high_int;
     long double by, low, high;
 };
@@ -51,7 +50,7 @@ static bool read_ints(struct exec *x, const struct opts *opts, struct increx *r)
     return true;
 }
 
-static bool read_decimals(struct exec *x, const struct opts *opts, struct increx *r) {
+static bool read_floats(struct exec *x, const struct opts *opts, struct increx *r) {
     r->low = -LDBL_MAX;
     r->high = LDBL_MAX;
     if (!num_parse_longdouble(opts_value(x, opts, INCREX_BYFLOAT), &r->by)) {
@@ -90,14 +89,14 @@ static bool read_request(struct exec *x, struct opts *opts, struct increx *r) {
     if (!opts_parse_or_reply(x, 2, options, COUNT_OF(options), opts))
         return false;
     r->seen = opts->seen;
-    r->is_decimal = (opts->seen & INCREX_BYFLOAT) != 0;
+    r->is_float = (opts->seen & INCREX_BYFLOAT) != 0;
     if ((opts->seen & INCREX_ENX) && !(opts->seen & OPT_TIMES)) {
         reply_text(x, "ENX flag requires an expiration option");
         return false;
     }
-    if (!(r->is_decimal ? read_decimals(x, opts, r) : read_ints(x, opts, r)))
+    if (!(r->is_float ? read_floats(x, opts, r) : read_ints(x, opts, r)))
         return false;
-    if (r->is_decimal ? r->low > r->high : r->low_int > r->high_int) {
+    if (r->is_float ? r->low > r->high : r->low_int > r->high_int) {
         reply_text(x, "LBOUND can't be greater than UBOUND");
         return false;
     }
@@ -112,10 +111,10 @@ static enum outcome add_ints(struct exec *x, const struct increx *r, int64_t old
     int64_t sum;
     *result_out = old;
     *applied_out = 0;
-    bool is_over = !num_add(old, r->by_int, &sum);
-    if (is_over)
+    bool has_overflowed = !num_add(old, r->by_int, &sum);
+    if (has_overflowed)
         sum = r->by_int > 0 ? INT64_MAX : INT64_MIN;
-    if (is_over || sum < r->low_int || sum > r->high_int) {
+    if (has_overflowed || sum < r->low_int || sum > r->high_int) {
         if (!(r->seen & INCREX_SATURATE))
             return OUTCOME_REFUSED;
         sum = sum < r->low_int ? r->low_int : sum > r->high_int ? r->high_int : sum;
@@ -128,8 +127,8 @@ static enum outcome add_ints(struct exec *x, const struct increx *r, int64_t old
     return OUTCOME_DONE;
 }
 
-static enum outcome add_decimals(struct exec *x, const struct increx *r, long double old,
-                                 long double *result_out, long double *applied_out) {
+static enum outcome add_floats(struct exec *x, const struct increx *r, long double old,
+                               long double *result_out, long double *applied_out) {
     *result_out = old;
     *applied_out = 0;
     if (isinf(old)) {
@@ -147,33 +146,33 @@ static enum outcome add_decimals(struct exec *x, const struct increx *r, long do
     return OUTCOME_DONE;
 }
 
-static void reply_decimal(struct exec *x, long double value) {
+static void reply_float(struct exec *x, long double value) {
     if (x->out->proto >= 3)
         resp_double(x->out, (double)value);
     else
         resp_bulk_longdouble(x->out, value);
 }
 
-/* Runs the arithmetic on the open key: writes the reply, and the new value's text. */
+/* Computes the new value, writes the reply, and formats the value into `text`. */
 static enum outcome compute(struct key_view *kv, const struct increx *r, char text[NUM_DOUBLE_TEXT_MAX],
                             struct bytes *text_out) {
     struct exec *x = kv->x;
     enum outcome outcome;
     char scratch[NUM_INT_TEXT_MAX];
     *text_out = BYTES_NONE;
-    if (r->is_decimal) {
+    if (r->is_float) {
         long double old = 0;
         long double applied;
         if (kv->entry != NULL && !num_parse_longdouble(str_view(kv->entry, scratch), &old)) {
             resp_err(x->out, REPLY_ERR_NOT_FLOAT);
             return OUTCOME_ERROR;
         }
-        outcome = add_decimals(x, r, old, &old, &applied);
+        outcome = add_floats(x, r, old, &old, &applied);
         if (outcome == OUTCOME_ERROR)
             return outcome;
         resp_array(x->out, 2);
-        reply_decimal(x, old);
-        reply_decimal(x, applied);
+        reply_float(x, old);
+        reply_float(x, applied);
         *text_out = bytes_of(text, num_from_longdouble(text, old));
     } else {
         int64_t old = 0;
@@ -223,7 +222,7 @@ void cmd_increx(struct exec *x) {
         cmd_effect_set(&kv, result, new_expire_ms);
     else
         cmd_effect_set_keepttl(&kv, result);
-    exec_event(&kv, EVENT_STRING, r.is_decimal ? "incrbyfloat" : "incrby");
+    exec_event(&kv, EVENT_STRING, r.is_float ? "incrbyfloat" : "incrby");
     if (has_deadline)
         exec_event(&kv, EVENT_GENERIC, "expire");
     else if ((r.seen & OPT_PERSIST) && old_expire_ms != ENTRY_NO_EXPIRE)

@@ -1,14 +1,14 @@
 /* cmd_lcs.c: LCS, the longest common subsequence of two strings.
  *
- * The usual table: len[i][j] is the length for the first i bytes of a and the first j bytes of b. The subsequence is
- * read out of it from the end backwards. Where both neighbours are equally long the walk goes along b; Redis does so
- * too, and which of several longest subsequences is found must not depend on the server.
+ * Standard dynamic programming: len[i][j] is the LCS length of the first i bytes of a and the first j bytes of b.
+ * The result is recovered by backtracking from the end. Ties step along b, which selects the same subsequence as
+ * Redis.
  *
- * Runs of matches become ranges, told from the last to the first. A run ends where the walk leaves the diagonal, or at
- * the beginning of either string. A match that follows a run only diagonally displaced ends that run and does not begin
- * one of its own; this, too, is what Redis answers.
+ * IDX reports runs of matches from last to first. A run ends when the path leaves the diagonal or reaches the start
+ * of either string. As in Redis, a match that is not contiguous with the open run ends it without starting a new
+ * one.
  *
- * Cost: time and memory are the product of the lengths; memory is limited by proto-max-bulk-len. */
+ * Cost: O(a.len * b.len) time and memory. The table is limited to proto-max-bulk-len bytes. */
 #include "core/base/mem.h"
 #include "core/cmd/opts.h"
 
@@ -45,7 +45,7 @@ static void fill(struct lcs *l) {
     }
 }
 
-/* A run of matches, positions of its first and last bytes. */
+/* A run of matching bytes, as inclusive offsets. */
 struct run {
     size_t a_first, a_last;
     size_t b_first, b_last;
@@ -64,7 +64,7 @@ static void reply_run(struct exec *x, const struct run *run, bool with_len) {
         resp_int(x->out, (int64_t)(run->a_last - run->a_first + 1));
 }
 
-/* Takes the match of a[i - 1] and b[j - 1] into the run; true when the run is complete. */
+/* Extends the run with the match of a[i - 1] and b[j - 1]. Returns true if the run is complete. */
 static bool run_add(struct run *run, size_t i, size_t j) {
     if (!run->is_open) {
         *run = (struct run){i - 1, i - 1, j - 1, j - 1, true};
@@ -77,8 +77,9 @@ static bool run_add(struct run *run, size_t i, size_t j) {
     return run->a_first == 0 || run->b_first == 0;
 }
 
-/* The table is filled. Replies the runs (IDX) as an array, and writes the subsequence to `text` if that is not NULL. */
-static void walk_back(struct exec *x, const struct lcs *l, bool with_runs, bool with_len, int64_t min_len,
+/* Backtracks through the filled table. Replies with the runs if with_runs, and writes the subsequence to `text`
+ * unless it is NULL. */
+static void backtrack(struct exec *x, const struct lcs *l, bool with_runs, bool with_len, int64_t min_len,
                       char *text) {
     size_t mark = resp_defer(x->out);
     size_t count = 0;
@@ -117,17 +118,17 @@ static void reply_lcs(struct exec *x, struct lcs *l, uint32_t seen, int64_t min_
     if (seen & LCS_IDX) {
         resp_map(x->out, 2);
         resp_bulk_cstr(x->out, "matches");
-        walk_back(x, l, true, (seen & LCS_WITHMATCHLEN) != 0, min_len, NULL);
+        backtrack(x, l, true, (seen & LCS_WITHMATCHLEN) != 0, min_len, NULL);
         resp_bulk_cstr(x->out, "len");
         resp_int(x->out, len);
     } else if (seen & LCS_LEN) {
         resp_int(x->out, len);
     } else {
-        walk_back(x, l, false, false, 0, resp_bulk_room(x->out, len));
+        backtrack(x, l, false, false, 0, resp_bulk_room(x->out, len));
     }
 }
 
-/* Makes room for the table. False: an error was replied. */
+/* Allocates the table. Returns false after replying with an error. */
 static bool make_table(struct exec *x, struct lcs *l) {
     size_t cells;
     size_t bytes;

@@ -1,13 +1,12 @@
-/* cmd_num.c: strings that are numbers.
+/* cmd_num.c: INCR, DECR, INCRBY, DECRBY and INCRBYFLOAT.
  *
- * Integers stay integers in memory and are changed in place. Decimals are computed in long double, as Redis does, and
- * stored as text; their effect is the result and not the increment, so that another machine's arithmetic does not
- * matter. */
+ * Integers are stored in binary and updated in place. Floats are computed in long double, as in Redis, and stored as
+ * strings. INCRBYFLOAT propagates its result, so replay does not depend on the platform's floating point. */
 #include "core/cmd/opts.h"
 
 #include <math.h>
 
-/* The integer in an open key, 0 if there is none. False: an error was replied. */
+/* Outputs the key's integer value, or 0 if the key is missing. Returns false after replying with an error. */
 static bool int_of_key(struct key_view *kv, int64_t *value_out) {
     *value_out = 0;
     if (kv->entry == NULL)
@@ -71,8 +70,8 @@ void cmd_decrby(struct exec *x) {
         increment(x, -by);
 }
 
-/* The decimal in an open key, 0 if there is none. False: an error was replied. */
-static bool decimal_of_key(struct key_view *kv, long double *value_out) {
+/* Outputs the key's float value, or 0 if the key is missing. Returns false after replying with an error. */
+static bool float_of_key(struct key_view *kv, long double *value_out) {
     *value_out = 0;
     if (kv->entry == NULL)
         return true;
@@ -91,7 +90,7 @@ void cmd_incrbyfloat(struct exec *x) {
     long double value;
     long double by;
     (void)key_open_write(x, x->argv[1], &kv);
-    if (!decimal_of_key(&kv, &value))
+    if (!float_of_key(&kv, &value))
         return;
     if (!num_parse_longdouble(x->argv[2], &by)) {
         resp_err(x->out, REPLY_ERR_NOT_FLOAT);

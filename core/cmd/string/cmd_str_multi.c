@@ -1,7 +1,7 @@
-/* cmd_str_multi.c: strings of several keys at once.
+/* cmd_str_multi.c: MGET, MSET, MSETNX and MSETEX.
  *
- * MGET and MSET are split: every owner runs them over its own keys. MSETNX and MSETEX look at all keys before they
- * write the first, so they run over lent keys. Effects are one SET for each key, whoever owns it. */
+ * MGET and MSET are split by owner (SCOPE_SPLIT). MSETNX and MSETEX must check all keys before writing any, so they
+ * run on lent keys (SCOPE_LEND). Each key is propagated as its own SET. */
 #include "core/cmd/opts.h"
 
 #include <limits.h>
@@ -18,16 +18,16 @@ void cmd_mget(struct exec *x) {
     }
 }
 
-/* Sets argv[first], argv[first + 1] and so on for `pairs` pairs; an expiry of ENTRY_NO_EXPIRE is none. False: an error
- * was replied; the pairs before it are set. */
-static bool set_pairs(struct exec *x, int first, int64_t pairs, int64_t expire_ms, bool is_kept) {
+/* Sets `pairs` key-value pairs starting at argv[first]. expire_ms may be ENTRY_NO_EXPIRE. Returns false after
+ * replying with an error; earlier pairs stay set. */
+static bool set_pairs(struct exec *x, int first, int64_t pairs, int64_t expire_ms, bool keep_ttl) {
     for (int64_t i = 0; i < pairs; i++) {
         struct key_view kv;
         struct bytes value = x->argv[first + 2 * i + 1];
         (void)key_open_write(x, x->argv[first + 2 * i], &kv);
-        if (!cmd_str_store(&kv, value, is_kept ? cmd_expire_ms(&kv) : expire_ms))
+        if (!cmd_str_store(&kv, value, keep_ttl ? cmd_expire_ms(&kv) : expire_ms))
             return false;
-        if (is_kept)
+        if (keep_ttl)
             cmd_effect_set_keepttl(&kv, value);
         else
             cmd_effect_set(&kv, value, expire_ms);
@@ -38,7 +38,7 @@ static bool set_pairs(struct exec *x, int first, int64_t pairs, int64_t expire_m
     return true;
 }
 
-/* How many of the pairs' keys exist. */
+/* Returns the number of keys that exist. */
 static int64_t count_present(struct exec *x, int first, int64_t pairs) {
     int64_t count = 0;
     for (int64_t i = 0; i < pairs; i++) {

@@ -1,8 +1,7 @@
-/* cmd_str_range.c: the length of a string and parts of it.
+/* cmd_str_range.c: STRLEN, APPEND, SETRANGE and GETRANGE.
  *
- * Positions come from clients as any 64-bit number; negative ones count from the end. They are cut to the string
- * before they are added to anything. A change of a number or of a short string makes it a plain string, as OBJECT
- * ENCODING shows in Redis. */
+ * Clients may send any 64-bit offset, so offsets are clamped or checked before any arithmetic. As in Redis,
+ * modifying an int or embstr value changes its OBJECT ENCODING to raw. */
 #include "core/cmd/opts.h"
 
 /* STRLEN key */
@@ -42,26 +41,26 @@ void cmd_setrange(struct exec *x) {
         resp_err(x->out, REPLY_ERR_OFFSET_RANGE);
         return;
     }
-    bool is_there = key_open_write(x, x->argv[1], &kv);
+    bool exists = key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_STRING))
         return;
     if (patch.len == 0) {
-        resp_int(x->out, is_there ? (int64_t)str_len(kv.entry) : 0);
+        resp_int(x->out, exists ? (int64_t)str_len(kv.entry) : 0);
         return;
     }
     if (!cmd_str_fits(x, (uint64_t)offset, patch.len))
         return;
-    struct entry *e = is_there ? kv.entry : entry_new_str(kv.key, BYTES_NONE, ENTRY_NO_EXPIRE);
+    struct entry *e = exists ? kv.entry : entry_new_str(kv.key, BYTES_NONE, ENTRY_NO_EXPIRE);
     struct entry *changed = str_set_range(e, (size_t)offset, patch);
-    if (!is_there && changed != NULL)
+    if (!exists && changed != NULL)
         key_put(&kv, changed);
-    else if (!is_there)
+    else if (!exists)
         entry_free(e);
     if (changed == NULL) {
         cmd_reply_no_memory(x);
         return;
     }
-    if (is_there)
+    if (exists)
         key_swap(&kv, changed);
     resp_int(x->out, (int64_t)str_len(kv.entry));
     effect_put_verbatim(&kv);

@@ -1,6 +1,6 @@
-/* cmd_geo.c: GEOADD, GEODIST, GEOHASH, GEOPOS. A set of places is a sorted set whose scores are geohashes.
+/* cmd_geo.c: GEOADD, GEODIST, GEOHASH and GEOPOS. A geo index is a sorted set whose scores are geohashes.
  *
- * GEOADD is a ZADD with other arguments: it is turned into one, and the log sees only that. */
+ * GEOADD is rewritten to ZADD, and is executed and propagated as such. */
 #include "core/cmd/zset/cmd_geo.h"
 
 #include <math.h>
@@ -10,13 +10,13 @@ struct geohash_point cmd_geo_decode(double score) {
     return geohash_decode(score >= 0 && score < 0x1p63 ? (uint64_t)score : 0);
 }
 
-bool cmd_geo_arg_coords(struct exec *x, int i, struct geohash_point *place_out) {
-    *place_out = (struct geohash_point){0, 0};
-    if (!cmd_zset_arg_score(x, i, &place_out->lon) || !cmd_zset_arg_score(x, i + 1, &place_out->lat))
+bool cmd_geo_arg_coords(struct exec *x, int i, struct geohash_point *coords_out) {
+    *coords_out = (struct geohash_point){0, 0};
+    if (!cmd_zset_arg_score(x, i, &coords_out->lon) || !cmd_zset_arg_score(x, i + 1, &coords_out->lat))
         return false;
-    if (geohash_is_valid_point(*place_out))
+    if (geohash_is_valid_point(*coords_out))
         return true;
-    resp_errorf(x->out, "ERR invalid longitude,latitude pair %f,%f", place_out->lon, place_out->lat);
+    resp_errorf(x->out, "ERR invalid longitude,latitude pair %f,%f", coords_out->lon, coords_out->lat);
     return false;
 }
 
@@ -43,24 +43,25 @@ void cmd_geo_reply_distance(struct exec *x, double distance) {
     resp_bulk(x->out, bytes_of(text, (size_t)len));
 }
 
-void cmd_geo_reply_coords(struct exec *x, struct geohash_point place) {
+void cmd_geo_reply_coords(struct exec *x, struct geohash_point coords) {
     resp_array(x->out, 2);
-    resp_double(x->out, place.lon);
-    resp_double(x->out, place.lat);
+    resp_double(x->out, coords.lon);
+    resp_double(x->out, coords.lat);
 }
 
 /* ---- GEOADD ---- */
 
-/* The words of the ZADD: the first `options` ones as they are, then scores and members. False: an error was replied. */
-static bool geoadd_words(struct exec *x, int options, int places, struct bytes *argv,
-                         char (*texts)[NUM_INT_TEXT_MAX]) {
+/* Builds the ZADD argv: the first `options` arguments, then score-member pairs. Returns false after replying with an
+ * error. */
+static bool build_zadd_argv(struct exec *x, int options, int point_count, struct bytes *argv,
+                            char (*texts)[NUM_INT_TEXT_MAX]) {
     memcpy(argv, x->argv, (size_t)options * sizeof(*argv));
     argv[0] = BYTES_LIT("ZADD");
-    for (int i = 0; i < places; i++) {
-        struct geohash_point place;
-        if (!cmd_geo_arg_coords(x, options + 3 * i, &place))
+    for (int i = 0; i < point_count; i++) {
+        struct geohash_point coords;
+        if (!cmd_geo_arg_coords(x, options + 3 * i, &coords))
             return false;
-        argv[options + 2 * i] = bytes_of(texts[i], num_from_uint(texts[i], geohash_encode(place)));
+        argv[options + 2 * i] = bytes_of(texts[i], num_from_uint(texts[i], geohash_encode(coords)));
         argv[options + 2 * i + 1] = x->argv[options + 3 * i + 2];
     }
     return true;
@@ -79,16 +80,16 @@ void cmd_geoadd(struct exec *x) {
         else if (!bytes_is_word(x->argv[at], "ch"))
             break;
     }
-    int places = (x->argc - at) / 3;
+    int point_count = (x->argc - at) / 3;
     if ((x->argc - at) % 3 != 0 || (is_nx && is_xx)) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return;
     }
-    struct bytes *argv = mem_alloc((size_t)(at + 2 * places) * sizeof(*argv));
-    char(*texts)[NUM_INT_TEXT_MAX] = mem_alloc((size_t)(places + 1) * sizeof(*texts));
-    if (geoadd_words(x, at, places, argv, texts)) {
+    struct bytes *argv = mem_alloc((size_t)(at + 2 * point_count) * sizeof(*argv));
+    char(*texts)[NUM_INT_TEXT_MAX] = mem_alloc((size_t)(point_count + 1) * sizeof(*texts));
+    if (build_zadd_argv(x, at, point_count, argv, texts)) {
         struct exec zadd = *x;
-        zadd.argc = at + 2 * places;
+        zadd.argc = at + 2 * point_count;
         zadd.argv = argv;
         cmd_zadd(&zadd);
     }
@@ -133,15 +134,15 @@ static void reply_each(struct exec *x, bool is_text) {
         return;
     resp_array(x->out, (size_t)x->argc - 2);
     for (int i = 2; i < x->argc; i++) {
-        struct zset_pos spot = {.is_there = false};
+        struct zset_pos pos = {.is_there = false};
         char text[GEOHASH_TEXT_BYTES];
         if (found == CMD_ZSET_OPEN)
-            spot = zset_lookup(&z, x->argv[i]);
-        if (spot.is_there && is_text) {
-            geohash_text(cmd_geo_decode(spot.score), text);
+            pos = zset_lookup(&z, x->argv[i]);
+        if (pos.is_there && is_text) {
+            geohash_text(cmd_geo_decode(pos.score), text);
             resp_bulk(x->out, bytes_of(text, sizeof(text)));
-        } else if (spot.is_there) {
-            cmd_geo_reply_coords(x, cmd_geo_decode(spot.score));
+        } else if (pos.is_there) {
+            cmd_geo_reply_coords(x, cmd_geo_decode(pos.score));
         } else if (is_text) {
             resp_null(x->out);
         } else {

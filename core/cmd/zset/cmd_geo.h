@@ -1,23 +1,23 @@
-/* cmd_geo.h: what the commands of places share. */
+/* cmd_geo.h: helpers shared by the geo commands. */
 #pragma once
 
 #include "core/cmd/zset/cmd_zset.h"
 #include "core/ds/geohash.h"
 
-/* The handler that GEOADD ends in. */
+/* GEOADD delegates to this handler. */
 void cmd_zadd(struct exec *x);
 
-/* The place that a score stands for; scores that are no geohashes stand for some place, too. */
+/* Decodes a score as a geohash. Any score is accepted, even one that GEOADD cannot produce. */
 struct geohash_point cmd_geo_decode(double score);
 
-/* Reads argv[i] and argv[i + 1] as longitude and latitude. False: an error was replied. */
-bool cmd_geo_arg_coords(struct exec *x, int i, struct geohash_point *place_out) ATTR_MUST_USE;
+/* Parses argv[i] and argv[i + 1] as longitude and latitude in degrees. Returns false after replying with an error. */
+bool cmd_geo_arg_coords(struct exec *x, int i, struct geohash_point *coords_out) ATTR_MUST_USE;
 
-/* Reads argv[i] as a unit of length. False: an error was replied. */
+/* Parses argv[i] as M, KM, FT or MI into metres per unit. Returns false after replying with an error. */
 bool cmd_geo_arg_unit(struct exec *x, int i, double *metres_out) ATTR_MUST_USE;
 
-/* A distance, in the unit that was asked for, with four digits behind the point. */
+/* Replies with a distance, already in the client's unit, as a bulk string with four decimals. */
 void cmd_geo_reply_distance(struct exec *x, double distance);
 
-/* Longitude and latitude. */
-void cmd_geo_reply_coords(struct exec *x, struct geohash_point place);
+/* Replies with [longitude, latitude]. */
+void cmd_geo_reply_coords(struct exec *x, struct geohash_point coords);

@@ -1,27 +1,26 @@
-/* cmd_geo_search.c: GEOSEARCH, GEOSEARCHSTORE, and the older GEORADIUS family, which is the same with fewer shapes
- * and the place to store at among its options. */
+/* cmd_geo_search.c: GEOSEARCH, GEOSEARCHSTORE and the older GEORADIUS family, which share one implementation. */
 #include "core/cmd/zset/cmd_geo.h"
 
 #include <stdlib.h>
 
-/* What a command's name says. */
-struct geo_form {
+/* Describes one command variant. */
+struct geo_variant {
     enum { GEO_SEARCH, GEO_RADIUS, GEO_RADIUS_BY_MEMBER } kind;
-    int key_at;     /* argv position of the set that is searched */
-    int options_at; /* and of the first option */
-    bool may_store; /* GEORADIUS knows STORE and STOREDIST */
-    bool is_store;  /* GEOSEARCHSTORE: argv[1] is the target */
+    int key_at;     /* argv index of the source key */
+    int options_at; /* argv index of the first option */
+    bool may_store; /* accepts STORE key and STOREDIST key (GEORADIUS) */
+    bool is_store;  /* GEOSEARCHSTORE: argv[1] is the destination */
 };
 
 enum geo_order { GEO_UNSORTED, GEO_ASC, GEO_DESC };
 
-/* What the arguments say. */
+/* Parsed arguments. */
 struct geo_query {
-    const struct geo_form *form;
+    const struct geo_variant *variant;
     struct zset *z; /* NULL: no such key */
     struct geohash_shape shape;
-    double metres; /* of the unit */
-    bool has_centre_place;
+    double metres; /* metres per unit */
+    bool has_centre_coords;
     bool has_centre_member;
     bool has_circle;
     bool has_box;
@@ -32,17 +31,17 @@ struct geo_query {
     bool is_dist_stored; /* STOREDIST */
     enum geo_order order;
     int64_t count; /* 0: all */
-    int store_at;  /* argv position of the target; 0: none */
+    int store_at;  /* argv index of the destination; 0: none */
 };
 
-/* One place that was found. */
+/* One search result. */
 struct geo_point {
-    struct geohash_point place;
+    struct geohash_point coords;
     double distance; /* metres */
     double score;
-    size_t name_at; /* in the names of the list */
+    size_t name_at; /* offset in geo_list.names */
     size_t name_len;
-    size_t number; /* in the order in which it was found */
+    size_t number; /* discovery order, used to break ties */
 };
 
 struct geo_list {
@@ -58,16 +57,16 @@ static struct geo_point *geo_points(const struct geo_list *list) {
 /* ---- arguments ---- */
 
 static bool read_member(struct exec *x, int i, struct geo_query *q) {
-    struct zset_pos spot = zset_lookup(q->z, x->argv[i]);
-    if (!spot.is_there) {
+    struct zset_pos pos = zset_lookup(q->z, x->argv[i]);
+    if (!pos.is_there) {
         resp_error(x->out, BYTES_LIT("ERR could not decode requested zset member"));
         return false;
     }
-    q->shape.centre = cmd_geo_decode(spot.score);
+    q->shape.centre = cmd_geo_decode(pos.score);
     return true;
 }
 
-/* Reads a number that may not be negative; the two errors are the caller's. */
+/* Parses a length; `not_numeric` names it in the error reply. The caller rejects negative values. */
 static bool read_length(struct exec *x, int i, const char *not_numeric, double *value_out) {
     *value_out = 0;
     if (num_parse_double(x->argv[i], value_out))
@@ -107,7 +106,7 @@ static bool read_count(struct exec *x, int i, struct geo_query *q) {
     return false;
 }
 
-/* Words without values. */
+/* Parses an option that takes no value. Returns false if `word` is not one. */
 static bool read_flag(struct bytes word, struct geo_query *q) {
     if (bytes_is_word(word, "withdist"))
         q->with_dist = true;
@@ -121,24 +120,24 @@ static bool read_flag(struct bytes word, struct geo_query *q) {
         q->order = GEO_ASC;
     else if (bytes_is_word(word, "desc"))
         q->order = GEO_DESC;
-    else if (q->form->is_store && bytes_is_word(word, "storedist"))
+    else if (q->variant->is_store && bytes_is_word(word, "storedist"))
         q->is_dist_stored = true;
     else
         return false;
     return true;
 }
 
-/* Centre and shape of GEOSEARCH, at argv[i]: the number of words read, 0 when it is something else, -1 when an error
- * was replied. */
+/* Parses a FROM... or BY... option of GEOSEARCH at argv[i]. Returns the number of arguments consumed, 0 for any
+ * other option, or -1 after replying with an error. */
 static int read_shape(struct exec *x, int i, struct geo_query *q) {
     struct bytes word = x->argv[i];
     int left = x->argc - i - 1;
-    if (left >= 1 && !q->has_centre_place && bytes_is_word(word, "frommember")) {
+    if (left >= 1 && !q->has_centre_coords && bytes_is_word(word, "frommember")) {
         q->has_centre_member = true;
         return q->z == NULL || read_member(x, i + 1, q) ? 2 : -1;
     }
     if (left >= 2 && !q->has_centre_member && bytes_is_word(word, "fromlonlat")) {
-        q->has_centre_place = true;
+        q->has_centre_coords = true;
         return cmd_geo_arg_coords(x, i + 1, &q->shape.centre) ? 3 : -1;
     }
     if (left >= 2 && !q->has_box && bytes_is_word(word, "byradius")) {
@@ -152,9 +151,9 @@ static int read_shape(struct exec *x, int i, struct geo_query *q) {
     return 0;
 }
 
-/* False: an error was replied. */
+/* Returns false after replying with an error. */
 static bool read_options(struct exec *x, struct geo_query *q) {
-    for (int i = q->form->options_at; i < x->argc;) {
+    for (int i = q->variant->options_at; i < x->argc;) {
         struct bytes word = x->argv[i];
         bool has_value = i + 1 < x->argc;
         int used = 0;
@@ -162,12 +161,12 @@ static bool read_options(struct exec *x, struct geo_query *q) {
             used = 1;
         } else if (has_value && bytes_is_word(word, "count")) {
             used = read_count(x, i + 1, q) ? 2 : -1;
-        } else if (has_value && q->form->may_store &&
+        } else if (has_value && q->variant->may_store &&
                    (bytes_is_word(word, "store") || bytes_is_word(word, "storedist"))) {
             q->store_at = i + 1;
             q->is_dist_stored = word.len > 5;
             used = 2;
-        } else if (q->form->kind == GEO_SEARCH) {
+        } else if (q->variant->kind == GEO_SEARCH) {
             used = read_shape(x, i, q);
         }
         if (used == 0)
@@ -179,14 +178,14 @@ static bool read_options(struct exec *x, struct geo_query *q) {
     return true;
 }
 
-/* What the options must have in common. False: an error was replied. */
+/* Checks for missing and conflicting options. Returns false after replying with an error. */
 static bool check_options(struct exec *x, const struct geo_query *q) {
-    bool is_search = q->form->kind == GEO_SEARCH;
+    bool is_search = q->variant->kind == GEO_SEARCH;
     int name_len = (int)x->argv[0].len;
     if (q->store_at != 0 && (q->with_dist || q->with_hash || q->with_coord))
         resp_errorf(x->out, "ERR %s is not compatible with WITHDIST, WITHHASH and WITHCOORD options",
                     is_search ? "GEOSEARCHSTORE" : "STORE option in GEORADIUS");
-    else if (is_search && !q->has_centre_member && !q->has_centre_place)
+    else if (is_search && !q->has_centre_member && !q->has_centre_coords)
         resp_errorf(x->out, "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for %.*s", name_len,
                     x->argv[0].ptr);
     else if (is_search && !q->has_circle && !q->has_box)
@@ -200,8 +199,8 @@ static bool check_options(struct exec *x, const struct geo_query *q) {
 }
 
 static bool read_query(struct exec *x, struct geo_query *q) {
-    switch (q->form->kind) {
-    case GEO_SEARCH: q->store_at = q->form->is_store ? 1 : 0; break;
+    switch (q->variant->kind) {
+    case GEO_SEARCH: q->store_at = q->variant->is_store ? 1 : 0; break;
     case GEO_RADIUS:
         if (!cmd_geo_arg_coords(x, 2, &q->shape.centre) || !read_radius(x, 4, q))
             return false;
@@ -224,7 +223,7 @@ static void list_add(struct geo_list *list, struct geo_point *point, struct byte
     buf_put(&list->points, point, sizeof(*point));
 }
 
-/* Adds what lies in the shape, up to `max` in all. */
+/* Collects up to `max` members that lie inside the shape. */
 static void search(const struct geo_query *q, size_t max, struct geo_list *list) {
     struct geohash_range ranges[GEOHASH_CELLS_MAX];
     struct geohash_shape shape = q->shape; /* in metres */
@@ -234,12 +233,12 @@ static void search(const struct geo_query *q, size_t max, struct geo_list *list)
     unsigned count = geohash_cover(&shape, ranges);
     for (unsigned i = 0; i < count && list->count < max; i++) {
         struct rank_probe from = {.side = RANK_BEFORE_SCORE, .score = (double)ranges[i].from};
-        struct zset_iter w;
-        zset_iter_begin(&w, q->z, zset_find(q->z, &from), false);
-        while (list->count < max && zset_iter_next(&w) && w.score < (double)ranges[i].to) {
-            struct geo_point point = {.place = cmd_geo_decode(w.score), .score = w.score};
-            if (geohash_is_inside(&shape, point.place, &point.distance))
-                list_add(list, &point, w.name);
+        struct zset_iter it;
+        zset_iter_begin(&it, q->z, zset_find(q->z, &from), false);
+        while (list->count < max && zset_iter_next(&it) && it.score < (double)ranges[i].to) {
+            struct geo_point point = {.coords = cmd_geo_decode(it.score), .score = it.score};
+            if (geohash_is_inside(&shape, point.coords, &point.distance))
+                list_add(list, &point, it.name);
         }
     }
 }
@@ -274,7 +273,7 @@ static void reply_points(struct exec *x, const struct geo_query *q, const struct
         if (q->with_hash)
             resp_int(x->out, (int64_t)points[i].score);
         if (q->with_coord)
-            cmd_geo_reply_coords(x, points[i].place);
+            cmd_geo_reply_coords(x, points[i].coords);
     }
 }
 
@@ -283,28 +282,28 @@ static void store_points(struct exec *x, const struct geo_query *q, const struct
     const struct geo_point *points = geo_points(list);
     struct zset_limits limits = cmd_zset_limits(x);
     struct zset result = zset_new(&limits, count, 0);
-    bool is_good = true;
-    for (size_t i = 0; i < count && is_good; i++) {
+    bool ok = true;
+    for (size_t i = 0; i < count && ok; i++) {
         struct bytes name = bytes_of(list->names.ptr + points[i].name_at, points[i].name_len);
         double score = q->is_dist_stored ? points[i].distance / q->metres : points[i].score;
-        is_good = zset_set(&result, &limits, &(struct zset_pos){.is_there = false}, name, score);
+        ok = zset_set(&result, &limits, &(struct zset_pos){.is_there = false}, name, score);
     }
-    if (!is_good) {
+    if (!ok) {
         zset_free(&result);
         cmd_reply_no_memory(x);
         return;
     }
     struct key_view target;
     key_open_write(x, x->argv[q->store_at], &target);
-    cmd_zset_store(&target, &result, q->form->kind == GEO_SEARCH ? "geosearchstore" : "georadiusstore");
+    cmd_zset_store(&target, &result, q->variant->kind == GEO_SEARCH ? "geosearchstore" : "georadiusstore");
     *effect_dirty_counter(&target) += count > 0 ? count - 1 : 0;
 }
 
-static void run(struct exec *x, const struct geo_form *form) {
+static void run(struct exec *x, const struct geo_variant *variant) {
     struct key_view kv;
     struct zset z;
-    struct geo_query q = {.form = form, .metres = 1};
-    enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[form->key_at], &kv, &z);
+    struct geo_query q = {.variant = variant, .metres = 1};
+    enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[variant->key_at], &kv, &z);
     if (found == CMD_ZSET_WRONGTYPE)
         return;
     q.z = found == CMD_ZSET_OPEN ? &z : NULL;
@@ -316,7 +315,7 @@ static void run(struct exec *x, const struct geo_form *form) {
     if (q.z != NULL)
         search(&q, q.is_any ? (size_t)q.count : SIZE_MAX, &list);
     if (q.count != 0 && q.order == GEO_UNSORTED && !q.is_any)
-        q.order = GEO_ASC; /* the nearest ones */
+        q.order = GEO_ASC; /* COUNT without ANY returns the nearest */
     if (q.order != GEO_UNSORTED && list.count > 0)
         qsort(list.points.ptr, list.count, sizeof(struct geo_point),
               q.order == GEO_ASC ? compare_ascending : compare_descending);
@@ -332,31 +331,32 @@ static void run(struct exec *x, const struct geo_form *form) {
 /* GEOSEARCH key FROMMEMBER member | FROMLONLAT longitude latitude BYRADIUS radius unit | BYBOX width height unit
  * [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH] */
 void cmd_geosearch(struct exec *x) {
-    run(x, &(struct geo_form){.kind = GEO_SEARCH, .key_at = 1, .options_at = 2});
+    run(x, &(struct geo_variant){.kind = GEO_SEARCH, .key_at = 1, .options_at = 2});
 }
 
 /* GEOSEARCHSTORE destination source ... [STOREDIST] */
 void cmd_geosearchstore(struct exec *x) {
-    run(x, &(struct geo_form){.kind = GEO_SEARCH, .key_at = 2, .options_at = 3, .is_store = true});
+    run(x, &(struct geo_variant){.kind = GEO_SEARCH, .key_at = 2, .options_at = 3, .is_store = true});
 }
 
 /* GEORADIUS key longitude latitude radius unit [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]
  * [STORE key | STOREDIST key] */
 void cmd_georadius(struct exec *x) {
-    run(x, &(struct geo_form){.kind = GEO_RADIUS, .key_at = 1, .options_at = 6, .may_store = true});
+    run(x, &(struct geo_variant){.kind = GEO_RADIUS, .key_at = 1, .options_at = 6, .may_store = true});
 }
 
-/* GEORADIUS_RO: without the last two */
+/* GEORADIUS_RO: like GEORADIUS, without STORE and STOREDIST */
 void cmd_georadius_ro(struct exec *x) {
-    run(x, &(struct geo_form){.kind = GEO_RADIUS, .key_at = 1, .options_at = 6});
+    run(x, &(struct geo_variant){.kind = GEO_RADIUS, .key_at = 1, .options_at = 6});
 }
 
-/* GEORADIUSBYMEMBER key member radius unit, and the same options */
+/* GEORADIUSBYMEMBER key member radius unit [options of GEORADIUS] */
 void cmd_georadiusbymember(struct exec *x) {
-    run(x, &(struct geo_form){.kind = GEO_RADIUS_BY_MEMBER, .key_at = 1, .options_at = 5, .may_store = true});
+    run(x,
+        &(struct geo_variant){.kind = GEO_RADIUS_BY_MEMBER, .key_at = 1, .options_at = 5, .may_store = true});
 }
 
 /* GEORADIUSBYMEMBER_RO */
 void cmd_georadiusbymember_ro(struct exec *x) {
-    run(x, &(struct geo_form){.kind = GEO_RADIUS_BY_MEMBER, .key_at = 1, .options_at = 5});
+    run(x, &(struct geo_variant){.kind = GEO_RADIUS_BY_MEMBER, .key_at = 1, .options_at = 5});
 }

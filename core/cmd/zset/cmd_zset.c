@@ -1,7 +1,7 @@
-/* cmd_zset.c: the common parts of the commands of sorted sets.
+/* cmd_zset.c: helpers shared by the sorted set commands.
  *
- * Every range, whatever it is given by, is turned into ranks first: two searches. Counting, walking, limiting and
- * removing then know nothing of scores and names. */
+ * Score and lex ranges are first converted to ranks with two searches. Counting, iteration, LIMIT and removal then
+ * work on ranks only. */
 #include "core/cmd/zset/cmd_zset.h"
 
 #include <math.h>
@@ -72,20 +72,20 @@ bool cmd_zset_arg_score(struct exec *x, int i, double *score_out) {
 
 /* ---- ranges ---- */
 
-/* Reads "1.5", "(1.5", "-inf"; the probe stands so that what lies between two of them is the range. */
-static bool read_score_end(struct bytes text, bool is_low, struct rank_probe *probe_out) {
+/* Parses a score bound ("1.5", "(1.5", "-inf") into a probe positioned just outside the range. */
+static bool read_score_bound(struct bytes text, bool is_low, struct rank_probe *probe_out) {
     bool is_open = text.len > 0 && text.ptr[0] == '(';
     double score = 0;
     if (is_open)
         text = bytes_of(text.ptr + 1, text.len - 1);
-    bool is_good = text.len == 0 || num_parse_double(text, &score); /* nothing is zero, as strtod reads it */
+    bool ok = text.len == 0 || num_parse_double(text, &score); /* empty means 0, as with strtod */
     *probe_out =
         (struct rank_probe){.side = is_low == is_open ? RANK_AFTER_SCORE : RANK_BEFORE_SCORE, .score = score};
-    return is_good;
+    return ok;
 }
 
-/* Reads "[name", "(name", "-", "+". */
-static bool read_lex_end(struct bytes text, bool is_low, struct cmd_zset_range *range) {
+/* Parses a lex bound: "[member", "(member", "-" or "+". */
+static bool read_lex_bound(struct bytes text, bool is_low, struct cmd_zset_range *range) {
     struct rank_probe *probe = is_low ? &range->from : &range->to;
     *probe = (struct rank_probe){.side = RANK_BEFORE_NAME};
     if (text.len == 0)
@@ -111,7 +111,7 @@ bool cmd_zset_arg_range(struct exec *x, enum cmd_zset_by by, int low, int high,
     *range = (struct cmd_zset_range){.by = by};
     switch (by) {
     case CMD_ZSET_BY_RANK: {
-        int earlier = low < high ? low : high; /* the client's first mistake is the one that is told */
+        int earlier = low < high ? low : high; /* report errors in argument order */
         int64_t value[2];
         if (!cmd_arg_int(x, earlier, &value[0]) || !cmd_arg_int(x, low + high - earlier, &value[1]))
             return false;
@@ -120,13 +120,13 @@ bool cmd_zset_arg_range(struct exec *x, enum cmd_zset_by by, int low, int high,
         return true;
     }
     case CMD_ZSET_BY_SCORE:
-        if (read_score_end(x->argv[low], true, &range->from) &&
-            read_score_end(x->argv[high], false, &range->to))
+        if (read_score_bound(x->argv[low], true, &range->from) &&
+            read_score_bound(x->argv[high], false, &range->to))
             return true;
         resp_err(x->out, REPLY_ERR_RANGE_FLOAT);
         return false;
     case CMD_ZSET_BY_LEX:
-        if (read_lex_end(x->argv[low], true, range) && read_lex_end(x->argv[high], false, range))
+        if (read_lex_bound(x->argv[low], true, range) && read_lex_bound(x->argv[high], false, range))
             return true;
         resp_err(x->out, REPLY_ERR_RANGE_STRING);
         return false;
@@ -134,7 +134,7 @@ bool cmd_zset_arg_range(struct exec *x, enum cmd_zset_by by, int low, int high,
     must(false);
 }
 
-/* Ranks that a client gave: negative ones count from the end, and what lies beyond is cut off. */
+/* Resolves negative ranks, clamps the range to `count` members and returns its length. */
 static size_t clamp_ranks(size_t count, int64_t first, int64_t last, size_t *from_out) {
     int64_t len = (int64_t)count;
     if (first < 0)

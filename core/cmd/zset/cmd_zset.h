@@ -1,66 +1,67 @@
-/* cmd_zset.h: what the commands of sorted sets share: opening and closing keys, ranges, replies, storing results. */
+/* cmd_zset.h: helpers shared by the sorted set commands: key access, ranges and replies. */
 #pragma once
 
 #include "core/cmd/cmd.h"
 #include "core/value/zset.h"
 
-/* What opening a key found. */
+/* Result of opening a key. */
 enum cmd_zset_found {
-    CMD_ZSET_NONE,      /* no such key, nothing was replied */
+    CMD_ZSET_NONE,      /* the key is missing; no reply was written */
     CMD_ZSET_OPEN,      /* *z_out is the sorted set */
-    CMD_ZSET_WRONGTYPE, /* the key holds something else; the error was replied */
+    CMD_ZSET_WRONGTYPE, /* a WRONGTYPE reply was written */
 };
 
+/* Like key_open_read and key_open_write, with a type check. *z_out borrows the value from the entry. */
 enum cmd_zset_found cmd_zset_open_read(struct exec *x, struct bytes key, struct key_view *kv_out,
                                        struct zset *z_out);
 enum cmd_zset_found cmd_zset_open_write(struct exec *x, struct bytes key, struct key_view *kv_out,
                                         struct zset *z_out);
 
-/* The limits of the present configuration. */
+/* Returns the configured listpack thresholds and the hash seed. */
 struct zset_limits cmd_zset_limits(const struct exec *x);
 
-/* Ends a change of an open sorted set: puts it back into its entry, or deletes the key when it is empty. True when it
- * was deleted; the event "del" is then the caller's to tell, behind its own. */
+/* Commits a modification: stores `z` back in the key's entry. If it is empty, deletes the key and returns true; the
+ * caller then publishes "del" after its own event. */
 bool cmd_zset_close(struct key_view *kv, const struct zset *z);
 
-/* Stores a result under an open key, whatever was there, or deletes the key when the result is empty; writes effects
- * and events, and the number of elements as the reply. Takes the sorted set. */
+/* Takes `z` and stores it in an open key, replacing any value, or deletes the key if `z` is empty. Emits the effect
+ * and event, and replies with the cardinality. */
 void cmd_zset_store(struct key_view *kv, struct zset *z, const char *event);
 
-/* Reads argv[i] as a score; false: an error was replied. */
+/* Parses argv[i] as a score. Returns false after replying with an error. */
 bool cmd_zset_arg_score(struct exec *x, int i, double *score_out) ATTR_MUST_USE;
 
 /* ---- ranges ---- */
 
 enum cmd_zset_by { CMD_ZSET_BY_RANK, CMD_ZSET_BY_SCORE, CMD_ZSET_BY_LEX };
 
-/* A range as a client gave it. */
+/* A parsed range argument. */
 struct cmd_zset_range {
     enum cmd_zset_by by;
-    int64_t first; /* BY_RANK: negative ones count from the end */
+    int64_t first; /* BY_RANK: inclusive; negative ranks count from the end */
     int64_t last;
-    struct rank_probe from; /* else: what lies between these two */
+    struct rank_probe from; /* BY_SCORE and BY_LEX: lower and upper bound */
     struct rank_probe to;
     bool is_from_start; /* BY_LEX "-" */
     bool is_to_end;     /* BY_LEX "+" */
     bool is_empty;      /* BY_LEX "+" at the low end or "-" at the high end */
 };
 
-/* Reads argv[low] and argv[high]; false: an error was replied. */
+/* Parses the bounds argv[low] and argv[high]. Returns false after replying with an error. */
 bool cmd_zset_arg_range(struct exec *x, enum cmd_zset_by by, int low, int high,
                         struct cmd_zset_range *range_out) ATTR_MUST_USE;
 
-/* The range as ranks: *from_out .. *from_out + the result - 1. With `is_reverse` ranks given by the client count from
- * the highest score; those of the result never do. */
+/* Returns the number of members in the range and sets *from_out to the lowest of their ranks. With `is_reverse`,
+ * BY_RANK bounds count from the highest score; *from_out always counts from the lowest. */
 size_t cmd_zset_range_ranks(const struct zset *z, const struct cmd_zset_range *range, bool is_reverse,
                             size_t *from_out);
 
 /* ---- replies ---- */
 
-/* The header of an array of `count` elements, with scores or without: pairs are arrays of their own in RESP3. */
+/* Writes the array header for `count` members. Member-score pairs are flattened in RESP2 and nested in RESP3. */
 void cmd_zset_reply_header(struct exec *x, size_t count, bool has_scores);
 
-/* One element of such an array. */
+/* Writes one member-score pair of such an array. */
 void cmd_zset_reply_pair(struct exec *x, struct bytes name, double score);
 
 static inline void cmd_zset_reply_element(struct exec *x, struct bytes name, double score, bool has_scores) {

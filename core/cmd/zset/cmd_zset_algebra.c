@@ -1,10 +1,9 @@
-/* cmd_zset_algebra.c: ZUNION, ZINTER, ZDIFF, their STORE forms, and ZINTERCARD.
+/* cmd_zset_algebra.c: ZUNION, ZINTER, ZDIFF, their STORE variants, and ZINTERCARD.
  *
- * Inputs are sorted sets, and plain sets, whose members all have the score 1. A union or intersection visits them
- * from the smallest to the largest, so an intersection costs as many lookups as its smallest input has members.
+ * Inputs are sorted sets or plain sets, whose members have score 1. Unions and intersections process them from
+ * smallest to largest, so an intersection iterates over the smallest input only.
  *
- * The result is built as a value of its own; nothing is stored before it is complete, so the target may be one of the
- * inputs. */
+ * The result is built separately and stored when complete, so the destination may also be an input. */
 #include "core/cmd/zset/cmd_zset.h"
 #include "core/value/set.h"
 
@@ -24,8 +23,8 @@ struct zinput {
     double weight;
 };
 
-/* A walk over one input. */
-struct zinput_walk {
+/* Iterator over one input. */
+struct zinput_iter {
     const struct zinput *input;
     struct zset_iter zset;
     struct set_iter set;
@@ -34,7 +33,7 @@ struct zinput_walk {
     double score;
 };
 
-/* What the arguments say. */
+/* Parsed arguments. */
 struct zalgebra {
     enum zalgebra_op op;
     struct zinput *inputs;
@@ -44,11 +43,11 @@ struct zalgebra {
     int64_t limit;   /* ZINTERCARD; 0: none */
 };
 
-/* What a command's name says. */
-struct zalgebra_form {
+/* Describes one command variant. */
+struct zalgebra_variant {
     enum zalgebra_op op;
     int numkeys_at;
-    const char *store_event; /* NULL: the result is the reply */
+    const char *store_event; /* NULL: reply with the result instead of storing it */
     bool is_card;
 };
 
@@ -73,28 +72,28 @@ static bool open_input(struct exec *x, struct bytes key, struct zinput *input) {
     return true;
 }
 
-static void walk_begin(struct zinput_walk *w, const struct zinput *input) {
-    w->input = input;
-    w->set = (struct set_iter){0};
+static void input_iter_begin(struct zinput_iter *it, const struct zinput *input) {
+    it->input = input;
+    it->set = (struct set_iter){0};
     if (input->kind == ZINPUT_ZSET)
-        zset_iter_begin(&w->zset, &input->zset, 0, false);
+        zset_iter_begin(&it->zset, &input->zset, 0, false);
 }
 
-static bool walk_next(struct zinput_walk *w) {
+static bool input_iter_next(struct zinput_iter *it) {
     struct set_member member;
-    switch (w->input->kind) {
+    switch (it->input->kind) {
     case ZINPUT_NONE: return false;
     case ZINPUT_ZSET:
-        if (!zset_iter_next(&w->zset))
+        if (!zset_iter_next(&it->zset))
             return false;
-        w->name = w->zset.name;
-        w->score = w->zset.score;
+        it->name = it->zset.name;
+        it->score = it->zset.score;
         return true;
     case ZINPUT_SET:
-        if (!set_next(w->input->set, &w->set, &member))
+        if (!set_next(it->input->set, &it->set, &member))
             return false;
-        w->name = set_member_bytes(&member, w->scratch);
-        w->score = 1;
+        it->name = set_member_bytes(&member, it->scratch);
+        it->score = 1;
         return true;
     }
     must(false);
@@ -106,9 +105,9 @@ static bool input_find(const struct zinput *input, struct bytes name, double *sc
     case ZINPUT_NONE: return false;
     case ZINPUT_SET: return set_has(input->set, &(struct set_member){name, 0});
     case ZINPUT_ZSET: {
-        struct zset_pos spot = zset_lookup(&input->zset, name);
-        *score_out = spot.score;
-        return spot.is_there;
+        struct zset_pos pos = zset_lookup(&input->zset, name);
+        *score_out = pos.score;
+        return pos.is_there;
     }
     }
     must(false);
@@ -141,23 +140,23 @@ static bool read_aggregate(struct bytes word, enum zaggregate *aggregate_out) {
     return false;
 }
 
-/* Reads the words behind the keys. False: an error was replied. */
-static bool read_options(struct exec *x, const struct zalgebra_form *form, int at, struct zalgebra *a) {
-    bool may_weigh = form->op != ZALGEBRA_DIFF && !form->is_card;
+/* Parses the options after the keys. Returns false after replying with an error. */
+static bool read_options(struct exec *x, const struct zalgebra_variant *variant, int at, struct zalgebra *a) {
+    bool allows_weights = variant->op != ZALGEBRA_DIFF && !variant->is_card;
     while (at < x->argc) {
         int left = x->argc - at - 1;
         struct bytes word = x->argv[at];
-        if (may_weigh && (size_t)left >= a->input_count && bytes_is_word(word, "weights")) {
+        if (allows_weights && (size_t)left >= a->input_count && bytes_is_word(word, "weights")) {
             if (!read_weights(x, at + 1, a))
                 return false;
             at += 1 + (int)a->input_count;
-        } else if (may_weigh && left >= 1 && bytes_is_word(word, "aggregate") &&
+        } else if (allows_weights && left >= 1 && bytes_is_word(word, "aggregate") &&
                    read_aggregate(x->argv[at + 1], &a->aggregate)) {
             at += 2;
-        } else if (form->store_event == NULL && !form->is_card && bytes_is_word(word, "withscores")) {
+        } else if (variant->store_event == NULL && !variant->is_card && bytes_is_word(word, "withscores")) {
             a->has_scores = true;
             at++;
-        } else if (form->is_card && left >= 1 && bytes_is_word(word, "limit")) {
+        } else if (variant->is_card && left >= 1 && bytes_is_word(word, "limit")) {
             if (!num_parse_int(x->argv[at + 1], &a->limit) || a->limit < 0) {
                 resp_err(x->out, REPLY_ERR_LIMIT_NEGATIVE);
                 return false;
@@ -171,35 +170,36 @@ static bool read_options(struct exec *x, const struct zalgebra_form *form, int a
     return true;
 }
 
-/* Reads all arguments and opens the inputs. False: an error was replied; a->inputs is to be freed in any case. */
-static bool read_arguments(struct exec *x, const struct zalgebra_form *form, struct zalgebra *a) {
+/* Parses the arguments and opens the inputs. Returns false after replying with an error. The caller frees a->inputs
+ * in either case. */
+static bool read_arguments(struct exec *x, const struct zalgebra_variant *variant, struct zalgebra *a) {
     int64_t numkeys;
-    *a = (struct zalgebra){.op = form->op};
-    if (!cmd_arg_int(x, form->numkeys_at, &numkeys))
+    *a = (struct zalgebra){.op = variant->op};
+    if (!cmd_arg_int(x, variant->numkeys_at, &numkeys))
         return false;
     if (numkeys < 1) {
         resp_errorf(x->out, "ERR at least 1 input key is needed for '%s' command", x->command->fullname);
         return false;
     }
-    if (numkeys > x->argc - form->numkeys_at - 1) {
+    if (numkeys > x->argc - variant->numkeys_at - 1) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return false;
     }
     a->input_count = (size_t)numkeys;
     a->inputs = mem_alloc(a->input_count * sizeof(*a->inputs));
     for (size_t i = 0; i < a->input_count; i++)
-        if (!open_input(x, x->argv[form->numkeys_at + 1 + (int)i], &a->inputs[i]))
+        if (!open_input(x, x->argv[variant->numkeys_at + 1 + (int)i], &a->inputs[i]))
             return false;
-    return read_options(x, form, form->numkeys_at + 1 + (int)numkeys, a);
+    return read_options(x, variant, variant->numkeys_at + 1 + (int)numkeys, a);
 }
 
 /* ---- results ---- */
 
-static double weigh(const struct zalgebra *a, const struct zinput *input, double score) {
+static double weighted_score(const struct zalgebra *a, const struct zinput *input, double score) {
     return a->aggregate == ZAGGREGATE_COUNT ? input->weight : input->weight * score;
 }
 
-/* Infinities of both signs make nothing, as in Redis. */
+/* As in Redis, the sum of +inf and -inf is 0. */
 static double aggregate(const struct zalgebra *a, double sum, double score) {
     switch (a->aggregate) {
     case ZAGGREGATE_SUM:
@@ -210,88 +210,89 @@ static double aggregate(const struct zalgebra *a, double sum, double score) {
     must(false);
 }
 
-/* Gathers a result; false: no memory for a name. */
+/* The result being built. Functions that add to it return false if out of memory. */
 struct zresult {
     struct zset z;
     struct zset_limits limits;
 };
 
-static bool result_put(struct zresult *result, const struct zset_pos *spot, struct bytes name, double score) {
-    return zset_set(&result->z, &result->limits, spot, name, score);
+static bool result_put(struct zresult *result, const struct zset_pos *pos, struct bytes name, double score) {
+    return zset_set(&result->z, &result->limits, pos, name, score);
 }
 
 static bool make_union(const struct zalgebra *a, struct zresult *result) {
-    bool is_good = true;
-    for (size_t i = 0; i < a->input_count && is_good; i++) {
-        struct zinput_walk w;
-        walk_begin(&w, &a->inputs[i]);
-        while (is_good && walk_next(&w)) {
-            double score = weigh(a, &a->inputs[i], w.score);
+    bool ok = true;
+    for (size_t i = 0; i < a->input_count && ok; i++) {
+        struct zinput_iter it;
+        input_iter_begin(&it, &a->inputs[i]);
+        while (ok && input_iter_next(&it)) {
+            double score = weighted_score(a, &a->inputs[i], it.score);
             score = isnan(score) ? 0 : score;
-            struct zset_pos spot = zset_lookup(&result->z, w.name);
-            if (spot.is_there)
-                score = aggregate(a, spot.score, score);
-            if (!spot.is_there || score != spot.score || signbit(score) != signbit(spot.score))
-                is_good = result_put(result, &spot, w.name, score);
+            struct zset_pos pos = zset_lookup(&result->z, it.name);
+            if (pos.is_there)
+                score = aggregate(a, pos.score, score);
+            if (!pos.is_there || score != pos.score || signbit(score) != signbit(pos.score))
+                ok = result_put(result, &pos, it.name, score);
         }
     }
-    return is_good;
+    return ok;
 }
 
-/* True if the member is in inputs[1..], too; *score is then the aggregate. */
+/* True if the member is in all of inputs[1..]; *score is then the aggregated score. */
 static bool is_in_all(const struct zalgebra *a, struct bytes name, double *score) {
     for (size_t i = 1; i < a->input_count; i++) {
         double other;
         if (!input_find(&a->inputs[i], name, &other))
             return false;
-        *score = aggregate(a, *score, weigh(a, &a->inputs[i], other));
+        *score = aggregate(a, *score, weighted_score(a, &a->inputs[i], other));
     }
     return true;
 }
 
-/* Calls for every member of the intersection, until `limit` (0: none). Without a result it only counts. */
+/* Adds the intersection to `result`. If `result` is NULL, only counts members, up to a->limit (0: no limit). */
 static bool make_inter(const struct zalgebra *a, struct zresult *result, uint64_t *count_out) {
-    struct zinput_walk w;
+    struct zinput_iter it;
     *count_out = 0;
-    walk_begin(&w, &a->inputs[0]);
-    while (walk_next(&w)) {
-        double score = weigh(a, &a->inputs[0], w.score);
+    input_iter_begin(&it, &a->inputs[0]);
+    while (input_iter_next(&it)) {
+        double score = weighted_score(a, &a->inputs[0], it.score);
         score = isnan(score) ? 0 : score;
-        if (!is_in_all(a, w.name, &score))
+        if (!is_in_all(a, it.name, &score))
             continue;
         ++*count_out;
         if (result == NULL && a->limit != 0 && *count_out >= (uint64_t)a->limit)
             break;
-        if (result != NULL && !result_put(result, &(struct zset_pos){.is_there = false}, w.name, score))
+        if (result != NULL && !result_put(result, &(struct zset_pos){.is_there = false}, it.name, score))
             return false;
     }
     return true;
 }
 
 static bool make_diff(const struct zalgebra *a, struct zresult *result) {
-    struct zinput_walk w;
-    walk_begin(&w, &a->inputs[0]);
-    while (walk_next(&w)) {
+    struct zinput_iter it;
+    input_iter_begin(&it, &a->inputs[0]);
+    while (input_iter_next(&it)) {
         bool is_elsewhere = false;
         double score;
         for (size_t i = 1; i < a->input_count && !is_elsewhere; i++)
-            is_elsewhere = input_find(&a->inputs[i], w.name, &score);
-        if (!is_elsewhere && !result_put(result, &(struct zset_pos){.is_there = false}, w.name, w.score))
+            is_elsewhere = input_find(&a->inputs[i], it.name, &score);
+        if (!is_elsewhere && !result_put(result, &(struct zset_pos){.is_there = false}, it.name, it.score))
             return false;
     }
     return true;
 }
 
-/* Built as a ranking whatever its size: that keeps the sign of a zero until it is known that a listpack will do. */
+/* Always builds the indexed encoding, because a listpack would lose the sign of a zero score. STORE compacts it
+ * afterwards. */
 static bool make_result(struct exec *x, const struct zalgebra *a, struct zresult *result) {
     uint64_t count;
     struct zset_limits limits = cmd_zset_limits(x);
     result->limits = (struct zset_limits){.entries_max = 0, .value_max = 0, .seed = limits.seed};
     result->z = zset_new(&result->limits, 1, 0);
-    bool is_good = a->op == ZALGEBRA_UNION   ? make_union(a, result)
-                   : a->op == ZALGEBRA_INTER ? make_inter(a, result, &count)
-                                             : make_diff(a, result);
-    if (is_good)
+    bool ok = a->op == ZALGEBRA_UNION   ? make_union(a, result)
+              : a->op == ZALGEBRA_INTER ? make_inter(a, result, &count)
+                                        : make_diff(a, result);
+    if (ok)
         return true;
     zset_free(&result->z);
     cmd_reply_no_memory(x);
@@ -299,33 +300,33 @@ static bool make_result(struct exec *x, const struct zalgebra *a, struct zresult
 }
 
 static void reply_result(struct exec *x, struct zset *z, bool has_scores) {
-    struct zset_iter w;
+    struct zset_iter it;
     cmd_zset_reply_header(x, zset_count(z), has_scores);
-    zset_iter_begin(&w, z, 0, false);
-    while (zset_iter_next(&w))
-        cmd_zset_reply_element(x, w.name, w.score, has_scores);
+    zset_iter_begin(&it, z, 0, false);
+    while (zset_iter_next(&it))
+        cmd_zset_reply_element(x, it.name, it.score, has_scores);
     zset_free(z);
 }
 
-static void run(struct exec *x, const struct zalgebra_form *form) {
+static void run(struct exec *x, const struct zalgebra_variant *variant) {
     struct zalgebra a;
     struct zresult result;
     uint64_t count;
-    if (read_arguments(x, form, &a)) {
+    if (read_arguments(x, variant, &a)) {
         if (a.op != ZALGEBRA_DIFF)
             qsort(a.inputs, a.input_count, sizeof(*a.inputs), compare_counts);
-        if (form->is_card) {
+        if (variant->is_card) {
             make_inter(&a, NULL, &count);
             resp_int(x->out, (int64_t)count);
         } else if (make_result(x, &a, &result)) {
             struct key_view target;
-            if (form->store_event == NULL) {
+            if (variant->store_event == NULL) {
                 reply_result(x, &result.z, a.has_scores);
             } else {
                 struct zset_limits limits = cmd_zset_limits(x);
                 zset_compact(&result.z, &limits);
                 key_open_write(x, x->argv[1], &target);
-                cmd_zset_store(&target, &result.z, form->store_event);
+                cmd_zset_store(&target, &result.z, variant->store_event);
             }
         }
     }
@@ -334,35 +335,35 @@ static void run(struct exec *x, const struct zalgebra_form *form) {
 
 /* ZUNION numkeys key ... [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES] */
 void cmd_zunion(struct exec *x) {
-    run(x, &(struct zalgebra_form){ZALGEBRA_UNION, 1, NULL, false});
+    run(x, &(struct zalgebra_variant){ZALGEBRA_UNION, 1, NULL, false});
 }
 
 /* ZINTER numkeys key ... [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES] */
 void cmd_zinter(struct exec *x) {
-    run(x, &(struct zalgebra_form){ZALGEBRA_INTER, 1, NULL, false});
+    run(x, &(struct zalgebra_variant){ZALGEBRA_INTER, 1, NULL, false});
 }
 
 /* ZDIFF numkeys key ... [WITHSCORES] */
 void cmd_zdiff(struct exec *x) {
-    run(x, &(struct zalgebra_form){ZALGEBRA_DIFF, 1, NULL, false});
+    run(x, &(struct zalgebra_variant){ZALGEBRA_DIFF, 1, NULL, false});
 }
 
 /* ZINTERCARD numkeys key ... [LIMIT limit] */
 void cmd_zintercard(struct exec *x) {
-    run(x, &(struct zalgebra_form){ZALGEBRA_INTER, 1, NULL, true});
+    run(x, &(struct zalgebra_variant){ZALGEBRA_INTER, 1, NULL, true});
 }
 
 /* ZUNIONSTORE destination numkeys key ... [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX | COUNT] */
 void cmd_zunionstore(struct exec *x) {
-    run(x, &(struct zalgebra_form){ZALGEBRA_UNION, 2, "zunionstore", false});
+    run(x, &(struct zalgebra_variant){ZALGEBRA_UNION, 2, "zunionstore", false});
 }
 
 /* ZINTERSTORE destination numkeys key ... [WEIGHTS weight ...] [AGGREGATE SUM | MIN | MAX | COUNT] */
 void cmd_zinterstore(struct exec *x) {
-    run(x, &(struct zalgebra_form){ZALGEBRA_INTER, 2, "zinterstore", false});
+    run(x, &(struct zalgebra_variant){ZALGEBRA_INTER, 2, "zinterstore", false});
 }
 
 /* ZDIFFSTORE destination numkeys key ... */
 void cmd_zdiffstore(struct exec *x) {
-    run(x, &(struct zalgebra_form){ZALGEBRA_DIFF, 2, "zdiffstore", false});
+    run(x, &(struct zalgebra_variant){ZALGEBRA_DIFF, 2, "zdiffstore", false});
 }

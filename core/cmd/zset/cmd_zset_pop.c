@@ -1,6 +1,6 @@
-/* cmd_zset_pop.c: ZPOPMIN, ZPOPMAX, ZMPOP, and the three that wait: BZPOPMIN, BZPOPMAX, BZMPOP.
+/* cmd_zset_pop.c: ZPOPMIN, ZPOPMAX, ZMPOP and their blocking variants.
  *
- * Whatever was called, the log says ZPOPMIN or ZPOPMAX with the number of elements taken from the one key. */
+ * All are propagated as ZPOPMIN or ZPOPMAX with the key and the number of members popped. */
 #include "core/cmd/opts.h"
 #include "core/cmd/zset/cmd_zset.h"
 
@@ -8,12 +8,12 @@
 
 enum zpop_end { ZPOP_MIN, ZPOP_MAX };
 
-/* How the elements are given. */
+/* Reply shapes. */
 enum zpop_style {
-    ZPOP_FLAT,   /* name score name score */
-    ZPOP_PAIRS,  /* arrays of two */
-    ZPOP_SINGLE, /* key name score, of one element */
-    ZPOP_NESTED, /* the key, and pairs */
+    ZPOP_FLAT,   /* [member, score, ...] */
+    ZPOP_PAIRS,  /* [[member, score], ...] */
+    ZPOP_SINGLE, /* [key, member, score] */
+    ZPOP_NESTED, /* [key, [[member, score], ...]] */
 };
 
 static void zpop_reply_header(struct exec *x, struct bytes key, size_t count, enum zpop_style style) {
@@ -32,23 +32,23 @@ static void zpop_reply_header(struct exec *x, struct bytes key, size_t count, en
     }
 }
 
-/* Takes up to `count` elements from an open sorted set and replies with them. */
+/* Pops up to `count` members from an open sorted set and replies with them. */
 static void zpop(struct exec *x, struct key_view *kv, struct zset *z, enum zpop_end end, uint64_t count,
                  enum zpop_style style) {
     size_t size = zset_count(z);
     if (count > size)
         count = size;
     zpop_reply_header(x, kv->key, (size_t)count, style);
-    struct zset_iter w;
-    zset_iter_begin(&w, z, end == ZPOP_MIN ? 0 : size - 1, end == ZPOP_MAX);
-    for (uint64_t i = 0; i < count && zset_iter_next(&w); i++) {
+    struct zset_iter it;
+    zset_iter_begin(&it, z, end == ZPOP_MIN ? 0 : size - 1, end == ZPOP_MAX);
+    for (uint64_t i = 0; i < count && zset_iter_next(&it); i++) {
         if (style == ZPOP_PAIRS || style == ZPOP_NESTED)
             resp_array(x->out, 2);
-        resp_bulk(x->out, w.name);
-        resp_double(x->out, w.score);
+        resp_bulk(x->out, it.name);
+        resp_double(x->out, it.score);
     }
-    bool is_gone = count == size;
-    if (is_gone) { /* freed elsewhere, in steps where it is large */
+    bool is_deleted = count == size;
+    if (is_deleted) { /* deleting the key allows lazy free */
         key_delete(kv);
     } else {
         zset_remove_range(z, end == ZPOP_MIN ? 0 : size - (size_t)count, (size_t)count);
@@ -61,7 +61,7 @@ static void zpop(struct exec *x, struct key_view *kv, struct zset *z, enum zpop_
     effect_put(kv, 3, argv);
     *effect_dirty_counter(kv) += count - 1;
     exec_event(kv, EVENT_ZSET, end == ZPOP_MIN ? "zpopmin" : "zpopmax");
-    if (is_gone)
+    if (is_deleted)
         exec_event(kv, EVENT_GENERIC, "del");
 }
 
@@ -97,7 +97,7 @@ void cmd_zpopmax(struct exec *x) {
     zpop_one_key(x, ZPOP_MAX);
 }
 
-/* Takes from the first of several keys that has a sorted set. False: none has, and nothing was replied. */
+/* Pops from the first existing key and replies. Returns false, without replying, if none of the keys exists. */
 static bool zpop_first(struct exec *x, int first_key, int key_count, enum zpop_end end, uint64_t count,
                        enum zpop_style style) {
     for (int i = first_key; i < first_key + key_count; i++) {
@@ -112,8 +112,8 @@ static bool zpop_first(struct exec *x, int first_key, int key_count, enum zpop_e
     return false;
 }
 
-/* Reads a time to wait, in seconds, and gives the unix time when it ends, or 0 for ever. False: an error was
- * replied. */
+/* Parses a timeout in seconds into a deadline in Unix milliseconds, or 0 for no timeout. Returns false after
+ * replying with an error. */
 static bool read_timeout(struct exec *x, int i, int64_t *deadline_ms_out) {
     long double seconds;
     *deadline_ms_out = 0;
@@ -166,7 +166,7 @@ struct zmpop {
     int64_t count;
 };
 
-/* Reads numkeys key ... MIN|MAX [COUNT count]. False: an error was replied. */
+/* Parses numkeys key ... MIN|MAX [COUNT count]. Returns false after replying with an error. */
 static bool read_zmpop(struct exec *x, int numkeys_at, struct zmpop *pop) {
     int64_t numkeys;
     bool has_count = false;
@@ -181,19 +181,19 @@ static bool read_zmpop(struct exec *x, int numkeys_at, struct zmpop *pop) {
     *pop = (struct zmpop){.first_key = numkeys_at + 1, .key_count = (int)numkeys, .count = 1};
     int at = pop->first_key + pop->key_count;
     bool is_min = bytes_is_word(x->argv[at], "min");
-    bool is_good = is_min || bytes_is_word(x->argv[at], "max");
+    bool ok = is_min || bytes_is_word(x->argv[at], "max");
     pop->end = is_min ? ZPOP_MIN : ZPOP_MAX;
-    for (at++; is_good && at < x->argc; at += 2) {
-        is_good = !has_count && bytes_is_word(x->argv[at], "count") && at + 1 < x->argc;
-        if (is_good && (!num_parse_int(x->argv[at + 1], &pop->count) || pop->count < 1)) {
+    for (at++; ok && at < x->argc; at += 2) {
+        ok = !has_count && bytes_is_word(x->argv[at], "count") && at + 1 < x->argc;
+        if (ok && (!num_parse_int(x->argv[at + 1], &pop->count) || pop->count < 1)) {
             resp_err(x->out, REPLY_ERR_COUNT_POSITIVE);
             return false;
         }
         has_count = true;
     }
-    if (!is_good)
+    if (!ok)
         resp_err(x->out, REPLY_ERR_SYNTAX);
-    return is_good;
+    return ok;
 }
 
 /* ZMPOP numkeys key ... MIN | MAX [COUNT count] */

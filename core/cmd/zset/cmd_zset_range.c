@@ -1,7 +1,7 @@
-/* cmd_zset_range.c: ZRANGE in all its forms, its six older relatives, and ZRANGESTORE. */
+/* cmd_zset_range.c: ZRANGE, its legacy variants, and ZRANGESTORE. */
 #include "core/cmd/zset/cmd_zset.h"
 
-/* What the arguments of one of them say. */
+/* Parsed arguments. */
 struct zrange {
     struct cmd_zset_range range;
     bool is_reverse;
@@ -10,41 +10,41 @@ struct zrange {
     int64_t limit; /* negative: all */
 };
 
-/* What a relative has fixed by its name. */
+/* The range type implied by the command name. */
 enum zrange_kind {
-    ZRANGE_FREE, /* options say it */
+    ZRANGE_ANY, /* chosen by BYSCORE or BYLEX */
     ZRANGE_RANK,
     ZRANGE_SCORE,
     ZRANGE_LEX,
 };
 
-struct zrange_form {
+struct zrange_variant {
     enum zrange_kind kind;
     bool is_reverse;
     int key_at; /* argv position of the key; the range follows */
     bool is_store;
 };
 
-/* Reads the words behind the range. False: an error was replied. */
-static bool read_options(struct exec *x, const struct zrange_form *form, struct zrange *r) {
-    enum zrange_kind kind = form->kind;
-    r->is_reverse = form->is_reverse;
+/* Parses the options after the range. Returns false after replying with an error. */
+static bool read_options(struct exec *x, const struct zrange_variant *variant, struct zrange *r) {
+    enum zrange_kind kind = variant->kind;
+    r->is_reverse = variant->is_reverse;
     r->has_scores = false;
     r->offset = 0;
     r->limit = -1;
-    for (int i = form->key_at + 3; i < x->argc; i++) {
+    for (int i = variant->key_at + 3; i < x->argc; i++) {
         struct bytes word = x->argv[i];
-        if (!form->is_store && bytes_is_word(word, "withscores")) {
+        if (!variant->is_store && bytes_is_word(word, "withscores")) {
             r->has_scores = true;
         } else if (bytes_is_word(word, "limit") && i + 2 < x->argc) {
             if (!cmd_arg_int(x, i + 1, &r->offset) || !cmd_arg_int(x, i + 2, &r->limit))
                 return false;
             i += 2;
-        } else if (form->kind == ZRANGE_FREE && bytes_is_word(word, "rev")) {
+        } else if (variant->kind == ZRANGE_ANY && bytes_is_word(word, "rev")) {
             r->is_reverse = true;
-        } else if (kind == ZRANGE_FREE && bytes_is_word(word, "bylex")) {
+        } else if (kind == ZRANGE_ANY && bytes_is_word(word, "bylex")) {
             kind = ZRANGE_LEX;
-        } else if (kind == ZRANGE_FREE && bytes_is_word(word, "byscore")) {
+        } else if (kind == ZRANGE_ANY && bytes_is_word(word, "byscore")) {
             kind = ZRANGE_SCORE;
         } else {
             resp_err(x->out, REPLY_ERR_SYNTAX);
@@ -63,11 +63,11 @@ static bool read_options(struct exec *x, const struct zrange_form *form, struct 
     return false;
 }
 
-static bool read_arguments(struct exec *x, const struct zrange_form *form, struct zrange *r) {
-    if (!read_options(x, form, r))
+static bool read_arguments(struct exec *x, const struct zrange_variant *variant, struct zrange *r) {
+    if (!read_options(x, variant, r))
         return false;
-    int low = form->key_at + 1;
-    int high = form->key_at + 2;
+    int low = variant->key_at + 1;
+    int high = variant->key_at + 2;
     if (r->is_reverse && r->range.by != CMD_ZSET_BY_RANK) { /* given as max, min */
         low++;
         high--;
@@ -75,16 +75,16 @@ static bool read_arguments(struct exec *x, const struct zrange_form *form, struc
     return cmd_zset_arg_range(x, r->range.by, low, high, &r->range);
 }
 
-/* The ranks that are left after LIMIT: the first to be given, and their number. */
+/* Applies LIMIT. Returns the number of members to output and sets *first_out to the rank of the first. */
 static size_t limited_ranks(const struct zset *z, const struct zrange *r, size_t *first_out) {
     size_t from;
     size_t count = cmd_zset_range_ranks(z, &r->range, r->is_reverse, &from);
-    if (r->range.by == CMD_ZSET_BY_RANK) { /* LIMIT is told to be an error there, unless it says "all" */
+    if (r->range.by == CMD_ZSET_BY_RANK) { /* the parser has rejected any effective LIMIT */
         *first_out = r->is_reverse ? from + count - 1 : from;
         return count;
     }
     size_t skip = r->offset < 0 || (uint64_t)r->offset > count ? count : (size_t)r->offset;
-    size_t last = from + count; /* behind the range */
+    size_t last = from + count; /* exclusive */
     count -= skip;
     if (r->limit >= 0 && (uint64_t)r->limit < count)
         count = (size_t)r->limit;
@@ -92,13 +92,13 @@ static size_t limited_ranks(const struct zset *z, const struct zrange *r, size_t
     return count;
 }
 
-static void reply_range(struct exec *x, const struct zrange_form *form) {
+static void reply_range(struct exec *x, const struct zrange_variant *variant) {
     struct key_view kv;
     struct zset z;
     struct zrange r;
-    if (!read_arguments(x, form, &r))
+    if (!read_arguments(x, variant, &r))
         return;
-    enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[form->key_at], &kv, &z);
+    enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[variant->key_at], &kv, &z);
     if (found == CMD_ZSET_WRONGTYPE)
         return;
     if (found == CMD_ZSET_NONE) {
@@ -110,40 +110,40 @@ static void reply_range(struct exec *x, const struct zrange_form *form) {
     cmd_zset_reply_header(x, count, r.has_scores);
     if (count == 0)
         return;
-    struct zset_iter w;
-    zset_iter_begin(&w, &z, first, r.is_reverse);
-    for (; count > 0 && zset_iter_next(&w); count--)
-        cmd_zset_reply_element(x, w.name, w.score, r.has_scores);
+    struct zset_iter it;
+    zset_iter_begin(&it, &z, first, r.is_reverse);
+    for (; count > 0 && zset_iter_next(&it); count--)
+        cmd_zset_reply_element(x, it.name, it.score, r.has_scores);
 }
 
 /* ZRANGE key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES] */
 void cmd_zrange(struct exec *x) {
-    reply_range(x, &(struct zrange_form){ZRANGE_FREE, false, 1, false});
+    reply_range(x, &(struct zrange_variant){ZRANGE_ANY, false, 1, false});
 }
 
 /* ZREVRANGE key start stop [WITHSCORES] */
 void cmd_zrevrange(struct exec *x) {
-    reply_range(x, &(struct zrange_form){ZRANGE_RANK, true, 1, false});
+    reply_range(x, &(struct zrange_variant){ZRANGE_RANK, true, 1, false});
 }
 
 /* ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count] */
 void cmd_zrangebyscore(struct exec *x) {
-    reply_range(x, &(struct zrange_form){ZRANGE_SCORE, false, 1, false});
+    reply_range(x, &(struct zrange_variant){ZRANGE_SCORE, false, 1, false});
 }
 
 /* ZREVRANGEBYSCORE key max min [WITHSCORES] [LIMIT offset count] */
 void cmd_zrevrangebyscore(struct exec *x) {
-    reply_range(x, &(struct zrange_form){ZRANGE_SCORE, true, 1, false});
+    reply_range(x, &(struct zrange_variant){ZRANGE_SCORE, true, 1, false});
 }
 
 /* ZRANGEBYLEX key min max [LIMIT offset count] */
 void cmd_zrangebylex(struct exec *x) {
-    reply_range(x, &(struct zrange_form){ZRANGE_LEX, false, 1, false});
+    reply_range(x, &(struct zrange_variant){ZRANGE_LEX, false, 1, false});
 }
 
 /* ZREVRANGEBYLEX key max min [LIMIT offset count] */
 void cmd_zrevrangebylex(struct exec *x) {
-    reply_range(x, &(struct zrange_form){ZRANGE_LEX, true, 1, false});
+    reply_range(x, &(struct zrange_variant){ZRANGE_LEX, true, 1, false});
 }
 
 /* ZRANGESTORE dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count] */
@@ -153,7 +153,7 @@ void cmd_zrangestore(struct exec *x) {
     struct zset z;
     struct zrange r;
     struct zset_limits limits = cmd_zset_limits(x);
-    if (!read_arguments(x, &(struct zrange_form){ZRANGE_FREE, false, 2, true}, &r))
+    if (!read_arguments(x, &(struct zrange_variant){ZRANGE_ANY, false, 2, true}, &r))
         return;
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[2], &source, &z);
     if (found == CMD_ZSET_WRONGTYPE)
@@ -161,15 +161,15 @@ void cmd_zrangestore(struct exec *x) {
     size_t first = 0;
     size_t count = found == CMD_ZSET_OPEN ? limited_ranks(&z, &r, &first) : 0;
     struct zset result = zset_new(&limits, count, 0);
-    struct zset_iter w;
-    bool is_good = true;
+    struct zset_iter it;
+    bool ok = true;
     if (count > 0)
-        zset_iter_begin(&w, &z, first, r.is_reverse);
-    for (; count > 0 && is_good && zset_iter_next(&w); count--) {
-        struct zset_pos nowhere = {.is_there = false};
-        is_good = zset_set(&result, &limits, &nowhere, w.name, w.score);
+        zset_iter_begin(&it, &z, first, r.is_reverse);
+    for (; count > 0 && ok && zset_iter_next(&it); count--) {
+        struct zset_pos missing = {.is_there = false};
+        ok = zset_set(&result, &limits, &missing, it.name, it.score);
     }
-    if (!is_good) {
+    if (!ok) {
         zset_free(&result);
         cmd_reply_no_memory(x);
         return;

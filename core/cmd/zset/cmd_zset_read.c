@@ -13,9 +13,9 @@ void cmd_zcard(struct exec *x) {
         resp_int(x->out, found == CMD_ZSET_OPEN ? (int64_t)zset_count(&z) : 0);
 }
 
-static void reply_score(struct exec *x, const struct zset_pos *spot) {
-    if (spot->is_there)
-        resp_double(x->out, spot->score);
+static void reply_score(struct exec *x, const struct zset_pos *pos) {
+    if (pos->is_there)
+        resp_double(x->out, pos->score);
     else
         resp_null(x->out);
 }
@@ -24,12 +24,12 @@ static void reply_score(struct exec *x, const struct zset_pos *spot) {
 void cmd_zscore(struct exec *x) {
     struct key_view kv;
     struct zset z;
-    struct zset_pos spot = {.is_there = false};
+    struct zset_pos pos = {.is_there = false};
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
     if (found == CMD_ZSET_OPEN)
-        spot = zset_lookup(&z, x->argv[2]);
+        pos = zset_lookup(&z, x->argv[2]);
     if (found != CMD_ZSET_WRONGTYPE)
-        reply_score(x, &spot);
+        reply_score(x, &pos);
 }
 
 /* ZMSCORE key member ... */
@@ -41,10 +41,10 @@ void cmd_zmscore(struct exec *x) {
         return;
     resp_array(x->out, (size_t)x->argc - 2);
     for (int i = 2; i < x->argc; i++) {
-        struct zset_pos spot = {.is_there = false};
+        struct zset_pos pos = {.is_there = false};
         if (found == CMD_ZSET_OPEN)
-            spot = zset_lookup(&z, x->argv[i]);
-        reply_score(x, &spot);
+            pos = zset_lookup(&z, x->argv[i]);
+        reply_score(x, &pos);
     }
 }
 
@@ -115,14 +115,14 @@ void cmd_zlexcount(struct exec *x) {
 /* ---- ZRANDMEMBER ---- */
 
 static void reply_element_at(struct exec *x, const struct zset *z, size_t rank, bool has_scores) {
-    struct zset_iter w;
-    zset_iter_begin(&w, z, rank, false);
-    must(zset_iter_next(&w));
-    cmd_zset_reply_element(x, w.name, w.score, has_scores);
+    struct zset_iter it;
+    zset_iter_begin(&it, z, rank, false);
+    must(zset_iter_next(&it));
+    cmd_zset_reply_element(x, it.name, it.score, has_scores);
 }
 
-/* `count` different ranks below `size`, in a random order: Floyd's way of choosing, with a table of what has been
- * chosen; where nearly all are wanted, a shuffle of all is cheaper. */
+/* Gives an array of `count` distinct random ranks below `size`. Uses a partial Fisher-Yates shuffle for more than a
+ * third of the ranks, otherwise rejection sampling with a hash set. */
 static size_t *choose_ranks(struct rng *rng, size_t size, size_t count) {
     if (count > size / 3) {
         size_t *all = mem_alloc(size * sizeof(*all));
@@ -140,13 +140,13 @@ static size_t *choose_ranks(struct rng *rng, size_t size, size_t count) {
     while (slots < 2 * count)
         slots *= 2;
     size_t *chosen = mem_alloc(count * sizeof(*chosen));
-    size_t *table = mem_zalloc(slots * sizeof(*table)); /* ranks + 1 */
+    size_t *table = mem_zalloc(slots * sizeof(*table)); /* rank + 1, or 0 if empty */
     for (size_t i = 0; i < count; i++) {
         size_t rank = rng_below(rng, size);
         size_t at = (rank * UINT64_C(0x9e3779b97f4a7c15)) & (slots - 1);
         while (table[at] != 0 && table[at] != rank + 1)
             at = (at + 1) & (slots - 1);
-        if (table[at] != 0) { /* taken: another one */
+        if (table[at] != 0) { /* duplicate: retry */
             i--;
             continue;
         }
@@ -161,18 +161,18 @@ static void reply_random(struct exec *x, const struct zset *z, int64_t count, bo
     size_t size = zset_count(z);
     if (!cmd_check_sample_count(x, count))
         return;
-    if (count < 0) { /* the same one may come again */
+    if (count < 0) { /* sample with replacement */
         cmd_zset_reply_header(x, (size_t)-count, has_scores);
         for (; count < 0; count++)
             reply_element_at(x, z, rng_below(&x->engine->rng, size), has_scores);
         return;
     }
-    struct zset_iter w;
+    struct zset_iter it;
     if ((size_t)count >= size) {
         cmd_zset_reply_header(x, size, has_scores);
-        zset_iter_begin(&w, z, 0, false);
-        while (zset_iter_next(&w))
-            cmd_zset_reply_element(x, w.name, w.score, has_scores);
+        zset_iter_begin(&it, z, 0, false);
+        while (zset_iter_next(&it))
+            cmd_zset_reply_element(x, it.name, it.score, has_scores);
         return;
     }
     cmd_zset_reply_header(x, (size_t)count, has_scores);
@@ -222,8 +222,8 @@ void cmd_zrandmember(struct exec *x) {
 
 struct zscan {
     const struct scan_args *args;
-    struct resp_out out; /* the elements; their number is known last */
-    size_t words;
+    struct resp_out out; /* buffers the elements until their number is known */
+    size_t element_count;
 };
 
 static void zscan_visit(void *ctx, struct bytes name, double score) {
@@ -233,7 +233,7 @@ static void zscan_visit(void *ctx, struct bytes name, double score) {
         return;
     resp_bulk(&scan->out, name);
     resp_bulk(&scan->out, bytes_of(text, num_from_double(text, score)));
-    scan->words += 2;
+    scan->element_count += 2;
 }
 
 /* ZSCAN key cursor [MATCH pattern] [COUNT count] */
@@ -253,7 +253,7 @@ void cmd_zscan(struct exec *x) {
     uint64_t next = 0;
     if (found == CMD_ZSET_OPEN)
         next = zset_scan(&z, args.cursor, args.count, (struct zset_visitor){zscan_visit, &scan});
-    scan_args_reply(x, next, scan.words);
+    scan_args_reply(x, next, scan.element_count);
     resp_raw(x->out, buf_bytes(&elements));
     buf_deinit(&elements);
 }

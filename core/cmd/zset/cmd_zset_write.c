@@ -1,7 +1,6 @@
-/* cmd_zset_write.c: ZADD, ZINCRBY, ZREM, ZREMRANGEBYRANK, ZREMRANGEBYSCORE, ZREMRANGEBYLEX.
+/* cmd_zset_write.c: ZADD, ZINCRBY, ZREM, ZREMRANGEBYRANK, ZREMRANGEBYSCORE and ZREMRANGEBYLEX.
  *
- * ZADD with its options is deterministic, so the log repeats it as it came; what has added to a score is logged as the
- * score that came of it. */
+ * Commands are propagated verbatim, except increments, which become a ZADD of the resulting score. */
 #include "core/cmd/opts.h"
 #include "core/cmd/zset/cmd_zset.h"
 
@@ -10,10 +9,10 @@
 enum {
     ZADD_CH = OPT_OWN,
     ZADD_INCR = OPT_OWN << 1,
-    ZADD_SCORES_INLINE = 32, /* so many scores need no allocation */
+    ZADD_SCORES_INLINE = 32, /* up to this many scores are parsed on the stack */
 };
 
-/* What a ZADD has done so far. */
+/* State of one ZADD. */
 struct zadd {
     struct exec *x;
     struct key_view kv;
@@ -22,47 +21,47 @@ struct zadd {
     uint32_t options;
     size_t added;
     size_t updated;
-    bool is_refused; /* the last element was passed over, because of an option */
-    double score;    /* that it has now */
+    bool is_skipped; /* NX, XX, GT or LT skipped the last member */
+    double score;    /* resulting score of the last member */
 };
 
-/* True if the options let `score` take the place of the old one. */
+/* True if NX, GT and LT allow `score` to replace `old`. */
 static bool zadd_may_update(uint32_t options, double old, double score) {
     return !(options & OPT_NX) && !((options & OPT_GT) && score <= old) &&
            !((options & OPT_LT) && score >= old);
 }
 
-/* One element. False: an error was replied. */
+/* Adds or updates one member. Returns false after replying with an error. */
 static bool zadd_one(struct zadd *a, struct bytes name, double score) {
-    struct zset_pos spot = zset_lookup(&a->z, name);
-    a->is_refused = spot.is_there ? (a->options & OPT_NX) != 0 : (a->options & OPT_XX) != 0;
-    a->score = spot.score;
-    if (a->is_refused)
+    struct zset_pos pos = zset_lookup(&a->z, name);
+    a->is_skipped = pos.is_there ? (a->options & OPT_NX) != 0 : (a->options & OPT_XX) != 0;
+    a->score = pos.score;
+    if (a->is_skipped)
         return true;
-    if (spot.is_there && (a->options & ZADD_INCR)) {
-        score += spot.score;
+    if (pos.is_there && (a->options & ZADD_INCR)) {
+        score += pos.score;
         if (isnan(score)) {
             resp_err(a->x->out, REPLY_ERR_SCORE_NAN);
             return false;
         }
     }
-    if (spot.is_there && !zadd_may_update(a->options, spot.score, score)) {
-        a->is_refused = true;
+    if (pos.is_there && !zadd_may_update(a->options, pos.score, score)) {
+        a->is_skipped = true;
         return true;
     }
     a->score = score;
-    if (spot.is_there && score == spot.score)
+    if (pos.is_there && score == pos.score)
         return true;
-    if (UNLIKELY(!zset_set(&a->z, &a->limits, &spot, name, score))) {
+    if (UNLIKELY(!zset_set(&a->z, &a->limits, &pos, name, score))) {
         cmd_reply_no_memory(a->x);
         return false;
     }
-    a->added += !spot.is_there;
-    a->updated += spot.is_there;
+    a->added += !pos.is_there;
+    a->updated += pos.is_there;
     return true;
 }
 
-/* What the log gets: the command itself up to argv[end], or the score that came of adding to one. */
+/* Propagates argv[0..end) or, for an increment, a ZADD of the resulting score. */
 static void zadd_effect(struct zadd *a, struct bytes name, int end) {
     if (!(a->options & ZADD_INCR)) {
         effect_put(&a->kv, end, a->x->argv);
@@ -74,8 +73,8 @@ static void zadd_effect(struct zadd *a, struct bytes name, int end) {
     effect_put(&a->kv, 4, argv);
 }
 
-/* Adds the pairs argv[at..] with these scores, in the open key. What was added before memory ended stays, and is
- * logged. */
+/* Adds `count` pairs starting at argv[at], using the parsed `scores`. If memory runs out, the pairs already added
+ * are kept and propagated. */
 static void zadd_all(struct zadd *a, const double *scores, int at, size_t count) {
     struct exec *x = a->x;
     bool is_new = a->kv.entry == NULL;
@@ -86,7 +85,7 @@ static void zadd_all(struct zadd *a, const double *scores, int at, size_t count)
     size_t done = 0;
     while (done < count && zadd_one(a, x->argv[at + 1 + 2 * (int)done], scores[done]))
         done++;
-    bool is_good = done == count;
+    bool ok = done == count;
     bool is_changed = a->added + a->updated > 0;
     if (is_new && is_changed) {
         key_put(&a->kv, zset_entry(a->kv.key, &a->z));
@@ -96,11 +95,11 @@ static void zadd_all(struct zadd *a, const double *scores, int at, size_t count)
         zset_put_back(a->kv.entry, &a->z);
         key_swap(&a->kv, a->kv.entry);
     }
-    if (is_good && !(a->options & ZADD_INCR))
+    if (ok && !(a->options & ZADD_INCR))
         resp_int(x->out, (int64_t)(a->added + (a->options & ZADD_CH ? a->updated : 0)));
-    else if (is_good && a->is_refused)
+    else if (ok && a->is_skipped)
         resp_null(x->out);
-    else if (is_good)
+    else if (ok)
         resp_double(x->out, a->score);
     if (is_changed) {
         zadd_effect(a, x->argv[at + 1], at + 2 * (int)done);
@@ -109,15 +108,15 @@ static void zadd_all(struct zadd *a, const double *scores, int at, size_t count)
     }
 }
 
-/* Reads the scores, opens the key, adds. */
+/* Parses all scores before opening the key, so that an invalid one changes nothing. */
 static void zadd_pairs(struct exec *x, uint32_t options, int at, size_t count) {
     double inline_scores[ZADD_SCORES_INLINE];
     double *scores = count <= ZADD_SCORES_INLINE ? inline_scores : mem_alloc(count * sizeof(*scores));
     struct zadd a = {.x = x, .options = options, .limits = cmd_zset_limits(x)};
-    bool is_good = true;
-    for (size_t i = 0; i < count && is_good; i++)
-        is_good = cmd_zset_arg_score(x, at + 2 * (int)i, &scores[i]);
-    if (is_good) {
+    bool ok = true;
+    for (size_t i = 0; i < count && ok; i++)
+        ok = cmd_zset_arg_score(x, at + 2 * (int)i, &scores[i]);
+    if (ok) {
         enum cmd_zset_found found = cmd_zset_open_write(x, x->argv[1], &a.kv, &a.z);
         if (found == CMD_ZSET_NONE && (options & OPT_XX)) {
             if (options & ZADD_INCR)
@@ -139,20 +138,20 @@ void cmd_zadd(struct exec *x) {
                                          {"ch", ZADD_CH, 0, false}, {"incr", ZADD_INCR, 0, false}};
     struct opts opts;
     int at = x->argc;
-    if (!opts_parse(x, 2, options, COUNT_OF(options), &opts)) /* the scores begin where no option is */
+    if (!opts_parse(x, 2, options, COUNT_OF(options), &opts)) /* stops at the first score */
         at = opts.stopped_at;
-    int words = x->argc - at;
+    int arg_count = x->argc - at;
     uint32_t seen = opts.seen;
-    if (words == 0 || words % 2 != 0)
+    if (arg_count == 0 || arg_count % 2 != 0)
         resp_err(x->out, REPLY_ERR_SYNTAX);
     else if ((seen & OPT_NX) && (seen & OPT_XX))
         resp_err(x->out, REPLY_ERR_ZADD_NX_XX);
     else if (((seen & OPT_NX) && (seen & (OPT_GT | OPT_LT))) || ((seen & OPT_GT) && (seen & OPT_LT)))
         resp_err(x->out, REPLY_ERR_ZADD_GT_LT_NX);
-    else if ((seen & ZADD_INCR) && words > 2)
+    else if ((seen & ZADD_INCR) && arg_count > 2)
         resp_err(x->out, REPLY_ERR_ZADD_INCR_PAIR);
     else
-        zadd_pairs(x, seen, at, (size_t)words / 2);
+        zadd_pairs(x, seen, at, (size_t)arg_count / 2);
 }
 
 /* ZINCRBY key increment member */
@@ -169,18 +168,18 @@ void cmd_zrem(struct exec *x) {
     if (found == CMD_ZSET_WRONGTYPE)
         return;
     for (int i = 2; found == CMD_ZSET_OPEN && i < x->argc && zset_count(&z) > 0; i++) {
-        struct zset_pos spot = zset_lookup(&z, x->argv[i]);
-        if (!spot.is_there)
+        struct zset_pos pos = zset_lookup(&z, x->argv[i]);
+        if (!pos.is_there)
             continue;
-        zset_remove(&z, &spot);
+        zset_remove(&z, &pos);
         removed++;
     }
     if (removed > 0) {
-        bool is_gone = cmd_zset_close(&kv, &z);
+        bool is_deleted = cmd_zset_close(&kv, &z);
         effect_put_verbatim(&kv);
         *effect_dirty_counter(&kv) += (uint64_t)removed - 1;
         exec_event(&kv, EVENT_ZSET, "zrem");
-        if (is_gone)
+        if (is_deleted)
             exec_event(&kv, EVENT_GENERIC, "del");
     }
     resp_int(x->out, removed);
@@ -198,8 +197,8 @@ static void remove_range(struct exec *x, enum cmd_zset_by by, const char *event)
         return;
     size_t count = found == CMD_ZSET_NONE ? 0 : cmd_zset_range_ranks(&z, &range, false, &from);
     if (count > 0) {
-        bool is_gone = count == zset_count(&z);
-        if (is_gone) { /* freed elsewhere, in steps where it is large */
+        bool is_deleted = count == zset_count(&z);
+        if (is_deleted) { /* deleting the key allows lazy free */
             key_delete(&kv);
         } else {
             zset_remove_range(&z, from, count);
@@ -208,7 +207,7 @@ static void remove_range(struct exec *x, enum cmd_zset_by by, const char *event)
         effect_put_verbatim(&kv);
         *effect_dirty_counter(&kv) += count - 1;
         exec_event(&kv, EVENT_ZSET, event);
-        if (is_gone)
+        if (is_deleted)
             exec_event(&kv, EVENT_GENERIC, "del");
     }
     resp_int(x->out, (int64_t)count);
