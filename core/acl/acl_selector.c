@@ -146,9 +146,9 @@ static enum acl_error change_category(struct acl_selector *selector, const struc
     const struct acl_commands *expanded = &catalog->expanded[category];
     for (size_t i = 0; i < ACL_WORDS; i++) {
         if (is_in)
-            selector->commands.keyword_rules[i] |= expanded->keyword_rules[i];
+            selector->commands.words[i] |= expanded->words[i];
         else
-            selector->commands.keyword_rules[i] &= ~expanded->keyword_rules[i];
+            selector->commands.words[i] &= ~expanded->words[i];
     }
     remove_first_args(selector, expanded);
     return ACL_ERROR_NONE;

@@ -8,7 +8,7 @@ void config_print_help(FILE *out) {
         "       basalt-server --help | -h\n"
         "\n"
         "FILE is a configuration file in the format of redis.conf. A lone - reads more of it from standard\n"
-        "input. Every directive can also be given as an option, which then wins over the file. Without any\n"
+        "input. Every directive can also be given as an option, which overrides the file. Without any\n"
         "of them the server listens on port 6379 and starts one shard per CPU.\n"
         "\n"
         "Examples:\n"

@@ -70,7 +70,7 @@ static bool bind_set(struct config *cfg, void *field, const struct bytes *args, 
         return reject(error_out, "Too many bind addresses specified.");
     for (size_t i = 0; i < count; i++)
         if (args[i].len == 0 || memchr(args[i].ptr, 0, args[i].len) || memchr(args[i].ptr, ' ', args[i].len))
-            return reject(error_out, "an address must not be empty, nor contain blanks");
+            return reject(error_out, "an address must not be empty or contain spaces");
     config__list_deinit(field);
     *(struct config_list *)field = config__list_of(args, count);
     return true;

@@ -199,8 +199,7 @@ static bool set_single(struct config *cfg, enum config_id id, struct bytes text,
 static bool reject_non_default(struct config *cfg, enum config_id id, struct buf *error_out) {
     config__free_field(cfg, id);
     config__set_default(cfg, id);
-    buf_printf(error_out, "this server does not have the feature behind '%s'; leave it at its default",
-               config_name(id));
+    buf_printf(error_out, "'%s' is not supported by this server; leave it at its default", config_name(id));
     return false;
 }
 

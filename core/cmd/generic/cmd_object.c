@@ -75,10 +75,10 @@ void cmd_object_refcount(struct exec *x) {
 /* OBJECT HELP */
 void cmd_object_help(struct exec *x) {
     static const char *const lines[] = {
-        "ENCODING <key>", "    The representation of the value at <key>.",
+        "ENCODING <key>", "    The encoding of the value at <key>.",
         "FREQ <key>",     "    The access counter of <key>, under an LFU policy.",
         "IDLETIME <key>", "    Seconds since <key> was last accessed, not under an LFU policy.",
-        "REFCOUNT <key>", "    How many holders the value at <key> has.",
+        "REFCOUNT <key>", "    The reference count of the value at <key>.",
     };
     cmd_reply_help(x, "OBJECT", lines, COUNT_OF(lines));
 }

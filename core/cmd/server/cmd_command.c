@@ -332,19 +332,19 @@ void cmd_command_getkeysandflags(struct exec *x) {
 void cmd_command_help(struct exec *x) {
     static const char *const lines[] = {
         "(no subcommand)",
-        "    Facts of all commands.",
+        "    Metadata of all commands.",
         "COUNT",
         "    The number of commands.",
         "LIST [FILTERBY MODULE <name> | ACLCAT <category> | PATTERN <pattern>]",
         "    The names of the commands.",
         "INFO [<command> ...]",
-        "    Facts of the named commands, or of all.",
+        "    Metadata of the named commands, or of all.",
         "DOCS [<command> ...]",
         "    Documentation of the named commands, or of all.",
         "GETKEYS <command> [<arg> ...]",
         "    The keys among the arguments of a command.",
         "GETKEYSANDFLAGS <command> [<arg> ...]",
-        "    The same, with what is done to each key.",
+        "    Like GETKEYS, with the access flags of each key.",
     };
     cmd_reply_help(x, "COMMAND", lines, COUNT_OF(lines));
 }

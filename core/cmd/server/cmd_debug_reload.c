@@ -70,7 +70,7 @@ void cmd_debug_reload_in_memory(struct exec *x) {
     bool is_noflush = false, is_merge = false;
     for (int i = 2; i < x->argc; i++) {
         if (bytes_is_word(x->argv[i], "nosave")) {
-            resp_errorf(x->out, "ERR DEBUG RELOAD NOSAVE takes no other option: what is there is replaced");
+            resp_errorf(x->out, "ERR DEBUG RELOAD NOSAVE takes no other option: it replaces the dataset");
             return;
         }
         is_noflush |= bytes_is_word(x->argv[i], "noflush");
@@ -89,7 +89,7 @@ void cmd_debug_reload_in_memory(struct exec *x) {
         if (engine_find_db(x->engine, db))
             failed += reload_db(x, engine_find_db(x->engine, db));
     if (failed)
-        resp_errorf(x->out, "ERR %zu values did not survive their encoding", failed);
+        resp_errorf(x->out, "ERR %zu values could not be reloaded after serialization", failed);
     else
         resp_ok(x->out);
 }

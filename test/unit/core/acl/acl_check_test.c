@@ -1,4 +1,4 @@
-/* Who may run which command on which keys and channels. */
+/* ACL checks of commands, keys and channels. */
 #include "core/acl/acl_check.h"
 
 #include <criterion/criterion.h>
@@ -7,7 +7,7 @@ enum { WORDS_MAX = 32 };
 
 static struct acl_catalog catalog;
 
-static size_t cut(const char *line, struct bytes *words) {
+static size_t split(const char *line, struct bytes *words) {
     size_t count = 0;
     for (const char *end; line && *line; line = end ? end + 1 : NULL) {
         end = strchr(line, ' ');
@@ -21,7 +21,7 @@ static struct acl_user *make(const char *line) {
     struct bytes words[WORDS_MAX];
     struct buf error;
     buf_init(&error);
-    size_t count = cut(line, words);
+    size_t count = split(line, words);
     struct acl_user *user = acl_user_new(BYTES_LIT("u"), &rules);
     cr_assert(acl_user_apply_args(user, &rules, words, count, &error), "%s: %.*s", line, (int)error.len,
               error.ptr);
@@ -29,7 +29,7 @@ static struct acl_user *make(const char *line) {
     return user;
 }
 
-Test(acl_check, one_selector_must_allow_all_of_it) {
+Test(acl_check, one_selector_must_allow_command_keys_and_channels) {
     static const struct {
         const char *rules, *command;
         enum acl_verdict verdict;
@@ -57,7 +57,7 @@ Test(acl_check, one_selector_must_allow_all_of_it) {
         {"+debug|object ~*", "debug reload", ACL_DENIED_COMMAND, 0},
         {"+config|get", "config get x", ACL_ALLOWED, 0},
         {"+config|get", "config set x y", ACL_DENIED_COMMAND, 0},
-        /* options that look like others */
+        /* keys named like options */
         {"+@all ~k ~WITHDIST", "georadius k 1 1 1 m STORE store WITHDIST", ACL_DENIED_KEY, 7},
         {"+@all ~k ~x", "georadius k 1 1 1 m STORE storedist x", ACL_DENIED_KEY, 7},
         {"+@all ~k ~GET", "sort k STORE dst GET store GET x", ACL_DENIED_KEY, 3},
@@ -66,7 +66,7 @@ Test(acl_check, one_selector_must_allow_all_of_it) {
     for (size_t i = 0; i < COUNT_OF(table); i++) {
         struct bytes argv[WORDS_MAX];
         int at;
-        int argc = (int)cut(table[i].command, argv);
+        int argc = (int)split(table[i].command, argv);
         const struct command *command = command_find(argc, argv);
         struct acl_user *user = make(table[i].rules);
         cr_assert_not_null(command, "%s", table[i].command);
@@ -77,7 +77,7 @@ Test(acl_check, one_selector_must_allow_all_of_it) {
     }
 }
 
-Test(acl_check, patterns_of_channels_are_compared_and_not_matched) {
+Test(acl_check, channel_patterns_are_compared_literally) {
     static const struct {
         const char *rules, *channel;
         bool is_pattern, may;
@@ -94,7 +94,7 @@ Test(acl_check, patterns_of_channels_are_compared_and_not_matched) {
     }
 }
 
-Test(acl_check, reading_keys_that_are_not_named) {
+Test(acl_check, undeclared_keys_need_read_access_to_all_keys) {
     static const struct {
         const char *rules;
         bool may;

@@ -1,4 +1,4 @@
-/* Rules and what comes of them, in the canonical form that users and files see. */
+/* Applying ACL rules, and their canonical form. */
 #include "core/acl/acl_user.h"
 
 #include "core/base/rng.h"
@@ -20,8 +20,8 @@ static void setup(void) {
 
 TestSuite(acl_user, .init = setup);
 
-/* Cuts at single spaces. */
-static size_t cut(const char *line, struct bytes *words) {
+/* Splits at single spaces. */
+static size_t split(const char *line, struct bytes *words) {
     size_t count = 0;
     for (const char *end; line && *line; line = end ? end + 1 : NULL) {
         end = strchr(line, ' ');
@@ -33,7 +33,7 @@ static size_t cut(const char *line, struct bytes *words) {
 /* Gives a sealed user, or NULL with the error. */
 static struct acl_user *make(const char *line, struct buf *error) {
     struct bytes words[WORDS_MAX];
-    size_t count = cut(line, words);
+    size_t count = split(line, words);
     struct acl_user *user = acl_user_new(BYTES_LIT("anna"), &rules);
     if (acl_user_apply_args(user, &rules, words, count, error)) {
         acl_user_seal(user, &catalog);
@@ -43,7 +43,7 @@ static struct acl_user *make(const char *line, struct buf *error) {
     return NULL;
 }
 
-Test(acl_user, rules_are_told_in_canonical_form) {
+Test(acl_user, rules_are_described_in_canonical_form) {
     static const struct {
         const char *given, *told;
     } table[] = {
@@ -82,7 +82,7 @@ Test(acl_user, rules_are_told_in_canonical_form) {
     }
 }
 
-Test(acl_user, what_is_wrong_with_rules_is_told_as_redis_does) {
+Test(acl_user, rule_errors_match_redis) {
     static const struct {
         const char *given, *error;
     } table[] = {
@@ -115,7 +115,7 @@ Test(acl_user, what_is_wrong_with_rules_is_told_as_redis_does) {
     }
 }
 
-Test(acl_user, logging_in) {
+Test(acl_user, authentication) {
     static const struct {
         const char *rules, *password;
         bool is_let_in;
@@ -141,8 +141,8 @@ Test(acl_user, logging_in) {
     }
 }
 
-/* One rule by chance, about commands. */
-static struct bytes random_rule(struct rng *rng, char *room, size_t room_size) {
+/* Returns a random command rule. */
+static struct bytes random_rule(struct rng *rng, char *scratch, size_t scratch_size) {
     const char *sign = rng_below(rng, 2) ? "+" : "-";
     int len;
     if (rng_below(rng, 3)) {
@@ -150,16 +150,16 @@ static struct bytes random_rule(struct rng *rng, char *room, size_t room_size) {
         do
             c = command_get((enum command_id)(1 + rng_below(rng, COMMAND_COUNT - 1)));
         while (c->flags & CMD_INTERNAL);
-        len = snprintf(room, room_size, "%s%s", sign, c->fullname);
+        len = snprintf(scratch, scratch_size, "%s%s", sign, c->fullname);
     } else {
         enum command_category category = (enum command_category)rng_below(rng, CATEGORY_COUNT + 1);
-        len = snprintf(room, room_size, "%s@%s", sign,
+        len = snprintf(scratch, scratch_size, "%s@%s", sign,
                        category == CATEGORY_COUNT ? "all" : command_category_name(category));
     }
-    return bytes_of(room, (size_t)len);
+    return bytes_of(scratch, (size_t)len);
 }
 
-Test(acl_user, a_description_gives_the_same_rights_again) {
+Test(acl_user, a_description_round_trips_to_the_same_permissions) {
     struct rng rng;
     struct buf error;
     rng_init(&rng, 7);
@@ -167,8 +167,9 @@ Test(acl_user, a_description_gives_the_same_rights_again) {
     for (int round = 0; round < 2000; round++) {
         struct acl_user *user = acl_user_new(BYTES_LIT("u"), &rules);
         for (unsigned n = (unsigned)rng_below(&rng, 12); n > 0; n--) {
-            char room[64];
-            cr_assert_eq(acl_user_apply(user, &rules, random_rule(&rng, room, sizeof room)), ACL_ERROR_NONE);
+            char scratch[64];
+            cr_assert_eq(acl_user_apply(user, &rules, random_rule(&rng, scratch, sizeof scratch)),
+                         ACL_ERROR_NONE);
         }
         acl_user_seal(user, &catalog);
         struct acl_user *again = make(user->rules, &error);

@@ -1,4 +1,4 @@
-/* Tables of users: they share users, keep ids, and come from files. */
+/* User tables: sharing between versions, stable ids, and ACL file parsing. */
 #include "core/acl/acl_users.h"
 
 #include <criterion/criterion.h>
@@ -24,7 +24,7 @@ static void put(struct acl_users *users, const char *name) {
     acl_users_put(users, acl_user_new(bytes_cstr(name), &rules), &catalog);
 }
 
-Test(acl_users, the_first_user_may_do_everything) {
+Test(acl_users, the_default_user_has_all_permissions) {
     struct acl_users *users = begin();
     cr_assert_eq(users->count, 1);
     cr_assert(acl_users_default(users)->is_unlimited);
@@ -56,7 +56,7 @@ Test(acl_users, many_users_are_found_by_name_and_id) {
     acl_users_free(users);
 }
 
-Test(acl_users, a_newer_table_leaves_the_old_one_as_it_was) {
+Test(acl_users, modifying_a_copy_leaves_the_original_unchanged) {
     struct acl_users *old = begin();
     put(old, "anna");
     put(old, "ben");
@@ -95,7 +95,7 @@ Test(acl_users, files_are_read) {
     acl_users_free(before);
 }
 
-Test(acl_users, mistakes_in_files_are_told_together) {
+Test(acl_users, all_errors_in_a_file_are_reported_together) {
     static const struct {
         const char *text, *errors;
     } table[] = {

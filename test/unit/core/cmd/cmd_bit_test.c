@@ -1,4 +1,4 @@
-/* Bits: single ones, ranges of them, packed integers, and combinations of strings. */
+/* Bitmap commands: SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP and BITFIELD. */
 #include "test/unit/core/cmd/cmd_harness.h"
 
 /* clang-format off */
@@ -26,7 +26,7 @@ STEPS_TEST(cmd_bit, single_bits_grow_the_string,
     {"SETBIT n 7 0", ":1", NULL, "setbit"},
     {"GET n", "$2 02", "", ""})
 
-STEPS_TEST(cmd_bit, counting_takes_bytes_or_bits,
+STEPS_TEST(cmd_bit, bitcount_accepts_byte_and_bit_ranges,
     {"SET s foobar", "+OK"},
     {"BITCOUNT s", ":26", "", ""},
     {"BITCOUNT s 0 0", ":4", "", ""},
@@ -39,7 +39,7 @@ STEPS_TEST(cmd_bit, counting_takes_bytes_or_bits,
     {"BITCOUNT s 0 1 WORD", SYNTAX, "", ""},
     {"BITCOUNT none", ":0", "", NULL})
 
-STEPS_TEST(cmd_bit, finding_knows_where_zeros_end,
+STEPS_TEST(cmd_bit, bitpos_pads_with_zeros_only_without_an_end,
     {"SET s \"\\xff\\xf0\\x00\"", "+OK"},
     {"BITPOS s 0", ":12", "", ""},
     {"BITPOS s 1", ":0", "", ""},
@@ -55,7 +55,7 @@ STEPS_TEST(cmd_bit, finding_knows_where_zeros_end,
     {"BITPOS none 0", ":0", "", NULL},
     {"BITPOS none 1", ":-1", "", NULL})
 
-STEPS_TEST(cmd_bit, bitop_logs_its_result,
+STEPS_TEST(cmd_bit, bitop_propagates_its_result,
     {"SET a \"\\x0f\\xff\"", "+OK"},
     {"SET b \"\\x3c\"", "+OK"},
     {"BITOP AND d a b", ":2", NULL, "set"},

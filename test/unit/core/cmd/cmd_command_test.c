@@ -1,4 +1,4 @@
-/* COMMAND: facts, documentation, lists and keys. */
+/* COMMAND INFO, DOCS, LIST and GETKEYS. */
 #include "core/command/command.h"
 #include "core/exec/exec.h"
 
@@ -16,7 +16,7 @@ exec_handler cmd_command, cmd_command_info, cmd_command_docs, cmd_command_list, 
 
 /* clang-format off */
 
-STEPS_TEST(cmd_command, info_tells_the_facts,
+STEPS_TEST(cmd_command, info_returns_command_metadata,
     {"COMMAND INFO getbit nosuch",
      "*2 *10 $6 getbit :3 *2 +readonly +fast :1 :1 :1 *3 +@read +@bitmap +@fast *0 *1 *6 $5 flags *2 +RO +access "
      "$12 begin_search *4 $4 type $5 index $4 spec *2 $5 index :1 $9 find_keys *4 $4 type $5 range $4 spec *6 "
@@ -55,13 +55,13 @@ STEPS_TEST(cmd_command, lists_can_be_filtered,
 STEPS_TEST(cmd_command, docs_have_a_tree_of_arguments,
     {"@proto 3"},
     {"COMMAND DOCS nosuch substr",
-     "%1 $6 substr %8 $7 summary $25 The old name of GETRANGE. $5 since $5 1.0.0 $5 group $6 string $10 complexity "
+     "%1 $6 substr %8 $7 summary $29 Deprecated alias of GETRANGE. $5 since $5 1.0.0 $5 group $6 string $10 complexity "
      "$26 O(N), N bytes in the reply $9 doc_flags ~1 +deprecated $16 deprecated_since $5 2.0.0 $11 replaced_by $8 "
      "GETRANGE $9 arguments *3 %3 $4 name $3 key $4 type $3 key $14 key_spec_index :0 %2 $4 name $5 start $4 type $7 "
      "integer %2 $4 name $3 end $4 type $7 integer", "", ""})
 
-/* Whatever the rows say, the replies are well-formed: a broken syntax text or a wrong count would break them. */
-Test(cmd_command, replies_about_all_commands_are_whole) {
+/* Catches an invalid syntax string or a wrong element count in any row. */
+Test(cmd_command, replies_for_all_commands_are_well_formed) {
     static const char *const lines[] = {"COMMAND", "COMMAND INFO", "COMMAND DOCS", "COMMAND LIST", "COMMAND HELP"};
     struct harness h;
     harness_init(&h);

@@ -1,4 +1,4 @@
-/* Whole databases: walking, counting, emptying, exchanging. */
+/* Database-wide commands: SCAN, KEYS, DBSIZE, FLUSHDB, FLUSHALL and SWAPDB. */
 #include "test/unit/core/cmd/cmd_harness.h"
 
 /* clang-format off */
@@ -29,7 +29,7 @@ STEPS_TEST(cmd_db, keys_are_listed_and_counted,
     {"@clock 1000010"},
     {"RANDOMKEY", "$-1", "DEL a1", "expired"})
 
-STEPS_TEST(cmd_db, cursors_may_be_anything_that_is_a_number,
+STEPS_TEST(cmd_db, any_number_is_a_valid_cursor,
     {"SET a v", "+OK"},
     {"SCAN 18446744073709551615", "*2 $1 0 *0", "", ""},
     {"SCAN -1", "*2 $1 0 *0", "", ""},
@@ -44,7 +44,7 @@ STEPS_TEST(cmd_db, cursors_may_be_anything_that_is_a_number,
     {"SCAN 0 NOVALUES", "-ERR NOVALUES option can only be used in HSCAN", "", ""},
     {"SCAN 0 WHAT x", SYNTAX, "", ""})
 
-STEPS_TEST(cmd_db, databases_are_emptied_and_exchanged,
+STEPS_TEST(cmd_db, databases_are_flushed_and_swapped,
     {"SET a 1", "+OK"},
     {"@db 2"},
     {"SET a 2", "+OK"},
@@ -65,7 +65,7 @@ STEPS_TEST(cmd_db, databases_are_emptied_and_exchanged,
     {"SWAPDB 16 x", "-ERR invalid second DB index", "", ""},
     {"SWAPDB 1 16", "-ERR DB index is out of range", "", ""})
 
-Test(cmd_db, a_walk_gives_every_key_once_whatever_the_step) {
+Test(cmd_db, scan_returns_each_key_once_for_any_count) {
     enum { KEYS = 3000 };
     struct harness h;
     harness_init(&h);
@@ -101,7 +101,7 @@ Test(cmd_db, a_walk_gives_every_key_once_whatever_the_step) {
     harness_deinit(&h);
 }
 
-Test(cmd_db, a_walk_goes_on_in_the_next_shard) {
+Test(cmd_db, scan_continues_on_the_next_shard) {
     struct harness h;
     harness_init(&h);
     h.engine.shard_index = 1;
@@ -122,12 +122,12 @@ struct put_off_test {
     struct exec_task *task;
 };
 
-static void put_off_test_take(void *ctx, struct exec *x, struct exec_task *task) {
+static void take_deferred_task(void *ctx, struct exec *x, struct exec_task *task) {
     x->is_deferred = true;
     ((struct put_off_test *)ctx)->task = task;
 }
 
-Test(cmd_db, listing_many_keys_is_put_off_and_misses_nothing_that_stays) {
+Test(cmd_db, large_keys_command_is_deferred_and_misses_no_stable_key) {
     enum { KEYS = 5000 };
     struct harness h;
     struct put_off_test test = {0};
@@ -140,7 +140,7 @@ Test(cmd_db, listing_many_keys_is_put_off_and_misses_nothing_that_stays) {
         (void)key_open_write(&x, bytes_of(key, (size_t)len), &kv);
         key_put(&kv, entry_new_int(kv.key, i, ENTRY_NO_EXPIRE));
     }
-    h.engine.ops = (struct engine_ops){.ctx = &test, .defer = put_off_test_take};
+    h.engine.ops = (struct engine_ops){.ctx = &test, .defer = take_deferred_task};
     harness_feed(&h.engine, &h.db, 2, BYTES_LIT("KEYS k*\r\n"), &h.reply, NULL);
     cr_assert_not_null(test.task);
     cr_assert_eq(h.reply.len, 0);
@@ -148,7 +148,7 @@ Test(cmd_db, listing_many_keys_is_put_off_and_misses_nothing_that_stays) {
     resp_out_init(&out, &h.reply, 2);
     int steps = 0;
     for (; !test.task->step(&h.engine, test.task, &out); steps++) {
-        int len = snprintf(key, sizeof(key), "k%d", steps); /* some go, others come */
+        int len = snprintf(key, sizeof(key), "k%d", steps); /* delete some keys and add others */
         if (key_open_write(&x, bytes_of(key, (size_t)len), &kv))
             key_delete(&kv);
         len = snprintf(key, sizeof(key), "new%d", steps);

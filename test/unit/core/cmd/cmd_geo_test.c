@@ -1,7 +1,7 @@
-/* Commands of places: what they log and store. */
+/* Geo commands: effects and stored results. */
 #include "test/unit/core/cmd/cmd_harness.h"
 
-STEPS_TEST(cmd_geo, geoadd_is_logged_as_zadd,
+STEPS_TEST(cmd_geo, geoadd_is_propagated_as_zadd,
            {"GEOADD g 13.361389 38.115556 p 15.087269 37.502669 c", ":2",
             "ZADD g 3479099956230698 p 3479447370796909 c", "zadd"},
            {"GEOADD g CH 13.361389 38.115556 c", ":1", "ZADD g CH 3479099956230698 c", "zadd"},
@@ -12,7 +12,8 @@ STEPS_TEST(cmd_geo, geoadd_is_logged_as_zadd,
            {"GEOPOS g p none", "*2 *2 $18 13.361389338970184 $16 38.1155563954963 *-1"}, {"@proto 3", NULL},
            {"GEOPOS g p none", "*2 *2 ,13.361389338970184 ,38.1155563954963 _"})
 
-STEPS_TEST(cmd_geo, searches_may_be_kept, {"GEOADD g 13.361389 38.115556 p 15.087269 37.502669 c", ":2"},
+STEPS_TEST(cmd_geo, search_results_can_be_stored,
+           {"GEOADD g 13.361389 38.115556 p 15.087269 37.502669 c", ":2"},
            {"GEOSEARCH g FROMLONLAT 15 37 BYRADIUS 200 km ASC WITHDIST",
             "*2 *2 $1 c $7 56.4413 *2 $1 p $8 190.4424"},
            {"GEOSEARCHSTORE out g FROMLONLAT 15 37 BYRADIUS 100 km", ":1", NULL, "geosearchstore"},

@@ -1,14 +1,14 @@
-/* cmd_harness.h: command handlers on an engine without a server, as tables of steps.
+/* cmd_harness.h: table-driven tests of command handlers on an engine without a server.
  *
- * A step is a command line, as a client would type it, with the reply, the effects and the events it must give. Replies
- * are compared byte by byte, with every CR LF written as one blank: "*2 :1 $1 a". Effects are written as their words,
- * with " | " between them; events as their names, but for "new", which key_put tells. NULL means: not looked at.
+ * A step is an inline command with its expected reply, effects and events; NULL skips a check. Replies are compared
+ * bytewise, with each CRLF written as a space: "*2 :1 $1 a". Effects are written as commands separated by " | ".
+ * Events are listed by name, omitting "new".
  *
- * After every step the effects are replayed into a second engine, which must then hold exactly the same data. So every
- * test of a writing command tests its effects too.
+ * After every step the effects are replayed into a second engine, which must then hold identical data. Every test of
+ * a write command therefore also tests its propagation.
  *
- * Lines that begin with '@' steer the harness: "@clock ms" sets the time, "@db n" the database, "@proto n" the
- * protocol, "@policy n" the eviction policy, "@bulk bytes" proto-max-bulk-len. */
+ * Lines starting with '@' control the harness: "@clock ms" sets the time, "@db n" the database, "@proto n" the
+ * protocol, "@policy n" the eviction policy, and "@bulk bytes" proto-max-bulk-len. */
 #pragma once
 
 #include "core/base/mem.h"
@@ -21,11 +21,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-/* A step may leave out what it does not look at. */
+/* A step may omit the fields it does not check. */
 #pragma GCC diagnostic ignored "-Wmissing-field-initializers"
 
-/* A test may bring a table of its own. Otherwise: commands about keys and databases live in this layer. Those about
- * connections and the server mostly live above; their references are weak, so that tests link without them. */
+/* A test may define its own HARNESS_HANDLERS. By default all handlers are listed. Connection and server handlers are
+ * mostly in upper layers, so they are declared weak and tests link without them. */
 #ifndef HARNESS_HANDLERS
 #define HARNESS_SCOPE_KEY
 #define HARNESS_SCOPE_SPLIT
@@ -35,7 +35,7 @@
 #define HARNESS_SCOPE_SUBSCRIBERS __attribute__((weak))
 #define HARNESS_SCOPE_NODE        __attribute__((weak))
 #define HARNESS_SCOPE_MULTI       __attribute__((weak))
-/* Scripts borrow keys, too, and live above, as what loads a snapshot. */
+/* The script and DEBUG RELOAD handlers are in upper layers too, despite their scope. */
 #pragma weak cmd_debug_reload
 #pragma weak cmd_eval
 #pragma weak cmd_eval_ro
@@ -69,7 +69,7 @@ enum { HARNESS_START_MS = 1000000 };
 struct harness {
     struct config config;
     struct engine engine;
-    struct engine twin; /* fed with effects only */
+    struct engine twin; /* replays the effects */
     struct buf reply;
     struct buf events;
     int db;
@@ -122,7 +122,7 @@ static inline void harness_exec(struct engine *engine, int *db, uint8_t proto, i
     struct resp_out out;
     resp_out_init(&out, reply, proto);
     const struct command *c = command_find(argc, argv);
-    if (bytes_is_word(argv[0], "select")) { /* belongs to connections; effects contain it */
+    if (bytes_is_word(argv[0], "select")) { /* a connection command, but it appears in effects */
         int64_t index;
         must(num_parse_int(argv[1], &index));
         *db = (int)index;
@@ -138,7 +138,8 @@ static inline void harness_exec(struct engine *engine, int *db, uint8_t proto, i
     exec_run(&x);
 }
 
-/* Runs every command of `text` and appends the replies, or just the words with " | " between commands. */
+/* Runs every command in `text` and appends the replies. If `words` is not NULL, also appends the commands to it,
+ * separated by " | ". */
 static inline void harness_feed(struct engine *engine, int *db, uint8_t proto, struct bytes text,
                                 struct buf *reply, struct buf *words) {
     struct resp_parser parser;
@@ -172,13 +173,13 @@ static void harness_compare_hash(const struct entry *e, const struct entry *twin
     struct hash_item twin_item;
     hash_check(e);
     hash_check(twin);
-    cr_assert_eq(hash_count(e), hash_count(twin), "replay: another number of fields");
+    cr_assert_eq(hash_count(e), hash_count(twin), "replay: different number of fields");
     while (hash_iter_next(&walk, &item)) {
         cr_assert(hash_find(twin, item.field, &twin_item), "replay lost field %.*s", (int)item.field.len,
                   item.field.ptr);
         cr_assert(bytes_equal(item.value, twin_item.value), "replay differs in field %.*s",
                   (int)item.field.len, item.field.ptr);
-        cr_assert_eq(item.expire_ms, twin_item.expire_ms, "replay: another time of field %.*s",
+        cr_assert_eq(item.expire_ms, twin_item.expire_ms, "replay: different TTL of field %.*s",
                      (int)item.field.len, item.field.ptr);
     }
 }
@@ -199,7 +200,7 @@ static void harness_compare_visit(void *ctx, struct entry *e, uint64_t hash) {
               key.ptr);
     if (entry_type(e) == VALUE_HASH)
         harness_compare_hash(e, twin);
-    cr_assert_eq(entry_expire_ms(e), entry_expire_ms(twin), "replay: another deadline of %.*s", (int)key.len,
+    cr_assert_eq(entry_expire_ms(e), entry_expire_ms(twin), "replay: different TTL of %.*s", (int)key.len,
                  key.ptr);
 }
 
@@ -209,7 +210,7 @@ static inline void harness_compare(struct harness *h) {
         struct keyspace *twin = engine_find_db(&h->twin, db);
         struct harness_compare c = {&h->twin, db};
         size_t count = ks == NULL ? 0 : keyspace_count(ks);
-        cr_assert_eq(count, twin == NULL ? 0 : keyspace_count(twin), "replay: another number of keys in %d",
+        cr_assert_eq(count, twin == NULL ? 0 : keyspace_count(twin), "replay: different number of keys in %d",
                      db);
         if (ks == NULL)
             continue;
@@ -218,7 +219,7 @@ static inline void harness_compare(struct harness *h) {
     }
 }
 
-/* The reply with every CR LF as one blank and none at the end, NUL-terminated, in h->reply. */
+/* Replaces each CRLF with a space in place, drops the last one, and returns the NUL-terminated result. */
 static inline const char *harness_flatten(struct buf *reply) {
     size_t to = 0;
     for (size_t i = 0; i < reply->len; i++) {
@@ -231,7 +232,7 @@ static inline const char *harness_flatten(struct buf *reply) {
     return reply->ptr;
 }
 
-static inline bool harness_steer(struct harness *h, const char *line) {
+static inline bool harness_control(struct harness *h, const char *line) {
     char word[32];
     long long value;
     if (line[0] != '@')
@@ -248,11 +249,11 @@ static inline bool harness_steer(struct harness *h, const char *line) {
     else if (strcmp(word, "bulk") == 0)
         h->config.proto_max_bulk_len = (uint64_t)value;
     else
-        cr_assert_fail("what is %s?", word);
+        cr_assert_fail("unknown control line: %s", word);
     return true;
 }
 
-/* Runs one line and gives its flattened reply, valid until the next. `effects` gets the words of the effects. */
+/* Runs one line and returns its flattened reply, valid until the next call. Appends its effects to `effects`. */
 static inline const char *harness_run(struct harness *h, const char *line, struct buf *effects) {
     struct buf text;
     struct buf ignored;
@@ -262,7 +263,7 @@ static inline const char *harness_run(struct harness *h, const char *line, struc
     buf_clear(&h->reply, SIZE_MAX);
     buf_clear(&h->events, SIZE_MAX);
     buf_clear(&h->engine.effects, SIZE_MAX);
-    h->engine.effects_db = h->db; /* spares the tests a SELECT */
+    h->engine.effects_db = h->db; /* keeps SELECT out of the expected effects */
     h->twin_db = h->db;
     int db = h->db;
     mem_fail_nth(h->fail_nth);
@@ -282,7 +283,7 @@ static inline void harness_steps(struct harness *h, const struct step *steps, si
     buf_init(&effects);
     for (size_t i = 0; i < count; i++) {
         const struct step *s = &steps[i];
-        if (harness_steer(h, s->line))
+        if (harness_control(h, s->line))
             continue;
         buf_clear(&effects, SIZE_MAX);
         const char *reply = harness_run(h, s->line, &effects);

@@ -8,7 +8,7 @@ STEPS_TEST(cmd_hll, adding_and_counting, {"PFADD h a b c", ":1", "PFADD h a b c"
            {"PFCOUNT fresh", ":0", "PFCOUNT fresh", ""}, {"PFCOUNT h fresh none", ":4", "", "keymiss"},
            {"EXPIRE h 100", ":1"}, {"PFADD h e f", ":1", "PFADD h e f", "pfadd"}, {"TTL h", ":100"})
 
-STEPS_TEST(cmd_hll, merging_logs_the_result, {"PFADD a 1 2", ":1"}, {"PFADD b 2 3", ":1"},
+STEPS_TEST(cmd_hll, pfmerge_propagates_its_result, {"PFADD a 1 2", ":1"}, {"PFADD b 2 3", ":1"},
            {"PFMERGE d a b", "+OK", NULL, "keymiss pfadd"}, {"PFCOUNT d", ":3"},
            {"PFMERGE e", "+OK", NULL, "keymiss pfadd"}, {"PFCOUNT e", ":0"}, {"EXPIRE d 100", ":1"},
            {"PFMERGE d e", "+OK"}, {"TTL d", ":100"})
@@ -20,7 +20,7 @@ STEPS_TEST(cmd_hll, dense_and_sparse, {"PFADD h a b c", ":1"}, {"PFDEBUG ENCODIN
            {"PFCOUNT h", ":4"}, {"PFADD s x", ":1"}, {"PFMERGE s h", "+OK"}, {"PFDEBUG ENCODING s", "+dense"},
            {"PFCOUNT s", ":5"}, {"PFDEBUG ENCODING none", "-ERR The specified key does not exist"})
 
-STEPS_TEST(cmd_hll, what_is_no_hyperloglog_is_refused, {"SET s v", "+OK"}, {"SET n 12345678901234567", "+OK"},
+STEPS_TEST(cmd_hll, invalid_hyperloglogs_are_rejected, {"SET s v", "+OK"}, {"SET n 12345678901234567", "+OK"},
            {"SADD set a", ":1"},
            {"PFADD s a", "-WRONGTYPE Key is not a valid HyperLogLog string value.", "", ""},
            {"PFCOUNT n", "-WRONGTYPE Key is not a valid HyperLogLog string value.", "", ""},
@@ -30,8 +30,8 @@ STEPS_TEST(cmd_hll, what_is_no_hyperloglog_is_refused, {"SET s v", "+OK"}, {"SET
            {"PFMERGE set", "-WRONGTYPE Operation against a key holding the wrong kind of value", "", ""},
            {"EXISTS d", ":0"})
 
-/* A sparse one becomes dense when it grows beyond the limit, and the estimates stay near the truth all the way. */
-Test(cmd_hll, estimates_stay_near_while_elements_come) {
+/* The sparse encoding converts to dense at the size limit, and the estimate stays accurate throughout. */
+Test(cmd_hll, estimates_stay_accurate_as_elements_are_added) {
     struct harness h;
     struct buf effects;
     struct buf line;

@@ -1,4 +1,4 @@
-/* Keys of any kind: deleting, renaming, copying, moving, and what their logs say; deadlines. */
+/* Generic key commands and their effects: DEL, RENAME, COPY, MOVE and the TTL commands. */
 #include "test/unit/core/cmd/cmd_harness.h"
 
 /* clang-format off */
@@ -8,7 +8,7 @@
 #define SAME "-ERR source and destination objects are the same"
 #define DB_RANGE "-ERR DB index is out of range"
 
-STEPS_TEST(cmd_key, deleting_logs_what_was_there,
+STEPS_TEST(cmd_key, del_propagates_only_existing_keys,
     {"MSET a 1 b 2 c 3", "+OK"},
     {"EXISTS a a none", ":2", "", NULL},
     {"TOUCH a none", ":1", "", NULL},
@@ -18,7 +18,7 @@ STEPS_TEST(cmd_key, deleting_logs_what_was_there,
     {"UNLINK c", ":1", "DEL c", "del"},
     {"DEL c", ":0", "", ""})
 
-STEPS_TEST(cmd_key, renaming_stands_alone_in_the_log,
+STEPS_TEST(cmd_key, rename_propagates_self_contained_effects,
     {"SET a 1 EX 10", "+OK"},
     {"SET b 2", "+OK"},
     {"RENAMENX a b", ":0", "", ""},
@@ -30,7 +30,7 @@ STEPS_TEST(cmd_key, renaming_stands_alone_in_the_log,
     {"RENAME none c", "-ERR no such key", "", ""},
     {"RENAME none none", "-ERR no such key", "", ""})
 
-STEPS_TEST(cmd_key, copying_goes_to_any_database,
+STEPS_TEST(cmd_key, copy_works_across_databases,
     {"SET a 1 EX 10", "+OK"},
     {"COPY a b", ":1", "SET b 1 PXAT 1010000", "copy_to"},
     {"COPY a b", ":0", "", ""},
@@ -46,7 +46,7 @@ STEPS_TEST(cmd_key, copying_goes_to_any_database,
     {"COPY a b DB", SYNTAX, "", ""},
     {"COPY a b DB 9999999999", "-ERR value is out of range, value must between -2147483648 and 2147483647", "", ""})
 
-STEPS_TEST(cmd_key, moving_takes_the_deadline_along,
+STEPS_TEST(cmd_key, move_preserves_the_ttl,
     {"SET a 1 EX 10", "+OK"},
     {"MOVE a 1", ":1", "DEL a | SELECT 1 | SET a 1 PXAT 1010000", "move_from move_to"},
     {"MOVE a 1", ":0", "", ""},
@@ -58,7 +58,7 @@ STEPS_TEST(cmd_key, moving_takes_the_deadline_along,
     {"@db 1"},
     {"PTTL a", ":10000", "", ""})
 
-STEPS_TEST(cmd_key, deadlines_become_absolute,
+STEPS_TEST(cmd_key, expire_is_propagated_with_an_absolute_time,
     {"SET k v", "+OK"},
     {"EXPIRE k 10", ":1", "PEXPIREAT k 1010000", "expire"},
     {"TTL k", ":10", "", ""},
@@ -81,7 +81,7 @@ STEPS_TEST(cmd_key, deadlines_become_absolute,
     {"EXPIRE k 0", ":1", "DEL k", "del"},
     {"EXPIRE k -1", ":0", "", ""})
 
-STEPS_TEST(cmd_key, deadlines_have_conditions,
+STEPS_TEST(cmd_key, expire_supports_nx_xx_gt_lt,
     {"SET k v", "+OK"},
     {"EXPIRE k 10 XX", ":0", "", ""},
     {"EXPIRE k 10 GT", ":0", "", ""},
@@ -97,7 +97,7 @@ STEPS_TEST(cmd_key, deadlines_have_conditions,
     {"EXPIRE k 1 GT LT", "-ERR GT and LT options at the same time are not compatible", "", ""},
     {"EXPIRE k 1 AB", "-ERR Unsupported option AB", "", ""})
 
-STEPS_TEST(cmd_key, deadlines_do_not_overflow,
+STEPS_TEST(cmd_key, expire_times_do_not_overflow,
     {"SET k v", "+OK"},
     {"EXPIRE k 9223372036854775807", "-ERR invalid expire time in 'expire' command", "", ""},
     {"EXPIRE k -9223372036854775808", "-ERR invalid expire time in 'expire' command", "", ""},

@@ -1,4 +1,4 @@
-/* Lists: replies, effects and events of every command, forms, and what does not fit into memory. */
+/* List commands: replies, effects, events and encodings. */
 #include "test/unit/core/cmd/cmd_harness.h"
 
 /* clang-format off */
@@ -6,7 +6,7 @@
 #define WRONGTYPE "-WRONGTYPE Operation against a key holding the wrong kind of value"
 #define SYNTAX "-ERR syntax error"
 
-STEPS_TEST(cmd_list, pushing_is_logged_as_it_came,
+STEPS_TEST(cmd_list, push_is_propagated_verbatim,
     {"RPUSH l a b", ":2", "RPUSH l a b", "rpush"},
     {"LPUSH l c d", ":4", "LPUSH l c d", "lpush"},
     {"LPUSHX l e", ":5", "LPUSHX l e", "lpush"},
@@ -31,7 +31,7 @@ STEPS_TEST(cmd_list, popping_the_last_element_deletes_the_key,
     {"RPOP l", "$1 a", "RPOP l", "rpop del"},
     {"EXISTS l", ":0"})
 
-STEPS_TEST(cmd_list, changing_the_middle,
+STEPS_TEST(cmd_list, lset_linsert_and_lrem,
     {"RPUSH l a b c b a", ":5"},
     {"LSET l 1 B", "+OK", "LSET l 1 B", "lset"},
     {"LSET l 9 B", "-ERR index out of range", "", ""},
@@ -48,7 +48,7 @@ STEPS_TEST(cmd_list, changing_the_middle,
     {"LREM l 5 a", ":2", "LREM l 5 a", "lrem del"},
     {"EXISTS l", ":0"})
 
-STEPS_TEST(cmd_list, a_move_is_a_pop_and_a_push_in_the_logs_of_two_keys,
+STEPS_TEST(cmd_list, a_move_is_propagated_as_pop_and_push,
     {"RPUSH a 1 2 3", ":3"},
     {"LMOVE a b LEFT RIGHT", "$1 1", "RPUSH b 1 | LPOP a", "rpush lpop"},
     {"RPOPLPUSH a b", "$1 3", "LPUSH b 3 | RPOP a", "lpush rpop"},
@@ -70,7 +70,7 @@ STEPS_TEST(cmd_list, several_keys_are_popped_in_the_order_of_the_arguments,
     {"LMPOP 3 x b a RIGHT COUNT 2", "*2 $1 a *2 $1 3 $1 2", "RPOP a 2", "rpop"},
     {"LMPOP 2 x b LEFT", "*-1", "", ""})
 
-STEPS_TEST(cmd_list, commands_that_wait_pop_at_once_when_they_can,
+STEPS_TEST(cmd_list, blocking_commands_pop_immediately_if_possible,
     {"RPUSH a 1 2 3 4 5", ":5"},
     {"BLPOP x a 0", "*2 $1 a $1 1", "LPOP a", "lpop"},
     {"BRPOP x a 0", "*2 $1 a $1 5", "RPOP a", "rpop"},
@@ -143,11 +143,11 @@ static void step_expect(struct harness *h, const char *line, const char *want) {
     buf_deinit(&effects);
 }
 
-Test(cmd_list, the_form_follows_the_length_both_ways) {
+Test(cmd_list, encoding_converts_on_growing_and_shrinking) {
     static const struct {
         int size;
-        int fits; /* elements of 8 bytes that are still a listpack */
-        int back; /* elements at which it becomes one again: when the first node is used up, and half full at most */
+        int fits; /* maximum number of 8-byte elements in a listpack */
+        int back; /* length at which it converts back: one node left, at most half full */
     } cases[] = {{4, 4, 1}, {1, 1, 0}, {0, 1, 0}};
     for (size_t c = 0; c < COUNT_OF(cases); c++) {
         struct harness h;
@@ -191,8 +191,7 @@ Test(cmd_list, an_element_longer_than_a_node_makes_a_quicklist) {
     harness_deinit(&h);
 }
 
-/* Random commands over a few lists, with tiny nodes and compression: the replay must agree after each (the harness),
- * and the reads must not break anything. */
+/* Random commands on a few lists with tiny, compressed nodes. The harness checks replay after each. */
 Test(cmd_list, random_commands_replay_to_the_same_lists, .timeout = 60) {
     static const char *const forms[] = {
         "RPUSH %c %d %d",

@@ -1,11 +1,11 @@
-/* What happens when there is no memory.
+/* Out-of-memory behaviour.
  *
- * Sizes that a client chooses may be refused: the command answers with an error, and nothing has changed. The first
- * table has commands (XADD asks only for much: stream_test.c); each runs with its first large allocation refused, its
- * second, and so on, until it succeeds.
+ * An allocation of client-controlled size may fail: the command replies with an error and changes nothing. The first
+ * table lists such commands (for XADD, see stream_test.c). Each is run with its first large allocation failing, then
+ * its second, and so on until it succeeds.
  *
- * Everything else is needed: the process ends at once with a message, and never goes on with half a change. The
- * second table has the structures; a child process for each allocation finds none there. */
+ * Any other allocation failure aborts the process with a message, so it never continues after a partial change. The
+ * second table lists the data structures; each allocation is failed in its own child process. */
 #include "core/cmd/cmd.h"
 #include "core/ds/hashtable.h"
 #include "core/ds/hll.h"
@@ -22,11 +22,11 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-/* ---- refused ---- */
+/* ---- recoverable allocation failures ---- */
 
 enum { LONG_BYTES = 4200 };
 
-/* "%" in a line is a text that is long for every type (lists are told to hold 4 kB together). */
+/* Expands "%" to a string that is large for every type (list nodes are configured to 4 KB). */
 static void put_line(struct buf *line, const char *text) {
     buf_clear(line, SIZE_MAX);
     for (; *text != '\0'; text++) {
@@ -40,7 +40,7 @@ static void put_line(struct buf *line, const char *text) {
     buf_put_char(line, '\0');
 }
 
-static const char *const made_before[] = {
+static const char *const setup_commands[] = {
     "SET short abc",           "SET long 1%",
     "SET number 12",           "SADD set a b",
     "SADD longset a b 1% 2%",  "RPUSH list a b c",
@@ -51,8 +51,8 @@ static const char *const made_before[] = {
     "SETBIT bits 100000 1",
 };
 
-/* "+": what comes before the refused part is done, and logged; else nothing is. */
-static const char *const refused[] = {
+/* A leading "+" marks commands that keep and propagate the work done before the failure. */
+static const char *const oom_commands[] = {
     "SET new %",
     "SET short %",
     "SET long %%",
@@ -95,7 +95,7 @@ static void add_key(void *ctx, struct entry *e, uint64_t hash) {
     digest_xor(ctx, bytes_of(one.of, sizeof one.of));
 }
 
-/* Digest of all keys; verifies them, too. */
+/* Validates all keys and returns their digest. */
 static struct digest digest_of(struct harness *h) {
     struct digest all = {{0}};
     struct keyspace *ks = engine_get_db(&h->engine, 0);
@@ -104,8 +104,8 @@ static struct digest digest_of(struct harness *h) {
     return all;
 }
 
-/* Runs the line with the n-th large allocation refused. False: it asks for fewer. */
-static bool refuse_nth(struct harness *h, const char *text, uint64_t n) {
+/* Runs the line with the n-th large allocation failing. Returns false if it makes fewer allocations. */
+static bool fail_nth_allocation(struct harness *h, const char *text, uint64_t n) {
     struct buf line;
     struct buf effects;
     bool is_whole = text[0] != '+';
@@ -114,20 +114,19 @@ static bool refuse_nth(struct harness *h, const char *text, uint64_t n) {
     struct digest before = digest_of(h);
     put_line(&line, text + !is_whole);
     h->fail_nth = n;
-    const char *reply = harness_run(h, line.ptr, &effects); /* compares data and log */
-    bool is_refused = strncmp(reply, "-OOM", 4) == 0;
-    cr_assert(is_refused || reply[0] != '-', "%s: %s", text, reply);
+    const char *reply = harness_run(h, line.ptr, &effects); /* also checks replay */
+    bool is_oom = strncmp(reply, "-OOM", 4) == 0;
+    cr_assert(is_oom || reply[0] != '-', "%s: %s", text, reply);
     struct digest after = digest_of(h);
     bool is_same = memcmp(&before, &after, sizeof before) == 0;
     if (is_whole)
-        cr_assert(is_same == is_refused && (effects.len == 0) == is_refused, "%s, allocation %d", text,
-                  (int)n);
+        cr_assert(is_same == is_oom && (effects.len == 0) == is_oom, "%s, allocation %d", text, (int)n);
     buf_deinit(&effects);
     buf_deinit(&line);
-    return is_refused;
+    return is_oom;
 }
 
-Test(cmd_memory, a_refused_command_changes_nothing) {
+Test(cmd_memory, an_oom_error_changes_nothing) {
     struct harness h;
     struct buf line;
     struct buf effects;
@@ -135,34 +134,34 @@ Test(cmd_memory, a_refused_command_changes_nothing) {
     buf_init(&effects);
     harness_init(&h);
     h.config.list_max_listpack_size = -1;
-    for (size_t i = 0; i < COUNT_OF(made_before); i++) {
-        put_line(&line, made_before[i]);
-        cr_assert_neq(harness_run(&h, line.ptr, &effects)[0], '-', "%s", made_before[i]);
+    for (size_t i = 0; i < COUNT_OF(setup_commands); i++) {
+        put_line(&line, setup_commands[i]);
+        cr_assert_neq(harness_run(&h, line.ptr, &effects)[0], '-', "%s", setup_commands[i]);
     }
-    for (size_t i = 0; i < COUNT_OF(refused); i++) {
+    for (size_t i = 0; i < COUNT_OF(oom_commands); i++) {
         uint64_t n = 1;
-        while (refuse_nth(&h, refused[i], n))
+        while (fail_nth_allocation(&h, oom_commands[i], n))
             n++;
-        cr_assert_gt(n, 1, "%s asks for nothing", refused[i]);
+        cr_assert_gt(n, 1, "%s asks for nothing", oom_commands[i]);
     }
     harness_deinit(&h);
     buf_deinit(&effects);
     buf_deinit(&line);
 }
 
-/* ---- needed ---- */
+/* ---- fatal allocation failures ---- */
 
-/* Which call of mem_alloc and its kin finds no memory, in the child that runs a row. */
-static uint64_t ending;
+/* Which allocation fails in the child process. */
+static uint64_t fatal_nth;
 
-/* What comes before this line of a row is there already; what comes behind it is tried with too little memory. */
-#define WITHOUT_MEMORY() mem_abort_nth(ending)
+/* Ends a case's setup; allocations after this point may fail. */
+#define WITHOUT_MEMORY() mem_abort_nth(fatal_nth)
 
 static struct bytes numbered(char text[24], int i) {
     return bytes_of(text, (size_t)snprintf(text, 24, "member:%04d", i));
 }
 
-static void end_listpack(void) {
+static void oom_listpack(void) {
     char text[24];
     unsigned char *lp = listpack_new(0);
     WITHOUT_MEMORY();
@@ -179,7 +178,7 @@ static void end_listpack(void) {
     listpack_free(lp);
 }
 
-static void end_intset(void) {
+static void oom_intset(void) {
     bool is_added;
     WITHOUT_MEMORY();
     unsigned char *is = intset_new();
@@ -193,7 +192,7 @@ static void end_intset(void) {
     intset_free(is);
 }
 
-static void end_ordset(void) {
+static void oom_ordset(void) {
     static const struct ordset_type type = {.item_bytes = 16, .key_bytes = 16};
     struct ordset set;
     size_t bytes = 0;
@@ -207,7 +206,7 @@ static void end_ordset(void) {
     ordset_clear(&set);
 }
 
-static void end_hashtable(void) {
+static void oom_hashtable(void) {
     static struct hashtable_node nodes[70];
     struct hashtable table;
     hashtable_init(&table);
@@ -220,7 +219,7 @@ static void end_hashtable(void) {
     hashtable_deinit(&table);
 }
 
-static void end_packed_table(void) {
+static void oom_packed_table(void) {
     struct packed_table *t = packed_table_new(true, 5);
     struct packed_at at;
     char text[24];
@@ -240,7 +239,7 @@ static void end_packed_table(void) {
     packed_table_free(t);
 }
 
-static void end_zset_index(void) {
+static void oom_zset_index(void) {
     static char longer[ZSET_MEMBER_TRY_BYTES * 2];
     struct zset_index *r = zset_index_new(5);
     char text[24];
@@ -260,7 +259,7 @@ static void end_zset_index(void) {
     zset_index_free(r);
 }
 
-static void end_qlist(void) {
+static void oom_qlist(void) {
     struct qlist_limits limits = {.bytes_max = 200, .count_max = SIZE_MAX, .depth = 1};
     char text[24];
     struct qlist *q = qlist_new(&limits);
@@ -277,7 +276,7 @@ static void end_qlist(void) {
     qlist_free(q);
 }
 
-static void end_hll(void) {
+static void oom_hll(void) {
     struct buf hll;
     char text[24];
     buf_init(&hll);
@@ -289,7 +288,7 @@ static void end_hll(void) {
     buf_deinit(&hll);
 }
 
-static void end_keyspace(void) {
+static void oom_keyspace(void) {
     struct keyspace_options options = {.hash_seed = 5};
     struct keyspace *ks = keyspace_new(&options);
     char text[24];
@@ -306,7 +305,7 @@ static void end_keyspace(void) {
     keyspace_free(ks);
 }
 
-static void end_entry(void) {
+static void oom_entry(void) {
     WITHOUT_MEMORY();
     struct entry *e = entry_new_str(BYTES_LIT("key"), BYTES_LIT("value"), ENTRY_NO_EXPIRE);
     e = entry_set_expire(e, 5);
@@ -319,7 +318,7 @@ static void end_entry(void) {
     entry_free(e);
 }
 
-static void end_list(void) {
+static void oom_list(void) {
     struct list_rules rules = {.max_listpack_size = 4};
     struct list l = list_new();
     char text[24];
@@ -338,7 +337,7 @@ static void end_list(void) {
     entry_free(e);
 }
 
-static void end_set(void) {
+static void oom_set(void) {
     struct set_rules rules = {.intset_max = 3, .listpack_max = 5, .listpack_value_max = 64, .seed = 5};
     struct set_member member = set_member_number(0);
     char text[24];
@@ -352,7 +351,7 @@ static void end_set(void) {
     set_free(set);
 }
 
-static void end_hash(void) {
+static void oom_hash(void) {
     struct hash_limits limits = {.fields_max = 5, .string_bytes_max = 64, .seed = 5};
     char text[24];
     WITHOUT_MEMORY();
@@ -364,7 +363,7 @@ static void end_hash(void) {
     entry_free(e);
 }
 
-static void end_zset(void) {
+static void oom_zset(void) {
     struct zset_limits limits = {.entries_max = 3, .value_max = 1000, .seed = 5};
     static char longer[ZSET_MEMBER_TRY_BYTES * 2];
     char text[24];
@@ -380,7 +379,7 @@ static void end_zset(void) {
     zset_free(&z);
 }
 
-static void end_stream(void) {
+static void oom_stream(void) {
     struct bytes pair[2] = {BYTES_LIT("field"), BYTES_LIT("value")};
     WITHOUT_MEMORY();
     struct stream *s = stream_new();
@@ -403,26 +402,26 @@ static const struct {
     const char *name;
     void (*run)(void);
 } structures[] = {
-    {"listpack", end_listpack},
-    {"intset", end_intset},
-    {"ordset", end_ordset},
-    {"hashtable", end_hashtable},
-    {"packed_table", end_packed_table},
-    {"zset_index", end_zset_index},
-    {"qlist", end_qlist},
-    {"hll", end_hll},
-    {"keyspace", end_keyspace},
-    {"entry", end_entry},
-    {"list", end_list},
-    {"set", end_set},
-    {"hash", end_hash},
-    {"zset", end_zset},
-    {"stream", end_stream},
+    {"listpack", oom_listpack},
+    {"intset", oom_intset},
+    {"ordset", oom_ordset},
+    {"hashtable", oom_hashtable},
+    {"packed_table", oom_packed_table},
+    {"zset_index", oom_zset_index},
+    {"qlist", oom_qlist},
+    {"hll", oom_hll},
+    {"keyspace", oom_keyspace},
+    {"entry", oom_entry},
+    {"list", oom_list},
+    {"set", oom_set},
+    {"hash", oom_hash},
+    {"zset", oom_zset},
+    {"stream", oom_stream},
 };
 
-/* Runs a row in a child whose n-th allocation finds no memory. True if the child has ended for it, as it should;
- * false if it has come to the end of the row. */
-static bool end_nth(size_t row, uint64_t n) {
+/* Runs a case in a child whose n-th allocation fails. Returns true if the child aborted as expected, false if it
+ * finished with fewer allocations. */
+static bool aborts_at_nth(size_t row, uint64_t n) {
     int out[2];
     char text[200];
     size_t len = 0;
@@ -432,7 +431,7 @@ static bool end_nth(size_t row, uint64_t n) {
     if (child == 0) {
         prctl(PR_SET_DUMPABLE, 0); /* no core files */
         dup2(out[1], STDERR_FILENO);
-        ending = n;
+        fatal_nth = n;
         structures[row].run();
         _exit(0);
     }
@@ -454,10 +453,10 @@ static bool end_nth(size_t row, uint64_t n) {
     return true;
 }
 
-Test(cmd_memory, the_process_ends_where_memory_is_needed) {
+Test(cmd_memory, a_failed_mandatory_allocation_aborts) {
     for (size_t row = 0; row < COUNT_OF(structures); row++) {
         uint64_t n = 1;
-        while (end_nth(row, n))
+        while (aborts_at_nth(row, n))
             n++;
         printf("%s: %d allocations\n", structures[row].name, (int)n - 1);
         cr_assert_gt(n, 2, "%s", structures[row].name);

@@ -1,4 +1,4 @@
-/* Counters: integers up to their limits, decimals as Redis prints them, INCREX with bounds and deadlines. */
+/* Increments: integer limits, float formatting, and INCREX bounds and TTLs. */
 #include "test/unit/core/cmd/cmd_harness.h"
 
 /* clang-format off */
@@ -31,7 +31,7 @@ STEPS_TEST(cmd_num, integers_do_not_wrap,
     {"INCRBY n 9223372036854775807", ":-1", "INCRBY n 9223372036854775807", "incrby"},
     {"INCRBY n 9223372036854775808", NOT_INT, "", ""})
 
-STEPS_TEST(cmd_num, decimals_are_logged_as_results,
+STEPS_TEST(cmd_num, incrbyfloat_propagates_its_result,
     {"INCRBYFLOAT f 10.50", "$4 10.5", "SET f 10.5 KEEPTTL", "incrbyfloat"},
     {"INCRBYFLOAT f 0.1", "$4 10.6", "SET f 10.6 KEEPTTL", "incrbyfloat"},
     {"INCRBYFLOAT f -5", "$3 5.6", "SET f 5.6 KEEPTTL", "incrbyfloat"},
@@ -60,7 +60,7 @@ STEPS_TEST(cmd_num, increx_counts_within_bounds,
     {"INCREX n BYINT 100 SATURATE", "*2 :9223372036854775807 :7", NULL, "incrby"},
     {"INCREX n BYINT 1 SATURATE UBOUND -9223372036854775808", "-ERR applied increment would overflow", "", ""})
 
-STEPS_TEST(cmd_num, increx_counts_decimals,
+STEPS_TEST(cmd_num, increx_supports_floats,
     {"SET f 1.5", "+OK"},
     {"INCREX f BYFLOAT 0.25", "*2 $4 1.75 $4 0.25", "SET f 1.75 KEEPTTL", "incrbyfloat"},
     {"INCREX f BYFLOAT 100 UBOUND 42.5", "*2 $4 1.75 $1 0", "", ""},
@@ -72,7 +72,7 @@ STEPS_TEST(cmd_num, increx_counts_decimals,
     {"SET f inf", "+OK"},
     {"INCREX f BYFLOAT 1", "-ERR value cannot be Infinity", "", ""})
 
-STEPS_TEST(cmd_num, increx_sets_deadlines,
+STEPS_TEST(cmd_num, increx_sets_ttls,
     {"INCREX n EX 10", "*2 :1 :1", "SET n 1 PXAT 1010000", "incrby expire"},
     {"INCREX n EX 99 ENX", "*2 :2 :1", "SET n 2 KEEPTTL", "incrby"},
     {"INCREX n EXAT 1 ENX", "*2 :3 :1", "SET n 3 KEEPTTL", "incrby"},

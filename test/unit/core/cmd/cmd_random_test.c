@@ -1,5 +1,5 @@
-/* Random commands: whatever a client sends, the reply is well-formed, the table stays sound, and replaying the effects
- * gives the same data (the harness checks that after every command). Also when allocations of large values fail. */
+/* Random commands must give well-formed replies, keep the keyspace valid and replay to the same data, also when
+ * large allocations fail. */
 #include "core/base/rng.h"
 #include "test/unit/core/cmd/cmd_harness.h"
 
@@ -218,6 +218,6 @@ Test(cmd_random, effects_of_any_command_replay_into_the_same_data) {
     play(false);
 }
 
-Test(cmd_random, data_and_log_agree_when_there_is_no_memory) {
+Test(cmd_random, effects_match_the_data_after_oom) {
     play(true);
 }

@@ -1,4 +1,4 @@
-/* Set commands: replies, effects, events. Orders that chance decides are avoided: sets of integers reply in order. */
+/* Set commands: replies, effects, events. Intsets are used where the reply order must be deterministic. */
 #include "test/unit/core/cmd/cmd_harness.h"
 
 #include "core/value/set.h"
@@ -27,7 +27,7 @@ STEPS_TEST(cmd_set, moving, {"SADD a 1 2", ":2"}, {"SMOVE a b 1", ":1", "SREM a 
            {"SADD b 2", ":1"}, {"SMOVE a b 2", ":1", "SREM a 2", "srem del"}, {"EXISTS a", ":0"},
            {"SMOVE a b 2", ":0", "", NULL}, {"SMEMBERS b", "*2 $1 1 $1 2"})
 
-STEPS_TEST(cmd_set, pop_is_logged_as_what_went, {"SADD s 7", ":1"},
+STEPS_TEST(cmd_set, spop_propagates_the_removed_members, {"SADD s 7", ":1"},
            {"SPOP s", "$1 7", "SREM s 7", "spop del"}, {"SPOP s", "$-1", "", NULL},
            {"SPOP s 3", "*0", "", NULL}, {"SADD s 1 2 3", ":3"}, {"SPOP s 0", "*0", "", ""},
            {"SPOP s 3", "*3 $1 1 $1 2 $1 3", "DEL s", "spop del"}, {"SADD s 1 2 3", ":3"},
@@ -37,7 +37,7 @@ STEPS_TEST(cmd_set, pop_is_logged_as_what_went, {"SADD s 7", ":1"},
            {"SPOP s x", "-ERR value is out of range, must be positive", "", ""},
            {"SPOP s 1 1", "-ERR syntax error", "", ""})
 
-STEPS_TEST(cmd_set, algebra_stores_whole_results, {"SADD a 1 2 3", ":3"}, {"SADD b 2 3 4", ":3"},
+STEPS_TEST(cmd_set, store_variants_propagate_the_full_result, {"SADD a 1 2 3", ":3"}, {"SADD b 2 3 4", ":3"},
            {"SINTER a b", "*2 $1 2 $1 3", "", ""}, {"SUNION a b", "*4 $1 1 $1 2 $1 3 $1 4", "", ""},
            {"SDIFF a b", "*1 $1 1", "", ""}, {"SINTERCARD 2 a b", ":2"}, {"SINTERCARD 2 a b LIMIT 1", ":1"},
            {"SUNIONCARD 2 a b", ":4"}, {"SUNIONCARD 2 a b LIMIT 3", ":3"}, {"SUNIONCARD 2 a b APPROX", ":4"},
@@ -69,7 +69,7 @@ STEPS_TEST(cmd_set, scanning, {"SSCAN none 0", "*2 $1 0 *0"}, {"SADD s 1 2 30", 
            {"SSCAN s 0", "*2 $1 0 *3 $1 1 $1 2 $2 30"}, {"SSCAN s 0 MATCH 3*", "*2 $1 0 *1 $2 30"},
            {"SSCAN s 0 COUNT 0", "-ERR syntax error"}, {"SSCAN s x", "-ERR invalid cursor"})
 
-/* ---- by chance, and large ---- */
+/* ---- randomized and large sets ---- */
 
 static size_t count_words(const char *text, const char *word) {
     size_t count = 0;
@@ -78,7 +78,7 @@ static size_t count_words(const char *text, const char *word) {
     return count;
 }
 
-/* SPOP and SRANDMEMBER of every size, over every encoding: what is popped is gone, and the rest stays. */
+/* SPOP and SRANDMEMBER for all counts and encodings: exactly the popped members are removed. */
 Test(cmd_set, popping_any_number_leaves_the_others) {
     static const struct {
         int members;
@@ -118,7 +118,7 @@ Test(cmd_set, popping_any_number_leaves_the_others) {
     harness_deinit(&h);
 }
 
-/* Algebra over large sets of all encodings against sums that are known. */
+/* Set operations on large sets of all encodings, checked against known results. */
 Test(cmd_set, algebra_of_many_large_sets) {
     struct harness h;
     struct buf effects;
@@ -126,7 +126,7 @@ Test(cmd_set, algebra_of_many_large_sets) {
     harness_init(&h);
     buf_init(&effects);
     buf_init(&line);
-    for (int s = 0; s < 8; s++) { /* set s: the numbers 0 .. 999 whose bit s is 1, as words or as numbers */
+    for (int s = 0; s < 8; s++) { /* set s: the numbers 0..999 with bit s set, as strings or integers */
         buf_clear(&line, SIZE_MAX);
         buf_printf(&line, "SADD s%d", s);
         for (int i = 0; i < 1000; i++)
@@ -149,7 +149,7 @@ Test(cmd_set, algebra_of_many_large_sets) {
     harness_deinit(&h);
 }
 
-/* A long member that finds no memory, after others were added: none of them is there then. */
+/* If a long member cannot be allocated, the members added before it are rolled back. */
 Test(cmd_set, an_error_for_lack_of_memory_changes_nothing) {
     struct harness h;
     struct buf effects;
@@ -166,7 +166,7 @@ Test(cmd_set, an_error_for_lack_of_memory_changes_nothing) {
     cr_assert_str_eq(harness_run(&h, "SCARD s", &effects), ":2");
     cr_assert_str_eq(harness_run(&h, "SISMEMBER s new", &effects), ":0");
     cr_assert_str_eq(harness_run(&h, line, &effects), ":2");
-    line[5] = 't'; /* a key that is to be made */
+    line[5] = 't'; /* the same for a new key */
     h.fail_nth = 1;
     cr_assert(strncmp(harness_run(&h, line, &effects), "-OOM", 4) == 0);
     h.fail_nth = 0;
@@ -175,7 +175,7 @@ Test(cmd_set, an_error_for_lack_of_memory_changes_nothing) {
     harness_deinit(&h);
 }
 
-Test(cmd_set, long_members_are_drawn_without_memory_for_copies) {
+Test(cmd_set, sampling_long_members_survives_oom) {
     struct harness h;
     struct buf effects;
     char line[3 * 601 + 7] = "SADD s";
@@ -194,7 +194,7 @@ Test(cmd_set, long_members_are_drawn_without_memory_for_copies) {
     harness_deinit(&h);
 }
 
-/* SSCAN over a table gives every member, while members come and go. */
+/* SSCAN returns every stable member of a hash table while others are added and removed. */
 Test(cmd_set, scanning_a_table_gives_every_member) {
     struct harness h;
     struct buf effects;

@@ -1,8 +1,8 @@
-/* SORT and SORT_RO where all keys are within reach: what they store, log and tell. What they reply is compared with
- * stock Redis by test/compat/scripts/sort.txt. */
+/* SORT and SORT_RO on one shard: stored results, effects and events. test/compat/scripts/sort.txt compares the
+ * replies with Redis. */
 #include "test/unit/core/cmd/cmd_harness.h"
 
-STEPS_TEST(cmd_sort, stores_the_list_that_came_out_and_logs_it_whole, {"RPUSH l 3 1 2", ":3"},
+STEPS_TEST(cmd_sort, store_propagates_the_resulting_list, {"RPUSH l 3 1 2", ":3"},
            {"SORT l", "*3 $1 1 $1 2 $1 3", "", ""}, {"SORT l STORE d", ":3", NULL, "sortstore"},
            {"LRANGE d 0 -1", "*3 $1 1 $1 2 $1 3"}, {"SORT l DESC LIMIT 0 2 STORE d", ":2", NULL, "sortstore"},
            {"LRANGE d 0 -1", "*2 $1 3 $1 2"}, {"SORT l STORE l", ":3", NULL, "sortstore"},
@@ -29,10 +29,10 @@ STEPS_TEST(cmd_sort, numbers_are_read_as_strtod_does, {"RPUSH l 1e400 1", ":2"},
            {"SORT n", "*3 $4 -inf $1 0 $3 inf"}, {"RPUSH o nan", ":1"},
            {"SORT o", "-ERR One or more scores can't be converted into double"})
 
-STEPS_TEST(cmd_sort, a_set_that_is_stored_unsorted_is_sorted_by_its_texts, {"SADD s c a b", ":3"},
+STEPS_TEST(cmd_sort, storing_an_unsorted_set_forces_alpha_order, {"SADD s c a b", ":3"},
            {"SORT s BY nosort STORE d", ":3"}, {"LRANGE d 0 -1", "*3 $1 a $1 b $1 c"})
 
-STEPS_TEST(cmd_sort, a_wrong_word_is_told_before_the_key_is_looked_at, {"SET s text", "+OK"},
+STEPS_TEST(cmd_sort, syntax_errors_precede_the_key_lookup, {"SET s text", "+OK"},
            {"SORT s NONSENSE", "-ERR syntax error", "", ""},
            {"SORT s LIMIT a b", "-ERR value is not an integer or out of range", "", ""},
            {"SORT s", "-WRONGTYPE Operation against a key holding the wrong kind of value", "", ""},

@@ -1,13 +1,14 @@
-/* Commands of sorted sets: replies, effects, events. */
+/* Sorted set commands: replies, effects, events. */
 #include "test/unit/core/cmd/cmd_harness.h"
 
-STEPS_TEST(cmd_zset, zadd_logs_what_it_did_and_says_so, {"ZADD z 1 a 2 b", ":2", "ZADD z 1 a 2 b", "zadd"},
-           {"ZADD z 1 a", ":0", "", ""}, {"ZADD z CH 3 a 3 c", ":2", "ZADD z CH 3 a 3 c", "zadd"},
-           {"ZADD z NX 9 a", ":0", "", ""}, {"ZADD z GT 1 a 5 b", ":0", "ZADD z GT 1 a 5 b", "zadd"},
-           {"ZADD none XX 1 a", ":0", "", ""}, {"ZADD z XX INCR 1 none", "$-1", "", ""},
-           {"ZADD none XX INCR 1 a", "$-1", "", ""}, {"ZADD z INCR 1.5 a", "$3 4.5", "ZADD z 4.5 a", "zincr"},
-           {"ZADD z GT INCR -1 a", "$-1", "", ""}, {"ZINCRBY z 0.5 a", "$1 5", "ZADD z 5 a", "zincr"},
-           {"ZINCRBY z 0 a", "$1 5", "", ""}, {"ZINCRBY new 2 a", "$1 2", "ZADD new 2 a", "zincr"},
+STEPS_TEST(cmd_zset, zadd_propagates_and_counts_its_changes,
+           {"ZADD z 1 a 2 b", ":2", "ZADD z 1 a 2 b", "zadd"}, {"ZADD z 1 a", ":0", "", ""},
+           {"ZADD z CH 3 a 3 c", ":2", "ZADD z CH 3 a 3 c", "zadd"}, {"ZADD z NX 9 a", ":0", "", ""},
+           {"ZADD z GT 1 a 5 b", ":0", "ZADD z GT 1 a 5 b", "zadd"}, {"ZADD none XX 1 a", ":0", "", ""},
+           {"ZADD z XX INCR 1 none", "$-1", "", ""}, {"ZADD none XX INCR 1 a", "$-1", "", ""},
+           {"ZADD z INCR 1.5 a", "$3 4.5", "ZADD z 4.5 a", "zincr"}, {"ZADD z GT INCR -1 a", "$-1", "", ""},
+           {"ZINCRBY z 0.5 a", "$1 5", "ZADD z 5 a", "zincr"}, {"ZINCRBY z 0 a", "$1 5", "", ""},
+           {"ZINCRBY new 2 a", "$1 2", "ZADD new 2 a", "zincr"},
            {"ZADD z inf a", ":0", "ZADD z inf a", "zadd"},
            {"ZINCRBY z -inf a", "-ERR resulting score is not a number (NaN)", "", ""},
            {"ZADD z 1 a x b", "-ERR value is not a valid float", "", ""},
@@ -16,7 +17,7 @@ STEPS_TEST(cmd_zset, zadd_logs_what_it_did_and_says_so, {"ZADD z 1 a 2 b", ":2",
            {"@proto 3", NULL}, {"ZADD z INCR 1 b", ",6", "ZADD z 6 b", "zincr"}, {"ZSCORE z b", ",6"},
            {"ZSCORE z none", "_"})
 
-STEPS_TEST(cmd_zset, the_last_member_takes_the_key_along, {"ZADD z 1 a 2 b 3 c 4 d", ":4"},
+STEPS_TEST(cmd_zset, removing_the_last_member_deletes_the_key, {"ZADD z 1 a 2 b 3 c 4 d", ":4"},
            {"ZREM z a none", ":1", "ZREM z a none", "zrem"}, {"ZREM z none", ":0", "", ""},
            {"ZREM z b c d a", ":3", "ZREM z b c d a", "zrem del"}, {"EXISTS z", ":0"},
            {"ZADD z 1 a 2 b", ":2"},
@@ -35,8 +36,8 @@ STEPS_TEST(cmd_zset, the_last_member_takes_the_key_along, {"ZADD z 1 a 2 b 3 c 4
            {"ZADD z 1 a 2 b 3 c", ":3"}, {"ZPOPMIN z", "*2 $1 a ,1"}, {"ZPOPMIN z 1", "*1 *2 $1 b ,2"},
            {"ZRANGE z 0 -1 WITHSCORES", "*1 *2 $1 c ,3"}, {"BZPOPMIN z 0", "*3 $1 z $1 c ,3"})
 
-STEPS_TEST(cmd_zset, results_are_stored_whole, {"ZADD a 1 x 2 y 3 z", ":3"}, {"ZADD b 10 y 20 z", ":2"},
-           {"ZUNIONSTORE out 2 a b", ":3", NULL, "zunionstore"},
+STEPS_TEST(cmd_zset, store_variants_propagate_the_full_result, {"ZADD a 1 x 2 y 3 z", ":3"},
+           {"ZADD b 10 y 20 z", ":2"}, {"ZUNIONSTORE out 2 a b", ":3", NULL, "zunionstore"},
            {"ZINTERSTORE out 2 a b WEIGHTS 1 0.5", ":2", NULL, "zinterstore"},
            {"ZDIFFSTORE out 2 a b", ":1", NULL, "zdiffstore"},
            {"ZDIFFSTORE out 2 a a", ":0", "DEL out", "del"}, {"ZDIFFSTORE out 2 a a", ":0", "", ""},
@@ -50,13 +51,13 @@ STEPS_TEST(cmd_zset, results_are_stored_whole, {"ZADD a 1 x 2 y 3 z", ":3"}, {"Z
            {"ZINTERCARD 3 a plain a LIMIT 5", ":1"}, {"ZUNION 1 s", "*0"}, {"SET s v", "+OK"},
            {"ZUNION 2 a s", "-WRONGTYPE Operation against a key holding the wrong kind of value"})
 
-STEPS_TEST(cmd_zset, ranks_come_with_scores_where_asked, {"ZADD z 1 a 2.5 b", ":2"},
+STEPS_TEST(cmd_zset, zrank_supports_withscore, {"ZADD z 1 a 2.5 b", ":2"},
            {"ZRANK z b WITHSCORE", "*2 :1 $3 2.5"}, {"ZREVRANK z b WITHSCORE", "*2 :0 $3 2.5"},
            {"ZRANK z none WITHSCORE", "*-1"}, {"ZRANK none a WITHSCORE", "*-1"}, {"ZRANK none a", "$-1"},
            {"ZRANK z b WITHSCORES", "-ERR syntax error"},
            {"ZRANK z b WITHSCORE x", "-ERR wrong number of arguments for 'zrank' command"})
 
-/* ---- large ones ---- */
+/* ---- large sorted sets ---- */
 
 static const char *run(struct harness *h, const char *line) {
     struct buf effects;
@@ -66,7 +67,7 @@ static const char *run(struct harness *h, const char *line) {
     return reply;
 }
 
-Test(cmd_zset, random_members_are_members_and_different_where_asked) {
+Test(cmd_zset, zrandmember_is_distinct_for_positive_counts) {
     struct harness h;
     harness_init(&h);
     char line[64];
@@ -91,7 +92,7 @@ Test(cmd_zset, random_members_are_members_and_different_where_asked) {
     harness_deinit(&h);
 }
 
-Test(cmd_zset, a_large_one_replays_and_is_freed) {
+Test(cmd_zset, a_large_zset_replays_and_is_freed) {
     struct harness h;
     harness_init(&h);
     struct buf line;

@@ -1,4 +1,4 @@
-/* Commands under other names: what is found, what is not, and what rename-command refuses. */
+/* rename-command: lookups after renaming, and invalid renames. */
 #include "core/command/command_names.h"
 
 #include <criterion/criterion.h>
@@ -15,7 +15,7 @@ static const char *rename_to(struct command_names *names, const char *from, cons
     return why;
 }
 
-Test(command_names, without_changes_everything_is_found_as_ever) {
+Test(command_names, lookup_without_renames_is_unchanged) {
     struct command_names *names = command_names_new();
     for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
         const struct command *c = command_get((enum command_id)id);
@@ -37,7 +37,7 @@ Test(command_names, a_renamed_command_is_found_by_its_new_name_in_any_case_and_n
     command_names_free(names);
 }
 
-Test(command_names, an_empty_name_takes_the_command_away) {
+Test(command_names, an_empty_name_disables_the_command) {
     struct command_names *names = command_names_new();
     cr_assert_str_eq(rename_to(names, "flushall", ""), "");
     cr_assert_null(find(names, "FLUSHALL", NULL));
@@ -54,7 +54,7 @@ Test(command_names, subcommands_follow_their_container) {
     command_names_free(names);
 }
 
-Test(command_names, names_that_were_left_can_be_taken_and_chains_are_followed) {
+Test(command_names, freed_names_can_be_reused_and_renames_can_be_chained) {
     struct command_names *names = command_names_new();
     cr_assert_str_eq(rename_to(names, "set", "put"), "");
     cr_assert_str_eq(rename_to(names, "get", "set"), "");
@@ -70,7 +70,7 @@ Test(command_names, names_that_were_left_can_be_taken_and_chains_are_followed) {
     command_names_free(names);
 }
 
-Test(command_names, what_is_not_there_and_what_is_taken_is_refused) {
+Test(command_names, unknown_sources_and_existing_targets_are_rejected) {
     struct command_names *names = command_names_new();
     cr_assert_str_eq(rename_to(names, "nosuch", "x"), "No such command in rename-command");
     cr_assert_str_eq(rename_to(names, "get", "SET"), "Target command name already exists");

@@ -1,4 +1,4 @@
-/* The table of commands: rows are consistent, every name is found, keys are where the specification says. */
+/* The command table: consistency of rows, lookup by name, and key extraction. */
 #include "core/command/command.h"
 #include "core/command/command_docs.h"
 
@@ -22,7 +22,7 @@ Test(command, every_row_is_found_by_its_name_in_any_case) {
     }
 }
 
-Test(command, subcommands_stand_behind_their_container) {
+Test(command, subcommand_rows_follow_their_container) {
     for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
         const struct command *c = command_get((enum command_id)id);
         if (c->parent == COMMAND_NONE) {
@@ -41,7 +41,7 @@ Test(command, subcommands_stand_behind_their_container) {
     }
 }
 
-Test(command, rows_make_sense) {
+Test(command, rows_are_consistent) {
     for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
         const struct command *c = command_get((enum command_id)id);
         bool has_keys = c->keyspec_count > 0;
@@ -63,7 +63,7 @@ Test(command, rows_make_sense) {
     }
 }
 
-Test(command, names_that_are_no_commands_are_not_found) {
+Test(command, unknown_names_are_not_found) {
     static const char *const names[] = {"",
                                         "g",
                                         "ge",
@@ -85,7 +85,7 @@ Test(command, names_that_are_no_commands_are_not_found) {
     cr_assert_null(command_find_name(bytes_of("g\0t", 3)));
 }
 
-Test(command, containers_answer_for_unknown_subcommands) {
+Test(command, an_unknown_subcommand_resolves_to_its_container) {
     struct bytes argv[] = {BYTES_LIT("Object"), BYTES_LIT("FREQ"), BYTES_LIT("k")};
     cr_assert_eq(command_find(3, argv)->id, COMMAND_OBJECT_FREQ);
     argv[1] = BYTES_LIT("none");
@@ -93,7 +93,7 @@ Test(command, containers_answer_for_unknown_subcommands) {
     cr_assert_eq(command_find(1, argv)->id, COMMAND_OBJECT);
 }
 
-/* Arguments "a b c", positions of keys as "1 3", or "no" where they do not fit. */
+/* Each case has arguments ("a b c") and the expected key indexes ("1 3"), or "no" if extraction fails. */
 static const struct {
     const char *line;
     const char *keys;
@@ -138,7 +138,7 @@ Test(command, keys_are_where_the_specification_says) {
     }
 }
 
-Test(command, many_keys_fit) {
+Test(command, key_extraction_grows_past_inline_storage) {
     enum { ARGS = 5000 };
     static struct bytes argv[ARGS];
     argv[0] = BYTES_LIT("del");

@@ -34,7 +34,7 @@ static enum config_args load(const char *input, int argc, const char *const *wor
 #define LOAD(input, ...)                                                                                     \
     load((input), (int)COUNT_OF(((const char *const[]){__VA_ARGS__})), (const char *const[]){__VA_ARGS__})
 
-/* The value of one row as text. */
+/* Checks the formatted value of a directive. */
 static void expect(const char *name, const char *value) {
     struct buf text;
     buf_init(&text);
@@ -44,12 +44,12 @@ static void expect(const char *name, const char *value) {
     buf_deinit(&text);
 }
 
-static void expect_why(const char *tail) {
+static void expect_reason(const char *tail) {
     buf_put_char(&error, 0);
     cr_expect_not_null(strstr(error.ptr, tail), "%s", error.ptr);
 }
 
-Test(config_args, no_words_leave_the_defaults) {
+Test(config_args, no_arguments_leave_the_defaults) {
     cr_expect_eq(load(NULL, 0, NULL), CONFIG_ARGS_RUN);
     cr_expect_null(cfg.config_file);
     cr_expect_eq(cfg.port, 6379);
@@ -66,7 +66,7 @@ Test(config_args, options_take_one_or_more_values) {
     expect("oom-score-adj-values", "1 2 3");
 }
 
-Test(config_args, a_word_may_hold_a_name_and_its_value) {
+Test(config_args, one_argument_may_hold_name_and_value) {
     cr_expect_eq(LOAD(NULL, "--port 7000", "--save 1 2", "--hz", "20"), CONFIG_ARGS_RUN);
     expect("port", "7000");
     expect("save", "1 2");
@@ -75,7 +75,7 @@ Test(config_args, a_word_may_hold_a_name_and_its_value) {
 
 Test(config_args, an_equals_sign_is_part_of_the_name) {
     cr_expect_eq(LOAD(NULL, "--port=7000"), CONFIG_ARGS_ERROR);
-    expect_why("at line 2\n>>> 'port=7000'\nBad directive or wrong number of arguments\n");
+    expect_reason("at line 2\n>>> 'port=7000'\nBad directive or wrong number of arguments\n");
 }
 
 Test(config_args, save_may_lack_its_value) {
@@ -104,7 +104,7 @@ Test(config_args, a_value_may_look_like_an_option) {
 
 Test(config_args, a_missing_value_is_reported) {
     cr_expect_eq(LOAD(NULL, "--port", "1", "--loglevel", "--save", ""), CONFIG_ARGS_ERROR);
-    expect_why("at line 3\n>>> 'loglevel \"--save\" \"\"'\nwrong number of arguments\n");
+    expect_reason("at line 3\n>>> 'loglevel \"--save\" \"\"'\nwrong number of arguments\n");
 }
 
 Test(config_args, values_are_quoted_safely) {
@@ -125,10 +125,10 @@ Test(config_args, a_minus_sign_reads_standard_input_before_the_options) {
     teardown();
     setup();
     cr_expect_eq(LOAD(input, "--port", "7000", "-", "--hz", "30"), CONFIG_ARGS_ERROR);
-    expect_why(">>> 'port \"7000\" \"-\"'\nwrong number of arguments\n");
+    expect_reason(">>> 'port \"7000\" \"-\"'\nwrong number of arguments\n");
 }
 
-Test(config_args, the_file_comes_first_and_is_remembered_from_the_root) {
+Test(config_args, the_file_is_read_first_and_its_absolute_path_is_stored) {
     char path[] = "/tmp/config_args_test.XXXXXX";
     int fd = mkstemp(path);
     cr_assert(fd >= 0);
@@ -143,12 +143,12 @@ Test(config_args, the_file_comes_first_and_is_remembered_from_the_root) {
     cr_expect_str_eq(cfg.config_file, path);
 }
 
-Test(config_args, a_missing_file_stops_the_start) {
+Test(config_args, a_missing_file_fails_startup) {
     cr_expect_eq(LOAD(NULL, "/nonexistent-folder/x"), CONFIG_ARGS_ERROR);
-    expect_why("Fatal error, can't open config file '/nonexistent-folder/x': No such file or directory\n");
+    expect_reason("Fatal error, can't open config file '/nonexistent-folder/x': No such file or directory\n");
 }
 
-Test(config_args, version_and_help_count_as_the_first_word_only) {
+Test(config_args, version_and_help_must_be_the_first_argument) {
     cr_expect_eq(LOAD(NULL, "-v"), CONFIG_ARGS_VERSION);
     cr_expect_eq(LOAD(NULL, "--version", "--port", "1"), CONFIG_ARGS_VERSION);
     cr_expect_eq(LOAD(NULL, "-h"), CONFIG_ARGS_HELP);

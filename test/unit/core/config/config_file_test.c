@@ -8,13 +8,13 @@
 
 static struct config cfg;
 static struct buf error;
-static char folder[64];
+static char directory[64];
 
 static void setup(void) {
     config_init_defaults(&cfg);
     buf_init(&error);
-    snprintf(folder, sizeof(folder), "/tmp/config_file_test.XXXXXX");
-    cr_assert_not_null(mkdtemp(folder));
+    snprintf(directory, sizeof(directory), "/tmp/config_file_test.XXXXXX");
+    cr_assert_not_null(mkdtemp(directory));
 }
 
 static void teardown(void) {
@@ -23,17 +23,17 @@ static void teardown(void) {
     static const char *const names[] = {"a.conf", "b1.inc", "b2.inc", "self.conf"};
     for (size_t i = 0; i < COUNT_OF(names); i++) {
         char path[128];
-        snprintf(path, sizeof(path), "%s/%s", folder, names[i]);
+        snprintf(path, sizeof(path), "%s/%s", directory, names[i]);
         unlink(path);
     }
-    rmdir(folder);
+    rmdir(directory);
 }
 
 TestSuite(config_file, .init = setup, .fini = teardown);
 
 static const char *write_file(const char *name, const char *text) {
     static char path[128];
-    snprintf(path, sizeof(path), "%s/%s", folder, name);
+    snprintf(path, sizeof(path), "%s/%s", directory, name);
     FILE *file = fopen(path, "w");
     cr_assert_not_null(file);
     fputs(text, file);
@@ -77,7 +77,7 @@ Test(config_file, comments_blanks_case_and_quotes_are_as_in_redis_conf) {
     cr_expect_eq(cfg.loglevel, LOGLEVEL_DEBUG);
 }
 
-Test(config_file, save_lines_add_up_behind_the_first) {
+Test(config_file, save_lines_accumulate_after_the_first) {
     cr_assert(config_load_text(&cfg, BYTES_LIT("save 900 1\nsave 300 10 60 1000\n"), &error));
     cr_expect_eq(cfg.save.count, 3);
     cr_expect_eq(cfg.save.points[0].seconds, 900);
@@ -88,7 +88,7 @@ Test(config_file, save_lines_add_up_behind_the_first) {
     cr_expect_eq(cfg.save.count, 0);
 }
 
-Test(config_file, a_mistake_is_reported_with_its_line) {
+Test(config_file, an_error_is_reported_with_its_line) {
     static const char bad[] = "Bad directive or wrong number of arguments",
                       wrong[] = "wrong number of arguments";
     expect_error("port 1\n\n  nosuch 1  \n", 3, "nosuch 1", bad);
@@ -106,9 +106,9 @@ Test(config_file, a_mistake_is_reported_with_its_line) {
                  "appenddirname can't be a path, just a dirname");
     expect_error("slaveof a b", 1, "slaveof a b", "Invalid master port");
     expect_error("slaveof a 6379", 1, "slaveof a 6379",
-                 "this server does not have the feature behind 'replicaof'; leave it at its default");
+                 "'replicaof' is not supported by this server; leave it at its default");
     expect_error("cluster-enabled yes", 1, "cluster-enabled yes",
-                 "this server does not have the feature behind 'cluster-enabled'; leave it at its default");
+                 "'cluster-enabled' is not supported by this server; leave it at its default");
     expect_error("rename-command a", 1, "rename-command a", bad);
     expect_error("loadmodule /x.so", 1, "loadmodule /x.so", "this server cannot load modules");
     expect_error("sentinel x", 1, "sentinel x", "sentinel directive while not in sentinel mode");
@@ -120,7 +120,8 @@ Test(config_file, includes_are_read_in_place_and_patterns_may_match_nothing) {
     write_file("b1.inc", "hz 20\nport 2");
     write_file("b2.inc", "hz 30\n");
     char text[200];
-    snprintf(text, sizeof(text), "port 1\ninclude %s/b?.inc\nmaxmemory 5\ninclude %s/no*\n", folder, folder);
+    snprintf(text, sizeof(text), "port 1\ninclude %s/b?.inc\nmaxmemory 5\ninclude %s/no*\n", directory,
+             directory);
     const char *path = write_file("a.conf", text);
     cr_assert(config_load_file(&cfg, path, &error));
     cr_expect_eq(cfg.hz, 30);
@@ -128,9 +129,9 @@ Test(config_file, includes_are_read_in_place_and_patterns_may_match_nothing) {
     cr_expect_eq(cfg.maxmemory, 5);
 }
 
-Test(config_file, a_mistake_in_an_include_is_reported_once_with_its_own_line) {
+Test(config_file, an_error_in_an_include_is_reported_once_with_its_own_line) {
     char text[200];
-    snprintf(text, sizeof(text), "\n\ninclude %s/b1.inc\n", folder);
+    snprintf(text, sizeof(text), "\n\ninclude %s/b1.inc\n", directory);
     write_file("b1.inc", "hz 20\nhz x");
     cr_expect(!config_load_text(&cfg, bytes_cstr(text), &error));
     cr_expect(
@@ -143,7 +144,7 @@ Test(config_file, a_mistake_in_an_include_is_reported_once_with_its_own_line) {
 
 Test(config_file, a_file_that_includes_itself_is_refused) {
     char text[200];
-    snprintf(text, sizeof(text), "include %s/self.conf\n", folder);
+    snprintf(text, sizeof(text), "include %s/self.conf\n", directory);
     const char *path = write_file("self.conf", text);
     cr_expect(!config_load_file(&cfg, path, &error));
     buf_put_char(&error, 0);

@@ -1,4 +1,4 @@
-/* CONFIG SET: its error texts, all or nothing, and what the server is told. */
+/* CONFIG SET: error messages, atomicity, and the apply hook. */
 #include "core/config/config_internal.h"
 
 #include <criterion/criterion.h>
@@ -15,7 +15,7 @@ static void teardown(void) {
 
 TestSuite(config_set, .init = setup, .fini = teardown);
 
-/* Calls config_set with words "name", "value", ...; `expected` is the error, or NULL for success. */
+/* Calls config_set with "name", "value", ...; `expected` is the error, or NULL for success. */
 static struct config_ids set(const struct config_apply *apply, const char *const *words, size_t count,
                              const char *expected) {
     struct config_pair pairs[8];
@@ -41,7 +41,7 @@ static struct config_ids set(const struct config_apply *apply, const char *const
 #define FAILED(name, why) "ERR CONFIG SET failed (possibly related to argument '" name "') - " why
 #define BETWEEN(min, max) "argument must be between " min " and " max " inclusive"
 
-Test(config_set, errors_read_as_those_of_redis) {
+Test(config_set, errors_match_redis) {
     static const struct {
         const char *name, *value, *error;
     } table[] = {
@@ -98,8 +98,7 @@ Test(config_set, errors_read_as_those_of_redis) {
         {"shutdown-on-sigterm", "save nosave",
          FAILED("shutdown-on-sigterm", "shutdown options SAVE and NOSAVE can't be used simultaneously")},
         {"tls-port", "1",
-         FAILED("tls-port",
-                "this server does not have the feature behind 'tls-port'; leave it at its default")},
+         FAILED("tls-port", "'tls-port' is not supported by this server; leave it at its default")},
     };
     for (size_t i = 0; i < COUNT_OF(table); i++)
         SET(NULL, table[i].error, table[i].name, table[i].value);
@@ -164,7 +163,7 @@ Test(config_set, duplicates_are_refused_by_name) {
     cr_expect_eq(cfg.replica_priority, 6);
 }
 
-Test(config_set, one_wrong_pair_leaves_everything_as_it_was) {
+Test(config_set, one_invalid_pair_rolls_back_all) {
     SET(NULL, FAILED("maxmemory", "argument must be a memory value"), "hz", "20", "save", "1 2",
         "requirepass", "x", "maxmemory", "x");
     cr_expect_eq(cfg.hz, 10);
@@ -178,14 +177,14 @@ Test(config_set, one_wrong_pair_leaves_everything_as_it_was) {
     cr_expect_eq(cfg.replica_priority, 100);
 }
 
-Test(config_set, changed_rows_are_those_with_another_value) {
+Test(config_set, only_modified_directives_are_reported_as_changed) {
     struct config_ids changed = SET(NULL, NULL, "hz", "10", "port", "1", "maxmemory", "0", "save", "1 2");
     for (unsigned id = 0; id < CONFIG_COUNT; id++)
         cr_expect_eq(config_ids_has(&changed, (enum config_id)id), id == CONFIG_port || id == CONFIG_save,
                      "%s", config_name((enum config_id)id));
 }
 
-/* A server that writes down what it is told and refuses one row. */
+/* A fake server that records apply calls and rejects one directive. */
 struct server {
     enum config_id refused;
     char calls[200];
@@ -206,14 +205,14 @@ static bool server_apply(void *owner, const struct config *config, enum config_i
     return false;
 }
 
-Test(config_set, the_server_is_told_each_change_once) {
+Test(config_set, apply_is_called_once_per_change) {
     struct server server = {CONFIG_COUNT, ""};
     struct config_apply apply = {&server, server_apply, false};
     SET(&apply, NULL, "hz", "10", "slave-priority", "1", "port", "1", "replica-priority", "2");
     cr_expect_str_eq(server.calls, "replica-priority=2 port=1 ");
 }
 
-Test(config_set, what_the_server_refuses_is_undone_there_too) {
+Test(config_set, a_failed_apply_reapplies_the_old_values) {
     struct server server = {CONFIG_port, ""};
     struct config_apply apply = {&server, server_apply, false};
     struct config_ids changed =
@@ -223,7 +222,7 @@ Test(config_set, what_the_server_refuses_is_undone_there_too) {
     cr_expect(!config_ids_has(&changed, CONFIG_hz));
 }
 
-Test(config_set, protected_rows_open_as_the_configuration_says) {
+Test(config_set, protected_directives_follow_enable_protected_configs) {
     struct config_apply local = {NULL, NULL, true}, remote = {NULL, NULL, false};
     const char *refused = FAILED("dbfilename", "can't set protected config");
     SET(&local, refused, "dbfilename", "a");
@@ -237,7 +236,7 @@ Test(config_set, protected_rows_open_as_the_configuration_says) {
     SET(&remote, FAILED("dir", "No such file or directory"), "dir", "/nonexistent-folder");
 }
 
-Test(config_set, a_zero_byte_may_stand_in_passwords_only) {
+Test(config_set, only_passwords_may_contain_nul) {
     struct config_pair pairs[] = {{BYTES_LIT("requirepass"), bytes_of("a\0b", 3)},
                                   {BYTES_LIT("locale-collate"), bytes_of("a\0b", 3)}};
     struct config_ids changed;

@@ -1,4 +1,4 @@
-/* Defaults, CONFIG GET, copies, and every row once through text and back. */
+/* Defaults, CONFIG GET, copying, and the format/parse round trip of every directive. */
 #include "core/config/config_internal.h"
 
 #include "core/base/mem.h"
@@ -146,7 +146,7 @@ Test(config, a_copy_is_equal_and_independent) {
     buf_deinit(&error);
 }
 
-Test(config, notes_name_changed_directives_without_effect_only) {
+Test(config, notes_list_only_changed_directives_without_effect) {
     struct buf lines, error;
     buf_init(&lines);
     buf_init(&error);

@@ -1,12 +1,12 @@
-/* Cutting lines into words, and quoting. */
+/* Tokenizing and quoting configuration lines. */
 #include "core/config/config_internal.h"
 
 #include "core/base/rng.h"
 
 #include <criterion/criterion.h>
 
-/* Words joined by '|', or "!" for a line that is refused. */
-static void expect_words(const char *line, const char *expected) {
+/* `expected` is the tokens joined by '|', or "!" for an invalid line. */
+static void expect_tokens(const char *line, const char *expected) {
     struct config__tokens words;
     struct buf joined;
     buf_init(&joined);
@@ -23,7 +23,7 @@ static void expect_words(const char *line, const char *expected) {
     buf_deinit(&joined);
 }
 
-Test(config_tokens, blanks_and_quotes_part_words) {
+Test(config_tokens, splits_at_whitespace_and_removes_quotes) {
     static const char *const table[][2] = {
         {"", ""},
         {"  \t ", ""},
@@ -44,10 +44,10 @@ Test(config_tokens, blanks_and_quotes_part_words) {
         {"\"a\\\"", "!"},
     };
     for (size_t i = 0; i < COUNT_OF(table); i++)
-        expect_words(table[i][0], table[i][1]);
+        expect_tokens(table[i][0], table[i][1]);
 }
 
-Test(config_tokens, each_single_space_ends_a_word) {
+Test(config_tokens, each_space_ends_a_token) {
     static const struct {
         const char *text;
         size_t count;
@@ -60,7 +60,7 @@ Test(config_tokens, each_single_space_ends_a_word) {
     }
 }
 
-Test(config_tokens, whatever_bytes_are_quoted_come_back) {
+Test(config_tokens, quoting_round_trips_any_bytes) {
     struct rng rng;
     rng_init(&rng, 42);
     for (int round = 0; round < 2000; round++) {

@@ -1,4 +1,4 @@
-/* Databases that are changed, dropped and exchanged while a cut is walked, compared with a copy. */
+/* Snapshots of databases that are modified, flushed and swapped during the scan, checked against a model. */
 #include "core/exec/engine_snapshot.h"
 
 #include "core/base/mem.h"
@@ -17,14 +17,14 @@ struct model {
     int64_t now[DBS][KEYS];
     int64_t at_cut[DBS][KEYS];
     int64_t told[DBS][KEYS];
-    struct entry *put_off; /* by the last visit */
+    struct entry *deferred; /* deferred by the last visit */
 };
 
 static struct bytes key_of(char *text, size_t id) {
     return bytes_of(text, (size_t)snprintf(text, TEXT_MAX, "k%zu", id));
 }
 
-static void tell(struct model *m, int db, const struct entry *e) {
+static void record(struct model *m, int db, const struct entry *e) {
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes key = entry_key(e);
     int64_t id = 0, value = 0;
@@ -32,25 +32,25 @@ static void tell(struct model *m, int db, const struct entry *e) {
     cr_assert(num_parse_int(str_view(e, scratch), &value));
     cr_assert_eq(m->told[db][id], ABSENT, "k%ld of database %d was told twice", id, db);
     m->told[db][id] = value;
-    if (e == m->put_off)
-        m->put_off = NULL;
+    if (e == m->deferred)
+        m->deferred = NULL;
 }
 
 static void on_save(void *ctx, int db, struct entry *e) {
-    tell(ctx, db, e);
+    record(ctx, db, e);
 }
 
 static enum keyspace_snapshot_action on_visit(void *ctx, int db, struct entry *e) {
     struct model *m = ctx;
     if (rng_below(&m->rng, 100) == 0) {
-        m->put_off = e;
+        m->deferred = e;
         return KEYSPACE_SNAPSHOT_LATER;
     }
-    tell(m, db, e);
+    record(m, db, e);
     return KEYSPACE_SNAPSHOT_SAVED;
 }
 
-static void forget(int64_t *keys) {
+static void flush_db(int64_t *keys) {
     for (size_t i = 0; i < KEYS; i++)
         keys[i] = ABSENT;
 }
@@ -73,7 +73,7 @@ static void change(struct model *m) {
     uint64_t what = rng_below(&m->rng, 500);
     if (what == 0) {
         engine_drop_db(&m->engine, db);
-        forget(m->now[db]);
+        flush_db(m->now[db]);
     } else if (what == 1) {
         swap(m, db, (int)rng_below(&m->rng, DBS));
     } else if (what < 100) {
@@ -86,11 +86,11 @@ static void change(struct model *m) {
     engine_free_step(&m->engine, 20);
 }
 
-static void run_cut(struct model *m, bool is_cancelled) {
+static void run_snapshot(struct model *m, bool is_cancelled) {
     memcpy(m->at_cut, m->now, sizeof m->now);
     for (int db = 0; db < DBS; db++)
-        forget(m->told[db]);
-    m->put_off = NULL;
+        flush_db(m->told[db]);
+    m->deferred = NULL;
     struct engine_snapshot_ops ops = {on_save, on_visit, m};
     engine_snapshot_begin(&m->snapshot, &m->engine, &ops);
     if (is_cancelled)
@@ -98,9 +98,9 @@ static void run_cut(struct model *m, bool is_cancelled) {
     do {
         for (size_t i = rng_below(&m->rng, 300); i > 0; i--)
             change(m);
-        if (m->put_off != NULL && rng_below(&m->rng, 2)) {
-            struct entry *e = m->put_off;
-            tell(m, engine_snapshot_db(&m->snapshot, m->snapshot.sources[m->snapshot.at].ks), e);
+        if (m->deferred != NULL && rng_below(&m->rng, 2)) {
+            struct entry *e = m->deferred;
+            record(m, engine_snapshot_db(&m->snapshot, m->snapshot.sources[m->snapshot.at].ks), e);
             engine_snapshot_mark_saved(&m->snapshot, e);
         }
     } while (!engine_snapshot_step(&m->snapshot));
@@ -113,7 +113,7 @@ static void run_cut(struct model *m, bool is_cancelled) {
             keyspace_check(m->engine.dbs[db]);
 }
 
-Test(engine_snapshot, tells_all_databases_as_they_were) {
+Test(engine_snapshot, reports_all_databases_as_of_its_start) {
     static struct model model;
     for (uint64_t seed = 1; seed <= 20; seed++) {
         struct model *m = &model;
@@ -123,15 +123,15 @@ Test(engine_snapshot, tells_all_databases_as_they_were) {
         m->config.databases = DBS;
         engine_init(&m->engine, &m->config, seed, 0, 1, NULL);
         for (int db = 0; db < DBS; db++)
-            forget(m->now[db]);
+            flush_db(m->now[db]);
         for (int i = 0; i < 3000; i++)
             change(m);
         for (int round = 0; round < 6; round++)
-            run_cut(m, round % 3 == 2);
+            run_snapshot(m, round % 3 == 2);
         struct engine_snapshot_ops ops = {on_save, on_visit, m};
         engine_snapshot_begin(&m->snapshot, &m->engine, &ops);
         engine_drop_db(&m->engine, 0);
-        engine_deinit(&m->engine); /* in the middle of one */
+        engine_deinit(&m->engine); /* with a snapshot in progress */
         config_deinit(&m->config);
     }
 }
