@@ -64,7 +64,8 @@ def test_tenacity_says_how_many_keys_one_command_evicts(new_server):
 def slices_to_expire_many(client, effort):
     client("DEBUG", "SET-ACTIVE-EXPIRE", "0")
     client("CONFIG", "SET", "active-expire-effort", effort)
-    client("EVAL", "for i = 1, 300000 do redis.call('SET', 'k' .. i, 'v', 'PX', 1) end", 0)
+    for batch in range(10):
+        client("EVAL", "for i = 1, 30000 do redis.call('SET', ARGV[1] .. i, 'v', 'PX', 1) end", 0, batch)
     client("CONFIG", "RESETSTAT")
     client("DEBUG", "SET-ACTIVE-EXPIRE", "1")
     deadline = time.monotonic() + 30
