@@ -1,7 +1,7 @@
-/* attr.c: what happens when an assertion fails.
+/* attr.c: the assertion failure handler.
  *
- * One line on standard error, written without allocation or stdio buffers, then abort(). The crash handler that
- * the server installs for SIGABRT adds registers, a backtrace and the state of the shards. */
+ * Writes one line to stderr without allocating or using stdio buffers, then aborts. The server's SIGABRT handler adds
+ * registers, a backtrace and the state of the shards. */
 #include "core/base/attr.h"
 
 #include <stdio.h>

@@ -1,8 +1,7 @@
-/* attr.h: compiler attributes and the two kinds of assertion.
+/* attr.h: compiler attributes, prefetch helpers and assertions.
  *
- * must(c)    a bug if false; always compiled; prints where and aborts (the crash handler adds its report).
- * dcheck(c)  the same in debug builds only; for checks that would cost on a hot path.
- */
+ * must(c)    always compiled; on failure prints the location and aborts (the crash handler adds its report).
+ * dcheck(c)  debug builds only; for checks that are too expensive for a hot path. */
 #pragma once
 
 #include <stddef.h>
@@ -18,8 +17,8 @@
 #define ATTR_NOINLINE          __attribute__((noinline))
 #define ATTR_HOT_INLINE        static inline __attribute__((always_inline))
 
-/* Before the definition of a function that every command passes and few call: link-time optimisation puts it into its
- * callers, in whatever file they are. Only gcc wants the keyword for that. */
+/* Forces link-time inlining across files. For hot-path functions with few callers. Only GCC needs the `inline`
+ * keyword. */
 #ifdef __clang__
 #define ATTR_LINK_INLINE __attribute__((always_inline))
 #else
@@ -31,22 +30,22 @@
 
 #define CACHE_LINE_BYTES 64
 
-/* Number of elements of a true array. */
+/* Number of elements in an array (not a pointer). */
 #define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
 
 /* The object that holds `member` at address `ptr`. */
 #define CONTAINER_OF(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
 
-/* Starts loading the cache line that `address` is in, without waiting for it. Any address will do.
+/* Prefetches the cache line containing `address`, which need not be valid.
  *
- * To GCC __builtin_prefetch is no effect: a function that does nothing else is pure for it, and it leaves out the
- * calls. The empty statement behind it is one that it may not leave out. */
+ * GCC treats a function that only calls __builtin_prefetch as pure and removes calls to it. The empty asm statement
+ * prevents that. */
 static inline void prefetch_line(const void *address) {
     __builtin_prefetch(address);
     __asm__ volatile("" : : "r"(address));
 }
 
-/* The same for every line that `len` bytes touch. */
+/* Prefetches every cache line of a `len`-byte range. */
 static inline void prefetch_lines(const void *from, size_t len) {
     const char *end = (const char *)from + len;
     for (const char *at = (const char *)from - ((uintptr_t)from & (CACHE_LINE_BYTES - 1)); at < end;

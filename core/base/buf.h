@@ -1,7 +1,7 @@
-/* buf.h: a growing byte buffer: replies, effects, log frames, texts are built in it.
+/* buf.h: a growable byte buffer, used to build replies, effects, AOF frames and text.
  *
- * Owner: whoever initialised it; the content moves when it grows, so no pointer into it survives an append. The
- * first `head` bytes may be consumed from the front cheaply (buf_consume). Growth doubles up to 1 MiB steps. */
+ * The buffer owns its memory. Growing may reallocate it, so an append invalidates pointers into it. Aborts when out of
+ * memory. Not thread-safe. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -9,9 +9,9 @@
 #include <stdarg.h>
 
 struct buf {
-    char *ptr;  /* start of the block, NULL while nothing was stored */
-    size_t len; /* bytes stored, counted from ptr */
-    size_t cap; /* bytes of the block */
+    char *ptr;  /* NULL until the first append */
+    size_t len; /* bytes in use */
+    size_t cap; /* bytes allocated */
 };
 
 static inline void buf_init(struct buf *b) {
@@ -24,14 +24,15 @@ void buf_deinit(struct buf *b);
 /* Makes room for `more` bytes beyond len (slow path of buf_room). */
 void buf_grow(struct buf *b, size_t more);
 
-/* Room for `more` bytes at the end; the pointer is valid until the next growth. Commit with buf_commit. */
+/* Ensures `more` free bytes at the end and returns a pointer to them, valid until the buffer grows. Call buf_commit
+ * after writing. */
 static inline char *buf_room(struct buf *b, size_t more) {
     if (UNLIKELY(b->cap - b->len < more))
         buf_grow(b, more);
     return b->ptr + b->len;
 }
 
-/* Makes the block as long as that, if it is shorter: for who knows how much will come. */
+/* Grows the capacity to `cap` bytes if it is smaller. Use it when the final size is known. */
 void buf_reserve(struct buf *b, size_t cap);
 
 static inline void buf_commit(struct buf *b, size_t written) {
@@ -64,7 +65,7 @@ void buf_vprintf(struct buf *b, const char *format, va_list args) ATTR_PRINTF(2,
 /* Drops the first `count` bytes and moves the rest to the front. */
 void buf_consume(struct buf *b, size_t count);
 
-/* Empties it and keeps the block, unless that is larger than `keep_bytes`. */
+/* Empties the buffer. Frees its memory only if the capacity exceeds `keep_bytes`. */
 void buf_clear(struct buf *b, size_t keep_bytes);
 
 static inline struct bytes buf_bytes(const struct buf *b) {

@@ -1,5 +1,5 @@
-/* bytes.h: a view of bytes: pointer and length, owning nothing. The word for every key, value and argument that is
- * passed around. Not NUL-terminated. An empty view may have a NULL pointer. */
+/* bytes.h: a non-owning view of a byte string, used to pass keys, values and arguments. Not NUL-terminated. An empty
+ * view may have a NULL pointer. */
 #pragma once
 
 #include "core/base/attr.h"
@@ -28,8 +28,8 @@ static inline bool bytes_equal(struct bytes a, struct bytes b) {
     return a.len == b.len && (a.len == 0 || memcmp(a.ptr, b.ptr, a.len) == 0);
 }
 
-/* The same without reading a byte behind them, where memcmp looks at 32 together and so may wait for a cache line that
- * nobody has asked for. For what is short and probably equal: keys that were found by their hash. */
+/* bytes_equal for short strings that are probably equal, such as keys found by hash. Avoids memcmp, whose 32-byte loads
+ * can run past the end and stall on a cache line that was not prefetched. */
 static inline bool bytes_equal_short(struct bytes a, struct bytes b) {
     uint64_t x;
     uint64_t y;
@@ -48,8 +48,8 @@ static inline bool bytes_equal_short(struct bytes a, struct bytes b) {
     return x == y;
 }
 
-/* Copies them to `to`, which must not overlap them, and returns where they end there. For what is short as a rule: up
- * to sixteen bytes are copied without a call, as two halves that may overlap. */
+/* Copies `from` to `to` (no overlap) and returns the end of the copy. Up to 16 bytes are copied inline, without calling
+ * memcpy. */
 static inline char *bytes_copy_short(char *to, struct bytes from) {
     const char *end = from.ptr + from.len;
     if (UNLIKELY(from.len > 16)) {
@@ -68,14 +68,14 @@ static inline char *bytes_copy_short(char *to, struct bytes from) {
     return to + from.len;
 }
 
-/* Bytewise order; a prefix sorts before what it begins. Returns <0, 0, >0. */
+/* Lexicographic comparison; a prefix sorts first. Returns <0, 0 or >0. */
 int bytes_compare(struct bytes a, struct bytes b) ATTR_PURE;
 
-/* Equality with ASCII letters folded, e.g. for option words. */
+/* ASCII case-insensitive equality, e.g. for command options. */
 bool bytes_equal_nocase(struct bytes a, struct bytes b) ATTR_PURE;
 
-/* The same against a C string. */
+/* ASCII case-insensitive equality with a C string. */
 bool bytes_is_word(struct bytes a, const char *word) ATTR_PURE;
 
-/* Equality in time that depends on the lengths only, for secrets. */
+/* Constant-time equality, for secrets: the running time depends only on the lengths. */
 bool bytes_equal_secret(struct bytes a, struct bytes b) ATTR_PURE;

@@ -1,8 +1,7 @@
-/* copy.h: copying to memory that will not be read soon.
+/* copy.h: non-temporal copy, for destinations that will not be read soon.
  *
- * Overwriting a long string that is in no cache makes the processor read all of it first, only to throw it away.
- * Streaming stores skip that: whole lines go straight to memory. Measured with SETs of 4 KiB over 200 MB of values:
- * 15 per cent of the server's whole time per command. */
+ * Overwriting a long uncached string makes the CPU read the old contents first. Streaming stores skip that read.
+ * Measured with 4 KiB SETs over 200 MB of values, this saves 15% of the server's time per command. */
 #pragma once
 
 #include <stddef.h>
@@ -18,7 +17,7 @@ enum {
     COPY_LINE_BYTES = 64,
 };
 
-/* memcpy, for a destination that is probably in no cache and not needed soon. The ranges do not overlap. */
+/* memcpy for a destination that is probably not cached and not needed soon. The ranges must not overlap. */
 static inline void copy_cold(char *to, const char *from, size_t len) {
 #ifdef __SSE2__
     if (len < COPY_COLD_MIN) {

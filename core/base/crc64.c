@@ -1,22 +1,18 @@
-/* crc64.c: CRC-64 with the Jones polynomial.
+/* crc64.c: CRC-64 with the Jones polynomial P.
  *
  * The register holds a polynomial over GF(2) with the coefficient of x^0 in the highest bit ("reflected").
  * Feeding a byte adds it to the lowest eight bits and multiplies by x^8 modulo P.
  *
- * crc64_feed takes eight bytes at a time ("slicing by 8"): all eight are added to the register, whose bytes
- * then still have to be multiplied by different powers, x^64 down to x^8; table k holds every byte times x^(8k
- * + 8). Multiplying is linear, so an entry is the sum of the products of its bits, and the compiler makes the
- * 2048 entries from 64 constants: bit j of a byte stands for x^(63 - j), so the constants of table k are x^(63
- * - j) * x^(8k + 8), j = 0 .. 7.
+ * The table version uses slicing-by-8: table k holds each byte value times x^(8k + 8). Multiplication is linear, so the
+ * compiler derives all 2048 entries from 64 constants. Bit j of a byte represents x^(63 - j), so the constants of table
+ * k are x^(63 - j) * x^(8k + 8) for j = 0 .. 7. It processes about 2 bytes per nanosecond.
  *
- * crc64_combine: the checksum of A followed by n bytes is crc(A) * x^(8n), plus the checksum of those bytes,
- * since the start value is 0. The power is made by repeated squaring.
+ * With PCLMULQDQ, crc64_feed folds 16 bytes at a time. A block A * x^64 + B contributes A * x^192 + B * x^128 to the
+ * next block: two multiplications by constants modulo P. The tables finish the last 16 bytes. The product of two
+ * reflected words is one power too high, so the constants are x^191 and x^127.
  *
- * That makes about 2 bytes per nanosecond. Where the processor multiplies polynomials itself, crc64_feed *folds*: 16
- * bytes are a polynomial A * x^64 + B, and what they add to the 16 bytes that follow is A * x^192 + B * x^128, two
- * products with constants modulo P. In the end 16 bytes are left that have the checksum of everything before them,
- * and the tables do those. A product of two reflected words stands one power too high, so the constants are x^191 and
- * x^127. */
+ * crc64_combine: since the initial value is 0, crc(A followed by B) = crc(A) * x^(8 * len(B)) + crc(B). The power is
+ * computed by repeated squaring. */
 #include "core/base/crc64.h"
 
 #include <stddef.h>
@@ -67,7 +63,7 @@ static const uint64_t tables[8][256] = {
 
 static uint64_t feed_by_tables(uint64_t crc, const unsigned char *at, size_t len) {
     for (; len >= 8; at += 8, len -= 8) {
-        uint64_t word; /* the file format is little-endian, and so are the processors this is built for */
+        uint64_t word; /* assumes a little-endian CPU */
         memcpy(&word, at, sizeof word);
         word ^= crc;
         crc = tables[7][word & 255] ^ tables[6][word >> 8 & 255] ^ tables[5][word >> 16 & 255] ^
@@ -108,7 +104,7 @@ uint64_t crc64_feed(uint64_t crc, const void *data, size_t len) {
 /* a * b modulo P. */
 static uint64_t multiply(uint64_t a, uint64_t b) {
     uint64_t product = 0;
-    for (; a; a <<= 1) { /* without branches: nobody could foretell them */
+    for (; a; a <<= 1) { /* branchless, because the bits are unpredictable */
         product ^= b & -(a >> 63);
         b = b >> 1 ^ (POLYNOMIAL & -(b & 1));
     }

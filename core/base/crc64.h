@@ -6,9 +6,9 @@
 
 #include <stdint.h>
 
-/* The checksum of what `crc` covers, followed by `data`. Begin with 0. */
+/* Returns `crc` updated with `len` bytes of `data`. Start with 0. */
 uint64_t crc64_feed(uint64_t crc, const void *data, size_t len) ATTR_PURE;
 
-/* The checksum of A followed by B, from crc64_feed(0, A), crc64_feed(0, B) and B's length: so that blocks can
- * be summed apart, by different threads or before their place is known. O(log b_bytes). */
+/* Returns the CRC of A followed by B, given the CRC of each and B's length. Lets blocks be checksummed on different
+ * threads or out of order. O(log b_bytes). */
 uint64_t crc64_combine(uint64_t crc_a, uint64_t crc_b, uint64_t b_bytes) ATTR_PURE;

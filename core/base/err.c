@@ -1,4 +1,4 @@
-/* err.c: texts of faults, and the mapping from errno. */
+/* err.c: error messages, and the mapping from errno. */
 #include "core/base/err.h"
 
 #include <errno.h>

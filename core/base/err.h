@@ -1,6 +1,6 @@
-/* err.h: faults, that is, things that go wrong outside our program (disk, memory, a peer).
+/* err.h: error codes for failures outside the program: disk, memory, a peer.
  *
- * A client's mistakes are not faults; they are reply errors (core/resp/reply_err.def). Bugs are must(). */
+ * Errors sent to clients are in core/resp/reply_err.def. Bugs are caught by must(). */
 #pragma once
 
 #include "core/base/attr.h"
@@ -15,5 +15,5 @@ enum err {
 /* A short text for a log line; never NULL. */
 const char *err_text(enum err e);
 
-/* The closest fault to an errno value (0 gives ERR_OK). */
+/* Maps an errno value to the closest error code; 0 maps to ERR_OK. */
 enum err err_from_errno(int errno_value);

@@ -1,13 +1,12 @@
-/* keyhash.c: CRC16 by slicing four bytes at a time, and XXH3.
+/* keyhash.c: CRC16 and XXH3.
  *
- * Bytewise CRC is a chain of dependent table loads, some five cycles each. Slicing folds the 16-bit state into the
- * next two of four bytes and combines four independent loads, which is about three times as fast for a short key.
- * Cost: 2 KiB of tables. A server with one shard never computes a slot.
+ * A bytewise CRC is a chain of dependent table loads of about five cycles each. Slicing-by-4 uses four independent
+ * loads and is about three times faster on short keys, for 2 KiB of tables. A single-shard server never computes a
+ * slot.
  *
- * Where the processor multiplies polynomials itself, eight bytes are done at a time. They are a polynomial W, to
- * whose highest terms the state is added, and the next state is W * X^16 mod P. Its quotient by P is the high half of
- * W * floor(X^80 / P) (Barrett), and what that leaves stands in the lowest 16 bits of quotient * P. Zeros in front
- * change nothing, so the odd bytes come first, as a shorter word. */
+ * With PCLMULQDQ, 8 bytes are processed at a time. The state is added to the top of the word W, and the next state is W
+ * * X^16 mod P, by Barrett reduction: the quotient is the high half of W * floor(X^80 / P), and the remainder is the
+ * low 16 bits of quotient * P. Leading zeros do not affect the CRC, so the first len % 8 bytes form a short word. */
 #include "core/base/keyhash.h"
 
 #define XXH_INLINE_ALL
@@ -32,7 +31,7 @@ __attribute__((target("pclmul"))) static inline uint64_t crc_add_word(uint64_t c
     return (uint64_t)_mm_cvtsi128_si64(_mm_clmulepi64_si128(quotient, factors, 0x10)) & 0xffff;
 }
 
-/* At least eight bytes. */
+/* Requires len >= 8. */
 __attribute__((target("pclmul"))) static uint16_t crc_by_words(const char *ptr, size_t len) {
     uint64_t word;
     uint64_t crc = 0;
@@ -64,8 +63,7 @@ uint16_t keyhash_crc16(const char *ptr, size_t len) {
     return crc;
 }
 
-/* Is there a brace? Without a call for keys of 16 bytes and more: the last 16 are looked at whatever stands before
- * them. */
+/* True if the key contains '{'. Keys of 16 bytes or more use inline SSE2, with an overlapping load for the tail. */
 static bool keyhash_has_brace(struct bytes key) {
 #ifdef __SSE2__
     if (LIKELY(key.len >= sizeof(__m128i))) {

@@ -1,9 +1,9 @@
-/* keyhash.h: the two numbers made of a key: its cluster slot, and its 64-bit hash.
+/* keyhash.h: a key's cluster slot and its 64-bit hash. Pure functions.
  *
- * Slot: CRC16 (XMODEM: polynomial 0x1021, start 0) of the key, or of its hash tag, modulo 16384, as Redis Cluster
- * defines it. The hash tag is what stands between the first '{' and the next '}' if that is not empty.
- * Hash: XXH3 with a secret seed chosen once per process, so that strangers cannot aim collisions. Every shard of a
- * server uses the same seed: an entry's hash travels with it between shards. */
+ * Slot: CRC16 (XMODEM: polynomial 0x1021, initial value 0) of the key or its hash tag, modulo 16384, as in the Redis
+ * Cluster specification. The hash tag is the text between the first '{' and the next '}', if not empty.
+ * Hash: XXH3 with a secret per-process seed, to resist hash flooding. All shards use the same seed, so a hash can be
+ * passed between them. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -13,7 +13,7 @@ enum { KEYHASH_SLOT_COUNT = 16384 };
 /* The slot of a key, 0 .. 16383. */
 uint16_t keyhash_slot(struct bytes key) ATTR_PURE;
 
-/* Which of `shard_count` shards owns a slot: each has a range of them. */
+/* The shard that owns `slot`. Each shard owns a contiguous range of slots. */
 static inline unsigned keyhash_owner(unsigned slot, unsigned shard_count) {
     return slot * shard_count / KEYHASH_SLOT_COUNT;
 }

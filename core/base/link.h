@@ -39,7 +39,7 @@ static inline void link_push_front(struct link *head, struct link *node) {
     link_insert_before(node, head->next);
 }
 
-/* Takes the node off its list; harmless when it is on none. */
+/* Unlinks the node; does nothing if it is not linked. */
 static inline void link_remove(struct link *node) {
     if (!link_is_linked(node))
         return;
@@ -48,7 +48,7 @@ static inline void link_remove(struct link *node) {
     node->prev = node->next = NULL;
 }
 
-/* Takes the first node, or NULL. */
+/* Unlinks and returns the first node, or NULL. */
 static inline struct link *link_pop_front(struct link *head) {
     if (link_is_empty(head))
         return NULL;

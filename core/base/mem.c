@@ -1,7 +1,7 @@
-/* mem.c: mimalloc behind mem.h; the sole file that knows which allocator serves us.
+/* mem.c: implements mem.h with mimalloc. No other file depends on the allocator.
  *
- * Sanitizer builds use the C library's allocator instead, so that ASan and LeakSanitizer see every block. The
- * counters by which tests order a failure are thread-local: one test thread's plan never hits another. */
+ * Sanitizer builds use the libc allocator so that ASan and LeakSanitizer see every block. Fault injection counters are
+ * thread-local, so test threads do not affect each other. */
 #include "core/base/mem.h"
 
 #include <malloc.h>
@@ -35,19 +35,19 @@ static bool mem_should_fail(void) {
 }
 
 #ifdef NDEBUG
-/* mem_alloc is on the way of every command: a release build pays nothing for the tests. */
-static bool mem_should_end(void) {
+/* mem_alloc is on the hot path, so release builds omit this fault injection. */
+static bool mem_should_abort(void) {
     return false;
 }
 #else
-static _Thread_local uint64_t mem_end_countdown;
+static _Thread_local uint64_t mem_abort_countdown;
 
 void mem_abort_nth(uint64_t n) {
-    mem_end_countdown = n;
+    mem_abort_countdown = n;
 }
 
-static bool mem_should_end(void) {
-    return mem_end_countdown != 0 && --mem_end_countdown == 0;
+static bool mem_should_abort(void) {
+    return mem_abort_countdown != 0 && --mem_abort_countdown == 0;
 }
 #endif
 
@@ -73,7 +73,7 @@ static void *mem_raw_realloc(void *block, size_t bytes) {
 }
 
 void *mem_alloc(size_t bytes) {
-    void *block = mem_should_end() ? NULL : mem_raw_alloc(bytes);
+    void *block = mem_should_abort() ? NULL : mem_raw_alloc(bytes);
     if (UNLIKELY(!block))
         mem_exhausted(bytes);
     return block;
@@ -81,9 +81,9 @@ void *mem_alloc(size_t bytes) {
 
 void *mem_zalloc(size_t bytes) {
 #if MEM_LIBC
-    void *block = mem_should_end() ? NULL : calloc(1, bytes ? bytes : 1);
+    void *block = mem_should_abort() ? NULL : calloc(1, bytes ? bytes : 1);
 #else
-    void *block = mem_should_end() ? NULL : mi_zalloc(bytes);
+    void *block = mem_should_abort() ? NULL : mi_zalloc(bytes);
 #endif
     if (UNLIKELY(!block))
         mem_exhausted(bytes);
@@ -91,7 +91,7 @@ void *mem_zalloc(size_t bytes) {
 }
 
 void *mem_realloc(void *block, size_t bytes) {
-    void *moved = mem_should_end() ? NULL : mem_raw_realloc(block, bytes);
+    void *moved = mem_should_abort() ? NULL : mem_raw_realloc(block, bytes);
     if (UNLIKELY(!moved))
         mem_exhausted(bytes);
     return moved;
@@ -100,12 +100,12 @@ void *mem_realloc(void *block, size_t bytes) {
 void *mem_zalloc_aligned(size_t bytes, size_t alignment) {
 #if MEM_LIBC
     void *block = NULL;
-    if (mem_should_end() || posix_memalign(&block, alignment, bytes) != 0)
+    if (mem_should_abort() || posix_memalign(&block, alignment, bytes) != 0)
         block = NULL;
     if (block)
         memset(block, 0, bytes);
 #else
-    void *block = mem_should_end() ? NULL : mi_zalloc_aligned(bytes, alignment);
+    void *block = mem_should_abort() ? NULL : mi_zalloc_aligned(bytes, alignment);
 #endif
     if (UNLIKELY(!block))
         mem_exhausted(bytes);
@@ -130,7 +130,7 @@ void mem_free(void *block) {
 
 size_t mem_usable(const void *block) {
 #if MEM_LIBC
-    /* glibc declares its parameter without const; the block is only looked at. */
+    /* glibc's parameter is not const, but the block is only read. */
     union {
         const void *in;
         void *out;

@@ -1,12 +1,11 @@
-/* mem.h: the one door to the allocator (mimalloc).
+/* mem.h: the allocator interface (mimalloc). All heap memory comes from here.
  *
- * Memory that must exist for the server to go on comes from mem_alloc and friends, which never return NULL: running
- * out there ends the process with a clear message, as Redis does. Memory whose size a stranger chooses (a big value,
- * a huge bitmap) comes from mem_try_*, which may return NULL and must be turned into a reply error.
+ * mem_alloc and its variants never return NULL: when memory runs out they abort with a message, as Redis does.
+ * Allocations whose size a client controls (a large value, a bitmap) use mem_try_*, and the caller turns NULL into an
+ * error reply.
  *
- * Accounting is explicit: mem_usable() tells what a block really occupies, and the owner of a structure keeps its
- * own sum (struct keyspace counts its entries, a connection its buffers). Thread: any; a block may be freed on
- * another thread than the one that allocated it. */
+ * There is no global accounting. mem_usable() returns a block's real size, and each structure keeps its own total.
+ * Thread: any; a block may be freed by a thread other than the one that allocated it. */
 #pragma once
 
 #include "core/base/attr.h"
@@ -14,26 +13,26 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Gives a block of at least `bytes` bytes; aborts with a message when there is none. */
+/* Allocates at least `bytes` bytes; aborts when out of memory. */
 void *mem_alloc(size_t bytes) ATTR_MUST_USE;
 
-/* The same, filled with zero. */
+/* Like mem_alloc, but zero-filled. */
 void *mem_zalloc(size_t bytes) ATTR_MUST_USE;
 
-/* Takes `block` (may be NULL), gives one of `bytes` bytes with the old content's beginning. */
+/* Resizes `block` (may be NULL) and returns its new address; aborts when out of memory. */
 void *mem_realloc(void *block, size_t bytes) ATTR_MUST_USE;
 
-/* Aligned block (power of two), zero-filled. Freed by mem_free. */
+/* Like mem_zalloc, with a power-of-two alignment. Free with mem_free. */
 void *mem_zalloc_aligned(size_t bytes, size_t alignment) ATTR_MUST_USE;
 
 /* As mem_alloc and mem_realloc, but NULL when there is no memory (mem_try_realloc then leaves `block` as it was). */
 void *mem_try_alloc(size_t bytes) ATTR_MUST_USE;
 void *mem_try_realloc(void *block, size_t bytes) ATTR_MUST_USE;
 
-/* Takes `block`; NULL is allowed. */
+/* Frees `block`; NULL is allowed. */
 void mem_free(void *block);
 
-/* Bytes the block really occupies in its size class (at least what was asked for). */
+/* Usable size of the block in bytes: the requested size rounded up to its size class. */
 size_t mem_usable(const void *block);
 
 /* What mem_usable would be for a block of `bytes`, without allocating. */
@@ -48,13 +47,13 @@ void mem_allocator_name(char *text, size_t size);
 /* Resident set size and its peak, in bytes, as the allocator sees the process. */
 void mem_process_info(size_t *rss_bytes_out, size_t *rss_peak_bytes_out, size_t *committed_bytes_out);
 
-/* Gives the allocator's own report to `put`, piece by piece, as text with a NUL; for MEMORY MALLOC-STATS. */
+/* Passes the allocator's statistics to `put` as a series of C strings, for MEMORY MALLOC-STATS. */
 void mem_report(void (*put)(const char *text, void *ctx), void *ctx);
 
-/* For tests: the n-th mem_try_* call from now on (1 = the next) by this thread returns NULL; 0 turns that off. */
+/* Fault injection: this thread's n-th mem_try_* call from now (1 = the next) returns NULL. 0 disables it. */
 void mem_fail_nth(uint64_t n);
 
 #ifndef NDEBUG
-/* The same for the functions that never return NULL: the n-th call of one of them ends the process. */
+/* Fault injection for the functions that never return NULL: the n-th call aborts the process. */
 void mem_abort_nth(uint64_t n);
 #endif

@@ -1,24 +1,21 @@
-/* num.c: numbers as text.
+/* num.c: number parsing and formatting.
  *
- * Integers are printed two digits at a time from a table and read with one overflow check at the end: 19 digits
- * always fit an unsigned 64-bit number, and only those can exceed the signed range.
+ * Integers are formatted two digits at a time from a table. Parsing checks for overflow only at the 20th digit, since
+ * 19 digits always fit a uint64_t.
  *
- * Doubles are printed with the fewest digits that read back as the same double; of several such texts the nearest. The
- * C library has no function for that. Three ways, tried in this order:
+ * Doubles are formatted with the fewest digits that round-trip, choosing the closest such decimal. libc has no function
+ * for this. These methods are tried in order:
  *
- *   integers up to 2^62    the integer's own digits
- *   at most 15 digits      n / 10^k with n < 10^15 and k <= 22: both are exact doubles, so the correctly rounded
- *                          quotient is what the text "n / 10^k" reads as. The first k that gives the value
- *                          back has the digits.
- *   1e-4 <= |v| < 2^53     v = m * 2^-s with m < 2^53 and 1 <= s <= 66. The digits are v * 10^k rounded, k chosen
- *                          so that there are 17 of them. k <= 20, so m * 10^k < 2^120 is exact, and its low s
- *                          bits are exactly the remainder that decides the rounding (ties to even). Sixteen digits
- *                          will do where they lie within half a unit of the double's last place, compared exactly.
- *   all others             the library prints and reads 15, 16 and 17 digits until the value comes back
+ *   integers up to 2^62    format as an integer
+ *   at most 15 digits      n / 10^k with n < 10^15 and k <= 22. Both are exact doubles, so the rounded quotient
+ *                          is what the decimal parses to. Use the first k that reproduces the value.
+ *   1e-4 <= |v| < 2^53     v = m * 2^-s with m < 2^53 and 1 <= s <= 66. Round v * 10^k to 17 digits. k <= 20, so
+ *                          m * 10^k < 2^120 is exact and its low s bits decide the rounding (ties to even).
+ *                          Use 16 digits if they are within half an ULP.
+ *   all others             try snprintf with 15, 16 and 17 digits until strtod returns the value
  *
- * Doubles are read by strtod, except for plain decimals of up to 19 digits: what is at most 2^53 is an exact double,
- * so is a power of ten up to 10^22, and the quotient of two exact doubles is correctly rounded. Where there are more
- * digits, as in "0.8414709848078965", integers are divided. */
+ * Parsing uses strtod, with a fast path for plain decimals of up to 19 digits. Integers up to 2^53 and powers of ten up
+ * to 10^22 are exact doubles, so their quotient is correctly rounded. Larger mantissas use 128-bit integer division. */
 #include "core/base/num.h"
 
 #include <ctype.h>
@@ -55,7 +52,7 @@ static const uint64_t whole_powers_of_ten[20] = {1,
                                                  1000000000000000000,
                                                  10000000000000000000u};
 
-/* The number of bits tells the number of digits, but for one. */
+/* The bit length determines the digit count to within one. */
 static size_t count_digits(uint64_t value) {
     size_t bits = 64 - (size_t)__builtin_clzll(value | 1);
     size_t count = bits * 1233 >> 12; /* bits * log10(2) */
@@ -172,23 +169,22 @@ enum {
 
 __extension__ typedef unsigned __int128 uint128;
 
-/* digits / 10^decimals, correctly rounded, for more digits than a double has; decimals <= 19. The quotient is made so
- * large that it has some 10 bits more than a double; whether anything remains goes into the last of them, and then
- * the conversion rounds rightly. */
+/* digits / 10^decimals, correctly rounded, for digits > 2^53 and decimals <= 19. The quotient has about 10 guard bits,
+ * and a nonzero remainder sets the lowest as a sticky bit. */
 static double quotient(uint64_t digits, size_t decimals) {
     uint64_t divisor = whole_powers_of_ten[decimals];
     int shift = 63 + __builtin_clzll(digits) - __builtin_clzll(divisor); /* 2^62 <= quotient < 2^64 */
     uint128 dividend = (uint128)digits << shift;
     uint64_t whole = (uint64_t)(dividend / divisor);
-    bool has_rest = (uint128)whole * divisor != dividend;
+    bool has_remainder = (uint128)whole * divisor != dividend;
     uint64_t scale_bits = (uint64_t)(1023 - shift) << 52; /* of 2^-shift */
     double scale;
     memcpy(&scale, &scale_bits, sizeof scale);
-    return (double)(whole | has_rest) * scale;
+    return (double)(whole | has_remainder) * scale;
 }
 
-/* Reads "-12.5" and the like: an optional sign, at most 19 digits behind leading zeros, perhaps one point among or
- * behind them. */
+/* Fast path for decimals such as "-12.5": an optional minus sign, at most 19 significant digits and an optional
+ * point. */
 static bool parse_decimal(struct bytes text, double *value_out) {
     bool is_negative = text.ptr[0] == '-';
     uint64_t digits = 0;
@@ -223,7 +219,7 @@ static bool parse_decimal(struct bytes text, double *value_out) {
     return true;
 }
 
-/* Copies `text` to `copy` with a NUL, if it can be the whole of a number's text. */
+/* Makes a NUL-terminated copy. Returns false if `text` is empty, too long or starts with a space. */
 static bool copy_float_text(struct bytes text, char copy[NUM_DOUBLE_TEXT_MAX]) {
     if (text.len == 0 || text.len >= NUM_DOUBLE_TEXT_MAX || isspace((unsigned char)text.ptr[0]))
         return false;
@@ -267,10 +263,10 @@ bool num_parse_longdouble(struct bytes text, long double *value_out) {
 /* ---- Printing floating point numbers ---- */
 
 enum {
-    DOUBLE_DIGITS = 17,        /* so many always tell a double from its neighbours */
-    DOUBLE_PLAIN_ZEROS = 7,    /* an integer with fewer zeros behind its digits is written without exponent */
-    DOUBLE_PLAIN_DECIMALS = 7, /* and a fraction with fewer digits behind the point, */
-    DOUBLE_PLAIN_MAGNITUDE = 4, /* or one whose first digit is nearer to the point than this */
+    DOUBLE_DIGITS = 17,         /* always enough to round-trip */
+    DOUBLE_PLAIN_ZEROS = 7,     /* no exponent for integers with fewer trailing zeros, */
+    DOUBLE_PLAIN_DECIMALS = 7,  /* for fractions with fewer decimals, */
+    DOUBLE_PLAIN_MAGNITUDE = 4, /* or for fractions with a smaller absolute exponent */
     DOUBLE_POWERS = 22,         /* 10^22 is the largest power of ten that is a double */
 };
 
@@ -292,8 +288,8 @@ static struct decimal decimal_of(uint64_t digits, int exponent) {
     return (struct decimal){digits, exponent};
 }
 
-/* At most 15 digits, and a power of ten that is a double: the quotient is what reading that decimal gives, and no other
- * decimal of so few digits reads the same. The product is off by less than 0.12, so rounding it finds the digits. */
+/* Finds a decimal of at most 15 digits that round-trips; there is at most one. The scaled value is off by less than
+ * 0.12, so rounding yields its digits. */
 static bool find_short(double value, struct decimal *out) {
     for (int decimals = 1; decimals <= DOUBLE_POWERS; decimals++) {
         double scaled = value * powers_of_ten[decimals];
@@ -331,8 +327,8 @@ static uint64_t scaled_digits(struct binary value, int scale) {
     return whole + (rest > half || (rest == half && (whole & 1)));
 }
 
-/* True if digits * 10^-scale is sure to be read as `value`: nearer than half the distance to the next double. */
-static bool reads_back(struct binary value, uint64_t digits, int scale) {
+/* True if digits * 10^-scale is within half an ULP of `value`, and so parses back to it. */
+static bool round_trips(struct binary value, uint64_t digits, int scale) {
     uint128 exact = times_power_of_ten(value.mantissa, scale);
     uint128 tried = (uint128)digits << value.shift;
     uint128 distance = tried > exact ? tried - exact : exact - tried;
@@ -340,7 +336,7 @@ static bool reads_back(struct binary value, uint64_t digits, int scale) {
     return distance * (is_power_of_two && tried < exact ? 4 : 2) < times_power_of_ten(1, scale);
 }
 
-/* 1e-4 <= value < 2^53, value is no integer and has no short decimal. */
+/* Requires a non-integer in [1e-4, 2^53) for which find_short failed. */
 static struct decimal find_exact(double value) {
     uint64_t bits;
     memcpy(&bits, &value, sizeof bits);
@@ -351,7 +347,7 @@ static struct decimal find_exact(double value) {
     else
         for (magnitude = 0; value >= powers_of_ten[magnitude + 1];)
             magnitude++;
-    /* 0.1 and its like are no exact doubles, and rounding may add a digit: the guess may be off by one. */
+    /* The estimate may be off by one: 0.1 etc. are inexact, and rounding may add a digit. */
     int scale = DOUBLE_DIGITS - 1 - magnitude;
     uint64_t digits = scaled_digits(v, scale);
     while (digits >= TEN_TO_17 || digits < TEN_TO_16) {
@@ -360,17 +356,16 @@ static struct decimal find_exact(double value) {
     }
     if (scale > 0) {
         uint64_t fewer = scaled_digits(v, scale - 1);
-        if (reads_back(v, fewer, scale - 1))
+        if (round_trips(v, fewer, scale - 1))
             return decimal_of(fewer, 1 - scale);
     }
     return decimal_of(digits, -scale);
 }
 
-/* Any positive finite value: the library prints and reads until both agree. */
-static struct decimal find_by_trying(double value) {
+/* Slow path for any positive finite value: increases the precision until it round-trips. */
+static struct decimal find_with_libc(double value) {
     char text[DOUBLE_DIGITS + 16];
-    bool is_normal =
-        fpclassify(value) == FP_NORMAL; /* then 15 digits and a cut are never longer than needed */
+    bool is_normal = fpclassify(value) == FP_NORMAL; /* subnormals may need fewer digits */
     for (int count = is_normal ? EXACT_DIGITS_MAX : 1;; count++) {
         int len = snprintf(text, sizeof text, "%.*e", count - 1, value);
         must(len > 0 && (size_t)len < sizeof text);
@@ -385,7 +380,7 @@ static struct decimal find_by_trying(double value) {
     }
 }
 
-/* The layout of Redis since 7.2. */
+/* Formats a decimal as Redis 7.2 and later do. */
 static size_t put_decimal(char *text, struct decimal d) {
     int count = (int)count_digits(d.digits);
     int magnitude = d.exponent + count - 1; /* of the first digit */
@@ -397,8 +392,7 @@ static size_t put_decimal(char *text, struct decimal d) {
     }
     if (d.exponent < 0 && (d.exponent > -DOUBLE_PLAIN_DECIMALS || distance < DOUBLE_PLAIN_MAGNITUDE)) {
         int before_point = count + d.exponent;
-        int zeros =
-            before_point > 0 ? 0 : 1 - before_point; /* the one before the point, and those behind it */
+        int zeros = before_point > 0 ? 0 : 1 - before_point; /* leading zeros */
         memset(text, '0', (size_t)zeros);
         put_digits(text + zeros, (size_t)count, d.digits);
         size_t point = before_point > 0 ? (size_t)before_point : 1;
@@ -436,7 +430,7 @@ size_t num_from_double(char *text, double value) {
     }
     struct decimal d;
     if (magnitude >= TWO_TO_53 || !find_short(magnitude, &d))
-        d = magnitude >= 1e-4 && magnitude < TWO_TO_53 ? find_exact(magnitude) : find_by_trying(magnitude);
+        d = magnitude >= 1e-4 && magnitude < TWO_TO_53 ? find_exact(magnitude) : find_with_libc(magnitude);
     return sign + put_decimal(text + sign, d);
 }
 

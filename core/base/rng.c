@@ -1,7 +1,6 @@
-/* rng.c: xoshiro256** (Blackman and Vigna, public domain algorithm), seeded through splitmix64.
+/* rng.c: xoshiro256** (Blackman and Vigna, public domain algorithm), seeded with splitmix64.
  *
- * rng_below multiplies a 64-bit draw into 128 bits and keeps the high half; its bias (bound / 2^64) is far below
- * anything we could notice. */
+ * rng_below takes the high half of a 128-bit product. Its bias, bound / 2^64, is negligible. */
 #include "core/base/rng.h"
 
 static uint64_t rng_splitmix(uint64_t *x) {

@@ -1,5 +1,4 @@
-/* shard_set.h: a set of shards, by number, as a bitmap of fixed size: participants of a transaction, destinations of a
- * flush. A value, copied freely. */
+/* shard_set.h: a fixed-size bitmap of shard indexes, e.g. the participants of a transaction. Copied by value. */
 #pragma once
 
 #include "core/base/attr.h"

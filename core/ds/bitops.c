@@ -1,9 +1,8 @@
-/* bitops.c: counting, finding, packing and combining bits.
+/* bitops.c: the algorithms of BITCOUNT, BITPOS, BITFIELD and BITOP.
  *
- * Counting and finding treat the ragged ends bit by byte mask and the middle eight bytes at a time. Packed integers
- * may straddle nine bytes, so they are moved through a 128-bit window. Combining works in blocks that stay in the
- * first-level cache: per block the sources are folded one after another, in plain loops over bytes that the compiler
- * turns into vector code; a source that ends in the block is padded into a small buffer first. */
+ * Counting and searching mask the first and last byte and process the rest 8 bytes at a time. A bit field can span 9
+ * bytes, so it goes through a 128-bit window. BITOP works on blocks that fit the L1 cache, in simple loops that the
+ * compiler vectorises; a source that ends within a block is first zero-padded in a scratch buffer. */
 #include "core/ds/bitops.h"
 
 __extension__ typedef unsigned __int128 bitops_window;
@@ -29,7 +28,7 @@ static uint64_t popcount_bytes(const char *p, size_t len) {
     return count + popcount_word(word);
 }
 
-/* The byte at `index` with only the bits first .. last of the string left. */
+/* The byte at `index`, with bits outside first..last cleared. */
 static unsigned masked_byte(struct bytes s, uint64_t index, uint64_t first, uint64_t last) {
     unsigned byte = (unsigned char)s.ptr[index];
     if (index == first / 8)
@@ -112,8 +111,8 @@ void bitops_set(char *s, uint64_t at, unsigned width, uint64_t value) {
 
 enum { BLOCK_BYTES = 2048 };
 
-/* The source's bytes from `at` on, n of them, padded in `scratch` where it ends. */
-static const unsigned char *piece(struct bytes source, size_t at, size_t n, unsigned char *scratch) {
+/* Returns n bytes of the source at offset `at`, zero-padded in `scratch` if it is too short. */
+static const unsigned char *padded_block(struct bytes source, size_t at, size_t n, unsigned char *scratch) {
     const unsigned char *p = (const unsigned char *)source.ptr;
     if (source.len >= at && source.len - at >= n)
         return p + at;
@@ -127,7 +126,7 @@ static const unsigned char *piece(struct bytes source, size_t at, size_t n, unsi
 static void fold_or(unsigned char *acc, const struct bytes *sources, size_t count, size_t at, size_t n) {
     unsigned char scratch[BLOCK_BYTES];
     for (size_t s = 0; s < count; s++) {
-        const unsigned char *p = piece(sources[s], at, n, scratch);
+        const unsigned char *p = padded_block(sources[s], at, n, scratch);
         for (size_t i = 0; i < n; i++)
             acc[i] |= p[i];
     }
@@ -136,7 +135,7 @@ static void fold_or(unsigned char *acc, const struct bytes *sources, size_t coun
 static void fold_xor(unsigned char *acc, const struct bytes *sources, size_t count, size_t at, size_t n) {
     unsigned char scratch[BLOCK_BYTES];
     for (size_t s = 0; s < count; s++) {
-        const unsigned char *p = piece(sources[s], at, n, scratch);
+        const unsigned char *p = padded_block(sources[s], at, n, scratch);
         for (size_t i = 0; i < n; i++)
             acc[i] ^= p[i];
     }
@@ -146,7 +145,7 @@ static void fold_and(unsigned char *acc, const struct bytes *sources, size_t cou
     unsigned char scratch[BLOCK_BYTES];
     memset(acc, 0xff, n);
     for (size_t s = 0; s < count; s++) {
-        const unsigned char *p = piece(sources[s], at, n, scratch);
+        const unsigned char *p = padded_block(sources[s], at, n, scratch);
         for (size_t i = 0; i < n; i++)
             acc[i] &= p[i];
     }
@@ -156,7 +155,7 @@ static void fold_one(unsigned char *acc, const struct bytes *sources, size_t cou
     unsigned char scratch[BLOCK_BYTES];
     unsigned char several[BLOCK_BYTES] = {0}; /* bits seen more than once */
     for (size_t s = 0; s < count; s++) {
-        const unsigned char *p = piece(sources[s], at, n, scratch);
+        const unsigned char *p = padded_block(sources[s], at, n, scratch);
         for (size_t i = 0; i < n; i++) {
             several[i] |= acc[i] & p[i];
             acc[i] |= p[i];
@@ -166,10 +165,10 @@ static void fold_one(unsigned char *acc, const struct bytes *sources, size_t cou
         acc[i] = (unsigned char)(acc[i] & ~several[i]);
 }
 
-/* acc holds the union of the other sources; what it becomes depends on the first source. */
+/* Combines the first source with acc, the OR of all other sources. */
 static void fold_first(enum bitops_op op, unsigned char *acc, struct bytes first, size_t at, size_t n) {
     unsigned char scratch[BLOCK_BYTES];
-    const unsigned char *p = piece(first, at, n, scratch);
+    const unsigned char *p = padded_block(first, at, n, scratch);
     for (size_t i = 0; i < n; i++) {
         unsigned with = p[i] & acc[i];
         unsigned bits = op == BITOPS_ANDOR ? with : op == BITOPS_DIFF ? p[i] & ~with : acc[i] & ~with;

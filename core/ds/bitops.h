@@ -10,24 +10,24 @@ enum bitops_op {
     BITOPS_AND,
     BITOPS_OR,
     BITOPS_XOR,
-    BITOPS_NOT,   /* of the first source, which is the only one */
+    BITOPS_NOT,   /* takes exactly one source */
     BITOPS_DIFF,  /* in the first source, and in none of the others */
     BITOPS_DIFF1, /* in some of the others, and not in the first */
     BITOPS_ANDOR, /* in the first and in some of the others */
     BITOPS_ONE,   /* in exactly one source */
 };
 
-/* Number of set bits among the bits first .. last, which must lie in the string; 0 when last < first. */
+/* Counts the set bits in the inclusive range first..last, which must be within the string; 0 if last < first. */
 uint64_t bitops_count(struct bytes s, uint64_t first, uint64_t last) ATTR_PURE;
 
-/* Position of the first bit that equals `bit` among the bits first .. last, which must lie in the string; -1: none. */
+/* Position of the first bit equal to `bit` in first..last, which must be within the string; -1 if none. */
 int64_t bitops_find(struct bytes s, bool bit, uint64_t first, uint64_t last) ATTR_PURE;
 
-/* The `width` (1 to 64) bits from position `at` on as an unsigned number; bits behind the string are 0. */
+/* Reads `width` (1 to 64) bits at bit offset `at` as an unsigned integer. Bits past the end read as 0. */
 uint64_t bitops_get(struct bytes s, uint64_t at, unsigned width) ATTR_PURE;
 
-/* Writes the low `width` (1 to 64) bits of value; they must lie in the string. */
+/* Writes the low `width` (1 to 64) bits of `value` at bit offset `at`. They must be within the string. */
 void bitops_set(char *s, uint64_t at, unsigned width, uint64_t value);
 
-/* Combines sources, each thought to be continued with zero bytes, into `len` bytes at dst, which is none of them. */
+/* BITOP: writes `len` result bytes to dst, which must not overlap a source. Short sources are zero-padded. */
 void bitops_combine(enum bitops_op op, const struct bytes *sources, size_t count, char *dst, size_t len);

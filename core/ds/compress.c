@@ -1,7 +1,7 @@
-/* compress.c: liblzf behind compress.h; the sole file that knows which library compresses.
+/* compress.c: implements compress.h with liblzf. No other file depends on the library.
  *
- * The library counts in 32 bits and takes at most 2^32 - 1 bytes; longer data are not compressed, and what claims to
- * unpack to more is not sound. Its reader checks each copy against both ends, so that a stranger's bytes do no harm. */
+ * liblzf uses 32-bit lengths, so larger inputs are not compressed and larger claimed outputs are rejected. Its
+ * decompressor checks all bounds and is safe on untrusted input. */
 #include "core/ds/compress.h"
 
 #include <liblzf/lzf.h>

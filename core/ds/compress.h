@@ -1,16 +1,16 @@
-/* compress.h: LZF, the compression of strings in RDB files and of the inner nodes of lists. Fast, weak, and without a
- * header: whoever stores compressed bytes stores the original length with them.
- * Thread: any; pure functions. */
+/* compress.h: LZF compression, for RDB strings and interior list nodes. The output has no header, so the caller must
+ * store the original length. Pure functions. */
 #pragma once
 
 #include "core/base/bytes.h"
 
 enum {
-    COMPRESS_MIN = 21, /* shorter data are not worth trying: RDB's own rule */
+    COMPRESS_MIN = 21, /* RDB does not compress strings shorter than this */
 };
 
-/* Compresses `data` into at most `capacity` bytes at `to`; returns how many, or 0 when they would not suffice. */
+/* Compresses `data` into `to`. Returns the compressed size, or 0 if it would exceed `capacity` bytes. */
 size_t compress_pack(struct bytes data, void *to, size_t capacity);
 
-/* Undoes it. True if `packed` is sound and gives exactly `len` bytes, now at `to`; else what is there is undefined. */
+/* Decompresses into `to`. Returns false, leaving `to` undefined, unless `packed` is valid and expands to exactly `len`
+ * bytes. */
 bool compress_unpack(struct bytes packed, void *to, size_t len) ATTR_MUST_USE;

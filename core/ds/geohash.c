@@ -1,10 +1,8 @@
-/* geohash.c: a grid over the map, and its cells as ranges of numbers.
+/* geohash.c: area search as range queries on a sorted set.
  *
- * The problem: all places within some distance, out of a set that is ordered by one number only.
- *
- * The bits of column and row are interleaved, so a cell of a coarser grid (fewer halvings, *steps*) is one range of
- * geohashes. A shape is covered by nine cells: the one that holds its centre and its neighbours, at the finest step
- * where they are sure to cover it. Places in those ranges are then measured.
+ * Column and row bits are interleaved, so each cell of a coarser grid (fewer bits, or steps, per coordinate) is one
+ * contiguous range of geohashes. A shape is covered by the cell containing its centre and the eight neighbours, at the
+ * finest step that is large enough. The caller then filters the points by distance.
  *
  *   steps 2, rows upwards         geohash: c1 r1 c0 r0 (c: column, r: row)
  *     5  7 13 15
@@ -12,11 +10,10 @@
  *     1  3  9 11
  *     0  2  8 10
  *
- * Which step is chosen, which neighbours are left out, and the order of the nine are those of Redis: replies that
- * nobody asked to be sorted come in that order.
+ * The choice of step, the skipped neighbours and the cell order match Redis, because they determine the order of
+ * unsorted replies.
  *
- * Cost: nine seeks in a sorted set, and a distance for each place in the cells, whose area is some ten times the
- * shape's. */
+ * Cost: nine seeks, and one distance per point in the cells, which cover about ten times the shape's area. */
 #include "core/ds/geohash.h"
 
 #include <inttypes.h>
@@ -37,7 +34,7 @@ static double degrees(double radian) {
 
 /* ---- bits ---- */
 
-/* Puts a zero in front of every bit. */
+/* Moves bit i to bit 2i. */
 static uint64_t spread(uint32_t value) {
     uint64_t bits = value;
     bits = (bits | bits << 16) & 0x0000ffff0000ffffU;
@@ -47,7 +44,7 @@ static uint64_t spread(uint32_t value) {
     return (bits | bits << 1) & 0x5555555555555555U;
 }
 
-/* Takes every other bit. */
+/* The inverse of spread. */
 static uint32_t gather(uint64_t bits) {
     bits &= 0x5555555555555555U;
     bits = (bits | bits >> 1) & 0x3333333333333333U;
@@ -61,7 +58,7 @@ static uint64_t interleave(uint32_t column, uint32_t row) {
     return spread(column) << 1 | spread(row);
 }
 
-/* The number of the stripe that holds `value`, of 2^step stripes from -max to max. */
+/* Divides -max .. max into 2^step stripes and returns the index of the one containing `value`. */
 static uint32_t stripe(double value, double max, unsigned step) {
     return (uint32_t)((value + max) / (2 * max) * (double)((uint64_t)1 << step));
 }
@@ -71,9 +68,9 @@ static double stripe_edge(uint64_t number, double max, unsigned step) {
     return -max + ((double)number / (double)((uint64_t)1 << step)) * (2 * max);
 }
 
-uint64_t geohash_encode(struct geohash_point place) {
-    return interleave(stripe(place.lon, GEOHASH_LON_MAX, GEOHASH_STEP_MAX),
-                      stripe(place.lat, GEOHASH_LAT_MAX, GEOHASH_STEP_MAX));
+uint64_t geohash_encode(struct geohash_point point) {
+    return interleave(stripe(point.lon, GEOHASH_LON_MAX, GEOHASH_STEP_MAX),
+                      stripe(point.lat, GEOHASH_LAT_MAX, GEOHASH_STEP_MAX));
 }
 
 static double middle(uint32_t number, double max) {
@@ -88,10 +85,10 @@ struct geohash_point geohash_decode(uint64_t hash) {
                                   middle(gather(hash), GEOHASH_LAT_MAX)};
 }
 
-void geohash_text(struct geohash_point place, char text[GEOHASH_TEXT_BYTES]) {
+void geohash_text(struct geohash_point point, char text[GEOHASH_TEXT_BYTES]) {
     static const char letters[] = "0123456789bcdefghjkmnpqrstuvwxyz";
     uint64_t hash =
-        interleave(stripe(place.lon, 180.0, GEOHASH_STEP_MAX), stripe(place.lat, 90.0, GEOHASH_STEP_MAX));
+        interleave(stripe(point.lon, 180.0, GEOHASH_STEP_MAX), stripe(point.lat, 90.0, GEOHASH_STEP_MAX));
     for (unsigned i = 0; i + 1 < GEOHASH_TEXT_BYTES; i++)
         text[i] = letters[hash >> (52 - 5 * (i + 1)) & 31];
     text[GEOHASH_TEXT_BYTES - 1] = '0'; /* 52 bits end within the eleventh letter; Redis writes 0 */
@@ -114,21 +111,21 @@ double geohash_distance(struct geohash_point a, struct geohash_point b) {
     return 2.0 * EARTH_RADIUS * asin(sqrt(u * u + cos(lat_a) * cos(lat_b) * v * v));
 }
 
-bool geohash_is_inside(const struct geohash_shape *shape, struct geohash_point place, double *distance_out) {
+bool geohash_is_inside(const struct geohash_shape *shape, struct geohash_point point, double *distance_out) {
     *distance_out = 0;
     if (shape->is_box) {
-        struct geohash_point same_lat = {shape->centre.lon, place.lat};
-        if (lat_distance(place.lat, shape->centre.lat) > shape->height / 2 ||
-            geohash_distance(place, same_lat) > shape->width / 2)
+        struct geohash_point same_lat = {shape->centre.lon, point.lat};
+        if (lat_distance(point.lat, shape->centre.lat) > shape->height / 2 ||
+            geohash_distance(point, same_lat) > shape->width / 2)
             return false;
     }
-    *distance_out = geohash_distance(shape->centre, place);
+    *distance_out = geohash_distance(shape->centre, point);
     return shape->is_box || !(*distance_out > shape->radius);
 }
 
 /* ---- covering ---- */
 
-/* Degrees; on the side of the nearer pole a metre is more of them. */
+/* A bounding box in degrees. */
 struct bounds {
     double lon_min;
     double lon_max;
@@ -140,22 +137,22 @@ static struct bounds bounds_of(const struct geohash_shape *shape) {
     double height = shape->is_box ? shape->height / 2 : shape->radius;
     double width = shape->is_box ? shape->width / 2 : shape->radius;
     double lat = shape->centre.lat;
-    double lat_reach = degrees(height / EARTH_RADIUS);
-    double lat_of_widest = lat < 0 ? lat - lat_reach : lat + lat_reach;
-    double lon_reach = degrees(width / EARTH_RADIUS / cos(radians(lat_of_widest)));
-    return (struct bounds){shape->centre.lon - lon_reach, shape->centre.lon + lon_reach, lat - lat_reach,
-                           lat + lat_reach};
+    double lat_delta = degrees(height / EARTH_RADIUS);
+    double lat_of_widest = lat < 0 ? lat - lat_delta : lat + lat_delta;
+    double lon_delta = degrees(width / EARTH_RADIUS / cos(radians(lat_of_widest)));
+    return (struct bounds){shape->centre.lon - lon_delta, shape->centre.lon + lon_delta, lat - lat_delta,
+                           lat + lat_delta};
 }
 
 /* The finest step whose cells are larger than the shape, or nearly. */
 static unsigned step_for(const struct geohash_shape *shape) {
-    double reach = shape->is_box
-                       ? sqrt(shape->width / 2 * (shape->width / 2) + shape->height / 2 * (shape->height / 2))
-                       : shape->radius;
-    if (reach == 0)
+    double extent =
+        shape->is_box ? sqrt(shape->width / 2 * (shape->width / 2) + shape->height / 2 * (shape->height / 2))
+                      : shape->radius;
+    if (extent == 0)
         return GEOHASH_STEP_MAX;
     int step = 1;
-    for (; reach < MERCATOR_RANGE; reach *= 2)
+    for (; extent < MERCATOR_RANGE; extent *= 2)
         step++;
     step -= 2;
     double lat = fabs(shape->centre.lat);
@@ -171,13 +168,13 @@ struct cell {
     unsigned step;
 };
 
-static struct cell cell_of(struct geohash_point place, unsigned step) {
-    return (struct cell){stripe(place.lon, GEOHASH_LON_MAX, step), stripe(place.lat, GEOHASH_LAT_MAX, step),
+static struct cell cell_of(struct geohash_point point, unsigned step) {
+    return (struct cell){stripe(point.lon, GEOHASH_LON_MAX, step), stripe(point.lat, GEOHASH_LAT_MAX, step),
                          step};
 }
 
-/* The neighbour so many columns and rows away; the grid goes on at its other side. Places on the upper edges are in a
- * column or row of their own, beyond the grid: who stays in it stays there. */
+/* The cell at the given offset, wrapping around the grid. Points on the upper edges have a coordinate one past the
+ * grid, which an offset of 0 preserves. */
 static struct cell neighbour(struct cell cell, int columns, int rows) {
     uint32_t mask = ((uint32_t)1 << cell.step) - 1;
     if (columns != 0)
@@ -195,7 +192,7 @@ static struct bounds cell_bounds(struct cell cell) {
 }
 
 /* True if the neighbours in the four directions reach beyond the bounds. */
-static bool reaches(struct cell cell, const struct bounds *bounds) {
+static bool neighbours_cover(struct cell cell, const struct bounds *bounds) {
     return !(cell_bounds(neighbour(cell, 0, 1)).lat_max < bounds->lat_max) &&
            !(cell_bounds(neighbour(cell, 0, -1)).lat_min > bounds->lat_min) &&
            !(cell_bounds(neighbour(cell, 1, 0)).lon_max < bounds->lon_max) &&
@@ -217,25 +214,25 @@ unsigned geohash_cover(const struct geohash_shape *shape,
                                   {1, 1}, {-1, 1}, {1, -1}, {-1, -1}};
     struct bounds bounds = bounds_of(shape);
     struct cell centre = cell_of(shape->centre, step_for(shape));
-    if (centre.step > 1 && !reaches(centre, &bounds))
+    if (centre.step > 1 && !neighbours_cover(centre, &bounds))
         centre = cell_of(shape->centre, centre.step - 1);
     struct bounds middle = cell_bounds(centre);
-    bool may_skip = centre.step >= 2; /* with one step a neighbour on one side is the one on the other, too */
+    bool may_skip = centre.step >= 2; /* at step 1, opposite neighbours are the same cell */
     unsigned count = 0;
     for (unsigned i = 0; i < GEOHASH_CELLS_MAX; i++) {
         int columns = order[i].columns;
         int rows = order[i].rows;
-        bool is_useless = (rows < 0 && middle.lat_min < bounds.lat_min) ||
+        bool is_outside = (rows < 0 && middle.lat_min < bounds.lat_min) ||
                           (rows > 0 && middle.lat_max > bounds.lat_max) ||
                           (columns < 0 && middle.lon_min < bounds.lon_min) ||
                           (columns > 0 && middle.lon_max > bounds.lon_max);
-        if (may_skip && is_useless)
+        if (may_skip && is_outside)
             continue;
         struct geohash_range range = cell_range(neighbour(centre, columns, rows));
-        bool is_known = false; /* few columns: a cell is its own neighbour's neighbour */
+        bool is_duplicate = false; /* on a coarse grid, cells repeat */
         for (unsigned j = 0; j < count; j++)
-            is_known = is_known || ranges_out[j].from == range.from;
-        if (!is_known)
+            is_duplicate = is_duplicate || ranges_out[j].from == range.from;
+        if (!is_duplicate)
             ranges_out[count++] = range;
     }
 #if BASALT_HOSTILE
@@ -259,8 +256,8 @@ void geohash_check(const struct geohash_shape *shape, const struct geohash_range
 
 void geohash_dump(const struct geohash_range *ranges, unsigned count) {
     for (unsigned i = 0; i < count; i++) {
-        struct geohash_point place = geohash_decode(ranges[i].from + (ranges[i].to - ranges[i].from) / 2);
+        struct geohash_point point = geohash_decode(ranges[i].from + (ranges[i].to - ranges[i].from) / 2);
         fprintf(stderr, "cell %u: %" PRIx64 " .. %" PRIx64 ", middle %f %f\n", i, ranges[i].from,
-                ranges[i].to - 1, place.lon, place.lat);
+                ranges[i].to - 1, point.lon, point.lat);
     }
 }

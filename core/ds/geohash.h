@@ -1,15 +1,14 @@
-/* geohash.h: places on a sphere as numbers: encoding, decoding, distances, and which numbers lie near a place.
+/* geohash.h: geohash encoding, distances and area search, for the GEO commands.
  *
- * A place is longitude and latitude in degrees. Its *geohash* has 52 bits: the 26 of its column and the 26 of its row
- * in a grid over the map, interleaved, column first, so that near places mostly have near numbers. The grid covers
- * longitudes -180 .. 180 and latitudes -85.05112878 .. 85.05112878, the square of the Mercator projection. Pure
- * functions; distances are in metres. */
+ * A point is a longitude and latitude in degrees. Its 52-bit geohash interleaves 26 bits of each, longitude first, so
+ * nearby points usually have nearby hashes. As in Redis, the grid covers longitudes -180 .. 180 and latitudes
+ * -85.05112878 .. 85.05112878 (Web Mercator). Pure functions; distances are in metres. */
 #pragma once
 
 #include "core/base/bytes.h"
 
 enum {
-    GEOHASH_STEP_MAX = 26, /* halvings of each side of the grid */
+    GEOHASH_STEP_MAX = 26, /* bits per coordinate */
     GEOHASH_TEXT_BYTES = 11,
     GEOHASH_CELLS_MAX = 9,
 };
@@ -22,48 +21,48 @@ struct geohash_point {
     double lat;
 };
 
-/* Circle or box around a place. */
+/* A search area: a circle or a box. */
 struct geohash_shape {
     struct geohash_point centre;
     bool is_box;
-    double radius; /* metres, of a circle */
-    double width;  /* metres, of a box, from edge to edge */
+    double radius; /* circle only; metres */
+    double width;  /* box only; metres, edge to edge */
     double height;
 };
 
-/* Geohashes from .. to - 1. */
+/* The geohashes in [from, to). */
 struct geohash_range {
     uint64_t from;
     uint64_t to;
 };
 
-/* True for places that the grid covers. */
-static inline bool geohash_is_valid_point(struct geohash_point place) {
-    return place.lon >= -GEOHASH_LON_MAX && place.lon <= GEOHASH_LON_MAX && place.lat >= -GEOHASH_LAT_MAX &&
-           place.lat <= GEOHASH_LAT_MAX;
+/* True if the point is within the grid. */
+static inline bool geohash_is_valid_point(struct geohash_point point) {
+    return point.lon >= -GEOHASH_LON_MAX && point.lon <= GEOHASH_LON_MAX && point.lat >= -GEOHASH_LAT_MAX &&
+           point.lat <= GEOHASH_LAT_MAX;
 }
 
-/* The geohash of a place that the grid covers. */
-uint64_t geohash_encode(struct geohash_point place);
+/* The geohash of a valid point. */
+uint64_t geohash_encode(struct geohash_point point);
 
 /* The middle of a geohash's cell. */
 struct geohash_point geohash_decode(uint64_t hash);
 
-/* Writes the place as the usual text of 11 letters, whose grid goes to the poles. */
-void geohash_text(struct geohash_point place, char text[GEOHASH_TEXT_BYTES]);
+/* Writes the standard 11-character geohash string (latitude range -90 .. 90), without a NUL. */
+void geohash_text(struct geohash_point point, char text[GEOHASH_TEXT_BYTES]);
 
-/* Great-circle distance, of a sphere with the radius of 6372797.560856 m. */
+/* Great-circle distance in metres, for an Earth radius of 6372797.560856 m. */
 double geohash_distance(struct geohash_point a, struct geohash_point b);
 
-/* True if the place lies in the shape; *distance_out is then how far it is from the centre. */
-bool geohash_is_inside(const struct geohash_shape *shape, struct geohash_point place, double *distance_out);
+/* True if the point is inside the shape; *distance_out is then its distance from the centre. */
+bool geohash_is_inside(const struct geohash_shape *shape, struct geohash_point point, double *distance_out);
 
-/* Gives ranges of geohashes that hold every place of the shape, and others; at most GEOHASH_CELLS_MAX, returned is
- * their number. The first is the centre's; then north, south, east, west, and the corners. */
+/* Computes up to GEOHASH_CELLS_MAX ranges that cover the shape and returns their number. They may include points
+ * outside it. Order: centre, north, south, east, west, corners. */
 unsigned geohash_cover(const struct geohash_shape *shape, struct geohash_range ranges_out[GEOHASH_CELLS_MAX]);
 
 /* Prints the ranges to stderr, for debugging. */
 void geohash_dump(const struct geohash_range *ranges, unsigned count);
 
-/* Verifies that the ranges are different cells of one grid, and the first is the centre's; a bug if not. */
+/* Asserts that the ranges are distinct cells of one size and that the first contains the centre. */
 void geohash_check(const struct geohash_shape *shape, const struct geohash_range *ranges, unsigned count);

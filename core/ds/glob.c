@@ -1,17 +1,15 @@
 /* glob.c: pattern matching without recursion.
  *
- * Every pattern element except '*' eats exactly one byte. So when a mismatch comes after a '*', it is enough to
- * let the *last* '*' eat one byte more and to try again from there: an earlier '*' that ate more could only
- * leave less text for the same rest of the pattern. Two saved places replace the recursion, and "a*a*a*a*b"
- * costs at most pattern * text steps instead of growing exponentially.
+ * Every element except '*' consumes exactly one byte. After a mismatch it is therefore enough to backtrack to the last
+ * '*' and let it consume one more byte: extending an earlier '*' would only leave less text. Patterns like "a*a*a*a*b"
+ * cost O(pattern * text) instead of exponential time.
  *
- * Where Redis is odd, so is this:
- *   - a pattern matches nothing that would need more than GLOB_STARS_MAX of its stars;
- *   - an empty text is matched by the empty pattern only, not by "*";
- *   - in "[a-]" the ']' is the range's upper end, and the class goes on to the end of the pattern;
- *   - a class that is never closed ends with the pattern; "[" alone matches nothing, "[^" alone any byte;
- *   - bytes compare as signed characters in ranges; without case, ranges are folded, an escaped byte in a class
- *     is not. */
+ * These edge cases match Redis:
+ *   - a match that needs more than GLOB_STARS_MAX stars fails;
+ *   - only the empty pattern matches the empty string, not "*";
+ *   - in "[a-]" the ']' is the end of the range, and the class continues;
+ *   - an unclosed class ends with the pattern: "[" matches nothing and "[^" any byte;
+ *   - ranges compare signed chars; GLOB_NOCASE folds ranges but not escaped bytes in a class. */
 #include "core/ds/glob.h"
 
 static int fold(char c, bool nocase) {
@@ -20,14 +18,14 @@ static int fold(char c, bool nocase) {
 }
 
 static bool in_range(char low, char high, char c, bool nocase) {
-    bool is_turned = fold(low, false) > fold(high, false);
-    int from = fold(is_turned ? high : low, nocase);
-    int to = fold(is_turned ? low : high, nocase);
+    bool is_reversed = fold(low, false) > fold(high, false);
+    int from = fold(is_reversed ? high : low, nocase);
+    int to = fold(is_reversed ? low : high, nocase);
     int value = fold(c, nocase);
     return value >= from && value <= to;
 }
 
-/* Matches the class that begins at pattern[at] == '[' against `c`; *next_out is the position behind it. */
+/* Matches the class that begins at pattern[at] == '[' against `c`; *next_out is the position after it. */
 static bool match_class(struct bytes pattern, size_t at, char c, bool nocase, size_t *next_out) {
     const char *p = pattern.ptr;
     bool is_hit = false;
@@ -51,7 +49,7 @@ static bool match_class(struct bytes pattern, size_t at, char c, bool nocase, si
     return is_hit != is_inverted;
 }
 
-/* Matches the element at pattern[at], which is not '*', against `c`; *next_out is the position behind it. */
+/* Matches the element at pattern[at], which is not '*', against `c`; *next_out is the position after it. */
 static bool match_one(struct bytes pattern, size_t at, char c, bool nocase, size_t *next_out) {
     switch (pattern.ptr[at]) {
     case '?': *next_out = at + 1; return true;
@@ -73,9 +71,9 @@ bool glob_match_within(struct bytes pattern, struct bytes text, enum glob_flags 
 
     size_t at = 0;             /* in the pattern */
     size_t done = 0;           /* bytes of the text that are matched */
-    size_t star_at = SIZE_MAX; /* behind the last '*', if there was one */
-    size_t star_done = 0;      /* bytes of the text that were matched up to there, with what that '*' ate */
-    unsigned stars = 0;        /* so far, each row of them as one */
+    size_t star_at = SIZE_MAX; /* pattern offset after the last '*', if any */
+    size_t star_done = 0;      /* text offset at which that '*' currently ends */
+    unsigned stars = 0;        /* runs of '*' so far */
     while (done < text.len) {
         if (at < pattern.len && pattern.ptr[at] == '*') {
             while (at < pattern.len && pattern.ptr[at] == '*')

@@ -1,25 +1,24 @@
-/* glob.h: matching a text against a pattern of the kind KEYS, SCAN, PSUBSCRIBE and CONFIG GET take.
+/* glob.h: glob-style pattern matching, as used by KEYS, SCAN, PSUBSCRIBE and CONFIG GET.
  *
  *   *        any bytes, also none            [abc]  one of these bytes; ']' ends the class
  *   ?        any one byte                    [a-z]  a range; [z-a] means the same
  *   \x       the byte x itself               [^..]  any byte but these; \x escapes inside a class too
  *
- * Oddities are Redis's: an empty text is matched by the empty pattern only; a class without ']' ends with the
- * pattern; a '\' at the end stands for itself. Pure, no memory, no recursion: at worst O(pattern * text). */
+ * Edge cases follow Redis: only the empty pattern matches the empty string, an unclosed class ends with the pattern,
+ * and a trailing '\' is literal. Pure, with no allocation or recursion. Worst case O(pattern * text). */
 #pragma once
 
 #include "core/base/bytes.h"
 
-enum { GLOB_STARS_MAX = 1000 }; /* rows of '*' that matching may go through; see glob.c */
+enum { GLOB_STARS_MAX = 1000 }; /* limit on runs of '*' in one match; see glob.c */
 
 enum glob_flags { GLOB_CASE = 0, GLOB_NOCASE = 1 };
 
 /* True if all of `text` matches all of `pattern`. */
 bool glob_match(struct bytes pattern, struct bytes text, enum glob_flags flags) ATTR_PURE;
 
-/* The same with a limit on the time, in pattern bytes looked at, each as often as it is. When *steps_left does
- * not suffice the answer is false and *steps_left is 0; else what is left stays there. For patterns from
- * strangers on long texts. */
+/* glob_match with a work budget, for untrusted patterns on long strings. Each pattern byte examined costs one of
+ * *steps_left. If the budget runs out, returns false and sets it to 0. */
 bool glob_match_within(struct bytes pattern, struct bytes text, enum glob_flags flags, uint64_t *steps_left);
 
 /* True if the pattern has no special byte, so that it matches exactly its own text. */

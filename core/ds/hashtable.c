@@ -1,15 +1,14 @@
 /* hashtable.c: linear hashing.
  *
- * A table that doubles at once stops its shard for as long as it takes to visit every object. Here the number of chains
- * grows by one with each addition, and only one chain is cut in two:
+ * Doubling a table at once would stall the shard while every node is rehashed. Instead, an insert adds at most one
+ * bucket, by splitting one chain.
  *
- *   I1  with `bucket_count` chains and m the power of two >= bucket_count, a hash belongs to chain hash mod m, or,
- *       where that one is not there yet, to hash mod m/2.
- *   I2  bucket_count <= count rounded up to 16, and bucket_count <= 2 * count or 16: chains stay short and memory is
- *       given back.
+ *   I1  With m the smallest power of two >= bucket_count, a node is in bucket hash mod m, or hash mod m/2 if that
+ *       bucket does not exist yet.
+ *   I2  count <= bucket_count <= max(16, 2 * count), so chains stay short and memory is released.
  *
- * Chain number b stands in segment s, where segment 0 has 16 chains and each other as many as all before it together,
- * so growing never copies the table itself. */
+ * Buckets are stored in segments. Segment 0 has 16 and each later one doubles the total, so growing never copies the
+ * bucket array. */
 #include "core/ds/hashtable.h"
 
 #include "core/base/mem.h"
@@ -59,7 +58,7 @@ struct hashtable_node *hashtable_find_next(const struct hashtable_node *node) {
     return next;
 }
 
-/* One chain more: what belongs there leaves the chain that has kept it until now. */
+/* Adds one bucket by splitting an existing chain. */
 static void hashtable_split(struct hashtable *table) {
     size_t fresh = table->bucket_count;
     unsigned top = top_bit(fresh);
@@ -83,7 +82,7 @@ static void hashtable_split(struct hashtable *table) {
     *to = NULL;
 }
 
-/* One chain less: the last one goes back to where it came from. */
+/* Merges the last bucket into the one it was split from. */
 static void hashtable_merge(struct hashtable *table) {
     size_t last = --table->bucket_count;
     unsigned top = top_bit(last);

@@ -1,13 +1,13 @@
-/* hashtable.h: a hash table of objects that bring their own links, and that grows without a pause.
+/* hashtable.h: an intrusive chained hash table that resizes incrementally.
  *
- * An object embeds a struct hashtable_node and fills in its hash; CONTAINER_OF gets the object back. The table never
- * looks at keys: a search walks the nodes with the same hash, and the caller compares.
+ * An object embeds a struct hashtable_node and sets its hash. The table knows nothing about keys: a lookup returns the
+ * nodes with a given hash, and the caller compares the keys.
  *
  *     for (struct hashtable_node *n = hashtable_find(&table, hash); n; n = hashtable_find_next(n))
  *         if (is_wanted(CONTAINER_OF(n, struct thing, node))) ...
  *
- * Owner: one thread. The objects are the caller's. An addition or removal moves the nodes of at most two chains,
- * however many there are. Memory: one pointer per object, and 16 pointers once something was added. */
+ * The caller owns the objects. A zeroed table is empty. Adding or removing a node rehashes at most two buckets. Memory:
+ * one bucket pointer per object, at least 16 after the first insert. Not thread-safe. */
 #pragma once
 
 #include "core/base/attr.h"
@@ -19,7 +19,7 @@
 enum { HASHTABLE_SEGMENTS = 40 };
 
 struct hashtable_node {
-    struct hashtable_node *next; /* of the same chain */
+    struct hashtable_node *next; /* in the same bucket */
     uint64_t hash;
 };
 
@@ -31,14 +31,14 @@ struct hashtable {
 
 void hashtable_init(struct hashtable *table);
 
-/* Frees the table; what is in it must have been removed, or is forgotten. */
+/* Frees the buckets, but not the objects. The table is empty and usable afterwards. */
 void hashtable_deinit(struct hashtable *table);
 
-/* The first node with this hash, or NULL; hashtable_find_next gives the others. */
+/* The first node with this hash, or NULL; hashtable_find_next returns the others. */
 struct hashtable_node *hashtable_find(const struct hashtable *table, uint64_t hash);
 struct hashtable_node *hashtable_find_next(const struct hashtable_node *node);
 
-/* Adds the node, whose hash is set. */
+/* Adds a node. Set node->hash first; duplicate hashes are allowed. */
 void hashtable_add(struct hashtable *table, struct hashtable_node *node);
 
 /* Removes a node that is in the table. */
@@ -53,8 +53,8 @@ void hashtable_remove_if(struct hashtable *table, bool (*take)(void *ctx, struct
 struct hashtable_node *hashtable_first(const struct hashtable *table);
 struct hashtable_node *hashtable_next(const struct hashtable *table, const struct hashtable_node *node);
 
-/* The chain with this number, 0 .. bucket_count - 1, for walks over everything; `next` leads on. */
+/* The first node in `bucket` (0 .. bucket_count - 1), or NULL. Follow `next` for the rest. */
 struct hashtable_node *hashtable_bucket(const struct hashtable *table, size_t bucket);
 
-/* Verifies the structure; must() on damage. */
+/* Asserts all invariants. */
 void hashtable_check(const struct hashtable *table);

@@ -1,14 +1,13 @@
-/* hll.c: registers dense and sparse, and the estimate.
+/* hll.c: the dense and sparse encodings, and the estimator.
  *
- * A sparse one is changed by looking for the run that has the register, writing what takes its place (at most five
- * bytes: zeros, value, zeros), and joining neighbours that now say the same. The joining looks at five runs from the
- * one before, as Redis does: what is stored is then the same, byte for byte, for the same history.
+ * A sparse update finds the run containing the register, replaces it with at most five bytes (prefix, value, suffix)
+ * and merges adjacent equal runs. Like Redis, merging examines five runs starting at the previous one, so the same
+ * operations produce identical bytes.
  *
- * The estimate is Otmar Ertl's improved raw estimator ("New cardinality estimation algorithms for HyperLogLog
- * sketches", arXiv:1702.01284): it needs only how many registers have each value, no tables, and no switch between
- * ranges.
+ * The estimator is Otmar Ertl's improved raw estimator ("New cardinality estimation algorithms for HyperLogLog
+ * sketches", arXiv:1702.01284). It needs only a histogram of the registers, with no bias tables.
  *
- * Cost: dense add O(1). Sparse add walks up to sparse_max bytes. Count walks all registers: some 10 microseconds. */
+ * Cost: a dense add is O(1), a sparse add O(sparse_max), and a count about 10 microseconds. */
 #include "core/ds/hll.h"
 
 #include <math.h>
@@ -18,12 +17,12 @@ enum {
     DENSE = 0,
     SPARSE = 1,
     INDEX_BITS = 14,
-    VALUE_BITS = 64 - INDEX_BITS, /* of the hash that make the value: 1 .. VALUE_BITS + 1 */
+    VALUE_BITS = 64 - INDEX_BITS, /* register values are 1 .. VALUE_BITS + 1 */
     ZERO_MAX = 64,
     XZERO_MAX = 16384,
     RUN_VALUE_MAX = 32,
     RUN_LENGTH_MAX = 4,
-    JOIN_LOOK = 5, /* runs looked at for joining */
+    MERGE_SCAN_RUNS = 5, /* runs examined for merging */
 };
 
 /* ---- hash ---- */
@@ -85,7 +84,7 @@ void hll_drop_cached_count(char *hll) {
 void hll_put_empty(struct buf *hll) {
     static const char bytes[HLL_HEADER_BYTES + 2] = {
         'H', 'Y', 'L', 'L', SPARSE, [HLL_HEADER_BYTES] = 0x7f, (char)0xff};
-    buf_put(hll, bytes, sizeof(bytes)); /* one run of 16384 zeros; the estimate 0 is right */
+    buf_put(hll, bytes, sizeof(bytes)); /* one run of 16384 zeros; cached cardinality 0 */
 }
 
 /* ---- dense registers: four of them in three bytes ---- */
@@ -140,7 +139,7 @@ static bool read_run(const unsigned char *at, const unsigned char *end, struct r
     return true;
 }
 
-/* Writes a run, if it is not empty; gives the place behind it. */
+/* Writes a run, if it is not empty; returns the position after it. */
 static unsigned char *write_run(unsigned char *at, unsigned value, unsigned length) {
     if (length == 0)
         return at;
@@ -172,15 +171,16 @@ static void splice(struct buf *hll, size_t at, size_t old_len, const unsigned ch
     hll->len = at + len + tail;
 }
 
-/* Joins runs of the same value, from the one at `at` on. */
-static void join_runs(struct buf *hll, size_t at) {
+/* Merges runs of the same value, from the one at `at` on. */
+static void merge_runs(struct buf *hll, size_t at) {
     struct run run;
     struct run next;
-    for (int look = 0; look < JOIN_LOOK && read_run((unsigned char *)hll->ptr + at, end_of(hll), &run);
-         look++) {
-        bool is_joined = run.value > 0 && read_run((unsigned char *)hll->ptr + at + 1, end_of(hll), &next) &&
+    for (int scanned = 0;
+         scanned < MERGE_SCAN_RUNS && read_run((unsigned char *)hll->ptr + at, end_of(hll), &run);
+         scanned++) {
+        bool can_merge = run.value > 0 && read_run((unsigned char *)hll->ptr + at + 1, end_of(hll), &next) &&
                          next.value == run.value && next.length + run.length <= RUN_LENGTH_MAX;
-        if (is_joined) {
+        if (can_merge) {
             unsigned char joined[1];
             write_run(joined, run.value, run.length + next.length);
             splice(hll, at, 2, joined, sizeof(joined));
@@ -216,9 +216,9 @@ enum hll_added hll_raise(struct buf *hll, unsigned index, unsigned value, size_t
             return HLL_CORRUPT;
         return dense_raise(hll->ptr, index, value);
     }
-    size_t join_at = (size_t)(before - (unsigned char *)hll->ptr);
+    size_t merge_at = (size_t)(before - (unsigned char *)hll->ptr);
     splice(hll, (size_t)(at - (unsigned char *)hll->ptr), run.bytes, text, len);
-    join_runs(hll, join_at);
+    merge_runs(hll, merge_at);
     hll_drop_cached_count(hll->ptr);
     return HLL_CHANGED;
 }

@@ -1,11 +1,11 @@
-/* intset.c: numbers side by side, each as wide as the widest needs.
+/* intset.c: a sorted integer array with a common element width.
  *
- * I1  Numbers ascend strictly.
- * I2  The width is 2, 4 or 8, and every number fits it. A number that does not widens all; it is then smaller or larger
- *     than all others, so it goes to one of the ends.
+ * I1  Values are strictly ascending.
+ * I2  The width is 2, 4 or 8 bytes and fits every value. A value that needs more upgrades the whole array, and is
+ *     necessarily the new minimum or maximum.
  *
- * A tree or a table would cost at least a pointer per number, for a set of some hundred numbers of two bytes. Moving
- * half of 512 numbers of 8 bytes is two kilobytes: some 50 nanoseconds. */
+ * A tree or hash table would add at least a pointer per value. Inserting among 512 8-byte values moves 2 KiB on
+ * average, about 50 ns. */
 #include "core/ds/intset.h"
 
 #include "core/base/mem.h"
@@ -39,8 +39,8 @@ static size_t width_needed(int64_t value) {
     return value >= INT32_MIN && value <= INT32_MAX ? 4 : 8;
 }
 
-static int64_t read_number(const unsigned char *is, size_t width, size_t place) {
-    const unsigned char *at = is + INTSET_HEADER_BYTES + place * width;
+static int64_t read_number(const unsigned char *is, size_t width, size_t index) {
+    const unsigned char *at = is + INTSET_HEADER_BYTES + index * width;
     int64_t wide;
     int32_t middle;
     int16_t narrow;
@@ -56,8 +56,8 @@ static int64_t read_number(const unsigned char *is, size_t width, size_t place) 
     return wide;
 }
 
-static void write_number(unsigned char *is, size_t width, size_t place, int64_t value) {
-    memcpy(is + INTSET_HEADER_BYTES + place * width, &value,
+static void write_number(unsigned char *is, size_t width, size_t index, int64_t value) {
+    memcpy(is + INTSET_HEADER_BYTES + index * width, &value,
            width); /* little endian: the low bytes come first */
 }
 
@@ -81,70 +81,69 @@ size_t intset_bytes(const unsigned char *is) {
     return INTSET_HEADER_BYTES + intset_count(is) * width_of(is);
 }
 
-int64_t intset_at(const unsigned char *is, size_t place) {
-    dcheck(place < intset_count(is));
-    return read_number(is, width_of(is), place);
+int64_t intset_at(const unsigned char *is, size_t index) {
+    dcheck(index < intset_count(is));
+    return read_number(is, width_of(is), index);
 }
 
-bool intset_find(const unsigned char *is, int64_t value, size_t *place_out) {
+bool intset_find(const unsigned char *is, int64_t value, size_t *index_out) {
     size_t width = width_of(is);
     size_t count = intset_count(is);
     size_t first = 0;
     if (width_needed(value) > width) { /* I2: beyond one of the ends */
-        *place_out = value < 0 ? 0 : count;
+        *index_out = value < 0 ? 0 : count;
         return false;
     }
     /* Appending in ascending order is common: ids, days. */
     if (count > 0 && value > read_number(is, width, count - 1)) {
-        *place_out = count;
+        *index_out = count;
         return false;
     }
-    for (size_t left = count; left > 0;) { /* no branch depends on the numbers */
+    for (size_t left = count; left > 0;) { /* branchless binary search */
         size_t half = left / 2;
-        bool is_behind = read_number(is, width, first + half) < value;
-        first = is_behind ? first + half + 1 : first;
-        left = is_behind ? left - half - 1 : half;
+        bool is_greater = read_number(is, width, first + half) < value;
+        first = is_greater ? first + half + 1 : first;
+        left = is_greater ? left - half - 1 : half;
     }
-    *place_out = first;
+    *index_out = first;
     return first < count && read_number(is, width, first) == value;
 }
 
-/* Makes room for one more number of `width` at `place`, widening all if need be. */
-static unsigned char *open_gap(unsigned char *is, size_t width, size_t place) {
+/* Opens a gap at `index`, upgrading the array to `width` if necessary. */
+static unsigned char *open_gap(unsigned char *is, size_t width, size_t index) {
     size_t count = intset_count(is);
     size_t old_width = width_of(is);
     must(count < INTSET_COUNT_MAX);
     is = mem_realloc(is, INTSET_HEADER_BYTES + (count + 1) * width);
     if (width == old_width) {
-        unsigned char *at = is + INTSET_HEADER_BYTES + place * width;
-        memmove(at + width, at, (count - place) * width);
+        unsigned char *at = is + INTSET_HEADER_BYTES + index * width;
+        memmove(at + width, at, (count - index) * width);
     } else {
-        for (size_t i = count;
-             i-- > 0;) /* from the end: a number moves to where only itself and later ones were */
-            write_number(is, width, i < place ? i : i + 1, read_number(is, old_width, i));
+        for (size_t i = count; i-- > 0;) /* backwards, so that unread values are not overwritten */
+            write_number(is, width, i < index ? i : i + 1, read_number(is, old_width, i));
     }
     set_header(is, width, count + 1);
     return is;
 }
 
 unsigned char *intset_add(unsigned char *is, int64_t value, bool *is_added_out) {
-    size_t place;
-    *is_added_out = !intset_find(is, value, &place);
+    size_t index;
+    *is_added_out = !intset_find(is, value, &index);
     if (!*is_added_out)
         return is;
     size_t width = width_of(is);
     size_t needed = width_needed(value);
-    is = open_gap(is, needed > width ? needed : width, place);
-    write_number(is, width_of(is), place, value);
+    is = open_gap(is, needed > width ? needed : width, index);
+    write_number(is, width_of(is), index, value);
     return is;
 }
 
-unsigned char *intset_remove_at(unsigned char *is, size_t place) {
+unsigned char *intset_remove_at(unsigned char *is, size_t index) {
     size_t width = width_of(is);
     size_t count = intset_count(is);
-    dcheck(place < count);
-    unsigned char *at = is + INTSET_HEADER_BYTES + place * width;
-    memmove(at, at + width, (count - place - 1) * width);
+    dcheck(index < count);
+    unsigned char *at = is + INTSET_HEADER_BYTES + index * width;
+    memmove(at, at + width, (count - index - 1) * width);
     set_header(is, width, count - 1);
     return mem_realloc(is, INTSET_HEADER_BYTES + (count - 1) * width);
 }

@@ -1,15 +1,15 @@
-/* intset.h: a sorted array of different integers in one block; the small encoding of sets of integers.
+/* intset.h: a sorted array of distinct integers; the compact encoding of integer sets.
  *
- * The bytes are those of Redis's intset, so that a dumped value is a copy of the block:
+ * The layout is Redis's intset format, so serialising is a copy. All fields are little endian:
  *
  *   offset  bytes  field
- *        0      4  width of a number: 2, 4 or 8; little endian as all that follows
- *        4      4  number of numbers
- *        8  n * w  the numbers, signed, in ascending order
+ *        0      4  width w of each integer: 2, 4 or 8
+ *        4      4  count n
+ *        8  n * w  the signed integers, ascending
  *
- * The width is that of the widest number it has ever held. An intset is a mem_alloc block; functions that change it
- * take it and give where it is now. Places count from 0. Cost: finding O(log n), adding and removing O(n), by moving
- * memory. Limits: INTSET_COUNT_MAX numbers, the caller asks before it adds. Thread: the owner's. */
+ * The width never shrinks. An intset is one mem_alloc block; mutating functions may reallocate it and return the new
+ * pointer. Indexes start at 0. Lookup is O(log n), add and remove O(n). The caller enforces INTSET_COUNT_MAX. Not
+ * thread-safe. */
 #pragma once
 
 #include "core/base/attr.h"
@@ -24,34 +24,34 @@ enum {
 
 unsigned char *intset_new(void);
 
-/* Gives a copy. */
+/* Returns a copy, which the caller owns. */
 unsigned char *intset_dup(const unsigned char *is);
 
-/* Takes it. */
+/* Frees the intset. */
 void intset_free(unsigned char *is);
 
-/* Length of the bytes, header included. */
+/* Size in bytes, including the header. */
 size_t intset_bytes(const unsigned char *is);
 
 size_t intset_count(const unsigned char *is);
 
-/* The number at a place, which must exist. */
-int64_t intset_at(const unsigned char *is, size_t place);
+/* The integer at `index`, which must be in range. */
+int64_t intset_at(const unsigned char *is, size_t index);
 
-/* True if the number is there. *place_out is where it is, or where it would be. */
-bool intset_find(const unsigned char *is, int64_t value, size_t *place_out);
+/* True if `value` is present. *index_out is its index, or the insertion point. */
+bool intset_find(const unsigned char *is, int64_t value, size_t *index_out);
 
-/* Adds a number; *is_added_out is false if it was there. */
+/* Adds `value`; *is_added_out is false if it was already present. */
 unsigned char *intset_add(unsigned char *is, int64_t value, bool *is_added_out) ATTR_MUST_USE;
 
-/* Removes the number at a place. */
-unsigned char *intset_remove_at(unsigned char *is, size_t place) ATTR_MUST_USE;
+/* Removes the integer at `index`. */
+unsigned char *intset_remove_at(unsigned char *is, size_t index) ATTR_MUST_USE;
 
-/* True if `size` bytes from a stranger are a whole, sorted intset without duplicates. */
+/* Validates `size` untrusted bytes: a complete, sorted intset without duplicates. */
 bool intset_is_valid(const unsigned char *is, size_t size);
 
-/* Verifies the same of our own; a bug if it is broken. */
+/* Asserts all invariants. */
 void intset_check(const unsigned char *is);
 
-/* Prints it to stderr, for debugging. */
+/* Prints the contents to stderr, for debugging. */
 void intset_dump(const unsigned char *is);

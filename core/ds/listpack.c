@@ -1,8 +1,7 @@
-/* listpack.c: one block of bytes instead of a structure of pointers.
+/* listpack.c: the listpack element encoding.
  *
- * A small collection has so few elements that walking all of them costs less than one cache miss of a pointer
- * structure, and pointers would be most of its memory. So the elements stand one behind the other, each with as much
- * description as it needs (big letters are bits of the value or of the length):
+ * For a small collection, a linear scan is cheaper than a cache miss, and pointers would dominate the memory. Elements
+ * are therefore contiguous, each with a variable-length header (V: value bits, L: length bits):
  *
  *   first byte   what follows                      element
  *   0VVVVVVV     nothing                           integer 0..127
@@ -13,28 +12,26 @@
  *   0xf1..0xf4   2, 3, 4, 8 bytes little endian    integer of that width, two's complement
  *   0xff         nothing                           the end of the listpack
  *
- * This description and the data together are the element's *body*. Behind it stands the body's length in 1 to 5 bytes
- * of 7 bits, most significant first, all but the first with the high bit set: whoever comes from the right reads bytes
- * until one has no high bit, and has walked back one element. How many bytes the length takes depends on the length
- * alone, so that going forward need not look at it:
+ * The header and data form the element's body. It is followed by the backlen: the body's length in 1 to 5 groups of 7
+ * bits, most significant first, with the high bit set on all but the first, so that it can be decoded backwards. Its
+ * size depends only on the body's length, so forward iteration need not read it:
  *
  *   body shorter than    128   16383   2097151   268435455
  *   length takes           1       2         3           4      else 5 bytes
  *
- * (The largest number that would fit each width goes to the next wider one, except for the first: the format's
- * inventors drew the line there, and every reader must draw the same one.)
+ * All thresholds but the first are one lower than necessary. This is part of the format.
  *
- *   I1  The total in the header is where the end byte stands, plus one; the block is at least that long.
- *   I2  The header's count is the number of elements, or LISTPACK_COUNT_UNKNOWN. A listpack so short that it must have
- *       fewer elements than the count can tell has a known count, after any change made here.
- *   I3  What is stored here as a string is not the text of a 64-bit integer, and integers take the narrowest form.
- *       Strangers' listpacks need not keep to that: comparing looks at the element's form, never trusts I3.
- *   I4  Every element's two lengths agree. Nothing is checked while walking: a stranger's block must have passed
- *       listpack_is_valid before anything else looks at it.
+ *   I1  The header's total is the offset of the end byte plus one, and the block is at least that large.
+ *   I2  The header's count is exact or LISTPACK_COUNT_UNKNOWN. After a mutation, it is exact if the listpack is too
+ *       small to overflow it.
+ *   I3  This code stores integers as integers, in the narrowest encoding. Loaded listpacks may not, so comparisons
+ *       never rely on it.
+ *   I4  Each element's header and backlen agree. Iteration does no checks, so untrusted data must pass
+ *       listpack_is_valid first.
  *
- * Cost: reading from the ends O(1); by index, finding, any change but at the end O(bytes), as one walk and one
- * memmove. The block is grown to what is needed and not ahead: the allocator's size classes are steps of an eighth to
- * a quarter, which makes a row of appends amortised O(1). It is made smaller when more than half of it is unused. */
+ * Cost: reading either end is O(1); indexing, searching and edits other than at the end are O(bytes). There is no
+ * preallocation: the allocator's size classes grow by 12 to 25%, which makes appends amortised O(1). The block shrinks
+ * when more than half is unused. */
 #include "core/ds/listpack.h"
 
 #include "core/base/mem.h"
@@ -70,8 +67,7 @@ static void store_le(unsigned char *to, uint64_t value, size_t bytes) {
         to[i] = (unsigned char)(value >> (8 * i));
 }
 
-/* The header's two numbers are read and written by every operation. Spelled out, each is one load or store for the
- * compiler; the loops above are not. */
+/* The header fields are hot. Unrolled, each access compiles to one load or store; the loops above do not. */
 
 size_t listpack_bytes(const unsigned char *lp) {
     return (size_t)lp[0] | (size_t)lp[1] << 8 | (size_t)lp[2] << 16 | (size_t)lp[3] << 24;
@@ -96,7 +92,7 @@ static void set_count(unsigned char *lp, size_t count) {
 
 /* ---- reading an element ---- */
 
-/* Bytes of the description in front of the data; 0: no element begins like this. An integer is all description. */
+/* Header size in bytes, including the value for an integer; 0 for an invalid first byte. */
 static inline size_t head_bytes(unsigned char first) {
     static const uint8_t wide[16] = {5, 3, 4, 5, 9}; /* from STRING_32 on */
     if (first < INT_13)
@@ -108,7 +104,7 @@ static inline bool is_string(unsigned char first) {
     return (first & 0xc0) == STRING_6 || (first & 0xf0) == STRING_12 || first == STRING_32;
 }
 
-/* Bytes of description and data. */
+/* Size of the header and data. */
 static inline size_t body_bytes(const unsigned char *at) {
     unsigned char first = at[0];
     if (LIKELY(first < INT_13))
@@ -120,8 +116,8 @@ static inline size_t body_bytes(const unsigned char *at) {
     return head_bytes(first);
 }
 
-/* Bytes that the length behind a body takes. */
-static inline size_t back_bytes(size_t body) {
+/* Size of the backlen for a body of `body` bytes. */
+static inline size_t backlen_bytes(size_t body) {
     if (LIKELY(body < 128))
         return 1;
     return 2 + (size_t)(body >= 16383) + (size_t)(body >= 2097151) + (size_t)(body >= 268435455);
@@ -129,11 +125,11 @@ static inline size_t back_bytes(size_t body) {
 
 static inline size_t element_bytes(const unsigned char *at) {
     size_t body = body_bytes(at);
-    return body + back_bytes(body);
+    return body + backlen_bytes(body);
 }
 
-/* The body's length that ends just before `end`; *bytes_out: how many bytes it takes. */
-static size_t read_back(const unsigned char *end, size_t *bytes_out) {
+/* Decodes the backlen that ends just before `end`; *bytes_out is its size. */
+static size_t read_backlen(const unsigned char *end, size_t *bytes_out) {
     size_t body = 0;
     size_t bytes = 0;
     do {
@@ -181,7 +177,7 @@ bool listpack_get_int(const unsigned char *at, int64_t *value_out) {
     return true;
 }
 
-/* What an element is compared with: the text, and the number if it is one. */
+/* A search value, parsed once as an integer if possible. */
 struct needle {
     struct bytes text;
     bool is_int;
@@ -206,10 +202,10 @@ bool listpack_equals(const unsigned char *at, struct bytes value) {
     return is_match(at, body_bytes(at), &n);
 }
 
-/* ---- walking ---- */
+/* ---- iteration ---- */
 
-/* A place inside a block that the caller may change, from one that was only looked at. */
-static inline unsigned char *place(const unsigned char *lp, size_t offset) {
+/* Returns lp + offset without const. */
+static inline unsigned char *mutable_at(const unsigned char *lp, size_t offset) {
     union {
         const unsigned char *in;
         unsigned char *out;
@@ -218,13 +214,13 @@ static inline unsigned char *place(const unsigned char *lp, size_t offset) {
 }
 
 unsigned char *listpack_first(const unsigned char *lp) {
-    return lp[LISTPACK_HEADER_BYTES] == LISTPACK_END ? NULL : place(lp, LISTPACK_HEADER_BYTES);
+    return lp[LISTPACK_HEADER_BYTES] == LISTPACK_END ? NULL : mutable_at(lp, LISTPACK_HEADER_BYTES);
 }
 
 unsigned char *listpack_next(const unsigned char *lp, const unsigned char *at) {
     dcheck(at >= lp + LISTPACK_HEADER_BYTES && at < lp + listpack_bytes(lp) - 1);
     const unsigned char *next = at + element_bytes(at);
-    return *next == LISTPACK_END ? NULL : place(lp, (size_t)(next - lp));
+    return *next == LISTPACK_END ? NULL : mutable_at(lp, (size_t)(next - lp));
 }
 
 unsigned char *listpack_prev(const unsigned char *lp, const unsigned char *at) {
@@ -232,8 +228,8 @@ unsigned char *listpack_prev(const unsigned char *lp, const unsigned char *at) {
     if (at == lp + LISTPACK_HEADER_BYTES)
         return NULL;
     size_t back;
-    size_t body = read_back(at, &back);
-    return place(lp, (size_t)(at - lp) - back - body);
+    size_t body = read_backlen(at, &back);
+    return mutable_at(lp, (size_t)(at - lp) - back - body);
 }
 
 unsigned char *listpack_last(const unsigned char *lp) {
@@ -270,7 +266,7 @@ unsigned char *listpack_at(const unsigned char *lp, int64_t index) {
     const unsigned char *at = lp + LISTPACK_HEADER_BYTES;
     for (; *at != LISTPACK_END && index > 0; index--)
         at += element_bytes(at);
-    return *at == LISTPACK_END ? NULL : place(lp, (size_t)(at - lp));
+    return *at == LISTPACK_END ? NULL : mutable_at(lp, (size_t)(at - lp));
 }
 
 unsigned char *listpack_find(const unsigned char *lp, const unsigned char *from, struct bytes value,
@@ -283,15 +279,15 @@ unsigned char *listpack_find(const unsigned char *lp, const unsigned char *from,
             to_skip--;
         } else {
             if (is_match(at, body, &n))
-                return place(lp, (size_t)(at - lp));
+                return mutable_at(lp, (size_t)(at - lp));
             to_skip = skip;
         }
-        at += body + back_bytes(body);
+        at += body + backlen_bytes(body);
     }
     return NULL;
 }
 
-/* ---- the block ---- */
+/* ---- allocation ---- */
 
 unsigned char *listpack_new(size_t capacity) {
     must(capacity <= LISTPACK_BYTES_MAX);
@@ -323,7 +319,7 @@ unsigned char *listpack_shrink(unsigned char *lp) {
     return mem_good_size(bytes) < mem_usable(lp) ? mem_realloc(lp, bytes) : lp;
 }
 
-/* Makes what stands at `offset` and takes `old` bytes take `new` bytes; their content is left to the caller. */
+/* Resizes the region at `offset` from `old` to `new` bytes. The caller fills it. */
 static unsigned char *resize_at(unsigned char *lp, size_t offset, size_t old, size_t new) {
     size_t before = listpack_bytes(lp);
     size_t after = before - old + new;
@@ -343,7 +339,8 @@ static unsigned char *resize_at(unsigned char *lp, size_t offset, size_t old, si
     return lp;
 }
 
-/* Elements came or went; one takes at least two bytes, so that a short listpack with an unknown count is counted. */
+/* Updates the count. An element has at least two bytes, so an unknown count is recomputed once the listpack is small
+ * enough. */
 static void change_count(unsigned char *lp, size_t added, size_t removed) {
     size_t count = stored_count(lp);
     if (LIKELY(count != LISTPACK_COUNT_UNKNOWN))
@@ -354,17 +351,17 @@ static void change_count(unsigned char *lp, size_t added, size_t removed) {
 
 /* ---- writing an element ---- */
 
-/* How a value is written. */
-struct form {
+/* The encoding chosen for a value. */
+struct encoded {
     unsigned char kind; /* the first byte without bits of value or length; 0: an integer of 7 bits */
     int64_t number;
     struct bytes text;
     size_t body;
-    size_t whole; /* with the length behind */
+    size_t total; /* size including the backlen */
 };
 
-static struct form form_of_int(int64_t value) {
-    struct form f = {.number = value};
+static struct encoded encode_int(int64_t value) {
+    struct encoded f = {.number = value};
     if (value >= 0 && value <= 127)
         f.body = 1;
     else if (value >= -4096 && value <= 4095)
@@ -377,28 +374,28 @@ static struct form form_of_int(int64_t value) {
         f.kind = INT_32, f.body = 5;
     else
         f.kind = INT_64, f.body = 9;
-    f.whole = f.body + 1;
+    f.total = f.body + 1;
     return f;
 }
 
-static struct form form_of(struct bytes value) {
+static struct encoded encode(struct bytes value) {
     int64_t number;
     if (value.len < NUM_INT_TEXT_MAX && num_parse_int(value, &number))
-        return form_of_int(number); /* I3 */
+        return encode_int(number); /* I3 */
     must(value.len < LISTPACK_BYTES_MAX);
-    struct form f = {.text = value};
+    struct encoded f = {.text = value};
     if (value.len < 64)
         f.kind = STRING_6, f.body = value.len + 1;
     else if (value.len < 4096)
         f.kind = STRING_12, f.body = value.len + 2;
     else
         f.kind = STRING_32, f.body = value.len + 5;
-    f.whole = f.body + back_bytes(f.body);
+    f.total = f.body + backlen_bytes(f.body);
     return f;
 }
 
-/* Writes the description; returns its bytes. An integer has nothing else. */
-static size_t write_head(unsigned char *at, const struct form *f) {
+/* Writes the header, including the value for an integer, and returns its size. */
+static size_t write_head(unsigned char *at, const struct encoded *f) {
     switch (f->kind) {
     case 0: at[0] = (unsigned char)f->number; return 1;
     case STRING_6: at[0] = (unsigned char)(STRING_6 | f->text.len); return 1;
@@ -421,11 +418,11 @@ static size_t write_head(unsigned char *at, const struct form *f) {
     }
 }
 
-static void write_element(unsigned char *at, const struct form *f) {
+static void write_element(unsigned char *at, const struct encoded *f) {
     size_t head = write_head(at, f);
     if (f->text.len > 0)
         memcpy(at + head, f->text.ptr, f->text.len);
-    size_t back = f->whole - f->body;
+    size_t back = f->total - f->body;
     unsigned char *to = at + f->body;
     if (LIKELY(back == 1)) {
         to[0] = (unsigned char)f->body;
@@ -437,60 +434,60 @@ static void write_element(unsigned char *at, const struct form *f) {
     }
 }
 
-static unsigned char *insert_form(unsigned char *lp, size_t offset, const struct form *f) {
-    lp = resize_at(lp, offset, 0, f->whole);
+static unsigned char *insert_encoded(unsigned char *lp, size_t offset, const struct encoded *f) {
+    lp = resize_at(lp, offset, 0, f->total);
     write_element(lp + offset, f);
     change_count(lp, 1, 0);
     return lp;
 }
 
-static unsigned char *insert_at(unsigned char *lp, unsigned char **at, const struct form *f) {
+static unsigned char *insert_at(unsigned char *lp, unsigned char **at, const struct encoded *f) {
     size_t offset = *at == NULL ? listpack_bytes(lp) - 1 : (size_t)(*at - lp);
-    lp = insert_form(lp, offset, f);
+    lp = insert_encoded(lp, offset, f);
     *at = lp + offset;
     return lp;
 }
 
-static unsigned char *replace_at(unsigned char *lp, unsigned char **at, const struct form *f) {
+static unsigned char *replace_at(unsigned char *lp, unsigned char **at, const struct encoded *f) {
     size_t offset = (size_t)(*at - lp);
-    lp = resize_at(lp, offset, element_bytes(*at), f->whole);
+    lp = resize_at(lp, offset, element_bytes(*at), f->total);
     write_element(lp + offset, f);
     *at = lp + offset;
     return lp;
 }
 
 unsigned char *listpack_append(unsigned char *lp, struct bytes value) {
-    struct form f = form_of(value);
-    return insert_form(lp, listpack_bytes(lp) - 1, &f);
+    struct encoded f = encode(value);
+    return insert_encoded(lp, listpack_bytes(lp) - 1, &f);
 }
 
 unsigned char *listpack_append_int(unsigned char *lp, int64_t value) {
-    struct form f = form_of_int(value);
-    return insert_form(lp, listpack_bytes(lp) - 1, &f);
+    struct encoded f = encode_int(value);
+    return insert_encoded(lp, listpack_bytes(lp) - 1, &f);
 }
 
 unsigned char *listpack_prepend(unsigned char *lp, struct bytes value) {
-    struct form f = form_of(value);
-    return insert_form(lp, LISTPACK_HEADER_BYTES, &f);
+    struct encoded f = encode(value);
+    return insert_encoded(lp, LISTPACK_HEADER_BYTES, &f);
 }
 
 unsigned char *listpack_insert(unsigned char *lp, unsigned char **at, struct bytes value) {
-    struct form f = form_of(value);
+    struct encoded f = encode(value);
     return insert_at(lp, at, &f);
 }
 
 unsigned char *listpack_insert_int(unsigned char *lp, unsigned char **at, int64_t value) {
-    struct form f = form_of_int(value);
+    struct encoded f = encode_int(value);
     return insert_at(lp, at, &f);
 }
 
 unsigned char *listpack_replace(unsigned char *lp, unsigned char **at, struct bytes value) {
-    struct form f = form_of(value);
+    struct encoded f = encode(value);
     return replace_at(lp, at, &f);
 }
 
 unsigned char *listpack_replace_int(unsigned char *lp, unsigned char **at, int64_t value) {
-    struct form f = form_of_int(value);
+    struct encoded f = encode_int(value);
     return replace_at(lp, at, &f);
 }
 
@@ -522,16 +519,16 @@ unsigned char *listpack_join(unsigned char *lp, const unsigned char *other) {
     return lp;
 }
 
-/* ---- changing the ends where they are ---- */
+/* ---- in-place push and pop ---- */
 
 unsigned char *listpack_extend_front(unsigned char *lp, size_t room, struct bytes value) {
-    struct form f = form_of(value);
-    if (f.whole > room)
+    struct encoded f = encode(value);
+    if (f.total > room)
         return NULL;
-    size_t bytes = listpack_bytes(lp) + f.whole;
+    size_t bytes = listpack_bytes(lp) + f.total;
     must(bytes <= LISTPACK_BYTES_MAX);
-    memmove(lp - f.whole, lp, LISTPACK_HEADER_BYTES);
-    lp -= f.whole;
+    memmove(lp - f.total, lp, LISTPACK_HEADER_BYTES);
+    lp -= f.total;
     write_element(lp + LISTPACK_HEADER_BYTES, &f);
     set_bytes(lp, bytes);
     change_count(lp, 1, 0);
@@ -539,14 +536,14 @@ unsigned char *listpack_extend_front(unsigned char *lp, size_t room, struct byte
 }
 
 bool listpack_extend_back(unsigned char *lp, size_t room, struct bytes value) {
-    struct form f = form_of(value);
-    if (f.whole > room)
+    struct encoded f = encode(value);
+    if (f.total > room)
         return false;
     size_t bytes = listpack_bytes(lp);
-    must(bytes + f.whole <= LISTPACK_BYTES_MAX);
+    must(bytes + f.total <= LISTPACK_BYTES_MAX);
     write_element(lp + bytes - 1, &f);
-    lp[bytes + f.whole - 1] = LISTPACK_END;
-    set_bytes(lp, bytes + f.whole);
+    lp[bytes + f.total - 1] = LISTPACK_END;
+    set_bytes(lp, bytes + f.total);
     change_count(lp, 1, 0);
     return true;
 }
@@ -566,14 +563,14 @@ void listpack_cut_back(unsigned char *lp) {
     dcheck(lp[LISTPACK_HEADER_BYTES] != LISTPACK_END);
     size_t end = listpack_bytes(lp) - 1;
     size_t back;
-    size_t body = read_back(lp + end, &back);
+    size_t body = read_backlen(lp + end, &back);
     end -= body + back;
     lp[end] = LISTPACK_END;
     set_bytes(lp, end + 1);
     change_count(lp, 0, 1);
 }
 
-/* ---- trust ---- */
+/* ---- validation and debugging ---- */
 
 bool listpack_is_valid(const unsigned char *lp, size_t size) {
     if (size < LISTPACK_EMPTY_BYTES || size > LISTPACK_BYTES_MAX || listpack_bytes(lp) != size)
@@ -587,11 +584,11 @@ bool listpack_is_valid(const unsigned char *lp, size_t size) {
         if (head == 0 || head > left)
             return false;
         size_t body = body_bytes(lp + at);
-        if (body > left || back_bytes(body) > left - body)
+        if (body > left || backlen_bytes(body) > left - body)
             return false;
-        at += body + back_bytes(body);
+        at += body + backlen_bytes(body);
         size_t back;
-        if (read_back(lp + at, &back) != body || back != back_bytes(body))
+        if (read_backlen(lp + at, &back) != body || back != backlen_bytes(body))
             return false;
     }
     return stored_count(lp) == LISTPACK_COUNT_UNKNOWN || stored_count(lp) == count;

@@ -1,7 +1,7 @@
-/* listpack.h: a list of strings and integers in one block of bytes; the small encoding of lists, sets, hashes and
- * sorted sets, and the node of large lists and streams.
+/* listpack.h: a sequence of strings and integers in one allocation. It is the compact encoding of lists, sets, hashes
+ * and sorted sets, and the node format of large lists and streams.
  *
- * The bytes are those of Redis's listpack format, so that a dumped value is a copy of the block:
+ * The layout is Redis's listpack format, so serialising is a copy:
  *
  *   offset  bytes  field
  *        0      4  total bytes, header and end included, little endian
@@ -9,28 +9,28 @@
  *        6         elements: encoding and data, then the length of both, readable backwards
  *       end     1  0xff
  *
- * A string that is a canonical 64-bit integer is stored as one (1 to 9 bytes), whoever appends it.
+ * A string that is a canonical 64-bit integer is always stored as an integer (1 to 9 bytes).
  *
- * A listpack is a mem_alloc block. Functions that change it take it and give where it is now. A *place* is a pointer
- * to an element inside the block, void after any change; NULL: there is none (the end). Indexes count from 0,
- * negative ones from the end. Strings given to a function must not lie inside the same listpack. Thread: the owner's.
- * Limits: LISTPACK_BYTES_MAX, the caller asks listpack_fits before it adds. */
+ * A listpack is one mem_alloc block; mutating functions may reallocate it and return the new pointer. A position (`at`)
+ * points to an element, or is NULL past either end; any mutation invalidates it. Indexes start at 0, and negative ones
+ * count from the end. String arguments are copied and must not point into the same listpack. Check listpack_fits before
+ * adding. Not thread-safe. */
 #pragma once
 
 #include "core/base/bytes.h"
 #include "core/base/num.h"
 
 enum {
-    LISTPACK_BYTES_MAX = 1 << 30, /* a listpack never grows beyond */
+    LISTPACK_BYTES_MAX = 1 << 30, /* maximum size of a listpack */
     LISTPACK_HEADER_BYTES = 6,
     LISTPACK_EMPTY_BYTES = 7,
-    LISTPACK_ELEMENT_OVERHEAD_MAX = 10, /* bytes an element may take beyond its string */
+    LISTPACK_ELEMENT_OVERHEAD_MAX = 10, /* encoding bytes per element, worst case */
 };
 
-/* Gives an empty listpack in a block with room for `capacity` bytes (0: none to spare). */
+/* Creates an empty listpack with `capacity` bytes preallocated (0: the minimum). */
 unsigned char *listpack_new(size_t capacity);
 
-/* Gives a copy in a block without spare room. */
+/* Returns a copy without spare capacity. */
 unsigned char *listpack_dup(const unsigned char *lp);
 
 void listpack_free(unsigned char *lp);
@@ -38,16 +38,16 @@ void listpack_free(unsigned char *lp);
 /* Total bytes, header and end included. */
 size_t listpack_bytes(const unsigned char *lp);
 
-/* Elements; O(1) below 65535, else O(n). */
+/* Number of elements; O(1) below 65535, otherwise O(n). */
 size_t listpack_count(const unsigned char *lp);
 
-/* True if `bytes` more string bytes in `elements` more elements are sure to fit. */
+/* True if `elements` more elements, totalling `bytes` string bytes, stay within LISTPACK_BYTES_MAX. */
 bool listpack_fits(const unsigned char *lp, size_t bytes, size_t elements);
 
-/* Gives the block without spare room. */
+/* Releases spare capacity. */
 unsigned char *listpack_shrink(unsigned char *lp);
 
-/* ---- looking ---- */
+/* ---- reading ---- */
 
 unsigned char *listpack_first(const unsigned char *lp);
 unsigned char *listpack_last(const unsigned char *lp);
@@ -57,7 +57,7 @@ unsigned char *listpack_prev(const unsigned char *lp, const unsigned char *at);
 /* The element with this index, from whichever end is nearer; NULL when out of range. */
 unsigned char *listpack_at(const unsigned char *lp, int64_t index);
 
-/* The element as a string. An integer is written to `scratch`; a string stays where it is: valid until a change. */
+/* The element as a string. An integer is formatted into `scratch`; a string is a view into the listpack. */
 struct bytes listpack_get(const unsigned char *at, char scratch[NUM_INT_TEXT_MAX]);
 
 /* True if the element is stored as an integer. */
@@ -66,56 +66,56 @@ bool listpack_get_int(const unsigned char *at, int64_t *value_out);
 /* True if the element is this string. */
 bool listpack_equals(const unsigned char *at, struct bytes value);
 
-/* The first element equal to `value` at `from` or behind; between two looked at, `skip` elements are not. */
+/* The first element equal to `value` at or after `from`, or NULL. Skips `skip` elements between comparisons. */
 unsigned char *listpack_find(const unsigned char *lp, const unsigned char *from, struct bytes value,
                              size_t skip);
 
-/* ---- changing ---- */
+/* ---- modifying ---- */
 
 unsigned char *listpack_append(unsigned char *lp, struct bytes value) ATTR_MUST_USE;
 unsigned char *listpack_append_int(unsigned char *lp, int64_t value) ATTR_MUST_USE;
 unsigned char *listpack_prepend(unsigned char *lp, struct bytes value) ATTR_MUST_USE;
 
-/* Puts an element in front of *at (NULL: at the end); *at is then the new element. */
+/* Inserts before *at (NULL: appends) and points *at to the new element. */
 unsigned char *listpack_insert(unsigned char *lp, unsigned char **at, struct bytes value) ATTR_MUST_USE;
 unsigned char *listpack_insert_int(unsigned char *lp, unsigned char **at, int64_t value) ATTR_MUST_USE;
 
-/* Puts another value in the element's place; *at is then that element. */
+/* Replaces the element at *at and points *at to the new element. */
 unsigned char *listpack_replace(unsigned char *lp, unsigned char **at, struct bytes value) ATTR_MUST_USE;
 unsigned char *listpack_replace_int(unsigned char *lp, unsigned char **at, int64_t value) ATTR_MUST_USE;
 
-/* Removes `count` elements from *at on (fewer if there are not so many); *at is then the one behind them, or NULL. */
+/* Removes up to `count` elements starting at *at and points *at to the next element, or NULL. */
 unsigned char *listpack_remove(unsigned char *lp, unsigned char **at, size_t count) ATTR_MUST_USE;
 
 /* Removes a range by index. */
 unsigned char *listpack_remove_range(unsigned char *lp, int64_t index, size_t count) ATTR_MUST_USE;
 
-/* Appends all elements of `other` behind those of `lp`. */
+/* Appends all elements of `other` after those of `lp`. */
 unsigned char *listpack_join(unsigned char *lp, const unsigned char *other) ATTR_MUST_USE;
 
-/* ---- changing the ends where they are ----
+/* ---- in-place push and pop ----
  *
- * For a listpack that lies inside a larger block: nothing is allocated, and nothing moves but the six bytes of the
- * header. The caller knows the room in front and behind. */
+ * For a listpack embedded in a larger block. Nothing is allocated and only the 6-byte header moves. The caller tracks
+ * the free space on both sides. */
 
-/* Puts an element in front, if `room` bytes before lp are enough; gives where the listpack begins now, else NULL. */
+/* Prepends into the `room` free bytes before lp. Returns the new start, or NULL if the element does not fit. */
 unsigned char *listpack_extend_front(unsigned char *lp, size_t room, struct bytes value) ATTR_MUST_USE;
 
-/* Puts an element at the end, if `room` bytes behind the listpack are enough; else answers false. */
+/* Appends into the `room` free bytes after the listpack. Returns false if the element does not fit. */
 bool listpack_extend_back(unsigned char *lp, size_t room, struct bytes value) ATTR_MUST_USE;
 
-/* Removes the first element; gives where the listpack begins now. It must not be empty. */
+/* Removes the first element of a non-empty listpack and returns the new start. */
 unsigned char *listpack_cut_front(unsigned char *lp) ATTR_MUST_USE;
 
 /* Removes the last element. It must not be empty. */
 void listpack_cut_back(unsigned char *lp);
 
-/* ---- trust ---- */
+/* ---- validation and debugging ---- */
 
-/* True if `size` bytes from a stranger are a whole, sound listpack (deep: every element is walked). */
+/* Validates `size` untrusted bytes as a listpack, checking every element. */
 bool listpack_is_valid(const unsigned char *lp, size_t size);
 
-/* Verifies every invariant; a bug if one is broken. */
+/* Asserts all invariants. */
 void listpack_check(const unsigned char *lp);
 
 /* Prints the elements to stderr, for debugging. */

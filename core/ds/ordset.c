@@ -1,33 +1,28 @@
 /* ordset.c: a B+ tree of small items.
  *
- * Problem: streams need ordered maps from 128-bit IDs: entries and pending messages arrive in ascending order, leave
- * mostly in ascending order, are looked up one by one, and are walked both ways from any ID. Millions of pending
- * messages must not cost a small allocation each. Names of groups and consumers need the same, with fewer items.
+ * Streams need ordered maps with 128-bit keys. Items are added and mostly removed in ascending order, and are iterated
+ * both ways from any ID. Millions of pending messages must not need one allocation each.
  *
- * Structure: all items lie in leaves, sorted, 32 or a few more in one block; above them are inner nodes whose entries
- * are the key of a child's first item, and the child. A leaf starts with room for 4 items and doubles, so that a set
- * of one item is small; an inner node is made with room for 32 children.
+ * Items are stored inline in sorted leaves of about 32. An inner node holds up to 32 children and the first key of
+ * each. A leaf starts with capacity 4 and doubles, so small sets stay small.
  *
  *     inner   count cap | key key key ...   | child child child ...
  *     leaf    count cap | item item item ...
  *
- *   I1  items ascend strictly, within a leaf and from leaf to leaf.
- *   I2  the key of an inner entry equals the key of the first item below it: bytewise, for it may be a pointer.
- *   I3  all leaves have the same depth, set->height levels down. No node is empty. A root that is an inner node has two
- *       children or more.
- *   I4  *bytes contains the usable bytes of all nodes.
+ *   I1  Items are strictly ascending, within and across leaves.
+ *   I2  An inner key is bytewise equal to the first key in its subtree.
+ *   I3  All leaves are at the same depth. No node is empty. An inner root has at least two children.
+ *   I4  *bytes includes the usable size of every node.
  *
- * Appending fills leaves completely: a full rightmost leaf is not split in halves; the new item begins a new leaf. A
- * node that falls below 8 is joined with a neighbour when both together have at most 24, so that no order
- * of removals leaves a tree of nearly empty nodes.
+ * Appending to a full rightmost leaf starts a new leaf instead of splitting, so sequential inserts fill leaves
+ * completely. A node with fewer than 8 items merges with a neighbour if they total at most 24.
  *
- * Why not a radix tree, as Redis has it: an ID there takes a path of nodes whose bytes are compared one by one, and
- * its value an allocation of its own. Here a lookup among a million touches four nodes, a pending message costs its 40
- * bytes and little more, and a walk goes through contiguous memory. Why no pointers between leaves: nodes move when
- * they grow; a place knows its path instead. Why exact first keys (I2) instead of separators: with keys that are
- * pointers, a separator could outlive what it points to.
+ * Redis's radix tree compares IDs byte by byte and allocates each value separately. Here a lookup among a million items
+ * touches four nodes, a pending message costs little more than its 40 bytes, and iteration is sequential. Leaves are
+ * not linked because they move when they grow; iterators store the path instead. Inner keys are exact (I2) because a
+ * stale separator could be a dangling pointer.
  *
- * Cost: with n items, log32(n) nodes per operation, a binary search in each; memmove of at most a leaf. */
+ * Cost: a binary search in each of log32(n) nodes, and a memmove within one leaf. */
 #include "core/ds/ordset.h"
 
 #include "core/base/mem.h"
@@ -38,8 +33,8 @@
 
 enum {
     LEAF_ITEMS_MIN = 4,
-    JOIN_BELOW = ORDSET_NODE_ITEMS / 4,
-    JOIN_UP_TO = ORDSET_NODE_ITEMS * 3 / 4,
+    MERGE_BELOW = ORDSET_NODE_ITEMS / 4,
+    MERGE_UP_TO = ORDSET_NODE_ITEMS * 3 / 4,
 };
 
 struct ordset_node {
@@ -88,7 +83,7 @@ static void node_free(struct ordset *set, struct ordset_node *node) {
     mem_free(node);
 }
 
-/* A leaf with room for more; the caller puts it in the old one's place. */
+/* Reallocates a leaf with a larger capacity. The caller updates the parent. */
 static struct ordset_node *leaf_grow(struct ordset *set, struct ordset_node *leaf, size_t cap) {
     *set->bytes -= mem_usable(leaf);
     leaf = mem_realloc(leaf, sizeof(*leaf) + cap * set->type->item_bytes);
@@ -107,15 +102,15 @@ static const unsigned char *node_key(const struct ordset *set, const struct ords
 static inline int compare(const struct ordset *set, const void *wanted, const void *key) {
     if (UNLIKELY(set->type->compare != NULL))
         return set->type->compare(wanted, key);
-    const uint64_t *a = wanted; /* whatever structure the owner has for its two numbers */
+    const uint64_t *a = wanted; /* any struct that starts with two 64-bit integers */
     const uint64_t *b = key;
     if (a[0] != b[0])
         return a[0] < b[0] ? -1 : 1;
     return a[1] < b[1] ? -1 : a[1] > b[1] ? 1 : 0;
 }
 
-/* The number of keys that are not behind `wanted`, keys being `stride` bytes apart. *is_equal_out: the last of them is
- * `wanted` itself. Looks at the last key first: most searches of streams are for something new. */
+/* Counts the keys <= `wanted` in an array with `stride` bytes per key; *is_equal_out reports an exact match. Probes the
+ * last key first, because most stream lookups are for recent IDs. */
 static size_t node_rank(const struct ordset *set, const unsigned char *keys, size_t count, size_t stride,
                         const void *wanted, bool *is_equal_out) {
     size_t low = 0;
@@ -137,52 +132,52 @@ static size_t node_rank(const struct ordset *set, const unsigned char *keys, siz
     return low;
 }
 
-/* Descends to the leaf where `wanted` is or belongs, noting the path; gives its rank in that leaf. */
-static size_t descend(const struct ordset *set, const void *wanted, struct ordset_iter *place,
+/* Descends to the leaf where `wanted` is or belongs, noting the path; returns its rank in that leaf. */
+static size_t descend(const struct ordset *set, const void *wanted, struct ordset_iter *iter,
                       bool *is_equal_out) {
     struct ordset_node *node = set->root;
-    place->set = set;
+    iter->set = set;
     for (size_t level = set->height - 1u; level > 0; level--) {
         size_t rank = node_rank(set, node->data, node->count, set->type->key_bytes, wanted, is_equal_out);
         size_t at = rank == 0 ? 0 : rank - 1;
-        place->nodes[level] = node;
-        place->at[level] = (uint16_t)at;
+        iter->nodes[level] = node;
+        iter->at[level] = (uint16_t)at;
         node = inner_children(node)[at];
     }
-    place->nodes[0] = node;
+    iter->nodes[0] = node;
     return node_rank(set, node->data, node->count, set->type->item_bytes, wanted, is_equal_out);
 }
 
-/* Descends along one edge from `level` on, whose node and position are set already. */
-static void *edge(struct ordset_iter *place, size_t level, bool is_last) {
+/* Descends to the first or last item below the iterator's position at `level`. */
+static void *descend_edge(struct ordset_iter *iter, size_t level, bool is_last) {
     while (level > 0) {
-        struct ordset_node *node = inner_children(place->nodes[level])[place->at[level]];
+        struct ordset_node *node = inner_children(iter->nodes[level])[iter->at[level]];
         level--;
-        place->nodes[level] = node;
-        place->at[level] = is_last ? (uint16_t)(node->count - 1) : 0;
+        iter->nodes[level] = node;
+        iter->at[level] = is_last ? (uint16_t)(node->count - 1) : 0;
     }
-    place->is_valid = true;
-    return ordset_item(place);
+    iter->is_valid = true;
+    return ordset_item(iter);
 }
 
-static void *seek_edge(const struct ordset *set, struct ordset_iter *place, bool is_last) {
-    place->set = set;
-    place->is_valid = false;
+static void *seek_edge(const struct ordset *set, struct ordset_iter *iter, bool is_last) {
+    iter->set = set;
+    iter->is_valid = false;
     if (set->root == NULL)
         return NULL;
     size_t top = set->height - 1u;
-    place->nodes[top] = set->root;
-    place->at[top] = is_last ? (uint16_t)(set->root->count - 1) : 0;
-    return edge(place, top, is_last);
+    iter->nodes[top] = set->root;
+    iter->at[top] = is_last ? (uint16_t)(set->root->count - 1) : 0;
+    return descend_edge(iter, top, is_last);
 }
 
 void *ordset_find(const struct ordset *set, const void *wanted) {
-    struct ordset_iter place;
+    struct ordset_iter iter;
     bool is_equal;
     if (set->root == NULL)
         return NULL;
-    size_t rank = descend(set, wanted, &place, &is_equal);
-    return is_equal ? leaf_item(set, place.nodes[0], rank - 1) : NULL;
+    size_t rank = descend(set, wanted, &iter, &is_equal);
+    return is_equal ? leaf_item(set, iter.nodes[0], rank - 1) : NULL;
 }
 
 void *ordset_first(const struct ordset *set) {
@@ -203,77 +198,77 @@ void *ordset_last(const struct ordset *set) {
     return leaf_item(set, node, node->count - 1u);
 }
 
-void *ordset_item(const struct ordset_iter *place) {
-    dcheck(place->is_valid);
-    return leaf_item(place->set, place->nodes[0], place->at[0]);
+void *ordset_item(const struct ordset_iter *iter) {
+    dcheck(iter->is_valid);
+    return leaf_item(iter->set, iter->nodes[0], iter->at[0]);
 }
 
-void *ordset_seek_le(const struct ordset *set, const void *wanted, struct ordset_iter *place) {
+void *ordset_seek_le(const struct ordset *set, const void *wanted, struct ordset_iter *iter) {
     bool is_equal;
-    place->is_valid = false;
-    place->set = set;
+    iter->is_valid = false;
+    iter->set = set;
     if (set->root == NULL)
         return NULL;
-    size_t rank = descend(set, wanted, place, &is_equal);
-    if (rank == 0) /* only before the smallest of all, by I2 */
+    size_t rank = descend(set, wanted, iter, &is_equal);
+    if (rank == 0) /* by I2, `wanted` is below the minimum */
         return NULL;
-    place->at[0] = (uint16_t)(rank - 1);
-    place->is_valid = true;
-    return ordset_item(place);
+    iter->at[0] = (uint16_t)(rank - 1);
+    iter->is_valid = true;
+    return ordset_item(iter);
 }
 
-void *ordset_seek_ge(const struct ordset *set, const void *wanted, struct ordset_iter *place) {
+void *ordset_seek_ge(const struct ordset *set, const void *wanted, struct ordset_iter *iter) {
     bool is_equal;
-    place->is_valid = false;
-    place->set = set;
+    iter->is_valid = false;
+    iter->set = set;
     if (set->root == NULL)
         return NULL;
-    size_t rank = descend(set, wanted, place, &is_equal);
-    place->is_valid = true;
+    size_t rank = descend(set, wanted, iter, &is_equal);
+    iter->is_valid = true;
     if (rank > 0) {
-        place->at[0] = (uint16_t)(rank - 1);
-        return is_equal ? ordset_item(place) : ordset_next(place);
+        iter->at[0] = (uint16_t)(rank - 1);
+        return is_equal ? ordset_item(iter) : ordset_next(iter);
     }
-    place->at[0] = 0;
-    return ordset_item(place);
+    iter->at[0] = 0;
+    return ordset_item(iter);
 }
 
-void *ordset_seek_first(const struct ordset *set, struct ordset_iter *place) {
-    return seek_edge(set, place, false);
+void *ordset_seek_first(const struct ordset *set, struct ordset_iter *iter) {
+    return seek_edge(set, iter, false);
 }
 
-void *ordset_seek_last(const struct ordset *set, struct ordset_iter *place) {
-    return seek_edge(set, place, true);
+void *ordset_seek_last(const struct ordset *set, struct ordset_iter *iter) {
+    return seek_edge(set, iter, true);
 }
 
-void *ordset_next(struct ordset_iter *place) {
-    dcheck(place->is_valid);
-    for (size_t level = 0; level < place->set->height; level++) {
-        if (place->at[level] + 1 < place->nodes[level]->count) {
-            place->at[level]++;
-            return edge(place, level, false);
+void *ordset_next(struct ordset_iter *iter) {
+    dcheck(iter->is_valid);
+    for (size_t level = 0; level < iter->set->height; level++) {
+        if (iter->at[level] + 1 < iter->nodes[level]->count) {
+            iter->at[level]++;
+            return descend_edge(iter, level, false);
         }
     }
-    place->is_valid = false;
+    iter->is_valid = false;
     return NULL;
 }
 
-void *ordset_prev(struct ordset_iter *place) {
-    dcheck(place->is_valid);
-    for (size_t level = 0; level < place->set->height; level++) {
-        if (place->at[level] > 0) {
-            place->at[level]--;
-            return edge(place, level, true);
+void *ordset_prev(struct ordset_iter *iter) {
+    dcheck(iter->is_valid);
+    for (size_t level = 0; level < iter->set->height; level++) {
+        if (iter->at[level] > 0) {
+            iter->at[level]--;
+            return descend_edge(iter, level, true);
         }
     }
-    place->is_valid = false;
+    iter->is_valid = false;
     return NULL;
 }
 
 /* ---- adding ---- */
 
-/* Upholds I2 above a node at `level` whose first key may have changed. */
-static void keys_settle(struct ordset *set, struct ordset_iter *path, size_t level) {
+/* Restores I2 above a node at `level` whose first key may have changed. */
+static void update_parent_keys(struct ordset *set, struct ordset_iter *path, size_t level) {
     for (; level + 1 < set->height; level++) {
         struct ordset_node *parent = path->nodes[level + 1];
         size_t at = path->at[level + 1];
@@ -303,7 +298,7 @@ static void inner_insert(struct ordset *set, struct ordset_node *node, size_t at
     node->count++;
 }
 
-/* Moves what stands at `from` and behind it into an empty sibling. */
+/* Moves the entries from index `from` onward into an empty sibling. */
 static void node_move_tail(struct ordset *set, struct ordset_node *node, struct ordset_node *sibling,
                            size_t from, size_t level) {
     size_t count = node->count - from;
@@ -317,8 +312,9 @@ static void node_move_tail(struct ordset *set, struct ordset_node *node, struct 
     node->count = (uint16_t)from;
 }
 
-/* Hangs `sibling`, a new node, behind the node at `level` of the path; splits upwards as far as needed. */
-static void hang(struct ordset *set, struct ordset_iter *path, struct ordset_node *sibling, size_t level) {
+/* Links `sibling` after the path's node at `level`, splitting ancestors as needed. */
+static void link_sibling(struct ordset *set, struct ordset_iter *path, struct ordset_node *sibling,
+                         size_t level) {
     for (;;) {
         if (level + 1 == set->height) { /* the root was split: one level more */
             struct ordset_node *root = inner_new(set);
@@ -335,16 +331,16 @@ static void hang(struct ordset *set, struct ordset_iter *path, struct ordset_nod
             inner_insert(set, parent, at, sibling, level);
             return;
         }
-        struct ordset_node *uncle = inner_new(set);
+        struct ordset_node *new_parent = inner_new(set);
         bool is_append = at == parent->count;
-        node_move_tail(set, parent, uncle, is_append ? at : parent->count / 2u, level + 1);
+        node_move_tail(set, parent, new_parent, is_append ? at : parent->count / 2u, level + 1);
         if (is_append)
-            inner_insert(set, uncle, 0, sibling, level);
+            inner_insert(set, new_parent, 0, sibling, level);
         else if (at <= parent->count)
             inner_insert(set, parent, at, sibling, level);
         else
-            inner_insert(set, uncle, at - parent->count, sibling, level);
-        sibling = uncle;
+            inner_insert(set, new_parent, at - parent->count, sibling, level);
+        sibling = new_parent;
         level++;
     }
 }
@@ -364,7 +360,7 @@ static void *add_split(struct ordset *set, struct ordset_iter *path, size_t rank
     if (rank == leaf->count && is_rightmost(set, path)) {
         struct ordset_node *next = leaf_new(set, LEAF_ITEMS_MIN);
         leaf_insert(set, next, 0, item);
-        hang(set, path, next, 0);
+        link_sibling(set, path, next, 0);
         return leaf_item(set, next, 0);
     }
     struct ordset_node *next = leaf_new(set, set->leaf_max);
@@ -373,8 +369,8 @@ static void *add_split(struct ordset *set, struct ordset_iter *path, size_t rank
     size_t at = is_left ? rank : rank - leaf->count;
     leaf_insert(set, is_left ? leaf : next, at, item);
     if (at == 0 && is_left)
-        keys_settle(set, path, 0);
-    hang(set, path, next, 0);
+        update_parent_keys(set, path, 0);
+    link_sibling(set, path, next, 0);
     return leaf_item(set, is_left ? leaf : next, at);
 }
 
@@ -403,7 +399,7 @@ void *ordset_add(struct ordset *set, const void *wanted, const void *item) {
     }
     leaf_insert(set, leaf, rank, item);
     if (rank == 0)
-        keys_settle(set, &path, 0);
+        update_parent_keys(set, &path, 0);
     return leaf_item(set, leaf, rank);
 }
 
@@ -417,12 +413,12 @@ static void inner_remove(struct ordset *set, struct ordset_node *node, size_t at
     memmove(children + at, children + at + 1, (node->count - at) * sizeof(*children));
 }
 
-/* Joins the children at `at` and `at` + 1 of a parent when they are few together; true when it did. */
-static bool join(struct ordset *set, struct ordset_node *parent, size_t at, size_t level) {
+/* Merges children `at` and `at` + 1 if they are small enough. Returns true if it did. */
+static bool try_merge(struct ordset *set, struct ordset_node *parent, size_t at, size_t level) {
     struct ordset_node **children = inner_children(parent);
     struct ordset_node *left = children[at];
     struct ordset_node *right = children[at + 1];
-    if (left->count + right->count > JOIN_UP_TO)
+    if (left->count + right->count > MERGE_UP_TO)
         return false;
     if (level == 0) {
         if (left->cap < left->count + right->count)
@@ -439,7 +435,7 @@ static bool join(struct ordset *set, struct ordset_node *parent, size_t at, size
     return true;
 }
 
-/* Upholds I3 after something was taken from the leaf of the path. */
+/* Restores I3 after something was taken from the leaf of the path. */
 static void shrink(struct ordset *set, struct ordset_iter *path) {
     for (size_t level = 0; level + 1 < set->height; level++) {
         struct ordset_node *node = path->nodes[level];
@@ -449,15 +445,15 @@ static void shrink(struct ordset *set, struct ordset_iter *path) {
             node_free(set, node);
             inner_remove(set, parent, at);
             if (at == 0 && parent->count > 0)
-                keys_settle(set, path, level + 1);
+                update_parent_keys(set, path, level + 1);
             continue;
         }
-        if (node->count >= JOIN_BELOW)
+        if (node->count >= MERGE_BELOW)
             break;
-        bool is_joined = at + 1u < parent->count && join(set, parent, at, level);
-        if (!is_joined && at > 0)
-            is_joined = join(set, parent, at - 1, level);
-        if (!is_joined)
+        bool is_merged = at + 1u < parent->count && try_merge(set, parent, at, level);
+        if (!is_merged && at > 0)
+            is_merged = try_merge(set, parent, at - 1, level);
+        if (!is_merged)
             break;
     }
     while (set->height > 1 && set->root->count == 1) {
@@ -482,8 +478,8 @@ static void remove_at(struct ordset *set, struct ordset_iter *path, size_t at, v
     set->count--;
     memmove(item, item + set->type->item_bytes, (leaf->count - at) * set->type->item_bytes);
     if (at == 0 && leaf->count > 0)
-        keys_settle(set, path, 0);
-    if (leaf->count < JOIN_BELOW)
+        update_parent_keys(set, path, 0);
+    if (leaf->count < MERGE_BELOW)
         shrink(set, path);
 }
 
@@ -507,7 +503,7 @@ bool ordset_pop_last(struct ordset *set, void *item_out) {
     return true;
 }
 
-/* ---- the whole ---- */
+/* ---- lifecycle ---- */
 
 void ordset_init(struct ordset *set, const struct ordset_type *type, size_t *bytes) {
     must(type->item_bytes % 8 == 0 && type->item_bytes <= ORDSET_ITEM_BYTES_MAX);
@@ -553,8 +549,8 @@ struct ordset_checked {
     const unsigned char *last; /* key of the item before, or NULL */
 };
 
-/* The key at the beginning of an item, as one searches for it. */
-static const void *wanted_of(const struct ordset *set, const unsigned char *key) {
+/* Converts a stored key to a search argument. */
+static const void *search_key_of(const struct ordset *set, const unsigned char *key) {
     const void *pointer;
     if (set->type->compare == NULL)
         return key;
@@ -576,7 +572,7 @@ static void check_below(const struct ordset *set, const struct ordset_node *node
     for (size_t i = 0; level == 0 && i < node->count; i++) {
         const unsigned char *item = leaf_item(set, node, i);
         if (seen->last != NULL)
-            must(compare(set, wanted_of(set, seen->last), item) < 0); /* I1 */
+            must(compare(set, search_key_of(set, seen->last), item) < 0); /* I1 */
         seen->last = item;
         seen->items++;
     }
@@ -591,7 +587,7 @@ size_t ordset_check(const struct ordset *set) {
         check_below(set, set->root, set->height - 1u, &seen);
     }
     must(seen.items == set->count);
-    must(seen.bytes <= *set->bytes); /* I4: an owner with one set compares for itself */
+    must(seen.bytes <= *set->bytes); /* I4; other sets may share the counter */
     return seen.bytes;
 }
 

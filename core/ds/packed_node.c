@@ -1,22 +1,20 @@
-/* packed_node.c: changing a node.
+/* packed_node.c: node mutations.
  *
- * A node is a slotted page: what is looked at first (tags, offsets) stands in front and grows upwards, what is looked
- * at once (records) stands at the end and grows downwards, and the free room is between them. Offsets count from the
- * block's end, so that a block that grows moves its records without touching them.
+ * A node is a slotted page: tags and offsets grow up from the start, and records grow down from the end. Offsets are
+ * relative to the end, so they stay valid when the block is resized.
  *
- * I1  Records fill the last `used` bytes of the block without gaps; each belongs to one item.
- * I2  Header, tags, offsets and records fit the block, whose size is one of the allocator's classes: a block is never
- *     larger than the smallest class that holds it by more than a third, or one step of classes.
- * I3  A node without items does not exist (NULL).
+ * I1  Records fill the last `used` bytes without gaps, one per item.
+ * I2  The block is an allocator size class that fits the contents, and exceeds the smallest such class by at most a
+ *     third or one class.
+ * I3  An empty node is NULL.
  *
- * A change moves what lies between: some hundred bytes of a block that is in the cache anyway. Gaps that are cleaned up
- * later would save the moving and cost a second fill level, and more memory, which is what nodes are for. */
+ * Each change compacts immediately, moving a few hundred cached bytes. Deferred compaction would waste memory. */
 #include "core/ds/packed_node.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 
-/* Bytes that a block with `count` items and `used` bytes of records must have, a class of the allocator. */
+/* The size class needed for `count` items with `used` bytes of records. */
 static size_t block_bytes(size_t count, size_t used) {
     size_t bytes = PACKED_NODE_HEADER + count * 3 + used;
     if (UNLIKELY(bytes > (size_t)PACKED_NODE_NARROW16 * 16))
@@ -25,7 +23,7 @@ static size_t block_bytes(size_t count, size_t used) {
     return (bytes + 15) & ~(size_t)15; /* I2; classes above 32 bytes are multiples of 16 */
 }
 
-/* Gives a block without items. */
+/* Returns a block without items. */
 static struct packed_node *block_new(size_t bytes) {
     must(bytes / 16 <= UINT16_MAX);
     struct packed_node *n = mem_alloc(bytes);
@@ -40,7 +38,7 @@ static unsigned char *block_end(struct packed_node *n) {
 }
 
 static void set_offset(struct packed_node *n, size_t slot, size_t offset) {
-    unsigned char *offsets = n->room + n->count;
+    unsigned char *offsets = n->data + n->count;
     if (LIKELY(packed_node_width(n) == 2)) {
         uint16_t narrow = (uint16_t)offset;
         memcpy(offsets + slot * 2, &narrow, sizeof(narrow));
@@ -50,14 +48,14 @@ static void set_offset(struct packed_node *n, size_t slot, size_t offset) {
     }
 }
 
-/* Takes n, gives it in a block of another size. */
+/* Moves n to a block of `bytes` bytes and returns it. */
 static struct packed_node *block_resize(struct packed_node *n, size_t bytes) {
     struct packed_node *to = block_new(bytes);
     to->count = n->count;
     to->used = n->used;
-    memcpy(to->room, n->room, n->count);
+    memcpy(to->data, n->data, n->count);
     if (LIKELY(packed_node_width(n) == packed_node_width(to))) {
-        memcpy(to->room + n->count, n->room + n->count, n->count * packed_node_width(n));
+        memcpy(to->data + n->count, n->data + n->count, n->count * packed_node_width(n));
     } else {
         for (size_t slot = 0; slot < n->count; slot++)
             set_offset(to, slot, packed_node_offset(n, slot));
@@ -71,10 +69,10 @@ struct packed_node *packed_node_new(size_t count, size_t used) {
     return count == 0 ? NULL : block_new(block_bytes(count, used));
 }
 
-/* Appends an item; there is room. */
+/* Appends an item. The caller has ensured capacity. */
 static void push(struct packed_node *n, uint8_t tag, const unsigned char *record, size_t record_bytes) {
-    memmove(n->room + n->count + 1, n->room + n->count, n->count * packed_node_width(n));
-    n->room[n->count] = tag;
+    memmove(n->data + n->count + 1, n->data + n->count, n->count * packed_node_width(n));
+    n->data[n->count] = tag;
     n->count++;
     n->used += (uint32_t)record_bytes;
     set_offset(n, n->count - 1u, n->used);
@@ -95,8 +93,8 @@ struct packed_node *packed_node_add(struct packed_node *n, uint8_t tag, const un
     return n;
 }
 
-/* Changes the length of a record, whose end stays where it is: what lies before it moves. There is room. */
-static void stretch(struct packed_node *n, size_t slot, size_t old_bytes, size_t new_bytes) {
+/* Resizes a record, keeping its end fixed and shifting the records before it. The caller has ensured capacity. */
+static void resize_record(struct packed_node *n, size_t slot, size_t old_bytes, size_t new_bytes) {
     if (old_bytes == new_bytes)
         return;
     size_t offset = packed_node_offset(n, slot);
@@ -111,8 +109,8 @@ static void stretch(struct packed_node *n, size_t slot, size_t old_bytes, size_t
     n->used = (uint32_t)(n->used - old_bytes + new_bytes);
 }
 
-/* Takes n, gives it in a smaller block if that is worth it. */
-static struct packed_node *tighten(struct packed_node *n) {
+/* Shrinks the block if that saves at least a quarter. */
+static struct packed_node *shrink_to_fit(struct packed_node *n) {
     size_t bytes = block_bytes(n->count, n->used);
     return bytes <= packed_node_bytes(n) - packed_node_bytes(n) / 4 ? block_resize(n, bytes) : n; /* I2 */
 }
@@ -124,9 +122,9 @@ struct packed_node *packed_node_replace(struct packed_node *n, size_t slot, cons
         PACKED_NODE_HEADER + n->count * (1 + packed_node_width(n)) + n->used - old_bytes + record_bytes;
     if (needed > packed_node_bytes(n))
         n = block_resize(n, block_bytes(n->count, n->used - old_bytes + record_bytes));
-    stretch(n, slot, old_bytes, record_bytes);
+    resize_record(n, slot, old_bytes, record_bytes);
     memcpy(block_end(n) - packed_node_offset(n, slot), record, record_bytes);
-    return record_bytes < old_bytes ? tighten(n) : n;
+    return record_bytes < old_bytes ? shrink_to_fit(n) : n;
 }
 
 struct packed_node *packed_node_remove(struct packed_node *n, size_t slot, bool has_values) {
@@ -136,19 +134,19 @@ struct packed_node *packed_node_remove(struct packed_node *n, size_t slot, bool 
     }
     size_t last = n->count - 1u;
     size_t width = packed_node_width(n);
-    stretch(n, slot, packed_record_bytes(packed_node_record(n, slot), has_values), 0);
-    n->room[slot] = n->room[last];
+    resize_record(n, slot, packed_record_bytes(packed_node_record(n, slot), has_values), 0);
+    n->data[slot] = n->data[last];
     set_offset(n, slot, packed_node_offset(n, last));
-    memmove(n->room + last, n->room + last + 1, last * width);
+    memmove(n->data + last, n->data + last + 1, last * width);
     n->count--;
-    return tighten(n);
+    return shrink_to_fit(n);
 }
 
 /* Appends the items of `from` to n, which has room. */
 static void push_all(struct packed_node *n, const struct packed_node *from, bool has_values) {
     for (size_t slot = 0; slot < from->count; slot++) {
         const unsigned char *record = packed_node_record(from, slot);
-        push(n, from->room[slot], record, packed_record_bytes(record, has_values));
+        push(n, from->data[slot], record, packed_record_bytes(record, has_values));
     }
 }
 
@@ -167,7 +165,7 @@ void packed_node_split(struct packed_node *n, uint64_t bit, uint64_t seed, bool 
     enum { BATCH = 64 };
     size_t counts[2] = {0, 0};
     size_t used[2] = {0, 0};
-    uint64_t sides = 0; /* of the first BATCH items; what is beyond is hashed twice */
+    uint64_t sides = 0; /* caches the first BATCH results; later items are hashed twice */
     struct packed_node *parts[2] = {NULL, NULL};
     for (size_t slot = 0; slot < packed_node_count(n); slot++) {
         const unsigned char *record = packed_node_record(n, slot);
@@ -185,7 +183,7 @@ void packed_node_split(struct packed_node *n, uint64_t bit, uint64_t seed, bool 
             unsigned side = slot < BATCH
                                 ? (unsigned)(sides >> slot & 1)
                                 : (keyhash_hash(packed_record_field(record, has_values), seed) & bit) != 0;
-            push(parts[side], n->room[slot], record, packed_record_bytes(record, has_values));
+            push(parts[side], n->data[slot], record, packed_record_bytes(record, has_values));
         }
         mem_free(n);
     } else {
@@ -218,7 +216,7 @@ void packed_node_check(const struct packed_node *n, bool has_values) {
         must(offset <= n->used);
         must(bytes <= offset);
         total += bytes;
-        /* I1: who starts where this one ends, or the block does. */
+        /* I1: a record ends at another record or at the end of the block. */
         bool is_followed = offset == bytes;
         for (size_t i = 0; i < n->count && !is_followed; i++)
             is_followed = packed_node_offset(n, i) == offset - bytes;

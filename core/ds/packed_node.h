@@ -1,4 +1,4 @@
-/* packed_node.h: one node of a packed table: some dozen items in one small block.
+/* packed_node.h: a bucket of a packed table: about a dozen items in one small allocation.
  *
  *   offset        bytes      field
  *        0            2      count   number of items
@@ -9,20 +9,19 @@
  *        ...          free
  *        size - used  used   records, in any order, without gaps
  *
- * The width of an offset is 2 bytes in blocks up to 64 KiB, else 4. Offsets and records are not aligned. A block has
- * less than 1 MiB; that is some thousand items, which only somebody who knows the seed could bring together.
- * A record:
+ * Offsets are 2 bytes wide in blocks up to 64 KiB, otherwise 4. Offsets and records are unaligned. A block is under 1
+ * MiB; filling it takes thousands of hash collisions, which requires knowing the seed. Record layout:
  *
  *   bytes  field
- *       1  head     bits 0..6 length of the field, or 127: a long item; bit 7: it has a time
- *      [1] length of the value; in tables with values, not for long items
- *          field, value; or for a long item the address of its block (8 bytes)
- *      [8] time     unix milliseconds; if bit 7 of the head is set
+ *       1  head     bits 0..6: field length, or 127 for a long item; bit 7: has an expiry
+ *      [1] value length; only in tables with values, and not for long items
+ *          field, value; or, for a long item, a pointer to its block (8 bytes)
+ *      [8] expiry   Unix milliseconds; present if bit 7 of the head is set
  *
- * A long item's block: 4 bytes length of the field, 4 bytes length of the value, field, value.
+ * A long item's block holds the field length (4 bytes), value length (4 bytes), field and value.
  *
- * Only packed_table.c uses nodes. A node may move when it is changed: functions that say "takes n, gives" return
- * where it is now. An empty node is NULL. */
+ * Private to packed_table.c. Mutating functions may reallocate the node and return the new pointer. An empty node is
+ * NULL. */
 #pragma once
 
 #include "core/ds/packed_table.h"
@@ -33,11 +32,11 @@
 
 enum {
     PACKED_NODE_HEADER = 8,
-    PACKED_NODE_NARROW16 = 4096, /* blocks up to this many times 16 bytes have offsets of 2 bytes */
+    PACKED_NODE_NARROW16 = 4096, /* largest size16 that uses 2-byte offsets */
     PACKED_NODE_NO_SLOT = -1,
     PACKED_HEAD_LONG = 0x7f,
     PACKED_HEAD_EXPIRES = 0x80,
-    PACKED_LONG_RECORD = 9, /* bytes of a long item's record without a time */
+    PACKED_LONG_RECORD = 9, /* record size of a long item without an expiry */
     PACKED_LONG_HEADER = 8,
     PACKED_RECORD_MAX = 2 + PACKED_INLINE_MAX + 8,
 };
@@ -49,10 +48,10 @@ struct packed_node {
     uint16_t count;
     uint16_t size16;
     uint32_t used;
-    unsigned char room[];
+    unsigned char data[];
 };
 
-/* Bytes of the block. */
+/* Size in bytes of the block. */
 static inline size_t packed_node_bytes(const struct packed_node *n) {
     return n == NULL ? 0 : (size_t)n->size16 * 16;
 }
@@ -66,7 +65,7 @@ static inline size_t packed_node_width(const struct packed_node *n) {
 }
 
 static inline size_t packed_node_offset(const struct packed_node *n, size_t slot) {
-    const unsigned char *offsets = n->room + n->count;
+    const unsigned char *offsets = n->data + n->count;
     if (LIKELY(n->size16 <= PACKED_NODE_NARROW16)) {
         uint16_t narrow;
         memcpy(&narrow, offsets + slot * 2, sizeof(narrow));
@@ -97,7 +96,7 @@ static inline char *packed_record_block(const unsigned char *record) {
     return block;
 }
 
-/* Bytes of the record without its time. */
+/* Record size in bytes, excluding the expiry. */
 static inline size_t packed_record_plain_bytes(const unsigned char *record, bool has_values) {
     if (UNLIKELY(packed_record_is_long(record)))
         return PACKED_LONG_RECORD;
@@ -126,7 +125,7 @@ static inline struct bytes packed_record_field(const unsigned char *record, bool
     return bytes_of(record + (has_values ? 2 : 1), record[0] & PACKED_HEAD_LONG);
 }
 
-/* What the record says. */
+/* Decodes a record. */
 static inline struct packed_item packed_record_item(const unsigned char *record, bool has_values) {
     struct packed_item item;
     item.field = packed_record_field(record, has_values);
@@ -138,23 +137,23 @@ static inline struct packed_item packed_record_item(const unsigned char *record,
     return item;
 }
 
-/* The items from `from` to from + 15 whose tag is `tag`, a bit each. The load may reach behind the tags, never behind
- * the block: each tag has an offset and a record behind it, and the smallest block has 32 bytes. */
+/* Bitmask of the slots from .. from + 15 whose tag matches. The load may run past the tags but not past the block:
+ * offsets and records follow them, and a block has at least 32 bytes. */
 static inline unsigned packed_node_match(const struct packed_node *n, size_t from, uint8_t tag) {
     size_t count = n->count - from;
     unsigned valid = count >= 16 ? 0xffffu : (1u << count) - 1;
 #ifdef __SSE2__
-    __m128i tags = _mm_loadu_si128((const __m128i *)(const void *)(n->room + from));
+    __m128i tags = _mm_loadu_si128((const __m128i *)(const void *)(n->data + from));
     return (unsigned)_mm_movemask_epi8(_mm_cmpeq_epi8(tags, _mm_set1_epi8((char)tag))) & valid;
 #else
     unsigned match = 0;
     for (size_t i = 0; i < 16 && i < count; i++)
-        match |= (unsigned)(n->room[from + i] == tag) << i;
+        match |= (unsigned)(n->data[from + i] == tag) << i;
     return match & valid;
 #endif
 }
 
-/* The item's place, or PACKED_NODE_NO_SLOT. */
+/* The slot holding `field`, or PACKED_NODE_NO_SLOT. */
 static inline int packed_node_find(const struct packed_node *n, uint8_t tag, struct bytes field,
                                    bool has_values) {
     size_t count = packed_node_count(n);
@@ -168,36 +167,36 @@ static inline int packed_node_find(const struct packed_node *n, uint8_t tag, str
     return PACKED_NODE_NO_SLOT;
 }
 
-/* Starts loading the first record that packed_node_find would look at. */
+/* Prefetches the first record that packed_node_find would read. */
 static inline void packed_node_prefetch(const struct packed_node *n, uint8_t tag) {
     unsigned match = packed_node_count(n) == 0 ? 0 : packed_node_match(n, 0, tag);
     if (match != 0)
         prefetch_line(packed_node_record(n, (size_t)__builtin_ctz(match)));
 }
 
-/* Gives an empty node with room for `count` items whose records take `used` bytes; NULL for none. */
+/* Creates an empty node with room for `count` items whose records take `used` bytes; NULL for none. */
 struct packed_node *packed_node_new(size_t count, size_t used);
 
-/* Takes n (may be NULL), gives it with one more item at its last place. */
+/* Appends an item to n, which may be NULL. */
 struct packed_node *packed_node_add(struct packed_node *n, uint8_t tag, const unsigned char *record,
                                     size_t record_bytes) ATTR_MUST_USE;
 
-/* Takes n, gives it with another record at the item's place. `record` is not part of n. */
+/* Replaces the record in `slot`. `record` must not point into n. */
 struct packed_node *packed_node_replace(struct packed_node *n, size_t slot, const unsigned char *record,
                                         size_t record_bytes, bool has_values) ATTR_MUST_USE;
 
-/* Takes n, gives it without the item (the last one takes its place), NULL when it was the only one. */
+/* Removes an item and moves the last item into its slot. Returns NULL if the node became empty. */
 struct packed_node *packed_node_remove(struct packed_node *n, size_t slot, bool has_values) ATTR_MUST_USE;
 
-/* Takes both, gives one node with the items of both. */
+/* Merges two nodes into one, consuming both. */
 struct packed_node *packed_node_join(struct packed_node *a, struct packed_node *b, bool has_values);
 
-/* Takes n, gives two: the items that have `bit` set in their hash under `seed`, and the others. */
+/* Splits n, consuming it, by whether `bit` is set in each item's hash. */
 void packed_node_split(struct packed_node *n, uint64_t bit, uint64_t seed, bool has_values,
                        struct packed_node **without_out, struct packed_node **with_out);
 
-/* Gives a copy of the block; long items are shared with n. */
+/* Returns a copy of the block; long items are shared with n. */
 struct packed_node *packed_node_copy(const struct packed_node *n);
 
-/* Verifies the node's structure; a bug if it is broken. */
+/* Asserts all invariants. */
 void packed_node_check(const struct packed_node *n, bool has_values);

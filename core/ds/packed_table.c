@@ -1,38 +1,33 @@
 /* packed_table.c: linear hashing over packed nodes.
  *
- * The items stand in nodes (packed_node.h), some LOAD to a node. With N nodes, 2^L <= N < 2^(L+1), an item's node is
- * the low L+1 bits of its hash, or the low L bits if that is N or more. To grow, node N - 2^L is split by one more
- * bit of its items' hashes into itself and node N; to shrink, the last node is joined with the one it was split from.
- * So the table is always in the middle of growing, a few hundred bytes at a time, and never holds its items twice.
- * Nodes that were not split yet hold twice as many items as the others, which costs nothing, because a node is as
- * large as its items.
+ * Nodes (packed_node.h) hold about LOAD items each. With N nodes, 2^L <= N < 2^(L+1), an item's node index is the low
+ * L+1 bits of its hash, or the low L bits if that is >= N. Growing splits node N - 2^L into itself and node N;
+ * shrinking merges the last node back. Each step moves a few hundred bytes. Unsplit nodes hold twice as many items,
+ * which wastes nothing because nodes are sized to fit.
  *
  *   chunks[0] -> | node | node | ... 64 |      chunks[1] -> | node | ... |
  *                    |
  *                    v
  *                 [count size | tags | offsets |  free  | records]
  *
- * The directory of nodes is cut into chunks, so that it grows without copying; the first chunk grows by doubling, so
- * that a table of a few items has no large directory.
+ * The directory is chunked so that it grows without copying. The first chunk starts small and doubles.
  *
- * I1  Every item is in the node that its hash names, once; its tag is the upper 8 bits of its hash.
- * I2  count, expiring, outside (long items) and bytes are exact.
- * I3  No node holds more than `fullest` items. A random item is drawn by choosing among node_count * fullest places
- *     until one is taken: every item is equally likely. `fullest` falls again because every node is made anew while
- *     the number of nodes goes from one power of two to another, and the most since then is counted in fullest_since.
- * I4  chunk_mins[c] is not later than the time of any item in chunk c, and expire_min not later than any item's. They
- *     are lowered at once, and raised only when packed_table_expire_step has looked at a whole chunk.
- * I5  The load is at most LOAD, and at least LOAD / 2 after a removal, unless there is one node.
+ * I1  Each item appears once, in the node selected by its hash. Its tag is the top 8 bits of the hash.
+ * I2  count, expiring, long_count and bytes are exact.
+ * I3  No node has more than max_fill items, so rejection sampling over node_count * max_fill slots is uniform. Every
+ *     node is rebuilt between two power-of-two sizes; max_fill_since tracks the maximum over that period and then
+ *     replaces max_fill.
+ * I4  chunk_mins[c] and expire_min are lower bounds on the expiries in chunk c and in the table. Only
+ *     packed_table_expire_step raises them, after scanning a whole chunk.
+ * I5  The load is at most LOAD, and at least LOAD / 2 after a removal unless there is only one node.
  *
- * Scanning goes through the nodes in the order of their numbers' reversed bits. In that order the two halves of a split
- * stand next to each other, so a cursor, which is the number from which on nothing has been visited, means the same
- * before and after a split or a join.
+ * Scans use a reverse-binary cursor, like Redis's SCAN. The halves of a split are adjacent in that order, so a cursor
+ * stays valid across splits and merges.
  *
- * Not a table of pointers to items: that is what Redis has, at some 80 bytes for a member of 16. Not open addressing
- * with items in place: their lengths differ. Not larger nodes: what is saved in directory is lost in moving. Cost:
- * about 4 bytes per item beside field and value (tag, offset, length), 1.4 for directory and node header, and what
- * the allocator's classes leave free (about 8 in 100). A split hashes its items again, which is less than one hash
- * per item that is added. */
+ * A table of pointers, as in Redis, costs about 80 bytes per 16-byte member. Open addressing does not suit
+ * variable-length items, and larger nodes make updates slower. Overhead per item: about 4 bytes for tag, offset and
+ * length, 1.4 for the directory and node header, and about 8% of size class rounding. Splits cost less than one extra
+ * hash per insert. */
 #include "core/ds/packed_table.h"
 
 #include "core/base/keyhash.h"
@@ -44,12 +39,12 @@
 enum {
     LOAD = 12,             /* items per node on average, at most */
     CHUNK = 64,            /* nodes per chunk of the directory */
-    FIRST_CHUNK_START = 2, /* what the first chunk begins with */
+    FIRST_CHUNK_START = 2, /* initial capacity of the first chunk */
 };
 
 struct packed_table {
     struct packed_node ***chunks;
-    int64_t *chunk_mins; /* NULL as long as no item ever had a time */
+    int64_t *chunk_mins; /* NULL until an expiry is set */
     size_t chunk_count;
     size_t chunk_cap; /* of chunks and chunk_mins */
     size_t first_cap; /* of the first chunk */
@@ -57,13 +52,13 @@ struct packed_table {
     uint64_t mask; /* 2^(L+1) - 1 */
     uint64_t seed;
     size_t count;
-    size_t outside;
+    size_t long_count;
     size_t expiring;
     size_t bytes;
     int64_t expire_min;
-    size_t fullest;
-    size_t fullest_since;  /* I3 */
-    size_t fullest_border; /* number of nodes at which fullest_since began */
+    size_t max_fill;
+    size_t max_fill_since; /* I3 */
+    size_t max_fill_start; /* node count when max_fill_since was reset */
     bool has_values;
 };
 
@@ -82,16 +77,16 @@ static uint8_t hash_tag(uint64_t hash) {
     return (uint8_t)(hash >> 56);
 }
 
-/* Puts a node into its place; the one that was there has been counted off. */
+/* Stores a node and adds it to the accounting. */
 static void node_put(struct packed_table *t, size_t index, struct packed_node *n) {
     size_t count = packed_node_count(n);
     *node_ref(t, index) = n;
     t->bytes += packed_node_bytes(n); /* I2 */
-    t->fullest = count > t->fullest ? count : t->fullest;
-    t->fullest_since = count > t->fullest_since ? count : t->fullest_since;
+    t->max_fill = count > t->max_fill ? count : t->max_fill;
+    t->max_fill_since = count > t->max_fill_since ? count : t->max_fill_since;
 }
 
-/* The node at a place, counted off: it will be changed and put back. */
+/* Returns a node and subtracts it from the accounting. Call node_put after modifying it. */
 static struct packed_node *node_take(struct packed_table *t, size_t index) {
     struct packed_node *n = *node_ref(t, index);
     t->bytes -= packed_node_bytes(n);
@@ -124,7 +119,7 @@ static void directory_set_cap(struct packed_table *t, size_t cap) {
     t->chunk_cap = cap;
 }
 
-/* Makes a place for one more node. */
+/* Appends an empty directory slot. */
 static void directory_push(struct packed_table *t) {
     size_t index = t->node_count;
     if (index % CHUNK == 0) {
@@ -145,7 +140,7 @@ static void directory_push(struct packed_table *t) {
     *node_ref(t, index) = NULL;
 }
 
-/* Takes the last place away, which is empty. */
+/* Removes the last directory slot. */
 static void directory_pop(struct packed_table *t) {
     t->node_count--;
     if (t->node_count % CHUNK == 0 && t->node_count != 0) {
@@ -155,10 +150,10 @@ static void directory_pop(struct packed_table *t) {
     }
 }
 
-/* ---- times ---- */
+/* ---- expiry bounds ---- */
 
-/* An item with this time stands in this node now. */
-static void note_expire(struct packed_table *t, size_t node, int64_t expire_ms) {
+/* Lowers the expiry bounds for an item in `node`. */
+static void lower_expire_bound(struct packed_table *t, size_t node, int64_t expire_ms) {
     if (t->chunk_mins == NULL) {
         t->chunk_mins = counted_alloc(t, t->chunk_cap * sizeof *t->chunk_mins);
         for (size_t c = 0; c < t->chunk_count; c++)
@@ -169,20 +164,20 @@ static void note_expire(struct packed_table *t, size_t node, int64_t expire_ms) 
     t->expire_min = expire_ms < t->expire_min ? expire_ms : t->expire_min; /* I4 */
 }
 
-/* The items of node `from` may stand in node `to` now. */
-static void note_expire_moved(struct packed_table *t, size_t from, size_t to) {
+/* Carries the expiry bound over when items move between nodes. */
+static void inherit_expire_bound(struct packed_table *t, size_t from, size_t to) {
     if (t->chunk_mins != NULL && t->chunk_mins[from / CHUNK] != PACKED_NO_EXPIRE)
-        note_expire(t, to, t->chunk_mins[from / CHUNK]);
+        lower_expire_bound(t, to, t->chunk_mins[from / CHUNK]);
 }
 
 /* ---- growing and shrinking ---- */
 
-/* The number of nodes has reached a power of two. */
-static void fullest_renew(struct packed_table *t) {
-    if (t->fullest_border != t->node_count) { /* I3 */
-        t->fullest = t->fullest_since;
-        t->fullest_since = 0;
-        t->fullest_border = t->node_count;
+/* Called when the node count reaches a power of two. */
+static void max_fill_reset(struct packed_table *t) {
+    if (t->max_fill_start != t->node_count) { /* I3 */
+        t->max_fill = t->max_fill_since;
+        t->max_fill_since = 0;
+        t->max_fill_start = t->node_count;
     }
 }
 
@@ -195,10 +190,10 @@ static void grow(struct packed_table *t) {
     directory_push(t);
     node_put(t, from, without);
     node_put(t, to, with);
-    note_expire_moved(t, from, to);
+    inherit_expire_bound(t, from, to);
     if (t->node_count == t->mask + 1) {
         t->mask = t->mask * 2 + 1;
-        fullest_renew(t);
+        max_fill_reset(t);
     }
 }
 
@@ -208,19 +203,19 @@ static void shrink(struct packed_table *t) {
         t->mask >>= 1;
     size_t to = from & (size_t)(t->mask >> 1);
     struct packed_node *last = node_take(t, from);
-    note_expire_moved(t, from, to);
+    inherit_expire_bound(t, from, to);
     node_put(t, to, packed_node_join(node_take(t, to), last, t->has_values));
     directory_pop(t);
     if (t->node_count == (t->mask >> 1) + 1)
-        fullest_renew(t);
+        max_fill_reset(t);
 }
 
 /* I5 */
-static bool is_too_empty(const struct packed_table *t) {
+static bool is_underfull(const struct packed_table *t) {
     return t->node_count > 1 && t->count < t->node_count * (LOAD / 2);
 }
 
-/* ---- making and freeing ---- */
+/* ---- creating and freeing ---- */
 
 struct packed_table *packed_table_new(bool has_values, uint64_t seed) {
     struct packed_table *t = mem_zalloc(sizeof *t);
@@ -228,16 +223,16 @@ struct packed_table *packed_table_new(bool has_values, uint64_t seed) {
     t->mask = 1;
     t->seed = seed;
     t->expire_min = PACKED_NO_EXPIRE;
-    t->fullest = t->fullest_since = t->fullest_border = 1;
+    t->max_fill = t->max_fill_since = t->max_fill_start = 1;
     t->has_values = has_values;
     directory_push(t);
     return t;
 }
 
-/* Frees the blocks of a node's long items; gives their number. */
-static size_t free_outside(const struct packed_table *t, struct packed_node *n) {
+/* Frees the blocks of a node's long items; returns their number. */
+static size_t free_long_items(const struct packed_table *t, struct packed_node *n) {
     size_t freed = 0;
-    for (size_t slot = 0; t->outside != 0 && slot < packed_node_count(n); slot++) {
+    for (size_t slot = 0; t->long_count != 0 && slot < packed_node_count(n); slot++) {
         const unsigned char *record = packed_node_record(n, slot);
         if (packed_record_is_long(record)) {
             mem_free(packed_record_block(record));
@@ -247,12 +242,12 @@ static size_t free_outside(const struct packed_table *t, struct packed_node *n) 
     return freed;
 }
 
-bool packed_table_free_step(struct packed_table *t, size_t pieces_max) {
-    for (size_t pieces = 0; t->node_count > 0; pieces++) {
-        if (pieces >= pieces_max)
+bool packed_table_free_step(struct packed_table *t, size_t effort_max) {
+    for (size_t effort = 0; t->node_count > 0; effort++) {
+        if (effort >= effort_max)
             return false;
         struct packed_node *n = *node_ref(t, t->node_count - 1);
-        pieces += free_outside(t, n);
+        effort += free_long_items(t, n);
         mem_free(n);
         directory_pop(t);
     }
@@ -268,9 +263,9 @@ void packed_table_free(struct packed_table *t) {
         must(packed_table_free_step(t, SIZE_MAX));
 }
 
-/* Gives the node's long items blocks of their own. */
-static void dup_outside(const struct packed_table *t, struct packed_node *n) {
-    for (size_t slot = 0; t->outside != 0 && slot < packed_node_count(n); slot++) {
+/* Deep-copies the long items of a copied node. */
+static void dup_long_items(const struct packed_table *t, struct packed_node *n) {
+    for (size_t slot = 0; t->long_count != 0 && slot < packed_node_count(n); slot++) {
         unsigned char *record = (unsigned char *)n + (packed_node_record(n, slot) - (unsigned char *)n);
         if (!packed_record_is_long(record))
             continue;
@@ -290,7 +285,7 @@ struct packed_table *packed_table_dup(const struct packed_table *t) {
         copy->chunks[c] = mem_alloc((c == 0 ? t->first_cap : CHUNK) * sizeof(struct packed_node *));
     for (size_t i = 0; i < t->node_count; i++) {
         struct packed_node *n = packed_node_copy(*node_ref(t, i));
-        dup_outside(t, n);
+        dup_long_items(t, n);
         *node_ref(copy, i) = n;
     }
     if (t->chunk_mins != NULL) {
@@ -300,7 +295,7 @@ struct packed_table *packed_table_dup(const struct packed_table *t) {
     return copy;
 }
 
-/* ---- measuring ---- */
+/* ---- size ---- */
 
 size_t packed_table_count(const struct packed_table *t) {
     return t->count;
@@ -311,7 +306,7 @@ size_t packed_table_bytes(const struct packed_table *t) {
 }
 
 size_t packed_table_free_effort(const struct packed_table *t) {
-    return t->node_count + t->outside + t->chunk_count + 2;
+    return t->node_count + t->long_count + t->chunk_count + 2;
 }
 
 size_t packed_table_expiring(const struct packed_table *t) {
@@ -324,13 +319,13 @@ int64_t packed_table_expire_hint(const struct packed_table *t) {
 
 /* ---- records ---- */
 
-/* A record being made: in `text`, not yet in a node. */
+/* An encoded record that is not in a node yet. */
 struct draft {
     size_t bytes;
     unsigned char text[PACKED_RECORD_MAX];
 };
 
-/* Writes the record of an item; a long one gets its block. False: no memory for that. */
+/* Encodes an item. Returns false if a long item's block cannot be allocated. */
 static bool draft_make(struct packed_table *t, const struct packed_item *item, struct draft *draft) {
     unsigned char *at = draft->text;
     size_t field_len = item->field.len;
@@ -346,7 +341,7 @@ static bool draft_make(struct packed_table *t, const struct packed_item *item, s
         char *block = mem_try_alloc(PACKED_LONG_HEADER + field_len + value_len);
         if (block == NULL)
             return false;
-        t->outside++;
+        t->long_count++;
         t->bytes += mem_usable(block);
         *at++ = PACKED_HEAD_LONG;
         memcpy(at, &block, sizeof(block));
@@ -369,11 +364,11 @@ static bool draft_make(struct packed_table *t, const struct packed_item *item, s
     return true;
 }
 
-/* Frees what hangs on a record that is about to go. */
+/* Frees the block of a long item. */
 static void record_drop(struct packed_table *t, const unsigned char *record) {
     if (UNLIKELY(packed_record_is_long(record))) {
         counted_free(t, packed_record_block(record));
-        t->outside--;
+        t->long_count--;
     }
 }
 
@@ -384,7 +379,7 @@ static const unsigned char *record_at(const struct packed_table *t, struct packe
     return packed_node_record(n, at.slot);
 }
 
-/* Puts the draft into the place of a record. */
+/* Replaces a record with the draft. */
 static void record_replace(struct packed_table *t, struct packed_at at, const struct draft *draft) {
     struct packed_node *n = node_take(t, at.node);
     node_put(t, at.node, packed_node_replace(n, at.slot, draft->text, draft->bytes, t->has_values));
@@ -443,14 +438,14 @@ enum packed_result packed_table_add(struct packed_table *t, struct bytes field, 
     return PACKED_ADDED;
 }
 
-/* Overwrites a value of the same length in its place; false: the lengths differ. */
+/* Overwrites the value in place. Returns false if the lengths differ. */
 static bool overwrite(const struct packed_item *item, struct bytes value) {
     if (item->value.len != value.len)
         return false;
-    char *room;
-    memcpy(&room, &item->value.ptr, sizeof(room)); /* the view is const, the table is ours */
+    char *data;
+    memcpy(&data, &item->value.ptr, sizeof(data)); /* casts away const */
     if (value.len != 0)
-        memcpy(room, value.ptr, value.len);
+        memcpy(data, value.ptr, value.len);
     return true;
 }
 
@@ -483,7 +478,7 @@ void packed_table_set_expire(struct packed_table *t, struct packed_at *at, int64
         draft.text[0] |= PACKED_HEAD_EXPIRES;
         memcpy(draft.text + draft.bytes, &expire_ms, 8);
         draft.bytes += 8;
-        note_expire(t, at->node, expire_ms);
+        lower_expire_bound(t, at->node, expire_ms);
     } else if (!had) {
         return;
     }
@@ -501,25 +496,25 @@ static void remove_only(struct packed_table *t, struct packed_at at) {
 
 void packed_table_remove(struct packed_table *t, struct packed_at at) {
     remove_only(t, at);
-    if (is_too_empty(t))
+    if (is_underfull(t))
         shrink(t);
 }
 
 bool packed_table_remove_field(struct packed_table *t, struct bytes field) {
     struct packed_at at;
-    bool is_there = packed_table_find(t, field, &at);
-    if (is_there)
+    bool is_found = packed_table_find(t, field, &at);
+    if (is_found)
         packed_table_remove(t, at);
-    return is_there;
+    return is_found;
 }
 
-/* ---- many items ---- */
+/* ---- iteration and sampling ---- */
 
 struct packed_at packed_table_random(const struct packed_table *t, struct rng *rng) {
     must(t->count > 0);
     for (;;) { /* I3 */
-        uint64_t place = rng_below(rng, (uint64_t)t->node_count * t->fullest);
-        struct packed_at at = {(size_t)(place / t->fullest), (uint32_t)(place % t->fullest)};
+        uint64_t pos = rng_below(rng, (uint64_t)t->node_count * t->max_fill);
+        struct packed_at at = {(size_t)(pos / t->max_fill), (uint32_t)(pos % t->max_fill)};
         if (at.slot < packed_node_count(*node_ref(t, at.node)))
             return at;
     }
@@ -550,13 +545,13 @@ uint64_t packed_table_scan(const struct packed_table *t, uint64_t cursor, struct
     }
     uint64_t half = (t->mask >> 1) + 1;
     bool is_split = index >= half || index + half < t->node_count;
-    uint64_t bits = is_split ? t->mask : t->mask >> 1; /* of the hash that decide about this node */
+    uint64_t bits = is_split ? t->mask : t->mask >> 1; /* hash bits that select this node */
     return reversed(reversed((cursor & bits) | ~bits) + 1);
 }
 
 /* ---- expiry ---- */
 
-/* Removes what is due in one chunk; false: items_max were removed before all was seen. */
+/* Removes the expired items of one chunk. Returns false if it stopped early at items_max. */
 static bool sweep_chunk(struct packed_table *t, size_t chunk, int64_t now_ms, size_t items_max,
                         struct packed_visitor visitor, size_t *removed) {
     int64_t min = PACKED_NO_EXPIRE;
@@ -594,19 +589,19 @@ bool packed_table_expire_step(struct packed_table *t, int64_t now_ms, size_t ite
     }
     if (is_done)
         t->expire_min = min; /* I4 */
-    while (is_too_empty(t))
+    while (is_underfull(t))
         shrink(t);
     return is_done;
 }
 
-/* ---- trust ---- */
+/* ---- validation and debugging ---- */
 
-/* Verifies one node and adds what is in it to the sums. */
-static void check_node(const struct packed_table *t, size_t index, size_t *count, size_t *outside,
+/* Checks one node and adds it to the totals. */
+static void check_node(const struct packed_table *t, size_t index, size_t *count, size_t *long_count,
                        size_t *expiring, size_t *bytes) {
     const struct packed_node *n = *node_ref(t, index);
     packed_node_check(n, t->has_values);
-    must(packed_node_count(n) <= t->fullest); /* I3 */
+    must(packed_node_count(n) <= t->max_fill); /* I3 */
     *count += packed_node_count(n);
     *bytes += packed_node_bytes(n);
     for (size_t slot = 0; slot < packed_node_count(n); slot++) {
@@ -617,7 +612,7 @@ static void check_node(const struct packed_table *t, size_t index, size_t *count
         must(at.node == index);
         must(at.slot == slot);
         if (packed_record_is_long(record)) {
-            *outside += 1;
+            *long_count += 1;
             *bytes += mem_usable(packed_record_block(record));
         }
         if (packed_record_expires(record)) {
@@ -630,7 +625,7 @@ static void check_node(const struct packed_table *t, size_t index, size_t *count
 
 void packed_table_check(const struct packed_table *t) {
     size_t count = 0;
-    size_t outside = 0;
+    size_t long_count = 0;
     size_t expiring = 0;
     size_t bytes = mem_usable(t) + mem_usable(t->chunks);
     if (t->chunk_mins != NULL)
@@ -641,9 +636,9 @@ void packed_table_check(const struct packed_table *t) {
     for (size_t c = 0; c < t->chunk_count; c++)
         bytes += mem_usable(t->chunks[c]);
     for (size_t i = 0; i < t->node_count; i++)
-        check_node(t, i, &count, &outside, &expiring, &bytes);
+        check_node(t, i, &count, &long_count, &expiring, &bytes);
     must(count == t->count); /* I2 */
-    must(outside == t->outside);
+    must(long_count == t->long_count);
     must(expiring == t->expiring);
     must(bytes == t->bytes);
     must(t->count <= t->node_count * LOAD); /* I5 */
@@ -659,8 +654,8 @@ void packed_table_dump(const struct packed_table *t) {
     }
     fprintf(
         stderr,
-        "packed_table %p: %zu items (%zu long, %zu expiring) in %zu nodes, fullest %zu; %zu bytes, %zu of "
+        "packed_table %p: %zu items (%zu long, %zu expiring) in %zu nodes, max fill %zu; %zu bytes, %zu of "
         "them nodes, of which records use %zu\n",
-        (const void *)t, t->count, t->outside, t->expiring, t->node_count, t->fullest, t->bytes, node_bytes,
-        used);
+        (const void *)t, t->count, t->long_count, t->expiring, t->node_count, t->max_fill, t->bytes,
+        node_bytes, used);
 }

@@ -1,23 +1,20 @@
-/* qlist.c: the row of nodes.
+/* qlist.c: the sequence of nodes.
  *
- * The nodes of a list could be linked to each other, as is usual; then the element in the middle of a million is more
- * than a thousand cache misses away. Or they could stand in one array; then a node put in the middle, or the array's
- * growth, moves megabytes in a very long list. Here they stand in *spans*: arrays of at most QLIST_SPAN_MAX nodes,
- * which are linked. A million short elements are some 2200 nodes in 18 spans: to find one by index is a few steps
- * over spans, and then a run over the counts of one span's nodes, which lie side by side. Whatever a list's length, a
- * change moves a span at most.
+ * With a linked list of nodes, reaching the middle of a million elements takes over a thousand cache misses. With one
+ * array, an insert can move megabytes. So nodes are stored in spans: linked arrays of up to QLIST_SPAN_MAX nodes. A
+ * million short elements need about 2200 nodes in 18 spans. Indexing skips whole spans and then scans one, and an edit
+ * moves at most one span.
  *
  *   qlist -> span <-> span <-> span          span: [ free | node node node ... | free ]
  *
- *   I1  No span is empty; no node is empty. A list without elements has no span.
- *   I2  span->elements and q->count are the sums of the nodes' counts, q->nodes of the spans' used, q->bytes of all
- *       blocks by mem_usable.
- *   I3  Compressed nodes are at least limits.depth nodes away from both ends. (Not all of those are compressed: some do
- *       not get smaller.) With depth 0 none is. So the first and the last node never are.
- *   I4  An element longer than limits.element_max is alone in a plain node; all others are in packed nodes.
+ *   I1  No span or node is empty. An empty list has no spans.
+ *   I2  span->elements, q->count, q->nodes and q->bytes are exact totals.
+ *   I3  Compressed nodes are at least limits.depth nodes from both ends, and there are none at depth 0. The first and
+ *       last node are therefore never compressed.
+ *   I4  An element longer than limits.element_max has its own plain node; all others are in packed nodes.
  *
- * Spans begin small and double, so that a list of two nodes pays for four places. They split in halves when a node is
- * added to the middle of a full one, and do not merge: a list is seldom thinned out in the middle. Neither do nodes. */
+ * The first span starts with four slots and doubles. A full span splits in half on an insert in its middle. Spans and
+ * nodes never merge, because removals from the middle are rare. */
 #include "core/ds/qlist_internal.h"
 
 #include "core/base/mem.h"
@@ -69,7 +66,7 @@ static void span_free(struct qlist *q, struct qlist_span *span) {
     mem_free(span);
 }
 
-/* Gives the span with twice the capacity, the new room behind its nodes. */
+/* Doubles the span's capacity and returns its new address. */
 static struct qlist_span *span_grow(struct qlist *q, struct qlist_span *span) {
     q->bytes -= mem_usable(span);
     uint32_t capacity = 2 * span->capacity;
@@ -80,22 +77,22 @@ static struct qlist_span *span_grow(struct qlist *q, struct qlist_span *span) {
     return span;
 }
 
-/* Moves the span's nodes from `from` on (an index into the array) into a new span behind it. */
+/* Moves the span's nodes from `from` onward (an index into the array) into a new span after it. */
 static void span_split(struct qlist *q, struct qlist_span *span, uint32_t from) {
-    struct qlist_span *behind = span_new(q, QLIST_SPAN_MAX);
+    struct qlist_span *after = span_new(q, QLIST_SPAN_MAX);
     uint32_t moved = span->first + span->used - from;
-    behind->first = (QLIST_SPAN_MAX - moved) / 2;
-    behind->used = moved;
-    memcpy(behind->nodes + behind->first, span->nodes + from, moved * sizeof span->nodes[0]);
+    after->first = (QLIST_SPAN_MAX - moved) / 2;
+    after->used = moved;
+    memcpy(after->nodes + after->first, span->nodes + from, moved * sizeof span->nodes[0]);
     for (uint32_t i = 0; i < moved; i++)
-        behind->elements += behind->nodes[behind->first + i].count;
+        after->elements += after->nodes[after->first + i].count;
     span->used -= moved;
-    span->elements -= behind->elements;
-    span_link(q, behind, span, span->next);
+    span->elements -= after->elements;
+    span_link(q, after, span, span->next);
 }
 
-/* Gives a place with room for one more node in its span, at the same position of the list: in front of the node at
- * `at`, whose slot may be one behind the last of its span. */
+/* Ensures a free slot for inserting before `at`, which may be one past its span's last node. Returns the adjusted
+ * position. */
 static struct qlist_pos make_room(struct qlist *q, struct qlist_pos at) {
     struct qlist_span *span = at.span;
     if (span->used < span->capacity)
@@ -126,7 +123,7 @@ struct qlist_pos qlist__add_node(struct qlist *q, struct qlist_pos at, struct ql
     struct qlist_span *span = at.span;
     uint32_t before = at.slot - span->first;
     bool is_left = span->first > 0 && (before < span->used / 2 || span->first + span->used == span->capacity);
-    if (is_left) { /* the nodes in front make room */
+    if (is_left) { /* shift the preceding nodes left */
         memmove(span->nodes + span->first - 1, span->nodes + span->first, before * sizeof node);
         span->first--;
         at.slot--;
@@ -185,10 +182,10 @@ static bool is_near_end(struct qlist_pos at, size_t distance) {
     size_t before = at.slot - at.span->first;
     for (const struct qlist_span *s = at.span->prev; s != NULL && before < distance; s = s->prev)
         before += s->used;
-    size_t behind = at.span->first + at.span->used - 1 - at.slot;
-    for (const struct qlist_span *s = at.span->next; s != NULL && behind < distance; s = s->next)
-        behind += s->used;
-    return before < distance || behind < distance;
+    size_t after = at.span->first + at.span->used - 1 - at.slot;
+    for (const struct qlist_span *s = at.span->next; s != NULL && after < distance; s = s->next)
+        after += s->used;
+    return before < distance || after < distance;
 }
 
 void qlist__compress_interior(struct qlist *q, struct qlist_pos at) {
@@ -212,7 +209,7 @@ void qlist__apply_compress_depth(struct qlist *q) {
     }
 }
 
-/* ---- the ends ---- */
+/* ---- push and pop ---- */
 
 bool qlist__node_for(struct qlist *q, struct bytes value, enum qlist_end end, size_t capacity,
                      struct qlist_node *node_out) {
@@ -222,8 +219,8 @@ bool qlist__node_for(struct qlist *q, struct bytes value, enum qlist_end end, si
     return true;
 }
 
-/* Room for a new node at an end: the more the list holds already, the less does it matter. */
-static size_t fresh_capacity(const struct qlist *q) {
+/* Initial capacity of a new end node, proportional to the size of the list. */
+static size_t new_node_capacity(const struct qlist *q) {
     size_t capacity = q->bytes / 8;
     return capacity < q->limits.bytes_max ? capacity : q->limits.bytes_max;
 }
@@ -236,7 +233,7 @@ bool qlist_push(struct qlist *q, enum qlist_end end, struct bytes value) {
         return true;
     }
     struct qlist_node node;
-    if (!qlist__node_for(q, value, end, fresh_capacity(q), &node))
+    if (!qlist__node_for(q, value, end, new_node_capacity(q), &node))
         return false;
     qlist__add_node(q, end == QLIST_HEAD ? at : (struct qlist_pos){NULL, 0}, node);
     qlist__apply_compress_depth(q);
@@ -289,9 +286,9 @@ unsigned char *qlist_into_listpack(struct qlist *q) {
 
 /* ---- lifetime ---- */
 
-bool qlist_free_step(struct qlist *q, size_t pieces_max) {
+bool qlist_free_step(struct qlist *q, size_t effort_max) {
     for (size_t freed = 0; q->head != NULL; freed++) {
-        if (freed >= pieces_max)
+        if (freed >= effort_max)
             return false;
         qlist__drop_node(q, qlist__last(q));
     }

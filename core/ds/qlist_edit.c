@@ -1,16 +1,15 @@
-/* qlist_edit.c: changing a list anywhere.
+/* qlist_edit.c: insert, replace and remove at any index.
  *
- * An element that comes into a full node splits the node in halves, as in a B-tree, so that many insertions at one
- * place leave nodes at least half full; only an element with a node of its own splits a node just where it goes.
- * Compressed nodes are unpacked, changed, and packed again when they are still far from both ends.
+ * Inserting into a full node splits it in half, as in a B-tree, so repeated inserts leave nodes at least half full.
+ * Inserting a plain node splits exactly at the insertion point. Compressed nodes are decompressed, edited and
+ * recompressed.
  *
- * A change that may fail (a long element, no memory) gets its memory before it touches anything. */
+ * Allocations that can fail are made before the list is modified. */
 #include "core/ds/qlist_internal.h"
 
 #include "core/base/mem.h"
 
-/* Splits a packed node in front of its element `offset` (neither the first nor behind the last); gives the second
- * half's place. */
+/* Splits a packed node before element `offset` (0 < offset < count). Returns the position of the second half. */
 static struct qlist_pos split_node(struct qlist *q, struct qlist_pos at, size_t offset) {
     struct qlist_node *node = qlist__node(at);
     size_t count = node->count;
@@ -20,17 +19,17 @@ static struct qlist_pos split_node(struct qlist *q, struct qlist_pos at, size_t 
     qlist_node_put(node, left, &q->bytes);
     qlist__count(q, at, 0, count - offset);
     struct qlist_pos next = qlist__next(at);
-    if (next.span != at.span) /* stay in this span, behind its last node */
+    if (next.span != at.span) /* stay in this span, after its last node */
         next = (struct qlist_pos){at.span, at.slot + 1};
     return qlist__add_node(q, next, qlist_node_of(listpack_shrink(right), &q->bytes));
 }
 
-/* The place behind `at`, for a node that is to be added there. */
-static struct qlist_pos behind(struct qlist_pos at) {
+/* The insertion position after `at`. */
+static struct qlist_pos after(struct qlist_pos at) {
     return (struct qlist_pos){at.span, at.slot + 1};
 }
 
-/* Puts a long element, whose node is ready, in front of element `offset` of the node at `at`. */
+/* Inserts a plain node before element `offset` of the node at `at`. */
 static void insert_node(struct qlist *q, struct qlist_pos at, size_t offset, struct qlist_node node) {
     size_t count = qlist__node(at)->count;
     if (offset > 0 && offset < count) {
@@ -38,24 +37,24 @@ static void insert_node(struct qlist *q, struct qlist_pos at, size_t offset, str
         at = split_node(q, at, offset);
         offset = 0;
     }
-    qlist__add_node(q, offset == 0 ? at : behind(at), node);
+    qlist__add_node(q, offset == 0 ? at : after(at), node);
 }
 
-/* Puts an element into a packed node that has room for it. */
+/* Inserts an element into a packed node that has room for it. */
 static void insert_packed(struct qlist *q, struct qlist_pos at, size_t offset, struct bytes value) {
     struct qlist_node *node = qlist__node(at);
     if (offset == 0 || offset == node->count) {
         qlist_node_push(node, offset == 0 ? QLIST_HEAD : QLIST_TAIL, value, q->limits.bytes_max, &q->bytes);
     } else {
         unsigned char *lp = qlist_node_take(node, &q->bytes);
-        unsigned char *place = listpack_at(lp, (int64_t)offset);
-        lp = listpack_insert(lp, &place, value);
+        unsigned char *pos = listpack_at(lp, (int64_t)offset);
+        lp = listpack_insert(lp, &pos, value);
         qlist_node_put(node, lp, &q->bytes);
     }
     qlist__count(q, at, 1, 0);
 }
 
-/* Puts a short element in front of element `offset` of the node at `at`, or behind its last. */
+/* Inserts a short element before element `offset` of the node at `at`, or after its last. */
 static void insert_short(struct qlist *q, struct qlist_pos at, size_t offset, struct bytes value) {
     for (;;) {
         struct qlist_node *node = qlist__node(at);
@@ -65,12 +64,12 @@ static void insert_short(struct qlist *q, struct qlist_pos at, size_t offset, st
             break;
         }
         if (offset == 0 || offset == node->count) {
-            struct qlist_pos beside = offset == 0 ? qlist__prev(at) : qlist__next(at);
-            if (beside.span != NULL && qlist_node_allows(qlist__node(beside), &q->limits, value.len)) {
-                insert_packed(q, beside, offset == 0 ? qlist__node(beside)->count : 0, value);
+            struct qlist_pos neighbour = offset == 0 ? qlist__prev(at) : qlist__next(at);
+            if (neighbour.span != NULL && qlist_node_allows(qlist__node(neighbour), &q->limits, value.len)) {
+                insert_packed(q, neighbour, offset == 0 ? qlist__node(neighbour)->count : 0, value);
             } else {
                 struct qlist_node fresh = qlist_node_new(value, QLIST_TAIL, 0, &q->bytes);
-                qlist__add_node(q, offset == 0 ? at : behind(at), fresh);
+                qlist__add_node(q, offset == 0 ? at : after(at), fresh);
             }
             break;
         }
@@ -85,8 +84,8 @@ static void insert_short(struct qlist *q, struct qlist_pos at, size_t offset, st
     }
 }
 
-/* Compresses what was unpacked or made around the element with this index. */
-static void rest_around(struct qlist *q, size_t index) {
+/* Recompresses the nodes around `index` after an edit. */
+static void recompress_around(struct qlist *q, size_t index) {
     if (q->limits.depth == 0)
         return;
     qlist__apply_compress_depth(q);
@@ -113,11 +112,11 @@ bool qlist_insert(struct qlist *q, size_t index, struct bytes value) {
     } else {
         insert_short(q, at, offset, value);
     }
-    rest_around(q, index);
+    recompress_around(q, index);
     return true;
 }
 
-/* Puts another node in the place of a node of one element. */
+/* Replaces a single-element node. Returns false when out of memory. */
 static bool replace_node(struct qlist *q, struct qlist_pos at, struct bytes value) {
     struct qlist_node node;
     if (!qlist__node_for(q, value, QLIST_TAIL, 0, &node))
@@ -135,23 +134,23 @@ bool qlist_replace(struct qlist *q, size_t index, struct bytes value) {
     if (node->count == 1) {
         if (!replace_node(q, at, value))
             return false;
-        rest_around(q, index);
+        recompress_around(q, index);
         return true;
     }
     if (value.len <= q->limits.element_max) {
         qlist_node_decompress(node, &q->bytes);
         char scratch[NUM_INT_TEXT_MAX];
         unsigned char *lp = qlist_node_take(node, &q->bytes);
-        unsigned char *place = listpack_at(lp, (int64_t)offset);
-        size_t old = listpack_get(place, scratch).len;
+        unsigned char *pos = listpack_at(lp, (int64_t)offset);
+        size_t old = listpack_get(pos, scratch).len;
         bool fits =
             value.len <= old ||
             listpack_bytes(lp) + (value.len - old) + LISTPACK_ELEMENT_OVERHEAD_MAX <= q->limits.bytes_max;
         if (fits)
-            lp = listpack_replace(lp, &place, value);
+            lp = listpack_replace(lp, &pos, value);
         qlist_node_put(node, lp, &q->bytes);
         if (fits) {
-            rest_around(q, index);
+            recompress_around(q, index);
             return true;
         }
     }
@@ -175,13 +174,13 @@ void qlist_remove(struct qlist *q, size_t index, size_t count) {
             continue;
         }
         size_t here = node->count - offset < count ? node->count - offset : count;
-        bool was_resting = node->kind == QLIST_LZF;
+        bool was_compressed = node->kind == QLIST_LZF;
         qlist_node_decompress(node, &q->bytes);
         unsigned char *lp = qlist_node_take(node, &q->bytes);
         lp = listpack_remove_range(lp, (int64_t)offset, here);
         qlist_node_put(node, lp, &q->bytes);
         qlist__count(q, at, 0, here);
-        if (was_resting)
+        if (was_compressed)
             qlist_node_compress(node, &q->bytes);
         count -= here;
         offset = 0;
@@ -192,7 +191,7 @@ void qlist_remove(struct qlist *q, size_t index, size_t count) {
 
 /* ---- removing by value ---- */
 
-/* Removes `count` elements that equal `value` from a listpack that has so many. */
+/* Removes `count` occurrences of `value`, which must exist. */
 static unsigned char *remove_equal(unsigned char *lp, enum qlist_end end, struct bytes value, size_t count) {
     unsigned char *at = end == QLIST_HEAD ? listpack_first(lp) : listpack_last(lp);
     while (count > 0) {
@@ -213,16 +212,16 @@ static unsigned char *remove_equal(unsigned char *lp, enum qlist_end end, struct
 static size_t count_equal(const struct qlist_node *node, struct bytes value, size_t limit) {
     if (node->kind == QLIST_PLAIN)
         return bytes_equal(qlist_node_plain(node), value) ? 1 : 0;
-    unsigned char *expanded = node->kind == QLIST_LZF ? qlist_node_decompressed_copy(node) : NULL;
-    const unsigned char *lp = expanded ? expanded : qlist_node_packed(node);
+    unsigned char *decompressed = node->kind == QLIST_LZF ? qlist_node_decompressed_copy(node) : NULL;
+    const unsigned char *lp = decompressed ? decompressed : qlist_node_packed(node);
     size_t count = 0;
     const unsigned char *at = listpack_first(lp);
     while (at != NULL && count < limit && (at = listpack_find(lp, at, value, 0)) != NULL) {
         count++;
         at = listpack_next(lp, at);
     }
-    if (expanded)
-        listpack_free(expanded);
+    if (decompressed)
+        listpack_free(decompressed);
     return count;
 }
 
@@ -230,12 +229,12 @@ static size_t count_equal(const struct qlist_node *node, struct bytes value, siz
 static void remove_in_node(struct qlist *q, struct qlist_pos at, enum qlist_end end, struct bytes value,
                            size_t count) {
     struct qlist_node *node = qlist__node(at);
-    bool was_resting = node->kind == QLIST_LZF;
+    bool was_compressed = node->kind == QLIST_LZF;
     qlist_node_decompress(node, &q->bytes);
     unsigned char *lp = qlist_node_take(node, &q->bytes);
     qlist_node_put(node, remove_equal(lp, end, value, count), &q->bytes);
     qlist__count(q, at, 0, count);
-    if (was_resting)
+    if (was_compressed)
         qlist_node_compress(node, &q->bytes);
 }
 
@@ -247,7 +246,7 @@ size_t qlist_remove_equal(struct qlist *q, enum qlist_end end, struct bytes valu
         size_t here = count_equal(qlist__node(at), value, left);
         left -= here;
         if (here == qlist__node(at)->count)
-            next = qlist__drop_node(q, at); /* the place in front stays where it is */
+            next = qlist__drop_node(q, at); /* `prev` stays valid */
         else if (here > 0)
             remove_in_node(q, at, end, value, here);
         at = end == QLIST_HEAD ? next : prev;

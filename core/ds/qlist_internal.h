@@ -1,4 +1,4 @@
-/* qlist_internal.h: how a qlist keeps its nodes, for qlist*.c only. */
+/* qlist_internal.h: the node and span layout of a qlist. Private to qlist*.c. */
 #pragma once
 
 #include "core/ds/qlist.h"
@@ -8,11 +8,11 @@ enum {
     QLIST_SPAN_MAX = 128, /* nodes in a span at most */
 };
 
-/* Some consecutive nodes: nodes[first .. first + used - 1]. */
+/* An array of consecutive nodes: nodes[first .. first + used - 1]. */
 struct qlist_span {
     struct qlist_span *prev;
     struct qlist_span *next;
-    size_t elements; /* of its nodes */
+    size_t elements; /* total over its nodes */
     uint32_t first;
     uint32_t used;
     uint32_t capacity;
@@ -24,11 +24,11 @@ struct qlist {
     struct qlist_span *tail;
     size_t count;
     size_t nodes;
-    size_t bytes; /* of everything, by mem_usable */
+    size_t bytes; /* total allocated */
     struct qlist_limits limits;
 };
 
-/* The place of a node; span NULL: there is none. */
+/* A node's position; span is NULL for none. */
 struct qlist_pos {
     struct qlist_span *span;
     uint32_t slot; /* index into span->nodes */
@@ -63,13 +63,13 @@ static inline struct qlist_pos qlist__prev(struct qlist_pos at) {
 /* The node that holds the element with this index, and the element's index in it. */
 struct qlist_pos qlist__find(const struct qlist *q, size_t index, size_t *offset_out);
 
-/* Puts a node in front of the one at `at` (span NULL: behind all), counts its elements, and gives its place. */
+/* Inserts a node before `at` (span NULL: appends), updates the counts and returns its position. */
 struct qlist_pos qlist__add_node(struct qlist *q, struct qlist_pos at, struct qlist_node node);
 
-/* Frees the node at `at`, and gives the place of the one behind it. */
+/* Frees the node at `at`, and returns the position of the one after it. */
 struct qlist_pos qlist__drop_node(struct qlist *q, struct qlist_pos at);
 
-/* Counts elements that came into a node or left it. */
+/* Updates the span's and the list's element counts. */
 static inline void qlist__count(struct qlist *q, struct qlist_pos at, size_t added, size_t removed) {
     at.span->elements += added - removed;
     q->count += added - removed;
@@ -78,9 +78,10 @@ static inline void qlist__count(struct qlist *q, struct qlist_pos at, size_t add
 /* Compresses the node if it is far enough from both ends. */
 void qlist__compress_interior(struct qlist *q, struct qlist_pos at);
 
-/* Expands the nodes near the ends, and compresses the two behind them: whenever nodes were added or dropped. */
+/* Applies list-compress-depth after nodes were added or removed: decompresses the nodes near each end and compresses
+ * the next one. */
 void qlist__apply_compress_depth(struct qlist *q);
 
-/* Gives a node for one element, plain or packed. False: no memory. */
+/* Returns a node for one element, plain or packed. Returns false when out of memory. */
 bool qlist__node_for(struct qlist *q, struct bytes value, enum qlist_end end, size_t capacity,
                      struct qlist_node *node_out) ATTR_MUST_USE;

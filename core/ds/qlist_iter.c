@@ -1,28 +1,26 @@
-/* qlist_iter.c: going over a list's elements and nodes without changing anything.
+/* qlist_iter.c: read-only iteration over elements and nodes.
  *
- * Looking must not change a list: a reader of a compressed node unpacks it into a block of its own, one node at a
- * time, and frees that when it goes on. The list then stays as compressed as it was, and looking needs no more than
- * its place. */
+ * The iterator decompresses each compressed node into a private buffer, so reading never modifies the list. */
 #include "core/ds/qlist_internal.h"
 
 #include "core/base/mem.h"
 
 static void leave_node(struct qlist_iter *it) {
-    if (it->expanded != NULL)
-        listpack_free(it->expanded);
-    it->expanded = NULL;
+    if (it->decompressed != NULL)
+        listpack_free(it->decompressed);
+    it->decompressed = NULL;
     it->lp = it->at = NULL;
     it->is_plain = false;
 }
 
-/* Makes the node at (span, slot) the one that is walked; the caller then sets `at`, if it is not plain. */
+/* Loads the node at (span, slot). Unless it is plain, the caller then sets `at`. */
 static void enter_node(struct qlist_iter *it) {
     const struct qlist_node *node = &it->span->nodes[it->slot];
     if (node->kind == QLIST_PLAIN) {
         it->is_plain = true;
         it->plain = qlist_node_plain(node);
     } else if (node->kind == QLIST_LZF) {
-        it->lp = it->expanded = qlist_node_decompressed_copy(node);
+        it->lp = it->decompressed = qlist_node_decompressed_copy(node);
     } else {
         it->lp = qlist_node_packed(node);
     }
@@ -50,7 +48,7 @@ void qlist_iter_deinit(struct qlist_iter *it) {
     leave_node(it);
 }
 
-/* Goes to the next node; false: there is none. */
+/* Advances to the next node; returns false at the end. */
 static bool step_node(struct qlist_iter *it) {
     leave_node(it);
     if (it->span == NULL)
@@ -126,10 +124,10 @@ struct qlist_raw_node qlist_raw_node(const struct qlist *q, size_t number) {
     }
     case QLIST_PLAIN: return (struct qlist_raw_node){.is_plain = true, .data = qlist_node_plain(node)};
     case QLIST_LZF: {
-        struct qlist_raw_node piece;
-        piece.is_plain = false;
-        piece.data = qlist_node_lzf(node, &piece.lzf_of);
-        return piece;
+        struct qlist_raw_node raw;
+        raw.is_plain = false;
+        raw.data = qlist_node_lzf(node, &raw.lzf_of);
+        return raw;
     }
     }
     must(false);

@@ -1,23 +1,20 @@
-/* qlist_node.c: a block of list elements that grows and shrinks at both ends.
+/* qlist_node.c: a listpack that grows and shrinks cheaply at both ends.
  *
- * A listpack alone is cheap at its end only: each element put in front or taken from the front moves all the others,
- * some four kilobytes on average. Queues do just that, millions of times. So a packed node's listpack may begin
- * anywhere in its block: what is in front is the *gap*, what is behind is the *rest*, and only a push that finds its
- * side full moves the listpack, or enlarges the block.
+ * Pushing or popping at the head of an ordinary listpack moves all other elements, 4 KiB on average, and queues do that
+ * constantly. A packed node therefore keeps free space on both sides of its listpack, and moves or grows only when a
+ * push finds its side full.
  *
  *   block                                 mem_usable(block)
  *   |  gap  | header  elements  end |  rest  |
  *
- *   I1  gap + listpack_bytes(listpack) <= mem_usable(block), and count is the listpack's.
- *   I2  A push that finds its side full moves the listpack only when the free space of the other side is a quarter of
- *       the block, or when the block has its full size; else the block grows by half. So in a growing block there are
- *       at least as many pushes and pops between two moves as fit into that quarter. A block of full size that serves
- *       as a queue by itself is moved more often, as any listpack would be; a longer list has a node for each end.
- *   I3  A pop leaves no block that is more than three quarters empty, unless it is small.
- *   I4  Nodes are never empty: whoever removes the last element frees the node.
+ *   I1  gap + listpack_bytes <= mem_usable(block), and count matches the listpack.
+ *   I2  When its side is full, a push shifts the listpack if a quarter of the block is free or the block is at its
+ *       maximum size; otherwise the block grows by half. Moves are thus amortised, except in a nearly full single-node
+ *       queue.
+ *   I3  A pop shrinks a block that is more than three quarters empty, unless it is small.
+ *   I4  Nodes are never empty: the caller frees a node instead of removing its last element.
  *
- * Compression: a node in the middle of a long list is rarely looked at. It is kept in LZF form only if that saves a
- * few bytes at least; the block is exactly as long as needed. */
+ * A node is stored compressed only if that saves at least LZF_GAIN_MIN bytes. */
 #include "core/ds/qlist_node.h"
 
 #include "core/base/mem.h"
@@ -26,8 +23,8 @@
 enum {
     PLAIN_HEAD = 8,
     LZF_HEAD = 8,
-    LZF_GAIN_MIN = 8,    /* less is not worth unpacking later */
-    LZF_BYTES_MIN = 48,  /* shorter listpacks are not tried */
+    LZF_GAIN_MIN = 8,    /* minimum bytes saved by compression */
+    LZF_BYTES_MIN = 48,  /* smaller listpacks are not compressed */
     NODE_SMALL = 256,    /* blocks up to this size are not made smaller */
     NODE_SPARE_PART = 4, /* I2: a quarter */
 };
@@ -79,8 +76,8 @@ struct bytes qlist_node_plain(const struct qlist_node *node) {
 }
 
 struct lzf_head {
-    uint32_t bytes;  /* of the listpack */
-    uint32_t packed; /* of what follows */
+    uint32_t bytes;  /* uncompressed size */
+    uint32_t packed; /* compressed size */
 };
 
 static struct lzf_head lzf_head(const struct qlist_node *node) {
@@ -95,7 +92,7 @@ struct bytes qlist_node_lzf(const struct qlist_node *node, size_t *bytes_out) {
     return bytes_of(node->block + LZF_HEAD, head.packed);
 }
 
-/* Bytes of the block that mean something, when the gap is left out. */
+/* Bytes in use, excluding the gap. */
 static size_t content_bytes(const struct qlist_node *node) {
     switch ((enum qlist_kind)node->kind) {
     case QLIST_PACKED: return listpack_bytes(qlist_node_packed(node));
@@ -119,9 +116,9 @@ bool qlist_node_allows(const struct qlist_node *node, const struct qlist_limits 
     return listpack_bytes(qlist_node_packed(node)) + len + LISTPACK_ELEMENT_OVERHEAD_MAX <= limits->bytes_max;
 }
 
-/* ---- both ends ---- */
+/* ---- push and pop ---- */
 
-/* Puts the listpack into a block of its own of at least `capacity` bytes, with all spare room at `end`. */
+/* Puts the listpack into a new block of at least `capacity` bytes, with all free space at `end`. */
 static void move_block(struct qlist_node *node, enum qlist_end end, size_t capacity, size_t *used) {
     const unsigned char *lp = qlist_node_packed(node);
     size_t bytes = listpack_bytes(lp);
@@ -134,7 +131,7 @@ static void move_block(struct qlist_node *node, enum qlist_end end, size_t capac
     node->gap = gap & 0x3fffffff;
 }
 
-/* Moves the listpack inside its block, so that all spare room is at `end`. */
+/* Moves the listpack inside its block, so that all free space is at `end`. */
 static void move_inside(struct qlist_node *node, enum qlist_end end, size_t usable) {
     const unsigned char *lp = qlist_node_packed(node);
     size_t bytes = listpack_bytes(lp);
@@ -192,7 +189,7 @@ void qlist_node_pop(struct qlist_node *node, enum qlist_end end, size_t *used) {
         move_block(node, end, 2 * bytes, used); /* I3 */
 }
 
-/* ---- everything else ---- */
+/* ---- editing and compression ---- */
 
 unsigned char *qlist_node_take(struct qlist_node *node, size_t *used) {
     size_t usable = mem_usable(node->block);

@@ -1,12 +1,12 @@
-/* qlist_node.h: one node of a qlist, for qlist*.c only: some elements of a long list in one block of memory.
+/* qlist_node.h: a quicklist node. Private to qlist*.c.
  *
- * A node is 16 bytes in its span's array; it owns its block. Three kinds:
+ * A node is a 16-byte element of its span's array and owns one block, of one of three kinds:
  *
- *   PACKED   a listpack that begins `gap` bytes behind the block's beginning
- *   PLAIN    one element too long for a listpack: its length in 8 bytes, then its bytes
- *   LZF      a listpack, compressed: its length and the compressed length in 4 bytes each, then the compressed bytes
+ *   PACKED   a listpack that starts `gap` bytes into the block
+ *   PLAIN    one element too long for a listpack: 8-byte length, then the bytes
+ *   LZF      a compressed listpack: 4-byte original size, 4-byte compressed size, then the data
  *
- * Functions that change a node keep the sum of all blocks in *used true, which is the list's. */
+ * Functions that allocate or free update *used, the list's total of allocated bytes. */
 #pragma once
 
 #include "core/ds/listpack.h"
@@ -15,11 +15,11 @@ enum qlist_kind { QLIST_PACKED, QLIST_PLAIN, QLIST_LZF };
 
 enum qlist_end { QLIST_HEAD, QLIST_TAIL };
 
-/* How much goes into one node. */
+/* Size limits of a node. */
 struct qlist_limits {
-    size_t bytes_max;   /* longest listpack */
-    size_t count_max;   /* most elements */
-    size_t depth;       /* nodes at each end that are never compressed; 0: none is */
+    size_t bytes_max;   /* maximum listpack size */
+    size_t count_max;   /* maximum number of elements */
+    size_t depth;       /* uncompressed nodes at each end; 0 disables compression */
     size_t element_max; /* a longer element gets a plain node; 0: bytes_max */
 };
 
@@ -30,25 +30,25 @@ struct qlist_node {
     uint32_t gap : 30;
 };
 
-/* Gives a packed node that takes a listpack of at least one element. */
+/* Creates a packed node that takes ownership of a non-empty listpack. */
 struct qlist_node qlist_node_of(unsigned char *lp, size_t *used);
 
-/* Gives a packed node of one element, in a block of `capacity` bytes or what it needs, with all spare room at `end`. */
+/* Creates a packed node with one element and at least `capacity` bytes, with the free space at `end`. */
 struct qlist_node qlist_node_new(struct bytes value, enum qlist_end end, size_t capacity, size_t *used);
 
-/* Gives a plain node; false: there is no memory. */
+/* Creates a plain node. Returns false when out of memory. */
 bool qlist_node_new_plain(struct bytes value, size_t *used, struct qlist_node *node_out) ATTR_MUST_USE;
 
 void qlist_node_free(struct qlist_node *node, size_t *used);
 
-/* Gives a copy. */
+/* Returns a copy, which the caller owns. */
 struct qlist_node qlist_node_dup(const struct qlist_node *node, size_t *used);
 
-/* True if it is a packed node that may take another element of `len` bytes. */
+/* True if the node is packed and another element of `len` bytes stays within the limits. */
 bool qlist_node_allows(const struct qlist_node *node, const struct qlist_limits *limits, size_t len);
 
-/* Adds and removes at an end, usually without moving the other elements. Packed nodes only; the one element of a node
- * is not removed like this. The block grows to `block_max` bytes, and beyond only if it must. */
+/* Push and pop on a packed node, usually without moving other elements. Pop must not empty the node. The block grows
+ * past `block_max` bytes only if the element needs it. */
 void qlist_node_push(struct qlist_node *node, enum qlist_end end, struct bytes value, size_t block_max,
                      size_t *used);
 void qlist_node_pop(struct qlist_node *node, enum qlist_end end, size_t *used);
@@ -65,19 +65,19 @@ struct bytes qlist_node_plain(const struct qlist_node *node);
 /* An LZF node's compressed bytes; *bytes_out: the length of its listpack. */
 struct bytes qlist_node_lzf(const struct qlist_node *node, size_t *bytes_out);
 
-/* To change a packed node by the listpack's functions: hands its listpack out, beginning its block, and puts the
- * changed one back, which must not be empty. */
+/* For editing with listpack_*: take detaches the listpack as an ordinary block, and put reattaches the result, which
+ * must not be empty. */
 unsigned char *qlist_node_take(struct qlist_node *node, size_t *used);
 void qlist_node_put(struct qlist_node *node, unsigned char *lp, size_t *used);
 
-/* Packed to LZF where that gains something; other nodes stay. */
+/* Compresses a packed node if that saves space. Ignores other kinds. */
 void qlist_node_compress(struct qlist_node *node, size_t *used);
 
-/* LZF to packed; other nodes stay. */
+/* Decompresses an LZF node. Ignores other kinds. */
 void qlist_node_decompress(struct qlist_node *node, size_t *used);
 
-/* Gives the listpack of an LZF node in a block of its own. */
+/* Returns a decompressed copy of an LZF node's listpack, which the caller frees. */
 unsigned char *qlist_node_decompressed_copy(const struct qlist_node *node);
 
-/* Verifies the node; a bug if it is broken. */
+/* Asserts all invariants. */
 void qlist_node_check(const struct qlist_node *node);

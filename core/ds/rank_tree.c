@@ -1,36 +1,30 @@
-/* rank_tree.c: searching. Adding is in rank_tree_add.c, removing in rank_tree_remove.c.
+/* rank_tree.c: searching. See rank_tree_add.c and rank_tree_remove.c for mutations.
  *
- * The problem: millions of elements in order of score, then name, with the rank of each, in few bytes and few cache
- * misses.
+ * The tree orders millions of members by score and name, with ranks, using little memory and few cache misses. Linked
+ * leaves hold up to 60 member pointers. Inner nodes hold up to 63 children, with each subtree's size, first member and
+ * first score. A descent compares the contiguous scores and dereferences a member only on a tie.
  *
- * The structure is a B+ tree. Leaves hold the addresses of up to 60 elements and are linked; nodes hold up to 63
- * children with the number of elements below each, and the score and address of the first. 62 of 63 comparisons on
- * the way down read scores that stand together in a node, and look at an element only where scores are equal.
+ * Storing scores in leaves would cost 8 more bytes per member. Instead, the top 16 bits of each pointer hold an
+ * approximate score: (ordered(score) - base) >> shift, clamped, where ordered() maps doubles to integers monotonically.
+ * A binary search on these usually leaves at most one member to dereference. base and shift map the leaf's range onto 0
+ * .. 65535, and are recomputed after too many outliers or when a split loses precision.
  *
- * In a leaf the scores are not at hand: eight more bytes for each element would be too dear. But an address has 16
- * bits to spare, and they hold the *rough* score: (ordered(score) - base) >> shift, cut off at both ends, where
- * ordered() turns a double into an integer of the same order. Rough scores ascend where scores do. So a binary search
- * over words finds the few elements that have the rough score looked for, usually none or one, and only these are
- * visited. A leaf chooses base and shift so that its ends are 0 and 65535, again whenever too much has been put
- * beyond its ends or halves have lost their precision.
+ * I1  Members are strictly ordered by (score, name).
+ * I2  sizes[i] is the size of subtree i, firsts[i] its first member and scores[i] that member's score.
+ * I3  Only the root leaf may be empty. All leaves are at the same depth.
+ * I4  The top 16 bits of a leaf word are the member's approximate score under the leaf's base and shift.
+ * I5  Leaves are linked in order from `first` to `last`.
+ * I6  bytes is the sum of mem_good_size over all leaves and nodes.
  *
- * I1  Elements are in order: of scores, then of names; no two are equal in both.
- * I2  sizes[i] is the number of elements below child i; firsts[i] the first of them, scores[i] its score.
- * I3  No leaf or node is empty, except the leaf of an empty tree. All leaves have the same depth.
- * I4  The upper 16 bits of a leaf's word are its element's rough score under the leaf's base and shift.
- * I5  Leaves are linked in order; first and last are their ends.
- * I6  bytes is the sum of mem_good_size over leaves and nodes.
+ * Full nodes split in half, except at the ends of the tree, where the new member starts a new leaf. Sorted input, as in
+ * an RDB load, therefore fills leaves completely.
  *
- * What is full is split in the middle; at the outer ends of the tree it is left full, and a new leaf begins with the
- * new element alone: elements that come in order, as when a value is loaded, fill leaves to the brim.
- *
- * Why not a skip list: its levels and its spans cost 20 bytes for each element, and each step of a search is a cache
- * miss. Cost: 8 to 12 bytes for each element beyond its block; a search among a million touches three nodes, a leaf,
- * and an element or two. */
+ * A skiplist costs 20 bytes per member and a cache miss per step. This tree costs 8 to 12 bytes per member, and a
+ * search among a million touches three nodes, a leaf and one or two members. */
 #include "core/ds/rank_tree_internal.h"
 
 _Static_assert(sizeof(struct rank_leaf) == 512, "a leaf is a size class of the allocator");
-_Static_assert(sizeof(struct rank_node) <= 2048, "a node is one, too");
+_Static_assert(sizeof(struct rank_node) <= 2048, "an inner node fits a size class");
 
 void rank_tree_init(struct rank_tree *t) {
     *t = (struct rank_tree){.depth = 0};
@@ -46,8 +40,7 @@ static bool name_is_before(const struct zset_member *e, const struct rank_probe 
     return order < 0 || (order == 0 && is_equal_before);
 }
 
-/* True if an element with this score stands before the probe. The element is looked at only where the score does not
- * say. */
+/* True if the member sorts before the probe. Dereferences it only if the score does not decide. */
 static inline bool is_before(double score, const struct zset_member *e, const struct rank_probe *probe) {
     switch (probe->side) {
     case RANK_BEFORE_SCORE: return score < probe->score;
@@ -62,8 +55,7 @@ static inline bool is_before(double score, const struct zset_member *e, const st
     must(false);
 }
 
-/* Binary searches without branches: half of those would be guessed wrong. The first gives the number of scores below
- * one, the second that of words below one. */
+/* Branchless lower-bound searches, over scores and over leaf words. */
 static inline unsigned count_scores_below(const double *scores, unsigned len, double score) {
     unsigned from = 0;
     while (len > 1) {
@@ -84,7 +76,7 @@ static inline unsigned count_words_below(const uint64_t *words, unsigned len, ui
     return from + (len != 0 && words[from] < word);
 }
 
-/* The child that the probe leads to: the last whose first element stands before it. */
+/* The last child whose first member sorts before the probe. */
 static inline unsigned node_find(const struct rank_node *node, const struct rank_probe *probe) {
     unsigned low = 1;
     unsigned high = (unsigned)node->count;
@@ -103,8 +95,7 @@ static inline unsigned node_find(const struct rank_node *node, const struct rank
     return low - 1;
 }
 
-/* One level down from `at`. All that is searched next is asked for at once, so that a binary search does not wait for
- * one line after the other. */
+/* Descends one level and prefetches the child's whole search array, so that its cache misses overlap. */
 static inline void *step_down(void *at, unsigned level, unsigned depth, const struct rank_probe *probe,
                               struct rank_path *path) {
     struct rank_node *node = at;
@@ -140,14 +131,14 @@ void rank_tree__find_probe(struct rank_path *path, const struct rank_probe *prob
     const struct rank_leaf *leaf = path->leaf;
     unsigned low = 0;
     unsigned high = leaf->count;
-    if (probe->side < RANK_BEFORE_NAME) { /* I4: only equal rough scores have to be looked at */
-        uint64_t rough = rank_tree__approx(leaf, probe->score);
-        low = count_words_below(leaf->words, high, rough << ZSET_MEMBER_ADDRESS_BITS);
-        if (low < high && zset_member_word_tag(leaf->words[low]) != rough)
+    if (probe->side < RANK_BEFORE_NAME) { /* I4: narrow to equal approximate scores */
+        uint64_t approx = rank_tree__approx(leaf, probe->score);
+        low = count_words_below(leaf->words, high, approx << ZSET_MEMBER_ADDRESS_BITS);
+        if (low < high && zset_member_word_tag(leaf->words[low]) != approx)
             high = low;
-        else if (rough != RANK_APPROX_MAX)
+        else if (approx != RANK_APPROX_MAX)
             high = low +
-                   count_words_below(leaf->words + low, high - low, (rough + 1) << ZSET_MEMBER_ADDRESS_BITS);
+                   count_words_below(leaf->words + low, high - low, (approx + 1) << ZSET_MEMBER_ADDRESS_BITS);
     }
     while (low < high) {
         unsigned middle = (low + high) / 2;
@@ -208,7 +199,7 @@ size_t rank_tree_rank(const struct rank_tree *t, const struct zset_member *e) {
     struct rank_probe probe = rank_tree__probe_of(e, RANK_AFTER_MEMBER);
     struct rank_path path;
     rank_tree__descend(t, &probe, &path);
-    size_t before = path_rank(t, &path); /* while the leaf is coming */
+    size_t before = path_rank(t, &path); /* overlaps with the leaf prefetch */
     rank_tree__find_element(&path, e);
     return before + path.at;
 }

@@ -1,11 +1,10 @@
-/* rank_tree.h: the elements of a ranking in order; a B+ tree that counts.
+/* rank_tree.h: an order-statistic B+ tree of sorted set members; it replaces Redis's skiplist.
  *
- * An element's *rank* is the number of elements before it. The tree finds places by score, by name, by rank, and
- * tells the rank of each, all in O(log n). It owns its nodes, not the elements (zset_member.h), of which it holds the
- * addresses. Thread: the owner's. A *cursor* is a place in the tree, void after any change.
+ * A member's rank is the number of members before it. Lookups by score, name or rank are O(log n). The tree owns its
+ * nodes but not the members (zset_member.h). Any mutation invalidates cursors. Not thread-safe.
  *
- * Searching is by a *probe*: a place between elements, said in one of six ways. rank_tree_find gives the number of
- * elements before it, so the ends of every kind of range are two probes. */
+ * A probe describes a boundary between members. rank_tree_find turns it into a rank, so any range query is two
+ * probes. */
 #pragma once
 
 #include "core/ds/zset_member.h"
@@ -13,17 +12,17 @@
 enum {
     RANK_LEAF_MAX = 60,
     RANK_NODE_MAX = 63,
-    RANK_DEPTH_MAX = 12,        /* levels of nodes above the leaves, at most */
-    RANK_PREFETCH_DISTANCE = 6, /* elements that a cursor fetches in advance */
+    RANK_DEPTH_MAX = 12,        /* maximum levels of inner nodes */
+    RANK_PREFETCH_DISTANCE = 6, /* members that a cursor prefetches */
 };
 
 enum rank_side {
-    RANK_BEFORE_SCORE,  /* in front of all elements with this score */
-    RANK_AFTER_SCORE,   /* behind all of them */
-    RANK_BEFORE_MEMBER, /* in front of the element with this score and name, or where it would be */
-    RANK_AFTER_MEMBER,  /* behind it */
-    RANK_BEFORE_NAME,   /* in front of the name, whatever the scores: of use where all are equal */
-    RANK_AFTER_NAME,    /* behind it */
+    RANK_BEFORE_SCORE,  /* before all elements with this score */
+    RANK_AFTER_SCORE,   /* after all of them */
+    RANK_BEFORE_MEMBER, /* before the element with this score and name, or where it would be */
+    RANK_AFTER_MEMBER,  /* after it */
+    RANK_BEFORE_NAME,   /* before the name, ignoring scores (BYLEX) */
+    RANK_AFTER_NAME,    /* after it */
 };
 
 struct rank_probe {
@@ -32,14 +31,14 @@ struct rank_probe {
     struct bytes name;
 };
 
-/* 512 bytes. The upper 16 bits of a word say roughly where its score lies between those of the leaf's ends. */
+/* 512 bytes. Each word is a member's address with a 16-bit approximate score in the upper bits. */
 struct rank_leaf {
     struct rank_leaf *prev;
     struct rank_leaf *next;
-    uint64_t base; /* of the rough scores; see rank_tree.c */
+    uint64_t base; /* lower bound for approximate scores; see rank_tree.c */
     uint16_t count;
     uint8_t shift;
-    uint8_t misfits; /* words put beyond the ends since base and shift were chosen */
+    uint8_t outliers; /* inserts outside the score range since base and shift were set */
     uint64_t words[RANK_LEAF_MAX];
 };
 
@@ -55,7 +54,7 @@ struct rank_tree {
 };
 
 struct rank_cursor {
-    const struct rank_leaf *leaf; /* NULL: beyond an end */
+    const struct rank_leaf *leaf; /* NULL past either end */
     unsigned at;
 };
 
@@ -64,15 +63,15 @@ void rank_tree_init(struct rank_tree *t);
 /* Frees the nodes. */
 void rank_tree_deinit(struct rank_tree *t);
 
-/* ---- looking ---- */
+/* ---- reading ---- */
 
 /* The number of elements before the probe. */
 size_t rank_tree_find(const struct rank_tree *t, const struct rank_probe *probe);
 
-/* The rank of an element that is there. */
+/* The rank of an element that is present. */
 size_t rank_tree_rank(const struct rank_tree *t, const struct zset_member *e);
 
-/* The place of a rank; a cursor beyond the end where there are not so many. */
+/* A cursor at `rank`; past the end if it is out of range. */
 struct rank_cursor rank_tree_at(const struct rank_tree *t, size_t rank);
 
 /* The element under the cursor, or NULL. */
@@ -80,8 +79,7 @@ static inline struct zset_member *rank_cursor_get(const struct rank_cursor *c) {
     return c->leaf == NULL ? NULL : zset_member_of_word(c->leaf->words[c->at]);
 }
 
-/* Asks the memory for the elements that a walk looks at first: all at once, where it would wait for one after the
- * other. */
+/* Prefetches the first members of an iteration so that their cache misses overlap. */
 static inline void rank_cursor_prefetch(const struct rank_cursor *c, bool is_backward) {
     if (c->leaf == NULL)
         return;
@@ -92,7 +90,7 @@ static inline void rank_cursor_prefetch(const struct rank_cursor *c, bool is_bac
         prefetch_line(zset_member_of_word(c->leaf->words[i]));
 }
 
-/* Moves the cursor, and asks the memory for what will be looked at soon. */
+/* Advances the cursor and prefetches ahead. */
 static inline void rank_cursor_next(struct rank_cursor *c) {
     if (LIKELY(c->at + 1 < c->leaf->count)) {
         c->at++;
@@ -115,27 +113,27 @@ static inline void rank_cursor_prev(struct rank_cursor *c) {
     }
 }
 
-/* ---- changing ---- */
+/* ---- modifying ---- */
 
-/* Adds an element; it must not be there. */
+/* Adds a member that is not present. */
 void rank_tree_add(struct rank_tree *t, struct zset_member *e);
 
-/* Removes an element that is there. */
+/* Removes a member, which must be present, without freeing it. */
 void rank_tree_remove(struct rank_tree *t, const struct zset_member *e);
 
-/* Gives an element that is there another score, and its new place. */
+/* Changes the score of a member in the tree and repositions it. */
 void rank_tree_rescore(struct rank_tree *t, struct zset_member *e, double score);
 
-/* Removes the elements of ranks from .. from + count - 1, and gives each to `drop`. */
+/* Removes ranks from .. from + count - 1, passing each member to `drop`. */
 void rank_tree_remove_range(struct rank_tree *t, size_t from, size_t count,
                             void (*drop)(void *ctx, struct zset_member *e), void *ctx);
 
-/* Frees about `elements_max` elements from the end, and what held them; true when the tree is empty and gone. Nothing
- * else may be done with it in between. */
+/* Frees about `elements_max` members and their nodes. Returns true when done; until then no other operation is
+ * allowed. */
 bool rank_tree_free_step(struct rank_tree *t, size_t elements_max);
 
-/* Verifies every invariant; a bug if one is broken. */
+/* Asserts all invariants. */
 void rank_tree_check(const struct rank_tree *t);
 
-/* Prints the shape to stderr. */
+/* Prints the structure to stderr. */
 void rank_tree_dump(const struct rank_tree *t);

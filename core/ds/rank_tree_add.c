@@ -1,15 +1,14 @@
-/* rank_tree_add.c: the part of rank_tree.c that adds elements and moves them. Invariants: rank_tree.c.
+/* rank_tree_add.c: inserts and score updates. See rank_tree.c for the invariants.
  *
- * An element that gets another score is taken out of one leaf and put into another. Both ways down are gone side by
- * side before anything is changed, so that the waits for memory overlap; where taking out has joined leaves, the
- * second way is gone again. */
+ * A score update descends to the old and new positions in lockstep, so that their cache misses overlap. If the removal
+ * merges leaves, the second descent is repeated. */
 #include "core/ds/rank_tree_internal.h"
 
 #include <math.h>
 
 enum {
-    ROUGH_SPAN_MIN = 4096, /* of the ends of a split leaf, below which it chooses anew */
-    MISFITS_MIN = 4,
+    APPROX_SPAN_MIN = 4096, /* rescale a split leaf whose scores span less than this */
+    OUTLIERS_MIN = 4,
 };
 
 struct rank_leaf *rank_tree__leaf_new(struct rank_tree *t) {
@@ -27,7 +26,7 @@ static struct rank_node *node_new(struct rank_tree *t) {
 }
 
 void rank_tree__refresh(struct rank_leaf *leaf) {
-    leaf->misfits = 0;
+    leaf->outliers = 0;
     leaf->shift = 0;
     if (leaf->count == 0)
         return;
@@ -42,21 +41,21 @@ void rank_tree__refresh(struct rank_leaf *leaf) {
     }
 }
 
-/* Chooses anew where it is worth it, after a split. */
-static void leaf_refresh_if_rough(struct rank_leaf *leaf) {
+/* Rescales a leaf after a split if it has outliers or too little precision. */
+static void leaf_refresh_if_coarse(struct rank_leaf *leaf) {
     if (leaf->count < 2)
         return;
     unsigned span = zset_member_word_tag(leaf->words[leaf->count - 1]) - zset_member_word_tag(leaf->words[0]);
-    if (leaf->misfits > 0 || (span < ROUGH_SPAN_MIN && leaf->shift > 0))
+    if (leaf->outliers > 0 || (span < APPROX_SPAN_MIN && leaf->shift > 0))
         rank_tree__refresh(leaf);
 }
 
-/* Writes the word of an element that has just come to this place (I4). */
+/* Stores a member in slot `at` with its approximate score (I4). */
 static void leaf_put(struct rank_leaf *leaf, unsigned at, struct zset_member *e) {
-    uint64_t rough = rank_tree__approx(leaf, e->score);
-    leaf->words[at] = zset_member_word(e, rough);
-    bool is_misfit = (at == 0 && rank_tree__ordered(e->score) < leaf->base) || rough == RANK_APPROX_MAX;
-    if (leaf->count == 1 || (is_misfit && ++leaf->misfits >= MISFITS_MIN + leaf->count / 4))
+    uint64_t approx = rank_tree__approx(leaf, e->score);
+    leaf->words[at] = zset_member_word(e, approx);
+    bool is_outlier = (at == 0 && rank_tree__ordered(e->score) < leaf->base) || approx == RANK_APPROX_MAX;
+    if (leaf->count == 1 || (is_outlier && ++leaf->outliers >= OUTLIERS_MIN + leaf->count / 4))
         rank_tree__refresh(leaf);
 }
 
@@ -78,8 +77,7 @@ void rank_tree__fix_first(const struct rank_tree *t, const struct rank_path *pat
     }
 }
 
-/* Where to split something full, so that the new one at `at` finds room: at the outer ends only the new one is
- * apart. */
+/* Where to split a full leaf for an insert at `at`. At the ends of the tree, the old members stay together. */
 static unsigned split_point(unsigned count, unsigned at, bool is_leftmost, bool is_rightmost) {
     if (at == count && is_rightmost)
         return count;
@@ -88,14 +86,14 @@ static unsigned split_point(unsigned count, unsigned at, bool is_leftmost, bool 
     return count / 2;
 }
 
-/* Moves the words from `from` on to a new leaf behind it. */
+/* Moves the words from `from` onward to a new leaf after it. */
 static struct rank_leaf *leaf_split(struct rank_tree *t, struct rank_leaf *leaf, unsigned from) {
     struct rank_leaf *right = rank_tree__leaf_new(t);
     right->count = (uint16_t)(leaf->count - from);
     memcpy(right->words, leaf->words + from, right->count * sizeof(right->words[0]));
     right->base = leaf->base;
     right->shift = leaf->shift;
-    right->misfits = leaf->misfits;
+    right->outliers = leaf->outliers;
     leaf->count = (uint16_t)from;
     right->prev = leaf; /* I5 */
     right->next = leaf->next;
@@ -104,8 +102,8 @@ static struct rank_leaf *leaf_split(struct rank_tree *t, struct rank_leaf *leaf,
         right->next->prev = right;
     else
         t->last = right;
-    leaf_refresh_if_rough(leaf);
-    leaf_refresh_if_rough(right);
+    leaf_refresh_if_coarse(leaf);
+    leaf_refresh_if_coarse(right);
     return right;
 }
 
@@ -121,7 +119,7 @@ static struct rank_node *node_split(struct rank_tree *t, struct rank_node *node,
     return right;
 }
 
-/* A child that is to hang in a node. */
+/* A subtree to be linked into an inner node. */
 struct child {
     void *ptr;
     uint64_t size;
@@ -129,11 +127,11 @@ struct child {
 };
 
 static void node_insert(struct rank_node *node, unsigned at, struct child child) {
-    size_t behind = node->count - at;
-    memmove(node->children + at + 1, node->children + at, behind * sizeof(node->children[0]));
-    memmove(node->sizes + at + 1, node->sizes + at, behind * sizeof(node->sizes[0]));
-    memmove(node->scores + at + 1, node->scores + at, behind * sizeof(node->scores[0]));
-    memmove(node->firsts + at + 1, node->firsts + at, behind * sizeof(node->firsts[0]));
+    size_t tail_count = node->count - at;
+    memmove(node->children + at + 1, node->children + at, tail_count * sizeof(node->children[0]));
+    memmove(node->sizes + at + 1, node->sizes + at, tail_count * sizeof(node->sizes[0]));
+    memmove(node->scores + at + 1, node->scores + at, tail_count * sizeof(node->scores[0]));
+    memmove(node->firsts + at + 1, node->firsts + at, tail_count * sizeof(node->firsts[0]));
     node->children[at] = child.ptr;
     node->sizes[at] = child.size;
     node->firsts[at] = child.first;
@@ -158,8 +156,8 @@ static void grow_root(struct rank_tree *t, struct child left, struct child right
     t->depth++;
 }
 
-/* A child below the path at `level` has been split: `left` is what stands there now, `right` comes behind it. Counts
- * of the levels above include the new element already. */
+/* Links `right` after `left`, the two halves of the child split at `level`. The ancestors' sizes already include the
+ * new member. */
 static void insert_child(struct rank_tree *t, struct rank_path *path, unsigned level, struct child left,
                          struct child right) {
     for (;; level--) {
@@ -222,7 +220,7 @@ void rank_tree_add(struct rank_tree *t, struct zset_member *e) {
     add_at(t, &path, e);
 }
 
-/* Moves an element of the path's leaf in front of the word that is at `to` now. */
+/* Changes a member's score and moves it before slot `to` of the same leaf. */
 static void move_within(const struct rank_tree *t, struct rank_path *path, unsigned to, double score) {
     struct rank_leaf *leaf = path->leaf;
     unsigned from = path->at;

@@ -1,4 +1,4 @@
-/* rank_tree_internal.h: what the files of rank_tree share. */
+/* rank_tree_internal.h: declarations shared by rank_tree*.c. */
 #pragma once
 
 #include "core/ds/rank_tree.h"
@@ -8,7 +8,7 @@ enum {
     RANK_APPROX_MAX = (1 << RANK_APPROX_BITS) - 1,
 };
 
-/* A node: its children are leaves or nodes, all on one level. */
+/* An inner node. Its children are all leaves or all inner nodes. */
 struct rank_node {
     uint64_t count;
     void *children[RANK_NODE_MAX];
@@ -17,7 +17,7 @@ struct rank_node {
     struct zset_member *firsts[RANK_NODE_MAX]; /* that element */
 };
 
-/* The way from the root to a leaf: nodes, and which child was taken. */
+/* A root-to-leaf path: the node and child index at each level. */
 struct rank_path {
     struct {
         struct rank_node *node;
@@ -27,7 +27,7 @@ struct rank_path {
     unsigned at;
 };
 
-/* A score as an integer of the same order; -0 and 0 are the same. */
+/* Maps a score to an integer, preserving order; -0 equals 0. */
 static inline uint64_t rank_tree__ordered(double score) {
     double plain = score + 0.0;
     uint64_t bits;
@@ -35,41 +35,40 @@ static inline uint64_t rank_tree__ordered(double score) {
     return bits >> 63 ? ~bits : bits | (uint64_t)1 << 63;
 }
 
-/* The 16 bits that say roughly where a score lies in the leaf. */
+/* The 16-bit approximation of `score` within the leaf's range. */
 static inline uint64_t rank_tree__approx(const struct rank_leaf *leaf, double score) {
     uint64_t ordered = rank_tree__ordered(score);
     if (ordered <= leaf->base)
         return 0;
-    uint64_t rough = (ordered - leaf->base) >> leaf->shift;
-    return rough < RANK_APPROX_MAX ? rough : RANK_APPROX_MAX;
+    uint64_t approx = (ordered - leaf->base) >> leaf->shift;
+    return approx < RANK_APPROX_MAX ? approx : RANK_APPROX_MAX;
 }
 
-/* Chooses base and shift for what is in the leaf now. */
+/* Recomputes base, shift and the approximate scores from the leaf's members. */
 void rank_tree__refresh(struct rank_leaf *leaf);
 
 struct rank_leaf *rank_tree__leaf_new(struct rank_tree *t);
 
-/* Goes down to the leaf of the probe, and asks the memory for it. Path->at is not set. */
+/* Descends to the probe's leaf and prefetches it. Does not set path->at. */
 void rank_tree__descend(const struct rank_tree *t, const struct rank_probe *probe, struct rank_path *path);
 
-/* The same for two probes at a time. */
+/* Descends for two probes in lockstep, overlapping their cache misses. */
 void rank_tree__descend_both(const struct rank_tree *t, const struct rank_probe probes[2],
                              struct rank_path paths[2]);
 
-/* Sets path->at to the place of the probe in the leaf; it may be the leaf's count. */
+/* Sets path->at to the position of the probe in the leaf; it may be the leaf's count. */
 void rank_tree__find_probe(struct rank_path *path, const struct rank_probe *probe);
 
-/* Sets path->at to the place of an element that is in the leaf. */
+/* Sets path->at to the position of an element that is in the leaf. */
 void rank_tree__find_element(struct rank_path *path, const struct zset_member *e);
 
-/* Goes down to the element of a rank below the count. */
+/* Descends to the member at `rank`, which must be in range. */
 void rank_tree__descend_rank(const struct rank_tree *t, size_t rank, struct rank_path *path);
 
-/* The first element of the path's leaf is another one now. */
+/* Updates the ancestors after the leaf's first member changed. */
 void rank_tree__fix_first(const struct rank_tree *t, const struct rank_path *path);
 
-/* Takes `count` words out of the path's leaf, from path->at on, and joins or frees what has become small. True if
- * it did: other paths are void then. */
+/* Removes `count` members at path->at. Returns true if nodes were merged or freed, which invalidates other paths. */
 bool rank_tree__remove_at(struct rank_tree *t, struct rank_path *path, unsigned count);
 
 static inline struct rank_probe rank_tree__probe_of(const struct zset_member *e, enum rank_side side) {

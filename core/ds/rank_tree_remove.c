@@ -1,8 +1,7 @@
-/* rank_tree_remove.c: the other half of rank_tree.c: removing, freeing, checking.
+/* rank_tree_remove.c: removal, freeing and validation. See rank_tree.c for the invariants.
  *
- * What has become small is joined with a neighbour under the same node, where both together leave room for a quarter
- * more, so that an element that comes and goes does not split and join all the time. A leaf or node that has no such
- * neighbour stays small until it is empty; then it is freed. Invariants: rank_tree.c. */
+ * An underfull node merges with a sibling if the result is at most three quarters full; the margin prevents repeated
+ * splitting and merging. Otherwise it stays underfull until it is empty. */
 #include "core/ds/rank_tree_internal.h"
 
 #include <stdio.h>
@@ -33,15 +32,15 @@ static void node_free(struct rank_tree *t, struct rank_node *node) {
 }
 
 static void node_remove(struct rank_node *node, unsigned at) {
-    size_t behind = node->count - at - 1;
-    memmove(node->children + at, node->children + at + 1, behind * sizeof(node->children[0]));
-    memmove(node->sizes + at, node->sizes + at + 1, behind * sizeof(node->sizes[0]));
-    memmove(node->scores + at, node->scores + at + 1, behind * sizeof(node->scores[0]));
-    memmove(node->firsts + at, node->firsts + at + 1, behind * sizeof(node->firsts[0]));
+    size_t tail_count = node->count - at - 1;
+    memmove(node->children + at, node->children + at + 1, tail_count * sizeof(node->children[0]));
+    memmove(node->sizes + at, node->sizes + at + 1, tail_count * sizeof(node->sizes[0]));
+    memmove(node->scores + at, node->scores + at + 1, tail_count * sizeof(node->scores[0]));
+    memmove(node->firsts + at, node->firsts + at + 1, tail_count * sizeof(node->firsts[0]));
     node->count--;
 }
 
-/* Moves all of the leaf at child `right` of the node to the one before it. */
+/* Merges the leaf at child index `right` into its left sibling. */
 static void join_leaves(struct rank_tree *t, struct rank_node *node, unsigned right) {
     struct rank_leaf *to = node->children[right - 1];
     struct rank_leaf *from = node->children[right];
@@ -66,12 +65,12 @@ static void join_nodes(struct rank_tree *t, struct rank_node *node, unsigned rig
     node_remove(node, right);
 }
 
-/* Leaves are not looked at: they are in no cache. */
+/* For leaves, uses the parent's sizes to avoid a cache miss. */
 static size_t child_count(const struct rank_node *node, unsigned at, bool is_leaf) {
     return is_leaf ? node->sizes[at] : ((struct rank_node *)node->children[at])->count;
 }
 
-/* Joins child `at` with a neighbour if both are small. True if it did. */
+/* Merges child `at` with a neighbour if both are small. True if it did. */
 static bool join_if_small(struct rank_tree *t, struct rank_node *node, unsigned at, bool is_leaf) {
     size_t count = child_count(node, at, is_leaf);
     size_t max = is_leaf ? LEAF_JOINED_MAX : NODE_JOINED_MAX;
@@ -91,7 +90,7 @@ static bool join_if_small(struct rank_tree *t, struct rank_node *node, unsigned 
     return true;
 }
 
-/* A root with one child is no use. */
+/* Removes root nodes that have a single child. */
 static void shrink_root(struct rank_tree *t) {
     while (t->depth > 0) {
         struct rank_node *root = t->root;
@@ -117,7 +116,7 @@ static void remove_leaf(struct rank_tree *t, struct rank_path *path) {
     must(level > 0); /* the tree is not empty */
     struct rank_node *node = path->steps[level - 1].node;
     if (path->steps[level - 1].at == 0)
-        for (unsigned up = level - 1; up > 0; up--) { /* I2: the node has another first */
+        for (unsigned up = level - 1; up > 0; up--) { /* I2: the first member changed */
             struct rank_node *above = path->steps[up - 1].node;
             unsigned at = path->steps[up - 1].at;
             above->firsts[at] = node->firsts[0];
@@ -174,19 +173,19 @@ void rank_tree_remove_range(struct rank_tree *t, size_t from, size_t count,
         unsigned here = path.leaf->count - path.at;
         if (here > count)
             here = (unsigned)count;
-        struct zset_member *gone[RANK_LEAF_MAX]; /* dropped when the tree does not look at them any more */
+        struct zset_member *removed[RANK_LEAF_MAX]; /* freed after they are unlinked */
         for (unsigned i = 0; i < here; i++)
-            gone[i] = zset_member_of_word(path.leaf->words[path.at + i]);
+            removed[i] = zset_member_of_word(path.leaf->words[path.at + i]);
         rank_tree__remove_at(t, &path, here);
         for (unsigned i = 0; i < here; i++)
-            drop(ctx, gone[i]);
+            drop(ctx, removed[i]);
         count -= here;
     }
 }
 
 /* ---- freeing ---- */
 
-/* Takes the last leaf off, with nodes that it leaves empty; the tree may be empty afterwards. */
+/* Frees the last leaf and any ancestors that become empty. */
 static void drop_last_leaf(struct rank_tree *t) {
     struct rank_node *path[RANK_DEPTH_MAX];
     void *at = t->root;
@@ -220,7 +219,7 @@ void rank_tree_deinit(struct rank_tree *t) {
         drop_last_leaf(t);
 }
 
-/* ---- trust ---- */
+/* ---- validation and debugging ---- */
 
 struct check {
     const struct rank_tree *t;

@@ -1,11 +1,9 @@
-/* zset_dict.c: a hash table of words in segments.
+/* zset_dict.c: extendible hashing with Robin Hood segments.
  *
- * The problem: from a name to its element, for ten elements or a hundred millions, with few bytes beyond the 8 of an
- * address, no pause when it grows, and a scan that survives growth.
+ * The goals are little overhead beyond the 8-byte pointer, no rehash pause, and scan cursors that survive resizing.
  *
- * The structure is an extendible hash table. The directory's entry for the first `depth` bits of a hash names the
- * segment that holds it; a segment of depth d holds all hashes that share their first d bits. The next 16 bits are an
- * element's *tag*, kept in the word beside its address, so that neighbours are told apart without looking at them.
+ * The top `depth` bits of a hash index the directory. A segment of depth d holds the hashes with one d-bit prefix. The
+ * next 16 bits are the member's tag, stored beside its address so that most mismatches need no dereference.
  *
  *   directory, depth 2          segment: used, cap, depth, words
  *   00 ──┐
@@ -13,22 +11,20 @@
  *   10 ─────> depth 2             home of a tag = tag * cap / 65536
  *   11 ─────> depth 2
  *
- * Inside a segment: open addressing, words in order of tags (Robin Hood), so a search for what is not there ends where
- * its place would be. A segment grows through the sizes of segment_sizes[], which are the allocator's, by a fifth
- * or so each time, without looking at an element: order of tags is order of homes. The largest is split in two instead,
- * which needs one more bit of each hash and is the only time when names are hashed again.
+ * A segment uses open addressing with words sorted by tag (Robin Hood), so a miss ends early. It grows by about a fifth
+ * through the allocator's size classes, using only the tags. At the largest size it splits, which is the only time
+ * names are rehashed.
  *
- * I1  In circular order from a home, words stand in ascending order of tags, without a gap between a home and its word.
- * I2  used <= cap * 7 / 8, so there is always a gap.
- * I3  A word's segment is the one that its hash's first bits name; its tag is the next 16 bits.
- * I4  A segment of depth d stands in 2^(depth - d) neighbouring places of the directory.
+ * I1  Words are in ascending tag order, circularly, with no empty slot between a word and its home.
+ * I2  used <= cap * 7 / 8, so there is always an empty slot.
+ * I3  A member is in the segment selected by its hash prefix, and its tag is the next 16 bits.
+ * I4  A segment of depth d occupies 2^(depth - d) adjacent directory slots.
  * I5  bytes is the sum of mem_good_size over the directory and all segments.
  *
- * Segments become smaller when most of their elements are gone; they are never joined again: an emptied segment is 64
- * bytes, and a set that shrinks to nothing is deleted by its owner.
+ * Segments shrink but never merge: an empty one takes 64 bytes, and an empty sorted set is deleted.
  *
- * Why not a table that doubles: its spike of memory and its pause. Why not chains: 8 bytes more for each element.
- * Cost: some 10 bytes for each element; one or two cache lines and one element for a search. */
+ * A doubling table would cause memory and latency spikes, and chaining would add 8 bytes per member. Cost: about 10
+ * bytes per member; a lookup reads one or two cache lines and one member. */
 #include "core/ds/zset_dict.h"
 
 #include <inttypes.h>
@@ -36,11 +32,11 @@
 
 enum {
     TAG_BITS = 16,
-    DEPTH_MAX = 48, /* that many equal bits are no accident */
+    DEPTH_MAX = 48, /* unreachable without deliberate collisions */
     HEADER_BYTES = 8,
     PREFETCH_AHEAD = 8,
-    PREFETCH_LOOK = 8,    /* words that are looked at for the element to prefetch */
-    DIRECTORY_SHARE = 16, /* directory entries freed count as this share of a segment */
+    PREFETCH_PROBES = 8,  /* slots probed when prefetching a member */
+    DIRECTORY_SHARE = 16, /* directory slots that count as one segment of free effort */
 };
 
 struct zset_dict_segment {
@@ -56,17 +52,17 @@ _Static_assert(sizeof(struct zset_dict_segment) == HEADER_BYTES, "the header is 
 static const uint16_t segment_sizes[] = {64,  96,  128,  160,  192,  224,  256,  320,  384,  448,  512, 640,
                                          768, 896, 1024, 1280, 1536, 1792, 2048, 2560, 3072, 3584, 4096};
 
-static struct zset_dict_segment *segment_new(struct zset_dict *ix, unsigned size, unsigned depth) {
+static struct zset_dict_segment *segment_new(struct zset_dict *dict, unsigned size, unsigned depth) {
     struct zset_dict_segment *s = mem_zalloc(segment_sizes[size]);
     s->cap = (uint16_t)((segment_sizes[size] - HEADER_BYTES) / sizeof(uint64_t));
     s->size = (uint8_t)size;
     s->depth = (uint8_t)depth;
-    ix->bytes += mem_good_size(segment_sizes[size]);
+    dict->bytes += mem_good_size(segment_sizes[size]);
     return s;
 }
 
-static void segment_free(struct zset_dict *ix, struct zset_dict_segment *s) {
-    ix->bytes -= mem_good_size(segment_sizes[s->size]);
+static void segment_free(struct zset_dict *dict, struct zset_dict_segment *s) {
+    dict->bytes -= mem_good_size(segment_sizes[s->size]);
     mem_free(s);
 }
 
@@ -95,13 +91,13 @@ static unsigned segment_next(const struct zset_dict_segment *s, unsigned at) {
     return at + 1 == s->cap ? 0 : at + 1;
 }
 
-/* How far the word at `at` stands behind its home. */
+/* Distance of the word at `at` from its home slot. */
 static unsigned segment_distance(const struct zset_dict_segment *s, unsigned at, uint64_t word) {
     unsigned home = segment_home(s, zset_member_word_tag(word));
     return at >= home ? at - home : at + s->cap - home;
 }
 
-/* Puts a word behind all of smaller or equal tags (I1); there must be a gap. */
+/* Inserts a word after those with smaller or equal tags (I1). Requires an empty slot. */
 static void segment_put(struct zset_dict_segment *s, uint64_t word) {
     unsigned tag = zset_member_word_tag(word);
     unsigned at = segment_home(s, tag);
@@ -119,54 +115,54 @@ static void segment_put(struct zset_dict_segment *s, uint64_t word) {
     s->used++;
 }
 
-static struct zset_dict_segment **directory_at(const struct zset_dict *ix, uint64_t hash) {
-    return &ix->directory[ix->depth == 0 ? 0 : hash >> (64 - ix->depth)];
+static struct zset_dict_segment **directory_at(const struct zset_dict *dict, uint64_t hash) {
+    return &dict->directory[dict->depth == 0 ? 0 : hash >> (64 - dict->depth)];
 }
 
-/* The first of the directory's places for the hash's segment, and their number (I4). */
-static struct zset_dict_segment **directory_range(const struct zset_dict *ix, uint64_t hash,
+/* The first directory slot of the hash's segment, and the number of its slots (I4). */
+static struct zset_dict_segment **directory_range(const struct zset_dict *dict, uint64_t hash,
                                                   size_t *len_out) {
-    struct zset_dict_segment **at = directory_at(ix, hash);
-    *len_out = (size_t)1 << (ix->depth - (*at)->depth);
-    size_t first = (size_t)(at - ix->directory) & ~(*len_out - 1);
-    return ix->directory + first;
+    struct zset_dict_segment **at = directory_at(dict, hash);
+    *len_out = (size_t)1 << (dict->depth - (*at)->depth);
+    size_t first = (size_t)(at - dict->directory) & ~(*len_out - 1);
+    return dict->directory + first;
 }
 
-void zset_dict_init(struct zset_dict *ix, uint64_t seed) {
-    *ix = (struct zset_dict){.seed = seed, .directory_len = 1};
-    ix->directory = mem_alloc(sizeof(*ix->directory));
-    ix->bytes = mem_good_size(sizeof(*ix->directory));
-    ix->directory[0] = segment_new(ix, 0, 0);
+void zset_dict_init(struct zset_dict *dict, uint64_t seed) {
+    *dict = (struct zset_dict){.seed = seed, .directory_len = 1};
+    dict->directory = mem_alloc(sizeof(*dict->directory));
+    dict->bytes = mem_good_size(sizeof(*dict->directory));
+    dict->directory[0] = segment_new(dict, 0, 0);
 }
 
-void zset_dict_deinit(struct zset_dict *ix) {
-    while (!zset_dict_free_step(ix, SIZE_MAX))
+void zset_dict_deinit(struct zset_dict *dict) {
+    while (!zset_dict_free_step(dict, SIZE_MAX))
         continue;
 }
 
-bool zset_dict_free_step(struct zset_dict *ix, size_t segments_max) {
-    size_t places = 0;
-    while (ix->directory_len > 0 && segments_max > 0) {
-        struct zset_dict_segment *s = ix->directory[--ix->directory_len];
-        if (ix->directory_len == 0 || ix->directory[ix->directory_len - 1] != s) {
-            segment_free(ix, s);
+bool zset_dict_free_step(struct zset_dict *dict, size_t segments_max) {
+    size_t slots = 0;
+    while (dict->directory_len > 0 && segments_max > 0) {
+        struct zset_dict_segment *s = dict->directory[--dict->directory_len];
+        if (dict->directory_len == 0 || dict->directory[dict->directory_len - 1] != s) {
+            segment_free(dict, s);
             segments_max--;
-        } else if (++places % DIRECTORY_SHARE == 0) {
+        } else if (++slots % DIRECTORY_SHARE == 0) {
             segments_max--;
         }
     }
-    if (ix->directory_len > 0)
+    if (dict->directory_len > 0)
         return false;
-    mem_free(ix->directory);
-    ix->directory = NULL;
-    ix->count = 0;
-    ix->bytes = 0;
+    mem_free(dict->directory);
+    dict->directory = NULL;
+    dict->count = 0;
+    dict->bytes = 0;
     return true;
 }
 
-/* ---- looking ---- */
+/* ---- reading ---- */
 
-/* The place of the first word with this tag that names `name`, or -1. */
+/* The slot holding `name`, or -1. */
 static int segment_find(const struct zset_dict_segment *s, unsigned tag, struct bytes name) {
     unsigned at = segment_home(s, tag);
     for (unsigned distance = 0; s->words[at] != 0; distance++, at = segment_next(s, at)) {
@@ -181,14 +177,14 @@ static int segment_find(const struct zset_dict_segment *s, unsigned tag, struct 
     return -1;
 }
 
-struct zset_member *zset_dict_find(const struct zset_dict *ix, struct bytes name, uint64_t hash) {
-    const struct zset_dict_segment *s = *directory_at(ix, hash);
+struct zset_member *zset_dict_find(const struct zset_dict *dict, struct bytes name, uint64_t hash) {
+    const struct zset_dict_segment *s = *directory_at(dict, hash);
     int at = segment_find(s, segment_tag(hash, s->depth), name);
     return at < 0 ? NULL : zset_member_of_word(s->words[at]);
 }
 
-void zset_dict_prefetch(const struct zset_dict *ix, uint64_t hash, unsigned stage) {
-    const struct zset_dict_segment *s = *directory_at(ix, hash);
+void zset_dict_prefetch(const struct zset_dict *dict, uint64_t hash, unsigned stage) {
+    const struct zset_dict_segment *s = *directory_at(dict, hash);
     if (stage == 0) {
         prefetch_line(s);
         return;
@@ -199,7 +195,8 @@ void zset_dict_prefetch(const struct zset_dict *ix, uint64_t hash, unsigned stag
         prefetch_line(&s->words[at]);
         return;
     }
-    for (unsigned looks = 0; looks < PREFETCH_LOOK && s->words[at] != 0; looks++, at = segment_next(s, at)) {
+    for (unsigned probes = 0; probes < PREFETCH_PROBES && s->words[at] != 0;
+         probes++, at = segment_next(s, at)) {
         if (zset_member_word_tag(s->words[at]) != tag)
             continue;
         prefetch_line(zset_member_of_word(s->words[at]));
@@ -207,9 +204,8 @@ void zset_dict_prefetch(const struct zset_dict *ix, uint64_t hash, unsigned stag
     }
 }
 
-/* Words of a segment from `tag` on, in order of tags; a circular walk that leaves out those that have wrapped around
- * until it has wrapped around itself. */
-struct segment_walk {
+/* Iterates over a segment in tag order, starting at `tag`. Words that wrapped around to the start come last. */
+struct segment_iter {
     const struct zset_dict_segment *s;
     unsigned tag;
     unsigned at;
@@ -217,7 +213,7 @@ struct segment_walk {
 };
 
 /* The next word, or 0. */
-static uint64_t segment_walk_next(struct segment_walk *w) {
+static uint64_t segment_iter_next(struct segment_iter *w) {
     for (;;) {
         if (w->at == w->s->cap) {
             if (w->is_wrapped)
@@ -235,17 +231,17 @@ static uint64_t segment_walk_next(struct segment_walk *w) {
     }
 }
 
-uint64_t zset_dict_scan(const struct zset_dict *ix, uint64_t cursor, size_t count,
+uint64_t zset_dict_scan(const struct zset_dict *dict, uint64_t cursor, size_t count,
                         struct zset_dict_visitor visitor) {
     uint64_t hash = cursor << TAG_BITS; /* the smallest hash not seen yet */
     size_t seen = 0;
     for (;;) {
-        const struct zset_dict_segment *s = *directory_at(ix, hash);
+        const struct zset_dict_segment *s = *directory_at(dict, hash);
         unsigned tag = segment_tag(hash, s->depth);
         uint64_t first_hash = s->depth == 0 ? 0 : hash >> (64 - s->depth) << (64 - s->depth);
-        struct segment_walk walk = {s, tag, segment_home(s, tag), false};
+        struct segment_iter iter = {s, tag, segment_home(s, tag), false};
         unsigned last_tag = tag;
-        for (uint64_t word; (word = segment_walk_next(&walk)) != 0;) {
+        for (uint64_t word; (word = segment_iter_next(&iter)) != 0;) {
             unsigned word_tag = zset_member_word_tag(word);
             if (seen >= count && word_tag != last_tag)
                 return (first_hash | (uint64_t)word_tag << (64 - TAG_BITS - s->depth)) >> TAG_BITS;
@@ -262,83 +258,83 @@ uint64_t zset_dict_scan(const struct zset_dict *ix, uint64_t cursor, size_t coun
     }
 }
 
-/* ---- changing ---- */
+/* ---- modifying ---- */
 
-/* Puts a segment of another size in the place of the hash's; words keep their tags. */
-static struct zset_dict_segment *segment_resize(struct zset_dict *ix, uint64_t hash, unsigned size) {
-    size_t places;
-    struct zset_dict_segment **range = directory_range(ix, hash, &places);
+/* Resizes the hash's segment. Tags do not change. */
+static struct zset_dict_segment *segment_resize(struct zset_dict *dict, uint64_t hash, unsigned size) {
+    size_t slots;
+    struct zset_dict_segment **range = directory_range(dict, hash, &slots);
     struct zset_dict_segment *old = *range;
-    struct zset_dict_segment *s = segment_new(ix, size, old->depth);
+    struct zset_dict_segment *s = segment_new(dict, size, old->depth);
     for (unsigned i = 0; i < old->cap; i++)
         if (old->words[i] != 0)
             segment_put(s, old->words[i]);
-    segment_free(ix, old);
-    for (size_t i = 0; i < places; i++)
+    segment_free(dict, old);
+    for (size_t i = 0; i < slots; i++)
         range[i] = s;
     return s;
 }
 
-static void directory_double(struct zset_dict *ix) {
-    size_t len = ix->directory_len;
-    ix->bytes -= mem_good_size(len * sizeof(*ix->directory));
-    ix->directory = mem_realloc(ix->directory, 2 * len * sizeof(*ix->directory));
-    ix->bytes += mem_good_size(2 * len * sizeof(*ix->directory));
+static void directory_double(struct zset_dict *dict) {
+    size_t len = dict->directory_len;
+    dict->bytes -= mem_good_size(len * sizeof(*dict->directory));
+    dict->directory = mem_realloc(dict->directory, 2 * len * sizeof(*dict->directory));
+    dict->bytes += mem_good_size(2 * len * sizeof(*dict->directory));
     for (size_t i = len; i-- > 0;)
-        ix->directory[2 * i] = ix->directory[2 * i + 1] = ix->directory[i];
-    ix->directory_len = 2 * len;
-    ix->depth++;
+        dict->directory[2 * i] = dict->directory[2 * i + 1] = dict->directory[i];
+    dict->directory_len = 2 * len;
+    dict->depth++;
 }
 
-/* Makes two segments, one bit deeper, out of the hash's. */
-static void segment_split(struct zset_dict *ix, uint64_t hash) {
-    must((*directory_at(ix, hash))->depth < DEPTH_MAX);
-    if ((*directory_at(ix, hash))->depth == ix->depth)
-        directory_double(ix);
-    size_t places;
-    struct zset_dict_segment **range = directory_range(ix, hash, &places);
+/* Splits the hash's segment by the next hash bit. */
+static void segment_split(struct zset_dict *dict, uint64_t hash) {
+    must((*directory_at(dict, hash))->depth < DEPTH_MAX);
+    if ((*directory_at(dict, hash))->depth == dict->depth)
+        directory_double(dict);
+    size_t slots;
+    struct zset_dict_segment **range = directory_range(dict, hash, &slots);
     struct zset_dict_segment *old = *range;
     unsigned depth = old->depth + 1u;
     unsigned upper = 0;
     for (unsigned i = 0; i < old->cap; i++)
         upper += (unsigned)(old->words[i] >> 63);
-    struct zset_dict_segment *halves[2] = {segment_new(ix, size_for(old->used - upper), depth),
-                                           segment_new(ix, size_for(upper), depth)};
+    struct zset_dict_segment *halves[2] = {segment_new(dict, size_for(old->used - upper), depth),
+                                           segment_new(dict, size_for(upper), depth)};
     for (unsigned i = 0; i < old->cap; i++) {
         if (i + PREFETCH_AHEAD < old->cap)
             prefetch_line(zset_member_of_word(old->words[i + PREFETCH_AHEAD]));
         if (old->words[i] == 0)
             continue;
         struct zset_member *e = zset_member_of_word(old->words[i]);
-        uint64_t h = zset_dict_hash(ix, zset_member_name(e));
+        uint64_t h = zset_dict_hash(dict, zset_member_name(e));
         segment_put(halves[old->words[i] >> 63], zset_member_word(e, segment_tag(h, depth)));
     }
-    segment_free(ix, old);
-    for (size_t i = 0; i < places; i++)
-        range[i] = halves[i >= places / 2];
+    segment_free(dict, old);
+    for (size_t i = 0; i < slots; i++)
+        range[i] = halves[i >= slots / 2];
 }
 
-void zset_dict_add(struct zset_dict *ix, struct zset_member *e, uint64_t hash) {
-    struct zset_dict_segment *s = *directory_at(ix, hash);
+void zset_dict_add(struct zset_dict *dict, struct zset_member *e, uint64_t hash) {
+    struct zset_dict_segment *s = *directory_at(dict, hash);
     while (UNLIKELY(s->used >= segment_used_max(s->cap))) {
         if (s->size + 1u < COUNT_OF(segment_sizes)) {
-            s = segment_resize(ix, hash, s->size + 1u);
+            s = segment_resize(dict, hash, s->size + 1u);
         } else {
-            segment_split(ix, hash);
-            s = *directory_at(ix, hash);
+            segment_split(dict, hash);
+            s = *directory_at(dict, hash);
         }
     }
     segment_put(s, zset_member_word(e, segment_tag(hash, s->depth)));
-    ix->count++;
+    dict->count++;
 }
 
-void zset_dict_remove(struct zset_dict *ix, const struct zset_member *e, uint64_t hash) {
-    struct zset_dict_segment *s = *directory_at(ix, hash);
+void zset_dict_remove(struct zset_dict *dict, const struct zset_member *e, uint64_t hash) {
+    struct zset_dict_segment *s = *directory_at(dict, hash);
     uint64_t word = zset_member_word(e, segment_tag(hash, s->depth));
     unsigned at = segment_home(s, zset_member_word_tag(word));
     for (unsigned steps = 0; s->words[at] != word; steps++, at = segment_next(s, at))
         must(steps < s->cap);
-    for (;;) { /* those behind it move up, until one is at home (I1) */
+    for (;;) { /* backward-shift deletion (I1) */
         unsigned next = segment_next(s, at);
         uint64_t moved = s->words[next];
         if (moved == 0 || segment_distance(s, next, moved) == 0)
@@ -348,14 +344,14 @@ void zset_dict_remove(struct zset_dict *ix, const struct zset_member *e, uint64_
     }
     s->words[at] = 0;
     s->used--;
-    ix->count--;
+    dict->count--;
     if (UNLIKELY(s->used < s->cap / 4 && s->size > 0))
-        segment_resize(ix, hash, size_for(s->used));
+        segment_resize(dict, hash, size_for(s->used));
 }
 
-/* ---- trust ---- */
+/* ---- validation and debugging ---- */
 
-static void segment_check(const struct zset_dict *ix, const struct zset_dict_segment *s,
+static void segment_check(const struct zset_dict *dict, const struct zset_dict_segment *s,
                           uint64_t first_hash) {
     unsigned used = 0;
     must(s->cap == segment_sizes[s->size] / 8 - 1);
@@ -364,7 +360,7 @@ static void segment_check(const struct zset_dict *ix, const struct zset_dict_seg
         if (word == 0)
             continue;
         used++;
-        uint64_t hash = zset_dict_hash(ix, zset_member_name(zset_member_of_word(word)));
+        uint64_t hash = zset_dict_hash(dict, zset_member_name(zset_member_of_word(word)));
         must(zset_member_word_tag(word) == segment_tag(hash, s->depth)); /* I3 */
         must(s->depth == 0 || hash >> (64 - s->depth) == first_hash >> (64 - s->depth));
         unsigned distance = segment_distance(s, at, word);
@@ -381,30 +377,30 @@ static void segment_check(const struct zset_dict *ix, const struct zset_dict_seg
     must(used <= segment_used_max(s->cap)); /* I2 */
 }
 
-void zset_dict_check(const struct zset_dict *ix) {
-    must(ix->directory_len == (size_t)1 << ix->depth);
+void zset_dict_check(const struct zset_dict *dict) {
+    must(dict->directory_len == (size_t)1 << dict->depth);
     size_t count = 0;
-    size_t bytes = mem_good_size(ix->directory_len * sizeof(*ix->directory));
-    for (size_t i = 0; i < ix->directory_len;) {
-        const struct zset_dict_segment *s = ix->directory[i];
-        must(s->depth <= ix->depth);
-        size_t places = (size_t)1 << (ix->depth - s->depth);
-        must(i % places == 0); /* I4 */
-        for (size_t j = 0; j < places; j++)
-            must(ix->directory[i + j] == s);
-        segment_check(ix, s, ix->depth == 0 ? 0 : (uint64_t)i << (64 - ix->depth));
+    size_t bytes = mem_good_size(dict->directory_len * sizeof(*dict->directory));
+    for (size_t i = 0; i < dict->directory_len;) {
+        const struct zset_dict_segment *s = dict->directory[i];
+        must(s->depth <= dict->depth);
+        size_t slots = (size_t)1 << (dict->depth - s->depth);
+        must(i % slots == 0); /* I4 */
+        for (size_t j = 0; j < slots; j++)
+            must(dict->directory[i + j] == s);
+        segment_check(dict, s, dict->depth == 0 ? 0 : (uint64_t)i << (64 - dict->depth));
         count += s->used;
         bytes += mem_good_size(segment_sizes[s->size]);
-        i += places;
+        i += slots;
     }
-    must(count == ix->count);
-    must(bytes == ix->bytes); /* I5 */
+    must(count == dict->count);
+    must(bytes == dict->bytes); /* I5 */
 }
 
-void zset_dict_dump(const struct zset_dict *ix) {
-    fprintf(stderr, "zset_dict: %zu elements, %zu bytes, depth %u\n", ix->count, ix->bytes, ix->depth);
-    for (size_t i = 0; i < ix->directory_len; i++)
-        if (i == 0 || ix->directory[i] != ix->directory[i - 1])
-            fprintf(stderr, "  %zu: depth %u, %u of %u\n", i, ix->directory[i]->depth, ix->directory[i]->used,
-                    ix->directory[i]->cap);
+void zset_dict_dump(const struct zset_dict *dict) {
+    fprintf(stderr, "zset_dict: %zu elements, %zu bytes, depth %u\n", dict->count, dict->bytes, dict->depth);
+    for (size_t i = 0; i < dict->directory_len; i++)
+        if (i == 0 || dict->directory[i] != dict->directory[i - 1])
+            fprintf(stderr, "  %zu: depth %u, %u of %u\n", i, dict->directory[i]->depth,
+                    dict->directory[i]->used, dict->directory[i]->cap);
 }

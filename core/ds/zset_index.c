@@ -1,10 +1,10 @@
-/* zset_index.c: one set of elements under a tree and an index.
+/* zset_index.c: keeps the rank tree and the dict in sync.
  *
- * I1  The tree and the index hold the same elements.
+ * I1  The tree and the dict hold the same members.
  * I2  element_bytes is the sum of zset_member_bytes over them.
  *
- * Each element is one block, at which both point: score and name are stored once. Together 8 bytes for the score, the
- * name with one byte of length, some 10 bytes for the index and 8 to 12 for the tree. */
+ * Both point to the same allocation. A member costs 8 bytes for the score, its name plus a length byte, about 10 bytes
+ * in the dict and 8 to 12 in the tree. */
 #include "core/ds/zset_index.h"
 
 struct zset_index *zset_index_new(uint64_t seed) {
@@ -20,10 +20,10 @@ void zset_index_free(struct zset_index *r) {
         continue;
 }
 
-bool zset_index_free_step(struct zset_index *r, size_t pieces_max) {
-    if (!rank_tree_free_step(&r->tree, pieces_max))
+bool zset_index_free_step(struct zset_index *r, size_t effort_max) {
+    if (!rank_tree_free_step(&r->tree, effort_max))
         return false;
-    if (r->index.directory != NULL && !zset_dict_free_step(&r->index, pieces_max))
+    if (r->index.directory != NULL && !zset_dict_free_step(&r->index, effort_max))
         return false;
     mem_free(r);
     return true;
@@ -46,8 +46,8 @@ struct zset_member *zset_index_find(const struct zset_index *r, struct bytes nam
     return zset_dict_find(&r->index, name, zset_dict_hash(&r->index, name));
 }
 
-/* Takes an element whose name is not there. */
-static void take(struct zset_index *r, struct zset_member *e) {
+/* Inserts a member with a new name, taking ownership. */
+static void insert_member(struct zset_index *r, struct zset_member *e) {
     struct bytes name = zset_member_name(e);
     zset_dict_add(&r->index, e, zset_dict_hash(&r->index, name));
     rank_tree_add(&r->tree, e);
@@ -58,20 +58,20 @@ bool zset_index_add(struct zset_index *r, struct bytes name, double score) {
     struct zset_member *e = zset_member_new(name, score, false);
     if (UNLIKELY(e == NULL))
         return false;
-    take(r, e);
+    insert_member(r, e);
     return true;
 }
 
 void zset_index_must_add(struct zset_index *r, struct bytes name, double score) {
-    take(r, zset_member_new(name, score, true));
+    insert_member(r, zset_member_new(name, score, true));
 }
 
 void zset_index_rescore(struct zset_index *r, struct zset_member *e, double score) {
     rank_tree_rescore(&r->tree, e, score);
 }
 
-/* Takes an element that the tree does not hold any more. */
-static void drop(void *ctx, struct zset_member *e) {
+/* Removes a member from the dict and frees it. It has already left the tree. */
+static void free_member(void *ctx, struct zset_member *e) {
     struct zset_index *r = ctx;
     struct bytes name = zset_member_name(e);
     zset_dict_remove(&r->index, e, zset_dict_hash(&r->index, name));
@@ -81,11 +81,11 @@ static void drop(void *ctx, struct zset_member *e) {
 
 void zset_index_remove(struct zset_index *r, struct zset_member *e) {
     rank_tree_remove(&r->tree, e);
-    drop(r, e);
+    free_member(r, e);
 }
 
 void zset_index_remove_range(struct zset_index *r, size_t from, size_t count) {
-    rank_tree_remove_range(&r->tree, from, count, drop, r);
+    rank_tree_remove_range(&r->tree, from, count, free_member, r);
 }
 
 void zset_index_check(const struct zset_index *r) {

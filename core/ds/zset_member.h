@@ -1,13 +1,12 @@
-/* zset_member.h: one element of a ranking: a score and a name, in one block.
+/* zset_member.h: a member of a large sorted set: score and name in one allocation.
  *
  *   offset  bytes  field
  *        0      8  score, a double, never NaN
- *        8      1  length of the name; 255: the length stands in the next 8 bytes
+ *        8      1  length of the name; 255: the length is in the next 8 bytes
  *        9         the name
  *
- * Elements are in order of score, and of names, bytewise, where scores are equal. -0 and 0 are equal scores.
- * The block never moves: the tree of scores and the index of names both point at it. Its address has 16 bits to spare,
- * which those two use. */
+ * Members sort by score, then bytewise by name; -0 equals 0. A member never moves, because both the rank tree and the
+ * dict point to it. They keep a tag in the upper 16 bits of the pointer. */
 #pragma once
 
 #include "core/base/mem.h"
@@ -16,7 +15,7 @@
 
 enum {
     ZSET_MEMBER_LONG = 255,      /* first length byte of a long name */
-    ZSET_MEMBER_TRY_BYTES = 256, /* names from this size on are allocated with a chance to refuse */
+    ZSET_MEMBER_TRY_BYTES = 256, /* allocation may fail for names of at least this size */
     ZSET_MEMBER_ADDRESS_BITS = 48,
 };
 
@@ -33,7 +32,7 @@ static inline struct bytes zset_member_name(const struct zset_member *e) {
     return bytes_of(e->text + 9, len);
 }
 
-/* Bytes of the block of an element whose name has `len` bytes. */
+/* Allocation size of a member with a `len`-byte name. */
 static inline size_t zset_member_block_bytes(size_t len) {
     return mem_good_size(sizeof(struct zset_member) + (len < ZSET_MEMBER_LONG ? 1 : 9) + len);
 }
@@ -42,11 +41,12 @@ static inline size_t zset_member_bytes(const struct zset_member *e) {
     return zset_member_block_bytes(zset_member_name(e).len);
 }
 
-/* Gives an element; NULL when there is no memory for a long name, unless it is needed. */
-static inline struct zset_member *zset_member_new(struct bytes name, double score, bool is_needed) {
+/* Allocates a member; free it with mem_free. If a long name cannot be allocated, returns NULL, or aborts if
+ * `must_succeed`. */
+static inline struct zset_member *zset_member_new(struct bytes name, double score, bool must_succeed) {
     size_t bytes = zset_member_block_bytes(name.len);
     struct zset_member *e =
-        name.len < ZSET_MEMBER_TRY_BYTES || is_needed ? mem_alloc(bytes) : mem_try_alloc(bytes);
+        name.len < ZSET_MEMBER_TRY_BYTES || must_succeed ? mem_alloc(bytes) : mem_try_alloc(bytes);
     if (UNLIKELY(e == NULL))
         return NULL;
     must((uintptr_t)e >> ZSET_MEMBER_ADDRESS_BITS == 0);
@@ -65,7 +65,7 @@ static inline struct zset_member *zset_member_new(struct bytes name, double scor
     return e;
 }
 
-/* The element's address and 16 bits beside it, in one word. */
+/* Packs a member's address and a 16-bit tag into one word. */
 static inline uint64_t zset_member_word(const struct zset_member *e, uint64_t tag) {
     return tag << ZSET_MEMBER_ADDRESS_BITS | (uint64_t)(uintptr_t)e;
 }

@@ -1,19 +1,18 @@
-/* bucket.h: nine places of the table in one cache line.
+/* bucket.h: nine hash table slots in one cache line.
  *
  *   offset  bytes
- *        0      9  tags       the lower 8 bits of each place's fragment, 0 where the place is empty
- *        9      1  control    bits 0..3 reach, bits 4..7 number of strangers
- *       10     54  words      nine words of 48 bits, little endian, 0 where the place is empty:
- *                             bits 0..43 address / 16, bits 44..46 upper bits of the fragment, bit 47 expiring
+ *        0      9  tags       low 8 bits of each slot's fragment; 0 if empty
+ *        9      1  control    bits 0..3 probe length, bits 4..7 number of displaced entries
+ *       10     54  words      nine 48-bit words, little endian; 0 if empty:
+ *                             bits 0..43 address / 16, bits 44..46 high bits of the fragment, bit 47 expiring
  *
- * The *fragment* is the lower 11 bits of an entry's 16-bit place in its segment's range of hashes (segment.h). A
- * search looks at an entry's memory only if all 11 agree, that is, wrongly about once in 200 searches. A *stranger*
- * is an entry whose home is another bucket that was full. Strangers stand in the last places, entries at home
- * anywhere before them. *Reach* says how many buckets behind this one may hold entries whose home is here; 15 means
- * that some may be in the segment's stash as well.
+ * The fragment is the low 11 bits of an entry's subhash (segment.h). A lookup dereferences an entry only if they all
+ * match; about 1 lookup in 200 has a false positive. A displaced entry overflowed from its home bucket; displaced
+ * entries occupy the last slots. The probe length is the number of following buckets that may hold this bucket's
+ * overflow; 15 means that the segment's stash must be searched too.
  *
- * Unaligned and overlapping loads are deliberate: a word is read as the upper part of the eight bytes that end with
- * it, which never leaves the bucket. */
+ * Unaligned, overlapping loads are deliberate: a word is read as the top of the 8 bytes that end with it, so no load
+ * leaves the bucket. */
 #pragma once
 
 #include "core/value/entry.h"
@@ -41,7 +40,7 @@ _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "words are read as lit
 #define BUCKET_WORD_ENTRY    ((UINT64_C(1) << 44) - 1)
 #define BUCKET_WORD_EXPIRING (UINT64_C(1) << 47)
 
-/* The word of an entry: its address, and whether it or a part of it expires; the fragment is added by bucket_put. */
+/* An entry's word: its address and whether it or one of its fields expires. bucket_put adds the fragment. */
 static inline uint64_t bucket_word_of(const struct entry *e) {
     uintptr_t address = (uintptr_t)e;
     must((address & ~(uintptr_t)(BUCKET_WORD_ENTRY << 4)) == 0);
@@ -66,7 +65,7 @@ static inline unsigned bucket_fragment(const struct bucket *b, unsigned slot) {
     return b->tags[slot] | (unsigned)(bucket_word(b, slot) >> 44 & 7) << 8;
 }
 
-/* Overwrites a place. */
+/* Overwrites a slot. */
 static inline void bucket_put(struct bucket *b, unsigned slot, uint64_t word, unsigned fragment) {
     word = (word & (BUCKET_WORD_ENTRY | BUCKET_WORD_EXPIRING)) | (uint64_t)(fragment >> 8 & 7) << 44;
     memcpy(b->words + (size_t)slot * 6, &word, 6);
@@ -86,15 +85,15 @@ static inline unsigned bucket_displaced(const struct bucket *b) {
     return b->control >> 4;
 }
 
-static inline void bucket_set_probe_len(struct bucket *b, unsigned reach) {
-    b->control = (uint8_t)((b->control & 0xf0) | reach);
+static inline void bucket_set_probe_len(struct bucket *b, unsigned probe_len) {
+    b->control = (uint8_t)((b->control & 0xf0) | probe_len);
 }
 
-static inline void bucket_set_displaced(struct bucket *b, unsigned strangers) {
-    b->control = (uint8_t)((b->control & 0x0f) | strangers << 4);
+static inline void bucket_set_displaced(struct bucket *b, unsigned displaced) {
+    b->control = (uint8_t)((b->control & 0x0f) | displaced << 4);
 }
 
-/* The places whose tag is `tag`, a bit each. Empty ones may be among them for tag 0. */
+/* Bitmask of the slots whose tag matches. Tag 0 also matches empty slots. */
 static inline unsigned bucket_match(const struct bucket *b, uint8_t tag) {
 #ifdef __SSE2__
     __m128i line = _mm_load_si128((const __m128i *)(const void *)b);
@@ -108,18 +107,18 @@ static inline unsigned bucket_match(const struct bucket *b, uint8_t tag) {
 #endif
 }
 
-/* The first entry among `candidates` whose fragment is that of `place`, or NULL. */
+/* The first entry in the `candidates` bitmask whose fragment matches `subhash`, or NULL. Does not compare keys. */
 static inline const struct entry *bucket_candidate(const struct bucket *b, unsigned candidates,
-                                                   uint32_t place) {
+                                                   uint32_t subhash) {
     for (; candidates != 0; candidates &= candidates - 1) {
         uint64_t word = bucket_word(b, (unsigned)__builtin_ctz(candidates));
-        if (word != 0 && (word >> 44 & 7) == (place >> 8 & 7))
+        if (word != 0 && (word >> 44 & 7) == (subhash >> 8 & 7))
             return bucket_word_entry(word);
     }
     return NULL;
 }
 
-/* An empty place among those of entries at home, or BUCKET_SLOTS if there is none. */
+/* An empty slot, or BUCKET_SLOTS if the bucket is full. */
 static inline unsigned bucket_free_slot(const struct bucket *b) {
     unsigned slot = 0;
     unsigned end = BUCKET_SLOTS - bucket_displaced(b);
@@ -128,7 +127,7 @@ static inline unsigned bucket_free_slot(const struct bucket *b) {
     return slot < end ? slot : BUCKET_SLOTS;
 }
 
-/* Puts an entry at home here; false if the bucket is full. */
+/* Adds an entry to its home bucket. Returns false if the bucket is full. */
 static inline bool bucket_add_home(struct bucket *b, uint64_t word, unsigned fragment) {
     unsigned slot = bucket_free_slot(b);
     if (slot == BUCKET_SLOTS)
@@ -137,28 +136,28 @@ static inline bool bucket_add_home(struct bucket *b, uint64_t word, unsigned fra
     return true;
 }
 
-/* Puts a stranger here; false if the bucket is full. */
+/* Adds an entry that overflowed from another bucket. Returns false if the bucket is full. */
 static inline bool bucket_add_displaced(struct bucket *b, uint64_t word, unsigned fragment) {
     unsigned slot = bucket_free_slot(b);
     if (slot == BUCKET_SLOTS)
         return false;
     unsigned border = BUCKET_SLOTS - 1 - bucket_displaced(b);
-    if (slot != border) /* who is at home there moves to the empty place */
+    if (slot != border) /* move the boundary entry to the free slot */
         bucket_put(b, slot, bucket_word(b, border), bucket_fragment(b, border));
     bucket_put(b, border, word, fragment);
     bucket_set_displaced(b, bucket_displaced(b) + 1);
     return true;
 }
 
-/* Empties a place. If a stranger stood there, the first stranger moves into it: whoever looks at the places in
- * ascending order has seen that one already. */
+/* Clears a slot. If it held a displaced entry, the first displaced entry moves into it; an ascending iteration has
+ * already seen that one. */
 static inline void bucket_remove(struct bucket *b, unsigned slot) {
-    unsigned strangers = bucket_displaced(b);
-    unsigned first = BUCKET_SLOTS - strangers;
+    unsigned displaced = bucket_displaced(b);
+    unsigned first = BUCKET_SLOTS - displaced;
     if (slot >= first) {
         if (slot != first)
             bucket_put(b, slot, bucket_word(b, first), bucket_fragment(b, first));
-        bucket_set_displaced(b, strangers - 1);
+        bucket_set_displaced(b, displaced - 1);
         slot = first;
     }
     bucket_clear(b, slot);

@@ -1,16 +1,14 @@
-/* bucket_pool.c: dense pools of equal blocks.
+/* bucket_pool.c: compacting pools of fixed-size blocks.
  *
- * The problem: hashes are uniform, so all segments of a table grow from one size to the next within a short while. A
- * general allocator is left with pages of the old size in which a few blocks survive here and there; in the middle of
- * such a wave that is as much memory again as the whole table. A segment's buckets, however, are known by one
- * reference only, so they can be moved: a hole is filled at once from the end.
+ * Hashes are uniform, so all segments grow to the next size at about the same time. That leaves a general-purpose
+ * allocator with sparsely used pages of the old size, which can double the table's memory. Only the directory refers to
+ * a bucket array, so the pool can move blocks to fill each gap immediately.
  *
- * I1  A class of b blocks uses the first b places of its pages, page after page.
+ * I1  A size class with b blocks uses the first b slots of its pages.
  * I2  No page is empty.
  *
- * All classes have pages of one size, so that a page that one class returns to the allocator serves the next one. Up
- * to two per cent at the end of a page are not used (and never touched). Cost: one move of at most 4 KiB per block
- * returned. */
+ * All classes use one page size, so a freed page can be reused by the next class. Up to 2% of a page is unused and
+ * never touched. Freeing a block copies at most 4 KiB. */
 #include "core/keyspace/bucket_pool.h"
 
 #include "core/base/mem.h"
@@ -20,7 +18,7 @@ static void *aligned_alloc_lines(size_t bytes) {
     void *block = mem_alloc(bytes);
     if (LIKELY(((uintptr_t)block & (CACHE_LINE_BYTES - 1)) == 0))
         return block;
-    /* Our allocator's classes of such sizes are aligned; this is for others. */
+    /* mimalloc aligns these sizes already; this is the fallback for other allocators. */
     mem_free(block);
     return mem_zalloc_aligned(bytes, CACHE_LINE_BYTES);
 }

@@ -1,23 +1,23 @@
-/* directory.c: extendible hashing on two levels.
+/* directory.c: two-level extendible hashing.
  *
- * The problem: a flat directory doubles when one segment gets deeper than all others; with ten thousand segments that
- * is a copy of a megabyte in the middle of a SET. Two levels cut it into tables of at most 256 refs that deepen one
- * by one, and roots that are a hundred times fewer.
+ * A flat directory doubles whenever one segment becomes deeper than the rest; with ten thousand segments, a SET would
+ * copy a megabyte. Here tables of at most 256 refs grow independently, under a root array about a hundred times
+ * smaller.
  *
- * I1  A table of depth t with b bits holds the hashes that share t bits; ref i of it those whose next b bits are i. A
- *     segment of depth s has 2^(t+b-s) equal refs, beginning at a multiple of that number.
- * I2  A table of depth t has 2^(root_bits-t) equal roots, beginning at a multiple of that number.
+ * I1  A table of depth t with b bits covers one t-bit prefix and is indexed by the next b bits. A segment of depth s
+ *     occupies an aligned run of 2^(t+b-s) equal refs.
+ * I2  A table of depth t occupies an aligned run of 2^(root_bits-t) equal roots.
  * I3  t <= root_bits <= 16, b <= 8, t <= s <= t+b.
- * I4  directory.visit_ms <= table.visit_ms <= info.visit_ms for all; they may be too early, never too late.
- * I5  segments_at_depth[s] is the number of segments of depth s; `bytes` is what roots, tables and buckets occupy.
+ * I4  directory.visit_ms <= table.visit_ms <= info.visit_ms. These are lower bounds.
+ * I5  segments_at_depth[s] counts the segments of depth s; `bytes` is the size of roots, tables and buckets.
  *
- * Only a leader's info is meaningful. Tables are replaced, never changed in size: they are small. Roots only get
- * fewer when the keyspace becomes empty; they are 16 bytes for some 80,000 entries. */
+ * Only a leader's info is valid. Tables are small, so they are replaced rather than resized. The root array (16 bytes
+ * per 80,000 entries or so) shrinks only when the keyspace becomes empty. */
 #include "core/keyspace/directory.h"
 
 #include "core/base/mem.h"
 
-enum { DIRECTORY_MERGE_MAX = 200 }; /* entries of two siblings that become one segment */
+enum { DIRECTORY_MERGE_MAX = 200 }; /* siblings merge if they total at most this many entries */
 
 static size_t table_size(uint32_t bits) {
     return sizeof(struct directory_table) + ((sizeof(uint64_t) + sizeof(struct segment_info)) << bits);
@@ -39,7 +39,7 @@ static void table_free(struct directory *d, struct directory_table *table, uint3
     mem_free(table);
 }
 
-/* Copies `count` refs from `source` on, each of them 1 << shift times. */
+/* Copies `count` refs from `source` onward, each of them 1 << shift times. */
 static void table_spread(struct directory_table *to, uint32_t to_bits, struct directory_table *from,
                          uint32_t from_bits, uint32_t source, uint32_t count, uint32_t shift) {
     for (uint32_t i = 0; i < count; i++) {
@@ -60,14 +60,14 @@ static size_t roots_size(const struct directory *d) {
     return sizeof(struct directory_root) << d->root_bits;
 }
 
-/* The pool has moved the buckets of a segment. */
+/* Bucket pool callback: a segment's buckets were moved. */
 static void directory_moved(void *ctx, uint64_t first_hash, struct bucket *buckets, uint32_t block) {
     struct directory *d = ctx;
-    struct directory_handle spot = directory_open(d, first_hash);
-    dcheck(spot.segment.first_hash == first_hash);
-    spot.segment.buckets = buckets;
-    spot.segment.info->block = block;
-    directory_close(d, &spot);
+    struct directory_handle handle = directory_open(d, first_hash);
+    dcheck(handle.segment.first_hash == first_hash);
+    handle.segment.buckets = buckets;
+    handle.segment.info->block = block;
+    directory_close(d, &handle);
 }
 
 void directory_init(struct directory *d, struct segment_env *env) {
@@ -121,36 +121,36 @@ struct directory_handle directory_open(const struct directory *d, uint64_t hash)
     return (struct directory_handle){segment, root & ~((1u << (d->root_bits - r->depth)) - 1), first, span};
 }
 
-void directory_close(struct directory *d, const struct directory_handle *spot) {
-    struct directory_table *table = d->roots[spot->root].table;
-    uint64_t ref = segment_ref(spot->segment.buckets, spot->segment.bucket_count, spot->segment.depth);
-    uint64_t old = table->refs[spot->first];
+void directory_close(struct directory *d, const struct directory_handle *handle) {
+    struct directory_table *table = d->roots[handle->root].table;
+    uint64_t ref = segment_ref(handle->segment.buckets, handle->segment.bucket_count, handle->segment.depth);
+    uint64_t old = table->refs[handle->first];
     if (ref == old)
         return;
     d->bytes += buckets_bytes(ref) - buckets_bytes(old); /* I5 */
-    for (uint32_t i = 0; i < spot->span; i++)
-        table->refs[spot->first + i] = ref;
+    for (uint32_t i = 0; i < handle->span; i++)
+        table->refs[handle->first + i] = ref;
 }
 
-void directory_schedule_expiry(struct directory *d, const struct directory_handle *spot, int64_t visit_ms) {
-    struct directory_table *table = d->roots[spot->root].table;
-    if (visit_ms >= spot->segment.info->visit_ms)
+void directory_schedule_expiry(struct directory *d, const struct directory_handle *handle, int64_t visit_ms) {
+    struct directory_table *table = d->roots[handle->root].table;
+    if (visit_ms >= handle->segment.info->visit_ms)
         return;
-    spot->segment.info->visit_ms = visit_ms;
+    handle->segment.info->visit_ms = visit_ms;
     if (visit_ms < table->visit_ms) /* I4 */
         table->visit_ms = visit_ms;
     if (visit_ms < d->visit_ms)
         d->visit_ms = visit_ms;
 }
 
-/* Lets all roots of a table name another one. */
+/* Points all of a table's roots to `r`. */
 static void directory_put_root(struct directory *d, uint32_t first, struct directory_root r) {
     uint32_t span = 1u << (d->root_bits - r.depth); /* I2 */
     for (uint32_t i = 0; i < span; i++)
         d->roots[first + i] = r;
 }
 
-/* Twice as many roots. */
+/* Doubles the root array. Returns false at the limit. */
 static bool directory_grow_roots(struct directory *d) {
     if (d->root_bits == DIRECTORY_ROOT_BITS_MAX)
         return false;
@@ -165,7 +165,7 @@ static bool directory_grow_roots(struct directory *d) {
     return true;
 }
 
-/* Makes the refs of a table finer: twice as many, or, at the limit, two tables. */
+/* Doubles a table's refs, or splits it in two at the maximum size. Returns false at the maximum depth. */
 static bool directory_refine(struct directory *d, uint32_t root) {
     struct directory_root r = d->roots[root];
     if (r.bits < DIRECTORY_TABLE_BITS_MAX) {
@@ -192,8 +192,8 @@ static bool directory_refine(struct directory *d, uint32_t root) {
     return true;
 }
 
-bool directory_split(struct directory *d, const struct directory_handle *spot, struct segment_env *env) {
-    struct directory_handle from = *spot;
+bool directory_split(struct directory *d, const struct directory_handle *handle, struct segment_env *env) {
+    struct directory_handle from = *handle;
     if (from.span == 1) {
         if (!directory_refine(d, from.root))
             return false;
@@ -213,7 +213,7 @@ bool directory_split(struct directory *d, const struct directory_handle *spot, s
     struct directory_handle side = {low, from.root, from.first, half};
     uint64_t old = r->table->refs[from.first];
     directory_close(d, &side);
-    /* Both sides have replaced the old buckets in the books; once is right. */
+    /* Both calls subtract the old buckets from d->bytes, so add them back once. */
     side.segment = high;
     side.first += half;
     directory_close(d, &side);
@@ -223,7 +223,7 @@ bool directory_split(struct directory *d, const struct directory_handle *spot, s
     return true;
 }
 
-/* Makes a table that holds a single segment one of a single ref. */
+/* Shrinks a table that holds a single segment to one ref. */
 static void directory_fold(struct directory *d, uint32_t root) {
     struct directory_root r = d->roots[root];
     if (r.bits == 0 || segment_ref_depth(r.table->refs[0]) != r.depth)
@@ -234,7 +234,7 @@ static void directory_fold(struct directory *d, uint32_t root) {
     directory_put_root(d, root, (struct directory_root){small, r.depth, 0});
 }
 
-/* Makes two sibling tables of a single segment each one table of two refs. */
+/* Merges two sibling tables of one segment each. */
 static void directory_join_tables(struct directory *d, uint32_t root) {
     struct directory_root r = d->roots[root];
     if (r.depth == 0 || r.bits != 0)
@@ -317,26 +317,26 @@ void directory_check(const struct directory *d, const struct segment_env *env) {
     uint64_t hash = 0;
     const struct directory_table *table = NULL;
     do {
-        struct directory_handle spot = directory_open(d, hash);
-        const struct directory_root *r = &d->roots[spot.root];
+        struct directory_handle handle = directory_open(d, hash);
+        const struct directory_root *r = &d->roots[handle.root];
         must(r->depth <= d->root_bits); /* I3 */
         must(r->bits <= DIRECTORY_TABLE_BITS_MAX);
-        must(spot.segment.depth >= r->depth);
-        must(spot.segment.depth <= (uint32_t)r->depth + r->bits);
+        must(handle.segment.depth >= r->depth);
+        must(handle.segment.depth <= (uint32_t)r->depth + r->bits);
         if (r->table != table) {
             table = r->table;
             bytes += mem_good_size(table_size(r->bits));
             must(d->visit_ms <= table->visit_ms); /* I4 */
             for (uint32_t i = 0; i < 1u << (d->root_bits - r->depth); i++)
-                must(d->roots[spot.root + i].table == table); /* I2 */
+                must(d->roots[handle.root + i].table == table); /* I2 */
         }
-        must(table->visit_ms <= spot.segment.info->visit_ms); /* I4 */
-        for (uint32_t i = 0; i < spot.span; i++)
-            must(table->refs[spot.first + i] == table->refs[spot.first]); /* I1 */
-        bytes += buckets_bytes(table->refs[spot.first]);
-        at_depth[spot.segment.depth]++;
-        segment_check(&spot.segment, env);
-        hash = directory_next_hash(&spot, hash);
+        must(table->visit_ms <= handle.segment.info->visit_ms); /* I4 */
+        for (uint32_t i = 0; i < handle.span; i++)
+            must(table->refs[handle.first + i] == table->refs[handle.first]); /* I1 */
+        bytes += buckets_bytes(table->refs[handle.first]);
+        at_depth[handle.segment.depth]++;
+        segment_check(&handle.segment, env);
+        hash = directory_next_hash(&handle, hash);
     } while (hash != 0);
     must(bytes == d->bytes); /* I5 */
     for (uint32_t depth = 0; depth <= DIRECTORY_DEPTH_MAX; depth++)

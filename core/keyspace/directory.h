@@ -1,4 +1,4 @@
-/* directory.h: which segment holds a hash.
+/* directory.h: maps a hash to its segment (two-level extendible hashing).
  *
  *     roots, by the upper root_bits bits        table, by the next `bits` bits         segments
  *     +-------+-------+-----+                   +------+------+-----+------+
@@ -6,10 +6,9 @@
  *     +-------+-------+-----+                   +------+------+-----+------+
  *                                               | info | info | ... | info |
  *
- * A segment that is less deep than its table's finest division occupies several neighbouring refs, all alike; the
- * first of them, the *leader*, also owns the info. The same holds for tables and roots. A search follows three
- * pointers, of which the first two lie in small, hot memory. The largest thing that is ever copied at once is a table
- * of 256 refs, or the roots, of which there is one for some 80,000 entries. */
+ * A segment shallower than its table occupies several identical adjacent refs; the first one, the leader, holds its
+ * info. Tables share roots in the same way. A lookup follows three pointers, and the first two are usually cached. A
+ * resize copies at most one table of 256 refs, or the root array (one root per 80,000 entries or so). */
 #pragma once
 
 #include "core/keyspace/segment.h"
@@ -22,12 +21,12 @@ enum {
 
 struct directory_table {
     int64_t visit_ms; /* no later than the visit_ms of any segment in it */
-    uint64_t refs[];  /* 1 << bits, and behind them as many struct segment_info */
+    uint64_t refs[];  /* 1 << bits refs, followed by as many struct segment_info */
 };
 
 struct directory_root {
     struct directory_table *table;
-    uint8_t depth; /* bits of the hash that all entries of the table share */
+    uint8_t depth; /* length of the table's hash prefix, in bits */
     uint8_t bits;  /* 1 << bits refs */
 };
 
@@ -39,7 +38,7 @@ struct directory {
     int64_t visit_ms; /* no later than the visit_ms of any table */
 };
 
-/* A segment opened for work: changes of `segment` are written back by directory_close. */
+/* An open segment. directory_close writes changes to `segment` back. */
 struct directory_handle {
     struct segment segment;
     uint32_t root;  /* index of the leading root */
@@ -47,7 +46,7 @@ struct directory_handle {
     uint32_t span;  /* number of refs */
 };
 
-/* An empty directory with a single empty segment. Sets up the pool of `env`, which must stay where it is. */
+/* Initialises a directory with one empty segment, and the bucket pool in `env`. Neither may move afterwards. */
 void directory_init(struct directory *d, struct segment_env *env);
 
 /* Frees everything but the entries. */
@@ -57,36 +56,36 @@ static inline const struct directory_root *directory_root(const struct directory
     return &d->roots[hash >> 1 >> (63 - d->root_bits)];
 }
 
-/* The reference of the segment of a hash, for searches. */
+/* The reference of the segment that holds `hash`; enough for a lookup. */
 static inline uint64_t directory_ref(const struct directory *d, uint64_t hash) {
     const struct directory_root *r = directory_root(d, hash);
     return r->table->refs[hash << r->depth >> 1 >> (63 - r->bits)];
 }
 
-/* Opens the segment of a hash. Void after the next split, merge or fold. */
+/* Opens the segment that holds `hash`. Any split or merge invalidates the handle. */
 struct directory_handle directory_open(const struct directory *d, uint64_t hash);
 
-/* Writes back where the segment's buckets are. */
-void directory_close(struct directory *d, const struct directory_handle *spot);
+/* Writes the segment's bucket address, count and depth back to the directory. */
+void directory_close(struct directory *d, const struct directory_handle *handle);
 
-/* Notes that the opened segment must be visited at that time or earlier. */
-void directory_schedule_expiry(struct directory *d, const struct directory_handle *spot, int64_t visit_ms);
+/* Schedules active expiry of the open segment for `visit_ms` (Unix milliseconds) at the latest. */
+void directory_schedule_expiry(struct directory *d, const struct directory_handle *handle, int64_t visit_ms);
 
-/* Splits the opened segment; the spot is void afterwards. False if the directory is as deep as can be. */
-bool directory_split(struct directory *d, const struct directory_handle *spot, struct segment_env *env);
+/* Splits the open segment and invalidates the handle. Returns false at the maximum depth. */
+bool directory_split(struct directory *d, const struct directory_handle *handle, struct segment_env *env);
 
 /* Merges the segment of a hash with its sibling, if both are small, and folds tables that hold one segment only. */
 void directory_merge(struct directory *d, uint64_t hash, struct segment_env *env);
 
-/* The smallest hash behind the opened segment; 0 after the last segment. */
-static inline uint64_t directory_next_hash(const struct directory_handle *spot, uint64_t hash) {
-    uint32_t depth = spot->segment.depth;
+/* The smallest hash after the open segment; 0 after the last segment. */
+static inline uint64_t directory_next_hash(const struct directory_handle *handle, uint64_t hash) {
+    uint32_t depth = handle->segment.depth;
     if (depth == 0)
         return 0;
     return ((hash >> (64 - depth)) + 1) << (64 - depth);
 }
 
-/* The smallest hash behind the table of a hash; 0 after the last table. */
+/* The smallest hash after the table of a hash; 0 after the last table. */
 static inline uint64_t directory_table_end(const struct directory_root *r, uint64_t hash) {
     if (r->depth == 0)
         return 0;

@@ -1,20 +1,17 @@
-/* evict.c: sampling with a memory.
+/* evict.c: approximate LRU and LFU by sampling, with a candidate pool.
  *
- * The problem: the least recently used of millions of keys, without a list that costs 16 bytes per key and a write to
- * two neighbours per access. Comparing five random keys finds one that is among the oldest fifth; remembering the
- * best candidates of earlier samples brings that close to the true order, because what was nearly chosen last time is
- * compared again with fresh samples.
+ * An exact LRU list would cost 16 bytes per key and two neighbour writes per access. The best of five random keys is
+ * usually among the oldest fifth, and keeping the best candidates across evictions gets close to the exact order.
  *
- * In a large table each sample is two misses of the cache. So some forty are taken at once, for the next eight victims:
- * all keys of five buckets, which have nothing in common but bits of their hashes, and are fetched together.
+ * In a large table each sample costs two cache misses. So about 40 keys, the contents of five random buckets, are
+ * prefetched together and serve the next eight evictions.
  *
- * I1  The pool is ascending by score and holds each hash once.
- * I2  The pool holds hashes, not entries: an entry may have gone, moved, or been used since. A candidate is looked up
- *     and its score computed again before it is given up; if it has become younger it is dropped from the pool.
+ * I1  The pool is sorted by ascending score and has no duplicate hashes.
+ * I2  A candidate may have been deleted, moved or accessed since it was sampled. It is looked up and rescored before
+ *     eviction, and discarded if its score fell.
  *
- * Scores: the higher the better a victim. Idle seconds for lru and lrm, 255 - counter for lfu, the nearer expiry for
- * ttl. Two keys with the same hash are told apart by neither pool nor lookup: whichever is found first is given up,
- * which is as good a victim. Random policies use no pool. */
+ * The highest score is evicted first: idle seconds for LRU and LRM, 255 - counter for LFU, the earliest expiry for TTL.
+ * If two keys have the same hash, either may be evicted. Random policies do not use the pool. */
 #include "core/keyspace/evict.h"
 
 #include "core/keyspace/keyspace_internal.h"
@@ -23,9 +20,9 @@
 #define EVICT_MINUTE_MASK 0xffffu
 
 enum {
-    EVICT_TRIES_MAX = 8,         /* rounds of sampling until nothing is said to be there */
-    EVICT_BY_BUCKETS_MIN = 1024, /* keys to choose from */
-    EVICT_BY_BUCKETS_SHARE = 16, /* which are at least one in so many */
+    EVICT_TRIES_MAX = 8,         /* sampling rounds before falling back to a random key */
+    EVICT_BY_BUCKETS_MIN = 1024, /* sample whole buckets if this many keys are eligible */
+    EVICT_BY_BUCKETS_SHARE = 16, /* and they are at least 1/16 of all keys */
 };
 
 static const char *const policy_names[EVICT_POLICY_COUNT] = {
@@ -87,8 +84,8 @@ uint8_t evict_frequency(const struct entry *e, const struct evict_rules *rules) 
     return (uint8_t)(periods < counter ? counter - periods : 0);
 }
 
-/* Raises the counter with a probability that falls with its height, so that 8 bits tell millions from thousands. */
-static uint8_t frequency_raised(uint8_t counter, const struct evict_rules *rules, struct rng *rng) {
+/* Logarithmic LFU increment: the higher the counter, the less likely it is to increase. */
+static uint8_t lfu_increment(uint8_t counter, const struct evict_rules *rules, struct rng *rng) {
     if (counter == UINT8_MAX)
         return counter;
     uint64_t height = counter > EVICT_LFU_START ? counter - (uint64_t)EVICT_LFU_START : 0;
@@ -96,7 +93,7 @@ static uint8_t frequency_raised(uint8_t counter, const struct evict_rules *rules
 }
 
 ATTR_NOINLINE static void touch_frequency(struct entry *e, const struct evict_rules *rules, struct rng *rng) {
-    uint8_t counter = frequency_raised(evict_frequency(e, rules), rules, rng);
+    uint8_t counter = lfu_increment(evict_frequency(e, rules), rules, rng);
     entry_set_lru(e, evict_from_frequency(counter, rules->now_ms));
 }
 
@@ -106,7 +103,7 @@ static inline void touch(struct entry *e, const struct evict_rules *rules, struc
         return;
     }
     uint32_t now = clock_seconds(rules->now_ms);
-    if (entry_lru(e) != now) /* a line that is only read stays clean */
+    if (entry_lru(e) != now) /* avoid dirtying the cache line */
         entry_set_lru(e, now);
 }
 
@@ -132,7 +129,7 @@ static void pool_remove(struct evict_pool *pool, uint32_t at) {
     pool->count--;
 }
 
-/* Remembers a candidate if it is better than one that is there, or if there is room. */
+/* Inserts a candidate, replacing the worst one if the pool is full. */
 static void pool_add(struct evict_pool *pool, uint64_t hash, uint64_t score) {
     for (uint32_t i = 0; i < pool->count; i++) {
         if (pool->best[i].hash == hash) {
@@ -166,7 +163,7 @@ static struct evict_victim victim_of(const struct keyspace *ks, struct entry *e,
     return (struct evict_victim){e, keyspace_hash(ks, entry_key(e)), score_of(e, rules)};
 }
 
-/* Looks at as many keys as a victim is to be chosen from, unless that was done ahead. */
+/* Samples maxmemory-samples keys into the pool, unless an earlier batch already covers them. */
 static void pool_fill(const struct keyspace *ks, struct evict_pool *pool, const struct evict_rules *rules,
                       struct rng *rng) {
     bool is_volatile = evict_policy_is_volatile(rules->policy);
@@ -181,18 +178,18 @@ static void pool_fill(const struct keyspace *ks, struct evict_pool *pool, const 
         if (count == 0)
             entries[count++] = sample_one(ks, rules, rng);
         for (unsigned i = 0; i < count; i++) {
-            if (is_volatile && !entry_has_expire(entries[i])) /* only fields of it expire */
+            if (is_volatile && !entry_has_expire(entries[i])) /* has only field TTLs */
                 continue;
             pool->sampled++;
             uint64_t score = score_of(entries[i], rules);
             if (pool->count < EVICT_POOL_MAX || score > pool->best[0].score)
                 pool_add(pool, keyspace_hash(ks, entry_key(entries[i])), score);
         }
-        is_by_buckets = is_by_buckets && pool->sampled > before; /* or this might never end */
+        is_by_buckets = is_by_buckets && pool->sampled > before; /* guarantees progress */
     }
 }
 
-/* The best candidate that is still what it was; worse ones stay for the next time. */
+/* Pops candidates until one is still valid (I2). */
 static struct evict_victim pool_take(const struct keyspace *ks, struct evict_pool *pool,
                                      const struct evict_rules *rules) {
     while (pool->count > 0) {

@@ -1,4 +1,4 @@
-/* evict.h: which entry to give up when memory is short, and the 24 bits per entry that decide it.
+/* evict.h: maxmemory policies: per-entry LRU/LFU state and victim selection.
  *
  * Meaning of entry_lru under a policy:
  *   *-lru           seconds of the last access, modulo 2^24 (half a year)
@@ -6,9 +6,8 @@
  *   *-lfu           bits 8..23: minutes of the last decay, modulo 2^16; bits 0..7: a logarithmic access counter
  *   others          seconds of the last access, so that OBJECT IDLETIME works
  *
- * Victims are found by sampling: a few random entries are compared, and the best candidates are remembered in a small
- * pool for the next time, which comes close to true LRU at no cost per key. The pool remembers keys by hash, never
- * by pointer. Thread: the shard's. */
+ * As in Redis, victims are chosen by sampling random keys and keeping the best candidates in a small pool, which
+ * approximates true LRU without per-key links. The pool stores hashes, not pointers. Thread: the owning shard. */
 #pragma once
 
 #include "core/keyspace/keyspace.h"
@@ -32,7 +31,7 @@ enum {
     EVICT_LFU_START = 5, /* counter of a new entry, so that it is not the first victim */
 };
 
-/* The settings and the clock; the owner refreshes `now_ms` once per turn. */
+/* Eviction settings and the current time. The shard refreshes `now_ms` once per event loop iteration. */
 struct evict_rules {
     enum evict_policy policy;
     uint32_t samples;        /* maxmemory-samples */
@@ -41,7 +40,7 @@ struct evict_rules {
     int64_t now_ms;
 };
 
-/* The word of maxmemory-policy, and back; false if there is no such word. */
+/* Converts to and from maxmemory-policy names. Parsing returns false for an unknown name. */
 const char *evict_policy_name(enum evict_policy policy);
 bool evict_policy_parse(struct bytes word, enum evict_policy *policy_out);
 
@@ -53,19 +52,19 @@ static inline bool evict_policy_is_lrm(enum evict_policy p) {
     return p == EVICT_ALLKEYS_LRM || p == EVICT_VOLATILE_LRM;
 }
 
-/* True for policies that give up expiring entries only. */
+/* True for policies that evict only keys with a TTL. */
 static inline bool evict_policy_is_volatile(enum evict_policy p) {
     return p >= EVICT_VOLATILE_LRU && p <= EVICT_VOLATILE_TTL;
 }
 
-/* The bits of a new entry. */
+/* The LRU/LFU bits for a new entry. */
 uint32_t evict_initial_lru(const struct evict_rules *rules);
 
-/* Notes a read of the entry, or a write of it. */
+/* Records a read or write access. */
 void evict_touch_read(struct entry *e, const struct evict_rules *rules, struct rng *rng);
 void evict_touch_write(struct entry *e, const struct evict_rules *rules, struct rng *rng);
 
-/* OBJECT IDLETIME: milliseconds since the last noted access, whole seconds. Not under LFU. */
+/* OBJECT IDLETIME: milliseconds since the last access, at one-second resolution. Not valid under LFU. */
 int64_t evict_idle_ms(const struct entry *e, int64_t now_ms);
 
 /* OBJECT FREQ: the counter after decay. Under LFU only. */
@@ -75,25 +74,25 @@ uint8_t evict_frequency(const struct entry *e, const struct evict_rules *rules);
 uint32_t evict_from_idle(int64_t idle_ms, int64_t now_ms);
 uint32_t evict_from_frequency(uint8_t frequency, int64_t now_ms);
 
-/* Candidates seen so far, one pool per table; all zero is empty. */
+/* A candidate in the eviction pool. There is one pool per keyspace; a zeroed pool is empty. */
 struct evict_candidate {
     uint64_t hash;
-    uint64_t score; /* the higher the better a victim */
+    uint64_t score; /* higher is evicted first */
 };
 
 struct evict_pool {
     struct evict_candidate best[EVICT_POOL_MAX]; /* ascending by score */
     uint32_t count;
-    uint32_t sampled;         /* keys that were looked at ahead, for the next victims */
-    enum evict_policy policy; /* the one that the scores were made under */
+    uint32_t sampled;         /* keys already sampled for upcoming evictions */
+    enum evict_policy policy; /* policy used for the scores */
 };
 
 struct evict_victim {
-    struct entry *entry; /* NULL: the policy allows none */
+    struct entry *entry; /* NULL if no key is eligible */
     uint64_t hash;
     uint64_t score; /* comparable between tables under one policy */
 };
 
-/* Points out the entry of `ks` to give up; removing it is the caller's business. */
+/* Selects the entry to evict. The caller removes it. */
 struct evict_victim evict_pick(struct keyspace *ks, struct evict_pool *pool, const struct evict_rules *rules,
                                struct rng *rng);

@@ -1,41 +1,39 @@
-/* expire.c: active expiry by segments.
+/* expire.c: active expiry, segment by segment.
  *
- * The problem: expired keys that nobody asks for must go, without an index that costs every expiring key some 24 bytes
- * (a second table, a heap, a wheel), and without sampling that keeps a core busy when nothing is due.
+ * An expiry index (table, heap or timer wheel) would cost about 24 bytes per key, and random sampling uses CPU even
+ * when nothing has expired.
  *
- * Each segment knows when it must be visited (info->visit_ms), each table the earliest of its segments, the directory
- * the earliest of all: three levels of lower bounds. A step descends only where time has come. A visit reads the
- * segment's buckets, looks into expiring entries only (they are marked in the bucket), removes those that are due, and
- * computes the next visit from the ones that remain.
+ * Instead, each segment stores its next scan time (visit_ms), and each table and the directory store the minimum below
+ * them. A step descends only where that time has passed. A scan reads the entries flagged as expiring in their bucket,
+ * removes the expired ones and computes the next time from the rest.
  *
- * A visit costs as much as there are expiring entries in the segment, so it should find more than one that is due.
- * Hence a segment is visited a little late: two milliseconds per entry, at most EXPIRE_LATENESS_MS, after its
- * earliest expiry. A database of ten keys expires on time to 20 ms; one of ten million spends at most some per cent.
+ * A scan reads every expiring entry in the segment, so it should remove more than one. It is therefore delayed by 2 ms
+ * per entry, up to EXPIRE_LATENESS_MS. With ten keys expiry is at most 20 ms late; with ten million it takes at most a
+ * few percent of the CPU.
  *
- * Entries of which parts expire are marked and visited in the same way; the visit takes away the parts that are due and
- * leaves the rest. That costs no memory at all, and is right whatever happens to the entry (renamed, copied, lent):
- * it stands where the table says.
+ * Hashes with field TTLs are flagged and scanned in the same way. That needs no extra memory, and no index to update
+ * when a key is renamed, copied or lent to another shard.
  *
- * I1  No expiring entry is ever missed: visit_ms of its segment is at most its expiry plus the lateness.
- * I2  A visit that was interrupted leaves visit_ms as it was, so that the next step comes back. */
+ * I1  A segment's visit_ms is at most any of its entries' expiry plus the delay.
+ * I2  An interrupted scan leaves visit_ms unchanged, so the next step repeats it. */
 #include "core/keyspace/expire.h"
 
 #include "core/keyspace/keyspace_internal.h"
 
 #include "core/value/lazyfree.h"
 
-enum { EXPIRE_ASK_EVERY = 32 /* entries looked at between two questions whether time is over */ };
+enum { EXPIRE_POLL_INTERVAL = 32 /* entries examined between budget checks */ };
 
 struct expire_visit {
     const struct expire_job *job;
     size_t removed;
-    uint32_t looked; /* since the last question */
+    uint32_t examined; /* entries since the last budget check */
     bool is_over;
 };
 
 static bool visit_is_over(struct expire_visit *v) {
-    if (!v->is_over && v->job->is_over && v->looked >= EXPIRE_ASK_EVERY) {
-        v->looked = 0;
+    if (!v->is_over && v->job->is_over && v->examined >= EXPIRE_POLL_INTERVAL) {
+        v->examined = 0;
         v->is_over = v->job->is_over(v->job->ctx);
     }
     return v->is_over;
@@ -46,40 +44,40 @@ static void lower(int64_t *earliest_ms, int64_t due_ms) {
         *earliest_ms = due_ms;
 }
 
-static bool has_due_parts(const struct entry *e, int64_t now_ms) {
+static bool has_expired_fields(const struct entry *e, int64_t now_ms) {
     int64_t due_ms = entry_field_expire_ms(e);
     return due_ms != ENTRY_NO_EXPIRE && due_ms <= now_ms;
 }
 
-/* Takes the parts of an entry away that are due, as far as time allows. True if nothing is left of it. */
-static bool visit_parts(struct keyspace *ks, struct expire_visit *v, struct directory_handle *spot,
-                        uint32_t choice, struct entry *e, uint64_t hash) {
+/* Removes an entry's expired fields within the budget. Returns true if the value became empty. */
+static bool visit_fields(struct keyspace *ks, struct expire_visit *v, struct directory_handle *handle,
+                         uint32_t slot, struct entry *e, uint64_t hash) {
     if (!v->job->expire_fields)
         return false;
     keyspace__before_change(ks, e);
     size_t bytes = entry_bytes(e);
     bool is_empty = false;
-    while (!is_empty && has_due_parts(e, v->job->now_ms) && !visit_is_over(v)) {
+    while (!is_empty && has_expired_fields(e, v->job->now_ms) && !visit_is_over(v)) {
         is_empty = v->job->expire_fields(v->job->ctx, e, hash);
-        v->looked += EXPIRE_ASK_EVERY;
+        v->examined += EXPIRE_POLL_INTERVAL;
     }
     ks->bytes += entry_bytes(e) - bytes;
     if (entry_field_expire_ms(e) == ENTRY_NO_EXPIRE) {
         ks->subexpiring--;
-        segment_replace(&spot->segment, segment_pos_of_slot(&spot->segment, choice), e);
+        segment_replace(&handle->segment, segment_pos_of_slot(&handle->segment, slot), e);
     }
     return is_empty;
 }
 
-/* Removes the entry at a site if it is due; else lowers *earliest_ms to the time it will be. */
-static bool visit_entry(struct keyspace *ks, struct expire_visit *v, struct directory_handle *spot,
-                        uint32_t choice, int64_t *earliest_ms) {
-    uint64_t word = segment_slot_word(&spot->segment, choice);
+/* Removes the entry in `slot` and returns true if it expired; otherwise lowers *earliest_ms to its due time. */
+static bool visit_entry(struct keyspace *ks, struct expire_visit *v, struct directory_handle *handle,
+                        uint32_t slot, int64_t *earliest_ms) {
+    uint64_t word = segment_slot_word(&handle->segment, slot);
     if (!bucket_word_expiring(word))
         return false;
     struct entry *e = bucket_word_entry(word);
     int64_t due_ms = entry_due_ms(e);
-    v->looked++;
+    v->examined++;
     if (due_ms > v->job->now_ms) {
         lower(earliest_ms, due_ms);
         return false;
@@ -90,42 +88,41 @@ static bool visit_entry(struct keyspace *ks, struct expire_visit *v, struct dire
         return false;
     }
     if (!entry_is_expired(e, v->job->now_ms)) {
-        if (!visit_parts(ks, v, spot, choice, e, hash)) {
+        if (!visit_fields(ks, v, handle, slot, e, hash)) {
             lower(earliest_ms, entry_due_ms(e));
             return false;
         }
     } else if (v->job->on_expired) {
         v->job->on_expired(v->job->ctx, e, hash);
     }
-    lazyfree_put(ks->lazyfree, keyspace__remove(ks, spot, segment_pos_of_slot(&spot->segment, choice)));
+    lazyfree_put(ks->lazyfree, keyspace__remove(ks, handle, segment_pos_of_slot(&handle->segment, slot)));
     v->removed++;
     return true;
 }
 
-/* Visits one segment whose time has come. False if time was over before the end. */
+/* Scans one due segment. Returns false if the budget ran out first. */
 static bool visit_segment(struct keyspace *ks, struct expire_visit *v, uint64_t hash) {
-    struct directory_handle spot = directory_open(&ks->directory, hash);
-    struct segment *s = &spot.segment;
+    struct directory_handle handle = directory_open(&ks->directory, hash);
+    struct segment *s = &handle.segment;
     int64_t earliest_ms = INT64_MAX;
     uint32_t removed = 0;
     segment_prefetch(s, true);
     for (uint32_t i = 0; i < segment_slot_count(s) && !visit_is_over(v);) {
-        /* Removing brings another entry to this place only from places that were looked at already, or from the
-         * stash's end. */
-        bool gone = visit_entry(ks, v, &spot, i, &earliest_ms);
-        removed += gone;
-        if (!gone || i < s->bucket_count * BUCKET_SLOTS)
+        /* A removal refills this slot only with an entry already examined, or with the last entry of the stash. */
+        bool is_removed = visit_entry(ks, v, &handle, i, &earliest_ms);
+        removed += is_removed;
+        if (!is_removed || i < s->bucket_count * BUCKET_SLOTS)
             i++;
     }
     if (!v->is_over) {
         s->info->visit_ms = INT64_MAX;
         if (s->info->expiring > 0)
-            keyspace__schedule_expiry(ks, &spot, earliest_ms); /* I1 */
+            keyspace__schedule_expiry(ks, &handle, earliest_ms); /* I1 */
     } else if (s->info->expiring == 0) {
         s->info->visit_ms = INT64_MAX;
     }
     if (removed > 0)
-        keyspace__compact(ks, &spot, hash);
+        keyspace__compact(ks, &handle, hash);
     return !v->is_over;
 }
 
@@ -144,9 +141,9 @@ size_t expire_step(struct keyspace *ks, const struct expire_job *job) {
         if (r->table->visit_ms > job->now_ms) {
             next = directory_table_end(r, hash);
         } else {
-            struct directory_handle spot = directory_open(d, hash);
-            bool is_due = spot.segment.info->visit_ms <= job->now_ms;
-            next = directory_next_hash(&spot, hash);
+            struct directory_handle handle = directory_open(d, hash);
+            bool is_due = handle.segment.info->visit_ms <= job->now_ms;
+            next = directory_next_hash(&handle, hash);
             uint64_t end = directory_table_end(r, hash);
             if (is_due && !visit_segment(ks, &v, hash))
                 break; /* I2 */

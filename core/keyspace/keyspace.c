@@ -1,18 +1,17 @@
-/* keyspace.c: single keys, and the books.
+/* keyspace.c: single-key operations, the resize policy and accounting.
  *
- * The work is done below: bucket.h says how nine entries share a cache line, segment.c how some 500 share a range of
- * hashes, directory.c how ranges are found and divided. What is left is to decide when a segment grows, splits,
- * shrinks or merges, and to keep the sums.
+ * bucket.h, segment.c and directory.c implement the storage. This file decides when a segment grows, splits, shrinks or
+ * merges.
  *
- * I1  count is the sum of the segments' used; expiring counts the entries that have an expiry, subexpiring those that
- *     have a part that expires; bytes is the sum of entry_bytes of all entries plus what keyspace_account has added.
- * I2  For every entry that is due some time its segment's visit_ms is at most that time plus EXPIRE_LATENESS_MS.
+ * I1  count, expiring (key TTLs) and subexpiring (field TTLs) are exact. bytes is the sum of entry_bytes plus the
+ *     keyspace_account adjustments.
+ * I2  A segment's visit_ms is at most any of its entries' due time plus EXPIRE_LATENESS_MS.
  *
- * A segment grows when it is 92 per cent full or when an entry finds no room within reach; it shrinks below
- * 45 per cent to some 70, so that it never swings. An entry that would not even gain by a split (thousands of equal
- * hashes) goes to the segment's stash.
- * Cost of a hit: the root and the ref (hot), one bucket, the entry. Longest single step: a split, some 500 keys
- * hashed. */
+ * A segment grows at 92% load or when an insert exceeds the maximum probe length. Below 45% it shrinks to about 70%
+ * load. If growing would not help (many equal hashes), the entry goes to the stash.
+ *
+ * A hit reads the root and ref (usually cached), one bucket and the entry. The slowest step is a split, which hashes
+ * about 500 keys. */
 #include "core/keyspace/keyspace_internal.h"
 
 #include "core/base/keyhash.h"
@@ -25,9 +24,9 @@
 enum {
     KEYSPACE_SHRINK_PERCENT = 45,
     KEYSPACE_LATENESS_PER_ENTRY_MS = 2,
-    KEYSPACE_EXPECTED_MAX = 480, /* entries that are planned for one segment */
+    KEYSPACE_EXPECTED_MAX = 480, /* entries per segment when presizing */
     KEYSPACE_EXPECTED_DEPTH_MAX = 22,
-    KEYSPACE_MERGE_BELOW = 100, /* entries of a segment from which on its sibling is looked at */
+    KEYSPACE_MERGE_BELOW = 100, /* try to merge segments with fewer entries */
 };
 
 struct keyspace *keyspace_new(const struct keyspace_options *options) {
@@ -53,13 +52,13 @@ uint64_t keyspace_hash(const struct keyspace *ks, struct bytes key) {
     return ks->env.hash(key, ks->env.seed);
 }
 
-/* The entry is not in its home bucket: looks behind it. */
-static struct entry *keyspace_find_strayed(const struct keyspace *ks, struct bytes key, uint64_t hash,
-                                           uint64_t ref, uint32_t place) {
+/* Slow path of a lookup: searches the following buckets and the stash. */
+static struct entry *keyspace_find_displaced(const struct keyspace *ks, struct bytes key, uint64_t hash,
+                                             uint64_t ref, uint32_t subhash) {
     const struct bucket *buckets = segment_ref_buckets(ref);
     uint32_t bucket_count = segment_ref_bucket_count(ref);
-    uint32_t home = segment_home(place, bucket_count);
-    struct entry *e = segment_find_displaced(buckets, bucket_count, home, place, key);
+    uint32_t home = segment_home(subhash, bucket_count);
+    struct entry *e = segment_find_displaced(buckets, bucket_count, home, subhash, key);
     if (!e && bucket_probe_len(&buckets[home]) == BUCKET_PROBE_STASH)
         e = segment_find_stashed(directory_open(&ks->directory, hash).segment.info->stash, key);
     return e;
@@ -67,11 +66,11 @@ static struct entry *keyspace_find_strayed(const struct keyspace *ks, struct byt
 
 struct entry *keyspace_find(const struct keyspace *ks, struct bytes key, uint64_t hash) {
     uint64_t ref = directory_ref(&ks->directory, hash);
-    uint32_t place = segment_subhash(hash, segment_ref_depth(ref));
-    const struct bucket *b = segment_ref_buckets(ref) + segment_home(place, segment_ref_bucket_count(ref));
-    for (unsigned match = bucket_match(b, (uint8_t)place); match != 0; match &= match - 1) {
+    uint32_t subhash = segment_subhash(hash, segment_ref_depth(ref));
+    const struct bucket *b = segment_ref_buckets(ref) + segment_home(subhash, segment_ref_bucket_count(ref));
+    for (unsigned match = bucket_match(b, (uint8_t)subhash); match != 0; match &= match - 1) {
         uint64_t word = bucket_word(b, (unsigned)__builtin_ctz(match));
-        if (word == 0 || (word >> 44 & 7) != (place >> 8 & 7))
+        if (word == 0 || (word >> 44 & 7) != (subhash >> 8 & 7))
             continue;
         struct entry *e = bucket_word_entry(word);
         if (LIKELY(bytes_equal_short(entry_key(e), key)))
@@ -79,27 +78,27 @@ struct entry *keyspace_find(const struct keyspace *ks, struct bytes key, uint64_
     }
     if (LIKELY(bucket_probe_len(b) == 0))
         return NULL;
-    return keyspace_find_strayed(ks, key, hash, ref, place);
+    return keyspace_find_displaced(ks, key, hash, ref, subhash);
 }
 
-void keyspace__schedule_expiry(struct keyspace *ks, const struct directory_handle *spot, int64_t due_ms) {
+void keyspace__schedule_expiry(struct keyspace *ks, const struct directory_handle *handle, int64_t due_ms) {
     if (due_ms == ENTRY_NO_EXPIRE)
         return;
-    int64_t lateness_ms = (int64_t)spot->segment.info->used * KEYSPACE_LATENESS_PER_ENTRY_MS;
+    int64_t lateness_ms = (int64_t)handle->segment.info->used * KEYSPACE_LATENESS_PER_ENTRY_MS;
     if (lateness_ms > EXPIRE_LATENESS_MS)
         lateness_ms = EXPIRE_LATENESS_MS;
     int64_t visit_ms = due_ms < INT64_MAX - 1 - lateness_ms ? due_ms + lateness_ms : INT64_MAX - 1;
-    directory_schedule_expiry(&ks->directory, spot, visit_ms); /* I2 */
+    directory_schedule_expiry(&ks->directory, handle, visit_ms); /* I2 */
 }
 
-static bool has_parts_due(const struct entry *e) {
+static bool has_field_expiry(const struct entry *e) {
     return entry_field_expire_ms(e) != ENTRY_NO_EXPIRE;
 }
 
 /* Adds an entry whose key is not in the table, making room as needed. */
-static void keyspace_insert(struct keyspace *ks, struct directory_handle *spot, uint64_t hash,
+static void keyspace_insert(struct keyspace *ks, struct directory_handle *handle, uint64_t hash,
                             struct entry *e) {
-    struct segment *s = &spot->segment;
+    struct segment *s = &handle->segment;
     bool force = false;
     while (!segment_add(s, hash, e, force)) {
         uint32_t next = segment_is_empty(s) ? 1 : segment_next_size(s->bucket_count);
@@ -107,16 +106,16 @@ static void keyspace_insert(struct keyspace *ks, struct directory_handle *spot, 
             force = true;
         } else if (next != 0) {
             segment_rebuild(s, next, &ks->env);
-            directory_close(&ks->directory, spot);
-        } else if (directory_split(&ks->directory, spot, &ks->env)) {
-            *spot = directory_open(&ks->directory, hash);
+            directory_close(&ks->directory, handle);
+        } else if (directory_split(&ks->directory, handle, &ks->env)) {
+            *handle = directory_open(&ks->directory, hash);
         } else {
             force = true;
         }
     }
     ks->count++;
     ks->expiring += entry_has_expire(e);
-    ks->subexpiring += has_parts_due(e);
+    ks->subexpiring += has_field_expiry(e);
     ks->bytes += entry_bytes(e);
 }
 
@@ -126,55 +125,55 @@ void keyspace_reserve(struct keyspace *ks, size_t count) {
         depth++;
     uint64_t hash = 0;
     while (ks->count == 0 && count > 0) {
-        struct directory_handle spot = directory_open(&ks->directory, hash);
-        if (spot.segment.depth < depth) {
-            if (!directory_split(&ks->directory, &spot, &ks->env))
+        struct directory_handle handle = directory_open(&ks->directory, hash);
+        if (handle.segment.depth < depth) {
+            if (!directory_split(&ks->directory, &handle, &ks->env))
                 return;
             continue;
         }
-        segment_rebuild(&spot.segment, segment_size_for((uint32_t)(count >> depth) + 1), &ks->env);
-        directory_close(&ks->directory, &spot);
-        hash = directory_next_hash(&spot, hash);
+        segment_rebuild(&handle.segment, segment_size_for((uint32_t)(count >> depth) + 1), &ks->env);
+        directory_close(&ks->directory, &handle);
+        hash = directory_next_hash(&handle, hash);
         if (hash == 0)
             return;
     }
 }
 
 bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
-    struct directory_handle spot = directory_open(&ks->directory, hash);
-    struct segment_pos site = segment_locate(&spot.segment, hash, entry_key(e), NULL);
+    struct directory_handle handle = directory_open(&ks->directory, hash);
+    struct segment_pos pos = segment_locate(&handle.segment, hash, entry_key(e), NULL);
     struct entry *old = NULL;
-    entry_set_snapshot_bit(e, ks->side);
-    if (site.found) {
-        old = bucket_word_entry(segment_pos_word(&spot.segment, site));
+    entry_set_snapshot_bit(e, ks->snapshot_bit);
+    if (pos.found) {
+        old = bucket_word_entry(segment_pos_word(&handle.segment, pos));
         must(old != e);
         keyspace__before_change(ks, old);
         ks->bytes += entry_bytes(e) - entry_bytes(old);
         ks->expiring += (size_t)entry_has_expire(e) - (size_t)entry_has_expire(old);
-        ks->subexpiring += (size_t)has_parts_due(e) - (size_t)has_parts_due(old);
-        segment_replace(&spot.segment, site, e);
-        prefetch_cache_invalidate(&ks->foreseen, old);
+        ks->subexpiring += (size_t)has_field_expiry(e) - (size_t)has_field_expiry(old);
+        segment_replace(&handle.segment, pos, e);
+        prefetch_cache_invalidate(&ks->prefetched, old);
         lazyfree_put(ks->lazyfree, old);
     } else {
-        keyspace_insert(ks, &spot, hash, e);
+        keyspace_insert(ks, &handle, hash, e);
     }
-    keyspace__schedule_expiry(ks, &spot, entry_due_ms(e));
+    keyspace__schedule_expiry(ks, &handle, entry_due_ms(e));
     return old != NULL;
 }
 
-struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *spot, struct segment_pos site) {
-    struct entry *e = segment_remove(&spot->segment, site);
-    prefetch_cache_invalidate(&ks->foreseen, e);
+struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *handle, struct segment_pos pos) {
+    struct entry *e = segment_remove(&handle->segment, pos);
+    prefetch_cache_invalidate(&ks->prefetched, e);
     keyspace__before_change(ks, e);
     ks->count--;
     ks->expiring -= entry_has_expire(e);
-    ks->subexpiring -= has_parts_due(e);
+    ks->subexpiring -= has_field_expiry(e);
     ks->bytes -= entry_bytes(e);
     return e;
 }
 
-void keyspace__compact(struct keyspace *ks, struct directory_handle *spot, uint64_t hash) {
-    struct segment *s = &spot->segment;
+void keyspace__compact(struct keyspace *ks, struct directory_handle *handle, uint64_t hash) {
+    struct segment *s = &handle->segment;
     uint32_t used = s->info->used;
     uint32_t slots = s->bucket_count * BUCKET_SLOTS;
     if (used == 0)
@@ -184,7 +183,7 @@ void keyspace__compact(struct keyspace *ks, struct directory_handle *spot, uint6
         segment_rebuild(s, segment_size_for(used + used / 4), &ks->env);
     else if (s->info->removed > slots)
         segment_rebuild(s, s->bucket_count, &ks->env);
-    directory_close(&ks->directory, spot);
+    directory_close(&ks->directory, handle);
     if (used < KEYSPACE_MERGE_BELOW)
         directory_merge(&ks->directory, hash, &ks->env);
     if (ks->count == 0 && ks->directory.root_bits > 0) {
@@ -194,12 +193,12 @@ void keyspace__compact(struct keyspace *ks, struct directory_handle *spot, uint6
 }
 
 struct entry *keyspace_take(struct keyspace *ks, struct bytes key, uint64_t hash) {
-    struct directory_handle spot = directory_open(&ks->directory, hash);
-    struct segment_pos site = segment_locate(&spot.segment, hash, key, NULL);
-    if (!site.found)
+    struct directory_handle handle = directory_open(&ks->directory, hash);
+    struct segment_pos pos = segment_locate(&handle.segment, hash, key, NULL);
+    if (!pos.found)
         return NULL;
-    struct entry *e = keyspace__remove(ks, &spot, site);
-    keyspace__compact(ks, &spot, hash);
+    struct entry *e = keyspace__remove(ks, &handle, pos);
+    keyspace__compact(ks, &handle, hash);
     return e;
 }
 
@@ -209,7 +208,7 @@ bool keyspace_delete(struct keyspace *ks, struct bytes key, uint64_t hash) {
     return e != NULL;
 }
 
-static inline void keyspace_edit_note(struct keyspace_edit *edit, const struct entry *e) {
+static inline void keyspace_edit_record(struct keyspace_edit *edit, const struct entry *e) {
     edit->before = e;
     edit->size = entry_size(e);
     edit->is_bare = entry_is_bare(e);
@@ -222,27 +221,27 @@ ATTR_LINK_INLINE void keyspace_edit_begin(struct keyspace *ks, struct entry *e, 
                                           struct keyspace_edit *edit_out) {
     keyspace__before_change(ks, e);
     edit_out->hash = hash;
-    keyspace_edit_note(edit_out, e);
+    keyspace_edit_record(edit_out, e);
 }
 
-/* The entry has moved, or is due at another time. */
-static void keyspace_edit_settle(struct keyspace *ks, const struct keyspace_edit *edit, struct entry *now) {
+/* Updates the table after the entry moved or an expiry changed. */
+static void keyspace_edit_update(struct keyspace *ks, const struct keyspace_edit *edit, struct entry *now) {
     int64_t expire_ms = entry_expire_ms(now);
     int64_t field_expire_ms = entry_field_expire_ms(now);
     if (now != edit->before)
         ks->bytes += mem_good_size(entry_size(now)) - mem_good_size(edit->size);
-    struct directory_handle spot = directory_open(&ks->directory, edit->hash);
-    struct segment_pos site = segment_locate(&spot.segment, edit->hash, BYTES_NONE, edit->before);
-    must(site.found);
-    segment_replace(&spot.segment, site, now);
-    prefetch_cache_invalidate(&ks->foreseen, edit->before);
+    struct directory_handle handle = directory_open(&ks->directory, edit->hash);
+    struct segment_pos pos = segment_locate(&handle.segment, edit->hash, BYTES_NONE, edit->before);
+    must(pos.found);
+    segment_replace(&handle.segment, pos, now);
+    prefetch_cache_invalidate(&ks->prefetched, edit->before);
     ks->expiring += (size_t)(expire_ms != ENTRY_NO_EXPIRE) - (size_t)(edit->expire_ms != ENTRY_NO_EXPIRE);
     ks->subexpiring +=
         (size_t)(field_expire_ms != ENTRY_NO_EXPIRE) - (size_t)(edit->field_expire_ms != ENTRY_NO_EXPIRE);
-    keyspace__schedule_expiry(ks, &spot, entry_due_ms(now));
+    keyspace__schedule_expiry(ks, &handle, entry_due_ms(now));
 }
 
-/* The entry may have another size or expiry. */
+/* Slow path of keyspace_edit_end: the size or expiry may have changed. */
 ATTR_NOINLINE static void keyspace_edit_recount(struct keyspace *ks, struct keyspace_edit *edit,
                                                 struct entry *now) {
     size_t external_bytes = entry_external_bytes(now);
@@ -252,12 +251,12 @@ ATTR_NOINLINE static void keyspace_edit_recount(struct keyspace *ks, struct keys
     if (LIKELY(now == edit->before && entry_expire_ms(now) == edit->expire_ms &&
                entry_field_expire_ms(now) == edit->field_expire_ms))
         return;
-    keyspace_edit_settle(ks, edit, now);
-    keyspace_edit_note(edit, now);
+    keyspace_edit_update(ks, edit, now);
+    keyspace_edit_record(edit, now);
 }
 
 void keyspace_edit_end(struct keyspace *ks, struct keyspace_edit *edit, struct entry *now) {
-    entry_set_snapshot_bit(now, ks->side);
+    entry_set_snapshot_bit(now, ks->snapshot_bit);
     if (now != edit->before || !edit->is_bare || !entry_is_bare(now))
         keyspace_edit_recount(ks, edit, now);
 }
@@ -286,43 +285,42 @@ size_t keyspace_table_bytes(const struct keyspace *ks) {
     return sizeof(*ks) + ks->directory.bytes + bucket_pool_spare_bytes(&ks->env.pool);
 }
 
-/* Frees an entry that has left the table, or keeps it for the next step if it is large. */
-static size_t keyspace_bury(struct keyspace *ks, struct entry *e, size_t pieces_max) {
-    size_t pieces = entry_free_effort(e);
-    if (!entry_free_step(e, pieces_max))
-        ks->dying = e;
-    return pieces < pieces_max ? pieces : pieces_max;
+/* Frees a removed entry, leaving the rest of a large one for the next step. Returns the effort spent. */
+static size_t keyspace_free_entry(struct keyspace *ks, struct entry *e, size_t effort_max) {
+    size_t effort = entry_free_effort(e);
+    if (!entry_free_step(e, effort_max))
+        ks->partly_freed = e;
+    return effort < effort_max ? effort : effort_max;
 }
 
 bool keyspace_clear_step(struct keyspace *ks, size_t count_max) {
     size_t freed = 0;
-    if (ks->dying) {
-        if (!entry_free_step(ks->dying, count_max))
+    if (ks->partly_freed) {
+        if (!entry_free_step(ks->partly_freed, count_max))
             return false;
-        ks->dying = NULL;
+        ks->partly_freed = NULL;
         freed = 1;
     }
     while (ks->count > 0 && freed < count_max) {
         uint64_t hash = ks->clear_hash;
-        struct directory_handle spot = directory_open(&ks->directory, hash);
-        struct segment *s = &spot.segment;
+        struct directory_handle handle = directory_open(&ks->directory, hash);
+        struct segment *s = &handle.segment;
         if (count_max - freed >= s->info->used)
             segment_prefetch(s, false);
-        /* Removing brings another entry to a place only from places before it, which are empty, or from the stash's
-         * end. */
-        for (uint32_t i = 0; i < segment_slot_count(s) && freed < count_max && !ks->dying;) {
+        /* A removal may refill this slot from the end of the stash, so examine it again. */
+        for (uint32_t i = 0; i < segment_slot_count(s) && freed < count_max && !ks->partly_freed;) {
             if (segment_slot_word(s, i) == 0)
                 i++;
             else
-                freed += keyspace_bury(ks, keyspace__remove(ks, &spot, segment_pos_of_slot(s, i)),
-                                       count_max - freed);
+                freed += keyspace_free_entry(ks, keyspace__remove(ks, &handle, segment_pos_of_slot(s, i)),
+                                             count_max - freed);
         }
         if (s->info->used == 0) {
-            ks->clear_hash = directory_next_hash(&spot, hash);
+            ks->clear_hash = directory_next_hash(&handle, hash);
             segment_drop(s, &ks->env);
-            directory_close(&ks->directory, &spot);
+            directory_close(&ks->directory, &handle);
         }
-        if (ks->dying)
+        if (ks->partly_freed)
             return false;
     }
     if (ks->count > 0)
@@ -345,9 +343,9 @@ static void check_visit(void *ctx, struct entry *e, uint64_t hash) {
     (void)hash;
     sums->count++;
     sums->expiring += entry_has_expire(e);
-    sums->subexpiring += has_parts_due(e);
-    if (sums->ks->cut == NULL)
-        must(entry_snapshot_bit(e) == sums->ks->side); /* I3 of keyspace_snapshot.c */
+    sums->subexpiring += has_field_expiry(e);
+    if (sums->ks->snapshot == NULL)
+        must(entry_snapshot_bit(e) == sums->ks->snapshot_bit); /* I3 of keyspace_snapshot.c */
 }
 
 void keyspace_check(const struct keyspace *ks) {
@@ -359,7 +357,8 @@ void keyspace_check(const struct keyspace *ks) {
     must(sums.subexpiring == ks->subexpiring);
     for (unsigned i = 0; i < KEYSPACE_PLAN_MAX; i++) {
         const struct entry *e = keyspace_prefetched_entry(ks, i);
-        must(e == NULL || keyspace_find(ks, entry_key(e), keyspace_hash(ks, entry_key(e))) == e); /* its I1 */
+        /* I1 of prefetch_cache.h */
+        must(e == NULL || keyspace_find(ks, entry_key(e), keyspace_hash(ks, entry_key(e))) == e);
     }
 }
 
@@ -368,11 +367,11 @@ void keyspace_dump(const struct keyspace *ks) {
     size_t used[SEGMENT_BUCKETS_MAX + 1] = {0};
     uint64_t hash = 0;
     do {
-        struct directory_handle spot = directory_open(&ks->directory, hash);
-        uint32_t size = segment_is_empty(&spot.segment) ? 0 : spot.segment.bucket_count;
+        struct directory_handle handle = directory_open(&ks->directory, hash);
+        uint32_t size = segment_is_empty(&handle.segment) ? 0 : handle.segment.bucket_count;
         segments[size]++;
-        used[size] += spot.segment.info->used;
-        hash = directory_next_hash(&spot, hash);
+        used[size] += handle.segment.info->used;
+        hash = directory_next_hash(&handle, hash);
     } while (hash != 0);
     fprintf(stderr, "keyspace: %zu entries, %zu expiring, %zu bytes, table %zu bytes, depth %u, 2^%u roots\n",
             ks->count, ks->expiring, ks->bytes, keyspace_table_bytes(ks), directory_depth(&ks->directory),

@@ -1,19 +1,17 @@
-/* keyspace.h: the table of one database of one shard: key -> entry.
+/* keyspace.h: the key -> entry hash table of one database on one shard.
  *
- * A hash table that grows in small steps: no operation takes much longer than the others, memory never doubles, and
- * 0.8 to 0.92 of all places are used whatever the number of keys (theory in directory.h, segment.h, bucket.h).
+ * It resizes one small segment at a time, so there is no rehash pause or memory spike, and the load factor stays
+ * between 0.8 and 0.92. See directory.h, segment.h and bucket.h for the design.
  *
  * Terms
- *   hash      keyhash_hash(key, seed), computed once per command and handed in
- *   position  the upper 40 bits of a hash; the table is walked in ascending order of positions
- *   expiring  an entry that has an expiry
- *   due       when an entry expires, or the first part of it (a field of a hash)
+ *   hash      keyhash_hash(key, seed); computed once per command and passed in
+ *   position  the top 40 bits of a hash; scans run in ascending position order
+ *   expiring  has a TTL
+ *   due time  the earliest expiry of a key or one of its hash fields
  *
- * The table owns its entries. An entry pointer from here is valid until the next call that changes the table or the
- * entry. Expired entries are found like all others: judging the clock is the caller's business (entry_is_expired).
- * Accounting: keyspace_bytes is the sum of entry_bytes of all entries, so every change of an entry that hangs in a
- * table must stand between keyspace_edit_begin and keyspace_edit_end.
- * Thread: the shard's. */
+ * The keyspace owns its entries. An entry pointer is valid until the keyspace or the entry changes. Lookups also return
+ * expired entries; the caller checks entry_is_expired. Wrap every change to a stored entry in keyspace_edit_begin and
+ * keyspace_edit_end, which keep the accounting right. Thread: the owning shard. */
 #pragma once
 
 #include "core/base/rng.h"
@@ -23,48 +21,47 @@ struct lazyfree;
 struct keyspace;
 
 enum {
-    KEYSPACE_LONG_VALUE_BYTES = 256, /* worth fetching besides an entry's first line */
+    KEYSPACE_LONG_VALUE_BYTES = 256, /* average entry size from which values are prefetched too */
     KEYSPACE_PLAN_MAX = 32,
 };
 
 struct keyspace_options {
     uint64_t hash_seed;
-    /* The hash function; NULL means keyhash_hash. Tests put a bad one here. */
+    /* NULL means keyhash_hash. Tests pass a weak function to force collisions. */
     uint64_t (*hash)(struct bytes key, uint64_t seed);
-    /* Where entries go that the table removes and frees; NULL: they are freed at once. Outlives the table. */
+    /* Receives deleted entries and must outlive the keyspace. If NULL, they are freed immediately. */
     struct lazyfree *lazyfree;
 };
 
-/* Gives an empty table; some hundred bytes. */
+/* Creates an empty keyspace (a few hundred bytes). */
 struct keyspace *keyspace_new(const struct keyspace_options *options);
 
-/* Takes the table with all entries; NULL is allowed. Takes as long as it takes: see keyspace_clear_step. */
+/* Frees the keyspace and its entries; NULL is allowed. O(n); see keyspace_clear_step for the incremental way. */
 void keyspace_free(struct keyspace *ks);
 
 /* The hash of a key under this table's seed. */
 uint64_t keyspace_hash(const struct keyspace *ks, struct bytes key);
 
-/* Single keys */
+/* ---- single keys ---- */
 
 /* The entry of a key, or NULL. `hash` is keyspace_hash(ks, key), here and below. */
 struct entry *keyspace_find(const struct keyspace *ks, struct bytes key, uint64_t hash);
 
-/* Takes e; an older entry with the same key is freed. True if there was one. */
+/* Inserts e, taking ownership. Returns true if it replaced (and freed) an entry with the same key. */
 bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e);
 
-/* Gives the entry of a key, which leaves the table; NULL if there is none. */
+/* Removes a key and returns its entry, which the caller then owns; NULL if not found. */
 struct entry *keyspace_take(struct keyspace *ks, struct bytes key, uint64_t hash);
 
 /* Removes and frees the entry of a key. False if there is none. */
 bool keyspace_delete(struct keyspace *ks, struct bytes key, uint64_t hash);
 
-/* Looking ahead (keyspace_prefetch.c). None of this is needed, and no plan has to be kept to: it makes searches
- * quick. */
+/* ---- prefetching (keyspace_prefetch.c): hints only; callers may deviate from a plan ---- */
 
-/* Searches to come, in their order. */
+/* A batch of upcoming lookups, in order. */
 struct keyspace_plan {
     unsigned count;
-    uint32_t values; /* a bit for each that will touch all of the value */
+    uint32_t values; /* bitmask of lookups that access the whole value */
     uint64_t hashes[KEYSPACE_PLAN_MAX];
 };
 
@@ -79,20 +76,19 @@ static inline void keyspace_plan_add(struct keyspace_plan *plan, uint64_t hash, 
     plan->hashes[plan->count++] = hash;
 }
 
-/* Begins to load what these searches will read: their buckets, then their entries. An earlier plan is given up. */
+/* Prefetches the buckets and then the entries for a batch. Replaces the previous plan. */
 void keyspace_prefetch_batch(struct keyspace *ks, const struct keyspace_plan *plan);
 
-/* keyspace_find; quicker if it is the next search of the plan. */
+/* Like keyspace_find, but faster for the next lookup in the plan. */
 struct entry *keyspace_find_next(struct keyspace *ks, struct bytes key, uint64_t hash);
 
-/* The entry that the plan's nth search will probably find; or NULL. */
+/* The candidate entry for the plan's nth lookup, or NULL. It may belong to another key. */
 const struct entry *keyspace_prefetched_entry(const struct keyspace *ks, unsigned nth);
 
-/* Begins to load the bucket where the search for one hash begins. */
+/* Prefetches the home bucket of one hash. */
 void keyspace_prefetch(const struct keyspace *ks, uint64_t hash);
 
-/* Begins to load what a search for an element of a foreseen entry's value (not NULL) will read, stage by stage; see
- * value_ops.prefetch. */
+/* Runs one prefetch stage for an element lookup in e's value; see value_ops.prefetch. */
 void keyspace_prefetch_element(const struct entry *e, struct value_search *search, unsigned stage);
 
 /* Changing an entry that stays in the table:
@@ -104,7 +100,7 @@ void keyspace_prefetch_element(const struct entry *e, struct value_search *searc
  *
  * The key must not change, and no other call on the table may come in between. */
 struct keyspace_edit {
-    const struct entry *before; /* compared only, never followed */
+    const struct entry *before; /* may dangle; never dereferenced */
     uint64_t hash;
     size_t size;           /* entry_size */
     bool is_bare;          /* entry_is_bare */
@@ -115,34 +111,32 @@ struct keyspace_edit {
 
 void keyspace_edit_begin(struct keyspace *ks, struct entry *e, uint64_t hash, struct keyspace_edit *edit_out);
 
-/* Tells the table where the entry is now, and settles bytes and expiry. Costs no table access when the entry has
- * neither moved nor become due earlier. The edit is then as begun anew, for the next change. */
+/* Records the entry's new address, size and expiry. Accesses the table only if the entry moved or an expiry changed.
+ * `edit` can then be reused for another change to the same entry. */
 void keyspace_edit_end(struct keyspace *ks, struct keyspace_edit *edit, struct entry *now);
 
-/* Adds to keyspace_bytes, for a change in size that is known without looking (a node more in a list). */
+/* Adjusts keyspace_bytes by a known size change, such as one more list node. */
 void keyspace_account(struct keyspace *ks, int64_t delta_bytes);
 
-/* Many entries are coming into an empty table: makes room for about `count`, so that it need not grow step by step.
- * Takes memory for them at once. A table that is not empty stays as it is. */
+/* Presizes an empty keyspace for about `count` entries. Does nothing if it is not empty. */
 void keyspace_reserve(struct keyspace *ks, size_t count);
 
-/* All keys */
+/* ---- all keys ---- */
 
 size_t keyspace_count(const struct keyspace *ks);
 size_t keyspace_expiring_count(const struct keyspace *ks);
 
-/* Entries of which a part expires by itself (hashes with fields that do). */
+/* Number of hashes with field TTLs. */
 size_t keyspace_subexpiring_count(const struct keyspace *ks);
 
 /* Bytes of all entries, and of the table itself. */
 size_t keyspace_bytes(const struct keyspace *ks);
 size_t keyspace_table_bytes(const struct keyspace *ks);
 
-/* A random entry, each with the same probability; NULL if there is none. Of many expired keys some are skipped only by
- * asking again. */
+/* A uniformly random entry, possibly expired; NULL if the keyspace is empty. */
 struct entry *keyspace_random(const struct keyspace *ks, struct rng *rng);
 
-/* The same among expiring entries; when these are few among very many, nearly the same probability. */
+/* A random entry with a TTL, or NULL. Only approximately uniform when such entries are rare. */
 struct entry *keyspace_random_expiring(const struct keyspace *ks, struct rng *rng);
 
 #define KEYSPACE_POSITION_BITS 40
@@ -152,25 +146,23 @@ static inline uint64_t keyspace_position(uint64_t hash) {
     return hash >> (64 - KEYSPACE_POSITION_BITS);
 }
 
-/* What a walk calls for each entry. It must not change the table, nor move the entry (keyspace_scan collects
- * nothing). */
+/* A per-entry scan callback. It must not modify the keyspace or move the entry. */
 struct keyspace_visitor {
     void (*visit)(void *ctx, struct entry *e, uint64_t hash);
     void *ctx;
 };
 
-/* Visits the entries at `position` and behind, until about `count` were visited or as many places seen empty, and
- * returns the position to go on from; KEYSPACE_POSITION_END when the walk is over. What is promised, whatever happens
- * to the table between two calls: each entry that is there during the call with position <= its position < result was
- * visited, and no other. So a walk from 0 to the end visits a key that is there all the time exactly once. */
+/* Visits about `count` entries starting at `position` (fewer if the table is sparse) and returns the next position, or
+ * KEYSPACE_POSITION_END. A call visits exactly the entries in [position, result), so a full scan visits each key that
+ * is present throughout exactly once, even across resizes. */
 uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t count,
                        struct keyspace_visitor visitor);
 
 /* Removes and frees about `count_max` entries; true when the table is empty and small again. */
 bool keyspace_clear_step(struct keyspace *ks, size_t count_max);
 
-/* Verifies every invariant, O(n); a bug if one is broken. */
+/* Asserts all invariants. O(n). */
 void keyspace_check(const struct keyspace *ks);
 
-/* Prints the shape of the table to stderr, for debugging. */
+/* Prints the structure of the table to stderr, for debugging. */
 void keyspace_dump(const struct keyspace *ks);

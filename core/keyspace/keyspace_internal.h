@@ -1,4 +1,4 @@
-/* keyspace_internal.h: the table's inside, for the modules of this folder that walk it. */
+/* keyspace_internal.h: the definition of struct keyspace. Private to core/keyspace. */
 #pragma once
 
 #include "core/keyspace/directory.h"
@@ -13,40 +13,39 @@ struct keyspace {
     size_t expiring;
     size_t subexpiring;
     size_t bytes;
-    struct lazyfree *lazyfree; /* not owned; may be NULL */
-    struct entry *dying;       /* a large entry that keyspace_clear_step has taken out and not yet freed */
-    uint64_t clear_hash;       /* where keyspace_clear_step goes on */
-    uint64_t expire_hash;      /* where active expiry goes on */
-    const struct keyspace_snapshot *cut; /* under way; NULL: none */
-    uint8_t side; /* the bit of entries that the cut needs not to tell (keyspace_snapshot.c) */
-    struct prefetch_cache foreseen;
+    struct lazyfree *lazyfree;                /* not owned; may be NULL */
+    struct entry *partly_freed;               /* large entry partly freed by keyspace_clear_step */
+    uint64_t clear_hash;                      /* cursor of keyspace_clear_step */
+    uint64_t expire_hash;                     /* cursor of active expiry */
+    const struct keyspace_snapshot *snapshot; /* active snapshot, or NULL */
+    uint8_t snapshot_bit;                     /* the bit value of entries that need no saving */
+    struct prefetch_cache prefetched;
 };
 
-/* Tells the cut of the entry, unless it knows. */
+/* Passes the entry to the active snapshot unless it is already saved. */
 void keyspace__save(struct keyspace *ks, struct entry *e);
 
 /* To be called before an entry of the table changes or leaves it. */
 static inline void keyspace__before_change(struct keyspace *ks, struct entry *e) {
-    if (UNLIKELY(ks->cut != NULL))
+    if (UNLIKELY(ks->snapshot != NULL))
         keyspace__save(ks, e);
 }
 
-/* Takes the entry at a site out of the table; settling is left to keyspace__compact. */
-struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *spot, struct segment_pos site);
+/* Removes and returns the entry at `pos`. Call keyspace__compact afterwards. */
+struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *handle, struct segment_pos pos);
 
-/* After removals: shrinks, tidies, merges the opened segment. The spot is void afterwards. */
-void keyspace__compact(struct keyspace *ks, struct directory_handle *spot, uint64_t hash);
+/* Shrinks, rebuilds or merges the open segment after removals. Invalidates the handle. */
+void keyspace__compact(struct keyspace *ks, struct directory_handle *handle, uint64_t hash);
 
-/* Notes when active expiry must look at the opened segment because of an entry that is due at that time;
- * ENTRY_NO_EXPIRE: it need not. */
-void keyspace__schedule_expiry(struct keyspace *ks, const struct directory_handle *spot, int64_t due_ms);
+/* Schedules active expiry of the open segment for an entry due at `due_ms`. Ignores ENTRY_NO_EXPIRE. */
+void keyspace__schedule_expiry(struct keyspace *ks, const struct directory_handle *handle, int64_t due_ms);
 
 /* Some entry with that hash, or NULL. */
 struct entry *keyspace__find_hash(const struct keyspace *ks, uint64_t hash);
 
 enum { KEYSPACE_SAMPLE_BUCKETS = 5, KEYSPACE_SAMPLE_MAX = KEYSPACE_SAMPLE_BUCKETS * BUCKET_SLOTS };
 
-/* The entries of some random buckets, or those of them of which something expires; their memory is on its way. Each
- * has the same chance, but for those in a stash. Returns how many they are: perhaps none. */
+/* Collects and prefetches the entries of a few random buckets; if `expiring`, only those with a key or field TTL.
+ * Uniform, except that stashed entries are never chosen. Returns the count, which may be 0. */
 unsigned keyspace__sample(const struct keyspace *ks, struct rng *rng, bool expiring,
                           struct entry *entries_out[KEYSPACE_SAMPLE_MAX]);

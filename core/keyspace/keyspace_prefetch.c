@@ -1,10 +1,11 @@
-/* keyspace_prefetch.c: loading what searches will read, before they do.
+/* keyspace_prefetch.c: batch prefetching for key lookups.
  *
- * Where a table is larger than the cache, a search waits for its bucket and then for the entry. Those of many searches
- * can be waited for together, if the prefetches follow each other closely: only then does the processor look up their
- * pages at the same time. So the addresses are worked out first, in loops of their own.
+ * In a table larger than the cache, a lookup misses on the bucket and then on the entry. The CPU overlaps the misses
+ * and page walks of several lookups only if their prefetches are issued close together, so the addresses are computed
+ * first, in separate loops.
  *
- * Long values would push each other out of the cache. Each search fetches that of the fourth one behind it. */
+ * Prefetching all long values at once would thrash the cache, so each lookup prefetches the value four lookups
+ * ahead. */
 #include "core/keyspace/keyspace_internal.h"
 
 enum { VALUES_AHEAD = 4 };
@@ -13,34 +14,36 @@ enum { VALUES_AHEAD = 4 };
 struct start {
     const struct bucket *buckets;
     uint32_t bucket_count;
-    uint32_t place;
+    uint32_t subhash;
     uint32_t home;
 };
 
 static inline struct start start_of(const struct keyspace *ks, uint64_t hash) {
     uint64_t ref = directory_ref(&ks->directory, hash);
     uint32_t bucket_count = segment_ref_bucket_count(ref);
-    uint32_t place = segment_subhash(hash, segment_ref_depth(ref));
-    return (struct start){segment_ref_buckets(ref), bucket_count, place, segment_home(place, bucket_count)};
+    uint32_t subhash = segment_subhash(hash, segment_ref_depth(ref));
+    return (struct start){segment_ref_buckets(ref), bucket_count, subhash,
+                          segment_home(subhash, bucket_count)};
 }
 
-/* Looks into the home buckets. Returns a bit for each search that has to look further, and has asked for the next. */
-static uint32_t guess_at_home(struct prefetch_cache *f, const struct start *starts) {
-    uint32_t strayed = 0;
+/* Probes the home buckets. Returns a bitmask of the lookups that must probe further, and prefetches their next
+ * bucket. */
+static uint32_t probe_home_buckets(struct prefetch_cache *f, const struct start *starts) {
+    uint32_t displaced = 0;
     for (unsigned i = 0; i < f->count; i++) {
         const struct start *s = &starts[i];
         const struct bucket *home = &s->buckets[s->home];
-        f->entries[i] = bucket_candidate(home, bucket_match(home, (uint8_t)s->place), s->place);
+        f->entries[i] = bucket_candidate(home, bucket_match(home, (uint8_t)s->subhash), s->subhash);
         if (UNLIKELY(f->entries[i] == NULL) && bucket_probe_len(home) != 0) {
             prefetch_line(home + 1);
-            strayed |= 1U << i;
+            displaced |= 1U << i;
         }
     }
-    return strayed;
+    return displaced;
 }
 
-/* What entry i has behind its first cache line, if that is long and wanted. */
-static inline void fetch_value(const struct prefetch_cache *f, unsigned i) {
+/* Prefetches the rest of entry i if it has a long inline value that the command will access. */
+static inline void prefetch_value(const struct prefetch_cache *f, unsigned i) {
     const struct entry *e = f->long_values >> i & 1 ? f->entries[i] : NULL;
     if (e != NULL && e->val_len == ENTRY_VALUE_WIDE && entry_payload(e) == ENTRY_INLINE)
         prefetch_lines((const char *)e + CACHE_LINE_BYTES, entry_size(e) - CACHE_LINE_BYTES);
@@ -48,7 +51,7 @@ static inline void fetch_value(const struct prefetch_cache *f, unsigned i) {
 
 void keyspace_prefetch_batch(struct keyspace *ks, const struct keyspace_plan *plan) {
     struct start starts[KEYSPACE_PLAN_MAX];
-    struct prefetch_cache *f = &ks->foreseen;
+    struct prefetch_cache *f = &ks->prefetched;
     unsigned count = plan->count;
     f->next = 0;
     f->count = count;
@@ -59,30 +62,30 @@ void keyspace_prefetch_batch(struct keyspace *ks, const struct keyspace_plan *pl
     }
     for (unsigned i = 0; i < count; i++)
         prefetch_line(&starts[i].buckets[starts[i].home]);
-    uint32_t strayed = guess_at_home(f, starts);
-    for (unsigned i = 0; i < count; i++) /* NULL, too, would be looked up in the page table */
+    uint32_t displaced = probe_home_buckets(f, starts);
+    for (unsigned i = 0; i < count; i++) /* prefetching NULL would cost a page walk */
         prefetch_line(f->entries[i] ? (const void *)f->entries[i] : f);
-    for (; strayed != 0; strayed &= strayed - 1) {
-        unsigned i = (unsigned)__builtin_ctz(strayed);
+    for (; displaced != 0; displaced &= displaced - 1) {
+        unsigned i = (unsigned)__builtin_ctz(displaced);
         const struct start *s = &starts[i];
-        f->entries[i] = segment_displaced_candidate(s->buckets, s->bucket_count, s->home, s->place);
+        f->entries[i] = segment_displaced_candidate(s->buckets, s->bucket_count, s->home, s->subhash);
         if (f->entries[i] != NULL)
             prefetch_line(f->entries[i]);
     }
     for (unsigned i = 0; f->long_values != 0 && i < VALUES_AHEAD; i++)
-        fetch_value(f, i);
+        prefetch_value(f, i);
 }
 
 ATTR_LINK_INLINE struct entry *keyspace_find_next(struct keyspace *ks, struct bytes key, uint64_t hash) {
-    struct prefetch_cache *f = &ks->foreseen;
+    struct prefetch_cache *f = &ks->prefetched;
     unsigned i = f->next;
     if (i < f->count && UNLIKELY(f->hashes[i] != hash))
-        i++; /* perhaps a command was refused */
+        i++; /* a rejected command may have skipped its lookup */
     if (i >= f->count || UNLIKELY(f->hashes[i] != hash))
         return keyspace_find(ks, key, hash);
     f->next = i + 1;
     if (f->long_values != 0)
-        fetch_value(f, i + VALUES_AHEAD);
+        prefetch_value(f, i + VALUES_AHEAD);
     const struct entry *e = f->entries[i];
     if (LIKELY(e != NULL) && LIKELY(bytes_equal_short(entry_key(e), key)))
         return (struct entry *)(uintptr_t)e;
@@ -90,7 +93,7 @@ ATTR_LINK_INLINE struct entry *keyspace_find_next(struct keyspace *ks, struct by
 }
 
 const struct entry *keyspace_prefetched_entry(const struct keyspace *ks, unsigned nth) {
-    return nth >= ks->foreseen.next && nth < ks->foreseen.count ? ks->foreseen.entries[nth] : NULL;
+    return nth >= ks->prefetched.next && nth < ks->prefetched.count ? ks->prefetched.entries[nth] : NULL;
 }
 
 void keyspace_prefetch(const struct keyspace *ks, uint64_t hash) {

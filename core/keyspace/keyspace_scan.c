@@ -1,41 +1,38 @@
-/* keyspace_scan.c: walking the table in hash order, and choosing at random.
+/* keyspace_scan.c: scanning in hash order, and random sampling.
  *
- * The walk. Buckets are in hash order within a segment, and segments within the directory, so a position in the
- * order of hashes means the same before and after any growth, split, shrink or merge: no state is kept between
- * calls, and a key is returned once however often the table changes meanwhile. (Walking a doubling table needs
- * reversed bits and returns keys twice.) The unit is a home bucket: all entries whose home it is, wherever they
- * stand, are visited together. After it the walk stands at the first hash of the next home bucket; as 16 bits of place
- * below at most 24 bits of prefix make the border, 40 bits of position tell it exactly.
- * A call may begin in the middle of a bucket, because the segment has another number of buckets now. What is before the
- * position is skipped then: it was visited or came later, and neither is owed.
+ * Buckets and segments are both in hash order, so a position keeps its meaning across any resize. The scan is stateless
+ * and, unlike Redis's reverse-binary cursor, never returns a key twice. Each step visits all entries of one home
+ * bucket, including displaced ones, and advances to the first hash of the next. A boundary has at most 24 prefix bits
+ * and 16 subhash bits, so 40 bits represent it exactly. After a resize a position may fall inside a bucket; entries
+ * before it are skipped.
  *
- * Choosing. A random hash names a segment with the probability of its range, 2^-depth. It is accepted with
- * probability slots * 2^depth / bound, where bound is at least the largest such product, and then one of its slots
- * is drawn. All places have the same probability; empty ones are drawn again. */
+ * Random keys use rejection sampling. A random hash selects a segment with probability 2^-depth, which is accepted with
+ * probability proportional to slots * 2^depth. Then one slot is chosen, so all slots are equally likely. An empty slot
+ * causes a retry. */
 #include "core/keyspace/keyspace_internal.h"
 
 enum {
-    KEYSPACE_CHOICES_MAX = 512,        /* draws until a segment with entries is searched for instead */
-    KEYSPACE_EMPTY_PER_ENTRY_MAX = 10, /* buckets seen per entry asked for */
+    KEYSPACE_ATTEMPTS_MAX = 512,       /* attempts before falling back to a linear search */
+    KEYSPACE_EMPTY_PER_ENTRY_MAX = 10, /* bucket limit per requested entry */
 };
 
-struct keyspace_walk {
+struct scan_state {
     struct keyspace_visitor visitor;
     uint64_t position;
     size_t visited;
 };
 
-static void walk_visit(void *ctx, struct entry *e, uint64_t hash) {
-    struct keyspace_walk *walk = ctx;
-    if (keyspace_position(hash) < walk->position)
+static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
+    struct scan_state *scan = ctx;
+    if (keyspace_position(hash) < scan->position)
         return;
-    walk->visited++;
-    walk->visitor.visit(walk->visitor.ctx, e, hash);
+    scan->visited++;
+    scan->visitor.visit(scan->visitor.ctx, e, hash);
 }
 
 uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t count,
                        struct keyspace_visitor visitor) {
-    struct keyspace_walk walk = {visitor, position, 0};
+    struct scan_state scan = {visitor, position, 0};
     size_t buckets_max =
         count < SIZE_MAX / KEYSPACE_EMPTY_PER_ENTRY_MAX ? count * KEYSPACE_EMPTY_PER_ENTRY_MAX : SIZE_MAX;
     size_t buckets = 0;
@@ -43,10 +40,10 @@ uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t coun
         return KEYSPACE_POSITION_END;
     uint64_t hash = position << (64 - KEYSPACE_POSITION_BITS);
     do {
-        struct directory_handle spot = directory_open(&ks->directory, hash);
-        const struct segment *s = &spot.segment;
+        struct directory_handle handle = directory_open(&ks->directory, hash);
+        const struct segment *s = &handle.segment;
         uint32_t home = segment_home(segment_subhash(hash, s->depth), s->bucket_count);
-        segment_each_at_home(s, home, &ks->env, walk_visit, &walk);
+        segment_each_at_home(s, home, &ks->env, scan_visit, &scan);
 
         uint64_t begin = s->depth ? hash >> (64 - s->depth) << (64 - s->depth) : 0;
         if (home + 1 < s->bucket_count)
@@ -54,15 +51,15 @@ uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t coun
                                 << (64 - SEGMENT_SUBHASH_BITS) >>
                             s->depth);
         else
-            hash = directory_next_hash(&spot, hash);
+            hash = directory_next_hash(&handle, hash);
         buckets++;
-    } while (hash != 0 && walk.visited < count && buckets < buckets_max);
+    } while (hash != 0 && scan.visited < count && buckets < buckets_max);
     return hash == 0 ? KEYSPACE_POSITION_END : keyspace_position(hash);
 }
 
-/* Some entry of a segment, each with the same probability, or NULL if it has none (that expires). A word may be marked
- * for a part of its entry only: then the next one that expires itself is taken. */
-static struct entry *choose_in(const struct segment *s, struct rng *rng, bool expiring) {
+/* A random entry of the segment (with a TTL if `expiring`), or NULL. If the chosen entry has only field TTLs, returns
+ * the next one with a key TTL. */
+static struct entry *sample_segment(const struct segment *s, struct rng *rng, bool expiring) {
     uint32_t candidates = expiring ? s->info->expiring : s->info->used;
     if (candidates == 0)
         return NULL;
@@ -84,15 +81,15 @@ static struct entry *choose_in(const struct segment *s, struct rng *rng, bool ex
     return first;
 }
 
-/* The next segment in hash order, starting anywhere, that has what is wanted. There is one. */
-static struct entry *choose_by_search(const struct keyspace *ks, struct rng *rng, bool expiring) {
+/* Samples the first segment with an eligible entry, starting at a random hash. One must exist. */
+static struct entry *sample_by_search(const struct keyspace *ks, struct rng *rng, bool expiring) {
     uint64_t hash = rng_next(rng);
     for (;;) {
-        struct directory_handle spot = directory_open(&ks->directory, hash);
-        struct entry *e = choose_in(&spot.segment, rng, expiring);
+        struct directory_handle handle = directory_open(&ks->directory, hash);
+        struct entry *e = sample_segment(&handle.segment, rng, expiring);
         if (e)
             return e;
-        hash = directory_next_hash(&spot, hash);
+        hash = directory_next_hash(&handle, hash);
     }
 }
 
@@ -105,9 +102,9 @@ struct entry *keyspace_random(const struct keyspace *ks, struct rng *rng) {
     if (ks->count == 0)
         return NULL;
     uint32_t depth_max = directory_depth(&ks->directory);
-    for (uint32_t draw = 0; depth_max > 0 && draw < KEYSPACE_CHOICES_MAX; draw++) {
-        struct directory_handle spot = directory_open(&ks->directory, rng_next(rng));
-        const struct segment *s = &spot.segment;
+    for (uint32_t attempt = 0; depth_max > 0 && attempt < KEYSPACE_ATTEMPTS_MAX; attempt++) {
+        struct directory_handle handle = directory_open(&ks->directory, rng_next(rng));
+        const struct segment *s = &handle.segment;
         uint32_t slots = segment_slot_count(s);
         if (!accept(rng, slots, s->depth, SEGMENT_SLOTS_MAX, depth_max))
             continue;
@@ -115,32 +112,32 @@ struct entry *keyspace_random(const struct keyspace *ks, struct rng *rng) {
         if (word != 0)
             return bucket_word_entry(word);
     }
-    return choose_by_search(ks, rng, false);
+    return sample_by_search(ks, rng, false);
 }
 
 struct entry *keyspace_random_expiring(const struct keyspace *ks, struct rng *rng) {
-    enum { DRAWS_MAX = 32 };
+    enum { ATTEMPTS_MAX = 32 };
     if (ks->expiring == 0)
         return NULL;
     uint32_t depth_max = directory_depth(&ks->directory);
-    for (uint32_t draw = 0; depth_max > 0 && draw < DRAWS_MAX; draw++) {
-        struct directory_handle spot = directory_open(&ks->directory, rng_next(rng));
-        const struct segment *s = &spot.segment;
+    for (uint32_t attempt = 0; depth_max > 0 && attempt < ATTEMPTS_MAX; attempt++) {
+        struct directory_handle handle = directory_open(&ks->directory, rng_next(rng));
+        const struct segment *s = &handle.segment;
         if (!accept(rng, s->info->expiring, s->depth, SEGMENT_SLOTS_MAX, depth_max))
             continue;
-        struct entry *e = choose_in(s, rng, true);
+        struct entry *e = sample_segment(s, rng, true);
         if (e)
             return e;
     }
-    return choose_by_search(ks, rng, true);
+    return sample_by_search(ks, rng, true);
 }
 
-static const struct bucket *choose_bucket(const struct keyspace *ks, struct rng *rng) {
+static const struct bucket *sample_bucket(const struct keyspace *ks, struct rng *rng) {
     uint32_t depth_max = directory_depth(&ks->directory);
-    for (uint32_t draw = 1;; draw++) {
+    for (uint32_t attempt = 1;; attempt++) {
         uint64_t ref = directory_ref(&ks->directory, rng_next(rng));
         uint32_t count = segment_ref_bucket_count(ref);
-        if (draw == KEYSPACE_CHOICES_MAX ||
+        if (attempt == KEYSPACE_ATTEMPTS_MAX ||
             accept(rng, count, segment_ref_depth(ref), SEGMENT_BUCKETS_MAX, depth_max))
             return segment_ref_buckets(ref) + rng_below(rng, count);
     }
@@ -150,7 +147,7 @@ unsigned keyspace__sample(const struct keyspace *ks, struct rng *rng, bool expir
                           struct entry *entries_out[KEYSPACE_SAMPLE_MAX]) {
     const struct bucket *buckets[KEYSPACE_SAMPLE_BUCKETS];
     for (unsigned i = 0; i < KEYSPACE_SAMPLE_BUCKETS; i++)
-        buckets[i] = choose_bucket(ks, rng);
+        buckets[i] = sample_bucket(ks, rng);
     for (unsigned i = 0; i < KEYSPACE_SAMPLE_BUCKETS; i++)
         prefetch_line(buckets[i]);
     unsigned count = 0;
@@ -178,14 +175,14 @@ static void wanted_visit(void *ctx, struct entry *e, uint64_t hash) {
 }
 
 struct entry *keyspace__find_hash(const struct keyspace *ks, uint64_t hash) {
-    struct directory_handle spot = directory_open(&ks->directory, hash);
-    const struct segment *s = &spot.segment;
-    uint32_t place = segment_subhash(hash, s->depth);
-    uint32_t home = segment_home(place, s->bucket_count);
+    struct directory_handle handle = directory_open(&ks->directory, hash);
+    const struct segment *s = &handle.segment;
+    uint32_t subhash = segment_subhash(hash, s->depth);
+    uint32_t home = segment_home(subhash, s->bucket_count);
     const struct entry *e =
-        bucket_candidate(&s->buckets[home], bucket_match(&s->buckets[home], (uint8_t)place), place);
+        bucket_candidate(&s->buckets[home], bucket_match(&s->buckets[home], (uint8_t)subhash), subhash);
     if (e == NULL)
-        e = segment_displaced_candidate(s->buckets, s->bucket_count, home, place);
+        e = segment_displaced_candidate(s->buckets, s->bucket_count, home, subhash);
     if (e != NULL && keyspace_hash(ks, entry_key(e)) == hash)
         return (struct entry *)(uintptr_t)e;
     struct keyspace_wanted wanted = {hash, NULL};

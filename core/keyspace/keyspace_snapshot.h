@@ -1,28 +1,27 @@
-/* keyspace_snapshot.h: what a table held at one moment, told entry by entry while it goes on changing.
+/* keyspace_snapshot.h: a point-in-time snapshot of a keyspace that keeps accepting writes, without fork().
  *
- * A *cut* begins at that moment. From then on each entry that was there is told exactly once, as it stood there: when
- * the walk comes to it, or right before it changes or leaves the table, whichever is first. Entries that come later
- * are not told. So a snapshot needs no copy of the table, only time for the walk and room for what is told early.
+ * Each entry that exists when the snapshot begins is emitted exactly once, with the value it had then: when the scan
+ * reaches it, or just before it is modified or removed, whichever comes first. Later entries are not emitted. Only
+ * entries that are emitted early need buffer space.
  *
- * Costs: one bit per entry, kept up to date by the table; while no cut is under way, one comparison per change.
- * Thread: the shard's. */
+ * Cost: one bit per entry, and one comparison per write when no snapshot is active. Thread: the owning shard. */
 #pragma once
 
 #include "core/keyspace/keyspace.h"
 
 struct keyspace_snapshot {
-    /* The entry is about to change or to leave. It must not be changed here, nor the table. */
+    /* Called before an unsaved entry is modified or removed. Must not modify the entry or the keyspace. */
     void (*save)(void *ctx, struct keyspace *ks, struct entry *e);
     void *ctx;
 };
 
-/* Begins a cut; none may be under way. Borrows `cut` until keyspace_snapshot_end. */
-void keyspace_snapshot_begin(struct keyspace *ks, const struct keyspace_snapshot *cut);
+/* Starts a snapshot; only one may be active. Borrows `snapshot` until keyspace_snapshot_end. */
+void keyspace_snapshot_begin(struct keyspace *ks, const struct keyspace_snapshot *snapshot);
 
 enum keyspace_snapshot_action {
-    KEYSPACE_SNAPSHOT_SAVED, /* go on */
-    KEYSPACE_SNAPSHOT_PAUSE, /* it was saved; enough for now */
-    KEYSPACE_SNAPSHOT_LATER, /* it was not saved: the walk ends here, and comes back to it unless it is told before */
+    KEYSPACE_SNAPSHOT_SAVED, /* saved; continue */
+    KEYSPACE_SNAPSHOT_PAUSE, /* saved; end this step */
+    KEYSPACE_SNAPSHOT_LATER, /* not saved; end this step and revisit the entry if still unsaved */
 };
 
 struct keyspace_snapshot_visitor {
@@ -30,22 +29,21 @@ struct keyspace_snapshot_visitor {
     void *ctx;
 };
 
-/* Where a walk stands; all zero at first. */
+/* The scan position; initially zero. */
 struct keyspace_snapshot_cursor {
-    uint64_t hash;  /* in the segment that it is at */
-    uint32_t first; /* place of that segment to look at first; a hint, the others are looked at as well */
+    uint64_t hash;  /* a hash in the current segment */
+    uint32_t first; /* slot to resume at; earlier slots are rechecked afterwards */
 };
 
-/* The walk: shows the entries that were not told yet, some hundred at most. True when it is over: all have been
- * told. */
+/* Visits the unsaved entries of one segment (at most a few hundred). Returns true when all entries are saved. */
 bool keyspace_snapshot_step(struct keyspace *ks, struct keyspace_snapshot_cursor *at,
                             struct keyspace_snapshot_visitor visitor);
 
-/* True if the entry was there at the cut and has not been told. */
+/* True if the entry belongs to the snapshot and is not saved yet. */
 bool keyspace_snapshot_is_pending(const struct keyspace *ks, const struct entry *e);
 
-/* The entry, for which the visitor had answered KEYSPACE_SNAPSHOT_LATER, has been saved. */
+/* Marks an entry as saved after the visitor deferred it with KEYSPACE_SNAPSHOT_LATER. */
 void keyspace_snapshot_mark_saved(struct keyspace *ks, struct entry *e);
 
-/* Ends a cut whose walk is over. */
+/* Ends a snapshot whose scan is complete. */
 void keyspace_snapshot_end(struct keyspace *ks);

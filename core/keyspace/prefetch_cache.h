@@ -1,21 +1,20 @@
-/* prefetch_cache.h: entries that searches are about to ask for, in the order in which they will.
+/* prefetch_cache.h: the candidate entries found by the last batch prefetch, in lookup order.
  *
- * Whoever runs many commands at a time has the table look for their entries first, so that these can be fetched
- * together (keyspace_prefetch.c). Searching the buckets again when a command runs would cost as much as the first time,
- * so the table keeps what it met. That is a guess by some bits of the hash: it may be the entry of another key.
+ * keyspace_prefetch_batch has to probe the buckets to prefetch the entries. Caching the results saves a second probe
+ * when each command runs. A candidate matches only some hash bits, so it may belong to another key.
  *
- *   I1  The entries from `next` on hang in the table: who takes one out, or moves it, has it forgotten. This goes by
- *       its address and not by its hash, under which a wrong guess does not stand. */
+ *   I1  Entries from `next` onward are in the keyspace. Removing or moving an entry invalidates it here by address,
+ *       because a false match is cached under another key's hash. */
 #pragma once
 
 #include "core/keyspace/keyspace.h"
 
 struct prefetch_cache {
-    unsigned next; /* the search that is expected */
+    unsigned next; /* index of the next expected lookup */
     unsigned count;
-    uint64_t long_values; /* a bit for each search whose value is to be fetched shortly before it */
+    uint64_t long_values; /* bitmask of lookups whose value is prefetched too */
     uint64_t hashes[KEYSPACE_PLAN_MAX];
-    const struct entry *entries[KEYSPACE_PLAN_MAX]; /* NULL: none was met, or it is forgotten */
+    const struct entry *entries[KEYSPACE_PLAN_MAX]; /* NULL if not found or invalidated */
 };
 
 static inline void prefetch_cache_invalidate(struct prefetch_cache *f, const struct entry *e) {

@@ -1,46 +1,44 @@
-/* segment.c: placing, finding, moving the entries of one segment.
+/* segment.c: insert, lookup and rehash within one segment.
  *
- * The problem: a table that never pauses to grow, wastes little at any number of keys, and answers a search from one
- * line of memory. Doubling tables are half empty just after they have grown. Here a table is many segments, each of
- * which grows alone, a large one by a sixteenth to an eighth, so that at most some 500 entries are moved at once, and
- * 0.8 to 0.92 of the places are used.
+ * A doubling table pauses to grow and is half empty afterwards. Here each segment grows independently, a large one by 6
+ * to 12%, so a step moves at most about 500 entries and the load factor stays between 0.8 and 0.92.
  *
- * Moving is cheap because it does not look at the entries: a bucket's number and an entry's 11-bit fragment give
- * its 16-bit place, and the place gives the home bucket for any number of buckets. Keys are read again only of
- * strangers (about one in ten), in small segments, and when a split needs one more bit of the hash.
+ * Rehashing rarely reads the entries: the bucket index and the 11-bit fragment determine the 16-bit subhash, and so the
+ * home bucket at any size. Keys are rehashed only for displaced entries (about 10%), in small segments, and in splits
+ * and merges.
  *
- * I1  An entry whose home is h stands in bucket h, in one of the reach(h) buckets behind it (the last one is followed
- *     by the first), or, if reach(h) is BUCKET_PROBE_STASH, in the stash. So a search knows when to stop.
- * I2  In a bucket with k strangers, the last k places hold these and the places before hold only entries at home.
- * I3  A place is empty exactly if its word is 0; its tag is 0 then.
- * I4  info->used, info->expiring count the entries and the words marked expiring, stash included. A word is
- *     marked exactly if its entry, or a part of it, expires (entry_due_ms).
- * I5  A segment without memory shows segment_empty_bucket, which nobody writes to.
+ * I1  An entry with home h is in bucket h, in one of the next probe_len(h) buckets (wrapping around), or, if
+ *     probe_len(h) is BUCKET_PROBE_STASH, in the stash.
+ * I2  A bucket's k displaced entries occupy its last k slots.
+ * I3  A slot is empty exactly if its word is 0, and then its tag is 0.
+ * I4  info->used and info->expiring are exact and include the stash. A word is flagged as expiring exactly if its entry
+ *     has a key or field TTL (entry_due_ms).
+ * I5  An unallocated segment points to segment_empty_bucket, which is never written.
  *
- * Reach only rises while entries come and go; a rebuild after as many removals as there are places restores it.
- * The stash exists so that no hash function, however bad, can make an insertion fail.
+ * Probe lengths only increase, so a segment is rebuilt after as many removals as it has slots. The stash guarantees
+ * that inserts succeed with any hash function.
  *
- * Why not chains, cuckoo or robin hood: chains cost pointers; cuckoo breaks hash order, on which scans rest; keeping
- * places sorted moves many lines per insertion. Cost: 1.1 to 1.3 lines per hit between 0.8 and 0.9 of full. */
+ * Chaining costs pointers, cuckoo hashing breaks the hash order that scans need, and Robin Hood hashing writes many
+ * cache lines per insert. A hit reads 1.1 to 1.3 buckets at a load of 0.8 to 0.9. */
 #include "core/keyspace/segment.h"
 
 #include "core/base/mem.h"
 
 const struct bucket segment_empty_bucket = {{0}, 0, {0}};
 
-/* Numbers of buckets: up to 28 those whose memory is exactly a size class of the allocator, then those of the pool. */
+/* Bucket counts: allocator size classes up to 28, then the bucket pool's classes. */
 static const uint8_t segment_sizes[] = {1,  2,  3,  4,  5,  6,  7,  8,  10, 12, 14, 16,
                                         20, 24, 28, 32, 36, 40, 44, 48, 52, 56, 60, 64};
 
 enum { SEGMENT_FULL_PERCENT = 92, SEGMENT_TINY_BUCKETS = 4 };
 
-/* What is known of an entry on its way to another bucket. */
+/* An entry being rehashed. */
 struct segment_item {
     uint64_t word;
-    uint64_t hash; /* right in the bits that make up the place */
+    uint64_t hash; /* only the subhash bits are guaranteed */
 };
 
-/* Entries that a segment takes before it should grow. */
+/* The entry count at which a segment should grow. */
 static uint32_t segment_limit(uint32_t bucket_count) {
     uint32_t slots = bucket_count * BUCKET_SLOTS;
     return bucket_count <= SEGMENT_TINY_BUCKETS ? slots : slots * SEGMENT_FULL_PERCENT / 100;
@@ -68,31 +66,31 @@ static uint32_t stash_count(const struct segment *s) {
     return s->info->stash ? s->info->stash->count : 0;
 }
 
-/* Buckets behind a home bucket that may hold its entries. */
-static uint32_t stray_count(const struct bucket *home, uint32_t bucket_count) {
-    uint32_t reach = bucket_probe_len(home);
-    if (reach > BUCKET_PROBE_MAX)
-        reach = BUCKET_PROBE_MAX;
-    return reach < bucket_count ? reach : bucket_count - 1;
+/* Number of buckets to probe after `home`. */
+static uint32_t probe_count(const struct bucket *home, uint32_t bucket_count) {
+    uint32_t probe_len = bucket_probe_len(home);
+    if (probe_len > BUCKET_PROBE_MAX)
+        probe_len = BUCKET_PROBE_MAX;
+    return probe_len < bucket_count ? probe_len : bucket_count - 1;
 }
 
-static uint32_t bucket_behind(uint32_t bucket, uint32_t distance, uint32_t bucket_count) {
+static uint32_t bucket_after(uint32_t bucket, uint32_t distance, uint32_t bucket_count) {
     uint32_t at = bucket + distance;
     return at < bucket_count ? at : at - bucket_count;
 }
 
-/* Where strangers stand, a bit each (I2). */
-static unsigned bucket_stranger_slots(const struct bucket *b) {
+/* Bitmask of the slots that hold displaced entries (I2). */
+static unsigned bucket_displaced_slots(const struct bucket *b) {
     return ~0u << (BUCKET_SLOTS - bucket_displaced(b));
 }
 
-/* The place among `candidates` that holds what is sought, or BUCKET_SLOTS. */
-static inline unsigned match_slot(const struct bucket *b, unsigned candidates, uint32_t place,
+/* The slot among `candidates` that holds `identity` (or `key` if that is NULL), or BUCKET_SLOTS. */
+static inline unsigned match_slot(const struct bucket *b, unsigned candidates, uint32_t subhash,
                                   struct bytes key, const struct entry *identity) {
     for (; candidates != 0; candidates &= candidates - 1) {
         unsigned slot = (unsigned)__builtin_ctz(candidates);
         uint64_t word = bucket_word(b, slot);
-        if (word == 0 || (word >> 44 & 7) != (place >> 8 & 7))
+        if (word == 0 || (word >> 44 & 7) != (subhash >> 8 & 7))
             continue;
         const struct entry *e = bucket_word_entry(word);
         if (identity ? e == identity : bytes_equal(entry_key(e), key))
@@ -101,13 +99,13 @@ static inline unsigned match_slot(const struct bucket *b, unsigned candidates, u
     return BUCKET_SLOTS;
 }
 
-static struct segment_pos locate_strayed(const struct bucket *buckets, uint32_t bucket_count, uint32_t home,
-                                         uint32_t place, struct bytes key, const struct entry *identity) {
-    uint32_t behind = stray_count(&buckets[home], bucket_count);
-    for (uint32_t d = 1; d <= behind; d++) {
-        const struct bucket *b = &buckets[bucket_behind(home, d, bucket_count)];
-        unsigned slot =
-            match_slot(b, bucket_match(b, (uint8_t)place) & bucket_stranger_slots(b), place, key, identity);
+static struct segment_pos locate_displaced(const struct bucket *buckets, uint32_t bucket_count, uint32_t home,
+                                           uint32_t subhash, struct bytes key, const struct entry *identity) {
+    uint32_t probes = probe_count(&buckets[home], bucket_count);
+    for (uint32_t d = 1; d <= probes; d++) {
+        const struct bucket *b = &buckets[bucket_after(home, d, bucket_count)];
+        unsigned slot = match_slot(b, bucket_match(b, (uint8_t)subhash) & bucket_displaced_slots(b), subhash,
+                                   key, identity);
         if (slot < BUCKET_SLOTS)
             return (struct segment_pos){(struct bucket *)(uintptr_t)b, slot, true};
     }
@@ -115,17 +113,17 @@ static struct segment_pos locate_strayed(const struct bucket *buckets, uint32_t 
 }
 
 struct entry *segment_find_displaced(const struct bucket *buckets, uint32_t bucket_count, uint32_t home,
-                                     uint32_t place, struct bytes key) {
-    struct segment_pos site = locate_strayed(buckets, bucket_count, home, place, key, NULL);
-    return site.found ? bucket_word_entry(bucket_word(site.bucket, site.slot)) : NULL;
+                                     uint32_t subhash, struct bytes key) {
+    struct segment_pos pos = locate_displaced(buckets, bucket_count, home, subhash, key, NULL);
+    return pos.found ? bucket_word_entry(bucket_word(pos.bucket, pos.slot)) : NULL;
 }
 
 const struct entry *segment_displaced_candidate(const struct bucket *buckets, uint32_t bucket_count,
-                                                uint32_t home, uint32_t place) {
+                                                uint32_t home, uint32_t subhash) {
     const struct entry *e = NULL;
-    for (uint32_t d = 1; !e && d <= stray_count(&buckets[home], bucket_count); d++) {
-        const struct bucket *b = &buckets[bucket_behind(home, d, bucket_count)];
-        e = bucket_candidate(b, bucket_match(b, (uint8_t)place) & bucket_stranger_slots(b), place);
+    for (uint32_t d = 1; !e && d <= probe_count(&buckets[home], bucket_count); d++) {
+        const struct bucket *b = &buckets[bucket_after(home, d, bucket_count)];
+        e = bucket_candidate(b, bucket_match(b, (uint8_t)subhash) & bucket_displaced_slots(b), subhash);
     }
     return e;
 }
@@ -139,15 +137,15 @@ struct entry *segment_find_stashed(const struct segment_stash *stash, struct byt
 
 struct segment_pos segment_locate(const struct segment *s, uint64_t hash, struct bytes key,
                                   const struct entry *identity) {
-    uint32_t place = segment_subhash(hash, s->depth);
-    uint32_t home = segment_home(place, s->bucket_count);
+    uint32_t subhash = segment_subhash(hash, s->depth);
+    uint32_t home = segment_home(subhash, s->bucket_count);
     struct bucket *b = &s->buckets[home];
-    unsigned slot = match_slot(b, bucket_match(b, (uint8_t)place), place, key, identity);
+    unsigned slot = match_slot(b, bucket_match(b, (uint8_t)subhash), subhash, key, identity);
     if (slot < BUCKET_SLOTS)
         return (struct segment_pos){b, slot, true};
-    struct segment_pos site = locate_strayed(s->buckets, s->bucket_count, home, place, key, identity);
-    if (site.found || bucket_probe_len(b) != BUCKET_PROBE_STASH) /* I1 */
-        return site;
+    struct segment_pos pos = locate_displaced(s->buckets, s->bucket_count, home, subhash, key, identity);
+    if (pos.found || bucket_probe_len(b) != BUCKET_PROBE_STASH) /* I1 */
+        return pos;
     for (uint32_t i = 0; i < stash_count(s); i++) {
         const struct entry *e = s->info->stash->entries[i];
         if (identity ? e == identity : bytes_equal(entry_key(e), key))
@@ -156,13 +154,12 @@ struct segment_pos segment_locate(const struct segment *s, uint64_t hash, struct
     return (struct segment_pos){NULL, 0, false};
 }
 
-uint64_t segment_pos_word(const struct segment *s, struct segment_pos site) {
-    dcheck(site.found);
-    return site.bucket ? bucket_word(site.bucket, site.slot)
-                       : bucket_word_of(s->info->stash->entries[site.slot]);
+uint64_t segment_pos_word(const struct segment *s, struct segment_pos pos) {
+    dcheck(pos.found);
+    return pos.bucket ? bucket_word(pos.bucket, pos.slot) : bucket_word_of(s->info->stash->entries[pos.slot]);
 }
 
-/* The stashed entry that was replaced may be gone already, so nobody can say whether it was expiring: counts anew. */
+/* Recounts the expiring entries. Needed after replacing a stashed entry, since the old one may already be freed. */
 static uint32_t count_expiring(const struct segment *s) {
     uint32_t expiring = 0;
     for (uint32_t i = 0; i < segment_slot_count(s); i++)
@@ -170,15 +167,15 @@ static uint32_t count_expiring(const struct segment *s) {
     return expiring;
 }
 
-void segment_replace(struct segment *s, struct segment_pos site, struct entry *e) {
+void segment_replace(struct segment *s, struct segment_pos pos, struct entry *e) {
     struct segment_info *info = s->info;
     uint64_t word = bucket_word_of(e);
-    if (site.bucket) {
-        info->expiring -= bucket_word_expiring(bucket_word(site.bucket, site.slot));
-        bucket_put(site.bucket, site.slot, word, bucket_fragment(site.bucket, site.slot));
+    if (pos.bucket) {
+        info->expiring -= bucket_word_expiring(bucket_word(pos.bucket, pos.slot));
+        bucket_put(pos.bucket, pos.slot, word, bucket_fragment(pos.bucket, pos.slot));
         info->expiring += bucket_word_expiring(word);
     } else {
-        info->stash->entries[site.slot] = e;
+        info->stash->entries[pos.slot] = e;
         info->expiring = count_expiring(s); /* I4 */
     }
     if (info->expiring == 0)
@@ -198,13 +195,13 @@ static void stash_push(struct segment_info *info, struct entry *e) {
     info->stash = stash;
 }
 
-/* Puts an entry into the first bucket with room behind its home, or into the stash if it must be somewhere. */
-static bool segment_stray(struct segment *s, uint64_t word, uint32_t place, bool force) {
-    uint32_t home = segment_home(place, s->bucket_count);
+/* Inserts into the first non-full bucket after the home bucket or, failing that and with `force`, into the stash. */
+static bool segment_add_displaced(struct segment *s, uint64_t word, uint32_t subhash, bool force) {
+    uint32_t home = segment_home(subhash, s->bucket_count);
     struct bucket *h = &s->buckets[home];
     for (uint32_t d = 1; d <= BUCKET_PROBE_MAX && d < s->bucket_count; d++) {
-        struct bucket *b = &s->buckets[bucket_behind(home, d, s->bucket_count)];
-        if (!bucket_add_displaced(b, word, place))
+        struct bucket *b = &s->buckets[bucket_after(home, d, s->bucket_count)];
+        if (!bucket_add_displaced(b, word, subhash))
             continue;
         if (bucket_probe_len(h) < d) /* I1 */
             bucket_set_probe_len(h, d);
@@ -222,10 +219,10 @@ bool segment_add(struct segment *s, uint64_t hash, struct entry *e, bool force) 
         return false;
     if (!force && s->info->used >= segment_limit(s->bucket_count))
         return false;
-    uint32_t place = segment_subhash(hash, s->depth);
+    uint32_t subhash = segment_subhash(hash, s->depth);
     uint64_t word = bucket_word_of(e);
-    struct bucket *home = &s->buckets[segment_home(place, s->bucket_count)];
-    if (!bucket_add_home(home, word, place) && !segment_stray(s, word, place, force))
+    struct bucket *home = &s->buckets[segment_home(subhash, s->bucket_count)];
+    if (!bucket_add_home(home, word, subhash) && !segment_add_displaced(s, word, subhash, force))
         return false;
     s->info->used++;
     s->info->expiring += bucket_word_expiring(word);
@@ -236,13 +233,13 @@ bool segment_should_grow(const struct segment *s) {
     return s->info->used * 2 >= s->bucket_count * BUCKET_SLOTS;
 }
 
-struct entry *segment_remove(struct segment *s, struct segment_pos site) {
+struct entry *segment_remove(struct segment *s, struct segment_pos pos) {
     struct segment_info *info = s->info;
-    uint64_t word = segment_pos_word(s, site);
-    if (site.bucket)
-        bucket_remove(site.bucket, site.slot);
+    uint64_t word = segment_pos_word(s, pos);
+    if (pos.bucket)
+        bucket_remove(pos.bucket, pos.slot);
     else
-        info->stash->entries[site.slot] = info->stash->entries[--info->stash->count];
+        info->stash->entries[pos.slot] = info->stash->entries[--info->stash->count];
     info->used--;
     info->removed++;
     info->expiring -= bucket_word_expiring(word);
@@ -251,28 +248,29 @@ struct entry *segment_remove(struct segment *s, struct segment_pos site) {
     return bucket_word_entry(word);
 }
 
-/* Lists the entries. With `whole` all hashes are computed from the keys, else only where the place is not known. */
+/* Collects all entries. With `rehash_all` every key is hashed, otherwise only those whose subhash cannot be
+ * recovered. */
 static void segment_collect(const struct segment *s, struct segment_item *items,
-                            const struct segment_env *env, bool whole) {
+                            const struct segment_env *env, bool rehash_all) {
     enum { UNKNOWN_MAX = SEGMENT_SLOTS_MAX };
     uint16_t unknown[UNKNOWN_MAX];
     uint32_t unknown_count = 0;
     uint32_t count = 0;
-    bool tells_place = !whole && s->bucket_count >= SEGMENT_KNOWN_SUBHASH_MIN;
+    bool can_recover_subhash = !rehash_all && s->bucket_count >= SEGMENT_KNOWN_SUBHASH_MIN;
     for (uint32_t at = 0; at < s->bucket_count; at++) {
         const struct bucket *b = &s->buckets[at];
-        uint32_t first_place = segment_first_subhash(at, s->bucket_count);
-        unsigned native_end = BUCKET_SLOTS - bucket_displaced(b);
+        uint32_t first_subhash = segment_first_subhash(at, s->bucket_count);
+        unsigned home_end = BUCKET_SLOTS - bucket_displaced(b);
         for (unsigned slot = 0; slot < BUCKET_SLOTS; slot++) {
             uint64_t word = bucket_word(b, slot);
             if (word == 0)
                 continue;
             items[count] = (struct segment_item){word, 0};
-            if (tells_place && slot < native_end) { /* I2 */
+            if (can_recover_subhash && slot < home_end) { /* I2 */
                 uint32_t ahead =
-                    (bucket_fragment(b, slot) - first_place) & ((1u << BUCKET_FRAGMENT_BITS) - 1);
+                    (bucket_fragment(b, slot) - first_subhash) & ((1u << BUCKET_FRAGMENT_BITS) - 1);
                 items[count].hash =
-                    (uint64_t)(first_place + ahead) << (64 - SEGMENT_SUBHASH_BITS) >> s->depth;
+                    (uint64_t)(first_subhash + ahead) << (64 - SEGMENT_SUBHASH_BITS) >> s->depth;
             } else {
                 prefetch_line(bucket_word_entry(word));
                 unknown[unknown_count++] = (uint16_t)count;
@@ -289,7 +287,7 @@ static void segment_collect(const struct segment *s, struct segment_item *items,
     must(count == s->info->used); /* I4 */
 }
 
-/* Gives an empty segment buckets and these entries. Those who can be at home are placed first. */
+/* Allocates buckets for an empty segment and inserts the items, filling home buckets first. */
 static void segment_fill(struct segment *s, uint32_t bucket_count, const struct segment_item *items,
                          uint32_t count, struct segment_env *env) {
     uint8_t fill[SEGMENT_BUCKETS_MAX] = {0};
@@ -301,31 +299,31 @@ static void segment_fill(struct segment *s, uint32_t bucket_count, const struct 
     info->expiring = 0;
     info->removed = 0;
     for (uint32_t i = 0; i < count; i++) {
-        uint32_t place = segment_subhash(items[i].hash, s->depth);
-        uint32_t home = segment_home(place, bucket_count);
+        uint32_t subhash = segment_subhash(items[i].hash, s->depth);
+        uint32_t home = segment_home(subhash, bucket_count);
         info->expiring += bucket_word_expiring(items[i].word);
         if (fill[home] < BUCKET_SLOTS)
-            bucket_put(&s->buckets[home], fill[home], items[i].word, place);
+            bucket_put(&s->buckets[home], fill[home], items[i].word, subhash);
         if (fill[home] <= BUCKET_SLOTS)
             fill[home]++;
     }
-    /* The same again for those who found their home full: a home that overflowed is met in the same order. */
+    /* Second pass, in the same order: insert the items that overflowed. */
     uint8_t seen[SEGMENT_BUCKETS_MAX] = {0};
     for (uint32_t i = 0; i < count; i++) {
-        uint32_t place = segment_subhash(items[i].hash, s->depth);
-        uint32_t home = segment_home(place, bucket_count);
+        uint32_t subhash = segment_subhash(items[i].hash, s->depth);
+        uint32_t home = segment_home(subhash, bucket_count);
         if (fill[home] <= BUCKET_SLOTS)
             continue;
         if (seen[home] < BUCKET_SLOTS)
             seen[home]++;
         else
-            segment_stray(s, items[i].word, place, true);
+            segment_add_displaced(s, items[i].word, subhash, true);
     }
     if (info->expiring == 0)
         info->visit_ms = INT64_MAX;
 }
 
-/* Room for the items of a segment: on the caller's stack, unless a stash has made it larger than any segment. */
+/* Returns a buffer for `count` items: `on_stack`, unless a stash makes it too small. */
 static struct segment_item *items_begin(uint32_t count, struct segment_item *on_stack) {
     return count <= SEGMENT_SLOTS_MAX ? on_stack : mem_alloc(count * sizeof(struct segment_item));
 }
@@ -363,8 +361,8 @@ void segment_split(const struct segment *s, struct segment *low, struct segment 
     int64_t visit_ms = s->info->visit_ms;
     struct segment_item *items = items_begin(count, on_stack);
     segment_collect(s, items, env, true);
-    struct segment void_now = *s;
-    segment_drop(&void_now, env);
+    struct segment old = *s;
+    segment_drop(&old, env);
 
     uint64_t bit = UINT64_C(1) << (63 - s->depth);
     uint32_t low_count = 0;
@@ -388,8 +386,8 @@ void segment_merge(struct segment *s, const struct segment *from, struct segment
     must(count <= SEGMENT_SLOTS_MAX);
     segment_collect(s, on_stack, env, true);
     segment_collect(from, on_stack + s->info->used, env, true);
-    struct segment void_now = *from;
-    segment_drop(&void_now, env);
+    struct segment old = *from;
+    segment_drop(&old, env);
     segment_drop(s, env);
     s->info->visit_ms = visit_ms;
     segment_fill(s, segment_size_for(count), on_stack, count, env);
@@ -417,15 +415,15 @@ void segment_prefetch(const struct segment *s, bool expiring_only) {
 void segment_each_at_home(const struct segment *s, uint32_t home, const struct segment_env *env,
                           void (*visit)(void *ctx, struct entry *e, uint64_t hash), void *ctx) {
     const struct bucket *h = &s->buckets[home];
-    unsigned native_end = BUCKET_SLOTS - bucket_displaced(h);
-    for (unsigned slot = 0; slot < native_end; slot++) {
+    unsigned home_end = BUCKET_SLOTS - bucket_displaced(h);
+    for (unsigned slot = 0; slot < home_end; slot++) {
         uint64_t word = bucket_word(h, slot);
         if (word != 0)
             visit(ctx, bucket_word_entry(word), hash_of(env, bucket_word_entry(word)));
     }
-    uint32_t behind = stray_count(h, s->bucket_count);
-    for (uint32_t d = 1; d <= behind; d++) {
-        const struct bucket *b = &s->buckets[bucket_behind(home, d, s->bucket_count)];
+    uint32_t probes = probe_count(h, s->bucket_count);
+    for (uint32_t d = 1; d <= probes; d++) {
+        const struct bucket *b = &s->buckets[bucket_after(home, d, s->bucket_count)];
         for (unsigned slot = BUCKET_SLOTS - bucket_displaced(b); slot < BUCKET_SLOTS; slot++) {
             struct entry *e = bucket_word_entry(bucket_word(b, slot));
             uint64_t hash = hash_of(env, e);
@@ -448,7 +446,7 @@ size_t segment_bytes(const struct segment *s) {
     return bytes + (s->info->stash ? mem_usable(s->info->stash) : 0);
 }
 
-/* Checks one entry against where it stands; returns its home. */
+/* Checks that the entry belongs to this segment and returns its home bucket. */
 static uint32_t check_entry(const struct segment *s, const struct segment_env *env, const struct entry *e) {
     uint64_t hash = hash_of(env, e);
     entry_check(e);
@@ -468,19 +466,19 @@ void segment_check(const struct segment *s, const struct segment_env *env) {
         must(bucket_displaced(b) <= BUCKET_SLOTS);
         for (unsigned slot = 0; slot < BUCKET_SLOTS; slot++) {
             uint64_t word = bucket_word(b, slot);
-            bool stranger = slot >= BUCKET_SLOTS - bucket_displaced(b);
+            bool is_displaced = slot >= BUCKET_SLOTS - bucket_displaced(b);
             if (word == 0) {
                 must(b->tags[slot] == 0); /* I3 */
-                must(!stranger);          /* I2 */
+                must(!is_displaced);      /* I2 */
                 continue;
             }
             const struct entry *e = bucket_word_entry(word);
             uint32_t home = check_entry(s, env, e);
             uint32_t distance = at >= home ? at - home : at + s->bucket_count - home;
-            uint32_t place = segment_subhash(hash_of(env, e), s->depth);
-            must(bucket_fragment(b, slot) == (place & ((1u << BUCKET_FRAGMENT_BITS) - 1)));
-            must(stranger == (distance != 0));                                        /* I2 */
-            must(distance <= stray_count(&s->buckets[home], s->bucket_count));        /* I1 */
+            uint32_t subhash = segment_subhash(hash_of(env, e), s->depth);
+            must(bucket_fragment(b, slot) == (subhash & ((1u << BUCKET_FRAGMENT_BITS) - 1)));
+            must(is_displaced == (distance != 0));                                    /* I2 */
+            must(distance <= probe_count(&s->buckets[home], s->bucket_count));        /* I1 */
             must(bucket_word_expiring(word) == (entry_due_ms(e) != ENTRY_NO_EXPIRE)); /* I4 */
             used++;
             expiring += entry_due_ms(e) != ENTRY_NO_EXPIRE;

@@ -1,14 +1,13 @@
-/* segment.h: up to 64 buckets that together hold all entries of one range of hashes.
+/* segment.h: up to 64 buckets that hold the entries of one hash range.
  *
- * A segment of depth d holds the hashes that share their first d bits. The next 16 bits are an entry's *place* in the
- * segment, and place * bucket_count / 65536 is the number of its home bucket: buckets are in hash order, whatever their
- * number. A segment grows through the sizes of segment_sizes[] and is then split in two (directory.h).
+ * A segment of depth d holds the hashes with one d-bit prefix. The next 16 bits are an entry's subhash, and its home
+ * bucket is subhash * bucket_count / 65536, so buckets are in hash order at any size. A segment grows through
+ * segment_sizes[] and is then split in two (directory.h).
  *
- * Changes that take or return buckets may move the buckets of *other* segments (bucket_pool.h): hold one working copy
- * at a time, or none that matters.
+ * struct segment is a temporary copy. The directory holds the real state: a 64-bit reference with everything a lookup
+ * needs, and a struct segment_info.
  *
- * A struct segment is a working copy on the stack; the truth is a 64-bit reference in the directory, which holds all
- * a search needs, and a struct segment_info beside it for all the rest. */
+ * Resizing a segment may move the buckets of other segments (bucket_pool.h), so keep only one open at a time. */
 #pragma once
 
 #include "core/keyspace/bucket_pool.h"
@@ -17,12 +16,12 @@ enum {
     SEGMENT_BUCKETS_MAX = 64,
     SEGMENT_SLOTS_MAX = SEGMENT_BUCKETS_MAX * BUCKET_SLOTS,
     SEGMENT_SUBHASH_BITS = 16,
-    /* From so many buckets on, a bucket's share of places is at most 2^BUCKET_FRAGMENT_BITS wide, so that number of
-     * bucket and fragment together give the place. */
+    /* With at least this many buckets, each spans at most 2^BUCKET_FRAGMENT_BITS subhashes, so the bucket index and
+     * fragment determine the subhash. */
     SEGMENT_KNOWN_SUBHASH_MIN = 1 << (SEGMENT_SUBHASH_BITS - BUCKET_FRAGMENT_BITS),
 };
 
-/* Entries that found no room within reach; happens with bad hash functions only. */
+/* Overflow area for entries that exceed the maximum probe length. Only bad hash functions need it. */
 struct segment_stash {
     uint32_t count;
     uint32_t cap;
@@ -30,40 +29,40 @@ struct segment_stash {
 };
 
 struct segment_info {
-    int64_t visit_ms; /* when active expiry must look here; INT64_MAX without words marked expiring */
+    int64_t visit_ms; /* next active expiry scan; INT64_MAX if nothing expires */
     struct segment_stash *stash;
     uint32_t used; /* entries, those in the stash included */
     uint32_t expiring;
     uint32_t removed; /* since the last rebuild */
-    uint32_t block;   /* of the pool, where the buckets stand */
+    uint32_t block;   /* block index in the bucket pool */
 };
 
 struct segment {
     struct bucket *buckets;
     uint32_t bucket_count;
     uint32_t depth;
-    uint64_t first_hash; /* the smallest hash of its range; names it in the pool */
+    uint64_t first_hash; /* start of its hash range; its owner ID in the pool */
     struct segment_info *info;
 };
 
-/* What segments share: how to hash a key when they must, and where buckets come from. */
+/* State shared by all segments of a keyspace. */
 struct segment_env {
     uint64_t (*hash)(struct bytes key, uint64_t seed);
     uint64_t seed;
     struct bucket_pool pool;
 };
 
-/* Where an entry stands: in a bucket, or, when bucket is NULL, in the stash. */
+/* An entry's position: a bucket slot, or a stash index if `bucket` is NULL. */
 struct segment_pos {
     struct bucket *bucket;
     uint32_t slot;
     bool found;
 };
 
-/* A bucket that is always empty: what a segment without memory shows. */
+/* The read-only bucket shared by all unallocated segments. */
 extern const struct bucket segment_empty_bucket;
 
-/* The reference: bits 6..47 address of the buckets, bits 0..5 their number less one, bits 56..61 the depth. */
+/* Packs a reference: bits 0..5 bucket count - 1, bits 6..47 bucket address, bits 56..61 depth. */
 static inline uint64_t segment_ref(const struct bucket *buckets, uint32_t bucket_count, uint32_t depth) {
     return (uint64_t)(uintptr_t)buckets | (bucket_count - 1) | (uint64_t)depth << 56;
 }
@@ -92,43 +91,42 @@ static inline uint32_t segment_subhash(uint64_t hash, uint32_t depth) {
     return (uint32_t)(hash << depth >> (64 - SEGMENT_SUBHASH_BITS));
 }
 
-static inline uint32_t segment_home(uint32_t place, uint32_t bucket_count) {
-    return place * bucket_count >> SEGMENT_SUBHASH_BITS;
+static inline uint32_t segment_home(uint32_t subhash, uint32_t bucket_count) {
+    return subhash * bucket_count >> SEGMENT_SUBHASH_BITS;
 }
 
-/* The first place whose home is `bucket`, or a later one. */
+/* The lowest subhash whose home is `bucket` or later. */
 static inline uint32_t segment_first_subhash(uint32_t bucket, uint32_t bucket_count) {
     return ((bucket << SEGMENT_SUBHASH_BITS) + bucket_count - 1) / bucket_count;
 }
 
-/* The entry with the key among those whose home is `home`, but which do not stand there. NULL if it is in neither
- * bucket nor stash; `stash` may be NULL. */
+/* Looks for `key` among the entries displaced from bucket `home`, excluding the stash. NULL if not found. */
 struct entry *segment_find_displaced(const struct bucket *buckets, uint32_t bucket_count, uint32_t home,
-                                     uint32_t place, struct bytes key);
+                                     uint32_t subhash, struct bytes key);
 
-/* Of the entries with this place that stand in buckets behind their home, the first that a search will meet, or NULL.
- * Keys are not looked at. */
+/* The first displaced entry whose fragment matches `subhash`, or NULL. Does not compare keys. */
 const struct entry *segment_displaced_candidate(const struct bucket *buckets, uint32_t bucket_count,
-                                                uint32_t home, uint32_t place);
+                                                uint32_t home, uint32_t subhash);
 
-/* The same in the stash. */
+/* Looks for `key` in the stash, which may be NULL. Returns NULL if not found. */
 struct entry *segment_find_stashed(const struct segment_stash *stash, struct bytes key);
 
-/* Where an entry stands. By its key, or, when `identity` is not NULL, by its address, which is not followed. */
+/* Finds an entry's position by key or, if `identity` is not NULL, by that address, which is not dereferenced. */
 struct segment_pos segment_locate(const struct segment *s, uint64_t hash, struct bytes key,
                                   const struct entry *identity);
 
-/* The word at a site: the entry and whether it counts as expiring. */
-uint64_t segment_pos_word(const struct segment *s, struct segment_pos site);
+/* The bucket word at `pos`: the entry's address and expiring flag. */
+uint64_t segment_pos_word(const struct segment *s, struct segment_pos pos);
 
-/* Puts another entry of the same hash at a site; counts are settled. */
-void segment_replace(struct segment *s, struct segment_pos site, struct entry *e);
+/* Replaces the entry at `pos` with one of the same hash and updates the counts. */
+void segment_replace(struct segment *s, struct segment_pos pos, struct entry *e);
 
-/* Adds an entry whose key is not there. False if the segment should grow first; never false after `force`. */
+/* Adds an entry with a new key. Returns false if the segment must grow first. With `force`, an allocated segment always
+ * accepts it, using the stash if necessary. */
 bool segment_add(struct segment *s, uint64_t hash, struct entry *e, bool force);
 
-/* Takes the entry at a site out of the segment. */
-struct entry *segment_remove(struct segment *s, struct segment_pos site);
+/* Removes and returns the entry at `pos`. */
+struct entry *segment_remove(struct segment *s, struct segment_pos pos);
 
 /* The number of buckets for `used` entries with a little room; at most SEGMENT_BUCKETS_MAX. */
 uint32_t segment_size_for(uint32_t used);
@@ -136,24 +134,23 @@ uint32_t segment_size_for(uint32_t used);
 /* The next larger number of buckets, or 0 if there is none. */
 uint32_t segment_next_size(uint32_t bucket_count);
 
-/* True if a segment that refused an entry is full enough to gain by growing or splitting. */
+/* After segment_add failed: true if the segment is full enough for growing or splitting to help. */
 bool segment_should_grow(const struct segment *s);
 
-/* Gives the segment another number of buckets, or, with the same number, everybody home who can be. */
+/* Rehashes into `bucket_count` buckets. At the same size, this moves displaced entries home where possible. */
 void segment_rebuild(struct segment *s, uint32_t bucket_count, struct segment_env *env);
 
-/* Divides a segment by the next bit of the hashes. `low` and `high` come with depth and an info of their own each, and
- * take over the entries; s is void afterwards. */
+/* Splits s by the next hash bit, invalidating it. The caller has set the depth and info of `low` and `high`. */
 void segment_split(const struct segment *s, struct segment *low, struct segment *high,
                    struct segment_env *env);
 
-/* Moves all entries of `from`, which is void afterwards, to `s`, which has been given its new depth already. */
+/* Moves all entries of `from` into `s` and invalidates `from`. The caller has set the new depth. */
 void segment_merge(struct segment *s, const struct segment *from, struct segment_env *env);
 
 /* Frees the buckets and the stash, not the entries; the segment is empty afterwards. */
 void segment_drop(struct segment *s, struct segment_env *env);
 
-/* Places to choose from at random, and the word at one of them (0: empty). */
+/* Flat access to all slots, including the stash: their number, and the word in one (0 if empty). */
 uint32_t segment_slot_count(const struct segment *s);
 uint64_t segment_slot_word(const struct segment *s, uint32_t index);
 
@@ -164,7 +161,7 @@ static inline struct segment_pos segment_pos_of_slot(const struct segment *s, ui
     return (struct segment_pos){&s->buckets[index / BUCKET_SLOTS], index % BUCKET_SLOTS, true};
 }
 
-/* Starts loading all entries, or the expiring ones. */
+/* Prefetches all entries, or the expiring ones. */
 void segment_prefetch(const struct segment *s, bool expiring_only);
 
 /* Calls `visit` for each entry whose home is `home`. */

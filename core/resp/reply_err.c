@@ -1,4 +1,4 @@
-/* reply_err.c: the table behind reply_err.h. */
+/* reply_err.c: the message table for reply_err.h. */
 #include "core/resp/reply_err.h"
 
 static const struct bytes reply_err_texts[] = {

@@ -1,6 +1,6 @@
-/* reply_err.h: the fixed texts of reply errors, that is, of a client's mistakes. One row each in reply_err.def.
+/* reply_err.h: the fixed error replies, one per row of reply_err.def.
  *
- * The texts are Redis's, byte for byte, because client libraries and test suites compare them. */
+ * They match Redis byte for byte, because client libraries and test suites compare them. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -12,5 +12,5 @@ enum reply_err {
     REPLY_ERR_COUNT
 };
 
-/* The whole text with its code word, without the leading '-' and without CR LF. */
+/* The whole text with its error code, without the leading '-' and without CR LF. */
 struct bytes reply_err_text(enum reply_err e) ATTR_PURE;

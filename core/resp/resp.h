@@ -1,7 +1,7 @@
-/* resp.h: the words of the protocol that its writer and its readers share.
+/* resp.h: the type bytes of the Redis serialization protocol (RESP).
  *
- * Every value begins with a type byte. What follows is a line (text, CR LF); a length line and so many bytes, CR LF;
- * or a count line and so many values. RESP2 knows the first five types. */
+ * A type byte is followed by a line ending in CRLF, by a length line and that many bytes plus CRLF, or by a count line
+ * and that many values. RESP2 has only the first five types. */
 #pragma once
 
 enum resp_type {
@@ -18,6 +18,6 @@ enum resp_type {
     RESP_VERBATIM = '=',   /* bytes: three letters of format, a colon, text */
     RESP_MAP = '%',        /* twice as many values: keys, each followed by its value */
     RESP_SET = '~',        /* values */
-    RESP_PUSH = '>',       /* values: a message that answers no request */
+    RESP_PUSH = '>',       /* values: an out-of-band message */
     RESP_ATTRIBUTE = '|',  /* pairs as in a map; the value they describe follows them */
 };

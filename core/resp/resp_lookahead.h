@@ -1,8 +1,8 @@
-/* resp_lookahead.h: the key of a command that has not been parsed yet, for those who want to fetch its memory early. */
+/* resp_lookahead.h: extracts the likely key of an unparsed command, for prefetching. */
 #pragma once
 
 #include "core/base/bytes.h"
 
-/* The second argument of the command at the front of `data`, a view into it, if that is an array of short arguments so
- * far; empty if it is anything else, or incomplete. Time: at most some 30 bytes and the key are looked at. */
+/* Returns a view of argv[1] of the command at the start of `data`. Empty unless the command is a multibulk whose first
+ * two arguments are short and complete. Pure; reads at most about 30 bytes. */
 struct bytes resp_lookahead_key(struct bytes data);

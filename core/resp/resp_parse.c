@@ -1,35 +1,28 @@
 /* resp_parse.c: the request parser.
  *
- * Problem. Almost every command arrives whole and small, and then parsing is a large part of what the server
- * does for it; but a command may also arrive in any number of pieces, at changing addresses, and may be a
- * gigabyte long or have a million arguments. Neither the price of one nor of the other must be paid by the
- * first kind.
+ * Most commands are small and arrive in one read, and parsing is a large share of their cost. But a command may also
+ * span many reads, be a gigabyte long or have a million arguments. Supporting that must not slow the common case.
  *
- * Structure. One pass over the input that writes the argument views directly. Only when the input ends too
- * early is the state written to the parser ("midway"), and the views of this call are turned into positions,
- * because the data may move before the next call. When the command completes, those positions become views
- * again. So each argument is converted at most once each way, and a command that arrives whole is never
- * converted.
+ * One pass writes the argument views directly. Only if the input ends early is the state saved and the views converted
+ * to offsets, because the buffer may move. They are converted back when the command is complete, so each argument is
+ * converted at most once each way.
  *
- * Invariants
- *   I1  Between calls the parser is either fresh (at = scanned = args_done = 0, args_left = bulk_bytes = -1) or
- *       midway.
- *   I2  Midway, argv[0 .. args_done) hold positions instead of pointers, and at, scanned <= length of the last
- *       data.
- *   I3  args_cap never exceeds twice the arguments that arrived, whatever the header announced.
- *   I4  What is returned depends on the bytes only, not on how they were cut: a limit on a line is checked
- *       against the place of its end, not against what happens to be buffered.
+ *   I1  Between calls the parser is either reset (at = scanned = args_done = 0, args_left = bulk_bytes = -1) or in a
+ *       partial command.
+ *   I2  In a partial command, argv[0 .. args_done) hold offsets, and `at` and `scanned` are within the last input.
+ *   I3  args_cap grows only by doubling as arguments arrive, regardless of the declared count.
+ *   I4  The result does not depend on how the input is split: line limits apply to the line's length, not to the amount
+ *       buffered.
  *
- * I4 makes one difference to Redis: an inline line beyond the limit is refused always, and not only when its
- * beginning happened to be read alone. And one exception: when a command is both too long for query_max_bytes
- * and wrong further on, which of the two errors is found first depends on the cuts.
+ * Because of I4 an oversized inline command is always rejected, whereas Redis accepts one that arrives in a single
+ * read. I4 has one exception: for a command that both exceeds query_max_bytes and is malformed, either error may be
+ * reported.
  *
- * As in Redis, the byte after a line's CR and the two bytes after an argument are skipped without being looked
- * at. Unlike Redis, a NUL byte in a line is a byte like others; Redis would wait for 64 KiB and then give up.
+ * As in Redis, the byte after a CR and the two bytes after an argument are skipped unchecked. A NUL in a line is an
+ * ordinary byte; Redis would buffer 64 KiB and then fail.
  *
- * Not taken: a state machine that is fed one byte at a time (several times slower for whole commands); copying
- * arguments out of the input (the engine copies what it stores anyhow); memchr for the header's end (a header
- * has four bytes). */
+ * Rejected alternatives: a bytewise state machine (several times slower), copying arguments (the engine copies what it
+ * stores) and memchr for headers (typically four bytes long). */
 #include "core/resp/resp_parse.h"
 
 #include "core/base/mem.h"
@@ -39,16 +32,16 @@
 #include <stdio.h>
 
 enum {
-    ARGS_FIRST = 8,                /* elements of the first argument array */
-    ARGS_KEEP = 1024,              /* an array up to this size is never given back between commands */
-    LENGTH_DIGITS_MAX = 18,        /* so many digits always fit an int64_t */
-    UNAUTHENTICATED_ARGS_MAX = 10, /* as in Redis: a stranger cannot make the server buffer much */
+    ARGS_FIRST = 8,                /* initial capacity of argv */
+    ARGS_KEEP = 1024,              /* argv up to this capacity is kept between commands */
+    LENGTH_DIGITS_MAX = 18,        /* this many digits always fit an int64_t */
+    UNAUTHENTICATED_ARGS_MAX = 10, /* as in Redis: limits buffering before AUTH */
     UNAUTHENTICATED_BULK_MAX = 16384,
 };
 
 #define NO_POSITION SIZE_MAX
 
-/* ---- Life ---- */
+/* ---- Lifecycle ---- */
 
 static void parser_start_command(struct resp_parser *p) { /* I1 */
     p->args_done = 0;
@@ -96,7 +89,7 @@ ATTR_COLD static enum resp_status parser_too_long(struct resp_parser *p) {
     return parser_fail(p, "Protocol error: query buffer limit exceeded");
 }
 
-/* The input ended; `need` is the length at which it makes sense to look again. */
+/* Requests more input; `need` is the total length required to make progress. */
 static enum resp_status parser_need(struct resp_parser *p, const struct resp_limits *limits, size_t need) {
     if (limits->query_max_bytes && need > limits->query_max_bytes)
         return parser_too_long(p);
@@ -120,7 +113,7 @@ ATTR_COLD static void parser_grow_args(struct resp_parser *p) { /* I3 */
     p->args_cap = cap;
 }
 
-/* Before a new command: gives back what only the last one needed. */
+/* Releases buffers that only the previous command needed. */
 ATTR_COLD static void parser_shrink(struct resp_parser *p) {
     mem_free(p->scratch);
     p->scratch = NULL;
@@ -130,8 +123,8 @@ ATTR_COLD static void parser_shrink(struct resp_parser *p) {
 
 /* ---- Lines ---- */
 
-/* Position of the first `end_byte` at or after `at`, which must be within inline_max_bytes of it; NO_POSITION
- * when there is none, and then p->error is set to `too_big` if there cannot be one any more. */
+/* Offset of the first `end_byte` within inline_max_bytes of `at`, or NO_POSITION. Sets p->error to `too_big` if the
+ * limit was exceeded. */
 static size_t find_line_end(struct resp_parser *p, const struct resp_limits *limits, struct bytes data,
                             size_t at, char end_byte, const char *too_big) {
     size_t from = p->scanned > at ? p->scanned : at;
@@ -148,8 +141,8 @@ static size_t find_line_end(struct resp_parser *p, const struct resp_limits *lim
     return NO_POSITION;
 }
 
-/* Reads a length line from just behind its type byte, if it is wholly there, short and canonical: digits, CR,
- * any byte. Returns what stands behind it, or NULL: then read_length_slow finds out why. */
+/* Fast path for a complete, short, canonical length line; `ptr` is just past the type byte. Returns the end of the
+ * line, or NULL to fall back to read_length_slow. */
 static inline const char *read_length(const char *ptr, const char *end, int64_t *value_out) {
     if (UNLIKELY(end - ptr < 3))
         return NULL;
@@ -176,9 +169,8 @@ static inline const char *read_length(const char *ptr, const char *end, int64_t 
     return ptr + 2;
 }
 
-/* Reads any length line at `at`, where its type byte is. Returns the position behind it, or NO_POSITION:
- * p->error tells whether it is wrong or just not all there. *is_number_out is false when the text is no
- * number. */
+/* Parses the length line whose type byte is at `at`. Returns the offset after it, or NO_POSITION if it is incomplete or
+ * too long (p->error is then set). *is_number_out is false if it is not an integer. */
 ATTR_COLD static size_t read_length_slow(struct resp_parser *p, const struct resp_limits *limits,
                                          struct bytes data, size_t at, const char *too_big,
                                          int64_t *value_out, bool *is_number_out) {
@@ -194,13 +186,13 @@ ATTR_COLD static size_t read_length_slow(struct resp_parser *p, const struct res
 
 /* ---- Arrays of bulk strings ---- */
 
-/* Reads "*<count>" at the front of the data; afterwards at and args_left are set. False: more or error. */
+/* Parses "*<count>" and sets `at` and args_left. Returns false on an error or incomplete input. */
 static bool read_array_header(struct resp_parser *p, const struct resp_limits *limits, struct bytes data) {
     int64_t count;
     size_t next;
-    const char *behind = read_length(data.ptr + 1, data.ptr + data.len, &count);
-    if (LIKELY(behind != NULL)) {
-        next = (size_t)(behind - data.ptr);
+    const char *after = read_length(data.ptr + 1, data.ptr + data.len, &count);
+    if (LIKELY(after != NULL)) {
+        next = (size_t)(after - data.ptr);
     } else {
         bool is_number;
         next = read_length_slow(p, limits, data, 0, "Protocol error: too big mbulk count string", &count,
@@ -225,8 +217,7 @@ static bool read_array_header(struct resp_parser *p, const struct resp_limits *l
     return true;
 }
 
-/* Reads the line "$<length>" at `at` when the fast way did not do: it is unusual, wrong or incomplete. Returns
- * the position behind it or NO_POSITION. */
+/* Slow path for an unusual, invalid or incomplete "$<length>" line. Returns the offset after it, or NO_POSITION. */
 ATTR_COLD static size_t read_bulk_header_slow(struct resp_parser *p, const struct resp_limits *limits,
                                               struct bytes data, size_t at, int64_t *bytes_out) {
     bool is_number;
@@ -237,7 +228,7 @@ ATTR_COLD static size_t read_bulk_header_slow(struct resp_parser *p, const struc
     if (data.ptr[at] != '$') {
         char got = data.ptr[at] == '\r' || data.ptr[at] == '\n'
                        ? ' '
-                       : data.ptr[at]; /* it goes into a reply's line */
+                       : data.ptr[at]; /* keep the error on one line */
         snprintf(p->error_text, sizeof p->error_text, "Protocol error: expected '$', got '%c'", got);
         parser_fail(p, p->error_text);
         return NO_POSITION;
@@ -253,7 +244,7 @@ ATTR_COLD static size_t read_bulk_header_slow(struct resp_parser *p, const struc
     return next;
 }
 
-/* Leaves the parser midway: the views that this call made, from `first` on, become positions. */
+/* Saves the state of a partial command, converting the views from `first` onward to offsets. */
 ATTR_COLD static void parser_suspend(struct resp_parser *p, struct bytes data, size_t first, size_t done,
                                      size_t at, int64_t bulk_bytes) { /* I2 */
     for (size_t i = first; i < done; i++)
@@ -285,11 +276,11 @@ static enum resp_status parse_array(struct resp_parser *p, const struct resp_lim
     int64_t bulk_bytes = p->bulk_bytes;
     for (size_t done = first; done < total; done++) {
         if (LIKELY(bulk_bytes < 0)) {
-            const char *behind = NULL;
+            const char *after = NULL;
             if (LIKELY(at < data.len && data.ptr[at] == '$'))
-                behind = read_length(data.ptr + at + 1, end, &bulk_bytes);
-            if (LIKELY(behind != NULL && bulk_bytes <= bulk_max)) {
-                at = (size_t)(behind - data.ptr);
+                after = read_length(data.ptr + at + 1, end, &bulk_bytes);
+            if (LIKELY(after != NULL && bulk_bytes <= bulk_max)) {
+                at = (size_t)(after - data.ptr);
             } else {
                 size_t next = read_bulk_header_slow(p, limits, data, at, &bulk_bytes);
                 if (next == NO_POSITION) {
@@ -320,7 +311,7 @@ static bool is_blank(char c) {
     return c == ' ' || (c >= '\t' && c <= '\r');
 }
 
-/* What ends a word without quotes; vertical tab and form feed do not, as in Redis. */
+/* True if `c` ends an unquoted argument. As in Redis, vertical tab and form feed do not. */
 static bool ends_word(char c) {
     return c == ' ' || c == '\t' || c == '\r' || c == '\n';
 }
@@ -335,7 +326,7 @@ static int hex_value(char c) {
     return -1;
 }
 
-/* Reads one element between double quotes at `in`: a byte or an escape. Returns how many bytes it took. */
+/* Decodes one byte or escape sequence inside double quotes. Returns the number of bytes consumed. */
 static size_t unescape(const char *in, const char *end, char *byte_out) {
     if (end - in >= 4 && in[0] == '\\' && in[1] == 'x' && hex_value(in[2]) >= 0 && hex_value(in[3]) >= 0) {
         *byte_out = (char)(hex_value(in[2]) * 16 + hex_value(in[3]));
@@ -356,8 +347,8 @@ static size_t unescape(const char *in, const char *end, char *byte_out) {
     return 2;
 }
 
-/* Copies the inside of a quoted part, whose opening quote is at `in`, to *out. Returns what stands behind the
- * closing quote, which must be a blank or the end of the line; NULL when it is not so. */
+/* Unescapes the quoted string at `in` into *out. Returns a pointer past the closing quote, or NULL unless that quote
+ * exists and is followed by whitespace or the end of the line. */
 static const char *unquote(const char *in, const char *end, char **out) {
     const char quote = *in++;
     while (in < end && *in != quote) {
@@ -373,8 +364,8 @@ static const char *unquote(const char *in, const char *end, char **out) {
     return in + 1;
 }
 
-/* Takes the word at *in, which is not blank. A word with quotes is written to *scratch, others are views. False
- * when the quotes do not balance. */
+/* Parses the argument at *in. A quoted argument is copied to *scratch; others are views. Returns false on unbalanced
+ * quotes. */
 static bool take_word(const char **in, const char *end, char **scratch, struct bytes *word_out) {
     const char *begin = *in;
     const char *at = begin;
@@ -387,10 +378,10 @@ static bool take_word(const char **in, const char *end, char **scratch, struct b
 
     char *out = *scratch;
     memcpy(out, begin, word_out->len);
-    char *behind = out + word_out->len;
-    *in = unquote(at, end, &behind);
-    *word_out = bytes_of(out, (size_t)(behind - out));
-    *scratch = behind;
+    char *after = out + word_out->len;
+    *in = unquote(at, end, &after);
+    *word_out = bytes_of(out, (size_t)(after - out));
+    *scratch = after;
     return *in != NULL;
 }
 
@@ -423,7 +414,7 @@ static enum resp_status parse_inline(struct resp_parser *p, const struct resp_li
     return parser_done(p, limits, argc, line_end + 1, used_out);
 }
 
-/* ---- The door ---- */
+/* ---- Entry point ---- */
 
 enum resp_status resp_parse(struct resp_parser *p, const struct resp_limits *limits, struct bytes data,
                             size_t *used_out) {

@@ -1,8 +1,7 @@
-/* resp_parse.h: requests, from bytes to arguments, without copying them.
+/* resp_parse.h: the incremental, zero-copy request parser.
  *
- * A parser belongs to one connection and remembers how far it came with the command at the front of that
- * connection's input. It owns no input: each call presents all unconsumed bytes again, at whatever address they
- * lie by then.
+ * Each connection has a parser that tracks its progress through the current command. It does not own the input: each
+ * call passes all unconsumed bytes again, possibly at a new address.
  *
  *     for (;;) {
  *         switch (resp_parse(&p, &limits, unconsumed, &used)) {
@@ -10,59 +9,57 @@
  *         case RESP_MORE:    keep the bytes; read more, at least up to p.need_bytes in all;
  *         case RESP_ERROR:   reply "-ERR " + p.error unless p.is_silent; close;
  *
- * Both request forms are understood: arrays of bulk strings, and inline commands (a line of words with Redis's
- * quoting rules).
+ * It accepts multibulk requests and inline commands with Redis's quoting rules.
  *
- * Owner's thread only. Memory: one argument array, which grows with the arguments that really arrived, never
- * with an announced count; one scratch block while an inline command with quotes is the current one.
- * Time: each input byte is looked at a bounded number of times, however the input is cut into pieces; and the
- * result does not depend on the cuts. */
+ * Memory: an argument array that grows with the arguments received, never with the declared count, and a scratch buffer
+ * for quoted inline commands. Time is linear in the input, and neither it nor the result depends on how the input is
+ * split across reads. Thread: the connection's. */
 #pragma once
 
 #include "core/base/bytes.h"
 
 struct resp_limits {
     int64_t bulk_max_bytes;  /* longest argument: proto-max-bulk-len */
-    int64_t args_max;        /* most arguments of one command; capped at INT32_MAX */
+    int64_t args_max;        /* maximum arguments per command; capped at INT32_MAX */
     size_t inline_max_bytes; /* longest inline line, and longest header line: 64 KiB */
-    size_t query_max_bytes;  /* most bytes of one command: client-query-buffer-limit; 0 = no limit */
+    size_t query_max_bytes;  /* per command: client-query-buffer-limit; 0 = no limit */
     bool authenticated;      /* false: arrays have at most 10 arguments of at most 16 KiB each */
 };
 
 enum resp_status {
-    RESP_COMMAND, /* a whole command: argv, argc and *used_out tell it */
-    RESP_MORE,    /* the command at the front is unfinished */
-    RESP_ERROR,   /* no command can ever be read from this input; stays so */
+    RESP_COMMAND, /* a complete command; argv, argc and *used_out are set */
+    RESP_MORE,    /* more input is needed */
+    RESP_ERROR,   /* protocol error; all later calls fail too */
 };
 
 struct resp_parser {
     /* Results of the last call. */
     int argc;           /* 0 unless it returned RESP_COMMAND */
     struct bytes *argv; /* views into the data of that call, or into `scratch`; valid until the next call */
-    const char *error;  /* after RESP_ERROR: "Protocol error: ...", to stand after "-ERR "; else NULL */
-    bool is_silent;     /* after RESP_ERROR: the connection is closed without a reply, as Redis does it */
-    size_t need_bytes;  /* after RESP_MORE: no step succeeds before the view is this long. A stranger chooses
-                         * it: never make room for more than what arrived + 32 KiB on its account */
+    const char *error;  /* after RESP_ERROR: the message to send after "-ERR "; otherwise NULL */
+    bool is_silent;     /* after RESP_ERROR: close without a reply, as Redis does */
+    /* After RESP_MORE: the input length needed to make progress. The client controls it, so never allocate more than
+     * the bytes received + 32 KiB because of it. */
+    size_t need_bytes;
 
-    /* Private: where the unfinished command stands. Positions count from the front of the data. */
-    size_t args_cap;    /* elements argv has room for */
-    size_t args_done;   /* arguments understood so far; argv[i].ptr holds their positions while midway */
+    /* Private state of a partial command. Offsets are relative to the start of the input. */
+    size_t args_cap;    /* capacity of argv */
+    size_t args_done;   /* arguments parsed; their argv[i].ptr hold offsets between calls */
     int64_t args_left;  /* arguments still to come; -1 = the array's header has not been read */
     int64_t bulk_bytes; /* length of the argument at `at`; -1 = its header has not been read */
-    size_t at;          /* first byte not yet understood */
-    size_t scanned;     /* bytes before this one hold no end of the current line */
+    size_t at;          /* first unparsed byte */
+    size_t scanned;     /* the search for the line end resumes here */
     char *scratch;      /* unquoted words of an inline command, or NULL */
     char error_text[40];
 };
 
-/* Makes a parser that stands at the start of a command. Allocates nothing. */
+/* Initialises a parser. Allocates nothing. */
 void resp_parser_init(struct resp_parser *p);
 
-/* Frees what it owns. */
+/* Frees the parser's buffers. */
 void resp_parser_deinit(struct resp_parser *p);
 
-/* Frees what an idle parser does not need; for connections that went quiet. argv is invalid afterwards. Does
- * nothing while a command is midway. */
+/* Frees the buffers of an idle connection's parser and invalidates argv. Does nothing during a partial command. */
 void resp_parser_trim(struct resp_parser *p);
 
 /* True while a command has begun and is not complete. */
@@ -73,8 +70,8 @@ static inline bool resp_parser_is_midway(const struct resp_parser *p) {
 /* Bytes of heap memory that the parser holds. */
 size_t resp_parser_memory(const struct resp_parser *p);
 
-/* Reads the command at the front of `data` (borrows it). After RESP_MORE the caller must present the same bytes
- * again at the front of a view that is not shorter. *used_out is the length of the command's text after
- * RESP_COMMAND, else 0. argc is 0 for an empty line and for "*0" and "*-1", which the caller skips. */
+/* Parses the command at the start of `data` (borrowed). After RESP_MORE, pass the same bytes again, followed by any new
+ * ones. *used_out is the number of bytes consumed on RESP_COMMAND, otherwise 0. argc is 0 for an empty line, "*0" and
+ * "*-1", which the caller skips. */
 enum resp_status resp_parse(struct resp_parser *p, const struct resp_limits *limits, struct bytes data,
                             size_t *used_out);

@@ -1,14 +1,13 @@
-/* resp_parse_fast.h: small commands that are all there, without any state.
+/* resp_parse_fast.h: the stateless fast path for small, complete commands.
  *
- * Nearly every command arrives whole and has a few short arguments. This takes those and refuses all others, which
- * resp_parse then reads from the beginning: what is wrong or missing is its business alone. No limit of struct
- * resp_limits that a server may have is below what is taken here. */
+ * Most commands arrive in one read and have a few short arguments. Everything else, including all errors, falls back to
+ * resp_parse. Commands accepted here are within every possible setting of struct resp_limits. */
 #pragma once
 
 #include "core/base/bytes.h"
 
 enum { RESP_PARSE_FAST_ARGS_MAX = 9, RESP_PARSE_FAST_ARG_BYTES_MAX = 9999 };
 
-/* Reads the command at the front of `data`: puts its arguments, views into it, into args and its length into *used_out.
- * Returns their number; 0, and both are void, if it is another kind of command, or not complete. */
+/* Parses the command at the start of `data`. Fills `args` with views into it, sets *used_out to its size in bytes and
+ * returns argc. Returns 0, leaving both undefined, if resp_parse is needed. */
 int resp_parse_fast(struct bytes data, struct bytes args[RESP_PARSE_FAST_ARGS_MAX], size_t *used_out);

@@ -1,24 +1,23 @@
-/* resp_read.c: where a reply ends.
+/* resp_read.c: finds the end of a reply.
  *
- * Replies nest, but to find the end no stack is needed: it is enough to count how many values are still to
- * come. A plain value takes one away, an aggregate takes one away and adds its elements, an attribute only adds
- * its pairs, because the value it belongs to is still to come.
+ * Nesting needs no stack, only a count of pending values. A scalar decrements it, an aggregate decrements it and adds
+ * its elements, and an attribute only adds its pairs, because the value it describes still follows.
  *
- *   I1  pending <= bytes left, for every value has at least three bytes: checked when elements are added, so
- *       that an announced length can neither overflow nor cost time. */
+ *   I1  pending <= remaining bytes. This is checked whenever elements are added, so a huge declared length can neither
+ *       overflow nor waste time. */
 #include "core/resp/resp_read.h"
 
 #include "core/base/num.h"
 #include "core/resp/resp.h"
 
-/* What a type byte says about the rest. */
+/* The framing that follows a type byte. */
 enum reply_shape {
-    SHAPE_NONE,      /* no type byte */
+    SHAPE_NONE,      /* invalid type byte */
     SHAPE_LINE,      /* the value is the line itself */
-    SHAPE_TEXT,      /* a length, then so many bytes and CR LF */
-    SHAPE_LIST,      /* a count, then so many values */
+    SHAPE_TEXT,      /* a length, then that many bytes and CR LF */
+    SHAPE_LIST,      /* a count, then that many values */
     SHAPE_PAIRS,     /* a count, then twice as many values */
-    SHAPE_ATTRIBUTE, /* pairs that stand before a value */
+    SHAPE_ATTRIBUTE, /* pairs that precede a value */
 };
 
 static enum reply_shape shape_of(char type) {
@@ -42,8 +41,8 @@ static enum reply_shape shape_of(char type) {
     }
 }
 
-/* The line at `at`: its content without type byte and CR LF. Returns the position behind it, 0 when it is
- * incomplete, RESP_REPLY_BROKEN when a CR stands alone. */
+/* Reads the line at `at`, without its type byte and CRLF. Returns the offset after it, 0 if it is incomplete, or
+ * RESP_REPLY_BROKEN for a bare CR. */
 static size_t read_line(struct bytes data, size_t at, struct bytes *content_out) {
     *content_out = BYTES_NONE;
     const char *cr = memchr(data.ptr + at, '\r', data.len - at);
@@ -56,8 +55,7 @@ static size_t read_line(struct bytes data, size_t at, struct bytes *content_out)
     return cr_at + 2;
 }
 
-/* Length of the bulk string at the front, which nearly every reply is; 0: it is none, or not plain, or not all
- * there. */
+/* Fast path: the size of a complete, canonical bulk string at the start of `data`, otherwise 0. */
 static size_t skip_bulk(struct bytes data) {
     enum { DIGITS_MAX = 9 };
     size_t at = 1;

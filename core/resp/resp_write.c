@@ -1,15 +1,13 @@
-/* resp_write.c: the replies that are not on the hottest path.
+/* resp_write.c: the reply writers that are not inlined.
  *
- * A line reply ('+' and '-') must not contain CR or LF: what a client sent may be quoted in an error, and a
- * line break in it would let the client forge the next reply. So both are turned into spaces here, at the one
- * place where lines are made, as Redis does.
+ * Status and error replies must not contain CR or LF: an error may quote client input, and a line break would allow
+ * reply injection. As in Redis, both become spaces.
  *
- * A deferred header is inserted by moving what follows it. That costs one memmove of the elements, which have
- * just been written and are in the cache; a chain of buffers with patched-in nodes would make every append
- * dearer instead. */
+ * A deferred header is inserted with one memmove of the elements, which are still in the cache. A linked list of
+ * buffers with placeholders would make every append slower. */
 #include "core/resp/resp_write.h"
 
-/* Makes the line that began at `begin` harmless and ends it; line breaks at its end are cut. */
+/* Terminates the line that starts at `begin`. Trailing CR and LF are removed, and others become spaces. */
 static void end_line(struct buf *b, size_t begin) {
     while (b->len > begin && (b->ptr[b->len - 1] == '\r' || b->ptr[b->len - 1] == '\n'))
         b->len--;
@@ -28,7 +26,7 @@ void resp_simple(struct resp_out *o, struct bytes text) {
 
 /* ---- Errors ---- */
 
-/* Ends the error line whose '-' is at `begin`, and counts it under its code word. */
+/* Ends the error line whose '-' is at `begin`, and counts it under its error code. */
 static void end_error(struct resp_out *o, size_t begin) {
     end_line(o->buf, begin);
     const char *text = o->buf->ptr + begin + 1;

@@ -1,10 +1,10 @@
-/* resp_write.h: replies, as appends to a buffer, in RESP2 or RESP3.
+/* resp_write.h: appends RESP2 or RESP3 replies to a buffer.
  *
- * A handler says what it answers (a map, a null, a double) and never how that looks on the wire: the protocol
- * version in struct resp_out decides. Aggregates announce their length first; where it is not known yet, take a
- * mark with resp_defer, write the elements, then set the header with resp_defer_array or one of its sisters.
+ * Handlers write logical types (map, null, double), and resp_out.proto selects the wire format. An aggregate starts
+ * with its length. If that is not known yet, call resp_defer, write the elements, then call resp_defer_array, _map or
+ * _set.
  *
- * Owner: the executing thread; the buffer is borrowed. No function fails. */
+ * The buffer is borrowed and arguments are copied. No function fails. Thread: the one executing the command. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -13,7 +13,7 @@
 #include "core/resp/resp.h"
 
 enum {
-    RESP_ERROR_CODE_MAX = 30, /* longest code word that is told apart; longer ones count as "ERR" */
+    RESP_ERROR_CODE_MAX = 30, /* longer error codes are counted as "ERR" */
     RESP_HEADER_MAX = 24,     /* bytes of a type byte, a 64-bit number and CR LF */
 };
 
@@ -22,7 +22,7 @@ struct resp_out {
     uint64_t errors; /* error replies written since resp_out_init */
     uint8_t proto;   /* 2 or 3 */
 
-    /* Code word of the last error, such as "WRONGTYPE"; "" before the first. */
+    /* Code of the last error, such as "WRONGTYPE"; initially empty. */
     char error_code[RESP_ERROR_CODE_MAX + 1];
 };
 
@@ -99,8 +99,8 @@ static inline void resp_bulk_int(struct resp_out *o, int64_t value) {
 /* A bulk string that holds `value` as num_from_longdouble prints it (INCRBYFLOAT, HINCRBYFLOAT). */
 void resp_bulk_longdouble(struct resp_out *o, long double value);
 
-/* Room for a bulk string of exactly `len` bytes: returns where the caller writes them, before any other append.
- * For values that are assembled in place. */
+/* Appends a bulk string of `len` uninitialised bytes and returns a pointer to them. Fill them before the next
+ * append. */
 char *resp_bulk_room(struct resp_out *o, size_t len);
 
 /* RESP3 "=len txt:...", RESP2 a bulk string. `format` has three characters: "txt" or "mkd". */
@@ -131,7 +131,7 @@ static inline void resp_bool(struct resp_out *o, bool value) {
 /* RESP3 "(digits", RESP2 a bulk string. */
 void resp_bignum(struct resp_out *o, struct bytes digits);
 
-/* "There is no such string": RESP2 "$-1", RESP3 "_". */
+/* Null bulk string: RESP2 "$-1", RESP3 "_". */
 static inline void resp_null(struct resp_out *o) {
     if (o->proto >= 3)
         BUF_PUT_LIT(o->buf, "_\r\n");
@@ -139,7 +139,7 @@ static inline void resp_null(struct resp_out *o) {
         BUF_PUT_LIT(o->buf, "$-1\r\n");
 }
 
-/* "There is no such array": RESP2 "*-1", RESP3 "_". */
+/* Null array: RESP2 "*-1", RESP3 "_". */
 static inline void resp_null_array(struct resp_out *o) {
     if (o->proto >= 3)
         BUF_PUT_LIT(o->buf, "_\r\n");
@@ -162,7 +162,7 @@ static inline void resp_set(struct resp_out *o, size_t count) {
     resp__header(o, o->proto >= 3 ? RESP_SET : RESP_ARRAY, (int64_t)count);
 }
 
-/* A message that answers no request (pub/sub, invalidation); RESP2: an array. */
+/* An out-of-band push message (Pub/Sub, invalidation); an array in RESP2. */
 static inline void resp_push(struct resp_out *o, size_t count) {
     resp__header(o, o->proto >= 3 ? RESP_PUSH : RESP_ARRAY, (int64_t)count);
 }
@@ -173,11 +173,10 @@ static inline void resp_attribute(struct resp_out *o, size_t pairs) {
     resp__header(o, RESP_ATTRIBUTE, (int64_t)pairs);
 }
 
-/* ---- Aggregates whose length is known last ----
+/* ---- Aggregates with a deferred length ----
  *
- * A mark is a place in the buffer. Marks nest: the last one taken is the first one to be given its header.
- * Setting a header moves what was written since the mark by a few bytes. A caller that changes its mind drops
- * everything since the mark with resp_undo. */
+ * A mark is a buffer offset. Nested marks must be completed innermost first, because inserting a header shifts
+ * everything after it. resp_undo discards the output after a mark. */
 
 static inline size_t resp_defer(struct resp_out *o) {
     return o->buf->len;
@@ -187,7 +186,7 @@ void resp_defer_array(struct resp_out *o, size_t mark, size_t count);
 void resp_defer_map(struct resp_out *o, size_t mark, size_t pairs);
 void resp_defer_set(struct resp_out *o, size_t mark, size_t count);
 
-/* Takes back what was written since `mark`, except that errors stay counted. */
+/* Discards everything written since `mark`. Errors stay counted. */
 static inline void resp_undo(struct resp_out *o, size_t mark) {
     must(mark <= o->buf->len);
     o->buf->len = mark;
@@ -195,12 +194,12 @@ static inline void resp_undo(struct resp_out *o, size_t mark) {
 
 /* ---- Errors ---- */
 
-/* `text` begins with its code word ("ERR no such key"), without '-'. CR and LF become spaces, at the end they
- * are cut. */
+/* `text` starts with the error code ("ERR no such key"), without '-'. Trailing CR and LF are removed, and others become
+ * spaces. */
 void resp_error(struct resp_out *o, struct bytes text);
 
-/* The same, formatted. */
+/* resp_error with printf formatting. */
 void resp_errorf(struct resp_out *o, const char *format, ...) ATTR_PRINTF(2, 3);
 
-/* One of the fixed texts. */
+/* Writes an error from reply_err.def. */
 void resp_err(struct resp_out *o, enum reply_err e);

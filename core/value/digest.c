@@ -1,7 +1,6 @@
-/* digest.c: SHA-1 sums combined so that the result depends on the data alone.
+/* digest.c: combines SHA-1 hashes so that the result depends only on the data.
  *
- * The elements of a set or hash, and the keys of a database, are each hashed by themselves and combined by exclusive
- * or, so no order must be agreed upon; everything with an order of its own is chained. */
+ * Unordered items (set members, hash fields, keys) are hashed separately and XORed. Ordered items are chained. */
 #include "core/value/digest.h"
 
 #include "core/value/str.h"

@@ -1,14 +1,14 @@
-/* digest.h: the digest of a key's value, as DEBUG DIGEST and DIGEST-VALUE give it: the same as Redis's for the same
- * data, whatever the encodings, the order of unordered elements, and the number of shards.
+/* digest.h: value digests for DEBUG DIGEST and DEBUG DIGEST-VALUE. They match Redis's for the same data, regardless of
+ * encoding, iteration order and shard count.
  *
- * Two ways of adding data: digest_mix where the order of the parts matters, digest_xor where it does not. */
+ * Use digest_mix for ordered data and digest_xor for unordered data. */
 #pragma once
 
 #include "core/base/sha1.h"
 #include "core/value/entry.h"
 
 struct digest {
-    uint8_t of[SHA1_DIGEST_BYTES]; /* all zero to begin with */
+    uint8_t of[SHA1_DIGEST_BYTES]; /* initially zero */
 };
 
 /* digest ^= SHA1(data) */

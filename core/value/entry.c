@@ -1,22 +1,18 @@
-/* entry.c: laying out, moving and freeing entries.
+/* entry.c: entry layout, reallocation and freeing.
  *
- * The problem: a key-value store of small values is mostly overhead. A table node, a key string, a value object and
- * an expiry index cost some 60 to 100 bytes around a payload of 48. Here one block holds all of it behind an 8-byte
- * header, and parts that a key does not need are not there; they are told by flags and found by adding up (entry.h).
+ * A separate table node, key, value object and expiry record add 60 to 100 bytes to a 48-byte payload. An entry stores
+ * everything in one block with an 8-byte header; flags say which optional parts are present (entry.h).
  *
- * I1  The block of an entry has mem_good_size(entry_size(e)) bytes. It is therefore known without asking the
- *     allocator, a change within the size class needs no allocation, and accounting is a pure function of the header.
- * I2  The wide part is there exactly when the key or the inline value is too long for its field in the header. A field
- *     that is not too long holds the length even when the wide part is there.
- * I3  Parts that hold words come first, so that they are aligned to 8 bytes; key and inline value end the block and are
- *     neighbours, so that both move in one memmove.
- * I4  Type string has one of the payloads INT, INLINE, BIG; any other type has OBJECT.
- * I5  Who takes an entry and gives it in another block frees the old one last. So an entry that has kept its address
- *     has kept its block, and with it the bytes that the block counts for.
+ * I1  The block has mem_good_size(entry_size(e)) bytes, so its size follows from the header and a change within the
+ *     size class needs no allocation.
+ * I2  The wide part is present exactly if the key or inline value overflows its header field. A length that fits is
+ *     always stored in the header.
+ * I3  The 8-byte parts come first, for alignment. The key and inline value are adjacent, so one memmove moves both.
+ * I4  Strings have payload INT, INLINE or BIG; all other types have OBJECT.
+ * I5  Moving an entry frees the old block last, so an unchanged address implies an unchanged block size.
  *
- * Why integers are stored in 8 bytes even where the text is shorter: counters change all the time, and so change in
- * place. Cost: reading the key adds two or three dependent instructions compared to fixed offsets, all in one cache
- * line. */
+ * Integers always take 8 bytes so that counters update in place. The variable layout adds two or three dependent
+ * instructions to reading the key. */
 #include "core/value/entry_internal.h"
 
 #include "core/base/mem.h"
@@ -45,8 +41,7 @@ static size_t shape_key_offset(const struct entry_shape *s) {
 
 static size_t shape_size(const struct entry_shape *s) {
     size_t size = shape_key_offset(s) + s->key_len + s->inline_len;
-    return size < ENTRY_ALIGNMENT ? ENTRY_ALIGNMENT
-                                  : size; /* the allocator aligns no better than to the size */
+    return size < ENTRY_ALIGNMENT ? ENTRY_ALIGNMENT : size; /* smaller blocks are less aligned */
 }
 
 static struct entry_shape shape_of(const struct entry *e) {
@@ -56,12 +51,12 @@ static struct entry_shape shape_of(const struct entry *e) {
     return s;
 }
 
-/* The block for a shape, in its whole size class (I1). */
+/* Allocates the full size class for a shape (I1). */
 static struct entry *shape_alloc(const struct entry_shape *s) {
     return mem_alloc(mem_good_size(shape_size(s)));
 }
 
-/* Writes lengths, flags and expiry; meta and the RAW flag are the caller's. */
+/* Writes lengths, flags and expiry. The caller sets meta and the RAW flag. */
 static void shape_write(const struct entry_shape *s, struct entry *e, int64_t expire_ms) {
     bool wide = shape_is_wide(s);
     e->flags = (uint8_t)((unsigned)s->payload | (s->expires ? ENTRY_FLAG_EXPIRES : 0u) |
@@ -94,7 +89,7 @@ struct entry *entry__relayout(struct entry *e, enum entry_payload payload, size_
     struct entry_shape was = shape_of(e);
     struct entry_shape now = {payload, expire_ms != ENTRY_NO_EXPIRE, was.key_len,
                               payload == ENTRY_INLINE ? inline_len : 0};
-    size_t kept = was.key_len; /* I3: the key, and as much of an inline value as both have */
+    size_t kept = was.key_len; /* I3: the key and the common prefix of an inline value */
     if (was.payload == ENTRY_INLINE && now.payload == ENTRY_INLINE)
         kept += was.inline_len < now.inline_len ? was.inline_len : now.inline_len;
 
@@ -174,13 +169,13 @@ void entry_free(struct entry *e) {
     mem_free(e);
 }
 
-bool entry_free_step(struct entry *e, size_t pieces_max) {
+bool entry_free_step(struct entry *e, size_t effort_max) {
     const struct value_ops *ops = entry_payload(e) == ENTRY_OBJECT ? value_ops(entry_type(e)) : NULL;
     if (!ops || !ops->free_step) {
         entry_free(e);
         return true;
     }
-    if (!ops->free_step(entry_object(e), entry_object_encoding(e), pieces_max))
+    if (!ops->free_step(entry_object(e), entry_object_encoding(e), effort_max))
         return false;
     mem_free(e);
     return true;
@@ -188,7 +183,7 @@ bool entry_free_step(struct entry *e, size_t pieces_max) {
 
 size_t entry_free_effort(const struct entry *e) {
     if (entry_payload(e) == ENTRY_OBJECT)
-        return 1 + value_ops(entry_type(e))->pieces(entry_object(e), entry_object_encoding(e));
+        return 1 + value_ops(entry_type(e))->free_effort(entry_object(e), entry_object_encoding(e));
     return entry_payload(e) == ENTRY_BIG ? 2 : 1;
 }
 

@@ -1,13 +1,13 @@
-/* entry.h: one key with all that belongs to it, in one allocation.
+/* entry.h: a key, its value and its metadata in one allocation.
  *
- * An entry holds the key, the time it expires, what eviction wants to know (24 bits), and the value: a short string
- * itself, or a pointer to a long string or to an object (value.h). It knows nothing of the table it hangs in.
+ * An entry holds the key, the expiry, 24 bits of LRU/LFU state and the value: a short string inline, or a pointer to a
+ * long string or an object (value.h). It does not depend on the table that stores it.
  *
  *   offset  bytes  field
  *        0      4  meta     bits 0..23 lru, 24..27 type, 28..31 encoding of an object
- *        4      2  key_len  0xffff: the length stands in the wide part
+ *        4      2  key_len  0xffff: the length is in the wide part
  *        6      1  flags    ENTRY_FLAG_*, payload kind
- *        7      1  val_len  length of an inline value; 0xff: the length stands in the wide part
+ *        7      1  val_len  length of an inline value; 0xff: the length is in the wide part
  *        8      8  [expire] unix milliseconds; if ENTRY_FLAG_EXPIRES
  *               8  [number] payload INT
  *              24  [big]    payload BIG: pointer, length, capacity
@@ -16,10 +16,9 @@
  *                  key
  *                  [value]  payload INLINE
  *
- * Memory: an entry is one mem_alloc block of mem_good_size(its size) bytes, 16-byte aligned, and may move when it is
- * changed: the functions that say "takes e, gives" return where it is now, and the old pointer is void. Whoever keeps
- * entries in a table must tell the table (keyspace_edit_begin).
- * Thread: the one that owns the entry. */
+ * An entry is a 16-byte aligned block of mem_good_size(entry_size) bytes. Mutating functions that return an entry may
+ * have moved it, which invalidates the old pointer. Wrap changes to an entry in a keyspace in keyspace_edit_begin and
+ * keyspace_edit_end. Only the owning thread may use an entry. */
 #pragma once
 
 #include "core/value/value.h"
@@ -38,21 +37,20 @@ enum {
 
 enum entry_payload {
     ENTRY_INT,    /* a string that is a canonical 64-bit integer, stored as such */
-    ENTRY_INLINE, /* a string stored behind the key */
-    ENTRY_BIG,    /* a string in a block of its own, which may have room to grow */
+    ENTRY_INLINE, /* a string stored after the key */
+    ENTRY_BIG,    /* a separately allocated string, possibly with spare capacity */
     ENTRY_OBJECT, /* any other type */
 };
 
 enum {
-    ENTRY_FLAG_PAYLOAD = 0x03, /* enum entry_payload */
-    ENTRY_FLAG_EXPIRES = 0x04, /* the expire part is there */
-    ENTRY_FLAG_WIDE = 0x08,    /* the wide part is there */
-    ENTRY_FLAG_RAW = 0x10,     /* a string changed in place: OBJECT ENCODING says raw whatever its length */
-    ENTRY_FLAG_SNAPSHOT =
-        0x20, /* on which side of the table's last cut it is: core/keyspace/keyspace_snapshot.h */
+    ENTRY_FLAG_PAYLOAD = 0x03,  /* enum entry_payload */
+    ENTRY_FLAG_EXPIRES = 0x04,  /* the expire part is present */
+    ENTRY_FLAG_WIDE = 0x08,     /* the wide part is present */
+    ENTRY_FLAG_RAW = 0x10,      /* modified in place, so OBJECT ENCODING reports raw */
+    ENTRY_FLAG_SNAPSHOT = 0x20, /* snapshot generation bit; see keyspace_snapshot.h */
 };
 
-/* Read it through the functions below only; it is public so that they can be inlined. */
+/* Use the accessors below. The layout is public only so that they can be inlined. */
 struct entry {
     uint32_t meta;
     uint16_t key_len;
@@ -61,46 +59,45 @@ struct entry {
     unsigned char parts[];
 };
 
-/* A string in a block of its own. */
+/* A separately allocated string. */
 struct entry_big {
     char *ptr;
     size_t len;
     size_t cap;
 };
 
-/* Making and freeing */
+/* ---- creating and freeing ---- */
 
-/* Gives an entry holding a copy of key and value. `expire_ms` is a unix time or ENTRY_NO_EXPIRE. Stored as a number
- * when the text is a canonical integer. NULL when there is no memory for a value beyond ENTRY_INLINE_MAX bytes. */
+/* Creates a string entry, copying key and value. `expire_ms` is Unix milliseconds or ENTRY_NO_EXPIRE. Canonical
+ * integers are stored as numbers. Returns NULL if a value over ENTRY_INLINE_MAX bytes cannot be allocated. */
 struct entry *entry_new_str(struct bytes key, struct bytes value, int64_t expire_ms);
 
-/* The same for a number. */
+/* Creates a string entry that holds an integer. Never NULL. */
 struct entry *entry_new_int(struct bytes key, int64_t value, int64_t expire_ms);
 
-/* Gives an entry that takes `block`, a mem_alloc block whose first `len` bytes are the value: a long value received
- * straight into its final place. Whatever the length, nothing is copied and nothing is tried as a number. */
+/* Creates a string entry without copying the value: takes ownership of `block`, a mem_alloc block holding `len` bytes.
+ * Does not try the integer encoding. */
 struct entry *entry_new_big(struct bytes key, char *block, size_t len, int64_t expire_ms);
 
-/* Gives an entry that takes `object`. `type` is not VALUE_STRING; `encoding` below 16. */
+/* Creates an entry that takes ownership of `object`. `type` is not VALUE_STRING and `encoding` is below 16. */
 struct entry *entry_new_object(struct bytes key, enum value_type type, uint8_t encoding, void *object);
 
-/* Takes the entry, its value included; NULL is allowed. */
+/* Frees the entry and its value; NULL is allowed. */
 void entry_free(struct entry *e);
 
-/* Frees a part of a large value, about `pieces_max` allocations; true when the entry is gone. While false, nothing
- * but this may be done with it. */
-bool entry_free_step(struct entry *e, size_t pieces_max);
+/* Frees about `effort_max` allocations. Returns true when done; until then no other operation is allowed. */
+bool entry_free_step(struct entry *e, size_t effort_max);
 
-/* How many allocations freeing it takes, roughly; 1 for a short string. */
+/* Approximate number of allocations to free; 1 for a short string. */
 size_t entry_free_effort(const struct entry *e);
 
-/* Gives a copy of the entry, deep, under another key, with the same expiry. NULL as in entry_new_str. */
+/* Returns a deep copy under `key`, with the same expiry, or NULL if a long string cannot be allocated. */
 struct entry *entry_dup(const struct entry *e, struct bytes key);
 
-/* Takes e, gives the same value, expiry and lru under another key. */
+/* Changes the key, keeping the value, expiry and LRU bits. Moves the entry. */
 struct entry *entry_rekey(struct entry *e, struct bytes key) ATTR_MUST_USE;
 
-/* Looking */
+/* ---- reading ---- */
 
 static inline enum entry_payload entry_payload(const struct entry *e) {
     return (enum entry_payload)(e->flags & ENTRY_FLAG_PAYLOAD);
@@ -122,27 +119,27 @@ static inline int64_t entry_expire_ms(const struct entry *e) {
     return ms;
 }
 
-/* Nothing hangs on it, and it never expires: a short string or a number. */
+/* True for an inline string or integer without an expiry. */
 static inline bool entry_is_bare(const struct entry *e) {
     _Static_assert((ENTRY_BIG & ENTRY_OBJECT) == 2 && (ENTRY_INT | ENTRY_INLINE) == 1,
-                   "bit 1: something hangs on it");
+                   "bit 1 marks external payloads");
     return (e->flags & (2 | ENTRY_FLAG_EXPIRES)) == 0;
 }
 
-/* True when it has an expiry that is not later than now. */
+/* True if the entry has an expiry <= now_ms. */
 static inline bool entry_is_expired(const struct entry *e, int64_t now_ms) {
     return UNLIKELY(entry_has_expire(e)) && entry_expire_ms(e) <= now_ms;
 }
 
-/* Unix milliseconds at which the first part of the entry's object expires (a field of a hash), or ENTRY_NO_EXPIRE. */
+/* Earliest expiry of a hash field in Unix milliseconds (may be a lower bound), or ENTRY_NO_EXPIRE. */
 int64_t entry_field_expire_ms(const struct entry *e);
 
-/* True if the object is of an encoding whose parts may expire. */
+/* True if the object's encoding supports field TTLs. */
 static inline bool entry_has_field_ttls(const struct entry *e) {
     return (e->meta >> 28 & VALUE_ENCODING_TTL) != 0;
 }
 
-/* When something of the entry expires first: itself, or a part of its object. ENTRY_NO_EXPIRE: nothing ever does. */
+/* The earlier of the key's expiry and its first field expiry, or ENTRY_NO_EXPIRE. */
 static inline int64_t entry_due_ms(const struct entry *e) {
     int64_t expire_ms = entry_expire_ms(e);
     if (LIKELY(!entry_has_field_ttls(e)))
@@ -188,8 +185,8 @@ static inline size_t entry__inline_len(const struct entry *e) {
     return wide;
 }
 
-/* Bytes of the entry as it is laid out now: header to end of key and inline value. Its block has mem_good_size of it,
- * and while its address stays the same, so does the size of its block. */
+/* Bytes used by the entry itself, from the header through the inline value. Its block has mem_good_size of this, and
+ * keeps that size while the entry keeps its address. */
 static inline size_t entry_size(const struct entry *e) {
     struct bytes key = entry_key(e);
     size_t size = (size_t)(key.ptr - (const char *)e) + key.len;
@@ -198,16 +195,16 @@ static inline size_t entry_size(const struct entry *e) {
     return size < ENTRY_ALIGNMENT ? ENTRY_ALIGNMENT : size;
 }
 
-/* Bytes of what hangs on it, by mem_usable's measure: a long string's block, or an object. */
+/* Bytes allocated outside the entry, for a long string or an object. */
 size_t entry_external_bytes(const struct entry *e);
 
-/* Bytes it occupies by mem_usable's measure, what hangs on it included. */
+/* Total allocated bytes, including entry_external_bytes. */
 size_t entry_bytes(const struct entry *e);
 
-/* The word of OBJECT ENCODING. */
+/* The name reported by OBJECT ENCODING. */
 const char *entry_encoding_name(const struct entry *e);
 
-/* Eviction's 24 bits; what they mean is said in core/keyspace/evict.h. */
+/* The 24 bits of LRU/LFU state; see core/keyspace/evict.h. */
 static inline uint32_t entry_lru(const struct entry *e) {
     return e->meta & 0xffffffu;
 }
@@ -217,7 +214,7 @@ static inline void entry_set_lru(struct entry *e, uint32_t lru) {
     e->meta = (e->meta & 0xff000000u) | lru;
 }
 
-/* The table's bit: ENTRY_FLAG_SNAPSHOT or 0. What changes an entry may lose it. */
+/* ENTRY_FLAG_SNAPSHOT or 0. Maintained by the keyspace; mutating functions need not preserve it. */
 static inline uint8_t entry_snapshot_bit(const struct entry *e) {
     return e->flags & ENTRY_FLAG_SNAPSHOT;
 }
@@ -226,12 +223,12 @@ static inline void entry_set_snapshot_bit(struct entry *e, uint8_t side) {
     e->flags = (uint8_t)((e->flags & ~ENTRY_FLAG_SNAPSHOT) | side);
 }
 
-/* Changing */
+/* ---- modifying ---- */
 
-/* Takes e, gives it with another expiry (ENTRY_NO_EXPIRE removes it). In place when it has one already and gets one. */
+/* Sets the expiry (ENTRY_NO_EXPIRE removes it). May move the entry if an expiry is added or removed. */
 struct entry *entry_set_expire(struct entry *e, int64_t expire_ms) ATTR_MUST_USE;
 
-/* The object; the entry goes on owning it. */
+/* The object, still owned by the entry. */
 static inline void *entry_object(const struct entry *e) {
     must(entry_payload(e) == ENTRY_OBJECT);
     void *object;
@@ -243,8 +240,8 @@ static inline uint8_t entry_object_encoding(const struct entry *e) {
     return (uint8_t)(e->meta >> 28);
 }
 
-/* Puts another object of the same type in its place; the old one is the caller's now. In place. */
+/* Replaces the object with another of the same type. Does not free the old one or move the entry. */
 void entry_set_object(struct entry *e, uint8_t encoding, void *object);
 
-/* Checks the entry's inner consistency; a bug if it is broken. */
+/* Asserts all invariants. */
 void entry_check(const struct entry *e);

@@ -1,9 +1,9 @@
-/* entry_internal.h: the layout of an entry, for the modules of this folder that change string values. */
+/* entry_internal.h: access to an entry's payload. Private to core/value. */
 #pragma once
 
 #include "core/value/entry.h"
 
-/* Where the inline value begins: right behind the key. */
+/* Where the inline value begins: right after the key. */
 static inline char *entry__inline_ptr(struct entry *e) {
     struct bytes key = entry_key(e);
     return (char *)e->parts + ((const unsigned char *)key.ptr - e->parts) + key.len;
@@ -33,12 +33,12 @@ static inline void entry__put_big(struct entry *e, struct entry_big big) {
     memcpy(e->parts + entry_payload_offset(e), &big, sizeof(big));
 }
 
-/* Gives an entry of type string with header, expiry and key; the payload is left to be written. `inline_len` counts for
- * ENTRY_INLINE only. */
+/* Allocates a string entry with its header, expiry and key; the caller writes the payload. `inline_len` applies only to
+ * ENTRY_INLINE. */
 struct entry *entry__make(struct bytes key, enum entry_payload payload, size_t inline_len, int64_t expire_ms);
 
-/* Takes e, gives it laid out for another payload or expiry: same key, type, encoding and lru. From ENTRY_INLINE to
- * ENTRY_INLINE the beginning of the value is kept; any other payload is left to be written, and what hung on the old
- * one is not freed: the caller has saved it. Uses the same block when the size class is the same. */
+/* Changes the layout for a new payload kind, length or expiry, keeping the key, type, encoding and LRU bits. From
+ * inline to inline the value's prefix is kept; otherwise the caller writes the payload and is responsible for the old
+ * one's memory. Moves the entry only if its size class changes. */
 struct entry *entry__relayout(struct entry *e, enum entry_payload payload, size_t inline_len,
                               int64_t expire_ms) ATTR_MUST_USE;

@@ -1,16 +1,12 @@
-/* hash.c: one hash, two forms.
+/* hash.c: dispatches on a hash's encoding and converts between encodings.
  *
- * Objects of a few fields want to be compact, hashes of a million fields want to be found in; so a hash begins as a
- * listpack (hash_listpack.c) and becomes a packed table (core/ds/packed_table.h) when it outgrows the limits, which
- * are Redis's. Here each operation chooses by the encoding in the entry, and hashes pass from one form to the other.
+ * A hash starts as a listpack (hash_listpack.c) and becomes a packed table (core/ds/packed_table.h) at Redis's limits.
+ * The entry records the encoding, so the object needs no header of its own.
  *
- * Which form a hash has is in the entry's encoding, so the object is just the listpack or the table: an object of five
- * fields is one block.
+ *   I1  Without VALUE_ENCODING_TTL, no field has an expiry.
+ *   I2  Listpack rows have three elements with VALUE_ENCODING_TTL, otherwise two.
  *
- *   I1  An encoding without VALUE_ENCODING_TTL has no field with an expiry.
- *   I2  The listpack of a timed hash has rows of three elements, of any other rows of two.
- *
- * Making a table first and filling it afterwards means that a failure leaves the hash as it was. */
+ * Conversion frees the listpack only after the table is complete, so a failure leaves the hash unchanged. */
 #include "core/value/hash_internal.h"
 
 #include "core/base/mem.h"
@@ -51,17 +47,17 @@ static void item_of(const struct packed_item *packed, struct hash_item *item_out
     item_out->expire_ms = from_packed(packed->expire_ms);
 }
 
-/* ---- making, passing from form to form ---- */
+/* ---- creation and conversion ---- */
 
 struct entry *hash_new_entry(struct bytes key) {
     return entry_new_object(key, VALUE_HASH, HASH_LISTPACK, listpack_new(0));
 }
 
-struct entry *hash_new_from_listpack(struct bytes key, unsigned char *lp, bool is_timed) {
-    return entry_new_object(key, VALUE_HASH, is_timed ? HASH_LISTPACK_TTL : HASH_LISTPACK, lp);
+struct entry *hash_new_from_listpack(struct bytes key, unsigned char *lp, bool has_ttls) {
+    return entry_new_object(key, VALUE_HASH, has_ttls ? HASH_LISTPACK_TTL : HASH_LISTPACK, lp);
 }
 
-/* True unless there was no memory for a long string. */
+/* Returns false if a long string cannot be allocated. */
 static bool table_put_new(struct packed_table *t, struct bytes field, struct bytes value, int64_t expire_ms) {
     struct packed_at at;
     if (packed_table_add(t, field, value, &at) == PACKED_NO_MEMORY)
@@ -71,12 +67,12 @@ static bool table_put_new(struct packed_table *t, struct bytes field, struct byt
     return true;
 }
 
-/* Makes the listpack a table. False: no memory, the hash is as it was. */
-static bool become_table(struct entry *e, const struct hash_limits *limits) {
+/* Converts the listpack to a table. Returns false, changing nothing, when out of memory. */
+static bool convert_to_table(struct entry *e, const struct hash_limits *limits) {
     struct packed_table *t = packed_table_new(true, limits->seed);
-    struct hash_iter walk = hash_iter_begin(e);
+    struct hash_iter iter = hash_iter_begin(e);
     struct hash_item item;
-    while (hash_iter_next(&walk, &item)) {
+    while (hash_iter_next(&iter, &item)) {
         if (!table_put_new(t, item.field, item.value, item.expire_ms)) {
             packed_table_free(t);
             return false;
@@ -89,7 +85,7 @@ static bool become_table(struct entry *e, const struct hash_limits *limits) {
 
 void hash_reserve(struct entry *e, const struct hash_limits *limits, size_t fields) {
     if (UNLIKELY(fields > limits->fields_max) && !is_table(e))
-        (void)become_table(e, limits); /* if that fails, hash_put tries again and says so */
+        (void)convert_to_table(e, limits); /* on failure, hash_put retries and reports it */
 }
 
 void hash_enable_ttls(struct entry *e) {
@@ -101,7 +97,7 @@ void hash_enable_ttls(struct entry *e) {
         entry_set_object(e, HASH_LISTPACK_TTL, hash__rows_enable_ttls(rows_of(e))); /* I2 */
 }
 
-/* ---- looking ---- */
+/* ---- reading ---- */
 
 size_t hash_count(const struct entry *e) {
     if (is_table(e))
@@ -129,7 +125,7 @@ const unsigned char *hash_listpack(const struct entry *e) {
     return is_table(e) ? NULL : rows_of(e);
 }
 
-/* ---- changing ---- */
+/* ---- modifying ---- */
 
 static enum hash_result table_put(struct entry *e, struct bytes field, struct bytes value,
                                   int64_t expire_ms) {
@@ -138,15 +134,15 @@ static enum hash_result table_put(struct entry *e, struct bytes field, struct by
     enum packed_result result = packed_table_add(t, field, value, &at);
     if (result == PACKED_NO_MEMORY || (result == PACKED_PRESENT && !packed_table_set_value(t, &at, value)))
         return HASH_NO_MEMORY;
-    /* Without times in the table there is nothing to keep and nothing to take away. */
+    /* Without TTLs there is no expiry to clear. */
     if (expire_ms != HASH_KEEP_EXPIRE && hash_has_ttls(e) &&
         (result == PACKED_PRESENT || expire_ms != HASH_NO_EXPIRE))
         packed_table_set_expire(t, &at, to_packed(expire_ms));
     return result == PACKED_PRESENT ? HASH_REPLACED : HASH_ADDED;
 }
 
-/* Whether field and value may stand in the listpack as the row `row` (NULL: a new one). */
-static bool rows_may_take(const struct entry *e, const struct hash_limits *limits, const unsigned char *row,
+/* True if storing field and value in `row` (NULL: a new row) stays within the listpack limits. */
+static bool fits_listpack(const struct entry *e, const struct hash_limits *limits, const unsigned char *row,
                           struct bytes field, struct bytes value) {
     return field.len <= limits->string_bytes_max && value.len <= limits->string_bytes_max &&
            (row != NULL || hash_count(e) < limits->fields_max) &&
@@ -159,16 +155,16 @@ enum hash_result hash_put(struct entry *e, const struct hash_limits *limits, str
         hash_enable_ttls(e); /* I1 */
     if (is_table(e))
         return table_put(e, field, value, expire_ms);
-    bool is_timed = hash_has_ttls(e);
+    bool has_ttls = hash_has_ttls(e);
     unsigned char *lp = rows_of(e);
-    unsigned char *row = hash__row_find(lp, is_timed, field);
-    if (UNLIKELY(!rows_may_take(e, limits, row, field, value)))
-        return become_table(e, limits) ? table_put(e, field, value, expire_ms) : HASH_NO_MEMORY;
+    unsigned char *row = hash__row_find(lp, has_ttls, field);
+    if (UNLIKELY(!fits_listpack(e, limits, row, field, value)))
+        return convert_to_table(e, limits) ? table_put(e, field, value, expire_ms) : HASH_NO_MEMORY;
     if (row != NULL) {
-        set_rows(e, hash__row_change(lp, is_timed, row, field, value, expire_ms));
+        set_rows(e, hash__row_change(lp, has_ttls, row, field, value, expire_ms));
         return HASH_REPLACED;
     }
-    set_rows(e, hash__row_add(lp, is_timed, field, value, expire_ms < 0 ? HASH_NO_EXPIRE : expire_ms));
+    set_rows(e, hash__row_add(lp, has_ttls, field, value, expire_ms < 0 ? HASH_NO_EXPIRE : expire_ms));
     return HASH_ADDED;
 }
 
@@ -200,14 +196,14 @@ bool hash_remove(struct entry *e, struct bytes field) {
     return true;
 }
 
-static void show_packed(const struct packed_item *packed, void *ctx) {
+static void visit_packed(const struct packed_item *packed, void *ctx) {
     const struct hash_visitor *visitor = ctx;
     struct hash_item item;
     item_of(packed, &item);
     visitor->visit(visitor->ctx, &item);
 }
 
-static bool rows_remove_due(struct entry *e, int64_t now_ms, size_t max, struct hash_visitor visitor) {
+static bool rows_remove_expired(struct entry *e, int64_t now_ms, size_t max, struct hash_visitor visitor) {
     unsigned char *lp = rows_of(e);
     unsigned char *row = listpack_first(lp);
     size_t due = 0;
@@ -229,38 +225,39 @@ bool hash_remove_expired(struct entry *e, int64_t now_ms, size_t max, struct has
     if (!hash_has_ttls(e))
         return true;
     if (!is_table(e))
-        return rows_remove_due(e, now_ms, max, visitor);
-    return packed_table_expire_step(table_of(e), now_ms, max, (struct packed_visitor){show_packed, &visitor});
+        return rows_remove_expired(e, now_ms, max, visitor);
+    return packed_table_expire_step(table_of(e), now_ms, max,
+                                    (struct packed_visitor){visit_packed, &visitor});
 }
 
-/* ---- walking ---- */
+/* ---- iteration ---- */
 
 struct hash_iter hash_iter_begin(const struct entry *e) {
-    struct hash_iter walk = {.entry = e};
+    struct hash_iter iter = {.entry = e};
     if (is_table(e)) {
-        walk.node = PACKED_AT_START.node;
-        walk.slot = PACKED_AT_START.slot;
+        iter.node = PACKED_AT_START.node;
+        iter.slot = PACKED_AT_START.slot;
     } else {
-        walk.place = listpack_first(rows_of(e));
+        iter.pos = listpack_first(rows_of(e));
     }
-    return walk;
+    return iter;
 }
 
-bool hash_iter_next(struct hash_iter *walk, struct hash_item *item_out) {
-    const struct entry *e = walk->entry;
+bool hash_iter_next(struct hash_iter *iter, struct hash_item *item_out) {
+    const struct entry *e = iter->entry;
     if (is_table(e)) {
-        struct packed_at at = {walk->node, walk->slot};
+        struct packed_at at = {iter->node, iter->slot};
         if (!packed_table_next(table_of(e), &at))
             return false;
-        walk->node = at.node;
-        walk->slot = at.slot;
+        iter->node = at.node;
+        iter->slot = at.slot;
         struct packed_item packed = packed_table_get(table_of(e), at);
         item_of(&packed, item_out);
         return true;
     }
-    if (walk->place == NULL)
+    if (iter->pos == NULL)
         return false;
-    walk->place = hash__row_read(rows_of(e), walk->place, hash_has_ttls(e), item_out);
+    iter->pos = hash__row_read(rows_of(e), iter->pos, hash_has_ttls(e), item_out);
     return true;
 }
 
@@ -269,10 +266,10 @@ struct counting_visitor {
     size_t visited;
 };
 
-static void show_and_count(const struct packed_item *packed, void *ctx) {
+static void visit_and_count(const struct packed_item *packed, void *ctx) {
     struct counting_visitor *counting = ctx;
     counting->visited++;
-    show_packed(packed, &counting->visitor);
+    visit_packed(packed, &counting->visitor);
 }
 
 uint64_t hash_scan(const struct entry *e, uint64_t cursor, size_t count, struct hash_visitor visitor) {
@@ -281,19 +278,19 @@ uint64_t hash_scan(const struct entry *e, uint64_t cursor, size_t count, struct 
         size_t steps = 0; /* some steps may find nothing */
         do {
             cursor =
-                packed_table_scan(table_of(e), cursor, (struct packed_visitor){show_and_count, &counting});
+                packed_table_scan(table_of(e), cursor, (struct packed_visitor){visit_and_count, &counting});
             steps++;
         } while (cursor != 0 && counting.visited < count && steps / 10 < count);
         return cursor;
     }
-    struct hash_iter walk = hash_iter_begin(e);
+    struct hash_iter iter = hash_iter_begin(e);
     struct hash_item item;
-    while (hash_iter_next(&walk, &item))
+    while (hash_iter_next(&iter, &item))
         visitor.visit(visitor.ctx, &item);
     return 0;
 }
 
-/* ---- what entries ask for ---- */
+/* ---- value_ops ---- */
 
 static void hash_object_free(void *object, uint8_t encoding) {
     if (hash__is_table(encoding))
@@ -302,9 +299,9 @@ static void hash_object_free(void *object, uint8_t encoding) {
         listpack_free(object);
 }
 
-static bool hash_object_free_step(void *object, uint8_t encoding, size_t pieces_max) {
+static bool hash_object_free_step(void *object, uint8_t encoding, size_t effort_max) {
     if (hash__is_table(encoding))
-        return packed_table_free_step(object, pieces_max);
+        return packed_table_free_step(object, effort_max);
     listpack_free(object);
     return true;
 }
@@ -313,7 +310,7 @@ static size_t hash_object_bytes(const void *object, uint8_t encoding) {
     return hash__is_table(encoding) ? packed_table_bytes(object) : mem_usable(object);
 }
 
-static size_t hash_object_pieces(const void *object, uint8_t encoding) {
+static size_t hash_object_free_effort(const void *object, uint8_t encoding) {
     return hash__is_table(encoding) ? packed_table_free_effort(object) : 1;
 }
 
@@ -329,7 +326,7 @@ static void hash_object_prefetch(const void *object, uint8_t encoding, struct va
         packed_table_prefetch(object, search->element, stage, &search->hash);
     } else if (stage == 0) {
         prefetch_line(object);
-        prefetch_line((const char *)object + CACHE_LINE_BYTES); /* most are of two lines */
+        prefetch_line((const char *)object + CACHE_LINE_BYTES); /* most span two cache lines */
     }
 }
 
@@ -376,20 +373,20 @@ static void hash_object_digest(const void *object, uint8_t encoding, struct dige
 }
 
 static void hash_object_check(const void *object, uint8_t encoding) {
-    bool is_timed = (encoding & VALUE_ENCODING_TTL) != 0;
+    bool has_ttls = (encoding & VALUE_ENCODING_TTL) != 0;
     if (!hash__is_table(encoding)) {
-        hash__rows_check(object, is_timed); /* I2 */
+        hash__rows_check(object, has_ttls); /* I2 */
         return;
     }
     packed_table_check(object);
-    must(is_timed || packed_table_expiring(object) == 0); /* I1 */
+    must(has_ttls || packed_table_expiring(object) == 0); /* I1 */
 }
 
 const struct value_ops hash_ops = {
     .free = hash_object_free,
     .free_step = hash_object_free_step,
     .bytes = hash_object_bytes,
-    .pieces = hash_object_pieces,
+    .free_effort = hash_object_free_effort,
     .due_ms = hash_object_due_ms,
     .prefetch = hash_object_prefetch,
     .dup = hash_object_dup,
@@ -398,7 +395,7 @@ const struct value_ops hash_ops = {
     .check = hash_object_check,
 };
 
-/* ---- trust ---- */
+/* ---- validation and debugging ---- */
 
 void hash_check(const struct entry *e) {
     must(entry_type(e) == VALUE_HASH);
@@ -406,10 +403,10 @@ void hash_check(const struct entry *e) {
 }
 
 void hash_dump(const struct entry *e) {
-    struct hash_iter walk = hash_iter_begin(e);
+    struct hash_iter iter = hash_iter_begin(e);
     struct hash_item item;
     fprintf(stderr, "hash (%s), %zu fields\n", entry_encoding_name(e), hash_count(e));
-    while (hash_iter_next(&walk, &item))
+    while (hash_iter_next(&iter, &item))
         fprintf(stderr, "  %.*s = %.*s, expires %lld\n", (int)item.field.len, item.field.ptr,
                 (int)item.value.len, item.value.ptr, (long long)item.expire_ms);
 }

@@ -1,19 +1,19 @@
-/* lazyfree.h: entries that are to be freed, little by little.
+/* lazyfree.h: incremental freeing of large values.
  *
- * Freeing a set of ten million elements takes a second, and nobody shall wait for it. Whoever removes an entry from the
- * data puts it in the bin of its shard: a small one is freed at once, a large one waits until the shard's background
- * work takes it apart in steps.
+ * Freeing a set of ten million members takes about a second, too long to block clients. Deleted entries are passed to
+ * the shard's lazy free list: small ones are freed immediately, and large ones in steps by the shard's background work.
+ * Unlike Redis, no separate thread is involved.
  *
- * The bin owns what is in it. Thread: the shard's. */
+ * The list owns its entries. A zeroed struct is an empty list. Thread: the owning shard. */
 #pragma once
 
 #include "core/value/entry.h"
 
-enum { LAZYFREE_THRESHOLD = 64 }; /* pieces up to which an entry is freed at once */
+enum { LAZYFREE_THRESHOLD = 64 }; /* entries with at most this free effort are freed immediately */
 
 struct lazyfree_item {
     struct entry *entry;
-    size_t bytes; /* accounted when it came */
+    size_t bytes; /* entry_bytes when it was queued */
 };
 
 struct lazyfree {
@@ -23,11 +23,11 @@ struct lazyfree {
     size_t bytes; /* the sum over the items */
 };
 
-/* A zeroed bin is an empty one. Frees everything now. */
-void lazyfree_deinit(struct lazyfree *bin);
+/* Frees all queued entries now. */
+void lazyfree_deinit(struct lazyfree *list);
 
-/* Takes e; NULL is allowed. A bin of NULL frees at once, whatever the size. */
-void lazyfree_put(struct lazyfree *bin, struct entry *e);
+/* Takes ownership of e (may be NULL). If `list` is NULL, frees e immediately regardless of size. */
+void lazyfree_put(struct lazyfree *list, struct entry *e);
 
-/* Frees about `pieces_max` pieces; true when the bin is empty. */
-bool lazyfree_step(struct lazyfree *bin, size_t pieces_max);
+/* Frees about `effort_max` allocations. Returns true when the list is empty. */
+bool lazyfree_step(struct lazyfree *list, size_t effort_max);

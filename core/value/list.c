@@ -1,25 +1,22 @@
-/* list.c: two forms of a list and the way between them.
+/* list.c: dispatches on a list's encoding and converts between encodings.
  *
- * A queue that holds three short jobs should cost no more than a string; a timeline of a million must not move
- * megabytes when something is put in front. So there are two forms, and the change from one to the other is cheap
- * both ways: the listpack becomes the only node of a qlist as it is, and a qlist of one packed node gives its
- * listpack back.
+ * Conversion is cheap in both directions: a listpack becomes the only node of a quicklist, and a quicklist with one
+ * packed node returns its listpack.
  *
- * The limit (list-max-listpack-size) is either a number of elements, with 8192 bytes as a bound, or bytes: -1 to -5
- * are 4, 8, 16, 32 or 64 KiB. It is also the limit of a qlist's nodes. Growing changes the form as soon as the limit
- * would be passed, by Redis's estimate (bytes of the listpack and of the new strings, without what each takes
- * besides); shrinking only at half of the limit, so that a list around the limit does not change back and forth.
+ * list-max-listpack-size is an element count (with a cap of 8192 bytes), or -1 to -5 for 4, 8, 16, 32 or 64 KiB. It
+ * also limits quicklist nodes. A list converts when Redis's estimate (the listpack plus the new strings, without their
+ * overhead) exceeds the limit, and converts back only at half of it, to avoid flapping.
  *
- *   I1  A listpack is never longer than the limit that held when it was last grown, plus the overhead of the elements
- *       added then; so it is far below LISTPACK_BYTES_MAX.
- *   I2  A listpack list has room for a little growth at most: its block is what the allocator gives for its length. */
+ *   I1  A listpack exceeds the limit in force at its last insert by at most that insert's overhead, so it stays far
+ *       below LISTPACK_BYTES_MAX.
+ *   I2  A listpack is not preallocated beyond its size class. */
 #include "core/value/list.h"
 
 #include "core/base/mem.h"
 #include "core/value/digest.h"
 
 enum {
-    LIST_BYTES_SAFE = 8192, /* bound of the bytes where the limit is a number of elements */
+    LIST_BYTES_SAFE = 8192, /* size cap when the limit is an element count */
     LIST_SIZE_LEVELS = 5,   /* -1 .. -5 */
 };
 
@@ -77,15 +74,15 @@ void list_iter_deinit(struct list_iter *it) {
     qlist_iter_deinit(&it->in);
 }
 
-/* ---- forms ---- */
+/* ---- conversion ---- */
 
-static void become_qlist(struct list *l, const struct qlist_limits *limits) {
+static void convert_to_qlist(struct list *l, const struct qlist_limits *limits) {
     struct qlist *q = qlist_new(limits);
     qlist_append_listpack(q, l->object);
     *l = (struct list){q, LIST_QUICKLIST};
 }
 
-/* Takes the small form if the list fits into one part in `parts` of the limits. */
+/* Converts to a listpack if the list fits in 1/`parts` of the limit. */
 static void try_listpack(struct list *l, const struct list_rules *rules, size_t parts) {
     const unsigned char *lp = qlist_only_listpack(l->object);
     if (lp == NULL)
@@ -107,7 +104,7 @@ void list_grow(struct list *l, const struct list_rules *rules, const struct byte
         bytes += values[i].len;
     if (bytes > limits.bytes_max ||
         (limits.count_max != SIZE_MAX && listpack_count(l->object) + count > limits.count_max))
-        become_qlist(l, &limits); /* I1 */
+        convert_to_qlist(l, &limits); /* I1 */
 }
 
 void list_shrink(struct list *l, const struct list_rules *rules) {
@@ -122,7 +119,7 @@ void list_compact(struct list *l, const struct list_rules *rules) {
         list_grow(l, rules, NULL, 0);
 }
 
-/* ---- changing ---- */
+/* ---- modifying ---- */
 
 bool list_push(struct list *l, enum list_end end, struct bytes value) {
     if (l->encoding == LIST_QUICKLIST)
@@ -165,7 +162,7 @@ void list_remove(struct list *l, size_t index, size_t count) {
         l->object = listpack_remove_range(l->object, (int64_t)index, count);
 }
 
-/* The place of the next element that equals `value`, from `at` on towards the other end; NULL: none. */
+/* The position of the next element that equals `value`, from `at` onward towards the other end; NULL: none. */
 static unsigned char *seek_equal(const unsigned char *lp, unsigned char *at, enum list_end end,
                                  struct bytes value) {
     if (at == NULL || end == LIST_HEAD)
@@ -191,12 +188,12 @@ size_t list_remove_equal(struct list *l, enum list_end end, struct bytes value, 
     return removed;
 }
 
-/* ---- files ---- */
+/* ---- RDB support ---- */
 
 void list_append_listpack(struct list *l, const struct list_rules *rules, unsigned char *lp) {
     if (l->encoding == LIST_LISTPACK) {
         struct qlist_limits limits = limits_of(rules);
-        become_qlist(l, &limits);
+        convert_to_qlist(l, &limits);
     }
     qlist_append_listpack(l->object, lp);
 }
@@ -227,7 +224,7 @@ void list_dump(const struct list *l) {
         qlist_dump(l->object);
 }
 
-/* ---- what an entry must know of it ---- */
+/* ---- value_ops ---- */
 
 static void ops_free(void *object, uint8_t encoding) {
     if (encoding == LIST_LISTPACK)
@@ -236,9 +233,9 @@ static void ops_free(void *object, uint8_t encoding) {
         qlist_free(object);
 }
 
-static bool ops_free_step(void *object, uint8_t encoding, size_t pieces_max) {
+static bool ops_free_step(void *object, uint8_t encoding, size_t effort_max) {
     if (encoding == LIST_QUICKLIST)
-        return qlist_free_step(object, pieces_max);
+        return qlist_free_step(object, effort_max);
     listpack_free(object);
     return true;
 }
@@ -247,7 +244,7 @@ static size_t ops_bytes(const void *object, uint8_t encoding) {
     return encoding == LIST_LISTPACK ? mem_usable(object) : qlist_bytes(object);
 }
 
-static size_t ops_pieces(const void *object, uint8_t encoding) {
+static size_t ops_free_effort(const void *object, uint8_t encoding) {
     return encoding == LIST_LISTPACK ? 1 : 1 + qlist_nodes(object);
 }
 
@@ -277,7 +274,7 @@ static void ops_check(const void *object, uint8_t encoding) {
     union {
         const void *in;
         void *out;
-    } pun = {.in = object}; /* only looked at */
+    } pun = {.in = object}; /* casts away const */
     struct list l = {pun.out, encoding};
     list_check(&l);
 }
@@ -286,7 +283,7 @@ const struct value_ops list_ops = {
     .free = ops_free,
     .free_step = ops_free_step,
     .bytes = ops_bytes,
-    .pieces = ops_pieces,
+    .free_effort = ops_free_effort,
     .dup = ops_dup,
     .encoding_name = ops_encoding_name,
     .digest = ops_digest,

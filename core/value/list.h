@@ -1,16 +1,13 @@
 /* list.h: the list type.
  *
- * A short list is one listpack; a longer one is a qlist (core/ds/qlist.h), which OBJECT ENCODING calls "quicklist".
- * What is short is said by the directives list-max-listpack-size and list-compress-depth, with Redis's rules for when
- * a list changes its form: it grows into a qlist before an element is added that would go beyond the limit, and goes
- * back when it has shrunk to half of it.
+ * A short list is a listpack and a longer one a quicklist (core/ds/qlist.h). As in Redis, a list converts to a
+ * quicklist before it would exceed list-max-listpack-size, and back when it shrinks to half of that.
  *
- * struct list is an open list: the object and its encoding outside of their entry. Open it with list_of or make one
- * with list_new, change it, and put it back with list_put, or into a new entry with list_entry. While it is open the
- * entry must not be looked at.
+ * struct list is a handle: the object and its encoding. Get one with list_of or list_new, modify it, then store it with
+ * list_put or list_entry. Do not use the entry in between, because the object may have moved.
  *
- * Memory: strings are copied in; values handed out are valid until the list changes. Thread: the owner's. Functions
- * that answer false for want of memory have changed nothing that can be seen. */
+ * String arguments are copied. Returned views are valid until the list changes. A function that fails for lack of
+ * memory leaves the contents unchanged. Not thread-safe. */
 #pragma once
 
 #include "core/ds/qlist.h"
@@ -25,42 +22,42 @@ struct list {
     uint8_t encoding;
 };
 
-/* The directives' values. */
+/* The list-* configuration. */
 struct list_rules {
     int max_listpack_size;
     int compress_depth;
-    size_t element_max; /* a longer element is a piece of its own; 0: as max_listpack_size says */
+    size_t element_max; /* longer elements get a plain node; 0: use max_listpack_size */
 };
 
 extern const struct value_ops list_ops;
 
-/* Gives an empty list; whoever does not fill it frees it by list_free. */
+/* Creates an empty list. Store it in an entry or free it with list_free. */
 struct list list_new(void);
 void list_free(struct list *l);
 
-/* Opens the list of an entry. */
+/* A handle to the entry's list. */
 static inline struct list list_of(const struct entry *e) {
     return (struct list){entry_object(e), entry_object_encoding(e)};
 }
 
-/* Takes the list and puts it (back) into the entry. */
+/* Stores the list in the entry, which owns it afterwards. */
 static inline void list_put(struct list *l, struct entry *e) {
     entry_set_object(e, l->encoding, l->object);
 }
 
-/* Gives an entry that takes the list, which is not empty. */
+/* Creates an entry that takes ownership of a non-empty list. */
 static inline struct entry *list_entry(struct list *l, struct bytes key) {
     return entry_new_object(key, VALUE_LIST, l->encoding, l->object);
 }
 
-/* ---- looking ---- */
+/* ---- reading ---- */
 
 size_t list_count(const struct list *l);
 
-/* The first or last element of a list that is not empty. A number's text is written to `scratch`. */
+/* The first or last element of a list that is not empty. An integer is formatted into `scratch`. */
 struct bytes list_peek(const struct list *l, enum list_end end, char scratch[NUM_INT_TEXT_MAX]);
 
-/* Goes over the elements from `index` on (below the count); see qlist_iter_next. */
+/* An iterator that starts at a valid index; see qlist_iter_next. */
 struct list_iter {
     struct qlist_iter in;
 };
@@ -73,52 +70,52 @@ static inline bool list_iter_next(struct list_iter *it, char scratch[NUM_INT_TEX
     return qlist_iter_next(&it->in, scratch, value_out);
 }
 
-/* Steps on and tells whether the element equals `value`; false behind the last. */
+/* Advances and reports whether the element equals `value`. Returns false at the end. */
 static inline bool list_iter_next_is(struct list_iter *it, struct bytes value, bool *is_equal_out) {
     return qlist_iter_next_is(&it->in, value, is_equal_out);
 }
 
-/* ---- changing ---- */
+/* ---- modifying ---- */
 
-/* Before elements are added, or one is replaced: takes the form that suits a list with these, too. */
+/* Call before adding or replacing elements: converts to a quicklist if `values` would exceed the limits. */
 void list_grow(struct list *l, const struct list_rules *rules, const struct bytes *values, size_t count);
 
-/* After elements were removed or replaced: takes the small form if that is due. */
+/* Call after removing or replacing elements: converts to a listpack at half the limits. */
 void list_shrink(struct list *l, const struct list_rules *rules);
 
-/* Adds one element; list_grow has been called. False: no memory. */
+/* Pushes an element; call list_grow first. Returns false when out of memory. */
 bool list_push(struct list *l, enum list_end end, struct bytes value) ATTR_MUST_USE;
 
 /* Removes one element; there must be one. */
 void list_pop(struct list *l, enum list_end end);
 
-/* Puts an element in front of the one with this index (0 .. count); list_grow has been called. False: no memory. */
+/* Inserts before `index` (0 .. count); call list_grow first. Returns false when out of memory. */
 bool list_insert(struct list *l, size_t index, struct bytes value) ATTR_MUST_USE;
 
-/* Puts another value in the place of an element that exists; list_grow has been called. False: no memory. */
+/* Replaces the element at a valid `index`; call list_grow first. Returns false when out of memory. */
 bool list_replace(struct list *l, size_t index, struct bytes value) ATTR_MUST_USE;
 
-/* Removes `count` elements, which must be there, from `index` on. */
+/* Removes `count` elements starting at `index`. The range must be in bounds. */
 void list_remove(struct list *l, size_t index, size_t count);
 
 /* Removes the first `limit` elements from `end` that equal `value`; returns how many. */
 size_t list_remove_equal(struct list *l, enum list_end end, struct bytes value, size_t limit);
 
-/* ---- files ---- */
+/* ---- RDB support ---- */
 
-/* For loading: takes a sound listpack and appends its elements; the list takes the form of a qlist. A loaded list is
- * finished by list_compact. */
+/* For loading: takes ownership of a valid listpack and appends it as a quicklist node. Call list_compact after the last
+ * one. */
 void list_append_listpack(struct list *l, const struct list_rules *rules, unsigned char *lp);
 
-/* Takes the form that suits a list which was built up whatever way. */
+/* Chooses the encoding for a fully built list. */
 void list_compact(struct list *l, const struct list_rules *rules);
 
 /* For saving: the nodes, 0 .. list_node_count - 1; a listpack is one node. */
 size_t list_node_count(const struct list *l);
 struct qlist_raw_node list_raw_node(const struct list *l, size_t number);
 
-/* Verifies the list; a bug if it is broken. */
+/* Asserts all invariants. */
 void list_check(const struct list *l);
 
-/* Prints it to stderr, for debugging. */
+/* Prints the contents to stderr, for debugging. */
 void list_dump(const struct list *l);

@@ -1,14 +1,12 @@
-/* set.c: one interface over intset, listpack and packed table.
+/* set.c: dispatches on a set's encoding: intset, listpack or packed table.
  *
- * The object is the encoding's own block or table, without a header of ours: a set of three integers costs an
- * allocation of 16 bytes beside its entry.
+ * The object has no header of its own, so a set of three integers is one 16-byte allocation besides its entry.
  *
- * I1  A set in an intset or a listpack has no more members than the rules allowed when it was last changed.
- * I2  A member stands in a set once, whether it came as a number or as a text.
+ * I1  An intset or listpack is within the limits in force at its last change.
+ * I2  A member appears once, whether it was added as an integer or a string.
  *
- * Converting goes member by member into a new object; the old one is freed when that is complete. So nothing has
- * changed where a table has no memory for a long member, which happens only if the rules let long ones into
- * listpacks. */
+ * Conversion frees the old object only after the new one is complete, so an allocation failure leaves the set
+ * unchanged. */
 #include "core/value/set.h"
 
 #include "core/base/mem.h"
@@ -31,7 +29,7 @@ bool set_member_is_number(const struct set_member *member, int64_t *number_out) 
     return true;
 }
 
-/* ---- making and freeing ---- */
+/* ---- creating and freeing ---- */
 
 static size_t intset_max(const struct set_rules *rules) {
     return rules->intset_max < INTSET_COUNT_MAX ? rules->intset_max : INTSET_COUNT_MAX;
@@ -67,7 +65,7 @@ void set_free(struct set set) {
     }
 }
 
-/* ---- looking ---- */
+/* ---- reading ---- */
 
 static unsigned char *find_in_listpack(const unsigned char *lp, struct bytes text) {
     const unsigned char *first = listpack_first(lp);
@@ -86,10 +84,10 @@ size_t set_count(struct set set) {
 bool set_has(struct set set, const struct set_member *member) {
     char scratch[NUM_INT_TEXT_MAX];
     int64_t number;
-    size_t place;
+    size_t index;
     struct packed_at at;
     switch (set.encoding) {
-    case SET_INTSET: return set_member_is_number(member, &number) && intset_find(set.object, number, &place);
+    case SET_INTSET: return set_member_is_number(member, &number) && intset_find(set.object, number, &index);
     case SET_LISTPACK: return find_in_listpack(set.object, set_member_bytes(member, scratch)) != NULL;
     case SET_TABLE: return packed_table_find(set.object, set_member_bytes(member, scratch), &at);
     }
@@ -100,7 +98,7 @@ static struct set_member listpack_member(const unsigned char *at) {
     struct set_member member = {BYTES_NONE, 0};
     char scratch[NUM_INT_TEXT_MAX];
     if (!listpack_get_int(at, &member.number))
-        member = set_member_text(listpack_get(at, scratch)); /* a string stays where it is */
+        member = set_member_text(listpack_get(at, scratch)); /* strings do not use scratch */
     return member;
 }
 
@@ -117,7 +115,7 @@ struct set_member set_random(struct set set, struct rng *rng) {
 }
 
 static bool next_of_listpack(const unsigned char *lp, struct set_iter *iter, struct set_member *member_out) {
-    if (iter->place == 0)
+    if (iter->index == 0)
         iter->lp = listpack_first(lp);
     if (iter->lp == NULL)
         return false;
@@ -127,24 +125,24 @@ static bool next_of_listpack(const unsigned char *lp, struct set_iter *iter, str
 }
 
 bool set_next(struct set set, struct set_iter *iter, struct set_member *member_out) {
-    bool is_there = false;
+    bool has_next = false;
     switch (set.encoding) {
     case SET_INTSET:
-        is_there = iter->place < intset_count(set.object);
-        if (is_there)
-            *member_out = set_member_number(intset_at(set.object, iter->place));
+        has_next = iter->index < intset_count(set.object);
+        if (has_next)
+            *member_out = set_member_number(intset_at(set.object, iter->index));
         break;
-    case SET_LISTPACK: is_there = next_of_listpack(set.object, iter, member_out); break;
+    case SET_LISTPACK: has_next = next_of_listpack(set.object, iter, member_out); break;
     case SET_TABLE:
-        if (iter->place == 0)
+        if (iter->index == 0)
             iter->at = PACKED_AT_START;
-        is_there = packed_table_next(set.object, &iter->at);
-        if (is_there)
+        has_next = packed_table_next(set.object, &iter->at);
+        if (has_next)
             *member_out = set_member_text(packed_table_get(set.object, iter->at).field);
         break;
     }
-    iter->place++;
-    return is_there;
+    iter->index++;
+    return has_next;
 }
 
 static void visit_item(const struct packed_item *item, void *ctx) {
@@ -163,10 +161,10 @@ uint64_t set_scan(struct set set, uint64_t cursor, struct set_visitor visitor) {
     return 0;
 }
 
-/* ---- changing ---- */
+/* ---- modifying ---- */
 
-/* Adds without looking at the rules. */
-static enum set_added add_plain(struct set *set, const struct set_member *member) {
+/* Adds a member without checking the encoding limits. */
+static enum set_added add_unchecked(struct set *set, const struct set_member *member) {
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes text = set_member_bytes(member, scratch);
     struct packed_at at;
@@ -192,16 +190,16 @@ static enum set_added add_plain(struct set *set, const struct set_member *member
     must(false);
 }
 
-/* Puts all members into an object of another encoding; false: no memory, nothing has changed. */
+/* Converts to another encoding. Returns false, changing nothing, when out of memory. */
 static bool convert(struct set *set, enum set_encoding encoding, const struct set_rules *rules) {
     struct set to = set_empty(encoding, rules);
     struct set_iter iter = {0};
     struct set_member member;
     while (set_next(*set, &iter, &member)) {
-        if (encoding == SET_LISTPACK) { /* they are known to differ: no search */
+        if (encoding == SET_LISTPACK) { /* no duplicate check needed */
             char scratch[NUM_INT_TEXT_MAX];
             to.object = listpack_append(to.object, set_member_bytes(&member, scratch));
-        } else if (add_plain(&to, &member) == SET_NO_MEMORY) {
+        } else if (add_unchecked(&to, &member) == SET_NO_MEMORY) {
             set_free(to);
             return false;
         }
@@ -211,14 +209,14 @@ static bool convert(struct set *set, enum set_encoding encoding, const struct se
     return true;
 }
 
-/* True if a listpack may hold `count` members of which the longest has `bytes_max` bytes and all have `bytes`. */
-static bool suits_listpack(size_t count, size_t bytes_max, size_t bytes, const struct set_rules *rules) {
+/* True if `count` members, of at most `bytes_max` bytes each and `bytes` in total, fit a listpack. */
+static bool fits_listpack(size_t count, size_t bytes_max, size_t bytes, const struct set_rules *rules) {
     static const unsigned char empty[LISTPACK_EMPTY_BYTES] = {LISTPACK_EMPTY_BYTES, 0, 0, 0, 0, 0, 0xff};
     return count <= rules->listpack_max && bytes_max <= rules->listpack_value_max &&
            listpack_fits(empty, bytes, count);
 }
 
-/* Bytes of the longest text among the numbers of an intset, which is at one of its ends. */
+/* Length of the longest decimal string in an intset: that of its minimum or maximum. */
 static size_t longest_number(const unsigned char *is) {
     char scratch[NUM_INT_TEXT_MAX];
     size_t count = intset_count(is);
@@ -232,21 +230,21 @@ static size_t longest_number(const unsigned char *is) {
 static enum set_added add_to_intset(struct set *set, const struct set_member *member,
                                     const struct set_rules *rules) {
     int64_t number;
-    size_t place;
+    size_t index;
     size_t count = intset_count(set->object);
     if (set_member_is_number(member, &number)) {
         if (count < intset_max(rules))
-            return add_plain(set, member);
-        if (intset_find(set->object, number, &place))
+            return add_unchecked(set, member);
+        if (intset_find(set->object, number, &index))
             return SET_PRESENT;
-        return convert(set, SET_TABLE, rules) ? add_plain(set, member) : SET_NO_MEMORY; /* I1 */
+        return convert(set, SET_TABLE, rules) ? add_unchecked(set, member) : SET_NO_MEMORY; /* I1 */
     }
     size_t longest = longest_number(set->object);
     size_t bytes_max = longest > member->text.len ? longest : member->text.len;
-    bool is_small = suits_listpack(count + 1, bytes_max, longest * count + member->text.len, rules);
+    bool is_small = fits_listpack(count + 1, bytes_max, longest * count + member->text.len, rules);
     if (!convert(set, is_small ? SET_LISTPACK : SET_TABLE, rules))
         return SET_NO_MEMORY;
-    return add_plain(set, member);
+    return add_unchecked(set, member);
 }
 
 static enum set_added add_to_listpack(struct set *set, const struct set_member *member,
@@ -260,14 +258,14 @@ static enum set_added add_to_listpack(struct set *set, const struct set_member *
         set->object = listpack_append(set->object, text);
         return SET_ADDED;
     }
-    return convert(set, SET_TABLE, rules) ? add_plain(set, member) : SET_NO_MEMORY; /* I1 */
+    return convert(set, SET_TABLE, rules) ? add_unchecked(set, member) : SET_NO_MEMORY; /* I1 */
 }
 
 enum set_added set_add(struct set *set, const struct set_member *member, const struct set_rules *rules) {
     switch (set->encoding) {
     case SET_INTSET: return add_to_intset(set, member, rules);
     case SET_LISTPACK: return add_to_listpack(set, member, rules);
-    case SET_TABLE: return add_plain(set, member);
+    case SET_TABLE: return add_unchecked(set, member);
     }
     must(false);
 }
@@ -275,13 +273,13 @@ enum set_added set_add(struct set *set, const struct set_member *member, const s
 bool set_remove(struct set *set, const struct set_member *member) {
     char scratch[NUM_INT_TEXT_MAX];
     int64_t number;
-    size_t place;
+    size_t index;
     unsigned char *at;
     switch (set->encoding) {
     case SET_INTSET:
-        if (!set_member_is_number(member, &number) || !intset_find(set->object, number, &place))
+        if (!set_member_is_number(member, &number) || !intset_find(set->object, number, &index))
             return false;
-        set->object = intset_remove_at(set->object, place);
+        set->object = intset_remove_at(set->object, index);
         return true;
     case SET_LISTPACK:
         at = find_in_listpack(set->object, set_member_bytes(member, scratch));
@@ -297,7 +295,7 @@ bool set_remove(struct set *set, const struct set_member *member) {
 void set_reserve(struct set *set, size_t members, const struct set_rules *rules) {
     if ((set->encoding == SET_LISTPACK && members > rules->listpack_max) ||
         (set->encoding == SET_INTSET && members > intset_max(rules)))
-        (void)convert(set, SET_TABLE, rules); /* without memory for it the set stays what it is */
+        (void)convert(set, SET_TABLE, rules); /* on failure the set is unchanged */
 }
 
 void set_compact(struct set *set, const struct set_rules *rules) {
@@ -313,11 +311,11 @@ void set_compact(struct set *set, const struct set_rules *rules) {
         set->object = listpack_shrink(set->object);
 }
 
-/* ---- operations for entries ---- */
+/* ---- value_ops ---- */
 
 static struct set as_set(const void *object, uint8_t encoding) {
     struct set set = {NULL, (enum set_encoding)encoding};
-    memcpy(&set.object, &object, sizeof(object)); /* only looked at */
+    memcpy(&set.object, &object, sizeof(object)); /* casts away const */
     return set;
 }
 
@@ -325,9 +323,9 @@ static void op_free(void *object, uint8_t encoding) {
     set_free(as_set(object, encoding));
 }
 
-static bool op_free_step(void *object, uint8_t encoding, size_t pieces_max) {
+static bool op_free_step(void *object, uint8_t encoding, size_t effort_max) {
     if (encoding == SET_TABLE)
-        return packed_table_free_step(object, pieces_max);
+        return packed_table_free_step(object, effort_max);
     op_free(object, encoding);
     return true;
 }
@@ -336,7 +334,7 @@ static size_t op_bytes(const void *object, uint8_t encoding) {
     return encoding == SET_TABLE ? packed_table_bytes(object) : mem_usable(object);
 }
 
-static size_t op_pieces(const void *object, uint8_t encoding) {
+static size_t op_free_effort(const void *object, uint8_t encoding) {
     return encoding == SET_TABLE ? packed_table_free_effort(object) : 1;
 }
 
@@ -379,7 +377,7 @@ const struct value_ops set_ops = {
     .free = op_free,
     .free_step = op_free_step,
     .bytes = op_bytes,
-    .pieces = op_pieces,
+    .free_effort = op_free_effort,
     .prefetch = op_prefetch,
     .dup = op_dup,
     .encoding_name = op_encoding_name,
@@ -387,7 +385,7 @@ const struct value_ops set_ops = {
     .check = op_check,
 };
 
-/* ---- trust ---- */
+/* ---- validation and debugging ---- */
 
 void set_check(struct set set) {
     switch (set.encoding) {

@@ -1,15 +1,14 @@
-/* set.h: sets: different strings without an order.
+/* set.h: the set type.
  *
- * Three encodings, with Redis's thresholds: an intset while all members are integers, a listpack while members are
- * few and short, else a packed table. A set goes that way only, except where set_compact is asked to look for integers
- * again.
+ * There are three encodings, with Redis's thresholds: an intset while all members are integers, a listpack while they
+ * are few and short, otherwise a packed table. Only set_compact converts back.
  *
- * A struct set is a set outside its entry: the object and its encoding, held by value. Take it from an entry with
- * set_of, change it, and put it back with entry_set_object: a change may give it another object and encoding.
+ * struct set is a handle: the object and its encoding. Get one with set_of and, after modifying it, store it with
+ * entry_set_object, because both may have changed.
  *
- * Members go in and out as struct set_member: a text or a number, whichever is at hand; "12" and 12 are the same
- * member. What a function gives is valid until the set changes, and what it is given must not lie in the same set.
- * Thread: the owner's. Memory: a table may refuse a long member (packed_table.h); nothing else fails. */
+ * A struct set_member is a string or an integer; "12" and 12 are the same member. Returned members are valid until the
+ * set changes. Arguments are copied and must not point into the same set. Only allocating a long member can fail. Not
+ * thread-safe. */
 #pragma once
 
 #include "core/base/num.h"
@@ -28,29 +27,29 @@ struct set {
     enum set_encoding encoding;
 };
 
-/* When a set changes its encoding, and the secret for the table. */
+/* The encoding thresholds, and the seed to use after conversion to a table. */
 struct set_rules {
-    size_t intset_max;         /* members of an intset */
-    size_t listpack_max;       /* members of a listpack */
-    size_t listpack_value_max; /* bytes of a member of a listpack */
+    size_t intset_max;         /* set-max-intset-entries */
+    size_t listpack_max;       /* set-max-listpack-entries */
+    size_t listpack_value_max; /* set-max-listpack-value, in bytes */
     uint64_t seed;             /* see packed_table_new */
 };
 
 struct set_member {
-    struct bytes text; /* ptr NULL: it is a number */
+    struct bytes text; /* ptr is NULL for an integer */
     int64_t number;
 };
 
 enum set_added {
     SET_ADDED,
     SET_PRESENT,
-    SET_NO_MEMORY, /* nothing has changed */
+    SET_NO_MEMORY, /* nothing changed */
 };
 
-/* Where an iteration stands; `= {0}` is the start. */
+/* An iterator; initialise it with {0}. */
 struct set_iter {
-    const unsigned char *lp; /* element of the listpack that comes next */
-    size_t place;            /* members that have been given */
+    const unsigned char *lp; /* next listpack element */
+    size_t index;            /* members returned so far */
     struct packed_at at;
 };
 
@@ -59,7 +58,7 @@ struct set_visitor {
     void *ctx;
 };
 
-/* The operations of set objects for entries. */
+/* The value_ops of sets. */
 extern const struct value_ops set_ops;
 
 /* ---- members ---- */
@@ -72,57 +71,56 @@ static inline struct set_member set_member_number(int64_t number) {
     return (struct set_member){BYTES_NONE, number};
 }
 
-/* The member as a text; a number is written to scratch. */
+/* The member as a string. An integer is formatted into `scratch`. */
 struct bytes set_member_bytes(const struct set_member *member, char scratch[NUM_INT_TEXT_MAX]);
 
-/* True if the member is a number or the text of one. */
+/* True if the member is an integer or parses as one. */
 bool set_member_is_number(const struct set_member *member, int64_t *number_out);
 
-/* ---- making and freeing ---- */
+/* ---- creating and freeing ---- */
 
-/* Gives an empty set in the encoding that suits `members` members of which the first is `first`. */
+/* Creates an empty set, choosing the encoding from the first member and the expected member count. */
 struct set set_new(const struct set_member *first, size_t members, const struct set_rules *rules);
 
-/* The set of an entry, which goes on owning it. */
+/* A handle to the entry's set, which the entry still owns. */
 struct set set_of(const struct entry *e);
 
-/* Takes the set. */
+/* Frees the set. */
 void set_free(struct set set);
 
-/* ---- looking ---- */
+/* ---- reading ---- */
 
 size_t set_count(struct set set);
 
 bool set_has(struct set set, const struct set_member *member);
 
-/* Every member equally likely; the set must not be empty. */
+/* A uniformly random member. The set must not be empty. */
 struct set_member set_random(struct set set, struct rng *rng);
 
-/* The next member; false: there is none. The set must not change meanwhile. */
+/* The next member; returns false at the end. The set must not change meanwhile. */
 bool set_next(struct set set, struct set_iter *iter, struct set_member *member_out);
 
 /* One step of a scan, as packed_table_scan. Smaller encodings are visited whole in the first step. */
 uint64_t set_scan(struct set set, uint64_t cursor, struct set_visitor visitor);
 
-/* ---- changing ---- */
+/* ---- modifying ---- */
 
 enum set_added set_add(struct set *set, const struct set_member *member,
                        const struct set_rules *rules) ATTR_MUST_USE;
 
-/* False: it was not there. */
+/* Removes a member. Returns false if it was not present. */
 bool set_remove(struct set *set, const struct set_member *member);
 
-/* Makes a table of it if `members` more would not suit its encoding: spares converting it while they are added. */
+/* Converts to a table in advance if `members` exceeds the current encoding's limit. */
 void set_reserve(struct set *set, size_t members, const struct set_rules *rules);
 
-/* For a set that has been put together as a result: makes an intset of it if there are only integers and few enough,
- * and lets a listpack have no spare room. */
+/* For a fully built result: converts to an intset if possible, or releases a listpack's spare capacity. */
 void set_compact(struct set *set, const struct set_rules *rules);
 
-/* ---- trust ---- */
+/* ---- validation and debugging ---- */
 
-/* Verifies the object; a bug if it is broken. */
+/* Asserts all invariants. */
 void set_check(struct set set);
 
-/* Writes it to stderr, for debugging. */
+/* Prints the contents to stderr, for debugging. */
 void set_dump(struct set set);

@@ -1,13 +1,12 @@
-/* str.c: changing string values in place where that is possible.
+/* str.c: string updates, in place where possible.
  *
- * Three forms (entry.h): a number, a text inside the entry, a text in a block of its own. Each change decides anew
- * which form fits: replacing chooses the smallest one; growing goes from number to inline to a block, never back, so
- * that a value that is appended to piece by piece does not swing between forms.
+ * A string is an integer, inline or separately allocated (entry.h). Replacing it picks the smallest representation.
+ * Growing it only moves forward through that list, so repeated appends do not convert back and forth.
  *
- * I1  A block of its own is grown ahead: doubled below 1 MiB, then by 1 MiB, so that n appends copy O(n) bytes. The
- *     first write into an empty value takes exactly what it needs.
- * I2  A change that fails for want of memory has changed nothing: the new block is there before anything is given up.
- * I3  Every change but str_replace and str_set_int leaves ENTRY_FLAG_RAW or a block: OBJECT ENCODING says raw. */
+ * I1  A separate block doubles up to 1 MiB and then grows by 1 MiB, to amortise appends. The first write to an empty
+ *     value allocates the exact size.
+ * I2  Allocation comes before any modification, so a failure changes nothing.
+ * I3  After any mutation other than str_replace and str_set_int, OBJECT ENCODING reports raw. */
 #include "core/value/str.h"
 
 #include "core/base/copy.h"
@@ -43,7 +42,7 @@ bool str_int(const struct entry *e, int64_t *out) {
     return num_parse_int(str_view(e, scratch), out);
 }
 
-/* Frees what hangs on the entry, just before its payload is overwritten. */
+/* Frees a separately allocated string before the payload is overwritten. */
 static void str_drop_block(struct entry *e) {
     must(entry_payload(e) != ENTRY_OBJECT);
     if (entry_payload(e) == ENTRY_BIG)
@@ -101,7 +100,7 @@ static size_t str_grow_ahead(size_t len) {
     return len + (len < STR_GROW_AHEAD_MAX ? len : STR_GROW_AHEAD_MAX); /* I1 */
 }
 
-/* Gives the value a block of its own with room for `len` bytes, the old text at its beginning. */
+/* Moves the value to a separate block with capacity for `len` bytes. */
 static struct entry *str_move_out(struct entry *e, size_t len) {
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes text = str_view(e, scratch);
@@ -116,8 +115,8 @@ static struct entry *str_move_out(struct entry *e, size_t len) {
     return e;
 }
 
-/* Takes e, gives it as bytes of length `len`, which is at least the old length; what is new is zero. NULL:
- * untouched. */
+/* Converts the value to raw bytes and zero-pads it to `len`. May move e. Returns NULL, changing nothing, when out of
+ * memory. */
 static struct entry *str_grow(struct entry *e, size_t len) {
     if (entry_payload(e) == ENTRY_INT) {
         char scratch[NUM_INT_TEXT_MAX];
@@ -155,7 +154,7 @@ static struct entry *str_grow(struct entry *e, size_t len) {
     return e;
 }
 
-/* The text of an entry that str_grow has given. */
+/* The writable bytes of an entry returned by str_grow. */
 static char *str_text(struct entry *e) {
     return entry_payload(e) == ENTRY_BIG ? entry__big(e).ptr : entry__inline_ptr(e);
 }

@@ -1,20 +1,16 @@
-/* stream.c: the log of a stream.
+/* stream.c: appending, deleting and trimming stream entries.
  *
- * Problem: entries arrive at the end, one by one and fast; they are read from any ID on; they are dropped at the front,
- * and now and then deleted in between. An entry is small, so nothing may be allocated for one.
+ * Entries are small, so they are packed into nodes (stream_node.c), which an ordset indexes by first ID. An append
+ * touches only the last node, and trimming frees whole nodes.
  *
- * Structure: nodes of some hundred entries (stream_node.c), found through an ordered set by the ID of their first entry
- * (core/ds/ordset.h). Appending touches the last node only; dropping at the front frees whole nodes.
+ *   I1  s->length is the number of live entries. Every node has at least one.
+ *   I2  IDs are strictly ascending and at most last_id.
+ *   I3  first_id is the first live ID, or 0-0.
+ *   I4  s->bytes is the allocated size of the stream with its nodes, indexes, groups and producers.
  *
- *   I1  s->length is the sum of the nodes' live entries. No node is without a live entry.
- *   I2  IDs ascend strictly through the log, and none is greater than last_id.
- *   I3  first_id is the ID of the first live entry; 0-0 when there is none.
- *   I4  s->bytes is the usable bytes of the stream, its nodes, its sets, its groups and its producers.
+ * Deletion leaves a tombstone, which avoids moving the rest of the node. The space is reclaimed with the node.
  *
- * Why marks instead of removal from the middle of a node: a removal moves the rest of the node, and the differences
- * of IDs would have to stay relative to the node's ID anyway. What marks waste goes with the node.
- *
- * Cost: appending O(entry) amortised; a lookup O(log nodes + node); dropping a node O(log nodes). */
+ * Cost: append amortised O(entry size); lookup O(log nodes + node size); freeing a node O(log nodes). */
 #include "core/value/stream.h"
 
 #include "core/base/mem.h"
@@ -23,8 +19,8 @@
 #include "core/value/stream_node.h"
 
 enum {
-    PROBE_BYTES = 1 << 16,   /* entries of this size and more are refused when there is no memory for them */
-    NODE_OVERHEAD_MAX = 128, /* bytes of a node with one entry beyond its strings and their overhead */
+    PROBE_BYTES = 1 << 16,   /* from this entry size, check for memory before appending */
+    NODE_OVERHEAD_MAX = 128, /* fixed overhead of a node with one entry, in bytes */
 };
 
 static const struct ordset_type node_type = {sizeof(struct stream_node), sizeof(struct stream_id), NULL};
@@ -39,7 +35,7 @@ struct stream *stream_new(void) {
 
 /* ---- nodes ---- */
 
-/* Puts a changed node in the old one's place. `before` are its usable bytes before the change. */
+/* Stores a node's new listpack. `before` is the usable size of the old one. */
 static void node_put(struct stream *s, struct stream_node *node, unsigned char *lp, size_t before) {
     node->lp = lp;
     s->bytes += mem_usable(lp) - before; /* I4 */
@@ -74,7 +70,7 @@ static size_t pairs_bytes(const struct bytes *pairs, size_t pair_count) {
     return bytes;
 }
 
-/* True if an entry of so many bytes still belongs into the node. */
+/* True if an entry of `bytes` bytes fits within the node limits. */
 static bool node_has_room(const unsigned char *lp, size_t bytes, struct stream_node_limits limits) {
     struct stream_node_head head;
     uint64_t max =
@@ -87,7 +83,7 @@ static bool node_has_room(const unsigned char *lp, size_t bytes, struct stream_n
     return head.live + head.deleted < limits.entries;
 }
 
-/* True if there is memory for an entry of so many bytes and its node. */
+/* True if there is memory for an entry of that many bytes and its node. */
 static bool has_memory(size_t bytes) {
     if (LIKELY(bytes < PROBE_BYTES))
         return true;
@@ -130,7 +126,7 @@ bool stream_delete(struct stream *s, struct stream_id id) {
     stream_iter_init(&it, s, id, id, false);
     if (!stream_iter_next(&it))
         return false;
-    struct stream_node *node = ordset_item(&it.place);
+    struct stream_node *node = ordset_item(&it.pos);
     struct stream_node_head head;
     stream_node_head(node->lp, &head);
     if (head.live == 1) {
@@ -157,8 +153,8 @@ static bool is_trimmed_enough(const struct stream *s, const struct stream_trim *
     return stream_id_compare(next, how->min_id) >= 0;
 }
 
-/* True if the entry may go, and its references with it. */
-static bool let_go(struct stream *s, enum stream_refs refs, struct stream_id id) {
+/* Applies the KEEPREF, DELREF or ACKED policy. Returns true if the entry may be deleted. */
+static bool release_refs(struct stream *s, enum stream_refs refs, struct stream_id id) {
     if (refs == STREAM_ACKED)
         return !stream_is_referenced(s, id);
     if (refs == STREAM_DELREF)
@@ -176,8 +172,7 @@ static struct stream_id node_last_id(const struct stream_node *node) {
     return entry.id;
 }
 
-/* Marks what may go of a node's entries, as far as trimming wants; gives how many. A node without live entries is
- * removed. */
+/* Marks the node's trimmed entries as deleted and returns how many. Removes the node if no live entry remains. */
 static uint64_t trim_node(struct stream *s, struct stream_node *node, const struct stream_trim *how) {
     struct stream_node_head head;
     size_t before = mem_usable(node->lp);
@@ -190,11 +185,11 @@ static uint64_t trim_node(struct stream *s, struct stream_node *node, const stru
         stream_node_entry(lp, &head, node->first, flags, &entry);
         if (is_trimmed_enough(s, how, entry.id))
             break;
-        if (!entry.is_deleted && let_go(s, how->refs, entry.id)) {
+        if (!entry.is_deleted && release_refs(s, how->refs, entry.id)) {
             size_t offset = (size_t)(flags - lp);
-            unsigned char *place = (unsigned char *)flags;
-            lp = stream_node_mark_deleted(lp, &place);
-            flags = lp + offset; /* a number below 128 takes one byte, whichever it is */
+            unsigned char *pos = (unsigned char *)flags;
+            lp = stream_node_mark_deleted(lp, &pos);
+            flags = lp + offset; /* the flags element keeps its size */
             stream_node_entry(lp, &head, node->first, flags, &entry);
             live--;
             s->length--;
@@ -208,9 +203,9 @@ static uint64_t trim_node(struct stream *s, struct stream_node *node, const stru
     return deleted;
 }
 
-/* True if no entry of the node is to stay. */
-static bool is_node_wanted_whole(const struct stream *s, const struct stream_node *node, size_t live,
-                                 const struct stream_trim *how) {
+/* True if the whole node is within the trimmed range. */
+static bool can_trim_whole_node(const struct stream *s, const struct stream_node *node, size_t live,
+                                const struct stream_trim *how) {
     if (how->by == STREAM_TRIM_MAXLEN)
         return s->length >= how->max_length + live;
     return stream_id_compare(node_last_id(node), how->min_id) < 0;
@@ -218,10 +213,10 @@ static bool is_node_wanted_whole(const struct stream *s, const struct stream_nod
 
 uint64_t stream_trim(struct stream *s, const struct stream_trim *how) {
     uint64_t deleted = 0;
-    struct ordset_iter place;
+    struct ordset_iter pos;
     if (how->by == STREAM_TRIM_NONE)
         return 0;
-    struct stream_node *node = ordset_seek_first(&s->log, &place);
+    struct stream_node *node = ordset_seek_first(&s->log, &pos);
     while (node != NULL) {
         struct stream_node_head head;
         struct stream_id first = node->first;
@@ -230,7 +225,7 @@ uint64_t stream_trim(struct stream *s, const struct stream_trim *how) {
             break;
         if (how->limit != 0 && deleted + head.live > how->limit)
             break;
-        bool is_whole = is_node_wanted_whole(s, node, head.live, how);
+        bool is_whole = can_trim_whole_node(s, node, head.live, how);
         if (is_whole && how->refs == STREAM_KEEPREF) {
             node_remove(s, node);
             s->length -= head.live;
@@ -238,19 +233,19 @@ uint64_t stream_trim(struct stream *s, const struct stream_trim *how) {
         } else if (is_whole || !how->is_approx) {
             deleted += trim_node(s, node, how);
         }
-        /* What stays of this node because groups need it does not keep later ones. */
+        /* With MAXLEN ACKED, referenced entries in this node do not stop the trimming of later nodes. */
         if (!is_whole && (how->is_approx || how->refs != STREAM_ACKED || how->by == STREAM_TRIM_MINID))
             break;
-        node = ordset_seek_ge(&s->log, &first, &place);
+        node = ordset_seek_ge(&s->log, &first, &pos);
         if (node != NULL && stream_id_compare(node->first, first) == 0)
-            node = ordset_next(&place);
+            node = ordset_next(&pos);
     }
     if (deleted != 0)
         stream_update_first_id(s); /* I3 */
     return deleted;
 }
 
-/* ---- looking ---- */
+/* ---- reading ---- */
 
 bool stream_has(const struct stream *s, struct stream_id id) {
     struct stream_iter it;

@@ -1,19 +1,15 @@
-/* stream_group.c: who has read what.
+/* stream_group.c: consumer group state.
  *
- * A pending message stands in up to three ordered sets: the group's list, whose item holds everything; its
- * consumer's list, which holds the ID only; and the list by time, if the group has one. What a message costs is the sum
- * of the items, some 70 bytes, and no allocation of its own.
+ * A pending message is in up to three ordsets: the group's PEL (the full record), its consumer's PEL (the ID only) and
+ * the optional index by time. That takes about 70 bytes and no separate allocation.
  *
- *   I1  A message with a consumer stands in that consumer's list, a released one in nobody's; every ID in a consumer's
- *       list is pending in the group with that consumer.
- *   I2  If has_by_time, every pending message stands in by_time with its time and serial, and nothing else does.
- *   I3  released_count is the number of messages without a consumer; their delivery time is STREAM_RELEASED_MS.
- *   I4  serials are unique in a group, and later changes have greater ones.
+ *   I1  A consumer's PEL holds exactly the IDs that the group's PEL assigns to it.
+ *   I2  If has_by_time, by_time holds exactly the pending messages, keyed by time and serial.
+ *   I3  released_count counts the messages without a consumer; their delivery time is STREAM_RELEASED_MS.
+ *   I4  Serials are unique within a group and increase with each update.
  *
- * Why the consumer's list holds no pointers to the group's items: these move when a leaf changes. A consumer that reads
- * its history looks each message up again, which is what reading history may cost.
- *
- * Cost: O(log pending) per message, nothing allocated but nodes of the sets. */
+ * Consumer PELs store IDs rather than pointers because ordset items move, so reading a consumer's history costs one
+ * lookup per message. Operations are O(log pending). */
 #include "core/value/stream_group.h"
 
 #include "core/base/mem.h"
@@ -27,10 +23,10 @@ static const struct ordset_type named_type = {sizeof(void *), sizeof(void *), na
 static const struct ordset_type pending_type = {sizeof(struct stream_pending), sizeof(struct stream_id),
                                                 NULL};
 static const struct ordset_type id_type = {sizeof(struct stream_id), sizeof(struct stream_id), NULL};
-static const struct ordset_type due_type = {sizeof(struct stream_delivery), 2 * sizeof(uint64_t), NULL};
+static const struct ordset_type delivery_type = {sizeof(struct stream_delivery), 2 * sizeof(uint64_t), NULL};
 
-_Static_assert(offsetof(struct stream_group, name) == 0, "found by the name it begins with");
-_Static_assert(offsetof(struct stream_consumer, name) == 0, "found by the name it begins with");
+_Static_assert(offsetof(struct stream_group, name) == 0, "the name is the ordset key");
+_Static_assert(offsetof(struct stream_consumer, name) == 0, "the name is the ordset key");
 
 /* ---- groups ---- */
 
@@ -66,48 +62,48 @@ struct stream_group *stream_add_group(struct stream *s, struct bytes name, struc
     g->entries_read = entries_read;
     ordset_init(&g->pel, &pending_type, &s->bytes);
     ordset_init(&g->consumers, &named_type, &s->bytes);
-    ordset_init(&g->by_time, &due_type, &s->bytes);
+    ordset_init(&g->by_time, &delivery_type, &s->bytes);
     ordset_add(&s->groups, &g->name, &g);
     return g;
 }
 
-/* Frees a part of the group; true when all of it is gone. */
-static bool group_free_step(struct stream *s, struct stream_group *g, size_t *pieces) {
+/* Frees part of the group, decrementing *effort. Returns true when done. */
+static bool group_free_step(struct stream *s, struct stream_group *g, size_t *effort) {
     struct stream_consumer *c;
     while (g->consumers.count > 0) {
         c = stream_consumer_at(ordset_last(&g->consumers));
-        while (*pieces > 0 && !ordset_clear_step(&c->pel, 1))
-            --*pieces;
-        if (c->pel.count > 0 || *pieces == 0)
+        while (*effort > 0 && !ordset_clear_step(&c->pel, 1))
+            --*effort;
+        if (c->pel.count > 0 || *effort == 0)
             return false;
         ordset_pop_last(&g->consumers, NULL);
         s->bytes -= mem_usable(c);
         mem_free(c);
-        --*pieces;
+        --*effort;
     }
-    while (*pieces > 0 && !ordset_clear_step(&g->by_time, 1))
-        --*pieces;
-    while (*pieces > 0 && !ordset_clear_step(&g->pel, 1))
-        --*pieces;
-    if (g->pel.count > 0 || g->by_time.count > 0 || *pieces == 0)
+    while (*effort > 0 && !ordset_clear_step(&g->by_time, 1))
+        --*effort;
+    while (*effort > 0 && !ordset_clear_step(&g->pel, 1))
+        --*effort;
+    if (g->pel.count > 0 || g->by_time.count > 0 || *effort == 0)
         return false;
     s->bytes -= mem_usable(g);
     mem_free(g);
-    --*pieces;
+    --*effort;
     return true;
 }
 
 void stream_remove_group(struct stream *s, struct stream_group *g) {
-    size_t pieces = SIZE_MAX;
-    bool was_there = ordset_remove(&s->groups, &g->name, NULL);
-    must(was_there);
-    bool is_gone = group_free_step(s, g, &pieces);
-    must(is_gone);
+    size_t effort = SIZE_MAX;
+    bool was_present = ordset_remove(&s->groups, &g->name, NULL);
+    must(was_present);
+    bool is_freed = group_free_step(s, g, &effort);
+    must(is_freed);
 }
 
-bool stream_groups_free_step(struct stream *s, size_t pieces_max) {
+bool stream_groups_free_step(struct stream *s, size_t effort_max) {
     while (s->groups.count > 0) {
-        if (!group_free_step(s, stream_group_at(ordset_last(&s->groups)), &pieces_max))
+        if (!group_free_step(s, stream_group_at(ordset_last(&s->groups)), &effort_max))
             return false;
         ordset_pop_last(&s->groups, NULL);
     }
@@ -165,8 +161,8 @@ size_t stream_remove_consumer(struct stream *s, struct stream_group *g, struct s
         memcpy(&id, ordset_last(&c->pel), sizeof(id));
         stream_ack(g, id);
     }
-    bool was_there = ordset_remove(&g->consumers, &c->name, NULL);
-    must(was_there);
+    bool was_present = ordset_remove(&g->consumers, &c->name, NULL);
+    must(was_present);
     s->bytes -= mem_usable(c);
     mem_free(c);
     return pending;
@@ -178,19 +174,19 @@ struct stream_pending *stream_find_pending(const struct stream_group *g, struct 
     return ordset_find(&g->pel, &id);
 }
 
-static struct stream_delivery due_of(const struct stream_pending *p) {
+static struct stream_delivery delivery_of(const struct stream_pending *p) {
     return (struct stream_delivery){(uint64_t)p->delivery_ms, p->serial, p->id};
 }
 
-/* Takes the message out of all lists but the group's. */
+/* Removes the message from every index except the group's PEL. */
 static void detach(struct stream_group *g, const struct stream_pending *p) {
     if (p->consumer != NULL)
         ordset_remove(&p->consumer->pel, &p->id, NULL); /* I1 */
     else
         g->released_count--; /* I3 */
     if (g->has_by_time) {
-        struct stream_delivery due = due_of(p);
-        ordset_remove(&g->by_time, &due, NULL); /* I2 */
+        struct stream_delivery delivery = delivery_of(p);
+        ordset_remove(&g->by_time, &delivery, NULL); /* I2 */
     }
 }
 
@@ -213,8 +209,8 @@ void stream_set_pending(struct stream_group *g, struct stream_id id, struct stre
     else if (!has_id)
         ordset_add(&c->pel, &id, &id); /* I1 */
     if (g->has_by_time) {
-        struct stream_delivery due = due_of(&now);
-        ordset_add(&g->by_time, &due, &due); /* I2 */
+        struct stream_delivery delivery = delivery_of(&now);
+        ordset_add(&g->by_time, &delivery, &delivery); /* I2 */
     }
 }
 
@@ -227,12 +223,12 @@ bool stream_ack(struct stream_group *g, struct stream_id id) {
 }
 
 const struct ordset *stream_by_time(struct stream_group *g) {
-    struct ordset_iter place;
+    struct ordset_iter pos;
     if (g->has_by_time)
         return &g->by_time;
-    for (struct stream_pending *p = ordset_seek_first(&g->pel, &place); p != NULL; p = ordset_next(&place)) {
-        struct stream_delivery due = due_of(p);
-        ordset_add(&g->by_time, &due, &due); /* I2 */
+    for (struct stream_pending *p = ordset_seek_first(&g->pel, &pos); p != NULL; p = ordset_next(&pos)) {
+        struct stream_delivery delivery = delivery_of(p);
+        ordset_add(&g->by_time, &delivery, &delivery); /* I2 */
     }
     g->has_by_time = true;
     return &g->by_time;
@@ -241,8 +237,8 @@ const struct ordset *stream_by_time(struct stream_group *g) {
 /* ---- entries and groups ---- */
 
 bool stream_is_referenced(const struct stream *s, struct stream_id id) {
-    struct ordset_iter place;
-    for (void *item = ordset_seek_first(&s->groups, &place); item != NULL; item = ordset_next(&place)) {
+    struct ordset_iter pos;
+    for (void *item = ordset_seek_first(&s->groups, &pos); item != NULL; item = ordset_next(&pos)) {
         const struct stream_group *g = stream_group_at(item);
         if (stream_id_compare(id, g->last_id) > 0 || stream_find_pending(g, id) != NULL)
             return true;
@@ -251,58 +247,57 @@ bool stream_is_referenced(const struct stream *s, struct stream_id id) {
 }
 
 void stream_ack_all_groups(struct stream *s, struct stream_id id) {
-    struct ordset_iter place;
-    for (void *item = ordset_seek_first(&s->groups, &place); item != NULL; item = ordset_next(&place))
+    struct ordset_iter pos;
+    for (void *item = ordset_seek_first(&s->groups, &pos); item != NULL; item = ordset_next(&pos))
         stream_ack(stream_group_at(item), id);
 }
 
-/* ---- the whole ---- */
+/* ---- lifecycle ---- */
 
 static void group_dup(const struct stream_group *from, struct stream *s) {
     struct stream_group *to = stream_add_group(s, from->name, from->last_id, from->entries_read);
-    struct ordset_iter place;
-    for (void *item = ordset_seek_first(&from->consumers, &place); item != NULL; item = ordset_next(&place)) {
+    struct ordset_iter pos;
+    for (void *item = ordset_seek_first(&from->consumers, &pos); item != NULL; item = ordset_next(&pos)) {
         const struct stream_consumer *c = stream_consumer_at(item);
         stream_add_consumer(s, to, c->name, c->seen_ms)->active_ms = c->active_ms;
     }
-    const struct stream_consumer *last = NULL; /* neighbours mostly have one consumer */
-    struct stream_consumer *twin = NULL;
-    for (struct stream_pending *p = ordset_seek_first(&from->pel, &place); p != NULL;
-         p = ordset_next(&place)) {
+    const struct stream_consumer *last = NULL; /* adjacent messages usually share a consumer */
+    struct stream_consumer *copy = NULL;
+    for (struct stream_pending *p = ordset_seek_first(&from->pel, &pos); p != NULL; p = ordset_next(&pos)) {
         if (p->consumer != last && p->consumer != NULL)
-            twin = stream_find_consumer(to, p->consumer->name);
+            copy = stream_find_consumer(to, p->consumer->name);
         if (p->consumer != NULL)
             last = p->consumer;
-        to->next_serial = p->serial; /* I4: as it was */
-        stream_set_pending(to, p->id, p->consumer == NULL ? NULL : twin, p->delivery_ms, p->deliveries);
+        to->next_serial = p->serial; /* I4: preserve the serial */
+        stream_set_pending(to, p->id, p->consumer == NULL ? NULL : copy, p->delivery_ms, p->deliveries);
     }
     to->next_serial = from->next_serial;
 }
 
 void stream_groups_dup(const struct stream *from, struct stream *to) {
-    struct ordset_iter place;
-    for (void *item = ordset_seek_first(&from->groups, &place); item != NULL; item = ordset_next(&place))
+    struct ordset_iter pos;
+    for (void *item = ordset_seek_first(&from->groups, &pos); item != NULL; item = ordset_next(&pos))
         group_dup(stream_group_at(item), to);
 }
 
 static size_t group_check(const struct stream_group *g) {
-    struct ordset_iter place;
+    struct ordset_iter pos;
     size_t bytes =
         mem_usable(g) + ordset_check(&g->pel) + ordset_check(&g->consumers) + ordset_check(&g->by_time);
     size_t owned = 0;
     size_t released = 0;
-    for (void *item = ordset_seek_first(&g->consumers, &place); item != NULL; item = ordset_next(&place)) {
+    for (void *item = ordset_seek_first(&g->consumers, &pos); item != NULL; item = ordset_next(&pos)) {
         const struct stream_consumer *c = stream_consumer_at(item);
         bytes += mem_usable(c) + ordset_check(&c->pel);
         owned += c->pel.count;
     }
-    for (struct stream_pending *p = ordset_seek_first(&g->pel, &place); p != NULL; p = ordset_next(&place)) {
-        struct stream_delivery due = due_of(p);
+    for (struct stream_pending *p = ordset_seek_first(&g->pel, &pos); p != NULL; p = ordset_next(&pos)) {
+        struct stream_delivery delivery = delivery_of(p);
         released += p->consumer == NULL ? 1 : 0;
         must(p->consumer == NULL || ordset_find(&p->consumer->pel, &p->id) != NULL); /* I1 */
         must(p->consumer != NULL || p->delivery_ms == STREAM_RELEASED_MS);           /* I3 */
         must(p->serial < g->next_serial);                                            /* I4 */
-        must(!g->has_by_time || ordset_find(&g->by_time, &due) != NULL);             /* I2 */
+        must(!g->has_by_time || ordset_find(&g->by_time, &delivery) != NULL);        /* I2 */
     }
     must(owned + released == g->pel.count); /* I1 */
     must(released == g->released_count);    /* I3 */
@@ -311,9 +306,9 @@ static size_t group_check(const struct stream_group *g) {
 }
 
 size_t stream_groups_check(const struct stream *s) {
-    struct ordset_iter place;
+    struct ordset_iter pos;
     size_t bytes = ordset_check(&s->groups);
-    for (void *item = ordset_seek_first(&s->groups, &place); item != NULL; item = ordset_next(&place))
+    for (void *item = ordset_seek_first(&s->groups, &pos); item != NULL; item = ordset_next(&pos))
         bytes += group_check(stream_group_at(item));
     return bytes;
 }

@@ -1,16 +1,14 @@
-/* stream_group.h: consumer groups of a stream, their consumers, and the messages that are pending.
+/* stream_group.h: consumer groups, consumers and pending entries lists (PELs).
  *
- * A group has a cursor, the last ID that it has delivered. A message that was delivered and not yet acknowledged is
- * *pending*: it stands in the group's list, with its consumer, the time and the number of deliveries, and in the list
- * of that consumer. A consumer can give it back (XNACK): then it is *released*, in the group's list without a
- * consumer.
+ * A group tracks the last ID it delivered. A delivered but unacknowledged message is pending: it is in the group's PEL,
+ * with its consumer, delivery time and delivery count, and in that consumer's PEL. XNACK releases a message, which then
+ * stays in the group's PEL without a consumer.
  *
- * Whoever asks for messages that have been pending for long (XREADGROUP CLAIM) needs them in the order of their
- * delivery times, released ones first, in the order of their release. That list is made when it is first asked for,
- * and kept from then on.
+ * XREADGROUP CLAIM needs pending messages by delivery time, with released ones first in release order. That index is
+ * built on first use and maintained afterwards.
  *
- * Pointers to pending messages are void after any change of the group's list; pointers to groups and consumers live as
- * long as these. Thread: the owner's. */
+ * Any change to a PEL invalidates pointers to its messages. Groups and consumers never move. Times are Unix
+ * milliseconds. Not thread-safe. */
 #pragma once
 
 #include "core/value/stream.h"
@@ -21,11 +19,11 @@ enum {
     STREAM_RELEASED_MS = 0, /* delivery time of released messages */
 };
 
-/* Groups and consumers are found by the name that they begin with. */
+/* `name` must be the first field of consumers and groups: it is their ordset key. */
 struct stream_consumer {
     struct bytes name;
-    int64_t seen_ms;   /* when it last tried something */
-    int64_t active_ms; /* when it last got something; STREAM_NEVER_ACTIVE */
+    int64_t seen_ms;   /* last attempted read or claim */
+    int64_t active_ms; /* last successful one, or STREAM_NEVER_ACTIVE */
     struct ordset pel; /* struct stream_id: its pending messages */
     char name_text[];
 };
@@ -36,7 +34,7 @@ struct stream_pending {
     int64_t delivery_ms;
     int64_t deliveries;
     struct stream_consumer *consumer; /* NULL: released */
-    uint64_t serial;                  /* place among those with the same time */
+    uint64_t serial;                  /* breaks ties in delivery_ms */
 };
 
 /* An item of group->by_time. */
@@ -49,7 +47,7 @@ struct stream_delivery {
 struct stream_group {
     struct bytes name;
     struct stream_id last_id;
-    int64_t entries_read;    /* entries of the stream up to last_id; STREAM_ENTRIES_READ_UNKNOWN */
+    int64_t entries_read;    /* logical read counter, or STREAM_ENTRIES_READ_UNKNOWN */
     struct ordset pel;       /* struct stream_pending */
     struct ordset consumers; /* struct stream_consumer *, by name */
     struct ordset by_time;   /* struct stream_delivery; only if has_by_time */
@@ -63,21 +61,20 @@ struct stream_group {
 
 struct stream_group *stream_find_group(const struct stream *s, struct bytes name);
 
-/* Adds a group that is not there yet; copies the name. */
+/* Adds a group that is not present yet; copies the name. */
 struct stream_group *stream_add_group(struct stream *s, struct bytes name, struct stream_id last_id,
                                       int64_t entries_read);
 
-/* Removes the group and all that belongs to it. */
+/* Removes and frees the group with its consumers and PEL. */
 void stream_remove_group(struct stream *s, struct stream_group *g);
 
-/* Notes that the entry was delivered, if it is behind the group's cursor: moves the cursor and counts. True when it
- * moved. */
+/* Records a delivery. If `id` is after g->last_id, advances last_id and entries_read and returns true. */
 bool stream_group_deliver(const struct stream *s, struct stream_group *g, struct stream_id id);
 
-/* The number of entries behind the group's cursor; -1 when it cannot be known. */
+/* Number of entries not yet delivered to the group, or -1 if it cannot be determined. */
 int64_t stream_group_lag(const struct stream *s, const struct stream_group *g);
 
-/* The i-th group or consumer of a walk: what an item of s->groups and g->consumers points to. */
+/* Dereferences an item of s->groups or g->consumers. */
 struct stream_group *stream_group_at(const void *item);
 struct stream_consumer *stream_consumer_at(const void *item);
 
@@ -85,25 +82,25 @@ struct stream_consumer *stream_consumer_at(const void *item);
 
 struct stream_consumer *stream_find_consumer(const struct stream_group *g, struct bytes name);
 
-/* Adds a consumer that is not there yet; copies the name. */
+/* Adds a consumer that is not present yet; copies the name. */
 struct stream_consumer *stream_add_consumer(struct stream *s, struct stream_group *g, struct bytes name,
                                             int64_t now_ms);
 
-/* Removes the consumer; its pending messages are pending no longer. Gives how many there were. */
+/* Removes the consumer and its PEL entries. Returns how many messages it had pending. */
 size_t stream_remove_consumer(struct stream *s, struct stream_group *g, struct stream_consumer *c);
 
 /* ---- pending messages ---- */
 
 struct stream_pending *stream_find_pending(const struct stream_group *g, struct stream_id id);
 
-/* Makes the message pending for the consumer (NULL: released), whatever it was before. */
+/* Creates or overwrites the PEL entry for `id`. A NULL consumer marks it released. */
 void stream_set_pending(struct stream_group *g, struct stream_id id, struct stream_consumer *c,
                         int64_t delivery_ms, int64_t deliveries);
 
-/* The message is pending no longer; false: it was not. */
+/* Removes `id` from the PEL. Returns false if it was not pending. */
 bool stream_ack(struct stream_group *g, struct stream_id id);
 
-/* The pending messages by delivery time, for walking: struct stream_delivery. */
+/* The PEL ordered by delivery time; items are struct stream_delivery. Built on first use. */
 const struct ordset *stream_by_time(struct stream_group *g);
 
 /* ---- entries and groups ---- */
@@ -111,19 +108,19 @@ const struct ordset *stream_by_time(struct stream_group *g);
 /* True if a group still needs the entry: it is pending there, or was not delivered yet. */
 bool stream_is_referenced(const struct stream *s, struct stream_id id);
 
-/* The message is pending in no group any longer. */
+/* Removes `id` from the PEL of every group. */
 void stream_ack_all_groups(struct stream *s, struct stream_id id);
 
 /* ---- for stream.c and stream_ops.c ---- */
 
-/* No groups yet. */
+/* Initialises an empty set of groups. */
 void stream_groups_init(struct stream *s);
 
-/* Frees up to about `pieces_max` pieces of groups; true when none is left. */
-bool stream_groups_free_step(struct stream *s, size_t pieces_max);
+/* Frees about `effort_max` allocations. Returns true when no group is left. */
+bool stream_groups_free_step(struct stream *s, size_t effort_max);
 
 /* Adds copies of all groups of `from` to `to`, which has none. */
 void stream_groups_dup(const struct stream *from, struct stream *to);
 
-/* Verifies all groups and gives the bytes that they occupy. */
+/* Asserts all invariants and returns the allocated bytes. */
 size_t stream_groups_check(const struct stream *s);

@@ -1,7 +1,7 @@
-/* stream_id.c: IDs as text.
+/* stream_id.c: parsing and formatting of stream IDs.
  *
- * Both numbers are plain decimals. Redis reads them with strtoull after a check for digits, so leading zeros, which no
- * other number of a command may have, are fine here; overflow is not. */
+ * Both parts are decimal. As in Redis, and unlike other integer arguments, leading zeros are allowed. Overflow is an
+ * error. */
 #include "core/value/stream_id.h"
 
 #include "core/base/num.h"

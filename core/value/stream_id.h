@@ -1,9 +1,9 @@
-/* stream_id.h: the ID of a stream's entry, <milliseconds>-<sequence>: numbers, order and text. Pure functions. */
+/* stream_id.h: stream IDs (<milliseconds>-<sequence>): comparison, parsing and formatting. Pure functions. */
 #pragma once
 
 #include "core/base/bytes.h"
 
-/* The two numbers lie as struct ordset wants a key. */
+/* Has the layout of an ordset key (struct ordset_id). */
 struct stream_id {
     uint64_t ms;
     uint64_t seq;
@@ -25,17 +25,17 @@ static inline bool stream_id_is_zero(struct stream_id id) {
     return id.ms == 0 && id.seq == 0;
 }
 
-/* The ID behind or before this one; false, and nothing changed, at the last or the first of all. */
+/* Steps to the next or previous ID. Returns false, changing nothing, on overflow. */
 bool stream_id_increment(struct stream_id *id);
 bool stream_id_decrement(struct stream_id *id);
 
-/* Reads "ms-seq" or "ms", which means ms-missing_seq. False when it is neither. */
+/* Parses "ms-seq" or "ms", which means ms-missing_seq. False when it is neither. */
 bool stream_id_parse(struct bytes text, uint64_t missing_seq, struct stream_id *id_out);
 
-/* The same, and "-" and "+" for the first and the last of all IDs. */
+/* Like stream_id_parse, but also accepts "-" and "+" for the minimum and maximum ID. */
 bool stream_id_parse_bound(struct bytes text, uint64_t missing_seq, struct stream_id *id_out);
 
-/* The same as stream_id_parse, and "ms-*": *has_seq_out is then false and the sequence 0. */
+/* Like stream_id_parse, but also accepts "ms-*", which sets *has_seq_out to false and the sequence to 0. */
 bool stream_id_parse_new(struct bytes text, struct stream_id *id_out, bool *has_seq_out);
 
 /* Writes "ms-seq" without a NUL; returns its length. */

@@ -1,16 +1,15 @@
-/* stream_idmp.c: messages that producers may send twice.
+/* stream_idmp.c: tracks the recent iids of each producer.
  *
- * Two ways lead to a remembered message: its producer's set, by name, and its producer's list, by age. Both are made of
- * the same object, one allocation with its name.
+ * An iid is one allocation, indexed by name in its producer's ordset and by age in its producer's list.
  *
- *   I1  An iid stands in its producer's set and list, or nowhere; iids_count is the number of all.
- *   I2  No producer is without iids.
+ *   I1  Each iid is in both; iids_count is the total.
+ *   I2  Every producer has at least one iid.
  *   I3  No producer has more than max_size iids.
  *
- * What is too old goes when its producer is asked for; so that producers that never come back are forgotten too, every
- * new message also looks at the next producer in the order of names.
+ * Expired iids are dropped when their producer is looked up. Each new message also sweeps one more producer, round
+ * robin, so inactive producers are cleaned up too.
  *
- * Why the age is that of the entry's ID and not the time of the command: a replayed log then forgets the same. */
+ * Age is measured from the entry ID rather than the command's time, so that AOF replay expires the same iids. */
 #include "core/value/stream_idmp.h"
 
 #include "core/base/mem.h"
@@ -22,8 +21,8 @@ static int name_compare(const void *wanted, const void *key) {
 
 static const struct ordset_type named_type = {sizeof(void *), sizeof(void *), name_compare};
 
-_Static_assert(offsetof(struct stream_producer, name) == 0, "found by the name it begins with");
-_Static_assert(offsetof(struct stream_iid, name) == 0, "found by the name it begins with");
+_Static_assert(offsetof(struct stream_producer, name) == 0, "the name is the ordset key");
+_Static_assert(offsetof(struct stream_iid, name) == 0, "the name is the ordset key");
 
 struct stream_producer *stream_producer_at(const void *item) {
     struct stream_producer *p;
@@ -105,8 +104,8 @@ static void remove_producer(struct stream *s, struct stream_producer *p) {
     counted_free(s, p);
 }
 
-/* Forgets what is too old of the producer; true when nothing is left, and the producer neither. */
-static bool forget_old(struct stream *s, struct stream_producer *p, int64_t now_ms) {
+/* Drops the producer's expired iids. Returns true if none remained and the producer was freed. */
+static bool expire_iids(struct stream *s, struct stream_producer *p, int64_t now_ms) {
     while (!link_is_empty(&p->oldest)) {
         const struct stream_iid *iid = CONTAINER_OF(p->oldest.next, struct stream_iid, link);
         uint64_t limit_ms = (uint64_t)s->idmp->duration_s * 1000;
@@ -118,19 +117,19 @@ static bool forget_old(struct stream *s, struct stream_producer *p, int64_t now_
     return true;
 }
 
-/* Looks at the next producer in the order of names. */
+/* Expires the iids of the next producer, round robin. */
 static void sweep(struct stream *s, int64_t now_ms) {
     struct stream_idmp *idmp = s->idmp;
-    struct ordset_iter place;
+    struct ordset_iter pos;
     void *item = NULL;
-    if (idmp->swept != NULL && ordset_seek_ge(&idmp->producers, &idmp->swept->name, &place) != NULL)
-        item = ordset_next(&place);
+    if (idmp->swept != NULL && ordset_seek_ge(&idmp->producers, &idmp->swept->name, &pos) != NULL)
+        item = ordset_next(&pos);
     if (item == NULL)
         item = ordset_first(&idmp->producers);
     if (item == NULL)
         return;
     idmp->swept = stream_producer_at(item);
-    forget_old(s, idmp->swept, now_ms);
+    expire_iids(s, idmp->swept, now_ms);
 }
 
 /* ---- messages ---- */
@@ -139,7 +138,7 @@ bool stream_idmp_find(struct stream *s, struct bytes producer, struct bytes name
                       struct stream_id *id_out) {
     struct stream_producer *p = find_producer(s, producer);
     *id_out = STREAM_ID_MIN;
-    if (p == NULL || forget_old(s, p, now_ms))
+    if (p == NULL || expire_iids(s, p, now_ms))
         return false;
     void *item = ordset_find(&p->iids, &name);
     if (item == NULL)
@@ -165,10 +164,10 @@ void stream_idmp_put(struct stream *s, struct bytes producer, struct bytes name,
 }
 
 void stream_idmp_configure(struct stream *s, int64_t duration_s, uint64_t max_size) {
-    size_t pieces = SIZE_MAX;
+    size_t effort = SIZE_MAX;
     struct stream_idmp before = *get_idmp(s);
-    bool is_gone = stream_idmp_free_step(s, &pieces);
-    must(is_gone);
+    bool is_freed = stream_idmp_free_step(s, &effort);
+    must(is_freed);
     struct stream_idmp *idmp = get_idmp(s);
     idmp->duration_s = duration_s;
     idmp->max_size = max_size;
@@ -176,19 +175,19 @@ void stream_idmp_configure(struct stream *s, int64_t duration_s, uint64_t max_si
     idmp->duplicates = before.duplicates;
 }
 
-/* ---- the whole ---- */
+/* ---- lifecycle ---- */
 
-bool stream_idmp_free_step(struct stream *s, size_t *pieces) {
+bool stream_idmp_free_step(struct stream *s, size_t *effort) {
     if (s->idmp == NULL)
         return true;
     while (s->idmp->producers.count > 0) {
         struct stream_producer *p = stream_producer_at(ordset_last(&s->idmp->producers));
-        for (; *pieces > 0 && !link_is_empty(&p->oldest); --*pieces)
+        for (; *effort > 0 && !link_is_empty(&p->oldest); --*effort)
             remove_oldest(s, p);
-        if (*pieces == 0)
+        if (*effort == 0)
             return false;
         remove_producer(s, p);
-        --*pieces;
+        --*effort;
     }
     counted_free(s, s->idmp);
     s->idmp = NULL;
@@ -196,7 +195,7 @@ bool stream_idmp_free_step(struct stream *s, size_t *pieces) {
 }
 
 void stream_idmp_dup(const struct stream *from, struct stream *to) {
-    struct ordset_iter place;
+    struct ordset_iter pos;
     if (from->idmp == NULL)
         return;
     struct stream_idmp *idmp = get_idmp(to);
@@ -204,25 +203,24 @@ void stream_idmp_dup(const struct stream *from, struct stream *to) {
     idmp->max_size = from->idmp->max_size;
     idmp->iids_added = from->idmp->iids_added;
     idmp->duplicates = from->idmp->duplicates;
-    for (void *item = ordset_seek_first(&from->idmp->producers, &place); item != NULL;
-         item = ordset_next(&place)) {
+    for (void *item = ordset_seek_first(&from->idmp->producers, &pos); item != NULL;
+         item = ordset_next(&pos)) {
         const struct stream_producer *p = stream_producer_at(item);
-        struct stream_producer *twin = add_producer(to, p->name);
+        struct stream_producer *copy = add_producer(to, p->name);
         for (const struct link *l = p->oldest.next; l != &p->oldest; l = l->next) {
             const struct stream_iid *iid = CONTAINER_OF(l, struct stream_iid, link);
-            add_iid(to, twin, iid->name, iid->id);
+            add_iid(to, copy, iid->name, iid->id);
         }
     }
 }
 
 size_t stream_idmp_check(const struct stream *s) {
-    struct ordset_iter place;
+    struct ordset_iter pos;
     uint64_t count = 0;
     if (s->idmp == NULL)
         return 0;
     size_t bytes = mem_usable(s->idmp) + ordset_check(&s->idmp->producers);
-    for (void *item = ordset_seek_first(&s->idmp->producers, &place); item != NULL;
-         item = ordset_next(&place)) {
+    for (void *item = ordset_seek_first(&s->idmp->producers, &pos); item != NULL; item = ordset_next(&pos)) {
         const struct stream_producer *p = stream_producer_at(item);
         size_t listed = 0;
         bytes += mem_usable(p) + ordset_check(&p->iids);

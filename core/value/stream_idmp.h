@@ -1,23 +1,23 @@
-/* stream_idmp.h: what a stream remembers of producers that may send a message twice (XADD IDMP).
+/* stream_idmp.h: deduplication for idempotent producers (XADD IDMP).
  *
- * A producer names each message by an *iid*, unique among its own. Of the latest ones the stream remembers which entry
- * each became; a message whose iid is remembered is not added again. An iid is forgotten when it is older than
- * `duration_s`, its age being that of its entry's ID, or when the producer has more than `max_size` of them.
+ * A producer tags each message with an idempotent ID (iid). The stream maps recent iids to entry IDs, so a retried
+ * message is not added twice. An iid is dropped when its entry ID is older than `duration_s` or its producer has more
+ * than `max_size` iids.
  *
- * Memory: counted in the stream's bytes. Thread: the owner's. Cost: O(log n) for n producers and iids. */
+ * Memory is accounted in the stream's bytes. Operations are O(log n). Not thread-safe. */
 #pragma once
 
 #include "core/base/link.h"
 #include "core/value/stream.h"
 
 enum {
-    STREAM_IDMP_DURATION_S = 100, /* unless configured otherwise */
+    STREAM_IDMP_DURATION_S = 100, /* default */
     STREAM_IDMP_MAX_SIZE = 100,
     STREAM_IDMP_DURATION_S_MAX = 86400,
     STREAM_IDMP_MAX_SIZE_MAX = 10000,
 };
 
-/* One remembered message; found by the name that it begins with. */
+/* A tracked message. `name` must be first: it is the ordset key. */
 struct stream_iid {
     struct bytes name;
     struct stream_id id;
@@ -37,19 +37,19 @@ struct stream_idmp {
     uint64_t max_size;
     struct ordset producers; /* struct stream_producer *, by name */
     uint64_t iids_count;
-    uint64_t iids_added;           /* ever */
-    uint64_t duplicates;           /* messages that were not added again */
-    struct stream_producer *swept; /* whose old iids were looked for last; NULL: none yet */
+    uint64_t iids_added;           /* lifetime total */
+    uint64_t duplicates;           /* duplicates detected */
+    struct stream_producer *swept; /* last producer checked for expired iids, or NULL */
 };
 
-/* Sets both limits and forgets all producers. */
+/* Sets both limits and drops all producers. */
 void stream_idmp_configure(struct stream *s, int64_t duration_s, uint64_t max_size);
 
-/* True, and *id_out set, if the message is remembered. Forgets what is too old. */
+/* Drops the producer's expired iids, then looks up `iid`. If found, sets *id_out and returns true. */
 bool stream_idmp_find(struct stream *s, struct bytes producer, struct bytes iid, int64_t now_ms,
                       struct stream_id *id_out);
 
-/* Remembers which entry the message became, whatever was known of it; forgets what is too old or too much. */
+/* Maps `iid` to `id`, replacing any earlier mapping, and drops expired or excess iids. Copies the names. */
 void stream_idmp_put(struct stream *s, struct bytes producer, struct bytes iid, struct stream_id id,
                      int64_t now_ms);
 
@@ -59,11 +59,11 @@ struct stream_iid *stream_iid_at(const void *item);
 
 /* ---- for stream_ops.c ---- */
 
-/* Frees up to about *pieces pieces and counts them down; true when nothing is left. */
-bool stream_idmp_free_step(struct stream *s, size_t *pieces);
+/* Frees up to about *effort allocations, decrementing it. Returns true when done. */
+bool stream_idmp_free_step(struct stream *s, size_t *effort);
 
-/* Gives `to`, which has none, a copy of what `from` remembers. */
+/* Copies the IDMP state of `from` to `to`, which must have none. */
 void stream_idmp_dup(const struct stream *from, struct stream *to);
 
-/* Verifies all invariants and gives the bytes that it occupies. */
+/* Asserts all invariants and returns the allocated bytes. */
 size_t stream_idmp_check(const struct stream *s);

@@ -1,16 +1,15 @@
-/* stream_iter.c: walking a log.
+/* stream_iter.c: stream iteration.
  *
- * Forwards, entry after entry is parsed; the elements of an entry that nobody read are skipped when the next one is
- * wanted. Backwards, the count at an entry's end says where it begins, from where it is parsed forwards. The first
- * node is found through the ordered set; within it, the walk is linear, which is why nodes are short.
+ * Forward iteration decodes each entry and skips its unread elements. Backward iteration uses an entry's trailing count
+ * to find its start. The first node is found in the ordset and then searched linearly.
  *
- * Cost: O(log nodes) to begin, then O(elements) for what is met, plus the entries of one node before the first hit. */
+ * Cost: O(log nodes + node size) to seek, then O(elements visited). */
 #include "core/value/stream_iter.h"
 
 #include "core/value/stream_node.h"
 
 static const struct stream_node *node_of(const struct stream_iter *it) {
-    return ordset_item(&it->place);
+    return ordset_item(&it->pos);
 }
 
 void stream_iter_init(struct stream_iter *it, const struct stream *s, struct stream_id start,
@@ -20,12 +19,12 @@ void stream_iter_init(struct stream_iter *it, const struct stream *s, struct str
     it->is_reverse = is_reverse;
     it->lp = NULL;
     if (is_reverse)
-        ordset_seek_le(&s->log, &end, &it->place);
-    else if (ordset_seek_le(&s->log, &start, &it->place) == NULL)
-        ordset_seek_first(&s->log, &it->place);
+        ordset_seek_le(&s->log, &end, &it->pos);
+    else if (ordset_seek_le(&s->log, &start, &it->pos) == NULL)
+        ordset_seek_first(&s->log, &it->pos);
 }
 
-/* Enters the node that the place is at. */
+/* Starts iterating over the current node. */
 static void enter(struct stream_iter *it) {
     struct stream_node_head head;
     it->lp = node_of(it)->lp;
@@ -39,12 +38,12 @@ static void enter(struct stream_iter *it) {
 static void leave(struct stream_iter *it) {
     it->lp = NULL;
     if (it->is_reverse)
-        ordset_prev(&it->place);
+        ordset_prev(&it->pos);
     else
-        ordset_next(&it->place);
+        ordset_next(&it->pos);
 }
 
-/* Where the next entry of the node begins; NULL: there is none. */
+/* Where the next entry of the node begins; NULL if there is none. */
 static const unsigned char *find_next(struct stream_iter *it) {
     if (it->is_reverse) {
         if (it->flags != NULL)
@@ -74,7 +73,7 @@ static bool parse(struct stream_iter *it, const unsigned char *flags) {
 }
 
 bool stream_iter_next(struct stream_iter *it) {
-    while (it->lp != NULL || it->place.is_valid) {
+    while (it->lp != NULL || it->pos.is_valid) {
         if (it->lp == NULL)
             enter(it);
         const unsigned char *flags = find_next(it);

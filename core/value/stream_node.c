@@ -1,25 +1,23 @@
-/* stream_node.c: the format of a node.
+/* stream_node.c: the stream node format.
  *
- * Entries of one stream mostly have the same fields, and IDs near each other. So a node begins with a *master entry*,
- * the fields of its first entry, and an entry says only in what it differs. The elements of the listpack are those of
- * Redis's format, so that a dumped stream is a copy of its nodes:
+ * Entries usually have the same fields and similar IDs. A node starts with a master entry that holds the first entry's
+ * field names, and entries are encoded relative to it. The format is Redis's, so serialising is a copy:
  *
  *   master   live  deleted  field-count  field ...  0
- *   entry    flags  ms-difference  seq-difference  [pair-count]  body ...  count
+ *   entry    flags  ms-delta  seq-delta  [pair-count]  body ...  count
  *
- *   live, deleted   how many entries of each kind follow
- *   flags           1: deleted, 2: the fields are the master's. With 2 there is no pair-count, and the body is the
- *                   values; else the body is field, value, field, value ...
- *   differences     to the ID of the node's first entry, each modulo 2^64
- *   count           elements of this entry before it, so that one can walk from the right; the 0 of the master entry
- *                   ends such a walk
+ *   live, deleted   number of entries of each kind
+ *   flags           1: deleted, 2: same fields as the master. With 2 there is no pair-count and the body has
+ *                   only values; otherwise it alternates field and value.
+ *   deltas          relative to the node's first ID, modulo 2^64
+ *   count           number of preceding elements in this entry, for backward iteration, which ends at the
+ *                   master entry's 0
  *
- *   I1  live and deleted are the numbers of entries without and with the mark.
- *   I2  IDs ascend strictly from entry to entry; the first differences are 0.
- *   I3  every count is what it should be.
+ *   I1  live and deleted match the entries' flags.
+ *   I2  IDs are strictly ascending, and the first entry's deltas are 0.
+ *   I3  Each entry's count is correct.
  *
- * Cost: appending O(entry) and a comparison of the fields; everything else walks. Nodes are kept short by whoever
- * appends. */
+ * An append is O(entry size); other operations scan the node. The caller limits the node size. */
 #include "core/value/stream_node.h"
 
 #include "core/value/stream.h"
@@ -27,10 +25,10 @@
 enum {
     FLAG_DELETED = 1,
     FLAG_SHARED = 2,
-    ENTRY_FIXED = 3, /* flags and the two differences */
+    ENTRY_FIXED = 3, /* flags and the two deltas */
 };
 
-/* The number at an element that must be one. */
+/* Reads an element that must be an integer. */
 static int64_t get_int(const unsigned char *at) {
     int64_t value = 0;
     bool is_int = listpack_get_int(at, &value);
@@ -155,23 +153,23 @@ unsigned char *stream_node_set_counts(unsigned char *lp, size_t live, size_t del
     return listpack_replace_int(lp, &at, (int64_t)deleted);
 }
 
-/* ---- trust ---- */
+/* ---- validation and debugging ---- */
 
-/* Walks over a stranger's elements; each function fails at the end and at what is not a number. */
-struct stranger {
+/* A cursor over an untrusted node. The take_* functions fail at the end or on an unexpected element. */
+struct validator {
     const unsigned char *lp;
     const unsigned char *at;
-    size_t elements; /* of the whole listpack: no count can be larger */
+    size_t elements; /* total element count; bounds every count field */
 };
 
-static bool take_int(struct stranger *s, int64_t *value_out) {
+static bool take_int(struct validator *s, int64_t *value_out) {
     if (s->at == NULL || !listpack_get_int(s->at, value_out))
         return false;
     s->at = listpack_next(s->lp, s->at);
     return true;
 }
 
-static bool take_count(struct stranger *s, size_t *count_out) {
+static bool take_count(struct validator *s, size_t *count_out) {
     int64_t value;
     if (!take_int(s, &value) || value < 0 || (uint64_t)value > s->elements)
         return false;
@@ -179,7 +177,7 @@ static bool take_count(struct stranger *s, size_t *count_out) {
     return true;
 }
 
-static bool take_any(struct stranger *s, size_t count) {
+static bool take_any(struct validator *s, size_t count) {
     for (size_t i = 0; i < count; i++) {
         if (s->at == NULL)
             return false;
@@ -188,7 +186,7 @@ static bool take_any(struct stranger *s, size_t count) {
     return true;
 }
 
-static bool take_entry(struct stranger *s, size_t field_count, struct stream_id first,
+static bool take_entry(struct validator *s, size_t field_count, struct stream_id first,
                        struct stream_id *id_out, bool *is_deleted_out) {
     int64_t flags;
     int64_t ms;
@@ -216,7 +214,7 @@ bool stream_node_is_valid(const unsigned char *lp, size_t size, struct stream_id
     *last_out = first;
     if (!listpack_is_valid(lp, size))
         return false;
-    struct stranger s = {lp, listpack_first(lp), listpack_count(lp)};
+    struct validator s = {lp, listpack_first(lp), listpack_count(lp)};
     if (!take_count(&s, &live) || !take_count(&s, &deleted) || !take_count(&s, &field_count) ||
         !take_any(&s, field_count) || !take_int(&s, &zero) || zero != 0 || live == 0)
         return false;

@@ -1,4 +1,4 @@
-/* stream_ops.c: a stream as an object: freeing, copying, measuring, digest, and the check of all invariants. */
+/* stream_ops.c: the value_ops of streams, and their consistency check. */
 #include "core/value/stream.h"
 
 #include "core/base/mem.h"
@@ -11,21 +11,21 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-static bool stream_free_step(void *object, uint8_t encoding, size_t pieces_max) {
+static bool stream_free_step(void *object, uint8_t encoding, size_t effort_max) {
     struct stream *s = object;
     struct stream_node node;
     (void)encoding;
-    for (size_t i = 0; i < pieces_max && ordset_pop_last(&s->log, &node); i++)
+    for (size_t i = 0; i < effort_max && ordset_pop_last(&s->log, &node); i++)
         listpack_free(node.lp);
-    if (s->log.count > 0 || !stream_groups_free_step(s, pieces_max) || !stream_idmp_free_step(s, &pieces_max))
+    if (s->log.count > 0 || !stream_groups_free_step(s, effort_max) || !stream_idmp_free_step(s, &effort_max))
         return false;
     mem_free(s);
     return true;
 }
 
 void stream_free(struct stream *s) {
-    bool is_gone = stream_free_step(s, STREAM_ENCODING, SIZE_MAX);
-    must(is_gone);
+    bool is_freed = stream_free_step(s, STREAM_ENCODING, SIZE_MAX);
+    must(is_freed);
 }
 
 static void ops_free(void *object, uint8_t encoding) {
@@ -39,20 +39,20 @@ static size_t ops_bytes(const void *object, uint8_t encoding) {
     return s->bytes;
 }
 
-static size_t ops_pieces(const void *object, uint8_t encoding) {
+static size_t ops_free_effort(const void *object, uint8_t encoding) {
     const struct stream *s = object;
     (void)encoding;
-    /* What lies in groups is not counted one by one: its bytes tell enough. */
+    /* Estimate the groups' allocations from the total size. */
     return 1 + s->log.count + s->bytes / 2048;
 }
 
 static void *ops_dup(const void *object, uint8_t encoding) {
     const struct stream *from = object;
     struct stream *to = stream_new();
-    struct ordset_iter place;
+    struct ordset_iter pos;
     (void)encoding;
-    for (struct stream_node *node = ordset_seek_first(&from->log, &place); node != NULL;
-         node = ordset_next(&place))
+    for (struct stream_node *node = ordset_seek_first(&from->log, &pos); node != NULL;
+         node = ordset_next(&pos))
         stream_put_node(to, node->first, listpack_dup(node->lp), 0);
     to->length = from->length;
     to->entries_added = from->entries_added;
@@ -69,7 +69,7 @@ static const char *ops_encoding_name(const void *object, uint8_t encoding) {
     return "stream";
 }
 
-/* Entries in order, the dash of their IDs written as a dot; groups do not count. */
+/* Digests the entries in order, with IDs formatted as "ms.seq". Groups are not included. */
 static void ops_digest(const void *object, uint8_t encoding, struct digest *digest) {
     struct stream_iter it;
     struct bytes field;
@@ -98,7 +98,7 @@ const struct value_ops stream_value_ops = {
     .free = ops_free,
     .free_step = stream_free_step,
     .bytes = ops_bytes,
-    .pieces = ops_pieces,
+    .free_effort = ops_free_effort,
     .dup = ops_dup,
     .encoding_name = ops_encoding_name,
     .digest = ops_digest,
@@ -108,14 +108,14 @@ const struct value_ops stream_value_ops = {
 /* ---- inspection ---- */
 
 void stream_check(const struct stream *s) {
-    struct ordset_iter place;
+    struct ordset_iter pos;
     struct stream_iter it;
     struct stream_id before = STREAM_ID_MIN;
     size_t bytes = mem_usable(s) + ordset_check(&s->log) + stream_groups_check(s) + stream_idmp_check(s);
     uint64_t length = 0;
     bool is_first = true;
-    for (struct stream_node *node = ordset_seek_first(&s->log, &place); node != NULL;
-         node = ordset_next(&place)) {
+    for (struct stream_node *node = ordset_seek_first(&s->log, &pos); node != NULL;
+         node = ordset_next(&pos)) {
         uint64_t live;
         struct stream_id last;
         must(stream_node_is_valid(node->lp, listpack_bytes(node->lp), node->first, &live, &last));
@@ -135,10 +135,10 @@ void stream_check(const struct stream *s) {
 }
 
 void stream_dump(const struct stream *s) {
-    struct ordset_iter place;
+    struct ordset_iter pos;
     fprintf(stderr, "stream: %" PRIu64 " entries in %zu nodes, %zu bytes, last %" PRIu64 "-%" PRIu64 "\n",
             s->length, s->log.count, s->bytes, s->last_id.ms, s->last_id.seq);
-    for (void *item = ordset_seek_first(&s->groups, &place); item != NULL; item = ordset_next(&place)) {
+    for (void *item = ordset_seek_first(&s->groups, &pos); item != NULL; item = ordset_next(&pos)) {
         const struct stream_group *g = stream_group_at(item);
         fprintf(stderr, "  group %.*s: %zu pending, %zu released, %zu consumers\n", (int)g->name.len,
                 g->name.ptr, g->pel.count, g->released_count, g->consumers.count);

@@ -1,8 +1,6 @@
-/* value.c: the one table that knows all types.
+/* value.c: the table of value types.
  *
- * A constant table instead of registration at start: the linker then proves that a type that has a row has its
- * operations, and nothing in the engine is a mutable global. A row that is still empty belongs to a type that
- * nobody can create; asking for it is a bug. */
+ * A constant table needs no registration at startup and no mutable global, and a missing value_ops is a link error. */
 #include "core/value/value.h"
 
 #include "core/value/hash.h"

@@ -1,11 +1,11 @@
-/* zset.c: two encodings of one thing.
+/* zset.c: dispatches on a sorted set's encoding and implements the listpack encoding.
  *
- * I1  A listpack holds pairs: a name, then its score; pairs are in order of score, then name; no name comes twice.
- * I2  A score in a listpack is an integer element when it is one and at most 2^62 in size, else the text that
- *     num_from_double gives. So -0 is stored as 0, as in Redis, except by zset_keep_negative_zero.
+ * I1  A listpack holds (name, score) pairs with unique names, ordered by score, then name.
+ * I2  An integral score up to 2^62 in magnitude is stored as an integer, any other as num_from_double formats it. So -0
+ *     is stored as 0, as in Redis, except by zset_keep_negative_zero.
  *
- * A small sorted set is searched from its beginning: with 128 elements that is some hundreds of nanoseconds, and
- * saves the two thirds of its memory that pointers would take. */
+ * A listpack is searched linearly. With 128 members that takes a few hundred nanoseconds and saves two thirds of the
+ * memory. */
 #include "core/value/zset.h"
 
 #include "core/ds/listpack.h"
@@ -38,7 +38,7 @@ static double score_at(const unsigned char *at) {
     return score;
 }
 
-/* Puts a score in front of *at. */
+/* Inserts a score before *at. */
 static unsigned char *insert_score(unsigned char *lp, unsigned char **at, double score) {
     if (fabs(score) <= SCORE_INT_MAX && score == (double)(int64_t)score)
         return listpack_insert_int(lp, at, (int64_t)score);
@@ -46,7 +46,7 @@ static unsigned char *insert_score(unsigned char *lp, unsigned char **at, double
     return listpack_insert(lp, at, bytes_of(text, num_from_double(text, score)));
 }
 
-/* ---- making ---- */
+/* ---- creating ---- */
 
 static bool is_small(const struct zset_limits *limits, size_t count, size_t name_bytes) {
     return count <= limits->entries_max && name_bytes <= limits->value_max;
@@ -83,7 +83,7 @@ void zset_put_back(struct entry *e, const struct zset *z) {
     entry_set_object(e, (uint8_t)z->encoding, z->object);
 }
 
-static void become_ranking(struct zset *z, const struct zset_limits *limits) {
+static void convert_to_index(struct zset *z, const struct zset_limits *limits) {
     struct zset_index *r = zset_index_new(limits->seed);
     struct zset_iter w;
     zset_iter_begin(&w, z, 0, false);
@@ -95,7 +95,7 @@ static void become_ranking(struct zset *z, const struct zset_limits *limits) {
 
 void zset_reserve(struct zset *z, const struct zset_limits *limits, size_t count) {
     if (z->encoding == ZSET_LISTPACK && count > limits->entries_max)
-        become_ranking(z, limits);
+        convert_to_index(z, limits);
 }
 
 void zset_compact(struct zset *z, const struct zset_limits *limits) {
@@ -124,7 +124,7 @@ void zset_compact(struct zset *z, const struct zset_limits *limits) {
     *z = (struct zset){lp, ZSET_LISTPACK};
 }
 
-/* ---- looking ---- */
+/* ---- reading ---- */
 
 static size_t ops_count(const void *object, uint8_t encoding) {
     return encoding == ZSET_LISTPACK ? listpack_count(object) / 2 : zset_index_count(object);
@@ -135,19 +135,19 @@ size_t zset_count(const struct zset *z) {
 }
 
 struct zset_pos zset_lookup(const struct zset *z, struct bytes name) {
-    struct zset_pos spot = {.is_there = false};
+    struct zset_pos pos = {.is_there = false};
     if (z->encoding == ZSET_INDEX) {
-        spot.element = zset_index_find(zset_index_in(z), name);
-        spot.is_there = spot.element != NULL;
-        spot.score = spot.is_there ? spot.element->score : 0;
-        return spot;
+        pos.element = zset_index_find(zset_index_in(z), name);
+        pos.is_there = pos.element != NULL;
+        pos.score = pos.is_there ? pos.element->score : 0;
+        return pos;
     }
     const unsigned char *lp = listpack_in(z);
     const unsigned char *first = listpack_first(lp);
-    spot.at = first == NULL ? NULL : listpack_find(lp, first, name, 1);
-    spot.is_there = spot.at != NULL;
-    spot.score = spot.is_there ? score_at(listpack_next(lp, spot.at)) : 0;
-    return spot;
+    pos.at = first == NULL ? NULL : listpack_find(lp, first, name, 1);
+    pos.is_there = pos.at != NULL;
+    pos.score = pos.is_there ? score_at(listpack_next(lp, pos.at)) : 0;
+    return pos;
 }
 
 static bool pair_is_before(const unsigned char *at, double score, const struct rank_probe *probe) {
@@ -269,9 +269,9 @@ uint64_t zset_scan(const struct zset *z, uint64_t cursor, size_t count, struct z
     return 0;
 }
 
-/* ---- changing ---- */
+/* ---- modifying ---- */
 
-/* Adds a pair to a listpack, where I1 wants it. */
+/* Inserts a pair in sorted order (I1). */
 static void insert_pair(struct zset *z, struct bytes name, double score) {
     unsigned char *lp = listpack_in(z);
     struct rank_probe probe = {.side = RANK_BEFORE_MEMBER, .score = score, .name = name};
@@ -293,12 +293,12 @@ void zset_keep_negative_zero(struct zset *z, struct bytes name) {
     z->object = listpack_replace(lp, &at, BYTES_LIT("-0"));
 }
 
-bool zset_set(struct zset *z, const struct zset_limits *limits, const struct zset_pos *spot,
+bool zset_set(struct zset *z, const struct zset_limits *limits, const struct zset_pos *pos,
               struct bytes name, double score) {
     must(!isnan(score));
     if (z->encoding == ZSET_LISTPACK) {
-        if (spot->is_there) {
-            zset_remove(z, spot);
+        if (pos->is_there) {
+            zset_remove(z, pos);
             insert_pair(z, name, score);
             return true;
         }
@@ -307,21 +307,21 @@ bool zset_set(struct zset *z, const struct zset_limits *limits, const struct zse
             insert_pair(z, name, score);
             return true;
         }
-        become_ranking(z, limits);
-    } else if (spot->is_there) {
-        zset_index_rescore(zset_index_in(z), spot->element, score);
+        convert_to_index(z, limits);
+    } else if (pos->is_there) {
+        zset_index_rescore(zset_index_in(z), pos->element, score);
         return true;
     }
     return zset_index_add(zset_index_in(z), name, score);
 }
 
-void zset_remove(struct zset *z, const struct zset_pos *spot) {
-    must(spot->is_there);
+void zset_remove(struct zset *z, const struct zset_pos *pos) {
+    must(pos->is_there);
     if (z->encoding == ZSET_INDEX) {
-        zset_index_remove(zset_index_in(z), spot->element);
+        zset_index_remove(zset_index_in(z), pos->element);
         return;
     }
-    unsigned char *at = spot->at;
+    unsigned char *at = pos->at;
     z->object = listpack_remove(listpack_in(z), &at, 2);
 }
 
@@ -355,11 +355,11 @@ void zset_dump(const struct zset *z) {
         listpack_dump(listpack_in(z));
 }
 
-/* ---- what entries ask for ---- */
+/* ---- value_ops ---- */
 
-static bool ops_free_step(void *object, uint8_t encoding, size_t pieces_max) {
+static bool ops_free_step(void *object, uint8_t encoding, size_t effort_max) {
     if (encoding == ZSET_INDEX)
-        return zset_index_free_step(object, pieces_max);
+        return zset_index_free_step(object, effort_max);
     listpack_free(object);
     return true;
 }
@@ -368,7 +368,7 @@ static size_t ops_bytes(const void *object, uint8_t encoding) {
     return encoding == ZSET_LISTPACK ? mem_usable(object) : zset_index_bytes(object);
 }
 
-static size_t ops_pieces(const void *object, uint8_t encoding) {
+static size_t ops_free_effort(const void *object, uint8_t encoding) {
     return encoding == ZSET_LISTPACK ? 1 : zset_index_count(object);
 }
 
@@ -378,10 +378,10 @@ static void ops_prefetch(const void *object, uint8_t encoding, struct value_sear
             prefetch_line(object);
         return;
     }
-    const struct zset_index *ranking = object;
+    const struct zset_index *zi = object;
     if (stage == 0)
-        search->hash = zset_dict_hash(&ranking->index, search->element);
-    zset_dict_prefetch(&ranking->index, search->hash, stage);
+        search->hash = zset_dict_hash(&zi->index, search->element);
+    zset_dict_prefetch(&zi->index, search->hash, stage);
 }
 
 static void *ops_dup(const void *object, uint8_t encoding) {
@@ -393,7 +393,7 @@ static const char *ops_encoding_name(const void *object, uint8_t encoding) {
     return encoding == ZSET_LISTPACK ? "listpack" : "skiplist";
 }
 
-/* A view for looking only. */
+/* A handle for read-only use. */
 static struct zset as_zset(const void *object, uint8_t encoding) {
     union {
         const void *borrowed;
@@ -402,7 +402,7 @@ static struct zset as_zset(const void *object, uint8_t encoding) {
     return (struct zset){view.object, (enum zset_encoding)encoding};
 }
 
-/* Redis's digest has the score with 17 digits, whatever it prints elsewhere. */
+/* The digest formats scores with 17 digits, unlike replies, to match Redis. */
 static void ops_digest(const void *object, uint8_t encoding, struct digest *digest) {
     struct zset z = as_zset(object, encoding);
     struct zset_iter w;
@@ -426,7 +426,7 @@ const struct value_ops zset_ops = {
     .free = ops_free,
     .free_step = ops_free_step,
     .bytes = ops_bytes,
-    .pieces = ops_pieces,
+    .free_effort = ops_free_effort,
     .prefetch = ops_prefetch,
     .dup = ops_dup,
     .encoding_name = ops_encoding_name,

@@ -1,4 +1,4 @@
-/* CRC-64 against the published check value and a bit-by-bit twin. */
+/* Tests CRC-64 against the published check value and a bitwise reference. */
 #include "core/base/crc64.h"
 
 #include "core/base/bytes.h"
@@ -34,7 +34,7 @@ Test(crc64, every_length_and_alignment_agrees_with_the_definition) {
         }
 }
 
-Test(crc64, sums_of_blocks_combine_to_the_sum_of_the_whole) {
+Test(crc64, combine_matches_crc_of_concatenation) {
     struct rng rng;
     rng_init(&rng, 6);
     unsigned char data[5000];

@@ -1,4 +1,4 @@
-/* Slots as Redis Cluster defines them: the CRC of every length against the definition, bit by bit, and hash tags. */
+/* Tests Redis Cluster key slots: CRC16 against a bitwise reference, and hash tags. */
 #include "core/base/keyhash.h"
 
 #include <criterion/criterion.h>

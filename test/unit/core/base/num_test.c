@@ -1,4 +1,4 @@
-/* Numbers as text: boundary tables, and random values against the C library. */
+/* Tests number parsing and formatting with boundary values, and with random values against libc. */
 #include "core/base/num.h"
 
 #include "core/base/rng.h"
@@ -12,7 +12,7 @@
 
 /* ---- Integers ---- */
 
-Test(num, integers_print_as_the_library_prints_them) {
+Test(num, integer_formatting_matches_libc) {
     static const int64_t edges[] = {0,    9,     10,    99,     100,       999,      1000,
                                     9999, 10000, 99999, 100000, INT32_MAX, INT64_MAX};
     struct rng rng;
@@ -36,7 +36,7 @@ Test(num, integers_print_as_the_library_prints_them) {
     }
 }
 
-Test(num, integers_at_the_edges_are_read) {
+Test(num, parses_boundary_integers) {
     int64_t value;
     uint64_t uvalue;
     cr_assert(num_parse_int(BYTES_LIT("-9223372036854775808"), &value) && value == INT64_MIN);
@@ -44,7 +44,7 @@ Test(num, integers_at_the_edges_are_read) {
     cr_assert(num_parse_uint(BYTES_LIT("18446744073709551615"), &uvalue) && uvalue == UINT64_MAX);
 }
 
-Test(num, texts_that_are_not_canonical_integers_are_refused_and_write_nothing) {
+Test(num, rejects_non_canonical_integers_without_writing_output) {
     static const char *const texts[] = {
         "",
         "-",
@@ -107,7 +107,7 @@ Test(num, memory_sizes_have_the_units_of_redis) {
     }
 }
 
-Test(num, a_view_of_nothing_is_no_number) {
+Test(num, rejects_empty_input) {
     int64_t value;
     uint64_t uvalue;
     double real;
@@ -119,7 +119,7 @@ Test(num, a_view_of_nothing_is_no_number) {
     cr_assert_not(num_parse_longdouble(BYTES_NONE, &long_real));
 }
 
-Test(num, arithmetic_tells_overflow) {
+Test(num, checked_arithmetic_detects_overflow) {
     int64_t out = 7;
     cr_assert_not(num_add(INT64_MAX, 1, &out));
     cr_assert_not(num_mul(INT64_MIN, -1, &out));
@@ -130,7 +130,7 @@ Test(num, arithmetic_tells_overflow) {
 
 /* ---- Doubles ---- */
 
-/* It reads back, and no text with fewer digits does. */
+/* Asserts that the output round-trips and that no shorter one does. */
 static void assert_double(double value) {
     char got[NUM_DOUBLE_SHORT_MAX], shorter[64];
     size_t len = num_from_double(got, value);
@@ -139,7 +139,7 @@ static void assert_double(double value) {
     cr_assert(num_parse_double(bytes_of(got, len), &back), "%.17g: %.*s", value, (int)len, got);
     cr_assert(memcmp(&back, &value, sizeof value) == 0, "%.17g: %.*s", value, (int)len, got);
     int digits = 0;
-    int zeros = 0; /* at the end of the digits, or in front of them: not counted */
+    int zeros = 0; /* leading and trailing zeros do not count */
     for (size_t i = 0; i < len && got[i] != 'e' && got[i] != 'i'; i++) {
         bool is_digit = got[i] >= '0' && got[i] <= '9';
         zeros = !is_digit ? zeros : got[i] == '0' && digits > 0 ? zeros + 1 : 0;
@@ -153,7 +153,7 @@ static void assert_double(double value) {
                   shorter);
 }
 
-Test(num, doubles_have_the_layout_of_redis) {
+Test(num, double_formatting_matches_redis) {
     static const struct {
         double value;
         const char *want;
@@ -193,7 +193,7 @@ Test(num, doubles_have_the_layout_of_redis) {
     }
 }
 
-Test(num, doubles_at_the_edges_print_as_short_as_can_be) {
+Test(num, boundary_doubles_use_shortest_form) {
     static const double edges[] = {
         0.0,
         -0.0,
@@ -256,7 +256,7 @@ Test(num, doubles_at_the_edges_print_as_short_as_can_be) {
         }
 }
 
-Test(num, random_doubles_print_as_short_as_can_be_and_read_back) {
+Test(num, random_doubles_use_shortest_form_and_round_trip) {
     struct rng rng;
     rng_init(&rng, 3);
     for (int i = 0; i < 600000; i++) {
@@ -281,7 +281,7 @@ Test(num, not_a_number_prints_as_nan) {
     cr_assert(bytes_equal(bytes_of(text, num_from_double(text, -NAN)), BYTES_LIT("nan")));
 }
 
-Test(num, decimal_texts_read_as_the_library_reads_them) {
+Test(num, decimal_parsing_matches_libc) {
     static const char *const texts[] = {
         "0",
         "-0",
@@ -345,7 +345,7 @@ Test(num, decimal_texts_read_as_the_library_reads_them) {
     }
 }
 
-Test(num, texts_that_are_no_floats_are_refused) {
+Test(num, rejects_invalid_floats) {
     static const char *const texts[] = {"",   "-",   ".",    "-.", " 1", "1 ",    "1..2",   "1.2.3",  "a",
                                         "1a", "nan", "-nan", "1e", "0x", "1e999", "-1e999", "1e-999", "\n1"};
     for (size_t i = 0; i < COUNT_OF(texts); i++) {
@@ -397,7 +397,7 @@ Test(num, long_doubles_print_without_exponent_and_trailing_zeros) {
 }
 
 /* Callers size their buffers by this constant: a long double's text is far longer than a double's. */
-Test(num, the_longest_number_fits_the_announced_room) {
+Test(num, longest_number_fits_documented_buffer_size) {
     char text[NUM_DOUBLE_TEXT_MAX];
     cr_assert_eq(num_from_longdouble(text, -LDBL_MAX), 1 + 4933);
     cr_assert_leq(num_from_longdouble(text, -123456789012345.0625L), NUM_DOUBLE_TEXT_MAX);

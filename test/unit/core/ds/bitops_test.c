@@ -1,4 +1,4 @@
-/* Bit operations against a naive twin that looks at one bit at a time. */
+/* Tests bit operations against a bit-by-bit reference. */
 #include "core/base/mem.h"
 #include "core/base/rng.h"
 #include "core/ds/bitops.h"
@@ -30,7 +30,7 @@ static struct bytes random_string(struct rng *rng, char *room, size_t max) {
     return bytes_of(room, len);
 }
 
-Test(bitops, counts_and_finds_as_the_naive_twin) {
+Test(bitops, count_and_find_match_model) {
     struct rng rng = seeded();
     char room[80];
     for (int round = 0; round < 20000; round++) {
@@ -53,7 +53,7 @@ Test(bitops, counts_and_finds_as_the_naive_twin) {
     }
 }
 
-Test(bitops, packs_integers_as_the_naive_twin) {
+Test(bitops, bit_fields_match_model) {
     struct rng rng = seeded();
     char room[24];
     for (int round = 0; round < 20000; round++) {
@@ -76,7 +76,7 @@ Test(bitops, packs_integers_as_the_naive_twin) {
     }
 }
 
-Test(bitops, bits_behind_the_end_are_zero) {
+Test(bitops, bits_past_the_end_are_zero) {
     struct bytes s = BYTES_LIT("\xff");
     cr_assert_eq(bitops_get(s, 4, 8), 0xf0);
     cr_assert_eq(bitops_get(s, 100, 64), 0);

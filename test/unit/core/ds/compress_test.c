@@ -1,4 +1,4 @@
-/* Compression: there and back, bytes that stock Redis wrote, and damage. */
+/* Tests LZF round trips, data compressed by Redis, and corrupt input. */
 #include "core/ds/compress.h"
 
 #include "core/base/mem.h"
@@ -6,7 +6,7 @@
 
 #include <criterion/criterion.h>
 
-Test(compress, what_was_packed_unpacks) {
+Test(compress, round_trips) {
     const uint64_t seed = 5;
     struct rng rng;
     rng_init(&rng, seed);
@@ -34,8 +34,8 @@ Test(compress, what_was_packed_unpacks) {
     cr_assert_gt(packed_count, 500, "%zu", packed_count);
 }
 
-Test(compress, bytes_that_redis_packed_unpack) {
-    /* DUMP of a string of 100 times 'a' in Redis 7.0, behind type, encoding and the two lengths. */
+Test(compress, decompresses_redis_output) {
+    /* DUMP of a string of 100 times 'a' in Redis 7.0, after type, encoding and the two lengths. */
     static const unsigned char packed[] = {0x01, 0x61, 0x61, 0xe0, 0x57, 0x00, 0x01, 0x61, 0x61};
     char back[100], want[100];
     memset(want, 'a', sizeof want);
@@ -43,14 +43,14 @@ Test(compress, bytes_that_redis_packed_unpack) {
     cr_assert_arr_eq(back, want, sizeof want);
 }
 
-Test(compress, what_does_not_get_smaller_is_not_packed) {
+Test(compress, incompressible_data_is_not_compressed) {
     char to[64];
     cr_assert_eq(compress_pack(BYTES_LIT("abcdefghijklmnopqrstuvwxyz"), to, 26), 0);
     cr_assert_eq(compress_pack(BYTES_LIT(""), to, sizeof to), 0);
     cr_assert_eq(compress_pack(BYTES_LIT("aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"), to, 2), 0);
 }
 
-Test(compress, damage_is_refused_or_harmless) {
+Test(compress, corrupt_input_is_handled_safely) {
     struct rng rng;
     rng_init(&rng, 77);
     char data[500], packed[500];
@@ -68,7 +68,8 @@ Test(compress, damage_is_refused_or_harmless) {
         mem_free(copy);
         mem_free(back);
     }
-    cr_assert_gt(refused, 40000, "%zu", refused); /* most copies are cut short; a changed letter passes */
+    /* most inputs are truncated; a changed literal goes undetected */
+    cr_assert_gt(refused, 40000, "%zu", refused);
     char out[8];
     cr_assert_not(compress_unpack(BYTES_NONE, out, 8));
     cr_assert_not(compress_unpack(bytes_of(packed, n), out, 0));

@@ -18,7 +18,7 @@ static void assert_trials(const struct trial *trials, size_t count, enum glob_fl
                      trials[i].want, "'%s' on '%s'", trials[i].pattern, trials[i].text);
 }
 
-Test(glob, stars_questions_and_plain_bytes) {
+Test(glob, wildcards_and_literals) {
     static const struct trial trials[] = {
         {"abc", "abc", true},
         {"abc", "ab", false},
@@ -51,8 +51,8 @@ Test(glob, stars_questions_and_plain_bytes) {
     assert_trials(trials, COUNT_OF(trials), GLOB_CASE);
 }
 
-/* One star behind a thousand is one too many, as in Redis; a row of them is one, and the last needs no work. */
-Test(glob, gives_up_beyond_a_thousand_stars) {
+/* As in Redis, more than 1000 stars fail. A run of stars counts once, and a trailing star does not count. */
+Test(glob, fails_beyond_1000_stars) {
     static char pattern[3 * (GLOB_STARS_MAX + 1) + 1];
     static char text[GLOB_STARS_MAX + 1];
     memset(text, 'a', sizeof text);
@@ -119,7 +119,7 @@ Test(glob, an_empty_text_is_matched_by_the_empty_pattern_only) {
     assert_trials(trials, COUNT_OF(trials), GLOB_CASE);
 }
 
-Test(glob, letters_fold_only_when_asked) {
+Test(glob, case_is_ignored_only_with_nocase) {
     static const struct trial folded[] = {
         {"MaxMemory*", "maxmemory-policy", true},
         {"[A-C]x", "bX", true},
@@ -136,7 +136,7 @@ Test(glob, letters_fold_only_when_asked) {
     assert_trials(plain, COUNT_OF(plain), GLOB_CASE);
 }
 
-Test(glob, zero_and_high_bytes_are_bytes_like_others) {
+Test(glob, matching_is_binary_safe) {
     cr_assert(glob_match(BYTES_LIT("a\0*"), BYTES_LIT("a\0b"), GLOB_CASE));
     cr_assert_not(glob_match(BYTES_LIT("a\0b"), BYTES_LIT("a\0c"), GLOB_CASE));
     cr_assert(glob_match(BYTES_LIT("[\x80-\xff]"), BYTES_LIT("\xc3"), GLOB_CASE));
@@ -158,7 +158,7 @@ Test(glob, many_stars_cost_polynomial_time, .timeout = 20) {
     cr_assert(glob_match(BYTES_LIT("a*a*a*a*a*a*a*a*a*a*a*a*a"), bytes_of(text, sizeof text), GLOB_CASE));
 }
 
-Test(glob, a_budget_that_is_used_up_ends_the_matching) {
+Test(glob, exhausted_budget_stops_matching) {
     uint64_t steps = 3;
     cr_assert(glob_match_within(BYTES_LIT("abc"), BYTES_LIT("abc"), GLOB_CASE, &steps));
     cr_assert_eq(steps, 0);
@@ -193,7 +193,7 @@ static void set_add(struct element *e, int c, bool nocase) {
             e->has[b] = true;
 }
 
-/* Reads a class that begins behind its '['; returns the position behind it. Only ASCII ranges are generated. */
+/* Reads a class that begins after its '['; returns the position after it. Only ASCII ranges are generated. */
 static size_t read_class(const char *p, size_t len, size_t i, struct element *e, bool nocase) {
     bool is_inverted = i < len && p[i] == '^';
     i += is_inverted;
@@ -259,7 +259,8 @@ Test(glob, random_patterns_agree_with_a_recursive_matcher) {
         struct element elements[8];
         size_t count = read_elements(pattern, pattern_len, elements, nocase);
         bool want = model_match(elements, count, text, text_len);
-        pattern = mem_realloc(pattern, pattern_len ? pattern_len : 1); /* a read beyond the end shows */
+        /* exact size, so that ASan detects overreads */
+        pattern = mem_realloc(pattern, pattern_len ? pattern_len : 1);
         bool got = glob_match(bytes_of(pattern, pattern_len), bytes_of(text, text_len),
                               nocase ? GLOB_NOCASE : GLOB_CASE);
         cr_assert_eq(got, want, "seed %llu round %d: '%.*s' on '%.*s'", (unsigned long long)seed, round,

@@ -1,4 +1,4 @@
-/* The growing table against a plain list of what must be in it. */
+/* Tests the hash table against a membership flag per node. */
 #include "core/ds/hashtable.h"
 
 #include "core/base/mem.h"
@@ -20,7 +20,7 @@ static unsigned times_found(const struct hashtable *table, const struct thing *t
     return found;
 }
 
-Test(hashtable, grows_and_shrinks_and_forgets_nobody) {
+Test(hashtable, keeps_all_nodes_across_resizes) {
     struct thing *things = mem_zalloc(THINGS * sizeof *things);
     struct hashtable table;
     struct rng rng;
@@ -29,17 +29,17 @@ Test(hashtable, grows_and_shrinks_and_forgets_nobody) {
     hashtable_init(&table);
     cr_expect_null(hashtable_find(&table, 1));
     for (int i = 0; i < THINGS; i++)
-        things[i].node.hash = rng_below(&rng, 4) ? rng_next(&rng) : rng_below(&rng, 100); /* some alike */
+        things[i].node.hash = rng_below(&rng, 4) ? rng_next(&rng) : rng_below(&rng, 100); /* some collide */
     for (int step = 0; step < 60000; step++) {
         struct thing *thing = &things[rng_below(&rng, THINGS)];
-        bool wish = rng_below(&rng, 10) < (step / 10000 % 2 ? 1U : 8U);
-        if (wish && !thing->is_in)
+        bool should_add = rng_below(&rng, 10) < (step / 10000 % 2 ? 1U : 8U);
+        if (should_add && !thing->is_in)
             hashtable_add(&table, &thing->node);
-        if (!wish && thing->is_in)
+        if (!should_add && thing->is_in)
             hashtable_remove(&table, &thing->node);
-        count += (size_t)wish - thing->is_in;
-        thing->is_in = wish;
-        cr_assert_eq(times_found(&table, thing), wish);
+        count += (size_t)should_add - thing->is_in;
+        thing->is_in = should_add;
+        cr_assert_eq(times_found(&table, thing), should_add);
         cr_assert_eq(table.count, count);
         if (step % 1000 == 0)
             hashtable_check(&table);

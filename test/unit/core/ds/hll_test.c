@@ -15,19 +15,19 @@ static uint64_t new_seed(struct rng *rng) {
     return seed;
 }
 
-static void expect_registers(const struct buf *hll, const uint8_t *twin) {
+static void expect_registers(const struct buf *hll, const uint8_t *model) {
     static uint8_t registers[HLL_REGISTERS];
     uint64_t count;
     memset(registers, 0, sizeof registers);
     hll_check(buf_bytes(hll));
     cr_assert(hll_merge(registers, buf_bytes(hll)));
-    cr_assert(memcmp(registers, twin, sizeof registers) == 0);
+    cr_assert(memcmp(registers, model, sizeof registers) == 0);
     cr_assert(hll_count(buf_bytes(hll), &count));
-    cr_assert_eq(count, hll_registers_count(twin));
+    cr_assert_eq(count, hll_registers_count(model));
 }
 
-Test(hll, does_as_an_array_of_registers) {
-    static uint8_t twin[HLL_REGISTERS];
+Test(hll, matches_register_array_model) {
+    static uint8_t model[HLL_REGISTERS];
     struct rng rng;
     struct buf hll;
     bool was_dense = false;
@@ -37,25 +37,25 @@ Test(hll, does_as_an_array_of_registers) {
     for (int round = 0; round < 6000; round++) {
         if (round % 2000 == 10)
             hll_dump(buf_bytes(&hll));
-        /* Neighbours, so that runs are joined and parted; late ones have values that no run can have. */
+        /* Adjacent registers force run splits and merges; later values exceed the sparse maximum. */
         unsigned index = (unsigned)(rng_below(&rng, 40) * 409 + rng_below(&rng, 30));
         unsigned value = 1 + (unsigned)rng_below(&rng, round < 4000 ? 4 : 50);
         enum hll_added added = hll_raise(&hll, index, value, 3000);
-        cr_assert_eq(added, value > twin[index] ? HLL_CHANGED : HLL_SAME);
-        if (value > twin[index])
-            twin[index] = (uint8_t)value;
+        cr_assert_eq(added, value > model[index] ? HLL_CHANGED : HLL_SAME);
+        if (value > model[index])
+            model[index] = (uint8_t)value;
         if (round % 100 == 0)
-            expect_registers(&hll, twin);
+            expect_registers(&hll, model);
         was_dense |= hll_is_dense(buf_bytes(&hll));
         cr_assert(round >= 4000 || !was_dense);
     }
     cr_assert(was_dense);
-    expect_registers(&hll, twin);
+    expect_registers(&hll, model);
     buf_deinit(&hll);
 }
 
-/* Any damage to the runs is found out, or what they say are registers. */
-Test(hll, damaged_runs_are_refused_or_harmless) {
+/* Corrupt runs are either rejected or decode to valid registers. */
+Test(hll, corrupt_runs_are_handled_safely) {
     static uint8_t registers[HLL_REGISTERS];
     struct rng rng;
     struct buf hll;
@@ -73,11 +73,11 @@ Test(hll, damaged_runs_are_refused_or_harmless) {
         else
             hll.ptr[at] = (char)rng_below(&rng, 256);
         uint64_t count;
-        bool is_sound = hll_merge(registers, buf_bytes(&hll));
-        cr_assert_eq(hll_count(buf_bytes(&hll), &count), is_sound);
+        bool is_valid = hll_merge(registers, buf_bytes(&hll));
+        cr_assert_eq(hll_count(buf_bytes(&hll), &count), is_valid);
         if (hll_raise(&hll, (unsigned)rng_below(&rng, HLL_REGISTERS), 40, 3000) == HLL_CORRUPT)
-            cr_assert_not(is_sound);
-        refused += !is_sound;
+            cr_assert_not(is_valid);
+        refused += !is_valid;
         buf_deinit(&hll);
     }
     cr_assert(refused > 100 && refused < 2000, "%d of 2000", refused);

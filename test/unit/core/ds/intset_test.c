@@ -1,4 +1,4 @@
-/* The intset against a naive twin: an unsorted array. */
+/* The intset against a reference model: an unsorted array. */
 #include "core/ds/intset.h"
 
 #include "core/base/mem.h"
@@ -9,16 +9,16 @@
 #include <string.h>
 #include <time.h>
 
-enum { TWIN_MAX = 300 };
+enum { MODEL_MAX = 300 };
 
-struct twin {
-    int64_t numbers[TWIN_MAX];
+struct model {
+    int64_t numbers[MODEL_MAX];
     size_t count;
 };
 
-static size_t twin_find(const struct twin *twin, int64_t number) {
+static size_t model_find(const struct model *model, int64_t number) {
     size_t i = 0;
-    while (i < twin->count && twin->numbers[i] != number)
+    while (i < model->count && model->numbers[i] != number)
         i++;
     return i;
 }
@@ -41,48 +41,48 @@ static int64_t draw(struct rng *rng, int round) {
     return (int64_t)rng_below(rng, 400) - 200;
 }
 
-static void expect_same(const unsigned char *is, const struct twin *twin) {
+static void expect_same(const unsigned char *is, const struct model *model) {
     intset_check(is);
-    cr_assert_eq(intset_count(is), twin->count);
-    for (size_t i = 0; i < twin->count; i++) {
-        size_t place;
-        cr_assert(intset_find(is, twin->numbers[i], &place));
-        cr_assert_eq(intset_at(is, place), twin->numbers[i]);
+    cr_assert_eq(intset_count(is), model->count);
+    for (size_t i = 0; i < model->count; i++) {
+        size_t index;
+        cr_assert(intset_find(is, model->numbers[i], &index));
+        cr_assert_eq(intset_at(is, index), model->numbers[i]);
     }
 }
 
-Test(intset, does_as_the_naive_twin) {
+Test(intset, matches_model) {
     struct rng rng;
     uint64_t seed = (uint64_t)time(NULL);
-    struct twin twin = {.count = 0};
+    struct model model = {.count = 0};
     unsigned char *is = intset_new();
     printf("seed %llu\n", (unsigned long long)seed);
     rng_init(&rng, seed);
     for (int round = 0; round < 8000; round++) {
         int64_t number = draw(&rng, round);
-        size_t at = twin_find(&twin, number);
-        size_t place;
+        size_t at = model_find(&model, number);
+        size_t index;
         bool is_added;
-        cr_assert_eq(intset_find(is, number, &place), at < twin.count);
-        cr_assert_leq(place, twin.count);
-        if (twin.count < TWIN_MAX && rng_below(&rng, 2) == 0) {
+        cr_assert_eq(intset_find(is, number, &index), at < model.count);
+        cr_assert_leq(index, model.count);
+        if (model.count < MODEL_MAX && rng_below(&rng, 2) == 0) {
             is = intset_add(is, number, &is_added);
-            cr_assert_eq(is_added, at == twin.count);
+            cr_assert_eq(is_added, at == model.count);
             if (is_added)
-                twin.numbers[twin.count++] = number;
-        } else if (at < twin.count) {
-            is = intset_remove_at(is, place);
-            twin.numbers[at] = twin.numbers[--twin.count];
+                model.numbers[model.count++] = number;
+        } else if (at < model.count) {
+            is = intset_remove_at(is, index);
+            model.numbers[at] = model.numbers[--model.count];
         }
-        expect_same(is, &twin);
+        expect_same(is, &model);
     }
     unsigned char *copy = intset_dup(is);
-    expect_same(copy, &twin);
+    expect_same(copy, &model);
     intset_free(copy);
     intset_free(is);
 }
 
-Test(intset, bytes_are_those_of_the_format) {
+Test(intset, layout_matches_redis_format) {
     static const unsigned char narrow[] = {2, 0, 0, 0, 3, 0, 0, 0, 0xff, 0xff, 1, 0, 0x34, 0x12};
     static const unsigned char wide[] = {4, 0, 0, 0, 2, 0, 0, 0, 5, 0, 0, 0, 0, 0, 1, 0};
     bool is_added;
@@ -101,11 +101,11 @@ Test(intset, bytes_are_those_of_the_format) {
     intset_free(is);
 }
 
-Test(intset, what_is_not_sound_is_refused) {
+Test(intset, rejects_invalid_input) {
     static const struct {
         unsigned char bytes[16];
         size_t size;
-        bool is_sound;
+        bool is_valid;
     } rows[] = {
         {{2, 0, 0, 0, 0, 0, 0, 0}, 8, true},
         {{2, 0, 0, 0, 2, 0, 0, 0, 1, 0, 2, 0}, 12, true},
@@ -118,5 +118,5 @@ Test(intset, what_is_not_sound_is_refused) {
         {{2, 0, 0, 0, 0, 0, 0}, 7, false},
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++)
-        cr_assert_eq(intset_is_valid(rows[i].bytes, rows[i].size), rows[i].is_sound, "row %zu", i);
+        cr_assert_eq(intset_is_valid(rows[i].bytes, rows[i].size), rows[i].is_valid, "row %zu", i);
 }

@@ -1,5 +1,4 @@
-/* Listpacks: bytes that stock Redis wrote, a model test against an array of strings, and damage that must be
- * noticed. */
+/* Tests listpacks against bytes written by Redis, an array model, and corrupt input. */
 #include "core/ds/listpack.h"
 
 #include "core/base/mem.h"
@@ -64,7 +63,7 @@ static const char edge_hex[] =
     "93393232333337"
     "3230333638353437373538303814822d300382303103822b31038220310383312e30048378787804ff";
 
-Test(listpack, the_bytes_are_those_of_redis) {
+Test(listpack, encoding_matches_redis) {
     unsigned char *lp = listpack_of(edge_texts, COUNT_OF(edge_texts));
     char hex[2 * 256 + 1];
     for (size_t i = 0; i < listpack_bytes(lp); i++)
@@ -76,7 +75,7 @@ Test(listpack, the_bytes_are_those_of_redis) {
     listpack_free(lp);
 }
 
-Test(listpack, numbers_given_as_numbers_are_written_like_their_texts) {
+Test(listpack, integers_and_integer_strings_encode_identically) {
     unsigned char *lp = listpack_new(0), *same = listpack_new(0), *third = listpack_new(0);
     for (size_t i = 0; i < COUNT_OF(edge_texts); i++) {
         int64_t number;
@@ -99,7 +98,7 @@ Test(listpack, numbers_given_as_numbers_are_written_like_their_texts) {
     listpack_free(third);
 }
 
-Test(listpack, the_lengths_before_and_behind_grow_where_those_of_redis_do) {
+Test(listpack, header_and_backlen_thresholds_match_redis) {
     static const struct {
         size_t len;
         size_t bytes;
@@ -131,7 +130,7 @@ Test(listpack, the_lengths_before_and_behind_grow_where_those_of_redis_do) {
     }
 }
 
-Test(listpack, an_empty_one_has_no_places) {
+Test(listpack, empty_listpack_has_no_elements) {
     unsigned char *lp = listpack_new(100);
     listpack_check(lp);
     cr_assert_eq(listpack_bytes(lp), LISTPACK_EMPTY_BYTES);
@@ -147,7 +146,7 @@ Test(listpack, an_empty_one_has_no_places) {
     listpack_free(lp);
 }
 
-Test(listpack, finding_compares_texts_and_numbers_and_skips) {
+Test(listpack, find_compares_strings_and_integers_with_skip) {
     static const char *const texts[] = {"name", "12", "12", "name", "", "x", "age", "-5"};
     unsigned char *lp = listpack_of(texts, COUNT_OF(texts));
     unsigned char *first = listpack_first(lp);
@@ -165,7 +164,7 @@ Test(listpack, finding_compares_texts_and_numbers_and_skips) {
     listpack_free(lp);
 }
 
-Test(listpack, a_number_that_a_stranger_wrote_too_wide_or_as_text_is_found) {
+Test(listpack, finds_non_canonically_encoded_integers) {
     /* 7 as 64-bit integer, then "7" as a string. */
     static const unsigned char raw[] = {20, 0, 0, 0, 2, 0, 0xf4, 7,   0, 0,
                                         0,  0, 0, 0, 0, 9, 0x81, '7', 2, 0xff};
@@ -174,7 +173,7 @@ Test(listpack, a_number_that_a_stranger_wrote_too_wide_or_as_text_is_found) {
     cr_assert(listpack_equals(listpack_at(raw, 1), BYTES_LIT("7")));
 }
 
-Test(listpack, more_elements_than_the_header_can_tell_are_counted) {
+Test(listpack, counts_elements_when_header_count_overflows) {
     unsigned char *lp = listpack_new(200000);
     for (int i = 0; i < 65534; i++)
         lp = listpack_append_int(lp, i & 63);
@@ -194,7 +193,7 @@ Test(listpack, more_elements_than_the_header_can_tell_are_counted) {
     listpack_free(lp);
 }
 
-Test(listpack, a_block_that_is_mostly_empty_is_given_back) {
+Test(listpack, mostly_empty_block_shrinks) {
     unsigned char *lp = listpack_new(0);
     for (int i = 0; i < 1000; i++)
         lp = listpack_append(lp, BYTES_LIT("sixteen bytes...."));
@@ -206,7 +205,7 @@ Test(listpack, a_block_that_is_mostly_empty_is_given_back) {
     listpack_free(lp);
 }
 
-Test(listpack, the_limit_is_told_before_it_is_reached) {
+Test(listpack, fits_enforces_size_limit) {
     unsigned char *lp = listpack_new(0);
     cr_assert(listpack_fits(lp, 1000, 10));
     cr_assert(listpack_fits(lp, LISTPACK_BYTES_MAX - 1000, 1));
@@ -216,7 +215,7 @@ Test(listpack, the_limit_is_told_before_it_is_reached) {
     listpack_free(lp);
 }
 
-Test(listpack, any_damage_to_a_byte_is_refused_or_leaves_a_sound_listpack) {
+Test(listpack, single_byte_corruption_is_rejected_or_valid) {
     const uint64_t seed = 2024;
     struct rng rng;
     rng_init(&rng, seed);
@@ -228,8 +227,7 @@ Test(listpack, any_damage_to_a_byte_is_refused_or_leaves_a_sound_listpack) {
     size_t refused = 0, rounds = 200000;
     for (size_t round = 0; round < rounds; round++) {
         size_t len = rng_below(&rng, 4) ? size : (size_t)rng_below(&rng, size);
-        unsigned char *copy =
-            mem_alloc(len ? len : 1); /* exactly as long, so that a read beyond the end shows */
+        unsigned char *copy = mem_alloc(len ? len : 1); /* exact size, so that ASan detects overreads */
         memcpy(copy, lp, len);
         for (uint64_t n = 1 + rng_below(&rng, 3); n > 0 && len > 0; n--)
             copy[rng_below(&rng, len)] = (unsigned char)rng_next(&rng);
@@ -251,7 +249,7 @@ Test(listpack, any_damage_to_a_byte_is_refused_or_leaves_a_sound_listpack) {
         mem_free(copy);
     }
     cr_assert_gt(refused, rounds / 4, "%zu", refused);
-    cr_assert_lt(refused, rounds, "damage to text alone is accepted");
+    cr_assert_lt(refused, rounds, "corruption of string data is accepted");
     listpack_free(lp);
 }
 

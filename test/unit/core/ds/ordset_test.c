@@ -40,7 +40,7 @@ static bool id_before(struct ordset_id a, struct ordset_id b) {
     return a.high < b.high || (a.high == b.high && a.low < b.low);
 }
 
-/* The position of the first thing that is not before `id`. */
+/* Index of the first item >= `id`. */
 static size_t model_rank(const struct model *m, struct ordset_id id) {
     size_t at = 0;
     while (at < m->count && id_before(m->things[at].id, id))
@@ -91,31 +91,31 @@ static void same(const struct thing *thing, const struct model *m, size_t at) {
     cr_assert_eq(thing->value, m->things[at].value);
 }
 
-/* Looks for `id` in all ways and walks a little from there. */
+/* Checks every kind of seek for `id`, and a few iterator steps from there. */
 static void model_look(const struct model *m, struct ordset_id id) {
-    struct ordset_iter place;
+    struct ordset_iter iter;
     size_t at = model_rank(m, id);
-    same(ordset_seek_ge(&m->set, &id, &place), m, at);
-    for (size_t i = at + 1; place.is_valid && i < at + 70; i++)
-        same(ordset_next(&place), m, i);
+    same(ordset_seek_ge(&m->set, &id, &iter), m, at);
+    for (size_t i = at + 1; iter.is_valid && i < at + 70; i++)
+        same(ordset_next(&iter), m, i);
     size_t le = model_has(m, at, id) ? at : at - 1; /* wraps when there is none */
-    same(ordset_seek_le(&m->set, &id, &place), m, le);
-    for (size_t i = le - 1; place.is_valid && i != le - 70; i--)
-        same(ordset_prev(&place), m, i);
+    same(ordset_seek_le(&m->set, &id, &iter), m, le);
+    for (size_t i = le - 1; iter.is_valid && i != le - 70; i--)
+        same(ordset_prev(&iter), m, i);
 }
 
 static void model_check(const struct model *m) {
     cr_assert_eq(ordset_check(&m->set), m->bytes);
     cr_assert_eq(m->set.count, m->count);
-    struct ordset_iter place;
+    struct ordset_iter iter;
     same(ordset_first(&m->set), m, 0);
     same(ordset_last(&m->set), m, m->count - 1);
-    struct thing *thing = ordset_seek_first(&m->set, &place);
-    for (size_t i = 0; i < m->count; i++, thing = ordset_next(&place))
+    struct thing *thing = ordset_seek_first(&m->set, &iter);
+    for (size_t i = 0; i < m->count; i++, thing = ordset_next(&iter))
         same(thing, m, i);
     cr_assert_null(thing);
-    thing = ordset_seek_last(&m->set, &place);
-    for (size_t i = m->count; i-- > 0; thing = ordset_prev(&place))
+    thing = ordset_seek_last(&m->set, &iter);
+    for (size_t i = m->count; i-- > 0; thing = ordset_prev(&iter))
         same(thing, m, i);
     cr_assert_null(thing);
 }
@@ -128,7 +128,7 @@ static struct rng seeded(void) {
     return rng;
 }
 
-Test(ordset, does_what_a_sorted_array_does_in_random_order) {
+Test(ordset, matches_sorted_array_in_random_order) {
     struct rng rng = seeded();
     for (int round = 0; round < 12; round++) {
         struct model *m = model_new();
@@ -151,7 +151,7 @@ Test(ordset, does_what_a_sorted_array_does_in_random_order) {
     }
 }
 
-Test(ordset, does_what_a_sorted_array_does_for_a_queue) {
+Test(ordset, matches_sorted_array_in_fifo_order) {
     struct rng rng = seeded();
     struct model *m = model_new();
     uint64_t next = 0;

@@ -1,4 +1,4 @@
-/* The packed table against a naive twin: an array of items that is searched from end to end. */
+/* The packed table against a reference model: an array of items that is searched from end to end. */
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
@@ -9,9 +9,9 @@
 #include <stdlib.h>
 #include <time.h>
 
-enum { TWIN_MAX = 400, FIELD_MAX = 200, VALUE_MAX = 300 };
+enum { MODEL_MAX = 400, FIELD_MAX = 200, VALUE_MAX = 300 };
 
-struct twin_item {
+struct model_item {
     char field[FIELD_MAX];
     size_t field_len;
     char value[VALUE_MAX];
@@ -20,8 +20,8 @@ struct twin_item {
     bool is_seen;
 };
 
-struct twin {
-    struct twin_item items[TWIN_MAX];
+struct model {
+    struct model_item items[MODEL_MAX];
     size_t count;
 };
 
@@ -33,15 +33,15 @@ static struct rng seeded(void) {
     return rng;
 }
 
-static struct twin_item *twin_find(struct twin *twin, struct bytes field) {
-    for (size_t i = 0; i < twin->count; i++)
-        if (bytes_equal(bytes_of(twin->items[i].field, twin->items[i].field_len), field))
-            return &twin->items[i];
+static struct model_item *model_find(struct model *model, struct bytes field) {
+    for (size_t i = 0; i < model->count; i++)
+        if (bytes_equal(bytes_of(model->items[i].field, model->items[i].field_len), field))
+            return &model->items[i];
     return NULL;
 }
 
-static void twin_remove(struct twin *twin, struct twin_item *item) {
-    *item = twin->items[--twin->count];
+static void model_remove(struct model *model, struct model_item *item) {
+    *item = model->items[--model->count];
 }
 
 /* A field out of `kinds` possible ones; a few of them are long. */
@@ -59,43 +59,43 @@ static struct bytes make_value(struct rng *rng, char *room) {
     return bytes_of(room, len);
 }
 
-static void expect_same(const struct packed_table *t, struct twin *twin, bool has_values) {
+static void expect_same(const struct packed_table *t, struct model *model, bool has_values) {
     struct packed_at at = PACKED_AT_START;
     size_t seen = 0;
     packed_table_check(t);
-    cr_assert_eq(packed_table_count(t), twin->count);
+    cr_assert_eq(packed_table_count(t), model->count);
     while (packed_table_next(t, &at)) {
         struct packed_item item = packed_table_get(t, at);
-        struct twin_item *same = twin_find(twin, item.field);
+        struct model_item *same = model_find(model, item.field);
         cr_assert_not_null(same);
         cr_assert_eq(item.expire_ms, same->expire_ms);
         cr_assert(bytes_equal(item.value, bytes_of(same->value, has_values ? same->value_len : 0)));
         seen++;
     }
-    cr_assert_eq(seen, twin->count);
+    cr_assert_eq(seen, model->count);
 }
 
 struct expiry_check {
-    struct twin *twin;
+    struct model *model;
     int64_t now_ms;
 };
 
 static void visit_expired(const struct packed_item *item, void *ctx) {
     struct expiry_check *check = ctx;
-    struct twin_item *same = twin_find(check->twin, item->field);
+    struct model_item *same = model_find(check->model, item->field);
     cr_assert_not_null(same);
     cr_assert_leq(same->expire_ms, check->now_ms);
-    twin_remove(check->twin, same);
+    model_remove(check->model, same);
 }
 
-static void step_add(struct packed_table *t, struct twin *twin, struct bytes field, struct bytes value) {
+static void step_add(struct packed_table *t, struct model *model, struct bytes field, struct bytes value) {
     struct packed_at at;
     enum packed_result result = packed_table_add(t, field, value, &at);
-    struct twin_item *same = twin_find(twin, field);
+    struct model_item *same = model_find(model, field);
     cr_assert_eq(result, same != NULL ? PACKED_PRESENT : PACKED_ADDED);
     cr_assert(bytes_equal(packed_table_get(t, at).field, field));
     if (same == NULL) {
-        same = &twin->items[twin->count++];
+        same = &model->items[model->count++];
         memcpy(same->field, field.ptr, field.len);
         memcpy(same->value, value.ptr, value.len);
         same->field_len = field.len;
@@ -104,10 +104,10 @@ static void step_add(struct packed_table *t, struct twin *twin, struct bytes fie
     }
 }
 
-static void step_change(struct packed_table *t, struct twin *twin, struct bytes field, struct bytes value,
+static void step_change(struct packed_table *t, struct model *model, struct bytes field, struct bytes value,
                         bool has_values, int64_t expire_ms) {
     struct packed_at at;
-    struct twin_item *same = twin_find(twin, field);
+    struct model_item *same = model_find(model, field);
     cr_assert_eq(packed_table_find(t, field, &at), same != NULL);
     if (same == NULL)
         return;
@@ -122,71 +122,71 @@ static void step_change(struct packed_table *t, struct twin *twin, struct bytes 
     cr_assert(bytes_equal(packed_table_get(t, at).field, field));
 }
 
-static void step_expire(struct packed_table *t, struct twin *twin, int64_t now_ms, size_t items_max) {
-    struct expiry_check check = {twin, now_ms};
-    size_t before = twin->count;
+static void step_expire(struct packed_table *t, struct model *model, int64_t now_ms, size_t items_max) {
+    struct expiry_check check = {model, now_ms};
+    size_t before = model->count;
     bool is_done =
         packed_table_expire_step(t, now_ms, items_max, (struct packed_visitor){visit_expired, &check});
-    cr_assert_leq(before - twin->count, items_max);
+    cr_assert_leq(before - model->count, items_max);
     if (!is_done)
         return;
     cr_assert_gt(packed_table_expire_hint(t), now_ms);
-    for (size_t i = 0; i < twin->count; i++)
-        cr_assert_gt(twin->items[i].expire_ms, now_ms);
+    for (size_t i = 0; i < model->count; i++)
+        cr_assert_gt(model->items[i].expire_ms, now_ms);
 }
 
 static void run_model(bool has_values, int rounds) {
     struct rng rng = seeded();
     struct packed_table *t = packed_table_new(has_values, 7);
-    struct twin *twin = calloc(1, sizeof *twin);
-    char field_room[FIELD_MAX];
-    char value_room[VALUE_MAX];
+    struct model *model = calloc(1, sizeof *model);
+    char field_buf[FIELD_MAX];
+    char value_buf[VALUE_MAX];
     int64_t now_ms = 1000;
     for (int round = 0; round < rounds; round++) {
         bool is_filling = round / 1500 % 2 == 0; /* to several hundred items, and down to none */
-        struct bytes field = make_field(&rng, field_room, TWIN_MAX);
-        struct bytes value = make_value(&rng, value_room);
+        struct bytes field = make_field(&rng, field_buf, MODEL_MAX);
+        struct bytes value = make_value(&rng, value_buf);
         switch (rng_below(&rng, is_filling ? 5 : 8)) {
         case 0:
-        case 1: step_add(t, twin, field, value); break;
+        case 1: step_add(t, model, field, value); break;
         case 2: {
-            struct twin_item *same = twin_find(twin, field);
+            struct model_item *same = model_find(model, field);
             cr_assert_eq(packed_table_remove_field(t, field), same != NULL);
             if (same != NULL)
-                twin_remove(twin, same);
+                model_remove(model, same);
             break;
         }
         case 3:
-            step_change(t, twin, field, value, has_values,
+            step_change(t, model, field, value, has_values,
                         rng_below(&rng, 4) == 0 ? PACKED_NO_EXPIRE : now_ms + (int64_t)rng_below(&rng, 900));
             break;
-        case 4: step_expire(t, twin, now_ms += 3, 1 + rng_below(&rng, 5)); break;
+        case 4: step_expire(t, model, now_ms += 3, 1 + rng_below(&rng, 5)); break;
         default:
-            if (twin->count > 0) {
+            if (model->count > 0) {
                 struct packed_at at = packed_table_random(t, &rng);
-                twin_remove(twin, twin_find(twin, packed_table_get(t, at).field));
+                model_remove(model, model_find(model, packed_table_get(t, at).field));
                 packed_table_remove(t, at);
             }
         }
-        if (round % 8 == 0 || twin->count < 30)
-            expect_same(t, twin, has_values);
+        if (round % 8 == 0 || model->count < 30)
+            expect_same(t, model, has_values);
         if (round % 500 == 0) {
             struct packed_table *copy = packed_table_dup(t);
             packed_table_check(copy);
-            expect_same(copy, twin, has_values);
+            expect_same(copy, model, has_values);
             while (!packed_table_free_step(copy, 1 + rng_below(&rng, 20)))
                 continue;
         }
     }
     packed_table_free(t);
-    free(twin);
+    free(model);
 }
 
-Test(packed_table, does_as_the_naive_twin_with_values, .timeout = 120) {
+Test(packed_table, matches_model_with_values, .timeout = 120) {
     run_model(true, 12000);
 }
 
-Test(packed_table, does_as_the_naive_twin_without_values, .timeout = 120) {
+Test(packed_table, matches_model_without_values, .timeout = 120) {
     run_model(false, 12000);
 }
 
@@ -216,7 +216,7 @@ static void add(struct packed_table *t, struct bytes field) {
     must(packed_table_add(t, field, BYTES_NONE, &at) == PACKED_ADDED);
 }
 
-Test(packed_table, scan_visits_whatever_stays_while_the_table_grows_and_shrinks) {
+Test(packed_table, scan_visits_stable_items_across_resizes) {
     struct rng rng = seeded();
     for (int change = -1; change <= 1; change++) {
         struct packed_table *t = packed_table_new(false, rng_next(&rng));
@@ -246,7 +246,7 @@ Test(packed_table, scan_visits_whatever_stays_while_the_table_grows_and_shrinks)
     }
 }
 
-Test(packed_table, any_number_is_a_good_cursor) {
+Test(packed_table, scan_accepts_any_cursor) {
     struct rng rng = seeded();
     struct packed_table *t = packed_table_new(false, 1);
     unsigned visits[SCAN_STAYING] = {0};
@@ -263,7 +263,7 @@ Test(packed_table, any_number_is_a_good_cursor) {
     packed_table_free(t);
 }
 
-/* ---- chance ---- */
+/* ---- random sampling ---- */
 
 Test(packed_table, random_items_are_equally_likely) {
     enum { ITEMS = 100, DRAWS = 200000 };
@@ -320,9 +320,9 @@ Test(packed_table, nothing_changes_when_there_is_no_memory_for_a_long_item) {
     packed_table_free(t);
 }
 
-/* ---- a node that somebody who knows the seed has filled ---- */
+/* ---- deliberate hash collisions ---- */
 
-Test(packed_table, a_node_may_outgrow_narrow_offsets_and_come_back) {
+Test(packed_table, node_switches_between_narrow_and_wide_offsets) {
     struct packed_node *n = NULL;
     unsigned char record[1 + 24];
     char *field = (char *)record + 1;

@@ -1,4 +1,4 @@
-/* Long lists: a model test against an array of texts under many limits, the work at both ends, compression, freeing. */
+/* Tests quicklists: an array model under various limits, push and pop, compression and freeing. */
 #include "core/ds/qlist.h"
 
 #include "core/base/mem.h"
@@ -44,7 +44,7 @@ Test(qlist, elements_are_found_by_index_in_a_long_list) {
     qlist_free(q);
 }
 
-Test(qlist, a_queue_stays_small_whichever_way_it_flows) {
+Test(qlist, queue_memory_is_bounded_in_both_directions) {
     for (int way = 0; way < 2; way++) {
         struct qlist *q = qlist_new(&usual);
         for (int64_t i = 0; i < 2000; i++)
@@ -65,7 +65,7 @@ Test(qlist, a_queue_stays_small_whichever_way_it_flows) {
     }
 }
 
-Test(qlist, draining_gives_memory_back) {
+Test(qlist, draining_releases_memory) {
     struct qlist *q = qlist_new(&usual);
     for (int64_t i = 0; i < 700; i++)
         push_number(q, QLIST_TAIL, i);
@@ -77,7 +77,7 @@ Test(qlist, draining_gives_memory_back) {
     qlist_free(q);
 }
 
-Test(qlist, inner_nodes_are_compressed_and_come_back) {
+Test(qlist, interior_nodes_compress_and_decompress) {
     struct qlist_limits limits = {.bytes_max = 8192, .count_max = SIZE_MAX, .depth = 2};
     struct qlist *plain = qlist_new(&usual), *q = qlist_new(&limits);
     for (int64_t i = 0; i < 20000; i++) {
@@ -125,7 +125,7 @@ Test(qlist, no_memory_for_a_long_element_changes_nothing) {
     qlist_free(q);
 }
 
-Test(qlist, freeing_goes_in_steps) {
+Test(qlist, frees_incrementally) {
     struct qlist *q = qlist_new(&usual);
     for (int64_t i = 0; i < 100000; i++)
         push_number(q, QLIST_TAIL, i);
@@ -135,7 +135,7 @@ Test(qlist, freeing_goes_in_steps) {
     cr_assert_geq(steps, nodes / 10);
 }
 
-Test(qlist, one_listpack_goes_in_and_out) {
+Test(qlist, converts_from_and_to_single_listpack) {
     unsigned char *lp = listpack_append(listpack_append(listpack_new(0), BYTES_LIT("a")), BYTES_LIT("7"));
     struct qlist *q = qlist_new(&usual);
     cr_assert_null(qlist_only_listpack(q));

@@ -1,4 +1,4 @@
-/* The index of names: a scan gives what is there all the time, exactly once, whatever happens meanwhile. */
+/* Tests the zset dict: lookups, and that a scan returns each stable member exactly once across resizes. */
 #include "core/ds/zset_dict.h"
 
 #include "core/base/rng.h"
@@ -6,10 +6,10 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-enum { STABLE = 2000, PASSING = 20000 };
+enum { STABLE = 2000, TRANSIENT = 20000 };
 
 static struct zset_member *stable[STABLE];
-static struct zset_member *passing[PASSING];
+static struct zset_member *transient[TRANSIENT];
 
 static struct zset_member *element(const char *kind, unsigned n) {
     char name[32];
@@ -32,21 +32,21 @@ static void count_visit(void *ctx, struct zset_member *e) {
         seen[(size_t)e->score]++;
 }
 
-/* Adds and removes elements that come and go. */
+/* Adds and removes transient members. */
 static void churn(struct zset_dict *ix, struct rng *rng, unsigned times, unsigned range) {
     for (unsigned i = 0; i < times; i++) {
         unsigned n = (unsigned)rng_below(rng, range);
-        if (passing[n] == NULL) {
-            passing[n] = element("p", n);
-            add(ix, passing[n]);
+        if (transient[n] == NULL) {
+            transient[n] = element("p", n);
+            add(ix, transient[n]);
         } else {
-            take(ix, passing[n]);
-            passing[n] = NULL;
+            take(ix, transient[n]);
+            transient[n] = NULL;
         }
     }
 }
 
-Test(zset_dict, a_scan_gives_what_stays_exactly_once) {
+Test(zset_dict, scan_returns_stable_members_exactly_once) {
     static const size_t counts[] = {1, 10, 100, 1000};
     for (uint64_t seed = 1; seed <= 8; seed++) {
         struct rng rng;
@@ -62,15 +62,15 @@ Test(zset_dict, a_scan_gives_what_stays_exactly_once) {
             cursor =
                 zset_dict_scan(&ix, cursor, counts[seed % 4], (struct zset_dict_visitor){count_visit, seen});
             cr_assert_lt(cursor, (uint64_t)1 << 48);
-            churn(&ix, &rng, 300, rng_below(&rng, 3) == 0 ? PASSING : PASSING / 16);
+            churn(&ix, &rng, 300, rng_below(&rng, 3) == 0 ? TRANSIENT : TRANSIENT / 16);
         } while (cursor != 0);
         zset_dict_check(&ix);
         for (unsigned i = 0; i < stable_count; i++)
             cr_assert_eq(seen[i], 1, "seed %llu: %u came %u times", (unsigned long long)seed, i, seen[i]);
-        for (unsigned i = 0; i < PASSING; i++)
-            if (passing[i] != NULL) {
-                take(&ix, passing[i]);
-                passing[i] = NULL;
+        for (unsigned i = 0; i < TRANSIENT; i++)
+            if (transient[i] != NULL) {
+                take(&ix, transient[i]);
+                transient[i] = NULL;
             }
         zset_dict_check(&ix);
         for (unsigned i = 0; i < stable_count; i++)
@@ -81,11 +81,11 @@ Test(zset_dict, a_scan_gives_what_stays_exactly_once) {
     }
 }
 
-Test(zset_dict, finds_all_and_nothing_else_while_it_grows_and_shrinks) {
+Test(zset_dict, lookups_are_correct_across_resizes) {
     struct zset_dict ix;
     zset_dict_init(&ix, 3);
-    for (unsigned i = 0; i < PASSING; i++) {
-        struct zset_member *e = passing[i] = element("p", i);
+    for (unsigned i = 0; i < TRANSIENT; i++) {
+        struct zset_member *e = transient[i] = element("p", i);
         struct bytes name = zset_member_name(e);
         uint64_t hash = zset_dict_hash(&ix, name);
         cr_assert_null(zset_dict_find(&ix, name, hash));
@@ -94,15 +94,15 @@ Test(zset_dict, finds_all_and_nothing_else_while_it_grows_and_shrinks) {
         if (i < 600 || i % 1000 == 0)
             zset_dict_check(&ix);
     }
-    cr_expect_leq((double)ix.bytes / PASSING, 14.0);
-    for (unsigned i = 0; i < PASSING; i++) {
-        struct bytes name = zset_member_name(passing[i]);
+    cr_expect_leq((double)ix.bytes / TRANSIENT, 14.0);
+    for (unsigned i = 0; i < TRANSIENT; i++) {
+        struct bytes name = zset_member_name(transient[i]);
         uint64_t hash = zset_dict_hash(&ix, name);
-        cr_assert_eq(zset_dict_find(&ix, name, hash), passing[i]);
-        zset_dict_remove(&ix, passing[i], hash);
+        cr_assert_eq(zset_dict_find(&ix, name, hash), transient[i]);
+        zset_dict_remove(&ix, transient[i], hash);
         cr_assert_null(zset_dict_find(&ix, name, hash));
-        mem_free(passing[i]);
-        if (i > PASSING - 600 || i % 1000 == 0)
+        mem_free(transient[i]);
+        if (i > TRANSIENT - 600 || i % 1000 == 0)
             zset_dict_check(&ix);
     }
     zset_dict_deinit(&ix);

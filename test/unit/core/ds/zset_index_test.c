@@ -1,4 +1,4 @@
-/* Rankings against a sorted array: every operation, every kind of probe, random and ordered input, equal scores. */
+/* Tests the zset index against a sorted array: all operations and probes, random and sorted input, equal scores. */
 #include "core/ds/zset_index.h"
 
 #include "core/base/rng.h"
@@ -8,30 +8,30 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-/* ---- the naive twin: an array in order ---- */
+/* ---- the reference model: an array in order ---- */
 
-struct twin_element {
+struct model_element {
     double score;
     char name[24];
 };
 
-struct twin {
-    struct twin_element *all;
+struct model {
+    struct model_element *all;
     size_t count;
 };
 
-static int twin_order(const struct twin_element *a, double score, const char *name) {
+static int model_order(const struct model_element *a, double score, const char *name) {
     if (a->score != score)
         return a->score < score ? -1 : 1;
     return strcmp(a->name, name);
 }
 
-static size_t twin_place(const struct twin *t, double score, const char *name) {
+static size_t model_position(const struct model *t, double score, const char *name) {
     size_t at = 0;
     size_t high = t->count;
     while (at < high) {
         size_t middle = (at + high) / 2;
-        if (twin_order(&t->all[middle], score, name) < 0)
+        if (model_order(&t->all[middle], score, name) < 0)
             at = middle + 1;
         else
             high = middle;
@@ -39,22 +39,22 @@ static size_t twin_place(const struct twin *t, double score, const char *name) {
     return at;
 }
 
-static void twin_put(struct twin *t, double score, const char *name) {
-    size_t at = twin_place(t, score, name);
+static void model_put(struct model *t, double score, const char *name) {
+    size_t at = model_position(t, score, name);
     memmove(t->all + at + 1, t->all + at, (t->count - at) * sizeof(*t->all));
     t->all[at].score = score;
     snprintf(t->all[at].name, sizeof t->all[at].name, "%s", name);
     t->count++;
 }
 
-static void twin_cut(struct twin *t, size_t at, size_t count) {
+static void model_cut(struct model *t, size_t at, size_t count) {
     memmove(t->all + at, t->all + at + count, (t->count - at - count) * sizeof(*t->all));
     t->count -= count;
 }
 
 /* ---- comparing ---- */
 
-static void compare(const struct zset_index *r, const struct twin *t) {
+static void compare(const struct zset_index *r, const struct model *t) {
     cr_assert_eq(zset_index_count(r), t->count);
     struct rank_cursor c = rank_tree_at(&r->tree, 0);
     for (size_t i = 0; i < t->count; i++, rank_cursor_next(&c)) {
@@ -76,10 +76,11 @@ static size_t find(const struct zset_index *r, enum rank_side side, double score
     return rank_tree_find(&r->tree, &probe);
 }
 
-static void compare_probes(const struct zset_index *r, const struct twin *t, double score, const char *name) {
+static void compare_probes(const struct zset_index *r, const struct model *t, double score,
+                           const char *name) {
     size_t want[4] = {0, 0, 0, 0};
     for (size_t i = 0; i < t->count; i++) {
-        int order = twin_order(&t->all[i], score, name);
+        int order = model_order(&t->all[i], score, name);
         want[0] += t->all[i].score < score;
         want[1] += t->all[i].score <= score;
         want[2] += order < 0;
@@ -107,37 +108,37 @@ static double any_score(struct rng *rng, unsigned kind) {
     }
 }
 
-static void step(struct zset_index *r, struct twin *t, struct rng *rng, unsigned kind, bool is_growing) {
+static void step(struct zset_index *r, struct model *t, struct rng *rng, unsigned kind, bool is_growing) {
     char name[24];
     snprintf(name, sizeof name, "m%llu", (unsigned long long)rng_below(rng, NAMES));
     double score = any_score(rng, kind == 5 ? (unsigned)rng_below(rng, 5) : kind);
     struct zset_member *e = zset_index_find(r, bytes_cstr(name));
     if (e != NULL) {
-        size_t at = twin_place(t, e->score, name);
+        size_t at = model_position(t, e->score, name);
         cr_assert(at < t->count && strcmp(t->all[at].name, name) == 0);
         cr_assert_eq(rank_tree_rank(&r->tree, e), at);
         if (is_growing ? rng_below(rng, 4) != 0 : rng_below(rng, 4) == 0) {
             double near = rng_below(rng, 2) ? score : nextafter(e->score, 0);
-            twin_cut(t, at, 1);
-            twin_put(t, near, name);
+            model_cut(t, at, 1);
+            model_put(t, near, name);
             zset_index_rescore(r, e, near);
         } else {
-            twin_cut(t, at, 1);
+            model_cut(t, at, 1);
             zset_index_remove(r, e);
         }
     } else if (is_growing || rng_below(rng, 4) == 0) {
         cr_assert(zset_index_add(r, bytes_cstr(name), score));
-        twin_put(t, score, name);
+        model_put(t, score, name);
     } else if (t->count > 0) {
         size_t from = rng_below(rng, t->count);
         size_t count = rng_below(rng, t->count - from + 1) / (1 + rng_below(rng, 100));
         zset_index_remove_range(r, from, count);
-        twin_cut(t, from, count);
+        model_cut(t, from, count);
     }
 }
 
 Test(zset_index, behaves_like_a_sorted_array) {
-    struct twin t = {calloc(NAMES + 1, sizeof(*t.all)), 0};
+    struct model t = {calloc(NAMES + 1, sizeof(*t.all)), 0};
     for (unsigned kind = 0; kind < 6; kind++) {
         uint64_t seed = 100 + kind;
         cr_log_info("seed %llu", (unsigned long long)seed);
@@ -153,7 +154,7 @@ Test(zset_index, behaves_like_a_sorted_array) {
                 snprintf(name, sizeof name, "m%llu", (unsigned long long)rng_below(&rng, NAMES));
                 compare_probes(r, &t, any_score(&rng, kind), name);
                 if (t.count > 0) {
-                    const struct twin_element *some = &t.all[rng_below(&rng, t.count)];
+                    const struct model_element *some = &t.all[rng_below(&rng, t.count)];
                     compare_probes(r, &t, some->score, some->name);
                 }
             }
@@ -184,7 +185,7 @@ static struct zset_index *filled(size_t count, double direction) {
     return r;
 }
 
-Test(zset_index, input_in_order_fills_leaves_to_the_brim) {
+Test(zset_index, sorted_input_fills_leaves_completely) {
     for (int direction = -1; direction <= 1; direction++) {
         struct zset_index *r = filled(100000, direction);
         double per_element = (double)r->tree.bytes / 100000;
@@ -198,8 +199,7 @@ Test(zset_index, new_scores_keep_a_deep_tree_in_order) {
     struct zset_index *r = filled(COUNT, 1);
     struct rng rng;
     rng_init(&rng, 5);
-    for (size_t i = 0; i < 2 * COUNT;
-         i++) { /* to and fro between leaves; from the lower half on, leaves are joined */
+    for (size_t i = 0; i < 2 * COUNT; i++) { /* moves members between leaves, later causing merges */
         struct rank_cursor c = rank_tree_at(&r->tree, rng_below(&rng, i < COUNT ? COUNT : COUNT / 2));
         zset_index_rescore(r, rank_cursor_get(&c), (double)rng_below(&rng, COUNT) + (i < COUNT ? 0 : COUNT));
     }
@@ -234,7 +234,7 @@ Test(zset_index, an_element_takes_at_most_60_bytes) {
     zset_index_free(r);
 }
 
-Test(zset_index, freeing_goes_in_steps_of_the_asked_size) {
+Test(zset_index, incremental_free_respects_step_size) {
     struct zset_index *r = filled(50000, 1);
     size_t steps = 1;
     while (!zset_index_free_step(r, 1000))
@@ -243,7 +243,7 @@ Test(zset_index, freeing_goes_in_steps_of_the_asked_size) {
     cr_assert_leq(steps, 80);
 }
 
-Test(zset_index, names_of_every_length_come_back) {
+Test(zset_index, names_of_every_length_round_trip) {
     struct zset_index *r = zset_index_new(2);
     static char text[70000];
     static const size_t lens[] = {0, 1, 6, 7, 8, 22, 23, 24, 253, 254, 255, 256, 257, 65535, 65536, 70000};

@@ -1,5 +1,4 @@
-/* The pool stays dense: whatever is returned, the blocks that are left keep their content and their owners hear of
- * it. */
+/* Tests that compaction keeps the pool dense, preserves block contents and notifies the owners. */
 #include "core/base/rng.h"
 #include "core/keyspace/bucket_pool.h"
 

@@ -1,4 +1,4 @@
-/* Eviction: the bits per entry, and how near to the true order the choices come. */
+/* Tests the LRU/LFU bits and the accuracy of victim selection. */
 #include "core/keyspace/evict.h"
 
 #include <criterion/criterion.h>
@@ -28,7 +28,7 @@ static struct entry *put(struct keyspace *ks, size_t id, int64_t expire_ms) {
     return e;
 }
 
-Test(evict, policy_names_go_there_and_back) {
+Test(evict, policy_names_round_trip) {
     for (uint32_t p = 0; p < EVICT_POLICY_COUNT; p++) {
         enum evict_policy parsed = EVICT_POLICY_COUNT;
         cr_assert(evict_policy_parse(bytes_cstr(evict_policy_name((enum evict_policy)p)), &parsed));
@@ -39,7 +39,7 @@ Test(evict, policy_names_go_there_and_back) {
     cr_assert_eq(untouched, EVICT_ALLKEYS_LRU);
 }
 
-Test(evict, idle_time_counts_seconds_also_across_the_clocks_end) {
+Test(evict, idle_time_survives_clock_wraparound) {
     struct entry *e = entry_new_int(BYTES_LIT("k"), 1, ENTRY_NO_EXPIRE);
     struct rng rng;
     rng_init(&rng, 1);
@@ -55,7 +55,7 @@ Test(evict, idle_time_counts_seconds_also_across_the_clocks_end) {
     entry_free(e);
 }
 
-Test(evict, lrm_notes_writes_only) {
+Test(evict, lrm_records_only_writes) {
     struct entry *e = entry_new_int(BYTES_LIT("k"), 1, ENTRY_NO_EXPIRE);
     struct rng rng;
     rng_init(&rng, 1);
@@ -152,7 +152,7 @@ Test(evict, volatile_policies_touch_expiring_entries_only) {
     }
 }
 
-/* Many enough to be sampled by buckets at first, and one by one in the end. */
+/* Enough keys to start with bucket sampling and end with single-key sampling. */
 Test(evict, every_expiring_entry_of_a_large_table_is_found_and_no_other) {
     enum { KEYS = 20000, ONE_IN = 4 };
     struct keyspace *ks = keyspace_new(&(struct keyspace_options){.hash_seed = 14});
@@ -171,7 +171,7 @@ Test(evict, every_expiring_entry_of_a_large_table_is_found_and_no_other) {
     keyspace_free(ks);
 }
 
-Test(evict, a_candidate_that_was_used_meanwhile_is_spared) {
+Test(evict, candidate_accessed_after_sampling_is_not_evicted) {
     struct keyspace *ks = keyspace_new(&(struct keyspace_options){.hash_seed = 13});
     struct rng rng;
     rng_init(&rng, 4);

@@ -1,27 +1,27 @@
-/* Active expiry: what is due goes, in time, within the budget, and for nothing when nothing is due. */
+/* Tests that active expiry is timely, respects its budget and does no work when nothing is due. */
 #include "core/keyspace/expire.h"
 #include "core/value/hash.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-struct witness {
+struct observer {
     size_t expired;
-    size_t asked;
-    size_t limit; /* questions until time is over */
+    size_t polls;
+    size_t limit; /* budget checks until the step must end */
     int64_t now_ms;
 };
 
 static void on_expired(void *ctx, struct entry *e, uint64_t hash) {
-    struct witness *w = ctx;
+    struct observer *w = ctx;
     (void)hash;
     cr_assert_leq(entry_expire_ms(e), w->now_ms);
     w->expired++;
 }
 
 static bool is_over(void *ctx) {
-    struct witness *w = ctx;
-    return ++w->asked >= w->limit;
+    struct observer *w = ctx;
+    return ++w->polls >= w->limit;
 }
 
 static void put(struct keyspace *ks, size_t id, int64_t expire_ms) {
@@ -30,7 +30,7 @@ static void put(struct keyspace *ks, size_t id, int64_t expire_ms) {
     keyspace_put(ks, keyspace_hash(ks, key), entry_new_int(key, 1, expire_ms));
 }
 
-static size_t step(struct keyspace *ks, struct witness *w, int64_t now_ms) {
+static size_t step(struct keyspace *ks, struct observer *w, int64_t now_ms) {
     struct expire_job job = {
         .now_ms = now_ms, .on_expired = on_expired, .is_over = w->limit ? is_over : NULL, .ctx = w};
     w->now_ms = now_ms;
@@ -44,9 +44,9 @@ static struct keyspace *filled(size_t count, int64_t first_ms, int64_t spread_ms
     return ks;
 }
 
-Test(expire, a_few_keys_go_within_milliseconds) {
+Test(expire, small_keyspace_expires_within_milliseconds) {
     struct keyspace *ks = filled(10, 1000, 1);
-    struct witness w = {0};
+    struct observer w = {0};
     cr_assert_eq(step(ks, &w, 999), 0);
     cr_assert_eq(step(ks, &w, 1020), 5);
     cr_assert_eq(w.expired, 5);
@@ -56,23 +56,23 @@ Test(expire, a_few_keys_go_within_milliseconds) {
     keyspace_free(ks);
 }
 
-Test(expire, nothing_due_means_no_question_and_no_look) {
+Test(expire, step_does_no_work_when_nothing_is_due) {
     struct keyspace *ks = filled(50000, 1000000, 1000);
-    struct witness w = {.limit = 1};
+    struct observer w = {.limit = 1};
     for (int64_t now_ms = 0; now_ms < 1000000; now_ms += 50000)
         cr_assert_eq(step(ks, &w, now_ms), 0);
-    cr_assert_eq(w.asked, 0);
+    cr_assert_eq(w.polls, 0);
     cr_assert_geq(expire_next_ms(ks), 1000000);
     keyspace_free(ks);
 }
 
-Test(expire, a_budget_is_kept_and_the_next_step_goes_on) {
+Test(expire, step_respects_budget_and_resumes) {
     struct keyspace *ks = filled(50000, 1000, 1);
-    struct witness w = {.limit = 1};
+    struct observer w = {.limit = 1};
     size_t steps = 0;
     size_t removed = 0;
     while (keyspace_expiring_count(ks) > 0) {
-        w.asked = 0;
+        w.polls = 0;
         size_t now = step(ks, &w, 9000);
         cr_assert_leq(now, 64);
         removed += now;
@@ -84,9 +84,9 @@ Test(expire, a_budget_is_kept_and_the_next_step_goes_on) {
     keyspace_free(ks);
 }
 
-Test(expire, keys_that_expire_one_by_one_are_at_most_late_by_the_limit) {
+Test(expire, staggered_expiry_stays_within_lateness_limit) {
     struct keyspace *ks = filled(20000, 1000, 60000);
-    struct witness w = {0};
+    struct observer w = {0};
     for (int64_t now_ms = 0; now_ms <= 70000; now_ms += 100) {
         step(ks, &w, now_ms);
         size_t due = 0;
@@ -98,7 +98,7 @@ Test(expire, keys_that_expire_one_by_one_are_at_most_late_by_the_limit) {
     keyspace_free(ks);
 }
 
-Test(expire, an_expiry_that_is_moved_earlier_counts) {
+Test(expire, shortened_ttl_is_rescheduled) {
     struct keyspace *ks = filled(1000, 1000000, 10);
     struct bytes key = BYTES_LIT("k2");
     uint64_t hash = keyspace_hash(ks, key);
@@ -108,13 +108,13 @@ Test(expire, an_expiry_that_is_moved_earlier_counts) {
     e = entry_set_expire(e, 500);
     keyspace_edit_end(ks, &edit, e);
     cr_assert_eq(keyspace_expiring_count(ks), 501);
-    struct witness w = {0};
+    struct observer w = {0};
     cr_assert_eq(step(ks, &w, 500 + EXPIRE_LATENESS_MS), 1);
     cr_assert_null(keyspace_find(ks, key, hash));
     keyspace_free(ks);
 }
 
-/* A hash with one field, which expires by itself. */
+/* A hash with one field that has a TTL. */
 static void put_hash(struct keyspace *ks, size_t id, int64_t due_ms, int64_t expire_ms) {
     char text[24];
     struct hash_limits limits = {.fields_max = 10, .string_bytes_max = 10};
@@ -131,21 +131,21 @@ static void forget(void *ctx, const struct hash_item *item) {
     ++*(size_t *)ctx;
 }
 
-struct parts_witness {
+struct fields_observer {
     size_t removed;
     int64_t now_ms;
 };
 
 static bool expire_fields(void *ctx, struct entry *e, uint64_t hash) {
-    struct parts_witness *w = ctx;
+    struct fields_observer *w = ctx;
     (void)hash;
     cr_assert(hash_remove_expired(e, w->now_ms, 10, (struct hash_visitor){forget, &w->removed}));
     return hash_count(e) == 0;
 }
 
-Test(expire, parts_of_entries_expire_and_the_empty_entry_goes) {
+Test(expire, fields_expire_and_empty_hash_is_deleted) {
     struct keyspace *ks = filled(2000, 1000000, 10);
-    struct parts_witness w = {0, 999};
+    struct fields_observer w = {0, 999};
     struct expire_job job = {.expire_fields = expire_fields, .ctx = &w};
     for (size_t id = 0; id < 300; id++)
         put_hash(ks, id, 1000 + (int64_t)id, id % 3 ? ENTRY_NO_EXPIRE : 500000);
@@ -164,7 +164,7 @@ Test(expire, parts_of_entries_expire_and_the_empty_entry_goes) {
     keyspace_free(ks);
 }
 
-Test(expire, an_entry_of_which_only_parts_expire_is_not_drawn_as_expiring) {
+Test(expire, key_with_only_field_ttls_is_not_sampled_as_volatile) {
     struct keyspace *ks = keyspace_new(&(struct keyspace_options){.hash_seed = 3});
     struct rng rng;
     rng_init(&rng, 1);

@@ -1,4 +1,4 @@
-/* A plan of searches changes no answer, whatever happens to the table before they are made. */
+/* Tests that prefetching never changes a lookup's result, even if the keyspace changes in between. */
 #include "core/keyspace/expire.h"
 #include "core/keyspace/keyspace.h"
 #include "core/value/str.h"
@@ -12,8 +12,8 @@ static struct bytes key_of(char text[KEY_TEXT_MAX], uint64_t id) {
     return bytes_of(text, (size_t)snprintf(text, KEY_TEXT_MAX, "long-key:%u", (unsigned)id));
 }
 
-/* Hashes that differ, but not in the bits that a bucket keeps: most guesses are wrong. */
-static uint64_t hash_alike(struct bytes key, uint64_t seed) {
+/* Distinct hashes with equal fragments, so most candidates are false matches. */
+static uint64_t hash_same_fragment(struct bytes key, uint64_t seed) {
     (void)seed;
     return (uint8_t)key.ptr[key.len - 1];
 }
@@ -25,12 +25,12 @@ static void change(struct keyspace *ks, struct rng *rng) {
     struct bytes value = bytes_of(zeros, rng_below(rng, VALUE_BYTES_MAX));
     uint64_t hash = keyspace_hash(ks, key);
     struct entry *e = keyspace_find(ks, key, hash);
-    uint64_t dice = rng_below(rng, 100);
-    if (e == NULL || dice < 30) {
-        keyspace_put(ks, hash, entry_new_str(key, value, dice % 8 ? ENTRY_NO_EXPIRE : EXPIRE_MS));
-    } else if (dice < 60) {
+    uint64_t roll = rng_below(rng, 100);
+    if (e == NULL || roll < 30) {
+        keyspace_put(ks, hash, entry_new_str(key, value, roll % 8 ? ENTRY_NO_EXPIRE : EXPIRE_MS));
+    } else if (roll < 60) {
         keyspace_delete(ks, key, hash);
-    } else if (dice < 95) {
+    } else if (roll < 95) {
         struct keyspace_edit edit;
         keyspace_edit_begin(ks, e, hash, &edit);
         keyspace_edit_end(ks, &edit, str_replace(e, value));
@@ -64,10 +64,10 @@ static void follow_plans(uint64_t (*hash)(struct bytes, uint64_t)) {
     keyspace_free(ks);
 }
 
-Test(keyspace_prefetch, entries_go_and_move_before_they_are_sought) {
+Test(keyspace_prefetch, entries_can_be_removed_or_moved_after_prefetch) {
     follow_plans(NULL);
 }
 
-Test(keyspace_prefetch, entries_that_were_taken_for_another_key_go_and_move) {
-    follow_plans(hash_alike);
+Test(keyspace_prefetch, false_matches_can_be_removed_or_moved_after_prefetch) {
+    follow_plans(hash_same_fragment);
 }

@@ -1,4 +1,4 @@
-/* Random changes between the steps of a walk; what was told is compared with a copy made at the cut. */
+/* Makes random writes during a snapshot and compares its output with a copy taken at the start. */
 #include "core/keyspace/keyspace_snapshot.h"
 
 #include "core/base/mem.h"
@@ -13,11 +13,11 @@ enum { KEYS = 3000, ABSENT = -1, TEXT_MAX = 24 };
 struct model {
     struct rng rng;
     struct keyspace *ks;
-    int64_t now[KEYS];    /* value, or ABSENT */
-    int64_t at_cut[KEYS]; /* the same as of the cut */
-    int64_t told[KEYS];
-    size_t told_early;
-    struct keyspace_snapshot cut;
+    int64_t now[KEYS];      /* value, or ABSENT */
+    int64_t at_start[KEYS]; /* the values when the snapshot began */
+    int64_t saved[KEYS];
+    size_t saved_early;
+    struct keyspace_snapshot snapshot;
     int64_t clock_ms;
 };
 
@@ -40,24 +40,24 @@ static size_t id_of(const struct entry *e) {
     return (size_t)id;
 }
 
-static void tell(struct model *m, const struct entry *e) {
+static void record_saved(struct model *m, const struct entry *e) {
     size_t id = id_of(e);
-    cr_assert_eq(m->told[id], ABSENT, "key%zu was told twice", id);
-    m->told[id] = value_of(e);
+    cr_assert_eq(m->saved[id], ABSENT, "key%zu was saved twice", id);
+    m->saved[id] = value_of(e);
 }
 
 static void on_save(void *ctx, struct keyspace *ks, struct entry *e) {
     struct model *m = ctx;
     cr_assert_eq(ks, m->ks);
-    tell(m, e);
-    m->told_early++;
+    record_saved(m, e);
+    m->saved_early++;
 }
 
 static enum keyspace_snapshot_action on_visit(void *ctx, struct entry *e) {
     struct model *m = ctx;
     if (rng_below(&m->rng, 200) == 0)
         return KEYSPACE_SNAPSHOT_LATER;
-    tell(m, e);
+    record_saved(m, e);
     return rng_below(&m->rng, 50) == 0 ? KEYSPACE_SNAPSHOT_PAUSE : KEYSPACE_SNAPSHOT_SAVED;
 }
 
@@ -111,25 +111,26 @@ static void change(struct model *m) {
     }
 }
 
-static void run_cut(struct model *m, size_t changes_max) {
-    struct keyspace_snapshot_cursor place = {0};
-    memcpy(m->at_cut, m->now, sizeof m->now);
+static void run_snapshot(struct model *m, size_t changes_max) {
+    struct keyspace_snapshot_cursor subhash = {0};
+    memcpy(m->at_start, m->now, sizeof m->now);
     for (size_t i = 0; i < KEYS; i++)
-        m->told[i] = ABSENT;
-    m->cut = (struct keyspace_snapshot){on_save, m};
-    keyspace_snapshot_begin(m->ks, &m->cut);
+        m->saved[i] = ABSENT;
+    m->snapshot = (struct keyspace_snapshot){on_save, m};
+    keyspace_snapshot_begin(m->ks, &m->snapshot);
     do {
         for (size_t i = rng_below(&m->rng, changes_max); i > 0; i--)
             change(m);
         keyspace_check(m->ks);
-    } while (!keyspace_snapshot_step(m->ks, &place, (struct keyspace_snapshot_visitor){on_visit, m}));
+    } while (!keyspace_snapshot_step(m->ks, &subhash, (struct keyspace_snapshot_visitor){on_visit, m}));
     keyspace_snapshot_end(m->ks);
     keyspace_check(m->ks);
     for (size_t i = 0; i < KEYS; i++)
-        cr_assert_eq(m->told[i], m->at_cut[i], "key%zu: told %ld, was %ld", i, m->told[i], m->at_cut[i]);
+        cr_assert_eq(m->saved[i], m->at_start[i], "key%zu: told %ld, was %ld", i, m->saved[i],
+                     m->at_start[i]);
 }
 
-Test(keyspace_snapshot, tells_what_was_there_at_the_cut) {
+Test(keyspace_snapshot, saves_point_in_time_state_under_writes) {
     for (uint64_t seed = 1; seed <= 20; seed++) {
         struct model *m = mem_zalloc(sizeof *m);
         rng_init(&m->rng, seed);
@@ -139,8 +140,8 @@ Test(keyspace_snapshot, tells_what_was_there_at_the_cut) {
         for (size_t i = 0; i < seed * 400; i++)
             change(m);
         for (int round = 0; round < 4; round++)
-            run_cut(m, round % 2 ? 2000 : 100);
-        cr_expect_gt(m->told_early, 0);
+            run_snapshot(m, round % 2 ? 2000 : 100);
+        cr_expect_gt(m->saved_early, 0);
         keyspace_free(m->ks);
         mem_free(m);
     }

@@ -1,4 +1,4 @@
-/* The keyspace against a naive twin: an array with one record per possible key. */
+/* The keyspace against a reference model: an array with one record per possible key. */
 #include "core/base/mem.h"
 #include "core/keyspace/expire.h"
 #include "core/keyspace/keyspace.h"
@@ -10,26 +10,26 @@
 #include <stdlib.h>
 #include <time.h>
 
-enum { WALKS = 4, KEY_TEXT_MAX = 24 };
+enum { SCANS = 4, KEY_TEXT_MAX = 24 };
 
-struct twin_key {
+struct ref_key {
     bool present;
     int64_t value;
     int64_t expire_ms;
-    bool owed[WALKS]; /* there since before the walk began */
-    uint8_t visited[WALKS];
+    bool must_visit[SCANS]; /* present since before the scan began */
+    uint8_t visited[SCANS];
 };
 
 struct model {
     struct keyspace *ks;
     struct rng rng;
-    struct twin_key *twin;
+    struct ref_key *ref;
     size_t universe;
     size_t count;
     size_t expiring;
     int64_t now_ms;
-    bool walking[WALKS];
-    uint64_t position[WALKS];
+    bool walking[SCANS];
+    uint64_t position[SCANS];
 };
 
 static struct bytes key_of(char text[KEY_TEXT_MAX], size_t id) {
@@ -60,8 +60,8 @@ static int64_t value_of(const struct entry *e) {
     return strtoll(text[0] == 'v' ? text + 6 : text, NULL, 10);
 }
 
-static void twin_set(struct model *m, size_t id, int64_t value, int64_t expire_ms) {
-    struct twin_key *t = &m->twin[id];
+static void ref_set(struct model *m, size_t id, int64_t value, int64_t expire_ms) {
+    struct ref_key *t = &m->ref[id];
     m->count += !t->present;
     if (t->present)
         m->expiring -= t->expire_ms != ENTRY_NO_EXPIRE;
@@ -71,13 +71,13 @@ static void twin_set(struct model *m, size_t id, int64_t value, int64_t expire_m
     t->expire_ms = expire_ms;
 }
 
-static void twin_remove(struct model *m, size_t id) {
-    struct twin_key *t = &m->twin[id];
+static void ref_remove(struct model *m, size_t id) {
+    struct ref_key *t = &m->ref[id];
     m->count--;
     m->expiring -= t->expire_ms != ENTRY_NO_EXPIRE;
     t->present = false;
-    for (size_t w = 0; w < WALKS; w++)
-        t->owed[w] = false;
+    for (size_t w = 0; w < SCANS; w++)
+        t->must_visit[w] = false;
 }
 
 static void step_put(struct model *m, size_t id) {
@@ -87,8 +87,8 @@ static void step_put(struct model *m, size_t id) {
     int64_t expire_ms =
         rng_below(&m->rng, 3) ? ENTRY_NO_EXPIRE : m->now_ms + (int64_t)rng_below(&m->rng, 5000);
     bool replaced = keyspace_put(m->ks, keyspace_hash(m->ks, key), entry_for(key, value, expire_ms));
-    cr_assert_eq(replaced, m->twin[id].present);
-    twin_set(m, id, value, expire_ms);
+    cr_assert_eq(replaced, m->ref[id].present);
+    ref_set(m, id, value, expire_ms);
 }
 
 static void step_remove(struct model *m, size_t id) {
@@ -96,16 +96,16 @@ static void step_remove(struct model *m, size_t id) {
     struct bytes key = key_of(text, id);
     uint64_t hash = keyspace_hash(m->ks, key);
     if (rng_below(&m->rng, 2)) {
-        cr_assert_eq(keyspace_delete(m->ks, key, hash), m->twin[id].present);
+        cr_assert_eq(keyspace_delete(m->ks, key, hash), m->ref[id].present);
     } else {
         struct entry *e = keyspace_take(m->ks, key, hash);
-        cr_assert_eq(e != NULL, m->twin[id].present);
+        cr_assert_eq(e != NULL, m->ref[id].present);
         if (e)
-            cr_assert_eq(value_of(e), m->twin[id].value);
+            cr_assert_eq(value_of(e), m->ref[id].value);
         entry_free(e);
     }
-    if (m->twin[id].present)
-        twin_remove(m, id);
+    if (m->ref[id].present)
+        ref_remove(m, id);
 }
 
 static void step_edit(struct model *m, size_t id) {
@@ -113,13 +113,13 @@ static void step_edit(struct model *m, size_t id) {
     struct bytes key = key_of(text, id);
     uint64_t hash = keyspace_hash(m->ks, key);
     struct entry *e = keyspace_find(m->ks, key, hash);
-    cr_assert_eq(e != NULL, m->twin[id].present);
+    cr_assert_eq(e != NULL, m->ref[id].present);
     if (!e)
         return;
     struct keyspace_edit edit;
     keyspace_edit_begin(m->ks, e, hash, &edit);
-    int64_t value = m->twin[id].value;
-    int64_t expire_ms = m->twin[id].expire_ms;
+    int64_t value = m->ref[id].value;
+    int64_t expire_ms = m->ref[id].expire_ms;
     if (rng_below(&m->rng, 2)) {
         value = (int64_t)rng_below(&m->rng, 1000000);
         e = str_set_int(e, value);
@@ -128,7 +128,7 @@ static void step_edit(struct model *m, size_t id) {
         e = entry_set_expire(e, expire_ms);
     }
     keyspace_edit_end(m->ks, &edit, e);
-    twin_set(m, id, value, expire_ms);
+    ref_set(m, id, value, expire_ms);
 }
 
 static void step_find(struct model *m, size_t id) {
@@ -136,21 +136,21 @@ static void step_find(struct model *m, size_t id) {
     struct bytes key = key_of(text, id);
     uint64_t hash = keyspace_hash(m->ks, key);
     struct entry *e = keyspace_find_next(m->ks, key, hash);
-    cr_assert_eq(e != NULL, m->twin[id].present);
+    cr_assert_eq(e != NULL, m->ref[id].present);
     if (!e)
         return;
-    cr_assert_eq(value_of(e), m->twin[id].value);
-    cr_assert_eq(entry_expire_ms(e), m->twin[id].expire_ms);
+    cr_assert_eq(value_of(e), m->ref[id].value);
+    cr_assert_eq(entry_expire_ms(e), m->ref[id].expire_ms);
 }
 
 static void model_expired(void *ctx, struct entry *e, uint64_t hash) {
     struct model *m = ctx;
     size_t id = id_of(e);
     cr_assert_eq(hash, keyspace_hash(m->ks, entry_key(e)));
-    cr_assert(m->twin[id].present);
-    cr_assert_eq(entry_expire_ms(e), m->twin[id].expire_ms);
-    cr_assert_leq(m->twin[id].expire_ms, m->now_ms);
-    twin_remove(m, id);
+    cr_assert(m->ref[id].present);
+    cr_assert_eq(entry_expire_ms(e), m->ref[id].expire_ms);
+    cr_assert_leq(m->ref[id].expire_ms, m->now_ms);
+    ref_remove(m, id);
 }
 
 static bool model_is_over(void *ctx) {
@@ -170,9 +170,9 @@ static void step_expire(struct model *m) {
 
     int64_t earliest_ms = INT64_MAX;
     for (size_t id = 0; id < m->universe; id++)
-        if (m->twin[id].present && m->twin[id].expire_ms != ENTRY_NO_EXPIRE &&
-            m->twin[id].expire_ms < earliest_ms)
-            earliest_ms = m->twin[id].expire_ms;
+        if (m->ref[id].present && m->ref[id].expire_ms != ENTRY_NO_EXPIRE &&
+            m->ref[id].expire_ms < earliest_ms)
+            earliest_ms = m->ref[id].expire_ms;
     if (!job.is_over)
         cr_assert_gt(earliest_ms, m->now_ms - EXPIRE_LATENESS_MS);
     if (m->expiring > 0)
@@ -189,39 +189,39 @@ struct model_walk {
 };
 
 static void walk_seen(void *ctx, struct entry *e, uint64_t hash) {
-    struct model_walk *walk = ctx;
-    struct twin_key *t = &walk->m->twin[id_of(e)];
+    struct model_walk *scan = ctx;
+    struct ref_key *t = &scan->m->ref[id_of(e)];
     cr_assert(t->present);
-    cr_assert_eq(hash, keyspace_hash(walk->m->ks, entry_key(e)));
-    cr_assert_geq(keyspace_position(hash), walk->from);
-    if (keyspace_position(hash) > walk->last)
-        walk->last = keyspace_position(hash);
-    t->visited[walk->w]++;
+    cr_assert_eq(hash, keyspace_hash(scan->m->ks, entry_key(e)));
+    cr_assert_geq(keyspace_position(hash), scan->from);
+    if (keyspace_position(hash) > scan->last)
+        scan->last = keyspace_position(hash);
+    t->visited[scan->w]++;
 }
 
-/* Advances one of several walks that run while the table changes. */
-static void step_walk(struct model *m, size_t w) {
+/* Advances one of several scans that run while the table changes. */
+static void step_scan(struct model *m, size_t w) {
     if (!m->walking[w]) {
         for (size_t id = 0; id < m->universe; id++) {
-            m->twin[id].owed[w] = m->twin[id].present;
-            m->twin[id].visited[w] = 0;
+            m->ref[id].must_visit[w] = m->ref[id].present;
+            m->ref[id].visited[w] = 0;
         }
         m->walking[w] = true;
         m->position[w] = 0;
     }
-    struct model_walk walk = {m, w, m->position[w], 0};
+    struct model_walk scan = {m, w, m->position[w], 0};
     uint64_t next = keyspace_scan(m->ks, m->position[w], 1 + rng_below(&m->rng, 200),
-                                  (struct keyspace_visitor){walk_seen, &walk});
+                                  (struct keyspace_visitor){walk_seen, &scan});
     cr_assert_gt(next, m->position[w]);
-    cr_assert_lt(walk.last, next);
+    cr_assert_lt(scan.last, next);
     m->position[w] = next;
     if (next != KEYSPACE_POSITION_END)
         return;
     m->walking[w] = false;
     for (size_t id = 0; id < m->universe; id++) {
-        if (m->twin[id].owed[w])
-            cr_assert_eq(m->twin[id].visited[w], 1, "key %zu visited %u times", id, m->twin[id].visited[w]);
-        cr_assert_leq(m->twin[id].visited[w], 1);
+        if (m->ref[id].must_visit[w])
+            cr_assert_eq(m->ref[id].visited[w], 1, "key %zu visited %u times", id, m->ref[id].visited[w]);
+        cr_assert_leq(m->ref[id].visited[w], 1);
     }
 }
 
@@ -239,29 +239,29 @@ static void model_check(const struct model *m) {
     cr_assert_eq(keyspace_bytes(m->ks), bytes);
 }
 
-/* Walks through phases in which the table grows, churns and shrinks. */
+/* Runs phases in which the table grows, churns and shrinks. */
 static void run_model(uint64_t (*hash)(struct bytes, uint64_t), size_t universe, size_t steps,
                       uint64_t seed) {
     struct model m = {.universe = universe, .now_ms = 1000000};
     rng_init(&m.rng, seed);
     m.ks = keyspace_new(&(struct keyspace_options){.hash_seed = seed, .hash = hash});
-    m.twin = mem_zalloc(universe * sizeof(*m.twin));
+    m.ref = mem_zalloc(universe * sizeof(*m.ref));
     static const unsigned put_share[] = {80, 40, 10, 60, 0};
     size_t phase_steps = steps / COUNT_OF(put_share);
     for (size_t step = 0; step < steps; step++) {
         size_t id = rng_below(&m.rng, universe);
         size_t phase =
             step / phase_steps < COUNT_OF(put_share) ? step / phase_steps : COUNT_OF(put_share) - 1;
-        uint64_t dice = rng_below(&m.rng, 100);
-        if (dice < put_share[phase])
+        uint64_t roll = rng_below(&m.rng, 100);
+        if (roll < put_share[phase])
             step_put(&m, id);
-        else if (dice < 85)
+        else if (roll < 85)
             step_remove(&m, id);
-        else if (dice < 95)
+        else if (roll < 95)
             step_edit(&m, id);
         step_find(&m, rng_below(&m.rng, universe));
         if (rng_below(&m.rng, 50) == 0)
-            step_walk(&m, rng_below(&m.rng, WALKS));
+            step_scan(&m, rng_below(&m.rng, SCANS));
         if (rng_below(&m.rng, 500) == 0)
             step_expire(&m);
         struct entry *any = keyspace_random(m.ks, &m.rng);
@@ -275,10 +275,10 @@ static void run_model(uint64_t (*hash)(struct bytes, uint64_t), size_t universe,
     cr_assert_eq(keyspace_count(m.ks), 0);
     cr_assert_eq(keyspace_bytes(m.ks), 0);
     keyspace_free(m.ks);
-    mem_free(m.twin);
+    mem_free(m.ref);
 }
 
-/* A new one each run; TEST_SEED=number repeats a run. */
+/* A random seed; set TEST_SEED to reproduce a run. */
 static uint64_t new_seed(void) {
     const char *given = getenv("TEST_SEED");
     uint64_t seed = given ? strtoull(given, NULL, 10) : (uint64_t)time(NULL);
@@ -286,7 +286,7 @@ static uint64_t new_seed(void) {
     return seed;
 }
 
-Test(keyspace, follows_its_twin_with_a_good_hash) {
+Test(keyspace, matches_model_with_good_hash) {
     uint64_t seed = new_seed();
     run_model(NULL, 10, 20000, seed);
     run_model(NULL, 300, 30000, seed);
@@ -316,7 +316,7 @@ static uint64_t tags_equal(struct bytes key, uint64_t seed) {
     return hash >> 60 << 60 | 0x0123456789abcdu;
 }
 
-Test(keyspace, follows_its_twin_with_bad_hashes) {
+Test(keyspace, matches_model_with_bad_hashes) {
     uint64_t seed = new_seed();
     run_model(all_equal, 800, 8000, seed);
     run_model(few_values, 2000, 10000, seed);
@@ -377,9 +377,9 @@ Test(keyspace, grows_to_millions_and_shrinks_back) {
     keyspace_free(ks);
 }
 
-/* A wrong guess costs time only, but would otherwise not be noticed: of the keys outside their home bucket, too,
- * nearly all must be guessed. */
-Test(keyspace, guesses_where_a_key_is) {
+/* A wrong prefetch candidate only costs time, so no other test would notice. Nearly all must be right, including those
+ * of displaced keys. */
+Test(keyspace, prefetch_finds_nearly_all_entries) {
     enum { KEYS = 100000 };
     struct keyspace *ks = keyspace_new(&(struct keyspace_options){.hash_seed = 5});
     for (size_t id = 0; id < KEYS; id++)
@@ -396,7 +396,7 @@ Test(keyspace, guesses_where_a_key_is) {
     keyspace_free(ks);
 }
 
-Test(keyspace, chooses_every_key_equally_often) {
+Test(keyspace, random_key_is_uniform) {
     enum { KEYS = 3000, DRAWS = 300000 };
     struct keyspace *ks = keyspace_new(&(struct keyspace_options){.hash_seed = 5});
     for (size_t id = 0; id < KEYS; id++)
@@ -426,7 +426,7 @@ Test(keyspace, chooses_every_key_equally_often) {
     keyspace_free(ks);
 }
 
-Test(keyspace, a_table_that_knows_what_comes_takes_it_as_any_other) {
+Test(keyspace, presized_keyspace_behaves_normally) {
     static const size_t expected[] = {1, 7, 480, 481, 5000, 100000};
     for (size_t i = 0; i < COUNT_OF(expected); i++)
         for (size_t real = expected[i] / 4; real <= expected[i] * 4; real += 1 + expected[i]) {

@@ -1,11 +1,11 @@
-/* The key of a command that nobody has parsed. */
+/* Tests key extraction from unparsed commands. */
 #include "core/resp/resp_lookahead.h"
 
 #include "core/base/mem.h"
 
 #include <criterion/criterion.h>
 
-/* In memory of its own, so that a look behind the end is a sanitizer's report. */
+/* Uses an exact-size copy, so that ASan detects overreads. */
 static void assert_key(struct bytes data, const char *want) {
     char *copy = mem_alloc(data.len + 1);
     copy = mem_realloc(copy, data.len ? data.len : 1);
@@ -23,7 +23,7 @@ Test(resp_lookahead, finds_the_second_argument) {
     assert_key(BYTES_LIT("*12\r\n$5\r\nRPUSH\r\n$1\r\nk\r\n$1\r\n"), "k");
 }
 
-Test(resp_lookahead, finds_nothing_in_anything_else) {
+Test(resp_lookahead, returns_empty_for_other_input) {
     static const char *const texts[] = {
         "",
         "GET key\r\n",
@@ -39,7 +39,7 @@ Test(resp_lookahead, finds_nothing_in_anything_else) {
         assert_key(bytes_cstr(texts[i]), "");
 }
 
-Test(resp_lookahead, a_part_of_a_command_has_its_key_when_that_is_whole) {
+Test(resp_lookahead, partial_command_yields_key_once_complete) {
     const struct bytes all = BYTES_LIT("*2\r\n$3\r\nGET\r\n$3\r\nkey\r\n");
     for (size_t len = 0; len <= all.len; len++)
         assert_key(bytes_of(all.ptr, len), len >= all.len - 2 ? "key" : "");

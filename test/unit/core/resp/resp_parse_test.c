@@ -1,4 +1,4 @@
-/* The request parser: what each kind of input gives, and that it gives the same however it is cut. */
+/* Tests the request parser, and that its results do not depend on how the input is split. */
 #include "core/resp/resp_parse.h"
 
 #include "core/base/buf.h"
@@ -16,22 +16,22 @@ static const struct resp_limits normal = {
     .authenticated = true,
 };
 
-/* ---- A reader that writes down what it sees ---- */
+/* ---- A reader that records parser results ---- */
 
-static void note_command(struct buf *notes, const struct resp_parser *p) {
-    buf_put_char(notes, '[');
+static void record_command(struct buf *transcript, const struct resp_parser *p) {
+    buf_put_char(transcript, '[');
     for (int i = 0; i < p->argc; i++) {
         if (i)
-            buf_put_char(notes, '|');
-        buf_put_bytes(notes, p->argv[i]);
+            buf_put_char(transcript, '|');
+        buf_put_bytes(transcript, p->argv[i]);
     }
-    buf_put_char(notes, ']');
+    buf_put_char(transcript, ']');
 }
 
 /* Reads commands from the front of `data` until more is needed or an error comes. Each call of the parser sees a fresh
  * copy of exactly the bytes it may see. Returns how many bytes were consumed. */
 static size_t read_commands(struct resp_parser *p, const struct resp_limits *limits, struct bytes data,
-                            struct buf *notes, enum resp_status *status_out) {
+                            struct buf *transcript, enum resp_status *status_out) {
     size_t consumed = 0;
     for (;;) {
         size_t len = data.len - consumed;
@@ -45,7 +45,7 @@ static size_t read_commands(struct resp_parser *p, const struct resp_limits *lim
             cr_assert_gt(used, 0);
             cr_assert_leq(used, len);
             cr_assert_not(resp_parser_is_midway(p));
-            note_command(notes, p);
+            record_command(transcript, p);
             consumed += used;
         } else {
             cr_assert_eq(used, 0);
@@ -59,38 +59,38 @@ static size_t read_commands(struct resp_parser *p, const struct resp_limits *lim
     }
 }
 
-/* The same for input that arrives in pieces whose lengths `next_piece` chooses. */
-static void read_pieces(const struct resp_limits *limits, struct bytes data, struct rng *rng,
-                        uint64_t piece_max, struct buf *notes) {
+/* Like read_commands, for input that arrives in chunks. */
+static void read_chunks(const struct resp_limits *limits, struct bytes data, struct rng *rng,
+                        uint64_t chunk_max, struct buf *transcript) {
     struct resp_parser p;
     resp_parser_init(&p);
     size_t consumed = 0;
     enum resp_status status = RESP_MORE;
     for (size_t arrived = 0; arrived < data.len && status != RESP_ERROR;) {
-        size_t piece = piece_max == 1 ? 1 : (size_t)(1 + rng_below(rng, piece_max));
-        arrived += piece < data.len - arrived ? piece : data.len - arrived;
+        size_t chunk = chunk_max == 1 ? 1 : (size_t)(1 + rng_below(rng, chunk_max));
+        arrived += chunk < data.len - arrived ? chunk : data.len - arrived;
         consumed +=
-            read_commands(&p, limits, bytes_of(data.ptr + consumed, arrived - consumed), notes, &status);
+            read_commands(&p, limits, bytes_of(data.ptr + consumed, arrived - consumed), transcript, &status);
     }
     if (status == RESP_ERROR)
-        buf_printf(notes, "!%s%s", p.is_silent ? "(silent) " : "", p.error);
+        buf_printf(transcript, "!%s%s", p.is_silent ? "(silent) " : "", p.error);
     else if (consumed < data.len)
-        buf_printf(notes, "...%zu", data.len - consumed);
+        buf_printf(transcript, "...%zu", data.len - consumed);
     resp_parser_deinit(&p);
 }
 
 static void assert_reads_as(const struct resp_limits *limits, struct bytes data, const char *want) {
     struct rng rng;
     rng_init(&rng, 1);
-    static const uint64_t piece_maxes[] = {UINT64_MAX / 2, 1, 3, 7};
-    for (size_t i = 0; i < COUNT_OF(piece_maxes); i++) {
-        struct buf notes;
-        buf_init(&notes);
-        read_pieces(limits, data, &rng, piece_maxes[i], &notes);
-        buf_put_char(&notes, '\0');
-        cr_assert_str_eq(notes.ptr, want, "pieces up to %llu of '%.*s': got %s, want %s",
-                         (unsigned long long)piece_maxes[i], (int)data.len, data.ptr, notes.ptr, want);
-        buf_deinit(&notes);
+    static const uint64_t chunk_maxes[] = {UINT64_MAX / 2, 1, 3, 7};
+    for (size_t i = 0; i < COUNT_OF(chunk_maxes); i++) {
+        struct buf transcript;
+        buf_init(&transcript);
+        read_chunks(limits, data, &rng, chunk_maxes[i], &transcript);
+        buf_put_char(&transcript, '\0');
+        cr_assert_str_eq(transcript.ptr, want, "pieces up to %llu of '%.*s': got %s, want %s",
+                         (unsigned long long)chunk_maxes[i], (int)data.len, data.ptr, transcript.ptr, want);
+        buf_deinit(&transcript);
     }
 }
 
@@ -121,7 +121,7 @@ Test(resp_parse, arrays_of_bulk_strings_become_commands) {
     assert_readings(&normal, readings, COUNT_OF(readings));
 }
 
-Test(resp_parse, unfinished_arrays_wait) {
+Test(resp_parse, incomplete_arrays_need_more_input) {
     static const struct reading readings[] = {
         {"*", "...1"},          {"*1", "...2"},           {"*1\r", "...3"},
         {"*1\r\n", "...4"},     {"*1\r\n$", "...5"},      {"*1\r\n$4", "...6"},
@@ -131,7 +131,7 @@ Test(resp_parse, unfinished_arrays_wait) {
     assert_readings(&normal, readings, COUNT_OF(readings));
 }
 
-Test(resp_parse, broken_arrays_give_the_error_texts_of_redis) {
+Test(resp_parse, malformed_arrays_return_redis_errors) {
     static const struct reading readings[] = {
         {"*\r\n", PROTO "invalid multibulk length"},
         {"*x\r\n", PROTO "invalid multibulk length"},
@@ -162,7 +162,7 @@ Test(resp_parse, broken_arrays_give_the_error_texts_of_redis) {
     assert_readings(&normal, readings, COUNT_OF(readings));
 }
 
-Test(resp_parse, lengths_at_the_limit_are_taken_and_beyond_it_refused) {
+Test(resp_parse, length_limits_are_inclusive) {
     struct resp_limits limits = normal;
     limits.bulk_max_bytes = 5;
     limits.args_max = 2;
@@ -174,7 +174,7 @@ Test(resp_parse, lengths_at_the_limit_are_taken_and_beyond_it_refused) {
     assert_readings(&limits, readings, COUNT_OF(readings));
 }
 
-Test(resp_parse, strangers_may_send_ten_short_arguments) {
+Test(resp_parse, unauthenticated_clients_are_limited_to_ten_short_arguments) {
     struct resp_limits limits = normal;
     limits.authenticated = false;
     static const struct reading readings[] = {
@@ -232,8 +232,8 @@ Test(resp_parse, inline_quotes_follow_the_rules_of_redis) {
     assert_readings(&normal, readings, COUNT_OF(readings));
 }
 
-Test(resp_parse, zero_bytes_are_bytes_like_others) {
-    assert_reads_as(&normal, BYTES_LIT("*1\r\n$3\r\na\0b\r\n"), "[a"); /* the notes end at the zero byte */
+Test(resp_parse, nul_is_an_ordinary_byte) {
+    assert_reads_as(&normal, BYTES_LIT("*1\r\n$3\r\na\0b\r\n"), "[a"); /* the recorded text ends at the NUL */
     struct resp_parser p;
     resp_parser_init(&p);
     size_t used;
@@ -256,7 +256,7 @@ static struct bytes line_of(struct buf *b, const char *head, size_t len, char c,
     return buf_bytes(b);
 }
 
-Test(resp_parse, a_line_longer_than_the_limit_is_an_error_however_it_is_cut) {
+Test(resp_parse, oversized_line_fails_however_input_is_split) {
     struct resp_limits limits = normal;
     limits.inline_max_bytes = 100;
     struct buf b;
@@ -288,7 +288,7 @@ Test(resp_parse, a_command_beyond_the_query_limit_ends_without_a_reply) {
 
 /* ---- Hints, state and memory ---- */
 
-Test(resp_parse, need_bytes_tells_the_length_that_completes_the_current_argument) {
+Test(resp_parse, need_bytes_covers_the_current_argument) {
     static const struct {
         const char *in;
         size_t need;
@@ -315,7 +315,7 @@ Test(resp_parse, an_error_is_final) {
     resp_parser_deinit(&p);
 }
 
-Test(resp_parse, an_announced_count_costs_no_memory) {
+Test(resp_parse, declared_count_allocates_nothing) {
     struct resp_parser p;
     resp_parser_init(&p);
     struct resp_limits limits = normal;
@@ -332,7 +332,7 @@ static void put_args(struct buf *b, size_t count) {
         BUF_PUT_LIT(b, "$1\r\nx\r\n");
 }
 
-Test(resp_parse, memory_of_a_huge_command_is_given_back_after_small_ones) {
+Test(resp_parse, huge_argv_is_released_after_small_commands) {
     struct resp_parser p;
     resp_parser_init(&p);
     struct buf b;
@@ -352,7 +352,7 @@ Test(resp_parse, memory_of_a_huge_command_is_given_back_after_small_ones) {
     resp_parser_deinit(&p);
 }
 
-Test(resp_parse, trimming_leaves_an_unfinished_command_alone) {
+Test(resp_parse, trim_preserves_partial_command) {
     struct resp_parser p;
     resp_parser_init(&p);
     struct bytes whole = BYTES_LIT("*2\r\n$1\r\na\r\n$1\r\nb\r\n");
@@ -401,7 +401,7 @@ Test(resp_parse, a_command_that_arrives_byte_by_byte_is_not_scanned_again, .time
     buf_deinit(&b);
 }
 
-/* ---- Property: the cuts do not matter ---- */
+/* ---- Property: splitting the input does not change the result ---- */
 
 static void put_random_command(struct buf *b, struct rng *rng) {
     static const char inline_bytes[] = "ab \"'\\x4\tn\r\v$*";
@@ -427,7 +427,7 @@ static void put_random_command(struct buf *b, struct rng *rng) {
     }
 }
 
-Test(resp_parse, whole_input_and_pieces_give_the_same_commands) {
+Test(resp_parse, split_input_parses_like_contiguous_input) {
     const uint64_t seed = 20240607;
     struct rng rng;
     rng_init(&rng, seed);
@@ -443,14 +443,14 @@ Test(resp_parse, whole_input_and_pieces_give_the_same_commands) {
         buf_clear(&whole, SIZE_MAX);
         for (uint64_t commands = 1 + rng_below(&rng, 4); commands; commands--)
             put_random_command(&input, &rng);
-        read_pieces(&limits, buf_bytes(&input), &rng, UINT64_MAX / 2, &whole);
-        static const uint64_t piece_maxes[] = {1, 2, 5, 50};
-        for (size_t i = 0; i < COUNT_OF(piece_maxes); i++) {
+        read_chunks(&limits, buf_bytes(&input), &rng, UINT64_MAX / 2, &whole);
+        static const uint64_t chunk_maxes[] = {1, 2, 5, 50};
+        for (size_t i = 0; i < COUNT_OF(chunk_maxes); i++) {
             buf_clear(&pieces, SIZE_MAX);
-            read_pieces(&limits, buf_bytes(&input), &rng, piece_maxes[i], &pieces);
+            read_chunks(&limits, buf_bytes(&input), &rng, chunk_maxes[i], &pieces);
             cr_assert(bytes_equal(buf_bytes(&whole), buf_bytes(&pieces)),
                       "seed %llu round %d pieces up to %llu", (unsigned long long)seed, round,
-                      (unsigned long long)piece_maxes[i]);
+                      (unsigned long long)chunk_maxes[i]);
         }
     }
     buf_deinit(&input);

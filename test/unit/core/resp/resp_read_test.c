@@ -7,7 +7,7 @@
 
 #include <criterion/criterion.h>
 
-/* The same on an exact copy, so that a sanitizer sees a read beyond the end. */
+/* Uses an exact-size copy, so that ASan detects overreads. */
 static size_t skip_copy(const char *ptr, size_t len) {
     char *copy = mem_alloc(len ? len : 1);
     if (len)
@@ -17,7 +17,7 @@ static size_t skip_copy(const char *ptr, size_t len) {
     return skipped;
 }
 
-Test(resp_read, the_length_of_a_reply_is_found_and_every_shorter_part_is_incomplete) {
+Test(resp_read, finds_reply_length_and_reports_prefixes_incomplete) {
     static const char *const replies[] = {
         "+OK\r\n",
         "+\r\n",
@@ -59,7 +59,7 @@ Test(resp_read, the_length_of_a_reply_is_found_and_every_shorter_part_is_incompl
     }
 }
 
-Test(resp_read, what_is_no_reply_is_told_apart_from_what_is_not_all_there) {
+Test(resp_read, distinguishes_malformed_from_incomplete) {
     static const char *const broken[] = {
         "x",       "\r\n",         "PING\r\n",     "+a\rb\r\n", "$-2\r\n", "$x\r\n",
         "$\r\n",   "$+1\r\n",      "$01\r\na\r\n", "*-2\r\n",   "%-1\r\n", "~-1\r\n",
@@ -70,7 +70,7 @@ Test(resp_read, what_is_no_reply_is_told_apart_from_what_is_not_all_there) {
         cr_assert_eq(skip_copy(broken[i], strlen(broken[i])), RESP_REPLY_BROKEN, "'%s'", broken[i]);
 }
 
-Test(resp_read, announced_lengths_beyond_the_input_cost_nothing, .timeout = 10) {
+Test(resp_read, declared_lengths_beyond_input_are_incomplete, .timeout = 10) {
     static const char *const huge[] = {
         "*9223372036854775807\r\n",
         "%9223372036854775807\r\n",
@@ -123,7 +123,7 @@ static void put_random_reply(struct buf *b, struct rng *rng, int depth) {
     }
 }
 
-Test(resp_read, a_stream_of_random_replies_is_cut_where_it_was_joined) {
+Test(resp_read, splits_concatenated_random_replies) {
     const uint64_t seed = 77;
     struct rng rng;
     rng_init(&rng, seed);

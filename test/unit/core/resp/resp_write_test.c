@@ -21,7 +21,7 @@ static void page_close(struct page *page) {
     buf_deinit(&page->buf);
 }
 
-/* What was written since the last call is `want`, and it is `replies` whole replies. */
+/* Asserts that the output since the last call equals `want` and holds `replies` complete replies. */
 static void assert_written(struct page *page, struct bytes want, size_t replies) {
     struct bytes got = buf_bytes(&page->buf);
     cr_assert(bytes_equal(got, want), "got '%.*s', want '%.*s'", (int)got.len, got.ptr, (int)want.len,
@@ -37,7 +37,7 @@ static void assert_written(struct page *page, struct bytes want, size_t replies)
 
 #define WRITTEN(page, text, replies) assert_written(page, BYTES_LIT(text), replies)
 
-Test(resp_write, simple_things_look_the_same_in_both_versions) {
+Test(resp_write, basic_types_are_identical_in_resp2_and_resp3) {
     for (uint8_t proto = 2; proto <= 3; proto++) {
         struct page page;
         page_open(&page, proto);
@@ -69,7 +69,7 @@ Test(resp_write, simple_things_look_the_same_in_both_versions) {
     }
 }
 
-Test(resp_write, resp2_says_everything_with_five_types) {
+Test(resp_write, resp2_uses_fallback_types) {
     struct page page;
     page_open(&page, 2);
     struct resp_out *o = &page.out;
@@ -94,7 +94,7 @@ Test(resp_write, resp2_says_everything_with_five_types) {
     page_close(&page);
 }
 
-Test(resp_write, resp3_has_a_type_for_each) {
+Test(resp_write, resp3_uses_native_types) {
     struct page page;
     page_open(&page, 3);
     struct resp_out *o = &page.out;
@@ -123,7 +123,7 @@ Test(resp_write, resp3_has_a_type_for_each) {
     page_close(&page);
 }
 
-Test(resp_write, lines_cannot_be_broken_by_what_they_quote) {
+Test(resp_write, line_replies_sanitise_cr_and_lf) {
     struct page page;
     page_open(&page, 2);
     struct resp_out *o = &page.out;
@@ -136,7 +136,7 @@ Test(resp_write, lines_cannot_be_broken_by_what_they_quote) {
     page_close(&page);
 }
 
-Test(resp_write, errors_are_counted_and_their_code_words_remembered) {
+Test(resp_write, errors_are_counted_and_last_code_is_recorded) {
     static const struct {
         const char *text;
         const char *code;
@@ -162,7 +162,7 @@ Test(resp_write, errors_are_counted_and_their_code_words_remembered) {
     page_close(&page);
 }
 
-Test(resp_write, long_formatted_errors_are_whole) {
+Test(resp_write, long_formatted_errors_are_not_truncated) {
     struct page page;
     page_open(&page, 2);
     char text[1000];
@@ -172,7 +172,7 @@ Test(resp_write, long_formatted_errors_are_whole) {
     page_close(&page);
 }
 
-Test(resp_write, every_fixed_error_is_one_line_that_begins_with_a_code_word) {
+Test(resp_write, every_fixed_error_is_one_line_with_a_code) {
     for (int e = 0; e < REPLY_ERR_COUNT; e++) {
         struct page page;
         page_open(&page, 2);
@@ -189,7 +189,7 @@ Test(resp_write, every_fixed_error_is_one_line_that_begins_with_a_code_word) {
 
 /* ---- Deferred headers ---- */
 
-Test(resp_write, a_deferred_header_gets_in_front_of_what_follows_its_mark) {
+Test(resp_write, deferred_header_is_inserted_at_its_mark) {
     static const size_t counts[] = {0, 1, 9, 10, 99, 100, 12345};
     for (size_t i = 0; i < COUNT_OF(counts); i++) {
         struct page page, plain;
@@ -228,7 +228,7 @@ Test(resp_write, deferred_headers_nest_and_follow_the_protocol_version) {
     }
 }
 
-Test(resp_write, what_was_written_since_a_mark_can_be_taken_back) {
+Test(resp_write, undo_discards_output_since_mark) {
     struct page page;
     page_open(&page, 2);
     resp_ok(&page.out);

@@ -1,4 +1,4 @@
-/* Entries of every shape, built, changed, copied and renamed, compared with what they were made of. */
+/* Tests creating, modifying, copying and renaming entries of every layout. */
 #include "core/base/mem.h"
 #include "core/base/rng.h"
 #include "core/value/entry.h"
@@ -27,12 +27,12 @@ static const size_t key_lengths[] = {0, 1, 16, 254, 255, 256, 1000, 65534, 65535
 static const size_t value_lengths[] = {0, 1, 20, 44, 45, 254, 255, 256, 1023, 1024, 1025, 5000, 100000};
 
 Test(entry, holds_keys_and_values_of_any_length) {
-    char *key_room = mem_alloc(100000);
-    char *value_room = mem_alloc(100000);
+    char *key_buf = mem_alloc(100000);
+    char *value_buf = mem_alloc(100000);
     for (size_t k = 0; k < COUNT_OF(key_lengths); k++) {
         for (size_t v = 0; v < COUNT_OF(value_lengths); v++) {
-            struct bytes key = filled(key_room, key_lengths[k], 'k');
-            struct bytes value = filled(value_room, value_lengths[v], 'v');
+            struct bytes key = filled(key_buf, key_lengths[k], 'k');
+            struct bytes value = filled(value_buf, value_lengths[v], 'v');
             struct entry *e = entry_new_str(key, value, ENTRY_NO_EXPIRE);
             expect_str(e, key, value, ENTRY_NO_EXPIRE);
             entry_set_lru(e, 0xabcdef);
@@ -51,8 +51,8 @@ Test(entry, holds_keys_and_values_of_any_length) {
             entry_free(copy);
         }
     }
-    mem_free(key_room);
-    mem_free(value_room);
+    mem_free(key_buf);
+    mem_free(value_buf);
 }
 
 Test(entry, names_encodings_as_redis_does) {
@@ -130,40 +130,40 @@ Test(entry, adopts_a_block_without_copying) {
     entry_free(e);
 }
 
-/* The twin of a string value: a flat array. */
-struct twin {
+/* The model of a string value: a flat array. */
+struct model {
     char text[20000];
     size_t len;
 };
 
-static struct entry *random_change(struct entry *e, struct twin *twin, struct rng *rng) {
+static struct entry *random_change(struct entry *e, struct model *model, struct rng *rng) {
     char room[3000];
     size_t len = rng_below(rng, 4) ? rng_below(rng, 60) : rng_below(rng, sizeof(room));
     filled(room, len, (char)('a' + rng_below(rng, 26)));
     switch (rng_below(rng, 6)) {
     case 0:
-        memcpy(twin->text, room, len);
-        twin->len = len;
+        memcpy(model->text, room, len);
+        model->len = len;
         return str_replace(e, bytes_of(room, len));
     case 1: {
         int64_t number = (int64_t)rng_next(rng) >> rng_below(rng, 64);
-        twin->len = num_from_int(twin->text, number);
+        model->len = num_from_int(model->text, number);
         return str_set_int(e, number);
     }
     case 2:
-        if (twin->len + len > sizeof(twin->text))
+        if (model->len + len > sizeof(model->text))
             return e;
-        memcpy(twin->text + twin->len, room, len);
-        twin->len += len;
+        memcpy(model->text + model->len, room, len);
+        model->len += len;
         return str_append(e, bytes_of(room, len));
     case 3: {
         size_t offset = rng_below(rng, 1500);
         if (len > 0) {
-            if (offset > twin->len)
-                memset(twin->text + twin->len, 0, offset - twin->len);
-            memcpy(twin->text + offset, room, len);
-            if (offset + len > twin->len)
-                twin->len = offset + len;
+            if (offset > model->len)
+                memset(model->text + model->len, 0, offset - model->len);
+            memcpy(model->text + offset, room, len);
+            if (offset + len > model->len)
+                model->len = offset + len;
         }
         return str_set_range(e, offset, bytes_of(room, len));
     }
@@ -171,49 +171,49 @@ static struct entry *random_change(struct entry *e, struct twin *twin, struct rn
         size_t min_len = rng_below(rng, 1500);
         size_t now;
         char *text = str_mutable(&e, min_len, &now);
-        if (min_len > twin->len) {
-            memset(twin->text + twin->len, 0, min_len - twin->len);
-            twin->len = min_len;
+        if (min_len > model->len) {
+            memset(model->text + model->len, 0, min_len - model->len);
+            model->len = min_len;
         }
-        cr_assert_eq(now, twin->len);
+        cr_assert_eq(now, model->len);
         if (now > 0) {
             size_t at = rng_below(rng, now);
-            text[at] = twin->text[at] = 'M';
+            text[at] = model->text[at] = 'M';
         }
         return e;
     }
     default: {
-        struct bytes number = bytes_of(twin->text, num_from_int(twin->text, (int64_t)rng_below(rng, 1000)));
-        twin->len = number.len;
+        struct bytes number = bytes_of(model->text, num_from_int(model->text, (int64_t)rng_below(rng, 1000)));
+        model->len = number.len;
         return str_replace(e, number);
     }
     }
 }
 
-Test(entry, strings_follow_a_flat_array_through_random_changes) {
+Test(entry, random_string_edits_match_model) {
     uint64_t seed = (uint64_t)time(NULL);
     fprintf(stderr, "seed %llu\n", (unsigned long long)seed);
     struct rng rng;
     rng_init(&rng, seed);
     for (int round = 0; round < 200; round++) {
-        struct twin twin = {.len = 0};
+        struct model model = {.len = 0};
         struct bytes key = round % 2 ? BYTES_LIT("k") : BYTES_LIT("a somewhat longer key than the others");
         int64_t expire_ms = round % 3 ? ENTRY_NO_EXPIRE : 12345;
         struct entry *e = entry_new_str(key, BYTES_NONE, expire_ms);
         for (int step = 0; step < 100; step++) {
-            e = random_change(e, &twin, &rng);
-            expect_str(e, key, bytes_of(twin.text, twin.len), expire_ms);
+            e = random_change(e, &model, &rng);
+            expect_str(e, key, bytes_of(model.text, model.len), expire_ms);
             if (rng_below(&rng, 8) == 0) {
                 expire_ms = rng_below(&rng, 2) ? ENTRY_NO_EXPIRE : (int64_t)rng_below(&rng, 1000);
                 e = entry_set_expire(e, expire_ms);
-                expect_str(e, key, bytes_of(twin.text, twin.len), expire_ms);
+                expect_str(e, key, bytes_of(model.text, model.len), expire_ms);
             }
         }
         entry_free(e);
     }
 }
 
-Test(entry, a_change_that_finds_no_memory_changes_nothing) {
+Test(entry, allocation_failure_leaves_entry_unchanged) {
     char room[4000];
     filled(room, sizeof(room), 'x');
     struct bytes large = bytes_of(room, sizeof(room));

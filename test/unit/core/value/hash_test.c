@@ -1,4 +1,4 @@
-/* Hashes of both forms against a naive twin, which is a list of fields. */
+/* Tests both hash encodings against a list of fields. */
 #include "core/value/hash.h"
 
 #include "core/base/mem.h"
@@ -11,9 +11,9 @@
 #include <stdlib.h>
 #include <time.h>
 
-enum { TWIN_MAX = 200, TEXT_MAX = 300 };
+enum { MODEL_MAX = 200, TEXT_MAX = 300 };
 
-struct twin_row {
+struct model_row {
     char field[TEXT_MAX];
     char value[TEXT_MAX];
     size_t field_len;
@@ -22,31 +22,31 @@ struct twin_row {
     unsigned seen;
 };
 
-struct twin {
-    struct twin_row rows[TWIN_MAX];
+struct model {
+    struct model_row rows[MODEL_MAX];
     size_t count;
 };
 
-static struct bytes field_of(const struct twin_row *row) {
+static struct bytes field_of(const struct model_row *row) {
     return bytes_of(row->field, row->field_len);
 }
 
-static struct bytes value_of(const struct twin_row *row) {
+static struct bytes value_of(const struct model_row *row) {
     return bytes_of(row->value, row->value_len);
 }
 
-static struct twin_row *twin_find(struct twin *twin, struct bytes field) {
-    for (size_t i = 0; i < twin->count; i++)
-        if (bytes_equal(field_of(&twin->rows[i]), field))
-            return &twin->rows[i];
+static struct model_row *model_find(struct model *model, struct bytes field) {
+    for (size_t i = 0; i < model->count; i++)
+        if (bytes_equal(field_of(&model->rows[i]), field))
+            return &model->rows[i];
     return NULL;
 }
 
-static void twin_put(struct twin *twin, struct bytes field, struct bytes value, int64_t expire_ms) {
-    struct twin_row *row = twin_find(twin, field);
+static void model_put(struct model *model, struct bytes field, struct bytes value, int64_t expire_ms) {
+    struct model_row *row = model_find(model, field);
     if (row == NULL) {
-        row = &twin->rows[twin->count++];
-        *row = (struct twin_row){.field_len = field.len, .expire_ms = HASH_NO_EXPIRE};
+        row = &model->rows[model->count++];
+        *row = (struct model_row){.field_len = field.len, .expire_ms = HASH_NO_EXPIRE};
         memcpy(row->field, field.ptr, field.len);
     }
     row->value_len = value.len;
@@ -55,65 +55,65 @@ static void twin_put(struct twin *twin, struct bytes field, struct bytes value, 
         row->expire_ms = expire_ms;
 }
 
-static void twin_remove(struct twin *twin, struct twin_row *row) {
-    *row = twin->rows[--twin->count];
+static void model_remove(struct model *model, struct model_row *row) {
+    *row = model->rows[--model->count];
 }
 
-static void expect_item(const struct twin_row *row, const struct hash_item *item) {
+static void expect_item(const struct model_row *row, const struct hash_item *item) {
     cr_assert_not_null(row);
     cr_assert(bytes_equal(value_of(row), item->value));
     cr_assert_eq(row->expire_ms, item->expire_ms);
 }
 
 static void note_item(void *ctx, const struct hash_item *item) {
-    struct twin_row *row = twin_find(ctx, item->field);
+    struct model_row *row = model_find(ctx, item->field);
     expect_item(row, item);
     row->seen++;
 }
 
-static void expect_seen(struct twin *twin, bool is_once) {
-    for (size_t i = 0; i < twin->count; i++) {
-        cr_assert_geq(twin->rows[i].seen, 1);
-        cr_assert(!is_once || twin->rows[i].seen == 1);
-        twin->rows[i].seen = 0;
+static void expect_seen(struct model *model, bool is_once) {
+    for (size_t i = 0; i < model->count; i++) {
+        cr_assert_geq(model->rows[i].seen, 1);
+        cr_assert(!is_once || model->rows[i].seen == 1);
+        model->rows[i].seen = 0;
     }
 }
 
-static int64_t twin_due_ms(const struct twin *twin) {
+static int64_t model_due_ms(const struct model *model) {
     int64_t due_ms = HASH_NO_EXPIRE;
-    for (size_t i = 0; i < twin->count; i++) {
-        int64_t ms = twin->rows[i].expire_ms;
+    for (size_t i = 0; i < model->count; i++) {
+        int64_t ms = model->rows[i].expire_ms;
         if (ms != HASH_NO_EXPIRE && (due_ms == HASH_NO_EXPIRE || ms < due_ms))
             due_ms = ms;
     }
     return due_ms;
 }
 
-static void expect_same(const struct entry *e, struct twin *twin, struct rng *rng) {
+static void expect_same(const struct entry *e, struct model *model, struct rng *rng) {
     struct hash_item item;
-    struct hash_iter walk = hash_iter_begin(e);
+    struct hash_iter iter = hash_iter_begin(e);
     uint64_t cursor = 0;
     hash_check(e);
     entry_check(e);
-    cr_assert_eq(hash_count(e), twin->count);
-    while (hash_iter_next(&walk, &item))
-        note_item(twin, &item);
-    expect_seen(twin, true);
+    cr_assert_eq(hash_count(e), model->count);
+    while (hash_iter_next(&iter, &item))
+        note_item(model, &item);
+    expect_seen(model, true);
     do
-        cursor = hash_scan(e, cursor, 3, (struct hash_visitor){note_item, twin});
+        cursor = hash_scan(e, cursor, 3, (struct hash_visitor){note_item, model});
     while (cursor != 0);
-    expect_seen(twin, false);
-    for (size_t i = 0; i < twin->count; i++) {
-        cr_assert(hash_find(e, field_of(&twin->rows[i]), &item));
-        expect_item(&twin->rows[i], &item);
+    expect_seen(model, false);
+    for (size_t i = 0; i < model->count; i++) {
+        cr_assert(hash_find(e, field_of(&model->rows[i]), &item));
+        expect_item(&model->rows[i], &item);
     }
     int64_t due_ms = entry_field_expire_ms(e);
-    int64_t wanted_ms = twin_due_ms(twin);
+    int64_t wanted_ms = model_due_ms(model);
     cr_assert_eq(due_ms == HASH_NO_EXPIRE, wanted_ms == HASH_NO_EXPIRE);
     cr_assert_leq(due_ms, wanted_ms);
-    if (twin->count > 0) {
-        hash_sample_distinct(e, twin->count, rng, (struct hash_visitor){note_item, twin});
-        expect_seen(twin, true);
+    if (model->count > 0) {
+        hash_sample_distinct(e, model->count, rng, (struct hash_visitor){note_item, model});
+        expect_seen(model, true);
     }
 }
 
@@ -134,36 +134,36 @@ static int64_t random_expire(struct rng *rng, int64_t now_ms, bool may_keep) {
     return die == 1 ? now_ms + 1 + (int64_t)rng_below(rng, 50) : HASH_NO_EXPIRE;
 }
 
-struct due_note {
-    struct twin *twin;
+struct expired_log {
+    struct model *model;
     int64_t now_ms;
 };
 
-static void note_due(void *ctx, const struct hash_item *item) {
-    struct due_note *note = ctx;
-    struct twin_row *row = twin_find(note->twin, item->field);
+static void record_expired(void *ctx, const struct hash_item *item) {
+    struct expired_log *note = ctx;
+    struct model_row *row = model_find(note->model, item->field);
     expect_item(row, item);
     cr_assert_leq(row->expire_ms, note->now_ms);
     cr_assert_neq(row->expire_ms, HASH_NO_EXPIRE);
-    twin_remove(note->twin, row);
+    model_remove(note->model, row);
 }
 
-static struct entry *model_step(struct entry *e, struct twin *twin, struct rng *rng,
-                                const struct hash_limits *limits, int64_t *now_ms, bool has_times) {
-    char field_room[TEXT_MAX];
-    char value_room[TEXT_MAX];
-    struct bytes field = random_text(field_room, rng, 20);
-    struct bytes value = random_text(value_room, rng, rng_below(rng, 50) == 0 ? 250 : 25);
-    struct twin_row *row = twin_find(twin, field);
+static struct entry *model_step(struct entry *e, struct model *model, struct rng *rng,
+                                const struct hash_limits *limits, int64_t *now_ms, bool has_ttls) {
+    char field_buf[TEXT_MAX];
+    char value_buf[TEXT_MAX];
+    struct bytes field = random_text(field_buf, rng, 20);
+    struct bytes value = random_text(value_buf, rng, rng_below(rng, 50) == 0 ? 250 : 25);
+    struct model_row *row = model_find(model, field);
     switch (rng_below(rng, 12)) {
     case 0:
     case 1:
         cr_assert_eq(hash_remove(e, field), row != NULL);
         if (row != NULL)
-            twin_remove(twin, row);
+            model_remove(model, row);
         break;
     case 2: {
-        int64_t expire_ms = has_times ? random_expire(rng, *now_ms, false) : HASH_NO_EXPIRE;
+        int64_t expire_ms = has_ttls ? random_expire(rng, *now_ms, false) : HASH_NO_EXPIRE;
         cr_assert_eq(hash_set_expire(e, field, expire_ms), row != NULL);
         if (row != NULL)
             row->expire_ms = expire_ms;
@@ -171,10 +171,10 @@ static struct entry *model_step(struct entry *e, struct twin *twin, struct rng *
     }
     case 3: {
         *now_ms += 3;
-        struct due_note note = {twin, *now_ms};
-        while (!hash_remove_expired(e, *now_ms, 2, (struct hash_visitor){note_due, &note}))
+        struct expired_log note = {model, *now_ms};
+        while (!hash_remove_expired(e, *now_ms, 2, (struct hash_visitor){record_expired, &note}))
             ;
-        int64_t due_ms = twin_due_ms(twin);
+        int64_t due_ms = model_due_ms(model);
         cr_assert(due_ms == HASH_NO_EXPIRE || due_ms > *now_ms);
         break;
     }
@@ -190,34 +190,34 @@ static struct entry *model_step(struct entry *e, struct twin *twin, struct rng *
         return copy;
     }
     default: {
-        if (twin->count >= TWIN_MAX)
+        if (model->count >= MODEL_MAX)
             break;
-        int64_t expire_ms = has_times ? random_expire(rng, *now_ms, true) : HASH_NO_EXPIRE;
+        int64_t expire_ms = has_ttls ? random_expire(rng, *now_ms, true) : HASH_NO_EXPIRE;
         enum hash_result result = hash_put(e, limits, field, value, expire_ms);
         cr_assert_eq(result, row == NULL ? HASH_ADDED : HASH_REPLACED);
-        twin_put(twin, field, value, expire_ms);
+        model_put(model, field, value, expire_ms);
     }
     }
     return e;
 }
 
-static void model_run(uint64_t seed, size_t fields_max, bool has_times) {
-    static struct twin twin;
+static void model_run(uint64_t seed, size_t fields_max, bool has_ttls) {
+    static struct model model;
     struct rng rng;
     int64_t now_ms = 1000;
     struct hash_limits limits = {.fields_max = fields_max, .string_bytes_max = 64, .seed = seed};
     struct entry *e = hash_new_entry(BYTES_LIT("h"));
-    twin.count = 0;
+    model.count = 0;
     rng_init(&rng, seed);
     for (int i = 0; i < 600; i++) {
-        e = model_step(e, &twin, &rng, &limits, &now_ms, has_times);
-        expect_same(e, &twin, &rng);
-        cr_assert(has_times || !hash_has_ttls(e));
+        e = model_step(e, &model, &rng, &limits, &now_ms, has_ttls);
+        expect_same(e, &model, &rng);
+        cr_assert(has_ttls || !hash_has_ttls(e));
     }
     entry_free(e);
 }
 
-Test(hash, both_forms_do_what_a_list_of_fields_does) {
+Test(hash, both_encodings_match_model) {
     uint64_t seed = (uint64_t)time(NULL);
     fprintf(stderr, "seed %llu\n", (unsigned long long)seed);
     static const size_t limits[] = {0, 1, 10, 1000};
@@ -229,7 +229,7 @@ Test(hash, both_forms_do_what_a_list_of_fields_does) {
     }
 }
 
-Test(hash, a_listpack_of_rows_with_times_is_in_the_order_of_redis) {
+Test(hash, listpackex_order_matches_redis) {
     struct hash_limits limits = {.fields_max = 100, .string_bytes_max = 64};
     struct entry *e = hash_new_entry(BYTES_LIT("h"));
     static const struct {
@@ -240,9 +240,9 @@ Test(hash, a_listpack_of_rows_with_times_is_in_the_order_of_redis) {
         cr_assert_eq(hash_put(e, &limits, bytes_cstr(puts[i].field), BYTES_LIT("v"), puts[i].expire_ms),
                      HASH_ADDED);
     char order[COUNT_OF(puts) + 1] = "";
-    struct hash_iter walk = hash_iter_begin(e);
+    struct hash_iter iter = hash_iter_begin(e);
     struct hash_item item;
-    for (size_t i = 0; hash_iter_next(&walk, &item); i++)
+    for (size_t i = 0; hash_iter_next(&iter, &item); i++)
         order[i] = item.field.ptr[0];
     cr_assert_str_eq(order, "fcebad");
     cr_assert_eq(entry_field_expire_ms(e), 10);
@@ -255,14 +255,14 @@ struct drawn {
     unsigned times[30];
 };
 
-static void note_drawn(void *ctx, const struct hash_item *item) {
+static void record_sample(void *ctx, const struct hash_item *item) {
     struct drawn *drawn = ctx;
     int64_t number;
     cr_assert(num_parse_int(bytes_of(item->field.ptr + 1, item->field.len - 1), &number));
     drawn->times[number]++;
 }
 
-/* Every field as often as every other, within five standard deviations. */
+/* Asserts a uniform distribution, within five standard deviations. */
 static void expect_fair(size_t fields_max, size_t wanted, bool is_distinct) {
     enum { FIELDS = 30, ROUNDS = 6000 };
     struct hash_limits limits = {.fields_max = fields_max, .string_bytes_max = 64, .seed = 5};
@@ -276,7 +276,7 @@ static void expect_fair(size_t fields_max, size_t wanted, bool is_distinct) {
         cr_assert_eq(hash_put(e, &limits, field, BYTES_LIT("v"), HASH_NO_EXPIRE), HASH_ADDED);
     }
     for (int i = 0; i < ROUNDS; i++) {
-        struct hash_visitor visitor = {note_drawn, &drawn};
+        struct hash_visitor visitor = {record_sample, &drawn};
         if (is_distinct)
             hash_sample_distinct(e, wanted, &rng, visitor);
         else
@@ -290,7 +290,7 @@ static void expect_fair(size_t fields_max, size_t wanted, bool is_distinct) {
     entry_free(e);
 }
 
-Test(hash, every_field_is_drawn_as_often_as_every_other) {
+Test(hash, sampling_is_uniform) {
     static const size_t limits[] = {0, 1000};
     static const size_t wanted[] = {1, 3, 9, 12, 25};
     for (size_t i = 0; i < COUNT_OF(limits); i++) {
@@ -334,10 +334,10 @@ Test(hash, a_large_hash_is_freed_in_steps) {
         struct bytes field = bytes_of(text, (size_t)snprintf(text, sizeof text, "field:%d", i));
         cr_assert_eq(hash_put(e, &limits, field, field, HASH_NO_EXPIRE), HASH_ADDED);
     }
-    size_t pieces = entry_free_effort(e);
+    size_t free_effort = entry_free_effort(e);
     size_t steps = 1;
-    cr_assert_gt(pieces, 500);
+    cr_assert_gt(free_effort, 500);
     while (!entry_free_step(e, 50))
         steps++;
-    cr_assert_geq(steps, pieces / 100);
+    cr_assert_geq(steps, free_effort / 100);
 }

@@ -1,4 +1,4 @@
-/* The two forms of lists: when one becomes the other, what is kept, what files see. */
+/* Tests list encoding conversions and the RDB node interface. */
 #include "core/value/list.h"
 
 #include "core/base/mem.h"
@@ -20,7 +20,7 @@ static struct list list_of_length(const struct list_rules *rules, size_t count) 
     return l;
 }
 
-/* The number of 16-byte elements that are still a listpack. */
+/* The most 16-byte elements that keep the listpack encoding. */
 static size_t most_packed(int size) {
     struct list_rules rules = {.max_listpack_size = size, .compress_depth = 0};
     struct list l = list_new();
@@ -46,7 +46,7 @@ Test(list, the_limit_is_a_number_of_elements_or_of_bytes) {
     cr_assert_eq(most_packed(100000), (8192 - 7 - 16) / 18 + 1, "8192 bytes are the bound of any number");
 }
 
-Test(list, a_list_goes_back_at_half_of_the_limit) {
+Test(list, converts_back_to_listpack_at_half_the_limit) {
     size_t most = most_packed(-2);
     struct list l = list_of_length(&usual, most + 1);
     while (list_count(&l) > most / 2 + 2) {
@@ -63,7 +63,7 @@ Test(list, a_list_goes_back_at_half_of_the_limit) {
     list_free(&l);
 }
 
-Test(list, settling_uses_the_whole_limit) {
+Test(list, compact_uses_the_full_limit) {
     struct list l = list_of_length(&usual, most_packed(-2) + 1);
     list_pop(&l, LIST_TAIL);
     list_shrink(&l, &usual);
@@ -73,7 +73,7 @@ Test(list, settling_uses_the_whole_limit) {
     list_free(&l);
 }
 
-Test(list, a_long_element_makes_the_large_form_and_is_a_piece_of_its_own) {
+Test(list, long_element_gets_plain_quicklist_node) {
     static char big[10000];
     struct list l = list_of_length(&usual, 3);
     push(&l, &usual, bytes_of(big, sizeof big));
@@ -102,7 +102,7 @@ Test(list, loading_joins_listpacks_of_any_length) {
     list_free(&l);
 }
 
-Test(list, the_digest_does_not_see_the_form) {
+Test(list, digest_is_independent_of_encoding) {
     struct list small = list_of_length(&usual, 50);
     struct list_rules tiny = {.max_listpack_size = 2, .compress_depth = 1};
     struct list large = list_of_length(&tiny, 50);
@@ -121,10 +121,9 @@ Test(list, the_digest_does_not_see_the_form) {
     list_free(&large);
 }
 
-Test(list, the_bytes_are_those_of_the_blocks) {
+Test(list, memory_usage_matches_allocations) {
     struct list l = list_of_length(&usual, 100);
     cr_assert_eq(list_ops.bytes(l.object, l.encoding), mem_usable(l.object));
-    cr_assert_leq(mem_usable(l.object), mem_good_size(listpack_bytes(l.object)),
-                  "no more room than the length asks for");
+    cr_assert_leq(mem_usable(l.object), mem_good_size(listpack_bytes(l.object)), "no spare capacity");
     list_free(&l);
 }

@@ -1,4 +1,4 @@
-/* Sets of all encodings against a naive twin, which is a list of texts. */
+/* Sets of all encodings against a reference model, which is a list of texts. */
 #include "core/value/set.h"
 
 #include "core/base/mem.h"
@@ -8,12 +8,12 @@
 #include <stdlib.h>
 #include <time.h>
 
-enum { TWIN_MAX = 120, TEXT_MAX = 200 };
+enum { MODEL_MAX = 120, TEXT_MAX = 200 };
 
-struct twin {
-    char texts[TWIN_MAX][TEXT_MAX];
-    size_t lens[TWIN_MAX];
-    bool is_seen[TWIN_MAX];
+struct model {
+    char texts[MODEL_MAX][TEXT_MAX];
+    size_t lens[MODEL_MAX];
+    bool is_seen[MODEL_MAX];
     size_t count;
 };
 
@@ -21,45 +21,45 @@ static struct set_rules small_rules(void) {
     return (struct set_rules){.intset_max = 10, .listpack_max = 20, .listpack_value_max = 30, .seed = 9};
 }
 
-static size_t twin_find(const struct twin *twin, struct bytes text) {
+static size_t model_find(const struct model *model, struct bytes text) {
     size_t i = 0;
-    while (i < twin->count && !bytes_equal(bytes_of(twin->texts[i], twin->lens[i]), text))
+    while (i < model->count && !bytes_equal(bytes_of(model->texts[i], model->lens[i]), text))
         i++;
     return i;
 }
 
 static void note_seen(const struct set_member *member, void *ctx) {
-    struct twin *twin = ctx;
+    struct model *model = ctx;
     char scratch[NUM_INT_TEXT_MAX];
-    size_t at = twin_find(twin, set_member_bytes(member, scratch));
-    cr_assert_lt(at, twin->count);
-    cr_assert_not(twin->is_seen[at]);
-    twin->is_seen[at] = true;
+    size_t at = model_find(model, set_member_bytes(member, scratch));
+    cr_assert_lt(at, model->count);
+    cr_assert_not(model->is_seen[at]);
+    model->is_seen[at] = true;
 }
 
-static void expect_all_seen(struct twin *twin) {
-    for (size_t i = 0; i < twin->count; i++)
-        cr_assert(twin->is_seen[i]);
-    memset(twin->is_seen, 0, sizeof(twin->is_seen));
+static void expect_all_seen(struct model *model) {
+    for (size_t i = 0; i < model->count; i++)
+        cr_assert(model->is_seen[i]);
+    memset(model->is_seen, 0, sizeof(model->is_seen));
 }
 
-static void expect_same(struct set set, struct twin *twin, struct rng *rng) {
+static void expect_same(struct set set, struct model *model, struct rng *rng) {
     struct set_iter iter = {0};
     struct set_member member;
     char scratch[NUM_INT_TEXT_MAX];
     uint64_t cursor = 0;
     set_check(set);
-    cr_assert_eq(set_count(set), twin->count);
+    cr_assert_eq(set_count(set), model->count);
     while (set_next(set, &iter, &member))
-        note_seen(&member, twin);
-    expect_all_seen(twin);
+        note_seen(&member, model);
+    expect_all_seen(model);
     do
-        cursor = set_scan(set, cursor, (struct set_visitor){note_seen, twin});
+        cursor = set_scan(set, cursor, (struct set_visitor){note_seen, model});
     while (cursor != 0);
-    expect_all_seen(twin);
-    if (twin->count > 0) {
+    expect_all_seen(model);
+    if (model->count > 0) {
         member = set_random(set, rng);
-        cr_assert_lt(twin_find(twin, set_member_bytes(&member, scratch)), twin->count);
+        cr_assert_lt(model_find(model, set_member_bytes(&member, scratch)), model->count);
     }
 }
 
@@ -77,7 +77,7 @@ static struct set_member draw(struct rng *rng, char *room, bool has_texts) {
 }
 
 static void run_model(struct rng *rng, const struct set_rules *rules, bool has_texts, bool *seen_encodings) {
-    struct twin *twin = calloc(1, sizeof *twin);
+    struct model *model = calloc(1, sizeof *model);
     char room[TEXT_MAX];
     char scratch[NUM_INT_TEXT_MAX];
     struct set_member first = set_member_number(1);
@@ -85,40 +85,40 @@ static void run_model(struct rng *rng, const struct set_rules *rules, bool has_t
     for (int round = 0; round < 600; round++) {
         struct set_member member = draw(rng, room, has_texts);
         struct bytes text = set_member_bytes(&member, scratch);
-        size_t at = twin_find(twin, text);
-        cr_assert_eq(set_has(set, &member), at < twin->count);
+        size_t at = model_find(model, text);
+        cr_assert_eq(set_has(set, &member), at < model->count);
         if (rng_below(rng, 5) < 3) {
-            cr_assert_eq(set_add(&set, &member, rules), at < twin->count ? SET_PRESENT : SET_ADDED);
-            if (at == twin->count) {
-                memcpy(twin->texts[at], text.ptr, text.len);
-                twin->lens[at] = text.len;
-                twin->count++;
+            cr_assert_eq(set_add(&set, &member, rules), at < model->count ? SET_PRESENT : SET_ADDED);
+            if (at == model->count) {
+                memcpy(model->texts[at], text.ptr, text.len);
+                model->lens[at] = text.len;
+                model->count++;
             }
         } else {
-            cr_assert_eq(set_remove(&set, &member), at < twin->count);
-            if (at < twin->count) {
-                twin->count--;
-                memcpy(twin->texts[at], twin->texts[twin->count], TEXT_MAX);
-                twin->lens[at] = twin->lens[twin->count];
+            cr_assert_eq(set_remove(&set, &member), at < model->count);
+            if (at < model->count) {
+                model->count--;
+                memcpy(model->texts[at], model->texts[model->count], TEXT_MAX);
+                model->lens[at] = model->lens[model->count];
             }
         }
         if (rng_below(rng, 100) == 0)
             set_compact(&set, rules);
         seen_encodings[set.encoding] = true;
-        expect_same(set, twin, rng);
+        expect_same(set, model, rng);
         if (round % 100 == 0) {
             struct set copy = {set_ops.dup(set.object, (uint8_t)set.encoding), set.encoding};
-            expect_same(copy, twin, rng);
+            expect_same(copy, model, rng);
             cr_assert_geq(set_ops.bytes(copy.object, (uint8_t)copy.encoding), 8);
             while (!set_ops.free_step(copy.object, (uint8_t)copy.encoding, 2))
                 continue;
         }
     }
     set_free(set);
-    free(twin);
+    free(model);
 }
 
-Test(set, does_as_the_naive_twin_in_every_encoding) {
+Test(set, matches_model_in_every_encoding) {
     struct rng rng;
     uint64_t seed = (uint64_t)time(NULL);
     struct set_rules rules = small_rules();

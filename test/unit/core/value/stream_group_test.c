@@ -9,18 +9,18 @@
 
 enum { IDS = 400, CONSUMERS = 5, RELEASED = CONSUMERS, ABSENT };
 
-/* What is known of one message: its owner is a consumer's number, RELEASED, or ABSENT. */
-struct twin_message {
+/* The model of a message. Its owner is a consumer index, RELEASED or ABSENT. */
+struct model_message {
     int owner;
     int64_t delivery_ms;
     int64_t deliveries;
     uint64_t order; /* of its last change */
 };
 
-struct twin {
+struct model {
     struct stream *stream;
     struct stream_group *group;
-    struct twin_message messages[IDS];
+    struct model_message messages[IDS];
     bool has_consumer[CONSUMERS];
     uint64_t order;
     struct rng rng;
@@ -35,24 +35,24 @@ static struct bytes name_of(int consumer) {
     return bytes_cstr(names[consumer]);
 }
 
-static struct stream_consumer *consumer_of(struct twin *t, int consumer) {
+static struct stream_consumer *consumer_of(struct model *t, int consumer) {
     struct stream_consumer *c = stream_find_consumer(t->group, name_of(consumer));
     cr_assert_eq(c != NULL, t->has_consumer[consumer]);
     t->has_consumer[consumer] = true;
     return c != NULL ? c : stream_add_consumer(t->stream, t->group, name_of(consumer), 1);
 }
 
-static void twin_pend(struct twin *t, size_t i) {
+static void model_set_pending(struct model *t, size_t i) {
     int owner = (int)rng_below(&t->rng, CONSUMERS + 1);
     bool is_released = owner == RELEASED;
-    struct twin_message m = {owner, is_released ? STREAM_RELEASED_MS : (int64_t)rng_below(&t->rng, 20),
-                             (int64_t)rng_below(&t->rng, 9), ++t->order};
+    struct model_message m = {owner, is_released ? STREAM_RELEASED_MS : (int64_t)rng_below(&t->rng, 20),
+                              (int64_t)rng_below(&t->rng, 9), ++t->order};
     stream_set_pending(t->group, id_of(i), is_released ? NULL : consumer_of(t, owner), m.delivery_ms,
                        m.deliveries);
     t->messages[i] = m;
 }
 
-static void twin_remove_consumer(struct twin *t, int consumer) {
+static void model_remove_consumer(struct model *t, int consumer) {
     size_t pending = 0;
     if (!t->has_consumer[consumer])
         return;
@@ -67,21 +67,21 @@ static void twin_remove_consumer(struct twin *t, int consumer) {
     t->has_consumer[consumer] = false;
 }
 
-static bool is_before(const struct twin_message *a, const struct twin_message *b) {
+static bool is_before(const struct model_message *a, const struct model_message *b) {
     return a->delivery_ms < b->delivery_ms || (a->delivery_ms == b->delivery_ms && a->order < b->order);
 }
 
-/* The list by time names every message, in the order of times and, among equal ones, of changes. */
-static void check_by_time(struct twin *t) {
-    struct ordset_iter place;
-    const struct twin_message *before = NULL;
+/* The time index holds every message, ordered by delivery time, then update order. */
+static void check_by_time(struct model *t) {
+    struct ordset_iter pos;
+    const struct model_message *before = NULL;
     size_t count = 0;
-    for (struct stream_delivery *due = ordset_seek_first(stream_by_time(t->group), &place); due != NULL;
-         due = ordset_next(&place)) {
+    for (struct stream_delivery *due = ordset_seek_first(stream_by_time(t->group), &pos); due != NULL;
+         due = ordset_next(&pos)) {
         size_t i = 0;
         while (stream_id_compare(id_of(i), due->id) != 0)
             i++;
-        const struct twin_message *m = &t->messages[i];
+        const struct model_message *m = &t->messages[i];
         cr_assert_eq((int64_t)due->delivery_ms, m->delivery_ms);
         cr_assert(before == NULL || is_before(before, m));
         before = m;
@@ -90,11 +90,11 @@ static void check_by_time(struct twin *t) {
     cr_assert_eq(count, t->group->pel.count);
 }
 
-static void twin_check(struct twin *t) {
+static void model_check(struct model *t) {
     size_t counts[ABSENT + 1] = {0};
     stream_check(t->stream);
     for (size_t i = 0; i < IDS; i++) {
-        const struct twin_message *m = &t->messages[i];
+        const struct model_message *m = &t->messages[i];
         const struct stream_pending *p = stream_find_pending(t->group, id_of(i));
         counts[m->owner]++;
         cr_assert_eq(p == NULL, m->owner == ABSENT);
@@ -113,8 +113,8 @@ static void twin_check(struct twin *t) {
     }
 }
 
-static void run_against_twin(bool is_by_time_early) {
-    struct twin *t = mem_zalloc(sizeof(*t));
+static void run_against_model(bool is_by_time_early) {
+    struct model *t = mem_zalloc(sizeof(*t));
     uint64_t seed = (uint64_t)time(NULL);
     printf("seed %llu\n", (unsigned long long)seed);
     rng_init(&t->rng, seed);
@@ -128,25 +128,25 @@ static void run_against_twin(bool is_by_time_early) {
         size_t i = (size_t)rng_below(&t->rng, IDS);
         uint64_t what = rng_below(&t->rng, 100);
         if (what < (step / 2000 % 2 ? 30u : 60u)) {
-            twin_pend(t, i);
+            model_set_pending(t, i);
         } else if (what < 99) {
             cr_assert_eq(stream_ack(t->group, id_of(i)), t->messages[i].owner != ABSENT);
             t->messages[i].owner = ABSENT;
         } else {
-            twin_remove_consumer(t, (int)rng_below(&t->rng, CONSUMERS));
+            model_remove_consumer(t, (int)rng_below(&t->rng, CONSUMERS));
         }
         if (step % 80 == 0)
-            twin_check(t);
+            model_check(t);
     }
     check_by_time(t);
-    twin_check(t);
+    model_check(t);
     struct stream *copy = stream_value_ops.dup(t->stream, STREAM_ENCODING);
     stream_free(t->stream);
     t->stream = copy;
     t->group = stream_find_group(copy, BYTES_LIT("group"));
-    twin_check(t);
+    model_check(t);
     check_by_time(t);
-    twin_check(t);
+    model_check(t);
     stream_remove_group(copy, t->group);
     cr_assert_eq(copy->groups.count, 0);
     stream_check(copy);
@@ -154,15 +154,15 @@ static void run_against_twin(bool is_by_time_early) {
     mem_free(t);
 }
 
-Test(stream_group, keeps_pending_messages_as_an_array_does) {
-    run_against_twin(false);
+Test(stream_group, pel_matches_model) {
+    run_against_model(false);
 }
 
-Test(stream_group, keeps_the_order_of_delivery_times_from_the_beginning) {
-    run_against_twin(true);
+Test(stream_group, time_index_matches_model_when_built_first) {
+    run_against_model(true);
 }
 
-Test(stream_group, an_entry_is_needed_until_every_group_has_acknowledged_it) {
+Test(stream_group, entry_is_referenced_until_all_groups_ack) {
     struct stream *s = stream_new();
     struct stream_id id = {5, 0};
     cr_assert_not(stream_is_referenced(s, id));

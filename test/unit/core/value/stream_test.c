@@ -11,24 +11,24 @@
 #include <stdlib.h>
 #include <time.h>
 
-enum { TWIN_MAX = 3000, PAIRS_MAX = 4, TEXT_MAX = 24 };
+enum { MODEL_MAX = 3000, PAIRS_MAX = 4, TEXT_MAX = 24 };
 
-struct twin_entry {
+struct model_entry {
     struct stream_id id;
     size_t pair_count;
     char text[2 * PAIRS_MAX][TEXT_MAX];
 };
 
-struct twin {
+struct model {
     struct stream *stream;
     struct rng rng;
-    struct twin_entry entries[TWIN_MAX];
+    struct model_entry entries[MODEL_MAX];
     size_t count;
     struct stream_id max_deleted;
 };
 
-static struct twin *twin_new(void) {
-    struct twin *t = mem_zalloc(sizeof(*t));
+static struct model *model_new(void) {
+    struct model *t = mem_zalloc(sizeof(*t));
     uint64_t seed = (uint64_t)time(NULL);
     printf("seed %llu\n", (unsigned long long)seed);
     rng_init(&t->rng, seed);
@@ -36,19 +36,19 @@ static struct twin *twin_new(void) {
     return t;
 }
 
-static void twin_free(struct twin *t) {
+static void model_free(struct model *t) {
     stream_free(t->stream);
     mem_free(t);
 }
 
-static void twin_cut(struct twin *t, size_t at) {
+static void model_cut(struct model *t, size_t at) {
     t->count--;
     memmove(&t->entries[at], &t->entries[at + 1], (t->count - at) * sizeof(t->entries[0]));
 }
 
-static void twin_append(struct twin *t, struct stream_node_limits limits) {
+static void model_append(struct model *t, struct stream_node_limits limits) {
     struct bytes pairs[2 * PAIRS_MAX];
-    struct twin_entry *e = &t->entries[t->count];
+    struct model_entry *e = &t->entries[t->count];
     e->id = t->stream->last_id;
     e->id.ms += rng_below(&t->rng, 3) * rng_below(&t->rng, 1000);
     e->id.seq =
@@ -67,7 +67,7 @@ static void twin_append(struct twin *t, struct stream_node_limits limits) {
     t->count++;
 }
 
-static void twin_delete(struct twin *t) {
+static void model_delete(struct model *t) {
     struct stream_id id = {rng_below(&t->rng, t->stream->last_id.ms + 1), rng_below(&t->rng, 3)};
     if (t->count > 0 && rng_below(&t->rng, 8) != 0)
         id = t->entries[rng_below(&t->rng, t->count)].id;
@@ -76,7 +76,7 @@ static void twin_delete(struct twin *t) {
             cr_assert(stream_has(t->stream, id));
             cr_assert(stream_delete(t->stream, id));
             cr_assert_not(stream_has(t->stream, id));
-            twin_cut(t, at);
+            model_cut(t, at);
             if (stream_id_compare(id, t->max_deleted) > 0)
                 t->max_deleted = id;
             return;
@@ -85,7 +85,7 @@ static void twin_delete(struct twin *t) {
     cr_assert_not(stream_delete(t->stream, id));
 }
 
-static void twin_trim(struct twin *t) {
+static void model_trim(struct model *t) {
     struct stream_trim how = {.by = rng_below(&t->rng, 2) ? STREAM_TRIM_MAXLEN : STREAM_TRIM_MINID};
     size_t keep = t->count - (size_t)rng_below(&t->rng, 1 + t->count / 4);
     how.max_length = keep;
@@ -100,10 +100,10 @@ static void twin_trim(struct twin *t) {
     if (how.limit != 0)
         cr_assert_leq(deleted, how.limit);
     for (; deleted > 0; deleted--)
-        twin_cut(t, 0);
+        model_cut(t, 0);
 }
 
-static void same_entry(struct stream_iter *it, const struct twin_entry *e) {
+static void same_entry(struct stream_iter *it, const struct model_entry *e) {
     cr_assert_eq(stream_id_compare(it->id, e->id), 0);
     cr_assert_eq(it->pair_count, e->pair_count);
     for (size_t i = 0; i < e->pair_count; i++) {
@@ -116,7 +116,7 @@ static void same_entry(struct stream_iter *it, const struct twin_entry *e) {
 }
 
 /* Walks a random range in both directions; reads the pairs of some entries only. */
-static void twin_walk(struct twin *t) {
+static void model_scan(struct model *t) {
     struct stream_id ends[2];
     struct stream_iter it;
     for (int i = 0; i < 2; i++)
@@ -145,7 +145,7 @@ static void twin_walk(struct twin *t) {
     cr_assert_not(stream_iter_next(&it));
 }
 
-static void twin_check(struct twin *t) {
+static void model_check(struct model *t) {
     stream_check(t->stream);
     cr_assert_eq(t->stream->length, t->count);
     cr_assert_eq(stream_id_compare(t->stream->max_deleted_id, t->max_deleted), 0);
@@ -154,29 +154,29 @@ static void twin_check(struct twin *t) {
                  0);
 }
 
-Test(stream, does_what_an_array_of_entries_does) {
-    struct twin *t = twin_new();
+Test(stream, matches_array_model) {
+    struct model *t = model_new();
     for (int step = 0; step < 12000; step++) {
         struct stream_node_limits limits = {step / 3000 % 2 ? 400 : 4096, step / 2000 % 2 ? 10 : 100};
         uint64_t what = rng_below(&t->rng, 100);
-        if (what < 70 && t->count < TWIN_MAX)
-            twin_append(t, limits);
+        if (what < 70 && t->count < MODEL_MAX)
+            model_append(t, limits);
         else if (what < 95)
-            twin_delete(t);
+            model_delete(t);
         else if (what < 97)
-            twin_trim(t);
+            model_trim(t);
         else
-            twin_walk(t);
+            model_scan(t);
         if (step % 50 == 0)
-            twin_check(t);
+            model_check(t);
     }
-    twin_check(t);
+    model_check(t);
     struct stream *copy = stream_value_ops.dup(t->stream, STREAM_ENCODING);
     stream_check(copy);
     stream_free(t->stream);
     t->stream = copy;
-    twin_check(t);
-    twin_free(t);
+    model_check(t);
+    model_free(t);
 }
 
 static struct stream *filled(size_t count, struct stream_node_limits limits) {
@@ -189,7 +189,7 @@ static struct stream *filled(size_t count, struct stream_node_limits limits) {
     return s;
 }
 
-Test(stream, begins_a_node_when_one_has_enough_entries_or_bytes) {
+Test(stream, starts_new_node_at_entry_or_byte_limit) {
     struct stream *s = filled(250, (struct stream_node_limits){4096, 100});
     cr_assert_eq(s->log.count, 3);
     stream_free(s);
@@ -215,7 +215,7 @@ Test(stream, is_freed_in_steps) {
     cr_assert_gt(steps, 18);
 }
 
-Test(stream, refuses_an_entry_there_is_no_memory_for) {
+Test(stream, append_fails_when_out_of_memory) {
     struct stream *s = stream_new();
     size_t len = 1 << 20;
     char *text = mem_zalloc(len);
@@ -234,39 +234,39 @@ Test(stream, refuses_an_entry_there_is_no_memory_for) {
     stream_free(s);
 }
 
-/* ---- strangers' nodes ---- */
+/* ---- untrusted nodes ---- */
 
-static bool is_sound(const unsigned char *lp) {
+static bool is_valid(const unsigned char *lp) {
     uint64_t live;
     struct stream_id last;
     return stream_node_is_valid(lp, listpack_bytes(lp), (struct stream_id){1, 0}, &live, &last);
 }
 
-Test(stream, takes_only_sound_nodes_from_strangers) {
+Test(stream, validates_untrusted_nodes) {
     struct stream *s = filled(5, (struct stream_node_limits){4096, 100});
     struct stream_node *node = ordset_first(&s->log);
-    cr_assert(is_sound(node->lp));
+    cr_assert(is_valid(node->lp));
     size_t count = listpack_count(node->lp);
-    size_t unsound = 0;
+    size_t invalid = 0;
     for (size_t i = 0; i < count; i++) {
         static const char *const values[] = {"x", "-1", "0", "1", "2", "3", "7", "9223372036854775807"};
         for (size_t v = 0; v < COUNT_OF(values); v++) {
             unsigned char *lp = listpack_dup(node->lp);
             unsigned char *at = listpack_at(lp, (int64_t)i);
             lp = listpack_replace(lp, &at, bytes_cstr(values[v]));
-            unsound += is_sound(lp) ? 0 : 1; /* and does not crash */
+            invalid += is_valid(lp) ? 0 : 1; /* and does not crash */
             listpack_free(lp);
         }
         unsigned char *shorter = listpack_dup(node->lp);
         shorter = listpack_remove_range(shorter, (int64_t)i, 1);
-        cr_assert_not(is_sound(shorter));
+        cr_assert_not(is_valid(shorter));
         listpack_free(shorter);
     }
-    cr_assert_gt(unsound, count * 4);
+    cr_assert_gt(invalid, count * 4);
     stream_free(s);
 }
 
-/* ---- what is known of places in the log ---- */
+/* ---- entry counters ---- */
 
 Test(stream, counts_entries_up_to_an_id_only_where_nothing_was_deleted) {
     struct stream *s = stream_new();

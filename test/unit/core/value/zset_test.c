@@ -1,4 +1,4 @@
-/* Sorted sets: both encodings against a naive twin, and when one becomes the other. */
+/* Tests both sorted set encodings against a model, and conversion between them. */
 #include "core/value/zset.h"
 
 #include "core/base/rng.h"
@@ -13,15 +13,15 @@ static const struct zset_limits small = {.entries_max = 128, .value_max = 64, .s
 static const struct zset_limits tiny = {.entries_max = 8, .value_max = 12, .seed = 5};
 
 static void put(struct zset *z, const struct zset_limits *limits, const char *name, double score) {
-    struct zset_pos spot = zset_lookup(z, bytes_cstr(name));
-    cr_assert(zset_set(z, limits, &spot, bytes_cstr(name), score));
+    struct zset_pos pos = zset_lookup(z, bytes_cstr(name));
+    cr_assert(zset_set(z, limits, &pos, bytes_cstr(name), score));
 }
 
-/* ---- the naive twin: scores by number of name ---- */
+/* ---- reference model: scores indexed by member number ---- */
 
 enum { NAMES = 40 };
 
-struct twin {
+struct model {
     bool is_there[NAMES];
     double score[NAMES];
     size_t count;
@@ -31,7 +31,7 @@ static void name_of(unsigned n, char name[16]) {
     snprintf(name, 16, n % 3 == 0 ? "%u" : "n%u", n); /* some are numbers */
 }
 
-static size_t twin_rank(const struct twin *t, unsigned n) {
+static size_t model_rank(const struct model *t, unsigned n) {
     size_t rank = 0;
     char mine[16];
     char other[16];
@@ -44,21 +44,21 @@ static size_t twin_rank(const struct twin *t, unsigned n) {
     return rank;
 }
 
-static void compare(const struct zset *z, const struct twin *t) {
+static void compare(const struct zset *z, const struct model *t) {
     zset_check(z);
     cr_assert_eq(zset_count(z), t->count);
     for (unsigned n = 0; n < NAMES; n++) {
         char name[16];
         name_of(n, name);
-        struct zset_pos spot = zset_lookup(z, bytes_cstr(name));
-        cr_assert_eq(spot.is_there, t->is_there[n]);
+        struct zset_pos pos = zset_lookup(z, bytes_cstr(name));
+        cr_assert_eq(pos.is_there, t->is_there[n]);
         size_t rank;
         double score;
         cr_assert_eq(zset_rank(z, bytes_cstr(name), &rank, &score), t->is_there[n]);
         if (!t->is_there[n])
             continue;
-        cr_assert(spot.score == t->score[n] && score == t->score[n]);
-        cr_assert_eq(rank, twin_rank(t, n));
+        cr_assert(pos.score == t->score[n] && score == t->score[n]);
+        cr_assert_eq(rank, model_rank(t, n));
         struct zset_iter w;
         for (int back = 0; back <= 1; back++) {
             zset_iter_begin(&w, z, rank, back);
@@ -74,18 +74,18 @@ static void compare(const struct zset *z, const struct twin *t) {
     cr_assert_eq(seen, t->count);
 }
 
-static void step(struct zset *z, const struct zset_limits *limits, struct twin *t, struct rng *rng) {
+static void step(struct zset *z, const struct zset_limits *limits, struct model *t, struct rng *rng) {
     static const double scores[] = {0,    1,  1, 2.5, -3, 1e300, INFINITY, -INFINITY, 4611686018427387904.0,
                                     5e18, 0.1};
     unsigned n = (unsigned)rng_below(rng, NAMES);
     char name[16];
     name_of(n, name);
-    struct zset_pos spot = zset_lookup(z, bytes_cstr(name));
+    struct zset_pos pos = zset_lookup(z, bytes_cstr(name));
     switch (rng_below(rng, 8)) {
     case 0:
-        if (!spot.is_there)
+        if (!pos.is_there)
             return;
-        zset_remove(z, &spot);
+        zset_remove(z, &pos);
         t->is_there[n] = false;
         t->count--;
         return;
@@ -94,7 +94,7 @@ static void step(struct zset *z, const struct zset_limits *limits, struct twin *
         size_t count = rng_below(rng, t->count - from + 1) / 4;
         bool is_gone[NAMES];
         for (unsigned i = 0; i < NAMES; i++) {
-            size_t rank = t->is_there[i] ? twin_rank(t, i) : SIZE_MAX;
+            size_t rank = t->is_there[i] ? model_rank(t, i) : SIZE_MAX;
             is_gone[i] = rank >= from && rank < from + count;
         }
         for (unsigned i = 0; i < NAMES; i++)
@@ -105,7 +105,7 @@ static void step(struct zset *z, const struct zset_limits *limits, struct twin *
     }
     default: {
         double score = scores[rng_below(rng, COUNT_OF(scores))];
-        cr_assert(zset_set(z, limits, &spot, bytes_cstr(name), score));
+        cr_assert(zset_set(z, limits, &pos, bytes_cstr(name), score));
         t->count += !t->is_there[n];
         t->is_there[n] = true;
         t->score[n] = score;
@@ -113,13 +113,13 @@ static void step(struct zset *z, const struct zset_limits *limits, struct twin *
     }
 }
 
-Test(zset, both_encodings_behave_like_a_table) {
+Test(zset, both_encodings_match_model) {
     for (uint64_t seed = 1; seed <= 6; seed++) {
         cr_log_info("seed %llu", (unsigned long long)seed);
         const struct zset_limits *limits = seed % 2 == 0 ? &small : &tiny;
         struct rng rng;
         rng_init(&rng, seed);
-        struct twin t = {.count = 0};
+        struct model t = {.count = 0};
         struct zset z = zset_new(limits, 0, 0);
         for (int i = 0; i < 1500; i++) {
             step(&z, limits, &t, &rng);
@@ -140,7 +140,7 @@ Test(zset, both_encodings_behave_like_a_table) {
     }
 }
 
-Test(zset, a_listpack_becomes_a_ranking_at_the_limits) {
+Test(zset, listpack_converts_to_index_at_the_limits) {
     struct zset z = zset_new(&small, 1, 64);
     char name[80];
     for (unsigned i = 0; i < 128; i++) {
@@ -212,13 +212,13 @@ Test(zset, a_scan_visits_everything) {
     }
 }
 
-Test(zset, a_long_name_may_be_refused) {
+Test(zset, adding_long_name_fails_when_out_of_memory) {
     struct zset z = zset_new(&small, 1, 1);
     static char name[5000];
     memset(name, 'x', sizeof name - 1);
-    struct zset_pos spot = zset_lookup(&z, bytes_cstr(name));
+    struct zset_pos pos = zset_lookup(&z, bytes_cstr(name));
     mem_fail_nth(1);
-    bool is_set = zset_set(&z, &small, &spot, bytes_cstr(name), 1);
+    bool is_set = zset_set(&z, &small, &pos, bytes_cstr(name), 1);
     mem_fail_nth(0);
     cr_assert(is_set || zset_count(&z) == 0);
     cr_assert_eq(zset_lookup(&z, bytes_cstr(name)).is_there, is_set);
