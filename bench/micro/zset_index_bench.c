@@ -1,4 +1,4 @@
-/* zset_index_bench.c: bytes per element and nanoseconds per operation of rankings (large sorted sets).
+/* zset_index_bench.c: bytes per element and nanoseconds per operation of large sorted sets.
  *
  *   basalt-micro-zset_index_bench            100 thousand, one million, and five million elements
  *   basalt-micro-zset_index_bench COUNT      another number

@@ -59,7 +59,7 @@ static void add_element(struct rdb_reader *r, struct zset *zset, const struct rd
     if (rdb_reader_is_broken(r))
         return;
     struct zset_pos spot = zset_lookup(zset, name);
-    if (spot.is_there)
+    if (spot.is_found)
         rdb_reader_break(r);
     else if (!zset_set(zset, &how->rules->zset, &spot, name, score))
         *result_out = RDB_LOAD_NO_MEMORY;

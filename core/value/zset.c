@@ -135,18 +135,18 @@ size_t zset_count(const struct zset *z) {
 }
 
 struct zset_pos zset_lookup(const struct zset *z, struct bytes name) {
-    struct zset_pos pos = {.is_there = false};
+    struct zset_pos pos = {.is_found = false};
     if (z->encoding == ZSET_INDEX) {
         pos.element = zset_index_find(zset_index_in(z), name);
-        pos.is_there = pos.element != NULL;
-        pos.score = pos.is_there ? pos.element->score : 0;
+        pos.is_found = pos.element != NULL;
+        pos.score = pos.is_found ? pos.element->score : 0;
         return pos;
     }
     const unsigned char *lp = listpack_in(z);
     const unsigned char *first = listpack_first(lp);
     pos.at = first == NULL ? NULL : listpack_find(lp, first, name, 1);
-    pos.is_there = pos.at != NULL;
-    pos.score = pos.is_there ? score_at(listpack_next(lp, pos.at)) : 0;
+    pos.is_found = pos.at != NULL;
+    pos.score = pos.is_found ? score_at(listpack_next(lp, pos.at)) : 0;
     return pos;
 }
 
@@ -293,11 +293,11 @@ void zset_keep_negative_zero(struct zset *z, struct bytes name) {
     z->object = listpack_replace(lp, &at, BYTES_LIT("-0"));
 }
 
-bool zset_set(struct zset *z, const struct zset_limits *limits, const struct zset_pos *pos,
-              struct bytes name, double score) {
+bool zset_set(struct zset *z, const struct zset_limits *limits, const struct zset_pos *pos, struct bytes name,
+              double score) {
     must(!isnan(score));
     if (z->encoding == ZSET_LISTPACK) {
-        if (pos->is_there) {
+        if (pos->is_found) {
             zset_remove(z, pos);
             insert_pair(z, name, score);
             return true;
@@ -308,7 +308,7 @@ bool zset_set(struct zset *z, const struct zset_limits *limits, const struct zse
             return true;
         }
         convert_to_index(z, limits);
-    } else if (pos->is_there) {
+    } else if (pos->is_found) {
         zset_index_rescore(zset_index_in(z), pos->element, score);
         return true;
     }
@@ -316,7 +316,7 @@ bool zset_set(struct zset *z, const struct zset_limits *limits, const struct zse
 }
 
 void zset_remove(struct zset *z, const struct zset_pos *pos) {
-    must(pos->is_there);
+    must(pos->is_found);
     if (z->encoding == ZSET_INDEX) {
         zset_index_remove(zset_index_in(z), pos->element);
         return;

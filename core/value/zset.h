@@ -58,7 +58,7 @@ size_t zset_count(const struct zset *z);
 
 /* The result of a lookup, for zset_set and zset_remove. Invalidated by any mutation. */
 struct zset_pos {
-    bool is_there;
+    bool is_found;
     double score;                /* valid if found */
     struct zset_member *element; /* in a zset index */
     unsigned char *at;           /* in a listpack */

@@ -9,7 +9,7 @@ from support.wait import wait_for_info
 
 pytestmark = pytest.mark.smoke
 
-FORMS = {"listpack": 128, "ranking": 0}
+FORMS = {"listpack": 128, "skiplist": 0}
 
 
 def doubles(resp, *texts):

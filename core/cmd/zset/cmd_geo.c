@@ -113,13 +113,13 @@ void cmd_geodist(struct exec *x) {
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
     if (found == CMD_ZSET_WRONGTYPE)
         return;
-    struct zset_pos a = {.is_there = false};
-    struct zset_pos b = {.is_there = false};
+    struct zset_pos a = {.is_found = false};
+    struct zset_pos b = {.is_found = false};
     if (found == CMD_ZSET_OPEN) {
         a = zset_lookup(&z, x->argv[2]);
         b = zset_lookup(&z, x->argv[3]);
     }
-    if (a.is_there && b.is_there)
+    if (a.is_found && b.is_found)
         cmd_geo_reply_distance(x,
                                geohash_distance(cmd_geo_decode(a.score), cmd_geo_decode(b.score)) / metres);
     else
@@ -134,14 +134,14 @@ static void reply_each(struct exec *x, bool is_text) {
         return;
     resp_array(x->out, (size_t)x->argc - 2);
     for (int i = 2; i < x->argc; i++) {
-        struct zset_pos pos = {.is_there = false};
+        struct zset_pos pos = {.is_found = false};
         char text[GEOHASH_TEXT_BYTES];
         if (found == CMD_ZSET_OPEN)
             pos = zset_lookup(&z, x->argv[i]);
-        if (pos.is_there && is_text) {
+        if (pos.is_found && is_text) {
             geohash_text(cmd_geo_decode(pos.score), text);
             resp_bulk(x->out, bytes_of(text, sizeof(text)));
-        } else if (pos.is_there) {
+        } else if (pos.is_found) {
             cmd_geo_reply_coords(x, cmd_geo_decode(pos.score));
         } else if (is_text) {
             resp_null(x->out);

@@ -58,7 +58,7 @@ static struct geo_point *geo_points(const struct geo_list *list) {
 
 static bool read_member(struct exec *x, int i, struct geo_query *q) {
     struct zset_pos pos = zset_lookup(q->z, x->argv[i]);
-    if (!pos.is_there) {
+    if (!pos.is_found) {
         resp_error(x->out, BYTES_LIT("ERR could not decode requested zset member"));
         return false;
     }
@@ -286,7 +286,7 @@ static void store_points(struct exec *x, const struct geo_query *q, const struct
     for (size_t i = 0; i < count && ok; i++) {
         struct bytes name = bytes_of(list->names.ptr + points[i].name_at, points[i].name_len);
         double score = q->is_dist_stored ? points[i].distance / q->metres : points[i].score;
-        ok = zset_set(&result, &limits, &(struct zset_pos){.is_there = false}, name, score);
+        ok = zset_set(&result, &limits, &(struct zset_pos){.is_found = false}, name, score);
     }
     if (!ok) {
         zset_free(&result);

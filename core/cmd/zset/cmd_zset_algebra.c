@@ -107,7 +107,7 @@ static bool input_find(const struct zinput *input, struct bytes name, double *sc
     case ZINPUT_ZSET: {
         struct zset_pos pos = zset_lookup(&input->zset, name);
         *score_out = pos.score;
-        return pos.is_there;
+        return pos.is_found;
     }
     }
     must(false);
@@ -229,9 +229,9 @@ static bool make_union(const struct zalgebra *a, struct zresult *result) {
             double score = weighted_score(a, &a->inputs[i], it.score);
             score = isnan(score) ? 0 : score;
             struct zset_pos pos = zset_lookup(&result->z, it.name);
-            if (pos.is_there)
+            if (pos.is_found)
                 score = aggregate(a, pos.score, score);
-            if (!pos.is_there || score != pos.score || signbit(score) != signbit(pos.score))
+            if (!pos.is_found || score != pos.score || signbit(score) != signbit(pos.score))
                 ok = result_put(result, &pos, it.name, score);
         }
     }
@@ -262,7 +262,7 @@ static bool make_inter(const struct zalgebra *a, struct zresult *result, uint64_
         ++*count_out;
         if (result == NULL && a->limit != 0 && *count_out >= (uint64_t)a->limit)
             break;
-        if (result != NULL && !result_put(result, &(struct zset_pos){.is_there = false}, it.name, score))
+        if (result != NULL && !result_put(result, &(struct zset_pos){.is_found = false}, it.name, score))
             return false;
     }
     return true;
@@ -276,7 +276,7 @@ static bool make_diff(const struct zalgebra *a, struct zresult *result) {
         double score;
         for (size_t i = 1; i < a->input_count && !is_elsewhere; i++)
             is_elsewhere = input_find(&a->inputs[i], it.name, &score);
-        if (!is_elsewhere && !result_put(result, &(struct zset_pos){.is_there = false}, it.name, it.score))
+        if (!is_elsewhere && !result_put(result, &(struct zset_pos){.is_found = false}, it.name, it.score))
             return false;
     }
     return true;

@@ -166,7 +166,7 @@ void cmd_zrangestore(struct exec *x) {
     if (count > 0)
         zset_iter_begin(&it, &z, first, r.is_reverse);
     for (; count > 0 && ok && zset_iter_next(&it); count--) {
-        struct zset_pos missing = {.is_there = false};
+        struct zset_pos missing = {.is_found = false};
         ok = zset_set(&result, &limits, &missing, it.name, it.score);
     }
     if (!ok) {

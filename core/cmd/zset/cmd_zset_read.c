@@ -14,7 +14,7 @@ void cmd_zcard(struct exec *x) {
 }
 
 static void reply_score(struct exec *x, const struct zset_pos *pos) {
-    if (pos->is_there)
+    if (pos->is_found)
         resp_double(x->out, pos->score);
     else
         resp_null(x->out);
@@ -24,7 +24,7 @@ static void reply_score(struct exec *x, const struct zset_pos *pos) {
 void cmd_zscore(struct exec *x) {
     struct key_view kv;
     struct zset z;
-    struct zset_pos pos = {.is_there = false};
+    struct zset_pos pos = {.is_found = false};
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
     if (found == CMD_ZSET_OPEN)
         pos = zset_lookup(&z, x->argv[2]);
@@ -41,7 +41,7 @@ void cmd_zmscore(struct exec *x) {
         return;
     resp_array(x->out, (size_t)x->argc - 2);
     for (int i = 2; i < x->argc; i++) {
-        struct zset_pos pos = {.is_there = false};
+        struct zset_pos pos = {.is_found = false};
         if (found == CMD_ZSET_OPEN)
             pos = zset_lookup(&z, x->argv[i]);
         reply_score(x, &pos);

@@ -34,30 +34,30 @@ static bool zadd_may_update(uint32_t options, double old, double score) {
 /* Adds or updates one member. Returns false after replying with an error. */
 static bool zadd_one(struct zadd *a, struct bytes name, double score) {
     struct zset_pos pos = zset_lookup(&a->z, name);
-    a->is_skipped = pos.is_there ? (a->options & OPT_NX) != 0 : (a->options & OPT_XX) != 0;
+    a->is_skipped = pos.is_found ? (a->options & OPT_NX) != 0 : (a->options & OPT_XX) != 0;
     a->score = pos.score;
     if (a->is_skipped)
         return true;
-    if (pos.is_there && (a->options & ZADD_INCR)) {
+    if (pos.is_found && (a->options & ZADD_INCR)) {
         score += pos.score;
         if (isnan(score)) {
             resp_err(a->x->out, REPLY_ERR_SCORE_NAN);
             return false;
         }
     }
-    if (pos.is_there && !zadd_may_update(a->options, pos.score, score)) {
+    if (pos.is_found && !zadd_may_update(a->options, pos.score, score)) {
         a->is_skipped = true;
         return true;
     }
     a->score = score;
-    if (pos.is_there && score == pos.score)
+    if (pos.is_found && score == pos.score)
         return true;
     if (UNLIKELY(!zset_set(&a->z, &a->limits, &pos, name, score))) {
         cmd_reply_no_memory(a->x);
         return false;
     }
-    a->added += !pos.is_there;
-    a->updated += pos.is_there;
+    a->added += !pos.is_found;
+    a->updated += pos.is_found;
     return true;
 }
 
@@ -169,7 +169,7 @@ void cmd_zrem(struct exec *x) {
         return;
     for (int i = 2; found == CMD_ZSET_OPEN && i < x->argc && zset_count(&z) > 0; i++) {
         struct zset_pos pos = zset_lookup(&z, x->argv[i]);
-        if (!pos.is_there)
+        if (!pos.is_found)
             continue;
         zset_remove(&z, &pos);
         removed++;

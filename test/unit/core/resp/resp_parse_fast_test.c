@@ -9,7 +9,7 @@
 
 /* True if the fast path accepts the input. Uses an exact-size copy, so that ASan detects overreads. */
 static bool is_accepted(struct bytes text) {
-    static const struct resp_limits stranger = {
+    static const struct resp_limits unauthenticated = {
         .bulk_max_bytes = 1 << 20, .args_max = 1 << 20, .inline_max_bytes = 64 << 10};
     char *copy = memcpy(mem_alloc(text.len), text.ptr, text.len);
     struct bytes args[RESP_PARSE_FAST_ARGS_MAX];
@@ -19,7 +19,7 @@ static bool is_accepted(struct bytes text) {
         struct resp_parser p;
         size_t parsed;
         resp_parser_init(&p);
-        cr_assert_eq(resp_parse(&p, &stranger, bytes_of(copy, text.len), &parsed), RESP_COMMAND);
+        cr_assert_eq(resp_parse(&p, &unauthenticated, bytes_of(copy, text.len), &parsed), RESP_COMMAND);
         cr_assert(argc == p.argc && used == parsed);
         for (int i = 0; i < argc; i++)
             cr_assert(args[i].ptr == p.argv[i].ptr && args[i].len == p.argv[i].len);

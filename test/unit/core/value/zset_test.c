@@ -22,7 +22,7 @@ static void put(struct zset *z, const struct zset_limits *limits, const char *na
 enum { NAMES = 40 };
 
 struct model {
-    bool is_there[NAMES];
+    bool is_found[NAMES];
     double score[NAMES];
     size_t count;
 };
@@ -38,7 +38,7 @@ static size_t model_rank(const struct model *t, unsigned n) {
     name_of(n, mine);
     for (unsigned i = 0; i < NAMES; i++) {
         name_of(i, other);
-        rank += t->is_there[i] &&
+        rank += t->is_found[i] &&
                 (t->score[i] < t->score[n] || (t->score[i] == t->score[n] && strcmp(other, mine) < 0));
     }
     return rank;
@@ -51,11 +51,11 @@ static void compare(const struct zset *z, const struct model *t) {
         char name[16];
         name_of(n, name);
         struct zset_pos pos = zset_lookup(z, bytes_cstr(name));
-        cr_assert_eq(pos.is_there, t->is_there[n]);
+        cr_assert_eq(pos.is_found, t->is_found[n]);
         size_t rank;
         double score;
-        cr_assert_eq(zset_rank(z, bytes_cstr(name), &rank, &score), t->is_there[n]);
-        if (!t->is_there[n])
+        cr_assert_eq(zset_rank(z, bytes_cstr(name), &rank, &score), t->is_found[n]);
+        if (!t->is_found[n])
             continue;
         cr_assert(pos.score == t->score[n] && score == t->score[n]);
         cr_assert_eq(rank, model_rank(t, n));
@@ -83,10 +83,10 @@ static void step(struct zset *z, const struct zset_limits *limits, struct model 
     struct zset_pos pos = zset_lookup(z, bytes_cstr(name));
     switch (rng_below(rng, 8)) {
     case 0:
-        if (!pos.is_there)
+        if (!pos.is_found)
             return;
         zset_remove(z, &pos);
-        t->is_there[n] = false;
+        t->is_found[n] = false;
         t->count--;
         return;
     case 1: {
@@ -94,11 +94,11 @@ static void step(struct zset *z, const struct zset_limits *limits, struct model 
         size_t count = rng_below(rng, t->count - from + 1) / 4;
         bool is_gone[NAMES];
         for (unsigned i = 0; i < NAMES; i++) {
-            size_t rank = t->is_there[i] ? model_rank(t, i) : SIZE_MAX;
+            size_t rank = t->is_found[i] ? model_rank(t, i) : SIZE_MAX;
             is_gone[i] = rank >= from && rank < from + count;
         }
         for (unsigned i = 0; i < NAMES; i++)
-            t->is_there[i] = t->is_there[i] && !is_gone[i];
+            t->is_found[i] = t->is_found[i] && !is_gone[i];
         zset_remove_range(z, from, count);
         t->count -= count;
         return;
@@ -106,8 +106,8 @@ static void step(struct zset *z, const struct zset_limits *limits, struct model 
     default: {
         double score = scores[rng_below(rng, COUNT_OF(scores))];
         cr_assert(zset_set(z, limits, &pos, bytes_cstr(name), score));
-        t->count += !t->is_there[n];
-        t->is_there[n] = true;
+        t->count += !t->is_found[n];
+        t->is_found[n] = true;
         t->score[n] = score;
     }
     }
@@ -221,7 +221,7 @@ Test(zset, adding_long_name_fails_when_out_of_memory) {
     bool is_set = zset_set(&z, &small, &pos, bytes_cstr(name), 1);
     mem_fail_nth(0);
     cr_assert(is_set || zset_count(&z) == 0);
-    cr_assert_eq(zset_lookup(&z, bytes_cstr(name)).is_there, is_set);
+    cr_assert_eq(zset_lookup(&z, bytes_cstr(name)).is_found, is_set);
     zset_check(&z);
     zset_free(&z);
 }
