@@ -1,10 +1,9 @@
-/* opts.c: reading options against a table.
+/* opts.c: table-driven option parser.
  *
- * Redis's commands parse their options by hand, each in its own loop. They agree on so much that a table says it
- * shorter and cannot forget an exclusion. Checks of the values stay with the commands: what a number means differs.
+ * The table covers option names and conflicts. Each command validates the values itself.
  *
- * Expiry times: a relative time becomes absolute by the command's clock, seconds become milliseconds, and both steps
- * are checked, because a client may send any 64-bit number. */
+ * Expire times are converted to absolute milliseconds with overflow checks, since a client may send any 64-bit
+ * number. */
 #include "core/cmd/opts.h"
 
 static const struct opt *find_row(const struct opt *table, size_t count, struct bytes word) {
@@ -57,9 +56,9 @@ bool opts_expire_at(struct exec *x, int i, uint32_t bit, int64_t *expire_ms_out)
         return false;
     bool is_seconds = bit == OPT_EX || bit == OPT_EXAT;
     bool is_relative = bit == OPT_EX || bit == OPT_PX;
-    bool is_good = time > 0 && (!is_seconds || num_mul(time, 1000, &time)) &&
-                   (!is_relative || num_add(time, x->engine->now_ms, &time));
-    if (!is_good) {
+    bool ok = time > 0 && (!is_seconds || num_mul(time, 1000, &time)) &&
+              (!is_relative || num_add(time, x->engine->now_ms, &time));
+    if (!ok) {
         opts_reply_expire_error(x);
         return false;
     }

@@ -1,12 +1,12 @@
-/* opts.h: options of commands as tables: which words there are, how many values follow each, and which exclude which.
+/* opts.h: table-driven parsing of command options.
  *
- * Words are matched without regard to case, in any order. A word that comes twice counts once and its last values win,
- * unless its row excludes itself. */
+ * Options are case-insensitive and may appear in any order. If an option is repeated, its last value wins, unless
+ * its row lists its own bit in `excludes`. */
 #pragma once
 
 #include "core/cmd/cmd.h"
 
-/* Options that several commands know; others use bits from OPT_OWN on. */
+/* Options common to several commands. Command-specific options use OPT_OWN and higher bits. */
 enum opt_bit {
     OPT_EX = 1 << 0,
     OPT_PX = 1 << 1,
@@ -29,13 +29,13 @@ enum opt_bit {
 enum {
     OPT_TIMES = OPT_EX | OPT_PX | OPT_EXAT | OPT_PXAT,
     OPT_IF = OPT_IFEQ | OPT_IFNE | OPT_IFDEQ | OPT_IFDNE,
-    OPTS_MAX = 24, /* bits in use at most */
+    OPTS_MAX = 24, /* maximum number of option bits */
 };
 
 struct opt {
     const char *word;
     uint32_t bit;
-    uint32_t excludes; /* bits that may not have been seen before */
+    uint32_t excludes; /* options that must not precede this one */
     bool has_value;
 };
 
@@ -49,29 +49,29 @@ struct opt {
 
 struct opts {
     uint32_t seen;
-    int stopped_at;         /* position of the word that did not fit, after opts_parse answered false */
-    int value_at[OPTS_MAX]; /* argv position of the value, by number of the option's bit */
+    int stopped_at;         /* after a failure, argv index of the offending argument */
+    int value_at[OPTS_MAX]; /* argv index of each option's value, by bit position */
 };
 
-/* Reads argv[from..] against the table. False when a word is unknown, lacks its value or is excluded; no reply is
- * written, and the options before that word are in *opts_out: a command whose values are checked in order of arguments
- * checks those first. */
+/* Parses argv[from..]. Returns false, without replying, if an option is unknown, lacks its value or conflicts with
+ * an earlier one. *opts_out then holds the preceding options, so the caller can validate their values first and
+ * report errors in argument order. */
 bool opts_parse(struct exec *x, int from, const struct opt *table, size_t count,
                 struct opts *opts_out) ATTR_MUST_USE;
 
-/* The same; a "syntax error" is replied when it answers false. */
+/* Like opts_parse, but replies "syntax error" on failure. */
 bool opts_parse_or_reply(struct exec *x, int from, const struct opt *table, size_t count,
                          struct opts *opts_out) ATTR_MUST_USE;
 
-/* The value of a seen option. */
+/* Return the value, or its argv index, of an option that must be present. */
 struct bytes opts_value(const struct exec *x, const struct opts *opts, uint32_t bit);
 int opts_value_at(const struct opts *opts, uint32_t bit);
 
-/* Reads argv[i] as a time to live (must be positive) in the unit of `bit`, one of OPT_EX, OPT_PX, OPT_EXAT, OPT_PXAT,
- * and gives the unix time in milliseconds. False: the error was replied ("invalid expire time in 'set' command"). */
+/* Parses argv[i] as the positive value of option `bit` (OPT_EX, OPT_PX, OPT_EXAT or OPT_PXAT) and converts it to
+ * Unix milliseconds. Returns false after replying with an error. */
 bool opts_expire_at(struct exec *x, int i, uint32_t bit, int64_t *expire_ms_out) ATTR_MUST_USE;
 
-/* The same for whichever expiry option was seen; ENTRY_NO_EXPIRE when none was. */
+/* Like opts_expire_at for whichever expiry option is present; yields ENTRY_NO_EXPIRE if there is none. */
 bool opts_expire(struct exec *x, const struct opts *opts, int64_t *expire_ms_out) ATTR_MUST_USE;
 
 /* Replies "invalid expire time in 'name' command". */

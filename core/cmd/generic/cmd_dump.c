@@ -1,9 +1,9 @@
-/* cmd_dump.c: DUMP and RESTORE: a whole value as one argument.
+/* cmd_dump.c: DUMP and RESTORE.
  *
- * RESTORE's effect is itself with an absolute time and REPLACE, so that it stands alone. Its options are checked in the
- * order of Redis: words, then whether the key is free, then the time, then the payload.
+ * RESTORE is propagated with ABSTTL and REPLACE, so replay depends on neither the clock nor the old value. Errors
+ * are checked in Redis's order: options, existing key, TTL, payload.
  *
- * A payload is never trusted: `sanitize-dump-payload` has no say here (core/rdb). */
+ * Payloads are always fully validated (core/rdb), regardless of `sanitize-dump-payload`. */
 #include "core/cmd/generic/cmd_dump.h"
 #include "core/cmd/opts.h"
 #include "core/rdb/rdb_dump.h"
@@ -37,28 +37,28 @@ struct restore {
     int64_t expire_ms;
 };
 
-/* False: an error was replied. The value of a later word is looked at only when those before it are right. */
-static bool read_words(struct exec *x, struct restore *how) {
+/* Parses the options, reporting errors in argument order. Returns false after replying with an error. */
+static bool parse_options(struct exec *x, struct restore *args) {
     static const struct opt options[] = {
         {"replace", RESTORE_REPLACE, 0, false},
         {"absttl", RESTORE_ABSTTL, 0, false},
         {"idletime", RESTORE_IDLETIME, RESTORE_FREQ, true},
         {"freq", RESTORE_FREQ, RESTORE_IDLETIME, true},
     };
-    bool is_parsed = opts_parse(x, 4, options, COUNT_OF(options), &how->opts);
-    how->idle_seconds = how->frequency = -1;
-    if (how->opts.seen & RESTORE_IDLETIME) {
-        if (!cmd_arg_int(x, opts_value_at(&how->opts, RESTORE_IDLETIME), &how->idle_seconds))
+    bool is_parsed = opts_parse(x, 4, options, COUNT_OF(options), &args->opts);
+    args->idle_seconds = args->frequency = -1;
+    if (args->opts.seen & RESTORE_IDLETIME) {
+        if (!cmd_arg_int(x, opts_value_at(&args->opts, RESTORE_IDLETIME), &args->idle_seconds))
             return false;
-        if (how->idle_seconds < 0) {
+        if (args->idle_seconds < 0) {
             resp_errorf(x->out, "ERR Invalid IDLETIME value, must be >= 0");
             return false;
         }
     }
-    if (how->opts.seen & RESTORE_FREQ) {
-        if (!cmd_arg_int(x, opts_value_at(&how->opts, RESTORE_FREQ), &how->frequency))
+    if (args->opts.seen & RESTORE_FREQ) {
+        if (!cmd_arg_int(x, opts_value_at(&args->opts, RESTORE_FREQ), &args->frequency))
             return false;
-        if (how->frequency < 0 || how->frequency > FREQ_MAX) {
+        if (args->frequency < 0 || args->frequency > FREQ_MAX) {
             resp_errorf(x->out, "ERR Invalid FREQ value, must be >= 0 and <= 255");
             return false;
         }
@@ -68,10 +68,10 @@ static bool read_words(struct exec *x, struct restore *how) {
     return is_parsed;
 }
 
-/* argv[2], 0 for none; false: an error was replied. */
-static bool read_time(struct exec *x, struct restore *how) {
+/* Parses the TTL in argv[2], where 0 means none. Returns false after replying with an error. */
+static bool parse_ttl(struct exec *x, struct restore *args) {
     int64_t time;
-    how->expire_ms = ENTRY_NO_EXPIRE;
+    args->expire_ms = ENTRY_NO_EXPIRE;
     if (!cmd_arg_int(x, 2, &time))
         return false;
     if (time < 0) {
@@ -80,11 +80,11 @@ static bool read_time(struct exec *x, struct restore *how) {
     }
     if (time == 0)
         return true;
-    if (!(how->opts.seen & RESTORE_ABSTTL) && !num_add(time, x->engine->now_ms, &time)) {
+    if (!(args->opts.seen & RESTORE_ABSTTL) && !num_add(time, x->engine->now_ms, &time)) {
         opts_reply_expire_error(x);
         return false;
     }
-    how->expire_ms = time;
+    args->expire_ms = time;
     return true;
 }
 
@@ -106,7 +106,7 @@ struct rdb_rules cmd_dump_rules(struct engine *engine) {
     };
 }
 
-static void reply_broken(struct exec *x) {
+static void reply_corrupt(struct exec *x) {
     const struct engine_ops *ops = &x->engine->ops;
     resp_err(x->out, REPLY_ERR_DUMP_FORMAT);
     if (ops->on_corrupt_payload != NULL)
@@ -114,20 +114,20 @@ static void reply_broken(struct exec *x) {
                                 x->argv[3].len > 0 ? rdb_block_of((unsigned char)x->argv[3].ptr[0]) : "");
 }
 
-/* Gives the entry that argv[3] describes; NULL: an error was replied. */
-static struct entry *read_payload(struct exec *x, const struct restore *how) {
+/* Gives the entry deserialized from argv[3]. Returns NULL after replying with an error. */
+static struct entry *read_payload(struct exec *x, const struct restore *args) {
     if (!(x->engine->is_checksum_skipped ? rdb_dump_is_long(x->argv[3]) : rdb_dump_is_whole(x->argv[3]))) {
         resp_err(x->out, REPLY_ERR_DUMP_PAYLOAD);
         return NULL;
     }
     struct rdb_rules rules = cmd_dump_rules(x->engine);
-    struct rdb_load load = {.key = x->argv[1], .expire_ms = how->expire_ms, .rules = &rules};
+    struct rdb_load load = {.key = x->argv[1], .expire_ms = args->expire_ms, .rules = &rules};
     enum rdb_loaded result;
     struct entry *e = rdb_undump(x->argv[3], &load, &result);
     if (result == RDB_LOAD_NO_MEMORY)
         cmd_reply_no_memory(x);
     else if (result != RDB_LOADED)
-        reply_broken(x);
+        reply_corrupt(x);
     return e;
 }
 
@@ -145,10 +145,10 @@ void cmd_dump_set_access(const struct engine *engine, struct entry *e, int64_t i
 }
 
 /* RESTORE key 0|ms payload ABSTTL REPLACE [IDLETIME s | FREQ n] */
-static void put_effect(struct key_view *kv, const struct restore *how) {
+static void put_effect(struct key_view *kv, const struct restore *args) {
     struct exec *x = kv->x;
     char time[NUM_INT_TEXT_MAX];
-    int64_t expire_ms = how->expire_ms == ENTRY_NO_EXPIRE ? 0 : how->expire_ms;
+    int64_t expire_ms = args->expire_ms == ENTRY_NO_EXPIRE ? 0 : args->expire_ms;
     struct bytes argv[8] = {BYTES_LIT("RESTORE"),
                             kv->key,
                             bytes_of(time, num_from_int(time, expire_ms)),
@@ -156,9 +156,9 @@ static void put_effect(struct key_view *kv, const struct restore *how) {
                             BYTES_LIT("ABSTTL"),
                             BYTES_LIT("REPLACE")};
     int argc = 6;
-    uint32_t access = how->opts.seen & (RESTORE_IDLETIME | RESTORE_FREQ);
+    uint32_t access = args->opts.seen & (RESTORE_IDLETIME | RESTORE_FREQ);
     if (access != 0) {
-        int at = opts_value_at(&how->opts, access);
+        int at = opts_value_at(&args->opts, access);
         argv[argc++] = x->argv[at - 1];
         argv[argc++] = x->argv[at];
     }
@@ -167,29 +167,29 @@ static void put_effect(struct key_view *kv, const struct restore *how) {
 
 /* RESTORE key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency] */
 void cmd_restore(struct exec *x) {
-    struct restore how;
+    struct restore args;
     struct key_view kv;
-    if (!read_words(x, &how))
+    if (!parse_options(x, &args))
         return;
-    bool is_taken = key_open_write(x, x->argv[1], &kv);
-    if (is_taken && !(how.opts.seen & RESTORE_REPLACE)) {
+    bool dest_exists = key_open_write(x, x->argv[1], &kv);
+    if (dest_exists && !(args.opts.seen & RESTORE_REPLACE)) {
         resp_err(x->out, REPLY_ERR_BUSYKEY);
         return;
     }
-    if (!read_time(x, &how))
+    if (!parse_ttl(x, &args))
         return;
-    struct entry *e = read_payload(x, &how);
+    struct entry *e = read_payload(x, &args);
     if (e == NULL)
         return;
     resp_ok(x->out);
     if (entry_is_expired(e, x->engine->now_ms) && !x->engine->is_replaying) {
         entry_free(e);
-        if (is_taken)
+        if (dest_exists)
             cmd_delete(&kv);
         return;
     }
     key_put_as_new(&kv, e);
-    cmd_dump_set_access(x->engine, kv.entry, how.idle_seconds, how.frequency);
-    put_effect(&kv, &how);
+    cmd_dump_set_access(x->engine, kv.entry, args.idle_seconds, args.frequency);
+    put_effect(&kv, &args);
     exec_event(&kv, EVENT_GENERIC, "restore");
 }

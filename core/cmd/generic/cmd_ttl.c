@@ -29,8 +29,8 @@ static bool read_conditions(struct exec *x, uint32_t *seen_out) {
     struct opts opts;
     *seen_out = 0;
     if (!opts_parse(x, 3, options, COUNT_OF(options), &opts)) {
-        struct bytes word = x->argv[opts.stopped_at];
-        resp_errorf(x->out, "ERR Unsupported option %.*s", word.len > 256 ? 256 : (int)word.len, word.ptr);
+        struct bytes arg = x->argv[opts.stopped_at];
+        resp_errorf(x->out, "ERR Unsupported option %.*s", arg.len > 256 ? 256 : (int)arg.len, arg.ptr);
         return false;
     }
     *seen_out = opts.seen;

@@ -43,11 +43,11 @@ static void visit_set(const struct entry *e, const struct sort_elements *how) {
 
 static void visit_zset(const struct entry *e, const struct sort_elements *how) {
     struct zset zset = zset_of(e);
-    struct zset_iter walk;
-    zset_iter_begin(&walk, &zset, how->is_reverse ? zset_count(&zset) - 1 - how->first : how->first,
+    struct zset_iter iter;
+    zset_iter_begin(&iter, &zset, how->is_reverse ? zset_count(&zset) - 1 - how->first : how->first,
                     how->is_reverse);
-    for (size_t i = 0; i < how->count && zset_iter_next(&walk); i++)
-        how->add(how->ctx, walk.name);
+    for (size_t i = 0; i < how->count && zset_iter_next(&iter); i++)
+        how->add(how->ctx, iter.name);
 }
 
 void sort_elements_visit(const struct entry *e, const struct sort_elements *how) {

@@ -25,14 +25,14 @@ static void read_by(struct sort_plan *plan, const struct bytes *argv, int at) {
 }
 
 /* Returns the number of arguments an option takes up, including its name, or 0 if it is unknown or incomplete. */
-static int option_arg_count(bool is_readonly, struct bytes word, int remaining) {
-    if (bytes_is_word(word, "asc") || bytes_is_word(word, "desc") || bytes_is_word(word, "alpha"))
+static int option_arg_count(bool is_readonly, struct bytes arg, int remaining) {
+    if (bytes_is_word(arg, "asc") || bytes_is_word(arg, "desc") || bytes_is_word(arg, "alpha"))
         return 1;
-    if (bytes_is_word(word, "limit"))
+    if (bytes_is_word(arg, "limit"))
         return remaining >= 2 ? 3 : 0;
-    if (bytes_is_word(word, "store"))
+    if (bytes_is_word(arg, "store"))
         return remaining >= 1 && !is_readonly ? 2 : 0;
-    if (bytes_is_word(word, "by") || bytes_is_word(word, "get"))
+    if (bytes_is_word(arg, "by") || bytes_is_word(arg, "get"))
         return remaining >= 1 ? 2 : 0;
     return 0;
 }
@@ -43,24 +43,24 @@ bool sort_plan_parse(struct sort_plan *plan, const struct command *command, int 
     *plan = (struct sort_plan){.limit_count = -1};
     plan->gets = mem_alloc((size_t)argc * sizeof *plan->gets);
     for (int i = 2, args; i < argc; i += args) {
-        struct bytes word = argv[i];
-        args = option_arg_count(is_readonly, word, argc - i - 1);
+        struct bytes arg = argv[i];
+        args = option_arg_count(is_readonly, arg, argc - i - 1);
         if (args == 0) {
             if (out != NULL)
                 resp_err(out, REPLY_ERR_SYNTAX);
             return false;
         }
-        if (bytes_is_word(word, "asc"))
+        if (bytes_is_word(arg, "asc"))
             plan->is_desc = false;
-        else if (bytes_is_word(word, "desc"))
+        else if (bytes_is_word(arg, "desc"))
             plan->is_desc = true;
-        else if (bytes_is_word(word, "alpha"))
+        else if (bytes_is_word(arg, "alpha"))
             plan->is_alpha = true;
-        else if (bytes_is_word(word, "store"))
+        else if (bytes_is_word(arg, "store"))
             plan->store_at = i + 1;
-        else if (bytes_is_word(word, "by"))
+        else if (bytes_is_word(arg, "by"))
             read_by(plan, argv, i + 1);
-        else if (bytes_is_word(word, "get"))
+        else if (bytes_is_word(arg, "get"))
             plan->gets[plan->get_count++] = i + 1;
         else if (!read_limit(plan, &argv[i + 1], out))
             return false;

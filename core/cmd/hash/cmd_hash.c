@@ -1,26 +1,25 @@
-/* cmd_hash.c: hashes field by field: HSET and its relatives, HGET, HMGET, HDEL, HLEN, HSTRLEN, HEXISTS, and numbers.
+/* cmd_hash.c: per-field hash commands (HSET, HGET, HDEL, HINCRBY and variants), HLEN, and the shared helpers.
  *
- * Effects are the commands themselves, except where a clock or arithmetic has a say: HINCRBYFLOAT is logged as the
- * field it makes, with the time it has. A field that has expired but is still there is taken away, with an HDEL of
- * its own, before a number is added to it; a replay, whose clock is another, then starts from the same nothing. */
+ * Commands are propagated verbatim, except HINCRBYFLOAT, which propagates the resulting value and expire time. An
+ * expired field is deleted with its own HDEL before an increment, so that replay also starts from zero. */
 #include "core/cmd/hash/cmd_hash.h"
 
 #include "core/base/mem.h"
 
 #include <math.h>
 
-enum { CMD_HASH_EFFECT_WORDS = 2 /* name and key */ };
+enum { CMD_HASH_EFFECT_FIXED_ARGS = 2 /* name and key */ };
 
 struct hash_limits cmd_hash_limits(const struct key_view *kv) {
     const struct config *config = kv->x->engine->config;
     return (struct hash_limits){
         .fields_max = (size_t)config->hash_max_listpack_entries,
         .string_bytes_max = (size_t)config->hash_max_listpack_value,
-        .seed = kv->hash, /* secret as the seed that it was made with is, and another one for every key */
+        .seed = kv->hash, /* differs per key, and is as unpredictable as the server's hash seed */
     };
 }
 
-/* ---- shared: fields that have expired, effects ---- */
+/* ---- shared helpers: lazy expiry and effects ---- */
 
 bool cmd_hash_find_one(struct key_view *kv, struct bytes field, enum cmd_hash_access access,
                        size_t *expired_out, struct hash_item *item_out) {
@@ -41,13 +40,13 @@ bool cmd_hash_find_one(struct key_view *kv, struct bytes field, enum cmd_hash_ac
 bool cmd_hash_find(struct key_view *kv, struct bytes field, enum cmd_hash_access access,
                    struct hash_item *item_out) {
     size_t expired = 0;
-    bool is_there = cmd_hash_find_one(kv, field, access, &expired, item_out);
+    bool exists = cmd_hash_find_one(kv, field, access, &expired, item_out);
     if (UNLIKELY(expired > 0))
-        cmd_hash_settle(kv, true, NULL);
-    return is_there;
+        cmd_hash_close(kv, true, NULL);
+    return exists;
 }
 
-void cmd_hash_settle(struct key_view *kv, bool has_expired, const char *event) {
+void cmd_hash_close(struct key_view *kv, bool has_expired, const char *event) {
     if (kv->entry != NULL)
         key_swap(kv, kv->entry);
     if (has_expired)
@@ -62,14 +61,14 @@ void cmd_hash_settle(struct key_view *kv, bool has_expired, const char *event) {
 
 void cmd_hash_effect_begin(struct cmd_hash_effect *effect, struct key_view *kv, const char *name,
                            size_t count) {
-    effect->argv = mem_alloc((CMD_HASH_EFFECT_WORDS + count) * sizeof *effect->argv);
+    effect->argv = mem_alloc((CMD_HASH_EFFECT_FIXED_ARGS + count) * sizeof *effect->argv);
     effect->argc = 0;
     cmd_hash_effect_add(effect, bytes_cstr(name));
     cmd_hash_effect_add(effect, kv->key);
 }
 
-void cmd_hash_effect_end(struct cmd_hash_effect *effect, struct key_view *kv, bool is_wanted) {
-    if (is_wanted)
+void cmd_hash_effect_end(struct cmd_hash_effect *effect, struct key_view *kv, bool should_emit) {
+    if (should_emit)
         effect_put(kv, effect->argc, effect->argv);
     mem_free(effect->argv);
 }
@@ -99,7 +98,7 @@ size_t cmd_hash_put_pairs(struct key_view *kv, const struct cmd_hash_pairs *pair
     return done;
 }
 
-/* HSET and HMSET. What was set before memory ended stays, and is logged. */
+/* HSET and HMSET. If memory runs out, the pairs already set are kept and propagated. */
 static void set_pairs(struct exec *x, bool is_count_replied) {
     struct key_view kv;
     size_t added;
@@ -135,7 +134,7 @@ void cmd_hmset(struct exec *x) {
     set_pairs(x, false);
 }
 
-/* Sets one field of an open hash, which is made when there is none. False: no memory, the error was replied. */
+/* Sets one field, creating the hash if needed. Returns false after replying with an OOM error. */
 static bool put_one(struct key_view *kv, struct bytes field, struct bytes value, int64_t expire_ms) {
     struct hash_limits limits = cmd_hash_limits(kv);
     struct entry *e = kv->entry != NULL ? kv->entry : hash_new_entry(kv->key);
@@ -169,7 +168,7 @@ void cmd_hsetnx(struct exec *x) {
     exec_event(&kv, EVENT_HASH, "hset");
 }
 
-/* ---- numbers ---- */
+/* ---- increments ---- */
 
 /* HINCRBY key field increment */
 void cmd_hincrby(struct exec *x) {
@@ -198,7 +197,7 @@ void cmd_hincrby(struct exec *x) {
     exec_event(&kv, EVENT_HASH, "hincrby");
 }
 
-/* The field as it is now: HSET key field value, or HSETEX with its time. */
+/* Propagates the field's new value as HSET, or as HSETEX if it has a TTL. */
 static void effect_field(struct key_view *kv, struct bytes field, struct bytes value, int64_t expire_ms) {
     char text[NUM_INT_TEXT_MAX];
     if (expire_ms == HASH_NO_EXPIRE) {
@@ -235,12 +234,12 @@ void cmd_hincrbyfloat(struct exec *x) {
     (void)key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH))
         return;
-    bool is_there = cmd_hash_find(&kv, x->argv[2], CMD_HASH_WRITE, &item);
-    if (is_there && !num_parse_longdouble(item.value, &value)) {
+    bool exists = cmd_hash_find(&kv, x->argv[2], CMD_HASH_WRITE, &item);
+    if (exists && !num_parse_longdouble(item.value, &value)) {
         resp_err(x->out, REPLY_ERR_HASH_NOT_FLOAT);
         return;
     }
-    int64_t expire_ms = is_there ? item.expire_ms : HASH_NO_EXPIRE;
+    int64_t expire_ms = exists ? item.expire_ms : HASH_NO_EXPIRE;
     value += by;
     if (!isfinite(value)) {
         resp_err(x->out, REPLY_ERR_INCR_NAN);
@@ -255,7 +254,7 @@ void cmd_hincrbyfloat(struct exec *x) {
     exec_event(&kv, EVENT_HASH, "hincrbyfloat");
 }
 
-/* ---- looking ---- */
+/* ---- reading ---- */
 
 /* HGET key field */
 void cmd_hget(struct exec *x) {
@@ -286,7 +285,7 @@ void cmd_hmget(struct exec *x) {
             resp_null(x->out);
     }
     if (UNLIKELY(expired > 0))
-        cmd_hash_settle(&kv, true, NULL);
+        cmd_hash_close(&kv, true, NULL);
 }
 
 /* HSTRLEN key field */
@@ -307,29 +306,29 @@ void cmd_hexists(struct exec *x) {
         resp_int(x->out, cmd_hash_find(&kv, x->argv[2], CMD_HASH_READ, &item) ? 1 : 0);
 }
 
-/* HLEN key: fields that have expired and are still there count, as in Redis. */
+/* HLEN key. As in Redis, this counts expired fields that have not been removed yet. */
 void cmd_hlen(struct exec *x) {
     struct key_view kv;
-    bool is_there = key_open_read(x, x->argv[1], &kv);
+    bool exists = key_open_read(x, x->argv[1], &kv);
     if (key_check_type(&kv, VALUE_HASH))
-        resp_int(x->out, is_there ? (int64_t)hash_count(kv.entry) : 0);
+        resp_int(x->out, exists ? (int64_t)hash_count(kv.entry) : 0);
 }
 
 /* ---- deleting ---- */
 
-/* HDEL key field [field ...]: a field that has expired and is still there counts, as in Redis. */
+/* HDEL key field [field ...]. As in Redis, this counts expired fields that have not been removed yet. */
 void cmd_hdel(struct exec *x) {
     struct key_view kv;
     int64_t removed = 0;
-    bool is_there = key_open_write(x, x->argv[1], &kv);
+    bool exists = key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH))
         return;
-    for (int i = 2; is_there && i < x->argc; i++)
+    for (int i = 2; exists && i < x->argc; i++)
         removed += hash_remove(kv.entry, x->argv[i]);
     resp_int(x->out, removed);
     if (removed == 0)
         return;
     effect_put_verbatim(&kv);
     *effect_dirty_counter(&kv) += (uint64_t)removed - 1;
-    cmd_hash_settle(&kv, false, "hdel");
+    cmd_hash_close(&kv, false, "hdel");
 }

@@ -1,13 +1,13 @@
-/* cmd_hash.h: what the commands on hashes share.
+/* cmd_hash.h: helpers shared by the hash commands.
  *
- * Fields that have expired: a command that comes across one by name deletes it (field_expiry.h), and when that was
- * the last one the key is gone and kv->entry is NULL; commands that walk over a hash pass over them. */
+ * Looking up an expired field by name deletes it (core/exec/field_expiry.h). If it was the last field, the key is
+ * deleted too and kv->entry becomes NULL. Commands that iterate over a hash skip expired fields. */
 #pragma once
 
 #include "core/cmd/opts.h"
 #include "core/exec/field_expiry.h"
 
-/* Where a hash becomes a table, by the configuration. */
+/* Returns the configured thresholds for converting a listpack to a hash table. */
 struct hash_limits cmd_hash_limits(const struct key_view *kv);
 
 /* How cmd_hash_find treats a field that has expired. */
@@ -16,44 +16,44 @@ enum cmd_hash_access {
     CMD_HASH_WRITE, /* it was opened for writing */
 };
 
-/* The field as a command sees it; kv->entry may be NULL. An expired one is deleted and told, where that is allowed. */
+/* Looks up a field and returns whether it exists; kv->entry may be NULL. An expired field counts as missing and,
+ * where allowed, is deleted with its effect and events. */
 bool cmd_hash_find(struct key_view *kv, struct bytes field, enum cmd_hash_access access,
                    struct hash_item *item_out);
 
-/* The same for commands over several fields: an expired one is deleted, *expired_out counts it, and the caller calls
- * cmd_hash_settle when it has seen all fields. Until then the hash may be empty. */
+/* cmd_hash_find for multi-field commands: increments *expired_out instead of publishing events, and may leave the
+ * hash empty. Call cmd_hash_close after the last field. */
 bool cmd_hash_find_one(struct key_view *kv, struct bytes field, enum cmd_hash_access access,
                        size_t *expired_out, struct hash_item *item_out);
 
-/* Ends a change of an open hash, which may have become empty: tells "hexpired" if so asked, then `event` unless it is
- * NULL, and deletes the key if nothing is left of it. */
-void cmd_hash_settle(struct key_view *kv, bool has_expired, const char *event);
+/* Commits a modification of an open hash. Publishes "hexpired" if has_expired, then `event` (may be NULL), and
+ * deletes the key if the hash is empty. */
+void cmd_hash_close(struct key_view *kv, bool has_expired, const char *event);
 
-/* The pairs of a command, argv[first], argv[first + 1], ... */
+/* `count` field-value pairs starting at argv[first]. */
 struct cmd_hash_pairs {
     int first;
     size_t count;
 };
 
-/* Sets the pairs in an open hash, which is made when there is none. Gives the number of pairs that were set; if that
- * is not all of them, there was no memory, and the error is the caller's to reply. *added_out says how many fields
- * are new. */
+/* Sets the pairs, creating the hash if needed, and returns how many were set. A short count means out of memory,
+ * which the caller must report. *added_out is the number of new fields. */
 size_t cmd_hash_put_pairs(struct key_view *kv, const struct cmd_hash_pairs *pairs, int64_t expire_ms,
                           size_t *added_out);
 
-/* An effect of a name, the key, some words and a list of fields: HDEL, HPEXPIREAT ... */
+/* Builder for an effect with a variable number of arguments (HDEL, HPEXPIREAT). Borrows the arguments. */
 struct cmd_hash_effect {
     struct bytes *argv;
     int argc;
 };
 
-/* Begins one with room for `count` more words. */
+/* Starts the effect `name key`, with capacity for `count` more arguments. */
 void cmd_hash_effect_begin(struct cmd_hash_effect *effect, struct key_view *kv, const char *name,
                            size_t count);
 
-static inline void cmd_hash_effect_add(struct cmd_hash_effect *effect, struct bytes word) {
-    effect->argv[effect->argc++] = word;
+static inline void cmd_hash_effect_add(struct cmd_hash_effect *effect, struct bytes arg) {
+    effect->argv[effect->argc++] = arg;
 }
 
-/* Emits it if it is wanted, and frees it. */
-void cmd_hash_effect_end(struct cmd_hash_effect *effect, struct key_view *kv, bool is_wanted);
+/* Propagates the effect if should_emit, and frees the builder. */
+void cmd_hash_effect_end(struct cmd_hash_effect *effect, struct key_view *kv, bool should_emit);

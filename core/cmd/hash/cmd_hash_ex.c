@@ -1,21 +1,20 @@
-/* cmd_hash_ex.c: fields and their times in one command: HGETEX, HSETEX, HGETDEL.
+/* cmd_hash_ex.c: HGETEX, HSETEX and HGETDEL.
  *
- * HSETEX is logged as what it did: HSET where the fields have no time, HSETEX with an absolute one where they have.
- * With a time that has passed it sets nothing: the fields are deleted, as if they had been set and had expired at
- * once. */
+ * HSETEX is propagated as HSET if the fields get no TTL, otherwise as HSETEX with PXAT or KEEPTTL. An expire time in
+ * the past deletes the fields, as if they had been set and had expired immediately. */
 #include "core/cmd/hash/cmd_hash_ttl.h"
 
 /* ---- HGETEX, HGETDEL ---- */
 
-/* Answers the field as it is; false: there is none. */
+/* Replies with the field's value or null, and returns whether the field exists. */
 static bool reply_field(struct key_view *kv, struct bytes field, size_t *expired) {
     struct hash_item item;
-    bool is_there = cmd_hash_find_one(kv, field, CMD_HASH_WRITE, expired, &item);
-    if (is_there)
+    bool exists = cmd_hash_find_one(kv, field, CMD_HASH_WRITE, expired, &item);
+    if (exists)
         resp_bulk(kv->x->out, item.value);
     else
         resp_null(kv->x->out);
-    return is_there;
+    return exists;
 }
 
 /* HGETEX key [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | PERSIST] FIELDS numfields field
@@ -25,25 +24,25 @@ void cmd_hgetex(struct exec *x) {
                                                     "ERR invalid number of fields"};
     struct key_view kv;
     struct cmd_hash_args args;
-    struct cmd_hash_timing timing;
+    struct cmd_hash_ttl_update update;
     size_t expired = 0;
     (void)key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_args_parse(x, &grammar, &args))
         return;
     struct cmd_hash_fields fields = args.fields;
-    bool is_timing = args.seen != 0 && kv.entry != NULL;
+    bool updates_ttl = args.seen != 0 && kv.entry != NULL;
     resp_array(x->out, fields.count);
-    if (is_timing)
-        cmd_hash_timing_begin(&timing, &kv, args.expire_ms, 0, fields.count);
+    if (updates_ttl)
+        cmd_hash_ttl_update_begin(&update, &kv, args.expire_ms, 0, fields.count);
     for (size_t i = 0; i < fields.count; i++) {
         struct bytes field = x->argv[fields.first + (int)i];
-        if (reply_field(&kv, field, is_timing ? &timing.expired : &expired) && is_timing)
-            (void)cmd_hash_timing_put(&timing, field);
+        if (reply_field(&kv, field, updates_ttl ? &update.expired : &expired) && updates_ttl)
+            (void)cmd_hash_ttl_update_field(&update, field);
     }
-    if (is_timing)
-        cmd_hash_timing_end(&timing);
+    if (updates_ttl)
+        cmd_hash_ttl_update_end(&update);
     else if (expired > 0)
-        cmd_hash_settle(&kv, true, NULL);
+        cmd_hash_close(&kv, true, NULL);
 }
 
 /* HGETDEL key FIELDS numfields field [field ...] */
@@ -69,7 +68,7 @@ void cmd_hgetdel(struct exec *x) {
     cmd_hash_effect_end(&effect, &kv, removed > 0);
     *effect_dirty_counter(&kv) += removed > 0 ? (uint64_t)removed - 1 : 0;
     if (removed + expired > 0)
-        cmd_hash_settle(&kv, expired > 0, removed > 0 ? "hdel" : NULL);
+        cmd_hash_close(&kv, expired > 0, removed > 0 ? "hdel" : NULL);
 }
 
 /* ---- HSETEX ---- */
@@ -94,17 +93,17 @@ static bool hsetex_parse(struct exec *x, struct hsetex_request *r) {
     return true;
 }
 
-/* Looks at all fields where their presence matters, and takes away those that have expired. True if the condition is
- * met. */
-static bool hsetex_look(struct key_view *kv, const struct hsetex_request *r, size_t *expired) {
+/* Returns whether FNX or FXX is satisfied. With these options or KEEPTTL, first removes named fields that have
+ * expired. */
+static bool hsetex_check_condition(struct key_view *kv, const struct hsetex_request *r, size_t *expired) {
     bool is_met = true;
     if ((r->seen & (HSETEX_CONDITIONS | OPT_KEEPTTL)) == 0)
         return true;
     for (size_t i = 0; i < r->pairs.count; i++) {
         struct hash_item item;
         struct bytes field = kv->x->argv[r->pairs.first + 2 * (int)i];
-        bool is_there = cmd_hash_find_one(kv, field, CMD_HASH_WRITE, expired, &item);
-        if ((r->seen & CMD_HASH_FNX && is_there) || (r->seen & CMD_HASH_FXX && !is_there))
+        bool exists = cmd_hash_find_one(kv, field, CMD_HASH_WRITE, expired, &item);
+        if ((r->seen & CMD_HASH_FNX && exists) || (r->seen & CMD_HASH_FXX && !exists))
             is_met = false;
     }
     return is_met;
@@ -132,13 +131,13 @@ static void hsetex_effect(struct key_view *kv, const struct hsetex_request *r, s
     *effect_dirty_counter(kv) += pairs - 1;
 }
 
-/* The time has passed: what would be set is deleted. */
+/* Handles an expire time in the past by deleting the fields. */
 static void hsetex_delete(struct key_view *kv, const struct hsetex_request *r) {
     struct cmd_hash_effect effect;
     size_t removed = 0;
     cmd_hash_effect_begin(&effect, kv, "HDEL", r->pairs.count);
     if (kv->entry != NULL)
-        hash_enable_ttls(kv->entry); /* as a time that has not passed would */
+        hash_enable_ttls(kv->entry); /* same encoding change as for a future time */
     for (size_t i = 0; i < r->pairs.count && kv->entry != NULL; i++) {
         struct bytes field = kv->x->argv[r->pairs.first + 2 * (int)i];
         if (!hash_remove(kv->entry, field))
@@ -150,10 +149,10 @@ static void hsetex_delete(struct key_view *kv, const struct hsetex_request *r) {
     *effect_dirty_counter(kv) += removed > 0 ? removed - 1 : 0;
     kv->x->engine->stats.expired_fields += r->pairs.count;
     resp_int(kv->x->out, 1);
-    bool was_there = kv->entry != NULL;
+    bool existed = kv->entry != NULL;
     exec_event(kv, EVENT_HASH, "hset");
-    cmd_hash_settle(kv, false, "hdel");
-    if (!was_there)
+    cmd_hash_close(kv, false, "hdel");
+    if (!existed)
         exec_event(kv, EVENT_GENERIC, "del");
 }
 
@@ -169,16 +168,16 @@ void cmd_hsetex(struct exec *x) {
     (void)key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH))
         return;
-    if (!hsetex_look(&kv, &r, &expired)) {
+    if (!hsetex_check_condition(&kv, &r, &expired)) {
         resp_int(x->out, 0);
         if (expired > 0)
-            cmd_hash_settle(&kv, true, NULL);
+            cmd_hash_close(&kv, true, NULL);
         return;
     }
     if (expired > 0)
         exec_event(&kv, EVENT_HASH, "hexpired");
-    bool is_time = (r.seen & OPT_TIMES) != 0;
-    if (is_time && r.expire_ms <= x->engine->now_ms && !x->engine->is_replaying) {
+    bool has_ttl = (r.seen & OPT_TIMES) != 0;
+    if (has_ttl && r.expire_ms <= x->engine->now_ms && !x->engine->is_replaying) {
         hsetex_delete(&kv, &r);
         return;
     }
@@ -188,11 +187,11 @@ void cmd_hsetex(struct exec *x) {
     else
         resp_int(x->out, 1);
     if (done == 0) {
-        cmd_hash_settle(&kv, false, NULL);
+        cmd_hash_close(&kv, false, NULL);
         return;
     }
     hsetex_effect(&kv, &r, done);
     exec_event(&kv, EVENT_HASH, "hset");
-    if (is_time)
+    if (has_ttl)
         exec_event(&kv, EVENT_HASH, "hexpire");
 }

@@ -1,15 +1,14 @@
-/* cmd_hash_ttl.c: times to live of fields: HEXPIRE and its relatives, HTTL and its relatives, HPERSIST.
+/* cmd_hash_ttl.c: hash field TTL commands: the HEXPIRE and HTTL families, and HPERSIST.
  *
- * Whatever a client says, the effect is HPEXPIREAT with unix milliseconds and the fields that got the time;
- * conditions are gone, because they were met. A time that has passed already deletes the fields, and the effect is
- * HDEL.
+ * All HEXPIRE variants are propagated as an unconditional HPEXPIREAT of the fields that changed. An expire time in
+ * the past deletes the fields and propagates HDEL.
  *
- * A field that has expired and is still there gets no new time: it does not exist. (Redis revives it.) */
+ * An expired field that has not been removed yet counts as missing and gets no new TTL. (Redis revives it.) */
 #include "core/cmd/hash/cmd_hash_ttl.h"
 
-enum { EFFECT_WORDS = 3 /* time, FIELDS, the number of fields */ };
+enum { EFFECT_EXTRA_ARGS = 3 /* time, FIELDS, the number of fields */ };
 
-/* Latest time of a field: Redis keeps two bits of its 48 for itself. */
+/* Maximum expire time of a field. Redis stores 48 bits and reserves two of them. */
 #define HASH_EXPIRE_MAX_MS ((INT64_C(1) << 46) - 1)
 
 /* ---- arguments ---- */
@@ -57,97 +56,97 @@ bool cmd_hash_expire_at(struct exec *x, int i, uint32_t bit, int64_t *expire_ms_
     return true;
 }
 
-/* ---- giving times ---- */
+/* ---- setting TTLs ---- */
 
-void cmd_hash_timing_begin(struct cmd_hash_timing *timing, struct key_view *kv, int64_t expire_ms,
-                           uint32_t condition, size_t count) {
+void cmd_hash_ttl_update_begin(struct cmd_hash_ttl_update *update, struct key_view *kv, int64_t expire_ms,
+                               uint32_t condition, size_t count) {
     const struct engine *engine = kv->x->engine;
-    bool is_time = expire_ms != HASH_NO_EXPIRE;
-    *timing = (struct cmd_hash_timing){.kv = kv, .expire_ms = expire_ms, .condition = condition};
-    timing->is_past = is_time && expire_ms <= engine->now_ms && !engine->is_replaying;
-    const char *name = timing->is_past ? "HDEL" : is_time ? "HPEXPIREAT" : "HPERSIST";
-    cmd_hash_effect_begin(&timing->effect, kv, name, count + EFFECT_WORDS);
-    if (is_time)
+    bool has_ttl = expire_ms != HASH_NO_EXPIRE;
+    *update = (struct cmd_hash_ttl_update){.kv = kv, .expire_ms = expire_ms, .condition = condition};
+    update->is_past = has_ttl && expire_ms <= engine->now_ms && !engine->is_replaying;
+    const char *name = update->is_past ? "HDEL" : has_ttl ? "HPEXPIREAT" : "HPERSIST";
+    cmd_hash_effect_begin(&update->effect, kv, name, count + EFFECT_EXTRA_ARGS);
+    if (has_ttl)
         hash_enable_ttls(kv->entry);
-    if (timing->is_past)
+    if (update->is_past)
         return;
-    if (is_time)
-        cmd_hash_effect_add(&timing->effect, BYTES_NONE); /* written at the end, as the number is */
-    cmd_hash_effect_add(&timing->effect, BYTES_LIT("FIELDS"));
-    timing->count_at = (size_t)timing->effect.argc;
-    cmd_hash_effect_add(&timing->effect, BYTES_NONE);
+    if (has_ttl)
+        cmd_hash_effect_add(&update->effect, BYTES_NONE); /* filled in at the end, like numfields */
+    cmd_hash_effect_add(&update->effect, BYTES_LIT("FIELDS"));
+    update->count_at = (size_t)update->effect.argc;
+    cmd_hash_effect_add(&update->effect, BYTES_NONE);
 }
 
-static bool is_condition_met(const struct cmd_hash_timing *timing, int64_t present_ms) {
-    bool has_none = present_ms == HASH_NO_EXPIRE;
-    if (timing->expire_ms == HASH_NO_EXPIRE)
+static bool is_condition_met(const struct cmd_hash_ttl_update *update, int64_t current_ms) {
+    bool has_none = current_ms == HASH_NO_EXPIRE;
+    if (update->expire_ms == HASH_NO_EXPIRE)
         return !has_none;
-    switch (timing->condition) {
+    switch (update->condition) {
     case OPT_NX: return has_none;
     case OPT_XX: return !has_none;
-    case OPT_GT: return !has_none && timing->expire_ms > present_ms;
-    case OPT_LT: return has_none || timing->expire_ms < present_ms;
+    case OPT_GT: return !has_none && update->expire_ms > current_ms;
+    case OPT_LT: return has_none || update->expire_ms < current_ms;
     default: return true;
     }
 }
 
-enum cmd_hash_timed cmd_hash_timing_put(struct cmd_hash_timing *timing, struct bytes field) {
-    struct key_view *kv = timing->kv;
+enum cmd_hash_ttl_result cmd_hash_ttl_update_field(struct cmd_hash_ttl_update *update, struct bytes field) {
+    struct key_view *kv = update->kv;
     struct hash_item item;
-    if (!cmd_hash_find_one(kv, field, CMD_HASH_WRITE, &timing->expired, &item))
+    if (!cmd_hash_find_one(kv, field, CMD_HASH_WRITE, &update->expired, &item))
         return CMD_HASH_NO_FIELD;
-    if (!is_condition_met(timing, item.expire_ms))
+    if (!is_condition_met(update, item.expire_ms))
         return CMD_HASH_NOT_MET;
-    if (timing->is_past) {
+    if (update->is_past) {
         (void)hash_remove(kv->entry, field);
         kv->x->engine->stats.expired_fields++;
     } else {
-        (void)hash_set_expire(kv->entry, field, timing->expire_ms);
+        (void)hash_set_expire(kv->entry, field, update->expire_ms);
     }
-    cmd_hash_effect_add(&timing->effect, field);
-    timing->changed++;
-    return timing->is_past ? CMD_HASH_DELETED : CMD_HASH_TIMED;
+    cmd_hash_effect_add(&update->effect, field);
+    update->changed++;
+    return update->is_past ? CMD_HASH_DELETED : CMD_HASH_TTL_UPDATED;
 }
 
-void cmd_hash_timing_end(struct cmd_hash_timing *timing) {
+void cmd_hash_ttl_update_end(struct cmd_hash_ttl_update *update) {
     char time[NUM_INT_TEXT_MAX];
     char count[NUM_INT_TEXT_MAX];
-    bool is_time = timing->expire_ms != HASH_NO_EXPIRE;
-    const char *event = timing->is_past ? "hdel" : is_time ? "hexpire" : "hpersist";
-    if (!timing->is_past)
-        timing->effect.argv[timing->count_at] = bytes_of(count, num_from_uint(count, timing->changed));
-    if (!timing->is_past && is_time)
-        timing->effect.argv[2] = bytes_of(time, num_from_int(time, timing->expire_ms));
-    cmd_hash_effect_end(&timing->effect, timing->kv, timing->changed > 0);
-    if (is_time && timing->changed > 0)
-        *effect_dirty_counter(timing->kv) += timing->changed - 1;
-    cmd_hash_settle(timing->kv, timing->expired > 0, timing->changed > 0 ? event : NULL);
+    bool has_ttl = update->expire_ms != HASH_NO_EXPIRE;
+    const char *event = update->is_past ? "hdel" : has_ttl ? "hexpire" : "hpersist";
+    if (!update->is_past)
+        update->effect.argv[update->count_at] = bytes_of(count, num_from_uint(count, update->changed));
+    if (!update->is_past && has_ttl)
+        update->effect.argv[2] = bytes_of(time, num_from_int(time, update->expire_ms));
+    cmd_hash_effect_end(&update->effect, update->kv, update->changed > 0);
+    if (has_ttl && update->changed > 0)
+        *effect_dirty_counter(update->kv) += update->changed - 1;
+    cmd_hash_close(update->kv, update->expired > 0, update->changed > 0 ? event : NULL);
 }
 
-/* HEXPIRE and its relatives: key time [NX | XX | GT | LT] FIELDS numfields field [field ...] */
+/* The HEXPIRE family: key time [NX | XX | GT | LT] FIELDS numfields field [field ...] */
 static void expire_fields(struct exec *x, uint32_t unit) {
     static const struct cmd_hash_grammar grammar = {3, OPT_NX | OPT_XX | OPT_GT | OPT_LT, 1,
                                                     "ERR Parameter `numFields` should be greater than 0"};
     struct key_view kv;
     struct cmd_hash_args args;
     int64_t expire_ms;
-    bool is_there = key_open_write(x, x->argv[1], &kv);
+    bool exists = key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_expire_at(x, 2, unit, &expire_ms))
         return;
     if (!cmd_hash_args_parse(x, &grammar, &args))
         return;
     struct cmd_hash_fields fields = args.fields;
     resp_array(x->out, fields.count);
-    if (!is_there) {
+    if (!exists) {
         for (size_t i = 0; i < fields.count; i++)
             resp_int(x->out, CMD_HASH_NO_FIELD);
         return;
     }
-    struct cmd_hash_timing timing;
-    cmd_hash_timing_begin(&timing, &kv, expire_ms, args.seen, fields.count);
+    struct cmd_hash_ttl_update update;
+    cmd_hash_ttl_update_begin(&update, &kv, expire_ms, args.seen, fields.count);
     for (size_t i = 0; i < fields.count; i++)
-        resp_int(x->out, cmd_hash_timing_put(&timing, x->argv[fields.first + (int)i]));
-    cmd_hash_timing_end(&timing);
+        resp_int(x->out, cmd_hash_ttl_update_field(&update, x->argv[fields.first + (int)i]));
+    cmd_hash_ttl_update_end(&update);
 }
 
 void cmd_hexpire(struct exec *x) {
@@ -166,22 +165,22 @@ void cmd_hpexpireat(struct exec *x) {
     expire_fields(x, OPT_PXAT);
 }
 
-/* ---- asking ---- */
+/* ---- reading TTLs ---- */
 
 enum { HASH_TTL_NONE = -1, HASH_TTL_NO_FIELD = -2 };
 
-/* HTTL and its relatives: key FIELDS numfields field [field ...]. Answers the time since base_ms, in units, rounded
- * up. */
-static void reply_times(struct exec *x, int64_t base_ms, int64_t unit_ms) {
+/* The HTTL family: key FIELDS numfields field [field ...]. Replies with (expire time - base_ms) / unit_ms for each
+ * field, rounded up. */
+static void reply_ttls(struct exec *x, int64_t base_ms, int64_t unit_ms) {
     struct key_view kv;
     struct cmd_hash_fields fields;
     struct hash_item item;
-    bool is_there = key_open_read(x, x->argv[1], &kv);
+    bool exists = key_open_read(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_fields(x, 2, &fields))
         return;
     resp_array(x->out, fields.count);
     for (size_t i = 0; i < fields.count; i++) {
-        if (!is_there || !hash_find(kv.entry, x->argv[fields.first + (int)i], &item) ||
+        if (!exists || !hash_find(kv.entry, x->argv[fields.first + (int)i], &item) ||
             field_expiry_is_past(x->engine, item.expire_ms))
             resp_int(x->out, HASH_TTL_NO_FIELD);
         else if (item.expire_ms == HASH_NO_EXPIRE)
@@ -192,39 +191,39 @@ static void reply_times(struct exec *x, int64_t base_ms, int64_t unit_ms) {
 }
 
 void cmd_httl(struct exec *x) {
-    reply_times(x, x->engine->now_ms, 1000);
+    reply_ttls(x, x->engine->now_ms, 1000);
 }
 
 void cmd_hpttl(struct exec *x) {
-    reply_times(x, x->engine->now_ms, 1);
+    reply_ttls(x, x->engine->now_ms, 1);
 }
 
 void cmd_hexpiretime(struct exec *x) {
-    reply_times(x, 0, 1000);
+    reply_ttls(x, 0, 1000);
 }
 
 void cmd_hpexpiretime(struct exec *x) {
-    reply_times(x, 0, 1);
+    reply_ttls(x, 0, 1);
 }
 
-/* ---- taking away ---- */
+/* ---- removing TTLs ---- */
 
 /* HPERSIST key FIELDS numfields field [field ...] */
 void cmd_hpersist(struct exec *x) {
     struct key_view kv;
     struct cmd_hash_fields fields;
-    struct cmd_hash_timing timing;
-    bool is_there = key_open_write(x, x->argv[1], &kv);
+    struct cmd_hash_ttl_update update;
+    bool exists = key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_fields(x, 2, &fields))
         return;
     resp_array(x->out, fields.count);
-    if (is_there)
-        cmd_hash_timing_begin(&timing, &kv, HASH_NO_EXPIRE, 0, fields.count);
+    if (exists)
+        cmd_hash_ttl_update_begin(&update, &kv, HASH_NO_EXPIRE, 0, fields.count);
     for (size_t i = 0; i < fields.count; i++) {
-        enum cmd_hash_timed outcome =
-            is_there ? cmd_hash_timing_put(&timing, x->argv[fields.first + (int)i]) : CMD_HASH_NO_FIELD;
+        enum cmd_hash_ttl_result outcome =
+            exists ? cmd_hash_ttl_update_field(&update, x->argv[fields.first + (int)i]) : CMD_HASH_NO_FIELD;
         resp_int(x->out, outcome == CMD_HASH_NOT_MET ? HASH_TTL_NONE : outcome);
     }
-    if (is_there)
-        cmd_hash_timing_end(&timing);
+    if (exists)
+        cmd_hash_ttl_update_end(&update);
 }

@@ -1,8 +1,8 @@
-/* cmd_stream.c: what the stream commands share.
+/* cmd_stream.c: helpers shared by the stream commands.
  *
- * Effects about pending messages: a message that was delivered is logged as XCLAIM with FORCE, which makes it pending
- * from nothing, with the time and the count as they are; JUSTID keeps the replay from reading the entry. Redis emits
- * one such command for each message; here, messages that differ in nothing but the ID share one. */
+ * A delivery is propagated as XCLAIM with the exact delivery time and count. FORCE creates the PEL entry on replay,
+ * and JUSTID avoids reading the message. Redis emits one XCLAIM per message; here, messages that differ only in
+ * their ID share one. */
 #include "core/cmd/stream/cmd_stream.h"
 
 #include "core/base/mem.h"
@@ -10,13 +10,13 @@
 /* ---- lists of IDs ---- */
 
 void cmd_stream_ids_init(struct stream_ids *list) {
-    list->ids = list->few;
+    list->ids = list->inline_items;
     list->count = 0;
-    list->cap = COUNT_OF(list->few);
+    list->cap = COUNT_OF(list->inline_items);
 }
 
 void cmd_stream_ids_deinit(struct stream_ids *list) {
-    if (list->ids != list->few)
+    if (list->ids != list->inline_items)
         mem_free(list->ids);
 }
 
@@ -50,7 +50,7 @@ bool cmd_stream_arg_ids(struct exec *x, int from, int to, struct stream_ids *lis
     return true;
 }
 
-/* Reads one end of a range; *is_open_out: with "(" in front. */
+/* Parses one range bound. Sets *is_open_out if it is exclusive, i.e. starts with "(". */
 static bool arg_bound(struct exec *x, int i, uint64_t missing_seq, struct stream_id *id_out,
                       bool *is_open_out) {
     struct bytes text = x->argv[i];
@@ -127,11 +127,11 @@ bool cmd_stream_arg_refs_ids(struct exec *x, int from, enum stream_refs *refs_ou
 
 struct stream_group *cmd_stream_open_group(struct exec *x, int at_key, struct key_view *kv) {
     struct stream_group *g = NULL;
-    bool is_there = cmd_open_counted(x, x->argv[at_key], kv);
+    bool exists = cmd_open_counted(x, x->argv[at_key], kv);
     kv->is_metadata_only = true;
-    if (is_there && !key_check_type(kv, VALUE_STREAM))
+    if (exists && !key_check_type(kv, VALUE_STREAM))
         return NULL;
-    if (is_there)
+    if (exists)
         g = stream_find_group(cmd_stream(kv), x->argv[at_key + 1]);
     if (g == NULL)
         cmd_stream_reply_no_group(x, x->argv[at_key], x->argv[at_key + 1], "");
@@ -194,8 +194,8 @@ void cmd_stream_reply_subcommand(struct exec *x) {
 
 /* ---- consumers ---- */
 
-struct stream_consumer *cmd_stream_see_consumer(struct key_view *kv, struct stream_group *g,
-                                                struct bytes name) {
+struct stream_consumer *cmd_stream_touch_consumer(struct key_view *kv, struct stream_group *g,
+                                                  struct bytes name) {
     int64_t now_ms = kv->x->engine->now_ms;
     struct stream_consumer *c = stream_find_consumer(g, name);
     if (c == NULL) {
@@ -210,13 +210,13 @@ struct stream_consumer *cmd_stream_see_consumer(struct key_view *kv, struct stre
 
 /* ---- effects ---- */
 
-/* The texts of IDs, and arguments that name them, in one block. */
+/* An effect's argv and the storage for its formatted IDs. */
 struct id_args {
     struct bytes *argv;
     char (*texts)[STREAM_ID_TEXT_MAX];
 };
 
-/* Room for `fixed` arguments and the IDs; the IDs are written at `from`. */
+/* Allocates argv for `fixed` arguments plus the IDs, and formats the IDs into argv[from..]. */
 static struct id_args id_args_new(const struct stream_ids *list, size_t fixed, size_t from) {
     struct id_args args;
     args.argv = mem_alloc((fixed + list->count) * sizeof(*args.argv));
@@ -231,13 +231,13 @@ static void id_args_free(struct id_args *args) {
     mem_free(args->texts);
 }
 
-void cmd_stream_effect_ids(struct key_view *kv, const char *word, const struct stream_group *g,
+void cmd_stream_effect_ids(struct key_view *kv, const char *keyword, const struct stream_group *g,
                            const struct stream_ids *list) {
     if (list->count == 0)
         return;
     size_t from = g == NULL ? 2 : 3;
     struct id_args args = id_args_new(list, from, from);
-    args.argv[0] = bytes_cstr(word);
+    args.argv[0] = bytes_cstr(keyword);
     args.argv[1] = kv->key;
     if (g != NULL)
         args.argv[2] = g->name;
@@ -267,13 +267,13 @@ void cmd_stream_claims_init(struct stream_claims *claims, struct key_view *kv, s
 
 /* XCLAIM key group consumer 0 id ... TIME t RETRYCOUNT n FORCE JUSTID LASTID id */
 static void claims_emit(struct stream_claims *claims) {
-    enum { BEFORE = 5, BEHIND = 8 };
+    enum { BEFORE = 5, AFTER = 8 };
     char time[NUM_INT_TEXT_MAX];
     char count[NUM_INT_TEXT_MAX];
     char last[STREAM_ID_TEXT_MAX];
     if (claims->run.count == 0)
         return;
-    struct id_args args = id_args_new(&claims->run, BEFORE + BEHIND, BEFORE);
+    struct id_args args = id_args_new(&claims->run, BEFORE + AFTER, BEFORE);
     struct bytes *at = args.argv;
     *at++ = BYTES_LIT("XCLAIM");
     *at++ = claims->kv->key;

@@ -1,40 +1,40 @@
-/* cmd_stream_add.c: entries come and go: XADD, XTRIM, XDEL, XDELEX, XLEN, XSETID.
+/* cmd_stream_add.c: XADD, XTRIM, XDEL, XDELEX, XLEN and XSETID.
  *
- * Effects: XADD is logged with the ID that it gave. Approximate trimming depends on how entries lie in nodes, so it is
- * logged as exact trimming to the length that came out: what goes is always the oldest that may go, so the length says
- * which. */
+ * XADD is propagated with the ID it assigned. Approximate trimming depends on the node layout, so it is propagated
+ * as an exact MAXLEN of the resulting length. That removes the same entries, because trimming always removes the
+ * oldest eligible ones. */
 #include "core/base/mem.h"
 #include "core/cmd/stream/cmd_stream.h"
 #include "core/value/stream_idmp.h"
 
 enum {
-    LIMIT_NODES = 100, /* approximate trimming removes so many full nodes at most, unless told otherwise */
+    LIMIT_NODES = 100, /* default LIMIT of approximate trimming, in full nodes */
     LIMIT_DEFAULT = 10000,
     LIMIT_MAX = 1000000,
-    EFFECT_ARGS_FEW = 32,
+    EFFECT_ARGS_INLINE = 32,
 };
 
-/* What XADD and XTRIM are told before the ID. */
+/* Parsed options of XADD and XTRIM. */
 struct add_args {
     struct stream_trim trim;
     struct stream_id id;
-    int id_at; /* position of the ID */
+    int id_at; /* argv index of the ID */
     bool has_id;
     bool has_seq;
     bool is_no_mkstream;
     bool is_limit_given;
-    int producer_at; /* of IDMP or IDMPAUTO; 0: neither was given */
-    int iid_at;      /* of IDMP; 0: the iid is made from the content */
+    int producer_at; /* argv index of the IDMP or IDMPAUTO producer; 0: none */
+    int iid_at;      /* argv index of the IDMP iid; 0: derived from the content */
 };
 
-/* ---- reading arguments ---- */
+/* ---- argument parsing ---- */
 
 static bool fail(struct exec *x, const char *text) {
     resp_error(x->out, bytes_cstr(text));
     return false;
 }
 
-/* MAXLEN or MINID at argv[*i], with what follows; *i is then the last word of it. */
+/* Parses MAXLEN or MINID at argv[*i] and leaves *i at its last argument. */
 static bool read_trim(struct exec *x, int *i, struct add_args *args) {
     struct stream_trim *trim = &args->trim;
     bool is_maxlen = bytes_is_word(x->argv[*i], "maxlen");
@@ -69,7 +69,7 @@ static bool read_limit(struct exec *x, int i, struct add_args *args) {
     return true;
 }
 
-/* IDMP or IDMPAUTO at argv[*i]; *i is then the last word of it. */
+/* Parses IDMP or IDMPAUTO at argv[*i] and leaves *i at its last argument. */
 static bool read_idmp(struct exec *x, int *i, struct add_args *args) {
     bool is_auto = bytes_is_word(x->argv[*i], "idmpauto");
     if (args->producer_at != 0 || *i + (is_auto ? 1 : 2) >= x->argc) {
@@ -83,12 +83,12 @@ static bool read_idmp(struct exec *x, int *i, struct add_args *args) {
     return true;
 }
 
-/* Sets and checks the limit once all words are known. */
-static bool settle_limit(struct exec *x, struct add_args *args) {
+/* Validates LIMIT or sets its default, after all options are parsed. */
+static bool resolve_limit(struct exec *x, struct add_args *args) {
     struct stream_trim *trim = &args->trim;
     if (trim->limit != 0 && trim->by == STREAM_TRIM_NONE)
         return fail(x, "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy");
-    if (x->engine->is_replaying) { /* effects are exact */
+    if (x->engine->is_replaying) { /* propagated trims are exact */
         trim->limit = 0;
         return true;
     }
@@ -107,25 +107,25 @@ static bool read_args(struct exec *x, bool is_add, struct add_args *args) {
     int i = 2;
     *args = (struct add_args){.has_seq = true};
     for (; i < x->argc; i++) {
-        struct bytes word = x->argv[i];
+        struct bytes arg = x->argv[i];
         bool has_more = i + 1 < x->argc;
-        if (is_add && word.len == 1 && word.ptr[0] == '*')
+        if (is_add && arg.len == 1 && arg.ptr[0] == '*')
             break;
-        if (has_more && (bytes_is_word(word, "maxlen") || bytes_is_word(word, "minid"))) {
+        if (has_more && (bytes_is_word(arg, "maxlen") || bytes_is_word(arg, "minid"))) {
             if (!read_trim(x, &i, args))
                 return false;
-        } else if (has_more && bytes_is_word(word, "limit")) {
+        } else if (has_more && bytes_is_word(arg, "limit")) {
             if (!read_limit(x, ++i, args))
                 return false;
         } else if (cmd_stream_is_refs(x, i, &args->trim.refs)) {
             continue;
-        } else if (is_add && (bytes_is_word(word, "idmp") || bytes_is_word(word, "idmpauto"))) {
+        } else if (is_add && (bytes_is_word(arg, "idmp") || bytes_is_word(arg, "idmpauto"))) {
             if (!read_idmp(x, &i, args))
                 return false;
-        } else if (is_add && bytes_is_word(word, "nomkstream")) {
+        } else if (is_add && bytes_is_word(arg, "nomkstream")) {
             args->is_no_mkstream = true;
         } else if (is_add) {
-            if (!stream_id_parse_new(word, &args->id, &args->has_seq)) {
+            if (!stream_id_parse_new(arg, &args->id, &args->has_seq)) {
                 resp_err(x->out, REPLY_ERR_STREAM_ID);
                 return false;
             }
@@ -137,16 +137,16 @@ static bool read_args(struct exec *x, bool is_add, struct add_args *args) {
         }
     }
     args->id_at = i;
-    if (args->producer_at != 0 && args->has_id && !x->engine->is_replaying) /* Redis logs it so */
+    if (args->producer_at != 0 && args->has_id && !x->engine->is_replaying) /* valid in a Redis AOF */
         return fail(x, "ERR IDMP and IDMPAUTO can only be used with the ID *");
     if (!is_add && args->trim.by == STREAM_TRIM_NONE && args->trim.limit == 0)
         return fail(x, "ERR syntax error, XTRIM must be called with a trimming strategy");
-    return settle_limit(x, args);
+    return resolve_limit(x, args);
 }
 
 /* ---- XADD ---- */
 
-/* The ID that the new entry gets; false: it would not be greater than all before. */
+/* Computes the ID of the new entry. Returns false if it is not greater than the stream's last ID. */
 static bool next_id(const struct exec *x, const struct stream *s, const struct add_args *args,
                     struct stream_id *id_out) {
     struct stream_id last = s == NULL ? STREAM_ID_MIN : s->last_id;
@@ -158,7 +158,7 @@ static bool next_id(const struct exec *x, const struct stream *s, const struct a
             stream_id_increment(&id);
         }
     } else if (!args->has_seq && id.ms == last.ms) {
-        id.seq = last.seq + 1; /* 0 when it wraps, which is refused below */
+        id.seq = last.seq + 1; /* wraps to 0, which is rejected below */
     }
     *id_out = id;
     return stream_id_compare(id, last) > 0;
@@ -176,9 +176,9 @@ static bool append(struct exec *x, struct stream *s, struct stream_id id, int fi
     return false;
 }
 
-/* Writes the trimming as words of an exact command; gives how many, at most 4. */
-static int trim_words(const struct stream *s, const struct stream_trim *trim, char text[STREAM_ID_TEXT_MAX],
-                      struct bytes *words) {
+/* Writes the arguments of the equivalent exact trim and returns their number, at most 4. */
+static int format_trim_args(const struct stream *s, const struct stream_trim *trim,
+                            char text[STREAM_ID_TEXT_MAX], struct bytes *words) {
     int count = 0;
     if (trim->by == STREAM_TRIM_NONE)
         return 0;
@@ -196,49 +196,50 @@ static int trim_words(const struct stream *s, const struct stream_trim *trim, ch
 /* XADD key [trimming] id field value ... */
 static void effect_add(struct key_view *kv, const struct add_args *args, struct stream_id id) {
     struct exec *x = kv->x;
-    struct bytes few[EFFECT_ARGS_FEW];
+    struct bytes inline_items[EFFECT_ARGS_INLINE];
     char trim_text[STREAM_ID_TEXT_MAX];
     char id_text[STREAM_ID_TEXT_MAX];
     size_t pairs = (size_t)(x->argc - args->id_at - 1);
     if (!x->engine->effects_on) {
-        effect_put_verbatim(kv); /* only counted */
+        effect_put_verbatim(kv); /* only count the change */
         return;
     }
-    struct bytes *argv = pairs + 7 <= EFFECT_ARGS_FEW ? few : mem_alloc((pairs + 7) * sizeof(*argv));
-    int argc = 2 + trim_words(cmd_stream(kv), &args->trim, trim_text, argv + 2);
+    struct bytes *argv =
+        pairs + 7 <= EFFECT_ARGS_INLINE ? inline_items : mem_alloc((pairs + 7) * sizeof(*argv));
+    int argc = 2 + format_trim_args(cmd_stream(kv), &args->trim, trim_text, argv + 2);
     argv[0] = BYTES_LIT("XADD");
     argv[1] = kv->key;
     argv[argc++] = bytes_of(id_text, stream_id_text(id, id_text));
     memcpy(argv + argc, x->argv + args->id_at + 1, pairs * sizeof(*argv));
     effect_put(kv, argc + (int)pairs, argv);
-    if (argv != few)
+    if (argv != inline_items)
         mem_free(argv);
 }
 
-/* The iid of a message of a producer. */
+/* Returns the message's idempotent ID, explicit or derived from its content. */
 static struct bytes iid_of(const struct exec *x, const struct add_args *args,
-                           char room[CMD_STREAM_IID_BYTES]) {
+                           char scratch[CMD_STREAM_IID_BYTES]) {
     int first = args->id_at + 1;
     if (args->iid_at != 0)
         return x->argv[args->iid_at];
-    return cmd_stream_content_iid(x->argv + first, (size_t)(x->argc - first), room);
+    return cmd_stream_content_iid(x->argv + first, (size_t)(x->argc - first), scratch);
 }
 
-/* True if the message was added before; then the ID of its entry was replied. */
+/* If the producer has already added this message, replies with the existing ID and returns true. */
 static bool is_duplicate(struct key_view *kv, const struct add_args *args) {
     struct exec *x = kv->x;
     struct stream *s = cmd_stream(kv);
     struct stream_id id;
-    char room[CMD_STREAM_IID_BYTES];
+    char scratch[CMD_STREAM_IID_BYTES];
     if (args->producer_at != 0 && !args->has_id && x->engine->is_replaying) {
         /* Redis 8.8 leaves the * only in a duplicate. The original may have aged out of the window by now. */
         resp_null(x->out);
         return true;
     }
-    if (args->producer_at == 0 || s->idmp == NULL || args->has_id) /* with an ID it was added there */
+    if (args->producer_at == 0 || s->idmp == NULL || args->has_id) /* an explicit ID means AOF replay */
         return false;
     bool is_known =
-        stream_idmp_find(s, x->argv[args->producer_at], iid_of(x, args, room), x->engine->now_ms, &id);
+        stream_idmp_find(s, x->argv[args->producer_at], iid_of(x, args, scratch), x->engine->now_ms, &id);
     if (is_known) {
         s->idmp->duplicates++;
         cmd_stream_reply_id(x, id);
@@ -247,7 +248,7 @@ static bool is_duplicate(struct key_view *kv, const struct add_args *args) {
     return is_known;
 }
 
-/* Adds the entry to the stream in the key, which is made when there is none. */
+/* Appends the entry, creating the stream if needed. */
 static void add_entry(struct key_view *kv, const struct add_args *args, struct stream_id id) {
     struct exec *x = kv->x;
     bool is_new = kv->entry == NULL;
@@ -258,8 +259,8 @@ static void add_entry(struct key_view *kv, const struct add_args *args, struct s
         return;
     }
     uint64_t trimmed = stream_trim(s, &args->trim);
-    char room[CMD_STREAM_IID_BYTES];
-    struct bytes iid = args->producer_at == 0 ? BYTES_NONE : iid_of(x, args, room);
+    char scratch[CMD_STREAM_IID_BYTES];
+    struct bytes iid = args->producer_at == 0 ? BYTES_NONE : iid_of(x, args, scratch);
     if (args->producer_at != 0)
         stream_idmp_put(s, x->argv[args->producer_at], iid, id, x->engine->now_ms);
     if (is_new)
@@ -294,16 +295,16 @@ void cmd_xadd(struct exec *x) {
         resp_err(x->out, REPLY_ERR_STREAM_ID_ZERO);
         return;
     }
-    bool is_there = key_open_write(x, x->argv[1], &kv);
+    bool exists = key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_STREAM))
         return;
-    if (!is_there && args.is_no_mkstream) {
+    if (!exists && args.is_no_mkstream) {
         resp_null(x->out);
         return;
     }
-    if (is_there && is_duplicate(&kv, &args))
+    if (exists && is_duplicate(&kv, &args))
         return;
-    const struct stream *s = is_there ? cmd_stream(&kv) : NULL;
+    const struct stream *s = exists ? cmd_stream(&kv) : NULL;
     if (s != NULL && stream_id_compare(s->last_id, STREAM_ID_MAX) == 0)
         resp_err(x->out, REPLY_ERR_STREAM_EXHAUSTED);
     else if (!next_id(x, s, &args, &id))
@@ -317,7 +318,7 @@ void cmd_xadd(struct exec *x) {
 static void effect_trim(struct key_view *kv, const struct stream_trim *trim) {
     char text[STREAM_ID_TEXT_MAX];
     struct bytes argv[6] = {BYTES_LIT("XTRIM"), kv->key};
-    int count = trim_words(cmd_stream(kv), trim, text, argv + 2);
+    int count = format_trim_args(cmd_stream(kv), trim, text, argv + 2);
     effect_put(kv, 2 + count, argv);
 }
 
@@ -374,49 +375,49 @@ void cmd_xdel(struct exec *x) {
 enum {
     DELEX_NONE = -1, /* there is no such entry */
     DELEX_DELETED = 1,
-    DELEX_NEEDED = 2, /* a group still needs it */
+    DELEX_REFERENCED = 2, /* still referenced by a consumer group */
 };
 
 static int64_t delete_one(struct stream *s, struct stream_id id, enum stream_refs refs) {
     if (refs == STREAM_DELREF)
         stream_ack_all_groups(s, id);
     if (refs == STREAM_ACKED && stream_has(s, id) && stream_is_referenced(s, id))
-        return DELEX_NEEDED;
+        return DELEX_REFERENCED;
     return stream_delete(s, id) ? DELEX_DELETED : DELEX_NONE;
 }
 
 /* XDELEX key [KEEPREF|DELREF|ACKED] IDS numids id [id ...] */
 void cmd_xdelex(struct exec *x) {
     struct stream_ids ids;
-    struct stream_ids gone;
+    struct stream_ids removed;
     struct key_view kv;
     enum stream_refs refs;
     cmd_stream_ids_init(&ids);
-    cmd_stream_ids_init(&gone);
-    bool is_there = key_open_write(x, x->argv[1], &kv);
+    cmd_stream_ids_init(&removed);
+    bool exists = key_open_write(x, x->argv[1], &kv);
     if (key_check_type(&kv, VALUE_STREAM) && cmd_stream_arg_refs_ids(x, 2, &refs, &ids)) {
         resp_array(x->out, ids.count);
         for (size_t i = 0; i < ids.count; i++) {
-            int64_t result = is_there ? delete_one(cmd_stream(&kv), ids.ids[i], refs) : DELEX_NONE;
+            int64_t result = exists ? delete_one(cmd_stream(&kv), ids.ids[i], refs) : DELEX_NONE;
             resp_int(x->out, result);
             if (result == DELEX_DELETED)
-                cmd_stream_ids_put(&gone, ids.ids[i]);
+                cmd_stream_ids_put(&removed, ids.ids[i]);
         }
-        if (is_there) {
+        if (exists) {
             cmd_stream_changed(&kv);
             if (refs == STREAM_DELREF)
                 effect_put_verbatim(&kv);
             else
-                cmd_stream_effect_ids(&kv, "XDEL", NULL, &gone);
-            if (gone.count > 0)
+                cmd_stream_effect_ids(&kv, "XDEL", NULL, &removed);
+            if (removed.count > 0)
                 exec_event(&kv, EVENT_STREAM, "xdel");
         }
     }
-    cmd_stream_ids_deinit(&gone);
+    cmd_stream_ids_deinit(&removed);
     cmd_stream_ids_deinit(&ids);
 }
 
-/* ---- the stream itself ---- */
+/* ---- XLEN, XSETID ---- */
 
 /* XLEN key */
 void cmd_xlen(struct exec *x) {
@@ -458,7 +459,7 @@ static bool read_setid(struct exec *x, struct setid_args *args) {
     return true;
 }
 
-static bool is_setid_fit(struct exec *x, const struct stream *s, const struct setid_args *args) {
+static bool check_setid(struct exec *x, const struct stream *s, const struct setid_args *args) {
     if (stream_id_compare(args->id, s->max_deleted_id) < 0)
         return fail(x, "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id");
     if (s->length == 0)
@@ -480,7 +481,7 @@ void cmd_xsetid(struct exec *x) {
         resp_err(x->out, REPLY_ERR_NO_KEY);
         return;
     }
-    if (!key_check_type(&kv, VALUE_STREAM) || !is_setid_fit(x, cmd_stream(&kv), &args))
+    if (!key_check_type(&kv, VALUE_STREAM) || !check_setid(x, cmd_stream(&kv), &args))
         return;
     struct stream *s = cmd_stream(&kv);
     s->last_id = args.id;

@@ -1,43 +1,43 @@
-/* cmd_stream_claim.c: messages change their consumer: XCLAIM, XAUTOCLAIM.
+/* cmd_stream_claim.c: XCLAIM and XAUTOCLAIM.
  *
- * A message whose entry is gone cannot be claimed; whoever meets it takes it off the list. That is logged as XACK,
- * what is claimed as XCLAIM with everything said (cmd_stream.c). */
+ * A pending message whose stream entry was deleted cannot be claimed. It is removed from the PEL instead, which is
+ * propagated as XACK. Claims are propagated as XCLAIM with explicit time and count (cmd_stream.c). */
 #include "core/cmd/stream/cmd_stream.h"
 
 enum {
-    AUTOCLAIM_COUNT = 100, /* messages that XAUTOCLAIM claims at most, unless told otherwise */
-    AUTOCLAIM_TRIES = 10,  /* times as many are looked at */
+    AUTOCLAIM_COUNT = 100, /* default COUNT of XAUTOCLAIM */
+    AUTOCLAIM_TRIES = 10,  /* at most COUNT times this many PEL entries are scanned */
 };
 
-/* How messages are claimed. */
+/* Options and state of one XCLAIM or XAUTOCLAIM. */
 struct claim {
     struct key_view *kv;
     struct stream_group *group;
     struct stream_consumer *consumer;
     int64_t min_idle_ms;
     int64_t delivery_ms; /* -1: now */
-    int64_t retries;     /* -1: one more than before, with JUSTID as before */
+    int64_t retries;     /* RETRYCOUNT; -1: increment the delivery count, unless JUSTID */
     bool is_force;
     bool is_justid;
     struct stream_claims claims;
-    struct stream_ids gone;
-    uint64_t changes; /* before them */
+    struct stream_ids removed;
+    uint64_t changes; /* dirty counter before claiming */
 };
 
-/* False: a message is pending for too short a time. */
+/* True if the message has been idle for min-idle-time or has no consumer. */
 static bool is_idle_enough(const struct claim *c, const struct stream_pending *p) {
     return c->min_idle_ms == 0 || p->consumer == NULL ||
            c->kv->x->engine->now_ms - p->delivery_ms >= c->min_idle_ms;
 }
 
-/* Claims one message; `p` is NULL if it is not pending. True: it was, and was replied. */
+/* Tries to claim one message; `p` is its PEL entry or NULL. If claimed, writes it to the reply and returns true. */
 static bool claim_one(struct claim *c, struct stream_id id, const struct stream_pending *p) {
     struct exec *x = c->kv->x;
     struct stream_iter it;
     stream_iter_init(&it, cmd_stream(c->kv), id, id, false);
     if (!stream_iter_next(&it)) {
         if (p != NULL && stream_ack(c->group, id))
-            cmd_stream_ids_put(&c->gone, id);
+            cmd_stream_ids_put(&c->removed, id);
         return false;
     }
     if (p == NULL ? !c->is_force : !is_idle_enough(c, p))
@@ -58,19 +58,19 @@ static bool claim_one(struct claim *c, struct stream_id id, const struct stream_
 }
 
 static void claim_begin(struct claim *c, struct bytes consumer) {
-    c->consumer = cmd_stream_see_consumer(c->kv, c->group, consumer);
+    c->consumer = cmd_stream_touch_consumer(c->kv, c->group, consumer);
     cmd_stream_claims_init(&c->claims, c->kv, c->group, consumer, c->delivery_ms);
-    cmd_stream_ids_init(&c->gone);
+    cmd_stream_ids_init(&c->removed);
     c->changes = *effect_dirty_counter(c->kv);
 }
 
-/* Each message that was claimed or was gone is a change. */
+/* Emits the effects. Each claimed or removed PEL entry counts as one change. */
 static void claim_end(struct claim *c, size_t claimed) {
     cmd_stream_changed(c->kv);
     cmd_stream_claims_end(&c->claims);
-    cmd_stream_effect_ids(c->kv, "XACK", c->group, &c->gone);
-    *effect_dirty_counter(c->kv) = c->changes + claimed + c->gone.count;
-    cmd_stream_ids_deinit(&c->gone);
+    cmd_stream_effect_ids(c->kv, "XACK", c->group, &c->removed);
+    *effect_dirty_counter(c->kv) = c->changes + claimed + c->removed.count;
+    cmd_stream_ids_deinit(&c->removed);
 }
 
 static bool arg_int(struct exec *x, int i, int64_t *value_out, const char *error) {
@@ -82,40 +82,40 @@ static bool arg_int(struct exec *x, int i, int64_t *value_out, const char *error
 
 /* ---- XCLAIM ---- */
 
-/* The delivery time that IDLE or TIME asks for; nonsense means now. */
-static void settle_time(struct exec *x, struct claim *c) {
+/* Replaces a negative or future delivery time from IDLE or TIME with the current time. */
+static void clamp_delivery_time(struct exec *x, struct claim *c) {
     int64_t now_ms = x->engine->now_ms;
     bool is_future = c->delivery_ms > now_ms && !x->engine->is_replaying;
     if (c->delivery_ms < 0 || is_future)
         c->delivery_ms = now_ms;
 }
 
-/* Options from argv[i] on; *last_out is the ID of LASTID. */
+/* Parses the options in argv[i..]. *last_out receives LASTID. */
 static bool read_claim(struct exec *x, int i, struct claim *c, struct stream_id *last_out) {
     for (; i < x->argc; i++) {
-        struct bytes word = x->argv[i];
+        struct bytes arg = x->argv[i];
         bool has_more = i + 1 < x->argc;
-        if (bytes_is_word(word, "force")) {
+        if (bytes_is_word(arg, "force")) {
             c->is_force = true;
-        } else if (bytes_is_word(word, "justid")) {
+        } else if (bytes_is_word(arg, "justid")) {
             c->is_justid = true;
-        } else if (has_more && bytes_is_word(word, "idle")) {
+        } else if (has_more && bytes_is_word(arg, "idle")) {
             if (!arg_int(x, ++i, &c->delivery_ms, "ERR Invalid IDLE option argument for XCLAIM"))
                 return false;
             if (!num_add(x->engine->now_ms, c->delivery_ms == INT64_MIN ? 0 : -c->delivery_ms,
                          &c->delivery_ms))
                 c->delivery_ms = x->engine->now_ms;
-        } else if (has_more && bytes_is_word(word, "time")) {
+        } else if (has_more && bytes_is_word(arg, "time")) {
             if (!arg_int(x, ++i, &c->delivery_ms, "ERR Invalid TIME option argument for XCLAIM"))
                 return false;
-        } else if (has_more && bytes_is_word(word, "retrycount")) {
+        } else if (has_more && bytes_is_word(arg, "retrycount")) {
             if (!arg_int(x, ++i, &c->retries, "ERR Invalid RETRYCOUNT option argument for XCLAIM"))
                 return false;
-        } else if (has_more && bytes_is_word(word, "lastid")) {
+        } else if (has_more && bytes_is_word(arg, "lastid")) {
             if (!cmd_stream_arg_id(x, ++i, 0, last_out))
                 return false;
         } else {
-            resp_errorf(x->out, "ERR Unrecognized XCLAIM option '%.*s'", (int)word.len, word.ptr);
+            resp_errorf(x->out, "ERR Unrecognized XCLAIM option '%.*s'", (int)arg.len, arg.ptr);
             return false;
         }
     }
@@ -127,7 +127,7 @@ static void claim_ids(struct claim *c, const struct stream_ids *ids, struct stre
     bool is_moved = stream_id_compare(last, c->group->last_id) > 0;
     if (is_moved)
         c->group->last_id = last;
-    settle_time(x, c);
+    clamp_delivery_time(x, c);
     claim_begin(c, x->argv[3]);
     size_t mark = resp_defer(x->out);
     size_t count = 0;
@@ -186,19 +186,19 @@ static bool read_autoclaim(struct exec *x, struct claim *c, struct stream_id *st
     return true;
 }
 
-/* Walks the pending messages from `at` on; gives how many were claimed, and in *at where to go on (0-0: at the end). */
+/* Scans the PEL from *at and returns the number claimed. Sets *at to the next cursor, or 0-0 at the end. */
 static size_t autoclaim(struct claim *c, struct stream_id *at, int64_t count) {
-    struct ordset_iter place;
+    struct ordset_iter iter;
     size_t claimed = 0;
-    const struct stream_pending *p = ordset_seek_ge(&c->group->pel, at, &place);
+    const struct stream_pending *p = ordset_seek_ge(&c->group->pel, at, &iter);
     for (int64_t tries = count * AUTOCLAIM_TRIES; p != NULL && tries > 0 && count > 0; tries--) {
-        size_t gone = c->gone.count;
+        size_t removed = c->removed.count;
         *at = p->id;
         bool is_claimed = claim_one(c, *at, p);
         claimed += is_claimed ? 1 : 0;
-        bool is_gone = c->gone.count != gone;
-        count -= is_claimed || is_gone ? 1 : 0;
-        p = is_gone ? ordset_seek_ge(&c->group->pel, at, &place) : ordset_next(&place);
+        bool is_removed = c->removed.count != removed;
+        count -= is_claimed || is_removed ? 1 : 0;
+        p = is_removed ? ordset_seek_ge(&c->group->pel, at, &iter) : ordset_next(&iter);
     }
     *at = p == NULL ? STREAM_ID_MIN : p->id;
     return claimed;
@@ -215,7 +215,7 @@ void cmd_xautoclaim(struct exec *x) {
     c.group = cmd_stream_open_group(x, 1, &kv);
     if (c.group == NULL)
         return;
-    /* The reply begins with where to go on, which is known last. */
+    /* The cursor comes first in the reply but is known last, so buffer the entries. */
     struct buf *reply = x->out->buf;
     struct buf claimed;
     buf_init(&claimed);
@@ -227,9 +227,9 @@ void cmd_xautoclaim(struct exec *x) {
     cmd_stream_reply_id(x, at);
     resp_array(x->out, claimed_count);
     resp_raw(x->out, buf_bytes(&claimed));
-    resp_array(x->out, c.gone.count);
-    for (size_t i = 0; i < c.gone.count; i++)
-        cmd_stream_reply_id(x, c.gone.ids[i]);
+    resp_array(x->out, c.removed.count);
+    for (size_t i = 0; i < c.removed.count; i++)
+        cmd_stream_reply_id(x, c.removed.ids[i]);
     buf_deinit(&claimed);
     claim_end(&c, claimed_count);
 }

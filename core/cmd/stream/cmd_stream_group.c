@@ -1,7 +1,6 @@
-/* cmd_stream_group.c: XGROUP: consumer groups and consumers come and go.
+/* cmd_stream_group.c: XGROUP, which manages consumer groups and consumers.
  *
- * A group that is destroyed wakes those who wait in XREADGROUP: run again, they are told that there is no such
- * group. */
+ * Destroying a group wakes the clients blocked on it in XREADGROUP; their retry fails with NOGROUP. */
 #include "core/cmd/stream/cmd_stream.h"
 
 /* ---- options ---- */
@@ -11,7 +10,7 @@ struct group_args {
     int64_t entries_read;
 };
 
-/* The options of CREATE and SETID behind the ID. */
+/* Parses the options of CREATE and SETID that follow the ID. */
 static bool read_options(struct exec *x, bool is_create, struct group_args *args) {
     *args = (struct group_args){.entries_read = STREAM_ENTRIES_READ_UNKNOWN};
     for (int i = 5; i < x->argc; i++) {
@@ -32,23 +31,23 @@ static bool read_options(struct exec *x, bool is_create, struct group_args *args
     return true;
 }
 
-/* Opens argv[2], which must be a stream unless it may be missing. */
-static bool open_stream(struct exec *x, bool may_miss, struct key_view *kv) {
-    bool is_there = key_open_write(x, x->argv[2], kv);
+/* Opens the stream argv[2] for writing. A missing key is an error unless allow_missing is set. */
+static bool open_stream(struct exec *x, bool allow_missing, struct key_view *kv) {
+    bool exists = key_open_write(x, x->argv[2], kv);
     if (!key_check_type(kv, VALUE_STREAM))
         return false;
-    if (!is_there && !may_miss) {
+    if (!exists && !allow_missing) {
         resp_error(
             x->out,
             BYTES_LIT("ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may "
                       "want to use the MKSTREAM option to create an empty stream automatically."));
         return false;
     }
-    kv->is_metadata_only = is_there;
+    kv->is_metadata_only = exists;
     return true;
 }
 
-/* Opens argv[2] and finds the group argv[3]; NULL: the error was replied. */
+/* Opens argv[2] and returns its group argv[3]. Returns NULL after replying with an error. */
 static struct stream_group *open_group(struct exec *x, struct key_view *kv) {
     if (!open_stream(x, false, kv))
         return NULL;
@@ -61,9 +60,9 @@ static struct stream_group *open_group(struct exec *x, struct key_view *kv) {
 
 /* ---- groups ---- */
 
-/* Reads argv[4] as the place where a group begins: an ID, or "$" for the stream's last one. */
-static bool arg_place(struct exec *x, const struct key_view *kv, bool is_bound_allowed,
-                      struct stream_id *id_out) {
+/* Parses argv[4] as the group's last delivered ID; "$" means the stream's last ID. */
+static bool arg_last_id(struct exec *x, const struct key_view *kv, bool is_bound_allowed,
+                        struct stream_id *id_out) {
     struct bytes text = x->argv[4];
     if (text.len == 1 && text.ptr[0] == '$') {
         *id_out = kv->entry == NULL ? STREAM_ID_MIN : cmd_stream(kv)->last_id;
@@ -88,7 +87,7 @@ void cmd_xgroup_create(struct exec *x) {
         cmd_stream_reply_subcommand(x);
         return;
     }
-    if (!arg_place(x, &kv, false, &id))
+    if (!arg_last_id(x, &kv, false, &id))
         return;
     if (kv.entry != NULL && stream_find_group(cmd_stream(&kv), x->argv[3]) != NULL) {
         resp_err(x->out, REPLY_ERR_BUSYGROUP);
@@ -120,7 +119,7 @@ void cmd_xgroup_setid(struct exec *x) {
         cmd_stream_reply_subcommand(x);
         return;
     }
-    if (!arg_place(x, &kv, true, &id))
+    if (!arg_last_id(x, &kv, true, &id))
         return;
     g->last_id = id;
     g->entries_read = args.entries_read;
@@ -156,7 +155,7 @@ void cmd_xgroup_createconsumer(struct exec *x) {
         return;
     bool is_new = stream_find_consumer(g, x->argv[4]) == NULL;
     if (is_new) {
-        cmd_stream_see_consumer(&kv, g, x->argv[4]);
+        cmd_stream_touch_consumer(&kv, g, x->argv[4]);
         cmd_stream_changed(&kv);
     }
     resp_int(x->out, is_new ? 1 : 0);
@@ -183,13 +182,13 @@ void cmd_xgroup_delconsumer(struct exec *x) {
 void cmd_xgroup_help(struct exec *x) {
     static const char *const lines[] = {
         "CREATE <key> <groupname> <id|$> [option]",
-        "    Makes a consumer group. The options are:",
+        "    Creates a consumer group. The options are:",
         "    * MKSTREAM",
         "      Makes an empty stream if there is none.",
         "    * ENTRIESREAD entries_read",
         "      Sets the count of entries that the group has read.",
         "CREATECONSUMER <key> <groupname> <consumer>",
-        "    Makes a consumer in the group.",
+        "    Creates a consumer in the group.",
         "DELCONSUMER <key> <groupname> <consumer>",
         "    Removes a consumer and its pending messages.",
         "DESTROY <key> <groupname>",

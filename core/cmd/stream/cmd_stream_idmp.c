@@ -1,7 +1,7 @@
-/* cmd_stream_idmp.c: producers that may send a message twice: XCFGSET, XIDMPRECORD, and what XADD shares with them.
+/* cmd_stream_idmp.c: idempotent producers: XCFGSET, XIDMPRECORD, and helpers for XADD IDMP.
  *
- * A message that is added with an iid is logged as a plain XADD and an XIDMPRECORD, which tells the stream that it
- * knows the message. A message that was known already changes nothing and is not logged. */
+ * A message with an idempotent ID (iid) is propagated as a plain XADD followed by an XIDMPRECORD that records the
+ * iid. A duplicate message is neither added nor propagated. */
 #include "core/base/sha1.h"
 #include "core/cmd/stream/cmd_stream.h"
 #include "core/value/stream_idmp.h"
@@ -14,7 +14,7 @@ static bool fail(struct exec *x, const char *text) {
 /* ---- XADD ---- */
 
 struct bytes cmd_stream_content_iid(const struct bytes *pairs, size_t count,
-                                    char room[CMD_STREAM_IID_BYTES]) {
+                                    char scratch[CMD_STREAM_IID_BYTES]) {
     struct sha1 sha;
     sha1_init(&sha);
     for (size_t i = 0; i < count; i++) {
@@ -22,8 +22,8 @@ struct bytes cmd_stream_content_iid(const struct bytes *pairs, size_t count,
         sha1_feed(&sha, &len, sizeof(len));
         sha1_feed(&sha, pairs[i].ptr, pairs[i].len);
     }
-    sha1_end(&sha, (uint8_t *)room);
-    return bytes_of(room, CMD_STREAM_IID_BYTES);
+    sha1_end(&sha, (uint8_t *)scratch);
+    return bytes_of(scratch, CMD_STREAM_IID_BYTES);
 }
 
 void cmd_stream_effect_record(struct key_view *kv, struct bytes producer, struct bytes iid,

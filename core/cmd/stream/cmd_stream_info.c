@@ -1,13 +1,11 @@
-/* cmd_stream_info.c: XINFO: what a stream, its groups and their consumers are.
+/* cmd_stream_info.c: XINFO STREAM, GROUPS and CONSUMERS.
  *
- * "radix-tree-keys" and "radix-tree-nodes" are Redis's words for the number of nodes of the log and of what finds
- * them. */
+ * Streams use no radix tree here. For compatibility, "radix-tree-keys" and "radix-tree-nodes" are derived from the
+ * number of stream nodes. */
 #include "core/cmd/stream/cmd_stream.h"
 #include "core/value/stream_idmp.h"
 
-enum {
-    FULL_COUNT = 10
-}; /* entries and pending messages that XINFO STREAM FULL shows, unless told otherwise */
+enum { FULL_COUNT = 10 }; /* default COUNT of XINFO STREAM FULL */
 
 static void put_int(struct exec *x, const char *name, int64_t value) {
     resp_bulk_cstr(x->out, name);
@@ -24,8 +22,8 @@ static void put_name(struct exec *x, struct bytes name) {
     resp_bulk(x->out, name);
 }
 
-/* A number, or null where it is -1. */
-static void put_known(struct exec *x, const char *name, int64_t value) {
+/* Writes a named integer, or null if it is -1 (unknown). */
+static void put_int_or_null(struct exec *x, const char *name, int64_t value) {
     resp_bulk_cstr(x->out, name);
     if (value == -1)
         resp_null(x->out);
@@ -33,7 +31,7 @@ static void put_known(struct exec *x, const char *name, int64_t value) {
         resp_int(x->out, value);
 }
 
-/* Opens argv[2] for reading; false: the error was replied. */
+/* Opens the stream argv[2] for reading. Returns false after replying with an error. */
 static bool open_stream(struct exec *x, struct key_view *kv) {
     if (!key_open_read(x, x->argv[2], kv)) {
         resp_err(x->out, REPLY_ERR_NO_KEY);
@@ -44,16 +42,17 @@ static bool open_stream(struct exec *x, struct key_view *kv) {
 
 /* ---- XINFO STREAM FULL ---- */
 
-/* At most `max` pending messages of a group or a consumer, 0: all. Items of both lists begin with the ID. */
+/* Writes up to `max` entries (0: all) of the consumer's PEL, or the group's if `c` is NULL. Items of both start with
+ * the ID. */
 static void put_pending(struct exec *x, const struct stream_group *g, const struct stream_consumer *c,
                         uint64_t max) {
-    struct ordset_iter place;
+    struct ordset_iter iter;
     const struct ordset *list = c == NULL ? &g->pel : &c->pel;
     uint64_t count = max == 0 || max > list->count ? list->count : max;
     resp_bulk_cstr(x->out, "pending");
     resp_array(x->out, count);
-    const struct stream_id *at = ordset_seek_first(list, &place);
-    for (uint64_t i = 0; i < count; i++, at = ordset_next(&place)) {
+    const struct stream_id *at = ordset_seek_first(list, &iter);
+    for (uint64_t i = 0; i < count; i++, at = ordset_next(&iter)) {
         const struct stream_pending *p = stream_find_pending(g, *at);
         resp_array(x->out, c == NULL ? 4 : 3);
         cmd_stream_reply_id(x, *at);
@@ -76,27 +75,27 @@ static void put_full_consumer(struct exec *x, const struct stream_group *g, cons
 
 static void put_full_group(struct exec *x, const struct stream *s, const struct stream_group *g,
                            uint64_t max) {
-    struct ordset_iter place;
+    struct ordset_iter iter;
     resp_map(x->out, 7);
     put_name(x, g->name);
     put_id(x, "last-delivered-id", g->last_id);
-    put_known(x, "entries-read", g->entries_read);
-    put_known(x, "lag", stream_group_lag(s, g));
+    put_int_or_null(x, "entries-read", g->entries_read);
+    put_int_or_null(x, "lag", stream_group_lag(s, g));
     put_int(x, "pel-count", (int64_t)g->pel.count);
     put_pending(x, g, NULL, max);
     resp_bulk_cstr(x->out, "consumers");
     resp_array(x->out, g->consumers.count);
-    for (void *item = ordset_seek_first(&g->consumers, &place); item != NULL; item = ordset_next(&place))
+    for (void *item = ordset_seek_first(&g->consumers, &iter); item != NULL; item = ordset_next(&iter))
         put_full_consumer(x, g, stream_consumer_at(item), max);
 }
 
 static void put_full(struct exec *x, const struct stream *s, uint64_t max) {
-    struct ordset_iter place;
+    struct ordset_iter iter;
     resp_bulk_cstr(x->out, "entries");
     cmd_stream_reply_range(x, s, STREAM_ID_MIN, STREAM_ID_MAX, max, false);
     resp_bulk_cstr(x->out, "groups");
     resp_array(x->out, s->groups.count);
-    for (void *item = ordset_seek_first(&s->groups, &place); item != NULL; item = ordset_next(&place))
+    for (void *item = ordset_seek_first(&s->groups, &iter); item != NULL; item = ordset_next(&iter))
         put_full_group(x, s, stream_group_at(item), max);
 }
 
@@ -104,7 +103,7 @@ static void put_full(struct exec *x, const struct stream *s, uint64_t max) {
 
 enum { IDMP_FIELDS = 6 };
 
-/* What is remembered of producers, for a stream that ever had some. */
+/* Writes the idempotent producer settings and statistics. */
 static void put_idmp(struct exec *x, const struct stream_idmp *idmp) {
     put_int(x, "idmp-duration", idmp->duration_s);
     put_int(x, "idmp-maxsize", (int64_t)idmp->max_size);
@@ -114,7 +113,7 @@ static void put_idmp(struct exec *x, const struct stream_idmp *idmp) {
     put_int(x, "iids-duplicates", (int64_t)idmp->duplicates);
 }
 
-/* The first entry, or the last one; null when there is none. */
+/* Writes the first or last entry, or null if the stream is empty. */
 static void put_edge(struct exec *x, const struct stream *s, bool is_last) {
     struct stream_iter it;
     resp_bulk_cstr(x->out, is_last ? "last-entry" : "first-entry");
@@ -125,16 +124,16 @@ static void put_edge(struct exec *x, const struct stream *s, bool is_last) {
         resp_null(x->out);
 }
 
-/* Reads FULL [COUNT count]; false: the error was replied. */
+/* Parses FULL [COUNT count]. Returns false after replying with an error. */
 static bool read_full(struct exec *x, bool *is_full_out, uint64_t *max_out) {
     int64_t count = FULL_COUNT;
     *is_full_out = x->argc > 3;
     *max_out = FULL_COUNT;
     if (x->argc == 3)
         return true;
-    bool is_fine = (x->argc == 4 || x->argc == 6) && bytes_is_word(x->argv[3], "full") &&
-                   (x->argc == 4 || bytes_is_word(x->argv[4], "count"));
-    if (!is_fine) {
+    bool ok = (x->argc == 4 || x->argc == 6) && bytes_is_word(x->argv[3], "full") &&
+              (x->argc == 4 || bytes_is_word(x->argv[4], "count"));
+    if (!ok) {
         cmd_stream_reply_subcommand(x);
         return false;
     }
@@ -176,27 +175,27 @@ void cmd_xinfo_stream(struct exec *x) {
 /* XINFO GROUPS key */
 void cmd_xinfo_groups(struct exec *x) {
     struct key_view kv;
-    struct ordset_iter place;
+    struct ordset_iter iter;
     if (!open_stream(x, &kv))
         return;
     const struct stream *s = cmd_stream(&kv);
     resp_array(x->out, s->groups.count);
-    for (void *item = ordset_seek_first(&s->groups, &place); item != NULL; item = ordset_next(&place)) {
+    for (void *item = ordset_seek_first(&s->groups, &iter); item != NULL; item = ordset_next(&iter)) {
         const struct stream_group *g = stream_group_at(item);
         resp_map(x->out, 6);
         put_name(x, g->name);
         put_int(x, "consumers", (int64_t)g->consumers.count);
         put_int(x, "pending", (int64_t)g->pel.count);
         put_id(x, "last-delivered-id", g->last_id);
-        put_known(x, "entries-read", g->entries_read);
-        put_known(x, "lag", stream_group_lag(s, g));
+        put_int_or_null(x, "entries-read", g->entries_read);
+        put_int_or_null(x, "lag", stream_group_lag(s, g));
     }
 }
 
 /* XINFO CONSUMERS key group */
 void cmd_xinfo_consumers(struct exec *x) {
     struct key_view kv;
-    struct ordset_iter place;
+    struct ordset_iter iter;
     int64_t now_ms = x->engine->now_ms;
     if (!open_stream(x, &kv))
         return;
@@ -207,7 +206,7 @@ void cmd_xinfo_consumers(struct exec *x) {
         return;
     }
     resp_array(x->out, g->consumers.count);
-    for (void *item = ordset_seek_first(&g->consumers, &place); item != NULL; item = ordset_next(&place)) {
+    for (void *item = ordset_seek_first(&g->consumers, &iter); item != NULL; item = ordset_next(&iter)) {
         const struct stream_consumer *c = stream_consumer_at(item);
         int64_t idle_ms = now_ms - c->seen_ms;
         resp_map(x->out, 4);
@@ -226,7 +225,7 @@ void cmd_xinfo_help(struct exec *x) {
         "GROUPS <key>",
         "    The consumer groups of a stream.",
         "STREAM <key> [FULL [COUNT <count>]",
-        "    What a stream consists of.",
+        "    The length, IDs, groups and entries of a stream.",
     };
     cmd_reply_help(x, "XINFO", lines, COUNT_OF(lines));
 }

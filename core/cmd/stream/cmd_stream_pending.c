@@ -1,20 +1,19 @@
-/* cmd_stream_pending.c: messages that were delivered are looked at, acknowledged, or given back: XPENDING, XACK,
- * XACKDEL, XNACK.
+/* cmd_stream_pending.c: commands on the pending entries list (PEL): XPENDING, XACK, XACKDEL and XNACK.
  *
- * What was released (XNACK) belongs to no consumer: its consumer is shown as the empty name, and its delivery time is
- * as long ago as can be, so that whoever asks for messages that are due gets it first. */
+ * A message released by XNACK has no consumer and is reported with an empty consumer name. It gets the earliest
+ * possible delivery time, so that it is claimed first. */
 #include "core/cmd/stream/cmd_stream.h"
 
 /* ---- XACK ---- */
 
-/* Opens argv[1] for writing and finds the group argv[2]; *g_out is NULL where either is missing. False: the error was
- * replied. */
+/* Opens argv[1] for writing and looks up the group argv[2]; *g_out is NULL if either is missing. Returns false after
+ * replying WRONGTYPE. */
 static bool open_ack(struct exec *x, struct key_view *kv, struct stream_group **g_out) {
     *g_out = NULL;
-    bool is_there = cmd_open_counted(x, x->argv[1], kv);
+    bool exists = cmd_open_counted(x, x->argv[1], kv);
     if (!key_check_type(kv, VALUE_STREAM))
         return false;
-    if (is_there)
+    if (exists)
         *g_out = stream_find_group(cmd_stream(kv), x->argv[2]);
     return true;
 }
@@ -51,7 +50,7 @@ void cmd_xack(struct exec *x) {
 enum {
     ACKDEL_NONE = -1, /* it was not pending in this group */
     ACKDEL_DELETED = 1,
-    ACKDEL_NEEDED = 2, /* acknowledged; another group still needs the entry */
+    ACKDEL_REFERENCED = 2, /* acknowledged, but still referenced by another group */
 };
 
 struct ackdel {
@@ -65,7 +64,7 @@ static int64_t ackdel_one(struct stream *s, struct stream_group *g, struct strea
         return ACKDEL_NONE;
     cmd_stream_ids_put(&done->acked, id);
     if (refs == STREAM_ACKED && stream_is_referenced(s, id))
-        return ACKDEL_NEEDED;
+        return ACKDEL_REFERENCED;
     if (refs == STREAM_DELREF)
         stream_ack_all_groups(s, id);
     if (stream_delete(s, id))
@@ -168,7 +167,7 @@ static bool read_nack(struct exec *x, struct nack_args *args, struct stream_ids 
     return ids->count != 0;
 }
 
-/* The count of deliveries that a message has after it was released. */
+/* Returns a message's delivery count after XNACK. */
 static int64_t nacked_deliveries(const struct nack_args *args, int64_t before) {
     if (args->retries >= 0)
         return args->retries;
@@ -211,7 +210,7 @@ void cmd_xnack(struct exec *x) {
 /* ---- XPENDING ---- */
 
 static void pending_summary(struct exec *x, const struct stream_group *g) {
-    struct ordset_iter place;
+    struct ordset_iter iter;
     resp_array(x->out, 4);
     resp_int(x->out, (int64_t)g->pel.count);
     if (g->pel.count == 0) {
@@ -226,7 +225,7 @@ static void pending_summary(struct exec *x, const struct stream_group *g) {
     cmd_stream_reply_id(x, last->id);
     size_t mark = resp_defer(x->out);
     size_t count = 0;
-    for (void *item = ordset_seek_first(&g->consumers, &place); item != NULL; item = ordset_next(&place)) {
+    for (void *item = ordset_seek_first(&g->consumers, &iter); item != NULL; item = ordset_next(&iter)) {
         const struct stream_consumer *c = stream_consumer_at(item);
         if (c->pel.count == 0)
             continue;
@@ -281,7 +280,7 @@ static void reply_pending(struct exec *x, const struct stream_pending *p) {
 
 static void pending_range(struct exec *x, const struct stream_group *g, const struct pending_args *args) {
     const struct stream_consumer *c = NULL;
-    struct ordset_iter place;
+    struct ordset_iter iter;
     int64_t count = 0;
     if (args->consumer_at != 0) {
         c = stream_find_consumer(g, x->argv[args->consumer_at]);
@@ -291,10 +290,10 @@ static void pending_range(struct exec *x, const struct stream_group *g, const st
         }
     }
     size_t mark = resp_defer(x->out);
-    /* Items of both kinds of list begin with the ID. */
-    const struct stream_id *at = ordset_seek_ge(c == NULL ? &g->pel : &c->pel, &args->start, &place);
+    /* Items of both the group's and the consumer's PEL start with the ID. */
+    const struct stream_id *at = ordset_seek_ge(c == NULL ? &g->pel : &c->pel, &args->start, &iter);
     for (; at != NULL && count < args->count && stream_id_compare(*at, args->end) <= 0;
-         at = ordset_next(&place)) {
+         at = ordset_next(&iter)) {
         const struct stream_pending *p = stream_find_pending(g, *at);
         if (args->min_idle_ms != 0 && x->engine->now_ms - p->delivery_ms < args->min_idle_ms)
             continue;
@@ -310,10 +309,10 @@ void cmd_xpending(struct exec *x) {
     struct pending_args args;
     if (x->argc != 3 && !read_pending(x, &args))
         return;
-    bool is_there = key_open_read(x, x->argv[1], &kv);
+    bool exists = key_open_read(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_STREAM))
         return;
-    const struct stream_group *g = is_there ? stream_find_group(cmd_stream(&kv), x->argv[2]) : NULL;
+    const struct stream_group *g = exists ? stream_find_group(cmd_stream(&kv), x->argv[2]) : NULL;
     if (g == NULL)
         cmd_stream_reply_no_group(x, x->argv[1], x->argv[2], "");
     else if (x->argc == 3)

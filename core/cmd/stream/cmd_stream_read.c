@@ -1,10 +1,10 @@
-/* cmd_stream_read.c: reading entries: XRANGE, XREVRANGE, XREAD, XREADGROUP.
+/* cmd_stream_read.c: XRANGE, XREVRANGE, XREAD and XREADGROUP.
  *
- * XREADGROUP writes: it moves the group's cursor and makes messages pending. Its effects say what became of that
- * (XCLAIM for the messages, XGROUP SETID for the cursor), never that somebody read.
+ * XREADGROUP is a write: it adds PEL entries and advances the group's last delivered ID. It is propagated as XCLAIM
+ * and XGROUP SETID, never verbatim.
  *
- * XREAD and XREADGROUP look at all their arguments before they serve anything, and so open every key twice. The second
- * time counts no hit or miss. Somebody who waits is served by the same handlers, run again. */
+ * XREAD and XREADGROUP validate all streams before serving any, so they open each key twice; only the first time
+ * counts a hit or miss. Blocked clients are served by running the same handlers again. */
 #include "core/base/mem.h"
 #include "core/cmd/stream/cmd_stream.h"
 
@@ -57,20 +57,20 @@ struct read_args {
     bool has_group;
     bool has_block;
     bool has_claim;
-    int group_at;       /* position of the group's name; the consumer's stands behind it */
-    int first_key;      /* position of the first key */
-    int streams;        /* their number; the IDs stand behind the keys */
-    int64_t timeout_ms; /* 0: for ever */
+    int group_at;       /* argv index of the group name; the consumer name follows */
+    int first_key;      /* argv index of the first key */
+    int streams;        /* number of keys; as many IDs follow */
+    int64_t timeout_ms; /* 0: no timeout */
     int64_t min_idle_ms;
     uint64_t count;           /* 0: all */
-    uint64_t total_count_max; /* over all streams; 0: any number */
-    uint64_t total_bytes_max; /* of the reply; 0: any number */
+    uint64_t total_count_max; /* MAXCOUNT, over all streams; 0: no limit */
+    uint64_t total_bytes_max; /* MAXSIZE of the reply; 0: no limit */
 };
 
-/* Where reading of one stream begins. */
+/* Start position in one stream. */
 struct read_from {
-    struct stream_id after; /* entries behind it are wanted */
-    bool is_new;            /* ">": behind the group's cursor */
+    struct stream_id after; /* exclusive */
+    bool is_new;            /* ">": after the group's last delivered ID */
     bool is_dollar;
 };
 
@@ -93,12 +93,12 @@ static bool read_count(struct exec *x, int i, uint64_t *count) {
 }
 
 /* MAXCOUNT and MAXSIZE. */
-static bool read_limit(struct exec *x, int i, const char *word, uint64_t *limit) {
+static bool read_limit(struct exec *x, int i, const char *keyword, uint64_t *limit) {
     int64_t value;
     if (!cmd_arg_int(x, i, &value))
         return false;
     if (value <= 0) {
-        resp_errorf(x->out, "ERR %s must be a positive integer", word);
+        resp_errorf(x->out, "ERR %s must be a positive integer", keyword);
         return false;
     }
     *limit = (uint64_t)value;
@@ -112,7 +112,7 @@ static bool read_claim(struct exec *x, int i, struct read_args *args) {
     return args->min_idle_ms >= 0 || fail(x, "ERR min-idle-time must be a positive integer");
 }
 
-/* The word STREAMS at argv[i]. */
+/* Handles the STREAMS keyword at argv[i]. */
 static bool read_streams(struct exec *x, int i, struct read_args *args) {
     int rest = x->argc - i - 1;
     args->first_key = i + 1;
@@ -124,44 +124,45 @@ static bool read_streams(struct exec *x, int i, struct read_args *args) {
     return false;
 }
 
-/* An option that only one of the two commands has. */
-static bool only_group(struct exec *x, const struct read_args *args, const char *word) {
+/* Rejects an XREADGROUP-only option in XREAD. */
+static bool require_xreadgroup(struct exec *x, const struct read_args *args, const char *keyword) {
     if (args->is_group)
         return true;
-    resp_errorf(x->out, "ERR The %s option is only supported by XREADGROUP. You called XREAD instead.", word);
+    resp_errorf(x->out, "ERR The %s option is only supported by XREADGROUP. You called XREAD instead.",
+                keyword);
     return false;
 }
 
 static bool read_args(struct exec *x, struct read_args *args) {
     for (int i = 1; i < x->argc && args->first_key == 0; i++) {
-        struct bytes word = x->argv[i];
+        struct bytes arg = x->argv[i];
         int more = x->argc - i - 1;
-        bool is_fine = true;
-        if (more > 0 && bytes_is_word(word, "streams")) {
-            is_fine = read_streams(x, i, args);
-        } else if (more > 0 && bytes_is_word(word, "block")) {
-            is_fine = read_timeout(x, ++i, args);
-        } else if (more > 0 && bytes_is_word(word, "count")) {
-            is_fine = read_count(x, ++i, &args->count);
-        } else if (more > 0 && bytes_is_word(word, "maxcount")) {
-            is_fine = read_limit(x, ++i, "MAXCOUNT", &args->total_count_max);
-        } else if (more > 0 && bytes_is_word(word, "maxsize")) {
-            is_fine = read_limit(x, ++i, "MAXSIZE", &args->total_bytes_max);
-        } else if (more > 1 && bytes_is_word(word, "group")) {
-            is_fine = only_group(x, args, "GROUP");
+        bool ok = true;
+        if (more > 0 && bytes_is_word(arg, "streams")) {
+            ok = read_streams(x, i, args);
+        } else if (more > 0 && bytes_is_word(arg, "block")) {
+            ok = read_timeout(x, ++i, args);
+        } else if (more > 0 && bytes_is_word(arg, "count")) {
+            ok = read_count(x, ++i, &args->count);
+        } else if (more > 0 && bytes_is_word(arg, "maxcount")) {
+            ok = read_limit(x, ++i, "MAXCOUNT", &args->total_count_max);
+        } else if (more > 0 && bytes_is_word(arg, "maxsize")) {
+            ok = read_limit(x, ++i, "MAXSIZE", &args->total_bytes_max);
+        } else if (more > 1 && bytes_is_word(arg, "group")) {
+            ok = require_xreadgroup(x, args, "GROUP");
             args->has_group = true;
             args->group_at = i + 1;
             i += 2;
-        } else if (bytes_is_word(word, "noack")) {
-            is_fine = only_group(x, args, "NOACK");
+        } else if (bytes_is_word(arg, "noack")) {
+            ok = require_xreadgroup(x, args, "NOACK");
             args->is_noack = true;
-        } else if (more > 0 && bytes_is_word(word, "claim")) {
-            is_fine = only_group(x, args, "CLAIM") && read_claim(x, ++i, args);
+        } else if (more > 0 && bytes_is_word(arg, "claim")) {
+            ok = require_xreadgroup(x, args, "CLAIM") && read_claim(x, ++i, args);
         } else {
             resp_err(x->out, REPLY_ERR_SYNTAX);
-            is_fine = false;
+            ok = false;
         }
-        if (!is_fine)
+        if (!ok)
             return false;
     }
     if (args->first_key == 0) {
@@ -174,51 +175,51 @@ static bool read_args(struct exec *x, struct read_args *args) {
            fail(x, "ERR MAXCOUNT must be greater than or equal to COUNT");
 }
 
-/* Reads the ID of one stream, which is open for reading or not there. */
+/* Parses the ID at argv[i] for stream `s`, which is NULL if the key is missing. */
 static bool read_id(struct exec *x, const struct read_args *args, int i, const struct stream *s,
                     struct read_from *from) {
     struct bytes text = x->argv[i];
-    char word = text.len == 1 ? text.ptr[0] : '\0';
+    char arg = text.len == 1 ? text.ptr[0] : '\0';
     *from = (struct read_from){.after = STREAM_ID_MIN};
-    if ((word == '$' || word == '+') && args->is_group) {
+    if ((arg == '$' || arg == '+') && args->is_group) {
         resp_errorf(
             x->out,
             "ERR The %c ID is meaningless in the context of XREADGROUP: you want to read the history of "
             "this consumer by specifying a proper ID, or use the > ID to get new messages. The %c ID would "
             "just return an empty result set.",
-            word, word);
+            arg, arg);
         return false;
     }
-    if (word == '>' && !args->is_group)
+    if (arg == '>' && !args->is_group)
         return fail(x, "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> "
                        "<consumer> option.");
-    from->is_new = word == '>';
-    from->is_dollar = word == '$';
-    if (word == '>')
+    from->is_new = arg == '>';
+    from->is_dollar = arg == '$';
+    if (arg == '>')
         return true;
-    if (word != '$' && word != '+') {
+    if (arg != '$' && arg != '+') {
         bool is_read = cmd_stream_arg_id(x, i, 0, &from->after);
-        /* The last of all IDs stands for ">", as in Redis. */
+        /* As in Redis, the maximum ID is equivalent to ">". */
         from->is_new = args->is_group && stream_id_compare(from->after, STREAM_ID_MAX) == 0;
         return is_read;
     }
     if (s != NULL)
         from->after = s->last_id;
-    if (word == '+' && s != NULL && s->length > 0)
+    if (arg == '+' && s != NULL && s->length > 0)
         from->after = stream_last_entry_id(s);
-    if (word == '+' && !stream_id_is_zero(from->after))
+    if (arg == '+' && !stream_id_is_zero(from->after))
         stream_id_decrement(&from->after);
     return true;
 }
 
-/* Looks at one stream's arguments before anything is served. */
+/* Validates the key, group and ID of the i-th stream. */
 static bool read_stream(struct exec *x, const struct read_args *args, int i, struct read_from *from) {
     struct key_view kv;
     struct bytes key = x->argv[args->first_key + i];
-    bool is_there = key_open_read(x, key, &kv);
+    bool exists = key_open_read(x, key, &kv);
     if (!key_check_type(&kv, VALUE_STREAM))
         return false;
-    struct stream *s = is_there ? cmd_stream(&kv) : NULL;
+    struct stream *s = exists ? cmd_stream(&kv) : NULL;
     if (args->is_group && (s == NULL || stream_find_group(s, x->argv[args->group_at]) == NULL)) {
         cmd_stream_reply_no_group(x, key, x->argv[args->group_at], " in XREADGROUP with GROUP option");
         return false;
@@ -228,17 +229,17 @@ static bool read_stream(struct exec *x, const struct read_args *args, int i, str
 
 /* ---- serving ---- */
 
-/* What a reply of several streams needs: the header comes when the first stream has something. */
+/* State of a multi-stream reply, which is started by the first stream that has data. */
 struct read_reply {
     size_t mark;
     size_t served;
-    uint64_t entries; /* of all streams */
+    uint64_t entries; /* total over all streams */
 };
 
-/* True if one more entry fits into what MAXCOUNT and MAXSIZE allow for the whole reply. The first always does, or a
- * large entry could never be read. As in Redis, a stream may begin while there is room, and then stay empty for its
- * own name. */
-static bool has_room(const struct exec *x, const struct read_args *args, const struct read_reply *reply) {
+/* True if MAXCOUNT and MAXSIZE allow another entry. The first entry is always allowed, or a large one could never be
+ * read. As in Redis, a stream is listed without entries if its key name uses up the remaining size. */
+static bool is_within_limits(const struct exec *x, const struct read_args *args,
+                             const struct read_reply *reply) {
     if (reply->entries == 0)
         return true;
     if (args->total_count_max != 0 && reply->entries >= args->total_count_max)
@@ -276,7 +277,8 @@ static void serve_plain(struct exec *x, const struct read_args *args, int i, con
     uint64_t count = 0;
     size_t mark = resp_defer(x->out);
     stream_iter_init(&it, s, start, STREAM_ID_MAX, false);
-    for (; (args->count == 0 || count < args->count) && has_room(x, args, reply) && stream_iter_next(&it);
+    for (; (args->count == 0 || count < args->count) && is_within_limits(x, args, reply) &&
+           stream_iter_next(&it);
          count++) {
         cmd_stream_reply_entry(x, &it);
         reply->entries++;
@@ -284,18 +286,19 @@ static void serve_plain(struct exec *x, const struct read_args *args, int i, con
     resp_defer_array(x->out, mark, count);
 }
 
-/* Messages that are pending for the consumer already: each counts as delivered once more, unless its entry is gone. */
+/* Serves the consumer's own PEL, incrementing the delivery count of each message that still exists. */
 static void serve_history(struct key_view *kv, const struct read_args *args, struct stream_group *g,
                           struct stream_consumer *c, struct stream_id after, struct read_reply *reply) {
     struct exec *x = kv->x;
-    struct ordset_iter place;
+    struct ordset_iter iter;
     struct stream_claims claims;
     uint64_t count = 0;
     size_t mark = resp_defer(x->out);
     bool has_start = stream_id_increment(&after);
     cmd_stream_claims_init(&claims, kv, g, c->name, x->engine->now_ms);
-    const struct stream_id *at = has_start ? ordset_seek_ge(&c->pel, &after, &place) : NULL;
-    for (; at != NULL && (args->count == 0 || count < args->count) && has_room(x, args, reply); count++) {
+    const struct stream_id *at = has_start ? ordset_seek_ge(&c->pel, &after, &iter) : NULL;
+    for (; at != NULL && (args->count == 0 || count < args->count) && is_within_limits(x, args, reply);
+         count++) {
         struct stream_id id = *at;
         reply->entries++;
         if (cmd_stream_reply_one(x, cmd_stream(kv), id)) {
@@ -303,19 +306,19 @@ static void serve_history(struct key_view *kv, const struct read_args *args, str
             deliveries += deliveries < INT64_MAX ? 1 : 0;
             stream_set_pending(g, id, c, x->engine->now_ms, deliveries);
             cmd_stream_claims_put(&claims, id, deliveries);
-            ordset_seek_ge(&c->pel, &id, &place); /* the list was perhaps changed */
+            ordset_seek_ge(&c->pel, &id, &iter); /* the update may invalidate the iterator */
         } else {
             resp_array(x->out, 2);
             cmd_stream_reply_id(x, id);
             resp_null_array(x->out);
         }
-        at = ordset_next(&place);
+        at = ordset_next(&iter);
     }
     resp_defer_array(x->out, mark, count);
     cmd_stream_claims_end(&claims);
 }
 
-/* One message that was claimed: its entry, how long ago and how often it was delivered before. */
+/* Writes a CLAIM result: [id, fields, idle milliseconds, previous delivery count]. */
 static void reply_claimed(struct exec *x, struct stream_iter *it, int64_t idle_ms, int64_t deliveries) {
     resp_array(x->out, 4);
     cmd_stream_reply_id(x, it->id);
@@ -331,34 +334,35 @@ static void reply_claimed(struct exec *x, struct stream_iter *it, int64_t idle_m
     resp_int(x->out, deliveries);
 }
 
-/* The message that has been pending for longest, if that is long enough; NULL: none is due. */
-static const struct stream_delivery *find_due(struct stream_group *g, int64_t now_ms, int64_t min_idle_ms) {
+/* Returns the longest-idle pending message if it has been idle for min_idle_ms, otherwise NULL. */
+static const struct stream_delivery *find_claimable(struct stream_group *g, int64_t now_ms,
+                                                    int64_t min_idle_ms) {
     const struct stream_delivery *due = ordset_first(stream_by_time(g));
     bool is_due = due != NULL && now_ms - (int64_t)due->delivery_ms >= min_idle_ms;
     return is_due ? due : NULL;
 }
 
-/* Messages that have been pending for long, whoever's they are, oldest first; gives how many. Those whose entry is gone
- * are no longer pending afterwards. */
-static uint64_t serve_due(struct key_view *kv, const struct read_args *args, struct stream_group *g,
-                          struct stream_consumer *c, struct read_reply *reply) {
+/* Implements CLAIM: serves idle messages of any consumer, oldest first, and returns their number. Messages whose
+ * entry was deleted are removed from the PEL. */
+static uint64_t serve_claimable(struct key_view *kv, const struct read_args *args, struct stream_group *g,
+                                struct stream_consumer *c, struct read_reply *reply) {
     struct exec *x = kv->x;
     int64_t now_ms = x->engine->now_ms;
     uint64_t count = 0;
-    uint64_t last_serial = g->next_serial; /* what is claimed now gets greater ones */
+    uint64_t last_serial = g->next_serial; /* avoids claiming a message twice in this call */
     struct stream_claims claims;
-    struct stream_ids gone;
+    struct stream_ids removed;
     const struct stream_delivery *due;
     cmd_stream_claims_init(&claims, kv, g, c->name, now_ms);
-    cmd_stream_ids_init(&gone);
-    while ((args->count == 0 || count < args->count) && has_room(x, args, reply) &&
-           (due = find_due(g, now_ms, args->min_idle_ms)) != NULL && due->serial < last_serial) {
+    cmd_stream_ids_init(&removed);
+    while ((args->count == 0 || count < args->count) && is_within_limits(x, args, reply) &&
+           (due = find_claimable(g, now_ms, args->min_idle_ms)) != NULL && due->serial < last_serial) {
         struct stream_id id = due->id;
         struct stream_iter it;
         stream_iter_init(&it, cmd_stream(kv), id, id, false);
         if (!stream_iter_next(&it)) {
             stream_ack(g, id);
-            cmd_stream_ids_put(&gone, id);
+            cmd_stream_ids_put(&removed, id);
             continue;
         }
         int64_t deliveries = stream_find_pending(g, id)->deliveries;
@@ -371,12 +375,12 @@ static uint64_t serve_due(struct key_view *kv, const struct read_args *args, str
         count++;
     }
     cmd_stream_claims_end(&claims);
-    cmd_stream_effect_ids(kv, "XACK", g, &gone);
-    cmd_stream_ids_deinit(&gone);
+    cmd_stream_effect_ids(kv, "XACK", g, &removed);
+    cmd_stream_ids_deinit(&removed);
     return count;
 }
 
-/* Entries behind the group's cursor, `max` at most (0: all); gives how many. */
+/* Serves up to `max` entries (0: all) after the group's last delivered ID and returns their number. */
 static uint64_t serve_new(struct key_view *kv, const struct read_args *args, struct stream_group *g,
                           struct stream_consumer *c, uint64_t max, struct read_reply *reply) {
     struct exec *x = kv->x;
@@ -388,7 +392,7 @@ static uint64_t serve_new(struct key_view *kv, const struct read_args *args, str
         return 0;
     cmd_stream_claims_init(&claims, kv, g, c->name, x->engine->now_ms);
     stream_iter_init(&it, cmd_stream(kv), start, STREAM_ID_MAX, false);
-    while ((max == 0 || count < max) && has_room(x, args, reply) && stream_iter_next(&it)) {
+    while ((max == 0 || count < max) && is_within_limits(x, args, reply) && stream_iter_next(&it)) {
         stream_group_deliver(cmd_stream(kv), g, it.id);
         if (args->has_claim)
             reply_claimed(x, &it, 0, 0);
@@ -408,23 +412,23 @@ static uint64_t serve_new(struct key_view *kv, const struct read_args *args, str
     return count;
 }
 
-/* What ">" asks for: messages that are due, if wanted, and new ones. */
-static void serve_fresh(struct key_view *kv, const struct read_args *args, struct stream_group *g,
-                        struct stream_consumer *c, struct read_reply *reply) {
+/* Serves the ID ">": idle messages if CLAIM is given, then new ones. */
+static void serve_claimable_and_new(struct key_view *kv, const struct read_args *args, struct stream_group *g,
+                                    struct stream_consumer *c, struct read_reply *reply) {
     struct exec *x = kv->x;
     const struct stream *s = cmd_stream(kv);
     bool has_new = s->length > 0 && stream_id_compare(stream_last_entry_id(s), g->last_id) > 0;
-    bool has_due = args->has_claim && find_due(g, x->engine->now_ms, args->min_idle_ms) != NULL;
-    if (!has_new && !has_due)
+    bool has_claimable = args->has_claim && find_claimable(g, x->engine->now_ms, args->min_idle_ms) != NULL;
+    if (!has_new && !has_claimable)
         return;
     struct read_reply before = *reply;
     size_t undo = resp_defer(x->out);
     begin_stream(x, reply, kv->key);
     size_t mark = resp_defer(x->out);
-    uint64_t count = has_due ? serve_due(kv, args, g, c, reply) : 0;
+    uint64_t count = has_claimable ? serve_claimable(kv, args, g, c, reply) : 0;
     if (has_new && (args->count == 0 || count < args->count))
         count += serve_new(kv, args, g, c, args->count == 0 ? 0 : args->count - count, reply);
-    if (count == 0 && has_room(x, args, reply)) { /* all that was due had lost its entry */
+    if (count == 0 && is_within_limits(x, args, reply)) { /* all idle messages had been deleted */
         resp_undo(x->out, undo);
         *reply = before;
         return;
@@ -439,24 +443,24 @@ static void serve_group(struct exec *x, const struct read_args *args, int i, con
         return;
     kv.is_metadata_only = true;
     struct stream_group *g = stream_find_group(cmd_stream(&kv), x->argv[args->group_at]);
-    struct stream_consumer *c = cmd_stream_see_consumer(&kv, g, x->argv[args->group_at + 1]);
+    struct stream_consumer *c = cmd_stream_touch_consumer(&kv, g, x->argv[args->group_at + 1]);
     uint64_t changes = *effect_dirty_counter(&kv);
     size_t served = reply->served;
     if (from->is_new) {
-        serve_fresh(&kv, args, g, c, reply);
+        serve_claimable_and_new(&kv, args, g, c, reply);
     } else {
         begin_stream(x, reply, kv.key);
         serve_history(&kv, args, g, c, from->after, reply);
     }
     cmd_stream_changed(&kv);
     *effect_dirty_counter(&kv) =
-        changes + (from->is_new ? reply->served - served : 0); /* the history is no change */
+        changes + (from->is_new ? reply->served - served : 0); /* PEL reads do not count */
 }
 
-/* ---- waiting ---- */
+/* ---- blocking ---- */
 
-/* When the first message can be old enough to be claimed: one that is pending, or the next one that is delivered. */
-static int64_t next_due_ms(struct exec *x, const struct read_args *args) {
+/* Returns the earliest Unix time at which a message, pending now or delivered later, can become claimable. */
+static int64_t next_claimable_ms(struct exec *x, const struct read_args *args) {
     int64_t now_ms = x->engine->now_ms;
     if (args->min_idle_ms > INT64_MAX - now_ms - 1)
         return INT64_MAX;
@@ -473,7 +477,7 @@ static int64_t next_due_ms(struct exec *x, const struct read_args *args) {
     return next_ms > now_ms ? next_ms : now_ms + 1;
 }
 
-static void wait_for_streams(struct exec *x, const struct read_args *args, const struct read_from *froms) {
+static void block_on_streams(struct exec *x, const struct read_args *args, const struct read_from *froms) {
     struct bytes *argv = NULL;
     char(*texts)[STREAM_ID_TEXT_MAX] = NULL;
     struct exec_block how = {.first_key = args->first_key,
@@ -481,7 +485,7 @@ static void wait_for_streams(struct exec *x, const struct read_args *args, const
                              .is_null_array = true,
                              .needs_all_keys = args->is_group};
     if (args->has_claim)
-        how.retry_at_ms = next_due_ms(x, args);
+        how.retry_at_ms = next_claimable_ms(x, args);
     if (x->is_block_retry)
         how.deadline_ms = x->block_deadline_ms;
     else if (args->timeout_ms != 0)
@@ -504,30 +508,30 @@ static void wait_for_streams(struct exec *x, const struct read_args *args, const
 }
 
 static void read_streams_of(struct exec *x, bool is_group) {
-    enum { FROMS_FEW = 8 };
+    enum { FROMS_INLINE = 8 };
     struct read_args args = {.is_group = is_group};
-    struct read_from few[FROMS_FEW];
+    struct read_from inline_items[FROMS_INLINE];
     struct read_reply reply = {0, 0, 0};
     if (!read_args(x, &args))
         return;
     struct read_from *froms =
-        args.streams <= FROMS_FEW ? few : mem_alloc((size_t)args.streams * sizeof(*froms));
-    bool is_fine = true;
-    for (int i = 0; is_fine && i < args.streams; i++)
-        is_fine = read_stream(x, &args, i, &froms[i]);
-    for (int i = 0; is_fine && i < args.streams && has_room(x, &args, &reply); i++) {
+        args.streams <= FROMS_INLINE ? inline_items : mem_alloc((size_t)args.streams * sizeof(*froms));
+    bool ok = true;
+    for (int i = 0; ok && i < args.streams; i++)
+        ok = read_stream(x, &args, i, &froms[i]);
+    for (int i = 0; ok && i < args.streams && is_within_limits(x, &args, &reply); i++) {
         if (is_group)
             serve_group(x, &args, i, &froms[i], &reply);
         else
             serve_plain(x, &args, i, &froms[i], &reply);
     }
-    if (is_fine && reply.served > 0)
+    if (ok && reply.served > 0)
         end_reply(x, &reply);
-    else if (is_fine && args.has_block)
-        wait_for_streams(x, &args, froms);
-    else if (is_fine)
+    else if (ok && args.has_block)
+        block_on_streams(x, &args, froms);
+    else if (ok)
         resp_null_array(x->out);
-    if (froms != few)
+    if (froms != inline_items)
         mem_free(froms);
 }
 

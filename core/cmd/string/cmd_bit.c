@@ -203,7 +203,7 @@ struct source {
 
 static bool read_op(struct exec *x, enum bitops_op *op_out) {
     static const struct {
-        const char *word;
+        const char *keyword;
         enum bitops_op op;
         int sources_min;
     } ops[] = {
@@ -213,7 +213,7 @@ static bool read_op(struct exec *x, enum bitops_op *op_out) {
     };
     int sources = x->argc - 3;
     for (size_t i = 0; i < COUNT_OF(ops); i++) {
-        if (!bytes_is_word(x->argv[1], ops[i].word))
+        if (!bytes_is_word(x->argv[1], ops[i].keyword))
             continue;
         *op_out = ops[i].op;
         if (ops[i].op == BITOPS_NOT && sources != 1) {

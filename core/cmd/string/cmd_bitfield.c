@@ -63,12 +63,12 @@ static bool read_op(struct exec *x, int *i, struct field_op *op, bool *is_end_ou
         return true;
     }
     int left = x->argc - *i - 1;
-    struct bytes word = x->argv[*i];
-    if (bytes_is_word(word, "get") && left >= 2) {
+    struct bytes arg = x->argv[*i];
+    if (bytes_is_word(arg, "get") && left >= 2) {
         op->verb = FIELD_GET;
-    } else if (bytes_is_word(word, "set") && left >= 3) {
+    } else if (bytes_is_word(arg, "set") && left >= 3) {
         op->verb = FIELD_SET;
-    } else if (bytes_is_word(word, "incrby") && left >= 3) {
+    } else if (bytes_is_word(arg, "incrby") && left >= 3) {
         op->verb = FIELD_INCRBY;
     } else {
         resp_err(x->out, REPLY_ERR_SYNTAX);

@@ -1,14 +1,14 @@
-/* cmd_str.c: setting and getting one string: SET with all its options and the older commands that are cases of it.
+/* cmd_str.c: SET, GET and their single-key variants, DIGEST, and conditional deletes.
  *
- * Everything that stores goes through set_key: it decides about conditions, answers the old value where asked for,
- * stores, logs `SET key value [PXAT ms|KEEPTTL]`, and tells the events "set" and "expire". A deadline that has
- * already passed is stored like any other; the key is then simply expired. */
+ * All SET variants go through set_key, which checks the conditions, replies, stores the value, propagates `SET key
+ * value [PXAT ms|KEEPTTL]`, and publishes "set" and "expire". An expire time in the past is stored like any other,
+ * leaving an expired key. */
 #include "core/base/keyhash.h"
 #include "core/cmd/opts.h"
 
 enum { DIGEST_HEX_BYTES = 16 };
 
-/* ---- conditions on the present value: IFEQ and its kin ---- */
+/* ---- value conditions: IFEQ, IFNE, IFDEQ, IFDNE ---- */
 
 /* XXH3 of the value, as 16 lower-case hexadecimal digits. */
 static void digest_text(const struct entry *e, char text[DIGEST_HEX_BYTES]) {
@@ -18,8 +18,8 @@ static void digest_text(const struct entry *e, char text[DIGEST_HEX_BYTES]) {
         text[i] = "0123456789abcdef"[hash & 15];
 }
 
-/* Whether the value of the open key, which exists and is a string, meets the condition. False from the function: the
- * operand is no digest, the error was replied. */
+/* Evaluates the condition on an existing string key into *met_out. Returns false after replying with an error if the
+ * operand is not a valid digest. */
 static bool meets_condition(struct key_view *kv, uint32_t condition, struct bytes operand, bool *met_out) {
     *met_out = false;
     if (condition == OPT_IFEQ || condition == OPT_IFNE) {
@@ -42,26 +42,26 @@ static bool meets_condition(struct key_view *kv, uint32_t condition, struct byte
 enum set_reply {
     SET_REPLY_OK,  /* OK, or null when a condition is not met */
     SET_REPLY_INT, /* 1 or 0 (SETNX) */
-    SET_REPLY_OLD, /* the old value or null, whether it is set or not */
+    SET_REPLY_OLD, /* the old value or null, even if a condition is not met */
 };
 
 struct set_request {
     struct bytes key;
     struct bytes value;
-    struct bytes operand; /* of the IF.. condition */
+    struct bytes operand; /* argument of IFEQ, IFNE, IFDEQ or IFDNE */
     uint32_t seen;        /* conditions and KEEPTTL */
     int64_t expire_ms;
     enum set_reply reply;
 };
 
-/* Decides whether to set. False from the function: an error was replied. */
+/* Evaluates the conditions into *allowed_out. Returns false after replying with an error. */
 static bool set_allowed(struct key_view *kv, const struct set_request *r, bool *allowed_out) {
     uint32_t condition = r->seen & OPT_IF;
-    bool is_there = kv->entry != NULL;
-    *allowed_out = !((r->seen & OPT_NX && is_there) || (r->seen & OPT_XX && !is_there));
+    bool exists = kv->entry != NULL;
+    *allowed_out = !((r->seen & OPT_NX && exists) || (r->seen & OPT_XX && !exists));
     if (condition == 0)
         return true;
-    if (!is_there) {
+    if (!exists) {
         *allowed_out = condition == OPT_IFNE || condition == OPT_IFDNE;
         return true;
     }
@@ -93,13 +93,13 @@ static void set_key(struct exec *x, const struct set_request *r) {
     if (!is_allowed)
         return;
 
-    bool is_kept = (r->seen & OPT_KEEPTTL) != 0;
-    if (UNLIKELY(!cmd_str_try_store(&kv, r->value, is_kept ? cmd_expire_ms(&kv) : r->expire_ms))) {
+    bool keep_ttl = (r->seen & OPT_KEEPTTL) != 0;
+    if (UNLIKELY(!cmd_str_try_store(&kv, r->value, keep_ttl ? cmd_expire_ms(&kv) : r->expire_ms))) {
         resp_undo(x->out, mark);
         cmd_reply_no_memory(x);
         return;
     }
-    if (is_kept)
+    if (keep_ttl)
         cmd_effect_set_keepttl(&kv, r->value);
     else
         cmd_effect_set(&kv, r->value, r->expire_ms);
@@ -251,12 +251,12 @@ void cmd_delex(struct exec *x) {
         cmd_reply_arity(x);
         return;
     }
-    bool is_there = key_open_write(x, x->argv[1], &kv);
+    bool exists = key_open_write(x, x->argv[1], &kv);
     if (x->argc == 4 && !opts_parse(x, 2, options, COUNT_OF(options), &opts)) {
         resp_error(x->out, BYTES_LIT("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE"));
         return;
     }
-    if (is_there && x->argc == 4) {
+    if (exists && x->argc == 4) {
         if (entry_type(kv.entry) != VALUE_STRING) {
             resp_error(x->out, BYTES_LIT("ERR Key should be of string type if conditions are specified"));
             return;
@@ -264,8 +264,8 @@ void cmd_delex(struct exec *x) {
         if (!meets_condition(&kv, opts.seen, x->argv[3], &is_met))
             return;
     }
-    resp_int(x->out, is_there && is_met ? 1 : 0);
-    if (is_there && is_met)
+    resp_int(x->out, exists && is_met ? 1 : 0);
+    if (exists && is_met)
         cmd_delete(&kv);
 }
 
@@ -273,10 +273,10 @@ void cmd_delex(struct exec *x) {
 void cmd_delifeq(struct exec *x) {
     struct key_view kv;
     char scratch[NUM_INT_TEXT_MAX];
-    bool is_there = key_open_write(x, x->argv[1], &kv);
+    bool exists = key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_STRING))
         return;
-    bool is_met = is_there && bytes_equal(str_view(kv.entry, scratch), x->argv[2]);
+    bool is_met = exists && bytes_equal(str_view(kv.entry, scratch), x->argv[2]);
     resp_int(x->out, is_met ? 1 : 0);
     if (is_met)
         cmd_delete(&kv);

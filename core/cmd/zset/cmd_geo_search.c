@@ -106,21 +106,21 @@ static bool read_count(struct exec *x, int i, struct geo_query *q) {
     return false;
 }
 
-/* Parses an option that takes no value. Returns false if `word` is not one. */
-static bool read_flag(struct bytes word, struct geo_query *q) {
-    if (bytes_is_word(word, "withdist"))
+/* Parses an option that takes no value. Returns false if `arg` is not one. */
+static bool read_flag(struct bytes arg, struct geo_query *q) {
+    if (bytes_is_word(arg, "withdist"))
         q->with_dist = true;
-    else if (bytes_is_word(word, "withhash"))
+    else if (bytes_is_word(arg, "withhash"))
         q->with_hash = true;
-    else if (bytes_is_word(word, "withcoord"))
+    else if (bytes_is_word(arg, "withcoord"))
         q->with_coord = true;
-    else if (bytes_is_word(word, "any"))
+    else if (bytes_is_word(arg, "any"))
         q->is_any = true;
-    else if (bytes_is_word(word, "asc"))
+    else if (bytes_is_word(arg, "asc"))
         q->order = GEO_ASC;
-    else if (bytes_is_word(word, "desc"))
+    else if (bytes_is_word(arg, "desc"))
         q->order = GEO_DESC;
-    else if (q->variant->is_store && bytes_is_word(word, "storedist"))
+    else if (q->variant->is_store && bytes_is_word(arg, "storedist"))
         q->is_dist_stored = true;
     else
         return false;
@@ -130,21 +130,21 @@ static bool read_flag(struct bytes word, struct geo_query *q) {
 /* Parses a FROM... or BY... option of GEOSEARCH at argv[i]. Returns the number of arguments consumed, 0 for any
  * other option, or -1 after replying with an error. */
 static int read_shape(struct exec *x, int i, struct geo_query *q) {
-    struct bytes word = x->argv[i];
+    struct bytes arg = x->argv[i];
     int left = x->argc - i - 1;
-    if (left >= 1 && !q->has_centre_coords && bytes_is_word(word, "frommember")) {
+    if (left >= 1 && !q->has_centre_coords && bytes_is_word(arg, "frommember")) {
         q->has_centre_member = true;
         return q->z == NULL || read_member(x, i + 1, q) ? 2 : -1;
     }
-    if (left >= 2 && !q->has_centre_member && bytes_is_word(word, "fromlonlat")) {
+    if (left >= 2 && !q->has_centre_member && bytes_is_word(arg, "fromlonlat")) {
         q->has_centre_coords = true;
         return cmd_geo_arg_coords(x, i + 1, &q->shape.centre) ? 3 : -1;
     }
-    if (left >= 2 && !q->has_box && bytes_is_word(word, "byradius")) {
+    if (left >= 2 && !q->has_box && bytes_is_word(arg, "byradius")) {
         q->has_circle = true;
         return read_radius(x, i + 1, q) ? 3 : -1;
     }
-    if (left >= 3 && !q->has_circle && bytes_is_word(word, "bybox")) {
+    if (left >= 3 && !q->has_circle && bytes_is_word(arg, "bybox")) {
         q->has_box = true;
         return read_box(x, i + 1, q) ? 4 : -1;
     }
@@ -154,17 +154,17 @@ static int read_shape(struct exec *x, int i, struct geo_query *q) {
 /* Returns false after replying with an error. */
 static bool read_options(struct exec *x, struct geo_query *q) {
     for (int i = q->variant->options_at; i < x->argc;) {
-        struct bytes word = x->argv[i];
+        struct bytes arg = x->argv[i];
         bool has_value = i + 1 < x->argc;
         int used = 0;
-        if (read_flag(word, q)) {
+        if (read_flag(arg, q)) {
             used = 1;
-        } else if (has_value && bytes_is_word(word, "count")) {
+        } else if (has_value && bytes_is_word(arg, "count")) {
             used = read_count(x, i + 1, q) ? 2 : -1;
         } else if (has_value && q->variant->may_store &&
-                   (bytes_is_word(word, "store") || bytes_is_word(word, "storedist"))) {
+                   (bytes_is_word(arg, "store") || bytes_is_word(arg, "storedist"))) {
             q->store_at = i + 1;
-            q->is_dist_stored = word.len > 5;
+            q->is_dist_stored = arg.len > 5;
             used = 2;
         } else if (q->variant->kind == GEO_SEARCH) {
             used = read_shape(x, i, q);

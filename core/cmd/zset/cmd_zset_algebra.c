@@ -130,10 +130,10 @@ static bool read_weights(struct exec *x, int at, struct zalgebra *a) {
     return true;
 }
 
-static bool read_aggregate(struct bytes word, enum zaggregate *aggregate_out) {
+static bool read_aggregate(struct bytes arg, enum zaggregate *aggregate_out) {
     static const char *const words[] = {"sum", "min", "max", "count"};
     for (size_t i = 0; i < COUNT_OF(words); i++)
-        if (bytes_is_word(word, words[i])) {
+        if (bytes_is_word(arg, words[i])) {
             *aggregate_out = (enum zaggregate)i;
             return true;
         }
@@ -145,18 +145,18 @@ static bool read_options(struct exec *x, const struct zalgebra_variant *variant,
     bool allows_weights = variant->op != ZALGEBRA_DIFF && !variant->is_card;
     while (at < x->argc) {
         int left = x->argc - at - 1;
-        struct bytes word = x->argv[at];
-        if (allows_weights && (size_t)left >= a->input_count && bytes_is_word(word, "weights")) {
+        struct bytes arg = x->argv[at];
+        if (allows_weights && (size_t)left >= a->input_count && bytes_is_word(arg, "weights")) {
             if (!read_weights(x, at + 1, a))
                 return false;
             at += 1 + (int)a->input_count;
-        } else if (allows_weights && left >= 1 && bytes_is_word(word, "aggregate") &&
+        } else if (allows_weights && left >= 1 && bytes_is_word(arg, "aggregate") &&
                    read_aggregate(x->argv[at + 1], &a->aggregate)) {
             at += 2;
-        } else if (variant->store_event == NULL && !variant->is_card && bytes_is_word(word, "withscores")) {
+        } else if (variant->store_event == NULL && !variant->is_card && bytes_is_word(arg, "withscores")) {
             a->has_scores = true;
             at++;
-        } else if (variant->is_card && left >= 1 && bytes_is_word(word, "limit")) {
+        } else if (variant->is_card && left >= 1 && bytes_is_word(arg, "limit")) {
             if (!num_parse_int(x->argv[at + 1], &a->limit) || a->limit < 0) {
                 resp_err(x->out, REPLY_ERR_LIMIT_NEGATIVE);
                 return false;

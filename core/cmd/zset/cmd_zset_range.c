@@ -33,18 +33,18 @@ static bool read_options(struct exec *x, const struct zrange_variant *variant, s
     r->offset = 0;
     r->limit = -1;
     for (int i = variant->key_at + 3; i < x->argc; i++) {
-        struct bytes word = x->argv[i];
-        if (!variant->is_store && bytes_is_word(word, "withscores")) {
+        struct bytes arg = x->argv[i];
+        if (!variant->is_store && bytes_is_word(arg, "withscores")) {
             r->has_scores = true;
-        } else if (bytes_is_word(word, "limit") && i + 2 < x->argc) {
+        } else if (bytes_is_word(arg, "limit") && i + 2 < x->argc) {
             if (!cmd_arg_int(x, i + 1, &r->offset) || !cmd_arg_int(x, i + 2, &r->limit))
                 return false;
             i += 2;
-        } else if (variant->kind == ZRANGE_ANY && bytes_is_word(word, "rev")) {
+        } else if (variant->kind == ZRANGE_ANY && bytes_is_word(arg, "rev")) {
             r->is_reverse = true;
-        } else if (kind == ZRANGE_ANY && bytes_is_word(word, "bylex")) {
+        } else if (kind == ZRANGE_ANY && bytes_is_word(arg, "bylex")) {
             kind = ZRANGE_LEX;
-        } else if (kind == ZRANGE_ANY && bytes_is_word(word, "byscore")) {
+        } else if (kind == ZRANGE_ANY && bytes_is_word(arg, "byscore")) {
             kind = ZRANGE_SCORE;
         } else {
             resp_err(x->out, REPLY_ERR_SYNTAX);

@@ -45,7 +45,7 @@ static struct acl_user *make(const char *line, struct buf *error) {
 
 Test(acl_user, rules_are_described_in_canonical_form) {
     static const struct {
-        const char *given, *told;
+        const char *given, *canonical;
     } table[] = {
         {"", "off resetchannels -@all"},
         {"on nopass allkeys allchannels allcommands", "on nopass ~* &* +@all"},
@@ -76,7 +76,7 @@ Test(acl_user, rules_are_described_in_canonical_form) {
     for (size_t i = 0; i < COUNT_OF(table); i++) {
         struct acl_user *user = make(table[i].given, &error);
         cr_assert_not_null(user, "%s: %.*s", table[i].given, (int)error.len, error.ptr);
-        cr_expect(bytes_equal(acl_user_rules(user), bytes_cstr(table[i].told)), "%s gives %.*s",
+        cr_expect(bytes_equal(acl_user_rules(user), bytes_cstr(table[i].canonical)), "%s gives %.*s",
                   table[i].given, (int)user->rules_len, user->rules);
         acl_user_free(user);
     }

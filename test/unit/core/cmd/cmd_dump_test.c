@@ -1,4 +1,4 @@
-/* DUMP and RESTORE. Payloads hold zero bytes, so they are made here and not written as lines. */
+/* DUMP and RESTORE. Payloads contain NUL bytes, so they are built in code instead of step tables. */
 #include "core/base/crc64.h"
 #include "core/rdb/rdb_dump.h"
 #include "test/unit/core/cmd/cmd_harness.h"
@@ -73,7 +73,7 @@ Test(cmd_dump, options_are_checked_in_the_order_of_redis) {
     harness_deinit(&h);
 }
 
-Test(cmd_dump, a_restored_key_is_logged_with_an_absolute_time) {
+Test(cmd_dump, restore_is_propagated_with_an_absolute_ttl) {
     struct harness h;
     struct buf dump;
     struct buf effects;
@@ -95,7 +95,7 @@ Test(cmd_dump, a_restored_key_is_logged_with_an_absolute_time) {
     harness_deinit(&h);
 }
 
-Test(cmd_dump, a_time_that_has_passed_leaves_no_key) {
+Test(cmd_dump, a_past_expire_time_leaves_no_key) {
     struct harness h;
     struct buf dump;
     struct buf effects;
@@ -114,7 +114,7 @@ Test(cmd_dump, a_time_that_has_passed_leaves_no_key) {
     harness_deinit(&h);
 }
 
-Test(cmd_dump, idle_time_and_frequency_are_kept_where_the_policy_has_them) {
+Test(cmd_dump, idletime_and_freq_apply_under_the_matching_policy) {
     struct harness h;
     struct buf dump;
     struct buf effects;
@@ -132,7 +132,7 @@ Test(cmd_dump, idle_time_and_frequency_are_kept_where_the_policy_has_them) {
     harness_deinit(&h);
 }
 
-Test(cmd_dump, payloads_that_are_none_change_nothing) {
+Test(cmd_dump, invalid_payloads_change_nothing) {
     struct harness h;
     struct buf dump;
     struct buf effects;

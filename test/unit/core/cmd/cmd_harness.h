@@ -168,13 +168,13 @@ struct harness_compare {
 };
 
 static void harness_compare_hash(const struct entry *e, const struct entry *twin) {
-    struct hash_iter walk = hash_iter_begin(e);
+    struct hash_iter iter = hash_iter_begin(e);
     struct hash_item item;
     struct hash_item twin_item;
     hash_check(e);
     hash_check(twin);
     cr_assert_eq(hash_count(e), hash_count(twin), "replay: different number of fields");
-    while (hash_iter_next(&walk, &item)) {
+    while (hash_iter_next(&iter, &item)) {
         cr_assert(hash_find(twin, item.field, &twin_item), "replay lost field %.*s", (int)item.field.len,
                   item.field.ptr);
         cr_assert(bytes_equal(item.value, twin_item.value), "replay differs in field %.*s",

@@ -1,4 +1,4 @@
-/* Hashes: replies, effects and events of their commands, fields that expire, and passing from form to form. */
+/* Hash commands: replies, effects, events, field expiry and encoding conversions. */
 #include "test/unit/core/cmd/cmd_harness.h"
 
 #include "core/exec/field_expiry.h"
@@ -57,7 +57,7 @@ STEPS_TEST(cmd_hash, other_types_are_refused,
     {"HSET h a b", ":1"},
     {"GET h", "-WRONGTYPE Operation against a key holding the wrong kind of value", "", ""})
 
-STEPS_TEST(cmd_hash, the_last_field_takes_the_key_with_it,
+STEPS_TEST(cmd_hash, removing_the_last_field_deletes_the_key,
     {"HSET h a 1 b 2 c 3", ":3"},
     {"HDEL h x", ":0", "", ""},
     {"HDEL h a x a", ":1", "HDEL h a x a", "hdel"},
@@ -65,7 +65,7 @@ STEPS_TEST(cmd_hash, the_last_field_takes_the_key_with_it,
     {"EXISTS h", ":0"},
     {"HDEL h b", ":0", "", ""})
 
-STEPS_TEST(cmd_hash, numbers_are_added_to,
+STEPS_TEST(cmd_hash, fields_are_incremented,
     {"HINCRBY h n 5", ":5", "HINCRBY h n 5", "hincrby"},
     {"HINCRBY h n -7", ":-2", "HINCRBY h n -7", "hincrby"},
     {"HINCRBY h n x", "-ERR value is not an integer or out of range", "", ""},
@@ -86,7 +86,7 @@ STEPS_TEST(cmd_hash, numbers_are_added_to,
     {"HINCRBY h n 1", ":4", "HINCRBY h n 1", "hincrby"},
     {"HTTL h FIELDS 1 n", "*1 :100"})
 
-STEPS_TEST(cmd_hash, times_are_set_asked_for_and_taken_away,
+STEPS_TEST(cmd_hash, field_ttls_are_set_read_and_removed,
     {"HSET h a 1 b 2 c 3", ":3"},
     {"HEXPIRE h 100 FIELDS 2 a x", "*2 :1 :-2", "HPEXPIREAT h 1100000 FIELDS 1 a", "hexpire"},
     {"OBJECT ENCODING h", "$10 listpackex"},
@@ -110,7 +110,7 @@ STEPS_TEST(cmd_hash, times_are_set_asked_for_and_taken_away,
     {"HPERSIST missing FIELDS 1 a", "*1 :-2", "", ""},
     {"OBJECT ENCODING h", "$10 listpackex"})
 
-STEPS_TEST(cmd_hash, arguments_about_times_are_checked,
+STEPS_TEST(cmd_hash, ttl_arguments_are_validated,
     {"HSET h a 1", ":1"},
     {"HEXPIRE h x FIELDS 1 a", "-ERR value is not an integer or out of range", "", ""},
     {"HEXPIRE h -1 FIELDS 1 a", "-ERR invalid expire time, must be >= 0", "", ""},
@@ -129,14 +129,14 @@ STEPS_TEST(cmd_hash, arguments_about_times_are_checked,
     {"HTTL h FOO 2 a", "-ERR Mandatory argument FIELDS is missing or not at the right position"},
     {"HPERSIST h FIELDS x a", "-ERR Number of fields must be a positive integer"})
 
-STEPS_TEST(cmd_hash, a_time_that_has_passed_deletes,
+STEPS_TEST(cmd_hash, a_past_expire_time_deletes_the_field,
     {"HSET h a 1 b 2 c 3", ":3"},
     {"HEXPIREAT h 1 FIELDS 3 a a x", "*3 :2 :-2 :-2", "HDEL h a", "hdel"},
     {"HPEXPIRE h 0 XX FIELDS 1 b", "*1 :0", "", ""},
     {"HPEXPIRE h 0 FIELDS 2 b c", "*2 :2 :2", "HDEL h b c", "hdel del"},
     {"EXISTS h", ":0"})
 
-STEPS_TEST(cmd_hash, an_expired_field_goes_when_it_is_met,
+STEPS_TEST(cmd_hash, an_expired_field_is_deleted_on_access,
     {"HSET h a 1 b 2 c 3 d 4", ":4"},
     {"HPEXPIRE h 10 FIELDS 3 a b c", "*3 :1 :1 :1"},
     {"@clock 1000010"},
@@ -160,7 +160,7 @@ STEPS_TEST(cmd_hash, an_expired_field_goes_when_it_is_met,
     {"EXISTS h", ":1"},
     {"HSTRLEN h a", ":0", "HDEL h a", "hexpired del"})
 
-STEPS_TEST(cmd_hash, an_expired_field_is_nothing_to_writers,
+STEPS_TEST(cmd_hash, writes_treat_an_expired_field_as_missing,
     {"HSET h a 7 b 7 c 7 d 7 e 7", ":5"},
     {"HPEXPIRE h 10 FIELDS 4 a b c d", "*4 :1 :1 :1 :1"},
     {"@clock 1000010"},
@@ -204,7 +204,7 @@ STEPS_TEST(cmd_hash, random_fields_are_never_expired_ones,
     {"@clock 1000020"},
     {"HRANDFIELD h", "_", "HDEL h c", "hexpired del"})
 
-STEPS_TEST(cmd_hash, nobody_can_draw_more_than_memory_holds,
+STEPS_TEST(cmd_hash, hrandfield_rejects_huge_negative_counts,
     {"HSET h a 1", ":1"},
     {"HRANDFIELD h -268435457", "-ERR value is out of range", "", ""},
     {"SADD set a", ":1"},
@@ -213,7 +213,7 @@ STEPS_TEST(cmd_hash, nobody_can_draw_more_than_memory_holds,
     {"ZADD zset 1 a", ":1"},
     {"ZRANDMEMBER zset -268435457 WITHSCORES", "-ERR value is out of range", "", ""})
 
-STEPS_TEST(cmd_hash, scans_take_patterns_and_leave_values_away,
+STEPS_TEST(cmd_hash, hscan_supports_match_and_novalues,
     {"HSET h aa 1 ab 2 b 3", ":3"},
     {"HSCAN h 0", "*2 $1 0 *6 $2 aa $1 1 $2 ab $1 2 $1 b $1 3"},
     {"HSCAN h 0 MATCH a* COUNT 1", "*2 $1 0 *4 $2 aa $1 1 $2 ab $1 2"},
@@ -225,7 +225,7 @@ STEPS_TEST(cmd_hash, scans_take_patterns_and_leave_values_away,
     {"HSCAN h 0 MATCH", "-ERR syntax error"},
     {"HSCAN missing 0 nonsense", "*2 $1 0 *0"})
 
-STEPS_TEST(cmd_hash, getex_reads_and_times,
+STEPS_TEST(cmd_hash, hgetex_reads_fields_and_sets_ttls,
     {"HSET h a 1 b 2 c 3", ":3"},
     {"HGETEX h FIELDS 2 a x", "*2 $1 1 $-1", "", ""},
     {"HGETEX h EX 100 FIELDS 2 a x", "*2 $1 1 $-1", "HPEXPIREAT h 1100000 FIELDS 1 a", "hexpire"},
@@ -249,7 +249,7 @@ STEPS_TEST(cmd_hash, getex_reads_and_times,
     {"HGETEX h FIELDS 2 b", "-ERR wrong number of arguments"},
     {"HGETEX h KEEPTTL FIELDS 1 b", "-ERR unknown argument: KEEPTTL"})
 
-STEPS_TEST(cmd_hash, setex_sets_and_times,
+STEPS_TEST(cmd_hash, hsetex_sets_fields_and_ttls,
     {"HSETEX h EX 100 FIELDS 2 a 1 b 2", ":1", "HSETEX h PXAT 1100000 FIELDS 2 a 1 b 2", "hset hexpire"},
     {"HTTL h FIELDS 2 a b", "*2 :100 :100"},
     {"HSETEX h KEEPTTL FIELDS 2 a 3 c 4", ":1", "HSETEX h KEEPTTL FIELDS 2 a 3 c 4", "hset"},
@@ -291,7 +291,7 @@ STEPS_TEST(cmd_hash, getdel_reads_and_deletes,
     {"HGETDEL h FIELDS x a", "-ERR Number of fields must be a positive integer"})
 /* clang-format on */
 
-/* A hash that begins as a listpack and outgrows it must go on as before. */
+/* Conversion from listpack to hash table must preserve the contents. */
 Test(cmd_hash, a_hash_outgrows_its_listpack_by_fields_or_by_their_length) {
     struct harness h;
     harness_init(&h);
@@ -395,15 +395,15 @@ static void active_expiry_with(int64_t listpack_entries) {
     harness_deinit(&h);
 }
 
-Test(cmd_hash, fields_of_listpacks_expire_without_being_touched) {
+Test(cmd_hash, listpack_fields_expire_actively) {
     active_expiry_with(512);
 }
 
-Test(cmd_hash, fields_of_tables_expire_without_being_touched) {
+Test(cmd_hash, hash_table_fields_expire_actively) {
     active_expiry_with(0);
 }
 
-Test(cmd_hash, many_fields_expire_in_steps_and_take_the_key_with_them) {
+Test(cmd_hash, active_expiry_is_incremental_and_deletes_the_empty_hash) {
     struct harness h;
     char line[64];
     struct buf effects;

@@ -1,4 +1,4 @@
-/* SET and GET and their older relatives: replies, effects, events. */
+/* String commands: replies, effects, events. */
 #include "test/unit/core/cmd/cmd_harness.h"
 
 /* clang-format off */
@@ -9,7 +9,7 @@
 #define ARITY(name) "-ERR wrong number of arguments for '" name "' command"
 #define BAD_TIME(name) "-ERR invalid expire time in '" name "' command"
 
-STEPS_TEST(cmd_str, set_stores_and_forgets_the_deadline,
+STEPS_TEST(cmd_str, set_stores_and_clears_the_ttl,
     {"SET k v", "+OK", "SET k v", "set"},
     {"GET k", "$1 v", "", ""},
     {"set k w EX 10", "+OK", "SET k w PXAT 1010000", "set expire"},
@@ -19,7 +19,7 @@ STEPS_TEST(cmd_str, set_stores_and_forgets_the_deadline,
     {"GET none", "$-1", "", "keymiss"},
     {"SET k", ARITY("set"), "", ""})
 
-STEPS_TEST(cmd_str, set_takes_every_kind_of_time,
+STEPS_TEST(cmd_str, set_accepts_all_expiry_options,
     {"SET k v px 15", "+OK", "SET k v PXAT 1000015", "set expire"},
     {"SET k v exat 2000", "+OK", "SET k v PXAT 2000000", "set expire"},
     {"SET k v pxat 2000", "+OK", "SET k v PXAT 2000", "set expire"},
@@ -73,7 +73,7 @@ STEPS_TEST(cmd_str, set_compares_values_and_digests,
     {"SET k v IFEQ v IFNE w", SYNTAX, "", ""},
     {"SET k v IFEQ", SYNTAX, "", ""})
 
-STEPS_TEST(cmd_str, old_setters_log_plain_sets,
+STEPS_TEST(cmd_str, legacy_variants_are_propagated_as_set,
     {"SETNX k v", ":1", "SET k v", "set"},
     {"SETNX k v", ":0", "", ""},
     {"SETEX k 10 v", "+OK", "SET k v PXAT 1010000", "set expire"},
@@ -85,7 +85,7 @@ STEPS_TEST(cmd_str, old_setters_log_plain_sets,
     {"PTTL k", ":-1", "", ""},
     {"GETSET new w", "$-1", "SET new w", "keymiss set"})
 
-STEPS_TEST(cmd_str, getting_may_delete_or_give_a_deadline,
+STEPS_TEST(cmd_str, getdel_deletes_and_getex_sets_the_ttl,
     {"SET k v", "+OK"},
     {"GETEX k", "$1 v", "", ""},
     {"GETEX k EX 5", "$1 v", "PEXPIREAT k 1005000", "expire"},
@@ -119,7 +119,7 @@ STEPS_TEST(cmd_str, delex_deletes_under_a_condition,
     {"DELIFEQ k 5", ":0", "", ""},
     {"DELIFEQ k", ARITY("delifeq"), "", ""})
 
-STEPS_TEST(cmd_str, expired_keys_are_deleted_by_whoever_opens_them,
+STEPS_TEST(cmd_str, expired_keys_are_deleted_on_access,
     {"MSET k v l v m v n v", "+OK"},
     {"PEXPIRE k 10", ":1"},
     {"PEXPIRE l 10", ":1"},
@@ -136,7 +136,7 @@ STEPS_TEST(cmd_str, expired_keys_are_deleted_by_whoever_opens_them,
     {"SET n w KEEPTTL", "+OK", "DEL n | SET n w KEEPTTL", "expired set"},
     {"PTTL n", ":-1", "", ""})
 
-Test(cmd_str, reads_hide_expired_keys_while_expiry_is_held) {
+Test(cmd_str, reads_hide_expired_keys_while_lazy_expiry_is_paused) {
     struct harness h;
     static const struct step steps[] = {{"SET k v PX 10", "+OK"}, {"@clock 1000010"}};
     harness_init(&h);

@@ -12,10 +12,9 @@
 #define NO_GROUP "-NOGROUP No such key 's' or consumer group 'x'"
 #define WRONG "-WRONGTYPE Operation against a key holding the wrong kind of value"
 
-/* ---- comparing streams whole ---- */
+/* ---- comparing streams ---- */
 
-/* Writes what XINFO STREAM key FULL says; times at which consumers were seen, and what depends on the clock or counts
- * duplicates, left out. */
+/* Writes XINFO STREAM key FULL, omitting consumer seen times, clock-dependent fields and duplicate counts. */
 static void describe(struct engine *engine, int db, const char *key, struct buf *text) {
     struct bytes argv[6] = {BYTES_LIT("XINFO"), BYTES_LIT("STREAM"), bytes_cstr(key), BYTES_LIT("FULL"),
                             BYTES_LIT("COUNT"), BYTES_LIT("0")};
@@ -24,7 +23,7 @@ static void describe(struct engine *engine, int db, const char *key, struct buf 
     bool was_replaying = engine->is_replaying;
     struct engine_ops ops = engine->ops;
     engine->ops = (struct engine_ops){0};
-    engine->is_replaying = true; /* what has expired is still to be compared */
+    engine->is_replaying = true; /* compare expired keys too */
     harness_exec(engine, &db, 2, 6, argv, text);
     engine->is_replaying = was_replaying;
     engine->ops = ops;
@@ -72,7 +71,7 @@ static void compare_stream(struct harness *h, const char *line) {
 
 /* ---- entries ---- */
 
-STREAM_TEST(adding_logs_the_id_that_was_given,
+STREAM_TEST(xadd_propagates_the_assigned_id,
     {"XADD s * a 1", "$9 1000000-0", "XADD s 1000000-0 a 1", "xadd"},
     {"XADD s * a 1", "$9 1000000-1", "XADD s 1000000-1 a 1", "xadd"},
     {"@clock 999000"},
@@ -101,7 +100,7 @@ STREAM_TEST(adding_logs_the_id_that_was_given,
     {"XLEN none", ":0", "", NULL},
     {"XLEN str", WRONG, "", ""})
 
-STREAM_TEST(trimming_is_logged_exactly,
+STREAM_TEST(trimming_is_propagated_as_exact,
     {"XADD s 1-0 a 1", NULL}, {"XADD s 2-0 a 1", NULL}, {"XADD s 3-0 a 1", NULL}, {"XADD s 4-0 a 1", NULL},
     {"XADD s MAXLEN 3 5-0 a 1", "$3 5-0", "XADD s MAXLEN = 3 5-0 a 1", "xadd xtrim"},
     {"XADD s MAXLEN ~ 1 6-0 a 1", "$3 6-0", "XADD s MAXLEN = 4 6-0 a 1", "xadd"},
@@ -139,7 +138,7 @@ STREAM_TEST(ranges_go_both_ways,
     {"XRANGE s (18446744073709551615-18446744073709551615 +", "-ERR invalid start ID for the interval", "", ""},
     {"XRANGE s - (0-0", "-ERR invalid end ID for the interval", "", ""})
 
-STREAM_TEST(deleting_remembers_the_greatest_id,
+STREAM_TEST(xdel_tracks_the_max_deleted_id,
     {"XADD s 1-0 a 1", NULL}, {"XADD s 2-0 a 1", NULL}, {"XADD s 3-0 a 1", NULL},
     {"XDEL s 2-0 9-0", ":1", "XDEL s 2-0 9-0", "xdel"},
     {"XDEL s 2-0", ":0", "", ""},
@@ -161,7 +160,7 @@ STREAM_TEST(deleting_remembers_the_greatest_id,
 
 /* ---- groups ---- */
 
-STREAM_TEST(groups_are_made_moved_and_removed,
+STREAM_TEST(groups_are_created_repositioned_and_destroyed,
     {"XGROUP CREATE s g 0", "-ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to "
         "use the MKSTREAM option to create an empty stream automatically.", "", ""},
     {"XGROUP CREATE s g $ MKSTREAM", "+OK", "XGROUP CREATE s g $ MKSTREAM", "xgroup-create"},
@@ -185,7 +184,7 @@ STREAM_TEST(groups_are_made_moved_and_removed,
     {"XGROUP DESTROY s g", ":1", "XGROUP DESTROY s g", "xgroup-destroy"},
     {"XGROUP DESTROY s g", ":0", "", ""})
 
-STREAM_TEST(reading_in_a_group_logs_what_became_pending,
+STREAM_TEST(xreadgroup_propagates_pel_changes,
     {"XADD s 1-0 a 1", NULL}, {"XADD s 2-0 a 2", NULL}, {"XADD s 3-0 a 3", NULL}, {"XGROUP CREATE s g 0", NULL},
     {"XREADGROUP GROUP g c COUNT 2 STREAMS s >", "*1 *2 $1 s *2 *2 $3 1-0 *2 $1 a $1 1 *2 $3 2-0 *2 $1 a $1 2",
         "XGROUP CREATECONSUMER s g c | XCLAIM s g c 0 1-0 2-0 TIME 1000000 RETRYCOUNT 1 FORCE JUSTID LASTID 2-0 | "
@@ -217,7 +216,7 @@ STREAM_TEST(reading_in_a_group_logs_what_became_pending,
     {"@proto 3"},
     {"XREADGROUP GROUP g d STREAMS s >", "%1 $1 s *2 *2 $3 2-0 *2 $1 a $1 2 *2 $3 3-0 *2 $1 a $1 3", NULL, ""})
 
-STREAM_TEST(reading_tells_what_is_wrong,
+STREAM_TEST(read_commands_report_invalid_arguments,
     {"XADD s 1-0 a 1", NULL}, {"XGROUP CREATE s g 0", NULL}, {"SET str 1", NULL},
     {"XREAD STREAMS s t 0", "-ERR Unbalanced 'xread' list of streams: for each stream key an ID, '+', or '$' must be specified.", "", ""},
     {"XREADGROUP GROUP g c STREAMS s t 0", "-ERR Unbalanced 'xreadgroup' list of streams: for each stream key an ID or '>' must be specified.", "", ""},
@@ -259,7 +258,7 @@ STREAM_TEST(claiming_moves_messages_between_consumers,
     {"XCLAIM s g c 0 1-0 RETRYCOUNT x", "-ERR Invalid RETRYCOUNT option argument for XCLAIM", "", ""},
     {"XCLAIM s x c 0 1-0", NO_GROUP, "", ""})
 
-STREAM_TEST(autoclaiming_walks_what_is_pending,
+STREAM_TEST(xautoclaim_scans_the_pel,
     {"XADD s 1-0 a 1", NULL}, {"XADD s 2-0 a 2", NULL}, {"XADD s 3-0 a 3", NULL}, {"XADD s 4-0 a 4", NULL},
     {"XGROUP CREATE s g 0", NULL},
     {"XREADGROUP GROUP g c STREAMS s >", NULL},
@@ -275,9 +274,9 @@ STREAM_TEST(autoclaiming_walks_what_is_pending,
     {"XAUTOCLAIM s g d 0 - WHAT", SYNTAX, "", ""},
     {"XAUTOCLAIM s x d 0 -", NO_GROUP, "", ""})
 
-/* ---- what newer versions have ---- */
+/* ---- commands added in Redis 8 ---- */
 
-STREAM_TEST(entries_go_with_or_without_their_references,
+STREAM_TEST(deletion_supports_keepref_delref_and_acked,
     {"XADD s 1-0 a 1", NULL}, {"XADD s 2-0 a 2", NULL}, {"XADD s 3-0 a 3", NULL}, {"XADD s 4-0 a 4", NULL},
     {"XGROUP CREATE s g 0", NULL}, {"XGROUP CREATE s h 0", NULL},
     {"XREADGROUP GROUP g c COUNT 3 STREAMS s >", NULL},
@@ -304,7 +303,7 @@ STREAM_TEST(entries_go_with_or_without_their_references,
     {"XDELEX s IDS 1 1-0 2-0", SYNTAX, "", ""},
     {"XACKDEL s none IDS 1 1-0", "*1 :-1", "", ""})
 
-STREAM_TEST(messages_can_be_given_back,
+STREAM_TEST(xnack_releases_messages,
     {"XADD s 1-0 a 1", NULL}, {"XADD s 2-0 a 2", NULL}, {"XADD s 3-0 a 3", NULL}, {"XGROUP CREATE s g 0", NULL},
     {"XREADGROUP GROUP g c STREAMS s >", NULL},
     {"XNACK s g FAIL IDS 1 2-0", ":1", "XNACK s g FAIL IDS 1 2-0", ""},

@@ -15,8 +15,8 @@ struct model {
     struct engine engine;
     struct engine_snapshot snapshot;
     int64_t now[DBS][KEYS];
-    int64_t at_cut[DBS][KEYS];
-    int64_t told[DBS][KEYS];
+    int64_t at_start[DBS][KEYS];
+    int64_t reported[DBS][KEYS];
     struct entry *deferred; /* deferred by the last visit */
 };
 
@@ -30,8 +30,8 @@ static void record(struct model *m, int db, const struct entry *e) {
     int64_t id = 0, value = 0;
     cr_assert(num_parse_int(bytes_of(key.ptr + 1, key.len - 1), &id));
     cr_assert(num_parse_int(str_view(e, scratch), &value));
-    cr_assert_eq(m->told[db][id], ABSENT, "k%ld of database %d was told twice", id, db);
-    m->told[db][id] = value;
+    cr_assert_eq(m->reported[db][id], ABSENT, "k%ld of database %d was reported twice", id, db);
+    m->reported[db][id] = value;
     if (e == m->deferred)
         m->deferred = NULL;
 }
@@ -87,9 +87,9 @@ static void change(struct model *m) {
 }
 
 static void run_snapshot(struct model *m, bool is_cancelled) {
-    memcpy(m->at_cut, m->now, sizeof m->now);
+    memcpy(m->at_start, m->now, sizeof m->now);
     for (int db = 0; db < DBS; db++)
-        flush_db(m->told[db]);
+        flush_db(m->reported[db]);
     m->deferred = NULL;
     struct engine_snapshot_ops ops = {on_save, on_visit, m};
     engine_snapshot_begin(&m->snapshot, &m->engine, &ops);
@@ -107,7 +107,7 @@ static void run_snapshot(struct model *m, bool is_cancelled) {
     cr_assert_null(m->engine.snapshot);
     for (int db = 0; db < DBS && !is_cancelled; db++)
         for (size_t i = 0; i < KEYS; i++)
-            cr_assert_eq(m->told[db][i], m->at_cut[db][i], "k%zu of database %d", i, db);
+            cr_assert_eq(m->reported[db][i], m->at_start[db][i], "k%zu of database %d", i, db);
     for (int db = 0; db < DBS; db++)
         if (m->engine.dbs[db] != NULL)
             keyspace_check(m->engine.dbs[db]);
