@@ -33,6 +33,8 @@ if(CMAKE_C_COMPILER_ID MATCHES Clang)
     # GNU's `, ##__VA_ARGS__` and empty variadic parts are accepted by gcc's -Wpedantic in system macros only;
     # clang also complains where the project calls such a macro.
     target_compile_options(basalt_flags INTERFACE -Wno-gnu-zero-variadic-macro-arguments)
+    # Integer constants are enumerators here, and clang 19 warns wherever one meets a double.
+    target_compile_options(basalt_flags INTERFACE -Wno-enum-float-conversion)
 endif()
 
 # Always 0 or 1, so that -Wundef holds and `#if BASALT_HOSTILE` reads naturally.
