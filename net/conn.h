@@ -93,8 +93,6 @@ struct conn_host {
     bool (*on_weigh)(struct conn *conn);
     /* The connection keeps so many bytes more of unfinished input; may be NULL. */
     void (*on_growth)(struct conn *conn, size_t more);
-    /* May output leave before the turn's end: does no effect of this turn have to be written first? */
-    bool (*may_send_early)(const struct conn_host *host);
     const struct conn *holding; /* whose pushed texts are held back; NULL: nobody's */
     struct buf held;
     struct buf spares[CONN_SPARES_MAX]; /* blocks for output that was sent early, still in the cache */

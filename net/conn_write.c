@@ -131,8 +131,7 @@ void conn_flush_all(struct conn_host *host, bool may_wait) {
 static void conn_send_early(struct conn *conn) {
     struct conn_host *host = conn->host;
     if (conn->close_asap || conn->close_after_reply || !conn->is_authenticated || conn->waiting.count ||
-        conn_output_bytes(conn) > host->output_watch_bytes || !io_stream_can_send(&conn->stream) ||
-        !host->may_send_early(host))
+        conn_output_bytes(conn) > host->output_watch_bytes || !io_stream_can_send(&conn->stream))
         return; /* what may be over a limit is counted before it leaves; so is a stranger's output */
     size_t sent = io_stream_send_now(host->io, &conn->stream, buf_bytes(&conn->out));
     host->writes++;

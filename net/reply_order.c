@@ -130,6 +130,20 @@ bool reply_order_settle(struct reply_order *ro, uint64_t number, struct buf *out
     return number == ro->head && reply_order_release(ro, out);
 }
 
+void reply_order_replace(struct reply_order *ro, uint64_t number, size_t reply_bytes, struct bytes error) {
+    struct reply_slot *slot = reply_order_slot(ro, number);
+    must(slot->open_promises > 0);
+    if (slot->is_muted)
+        return;
+    slot->is_muted = true;
+    if (slot->small_len == REPLY_SLOT_IN_LARGE) /* pushed messages before the reply stay (I5) */
+        slot->large->len -= reply_bytes;
+    else
+        slot->small_len = (uint8_t)(slot->small_len - reply_bytes);
+    reply_slot_store(slot, error);
+    ro->stored_bytes = ro->stored_bytes - reply_bytes + error.len;
+}
+
 /* The slot behind the last command's, or NULL (I6). */
 static struct reply_slot *reply_order_pushed(struct reply_order *ro) {
     struct reply_slot *last = reply_order_is_idle(ro) ? NULL : reply_order_slot(ro, ro->next - 1);

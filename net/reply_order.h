@@ -4,7 +4,7 @@
  * outstanding writes straight into the connection's output and never has a slot (reply_order_is_idle). Otherwise its
  * reply is filled in later; when the oldest slot is ready, it and all ready ones behind it move to the output.
  *
- * A slot may also be *held*: its reply is known but must not leave before something is durable (appendfsync always).
+ * A slot may also be *held*: its reply is known but must not leave before its AOF record is committed.
  * reply_order_fill tells how many such promises are still open; each is settled by one reply_order_settle.
  *
  * What answers no request (messages of channels, invalidations) is *pushed*: it leaves behind the replies that are
@@ -96,6 +96,10 @@ static inline void reply_order_fill_row(struct reply_order *ro, uint64_t number,
 
 /* One promise of slot `number` is kept. Returns true when `out` grew. */
 bool reply_order_settle(struct reply_order *ro, uint64_t number, struct buf *out);
+
+/* Replaces the reply of a held slot, which was filled with `reply_bytes` bytes, by a copy of `error`. Only the first
+ * call for a slot has an effect. */
+void reply_order_replace(struct reply_order *ro, uint64_t number, size_t reply_bytes, struct bytes error);
 
 /* Copies a text that answers no request. before_last: the command that routed the last slot waits for a key, and the
  * text leaves before its reply. Returns true when `out` grew. */

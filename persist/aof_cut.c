@@ -30,6 +30,13 @@ uint64_t aof_cut_epoch(const struct segment_scan *scans, unsigned count) {
     return epoch;
 }
 
+bool aof_cut_is_complete(const struct segment_scan *scans, unsigned count) {
+    for (unsigned k = 0; k < count; k++)
+        if (!scans[k].is_complete)
+            return false;
+    return true;
+}
+
 /* ---- rule 3 ---- */
 
 struct cut_entry {
@@ -111,10 +118,10 @@ static void cut_add_part(struct aof_cut_tail *tail, const struct segment_reader 
     };
 }
 
-/* Rule 2, second half: from the mark on, as long as frames were written under always, or to the end if there is one
- * segment. The scan has found them valid. */
+/* Rule 2, second half: from the mark on, as long as frames were written under always, or to the end if
+ * `keeps_all`. The scan has found them valid. */
 static enum err cut_read_tail(struct segment_reader *r, const struct segment_scan *scan, uint64_t epoch,
-                              bool is_alone, struct aof_cut_tail *tail) {
+                              bool keeps_all, struct aof_cut_tail *tail) {
     const struct segment_mark *mark = epoch ? segment_scan_mark(scan, epoch) : NULL;
     tail->end = mark ? mark->end : scan->first;
     tail->seq = mark ? mark->seq : 0;
@@ -124,7 +131,7 @@ static enum err cut_read_tail(struct segment_reader *r, const struct segment_sca
         enum segment_read found = segment_reader_next(r, false, &fault);
         if (found != SEGMENT_READ_FRAME)
             return found == SEGMENT_READ_FAULT ? fault : ERR_CORRUPT;
-        if (!r->frame.is_always && !is_alone)
+        if (!r->frame.is_always && !keeps_all)
             return ERR_OK;
         if (r->frame.kind == SEGMENT_PART)
             cut_add_part(tail, r);
@@ -162,11 +169,12 @@ enum err aof_cut(struct segment_reader *readers, const struct segment_scan *scan
     for (unsigned k = 0; k < count; k++)
         tails[k] = (struct aof_cut_tail){0};
     uint64_t epoch = aof_cut_epoch(scans, count);
+    bool keeps_all = count == 1 || aof_cut_is_complete(scans, count);
     *segment_out = 0;
     if (!cut_has_settled(scans, count, epoch, segment_out, why, why_size))
         return ERR_CORRUPT;
     for (unsigned k = 0; k < count; k++) {
-        enum err e = cut_read_tail(&readers[k], &scans[k], epoch, count == 1, &tails[k]);
+        enum err e = cut_read_tail(&readers[k], &scans[k], epoch, keeps_all, &tails[k]);
         if (e != ERR_OK) {
             *segment_out = k;
             snprintf(why, why_size, "cannot be read again at offset %" PRIu64 ": %s", readers[k].next,

@@ -6,7 +6,7 @@
  *   1. in each segment no more than what is valid;
  *   2. the last mark that all segments have, and behind it, in each segment, the frames written under appendfsync
  *      always, up to the first one that was not: those were acknowledged one by one. One segment alone is the serial
- *      order, and is kept whole;
+ *      order, and is kept whole; so are all segments if all are complete (tail_table.h);
  *   3. of these, nothing from a part of a transaction on whose other parts are not all kept.
  *
  * Acknowledged work never falls behind the cut; if it would, because a segment was damaged or exchanged, the cut is
@@ -34,6 +34,9 @@ struct aof_cut_tail {
 
 /* Rule 2, first half: the greatest epoch that has a mark in all segments; 0 when there is none. */
 uint64_t aof_cut_epoch(const struct segment_scan *scans, unsigned count);
+
+/* True if the segments hold everything that was written to them, as after a process crash. */
+bool aof_cut_is_complete(const struct segment_scan *scans, unsigned count);
 
 /* Rule 3: lowers ends until every part kept is kept by all its participants. Parts stand in the order of the file. */
 void aof_cut_drop_torn(struct aof_cut_tail *tails, unsigned count);

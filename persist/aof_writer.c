@@ -32,6 +32,7 @@ void aof_writer_open(struct aof_writer *w, const struct aof_writer_options *opti
         .io = options->io,
         .fs = options->fs,
         .fd = options->fd,
+        .tail = options->tail,
         .id = options->id,
         .appended = options->seq,
         .written = options->seq,
@@ -43,6 +44,7 @@ void aof_writer_open(struct aof_writer *w, const struct aof_writer_options *opti
 
 void aof_writer_close(struct aof_writer *w) {
     must(aof_writer_is_idle(w));
+    tail_entry_close(&w->tail);
     buf_deinit(&w->fill);
     buf_deinit(&w->flight);
     if (w->room > w->offset && !w->is_poisoned && io_fs_truncate(w->fs, w->fd, w->offset) != ERR_OK)
@@ -73,7 +75,7 @@ static void writer_note_durable(struct aof_writer *w, uint64_t seq) {
         return;
     w->durable = seq;
     dcheck(w->durable <= w->written && w->written <= w->appended); /* I4 */
-    w->ops->on_durable(w);
+    w->ops->on_progress(w);
 }
 
 /* The write failed: nothing of it may stay, so that the file ends with a whole frame (I1). It is repeated later. */
@@ -83,9 +85,41 @@ static void writer_take_back(struct aof_writer *w, enum err e) {
         return;
     }
     w->room = w->offset;
-    w->retry_ns = io_now_ns(w->io) + AOF_SECOND_NS;
+    w->retry_ns = 0;
     w->fault = e;
     w->ops->on_fault(w);
+}
+
+/* Puts the buffered frames in flight, unless a failed write is to be repeated (I2). False: the write has failed. */
+static bool writer_begin_write(struct aof_writer *w) {
+    if (w->flight.len == 0) {
+        struct buf empty = w->flight;
+        w->flight = w->fill;
+        w->fill = empty;
+        w->flying = w->appended;
+    }
+    enum err e = tail_entry_begin_write(&w->tail, w->flying - w->before);
+    if (e != ERR_OK)
+        writer_take_back(w, e);
+    return e == ERR_OK;
+}
+
+/* True if the frames in flight now count as written. */
+static bool writer_end_write(struct aof_writer *w, enum err result) {
+    if (result == ERR_OK)
+        result = tail_entry_end_write(&w->tail, w->flying - w->before);
+    if (result != ERR_OK) {
+        writer_take_back(w, result);
+        return false;
+    }
+    w->offset += w->flight.len;
+    w->written = w->flying;
+    buf_clear(&w->flight, AOF_KEEP_BYTES);
+    if (w->fault != ERR_OK) {
+        w->fault = ERR_OK;
+        w->ops->on_fault(w);
+    }
+    return true;
 }
 
 static void writer_on_written(struct io_file_op *op, enum err result, size_t written) {
@@ -94,22 +128,10 @@ static void writer_on_written(struct io_file_op *op, enum err result, size_t wri
     w->ops->on_took(w, op->kind, io_now_ns(w->io) - w->write_begun_ns);
     if (w->is_poisoned)
         return;
-    if (result != ERR_OK) {
-        if (op->fsync_failed)
-            writer_poison(w, result);
-        else
-            writer_take_back(w, result);
-        return;
-    }
-    must(written == w->flight.len);
-    w->offset += written;
-    w->written = w->flying;
-    buf_clear(&w->flight, AOF_KEEP_BYTES);
-    if (w->fault != ERR_OK) {
-        w->fault = ERR_OK;
-        w->ops->on_fault(w);
-    }
-    if (op->kind == IO_FILE_WRITE_FSYNC)
+    must(result != ERR_OK || written == w->flight.len);
+    if (result != ERR_OK && op->fsync_failed)
+        writer_poison(w, result);
+    else if (writer_end_write(w, result))
         writer_note_durable(w, w->written); /* I3 */
 }
 
@@ -172,17 +194,46 @@ static bool writer_must_wait_for_room(const struct aof_writer *w) {
 
 /* ---- writes and fsyncs ---- */
 
-static void writer_start_write(struct aof_writer *w, enum aof_sync sync) {
-    if (w->flight.len == 0) { /* I2: else it is repeated */
-        struct buf empty = w->flight;
-        w->flight = w->fill;
-        w->fill = empty;
-        w->flying = w->appended;
+static bool writer_can_write(const struct aof_writer *w) {
+    return aof_writer_buffered(w) > 0 && !w->is_writing && !writer_must_wait_for_room(w);
+}
+
+/* The loop repeats only after a retry, when more frames were buffered meanwhile. */
+static void writer_write_now(struct aof_writer *w) {
+    while (writer_can_write(w) && writer_begin_write(w) &&
+           writer_end_write(w, io_fs_write(w->fs, w->fd, buf_bytes(&w->flight), w->offset)))
+        w->ops->on_progress(w);
+}
+
+void aof_writer_write(struct aof_writer *w) {
+    if (!aof_writer_has_file(w)) {
+        w->durable = w->written = w->appended;
+        w->ops->on_progress(w);
+    } else if (w->fault == ERR_OK) {
+        writer_write_now(w);
     }
+}
+
+void aof_writer_sync_now(struct aof_writer *w) {
+    must(aof_writer_is_idle(w));
+    aof_writer_write(w);
+    if (w->fault != ERR_OK)
+        return;
+    enum err e = io_fs_fsync(w->fs, w->fd);
+    if (e == ERR_OK)
+        writer_note_durable(w, w->written);
+    else
+        writer_poison(w, e);
+}
+
+/* Starts a background write with its fsync. */
+static void writer_start_write(struct aof_writer *w) {
+    if (!writer_can_write(w) || !writer_begin_write(w))
+        return;
     w->is_writing = true;
     w->write_begun_ns = io_now_ns(w->io);
     w->write = (struct io_file_op){
-        .kind = sync == AOF_SYNC_ALWAYS ? IO_FILE_WRITE_FSYNC : IO_FILE_WRITE,
+        .kind = IO_FILE_WRITE_FSYNC,
         .fd = w->fd,
         .offset = w->offset,
         .data = buf_bytes(&w->flight),
@@ -215,16 +266,19 @@ static bool writer_must_sync(const struct aof_writer *w, enum aof_sync sync) {
 
 bool aof_writer_flush(struct aof_writer *w, enum aof_sync sync) {
     if (!aof_writer_has_file(w)) {
-        w->written = w->appended;
-        writer_note_durable(w, w->appended);
+        aof_writer_write(w);
         return false;
     }
     if (w->is_poisoned) /* I5 */
         return false;
     bool was_writing = w->is_writing;
-    bool may_write = !w->is_writing && (w->fault == ERR_OK || io_now_ns(w->io) >= w->retry_ns);
-    if (may_write && (w->fill.len > 0 || w->flight.len > 0) && !writer_must_wait_for_room(w))
-        writer_start_write(w, sync);
+    if (w->fault != ERR_OK && w->retry_ns == 0)
+        w->retry_ns = io_now_ns(w->io) + AOF_SECOND_NS;
+    bool may_write = w->fault == ERR_OK || io_now_ns(w->io) >= w->retry_ns;
+    if (may_write && sync == AOF_SYNC_ALWAYS)
+        writer_start_write(w);
+    else if (may_write)
+        writer_write_now(w);
     if (sync == AOF_SYNC_ALWAYS && w->is_writing)
         writer_make_room(w);
     if (writer_must_sync(w, sync))

@@ -1,9 +1,8 @@
-/* aof_writer.h: appending frames to one segment without ever waiting for the disk.
+/* aof_writer.h: appends frames to one AOF segment.
  *
- * Frames are collected in memory; aof_writer_flush hands what is there to the kernel as one write. While it is under
- * way further turns collect, and go out together with the next one (group commit). Under AOF_SYNC_ALWAYS each write
- * takes its fsync along; under AOF_SYNC_EVERYSEC an fsync follows once a second, beside the writes; under AOF_SYNC_NO
- * none.
+ * Frames are buffered until the next flush. Under AOF_SYNC_NO and AOF_SYNC_EVERYSEC the flush writes them to the page
+ * cache synchronously, and under the latter a background fsync follows once a second. Under AOF_SYNC_ALWAYS write and
+ * fsync are one background operation; frames appended meanwhile go out with the next one (group commit).
  *
  * Room: an fsync of bytes that replace others costs half of one of bytes that the file has grown by, for the file
  * system need not note where they are. So under AOF_SYNC_ALWAYS zeros are written ahead; they are cut off when the
@@ -13,21 +12,22 @@
  * (ENOSPC heals); a failed fsync poisons the segment: nothing is written to it any more, because nobody can know what
  * is on the disk.
  *
- * Owner: the shard. append and the questions: whoever acts as the shard; flush: its own thread. */
+ * Owner: the shard. append, write and the queries: whoever acts as the shard; flush: its own thread. */
 #pragma once
 
 #include "core/base/buf.h"
 #include "core/base/err.h"
 #include "core/io/io.h"
 #include "persist/segment.h"
+#include "persist/tail_table.h"
 
 enum aof_sync { AOF_SYNC_NO, AOF_SYNC_EVERYSEC, AOF_SYNC_ALWAYS };
 
 struct aof_writer;
 
 struct aof_writer_ops {
-    /* All frames up to durable are on the disk. */
-    void (*on_durable)(struct aof_writer *writer);
+    /* `written` or `durable` has risen. */
+    void (*on_progress)(struct aof_writer *writer);
     /* A write or fsync has failed (writer->fault, writer->is_poisoned tell), or after a failure works again. */
     void (*on_fault)(struct aof_writer *writer);
     /* A write, an fsync, or both in one have taken so long, from their start to the turn that noticed their end. */
@@ -55,6 +55,7 @@ struct aof_writer {
     struct buf fill;   /* frames that no write has taken */
     struct buf flight; /* frames of the write under way, or of the one to repeat */
     uint64_t room;     /* zeros are on the disk up to this offset */
+    struct tail_entry tail;
     struct io_file_op write;
     struct io_file_op sync;
     struct io_file_op grow; /* zeros */
@@ -63,7 +64,7 @@ struct aof_writer {
     bool is_growing;
     int64_t write_begun_ns, sync_begun_ns;
     int64_t synced_ns;
-    int64_t retry_ns;
+    int64_t retry_ns; /* after a failed write, 0 until the next flush sets it */
 };
 
 struct aof_writer_options {
@@ -71,9 +72,10 @@ struct aof_writer_options {
     struct io *io;
     struct io_fs *fs;
     int fd;
-    uint64_t id;     /* of the segment */
-    uint64_t offset; /* where the next frame goes */
-    uint64_t seq;    /* of the last frame in the file, which is on the disk */
+    struct tail_entry tail; /* taken */
+    uint64_t id;            /* of the segment */
+    uint64_t offset;        /* where the next frame goes */
+    uint64_t seq;           /* of the last frame in the file, which is on the disk */
     /* Where the log goes on from another file: that one's last frame, which is `seq` then; else 0. */
     uint64_t before;
 };
@@ -93,7 +95,14 @@ void aof_writer_close(struct aof_writer *w);
  * frame are counted from the beginning of the file, as its readers do, all others from that of the log. */
 uint64_t aof_writer_append(struct aof_writer *w, struct segment_frame *frame, struct bytes payload);
 
-/* Starts what is due; true when a write began. */
+/* Writes the buffered frames synchronously, unless a background write or a retry is pending. Does not use the event
+ * loop, so any thread that acts as the shard may call it. Reports through the callbacks. */
+void aof_writer_write(struct aof_writer *w);
+
+/* Writes and fsyncs synchronously, for start-up. The writer must be idle. Reports through the callbacks. */
+void aof_writer_sync_now(struct aof_writer *w);
+
+/* Writes, retries and syncs as the policy demands. True when a background write began. */
 bool aof_writer_flush(struct aof_writer *w, enum aof_sync sync);
 
 /* Starts an fsync of all that is written, whatever the policy; for the end. */

@@ -23,6 +23,7 @@ struct segment_scan {
     uint64_t acknowledged; /* highest `known` that a frame under appendfsync always told */
     uint64_t settled;      /* highest epoch known to be on the disks of all shards */
     uint64_t txn_count;    /* highest transaction number without its shard part (txn_id >> 8) */
+    bool is_complete;      /* it ends where the tail table says; set by tail_table_check */
     struct segment_mark *marks;
     size_t mark_count;
     size_t mark_cap;

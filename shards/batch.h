@@ -12,6 +12,7 @@
 
 #include "core/base/buf.h"
 #include "core/base/shard_set.h"
+#include "shards/commit_group.h"
 #include "shards/message.h"
 #include "shards/request.h"
 
@@ -44,7 +45,8 @@ struct batch {
     struct batch *next_free;
     unsigned from;
     unsigned to;
-    bool is_ordered; /* must be pushed under the order locks of its flush (R1) */
+    bool is_ordered;                     /* must be pushed under the order locks of its flush (R1) */
+    struct commit_member *commit_member; /* set if it holds parts of cross-shard writes and the AOF is on */
     uint32_t count;
     uint32_t cap;
     uint32_t at; /* the item that runs, while the owner works on the batch */

@@ -12,6 +12,7 @@
 #include "shards/reply.h"
 #include "shards/run.h"
 #include "shards/shard.h"
+#include "shards/shard_log.h"
 
 enum {
     BATCH_WINDOW = KEYSPACE_PLAN_MAX, /* items whose memory is fetched together */
@@ -148,6 +149,8 @@ void batch_run(struct shard *shard, struct message *message) {
     bool is_home = batch->from == shard->index;
     const char *args = batch->args.ptr;
     uint32_t delivered = 0;
+    if (batch->commit_member)
+        shard_log_begin_group(shard, batch->commit_member);
     for (uint32_t i = 0; i < batch->count; i++) {
         batch->at = i;
         if (i % BATCH_WINDOW == 0 && batch->count > 1) {
@@ -162,6 +165,8 @@ void batch_run(struct shard *shard, struct message *message) {
         }
         batch_run_item(shard, batch, i, &args);
     }
+    if (batch->commit_member)
+        shard_log_end_group(shard);
     if (is_home)
         batch_deliver(shard, batch, delivered, batch->count);
     batch_leave(shard, batch);
@@ -212,7 +217,7 @@ bool batch_serve(struct shard *shard, struct message *message, struct bytes erro
     if (message->run != batch_run)
         return false;
     struct batch *batch = CONTAINER_OF(message, struct batch, message);
-    if (!batch_refuse(shard, batch, 0, error))
+    if (!batch_refuse(shard, batch, 0, error) || batch->commit_member)
         return false;
     batch_leave(shard, batch);
     return true;

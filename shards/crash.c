@@ -6,6 +6,7 @@
  * once. */
 #include "shards/crash.h"
 
+#include "core/io/io_map.h"
 #include "shards/server.h"
 #include "shards/version.h"
 
@@ -131,6 +132,9 @@ static void crash_report(struct server *server, int number, const siginfo_t *inf
 }
 
 static void crash_on_signal(int number, siginfo_t *info, void *context) {
+    if (number == SIGBUS)
+        io_map_on_sigbus();
+    signal(number, SIG_DFL);
     struct server *server = atomic_load(&crash_server);
     if (server)
         crash_report(server, number, info, context);
@@ -139,30 +143,26 @@ static void crash_on_signal(int number, siginfo_t *info, void *context) {
     raise(number); /* with the default action again: a core dump, and the right exit status */
 }
 
-static void crash_set(void (*handler)(int, siginfo_t *, void *)) {
-    struct sigaction action = {.sa_sigaction = handler,
-                               .sa_flags = (int)(SA_SIGINFO | SA_RESETHAND | SA_ONSTACK)};
-    if (!handler)
-        action = (struct sigaction){.sa_handler = SIG_DFL};
+/* The handlers stay installed without a report, too: io_map.h depends on the one for SIGBUS. */
+static void crash_set(struct server *server) {
+#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
+    (void)server; /* the sanitizer's own report says more */
+    (void)crash_on_signal;
+#else
+    struct sigaction action = {.sa_sigaction = crash_on_signal, .sa_flags = SA_SIGINFO | SA_ONSTACK};
     sigemptyset(&action.sa_mask);
+    atomic_store(&crash_server, server);
     for (size_t i = 0; i < COUNT_OF(crash_signals); i++)
         sigaction(crash_signals[i], &action, NULL);
+#endif
 }
 
 void crash_start(struct server *server) {
-#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
-    (void)server; /* the sanitizer's own report says more */
-    (void)crash_set;
-    (void)crash_on_signal;
-#else
     void *frame[1];
     backtrace(frame, 1); /* loads the unwinder now: it allocates the first time */
-    atomic_store(&crash_server, server);
-    crash_set(crash_on_signal);
-#endif
+    crash_set(server);
 }
 
 void crash_stop(void) {
     crash_set(NULL);
-    atomic_store(&crash_server, NULL);
 }

@@ -49,8 +49,7 @@ static void fanout_send(struct shard *shard, struct fanout *f, unsigned part, co
     r.flags |= REQUEST_IS_PART;
     r.to = (struct reply_to){
         .conn = f->conn, .fanout = f, .part = (uint16_t)part, .coordinator = (uint16_t)shard->index};
-    flush_add(shard, owner, &r);
-    flush_order(&shard->flush, owner);
+    flush_add_part(shard, owner, &r);
 }
 
 /* Makes a part for each owner of keys and notes the part of each key; key_counts gets the number of keys of each

@@ -57,6 +57,22 @@ void flush_add(struct shard *shard, unsigned to, const struct request *request) 
     batch_add(flush->to[to], request);
 }
 
+void flush_add_part(struct shard *shard, unsigned to, const struct request *request) {
+    flush_add(shard, to, request);
+    flush_order(&shard->flush, to);
+    if (request_may_write(request))
+        shard_set_add(&shard->flush.writing, to);
+}
+
+/* The cross-shard writes of one push commit together. */
+static void flush_attach_commit_group(struct flush *flush) {
+    struct commit_group *group = commit_group_new(&flush->writing);
+    unsigned rank = 0;
+    for (unsigned to = shard_set_next(&flush->writing, 0); to < SHARDS_MAX;
+         to = shard_set_next(&flush->writing, to + 1))
+        flush->to[to]->commit_member = commit_group_member(group, rank++);
+}
+
 /* Gives the filled batch for shard `to` and counts it as sent. */
 static struct message *flush_take_batch(struct shard *shard, unsigned to) {
     struct flush *flush = &shard->flush;
@@ -83,7 +99,9 @@ void flush_push(struct shard *shard) {
     struct shard_set ordered = flush->ordered;
     for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
         alone.words[w] &= ~ordered.words[w];
-    flush->filled = flush->ordered = (struct shard_set){{0}};
+    if (shard->log && !shard_set_is_empty(&flush->writing))
+        flush_attach_commit_group(flush);
+    flush->filled = flush->ordered = flush->writing = (struct shard_set){{0}};
     for (unsigned to = shard_set_next(&alone, 0); to < SHARDS_MAX; to = shard_set_next(&alone, to + 1))
         delivery_send(shard, to, flush_take_batch(shard, to));
     if (!shard_set_is_empty(&ordered))

@@ -20,6 +20,7 @@ struct flush {
     struct batch **to;           /* per shard: the batch being filled, or NULL */
     struct shard_set filled;     /* shards with a batch */
     struct shard_set ordered;    /* of these, the ones whose batch needs the order locks */
+    struct shard_set writing;    /* of these, the ones that get a part of a cross-shard write */
     struct shard_set to_look_at; /* shards that were sent something since the last look */
     struct shard_set looking;    /* those that flush_look has still to come to */
     struct shard_set to_wake;    /* of these, the ones that were sent what may take long: no visits there */
@@ -34,6 +35,9 @@ void flush_deinit(struct flush *flush, unsigned shard_count);
 
 /* Puts a request into the batch for `to`. */
 void flush_add(struct shard *shard, unsigned to, const struct request *request);
+
+/* The same for one part of a cross-shard transaction; implies flush_order. */
+void flush_add_part(struct shard *shard, unsigned to, const struct request *request);
 
 /* The batch for `to` belongs to a flush with several destinations. */
 static inline void flush_order(struct flush *flush, unsigned to) {

@@ -1,16 +1,15 @@
 /* log_mark.c: making marks.
  *
- * Ten marks a second under everysec, so that a killed process loses a tenth of a second of what the kernel has been
- * given; one a second under always, where they only bound how far recovery must look back for transactions. None while
- * nothing is written.
+ * Ten marks a second under everysec, so that a power cut loses little more than what was not synced; one a second under
+ * always, where they only bound how far recovery must look back for transactions. None while nothing is written.
  *
  * "Was anything written" is one flag for all shards: the first frame after a shard's mark raises it, shard 0 lowers
  * it before it sends the next mark. A frame made between the lowering and the mark's arrival at its shard stands
  * before the mark and is covered by it; a later one raises the flag again.
  *
- * What survives a crash is what stands before a mark that all shards have on their disks: there recovery cuts. Under
- * always it is all that was answered, as soon as the mark that began this policy is there itself. Neither holds while
- * the log is one that a start would not find (rewrite.h), or one that lacks something. */
+ * What survives a power cut is what stands before a mark that all shards have on their disks: there recovery cuts.
+ * Under always it is all that was answered, as soon as the mark that began this policy is there itself. Neither holds
+ * while the log is one that a start would not find (rewrite.h), or one that lacks something. */
 #include "shards/log_mark.h"
 
 #include "core/base/mem.h"
@@ -25,6 +24,7 @@ struct log_mark {
     uint64_t epoch;
     uint64_t settled;
     enum aof_sync sync;
+    struct commit_member *member; /* only in the marker that begins appendfsync always */
 };
 
 enum aof_sync log_mark_policy(const struct config *config) {
@@ -38,8 +38,12 @@ enum aof_sync log_mark_policy(const struct config *config) {
 
 static void log_mark_arrive(struct shard *shard, struct message *message) {
     struct log_mark *mark = CONTAINER_OF(message, struct log_mark, message);
+    if (mark->member)
+        shard_log_begin_group(shard, mark->member);
     if (shard->log)
         shard_log_mark(shard, mark->epoch, mark->settled, mark->sync);
+    if (mark->member)
+        shard_log_end_group(shard);
     mem_free(mark);
 }
 
@@ -47,6 +51,8 @@ bool log_mark_serve(struct shard *shard, struct message *message) {
     if (message->run != log_mark_arrive)
         return false;
     const struct log_mark *mark = CONTAINER_OF(message, struct log_mark, message);
+    if (mark->member)
+        return false;
     bool is_actor = atomic_load_explicit(&shard->busy.word, memory_order_relaxed) != 0;
     if (shard->log && is_actor && !shard_log_mark_inside(shard, mark->epoch, mark->settled, mark->sync))
         return false;
@@ -77,15 +83,21 @@ static void log_mark_send(struct shard *shard, enum aof_sync sync) {
     struct log_mark *marks[SHARDS_MAX];
     uint64_t epoch = ++server->log_epoch;
     uint64_t settled = log_mark_settled(server);
+    struct commit_group *group = NULL;
     if (sync != AOF_SYNC_ALWAYS) {
         server->log_always_epoch = UINT64_MAX;
         atomic_store(&server->log_is_always, false);
     } else if (server->log_always_epoch == UINT64_MAX) {
+        struct shard_set all = {{0}};
+        for (unsigned i = 0; i < server->shard_count; i++)
+            shard_set_add(&all, i);
+        group = commit_group_new(&all);
         server->log_always_epoch = epoch;
     }
     for (unsigned i = 0; i < server->shard_count; i++) {
         marks[i] = mem_zalloc(sizeof *marks[i]);
-        *marks[i] = (struct log_mark){{NULL, log_mark_arrive}, epoch, settled, sync};
+        *marks[i] = (struct log_mark){
+            {NULL, log_mark_arrive}, epoch, settled, sync, group ? commit_group_member(group, i) : NULL};
     }
     for (unsigned i = 0; i < server->shard_count && !PLANTED(LOOSE_MARK); i++)
         order_lock_take(&server->shards[i]->order);

@@ -4,8 +4,7 @@
  * still wanted. All that its last frames held is in memory, and so in the new log's base. Meanwhile writes are
  * refused, so that what a crash takes does not grow.
  *
- *   I1  all shards' logs begin together and none is kept from before: they count common transactions (log_ack.h), and
- *       would misunderstand each other. So nothing is switched on before the last log has gone. */
+ *   I1  the AOF starts on all shards together, so it is not enabled again before the last shard has closed its own. */
 #include "shards/log_switch.h"
 
 #include "core/base/mem.h"
@@ -21,7 +20,7 @@ struct log_leave {
 
 /* The segment is complete on the disk. */
 static void leave_on_complete(struct shard *shard, struct shard_log_border *border) {
-    shard_log_cross(shard, -1, 0, 0);
+    shard_log_cross(shard, &(struct shard_log_options){.fd = -1});
     mem_free(CONTAINER_OF(border, struct log_leave, border));
 }
 

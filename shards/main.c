@@ -103,6 +103,8 @@ static int main_serve(struct server *server) {
     main_probe_syscalls(server);
     if (config->crash_log_enabled)
         crash_start(server);
+    else
+        crash_stop();
     int code = 1;
     if (signals_start(server)) {
         code = server_run(server);

@@ -17,7 +17,7 @@ enum planted {
     PLANTED_LOCAL_OVERTAKES, /* 4: local commands run at once although others of the turn went elsewhere */
     PLANTED_EARLY_RELEASE,   /* 5: all order locks are released after the first push */
     PLANTED_NO_PART_WAIT,    /* 6: a part is acknowledged when it is durable here, whatever the others have */
-    PLANTED_NO_READ_WAIT,    /* 7: under always a read does not wait for what it has seen */
+    PLANTED_NO_READ_WAIT,    /* 7: a read does not wait for what it has seen */
     PLANTED_LOOSE_MARK,      /* 8: a mark is sent without order locks */
     PLANTED_TRUST_CACHE,     /* 9: recovery does not write again what a failed fsync may have left out */
     PLANTED_LAST_FIRST,      /* 10: of those who wait for a key, the last is served first */

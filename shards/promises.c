@@ -7,7 +7,8 @@
 
 #include "core/base/mem.h"
 #include "shards/reply.h"
-#include "shards/shard.h"
+#include "shards/server.h"
+#include "shards/shard_log.h"
 
 void promises_init(struct promises *promises, unsigned shard_count) {
     promises->from = mem_zalloc(shard_count * sizeof *promises->from);
@@ -29,27 +30,45 @@ static void promises_grow(struct promise_queue *q) {
     q->cap = cap;
 }
 
-void promises_add(struct promises *promises, unsigned from, uint64_t ticket, struct conn *conn,
-                  uint64_t slot) {
+void promises_add(struct promises *promises, unsigned from, const struct promise *promise) {
     struct promise_queue *q = &promises->from[from];
     if (q->tail - q->head == q->cap)
         promises_grow(q);
-    q->ring[q->tail++ & (q->cap - 1)] = (struct promise){ticket, conn, slot};
-    conn->in_flight++;
+    q->ring[q->tail++ & (q->cap - 1)] = *promise;
+    promise->conn->in_flight++;
 }
 
-void promises_keep(struct shard *shard, unsigned from, uint64_t durable) {
-    struct promise_queue *q = &shard->promises.from[from];
-    if (durable > q->durable)
-        q->durable = durable;
+/* Releases the replies up to `ticket`; if `is_failed`, an error takes their place. */
+static void promises_release(struct promise_queue *q, uint64_t ticket, bool is_failed) {
+    static const char error[] =
+        "-MISCONF Errors writing to the AOF file: the command was executed, but its result "
+        "is not persisted. See the server log\r\n";
     while (q->head != q->tail) {
         struct promise p = q->ring[q->head & (q->cap - 1)];
-        if (p.ticket > q->durable)
+        if (p.ticket > ticket)
             return;
         q->head++;
+        if (UNLIKELY(is_failed))
+            reply_order_replace(&p.conn->order, p.slot, p.reply_bytes, bytes_cstr(error));
         if (reply_order_settle(&p.conn->order, p.slot, &p.conn->out) && !p.conn->close_asap)
             conn_has_output(p.conn);
         reply_check_resume(p.conn);
         conn_release(p.conn, 1);
     }
+}
+
+/* An AOF that is abandoned after a failed fsync commits its remaining frames without writing them. */
+void promises_keep(struct shard *shard, unsigned from, uint64_t durable) {
+    struct promise_queue *q = &shard->promises.from[from];
+    if (durable > q->durable)
+        q->durable = durable;
+    promises_release(q, q->durable, atomic_load_explicit(&shard->server->log_is_lost, memory_order_relaxed));
+}
+
+void promises_tick(struct shard *shard) {
+    if (atomic_load_explicit(&shard->server->log_fault, memory_order_relaxed) == ERR_OK ||
+        shard_log_is_always(shard))
+        return;
+    for (unsigned from = 0; from < shard->server->shard_count; from++)
+        promises_release(&shard->promises.from[from], UINT64_MAX, true);
 }

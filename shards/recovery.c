@@ -345,8 +345,15 @@ static void recovery_open_log(struct recovery *r, struct shard *shard) {
         .epoch = r->settled,
         .sync = r->sync,
     };
+    e = tail_entry_open(&r->place, r->generation, shard->index, s->tail.seq, &options.tail);
+    if (e != ERR_OK) {
+        io_fs_close(r->place.fs, fd);
+        tail_table_path(&r->place, r->generation, path);
+        recovery__fail(r, path, err_text(e));
+        return;
+    }
     shard_log_open(shard, &options);
-    shard_log_mark(shard, r->epoch + 1, r->settled, options.sync);
+    shard_log_mark_recovered(shard, r->epoch + 1, r->settled);
 }
 
 /* What the next rewrite compares with. */

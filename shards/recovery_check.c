@@ -4,6 +4,7 @@
  *   I2  when a segment has been trimmed, all that is kept is on the disk, also what the page cache had only seemed to
  *       have written. */
 #include "core/base/mem.h"
+#include "persist/tail_table.h"
 #include "shards/planted.h"
 #include "shards/recovery_internal.h"
 #include "shards/server.h"
@@ -91,7 +92,9 @@ static bool recovery_cut_open(struct recovery *r) {
         readers[k] = r->segments[k].reader;
         scans[k] = r->segments[k].scan;
     }
+    enum err table_fault = tail_table_check(&r->place, r->generation, scans);
     enum err e = aof_cut(readers, scans, count, tails, &bad, why, sizeof why);
+    r->are_tails_complete = aof_cut_is_complete(scans, count);
     r->settled = aof_cut_epoch(scans, count);
     for (unsigned k = 0; k < count; k++) {
         r->segments[k].reader = readers[k]; /* its window may have moved */
@@ -100,6 +103,11 @@ static bool recovery_cut_open(struct recovery *r) {
     mem_free(readers);
     mem_free(scans);
     mem_free(tails);
+    if (table_fault != ERR_OK) {
+        tail_table_path(&r->place, r->generation, path);
+        recovery__fail(r, path, err_text(table_fault));
+        return false;
+    }
     if (e == ERR_OK)
         return true;
     recovery__path(r, bad, path);
@@ -116,8 +124,10 @@ static void recovery_tell_cut(const struct recovery *r, unsigned k) {
     logger_say(&r->server->logger, LOGLEVEL_WARNING,
                "%s: cut from %" PRIu64 " to %" PRIu64 " bytes (frame %" PRIu64 "): %s", path, s->scan.size,
                s->tail.end, s->tail.seq,
-               s->scan.end < s->scan.size ? "its end is torn, as after a crash"
-                                          : "what follows had not reached the disk of all shards");
+               r->are_tails_complete
+                   ? "a process crash interrupted this write or transaction; it was not acknowledged"
+               : s->scan.end < s->scan.size ? "its end is torn, as after a power cut"
+                                            : "what follows had not reached the disk of all shards");
 }
 
 /* Torn tails are cut, unless the operator wants to look at them first. */
@@ -189,7 +199,9 @@ void recovery__trim(struct recovery *r, unsigned k) {
         return;
     }
     enum err e = ERR_OK;
-    if (s->tail.end < s->reader.size)
+    if (r->are_tails_complete && s->tail.seq < s->scan.seq)
+        e = tail_table_allow_truncation(&r->place, r->generation, k, s->tail.seq);
+    if (e == ERR_OK && s->tail.end < s->reader.size)
         e = io_fs_truncate(r->place.fs, s->reader.fd, s->tail.end);
     if (e == ERR_OK && !PLANTED(TRUST_CACHE))
         e = recovery_write_again(r, s);

@@ -7,6 +7,7 @@
 #include "shards/recovery_files.h"
 
 #include "persist/segment.h"
+#include "persist/tail_table.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -43,7 +44,8 @@ static void files_on_name(void *ctx, const char *name) {
     const struct manifest_place *place = search->place;
     char path[MANIFEST_PATH_MAX];
     size_t prefix = strlen(place->name);
-    if (search->found[0] || strncmp(name, place->name, prefix) != 0)
+    if (search->found[0] || strncmp(name, place->name, prefix) != 0 ||
+        strstr(name + prefix, TAIL_TABLE_SUFFIX))
         return;
     snprintf(path, sizeof path, "%s/%s", place->dir, name);
     size_t len = strlen(name);
@@ -241,6 +243,9 @@ void recovery_files_remove_segments(const struct manifest_place *place, const st
             e = io_fs_unlink(place->fs, path);
         (void)e; /* the next rewrite that succeeds tries again */
     }
+    tail_table_path(place, g, path);
+    enum err e = io_fs_unlink(place->fs, path);
+    (void)e;
 }
 
 /* The generation that a file of ours belongs to, or 0. */
@@ -255,6 +260,8 @@ static uint64_t files_generation(const struct manifest_place *place, const char 
     bool is_ours = sscanf(rest, "%llu.%u-of-%u.seg%n", &number, &shard, &count, &end) == 3 && end > 0;
     if (!is_ours)
         is_ours = sscanf(rest, "%llu.base.rdb%n", &number, &end) == 1 && end > 0;
+    if (!is_ours)
+        is_ours = sscanf(rest, "%llu" TAIL_TABLE_SUFFIX "%n", &number, &end) == 1 && end > 0;
     return is_ours && (rest[end] == '\0' || strcmp(rest + end, ".tmp") == 0) ? number : 0;
 }
 

@@ -85,8 +85,9 @@ struct recovery {
     struct recovery_move *move;
 
     /* over all generations */
-    uint64_t epoch;   /* the last mark in any segment of the last generation: marks are numbered above it */
-    uint64_t settled; /* the last one that all its segments have */
+    uint64_t epoch; /* the last mark in any segment of the last generation: marks are numbered above it */
+    bool are_tails_complete; /* the open generation lost nothing from the page cache */
+    uint64_t settled;        /* the last one that all its segments have */
     uint64_t txn_count;
     uint64_t effects;
     uint64_t bytes;

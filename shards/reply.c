@@ -48,7 +48,8 @@ void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t slot,
     uint32_t promises = 0;
     for (unsigned i = 0; i < source_count; i++) {
         if (sources[i].ticket && promises_must_hold(&shard->promises, sources[i].from, sources[i].ticket)) {
-            promises_add(&shard->promises, sources[i].from, sources[i].ticket, conn, slot);
+            promises_add(&shard->promises, sources[i].from,
+                         &(struct promise){sources[i].ticket, conn, slot, reply.len});
             promises++;
         }
     }

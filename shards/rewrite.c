@@ -38,7 +38,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 
-enum { REWRITE_WHY_MAX = 512, REWRITE_RETRY_S = 60, REWRITE_FENCES = 2 };
+enum { REWRITE_WHY_MAX = 512, REWRITE_RETRY_S = 60, REWRITE_FENCES = 2, REWRITE_WRITE_BACK_PASSES = 3 };
 
 /* One shard's border, and the message that tells of it. */
 struct rewrite_part {
@@ -46,7 +46,8 @@ struct rewrite_part {
     struct rewrite_run *run;
     struct lock_waiter waiter;
     struct shard_log_border border;
-    int fd; /* of the new segment; the log takes it */
+    int fd;                 /* of the new segment; the log takes it */
+    struct tail_entry tail; /* likewise */
     uint64_t id;
     uint64_t offset;
 };
@@ -195,7 +196,9 @@ static void part_crossed_arrive(struct shard *shard, struct message *message) {
 static void part_cross_arrive(struct shard *shard, struct message *message) {
     struct rewrite_part *part = CONTAINER_OF(message, struct rewrite_part, message);
     if (part->fd >= 0)
-        shard_log_cross(shard, part->fd, part->id, part->offset);
+        shard_log_cross(shard,
+                        &(struct shard_log_options){
+                            .fd = part->fd, .tail = part->tail, .id = part->id, .offset = part->offset});
     else
         shard_log_stay(shard);
     if (part->run->is_unsure)
@@ -229,6 +232,7 @@ static void run_close_segments(struct rewrite_run *run) {
     for (unsigned i = 0; i < run->server->shard_count; i++) {
         if (run->parts[i].fd >= 0)
             io_fs_close(run->place.fs, run->parts[i].fd);
+        tail_entry_close(&run->parts[i].tail);
         run->parts[i].fd = -1;
     }
 }
@@ -288,7 +292,7 @@ static void run_on_cut(struct shard *shard, struct snapshot *snapshot) {
         return;
     part->border.on_complete = part_on_complete;
     shard_log_divide(shard, &part->border);
-    shard_log_mark(shard, run->epoch, 0, run->is_fresh ? run->sync : shard_log_policy(shard));
+    shard_log_mark_first(shard, run->epoch, run->is_fresh ? run->sync : shard_log_policy(shard));
 }
 
 /* ---- prepare ---- */
@@ -304,6 +308,8 @@ static enum err run_open_segments(struct rewrite_run *run) {
         e = io_fs_open(run->place.fs, path, O_RDWR, 0, &part->fd);
         if (e == ERR_OK)
             e = io_fs_size(run->place.fs, part->fd, &part->offset);
+        if (e == ERR_OK)
+            e = tail_entry_open(&run->place, g, i, 0, &part->tail);
     }
     recovery_files_base_paths(&run->place, run->number, path, run->base_path);
     if (e == ERR_OK)
@@ -329,6 +335,17 @@ static enum err run_begin_manifest(struct rewrite_run *run) {
     return ERR_OK;
 }
 
+/* Replies to writes wait from the cut until the old segments are synced, so most of that work is done beforehand. Each
+ * pass leaves only what was appended during the pass. */
+static void run_write_back(const struct rewrite_run *run) {
+    const struct manifest_generation *old = &run->manifest.generations[run->manifest.count - 2];
+    char path[MANIFEST_PATH_MAX];
+    for (unsigned i = 0; i < REWRITE_WRITE_BACK_PASSES * old->shard_count; i++) {
+        manifest_segment_path(&run->place, old, i % old->shard_count, path);
+        io_fs_write_back(run->place.fs, path);
+    }
+}
+
 static void run_prepare(struct errand *errand) {
     struct rewrite_run *run = CONTAINER_OF(errand, struct rewrite_run, errand);
     if (run->is_fresh)
@@ -342,6 +359,8 @@ static void run_prepare(struct errand *errand) {
         recovery_files_make(&run->place, &run->manifest, run->server->shard_count, run->why, sizeof run->why);
     if (run->fault == ERR_OK)
         run->fault = run_open_segments(run);
+    if (run->fault == ERR_OK && !run->is_fresh)
+        run_write_back(run);
     if (run->fault == ERR_OK && run->is_fresh) {
         run->fault = recovery_files_hide_segments(&run->place, &run->manifest.generations[0]);
         if (run->fault != ERR_OK)

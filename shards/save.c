@@ -158,7 +158,7 @@ void save_answer_flushed(struct shard *shard, struct link *flushed) {
         resp_ok(&out);
         if (parked->request.flags & REQUEST_IS_PART)
             fanout_clock_close(&part, shard->engine.now_ms, &parked->reply);
-        if (shard->log && shard_log_is_always(shard)) {
+        if (shard_log_holds_replies(shard)) {
             parked->ticket =
                 shard_log_read_all_ticket(shard); /* the deletion may still be on its way to the log's file */
             shard_log_note_interest(shard, parked->request.to.coordinator);

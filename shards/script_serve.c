@@ -2,9 +2,7 @@
  *
  *   I1  while on_command is ours, no handler runs but those of CMD_ALLOW_BUSY, and these know their connection only.
  *   I2  what the outer command uses (struct serve_outer) is as it was when we return to it.
- *   I3  output of before the first call leaves only if all effects before it are written, as at the end of a turn
- *       (with appendfsync always what must wait for them is no output yet); that of the connection being read not at
- *       all, for the outer command may be writing to it.
+ *   I3  earlier output of the connection being read is not sent: the outer command may be writing to it.
  *   I4  messages are kept in their order, before all that come later. */
 #include "shards/script_serve.h"
 
@@ -110,7 +108,7 @@ static void serve_messages(struct shard *shard, struct message *message, struct 
         bool is_first = serve->is_clear && serve->kept == NULL;
         if (!batch_serve(shard, message, error) && !parked_serve(shard, message) &&
             !accept_serve(shard, message) && !script_busy_serve(shard, message) &&
-            !(is_first && log_mark_serve(shard, message))) { /* I4 */
+            !shard_log_serve(shard, message) && !(is_first && log_mark_serve(shard, message))) { /* I4 */
             message->next = NULL;
             if (serve->kept)
                 serve->kept_last->next = message;
@@ -159,16 +157,9 @@ static void serve_log(struct shard *shard) {
 
 /* ---- the turn ---- */
 
-/* Are effects of before the script still to be written? Its own do not count. */
-static bool serve_has_effects(const struct shard *shard) {
-    bool is_actor = atomic_load_explicit(&shard->busy.word, memory_order_relaxed) != 0;
-    return is_actor ? shard->scripting.has_effects_before : shard->engine.effects.len != 0;
-}
-
 /* I3 */
 static void serve_sort_output(struct shard *shard) {
     struct script_serve *serve = &shard->serve;
-    bool may_leave = shard->log == NULL || shard_log_is_always(shard) || !serve_has_effects(shard);
     struct link leaving;
     struct link *node;
     serve->is_on = true;
@@ -176,7 +167,7 @@ static void serve_sort_output(struct shard *shard) {
     link_init_head(&leaving);
     while ((node = link_pop_front(&shard->host.with_output)) != NULL) {
         const struct conn *conn = CONTAINER_OF(node, struct conn, output_link);
-        link_push_back(may_leave && !conn->is_reading ? &leaving : &serve->held, node);
+        link_push_back(conn->is_reading ? &serve->held : &leaving, node);
     }
     while ((node = link_pop_front(&leaving)) != NULL)
         link_push_back(&shard->host.with_output, node);

@@ -189,7 +189,6 @@ bool scripting_run(struct shard *shard, struct script_run *run, const struct scr
     bool has_undo = shard->server->shard_count > 1 && !(call->text && call->text->is_declared) &&
                     !x->engines && !x->is_nested;
     size_t shown_before = shard->monitor.lines.len;
-    shard->scripting.has_effects_before = shard->engine.effects.len != 0;
     if (has_undo)
         undo_begin(&undo, x, scripting_has_tag(call));
     script_vm_run(call->vm, run, call->function, call->key_count, call->keys, call->arg_count, call->args);

@@ -15,9 +15,8 @@ struct scripting {
     struct script_vm *vm; /* NULL: no script has come yet */
     struct script_cache cache;
     struct script_busy busy;
-    unsigned flushes;        /* store->flushes when the interpreter was made, or later */
-    bool is_full;            /* memory was beyond maxmemory when the running script began */
-    bool has_effects_before; /* and older effects were still to be written to the log */
+    unsigned flushes; /* store->flushes when the interpreter was made, or later */
+    bool is_full;     /* memory was beyond maxmemory when the running script began */
 };
 
 /* The shard's scripts, with an interpreter. */

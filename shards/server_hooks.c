@@ -66,12 +66,6 @@ static void server_conn_gone(struct conn *conn) {
     accept_gone(conn);
 }
 
-/* Output may leave in the middle of a turn unless effects of the turn are still to be written to the log. */
-static bool server_may_send_early(const struct conn_host *host) {
-    const struct shard *shard = host->ctx;
-    return shard->log == NULL || (shard->engine.effects.len == 0 && !shard_needs_log_flush(shard));
-}
-
 void server_set_up_shard(struct shard *shard) {
     shard->host.ctx = shard;
     shard->host.index = shard->index;
@@ -87,7 +81,6 @@ void server_set_up_shard(struct shard *shard) {
     shard->host.on_misuse = misuse_report;
     shard->host.on_output_watch = output_limit_check;
     shard->host.on_growth = stats_note_growth;
-    shard->host.may_send_early = server_may_send_early;
     shard->engine.names = shard->server->names;
     shard->host.users = shard->server->users;
     settings_install(shard, shard->server->snapshot);

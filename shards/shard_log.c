@@ -3,7 +3,7 @@
  * The order of the log is the order of arrival. A request that waits for a locked key runs later than requests that
  * came after it, and a transaction's share comes home later still; but their effects belong where they arrived,
  * because the order locks make the order of arrival, and only that, the same on all shards: so a mark cuts no
- * transaction in two, and resolving parts (log_ack.h) has no cycles. Replaying in that order gives the same data,
+ * transaction in two, and resolving parts (commit_group.h) has no cycles. Replaying in that order gives the same data,
  * because whatever conflicts with a waiting request waits behind it (locks.h), and the rest commutes.
  *
  *   I1  `queue` holds the places from the first unfilled one on; if it is empty, frames go to the writer at once.
@@ -12,7 +12,7 @@
  *   I3  before a frame of its own is made, pending plain effects are cut into a frame, so that each frame's payload
  *       begins with no database selected and frames keep the order of execution within a key.
  *   I4  effects that no command made (eviction, expiry) lift `floor`: everything read after them waits for them.
- *   I5  acked = log_ack_limit is the last frame that replies may stand on; it only rises.
+ *   I5  acked = commit_queue_limit is the last frame that replies may stand on; it only rises.
  *
  * A reader of a key that shares its slot in last_write with one written just now waits although it need not: at worst
  * an fsync too many is waited for, never one too few. */
@@ -31,6 +31,17 @@ enum { LOG_HASHES = 64, LOG_KEEP_BYTES = 256 * 1024 };
 
 bool shard_log_is_always(const struct shard *shard) {
     return shard->log != NULL && shard->log->sync == AOF_SYNC_ALWAYS;
+}
+
+bool shard_log_holds_replies(const struct shard *shard) {
+    return shard->log != NULL && !shard->log->is_leaving;
+}
+
+/* Under everysec and no, reads continue while the AOF cannot be written. */
+static bool log_holds_reads(const struct shard_log *log) {
+    return log->sync == AOF_SYNC_ALWAYS ||
+           (!log->is_leaving &&
+            atomic_load_explicit(&log->shard->server->log_fault, memory_order_relaxed) == ERR_OK);
 }
 
 /* ---- frames ---- */
@@ -68,8 +79,8 @@ void shard_log__drain(struct shard_log *log) {
 
 /* Notes what every frame but a mark means. */
 static void log_note_frame(struct shard_log *log, const struct segment_frame *frame, uint64_t seq) {
-    if (frame->kind == SEGMENT_PART && frame->is_always)
-        log_ack_add(&log->ack, seq, &frame->participants);
+    if (frame->kind == SEGMENT_PART)
+        commit_queue_add_part(&log->commits, seq);
     if (log->is_dirty)
         return;
     log->is_dirty = true;
@@ -184,9 +195,9 @@ void shard_log_put_place(struct log_slot *slot, struct bytes effects) {
 
 uint64_t shard_log_fill_place(struct shard *shard, struct log_slot *slot) {
     uint64_t seq = slot->seq;
-    bool is_always = slot->frame.is_always;
+    bool must_wait = slot->frame.is_always || !shard->log->is_leaving;
     log_give_up_place(shard->log, slot);
-    return is_always ? seq : 0;
+    return must_wait ? seq : 0;
 }
 
 /* ---- commands ---- */
@@ -232,7 +243,7 @@ uint64_t shard_log_read_ticket(const struct shard *shard, uint64_t hash) {
     const struct shard_log *log = shard->log;
     uint64_t last = log->last_write[hash & (SHARD_LOG_LAST_WRITES - 1)];
     uint64_t ticket = last > log->floor ? last : log->floor;
-    bool must_wait = log->sync == AOF_SYNC_ALWAYS && ticket > log->acked && !PLANTED(NO_READ_WAIT);
+    bool must_wait = ticket > log->acked && log_holds_reads(log) && !PLANTED(NO_READ_WAIT);
     return must_wait ? ticket : 0;
 }
 
@@ -243,7 +254,7 @@ void shard_log_note_write_all(struct shard *shard, uint64_t ticket) {
 
 uint64_t shard_log_read_all_ticket(const struct shard *shard) {
     const struct shard_log *log = shard->log;
-    bool must_wait = log->sync == AOF_SYNC_ALWAYS && log_newest(log) > log->acked;
+    bool must_wait = log_newest(log) > log->acked && log_holds_reads(log);
     return must_wait ? log_newest(log) : 0;
 }
 
@@ -273,7 +284,8 @@ static bool log_hashes(struct shard *shard, const struct request *r, uint64_t *h
 
 /* The ticket of a write that frame `seq` holds. */
 static uint64_t log_write_ticket(struct shard *shard, const struct request *r, uint64_t seq) {
-    group_commit_note_write(&shard->log->group);
+    if (shard->log->sync == AOF_SYNC_ALWAYS)
+        group_commit_note_write(&shard->log->group);
     uint64_t hashes[LOG_HASHES];
     unsigned count;
     if (log_hashes(shard, r, hashes, &count))
@@ -307,8 +319,10 @@ uint64_t shard_log_end(struct shard *shard, const struct request *r) {
         seq = log_end_own(log, r);
     else
         log_see_effects(log);
-    if (log->sync != AOF_SYNC_ALWAYS)
+    if (log->is_leaving || log_newest(log) <= log->acked)
         return 0;
+    if (has_written && !request_may_write(r) && !log_holds_reads(log))
+        return 0; /* a read that expired a key */
     uint64_t ticket = has_written ? log_write_ticket(shard, r, seq) : log_seen_ticket(shard, r);
     if (ticket) {
         shard_set_add(&log->interested, r->to.coordinator);
@@ -345,13 +359,24 @@ void shard_log_mark(struct shard *shard, uint64_t epoch, uint64_t settled, enum 
     shard_log__put_mark(log, epoch, settled);
     if (sync == AOF_SYNC_ALWAYS && log->sync != AOF_SYNC_ALWAYS) {
         /* What was not acknowledged by fsync so far is a dependency of all that will be: the mark counts as a part. */
-        struct shard_set all = {{0}};
-        for (unsigned i = 0; i < shard->server->shard_count; i++)
-            shard_set_add(&all, i);
-        log_ack_add(&log->ack, log->last_seq, &all);
+        commit_queue_add_part(&log->commits, log->last_seq);
         log->floor = log->always_seq = log->last_seq;
     }
+    if (log->sync == AOF_SYNC_ALWAYS)
+        log->always_end_seq = log->last_seq;
     log->sync = sync;
+}
+
+void shard_log_mark_first(struct shard *shard, uint64_t epoch, enum aof_sync sync) {
+    shard->log->sync = sync;
+    shard_log_mark(shard, epoch, 0, sync);
+}
+
+void shard_log_mark_recovered(struct shard *shard, uint64_t epoch, uint64_t settled) {
+    struct shard_log *log = shard->log;
+    log->always_seq = log->last_seq + 1; /* the recovered frames may be from another policy */
+    shard_log__put_mark(log, epoch, settled);
+    aof_writer_sync_now(&log->writer);
 }
 
 enum aof_sync shard_log_policy(const struct shard *shard) {

@@ -5,8 +5,8 @@
  * Frames stand in the order in which their commands *arrived*: a request that has to wait for a locked key keeps a
  * place (struct log_slot), and what comes after it waits in memory until the place is filled.
  *
- * Under appendfsync always a reply carries the number of the frame that it depends on (its ticket): a write's own, or,
- * for a read, that of the last write of the same key (by a small table of hashes) if that is not on disk yet.
+ * A reply carries the number of the frame that it depends on (its ticket): a write's own, or, for a read, that of the
+ * last write of the same key (by a small table of hashes). It is held until that frame is committed (ADR 40).
  *
  * Functions want shard->log to be set (appendonly yes) unless they say otherwise. Owner: whoever acts as the shard;
  * open, flush, sync and close: the shard's own thread. */
@@ -16,8 +16,10 @@
 #include "core/base/err.h"
 #include "core/base/shard_set.h"
 #include "persist/aof_writer.h"
+#include "shards/commit_group.h"
 #include "shards/request.h"
 
+struct message;
 struct server;
 struct shard;
 struct log_slot;
@@ -26,6 +28,13 @@ struct log_slot;
 
 /* False without a log. */
 bool shard_log_is_always(const struct shard *shard);
+
+/* True if replies wait for this shard's AOF: it exists and is not being disabled. */
+bool shard_log_holds_replies(const struct shard *shard);
+
+/* Around a batch that holds parts of cross-shard write transactions. Takes `member`. Both work without an AOF. */
+void shard_log_begin_group(struct shard *shard, struct commit_member *member);
+void shard_log_end_group(struct shard *shard);
 
 /* Around a write command that runs now. A part of a transaction, and a request that has kept a place, get a frame of
  * their own. */
@@ -53,13 +62,13 @@ void shard_log_end_place(struct shard *shard, struct log_slot *slot);
 /* Appends effects to what the place will hold. */
 void shard_log_put_place(struct log_slot *slot, struct bytes effects);
 
-/* The share has come: gives the place up. The ticket, 0 unless always. */
+/* The share has come: gives the place up. The ticket; 0: none. */
 uint64_t shard_log_fill_place(struct shard *shard, struct log_slot *slot);
 
 /* The frame that will hold what `ticket` stands for has written this key. */
 void shard_log_note_write(struct shard *shard, uint64_t hash, uint64_t ticket);
 
-/* The ticket that a reader of this key stands on; 0 unless always. */
+/* The ticket that a reader of this key stands on; 0: none. */
 uint64_t shard_log_read_ticket(const struct shard *shard, uint64_t hash);
 
 /* The same for a frame that may have written any key, and for a reader of any number of them. */
@@ -72,10 +81,19 @@ void shard_log_note_interest(struct shard *shard, unsigned coordinator);
 /* ---- marks ---- */
 
 /* Appends the mark of an epoch; from here on `sync` is the policy. `settled` is an epoch that all shards had on
- * disk. */
+ * disk. The mark that begins appendfsync always must be inside a commit group of all shards. */
 void shard_log_mark(struct shard *shard, uint64_t epoch, uint64_t settled, enum aof_sync sync);
 
-/* The same while a command runs and stands still: before its effects. False: not yet, for something older is not
+/* Appends the first marker of a new generation, which is written under `sync` from its start. */
+void shard_log_mark_first(struct shard *shard, uint64_t epoch, enum aof_sync sync);
+
+/* Appends a marker after the recovered frames and syncs it, blocking, so that a later power cut cannot drop them. */
+void shard_log_mark_recovered(struct shard *shard, uint64_t epoch, uint64_t settled);
+
+/* Runs `message` and returns true if it is a commit notification. These are safe to run inside a busy script. */
+bool shard_log_serve(struct shard *shard, struct message *message);
+
+/* shard_log_mark while a command runs and stands still: before its effects. False: not yet, for something older is not
  * complete, or replies wait for the log. Nothing that came before the mark may be left to be run. */
 bool shard_log_mark_inside(struct shard *shard, uint64_t epoch, uint64_t settled,
                            enum aof_sync sync) ATTR_MUST_USE;
@@ -94,7 +112,8 @@ enum aof_sync shard_log_policy(const struct shard *shard);
 /* ---- the segment ---- */
 
 struct shard_log_options {
-    int fd; /* taken */
+    int fd;                 /* taken */
+    struct tail_entry tail; /* taken */
     struct io_fs *fs;
     uint64_t id;     /* of the segment */
     uint64_t offset; /* its end */
@@ -105,6 +124,10 @@ struct shard_log_options {
 
 /* Begins logging: sets shard->log. */
 void shard_log_open(struct shard *shard, const struct shard_log_options *options);
+
+/* Writes the pending effects and releases the replies that waited for them; does nothing where they need an fsync.
+ * For whoever acts as the shard, between commands. */
+void shard_log_write(struct shard *shard);
 
 /* True when the shard's own thread must write or fsync soon. */
 bool shard_needs_log_flush(const struct shard *shard);
@@ -136,9 +159,9 @@ void shard_log_divide(struct shard *shard, struct shard_log_border *border);
 /* The same where what follows will be forgotten: no reply waits for it. */
 void shard_log_divide_last(struct shard *shard, struct shard_log_border *border);
 
-/* Goes on in another file, whose header is `offset` bytes long; takes fd. Nobody waits for the old one any more, not
+/* Continues in the segment given by fd, tail, id and offset of `next`. Nobody waits for the old one any more, not
  * even if it is lost: then what it lacks must be in a snapshot, or the log is given up. */
-void shard_log_cross(struct shard *shard, int fd, uint64_t id, uint64_t offset);
+void shard_log_cross(struct shard *shard, const struct shard_log_options *next);
 
 /* Goes on in the old one after all. */
 void shard_log_stay(struct shard *shard);
@@ -152,8 +175,7 @@ void shard_log_lose(struct shard *shard, enum err fault);
  * A log begins and ends without one: places are kept for requests that wait, so that all of them have one when the
  * first segment begins, and none is left when the log goes away; what is logged is forgotten. */
 
-/* Begins such a log. Nothing may be under way on the shard. No reply waits for it until a mark says so: other shards
- * may not have theirs yet. */
+/* Begins such a log. Nothing may be under way on the shard. */
 void shard_log_open_blank(struct shard *shard, struct io_fs *fs);
 
 /* True if there is a log and it has no file. */

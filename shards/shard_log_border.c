@@ -4,7 +4,7 @@
  * memory. When it is first in the queue, the writer has all of the old segment; when that is on the disk too, whoever
  * asked is told, writes the manifest, and says in which file the log goes on.
  *
- *   I1  numbers of frames go on over the border for everybody in memory (tickets, log_ack.h); only the file counts
+ *   I1  numbers of frames go on over the border for everybody in memory (tickets, commit groups); only the file counts
  *       its own from 1 (aof_writer.h). */
 #include "core/base/mem.h"
 #include "shards/server.h"
@@ -23,7 +23,10 @@ void shard_log_divide(struct shard *shard, struct shard_log_border *border) {
 /* All shards do this at one place of the order of arrival, so none waits for another's news of what follows. */
 void shard_log_divide_last(struct shard *shard, struct shard_log_border *border) {
     shard_log_divide(shard, border);
+    if (shard->log->sync == AOF_SYNC_ALWAYS)
+        shard->log->always_end_seq = shard->log->last_seq;
     shard->log->sync = AOF_SYNC_NO;
+    shard->log->is_leaving = true;
 }
 
 static void log_tell_border(struct shard_log *log, bool is_lost) {
@@ -65,16 +68,15 @@ static void log_open_border(struct shard_log *log) {
     shard_log__drain(log);
 }
 
-void shard_log_cross(struct shard *shard, int fd, uint64_t id, uint64_t offset) {
+void shard_log_cross(struct shard *shard, const struct shard_log_options *next) {
     struct shard_log *log = shard->log;
     must(log->is_border_told);
-    struct aof_writer_options writer = shard_log__writer_options(shard, log->writer.fs, fd, id);
-    writer.offset = offset;
+    struct aof_writer_options writer = shard_log__writer_options(shard, log->writer.fs, next);
     writer.seq = writer.before = log->writer.appended;
     aof_writer_close(&log->writer);
     aof_writer_open(&log->writer, &writer);
     shard_log__forget_faults(shard);
-    shard_log__settle(log);
+    shard_log__commit(log);
     log_open_border(log);
 }
 
@@ -96,8 +98,7 @@ bool shard_log_is_blank(const struct shard *shard) {
 void shard_log_drop_blank(struct shard *shard) {
     struct shard_log *log = shard->log;
     shard_log_flush(shard); /* the turn's effects are forgotten, too */
-    if (!locks_are_none(&shard->locks) || !link_is_empty(&log->queue) ||
-        log_ack_limit(&log->ack) != log->last_seq)
+    if (!locks_are_none(&shard->locks) || !link_is_empty(&log->queue) || log->acked != log->last_seq)
         return;
     shard_log__free(log);
 }

@@ -1,13 +1,10 @@
-/* shard_log_disk.c: a shard's log on its way to the disk, and who is told.
+/* shard_log_disk.c: opens, flushes and closes a shard's AOF segment, and handles its I/O errors.
  *
- * Frames that became durable are told to the other participants of their transactions (log_ack.h); what may be
- * acknowledged is told to the shards whose connections wait for it. Faults become MISCONF, or, under always, the end.
- *
- *   I1  acked = log_ack_limit only rises; a coordinator in `interested` hears every rise until its ticket is reached.
- *   I2  nothing is acknowledged after a failed fsync. */
+ * An error makes the server refuse writes with MISCONF or, under appendfsync always, exit. */
 #include "shards/shard_log.h"
 
 #include "core/base/mem.h"
+#include "shards/cycles.h"
 #include "shards/server.h"
 #include "shards/shard_log_internal.h"
 #include "shards/yield.h"
@@ -18,63 +15,7 @@
  * fsync, a tenth since the last mark before a shard stood still, and this. Together it must stay below two seconds. */
 enum { LOG_BACKLOG_MAX = 64 << 20, LOG_UNCOVERED_MAX_NS = 800 * 1000 * 1000 };
 
-/* News for another shard: of our parts for a participant, of our frames for a coordinator. */
-struct log_news {
-    struct message message;
-    unsigned from;
-    uint64_t count;
-};
-
 /* ---- durability ---- */
-
-static void log_news_arrive(struct shard *shard, struct message *message);
-static void log_durable_arrive(struct shard *shard, struct message *message);
-
-static void log_send(struct shard *shard, unsigned to, uint64_t count,
-                     void (*run)(struct shard *shard, struct message *message)) {
-    struct log_news *news = mem_zalloc(sizeof *news);
-    news->message.run = run;
-    news->from = shard->index;
-    news->count = count;
-    shard_send(shard, to, &news->message);
-}
-
-/* Tells participants and coordinators what is new. */
-static void log_advance(struct shard_log *log) {
-    struct shard *shard = log->shard;
-    struct shard_set news = log_ack_news(&log->ack);
-    for (unsigned q = shard_set_next(&news, 0); q < SHARDS_MAX; q = shard_set_next(&news, q + 1))
-        log_send(shard, q, log->ack.told[q], log_news_arrive);
-    uint64_t limit = log_ack_limit(&log->ack);
-    if (limit <= log->acked)
-        return;
-    log->acked = limit; /* I5 */
-    struct shard_set interested = log->interested;
-    for (unsigned c = shard_set_next(&interested, 0); c < SHARDS_MAX;
-         c = shard_set_next(&interested, c + 1)) {
-        if (log->wanted[c] <= limit)
-            shard_set_remove(&log->interested, c);
-        if (c == shard->index)
-            promises_keep(shard, c, limit);
-        else
-            log_send(shard, c, limit, log_durable_arrive);
-    }
-}
-
-static void log_news_arrive(struct shard *shard, struct message *message) {
-    struct log_news *news = CONTAINER_OF(message, struct log_news, message);
-    if (shard->log) {
-        log_ack_note_heard(&shard->log->ack, news->from, news->count);
-        log_advance(shard->log);
-    }
-    mem_free(news);
-}
-
-static void log_durable_arrive(struct shard *shard, struct message *message) {
-    struct log_news *news = CONTAINER_OF(message, struct log_news, message);
-    promises_keep(shard, news->from, news->count);
-    mem_free(news);
-}
 
 static void log_note_epochs(struct shard_log *log) {
     if (log->mark_seq && log->mark_seq <= log->writer.durable) {
@@ -88,17 +29,11 @@ static void log_note_epochs(struct shard_log *log) {
     }
 }
 
-static void log_on_durable(struct aof_writer *writer) {
+static void log_on_progress(struct aof_writer *writer) {
     struct shard_log *log = CONTAINER_OF(writer, struct shard_log, writer);
     log_note_epochs(log);
     log_note_epochs(log); /* the newest mark may be durable as well */
-    log_ack_note_durable(&log->ack, writer->durable);
-    log_advance(log);
-}
-
-void shard_log__settle(struct shard_log *log) {
-    log_ack_note_durable(&log->ack, log->writer.appended);
-    log_advance(log);
+    shard_log__commit(log);
 }
 
 /* Of the first shard whose log has one. */
@@ -205,19 +140,25 @@ struct shard_log_sizes shard_log_sizes(const struct shard *shard) {
     };
 }
 
-static const struct aof_writer_ops log_writer_ops = {log_on_durable, log_on_fault, log_on_took};
+static const struct aof_writer_ops log_writer_ops = {log_on_progress, log_on_fault, log_on_took};
 
-struct aof_writer_options shard_log__writer_options(const struct shard *shard, struct io_fs *fs, int fd,
-                                                    uint64_t id) {
-    return (struct aof_writer_options){.ops = &log_writer_ops, .io = shard->io, .fs = fs, .fd = fd, .id = id};
+struct aof_writer_options shard_log__writer_options(const struct shard *shard, struct io_fs *fs,
+                                                    const struct shard_log_options *segment) {
+    return (struct aof_writer_options){
+        .ops = &log_writer_ops,
+        .io = shard->io,
+        .fs = fs,
+        .fd = segment->fd,
+        .tail = segment->tail,
+        .id = segment->id,
+        .offset = segment->offset,
+    };
 }
 
 void shard_log_open(struct shard *shard, const struct shard_log_options *options) {
     struct shard_log *log = mem_zalloc(sizeof *log);
-    struct aof_writer_options writer =
-        shard_log__writer_options(shard, options->fs, options->fd, options->id);
+    struct aof_writer_options writer = shard_log__writer_options(shard, options->fs, options);
     uint64_t seq = shard->log_seq > options->seq ? shard->log_seq : options->seq;
-    writer.offset = options->offset;
     writer.seq = seq;
     writer.before = seq - options->seq;
     log->shard = shard;
@@ -225,8 +166,7 @@ void shard_log_open(struct shard *shard, const struct shard_log_options *options
     log->last_seq = log->acked = seq;
     link_init_head(&log->queue);
     aof_writer_open(&log->writer, &writer);
-    log_ack_init(&log->ack, shard->index, shard->server->shard_count);
-    log_ack_note_durable(&log->ack, seq);
+    commit_queue_init(&log->commits);
     log->wanted = mem_zalloc(shard->server->shard_count * sizeof *log->wanted);
     log->covered_ns = io_now_ns(shard->io);
     atomic_store(&shard->log_marked_epoch, options->epoch);
@@ -236,10 +176,25 @@ void shard_log_open(struct shard *shard, const struct shard_log_options *options
     shard_log__forget_effects(log);
 }
 
+void shard_log_write(struct shard *shard) {
+    struct shard_log *log = shard->log;
+    if (shard_log__write_policy(log) == AOF_SYNC_ALWAYS)
+        return;
+    shard_log__cut(log);
+    if (log->writer.written == log->writer.appended)
+        return;
+    uint64_t begun = cycles_now();
+    aof_writer_write(&log->writer);
+    log_on_took(&log->writer, IO_FILE_WRITE,
+                (int64_t)((double)(cycles_now() - begun) * 1000 / shard->server->ticks_per_us));
+}
+
 bool shard_needs_log_flush(const struct shard *shard) {
     const struct shard_log *log = shard->log;
-    if (!log || log->sync != AOF_SYNC_ALWAYS)
+    if (!log)
         return false;
+    if (log->border != NULL && !log->is_border_told)
+        return true;
     bool has_effects = shard->engine.effects.len > 0 && link_is_empty(&log->queue);
     return aof_writer_has_work(&log->writer) || (has_effects && !log->writer.is_writing);
 }
@@ -256,7 +211,7 @@ static void log_write(struct shard_log *log) {
     bool may_wait = is_always && !log->writer.is_writing && log->border == NULL;
     if (group_commit_must_wait(&log->group, io_now_ns(io), may_wait))
         return;
-    if (aof_writer_flush(&log->writer, log->sync) && is_always) {
+    if (aof_writer_flush(&log->writer, shard_log__write_policy(log)) && is_always) {
         group_commit_begin(&log->group);
         io_file_begin(io, log->group.carried);
     }
@@ -265,6 +220,7 @@ static void log_write(struct shard_log *log) {
 void shard_log_flush(struct shard *shard) {
     struct shard_log *log = shard->log;
     shard_log__cut(log);
+    shard_log_write(shard);
     log_write(log);
     if (UNLIKELY(log->border != NULL))
         shard_log__check_border(log);
@@ -299,7 +255,7 @@ void shard_log__free(struct shard_log *log) {
     if (log->is_full)
         atomic_fetch_sub_explicit(&shard->server->logs_full, 1, memory_order_relaxed);
     aof_writer_close(&log->writer);
-    log_ack_deinit(&log->ack);
+    commit_queue_deinit(&log->commits);
     mem_free(log->wanted);
     mem_free(log);
     shard->log = NULL;
@@ -322,7 +278,7 @@ enum err shard_log_close(struct shard *shard, uint64_t last_epoch) {
             log_wait(log);
     }
     must(link_is_empty(&log->queue));
-    log->interested = (struct shard_set){{0}}; /* nobody is left to hear */
+    log->is_closing = true;
     shard_log_mark(shard, last_epoch, 0, log->sync);
     struct aof_writer *w = &log->writer;
     while (w->durable < w->appended && !w->is_poisoned && w->fault == ERR_OK) {

@@ -47,6 +47,6 @@ bool shard_log_mark_inside(struct shard *shard, uint64_t epoch, uint64_t settled
 
 void shard_log_flush_inside(struct shard *shard) {
     struct shard_log *log = shard->log;
-    if (log->sync != AOF_SYNC_ALWAYS)
-        (void)aof_writer_flush(&log->writer, log->sync);
+    log_part_effects(log);
+    (void)aof_writer_flush(&log->writer, shard_log__write_policy(log));
 }

@@ -6,7 +6,6 @@
 #include "core/base/link.h"
 #include "persist/aof_writer.h"
 #include "shards/group_commit.h"
-#include "shards/log_ack.h"
 #include "shards/shard_log.h"
 
 #include <stdatomic.h>
@@ -45,13 +44,16 @@ struct shard_log {
     struct shard_log_border *border; /* who waits for the old one's end; NULL: nobody */
     struct log_slot *border_slot;    /* its place in the queue, which is never filled */
     bool is_border_told;
-    /* appendfsync always */
+    bool is_leaving; /* the AOF is being disabled: new replies do not wait for it */
+    bool is_closing; /* no reply is held any more, and other shards may have stopped */
+    /* held replies */
     struct group_commit group;
-    struct log_ack ack;
+    struct commit_queue commits;
     uint64_t acked; /* I5 */
     uint64_t floor; /* I4 */
     /* The mark that began this policy: what stands before it is promised to nobody until all shards have it. */
     uint64_t always_seq;
+    uint64_t always_end_seq; /* the marker that ended it: frames up to here still need an fsync */
     uint64_t last_write[SHARD_LOG_LAST_WRITES];
     struct shard_set interested;
     uint64_t *wanted; /* per coordinator: the highest ticket that it may hold a reply for */
@@ -60,9 +62,14 @@ struct shard_log {
 /* Pending plain effects become a frame. */
 void shard_log__cut(struct shard_log *log);
 
-/* What a writer of the log's next file is opened with; its end is to be filled in. */
-struct aof_writer_options shard_log__writer_options(const struct shard *shard, struct io_fs *fs, int fd,
-                                                    uint64_t id);
+/* The writer's options for a segment; `seq` and `before` are left to the caller. */
+struct aof_writer_options shard_log__writer_options(const struct shard *shard, struct io_fs *fs,
+                                                    const struct shard_log_options *segment);
+
+/* The policy that the writer follows: `always` lasts until its last frame is durable. */
+static inline enum aof_sync shard_log__write_policy(const struct shard_log *log) {
+    return log->writer.durable < log->always_end_seq ? AOF_SYNC_ALWAYS : log->sync;
+}
 
 /* Appends a mark. */
 void shard_log__put_mark(struct shard_log *log, uint64_t epoch, uint64_t settled);
@@ -73,8 +80,8 @@ void shard_log__check_border(struct shard_log *log);
 /* Moves filled places to the writer. */
 void shard_log__drain(struct shard_log *log);
 
-/* Lets go what waits for frames that no file will ever tell about. */
-void shard_log__settle(struct shard_log *log);
+/* Commits what the writer has stored, and releases the replies that waited for it. */
+void shard_log__commit(struct shard_log *log);
 
 /* The file that failed is closed; others may be well. */
 void shard_log__forget_faults(struct shard *shard);

@@ -95,6 +95,7 @@ void tick(struct shard *shard) {
         tracking_keep_limit(shard);
     }
     tick_stalled(shard);
+    promises_tick(shard);
     room_tick(shard);
     scripting_tick(shard);
     functions_tick(shard);

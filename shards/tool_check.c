@@ -9,6 +9,7 @@
 #include "persist/aof_cut.h"
 #include "persist/redis_files.h"
 #include "persist/redis_log.h"
+#include "persist/tail_table.h"
 #include "shards/rdb_load.h"
 #include "shards/tool.h"
 
@@ -205,6 +206,10 @@ static bool check_generation(struct aof_verifier *v, const struct manifest_place
             is_read = false;
         }
         is_good = is_read && is_good;
+    }
+    if (is_good && !g->segments[0].is_closed && tail_table_check(place, g, scans) != ERR_OK) {
+        printf("%s: the tail table of generation %" PRIu64 " cannot be read\n", place->dir, g->number);
+        is_good = false;
     }
     if (is_good && !g->segments[0].is_closed)
         is_good = check_cut(readers, scans, g->shard_count);

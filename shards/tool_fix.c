@@ -14,6 +14,7 @@
 #include "core/base/num.h"
 #include "persist/aof_cut.h"
 #include "persist/redis_files.h"
+#include "persist/tail_table.h"
 #include "shards/recovery_files.h"
 #include "shards/tool.h"
 #include "shards/tool_check.h"
@@ -160,7 +161,8 @@ static bool fix_cut(struct fix *fix, bool is_forced) {
     char why[FIX_WHY_MAX];
     for (unsigned k = 0; is_forced && k < count; k++)
         fix->scans[k].acknowledged = fix->scans[k].settled = 0;
-    return aof_cut(fix->readers, fix->scans, count, fix->tails, &bad, why, sizeof why) == ERR_OK;
+    return (is_forced || tail_table_check(fix->place, fix_generation(fix), fix->scans) == ERR_OK) &&
+           aof_cut(fix->readers, fix->scans, count, fix->tails, &bad, why, sizeof why) == ERR_OK;
 }
 
 static bool fix_write(struct fix *fix, const char *ending) {

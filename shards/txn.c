@@ -94,8 +94,7 @@ static void txn_send(struct shard *shard, struct txn *txn, unsigned owner, unsig
                              .txn = txn,
                              .part = (uint16_t)part,
                              .coordinator = (uint16_t)shard->index};
-    flush_add(shard, owner, &r);
-    flush_order(&shard->flush, owner);
+    flush_add_part(shard, owner, &r);
     mem_free(argv);
 }
 
@@ -378,7 +377,7 @@ static void txn_run(struct shard *shard, struct txn *txn) {
             (struct reply_to){.conn = txn->conn, .slot = txn->slot, .coordinator = (uint16_t)shard->index};
         txn_attach_parts(txn, fresh, true);
     }
-    bool wants_done = is_answered && shard_log_is_always(shard);
+    bool wants_done = is_answered && shard_log_holds_replies(shard);
     txn->pending =
         txn->lend_count; /* with wants_done: owners that have not told where their log has its share */
     txn->sources = mem_zalloc(txn->lend_count * sizeof *txn->sources);
@@ -495,7 +494,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     locks_run_ready(shard, &shard->locks);
 }
 
-/* Coordinator, appendfsync always: one owner has logged its share. */
+/* Coordinator, with the AOF on: one owner has logged its share. */
 static void txn_done_arrive(struct shard *shard, struct message *message) {
     struct lend *lend = CONTAINER_OF(message, struct lend, message);
     struct txn *txn = lend->txn;

@@ -98,7 +98,9 @@ static void undo_key(struct undo *undo, struct undo_key *key) {
 }
 
 void undo_note_parted(struct undo *undo, size_t bytes) {
-    must(undo->x->lent == NULL && undo->marks[0].len >= bytes);
+    if (undo->x->lent != NULL)
+        return; /* its effects are not in the shard's buffer */
+    must(undo->marks[0].len >= bytes);
     undo->marks[0].len -= bytes;
     if (undo->marks[0].len == 0)
         undo->marks[0].db = -1;

@@ -18,6 +18,8 @@ void visit_wake_owner(struct shard *shard, struct shard *target) {
 }
 
 void visit_take_over(struct shard *shard, struct shard *target) {
+    if (target->log)
+        shard_log_write(target);
     for (unsigned w = 0; w < SHARD_SET_WORDS; w++) {
         shard->flush.to_look_at.words[w] |= target->flush.to_look_at.words[w];
         target->flush.to_look_at.words[w] = 0;

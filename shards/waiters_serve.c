@@ -250,7 +250,7 @@ void waiters_answer(struct shard *shard, uint64_t ticket) {
         unsigned to = w->request.to.coordinator;
         w->served_by = shard->index;
         w->ticket = ticket;
-        if (shard_log_is_always(shard))
+        if (shard_log_holds_replies(shard))
             note_in_log(shard, w);
         w->served.run = waiting_served_arrive;
         if (to == shard->index)

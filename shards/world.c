@@ -82,8 +82,7 @@ void world_begin(struct shard *shard, struct conn *conn, uint64_t slot, const st
         r.flags |= REQUEST_HOLD;
         r.to = (struct reply_to){
             .conn = conn, .slot = slot, .part = (uint16_t)i, .coordinator = (uint16_t)shard->index};
-        flush_add(shard, i, &r);
-        flush_order(&shard->flush, i);
+        flush_add_part(shard, i, &r);
     }
 }
 
@@ -97,7 +96,7 @@ static void world_again_arrive(struct shard *shard, struct message *message) {
 void world_again(struct shard *shard, const struct request *request) {
     struct parked *parked = parked_new(shard, request);
     parked->request.log_slot = NULL;
-    parked->request.flags &= (uint8_t) ~(REQUEST_LEND | REQUEST_IS_PART);
+    parked->request.flags &= (uint8_t)~(REQUEST_LEND | REQUEST_IS_PART);
     parked->message.run = world_again_arrive;
     shard_send(shard, request->to.coordinator, &parked->message);
 }

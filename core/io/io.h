@@ -231,6 +231,9 @@ enum err io_fs_read(struct io_fs *fs, int fd, void *to, size_t len, uint64_t off
                     size_t *read_out) ATTR_MUST_USE;
 enum err io_fs_write(struct io_fs *fs, int fd, struct bytes data, uint64_t offset) ATTR_MUST_USE;
 enum err io_fs_fsync(struct io_fs *fs, int fd) ATTR_MUST_USE;
+/* Waits while the file's dirty pages are written, to shorten a later fsync. Guarantees nothing; an I/O error is still
+ * reported to the descriptors that were open before. */
+void io_fs_write_back(struct io_fs *fs, const char *path);
 enum err io_fs_truncate(struct io_fs *fs, int fd, uint64_t bytes) ATTR_MUST_USE;
 enum err io_fs_rename(struct io_fs *fs, const char *from, const char *to) ATTR_MUST_USE;
 enum err io_fs_unlink(struct io_fs *fs, const char *path) ATTR_MUST_USE;

@@ -199,6 +199,14 @@ enum err io_fs_fsync(struct io_fs *fs, int fd) {
     return fs->ops->fsync(fs, fd);
 }
 
+void io_fs_write_back(struct io_fs *fs, const char *path) {
+    int fd = fs == io_fs_real() ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+    if (fd < 0)
+        return;
+    (void)fdatasync(fd);
+    close(fd);
+}
+
 enum err io_fs_truncate(struct io_fs *fs, int fd, uint64_t bytes) {
     return fs->ops->truncate(fs, fd, bytes);
 }

@@ -2,7 +2,7 @@
 
 import subprocess
 
-SHARDS = range(1, 9)
+SHARDS = (*range(1, 9), 16)
 BACKENDS = ("io_uring", "epoll")
 LOADS = ("registers", "registers-calls", "registers-multi", "lists-multi", "lists-script", "bank", "bank-flushed", "causal", "counters",
          "ring", "whole", "expiring", "jobs")

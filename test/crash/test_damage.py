@@ -29,7 +29,7 @@ def make_log(new_server, seed, commands=120, policy="always", shards=2):
 
 
 def log_files(folder):
-    return sorted(path for path in folder.glob("appendonlydir/*") if path.is_file())
+    return sorted(path for path in folder.glob("appendonlydir/*") if path.is_file() and path.suffix != ".tails")
 
 
 def try_start(new_server, folder, shards=3):

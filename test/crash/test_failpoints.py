@@ -356,7 +356,7 @@ def check_leftovers(server):
     """What crashes have left is gone after a rewrite."""
     assert rewrite(server.client()) == "ok"
     kinds = sorted(name.removeprefix("appendonly.aof.").lstrip("0123456789.") for name in files(server))
-    assert kinds == sorted(["manifest", "base.rdb", *[f"-of-{server.shards}.seg"] * server.shards]), files(server)
+    assert kinds == sorted(["manifest", "base.rdb", "tails", *[f"-of-{server.shards}.seg"] * server.shards]), files(server)
 
 
 def rewrite_while_writing(server, acked):

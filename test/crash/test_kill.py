@@ -5,6 +5,7 @@ BASALT_KILLS=N is the number of kills per test.
 
 import os
 import random
+import shutil
 import time
 
 import pytest
@@ -26,32 +27,49 @@ def own(found, prefix):
     return {key: value for key, value in found.items() if key.startswith(prefix)}
 
 
-def live_and_die(program, server, load, chance, seconds, is_always):
+def remove_tail_tables(server):
+    """Makes recovery truncate at the last common epoch marker, as after a power cut."""
+    for path in server.folder.glob("appendonlydir/*.tails"):
+        path.unlink()
+
+
+def live_and_die(program, server, load, chance, seconds, loses_cache=False):
     """One load, one kill, one start; gives what is wrong."""
     with Life(program, server, load, chance.getrandbits(30)) as life:
         time.sleep(seconds)
         killed_at = time.monotonic()
         server.kill()
+        if loses_cache:
+            remove_tail_tables(server)
         start_again(server, chance)
-        return life.judge() if is_always else life.judge(killed_at - EVERYSEC_LOSS_SECONDS)
+        return life.judge(killed_at - EVERYSEC_LOSS_SECONDS) if loses_cache else life.judge()
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("policy, kills, seconds_max", [("always", 5, 0.7), ("everysec", 2, 3.2)], ids=["always", "everysec"])
-def test_the_state_after_a_kill_has_an_explanation(history_program, new_server, seed, long, policy, kills, seconds_max):
-    """always: all that was answered is there. everysec: it is the state of one moment, no more than about two seconds earlier."""
+@pytest.mark.parametrize("policy, kills", [("always", 4), ("everysec", 4)], ids=["always", "everysec"])
+def test_the_state_after_a_kill_has_an_explanation(history_program, new_server, seed, long, policy, kills):
+    """Everything that was acknowledged or read survives, and no transaction is torn."""
     chance = random.Random(seed)
     server = start(new_server, policy, chance)
     for number, load in enumerate(loads(chance, int(os.environ.get("BASALT_KILLS", kills * long)))):
-        wrong = live_and_die(history_program, server, load, chance, chance.uniform(0.05, seconds_max), policy == "always")
+        wrong = live_and_die(history_program, server, load, chance, chance.uniform(0.05, 0.7))
         assert not wrong, f"after {number} kills: {wrong}"
 
 
 def test_a_loss_is_noticed(history_program, new_server, seed):
-    """everysec loses up to a tenth of a second, which always must not."""
-    chance = random.Random(seed)
+    """The checker reports acknowledged writes that are missing."""
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "everysec"})
-    assert "BROKEN" in live_and_die(history_program, server, "counters", chance, 0.3, is_always=True)
+    with Life(history_program, server, "counters", seed >> 2) as life:
+        segment = max(server.folder.glob("appendonlydir/*.seg"))
+        size = segment.stat().st_size
+        deadline = time.monotonic() + 60
+        while segment.stat().st_size < size + 20000:
+            assert time.monotonic() < deadline
+            time.sleep(0.01)
+        server.kill()
+        shutil.rmtree(server.folder / "appendonlydir")
+        server.start()
+        assert "BROKEN" in life.judge()
 
 
 @pytest.mark.slow
@@ -63,7 +81,7 @@ def test_a_planted_bug_is_found(history_program, new_server, planted_server, see
     server = new_server(program=planted_server(bug), shards=4, args={"appendonly": "yes", "appendfsync": policy})
     for load in loads(chance, 100):
         try:
-            wrong = live_and_die(history_program, server, load, chance, chance.uniform(0.05, 0.7), policy == "always")
+            wrong = live_and_die(history_program, server, load, chance, chance.uniform(0.05, 0.7), policy != "always")
         except ServerDied as refusal:
             wrong = str(refusal)
         if wrong:

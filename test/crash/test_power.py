@@ -66,6 +66,9 @@ class Disk:
             pytest.skip(f"{' '.join(command)}: {done.stderr.strip()}")
 
     def mount(self):
+        """Mounts a copy of the image: another mount namespace may still hold the shut-down file system of the original."""
+        self.run("cp", "--sparse=always", str(self.image), f"{self.image}.copy")
+        os.replace(f"{self.image}.copy", self.image)
         self.run("mount", "-o", "loop", str(self.image), str(self.folder))
         self.is_mounted = True
 

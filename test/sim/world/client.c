@@ -95,6 +95,7 @@ static bool client_is_refused(struct client *c) {
     for (unsigned n = 0; n < c->got && !c->is_refused; n++) {
         struct bytes reply = client_reply(c, n);
         c->is_refused = reply.len > 8 && memcmp(reply.ptr, "-MISCONF", 8) == 0;
+        c->was_executed = c->is_refused && memmem(reply.ptr, reply.len, "executed", 8) != NULL;
     }
     return c->is_refused;
 }

@@ -131,13 +131,14 @@ static void cause_crashed(struct world *w, void *shared) {
         if (value > cause->next || (value < cause->told[k] && !world_may_lose(w)))
             world_fail(w, "key %u has %lld after the start, it was known to have %lld", k, (long long)value,
                        (long long)cause->told[k]);
-        if (value < before && world_may_lose(w) && !w->options.is_order_relaxed && !w->is_disk_broken)
+        if (value < before && world_keeps_prefix(w) && before > cause->loose &&
+            !w->options.is_order_relaxed && !w->is_disk_broken)
             world_fail(w, "after the start an effect without its cause: %lld %lld", (long long)value,
                        (long long)before);
         before = value;
         cause->floor[k] = cause->told[k] = value;
     }
-    if (!world_may_lose(w) || w->is_disk_broken)
+    if (!world_keeps_prefix(w) || w->is_disk_broken)
         cause->loose = cause->next;
 }
 

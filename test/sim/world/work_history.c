@@ -2,7 +2,8 @@
  * own, sometimes with another key of its own in one MSET, and reads those of others. After a start the numbers that
  * are there tell exactly which operations have survived.
  *
- *   always     every operation that was answered, or whose number somebody has read
+ *   always     every operation that was answered, or whose number somebody has read; the same under everysec
+ *              after a process crash
  *   everysec   a prefix of the serial order: if an operation survives, so does every one that had ended when it began;
  *              and all that had ended some seconds before the crash */
 #include "test/sim/world/world.h"
@@ -68,6 +69,8 @@ static void history_check(struct client *c) {
         history_note(c, own->count);
         return;
     }
+    if (c->world->is_disk_broken && c->world->options.appendfsync != APPENDFSYNC_ALWAYS)
+        return; /* reads do not wait for an AOF that fails */
     unsigned n = 0;
     for (unsigned i = 0; i < c->world->client_count; i++) {
         struct client *other = &c->world->clients[i];
@@ -83,7 +86,7 @@ static void history_check(struct client *c) {
 
 static void history_lost(struct client *c) {
     struct history_client *own = c->own;
-    if (c->is_refused && !own->is_read)
+    if (c->is_refused && !c->was_executed && !own->is_read)
         own->ops[own->count].is_pair = false; /* it did not happen */
 }
 
@@ -107,7 +110,7 @@ static void history_judge(const struct client *c, unsigned survived, uint64_t be
         const struct history_op *op = &own->ops[n];
         if (!op->ended)
             continue;
-        if (!world_may_lose(w))
+        if (!world_may_lose(w) || !w->was_power_cut)
             world_fail(w, "client %u: only %u operations of %u have survived, which were answered or seen",
                        c->number, survived, n);
         if (op->ended < begun)

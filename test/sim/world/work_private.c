@@ -349,13 +349,15 @@ static void private_judge(struct client *c) {
     struct private_client *own = c->own;
     struct private_state found;
     private_find(c, &found);
-    if (world_may_lose(c->world)) {
+    if (world_keeps_prefix(c->world)) {
         for (unsigned state = 0; state < own->state_count; state++)
             if (private_was(own, &found, state))
                 return;
         world_fail(c->world, "client %u: no prefix of what it did gives the data after the start", c->number);
         return;
     }
+    if (world_may_lose(c->world))
+        own->answered = 0;
     for (unsigned db = 0; db < PRIVATE_DBS; db++)
         for (unsigned k = 0; k < PRIVATE_KEYS; k++)
             if (!private_key_was(own, &found, db, k)) {

@@ -3,6 +3,7 @@
 
 #include "core/base/mem.h"
 #include "core/value/str.h"
+#include "shards/recovery_internal.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -122,11 +123,17 @@ bool world_is_done(const struct world *w) {
 }
 
 bool world_may_lose(const struct world *w) {
-    return w->options.appendfsync != APPENDFSYNC_ALWAYS;
+    return w->options.appendfsync != APPENDFSYNC_ALWAYS && (w->was_power_cut || w->is_disk_broken);
+}
+
+bool world_keeps_prefix(const struct world *w) {
+    return w->options.appendfsync != APPENDFSYNC_ALWAYS && w->was_power_cut && !w->were_tails_complete;
 }
 
 void world_die(struct world *w, bool is_power_cut) {
     w->died_ns = io_sim_now_ns(w->sim);
+    w->was_power_cut = is_power_cut;
+    w->were_tails_complete = false;
     node_kill(&w->node, is_power_cut);
     for (unsigned i = 0; i < w->client_count; i++)
         client_drop(&w->clients[i]);
@@ -139,6 +146,7 @@ bool world_start_again(struct world *w, const struct node_options *options) {
         world_fail(w, "the server refuses to start");
         return false;
     }
+    w->were_tails_complete |= w->node.server->recovery->are_tails_complete;
     for (unsigned i = 0; i < w->work_count; i++)
         if (w->works[i]->crashed)
             w->works[i]->crashed(w, w->shared[i]);

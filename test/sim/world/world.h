@@ -50,6 +50,7 @@ struct client {
     int fd;          /* -1: not connected */
     bool is_greeting;
     bool is_refused;
+    bool was_executed;        /* with is_refused: the command ran, and its AOF write failed */
     unsigned steps_to_leave;  /* 0: stays */
     unsigned steps_to_listen; /* to what comes unasked; then it leaves */
     bool is_slow;             /* reads rarely */
@@ -82,8 +83,10 @@ struct world {
     bool has_small_window;                /* connections carry little at a time: no huge pipelines */
     char keys[WORLD_KEYS][WORLD_KEY_MAX]; /* on different shards where there are as many */
     uint64_t step;
-    int64_t died_ns;     /* of the last crash */
-    bool is_disk_broken; /* in this life, or in the one before the start that is judged */
+    bool was_power_cut;
+    bool were_tails_complete; /* in a recovery since the last world_die */
+    int64_t died_ns;          /* of the last crash */
+    bool is_disk_broken;      /* in this life, or in the one before the start that is judged */
     bool has_failed;
 };
 
@@ -113,7 +116,11 @@ bool world_step_server(struct world *world);
 
 bool world_is_done(const struct world *world);
 
-/* May a crash take what was acknowledged? */
+/* Must the data be an exact prefix, unacknowledged pipelined commands included? True after a power cut under everysec,
+ * unless it left the files of a process crash (ADR 40). */
+bool world_keeps_prefix(const struct world *world);
+
+/* May the last crash have lost something that was acknowledged or read? */
 bool world_may_lose(const struct world *world);
 
 /* The server's process dies, or its machine's power. */

@@ -22,9 +22,9 @@ struct desk {
     int64_t step_ns; /* of a turn in the simulation */
 };
 
-static void on_durable(struct aof_writer *w) {
+static void on_progress(struct aof_writer *w) {
     struct desk *desk = CONTAINER_OF(w, struct desk, writer);
-    cr_assert_gt(w->durable, desk->told);
+    cr_assert_geq(w->durable, desk->told);
     desk->told = w->durable;
 }
 
@@ -42,7 +42,7 @@ static void on_took(struct aof_writer *w, enum io_file_kind kind, int64_t ns) {
     cr_assert_geq(ns, 0);
 }
 
-static const struct aof_writer_ops ops = {on_durable, on_fault, on_took};
+static const struct aof_writer_ops ops = {on_progress, on_fault, on_took};
 
 static void desk_begin(struct desk *desk, const char *path) {
     struct buf head = {0};

@@ -1,0 +1,52 @@
+/* commit_group.h: decides up to which LSN a shard may acknowledge when its AOF holds cross-shard transactions.
+ *
+ * Recovery keeps a transaction only if it finds all its parts, and drops every frame after a dropped part. A commit
+ * group is the set of transactions that one coordinator sends in one ordered delivery. It commits when every
+ * participant has stored its parts and the previous group of every participant has committed (ADR 40).
+ *
+ * A group is shared by its participants and frees itself. A commit_queue belongs to one shard. All operations are
+ * lock-free. Those with a `notify` set add to it the shards whose commit_queue_limit may have risen; the caller must
+ * make them call it. */
+#pragma once
+
+#include "core/base/link.h"
+#include "core/base/shard_set.h"
+
+struct commit_group;
+
+/* One participant's place in a group. */
+struct commit_member;
+
+/* Allocates a group for at least one shard. Every member must be passed to commit_queue_begin or
+ * commit_group_skip exactly once, and shards must see the groups they share in the same order. Any thread. */
+struct commit_group *commit_group_new(const struct shard_set *participants);
+
+/* The member of the `rank`-th participant, counted from 0 in shard order. Valid until that member is handed over. */
+struct commit_member *commit_group_member(struct commit_group *group, unsigned rank);
+
+/* Takes the member of a shard that writes no part. */
+void commit_group_skip(struct commit_member *member, struct shard_set *notify);
+
+/* The uncommitted groups of one shard, in AOF order. Fields are private. */
+struct commit_queue {
+    struct link stored;         /* members whose parts are stored */
+    struct link unstored;       /* the members after those */
+    struct commit_member *open; /* between begin and end */
+};
+
+void commit_queue_init(struct commit_queue *queue);
+
+/* Abandons the remaining members. Groups whose parts were not stored here never commit. */
+void commit_queue_deinit(struct commit_queue *queue);
+
+/* Takes `member`. The parts added until commit_queue_end belong to its group. */
+void commit_queue_begin(struct commit_queue *queue, struct commit_member *member);
+
+/* Records that frame `lsn` is a part. LSNs ascend. Ignored outside begin and end. */
+void commit_queue_add_part(struct commit_queue *queue, uint64_t lsn);
+
+/* Ends the open group, if there is one. */
+void commit_queue_end(struct commit_queue *queue, struct shard_set *notify);
+
+/* Records that this shard's frames up to `stored_lsn` are stored. Returns the last LSN that may be acknowledged. */
+uint64_t commit_queue_limit(struct commit_queue *queue, uint64_t stored_lsn, struct shard_set *notify);
