@@ -4,7 +4,10 @@
  * The last two may come in either order; conn_check_gone runs after both (I1).
  *
  *   I1  on_gone is called exactly once, when is_socket_gone and in_flight == 0.
- *   I2  after conn_close no on_command is called for it, and its replies are dropped. */
+ *   I2  after conn_close no on_command is called for it, and its replies are dropped.
+ *   I3  the peer's FIN or reset closes it only after every complete command received has run and, unless the socket is
+ *       broken, every reply is sent. As in Redis, a command that blocks (BLPOP, WAIT, CLIENT PAUSE) is cancelled
+ *       instead, together with the input behind it. */
 #include "net/conn.h"
 
 #include "core/base/mem.h"
@@ -59,27 +62,40 @@ static void conn_learn_addresses(struct conn *conn, int fd) {
 }
 
 void conn_check_gone(struct conn *conn) {
-    if (!conn->is_socket_gone || conn->in_flight != 0)
-        return;
-    if (conn->is_reading)
-        conn->has_late = true;
-    else
+    if (conn->is_socket_gone && conn->in_flight == 0 && !conn->is_reading)
         conn->host->on_gone(conn); /* I1 */
+}
+
+bool conn_is_finished(const struct conn *conn) {
+    bool is_input_done =
+        conn->is_postponed ? conn_has_peer_left(conn) : conn->is_input_ended && !conn->is_blocked;
+    return is_input_done && !conn->is_reading && reply_order_is_idle(&conn->order);
+}
+
+/* I3 */
+void conn_check_end(struct conn *conn) {
+    if (LIKELY(!conn_has_peer_left(conn)) || conn->is_reading || conn->close_asap)
+        return;
+    if (conn->waiter)
+        conn->host->on_abandoned(conn);
+    if (conn_is_finished(conn) && conn_is_drained(conn) && !io_stream_has_sent(&conn->stream))
+        conn_close(conn, CONN_CLOSED_BY_PEER);
+    else
+        conn_has_output(conn); /* the flush closes it */
 }
 
 static void conn_on_end(struct io_stream *stream, enum err why) {
     struct conn *conn = CONTAINER_OF(stream, struct conn, stream);
     (void)why;
-    if (conn->is_reading)
-        conn->has_late = conn->is_end_late = true;
-    else
-        conn_close(conn, CONN_CLOSED_BY_PEER);
+    conn->is_input_ended = true;
+    conn_check_end(conn);
 }
 
 static void conn_on_drained(struct io_stream *stream) {
     struct conn *conn = CONTAINER_OF(stream, struct conn, stream);
     if (conn->out.len || conn->waiting.count || conn->close_after_reply || conn->soft_limit_since_ms)
         conn_has_output(conn);
+    conn_check_end(conn);
 }
 
 static void conn_on_closed(struct io_stream *stream) {
@@ -163,6 +179,8 @@ void conn_close(struct conn *conn, enum conn_close_reason why) {
 void conn_release(struct conn *conn, uint32_t count) {
     must(conn->in_flight >= count);
     conn->in_flight -= count;
+    if (UNLIKELY(conn->close_after_reply || conn_is_finished(conn)))
+        conn_has_output(conn); /* the flush must close it even if the last reply was muted */
     conn_check_gone(conn);
 }
 

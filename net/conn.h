@@ -77,6 +77,8 @@ struct conn_host {
     void (*on_gone)(struct conn *conn);
     /* The connection is being closed, for whatever reason; may be NULL. */
     void (*on_closing)(struct conn *conn);
+    /* The peer has left (conn_has_peer_left) while `waiter` is set: cancels the blocking command. */
+    void (*on_abandoned)(struct conn *conn);
     /* RESET: the connection gives up whatever the host has noted for it; may be NULL. */
     void (*on_reset)(struct conn *conn);
     /* The connection has begun or ended MONITOR; may be NULL. */
@@ -154,8 +156,7 @@ enum {
     CONN_SEND_EARLY_BYTES = 128 << 10,       /* so much of it, of all connections, is sent at once */
     CONN_OUTPUT_BLOCK_BYTES = 1 << 20,       /* of output from which on a new buffer is begun */
     CONN_REPLY_FIRST_GUESS_BYTES = 256 << 10,
-    CONN_BEHIND_QUERY_MAX_BYTES =
-        1 << 20, /* input behind a command that waits, beyond which the socket is not read */
+    CONN_BEHIND_QUERY_MAX_BYTES = 1 << 20, /* read-ahead behind a slow command or during CLIENT PAUSE */
 };
 
 struct conn {
@@ -169,14 +170,15 @@ struct conn {
 
     /* input */
     struct resp_parser parser;
-    struct buf query;   /* bytes of an unfinished command, or commands not taken yet */
-    size_t taken_bytes; /* length of the command that was taken last */
-    bool is_blocked;    /* on_command said no: input is not parsed */
-    bool is_reading;    /* inside conn_read: conn_resume must not re-enter */
-    bool has_late;      /* one of the next two, or its socket is gone: noticed while it was read */
-    bool is_end_late;   /* the peer's end */
-    uint32_t read_span; /* host->span of its last input */
-    struct buf late;    /* bytes that came behind those that are read */
+    struct buf query;    /* bytes of an unfinished command, or commands not taken yet */
+    size_t query_start;  /* leading bytes of `query` that were already executed; 0 unless is_blocked */
+    size_t taken_bytes;  /* length of the command that was taken last */
+    bool is_blocked;     /* on_command said no: input is not parsed */
+    bool is_reading;     /* inside conn_read: conn_resume must not re-enter */
+    bool is_postponed;   /* is_blocked because of CLIENT PAUSE; set by the host, cleared by conn_resume */
+    bool is_input_ended; /* FIN or a socket error: no more bytes will arrive */
+    uint32_t read_span;  /* host->span of its last input */
+    struct buf late;     /* bytes that came behind those that are read */
 
     /* output */
     struct reply_order order;
@@ -192,8 +194,9 @@ struct conn {
     uint8_t close_reason; /* enum conn_close_reason */
     uint8_t client_class; /* enum config_client_class: whose output limits apply */
     int64_t soft_limit_since_ms;
-    size_t weight;       /* its memory, as the host last counted it */
-    size_t walked_bytes; /* the same, as of the last periodic walk */
+    size_t last_unsent_bytes; /* stream.unsent_bytes at the last idle check */
+    size_t weight;            /* its memory, as the host last counted it */
+    size_t walked_bytes;      /* the same, as of the last periodic walk */
 
     /* routing, kept by the shards */
     uint64_t output_turn;  /* last turn in which a command was taken although output waited */
@@ -300,6 +303,11 @@ void conn_close_after_reply(struct conn *conn, enum conn_close_reason why);
 /* Closes now; output that is not on its way is dropped. */
 void conn_close(struct conn *conn, enum conn_close_reason why);
 
+/* True after FIN, a reset or a failed send. Received commands still run, but none may block. */
+static inline bool conn_has_peer_left(const struct conn *conn) {
+    return conn->is_input_ended || io_stream_is_broken(&conn->stream);
+}
+
 /* The client listens to something: in RESP2 it may then only change what it listens to. */
 static inline bool conn_is_subscribed(const struct conn *conn) {
     return conn->client_class == CONFIG_CLASS_PUBSUB;
@@ -324,6 +332,11 @@ size_t conn_memory(const struct conn *conn);
 /* Output not yet taken by the socket, for client-output-buffer-limit. */
 static inline size_t conn_output_bytes(const struct conn *conn) {
     return conn->waiting.bytes + conn->out.len + conn->stream.unsent_bytes + conn->order.stored_bytes;
+}
+
+/* True when no reply is outstanding, queued or partly sent. */
+static inline bool conn_is_drained(const struct conn *conn) {
+    return reply_order_is_idle(&conn->order) && conn_output_bytes(conn) == 0;
 }
 
 /* Frees the buffers that a quiet connection does not need. Not between io_stream_send and the next io_poll. */

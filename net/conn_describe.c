@@ -65,7 +65,7 @@ static void conn_put_flags(const struct conn *conn, struct buf *text) {
  * is no input any more. */
 static size_t conn_input_bytes(const struct conn *conn) {
     if (conn->query.len)
-        return conn->query.len - conn->parser.at;
+        return conn->query.len - conn->query_start - conn->parser.at;
     bool is_running = conn->is_reading || !reply_order_is_idle(&conn->order);
     return is_running && !conn->waiter ? conn->taken_bytes : 0;
 }

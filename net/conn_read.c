@@ -10,8 +10,8 @@
  *
  *   I1  if query is not empty, all unparsed bytes are in it, in order.
  *   I2  while is_blocked, nothing is parsed; what still arrives is appended to query. The socket is paused, but for a
- *       client whose command waits (BLPOP): it may wait for ever, and its end must be noticed, so it is read until its
- *       input is too much.
+ *       client whose command waits (BLPOP, CLIENT PAUSE): it may wait for ever, and its end must be noticed, so it
+ *       is read until its input is too much.
  *   I3  a command that runs for long may let others be read meanwhile (shards/script_serve.h). What then happens to
  *       the very connection whose command it is, is late: it waits until that has been read. */
 #include "net/conn_read.h"
@@ -116,8 +116,6 @@ static size_t conn_run_window(struct conn *conn, size_t from, size_t at) {
         conn->taken_bytes = w->requests[i].end - from;
         if (!conn->host->on_command(conn, &w->requests[i])) {
             conn->is_blocked = true; /* I2 */
-            if (!conn_is_behind_barrier(conn))
-                io_stream_pause(conn->host->io, &conn->stream);
             /* What was parsed behind this command will be parsed again. */
             resp_parser_deinit(&conn->parser);
             resp_parser_init(&conn->parser);
@@ -150,9 +148,14 @@ static size_t conn_read_commands(struct conn *conn, struct bytes data) {
 }
 
 static void conn_read_query(struct conn *conn) {
-    size_t used = conn_read_commands(conn, buf_bytes(&conn->query));
+    size_t used = conn->query_start;
+    if (used < conn->query.len)
+        used += conn_read_commands(conn, bytes_of(conn->query.ptr + used, conn->query.len - used));
+    conn->query_start = 0;
     if (used == conn->query.len)
         buf_clear(&conn->query, QUERY_KEEP_BYTES);
+    else if (conn->is_blocked && used < conn->query.len / 2)
+        conn->query_start = used; /* moving a long backlog at every resume would take quadratic time */
     else
         buf_consume(&conn->query, used);
     if (conn_read_is_too_much(conn) && !conn->is_blocked)
@@ -182,6 +185,20 @@ static void conn_keep_input(struct conn *conn, struct bytes data) {
         conn->host->on_growth(conn, conn->query.cap - before);
 }
 
+/* How much input a connection that takes no commands may buffer (I2). */
+static size_t conn_read_ahead_bytes(const struct conn *conn) {
+    if (conn->waiter)
+        return conn->host->query_max_bytes;
+    return conn->is_postponed || conn_is_behind_barrier(conn) ? CONN_BEHIND_QUERY_MAX_BYTES : 0;
+}
+
+void conn_apply_backpressure(struct conn *conn) {
+    if (conn->is_blocked && conn->query.len - conn->query_start >= conn_read_ahead_bytes(conn))
+        io_stream_pause(conn->host->io, &conn->stream);
+    else
+        io_stream_resume(conn->host->io, &conn->stream);
+}
+
 static void conn_take_data(struct conn *conn, struct bytes data) {
     if (conn->close_asap || conn->close_after_reply)
         return;
@@ -198,8 +215,6 @@ static void conn_take_data(struct conn *conn, struct bytes data) {
             conn_keep_input(conn, bytes_of(data.ptr + used, data.len - used)); /* I1 */
     } else {
         conn_keep_input(conn, data);
-        if (conn->is_blocked && conn->query.len > CONN_BEHIND_QUERY_MAX_BYTES)
-            io_stream_pause(conn->host->io, &conn->stream);
         if (!conn->is_blocked && conn->query.len >= conn->parser.need_bytes) {
             if (!conn_read_is_too_heavy(conn))
                 conn_read_query(conn);
@@ -208,25 +223,29 @@ static void conn_take_data(struct conn *conn, struct bytes data) {
         }
     }
     conn->is_reading = false;
+    if (UNLIKELY(conn->is_blocked))
+        conn_apply_backpressure(conn);
     if (conn->out.len >= CONN_LONG_OUTPUT_BYTES)
         conn_note_long_output(conn);
     if (UNLIKELY(conn->host->on_weigh != NULL))
         conn->host->on_weigh(conn);
 }
 
-/* I3. The bytes run in another turn, when all messages that came before them have been run. The connection may be gone
- * afterwards. */
+/* I3. The bytes run in another turn, when all messages that came before them have been run. */
 static void conn_take_late(struct conn *conn) {
-    if (conn->late.len && !conn->close_asap && !conn->close_after_reply) {
+    if (!conn->close_asap && !conn->close_after_reply) {
         buf_put_bytes(&conn->query, buf_bytes(&conn->late));
         buf_deinit(&conn->late);
         conn->is_blocked = true;
         conn->host->on_late(conn);
-        return;
     }
-    conn->has_late = false;
-    if (conn->is_end_late)
-        conn_close(conn, CONN_CLOSED_BY_PEER);
+}
+
+/* Handles what happened to the connection while its commands ran. It may be freed afterwards. */
+static void conn_end_reading(struct conn *conn) {
+    if (UNLIKELY(conn->late.len))
+        conn_take_late(conn);
+    conn_check_end(conn);
     conn_check_gone(conn);
 }
 
@@ -239,26 +258,23 @@ void conn_read_data(struct io_stream *stream, struct bytes data) {
     conn->net_in_bytes += data.len;
     if (UNLIKELY(conn->is_reading)) {
         buf_put_bytes(&conn->late, data);
-        conn->has_late = true;
         if (conn->late.len > CONN_BEHIND_QUERY_MAX_BYTES)
             io_stream_pause(conn->host->io, stream);
         return;
     }
     conn_take_data(conn, data);
-    if (UNLIKELY(conn->has_late))
-        conn_take_late(conn);
+    conn_end_reading(conn);
 }
 
 void conn_resume(struct conn *conn) {
     if (!conn->is_blocked || conn->is_reading || conn->close_asap)
         return;
-    conn->is_blocked = false;
+    conn->is_blocked = conn->is_postponed = false;
+    conn->last_ms = conn->host->now_ms;
     conn->host->limits.authenticated = conn->is_authenticated;
     conn->is_reading = true;
     conn_read_query(conn);
     conn->is_reading = false;
-    if (!conn->is_blocked && !conn->close_asap)
-        io_stream_resume(conn->host->io, &conn->stream);
-    if (UNLIKELY(conn->has_late))
-        conn_take_late(conn);
+    conn_apply_backpressure(conn);
+    conn_end_reading(conn);
 }

@@ -8,3 +8,12 @@ void conn_read_data(struct io_stream *stream, struct bytes data);
 
 /* Calls on_gone if nothing refers to the connection any more. */
 void conn_check_gone(struct conn *conn);
+
+/* True when the peer has left and every command that will ever run has been answered. */
+bool conn_is_finished(const struct conn *conn);
+
+/* If the peer has left, cancels a blocking command, and closes the connection once all is executed and sent. */
+void conn_check_end(struct conn *conn);
+
+/* Pauses or resumes the socket according to the buffered input. On the shard's own thread. */
+void conn_apply_backpressure(struct conn *conn);

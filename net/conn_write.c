@@ -10,6 +10,8 @@
  * writes all its commands before it reads must not be kept from writing, or neither side would ever go on. */
 #include "net/conn.h"
 
+#include "net/conn_read.h"
+
 enum {
     OUTPUT_KEEP_BYTES = 16 * 1024,
     OUTPUT_SPARE_BYTES =
@@ -55,19 +57,37 @@ static bool conn_awaits_rest(struct conn *conn) {
     return is_waiting;
 }
 
+/* The socket is broken: the remaining commands run, but nobody can receive their replies. */
+static void conn_discard_output(struct conn *conn) {
+    while (conn->waiting.count) {
+        struct buf block = out_queue_pop(&conn->waiting);
+        buf_deinit(&block);
+    }
+    buf_clear(&conn->out, OUTPUT_KEEP_BYTES);
+}
+
 /* True when the connection must be looked at again next turn: it has more to send, or it is to be closed once its
  * last reply is really sent, or the time of its soft limit runs until then. */
 static bool conn_flush(struct conn *conn, bool may_wait) {
     struct conn_host *host = conn->host;
     if (conn->close_asap)
         return false;
+    if (UNLIKELY(!conn->close_after_reply && conn_is_finished(conn))) {
+        conn->close_after_reply = true;
+        conn->close_reason = CONN_CLOSED_BY_PEER;
+    }
+    if (UNLIKELY(conn->waiter != NULL) && !conn->is_reading)
+        conn_apply_backpressure(conn);
+    bool is_discarding = io_stream_is_broken(&conn->stream) && !conn->is_reading;
+    if (UNLIKELY(is_discarding))
+        conn_discard_output(conn);
     if (UNLIKELY(conn_output_bytes(conn) > host->output_watch_bytes || conn->soft_limit_since_ms))
         conn_look_at_output(conn);
     if (UNLIKELY(host->on_weigh != NULL))
         host->on_weigh(conn);
     if (conn->close_asap)
         return false;
-    if (!io_stream_can_send(&conn->stream))
+    if (!is_discarding && !io_stream_can_send(&conn->stream))
         return io_stream_has_sent(
             &conn->stream); /* a long script has flushed, too; else on_drained brings it back */
     if (conn_has_nothing(conn)) {
@@ -112,8 +132,8 @@ void conn_release_pushes(struct conn *conn) {
 }
 
 void conn_let_wait(struct conn *conn, uint64_t slot) {
-    if (reply_order_let_wait(&conn->order, slot, &conn->out))
-        conn_has_output(conn);
+    if (reply_order_let_wait(&conn->order, slot, &conn->out) || conn->is_blocked)
+        conn_has_output(conn); /* the flush also resumes a paused socket */
 }
 
 void conn_flush_all(struct conn_host *host, bool may_wait) {
@@ -130,8 +150,9 @@ void conn_flush_all(struct conn_host *host, bool may_wait) {
 
 static void conn_send_early(struct conn *conn) {
     struct conn_host *host = conn->host;
-    if (conn->close_asap || conn->close_after_reply || !conn->is_authenticated || conn->waiting.count ||
-        conn_output_bytes(conn) > host->output_watch_bytes || !io_stream_can_send(&conn->stream))
+    if (conn->close_asap || conn->close_after_reply || conn->is_input_ended || !conn->is_authenticated ||
+        conn->waiting.count || conn_output_bytes(conn) > host->output_watch_bytes ||
+        !io_stream_can_send(&conn->stream))
         return; /* what may be over a limit is counted before it leaves; so is a stranger's output */
     size_t sent = io_stream_send_now(host->io, &conn->stream, buf_bytes(&conn->out));
     host->writes++;

@@ -28,7 +28,7 @@ struct kill_answer {
 };
 
 static bool kill_hits(const struct kill_filter *f, const struct conn *conn) {
-    if (conn->close_asap || conn->close_after_reply)
+    if (conn->close_asap || (conn->close_after_reply && conn_is_drained(conn)))
         return false;
     if (f->is_nobody || (f->is_skipping_self && conn->id == f->self))
         return false;

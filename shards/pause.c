@@ -1,6 +1,6 @@
 /* pause.c: a list of connections, and a moment.
  *
- * I1  A connection stands on pause.waiting only while is_blocked: it was refused a command and its socket is not read.
+ * I1  A connection stands on pause.waiting only while is_blocked: it was refused a command.
  * I2  Ending a pause moves all of them to the shard's resume list, which the loop works off on the shard's own
  *     thread. If the same connections must wait again, under a new pause, they come back here. */
 #include "shards/pause.h"
@@ -21,6 +21,7 @@ bool pause_holds(const struct shard *shard, const struct conn *conn, bool may_wr
 }
 
 void pause_wait(struct shard *shard, struct conn *conn) {
+    conn->is_postponed = true;
     link_remove(&conn->paused_link);
     link_push_back(&shard->pause.waiting, &conn->paused_link); /* I1 */
 }

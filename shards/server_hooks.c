@@ -75,6 +75,7 @@ void server_set_up_shard(struct shard *shard) {
     shard->host.on_late = script_serve_resume;
     shard->host.on_gone = server_conn_gone;
     shard->host.on_closing = server_conn_closing;
+    shard->host.on_abandoned = waiting_conn_closing;
     shard->host.on_reset = server_conn_reset;
     shard->host.on_monitor = monitor_switch;
     shard->host.on_wrong_login = access_wrong_login;

@@ -44,12 +44,17 @@ void tick_remove_keys(struct shard *shard) {
 static bool tick_client_is_idle(const struct shard *shard, const struct conn *conn) {
     int64_t limit_ms = (int64_t)shard->engine.config->timeout * 1000;
     return limit_ms != 0 && !conn->is_monitor && conn->client_class == CONFIG_CLASS_NORMAL &&
-           !conn->is_blocked && conn->in_flight == 0 && shard->host.now_ms - conn->last_ms > limit_ms;
+           !conn->is_blocked && conn->in_flight == 0 && !link_is_linked(&conn->output_link) &&
+           shard->host.now_ms - conn->last_ms > limit_ms;
 }
 
 static void tick_client(struct shard *shard, struct conn *conn) {
     if (conn->close_asap)
         return;
+    if (conn->stream.unsent_bytes != conn->last_unsent_bytes) { /* it is reading a large reply */
+        conn->last_unsent_bytes = conn->stream.unsent_bytes;
+        conn->last_ms = shard->host.now_ms;
+    }
     if (tick_client_is_idle(shard, conn)) {
         logger_say(&shard->server->logger, LOGLEVEL_VERBOSE, "Closing idle client");
         conn_close(conn, CONN_CLOSED_BY_TIMEOUT);

@@ -92,8 +92,6 @@ static void write_end(struct shard *shard, const struct waiter *w, enum waiter_e
         resp_null_array(&out);
     else
         resp_null(&out);
-    if (why == WAITER_END_CLOSE)
-        return;
     shard->engine.stats.errors += out.errors;
     stats_note(shard, &w->request, &out, 0, true);
 }
@@ -112,7 +110,10 @@ static enum waiter_race end_wait(struct shard *shard, struct waiter *w, enum wai
         return race;
     struct buf text;
     buf_init(&text);
-    write_end(shard, w, why, &text);
+    if (why == WAITER_END_CLOSE) /* no reply, and nothing behind the command runs */
+        conn_close_after_reply(w->request.to.conn, CONN_CLOSED_BY_PEER);
+    else
+        write_end(shard, w, why, &text);
     answer_end(shard, w, buf_bytes(&text));
     buf_deinit(&text);
     return WAITER_RACE_WON;
@@ -148,7 +149,8 @@ static void begin(struct shard *shard, struct waiter *w) {
     if (w->is_timed)
         set_timer(shard, w, w->deadline_ms);
     conn_let_wait(conn, w->request.to.slot);
-    if (conn->close_asap)
+    /* While the connection is being read, the reply slot is not open yet; on_abandoned follows the read. */
+    if (conn->close_asap || (conn_has_peer_left(conn) && !conn->is_reading))
         waiting_conn_closing(conn);
 }
 

@@ -202,6 +202,10 @@ bool io_stream_has_sent(const struct io_stream *stream) {
     return stream_is_free(stream) && stream->sent_turn == stream->backend->turn;
 }
 
+bool io_stream_is_broken(const struct io_stream *stream) {
+    return (stream->flags & IO_STREAM_BROKEN) != 0;
+}
+
 void io_stream_send(struct io *io, struct io_stream *stream, struct bytes data) {
     dcheck(stream->backend == io);
     must(data.len > 0);
@@ -267,6 +271,13 @@ void io__drop_rest(struct io_stream *stream) {
     stream->rest = NULL;
     stream->rest_bytes = stream->unsent_bytes = 0;
     stream->flags &= ~(uint32_t)IO_STREAM_BUSY; /* I2 */
+}
+
+void io__fail_send(struct io_stream *stream) {
+    io__drop_rest(stream);
+    stream->flags |= IO_STREAM_BROKEN;
+    if (stream->backend->ops->has_sockets)
+        (void)shutdown(stream->fd, SHUT_RDWR);
 }
 
 void io__set_nonblocking(int fd) {

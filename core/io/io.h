@@ -117,11 +117,12 @@ struct io_stream_ops {
     /* A hint that these bytes will soon come by on_data, mostly in the same turn, so that the memory they need can be
      * fetched; the view is valid during the call only. Not every backend gives it. May be NULL. */
     void (*on_soon)(struct io_stream *stream, struct bytes data);
-    /* The peer closed (ERR_CLOSED) or the socket failed. Called at most once; no on_data follows. After an orderly
-     * close sending may still work (a client may shut its own direction and then read its replies). The owner should
-     * call io_stream_close. */
+    /* The input has ended: the peer closed (ERR_CLOSED) or the socket failed. Called at most once, after on_data for
+     * everything the socket received, even if a send failed earlier. Sending still works unless io_stream_is_broken
+     * (a client may half-close and then read its replies). The owner must eventually call io_stream_close. */
     void (*on_end)(struct io_stream *stream, enum err why);
-    /* A send that could not complete at once has now completed: io_stream_can_send is true again. */
+    /* A send that could not complete at once has now completed (io_stream_can_send is true again), or a send has
+     * failed (io_stream_is_broken). May follow on_end. */
     void (*on_drained)(struct io_stream *stream);
     /* After io_stream_close: nothing in the backend refers to the stream any more; it may be freed. */
     void (*on_closed)(struct io_stream *stream);
@@ -158,9 +159,12 @@ bool io_stream_can_send(const struct io_stream *stream);
 /* True when nothing but another send of this turn is in the way: no on_drained follows, and the next turn will do. */
 bool io_stream_has_sent(const struct io_stream *stream);
 
+/* True once the socket has failed: nothing can be sent any more. */
+bool io_stream_is_broken(const struct io_stream *stream);
+
 /* Prepares one send of at least one byte; at most one per stream and turn, and only while io_stream_can_send. Borrows
  * `data` until the next io_poll returns. What the socket does not take at once the backend copies aside and sends by
- * itself; on_drained follows in that case. Errors come through on_end. */
+ * itself; on_drained follows in that case, and after an error. */
 void io_stream_send(struct io *io, struct io_stream *stream, struct bytes data);
 
 /* Sends at once what the socket takes, at most `data`, and returns how much that was: for output so large that its

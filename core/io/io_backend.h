@@ -101,5 +101,9 @@ static inline struct bytes io__rest(const struct io_stream *stream) {
 /* Frees the copy; the stream is not busy afterwards. */
 void io__drop_rest(struct io_stream *stream);
 
+/* Marks the stream broken after a failed send and shuts the socket down, so that the input ends after the bytes
+ * already received, whatever the error was. */
+void io__fail_send(struct io_stream *stream);
+
 /* Makes a socket's accept never block. */
 void io__set_nonblocking(int fd);

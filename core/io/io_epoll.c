@@ -68,7 +68,7 @@ static int control(struct epoll *e, int op, int fd, uint32_t events, void *objec
 /* Registers the stream for what it wants now. */
 static bool watch(struct epoll *e, struct io_stream *stream) {
     uint32_t wish = 0;
-    if (!(stream->flags & (IO_STREAM_PAUSED | IO_STREAM_ENDED | IO_STREAM_BROKEN | IO_STREAM_CLOSING)))
+    if (!(stream->flags & (IO_STREAM_PAUSED | IO_STREAM_ENDED | IO_STREAM_CLOSING)))
         wish |= IO_STREAM_WATCH_IN;
     if ((stream->flags & (IO_STREAM_BUSY | IO_STREAM_BROKEN | IO_STREAM_CLOSING)) == IO_STREAM_BUSY)
         wish |= IO_STREAM_WATCH_OUT;
@@ -99,6 +99,16 @@ static void fail_stream(struct epoll *e, struct io_stream *stream, int error) {
     stream->flags |= IO_STREAM_BROKEN;
     io__drop_rest(stream);
     io_reaped__end(&e->reaped, stream, err_from_errno(error), true);
+    if (stream->flags & IO_STREAM_ENDED) /* on_end is not called twice */
+        io_reaped__drained(&e->reaped, stream);
+}
+
+static void fail_send(struct epoll *e, struct io_stream *stream) {
+    io__fail_send(stream);
+    if (watch(e, stream))
+        io_reaped__drained(&e->reaped, stream);
+    else
+        fail_stream(e, stream, errno);
 }
 
 /* Sends as much of `data` as the socket takes at once. Gives the bytes taken, or -errno. */
@@ -130,7 +140,7 @@ static void send_prepared(struct epoll *e) {
         if (is_closing)
             link_push_back(&e->closes, &stream->link); /* I1 */
         else if (sent < 0)
-            fail_stream(e, stream, (int)-sent);
+            fail_send(e, stream);
         else if ((size_t)sent < stream->sending.len) {
             io__keep_rest(stream, (size_t)sent);
             if (!watch(e, stream))
@@ -142,7 +152,7 @@ static void send_prepared(struct epoll *e) {
 static void send_rest(struct epoll *e, struct io_stream *stream) {
     ssize_t sent = send_now(e, stream, io__rest(stream));
     if (sent < 0) {
-        fail_stream(e, stream, (int)-sent);
+        fail_send(e, stream);
         return;
     }
     stream->unsent_bytes -= (size_t)sent;

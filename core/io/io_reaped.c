@@ -101,8 +101,7 @@ static void dispatch_stream(struct io_reaped_event event) {
     if (stream->flags & IO_STREAM_CLOSING)
         return;
     if (event.kind == REAPED_DRAINED) {
-        if (!(stream->flags & IO_STREAM_BROKEN))
-            stream->ops->on_drained(stream);
+        stream->ops->on_drained(stream);
         return;
     }
     if (event.is_broken)

@@ -124,7 +124,7 @@ static struct sim_end *end_of(const struct sim_io *s, const struct io_stream *st
 }
 
 static bool wants_bytes(const struct io_stream *stream) {
-    return !(stream->flags & (IO_STREAM_PAUSED | IO_STREAM_ENDED | IO_STREAM_BROKEN | IO_STREAM_CLOSING));
+    return !(stream->flags & (IO_STREAM_PAUSED | IO_STREAM_ENDED | IO_STREAM_CLOSING));
 }
 
 static int64_t earlier(int64_t a, int64_t b) {
@@ -199,6 +199,11 @@ static void fail_stream(struct sim_io *s, struct io_stream *stream) {
     io_reaped__end(&s->reaped, stream, ERR_CLOSED, true);
 }
 
+static void fail_send(struct sim_io *s, struct io_stream *stream) {
+    io__fail_send(stream);
+    io_reaped__drained(&s->reaped, stream);
+}
+
 static void poll_sends(struct sim_io *s, struct io_stream *stream) {
     struct sim_end *end = end_of(s, stream);
     bool is_closing = (stream->flags & IO_STREAM_CLOSING) != 0;
@@ -208,13 +213,13 @@ static void poll_sends(struct sim_io *s, struct io_stream *stream) {
         if (is_closing)
             return;
         if (sent < 0)
-            fail_stream(s, stream);
+            fail_send(s, stream);
         else if ((size_t)sent < stream->sending.len)
             io__keep_rest(stream, (size_t)sent);
     } else if ((stream->flags & IO_STREAM_BUSY) && !is_closing) {
         ssize_t sent = io_sim_net__write(s->sim, end, io__rest(stream));
         if (sent < 0) {
-            fail_stream(s, stream);
+            fail_send(s, stream);
             return;
         }
         stream->unsent_bytes -= (size_t)sent;

@@ -143,8 +143,7 @@ void io_uring_recv__deinit(struct uring *u) {
 /* ---- requests ---- */
 
 void io_uring_recv__arm(struct uring *u, struct io_stream *stream) {
-    const uint32_t unwilling =
-        IO_STREAM_RECV_ARMED | IO_STREAM_PAUSED | IO_STREAM_ENDED | IO_STREAM_BROKEN | IO_STREAM_CLOSING;
+    const uint32_t unwilling = IO_STREAM_RECV_ARMED | IO_STREAM_PAUSED | IO_STREAM_ENDED | IO_STREAM_CLOSING;
     if (stream->flags & unwilling)
         return;
     stream->flags |= IO_STREAM_RECV_ARMED; /* I3 */

@@ -6,8 +6,9 @@
  * complete. When io_poll returns, a send without a completion is done and its bytes may be reused; a short one has its
  * rest copied aside by io_uring_send__scan before that.
  *
- * The rest goes out by a second kind of request that waits for room. Until it is complete the stream is BUSY and
- * takes no further send: two sends of one stream in flight could swap their bytes when the first is short.
+ * The rest goes out by a second kind of request that waits for room and reports partial progress (the idle timeout
+ * depends on it). Until all is sent the stream is BUSY and takes no further send: two sends of one stream in flight
+ * could swap their bytes when the first is short.
  *
  * Closing: cancel what is in flight, close the descriptor in the same order of submission behind the last send, and
  * call on_closed when the last completion was seen.
@@ -30,13 +31,14 @@ static void prepare(struct uring *u, struct io_stream *stream, enum uring_kind k
     bool is_cut = data.len > IO_TRANSFER_BYTES_MAX;
     sqe->addr = (uint64_t)(uintptr_t)data.ptr;
     sqe->len = (uint32_t)(is_cut ? IO_TRANSFER_BYTES_MAX : data.len);
-    sqe->msg_flags = (uint32_t)(flags | MSG_WAITALL | MSG_NOSIGNAL);
+    sqe->msg_flags = (uint32_t)(flags | MSG_NOSIGNAL);
     if (kind == URING_SEND && !is_cut)
         sqe->flags = IOSQE_CQE_SKIP_SUCCESS;
 }
 
 void io_uring_send__start(struct uring *u, struct io_stream *stream) {
-    prepare(u, stream, URING_SEND, stream->sending, MSG_DONTWAIT); /* I1: io.c has checked can_send */
+    prepare(u, stream, URING_SEND, stream->sending,
+            MSG_DONTWAIT | MSG_WAITALL); /* I1: io.c has checked can_send */
 }
 
 static void resend(struct uring *u, struct io_stream *stream) {
@@ -49,11 +51,10 @@ static bool is_short(int result) {
     return result >= 0 || result == -EAGAIN || result == -EINTR;
 }
 
-static void fail(struct io_stream *stream, int result) {
-    bool is_news = !(stream->flags & (IO_STREAM_ENDED | IO_STREAM_CLOSING));
-    stream->flags |= IO_STREAM_BROKEN | IO_STREAM_ENDED;
-    if (is_news)
-        stream->ops->on_end(stream, err_from_errno(-result));
+static void fail(struct io_stream *stream) {
+    io__fail_send(stream);
+    if (!(stream->flags & IO_STREAM_CLOSING))
+        stream->ops->on_drained(stream);
 }
 
 void io_uring_send__scan(struct uring *u, const struct io_uring_cqe *cqe) {
@@ -70,7 +71,7 @@ void io_uring_send__scan(struct uring *u, const struct io_uring_cqe *cqe) {
 void io_uring_send__complete(struct uring *u, const struct io_uring_cqe *cqe) {
     struct io_stream *stream = io_uring_ring__object(u, cqe->user_data);
     if (stream && !is_short(cqe->res))
-        fail(stream, cqe->res);
+        fail(stream);
 }
 
 void io_uring_send__resent(struct uring *u, const struct io_uring_cqe *cqe) {
@@ -82,8 +83,7 @@ void io_uring_send__resent(struct uring *u, const struct io_uring_cqe *cqe) {
     if (stream->flags & IO_STREAM_CLOSING) {
         io_uring_send__check_closed(u, stream);
     } else if (!is_short(cqe->res)) {
-        io__drop_rest(stream);
-        fail(stream, cqe->res);
+        fail(stream);
     } else if (stream->unsent_bytes > 0) {
         resend(u, stream);
     } else {

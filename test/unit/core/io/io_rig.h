@@ -113,7 +113,7 @@ static inline void rig_on_end(struct io_stream *stream, enum err why) {
 static inline void rig_on_drained(struct io_stream *stream) {
     struct conn *c = CONTAINER_OF(stream, struct conn, stream);
     cr_assert(!c->is_closing && !c->is_closed);
-    cr_assert(io_stream_can_send(stream));
+    cr_assert(io_stream_can_send(stream) || io_stream_is_broken(stream));
     cr_assert_eq(stream->unsent_bytes, 0);
     c->drained_calls++;
 }
