@@ -95,6 +95,7 @@ static void conn_on_drained(struct io_stream *stream) {
     struct conn *conn = CONTAINER_OF(stream, struct conn, stream);
     if (conn->out.len || conn->waiting.count || conn->close_after_reply || conn->soft_limit_since_ms)
         conn_has_output(conn);
+    conn_recount(conn);
     conn_check_end(conn);
 }
 
@@ -146,6 +147,7 @@ struct conn *conn_open(struct conn_host *host, int fd, uint64_t id) {
 void conn_free(struct conn *conn) {
     must(conn->in_flight == 0);
     must(!link_is_linked(&conn->output_link));
+    conn->host->conn_bytes -= conn->counted.total_bytes;
     link_remove(&conn->paused_link);
     link_remove(&conn->all_link);
     resp_parser_deinit(&conn->parser);
@@ -182,13 +184,6 @@ void conn_release(struct conn *conn, uint32_t count) {
     if (UNLIKELY(conn->close_after_reply || conn_is_finished(conn)))
         conn_has_output(conn); /* the flush must close it even if the last reply was muted */
     conn_check_gone(conn);
-}
-
-size_t conn_memory(const struct conn *conn) {
-    return sizeof *conn + resp_parser_memory(&conn->parser) + conn->query.cap + conn->waiting.bytes +
-           conn->out.cap + conn->sending.cap + conn->order.cap * sizeof(struct reply_slot) +
-           conn->order.stored_bytes + conn->stream.unsent_bytes + conn->multi_bytes + conn->watched_bytes +
-           conn->subscribed_bytes + conn->fieldset_bytes;
 }
 
 void conn_trim(struct conn *conn) {

@@ -93,8 +93,6 @@ struct conn_host {
     /* The connection has read or sent something; NULL: nobody counts the memory of clients. True: they have too much,
      * and some will be closed at the end of the turn. */
     bool (*on_weigh)(struct conn *conn);
-    /* The connection keeps so many bytes more of unfinished input; may be NULL. */
-    void (*on_growth)(struct conn *conn, size_t more);
     const struct conn *holding; /* whose pushed texts are held back; NULL: nobody's */
     struct buf held;
     struct buf spares[CONN_SPARES_MAX]; /* blocks for output that was sent early, still in the cache */
@@ -102,6 +100,7 @@ struct conn_host {
     size_t spare_bytes;
     size_t long_output_bytes; /* of long output that has come this turn and not been sent early */
     size_t output_watch_bytes;
+    size_t conn_bytes;       /* sum of conn->counted.total_bytes: the clients' part of used_memory */
     struct link with_output; /* connections that have output to send this turn (conn->output_link) */
     struct resp_limits limits;
     size_t query_max_bytes; /* client-query-buffer-limit; strangers have CONN_STRANGER_QUERY_MAX_BYTES */
@@ -159,6 +158,13 @@ enum {
     CONN_BEHIND_QUERY_MAX_BYTES = 1 << 20, /* read-ahead behind a slow command or during CLIENT PAUSE */
 };
 
+/* What a connection contributes to used_memory (conn_memory.c). */
+struct conn_counted {
+    size_t total_bytes; /* includes the other two */
+    size_t query_bytes;
+    size_t output_bytes;
+};
+
 struct conn {
     struct io_stream stream;
     struct conn_host *host;
@@ -196,7 +202,7 @@ struct conn {
     int64_t soft_limit_since_ms;
     size_t last_unsent_bytes; /* stream.unsent_bytes at the last idle check */
     size_t weight;            /* its memory, as the host last counted it */
-    size_t walked_bytes;      /* the same, as of the last periodic walk */
+    struct conn_counted counted;
 
     /* routing, kept by the shards */
     uint64_t output_turn;  /* last turn in which a command was taken although output waited */
@@ -328,6 +334,12 @@ void conn_release(struct conn *conn, uint32_t count);
 
 /* Bytes of memory that the connection occupies: struct, input, output. */
 size_t conn_memory(const struct conn *conn);
+
+/* Updates host->conn_bytes after the connection's memory has changed. Growth of the output is left out. */
+void conn_recount(struct conn *conn);
+
+/* The same, including growth of the output; for the periodic walk over the clients. */
+void conn_recount_all(struct conn *conn);
 
 /* Output not yet taken by the socket, for client-output-buffer-limit. */
 static inline size_t conn_output_bytes(const struct conn *conn) {

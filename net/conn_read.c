@@ -18,7 +18,7 @@
 
 #include "core/resp/resp_parse_fast.h"
 
-enum { QUERY_KEEP_BYTES = 32 * 1024 };
+enum { QUERY_KEEP_BYTES = 32 * 1024, PARSER_KEEP_ARGS = 4096 };
 
 _Static_assert((int)RESP_PARSE_FAST_ARGS_MAX <= (int)CONN_WINDOW_ARGC_MAX,
                "a window has room for the next command");
@@ -147,6 +147,18 @@ static size_t conn_read_commands(struct conn *conn, struct bytes data) {
     return at;
 }
 
+/* Drops executed input. A short remainder does not keep a large buffer alive. */
+static void conn_consume_query(struct conn *conn, size_t used) {
+    struct buf old = conn->query;
+    if (used == 0 || old.cap <= QUERY_KEEP_BYTES || old.len - used > old.cap / 4) {
+        buf_consume(&conn->query, used);
+        return;
+    }
+    buf_init(&conn->query);
+    buf_put(&conn->query, old.ptr + used, old.len - used);
+    buf_deinit(&old);
+}
+
 static void conn_read_query(struct conn *conn) {
     size_t used = conn->query_start;
     if (used < conn->query.len)
@@ -157,7 +169,7 @@ static void conn_read_query(struct conn *conn) {
     else if (conn->is_blocked && used < conn->query.len / 2)
         conn->query_start = used; /* moving a long backlog at every resume would take quadratic time */
     else
-        buf_consume(&conn->query, used);
+        conn_consume_query(conn, used);
     if (conn_read_is_too_much(conn) && !conn->is_blocked)
         conn_read_too_much(conn);
 }
@@ -177,12 +189,9 @@ static bool conn_read_is_too_heavy(struct conn *conn) {
 static void conn_keep_input(struct conn *conn, struct bytes data) {
     size_t len = conn->query.len + data.len;
     size_t need = conn->parser.need_bytes;
-    size_t before = conn->query.cap;
-    if (len > before && need > len && need / 2 <= len)
+    if (len > conn->query.cap && need > len && need / 2 <= len)
         buf_reserve(&conn->query, need);
     buf_put_bytes(&conn->query, data);
-    if (conn->query.cap != before && conn->host->on_growth)
-        conn->host->on_growth(conn, conn->query.cap - before);
 }
 
 /* How much input a connection that takes no commands may buffer (I2). */
@@ -245,6 +254,9 @@ static void conn_take_late(struct conn *conn) {
 static void conn_end_reading(struct conn *conn) {
     if (UNLIKELY(conn->late.len))
         conn_take_late(conn);
+    if (UNLIKELY(conn->parser.args_cap > PARSER_KEEP_ARGS))
+        resp_parser_trim(&conn->parser);
+    conn_recount(conn);
     conn_check_end(conn);
     conn_check_gone(conn);
 }

@@ -15,8 +15,9 @@
 enum {
     OUTPUT_KEEP_BYTES = 16 * 1024,
     OUTPUT_SPARE_BYTES =
-        256 * 1024,        /* all blocks for output that was sent early, together at most twice that */
-    OUTPUT_WAIT_TURNS = 4, /* for replies that are on the way from other shards */
+        256 * 1024, /* all blocks for output that was sent early, together at most twice that */
+    OUTPUT_FREE_BYTES = 64 * 1024, /* a larger send buffer is worth an extra turn to free it */
+    OUTPUT_WAIT_TURNS = 4,         /* for replies that are on the way from other shards */
 };
 
 /* The output has a moment ago been too much for somebody: asks again. */
@@ -66,8 +67,15 @@ static void conn_discard_output(struct conn *conn) {
     buf_clear(&conn->out, OUTPUT_KEEP_BYTES);
 }
 
+/* Frees a large send buffer that io has finished with. */
+static void conn_free_sent(struct conn *conn) {
+    if (!io_stream_is_borrowing(&conn->stream))
+        buf_clear(&conn->sending, OUTPUT_FREE_BYTES);
+    conn_recount(conn);
+}
+
 /* True when the connection must be looked at again next turn: it has more to send, or it is to be closed once its
- * last reply is really sent, or the time of its soft limit runs until then. */
+ * last reply is really sent, or the time of its soft limit runs until then, or a large buffer is to be freed. */
 static bool conn_flush(struct conn *conn, bool may_wait) {
     struct conn_host *host = conn->host;
     if (conn->close_asap)
@@ -81,6 +89,8 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
     bool is_discarding = io_stream_is_broken(&conn->stream) && !conn->is_reading;
     if (UNLIKELY(is_discarding))
         conn_discard_output(conn);
+    if (UNLIKELY(conn->sending.cap > OUTPUT_FREE_BYTES || conn->counted.total_bytes > OUTPUT_FREE_BYTES))
+        conn_free_sent(conn);
     if (UNLIKELY(conn_output_bytes(conn) > host->output_watch_bytes || conn->soft_limit_since_ms))
         conn_look_at_output(conn);
     if (UNLIKELY(host->on_weigh != NULL))
@@ -103,7 +113,8 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
     host->net_out_bytes += conn->sending.len;
     conn->net_out_bytes += conn->sending.len;
     io_stream_send(host->io, &conn->stream, buf_bytes(&conn->sending));
-    return conn->close_after_reply || conn->soft_limit_since_ms || !conn_has_nothing(conn);
+    return conn->close_after_reply || conn->soft_limit_since_ms || !conn_has_nothing(conn) ||
+           conn->sending.cap > OUTPUT_FREE_BYTES;
 }
 
 void conn_push(struct conn *conn, struct bytes text) {
@@ -162,7 +173,8 @@ static void conn_send_early(struct conn *conn) {
         buf_consume(&conn->out, sent);
         return;
     }
-    link_remove(&conn->output_link);
+    if (conn->sending.cap <= OUTPUT_FREE_BYTES)
+        link_remove(&conn->output_link);
     if (host->spare_count < CONN_SPARES_MAX && host->spare_bytes <= OUTPUT_SPARE_BYTES &&
         conn->out.cap <= OUTPUT_SPARE_BYTES) {
         buf_clear(&conn->out, OUTPUT_SPARE_BYTES);

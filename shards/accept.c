@@ -145,7 +145,6 @@ void accept_take(struct io_listener *listener, int fd) {
 void accept_gone(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     shard->conn_count--;
-    stats_forget_client(shard, conn);
     atomic_fetch_sub(&shard->load, 1);
     atomic_fetch_sub(&shard->server->conn_count, 1);
     conn_free(conn);

@@ -135,8 +135,7 @@ static void batch_leave(struct shard *shard, struct batch *batch) {
         batch_go_home(shard, batch);
         return;
     }
-    if (UNLIKELY(shard->engine.config->maxmemory != 0))
-        evict_loop_publish_growth(shard); /* for the next command of whoever has read the reply */
+    evict_loop_publish_change(shard); /* for the next command of whoever has read the reply */
     batch->message.run = batch_return;
     shard_send(shard, batch->from, &batch->message);
 }

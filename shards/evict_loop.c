@@ -3,11 +3,14 @@
  * The sum over shards is an atomic that each shard moves by the difference since it last published, so reading it is
  * one load. A shard evicts only its own keys. When the process is over the limit, each shard that gets a write evicts
  * until the sum fits or some keys are gone (maxmemory-eviction-tenacity says how many); then the command runs anyway
- * if the shard could go on evicting, or is within its own share, so that one shard is not emptied because another is
- * large.
+ * if any shard can go on evicting. If none can, it is refused, wherever its keys and its connection are.
  *
  * A shard with busy clients is the first to see what their commands have added elsewhere, and would pay for it with its
- * own keys until it has none. So one that has less than its share leaves a small excess to the others. */
+ * own keys until it has none. So one that has less than its share leaves a small excess to the others.
+ *
+ *   I1  server->evictable_shards is the number of shards whose is_evictable is set. It is written only when a shard
+ *       gains its first or loses its last evictable key, and after used_bytes: whoever reads 0 also sees the memory
+ *       that the last eviction freed. */
 #include "shards/evict_loop.h"
 
 #include "core/exec/key_view.h"
@@ -24,18 +27,61 @@ enum {
     EVICT_LOOP_EXCESS_PART = 64, /* of maxmemory: but no more */
 };
 
-void evict_loop_publish(struct shard *shard) {
-    uint64_t now = engine_used_bytes(&shard->engine) + shard->conn_bytes;
+static uint64_t evict_loop_used_bytes(const struct shard *shard) {
+    return engine_used_bytes(&shard->engine) + shard->lent_bytes + shard->host.conn_bytes;
+}
+
+/* True when evict_loop_one would find something to free. */
+static bool evict_loop_has_victims(const struct shard *shard) {
+    const struct engine *engine = &shard->engine;
+    if (engine->config->maxmemory == 0 || engine->evict.policy == EVICT_NOEVICTION)
+        return false;
+    bool is_volatile = evict_policy_is_volatile(engine->evict.policy);
+    for (int db = 0; db < engine->db_end; db++) {
+        const struct keyspace *ks = engine->dbs[db];
+        if (ks && (is_volatile ? keyspace_expiring_count(ks) : keyspace_count(ks)) != 0)
+            return true;
+    }
+    return engine->lazyfree.count != 0;
+}
+
+static void evict_loop_publish_bytes(struct shard *shard) {
+    uint64_t now = evict_loop_used_bytes(shard);
     if (now == shard->published_bytes)
         return;
     atomic_fetch_add_explicit(&shard->server->used_bytes, now - shard->published_bytes, memory_order_relaxed);
     shard->published_bytes = now;
 }
 
-void evict_loop_publish_growth(struct shard *shard) {
-    if (engine_used_bytes(&shard->engine) + shard->conn_bytes >
-        shard->published_bytes + EVICT_LOOP_GROWTH_BYTES)
+void evict_loop_publish(struct shard *shard) {
+    evict_loop_publish_bytes(shard);
+    if (evict_loop_has_victims(shard) == shard->is_evictable)
+        return;
+    shard->is_evictable = !shard->is_evictable; /* I1 */
+    if (shard->is_evictable)
+        atomic_fetch_add_explicit(&shard->server->evictable_shards, 1, memory_order_release);
+    else
+        atomic_fetch_sub_explicit(&shard->server->evictable_shards, 1, memory_order_release);
+}
+
+void evict_loop_publish_change(struct shard *shard) {
+    if (LIKELY(shard->engine.config->maxmemory == 0))
+        return;
+    uint64_t now = evict_loop_used_bytes(shard);
+    if (now < shard->published_bytes || now > shard->published_bytes + EVICT_LOOP_GROWTH_BYTES ||
+        evict_loop_has_victims(shard) != shard->is_evictable)
         evict_loop_publish(shard);
+}
+
+/* True when some shard, this one included, can free memory by eviction. */
+static bool evict_loop_can_any_evict(struct shard *shard) {
+    evict_loop_publish(shard);
+    return atomic_load_explicit(&shard->server->evictable_shards, memory_order_acquire) != 0;
+}
+
+bool evict_loop_has_headroom(struct shard *shard, uint64_t bytes) {
+    uint64_t limit = shard->engine.config->maxmemory;
+    return (bytes <= limit && evict_loop_fits(shard, limit - bytes)) || evict_loop_can_any_evict(shard);
 }
 
 /* Evicts the best victim over this shard's databases. False when there is none. */
@@ -74,7 +120,7 @@ static bool evict_loop_one(struct shard *shard) {
 }
 
 bool evict_loop_fits(struct shard *shard, uint64_t limit) {
-    evict_loop_publish(shard);
+    evict_loop_publish_bytes(shard);
     return atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed) <= limit;
 }
 
@@ -123,11 +169,9 @@ bool evict_loop_make_room(struct shard *shard) {
         return true;
     if (shard->engine.evict.policy == EVICT_NOEVICTION)
         return false;
-    if (evict_loop_is_spared(shard))
-        return true;
-    bool has_victims = evict_loop_some(shard, limit);
-    return evict_loop_fits(shard, limit) || has_victims ||
-           shard->published_bytes <= limit / shard->server->shard_count;
+    if (!evict_loop_is_spared(shard))
+        (void)evict_loop_some(shard, limit);
+    return evict_loop_can_any_evict(shard) || evict_loop_fits(shard, limit);
 }
 
 static bool evict_loop_may_remove(const struct shard *shard) {
@@ -145,7 +189,8 @@ void evict_loop_keep(struct shard *shard) {
 bool evict_loop_is_stuck(struct shard *shard) {
     uint64_t limit = shard->engine.config->maxmemory;
     return evict_loop_may_remove(shard) && !evict_loop_fits(shard, limit) && !evict_loop_is_spared(shard) &&
-           !evict_loop_some(shard, limit) && !evict_loop_fits(shard, limit);
+           !evict_loop_some(shard, limit) && evict_loop_can_any_evict(shard) &&
+           !evict_loop_fits(shard, limit);
 }
 
 bool evict_loop_step(struct shard *shard) {

@@ -14,6 +14,9 @@ struct shard;
 /* True when a command that needs memory may run; evicts keys of this shard if that helps. */
 bool evict_loop_make_room(struct shard *shard);
 
+/* True when `bytes` more fit below maxmemory, which must be set, or some shard can evict. Evicts nothing. */
+bool evict_loop_has_headroom(struct shard *shard, uint64_t bytes);
+
 /* Evicts what is too much now, though nobody needs memory: the limit may be new, or replies pile up that nobody
  * reads. Before a command that only reads, and with each tick. Not while keys may not be removed (CLIENT PAUSE,
  * loading). */
@@ -26,15 +29,15 @@ bool evict_loop_step(struct shard *shard);
 /* True if commands need not make this shard evict: it has less than its share, and the excess is small. */
 bool evict_loop_is_spared(struct shard *shard);
 
-/* Does as evict_loop_keep unless spared; true if it is still too much, and nothing here may be evicted. */
+/* Does as evict_loop_keep unless spared; true if it is still too much, and only other shards can evict. */
 bool evict_loop_is_stuck(struct shard *shard);
 
-/* Publishes this shard's accounted bytes; once a turn. */
+/* Publishes this shard's accounted bytes and whether it can evict; once a turn. */
 void evict_loop_publish(struct shard *shard);
 
-/* The same if they have grown by much, before others can ask for it. Not for each small value: the shard of a client
- * would see at once what its commands have added elsewhere, and evict its own keys for all of it. */
-void evict_loop_publish_growth(struct shard *shard);
+/* The same after work for another shard, if maxmemory is set. Small growth is left out: the shard of a client would
+ * see at once what its commands have added elsewhere, and evict its own keys for all of it. */
+void evict_loop_publish_change(struct shard *shard);
 
 /* Publishes, and says whether all shards together use at most `limit` bytes. */
 bool evict_loop_fits(struct shard *shard, uint64_t limit);

@@ -108,7 +108,7 @@ void info_ask(struct shard *shard, const void *question, void *answer) {
     a->timed_clients = shard->waiting.timed_count;
     a->waited_keys = waiters_key_count(&shard->waiters);
     a->waited_keys_on_nokey = waiters_needy_count(&shard->waiters);
-    a->client_bytes = shard->conn_bytes;
+    a->client_bytes = shard->host.conn_bytes;
     a->script_bytes = shard->scripting.vm ? script_vm_used_bytes(shard->scripting.vm) : 0;
     a->function_bytes = shard->functions.vm ? script_vm_used_bytes(shard->functions.vm) : 0;
     a->input_max_bytes = stats->recent_max_input_bytes;

@@ -29,7 +29,7 @@ static void room_answer_arrive(struct shard *shard, struct message *message) {
     mem_free(call);
     if (--room->outstanding != 0)
         return;
-    room->is_resting |= !room->has_come;
+    room->is_resting |= !room->has_come && !evict_loop_fits(shard, shard->engine.config->maxmemory);
     link_move_all(&shard->resume, &room->waiting);
 }
 

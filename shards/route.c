@@ -345,13 +345,26 @@ static bool route_may_overtake_events(struct shard *shard, struct conn *conn,
             scripting_reach(shard, command, peeked->argc, peeked->argv, NULL) != SCRIPTING_DECLARED);
 }
 
+/* Owners cannot refuse their part of a multi-key command or transaction, so admission must see what earlier commands
+ * have added. The closer memory is to a limit that eviction cannot keep, the fewer commands may be in flight. */
+static bool route_may_exceed_maxmemory(struct shard *shard, const struct conn *conn,
+                                       const struct command *command) {
+    if (LIKELY(shard->engine.config->maxmemory == 0) || shard->server->shard_count == 1 ||
+        command->scope == SCOPE_KEY || multi_wants(conn, command))
+        return false;
+    bool may_grow =
+        (command->flags & CMD_DENYOOM) || command->id == COMMAND_EXEC || command->group == GROUP_SCRIPTING;
+    return may_grow && !evict_loop_has_headroom(shard, (uint64_t)conn->in_flight * ROUTE_GROWTH_GUESS_BYTES);
+}
+
 /* Must the command wait until all older ones of its connection have been answered? */
 static bool route_must_wait(struct shard *shard, struct conn *conn, const struct conn_request *peeked,
                             const struct command *command) {
     return UNLIKELY(route_is_about_writes(command)) ||
            (UNLIKELY(command->group == GROUP_SCRIPTING) &&
             scripting_must_wait(shard, command, peeked->argc, peeked->argv)) ||
-           route_may_overtake_events(shard, conn, peeked, command);
+           route_may_overtake_events(shard, conn, peeked, command) ||
+           route_may_exceed_maxmemory(shard, conn, command);
 }
 
 /* Sends an admitted command where it runs. */

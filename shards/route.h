@@ -10,7 +10,8 @@
 #include "shards/request.h"
 
 enum {
-    ROUTE_TURN_OUTPUT_BYTES = 8 << 20, /* output that one connection's commands may pile up in one turn */
+    ROUTE_GROWTH_GUESS_BYTES = 1 << 20, /* memory that a command in flight is assumed to add */
+    ROUTE_TURN_OUTPUT_BYTES = 8 << 20,  /* output that one connection's commands may pile up in one turn */
 };
 
 struct shard;

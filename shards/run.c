@@ -84,11 +84,17 @@ bool run_request_unlocked(struct shard *shard, const struct request *r, struct b
     return !x.is_deferred && !x.needs_global_txn;
 }
 
-/* Admission has made room on the coordinator, which may have few keys or none; the shard that grows gives up its
- * own. */
-static void run_make_room(struct shard *shard, const struct request *r) {
-    if ((r->command->flags & CMD_DENYOOM) && r->to.coordinator != shard->index)
-        (void)evict_loop_make_room(shard);
+/* A request from the inbox was admitted before the commands ahead of it had run, so the owner checks maxmemory again.
+ * False: it is refused, and the error is in `out`. One part of a multi-shard command is never refused. */
+static bool run_make_room(struct shard *shard, const struct request *r, struct buf *out) {
+    bool is_from_inbox = r->to.coordinator != shard->index || shard->running != NULL;
+    if (!(r->command->flags & CMD_DENYOOM) || !is_from_inbox || evict_loop_make_room(shard) || r->to.fanout)
+        return true;
+    struct resp_out reply;
+    resp_out_init(&reply, out, r->proto);
+    resp_err(&reply, REPLY_ERR_OOM);
+    stats_note_rejected(shard, r->command, reply_err_text(REPLY_ERR_OOM));
+    return false;
 }
 
 bool run_request(struct shard *shard, const struct request *r, struct buf *out, uint64_t *ticket_out) {
@@ -106,7 +112,7 @@ bool run_request(struct shard *shard, const struct request *r, struct buf *out, 
         lock_wait_begin(shard, r);
         return false;
     }
-    if (UNLIKELY(shard->engine.config->maxmemory != 0))
-        run_make_room(shard, r);
+    if (UNLIKELY(shard->engine.config->maxmemory != 0) && !run_make_room(shard, r, out))
+        return true;
     return run_request_unlocked(shard, r, out, ticket_out);
 }

@@ -73,6 +73,7 @@ struct server {
     atomic_uint_fast64_t access_log_order;
     atomic_uint conn_count;               /* for maxclients */
     atomic_uint_fast64_t used_bytes;      /* sum of what the shards last published */
+    atomic_uint evictable_shards;         /* shards that can free memory by eviction (evict_loop.c) */
     atomic_uint monitor_count;            /* of all shards */
     atomic_bool is_forgetting;            /* a shard counts the keys that clients are told of (tracking.c) */
     atomic_size_t client_bytes;           /* weights of all clients; only while maxmemory-clients is set */

@@ -81,7 +81,6 @@ void server_set_up_shard(struct shard *shard) {
     shard->host.on_wrong_login = access_wrong_login;
     shard->host.on_misuse = misuse_report;
     shard->host.on_output_watch = output_limit_check;
-    shard->host.on_growth = stats_note_growth;
     shard->engine.names = shard->server->names;
     shard->host.users = shard->server->users;
     settings_install(shard, shard->server->snapshot);

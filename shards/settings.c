@@ -10,6 +10,7 @@
 #include "shards/access_change.h"
 #include "shards/client_limit.h"
 #include "shards/crash.h"
+#include "shards/evict_loop.h"
 #include "shards/listeners.h"
 #include "shards/log_switch.h"
 #include "shards/notify.h"
@@ -40,6 +41,7 @@ void settings_install(struct shard *shard, const struct config *config) {
     stats_configure(shard);
     notify_configure(shard);
     client_limit_configure(shard);
+    evict_loop_publish_change(shard);
     tracking_keep_limit(shard);
     slowlog_trim(shard);
 }

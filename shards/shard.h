@@ -103,7 +103,8 @@ struct shard {
     uint64_t log_seq;      /* of the last frame of the log before: numbers rise for ever (promises.h) */
     struct evict_pool *evict_pools; /* one per database */
     uint64_t published_bytes;       /* our part of server->used_bytes */
-    uint64_t conn_bytes;            /* memory of our connections, as of the last tick */
+    uint64_t lent_bytes;            /* of our entries that are lent to a transaction */
+    bool is_evictable;              /* counted in server->evictable_shards */
     struct pause pause;
     struct room room;
     struct jobs jobs;

@@ -166,21 +166,10 @@ void stats_note_late(struct shard *shard, const struct request *r, const struct 
     stats_note(shard, r, reply, ticks, true);
 }
 
-void stats_forget_client(struct shard *shard, const struct conn *conn) {
-    shard->conn_bytes -= conn->walked_bytes < shard->conn_bytes ? conn->walked_bytes : shard->conn_bytes;
-}
-
-void stats_note_growth(struct conn *conn, size_t more) {
-    struct shard *shard = conn->host->ctx;
-    shard->conn_bytes += more;
-    conn->walked_bytes += more;
-}
-
 void stats_note_client(struct shard *shard, struct conn *conn) {
     struct stats_walk *walk = &shard->counted.walk;
     size_t output = conn_output_bytes(conn);
-    conn->walked_bytes = conn_memory(conn);
-    walk->bytes += conn->walked_bytes;
+    conn_recount_all(conn);
     walk->input_max = conn->query.cap > walk->input_max ? conn->query.cap : walk->input_max;
     walk->output_max = output > walk->output_max ? output : walk->output_max;
     walk->clients++;
@@ -191,7 +180,6 @@ static void stats_end_walk(struct shard *shard) {
     struct stats_walk *walk = &shard->counted.walk;
     if (walk->clients < shard->conn_count)
         return;
-    shard->conn_bytes = walk->bytes;
     shard->counted.recent_max_input_bytes = walk->input_max;
     shard->counted.recent_max_output_bytes = walk->output_max;
     *walk = (struct stats_walk){0};

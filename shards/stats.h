@@ -71,7 +71,6 @@ struct stats_sample {
 /* A walk over the connections that is not finished. */
 struct stats_walk {
     uint64_t clients;
-    size_t bytes;
     size_t input_max;
     size_t output_max;
 };
@@ -133,16 +132,10 @@ void stats_note_failure(struct shard *shard, const struct command *command, stru
 void stats_note_late(struct shard *shard, const struct request *request, const struct resp_out *reply,
                      uint64_t ticks);
 
-/* conn_host.on_growth: much input at once counts before the walk comes to it, so that the memory limit holds. */
-void stats_note_growth(struct conn *conn, size_t more);
-
 /* The walk over the connections (shards/tick.c) has come to this one. */
 void stats_note_client(struct shard *shard, struct conn *conn);
 
-/* The connection is about to be freed: its memory no longer counts. */
-void stats_forget_client(struct shard *shard, const struct conn *conn);
-
-/* Ten times a second: rates, memory and largest buffers of connections. */
+/* Ten times a second: rates and largest buffers of connections. */
 void stats_tick(struct shard *shard);
 
 /* Sets to zero what CONFIG RESETSTAT sets to zero. */

@@ -17,6 +17,7 @@
 #include "shards/admission.h"
 #include "shards/bundle.h"
 #include "shards/cycles.h"
+#include "shards/evict_loop.h"
 #include "shards/planted.h"
 #include "shards/reply.h"
 #include "shards/route.h"
@@ -43,6 +44,7 @@ struct lend {
     struct buf names;
     struct buf effects; /* coming home */
     uint64_t dirty;
+    size_t bytes;     /* of the entries when they were lent: our part of the owner's lent_bytes */
     int64_t clock_ms; /* the owner's, when it lent */
     bool is_write;
     uint64_t client;           /* number of the connection */
@@ -186,6 +188,9 @@ static void txn_lend_ready(struct shard *shard, struct lock_waiter *waiter) {
         txn_take_key(shard, lend, &lend->keys[i]);
     if (shard->log)
         shard_log_end_place(shard, lend->log_slot);
+    for (unsigned i = 0; i < lend->key_count; i++)
+        lend->bytes += lend->keys[i].entry ? entry_bytes(lend->keys[i].entry) : 0;
+    shard->lent_bytes += lend->bytes;
     if (PLANTED(EARLY_UNLOCK))
         locks_leave(&shard->locks, &lend->waiter);
     lend->clock_ms = shard->engine.now_ms;
@@ -469,6 +474,8 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
         if (key->is_changed && engine->ops.on_changed != NULL)
             engine->ops.on_changed(engine->ops.ctx, key->db, key->key, key->hash);
     }
+    shard->lent_bytes -= lend->bytes;
+    evict_loop_publish_change(shard);
     shard->tracking.changed_by = 0;
     engine->stats.dirty += lend->dirty;
     if (shard->log && lend->log_slot)

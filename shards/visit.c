@@ -6,6 +6,7 @@
  * the thread once, after putting the baton down. */
 #include "shards/visit.h"
 
+#include "shards/evict_loop.h"
 #include "shards/server.h"
 #include "shards/shard_log.h"
 #include "shards/yield.h"
@@ -18,6 +19,7 @@ void visit_wake_owner(struct shard *shard, struct shard *target) {
 }
 
 void visit_take_over(struct shard *shard, struct shard *target) {
+    evict_loop_publish_change(target);
     if (target->log)
         shard_log_write(target);
     for (unsigned w = 0; w < SHARD_SET_WORDS; w++) {

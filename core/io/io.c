@@ -202,6 +202,10 @@ bool io_stream_has_sent(const struct io_stream *stream) {
     return stream_is_free(stream) && stream->sent_turn == stream->backend->turn;
 }
 
+bool io_stream_is_borrowing(const struct io_stream *stream) {
+    return stream->sent_turn == stream->backend->turn;
+}
+
 bool io_stream_is_broken(const struct io_stream *stream) {
     return (stream->flags & IO_STREAM_BROKEN) != 0;
 }

@@ -159,6 +159,9 @@ bool io_stream_can_send(const struct io_stream *stream);
 /* True when nothing but another send of this turn is in the way: no on_drained follows, and the next turn will do. */
 bool io_stream_has_sent(const struct io_stream *stream);
 
+/* True from io_stream_send until the next io_poll returns: its bytes must stay valid. */
+bool io_stream_is_borrowing(const struct io_stream *stream);
+
 /* True once the socket has failed: nothing can be sent any more. */
 bool io_stream_is_broken(const struct io_stream *stream);
 

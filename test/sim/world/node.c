@@ -145,6 +145,8 @@ void node_check(const struct node *node) {
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         struct shard *shard = node->server->shards[i];
         must(shard->locks.keys.count == 0);
+        must(shard->lent_bytes == 0);
+        must(shard->conn_count != 0 || shard->host.conn_bytes == 0);
         must(shard_set_is_empty(&shard->flush.filled) && shard_set_is_empty(&shard->flush.to_look_at));
         must(!atomic_load(&shard->order.is_held));
         locks_check(&shard->locks);

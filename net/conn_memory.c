@@ -1,0 +1,42 @@
+/* conn_memory.c: measures a connection's memory and keeps its part of used_memory current.
+ *
+ * Memory that a client holds counts towards maxmemory; traffic that only passes through must not evict keys.
+ *
+ *   I1  host->conn_bytes is the sum of counted.total_bytes over the host's connections.
+ *   I2  freed memory stops counting at the end of the read or send that freed it.
+ *   I3  input counts at once, except read-ahead under backpressure. That is bounded, and Redis would leave it in the
+ *       socket.
+ *   I4  output counts once the periodic walk finds it: most replies are gone within an event loop iteration. */
+#include "net/conn.h"
+
+static size_t conn_output_memory(const struct conn *conn) {
+    return conn->waiting.bytes + conn->out.cap + conn->sending.cap +
+           conn->order.cap * sizeof(struct reply_slot) + conn->order.stored_bytes + conn->stream.unsent_bytes;
+}
+
+static size_t conn_state_memory(const struct conn *conn) {
+    return sizeof *conn + resp_parser_memory(&conn->parser) + conn->multi_bytes + conn->watched_bytes +
+           conn->subscribed_bytes + conn->fieldset_bytes;
+}
+
+size_t conn_memory(const struct conn *conn) {
+    return conn_state_memory(conn) + conn->query.cap + conn_output_memory(conn);
+}
+
+void conn_recount(struct conn *conn) {
+    struct conn_counted *counted = &conn->counted;
+    bool is_read_ahead = conn->is_blocked && conn->waiter == NULL;
+    if (!is_read_ahead || conn->query.cap < counted->query_bytes) /* I3 */
+        counted->query_bytes = conn->query.cap;
+    size_t output_bytes = conn_output_memory(conn);
+    if (output_bytes < counted->output_bytes) /* I4 */
+        counted->output_bytes = output_bytes;
+    size_t total_bytes = conn_state_memory(conn) + counted->query_bytes + counted->output_bytes;
+    conn->host->conn_bytes = conn->host->conn_bytes - counted->total_bytes + total_bytes; /* I1 */
+    counted->total_bytes = total_bytes;
+}
+
+void conn_recount_all(struct conn *conn) {
+    conn->counted.output_bytes = conn_output_memory(conn);
+    conn_recount(conn);
+}
