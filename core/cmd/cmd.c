@@ -9,8 +9,6 @@
 #include <limits.h>
 #include <math.h>
 
-enum { CMD_SAMPLE_COUNT_MAX = 1 << 28 };
-
 bool cmd_arg_int_or(struct exec *x, int i, int64_t *value_out, enum reply_err err) {
     if (LIKELY(num_parse_int(x->argv[i], value_out)))
         return true;

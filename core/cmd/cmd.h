@@ -28,6 +28,8 @@ bool cmd_arg_deadline(struct exec *x, int i, int64_t *deadline_ms_out) ATTR_MUST
 /* Parses argv[i] as a non-negative timeout in milliseconds that can be added to the current time without overflow. */
 bool cmd_arg_timeout_ms(struct exec *x, int i, int64_t *timeout_ms_out) ATTR_MUST_USE;
 
+enum { CMD_SAMPLE_COUNT_MAX = 1 << 28 };
+
 /* Checks the count of SRANDMEMBER, HRANDFIELD or ZRANDMEMBER. A negative count samples with replacement, so the
  * collection does not bound the reply size; counts below -2^28 are rejected. */
 bool cmd_check_sample_count(struct exec *x, int64_t count) ATTR_MUST_USE;

@@ -1,7 +1,7 @@
 /* glob.c: pattern matching without recursion.
  *
  * Every element except '*' consumes exactly one byte. After a mismatch it is therefore enough to backtrack to the last
- * '*' and let it consume one more byte: extending an earlier '*' would only leave less text. Patterns like "a*a*a*a*b"
+ * '*' and let it consume one more byte: extending an earlier '*' would only leave less text. All patterns
  * cost O(pattern * text) instead of exponential time.
  *
  * These edge cases match Redis:

@@ -36,3 +36,6 @@ lua_Integer lib_opt_integer(lua_State *L, int index, lua_Integer absent);
 
 /* Pushes the number whose IEEE 754 bits these are: a double's, or a float's in the lower half. */
 void lib_push_float(lua_State *L, uint64_t bits, bool is_double);
+
+/* lib_cjson_open with a lower limit on the size of encoded JSON. cjson.new() uses the default again. */
+int lib_cjson_open_limited(lua_State *L, size_t text_max_bytes);

@@ -30,7 +30,7 @@ enum {
 };
 
 /* Upvalues of a guard. The first is the library's own, which it finds there; the last one is the guard's. */
-enum { CJSON_SETTINGS = 1, CJSON_FUNCTION, CJSON_OWN };
+enum { CJSON_SETTINGS = 1, CJSON_FUNCTION, CJSON_OWN, CJSON_LIMIT };
 
 static int cjson_call_library(lua_State *L) {
     return lua_tocfunction(L, lua_upvalueindex(CJSON_FUNCTION))(L);
@@ -63,12 +63,13 @@ static void cjson_need_memory(lua_State *L, size_t bytes) {
 struct measure {
     lua_State *L;
     size_t bytes;
+    size_t bytes_max;
     bool is_too_deep; /* nothing more is to be measured: the library will refuse it */
 };
 
 static void measure_add(struct measure *m, size_t bytes) {
     m->bytes += bytes;
-    if (m->bytes > CJSON_TEXT_MAX)
+    if (m->bytes > m->bytes_max)
         cjson_fail_for_memory(m->L);
 }
 
@@ -76,7 +77,7 @@ static void measure_string(struct measure *m, int index) {
     enum { GROWTH = 6 }; /* "\u0000" */
     size_t len;
     const unsigned char *text = (const unsigned char *)lua_tolstring(m->L, index, &len);
-    if (len > (CJSON_TEXT_MAX - m->bytes) / GROWTH) /* I1: it makes room for the worst */
+    if (len > (m->bytes_max - m->bytes) / GROWTH) /* I1: it makes room for the worst */
         cjson_fail_for_memory(m->L);
     size_t escapes = 0;
     for (size_t i = 0; i < len; i++)
@@ -143,7 +144,8 @@ static void measure_value(struct measure *m, int depth) {
 
 static int cjson_encode(lua_State *L) {
     if (lua_gettop(L) == 1) {
-        struct measure measure = {.L = L};
+        struct measure measure = {.L = L,
+                                  .bytes_max = (size_t)lua_tonumber(L, lua_upvalueindex(CJSON_LIMIT))};
         measure_value(&measure, 0);
         cjson_need_memory(L, 2 * measure.bytes); /* the library's copy counts */
     }
@@ -188,31 +190,36 @@ static int cjson_keep_buffer(lua_State *L) {
 }
 
 /* Puts a guard before function `name` of the table below the top; pops its upvalue CJSON_OWN from there. */
-static void cjson_guard(lua_State *L, const char *name, lua_CFunction guard) {
+static void cjson_guard(lua_State *L, const char *name, lua_CFunction guard, size_t text_max_bytes) {
     lua_getfield(L, -2, name);
     lua_getupvalue(L, -1, CJSON_SETTINGS); /* own function settings */
     lua_rotate(L, -3, 1);
     lua_rotate(L, -2, 1); /* settings function own */
-    lua_pushcclosure(L, guard, CJSON_OWN);
+    lua_pushnumber(L, (lua_Number)text_max_bytes);
+    lua_pushcclosure(L, guard, CJSON_LIMIT);
     lua_setfield(L, -2, name);
 }
 
 /* Also cjson.new(): another table with settings of its own. */
 int lib_cjson_open(lua_State *L) {
+    return lib_cjson_open_limited(L, CJSON_TEXT_MAX);
+}
+
+int lib_cjson_open_limited(lua_State *L, size_t text_max_bytes) {
     luaopen_cjson(L);
     lua_getfield(L, -1, "encode_keep_buffer");
     lua_pushboolean(L, false);
     lua_call(L, 1, 0);
     lua_getfield(L, -1, "encode_sparse_array");
-    cjson_guard(L, "encode", cjson_encode);
+    cjson_guard(L, "encode", cjson_encode, text_max_bytes);
     lua_pushnil(L);
-    cjson_guard(L, "decode", cjson_decode);
+    cjson_guard(L, "decode", cjson_decode, text_max_bytes);
     lua_pushnil(L);
-    cjson_guard(L, "encode_max_depth", cjson_set_depth);
+    cjson_guard(L, "encode_max_depth", cjson_set_depth, text_max_bytes);
     lua_pushnil(L);
-    cjson_guard(L, "decode_max_depth", cjson_set_depth);
+    cjson_guard(L, "decode_max_depth", cjson_set_depth, text_max_bytes);
     lua_pushboolean(L, true);
-    cjson_guard(L, "encode_keep_buffer", cjson_keep_buffer);
+    cjson_guard(L, "encode_keep_buffer", cjson_keep_buffer, text_max_bytes);
     lua_pushcfunction(L, lib_cjson_open);
     lua_setfield(L, -2, "new");
     return 1;

@@ -198,8 +198,6 @@ def test_values_as_old_versions_wrote_them(new_server):
 
     records = b""
     for path in sorted((CORPUS / "rdb").glob("old*")):
-        if path.name in ("old15", "old16", "old17"):  # members that come twice
-            continue
         body = path.read_bytes()
         records += body[:1] + text(path.name.encode()) + body[1:]
     server = new_server(start=False, shards=2, args=DEBUG)

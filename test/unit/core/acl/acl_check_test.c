@@ -57,11 +57,12 @@ Test(acl_check, one_selector_must_allow_command_keys_and_channels) {
         {"+debug|object ~*", "debug reload", ACL_DENIED_COMMAND, 0},
         {"+config|get", "config get x", ACL_ALLOWED, 0},
         {"+config|get", "config set x y", ACL_DENIED_COMMAND, 0},
-        /* keys named like options */
-        {"+@all ~k ~WITHDIST", "georadius k 1 1 1 m STORE store WITHDIST", ACL_DENIED_KEY, 7},
-        {"+@all ~k ~x", "georadius k 1 1 1 m STORE storedist x", ACL_DENIED_KEY, 7},
-        {"+@all ~k ~GET", "sort k STORE dst GET store GET x", ACL_DENIED_KEY, 3},
-        {"+@all ~c ~STREAMS", "xreadgroup COUNT 1 GROUP streams c STREAMS k 0", ACL_DENIED_KEY, 7},
+        /* options that look like others */
+        {"+@all ~k", "georadius k 1 1 1 m STORE dst", ACL_DENIED_KEY, 7},
+        {"+@all ~k", "sort k STORE dst", ACL_DENIED_KEY, 3},
+        {"+@all ~k ~store", "georadius k 1 1 1 m STORE store ASC", ACL_ALLOWED, 0},
+        {"+@all ~k", "sort k BY store ALPHA", ACL_ALLOWED, 0},
+        {"+@all ~k", "xreadgroup GROUP streams c STREAMS k 0", ACL_ALLOWED, 0},
     };
     for (size_t i = 0; i < COUNT_OF(table); i++) {
         struct bytes argv[WORDS_MAX];

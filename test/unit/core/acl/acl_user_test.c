@@ -95,8 +95,8 @@ Test(acl_user, rule_errors_match_redis) {
         {"(+nosuch)",
          "ERR Error in ACL SETUSER modifier '(+nosuch)': Unknown command or category name in ACL"},
         {"(~a +get", "ERR Unmatched parenthesis in acl selector starting at '(~a'."},
-        {"%~a", "ERR Error in ACL SETUSER modifier '%~a': Syntax error"},
-        {"(%~a)", "ERR Error in ACL SETUSER modifier '(%~a)': Syntax error"}, /* CVE-2024-51741 */
+        {"%X~a", "ERR Error in ACL SETUSER modifier '%X~a': Syntax error"},
+        {"(%X~a)", "ERR Error in ACL SETUSER modifier '(%X~a)': Syntax error"},
         {"(~a))", "ERR Error in ACL SETUSER modifier '(~a))': Syntax error"},
         {"<secret",
          "ERR Error in ACL SETUSER modifier '<secret': The password you are trying to remove from the "
@@ -179,5 +179,17 @@ Test(acl_user, a_description_round_trips_to_the_same_permissions) {
         cr_assert_str_eq(again->rules, user->rules);
         acl_user_free(again);
         acl_user_free(user);
+    }
+}
+
+Test(acl_user, a_permission_prefix_begins_with_r_or_w) {
+    for (char c = '!'; c < 0x7f; c++) {
+        char rule[] = {'%', c, '~', 'a', '\0'};
+        struct buf error = {0};
+        struct acl_user *user = make(rule, &error);
+        cr_expect_eq(user != NULL, strchr("RWrw", c) != NULL, "%s", rule);
+        if (user != NULL)
+            acl_user_free(user);
+        buf_deinit(&error);
     }
 }

@@ -1,4 +1,5 @@
-/* Hash commands: replies, effects, events, field expiry and encoding conversions. */
+/* Hashes: replies, effects and events of their commands, fields that expire, and passing from form to form. */
+#include "core/cmd/cmd.h"
 #include "test/unit/core/cmd/cmd_harness.h"
 
 #include "core/exec/field_expiry.h"
@@ -195,23 +196,25 @@ STEPS_TEST(cmd_hash, random_fields_are_never_expired_ones,
     {"HRANDFIELD h 0", "*0"},
     {"HRANDFIELD h 2 x", "-ERR syntax error"},
     {"HRANDFIELD h x", "-ERR value is not an integer or out of range"},
-    {"HRANDFIELD h -9223372036854775808",
+    {"HRANDFIELD missing -9223372036854775808",
      "-ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807"},
-    {"HRANDFIELD h -9223372036854775807 withvalues", "-ERR value is out of range"},
+    {"HRANDFIELD missing -9223372036854775807 withvalues", "-ERR value is out of range"},
     {"@proto 3"},
     {"HRANDFIELD h 2 WITHVALUES", "*1 *2 $1 c $1 3"},
     {"HPEXPIRE h 10 FIELDS 1 c", "*1 :1"},
     {"@clock 1000020"},
     {"HRANDFIELD h", "_", "HDEL h c", "hexpired del"})
 
-STEPS_TEST(cmd_hash, hrandfield_rejects_huge_negative_counts,
-    {"HSET h a 1", ":1"},
-    {"HRANDFIELD h -268435457", "-ERR value is out of range", "", ""},
-    {"SADD set a", ":1"},
-    {"SRANDMEMBER set -268435457", "-ERR value is out of range", "", ""},
-    {"SRANDMEMBER missing -268435457", "*0"},
-    {"ZADD zset 1 a", ":1"},
-    {"ZRANDMEMBER zset -268435457 WITHSCORES", "-ERR value is out of range", "", ""})
+Test(cmd_hash, the_sample_count_is_limited) {
+    struct buf reply = {0};
+    struct resp_out out;
+    resp_out_init(&out, &reply, 2);
+    struct exec x = {.out = &out};
+    cr_expect(cmd_check_sample_count(&x, -CMD_SAMPLE_COUNT_MAX));
+    cr_expect_not(cmd_check_sample_count(&x, -CMD_SAMPLE_COUNT_MAX - 1));
+    cr_expect_eq(out.errors, 1);
+    buf_deinit(&reply);
+}
 
 STEPS_TEST(cmd_hash, hscan_supports_match_and_novalues,
     {"HSET h aa 1 ab 2 b 3", ":3"},

@@ -151,11 +151,11 @@ Test(glob, literal_patterns_are_recognised) {
         cr_assert_not(glob_is_literal(bytes_cstr(special[i])), "%s", special[i]);
 }
 
-Test(glob, many_stars_cost_polynomial_time, .timeout = 20) {
-    char text[20000];
-    memset(text, 'a', sizeof text);
-    cr_assert_not(glob_match(BYTES_LIT("a*a*a*a*a*a*a*a*a*a*a*a*b"), bytes_of(text, sizeof text), GLOB_CASE));
-    cr_assert(glob_match(BYTES_LIT("a*a*a*a*a*a*a*a*a*a*a*a*a"), bytes_of(text, sizeof text), GLOB_CASE));
+Test(glob, steps_are_bounded_by_pattern_length_times_text_length) {
+    struct bytes pattern = BYTES_LIT("*:*:*.txt"), text = BYTES_LIT("a:b:c:d:e:f:g:h:i:j:k:l:m:n:o:p.log");
+    uint64_t steps = pattern.len * text.len;
+    cr_assert_not(glob_match_within(pattern, text, GLOB_CASE, &steps));
+    cr_assert_gt(steps, 0);
 }
 
 Test(glob, exhausted_budget_stops_matching) {

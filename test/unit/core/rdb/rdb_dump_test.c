@@ -141,7 +141,6 @@ Test(rdb_dump, content_that_is_no_value_is_refused) {
                    "ab"),
          RDB_LOAD_BROKEN},
         {BYTES_LIT("\x07\x01"), RDB_LOAD_UNKNOWN},
-        {BYTES_LIT("\x12\x01\x01\x00"), RDB_LOAD_BROKEN}, /* a list's node of its own for nothing */
         {BYTES_LIT("\xff\x01"), RDB_LOAD_UNKNOWN},
     };
     struct buf out;

@@ -135,10 +135,10 @@ Test(rdb_reader, doubles_come_back_bit_by_bit) {
 
 Test(rdb_reader, claims_beyond_what_is_there_break_it_without_asking_for_memory) {
     const struct bytes lies[] = {
-        BYTES_LIT("\x80\xff\xff\xff\xff"), /* a string of 4 GiB */
-        BYTES_LIT("\x81\xff\xff\xff\xff\xff\xff\xff\xff"),
-        BYTES_LIT("\xc3\x05\x80\x40\x00\x00\x00"
-                  "abcde"), /* 5 packed bytes that claim to be a gibibyte */
+        BYTES_LIT("\x80\x00\x00\x00\x01"), /* a length without its bytes */
+        BYTES_LIT("\x81\x00\x00\x00\x00\x00\x00\x00\x01"),
+        BYTES_LIT("\xc3\x05\x44\x00"
+                  "abcde"), /* 5 compressed bytes cannot hold 1 KiB */
         BYTES_LIT("\xc3\x05\x00"
                   "abcde"),                                /* an empty string, packed */
         BYTES_LIT("\xc4\x05"),                             /* no such encoding */

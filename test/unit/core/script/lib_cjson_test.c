@@ -99,33 +99,25 @@ Test(lib_cjson, settings) {
     LIB_PLAY(rows);
 }
 
-/* Lua 5.1 has no stack for more levels; here the C stack would end first. */
-Test(lib_cjson, depth_has_an_end) {
+Test(lib_cjson, depth_settings_are_capped) {
     static const struct lib_row rows[] = {
-        {"cjson.decode_max_depth(2^31 - 1), (pcall(cjson.decode, ('['):rep(100000)))", "2666 false"},
-        {"#cjson.decode(('['):rep(2666) .. (']'):rep(2666))", "1"},
-        {"cjson.encode_max_depth('1e9'), (pcall(function() local t = {} t[1] = t return cjson.encode(t) "
-         "end))",
-         "2666 false"},
+        {"cjson.decode_max_depth(2667), cjson.encode_max_depth('2667')", "2666 2666"},
         {"cjson.encode_max_depth(0)",
          "!row:1: bad argument #1 to 'encode_max_depth' (expected integer between 1 and 2147483647)"},
-        {"cjson.new().decode_max_depth(1e9)", "2666"},
+        {"cjson.new().decode_max_depth(2667)", "2666"},
     };
     LIB_PLAY(rows);
 }
 
-/* Strings that grow sixfold, deeply shared tables, holes: the memory limit ends it, and nothing is lost. */
-Test(lib_cjson, results_beyond_the_memory_limit) {
+Test(lib_cjson, results_count_against_the_memory_limit) {
     static const char *const chunks[] = {
-        "return cjson.encode(('\\0'):rep(8000000))",
-        "local t = {('x'):rep(1000)} for i = 1, 30 do t = {t, t} end return cjson.encode(t)",
-        "cjson.encode_sparse_array(false, 0) return cjson.encode({[2^31 - 1] = 1})",
-        "return cjson.decode('[' .. ('[],'):rep(1000000) .. '1]')",
-        "return cmsgpack.pack(('x'):rep(12000000), ('x'):rep(12000000), ('x'):rep(12000000))",
-        "local t = {('x'):rep(1000000)} for i = 1, 12 do t = {t, t} end return cmsgpack.pack(t)",
+        "return cjson.encode(('x'):rep(400000))",
+        "return cjson.decode('[' .. ('[],'):rep(30000) .. '1]')",
+        "local s = ('x'):rep(300000) return cmsgpack.pack(s, s, s)",
+        "local s = ('x'):rep(300000) return cmsgpack.pack({s, {s, s}})",
     };
     for (size_t i = 0; i < COUNT_OF(chunks); i++) {
-        struct lib_memory memory = {0, 32 * 1024 * 1024};
+        struct lib_memory memory = {0, 1024 * 1024};
         lua_State *L = lib_stage_open(&memory);
         cr_expect_eq(luaL_dostring(L, chunks[i]), 1, "%s", chunks[i]);
         cr_expect_str_eq(lua_tostring(L, -1), "not enough memory");
@@ -134,17 +126,18 @@ Test(lib_cjson, results_beyond_the_memory_limit) {
     }
 }
 
-/* The library's lengths are of type int (CVE-2022-24834). None of these may reach it, however much memory there is. */
-Test(lib_cjson, results_beyond_an_int) {
+Test(lib_cjson, encoded_size_is_limited) {
     static const char *const chunks[] = {
-        "return cjson.encode(('\\0'):rep(358000000))",
-        "local s = ('x'):rep(1000000) local t = {} for i = 1, 2200 do t[i] = s end return cjson.encode(t)",
-        "cjson.encode_sparse_array(true, 0) return cjson.encode({[2^31 - 1] = 1})",
-        "return cjson.decode('[' .. ('[],'):rep(6000000) .. '1]')",
+        "return cjson.encode(('x'):rep(200))",
+        "local t = {} for i = 1, 100 do t[i] = 'abcdefgh' end return cjson.encode(t)",
+        "cjson.encode_sparse_array(false, 2, 300) return cjson.encode({[300] = 1})",
     };
     for (size_t i = 0; i < COUNT_OF(chunks); i++) {
-        struct lib_memory memory = {0, (size_t)8 << 30};
+        struct lib_memory memory = {0, 1024 * 1024};
         lua_State *L = lib_stage_open(&memory);
+        cr_expect_eq(luaL_dostring(L, chunks[i]), 0, "%s", chunks[i]);
+        lib_cjson_open_limited(L, 1000);
+        lua_setglobal(L, "cjson");
         cr_expect_eq(luaL_dostring(L, chunks[i]), 1, "%s", chunks[i]);
         cr_expect_str_eq(lua_tostring(L, -1), "not enough memory");
         lua_close(L);

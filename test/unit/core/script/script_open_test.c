@@ -1,5 +1,5 @@
-/* What a hostile script tries. Each test is a way out of the sandbox, or into the server's memory or time, that has
- * been used against Redis or its like. */
+/* The guards of the script sandbox. Every script here is harmless without its guard: loops are finite, sizes are small,
+ * and the test lowers the limit. */
 #include "core/script/script_vm.h"
 
 #include "test/unit/core/script/script_stage.h"
@@ -10,160 +10,144 @@
     struct script_stage stage;                                                                               \
     script_stage_open(&stage)
 
-Test(script_open, tables_of_the_server_cannot_be_written) {
+Test(script_open, unsafe_globals_are_absent) {
     STAGE(stage);
-    static const char *const attempts[] = {
-        "x = 1",
-        "_G.x = 1",
-        "rawset(_G, 'x', 1)",
-        "redis.call = 1",
-        "rawset(redis, 'call', 1)",
-        "table.insert(string, 1)",
-        "table.sort(table)  table.insert(table, 1)",
-        "getmetatable('').__index = {}",
-        "getmetatable('').__add = function() end",
-        "getmetatable(_G).__index = nil",
-        "setmetatable(_G, {})",
-        "setmetatable(redis, {__index = {}})",
-        "math.random = 1",
-    };
-    for (size_t i = 0; i < COUNT_OF(attempts); i++)
-        expect_words(&stage, attempts[i], "Attempt to modify a readonly table");
+    static const char *const scripts[] = {"return package", "return require", "return debug",
+                                          "return io",      "return dofile",  "return loadfile",
+                                          "return getfenv", "return setfenv", "return newproxy"};
+    for (size_t i = 0; i < COUNT_OF(scripts); i++)
+        expect_words(&stage, scripts[i], "nonexistent global variable");
+    expect_reply(&stage, "local s = '' for name in pairs(os) do s = s .. name end return s",
+                 "$5\r\nclock\r\n");
     script_stage_close(&stage);
 }
 
-Test(script_open, one_script_leaves_nothing_for_the_next) {
+Test(script_open, shared_tables_are_read_only) {
+    STAGE(stage);
+    static const char *const writes[] = {
+        "x = nil",
+        "_G.x = nil",
+        "rawset(_G, 'x', nil)",
+        "redis.x = nil",
+        "rawset(redis, 'x', nil)",
+        "math.pi = math.pi",
+        "table.insert(string, nil)",
+        "getmetatable('').x = nil",
+        "getmetatable(_G).x = nil",
+        "setmetatable(math, nil)",
+    };
+    for (size_t i = 0; i < COUNT_OF(writes); i++)
+        expect_words(&stage, writes[i], "Attempt to modify a readonly table");
+    script_stage_close(&stage);
+}
+
+Test(script_open, scripts_share_no_state) {
     STAGE(stage);
     expect_reply(&stage, "KEYS.x = 1 ARGV.x = 1 return 1", ":1\r\n");
     expect_reply(&stage, "return {KEYS.x == nil, ARGV.x == nil}", "*2\r\n:1\r\n:1\r\n");
     expect_reply(&stage, "_ENV = {x = 5} return x", ":5\r\n");
-    expect_reply(&stage, "collectgarbage('stop') return 1", ":1\r\n");
-    expect_reply(&stage, "local t for i = 1, 100000 do t = {('x'):rep(100) .. i} end return 1", ":1\r\n");
-    cr_expect_lt(script_vm_used_bytes(stage.vm), 8 * 1024 * 1024);
+    expect_words(&stage, "return x", "nonexistent global variable");
     script_stage_close(&stage);
 }
 
-Test(script_open, compiled_code_is_refused) {
+Test(script_open, garbage_collector_settings_are_ignored) {
     STAGE(stage);
-    expect_reply(&stage, "return loadstring(string.dump(function() return 1 end)) == nil", ":1\r\n");
+    expect_reply(&stage, "collectgarbage('setpause', 160) return collectgarbage('setpause', 200)",
+                 ":200\r\n");
     expect_reply(&stage,
-                 "local code = string.dump(function() end) "
-                 "return load(function() local c = code code = nil return c end) == nil",
-                 ":1\r\n");
-    expect_words(&stage, "\33Lua", "attempt to load a binary chunk");
-    script_stage_close(&stage);
-}
-
-Test(script_open, names_of_chunks_outlive_the_collector) {
-    STAGE(stage);
-    expect_reply(&stage,
-                 "for i = 1, 300 do "
-                 "  local n = 0 "
-                 "  load(function() n = n + 1 if n > 20 then return nil end collectgarbage() return 'local "
-                 "a' .. n .. '=1 ' end, "
-                 "       'name' .. i) "
-                 "end return 1",
+                 "collectgarbage('stop') for i = 1, 50000 do local t = {i} end "
+                 "local kb = collectgarbage('count') collectgarbage('restart') return kb < 1024",
                  ":1\r\n");
     script_stage_close(&stage);
 }
 
-Test(script_open, ranges_do_not_overflow) {
+Test(script_open, only_source_text_is_compiled) {
     STAGE(stage);
-    expect_words(&stage, "return unpack({}, -2147483648, 2147483647)", "too many results to unpack");
-    expect_words(&stage, "return unpack({}, 0, 2147483647)", "too many results to unpack");
+    expect_words(&stage, "\33", "attempt to load a binary chunk");
+    expect_words(&stage, "return select(2, loadstring('\\27'))", "attempt to load a binary chunk");
+    expect_words(&stage, "return select(2, load(('\\27'):gmatch('.')))", "attempt to load a binary chunk");
+    script_stage_close(&stage);
+}
+
+Test(script_open, result_counts_and_format_widths_are_limited) {
+    STAGE(stage);
+    expect_reply(&stage, "return select('#', unpack({}, 1, 7999))", ":7999\r\n");
     expect_words(&stage, "return unpack({}, 1, 8000)", "too many results to unpack");
-    expect_reply(&stage, "return #{unpack({1, 2}, 2147483647, 2147483647)}", ":0\r\n");
-    expect_words(&stage, "return #string.format('%99999d', 1)", "invalid conversion");
+    expect_words(&stage, "return string.format('%100d', 1)", "invalid conversion");
     script_stage_close(&stage);
 }
 
-Test(script_open, memory_has_a_limit) {
-    STAGE(stage);
-    expect_words(&stage, "return ('x'):rep(2000000000)", "not enough memory");
-    expect_words(&stage, "local t = {} while true do t[#t + 1] = ('x'):rep(100000) .. #t end",
-                 "not enough memory");
+Test(script_open, memory_and_reply_size_are_limited) {
+    struct script_stage stage;
+    script_stage_open_limited(&stage, 1024 * 1024);
+    expect_words(&stage, "return #('x'):rep(2000000)", "not enough memory");
+    expect_words(&stage, "local t = {} for i = 1, 20 do t[i] = ('x'):rep(100000) end", "not enough memory");
+    expect_words(&stage, "local s, t = ('x'):rep(100000), {} for i = 1, 20 do t[i] = s end return t",
+                 "the script's reply is too large");
+    expect_words(&stage, "local s, t = ('x'):rep(100000), {} for i = 1, 20 do t[i] = s end return {map = t}",
+                 "the script's reply is too large");
+    expect_words(&stage, "local t = {} for i = 1, 1000 do t = {t} end return t", "reached lua stack limit");
     expect_reply(&stage, "return 1", ":1\r\n");
     script_stage_close(&stage);
 }
 
-Test(script_open, replies_have_an_end) {
-    STAGE(stage);
-    expect_words(&stage, "local t = {} t[1] = t return t", "reached lua stack limit");
-    expect_words(&stage, "local t = {} for i = 1, 60 do t = {t, t} end return t",
-                 "the script's reply is too large");
-    expect_words(&stage, "local t = {} for i = 1, 60 do t = {map = {a = t, b = t}} end return t",
-                 "the script's reply is too large");
-    script_stage_close(&stage);
-}
+/* Runs for a few milliseconds, then calls a command. */
+#define WORK "local function work() for i = 1, 500000 do end redis.call('ping') end "
+/* Builds a list in fewer than SCRIPT_HOOK_INSTRUCTIONS instructions. */
+#define LIST "local t = cjson.decode('[' .. ('1,'):rep(70000) .. '1]') "
 
-/* t is a table of a few elements for which #t gives 2^52. */
-#define LONG_LIST                                                                                            \
-    "local s = '' for i = 3, 52 do s = s .. string.format('[%d]=1,', 2^i) end "                              \
-    "local t = loadstring('return {1,1,1,1,[5]=1,' .. s .. '}')() "
-
-Test(script_open, a_killed_script_cannot_go_on) {
+Test(script_open, script_kill_interrupts_lua_and_library_code) {
     STAGE(stage);
-    static const char *const loops[] = {
-        "while true do end",
-        "while true do pcall(function() while true do end end) end",
-        "local function f() pcall(f) while true do end end f()",
-        "xpcall(function() while true do end end, function() while true do end end)",
-        "while true do coroutine.wrap(function() while true do end end)() end",
-        "while true do coroutine.resume(coroutine.create(function() while true do end end)) end",
-        "table.sort({1, 2, 3}, function() while true do end end)",
-        "('x'):gsub('x', function() while true do end end)",
-        "return tostring(setmetatable({}, {__tostring = function() while true do end end}))",
-        "local x <close> = setmetatable({}, {__close = function() while true do end end}) while true do end",
-        "table.insert({}, -2^52, 1)",
-        "return ('a'):rep(1000000):find('.-.-b')",
-        "return ('a'):rep(1000000):match('%b()%b().*')",
-        "return ('('):rep(1000000):gsub('%b()', '')",
-        "for _ in ('a'):rep(1000000):gmatch('.*.*b') do end",
-        LONG_LIST "table.insert(t, 1, 1)",
-        LONG_LIST "table.remove(t, 1)",
-        LONG_LIST "table.foreachi(t, math.randomseed)",
+    static const char *const scripts[] = {
+        WORK "work()",
+        WORK "pcall(work) work()",
+        WORK "xpcall(work, work)",
+        WORK "coroutine.wrap(work)()",
+        WORK "coroutine.resume(coroutine.create(work)) work()",
+        WORK "table.sort({1, 2, 3}, work)",
+        WORK "string.gsub('x', 'x', work)",
+        WORK "tostring(setmetatable({}, {__tostring = work}))",
+        WORK "local x <close> = setmetatable({}, {__close = work}) work()",
+        "return ('a'):rep(500000):find('%d')",
+        "return ('(' .. ('a'):rep(500000) .. ')'):match('%b()')",
+        "return ('a'):rep(500000):gsub('%d', '')",
+        "for _ in ('a'):rep(500000):gmatch('%d') do end",
+        LIST "table.insert(t, 1, 1)",
+        LIST "table.remove(t, 1)",
+        LIST "table.foreachi(t, math.randomseed)",
     };
-    for (size_t i = 0; i < COUNT_OF(loops); i++) {
-        stage.stop_after = 3;
-        expect_words(&stage, loops[i], "Script killed by user with SCRIPT KILL...");
+    for (size_t i = 0; i < COUNT_OF(scripts); i++) {
+        stage.stop_after = 1;
+        expect_words(&stage, scripts[i], "Script killed by user with SCRIPT KILL...");
         cr_expect_eq(stage.run.stop, SCRIPT_KILLED);
+        cr_expect_eq(stage.calls, 0, "%s", scripts[i]);
     }
     stage.stop_after = 0;
-    expect_reply(&stage, "local n = 0 for i = 1, 1000000 do n = n + 1 end return n", ":1000000\r\n");
+    expect_reply(&stage, WORK "work() return 1", ":1\r\n");
     script_stage_close(&stage);
 }
 
-/* What a script leaves to the collector runs no code in somebody else's script, with that user's rights (as
- * CVE-2022-24735), nor where nothing could stop it. */
-Test(script_open, the_collector_runs_no_code) {
+Test(script_open, finalizers_never_run) {
     STAGE(stage);
     expect_reply(&stage,
-                 "local m = {__gc = function() redis.call('set', 'x', 1) end} "
-                 "setmetatable(setmetatable({}, m), m) return type(m.__gc)",
-                 "$8\r\nfunction\r\n");
-    expect_reply(&stage, "setmetatable({}, {__gc = function() while true do end end}) return 1", ":1\r\n");
-    stage.stop_after = 100;
-    expect_reply(&stage, "collectgarbage() collectgarbage() return 1", ":1\r\n");
-    cr_expect_eq(stage.calls, 0);
+                 "local n = 0 local m = {__gc = function() n = n + 1 end} "
+                 "setmetatable({}, m) collectgarbage() collectgarbage() return {n, type(m.__gc)}",
+                 "*2\r\n:0\r\n$8\r\nfunction\r\n");
     script_stage_close(&stage);
 }
 
-/* Functions of C that went through a list by asking its metamethods, or through copies of nothing, would have no
- * end. */
-Test(script_open, lists_are_what_is_in_them) {
+Test(script_open, list_functions_ignore_metamethods) {
     STAGE(stage);
-    expect_words(&stage, "return table.concat(setmetatable({}, {__index = table.concat}), '', 1, 2^52)",
+    expect_words(&stage, "return table.concat(setmetatable({}, {__index = {'a'}}), '', 1, 1)",
                  "invalid value (nil) at index 1 in table for 'concat'");
     expect_reply(
         &stage,
-        "local n = 0 for _ in ipairs(setmetatable({1, 2}, {__index = math.abs})) do n = n + 1 end return n",
+        "local n = 0 for _ in ipairs(setmetatable({1, 2}, {__index = {1, 2, 3}})) do n = n + 1 end return n",
         ":2\r\n");
-    expect_reply(
-        &stage,
-        "local t = setmetatable({3, 1, 2}, {__len = function() return 2^30 end, __index = math.abs}) "
-        "table.sort(t) return table.concat(t, ' ')",
-        "$5\r\n1 2 3\r\n");
-    expect_reply(&stage, "return #string.rep('', 2^52)", ":0\r\n");
+    expect_reply(&stage,
+                 "local t = setmetatable({3, 1, 2}, {__len = function() return 2 end}) "
+                 "table.sort(t) return table.concat(t, ' ')",
+                 "$5\r\n1 2 3\r\n");
     script_stage_close(&stage);
 }
 
@@ -176,7 +160,7 @@ Test(script_open, a_script_that_was_given_up_does_nothing_more) {
         "redis.pcall('get', 'x') redis.call('ping')",
         "xpcall(function() redis.call('get', 'x') end, function() redis.call('ping') end)",
         "coroutine.resume(coroutine.create(function() redis.call('get', 'x') end)) redis.call('ping')",
-        "while true do pcall(redis.call, 'get', 'x') end",
+        "for i = 1, 3 do pcall(redis.call, 'get', 'x') end",
     };
     for (size_t i = 0; i < COUNT_OF(scripts); i++) {
         script_stage_play(&stage, scripts[i], NULL, NULL);

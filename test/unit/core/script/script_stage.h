@@ -55,15 +55,18 @@ static inline bool stage_must_stop(void *ctx, struct script_run *run) {
     return stage->stop_after != 0 && --stage->stop_after == 0;
 }
 
-static inline void script_stage_open(struct script_stage *stage) {
-    enum { MEMORY_MAX = 64 * 1024 * 1024 };
+static inline void script_stage_open_limited(struct script_stage *stage, size_t memory_max_bytes) {
     *stage = (struct script_stage){.proto = 2};
     struct script_door door = {.ctx = stage,
                                .call = stage_call,
                                .may_call = stage_may_call,
                                .log = stage_log,
                                .must_stop = stage_must_stop};
-    stage->vm = script_vm_new(&door, "7.4.0", MEMORY_MAX);
+    stage->vm = script_vm_new(&door, "7.4.0", memory_max_bytes);
+}
+
+static inline void script_stage_open(struct script_stage *stage) {
+    script_stage_open_limited(stage, 64 * 1024 * 1024);
 }
 
 static inline void script_stage_close(struct script_stage *stage) {
