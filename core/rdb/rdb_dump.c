@@ -1,7 +1,6 @@
-/* rdb_dump.c: putting the frame of a dump around a body, and taking it off.
+/* rdb_dump.c: adds and verifies the footer of DUMP payloads.
  *
- * The checksum guards against damage, not against malice: anybody can compute it. What is behind it is therefore read
- * as suspiciously as if it were not there. */
+ * The checksum detects only accidental corruption, so the body is always validated. */
 #include "core/rdb/rdb_dump.h"
 
 #include "core/base/crc64.h"

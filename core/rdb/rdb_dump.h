@@ -1,29 +1,28 @@
-/* rdb_dump.h: a value as one piece of text, as DUMP gives and RESTORE takes it:
+/* rdb_dump.h: the payload of DUMP and RESTORE. Thread: any.
  *
- *   offset        bytes  field
- *        0            1  type
- *        1            n  body
- *      n+1            2  RDB version, little endian
- *      n+3            8  CRC64 of everything before, little endian; 0: not computed (Redis 8.8 slot migration) */
+ *   offset  bytes  field
+ *        0      1  type
+ *        1      n  body
+ *      n+1      2  RDB version, little endian
+ *      n+3      8  CRC64 of all previous bytes, little endian; 0: not computed (Redis 8.8 slot migration) */
 #pragma once
 
 #include "core/rdb/rdb_value.h"
 
-/* Appends the dump of the entry's value. The version is the lowest that has all it needs, 10 at least. */
+/* Appends the payload of the entry's value, with the lowest RDB version that can hold it, at least 10. */
 void rdb_dump(const struct entry *e, enum rdb_reach reach, bool is_compressing, struct buf *out);
 
-/* The last two fields, which dumps of other things have, too (FUNCTION DUMP): appends them to what stands in `out`
- * from offset `from` on; and takes them off. False: they are wrong. The rest may be empty. */
+/* The footer alone, also used by FUNCTION DUMP. The first appends it for the bytes of `out` from offset
+ * `from`. The second returns false if it is invalid; *rest_out borrows the bytes before it and may be empty. */
 void rdb_dump_close(struct buf *out, size_t from, unsigned version);
 bool rdb_dump_open(struct bytes dump, struct bytes *rest_out);
 
-/* True when length and checksum are those of a dump. The version says nothing: newer ones have new types, and the old
- * ones stay. */
+/* True if length and checksum are valid. Any version is accepted: unknown types are rejected when loaded. */
 bool rdb_dump_is_whole(struct bytes dump);
 
-/* The same without the checksum; for tests that look at what is behind it. */
+/* Checks only the length, for DEBUG SET-SKIP-CHECKSUM-VALIDATION. */
 bool rdb_dump_is_long(struct bytes dump);
 
-/* Gives the entry made from a whole, or long, dump; NULL unless *result_out is RDB_LOADED. Bytes behind the body
- * break it. */
+/* Gives the entry for a payload that passed either check; NULL unless *result_out is RDB_LOADED. Trailing
+ * bytes are an error. */
 struct entry *rdb_undump(struct bytes dump, const struct rdb_load *how, enum rdb_loaded *result_out);

@@ -1,11 +1,11 @@
-/* rdb_file_reader.c: opcodes, records, and the two ways of reading a value.
+/* rdb_file_reader.c: parses opcodes and records.
  *
- * A value is loaded from memory in one go, but the window ends somewhere. Nearly all values lie inside it, so loading
- * is just tried. Only when the bytes did not suffice is the value measured, by passing over it, and then brought in
- * whole: no length is believed before the file has shown that it has so many bytes.
+ * A value is first decoded directly from the read window. If that fails, it is measured by skipping it,
+ * buffered completely and decoded again. So no length causes an allocation before the file has proved to be
+ * that long.
  *
- *   I1  between two calls the window stands at an opcode, or at a value (shape is set then).
- *   I2  expire_ms and access belong to the next record only. */
+ *   I1  Between calls the position is at an opcode, or at a value (`shape` is then set).
+ *   I2  expire_ms and access apply to the next record only. */
 #include "core/rdb/rdb_file_reader.h"
 
 #include "core/base/mem.h"
@@ -18,9 +18,9 @@
 enum {
     VERSION_WITH_SUM = 5,
     NAME_BYTES_MAX = 100,
-    KEY_SHOWN_BYTES_MAX = 64 << 10, /* of a key in the file that a message names */
-    OPCODES_FROM = 200,             /* no Redis has so many types */
-    MODULE_VERSION_BITS = 10,       /* below the name in a module's number */
+    KEY_SHOWN_BYTES_MAX = 64 << 10, /* longest key that is reread for an error message */
+    OPCODES_FROM = 200,             /* lower numbers are value types */
+    MODULE_VERSION_BITS = 10,       /* low bits of a module ID */
     MODULE_LETTER_BITS = 6,
 };
 
@@ -52,17 +52,17 @@ void rdb_file_put_name(struct buf *to, struct bytes key) {
         BUF_PUT_LIT(to, "...");
 }
 
-/* ---- refusing ---- */
+/* ---- errors ---- */
 
 static enum rdb_item file_refuse(struct rdb_file_reader *f, uint64_t offset, const char *what) {
     if (f->window.fault != ERR_OK)
-        snprintf(f->why, sizeof f->why, "it cannot be read: %s", err_text(f->window.fault));
+        snprintf(f->why, sizeof f->why, "read error: %s", err_text(f->window.fault));
     else
         snprintf(f->why, sizeof f->why, "%s (at offset %" PRIu64 ")", what, offset);
     return RDB_ITEM_BAD;
 }
 
-/* A module's number is its name in nine letters of six bits, and a version. */
+/* A module ID is nine 6-bit characters followed by a version. */
 static size_t module_name(uint64_t number, char name[RDB_MODULE_NAME_MAX]) {
     static const char letters[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     number >>= MODULE_VERSION_BITS;
@@ -71,7 +71,7 @@ static size_t module_name(uint64_t number, char name[RDB_MODULE_NAME_MAX]) {
     return RDB_MODULE_NAME_MAX;
 }
 
-/* Appends the key of the last record, read anew: the window may have left it long ago. */
+/* Appends the last key, reread from the file because the window may have moved. */
 static void file_put_key(struct rdb_file_reader *f, struct buf *text) {
     struct rdb_reader r;
     struct rdb_text key;
@@ -91,7 +91,7 @@ static void file_put_key(struct rdb_file_reader *f, struct buf *text) {
     mem_free(head);
 }
 
-/* The value of the last record is none that can be held, or is damaged. */
+/* Reports that the last value is unsupported or corrupt. */
 static enum rdb_item file_refuse_value(struct rdb_file_reader *f, const char *what) {
     struct buf text;
     buf_init(&text);
@@ -109,14 +109,14 @@ static void file_refuse_module(struct rdb_file_reader *f) {
     char what[100];
     rdb_window_want(&f->window);
     size_t len = module_name(rdb_reader_length(&f->window.reader), name);
-    snprintf(what, sizeof what, "belongs to the module type '%.*s', and there are no modules here", (int)len,
+    snprintf(what, sizeof what, "belongs to the module type '%.*s'; modules are not supported", (int)len,
              name);
     (void)file_refuse_value(f, what);
 }
 
 /* ---- parts ---- */
 
-/* Brings the parts that come next into the window as a whole; false when the file has them not. */
+/* Buffers the next fields completely; returns false if they are truncated or corrupt. */
 static bool file_hold(struct rdb_file_reader *f, const char *shape) {
     struct rdb_window *w = &f->window;
     uint64_t from = rdb_window_tell(w);
@@ -141,14 +141,14 @@ static bool file_read_magic(struct rdb_file_reader *f) {
     return f->version != 0;
 }
 
-/* What an opcode means for the reading: the parts behind it, and what becomes of them. */
+/* Reads an AUX field. */
 static enum rdb_item file_read_pair(struct rdb_file_reader *f, uint64_t at) {
     if (!file_hold(f, "ss"))
-        return file_refuse(f, at, "a field about the file is cut off or damaged");
+        return file_refuse(f, at, "an AUX field is truncated or corrupt");
     rdb_reader_string(&f->window.reader, &f->name);
     rdb_reader_string(&f->window.reader, &f->value);
     return rdb_reader_is_broken(&f->window.reader)
-               ? file_refuse(f, at, "a field about the file is cut off or damaged")
+               ? file_refuse(f, at, "an AUX field is truncated or corrupt")
                : RDB_ITEM_AUX;
 }
 
@@ -158,7 +158,7 @@ static enum rdb_item file_read_function(struct rdb_file_reader *f, uint64_t at) 
         rdb_reader_string(&f->window.reader, &f->value);
     return is_whole && !rdb_reader_is_broken(&f->window.reader)
                ? RDB_ITEM_FUNCTION
-               : file_refuse(f, at, "a library of functions is cut off or damaged");
+               : file_refuse(f, at, "a function library is truncated or corrupt");
 }
 
 static enum rdb_item file_read_module(struct rdb_file_reader *f, uint64_t at) {
@@ -169,7 +169,7 @@ static enum rdb_item file_read_module(struct rdb_file_reader *f, uint64_t at) {
     f->name.bytes = bytes_of(f->name.scratch, len);
     if (!rdb_reader_is_broken(&w->reader) && rdb_window_hold(w, from, rdb_window_tell(w)))
         rdb_skip(w, rdb_shape_of(RDB_MODULE));
-    return rdb_reader_is_broken(&w->reader) ? file_refuse(f, at, "data of a module are cut off or damaged")
+    return rdb_reader_is_broken(&w->reader) ? file_refuse(f, at, "module data is truncated or corrupt")
                                             : RDB_ITEM_MODULE_AUX;
 }
 
@@ -180,7 +180,7 @@ static enum rdb_item file_read_end(struct rdb_file_reader *f, uint64_t at) {
     if (f->version >= VERSION_WITH_SUM)
         f->sum_found = rdb_reader_u64(&f->window.reader);
     f->end = rdb_window_tell(&f->window);
-    return rdb_reader_is_broken(&f->window.reader) ? file_refuse(f, at, "the checksum is cut off")
+    return rdb_reader_is_broken(&f->window.reader) ? file_refuse(f, at, "the checksum is truncated")
                                                    : RDB_ITEM_END;
 }
 
@@ -191,20 +191,20 @@ static enum rdb_item file_read_key(struct rdb_file_reader *f, unsigned type, uin
     if (is_whole)
         rdb_reader_string(&f->window.reader, &f->key);
     if (!is_whole || rdb_reader_is_broken(&f->window.reader))
-        return file_refuse(f, at, "a key is cut off or damaged");
+        return file_refuse(f, at, "a key is truncated or corrupt");
     f->shape = rdb_shape_of(f->type);
     if (f->shape != NULL)
         return RDB_ITEM_ENTRY;
     if (f->type == RDB_ARRAY)
-        return file_refuse_value(f, "is an array, as Redis has them since 8.8, and there are no arrays here");
+        return file_refuse_value(f, "is an array (Redis 8.8); arrays are not supported");
     char what[80];
-    snprintf(what, sizeof what, "is of type %u, which this version does not know", type);
+    snprintf(what, sizeof what, "is of type %u, which this version does not support", type);
     return file_refuse_value(f, what);
 }
 
 static enum rdb_item file_refuse_opcode(struct rdb_file_reader *f, unsigned opcode, uint64_t at) {
     char what[80];
-    snprintf(what, sizeof what, "what begins with %u is not known to this version", opcode);
+    snprintf(what, sizeof what, "unknown opcode %u", opcode);
     return file_refuse(f, at, what);
 }
 
@@ -249,14 +249,14 @@ static enum rdb_item file_read_item(struct rdb_file_reader *f, unsigned opcode, 
     case RDB_OP_AUX: return file_read_pair(f, at);
     case RDB_OP_FUNCTION: return file_read_function(f, at);
     case RDB_OP_FUNCTION_EARLY:
-        return file_refuse(f, at, "functions as a release candidate of Redis 7.0 wrote them");
+        return file_refuse(f, at, "unsupported function format of a Redis 7.0 release candidate");
     case RDB_OP_MODULE_AUX: return file_read_module(f, at);
     case RDB_OP_END: return file_read_end(f, at);
     default: return opcode < OPCODES_FROM ? file_read_key(f, opcode, at) : file_refuse_opcode(f, opcode, at);
     }
 }
 
-/* Passes over a value that nobody wanted. */
+/* Skips the value if the caller did not load it. */
 static bool file_leave_value(struct rdb_file_reader *f) {
     if (f->shape != NULL)
         rdb_skip(&f->window, f->shape);
@@ -267,9 +267,9 @@ static bool file_leave_value(struct rdb_file_reader *f) {
 enum rdb_item rdb_file_next(struct rdb_file_reader *f) {
     struct rdb_window *w = &f->window;
     if (f->version == 0 && !file_read_magic(f))
-        return file_refuse(f, 0, "it does not begin as an RDB file");
+        return file_refuse(f, 0, "not an RDB file: wrong signature");
     if (!file_leave_value(f))
-        return file_refuse_value(f, "is cut off or damaged");
+        return file_refuse_value(f, "is truncated or corrupt");
     file_drop_texts(f);
     f->expire_ms = ENTRY_NO_EXPIRE; /* I2 */
     f->access = (struct rdb_access){RDB_ACCESS_NONE, 0};
@@ -278,11 +278,11 @@ enum rdb_item rdb_file_next(struct rdb_file_reader *f) {
         uint64_t at = rdb_window_tell(w);
         unsigned opcode = rdb_reader_byte(&w->reader);
         if (rdb_reader_is_broken(&w->reader))
-            return file_refuse(f, at, "the file ends too early");
+            return file_refuse(f, at, "unexpected end of file");
         if (!file_read_attribute(f, opcode))
             return file_read_item(f, opcode, at);
         if (rdb_reader_is_broken(&w->reader))
-            return file_refuse(f, at, "the file ends too early, or is damaged");
+            return file_refuse(f, at, "the file is truncated or corrupt");
     }
 }
 
@@ -294,7 +294,7 @@ static struct entry *file_try_load(struct rdb_file_reader *f, const struct rdb_r
     return rdb_load_value(&f->window.reader, f->type, &how, result_out);
 }
 
-/* The same once more with the record whole in the window. */
+/* Retries with the whole record buffered. */
 static struct entry *file_load_held(struct rdb_file_reader *f, const struct rdb_rules *rules,
                                     enum rdb_loaded *result_out) {
     struct rdb_window *w = &f->window;
@@ -326,8 +326,8 @@ struct entry *rdb_file_load(struct rdb_file_reader *f, const struct rdb_rules *r
     if (*result_out == RDB_LOADED || *result_out == RDB_LOAD_EMPTY)
         f->shape = NULL;
     else if (*result_out == RDB_LOAD_NO_MEMORY)
-        (void)file_refuse_value(f, "is too large for the memory");
+        (void)file_refuse_value(f, "does not fit in memory");
     else
-        (void)file_refuse_value(f, "is cut off or damaged");
+        (void)file_refuse_value(f, "is truncated or corrupt");
     return e;
 }

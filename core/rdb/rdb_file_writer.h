@@ -1,5 +1,4 @@
-/* rdb_file_writer.h: writing what an RDB file has around its values (rdb_format.h), in the order in which it stands
- * there:
+/* rdb_file_writer.h: writes the header, opcodes and footer of an RDB file (rdb_format.h). Call order:
  *
  *     rdb_file_put_magic(&w, version);
  *     rdb_file_put_info(&w, &info);
@@ -11,27 +10,27 @@
  *             while (!rdb_saver_step(&saver, &w, bytes_max)) ...
  *     rdb_file_put_end(&w, crc64 of everything so far);
  *
- * Blocks that begin with rdb_file_put_db may be made apart, in any order, and a database may come more than once:
- * that is how several shards write one file. The magic is always RDB_FILE_MAGIC_BYTES long, so that it can be written
- * last, when it is known which version the values need (rdb_version_of). */
+ * Blocks that start with rdb_file_put_db are independent and a database may repeat, so shards can write in
+ * parallel. The magic has a fixed size and can be written last, once the required version is known. Nothing
+ * fails. Thread: the writer's owner. */
 #pragma once
 
 #include "core/rdb/rdb_value.h"
 
 enum { RDB_FILE_MAGIC_BYTES = 9, RDB_FILE_END_BYTES = 9 };
 
-/* What the file says about its origin. */
+/* The AUX fields of the header. */
 struct rdb_file_info {
     const char *redis_version; /* the Redis that we are compatible with */
     int64_t created_s;         /* unix time */
     uint64_t used_bytes;       /* memory in use */
-    bool is_aof_base;          /* it begins an append-only file */
+    bool is_aof_base;          /* the file is the base of an AOF */
 };
 
-/* What an entry's record says about accesses to it. */
+/* LRU or LFU metadata of a key. */
 struct rdb_access {
     enum { RDB_ACCESS_NONE, RDB_ACCESS_IDLE, RDB_ACCESS_FREQ } kind;
-    uint64_t value; /* seconds since the last one, or a frequency of 0..255 */
+    uint64_t value; /* idle seconds, or an LFU counter of 0..255 */
 };
 
 /* RDB_FILE_MAGIC_BYTES bytes. */
@@ -43,11 +42,11 @@ void rdb_file_put_aux(struct rdb_writer *w, const char *name, struct bytes value
 void rdb_file_put_db(struct rdb_writer *w, int db);
 void rdb_file_put_sizes(struct rdb_writer *w, uint64_t keys, uint64_t expiring);
 
-/* Writes an entry's record up to the body, and begins the saver that writes that one. */
+/* Writes expiry, access metadata, type and key, and starts `saver` for the body. */
 void rdb_file_begin_entry(struct rdb_writer *w, struct rdb_saver *saver, const struct entry *e,
                           struct rdb_access access);
 
-/* The same for a saver that was begun before, for whomever. */
+/* The same for a saver that is already started. */
 void rdb_file_put_head(struct rdb_writer *w, const struct rdb_saver *saver, struct rdb_access access);
 
 /* Ends the file; RDB_FILE_END_BYTES bytes. `crc` covers everything before. */

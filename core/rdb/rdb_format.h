@@ -26,7 +26,7 @@ enum rdb_type {
     RDB_ZSET = 3,                 /* count, (member, score as text) */
     RDB_HASH = 4,                 /* count, (field, value) */
     RDB_ZSET_2 = 5,               /* count, (member, score in binary) */
-    RDB_MODULE = 7,               /* the module's number, and what it likes: never held here */
+    RDB_MODULE = 7,               /* module ID and opaque data: unsupported */
     RDB_HASH_ZIPMAP = 9,          /* one string: a zipmap */
     RDB_LIST_ZIPLIST = 10,        /* one string: a ziplist */
     RDB_SET_INTSET = 11,          /* one string: an intset */
@@ -37,24 +37,24 @@ enum rdb_type {
     RDB_HASH_LISTPACK = 16,       /* one string: a listpack of field, value */
     RDB_ZSET_LISTPACK = 17,       /* one string: a listpack of member, score */
     RDB_LIST_QUICKLIST_2 = 18,    /* count, (kind of node, listpack or single element) */
-    RDB_STREAM_LISTPACKS_2 = 19,  /* adds what Redis 7.0 counts */
+    RDB_STREAM_LISTPACKS_2 = 19,  /* adds the counters of Redis 7.0 */
     RDB_SET_LISTPACK = 20,        /* one string: a listpack of members */
     RDB_STREAM_LISTPACKS_3 = 21,  /* adds when a consumer was last active */
     RDB_HASH_METADATA_RC = 22,    /* Redis 7.4 release candidates: count, (expiry or 0, field, value) */
     RDB_HASH_LISTPACK_EX_RC = 23, /* likewise: type 25 without the earliest expiry */
     RDB_HASH_METADATA = 24,       /* earliest time, count, (time to live, field, value) */
     RDB_HASH_LISTPACK_EX = 25,    /* earliest time, one string: a listpack of field, value, time */
-    RDB_STREAM_LISTPACKS_4 = 26,  /* adds what XADD IDMP remembers */
+    RDB_STREAM_LISTPACKS_4 = 26,  /* adds the state of XADD IDMP */
     RDB_STREAM_LISTPACKS_5 = 27,  /* pending messages may have no consumer */
-    RDB_ARRAY = 28,               /* never held here */
+    RDB_ARRAY = 28,               /* unsupported */
     RDB_HASH_VALKEY = 222,        /* Valkey's 22: count, (field, value, time or -1) */
-    RDB_TYPE_NONE = 223,          /* a number of Valkey that is not known */
+    RDB_TYPE_NONE = 223,          /* an unknown Valkey type */
 };
 
 enum {
     RDB_VERSION_OLDEST = 6,
     RDB_VERSION_COMMON = 10,    /* what Redis 7.0 reads: written unless a value needs more */
-    RDB_VERSION_FIELD_TTL = 12, /* the first with times of hash fields */
+    RDB_VERSION_FIELD_TTL = 12, /* the first with hash field TTLs */
     RDB_VERSION_VALKEY = 80,    /* from here on the numbers are Valkey's */
 
     RDB_LENGTH_32 = 0x80,
@@ -69,18 +69,18 @@ enum {
     RDB_NODE_PACKED = 2, /* the node is a listpack */
 };
 
-/* What stands in a file besides values. A record is [expiry] [access] type key body; all others stand between records.
+/* Opcodes. A record is [expiry] [access] type key body; the other opcodes come between records.
  *
- *   REDISnnnn      the version in four digits
+ *   REDISnnnn      magic with a four-digit version
  *   AUX            name and value, both strings
- *   SELECT_DB      length: the database of the records that follow
- *   RESIZE_DB      two lengths: keys of the database, and those that expire; only a hint for who allocates
- *   FUNCTION       string: the source text of a library of functions
- *   SLOT_INFO      three lengths: slot, its keys, and those that expire; a hint as well
- *   MODULE_AUX     as a module's value: data of a module that belongs to no key
+ *   SELECT_DB      length: the database of the following records
+ *   RESIZE_DB      two lengths: keys, keys with a TTL; a sizing hint
+ *   FUNCTION       string: source of a function library
+ *   SLOT_INFO      three lengths: slot, keys, keys with a TTL; a sizing hint
+ *   MODULE_AUX     module data without a key, encoded like a module value
  *   EXPIRE_MS      time
- *   IDLE, FREQ     length: seconds since the last access; one byte: frequency of access
- *   END            and behind it 8 bytes: CRC64 of everything before, little endian; 0: there is none */
+ *   IDLE, FREQ     length: idle seconds; one byte: LFU counter
+ *   END            followed by the CRC64 of all previous bytes, little endian; 0: none */
 enum rdb_opcode {
     RDB_OP_SLOT_IMPORT = 243, /* Valkey only: job name, count, (first slot, last slot) */
     RDB_OP_SLOT_INFO = 244,

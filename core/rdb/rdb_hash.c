@@ -8,12 +8,11 @@
  *   RDB_HASH_LISTPACK_EX  earliest time, a string, the listpack of field, value, time or 0
  *   RDB_HASH_VALKEY       count, (field, value, time or -1)
  *
- * A time to live is 0 for none, else the time less the earliest, plus 1. Those with times came with Redis 7.4; a hash
- * without times is written in the forms of 7.0. Fields whose time has passed are loaded: to remove them is an event
- * of its own, with its effects.
+ * A stored TTL is 0 for none, else expiry - earliest + 1. The _RC types have absolute times and no earliest
+ * time. Hashes without field TTLs are written in the encodings of Redis 7.0. Expired fields are loaded, so
+ * that normal expiry emits their events and effects.
  *
- * What is read goes in one by one, so that a field that comes twice is found and the encoding follows the rules in
- * force. */
+ * Fields are inserted one by one, which detects duplicates and applies the configured encoding limits. */
 #include "core/ds/listpack.h"
 #include "core/rdb/rdb_old_blocks.h"
 #include "core/rdb/rdb_types.h"
@@ -31,7 +30,7 @@ static enum rdb_type hash_type_of(const struct entry *e, enum rdb_reach reach) {
     return hash_has_ttls(e) ? RDB_HASH_METADATA : RDB_HASH;
 }
 
-/* The time that all others are counted from: not later than any. 0: no field has one. */
+/* The earliest field expiry; 0 if no field has one. */
 static int64_t earliest_of(const struct entry *e) {
     struct hash_iter walk = hash_iter_begin(e);
     struct hash_item item;
@@ -140,7 +139,7 @@ static void load_pairs(struct rdb_reader *r, enum rdb_type type, struct entry *e
     }
 }
 
-/* The listpack or, if it is an older block, what it becomes; NULL when it is not sound. To be freed. */
+/* Gives a listpack, converting a legacy encoding; NULL if corrupt. */
 static unsigned char *read_block(struct rdb_reader *r, enum rdb_type type) {
     struct rdb_text block;
     unsigned char *lp = NULL;
@@ -160,7 +159,7 @@ static unsigned char *read_block(struct rdb_reader *r, enum rdb_type type) {
     return lp;
 }
 
-/* The time that an element of a listpack is. */
+/* Decodes a listpack element as an expiry. */
 static int64_t time_of(struct rdb_reader *r, const unsigned char *at) {
     int64_t ms;
     if (!listpack_get_int(at, &ms) || ms < 0 || ms > EXPIRE_MS_MAX) {
@@ -174,7 +173,7 @@ static void load_block(struct rdb_reader *r, enum rdb_type type, struct entry *e
                        enum rdb_loaded *result_out) {
     bool is_timed = type == RDB_HASH_LISTPACK_EX || type == RDB_HASH_LISTPACK_EX_RC;
     if (type == RDB_HASH_LISTPACK_EX)
-        (void)rdb_reader_time(r); /* the earliest: found anew */
+        (void)rdb_reader_time(r); /* the earliest expiry is recomputed */
     unsigned char *lp = read_block(r, type);
     size_t per_field = is_timed ? 3 : 2;
     if (lp != NULL && listpack_count(lp) % per_field != 0)

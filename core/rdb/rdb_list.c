@@ -43,7 +43,7 @@ static bool list_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
 
 /* ---- loading ---- */
 
-/* No node of its own is empty: only large elements get one. */
+/* Plain nodes hold only large elements. */
 static void push_element(struct rdb_reader *r, struct list *list, const struct rdb_load *how,
                          bool is_plain_node, enum rdb_loaded *result_out) {
     struct rdb_text text;
@@ -58,8 +58,7 @@ static void push_element(struct rdb_reader *r, struct list *list, const struct r
     rdb_text_deinit(&text);
 }
 
-/* Appends the elements of a block: a ziplist or, if is_listpack, a listpack. Empty ones are passed over, as Redis
- * does. */
+/* Appends the elements of a ziplist or listpack. Empty blocks are skipped, as in Redis. */
 static void append_block(struct rdb_reader *r, struct list *list, const struct rdb_load *how,
                          bool is_listpack) {
     struct rdb_text block;

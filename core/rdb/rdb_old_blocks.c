@@ -24,8 +24,7 @@
  *
  *   length    0..253 in one byte, else 0xfe and 4 bytes
  *
- * Everything that is said twice (sizes, counts, offsets) is compared, as a reader of the old code would rely on
- * either. */
+ * All redundant sizes, counts and offsets must agree. */
 #include "core/rdb/rdb_old_blocks.h"
 
 #include "core/ds/listpack.h"
@@ -55,7 +54,7 @@ static uint64_t read_length(struct rdb_reader *r) {
     return first == LONG_LENGTH ? read_le(r, 4) : first;
 }
 
-/* Appends a string of `len` bytes that stands next. */
+/* Appends the next `len` bytes as a string. */
 static unsigned char *take_string(struct rdb_reader *r, unsigned char *lp, uint64_t len) {
     const unsigned char *text = len <= rdb_reader_left(r) ? rdb_reader_raw(r, (size_t)len) : NULL;
     if (text == NULL || !listpack_fits(lp, (size_t)len, 1)) {
@@ -65,7 +64,7 @@ static unsigned char *take_string(struct rdb_reader *r, unsigned char *lp, uint6
     return listpack_append(lp, bytes_of(text, (size_t)len));
 }
 
-/* Appends a signed integer of `width` bytes that stands next. */
+/* Appends the next `width` bytes as a signed integer. */
 static unsigned char *take_int(struct rdb_reader *r, unsigned char *lp, unsigned width) {
     unsigned shift = 64 - 8 * width;
     int64_t value = (int64_t)(read_le(r, width) << shift) >> shift;
@@ -76,7 +75,7 @@ static unsigned char *take_int(struct rdb_reader *r, unsigned char *lp, unsigned
     return listpack_append_int(lp, value);
 }
 
-/* Appends the ziplist element whose encoding stands next. */
+/* Appends the next ziplist element. */
 static unsigned char *take_element(struct rdb_reader *r, unsigned char *lp) {
     unsigned encoding = rdb_reader_byte(r);
     switch (encoding >> 6) {
@@ -108,7 +107,7 @@ static unsigned char *take_element(struct rdb_reader *r, unsigned char *lp) {
     return lp;
 }
 
-/* The block ends here and everything fitted; else the listpack is freed. */
+/* Gives `lp` if the block is valid and ends here; otherwise frees it and returns NULL. */
 static unsigned char *finish(struct rdb_reader *r, unsigned char *lp, bool is_consistent) {
     if (rdb_reader_byte(r) == BLOCK_END && rdb_reader_left(r) == 0 && !rdb_reader_is_broken(r) &&
         is_consistent)

@@ -1,13 +1,12 @@
-/* rdb_old_blocks.h: the packed blocks of older Redis versions, turned into listpacks, so that no loader must know them.
+/* rdb_old_blocks.h: converts ziplists (up to Redis 6) and zipmaps (up to Redis 2.4) to listpacks.
  *
- * A ziplist was the small encoding of lists, hashes and sorted sets up to Redis 6; a zipmap that of hashes up to 2.4.
- * Both come from strangers: they are walked to the last byte, and a block that is not sound gives nothing. */
+ * Input is untrusted and fully validated. Free results with listpack_free. Thread: any. */
 #pragma once
 
 #include "core/base/bytes.h"
 
-/* Gives a listpack with the ziplist's elements; NULL when it is not sound or too long. */
+/* Gives a listpack of the elements; NULL if the ziplist is corrupt or too large. */
 unsigned char *rdb_old_blocks_ziplist(struct bytes block) ATTR_MUST_USE;
 
-/* Gives a listpack of field, value, ...; NULL when the zipmap is not sound or too long. */
+/* Gives a listpack of field, value, ...; NULL if the zipmap is corrupt or too large. */
 unsigned char *rdb_old_blocks_zipmap(struct bytes block) ATTR_MUST_USE;

@@ -1,13 +1,10 @@
-/* rdb_reader.c: reading with suspicion.
+/* rdb_reader.c: bounds-checked decoding with a sticky error flag.
  *
- * Invariants:
- *   I1  at <= end, always; every read asks `take` first, which compares with what is left and never adds to a pointer.
- *   I2  a broken reader stays broken, and is at its end.
- *   I3  no block is larger than the bytes that are left justify: a packed string can grow at most 88-fold (three
- *       bytes make at most 264), so a claim beyond that is a lie and is refused before memory is asked for.
+ *   I1  at <= end. Every read goes through `take`, which compares lengths, not pointers.
+ *   I2  A failed reader stays failed and is at its end.
+ *   I3  Allocations are bounded by the input: LZF expands at most 88-fold (3 bytes to 264).
  *
- * The alternative, an error code from every function, makes loaders of nested formats twice as long and one forgotten
- * check a hole. */
+ * With a sticky flag, loaders of nested formats need no check after every read. */
 #include "core/rdb/rdb_reader.h"
 
 #include "core/base/mem.h"
@@ -34,7 +31,7 @@ void rdb_reader_break(struct rdb_reader *r) {
     r->at = r->end; /* I2 */
 }
 
-/* The next `len` bytes, or NULL and a broken reader (I1). */
+/* The next `len` bytes, or NULL after failing the reader (I1). */
 static const unsigned char *take(struct rdb_reader *r, size_t len) {
     const unsigned char *at = r->at;
     if (UNLIKELY(len > rdb_reader_left(r) || r->is_broken)) {
@@ -72,7 +69,7 @@ static uint64_t take_be(struct rdb_reader *r, unsigned width) {
     return value;
 }
 
-/* The length that begins with `first`, or, with *encoding_out, the encoding byte that stands in its place. */
+/* Decodes the length that starts with `first`, or sets *encoding_out for a specially encoded string. */
 static uint64_t take_length(struct rdb_reader *r, uint8_t *encoding_out) {
     uint8_t first = rdb_reader_byte(r);
     *encoding_out = 0;

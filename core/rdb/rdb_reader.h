@@ -1,9 +1,9 @@
-/* rdb_reader.h: reading the parts that RDB values are made of (rdb_format.h) from bytes in memory that a stranger may
- * have made.
+/* rdb_reader.h: decodes RDB lengths, strings and doubles (rdb_format.h) from untrusted memory, which it
+ * borrows.
  *
- * A reader never looks beyond its end. What does not fit breaks it: from then on everything read is zero or empty,
- * and rdb_reader_is_broken says so. So a loader may read several parts and look once, as long as it believes no count
- * before it has looked. Memory for what is read is bounded by the bytes that are there. */
+ * Errors are sticky: after truncated or invalid input every read returns zero or empty. Callers may check
+ * rdb_reader_is_broken once after several reads, but before trusting a count. Allocations are bounded by the
+ * input size. Thread: the owner's. */
 #pragma once
 
 #include "core/base/num.h"
@@ -15,8 +15,8 @@ struct rdb_reader {
     bool is_broken;
 };
 
-/* A string that was read: bytes inside the reader's own, or in `block`, or in `scratch`. It may not be copied by
- * assignment. Free it with rdb_text_deinit. */
+/* A decoded string. `bytes` points into the input, `block` or `scratch`, so the struct must not be copied.
+ * Free it with rdb_text_deinit. */
 struct rdb_text {
     struct bytes bytes;
     char *block;
@@ -34,23 +34,23 @@ static inline size_t rdb_reader_left(const struct rdb_reader *r) {
     return (size_t)(r->end - r->at);
 }
 
-/* Declares that what was read makes no sense. */
+/* Marks the input as corrupt. */
 void rdb_reader_break(struct rdb_reader *r);
 
 uint8_t rdb_reader_byte(struct rdb_reader *r);
 uint64_t rdb_reader_length(struct rdb_reader *r);
 
-/* A length that counts parts of at least `part_bytes` bytes each, which must be there. */
+/* Reads an element count; fails unless `part_bytes` bytes per element remain. */
 uint64_t rdb_reader_count(struct rdb_reader *r, size_t part_bytes);
 
-/* Reads a string; empty when the reader is broken. */
+/* Reads a string; empty on failure. */
 void rdb_reader_string(struct rdb_reader *r, struct rdb_text *text_out);
 void rdb_text_deinit(struct rdb_text *text);
 
-/* Reads the head of a string and gives how many bytes follow that belong to it. */
+/* Reads a string header and returns the number of payload bytes that follow. */
 uint64_t rdb_reader_string_head(struct rdb_reader *r);
 
-/* `len` bytes that are no string; NULL when the reader is broken. */
+/* Borrows the next `len` raw bytes; NULL on failure. */
 const unsigned char *rdb_reader_raw(struct rdb_reader *r, size_t len);
 
 /* Little-endian fixed widths. */
@@ -58,5 +58,5 @@ uint64_t rdb_reader_u64(struct rdb_reader *r);
 double rdb_reader_double(struct rdb_reader *r);
 int64_t rdb_reader_time(struct rdb_reader *r);
 
-/* The double as a text, of RDB_ZSET. */
+/* Reads a double in the text form of RDB_ZSET. */
 double rdb_reader_double_text(struct rdb_reader *r);

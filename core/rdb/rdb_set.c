@@ -4,9 +4,8 @@
  *   RDB_SET_INTSET    a string, the intset
  *   RDB_SET_LISTPACK  a string, the listpack of members
  *
- * Redis 7.0 does not know the last one, so it is written into our own log only. What is read goes through set_add,
- * member by member, which finds doubles and picks the encoding by the rules in force; just an intset within the rules
- * is taken as it is. */
+ * Redis 7.0 cannot read the last, so it is written only to Basalt's AOF. Members are loaded through set_add,
+ * which detects duplicates and applies the encoding limits; an intset within the limits is copied directly. */
 #include "core/ds/intset.h"
 #include "core/ds/listpack.h"
 #include "core/rdb/rdb_types.h"
@@ -51,7 +50,7 @@ static bool set_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t 
 
 /* ---- loading ---- */
 
-/* Adds one more member than there are; false: it was there, or there is no memory for it. */
+/* Returns false for a duplicate or when out of memory. */
 static bool add_member(struct set *set, const struct rdb_load *how, const struct set_member *member,
                        enum rdb_loaded *result_out) {
     switch (set_add(set, member, &how->rules->set)) {
@@ -108,7 +107,7 @@ static struct set load_intset(struct rdb_reader *r, const struct rdb_load *how, 
 
 static struct set load_listpack(struct rdb_reader *r, const struct rdb_load *how,
                                 enum rdb_loaded *result_out) {
-    /* It was no intset before, so it becomes none, even if all its members are numbers. */
+    /* Keep it from becoming an intset, even if all members are integers. */
     const struct set_member no_number = set_member_text(BYTES_LIT("-"));
     struct set set = {NULL, SET_INTSET};
     struct rdb_text block;

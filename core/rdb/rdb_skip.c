@@ -1,9 +1,6 @@
-/* rdb_skip.c: an interpreter of shapes.
+/* rdb_skip.c: interprets layout strings, which replace one skip function per type.
  *
- * A table of shapes says in one line per type what would else be a function each, and serves as the formats'
- * description. Its cost, some nanoseconds per letter, is that of a call.
- *
- * A count is never trusted: each round reads at least one byte, so a wrong one ends with the file. */
+ * Each iteration consumes at least one byte, so a corrupt count stops at the end of the file. */
 #include "core/rdb/rdb_skip.h"
 
 enum { ID_BYTES = 16, DOUBLE_TEXT_MAX = 252 };
@@ -50,7 +47,7 @@ static void skip_module(struct rdb_window *w) {
     }
 }
 
-/* What stands behind the bracket that closes the group that `shape` is the inside of. */
+/* Returns the position after the parenthesis that closes the current group. */
 static const char *behind_group(const char *shape) {
     for (int depth = 1; depth != 0; shape++)
         depth += (*shape == '(') - (*shape == ')');
@@ -66,7 +63,7 @@ static void skip_group(struct rdb_window *w, const char *inside) {
         skip_parts(w, inside);
 }
 
-/* Up to the end of the shape, or of the group that it is the inside of. */
+/* Skips fields up to the end of the layout or of the current group. */
 static void skip_parts(struct rdb_window *w, const char *shape) {
     while (*shape != '\0' && *shape != ')') {
         char part = *shape++;

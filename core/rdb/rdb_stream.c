@@ -16,10 +16,10 @@
  * An ID is two lengths, in 16 bytes two big-endian numbers; [n] is there from RDB_STREAM_LISTPACKS_n on. Nodes,
  * pending messages and what belongs to consumers are in ascending order.
  *
- * The form of Redis 7.0 is written as long as it says what matters.
+ * The Redis 7.0 encoding is written unless it would lose data.
  *
- * Loading: a message is pending for one consumer, every consumer's messages are the group's, and what is said twice
- * about lengths and IDs must agree. So the loaded stream passes stream_check whatever the bytes were. */
+ * Loading checks that each pending entry has one owner, that consumer PELs match the group PEL, and that
+ * redundant lengths and IDs agree. Every loaded stream passes stream_check. */
 #include "core/base/mem.h"
 #include "core/ds/listpack.h"
 #include "core/rdb/rdb_types.h"
@@ -97,7 +97,7 @@ static void write_consumer_head(struct rdb_writer *w, const struct stream_consum
     rdb_writer_length(w, c->pel.count);
 }
 
-/* Where a saver stands: which of the sets it walks, and its places in them. */
+/* The section of the stream that the saver is writing. */
 enum stage {
     STAGE_BEGIN,
     STAGE_NODES,
@@ -243,7 +243,7 @@ static bool stream_save_step(struct rdb_saver *saver, struct rdb_writer *w, size
     return saver->at.stream.stage == STAGE_END;
 }
 
-/* Is a pending message without a consumer? */
+/* True if a pending entry has no consumer (XNACK). */
 static bool has_released(const struct stream *s) {
     struct ordset_iter place;
     void *item = ordset_seek_first(&s->groups, &place);
@@ -252,8 +252,7 @@ static bool has_released(const struct stream *s) {
     return item != NULL;
 }
 
-/* The oldest form that says everything; for others, the times when consumers were active are not worth a younger
- * one. */
+/* The oldest lossless encoding. Portable output drops consumer active times rather than use a newer one. */
 static enum rdb_type stream_type_of(const struct entry *e, enum rdb_reach reach) {
     const struct stream *s = stream_of(e);
     if (has_released(s))
@@ -279,7 +278,7 @@ static struct stream_id read_id(struct rdb_reader *r) {
     return (struct stream_id){ms, rdb_reader_length(r)};
 }
 
-/* A time that clocks can be reckoned with, `least` or later. */
+/* Reads a unix time of at least `least` that is safe for clock arithmetic. */
 static int64_t read_time(struct rdb_reader *r, int64_t least) {
     int64_t ms = rdb_reader_time(r);
     if (ms < least)
@@ -287,7 +286,7 @@ static int64_t read_time(struct rdb_reader *r, int64_t least) {
     return rdb_reader_is_broken(r) ? 0 : ms;
 }
 
-/* A number that fits a signed one. */
+/* Reads a length that fits int64_t. */
 static int64_t read_number(struct rdb_reader *r) {
     uint64_t n = rdb_reader_length(r);
     if (n > INT64_MAX)
@@ -295,7 +294,7 @@ static int64_t read_number(struct rdb_reader *r) {
     return rdb_reader_is_broken(r) ? 0 : (int64_t)n;
 }
 
-/* Reads a node and puts it behind `last`, the last ID of the node before. */
+/* Reads and appends a node; its IDs must follow `last`. */
 static void load_node(struct rdb_reader *r, struct stream *s, struct stream_id *last) {
     struct rdb_text id;
     struct rdb_text lp;
@@ -319,7 +318,7 @@ static void load_counts(struct rdb_reader *r, struct stream *s, enum rdb_type ty
     s->last_id = read_id(r);
     s->entries_added = s->length;
     if (type != RDB_STREAM_LISTPACKS) {
-        (void)read_id(r); /* the first ID: found anew */
+        (void)read_id(r); /* the first ID is recomputed */
         s->max_deleted_id = read_id(r);
         s->entries_added = (uint64_t)read_number(r);
     }
@@ -334,7 +333,7 @@ struct pending {
     struct stream_id id;
     int64_t delivery_ms;
     int64_t deliveries;
-    bool is_taken; /* by a consumer, or by those that have none */
+    bool is_taken; /* assigned to a consumer, or released */
 };
 
 /* A group's pending messages, by ID. */
@@ -343,7 +342,8 @@ struct pending_list {
     uint64_t count;
 };
 
-/* Reads the next ID and gives the message that is meant, once. NULL: the reader is broken. */
+/* Reads an ID and claims its pending entry. Fails the reader and returns NULL if it is missing or already
+ * claimed. */
 static const struct pending *take_pending(struct rdb_reader *r, const struct pending_list *list) {
     struct stream_id id = read_raw_id(r);
     uint64_t from = 0, to = list->count;
@@ -363,7 +363,7 @@ static const struct pending *take_pending(struct rdb_reader *r, const struct pen
     return p;
 }
 
-/* Reads a consumer and gives it those of `pending` that are its. */
+/* Reads a consumer and assigns its entries of `pending`. */
 static void load_consumer(struct rdb_reader *r, struct stream *s, struct stream_group *g, enum rdb_type type,
                           const struct pending_list *pending) {
     struct rdb_text name;
@@ -387,7 +387,7 @@ static void load_consumer(struct rdb_reader *r, struct stream *s, struct stream_
     }
 }
 
-/* Reads the group's list of pending messages. Gives a block, also when the reader breaks. */
+/* Reads the group PEL. The caller frees the result, also on failure. */
 static struct pending_list load_pending(struct rdb_reader *r) {
     struct pending_list list = {.count = rdb_reader_count(r, PENDING_BYTES_MIN)};
     list.items = mem_alloc((size_t)(list.count + 1) * sizeof *list.items);
@@ -449,13 +449,13 @@ static void load_producer(struct rdb_reader *r, struct stream *s) {
         rdb_reader_string(r, &name);
         struct stream_id id = read_id(r);
         if (!rdb_reader_is_broken(r))
-            stream_idmp_put(s, producer.bytes, name.bytes, id, 0); /* at the time 0 none is too old */
+            stream_idmp_put(s, producer.bytes, name.bytes, id, 0); /* time 0 expires nothing */
         rdb_text_deinit(&name);
     }
     rdb_text_deinit(&producer);
 }
 
-/* A stream that never had a producer, and is not configured otherwise than all, remembers nothing. */
+/* Allocates IDMP state only for a stream that had a producer or has non-default settings. */
 static void load_producers(struct rdb_reader *r, struct stream *s) {
     int64_t duration_s = read_number(r);
     uint64_t max_size = rdb_reader_length(r);

@@ -1,24 +1,21 @@
-/* rdb_value.c: the table of types, for saving and for loading.
- *
- * One file per type of value knows its bodies (rdb_str, rdb_list ...); here they meet. Saving looks at the value's type
- * and encoding and picks the number; loading goes by the number alone, since one type of value has had many. */
+/* rdb_value.c: dispatches to the per-type codecs: by data type when saving, by RDB type when loading. */
 #include "core/rdb/rdb_value.h"
 
 #include "core/rdb/rdb_types.h"
 
-enum { VALKEY_FIRST = 22 }; /* the first type number that Valkey has given itself */
+enum { VALKEY_FIRST = 22 }; /* the first Valkey-specific type number */
 
 static const struct rdb_type_ops *const ops_by_value[VALUE_TYPE_COUNT] = {
     [VALUE_STRING] = &rdb_str_ops, [VALUE_LIST] = &rdb_list_ops, [VALUE_SET] = &rdb_set_ops,
     [VALUE_ZSET] = &rdb_zset_ops,  [VALUE_HASH] = &rdb_hash_ops, [VALUE_STREAM] = &rdb_stream_ops,
 };
 
-/* By type number; the empty rows are numbers that nobody has given, or types that cannot be held. */
+/* Indexed by RDB type; empty rows are unassigned or unsupported. */
 static const struct {
     const struct rdb_type_ops *ops;
     unsigned version;  /* the first RDB version that has it */
     const char *shape; /* of the body, see rdb_skip.h */
-    const char *block; /* what the elements are packed in; "its": nothing */
+    const char *block; /* container name for log messages; "its" if there is none */
 } rows[] = {
     [RDB_MODULE] = {NULL, 9, "m", "its"},
     [RDB_STRING] = {&rdb_str_ops, RDB_VERSION_OLDEST, "s", "its"},

@@ -1,12 +1,9 @@
-/* rdb_value.h: values as RDB writes them: a type number and a body, whatever the type.
+/* rdb_value.h: serializes and deserializes values of every type.
  *
- * Saving goes in steps, so that a huge value neither fills a buffer nor holds up a shard: a saver stands on the
- * caller's stack (or in its task), remembers where it is, and each step appends about as much as it is told. The
- * value must not change from the first step to the last. A saver owns nothing: it may be dropped at any moment.
+ * Saving is incremental, so a large value neither fills a buffer nor blocks a shard. The value must not change
+ * between steps. A saver owns nothing and can be abandoned at any time.
  *
- * Loading takes bytes from anywhere. Whatever they are, the result is a sound value or none: counts are checked
- * against the bytes that are there, packed blocks are walked, doubles of members, values without elements and numbers
- * that are none are refused. */
+ * Loading accepts untrusted bytes and yields a valid value or an error. Thread: the value's owner. */
 #pragma once
 
 #include "core/rdb/rdb_reader.h"
@@ -18,13 +15,13 @@
 #include "core/value/stream.h"
 #include "core/value/zset.h"
 
-/* Who will read it. */
+/* The intended reader. */
 enum rdb_reach {
-    RDB_FOR_ALL, /* Redis 7.0 and later, as far as the value has nothing that is younger */
-    RDB_FOR_US,  /* this server, from its own log: nothing is left out */
+    RDB_FOR_ALL, /* Redis 7.0 and later, unless the value uses newer features */
+    RDB_FOR_US,  /* Basalt's own AOF: lossless */
 };
 
-/* Where the saver of a stream stands: items of its log or its groups, of a group, of a consumer. */
+/* Position in a stream: node or group (outer), within a group (middle), within a consumer (inner). */
 struct rdb_stream_cursor {
     uint8_t stage;
     const void *outer_item;
@@ -48,10 +45,10 @@ struct rdb_zset_cursor {
 struct rdb_saver {
     const struct entry *entry; /* borrowed */
     enum rdb_type type;
-    bool is_begun; /* counts and the like have been written */
+    bool is_begun; /* the header has been written */
     union {
-        size_t bytes; /* of a string that have been written */
-        size_t piece; /* of a list that comes next */
+        size_t bytes; /* string: bytes written */
+        size_t piece; /* list: next node */
         struct set_iter set;
         struct rdb_hash_cursor hash;
         struct rdb_zset_cursor zset;
@@ -62,22 +59,22 @@ struct rdb_saver {
 /* The oldest RDB version whose readers know the type. */
 unsigned rdb_version_of(enum rdb_type type);
 
-/* The type that a file or dump of this RDB version means by a number. */
+/* Maps a type byte to enum rdb_type; Redis and Valkey assign numbers from 22 differently. */
 unsigned rdb_type_in(unsigned version, unsigned type);
 
-/* What the elements of a value are packed in, for the log. */
+/* Name of the type's container encoding, for log messages. Static string. */
 const char *rdb_block_of(unsigned type);
 
-/* How bodies of the type are made up, for rdb_skip; NULL: nobody knows. */
+/* Layout string of the type, for rdb_skip; NULL if unknown. */
 const char *rdb_shape_of(unsigned type);
 
-/* Prepares to write the body of the entry's value. saver->type is then to be written in front of it. */
+/* Starts saving the entry's value, which it borrows. The caller writes saver->type before the body. */
 void rdb_saver_begin(struct rdb_saver *saver, const struct entry *e, enum rdb_reach reach);
 
 /* Appends about `bytes_max` more bytes; true when the body is complete. Strings longer than that are not compressed. */
 bool rdb_saver_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max);
 
-/* The configuration's rules for the encodings of values. */
+/* Configured encoding limits. */
 struct rdb_rules {
     struct list_rules list;
     struct set_rules set;
@@ -85,19 +82,19 @@ struct rdb_rules {
     struct hash_limits hash;
 };
 
-/* What the loader is to know besides the bytes. */
+/* Parameters of a load; the key is copied into the entry. */
 struct rdb_load {
     struct bytes key;
-    int64_t expire_ms;             /* of the key, or ENTRY_NO_EXPIRE */
+    int64_t expire_ms;             /* unix time, or ENTRY_NO_EXPIRE */
     const struct rdb_rules *rules; /* borrowed */
 };
 
 enum rdb_loaded {
     RDB_LOADED,
-    RDB_LOAD_EMPTY,     /* a value without elements: there is no such key */
-    RDB_LOAD_BROKEN,    /* the bytes are no sound value of this type */
+    RDB_LOAD_EMPTY,     /* an empty collection: no key is created */
+    RDB_LOAD_BROKEN,    /* truncated or invalid data */
     RDB_LOAD_UNKNOWN,   /* no such type */
-    RDB_LOAD_NO_MEMORY, /* the value is larger than what the allocator gives */
+    RDB_LOAD_NO_MEMORY, /* allocation failed */
 };
 
 /* Reads one body of the type. Gives the entry, NULL unless RDB_LOADED. */

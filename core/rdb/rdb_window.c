@@ -1,11 +1,10 @@
-/* rdb_window.c: sliding, and summing what is left behind.
+/* rdb_window.c: buffered reading with an incremental checksum.
  *
- *   I1  reader.at lies in the block, reader.end at the end of what was read into it; `offset` is the block's place.
- *   I2  every byte before `summed` is in the sum if it lies in its range, and no other is; bytes are summed in order.
- *       So a window that goes back sums nothing twice.
- *   I3  a fault of the source looks like the end of the file to the reader; `fault` tells the difference.
+ *   I1  reader.at and reader.end lie in the block; `offset` is the block's file offset.
+ *   I2  The checksum covers exactly the bytes of its range before `summed`, so rewinding counts nothing twice.
+ *   I3  The reader sees an I/O error as end of file; `fault` distinguishes them.
  *
- * Reading, not mapping, for the reasons that persist/segment_reader.c gives. */
+ * The file is read rather than mapped, like AOF segments. */
 #include "core/rdb/rdb_window.h"
 
 #include "core/base/crc64.h"
@@ -35,7 +34,7 @@ void rdb_window_sum(struct rdb_window *w) {
         w->summed = now; /* I2 */
 }
 
-/* Reads behind what is in the block until it is full. */
+/* Fills the rest of the block. */
 static void window_fill(struct rdb_window *w, size_t have) {
     size_t got = 0;
     enum err e = w->source.read(w->source.ctx, w->block + have, w->cap - have, w->offset + have, &got);

@@ -1,23 +1,19 @@
-/* rdb_window.h: a window that slides over a file, for those who read an RDB file from front to back.
+/* rdb_window.h: a sliding read buffer over an RDB file, which computes the CRC64 as it advances.
  *
- * `reader` reads what is in the window. Before a part of known size is read, rdb_window_want brings it in; what need
- * not be in memory at once is passed over with rdb_window_pass, however long it is. The file's checksum is made on
- * the way, of the bytes that are left behind.
- *
- * Memory: the window grows only for rdb_window_hold, and never beyond what the file has. Views into it are valid
- * until the next of these calls. Thread: the owner's. */
+ * Call rdb_window_want before decoding a small field with `reader`. The buffer grows only in rdb_window_hold,
+ * and never beyond the file size. Views are valid until the next call. Thread: the owner's. */
 #pragma once
 
 #include "core/base/err.h"
 #include "core/rdb/rdb_reader.h"
 
-/* Where the bytes come from: reads up to `len` bytes at `offset`; fewer only at the end of the file. */
+/* Input callback: reads `len` bytes at `offset`, fewer only at end of file. */
 struct rdb_source {
     enum err (*read)(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out);
     void *ctx;
 };
 
-/* The part of the file that is summed: several readers of one file may share the work (crc64_combine). */
+/* The byte range to checksum. Readers can split a file and merge results with crc64_combine. */
 struct rdb_sum {
     uint64_t from;
     uint64_t to;
@@ -28,17 +24,17 @@ struct rdb_window {
     struct rdb_reader reader; /* from the position to the window's end */
     struct rdb_source source;
     struct rdb_sum sum;
-    enum err fault; /* of the source; the window then ends where it did */
-    bool is_last;   /* nothing is behind the window */
+    enum err fault; /* I/O error of the source */
+    bool is_last;   /* the window reaches end of file */
 
     /* Private. */
     unsigned char *block;
     size_t cap;
-    uint64_t offset; /* in the file, of the block's first byte */
-    uint64_t summed; /* up to this offset */
+    uint64_t offset; /* file offset of the block */
+    uint64_t summed; /* file offset up to which the checksum is computed */
 };
 
-/* Begins at the file's front. Sums everything until told otherwise (sum.from, sum.to). */
+/* Starts at offset 0. The checksum covers the whole file unless the caller narrows its range. */
 void rdb_window_init(struct rdb_window *w, struct rdb_source source);
 void rdb_window_deinit(struct rdb_window *w);
 
@@ -58,15 +54,15 @@ static inline void rdb_window_want(struct rdb_window *w) {
         rdb_window_slide(w);
 }
 
-/* Passes over `bytes` bytes; breaks the reader when the file has not so many. */
+/* Skips `bytes` bytes; fails the reader if the file is shorter. */
 void rdb_window_pass(struct rdb_window *w, uint64_t bytes);
 
-/* Goes to an offset that was passed before, and brings [offset, end) into the window, where `end` was passed too.
- * False: there is no memory for it, or the source has a fault. */
+/* Rewinds to `offset` and buffers [offset, end), a range already skipped. Returns false on allocation or I/O
+ * failure. */
 bool rdb_window_hold(struct rdb_window *w, uint64_t offset, uint64_t end) ATTR_MUST_USE;
 
-/* Goes back to a place that is in the window, with a sound reader. */
+/* Rewinds to a position inside the window and clears the reader's error. */
 void rdb_window_return(struct rdb_window *w, const unsigned char *at);
 
-/* Sums what was read up to the position. */
+/* Updates the checksum up to the current position. */
 void rdb_window_sum(struct rdb_window *w);

@@ -1,8 +1,7 @@
-/* rdb_writer.c: lengths, strings and doubles in the shapes that rdb_format.h draws.
+/* rdb_writer.c: encodes lengths, strings and doubles.
  *
- * Redis's own choices are repeated where a reader could tell: the shortest length, integers before compression,
- * compression only when it saves at least four bytes. So the payload of a value is, but for the packed bytes, the one
- * that Redis would give. */
+ * It makes the same choices as Redis: the shortest length, integers before compression, and compression only
+ * if it saves four bytes. Output is therefore identical except for the LZF bytes. */
 #include "core/rdb/rdb_writer.h"
 
 #include "core/base/num.h"
@@ -12,8 +11,8 @@
 
 enum {
     INT_TEXT_MAX = 11, /* longest text of a 32-bit integer */
-    PACKED_MIN = 21,   /* shortest string that is worth packing */
-    PACKED_GAIN = 4,   /* bytes that packing must save */
+    PACKED_MIN = 21,   /* shortest string worth compressing */
+    PACKED_GAIN = 4,   /* bytes that compression must save */
 };
 
 void rdb_writer_init(struct rdb_writer *w, struct buf *out, bool is_compressing) {
@@ -69,7 +68,7 @@ void rdb_writer_packed(struct rdb_writer *w, struct bytes packed, size_t len) {
     rdb_writer_raw(w, packed.ptr, packed.len);
 }
 
-/* True if `text` was written packed. */
+/* True if `text` was written compressed. */
 static bool write_packed(struct rdb_writer *w, struct bytes text) {
     if (!w->is_compressing || text.len < PACKED_MIN || text.len > UINT32_MAX)
         return false;

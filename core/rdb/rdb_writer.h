@@ -1,7 +1,6 @@
-/* rdb_writer.h: writing the parts that RDB values are made of (rdb_format.h) into a buffer.
+/* rdb_writer.h: appends RDB lengths, strings and doubles (rdb_format.h) to a buffer.
  *
- * The buffer is the caller's and may be emptied between two calls. Nothing fails: sizes come from values that are in
- * memory already. */
+ * The caller owns the buffer and may drain it between calls. Nothing fails. Thread: the owner's. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -9,9 +8,9 @@
 
 struct rdb_writer {
     struct buf *out;     /* borrowed */
-    bool is_compressing; /* strings of more than 20 bytes are packed with LZF where that makes them smaller */
-    unsigned tried;      /* strings for which that was tried */
-    unsigned packed;     /* and worth it */
+    bool is_compressing; /* try LZF on strings longer than 20 bytes */
+    unsigned tried;      /* compression attempts */
+    unsigned packed;     /* successful attempts */
 };
 
 void rdb_writer_init(struct rdb_writer *w, struct buf *out, bool is_compressing);
@@ -22,16 +21,16 @@ static inline void rdb_writer_byte(struct rdb_writer *w, unsigned byte) {
 
 void rdb_writer_length(struct rdb_writer *w, uint64_t length);
 
-/* A string: as an integer when it is the text of one of up to 32 bits, packed when that pays, else as it is. */
+/* Writes a string as a 32-bit integer if possible, else compressed if that is smaller, else raw. */
 void rdb_writer_string(struct rdb_writer *w, struct bytes text);
 
-/* A string of `len` bytes that is at hand in packed form. */
+/* Writes LZF data whose uncompressed size is `len` bytes. */
 void rdb_writer_packed(struct rdb_writer *w, struct bytes packed, size_t len);
 
 /* The string that is the decimal text of `value`. */
 void rdb_writer_int(struct rdb_writer *w, int64_t value);
 
-/* Bytes of no string. */
+/* Writes bytes without a length prefix. */
 void rdb_writer_raw(struct rdb_writer *w, const void *bytes, size_t len);
 
 /* Little-endian fixed widths. */

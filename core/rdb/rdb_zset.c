@@ -5,9 +5,8 @@
  *   RDB_ZSET_ZIPLIST   a string, the ziplist of member, score
  *   RDB_ZSET_LISTPACK  a string, the listpack of member, score
  *
- * Written are the second, from the greatest score down as Redis does it, and the last. What is read goes in one by
- * one: the order of a stranger's elements is not believed, a member that comes twice is refused, and so is a score
- * that is not a number. */
+ * Saving uses RDB_ZSET_2, in descending order as Redis does, or RDB_ZSET_LISTPACK. Loading inserts elements
+ * one by one, so it does not trust their order and validates each member and score. */
 #include "core/ds/listpack.h"
 #include "core/rdb/rdb_old_blocks.h"
 #include "core/rdb/rdb_types.h"
@@ -84,7 +83,7 @@ static struct zset load_elements(struct rdb_reader *r, enum rdb_type type, const
     return zset;
 }
 
-/* The score that an element of a listpack is. */
+/* Decodes a listpack element as a score. */
 static double score_of(struct rdb_reader *r, const unsigned char *at) {
     char scratch[NUM_INT_TEXT_MAX];
     int64_t integer;
@@ -96,7 +95,7 @@ static double score_of(struct rdb_reader *r, const unsigned char *at) {
     return score;
 }
 
-/* The listpack or, if it is an older block, what it becomes; NULL when it is not sound. To be freed. */
+/* Gives a listpack, converting a ziplist; NULL if corrupt. */
 static unsigned char *read_block(struct rdb_reader *r, enum rdb_type type) {
     struct rdb_text block;
     unsigned char *lp = NULL;

@@ -1,4 +1,4 @@
-/* lib.c: what the libraries for scripts have in common. */
+/* lib.c: helpers shared by the script libraries. */
 #include "core/script/lib.h"
 
 #include <stdint.h>

@@ -1,9 +1,8 @@
-/* lib.h: libraries that scripts find as globals besides Lua's own: cjson, cmsgpack, struct, bit.
+/* lib.h: the script libraries cjson, cmsgpack, struct and bit.
  *
- * Each behaves as the one of the same name in Redis 7, error texts included, but takes nothing for granted about what
- * a script hands it: no read beyond a string, no depth without an end, no memory beyond the interpreter's limit.
- * `cjson` is the library lua-cjson behind a guard, the others are ours. Each opener leaves the library's table on the
- * stack and returns 1. */
+ * Behaviour and error texts follow Redis 7. All input is untrusted: reads, nesting and memory are bounded.
+ * Each opener pushes the library table and returns 1. Errors are raised as Lua errors. Thread: the owner of
+ * the lua_State. */
 #pragma once
 
 #include <lauxlib.h>
@@ -17,24 +16,23 @@ int lib_cjson_open(lua_State *L);
 int lib_cmsgpack_open(lua_State *L);
 int lib_struct_open(lua_State *L);
 
-/* Makes a table of the functions, and leaves it on the stack. */
+/* Pushes a new table of `count` functions. */
 void lib_new(lua_State *L, const luaL_Reg *functions, size_t count);
 
-/* Slots of the Lua stack that a library's function may use. It bounds recursion, too: each level takes at least one.
- * Lua 5.1 has this limit itself; later versions allow a million, more than the C stack bears. */
+/* Lua stack slots that a library function may use, as in Lua 5.1. This also bounds recursion. */
 enum { LIB_SLOTS_MAX = 8000 };
 
-/* Makes room for `slots` more values; false beyond the limit. */
+/* Reserves `slots` more stack slots; returns false beyond the limit. */
 bool lib_has_room(lua_State *L, int slots);
 
 /* The same, or raises "stack overflow (<why>)". */
 void lib_need_room(lua_State *L, int slots, const char *why);
 
-/* An argument as an integer, cut towards zero whatever kind of number it is. */
+/* Returns a numeric argument truncated towards zero; INT64_MIN if out of range. Raises for other types. */
 lua_Integer lib_check_integer(lua_State *L, int index);
 lua_Integer lib_opt_integer(lua_State *L, int index, lua_Integer absent);
 
-/* Pushes the number whose IEEE 754 bits these are: a double's, or a float's in the lower half. */
+/* Pushes the IEEE 754 double in `bits`, or the float in its low half. */
 void lib_push_float(lua_State *L, uint64_t bits, bool is_double);
 
 /* lib_cjson_open with a lower limit on the size of encoded JSON. cjson.new() uses the default again. */

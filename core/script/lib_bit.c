@@ -1,9 +1,8 @@
-/* lib_bit.c: `bit`, operations on 32-bit integers.
+/* lib_bit.c: the `bit` library: operations on 32-bit integers.
  *
- * A number becomes 32 bits as its low bits in two's complement: what lies outside of 32 bits is cut off, a fraction
- * is rounded to even. Adding 2^52 + 2^51 does both at once, because a double of that size has its units in the lowest
- * bit of the mantissa; for numbers beyond 2^51 the result is arbitrary but always the same, and scripts have come to
- * know it. Results are signed, as in Redis: bit.bnot(0) is -1. */
+ * A number is rounded to even and reduced to its low 32 bits. Adding 2^52 + 2^51 does both, because it moves
+ * the units to the lowest mantissa bit. Beyond 2^51 the result is arbitrary but matches Redis. Results are
+ * signed: bit.bnot(0) is -1. */
 #include "core/base/attr.h"
 #include "core/script/lib.h"
 
@@ -55,7 +54,7 @@ static int bit_bxor(lua_State *L) {
     return bit_result(L, bits);
 }
 
-/* The distance of a shift: its low five bits. */
+/* The shift count: the low five bits of the argument. */
 static uint32_t bit_distance(lua_State *L) {
     return bit_argument(L, 2) & 31;
 }
@@ -102,7 +101,7 @@ static int bit_tohex(lua_State *L) {
     uint32_t count = lua_isnone(L, 2) ? DIGITS_MAX : bit_argument(L, 2);
     const char *digits = "0123456789abcdef";
     if (count >> 31) {
-        count = -count; /* of the smallest integer: itself, and more than enough (CVE-2024-31449) */
+        count = -count; /* unsigned; clamped below */
         digits = "0123456789ABCDEF";
     }
     if (count > DIGITS_MAX)

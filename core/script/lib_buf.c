@@ -1,6 +1,5 @@
-/* lib_buf.c: the slow path of a buffer that survives Lua's longjmp by needing no clean-up: doubling into a new
- * userdata. The old one stays alive until the next step of the collector, so a result of n bytes takes up to 3n in
- * between. */
+/* lib_buf.c: grows the buffer by doubling into a new userdata. The old one lives until the next GC step, so a
+ * result of n bytes needs up to 3n temporarily. */
 #include "core/script/lib_buf.h"
 
 #include <lauxlib.h>

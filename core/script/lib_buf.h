@@ -1,11 +1,10 @@
-/* lib_buf.h: a growing byte buffer for C functions that Lua calls.
+/* lib_buf.h: a growable byte buffer for C functions called from Lua.
  *
- * Lua's errors jump over C frames, so what such a function holds must not need to be freed. This buffer begins on the
- * C stack and moves to a userdata when it outgrows that; the collector frees it, and the interpreter's memory limit
- * covers it.
+ * It needs no cleanup, so it is safe across Lua's longjmp: it starts on the C stack and grows into a userdata,
+ * which counts against the VM's memory limit.
  *
- * Owner: the C function that has it as a local variable. One slot of its Lua stack belongs to the buffer. Any call that
- * appends may raise an error of Lua's ("not enough memory"). */
+ * Owner: the C function that declares it. It occupies one Lua stack slot. Appending may raise "not enough
+ * memory". */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -16,7 +15,7 @@ enum { LIB_BUF_FIRST_BYTES = 2048 };
 
 struct lib_buf {
     lua_State *L;
-    int slot; /* where the userdata lies; nil while `first` suffices */
+    int slot; /* stack index of the userdata; nil while `first` suffices */
     char *ptr;
     size_t len;
     size_t cap;
@@ -33,10 +32,10 @@ static inline void lib_buf_init(struct lib_buf *b, lua_State *L) {
     b->cap = sizeof b->first;
 }
 
-/* Makes room for `more` bytes beyond len (slow path of lib_buf_room). */
+/* Slow path of lib_buf_room. */
 void lib_buf_grow(struct lib_buf *b, size_t more);
 
-/* Room for `more` bytes at the end; the pointer is valid until the next call. Add to len what was written. */
+/* Reserves `more` bytes at the end. The pointer is valid until the next call; the caller advances len. */
 static inline char *lib_buf_room(struct lib_buf *b, size_t more) {
     if (UNLIKELY(b->cap - b->len < more))
         lib_buf_grow(b, more);

@@ -1,18 +1,13 @@
-/* lib_cjson.c: `cjson`, JSON to and from Lua's values, is the library lua-cjson. What stands here keeps from it what
- * would harm it.
+/* lib_cjson.c: the `cjson` library: lua-cjson behind wrappers that limit its input.
  *
- * The library counts in type int, asks the C library for memory, ends the process where it gets none, and loses what
- * it holds when Lua raises an error under it. So whatever it is given is measured first:
+ * lua-cjson allocates outside the VM's memory limit and must not be interrupted by a Lua error, so input is
+ * measured first:
  *
- *   I1  A text that it writes stays below CJSON_TEXT_MAX bytes, room for a string that grows sixfold included. Above,
- *       its lengths wrap (CVE-2022-24834).
- *   I2  While it runs, no allocation of the interpreter's fails: an upper bound of all that it can ask for is free
- *       within the limit before it begins. No finalizer runs between, because scripts have none.
- *   I3  It goes at most CJSON_DEPTH_MAX levels deep: Lua 5.1 had no stack for more, later versions have, and the stack
- *       of C has not.
+ *   I1  Encoded JSON, with worst-case escaping, stays below CJSON_TEXT_MAX bytes.
+ *   I2  No VM allocation fails inside the library: an upper bound of its needs is available before the call.
+ *   I3  Nesting is at most CJSON_DEPTH_MAX levels, as under Lua 5.1.
  *
- * A guard calls the library's function as a part of itself, with the same arguments and upvalue: so errors name the
- * place in the script, as they do in Redis. */
+ * A wrapper calls the library function in its own Lua frame, so errors name the script's line, as in Redis. */
 #include "core/base/attr.h"
 #include "core/base/bytes.h"
 #include "core/script/lib.h"
@@ -25,11 +20,11 @@ enum {
     CJSON_DEPTH_MAX = LIB_SLOTS_MAX / 3, /* a table, a key and a value for each */
     CJSON_NUMBER_BYTES = 32,
     CJSON_HOLE_BYTES = 5, /* "null," */
-    /* What a value takes in the interpreter at most: a table, and its share of another one that grows. */
+    /* Upper bound of VM memory per decoded value: a table plus its slot in a growing parent. */
     CJSON_VALUE_BYTES = 200,
 };
 
-/* Upvalues of a guard. The first is the library's own, which it finds there; the last one is the guard's. */
+/* Upvalues of a wrapper. lua-cjson expects its settings in the first. */
 enum { CJSON_SETTINGS = 1, CJSON_FUNCTION, CJSON_OWN, CJSON_LIMIT };
 
 static int cjson_call_library(lua_State *L) {
@@ -59,12 +54,12 @@ static void cjson_need_memory(lua_State *L, size_t bytes) {
 
 /* ---- encode ---- */
 
-/* The length of a value's text, or more. */
+/* An upper bound of a value's encoded size. */
 struct measure {
     lua_State *L;
     size_t bytes;
     size_t bytes_max;
-    bool is_too_deep; /* nothing more is to be measured: the library will refuse it */
+    bool is_too_deep; /* stop measuring: the library will reject the value */
 };
 
 static void measure_add(struct measure *m, size_t bytes) {
@@ -77,7 +72,7 @@ static void measure_string(struct measure *m, int index) {
     enum { GROWTH = 6 }; /* "\u0000" */
     size_t len;
     const unsigned char *text = (const unsigned char *)lua_tolstring(m->L, index, &len);
-    if (len > (m->bytes_max - m->bytes) / GROWTH) /* I1: it makes room for the worst */
+    if (len > (m->bytes_max - m->bytes) / GROWTH) /* I1 */
         cjson_fail_for_memory(m->L);
     size_t escapes = 0;
     for (size_t i = 0; i < len; i++)
@@ -176,7 +171,7 @@ static int cjson_set_depth(lua_State *L) {
     return cjson_call_library(L);
 }
 
-/* Told back, and without effect: a buffer that is kept would escape the memory limit, so there is none. */
+/* Records the setting without applying it: a retained buffer would bypass the memory limit. */
 static int cjson_keep_buffer(lua_State *L) {
     if (!lua_isnoneornil(L, 1)) {
         cjson_call_library(L);
@@ -189,7 +184,7 @@ static int cjson_keep_buffer(lua_State *L) {
     return 1;
 }
 
-/* Puts a guard before function `name` of the table below the top; pops its upvalue CJSON_OWN from there. */
+/* Wraps function `name` of the table at index -2. Pops the value for the upvalue CJSON_OWN. */
 static void cjson_guard(lua_State *L, const char *name, lua_CFunction guard, size_t text_max_bytes) {
     lua_getfield(L, -2, name);
     lua_getupvalue(L, -1, CJSON_SETTINGS); /* own function settings */

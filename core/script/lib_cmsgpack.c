@@ -8,11 +8,11 @@
  *   other table                          map
  *   nil, functions, the 17th level       nil
  *
- * Reading is strict in what it needs: an announced length is believed only as far as there are bytes, and no memory
- * is set aside for it. bin and ext are not read, as in Redis. Nesting is as deep as Lua's stack allows (8000 slots).
+ * Decoding checks each length against the remaining input and preallocates nothing. As in Redis, bin and ext
+ * are rejected. Nesting is limited by LIB_SLOTS_MAX.
  *
- * A list with holes has the length (#) that Lua happens to give it, so tables are filled key by key in the order of the
- * bytes, nil included, exactly as Redis does: presized tables would answer differently. */
+ * Tables are filled key by key in input order, nil included: presizing would change the length (#) of a sparse
+ * list from what Redis gives. */
 #include "core/base/attr.h"
 #include "core/script/lib.h"
 #include "core/script/lib_buf.h"
@@ -27,7 +27,7 @@ enum {
 
 /* ---- writing ---- */
 
-/* A byte that says what follows, and a number of `width` bytes, 1 to 8. */
+/* Writes a type byte and a number of `width` bytes, 1 to 8. */
 static void pack_head(struct lib_buf *to, unsigned char type, uint64_t number, unsigned width) {
     char *at = lib_buf_room(to, CMSGPACK_BYTE_MAX);
     uint64_t wire = __builtin_bswap64(number << (64 - 8 * width));
@@ -194,7 +194,7 @@ enum unpack_kind {
     KIND_MAP,
 };
 
-/* The bytes 0xc0 to 0xdf: what they begin, and the width of the number that follows. */
+/* Kind and argument width of the type bytes 0xc0 to 0xdf. */
 static const struct {
     unsigned char kind; /* enum unpack_kind */
     unsigned char width;
@@ -317,7 +317,7 @@ static int cmsgpack_unpack(lua_State *L) {
     return unpack_values(L, &data, INT_MAX);
 }
 
-/* The offset of what is left, or -1, and up to `limit` values. Both 0: as unpack. */
+/* Pushes the next offset (-1 at the end) and up to `limit` values. With both 0 it acts as unpack. */
 static int unpack_some(lua_State *L, lua_Integer limit, lua_Integer offset) {
     struct bytes data = unpack_input(L);
     if (offset < 0 || limit < 0) /* the second number is not the limit in Redis either */

@@ -10,8 +10,7 @@
  *   x                 a zero byte; nothing when reading
  *   < > !n blank      from here on: little endian, big endian, alignment up to n; nothing
  *
- * Positions are checked as `size <= length - position`, never by a sum that could wrap (CVE-2018-11219), and the
- * padding of an item is under 32 bytes whatever alignment is asked for. */
+ * Bounds are checked as `size <= length - position`, which cannot overflow. Padding is always below 32 bytes. */
 #include "core/base/attr.h"
 #include "core/script/lib.h"
 
@@ -32,7 +31,7 @@ struct struct_layout {
     size_t align_max;
 };
 
-/* Reads the number behind an option. */
+/* Parses the number after an option. */
 static int struct_number(lua_State *L, const char **format, int absent) {
     if (!isdigit((unsigned char)**format))
         return absent;
@@ -45,7 +44,7 @@ static int struct_number(lua_State *L, const char **format, int absent) {
     return number;
 }
 
-/* The bytes that an option's item takes; 0 where only the data tell, and for options without one. */
+/* Size of an option's item in bytes; 0 if it is variable or there is no item. */
 static size_t struct_item_size(lua_State *L, char option, const char **format) {
     switch (option) {
     case 'b':
@@ -70,7 +69,7 @@ static size_t struct_item_size(lua_State *L, char option, const char **format) {
     }
 }
 
-/* The bytes between `position` and the item's place. Sizes that are no power of two give odd but fixed places. */
+/* Padding bytes before an item at `position`. */
 static size_t struct_padding(const struct struct_layout *layout, char option, size_t size, size_t position) {
     if (size == 0 || option == 'c')
         return 0;
@@ -78,7 +77,7 @@ static size_t struct_padding(const struct struct_layout *layout, char option, si
     return (align - (position & (align - 1))) & (align - 1);
 }
 
-/* An option that changes the layout, or none at all. */
+/* Applies an endianness or alignment option. */
 static void struct_control(lua_State *L, char option, const char **format, struct struct_layout *layout) {
     switch (option) {
     case ' ': return;
@@ -95,7 +94,7 @@ static void struct_control(lua_State *L, char option, const char **format, struc
     }
 }
 
-/* A number as 64 bits. Outside of their range it is what x86-64 makes of it, as C leaves that open. */
+/* Converts to 64 bits. Out-of-range values give the x86-64 result on every CPU. */
 static uint64_t struct_bits(double number) {
     const double limit = 9223372036854775808.0; /* 2^63 */
     if (number >= -limit && number < limit)
@@ -126,7 +125,7 @@ static size_t struct_put_string(lua_State *L, luaL_Buffer *to, int index, char o
     const char *text = luaL_checklstring(L, index, &len);
     if (size == 0)
         size = len;
-    luaL_argcheck(L, len >= size, index + 1, "string too short"); /* Redis names the argument behind it */
+    luaL_argcheck(L, len >= size, index + 1, "string too short"); /* Redis reports the next argument */
     luaL_addlstring(to, text, size);
     if (option == 's') {
         luaL_addchar(to, '\0');
@@ -215,7 +214,7 @@ static int struct_unpack(lua_State *L) {
     const char *data = luaL_checklstring(L, 2, &len);
     lua_Integer first = lib_opt_integer(L, 3, 1);
     luaL_argcheck(L, first != 0, 3, "offset must be 1 or greater");
-    size_t position = (size_t)first - 1; /* a negative one is beyond every string */
+    size_t position = (size_t)first - 1; /* the caller checks the bounds */
     int count = 0;
     struct struct_layout layout = {.align_max = 1};
     while (*format != '\0') {

@@ -1,10 +1,7 @@
-/* lua_compat51.c: loadstring, load, gcinfo, coroutine.running, string.format, and what has left `table` and `math`.
+/* lua_compat51.c: Lua 5.1 versions of base, coroutine, string, table and math functions.
  *
- * Functions over lists look at what is in the table, as in 5.1, and never ask its metamethods: those may be functions
- * of C, which nothing can stop, for a list without an end.
- *
- * Compiled code is never loaded: mode "t" takes text only. string.format is Lua's own behind a look at the format:
- * 5.4 has no %u, and lets %s and %q take any value. */
+ * List functions use raw access and ignore metamethods, as in 5.1. Only source text is compiled (mode "t").
+ * string.format adapts the format and calls Lua's own: 5.4 lacks %u and accepts any value for %s and %q. */
 #include "core/script/lua_compat51.h"
 
 #include "core/script/lua_escapes.h"
@@ -22,23 +19,21 @@ void lua_compat51_pause(lua_State *L) {
         hook(L, NULL);
 }
 
-/* For each round of a loop over a list. A list may be called long although it is not:
- * the operator # may take one with elements 1 to 5, 8, 16, 32 ... 2^52 for one of 2^52 elements. */
+/* Call once per iteration of a loop over a list, so that SCRIPT KILL can interrupt it. */
 static void compat_count(lua_State *L, lua_Integer round) {
     enum { ROUNDS = 1 << 16 };
     if (UNLIKELY(round % ROUNDS == 0))
         lua_compat51_pause(L);
 }
 
-/* Goes on as the function of Lua 5.4 that is the first upvalue, in this function's place: its errors tell of the
- * script's call. */
+/* Calls the Lua 5.4 function in the first upvalue within this frame, so that errors name the script's call. */
 static int compat_original(lua_State *L) {
     return lua_tocfunction(L, lua_upvalueindex(1))(L);
 }
 
 /* ---- globals ---- */
 
-/* What load and loadstring answer: the function, or nil and the message. */
+/* Results of load and loadstring: the function, or nil and a message. */
 static int compat_loaded(lua_State *L, int status) {
     if (status == LUA_OK)
         return 1;
@@ -64,7 +59,7 @@ static int base_loadstring(lua_State *L) {
     return compat_loaded(L, lua_compat51_compile(L, bytes_of(text, len), name));
 }
 
-enum { LOAD_PIECE = 3 }; /* the stack's place for the piece that the parser reads */
+enum { LOAD_PIECE = 3 }; /* stack index that anchors the chunk being parsed */
 
 static const char *load_read(lua_State *L, void *ctx, size_t *len) {
     (void)ctx;
@@ -82,7 +77,7 @@ static const char *load_read(lua_State *L, void *ctx, size_t *len) {
     return lua_tolstring(L, LOAD_PIECE, len);
 }
 
-/* The pieces go to the parser as they come: nobody mends their backslashes. */
+/* Chunks go to the parser unchanged, without translation of escapes. */
 static int base_load(lua_State *L) {
     luaL_checktype(L, 1, LUA_TFUNCTION);
     const char *name = luaL_optstring(L, 2, "=(load)");
@@ -97,7 +92,7 @@ static int base_assert(lua_State *L) {
     return luaL_error(L, "%s", luaL_optstring(L, 2, "assertion failed!"));
 }
 
-/* A number is told its place, too. */
+/* Unlike 5.4, also prefixes a number with the source location. */
 static int base_error(lua_State *L) {
     int level = (int)luaL_optinteger(L, 2, 1);
     lua_settop(L, 1);
@@ -124,7 +119,7 @@ static int base_ipairs(lua_State *L) {
     return 3;
 }
 
-/* In another base than ten, a number is what strtoul takes for one: "0x" in front and a sign, too. */
+/* Bases other than ten follow strtoul: a sign and "0x" are accepted. */
 static int base_tonumber(lua_State *L) {
     enum { BASE_MIN = 2, BASE_MAX = 36, BASE_USUAL = 10 };
     lua_Integer base = luaL_optinteger(L, 2, BASE_USUAL);
@@ -151,7 +146,7 @@ static int base_gcinfo(lua_State *L) {
 
 static int coroutine_running(lua_State *L) {
     if (lua_pushthread(L))
-        lua_pushnil(L); /* the main one is none */
+        lua_pushnil(L); /* 5.1 returns nil for the main thread */
     return 1;
 }
 
@@ -184,7 +179,7 @@ static int string_format(lua_State *L) {
     return compat_original(L);
 }
 
-/* string.rep without the separator of later versions. The original counts through all copies of an empty string. */
+/* string.rep without the separator argument of later versions. */
 static int string_rep(lua_State *L) {
     size_t len;
     luaL_checklstring(L, 1, &len);
@@ -201,7 +196,7 @@ static void table_check(lua_State *L) {
         lua_guard_refuse(L);
 }
 
-/* Any position will do, also far behind the end. */
+/* As in 5.1, the position may be outside the list. */
 static int table_insert(lua_State *L) {
     table_check(L);
     lua_Integer end = (lua_Integer)lua_rawlen(L, 1) + 1;
@@ -309,7 +304,7 @@ static int table_maxn(lua_State *L) {
     return 1;
 }
 
-/* Calls the function at 2 with key and value; true if it has answered something. */
+/* Calls the function at index 2 with key and value; true if the result is not nil. */
 static bool table_visit(lua_State *L, int key, int value) {
     lua_pushvalue(L, 2);
     lua_pushvalue(L, key);

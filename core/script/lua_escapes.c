@@ -1,10 +1,10 @@
-/* lua_escapes.c: a look for backslashes first, which few scripts have; only then the text is cut into words, because
- * in comments and long strings they mean nothing. */
+/* lua_escapes.c: tokenizes only scripts that contain a backslash, and leaves comments and long strings
+ * unchanged. */
 #include "core/script/lua_escapes.h"
 
 #include "core/script/lua_words.h"
 
-/* Does the backslash before it have the same meaning in both? */
+/* True if the escape has the same meaning in Lua 5.1 and 5.4. */
 static bool is_escape(char c) {
     return (c >= '0' && c <= '9') || (c != '\0' && strchr("abfnrtv\\\"'\r\n", c) != NULL);
 }

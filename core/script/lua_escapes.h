@@ -1,11 +1,10 @@
-/* lua_escapes.h: backslashes in the strings of scripts, which Lua 5.1 takes more lightly than 5.4.
+/* lua_escapes.h: translates Lua 5.1 string escapes for the 5.4 compiler.
  *
- * Before a character without a meaning of its own 5.1 ignores the backslash: '\.' is a dot. 5.4 refuses such a
- * script, and knows three more: '\x41' is "x41" in 5.1. */
+ * Lua 5.1 ignores the backslash of an unknown escape: '\.' is "." and '\x41' is "x41". Lua 5.4 rejects the
+ * first and decodes the second. Thread: any. */
 #pragma once
 
 #include "core/base/buf.h"
 
-/* Appends the text with those backslashes left out, so that 5.4 reads the strings that 5.1 would read. False: there
- * are none, and nothing was appended. */
+/* Appends `text` without those backslashes. Returns false and appends nothing if there are none. */
 bool lua_escapes_mend(struct bytes text, struct buf *mended);

@@ -1,25 +1,23 @@
-/* lua_guard.c: views.
+/* lua_guard.c: read-only views implemented as proxy tables.
  *
- *   view  = {}, with the metatable {__index = real, __newindex = refuse, __len = length of real, [mark] = real}
- *   I1  registry[views] maps each real table to its view, so that cycles (_G._G) end, and equality holds.
- *   I2  no function that scripts can call gives them `real`: __pairs is not used, because it would have to hand out
- *       what `next` walks over; `pairs` and `next` of ours take the view and look behind it themselves.
+ *   view  = {}, with the metatable {__index = real, __newindex = raise, __len = length of real, [mark] = real}
+ *   I1  registry[views] maps each real table to its view, so cycles (_G._G) terminate and equality holds.
+ *   I2  No function available to scripts returns `real`. `pairs` and `next` are replaced, as __pairs would expose it.
  *
- * Redis patches its copy of Lua so that a table can be marked. We link the library as the distribution made it. Lua
- * 5.4 writes to a field that exists without calling anything, so there is no place to stand in between, as there was
- * in 5.1. The cost is a second look-up for each use of a shared table, some 15 nanoseconds.
+ * Redis patches Lua to flag tables as read-only. Basalt links the distribution's unmodified library, at the
+ * cost of a second lookup per access to a shared table.
  *
- * One glance at Lua's own structure is left: whether a table has fields (lua_guard_fields). Lua 5.4 lays a table out as
+ * lua_guard_fields reads Lua 5.4's internal table header:
  *
  *   offset  width  field (64-bit machine)
  *        0      8  next object
  *        8      1  type
- *        9      1  marks of the collector
+ *        9      1  GC marks
  *       10      1  flags
  *       11      1  log2 of the node count
  *       12      4  size of the array part
  *       16      8  array part
- *       24      8  nodes: one address for all tables without any */
+ *       24      8  hash part: one shared address for all empty ones */
 #include "core/script/lua_guard.h"
 
 #include "core/base/attr.h"
@@ -56,8 +54,7 @@ bool lua_guard_open(lua_State *L, int index) {
     return false;
 }
 
-/* Called for a write in a script's code, it says where; for one inside a C function, such as table.insert, it
- * cannot. */
+/* The __newindex metamethod. The error has a source location only if Lua code made the write. */
 static int guard_refuse(lua_State *L) {
     return luaL_error(L, guard_refusal);
 }
@@ -128,7 +125,7 @@ void lua_guard_seal(lua_State *L) {
 
 /* ---- functions that go around metatables ---- */
 
-/* Replaces a view at `index` by what is behind it. */
+/* Replaces a view at `index` with its real table. */
 static bool guard_look_behind(lua_State *L, int index) {
     if (!lua_guard_open(L, index))
         return false;
@@ -191,14 +188,13 @@ static int guard_getmetatable(lua_State *L) {
     if (!lua_isnil(L, -1))
         return 1;
     lua_pop(L, 1);
-    if (is_shared) /* by all scripts, as that of strings */
+    if (is_shared) /* shared by all scripts, like the string metatable */
         lua_guard_seal(L);
     return 1;
 }
 
-/* Lua looks for a finalizer at the moment in which a table gets its metatable. One of a script would run whenever the
- * collector finds the table: inside somebody else's script, with that user's rights, and where no hook can stop it.
- * Lua 5.1 had none for tables. */
+/* Hides __gc while the metatable is set, so that Lua registers no finalizer. Script code must run only during
+ * its own call, and Lua 5.1 has no finalizers for tables. */
 static void guard_set_without_finalizer(lua_State *L) {
     lua_pushliteral(L, "__gc");
     lua_pushvalue(L, -1);
@@ -212,7 +208,7 @@ static void guard_set_without_finalizer(lua_State *L) {
     lua_pushnil(L);
     lua_rawset(L, 2);
     lua_setmetatable(L, 1); /* table metatable "__gc" finalizer */
-    lua_rawset(L, 2);       /* into the place that it had: there is no need for memory */
+    lua_rawset(L, 2);       /* reuses the existing slot, so it cannot fail */
     lua_settop(L, 1);
 }
 

@@ -1,7 +1,7 @@
-/* lua_messages.c: some messages only spell a word in another way; others have their parts in another order.
+/* lua_messages.c: rewrites the wording and order of error messages.
  *
- * What 5.4 does not tell any more stays untold: the name of the variable in "attempt to add a 'string' with a
- * 'number'", or the word behind a `break` outside of loops. */
+ * Details that 5.4 omits cannot be restored: the variable name in string arithmetic, and the token after a
+ * misplaced `break`. */
 #include "core/script/lua_messages.h"
 
 #include "core/base/attr.h"
@@ -33,7 +33,7 @@ static bool reword_attempt(lua_State *L, const char *text) {
     return true;
 }
 
-/* "attempt to add a 'string' with a 'nil'": the first of them that is no number, nor might be one, was to blame. */
+/* "attempt to add a 'string' with a 'nil'": 5.1 names the first operand that cannot be a number. */
 static bool reword_arithmetic(lua_State *L, const char *text) {
     const char *begin = strstr(text, "attempt to ");
     const char *first = begin ? strstr(begin, " a '") : NULL;

@@ -1,7 +1,7 @@
-/* lua_messages.h: the errors of Lua 5.4 in the words of 5.1, which clients may know. */
+/* lua_messages.h: rewrites Lua 5.4 error messages to the 5.1 wording that Redis clients see. */
 #pragma once
 
 #include <lua.h>
 
-/* If the value at the top is a message, puts the older one in its place. */
+/* If the top of the stack is a known message, replaces it. May raise a memory error. */
 void lua_messages_reword(lua_State *L);

@@ -1,19 +1,17 @@
-/* lua_numbers.c: what stands between the object files of Lua 5.4.
+/* lua_numbers.c: link-time wrappers around functions of Lua 5.4.
  *
- *   luaO_str2num        text to number: numerals of the compiler, tonumber, arithmetic on strings. Integers become
- *                       floats.
- *   lua_pushinteger     results of library functions. The same.
- *   luaO_tostring       number to text, for `..`, table.concat and all of the interface: "%.14g", nothing added.
- *   luaL_tolstring      tostring() and "%s" make their own text of a number; they are led to the former.
- *   luaL_checkinteger,  arguments of library functions: cut towards zero instead of refused.
+ *   luaO_str2num        numerals, tonumber and string coercion yield floats
+ *   lua_pushinteger     library results are floats
+ *   luaO_tostring       numbers are formatted with "%.14g"
+ *   luaL_tolstring      likewise for tostring() and "%s"
+ *   luaL_checkinteger,  fractional arguments are truncated instead of rejected
  *   luaL_optinteger
- *   luaS_hash           the number of chance that is in all hashes of an interpreter: always the same one.
+ *   luaS_hash           the hash seed is constant
  *
- * The only integers left are those of the operator #. They are small, meet floats in the next operation, and print
- * alike.
+ * Only the # operator still yields integers. They are small and print like floats.
  *
- * A value inside Lua is 8 bytes of content and a byte that names its type: 3 an integer, 19 a float, 64 more for what
- * the collector looks after. lua_numbers_check tries all of this on the library that was linked. */
+ * A Lua value is 8 bytes plus a type tag: 3 for an integer, 19 for a float, plus 64 if collectable.
+ * lua_numbers_check verifies these assumptions against the linked library. */
 #include "core/script/lua_numbers.h"
 
 #include "core/base/attr.h"
@@ -35,7 +33,7 @@ struct lua_value {
     uint8_t type;
 };
 
-/* How every object that the collector looks after begins. */
+/* Header of every collectable object. */
 struct lua_object_head {
     void *next;
     uint8_t type;
@@ -87,7 +85,7 @@ ATTR_USED const char *lua_numbers_show(lua_State *L, int index, size_t *len) {
     return lua_tolstring(L, -1, len);
 }
 
-/* What a processor makes of a double that fits no integer, and so Lua 5.1. */
+/* Truncates; out-of-range values give the x86-64 result, as in Lua 5.1. */
 static lua_Integer numbers_cut(lua_Number number) {
     return number >= -0x1p63 && number < 0x1p63 ? (lua_Integer)number : INT64_MIN;
 }
@@ -108,9 +106,8 @@ void lua_numbers_check(lua_State *L) {
     lua_pop(L, 1);
 }
 
-/* Only lua_newstate calls this from another object file. With a seed of chance `pairs` would have another order on
- * each shard and after each start, and cjson.encode(t) would give no name for a key. Redis's Lua has none. It is
- * there against strings that are made to collide; but whoever may run scripts has simpler ways to be slow. */
+/* Only lua_newstate calls this from another object file. A constant seed gives `pairs` and cjson.encode the
+ * same order on every shard and after every restart, as in Redis. */
 ATTR_USED unsigned lua_numbers_seed(const char *text, size_t len, unsigned seed) {
     enum { SEED = 0x5EED };
     (void)text, (void)len, (void)seed;

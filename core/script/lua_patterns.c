@@ -1,16 +1,14 @@
-/* lua_patterns.c: patterns, by trying and going back.
+/* lua_patterns.c: a backtracking matcher for Lua patterns.
  *
- * A pattern is read while it is matched. What can be matched in several ways (an item with * + - or ?) tries them in
- * order, and for each calls walk() for all that is behind it; so the depth of calls is that of the pattern, never
- * that of the text. The time is not bounded by anything useful: ".-.-.-x" looks at every way to cut a text into
- * three. Lua's own functions do that without a hook, and so no SCRIPT KILL could end them. Here each step is counted
- * (I1).
+ * The pattern is interpreted during the match. A quantified item tries its alternatives in order and calls
+ * walk() for the rest, so recursion depth depends only on the pattern. Steps are counted so that SCRIPT KILL
+ * can interrupt a match.
  *
- *   I1  whatever loops over the text calls spend() for it.
- *   I2  nothing is held that an error would lose: spend() may raise one.
+ *   I1  Every loop over the subject calls spend().
+ *   I2  No resource is held across spend(), which may raise an error.
  *
- * Where 5.4 differs from 5.1 we do as 5.1: an empty match may follow another match at once, a start behind the end is
- * the end, and % before anything but a digit stands for itself in a replacement. */
+ * As in Lua 5.1, an empty match may directly follow a match, a start past the end is clamped, and in a
+ * replacement % before a non-digit is literal. */
 #include "core/script/lua_patterns.h"
 
 #include "core/base/attr.h"
@@ -24,10 +22,10 @@
 enum {
     PATTERN_CAPTURES_MAX = 32,
     PATTERN_DEPTH_MAX = 200,
-    PATTERN_STEPS = 1 << 17, /* between two questions */
+    PATTERN_STEPS = 1 << 17, /* between two interrupt checks */
 };
 
-/* Lengths of captures that have none. */
+/* Special values of a capture's length. */
 enum { CAPTURE_OPEN = -1, CAPTURE_POSITION = -2 };
 
 struct search {
@@ -35,7 +33,7 @@ struct search {
     const char *text, *text_end;
     const char *pattern, *pattern_end;
     int steps; /* left */
-    int depth; /* of calls, left */
+    int depth; /* remaining recursion depth */
     int count;
     struct {
         const char *begin;
@@ -86,7 +84,7 @@ static const char *item_end(const struct search *s, const char *p) {
     if (p < end && *p == '^')
         p++;
     for (bool is_first = true; is_first || p == end || *p != ']';
-         is_first = false) { /* a ']' in front is one */
+         is_first = false) { /* a leading ']' is literal */
         if (p == end)
             luaL_error(s->L, "malformed pattern (missing ']')");
         p += *p == '%' && p + 1 < end ? 2 : 1;
@@ -112,7 +110,7 @@ static bool is_of_set(unsigned char c, const char *p, const char *last) {
     return !is_in;
 }
 
-/* Does the character at `at` fit the item from p to `next`? */
+/* True if the character at `at` matches the item [p, next). */
 static bool fits(const struct search *s, const char *at, const char *p, const char *next) {
     if (at == s->text_end)
         return false;
@@ -189,7 +187,7 @@ static const char *walk_close(struct search *s, const char *at, const char *p) {
     return end;
 }
 
-/* %bxy: from an x to the y that belongs to it. */
+/* %bxy: matches from x to its balancing y. */
 static const char *skip_balanced(struct search *s, const char *at, const char *pair) {
     if (s->pattern_end - pair < 2)
         luaL_error(s->L, "unbalanced pattern");
@@ -215,17 +213,17 @@ static bool is_frontier(const struct search *s, const char *at, const char *set,
     return !is_of_set(before, set, next - 1) && is_of_set(behind, set, next - 1);
 }
 
-/* %1: the same text as a capture. */
+/* %1: a back-reference. */
 static const char *skip_same(struct search *s, const char *at, char digit) {
     int i = capture_of_digit(s, digit);
-    size_t len = (size_t)s->captures[i].len; /* of a position: more than there is */
+    size_t len = (size_t)s->captures[i].len; /* a position capture never matches */
     if ((size_t)(s->text_end - at) < len || memcmp(s->captures[i].begin, at, len) != 0)
         return NULL;
     spend(s, (ptrdiff_t)len / 16);
     return at + len;
 }
 
-/* As many as there are, then fewer and fewer, but not less than `least`. */
+/* Greedy repetition, at least `least` times. */
 static const char *walk_most(struct search *s, const char *at, const char *p, const char *next,
                              ptrdiff_t least) {
     ptrdiff_t count = 0;
@@ -240,7 +238,7 @@ static const char *walk_most(struct search *s, const char *at, const char *p, co
     return NULL;
 }
 
-/* None, then more and more. */
+/* Lazy repetition. */
 static const char *walk_least(struct search *s, const char *at, const char *p, const char *next) {
     for (;; at++) {
         const char *end = walk(s, at, next + 1);
@@ -249,8 +247,7 @@ static const char *walk_least(struct search *s, const char *at, const char *p, c
     }
 }
 
-/* Items that are no single characters. True: it is one of them, and *at is behind what it has matched; NULL:
- * nothing. */
+/* Handles %b, %f and back-references. Returns true for those; *at is then the end of the match, or NULL. */
 static bool skip_special(struct search *s, const char **at, const char **p) {
     char kind = *p + 1 < s->pattern_end ? (*p)[1] : '\0';
     if (kind == 'b') {
@@ -327,7 +324,7 @@ static void search_open(struct search *s, lua_State *L) {
     s->steps = PATTERN_STEPS;
 }
 
-/* Skips the ^ that the pattern may begin with: it is to match at one place only. */
+/* Consumes a leading ^; true if there was one. */
 static bool search_is_anchored(struct search *s) {
     bool is_anchored = s->pattern < s->pattern_end && *s->pattern == '^';
     s->pattern += is_anchored;
@@ -398,7 +395,7 @@ static int string_match(lua_State *L) {
     return search_first(L, false);
 }
 
-/* Upvalues: text, pattern, where to go on. */
+/* Upvalues: subject, pattern, next position. */
 static int gmatch_next(lua_State *L) {
     struct search s;
     lua_settop(L, 0);
@@ -443,7 +440,7 @@ static void add_text(const struct search *s, luaL_Buffer *b, const char *from, c
     }
 }
 
-/* Adds what stands in the place of the match. */
+/* Appends the replacement for a match. */
 static void add_replacement(const struct search *s, luaL_Buffer *b, const char *from, const char *to) {
     lua_State *L = s->L;
     switch (lua_type(L, 3)) {

@@ -1,4 +1,5 @@
-/* lua_words.c: names, numbers, strings, signs. What is no Lua gives some words, too; the compiler will complain. */
+/* lua_words.c: splits source into names, numbers, strings and symbols. Invalid Lua is tokenized too; the
+ * compiler reports it. */
 #include "core/script/lua_words.h"
 
 static bool is_letter(char c) {

@@ -1,4 +1,5 @@
-/* lua_words.h: cutting a script's text into words, for those who need not understand its grammar. */
+/* lua_words.h: a minimal Lua tokenizer. Tokens borrow from the source; nothing allocates or fails. Thread:
+ * any. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -6,12 +7,12 @@
 enum word_kind { WORD_NAME, WORD_NUMBER, WORD_STRING, WORD_SIGN, WORD_END };
 
 struct lua_word {
-    struct bytes text; /* of a string: what is between the quotes */
+    struct bytes text; /* for a string: without the quotes */
     enum word_kind kind;
 };
 
-/* Length of the blank or the comment at the front of the text, which is not empty; 0: a word begins there. */
+/* Bytes of whitespace or comment at the start of `text`, which must not be empty; 0 if a token starts there. */
 size_t lua_words_skip(struct bytes text);
 
-/* Reads the word at the front; gives its length, quotes included. */
+/* Reads the first token and returns its length in bytes, including quotes. */
 size_t lua_words_read(struct bytes text, struct lua_word *word_out);

@@ -1,6 +1,5 @@
-/* script_flags.c: reading the first line of a script.
- *
- * Words are separated by blanks. Redis would also take quotes in them; no flag needs any. */
+/* script_flags.c: parses the shebang line. Options are separated by whitespace; unlike in Redis, quotes are
+ * not supported. */
 #include "core/script/script_flags.h"
 
 static const struct {

@@ -1,14 +1,15 @@
-/* script_flags.h: the first line of a script, "#!lua flags=no-writes,allow-oom", which says what it may do. */
+/* script_flags.h: the shebang line of a script, such as "#!lua flags=no-writes,allow-oom". Thread: any. */
 #pragma once
 
 #include "core/script/script_vm.h"
 
-/* Reads the line, if `text` begins with "#!". *skip_out is where Lua's part begins: at the line feed, so that line
- * numbers stay; 0 where there is no such line. False: it is wrong, and `error` gets the reply's text. */
+/* Parses the line if `text` starts with "#!". *flags_out gets enum script_flag bits. *skip_out is the offset
+ * of the line feed, which keeps line numbers intact, or 0 without a shebang. On failure returns false and
+ * appends the reply text to `error`. */
 bool script_flags_read(struct bytes text, uint32_t *flags_out, size_t *skip_out, struct buf *error);
 
-/* The flag that this word stands for, whatever its case; 0: none. */
+/* Returns the flag with this name, ignoring case, or 0. */
 uint32_t script_flags_find(struct bytes word);
 
-/* The words, in the order in which FUNCTION LIST shows them; NULL at the end. */
+/* Returns the name of flag `i` in FUNCTION LIST order, or NULL past the last. */
 const char *script_flags_word(unsigned i, uint32_t *flag_out);

@@ -1,14 +1,8 @@
-/* script_library.c: running the code of a library, and redis.register_function.
+/* script_library.c: loads a function library and implements redis.register_function.
  *
- * The functions of a library see the same globals as any script, but while its code runs to register them it sees
- * hardly any: only `redis`, and there only what can be of use. Redis does it so, and libraries notice: `string` is
- * absent at first and there when a function runs.
- *
- *     chunk and its functions --environment--> empty, sealed table --__index--> during the run:  {redis =
- *     {register_function, ...}}
- *                                                                               ever after:     the globals
- *
- * So one table per interpreter is the environment of all libraries, and its metatable is turned over around a run. */
+ * As in Redis, a library sees only a reduced `redis` table while it loads, and the normal globals when its
+ * functions run. All libraries of a VM share one empty, read-only environment whose __index is switched around
+ * each load. */
 #include "core/script/script_library.h"
 
 #include "core/base/mem.h"
@@ -19,7 +13,7 @@
 #include "core/script/script_flags.h"
 #include "core/script/script_lua.h"
 
-/* Where the interpreter's registry keeps the environment, and the globals during a run. */
+/* Registry keys of the library environment and the load-time globals. */
 static const char library_env[] = "library_env";
 static const char library_globals[] = "library_globals";
 
@@ -69,7 +63,7 @@ bool script_library_name(struct bytes text, struct resp_parser *parser, struct b
         BUF_PUT_LIT(error, "Missing library metadata");
         return false;
     }
-    /* The line has the form of an inline command: words, with quotes where they are wanted. */
+    /* The line has the syntax of an inline command, including quotes. */
     if (resp_parse(parser, &limits, text, &used) != RESP_COMMAND) {
         BUF_PUT_LIT(error, "Invalid library metadata");
         return false;
@@ -90,7 +84,7 @@ bool script_library_name(struct bytes text, struct resp_parser *parser, struct b
 
 /* ---- redis.register_function ---- */
 
-/* Where its arguments lie on the stack once they have been read. */
+/* Stack indexes of the parsed arguments. */
 enum { ARG_NAME = 1, ARG_CALLBACK, ARG_DESCRIPTION, ARG_COUNT = ARG_DESCRIPTION };
 
 /* Reads the list of flags on top of the stack. */
@@ -109,7 +103,7 @@ static bool read_flags(lua_State *L, uint32_t *flags) {
     }
 }
 
-/* One of the named arguments; its value is on top of the stack. NULL, or what is wrong. */
+/* Parses the named argument whose value is on top of the stack. Returns NULL or an error message. */
 static const char *read_named(lua_State *L, struct bytes key, uint32_t *flags) {
     static const struct {
         const char *word;
@@ -148,7 +142,7 @@ static const char *read_table(lua_State *L, uint32_t *flags) {
     while (lua_next(L, 1)) {
         if (!lua_isstring(L, -2))
             return "named argument key given to redis.register_function is not a string";
-        /* A number is not turned into a string here: lua_next would lose its place. */
+        /* Converting a numeric key in place would break lua_next. */
         bool is_word = lua_type(L, -2) == LUA_TSTRING;
         const char *wrong = read_named(L, bytes_cstr(is_word ? lua_tostring(L, -2) : ""), flags);
         if (wrong)
@@ -272,8 +266,7 @@ static void library_push_globals(lua_State *L) {
     lua_guard_seal(L);
 }
 
-/* Leaves the environment on the stack: a view of an empty table, whose metatable has the globals of the moment as
- * __index. */
+/* Pushes the library environment: a view of an empty table whose __index is the current globals. */
 static void library_push_env(lua_State *L) {
     lua_getfield(L, LUA_REGISTRYINDEX, library_env);
     if (!lua_isnil(L, -1))
@@ -289,7 +282,7 @@ static void library_push_env(lua_State *L) {
     lua_setfield(L, LUA_REGISTRYINDEX, library_env);
 }
 
-/* Libraries see the globals of loading, or those of every script, from now on. */
+/* Switches libraries between the load-time and the normal globals. */
 static void library_show_globals(lua_State *L, bool is_loading) {
     library_push_env(L);
     bool is_view = lua_guard_open(L, -1);
@@ -305,7 +298,7 @@ static void library_show_globals(lua_State *L, bool is_loading) {
 
 /* ---- running ---- */
 
-/* Appends why the run has failed, and pops that. */
+/* Pops the error and appends its message. */
 static void library_put_failure(lua_State *L, const struct script_run *run, struct buf *error) {
     BUF_PUT_LIT(error, "Error registering functions: ");
     if (run && run->stop != SCRIPT_GOES_ON) {

@@ -1,7 +1,7 @@
-/* script_library.h: libraries of functions: what FUNCTION LOAD takes.
+/* script_library.h: function libraries, as given to FUNCTION LOAD.
  *
- * A library is a text whose first line names it ("#!lua name=mylib") and whose code, when it is run, registers
- * functions with redis.register_function. It is run once in each interpreter that is to call its functions. */
+ * A library starts with "#!lua name=mylib" and calls redis.register_function. It must be run once in every VM
+ * that calls its functions. Thread: the VM's owner. */
 #pragma once
 
 #include "core/script/script_vm.h"
@@ -12,7 +12,7 @@ struct script_function {
     struct bytes name;
     struct bytes description; /* ptr NULL: none */
     uint32_t flags;           /* enum script_flag */
-    int function;             /* in the interpreter that ran the library */
+    int function;             /* handle in the VM that ran the library */
 };
 
 struct script_library {
@@ -20,19 +20,19 @@ struct script_library {
     int count;
 };
 
-/* Reads the first line. *skip_out: where the code begins, at the line feed. The name is a view into `parser`, which
- * the caller inits and deinits. False: `error` gets what is wrong, without a code word. */
+/* Parses the shebang line. *skip_out is the offset of its line feed. *name_out borrows from `parser`, which
+ * the caller owns. On failure returns false and appends a message without error code to `error`. */
 bool script_library_name(struct bytes text, struct resp_parser *parser, struct bytes *name_out,
                          size_t *skip_out, struct buf *error);
 
-/* Letters, digits and underscores, one at least: for libraries and functions. */
+/* True for a valid library or function name: one or more letters, digits or underscores. */
 bool script_library_is_name(struct bytes name);
 
-/* Runs a library's code, and gives what it has registered; free it with script_library_drop. `run` is only there for
- * the door's must_stop; NULL: it cannot be stopped. An interpreter in which it was stopped is to be freed. False:
- * `error` gets the reason, without a code word, and no function is left. */
+/* Runs a library and gives its functions; free them with script_library_drop. `run` is passed to must_stop;
+ * with NULL the load cannot be interrupted. A VM whose load was interrupted must be freed. On failure returns
+ * false, registers nothing and appends a message without error code to `error`. */
 bool script_library_run(struct script_vm *vm, struct script_run *run, struct bytes code,
                         struct script_library *library_out, struct buf *error);
 
-/* Forgets the functions, in the interpreter, too, unless `vm` is NULL. */
+/* Frees the functions and, unless `vm` is NULL, releases their handles. */
 void script_library_drop(struct script_vm *vm, struct script_library *library);

@@ -1,8 +1,8 @@
-/* script_lua.h: what the files of core/script share about the interpreter, and what a library for scripts needs.
+/* script_lua.h: VM internals, private to core/script.
  *
- * A library is one file, lib_<name>.c, with `int lib_<name>_open(lua_State *L)`: it leaves its table on the stack and
- * returns 1. A row in SCRIPT_LIBS makes it known. Numbers are doubles, as in Lua 5.1 (lua_numbers.h). A library
- * allocates with lua_newuserdata or takes a buffer that the VM owns, because Lua's errors jump over its frames. */
+ * To add a library, write lib_<name>.c with `int lib_<name>_open(lua_State *L)`, which pushes its table and
+ * returns 1, and add a row to SCRIPT_LIBS. Numbers are doubles (lua_numbers.h). Allocate only userdata or
+ * VM-owned buffers, because Lua errors unwind with longjmp. */
 #pragma once
 
 #include "core/script/lib.h"
@@ -24,12 +24,12 @@ struct script_vm {
     struct script_run *run; /* NULL: no script is running */
     /* Gets what redis.register_function registers; NULL: no library is loading. */
     struct script_library *loading;
-    const void *no_fields; /* lua_guard_fields of a table without any */
+    const void *no_fields; /* address of an empty hash part */
     size_t used_bytes;
     size_t max_bytes;
     bool is_limited; /* true while a script's own code runs: only then may an allocation fail */
     int globals;     /* the real table of globals; scripts have a view of it */
-    int on_error;    /* the function that adds place and line to an error */
+    int on_error;    /* registry reference of the message handler */
     uint64_t random; /* state of math.random */
 
     /* arguments and reply of the command that the script calls */
@@ -46,27 +46,26 @@ static inline struct script_vm *script_lua_vm(lua_State *L) {
     return vm;
 }
 
-/* Pushes the table that stands for an error: {err = text}, where text begins with its code word. */
+/* Pushes {err = text}; `text` starts with the error code. */
 void script_lua_push_error(lua_State *L, struct bytes text);
 
 /* Raises "ERR <text>" as such a table. */
 int script_lua_fail(lua_State *L, const char *text);
 
-/* Turns the reply at the front of `data` (well-formed: we wrote it) into a Lua value on the stack; returns its
- * length. */
+/* Pushes the well-formed RESP reply at the start of `data` as a Lua value. Returns its length in bytes. */
 size_t script_lua_push_reply(lua_State *L, struct bytes data);
 
-/* Is the value at the top the error of a command, which was counted when that ran? */
+/* True if the top of the stack is a command error that the statistics already include. */
 bool script_lua_is_counted(lua_State *L);
 
 /* Writes the value at the top of the stack as a reply, and pops it. */
 void script_lua_reply(struct script_vm *vm, lua_State *L, struct resp_out *out);
 
-/* Gives the run up: from now on every instruction of the script raises an error. Raises the first one. */
+/* Aborts the run: raises an error now and at every further instruction. */
 int script_lua_stop(lua_State *L, enum script_stop why);
 
-/* Fills the global table: Lua's libraries, ours, `redis`; then seals it. */
+/* Builds the global environment and makes it read-only. */
 void script_lua_open(struct script_vm *vm, const char *version);
 
-/* The table `redis`, left on the stack. */
+/* Pushes the `redis` table. */
 void script_lua_open_redis(lua_State *L, const char *version);

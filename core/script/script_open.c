@@ -1,26 +1,20 @@
-/* script_open.c: the world that a script finds: Lua's libraries, some functions of ours in place of Lua's, `redis`;
- * and the seal on it.
+/* script_open.c: builds the sandboxed global environment.
  *
- * What is taken away, and why:
+ * Scripts get an allowlist of Lua 5.1 names. Absent are print, dofile, loadfile, io, debug, package, all of os
+ * but clock, and, as in current Redis, getfenv, setfenv and newproxy.
  *
- *   print, dofile, loadfile, io, os but its clock    a script reaches nothing but the data
- *   debug, package                                   ways around the seal
- *   whatever Lua 5.1 does not have                   open_names lists what stays; Redis's security releases have
- *                                                    dropped getfenv, setfenv and newproxy, too
+ * Replaced functions:
  *
- * What is ours:
+ *   pcall            returns errors of redis.call as strings, as in Redis
+ *   xpcall           skips the error handler of an aborted script
+ *   next, pairs ...  understand read-only views (lua_guard.h)
+ *   table.getn ...   removed or changed since Lua 5.1 (lua_compat51.h)
+ *   string.find ...  can be interrupted (lua_patterns.h)
+ *   unpack           limits the number of results
+ *   collectgarbage   ignores changes to GC settings
+ *   math.random      gives the same sequence per seed on every machine
  *
- *   pcall            hands errors of redis.call to the script as text, as Redis does
- *   xpcall           a script that was given up must not go on in its own error handler, where no hook runs
- *   next, pairs, getmetatable ...   know read-only views (lua_guard.h)
- *   table.getn, math.pow ...        what Lua 5.4 has no more (lua_compat51.h)
- *   string.find ...  searches that can be ended (lua_patterns.h)
- *   unpack           without the overflow of the original (CVE-2025-46817)
- *   collectgarbage   answers as always, but a script cannot turn the collector off for those who come after it
- *   math.random      one known sequence for a seed, on every machine
- *
- * The seal: all tables that a script can reach are read-only, the metatable of strings too (CVE-2025-46818), so
- * nothing that a script does outlives it. Absent globals raise an error instead of being nil. */
+ * Every shared table and metatable is read-only. Reading an undefined global raises an error. */
 #include "core/script/lua_compat51.h"
 #include "core/script/lua_guard.h"
 #include "core/script/lua_messages.h"
@@ -36,7 +30,7 @@
 
 static int base_pcall(lua_State *L) {
     if (lua_gettop(L) == 0)
-        lua_pushboolean(L, 1); /* Redis calls a place holder then, and says so */
+        lua_pushboolean(L, 1); /* Redis reports a call of a placeholder here */
     int status = lua_pcall(L, lua_gettop(L) - 1, LUA_MULTRET, 0);
     if (status != 0 && lua_istable(L, -1)) {
         lua_getfield(L, -1, "err");
@@ -75,7 +69,7 @@ static int base_xpcall(lua_State *L) {
     return lua_gettop(L);
 }
 
-enum { UNPACK_MAX = 8000 }; /* as many as the stack of Lua 5.1 has */
+enum { UNPACK_MAX = 8000 }; /* the stack limit of Lua 5.1 */
 
 static int base_unpack(lua_State *L) {
     luaL_checktype(L, 1, LUA_TTABLE);
@@ -154,7 +148,7 @@ static int os_clock(lua_State *L) {
 
 /* ---- putting it together ---- */
 
-/* Lua's libraries, and what of them scripts see. */
+/* Lua's libraries and the names that scripts may use. */
 static const struct {
     const char *name; /* "" for globals */
     lua_CFunction open;
@@ -215,7 +209,7 @@ static void open_lua(lua_State *L) {
     }
 }
 
-/* The same for functions of ours. */
+/* Adds the replacement functions. */
 static void open_ours(lua_State *L) {
     int globals = lua_gettop(L);
     lua_compat51_open(L);
@@ -241,7 +235,7 @@ static void open_ours(lua_State *L) {
     lua_setfield(L, globals, "os");
 }
 
-/* The methods of strings are those of our table `string`, with the arithmetic that Lua has put beside them. */
+/* Points string methods at the sandbox's `string` table and keeps Lua's arithmetic metamethods. */
 static void open_strings(lua_State *L) {
     int globals = lua_gettop(L);
     lua_pushliteral(L, "");

@@ -1,17 +1,15 @@
-/* script_reach.c: reading a script's words without understanding its grammar.
+/* script_reach.c: token-based analysis of the keys that a script uses.
  *
- * The text is cut into words, and these must hold:
+ * A script passes if all of these hold:
  *
- *   I1  `redis` is only used as redis.call("name", ...), redis.pcall("name", ...) or for what runs no command; so no
- *       other name can stand for it. Nothing makes code of text (load, loadstring, _G).
- *   I2  Of each command that is called, the arguments that are keys are KEYS[...], or a name that is never anything
- *       else: every place where it gets a value is `local name = KEYS[...]` or `for _, name in ipairs(KEYS)`.
- *   I3  KEYS is only read: it stands before [...] without an assignment behind it, after #, or alone in ipairs,
- *       pairs, unpack.
+ *   I1  `redis` appears only in redis.call("name", ...), redis.pcall("name", ...) or calls that run no command.
+ *       load, loadstring and _G do not appear.
+ *   I2  Every key argument is KEYS[...] or a variable bound only by `local name = KEYS[...]` or
+ *       `for _, name in ipairs(KEYS)`.
+ *   I3  KEYS is only read: indexed, after #, or as the sole argument of ipairs, pairs or unpack.
  *
- * Whatever else is found, the answer is "not obvious", which costs time and is never wrong. A script that gets around
- * these rules fools only itself: when it wants a key from elsewhere it gets an error, where it would else have been
- * run again. */
+ * Anything else takes the slow path. A script that passes wrongly gets an error instead of a retry when it
+ * uses a key of another shard. */
 #include "core/script/script_reach.h"
 
 #include "core/command/command.h"
@@ -25,7 +23,7 @@ enum {
 /* A name that has been given a value from KEYS. */
 struct key_name {
     struct bytes name;
-    int bindings;     /* places where it gets a value */
+    int bindings;     /* number of assignments */
     int key_bindings; /* those where the value is a key */
 };
 
@@ -38,7 +36,7 @@ struct reach {
 
 /* ---- words ---- */
 
-/* False: too many words. Word 0 is an end, too, so that every word has one before it. */
+/* Returns false if there are too many tokens. Token 0 is a sentinel, so every token has a predecessor. */
 static bool read_words(struct reach *reach, struct bytes text) {
     reach->words[0] = (struct lua_word){.kind = WORD_END};
     reach->count = 1;
@@ -67,19 +65,19 @@ static bool word_is_one_of(const struct lua_word *word, const char *const *texts
     return false;
 }
 
-/* A variable, and not a field of something. */
+/* True for a variable, false for a field name. */
 static bool word_is_variable(const struct lua_word *word) {
     return word->kind == WORD_NAME && !word_is(word - 1, ".") && !word_is(word - 1, ":");
 }
 
 /* ---- names of keys ---- */
 
-/* KEYS[one word]. */
+/* Matches KEYS[token]. */
 static bool is_key_element(const struct lua_word *word) {
     return word_is(word, "KEYS") && word_is(word + 1, "[") && word_is(word + 3, "]");
 }
 
-/* Can the expression before this word end there? */
+/* True if an expression can end before this token. */
 static bool ends_expression(const struct lua_word *word) {
     static const char *const signs[] = {",", ";", ")", "}"};
     static const char *const operators[] = {"and", "or"};
@@ -88,7 +86,7 @@ static bool ends_expression(const struct lua_word *word) {
     return word->kind != WORD_STRING && !word_is_one_of(word, operators, COUNT_OF(operators));
 }
 
-/* False: there is no room for another name. */
+/* Returns false if the name table is full. */
 static bool add_key_name(struct reach *reach, struct bytes name) {
     for (int i = 0; i < reach->name_count; i++) {
         if (bytes_equal(reach->names[i].name, name)) {
@@ -138,7 +136,7 @@ static void note_binding(struct reach *reach, const struct lua_word *word) {
             reach->names[i].bindings++;
 }
 
-/* The names of a list that begins here get a value. */
+/* Counts a binding for each name of the list that starts here. */
 static void note_list(struct reach *reach, const struct lua_word *word) {
     for (; word->kind == WORD_NAME; word += 2) {
         note_binding(reach, word);
@@ -147,8 +145,7 @@ static void note_list(struct reach *reach, const struct lua_word *word) {
     }
 }
 
-/* The places where names get a value: local, for, parameters, assignments. The last are read backwards from their
- * sign, also where they begin with `local` or `for`. */
+/* Counts bindings by local, for, parameters and assignments. Assignments are scanned backwards from the `=`. */
 static void note_bindings(struct reach *reach) {
     for (const struct lua_word *word = reach->words + 1; word->kind != WORD_END; word++) {
         if (word_is(word, "local") || word_is(word, "for")) {
@@ -194,7 +191,7 @@ static bool is_key_name(const struct reach *reach, const struct lua_word *word) 
 
 /* ---- calls ---- */
 
-/* The sign that ends the argument which begins here: a comma, or the closing parenthesis; NULL: there is none. */
+/* Returns the comma or parenthesis that ends this argument, or NULL. */
 static const struct lua_word *end_of_argument(const struct lua_word *word) {
     int depth = 0;
     for (; word->kind != WORD_END; word++) {

@@ -1,13 +1,12 @@
-/* script_reach.h: does a script use the keys it was given, and no others?
+/* script_reach.h: static check that a script uses only its declared keys.
  *
- * A server with several shards must be ready for a script that names a key which is somewhere else: it keeps copies
- * of what the script changes, and routes nothing behind it until it has ended. Most scripts write KEYS[1] wherever
- * they want a key, and that can be seen in their text; they need none of this. */
+ * A script that may use an undeclared key of another shard needs an undo log and delays later commands until
+ * it ends. Scripts that pass this check skip both. Thread: any. */
 #pragma once
 
 #include "core/base/bytes.h"
 
 #include <stdbool.h>
 
-/* True if every command in the text takes its keys from KEYS. False: some does not, or it is not obvious. */
+/* True if every command in `text` takes its keys from KEYS; false if not, or if unknown. */
 bool script_reach_is_declared(struct bytes text);

@@ -40,7 +40,7 @@ static int refuse(lua_State *L, const char *text, bool raises) {
     return raises ? lua_error(L) : 1;
 }
 
-/* The same for a command that may not run, which is counted now: not again if the error becomes the script's reply. */
+/* Rejects a command and counts the error now, so that it is not counted again as the script's reply. */
 static int refuse_command(lua_State *L, const struct command *command, const char *text, bool raises) {
     const struct script_door *door = &script_lua_vm(L)->door;
     char line[128];
@@ -60,7 +60,7 @@ static size_t number_text(char *text, double number) {
     return (size_t)snprintf(text, NUMBER_TEXT_MAX, "%.17g", number);
 }
 
-/* The arguments on the stack as views, in vm->argv; NULL, or what is wrong with them. */
+/* Fills vm->argv with views of the arguments on the stack. Returns NULL or an error message. */
 static const char *take_arguments(struct script_vm *vm, lua_State *L, int argc) {
     if (argc == 0)
         return "Please specify at least one argument for this redis lib call";
@@ -77,7 +77,7 @@ static const char *take_arguments(struct script_vm *vm, lua_State *L, int argc) 
             break;
         }
         case LUA_TNUMBER: {
-            /* The first one makes room for all that may follow, so that the buffer does not move. */
+            /* Reserve space for all remaining numbers at once, so that the buffer does not move. */
             if (vm->numbers.len == 0)
                 (void)buf_room(&vm->numbers, (size_t)(argc - i) * NUMBER_TEXT_MAX);
             char *text = buf_room(&vm->numbers, NUMBER_TEXT_MAX);
@@ -92,8 +92,7 @@ static const char *take_arguments(struct script_vm *vm, lua_State *L, int argc) 
     return NULL;
 }
 
-/* DEBUG SET-DISABLE-DENY-SCRIPTS opens to scripts what transactions may run, but for commands about the connection: a
- * script has none. */
+/* DEBUG SET-DISABLE-DENY-SCRIPTS allows every command that MULTI allows, except connection commands. */
 static bool is_denied(const struct script_run *run, const struct command *command) {
     if (LIKELY(!(command->flags & CMD_NOSCRIPT)))
         return false;
@@ -101,7 +100,7 @@ static bool is_denied(const struct script_run *run, const struct command *comman
            command->scope == SCOPE_CONN || command->scope == SCOPE_MULTI;
 }
 
-/* Why a script may not call this command at all; NULL: it may. */
+/* Returns the error message if scripts may not call the command, else NULL. */
 static const char *refusal_of(const struct script_run *run, const struct command *command, int argc) {
     if (!command)
         return "Unknown Redis command called from script";
@@ -267,13 +266,13 @@ static int redis_acl_check_cmd(lua_State *L) {
     return 1;
 }
 
-/* Effects are what is replicated, always. */
+/* A no-op: scripts are always replicated by effects. */
 static int redis_replicate_commands(lua_State *L) {
     lua_pushboolean(L, 1);
     return 1;
 }
 
-/* There is no debugger to stop in. */
+/* A no-op: there is no debugger. */
 static int redis_breakpoint(lua_State *L) {
     lua_pushboolean(L, 0);
     return 1;

@@ -15,8 +15,8 @@
  *   _                                    nil                              null
  *   #t                                   true                             after setresp(3) a boolean, else :1 or null
  *
- * Attributes are passed over. A table is looked at for each of the special fields in turn; a table without any fields
- * at all, which is what most arrays are, is recognised at one glance (lua_guard_fields). */
+ * Attributes are skipped. Tables with an empty hash part, as most arrays have, skip the lookup of the special
+ * fields (lua_guard_fields). */
 #include "core/base/num.h"
 #include "core/script/lua_guard.h"
 #include "core/script/script_lua.h"
@@ -27,7 +27,7 @@
 
 enum { REPLY_STACK = 5, REPLY_DEPTH_MAX = 1000, FORMAT_CHARS = 4 };
 
-/* The line behind the type byte, without CR LF. */
+/* The line after the type byte, without CR LF. */
 static struct bytes reply_line(struct bytes data) {
     const char *end = memchr(data.ptr, '\r', data.len);
     must(end);
@@ -52,7 +52,7 @@ void script_lua_push_error(lua_State *L, struct bytes text) {
 }
 
 static void push_error_reply(lua_State *L, struct bytes text) {
-    lua_createtable(L, 0, 4); /* with room for the place */
+    lua_createtable(L, 0, 4); /* plus source and line */
     lua_pushlstring(L, text.ptr, text.len);
     lua_setfield(L, -2, "err");
     lua_pushboolean(L, 1);
@@ -68,7 +68,7 @@ static size_t push_elements(lua_State *L, struct bytes data, size_t at, int64_t 
     return at;
 }
 
-/* Key and value by turns into {map = {...}}, or elements into {set = {...}}. */
+/* Builds {map = {...}} from key-value pairs, or {set = {...}} from elements. */
 static size_t push_fields(lua_State *L, struct bytes data, size_t at, int64_t count, bool is_map) {
     lua_createtable(L, 0, 1);
     lua_createtable(L, 0, (int)count);
@@ -78,7 +78,7 @@ static size_t push_fields(lua_State *L, struct bytes data, size_t at, int64_t co
             at += script_lua_push_reply(L, bytes_of(data.ptr + at, data.len - at));
         else
             lua_pushboolean(L, 1);
-        if (lua_isnil(L, -2)) /* no key of a Lua table */
+        if (lua_isnil(L, -2)) /* nil cannot be a key */
             lua_pop(L, 2);
         else
             lua_rawset(L, -3);
@@ -264,7 +264,7 @@ static void write_fields(struct reply_job *job, bool is_map) {
         resp_defer_set(job->out, mark, count);
 }
 
-/* A table that stands for something else than an array; false if it is an array. */
+/* Writes a table with a special field; returns false for a plain array. */
 static bool write_special(struct reply_job *job) {
     lua_State *L = job->L;
     bool is_special = true;
@@ -297,8 +297,7 @@ static bool write_special(struct reply_job *job) {
 static void write_array(struct reply_job *job) {
     lua_State *L = job->L;
     size_t count = 0;
-    size_t hint =
-        lua_rawlen(L, -1); /* as a rule all of it: then the header needs no moving of what follows */
+    size_t hint = lua_rawlen(L, -1); /* usually exact, which avoids moving the elements */
     size_t mark = resp_defer(job->out);
     resp_array(job->out, hint);
     size_t first = job->out->buf->len;
@@ -322,7 +321,7 @@ static void write_array(struct reply_job *job) {
 static int64_t cut_number(double number) {
     if (number >= -0x1p63 && number < 0x1p63)
         return (int64_t)number;
-    return INT64_MIN; /* what the processor makes of it, and so Redis */
+    return INT64_MIN; /* the x86-64 result, as in Redis */
 }
 
 /* Writes the value at the top and pops it. */

@@ -1,14 +1,12 @@
-/* script_vm.c: running a script.
+/* script_vm.c: compiles and runs scripts.
  *
- * Lua reports errors by longjmp to the last protected call, so whatever can raise one runs inside lua_pcall, and
- * nothing that we allocate may hang on a frame that is jumped over: buffers belong to the VM. Outside of a script's
- * own code no call raises: allocations do not fail there (is_limited), and no metamethods are asked.
+ * Lua raises errors with longjmp, so code that can raise runs inside lua_pcall and buffers belong to the VM.
+ * Outside script code nothing raises: the memory limit is off (is_limited) and no metamethods run.
  *
- * A run is given up (killed, or to be run again elsewhere) in a way that the script cannot catch with pcall: from
- * then on a hook raises an error at every instruction, redis.* refuses to work, and what the script returns in the
- * end is not looked at (run->stop decides).
+ * A script cannot catch an abort (kill or retry): the hook then raises at every instruction, redis.* fails,
+ * and the result is discarded.
  *
- * The hook is always on. Lua counts instructions for it whether it fires often or seldom. */
+ * The count hook is always installed; its cost does not depend on its interval. */
 #include "core/script/script_vm.h"
 
 #include "core/base/mem.h"
@@ -23,14 +21,14 @@ enum { VM_REPLY_KEEP_BYTES = 64 * 1024, VM_ERROR_QUOTE_MAX = 100 };
 static void *vm_allocate(void *ctx, void *block, size_t old_bytes, size_t bytes) {
     struct script_vm *vm = ctx;
     if (!block)
-        old_bytes = 0; /* Lua says there what the new block is for */
+        old_bytes = 0; /* for a new block Lua passes the object type here */
     if (bytes == 0) {
         mem_free(block);
         vm->used_bytes -= old_bytes;
         return NULL;
     }
     void *now;
-    if (bytes <= old_bytes || !vm->is_limited) /* Lua believes that shrinking always succeeds */
+    if (bytes <= old_bytes || !vm->is_limited) /* Lua assumes that shrinking succeeds */
         now = mem_realloc(block, bytes);
     else
         now = vm->used_bytes + (bytes - old_bytes) > vm->max_bytes ? NULL : mem_try_realloc(block, bytes);
@@ -64,7 +62,7 @@ int script_lua_stop(lua_State *L, enum script_stop why) {
     return script_lua_fail(L, "Script killed by user with SCRIPT KILL...");
 }
 
-/* Called where an error is raised: makes a table of it and notes the place, in the script and not in a C function. */
+/* Message handler: converts the error to a table and adds the source and line of the nearest Lua frame. */
 static int vm_on_error(lua_State *L) {
     lua_Debug at;
     int level = 1;
@@ -165,7 +163,7 @@ static bool vm_put_field(lua_State *L, const char *name, struct buf *text) {
     return field != NULL;
 }
 
-/* The reply for an error that reached the end of the script; it lies at the top of the stack. */
+/* Replies with the uncaught error on top of the stack. */
 static void vm_reply_error(struct script_vm *vm, struct script_run *run) {
     lua_State *L = vm->L;
     struct buf *text = &vm->reply;

@@ -1,4 +1,4 @@
-/* Dumps of strings byte by byte as Redis 7.0 gives them, and dumps that are none. */
+/* DUMP payloads: byte equality with Redis 7.0, round trips and invalid input. */
 #include "core/rdb/rdb_dump.h"
 
 #include "core/base/crc64.h"
@@ -14,7 +14,7 @@ static struct entry *undump(struct bytes dump, enum rdb_loaded *result) {
     return rdb_undump(dump, &how, result);
 }
 
-/* A frame around any bytes, with a true checksum. */
+/* Adds a valid footer to arbitrary bytes. */
 static struct bytes frame(struct buf *to, struct bytes content, unsigned version) {
     buf_clear(to, SIZE_MAX);
     buf_put_bytes(to, content);

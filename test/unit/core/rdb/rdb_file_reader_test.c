@@ -1,5 +1,4 @@
-/* Whole files: of all types, larger than the reader's window; taken in shares; cut at every length; with every byte
- * changed; and what must be refused by name. */
+/* RDB files larger than the read window: parallel readers, truncation, corruption and unsupported types. */
 #include "core/rdb/rdb_file_reader.h"
 
 #include "core/base/crc64.h"
@@ -140,7 +139,7 @@ Test(rdb_file_reader, a_file_that_is_cut_off_is_refused) {
     buf_init(&out);
     make_file(&rng, COUNT_OF(digests), &out, digests);
     for (size_t len = 0; len < out.len; len++) {
-        char *copy = mem_alloc(len + 1); /* of this size, so that sanitizers see what is read behind it */
+        char *copy = mem_alloc(len + 1); /* exact size, so that ASan detects overreads */
         memcpy(copy, out.ptr, len);
         struct bytes file = bytes_of(copy, len);
         for (size_t shares = 1; shares < 3; shares++) {
@@ -197,7 +196,7 @@ Test(rdb_file_reader, what_cannot_be_held_is_refused_by_name) {
                              "b\x01"
                              "a\x01"
                              "b\xff"),
-                   "key 'bad' in database 0 is cut off or damaged");
+                   "key 'bad' in database 0 is truncated or corrupt");
     expect_refused(BYTES_LIT("REDIX0010\xff"), "does not begin");
     expect_refused(BYTES_LIT("REDIS0000\xff"), "does not begin");
 }

@@ -1,4 +1,4 @@
-/* What the writer writes, the reader reads; what is cut short or claims too much breaks the reader and does no harm. */
+/* Round trips of RDB primitives, and rejection of truncated or invalid ones. */
 #include "core/rdb/rdb_reader.h"
 
 #include "core/base/mem.h"

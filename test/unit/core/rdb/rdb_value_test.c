@@ -1,5 +1,5 @@
-/* Values of all types: written in steps of any size and read back; and bodies that were damaged in every way that a
- * seeded generator thinks of, which must be refused or make a sound value. */
+/* Round trips of all types with any step size. Randomly corrupted bodies must be rejected or yield a valid
+ * value. */
 #include "core/rdb/rdb_value.h"
 
 #include "core/base/mem.h"

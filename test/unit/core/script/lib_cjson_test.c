@@ -144,8 +144,8 @@ Test(lib_cjson, encoded_size_is_limited) {
     }
 }
 
-/* A row's text at every limit from "nothing left" on. What the library holds of its own is lost if an error of Lua's
- * passes it; the sanitizer for addresses sees that. */
+/* Runs each chunk under every memory limit from zero upwards.
+ * ASan reports a leak if a Lua error interrupts lua-cjson. */
 Test(lib_cjson, memory_ends_before_the_library_begins) {
     static const char *const chunks[] = {
         "text = cjson.encode({1, {a = 'b', c = {1.5, true}}, 'a string that is not a short one, by any "

@@ -1,4 +1,4 @@
-/* `cmsgpack`: the shortest form of each value, and input that is not what it says. */
+/* `cmsgpack`: the shortest form of each value, and malformed input. */
 #include "test/unit/core/script/lib_stage.h"
 
 Test(lib_cmsgpack, packing) {

@@ -39,7 +39,7 @@ struct lib_row {
     const char *shown; /* "!" and the message of an error */
 };
 
-/* An allocator with an end, so that a test sees what a script sees that wants too much. */
+/* An allocator with a memory limit. */
 struct lib_memory {
     size_t used, max;
 };
@@ -47,7 +47,7 @@ struct lib_memory {
 static inline void *lib_stage_allocate(void *ctx, void *block, size_t old_bytes, size_t bytes) {
     struct lib_memory *memory = ctx;
     if (!block)
-        old_bytes = 0; /* Lua says there what the new block is for */
+        old_bytes = 0; /* for a new block Lua passes the object type here */
     if (bytes > old_bytes && memory->used + (bytes - old_bytes) > memory->max)
         return NULL;
     memory->used += bytes - old_bytes;

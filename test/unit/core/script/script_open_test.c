@@ -151,7 +151,7 @@ Test(script_open, list_functions_ignore_metamethods) {
     script_stage_close(&stage);
 }
 
-/* A script that has to be run again elsewhere does nothing more here, whatever it catches. */
+/* A script aborted for a retry cannot catch the error and continue. */
 Test(script_open, a_script_that_was_given_up_does_nothing_more) {
     STAGE(stage);
     static const char *const scripts[] = {

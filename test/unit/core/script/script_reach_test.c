@@ -1,4 +1,4 @@
-/* Which scripts are seen to keep to their keys. */
+/* Static detection of scripts that use only declared keys. */
 #include "core/script/script_reach.h"
 
 #include "core/base/attr.h"

@@ -1,7 +1,7 @@
-/* script_stage.h: an interpreter without a server behind it, for tests: text in, reply out.
+/* script_stage.h: a VM with a fake host: source in, reply out.
  *
- * redis.call("echo", bytes) answers with these bytes as the whole reply, so that a test writes the reply a command
- * should give. redis.call("get", key) needs "another shard". "set" counts. All else answers +OK. */
+ * redis.call("echo", bytes) returns those bytes as the raw reply, "get" needs another shard, and any other command
+ * returns +OK. */
 #pragma once
 
 #include "core/resp/resp_write.h"
@@ -14,7 +14,7 @@ struct script_stage {
     struct buf out;
     struct buf log;        /* lines of redis.log */
     int calls;             /* commands that were run */
-    int stop_after;        /* must_stop says yes when it is asked for the n-th time; 0: never */
+    int stop_after;        /* must_stop returns true on its n-th call; 0: never */
     uint8_t proto;         /* of the client; 2 at first */
     struct script_run run; /* of the last script */
 };
@@ -85,7 +85,7 @@ static inline int stage_words(const char *const *texts, struct bytes *words) {
 }
 
 /* Compiles and runs the text with these KEYS and ARGV (NULL ends each list; NULL instead of a list: none). The reply
- * is in stage->out, which is emptied first; compile errors too, as "-" and Lua's words. */
+ * is in stage->out, which is emptied first; compile errors too, as "-" and Lua's message. */
 static inline void script_stage_play(struct script_stage *stage, const char *text, const char *const *keys,
                                      const char *const *args) {
     buf_clear(&stage->out, SIZE_MAX);
@@ -113,7 +113,7 @@ static inline void expect_reply(struct script_stage *stage, const char *text, co
               (int)stage->out.len, stage->out.ptr, want);
 }
 
-/* The reply contains these words. */
+/* The reply contains this substring. */
 static inline void expect_words(struct script_stage *stage, const char *text, const char *words) {
     script_stage_play(stage, text, NULL, NULL);
     cr_expect(memmem(stage->out.ptr, stage->out.len, words, strlen(words)), "%s\n  gives %.*s\n  without %s",

@@ -73,7 +73,7 @@ Test(script_vm, values_become_replies_of_resp3) {
     PLAY(scenes, 3);
 }
 
-/* In one shard's interpreter, in another's, in that of the next start. */
+/* The order must not differ between shards or restarts. */
 Test(script_vm, pairs_has_the_same_order_everywhere) {
     static const char text[] = "local t = {} for i = 1, 40 do t['k' .. i .. ('x'):rep(i * 2)] = i end "
                                "local s = '' for _, v in pairs(t) do s = s .. v .. ' ' end return s";
