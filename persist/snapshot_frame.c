@@ -37,7 +37,7 @@ static enum err write_end(struct snapshot_frame *frame, struct io_fs *fs, int fd
     if (frame->is_summing)
         rdb_file_put_end(&w, snapshot_sum_to_crc(frame->sum, frame->end));
     else
-        rdb_file_put_end_unsummed(&w);
+        rdb_file_put_end_no_checksum(&w);
     memcpy(&frame->crc, text.ptr + text.len - sizeof frame->crc, sizeof frame->crc);
     frame->bytes = frame->end + text.len;
     enum err e = io_fs_write(fs, fd, buf_bytes(&text), frame->end);

@@ -25,7 +25,7 @@ struct snapshot_writer_options {
     void (*on_written)(void *ctx);
     void *ctx;
     struct evict_rules access; /* policy and clock of the cut */
-    enum rdb_reach reach;
+    enum rdb_target reach;
     bool is_compressing;
     bool is_summing;
 };

@@ -116,7 +116,7 @@ void cmd_function_dump(struct exec *x) {
     buf_init(&dump);
     rdb_writer_init(&w, &dump, x->engine->config->rdbcompression);
     function_store_save(function_store_of(x), &w);
-    rdb_dump_close(&dump, 0, RDB_VERSION_COMMON);
+    rdb_dump_put_footer(&dump, 0, RDB_VERSION_COMMON);
     resp_bulk(x->out, buf_bytes(&dump));
     buf_deinit(&dump);
 }
@@ -124,11 +124,11 @@ void cmd_function_dump(struct exec *x) {
 static void function_reply_flags(struct resp_out *out, uint32_t flags) {
     uint32_t flag;
     size_t count = 0;
-    for (unsigned i = 0; script_flags_word(i, &flag); i++)
+    for (unsigned i = 0; script_flags_name(i, &flag); i++)
         count += (flags & flag) != 0;
     resp_set(out, count);
     const char *word;
-    for (unsigned i = 0; (word = script_flags_word(i, &flag)) != NULL; i++)
+    for (unsigned i = 0; (word = script_flags_name(i, &flag)) != NULL; i++)
         if (flags & flag)
             resp_simple(out, bytes_cstr(word));
 }

@@ -82,7 +82,7 @@ static void judge_log(void *ctx, int level, struct bytes text) {
 static bool judge_run(struct function_library *library, const char *redis_version, bool is_replay,
                       struct buf *error) {
     struct store_judge judge = {is_replay ? 0 : judge_now_ms() + STORE_LOAD_MS_MAX};
-    struct script_door door = {.ctx = &judge, .must_stop = judge_must_stop, .log = judge_log};
+    struct script_host door = {.ctx = &judge, .must_stop = judge_must_stop, .log = judge_log};
     struct script_vm *vm = script_vm_new(&door, redis_version, STORE_LOAD_MEMORY_MAX);
     struct script_run run = {0};
     struct bytes code = bytes_of(library->text.ptr + library->skip, library->text.len - library->skip);
@@ -340,7 +340,7 @@ void function_store_save(struct function_store *store, struct rdb_writer *w) {
 static bool store_read(const struct function_store *store, struct rdb_reader *r, bool is_replay,
                        struct function_list *list, struct buf *error) {
     while (rdb_reader_left(r) != 0) {
-        struct rdb_text text;
+        struct rdb_string text;
         struct function_library *library = NULL;
         uint8_t opcode = rdb_reader_byte(r);
         if (opcode != STORE_RDB_LIBRARY) {
@@ -351,11 +351,11 @@ static bool store_read(const struct function_store *store, struct rdb_reader *r,
             return false;
         }
         rdb_reader_string(r, &text);
-        if (rdb_reader_is_broken(r))
+        if (rdb_reader_has_failed(r))
             BUF_PUT_LIT(error, "Failed loading library payload");
         else
             library = library_make(store, text.bytes, is_replay, error);
-        rdb_text_deinit(&text);
+        rdb_string_deinit(&text);
         if (!library)
             return false;
         list_add(list, library);
@@ -367,7 +367,7 @@ bool function_store_restore(struct function_store *store, struct bytes payload, 
                             bool is_replay, struct buf *error) {
     struct function_list come = {0};
     struct bytes records;
-    if (!rdb_dump_open(payload, &records)) {
+    if (!rdb_dump_strip_footer(payload, &records)) {
         BUF_PUT_LIT(error, "DUMP payload version or checksum are wrong");
         return false;
     }

@@ -173,10 +173,10 @@ enum err rdb_load(const struct rdb_load_file *file, struct engine *engine, const
     enum err last = load_put_group(&l);
     if (l.f.window.fault == ERR_CANCELED)
         e = ERR_CANCELED;
-    share_out->sum_at = l.f.sum_at;
+    share_out->checksum_offset = l.f.checksum_offset;
     share_out->end = l.f.end;
-    share_out->sum = l.f.sum_read;
-    share_out->sum_found = l.f.sum_found;
+    share_out->sum = l.f.checksum_computed;
+    share_out->checksum_stored = l.f.checksum_stored;
     rdb_file_close(&l.f);
     return e == ERR_OK ? last : e;
 }
@@ -185,9 +185,9 @@ bool rdb_load_is_sum_true(const struct rdb_load_file *file, const struct rdb_loa
     uint64_t sum = 0;
     for (unsigned i = 0; i < file->share_count; i++) {
         uint64_t from = load_sum_from(file, i), to = load_sum_to(file, i);
-        uint64_t end = shares[i].sum_at < to ? shares[i].sum_at : to;
+        uint64_t end = shares[i].checksum_offset < to ? shares[i].checksum_offset : to;
         if (end > from)
             sum = crc64_combine(sum, shares[i].sum, end - from);
     }
-    return rdb_file_is_sum_true(shares[0].sum_found, sum);
+    return rdb_file_is_checksum_valid(shares[0].checksum_stored, sum);
 }

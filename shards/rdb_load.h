@@ -32,12 +32,12 @@ struct rdb_load_ops {
 /* What came of a share. */
 struct rdb_load_share {
     uint64_t keys;
-    uint64_t expired; /* keys that were expired and left out */
-    uint64_t empty;   /* keys without a value, left out */
-    uint64_t sum_at;  /* offset of the checksum, and behind it */
+    uint64_t expired;         /* keys that were expired and left out */
+    uint64_t empty;           /* keys without a value, left out */
+    uint64_t checksum_offset; /* offset of the checksum, and behind it */
     uint64_t end;
     uint64_t sum; /* of the share's part of the file */
-    uint64_t sum_found;
+    uint64_t checksum_stored;
 };
 
 /* Loads share number engine->shard_index. ERR_CORRUPT: `why` tells; ERR_CANCELED: on_piece wished so. The engine is

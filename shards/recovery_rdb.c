@@ -164,9 +164,9 @@ void recovery__rdb_judge(struct recovery *r) {
     }
     bool is_true = rdb_load_is_sum_true(&rdb->file, shares) || !server->config->rdbchecksum;
     if (rdb->has_expectation)
-        is_true &= rdb->file.size == rdb->expected_bytes && shares[0].sum_found == rdb->expected_crc;
+        is_true &= rdb->file.size == rdb->expected_bytes && shares[0].checksum_stored == rdb->expected_crc;
     r->rdb_end = shares[0].end;
-    if (shares[0].sum_found == 0)
+    if (shares[0].checksum_stored == 0)
         logger_say(&server->logger, LOGLEVEL_NOTICE,
                    "RDB file was saved with checksum disabled: no check performed.");
     mem_free(shares);

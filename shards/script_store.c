@@ -8,7 +8,7 @@
 #include "shards/script_store.h"
 
 #include "core/base/mem.h"
-#include "core/script/script_reach.h"
+#include "core/script/script_keys.h"
 
 void script_store_init(struct script_store *store) {
     pthread_mutex_init(&store->mutex, NULL);
@@ -96,7 +96,7 @@ static struct script_text *store_insert(struct script_store *store, struct bytes
     memcpy(made->sha, sha, SHA1_HEX_BYTES);
     made->flags = flags;
     made->skip = skip;
-    made->is_declared = script_reach_is_declared(bytes_of(copy + skip, text.len - skip));
+    made->is_declared = script_keys_are_declared(bytes_of(copy + skip, text.len - skip));
     atomic_init(&made->refs, 2); /* the store's and the caller's */
     made->node.hash = script_store_sha_hash(sha);
     hashtable_add(&store->by_sha, &made->node);

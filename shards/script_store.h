@@ -26,7 +26,7 @@ struct script_text {
     char sha[SHA1_HEX_BYTES];
     uint32_t flags;               /* enum script_flag */
     size_t skip;                  /* of its first line; see script_flags.h */
-    bool is_declared;             /* it uses the keys that it is given, and no others; see script_reach.h */
+    bool is_declared;             /* it uses the keys that it is given, and no others; see script_keys.h */
     atomic_bool needs_global_txn; /* it has once named a key that could not be reached from where it ran */
     atomic_uint quick_runs;       /* in a row, up to SCRIPT_STORE_QUICK_RUNS */
     atomic_uint refs;             /* the store's, and one for each shard that keeps it */

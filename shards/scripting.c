@@ -89,7 +89,7 @@ static void scripting_refused(void *ctx, const struct command *command, struct b
 }
 
 struct script_vm *scripting_new_vm(struct shard *shard) {
-    struct script_door door = {
+    struct script_host door = {
         .ctx = shard,
         .call = scripting_call,
         .may_call = scripting_may_call,
@@ -197,7 +197,7 @@ bool scripting_run(struct shard *shard, struct script_run *run, const struct scr
         script_busy_end(shard);
     if (call->text)
         script_text_note_run(call->text, was_quick);
-    if (run->stop == SCRIPT_ELSEWHERE) {
+    if (run->stop == SCRIPT_NEEDS_RETRY) {
         x->needs_global_txn = has_undo && undo_back(&undo);
         if (x->needs_global_txn)
             shard->monitor.lines.len = shown_before; /* the next run will be shown */
@@ -211,7 +211,7 @@ bool scripting_run(struct shard *shard, struct script_run *run, const struct scr
         undo_end(&undo);
     }
     monitor_flush(shard);
-    return run->stop != SCRIPT_ELSEWHERE;
+    return run->stop != SCRIPT_NEEDS_RETRY;
 }
 
 /* ---- routing ---- */

@@ -350,7 +350,7 @@ static void share_begin(struct shard *shard, struct lock_waiter *waiter) {
         .on_written = share_on_written,
         .ctx = share,
         .access = shard->engine.evict,
-        .reach = s->is_aof_base ? RDB_FOR_US : RDB_FOR_ALL,
+        .reach = s->is_aof_base ? RDB_TARGET_BASALT : RDB_TARGET_PORTABLE,
         .is_compressing = shard->engine.config->rdbcompression,
         .is_summing = s->is_summing,
     };

@@ -75,7 +75,7 @@ bool tool_check_rdb_file(const char *path, uint64_t *end_out) {
         printf("%s: RDB version %u, %" PRIu64 " keys, %" PRIu64 " of them expire, %" PRIu64
                " have expired; %" PRIu64 " libraries of functions\n",
                path, f.version, census.keys, census.expiring, census.expired, census.functions);
-    if (is_whole && !rdb_file_is_sum_true(f.sum_found, f.sum_read)) {
+    if (is_whole && !rdb_file_is_checksum_valid(f.checksum_stored, f.checksum_computed)) {
         printf("%s: damaged: the checksum is wrong\n", path);
         is_whole = false;
     }

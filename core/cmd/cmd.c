@@ -240,7 +240,7 @@ void cmd_effect_full_value(struct key_view *kv) {
     struct buf dump;
     char time[NUM_INT_TEXT_MAX];
     buf_init(&dump);
-    rdb_dump(kv->entry, RDB_FOR_US, true, &dump);
+    rdb_dump(kv->entry, RDB_TARGET_BASALT, true, &dump);
     struct bytes argv[6] = {BYTES_LIT("RESTORE"),
                             kv->key,
                             bytes_of(time, num_from_int(time, expire_ms == ENTRY_NO_EXPIRE ? 0 : expire_ms)),

@@ -9,7 +9,7 @@
 
 enum { FOOTER_BYTES = 10, VERSION_BYTES = 2 };
 
-void rdb_dump_close(struct buf *out, size_t from, unsigned version) {
+void rdb_dump_put_footer(struct buf *out, size_t from, unsigned version) {
     struct rdb_writer w;
     uint16_t number = htole16((uint16_t)version);
     rdb_writer_init(&w, out, false);
@@ -17,50 +17,50 @@ void rdb_dump_close(struct buf *out, size_t from, unsigned version) {
     rdb_writer_u64(&w, crc64_feed(0, out->ptr + from, out->len - from));
 }
 
-bool rdb_dump_open(struct bytes dump, struct bytes *rest_out) {
+bool rdb_dump_strip_footer(struct bytes dump, struct bytes *rest_out) {
     *rest_out = BYTES_NONE;
     if (dump.len < FOOTER_BYTES)
         return false;
     struct rdb_reader r;
-    size_t summed = dump.len - FOOTER_BYTES + VERSION_BYTES;
-    rdb_reader_init(&r, bytes_of(dump.ptr + summed, dump.len - summed));
+    size_t checksummed = dump.len - FOOTER_BYTES + VERSION_BYTES;
+    rdb_reader_init(&r, bytes_of(dump.ptr + checksummed, dump.len - checksummed));
     *rest_out = bytes_of(dump.ptr, dump.len - FOOTER_BYTES);
     uint64_t checksum = rdb_reader_u64(&r);
-    return checksum == 0 || checksum == crc64_feed(0, dump.ptr, summed);
+    return checksum == 0 || checksum == crc64_feed(0, dump.ptr, checksummed);
 }
 
-void rdb_dump(const struct entry *e, enum rdb_reach reach, bool is_compressing, struct buf *out) {
+void rdb_dump(const struct entry *e, enum rdb_target target, bool is_compressing, struct buf *out) {
     struct rdb_writer w;
     struct rdb_saver saver;
     size_t from = out->len;
     rdb_writer_init(&w, out, is_compressing);
-    rdb_saver_begin(&saver, e, reach);
+    rdb_saver_begin(&saver, e, target);
     rdb_writer_byte(&w, saver.type);
     while (!rdb_saver_step(&saver, &w, SIZE_MAX)) {
     }
     unsigned needed = rdb_version_of(saver.type);
-    rdb_dump_close(out, from, needed > RDB_VERSION_COMMON ? needed : RDB_VERSION_COMMON);
+    rdb_dump_put_footer(out, from, needed > RDB_VERSION_COMMON ? needed : RDB_VERSION_COMMON);
 }
 
-bool rdb_dump_is_long(struct bytes dump) {
+bool rdb_dump_has_min_length(struct bytes dump) {
     return dump.len > FOOTER_BYTES;
 }
 
-bool rdb_dump_is_whole(struct bytes dump) {
+bool rdb_dump_is_valid(struct bytes dump) {
     struct bytes value;
-    return rdb_dump_open(dump, &value) && value.len != 0;
+    return rdb_dump_strip_footer(dump, &value) && value.len != 0;
 }
 
-struct entry *rdb_undump(struct bytes dump, const struct rdb_load *how, enum rdb_loaded *result_out) {
+struct entry *rdb_dump_load(struct bytes dump, const struct rdb_load *how, enum rdb_loaded *result_out) {
     struct rdb_reader r;
-    must(rdb_dump_is_long(dump));
+    must(rdb_dump_has_min_length(dump));
     rdb_reader_init(&r, bytes_of(dump.ptr, dump.len - FOOTER_BYTES));
     const unsigned char *version = (const unsigned char *)r.end;
     unsigned type = rdb_type_in(version[0] | (unsigned)version[1] << 8, rdb_reader_byte(&r));
     struct entry *e = rdb_load_value(&r, type, how, result_out);
     if (e != NULL && rdb_reader_left(&r) != 0) {
         entry_free(e);
-        *result_out = RDB_LOAD_BROKEN;
+        *result_out = RDB_LOAD_CORRUPT;
         return NULL;
     }
     return e;

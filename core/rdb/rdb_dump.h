@@ -10,19 +10,19 @@
 #include "core/rdb/rdb_value.h"
 
 /* Appends the payload of the entry's value, with the lowest RDB version that can hold it, at least 10. */
-void rdb_dump(const struct entry *e, enum rdb_reach reach, bool is_compressing, struct buf *out);
+void rdb_dump(const struct entry *e, enum rdb_target target, bool is_compressing, struct buf *out);
 
 /* The footer alone, also used by FUNCTION DUMP. The first appends it for the bytes of `out` from offset
  * `from`. The second returns false if it is invalid; *rest_out borrows the bytes before it and may be empty. */
-void rdb_dump_close(struct buf *out, size_t from, unsigned version);
-bool rdb_dump_open(struct bytes dump, struct bytes *rest_out);
+void rdb_dump_put_footer(struct buf *out, size_t from, unsigned version);
+bool rdb_dump_strip_footer(struct bytes dump, struct bytes *rest_out);
 
 /* True if length and checksum are valid. Any version is accepted: unknown types are rejected when loaded. */
-bool rdb_dump_is_whole(struct bytes dump);
+bool rdb_dump_is_valid(struct bytes dump);
 
 /* Checks only the length, for DEBUG SET-SKIP-CHECKSUM-VALIDATION. */
-bool rdb_dump_is_long(struct bytes dump);
+bool rdb_dump_has_min_length(struct bytes dump);
 
 /* Gives the entry for a payload that passed either check; NULL unless *result_out is RDB_LOADED. Trailing
  * bytes are an error. */
-struct entry *rdb_undump(struct bytes dump, const struct rdb_load *how, enum rdb_loaded *result_out);
+struct entry *rdb_dump_load(struct bytes dump, const struct rdb_load *how, enum rdb_loaded *result_out);

@@ -4,7 +4,7 @@
  * buffered completely and decoded again. So no length causes an allocation before the file has proved to be
  * that long.
  *
- *   I1  Between calls the position is at an opcode, or at a value (`shape` is then set).
+ *   I1  Between calls the position is at an opcode, or at a value (`layout` is then set).
  *   I2  expire_ms and access apply to the next record only. */
 #include "core/rdb/rdb_file_reader.h"
 
@@ -16,7 +16,7 @@
 #include <stdio.h>
 
 enum {
-    VERSION_WITH_SUM = 5,
+    VERSION_WITH_CHECKSUM = 5,
     NAME_BYTES_MAX = 100,
     KEY_SHOWN_BYTES_MAX = 64 << 10, /* longest key that is reread for an error message */
     OPCODES_FROM = 200,             /* lower numbers are value types */
@@ -29,14 +29,14 @@ void rdb_file_open(struct rdb_file_reader *f, struct rdb_source source) {
     rdb_window_init(&f->window, source);
 }
 
-static void file_drop_texts(struct rdb_file_reader *f) {
-    rdb_text_deinit(&f->key);
-    rdb_text_deinit(&f->name);
-    rdb_text_deinit(&f->value);
+static void file_free_strings(struct rdb_file_reader *f) {
+    rdb_string_deinit(&f->key);
+    rdb_string_deinit(&f->name);
+    rdb_string_deinit(&f->value);
 }
 
 void rdb_file_close(struct rdb_file_reader *f) {
-    file_drop_texts(f);
+    file_free_strings(f);
     rdb_window_deinit(&f->window);
 }
 
@@ -74,20 +74,20 @@ static size_t module_name(uint64_t number, char name[RDB_MODULE_NAME_MAX]) {
 /* Appends the last key, reread from the file because the window may have moved. */
 static void file_put_key(struct rdb_file_reader *f, struct buf *text) {
     struct rdb_reader r;
-    struct rdb_text key;
+    struct rdb_string key;
     size_t got = 0;
     char *head = mem_alloc(KEY_SHOWN_BYTES_MAX);
     enum err e = f->window.source.read(f->window.source.ctx, head, KEY_SHOWN_BYTES_MAX, f->key_at, &got);
     rdb_reader_init(&r, bytes_of(head, e == ERR_OK ? got : 0));
     rdb_reader_string(&r, &key);
-    if (rdb_reader_is_broken(&r))
+    if (rdb_reader_has_failed(&r))
         BUF_PUT_LIT(text, "a long key");
     else {
         BUF_PUT_LIT(text, "key '");
         rdb_file_put_name(text, key.bytes);
         buf_put_char(text, '\'');
     }
-    rdb_text_deinit(&key);
+    rdb_string_deinit(&key);
     mem_free(head);
 }
 
@@ -107,7 +107,7 @@ static enum rdb_item file_refuse_value(struct rdb_file_reader *f, const char *wh
 static void file_refuse_module(struct rdb_file_reader *f) {
     char name[RDB_MODULE_NAME_MAX];
     char what[100];
-    rdb_window_want(&f->window);
+    rdb_window_ensure(&f->window);
     size_t len = module_name(rdb_reader_length(&f->window.reader), name);
     snprintf(what, sizeof what, "belongs to the module type '%.*s'; modules are not supported", (int)len,
              name);
@@ -117,16 +117,16 @@ static void file_refuse_module(struct rdb_file_reader *f) {
 /* ---- parts ---- */
 
 /* Buffers the next fields completely; returns false if they are truncated or corrupt. */
-static bool file_hold(struct rdb_file_reader *f, const char *shape) {
+static bool file_buffer_fields(struct rdb_file_reader *f, const char *layout) {
     struct rdb_window *w = &f->window;
     uint64_t from = rdb_window_tell(w);
-    rdb_skip(w, shape);
-    return !rdb_reader_is_broken(&w->reader) && rdb_window_hold(w, from, rdb_window_tell(w));
+    rdb_skip(w, layout);
+    return !rdb_reader_has_failed(&w->reader) && rdb_window_load_range(w, from, rdb_window_tell(w));
 }
 
 static bool file_read_magic(struct rdb_file_reader *f) {
     static const char redis[] = "REDIS", valkey[] = "VALKEY";
-    rdb_window_want(&f->window);
+    rdb_window_ensure(&f->window);
     const unsigned char *magic = rdb_reader_raw(&f->window.reader, RDB_FILE_MAGIC_BYTES);
     if (magic == NULL)
         return false;
@@ -142,21 +142,21 @@ static bool file_read_magic(struct rdb_file_reader *f) {
 }
 
 /* Reads an AUX field. */
-static enum rdb_item file_read_pair(struct rdb_file_reader *f, uint64_t at) {
-    if (!file_hold(f, "ss"))
+static enum rdb_item file_read_aux(struct rdb_file_reader *f, uint64_t at) {
+    if (!file_buffer_fields(f, "ss"))
         return file_refuse(f, at, "an AUX field is truncated or corrupt");
     rdb_reader_string(&f->window.reader, &f->name);
     rdb_reader_string(&f->window.reader, &f->value);
-    return rdb_reader_is_broken(&f->window.reader)
+    return rdb_reader_has_failed(&f->window.reader)
                ? file_refuse(f, at, "an AUX field is truncated or corrupt")
                : RDB_ITEM_AUX;
 }
 
 static enum rdb_item file_read_function(struct rdb_file_reader *f, uint64_t at) {
-    bool is_whole = file_hold(f, "s");
-    if (is_whole)
+    bool is_complete = file_buffer_fields(f, "s");
+    if (is_complete)
         rdb_reader_string(&f->window.reader, &f->value);
-    return is_whole && !rdb_reader_is_broken(&f->window.reader)
+    return is_complete && !rdb_reader_has_failed(&f->window.reader)
                ? RDB_ITEM_FUNCTION
                : file_refuse(f, at, "a function library is truncated or corrupt");
 }
@@ -164,36 +164,36 @@ static enum rdb_item file_read_function(struct rdb_file_reader *f, uint64_t at) 
 static enum rdb_item file_read_module(struct rdb_file_reader *f, uint64_t at) {
     struct rdb_window *w = &f->window;
     uint64_t from = rdb_window_tell(w);
-    rdb_window_want(w);
+    rdb_window_ensure(w);
     size_t len = module_name(rdb_reader_length(&w->reader), f->name.scratch);
     f->name.bytes = bytes_of(f->name.scratch, len);
-    if (!rdb_reader_is_broken(&w->reader) && rdb_window_hold(w, from, rdb_window_tell(w)))
-        rdb_skip(w, rdb_shape_of(RDB_MODULE));
-    return rdb_reader_is_broken(&w->reader) ? file_refuse(f, at, "module data is truncated or corrupt")
-                                            : RDB_ITEM_MODULE_AUX;
+    if (!rdb_reader_has_failed(&w->reader) && rdb_window_load_range(w, from, rdb_window_tell(w)))
+        rdb_skip(w, rdb_layout_of(RDB_MODULE));
+    return rdb_reader_has_failed(&w->reader) ? file_refuse(f, at, "module data is truncated or corrupt")
+                                             : RDB_ITEM_MODULE_AUX;
 }
 
 static enum rdb_item file_read_end(struct rdb_file_reader *f, uint64_t at) {
-    f->sum_at = at + 1;
-    rdb_window_sum(&f->window);
-    f->sum_read = f->window.sum.crc;
-    if (f->version >= VERSION_WITH_SUM)
-        f->sum_found = rdb_reader_u64(&f->window.reader);
+    f->checksum_offset = at + 1;
+    rdb_window_update_checksum(&f->window);
+    f->checksum_computed = f->window.sum.crc;
+    if (f->version >= VERSION_WITH_CHECKSUM)
+        f->checksum_stored = rdb_reader_u64(&f->window.reader);
     f->end = rdb_window_tell(&f->window);
-    return rdb_reader_is_broken(&f->window.reader) ? file_refuse(f, at, "the checksum is truncated")
-                                                   : RDB_ITEM_END;
+    return rdb_reader_has_failed(&f->window.reader) ? file_refuse(f, at, "the checksum is truncated")
+                                                    : RDB_ITEM_END;
 }
 
 static enum rdb_item file_read_key(struct rdb_file_reader *f, unsigned type, uint64_t at) {
     f->type = rdb_type_in(f->version, type);
     f->key_at = rdb_window_tell(&f->window);
-    bool is_whole = file_hold(f, "s");
-    if (is_whole)
+    bool is_complete = file_buffer_fields(f, "s");
+    if (is_complete)
         rdb_reader_string(&f->window.reader, &f->key);
-    if (!is_whole || rdb_reader_is_broken(&f->window.reader))
+    if (!is_complete || rdb_reader_has_failed(&f->window.reader))
         return file_refuse(f, at, "a key is truncated or corrupt");
-    f->shape = rdb_shape_of(f->type);
-    if (f->shape != NULL)
+    f->layout = rdb_layout_of(f->type);
+    if (f->layout != NULL)
         return RDB_ITEM_ENTRY;
     if (f->type == RDB_ARRAY)
         return file_refuse_value(f, "is an array (Redis 8.8); arrays are not supported");
@@ -246,9 +246,9 @@ static bool file_read_attribute(struct rdb_file_reader *f, unsigned opcode) {
 /* An item that ends a call of rdb_file_next. */
 static enum rdb_item file_read_item(struct rdb_file_reader *f, unsigned opcode, uint64_t at) {
     switch (opcode) {
-    case RDB_OP_AUX: return file_read_pair(f, at);
+    case RDB_OP_AUX: return file_read_aux(f, at);
     case RDB_OP_FUNCTION: return file_read_function(f, at);
-    case RDB_OP_FUNCTION_EARLY:
+    case RDB_OP_FUNCTION_RC:
         return file_refuse(f, at, "unsupported function format of a Redis 7.0 release candidate");
     case RDB_OP_MODULE_AUX: return file_read_module(f, at);
     case RDB_OP_END: return file_read_end(f, at);
@@ -257,31 +257,31 @@ static enum rdb_item file_read_item(struct rdb_file_reader *f, unsigned opcode, 
 }
 
 /* Skips the value if the caller did not load it. */
-static bool file_leave_value(struct rdb_file_reader *f) {
-    if (f->shape != NULL)
-        rdb_skip(&f->window, f->shape);
-    f->shape = NULL;
-    return !rdb_reader_is_broken(&f->window.reader);
+static bool file_skip_value(struct rdb_file_reader *f) {
+    if (f->layout != NULL)
+        rdb_skip(&f->window, f->layout);
+    f->layout = NULL;
+    return !rdb_reader_has_failed(&f->window.reader);
 }
 
 enum rdb_item rdb_file_next(struct rdb_file_reader *f) {
     struct rdb_window *w = &f->window;
     if (f->version == 0 && !file_read_magic(f))
         return file_refuse(f, 0, "not an RDB file: wrong signature");
-    if (!file_leave_value(f))
+    if (!file_skip_value(f))
         return file_refuse_value(f, "is truncated or corrupt");
-    file_drop_texts(f);
+    file_free_strings(f);
     f->expire_ms = ENTRY_NO_EXPIRE; /* I2 */
     f->access = (struct rdb_access){RDB_ACCESS_NONE, 0};
     for (;;) {
-        rdb_window_want(w);
+        rdb_window_ensure(w);
         uint64_t at = rdb_window_tell(w);
         unsigned opcode = rdb_reader_byte(&w->reader);
-        if (rdb_reader_is_broken(&w->reader))
+        if (rdb_reader_has_failed(&w->reader))
             return file_refuse(f, at, "unexpected end of file");
         if (!file_read_attribute(f, opcode))
             return file_read_item(f, opcode, at);
-        if (rdb_reader_is_broken(&w->reader))
+        if (rdb_reader_has_failed(&w->reader))
             return file_refuse(f, at, "the file is truncated or corrupt");
     }
 }
@@ -295,23 +295,23 @@ static struct entry *file_try_load(struct rdb_file_reader *f, const struct rdb_r
 }
 
 /* Retries with the whole record buffered. */
-static struct entry *file_load_held(struct rdb_file_reader *f, const struct rdb_rules *rules,
-                                    enum rdb_loaded *result_out) {
+static struct entry *file_load_buffered(struct rdb_file_reader *f, const struct rdb_rules *rules,
+                                        enum rdb_loaded *result_out) {
     struct rdb_window *w = &f->window;
-    rdb_skip(w, f->shape);
-    if (rdb_reader_is_broken(&w->reader))
+    rdb_skip(w, f->layout);
+    if (rdb_reader_has_failed(&w->reader))
         return NULL;
     *result_out = RDB_LOAD_NO_MEMORY;
-    if (!rdb_window_hold(w, f->key_at, rdb_window_tell(w)))
+    if (!rdb_window_load_range(w, f->key_at, rdb_window_tell(w)))
         return NULL;
-    rdb_text_deinit(&f->key);
+    rdb_string_deinit(&f->key);
     rdb_reader_string(&w->reader, &f->key);
     return file_try_load(f, rules, result_out);
 }
 
 struct entry *rdb_file_load(struct rdb_file_reader *f, const struct rdb_rules *rules,
                             enum rdb_loaded *result_out) {
-    must(f->shape != NULL);
+    must(f->layout != NULL);
     if (f->type == RDB_MODULE) {
         *result_out = RDB_LOAD_UNKNOWN;
         file_refuse_module(f);
@@ -319,12 +319,12 @@ struct entry *rdb_file_load(struct rdb_file_reader *f, const struct rdb_rules *r
     }
     const unsigned char *body = f->window.reader.at;
     struct entry *e = file_try_load(f, rules, result_out);
-    if (*result_out == RDB_LOAD_BROKEN) {
-        rdb_window_return(&f->window, body);
-        e = file_load_held(f, rules, result_out);
+    if (*result_out == RDB_LOAD_CORRUPT) {
+        rdb_window_rewind(&f->window, body);
+        e = file_load_buffered(f, rules, result_out);
     }
     if (*result_out == RDB_LOADED || *result_out == RDB_LOAD_EMPTY)
-        f->shape = NULL;
+        f->layout = NULL;
     else if (*result_out == RDB_LOAD_NO_MEMORY)
         (void)file_refuse_value(f, "does not fit in memory");
     else

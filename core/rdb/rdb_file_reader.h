@@ -20,7 +20,7 @@ enum rdb_item {
     RDB_ITEM_AUX,        /* name, value */
     RDB_ITEM_FUNCTION,   /* value: the source text of a library */
     RDB_ITEM_MODULE_AUX, /* skipped data of the module `name` */
-    RDB_ITEM_END,        /* sum_found, sum_read; nothing may be read any more */
+    RDB_ITEM_END,        /* checksum_stored, checksum_computed; nothing may be read any more */
     RDB_ITEM_BAD,        /* why */
 };
 
@@ -34,18 +34,18 @@ struct rdb_file_reader {
     unsigned type;
     int64_t expire_ms; /* unix time, or ENTRY_NO_EXPIRE */
     struct rdb_access access;
-    struct rdb_text key;
-    struct rdb_text name;
-    struct rdb_text value;
-    uint64_t sum_at;    /* at the end: offset of the checksum */
-    uint64_t end;       /* at the end: offset after the checksum */
-    uint64_t sum_found; /* at the end: the stored checksum; 0: none */
-    uint64_t sum_read;  /* at the end: the checksum computed over the window's range */
+    struct rdb_string key;
+    struct rdb_string name;
+    struct rdb_string value;
+    uint64_t checksum_offset;   /* at the end: offset of the checksum */
+    uint64_t end;               /* at the end: offset after the checksum */
+    uint64_t checksum_stored;   /* at the end: the stored checksum; 0: none */
+    uint64_t checksum_computed; /* at the end: the checksum computed over the window's range */
     char why[RDB_FILE_WHY_MAX];
 
     /* Private. */
-    const char *shape; /* layout of the pending value; NULL: none */
-    uint64_t key_at;   /* offset of the last key */
+    const char *layout; /* layout of the pending value; NULL: none */
+    uint64_t key_at;    /* offset of the last key */
 };
 
 /* Reads nothing yet. */
@@ -60,8 +60,8 @@ struct entry *rdb_file_load(struct rdb_file_reader *f, const struct rdb_rules *r
                             enum rdb_loaded *result_out);
 
 /* True if the stored checksum is absent or equals the computed one. */
-static inline bool rdb_file_is_sum_true(uint64_t sum_found, uint64_t sum_read) {
-    return sum_found == 0 || sum_found == sum_read;
+static inline bool rdb_file_is_checksum_valid(uint64_t checksum_stored, uint64_t checksum_computed) {
+    return checksum_stored == 0 || checksum_stored == checksum_computed;
 }
 
 /* Appends the first 100 bytes of a key for a log line, with unprintable bytes as \xHH. */

@@ -74,7 +74,7 @@ void rdb_file_put_head(struct rdb_writer *w, const struct rdb_saver *saver, stru
 
 void rdb_file_begin_entry(struct rdb_writer *w, struct rdb_saver *saver, const struct entry *e,
                           struct rdb_access access) {
-    rdb_saver_begin(saver, e, RDB_FOR_ALL);
+    rdb_saver_begin(saver, e, RDB_TARGET_PORTABLE);
     rdb_file_put_head(w, saver, access);
 }
 
@@ -84,7 +84,7 @@ void rdb_file_put_end(struct rdb_writer *w, uint64_t crc) {
     rdb_writer_u64(w, crc64_feed(crc, &end, 1));
 }
 
-void rdb_file_put_end_unsummed(struct rdb_writer *w) {
+void rdb_file_put_end_no_checksum(struct rdb_writer *w) {
     rdb_writer_byte(w, RDB_OP_END);
     rdb_writer_u64(w, 0);
 }

@@ -53,4 +53,4 @@ void rdb_file_put_head(struct rdb_writer *w, const struct rdb_saver *saver, stru
 void rdb_file_put_end(struct rdb_writer *w, uint64_t crc);
 
 /* The same without a checksum (rdbchecksum no). */
-void rdb_file_put_end_unsummed(struct rdb_writer *w);
+void rdb_file_put_end_no_checksum(struct rdb_writer *w);

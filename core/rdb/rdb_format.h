@@ -85,7 +85,7 @@ enum rdb_opcode {
     RDB_OP_SLOT_IMPORT = 243, /* Valkey only: job name, count, (first slot, last slot) */
     RDB_OP_SLOT_INFO = 244,
     RDB_OP_FUNCTION = 245,
-    RDB_OP_FUNCTION_EARLY = 246, /* of release candidates of Redis 7.0 */
+    RDB_OP_FUNCTION_RC = 246, /* of release candidates of Redis 7.0 */
     RDB_OP_MODULE_AUX = 247,
     RDB_OP_IDLE = 248,
     RDB_OP_FREQ = 249,

@@ -14,7 +14,7 @@
  *
  * Fields are inserted one by one, which detects duplicates and applies the configured encoding limits. */
 #include "core/ds/listpack.h"
-#include "core/rdb/rdb_old_blocks.h"
+#include "core/rdb/rdb_legacy.h"
 #include "core/rdb/rdb_types.h"
 
 enum { PAIR_BYTES_MIN = 2 };
@@ -23,8 +23,8 @@ enum { PAIR_BYTES_MIN = 2 };
 
 /* ---- saving ---- */
 
-static enum rdb_type hash_type_of(const struct entry *e, enum rdb_reach reach) {
-    (void)reach;
+static enum rdb_type hash_type_of(const struct entry *e, enum rdb_target target) {
+    (void)target;
     if (hash_listpack(e) != NULL)
         return hash_has_ttls(e) ? RDB_HASH_LISTPACK_EX : RDB_HASH_LISTPACK;
     return hash_has_ttls(e) ? RDB_HASH_METADATA : RDB_HASH;
@@ -84,11 +84,11 @@ static bool hash_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
 
 static void put_pair(struct rdb_reader *r, struct entry *e, const struct rdb_load *how,
                      const struct hash_item *item, enum rdb_loaded *result_out) {
-    if (rdb_reader_is_broken(r))
+    if (rdb_reader_has_failed(r))
         return;
     switch (hash_put(e, &how->rules->hash, item->field, item->value, item->expire_ms)) {
     case HASH_ADDED: return;
-    case HASH_REPLACED: rdb_reader_break(r); return;
+    case HASH_REPLACED: rdb_reader_fail(r); return;
     case HASH_NO_MEMORY: *result_out = RDB_LOAD_NO_MEMORY; return;
     }
 }
@@ -100,7 +100,7 @@ static int64_t read_time(struct rdb_reader *r, int64_t earliest_ms) {
         return HASH_NO_EXPIRE;
     if (earliest_ms < 0 || earliest_ms > EXPIRE_MS_MAX || left > (uint64_t)EXPIRE_MS_MAX ||
         (int64_t)left - 1 > EXPIRE_MS_MAX - earliest_ms) {
-        rdb_reader_break(r);
+        rdb_reader_fail(r);
         return HASH_NO_EXPIRE;
     }
     return earliest_ms + (int64_t)left - 1;
@@ -111,7 +111,7 @@ static int64_t read_absolute_time(struct rdb_reader *r) {
     if (ms == -1)
         return HASH_NO_EXPIRE;
     if (ms < 0 || ms > EXPIRE_MS_MAX)
-        rdb_reader_break(r);
+        rdb_reader_fail(r);
     return ms;
 }
 
@@ -122,9 +122,9 @@ static void load_pairs(struct rdb_reader *r, enum rdb_type type, struct entry *e
     int64_t earliest_ms = type == RDB_HASH_METADATA ? rdb_reader_time(r) : 1;
     uint64_t count = rdb_reader_count(r, PAIR_BYTES_MIN);
     hash_reserve(e, &how->rules->hash, (size_t)count);
-    for (uint64_t i = 0; i < count && !rdb_reader_is_broken(r) && *result_out == RDB_LOADED; i++) {
-        struct rdb_text field;
-        struct rdb_text value;
+    for (uint64_t i = 0; i < count && !rdb_reader_has_failed(r) && *result_out == RDB_LOADED; i++) {
+        struct rdb_string field;
+        struct rdb_string value;
         struct hash_item item;
         item.expire_ms = has_ttls ? read_time(r, earliest_ms) : HASH_NO_EXPIRE;
         rdb_reader_string(r, &field);
@@ -134,28 +134,28 @@ static void load_pairs(struct rdb_reader *r, enum rdb_type type, struct entry *e
         item.field = field.bytes;
         item.value = value.bytes;
         put_pair(r, e, how, &item, result_out);
-        rdb_text_deinit(&field);
-        rdb_text_deinit(&value);
+        rdb_string_deinit(&field);
+        rdb_string_deinit(&value);
     }
 }
 
 /* Gives a listpack, converting a legacy encoding; NULL if corrupt. */
 static unsigned char *read_block(struct rdb_reader *r, enum rdb_type type) {
-    struct rdb_text block;
+    struct rdb_string block;
     unsigned char *lp = NULL;
     rdb_reader_string(r, &block);
-    if (!rdb_reader_is_broken(r)) {
+    if (!rdb_reader_has_failed(r)) {
         const unsigned char *bytes = (const unsigned char *)block.bytes.ptr;
         if (type == RDB_HASH_ZIPMAP)
-            lp = rdb_old_blocks_zipmap(block.bytes);
+            lp = rdb_legacy_zipmap(block.bytes);
         else if (type == RDB_HASH_ZIPLIST)
-            lp = rdb_old_blocks_ziplist(block.bytes);
+            lp = rdb_legacy_ziplist(block.bytes);
         else if (listpack_is_valid(bytes, block.bytes.len))
             lp = listpack_dup(bytes);
     }
-    rdb_text_deinit(&block);
+    rdb_string_deinit(&block);
     if (lp == NULL)
-        rdb_reader_break(r);
+        rdb_reader_fail(r);
     return lp;
 }
 
@@ -163,7 +163,7 @@ static unsigned char *read_block(struct rdb_reader *r, enum rdb_type type) {
 static int64_t time_of(struct rdb_reader *r, const unsigned char *at) {
     int64_t ms;
     if (!listpack_get_int(at, &ms) || ms < 0 || ms > EXPIRE_MS_MAX) {
-        rdb_reader_break(r);
+        rdb_reader_fail(r);
         return HASH_NO_EXPIRE;
     }
     return ms == 0 ? HASH_NO_EXPIRE : ms;
@@ -171,22 +171,22 @@ static int64_t time_of(struct rdb_reader *r, const unsigned char *at) {
 
 static void load_block(struct rdb_reader *r, enum rdb_type type, struct entry *e, const struct rdb_load *how,
                        enum rdb_loaded *result_out) {
-    bool is_timed = type == RDB_HASH_LISTPACK_EX || type == RDB_HASH_LISTPACK_EX_RC;
+    bool has_ttls = type == RDB_HASH_LISTPACK_EX || type == RDB_HASH_LISTPACK_EX_RC;
     if (type == RDB_HASH_LISTPACK_EX)
         (void)rdb_reader_time(r); /* the earliest expiry is recomputed */
     unsigned char *lp = read_block(r, type);
-    size_t per_field = is_timed ? 3 : 2;
+    size_t per_field = has_ttls ? 3 : 2;
     if (lp != NULL && listpack_count(lp) % per_field != 0)
-        rdb_reader_break(r);
-    const unsigned char *at = rdb_reader_is_broken(r) ? NULL : listpack_first(lp);
-    while (at != NULL && !rdb_reader_is_broken(r) && *result_out == RDB_LOADED) {
+        rdb_reader_fail(r);
+    const unsigned char *at = rdb_reader_has_failed(r) ? NULL : listpack_first(lp);
+    while (at != NULL && !rdb_reader_has_failed(r) && *result_out == RDB_LOADED) {
         struct hash_item item;
         item.expire_ms = HASH_NO_EXPIRE;
         item.field = listpack_get(at, item.field_scratch);
         at = listpack_next(lp, at);
         item.value = listpack_get(at, item.value_scratch);
         at = listpack_next(lp, at);
-        if (is_timed) {
+        if (has_ttls) {
             item.expire_ms = time_of(r, at);
             at = listpack_next(lp, at);
         }

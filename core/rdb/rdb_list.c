@@ -8,21 +8,21 @@
  * The last one is written, a listpack as its one node. A node that is compressed in memory is written as it is: RDB
  * packs strings the same way. */
 #include "core/ds/listpack.h"
-#include "core/rdb/rdb_old_blocks.h"
+#include "core/rdb/rdb_legacy.h"
 #include "core/rdb/rdb_types.h"
 
 /* ---- saving ---- */
 
-static enum rdb_type list_type_of(const struct entry *e, enum rdb_reach reach) {
+static enum rdb_type list_type_of(const struct entry *e, enum rdb_target target) {
     (void)e;
-    (void)reach;
+    (void)target;
     return RDB_LIST_QUICKLIST_2;
 }
 
 static void write_piece(struct rdb_writer *w, const struct qlist_raw_node *piece) {
     rdb_writer_length(w, piece->is_plain ? RDB_NODE_PLAIN : RDB_NODE_PACKED);
     if (piece->lzf_of != 0)
-        rdb_writer_packed(w, piece->data, piece->lzf_of);
+        rdb_writer_compressed(w, piece->data, piece->lzf_of);
     else
         rdb_writer_string(w, piece->data);
 }
@@ -46,38 +46,38 @@ static bool list_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
 /* Plain nodes hold only large elements. */
 static void push_element(struct rdb_reader *r, struct list *list, const struct rdb_load *how,
                          bool is_plain_node, enum rdb_loaded *result_out) {
-    struct rdb_text text;
+    struct rdb_string text;
     rdb_reader_string(r, &text);
     if (is_plain_node && text.bytes.len == 0)
-        rdb_reader_break(r);
-    if (!rdb_reader_is_broken(r)) {
+        rdb_reader_fail(r);
+    if (!rdb_reader_has_failed(r)) {
         list_grow(list, &how->rules->list, &text.bytes, 1);
         if (!list_push(list, LIST_TAIL, text.bytes))
             *result_out = RDB_LOAD_NO_MEMORY;
     }
-    rdb_text_deinit(&text);
+    rdb_string_deinit(&text);
 }
 
 /* Appends the elements of a ziplist or listpack. Empty blocks are skipped, as in Redis. */
 static void append_block(struct rdb_reader *r, struct list *list, const struct rdb_load *how,
                          bool is_listpack) {
-    struct rdb_text block;
+    struct rdb_string block;
     unsigned char *lp = NULL;
     rdb_reader_string(r, &block);
-    if (!rdb_reader_is_broken(r)) {
+    if (!rdb_reader_has_failed(r)) {
         const unsigned char *bytes = (const unsigned char *)block.bytes.ptr;
         if (!is_listpack)
-            lp = rdb_old_blocks_ziplist(block.bytes);
+            lp = rdb_legacy_ziplist(block.bytes);
         else if (listpack_is_valid(bytes, block.bytes.len))
             lp = listpack_dup(bytes);
     }
     if (lp == NULL)
-        rdb_reader_break(r);
+        rdb_reader_fail(r);
     else if (listpack_count(lp) == 0)
         listpack_free(lp);
     else
         list_append_listpack(list, &how->rules->list, lp);
-    rdb_text_deinit(&block);
+    rdb_string_deinit(&block);
 }
 
 static void load_part(struct rdb_reader *r, enum rdb_type type, struct list *list, const struct rdb_load *how,
@@ -93,7 +93,7 @@ static void load_part(struct rdb_reader *r, enum rdb_type type, struct list *lis
     switch (rdb_reader_length(r)) {
     case RDB_NODE_PLAIN: push_element(r, list, how, true, result_out); return;
     case RDB_NODE_PACKED: append_block(r, list, how, true); return;
-    default: rdb_reader_break(r); return;
+    default: rdb_reader_fail(r); return;
     }
 }
 
@@ -101,9 +101,9 @@ static struct entry *list_load(struct rdb_reader *r, enum rdb_type type, const s
                                enum rdb_loaded *result_out) {
     struct list list = list_new();
     uint64_t parts = type == RDB_LIST_ZIPLIST ? 1 : rdb_reader_count(r, 1);
-    for (uint64_t i = 0; i < parts && !rdb_reader_is_broken(r) && *result_out == RDB_LOADED; i++)
+    for (uint64_t i = 0; i < parts && !rdb_reader_has_failed(r) && *result_out == RDB_LOADED; i++)
         load_part(r, type, &list, how, result_out);
-    if (rdb_reader_is_broken(r) || list_count(&list) == 0) {
+    if (rdb_reader_has_failed(r) || list_count(&list) == 0) {
         if (*result_out == RDB_LOADED)
             *result_out = RDB_LOAD_EMPTY;
         list_free(&list);

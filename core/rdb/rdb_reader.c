@@ -23,19 +23,19 @@ enum {
 void rdb_reader_init(struct rdb_reader *r, struct bytes from) {
     r->at = (const unsigned char *)from.ptr;
     r->end = from.len ? r->at + from.len : r->at;
-    r->is_broken = false;
+    r->has_failed = false;
 }
 
-void rdb_reader_break(struct rdb_reader *r) {
-    r->is_broken = true;
+void rdb_reader_fail(struct rdb_reader *r) {
+    r->has_failed = true;
     r->at = r->end; /* I2 */
 }
 
 /* The next `len` bytes, or NULL after failing the reader (I1). */
 static const unsigned char *take(struct rdb_reader *r, size_t len) {
     const unsigned char *at = r->at;
-    if (UNLIKELY(len > rdb_reader_left(r) || r->is_broken)) {
-        rdb_reader_break(r);
+    if (UNLIKELY(len > rdb_reader_left(r) || r->has_failed)) {
+        rdb_reader_fail(r);
         return NULL;
     }
     r->at += len;
@@ -81,7 +81,7 @@ static uint64_t take_length(struct rdb_reader *r, uint8_t *encoding_out) {
             return take_be(r, 4);
         if (first == RDB_LENGTH_64)
             return take_be(r, 8);
-        rdb_reader_break(r);
+        rdb_reader_fail(r);
         return 0;
     default: *encoding_out = first; return 0;
     }
@@ -91,41 +91,41 @@ uint64_t rdb_reader_length(struct rdb_reader *r) {
     uint8_t encoding;
     uint64_t length = take_length(r, &encoding);
     if (encoding != 0)
-        rdb_reader_break(r);
-    return r->is_broken ? 0 : length;
+        rdb_reader_fail(r);
+    return r->has_failed ? 0 : length;
 }
 
 uint64_t rdb_reader_count(struct rdb_reader *r, size_t part_bytes) {
     uint64_t count = rdb_reader_length(r);
     if (count > rdb_reader_left(r) / part_bytes)
-        rdb_reader_break(r);
-    return r->is_broken ? 0 : count;
+        rdb_reader_fail(r);
+    return r->has_failed ? 0 : count;
 }
 
-static void read_int(struct rdb_reader *r, unsigned width, struct rdb_text *text) {
+static void read_int(struct rdb_reader *r, unsigned width, struct rdb_string *text) {
     uint64_t bits = take_le(r, width);
     int64_t value = width == 1 ? (int8_t)bits : width == 2 ? (int16_t)bits : (int32_t)bits;
-    if (!r->is_broken)
+    if (!r->has_failed)
         text->bytes = bytes_of(text->scratch, num_from_int(text->scratch, value));
 }
 
-static void read_packed(struct rdb_reader *r, struct rdb_text *text) {
+static void read_compressed(struct rdb_reader *r, struct rdb_string *text) {
     uint64_t packed_len = rdb_reader_length(r);
     uint64_t len = rdb_reader_length(r);
     if (packed_len > rdb_reader_left(r) || len == 0 || len > packed_len * PACKED_GROWTH_MAX) { /* I3 */
-        rdb_reader_break(r);
+        rdb_reader_fail(r);
         return;
     }
     const unsigned char *packed = take(r, (size_t)packed_len);
     text->block = packed ? mem_try_alloc((size_t)len) : NULL;
     if (text->block == NULL ||
         !compress_unpack(bytes_of(packed, (size_t)packed_len), text->block, (size_t)len))
-        rdb_reader_break(r);
+        rdb_reader_fail(r);
     else
         text->bytes = bytes_of(text->block, (size_t)len);
 }
 
-void rdb_reader_string(struct rdb_reader *r, struct rdb_text *text) {
+void rdb_reader_string(struct rdb_reader *r, struct rdb_string *text) {
     text->bytes = BYTES_NONE;
     text->block = NULL;
     uint8_t encoding;
@@ -134,7 +134,7 @@ void rdb_reader_string(struct rdb_reader *r, struct rdb_text *text) {
     case 0: {
         const unsigned char *at = len <= rdb_reader_left(r) ? take(r, (size_t)len) : NULL;
         if (at == NULL)
-            rdb_reader_break(r);
+            rdb_reader_fail(r);
         else
             text->bytes = bytes_of(at, (size_t)len);
         return;
@@ -142,8 +142,8 @@ void rdb_reader_string(struct rdb_reader *r, struct rdb_text *text) {
     case RDB_ENCODED_INT8: read_int(r, 1, text); return;
     case RDB_ENCODED_INT16: read_int(r, 2, text); return;
     case RDB_ENCODED_INT32: read_int(r, 4, text); return;
-    case RDB_ENCODED_LZF: read_packed(r, text); return;
-    default: rdb_reader_break(r); return;
+    case RDB_ENCODED_LZF: read_compressed(r, text); return;
+    default: rdb_reader_fail(r); return;
     }
 }
 
@@ -159,11 +159,11 @@ uint64_t rdb_reader_string_head(struct rdb_reader *r) {
         len = rdb_reader_length(r);
         (void)rdb_reader_length(r);
         return len;
-    default: rdb_reader_break(r); return 0;
+    default: rdb_reader_fail(r); return 0;
     }
 }
 
-void rdb_text_deinit(struct rdb_text *text) {
+void rdb_string_deinit(struct rdb_string *text) {
     mem_free(text->block);
     text->block = NULL;
     text->bytes = BYTES_NONE;
@@ -195,6 +195,6 @@ double rdb_reader_double_text(struct rdb_reader *r) {
     const unsigned char *at = take(r, len);
     double value = 0;
     if (at == NULL || !num_parse_double(bytes_of(at, len), &value))
-        rdb_reader_break(r);
-    return r->is_broken ? 0 : value;
+        rdb_reader_fail(r);
+    return r->has_failed ? 0 : value;
 }

@@ -2,7 +2,7 @@
  * borrows.
  *
  * Errors are sticky: after truncated or invalid input every read returns zero or empty. Callers may check
- * rdb_reader_is_broken once after several reads, but before trusting a count. Allocations are bounded by the
+ * rdb_reader_has_failed once after several reads, but before trusting a count. Allocations are bounded by the
  * input size. Thread: the owner's. */
 #pragma once
 
@@ -12,12 +12,12 @@
 struct rdb_reader {
     const unsigned char *at;
     const unsigned char *end;
-    bool is_broken;
+    bool has_failed;
 };
 
 /* A decoded string. `bytes` points into the input, `block` or `scratch`, so the struct must not be copied.
- * Free it with rdb_text_deinit. */
-struct rdb_text {
+ * Free it with rdb_string_deinit. */
+struct rdb_string {
     struct bytes bytes;
     char *block;
     char scratch[NUM_INT_TEXT_MAX];
@@ -25,8 +25,8 @@ struct rdb_text {
 
 void rdb_reader_init(struct rdb_reader *r, struct bytes from);
 
-static inline bool rdb_reader_is_broken(const struct rdb_reader *r) {
-    return r->is_broken;
+static inline bool rdb_reader_has_failed(const struct rdb_reader *r) {
+    return r->has_failed;
 }
 
 /* Bytes that are left. */
@@ -35,7 +35,7 @@ static inline size_t rdb_reader_left(const struct rdb_reader *r) {
 }
 
 /* Marks the input as corrupt. */
-void rdb_reader_break(struct rdb_reader *r);
+void rdb_reader_fail(struct rdb_reader *r);
 
 uint8_t rdb_reader_byte(struct rdb_reader *r);
 uint64_t rdb_reader_length(struct rdb_reader *r);
@@ -44,8 +44,8 @@ uint64_t rdb_reader_length(struct rdb_reader *r);
 uint64_t rdb_reader_count(struct rdb_reader *r, size_t part_bytes);
 
 /* Reads a string; empty on failure. */
-void rdb_reader_string(struct rdb_reader *r, struct rdb_text *text_out);
-void rdb_text_deinit(struct rdb_text *text);
+void rdb_reader_string(struct rdb_reader *r, struct rdb_string *text_out);
+void rdb_string_deinit(struct rdb_string *text);
 
 /* Reads a string header and returns the number of payload bytes that follow. */
 uint64_t rdb_reader_string_head(struct rdb_reader *r);

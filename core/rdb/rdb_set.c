@@ -12,10 +12,10 @@
 
 /* ---- saving ---- */
 
-static enum rdb_type set_type_of(const struct entry *e, enum rdb_reach reach) {
+static enum rdb_type set_type_of(const struct entry *e, enum rdb_target target) {
     switch (set_of(e).encoding) {
     case SET_INTSET: return RDB_SET_INTSET;
-    case SET_LISTPACK: return reach == RDB_FOR_US ? RDB_SET_LISTPACK : RDB_SET;
+    case SET_LISTPACK: return target == RDB_TARGET_BASALT ? RDB_SET_LISTPACK : RDB_SET;
     case SET_TABLE: break;
     }
     return RDB_SET;
@@ -55,7 +55,7 @@ static bool add_member(struct set *set, const struct rdb_load *how, const struct
                        enum rdb_loaded *result_out) {
     switch (set_add(set, member, &how->rules->set)) {
     case SET_ADDED: return true;
-    case SET_PRESENT: *result_out = RDB_LOAD_BROKEN; return false;
+    case SET_PRESENT: *result_out = RDB_LOAD_CORRUPT; return false;
     case SET_NO_MEMORY: *result_out = RDB_LOAD_NO_MEMORY; return false;
     }
     return false;
@@ -67,26 +67,26 @@ static struct set load_members(struct rdb_reader *r, const struct rdb_load *how,
     uint64_t count = rdb_reader_count(r, 1);
     bool is_good = count != 0;
     for (uint64_t i = 0; i < count && is_good; i++) {
-        struct rdb_text text;
+        struct rdb_string text;
         rdb_reader_string(r, &text);
         struct set_member member = set_member_text(text.bytes);
         if (i == 0)
             set = set_new(&member, (size_t)count, &how->rules->set);
-        is_good = !rdb_reader_is_broken(r) && add_member(&set, how, &member, result_out);
-        rdb_text_deinit(&text);
+        is_good = !rdb_reader_has_failed(r) && add_member(&set, how, &member, result_out);
+        rdb_string_deinit(&text);
     }
-    if (count == 0 && !rdb_reader_is_broken(r))
+    if (count == 0 && !rdb_reader_has_failed(r))
         *result_out = RDB_LOAD_EMPTY;
     return set;
 }
 
 static struct set load_intset(struct rdb_reader *r, const struct rdb_load *how, enum rdb_loaded *result_out) {
     struct set set = {NULL, SET_INTSET};
-    struct rdb_text block;
+    struct rdb_string block;
     rdb_reader_string(r, &block);
     const unsigned char *is = (const unsigned char *)block.bytes.ptr;
-    if (rdb_reader_is_broken(r) || !intset_is_valid(is, block.bytes.len)) {
-        rdb_reader_break(r);
+    if (rdb_reader_has_failed(r) || !intset_is_valid(is, block.bytes.len)) {
+        rdb_reader_fail(r);
     } else if (intset_count(is) == 0) {
         *result_out = RDB_LOAD_EMPTY;
     } else if (intset_count(is) <= how->rules->set.intset_max) {
@@ -101,7 +101,7 @@ static struct set load_intset(struct rdb_reader *r, const struct rdb_load *how, 
                 break;
         }
     }
-    rdb_text_deinit(&block);
+    rdb_string_deinit(&block);
     return set;
 }
 
@@ -110,11 +110,11 @@ static struct set load_listpack(struct rdb_reader *r, const struct rdb_load *how
     /* Keep it from becoming an intset, even if all members are integers. */
     const struct set_member no_number = set_member_text(BYTES_LIT("-"));
     struct set set = {NULL, SET_INTSET};
-    struct rdb_text block;
+    struct rdb_string block;
     rdb_reader_string(r, &block);
     const unsigned char *lp = (const unsigned char *)block.bytes.ptr;
-    if (rdb_reader_is_broken(r) || !listpack_is_valid(lp, block.bytes.len)) {
-        rdb_reader_break(r);
+    if (rdb_reader_has_failed(r) || !listpack_is_valid(lp, block.bytes.len)) {
+        rdb_reader_fail(r);
     } else if (listpack_count(lp) == 0) {
         *result_out = RDB_LOAD_EMPTY;
     } else {
@@ -126,7 +126,7 @@ static struct set load_listpack(struct rdb_reader *r, const struct rdb_load *how
                 break;
         }
     }
-    rdb_text_deinit(&block);
+    rdb_string_deinit(&block);
     return set;
 }
 

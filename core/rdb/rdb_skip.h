@@ -12,4 +12,4 @@
 #include "core/rdb/rdb_window.h"
 
 /* Advances past the fields in constant memory. Fails the reader on truncated or corrupt input. */
-void rdb_skip(struct rdb_window *w, const char *shape);
+void rdb_skip(struct rdb_window *w, const char *layout);

@@ -6,9 +6,9 @@
 #include "core/rdb/rdb_types.h"
 #include "core/value/str.h"
 
-static enum rdb_type str_type_of(const struct entry *e, enum rdb_reach reach) {
+static enum rdb_type str_type_of(const struct entry *e, enum rdb_target target) {
     (void)e;
-    (void)reach;
+    (void)target;
     return RDB_STRING;
 }
 
@@ -32,12 +32,12 @@ static bool str_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t 
 static struct entry *str_load(struct rdb_reader *r, enum rdb_type type, const struct rdb_load *how,
                               enum rdb_loaded *result_out) {
     (void)type;
-    struct rdb_text text;
+    struct rdb_string text;
     rdb_reader_string(r, &text);
-    struct entry *e = rdb_reader_is_broken(r) ? NULL : entry_new_str(how->key, text.bytes, how->expire_ms);
+    struct entry *e = rdb_reader_has_failed(r) ? NULL : entry_new_str(how->key, text.bytes, how->expire_ms);
     if (e == NULL)
-        *result_out = rdb_reader_is_broken(r) ? RDB_LOAD_BROKEN : RDB_LOAD_NO_MEMORY;
-    rdb_text_deinit(&text);
+        *result_out = rdb_reader_has_failed(r) ? RDB_LOAD_CORRUPT : RDB_LOAD_NO_MEMORY;
+    rdb_string_deinit(&text);
     return e;
 }
 

@@ -253,11 +253,11 @@ static bool has_released(const struct stream *s) {
 }
 
 /* The oldest lossless encoding. Portable output drops consumer active times rather than use a newer one. */
-static enum rdb_type stream_type_of(const struct entry *e, enum rdb_reach reach) {
+static enum rdb_type stream_type_of(const struct entry *e, enum rdb_target target) {
     const struct stream *s = stream_of(e);
     if (has_released(s))
         return RDB_STREAM_LISTPACKS_5;
-    return s->idmp != NULL || reach == RDB_FOR_US ? RDB_STREAM_LISTPACKS_4 : RDB_STREAM_LISTPACKS_2;
+    return s->idmp != NULL || target == RDB_TARGET_BASALT ? RDB_STREAM_LISTPACKS_4 : RDB_STREAM_LISTPACKS_2;
 }
 
 /* ---- loading ---- */
@@ -282,35 +282,35 @@ static struct stream_id read_id(struct rdb_reader *r) {
 static int64_t read_time(struct rdb_reader *r, int64_t least) {
     int64_t ms = rdb_reader_time(r);
     if (ms < least)
-        rdb_reader_break(r);
-    return rdb_reader_is_broken(r) ? 0 : ms;
+        rdb_reader_fail(r);
+    return rdb_reader_has_failed(r) ? 0 : ms;
 }
 
 /* Reads a length that fits int64_t. */
 static int64_t read_number(struct rdb_reader *r) {
     uint64_t n = rdb_reader_length(r);
     if (n > INT64_MAX)
-        rdb_reader_break(r);
-    return rdb_reader_is_broken(r) ? 0 : (int64_t)n;
+        rdb_reader_fail(r);
+    return rdb_reader_has_failed(r) ? 0 : (int64_t)n;
 }
 
 /* Reads and appends a node; its IDs must follow `last`. */
 static void load_node(struct rdb_reader *r, struct stream *s, struct stream_id *last) {
-    struct rdb_text id;
-    struct rdb_text lp;
+    struct rdb_string id;
+    struct rdb_string lp;
     uint64_t live;
     rdb_reader_string(r, &id);
     rdb_reader_string(r, &lp);
     struct stream_id first =
         id.bytes.len == ID_BYTES ? id_from_raw((const unsigned char *)id.bytes.ptr) : STREAM_ID_MIN;
     bool is_behind = s->log.count == 0 || stream_id_compare(first, *last) > 0;
-    if (rdb_reader_is_broken(r) || id.bytes.len != ID_BYTES || !is_behind ||
+    if (rdb_reader_has_failed(r) || id.bytes.len != ID_BYTES || !is_behind ||
         !stream_node_is_valid((const unsigned char *)lp.bytes.ptr, lp.bytes.len, first, &live, last))
-        rdb_reader_break(r);
+        rdb_reader_fail(r);
     else
         stream_put_node(s, first, listpack_dup((const unsigned char *)lp.bytes.ptr), live);
-    rdb_text_deinit(&id);
-    rdb_text_deinit(&lp);
+    rdb_string_deinit(&id);
+    rdb_string_deinit(&lp);
 }
 
 static void load_counts(struct rdb_reader *r, struct stream *s, enum rdb_type type, struct stream_id last) {
@@ -324,7 +324,7 @@ static void load_counts(struct rdb_reader *r, struct stream *s, enum rdb_type ty
     }
     if (length != s->length || s->entries_added < s->length || stream_id_compare(s->last_id, last) < 0 ||
         stream_id_compare(s->max_deleted_id, s->last_id) > 0)
-        rdb_reader_break(r);
+        rdb_reader_fail(r);
     else
         stream_update_first_id(s);
 }
@@ -355,8 +355,8 @@ static const struct pending *take_pending(struct rdb_reader *r, const struct pen
             to = middle;
     }
     struct pending *p = &list->items[from];
-    if (rdb_reader_is_broken(r) || from == list->count || stream_id_compare(p->id, id) != 0 || p->is_taken) {
-        rdb_reader_break(r);
+    if (rdb_reader_has_failed(r) || from == list->count || stream_id_compare(p->id, id) != 0 || p->is_taken) {
+        rdb_reader_fail(r);
         return NULL;
     }
     p->is_taken = true;
@@ -366,21 +366,21 @@ static const struct pending *take_pending(struct rdb_reader *r, const struct pen
 /* Reads a consumer and assigns its entries of `pending`. */
 static void load_consumer(struct rdb_reader *r, struct stream *s, struct stream_group *g, enum rdb_type type,
                           const struct pending_list *pending) {
-    struct rdb_text name;
+    struct rdb_string name;
     rdb_reader_string(r, &name);
     int64_t seen_ms = read_time(r, 0);
     bool has_active = type >= RDB_STREAM_LISTPACKS_3;
     int64_t active_ms = has_active ? read_time(r, STREAM_NEVER_ACTIVE) : seen_ms;
     uint64_t count = rdb_reader_count(r, ID_BYTES);
-    bool is_new = !rdb_reader_is_broken(r) && stream_find_consumer(g, name.bytes) == NULL;
+    bool is_new = !rdb_reader_has_failed(r) && stream_find_consumer(g, name.bytes) == NULL;
     struct stream_consumer *c = is_new ? stream_add_consumer(s, g, name.bytes, seen_ms) : NULL;
-    rdb_text_deinit(&name);
+    rdb_string_deinit(&name);
     if (c == NULL) {
-        rdb_reader_break(r);
+        rdb_reader_fail(r);
         return;
     }
     c->active_ms = active_ms;
-    for (uint64_t i = 0; i < count && !rdb_reader_is_broken(r); i++) {
+    for (uint64_t i = 0; i < count && !rdb_reader_has_failed(r); i++) {
         const struct pending *p = take_pending(r, pending);
         if (p != NULL)
             stream_set_pending(g, p->id, c, p->delivery_ms, p->deliveries);
@@ -396,7 +396,7 @@ static struct pending_list load_pending(struct rdb_reader *r) {
         int64_t delivery_ms = read_time(r, 0);
         list.items[i] = (struct pending){id, delivery_ms, read_number(r), false};
         if (i > 0 && stream_id_compare(list.items[i - 1].id, id) >= 0)
-            rdb_reader_break(r);
+            rdb_reader_fail(r);
     }
     return list;
 }
@@ -407,52 +407,52 @@ static int64_t read_entries_read(struct rdb_reader *r) {
     if (n == UINT64_MAX)
         return STREAM_ENTRIES_READ_UNKNOWN;
     if (n > INT64_MAX)
-        rdb_reader_break(r);
-    return rdb_reader_is_broken(r) ? 0 : (int64_t)n;
+        rdb_reader_fail(r);
+    return rdb_reader_has_failed(r) ? 0 : (int64_t)n;
 }
 
 static void load_group(struct rdb_reader *r, struct stream *s, enum rdb_type type) {
-    struct rdb_text name;
+    struct rdb_string name;
     rdb_reader_string(r, &name);
     struct stream_id last_id = read_id(r);
     int64_t entries_read =
         type == RDB_STREAM_LISTPACKS ? stream_count_until(s, last_id) : read_entries_read(r);
-    bool is_new = !rdb_reader_is_broken(r) && stream_find_group(s, name.bytes) == NULL;
+    bool is_new = !rdb_reader_has_failed(r) && stream_find_group(s, name.bytes) == NULL;
     struct stream_group *g = is_new ? stream_add_group(s, name.bytes, last_id, entries_read) : NULL;
-    rdb_text_deinit(&name);
+    rdb_string_deinit(&name);
     if (g == NULL) {
-        rdb_reader_break(r);
+        rdb_reader_fail(r);
         return;
     }
     struct pending_list pending = load_pending(r);
     uint64_t consumers = rdb_reader_count(r, CONSUMER_BYTES_MIN);
-    for (uint64_t i = 0; i < consumers && !rdb_reader_is_broken(r); i++)
+    for (uint64_t i = 0; i < consumers && !rdb_reader_has_failed(r); i++)
         load_consumer(r, s, g, type, &pending);
     uint64_t released = type >= RDB_STREAM_LISTPACKS_5 ? rdb_reader_count(r, ID_BYTES) : 0;
-    for (uint64_t i = 0; i < released && !rdb_reader_is_broken(r); i++) {
+    for (uint64_t i = 0; i < released && !rdb_reader_has_failed(r); i++) {
         const struct pending *p = take_pending(r, &pending);
         if (p != NULL)
             stream_set_pending(g, p->id, NULL, STREAM_RELEASED_MS, p->deliveries);
     }
-    for (uint64_t i = 0; i < pending.count && !rdb_reader_is_broken(r); i++)
+    for (uint64_t i = 0; i < pending.count && !rdb_reader_has_failed(r); i++)
         if (!pending.items[i].is_taken)
-            rdb_reader_break(r);
+            rdb_reader_fail(r);
     mem_free(pending.items);
 }
 
 static void load_producer(struct rdb_reader *r, struct stream *s) {
-    struct rdb_text producer;
+    struct rdb_string producer;
     rdb_reader_string(r, &producer);
     uint64_t count = rdb_reader_count(r, IID_BYTES_MIN);
-    for (uint64_t i = 0; i < count && !rdb_reader_is_broken(r); i++) {
-        struct rdb_text name;
+    for (uint64_t i = 0; i < count && !rdb_reader_has_failed(r); i++) {
+        struct rdb_string name;
         rdb_reader_string(r, &name);
         struct stream_id id = read_id(r);
-        if (!rdb_reader_is_broken(r))
+        if (!rdb_reader_has_failed(r))
             stream_idmp_put(s, producer.bytes, name.bytes, id, 0); /* time 0 expires nothing */
-        rdb_text_deinit(&name);
+        rdb_string_deinit(&name);
     }
-    rdb_text_deinit(&producer);
+    rdb_string_deinit(&producer);
 }
 
 /* Allocates IDMP state only for a stream that had a producer or has non-default settings. */
@@ -462,12 +462,12 @@ static void load_producers(struct rdb_reader *r, struct stream *s) {
     uint64_t producers = rdb_reader_count(r, PRODUCER_BYTES_MIN);
     if (duration_s < 1 || duration_s > STREAM_IDMP_DURATION_S_MAX || max_size < 1 ||
         max_size > STREAM_IDMP_MAX_SIZE_MAX)
-        rdb_reader_break(r);
-    if (rdb_reader_is_broken(r))
+        rdb_reader_fail(r);
+    if (rdb_reader_has_failed(r))
         return;
     if (producers > 0 || duration_s != STREAM_IDMP_DURATION_S || max_size != STREAM_IDMP_MAX_SIZE)
         stream_idmp_configure(s, duration_s, max_size);
-    for (uint64_t i = 0; i < producers && !rdb_reader_is_broken(r); i++)
+    for (uint64_t i = 0; i < producers && !rdb_reader_has_failed(r); i++)
         load_producer(r, s);
     uint64_t iids_added = rdb_reader_length(r);
     uint64_t duplicates = rdb_reader_length(r);
@@ -485,15 +485,15 @@ static struct entry *stream_load(struct rdb_reader *r, enum rdb_type type, const
     struct stream_id last = STREAM_ID_MIN;
     uint64_t nodes = rdb_reader_count(r, NODE_BYTES_MIN);
     (void)result_out;
-    for (uint64_t i = 0; i < nodes && !rdb_reader_is_broken(r); i++)
+    for (uint64_t i = 0; i < nodes && !rdb_reader_has_failed(r); i++)
         load_node(r, s, &last);
     load_counts(r, s, type, last);
     uint64_t groups = rdb_reader_count(r, GROUP_BYTES_MIN);
-    for (uint64_t i = 0; i < groups && !rdb_reader_is_broken(r); i++)
+    for (uint64_t i = 0; i < groups && !rdb_reader_has_failed(r); i++)
         load_group(r, s, type);
-    if (type >= RDB_STREAM_LISTPACKS_4 && !rdb_reader_is_broken(r))
+    if (type >= RDB_STREAM_LISTPACKS_4 && !rdb_reader_has_failed(r))
         load_producers(r, s);
-    if (rdb_reader_is_broken(r)) {
+    if (rdb_reader_has_failed(r)) {
         stream_free(s);
         return NULL;
     }

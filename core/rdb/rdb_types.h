@@ -5,7 +5,7 @@
 
 struct rdb_type_ops {
     /* The RDB type to write for this value. */
-    enum rdb_type (*type_of)(const struct entry *e, enum rdb_reach reach);
+    enum rdb_type (*type_of)(const struct entry *e, enum rdb_target target);
 
     /* As rdb_saver_step. */
     bool (*save_step)(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max);

@@ -13,9 +13,9 @@ static const struct rdb_type_ops *const ops_by_value[VALUE_TYPE_COUNT] = {
 /* Indexed by RDB type; empty rows are unassigned or unsupported. */
 static const struct {
     const struct rdb_type_ops *ops;
-    unsigned version;  /* the first RDB version that has it */
-    const char *shape; /* of the body, see rdb_skip.h */
-    const char *block; /* container name for log messages; "its" if there is none */
+    unsigned version;   /* the first RDB version that has it */
+    const char *layout; /* of the body, see rdb_skip.h */
+    const char *block;  /* container name for log messages; "its" if there is none */
 } rows[] = {
     [RDB_MODULE] = {NULL, 9, "m", "its"},
     [RDB_STRING] = {&rdb_str_ops, RDB_VERSION_OLDEST, "s", "its"},
@@ -53,12 +53,12 @@ unsigned rdb_version_of(enum rdb_type type) {
     return rows[type].version;
 }
 
-const char *rdb_shape_of(unsigned type) {
-    return type < COUNT_OF(rows) ? rows[type].shape : NULL;
+const char *rdb_layout_of(unsigned type) {
+    return type < COUNT_OF(rows) ? rows[type].layout : NULL;
 }
 
-const char *rdb_block_of(unsigned type) {
-    return rdb_shape_of(type) != NULL ? rows[type].block : "its";
+const char *rdb_container_name(unsigned type) {
+    return rdb_layout_of(type) != NULL ? rows[type].block : "its";
 }
 
 unsigned rdb_type_in(unsigned version, unsigned type) {
@@ -67,8 +67,8 @@ unsigned rdb_type_in(unsigned version, unsigned type) {
     return type == VALKEY_FIRST ? RDB_HASH_VALKEY : RDB_TYPE_NONE;
 }
 
-void rdb_saver_begin(struct rdb_saver *saver, const struct entry *e, enum rdb_reach reach) {
-    *saver = (struct rdb_saver){.entry = e, .type = ops_by_value[entry_type(e)]->type_of(e, reach)};
+void rdb_saver_begin(struct rdb_saver *saver, const struct entry *e, enum rdb_target target) {
+    *saver = (struct rdb_saver){.entry = e, .type = ops_by_value[entry_type(e)]->type_of(e, target)};
 }
 
 bool rdb_saver_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
@@ -83,8 +83,8 @@ struct entry *rdb_load_value(struct rdb_reader *r, unsigned type, const struct r
     }
     *result_out = RDB_LOADED;
     struct entry *e = rows[type].ops->load(r, (enum rdb_type)type, how, result_out);
-    if (rdb_reader_is_broken(r) && *result_out != RDB_LOAD_NO_MEMORY)
-        *result_out = RDB_LOAD_BROKEN;
+    if (rdb_reader_has_failed(r) && *result_out != RDB_LOAD_NO_MEMORY)
+        *result_out = RDB_LOAD_CORRUPT;
     if (*result_out != RDB_LOADED) {
         entry_free(e);
         return NULL;

@@ -16,9 +16,9 @@
 #include "core/value/zset.h"
 
 /* The intended reader. */
-enum rdb_reach {
-    RDB_FOR_ALL, /* Redis 7.0 and later, unless the value uses newer features */
-    RDB_FOR_US,  /* Basalt's own AOF: lossless */
+enum rdb_target {
+    RDB_TARGET_PORTABLE, /* Redis 7.0 and later, unless the value uses newer features */
+    RDB_TARGET_BASALT,   /* Basalt's own AOF: lossless */
 };
 
 /* Position in a stream: node or group (outer), within a group (middle), within a consumer (inner). */
@@ -63,13 +63,13 @@ unsigned rdb_version_of(enum rdb_type type);
 unsigned rdb_type_in(unsigned version, unsigned type);
 
 /* Name of the type's container encoding, for log messages. Static string. */
-const char *rdb_block_of(unsigned type);
+const char *rdb_container_name(unsigned type);
 
 /* Layout string of the type, for rdb_skip; NULL if unknown. */
-const char *rdb_shape_of(unsigned type);
+const char *rdb_layout_of(unsigned type);
 
 /* Starts saving the entry's value, which it borrows. The caller writes saver->type before the body. */
-void rdb_saver_begin(struct rdb_saver *saver, const struct entry *e, enum rdb_reach reach);
+void rdb_saver_begin(struct rdb_saver *saver, const struct entry *e, enum rdb_target target);
 
 /* Appends about `bytes_max` more bytes; true when the body is complete. Strings longer than that are not compressed. */
 bool rdb_saver_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max);
@@ -92,7 +92,7 @@ struct rdb_load {
 enum rdb_loaded {
     RDB_LOADED,
     RDB_LOAD_EMPTY,     /* an empty collection: no key is created */
-    RDB_LOAD_BROKEN,    /* truncated or invalid data */
+    RDB_LOAD_CORRUPT,   /* truncated or invalid data */
     RDB_LOAD_UNKNOWN,   /* no such type */
     RDB_LOAD_NO_MEMORY, /* allocation failed */
 };

@@ -1,7 +1,7 @@
 /* rdb_window.c: buffered reading with an incremental checksum.
  *
  *   I1  reader.at and reader.end lie in the block; `offset` is the block's file offset.
- *   I2  The checksum covers exactly the bytes of its range before `summed`, so rewinding counts nothing twice.
+ *   I2  The checksum covers exactly the bytes of its range before `checksummed`, so rewinding counts nothing twice.
  *   I3  The reader sees an I/O error as end of file; `fault` distinguishes them.
  *
  * The file is read rather than mapped, like AOF segments. */
@@ -24,14 +24,14 @@ void rdb_window_deinit(struct rdb_window *w) {
     *w = (struct rdb_window){.fault = ERR_CLOSED};
 }
 
-void rdb_window_sum(struct rdb_window *w) {
+void rdb_window_update_checksum(struct rdb_window *w) {
     uint64_t now = rdb_window_tell(w);
-    uint64_t from = w->summed > w->sum.from ? w->summed : w->sum.from;
+    uint64_t from = w->checksummed > w->sum.from ? w->checksummed : w->sum.from;
     uint64_t to = now < w->sum.to ? now : w->sum.to;
     if (from < to)
         w->sum.crc = crc64_feed(w->sum.crc, w->block + (from - w->offset), (size_t)(to - from));
-    if (now > w->summed)
-        w->summed = now; /* I2 */
+    if (now > w->checksummed)
+        w->checksummed = now; /* I2 */
 }
 
 /* Fills the rest of the block. */
@@ -49,9 +49,9 @@ static void window_fill(struct rdb_window *w, size_t have) {
 void rdb_window_slide(struct rdb_window *w) {
     size_t left = rdb_reader_left(&w->reader);
     unsigned char *block = w->block;
-    if (w->fault != ERR_OK || w->reader.is_broken)
+    if (w->fault != ERR_OK || w->reader.has_failed)
         return;
-    rdb_window_sum(w);
+    rdb_window_update_checksum(w);
     w->offset = rdb_window_tell(w);
     if (w->cap > WINDOW_BYTES && left < WINDOW_BYTES) { /* it had grown for one large value */
         w->cap = WINDOW_BYTES;
@@ -64,10 +64,10 @@ void rdb_window_slide(struct rdb_window *w) {
     window_fill(w, left);
 }
 
-void rdb_window_pass(struct rdb_window *w, uint64_t bytes) {
+void rdb_window_skip(struct rdb_window *w, uint64_t bytes) {
     while (bytes > rdb_reader_left(&w->reader)) {
-        if (w->is_last || w->reader.is_broken) {
-            rdb_reader_break(&w->reader);
+        if (w->is_last || w->reader.has_failed) {
+            rdb_reader_fail(&w->reader);
             return;
         }
         bytes -= rdb_reader_left(&w->reader);
@@ -77,13 +77,13 @@ void rdb_window_pass(struct rdb_window *w, uint64_t bytes) {
     w->reader.at += bytes;
 }
 
-bool rdb_window_hold(struct rdb_window *w, uint64_t offset, uint64_t end) {
+bool rdb_window_load_range(struct rdb_window *w, uint64_t offset, uint64_t end) {
     must(offset <= end && end <= rdb_window_tell(w));
     if (offset >= w->offset) {
         w->reader.at = w->block + (offset - w->offset);
         return true;
     }
-    rdb_window_sum(w);
+    rdb_window_update_checksum(w);
     if (end - offset > w->cap) {
         unsigned char *block = mem_try_alloc((size_t)(end - offset));
         if (block == NULL)
@@ -98,8 +98,8 @@ bool rdb_window_hold(struct rdb_window *w, uint64_t offset, uint64_t end) {
     return rdb_reader_left(&w->reader) >= end - offset;
 }
 
-void rdb_window_return(struct rdb_window *w, const unsigned char *at) {
+void rdb_window_rewind(struct rdb_window *w, const unsigned char *at) {
     must(at >= w->block && at <= w->reader.end);
     w->reader.at = at;
-    w->reader.is_broken = false;
+    w->reader.has_failed = false;
 }

@@ -1,6 +1,6 @@
 /* rdb_window.h: a sliding read buffer over an RDB file, which computes the CRC64 as it advances.
  *
- * Call rdb_window_want before decoding a small field with `reader`. The buffer grows only in rdb_window_hold,
+ * Call rdb_window_ensure before decoding a small field with `reader`. The buffer grows only in rdb_window_load_range,
  * and never beyond the file size. Views are valid until the next call. Thread: the owner's. */
 #pragma once
 
@@ -14,7 +14,7 @@ struct rdb_source {
 };
 
 /* The byte range to checksum. Readers can split a file and merge results with crc64_combine. */
-struct rdb_sum {
+struct rdb_checksum {
     uint64_t from;
     uint64_t to;
     uint64_t crc; /* of [from, to) as far as it was read */
@@ -23,15 +23,15 @@ struct rdb_sum {
 struct rdb_window {
     struct rdb_reader reader; /* from the position to the window's end */
     struct rdb_source source;
-    struct rdb_sum sum;
+    struct rdb_checksum sum;
     enum err fault; /* I/O error of the source */
     bool is_last;   /* the window reaches end of file */
 
     /* Private. */
     unsigned char *block;
     size_t cap;
-    uint64_t offset; /* file offset of the block */
-    uint64_t summed; /* file offset up to which the checksum is computed */
+    uint64_t offset;      /* file offset of the block */
+    uint64_t checksummed; /* file offset up to which the checksum is computed */
 };
 
 /* Starts at offset 0. The checksum covers the whole file unless the caller narrows its range. */
@@ -43,26 +43,26 @@ static inline uint64_t rdb_window_tell(const struct rdb_window *w) {
     return w->offset + (uint64_t)(w->reader.at - w->block);
 }
 
-enum { RDB_WINDOW_WANT_MAX = 64 };
+enum { RDB_WINDOW_ENSURE_BYTES = 64 };
 
-/* Slow path of rdb_window_want. */
+/* Slow path of rdb_window_ensure. */
 void rdb_window_slide(struct rdb_window *w);
 
-/* Brings the next RDB_WINDOW_WANT_MAX bytes into the window, or all that the file still has. */
-static inline void rdb_window_want(struct rdb_window *w) {
-    if (UNLIKELY(rdb_reader_left(&w->reader) < RDB_WINDOW_WANT_MAX) && !w->is_last)
+/* Brings the next RDB_WINDOW_ENSURE_BYTES bytes into the window, or all that the file still has. */
+static inline void rdb_window_ensure(struct rdb_window *w) {
+    if (UNLIKELY(rdb_reader_left(&w->reader) < RDB_WINDOW_ENSURE_BYTES) && !w->is_last)
         rdb_window_slide(w);
 }
 
 /* Skips `bytes` bytes; fails the reader if the file is shorter. */
-void rdb_window_pass(struct rdb_window *w, uint64_t bytes);
+void rdb_window_skip(struct rdb_window *w, uint64_t bytes);
 
 /* Rewinds to `offset` and buffers [offset, end), a range already skipped. Returns false on allocation or I/O
  * failure. */
-bool rdb_window_hold(struct rdb_window *w, uint64_t offset, uint64_t end) ATTR_MUST_USE;
+bool rdb_window_load_range(struct rdb_window *w, uint64_t offset, uint64_t end) ATTR_MUST_USE;
 
 /* Rewinds to a position inside the window and clears the reader's error. */
-void rdb_window_return(struct rdb_window *w, const unsigned char *at);
+void rdb_window_rewind(struct rdb_window *w, const unsigned char *at);
 
 /* Updates the checksum up to the current position. */
-void rdb_window_sum(struct rdb_window *w);
+void rdb_window_update_checksum(struct rdb_window *w);

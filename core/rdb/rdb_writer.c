@@ -61,7 +61,7 @@ static bool write_as_int(struct rdb_writer *w, int64_t value) {
     return true;
 }
 
-void rdb_writer_packed(struct rdb_writer *w, struct bytes packed, size_t len) {
+void rdb_writer_compressed(struct rdb_writer *w, struct bytes packed, size_t len) {
     rdb_writer_byte(w, RDB_ENCODED_LZF);
     rdb_writer_length(w, packed.len);
     rdb_writer_length(w, len);
@@ -69,17 +69,17 @@ void rdb_writer_packed(struct rdb_writer *w, struct bytes packed, size_t len) {
 }
 
 /* True if `text` was written compressed. */
-static bool write_packed(struct rdb_writer *w, struct bytes text) {
+static bool write_compressed(struct rdb_writer *w, struct bytes text) {
     if (!w->is_compressing || text.len < PACKED_MIN || text.len > UINT32_MAX)
         return false;
     struct buf packed;
     buf_init(&packed);
-    size_t room = text.len - PACKED_GAIN;
-    size_t len = compress_pack(text, buf_room(&packed, room), room);
+    size_t scratch = text.len - PACKED_GAIN;
+    size_t len = compress_pack(text, buf_room(&packed, scratch), scratch);
     w->tried++;
     if (len != 0) {
         w->packed++;
-        rdb_writer_packed(w, bytes_of(packed.ptr, len), text.len);
+        rdb_writer_compressed(w, bytes_of(packed.ptr, len), text.len);
     }
     buf_deinit(&packed);
     return len != 0;
@@ -89,7 +89,7 @@ void rdb_writer_string(struct rdb_writer *w, struct bytes text) {
     int64_t value;
     if (text.len <= INT_TEXT_MAX && num_parse_int(text, &value) && write_as_int(w, value))
         return;
-    if (write_packed(w, text))
+    if (write_compressed(w, text))
         return;
     rdb_writer_length(w, text.len);
     rdb_writer_raw(w, text.ptr, text.len);

@@ -25,7 +25,7 @@ void rdb_writer_length(struct rdb_writer *w, uint64_t length);
 void rdb_writer_string(struct rdb_writer *w, struct bytes text);
 
 /* Writes LZF data whose uncompressed size is `len` bytes. */
-void rdb_writer_packed(struct rdb_writer *w, struct bytes packed, size_t len);
+void rdb_writer_compressed(struct rdb_writer *w, struct bytes packed, size_t len);
 
 /* The string that is the decimal text of `value`. */
 void rdb_writer_int(struct rdb_writer *w, int64_t value);

@@ -8,7 +8,7 @@
  * Saving uses RDB_ZSET_2, in descending order as Redis does, or RDB_ZSET_LISTPACK. Loading inserts elements
  * one by one, so it does not trust their order and validates each member and score. */
 #include "core/ds/listpack.h"
-#include "core/rdb/rdb_old_blocks.h"
+#include "core/rdb/rdb_legacy.h"
 #include "core/rdb/rdb_types.h"
 
 #include <math.h>
@@ -17,8 +17,8 @@ enum { ELEMENT_BYTES_MIN = 2 };
 
 /* ---- saving ---- */
 
-static enum rdb_type zset_type_of(const struct entry *e, enum rdb_reach reach) {
-    (void)reach;
+static enum rdb_type zset_type_of(const struct entry *e, enum rdb_target target) {
+    (void)target;
     return zset_of(e).encoding == ZSET_LISTPACK ? RDB_ZSET_LISTPACK : RDB_ZSET_2;
 }
 
@@ -54,13 +54,13 @@ static bool zset_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
 static void add_element(struct rdb_reader *r, struct zset *zset, const struct rdb_load *how,
                         struct bytes name, double score, enum rdb_loaded *result_out) {
     if (isnan(score))
-        rdb_reader_break(r);
-    if (rdb_reader_is_broken(r))
+        rdb_reader_fail(r);
+    if (rdb_reader_has_failed(r))
         return;
-    struct zset_pos spot = zset_lookup(zset, name);
-    if (spot.is_found)
-        rdb_reader_break(r);
-    else if (!zset_set(zset, &how->rules->zset, &spot, name, score))
+    struct zset_pos pos = zset_lookup(zset, name);
+    if (pos.is_found)
+        rdb_reader_fail(r);
+    else if (!zset_set(zset, &how->rules->zset, &pos, name, score))
         *result_out = RDB_LOAD_NO_MEMORY;
     else if (score == 0 && signbit(score))
         zset_keep_negative_zero(zset, name);
@@ -70,14 +70,14 @@ static struct zset load_elements(struct rdb_reader *r, enum rdb_type type, const
                                  enum rdb_loaded *result_out) {
     uint64_t count = rdb_reader_count(r, ELEMENT_BYTES_MIN);
     struct zset zset = zset_new(&how->rules->zset, (size_t)count, 0);
-    for (uint64_t i = 0; i < count && !rdb_reader_is_broken(r) && *result_out == RDB_LOADED; i++) {
-        struct rdb_text name;
+    for (uint64_t i = 0; i < count && !rdb_reader_has_failed(r) && *result_out == RDB_LOADED; i++) {
+        struct rdb_string name;
         rdb_reader_string(r, &name);
         double score = type == RDB_ZSET ? rdb_reader_double_text(r) : rdb_reader_double(r);
         if (score == 0 && signbit(score)) /* a listpack would turn it into 0, and a long name may follow */
             zset_reserve(&zset, &how->rules->zset, SIZE_MAX);
         add_element(r, &zset, how, name.bytes, score, result_out);
-        rdb_text_deinit(&name);
+        rdb_string_deinit(&name);
     }
     zset_compact(&zset, &how->rules->zset);
     return zset;
@@ -91,35 +91,35 @@ static double score_of(struct rdb_reader *r, const unsigned char *at) {
     if (listpack_get_int(at, &integer))
         score = (double)integer;
     else if (!num_parse_double(listpack_get(at, scratch), &score))
-        rdb_reader_break(r);
+        rdb_reader_fail(r);
     return score;
 }
 
 /* Gives a listpack, converting a ziplist; NULL if corrupt. */
 static unsigned char *read_block(struct rdb_reader *r, enum rdb_type type) {
-    struct rdb_text block;
+    struct rdb_string block;
     unsigned char *lp = NULL;
     rdb_reader_string(r, &block);
-    if (!rdb_reader_is_broken(r)) {
+    if (!rdb_reader_has_failed(r)) {
         const unsigned char *bytes = (const unsigned char *)block.bytes.ptr;
         if (type == RDB_ZSET_ZIPLIST)
-            lp = rdb_old_blocks_ziplist(block.bytes);
+            lp = rdb_legacy_ziplist(block.bytes);
         else if (listpack_is_valid(bytes, block.bytes.len))
             lp = listpack_dup(bytes);
     }
-    rdb_text_deinit(&block);
+    rdb_string_deinit(&block);
     if (lp == NULL || listpack_count(lp) % 2 != 0)
-        rdb_reader_break(r);
+        rdb_reader_fail(r);
     return lp;
 }
 
 static struct zset load_block(struct rdb_reader *r, enum rdb_type type, const struct rdb_load *how,
                               enum rdb_loaded *result_out) {
     unsigned char *lp = read_block(r, type);
-    size_t count = rdb_reader_is_broken(r) ? 0 : listpack_count(lp) / 2;
+    size_t count = rdb_reader_has_failed(r) ? 0 : listpack_count(lp) / 2;
     struct zset zset = zset_new(&how->rules->zset, count, 0);
     const unsigned char *at = count == 0 ? NULL : listpack_first(lp);
-    for (; at != NULL && !rdb_reader_is_broken(r) && *result_out == RDB_LOADED;) {
+    for (; at != NULL && !rdb_reader_has_failed(r) && *result_out == RDB_LOADED;) {
         char scratch[NUM_INT_TEXT_MAX];
         struct bytes name = listpack_get(at, scratch);
         const unsigned char *score = listpack_next(lp, at);
@@ -135,7 +135,7 @@ static struct entry *zset_load(struct rdb_reader *r, enum rdb_type type, const s
     bool is_block = type == RDB_ZSET_ZIPLIST || type == RDB_ZSET_LISTPACK;
     struct zset zset =
         is_block ? load_block(r, type, how, result_out) : load_elements(r, type, how, result_out);
-    if (rdb_reader_is_broken(r) || zset_count(&zset) == 0) {
+    if (rdb_reader_has_failed(r) || zset_count(&zset) == 0) {
         if (*result_out == RDB_LOADED)
             *result_out = RDB_LOAD_EMPTY;
         zset_free(&zset);

@@ -12,12 +12,12 @@ void lib_new(lua_State *L, const luaL_Reg *functions, size_t count) {
     }
 }
 
-bool lib_has_room(lua_State *L, int slots) {
+bool lib_try_reserve_stack(lua_State *L, int slots) {
     return lua_gettop(L) + slots <= LIB_SLOTS_MAX && lua_checkstack(L, slots);
 }
 
-void lib_need_room(lua_State *L, int slots, const char *why) {
-    if (!lib_has_room(L, slots))
+void lib_reserve_stack(lua_State *L, int slots, const char *why) {
+    if (!lib_try_reserve_stack(L, slots))
         luaL_error(L, "stack overflow (%s)", why);
 }
 

@@ -23,10 +23,10 @@ void lib_new(lua_State *L, const luaL_Reg *functions, size_t count);
 enum { LIB_SLOTS_MAX = 8000 };
 
 /* Reserves `slots` more stack slots; returns false beyond the limit. */
-bool lib_has_room(lua_State *L, int slots);
+bool lib_try_reserve_stack(lua_State *L, int slots);
 
 /* The same, or raises "stack overflow (<why>)". */
-void lib_need_room(lua_State *L, int slots, const char *why);
+void lib_reserve_stack(lua_State *L, int slots, const char *why);
 
 /* Returns a numeric argument truncated towards zero; INT64_MIN if out of range. Raises for other types. */
 lua_Integer lib_check_integer(lua_State *L, int index);

@@ -32,11 +32,11 @@ static inline void lib_buf_init(struct lib_buf *b, lua_State *L) {
     b->cap = sizeof b->first;
 }
 
-/* Slow path of lib_buf_room. */
+/* Slow path of lib_buf_reserve. */
 void lib_buf_grow(struct lib_buf *b, size_t more);
 
 /* Reserves `more` bytes at the end. The pointer is valid until the next call; the caller advances len. */
-static inline char *lib_buf_room(struct lib_buf *b, size_t more) {
+static inline char *lib_buf_reserve(struct lib_buf *b, size_t more) {
     if (UNLIKELY(b->cap - b->len < more))
         lib_buf_grow(b, more);
     return b->ptr + b->len;
@@ -45,12 +45,12 @@ static inline char *lib_buf_room(struct lib_buf *b, size_t more) {
 static inline void lib_buf_put(struct lib_buf *b, const void *data, size_t len) {
     if (len == 0)
         return;
-    memcpy(lib_buf_room(b, len), data, len);
+    memcpy(lib_buf_reserve(b, len), data, len);
     b->len += len;
 }
 
 static inline void lib_buf_put_char(struct lib_buf *b, char c) {
-    *lib_buf_room(b, 1) = c;
+    *lib_buf_reserve(b, 1) = c;
     b->len++;
 }
 

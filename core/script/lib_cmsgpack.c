@@ -29,7 +29,7 @@ enum {
 
 /* Writes a type byte and a number of `width` bytes, 1 to 8. */
 static void pack_head(struct lib_buf *to, unsigned char type, uint64_t number, unsigned width) {
-    char *at = lib_buf_room(to, CMSGPACK_BYTE_MAX);
+    char *at = lib_buf_reserve(to, CMSGPACK_BYTE_MAX);
     uint64_t wire = __builtin_bswap64(number << (64 - 8 * width));
     at[0] = (char)type;
     memcpy(at + 1, &wire, sizeof wire);
@@ -136,7 +136,7 @@ static void pack_value(lua_State *L, struct lib_buf *to, int depth) {
             lib_buf_put_char(to, (char)0xc0);
             break;
         }
-        lib_need_room(L, 3, "too many nested tables");
+        lib_reserve_stack(L, 3, "too many nested tables");
         size_t count;
         if (pack_is_list(L, &count)) {
             pack_length(to, &pack_array, count);
@@ -165,7 +165,7 @@ static int cmsgpack_pack(lua_State *L) {
     int count = lua_gettop(L);
     if (count == 0)
         return luaL_argerror(L, 0, "MessagePack pack needs input.");
-    lib_need_room(L, 2, "too many arguments");
+    lib_reserve_stack(L, 2, "too many arguments");
     struct lib_buf to;
     lib_buf_init(&to, L);
     for (int i = 1; i <= count; i++) {
@@ -246,7 +246,7 @@ static enum unpack_end unpack_head(struct bytes *data, enum unpack_kind *kind_ou
 
 /* Takes one value off the front of `data` and pushes it. */
 static enum unpack_end unpack_value(lua_State *L, struct bytes *data) {
-    lib_need_room(L, 1, "too many return values at once; use unpack_one or unpack_limit instead.");
+    lib_reserve_stack(L, 1, "too many return values at once; use unpack_one or unpack_limit instead.");
     enum unpack_kind kind;
     uint64_t number;
     enum unpack_end end = unpack_head(data, &kind, &number);

@@ -224,7 +224,7 @@ static int struct_unpack(lua_State *L) {
         luaL_argcheck(L, position <= len && padding <= len - position && size <= len - position - padding, 2,
                       "data string too short");
         position += padding;
-        lib_need_room(L, 2, "too many results");
+        lib_reserve_stack(L, 2, "too many results");
         switch (option) {
         case 'b':
         case 'B':

@@ -5,7 +5,7 @@
 #include "core/script/lua_compat51.h"
 
 #include "core/script/lua_escapes.h"
-#include "core/script/lua_guard.h"
+#include "core/script/lua_readonly.h"
 
 #include <lauxlib.h>
 #include <math.h>
@@ -13,17 +13,17 @@
 #include <stdlib.h>
 #include <string.h>
 
-void lua_compat51_pause(lua_State *L) {
+void lua_compat51_run_hook(lua_State *L) {
     lua_Hook hook = lua_gethook(L);
     if (hook)
         hook(L, NULL);
 }
 
 /* Call once per iteration of a loop over a list, so that SCRIPT KILL can interrupt it. */
-static void compat_count(lua_State *L, lua_Integer round) {
+static void compat_poll_hook(lua_State *L, lua_Integer round) {
     enum { ROUNDS = 1 << 16 };
     if (UNLIKELY(round % ROUNDS == 0))
-        lua_compat51_pause(L);
+        lua_compat51_run_hook(L);
 }
 
 /* Calls the Lua 5.4 function in the first upvalue within this frame, so that errors name the script's call. */
@@ -43,12 +43,12 @@ static int compat_loaded(lua_State *L, int status) {
 }
 
 int lua_compat51_compile(lua_State *L, struct bytes text, const char *name) {
-    struct buf mended;
-    buf_init(&mended);
-    if (lua_escapes_mend(text, &mended))
-        text = buf_bytes(&mended);
+    struct buf translated;
+    buf_init(&translated);
+    if (lua_escapes_translate(text, &translated))
+        text = buf_bytes(&translated);
     int status = luaL_loadbufferx(L, text.ptr, text.len, name, "t");
-    buf_deinit(&mended);
+    buf_deinit(&translated);
     return status;
 }
 
@@ -192,8 +192,8 @@ static int string_rep(lua_State *L) {
 
 static void table_check(lua_State *L) {
     luaL_checktype(L, 1, LUA_TTABLE);
-    if (lua_guard_open(L, 1))
-        lua_guard_refuse(L);
+    if (lua_readonly_unwrap(L, 1))
+        lua_readonly_raise(L);
 }
 
 /* As in 5.1, the position may be outside the list. */
@@ -208,7 +208,7 @@ static int table_insert(lua_State *L) {
         return luaL_error(L, "wrong number of arguments to 'insert'");
     }
     for (; end > at; end--) {
-        compat_count(L, end);
+        compat_poll_hook(L, end);
         lua_rawgeti(L, 1, end - 1);
         lua_rawseti(L, 1, end);
     }
@@ -224,7 +224,7 @@ static int table_remove(lua_State *L) {
         return 0;
     lua_rawgeti(L, 1, at);
     for (; at < end; at++) {
-        compat_count(L, at);
+        compat_poll_hook(L, at);
         lua_rawgeti(L, 1, at + 1);
         lua_rawseti(L, 1, at);
     }
@@ -335,7 +335,7 @@ static int table_foreachi(lua_State *L) {
     lua_settop(L, 2);
     lua_Integer count = (lua_Integer)lua_rawlen(L, 1);
     for (lua_Integer i = 1; i <= count; i++) {
-        compat_count(L, i);
+        compat_poll_hook(L, i);
         lua_pushinteger(L, i);
         lua_rawgeti(L, 1, i);
         if (table_visit(L, 3, 4))

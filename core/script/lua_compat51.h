@@ -14,4 +14,4 @@ int lua_compat51_compile(lua_State *L, struct bytes text, const char *name);
 
 /* Runs the count hook, which may raise an error to abort the script. Long-running C functions call this
  * periodically, because Lua counts no instructions in them. */
-void lua_compat51_pause(lua_State *L);
+void lua_compat51_run_hook(lua_State *L);

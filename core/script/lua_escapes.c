@@ -2,7 +2,7 @@
  * unchanged. */
 #include "core/script/lua_escapes.h"
 
-#include "core/script/lua_words.h"
+#include "core/script/lua_lexer.h"
 
 /* True if the escape has the same meaning in Lua 5.1 and 5.4. */
 static bool is_escape(char c) {
@@ -21,29 +21,29 @@ static bool has_any(struct bytes text) {
     return false;
 }
 
-static void mend_string(struct bytes text, struct buf *mended) {
+static void translate_string(struct bytes text, struct buf *translated) {
     for (size_t i = 0; i < text.len; i++) {
         if (text.ptr[i] == '\\' && i + 1 < text.len) {
             i++;
             if (is_escape(text.ptr[i]))
-                buf_put_char(mended, '\\');
+                buf_put_char(translated, '\\');
         }
-        buf_put_char(mended, text.ptr[i]);
+        buf_put_char(translated, text.ptr[i]);
     }
 }
 
-bool lua_escapes_mend(struct bytes text, struct buf *mended) {
+bool lua_escapes_translate(struct bytes text, struct buf *translated) {
     if (LIKELY(!has_any(text)))
         return false;
     while (text.len != 0) {
-        struct lua_word word = {.kind = WORD_SIGN};
-        size_t len = lua_words_skip(text);
+        struct lua_token token = {.kind = TOKEN_SYMBOL};
+        size_t len = lua_lexer_skip(text);
         if (len == 0)
-            len = lua_words_read(text, &word);
-        if (word.kind == WORD_STRING && text.ptr[0] != '[')
-            mend_string(bytes_of(text.ptr, len), mended);
+            len = lua_lexer_read(text, &token);
+        if (token.kind == TOKEN_STRING && text.ptr[0] != '[')
+            translate_string(bytes_of(text.ptr, len), translated);
         else
-            buf_put(mended, text.ptr, len);
+            buf_put(translated, text.ptr, len);
         text = bytes_of(text.ptr + len, text.len - len);
     }
     return true;

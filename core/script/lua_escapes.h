@@ -7,4 +7,4 @@
 #include "core/base/buf.h"
 
 /* Appends `text` without those backslashes. Returns false and appends nothing if there are none. */
-bool lua_escapes_mend(struct bytes text, struct buf *mended);
+bool lua_escapes_translate(struct bytes text, struct buf *translated);

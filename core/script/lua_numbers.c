@@ -86,12 +86,12 @@ ATTR_USED const char *lua_numbers_show(lua_State *L, int index, size_t *len) {
 }
 
 /* Truncates; out-of-range values give the x86-64 result, as in Lua 5.1. */
-static lua_Integer numbers_cut(lua_Number number) {
+static lua_Integer numbers_truncate(lua_Number number) {
     return number >= -0x1p63 && number < 0x1p63 ? (lua_Integer)number : INT64_MIN;
 }
 
 ATTR_USED lua_Integer lua_numbers_check_argument(lua_State *L, int index) {
-    return numbers_cut(luaL_checknumber(L, index));
+    return numbers_truncate(luaL_checknumber(L, index));
 }
 
 ATTR_USED lua_Integer lua_numbers_optional(lua_State *L, int index, lua_Integer otherwise) {

@@ -1,11 +1,11 @@
 /* lua_patterns.c: a backtracking matcher for Lua patterns.
  *
  * The pattern is interpreted during the match. A quantified item tries its alternatives in order and calls
- * walk() for the rest, so recursion depth depends only on the pattern. Steps are counted so that SCRIPT KILL
+ * match_pattern() for the rest, so recursion depth depends only on the pattern. Steps are counted so that SCRIPT KILL
  * can interrupt a match.
  *
- *   I1  Every loop over the subject calls spend().
- *   I2  No resource is held across spend(), which may raise an error.
+ *   I1  Every loop over the subject calls count_steps().
+ *   I2  No resource is held across count_steps(), which may raise an error.
  *
  * As in Lua 5.1, an empty match may directly follow a match, a start past the end is clamped, and in a
  * replacement % before a non-digit is literal. */
@@ -42,13 +42,13 @@ struct search {
 };
 
 /* I1 */
-static void spend(struct search *s, ptrdiff_t steps) {
+static void count_steps(struct search *s, ptrdiff_t steps) {
     if (LIKELY(steps < s->steps)) {
         s->steps -= (int)steps;
         return;
     }
     s->steps = PATTERN_STEPS;
-    lua_compat51_pause(s->L);
+    lua_compat51_run_hook(s->L);
 }
 
 /* ---- one character ---- */
@@ -164,31 +164,31 @@ static int push_captures(const struct search *s, const char *from, const char *t
 
 /* ---- matching ---- */
 
-static const char *walk(struct search *s, const char *at, const char *p);
+static const char *match_pattern(struct search *s, const char *at, const char *p);
 
-static const char *walk_open(struct search *s, const char *at, const char *p, ptrdiff_t len) {
+static const char *match_capture_open(struct search *s, const char *at, const char *p, ptrdiff_t len) {
     if (s->count == PATTERN_CAPTURES_MAX)
         luaL_error(s->L, "too many captures");
     s->captures[s->count].begin = at;
     s->captures[s->count].len = len;
     s->count++;
-    const char *end = walk(s, at, p);
+    const char *end = match_pattern(s, at, p);
     if (!end)
         s->count--;
     return end;
 }
 
-static const char *walk_close(struct search *s, const char *at, const char *p) {
+static const char *match_capture_close(struct search *s, const char *at, const char *p) {
     int i = capture_to_close(s);
     s->captures[i].len = at - s->captures[i].begin;
-    const char *end = walk(s, at, p);
+    const char *end = match_pattern(s, at, p);
     if (!end)
         s->captures[i].len = CAPTURE_OPEN;
     return end;
 }
 
 /* %bxy: matches from x to its balancing y. */
-static const char *skip_balanced(struct search *s, const char *at, const char *pair) {
+static const char *match_balanced(struct search *s, const char *at, const char *pair) {
     if (s->pattern_end - pair < 2)
         luaL_error(s->L, "unbalanced pattern");
     if (at == s->text_end || *at != pair[0])
@@ -202,7 +202,7 @@ static const char *skip_balanced(struct search *s, const char *at, const char *p
             open++;
         }
     }
-    spend(s, s->text_end - at);
+    count_steps(s, s->text_end - at);
     return NULL;
 }
 
@@ -214,24 +214,24 @@ static bool is_frontier(const struct search *s, const char *at, const char *set,
 }
 
 /* %1: a back-reference. */
-static const char *skip_same(struct search *s, const char *at, char digit) {
+static const char *match_backreference(struct search *s, const char *at, char digit) {
     int i = capture_of_digit(s, digit);
     size_t len = (size_t)s->captures[i].len; /* a position capture never matches */
     if ((size_t)(s->text_end - at) < len || memcmp(s->captures[i].begin, at, len) != 0)
         return NULL;
-    spend(s, (ptrdiff_t)len / 16);
+    count_steps(s, (ptrdiff_t)len / 16);
     return at + len;
 }
 
 /* Greedy repetition, at least `least` times. */
-static const char *walk_most(struct search *s, const char *at, const char *p, const char *next,
-                             ptrdiff_t least) {
+static const char *match_greedy(struct search *s, const char *at, const char *p, const char *next,
+                                ptrdiff_t least) {
     ptrdiff_t count = 0;
     while (fits(s, at + count, p, next))
         count++;
-    spend(s, count);
+    count_steps(s, count);
     for (; count >= least; count--) {
-        const char *end = walk(s, at + count, next + 1);
+        const char *end = match_pattern(s, at + count, next + 1);
         if (end)
             return end;
     }
@@ -239,19 +239,19 @@ static const char *walk_most(struct search *s, const char *at, const char *p, co
 }
 
 /* Lazy repetition. */
-static const char *walk_least(struct search *s, const char *at, const char *p, const char *next) {
+static const char *match_lazy(struct search *s, const char *at, const char *p, const char *next) {
     for (;; at++) {
-        const char *end = walk(s, at, next + 1);
+        const char *end = match_pattern(s, at, next + 1);
         if (end || !fits(s, at, p, next))
             return end;
     }
 }
 
 /* Handles %b, %f and back-references. Returns true for those; *at is then the end of the match, or NULL. */
-static bool skip_special(struct search *s, const char **at, const char **p) {
+static bool match_special(struct search *s, const char **at, const char **p) {
     char kind = *p + 1 < s->pattern_end ? (*p)[1] : '\0';
     if (kind == 'b') {
-        *at = skip_balanced(s, *at, *p + 2);
+        *at = match_balanced(s, *at, *p + 2);
         *p += 4;
     } else if (kind == 'f') {
         const char *set = *p + 2;
@@ -260,7 +260,7 @@ static bool skip_special(struct search *s, const char **at, const char **p) {
         *p = item_end(s, set);
         *at = is_frontier(s, *at, set, *p) ? *at : NULL;
     } else if (kind >= '0' && kind <= '9') {
-        *at = skip_same(s, *at, kind);
+        *at = match_backreference(s, *at, kind);
         *p += 2;
     } else {
         return false;
@@ -269,25 +269,25 @@ static bool skip_special(struct search *s, const char **at, const char **p) {
 }
 
 /* The end of the match that begins at `at`, for the pattern from p on; NULL: there is none. */
-static const char *walk_items(struct search *s, const char *at, const char *p) {
+static const char *match_items(struct search *s, const char *at, const char *p) {
     while (at && p != s->pattern_end) {
-        spend(s, 1);
+        count_steps(s, 1);
         if (*p == '(')
-            return p + 1 < s->pattern_end && p[1] == ')' ? walk_open(s, at, p + 2, CAPTURE_POSITION)
-                                                         : walk_open(s, at, p + 1, CAPTURE_OPEN);
+            return p + 1 < s->pattern_end && p[1] == ')' ? match_capture_open(s, at, p + 2, CAPTURE_POSITION)
+                                                         : match_capture_open(s, at, p + 1, CAPTURE_OPEN);
         if (*p == ')')
-            return walk_close(s, at, p + 1);
+            return match_capture_close(s, at, p + 1);
         if (*p == '$' && p + 1 == s->pattern_end)
             return at == s->text_end ? at : NULL;
-        if (*p == '%' && skip_special(s, &at, &p))
+        if (*p == '%' && match_special(s, &at, &p))
             continue;
         const char *next = item_end(s, p);
         switch (next < s->pattern_end ? *next : '\0') {
-        case '*': return walk_most(s, at, p, next, 0);
-        case '+': return walk_most(s, at, p, next, 1);
-        case '-': return walk_least(s, at, p, next);
+        case '*': return match_greedy(s, at, p, next, 0);
+        case '+': return match_greedy(s, at, p, next, 1);
+        case '-': return match_lazy(s, at, p, next);
         case '?': {
-            const char *end = fits(s, at, p, next) ? walk(s, at + 1, next + 1) : NULL;
+            const char *end = fits(s, at, p, next) ? match_pattern(s, at + 1, next + 1) : NULL;
             if (end)
                 return end;
             p = next + 1;
@@ -302,10 +302,10 @@ static const char *walk_items(struct search *s, const char *at, const char *p) {
     return at;
 }
 
-static const char *walk(struct search *s, const char *at, const char *p) {
+static const char *match_pattern(struct search *s, const char *at, const char *p) {
     if (s->depth-- == 0)
         luaL_error(s->L, "pattern too complex");
-    const char *end = walk_items(s, at, p);
+    const char *end = match_items(s, at, p);
     s->depth++;
     return end;
 }
@@ -334,7 +334,7 @@ static bool search_is_anchored(struct search *s) {
 static const char *search_at(struct search *s, const char *at) {
     s->count = 0;
     s->depth = PATTERN_DEPTH_MAX;
-    return walk(s, at, s->pattern);
+    return match_pattern(s, at, s->pattern);
 }
 
 /* Where the search begins: argument 3, from the end if it is negative. */

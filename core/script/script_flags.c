@@ -5,7 +5,7 @@
 static const struct {
     const char *word;
     enum script_flag flag;
-} script_flag_words[] = {
+} script_flag_names[] = {
     {"no-writes", SCRIPT_NO_WRITES},
     {"allow-oom", SCRIPT_ALLOW_OOM},
     {"allow-stale", SCRIPT_ALLOW_STALE},
@@ -14,15 +14,15 @@ static const struct {
 };
 
 uint32_t script_flags_find(struct bytes word) {
-    for (size_t i = 0; i < COUNT_OF(script_flag_words); i++)
-        if (bytes_is_word(word, script_flag_words[i].word))
-            return script_flag_words[i].flag;
+    for (size_t i = 0; i < COUNT_OF(script_flag_names); i++)
+        if (bytes_is_word(word, script_flag_names[i].word))
+            return script_flag_names[i].flag;
     return 0;
 }
 
-const char *script_flags_word(unsigned i, uint32_t *flag_out) {
-    *flag_out = i < COUNT_OF(script_flag_words) ? script_flag_words[i].flag : 0;
-    return i < COUNT_OF(script_flag_words) ? script_flag_words[i].word : NULL;
+const char *script_flags_name(unsigned i, uint32_t *flag_out) {
+    *flag_out = i < COUNT_OF(script_flag_names) ? script_flag_names[i].flag : 0;
+    return i < COUNT_OF(script_flag_names) ? script_flag_names[i].word : NULL;
 }
 
 /* Cuts the next word off the front of *rest. */
@@ -42,13 +42,13 @@ static bool read_flags(struct bytes list, uint32_t *flags, struct buf *error) {
     while (list.len != 0) {
         struct bytes word = next_word(&list, ",");
         size_t i = 0;
-        while (i < COUNT_OF(script_flag_words) && !bytes_equal(word, bytes_cstr(script_flag_words[i].word)))
+        while (i < COUNT_OF(script_flag_names) && !bytes_equal(word, bytes_cstr(script_flag_names[i].word)))
             i++;
-        if (i == COUNT_OF(script_flag_words)) {
+        if (i == COUNT_OF(script_flag_names)) {
             buf_printf(error, "ERR Unexpected flag in script shebang: %.*s", (int)word.len, word.ptr);
             return false;
         }
-        *flags |= script_flag_words[i].flag;
+        *flags |= script_flag_names[i].flag;
     }
     return true;
 }

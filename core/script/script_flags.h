@@ -12,4 +12,4 @@ bool script_flags_read(struct bytes text, uint32_t *flags_out, size_t *skip_out,
 uint32_t script_flags_find(struct bytes word);
 
 /* Returns the name of flag `i` in FUNCTION LIST order, or NULL past the last. */
-const char *script_flags_word(unsigned i, uint32_t *flag_out);
+const char *script_flags_name(unsigned i, uint32_t *flag_out);

@@ -8,8 +8,8 @@
 #include "core/base/mem.h"
 #include "core/resp/resp_parse.h"
 #include "core/script/lua_compat51.h"
-#include "core/script/lua_guard.h"
 #include "core/script/lua_messages.h"
+#include "core/script/lua_readonly.h"
 #include "core/script/script_flags.h"
 #include "core/script/script_lua.h"
 
@@ -242,7 +242,7 @@ static void library_push_globals(lua_State *L) {
     lua_createtable(L, 0, 2);
     lua_newtable(L);
     lua_getglobal(L, "redis");
-    bool is_view = lua_guard_open(L, -1);
+    bool is_view = lua_readonly_unwrap(L, -1);
     must(is_view);
     lua_pushnil(L);
     while (lua_next(L, -2)) { /* globals ours view redis key value */
@@ -263,7 +263,7 @@ static void library_push_globals(lua_State *L) {
     lua_setfield(L, -3, "server");
     lua_setfield(L, -2, "redis");
     library_forbid_absent(L);
-    lua_guard_seal(L);
+    lua_readonly_wrap(L);
 }
 
 /* Pushes the library environment: a view of an empty table whose __index is the current globals. */
@@ -277,7 +277,7 @@ static void library_push_env(lua_State *L) {
     lua_newtable(L);
     lua_newtable(L);
     lua_setmetatable(L, -2);
-    lua_guard_seal(L);
+    lua_readonly_wrap(L);
     lua_pushvalue(L, -1);
     lua_setfield(L, LUA_REGISTRYINDEX, library_env);
 }
@@ -285,7 +285,7 @@ static void library_push_env(lua_State *L) {
 /* Switches libraries between the load-time and the normal globals. */
 static void library_show_globals(lua_State *L, bool is_loading) {
     library_push_env(L);
-    bool is_view = lua_guard_open(L, -1);
+    bool is_view = lua_readonly_unwrap(L, -1);
     must(is_view);
     lua_getmetatable(L, -1);
     if (is_loading)
@@ -301,7 +301,7 @@ static void library_show_globals(lua_State *L, bool is_loading) {
 /* Pops the error and appends its message. */
 static void library_put_failure(lua_State *L, const struct script_run *run, struct buf *error) {
     BUF_PUT_LIT(error, "Error registering functions: ");
-    if (run && run->stop != SCRIPT_GOES_ON) {
+    if (run && run->stop != SCRIPT_RUNNING) {
         BUF_PUT_LIT(error, "ERR FUNCTION LOAD timeout");
     } else if (lua_istable(L, -1)) {
         lua_getfield(L, -1, "err");

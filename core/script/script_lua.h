@@ -20,7 +20,7 @@
 
 struct script_vm {
     lua_State *L;
-    struct script_door door;
+    struct script_host host;
     struct script_run *run; /* NULL: no script is running */
     /* Gets what redis.register_function registers; NULL: no library is loading. */
     struct script_library *loading;

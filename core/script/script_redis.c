@@ -42,11 +42,11 @@ static int refuse(lua_State *L, const char *text, bool raises) {
 
 /* Rejects a command and counts the error now, so that it is not counted again as the script's reply. */
 static int refuse_command(lua_State *L, const struct command *command, const char *text, bool raises) {
-    const struct script_door *door = &script_lua_vm(L)->door;
+    const struct script_host *host = &script_lua_vm(L)->host;
     char line[128];
     snprintf(line, sizeof line, "ERR %s", text);
-    if (door->refused)
-        door->refused(door->ctx, command, bytes_cstr(line));
+    if (host->refused)
+        host->refused(host->ctx, command, bytes_cstr(line));
     script_lua_push_error(L, bytes_cstr(line));
     lua_pushboolean(L, 1);
     lua_setfield(L, -2, "ignore_error_stats_update");
@@ -101,7 +101,7 @@ static bool is_denied(const struct script_run *run, const struct command *comman
 }
 
 /* Returns the error message if scripts may not call the command, else NULL. */
-static const char *refusal_of(const struct script_run *run, const struct command *command, int argc) {
+static const char *rejection_reason(const struct script_run *run, const struct command *command, int argc) {
     if (!command)
         return "Unknown Redis command called from script";
     if (!command_arity_ok(command, argc))
@@ -118,23 +118,23 @@ static int call_command(lua_State *L, bool raises) {
     struct script_run *run = vm->run;
     if (UNLIKELY(!run))
         return refuse(L, "redis.call/pcall can only be called inside a script invocation", true);
-    if (UNLIKELY(run->stop != SCRIPT_GOES_ON))
+    if (UNLIKELY(run->stop != SCRIPT_RUNNING))
         return script_lua_stop(L, run->stop);
     int argc = lua_gettop(L);
     const char *refusal = take_arguments(vm, L, argc);
     if (UNLIKELY(refusal != NULL))
         return refuse(L, refusal, raises);
     const struct command *command = command_names_find(vm->run->x->engine->names, argc, vm->argv);
-    refusal = refusal_of(run, command, argc);
+    refusal = rejection_reason(run, command, argc);
     if (UNLIKELY(refusal != NULL))
         return refuse_command(L, command, refusal, raises);
 
     buf_clear(&vm->reply, REPLY_KEEP_BYTES);
-    if (UNLIKELY(!vm->door.call(vm->door.ctx, run, command, argc, vm->argv, &vm->reply)))
-        return script_lua_stop(L, SCRIPT_ELSEWHERE);
+    if (UNLIKELY(!vm->host.call(vm->host.ctx, run, command, argc, vm->argv, &vm->reply)))
+        return script_lua_stop(L, SCRIPT_NEEDS_RETRY);
     if (UNLIKELY(run->is_due)) {
         run->is_due = false;
-        if (vm->door.must_stop(vm->door.ctx, run))
+        if (vm->host.must_stop(vm->host.ctx, run))
             return script_lua_stop(L, SCRIPT_KILLED);
     }
     lua_settop(L, 0);
@@ -220,7 +220,7 @@ static int redis_log(lua_State *L) {
             buf_put_char(&vm->reply, ' ');
         buf_put(&vm->reply, text, len);
     }
-    vm->door.log(vm->door.ctx, (int)level, buf_bytes(&vm->reply));
+    vm->host.log(vm->host.ctx, (int)level, buf_bytes(&vm->reply));
     return 0;
 }
 
@@ -262,7 +262,7 @@ static int redis_acl_check_cmd(lua_State *L) {
     const struct command *command = command_names_find(vm->run->x->engine->names, argc, vm->argv);
     if (!command)
         return script_lua_fail(L, "Invalid command passed to redis.acl_check_cmd()");
-    lua_pushboolean(L, vm->door.may_call(vm->door.ctx, vm->run, command, argc, vm->argv));
+    lua_pushboolean(L, vm->host.may_call(vm->host.ctx, vm->run, command, argc, vm->argv));
     return 1;
 }
 

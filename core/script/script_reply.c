@@ -16,9 +16,9 @@
  *   #t                                   true                             after setresp(3) a boolean, else :1 or null
  *
  * Attributes are skipped. Tables with an empty hash part, as most arrays have, skip the lookup of the special
- * fields (lua_guard_fields). */
+ * fields (lua_readonly_hash_part). */
 #include "core/base/num.h"
-#include "core/script/lua_guard.h"
+#include "core/script/lua_readonly.h"
 #include "core/script/script_lua.h"
 
 #include <stdlib.h>
@@ -161,21 +161,21 @@ size_t script_lua_push_reply(lua_State *L, struct bytes data) {
 
 /* Everything below leaves the stack as it was, unless it says that it pops. */
 
-struct reply_job {
+struct reply_writer {
     lua_State *L;
     struct resp_out *out;
     size_t begin;  /* where the reply begins in out->buf */
     bool is_resp3; /* the script said setresp(3) */
-    bool is_endless;
+    bool is_too_large;
     int depth;
     size_t bytes_max;
     const void *no_fields;
-    const struct script_door *door;
+    const struct script_host *host;
     uint64_t commands_errors; /* errors of commands, which were counted when these ran */
     bool has_own_errors;
 };
 
-static void write_value(struct reply_job *job);
+static void write_value(struct reply_writer *writer);
 
 /* Pushes the field if the table at the top has it with this type; else pushes nothing. */
 static bool get_field(lua_State *L, const char *name, int type) {
@@ -188,15 +188,15 @@ static bool get_field(lua_State *L, const char *name, int type) {
 }
 
 /* Each error of a reply is counted once, wherever in it. */
-static void write_error(struct reply_job *job, struct bytes text, bool is_commands) {
-    resp_error(job->out, text);
+static void write_error(struct reply_writer *writer, struct bytes text, bool is_commands) {
+    resp_error(writer->out, text);
     if (is_commands) {
-        job->commands_errors++;
+        writer->commands_errors++;
         return;
     }
-    job->has_own_errors = true;
-    if (job->door->refused)
-        job->door->refused(job->door->ctx, NULL, text);
+    writer->has_own_errors = true;
+    if (writer->host->refused)
+        writer->host->refused(writer->host->ctx, NULL, text);
 }
 
 /* Text up to its first NUL, as Redis takes it. */
@@ -205,27 +205,27 @@ static struct bytes top_line(lua_State *L) {
 }
 
 /* The text is at the top, above its table. */
-static void write_error_field(struct reply_job *job) {
-    lua_pushvalue(job->L, -2);
-    bool is_commands = script_lua_is_counted(job->L);
-    lua_pop(job->L, 1);
-    write_error(job, top_line(job->L), is_commands);
+static void write_error_field(struct reply_writer *writer) {
+    lua_pushvalue(writer->L, -2);
+    bool is_commands = script_lua_is_counted(writer->L);
+    lua_pop(writer->L, 1);
+    write_error(writer, top_line(writer->L), is_commands);
 }
 
-static void write_big_number(struct reply_job *job) {
+static void write_big_number(struct reply_writer *writer) {
     size_t len;
-    const char *digits = lua_tolstring(job->L, -1, &len);
-    resp_bignum(job->out, bytes_of(digits, len));
-    char *line =
-        job->out->buf->ptr + job->out->buf->len - 2 - len; /* the reply ends with them in either protocol */
+    const char *digits = lua_tolstring(writer->L, -1, &len);
+    resp_bignum(writer->out, bytes_of(digits, len));
+    char *line = writer->out->buf->ptr + writer->out->buf->len - 2 -
+                 len; /* the reply ends with them in either protocol */
     for (size_t i = 0; i < len; i++)
         if (line[i] == '\r' || line[i] == '\n')
             line[i] = ' ';
 }
 
 /* {format=..., string=...} at the top; false if it is not that. */
-static bool write_verbatim(struct reply_job *job) {
-    lua_State *L = job->L;
+static bool write_verbatim(struct reply_writer *writer) {
+    lua_State *L = writer->L;
     if (!get_field(L, "format", LUA_TSTRING))
         return false;
     char format[FORMAT_CHARS] = "   ";
@@ -236,48 +236,48 @@ static bool write_verbatim(struct reply_job *job) {
         return false;
     size_t len;
     const char *text = lua_tolstring(L, -1, &len);
-    resp_verbatim(job->out, format, bytes_of(text, len));
+    resp_verbatim(writer->out, format, bytes_of(text, len));
     lua_pop(L, 1);
     return true;
 }
 
 /* The table at the top as a map, or its keys as a set. */
-static void write_fields(struct reply_job *job, bool is_map) {
-    lua_State *L = job->L;
-    size_t mark = resp_defer(job->out);
+static void write_fields(struct reply_writer *writer, bool is_map) {
+    lua_State *L = writer->L;
+    size_t mark = resp_defer(writer->out);
     size_t count = 0;
     lua_pushnil(L);
-    while (!job->is_endless && lua_next(L, -2) != 0) {
+    while (!writer->is_too_large && lua_next(L, -2) != 0) {
         lua_pushvalue(L, -2);
-        write_value(job);
+        write_value(writer);
         if (is_map)
-            write_value(job);
+            write_value(writer);
         else
             lua_pop(L, 1);
         count++;
     }
-    if (job->is_endless)
+    if (writer->is_too_large)
         return;
     if (is_map)
-        resp_defer_map(job->out, mark, count);
+        resp_defer_map(writer->out, mark, count);
     else
-        resp_defer_set(job->out, mark, count);
+        resp_defer_set(writer->out, mark, count);
 }
 
 /* Writes a table with a special field; returns false for a plain array. */
-static bool write_special(struct reply_job *job) {
-    lua_State *L = job->L;
+static bool write_special(struct reply_writer *writer) {
+    lua_State *L = writer->L;
     bool is_special = true;
     if (get_field(L, "err", LUA_TSTRING))
-        write_error_field(job);
+        write_error_field(writer);
     else if (get_field(L, "ok", LUA_TSTRING))
-        resp_simple(job->out, top_line(L));
+        resp_simple(writer->out, top_line(L));
     else if (get_field(L, "double", LUA_TNUMBER))
-        resp_double(job->out, lua_tonumber(L, -1));
+        resp_double(writer->out, lua_tonumber(L, -1));
     else if (get_field(L, "big_number", LUA_TSTRING))
-        write_big_number(job);
+        write_big_number(writer);
     else if (get_field(L, "verbatim_string", LUA_TTABLE))
-        is_special = write_verbatim(job);
+        is_special = write_verbatim(writer);
     else
         is_special = false;
     if (is_special) {
@@ -285,54 +285,54 @@ static bool write_special(struct reply_job *job) {
         return true;
     }
     if (get_field(L, "map", LUA_TTABLE))
-        write_fields(job, true);
+        write_fields(writer, true);
     else if (get_field(L, "set", LUA_TTABLE))
-        write_fields(job, false);
+        write_fields(writer, false);
     else
         return false;
     lua_pop(L, 1);
     return true;
 }
 
-static void write_array(struct reply_job *job) {
-    lua_State *L = job->L;
+static void write_array(struct reply_writer *writer) {
+    lua_State *L = writer->L;
     size_t count = 0;
     size_t hint = lua_rawlen(L, -1); /* usually exact, which avoids moving the elements */
-    size_t mark = resp_defer(job->out);
-    resp_array(job->out, hint);
-    size_t first = job->out->buf->len;
-    for (int i = 1; !job->is_endless; i++) {
+    size_t mark = resp_defer(writer->out);
+    resp_array(writer->out, hint);
+    size_t first = writer->out->buf->len;
+    for (int i = 1; !writer->is_too_large; i++) {
         lua_rawgeti(L, -1, i);
         if (lua_isnil(L, -1)) {
             lua_pop(L, 1);
             break;
         }
-        write_value(job);
+        write_value(writer);
         count++;
     }
-    if (count == hint || job->is_endless)
+    if (count == hint || writer->is_too_large)
         return;
-    struct buf *b = job->out->buf;
+    struct buf *b = writer->out->buf;
     memmove(b->ptr + mark, b->ptr + first, b->len - first);
     b->len -= first - mark;
-    resp_defer_array(job->out, mark, count);
+    resp_defer_array(writer->out, mark, count);
 }
 
-static int64_t cut_number(double number) {
+static int64_t truncate_number(double number) {
     if (number >= -0x1p63 && number < 0x1p63)
         return (int64_t)number;
     return INT64_MIN; /* the x86-64 result, as in Redis */
 }
 
 /* Writes the value at the top and pops it. */
-static void write_value(struct reply_job *job) {
-    lua_State *L = job->L;
-    struct resp_out *out = job->out;
+static void write_value(struct reply_writer *writer) {
+    lua_State *L = writer->L;
+    struct resp_out *out = writer->out;
     size_t len;
     const char *text;
-    job->is_endless = job->is_endless || out->buf->len - job->begin > job->bytes_max;
-    if (job->depth == REPLY_DEPTH_MAX || !lua_checkstack(L, REPLY_STACK)) {
-        write_error(job, BYTES_LIT("ERR reached lua stack limit"), false);
+    writer->is_too_large = writer->is_too_large || out->buf->len - writer->begin > writer->bytes_max;
+    if (writer->depth == REPLY_DEPTH_MAX || !lua_checkstack(L, REPLY_STACK)) {
+        write_error(writer, BYTES_LIT("ERR reached lua stack limit"), false);
         lua_pop(L, 1);
         return;
     }
@@ -341,9 +341,9 @@ static void write_value(struct reply_job *job) {
         text = lua_tolstring(L, -1, &len);
         resp_bulk(out, bytes_of(text, len));
         break;
-    case LUA_TNUMBER: resp_int(out, cut_number(lua_tonumber(L, -1))); break;
+    case LUA_TNUMBER: resp_int(out, truncate_number(lua_tonumber(L, -1))); break;
     case LUA_TBOOLEAN:
-        if (job->is_resp3)
+        if (writer->is_resp3)
             resp_bool(out, lua_toboolean(L, -1));
         else if (lua_toboolean(L, -1))
             resp_int(out, 1);
@@ -351,10 +351,10 @@ static void write_value(struct reply_job *job) {
             resp_null(out);
         break;
     case LUA_TTABLE:
-        job->depth++;
-        if (lua_guard_fields(L, -1) == job->no_fields || !write_special(job))
-            write_array(job);
-        job->depth--;
+        writer->depth++;
+        if (lua_readonly_hash_part(L, -1) == writer->no_fields || !write_special(writer))
+            write_array(writer);
+        writer->depth--;
         break;
     default: resp_null(out); break;
     }
@@ -362,22 +362,22 @@ static void write_value(struct reply_job *job) {
 }
 
 void script_lua_reply(struct script_vm *vm, lua_State *L, struct resp_out *out) {
-    struct reply_job job = {
+    struct reply_writer writer = {
         .L = L,
         .out = out,
         .begin = out->buf->len,
         .is_resp3 = vm->run->proto >= 3,
         .no_fields = vm->no_fields,
         .bytes_max = vm->max_bytes,
-        .door = &vm->door,
+        .host = &vm->host,
     };
     int top = lua_gettop(L);
-    write_value(&job);
+    write_value(&writer);
     lua_settop(L, top - 1);
-    if (job.is_endless) {
-        resp_undo(out, job.begin);
-        write_error(&job, BYTES_LIT("ERR the script's reply is too large"), false);
+    if (writer.is_too_large) {
+        resp_undo(out, writer.begin);
+        write_error(&writer, BYTES_LIT("ERR the script's reply is too large"), false);
     }
     if (UNLIKELY(out->errors != 0))
-        exec_set_failures(vm->run->x, job.commands_errors + job.has_own_errors);
+        exec_set_failures(vm->run->x, writer.commands_errors + writer.has_own_errors);
 }

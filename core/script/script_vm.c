@@ -11,9 +11,9 @@
 
 #include "core/base/mem.h"
 #include "core/script/lua_compat51.h"
-#include "core/script/lua_guard.h"
 #include "core/script/lua_messages.h"
 #include "core/script/lua_numbers.h"
+#include "core/script/lua_readonly.h"
 #include "core/script/script_lua.h"
 
 enum { VM_REPLY_KEEP_BYTES = 64 * 1024, VM_ERROR_QUOTE_MAX = 100 };
@@ -48,9 +48,9 @@ static void vm_hook(lua_State *L, lua_Debug *at) {
     struct script_vm *vm = script_lua_vm(L);
     if (!vm->run)
         return;
-    if (vm->run->stop != SCRIPT_GOES_ON)
+    if (vm->run->stop != SCRIPT_RUNNING)
         script_lua_stop(L, vm->run->stop);
-    else if (vm->door.must_stop(vm->door.ctx, vm->run))
+    else if (vm->host.must_stop(vm->host.ctx, vm->run))
         script_lua_stop(L, SCRIPT_KILLED);
 }
 
@@ -66,9 +66,9 @@ int script_lua_stop(lua_State *L, enum script_stop why) {
 static int vm_on_error(lua_State *L) {
     lua_Debug at;
     int level = 1;
-    bool has_place = lua_getstack(L, level, &at) && lua_getinfo(L, "Sl", &at);
-    while (has_place && *at.what == 'C')
-        has_place = lua_getstack(L, ++level, &at) && lua_getinfo(L, "Sl", &at);
+    bool has_location = lua_getstack(L, level, &at) && lua_getinfo(L, "Sl", &at);
+    while (has_location && *at.what == 'C')
+        has_location = lua_getstack(L, ++level, &at) && lua_getinfo(L, "Sl", &at);
     if (!lua_istable(L, 1)) {
         lua_messages_reword(L);
         lua_getglobal(L, "tostring");
@@ -82,7 +82,7 @@ static int vm_on_error(lua_State *L) {
         lua_replace(L, 1);
         lua_settop(L, 1);
     }
-    if (has_place) {
+    if (has_location) {
         lua_pushstring(L, at.source);
         lua_setfield(L, 1, "source");
         lua_pushinteger(L, at.currentline);
@@ -91,18 +91,18 @@ static int vm_on_error(lua_State *L) {
     return 1;
 }
 
-struct script_vm *script_vm_new(const struct script_door *door, const char *version,
+struct script_vm *script_vm_new(const struct script_host *host, const char *version,
                                 size_t memory_max_bytes) {
     struct script_vm *vm = mem_zalloc(sizeof *vm);
-    vm->door = *door;
+    vm->host = *host;
     vm->max_bytes = memory_max_bytes;
     vm->L = lua_newstate(vm_allocate, vm);
     must(vm->L);
     lua_atpanic(vm->L, vm_panic);
-    lua_guard_check(vm->L);
+    lua_readonly_check(vm->L);
     lua_numbers_check(vm->L);
     lua_newtable(vm->L);
-    vm->no_fields = lua_guard_fields(vm->L, -1);
+    vm->no_fields = lua_readonly_hash_part(vm->L, -1);
     lua_pop(vm->L, 1);
     script_lua_open(vm, version);
     lua_pushcfunction(vm->L, vm_on_error);
@@ -177,11 +177,11 @@ static void vm_reply_error(struct script_vm *vm, struct script_run *run) {
             BUF_PUT_LIT(text, "ERR unknown error");
         size_t end = text->len;
         buf_printf(text, " script: %.*s, on ", (int)run->name.len, run->name.ptr);
-        bool has_place = vm_put_field(L, "source", text);
+        bool has_location = vm_put_field(L, "source", text);
         buf_put_char(text, ':');
-        has_place = vm_put_field(L, "line", text) && has_place;
+        has_location = vm_put_field(L, "line", text) && has_location;
         buf_put_char(text, '.');
-        if (!has_place)
+        if (!has_location)
             text->len = end;
     }
     resp_error(run->x->out, buf_bytes(text));
@@ -214,7 +214,7 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
     run->repl = SCRIPT_REPL_ALL;
     run->has_written = false;
     run->is_due = false;
-    run->stop = SCRIPT_GOES_ON;
+    run->stop = SCRIPT_RUNNING;
     vm->run = run;
 
     lua_rawgeti(L, LUA_REGISTRYINDEX, vm->on_error);
@@ -233,20 +233,20 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
     vm->is_limited = true;
     int status = lua_pcall(L, run->is_function ? 2 : 0, 1, 1);
     vm->is_limited = false;
-    if (LIKELY(run->stop == SCRIPT_GOES_ON && status == 0)) {
+    if (LIKELY(run->stop == SCRIPT_RUNNING && status == 0)) {
         script_lua_reply(vm, L, run->x->out);
-    } else if (run->stop != SCRIPT_ELSEWHERE) {
+    } else if (run->stop != SCRIPT_NEEDS_RETRY) {
         if (status == 0) { /* it was killed, and a coroutine of it swallowed the error */
             lua_pop(L, 1);
             script_lua_push_error(L, BYTES_LIT("ERR Script killed by user with SCRIPT KILL..."));
         }
-        bool is_counted = run->stop == SCRIPT_GOES_ON && script_lua_is_counted(L);
+        bool is_counted = run->stop == SCRIPT_RUNNING && script_lua_is_counted(L);
         vm_reply_error(vm, run);
         if (is_counted)
             exec_set_failures(run->x, 1);
     }
     lua_settop(L, 0);
-    if (UNLIKELY(run->stop != SCRIPT_GOES_ON))
+    if (UNLIKELY(run->stop != SCRIPT_RUNNING))
         lua_sethook(L, vm_hook, LUA_MASKCOUNT, SCRIPT_HOOK_INSTRUCTIONS);
     vm->run = NULL;
 }

@@ -2,7 +2,7 @@
  *
  * The VM provides Redis's dialect (Lua 5.1 semantics on Lua 5.4), its libraries and the `redis` table.
  * Compiled code is identified by an integer handle; the caller maps SHA-1 digests to handles. Scripts run
- * commands through struct script_door. This header exposes no Lua types.
+ * commands through struct script_host. This header exposes no Lua types.
  *
  * Thread: one at a time, normally the shard's. Not reentrant. */
 #pragma once
@@ -34,9 +34,9 @@ enum script_repl { SCRIPT_REPL_AOF = 1, SCRIPT_REPL_REPLICA = 2, SCRIPT_REPL_ALL
 
 /* Why a run was aborted. The result of an aborted script is discarded. */
 enum script_stop {
-    SCRIPT_GOES_ON,
-    SCRIPT_KILLED,    /* must_stop returned true */
-    SCRIPT_ELSEWHERE, /* a command needs another shard; see script_door.call */
+    SCRIPT_RUNNING,
+    SCRIPT_KILLED,      /* must_stop returned true */
+    SCRIPT_NEEDS_RETRY, /* a command needs another shard; see script_host.call */
 };
 
 /* One execution of a script or function. The caller owns it and sets the first group of fields. */
@@ -55,11 +55,11 @@ struct script_run {
     enum script_stop stop;
 };
 
-struct script_door {
+struct script_host {
     void *ctx;
     /* Runs a command whose name, arity and script permission were checked. Appends exactly one reply in
      * run->proto and updates run->db. Returns false, having done nothing, if it needs another shard; the run
-     * then aborts with SCRIPT_ELSEWHERE. */
+     * then aborts with SCRIPT_NEEDS_RETRY. */
     bool (*call)(void *ctx, struct script_run *run, const struct command *command, int argc,
                  const struct bytes *argv, struct buf *reply);
     /* The ACL check of redis.acl_check_cmd. */
@@ -75,9 +75,9 @@ struct script_door {
     void (*refused)(void *ctx, const struct command *command, struct bytes error);
 };
 
-/* Gives a new VM and copies `door`. `version` becomes redis.REDIS_VERSION. memory_max_bytes limits the Lua
+/* Gives a new VM and copies `host`. `version` becomes redis.REDIS_VERSION. memory_max_bytes limits the Lua
  * heap ("not enough memory") and, separately, the size of a reply. */
-struct script_vm *script_vm_new(const struct script_door *door, const char *version, size_t memory_max_bytes);
+struct script_vm *script_vm_new(const struct script_host *host, const char *version, size_t memory_max_bytes);
 void script_vm_free(struct script_vm *vm);
 
 /* Compiles source from which the shebang was removed. Returns a function handle, or 0 after appending Lua's
@@ -87,7 +87,7 @@ int script_vm_compile(struct script_vm *vm, struct bytes text, struct buf *error
 /* Releases a function handle. */
 void script_vm_drop(struct script_vm *vm, int function);
 
-/* Runs a function and writes exactly one reply to run->x->out, or none if it aborts with SCRIPT_ELSEWHERE.
+/* Runs a function and writes exactly one reply to run->x->out, or none if it aborts with SCRIPT_NEEDS_RETRY.
  * Copies keys and arguments. */
 void script_vm_run(struct script_vm *vm, struct script_run *run, int function, int key_count,
                    const struct bytes *keys, int arg_count, const struct bytes *args);

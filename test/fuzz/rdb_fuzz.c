@@ -58,7 +58,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct rdb_saver saver;
     buf_init(&body);
     rdb_writer_init(&w, &body, true);
-    rdb_saver_begin(&saver, e, RDB_FOR_US);
+    rdb_saver_begin(&saver, e, RDB_TARGET_BASALT);
     rdb_writer_byte(&w, saver.type);
     while (!rdb_saver_step(&saver, &w, 64)) {
     }

@@ -6,11 +6,11 @@
 #include "core/base/rng.h"
 #include "core/resp/resp_parse.h"
 #include "core/resp/resp_read.h"
-#include "core/script/lua_guard.h"
+#include "core/script/lua_readonly.h"
 #include "core/script/script_flags.h"
+#include "core/script/script_keys.h"
 #include "core/script/script_library.h"
 #include "core/script/script_lua.h"
-#include "core/script/script_reach.h"
 #include "shards/dispatch.h"
 #include "shards/server.h"
 
@@ -85,7 +85,7 @@ static bool fuzz_must_stop(void *ctx, struct script_run *run) {
 }
 
 static void fuzz_open(struct fuzz_server *server) {
-    struct script_door door = {
+    struct script_host host = {
         .ctx = server,
         .call = fuzz_call,
         .may_call = fuzz_may_call,
@@ -97,7 +97,7 @@ static void fuzz_open(struct fuzz_server *server) {
     server->config.proto_max_bulk_len = FUZZ_VALUE_MAX;
     engine_init(&server->engine, &server->config, 1, 0, 1, dispatch_handlers());
     engine_set_clock(&server->engine, (int64_t)FUZZ_START_MS * 1000);
-    server->vm = script_vm_new(&door, "7.4.0", FUZZ_MEMORY_MAX);
+    server->vm = script_vm_new(&host, "7.4.0", FUZZ_MEMORY_MAX);
 }
 
 static void fuzz_close(struct fuzz_server *server) {
@@ -120,14 +120,14 @@ static void fuzz_run(struct fuzz_server *server, int function, bool is_function,
     server->calls = 0;
     server->hooks = 0;
     script_vm_run(server->vm, &run, function, COUNT_OF(keys), keys, COUNT_OF(args), args);
-    must(run.stop != SCRIPT_ELSEWHERE);
+    must(run.stop != SCRIPT_NEEDS_RETRY);
     must(resp_reply_skip(buf_bytes(reply)) == reply->len);
 }
 
 static void fuzz_script(struct fuzz_server *server, struct bytes text, struct buf *reply) {
     uint32_t flags;
     size_t skip;
-    (void)!script_reach_is_declared(text);
+    (void)!script_keys_are_declared(text);
     if (!script_flags_read(text, &flags, &skip, reply))
         return;
     int function = script_vm_compile(server->vm, bytes_of(text.ptr + skip, text.len - skip), reply);

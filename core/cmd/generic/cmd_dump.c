@@ -17,7 +17,7 @@ void cmd_dump(struct exec *x) {
         return;
     }
     buf_init(&dump);
-    rdb_dump(kv.entry, RDB_FOR_ALL, x->engine->config->rdbcompression, &dump);
+    rdb_dump(kv.entry, RDB_TARGET_PORTABLE, x->engine->config->rdbcompression, &dump);
     resp_bulk(x->out, buf_bytes(&dump));
     buf_deinit(&dump);
 }
@@ -110,20 +110,21 @@ static void reply_corrupt(struct exec *x) {
     const struct engine_ops *ops = &x->engine->ops;
     resp_err(x->out, REPLY_ERR_DUMP_FORMAT);
     if (ops->on_corrupt_payload != NULL)
-        ops->on_corrupt_payload(ops->ctx,
-                                x->argv[3].len > 0 ? rdb_block_of((unsigned char)x->argv[3].ptr[0]) : "");
+        ops->on_corrupt_payload(
+            ops->ctx, x->argv[3].len > 0 ? rdb_container_name((unsigned char)x->argv[3].ptr[0]) : "");
 }
 
 /* Gives the entry deserialized from argv[3]. Returns NULL after replying with an error. */
 static struct entry *read_payload(struct exec *x, const struct restore *args) {
-    if (!(x->engine->is_checksum_skipped ? rdb_dump_is_long(x->argv[3]) : rdb_dump_is_whole(x->argv[3]))) {
+    if (!(x->engine->is_checksum_skipped ? rdb_dump_has_min_length(x->argv[3])
+                                         : rdb_dump_is_valid(x->argv[3]))) {
         resp_err(x->out, REPLY_ERR_DUMP_PAYLOAD);
         return NULL;
     }
     struct rdb_rules rules = cmd_dump_rules(x->engine);
     struct rdb_load load = {.key = x->argv[1], .expire_ms = args->expire_ms, .rules = &rules};
     enum rdb_loaded result;
-    struct entry *e = rdb_undump(x->argv[3], &load, &result);
+    struct entry *e = rdb_dump_load(x->argv[3], &load, &result);
     if (result == RDB_LOAD_NO_MEMORY)
         cmd_reply_no_memory(x);
     else if (result != RDB_LOADED)

@@ -37,10 +37,10 @@ static bool reload_key(struct exec *x, struct keyspace *ks, const struct reload_
         .key = entry_key(key->entry), .expire_ms = entry_expire_ms(key->entry), .rules = &rules};
     enum rdb_loaded result;
     dump->len = 0;
-    rdb_dump(key->entry, RDB_FOR_US, x->engine->config->rdbcompression, dump);
-    if (!rdb_dump_is_whole(buf_bytes(dump)))
+    rdb_dump(key->entry, RDB_TARGET_BASALT, x->engine->config->rdbcompression, dump);
+    if (!rdb_dump_is_valid(buf_bytes(dump)))
         return false;
-    struct entry *fresh = rdb_undump(buf_bytes(dump), &how, &result);
+    struct entry *fresh = rdb_dump_load(buf_bytes(dump), &how, &result);
     if (!fresh)
         return false;
     entry_set_lru(fresh, entry_lru(key->entry));

@@ -110,8 +110,8 @@ static void check_file(struct rig *rig) {
         }
     }
     cr_expect_eq(count, ENTRIES);
-    cr_expect(f.sum_found != 0 && f.sum_found == f.sum_read);
-    cr_expect_eq(f.sum_found, rig->frame.crc);
+    cr_expect(f.checksum_stored != 0 && f.checksum_stored == f.checksum_computed);
+    cr_expect_eq(f.checksum_stored, rig->frame.crc);
     rdb_file_close(&f);
 }
 

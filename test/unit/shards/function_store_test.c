@@ -112,7 +112,7 @@ Test(function_store, payloads_of_strangers) {
         struct buf payload;
         buf_init(&payload);
         buf_put_bytes(&payload, rows[i].records);
-        rdb_dump_close(&payload, 0, RDB_VERSION_COMMON);
+        rdb_dump_put_footer(&payload, 0, RDB_VERSION_COMMON);
         cr_expect_eq(restore(&payload, FUNCTION_RESTORE_APPEND), rows[i].error == NULL, "row %zu", i);
         expect_error(rows[i].error ? rows[i].error : "");
         payload.ptr[payload.len - 1] ^= 1;
@@ -130,7 +130,7 @@ Test(function_store, a_payload_is_taken_as_a_whole) {
     cr_assert(load(TEXT("b", "fb"), false));
     rdb_writer_init(&w, &payload, true);
     function_store_save(&store, &w);
-    rdb_dump_close(&payload, 0, RDB_VERSION_COMMON);
+    rdb_dump_put_footer(&payload, 0, RDB_VERSION_COMMON);
     cr_assert(function_store_delete(&store, BYTES_LIT("a")));
     cr_assert(load(TEXT("c", "fc"), false));
     cr_expect_not(restore(&payload, FUNCTION_RESTORE_APPEND));

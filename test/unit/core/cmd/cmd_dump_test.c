@@ -22,7 +22,7 @@ static const char *restore(struct harness *h, const char *before, struct bytes p
 static struct bytes dump_of(struct buf *to, const char *value) {
     struct entry *e = entry_new_str(BYTES_LIT("x"), bytes_cstr(value), ENTRY_NO_EXPIRE);
     buf_clear(to, SIZE_MAX);
-    rdb_dump(e, RDB_FOR_ALL, true, to);
+    rdb_dump(e, RDB_TARGET_PORTABLE, true, to);
     entry_free(e);
     return buf_bytes(to);
 }

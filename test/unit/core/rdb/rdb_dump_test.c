@@ -11,7 +11,7 @@
 static struct entry *undump(struct bytes dump, enum rdb_loaded *result) {
     static const struct rdb_rules rules = {.hash = {.fields_max = 8, .string_bytes_max = 64}};
     struct rdb_load how = {.key = BYTES_LIT("k"), .expire_ms = ENTRY_NO_EXPIRE, .rules = &rules};
-    return rdb_undump(dump, &how, result);
+    return rdb_dump_load(dump, &how, result);
 }
 
 /* Adds a valid footer to arbitrary bytes. */
@@ -45,7 +45,7 @@ Test(rdb_dump, strings_are_dumped_as_redis_does) {
         buf_init(&out);
         buf_init(&hex);
         struct entry *e = entry_new_str(BYTES_LIT("k"), bytes_cstr(rows[i].value), ENTRY_NO_EXPIRE);
-        rdb_dump(e, RDB_FOR_ALL, true, &out);
+        rdb_dump(e, RDB_TARGET_PORTABLE, true, &out);
         for (size_t at = 0; at < out.len; at++)
             buf_printf(&hex, "%02x", (unsigned char)out.ptr[at]);
         cr_expect(bytes_equal(buf_bytes(&hex), bytes_cstr(rows[i].hex)), "%s: %.*s", rows[i].value,
@@ -56,7 +56,7 @@ Test(rdb_dump, strings_are_dumped_as_redis_does) {
     }
 }
 
-Test(rdb_dump, a_dump_makes_the_same_value_under_the_key_it_is_given) {
+Test(rdb_dump, a_payload_round_trips) {
     static const char *const values[] = {
         "",       "1",
         "-70000", "9223372036854775807",
@@ -65,8 +65,8 @@ Test(rdb_dump, a_dump_makes_the_same_value_under_the_key_it_is_given) {
         struct buf out;
         buf_init(&out);
         struct entry *e = entry_new_str(BYTES_LIT("old"), bytes_cstr(values[i]), 5);
-        rdb_dump(e, RDB_FOR_ALL, true, &out);
-        cr_expect(rdb_dump_is_whole(buf_bytes(&out)));
+        rdb_dump(e, RDB_TARGET_PORTABLE, true, &out);
+        cr_expect(rdb_dump_is_valid(buf_bytes(&out)));
         enum rdb_loaded result;
         struct entry *back = undump(buf_bytes(&out), &result);
         cr_assert_not_null(back);
@@ -80,7 +80,7 @@ Test(rdb_dump, a_dump_makes_the_same_value_under_the_key_it_is_given) {
     }
 }
 
-Test(rdb_dump, a_value_is_the_same_however_small_the_steps) {
+Test(rdb_dump, step_size_does_not_change_the_value) {
     struct buf text;
     struct buf out;
     buf_init(&text);
@@ -92,10 +92,10 @@ Test(rdb_dump, a_value_is_the_same_however_small_the_steps) {
         struct rdb_writer w;
         struct rdb_saver saver;
         struct rdb_reader r;
-        struct rdb_text back;
+        struct rdb_string back;
         buf_clear(&out, SIZE_MAX);
         rdb_writer_init(&w, &out, true);
-        rdb_saver_begin(&saver, e, RDB_FOR_ALL);
+        rdb_saver_begin(&saver, e, RDB_TARGET_PORTABLE);
         size_t before = 0;
         while (!rdb_saver_step(&saver, &w, step)) {
             cr_assert_leq(out.len - before, step + 16);
@@ -104,42 +104,42 @@ Test(rdb_dump, a_value_is_the_same_however_small_the_steps) {
         rdb_reader_init(&r, buf_bytes(&out));
         rdb_reader_string(&r, &back);
         cr_expect(bytes_equal(back.bytes, buf_bytes(&text)), "step %zu", step);
-        rdb_text_deinit(&back);
+        rdb_string_deinit(&back);
     }
     entry_free(e);
     buf_deinit(&text);
     buf_deinit(&out);
 }
 
-Test(rdb_dump, what_is_damaged_is_not_whole) {
+Test(rdb_dump, corruption_fails_the_checksum) {
     struct buf out;
     buf_init(&out);
     struct bytes good = frame(&out,
                               BYTES_LIT("\x00\x01"
                                         "a"),
                               RDB_VERSION_COMMON);
-    cr_expect(rdb_dump_is_whole(good));
+    cr_expect(rdb_dump_is_valid(good));
     for (size_t i = 0; i < good.len; i++) {
         out.ptr[i] ^= 1;
-        cr_expect_not(rdb_dump_is_whole(good), "byte %zu", i);
+        cr_expect_not(rdb_dump_is_valid(good), "byte %zu", i);
         out.ptr[i] ^= 1;
-        cr_expect_not(rdb_dump_is_whole(bytes_of(good.ptr, i)), "cut at %zu", i);
+        cr_expect_not(rdb_dump_is_valid(bytes_of(good.ptr, i)), "cut at %zu", i);
     }
     buf_deinit(&out);
 }
 
-Test(rdb_dump, content_that_is_no_value_is_refused) {
+Test(rdb_dump, invalid_bodies_are_rejected) {
     const struct {
         struct bytes content;
         enum rdb_loaded result;
     } rows[] = {
-        {BYTES_LIT("\x00"), RDB_LOAD_BROKEN},
+        {BYTES_LIT("\x00"), RDB_LOAD_CORRUPT},
         {BYTES_LIT("\x00\x02"
                    "a"),
-         RDB_LOAD_BROKEN},
+         RDB_LOAD_CORRUPT},
         {BYTES_LIT("\x00\x01"
                    "ab"),
-         RDB_LOAD_BROKEN},
+         RDB_LOAD_CORRUPT},
         {BYTES_LIT("\x07\x01"), RDB_LOAD_UNKNOWN},
         {BYTES_LIT("\xff\x01"), RDB_LOAD_UNKNOWN},
     };
@@ -153,7 +153,7 @@ Test(rdb_dump, content_that_is_no_value_is_refused) {
     buf_deinit(&out);
 }
 
-Test(rdb_dump, numbers_of_types_are_valkeys_in_its_versions) {
+Test(rdb_dump, valkey_versions_use_valkey_type_numbers) {
     static const char hash[] = "\x16\x01\x01"
                                "a\x01"
                                "b\xff\xff\xff\xff\xff\xff\xff\xff";
@@ -161,7 +161,7 @@ Test(rdb_dump, numbers_of_types_are_valkeys_in_its_versions) {
     enum rdb_loaded result;
     buf_init(&out);
     cr_expect_null(undump(frame(&out, BYTES_LIT(hash), 12), &result));
-    cr_expect_eq(result, RDB_LOAD_BROKEN); /* in Redis, type 22 has another layout */
+    cr_expect_eq(result, RDB_LOAD_CORRUPT); /* in Redis, type 22 has another layout */
     struct entry *e = undump(frame(&out, BYTES_LIT(hash), 80), &result);
     cr_assert_not_null(e);
     cr_expect_eq(hash_count(e), 1);

@@ -85,7 +85,7 @@ static enum rdb_item read_share(struct bytes *file, size_t share, size_t shares,
     return item;
 }
 
-Test(rdb_file_reader, every_share_of_a_file_is_read_as_it_was_written) {
+Test(rdb_file_reader, parallel_readers_load_their_keys) {
     static struct digest digests[ENTRIES];
     struct rng rng;
     struct buf out;
@@ -98,9 +98,10 @@ Test(rdb_file_reader, every_share_of_a_file_is_read_as_it_was_written) {
     for (size_t shares = 1; shares < 4; shares++)
         for (size_t share = 0; share < shares; share++) {
             cr_assert_eq(read_share(&file, share, shares, digests, &f), RDB_ITEM_END, "%s", f.why);
-            cr_expect_eq(f.sum_at, out.len - 8);
+            cr_expect_eq(f.checksum_offset, out.len - 8);
             cr_expect_eq(f.end, out.len);
-            cr_expect(f.sum_found != 0 && rdb_file_is_sum_true(f.sum_found, f.sum_read));
+            cr_expect(f.checksum_stored != 0 &&
+                      rdb_file_is_checksum_valid(f.checksum_stored, f.checksum_computed));
             rdb_file_close(&f);
         }
     buf_deinit(&out);
@@ -123,15 +124,15 @@ Test(rdb_file_reader, readers_share_the_checksum) {
         f.window.sum.to = part ? UINT64_MAX : cut;
         while ((item = rdb_file_next(&f)) != RDB_ITEM_END)
             cr_assert_neq(item, RDB_ITEM_BAD, "%s", f.why);
-        crc = part ? crc64_combine(crc, f.sum_read, f.sum_at - cut) : f.sum_read;
-        found = f.sum_found;
+        crc = part ? crc64_combine(crc, f.checksum_computed, f.checksum_offset - cut) : f.checksum_computed;
+        found = f.checksum_stored;
         rdb_file_close(&f);
     }
     cr_expect_eq(crc, found);
     buf_deinit(&out);
 }
 
-Test(rdb_file_reader, a_file_that_is_cut_off_is_refused) {
+Test(rdb_file_reader, a_truncated_file_is_rejected) {
     struct digest digests[12];
     struct rng rng;
     struct buf out;
@@ -167,7 +168,8 @@ Test(rdb_file_reader, a_changed_byte_is_noticed) {
             struct rdb_file_reader f;
             out.ptr[at] = (char)(out.ptr[at] ^ 1 << bit);
             enum rdb_item item = read_share(&file, 0, 1, NULL, &f);
-            cr_expect(item == RDB_ITEM_BAD || !rdb_file_is_sum_true(f.sum_found, f.sum_read) ||
+            cr_expect(item == RDB_ITEM_BAD ||
+                          !rdb_file_is_checksum_valid(f.checksum_stored, f.checksum_computed) ||
                           (at >= RDB_FILE_MAGIC_BYTES - 1 && f.version < 5),
                       "bit %d of byte %zu", bit, at);
             rdb_file_close(&f);
@@ -183,7 +185,7 @@ static void expect_refused(struct bytes file, const char *why) {
     rdb_file_close(&f);
 }
 
-Test(rdb_file_reader, what_cannot_be_held_is_refused_by_name) {
+Test(rdb_file_reader, errors_name_the_unsupported_key) {
     expect_refused(BYTES_LIT("VALKEY080\xfe\x03\x1c\x03"
                              "a\x01z"),
                    "key 'a\\x01z' in database 3 is of type 28");
@@ -201,7 +203,7 @@ Test(rdb_file_reader, what_cannot_be_held_is_refused_by_name) {
     expect_refused(BYTES_LIT("REDIS0000\xff"), "does not begin");
 }
 
-Test(rdb_file_reader, items_that_are_no_keys) {
+Test(rdb_file_reader, metadata_items_are_reported) {
     struct bytes file = BYTES_LIT("REDIS0004\xf5\x03"
                                   "lua\xf7\x81\x02\x00\x00\x00\x00\x00\x00\x00\x02\x01\x05\x01"
                                   "x\x03\x00\x00\x00\x00\x04\x00\x00\x00\x00\x00\x00\x00\x00\x01\x07\x00"
@@ -222,6 +224,6 @@ Test(rdb_file_reader, items_that_are_no_keys) {
     cr_expect_null(rdb_file_load(&f, &sample_rules, &result));
     cr_expect_eq(result, RDB_LOAD_EMPTY);
     cr_expect_eq(rdb_file_next(&f), RDB_ITEM_END, "version 4 has no checksum");
-    cr_expect_eq(f.sum_found, 0);
+    cr_expect_eq(f.checksum_stored, 0);
     rdb_file_close(&f);
 }

@@ -49,11 +49,11 @@ Test(rdb_file_writer, a_file_has_the_layout_of_redis) {
     put_entry(&w, "c", "y", ENTRY_NO_EXPIRE, (struct rdb_access){RDB_ACCESS_FREQ, 255});
     rdb_file_put_end(&w, crc64_feed(0, out.ptr, out.len));
 
-    size_t summed = sizeof expected - 1;
-    cr_assert_eq(out.len, summed + RDB_FILE_END_BYTES - 1);
-    cr_expect_arr_eq(out.ptr, expected, summed);
+    size_t checksummed = sizeof expected - 1;
+    cr_assert_eq(out.len, checksummed + RDB_FILE_END_BYTES - 1);
+    cr_expect_arr_eq(out.ptr, expected, checksummed);
     uint64_t crc;
-    memcpy(&crc, out.ptr + summed, sizeof crc);
-    cr_expect_eq(crc, crc64_feed(0, expected, summed));
+    memcpy(&crc, out.ptr + checksummed, sizeof crc);
+    cr_expect_eq(crc, crc64_feed(0, expected, checksummed));
     buf_deinit(&out);
 }

@@ -25,7 +25,7 @@ static void expect_bytes(const char *hex) {
     cr_expect_str_eq(text, hex);
 }
 
-Test(rdb_reader, lengths_have_the_shortest_of_four_shapes) {
+Test(rdb_reader, lengths_use_the_shortest_encoding) {
     static const struct {
         uint64_t length;
         const char *hex;
@@ -46,7 +46,7 @@ Test(rdb_reader, lengths_have_the_shortest_of_four_shapes) {
         expect_bytes(rows[i].hex);
         rdb_reader_init(&r, buf_bytes(&out));
         cr_expect_eq(rdb_reader_length(&r), rows[i].length);
-        cr_expect_not(rdb_reader_is_broken(&r));
+        cr_expect_not(rdb_reader_has_failed(&r));
         cr_expect_eq(rdb_reader_left(&r), 0);
     }
     buf_deinit(&out);
@@ -70,20 +70,20 @@ Test(rdb_reader, strings_that_are_small_numbers_are_written_as_such) {
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++) {
         struct rdb_reader r;
-        struct rdb_text text;
+        struct rdb_string text;
         start(true);
         rdb_writer_string(&w, bytes_cstr(rows[i].text));
         expect_bytes(rows[i].hex);
         rdb_reader_init(&r, buf_bytes(&out));
         rdb_reader_string(&r, &text);
         cr_expect(bytes_equal(text.bytes, bytes_cstr(rows[i].text)), "%s", rows[i].text);
-        cr_expect_not(rdb_reader_is_broken(&r));
-        rdb_text_deinit(&text);
+        cr_expect_not(rdb_reader_has_failed(&r));
+        rdb_string_deinit(&text);
     }
     buf_deinit(&out);
 }
 
-Test(rdb_reader, long_strings_come_back_packed_or_not) {
+Test(rdb_reader, long_strings_round_trip) {
     struct rng rng;
     rng_init(&rng, 7);
     for (int round = 0; round < 300; round++) {
@@ -93,7 +93,7 @@ Test(rdb_reader, long_strings_come_back_packed_or_not) {
         for (size_t i = 0; i < len; i++)
             text[i] = (char)('A' + rng_below(&rng, letters));
         struct rdb_reader r;
-        struct rdb_text back;
+        struct rdb_string back;
         start(round % 2 == 0);
         rdb_writer_string(&w, bytes_of(text, len));
         cr_expect_leq(out.len, len + 5);
@@ -101,19 +101,19 @@ Test(rdb_reader, long_strings_come_back_packed_or_not) {
         rdb_reader_string(&r, &back);
         cr_expect(bytes_equal(back.bytes, bytes_of(text, len)));
         cr_expect_eq(rdb_reader_left(&r), 0);
-        rdb_text_deinit(&back);
+        rdb_string_deinit(&back);
         for (size_t cut = 0; cut < out.len; cut += 1 + out.len / 40) {
             rdb_reader_init(&r, bytes_of(out.ptr, cut));
             rdb_reader_string(&r, &back);
-            cr_expect(rdb_reader_is_broken(&r));
+            cr_expect(rdb_reader_has_failed(&r));
             cr_expect_eq(back.bytes.len, 0);
-            rdb_text_deinit(&back);
+            rdb_string_deinit(&back);
         }
     }
     buf_deinit(&out);
 }
 
-Test(rdb_reader, doubles_come_back_bit_by_bit) {
+Test(rdb_reader, doubles_round_trip_exactly) {
     static const double values[] = {0, -0.0, 1.5, -1e300, 5e-324};
     for (size_t i = 0; i < COUNT_OF(values); i++) {
         struct rdb_reader r;
@@ -125,16 +125,16 @@ Test(rdb_reader, doubles_come_back_bit_by_bit) {
     }
     struct rdb_reader r;
     rdb_reader_init(&r, BYTES_LIT("\xff\xfe\xfd\0031.5"));
-    cr_expect(isinf(rdb_reader_double_text(&r)) && !rdb_reader_is_broken(&r));
+    cr_expect(isinf(rdb_reader_double_text(&r)) && !rdb_reader_has_failed(&r));
     cr_expect(rdb_reader_double_text(&r) > 0);
     cr_expect(isnan(rdb_reader_double_text(&r)));
     cr_expect_eq(rdb_reader_double_text(&r), 1.5);
-    cr_expect_not(rdb_reader_is_broken(&r));
+    cr_expect_not(rdb_reader_has_failed(&r));
     buf_deinit(&out);
 }
 
-Test(rdb_reader, claims_beyond_what_is_there_break_it_without_asking_for_memory) {
-    const struct bytes lies[] = {
+Test(rdb_reader, invalid_lengths_fail_the_reader) {
+    const struct bytes invalid[] = {
         BYTES_LIT("\x80\x00\x00\x00\x01"), /* a length without its bytes */
         BYTES_LIT("\x81\x00\x00\x00\x00\x00\x00\x00\x01"),
         BYTES_LIT("\xc3\x05\x44\x00"
@@ -146,19 +146,19 @@ Test(rdb_reader, claims_beyond_what_is_there_break_it_without_asking_for_memory)
         BYTES_LIT("\xc3\xc0\x05\x05"),                     /* an encoding where a length must be */
         BYTES_LIT(""),
     };
-    for (size_t i = 0; i < COUNT_OF(lies); i++) {
+    for (size_t i = 0; i < COUNT_OF(invalid); i++) {
         struct rdb_reader r;
-        struct rdb_text text;
-        rdb_reader_init(&r, lies[i]);
+        struct rdb_string text;
+        rdb_reader_init(&r, invalid[i]);
         rdb_reader_string(&r, &text);
-        cr_expect(rdb_reader_is_broken(&r), "row %zu", i);
+        cr_expect(rdb_reader_has_failed(&r), "row %zu", i);
         cr_expect_eq(text.bytes.len, 0);
         cr_expect_eq(rdb_reader_u64(&r), 0, "a broken reader reads zeros");
-        rdb_text_deinit(&text);
+        rdb_string_deinit(&text);
     }
     struct rdb_reader r;
     rdb_reader_init(&r, BYTES_LIT("\x0a"
                                   "aaaaaaaaa"));
     cr_expect_eq(rdb_reader_count(&r, 1), 0, "ten elements need ten bytes");
-    cr_expect(rdb_reader_is_broken(&r));
+    cr_expect(rdb_reader_has_failed(&r));
 }

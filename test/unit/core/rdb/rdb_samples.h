@@ -14,7 +14,7 @@
 #define SAMPLE_KEY BYTES_LIT("key")
 
 struct sample_text {
-    char room[400];
+    char scratch[400];
     struct bytes bytes;
 };
 
@@ -22,19 +22,19 @@ struct sample_text {
 static inline struct bytes sample_text(struct rng *rng, struct sample_text *t) {
     size_t len = 0;
     switch (rng_below(rng, 6)) {
-    case 0: len = num_from_int(t->room, (int64_t)(rng_next(rng) >> rng_below(rng, 64))); break;
-    case 1: len = num_from_int(t->room, -(int64_t)(rng_next(rng) >> (1 + rng_below(rng, 63)))); break;
+    case 0: len = num_from_int(t->scratch, (int64_t)(rng_next(rng) >> rng_below(rng, 64))); break;
+    case 1: len = num_from_int(t->scratch, -(int64_t)(rng_next(rng) >> (1 + rng_below(rng, 63)))); break;
     case 2:
-        len = rng_below(rng, sizeof t->room);
-        memset(t->room, 'a' + (int)rng_below(rng, 26), len);
+        len = rng_below(rng, sizeof t->scratch);
+        memset(t->scratch, 'a' + (int)rng_below(rng, 26), len);
         break;
     default:
         len = rng_below(rng, 20);
         for (size_t i = 0; i < len; i++)
-            t->room[i] = (char)rng_below(rng, 256);
+            t->scratch[i] = (char)rng_below(rng, 256);
         break;
     }
-    t->bytes = bytes_of(t->room, len);
+    t->bytes = bytes_of(t->scratch, len);
     return t->bytes;
 }
 
@@ -111,8 +111,8 @@ static inline struct entry *sample_zset(struct rng *rng) {
     for (size_t i = 0; i < count; i++) {
         struct sample_text name;
         double score = (double)(int64_t)rng_below(rng, 100) / (double)(1 + rng_below(rng, 10));
-        struct zset_pos spot = zset_lookup(&zset, sample_text(rng, &name));
-        cr_assert(zset_set(&zset, &sample_rules.zset, &spot, name.bytes, score));
+        struct zset_pos pos = zset_lookup(&zset, sample_text(rng, &name));
+        cr_assert(zset_set(&zset, &sample_rules.zset, &pos, name.bytes, score));
     }
     return zset_entry(SAMPLE_KEY, &zset);
 }
@@ -120,12 +120,12 @@ static inline struct entry *sample_zset(struct rng *rng) {
 static inline struct entry *sample_hash(struct rng *rng) {
     struct entry *e = hash_new_entry(SAMPLE_KEY);
     size_t count = 1 + rng_below(rng, 50);
-    bool is_timed = rng_below(rng, 2) != 0;
+    bool has_ttls = rng_below(rng, 2) != 0;
     for (size_t i = 0; i < count; i++) {
         struct sample_text field;
         struct sample_text value;
         int64_t expire_ms =
-            is_timed && rng_below(rng, 2) ? (int64_t)(1 + rng_below(rng, 1000000)) : HASH_NO_EXPIRE;
+            has_ttls && rng_below(rng, 2) ? (int64_t)(1 + rng_below(rng, 1000000)) : HASH_NO_EXPIRE;
         cr_assert_neq(
             hash_put(e, &sample_rules.hash, sample_text(rng, &field), sample_text(rng, &value), expire_ms),
             HASH_NO_MEMORY);

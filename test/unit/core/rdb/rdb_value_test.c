@@ -5,12 +5,12 @@
 #include "core/base/mem.h"
 #include "test/unit/core/rdb/rdb_samples.h"
 
-static void save(const struct entry *e, enum rdb_reach reach, size_t step, struct buf *out) {
+static void save(const struct entry *e, enum rdb_target target, size_t step, struct buf *out) {
     struct rdb_writer w;
     struct rdb_saver saver;
     buf_clear(out, SIZE_MAX);
     rdb_writer_init(&w, out, true);
-    rdb_saver_begin(&saver, e, reach);
+    rdb_saver_begin(&saver, e, target);
     rdb_writer_byte(&w, saver.type);
     while (!rdb_saver_step(&saver, &w, step)) {
     }
@@ -25,7 +25,7 @@ static struct entry *load(struct bytes body, enum rdb_loaded *result) {
     return e;
 }
 
-Test(rdb_value, what_is_saved_in_any_steps_is_loaded_as_it_was) {
+Test(rdb_value, values_round_trip_with_any_step_size) {
     struct rng rng;
     struct buf whole;
     struct buf stepwise;
@@ -36,8 +36,8 @@ Test(rdb_value, what_is_saved_in_any_steps_is_loaded_as_it_was) {
         for (int round = 0; round < 200; round++) {
             struct entry *e = samples[s].make(&rng);
             struct digest digest = sample_digest(e);
-            save(e, RDB_FOR_US, SIZE_MAX, &whole);
-            save(e, RDB_FOR_US, 400 + rng_below(&rng, 1000), &stepwise);
+            save(e, RDB_TARGET_BASALT, SIZE_MAX, &whole);
+            save(e, RDB_TARGET_BASALT, 400 + rng_below(&rng, 1000), &stepwise);
             cr_expect(bytes_equal(buf_bytes(&whole), buf_bytes(&stepwise)), "%s in steps", samples[s].name);
             enum rdb_loaded result;
             struct entry *back = load(buf_bytes(&whole), &result);
@@ -46,14 +46,14 @@ Test(rdb_value, what_is_saved_in_any_steps_is_loaded_as_it_was) {
             struct digest again = sample_digest(back);
             cr_expect(memcmp(&again, &digest, sizeof digest) == 0, "%s, round %d", samples[s].name, round);
             cr_expect_str_eq(entry_encoding_name(back), entry_encoding_name(e));
-            save(back, RDB_FOR_US, SIZE_MAX, &stepwise);
+            save(back, RDB_TARGET_BASALT, SIZE_MAX, &stepwise);
             if (samples[s].is_ordered)
                 cr_expect(bytes_equal(buf_bytes(&whole), buf_bytes(&stepwise)), "%s, round %d: saved again",
                           samples[s].name, round);
             struct entry *third = load(buf_bytes(&stepwise), &result);
             cr_assert_not_null(third);
             entry_free(third);
-            save(e, RDB_FOR_ALL, SIZE_MAX, &whole);
+            save(e, RDB_TARGET_PORTABLE, SIZE_MAX, &whole);
             third = load(buf_bytes(&whole), &result);
             cr_assert_not_null(third, "%s for all, round %d", samples[s].name, round);
             sample_check(third);
@@ -66,7 +66,7 @@ Test(rdb_value, what_is_saved_in_any_steps_is_loaded_as_it_was) {
     buf_deinit(&stepwise);
 }
 
-Test(rdb_value, a_body_that_is_cut_short_is_refused) {
+Test(rdb_value, a_truncated_body_is_rejected) {
     struct rng rng;
     struct buf body;
     rng_init(&rng, 2);
@@ -74,7 +74,7 @@ Test(rdb_value, a_body_that_is_cut_short_is_refused) {
     for (size_t s = 0; s < COUNT_OF(samples); s++) {
         for (int round = 0; round < 5; round++) {
             struct entry *e = samples[s].make(&rng);
-            save(e, round % 2 ? RDB_FOR_ALL : RDB_FOR_US, SIZE_MAX, &body);
+            save(e, round % 2 ? RDB_TARGET_PORTABLE : RDB_TARGET_BASALT, SIZE_MAX, &body);
             for (size_t cut = 0; cut < body.len; cut += 1 + body.len / 500) {
                 char *copy = mem_alloc(cut + 1);
                 memcpy(copy, body.ptr, cut);
@@ -108,7 +108,7 @@ static void damage(struct rng *rng, char *bytes, size_t len) {
     }
 }
 
-Test(rdb_value, a_damaged_body_is_refused_or_makes_a_sound_value) {
+Test(rdb_value, a_corrupted_body_is_rejected_or_valid) {
     struct rng rng;
     struct buf body;
     rng_init(&rng, 3);
@@ -117,7 +117,7 @@ Test(rdb_value, a_damaged_body_is_refused_or_makes_a_sound_value) {
         int loaded = 0;
         for (int round = 0; round < 40; round++) {
             struct entry *e = samples[s].make(&rng);
-            save(e, round % 2 ? RDB_FOR_ALL : RDB_FOR_US, SIZE_MAX, &body);
+            save(e, round % 2 ? RDB_TARGET_PORTABLE : RDB_TARGET_BASALT, SIZE_MAX, &body);
             for (int i = 0; i < 100; i++) {
                 char *copy = mem_alloc(body.len);
                 memcpy(copy, body.ptr, body.len);

@@ -1,5 +1,5 @@
 /* `bit`: operations on 32 bits. */
-#include "test/unit/core/script/lib_stage.h"
+#include "test/unit/core/script/lib_fixture.h"
 
 Test(lib_bit, numbers_become_32_bits) {
     static const struct lib_row rows[] = {
@@ -12,7 +12,7 @@ Test(lib_bit, numbers_become_32_bits) {
         {"bit.tobit()", "!row:1: bad argument #1 to 'tobit' (number expected, got no value)"},
         {"bit.tobit({})", "!row:1: bad argument #1 to 'tobit' (number expected, got table)"},
     };
-    LIB_PLAY(rows);
+    LIB_RUN(rows);
 }
 
 Test(lib_bit, operations) {
@@ -32,7 +32,7 @@ Test(lib_bit, operations) {
         {"bit.ror(0x12345678, 12), bit.ror(0x12345678, 0)", "1736516421 305419896"},
         {"bit.bswap(0x12345678), bit.bswap(0x78563412)", "2018915346 305419896"},
     };
-    LIB_PLAY(rows);
+    LIB_RUN(rows);
 }
 
 Test(lib_bit, hexadecimal) {
@@ -43,5 +43,5 @@ Test(lib_bit, hexadecimal) {
          "'4321' '87654321' '000000ff'"},
         {"bit.tohex(255, -9)", "'000000FF'"},
     };
-    LIB_PLAY(rows);
+    LIB_RUN(rows);
 }

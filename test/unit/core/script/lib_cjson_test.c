@@ -1,5 +1,5 @@
 /* `cjson`: values, errors and settings. */
-#include "test/unit/core/script/lib_stage.h"
+#include "test/unit/core/script/lib_fixture.h"
 
 Test(lib_cjson, encoding) {
     static const struct lib_row rows[] = {
@@ -24,7 +24,7 @@ Test(lib_cjson, encoding) {
         {"(function() local t = {} t.t = t return cjson.encode(t) end)()",
          "!row:1: Cannot serialise, excessive nesting (1001)"},
     };
-    LIB_PLAY(rows);
+    LIB_RUN(rows);
 }
 
 Test(lib_cjson, decoding) {
@@ -39,10 +39,10 @@ Test(lib_cjson, decoding) {
          "cjson.decode('[1]\\0x')",
          "{#0} 5 'x' userdata {1=1 #1}"},
     };
-    LIB_PLAY(rows);
+    LIB_RUN(rows);
 }
 
-Test(lib_cjson, errors_name_the_place) {
+Test(lib_cjson, errors_give_the_position) {
     static const struct lib_row rows[] = {
         {"cjson.decode('')", "!row:1: Expected value but found T_END at character 1"},
         {"cjson.decode('{')", "!row:1: Expected object key string but found T_END at character 2"},
@@ -67,7 +67,7 @@ Test(lib_cjson, errors_name_the_place) {
         {"cjson.decode(('['):rep(1001) .. (']'):rep(1001))",
          "!row:1: Found too many nested data structures (1001) at character 1001"},
     };
-    LIB_PLAY(rows);
+    LIB_RUN(rows);
 }
 
 Test(lib_cjson, settings) {
@@ -96,7 +96,7 @@ Test(lib_cjson, settings) {
          "2 false 1000"},
         {"cjson.new().encode_max_depth(5), cjson.encode_max_depth()", "5 1000"},
     };
-    LIB_PLAY(rows);
+    LIB_RUN(rows);
 }
 
 Test(lib_cjson, depth_settings_are_capped) {
@@ -106,7 +106,7 @@ Test(lib_cjson, depth_settings_are_capped) {
          "!row:1: bad argument #1 to 'encode_max_depth' (expected integer between 1 and 2147483647)"},
         {"cjson.new().decode_max_depth(2667)", "2666"},
     };
-    LIB_PLAY(rows);
+    LIB_RUN(rows);
 }
 
 Test(lib_cjson, results_count_against_the_memory_limit) {
@@ -118,7 +118,7 @@ Test(lib_cjson, results_count_against_the_memory_limit) {
     };
     for (size_t i = 0; i < COUNT_OF(chunks); i++) {
         struct lib_memory memory = {0, 1024 * 1024};
-        lua_State *L = lib_stage_open(&memory);
+        lua_State *L = lib_fixture_open(&memory);
         cr_expect_eq(luaL_dostring(L, chunks[i]), 1, "%s", chunks[i]);
         cr_expect_str_eq(lua_tostring(L, -1), "not enough memory");
         lua_close(L);
@@ -134,7 +134,7 @@ Test(lib_cjson, encoded_size_is_limited) {
     };
     for (size_t i = 0; i < COUNT_OF(chunks); i++) {
         struct lib_memory memory = {0, 1024 * 1024};
-        lua_State *L = lib_stage_open(&memory);
+        lua_State *L = lib_fixture_open(&memory);
         cr_expect_eq(luaL_dostring(L, chunks[i]), 0, "%s", chunks[i]);
         lib_cjson_open_limited(L, 1000);
         lua_setglobal(L, "cjson");
@@ -146,7 +146,7 @@ Test(lib_cjson, encoded_size_is_limited) {
 
 /* Runs each chunk under every memory limit from zero upwards.
  * ASan reports a leak if a Lua error interrupts lua-cjson. */
-Test(lib_cjson, memory_ends_before_the_library_begins) {
+Test(lib_cjson, out_of_memory_leaks_nothing) {
     static const char *const chunks[] = {
         "text = cjson.encode({1, {a = 'b', c = {1.5, true}}, 'a string that is not a short one, by any "
         "means'})",
@@ -158,7 +158,7 @@ Test(lib_cjson, memory_ends_before_the_library_begins) {
     enum { LIMIT_STEP = 8, LIMIT_STEPS = 2000 };
     for (size_t i = 0; i < COUNT_OF(chunks); i++) {
         struct lib_memory memory = {0, 64 * 1024 * 1024};
-        lua_State *L = lib_stage_open(&memory);
+        lua_State *L = lib_fixture_open(&memory);
         int refused = 0;
         for (int step = 0; step < LIMIT_STEPS; step++) {
             cr_assert_eq(luaL_loadstring(L, chunks[i]), 0);

@@ -1,5 +1,5 @@
 /* `cmsgpack`: the shortest form of each value, and malformed input. */
-#include "test/unit/core/script/lib_stage.h"
+#include "test/unit/core/script/lib_fixture.h"
 
 Test(lib_cmsgpack, packing) {
     static const struct lib_row rows[] = {
@@ -27,7 +27,7 @@ Test(lib_cmsgpack, packing) {
          "'<dc><00><10><01><02><03><04><05><06><07><08><09><0a><0b><0c><0d><0e><0f><10>'"},
         {"cmsgpack.pack()", "!row:1: bad argument #0 to 'pack' (MessagePack pack needs input.)"},
     };
-    LIB_PLAY(rows);
+    LIB_RUN(rows);
 }
 
 Test(lib_cmsgpack, unpacking) {
@@ -51,7 +51,7 @@ Test(lib_cmsgpack, unpacking) {
         {"cmsgpack.unpack('\\193')", "!row:1: Bad data format in input."},
         {"cmsgpack.unpack('\\196\\1a')", "!row:1: Bad data format in input."},
     };
-    LIB_PLAY(rows);
+    LIB_RUN(rows);
 }
 
 Test(lib_cmsgpack, unpacking_in_parts) {
@@ -69,7 +69,7 @@ Test(lib_cmsgpack, unpacking_in_parts) {
         {"cmsgpack.unpack_limit('\\1\\2\\3', -1, 1)",
          "!row:1: Invalid request to unpack with offset of 1 and limit of 3."},
     };
-    LIB_PLAY(rows);
+    LIB_RUN(rows);
 }
 
 Test(lib_cmsgpack, truncated_input_is_rejected) {
@@ -80,16 +80,16 @@ Test(lib_cmsgpack, truncated_input_is_rejected) {
         {"cmsgpack.unpack('\\207\\1')", "!row:1: Missing bytes in input."},
         {"cmsgpack.unpack('\\217')", "!row:1: Missing bytes in input."},
     };
-    LIB_PLAY(rows);
+    LIB_RUN(rows);
 }
 
 /* The check that bounds the nesting depth and the number of results. */
 Test(lib_cmsgpack, stack_use_is_limited) {
     struct lib_memory memory = {0, 1024 * 1024};
-    lua_State *L = lib_stage_open(&memory);
+    lua_State *L = lib_fixture_open(&memory);
     lua_settop(L, 0);
-    cr_expect(lib_has_room(L, LIB_SLOTS_MAX));
+    cr_expect(lib_try_reserve_stack(L, LIB_SLOTS_MAX));
     lua_pushnil(L);
-    cr_expect_not(lib_has_room(L, LIB_SLOTS_MAX));
+    cr_expect_not(lib_try_reserve_stack(L, LIB_SLOTS_MAX));
     lua_close(L);
 }

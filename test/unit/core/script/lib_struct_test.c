@@ -1,5 +1,5 @@
 /* `struct`: formats, numbers beyond their range, data that end early. */
-#include "test/unit/core/script/lib_stage.h"
+#include "test/unit/core/script/lib_fixture.h"
 
 Test(lib_struct, packing) {
     static const struct lib_row rows[] = {
@@ -23,7 +23,7 @@ Test(lib_struct, packing) {
         {"struct.pack('q')", "!row:1: bad argument #1 to 'pack' (invalid format option 'q')"},
         {"struct.pack('!3')", "!row:1: alignment 3 is not a power of 2"},
     };
-    LIB_PLAY(rows);
+    LIB_RUN(rows);
 }
 
 Test(lib_struct, unpacking) {
@@ -42,7 +42,7 @@ Test(lib_struct, unpacking) {
         {"struct.unpack('b', 'abc', 4)", "!row:1: bad argument #2 to 'unpack' (data string too short)"},
         {"struct.unpack('', 'abc', 0)", "!row:1: bad argument #3 to 'unpack' (offset must be 1 or greater)"},
     };
-    LIB_PLAY(rows);
+    LIB_RUN(rows);
 }
 
 Test(lib_struct, sizes) {
@@ -51,7 +51,7 @@ Test(lib_struct, sizes) {
         {"struct.size('s')", "!row:1: bad argument #1 to 'size' (option 's' has no fixed size)"},
         {"struct.size('c0')", "!row:1: bad argument #1 to 'size' (option 'c0' has no fixed size)"},
     };
-    LIB_PLAY(rows);
+    LIB_RUN(rows);
 }
 
 Test(lib_struct, sizes_are_checked) {
@@ -62,5 +62,5 @@ Test(lib_struct, sizes_are_checked) {
         {"struct.pack('i33', 1)", "!row:1: integral size 33 is larger than limit of 32"},
         {"struct.unpack('xxxxxxxxb', 'abc')", "!row:1: bad argument #2 to 'unpack' (data string too short)"},
     };
-    LIB_PLAY(rows);
+    LIB_RUN(rows);
 }

@@ -2,32 +2,32 @@
  * test/compat. */
 #include "core/script/script_vm.h"
 
-#include "test/unit/core/script/script_stage.h"
+#include "test/unit/core/script/script_fixture.h"
 
 #include <criterion/criterion.h>
 
-struct scene {
+struct test_case {
     const char *text;
     const char *reply;
 };
 
-static void play_all(const struct scene *scenes, size_t count, uint8_t proto) {
-    struct script_stage stage;
-    script_stage_open(&stage);
-    stage.proto = proto;
+static void run_cases(const struct test_case *cases, size_t count, uint8_t proto) {
+    struct script_fixture fixture;
+    script_fixture_open(&fixture);
+    fixture.proto = proto;
     for (size_t i = 0; i < count; i++) {
-        script_stage_play(&stage, scenes[i].text, NULL, NULL);
-        cr_expect(bytes_equal(buf_bytes(&stage.out), bytes_cstr(scenes[i].reply)),
-                  "%s\n  gives %.*s\n  not   %s", scenes[i].text, (int)stage.out.len, stage.out.ptr,
-                  scenes[i].reply);
+        script_fixture_run(&fixture, cases[i].text, NULL, NULL);
+        cr_expect(bytes_equal(buf_bytes(&fixture.out), bytes_cstr(cases[i].reply)),
+                  "%s\n  gives %.*s\n  not   %s", cases[i].text, (int)fixture.out.len, fixture.out.ptr,
+                  cases[i].reply);
     }
-    script_stage_close(&stage);
+    script_fixture_close(&fixture);
 }
 
-#define PLAY(scenes, proto) play_all(scenes, COUNT_OF(scenes), proto)
+#define RUN_CASES(cases, proto) run_cases(cases, COUNT_OF(cases), proto)
 
 Test(script_vm, values_become_replies) {
-    static const struct scene scenes[] = {
+    static const struct test_case cases[] = {
         {"return 1", ":1\r\n"},
         {"return 3.99", ":3\r\n"},
         {"return -3.99", ":-3\r\n"},
@@ -48,20 +48,20 @@ Test(script_vm, values_become_replies) {
         {"return 0/0", ":-9223372036854775808\r\n"},
         {"return 1e300", ":-9223372036854775808\r\n"},
     };
-    PLAY(scenes, 2);
+    RUN_CASES(cases, 2);
 }
 
 Test(script_vm, backslashes_are_those_of_lua_5_1) {
-    static const struct scene scenes[] = {
+    static const struct test_case cases[] = {
         {"return 'a\\.b\\/\\x41\\65\\\\'", "$9\r\na.b/x41A\\\r\n"},
         {"--[[ '\\. ]] return [[\\.]] .. \"\\.\" -- '\\.", "$3\r\n\\..\r\n"},
         {"return loadstring([[return '\\-']])()", "$1\r\n-\r\n"},
     };
-    PLAY(scenes, 2);
+    RUN_CASES(cases, 2);
 }
 
 Test(script_vm, values_become_replies_of_resp3) {
-    static const struct scene scenes[] = {
+    static const struct test_case cases[] = {
         {"return {true,false}", "*2\r\n:1\r\n_\r\n"},
         {"redis.setresp(3) return {true,false}", "*2\r\n#t\r\n#f\r\n"},
         {"return {double=1.5}", ",1.5\r\n"},
@@ -70,25 +70,25 @@ Test(script_vm, values_become_replies_of_resp3) {
         {"return {map={a=1}}", "%1\r\n$1\r\na\r\n:1\r\n"},
         {"return {set={a=true}}", "~1\r\n$1\r\na\r\n"},
     };
-    PLAY(scenes, 3);
+    RUN_CASES(cases, 3);
 }
 
 /* The order must not differ between shards or restarts. */
 Test(script_vm, pairs_has_the_same_order_everywhere) {
     static const char text[] = "local t = {} for i = 1, 40 do t['k' .. i .. ('x'):rep(i * 2)] = i end "
                                "local s = '' for _, v in pairs(t) do s = s .. v .. ' ' end return s";
-    struct script_stage stages[2];
+    struct script_fixture fixtures[2];
     for (int i = 0; i < 2; i++) {
-        script_stage_open(&stages[i]);
-        script_stage_play(&stages[i], text, NULL, NULL);
+        script_fixture_open(&fixtures[i]);
+        script_fixture_run(&fixtures[i], text, NULL, NULL);
     }
-    cr_expect(bytes_equal(buf_bytes(&stages[0].out), buf_bytes(&stages[1].out)));
-    script_stage_close(&stages[0]);
-    script_stage_close(&stages[1]);
+    cr_expect(bytes_equal(buf_bytes(&fixtures[0].out), buf_bytes(&fixtures[1].out)));
+    script_fixture_close(&fixtures[0]);
+    script_fixture_close(&fixtures[1]);
 }
 
 Test(script_vm, replies_become_values) {
-    static const struct scene scenes[] = {
+    static const struct test_case cases[] = {
         {"return type(redis.call('echo', '$-1\\r\\n'))", "$7\r\nboolean\r\n"},
         {"return type(redis.call('echo', '*-1\\r\\n'))", "$7\r\nboolean\r\n"},
         {"return type(redis.call('echo', '_\\r\\n'))", "$3\r\nnil\r\n"},
@@ -108,11 +108,11 @@ Test(script_vm, replies_become_values) {
         {"return {pcall(redis.call, 'echo', '-WRONG x\\r\\n')}", "*2\r\n$-1\r\n$7\r\nWRONG x\r\n"},
         {"return select(2, pcall(redis.call, 'echo', '-WRONG x\\r\\n'))", "$7\r\nWRONG x\r\n"},
     };
-    PLAY(scenes, 2);
+    RUN_CASES(cases, 2);
 }
 
 Test(script_vm, numbers_are_those_of_lua_5_1) {
-    static const struct scene scenes[] = {
+    static const struct test_case cases[] = {
         {"return 10/2 .. ''", "$1\r\n5\r\n"},
         {"return tostring(2^53 + 1)", "$18\r\n9.007199254741e+15\r\n"},
         {"return string.format('%d', 3.7)", "$1\r\n3\r\n"},
@@ -126,5 +126,5 @@ Test(script_vm, numbers_are_those_of_lua_5_1) {
         {"math.randomseed(7) local a = math.random(100) math.randomseed(7) return a == math.random(100)",
          ":1\r\n"},
     };
-    PLAY(scenes, 2);
+    RUN_CASES(cases, 2);
 }

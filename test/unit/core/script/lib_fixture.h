@@ -1,4 +1,4 @@
-/* lib_stage.h: a bare Lua with the libraries for scripts, and tables of expressions with what they give.
+/* lib_fixture.h: a bare Lua with the libraries for scripts, and tables of expressions with what they give.
  *
  * The expected texts were taken from stock Redis 7.0.15. `show` writes a value so that equal texts mean equal values:
  * strings in quotes with every unprintable byte as two hexadecimal digits, numbers with 17 digits, tables with their
@@ -14,7 +14,7 @@
 #include <lauxlib.h>
 #include <lualib.h>
 
-static const char lib_stage_show[] =
+static const char lib_fixture_show[] =
     "function show(...)\n"
     "  local texts = {}\n"
     "  for i = 1, select('#', ...) do\n"
@@ -44,7 +44,7 @@ struct lib_memory {
     size_t used, max;
 };
 
-static inline void *lib_stage_allocate(void *ctx, void *block, size_t old_bytes, size_t bytes) {
+static inline void *lib_fixture_allocate(void *ctx, void *block, size_t old_bytes, size_t bytes) {
     struct lib_memory *memory = ctx;
     if (!block)
         old_bytes = 0; /* for a new block Lua passes the object type here */
@@ -57,7 +57,7 @@ static inline void *lib_stage_allocate(void *ctx, void *block, size_t old_bytes,
     return NULL;
 }
 
-static inline lua_State *lib_stage_open(struct lib_memory *memory) {
+static inline lua_State *lib_fixture_open(struct lib_memory *memory) {
     static const struct {
         const char *name;
         lua_CFunction open;
@@ -65,20 +65,20 @@ static inline lua_State *lib_stage_open(struct lib_memory *memory) {
                 {"cmsgpack", lib_cmsgpack_open},
                 {"struct", lib_struct_open},
                 {"bit", lib_bit_open}};
-    lua_State *L = lua_newstate(lib_stage_allocate, memory);
+    lua_State *L = lua_newstate(lib_fixture_allocate, memory);
     lua_numbers_check(L); /* and so the linker takes lua_numbers.c, which the library is linked against */
     luaL_openlibs(L);
     for (size_t i = 0; i < COUNT_OF(libs); i++) {
         cr_assert_eq(libs[i].open(L), 1);
         lua_setglobal(L, libs[i].name);
     }
-    cr_assert_eq(luaL_dostring(L, lib_stage_show), 0);
+    cr_assert_eq(luaL_dostring(L, lib_fixture_show), 0);
     return L;
 }
 
-static inline void lib_stage_play(const struct lib_row *rows, size_t count) {
+static inline void lib_fixture_run(const struct lib_row *rows, size_t count) {
     struct lib_memory memory = {0, 64 * 1024 * 1024};
-    lua_State *L = lib_stage_open(&memory);
+    lua_State *L = lib_fixture_open(&memory);
     for (size_t i = 0; i < count; i++) {
         lua_settop(L, 0);
         lua_pushfstring(L, "return show(%s)", rows[i].expression);
@@ -92,4 +92,4 @@ static inline void lib_stage_play(const struct lib_row *rows, size_t count) {
     cr_expect_eq(memory.used, 0);
 }
 
-#define LIB_PLAY(rows) lib_stage_play(rows, COUNT_OF(rows))
+#define LIB_RUN(rows) lib_fixture_run(rows, COUNT_OF(rows))

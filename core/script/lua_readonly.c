@@ -1,4 +1,4 @@
-/* lua_guard.c: read-only views implemented as proxy tables.
+/* lua_readonly.c: read-only views implemented as proxy tables.
  *
  *   view  = {}, with the metatable {__index = real, __newindex = raise, __len = length of real, [mark] = real}
  *   I1  registry[views] maps each real table to its view, so cycles (_G._G) terminate and equality holds.
@@ -7,7 +7,7 @@
  * Redis patches Lua to flag tables as read-only. Basalt links the distribution's unmodified library, at the
  * cost of a second lookup per access to a shared table.
  *
- * lua_guard_fields reads Lua 5.4's internal table header:
+ * lua_readonly_hash_part reads Lua 5.4's internal table header:
  *
  *   offset  width  field (64-bit machine)
  *        0      8  next object
@@ -18,7 +18,7 @@
  *       12      4  size of the array part
  *       16      8  array part
  *       24      8  hash part: one shared address for all empty ones */
-#include "core/script/lua_guard.h"
+#include "core/script/lua_readonly.h"
 
 #include "core/base/attr.h"
 
@@ -26,9 +26,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-static const char guard_refusal[] = "Attempt to modify a readonly table";
-static const char guard_views = 0; /* its address is the registry's key */
-static const char guard_mark = 0;  /* its address is a metatable's key for the real table */
+static const char readonly_refusal[] = "Attempt to modify a readonly table";
+static const char readonly_views = 0; /* its address is the registry's key */
+static const char readonly_mark = 0;  /* its address is a metatable's key for the real table */
 
 struct lua_table_head {
     void *next;
@@ -43,10 +43,10 @@ struct lua_table_head {
 
 _Static_assert(offsetof(struct lua_table_head, nodes) == 24, "as drawn above");
 
-bool lua_guard_open(lua_State *L, int index) {
+bool lua_readonly_unwrap(lua_State *L, int index) {
     if (lua_type(L, index) != LUA_TTABLE || !lua_getmetatable(L, index))
         return false;
-    lua_rawgetp(L, -1, &guard_mark);
+    lua_rawgetp(L, -1, &readonly_mark);
     lua_remove(L, -2);
     if (!lua_isnil(L, -1))
         return true;
@@ -55,12 +55,12 @@ bool lua_guard_open(lua_State *L, int index) {
 }
 
 /* The __newindex metamethod. The error has a source location only if Lua code made the write. */
-static int guard_refuse(lua_State *L) {
-    return luaL_error(L, guard_refusal);
+static int readonly_refuse(lua_State *L) {
+    return luaL_error(L, readonly_refusal);
 }
 
-static int guard_length(lua_State *L) {
-    if (lua_guard_open(L, 1))
+static int readonly_length(lua_State *L) {
+    if (lua_readonly_unwrap(L, 1))
         lua_pushinteger(L, (lua_Integer)lua_rawlen(L, -1));
     else
         lua_pushinteger(L, 0);
@@ -68,8 +68,8 @@ static int guard_length(lua_State *L) {
 }
 
 /* Pushes the view of the table at the top, which stays; makes it if there is none. True: it is new. */
-static bool guard_view(lua_State *L) {
-    lua_rawgetp(L, LUA_REGISTRYINDEX, &guard_views); /* real views */
+static bool readonly_view(lua_State *L) {
+    lua_rawgetp(L, LUA_REGISTRYINDEX, &readonly_views); /* real views */
     lua_pushvalue(L, -2);
     lua_rawget(L, -2); /* real views view */
     if (!lua_isnil(L, -1)) {
@@ -82,10 +82,10 @@ static bool guard_view(lua_State *L) {
     lua_pushvalue(L, -4);
     lua_setfield(L, -2, "__index");
     lua_pushvalue(L, -4);
-    lua_rawsetp(L, -2, &guard_mark);
-    lua_pushcfunction(L, guard_refuse);
+    lua_rawsetp(L, -2, &readonly_mark);
+    lua_pushcfunction(L, readonly_refuse);
     lua_setfield(L, -2, "__newindex");
-    lua_pushcfunction(L, guard_length);
+    lua_pushcfunction(L, readonly_length);
     lua_setfield(L, -2, "__len");
     lua_setmetatable(L, -2);
     lua_pushvalue(L, -3);
@@ -95,23 +95,23 @@ static bool guard_view(lua_State *L) {
     return true;
 }
 
-void lua_guard_seal(lua_State *L) {
+void lua_readonly_wrap(lua_State *L) {
     int real = lua_gettop(L);
     luaL_checkstack(L, 8, "too many nested tables");
-    if (lua_rawgetp(L, LUA_REGISTRYINDEX, &guard_views) == LUA_TNIL) {
+    if (lua_rawgetp(L, LUA_REGISTRYINDEX, &readonly_views) == LUA_TNIL) {
         lua_newtable(L);
-        lua_rawsetp(L, LUA_REGISTRYINDEX, &guard_views);
+        lua_rawsetp(L, LUA_REGISTRYINDEX, &readonly_views);
     }
     lua_pop(L, 1);
-    if (lua_guard_open(L, real)) { /* it is a view */
+    if (lua_readonly_unwrap(L, real)) { /* it is a view */
         lua_pop(L, 1);
         return;
     }
-    if (guard_view(L)) {
+    if (readonly_view(L)) {
         lua_pushnil(L);
         while (lua_next(L, real) != 0) { /* real view key value */
             if (lua_istable(L, -1)) {
-                lua_guard_seal(L);
+                lua_readonly_wrap(L);
                 lua_pushvalue(L, -2);
                 lua_insert(L, -2);
                 lua_rawset(L, real); /* replacing a value does not disturb lua_next */
@@ -126,59 +126,59 @@ void lua_guard_seal(lua_State *L) {
 /* ---- functions that go around metatables ---- */
 
 /* Replaces a view at `index` with its real table. */
-static bool guard_look_behind(lua_State *L, int index) {
-    if (!lua_guard_open(L, index))
+static bool readonly_unwrap_in_place(lua_State *L, int index) {
+    if (!lua_readonly_unwrap(L, index))
         return false;
     lua_replace(L, index);
     return true;
 }
 
-static int guard_next(lua_State *L) {
+static int readonly_next(lua_State *L) {
     luaL_checktype(L, 1, LUA_TTABLE);
     lua_settop(L, 2);
-    guard_look_behind(L, 1);
+    readonly_unwrap_in_place(L, 1);
     if (lua_next(L, 1))
         return 2;
     lua_pushnil(L);
     return 1;
 }
 
-static int guard_pairs(lua_State *L) {
+static int readonly_pairs(lua_State *L) {
     luaL_checktype(L, 1, LUA_TTABLE);
-    lua_pushcfunction(L, guard_next);
+    lua_pushcfunction(L, readonly_next);
     lua_pushvalue(L, 1); /* I2 */
     lua_pushnil(L);
     return 3;
 }
 
-static int guard_rawget(lua_State *L) {
+static int readonly_rawget(lua_State *L) {
     luaL_checktype(L, 1, LUA_TTABLE);
     luaL_checkany(L, 2);
     lua_settop(L, 2);
-    guard_look_behind(L, 1);
+    readonly_unwrap_in_place(L, 1);
     lua_rawget(L, 1);
     return 1;
 }
 
-int lua_guard_refuse(lua_State *L) {
-    lua_pushstring(L, guard_refusal);
+int lua_readonly_raise(lua_State *L) {
+    lua_pushstring(L, readonly_refusal);
     return lua_error(L);
 }
 
-static int guard_rawset(lua_State *L) {
+static int readonly_rawset(lua_State *L) {
     luaL_checktype(L, 1, LUA_TTABLE);
     luaL_checkany(L, 2);
     luaL_checkany(L, 3);
     lua_settop(L, 3);
-    if (lua_guard_open(L, 1))
-        return lua_guard_refuse(L);
+    if (lua_readonly_unwrap(L, 1))
+        return lua_readonly_raise(L);
     lua_rawset(L, 1);
     return 1;
 }
 
-static int guard_getmetatable(lua_State *L) {
+static int readonly_getmetatable(lua_State *L) {
     luaL_checkany(L, 1);
-    bool is_shared = lua_type(L, 1) != LUA_TTABLE || guard_look_behind(L, 1);
+    bool is_shared = lua_type(L, 1) != LUA_TTABLE || readonly_unwrap_in_place(L, 1);
     if (!lua_getmetatable(L, 1)) {
         lua_pushnil(L);
         return 1;
@@ -189,13 +189,13 @@ static int guard_getmetatable(lua_State *L) {
         return 1;
     lua_pop(L, 1);
     if (is_shared) /* shared by all scripts, like the string metatable */
-        lua_guard_seal(L);
+        lua_readonly_wrap(L);
     return 1;
 }
 
 /* Hides __gc while the metatable is set, so that Lua registers no finalizer. Script code must run only during
  * its own call, and Lua 5.1 has no finalizers for tables. */
-static void guard_set_without_finalizer(lua_State *L) {
+static void readonly_set_without_finalizer(lua_State *L) {
     lua_pushliteral(L, "__gc");
     lua_pushvalue(L, -1);
     if (lua_rawget(L, 2) == LUA_TNIL) {
@@ -212,50 +212,50 @@ static void guard_set_without_finalizer(lua_State *L) {
     lua_settop(L, 1);
 }
 
-static int guard_setmetatable(lua_State *L) {
+static int readonly_setmetatable(lua_State *L) {
     int type = lua_type(L, 2);
     luaL_checktype(L, 1, LUA_TTABLE);
     luaL_argcheck(L, type == LUA_TNIL || type == LUA_TTABLE, 2, "nil or table expected");
     lua_settop(L, 2);
-    if (lua_guard_open(L, 1))
-        return lua_guard_refuse(L);
+    if (lua_readonly_unwrap(L, 1))
+        return lua_readonly_raise(L);
     if (luaL_getmetafield(L, 1, "__metatable") != LUA_TNIL)
         return luaL_error(L, "cannot change a protected metatable");
     if (type == LUA_TNIL)
         lua_setmetatable(L, 1);
     else
-        guard_set_without_finalizer(L);
+        readonly_set_without_finalizer(L);
     return 1;
 }
 
-const struct lua_guard_function lua_guard_functions[] = {
-    {"next", guard_next},
-    {"pairs", guard_pairs},
-    {"rawget", guard_rawget},
-    {"rawset", guard_rawset},
-    {"getmetatable", guard_getmetatable},
-    {"setmetatable", guard_setmetatable},
+const struct lua_readonly_function lua_readonly_functions[] = {
+    {"next", readonly_next},
+    {"pairs", readonly_pairs},
+    {"rawget", readonly_rawget},
+    {"rawset", readonly_rawset},
+    {"getmetatable", readonly_getmetatable},
+    {"setmetatable", readonly_setmetatable},
 };
-const unsigned lua_guard_function_count = COUNT_OF(lua_guard_functions);
+const unsigned lua_readonly_function_count = COUNT_OF(lua_readonly_functions);
 
 /* ---- Lua's own structure ---- */
 
-const void *lua_guard_fields(lua_State *L, int index) {
+const void *lua_readonly_hash_part(lua_State *L, int index) {
     const struct lua_table_head *t = lua_topointer(L, index);
     return t->nodes;
 }
 
-void lua_guard_check(lua_State *L) {
+void lua_readonly_check(lua_State *L) {
     lua_newtable(L);
     lua_newtable(L);
     const struct lua_table_head *t = lua_topointer(L, -1);
     must((t->type & 15) == LUA_TTABLE);
-    const void *none = lua_guard_fields(L, -1);
-    must(none == lua_guard_fields(L, -2));
+    const void *none = lua_readonly_hash_part(L, -1);
+    must(none == lua_readonly_hash_part(L, -2));
     lua_pushboolean(L, 1);
     lua_rawseti(L, -2, 1);
     lua_pushboolean(L, 1);
     lua_setfield(L, -2, "field");
-    must(lua_guard_fields(L, -1) != none);
+    must(lua_readonly_hash_part(L, -1) != none);
     lua_pop(L, 2);
 }

@@ -1,5 +1,5 @@
 /* Ziplists and zipmaps: made here element by element, then read; and every way of damaging one byte. */
-#include "core/rdb/rdb_old_blocks.h"
+#include "core/rdb/rdb_legacy.h"
 
 #include "core/base/buf.h"
 #include "core/base/mem.h"
@@ -101,12 +101,12 @@ static void expect_elements(unsigned char *lp, const struct bytes *texts, size_t
 
 enum { TEXTS = 40, TEXT_MAX = 20000 };
 
-static size_t random_texts(struct rng *rng, struct bytes *texts, char *room) {
+static size_t random_texts(struct rng *rng, struct bytes *texts, char *scratch) {
     size_t count = rng_below(rng, TEXTS / 2) * 2;
     for (size_t i = 0; i < count; i++) {
         static const size_t most[] = {5, 70, 300, TEXT_MAX};
         size_t len = rng_below(rng, most[rng_below(rng, rng_below(rng, 20) == 0 ? 4 : 3)]);
-        char *at = room + i * TEXT_MAX;
+        char *at = scratch + i * TEXT_MAX;
         if (rng_below(rng, 2)) {
             len = num_from_int(at,
                                (int64_t)(rng_next(rng) >> rng_below(rng, 64)) * (rng_below(rng, 2) ? 1 : -1));
@@ -119,30 +119,30 @@ static size_t random_texts(struct rng *rng, struct bytes *texts, char *room) {
     return count;
 }
 
-Test(rdb_old_blocks, elements_of_all_encodings_are_read) {
-    static char room[TEXTS * TEXT_MAX];
+Test(rdb_legacy, elements_of_all_encodings_are_read) {
+    static char scratch[TEXTS * TEXT_MAX];
     struct bytes texts[TEXTS];
     struct rng rng;
     struct buf block;
     buf_init(&block);
     rng_init(&rng, 11);
     for (int round = 0; round < 400; round++) {
-        size_t count = random_texts(&rng, texts, room);
+        size_t count = random_texts(&rng, texts, scratch);
         make_ziplist(&block, texts, count);
-        expect_elements(rdb_old_blocks_ziplist(buf_bytes(&block)), texts, count);
+        expect_elements(rdb_legacy_ziplist(buf_bytes(&block)), texts, count);
         make_zipmap(&block, texts, count / 2);
-        expect_elements(rdb_old_blocks_zipmap(buf_bytes(&block)), texts, count);
+        expect_elements(rdb_legacy_zipmap(buf_bytes(&block)), texts, count);
     }
     buf_deinit(&block);
 }
 
-Test(rdb_old_blocks, a_block_that_is_cut_or_changed_is_refused_or_sound) {
+Test(rdb_legacy, a_corrupted_block_is_rejected_or_valid) {
     const struct bytes texts[] = {BYTES_LIT("a"), BYTES_LIT("17"), BYTES_LIT("some longer text"),
                                   BYTES_LIT("70000")};
     struct buf block;
     buf_init(&block);
     for (int kind = 0; kind < 2; kind++) {
-        unsigned char *(*read)(struct bytes) = kind ? rdb_old_blocks_zipmap : rdb_old_blocks_ziplist;
+        unsigned char *(*read)(struct bytes) = kind ? rdb_legacy_zipmap : rdb_legacy_ziplist;
         if (kind)
             make_zipmap(&block, texts, 2);
         else

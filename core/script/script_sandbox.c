@@ -1,4 +1,4 @@
-/* script_open.c: builds the sandboxed global environment.
+/* script_sandbox.c: builds the sandboxed global environment.
  *
  * Scripts get an allowlist of Lua 5.1 names. Absent are print, dofile, loadfile, io, debug, package, all of os
  * but clock, and, as in current Redis, getfenv, setfenv and newproxy.
@@ -7,7 +7,7 @@
  *
  *   pcall            returns errors of redis.call as strings, as in Redis
  *   xpcall           skips the error handler of an aborted script
- *   next, pairs ...  understand read-only views (lua_guard.h)
+ *   next, pairs ...  understand read-only views (lua_readonly.h)
  *   table.getn ...   removed or changed since Lua 5.1 (lua_compat51.h)
  *   string.find ...  can be interrupted (lua_patterns.h)
  *   unpack           limits the number of results
@@ -16,9 +16,9 @@
  *
  * Every shared table and metatable is read-only. Reading an undefined global raises an error. */
 #include "core/script/lua_compat51.h"
-#include "core/script/lua_guard.h"
 #include "core/script/lua_messages.h"
 #include "core/script/lua_patterns.h"
+#include "core/script/lua_readonly.h"
 #include "core/script/script_lua.h"
 
 #include <limits.h>
@@ -49,7 +49,7 @@ static int base_pcall(lua_State *L) {
 /* The error handler of xpcall; the script's own is its first upvalue. */
 static int base_handle(lua_State *L) {
     struct script_vm *vm = script_lua_vm(L);
-    if (vm->run && vm->run->stop != SCRIPT_GOES_ON)
+    if (vm->run && vm->run->stop != SCRIPT_RUNNING)
         return 1;
     lua_settop(L, 1);
     lua_pushvalue(L, lua_upvalueindex(1));
@@ -210,15 +210,15 @@ static void open_lua(lua_State *L) {
 }
 
 /* Adds the replacement functions. */
-static void open_ours(lua_State *L) {
+static void open_replacements(lua_State *L) {
     int globals = lua_gettop(L);
     lua_compat51_open(L);
     lua_getfield(L, globals, LUA_STRLIBNAME);
     lua_patterns_open(L);
     lua_pop(L, 1);
-    for (unsigned i = 0; i < lua_guard_function_count; i++) {
-        lua_pushcfunction(L, lua_guard_functions[i].function);
-        lua_setfield(L, globals, lua_guard_functions[i].name);
+    for (unsigned i = 0; i < lua_readonly_function_count; i++) {
+        lua_pushcfunction(L, lua_readonly_functions[i].function);
+        lua_setfield(L, globals, lua_readonly_functions[i].name);
     }
     for (size_t i = 0; i < COUNT_OF(open_functions); i++) {
         if (open_functions[i].library)
@@ -252,7 +252,7 @@ void script_lua_open(struct script_vm *vm, const char *version) {
     lua_newtable(L);
     int globals = lua_gettop(L);
     open_lua(L);
-    open_ours(L);
+    open_replacements(L);
 #define X(name, opener)                                                                                      \
     lua_pushcfunction(L, opener);                                                                            \
     lua_call(L, 0, 1);                                                                                       \
@@ -272,7 +272,7 @@ void script_lua_open(struct script_vm *vm, const char *version) {
 
     lua_pushvalue(L, globals);
     vm->globals = luaL_ref(L, LUA_REGISTRYINDEX);
-    lua_guard_seal(L); /* strings' methods become a view with it */
+    lua_readonly_wrap(L); /* strings' methods become a view with it */
     open_strings(L);
     lua_rawseti(L, LUA_REGISTRYINDEX, LUA_RIDX_GLOBALS);
 }

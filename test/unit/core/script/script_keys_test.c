@@ -1,11 +1,11 @@
 /* Static detection of scripts that use only declared keys. */
-#include "core/script/script_reach.h"
+#include "core/script/script_keys.h"
 
 #include "core/base/attr.h"
 
 #include <criterion/criterion.h>
 
-Test(script_reach, scripts_that_keep_to_their_keys) {
+Test(script_keys, declared_keys_are_recognized) {
     static const char *const texts[] = {
         "return 1",
         "return redis.call('get', KEYS[1])",
@@ -28,10 +28,10 @@ Test(script_reach, scripts_that_keep_to_their_keys) {
         "local t = {} t.key = 'x' local key = KEYS[1] redis.call('get', key)",
     };
     for (size_t i = 0; i < COUNT_OF(texts); i++)
-        cr_expect(script_reach_is_declared(bytes_cstr(texts[i])), "%s", texts[i]);
+        cr_expect(script_keys_are_declared(bytes_cstr(texts[i])), "%s", texts[i]);
 }
 
-Test(script_reach, scripts_that_may_use_others) {
+Test(script_keys, possible_undeclared_keys_are_detected) {
     static const char *const texts[] = {
         "return redis.call('get', 'x')",
         "return redis.call('get', KEYS[1] .. ':x')",
@@ -62,5 +62,5 @@ Test(script_reach, scripts_that_may_use_others) {
         "return [[redis]] .. redis.call('get', [==[x]==])",
     };
     for (size_t i = 0; i < COUNT_OF(texts); i++)
-        cr_expect_not(script_reach_is_declared(bytes_cstr(texts[i])), "%s", texts[i]);
+        cr_expect_not(script_keys_are_declared(bytes_cstr(texts[i])), "%s", texts[i]);
 }

@@ -1,6 +1,6 @@
-/* lua_words.c: splits source into names, numbers, strings and symbols. Invalid Lua is tokenized too; the
+/* lua_lexer.c: splits source into names, numbers, strings and symbols. Invalid Lua is tokenized too; the
  * compiler reports it. */
-#include "core/script/lua_words.h"
+#include "core/script/lua_lexer.h"
 
 static bool is_letter(char c) {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || c == '_';
@@ -30,7 +30,7 @@ static size_t long_bracket(struct bytes text, size_t *skip_out) {
     return text.len;
 }
 
-size_t lua_words_skip(struct bytes text) {
+size_t lua_lexer_skip(struct bytes text) {
     size_t skip;
     if (strchr(" \t\r\n\f\v", text.ptr[0]))
         return 1;
@@ -51,38 +51,38 @@ static size_t string_length(struct bytes text) {
     return at < text.len ? at + 1 : text.len;
 }
 
-static size_t sign_length(struct bytes text) {
-    static const char *const signs[] = {"...", "..", "==", "~=", "<=", ">="};
-    for (size_t i = 0; i < COUNT_OF(signs); i++) {
-        size_t len = strlen(signs[i]);
-        if (text.len >= len && memcmp(text.ptr, signs[i], len) == 0)
+static size_t symbol_length(struct bytes text) {
+    static const char *const symbols[] = {"...", "..", "==", "~=", "<=", ">="};
+    for (size_t i = 0; i < COUNT_OF(symbols); i++) {
+        size_t len = strlen(symbols[i]);
+        if (text.len >= len && memcmp(text.ptr, symbols[i], len) == 0)
             return len;
     }
     return 1;
 }
 
-size_t lua_words_read(struct bytes text, struct lua_word *word) {
+size_t lua_lexer_read(struct bytes text, struct lua_token *token) {
     size_t len = 0;
     size_t skip = 1;
     char first = text.ptr[0];
     if (is_letter(first) || is_digit(first)) {
-        word->kind = is_digit(first) ? WORD_NUMBER : WORD_NAME;
+        token->kind = is_digit(first) ? TOKEN_NUMBER : TOKEN_NAME;
         while (len < text.len && (is_letter(text.ptr[len]) || is_digit(text.ptr[len])))
             len++;
-        word->text = bytes_of(text.ptr, len);
+        token->text = bytes_of(text.ptr, len);
         return len;
     }
-    word->kind = WORD_STRING;
+    token->kind = TOKEN_STRING;
     if (first == '"' || first == '\'')
         len = string_length(text);
     else
         len = long_bracket(text, &skip);
     if (len >= 2 * skip) {
-        word->text = bytes_of(text.ptr + skip, len - 2 * skip);
+        token->text = bytes_of(text.ptr + skip, len - 2 * skip);
         return len;
     }
-    word->kind = WORD_SIGN;
-    len = sign_length(text);
-    word->text = bytes_of(text.ptr, len);
+    token->kind = TOKEN_SYMBOL;
+    len = symbol_length(text);
+    token->text = bytes_of(text.ptr, len);
     return len;
 }

@@ -1,4 +1,4 @@
-/* rdb_old_blocks.c: reading ziplists and zipmaps.
+/* rdb_legacy.c: reading ziplists and zipmaps.
  *
  * Ziplist, all numbers little endian unless said otherwise:
  *
@@ -25,7 +25,7 @@
  *   length    0..253 in one byte, else 0xfe and 4 bytes
  *
  * All redundant sizes, counts and offsets must agree. */
-#include "core/rdb/rdb_old_blocks.h"
+#include "core/rdb/rdb_legacy.h"
 
 #include "core/ds/listpack.h"
 #include "core/rdb/rdb_reader.h"
@@ -50,7 +50,7 @@ static uint64_t read_le(struct rdb_reader *r, unsigned width) {
 static uint64_t read_length(struct rdb_reader *r) {
     unsigned first = rdb_reader_byte(r);
     if (first == BLOCK_END)
-        rdb_reader_break(r);
+        rdb_reader_fail(r);
     return first == LONG_LENGTH ? read_le(r, 4) : first;
 }
 
@@ -58,7 +58,7 @@ static uint64_t read_length(struct rdb_reader *r) {
 static unsigned char *take_string(struct rdb_reader *r, unsigned char *lp, uint64_t len) {
     const unsigned char *text = len <= rdb_reader_left(r) ? rdb_reader_raw(r, (size_t)len) : NULL;
     if (text == NULL || !listpack_fits(lp, (size_t)len, 1)) {
-        rdb_reader_break(r);
+        rdb_reader_fail(r);
         return lp;
     }
     return listpack_append(lp, bytes_of(text, (size_t)len));
@@ -68,8 +68,8 @@ static unsigned char *take_string(struct rdb_reader *r, unsigned char *lp, uint6
 static unsigned char *take_int(struct rdb_reader *r, unsigned char *lp, unsigned width) {
     unsigned shift = 64 - 8 * width;
     int64_t value = (int64_t)(read_le(r, width) << shift) >> shift;
-    if (rdb_reader_is_broken(r) || !listpack_fits(lp, NUM_INT_TEXT_MAX, 1)) {
-        rdb_reader_break(r);
+    if (rdb_reader_has_failed(r) || !listpack_fits(lp, NUM_INT_TEXT_MAX, 1)) {
+        rdb_reader_fail(r);
         return lp;
     }
     return listpack_append_int(lp, value);
@@ -100,16 +100,16 @@ static unsigned char *take_element(struct rdb_reader *r, unsigned char *lp) {
     case 0xfe: return take_int(r, lp, 1);
     default: break;
     }
-    if (encoding >= 0xf1 && encoding <= 0xfd && !rdb_reader_is_broken(r) &&
+    if (encoding >= 0xf1 && encoding <= 0xfd && !rdb_reader_has_failed(r) &&
         listpack_fits(lp, NUM_INT_TEXT_MAX, 1))
         return listpack_append_int(lp, (int64_t)encoding - 0xf1);
-    rdb_reader_break(r);
+    rdb_reader_fail(r);
     return lp;
 }
 
 /* Gives `lp` if the block is valid and ends here; otherwise frees it and returns NULL. */
 static unsigned char *finish(struct rdb_reader *r, unsigned char *lp, bool is_consistent) {
-    if (rdb_reader_byte(r) == BLOCK_END && rdb_reader_left(r) == 0 && !rdb_reader_is_broken(r) &&
+    if (rdb_reader_byte(r) == BLOCK_END && rdb_reader_left(r) == 0 && !rdb_reader_has_failed(r) &&
         is_consistent)
         return lp;
     listpack_free(lp);
@@ -120,7 +120,7 @@ static bool is_at_end(const struct rdb_reader *r) {
     return rdb_reader_left(r) == 0 || *r->at == BLOCK_END;
 }
 
-unsigned char *rdb_old_blocks_ziplist(struct bytes block) {
+unsigned char *rdb_legacy_ziplist(struct bytes block) {
     struct rdb_reader r;
     rdb_reader_init(&r, block);
     uint64_t total = read_le(&r, 4);
@@ -143,7 +143,7 @@ unsigned char *rdb_old_blocks_ziplist(struct bytes block) {
     return finish(&r, lp, is_consistent);
 }
 
-unsigned char *rdb_old_blocks_zipmap(struct bytes block) {
+unsigned char *rdb_legacy_zipmap(struct bytes block) {
     struct rdb_reader r;
     rdb_reader_init(&r, block);
     unsigned count = rdb_reader_byte(&r);
