@@ -196,8 +196,10 @@ static const char *match_balanced(struct search *s, const char *at, const char *
     int open = 1;
     for (const char *c = at + 1; c < s->text_end; c++) {
         if (*c == pair[1]) {
-            if (--open == 0)
+            if (--open == 0) {
+                count_steps(s, c - at);
                 return c + 1;
+            }
         } else if (*c == pair[0]) {
             open++;
         }

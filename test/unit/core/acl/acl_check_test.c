@@ -57,7 +57,7 @@ Test(acl_check, one_selector_must_allow_command_keys_and_channels) {
         {"+debug|object ~*", "debug reload", ACL_DENIED_COMMAND, 0},
         {"+config|get", "config get x", ACL_ALLOWED, 0},
         {"+config|get", "config set x y", ACL_DENIED_COMMAND, 0},
-        /* options that look like others */
+        /* movable keys */
         {"+@all ~k", "georadius k 1 1 1 m STORE dst", ACL_DENIED_KEY, 7},
         {"+@all ~k", "sort k STORE dst", ACL_DENIED_KEY, 3},
         {"+@all ~k ~store", "georadius k 1 1 1 m STORE store ASC", ACL_ALLOWED, 0},

@@ -1,4 +1,4 @@
-/* Hashes: replies, effects and events of their commands, fields that expire, and passing from form to form. */
+/* Hash commands: replies, effects, events, field expiry and encoding conversions. */
 #include "core/cmd/cmd.h"
 #include "test/unit/core/cmd/cmd_harness.h"
 

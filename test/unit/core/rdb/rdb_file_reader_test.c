@@ -199,8 +199,8 @@ Test(rdb_file_reader, errors_name_the_unsupported_key) {
                              "a\x01"
                              "b\xff"),
                    "key 'bad' in database 0 is truncated or corrupt");
-    expect_refused(BYTES_LIT("REDIX0010\xff"), "does not begin");
-    expect_refused(BYTES_LIT("REDIS0000\xff"), "does not begin");
+    expect_refused(BYTES_LIT("REDIX0010\xff"), "wrong signature");
+    expect_refused(BYTES_LIT("REDIS0000\xff"), "wrong signature");
 }
 
 Test(rdb_file_reader, metadata_items_are_reported) {
