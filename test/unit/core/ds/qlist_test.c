@@ -184,7 +184,7 @@ static void model_remove(struct model *m, size_t index, size_t count) {
 
 static size_t model_remove_equal(struct model *m, enum qlist_end end, struct bytes value, size_t limit) {
     size_t removed = 0;
-    for (size_t i = 0, at = end == QLIST_HEAD ? 0 : m->count; removed < limit; i++) {
+    for (size_t at = end == QLIST_HEAD ? 0 : m->count; removed < limit;) {
         if (end == QLIST_HEAD ? at >= m->count : at == 0)
             break;
         if (end == QLIST_TAIL)
