@@ -235,7 +235,8 @@ static uint64_t log_newest(const struct shard_log *log) {
 
 void shard_log_note_write(struct shard *shard, uint64_t hash, uint64_t ticket) {
     uint64_t *last = &shard->log->last_write[hash & (SHARD_LOG_LAST_WRITES - 1)];
-    if (ticket > *last)
+    /* No entry exceeds the newest ticket, so the usual case does not wait for a load that misses the cache. */
+    if (LIKELY(ticket >= log_newest(shard->log)) || ticket > *last)
         *last = ticket;
 }
 
