@@ -250,11 +250,11 @@ def stage_soak(_tier, tally):
     for source in sorted(ROOT.glob("test/sim/*.c")):
         call(f"build/dev/test/sim_{source.stem}", "5000")
         tally.add(1, 0)
-    pytest(tally, "test/crash", "test/history", "test/compat/test_random.py", "test/e2e/test_whole_values.py",
+    pytest(tally, "test/crash", "test/history", "test/compat/test_random.py", "test/e2e/test_dump_restore.py",
            "test/e2e/test_sort.py", "--matrix=1",
            env={**env, "BASALT_LONG": "10", "BASALT_KILLS": "200", "BASALT_CUTS": "25"}, timeout=SOAK_SECONDS_MAX)
     for way in range(1, 6):  # the other shard counts and backends
-        pytest(tally, "test/crash/test_failpoints.py", env={**env, "BASALT_WAY": str(way)})
+        pytest(tally, "test/crash/test_failpoints.py", env={**env, "BASALT_FAILPOINT_VARIANT": str(way)})
     call(PYTHON, "test/history/long_run.py", "--minutes", "20", env=env)
     tally.add(1, 0)
 

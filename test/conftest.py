@@ -15,7 +15,7 @@ import pytest
 
 from support import history
 from support.matrix import BACKENDS, select
-from support.pool import Pool, make_clean
+from support.pool import Pool, reset_server
 from support.server import REDIS, Server, program_under_test, redis_server
 
 SHARDS = (1, 2, 7)
@@ -81,7 +81,7 @@ def matrix(shards=SHARDS, backends=BACKENDS):
 def server(request, pool):
     """An empty shared server, parametrised over shard counts and backends."""
     server = pool.get(*request.param)
-    make_clean(server)
+    reset_server(server)
     yield server
     server.close_clients()
     server.check()

@@ -9,6 +9,6 @@ sys.path.insert(0, str(Path(__file__).resolve().parent))
 
 
 @pytest.fixture(scope="session")
-def redis_answers():
+def redis_replies():
     """Cache of Redis's replies, keyed by (section, protocol)."""
     return {}

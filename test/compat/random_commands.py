@@ -1,11 +1,12 @@
-"""Random commands of the string, bitmap and key families, drawn from a seed.
+"""Seeded generator of string, bitmap and generic key commands.
 
-The keys are few, so that commands meet; the values are what breaks programs: limits of integers, numbers in odd
-spellings, empty and binary text. Times to live are long or past, never in between, so that replies do not depend on how fast
-the test runs. What is left to chance by Redis itself (RANDOMKEY, cursors, the order of KEYS) is left out or compared without
-order. DBSIZE counts keys that have expired until somebody finds them, so only its kind is compared. BITFIELD does not SET the
-lowest numbers: where Redis saturates it takes them for too high. BITCOUNT and BITPOS have no wrong arguments: here, as in Redis 8,
-they are looked at before the key.
+Commands collide on a few keys and use edge-case values: integer limits, unusual number formats, empty and binary
+strings. TTLs are either long or already expired, so replies do not depend on timing.
+
+Nondeterministic replies (RANDOMKEY, cursors, the order of KEYS) are omitted or compared unordered. DBSIZE includes
+expired keys that are not yet deleted, so only its reply type is compared. BITFIELD SET avoids the lowest integers,
+which Redis saturates to the maximum. BITCOUNT and BITPOS get only valid arguments, because Basalt, like Redis 8,
+validates them before the key lookup.
 """
 
 import random
@@ -26,14 +27,14 @@ TYPES = [b"u8", b"i8", b"u1", b"i5", b"u16", b"i64", b"u63", b"u64", b"i65", b"i
 
 
 class Generator:
-    """An endless list of (rule of comparison, command), the same for the same seed."""
+    """An infinite sequence of (comparison mode, command), determined by the seed."""
 
     def __init__(self, seed):
         self.random = random.Random(seed)
         self.keys = [b"k%d" % i for i in range(8)] + [b"{t}a", b"{t}b"]
-        self.makers = [(weight, getattr(self, name)) for name, weight in self.WEIGHTS.items()]
+        self.generators = [(weight, getattr(self, name)) for name, weight in self.WEIGHTS.items()]
         self.given = set()
-        self.total = sum(weight for weight, _ in self.makers)
+        self.total = sum(weight for weight, _ in self.generators)
 
     WEIGHTS = {"set_": 14, "get": 8, "count": 10, "count_float": 4, "text": 8, "range_": 6, "many": 9, "expire": 10,
                "time_left": 8, "bits": 10, "bit_ranges": 6, "bit_operation": 4, "fields": 8, "keys_": 9, "move": 9,
@@ -58,7 +59,7 @@ class Generator:
         return self.random.choice(OFFSETS) if self.random.random() < 0.93 else self.pick(INTEGERS[-8:], ODD)
 
     def future(self):
-        """Seconds, far from all others that were given out: which of two is later must not depend on the clock."""
+        """Returns a TTL far from all earlier ones, so that comparing two deadlines does not depend on timing."""
         while True:
             seconds = self.random.randrange(1000, 100000000, 100)
             if seconds not in self.given:
@@ -73,7 +74,7 @@ class Generator:
 
     def __next__(self):
         at = self.random.randrange(self.total)
-        for weight, make in self.makers:
+        for weight, make in self.generators:
             at -= weight
             if at < 0:
                 made = make()

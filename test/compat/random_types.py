@@ -1,21 +1,17 @@
-"""Random commands over keys of all types, drawn from a seed.
+"""Seeded generator of commands for all data types.
 
-Few keys and few members, so that commands meet keys of every type, their own and wrong ones; small, odd and long members,
-so that every encoding is reached and left. What is compared how:
+There are few keys and members, so commands also hit keys of the wrong type. Member sizes vary to trigger every
+encoding conversion. Commands that are missing from `known`, the server's command list, are not generated.
 
-* Sets, and hashes once they are tables, have an order of their own in every server: their replies are compared without order.
-* Commands that pick at random change data at random, so they are asked for all members, or only the kind of reply counts.
-* Ranges of texts mean something only where all scores are equal: they have a key of their own.
-* No member has a zero byte: SORT ALPHA of Redis compares texts up to the first one.
-* Since Redis 7.2 XREADGROUP makes its consumer also when there is nothing to read; whether one is new is not compared.
-* No number overflows: Redis 7.0 then takes the next SORT's weights for wrong, whatever they are.
-* Scores are numbers that have one spelling in Redis 7.0 and 8 (7.0 writes 17 digits).
-* DEBUG DIGEST is compared every now and then: it is the same for the same data, whatever the encodings.
-
-A maker whose commands the server does not have yet is left out; `known` is the server's own list.
+* Replies for sets and hashtable-encoded hashes are compared unordered.
+* Commands that select at random either request all members or are compared by reply type only.
+* Lexicographic ranges require equal scores, so they use a separate key.
+* Members contain no NUL byte, at which Redis's SORT ALPHA stops comparing.
+* Consumer creation is not compared: since Redis 7.2, XREADGROUP creates the consumer even if it reads nothing.
+* Numbers never overflow: after an overflow, Redis 7.0 rejects the weights of the next SORT.
+* Scores have the same text form in Redis 7.0 (17 digits) and Redis 8.
+* DEBUG DIGEST, which is independent of encodings, is compared periodically.
 """
-
-import random
 
 from random_commands import Generator
 
@@ -31,7 +27,7 @@ IDS = [b"0-1", b"1-0", b"1-1", b"2-0", b"3-0", b"5-5", b"10-0", b"100", b"100-1"
 
 
 class TypesGenerator(Generator):
-    """An endless list of (rule of comparison, command), the same for the same seed and the same known commands."""
+    """An infinite sequence of (comparison mode, command), determined by the seed and the supported commands."""
 
     WEIGHTS = {"list_write": 22, "list_read": 10, "list_cut": 8, "list_move": 8, "set_write": 14, "set_read": 8,
                "set_algebra": 10, "hash_write": 16, "hash_read": 10, "zset_write": 18, "zset_read": 16, "zset_cut": 8, "lex": 5,
@@ -46,9 +42,9 @@ class TypesGenerator(Generator):
     def __init__(self, seed, known):
         super().__init__(seed)
         self.keys = [b"k%d" % i for i in range(7)] + [b"{t}a"]
-        self.makers = [(weight, getattr(self, name)) for name, weight in self.WEIGHTS.items()
+        self.generators = [(weight, getattr(self, name)) for name, weight in self.WEIGHTS.items()
                        if self.NAMES.get(name, "get") in known]
-        self.total = sum(weight for weight, _ in self.makers)
+        self.total = sum(weight for weight, _ in self.generators)
 
     def member(self):
         if self.random.random() < 0.15:
@@ -178,7 +174,7 @@ class TypesGenerator(Generator):
     def zset_algebra(self):
         keys = self.some_keys(1, 3)
         weights = self.random.choice([[], [b"WEIGHTS", *self.random.choices([b"1", b"2", b"-1", b"0.5"], k=len(keys))]])
-        # Infinities of both signs meet in sums; what 7.0 makes of them is the same as ours.
+        # Sums may combine +inf and -inf; Redis 7.0 and Basalt agree on the result.
         how = self.random.choice([[], [b"AGGREGATE", self.random.choice([b"SUM", b"MIN", b"MAX"])]])
         name = self.random.choice([b"ZUNION", b"ZINTER"])
         count = b"%d" % len(keys)
@@ -223,7 +219,7 @@ class TypesGenerator(Generator):
             [b"XCLAIM", key, group, who, b"0", self.stream_id(), b"1-1", *self.random.choice([[], [b"JUSTID"], [b"FORCE"]])],
             [b"XAUTOCLAIM", key, group, who, b"0", b"0", b"COUNT", b"5"]])
 
-    # ---- the rest ----
+    # ---- other commands ----
 
     def sort_(self):
         options = []
@@ -231,7 +227,7 @@ class TypesGenerator(Generator):
             options += self.random.choice([[b"ALPHA"], [b"DESC"], [b"ASC"], [b"LIMIT", self.rank(), self.rank()],
                                            [b"BY", b"k*"], [b"GET", b"#"], [b"GET", b"k*"], [b"GET", b"k*->a"], [b"GET", b"none"],
                                            [b"BY", b"k*->b"], [b"BAD"]])
-        # Without ALPHA most members are no numbers; with BY, equal weights of texts have no order that lasts.
+        # Most members are not numeric and need ALPHA; with BY, the order of equal string weights is unspecified.
         if b"BY" in options:
             options = [word for word in options if word != b"ALPHA"]
         store = self.random.choice([[], [b"STORE", self.key()]])
@@ -239,7 +235,7 @@ class TypesGenerator(Generator):
                                    [b"SORT_RO", self.key(), *options]])
 
     def hll(self):
-        # Keys of their own: what is left of an HLL that APPEND has damaged depends on how its bytes are walked.
+        # Separate keys: the result for an HLL corrupted by APPEND depends on the implementation.
         key, other = self.random.choice([b"hll1", b"hll2"]), self.random.choice([b"hll1", b"hll2", b"none"])
         return self.random.choice([[b"PFADD", key, *self.members()], [b"PFCOUNT", key, other], [b"PFCOUNT", key],
                                    [b"PFMERGE", key, other]])
@@ -249,7 +245,7 @@ class TypesGenerator(Generator):
                                    [b"INCR", self.key()], [b"SETRANGE", self.key(), b"0", b"abc"]])
 
     def big(self):
-        """Beyond the limits of the small encodings at once."""
+        """Exceeds the limits of the compact encodings with one command."""
         names = [b"%d" % (i * 7 % 1000) for i in range(self.random.choice([150, 600]))]
         pairs = [word for name in names for word in (name, b"v" + name)]
         scores = [word for i, name in enumerate(names) for word in (b"%d" % (i % 50), name)]

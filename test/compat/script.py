@@ -1,26 +1,4 @@
-"""Scripts of commands, and the comparison of two servers' replies to them.
-
-A script is a text file of sections, each beginning with `== title` on an empty server. A line is a command as redis-cli
-would take it. A word with a tilde before the command says how its replies are compared; the rule is byte for byte:
-
-    ~unordered   arrays, sets and maps as collections without order
-    ~float       texts that read as the same double: Redis 7.0 prints 17 digits, Basalt the fewest that will do
-    ~near:N      integers (also inside arrays) may differ by N, where time passes; -1 and -2 may not
-    ~type        only the kind of reply, where the value is chance or the server's own
-    ~shape       nested kinds and lengths
-    ~code        errors: only the first word
-    ~scan        a SCAN is followed to its end; the keys found are compared as a set
-
-Lines with an at-sign steer:
-
-    @on NAME         the next lines go over the connection NAME, opened when first used (the first one is `main`)
-    @sleep MS        lets time pass
-    @read N          N more replies or messages are read and compared (one without N)
-    @raw "bytes"     writes bytes as they are; all that comes back within a moment is compared, and whether the
-                     server closed the connection
-    @only resp2|resp3   the section is run with that protocol only
-    @cleanup COMMAND    runs at the end of the section, whatever happened; its reply is not compared
-"""
+"""Runs command scripts and compares the replies of two servers. README.md describes the script format."""
 
 import re
 import time
@@ -54,7 +32,7 @@ class Section:
 
 
 def read_script(path):
-    """The sections of a file."""
+    """Parses a script file into sections."""
     sections = []
     for number, text in enumerate(Path(path).read_text().splitlines(), 1):
         text = text.strip()
@@ -81,8 +59,8 @@ def read_script(path):
 
 
 @dataclass
-class Answer:
-    """What came back: the bytes, their meaning, and whether the connection was closed."""
+class Reply:
+    """A reply's raw bytes and parsed value, and whether the server closed the connection."""
 
     raw: bytes
     replies: list
@@ -90,7 +68,7 @@ class Answer:
 
 
 def drain(client, wanted=None):
-    """Reads until the server is silent, closes, or `wanted` bytes have come."""
+    """Reads until the server goes idle, closes the connection, or has sent `wanted` bytes."""
     closed = False
     deadline = time.monotonic() + 30
     while time.monotonic() < deadline:
@@ -103,7 +81,7 @@ def drain(client, wanted=None):
             break
     raw = bytes(client.buffer)
     client.buffer.clear()
-    return Answer(raw, [], closed)
+    return Reply(raw, [], closed)
 
 
 def wait_for_event_loop(redis):
@@ -114,7 +92,7 @@ def wait_for_event_loop(redis):
 
 
 def read_more(client, seconds):
-    """Adds what arrives to the buffer; False at the end of the stream."""
+    """Appends received data to the buffer; returns False at EOF."""
     client.sock.settimeout(seconds)
     try:
         more = client.sock.recv(1 << 16)
@@ -127,7 +105,7 @@ def read_more(client, seconds):
 
 
 def follow_scan(client, args):
-    """All keys that a SCAN finds until its cursor is 0 again, each once, as bytes to compare."""
+    """Iterates a SCAN to cursor 0 and returns the distinct keys in a comparable form."""
     found = set()
     for _ in range(10000):
         reply = client(*args)
@@ -135,19 +113,19 @@ def follow_scan(client, args):
             break
         found.update(reply[1])
         if reply[0] == b"0":
-            return Answer(repr(sorted(found)).encode(), [])
+            return Reply(repr(sorted(found)).encode(), [])
         args = [args[0], reply[0], *args[2:]]
-    return Answer(client.raw, [])
+    return Reply(client.raw, [])
 
 
 @dataclass
-class Wanted:
+class ExpectedOutput:
     size: int
     closed: bool
 
 
-class Player:
-    """Plays a section on one server."""
+class SectionRunner:
+    """Runs a section on one server."""
 
     def __init__(self, server, resp):
         self.server = server
@@ -161,7 +139,7 @@ class Player:
         return self.clients[self.current]
 
     def step(self, line, expected=None):
-        """Runs one line; None where nothing is compared."""
+        """Runs one line; returns None if there is nothing to compare."""
         word = line.args[0]
         if word == b"@on":
             self.current = line.args[1].decode()
@@ -176,31 +154,31 @@ class Player:
             client.send_raw(line.args[1])
             if not expected:
                 wait_for_event_loop(self.server)
-            return drain(client, Wanted(len(expected.raw), expected.closed) if expected else None)
+            return drain(client, ExpectedOutput(len(expected.raw), expected.closed) if expected else None)
         try:
             if line.how == "scan":
                 return follow_scan(client, line.args)
             client.sock.sendall(encode(*line.args))
             reply = client.read()
-            return Answer(client.raw, [reply])
+            return Reply(client.raw, [reply])
         except (Closed, ConnectionError):
-            return Answer(bytes(client.buffer), [], True)
+            return Reply(bytes(client.buffer), [], True)
         except TimeoutError:
-            return Answer(b"(no reply)", [], False)
+            return Reply(b"(no reply)", [], False)
 
     @staticmethod
     def read_more(client, count):
-        """What arrives without having been asked for, or as the rest of several answers to one command."""
+        """Reads push messages, or the remaining replies of a command that has several."""
         raw, replies = b"", []
         try:
             for _ in range(count):
                 replies.append(client.read())
                 raw += client.raw
         except (Closed, ConnectionError):
-            return Answer(raw + bytes(client.buffer), [], True)
+            return Reply(raw + bytes(client.buffer), [], True)
         except TimeoutError:
-            return Answer(raw + b"(no reply)", [], False)
-        return Answer(raw, replies)
+            return Reply(raw + b"(no reply)", [], False)
+        return Reply(raw, replies)
 
     def close(self, section):
         for client in self.clients.values():
@@ -210,18 +188,18 @@ class Player:
                 client(*command)
 
 
-def play(server, section, resp, expected=None):
-    """The answers of a server to a section."""
+def run_section(server, section, resp, expected=None):
+    """Runs a section and returns the replies."""
     with Client(server.port) as client:
         client("FLUSHALL")
-    player = Player(server, resp)
-    answers = []
+    runner = SectionRunner(server, resp)
+    replies = []
     try:
         for i, line in enumerate(section.lines):
-            answers.append(player.step(line, expected[i] if expected else None))
+            replies.append(runner.step(line, expected[i] if expected else None))
     finally:
-        player.close(section)
-    return answers
+        runner.close(section)
+    return replies
 
 
 def kind(reply):
@@ -267,7 +245,7 @@ def unordered(reply):
 
 
 def same(how, ours, theirs):
-    """Are two answers the same, as far as `how` asks?"""
+    """Compares two replies using the comparison mode `how`."""
     if ours.closed != theirs.closed:
         return False
     if how == "exact" or not (ours.replies and theirs.replies):
@@ -285,11 +263,11 @@ def same(how, ours, theirs):
         return shape(a) == shape(b)
     if how == "code":
         return isinstance(a, Error) and isinstance(b, Error) and a.code == b.code
-    raise ValueError(f"no such comparison: {how}")
+    raise ValueError(f"unknown comparison mode: {how}")
 
 
 def differences(section, ours, theirs):
-    """Lines of text, one for each answer that differs."""
+    """Describes each reply that differs."""
     found = []
     for line, a, b in zip(section.lines, ours, theirs):
         if a is not None and not same(line.how, a, b):

@@ -1,6 +1,7 @@
-"""Somebody sets the clock while the server runs: by a day, forth and back. Nothing is lost by it, and nothing waits for the day to pass.
+"""Steps the wall clock forward and backward by a day while the server runs.
 
-What expires is gone, as in Redis, and stays gone. The server's clock is shifted by a small library of the test's own (shifted_clock.c).
+No data may be lost and no timer may stall. As in Redis, keys that expired stay deleted. The preloaded library
+shifted_clock.c applies the offset.
 """
 
 import shutil
@@ -19,7 +20,7 @@ DAY = 86400
 
 @pytest.fixture(scope="module")
 def library(tmp_path_factory):
-    compiler = shutil.which("cc") or pytest.skip("there is no C compiler")
+    compiler = shutil.which("cc") or pytest.skip("no C compiler is installed")
     path = tmp_path_factory.mktemp("clock") / "shifted_clock.so"
     subprocess.run([compiler, "-shared", "-fPIC", "-o", path, Path(__file__).with_name("shifted_clock.c"), "-ldl"], check=True)
     return path
@@ -27,7 +28,7 @@ def library(tmp_path_factory):
 
 @pytest.fixture
 def set_clock(library, tmp_path, monkeypatch):
-    """Servers started from now on have a clock that is so many seconds ahead."""
+    """Returns a function that sets the clock offset, in seconds, of the servers that the test starts."""
     shift = tmp_path / "shift"
 
     def set_clock(seconds):
@@ -40,7 +41,7 @@ def set_clock(library, tmp_path, monkeypatch):
     return set_clock
 
 
-def told(client):
+def persistence_info(client):
     return info_dict(client("INFO", "persistence"))
 
 
@@ -49,7 +50,7 @@ def wait_for_clock(client, about):
 
 
 @pytest.mark.parametrize("policy", ["always", "everysec"])
-def test_the_log_goes_on_whatever_the_clock_says(new_server, set_clock, policy):
+def test_aof_is_unaffected_by_clock_steps(new_server, set_clock, policy):
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": policy})
     client = server.client()
     now = int(time.time())
@@ -64,8 +65,8 @@ def test_the_log_goes_on_whatever_the_clock_says(new_server, set_clock, policy):
         assert client("MGET", "forever", "hour", "month") == [b"0", None, b"0"]
         if number % 2:
             assert "started" in client("BGREWRITEAOF")
-            wait_until(lambda: told(client)["aof_rewrite_in_progress"] == "0")
-            assert told(client)["aof_last_bgrewrite_status"] == "ok"
+            wait_until(lambda: persistence_info(client)["aof_rewrite_in_progress"] == "0")
+            assert persistence_info(client)["aof_last_bgrewrite_status"] == "ok"
         server.kill()
         server.start(shards=(3, 1, 7, 2)[number - 1])
         client = server.client()
@@ -73,21 +74,22 @@ def test_the_log_goes_on_whatever_the_clock_says(new_server, set_clock, policy):
         assert client("EXPIRETIME", "month") == ends
 
 
-def test_snapshots_are_saved_although_the_clock_was_set_back(new_server, set_clock):
+def test_save_points_trigger_after_a_backward_clock_step(new_server, set_clock):
     server = new_server(shards=2, args={"save": "1 1"})
     client = server.client()
     set_clock(-DAY)
     wait_for_clock(client, time.time() - DAY)
     assert client("SET", "a", 1) == "OK"
-    wait_until(lambda: told(client)["rdb_changes_since_last_save"] == "0")
+    wait_until(lambda: persistence_info(client)["rdb_changes_since_last_save"] == "0")
     server.kill()
     server.start()
     assert server.client()("GET", "a") == b"1"
 
 
-def test_a_log_ends_at_an_earlier_moment(new_server, set_clock):
-    """One write on each of four days; the number of shards, and with it the generation of the log, changes after two. Then the days
-    are taken back, one after the other."""
+def test_aof_can_be_truncated_to_a_timestamp(new_server, set_clock):
+    """Writes once on each of four days, then truncates day by day. A shard count change after day two starts a new
+    AOF generation.
+    """
     now = int(time.time())
     server = new_server(start=False, args={"appendonly": "yes", "aof-timestamp-enabled": "yes"})
     for day, shards in enumerate((2, 2, 3, 3)):

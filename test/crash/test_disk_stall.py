@@ -4,7 +4,7 @@ The replies and status fields are those that Redis 8.8 uses for a failed write.
 """
 
 import pytest
-from test_failpoints import program, told, wait_until
+from test_failpoints import program, persistence_info, wait_until
 
 from support.resp import Error
 
@@ -37,20 +37,20 @@ def test_a_stall_is_reported_and_ends_with_the_operation(new_server, point, shar
     trigger, args, name, status, age = CASES[point]
     server, client = start_hanging(new_server, point, args, shards=shards, backend=backend)
     assert not isinstance(client.do(trigger), Error)
-    wait_until(lambda: int(told(client)[age]) > 0)
+    wait_until(lambda: int(persistence_info(client)[age]) > 0)
     assert client("CONFIG", "SET", "disk-stall-timeout", 100) == "OK"
-    wait_until(lambda: told(client)[status] == "err" and is_misconf(client("SET", "other", 1)))
+    wait_until(lambda: persistence_info(client)[status] == "err" and is_misconf(client("SET", "other", 1)))
     assert f"{name} I/O is stalled" in server.log()
     assert client("GET", "key") == b"1"
     assert client("DEBUG", "FAILPOINT", point, "off") == "OK"
-    wait_until(lambda: told(client)[status] == "ok" and client("SET", "other", 1) == "OK")
+    wait_until(lambda: persistence_info(client)[status] == "ok" and client("SET", "other", 1) == "OK")
     assert f"{name} I/O is no longer stalled" in server.log()
 
 
 def test_a_write_that_waits_for_the_final_snapshot_gets_misconf(new_server):
     server, client = start_hanging(new_server, "snapshot_write", {"save": "3600 1", "disk-stall-timeout": 0}, shards=4)
     server.process.terminate()
-    wait_until(lambda: int(told(client)["rdb_pending_io_ms"]) > 0)
+    wait_until(lambda: int(persistence_info(client)["rdb_pending_io_ms"]) > 0)
     writer = server.client()
     writer.send("SET", "key", 2)
     assert writer.is_silent()
@@ -65,6 +65,6 @@ def test_the_aof_does_not_wait_behind_a_stalled_snapshot(new_server):
     _, client = start_hanging(new_server, "snapshot_write", {"appendonly": "yes", "appendfsync": "always"})
     assert client("DEBUG", "POPULATE", 100000) == "OK"
     assert "started" in client("BGSAVE")
-    wait_until(lambda: int(told(client)["rdb_pending_io_ms"]) > 200)
+    wait_until(lambda: int(persistence_info(client)["rdb_pending_io_ms"]) > 200)
     assert client("SET", "key", 2) == "OK"
     assert client("DEBUG", "FAILPOINT", "snapshot_write", "off") == "OK"

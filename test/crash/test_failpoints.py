@@ -1,9 +1,7 @@
-"""Disks that fail at one chosen place: what the server says, what it refuses, and what is there afterwards.
+"""Injects disk errors and crashes at failpoints, then checks error reporting, rejected writes and recovered data.
 
-The places are those of core/io/failpoints.def, which only builds for tests have: the server is that of build/dev or build/asan, or
-the one that BASALT_FAILPOINT_SERVER names.
-
-Each test has one of the ways that a server can be built up, always the same. BASALT_WAY=1 to 5 gives all of them another one.
+The failpoints (core/io/failpoints.def) exist only in test builds: build/dev, build/asan, or the binary named by
+BASALT_FAILPOINT_SERVER. Each test runs in one fixed server configuration; BASALT_FAILPOINT_VARIANT=1 to 5 selects the others.
 """
 
 import itertools
@@ -17,9 +15,9 @@ import pytest
 from support.resp import Closed, Error, info_dict
 from support.server import ROOT
 
-WAYS = list(itertools.product((2, 7, 1), ("io_uring", "epoll")))
+CONFIGURATIONS = list(itertools.product((2, 7, 1), ("io_uring", "epoll")))
 EXIT_STATUS = 86
-LOG = {"appendonly": "yes", "appendfsync": "always", "enable-debug-command": "yes"}
+AOF_ARGS = {"appendonly": "yes", "appendfsync": "always", "enable-debug-command": "yes"}
 
 
 def program():
@@ -31,47 +29,47 @@ def program():
 
 
 @pytest.fixture
-def failing(new_server, request):
-    """Starts servers whose disk can be made to fail."""
-    way = zlib.crc32(request.node.name.encode()) + int(os.environ.get("BASALT_WAY", "0"))
-    usual_shards, backend = WAYS[way % len(WAYS)]
+def failpoint_server(new_server, request):
+    """Starts servers with failpoints enabled."""
+    variant = zlib.crc32(request.node.name.encode()) + int(os.environ.get("BASALT_FAILPOINT_VARIANT", "0"))
+    usual_shards, backend = CONFIGURATIONS[variant % len(CONFIGURATIONS)]
 
     def make(shards=usual_shards, **args):
-        server = new_server(program=program(), shards=shards, backend=backend, args={**LOG, **{name.replace("_", "-"): args[name] for name in args}})
+        server = new_server(program=program(), shards=shards, backend=backend, args={**AOF_ARGS, **{name.replace("_", "-"): args[name] for name in args}})
         if isinstance(server.client()("DEBUG", "FAILPOINT"), Error):
             pytest.skip(f"{server.program} was built without failpoints")
         return server
     return make
 
 
-def begun(failing, count, **args):
-    """A server that has the first `count` rounds of writes, and a client."""
-    server = failing(**args)
+def start_with_rounds(failpoint_server, count, **args):
+    """Starts a server and writes `count` rounds; returns the server and a client."""
+    server = failpoint_server(**args)
     client = server.client()
     assert put_rounds(client, 0, count) == count
     return server, client
 
 
-def told(client):
+def persistence_info(client):
     return info_dict(client("INFO", "persistence"))
 
 
-def wait_until(is_true, seconds=30):
+def wait_until(condition, seconds=30):
     deadline = time.monotonic() + seconds
-    while not is_true():
+    while not condition():
         assert time.monotonic() < deadline
         time.sleep(0.01)
 
 
 def rewrite(client):
-    """Rewrites the log; returns how that ended."""
+    """Rewrites the AOF and returns the resulting status."""
     assert "started" in client("BGREWRITEAOF")
-    wait_until(lambda: told(client)["aof_rewrite_in_progress"] == "0")
-    return told(client)["aof_last_bgrewrite_status"]
+    wait_until(lambda: persistence_info(client)["aof_rewrite_in_progress"] == "0")
+    return persistence_info(client)["aof_last_bgrewrite_status"]
 
 
 def put_rounds(client, begin, end):
-    """Writes to both shards at once; returns the first number that was not acknowledged."""
+    """Writes to both shards atomically; returns the first unacknowledged round."""
     for number in range(begin, end):
         if client("MSET", "left", number, "right", number, f"one{number}", "x") != "OK":
             return number
@@ -79,45 +77,45 @@ def put_rounds(client, begin, end):
 
 
 def check_rounds(client, acked):
-    """All that was acknowledged is there, and beside it at most the one that was on its way. Returns the next number."""
+    """Checks that all acknowledged rounds exist, plus at most the one in flight. Returns the next round."""
     left, right = client("MGET", "left", "right")
     assert left == right
     last = -1 if left is None else int(left)
-    assert last in (acked - 1, acked), f"{acked} acknowledged, {last} is the last one there"
+    assert last in (acked - 1, acked), f"{acked} acknowledged, but the last recovered round is {last}"
     assert client("EXISTS", *[f"one{number}" for number in range(last + 1)], "left") == last + 2
     return last + 1
 
 
-def test_every_place_can_be_reached(failing):
-    """Else an order for it would do nothing, and a test that gives one would show nothing."""
-    server = failing(appendfsync="everysec")
+def test_every_failpoint_is_reachable(failpoint_server):
+    """A test that arms an unreachable failpoint would pass without testing anything."""
+    server = failpoint_server(appendfsync="everysec")
     client = server.client()
     client("DEBUG", "FAILPOINT", "log_write", "enospc", 1)
     client("SET", "a", 1)
-    wait_until(lambda: told(client)["aof_last_write_status"] == "err")
-    wait_until(lambda: told(client)["aof_last_write_status"] == "ok")
+    wait_until(lambda: persistence_info(client)["aof_last_write_status"] == "err")
+    wait_until(lambda: persistence_info(client)["aof_last_write_status"] == "ok")
     assert rewrite(client) == "ok"
     assert client("SAVE") == "OK"
     client("CONFIG", "SET", "appendonly", "no")
     client("CONFIG", "SET", "appendonly", "yes")
-    wait_until(lambda: told(client)["aof_enabled"] == "1" and told(client)["aof_rewrite_in_progress"] == "0")
+    wait_until(lambda: persistence_info(client)["aof_enabled"] == "1" and persistence_info(client)["aof_rewrite_in_progress"] == "0")
     wait_until(lambda: all(seen > 0 for _, seen in client("DEBUG", "FAILPOINT")))
-    assert client("WAITAOF", 1, 0, 0) == [1, 0]  # the new log is complete: the server may end
+    assert client("WAITAOF", 1, 0, 0) == [1, 0]  # the new AOF is complete, so shutdown is allowed
 
 
 @pytest.mark.parametrize("action", ["enospc", "short", "eio"])
-def test_a_log_that_cannot_be_written_refuses_writes_until_it_can(failing, action):
-    server, client = begun(failing, 20, appendfsync="everysec")
+def test_aof_write_error_rejects_writes_until_it_clears(failpoint_server, action):
+    server, client = start_with_rounds(failpoint_server, 20, appendfsync="everysec")
     client("DEBUG", "FAILPOINT", "log_write", action)
     reached = put_rounds(client, 20, 100000)
     assert reached < 100000
     refused = client("SET", "a", 1)
     assert refused.code == "MISCONF" and "AOF" in refused, refused
     assert client("GET", "left") is not None
-    assert told(client)["aof_last_write_status"] == "err"
+    assert persistence_info(client)["aof_last_write_status"] == "err"
     assert "of the append-only file failed" in server.log()
     client("DEBUG", "FAILPOINT", "log_write", "off")
-    wait_until(lambda: told(client)["aof_last_write_status"] == "ok")
+    wait_until(lambda: persistence_info(client)["aof_last_write_status"] == "ok")
     reached = put_rounds(client, check_rounds(client, reached), reached + 20)
     time.sleep(1.5)  # everysec
     server.kill()
@@ -130,9 +128,11 @@ def files(server):
 
 
 @pytest.mark.parametrize("times", [1, 4])
-def test_a_log_whose_fsync_failed_is_given_up_for_a_new_one(failing, times):
-    """Nobody knows what that disk holds, and a second fsync would only say that all is well. 4: the first new log fails, too."""
-    server, client = begun(failing, 20, appendfsync="everysec")
+def test_aof_is_replaced_after_an_fsync_error(failpoint_server, times):
+    """After a failed fsync the file's state is unknown and a retry would falsely succeed. With 4, the first
+    replacement fails too.
+    """
+    server, client = start_with_rounds(failpoint_server, 20, appendfsync="everysec")
     assert client("WAITAOF", 1, 0, 0) == [1, 0]
     before = files(server)
     client("DEBUG", "FAILPOINT", "log_fsync", "eio", times)
@@ -140,8 +140,8 @@ def test_a_log_whose_fsync_failed_is_given_up_for_a_new_one(failing, times):
     assert client("SET", "a", 1).code == "MISCONF"
     assert client("GET", "left") is not None
     assert "an fsync of the append-only file failed" in server.log()
-    asking = server.client(timeout=60)
-    assert asking("WAITAOF", 1, 0, 0) == [1, 0]
+    requester = server.client(timeout=60)
+    assert requester("WAITAOF", 1, 0, 0) == [1, 0]
     server.kill()
     assert {name for name in before & files(server) if ".seg" in name} == set()
     server.start()
@@ -153,10 +153,10 @@ def test_a_log_whose_fsync_failed_is_given_up_for_a_new_one(failing, times):
     check_rounds(server.client(), reached + 20)
 
 
-@pytest.mark.parametrize("place", ["log_write", "log_fsync"])
-def test_under_always_the_server_ends_rather_than_lie(failing, place):
-    server, client = begun(failing, 20)
-    client("DEBUG", "FAILPOINT", place, "eio")
+@pytest.mark.parametrize("failpoint", ["log_write", "log_fsync"])
+def test_appendfsync_always_exits_rather_than_acknowledge_a_lost_write(failpoint_server, failpoint):
+    server, client = start_with_rounds(failpoint_server, 20)
+    client("DEBUG", "FAILPOINT", failpoint, "eio")
     with pytest.raises(Closed):
         put_rounds(client, 20, 100)
     assert server.wait_for_exit() == 1
@@ -168,12 +168,12 @@ def test_under_always_the_server_ends_rather_than_lie(failing, place):
         server.kill()
 
 
-def test_a_full_disk_under_always_holds_the_replies_back(failing):
-    server, client = begun(failing, 20)
+def test_appendfsync_always_delays_replies_while_the_disk_is_full(failpoint_server):
+    server, client = start_with_rounds(failpoint_server, 20)
     client("DEBUG", "FAILPOINT", "log_write", "enospc")
     client.send("MSET", "left", 20, "right", 20, "one20", "x")
     other = server.client()
-    wait_until(lambda: told(other)["aof_last_write_status"] == "err")
+    wait_until(lambda: persistence_info(other)["aof_last_write_status"] == "err")
     assert other("SET", "a", 1).code == "MISCONF"
     assert client.is_silent(0.2)
     other("DEBUG", "FAILPOINT", "log_write", "off")
@@ -184,23 +184,23 @@ def test_a_full_disk_under_always_holds_the_replies_back(failing):
 
 
 @pytest.mark.parametrize("shards", [1, 2])
-def test_under_always_nobody_is_shown_what_may_be_lost(failing, shards):
-    """Nor by scripts and SORT, which use keys that their arguments do not name."""
-    server = failing(shards=shards)
+def test_appendfsync_always_never_exposes_unsynced_writes(failpoint_server, shards):
+    """Includes scripts and SORT, which access undeclared keys."""
+    server = failpoint_server(shards=shards)
     client, writer = server.client(), server.client()
     readers = [server.client() for _ in range(3)]
     client("RPUSH", "{k}list", "a", "b")
     client("DEBUG", "FAILPOINT", "log_write", "enospc")
     writer.send("EVAL", "return redis.call('set', ARGV[1], 1)", 1, "{k}named", "{k}a")
-    wait_until(lambda: told(client)["aof_last_write_status"] == "err")
+    wait_until(lambda: persistence_info(client)["aof_last_write_status"] == "err")
     readers[0].send("GET", "{k}a")
     readers[1].send("EVAL_RO", "return redis.call('get', ARGV[1])", 1, "{k}other", "{k}a")
     readers[2].send("SORT_RO", "{k}list", "BY", "{k}*", "GET", "{k}*")
     assert [reader.is_silent() for reader in readers] == [True] * 3
 
 
-def test_a_slow_fsync_holds_back_only_what_waits_for_it(failing):
-    server = failing()
+def test_a_slow_fsync_delays_only_dependent_replies(failpoint_server):
+    server = failpoint_server()
     client, others = server.client(), [server.client() for _ in range(8)]
     client("DEBUG", "FAILPOINT", "log_fsync", "delay=1000", 1)
     before = dict(client("DEBUG", "FAILPOINT"))
@@ -211,12 +211,12 @@ def test_a_slow_fsync_holds_back_only_what_waits_for_it(failing):
     assert client.reply() == "OK"
 
 
-def test_replies_do_not_wait_for_a_log_that_is_switched_off(failing):
-    server = failing()
+def test_replies_do_not_wait_for_a_disabled_aof(failpoint_server):
+    server = failpoint_server()
     client, other = server.client(), server.client()
     client("DEBUG", "FAILPOINT", "log_write", "enospc")
     client.send("MSET", "left", 0, "right", 0, "one0", "x")
-    wait_until(lambda: told(other)["aof_last_write_status"] == "err")
+    wait_until(lambda: persistence_info(other)["aof_last_write_status"] == "err")
     assert client.is_silent()
     assert other("CONFIG", "SET", "appendonly", "no") == "OK"
     assert client.reply() == "OK"
@@ -229,19 +229,19 @@ def test_replies_do_not_wait_for_a_log_that_is_switched_off(failing):
     check_rounds(server.client(), 1)
 
 
-# Where a rewrite can fail, how often that place is passed before, and whether the log is as long as before then.
-REWRITE_PLACES = [("log_open", 0), ("log_write", 0), ("log_fsync", 0), ("folder_fsync", 0), ("base_open", 0), ("base_write", 0),
+# Rewrite failpoints: name, number of hits to skip, and whether the AOF keeps its size after the failure.
+REWRITE_FAILPOINTS = [("log_open", 0), ("log_write", 0), ("log_fsync", 0), ("folder_fsync", 0), ("base_open", 0), ("base_write", 0),
                   ("base_write", 1), ("base_fsync", 0), ("manifest_open", 0), ("manifest_write", 0), ("manifest_fsync", 0),
                   ("manifest_rename", 0), ("folder_fsync", 1), ("folder_fsync", 2), ("manifest_open", 1), ("manifest_write", 1),
                   ("manifest_fsync", 1), ("manifest_rename", 1), ("folder_fsync", 3), ("base_rename", 0), ("folder_fsync", 4)]
 
 
 @pytest.mark.parametrize("action", ["enospc", "eio"])
-@pytest.mark.parametrize("place, skip", REWRITE_PLACES)
-def test_a_rewrite_that_fails_costs_nothing(failing, place, skip, action):
-    """The log goes on, says so, and can be rewritten later."""
-    server, client = begun(failing, 20)
-    client("DEBUG", "FAILPOINT", place, action, 1, skip)
+@pytest.mark.parametrize("failpoint, skip", REWRITE_FAILPOINTS)
+def test_a_failed_rewrite_loses_no_data(failpoint_server, failpoint, skip, action):
+    """The failure is reported, appending continues, and a later rewrite succeeds."""
+    server, client = start_with_rounds(failpoint_server, 20)
+    client("DEBUG", "FAILPOINT", failpoint, action, 1, skip)
     assert rewrite(client) == "err"
     assert "The append-only file could not be rewritten" in server.log()
     assert put_rounds(client, 20, 40) == 40
@@ -255,13 +255,14 @@ def test_a_rewrite_that_fails_costs_nothing(failing, place, skip, action):
     assert check_rounds(server.client(), 60) == 60
 
 
-def test_a_manifest_that_may_not_last_is_no_ground_to_stand_on(failing):
-    """The new name is there, but its folder could not be synced, not even when it was given once more. After a power cut the old
-    manifest might be back, which knows nothing of the segments that the log was to go on in."""
-    server, client = begun(failing, 20)
+def test_an_unsynced_manifest_is_not_relied_on(failpoint_server):
+    """The manifest is renamed, but the directory fsync and its retry fail. A power cut could restore the old
+    manifest, which does not list the new segments.
+    """
+    server, client = start_with_rounds(failpoint_server, 20)
     client("DEBUG", "FAILPOINT", "folder_fsync", "eio", 2, 1)
     client("DEBUG", "FAILPOINT", "manifest_fsync", "delay=100")
-    client("DEBUG", "FAILPOINT", "base_write", "delay=150")  # so that the snapshot ends while the manifest is given once more
+    client("DEBUG", "FAILPOINT", "base_write", "delay=150")  # makes the snapshot finish during the manifest retry
     client("BGREWRITEAOF")
     with pytest.raises(Closed):
         wait_until(lambda: client("PING") != "PONG")
@@ -271,8 +272,8 @@ def test_a_manifest_that_may_not_last_is_no_ground_to_stand_on(failing):
     assert check_rounds(server.client(), 20) == 20
 
 
-def test_under_everysec_such_a_manifest_is_followed_by_a_new_log(failing):
-    server, client = begun(failing, 20, appendfsync="everysec")
+def test_everysec_starts_a_new_aof_after_an_unsynced_manifest(failpoint_server):
+    server, client = start_with_rounds(failpoint_server, 20, appendfsync="everysec")
     client("DEBUG", "FAILPOINT", "folder_fsync", "eio", 2, 1)
     assert rewrite(client) == "err"
     assert client("SET", "a", 1).code == "MISCONF"
@@ -281,28 +282,28 @@ def test_under_everysec_such_a_manifest_is_followed_by_a_new_log(failing):
     assert client("WAITAOF", 1, 0, 0) == [1, 0]
     server.kill()
     server.args["appendfsync"] = "always"
-    live_twice(server, acked, "after the new log")
+    restart_twice(server, acked, "after the new log")
 
 
-def when_a_snapshot_fails(test):
-    """At each of its steps, because the disk is full or broken."""
-    places = ["snapshot_open", "snapshot_write", "snapshot_fsync", "snapshot_rename", "folder_fsync"]
-    return pytest.mark.parametrize("action", ["enospc", "eio"])(pytest.mark.parametrize("place", places)(test))
+def snapshot_failures(test):
+    """Lists the snapshot failures to inject: a full disk or an I/O error at each step."""
+    failpoints = ["snapshot_open", "snapshot_write", "snapshot_fsync", "snapshot_rename", "folder_fsync"]
+    return pytest.mark.parametrize("action", ["enospc", "eio"])(pytest.mark.parametrize("failpoint", failpoints)(test))
 
 
-@when_a_snapshot_fails
-def test_a_snapshot_that_fails_leaves_the_old_one(failing, place, action):
-    server, client = begun(failing, 10, appendonly="no", save="3600 1")
+@snapshot_failures
+def test_a_failed_snapshot_keeps_the_previous_one(failpoint_server, failpoint, action):
+    server, client = start_with_rounds(failpoint_server, 10, appendonly="no", save="3600 1")
     assert client("SAVE") == "OK"
     assert put_rounds(client, 10, 20) == 20
-    client("DEBUG", "FAILPOINT", place, action, 1)
+    client("DEBUG", "FAILPOINT", failpoint, action, 1)
     client("BGSAVE")
-    wait_until(lambda: told(client)["rdb_last_bgsave_status"] == "err")
+    wait_until(lambda: persistence_info(client)["rdb_last_bgsave_status"] == "err")
     assert "could not be saved" in server.log()
     refused = client("SET", "a", 1)
     assert refused.code == "MISCONF" and "persist to disk" in refused
     kept = server.folder / "dump.rdb"
-    is_old = place != "folder_fsync"  # else the new one is there, and only its name is not known to last
+    is_old = failpoint != "folder_fsync"  # otherwise the new file exists, but the rename may not be durable
     before = kept.read_bytes()
     assert client("SAVE") == "OK"
     assert put_rounds(client, 20, 30) == 30
@@ -312,36 +313,36 @@ def test_a_snapshot_that_fails_leaves_the_old_one(failing, place, action):
     assert check_rounds(server.client(), 10 if is_old else 20) == (10 if is_old else 20)
 
 
-@when_a_snapshot_fails
-def test_a_server_that_cannot_save_does_not_end(failing, place, action):
-    """Neither by SHUTDOWN nor by SIGTERM, unless it is forced; and when the disk is well again it does."""
-    server, client = begun(failing, 10, appendonly="no", save="3600 1")
-    client("DEBUG", "FAILPOINT", place, action)
+@snapshot_failures
+def test_shutdown_is_refused_if_saving_fails(failpoint_server, failpoint, action):
+    """Applies to SHUTDOWN and SIGTERM unless forced. Shutdown succeeds once the disk recovers."""
+    server, client = start_with_rounds(failpoint_server, 10, appendonly="no", save="3600 1")
+    client("DEBUG", "FAILPOINT", failpoint, action)
     assert client("SHUTDOWN") == "ERR Errors trying to SHUTDOWN. Check logs."
     server.process.terminate()
     wait_until(lambda: server.log().count("can't exit") == 2)
     assert put_rounds(client, 10, 20) == 20
-    client("DEBUG", "FAILPOINT", place, "off")
+    client("DEBUG", "FAILPOINT", failpoint, "off")
     assert server.terminate() == 0
     server.start()
     assert check_rounds(server.client(), 20) == 20
 
 
-def test_a_server_whose_new_log_is_not_complete_does_not_end(failing):
-    """The next start would read that log, and nothing else."""
-    server, client = begun(failing, 10, appendonly="no")
+def test_shutdown_is_refused_while_the_new_aof_is_incomplete(failpoint_server):
+    """The next start would load only that incomplete AOF."""
+    server, client = start_with_rounds(failpoint_server, 10, appendonly="no")
     client("DEBUG", "FAILPOINT", "base_fsync", "delay=1000", 1)
     assert client("CONFIG", "SET", "appendonly", "yes") == "OK"
     assert client("SHUTDOWN") == "ERR Errors trying to SHUTDOWN. Check logs."
     assert "Writing initial AOF, can't exit." in server.log()
-    wait_until(lambda: told(client)["aof_rewrite_in_progress"] == "0")
+    wait_until(lambda: persistence_info(client)["aof_rewrite_in_progress"] == "0")
     assert server.terminate() == 0
     server.start(args={"appendonly": "yes"})
     assert check_rounds(server.client(), 10) == 10
 
 
-def live_twice(server, acked, what):
-    """Two starts with writes between, both killed."""
+def restart_twice(server, acked, what):
+    """Starts, writes to and kills the server twice."""
     for shards in (3, 2):
         server.start(shards=shards)
         client = server.client()
@@ -353,18 +354,18 @@ def live_twice(server, acked, what):
 
 
 def check_leftovers(server):
-    """What crashes have left is gone after a rewrite."""
+    """Checks that a rewrite removes the files left behind by crashes."""
     assert rewrite(server.client()) == "ok"
     kinds = sorted(name.removeprefix("appendonly.aof.").lstrip("0123456789.") for name in files(server))
     assert kinds == sorted(["manifest", "base.rdb", "tails", *[f"-of-{server.shards}.seg"] * server.shards]), files(server)
 
 
 def rewrite_while_writing(server, acked):
-    """Returns the first number that was not acknowledged, and whether the server has lived through it."""
+    """Returns the first unacknowledged round and whether the server survived."""
     client = server.client()
     try:
         client("BGREWRITEAOF")
-        while told(client)["aof_rewrite_in_progress"] == "1":
+        while persistence_info(client)["aof_rewrite_in_progress"] == "1":
             acked = put_rounds(client, acked, acked + 1)
         return acked, True
     except (Closed, OSError):
@@ -372,32 +373,32 @@ def rewrite_while_writing(server, acked):
         return acked, False
 
 
-STEPS_MAX = 8  # ordinary writes come by at some places, too
-PLACES = ["log_open", "log_write", "log_fsync", "base_open", "base_write", "base_fsync", "base_rename", "manifest_open",
+STEPS_MAX = 8  # ordinary writes also hit some failpoints
+FAILPOINTS = ["log_open", "log_write", "log_fsync", "base_open", "base_write", "base_fsync", "base_rename", "manifest_open",
           "manifest_write", "manifest_fsync", "manifest_rename", "old_unlink", "folder_fsync"]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("place", PLACES)
-def test_a_crash_at_each_step_of_a_rewrite(failing, place):
-    """The process ends before the first, second, third ... operation at the place, until a rewrite gets through."""
-    server = failing()
+@pytest.mark.parametrize("failpoint", FAILPOINTS)
+def test_a_crash_at_each_step_of_a_rewrite(failpoint_server, failpoint):
+    """Crashes at the first, second, third ... hit of the failpoint, until a rewrite completes."""
+    server = failpoint_server()
     acked = put_rounds(server.client(), 0, 5)
     for skip in range(STEPS_MAX):
-        server.client()("DEBUG", "FAILPOINT", place, "exit", 1, skip)
-        acked, is_through = rewrite_while_writing(server, acked)
-        if is_through:
+        server.client()("DEBUG", "FAILPOINT", failpoint, "exit", 1, skip)
+        acked, has_survived = rewrite_while_writing(server, acked)
+        if has_survived:
             server.kill()
-        acked = live_twice(server, acked, f"{place}, after {skip}")
+        acked = restart_twice(server, acked, f"{failpoint}, after {skip}")
         server.start()
-        if is_through:
+        if has_survived:
             break
-    assert skip > 0, "nothing was ever done there"
+    assert skip > 0, "the failpoint was never hit"
     check_leftovers(server)
 
 
-def tear(server):
-    """As if the power had gone in the middle of a write."""
+def tear_tail(server):
+    """Simulates a write torn by a power cut."""
     def generation(path):
         return int(path.name.split(".")[2])
 
@@ -408,53 +409,53 @@ def tear(server):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("place", ["log_open", "log_write", "log_fsync", "log_truncate", "manifest_open", "manifest_write",
+@pytest.mark.parametrize("failpoint", ["log_open", "log_write", "log_fsync", "log_truncate", "manifest_open", "manifest_write",
                                    "manifest_fsync", "manifest_rename", "folder_fsync"])
-def test_a_crash_at_each_step_of_a_start(failing, monkeypatch, place):
-    """With another number of shards, so that a generation begins, or with a torn end to be cut off."""
-    server = failing()
+def test_a_crash_at_each_step_of_startup(failpoint_server, monkeypatch, failpoint):
+    """Startup either begins a generation for a new shard count or truncates a torn tail."""
+    server = failpoint_server()
     acked = put_rounds(server.client(), 0, 5)
     for skip in range(STEPS_MAX):
         server.kill()
-        if place == "log_truncate":
-            tear(server)
-        monkeypatch.setenv("BASALT_FAILPOINT", f"{place} exit 1 {skip}")
-        server.start(wait=False, shards=2 if place == "log_truncate" else 3)
+        if failpoint == "log_truncate":
+            tear_tail(server)
+        monkeypatch.setenv("BASALT_FAILPOINT", f"{failpoint} exit 1 {skip}")
+        server.start(wait=False, shards=2 if failpoint == "log_truncate" else 3)
         monkeypatch.delenv("BASALT_FAILPOINT")
-        is_through = server._wait_until_ready()
-        if is_through:
+        has_survived = server._wait_until_ready()
+        if has_survived:
             server.kill()
         else:
             assert server.wait_for_exit() == EXIT_STATUS, server.log()
-        acked = live_twice(server, acked, f"{place}, after {skip}")
+        acked = restart_twice(server, acked, f"{failpoint}, after {skip}")
         server.start()
-        if is_through:
+        if has_survived:
             break
-    assert skip > 0, "nothing was ever done there"
+    assert skip > 0, "the failpoint was never hit"
     check_leftovers(server)
 
 
-@pytest.mark.parametrize("place, step", [("snapshot_open", 0), ("snapshot_write", 0), ("snapshot_write", 1), ("snapshot_fsync", 0),
+@pytest.mark.parametrize("failpoint, step", [("snapshot_open", 0), ("snapshot_write", 0), ("snapshot_write", 1), ("snapshot_fsync", 0),
                                          ("snapshot_rename", 0), ("folder_fsync", 0)])
-def test_a_crash_at_each_step_of_a_snapshot(failing, place, step):
-    """The old one is there, or the new one, whole."""
-    server, client = begun(failing, 10, appendonly="no", save="3600 1")
+def test_a_crash_at_each_step_of_a_snapshot(failpoint_server, failpoint, step):
+    """Either the old or the new snapshot is intact."""
+    server, client = start_with_rounds(failpoint_server, 10, appendonly="no", save="3600 1")
     assert client("SAVE") == "OK"
     assert put_rounds(client, 10, 20) == 20
-    client("DEBUG", "FAILPOINT", place, "exit", 1, step)
+    client("DEBUG", "FAILPOINT", failpoint, "exit", 1, step)
     with pytest.raises(Closed):
         client("SAVE")
     assert server.wait_for_exit() == EXIT_STATUS
     server.start()
     client = server.client()
-    last = 20 if place == "folder_fsync" else 10
+    last = 20 if failpoint == "folder_fsync" else 10
     assert check_rounds(client, last) == last
     assert client("SAVE") == "OK"
     assert [path.name for path in server.folder.glob("*.rdb*")] == ["dump.rdb"]
 
 
-def test_servers_for_use_have_none_of_this(new_server):
+def test_release_builds_have_no_failpoints(new_server):
     server = new_server(args={"enable-debug-command": "yes"})
     if Path(server.program).parent.name != "release":
-        pytest.skip("this is not the server for use")
+        pytest.skip("not a release build")
     assert server.client()("DEBUG", "FAILPOINT").code == "ERR"

@@ -1,6 +1,6 @@
-"""A disk that is really full: a tmpfs of 8 MiB. Writes are refused, reads go on, and with room the server goes on by itself.
+"""Real ENOSPC on an 8 MiB tmpfs: writes are rejected, reads continue, and the server recovers when space is freed.
 
-Mounting needs root; elsewhere these tests are skipped.
+Mounting requires root; the tests are skipped otherwise.
 """
 
 import subprocess
@@ -24,19 +24,21 @@ def folder(tmp_path):
     subprocess.run(["umount", "-l", str(tmp_path)], check=True)
 
 
-def told(client):
+def persistence_info(client):
     return info_dict(client("INFO", "persistence"))
 
 
 def fill(client, begin):
-    """Writes until that is refused, or not answered; returns the number of the first one that was not acknowledged. Not at full speed:
-    what everysec holds in memory has to find room, too."""
+    """Writes until a write fails or times out; returns the first unacknowledged index.
+
+    Throttled, because the data that everysec buffers must also fit on the disk later.
+    """
     for number in range(begin, begin + 10000):
         time.sleep(0.002)
         client.send("SET", f"key{number}", VALUE)
         if client.is_silent(2) or client.reply() != "OK":
             return number
-    raise AssertionError("the disk never gets full")
+    raise AssertionError("the disk did not fill up")
 
 
 @pytest.mark.parametrize("policy", ["everysec", "always"])
@@ -47,10 +49,10 @@ def test_a_full_disk_refuses_writes_and_loses_none(new_server, folder, policy):
     acked = fill(client, 0)
     assert other("SET", "a", 1).code == "MISCONF"
     assert other("GET", "key0") == VALUE.encode()
-    assert told(other)["aof_last_write_status"] == "err"
-    assert "started" in other("BGREWRITEAOF")  # there is no room for that either: it must not make things worse
-    wait_until(lambda: told(other)["aof_rewrite_in_progress"] == "0")
-    assert told(other)["aof_last_bgrewrite_status"] == "err"
+    assert persistence_info(other)["aof_last_write_status"] == "err"
+    assert "started" in other("BGREWRITEAOF")  # also runs out of space, which must do no harm
+    wait_until(lambda: persistence_info(other)["aof_rewrite_in_progress"] == "0")
+    assert persistence_info(other)["aof_last_bgrewrite_status"] == "err"
     (folder / "spare").unlink()
     wait_until(lambda: other("SET", "a", 1) == "OK")
     assert other("WAITAOF", 1, 0, 0) == [1, 0]
@@ -60,12 +62,12 @@ def test_a_full_disk_refuses_writes_and_loses_none(new_server, folder, policy):
     assert client("EXISTS", "a", *[f"key{number}" for number in range(acked)]) == acked + 1
     client("DEL", *[f"key{number}" for number in range(acked + 1)])
     assert "started" in client("BGREWRITEAOF")
-    wait_until(lambda: told(client)["aof_rewrite_in_progress"] == "0")
-    assert told(client)["aof_last_bgrewrite_status"] == "ok"
-    assert fill(client, 0) > acked // 2, "the rewrite has given the room back"
+    wait_until(lambda: persistence_info(client)["aof_rewrite_in_progress"] == "0")
+    assert persistence_info(client)["aof_last_bgrewrite_status"] == "ok"
+    assert fill(client, 0) > acked // 2, "the failed rewrite must release its disk space"
 
 
-def test_a_snapshot_without_room_leaves_the_old_one(new_server, folder):
+def test_a_snapshot_on_a_full_disk_keeps_the_previous_one(new_server, folder):
     server = new_server(shards=2, folder=folder, args={"save": "3600 1", "rdbcompression": "no"})
     client = server.client()
     for number in range(100):
@@ -77,7 +79,7 @@ def test_a_snapshot_without_room_leaves_the_old_one(new_server, folder):
     assert client("SAVE").code == "ERR"
     assert client("SET", "a", 1) == "OK"
     assert "started" in client("BGSAVE")
-    wait_until(lambda: told(client)["rdb_last_bgsave_status"] == "err")
+    wait_until(lambda: persistence_info(client)["rdb_last_bgsave_status"] == "err")
     assert client("SET", "a", 1).code == "MISCONF"
     assert client("SHUTDOWN") == "ERR Errors trying to SHUTDOWN. Check logs."
     assert sorted(path.name for path in folder.iterdir()) == ["dump.rdb", "server.log", "spare"]

@@ -1,6 +1,6 @@
-"""kill -9 in a loop. What a server promised is still there when it comes back, with any other number of shards.
+"""Repeated kill -9: acknowledged writes survive a restart with any shard count.
 
-BASALT_KILLS=N is the number of kills per test.
+BASALT_KILLS=N sets the number of kills per test.
 """
 
 import os
@@ -10,20 +10,20 @@ import time
 
 import pytest
 
-from life import BACKENDS, EVERYSEC_LOSS_SECONDS, SHARDS, Life, loads, start_again
-from story import Voice, World, contents, prefix_length
+from crash_check import BACKENDS, EVERYSEC_LOSS_SECONDS, SHARDS, CrashCheck, pick_workloads, restart_randomized
+from write_model import PipelineWriter, Model, contents, prefix_length
 from support.resp import Client, Closed, encode
 from support.server import ServerDied
 
 
-def start(new_server, policy, chance):
-    """Every other server rewrites its log all the time."""
+def start(new_server, policy, rng):
+    """Starts a server; half of the servers rewrite their AOF continuously."""
     rewriting = {"auto-aof-rewrite-percentage": "1", "auto-aof-rewrite-min-size": "1"}
-    return new_server(shards=chance.choice(SHARDS), backend=chance.choice(BACKENDS),
-                      args={"appendonly": "yes", "appendfsync": policy, **chance.choice([{}, rewriting])})
+    return new_server(shards=rng.choice(SHARDS), backend=rng.choice(BACKENDS),
+                      args={"appendonly": "yes", "appendfsync": policy, **rng.choice([{}, rewriting])})
 
 
-def own(found, prefix):
+def keys_with_prefix(found, prefix):
     return {key: value for key, value in found.items() if key.startswith(prefix)}
 
 
@@ -33,33 +33,33 @@ def remove_tail_tables(server):
         path.unlink()
 
 
-def live_and_die(program, server, load, chance, seconds, loses_cache=False):
-    """One load, one kill, one start; gives what is wrong."""
-    with Life(program, server, load, chance.getrandbits(30)) as life:
+def run_kill_cycle(program, server, load, rng, seconds, loses_cache=False):
+    """Runs a workload, kills and restarts the server; returns any violation."""
+    with CrashCheck(program, server, load, rng.getrandbits(30)) as crash_check:
         time.sleep(seconds)
         killed_at = time.monotonic()
         server.kill()
         if loses_cache:
             remove_tail_tables(server)
-        start_again(server, chance)
-        return life.judge(killed_at - EVERYSEC_LOSS_SECONDS) if loses_cache else life.judge()
+        restart_randomized(server, rng)
+        return crash_check.verify(killed_at - EVERYSEC_LOSS_SECONDS) if loses_cache else crash_check.verify()
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("policy, kills", [("always", 4), ("everysec", 4)], ids=["always", "everysec"])
-def test_the_state_after_a_kill_has_an_explanation(history_program, new_server, seed, long, policy, kills):
+def test_state_after_a_kill_is_consistent_with_the_history(history_program, new_server, seed, long, policy, kills):
     """Everything that was acknowledged or read survives, and no transaction is torn."""
-    chance = random.Random(seed)
-    server = start(new_server, policy, chance)
-    for number, load in enumerate(loads(chance, int(os.environ.get("BASALT_KILLS", kills * long)))):
-        wrong = live_and_die(history_program, server, load, chance, chance.uniform(0.05, 0.7))
-        assert not wrong, f"after {number} kills: {wrong}"
+    rng = random.Random(seed)
+    server = start(new_server, policy, rng)
+    for number, load in enumerate(pick_workloads(rng, int(os.environ.get("BASALT_KILLS", kills * long)))):
+        violation = run_kill_cycle(history_program, server, load, rng, rng.uniform(0.05, 0.7))
+        assert not violation, f"after {number} kills: {violation}"
 
 
-def test_a_loss_is_noticed(history_program, new_server, seed):
+def test_data_loss_is_detected(history_program, new_server, seed):
     """The checker reports acknowledged writes that are missing."""
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "everysec"})
-    with Life(history_program, server, "counters", seed >> 2) as life:
+    with CrashCheck(history_program, server, "counters", seed >> 2) as crash_check:
         segment = max(server.folder.glob("appendonlydir/*.seg"))
         size = segment.stat().st_size
         deadline = time.monotonic() + 60
@@ -69,38 +69,38 @@ def test_a_loss_is_noticed(history_program, new_server, seed):
         server.kill()
         shutil.rmtree(server.folder / "appendonlydir")
         server.start()
-        assert "BROKEN" in life.judge()
+        assert "BROKEN" in crash_check.verify()
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("bug, policy", [(6, "always"), (7, "always"), (8, "everysec")],
                          ids=["answered-before-all-parts-are-safe", "reads-wait-for-nothing", "marks-do-not-fit-together"])
-def test_a_planted_bug_is_found(history_program, new_server, planted_server, seed, bug, policy):
-    """By the checker, or by a start that misses what had been answered."""
-    chance = random.Random(seed)
+def test_an_injected_bug_is_detected(history_program, new_server, planted_server, seed, bug, policy):
+    """Either the checker or startup reports that acknowledged writes are missing."""
+    rng = random.Random(seed)
     server = new_server(program=planted_server(bug), shards=4, args={"appendonly": "yes", "appendfsync": policy})
-    for load in loads(chance, 100):
+    for load in pick_workloads(rng, 100):
         try:
-            wrong = live_and_die(history_program, server, load, chance, chance.uniform(0.05, 0.7), policy != "always")
-        except ServerDied as refusal:
-            wrong = str(refusal)
-        if wrong:
-            print(wrong)
+            violation = run_kill_cycle(history_program, server, load, rng, rng.uniform(0.05, 0.7), policy != "always")
+        except ServerDied as rejection:
+            violation = str(rejection)
+        if violation:
+            print(violation)
             return
-    pytest.fail("nothing was found")
+    pytest.fail("the injected bug was not detected")
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("policy", ["always", "everysec"])
 @pytest.mark.parametrize("how", ["sigterm", "shutdown"])
-def test_an_orderly_end_under_load_loses_nothing(new_server, seed, policy, how):
-    chance = random.Random(seed)
-    server = start(new_server, policy, chance)
-    worlds = {f"t{i}:": {} for i in range(4)}
+def test_graceful_shutdown_under_load_loses_nothing(new_server, seed, policy, how):
+    rng = random.Random(seed)
+    server = start(new_server, policy, rng)
+    models = {f"t{i}:": {} for i in range(4)}
     for _ in range(2):
-        voices = [Voice(server.port, prefix, chance.random(), world) for prefix, world in worlds.items()]
-        for voice in voices:
-            voice.start()
+        writers = [PipelineWriter(server.port, prefix, rng.random(), model) for prefix, model in models.items()]
+        for writer in writers:
+            writer.start()
         time.sleep(0.3)
         if how == "sigterm":
             assert server.terminate() == 0
@@ -109,20 +109,20 @@ def test_an_orderly_end_under_load_loses_nothing(new_server, seed, policy, how):
                 client.send("SHUTDOWN")
                 client.is_closed(10)
             assert server.wait_for_exit() == 0
-        for voice in voices:
-            voice.join(20)
-        start_again(server, chance)
+        for writer in writers:
+            writer.join(20)
+        restart_randomized(server, rng)
         found = contents(server.client(timeout=60))
-        for voice in voices:
-            mine = own(found, voice.prefix)
-            length = prefix_length(voice.begin, voice.sent, mine)
-            assert length is not None and length >= voice.acked, f"{voice.acked} acknowledged, {length} there"
-            worlds[voice.prefix] = mine
+        for writer in writers:
+            mine = keys_with_prefix(found, writer.prefix)
+            length = prefix_length(writer.begin, writer.sent, mine)
+            assert length is not None and length >= writer.acked, f"{writer.acked} acknowledged, {length} recovered"
+            models[writer.prefix] = mine
 
 
 @pytest.mark.parametrize("policy", ["always", "everysec", "no"])
-def test_everything_that_can_be_logged_comes_back(new_server, policy):
-    """Databases, times to live, moves between shards and databases, flushes: after an orderly end all of it is there."""
+def test_every_kind_of_write_survives_a_restart(new_server, policy):
+    """Covers multiple databases, TTLs, moves between shards and databases, and flushes."""
     server = new_server(shards=3, args={"appendonly": "yes", "appendfsync": policy})
     client = server.client()
     commands = """SET keeps v|SET ttl v PXAT 33177117420123|SET gone v PX 1|SET renamed v|RENAME renamed {x}new|
@@ -135,7 +135,7 @@ def test_everything_that_can_be_logged_comes_back(new_server, policy):
         reply = client.do(command.strip())
         assert not str(reply).startswith("ERR"), (command, reply)
 
-    def everything(client):
+    def dump_dataset(client):
         state = {}
         for db in range(16):
             client("SELECT", db)
@@ -144,15 +144,15 @@ def test_everything_that_can_be_logged_comes_back(new_server, policy):
         return state
 
     time.sleep(0.01)
-    before = everything(client)
+    before = dump_dataset(client)
     assert len(before) > 20
     for shards in (1, 7, 3):
         assert server.terminate() == 0
         server.start(shards=shards)
-        assert everything(server.client()) == before
+        assert dump_dataset(server.client()) == before
 
 
-def test_a_large_value_comes_back(new_server):
+def test_a_large_value_survives_a_restart(new_server):
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "always"})
     client = server.client(timeout=60)
     value = bytes(range(256)) * 20000
@@ -165,7 +165,7 @@ def test_a_large_value_comes_back(new_server):
     assert client("STRLEN", "sparse") == 1000001
 
 
-def test_binary_keys_and_values_come_back(new_server):
+def test_binary_keys_and_values_survive_a_restart(new_server):
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "always"})
     client = server.client()
     pairs = {bytes([i, 13, 10, 255 - i]): b"*3\r\n$3\r\nDEL\r\n#E 1 2\r\n" + bytes([i]) for i in range(256)}
@@ -179,7 +179,7 @@ def test_binary_keys_and_values_come_back(new_server):
     assert client("DBSIZE") == len(pairs)
 
 
-def test_an_expired_key_does_not_rise_from_the_log(new_server):
+def test_aof_replay_does_not_restore_an_expired_key(new_server):
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "always"})
     client = server.client()
     client("SET", "k", "v", "PX", 100)
@@ -192,28 +192,28 @@ def test_an_expired_key_does_not_rise_from_the_log(new_server):
 
 
 def test_two_restarts_with_writes_between(new_server):
-    """What is written after a recovery is found by the next one, also behind a tail that was cut off."""
+    """Writes made after one recovery survive the next, even if the first truncated a torn tail."""
     server = new_server(shards=3, args={"appendonly": "yes", "appendfsync": "always"})
-    world = World()
-    for life in range(6):
+    model = Model()
+    for crash_check in range(6):
         client = server.client()
         for i in range(50):
-            command = ("MSET", f"a{life}.{i}", "x", f"b{i}", f"{life}")
+            command = ("MSET", f"a{crash_check}.{i}", "x", f"b{i}", f"{crash_check}")
             assert client(*command) == "OK"
-            world.apply(command)
+            model.apply(command)
         client.send_raw(b"".join(encode("MSET", f"unfinished{i}", "x", f"half{i}", "x") for i in range(200)))
         server.kill()
-        server.start(shards=(3, 2, 7, 1, 4, 3)[life])
+        server.start(shards=(3, 2, 7, 1, 4, 3)[crash_check])
         found = contents(server.client())
         extra = {key for key in found if key.startswith(("unfinished", "half"))}
-        assert {key: value for key, value in found.items() if key not in extra} == world
+        assert {key: value for key, value in found.items() if key not in extra} == model
         for i in range(200):
-            assert (f"unfinished{i}" in extra) == (f"half{i}" in extra), "half of an MSET came back"
+            assert (f"unfinished{i}" in extra) == (f"half{i}" in extra), "an MSET was partially recovered"
         server.client()("DEL", *extra, "none")
 
 
-def test_a_full_server_comes_back_whole(new_server):
-    """What was there at the memory limit is there again, even if it has become too much; then no more is taken."""
+def test_a_dataset_at_maxmemory_is_fully_recovered(new_server):
+    """Loading may exceed maxmemory; new writes are then rejected."""
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "everysec", "maxmemory": "8mb"})
     client = server.client(timeout=60)
     stored = 0
@@ -234,14 +234,14 @@ def test_a_full_server_comes_back_whole(new_server):
             assert client("WAITAOF", 1, 0, 0) == [1, 0]
 
 
-def test_the_log_can_be_switched_on_while_running(new_server):
+def test_aof_can_be_enabled_at_runtime(new_server):
     server = new_server(shards=2, args={"appendonly": "no"})
     client = server.client()
     client("SET", "before", "v")
     reply = client("CONFIG", "SET", "appendonly", "yes")
     if reply != "OK":
         assert "appendonly" in reply or "immutable" in reply
-        pytest.skip("the log cannot be switched on while running")
+        pytest.skip("the AOF cannot be enabled at runtime")
     client("SET", "after", "v")
     deadline = time.monotonic() + 10
     while time.monotonic() < deadline:
@@ -253,7 +253,7 @@ def test_the_log_can_be_switched_on_while_running(new_server):
     assert server.client()("MGET", "before", "after") == [b"v", b"v"]
 
 
-def test_a_second_server_in_the_same_folder_is_refused_or_harmless(new_server):
+def test_a_second_server_in_the_same_directory_is_refused_or_harmless(new_server):
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "always"})
     server.client()("SET", "k", "v")
     second = new_server(start=False, shards=2, args={"appendonly": "yes"}, folder=server.folder)
@@ -269,14 +269,14 @@ def test_a_second_server_in_the_same_folder_is_refused_or_harmless(new_server):
     assert server.client()("MGET", "k", "k2") == [b"v", b"v"]
 
 
-def test_connections_are_refused_or_told_of_loading_but_never_answered_wrongly(new_server):
+def test_clients_never_see_partial_data_during_loading(new_server):
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "no"})
     client = server.client(timeout=60)
     for begin in range(0, 60000, 1000):
         client.pipeline(*[("SET", f"key:{i}", "v" * 50) for i in range(begin, begin + 1000)])
     assert server.terminate() == 0
     server.start(wait=False)
-    answers = set()
+    replies = set()
     deadline = time.monotonic() + 20
     while time.monotonic() < deadline:
         try:
@@ -284,8 +284,8 @@ def test_connections_are_refused_or_told_of_loading_but_never_answered_wrongly(n
                 reply = early("GET", "key:59999")
         except (OSError, Closed):
             continue
-        answers.add(reply if isinstance(reply, bytes) else str(reply).split(" ")[0])
+        replies.add(reply if isinstance(reply, bytes) else str(reply).split(" ")[0])
         if reply == b"v" * 50:
             break
-    assert answers <= {b"v" * 50, "LOADING"}, answers
+    assert replies <= {b"v" * 50, "LOADING"}, replies
     assert server.client()("DBSIZE") == 60000

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from story import World, contents, prefix_length, random_command
+from write_model import Model, contents, prefix_length, random_command
 
 
 def start(new_server, shards=4, policy="everysec", **options):
@@ -25,7 +25,7 @@ def write(client, seed, count):
 
 def surviving(server, commands):
     """The length of the prefix of `commands` that the server holds; None if it holds no prefix."""
-    return prefix_length(World(), commands, contents(server.client()))
+    return prefix_length(Model(), commands, contents(server.client()))
 
 
 @pytest.mark.parametrize("policy", ["everysec", "no"])

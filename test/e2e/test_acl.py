@@ -1,4 +1,4 @@
-"""Users and their rights: what only shows with several connections, several shards, or files."""
+"""ACL behaviour that involves multiple connections, multiple shards or files."""
 
 import pytest
 
@@ -28,8 +28,8 @@ def admin(new_server):
 
 
 @pytest.fixture
-def crowd(new_server):
-    """An administrator, and a client on every shard that has logged in as `worker`."""
+def acl_clients(new_server):
+    """An admin connection, and one client per shard authenticated as `worker`."""
     server = new_server(shards=SHARDS)
     admin = server.client()
     assert admin("ACL", "SETUSER", "worker", "on", ">pw", "~*", "+@all") == "OK"
@@ -39,21 +39,21 @@ def crowd(new_server):
     return admin, workers
 
 
-def test_a_change_is_in_force_on_every_shard_when_it_is_answered(crowd):
-    admin, workers = crowd
-    for turn in range(20):
+def test_an_acl_change_applies_to_all_shards_before_its_reply(acl_clients):
+    admin, workers = acl_clients
+    for iteration in range(20):
         assert admin("ACL", "SETUSER", "worker", "-set") == "OK"
         for n, worker in enumerate(workers):
             worker.send("SET", f"k{n}", "v")
         assert [worker.read().code for worker in workers] == ["NOPERM"] * len(workers)
         assert admin("ACL", "SETUSER", "worker", "+set") == "OK"
         for n, worker in enumerate(workers):
-            worker.send("SET", f"k{n}", f"{turn}")
+            worker.send("SET", f"k{n}", f"{iteration}")
         assert [worker.read() for worker in workers] == ["OK"] * len(workers)
 
 
-def test_nobody_waits_for_what_he_may_not_have_any_more(crowd):
-    admin, workers = crowd
+def test_revoking_permission_unblocks_a_blocked_client(acl_clients):
+    admin, workers = acl_clients
     for n, worker in enumerate(workers):
         worker.send("BLPOP", f"q{n}", 0)
     while f"blocked_clients:{len(workers)}".encode() not in admin("INFO", "clients"):
@@ -63,16 +63,16 @@ def test_nobody_waits_for_what_he_may_not_have_any_more(crowd):
     assert admin("LPUSH", "q0", "x") == 1 and admin("LLEN", "q0") == 1
 
 
-def test_a_removed_user_is_disconnected_everywhere(crowd):
-    admin, workers = crowd
+def test_a_deleted_user_is_disconnected_on_all_shards(acl_clients):
+    admin, workers = acl_clients
     assert admin("ACL", "DELUSER", "worker", "nobody") == 1
     assert all(worker.is_closed() for worker in workers)
     assert admin("PING") == "PONG"
     assert admin("ACL", "USERS") == [b"default"]
 
 
-def test_who_removes_itself_hears_of_it(crowd):
-    admin, workers = crowd
+def test_deleting_the_current_user_replies_before_closing(acl_clients):
+    admin, workers = acl_clients
     workers[0].send_raw(b"ACL DELUSER worker\r\nPING\r\n")
     assert workers[0].read() == 1
     assert workers[0].is_closed()
@@ -80,7 +80,7 @@ def test_who_removes_itself_hears_of_it(crowd):
     assert admin("PING") == "PONG"
 
 
-def test_commands_sent_together_see_the_change_before_them(admin):
+def test_pipelined_commands_see_a_preceding_acl_change(admin):
     for n in range(10):
         replies = admin.pipeline(("ACL", "SETUSER", f"u{n}", "on", ">x", "+acl|whoami"), ("AUTH", f"u{n}", "x"),
                                  ("ACL", "WHOAMI"), ("GET", "k"), ("AUTH", "default", ""), ("ACL", "DELUSER", f"u{n}"),
@@ -91,24 +91,24 @@ def test_commands_sent_together_see_the_change_before_them(admin):
 
 
 @pytest.mark.parametrize("shards", [1, SHARDS])
-def test_changes_from_several_clients_do_not_get_lost(new_server, shards):
-    """Each in its own way: as they are, inside a transaction, together with passwords."""
+def test_concurrent_acl_changes_are_not_lost(new_server, shards):
+    """Mixes plain commands, transactions and password changes."""
     server = new_server(shards=shards)
     clients = [server.client() for _ in range(6)]
-    for turn in range(20):
+    for iteration in range(20):
         for n, client in enumerate(clients):
-            change = encode("ACL", "SETUSER", f"u{n}", f"~{turn}")
-            before = [b"", encode("MULTI"), encode("CONFIG", "SET", "requirepass", "x" if turn % 2 else "")][n % 3]
+            change = encode("ACL", "SETUSER", f"u{n}", f"~{iteration}")
+            before = [b"", encode("MULTI"), encode("CONFIG", "SET", "requirepass", "x" if iteration % 2 else "")][n % 3]
             client.send_raw(before + change + (encode("EXEC") if n % 3 == 1 else b""))
         for n, client in enumerate(clients):
             wanted = [["OK"], ["OK", "QUEUED", ["OK"]], ["OK", "OK"]][n % 3]
             assert [client.read() for _ in wanted] == wanted
-    keys = " ".join(f"~{turn}" for turn in range(20))
+    keys = " ".join(f"~{iteration}" for iteration in range(20))
     assert users_of(clients[1])[1:] == [f"user u{n} off {keys} resetchannels -@all" for n in range(len(clients))]
 
 
-def test_refusals_of_all_shards_are_one_log(crowd):
-    admin, workers = crowd
+def test_acl_log_merges_all_shards(acl_clients):
+    admin, workers = acl_clients
     before = stats(admin)
     assert admin("ACL", "SETUSER", "worker", "-get", "resetkeys", "~mine*") == "OK"
     assert admin("ACL", "LOG", "RESET") == "OK"
@@ -118,8 +118,8 @@ def test_refusals_of_all_shards_are_one_log(crowd):
         assert worker("SET", f"yours{n % 2}", "v").code == "NOPERM"
     assert workers[3]("AUTH", "worker", "wrong").code == "WRONGPASS"
     log = [fields(entry) for entry in admin("ACL", "LOG")]
-    told = [(entry["count"], entry["reason"], entry["object"]) for entry in log]
-    assert told == [(1, b"auth", b"AUTH"), (SHARDS, b"key", b"yours1"), (SHARDS, b"key", b"yours0"),
+    summary = [(entry["count"], entry["reason"], entry["object"]) for entry in log]
+    assert summary == [(1, b"auth", b"AUTH"), (SHARDS, b"key", b"yours1"), (SHARDS, b"key", b"yours0"),
                     (2 * SHARDS, b"command", b"get")]
     for entry in log:
         assert entry["username"] == b"worker" and entry["context"] == b"toplevel"
@@ -133,13 +133,13 @@ def test_refusals_of_all_shards_are_one_log(crowd):
         "acl_access_denied_auth": 1, "acl_access_denied_cmd": 2 * SHARDS, "acl_access_denied_key": 2 * SHARDS,
         "acl_access_denied_channel": 0}
     assert admin("CONFIG", "SET", "acllog-max-len", "1") == "OK"
-    assert len(admin("ACL", "LOG")) == len(log)  # until there is a new one
+    assert len(admin("ACL", "LOG")) == len(log)  # until a new entry is added
     assert admin("ACL", "LOG", "RESET") == "OK"
     assert admin("ACL", "LOG") == []
 
 
-def test_clients_are_listed_and_killed_by_user(crowd):
-    admin, workers = crowd
+def test_clients_are_listed_and_killed_by_user(acl_clients):
+    admin, workers = acl_clients
     assert admin("CLIENT", "LIST").count(b" user=worker ") == len(workers)
     assert admin("CLIENT", "KILL", "USER", "nobody") == "ERR No such user 'nobody'"
     assert admin("CLIENT", "KILL", "USER", "worker") == len(workers)
@@ -147,7 +147,7 @@ def test_clients_are_listed_and_killed_by_user(crowd):
     assert b" user=worker " not in admin("CLIENT", "LIST")
 
 
-def test_secrets_stand_in_no_log(new_server):
+def test_secrets_are_not_logged(new_server):
     client = new_server(shards=2, args={"slowlog-log-slower-than": "0"}).client()
     client("ACL", "SETUSER", "u", "on", ">very-secret")
     client("AUTH", "u", "very-secret")
@@ -158,7 +158,7 @@ def test_secrets_stand_in_no_log(new_server):
 # ---- files
 
 
-def test_users_of_the_configuration_are_kept_by_its_rewriting(new_server):
+def test_config_rewrite_keeps_users(new_server):
     server = new_server(shards=2, start=False)
     conf = server.folder / "my.conf"
     conf.write_text("# mine\nuser anna on >x ~a* +get (~b* +set)\nuser default on nopass ~* &* +@all -flushdb\n")
@@ -212,7 +212,7 @@ def test_an_aclfile_is_read_and_written(new_server):
     ({"aclfile": "users.acl", "user": "a on"}, "", "Declare them in one of the two"),
     ({"user": "a on nosuch"}, None, "Error in ACL SETUSER modifier 'nosuch': Syntax error"),
 ])
-def test_a_server_with_wrong_users_does_not_start(new_server, args, text, why):
+def test_invalid_user_definitions_fail_startup(new_server, args, text, why):
     server = new_server(shards=1, start=False, args={name: value.split() for name, value in args.items()})
     if text is not None:
         (server.folder / "users.acl").write_text(text)
@@ -221,6 +221,6 @@ def test_a_server_with_wrong_users_does_not_start(new_server, args, text, why):
     assert why in server.log()
 
 
-def test_without_an_aclfile_there_is_none_to_load(admin):
+def test_acl_load_requires_an_aclfile(admin):
     for word in ("LOAD", "SAVE"):
         assert "not configured to use an ACL file" in admin("ACL", word)

@@ -12,29 +12,29 @@ def pairs(reply):
     return dict(reply) if isinstance(reply, Map) else dict(zip(reply[::2], reply[1::2]))
 
 
-def test_get_gives_what_the_patterns_match(client):
+def test_get_matches_patterns(client):
     found = pairs(client("CONFIG", "GET", "maxmemory", "appendf*"))
     assert found[b"maxmemory"] == b"0"
     assert found[b"appendfsync"] == b"everysec"
     assert b"port" not in found
 
 
-def test_get_answers_what_benchmarks_ask_first(client):
+def test_get_supports_the_queries_of_benchmark_tools(client):
     assert pairs(client("CONFIG", "GET", "save")) == {b"save": b""}
     assert pairs(client("CONFIG", "GET", "appendonly")) == {b"appendonly": b"no"}
 
 
-def test_get_of_nothing_is_empty(client):
+def test_get_without_a_match_is_empty(client):
     assert pairs(client("CONFIG", "GET", "no-such-directive")) == {}
 
 
-def test_set_changes_what_get_shows(client):
+def test_get_reflects_set(client):
     assert client("CONFIG", "SET", "maxmemory", "100mb", "maxmemory-samples", "7") == "OK"
     assert pairs(client("CONFIG", "GET", "maxmemory")) == {b"maxmemory": b"104857600"}
     assert pairs(client("CONFIG", "GET", "maxmemory-samples")) == {b"maxmemory-samples": b"7"}
 
 
-def test_set_changes_all_or_nothing(client):
+def test_set_is_atomic(client):
     reply = client("CONFIG", "SET", "maxmemory", "100mb", "maxmemory-samples", "many")
     assert reply == Error("ERR CONFIG SET failed (possibly related to argument 'maxmemory-samples') - "
                           "argument couldn't be parsed into an integer")
@@ -50,11 +50,11 @@ def test_set_changes_all_or_nothing(client):
     (("dir", "/"), "ERR CONFIG SET failed (possibly related to argument 'dir') - can't set protected config"),
     (("a",), "ERR wrong number of arguments for 'config|set' command"),
 ])
-def test_set_refuses(client, args, error):
+def test_set_errors(client, args, error):
     assert client("CONFIG", "SET", *args) == Error(error)
 
 
-def test_every_shard_works_with_the_new_value_when_set_has_answered(client):
+def test_set_applies_to_all_shards_before_its_reply(client):
     """Keys of every shard are written with the limit that the same client has just set."""
     for limit, answer in (("1mb", "OK"), ("1000000000", "OK"), ("1mb", "OK")):
         assert client("CONFIG", "SET", "proto-max-bulk-len", limit) == answer
@@ -63,24 +63,24 @@ def test_every_shard_works_with_the_new_value_when_set_has_answered(client):
         assert isinstance(reply, Error) and "exceeds maximum allowed size" in reply
 
 
-def test_two_clients_may_set_at_the_same_time(server):
+def test_concurrent_set(server):
     clients = [server.client() for _ in range(4)]
-    for turn in range(50):
+    for iteration in range(50):
         for n, client in enumerate(clients):
-            client.send("CONFIG", "SET", "maxmemory-samples", str(1 + (turn + n) % 9))
+            client.send("CONFIG", "SET", "maxmemory-samples", str(1 + (iteration + n) % 9))
         for client in clients:
             assert client.read() == "OK"
     value = pairs(clients[0]("CONFIG", "GET", "maxmemory-samples"))[b"maxmemory-samples"]
     assert value in [str(n).encode() for n in range(1, 10)]
 
 
-def test_a_password_holds_for_new_clients_and_its_end_lets_everybody_in(server):
+def test_requirepass_applies_to_new_clients_until_cleared(server):
     client = server.client()
     assert client("CONFIG", "SET", "requirepass", "secret") == "OK"
     assert client("PING") == "PONG"
-    stranger = server.client()
-    assert stranger("PING").code == "NOAUTH"
-    assert stranger("AUTH", "secret") == "OK"
+    unauthenticated = server.client()
+    assert unauthenticated("PING").code == "NOAUTH"
+    assert unauthenticated("AUTH", "secret") == "OK"
     other = server.client()
     assert other("PING").code == "NOAUTH"
     assert client("CONFIG", "SET", "requirepass", "") == "OK"
@@ -102,7 +102,7 @@ def test_rewrite_needs_a_file(client):
 
 
 @pytest.mark.parametrize("shards", (1, 2, 7))
-def test_rewrite_keeps_the_file_and_changes_its_lines(new_server, tmp_path, shards):
+def test_rewrite_updates_lines_in_place(new_server, tmp_path, shards):
     path = tmp_path / "basalt.conf"
     path.write_text("# mine\nmaxmemory 50mb\nhz 20\n")
     server = new_server(shards=shards, start=False, args={})
@@ -129,7 +129,7 @@ def test_help_and_unknown_subcommands(client):
 
 
 def test_a_changed_hz_takes_effect(client):
-    """Expiry is looked for hz times a second."""
+    """Active expiry runs hz times per second."""
     assert client("CONFIG", "SET", "hz", "100") == "OK"
     for i in range(20):
         client("SET", f"k{i}", "v", "PX", "1")
@@ -183,7 +183,7 @@ def test_bind_can_be_changed_while_running(new_server, shards):
 
 
 @pytest.mark.parametrize("shards", (1, 2, 7))
-def test_the_kernel_is_told_how_readily_to_kill_the_server(new_server, shards):
+def test_oom_score_adj_is_applied(new_server, shards):
     server = new_server(shards=shards, args={"oom-score-adj": "relative", "oom-score-adj-values": ("5", "6", "7")})
     own = int(open("/proc/self/oom_score_adj").read())
 

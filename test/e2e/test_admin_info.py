@@ -1,4 +1,4 @@
-"""INFO and MEMORY: what tools read about the server."""
+"""INFO and MEMORY, as used by monitoring tools."""
 
 import re
 import time
@@ -27,7 +27,7 @@ def info(client, *args):
     return sections(client("INFO", *args).decode())
 
 
-def test_default_sections_stand_in_order(client):
+def test_default_section_order(client):
     assert list(info(client)) == DEFAULT
     assert list(info(client, "default")) == DEFAULT
 
@@ -43,7 +43,7 @@ def test_several_sections_may_be_named_and_unknown_ones_are_empty(client):
     assert client("INFO", "nonsense") == b""
 
 
-def test_resp3_sends_a_verbatim_text(server):
+def test_resp3_returns_a_verbatim_string(server):
     assert isinstance(server.client(resp=3)("INFO"), Verbatim)
 
 
@@ -56,7 +56,7 @@ def test_every_line_has_the_form_that_parsers_expect(client):
         assert re.fullmatch(r"|# [A-Za-z]+|[A-Za-z0-9_|.-]+:[^\r\n]*", line), line
 
 
-def test_server_tells_who_it_is(server, client):
+def test_server_section(server, client):
     found = info(client, "server")["Server"]
     assert found["redis_version"] == "7.4.0"
     assert re.fullmatch(r"\d+\.\d+\.\d+", found["basalt_version"])
@@ -69,7 +69,7 @@ def test_server_tells_who_it_is(server, client):
     assert int(found["uptime_in_seconds"]) >= 0
 
 
-def test_clients_wait_for_loading_to_be_over(client):
+def test_loading_field_for_client_ready_checks(client):
     assert info(client, "persistence")["Persistence"]["loading"] == "0"
 
 
@@ -88,7 +88,7 @@ def test_keyspace_sums_over_shards(client):
     assert set(found) == {"db0", "db3"}
 
 
-def test_an_exec_that_fails_has_been_called(client):
+def test_a_failed_exec_counts_as_a_call(client):
     client("CONFIG", "RESETSTAT")
     client("EXEC")
     client("MULTI")
@@ -99,7 +99,7 @@ def test_an_exec_that_fails_has_been_called(client):
 
 
 def test_counters_count_each_command_once(client):
-    """A command that is cut into parts for several shards is one call."""
+    """A command that is split across shards counts as one call."""
     client("CONFIG", "RESETSTAT")
     keys = [f"k{i}" for i in range(50)]
     client("MSET", *[word for key in keys for word in (key, "v")])
@@ -178,7 +178,7 @@ def test_clients_are_counted(server, client):
     assert count == 6
 
 
-def test_threads_show_each_shard(server, client):
+def test_threads_section_lists_each_shard(server, client):
     client("SET", "k", "v")
     found = info(client, "threads")["Threads"]
     assert list(found) == [f"shard_{i}" for i in range(server.shards)]
@@ -188,7 +188,7 @@ def test_threads_show_each_shard(server, client):
     assert all(int(s["turns"]) > 0 and int(s["cpu_usec"]) > 0 for s in shards)
 
 
-def test_replication_is_that_of_a_primary_without_replicas(client):
+def test_replication_section_reports_a_primary_without_replicas(client):
     found = info(client, "replication")["Replication"]
     assert found["role"] == "master" and found["connected_slaves"] == "0"
     assert re.fullmatch(r"[0-9a-f]{40}", found["master_replid"])
@@ -196,7 +196,7 @@ def test_replication_is_that_of_a_primary_without_replicas(client):
 
 # ---- MEMORY ----
 
-def test_memory_stats_has_the_figures_of_redis(client):
+def test_memory_stats_has_the_redis_fields(client):
     for i in range(100):
         client("SET", f"k{i}", "v")
     reply = client("MEMORY", "STATS")
@@ -246,7 +246,7 @@ def test_reads_and_writes_are_counted(new_server):
     assert (stats["total_reads_processed"], stats["total_writes_processed"]) == ("11", "11")  # INFO; RESETSTAT's reply
 
 
-def test_a_database_counts_wherever_it_is_swapped_to(new_server):
+def test_database_stats_follow_swapdb(new_server):
     client = new_server(shards=1).client()
     client("SETRANGE", "big", 30 << 20, "x")
     client("SWAPDB", 0, 15)

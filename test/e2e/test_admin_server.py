@@ -1,4 +1,4 @@
-"""DEBUG, SHUTDOWN, TIME, LOLWUT, and what a crash leaves behind."""
+"""DEBUG, SHUTDOWN, TIME, LOLWUT and crash reports."""
 
 import re
 import signal
@@ -15,7 +15,7 @@ from support.wait import wait_until
 
 @pytest.fixture(scope="module")
 def redis_debug():
-    """A stock Redis that allows DEBUG."""
+    """A Redis server with DEBUG enabled."""
     with redis_server(args={"enable-debug-command": "yes"}) as server:
         yield server
 
@@ -28,7 +28,7 @@ DATA = [
 ]
 
 
-def test_digest_is_that_of_redis(client, redis_debug):
+def test_digest_matches_redis(client, redis_debug):
     other = redis_debug.client()
     for c in (client, other):
         c("FLUSHALL")
@@ -60,21 +60,21 @@ def test_sleep_stops_every_shard(server):
     """A key on any shard cannot be read while DEBUG SLEEP runs, so each reader sees a gap of that length."""
     def longest_gap(client, key):
         times = [started]
-        while not is_over.wait(0.005):
+        while not should_stop.wait(0.005):
             before = time.monotonic()
             client("GET", key)
             times.append(before)
         times.append(time.monotonic())
         return max(later - earlier for earlier, later in zip(times, times[2:] + times[-1:]))
 
-    is_over = threading.Event()
+    should_stop = threading.Event()
     started = time.monotonic()
     with ThreadPoolExecutor(2 * server.shards) as threads:
         gaps = [threads.submit(longest_gap, server.client(), f"k{i}") for i in range(2 * server.shards)]
         try:
             assert server.client()("DEBUG", "SLEEP", "0.3") == "OK"
         finally:
-            is_over.set()
+            should_stop.set()
     assert min(gap.result() for gap in gaps) > 0.25
 
 
@@ -101,7 +101,7 @@ def test_object_describes_a_value(client):
     assert client("DEBUG", "OBJECT", "absent") == Error("ERR no such key")
 
 
-def test_protocol_has_a_reply_of_each_kind(client, resp, redis_debug):
+def test_debug_protocol_returns_each_reply_type(client, resp, redis_debug):
     other = redis_debug.client(resp)
     kinds = "string integer double bignum null array set map attrib push verbatim true false nonsense".split()
     for kind in kinds:
@@ -110,26 +110,26 @@ def test_protocol_has_a_reply_of_each_kind(client, resp, redis_debug):
         assert client("DEBUG", "PROTOCOL", kind) == other("DEBUG", "PROTOCOL", kind), kind
 
 
-def test_shards_tells_what_they_do(server, client):
+def test_debug_shards_reports_shard_state(server, client):
     text = client("DEBUG", "SHARDS").decode()
     assert len(text.splitlines()) == server.shards
     assert text.startswith("shard 0: ")
 
 
-def test_error_and_log(server, client):
+def test_debug_error_and_debug_log(server, client):
     assert client("DEBUG", "ERROR", "CODE some text") == Error("CODE some text")
     assert client("DEBUG", "LOG", "a remarkable line") == "OK"
     assert "a remarkable line" in server.log()
 
 
 @pytest.mark.parametrize("args", [("NOPE",), ("SLEEP",), ("POPULATE",), ("DIGEST", "x"), ("POPULATE", "1", "a", "2", "x")])
-def test_unknown_debug_words_get_one_error(client, args):
+def test_unknown_debug_subcommand_error(client, args):
     assert client("DEBUG", *args) == Error(
         f"ERR unknown subcommand or wrong number of arguments for '{args[0]}'. Try DEBUG HELP.")
 
 
 @pytest.mark.parametrize("shards", (1, 2, 7))
-def test_debug_must_be_allowed(new_server, shards):
+def test_debug_must_be_enabled(new_server, shards):
     client = new_server(shards=shards).client()
     for command in (("DEBUG", "SLEEP", "0"), ("DEBUG", "OBJECT", "k"), ("DEBUG", "SET-ACTIVE-EXPIRE", "1")):
         assert client(*command).startswith("ERR DEBUG command not allowed.")
@@ -139,7 +139,7 @@ def test_debug_must_be_allowed(new_server, shards):
 
 # ---- TIME, LOLWUT ----
 
-def test_time_is_now_with_microseconds(client):
+def test_time_has_microsecond_resolution(client):
     before = time.time()
     samples = []
     for _ in range(20):
@@ -161,7 +161,7 @@ def test_lolwut_ends_with_the_version(client):
 @pytest.mark.parametrize("backend", ("io_uring", "epoll"))
 @pytest.mark.parametrize("shards", (1, 2, 7))
 @pytest.mark.parametrize("args", ((), ("NOSAVE",), ("NOW", "FORCE"), ("SAVE", "FORCE")))
-def test_shutdown_ends_the_server_without_a_reply(new_server, shards, backend, args):
+def test_shutdown_exits_without_a_reply(new_server, shards, backend, args):
     server = new_server(shards=shards, backend=backend)
     others = [server.client() for _ in range(5)]
     for other in others:
@@ -179,14 +179,14 @@ def test_shutdown_ends_the_server_without_a_reply(new_server, shards, backend, a
     (("ABORT", "NOW"), "ERR syntax error"),
     (("ABORT",), "ERR No shutdown in progress."),
 ])
-def test_shutdown_refuses(client, args, error):
+def test_shutdown_errors(client, args, error):
     assert client("SHUTDOWN", *args) == Error(error)
     assert client("PING") == Status("PONG")
 
 
 @pytest.mark.parametrize("fsync", ("everysec", "no", "always"))
 @pytest.mark.parametrize("shards", (1, 2, 7))
-def test_shutdown_leaves_a_complete_log(new_server, shards, fsync):
+def test_shutdown_leaves_a_complete_aof(new_server, shards, fsync):
     server = new_server(shards=shards, args={"appendonly": "yes", "appendfsync": fsync})
     client = server.client()
     for i in range(200):
@@ -226,7 +226,7 @@ def test_shutdown_under_load(new_server):
     assert server.wait_for_exit() == 0
 
 
-# ---- a crash ----
+# ---- crash reports ----
 
 @pytest.mark.parametrize("shards", (1, 2))
 @pytest.mark.parametrize("word, number", (("SEGFAULT", signal.SIGSEGV), ("ASSERT", signal.SIGABRT), ("PANIC", signal.SIGABRT)))
@@ -243,7 +243,7 @@ def test_a_crash_leaves_a_report(new_server, shards, word, number):
     server.log_path.write_text("")
 
 
-def test_a_crash_may_be_silent(new_server):
+def test_crash_report_can_be_disabled(new_server):
     server = new_server(args={"enable-debug-command": "yes", "crash-log-enabled": "no"})
     with pytest.raises((Closed, ConnectionError)):
         server.client()("DEBUG", "SEGFAULT")
@@ -251,7 +251,7 @@ def test_a_crash_may_be_silent(new_server):
     assert "CRASH REPORT" not in server.log()
 
 
-def test_lastsave_is_the_time_of_the_start_before_any_snapshot(server):
+def test_lastsave_is_initially_the_start_time(server):
     client = server.client()
     info = info_dict(client("INFO", "persistence"))
     assert client("LASTSAVE") == int(info["rdb_last_save_time"])

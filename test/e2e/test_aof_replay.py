@@ -1,6 +1,6 @@
 """Loading never skips a write: each command in an AOF is applied, or the start stops and explains why.
 
-`python3 test/e2e/test_aof_replay.py PROGRAM NAME` records others/NAME-writes.aof from a real Redis 8.8.0 or Valkey 9.1.0, and in
+`python3 test/e2e/test_aof_replay.py PROGRAM NAME` records fixtures/NAME-writes.aof from a real Redis 8.8.0 or Valkey 9.1.0, and in
 NAME-writes.txt the data which that server held."""
 
 import ast
@@ -16,11 +16,11 @@ if __name__ == "__main__":
     sys.path.insert(0, str(Path(__file__).parent.parent))
 
 from support import peer_writes  # noqa: E402
-from support.every_value import describe  # noqa: E402
+from support.sample_data import describe  # noqa: E402
 from support.resp import encode, split_line  # noqa: E402
 from support.server import Server, tool  # noqa: E402
 
-RECORDED = Path(__file__).parent / "others"
+RECORDED = Path(__file__).parent / "fixtures"
 AOF = {"appendonly": "yes", "enable-debug-command": "yes"}
 EXPIRY_MS = peer_writes.EXPIRY_MS
 

@@ -1,4 +1,4 @@
-"""Scripts and functions that run for long: what other clients hear meanwhile, and how such a script is ended."""
+"""Long-running scripts and functions: BUSY replies, SCRIPT KILL, FUNCTION KILL and shutdown."""
 
 import signal
 import time
@@ -23,29 +23,29 @@ def kind(request):
 
 
 def await_busy(client, *command):
-    """Asks until the answer is that a script is busy."""
+    """Polls until the server replies BUSY."""
     deadline = time.monotonic() + 30
     while time.monotonic() < deadline:
         reply = client(*command)
         if isinstance(reply, Error) and reply.startswith("BUSY"):
             return reply
-    raise AssertionError("nobody is busy")
+    raise AssertionError("the server never replied BUSY")
 
 
 def await_log(server, words):
     deadline = time.monotonic() + 30
     while words not in server.log():
-        assert time.monotonic() < deadline, f"the log does not say: {words}"
+        assert time.monotonic() < deadline, f"not found in the server log: {words}"
         time.sleep(0.01)
 
 
 @pytest.mark.parametrize("text, keys", [
     (FOREVER, ["key"]),
-    (FOREVER, ["key", *"abcdefgh"]),  # lent by several shards: who asks before the script is known to be long waits for them
+    (FOREVER, ["key", *"abcdefgh"]),  # cross-shard keys: commands that arrive before the busy threshold wait for them
     ("while true do pcall(redis.call, 'get', KEYS[1]) end", ["key"]),
-    ("while true do redis.pcall('get', 'k' .. math.random(100)) end", ["key"]),  # as all shards
+    ("while true do redis.pcall('get', 'k' .. math.random(100)) end", ["key"]),  # global transaction
 ], ids=["key", "keys", "get", "everywhere"])
-def test_every_client_hears_of_a_busy_script_and_can_end_it(new_server, kind, text, keys):
+def test_every_client_gets_busy_and_can_kill_the_script(new_server, kind, text, keys):
     server = new_server(**kind)
     runner, *others = [server.client() for _ in range(9)]
     assert others[0]("SCRIPT", "KILL") == "NOTBUSY No scripts in execution right now."
@@ -58,16 +58,16 @@ def test_every_client_hears_of_a_busy_script_and_can_end_it(new_server, kind, te
         assert client.reply() in (BUSY, None)
         assert await_busy(client, "GET", "key") == BUSY
         assert client("PING") == BUSY
-    newcomer = server.client(timeout=8)
-    assert newcomer("GET", "key") == BUSY
-    assert newcomer("SCRIPT", "KILL") == Status("OK")
+    new_client = server.client(timeout=8)
+    assert new_client("GET", "key") == BUSY
+    assert new_client("SCRIPT", "KILL") == Status("OK")
     assert "Script killed by user with SCRIPT KILL..." in runner.reply()
-    for client in [runner, newcomer, *others]:
+    for client in [runner, new_client, *others]:
         assert client("GET", "key") is None
-    assert newcomer("SCRIPT", "KILL") == "NOTBUSY No scripts in execution right now."
+    assert new_client("SCRIPT", "KILL") == "NOTBUSY No scripts in execution right now."
 
 
-def test_a_busy_function_is_ended_by_its_own_command(new_server, kind):
+def test_a_busy_function_requires_function_kill(new_server, kind):
     server = new_server(**kind)
     runner, other = server.client(timeout=8), server.client(timeout=8)
     other("FUNCTION", "LOAD", LIBRARY)
@@ -89,35 +89,35 @@ LINES = [
 ]
 
 
-def answers_while_busy(server, runner_line, lines):
+def replies_while_busy(server, runner_line, lines):
     runner, client = server.client(timeout=8), server.client(timeout=8)
     client("FUNCTION", "LOAD", LIBRARY)
     runner.send(*runner_line)
     await_busy(client, "GET", "key")
-    answers = [client(*line.split()) for line in lines]
+    replies = [client(*line.split()) for line in lines]
     pipeline = server.client(timeout=8)
     for line in lines:
         pipeline.send(*line.split())
-    answers += [pipeline.reply() for _ in lines]
-    answers.append(client("QUIT"))
+    replies += [pipeline.reply() for _ in lines]
+    replies.append(client("QUIT"))
     with pytest.raises((Closed, OSError)):
         client("PING")
-    answers.append(pipeline(runner_line[0] == "EVAL" and "SCRIPT" or "FUNCTION", "KILL"))
-    answers.append(runner.reply())
-    return answers
+    replies.append(pipeline(runner_line[0] == "EVAL" and "SCRIPT" or "FUNCTION", "KILL"))
+    replies.append(runner.reply())
+    return replies
 
 
 @pytest.mark.parametrize("backend", ["io_uring", "epoll"])
 @pytest.mark.parametrize("line", [("EVAL", FOREVER, 1, "key"), ("FCALL", "forever", 1, "key")], ids=["script", "function"])
-def test_answers_while_busy_are_those_of_redis(new_server, backend, line):
+def test_busy_replies_match_redis(new_server, backend, line):
     lines = [text for text in LINES if line[0] == "EVAL" or text != "FUNCTION STATS" and text != "FUNCTION KILL"]
     with redis_server(args=THRESHOLD) as redis:
-        expected = answers_while_busy(redis, line, lines)
-    assert answers_while_busy(new_server(shards=1, backend=backend, args=THRESHOLD), line, lines) == expected
+        expected = replies_while_busy(redis, line, lines)
+    assert replies_while_busy(new_server(shards=1, backend=backend, args=THRESHOLD), line, lines) == expected
 
 
-def test_what_comes_meanwhile_keeps_its_place(new_server, kind):
-    """Halves of commands, the own pipeline of the script's client, clients that come and go, and more bytes than buffers hold."""
+def test_input_received_while_busy_stays_in_order(new_server, kind):
+    """Covers partial commands, the caller's pipeline, connects and disconnects, and input that exceeds the buffers."""
     server = new_server(**kind)
     runner, half, gone, killer = [server.client(timeout=8) for _ in range(4)]
     words = b"x" * 300_000
@@ -128,9 +128,9 @@ def test_what_comes_meanwhile_keeps_its_place(new_server, kind):
     gone.send("SCRIPT", "KILL", "too", "many")
     gone.close()
     for i in range(40):
-        with server.client(timeout=8) as guest:
-            assert guest("SET", "key", words) == BUSY
-            assert guest("AUTH", "nobody", "nothing").startswith("WRONGPASS")
+        with server.client(timeout=8) as short_lived:
+            assert short_lived("SET", "key", words) == BUSY
+            assert short_lived("AUTH", "nobody", "nothing").startswith("WRONGPASS")
     runner.send("APPEND", "key", "2")
     assert killer("SCRIPT", "KILL") == Status("OK")
     assert "Script killed" in runner.reply()
@@ -154,8 +154,8 @@ def test_a_busy_script_in_a_transaction(new_server, kind):
     assert killer("MGET", "a", "b") == [b"1", b"2"]
 
 
-def test_a_script_that_has_written_is_not_ended_but_the_server_is(new_server, kind):
-    """Nothing of the script comes back, and everything that was answered before."""
+def test_only_shutdown_stops_a_script_that_has_written(new_server, kind):
+    """Recovery restores all earlier acknowledged writes and none of the script's."""
     server = new_server(**{**kind, "args": {**THRESHOLD, "appendonly": "yes", "appendfsync": "always"}})
     runner, other = server.client(timeout=8), server.client(timeout=8)
     assert other("SET", "before", "1") == Status("OK")
@@ -170,7 +170,7 @@ def test_a_script_that_has_written_is_not_ended_but_the_server_is(new_server, ki
     assert client("MGET", "before", "key") == [b"1", None]
 
 
-def test_a_script_that_has_written_comes_to_its_end(new_server, kind):
+def test_a_script_that_has_written_runs_to_completion(new_server, kind):
     server = new_server(**kind)
     runner, other = server.client(timeout=30), server.client(timeout=30)
     text = "redis.call('set', KEYS[1], 1) local t = os.clock() while os.clock() < t + 0.5 do end return 'end'"
@@ -178,11 +178,11 @@ def test_a_script_that_has_written_comes_to_its_end(new_server, kind):
     await_log(server, "Slow script detected")
     other.send("GET", "key")
     assert runner.reply() == b"end"
-    assert other.reply() in (BUSY, b"1")  # the second if this test was too slow to see it
+    assert other.reply() in (BUSY, b"1")  # the latter if the script has already finished
     assert other("GET", "key") == b"1"
 
 
-def test_shutdown_ends_a_script_that_has_not_written(new_server, kind):
+def test_shutdown_stops_a_script_that_has_not_written(new_server, kind):
     server = new_server(**kind)
     runner, other = server.client(timeout=8), server.client(timeout=8)
     runner.send("EVAL", FOREVER, 1, "key")
@@ -192,11 +192,11 @@ def test_shutdown_ends_a_script_that_has_not_written(new_server, kind):
 
 
 BEGIN = "redis.log(redis.LOG_WARNING, 'it has begun') "
-PATIENT = {"busy-reply-threshold": "200"}
+BUSY_ARGS = {"busy-reply-threshold": "200"}
 
 
-def begin_forever(server, text=FOREVER):
-    """Runs a script that nobody takes for a long one yet."""
+def start_endless_script(server, text=FOREVER):
+    """Starts an endless script that has not yet reached the busy threshold."""
     runner = server.client(timeout=8)
     runner.send("EVAL", BEGIN + text, 1, "key")
     await_log(server, "it has begun")
@@ -205,29 +205,29 @@ def begin_forever(server, text=FOREVER):
 
 @pytest.mark.parametrize("text, save", [(FOREVER, ""), (FOREVER, "900 1"), ("redis.call('set', KEYS[1], 1) " + FOREVER, "900 1")],
                          ids=["reads", "reads-saved", "writes"])
-def test_a_signal_waits_for_the_script_and_sigint_behind_it_does_not(new_server, text, save):
+def test_a_signal_waits_for_the_script_but_a_following_sigint_does_not(new_server, text, save):
     def end(server):
-        """What clients hear behind the signal, and the exit status."""
-        begin_forever(server, text)
+        """Returns the reply that clients get after the signal, and the exit status."""
+        start_endless_script(server, text)
         server.process.send_signal(signal.SIGTERM)
         other = server.client(timeout=8)
-        heard = [await_busy(other, "GET", "key"), await_busy(server.client(timeout=8), "PING")]
+        received = [await_busy(other, "GET", "key"), await_busy(server.client(timeout=8), "PING")]
         server.process.send_signal(signal.SIGTERM)
-        heard.append(other("SCRIPT", "KILL"))
-        if heard[-1].startswith("UNKILLABLE"):
-            heard.append(other("GET", "key"))
+        received.append(other("SCRIPT", "KILL"))
+        if received[-1].startswith("UNKILLABLE"):
+            received.append(other("GET", "key"))
             server.process.send_signal(signal.SIGINT)
-        return heard, server.wait_for_exit()
+        return received, server.wait_for_exit()
 
-    args = {**PATIENT, "save": save}
+    args = {**BUSY_ARGS, "save": save}
     with redis_server(args=args) as redis:
         expected = end(redis)
     assert end(new_server(shards=2, args=args)) == expected
 
 
-def test_a_signal_can_be_taken_back(new_server):
+def test_shutdown_by_signal_can_be_aborted(new_server):
     server = new_server(shards=1, args=THRESHOLD)
-    runner, other = begin_forever(server), server.client(timeout=8)
+    runner, other = start_endless_script(server), server.client(timeout=8)
     await_busy(other, "PING")
     server.process.send_signal(signal.SIGTERM)
     await_log(server, "Received SIGTERM")
@@ -238,10 +238,10 @@ def test_a_signal_can_be_taken_back(new_server):
     assert other("PING") == Status("PONG")
 
 
-def test_a_shutdown_that_came_before_a_script_was_long(new_server):
-    server = new_server(shards=2, args=PATIENT)
+def test_shutdown_sent_before_the_busy_threshold(new_server):
+    server = new_server(shards=2, args=BUSY_ARGS)
     clients = [server.client(timeout=8) for _ in range(2)]
-    begin_forever(server)
+    start_endless_script(server)
     for client in clients:
         client.send("SHUTDOWN")
     assert [client.reply() for client in clients] == [BUSY] * 2
@@ -250,11 +250,11 @@ def test_a_shutdown_that_came_before_a_script_was_long(new_server):
 
 
 @pytest.mark.parametrize("fsync", ["everysec", "always"])
-def test_a_reply_of_before_does_not_wait_for_a_script_that_writes(new_server, fsync):
-    """The turn of the event loop that answers the one client runs the other one's script."""
+def test_an_earlier_reply_is_not_delayed_by_a_writing_script(new_server, fsync):
+    """One event loop iteration replies to the first client and runs the second client's script."""
     server = new_server(shards=1, args={**THRESHOLD, "appendonly": "yes", "appendfsync": fsync})
     reader, writer, other = [server.client(timeout=8) for _ in range(3)]
-    pause = begin_forever(server, "local t = os.clock() while os.clock() < t + 0.03 do end")
+    pause = start_endless_script(server, "local t = os.clock() while os.clock() < t + 0.03 do end")
     reader.send("GET", "key")
     writer.send("EVAL", "redis.call('set', KEYS[1], 1) " + FOREVER, 1, "key")
     assert reader.reply() is None
@@ -264,20 +264,20 @@ def test_a_reply_of_before_does_not_wait_for_a_script_that_writes(new_server, fs
     server.wait_for_exit()
 
 
-def awake_client(server, key):
-    """One whose own thread is not the one that runs the script."""
+def client_on_free_thread(server, key):
+    """Returns a client whose thread is not running the script."""
     for client in [server.client(timeout=8) for _ in range(4)]:
         client.send("GET", key)
         if not client.is_silent(0.3):
             client.reply()
             return client
-    raise AssertionError("nobody is served")
+    raise AssertionError("no client is served")
 
 
 @pytest.mark.parametrize("fsync", ["everysec", "always"])
 @pytest.mark.parametrize("text", ["", "redis.call('set', KEYS[1], 1) "], ids=["reads", "writes"])
-@pytest.mark.parametrize("before", [0, 100], ids=["new", "known"])  # a visitor runs only scripts that have been quick before
-def test_what_others_write_beside_a_busy_script_survives_a_crash(new_server, fsync, text, before):
+@pytest.mark.parametrize("before", [0, 100], ids=["new", "known"])  # another shard's thread runs a script only if it was fast before
+def test_writes_concurrent_with_a_busy_script_survive_a_crash(new_server, fsync, text, before):
     """Includes a write that directly precedes the script on its shard.
 
     The runner first collects its replies from the other shards. Another shard's thread may run the script, and if that
@@ -290,11 +290,11 @@ def test_what_others_write_beside_a_busy_script_survives_a_crash(new_server, fsy
     assert runner.pipeline(*[("SET", key, "0") for key in keys]) == [Status("OK")] * len(keys)
     runner.send_raw(encode("SET", "{key}last", "0") + encode("EVAL", text, 1, "key", "forever"))
     await_busy(others[0], "GET", "key")
-    other = next(client for client in others if b"0" in [client("GET", key) for key in ("k0", "k2")])  # one whose thread is free
+    other = next(client for client in others if b"0" in [client("GET", key) for key in ("k0", "k2")])  # its thread is not running the script
     written = [key for key in keys if other("SET", key, "1") == Status("OK")]
     assert len(written) > 5
     until = time.monotonic() + (1.5 if fsync == "everysec" else 0)
-    while time.monotonic() < until:  # a log that stands still would be noticed after a second
+    while time.monotonic() < until:  # a stalled AOF would be detected after one second
         wait_until(lambda: other("SET", written[0], "1") == Status("OK"))  # BUSY while a shard is starved of CPU
     runner.close()
     server.kill()
@@ -305,17 +305,19 @@ def test_what_others_write_beside_a_busy_script_survives_a_crash(new_server, fsy
     assert client("GET", "key") is None
 
 
-def test_a_crash_takes_back_what_was_answered_in_a_second_and_no_more(new_server):
-    """A script that is not busy yet keeps its shard's log from taking marks. So writes elsewhere wait after a second, however long it goes on."""
+def test_a_crash_loses_at_most_one_second_of_acknowledged_writes(new_server):
+    """A script below the busy threshold blocks epoch markers on its shard, so writes on other shards stall after one
+    second.
+    """
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "everysec", "busy-reply-threshold": "30000"})
-    begin_forever(server)
-    client = awake_client(server, "k2")  # of the other shard
+    start_endless_script(server)
+    client = client_on_free_thread(server, "k2")  # on the other shard
     answered = [time.monotonic()]
     client.send("SET", "k2", 0)
     while not client.is_silent(0.4):
         assert client.reply() == Status("OK")
         answered.append(time.monotonic())
-        assert answered[-1] < answered[0] + 5, "writes do not wait"
+        assert answered[-1] < answered[0] + 5, "writes did not stall"
         client.send("SET", "k2", len(answered) - 1)
     server.kill()
     known = int(server.start().client()("GET", "k2") or -1)
@@ -323,7 +325,7 @@ def test_a_crash_takes_back_what_was_answered_in_a_second_and_no_more(new_server
     assert not lost or lost[-1] - lost[0] < 2
 
 
-def test_a_script_of_few_long_commands_is_noticed_too(new_server):
+def test_a_script_with_few_slow_commands_becomes_busy(new_server):
     server = new_server(shards=2, args=THRESHOLD)
     runner, other = server.client(), server.client()
     runner("SETRANGE", "big", 64_000_000, "x")
@@ -333,8 +335,8 @@ def test_a_script_of_few_long_commands_is_noticed_too(new_server):
     assert "Script killed by user with SCRIPT KILL..." in runner.reply()
 
 
-def test_what_a_pipeline_has_asked_before_its_script_is_answered_while_that_runs(new_server):
-    """Where the script runs on the connection's own shard, which is for one of the two keys."""
+def test_earlier_pipeline_replies_are_sent_while_a_script_runs(new_server):
+    """For one of the two keys, the script runs on the connection's own shard."""
     server = new_server(shards=2, args=THRESHOLD)
     client, other = server.client(), server.client()
     for _ in range(10):
@@ -348,4 +350,4 @@ def test_what_a_pipeline_has_asked_before_its_script_is_answered_while_that_runs
             assert "Script killed by user" in client.reply()
             if is_early:
                 return
-    raise AssertionError("no reply came before its script was over")
+    raise AssertionError("no reply arrived before the script finished")

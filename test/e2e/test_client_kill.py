@@ -1,4 +1,4 @@
-"""CLIENT KILL over the connections of all shards."""
+"""CLIENT KILL across shards."""
 
 import time
 
@@ -23,7 +23,7 @@ def test_kill_by_address_closes_that_connection_only(server):
     assert clients[0]("PING") == "PONG"
 
 
-def test_kill_by_number_counts_what_it_closed(server):
+def test_kill_by_id_returns_the_count(server):
     clients = [server.client() for _ in range(8)]
     ids = [c("CLIENT", "ID") for c in clients]
     for victim, number in zip(clients[1:], ids[1:]):
@@ -32,7 +32,7 @@ def test_kill_by_number_counts_what_it_closed(server):
         assert clients[0]("CLIENT", "KILL", "ID", number) == 0
 
 
-def test_kill_by_kind_closes_all_but_the_caller(server):
+def test_kill_by_type_closes_all_but_the_caller(server):
     clients = [server.client() for _ in range(12)]
     for c in clients:
         c("PING")
@@ -45,11 +45,11 @@ def test_kill_by_kind_closes_all_but_the_caller(server):
 
 
 def test_a_client_that_kills_itself_gets_its_answer_first(server):
-    for call, answer in (("CLIENT KILL ID {id} SKIPME no", 1), ("CLIENT KILL {addr}", "OK"),
+    for call, reply in (("CLIENT KILL ID {id} SKIPME no", 1), ("CLIENT KILL {addr}", "OK"),
                          ("CLIENT KILL ADDR {addr} SKIPME no", 1)):
         client = server.client()
         number = client("CLIENT", "ID")
-        assert client.do(call.format(id=number, addr=address(client))) == answer
+        assert client.do(call.format(id=number, addr=address(client))) == reply
         with pytest.raises(Closed):
             client.read()
 
@@ -91,7 +91,7 @@ def test_unix_socket_clients_are_killed_by_their_path(server):
     assert one.is_closed()
 
 
-def test_a_killed_client_with_commands_under_way_takes_nothing_with_it(server):
+def test_killing_a_client_with_commands_in_flight_is_safe(server):
     killer = server.client()
     for round_number in range(20):
         victim = server.client()
@@ -104,7 +104,7 @@ def test_a_killed_client_with_commands_under_way_takes_nothing_with_it(server):
     assert killer("DBSIZE") <= 400
 
 
-@pytest.mark.parametrize("call, answer", [
+@pytest.mark.parametrize("call, reply", [
     ("CLIENT KILL", "ERR wrong number of arguments for 'client|kill' command"),
     ("CLIENT KILL 1.1.1.1:1", "ERR No such client"),
     ("CLIENT KILL ID x", "ERR client-id should be greater than 0"),
@@ -117,5 +117,5 @@ def test_a_killed_client_with_commands_under_way_takes_nothing_with_it(server):
     ("CLIENT KILL MAXAGE x", "ERR maxage is not an integer or out of range"),
     ("CLIENT KILL MAXAGE 0", "ERR maxage should be greater than 0"),
 ])
-def test_mistakes_are_told_as_redis_tells_them(server, call, answer):
-    assert server.client().do(call) == Error(answer)
+def test_errors_match_redis(server, call, reply):
+    assert server.client().do(call) == Error(reply)

@@ -1,4 +1,4 @@
-"""Limits that clients meet: output and input buffers, idle time, their number, and who may come at all."""
+"""Client limits: output and query buffers, idle timeout, maxclients, maxmemory-clients and protected mode."""
 
 import os
 import re
@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from support.resp import Client, Closed, Error, Status, encode, info_dict
+from support.resp import Client, Closed, Error, encode, info_dict
 from support.wait import wait_for_info, wait_until
 
 
@@ -23,13 +23,13 @@ def log_has(server, text):
     return text in server.log_since_start()
 
 
-def test_a_hard_output_limit_closes_who_does_not_read(server):
+def test_hard_output_limit_closes_a_client_that_does_not_read(server):
     control = server.client()
     fill(control, "big", 1_000_000)
     assert control("CONFIG", "SET", "client-output-buffer-limit", "normal 8000000 0 0") == "OK"
-    greedy = server.client()
-    number = greedy("CLIENT", "ID")
-    flood(greedy, b"GET big\r\n", 40)
+    non_reading = server.client()
+    number = non_reading("CLIENT", "ID")
+    flood(non_reading, b"GET big\r\n", 40)
     wait_until(lambda: control("CLIENT", "LIST", "ID", number) == b"")
     wait_until(lambda: log_has(server, f"Client id={number} "))
     assert log_has(server, "closed for overcoming of output buffer limits.")
@@ -37,10 +37,10 @@ def test_a_hard_output_limit_closes_who_does_not_read(server):
     assert control("PING") == "PONG"
 
 
-def test_everything_that_a_client_does_not_read_is_shown_as_waiting(server):
-    listener, control = server.client(), server.client()
-    number = listener("CLIENT", "ID")
-    listener("SUBSCRIBE", "news")
+def test_all_unread_output_is_reported(server):
+    subscriber, control = server.client(), server.client()
+    number = subscriber("CLIENT", "ID")
+    subscriber("SUBSCRIBE", "news")
     for _ in range(100):
         flood(control, b"PUBLISH news " + b"x" * 1000 + b"\r\n", 200)
         assert {control.read() for _ in range(200)} == {1}
@@ -48,7 +48,7 @@ def test_everything_that_a_client_does_not_read_is_shown_as_waiting(server):
         if not line or int(re.search(r" omem=(\d+)", line)[1]) > 1_000_000:
             break
     assert " obl=0 " in line
-    listener.close()
+    subscriber.close()
 
 
 def test_a_single_reply_over_the_hard_limit_is_not_sent(server):
@@ -60,16 +60,16 @@ def test_a_single_reply_over_the_hard_limit_is_not_sent(server):
     assert control("CONFIG", "SET", "client-output-buffer-limit", "normal 0 0 0") == "OK"
 
 
-def test_a_soft_output_limit_closes_after_its_time(server):
+def test_soft_output_limit_closes_after_its_duration(server):
     control = server.client()
     fill(control, "big", 1_000_000)
     assert control("CONFIG", "SET", "client-output-buffer-limit", "normal 0 5000000 1") == "OK"
-    greedy = server.client()
-    number = greedy("CLIENT", "ID")
-    begun = time.monotonic()
-    flood(greedy, b"GET big\r\n", 30)
+    non_reading = server.client()
+    number = non_reading("CLIENT", "ID")
+    started_at = time.monotonic()
+    flood(non_reading, b"GET big\r\n", 30)
     wait_until(lambda: control("CLIENT", "LIST", "ID", number) == b"", seconds=20)
-    assert time.monotonic() - begun > 0.9
+    assert time.monotonic() - started_at > 0.9
 
 
 def test_a_client_that_reads_in_time_survives_a_soft_limit(server):
@@ -86,14 +86,14 @@ def test_a_client_that_reads_in_time_survives_a_soft_limit(server):
 
 
 def test_a_client_may_write_everything_before_it_reads(server):
-    """Redis keeps the replies, whatever they amount to; so do we, and they come in order and whole."""
+    """As in Redis, replies of any total size are buffered and delivered complete and in order."""
     client = server.client(timeout=60)
     keys = [f"big{i}" for i in range(8)]
     for i, key in enumerate(keys):
         client("SET", key, f"{i}" * 100_000)
     rounds = 120
     requests = b"".join(encode("GET", keys[i % 8]) + encode("ECHO", f"{i}:" + "y" * 20_000) for i in range(8 * rounds))
-    client.send_raw(requests)  # some 20 MB; the replies are 115 MB
+    client.send_raw(requests)  # about 20 MB; the replies are 115 MB
     other = server.client()
     deadline = time.monotonic() + 20
     while "omem=0 " in next(line for line in other("CLIENT", "LIST").decode().splitlines() if "cmd=echo" in line or "cmd=get" in line):
@@ -104,7 +104,7 @@ def test_a_client_may_write_everything_before_it_reads(server):
     client("DEL", *keys)
 
 
-def test_too_much_unfinished_input_closes_the_client(server):
+def test_query_buffer_limit_closes_the_client(server):
     control = server.client()
     assert control("CONFIG", "SET", "client-query-buffer-limit", "1048576") == "OK"
     client = server.client()
@@ -117,7 +117,7 @@ def test_too_much_unfinished_input_closes_the_client(server):
     assert int(info_dict(control("INFO", "stats"))["client_query_buffer_limit_disconnections"]) >= 1
 
 
-def test_strangers_have_small_limits(new_server):
+def test_unauthenticated_clients_have_lower_limits(new_server):
     for shards in (1, 2, 7):
         server = new_server(shards=shards, args={"requirepass": "secret"}, start=False)
         server.start(wait=False)
@@ -130,14 +130,14 @@ def test_strangers_have_small_limits(new_server):
         long.send_raw(b"*2\r\n$4\r\nECHO\r\n$20000\r\n")
         assert long.read() == Error("ERR Protocol error: unauthenticated bulk length")
         assert long.is_closed()
-        deaf = server.client()
+        non_reader = server.client()
         try:
             for _ in range(300):
-                deaf.send_raw(b"GET k\r\n" * 1000)
+                non_reader.send_raw(b"GET k\r\n" * 1000)
         except (BrokenPipeError, ConnectionResetError):
             pass
         else:
-            assert deaf.is_closed()
+            assert non_reader.is_closed()
         known = server.client()
         assert known("GET", "k") == Error("NOAUTH Authentication required.")
         assert known("AUTH", "secret") == "OK"
@@ -147,12 +147,12 @@ def test_strangers_have_small_limits(new_server):
 def test_http_requests_are_refused_and_logged_once(new_server):
     for shards in (1, 2, 7):
         server = new_server(shards=shards)
-        keeper = server.client()
+        protected = server.client()
         for request in (b"POST / HTTP/1.1\r\nHost: x\r\n\r\nSET k v\r\n", b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\nSET k v\r\n"):
             browser = server.client()
             browser.send_raw(request)
             assert browser.is_closed()
-        assert keeper("GET", "k") is None
+        assert protected("GET", "k") is None
         log = server.log_since_start()
         assert log.count("Possible SECURITY ATTACK detected.") == 1
         assert re.search(r"Connection from 127\.0\.0\.1:\d+ aborted\.", log)
@@ -170,7 +170,7 @@ def test_idle_clients_are_disconnected(server):
     assert control("PING") == "PONG"
 
 
-def test_a_monitor_is_not_idle(server):
+def test_monitors_are_exempt_from_the_idle_timeout(server):
     control, watcher = server.client(), server.client()
     watcher("MONITOR")
     idle = server.client()("CLIENT", "ID")
@@ -179,7 +179,7 @@ def test_a_monitor_is_not_idle(server):
     assert b" flags=O " in control("CLIENT", "LIST")
 
 
-def test_one_client_too_many_is_told_so(new_server):
+def test_exceeding_maxclients_returns_an_error(new_server):
     for shards in (1, 2, 7):
         server = new_server(shards=shards, args={"maxclients": "10"})
         clients = [server.client()]
@@ -191,11 +191,11 @@ def test_one_client_too_many_is_told_so(new_server):
         assert extra.read() == Error("ERR max number of clients reached")
         assert extra.is_closed()
         clients.pop().close()
-        wait_until(lambda: answers(server))
+        wait_until(lambda: responds(server))
         assert int(info_dict(clients[0]("INFO", "stats"))["rejected_connections"]) >= 1
 
 
-def answers(server):
+def responds(server):
     client = server.client()
     try:
         return client("PING") == "PONG"
@@ -214,17 +214,17 @@ def own_address():
     return None if address.startswith("127.") or address == "0.0.0.0" else address
 
 
-def test_protected_mode_refuses_other_machines(new_server):
+def test_protected_mode_rejects_remote_clients(new_server):
     address = own_address()
     if not address:
-        pytest.skip("this machine has no address but loopback")
+        pytest.skip("no non-loopback address")
     server = new_server(shards=2, args={"bind": "*"})
-    with Client(server.port, host=address) as stranger:
-        assert stranger.read().code == "DENIED"
-        assert stranger.is_closed()
+    with Client(server.port, host=address) as remote:
+        assert remote.read().code == "DENIED"
+        assert remote.is_closed()
     assert server.client()("CONFIG", "SET", "protected-mode", "no") == "OK"
-    with Client(server.port, host=address) as guest:
-        assert guest("PING") == "PONG"
+    with Client(server.port, host=address) as allowed_remote:
+        assert allowed_remote("PING") == "PONG"
 
 
 def test_keepalive_is_set_on_connections(server):
@@ -233,7 +233,7 @@ def test_keepalive_is_set_on_connections(server):
     port = client.sock.getsockname()[1]
     sockets = os.popen("ss -tno state established 2>/dev/null").read()
     if not sockets:
-        pytest.skip("no tool to look at sockets")
+        pytest.skip("no socket inspection tool is installed")
     line = [l for l in sockets.splitlines() if f":{server.port} " in l and f":{port}" in l]
     assert any("keepalive" in l for l in line)
 
@@ -250,7 +250,7 @@ def test_memory_of_connections_is_counted(server):
 
 
 @pytest.mark.parametrize("shards", (1, 2, 7))
-def test_a_pipeline_longer_than_the_bound_goes_on_when_replies_wait_for_the_disk(new_server, shards):
+def test_a_pipeline_over_the_limit_resumes_with_replies_pending_fsync(new_server, shards):
     server = new_server(shards=shards, args={"appendonly": "yes", "appendfsync": "always"})
     client = server.client()
     count = 5000
@@ -259,51 +259,51 @@ def test_a_pipeline_longer_than_the_bound_goes_on_when_replies_wait_for_the_disk
     assert client("DBSIZE") == count
 
 
-def test_the_heaviest_clients_go_first_when_all_are_too_heavy(server):
-    """maxmemory-clients: requests that are not complete weigh, too."""
-    asker = server.client()
+def test_client_eviction_closes_the_largest_clients_first(server):
+    """Incomplete requests count toward maxmemory-clients."""
+    observer = server.client()
     clients = [server.client() for _ in range(6)]
     for i, client in enumerate(clients):
         client.send_raw(b"*2\r\n$4\r\nECHO\r\n$5000000\r\n" + b"x" * (i + 1) * 100000)
 
     def input_bytes():
-        return sum(int(size) for size in re.findall(rb" qbuf=(\d+)", asker("CLIENT", "LIST")))
+        return sum(int(size) for size in re.findall(rb" qbuf=(\d+)", observer("CLIENT", "LIST")))
 
     wait_until(lambda: input_bytes() >= 2100000)
-    asker("CONFIG", "SET", "maxmemory-clients", "1500000")
+    observer("CONFIG", "SET", "maxmemory-clients", "1500000")
     assert clients[5].is_closed()
     assert clients[0].is_silent() and clients[1].is_silent()
-    assert 0 < int(info_dict(asker("INFO"))["evicted_clients"]) < 6
-    asker("CONFIG", "SET", "maxmemory-clients", "0")
+    assert 0 < int(info_dict(observer("INFO"))["evicted_clients"]) < 6
+    observer("CONFIG", "SET", "maxmemory-clients", "0")
 
 
 @pytest.mark.parametrize("command", (["WATCH"], ["SUBSCRIBE"], ["PSUBSCRIBE"], ["CLIENT", "TRACKING", "ON", "BCAST", "PREFIX"]))
-def test_what_a_client_watches_or_listens_to_is_counted(server, command):
+def test_watched_keys_and_subscriptions_count_as_client_memory(server, command):
     control = server.client()
     control("CLIENT", "NO-EVICT", "ON")
     assert control("CONFIG", "SET", "maxmemory-clients", 200_000) == "OK"
-    greedy = server.client()
+    non_reading = server.client()
     with pytest.raises((Closed, ConnectionError)):
         for i in range(100):
-            greedy(*command, f"{i:05}" + "x" * 5000)
+            non_reading(*command, f"{i:05}" + "x" * 5000)
     assert control("CONFIG", "SET", "maxmemory-clients", 0) == "OK"
 
 
-def test_queued_commands_weigh(server):
+def test_queued_commands_count_as_client_memory(server):
     control = server.client()
     control("CLIENT", "NO-EVICT", "ON")
     assert control("CONFIG", "SET", "maxmemory-clients", 2_000_000) == "OK"
-    greedy = server.client()
-    greedy("MULTI")
+    non_reading = server.client()
+    non_reading("MULTI")
     with pytest.raises((Closed, ConnectionError)):
         for _ in range(10):
-            greedy("SET", "k", "x" * 500_000)
+            non_reading("SET", "k", "x" * 500_000)
     assert control("EXISTS", "k") == 0
     assert control("CONFIG", "SET", "maxmemory-clients", 0) == "OK"
 
 
-def test_who_is_over_his_own_limit_goes_before_the_heaviest(server):
-    """Output over client-output-buffer-limit does not push others out of maxmemory-clients."""
+def test_output_limit_applies_before_client_eviction(server):
+    """Output over client-output-buffer-limit does not cause other clients to be evicted."""
     control = server.client()
     fill(control, "big", 4_000_000)
     heavy = server.client()
@@ -311,18 +311,18 @@ def test_who_is_over_his_own_limit_goes_before_the_heaviest(server):
     heavy.send_raw(b"*2\r\n$4\r\nECHO\r\n$6000000\r\n" + b"x" * 5_000_000)
     wait_until(lambda: b" qbuf=5000000 " in bytes(control("CLIENT", "LIST", "ID", number)))
     control("CONFIG", "SET", "maxmemory-clients", 8_000_000, "client-output-buffer-limit", "normal 3000000 0 0")
-    greedy = server.client()
-    greedy.send("GET", "big")
-    assert greedy.is_closed()
+    non_reading = server.client()
+    non_reading.send("GET", "big")
+    assert non_reading.is_closed()
     assert heavy.is_silent()
     control("CONFIG", "SET", "maxmemory-clients", 0, "client-output-buffer-limit", "normal 0 0 0")
 
 
-def test_a_protected_client_is_not_closed(server):
+def test_a_no_evict_client_is_not_evicted(server):
     client, other = server.client(), server.client()
     client("CLIENT", "NO-EVICT", "on")
     client("CONFIG", "SET", "maxmemory-clients", "1mb")
-    client.send_raw(b"*2\r\n$4\r\nECHO\r\n$3000000\r\n" + b"x" * 2000000)  # it weighs until the rest has come
+    client.send_raw(b"*2\r\n$4\r\nECHO\r\n$3000000\r\n" + b"x" * 2000000)  # counts until the request is complete
     assert other.is_closed()
     client.send_raw(b"x" * 1000000 + b"\r\n")
     assert client.read() == b"x" * 3000000

@@ -1,4 +1,4 @@
-"""CLIENT: what a client says about itself, and what the server tells about its clients."""
+"""CLIENT LIST, CLIENT INFO and per-connection settings."""
 
 import time
 
@@ -19,14 +19,14 @@ def address(client):
     return f"{host}:{port}"
 
 
-def test_every_connection_has_a_number_of_its_own_that_rises(server):
+def test_client_ids_are_unique_and_increasing(server):
     clients = [server.client() for _ in range(20)]
     ids = [c("CLIENT", "ID") for c in clients]
     assert ids == sorted(ids) and len(set(ids)) == len(ids)
     assert [c("CLIENT", "ID") for c in clients] == ids
 
 
-def test_list_shows_the_connections_of_all_shards_in_order_of_arrival(server):
+def test_list_shows_all_shards_in_connection_order(server):
     clients = [server.client() for _ in range(20)]
     ids = [c("CLIENT", "ID") for c in clients]
     listed = rows(clients[3]("CLIENT", "LIST"))
@@ -35,14 +35,14 @@ def test_list_shows_the_connections_of_all_shards_in_order_of_arrival(server):
     assert len({row["io-thread"] for row in listed}) == min(server.shards, 20)
 
 
-def test_a_line_has_all_fields_in_their_order(server):
+def test_field_order(server):
     client = server.client()
     text = bytes(client("CLIENT", "INFO")).decode()
     assert text.endswith("\n") and text.count("\n") == 1
     assert [pair.split("=")[0] for pair in text.split()] == FIELDS
 
 
-def test_a_line_of_a_client_in_a_transaction(server):
+def test_fields_in_a_transaction(server):
     client, control = server.client(3), server.client()
     number = client("CLIENT", "ID")
     for line in ("CLIENT TRACKING ON BCAST", "MULTI", "GET a", "GET", "GET b"):
@@ -53,7 +53,7 @@ def test_a_line_of_a_client_in_a_transaction(server):
     assert b" cmd=NULL " in control("CLIENT", "LIST", "ID", number)
 
 
-def test_a_line_tells_the_truth(server):
+def test_fields_reflect_the_connection_state(server):
     client = server.client()
     client("SELECT", "3")
     client("CLIENT", "SETNAME", "me")
@@ -70,7 +70,7 @@ def test_a_line_tells_the_truth(server):
     assert int(row["tot-mem"]) > 0
 
 
-def test_a_line_tells_what_of_the_input_is_used(server):
+def test_fields_report_query_buffer_usage(server):
     client, other = server.client(), server.client()
     number = other("CLIENT", "ID")
     assert rows(client("CLIENT", "LIST"))[-2]["qbuf"] == "26"  # the command itself
@@ -78,12 +78,12 @@ def test_a_line_tells_what_of_the_input_is_used(server):
     assert rows(client("CLIENT", "LIST", "ID", number))[0]["qbuf"] == "0"
     other.send_raw(b"*2\r\n$4\r\nECHO\r\n$5000\r\n" + b"x" * 3000)
     deadline = time.monotonic() + 30
-    while (row := rows(client("CLIENT", "LIST", "ID", number))[0])["qbuf"] != "3000":  # what has been understood is in argv-mem
+    while (row := rows(client("CLIENT", "LIST", "ID", number))[0])["qbuf"] != "3000":  # parsed arguments count in argv-mem
         assert time.monotonic() < deadline
     assert int(row["argv-mem"]) >= 21 and int(row["tot-mem"]) > 3000
 
 
-def test_the_last_command_of_others_is_shown_by_its_full_name(server):
+def test_cmd_field_shows_the_full_command_name(server):
     one, two = server.client(), server.client()
     one("CONFIG", "GET", "port")
     assert rows(two("CLIENT", "LIST", "ID", one("CLIENT", "ID")))[0]["cmd"] == "client|id"
@@ -103,7 +103,7 @@ def test_resp3_gives_lists_as_verbatim_text(server):
     assert rows(client("CLIENT", "INFO"))[0]["resp"] == "3"
 
 
-def test_list_can_be_asked_for_some_numbers_and_kinds(server):
+def test_list_filters_by_id_and_type(server):
     clients = [server.client() for _ in range(9)]
     ids = [c("CLIENT", "ID") for c in clients]
     wanted = [ids[7], ids[2], 1 << 60]
@@ -123,7 +123,7 @@ def test_a_closed_connection_leaves_the_list(server):
     pytest.fail("still listed")
 
 
-@pytest.mark.parametrize("call, answer", [
+@pytest.mark.parametrize("call, reply", [
     ("CLIENT LIST TYPE foo", "ERR Unknown client type 'foo'"),
     ("CLIENT LIST ID", "ERR syntax error"),
     ("CLIENT LIST ID 1 x", "ERR Invalid client ID"),
@@ -140,11 +140,11 @@ def test_a_closed_connection_leaves_the_list(server):
     ("CLIENT UNBLOCK x", "ERR value is not an integer or out of range"),
     ("CLIENT UNBLOCK 1 now", "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
 ])
-def test_mistakes_are_told_as_redis_tells_them(server, call, answer):
-    assert server.client().do(call) == Error(answer)
+def test_errors_match_redis(server, call, reply):
+    assert server.client().do(call) == Error(reply)
 
 
-def test_a_name_can_be_taken_back(server):
+def test_client_name_can_be_cleared(server):
     client = server.client()
     assert client("CLIENT", "GETNAME") is None
     assert client("CLIENT", "SETNAME", "x") == "OK"
@@ -159,7 +159,7 @@ def test_help_lists_subcommands(server):
     assert lines[-2:] == ["HELP", "    Print this help."] or lines[-2] == "HELP"
 
 
-def test_no_touch_leaves_the_access_time_alone(server):
+def test_no_touch_preserves_the_access_time(server):
     client = server.client()
     client("SET", "k", "v")
     client("CLIENT", "NO-TOUCH", "on")
@@ -167,7 +167,7 @@ def test_no_touch_leaves_the_access_time_alone(server):
     assert client("CLIENT", "NO-TOUCH", "off") == "OK"
 
 
-def test_touch_touches_also_for_who_touches_nothing_else(server):
+def test_touch_overrides_no_touch(server):
     client = server.client()
     client("CONFIG", "SET", "maxmemory-policy", "allkeys-lfu", "lfu-log-factor", "0")
     client("SET", "k", "v")
@@ -218,7 +218,7 @@ def test_replies_are_skipped_in_the_middle_of_a_pipeline(server):
     assert client("PING") == Status("PONG")
 
 
-def test_reset_forgets_what_the_client_has_said(server):
+def test_reset_clears_client_settings(server):
     client = server.client(3)
     client("SELECT", "5")
     client("CLIENT", "SETNAME", "x")

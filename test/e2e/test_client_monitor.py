@@ -19,7 +19,7 @@ def address(client):
     return f"{host}:{port}"
 
 
-def shown(client, count):
+def read_monitor_lines(client, count):
     """The next lines as (db, address, command)."""
     found = []
     for _ in range(count):
@@ -32,7 +32,7 @@ def shown(client, count):
 def test_commands_of_one_client_are_shown_in_their_order(server):
     watcher, client = monitor(server), server.client()
     client.pipeline(*[("SET", f"k{i}", i) for i in range(50)])
-    assert shown(watcher, 50) == [(0, address(client), f'"SET" "k{i}" "{i}"') for i in range(50)]
+    assert read_monitor_lines(watcher, 50) == [(0, address(client), f'"SET" "k{i}" "{i}"') for i in range(50)]
 
 
 def test_every_monitor_sees_the_clients_of_every_shard(server):
@@ -44,35 +44,35 @@ def test_every_monitor_sees_the_clients_of_every_shard(server):
     expected = {(0, address(c), '"SELECT" "2"') for c in clients}
     expected |= {(2, address(c), f'"GET" "k{i}"') for i, c in enumerate(clients)}
     for watcher in watchers:
-        assert set(shown(watcher, 16)) == expected
+        assert set(read_monitor_lines(watcher, 16)) == expected
 
 
-def test_a_command_over_several_shards_is_shown_once(server):
+def test_a_cross_shard_command_is_shown_once(server):
     watcher, client = monitor(server), server.client()
     keys = [f"k{i}" for i in range(20)]
     client("MGET", *keys)
     client("PING")
-    assert [line[2] for line in shown(watcher, 2)] == [" ".join(f'"{w}"' for w in ["MGET", *keys]), '"PING"']
+    assert [line[2] for line in read_monitor_lines(watcher, 2)] == [" ".join(f'"{w}"' for w in ["MGET", *keys]), '"PING"']
 
 
 def test_a_script_is_shown_before_its_calls(server):
     watcher, client = monitor(server), server.client()
     client("SELECT", 2)
-    assert shown(watcher, 1) == [(0, address(client), '"SELECT" "2"')]
+    assert read_monitor_lines(watcher, 1) == [(0, address(client), '"SELECT" "2"')]
     for key in ("a", "b", "c", "d"):
         client("EVAL", "redis.call('set', KEYS[1], ARGV[1])", 1, key, "v")
-        assert shown(watcher, 2) == [(2, address(client), f'"EVAL" "redis.call(\'set\', KEYS[1], ARGV[1])" "1" "{key}" "v"'),
+        assert read_monitor_lines(watcher, 2) == [(2, address(client), f'"EVAL" "redis.call(\'set\', KEYS[1], ARGV[1])" "1" "{key}" "v"'),
                                      (2, "lua", f'"set" "{key}" "v"')]
     client("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function(keys) return redis.call('GET', keys[1]) end)")
     assert client("FCALL", "f", 1, "a") == b"v"
-    assert [line[1:] for line in shown(watcher, 3)][1:] == [(address(client), '"FCALL" "f" "1" "a"'), ("lua", '"GET" "a"')]
+    assert [line[1:] for line in read_monitor_lines(watcher, 3)][1:] == [(address(client), '"FCALL" "f" "1" "a"'), ("lua", '"GET" "a"')]
 
 
-def test_the_calls_of_a_script_that_is_run_again_elsewhere_are_shown_once(server):
+def test_calls_of_a_retried_script_are_shown_once(server):
     watcher, client = monitor(server), server.client()
     client("EVAL", "for i = 1, 20 do redis.call('incr', 'n' .. i) end", 0)
     client("ECHO", "end")
-    lines = [line[2] for line in shown(watcher, 22)]
+    lines = [line[2] for line in read_monitor_lines(watcher, 22)]
     assert lines[0].startswith('"EVAL"')
     assert lines[1:] == [f'"incr" "n{i}"' for i in range(1, 21)] + ['"ECHO" "end"']
 
@@ -80,10 +80,10 @@ def test_the_calls_of_a_script_that_is_run_again_elsewhere_are_shown_once(server
 def test_arguments_are_quoted(server):
     watcher, client = monitor(server), server.client()
     client("ECHO", b'a"b\\c\n\r\t\a\b\x00\xff~ ')
-    assert shown(watcher, 1)[0][2] == r'"ECHO" "a\"b\\c\n\r\t\a\b\x00\xff~ "'
+    assert read_monitor_lines(watcher, 1)[0][2] == r'"ECHO" "a\"b\\c\n\r\t\a\b\x00\xff~ "'
 
 
-def test_passwords_and_administration_are_not_shown(server):
+def test_passwords_and_admin_commands_are_not_shown(server):
     watcher, client = monitor(server), server.client()
     client("AUTH", "secret")
     client("AUTH", "default", "secret")
@@ -93,7 +93,7 @@ def test_passwords_and_administration_are_not_shown(server):
     client("SET", "k")
     client("NOSUCH")
     client("PING")
-    assert [line[2] for line in shown(watcher, 4)] == [
+    assert [line[2] for line in read_monitor_lines(watcher, 4)] == [
         '"AUTH" "(redacted)"', '"AUTH" "(redacted)" "(redacted)"', '"HELLO" "2" "AUTH" "(redacted)" "(redacted)"', '"PING"']
 
 
@@ -106,16 +106,16 @@ def test_the_monitor_sees_its_own_commands_after_the_ok(server):
     assert any(line.endswith(' "PING"') for line in rest)
 
 
-def test_a_monitor_may_not_touch_keys(server):
+def test_a_monitor_cannot_access_keys(server):
     watcher = monitor(server)
     assert watcher("GET", "k") == Error("ERR Replica can't interact with the keyspace")
     assert watcher("SET", "k", "v") == Error("ERR Replica can't interact with the keyspace")
 
 
-def test_reset_and_quit_end_it(server):
+def test_reset_and_quit_leave_monitor_mode(server):
     watcher, client = monitor(server), server.client()
     client("PING")
-    shown(watcher, 1)
+    read_monitor_lines(watcher, 1)
     watcher.send("RESET")
     replies = [watcher.read()]
     while replies[-1] != "RESET":
@@ -133,7 +133,7 @@ def test_reset_and_quit_end_it(server):
     assert client("PING") == "PONG"
 
 
-def test_it_shows_in_the_client_list_and_ends_with_its_connection(server):
+def test_a_monitor_is_listed_until_it_disconnects(server):
     watcher, client = monitor(server), server.client()
     assert b" flags=O " in client("CLIENT", "LIST")
     watcher.close()
@@ -147,10 +147,10 @@ def test_it_shows_in_the_client_list_and_ends_with_its_connection(server):
 def test_a_unix_socket_is_shown_by_its_path(server):
     watcher, client = monitor(server), server.client(unix=True)
     client("PING")
-    assert shown(watcher, 1)[0] == (0, f"unix:{server.unix_path}", '"PING"')
+    assert read_monitor_lines(watcher, 1)[0] == (0, f"unix:{server.unix_path}", '"PING"')
 
 
-def test_a_monitor_that_does_not_read_meets_its_output_limit(server):
+def test_output_limit_applies_to_monitors(server):
     control = server.client()
     assert control("CONFIG", "SET", "client-output-buffer-limit", "normal 1000000 0 0") == "OK"
     watcher, client = monitor(server), server.client()

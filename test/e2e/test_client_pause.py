@@ -1,4 +1,4 @@
-"""CLIENT PAUSE and UNPAUSE over all shards."""
+"""CLIENT PAUSE and UNPAUSE across shards."""
 
 import time
 
@@ -9,7 +9,7 @@ from support.resp import Error, info_dict
 KEYS = [f"key:{i}" for i in range(24)]
 
 
-def test_writes_wait_on_every_shard_and_reads_go_on(server):
+def test_pause_write_blocks_writes_on_all_shards_but_not_reads(server):
     control = server.client()
     control("MSET", *[x for k in KEYS for x in (k, "old")])
     assert control("CLIENT", "PAUSE", "60000", "WRITE") == "OK"
@@ -24,7 +24,7 @@ def test_writes_wait_on_every_shard_and_reads_go_on(server):
     assert control("MGET", *KEYS) == [b"new"] * len(KEYS)
 
 
-def test_writes_over_several_shards_wait_too(server):
+def test_cross_shard_writes_are_paused(server):
     control, writer = server.client(), server.client()
     assert control("CLIENT", "PAUSE", "60000", "write") == "OK"
     writer.send("MSET", *[x for k in KEYS for x in (k, "v")])
@@ -34,7 +34,7 @@ def test_writes_over_several_shards_wait_too(server):
     assert writer.reply() == "OK"
 
 
-def test_messages_and_counts_that_may_be_cached_wait_as_writes_do(server):
+def test_may_replicate_commands_are_paused(server):
     control, publisher, counter = server.client(), server.client(), server.client()
     control("PFADD", "hll", "x")
     assert control("CLIENT", "PAUSE", "60000", "WRITE") == "OK"
@@ -45,7 +45,7 @@ def test_messages_and_counts_that_may_be_cached_wait_as_writes_do(server):
     assert (publisher.reply(), counter.reply()) == (0, 1)
 
 
-def test_scripts_wait_unless_they_say_that_they_do_not_write(server):
+def test_scripts_are_paused_unless_declared_read_only(server):
     control, client, writer = server.client(), server.client(), server.client()
     control("MSET", "k", "v", "other", "w")
     control("FUNCTION", "LOAD", "#!lua name=l\n"
@@ -62,39 +62,39 @@ def test_scripts_wait_unless_they_say_that_they_do_not_write(server):
     assert writer.reply() == 1
 
 
-def test_a_pause_ends_by_itself(server):
+def test_pause_times_out(server):
     control, writer = server.client(), server.client()
-    begun = time.monotonic()
+    started_at = time.monotonic()
     assert control("CLIENT", "PAUSE", "300", "WRITE") == "OK"
     assert writer("SET", "k", "v") == "OK"
-    assert time.monotonic() - begun > 0.25
+    assert time.monotonic() - started_at > 0.25
 
 
-def test_a_pause_of_everything_holds_reads_and_lasts_its_time(server):
+def test_pause_all_blocks_reads_until_its_timeout(server):
     clients = [server.client() for _ in range(8)]
     control = server.client()
     for c in clients:
         c("PING")
-    begun = time.monotonic()
+    started_at = time.monotonic()
     assert control("CLIENT", "PAUSE", "400") == "OK"
     for c in clients:
         c.send("GET", "k")
         c.send("PING")
-    assert all(c.is_silent(0.01) for c in clients) or time.monotonic() - begun > 0.35
+    assert all(c.is_silent(0.01) for c in clients) or time.monotonic() - started_at > 0.35
     for c in clients:
         assert (c.reply(), c.reply()) == (None, "PONG")
-    assert time.monotonic() - begun > 0.35
+    assert time.monotonic() - started_at > 0.35
 
 
-def test_what_follows_a_pause_in_the_same_pipeline_waits(server):
+def test_pause_applies_to_the_rest_of_its_pipeline(server):
     client = server.client()
-    begun = time.monotonic()
+    started_at = time.monotonic()
     replies = client.pipeline("CLIENT PAUSE 200 ALL", "SET k v", "GET k")
     assert replies == ["OK", "OK", b"v"]
-    assert time.monotonic() - begun > 0.15
+    assert time.monotonic() - started_at > 0.15
 
 
-def test_a_pipeline_keeps_its_order_over_a_pause(server):
+def test_pipeline_order_is_preserved_across_a_pause(server):
     control, client = server.client(), server.client()
     control("CLIENT", "PAUSE", "60000", "WRITE")
     for i in range(200):
@@ -107,7 +107,7 @@ def test_a_pipeline_keeps_its_order_over_a_pause(server):
         assert client.reply() == b"%d" % (i // 5 + 1)
 
 
-def test_a_later_pause_shortens_nothing(server):
+def test_a_second_pause_does_not_shorten_the_first(server):
     control, client = server.client(), server.client()
     control("CLIENT", "PAUSE", "60000", "WRITE")
     client.send("SET", "k", "v")
@@ -118,7 +118,7 @@ def test_a_later_pause_shortens_nothing(server):
     assert client.reply() == "OK"
 
 
-def test_keys_do_not_vanish_during_a_pause(server):
+def test_keys_are_not_deleted_during_a_pause(server):
     control = server.client()
     for key in KEYS:
         control("SET", key, "v", "PX", "50")
@@ -132,7 +132,7 @@ def test_keys_do_not_vanish_during_a_pause(server):
         time.sleep(0.01)
 
 
-def test_waiting_clients_can_be_killed_or_leave(server):
+def test_paused_clients_can_be_killed_or_disconnect(server):
     control, killed, leaving = server.client(), server.client(), server.client()
     number = killed("CLIENT", "ID")
     leaving("PING")
@@ -149,7 +149,7 @@ def test_waiting_clients_can_be_killed_or_leave(server):
     assert control("GET", "a") is None
 
 
-def test_refused_commands_are_answered_during_a_pause(server):
+def test_invalid_commands_fail_immediately_during_a_pause(server):
     control, client = server.client(), server.client()
     control("CLIENT", "PAUSE", "60000", "WRITE")
     assert client("SET", "k") == Error("ERR wrong number of arguments for 'set' command")
@@ -157,7 +157,7 @@ def test_refused_commands_are_answered_during_a_pause(server):
     control("CLIENT", "UNPAUSE")
 
 
-@pytest.mark.parametrize("call, answer", [
+@pytest.mark.parametrize("call, reply", [
     ("CLIENT PAUSE x", "ERR timeout is not an integer or out of range"),
     ("CLIENT PAUSE -1", "ERR timeout is negative"),
     ("CLIENT PAUSE 9223372036854775807", "ERR timeout is out of range"),
@@ -165,5 +165,5 @@ def test_refused_commands_are_answered_during_a_pause(server):
     ("CLIENT PAUSE 1 ALL x", "ERR unknown subcommand or wrong number of arguments for 'PAUSE'. Try CLIENT HELP."),
     ("CLIENT UNPAUSE x", "ERR wrong number of arguments for 'client|unpause' command"),
 ])
-def test_mistakes_are_told_as_redis_tells_them(server, call, answer):
-    assert server.client().do(call) == Error(answer)
+def test_errors_match_redis(server, call, reply):
+    assert server.client().do(call) == Error(reply)

@@ -1,4 +1,4 @@
-"""Client-side caching: nobody keeps a value that has changed, whatever shard the key and the client are on."""
+"""CLIENT TRACKING: changed keys are invalidated regardless of the shards of the key and the client."""
 
 import random
 import threading
@@ -12,7 +12,7 @@ pytestmark = pytest.mark.smoke
 
 
 class Cache:
-    """A client that caches what it reads, as libraries do: it believes its cache until it is told otherwise."""
+    """A client that caches each value it reads until it receives an invalidation."""
 
     def __init__(self, server, *options):
         self.client = server.client(3)
@@ -34,35 +34,35 @@ class Cache:
             self.kept[key] = reply
 
     def listen(self):
-        """Takes in what the server has told until now."""
+        """Processes the pending invalidations."""
         self.client.send("PING")
         while isinstance(reply := self.client.read(), Push):
             self.note(reply)
 
 
 @pytest.mark.parametrize("options", [(), ("BCAST",)], ids=["read", "broadcast"])
-def test_no_cache_keeps_an_old_value(server, seed, options):
+def test_no_cache_keeps_a_stale_value(server, seed, options):
     keys = [b"k%d" % i for i in range(12)]
     caches = [Cache(server, *options) for _ in range(3)]
     writers = [server.client() for _ in range(2)]
     stop = threading.Event()
 
     def write(client, number):
-        chance = random.Random(seed + number)
+        rng = random.Random(seed + number)
         while not stop.is_set():
-            key = chance.choice(keys)
-            command = chance.choice([("SET", key, chance.random()), ("DEL", key), ("APPEND", key, "x"),
-                                     ("MSET", key, chance.random(), chance.choice(keys), 1), ("RENAMENX", key, chance.choice(keys)),
-                                     ("FLUSHALL",) if chance.random() < 0.1 else ("DEL", key)])
+            key = rng.choice(keys)
+            command = rng.choice([("SET", key, rng.random()), ("DEL", key), ("APPEND", key, "x"),
+                                     ("MSET", key, rng.random(), rng.choice(keys), 1), ("RENAMENX", key, rng.choice(keys)),
+                                     ("FLUSHALL",) if rng.random() < 0.1 else ("DEL", key)])
             client(*command)
 
     threads = [threading.Thread(target=write, args=(client, i)) for i, client in enumerate(writers)]
     for thread in threads:
         thread.start()
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     for _ in range(60):
         for cache in caches:
-            cache.read(*chance.sample(keys, 6))
+            cache.read(*rng.sample(keys, 6))
     stop.set()
     for thread in threads:
         thread.join()
@@ -73,7 +73,7 @@ def test_no_cache_keeps_an_old_value(server, seed, options):
 
 @pytest.mark.parametrize("target_resp", [2, 3])
 def test_redirect(server, target_resp):
-    """What changes is told to another connection, on whatever shard it lives; in RESP2 as a message of a channel."""
+    """Invalidations go to another connection on any shard; in RESP2 as Pub/Sub messages."""
     for _ in range(8):
         client, target, writer = server.client(), server.client(target_resp), server.client()
         number = target("CLIENT", "ID")
@@ -90,7 +90,7 @@ def test_redirect(server, target_resp):
         assert target.read()[-1] is None
 
 
-def test_a_redirection_that_breaks(server):
+def test_broken_redirect(server):
     client, target, writer = server.client(3), server.client(3), server.client()
     number = target("CLIENT", "ID")
     client("CLIENT", "TRACKING", "ON", "REDIRECT", number)
@@ -103,17 +103,17 @@ def test_a_redirection_that_breaks(server):
     assert b" flags=tR " in client("CLIENT", "INFO")
 
 
-def test_the_table_has_a_limit(server):
-    """Who knows a key that the server must forget is told, as if it had changed."""
-    client, asker = server.client(3), server.client()
-    asker("CONFIG", "SET", "tracking-table-max-keys", "20")
+def test_tracking_table_is_bounded(server):
+    """Evicting a key from the tracking table invalidates it."""
+    client, observer = server.client(3), server.client()
+    observer("CONFIG", "SET", "tracking-table-max-keys", "20")
     client("CLIENT", "TRACKING", "ON")
     keys = {b"k%d" % i for i in range(200)}
     client.pipeline(*(("GET", key) for key in keys))
-    info = info_dict(asker("INFO"))
+    info = info_dict(observer("INFO"))
     assert info["tracking_clients"] == "1"
-    wait_until(lambda: int(info_dict(asker("INFO"))["tracking_total_keys"]) <= 20)  # one shard at a time looks after it
-    known = int(info_dict(asker("INFO"))["tracking_total_keys"])
+    wait_until(lambda: int(info_dict(observer("INFO"))["tracking_total_keys"]) <= 20)  # one shard at a time enforces the limit
+    known = int(info_dict(observer("INFO"))["tracking_total_keys"])
     assert 0 < known
     client("PING")
     told = [key for push in client.pushes for key in push[1]]
@@ -121,19 +121,19 @@ def test_the_table_has_a_limit(server):
 
 
 @pytest.mark.parametrize("limit", [1, 5])
-def test_a_lower_limit_of_the_table_counts_at_once(server, limit):
-    client, asker = server.client(3), server.client()
+def test_lowering_the_table_limit_applies_immediately(server, limit):
+    client, observer = server.client(3), server.client()
     client("CLIENT", "TRACKING", "ON")
     keys = {b"k%d" % i for i in range(30)}
     client.pipeline(*(("GET", key) for key in keys))
-    asker("CONFIG", "SET", "tracking-table-max-keys", limit)
+    observer("CONFIG", "SET", "tracking-table-max-keys", limit)
     told = {client.read()[1][0] for _ in range(len(keys) - limit)}
     assert told < keys
-    assert info_dict(asker("INFO"))["tracking_total_keys"] == str(limit)
+    assert info_dict(observer("INFO"))["tracking_total_keys"] == str(limit)
 
 
-def test_nobody_is_told_of_his_own_changes_if_he_says_so(server):
-    """Also by a transaction that holds all shards."""
+def test_noloop_suppresses_own_invalidations(server):
+    """Includes writes in a global transaction."""
     client, writer = server.client(3), server.client()
     client("CLIENT", "TRACKING", "ON", "BCAST", "NOLOOP")
     client.pipeline(("MULTI",), *(("SET", f"k{i}", "v") for i in range(12)), ("INFO", "server"), ("EXEC",))
@@ -141,14 +141,14 @@ def test_nobody_is_told_of_his_own_changes_if_he_says_so(server):
     assert client.read() == Push([b"invalidate", [b"other"]])
 
 
-def test_keys_that_expire_are_told(server):
+def test_expired_keys_are_invalidated(server):
     client = server.client(3)
     client("CLIENT", "TRACKING", "ON")
     assert client.pipeline("MULTI", "SET expiring v PX 50", "GET expiring", "EXEC")[-1] == ["OK", b"v"]
     assert (client.pushes or [client.read()])[0] == Push([b"invalidate", [b"expiring"]])
 
 
-def test_what_must_go_for_a_command_is_told_before_its_reply(server):
+def test_eviction_invalidations_precede_the_reply(server):
     client = server.client(3)
     keys = [b"volatile:%d" % i for i in range(8)]
     client("CLIENT", "TRACKING", "ON")
@@ -165,7 +165,7 @@ def test_what_must_go_for_a_command_is_told_before_its_reply(server):
         client("CONFIG", "SET", "maxmemory", 0, "maxmemory-policy", "noeviction")
 
 
-def test_broadcasts_tell_each_key_once_a_turn(server):
+def test_bcast_sends_each_key_once_per_loop_iteration(server):
     client, writer = server.client(3), server.client()
     client("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "a", "PREFIX", "b")
     writer.pipeline(*(("INCR", f"{letter}{i % 3}") for i in range(30) for letter in "abc"))
@@ -179,7 +179,7 @@ def test_broadcasts_tell_each_key_once_a_turn(server):
 
 
 @pytest.mark.parametrize("source, target", [("from{t}", "to{t}"), ("a", "b")])
-def test_what_a_command_that_waited_did_is_told_behind_its_reply(server, source, target):
+def test_invalidations_of_a_blocked_command_follow_its_reply(server, source, target):
     client, writer = server.client(3), server.client()
     client("CLIENT", "TRACKING", "ON")
     writer("RPUSH", target, "x")

@@ -1,4 +1,4 @@
-"""What a server knows of its clients and does to them."""
+"""Connection handling and basic CLIENT commands."""
 
 import re
 import signal
@@ -21,7 +21,7 @@ def clients(client, *args):
     return [fields(line) for line in text.splitlines()]
 
 
-def test_ids_are_unique_and_rise(server):
+def test_ids_are_unique_and_increasing(server):
     ids = [server.client()("CLIENT", "ID") for _ in range(20)]
     assert ids == sorted(set(ids))
 
@@ -49,7 +49,7 @@ def test_list_by_id(server):
     assert sorted(int(one["id"]) for one in clients(first, "ID", *wanted)) == sorted(wanted)
 
 
-def test_info_is_the_own_line(server):
+def test_info_describes_the_calling_client(server):
     client = server.client()
     client("CLIENT", "SETNAME", "me")
     info = fields(bytes(client("CLIENT", "INFO")).decode().strip())
@@ -76,7 +76,7 @@ def test_kill_by_id(server):
 
 def test_kill_by_address(server):
     killer, victim = server.client(), server.client()
-    assert victim("PING") == "PONG"  # only now the server surely knows it
+    assert victim("PING") == "PONG"  # ensures that the server has accepted the connection
     address = "%s:%d" % victim.sock.getsockname()
     assert killer("CLIENT", "KILL", address) == "OK"
     assert victim.is_closed()
@@ -93,48 +93,48 @@ def test_kill_by_filters(server):
     assert killer("PING") == "PONG"
 
 
-def test_killing_oneself_answers_first(server):
+def test_self_kill_replies_before_closing(server):
     client = server.client()
     assert client("CLIENT", "KILL", "ID", client("CLIENT", "ID"), "SKIPME", "no") == 1
     assert client.is_closed()
 
 
-def test_pause_holds_every_command_back(server):
-    """Also UNPAUSE, as in Redis: a pause of everything ends by its time."""
-    boss, worker = server.client(), server.client()
+def test_pause_all_blocks_every_command(server):
+    """As in Redis, this includes UNPAUSE, so only the timeout ends the pause."""
+    admin, worker = server.client(), server.client()
     worker("PING")
-    began = time.monotonic()
-    assert boss("CLIENT", "PAUSE", "300") == "OK"
+    started_at = time.monotonic()
+    assert admin("CLIENT", "PAUSE", "300") == "OK"
     worker.send("GET", "k")
-    boss.send("CLIENT", "UNPAUSE")
-    assert (worker.is_silent(0.1) and boss.is_silent(0.01)) or time.monotonic() - began > 0.25
+    admin.send("CLIENT", "UNPAUSE")
+    assert (worker.is_silent(0.1) and admin.is_silent(0.01)) or time.monotonic() - started_at > 0.25
     assert worker.reply() is None
-    assert boss.reply() == "OK"
+    assert admin.reply() == "OK"
 
 
-def test_pause_of_writes_lets_reads_through(server):
-    boss, worker = server.client(), server.client()
+def test_pause_write_allows_reads(server):
+    admin, worker = server.client(), server.client()
     worker("SET", "k", "v")
-    assert boss("CLIENT", "PAUSE", "10000", "WRITE") == "OK"
+    assert admin("CLIENT", "PAUSE", "10000", "WRITE") == "OK"
     try:
         assert worker("GET", "k") == b"v"
         worker.send("SET", "k", "w")
         assert worker.is_silent(0.1)
     finally:
-        assert boss("CLIENT", "UNPAUSE") == "OK"
+        assert admin("CLIENT", "UNPAUSE") == "OK"
     assert worker.reply() == "OK"
 
 
-def test_pause_ends_by_itself(server):
-    boss, worker = server.client(), server.client()
+def test_pause_times_out(server):
+    admin, worker = server.client(), server.client()
     worker("PING")
-    began = time.monotonic()
-    boss("CLIENT", "PAUSE", "150")
+    started_at = time.monotonic()
+    admin("CLIENT", "PAUSE", "150")
     worker("SET", "k", "v")
-    assert time.monotonic() - began > 0.1
+    assert time.monotonic() - started_at > 0.1
 
 
-def test_reset_forgets_what_the_connection_was(server):
+def test_reset_clears_connection_state(server):
     client = server.client(resp=3)
     client("CLIENT", "SETNAME", "me")
     client("SELECT", "2")
@@ -169,14 +169,14 @@ def test_monitor_sees_commands_of_all_shards_in_the_order_of_their_replies(serve
     assert seen == [f'"{i}"' for i in range(30)]
 
 
-def test_quit_closes_after_answering(server):
+def test_quit_replies_before_closing(server):
     client = server.client()
     replies = client.pipeline("SET k v", "QUIT")
     assert replies == ["OK", "OK"]
     assert client.is_closed()
 
 
-def test_a_client_that_vanishes_amid_a_request_harms_nobody(server):
+def test_disconnect_in_the_middle_of_a_request(server):
     for size in (1, 10, 100, 30000):
         victim = server.client()
         victim.send_raw((b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$40000\r\n" + b"x" * 40000)[:size])
@@ -184,7 +184,7 @@ def test_a_client_that_vanishes_amid_a_request_harms_nobody(server):
     assert server.client()("PING") == "PONG"
 
 
-def test_a_client_that_vanishes_before_its_replies(server):
+def test_disconnect_with_pending_replies(server):
     for _ in range(20):
         victim = server.client()
         victim.send_raw(b"*2\r\n$4\r\nMGET\r\n$1\r\nk\r\n" * 500)
@@ -209,12 +209,14 @@ def test_replies_come_in_order_under_a_deep_pipeline(server):
     assert replies == [value for i in range(3000) for value in ("OK", str(i).encode())]
 
 
-def test_long_replies_of_many_clients_at_once(server):
-    """Some leave before the server's turn ends, all in the same memory. Of three sizes: whole bursts, single ones, none."""
+def test_large_replies_to_many_concurrent_clients(server):
+    """Some replies are sent from a shared buffer before the loop iteration ends. The three sizes send whole batches,
+    single replies or nothing early.
+    """
     crowd = [server.client(timeout=30) for _ in range(30)]
     values = [b"%d " % i * (200, 2000, 20)[i % 3] for i in range(60)]
     crowd[0].pipeline(*(("SET", f"k{i}", value) for i, value in enumerate(values)))
-    server.process.send_signal(signal.SIGSTOP)  # so that all requests come in one turn
+    server.process.send_signal(signal.SIGSTOP)  # makes all requests arrive in one event loop iteration
     try:
         for number, client in enumerate(crowd):
             client.send_raw(b"".join(encode("GET", f"k{(number + 3 * i) % 60}") for i in range(40)))
@@ -224,7 +226,7 @@ def test_long_replies_of_many_clients_at_once(server):
         assert [client.reply() for _ in range(40)] == [values[(number + 3 * i) % 60] for i in range(40)]
 
 
-def test_large_values_travel_whole(server):
+def test_large_values_round_trip(server):
     client = server.client(timeout=30)
     value = bytes(range(256)) * 40000
     assert client("SET", "k", value) == "OK"
@@ -263,10 +265,10 @@ def test_sender_that_does_not_read_does_not_block_others(server):
     thread.start()
     try:
         other = server.client(timeout=60)
-        seen = {0}  # how many of them had run whenever somebody else was answered
+        seen = {0}  # number of commands completed at each reply to the other client
         while max(seen) < 1500:
             seen.add(int(re.search(rb"cmdstat_get:calls=(\d+)|$", other("INFO", "commandstats"))[1] or 0))
-        assert len(seen) > 3  # all of them at once would give two
+        assert len(seen) > 3  # running them without yielding would give two
     finally:
         thread.join()
         client.close()
@@ -280,13 +282,13 @@ def test_unix_socket_is_served_too(server):
 
 @pytest.mark.parametrize("request_line", [b"POST / HTTP/1.1\r\nHost: x\r\n\r\n", b"Host: x\r\n",
                                           b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"])
-def test_http_requests_are_cut_off(server, request_line):
+def test_http_requests_close_the_connection(server, request_line):
     client = server.client()
     client.send_raw(request_line)
     assert client.is_closed(2)
 
 
-def test_protocol_errors_are_answered_and_end_the_connection(server):
+def test_protocol_errors_reply_and_close_the_connection(server):
     client = server.client()
     client.send_raw(b"*1\r\n$x\r\n")
     assert client.reply() == "ERR Protocol error: invalid bulk length"

@@ -1,4 +1,4 @@
-"""CONFIG, and what directives do."""
+"""CONFIG and the effects of directives."""
 
 import time
 
@@ -16,7 +16,7 @@ def test_config_get_by_patterns(client):
 
 
 @pytest.mark.smoke
-def test_every_directive_can_be_set_to_what_it_is(server):
+def test_every_directive_accepts_its_current_value(server):
     client = server.client()
     pairs = client("CONFIG", "GET", "*")
     pairs = dict(zip(pairs[::2], pairs[1::2]))
@@ -32,12 +32,12 @@ def test_every_directive_can_be_set_to_what_it_is(server):
 
 
 @pytest.mark.smoke
-def test_several_directives_change_together_or_not_at_all(client):
+def test_setting_multiple_directives_is_atomic(client):
     assert isinstance(client("CONFIG", "SET", "timeout", "77", "maxmemory-policy", "nosuch"), Error)
     assert client.do("CONFIG GET timeout") in ([b"timeout", b"0"], [(b"timeout", b"0")])
 
 
-def test_rewrite_keeps_comments_and_what_was_changed(new_server, tmp_path):
+def test_rewrite_keeps_comments_and_changes(new_server, tmp_path):
     config = tmp_path / "basalt.conf"
     config.write_text("# a comment of mine\nmaxmemory 100mb\ntimeout 0\n")
     server = new_server(start=False, shards=2)
@@ -85,7 +85,7 @@ def test_resetstat_zeroes_counters(new_server):
     assert int(after["total_commands_processed"]) < 10
 
 
-def test_resetstat_zeroes_what_the_server_counts_as_a_whole(new_server):
+def test_resetstat_zeroes_server_wide_counters(new_server):
     client = new_server(shards=2).client()
     for i in range(510):
         client("EVAL", f"return {i}", 0)
@@ -96,7 +96,7 @@ def test_resetstat_zeroes_what_the_server_counts_as_a_whole(new_server):
     assert [info_dict(client("INFO"))[name] for name in names] == ["0", "0", "0"]
 
 
-def test_maxclients_refuses_politely(new_server):
+def test_maxclients_rejects_with_an_error(new_server):
     server = new_server(shards=2, args={"maxclients": "10"})
     crowd = [server.client()]
     wait_for_info(crowd[0], "clients", "connected_clients", 1)  # the readiness probe has disconnected
@@ -117,7 +117,7 @@ def test_maxclients_refuses_politely(new_server):
             pass
         time.sleep(0.02)
     else:
-        pytest.fail("no place came free")
+        pytest.fail("no client slot became free")
 
 
 def test_maxclients_counts_over_all_shards(new_server):
@@ -150,7 +150,7 @@ def test_password_from_the_command_line(new_server):
     assert "sesame" not in server.log()
 
 
-def test_unauthenticated_clients_cannot_send_much(new_server):
+def test_unauthenticated_request_size_is_limited(new_server):
     server = new_server(args={"requirepass": "sesame"})
     client = server.client()
     client.send_raw(b"*1000\r\n")
@@ -162,29 +162,29 @@ def test_unauthenticated_clients_cannot_send_much(new_server):
     assert client.is_closed()
 
 
-def test_protected_mode_refuses_strangers(new_server):
-    """A connection from an address that is not loopback, where this machine has one."""
+def test_protected_mode_rejects_remote_clients(new_server):
+    """Connects from a non-loopback address, if the host has one."""
     import socket
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
             probe.connect(("192.0.2.1", 9))
             address = probe.getsockname()[0]
         except OSError:
-            pytest.skip("this machine has no address but loopback")
+            pytest.skip("no non-loopback address")
     if address.startswith("127."):
-        pytest.skip("this machine has no address but loopback")
+        pytest.skip("no non-loopback address")
     server = new_server(shards=2, args={"bind": "0.0.0.0", "protected-mode": "yes"})
     from support.resp import Client
-    stranger = Client(server.port, host=address)
+    remote = Client(server.port, host=address)
     try:
-        reply = stranger.reply()
+        reply = remote.reply()
         assert isinstance(reply, Error) and reply.code == "DENIED"
-        assert stranger.is_closed()
+        assert remote.is_closed()
     finally:
-        stranger.close()
+        remote.close()
     server.client()("CONFIG", "SET", "protected-mode", "no")
-    with Client(server.port, host=address) as friend:
-        assert friend("PING") == "PONG"
+    with Client(server.port, host=address) as allowed_remote:
+        assert allowed_remote("PING") == "PONG"
 
 
 def test_slowlog_records_slow_commands(new_server):
@@ -219,7 +219,7 @@ def test_slowlog_hides_passwords(new_server):
     assert b"very-secret" not in repr(client("SLOWLOG", "GET", "-1")).encode()
 
 
-def test_latency_events_can_be_asked_for(new_server):
+def test_latency_events_can_be_queried(new_server):
     client = new_server(shards=2, args={"latency-monitor-threshold": "60000"}).client()
     assert client("LATENCY", "RESET") == 0
     assert client("LATENCY", "LATEST") == []

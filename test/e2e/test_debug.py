@@ -1,4 +1,4 @@
-"""The subcommands of DEBUG that look inside, and those that load the data again."""
+"""DEBUG subcommands for introspection and for reloading data."""
 
 import re
 import threading
@@ -10,13 +10,13 @@ from support.resp import Error, info_dict
 
 LOADING = "LOADING Redis is loading the dataset in memory"
 DEBUG = {"enable-debug-command": "yes"}
-LOGGED = {**DEBUG, "appendonly": "yes"}
+AOF_ARGS = {**DEBUG, "appendonly": "yes"}
 
 
 @pytest.fixture(params=[(1, "io_uring"), (2, "epoll"), (7, "io_uring")], ids=lambda p: f"{p[0]}-{p[1]}")
-def logged(request, new_server):
+def aof_server(request, new_server):
     shards, backend = request.param
-    return new_server(shards=shards, backend=backend, args=LOGGED)
+    return new_server(shards=shards, backend=backend, args=AOF_ARGS)
 
 
 def fill(client):
@@ -32,8 +32,8 @@ def fill(client):
     client("SELECT", 0)
 
 
-def test_reload_changes_nothing_that_clients_can_see(logged):
-    client = logged.client()
+def test_reload_preserves_visible_state(aof_server):
+    client = aof_server.client()
     fill(client)
     digest = client("DEBUG", "DIGEST")
     ttl = client("PEXPIRETIME", "later")
@@ -43,13 +43,13 @@ def test_reload_changes_nothing_that_clients_can_see(logged):
     assert client("OBJECT", "ENCODING", "raw") == b"embstr"  # it has been decoded
     assert client("DEBUG", "RELOAD", "NOFLUSH", "MERGE") == "OK"
     assert client("DEBUG", "DIGEST") == digest
-    assert logged.terminate() == 0
-    logged.start()
-    assert logged.client()("DEBUG", "DIGEST") == digest
+    assert aof_server.terminate() == 0
+    aof_server.start()
+    assert aof_server.client()("DEBUG", "DIGEST") == digest
 
 
 @pytest.mark.parametrize("shards", (1, 3))
-def test_reload_without_saving_brings_the_last_snapshot_back(new_server, shards):
+def test_reload_nosave_restores_the_last_snapshot(new_server, shards):
     server = new_server(shards=shards, args=DEBUG)
     for client in [server.client() for _ in range(shards)]:
         client("FLUSHALL")
@@ -66,7 +66,7 @@ def test_reload_without_saving_brings_the_last_snapshot_back(new_server, shards)
         assert client("FCALL", "later", 0) == "ERR Function not found"
 
 
-def test_a_damaged_snapshot_ends_the_server_and_stays_as_it_is(new_server):
+def test_reloading_a_corrupt_snapshot_exits_and_keeps_the_file(new_server):
     server = new_server(shards=2, args={**DEBUG, "save": "900 1"})
     client = server.client()
     client("SET", "k", "needle")
@@ -79,7 +79,7 @@ def test_a_damaged_snapshot_ends_the_server_and_stays_as_it_is(new_server):
     assert file.read_bytes() == damaged
 
 
-def test_reload_refuses_what_it_cannot_do(new_server, logged):
+def test_reload_errors(new_server, aof_server):
     client = new_server(shards=2, args=DEBUG).client()
     client("SET", "k", "v")
     no_file = "ERR Error trying to load the RDB dump, check server logs."
@@ -87,19 +87,19 @@ def test_reload_refuses_what_it_cannot_do(new_server, logged):
     assert client("DEBUG", "RELOAD", "NOFLUSH") == no_file
     assert client("DEBUG", "RELOAD", "nonsense") == "ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options."
     assert client("GET", "k") == b"v"
-    assert logged.client()("DEBUG", "RELOAD", "NOSAVE") == "ERR The log would not know of what a snapshot brings: appendonly is yes"
+    assert aof_server.client()("DEBUG", "RELOAD", "NOSAVE") == "ERR The log would not know of what a snapshot brings: appendonly is yes"
 
 
-def test_no_data_are_loaded_inside_a_transaction(logged):
+def test_reload_is_rejected_inside_a_transaction(aof_server):
     inside = "ERR Inside another command no data can be loaded"
     lines = (("MULTI",), ("SET", "k", "v"), ("DEBUG", "LOADAOF"), ("DEBUG", "RELOAD", "NOSAVE"), ("EXEC",))
-    assert logged.client().pipeline(*lines)[-1] == ["OK", inside, inside]
-    assert logged.client()("GET", "k") == b"v"
+    assert aof_server.client().pipeline(*lines)[-1] == ["OK", inside, inside]
+    assert aof_server.client()("GET", "k") == b"v"
 
 
 @pytest.mark.parametrize("policy", ("always", "everysec", "no"))
-def test_loadaof_gives_the_same_data(logged, policy):
-    client = logged.client()
+def test_loadaof_restores_the_same_data(aof_server, policy):
+    client = aof_server.client()
     client("CONFIG", "SET", "appendfsync", policy)
     fill(client)
     client("MSET", *[word for i in range(40) for word in (f"m{i}", str(i))])
@@ -109,13 +109,13 @@ def test_loadaof_gives_the_same_data(logged, policy):
         assert client("DEBUG", "DIGEST") == digest
         assert client("INCR", "number") > 12
         digest = client("DEBUG", "DIGEST")
-    assert logged.terminate() == 0
-    logged.start()
-    assert logged.client()("DEBUG", "DIGEST") == digest
+    assert aof_server.terminate() == 0
+    aof_server.start()
+    assert aof_server.client()("DEBUG", "DIGEST") == digest
 
 
-def test_loadaof_forgets_what_was_never_logged(logged):
-    client = logged.client()
+def test_loadaof_drops_data_that_is_not_in_the_aof(aof_server):
+    client = aof_server.client()
     client("SET", "logged", "1")
     client("DEBUG", "POPULATE", 100)
     assert client("DBSIZE") == 101
@@ -123,34 +123,34 @@ def test_loadaof_forgets_what_was_never_logged(logged):
     assert client("DBSIZE") == 1 and client("GET", "logged") == b"1"
 
 
-def test_clients_that_wait_wait_on_through_loadaof(logged):
-    client = logged.client()
+def test_clients_stay_blocked_across_loadaof(aof_server):
+    client = aof_server.client()
     client("XGROUP", "CREATE", "stream", "group", "$", "MKSTREAM")
-    waiting = []
+    blocked = []
     for command in ("BLPOP queue other 0", "XREADGROUP GROUP group bob BLOCK 0 STREAMS stream >", "BLMOVE queue moved LEFT LEFT 0"):
-        waiting.append(logged.client())
-        waiting[-1].send(*command.split())
-        while b"blocked_clients:%d" % len(waiting) not in client("INFO", "clients"):
+        blocked.append(aof_server.client())
+        blocked[-1].send(*command.split())
+        while b"blocked_clients:%d" % len(blocked) not in client("INFO", "clients"):
             pass
     assert client("DEBUG", "LOADAOF") == "OK"
     client("RPUSH", "queue", "a", "b")
     client("XADD", "stream", "1-1", "f", "v")
-    assert waiting[0].read() == [b"queue", b"a"] and waiting[2].read() == b"b"
-    assert waiting[1].read() == [[b"stream", [[b"1-1", [b"f", b"v"]]]]]
+    assert blocked[0].read() == [b"queue", b"a"] and blocked[2].read() == b"b"
+    assert blocked[1].read() == [[b"stream", [[b"1-1", [b"f", b"v"]]]]]
 
 
-def test_who_waits_does_not_get_what_has_expired_in_a_long_transaction(logged):
-    client, waiting = logged.client(), logged.client()
-    waiting.send("BLPOP", "queue", 0)
+def test_a_blocked_client_is_not_served_a_key_that_expired_during_exec(aof_server):
+    client, blocked = aof_server.client(), aof_server.client()
+    blocked.send("BLPOP", "queue", 0)
     while b"blocked_clients:1" not in client("INFO", "clients"):
         pass
     client.pipeline(("MULTI",), ("RPUSH", "queue", "old"), ("PEXPIRE", "queue", 5), ("DEBUG", "SLEEP", 0.03), ("EXEC",))
     client("RPUSH", "queue", "new")
-    assert waiting.read() == [b"queue", b"new"]
+    assert blocked.read() == [b"queue", b"new"]
 
 
-def test_loadaof_finds_a_log_that_was_switched_off_and_on(logged):
-    client = logged.client()
+def test_loadaof_after_disabling_and_enabling_the_aof(aof_server):
+    client = aof_server.client()
     for i in range(10):
         assert client.pipeline(("CONFIG", "SET", "appendonly", "no"), ("SET", "k", i), ("CONFIG", "SET", "appendonly", "yes")) == ["OK"] * 3
         while b"aof_rewrite_in_progress:1" in client("INFO", "persistence"):
@@ -159,15 +159,15 @@ def test_loadaof_finds_a_log_that_was_switched_off_and_on(logged):
         assert client("GET", "k") == b"%d" % i
 
 
-def test_loadaof_without_a_log_is_refused(new_server):
+def test_loadaof_without_an_aof_is_rejected(new_server):
     client = new_server(shards=2, args=DEBUG).client()
     client("SET", "k", "v")
     assert client("DEBUG", "LOADAOF") == "ERR There is no log to load: appendonly is no"
     assert client("GET", "k") == b"v"
 
 
-def test_loadaof_reads_what_a_rewrite_has_left_without_a_log(new_server):
-    """The rewrite is longer than the time between two ticks, and nobody ends it."""
+def test_loadaof_reads_a_rewrite_made_with_appendonly_no(new_server):
+    """The rewrite spans several cron ticks and must not be cancelled."""
     server = new_server(shards=2, args={**DEBUG, "hz": "500"})
     client = server.client()
     fill(client)
@@ -191,22 +191,22 @@ def test_loadaof_reads_what_a_rewrite_has_left_without_a_log(new_server):
     assert client("GET", "later") == b"v"
 
 
-def test_loadaof_while_the_log_is_switched_off(logged):
-    """There may still be one, but the server's start would not read it."""
-    client = logged.client()
+def test_loadaof_while_the_aof_is_disabled(aof_server):
+    """An AOF may still exist, but startup would not load it."""
+    client = aof_server.client()
     client("SET", "k", "v")
     replies = client.pipeline(("CONFIG", "SET", "appendonly", "no"), ("DEBUG", "LOADAOF"), ("GET", "k"))
     assert replies == ["OK", "ERR There is no log to load: appendonly is no", b"v"]
 
 
-def test_loadaof_under_load_loses_nothing_that_was_acknowledged(logged):
-    """Writers go on all the time: what was answered OK is there, and nothing is torn."""
+def test_loadaof_under_load_loses_nothing_that_was_acknowledged(aof_server):
+    """With concurrent writers, acknowledged writes survive and none is partially applied."""
     stop = threading.Event()
     acknowledged = [0] * 4
-    faults = []
+    errors = []
 
     def write(i):
-        client = logged.client(timeout=60)
+        client = aof_server.client(timeout=60)
         n = 0
         while not stop.is_set():
             n += 1
@@ -216,14 +216,14 @@ def test_loadaof_under_load_loses_nothing_that_was_acknowledged(logged):
                 acknowledged[i] = n
             for reply in replies:
                 if isinstance(reply, Error) and reply != LOADING:
-                    faults.append(reply)
+                    errors.append(reply)
             if isinstance(replies[2], list) and len(set(replies[2])) != 1:
-                faults.append(replies)
+                errors.append(replies)
 
     threads = [threading.Thread(target=write, args=(i,)) for i in range(4)]
     for thread in threads:
         thread.start()
-    client = logged.client(timeout=60)
+    client = aof_server.client(timeout=60)
     done = 0
     for _ in range(8):
         done += client("DEBUG", "LOADAOF") == "OK"
@@ -231,36 +231,36 @@ def test_loadaof_under_load_loses_nothing_that_was_acknowledged(logged):
     stop.set()
     for thread in threads:
         thread.join()
-    assert not faults, faults[:5]
+    assert not errors, errors[:5]
     assert done == 8
     for i in range(4):
         assert int(client("GET", f"w{i}")) == acknowledged[i]
         assert len(set(client("MGET", f"a{i}", f"b{i}", f"c{i}"))) == 1
 
 
-def test_a_stop_during_loadaof_ends_the_server_and_keeps_the_data(logged):
-    client = logged.client(timeout=60)
+def test_shutdown_during_loadaof_keeps_the_data(aof_server):
+    client = aof_server.client(timeout=60)
     for first in range(0, 100_000, 10_000):
         client.pipeline(*[("SET", f"k{i % 1000}", i) for i in range(first, first + 10_000)])
     digest = client("DEBUG", "DIGEST")
     client.send("DEBUG", "LOADAOF")
     time.sleep(0.005)
-    assert logged.terminate() == 0
-    logged.start()
-    assert logged.client()("DEBUG", "DIGEST") == digest
+    assert aof_server.terminate() == 0
+    aof_server.start()
+    assert aof_server.client()("DEBUG", "DIGEST") == digest
 
 
-def test_shards_and_locks_are_described(logged):
-    client = logged.client()
+def test_shards_and_locks_are_described(aof_server):
+    client = aof_server.client()
     client("SET", "k", "v")
     shards = client("DEBUG", "SHARDS").decode().splitlines()
-    assert len(shards) == logged.shards
+    assert len(shards) == aof_server.shards
     assert all(re.match(rf"shard {i}: (awake|visited), turn \d+, \d+ keys, ", line) for i, line in enumerate(shards))
     locks = client("DEBUG", "LOCKS").decode().splitlines()
-    assert [line for line in locks if line.startswith("shard")] == [f"shard {i}:" for i in range(logged.shards)]
+    assert [line for line in locks if line.startswith("shard")] == [f"shard {i}:" for i in range(aof_server.shards)]
 
 
-def test_a_new_name_for_the_history(new_server):
+def test_change_repl_id(new_server):
     client = new_server(shards=2, args=DEBUG).client()
     info = info_dict(client("INFO", "everything"))
     first = info["master_replid"]
@@ -270,7 +270,7 @@ def test_a_new_name_for_the_history(new_server):
     assert second != first and re.fullmatch(r"[0-9a-f]{40}", str(second))
 
 
-def test_paused_periodic_work_leaves_expired_keys_alone(new_server):
+def test_pause_cron_stops_active_expiry(new_server):
     client = new_server(shards=2, args=DEBUG).client()
     assert client("DEBUG", "PAUSE-CRON", 1) == "OK"
     for i in range(10):
@@ -290,8 +290,8 @@ def test_random_patterns_do_not_crash(new_server):
     assert client("PING") == "PONG"
 
 
-def test_scripts_may_be_let_use_debug(logged):
-    client = logged.client(resp=3)
+def test_debug_can_be_allowed_in_scripts(aof_server):
+    client = aof_server.client(resp=3)
     text = "redis.setresp(3) return redis.call('debug', 'protocol', ARGV[1])"
     denied = "This Redis command is not allowed from script"
     assert denied in client("EVAL", text, 0, "attrib")
@@ -303,8 +303,8 @@ def test_scripts_may_be_let_use_debug(logged):
     assert denied in client("EVAL", text, 0, "attrib")
 
 
-def test_each_kind_of_reply_in_a_transaction(logged):
-    client = logged.client()
+def test_each_reply_type_in_a_transaction(aof_server):
+    client = aof_server.client()
     kinds = ("attrib", "integer", "string")
     client("MULTI")
     for kind in kinds:
@@ -312,8 +312,8 @@ def test_each_kind_of_reply_in_a_transaction(logged):
     assert client("EXEC") == [b"Some real reply following the attribute", 12345, b"Hello World"]
 
 
-def test_elements_of_lists_can_be_kept_apart(logged):
-    client = logged.client()
+def test_quicklist_packed_threshold(aof_server):
+    client = aof_server.client()
     client("CONFIG", "SET", "list-max-listpack-size", 2)
     assert client("DEBUG", "QUICKLIST-PACKED-THRESHOLD", "5b") == "OK"
     client("RPUSH", "l", "a", "b", "longer than that", "c")

@@ -1,4 +1,4 @@
-"""Keys go when their time has come: seen by readers, counted, and taken away without being asked for."""
+"""Lazy and active key expiry, and their statistics."""
 
 import time
 
@@ -10,7 +10,7 @@ from support.wait import wait_until
 pytestmark = pytest.mark.smoke
 
 
-def test_key_is_gone_when_its_time_has_come(client):
+def test_key_expires_at_its_deadline(client):
     assert client.pipeline("MULTI", "SET k v PX 30", "GET k", "EXEC")[-1] == ["OK", b"v"]
     time.sleep(0.04)
     assert client("GET", "k") is None
@@ -20,7 +20,7 @@ def test_key_is_gone_when_its_time_has_come(client):
     assert client("KEYS", "*") == []
 
 
-def test_expired_keys_are_taken_away_unasked(client):
+def test_active_expiry_deletes_keys(client):
     for i in range(300):
         client("SET", f"k{i}", "v", "PX", 1 + i % 50)
     client("SET", "stays", "v")
@@ -29,7 +29,7 @@ def test_expired_keys_are_taken_away_unasked(client):
     assert int(info["expired_keys"]) >= 300
 
 
-def test_a_reader_of_an_expired_key_removes_it(client):
+def test_lazy_expiry_deletes_a_key(client):
     client("DEBUG", "SET-ACTIVE-EXPIRE", "0")
     try:
         client("SET", "k", "v", "PX", 1)
@@ -41,7 +41,7 @@ def test_a_reader_of_an_expired_key_removes_it(client):
         client("DEBUG", "SET-ACTIVE-EXPIRE", "1")
 
 
-def test_info_counts_keys_with_a_time_to_live(client):
+def test_info_counts_keys_with_a_ttl(client):
     client("MSET", *[word for i in range(10) for word in (f"p{i}", "v")])
     for i in range(5):
         client("SET", f"t{i}", "v", "EX", 1000)
@@ -52,26 +52,26 @@ def test_info_counts_keys_with_a_time_to_live(client):
     assert 900000 < int(facts["avg_ttl"]) <= 1000000
 
 
-def test_overwriting_takes_the_time_to_live_off(client):
+def test_overwriting_clears_the_ttl(client):
     client("SET", "k", "v", "PX", 20)
     client("SET", "k", "w")
     time.sleep(0.03)
     assert client("GET", "k") == b"w"
 
 
-def test_persist_rescues_a_key(client):
+def test_persist_prevents_expiry(client):
     assert client.pipeline("MULTI", "SET k v PX 40", "PERSIST k", "EXEC")[-1] == ["OK", 1]
     time.sleep(0.05)
     assert client("GET", "k") == b"v"
 
 
-def test_the_end_of_the_integers_does_not_expire(client):
+def test_maximum_deadline_does_not_expire(client):
     client("SET", "k", "v", "PXAT", 9223372036854775807)
     assert client("GET", "k") == b"v"
     assert client("PEXPIRETIME", "k") == 9223372036854775807
 
 
-def test_many_deadlines_at_one_moment(client):
+def test_many_keys_with_the_same_deadline(client):
     count = 20000
     at = int(time.time() * 1000) + 300
     for begin in range(0, count, 500):

@@ -1,4 +1,4 @@
-"""Functions over several shards, after a restart, and between servers. What each command answers: compat/scripts/functions.txt."""
+"""Functions across shards, restarts and servers. compat/scripts/functions.txt covers the command replies."""
 
 import pytest
 
@@ -16,8 +16,8 @@ def names(client):
     return sorted(entry[1] for entry in client("FUNCTION", "LIST"))
 
 
-def test_known_everywhere_at_once(server):
-    """Whoever hears that a library was loaded finds it, whatever shard its keys live on."""
+def test_a_loaded_library_is_visible_on_all_shards(server):
+    """Once FUNCTION LOAD has replied, FCALL works for keys on any shard."""
     client, other = server.client(), server.client()
     for version in range(5):
         assert client("FUNCTION", "LOAD", "REPLACE", WHO % version) == b"who"
@@ -26,8 +26,8 @@ def test_known_everywhere_at_once(server):
     assert {other("FCALL", "who", "1", key) for key in KEYS} == {"ERR Function not found"}
 
 
-def test_in_order_within_a_pipeline(server):
-    """Commands behind a FUNCTION LOAD see the library, also when nobody waits for the answer in between."""
+def test_pipeline_order_is_preserved(server):
+    """Commands pipelined after FUNCTION LOAD see the library."""
     calls = [("FCALL", "who", "1", key) for key in KEYS]
     commands, expected = [], []
     for version in range(4):
@@ -37,8 +37,8 @@ def test_in_order_within_a_pipeline(server):
     assert server.client().pipeline(*commands) == [*expected, "OK", "ERR Function not found"]
 
 
-def test_undeclared_keys_are_found(server):
-    """Wherever they live, and what the function had changed before it named them is changed once."""
+def test_undeclared_keys_are_accessible(server):
+    """The keys may be on any shard; writes made before accessing them apply exactly once."""
     client = server.client()
     client("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('sum', function(keys, args)\n"
            "local sum = redis.call('incr', keys[1])\n"
@@ -48,7 +48,7 @@ def test_undeclared_keys_are_found(server):
 
 
 @pytest.mark.parametrize("before, after", [(1, 1), (2, 2), (3, 2)])
-def test_survive_a_restart(new_server, before, after):
+def test_libraries_survive_a_restart(new_server, before, after):
     server = new_server(shards=before, args={"appendonly": "yes", "appendfsync": "always"})
     client = server.client()
     for name in ("gone", "old", "kept"):
@@ -76,8 +76,8 @@ def test_survive_a_restart(new_server, before, after):
 
 
 @pytest.mark.parametrize("shards", [1, 3])
-def test_what_functions_write_survives(new_server, shards):
-    """Also inside a transaction, and over the keys of several shards."""
+def test_function_writes_survive_a_restart(new_server, shards):
+    """Includes calls inside a transaction and cross-shard calls."""
     server = new_server(shards=shards, args={"appendonly": "yes", "appendfsync": "always"})
     client = server.client()
     client("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('fill', function(keys, args)\n"
@@ -89,7 +89,7 @@ def test_what_functions_write_survives(new_server, shards):
     assert [client("LRANGE", key, 0, -1) for key in KEYS] == [[b"a", b"b"]] * len(KEYS)
 
 
-def test_payloads_travel_to_redis_and_back(server, redis_oracle):
+def test_dump_payloads_round_trip_through_redis(server, redis_oracle):
     ours, theirs = server.client(), redis_oracle.client()
     theirs("FUNCTION", "FLUSH")
     try:
@@ -109,7 +109,7 @@ def test_payloads_travel_to_redis_and_back(server, redis_oracle):
         theirs("FUNCTION", "FLUSH")
 
 
-def test_a_library_that_never_ends(new_server):
+def test_loading_a_library_with_an_infinite_loop(new_server):
     client = new_server(shards=2).client()
     reply = client("FUNCTION", "LOAD", "#!lua name=l\nwhile true do end")
     assert reply == "ERR Error registering functions: ERR FUNCTION LOAD timeout" and isinstance(reply, Error)

@@ -1,4 +1,4 @@
-"""HIMPORT of Redis 8.10: many hashes with the same fields, whose names are sent once. What its documentation promises."""
+"""HIMPORT as documented for Redis 8.10: bulk creation of hashes whose field names are sent once."""
 
 import pytest
 
@@ -16,7 +16,7 @@ def test_hashes_are_made_of_a_fieldset_and_values(client):
         assert client("HLEN", f"user:{i}") == 3
 
 
-def test_what_the_key_was_is_replaced(client):
+def test_an_existing_key_is_replaced(client):
     client("HIMPORT", "PREPARE", "u", "a", "b")
     client("RPUSH", "k", "x")
     client("EXPIRE", "k", 100)
@@ -27,7 +27,7 @@ def test_what_the_key_was_is_replaced(client):
     assert client("HLEN", "k") == 2 and client("HGET", "k", "a") == b"4"
 
 
-def test_mistakes_change_nothing(client):
+def test_errors_change_nothing(client):
     client("HIMPORT", "PREPARE", "u", "a", "b")
     client("SET", "k", "v")
     assert client("HIMPORT", "SET", "k", "other", 1, 2) == Error("ERR no such fieldset")
@@ -56,7 +56,7 @@ def test_fieldsets_belong_to_the_connection(server, client):
     assert client("HIMPORT", "SET", "k", "u", 1).code == "ERR"
 
 
-def test_in_pipelines_and_transactions_the_order_counts(client):
+def test_order_is_preserved_in_pipelines_and_transactions(client):
     commands = [("HIMPORT", "PREPARE", "u", "a"), ("HIMPORT", "SET", "k1", "u", 1), ("MULTI",), ("HIMPORT", "SET", "k1", "u", 2),
                 ("HIMPORT", "PREPARE", "u", "b", "c"), ("HIMPORT", "SET", "k2", "u", 3, 4), ("HIMPORT", "SET", "k3", "v", 5),
                 ("EXEC",), ("HIMPORT", "DISCARD", "u"), ("HGETALL", "k1"), ("HMGET", "k2", "b", "c")]
@@ -72,7 +72,7 @@ def test_scripts_have_no_fieldsets(client):
     assert client("EXISTS", "k") == 0
 
 
-def test_a_restart_finds_the_hashes(new_server):
+def test_imported_hashes_survive_a_restart(new_server):
     server = new_server(shards=2, args={"appendonly": "yes"})
     client = server.client()
     client("HIMPORT", "PREPARE", "u", "a", "b")

@@ -1,5 +1,7 @@
-"""Queues of jobs as Debian has them: Celery, RQ and Sidekiq. A worker process of each does jobs that are due at once, later,
-and again because they failed; a client, a process of its own too, gives them and checks what comes back. Both are in `jobs`."""
+"""Runs Debian's Celery, RQ and Sidekiq against the server with immediate, delayed and retried jobs.
+
+The worker and the client that submits and checks the jobs are separate processes; their code is in jobs/.
+"""
 
 import importlib.util
 import os
@@ -17,14 +19,14 @@ JOBS = Path(__file__).parent / "jobs"
 
 
 def run_jobs(server, worker, client):
-    """Runs the client while the worker does its jobs. What either wrote is shown if the test fails."""
+    """Runs the client alongside the worker, and shows the output of both on failure."""
     options = {"cwd": JOBS, "text": True, "stdout": subprocess.PIPE,
                "env": dict(os.environ, REDIS_URL=f"redis://127.0.0.1:{server.port}/0", PYTHONDONTWRITEBYTECODE="1")}
     with subprocess.Popen(worker, stderr=subprocess.STDOUT, **options) as process:
         try:
             result = subprocess.run(client, timeout=120, check=False, stderr=subprocess.PIPE, **options)
             print(result.stdout, result.stderr)
-            worker_lived = process.poll() is None
+            worker_was_alive = process.poll() is None
         finally:
             process.terminate()
             try:
@@ -33,13 +35,13 @@ def run_jobs(server, worker, client):
                 process.kill()
     assert result.returncode == 0
     assert ": ok\n" in result.stdout  # libraries may print warnings at exit, as Celery 5.2 does with hiredis 1.0
-    assert worker_lived
+    assert worker_was_alive
 
 
 @pytest.mark.slow
 @pytest.mark.skipif(not importlib.util.find_spec("celery"), reason="python3-celery is not installed")
 def test_celery(server):
-    # Without "mingle", which only waits for a second to hear of other workers.
+    # "mingle" would only spend a second looking for other workers.
     run_jobs(server, [sys.executable, "-m", "celery", "--app", "celery_jobs", "worker", "--concurrency", "2", "--without-mingle"],
              [sys.executable, "celery_client.py"])
 

@@ -1,4 +1,4 @@
-"""List commands newer than the Redis we compare with, and lists that are long."""
+"""List commands that the reference Redis 7.0 lacks, and long lists."""
 
 import random
 import time
@@ -9,10 +9,10 @@ from support.resp import Error, info_dict
 
 pytestmark = pytest.mark.smoke
 
-PAIRS = [(f"from:{i}", f"to:{i}") for i in range(8)]  # on several shards, where there are several
+PAIRS = [(f"from:{i}", f"to:{i}") for i in range(8)]  # spread over the shards
 
 
-def waits(server, count=1, timeout=30.0):
+def wait_for_blocked(server, count=1, timeout=30.0):
     with server.client() as watcher:
         deadline = time.monotonic() + timeout
         while time.monotonic() < deadline:
@@ -36,7 +36,7 @@ def test_several_elements_move_at_once(client):
         assert client("LMOVEM", source, destination, "LEFT", "LEFT") is None
 
 
-def test_a_list_turns_in_itself(client):
+def test_moving_to_the_same_list_rotates_it(client):
     client("RPUSH", "k", *"12345")
     assert client("LMOVEM", "k", "k", "LEFT", "RIGHT", "COUNT", "2", "BULK") == [b"1", b"2"]
     assert client("LRANGE", "k", "0", "-1") == [b"3", b"4", b"5", b"1", b"2"]
@@ -51,23 +51,23 @@ def test_errors_move_nothing(client, words):
     assert client("LLEN", "a") == 2 and client("EXISTS", "b") == 0
 
 
-def test_blmovem_waits_for_as_many_as_it_needs(server, client):
+def test_blmovem_blocks_until_enough_elements_exist(server, client):
     for source, destination in PAIRS:
-        waiter = server.client()
-        waiter.send("BLMOVEM", source, destination, "LEFT", "RIGHT", "0", "EXACTLY", "3", "BULK")
-        assert waits(server)
+        blocked_client = server.client()
+        blocked_client.send("BLMOVEM", source, destination, "LEFT", "RIGHT", "0", "EXACTLY", "3", "BULK")
+        assert wait_for_blocked(server)
         for element in "ab":
             client("RPUSH", source, element)
             assert client("LLEN", source) >= 1
         assert client("EXISTS", destination) == 0
         client("RPUSH", source, "c", "d")
-        assert waiter.read() == [b"a", b"b", b"c"]
+        assert blocked_client.read() == [b"a", b"b", b"c"]
         assert client("LRANGE", source, "0", "-1") == [b"d"]
-        waiter.close()
+        blocked_client.close()
     assert client("BLMOVEM", "none", "x", "LEFT", "RIGHT", "0.01", "COUNT", "3", "OBO") is None
 
 
-def test_a_long_list_is_what_a_python_list_is(client):
+def test_a_long_list_matches_a_python_list(client):
     rng = random.Random(7)
     model = []
     for _ in range(60):

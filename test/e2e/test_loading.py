@@ -1,4 +1,4 @@
-"""The time between the opened port and the loaded data."""
+"""Behaviour while the server accepts connections but is still loading."""
 
 import time
 
@@ -10,21 +10,21 @@ pytestmark = pytest.mark.slow
 
 LOADING = "LOADING Redis is loading the dataset in memory"
 COUNT = 600_000
-PIECE = 20_000
+BATCH_SIZE = 20_000
 
 
 def fill(server):
-    """Leaves a log that takes some tenths of a second to load."""
+    """Writes an AOF that takes a few hundred milliseconds to load."""
     client = server.client(timeout=60)
-    for first in range(0, COUNT, PIECE):
-        client.send_raw(b"".join(b"SET k%d %d\r\n" % (i % 5000, i) for i in range(first, first + PIECE)))
-        for _ in range(PIECE):
+    for first in range(0, COUNT, BATCH_SIZE):
+        client.send_raw(b"".join(b"SET k%d %d\r\n" % (i % 5000, i) for i in range(first, first + BATCH_SIZE)))
+        for _ in range(BATCH_SIZE):
             client.reply()
     assert client("DBSIZE") == 5000
 
 
 def start_without_waiting(server, **changes):
-    """The first connection that is accepted, while the server loads."""
+    """Starts the server and connects while it is loading."""
     server.start(wait=False, **changes)
     deadline = time.monotonic() + 20
     while True:
@@ -49,7 +49,7 @@ def check_data(client):
 
 @pytest.fixture(params=[(1, 1, "io_uring"), (2, 2, "epoll"), (3, 2, "io_uring")], ids=lambda p: f"{p[0]}-to-{p[1]}-{p[2]}")
 def stopped(request, new_server):
-    """A server that has written such a log and was stopped; and the number of shards that it is to load it with."""
+    """A stopped server with a large AOF, and the shard count to restart it with."""
     before, after, backend = request.param
     server = new_server(shards=before, backend=backend, args={"appendonly": "yes"})
     fill(server)
@@ -57,7 +57,7 @@ def stopped(request, new_server):
     return server, after
 
 
-def test_clients_are_answered_while_it_loads(stopped):
+def test_clients_get_replies_during_loading(stopped):
     server, shards = stopped
     client = start_without_waiting(server, shards=shards)
     ping, get, put, several, shown, changed, info = client.pipeline(
@@ -85,7 +85,7 @@ def test_clients_are_answered_while_it_loads(stopped):
 
 @pytest.mark.parametrize("stopped", [(2, 2, "epoll")], indirect=True)
 @pytest.mark.parametrize("how", ("SIGTERM", "SHUTDOWN", "SIGKILL"))
-def test_a_stop_while_it_loads_loses_nothing(stopped, how):
+def test_shutdown_during_loading_loses_nothing(stopped, how):
     server, shards = stopped
     client = start_without_waiting(server, shards=shards)
     assert client("PING") == LOADING
@@ -103,7 +103,7 @@ def test_a_stop_while_it_loads_loses_nothing(stopped, how):
     check_data(server.client())
 
 
-def test_a_log_that_cannot_be_loaded_ends_it(new_server):
+def test_an_unreadable_aof_fails_startup(new_server):
     server = new_server(shards=2, args={"appendonly": "yes"})
     fill(server)
     assert server.terminate() == 0
@@ -116,7 +116,7 @@ def test_a_log_that_cannot_be_loaded_ends_it(new_server):
     assert "cannot be loaded" in server.log_since_start()
 
 
-def test_a_port_in_use_is_found_before_anything_is_loaded(new_server):
+def test_a_port_conflict_is_detected_before_loading(new_server):
     server = new_server(shards=2, args={"appendonly": "yes"})
     other = new_server(shards=2, args={"appendonly": "yes"}, start=False)
     other.args["port"] = server.port

@@ -1,4 +1,4 @@
-"""The memory limit: refusing, evicting, and never half a command."""
+"""maxmemory: OOM errors, eviction and command atomicity."""
 
 import time
 
@@ -6,7 +6,7 @@ import pytest
 
 from support.resp import Error, info_dict
 
-# Each number of shards once, and both backends: these tests take long.
+# These tests are slow, so cover each shard count and backend without the full matrix.
 pytestmark = pytest.mark.parametrize("server", [(1, "io_uring"), (2, "epoll"), (7, "io_uring")], indirect=True,
                                      ids=lambda pair: f"{pair[0]}-{pair[1]}")
 
@@ -17,7 +17,7 @@ def used_memory(client):
     return int(info_dict(client("INFO", "memory"))["used_memory"])
 
 
-def limit_here(client, extra):
+def limit_near_usage(client, extra):
     client("CONFIG", "SET", "maxmemory", used_memory(client) + extra)
 
 
@@ -39,8 +39,8 @@ def client(server):
     client("CONFIG", "SET", "maxmemory-policy", "noeviction")
 
 
-def test_without_eviction_writes_are_refused_and_reads_go_on(client):
-    limit_here(client, 4 << 20)
+def test_noeviction_rejects_writes_and_allows_reads(client):
+    limit_near_usage(client, 4 << 20)
     stored = fill(client, "k", 20000)
     assert 1000 < stored < 20000
     assert client("GET", "k:0") == VALUE.encode()
@@ -52,8 +52,8 @@ def test_without_eviction_writes_are_refused_and_reads_go_on(client):
     assert client("SET", "k", "v") == "OK"
 
 
-def test_a_command_over_several_shards_is_refused_whole(client):
-    limit_here(client, 4 << 20)
+def test_a_cross_shard_command_is_rejected_atomically(client):
+    limit_near_usage(client, 4 << 20)
     fill(client, "k", 20000)
     keys = [f"new{i}" for i in range(16)]
     reply = client("MSET", *[word for key in keys for word in (key, VALUE)])
@@ -64,7 +64,7 @@ def test_a_command_over_several_shards_is_refused_whole(client):
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-lfu", "allkeys-random"])
 def test_eviction_keeps_memory_at_the_limit(client, policy):
     client("CONFIG", "SET", "maxmemory-policy", policy)
-    limit_here(client, 6 << 20)
+    limit_near_usage(client, 6 << 20)
     limit = int(client("CONFIG", "GET", "maxmemory")[1])
     assert fill(client, "k", 15000, until_error=False) == 15000
     assert client("DBSIZE") < 15000
@@ -73,33 +73,33 @@ def test_eviction_keeps_memory_at_the_limit(client, policy):
 
 
 @pytest.mark.parametrize("policy", ["volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"])
-def test_volatile_policies_leave_other_keys_alone(client, policy):
+def test_volatile_policies_keep_keys_without_a_ttl(client, policy):
     client("CONFIG", "SET", "maxmemory-policy", policy)
     for i in range(500):
         client("SET", f"stays:{i}", VALUE)
-    limit_here(client, 5 << 20)
+    limit_near_usage(client, 5 << 20)
     fill(client, "goes", 12000, until_error=False, options=("EX", 10000))
     keys = [f"stays:{i}" for i in range(500)]
     assert client("EXISTS", *keys) == 500
     assert client("DBSIZE") < 12500
 
 
-def test_volatile_policy_without_volatile_keys_refuses(client):
+def test_volatile_policy_without_volatile_keys_returns_oom(client):
     client("CONFIG", "SET", "maxmemory-policy", "volatile-lru")
-    limit_here(client, 4 << 20)
+    limit_near_usage(client, 4 << 20)
     stored = fill(client, "k", 20000)
     assert stored < 20000
 
 
-def test_lru_prefers_what_nobody_reads(client):
+def test_lru_evicts_idle_keys_first(client):
     client("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
     client("CONFIG", "SET", "maxmemory-samples", "10")
     hot = [f"hot:{i}" for i in range(50)]
     client("MSET", *[word for key in hot for word in (key, VALUE)])
     for i in range(3000):
         client("SET", f"cold:{i}", VALUE)
-    limit_here(client, 2 << 20)
-    time.sleep(2.1)  # the clock of last access ticks in seconds
+    limit_near_usage(client, 2 << 20)
+    time.sleep(2.1)  # the LRU clock has a resolution of one second
     client("MGET", *hot)
     for i in range(3000):
         assert client("SET", f"new:{i}", VALUE) == "OK"
@@ -116,7 +116,7 @@ def test_memory_usage_grows_with_the_value(client):
     assert client("MEMORY", "USAGE", "missing") is None
 
 
-def test_memory_comes_back_after_flushing(client):
+def test_flush_releases_memory(client):
     before = used_memory(client)
     for i in range(5000):
         client("SET", f"k:{i}", VALUE)
@@ -136,7 +136,7 @@ def test_a_new_limit_evicts_without_waiting_for_a_write(client):
     assert client("DBSIZE") == 0
 
 
-def test_a_new_limit_is_kept_before_the_next_command(client):
+def test_a_new_limit_is_enforced_before_the_next_command(client):
     fill(client, "k", 100)
     client("CONFIG", "SET", "maxmemory-policy", "allkeys-random")
     client("DEBUG", "PAUSE-CRON", 1)
@@ -147,7 +147,7 @@ def test_a_new_limit_is_kept_before_the_next_command(client):
         client("DEBUG", "PAUSE-CRON", 0)
 
 
-def test_what_is_freed_in_the_background_is_counted(client):
+def test_lazy_free_is_counted(client):
     client("CONFIG", "RESETSTAT")
     client("SADD", "small", "a")
     client("SADD", "large", *(f"member:{i}" for i in range(1000)))
@@ -159,38 +159,38 @@ def test_what_is_freed_in_the_background_is_counted(client):
 
 
 def flood(server, client):
-    """Clients that ask for much and read nothing, until their replies fill a good part of the memory."""
-    greedy = [server.client() for _ in range(4)]
-    for c in greedy:
+    """Opens clients that request large replies and never read them, to fill memory with output buffers."""
+    non_reading = [server.client() for _ in range(4)]
+    for c in non_reading:
         c.send_raw(b"GET big\r\n" * 60)
     deadline = time.monotonic() + 30
     while int(info_dict(client("INFO", "memory"))["mem_clients_normal"]) < 20_000_000:
         assert time.monotonic() < deadline
         time.sleep(0.01)
-    return greedy
+    return non_reading
 
 
-def test_keys_make_room_for_replies_that_nobody_reads(server, client):
+def test_output_buffers_cause_key_eviction(server, client):
     fill(client, "k", 200)
     client("SETRANGE", "big", 1_000_000, "x")
     client("CONFIG", "SET", "maxmemory-policy", "allkeys-random")
-    limit_here(client, 5_000_000)
-    greedy = flood(server, client)
+    limit_near_usage(client, 5_000_000)
+    non_reading = flood(server, client)
     deadline = time.monotonic() + 30
     while info_dict(client("INFO", "stats"))["evicted_keys"] == "0":
         assert time.monotonic() < deadline
         time.sleep(0.01)
-    for c in greedy:
+    for c in non_reading:
         c.close()
 
 
-def test_the_memory_of_clients_that_are_gone_is_free_at_once(server, client):
+def test_disconnect_releases_client_memory_immediately(server, client):
     client("SETRANGE", "big", 1_000_000, "x")
     before = used_memory(client)
-    greedy = flood(server, client)
-    client("DEBUG", "PAUSE-CRON", 1)  # so that nothing is counted anew
+    non_reading = flood(server, client)
+    client("DEBUG", "PAUSE-CRON", 1)  # prevents a periodic recount
     try:
-        for c in greedy:
+        for c in non_reading:
             c.close()
         deadline = time.monotonic() + 30
         while info_dict(client("INFO", "clients"))["connected_clients"] != "1":

@@ -1,4 +1,4 @@
-"""Commands whose keys lie on several shards do what they do on one."""
+"""Cross-shard commands behave as they do on a single shard."""
 
 import threading
 
@@ -20,7 +20,7 @@ def test_mset_and_mget_keep_the_order_of_their_arguments(client):
     assert client("MGET", KEYS[3], "missing", KEYS[3]) == [b"3", None, b"3"]
 
 
-def test_counts_are_sums(client):
+def test_counts_are_summed_across_shards(client):
     client("MSET", *words((key, "v") for key in KEYS))
     assert client("EXISTS", *KEYS, "missing") == 40
     assert client("TOUCH", *KEYS) == 40
@@ -44,7 +44,7 @@ def test_keys_scan_and_randomkey_reach_every_shard(client):
     assert len(seen) > 20
 
 
-def test_scan_returns_what_stays_while_the_table_grows(client):
+def test_scan_returns_all_stable_keys_while_the_table_grows(client):
     stays = {f"stays:{i}".encode() for i in range(300)}
     client("MSET", *words((key, "v") for key in stays))
     found, cursor, added = set(), b"0", 0
@@ -59,7 +59,7 @@ def test_scan_returns_what_stays_while_the_table_grows(client):
     assert stays <= found
 
 
-def test_rename_moves_value_and_time_to_live_between_shards(client):
+def test_rename_moves_value_and_ttl_between_shards(client):
     client("SET", KEYS[0], "v", "EX", 1000)
     for here, there in zip(KEYS, KEYS[1:]):
         assert client("RENAME", here, there) == "OK"
@@ -116,14 +116,14 @@ def test_no_crossslot_without_cluster_mode(client):
     assert client("MGET", "{a}1", "{b}2", "{c}3") == [b"x", b"y", b"z"]
 
 
-def test_pipeline_over_all_shards_answers_in_order(client):
+def test_cross_shard_pipeline_replies_in_order(client):
     commands = []
     for key in KEYS:
         commands += [("INCR", key), ("INCR", key), ("GET", key), ("DEL", key), ("GET", key)]
     assert client.pipeline(*commands) == [1, 2, b"2", 1, None] * 40
 
 
-def test_commands_of_a_pipeline_see_each_other_in_order(client):
+def test_pipelined_commands_see_earlier_writes(client):
     replies = client.pipeline(("SET", "a", "1"), ("RENAME", "a", "b"), ("RENAME", "b", "c"), ("MGET", "a", "b", "c"),
                               ("COPY", "c", "a"), ("DEL", "c"), ("DBSIZE",), ("FLUSHALL",), ("DBSIZE",),
                               ("MSETNX", "a", "x", "b", "y"), ("MGET", "a", "b"))
@@ -131,7 +131,7 @@ def test_commands_of_a_pipeline_see_each_other_in_order(client):
 
 
 def test_concurrent_two_phase_commands_finish(server):
-    """Threads rename around the same keys: whoever waits for a lock gets it."""
+    """Threads rename the same keys concurrently; every lock request is eventually granted."""
     errors = []
 
     def work(seed):
@@ -156,8 +156,8 @@ MANY = [f"{{tag}}:{i}" for i in range(100)]
 LINES = [("MULTI",), *(("SET", key, 1) for key in MANY), ("EXEC",)]
 
 
-def test_many_keys_that_had_to_wait(server):
-    """A transaction and a script whose keys are on one shard, while another script has one of them and keys of all shards."""
+def test_many_keys_queued_behind_a_lock(server):
+    """A single-shard transaction and script wait for one key that a cross-shard script holds."""
     slow = "local t = os.clock() while os.clock() < t + 0.01 do end return redis.call('set', KEYS[1], 0)"
     holder, client, other = [server.client() for _ in range(3)]
     for _ in range(5):
@@ -168,15 +168,15 @@ def test_many_keys_that_had_to_wait(server):
         assert holder.reply() == "OK"
 
 
-def test_a_command_of_very_many_keys(new_server):
-    """Its keys are lent by all shards. Nothing may cost the square of their number: that would take longer than the client waits."""
+def test_a_command_with_very_many_keys(new_server):
+    """The keys span all shards. Any cost quadratic in the key count would exceed the client timeout."""
     client = new_server(shards=2).client()
     assert client("MSETNX", *words((f"k{i}", i) for i in range(60000))) == 1
     assert client("DBSIZE") == 60000
 
 
-def test_the_log_keeps_the_order_of_a_transaction_that_lets_others_go_on(new_server):
-    """CLIENT LIST is answered by every shard's own thread, in the middle of the transaction."""
+def test_aof_preserves_the_order_of_a_transaction_that_yields(new_server):
+    """CLIENT LIST runs on every shard's thread in the middle of the transaction."""
     server = new_server(shards=3, args={"appendonly": "yes", "appendfsync": "everysec"})
     client = server.client()
     first, last = [[("SET", key, value) for key in KEYS] for value in ("first", "last")]

@@ -1,4 +1,4 @@
-"""Clients and libraries of Node, unchanged. Each is a program in `node` that asks a server for what people use it for."""
+"""Unmodified Node.js clients and libraries. Each program in node/ exercises the typical use of one."""
 
 import shutil
 import subprocess

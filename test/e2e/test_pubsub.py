@@ -1,4 +1,4 @@
-"""Channels: everybody who listens hears, on whatever shard, in one order, and finds what was written before."""
+"""Pub/Sub across shards: delivery, message order and visibility of earlier writes."""
 
 import threading
 
@@ -11,8 +11,8 @@ pytestmark = pytest.mark.smoke
 
 
 @pytest.fixture(autouse=True)
-def nobody_listens(server):
-    """The listeners of the last test are gone from all shards: a closed socket alone is noticed later."""
+def wait_for_no_subscribers(server):
+    """Waits until all shards have removed the previous test's subscribers; disconnects are detected asynchronously."""
     server.client()("CLIENT", "KILL", "TYPE", "pubsub")
 
 
@@ -21,7 +21,7 @@ def fields(client):
 
 
 def subscribers(server, count, *channels, resp=2, command="SUBSCRIBE"):
-    """Connections to as many shards as there are, all of which listen."""
+    """Returns subscribed connections spread over all shards."""
     clients = [server.client(resp) for _ in range(count)]
     for client in clients:
         client.send(command, *channels)
@@ -30,17 +30,17 @@ def subscribers(server, count, *channels, resp=2, command="SUBSCRIBE"):
     return clients
 
 
-def test_everybody_hears_everything_in_order(server):
-    listeners = subscribers(server, 9, "a", "b")
+def test_all_subscribers_receive_all_messages_in_order(server):
+    subscribed = subscribers(server, 9, "a", "b")
     publisher = server.client()
     sent = [(b"ab"[i % 2:i % 2 + 1], b"%d" % i) for i in range(300)]
     assert publisher.pipeline(*(("PUBLISH", channel, text) for channel, text in sent)) == [9] * 300
-    for listener in listeners:
-        assert [tuple(listener.read()[1:]) for _ in sent] == sent
+    for subscriber in subscribed:
+        assert [tuple(subscriber.read()[1:]) for _ in sent] == sent
 
 
-def test_all_see_the_messages_of_several_publishers_in_the_same_order(server):
-    listeners = subscribers(server, 7, "a", "b")
+def test_subscribers_agree_on_the_order_of_concurrent_publishers(server):
+    subscribed = subscribers(server, 7, "a", "b")
     publishers = [server.client() for _ in range(5)]
 
     def publish(number, client):
@@ -50,40 +50,40 @@ def test_all_see_the_messages_of_several_publishers_in_the_same_order(server):
     threads = [threading.Thread(target=publish, args=pair) for pair in enumerate(publishers)]
     for thread in threads:
         thread.start()
-    heard = [[bytes(listener.read()[2]) for _ in range(300)] for listener in listeners]
+    received = [[bytes(subscriber.read()[2]) for _ in range(300)] for subscriber in subscribed]
     for thread in threads:
         thread.join()
-    assert all(other == heard[0] for other in heard)
+    assert all(other == received[0] for other in received)
 
 
 @pytest.mark.parametrize("rounds", [150])
-def test_a_listener_finds_what_was_written_before(server, rounds):
-    """SET k v; PUBLISH in one pipeline: whoever hears the message reads v, on whichever shard k is."""
-    listeners = subscribers(server, 3, "news")
-    readers = [server.client() for _ in listeners]
+def test_a_subscriber_sees_writes_that_precede_the_message(server, rounds):
+    """After a pipelined SET k v and PUBLISH, a subscriber that receives the message reads v, whichever shard owns k."""
+    subscribed = subscribers(server, 3, "news")
+    readers = [server.client() for _ in subscribed]
     writer = server.client()
     for i in range(rounds):
         key, value = f"key:{i}", b"%d" % i
         writer.sock.sendall(encode("SET", key, value) + encode("SET", f"other:{i}", value) + encode("PUBLISH", "news", key))
-        for listener, reader in zip(listeners, readers):
-            assert reader("GET", listener.read()[2]) == value
+        for subscriber, reader in zip(subscribed, readers):
+            assert reader("GET", subscriber.read()[2]) == value
         assert [writer.read() for _ in range(3)] == ["OK", "OK", 3]
 
 
 def test_patterns_and_channels(server, resp):
-    listener = server.client(resp)
-    listener.send("PSUBSCRIBE", "n*", "*s")
-    listener.send("SUBSCRIBE", "news")
-    assert [listener.read()[2] for _ in range(3)] == [1, 2, 3]
+    subscriber = server.client(resp)
+    subscriber.send("PSUBSCRIBE", "n*", "*s")
+    subscriber.send("SUBSCRIBE", "news")
+    assert [subscriber.read()[2] for _ in range(3)] == [1, 2, 3]
     assert server.client()("PUBLISH", "news", "x") == 3
-    heard = [listener.read() for _ in range(3)]
-    assert sorted(heard) == [[b"message", b"news", b"x"], [b"pmessage", b"*s", b"news", b"x"],
+    received = [subscriber.read() for _ in range(3)]
+    assert sorted(received) == [[b"message", b"news", b"x"], [b"pmessage", b"*s", b"news", b"x"],
                              [b"pmessage", b"n*", b"news", b"x"]]
-    assert all(isinstance(message, Push) == (resp == 3) for message in heard)
+    assert all(isinstance(message, Push) == (resp == 3) for message in received)
 
 
-def test_what_clients_list_and_info_show(server):
-    client, asker = server.client(3), server.client()
+def test_client_list_and_info_show_subscriptions(server):
+    client, observer = server.client(3), server.client()
     client.send("SUBSCRIBE", "a", "b")
     client.send("PSUBSCRIBE", "c*")
     client.send("SSUBSCRIBE", "d")
@@ -92,35 +92,35 @@ def test_what_clients_list_and_info_show(server):
     other = subscribers(server, 1, "a")[0]
     shown = fields(client)
     assert (shown["sub"], shown["psub"], shown["ssub"], shown["flags"]) == ("2", "1", "1", "P")
-    assert len(bytes(asker("CLIENT", "LIST", "TYPE", "pubsub")).splitlines()) == 2
-    info = info_dict(asker("INFO"))
+    assert len(bytes(observer("CLIENT", "LIST", "TYPE", "pubsub")).splitlines()) == 2
+    info = info_dict(observer("INFO"))
     assert [info[name] for name in ("pubsub_channels", "pubsub_patterns", "pubsubshard_channels", "pubsub_clients")] == \
         ["2", "1", "1", "2"]
     assert client("RESET") == "RESET"
     other.close()
-    wait_until(lambda: info_dict(asker("INFO"))["pubsub_clients"] == "0")
-    assert asker("PUBSUB", "CHANNELS") == []
-    assert asker("PUBSUB", "NUMPAT") == 0
+    wait_until(lambda: info_dict(observer("INFO"))["pubsub_clients"] == "0")
+    assert observer("PUBSUB", "CHANNELS") == []
+    assert observer("PUBSUB", "NUMPAT") == 0
 
 
-def test_one_who_left_hears_nothing(server):
-    listener, = subscribers(server, 1, "a", resp=3)
+def test_no_messages_after_unsubscribe(server):
+    subscriber, = subscribers(server, 1, "a", resp=3)
     publisher = server.client()
-    listener.send("UNSUBSCRIBE", "a")
-    listener.read()
+    subscriber.send("UNSUBSCRIBE", "a")
+    subscriber.read()
     assert publisher("PUBLISH", "a", "x") == 0
-    assert listener("PING") == "PONG"
-    assert listener.pushes == []
+    assert subscriber("PING") == "PONG"
+    assert subscriber.pushes == []
 
 
-def test_a_publisher_hears_itself_behind_the_reply(server):
+def test_a_publisher_receives_its_own_message_after_the_reply(server):
     client, = subscribers(server, 1, "a", resp=3)
     client.send("PUBLISH", "a", "x")
     assert client.read() == 1
     assert client.read() == Push([b"message", b"a", b"x"])
 
 
-def test_messages_come_while_a_command_waits(server):
+def test_a_blocked_client_receives_messages(server):
     client, = subscribers(server, 1, "a", resp=3)
     other = server.client()
     for i in range(10):
@@ -134,7 +134,7 @@ def test_messages_come_while_a_command_waits(server):
         assert client.read() == [b"queue:%d" % i, b"y"]
 
 
-def test_a_slow_listener_is_closed_and_holds_up_nobody(server):
+def test_a_slow_subscriber_is_closed_without_delaying_others(server):
     publisher = server.client()
     publisher("CONFIG", "SET", "client-output-buffer-limit", "pubsub 1mb 0 0")
     slow, quick = subscribers(server, 2, "a")
@@ -145,20 +145,20 @@ def test_a_slow_listener_is_closed_and_holds_up_nobody(server):
         if publisher("PUBSUB", "NUMSUB", "a")[1] == 1:
             break
     else:
-        pytest.fail("it is still there")
+        pytest.fail("the subscriber is still connected")
     assert slow.is_closed()
 
 
-def test_a_client_that_ends_is_forgotten(server):
-    asker = server.client()
+def test_disconnect_removes_subscriptions(server):
+    observer = server.client()
     for client in subscribers(server, 20, "a", "b", "c"):
         client.close()
-    wait_until(lambda: asker("PUBSUB", "NUMSUB", "a", "b", "c") == [b"a", 0, b"b", 0, b"c", 0])
-    assert asker("PUBSUB", "CHANNELS") == []
-    assert asker("PUBLISH", "a", "x") == 0
+    wait_until(lambda: observer("PUBSUB", "NUMSUB", "a", "b", "c") == [b"a", 0, b"b", 0, b"c", 0])
+    assert observer("PUBSUB", "CHANNELS") == []
+    assert observer("PUBLISH", "a", "x") == 0
 
 
-def test_a_resp2_listener_is_refused_other_commands(server):
+def test_a_resp2_subscriber_cannot_run_other_commands(server):
     client, = subscribers(server, 1, "a")
     refused = client("GET", "k")
     assert isinstance(refused, Error) and refused.startswith("ERR Can't execute 'get': only (P|S)SUBSCRIBE")
@@ -168,73 +168,73 @@ def test_a_resp2_listener_is_refused_other_commands(server):
 def test_redis_py(server):
     import redis
     connection = redis.Redis("127.0.0.1", port=server.port)
-    listener = connection.pubsub()
-    listener.subscribe("a")
-    listener.psubscribe("b*")
-    assert [listener.get_message(timeout=5)["type"] for _ in range(2)] == ["subscribe", "psubscribe"]
+    subscriber = connection.pubsub()
+    subscriber.subscribe("a")
+    subscriber.psubscribe("b*")
+    assert [subscriber.get_message(timeout=5)["type"] for _ in range(2)] == ["subscribe", "psubscribe"]
     connection.publish("a", "one")
     connection.publish("bb", "two")
-    assert [listener.get_message(timeout=5)["data"] for _ in range(2)] == [b"one", b"two"]
-    listener.close()
+    assert [subscriber.get_message(timeout=5)["data"] for _ in range(2)] == [b"one", b"two"]
+    subscriber.close()
     connection.close()
 
 
-@pytest.mark.parametrize("wish, shown", [("KEA", b"AKE"), ("Ex", b"xE"), ("", b""), ("Kg$lshzxetdnm", b"AnKm"), ("gE", b"gE")])
-def test_letters_of_events(server, wish, shown):
+@pytest.mark.parametrize("requested, shown", [("KEA", b"AKE"), ("Ex", b"xE"), ("", b""), ("Kg$lshzxetdnm", b"AnKm"), ("gE", b"gE")])
+def test_notify_keyspace_events_flags(server, requested, shown):
     client = server.client()
-    assert client("CONFIG", "SET", "notify-keyspace-events", wish) == "OK"
+    assert client("CONFIG", "SET", "notify-keyspace-events", requested) == "OK"
     assert client("CONFIG", "GET", "notify-keyspace-events")[1] == shown
 
 
-def test_expired_keys_are_told_whoever_finds_them(server):
-    listener, client = server.client(), server.client()
+def test_lazy_and_active_expiry_notify(server):
+    subscriber, client = server.client(), server.client()
     client("CONFIG", "SET", "notify-keyspace-events", "Ex")
-    listener("PSUBSCRIBE", "*")
+    subscriber("PSUBSCRIBE", "*")
     keys = {b"key:%d" % i for i in range(20)}
     client.pipeline(*(("SET", key, "v", "PX", 30) for key in keys))
-    assert {listener.read()[3] for _ in keys} == keys
+    assert {subscriber.read()[3] for _ in keys} == keys
     client("SET", "not", "told")
     client("DEL", "not")
-    assert listener.is_silent()
+    assert subscriber.is_silent()
 
 
-def test_evicted_keys_are_told(server):
-    listener, client = server.client(), server.client()
+def test_eviction_notifies(server):
+    subscriber, client = server.client(), server.client()
     client("CONFIG", "SET", "notify-keyspace-events", "Ke", "maxmemory-policy", "allkeys-random")
-    listener("PSUBSCRIBE", "__keyspace@0__:*")
+    subscriber("PSUBSCRIBE", "__keyspace@0__:*")
     keys = [f"k{i}" for i in range(30)]
     client.pipeline(*(("SET", key, "v") for key in keys))
     client("CONFIG", "SET", "maxmemory", "1")
     client.pipeline(*(("SET", key, "v") for key in keys))
-    assert listener.read()[3] == b"evicted"
+    assert subscriber.read()[3] == b"evicted"
 
 
 PUBLISHERS = ["PUBLISH done ''", "EVAL \"return redis.call('publish', 'done', '')\" 0", "MULTI|PUBLISH done ''|EXEC"]
 
 
 @pytest.mark.parametrize("publish", PUBLISHERS, ids=["command", "script", "transaction"])
-def test_events_come_before_what_is_published_afterwards(server, publish):
-    """Also in one pipeline."""
+def test_notifications_precede_later_messages(server, publish):
+    """This also holds within a pipeline."""
     client = server.client()
     client("CONFIG", "SET", "notify-keyspace-events", "E$")
-    listener = server.client()
-    listener("PSUBSCRIBE", "__key*")
-    listener("SUBSCRIBE", "done")
+    subscriber = server.client()
+    subscriber("PSUBSCRIBE", "__key*")
+    subscriber("SUBSCRIBE", "done")
     client.pipeline(*(line for i in range(60) for line in (f"SET k{i} v", *publish.split("|"))))
     for i in range(60):
-        assert listener.read()[3] == b"k%d" % i
-        assert listener.read()[1] == b"done"
+        assert subscriber.read()[3] == b"k%d" % i
+        assert subscriber.read()[1] == b"done"
 
 
 def test_messages_of_a_transaction(server):
-    """They come together, whoever listens on whatever shard, and what the transaction has written is there."""
-    listeners = subscribers(server, 4, "a", "b")
-    readers = [server.client() for _ in listeners]
+    """Subscribers on any shard receive the messages contiguously and see the transaction's writes."""
+    subscribed = subscribers(server, 4, "a", "b")
+    readers = [server.client() for _ in subscribed]
     client = server.client()
     for i in range(20):
         client.pipeline("MULTI", f"SET x{i} {i}", f"PUBLISH a x{i}", f"SET y{i} {i}", f"PUBLISH b y{i}")
         assert client("EXEC") == ["OK", 4, "OK", 4]
-        for listener, reader in zip(listeners, readers):
+        for subscriber, reader in zip(subscribed, readers):
             for key in (b"x%d" % i, b"y%d" % i):
-                assert listener.read()[2] == key
+                assert subscriber.read()[2] == key
                 assert reader("GET", key) == b"%d" % i

@@ -1,4 +1,4 @@
-"""Clients that people use, unchanged: redis-cli, redis-benchmark, memtier_benchmark, redis-py."""
+"""Unmodified clients: redis-cli, redis-benchmark, memtier_benchmark and redis-py."""
 
 import shutil
 import subprocess
@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-# Each number of shards once, and both backends: these tests take long.
+# These tests are slow, so cover each shard count and backend without the full matrix.
 pytestmark = pytest.mark.parametrize("server", [(1, "io_uring"), (2, "epoll"), (7, "io_uring")], indirect=True,
                                      ids=lambda pair: f"{pair[0]}-{pair[1]}")
 
@@ -33,7 +33,7 @@ def test_redis_cli_runs_commands(server):
 
 
 @needs_cli
-def test_redis_cli_walks_the_keys(server):
+def test_redis_cli_scans_keys(server):
     client = server.client()
     client("MSET", *[word for i in range(500) for word in (f"key:{i}", "v" * (i % 50 + 1))])
     assert len(set(cli(server, "--scan").split())) == 500
@@ -55,7 +55,7 @@ def test_redis_cli_finds_hot_keys(server):
 
 
 @needs_cli
-def test_redis_cli_watches_the_server(server):
+def test_redis_cli_monitoring_modes(server):
     server.client()("SET", "k", "v")
     fastest, slowest, average, count = map(float, cli(server, "--latency", "--raw", "-i", "0.1").split())
     assert fastest <= average <= slowest and count > 0
@@ -68,7 +68,7 @@ def test_redis_cli_watches_the_server(server):
 
 
 @needs_cli
-def test_redis_cli_loads_by_pipe(server):
+def test_redis_cli_pipe_mode(server):
     commands = "".join(f"*3\r\n$3\r\nSET\r\n${len(key)}\r\n{key}\r\n$1\r\nv\r\n" for key in (f"k{i}" for i in range(5000)))
     result = subprocess.run(["redis-cli", "-h", "127.0.0.1", "-p", str(server.port), "--pipe"], input=commands.encode(),
                             capture_output=True, timeout=30, check=False)
@@ -97,7 +97,7 @@ def test_memtier_benchmark_runs(server, protocol):
 
 
 class TestRedisPy:
-    """redis-py, with both protocols where it has them."""
+    """redis-py over RESP2 and, if supported, RESP3."""
 
     @pytest.fixture
     def redis(self, server):
@@ -177,7 +177,7 @@ class TestRedisPy:
         assert redis.xrange("x") == [(first, {b"f": b"1"})]
         assert redis.xinfo_stream("x")["length"] == 1
 
-    def test_places_and_counts(self, redis):
+    def test_geo_and_hyperloglog(self, redis):
         assert redis.geoadd("g", (13.361389, 38.115556, "Palermo", 15.087269, 37.502669, "Catania")) == 2
         assert redis.geodist("g", "Palermo", "Catania", unit="km") == 166.2742
         assert redis.geosearch("g", longitude=15, latitude=37, radius=100, unit="km") == [b"Catania"]

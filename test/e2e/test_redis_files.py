@@ -1,4 +1,4 @@
-"""Files that a stock Redis wrote, and files for it: both ways the same data, by DEBUG DIGEST."""
+"""RDB and AOF exchange with Redis in both directions, compared by DEBUG DIGEST."""
 
 import shutil
 import sys
@@ -30,7 +30,7 @@ LIBRARY = "#!lua name={0}\nredis.register_function('{0}', function() return '{0}
 
 
 def fill(client, seed, count=1500):
-    """Data of every type in several databases; Redis keeps them small and large."""
+    """Writes every data type, in compact and large encodings, to several databases."""
     generator = TypesGenerator(seed, {name.decode() for name in client("COMMAND", "LIST")})
     run(client, generator, count)
     for name, value in SMALL.items():
@@ -44,7 +44,7 @@ def fill(client, seed, count=1500):
 
 
 class Files:
-    """What a Redis left: a snapshot, and a log whose base is older than half of its data."""
+    """Files written by Redis: a snapshot, and an AOF with half of its data in the incremental file."""
 
     def __init__(self, folder, seed):
         with redis_server(args={**DEBUG, "appendonly": "yes"}) as redis:
@@ -78,7 +78,7 @@ def files(tmp_path_factory, request):
 
 
 def load_in_redis(path, functions=()):
-    """The digest of a snapshot as a stock Redis sees it; it must have these functions."""
+    """Loads a snapshot in Redis, checks its functions and returns the digest."""
     redis = redis_server(args=DEBUG)
     shutil.copy(path, redis.folder / "dump.rdb")
     with redis:
@@ -87,8 +87,8 @@ def load_in_redis(path, functions=()):
         return client("DEBUG", "DIGEST")
 
 
-def load_log_in_redis(folder):
-    """The digest of a log as a stock Redis sees it, which goes on with it."""
+def load_aof_in_redis(folder):
+    """Loads an AOF in Redis, which continues to append to it, and returns the digest."""
     redis = redis_server(args={**DEBUG, "appendonly": "yes"})
     shutil.copytree(folder, redis.folder / "appendonlydir")
     with redis:
@@ -118,7 +118,7 @@ def test_a_snapshot_is_loaded(new_server, files, shards, backend):
 
 
 @pytest.mark.parametrize("shards", (1, 3))
-def test_a_log_is_taken_over(new_server, files, tmp_path, shards):
+def test_a_redis_aof_is_imported(new_server, files, tmp_path, shards):
     server = new_server(start=False, shards=shards, args={**DEBUG, "appendonly": "yes"})
     shutil.copytree(files.log, server.folder / "appendonlydir")
     server.start()
@@ -140,13 +140,13 @@ def test_a_log_is_taken_over(new_server, files, tmp_path, shards):
     assert load_in_redis(out, ("older", "newer")) == digest
     folder = tmp_path / "appendonlydir"
     tool("--export-aof", folder, "--dir", server.folder, "--appendonly", "yes", "--shards", shards)
-    assert load_log_in_redis(folder) == digest
+    assert load_aof_in_redis(folder) == digest
     tool("--export-aof", folder, "--dir", server.folder, "--appendonly", "yes", code=1)
     assert "All is well" in tool("--check-rdb", out) and "All is well" in tool("--check-aof", server.folder / "appendonlydir")
 
 
-def test_a_log_of_one_file_with_a_torn_end(new_server, files):
-    """As Redis 4 to 6 wrote it: a snapshot, and commands behind it."""
+def test_a_single_file_aof_with_a_torn_tail(new_server, files):
+    """The format of Redis 4 to 6: an RDB preamble followed by commands."""
     base, = files.log.glob("*.base.rdb")
     commands, = files.log.glob("*.incr.aof")
     server = new_server(start=False, shards=2, args={**DEBUG, "appendonly": "yes"})
@@ -164,8 +164,8 @@ def test_a_log_of_one_file_with_a_torn_end(new_server, files):
     assert old.read_bytes() == text and "All is well" in tool("--check-aof", old)
 
 
-def test_a_snapshot_begins_a_log(new_server, files):
-    """Who turns appendonly on in the configuration and starts again keeps his data."""
+def test_a_snapshot_seeds_a_new_aof(new_server, files):
+    """Enabling appendonly in the configuration file and restarting keeps the data."""
     server = new_server(start=False, shards=2, args={**DEBUG, "appendonly": "yes"})
     shutil.copy(files.snapshot, server.folder)
     server.start()
@@ -176,7 +176,7 @@ def test_a_snapshot_begins_a_log(new_server, files):
     assert server.client()("DEBUG", "DIGEST") == files.digest
 
 
-def test_a_damaged_snapshot_ends_the_start(new_server, files):
+def test_a_corrupt_snapshot_fails_startup(new_server, files):
     server = new_server(start=False, shards=2)
     path = server.folder / "dump.rdb"
     whole = files.snapshot.read_bytes()
@@ -191,8 +191,8 @@ def test_a_damaged_snapshot_ends_the_start(new_server, files):
         tool("--check-rdb", path, code=1)
 
 
-def test_values_as_old_versions_wrote_them(new_server):
-    """One key for each form, from the corpus of the fuzzers; Redis's own word is what they are."""
+def test_legacy_value_encodings(new_server):
+    """One key per encoding, from the fuzz corpus; Redis provides the expected values."""
     def text(data):
         return bytes([0x80]) + len(data).to_bytes(4, "big") + data
 

@@ -1,4 +1,4 @@
-"""Scripts over several shards: what one connection has loaded all know, and undeclared keys are found wherever they are."""
+"""Lua scripts across shards: the shared script cache and access to undeclared keys."""
 
 import hashlib
 import re
@@ -16,8 +16,8 @@ def sha(text):
     return hashlib.sha1(text.encode()).hexdigest()
 
 
-def test_a_loaded_script_is_known_everywhere_at_once(server):
-    """Whatever shard a connection and a key belong to."""
+def test_a_loaded_script_is_visible_on_all_shards(server):
+    """This holds regardless of the shards of the connection and the key."""
     loader = server.client()
     others = [server.client() for _ in range(4)]
     for round_ in range(5):
@@ -31,12 +31,12 @@ def test_a_loaded_script_is_known_everywhere_at_once(server):
 
 
 @pytest.mark.parametrize("shards", (1, 4))
-def test_scripts_of_eval_are_forgotten_by_their_last_use(new_server, shards):
-    """500 stay. Those that SCRIPT LOAD brought do not count."""
+def test_eval_scripts_are_evicted_lru(new_server, shards):
+    """The cache keeps 500 EVAL scripts; those from SCRIPT LOAD do not count."""
     server = new_server(shards=shards)
     clients = [server.client() for _ in range(shards)]
 
-    def knows(i):
+    def is_cached(i):
         return clients[0]("SCRIPT", "EXISTS", sha(f"return {i}")) == [1]
 
     for i in range(500):
@@ -47,13 +47,13 @@ def test_scripts_of_eval_are_forgotten_by_their_last_use(new_server, shards):
     assert clients[0]("EVALSHA", sha("return 3"), 0) == 3
     for i in range(500, 510):
         clients[0]("EVAL", f"return {i}", 0)
-    assert [i for i in range(20) if not knows(i)] == [2, 4, 5, 6, 7, 8, 9, 10, 11, 12]
+    assert [i for i in range(20) if not is_cached(i)] == [2, 4, 5, 6, 7, 8, 9, 10, 11, 12]
     info = info_dict(clients[0]("INFO"))
     assert (info["number_of_cached_scripts"], info["evicted_scripts"]) == ("1000", "10")
 
 
 def test_a_pipeline_sees_its_own_scripts(server):
-    """EVAL makes a script known for the EVALSHA behind it, and SCRIPT FLUSH does not overtake one before it."""
+    """EVALSHA finds the script of a preceding EVAL, and SCRIPT FLUSH does not overtake earlier commands."""
     client = server.client()
     text = "return redis.call('incr', KEYS[1])"
     commands = []
@@ -63,15 +63,15 @@ def test_a_pipeline_sees_its_own_scripts(server):
     assert client.pipeline(*commands) == [1, 1, [1], Status("OK"), [0]] * 20
 
 
-def test_the_text_of_a_script(server):
+def test_script_source_text(server):
     client = server.client()
     client("SCRIPT", "LOAD", "return 1")
     assert client("SCRIPT", "SHOW", sha("return 1")) == b"return 1"
     assert str(client("SCRIPT", "SHOW", sha("return 2"))).startswith("NOSCRIPT")
 
 
-def test_undeclared_keys_are_found(server):
-    """Also after the script has written, and from inside pcall; nothing happens twice."""
+def test_undeclared_keys_are_accessible(server):
+    """This also holds after a write and inside pcall; no effect is applied twice."""
     client = server.client()
     for i in range(16):
         client("SET", f"k{i}", i)
@@ -90,7 +90,7 @@ def test_undeclared_keys_are_found(server):
         assert client("STRLEN", "seen") == 38 * run
 
 
-def test_a_script_that_is_run_again_is_counted_once(server):
+def test_a_retried_script_is_counted_once(server):
     client = server.client()
     client("MSET", *[word for i in range(16) for word in (f"k{i}", i)])
     client("CONFIG", "RESETSTAT")
@@ -114,7 +114,7 @@ def test_scripts_inside_a_transaction(server):
     assert replies[-1] == [Status("OK"), 2, b"1"]
 
 
-def test_a_large_value_is_changed_by_a_script_that_then_goes_elsewhere(server):
+def test_a_script_modifies_a_large_value_then_accesses_another_shard(server):
     client = server.client()
     client("RPUSH", "big", *["x" * 1000] * 200)
     text = "redis.call('rpush', KEYS[1], 'y') return redis.call('llen', KEYS[1]) + redis.call('incr', 'n' .. ARGV[1])"
@@ -122,8 +122,8 @@ def test_a_large_value_is_changed_by_a_script_that_then_goes_elsewhere(server):
         assert client("EVAL", text, 1, "big", i) == 202 + i
 
 
-def test_a_script_begins_anew_each_time(server):
-    """Its function is kept, what it has assigned to is not."""
+def test_script_state_is_reset_between_calls(server):
+    """The compiled function is cached, but its assignments are not."""
     client = server.client()
     for key in ("a", "b"):
         assert client("EVAL", "local key = KEYS[1] _ENV = {} KEYS = nil return key", 1, key) == key.encode()
@@ -138,7 +138,7 @@ def test_script_show(server):
 
 
 def test_no_clock_runs_ahead_after_a_long_transaction(new_server):
-    """Other turns run while it sleeps."""
+    """Other event loop iterations run while the transaction sleeps."""
     client = new_server(shards=4, args={"enable-debug-command": "yes"}).client()
     for _ in range(10):
         client.pipeline(["MULTI"], ["DBSIZE"], ["DEBUG", "SLEEP", "0.01"], ["EXEC"])
@@ -147,7 +147,7 @@ def test_no_clock_runs_ahead_after_a_long_transaction(new_server):
             assert int(seconds) + int(microseconds) / 1e6 <= time.time()
 
 
-def test_script_flush_gives_the_interpreters_up(server):
+def test_script_flush_releases_the_interpreters(server):
     client = server.client()
     for i in range(20):
         client("EVAL", f"return {i}", 1, f"k{i}")
@@ -180,8 +180,8 @@ def command_words():
 
 
 @pytest.mark.parametrize("count", [0, 1, 2, 4])
-def test_no_command_harms_the_server_from_a_script(server, count):
-    """A script has no connection of its own: a handler that wants one must say so in its row."""
+def test_no_command_crashes_the_server_from_a_script(server, count):
+    """A script has no connection, so a handler that needs one must declare that in the command table."""
     client = server.client()
     for words in command_words():
         if words[0] in ("shutdown", "failover"):
@@ -215,7 +215,7 @@ def test_an_error_of_a_script_is_counted_once(server, redis_oracle):
         assert counted(client, text) == counted(redis, text), text
 
 
-def test_a_script_gets_what_order_and_lines_promise(server):
+def test_script_sort_is_deterministic_and_big_numbers_are_sanitized(server):
     client = server.client()
     client("SADD", "s", "b", "a", "aa", "c", "azz")
     assert client("EVAL", "return redis.call('sort', KEYS[1], 'by', '_')", 1, "s") == [b"a", b"aa", b"azz", b"b", b"c"]

@@ -1,4 +1,4 @@
-"""INFO, COMMAND, DEBUG, SHUTDOWN: the server about itself."""
+"""Basic checks of INFO, COMMAND, DEBUG and SHUTDOWN."""
 
 import signal
 import time
@@ -91,7 +91,7 @@ def test_command_tables_agree(client):
 
 
 @pytest.mark.smoke
-def test_command_docs_say_something(client):
+def test_command_docs_are_not_empty(client):
     docs = client("COMMAND", "DOCS", "set")
     facts = docs[0][1] if isinstance(docs, Map) else docs[1]
     facts = facts.as_dict() if isinstance(facts, Map) else dict(zip(facts[::2], facts[1::2]))
@@ -101,14 +101,14 @@ def test_command_docs_say_something(client):
 
 
 @pytest.mark.smoke
-def test_time_is_now(client):
+def test_time_returns_the_current_time(client):
     seconds, micros = client("TIME")
     assert abs(int(seconds) - time.time()) < 5
     assert 0 <= int(micros) < 1000000
 
 
 @pytest.mark.smoke
-def test_lolwut_says_something(client):
+def test_lolwut_is_not_empty(client):
     assert len(client("LOLWUT")) > 10
     assert len(client("LOLWUT", "VERSION", "5")) > 10
 
@@ -136,14 +136,14 @@ def test_debug_is_off_unless_enabled(new_server):
 
 @pytest.mark.parametrize("shards", [1, 2, 7])
 @pytest.mark.parametrize("backend", ["io_uring", "epoll"])
-def test_sigterm_ends_it_well(new_server, shards, backend):
+def test_sigterm_exits_cleanly(new_server, shards, backend):
     server = new_server(shards=shards, backend=backend)
     server.client()("SET", "k", "v")
     assert server.terminate() == 0
 
 
 @pytest.mark.parametrize("backend", ["io_uring", "epoll"])
-def test_sigterm_under_load_ends_it_well(new_server, backend):
+def test_sigterm_under_load_exits_cleanly(new_server, backend):
     server = new_server(shards=3, backend=backend)
     crowd = [server.client() for _ in range(20)]
     for client in crowd:
@@ -152,7 +152,7 @@ def test_sigterm_under_load_ends_it_well(new_server, backend):
 
 
 @pytest.mark.parametrize("how", ["NOSAVE", "NOSAVE FORCE", "NOSAVE NOW"])
-def test_shutdown_ends_it_without_an_answer(new_server, how):
+def test_shutdown_exits_without_a_reply(new_server, how):
     server = new_server(shards=2)
     client = server.client()
     client.send("SHUTDOWN", *how.split())
@@ -165,14 +165,14 @@ def test_shutdown_abort_without_a_shutdown(new_server):
     assert client("SHUTDOWN", "ABORT") == "ERR No shutdown in progress."
 
 
-def test_sigint_ends_it_too(new_server):
+def test_sigint_exits(new_server):
     server = new_server(shards=2)
     server.process.send_signal(signal.SIGINT)
     assert server.wait_for_exit() == 0
 
 
 def test_idle_server_uses_no_cpu(new_server):
-    """An idle server sleeps: a fiftieth of a core at most, whatever the number of shards."""
+    """An idle server uses at most 2% of a core, regardless of the shard count."""
     server = new_server(shards=7)
     client = server.client()
     client("SET", "k", "v")
@@ -188,7 +188,7 @@ def test_idle_server_uses_no_cpu(new_server):
     assert cpu_seconds() - before <= 0.2
 
 
-def test_one_log_line_tells_the_backend(new_server):
+def test_the_backend_is_logged(new_server):
     for backend in ("io_uring", "epoll"):
         server = new_server(shards=2, backend=backend)
         lines = [line for line in server.log().splitlines() if "multiplexing" in line]

@@ -1,10 +1,10 @@
-"""Sets and HyperLogLogs beyond what scripts compare with Redis: newer commands, chance, many shards at once, restarts."""
+"""Set and HyperLogLog cases beyond test/compat: newer commands, randomness, cross-shard operations and restarts."""
 
 import random
 
 import pytest
 
-KEYS = [f"key:{i}" for i in range(12)]  # on every shard some
+KEYS = [f"key:{i}" for i in range(12)]  # covers every shard
 
 
 @pytest.mark.smoke
@@ -25,11 +25,11 @@ def test_cardinality_of_unions_and_differences(client):
     assert client("SUNIONCARD", "1", "a", "APPROX", "LIMIT").code == "ERR"
 
 
-def test_hyperloglog_tests_itself(client):
+def test_pfselftest(client):
     assert client("PFSELFTEST") == "OK"
 
 
-def test_algebra_over_all_shards_is_as_python_does_it(client, seed):
+def test_cross_shard_set_operations_match_python(client, seed):
     rng = random.Random(seed)
     sets = {}
     for key in KEYS:
@@ -50,7 +50,7 @@ def test_algebra_over_all_shards_is_as_python_does_it(client, seed):
             assert set(client("SMEMBERS", "result")) == members
 
 
-def test_moving_over_shards_loses_nothing(client, seed):
+def test_cross_shard_smove_loses_nothing(client, seed):
     rng = random.Random(seed)
     client("SADD", KEYS[0], *range(200))
     for member in range(200):
@@ -62,7 +62,7 @@ def test_moving_over_shards_loses_nothing(client, seed):
 
 
 @pytest.mark.parametrize("count", (5, 400, 900))
-def test_pop_gives_each_member_once(client, count):
+def test_spop_returns_each_member_once(client, count):
     everything = {f"member:{i}".encode() for i in range(1000)}
     client("SADD", "s", *everything)
     popped = []
@@ -72,8 +72,8 @@ def test_pop_gives_each_member_once(client, count):
     assert len(popped) == 1000 and set(popped) == everything
 
 
-def test_chance_is_fair(client):
-    """Of 50 members each is drawn about as often as any other, alone and in groups."""
+def test_random_selection_is_uniform(client):
+    """Each of 50 members is selected about equally often, with and without a count."""
     for size in (50, 500):
         client("DEL", "s")
         client("SADD", "s", *(f"member:{i}" for i in range(size)))
@@ -89,21 +89,21 @@ def test_chance_is_fair(client):
 
 def test_scan_of_a_large_set_while_it_changes(client):
     client("SADD", "s", *(f"stay:{i}" for i in range(5000)))
-    seen, cursor, turn = set(), b"0", 0
+    seen, cursor, iteration = set(), b"0", 0
     while True:
         cursor, members = client("SSCAN", "s", cursor, "COUNT", "100")
         seen |= set(members)
-        client("SADD", "s", *(f"come:{turn}:{i}" for i in range(200)))
-        client("SREM", "s", *(f"come:{turn - 3}:{i}" for i in range(200)))
-        turn += 1
+        client("SADD", "s", *(f"come:{iteration}:{i}" for i in range(200)))
+        client("SREM", "s", *(f"come:{iteration - 3}:{i}" for i in range(200)))
+        iteration += 1
         if cursor == b"0":
             break
     assert {f"stay:{i}".encode() for i in range(5000)} <= seen
-    assert turn > 40
+    assert iteration > 40
 
 
 @pytest.mark.parametrize("shards", (1, 2, 7))
-def test_what_was_stored_is_there_after_a_restart(new_server, shards):
+def test_stored_results_survive_a_restart(new_server, shards):
     server = new_server(shards=shards, args={"appendonly": "yes"})
     client = server.client()
     for i, key in enumerate(KEYS):

@@ -1,4 +1,4 @@
-"""The first things anybody does with a server."""
+"""Smoke tests: PING, SET, GET and HELLO."""
 
 import pytest
 
@@ -7,18 +7,18 @@ from support.resp import Map, Status
 pytestmark = pytest.mark.smoke
 
 
-def test_answers_ping(client):
+def test_ping(client):
     assert client("PING") == Status("PONG")
 
 
-def test_keeps_what_it_is_given(client):
+def test_set_and_get(client):
     assert client("SET", "k", "v") == "OK"
     assert client("GET", "k") == b"v"
     assert client("DEL", "k") == 1
     assert client("GET", "k") is None
 
 
-def test_hello_speaks_the_version_asked_for(server):
+def test_hello_negotiates_the_protocol(server):
     client = server.client()
     assert isinstance(client("HELLO", "2"), list)
     hello = client("HELLO", "3")

@@ -1,4 +1,4 @@
-"""Snapshots, read by the judge of what an RDB file is: a stock Redis."""
+"""RDB snapshots, validated by loading them in Redis."""
 
 import os
 import random
@@ -17,8 +17,8 @@ sys.path.append(str(Path(__file__).parent.parent / "compat"))
 from random_types import TypesGenerator  # noqa: E402
 
 
-class Judge:
-    """A stock Redis that reads one file after the other."""
+class RdbReader:
+    """A Redis server that is reused to load RDB files."""
 
     def __init__(self):
         self.server = redis_server(args={"enable-debug-command": "yes"}).start()
@@ -32,22 +32,22 @@ class Judge:
 
 
 @pytest.fixture(scope="module")
-def judge():
-    judge = Judge()
-    yield judge
-    judge.server.stop()
+def rdb_reader():
+    rdb_reader = RdbReader()
+    yield rdb_reader
+    rdb_reader.server.stop()
 
 
 @pytest.fixture(params=[(1, "io_uring"), (3, "io_uring"), (2, "epoll")], ids=lambda p: f"{p[0]}-{p[1]}")
 def server(request, new_server):
-    """A server of the test's own: snapshots change what it knows about itself."""
+    """A private server, because saving changes the persistence statistics."""
     shards, backend = request.param
     return new_server(shards=shards, backend=backend, args={"enable-debug-command": "yes", "enable-protected-configs": "yes"})
 
 
 @pytest.fixture
 def pair(new_server):
-    """Two shards, for what does not depend on their number."""
+    """A two-shard server, for tests that do not depend on the shard count."""
     return new_server(shards=2, args={"enable-debug-command": "yes", "enable-protected-configs": "yes"})
 
 
@@ -66,7 +66,7 @@ def dump(server):
     return server.folder / "dump.rdb"
 
 
-def test_every_type_is_read_by_redis(server, judge, seed):
+def test_every_type_is_read_by_redis(server, rdb_reader, seed):
     client = server.client()
     known = {name.decode() for name in client("COMMAND", "LIST")}
     generator = TypesGenerator(seed, known)
@@ -80,14 +80,14 @@ def test_every_type_is_read_by_redis(server, judge, seed):
         client("SET", f"number{db}", 12345)
         client("APPEND", "long", "abcdefgh" * 5000)
     assert client("SAVE") == "OK"
-    reader = judge.read(dump(server))
+    reader = rdb_reader.read(dump(server))
     assert reader("DEBUG", "DIGEST") == client("DEBUG", "DIGEST")
     assert reader("DBSIZE") > 0
     reader("SELECT", 5)
     assert 0 < reader("PTTL", "soon") <= 10_000_000
 
 
-def test_a_snapshot_is_one_moment_of_all_shards(server, judge):
+def test_a_snapshot_is_point_in_time_across_shards(server, rdb_reader):
     client = server.client(timeout=30)
     client("DEBUG", "POPULATE", 100000, "ballast", 50)
     writers = [Writer(server, f"w{i}") for i in range(4)]
@@ -100,7 +100,7 @@ def test_a_snapshot_is_one_moment_of_all_shards(server, judge):
                 writer.wait_for_round(last[i] + 2)
             assert client("BGSAVE") == "Background saving started"
             wait_for_save(client)
-            reader = judge.read(dump(server))
+            reader = rdb_reader.read(dump(server))
             assert reader("EXISTS", "ballast:0", "ballast:99999") == 2
             for i, writer in enumerate(writers):
                 now = check_rounds(reader, writer.name)
@@ -108,12 +108,12 @@ def test_a_snapshot_is_one_moment_of_all_shards(server, judge):
                 last[i] = now
     finally:
         for writer in writers:
-            writer.is_over = True
+            writer.should_stop = True
             writer.join(30)
     assert [writer.failure for writer in writers] == [None] * len(writers)
 
 
-def test_what_changes_or_goes_meanwhile_is_saved_as_it_was(pair, judge):
+def test_keys_modified_during_a_save_keep_their_old_value_in_the_snapshot(pair, rdb_reader):
     client = pair.client(timeout=30)
     client("DEBUG", "POPULATE", 40000, "k", 100)
     for first in range(0, 30000, 10000):
@@ -123,34 +123,34 @@ def test_what_changes_or_goes_meanwhile_is_saved_as_it_was(pair, judge):
     client("SELECT", 0)
     digest = client("DEBUG", "DIGEST")
     for change in (lambda: client("HSET", "large", "field7", "new"), lambda: client("DEL", "large"), lambda: client("SWAPDB", 0, 1),
-                   lambda: client("FLUSHDB")):  # FLUSHALL gives the snapshot up
+                   lambda: client("FLUSHDB")):  # FLUSHALL aborts the save
         assert client("BGSAVE") == "Background saving started"
-        chance = random.Random(1)
+        rng = random.Random(1)
         change()
         for _ in range(200):
-            client("SET", f"k:{chance.randrange(40000)}", "changed")
+            client("SET", f"k:{rng.randrange(40000)}", "changed")
         wait_for_save(client)
-        assert judge.read(dump(pair))("DEBUG", "DIGEST") == digest
+        assert rdb_reader.read(dump(pair))("DEBUG", "DIGEST") == digest
         digest = client("DEBUG", "DIGEST")
     assert client("SAVE") == "OK"
-    assert judge.read(dump(pair))("DEBUG", "DIGEST") == digest
+    assert rdb_reader.read(dump(pair))("DEBUG", "DIGEST") == digest
 
 
-def test_info_tells_about_snapshots(pair):
+def test_info_reports_snapshot_status(pair):
     client = pair.client()
-    begun = int(time.time())
+    started_at = int(time.time())
     client("MSET", "a", 1, "b", 2)
     assert persistence(client)["rdb_changes_since_last_save"] != "0"
     assert client("SAVE") == "OK"
-    told = persistence(client)
-    assert told["rdb_changes_since_last_save"] == "0"
-    assert told["rdb_last_bgsave_status"] == "ok"
-    assert told["rdb_saves"] == "1"
-    assert int(told["rdb_last_save_time"]) >= begun
-    assert client("LASTSAVE") == int(told["rdb_last_save_time"])
+    info = persistence(client)
+    assert info["rdb_changes_since_last_save"] == "0"
+    assert info["rdb_last_bgsave_status"] == "ok"
+    assert info["rdb_saves"] == "1"
+    assert int(info["rdb_last_save_time"]) >= started_at
+    assert client("LASTSAVE") == int(info["rdb_last_save_time"])
 
 
-def test_the_directive_saves_after_so_many_changes(pair):
+def test_save_points_trigger_a_snapshot(pair):
     client = pair.client()
     assert client("CONFIG", "SET", "save", "1 3") == "OK"
     client("MSET", "a", 1, "b", 2)
@@ -162,7 +162,7 @@ def test_the_directive_saves_after_so_many_changes(pair):
     assert dump(pair).exists()
 
 
-def test_what_was_flushed_does_not_come_back(pair):
+def test_flushed_data_stays_deleted_after_a_restart(pair):
     client = pair.client()
     client("CONFIG", "SET", "save", "3600 1000000")
     client("SET", "secret", "x")
@@ -173,7 +173,7 @@ def test_what_was_flushed_does_not_come_back(pair):
     assert persistence(client)["rdb_changes_since_last_save"] == "0"
 
 
-def test_saving_right_behind_a_flush(pair):
+def test_save_immediately_after_a_flush(pair):
     client = pair.client()
     client("CONFIG", "SET", "save", "3600 1000000")
     flush = (("MULTI",), ("FLUSHALL",), ("EXEC",))
@@ -183,7 +183,7 @@ def test_saving_right_behind_a_flush(pair):
         wait_for_save(client)
 
 
-def test_flushing_gives_up_a_snapshot_under_way(pair):
+def test_flush_aborts_a_running_save(pair):
     client = pair.client()
     client("DEBUG", "POPULATE", 100)
     client("CONFIG", "SET", "rdb-key-save-delay", 10_000_000)
@@ -193,19 +193,19 @@ def test_flushing_gives_up_a_snapshot_under_way(pair):
     assert persistence(client)["rdb_last_bgsave_status"] == "ok" and not dump(pair).exists()
 
 
-def test_writes_are_refused_after_a_failure(pair):
+def test_writes_are_rejected_after_a_failed_save(pair):
     client = pair.client()
     client("SET", "a", 1)
     os.mkdir(pair.folder / "there.rdb")  # the file cannot be renamed over a folder
     client("CONFIG", "SET", "dbfilename", "there.rdb")
     assert client("CONFIG", "SET", "save", "3600 1") == "OK"
     assert isinstance(client("SAVE"), Error)
-    assert client("SET", "a", 2) == "OK"  # who asked for it has been told
+    assert client("SET", "a", 2) == "OK"  # the caller has already received the error
     client("CONFIG", "SET", "save", "")
     client("BGSAVE")
     while persistence(client)["rdb_last_bgsave_status"] == "ok":
         pass
-    assert client("SET", "a", 2) == "OK"  # without `save` points nobody wants snapshots
+    assert client("SET", "a", 2) == "OK"  # without save points, a failed save does not block writes
     client("CONFIG", "SET", "save", "3600 1")
     refused = client("SET", "a", 3)
     assert isinstance(refused, Error) and refused.code == "MISCONF" and "persist to disk" in str(refused)
@@ -219,7 +219,7 @@ def test_writes_are_refused_after_a_failure(pair):
 
 
 @pytest.mark.parametrize("how", ["SAVE", "NOSAVE", "SIGTERM"])
-def test_the_last_snapshot_has_all_that_was_acknowledged(new_server, judge, how):
+def test_the_final_snapshot_contains_all_acknowledged_writes(new_server, rdb_reader, how):
     server = new_server(shards=2, args={"save": "3600 1"})
     writer = Writer(server, "w")
     client = server.client()
@@ -234,12 +234,12 @@ def test_the_last_snapshot_has_all_that_was_acknowledged(new_server, judge, how)
     writer.join(30)
     assert dump(server).exists() == (how != "NOSAVE")
     if how != "NOSAVE":
-        check_rounds(judge.read(dump(server)), "w")
+        check_rounds(rdb_reader.read(dump(server)), "w")
 
 
-def test_a_killed_server_leaves_a_whole_snapshot(new_server, judge, seed):
-    """The new one or the one before; with it the server itself starts again."""
-    chance = random.Random(seed)
+def test_a_killed_server_leaves_a_complete_snapshot(new_server, rdb_reader, seed):
+    """Either the new or the previous snapshot exists, and the server restarts from it."""
+    rng = random.Random(seed)
     server = new_server(shards=2, args={"enable-debug-command": "yes"})
     server.client()("DEBUG", "POPULATE", 20000, "ballast", 50)
     assert server.client()("SAVE") == "OK"
@@ -249,20 +249,20 @@ def test_a_killed_server_leaves_a_whole_snapshot(new_server, judge, seed):
         writer.start()
         writer.wait_for_round(now + 2)
         server.client()("BGSAVE")
-        time.sleep(chance.uniform(0, 0.06))
+        time.sleep(rng.uniform(0, 0.06))
         server.kill()
         writer.join(30)
-        reader = judge.read(dump(server))
+        reader = rdb_reader.read(dump(server))
         assert reader("EXISTS", "ballast:0", "ballast:19999") == 2
         now = check_rounds(reader, "w")
         server.start()
 
 
-def test_inside_a_transaction_it_is_answered_at_once(pair, judge):
+def test_saving_inside_a_transaction_replies_immediately(pair, rdb_reader):
     client = pair.client()
     assert client("MULTI") == "OK"
     for command in (("SET", "a", "1"), ("BGSAVE",), ("SET", "b", "2")):
         assert client(*command) == "QUEUED"
     assert client("EXEC") == ["OK", "Background saving started", "OK"]
     wait_for_save(client)
-    assert judge.read(dump(pair))("MGET", "a", "b") == [b"1", b"2"]
+    assert rdb_reader.read(dump(pair))("MGET", "a", "b") == [b"1", b"2"]

@@ -1,4 +1,4 @@
-"""Sorted sets and places: options newer than the Redis we compare with, waiting, large ones, restarts."""
+"""Sorted sets and geo: options that the reference Redis 7.0 lacks, blocking, large values and restarts."""
 
 import random
 
@@ -9,47 +9,47 @@ from support.wait import wait_for_info
 
 pytestmark = pytest.mark.smoke
 
-FORMS = {"listpack": 128, "skiplist": 0}
+ENCODINGS = {"listpack": 128, "skiplist": 0}
 
 
 def doubles(resp, *texts):
-    """What a server says for these doubles."""
+    """Returns the expected reply for these doubles."""
     return [float(text) if resp == 3 else text.encode() for text in texts]
 
 
 def flat(reply):
-    """Pairs are arrays of their own in RESP3."""
+    """Flattens the nested pairs of a RESP3 reply."""
     return [part for item in reply for part in (item if isinstance(item, list) else [item])]
 
 
-@pytest.fixture(params=FORMS)
+@pytest.fixture(params=ENCODINGS)
 def zsets(client, request):
-    """A client of a server whose sorted sets have that form."""
-    client("CONFIG", "SET", "zset-max-listpack-entries", FORMS[request.param])
+    """A client of a server configured for each sorted set encoding."""
+    client("CONFIG", "SET", "zset-max-listpack-entries", ENCODINGS[request.param])
     yield client
     client("CONFIG", "SET", "zset-max-listpack-entries", 128)
 
 
-def test_ranks_come_with_scores(zsets, resp):
+def test_zrank_withscore(zsets, resp):
     zsets("ZADD", "z", "1", "a", "2.5", "b", "0.1", "c")
     assert zsets("ZRANK", "z", "b", "WITHSCORE") == [2, *doubles(resp, "2.5")]
     assert zsets("ZREVRANK", "z", "c", "WITHSCORE") == [2, *doubles(resp, "0.1")]
     assert zsets("ZRANK", "z", "none", "WITHSCORE") is None
 
 
-def test_union_and_intersection_may_count(zsets, resp):
+def test_union_and_intersection_with_aggregate_count(zsets, resp):
     zsets("ZADD", "a", "10", "x", "20", "y")
     zsets("ZADD", "b", "30", "y", "40", "z")
     zsets("SADD", "s", "y")
     union = zsets("ZUNION", "3", "a", "b", "s", "AGGREGATE", "COUNT", "WITHSCORES")
     assert flat(union) == [b"x", *doubles(resp, "1"), b"z", *doubles(resp, "1"), b"y", *doubles(resp, "3")]
-    weighed = zsets("ZINTER", "3", "a", "b", "s", "WEIGHTS", "1", "5", "0.5", "AGGREGATE", "COUNT", "WITHSCORES")
-    assert flat(weighed) == [b"y", *doubles(resp, "6.5")]
+    weighted = zsets("ZINTER", "3", "a", "b", "s", "WEIGHTS", "1", "5", "0.5", "AGGREGATE", "COUNT", "WITHSCORES")
+    assert flat(weighted) == [b"y", *doubles(resp, "6.5")]
     assert zsets("ZINTERSTORE", "out", "2", "a", "b", "AGGREGATE", "COUNT") == 1
     assert zsets("ZSCORE", "out", "y") == doubles(resp, "2")[0]
 
 
-def test_scores_are_printed_short(zsets, resp):
+def test_scores_use_the_shortest_representation(zsets, resp):
     for text in ("0.1", "1e-7", "0.000001", "3", "1.5e+300", "100000000000000000", "1e+20", "-inf", "5e-324"):
         zsets("ZADD", "z", text, "m")
         assert zsets("ZSCORE", "z", "m") == doubles(resp, text)[0]
@@ -64,29 +64,29 @@ def test_scores_are_printed_short(zsets, resp):
     (("BZPOPMAX", "none", "{}", "0"), ["key", "high", "2"]),
     (("BZMPOP", "0", "2", "none", "{}", "MAX", "COUNT", "2"), ["key", "high", "2", "low", "1"]),
 ])
-def test_a_zadd_serves_the_client_that_waits(server, client, command, reply):
+def test_zadd_serves_a_blocked_client(server, client, command, reply):
     for number in range(6):
         key = f"key:{number}"
-        with server.client() as waiter:
-            waiter.send(*(word.format(key) for word in command))
+        with server.client() as blocked_client:
+            blocked_client.send(*(word.format(key) for word in command))
             wait_for_info(client, "clients", "blocked_clients", 1)
             client("ZADD", key, "2", "high", "1", "low")
-            got = waiter.read()
+            got = blocked_client.read()
             got = flat(flat(got)) if command[0] == "BZMPOP" else got
             assert got == [part.encode() if part != "key" else key.encode() for part in reply]
 
 
-def test_a_stored_result_serves_the_client_that_waits(server, client):
+def test_a_stored_result_serves_a_blocked_client(server, client):
     client("ZADD", "a", "1", "m")
-    with server.client() as waiter:
-        waiter.send("BZPOPMIN", "out", "0")
+    with server.client() as blocked_client:
+        blocked_client.send("BZPOPMIN", "out", "0")
         wait_for_info(client, "clients", "blocked_clients", 1)
         assert client("ZUNIONSTORE", "out", "1", "a") == 1
-        assert waiter.read() == [b"out", b"m", b"1"]
+        assert blocked_client.read() == [b"out", b"m", b"1"]
     assert client("EXISTS", "out") == 0
 
 
-def test_a_scan_finds_all_that_stays(server, client, seed):
+def test_zscan_returns_all_stable_members(server, client, seed):
     rng = random.Random(seed)
     for start in range(0, 5000, 500):
         client("ZADD", "z", *(word for n in range(start, start + 500) for word in (str(rng.random()), f"stay:{n}")))
@@ -128,8 +128,8 @@ def test_restarts_keep_sorted_sets(new_server, seed):
         assert client("DEBUG", "DIGEST") == before
 
 
-def test_deleting_a_large_one_answers_at_once(new_server):
-    """What is freed later is freed in steps: a client that asks all the time never waits for all of it."""
+def test_deleting_a_large_zset_replies_immediately(new_server):
+    """Lazy free is incremental, so a polling client never waits for the whole value to be freed."""
     client = new_server(shards=2).client()
     rng = random.Random(1)
     for start in range(0, 200000, 10000):

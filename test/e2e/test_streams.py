@@ -1,5 +1,4 @@
-"""Streams where the Redis we compare with has no answer: commands and options newer than it, streams on several shards, and
-what a restart brings back."""
+"""Stream cases beyond test/compat: commands and options that Redis 7.0 lacks, cross-shard reads and restarts."""
 
 import pytest
 
@@ -16,13 +15,13 @@ def fill(client, key, count, group=None):
 
 
 def read(client, *args):
-    """The streams of an answer to XREAD or XREADGROUP, whichever the protocol."""
-    answer = client(*args)
-    return [list(pair) for pair in answer] if isinstance(answer, Map) else answer
+    """Returns the streams in a RESP2 or RESP3 reply to XREAD or XREADGROUP."""
+    reply = client(*args)
+    return [list(pair) for pair in reply] if isinstance(reply, Map) else reply
 
 
 def fields(reply):
-    """An answer of XINFO as a dictionary, whichever the protocol."""
+    """Converts a RESP2 or RESP3 XINFO reply to a dict."""
     return reply.as_dict() if isinstance(reply, Map) else dict(zip(reply[::2], reply[1::2]))
 
 
@@ -30,7 +29,7 @@ def ids(entries):
     return [entry[0] for entry in entries]
 
 
-def test_entries_are_deleted_under_conditions(client):
+def test_xdelex_conditions(client):
     fill(client, "s", 4, "g")
     client("XREADGROUP", "GROUP", "g", "c", "COUNT", "3", "STREAMS", "s", ">")
     assert client("XDELEX", "s", "ACKED", "IDS", "3", "1-0", "4-0", "9-0") == [2, 2, -1]
@@ -44,7 +43,7 @@ def test_entries_are_deleted_under_conditions(client):
     assert client("XDELEX", "s", "IDS", "2", "3-0").code == "ERR"
 
 
-def test_messages_are_acknowledged_and_deleted_at_once(client):
+def test_xackdel(client):
     fill(client, "s", 3, "g")
     client("XGROUP", "CREATE", "s", "h", "0")
     client("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
@@ -56,7 +55,7 @@ def test_messages_are_acknowledged_and_deleted_at_once(client):
     assert client("XLEN", "s") == 1
 
 
-def test_trimming_leaves_what_groups_need(client):
+def test_trimming_keeps_entries_that_groups_reference(client):
     fill(client, "s", 5, "g")
     client("XREADGROUP", "GROUP", "g", "c", "COUNT", "3", "STREAMS", "s", ">")
     client("XACK", "s", "g", "1-0", "3-0")
@@ -66,7 +65,7 @@ def test_trimming_leaves_what_groups_need(client):
     assert client("XPENDING", "s", "g")[0] == 0
 
 
-def test_messages_are_given_back(client):
+def test_xnack_releases_messages(client):
     fill(client, "s", 3, "g")
     client("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
     assert client("XNACK", "s", "g", "FAIL", "IDS", "2", "2-0", "1-0") == 2
@@ -81,7 +80,7 @@ def test_messages_are_given_back(client):
     assert client("XNACK", "s", "none", "FAIL", "IDS", "1", "3-0").code == "NOGROUP"
 
 
-def test_reading_can_claim_what_is_due(client):
+def test_xreadgroup_claims_idle_messages(client):
     fill(client, "s", 2, "g")
     client("XREADGROUP", "GROUP", "g", "c", "COUNT", "1", "STREAMS", "s", ">")
     [[_, entries]] = read(client, "XREADGROUP", "GROUP", "g", "d", "CLAIM", "0", "STREAMS", "s", ">")
@@ -90,8 +89,8 @@ def test_reading_can_claim_what_is_due(client):
     assert read(client, "XREADGROUP", "GROUP", "g", "d", "CLAIM", "60000", "STREAMS", "s", ">") is None
 
 
-def streams_of(answer):
-    return [(key, ids(entries)) for key, entries in answer]
+def streams_of(reply):
+    return [(key, ids(entries)) for key, entries in reply]
 
 
 def test_a_read_is_limited_over_all_streams(client):
@@ -131,11 +130,11 @@ def test_a_read_is_limited_in_bytes(client):
         (("COUNT", "5", "MAXCOUNT", "2"), "ERR MAXCOUNT must be greater than or equal to COUNT"),
     ],
 )
-def test_limits_make_sense(client, options, text):
+def test_read_limits_are_validated(client, options, text):
     assert str(client("XREAD", *options, "STREAMS", "s", "0")) == text
 
 
-def test_consumers_tell_when_they_last_got_something(client):
+def test_consumers_report_their_active_time(client):
     fill(client, "s", 1, "g")
     client("XGROUP", "CREATECONSUMER", "s", "g", "c")
     [consumer] = client("XINFO", "CONSUMERS", "s", "g")
@@ -145,21 +144,21 @@ def test_consumers_tell_when_they_last_got_something(client):
     assert fields(consumer)[b"inactive"] >= 0
 
 
-def test_streams_of_several_shards_are_read_at_once(client):
+def test_cross_shard_stream_read(client):
     keys = [f"s{i}" for i in range(20)]
     for key in keys:
         fill(client, key, 2, "g")
-    answer = read(client, "XREAD", "COUNT", "1", "STREAMS", *keys, *["1-0"] * 20)
-    assert [stream[0].decode() for stream in answer] == keys
-    assert all(ids(stream[1]) == [b"2-0"] for stream in answer)
-    answer = read(client, "XREADGROUP", "GROUP", "g", "c", "STREAMS", *keys, *[">"] * 20)
-    assert [len(stream[1]) for stream in answer] == [2] * 20
+    reply = read(client, "XREAD", "COUNT", "1", "STREAMS", *keys, *["1-0"] * 20)
+    assert [stream[0].decode() for stream in reply] == keys
+    assert all(ids(stream[1]) == [b"2-0"] for stream in reply)
+    reply = read(client, "XREADGROUP", "GROUP", "g", "c", "STREAMS", *keys, *[">"] * 20)
+    assert [len(stream[1]) for stream in reply] == [2] * 20
     assert [client("XPENDING", key, "g")[0] for key in keys] == [2] * 20
     assert read(client, "XREADGROUP", "GROUP", "g", "c", "STREAMS", *keys, *[">"] * 20) is None
     assert isinstance(read(client, "XREADGROUP", "GROUP", "g", "c", "STREAMS", "s1", "none", ">", ">"), Error)
 
 
-def test_a_message_that_is_sent_twice_is_added_once(client):
+def test_idempotent_xadd_ignores_duplicates(client):
     first = client("XADD", "s", "IDMP", "producer", "order-1", "*", "n", "1")
     assert client("XADD", "s", "IDMP", "producer", "order-1", "*", "n", "1") == first
     assert client("XADD", "s", "IDMP", "other", "order-1", "*", "n", "1") != first
@@ -174,7 +173,7 @@ def test_a_message_that_is_sent_twice_is_added_once(client):
 
 
 def everything(client, key):
-    """What the stream is, without the times at which consumers were seen."""
+    """Returns the full stream state without the consumers' seen times."""
 
     def plain(reply):
         if isinstance(reply, list):
@@ -186,7 +185,7 @@ def everything(client, key):
 
 
 @pytest.mark.parametrize("shards", (1, 3))
-def test_a_restart_brings_back_groups_and_pending_messages(new_server, shards):
+def test_groups_and_pending_messages_survive_a_restart(new_server, shards):
     server = new_server(shards=shards, args={"appendonly": "yes"})
     with server.client() as client:
         fill(client, "s", 300, "g")

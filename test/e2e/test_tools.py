@@ -1,10 +1,10 @@
-"""The tools in the server's binary, on a log of our own. What they do with files of Redis is in test_redis_files.py."""
+"""The offline tools on Basalt's own AOF. test_redis_files.py covers files written by Redis."""
 
 from support.server import tool
 
 
-def test_a_damaged_log_of_ours_is_mended(new_server):
-    """A start refuses damage to what had been on the disk; the tool lets the log end before it, on all shards."""
+def test_a_corrupt_aof_is_repaired(new_server):
+    """Startup rejects corruption in synced data; the tool truncates all segments to a point before it."""
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "always"})
     client = server.client()
     for number in range(40):
@@ -30,7 +30,7 @@ def test_a_damaged_log_of_ours_is_mended(new_server):
     assert "All is well" in tool("--check-aof", folder)
 
 
-def test_help_names_the_tools():
+def test_help_lists_the_tools():
     text = tool("--help")
     for name in ("--check-rdb", "--check-aof", "--fix-aof", "--cut-aof", "--export-rdb", "--export-aof"):
         assert f"  {name} " in text

@@ -1,11 +1,12 @@
-"""All loads against servers with 1 to 8 shards, for as long as one likes:
+"""Soak test: runs all workloads against servers with 1 to 8 shards.
 
     python3 test/history/long_run.py --minutes 60
-    BASALT_SERVER=build/tsan/basalt-server TSAN_OPTIONS=suppressions=$PWD/cmake/sanitizers/tsan.supp \\
+    BASALT_SERVER=build/tsan/basalt-server TSAN_OPTIONS=suppressions=$PWD/cmake/sanitizers/tsan.supp \
         python3 test/history/long_run.py --minutes 10
 
-Each load runs for some seconds on each server, by turns, until the time is over. In every second round the server also writes a log, and
-saves and rewrites it without a pause. Ends with status 1 at the first anomaly, fault or report of a sanitizer, and shows the seed."""
+Each workload runs for a few seconds per server, in rotation. Every second round enables the AOF and saves and
+rewrites continuously. The first anomaly, error or sanitizer report prints the seed and exits with status 1.
+"""
 
 import argparse
 import subprocess
@@ -17,10 +18,10 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from support.history import build  # noqa: E402  (the path comes first)
+from support.history import build  # noqa: E402
 from support.server import Server  # noqa: E402
 
-LOGGED = {"appendonly": "yes", "appendfsync": "everysec"}
+AOF_ARGS = {"appendonly": "yes", "appendfsync": "everysec"}
 
 
 def all_loads(program):
@@ -28,16 +29,16 @@ def all_loads(program):
     return [line.split()[0] for line in usage.splitlines()[1:]]
 
 
-def save_all_the_time(server, is_over):
+def save_continuously(server, should_stop):
     client = server.client(timeout=60)
-    while not is_over.wait(0.2):
+    while not should_stop.wait(0.2):
         client("BGSAVE")
-        is_over.wait(0.2)
+        should_stop.wait(0.2)
         client("BGREWRITEAOF")
 
 
 def run_loads(program, server, loads, options, seed, deadline):
-    """False: something is wrong, and was printed."""
+    """Returns False after printing a failure."""
     for load in loads:
         if time.monotonic() >= deadline:
             return True
@@ -59,17 +60,17 @@ def run(options, folder):
         for shards in options.shards:
             if time.monotonic() >= deadline:
                 break
-            is_logged = (seed - options.seed) % 2 == 1
-            with Server(shards=shards, backend=("io_uring", "epoll")[(shards + (seed - options.seed) // 2) % 2], args=LOGGED if is_logged else None) as server:
-                is_over = threading.Event()
-                saver = threading.Thread(target=save_all_the_time, args=(server, is_over))
-                if is_logged:
+            has_aof = (seed - options.seed) % 2 == 1
+            with Server(shards=shards, backend=("io_uring", "epoll")[(shards + (seed - options.seed) // 2) % 2], args=AOF_ARGS if has_aof else None) as server:
+                should_stop = threading.Event()
+                saver = threading.Thread(target=save_continuously, args=(server, should_stop))
+                if has_aof:
                     saver.start()
-                is_sound = run_loads(program, server, loads, options, seed, deadline)
-                is_over.set()
-                if is_logged:
+                is_ok = run_loads(program, server, loads, options, seed, deadline)
+                should_stop.set()
+                if has_aof:
                     saver.join()
-                if not is_sound:
+                if not is_ok:
                     return 1
         seed += 1
     print("no anomaly")

@@ -1,4 +1,4 @@
-"""Clients in several threads provoke races; a checker looks for an order that explains what they saw."""
+"""Runs concurrent clients and checks that a valid serial order explains their replies."""
 
 import subprocess
 
@@ -9,7 +9,7 @@ LOADS = ("registers", "registers-calls", "registers-multi", "lists-multi", "list
 PLANTED = {1: "no order locks", 2: "no look at order locks", 3: "keys unlocked too early", 4: "local commands overtake",
            10: "the last is served first", 11: "tickets are taken too late"}
 
-WAITING = (10, 11)  # of these, rules about clients that wait
+BLOCKING_BUGS = (10, 11)  # the subset that affects blocked clients
 
 
 def run_load(program, server, load, seconds, seed, threads=8):
@@ -17,7 +17,7 @@ def run_load(program, server, load, seconds, seed, threads=8):
                            "--seed", str(seed), "--threads", str(threads)], text=True, capture_output=True, check=False)
 
 
-def test_checker_knows_good_histories_from_bad(history_program):
+def test_checker_self_test(history_program):
     result = subprocess.run([str(history_program), "--self-test"], text=True, capture_output=True, check=False)
     print(result.stdout)
     assert result.returncode == 0
@@ -25,20 +25,20 @@ def test_checker_knows_good_histories_from_bad(history_program):
 
 
 @pytest.mark.parametrize("load", LOADS)
-def test_histories_have_an_explanation(history_program, server, load, long, seed):
+def test_histories_are_consistent(history_program, server, load, long, seed):
     result = run_load(history_program, server, load, 1.2 * long, seed)
     print(result.stdout, result.stderr)
     assert result.returncode == 0, f"seed {seed}: {result.stdout}{result.stderr}"
 
 
 def test_keys_that_expire_together_are_seen_together(history_program, server, long, seed):
-    """Shards have clocks of their own. Stock Redis has no MSETEX, so it cannot be asked."""
+    """Each shard has its own clock. Not run against the reference Redis, which lacks MSETEX."""
     result = run_load(history_program, server, "expiring", 1.2 * long, seed)
     print(result.stdout, result.stderr)
     assert result.returncode == 0, f"seed {seed}: {result.stdout}{result.stderr}"
 
 
-def test_checker_accepts_stock_redis(history_program, redis_oracle, seed):
+def test_checker_accepts_redis(history_program, redis_oracle, seed):
     for load in LOADS:
         result = run_load(history_program, redis_oracle, load, 0.4, seed)
         assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"
@@ -46,15 +46,15 @@ def test_checker_accepts_stock_redis(history_program, redis_oracle, seed):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("bug", PLANTED, ids=lambda bug: PLANTED[bug].replace(" ", "-"))
-def test_planted_bug_is_found(history_program, new_server, planted_server, bug):
+def test_injected_bug_is_detected(history_program, new_server, planted_server, bug):
     server = new_server(program=planted_server(bug), shards=2)
     found = []
     for round_number in range(10):
-        for load in ("queues", "queue-order") if bug in WAITING else ("registers", "registers-calls", "lists-multi", "ring"):
+        for load in ("queues", "queue-order") if bug in BLOCKING_BUGS else ("registers", "registers-calls", "lists-multi", "ring"):
             result = run_load(history_program, server, load, 3, round_number + 1, threads=8)
             if result.returncode == 1:
                 found.append(f"{load}, round {round_number}")
                 print(result.stdout)
         if found:
             break
-    assert found, f"nothing found although there are {PLANTED[bug]}"
+    assert found, f"injected bug not detected: {PLANTED[bug]}"

@@ -37,7 +37,7 @@ def config_of(client):
     return dict(zip(pairs[::2], pairs[1::2]))
 
 
-def make_clean(server):
+def reset_server(server):
     """Flushes the server and restores its initial configuration."""
     with server.client() as client:
         client("CLIENT", "UNPAUSE")

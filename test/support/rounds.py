@@ -17,12 +17,12 @@ class Writer(threading.Thread):
         self.client = server.client(timeout=30)
         self.name = name
         self.round_number = max(begin - 1, 0)  # repeat the round that may be incomplete
-        self.is_over = False
+        self.should_stop = False
         self.failure = None
 
     def run(self):
         try:
-            while not self.is_over:
+            while not self.should_stop:
                 self.round_number += 1
                 round_number = self.round_number
                 value = b"%d" % round_number

@@ -133,8 +133,8 @@ class Server:
                 return False
             try:
                 with Client(self.port, timeout=START_SECONDS_MAX) as client:
-                    answer = client("PING")
-                    if not (isinstance(answer, Error) and answer.code == "LOADING"):
+                    reply = client("PING")
+                    if not (isinstance(reply, Error) and reply.code == "LOADING"):
                         return True
             except (OSError, Closed):
                 pass

@@ -1,4 +1,4 @@
-"""Gives jobs to a Celery worker and looks at what comes back: python3 celery_client.py, with REDIS_URL set."""
+"""Submits jobs to a Celery worker and checks the results. Requires REDIS_URL."""
 
 from celery import chord, group
 

@@ -1,4 +1,4 @@
-"""What the Celery worker of test_job_queues.py can do."""
+"""Celery tasks for test_job_queues.py."""
 
 import os
 

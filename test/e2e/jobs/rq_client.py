@@ -1,4 +1,4 @@
-"""Gives jobs to an RQ worker and looks at what comes back: python3 rq_client.py, with REDIS_URL set."""
+"""Submits jobs to an RQ worker and checks the results. Requires REDIS_URL."""
 
 import os
 import time
@@ -13,7 +13,7 @@ queue = Queue(connection=Redis.from_url(os.environ["REDIS_URL"]))
 
 
 def value(job):
-    """The result of a job, which RQ leaves to be asked for."""
+    """Polls for the result of a job."""
     deadline = time.monotonic() + 20
     while not job.is_finished:
         assert time.monotonic() < deadline, job.get_status()

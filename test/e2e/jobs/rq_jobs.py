@@ -1,4 +1,4 @@
-"""What the RQ worker of test_job_queues.py can do."""
+"""RQ jobs for test_job_queues.py."""
 
 from rq import get_current_job
 

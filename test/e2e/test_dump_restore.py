@@ -1,5 +1,4 @@
-"""Values that travel as one piece: through DUMP and RESTORE, through the log when a key gets a new name or place, and into stock
-Redis and back."""
+"""Value serialization: DUMP and RESTORE, AOF records of renamed or moved keys, and payload exchange with Redis."""
 
 import random
 import struct
@@ -32,7 +31,7 @@ TABLE = crc_table()
 
 
 def with_footer(body, version=10):
-    """A dump with a true checksum around any body."""
+    """Builds a DUMP payload with a valid checksum from any body."""
     data = body + struct.pack("<H", version)
     crc = 0
     for byte in data:
@@ -41,7 +40,7 @@ def with_footer(body, version=10):
 
 
 def fill(client, far_future=None):
-    """One key of every type and encoding; gives their names. Not what Redis 7.0 does not know."""
+    """Creates one key per type and encoding that Redis 7.0 supports; returns their names."""
     client("SET", "str", "hello")
     client("SET", "int", "-70000")
     client("SET", "long", "abc" * 5000)
@@ -66,8 +65,8 @@ def fill(client, far_future=None):
     return sorted(client("KEYS", "*"))
 
 
-def facts(client, key):
-    """What does not depend on how a value is kept."""
+def properties(client, key):
+    """Returns the properties of a value that do not depend on its encoding."""
     found = [client("DEBUG", "DIGEST-VALUE", key), client("TYPE", key), client("PEXPIRETIME", key)]
     if client("TYPE", key) == "stream":
         found += [client("XLEN", key), client("XRANGE", key, "-", "+", "COUNT", 3),
@@ -80,11 +79,11 @@ ARGS = {"enable-debug-command": "yes", "appendonly": "yes"}
 
 
 @pytest.mark.parametrize("shards, later", [(1, 3), (3, 2), (4, 4)])
-def test_keys_of_all_types_survive_a_new_name_and_a_restart(new_server, shards, later):
+def test_keys_of_all_types_survive_a_rename_and_a_restart(new_server, shards, later):
     server = new_server(shards=shards, args=ARGS)
     client = server.client()
     keys = fill(client)
-    before = {key: facts(client, key) for key in keys}
+    before = {key: properties(client, key) for key in keys}
     for key in keys:
         assert client("COPY", key, b"copy:" + key) == 1
         assert client("RENAME", key, b"renamed:" + key) == "OK"
@@ -96,11 +95,11 @@ def test_keys_of_all_types_survive_a_new_name_and_a_restart(new_server, shards, 
     client = server.client()
     assert client("DEBUG", "DIGEST") == digest
     for key in keys:
-        assert facts(client, b"copy:" + key) == before[key]
-        assert facts(client, b"renamed:" + key) == before[key]
+        assert properties(client, b"copy:" + key) == before[key]
+        assert properties(client, b"renamed:" + key) == before[key]
     client("SELECT", "1")
     for key in keys:
-        assert facts(client, b"moved:" + key) == before[key]
+        assert properties(client, b"moved:" + key) == before[key]
 
 
 def test_sorted_and_restored_keys_survive_a_restart(new_server):
@@ -113,16 +112,16 @@ def test_sorted_and_restored_keys_survive_a_restart(new_server):
     assert client("SORT", "numbers", "STORE", "numbers") == 100
     client("RESTORE", "again", "0", client("DUMP", "zset"))
     client("RESTORE", "late", "4000000000001", client("DUMP", "hash"), "ABSTTL")
-    digest, late = client("DEBUG", "DIGEST"), facts(client, "late")
+    digest, late = client("DEBUG", "DIGEST"), properties(client, "late")
     assert server.terminate() == 0
     server.start(shards=2)
     client = server.client()
     assert client("DEBUG", "DIGEST") == digest
-    assert facts(client, "late") == late
+    assert properties(client, "late") == late
     assert client("LRANGE", "numbers", 0, 2) == [b"1", b"2", b"3"]
 
 
-def test_stock_redis_takes_our_dumps_and_we_take_its(new_server):
+def test_dump_payloads_round_trip_through_redis(new_server):
     ours = new_server(shards=2, args={"enable-debug-command": "yes"}).client()
     with redis_server(args={"enable-debug-command": "yes"}) as redis:
         theirs = redis.client()
@@ -132,10 +131,10 @@ def test_stock_redis_takes_our_dumps_and_we_take_its(new_server):
             for key in fill(from_):
                 expire = max(from_("PEXPIRETIME", key), 0)
                 assert to("RESTORE", key, expire, from_("DUMP", key), "ABSTTL") == "OK", key
-                assert facts(to, key) == facts(from_, key), key
+                assert properties(to, key) == properties(from_, key), key
 
 
-def test_times_of_fields_travel_too(new_server):
+def test_field_ttls_are_serialized(new_server):
     server = new_server(shards=2, args=ARGS)
     client = server.client()
     client("HSET", "small", "a", "1", "b", "2")
@@ -154,7 +153,7 @@ def test_times_of_fields_travel_too(new_server):
         client = server.client()
 
 
-FOLLOWERS = {
+COMMANDS_BY_TYPE = {
     "string": [("GET",), ("APPEND", "x"), ("GETRANGE", 0, 10)],
     "list": [("LRANGE", 0, -1), ("RPUSH", "x"), ("LPOP",), ("LINDEX", 1), ("LREM", 0, "a"), ("LTRIM", 0, 5), ("SORT_RO", "ALPHA")],
     "set": [("SMEMBERS",), ("SADD", "x", 12), ("SREM", "a"), ("SPOP",), ("SISMEMBER", "b"), ("SCARD",)],
@@ -167,11 +166,11 @@ FOLLOWERS = {
 }
 
 
-def follow(client, key, rng):
-    """200 commands that walk and change whatever the value is."""
+def exercise(client, key, rng):
+    """Runs 200 commands that read and modify a value of any type."""
     kind = client("TYPE", key)
     commands = []
-    for name, *args in rng.choices(FOLLOWERS[str(kind)], k=200):
+    for name, *args in rng.choices(COMMANDS_BY_TYPE[str(kind)], k=200):
         if name == "XREADGROUP":
             commands.append(("XREADGROUP", "GROUP", "group", "dave", "COUNT", 5, "STREAMS", key, ">"))
         else:
@@ -184,7 +183,7 @@ def follow(client, key, rng):
     client("DEL", key, "other", "third")
 
 
-def damaged(body, rng):
+def corrupted(body, rng):
     body = bytearray(body)
     for _ in range(rng.randint(1, 3)):
         at = rng.randrange(min(len(body), 40) if rng.random() < 0.5 else len(body))
@@ -205,7 +204,7 @@ def damaged(body, rng):
 
 
 @pytest.mark.parametrize("shards", [1, 3])
-def test_damaged_dumps_are_refused_or_make_sound_values(new_server, shards, seed, long):
+def test_corrupt_payloads_are_rejected_or_yield_valid_values(new_server, shards, seed, long):
     server = new_server(shards=shards, args={"enable-debug-command": "yes"})
     client = server.client()
     rng = random.Random(seed)
@@ -218,17 +217,17 @@ def test_damaged_dumps_are_refused_or_make_sound_values(new_server, shards, seed
     taken = 0
     for _ in range(int(800 * long)):
         key = rng.choice(small) if rng.random() < 0.8 else rng.choice(keys)
-        answer = client("RESTORE", "victim", "0", with_footer(damaged(bodies[key], rng), 12))
-        if answer == "OK":
+        reply = client("RESTORE", "victim", "0", with_footer(corrupted(bodies[key], rng), 12))
+        if reply == "OK":
             taken += 1
-            follow(client, "victim", rng)
+            exercise(client, "victim", rng)
         else:
-            assert isinstance(answer, Error) and str(answer) == "ERR Bad data format", answer
+            assert isinstance(reply, Error) and str(reply) == "ERR Bad data format", reply
     assert taken > 0
     server.check()
 
 
-def test_dumps_of_later_versions_are_taken_if_their_type_is_known(client):
+def test_payloads_of_later_versions_are_accepted_for_known_types(client):
     assert client("RESTORE", "k", 0, with_footer(b"\x00\x01a", version=99)) == "OK"
     assert client("GET", "k") == b"a"
     assert client("RESTORE", "unknown", 0, with_footer(b"\x7f\x01a", version=99)).code == "ERR"

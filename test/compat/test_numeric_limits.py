@@ -1,6 +1,7 @@
-"""Every numeric argument of the data types' commands, with numbers at the edges of what it takes, and beyond, beside stock Redis.
+"""Compares boundary and out-of-range values for every numeric argument of the data type commands with Redis.
 
-What differs on purpose stands in docs/COMPATIBILITY.md: is_known."""
+is_known_difference() accepts the intentional differences listed in docs/COMPATIBILITY.md.
+"""
 
 import pytest
 
@@ -8,7 +9,7 @@ from support.resp import quote
 from support.server import redis_server
 
 INT64 = 2**63
-# Texts that are no numbers to Redis stand among them.
+# Includes strings that Redis does not parse as numbers.
 NUMBERS = [-INT64 - 1, -INT64, -INT64 + 1, -2**32, -2**31 - 1, -2**31, -5, -2, -1, 0, 1, 2, 5, 2**31 - 1, 2**31, 2**32 - 1, 2**32,
            INT64 - 1, INT64, 2**64, "1.5", "", "abc", " 1", "+1", "01", "-0", "1e3", "nan", "inf"]
 
@@ -42,10 +43,10 @@ COMMANDS = {
 SMALL_ONLY = ("SETRANGE", "SETBIT", "BITFIELD k SET", "SORT", "SSCAN", "HSCAN", "XAUTOCLAIM")
 
 
-def is_known(command, ours, theirs):
-    """The same score in other digits; texts that only a generous reader takes for a number; the smallest number of all."""
+def is_known_difference(command, ours, theirs):
+    """Accepts differences in score formatting, in lenient number parsing and for the minimum integer."""
     if isinstance(ours, list) and isinstance(theirs, list):
-        return len(ours) == len(theirs) and all(a == b or is_known(command, a, b) for a, b in zip(ours, theirs))
+        return len(ours) == len(theirs) and all(a == b or is_known_difference(command, a, b) for a, b in zip(ours, theirs))
     if type(ours) is bytes and type(theirs) is bytes:
         return command[0].startswith("Z") and float(ours) == float(theirs)
     text = " ".join(command)
@@ -54,8 +55,8 @@ def is_known(command, ours, theirs):
     return str(ours).startswith("ERR value is out of range, value must between") and str(-INT64) in text
 
 
-def timeless(command, result):
-    """Without how long entries have been pending: a millisecond may end between two commands, or not."""
+def without_idle_times(command, result):
+    """Removes the idle times of pending entries, which depend on timing."""
     reply, digest = result
     if command[0] != "XPENDING" or not isinstance(reply, list):
         return result
@@ -64,14 +65,14 @@ def timeless(command, result):
     return [[entry, consumer, deliveries] for entry, consumer, _idle_ms, deliveries in reply], digest
 
 
-def cells():
+def cases():
     for before, templates in COMMANDS.items():
         for template in templates:
             yield from ((before, template, number) for number in NUMBERS
                         if not (template.startswith(SMALL_ONLY) and isinstance(number, int) and 9 < abs(number) <= INT64))
 
 
-def play(server, table):
+def run_cases(server, table):
     commands, asked = [], []
     for before, template, number in table:
         commands += ["FLUSHALL", *before]
@@ -83,12 +84,12 @@ def play(server, table):
 
 
 @pytest.mark.parametrize("shards", [1, 3])
-def test_numbers_at_the_edges(new_server, shards):
-    table = list(cells())
+def test_numeric_boundaries_match_redis(new_server, shards):
+    table = list(cases())
     with redis_server({"enable-debug-command": "yes"}) as redis:
-        theirs, commands = play(redis, table)
-    ours, _ = play(new_server(shards=shards, args={"enable-debug-command": "yes"}), table)
-    ours, theirs = map(timeless, commands, ours), map(timeless, commands, theirs)
+        theirs, commands = run_cases(redis, table)
+    ours, _ = run_cases(new_server(shards=shards, args={"enable-debug-command": "yes"}), table)
+    ours, theirs = map(without_idle_times, commands, ours), map(without_idle_times, commands, theirs)
     found = [f"{quote(command)}\n    Redis:  {b}\n    Basalt: {a}" for command, a, b in zip(commands, ours, theirs)
-             if a != b and (a[0] == b[0] or not is_known(command, a[0], b[0]))]
+             if a != b and (a[0] == b[0] or not is_known_difference(command, a[0], b[0]))]
     assert not found, f"{len(found)} of {len(table)} differ:\n" + "\n".join(found)

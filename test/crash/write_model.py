@@ -1,8 +1,6 @@
-"""A story: commands whose effects are known exactly, told to a server by several connections, and the question how much
-of it a server still knows after a crash.
+"""Random write commands and a reference model, used to find which prefix of the commands survived a crash.
 
-`World` is a model of the few commands that the stories use. `Teller` sends commands, either one connection after another,
-so that the order of all commands is known, or in threads that each have keys of their own, so that each one's order is.
+The command order must be known: either commands are sent one at a time, or each PipelineWriter uses its own keys.
 """
 
 import random
@@ -13,28 +11,28 @@ from support.resp import Client, Closed, encode, parse
 KEYS = 40
 
 
-class World(dict):
-    """The contents of a database, as far as SET, MSET, MSETNX, DEL, INCR, APPEND, RENAME and COPY can change them."""
+class Model(dict):
+    """Reference model of a database under SET, MSET, MSETNX, DEL, INCR, APPEND, RENAME and COPY."""
 
     def apply(self, command):
         """Runs one command; returns the keys that it may have changed."""
-        name, *words = command
+        name, *args = command
         method = self.delete if name == "DEL" else getattr(self, name.lower())
-        return method(*words)
+        return method(*args)
 
     def set(self, key, value):
         self[key] = value
         return (key,)
 
-    def mset(self, *words):
-        for key, value in zip(words[::2], words[1::2]):
+    def mset(self, *args):
+        for key, value in zip(args[::2], args[1::2]):
             self[key] = value
-        return words[::2]
+        return args[::2]
 
-    def msetnx(self, *words):
-        if any(key in self for key in words[::2]):
+    def msetnx(self, *args):
+        if any(key in self for key in args[::2]):
             return ()
-        return self.mset(*words)
+        return self.mset(*args)
 
     def delete(self, *keys):
         for key in keys:
@@ -68,27 +66,27 @@ class World(dict):
         return keys
 
 
-def random_command(chance, prefix, number):
+def random_command(rng, prefix, number):
     """A command on keys that begin with prefix; `number` makes its values unique."""
 
     def key():
-        return f"{prefix}{chance.randrange(KEYS)}"
+        return f"{prefix}{rng.randrange(KEYS)}"
 
-    what = chance.random()
-    if what < 0.40:
+    roll = rng.random()
+    if roll < 0.40:
         return ("SET", key(), f"v{number}")
-    if what < 0.62:
-        count = chance.randint(2, 5)
+    if roll < 0.62:
+        count = rng.randint(2, 5)
         return ("MSET", *[word for i in range(count) for word in (key(), f"m{number}.{i}")])
-    if what < 0.70:
+    if roll < 0.70:
         return ("DEL", key(), key())
-    if what < 0.80:
-        return ("INCR", f"{prefix}counter{chance.randrange(4)}")
-    if what < 0.86:
-        return ("APPEND", f"{prefix}text{chance.randrange(4)}", f"<{number}>")
-    if what < 0.93:
+    if roll < 0.80:
+        return ("INCR", f"{prefix}counter{rng.randrange(4)}")
+    if roll < 0.86:
+        return ("APPEND", f"{prefix}text{rng.randrange(4)}", f"<{number}>")
+    if roll < 0.93:
         return ("RENAME", key(), key())
-    if what < 0.97:
+    if roll < 0.97:
         return ("COPY", key(), key(), "REPLACE")
     return ("MSETNX", key(), f"n{number}", key(), f"n{number}")
 
@@ -103,13 +101,13 @@ def contents(client):
 
 
 def prefix_length(begin, commands, found):
-    """How many of the commands, run on the world `begin`, give just what was found; the longest such, or None."""
-    world = World(begin)
-    wrong = {key for key in set(world) | set(found) if world.get(key) != found.get(key)}
+    """Returns the length of the longest prefix of `commands` that turns the state `begin` into `found`, or None."""
+    model = Model(begin)
+    wrong = {key for key in set(model) | set(found) if model.get(key) != found.get(key)}
     best = 0 if not wrong else None
     for n, command in enumerate(commands, 1):
-        for key in world.apply(command):
-            if world.get(key) == found.get(key):
+        for key in model.apply(command):
+            if model.get(key) == found.get(key):
                 wrong.discard(key)
             else:
                 wrong.add(key)
@@ -118,15 +116,15 @@ def prefix_length(begin, commands, found):
     return best
 
 
-class Voice(threading.Thread):
-    """One connection with keys of its own, sending pipelines until the server is gone."""
+class PipelineWriter(threading.Thread):
+    """Sends pipelined writes to its own keys until the connection closes."""
 
     def __init__(self, port, prefix, seed, begin):
         super().__init__(daemon=True)
         self.client = Client(port, timeout=20)
         self.prefix = prefix
-        self.chance = random.Random(seed)
-        self.begin = World(begin)
+        self.rng = random.Random(seed)
+        self.begin = Model(begin)
         self.sent = []
         self.acked = 0
         self.failure = None
@@ -136,9 +134,9 @@ class Voice(threading.Thread):
         try:
             while True:
                 batch = []
-                for _ in range(self.chance.randint(1, 8)):
+                for _ in range(self.rng.randint(1, 8)):
                     number += 1
-                    batch.append(random_command(self.chance, self.prefix, number))
+                    batch.append(random_command(self.rng, self.prefix, number))
                 self.sent += batch
                 self.client.sock.sendall(b"".join(encode(*command) for command in batch))
                 for _ in batch:
@@ -150,11 +148,11 @@ class Voice(threading.Thread):
             self.failure = repr(error)
 
     def count_leftover(self):
-        """Replies that had arrived before the end count as acknowledged."""
+        """Counts replies received before the disconnect as acknowledged."""
         at = 0
         while True:
             try:
                 _, at = parse(self.client.buffer, at)
-            except Exception:  # noqa: BLE001 - the rest is no whole reply
+            except Exception:  # noqa: BLE001 - incomplete reply
                 return
             self.acked += 1

@@ -1,7 +1,7 @@
-"""The gate: every row of the table of commands is used by some test that talks to a server.
+"""Checks that every command in the command table is used by an end-to-end test.
 
-Uses are read off the tests' text: the first words of the lines of test/compat/scripts, and in Python the
-constant words at the head of a call or a tuple.
+Usage is detected statically, from the first words of lines in test/compat/scripts and from the leading string
+constants of Python calls and tuples.
 """
 
 import ast
@@ -32,7 +32,7 @@ def constant_words(nodes):
 
 
 def command_at(words):
-    """The words, if they can be a command: tests write commands in capitals."""
+    """Returns the words if they look like a command; tests write commands in upper case."""
     return words if words and words[0].isupper() else []
 
 
@@ -68,7 +68,7 @@ def used():
 NAMES = used()
 
 
-def test_the_table_has_rows():
+def test_command_table_is_not_empty():
     assert len(rows()) > 60
 
 
@@ -77,6 +77,6 @@ def test_command_is_used_by_a_test(name):
     assert name in NAMES, f"no test sends {name.upper().replace('|', ' ')}"
 
 
-def test_the_gate_sees_what_is_missing():
+def test_an_unused_command_is_detected():
     assert "thereisnosuchthing" not in NAMES
     assert "config|thereisnosuchthing" not in NAMES

@@ -1,8 +1,7 @@
-"""Commands of several keys, each key on another shard, in every situation that a key can be in, beside stock Redis.
+"""Compares cross-shard multi-key commands with Redis, for every initial state of their keys.
 
-Each command in each situation has a database of its own, so that all of them are sent at once, and looked at afterwards: replies, the
-values, the times to live, whether WATCH on the target saw a change, the events, and how many changes were counted. Then all data are
-forgotten, and the log must give them back.
+Each case has its own database, so all cases can be pipelined. The test compares replies, values, TTLs, WATCH on the
+destination, keyspace notifications and the dirty counter. It then checks that reloading the AOF restores the data.
 """
 
 from binascii import crc_hqx
@@ -13,7 +12,7 @@ from support.resp import info_dict, quote
 from support.server import Server, redis_server
 
 SHARDS = 3
-GONE_MS = 3  # keys that shall expire before the command do so after this time
+SHORT_TTL_MS = 3  # TTL of keys that must expire before the command
 
 
 def key_of_shard(shard):
@@ -21,10 +20,10 @@ def key_of_shard(shard):
 
 
 A, B, TARGET = (key_of_shard(shard) for shard in range(SHARDS))
-PLACES = "13.361389 38.115556 Palermo 15.087269 37.502669 Catania"
+GEO_MEMBERS = "13.361389 38.115556 Palermo 15.087269 37.502669 Catania"
 
-# What the sources are, and the commands over them. "a" and "b" are the sources, "t" is the target; of the commands that
-# have no target, t is missing.
+# Source values and the commands that use them. "a" and "b" are the sources and "t" is the destination, if the command
+# has one.
 FAMILIES = {
     ("SADD a 1 2 x", "SADD b 2 x y"): (
         "SINTERSTORE t a b", "SUNIONSTORE t a b", "SDIFFSTORE t a b", "SDIFFSTORE t b a", "SMOVE a t x", "SMOVE a t nosuch",
@@ -41,7 +40,7 @@ FAMILIES = {
         "BITOP AND t a b", "BITOP XOR t b a", "BITOP NOT t a", "COPY a t", "COPY a t REPLACE", "RENAME a t", "RENAMENX a t",
         "MSETNX a 1 t 2", "MSET a 1 t 2 a 3", "MGET a b t a", "DEL a b t a", "UNLINK a t", "EXISTS a b a t", "TOUCH a b t", "LCS a b"),
     ("PFADD a 1 2 3", "PFADD b 3 4"): ("PFMERGE t a b", "PFMERGE t a", "PFCOUNT a b"),
-    (f"GEOADD a {PLACES}", "GEOADD b 15 37 other"): (
+    (f"GEOADD a {GEO_MEMBERS}", "GEOADD b 15 37 other"): (
         "GEOSEARCHSTORE t a FROMLONLAT 15 37 BYRADIUS 200 km ASC", "GEOSEARCHSTORE t a FROMLONLAT 15 37 BYBOX 400 400 km STOREDIST",
         "GEORADIUS a 15 37 200 km STORE t", "GEORADIUS a 1 1 1 km STORE t", "GEORADIUSBYMEMBER a Palermo 200 km STOREDIST t"),
     ("XADD a 1-1 f v", "XADD b 2-1 f v", "XADD b 2-2 f v"): (
@@ -50,7 +49,7 @@ FAMILIES = {
     ("HSET a f v", "HSET b g w"): ("COPY a t REPLACE", "RENAME a t", "RENAMENX a t"),
 }
 
-# Commands that Redis 7.0 does not have: a Basalt with one shard is asked instead.
+# Commands that Redis 7.0 lacks; a single-shard Basalt is the reference for these.
 NEWER = {
     ("SET a abc", "SET b 12345678"): (
         "MSETEX 2 a 1 t 2 EX 100", "MSETEX 2 t 1 a 2 NX", "MSETEX 2 a 1 t 2 XX KEEPTTL", "BITOP DIFF t a b", "BITOP ONE t a b a"),
@@ -59,8 +58,8 @@ NEWER = {
         "LMOVEM a t LEFT RIGHT COUNT 2 BULK", "LMOVEM a t RIGHT LEFT EXACTLY 3 OBO", "BLMOVEM b t LEFT LEFT 0.001 EXACTLY 2 OBO"),
 }
 
-# What has happened to the keys before. "x=y": the command names y where it would name x.
-SITUATIONS = {
+# Initial key states. "x=y" replaces key x with y in the command.
+SCENARIOS = {
     "no target": (),
     "target of another type, with a time": ("HSET t f v", "PEXPIRE t 1000000"),
     "target of the same type, with a time": ("COPY b t", "PEXPIRE t 1000000"),
@@ -71,15 +70,15 @@ SITUATIONS = {
     "second source missing": ("DEL b", "COPY a t"),
     "sources missing": ("COPY a t", "DEL a b"),
     "sources missing, target of another type": ("DEL a b", "HSET t f v"),
-    "first source expired": ("COPY b t", f"PEXPIRE a {GONE_MS}"),
-    "second source expired": (f"PEXPIRE b {GONE_MS}",),
-    "target expired": ("COPY b t", f"PEXPIRE t {GONE_MS}"),
+    "first source expired": ("COPY b t", f"PEXPIRE a {SHORT_TTL_MS}"),
+    "second source expired": (f"PEXPIRE b {SHORT_TTL_MS}",),
+    "target expired": ("COPY b t", f"PEXPIRE t {SHORT_TTL_MS}"),
     "first source of another type": ("DEL a", "HSET a f v", "COPY b t"),
     "second source of another type": ("DEL b", "HSET b f v", "COPY a t"),
     "sources with a time": ("PEXPIRE a 1000000", "PEXPIRE b 2000000"),
 }
 
-# An expired target at which nothing is stored: to Redis it is deleted now, which counts, here it has expired.
+# If nothing is stored at an expired destination, Redis counts a deletion and Basalt an expiry.
 STORE_NOTHING = ("ZRANGESTORE t a 5 6", "SORT a LIMIT 9 1 STORE t", "GEORADIUS a 1 1 1 km STORE t")
 
 
@@ -87,13 +86,13 @@ def with_keys(line, names):
     return [names.get(word, word) for word in line.split()]
 
 
-def cells(families):
-    """(situation, what is done before, the command) for each database."""
+def cases(families):
+    """Returns (scenario, setup commands, command) for each database."""
     names = {"a": A, "b": B, "t": TARGET}
     for sources, commands in families.items():
         for command in commands:
-            for situation, steps in SITUATIONS.items():
-                if situation == "target expired" and command in STORE_NOTHING:
+            for scenario, steps in SCENARIOS.items():
+                if scenario == "target expired" and command in STORE_NOTHING:
                     continue
                 seen = dict(names)
                 for step in steps:
@@ -101,61 +100,61 @@ def cells(families):
                         seen[step[0]] = names[step[2]]
                 groups = [f"XGROUP CREATE {key} g 0" for key in "ab"] if sources[0].startswith("XADD") else []
                 before = [with_keys(step, names) for step in (*sources, *groups, *steps) if "=" not in step]
-                yield situation, before, with_keys(command, seen)
+                yield scenario, before, with_keys(command, seen)
 
 
 def state(client, databases):
-    """Value and time to live of all keys, database by database. Asking for the time first removes what has expired."""
+    """Returns the value and TTL of every key, per database. Reading the TTL first deletes expired keys."""
     replies = client.pipeline(*[command for db in range(databases) for command in (
         ("SELECT", db), ("PTTL", A), ("PTTL", B), ("PTTL", TARGET), ("DEBUG", "DIGEST-VALUE", A, B, TARGET))])
     return [(replies[i + 4], [min(ms, 0) for ms in replies[i + 1:i + 4]]) for i in range(0, len(replies), 5)]
 
 
-def events_by_key(listener, client):
-    """What was told about each key of each database, in its order; but not when keys expire."""
+def events_by_key(subscriber, client):
+    """Returns the ordered notifications per database and key, without `expired` events."""
     client("PUBLISH", "end", "")
-    told = {}
-    while (message := listener.read())[0] != b"message":
+    events = {}
+    while (message := subscriber.read())[0] != b"message":
         where, event = bytes(message[2]).decode().split("__:", 1)
         key = bytes(message[3]).decode()
         if event not in ("expired", "keymiss"):
-            told.setdefault((int(where.split("@")[1]), key), []).append(event)
-    return told
+            events.setdefault((int(where.split("@")[1]), key), []).append(event)
+    return events
 
 
-def play(server, table):
-    """Of all cells: replies, events by key, the state, and the changes counted."""
-    client, listener = server.client(timeout=60), server.client()
+def run_cases(server, table):
+    """Runs all cases; returns the replies, events by key, final state and dirty count."""
+    client, subscriber = server.client(timeout=60), server.client()
     client("DEBUG", "SET-ACTIVE-EXPIRE", 0)
     client.pipeline(*[command for db, (_, before, _) in enumerate(table) for command in (("SELECT", db), *before)])
-    client("DEBUG", "SLEEP", (GONE_MS + 1) / 1000)
+    client("DEBUG", "SLEEP", (SHORT_TTL_MS + 1) / 1000)
     client("CONFIG", "SET", "notify-keyspace-events", "EA")
-    listener("PSUBSCRIBE", "__keyevent@*__:*")
-    listener("SUBSCRIBE", "end")
+    subscriber("PSUBSCRIBE", "__keyevent@*__:*")
+    subscriber("SUBSCRIBE", "end")
     changes = -int(info_dict(client("INFO", "persistence"))["rdb_changes_since_last_save"])
     replies = client.pipeline(*[part for db, (_, _, command) in enumerate(table) for part in (
         ("SELECT", db), ("WATCH", TARGET), command, ("MULTI",), ("PING",), ("EXEC",))])
     changes += int(info_dict(client("INFO", "persistence"))["rdb_changes_since_last_save"])
-    told = events_by_key(listener, client)
-    return [(replies[i + 2], replies[i + 5]) for i in range(0, len(replies), 6)], told, state(client, len(table)), changes
+    events = events_by_key(subscriber, client)
+    return [(replies[i + 2], replies[i + 5]) for i in range(0, len(replies), 6)], events, state(client, len(table)), changes
 
 
 @pytest.mark.parametrize("families, is_newer", [(FAMILIES, False), (NEWER, True)], ids=("redis", "one-shard"))
-def test_every_command_of_several_keys_in_every_situation(families, is_newer, new_server):
-    table = list(cells(families))
+def test_multi_key_commands_match_redis_for_every_key_state(families, is_newer, new_server):
+    table = list(cases(families))
     common = {"databases": len(table), "enable-debug-command": "yes"}
     server = new_server(shards=SHARDS, args={"appendonly": "yes", **common})
-    # Redis looks at the clock `hz` times a second for those who wait.
+    # Redis checks blocking timeouts `hz` times per second.
     with Server(args=common) if is_newer else redis_server({"hz": 500, **common}) as other:
-        theirs = play(other, table)
-    ours = play(server, table)
+        theirs = run_cases(other, table)
+    ours = run_cases(server, table)
     found = []
-    for db, (situation, _, command) in enumerate(table):
+    for db, (scenario, _, command) in enumerate(table):
         a, b = ([*side[0][db], {key: side[1].get((db, key)) for key in (A, B, TARGET)}, side[2][db]] for side in (ours, theirs))
         if a != b:
-            found.append(f"{quote(command)}, {situation}\n    wanted: {b}\n    given : {a}")
+            found.append(f"{quote(command)}, {scenario}\n    wanted: {b}\n    given : {a}")
     assert not found, f"{len(found)} of {len(table)} cells differ:\n" + "\n".join(found)
-    assert ours[3] == theirs[3], "another number of changes"
+    assert ours[3] == theirs[3], "the dirty counters differ"
     with server.client() as client:
         assert client("DEBUG", "LOADAOF") == "OK"
-        assert state(client, len(table)) == ours[2], "the log gives other values"
+        assert state(client, len(table)) == ours[2], "the data differs after reloading the AOF"

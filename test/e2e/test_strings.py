@@ -1,4 +1,4 @@
-"""String commands newer than the Redis we compare with: what they promise, written out."""
+"""String commands that the reference Redis 7.0 lacks, checked against explicit expected replies."""
 
 import time
 
@@ -21,7 +21,7 @@ def test_digest_is_the_hash_of_the_value(client):
     client("SET", "same", "Hello world")
     assert client("DIGEST", "same") == digest
     client("SET", "k", "")
-    assert client("DIGEST", "k") == b"2d06800538d394c2"  # XXH3 of nothing, from its own documentation
+    assert client("DIGEST", "k") == b"2d06800538d394c2"  # XXH3 of the empty string, from the xxHash documentation
     assert client("DIGEST").code == "ERR"
 
 
@@ -32,11 +32,11 @@ def test_digest_is_the_hash_of_the_value(client):
     ("BITPOS missing 0 a", "ERR value is not an integer or out of range"),
     ("BITPOS missing 1 0 1 BITS", "ERR syntax error"),
 ])
-def test_wrong_ranges_of_bits_are_errors_without_a_key_too(client, command, error):
+def test_invalid_bit_ranges_fail_for_a_missing_key(client, command, error):
     assert client(*command.split()) == error
 
 
-def test_digest_sees_the_text_of_a_number(client):
+def test_digest_hashes_the_string_form_of_an_integer(client):
     client("SET", "a", "12345")
     client("SET", "b", "1234")
     client("APPEND", "b", "5")
@@ -71,7 +71,7 @@ def test_set_if_not_equal(client):
     assert client("GET", "k") == b"w"
 
 
-def test_set_if_digest_is_or_is_not(client):
+def test_set_ifdeq_and_ifdne(client):
     client("SET", "k", "v")
     digest = client("DIGEST", "k")
     assert client("SET", "k", "w", "IFDEQ", "0" * 16) is None
@@ -106,17 +106,17 @@ def test_delex_deletes_under_a_condition(client):
     assert isinstance(client("DELEX", "k", "NOSUCH", "v"), Error)
 
 
-def test_msetex_sets_all_with_one_time_to_live(client):
+def test_msetex_sets_all_with_one_ttl(client):
     keys = [f"m{i}" for i in range(6)]
     words = [word for key in keys for word in (key, f"v-{key}")]
     assert client("MSETEX", 6, *words, "EX", 100) == 1
     assert client("MGET", *keys) == [f"v-{key}".encode() for key in keys]
     deadlines = {client("PEXPIRETIME", key) for key in keys}
-    assert len(deadlines) == 1, "one clock value for the whole command"
+    assert len(deadlines) == 1, "all keys must get the same deadline"
     assert near(client("TTL", keys[0]), 100)
 
 
-def test_msetex_is_all_or_nothing(client):
+def test_msetex_is_atomic(client):
     client("SET", "b", "old")
     assert client("MSETEX", 3, "a", 1, "b", 2, "c", 3, "NX") == 0
     assert client("MGET", "a", "b", "c") == [None, b"old", None]
@@ -149,7 +149,7 @@ def test_increx_counts_within_bounds(client):
     assert client("GET", "k") == b"0"
 
 
-def test_increx_sets_the_time_to_live(client):
+def test_increx_sets_the_ttl(client):
     client("INCREX", "k", "EX", 100)
     assert near(client("TTL", "k"), 100)
     client("INCREX", "k", "EX", 500, "ENX")
@@ -160,7 +160,7 @@ def test_increx_sets_the_time_to_live(client):
     assert near(client("TTL", "k"), 500)
 
 
-def test_bitop_of_newer_redis(client):
+def test_bitop_operators_of_redis_8(client):
     client("MSET", "a", b"\x0f\xff", "b", b"\x03\x00", "c", b"\x00\x0f")
     assert client("BITOP", "DIFF", "d", "a", "b", "c") == 2
     assert client("GET", "d") == b"\x0c\xf0"
@@ -172,8 +172,8 @@ def test_bitop_of_newer_redis(client):
     assert client("GET", "d") == b"\x0c\xf0"
 
 
-def test_keys_of_a_whole_command_expire_together(server):
-    """MSETEX over all shards: no reader sees some keys gone and others not."""
+def test_keys_of_one_msetex_expire_together(server):
+    """After a cross-shard MSETEX, no reader sees only some of the keys expired."""
     client = server.client()
     keys = [f"e{i}" for i in range(12)]
     words = [word for key in keys for word in (key, "v")]

@@ -1,4 +1,4 @@
-"""The append-only log, rewritten and switched while clients write."""
+"""Rewriting, enabling and disabling the AOF under write load."""
 
 import random
 import sys
@@ -21,11 +21,11 @@ def persistence(client):
 def wait_for_rewrite(client, seconds=30):
     deadline = time.monotonic() + seconds
     while True:
-        told = persistence(client)
-        if told["aof_rewrite_in_progress"] == told["aof_rewrite_scheduled"] == "0":
-            assert told["aof_last_bgrewrite_status"] == "ok"
-            return told
-        assert time.monotonic() < deadline, told
+        info = persistence(client)
+        if info["aof_rewrite_in_progress"] == info["aof_rewrite_scheduled"] == "0":
+            assert info["aof_last_bgrewrite_status"] == "ok"
+            return info
+        assert time.monotonic() < deadline, info
         time.sleep(0.005)
 
 
@@ -33,7 +33,7 @@ def files(server):
     return sorted(path.name for path in (server.folder / "appendonlydir").iterdir())
 
 
-def test_a_rewritten_log_gives_the_same_data(new_server, seed):
+def test_a_rewritten_aof_restores_the_same_data(new_server, seed):
     server = new_server(shards=3, args={"appendonly": "yes", "enable-debug-command": "yes"})
     client = server.client()
     generator = TypesGenerator(seed, {name.decode() for name in client("COMMAND", "LIST")})
@@ -57,34 +57,34 @@ def test_a_rewritten_log_gives_the_same_data(new_server, seed):
 
 @pytest.mark.parametrize("policy", ["always", "everysec"])
 def test_killed_at_any_step_of_a_rewrite(new_server, seed, policy):
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": policy, "enable-debug-command": "yes"})
     client = server.client()
     client("MSET", *[text for i in range(5000) for text in (f"ballast{i}", i)])
     client("BGREWRITEAOF")
-    wait_for_rewrite(client)  # whatever the policy, this much is on the disk
+    wait_for_rewrite(client)  # these writes are on disk under any fsync policy
     now = 0
-    for life in range(5):
+    for crash_check in range(5):
         writer = Writer(server, "w", begin=now)
         writer.start()
         writer.wait_for_round(now + 2)
         client("BGREWRITEAOF")
-        time.sleep(chance.uniform(0, 0.08))
+        time.sleep(rng.uniform(0, 0.08))
         server.kill()
         writer.join(30)
-        server.start(shards=chance.choice((1, 2, 3)))
+        server.start(shards=rng.choice((1, 2, 3)))
         client = server.client()
-        assert client("EXISTS", "ballast0", "ballast4999") == 2, life
+        assert client("EXISTS", "ballast0", "ballast4999") == 2, crash_check
         before, now = now, check_rounds(client, "w")
         assert now >= before
-        if life == 2:
+        if crash_check == 2:
             client("BGREWRITEAOF")
             wait_for_rewrite(client)
     assert now > 0
 
 
-def test_a_rewrite_may_follow_one_that_is_given_up(new_server):
-    """The second one is without a log, and takes longer than a tick."""
+def test_a_rewrite_can_follow_an_aborted_one(new_server):
+    """The second rewrite runs with appendonly no and lasts longer than a cron tick."""
     server = new_server(shards=2, args={"appendonly": "yes"})
     client = server.client()
     client("MSET", *[text for i in range(30) for text in (f"key{i}", i)])
@@ -101,8 +101,8 @@ def test_a_rewrite_may_follow_one_that_is_given_up(new_server):
     assert client("DBSIZE") == 30 and client("GET", "key29") == b"29"
 
 
-def test_switched_off_and_on_under_load(new_server, seed):
-    chance = random.Random(seed)
+def test_aof_is_disabled_and_enabled_under_load(new_server, seed):
+    rng = random.Random(seed)
     server = new_server(shards=3, args={"appendonly": "no", "appendfsync": "always"})
     client = server.client()
     client("MSET", *[text for i in range(2000) for text in (f"ballast{i}", i)])
@@ -112,10 +112,10 @@ def test_switched_off_and_on_under_load(new_server, seed):
     for _ in range(5):
         assert client("CONFIG", "SET", "appendonly", "yes") == "OK"
         wait_for_rewrite(client)
-        time.sleep(chance.uniform(0, 0.05))
+        time.sleep(rng.uniform(0, 0.05))
         assert client("CONFIG", "SET", "appendonly", "no") == "OK"
-        time.sleep(chance.uniform(0, 0.15))
-        for writer in writers:  # no reply waits for a log that is not there
+        time.sleep(rng.uniform(0, 0.15))
+        for writer in writers:  # replies must not wait for a disabled AOF
             writer.wait_for_round(writer.round_number + 2, 10)
     client("CONFIG", "SET", "appendonly", "yes")
     wait_for_rewrite(client)
@@ -130,7 +130,7 @@ def test_switched_off_and_on_under_load(new_server, seed):
         assert check_rounds(client, writer.name) >= floor
 
 
-def test_a_log_rewrites_itself_when_it_has_grown(new_server):
+def test_growth_triggers_an_automatic_rewrite(new_server):
     server = new_server(shards=2, args={"appendonly": "yes", "auto-aof-rewrite-percentage": "100",
                                         "auto-aof-rewrite-min-size": "20000"})
     client = server.client()
@@ -140,5 +140,5 @@ def test_a_log_rewrites_itself_when_it_has_grown(new_server):
     while persistence(client)["aof_rewrites"] == "0":
         assert time.monotonic() < deadline
         time.sleep(0.01)
-    told = wait_for_rewrite(client)
-    assert int(told["aof_current_size"]) < 20000
+    info = wait_for_rewrite(client)
+    assert int(info["aof_current_size"]) < 20000

@@ -1,4 +1,4 @@
-"""The server as a process: names of commands, working folder, background, pid file, title, service manager."""
+"""Process-level settings: rename-command, dir, daemonize, pidfile, process title, systemd and file limits."""
 
 import contextlib
 import os
@@ -17,7 +17,7 @@ from support.wait import wait_until
 
 
 @pytest.mark.parametrize("shards", (1, 2, 7))
-def test_renamed_commands_answer_to_their_new_names_only(new_server, shards, tmp_path):
+def test_renamed_commands_accept_only_the_new_name(new_server, shards, tmp_path):
     config = tmp_path / "server.conf"
     config.write_text('rename-command FLUSHALL ""\nrename-command CONFIG guarded\nrename-command set put\nrename-command GET SET\n')
     server = new_server(shards=shards, start=False)
@@ -41,7 +41,7 @@ def test_renamed_commands_answer_to_their_new_names_only(new_server, shards, tmp
     ("rename-command nosuch x", "No such command in rename-command"),
     ("rename-command get set", "Target command name already exists"),
 ])
-def test_a_wrong_rename_stops_the_start(tmp_path, line, why):
+def test_invalid_rename_command_fails_startup(tmp_path, line, why):
     config = tmp_path / "server.conf"
     config.write_text(line + "\n")
     run = subprocess.run([program_under_test(), str(config), "--port", str(free_port()), "--dir", str(tmp_path)],
@@ -50,12 +50,12 @@ def test_a_wrong_rename_stops_the_start(tmp_path, line, why):
     assert why in run.stderr and "FATAL CONFIG FILE ERROR" in run.stderr
 
 
-def test_config_get_dir_is_where_the_server_really_is(new_server):
+def test_config_get_dir_returns_the_working_directory(new_server):
     server = new_server(shards=2)
     assert server.client()("CONFIG", "GET", "dir") == [b"dir", os.path.realpath(server.folder).encode()]
 
 
-def test_the_pid_file_lives_as_long_as_the_server(new_server):
+def test_pid_file_is_created_and_removed(new_server):
     server = new_server(shards=2, args={"pidfile": "its.pid"})
     path = server.folder / "its.pid"
     assert int(path.read_text()) == server.process.pid
@@ -64,8 +64,8 @@ def test_the_pid_file_lives_as_long_as_the_server(new_server):
 
 
 @contextlib.contextmanager
-def in_the_background(folder):
-    """A server that has gone there: its process and a connection."""
+def daemonized(folder):
+    """Runs a daemonized server and provides its process and a connection."""
     port = free_port()
     command = [program_under_test(), "--port", str(port), "--bind", "127.0.0.1", "--daemonize", "yes", "--dir", str(folder), "--save", "",
                "--appendonly", "no", "--pidfile", str(folder / "pid"), "--logfile", str(folder / "log"), "--shards", "2",
@@ -81,15 +81,15 @@ def in_the_background(folder):
             os.kill(pid, signal.SIGTERM)
 
 
-def test_in_the_background_it_serves_and_leaves_its_pid(tmp_path):
-    with in_the_background(tmp_path) as (pid, client):
+def test_a_daemon_serves_clients_and_writes_its_pid(tmp_path):
+    with daemonized(tmp_path) as (pid, client):
         assert client("PING") == "PONG"
         assert os.getsid(pid) == pid
     wait_until(lambda: not (tmp_path / "pid").exists())
 
 
-def test_in_the_background_the_log_tells_that_memory_has_ended(tmp_path):
-    with in_the_background(tmp_path) as (_, client):
+def test_a_daemon_logs_out_of_memory(tmp_path):
+    with daemonized(tmp_path) as (_, client):
         with pytest.raises(Closed):
             client("DEBUG", "OOM")
         assert "basalt: out of memory allocating " in (tmp_path / "log").read_text()
@@ -114,20 +114,20 @@ def test_the_title_can_be_changed(new_server):
     client = server.client()
     assert client("CONFIG", "SET", "proc-title-template", "TEST {port}") == "OK"
     assert title_of(server.process.pid) == f"TEST {server.port}"
-    refusal = "ERR CONFIG SET failed (possibly related to argument 'proc-title-template') - template format is invalid or contains unknown variables"
+    rejection = "ERR CONFIG SET failed (possibly related to argument 'proc-title-template') - template format is invalid or contains unknown variables"
     for wrong in ("{nonsense}", "{port"):
-        assert client("CONFIG", "SET", "proc-title-template", wrong) == refusal
+        assert client("CONFIG", "SET", "proc-title-template", wrong) == rejection
     assert title_of(server.process.pid) == f"TEST {server.port}"
 
 
-def test_the_title_can_be_left_alone(new_server):
+def test_setting_the_title_can_be_disabled(new_server):
     server = new_server(args={"set-proc-title": "no"})
     assert title_of(server.process.pid) == server.program
     assert len(Path(f"/proc/{server.process.pid}/cmdline").read_bytes().split(b"\0")) > 5
 
 
-@pytest.mark.parametrize("mode, is_told", [("systemd", True), ("auto", True), ("no", False)])
-def test_systemd_is_told_about_the_start_and_the_stop(new_server, mode, is_told, tmp_path):
+@pytest.mark.parametrize("mode, is_notified", [("systemd", True), ("auto", True), ("no", False)])
+def test_systemd_is_notified_of_startup_and_shutdown(new_server, mode, is_notified, tmp_path):
     path = str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listener:
         listener.bind(path)
@@ -136,7 +136,7 @@ def test_systemd_is_told_about_the_start_and_the_stop(new_server, mode, is_told,
         environment = server.environment
         server.environment = lambda: {**environment(), "NOTIFY_SOCKET": path}
         server.start()
-        if not is_told:
+        if not is_notified:
             listener.settimeout(0.2)
             with pytest.raises(TimeoutError):
                 listener.recv(1000)
@@ -155,8 +155,8 @@ def test_a_low_limit_of_open_files_lowers_maxclients(new_server):
     assert "maxclients has been reduced to 168" in server.log_since_start()
 
 
-# Takes most descriptors away before the server starts: there are fewer than clients are promised.
-HUNGRY = """
+# Uses up most file descriptors before startup, leaving fewer than maxclients.
+EXHAUST_FDS = """
 import os, resource, sys
 resource.setrlimit(resource.RLIMIT_NOFILE, (100, 100))
 for _ in range(60):
@@ -166,10 +166,10 @@ os.execv(sys.argv[1], sys.argv[1:])
 
 
 @pytest.mark.parametrize("backend", ("io_uring", "epoll"))
-def test_without_free_descriptors_clients_wait_in_the_queue(new_server, backend):
+def test_clients_wait_in_the_backlog_when_descriptors_run_out(new_server, backend):
     server = new_server(shards=2, backend=backend, start=False)
     plain = server.command
-    server.command = lambda: [sys.executable, "-c", HUNGRY, *plain()]
+    server.command = lambda: [sys.executable, "-c", EXHAUST_FDS, *plain()]
     server.start()
     control = server.client()
     assert control("PING") == "PONG"

@@ -1,4 +1,4 @@
-"""A full cache keeps as many keys on the shard of its only client as on the others."""
+"""Eviction is balanced: the shard that serves the only client keeps as many keys as the others."""
 
 import re
 import time

@@ -1,14 +1,12 @@
-"""Power cuts on a real file system: what was not synced is really gone.
+"""Simulated power cuts on a real file system, which discard unsynced data.
 
-The server works on an ext4 of its own, in a file behind a loop device. A cut is ext4's shutdown ioctl, without flushing its
-journal: from then on nothing reaches the disk any more. Then the file system is mounted again, which replays the journal,
-as after a power failure. That needs root and loop devices; elsewhere these tests are skipped.
+The server runs on a loop-mounted ext4 image. A cut is the ext4 shutdown ioctl without a journal flush, after which
+nothing reaches the disk. Remounting replays the journal. The tests are skipped without root and loop devices.
 
-An fsync that is under way while the journal is dropped may report success for what is lost, which no power failure does: it
-lets nobody report anything. So the server's threads are stopped just before the cut, in the middle of what they do, and
-never go on.
+An fsync in progress during the ioctl may report success for lost data, which cannot happen in a real power cut. The
+server's threads are therefore stopped just before the cut and never resumed.
 
-BASALT_CUTS=N is the number of cuts per test.
+BASALT_CUTS=N sets the number of cuts per test.
 """
 
 import fcntl
@@ -24,7 +22,7 @@ from pathlib import Path
 
 import pytest
 
-from life import BACKENDS, EVERYSEC_LOSS_SECONDS, SHARDS, Life, loads, start_again
+from crash_check import BACKENDS, EVERYSEC_LOSS_SECONDS, SHARDS, CrashCheck, pick_workloads, restart_randomized
 from support.resp import Status
 
 SHUTDOWN = 0x8004587D  # EXT4_IOC_SHUTDOWN, _IOR('X', 125, __u32)
@@ -33,7 +31,7 @@ DISK_BYTES = 256 << 20
 
 
 def stop_threads(process):
-    """SIGSTOP, until every thread has come to a halt; workers of the kernel finish what they have."""
+    """Sends SIGSTOP and waits until every thread has stopped; kernel workers finish their current request."""
     process.send_signal(signal.SIGSTOP)
     deadline = time.monotonic() + 10
     tasks = Path(f"/proc/{process.pid}/task")
@@ -45,11 +43,11 @@ def stop_threads(process):
 
 
 class Disk:
-    """An ext4 in a file, mounted at `folder` while it has power."""
+    """An ext4 image, mounted at `folder` between power cuts."""
 
-    def __init__(self, place):
-        self.image = place / "disk"
-        self.folder = place / "mounted"
+    def __init__(self, parent_dir):
+        self.image = parent_dir / "disk"
+        self.folder = parent_dir / "mounted"
         self.folder.mkdir()
         with open(self.image, "wb") as image:
             image.truncate(DISK_BYTES)
@@ -61,7 +59,7 @@ class Disk:
         try:
             done = subprocess.run(command, capture_output=True, text=True, check=False)
         except FileNotFoundError:
-            pytest.skip(f"there is no {command[0]}")
+            pytest.skip(f"{command[0]} is not installed")
         if done.returncode != 0:
             pytest.skip(f"{' '.join(command)}: {done.stderr.strip()}")
 
@@ -73,21 +71,21 @@ class Disk:
         self.is_mounted = True
 
     def cut(self, process):
-        """The end of the power; of the process too, if there is one."""
+        """Cuts the power and kills the process, if one is given."""
         if process is not None and process.poll() is None:
             stop_threads(process)
         handle = os.open(self.folder, os.O_RDONLY)
         try:
             fcntl.ioctl(handle, SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
-        except OSError as fault:
-            pytest.skip(f"ext4 here knows no shutdown: {fault}")
+        except OSError as error:
+            pytest.skip(f"the ext4 shutdown ioctl is not supported: {error}")
         finally:
             os.close(handle)
         if process is not None:
             process.kill()
 
     def unmount(self):
-        """The kernel's io_uring workers may hold files for a moment after the end of their process."""
+        """Unmounts the image. io_uring workers may keep files open briefly after their process exits."""
         deadline = time.monotonic() + 20
         while self.is_mounted:
             done = subprocess.run(["umount", str(self.folder)], capture_output=True, text=True, check=False)
@@ -97,38 +95,38 @@ class Disk:
                 time.sleep(0.05)
 
 
-class Probe(threading.Thread):
-    """How slow the disk is: the longest fsync so far, one under way included. What everysec loses depends on it."""
+class FsyncProbe(threading.Thread):
+    """Measures the longest fsync, including one in progress. The everysec loss window depends on it."""
 
     def __init__(self, folder):
         super().__init__(daemon=True)
         self.file = open(folder / "probe", "ab", buffering=0)
         self.slowest = 0
-        self.begun = None
-        self.is_over = False
+        self.started_at = None
+        self.should_stop = False
 
     def run(self):
         try:
-            while not self.is_over:
-                self.begun = time.monotonic()
+            while not self.should_stop:
+                self.started_at = time.monotonic()
                 self.file.write(b"x")
                 os.fsync(self.file.fileno())
-                self.slowest = max(self.slowest, time.monotonic() - self.begun)
-                self.begun = None
+                self.slowest = max(self.slowest, time.monotonic() - self.started_at)
+                self.started_at = None
                 time.sleep(0.05)
         except OSError:
             pass
         self.file.close()
 
     def seconds(self):
-        begun = self.begun
-        return max(self.slowest, time.monotonic() - begun if begun else 0)
+        started_at = self.started_at
+        return max(self.slowest, time.monotonic() - started_at if started_at else 0)
 
 
 def cut_power(disk, server, probe):
-    """The disk keeps what was synced and is there again, the server is not."""
+    """Cuts the power and remounts the disk; the server stays down."""
     disk.cut(server.process)
-    probe.is_over = True
+    probe.should_stop = True
     probe.join(20)
     server.wait_for_exit()
     disk.unmount()
@@ -140,7 +138,7 @@ def disk(tmp_path):
     if os.geteuid() != 0:
         pytest.skip("power cuts need root, to mount a file system")
     if not shutil.which("mkfs.ext4"):
-        pytest.skip("there is no mkfs.ext4")
+        pytest.skip("mkfs.ext4 is not installed")
     disk = Disk(tmp_path)
     disk.mount()
     yield disk
@@ -148,24 +146,24 @@ def disk(tmp_path):
 
 
 @pytest.fixture
-def powered(disk, new_server, tmp_path, seed):
-    """A server on that disk; its log lines go elsewhere, so that they survive."""
-    chance = random.Random(seed)
+def new_disk_server(disk, new_server, tmp_path, seed):
+    """Starts servers on the test disk. The server log is stored elsewhere, so that it survives a cut."""
+    rng = random.Random(seed)
 
     def make(policy, shards=None, **args):
-        server = new_server(shards=shards or chance.choice(SHARDS), backend=chance.choice(BACKENDS), folder=disk.folder, start=False,
+        server = new_server(shards=shards or rng.choice(SHARDS), backend=rng.choice(BACKENDS), folder=disk.folder, start=False,
                             args={"appendonly": "yes", "appendfsync": policy, **args})
         server.log_path = tmp_path / "server.log"
         return server.start()
-    make.chance = chance
+    make.rng = rng
     yield make
     for server in new_server.made:
         if server.is_alive():
             server.kill()
 
 
-def test_the_cut_takes_what_was_not_synced(disk):
-    """Else the tests below would show nothing."""
+def test_a_power_cut_discards_unsynced_data(disk):
+    """Validates the simulation on which the other tests rely."""
     (disk.folder / "synced").write_text("x")
     subprocess.run(["sync", str(disk.folder / "synced")], check=True)
     (disk.folder / "unsynced").write_text("x")
@@ -178,25 +176,27 @@ def test_the_cut_takes_what_was_not_synced(disk):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("policy, cuts, seconds_max", [("always", 3, 0.8), ("everysec", 2, 3.2)], ids=["always", "everysec"])
-def test_the_state_after_a_cut_has_an_explanation(history_program, disk, powered, policy, cuts, seconds_max):
-    """always: all that was answered is there. everysec: it is the state of one moment, no more than about two seconds earlier."""
-    chance = powered.chance
-    server = powered(policy)
-    for number, load in enumerate(loads(chance, int(os.environ.get("BASALT_CUTS", cuts)))):
-        with Life(history_program, server, load, chance.getrandbits(30)) as life:
-            probe = Probe(disk.folder)
+def test_state_after_a_power_cut_is_consistent_with_the_history(history_program, disk, new_disk_server, policy, cuts, seconds_max):
+    """always: every acknowledged write survives. everysec: a point-in-time state at most about two seconds old
+    survives.
+    """
+    rng = new_disk_server.rng
+    server = new_disk_server(policy)
+    for number, load in enumerate(pick_workloads(rng, int(os.environ.get("BASALT_CUTS", cuts)))):
+        with CrashCheck(history_program, server, load, rng.getrandbits(30)) as crash_check:
+            probe = FsyncProbe(disk.folder)
             probe.start()
-            time.sleep(chance.uniform(0.1, seconds_max))
+            time.sleep(rng.uniform(0.1, seconds_max))
             cut_at = time.monotonic()
             loss_seconds = EVERYSEC_LOSS_SECONDS + 2 * probe.seconds()
             cut_power(disk, server, probe)
-            start_again(server, chance)
-            wrong = life.judge() if policy == "always" else life.judge(cut_at - loss_seconds)
-        assert not wrong, f"after {number} cuts: {wrong}"
+            restart_randomized(server, rng)
+            violation = crash_check.verify() if policy == "always" else crash_check.verify(cut_at - loss_seconds)
+        assert not violation, f"after {number} cuts: {violation}"
 
 
-def client_beside(server, busy, key):
-    """One whose thread is that of `key`, and not the one that runs scripts for `busy`."""
+def client_on_other_thread(server, busy, key):
+    """Returns a client on the thread that owns `key`, not the thread that runs scripts for `busy`."""
     script = server.client()
     script.send("EVAL", "for i = 1, 1e8 do end", 1, busy)
     for client in [server.client(timeout=8) for _ in range(4)]:
@@ -205,18 +205,18 @@ def client_beside(server, busy, key):
             assert client.reply() is None and script.is_silent(0.001)
             assert script.reply() is None
             return client
-    raise AssertionError("nobody is served beside a script")
+    raise AssertionError("no client is served while the script runs")
 
 
 @pytest.mark.slow
-def test_a_cut_beside_a_long_script_takes_back_two_seconds_at_most(disk, powered):
-    """What one shard answers while another is kept by a script has no common mark, and before the last one stands what was not synced."""
-    server = powered("everysec", shards=2, **{"busy-reply-threshold": "30000"})
-    writer = client_beside(server, "key", "k2")
-    probe = Probe(disk.folder)
+def test_a_power_cut_during_a_long_script_loses_at_most_two_seconds(disk, new_disk_server):
+    """While a script occupies one shard, no common epoch marker covers the writes that other shards acknowledge."""
+    server = new_disk_server("everysec", shards=2, **{"busy-reply-threshold": "30000"})
+    writer = client_on_other_thread(server, "key", "k2")
+    probe = FsyncProbe(disk.folder)
     probe.start()
     answered = []
-    begins_at = time.monotonic() + powered.chance.uniform(1.2, 2.2)
+    begins_at = time.monotonic() + new_disk_server.rng.uniform(1.2, 2.2)
     script = server.client()
     writer.send("SET", "k2", 0)
     while not writer.is_silent(0.4):

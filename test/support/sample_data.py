@@ -41,14 +41,14 @@ def commands_of(client):
     return {row[0].decode().lower() for row in client("COMMAND")}
 
 
-def fill(client, known=None, is_kept=False):
-    """`known`: the only commands to use, for files that an older server must load. `is_kept`: generate a small fixture without
+def fill(client, known=None, is_fixture=False):
+    """`known`: the only commands to use, for files that an older server must load. `is_fixture`: generate a small fixture without
     time-based IDs."""
     run = Filler(client, known)
     run("FUNCTION", "LOAD", LIBRARY)
     for profile in ("plain", "small"):
         client("SELECT", 0)
-        for part in (fill_lists, fill_sets, fill_hashes, fill_streams, *(() if is_kept else (fill_strings, fill_producers))):
+        for part in (fill_lists, fill_sets, fill_hashes, fill_streams, *(() if is_fixture else (fill_strings, fill_producers))):
             part(run, profile)
         client("SELECT", 3)
         fill_lists(run, profile)

@@ -1,4 +1,4 @@
-"""What takes long goes on between other commands: KEYS over a large database, the freeing of a dropped one."""
+"""Incremental tasks that interleave with commands: KEYS on a large database and lazy free of a flushed one."""
 
 import threading
 import time
@@ -13,13 +13,13 @@ def fill(client, count=KEYS):
         client("MSET", *[word for i in range(start, min(start + 2000, count)) for word in (f"key:{i}", i)])
 
 
-def test_keys_lists_every_key_once_while_transactions_borrow_them(server):
+def test_keys_lists_every_key_once_during_cross_shard_transactions(server):
     client = server.client()
     fill(client)
     stop = threading.Event()
 
     def borrow():
-        """The keys of a COPY over two shards are out of their tables while it runs."""
+        """A cross-shard COPY temporarily removes its keys from their hash tables."""
         with server.client() as other:
             i = 0
             while not stop.is_set():
@@ -40,14 +40,14 @@ def test_keys_lists_every_key_once_while_transactions_borrow_them(server):
             thread.join()
 
 
-def test_keys_answers_behind_what_was_sent_before_and_before_what_comes_after(server):
+def test_keys_preserves_pipeline_order(server):
     client = server.client()
     fill(client)
     ok, listed, pong = client.pipeline(("SET", "one", "more"), ("KEYS", "*"), ("ECHO", "after"))
     assert ok == "OK" and len(listed) == KEYS + 1 and pong == b"after"
 
 
-def test_a_client_that_leaves_does_not_disturb_its_keys(server):
+def test_disconnect_during_keys(server):
     fill(server.client())
     for _ in range(5):
         leaving = server.client()
@@ -56,7 +56,7 @@ def test_a_client_that_leaves_does_not_disturb_its_keys(server):
     assert server.client()("DBSIZE") == KEYS
 
 
-def test_dropped_databases_are_freed_soon(server):
+def test_flushed_databases_are_freed(server):
     client = server.client()
     fill(client)
     client("FLUSHALL")
@@ -66,21 +66,21 @@ def test_dropped_databases_are_freed_soon(server):
         assert time.monotonic() < deadline
 
 
-def test_several_walks_go_on_side_by_side(server):
-    """Each takes its turns; what is sent behind one of them waits for that one only."""
+def test_multiple_keys_commands_run_concurrently(server):
+    """The scans interleave; each delays only its own pipeline."""
     fill(server.client())
-    walkers = [server.client() for _ in range(6)]
-    for walker in walkers:
-        walker.send("KEYS", "key:*")
-        walker.send("ECHO", "done")
+    scanners = [server.client() for _ in range(6)]
+    for scanner in scanners:
+        scanner.send("KEYS", "key:*")
+        scanner.send("ECHO", "done")
     quick = server.client()
     assert quick("GET", "key:1") == b"1"
-    for walker in walkers:
-        assert len(walker.reply()) == KEYS
-        assert walker.reply() == b"done"
+    for scanner in scanners:
+        assert len(scanner.reply()) == KEYS
+        assert scanner.reply() == b"done"
 
 
-def test_a_walk_survives_the_flush_of_what_it_walks_over(server):
+def test_flush_during_keys(server):
     client = server.client()
     fill(client)
     other = server.client()
@@ -92,7 +92,7 @@ def test_a_walk_survives_the_flush_of_what_it_walks_over(server):
         fill(other, 5000)
 
 
-def test_the_server_stops_in_the_middle_of_walks(new_server):
+def test_shutdown_during_keys(new_server):
     for shards in (1, 3):
         server = new_server(shards=shards)
         fill(server.client())

@@ -1,10 +1,10 @@
-"""WAIT and WAITAOF where there are no replicas: what they answer, when, and that it is true."""
+"""WAIT and WAITAOF without replicas: replies, blocking and durability."""
 
 import pytest
 
 from support.resp import Error
 
-NO_LOG = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled."
+AOF_DISABLED = "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled."
 
 
 @pytest.mark.smoke
@@ -25,40 +25,40 @@ def test_wrong_arguments(client):
                         (("WAITAOF", -1, 0, 0), "ERR value is out of range, value must between 0 and 1"),
                         (("WAITAOF", 0, -1, 0), "ERR value is out of range, must be positive"),
                         (("WAITAOF", 0, 0, -1), "ERR timeout is negative"),
-                        (("WAITAOF", 1, 0, 0), NO_LOG)]:
-        answer = client(*words)
-        assert isinstance(answer, Error) and answer == text, words
+                        (("WAITAOF", 1, 0, 0), AOF_DISABLED)]:
+        reply = client(*words)
+        assert isinstance(reply, Error) and reply == text, words
 
 
-def test_without_a_log_nothing_is_on_the_disk(client):
+def test_waitaof_with_the_aof_disabled(client):
     assert client("WAITAOF", 0, 0, 0) == [0, 0]
     assert client("WAITAOF", 0, 1, 20) == [0, 0]
 
 
-def test_clients_that_wait_for_copies_can_be_unblocked_and_counted(server):
-    waiting, other = server.client(), server.client()
-    number = waiting("CLIENT", "ID")
-    for how, answer in [("TIMEOUT", 0), ("ERROR", "UNBLOCKED client unblocked via CLIENT UNBLOCK")]:
-        waiting.send("WAIT", 1, 0)
+def test_clients_blocked_in_wait_are_counted_and_can_be_unblocked(server):
+    blocked, other = server.client(), server.client()
+    number = blocked("CLIENT", "ID")
+    for how, reply in [("TIMEOUT", 0), ("ERROR", "UNBLOCKED client unblocked via CLIENT UNBLOCK")]:
+        blocked.send("WAIT", 1, 0)
         while b"blocked_clients:1" not in other("INFO", "clients"):
             pass
-        assert waiting.is_silent(0.01)
+        assert blocked.is_silent(0.01)
         assert other("CLIENT", "UNBLOCK", number, how) == 1
-        assert waiting.reply() == answer
-    waiting.send("WAIT", 1, 0)
-    waiting.close()
+        assert blocked.reply() == reply
+    blocked.send("WAIT", 1, 0)
+    blocked.close()
     while b"blocked_clients:0" not in other("INFO", "clients"):
         pass
 
 
-def test_transactions_and_scripts_do_not_wait(client):
+def test_transactions_and_scripts_do_not_block(client):
     assert client.pipeline(("MULTI",), ("SET", "a", 1), ("WAIT", 1, 0), ("WAITAOF", 0, 1, 0), ("EXEC",))[-1] == ["OK", 0, [0, 0]]
     assert client("EVAL", "return {redis.call('WAIT', 1, 0), redis.call('WAITAOF', 0, 1, 0)}", 0) == [0, [0, 0]]
 
 
 @pytest.mark.parametrize("policy", ["always", "everysec"])
-def test_what_waitaof_has_confirmed_is_on_the_disk(new_server, policy):
-    """A kill takes what was logged behind the last mark, so the answer must not come before that is there."""
+def test_writes_confirmed_by_waitaof_are_durable(new_server, policy):
+    """WAITAOF must not reply before an epoch marker that covers the write is on disk."""
     server = new_server(shards=3, args={"appendonly": "yes", "appendfsync": policy})
     client = server.client()
     keys = [word for i in range(20) for word in (f"key{i}", i)]
@@ -68,7 +68,7 @@ def test_what_waitaof_has_confirmed_is_on_the_disk(new_server, policy):
     assert server.client()("EXISTS", "count", *keys[::2]) == 21
 
 
-def test_waitaof_sees_the_policy_and_the_switch(new_server):
+def test_waitaof_follows_appendfsync_and_appendonly_changes(new_server):
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "no"})
     client, other = server.client(), server.client()
     client("SET", "a", 1)
@@ -77,12 +77,12 @@ def test_waitaof_sees_the_policy_and_the_switch(new_server):
     other("CONFIG", "SET", "appendfsync", "always")
     assert client.reply() == [1, 0]
     other("CONFIG", "SET", "appendfsync", "no")
-    while client("WAITAOF", 1, 0, 10) == [1, 0]:  # the policy changes with the next mark
+    while client("WAITAOF", 1, 0, 10) == [1, 0]:  # the policy changes at the next epoch marker
         pass
     client.send("WAITAOF", 1, 0, 0)
     assert client.is_silent(0.2)
     other("CONFIG", "SET", "appendonly", "no")
-    assert client.reply() == NO_LOG
+    assert client.reply() == AOF_DISABLED
     other("CONFIG", "SET", "appendfsync", "everysec", "appendonly", "yes")
     client("SET", "a", 2)
     assert client("WAITAOF", 1, 0, 0) == [1, 0]

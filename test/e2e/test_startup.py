@@ -1,4 +1,4 @@
-"""What those who start a server by a script rely on: the words in its log, the log file itself, and directives for tests."""
+"""Startup behaviour that scripts rely on: log messages, the log file and test-only directives."""
 
 import re
 import subprocess
@@ -12,14 +12,14 @@ from support.wait import wait_until
 DEBUG = {"enable-debug-command": "yes"}
 
 
-def test_the_log_shows_port_and_process_and_when_clients_may_come(new_server):
+def test_the_log_shows_port_pid_and_readiness(new_server):
     server = new_server(shards=2, args={"always-show-logo": "yes"})
     log = server.log_since_start()
     assert f" PID: {server.process.pid}\n" in log and f" Port: {server.port}\n" in log
     assert log.index("PID: ") < log.index("Server initialized") < log.index("Ready to accept connections")
 
 
-def test_a_port_in_use_is_said_and_nothing_is_drawn(new_server):
+def test_a_port_conflict_is_logged_without_the_logo(new_server):
     first = new_server(shards=1)
     second = new_server(shards=2, args={"always-show-logo": "yes"})
     second.terminate()
@@ -30,8 +30,8 @@ def test_a_port_in_use_is_said_and_nothing_is_drawn(new_server):
     assert f"Failed listening on port {first.port} (TCP), aborting." in log and "PID: " not in log
 
 
-def test_a_killed_server_starts_again_at_once_on_its_port(new_server):
-    """The kernel closes sockets that wait in an io_uring only behind the end of the process."""
+def test_a_killed_server_can_rebind_its_port_immediately(new_server):
+    """The kernel closes sockets with pending io_uring requests only after the process has exited."""
     server = new_server(shards=2)
     server.args["port"] = port = server.port
     for _ in range(10):
@@ -46,12 +46,12 @@ def test_a_killed_server_starts_again_at_once_on_its_port(new_server):
     assert server.client()("PING") == "PONG"
 
 
-def test_without_a_terminal_there_is_no_drawing(new_server):
+def test_no_logo_without_a_terminal(new_server):
     log = new_server(shards=1).log_since_start()
     assert "PID: " not in log and re.search(r"starting, 1 shards, port=\d+, pid=\d+", log)
 
 
-def test_a_log_file_that_is_moved_away_begins_anew(new_server):
+def test_a_rotated_log_file_is_recreated(new_server):
     server = new_server(shards=2, args={**DEBUG, "logfile": "own.log"})
     path = server.folder / "own.log"
     path.rename(server.folder / "old.log")
@@ -59,7 +59,7 @@ def test_a_log_file_that_is_moved_away_begins_anew(new_server):
     assert "hello" in path.read_text() and "hello" not in (server.folder / "old.log").read_text()
 
 
-def test_a_server_that_nobody_could_reach_does_not_start(new_server):
+def test_startup_fails_without_a_listener(new_server):
     server = new_server(shards=1)
     server.terminate()
     server.args["port"] = 0
@@ -68,7 +68,7 @@ def test_a_server_that_nobody_could_reach_does_not_start(new_server):
     assert "Configured to not listen anywhere, exiting." in server.log_since_start()
 
 
-def test_a_crash_can_end_with_an_ordinary_status(new_server):
+def test_a_crash_can_exit_with_a_normal_status(new_server):
     server = new_server(shards=1, args={**DEBUG, "use-exit-on-panic": "yes"})
     with pytest.raises((Closed, ConnectionError)):
         server.client()("DEBUG", "SEGFAULT")
@@ -76,14 +76,14 @@ def test_a_crash_can_end_with_an_ordinary_status(new_server):
     server.log_path.write_text("")
 
 
-def test_hidden_directives_are_shown_to_who_names_them(client):
+def test_hidden_directives_are_returned_by_exact_name(client):
     assert not client("CONFIG", "GET", "key-load-dela*")
     reply = client("CONFIG", "GET", "key-load-delay")
     assert b"0" in (reply[0] if client.resp == 3 else reply)
 
 
 @pytest.mark.parametrize("shards", (1, 2, 7))
-def test_snapshots_can_be_made_to_take_long(new_server, shards):
+def test_rdb_key_save_delay(new_server, shards):
     client = new_server(shards=shards, args=DEBUG).client()
     client("DEBUG", "POPULATE", 100)
     client("CONFIG", "SET", "rdb-key-save-delay", 10_000_000)
@@ -97,7 +97,7 @@ def test_snapshots_can_be_made_to_take_long(new_server, shards):
     assert info_dict(client("INFO", "persistence"))["rdb_last_bgsave_status"] == "ok"
 
 
-def test_loading_can_be_made_to_take_long(new_server):
+def test_key_load_delay(new_server):
     server = new_server(shards=2, args={**DEBUG, "key-load-delay": 5000})
     server.client()("DEBUG", "POPULATE", 200)
     server.client()("SAVE")
@@ -108,11 +108,11 @@ def test_loading_can_be_made_to_take_long(new_server):
     reply = server.client()("CONFIG", "SET", "dir", "/nowhere")
     assert reply == Error("LOADING Redis is loading the dataset in memory") or "Ready to accept" in server.log_since_start()
     wait_until(lambda: "Ready to accept" in server.log_since_start())
-    assert time.monotonic() - started > 0.2  # each shard has some hundred keys
+    assert time.monotonic() - started > 0.2  # each shard has a few hundred keys
     assert server.client()("DBSIZE") == 200
 
 
-def test_payloads_with_a_wrong_checksum_are_taken_when_a_test_wants_it(server, client):
+def test_payload_checksum_validation_can_be_skipped(server, client):
     client("SET", "k", "value")
     good = client("DUMP", "k")
     wrong = good[:-1] + bytes([good[-1] ^ 1])
@@ -120,7 +120,7 @@ def test_payloads_with_a_wrong_checksum_are_taken_when_a_test_wants_it(server, c
     if client("DEBUG", "SET-SKIP-CHECKSUM-VALIDATION", 1) != "OK":
         pytest.fail("unknown subcommand")
     assert client("RESTORE", "other", 0, wrong) == "OK" and client("GET", "other") == b"value"
-    broken = b"\x0b" + good[1:]  # a set of integers
+    broken = b"\x0b" + good[1:]  # an intset
     assert client("RESTORE", "third", 0, broken) == Error("ERR Bad data format")
     assert "integrity check failed" in server.log()
     client("DEBUG", "SET-SKIP-CHECKSUM-VALIDATION", 0)

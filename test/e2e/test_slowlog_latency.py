@@ -32,7 +32,7 @@ def test_slow_commands_are_logged_newest_first(client):
     assert client("SLOWLOG", "LEN") == 0
 
 
-def test_entries_of_all_shards_are_one_log(server, client):
+def test_slowlog_merges_all_shards(server, client):
     client("CLIENT", "SETNAME", "tester")
     client("SLOWLOG", "RESET")
     client("CONFIG", "SET", "slowlog-log-slower-than", "0", "slowlog-max-len", "30")
@@ -50,7 +50,7 @@ def test_entries_of_all_shards_are_one_log(server, client):
     assert client("SLOWLOG", "GET", "0") == []
 
 
-def test_long_arguments_are_cut_and_secrets_left_out(client):
+def test_long_arguments_are_truncated_and_secrets_redacted(client):
     client("SLOWLOG", "RESET")
     client("CONFIG", "SET", "slowlog-log-slower-than", "0")
     client("SET", "k", "x" * 200)
@@ -82,18 +82,18 @@ def test_more_than_32_arguments_are_counted(server):
     (("LEN", "x"), "ERR wrong number of arguments for 'slowlog|len' command"),
     (("NOPE",), "ERR unknown subcommand 'NOPE'. Try SLOWLOG HELP."),
 ])
-def test_slowlog_refuses(client, args, error):
+def test_slowlog_errors(client, args, error):
     assert client("SLOWLOG", *args) == Error(error)
 
 
-def test_latency_is_silent_without_a_threshold(client):
+def test_latency_monitor_is_off_without_a_threshold(client):
     client("LATENCY", "RESET")
     client("DEBUG", "SLEEP", "0.01")
     assert client("LATENCY", "LATEST") == []
     assert b"latency-monitor-threshold" in client("LATENCY", "DOCTOR")
 
 
-def test_latency_records_slow_moments(client):
+def test_latency_records_spikes(client):
     client("LATENCY", "RESET")
     started = time.time()
     client("CONFIG", "SET", "latency-monitor-threshold", "5")
@@ -135,7 +135,7 @@ def test_latency_histogram_counts_calls(client):
     assert b"config|get" in names and all(n.startswith(b"config|") for n in names)
 
 
-def test_latency_refuses(client):
+def test_latency_errors(client):
     assert client("LATENCY", "GRAPH", "foo") == Error("ERR No samples available for event 'foo'")
     assert client("LATENCY", "HISTORY") == Error("ERR wrong number of arguments for 'latency|history' command")
     assert client("LATENCY", "NOPE") == Error("ERR unknown subcommand 'NOPE'. Try LATENCY HELP.")

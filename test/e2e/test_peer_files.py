@@ -1,8 +1,9 @@
-"""Files of other versions of Redis, and of Valkey: what they hold is read back value by value, and by DEBUG DIGEST-VALUE.
+"""RDB and AOF exchange with other Redis versions and Valkey, compared by value and by DEBUG DIGEST-VALUE.
 
-Small files of newer servers are kept in `others`; `python3 test/e2e/test_other_servers.py PROGRAM NAME` has made them. The tests at the
-end load the files of whole programs here, and ours there: of those that cmake/setup.sh has installed, or of
-BASALT_OTHERS=/path/redis-server:/path/valkey-server (from Redis 7 on)."""
+`python3 test/e2e/test_peer_files.py PROGRAM NAME` records the files in fixtures/. The last tests exchange files
+with live servers: those installed by cmake/setup.sh, or BASALT_OTHERS=/path/redis-server:/path/valkey-server (Redis
+7 or later).
+"""
 
 import os
 import shutil
@@ -15,11 +16,11 @@ import pytest
 if __name__ == "__main__":
     sys.path.insert(0, str(Path(__file__).parent.parent))
 
-from support.every_value import commands_of, describe, fill  # noqa: E402
+from support.sample_data import commands_of, describe, fill  # noqa: E402
 from support.resp import encode, info_dict  # noqa: E402
 from support.server import Server, tool  # noqa: E402
 
-KEPT = Path(__file__).parent / "others"
+FIXTURES = Path(__file__).parent / "fixtures"
 DEBUG = {"enable-debug-command": "yes"}
 INSTALLED = Path(__file__).resolve().parents[2] / "build" / "others"
 PROGRAMS = [name for name in os.environ.get("BASALT_OTHERS", "").split(":") if name] or [
@@ -32,13 +33,13 @@ def is_valkey(program):
     return Path(program).name == "valkey-server"
 
 
-def digests_apart(program):
-    """Valkey's digest of a hash whose fields expire is another one."""
+def incomparable_digests(program):
+    """Valkey computes a different digest for hashes with field TTLs."""
     return (b"timed",) if is_valkey(program) else ()
 
 
 def rewrite(client):
-    """A log that is made of commands alone."""
+    """Rewrites the AOF without an RDB preamble."""
     client("CONFIG", "SET", "aof-use-rdb-preamble", "no")
     client("BGREWRITEAOF")
     deadline = time.monotonic() + 30
@@ -47,44 +48,44 @@ def rewrite(client):
         time.sleep(0.01)
 
 
-# ---- kept files ----
+# ---- recorded fixtures ----
 
 @pytest.fixture(scope="module")
 def expected():
-    """What servers that are filled alike hold, with all that Redis 8.8 has, and with what Valkey 9.1 has."""
+    """The expected datasets for the command sets of Redis 8.8 and Valkey 9.1."""
     found = {}
     for name, missing in (("redis", set()), ("valkey", NOT_IN_VALKEY)):
         with Server(args=DEBUG) as server:
             client = server.client()
-            fill(client, commands_of(client) - missing, is_kept=True)
+            fill(client, commands_of(client) - missing, is_fixture=True)
             found[name] = describe(client)
     return found
 
 
 @pytest.mark.parametrize("name", ["redis-8.8.rdb", "redis-8.8.aof", "valkey-9.1.rdb", "valkey-9.1.aof"])
 def test_files_of_newer_servers(new_server, expected, name):
-    is_log = name.endswith(".aof")
-    server = new_server(start=False, shards=2, args={**DEBUG, "appendonly": "yes" if is_log else "no"})
-    shutil.copy(KEPT / name, server.folder / ("appendonly.aof" if is_log else "dump.rdb"))
+    is_aof = name.endswith(".aof")
+    server = new_server(start=False, shards=2, args={**DEBUG, "appendonly": "yes" if is_aof else "no"})
+    shutil.copy(FIXTURES / name, server.folder / ("appendonly.aof" if is_aof else "dump.rdb"))
     server.start()
     assert describe(server.client()) == expected[name.split("-")[0]]
 
 
 @pytest.mark.parametrize("name, why", [("redis-8.8-array.rdb", "the value of key 'numbers' in database 0 is an array"),
                                        ("redis-8.8-vectors.rdb", "belongs to the module type 'vectorset'")])
-def test_what_cannot_be_held_is_named(new_server, name, why):
-    """And nothing is lost: the file stays, and no server begins without it."""
+def test_unsupported_types_are_named_in_the_error(new_server, name, why):
+    """Startup fails and leaves the file intact."""
     server = new_server(start=False, shards=2)
     path = server.folder / "dump.rdb"
-    shutil.copy(KEPT / name, path)
+    shutil.copy(FIXTURES / name, path)
     server.start(wait=False)
     assert server.wait_for_exit() == 1
     assert why in server.log() and why in tool("--check-rdb", path, code=1)
-    assert path.read_bytes() == (KEPT / name).read_bytes()
+    assert path.read_bytes() == (FIXTURES / name).read_bytes()
 
 
-def test_messages_of_producers_in_a_log(new_server):
-    """Redis 8.6 logs them with the IDs that they got."""
+def test_idempotent_stream_entries_in_an_aof(new_server):
+    """Redis 8.6 logs them with their assigned IDs."""
     server = new_server(start=False, args={"appendonly": "yes"})
     lines = [("XADD", "s", "IDMP", "p", "one", "1-1", "a", "b"), ("XADD", "s", "IDMPAUTO", "p", "1-2", "a", "b")]
     (server.folder / "appendonly.aof").write_bytes(b"".join(encode(*line) for line in lines))
@@ -92,7 +93,7 @@ def test_messages_of_producers_in_a_log(new_server):
     assert server.client()("XRANGE", "s", "-", "+") == [[b"1-1", [b"a", b"b"]], [b"1-2", [b"a", b"b"]]]
 
 
-def test_our_own_snapshot_forgets_nothing(new_server):
+def test_own_snapshot_preserves_all_data(new_server):
     server = new_server(shards=3, args=DEBUG)
     fill(server.client())
     wanted = describe(server.client())
@@ -102,37 +103,37 @@ def test_our_own_snapshot_forgets_nothing(new_server):
     assert describe(server.client()) == wanted
 
 
-# ---- whole programs ----
+# ---- live peers ----
 
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_what_another_server_has_saved(new_server, program):
+def test_basalt_loads_peer_files(new_server, program):
     with Server() as ours:
         known = commands_of(ours.client())
     with Server(program=program, args={**DEBUG, "appendonly": "yes"}) as other:
         client = other.client(timeout=60)
         fill(client, known & commands_of(client))
         assert client("SAVE") == "OK"
-        wanted = describe(client, digests_apart(program))
-        folders = [other.folder / "grown", other.folder / "rewritten"]
-        shutil.copytree(other.folder / "appendonlydir", folders[0])
+        wanted = describe(client, incomparable_digests(program))
+        directories = [other.folder / "grown", other.folder / "rewritten"]
+        shutil.copytree(other.folder / "appendonlydir", directories[0])
         rewrite(client)
-        shutil.copytree(other.folder / "appendonlydir", folders[1])
-        for folder in (None, *folders):
+        shutil.copytree(other.folder / "appendonlydir", directories[1])
+        for folder in (None, *directories):
             server = new_server(start=False, shards=3, args={**DEBUG, "appendonly": "yes" if folder else "no"})
             if folder:
                 shutil.copytree(folder, server.folder / "appendonlydir")
             else:
                 shutil.copy(other.folder / "dump.rdb", server.folder)
             server.start()
-            assert describe(server.client(), digests_apart(program)) == wanted, folder
+            assert describe(server.client(), incomparable_digests(program)) == wanted, folder
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_what_another_server_loads(new_server, tmp_path, program):
+def test_peer_loads_basalt_files(new_server, tmp_path, program):
     with Server(program=program, args=DEBUG) as other:
         known = commands_of(other.client())
     if is_valkey(program):
-        known.discard("hpexpireat")  # it reads no file of RDB version 12
+        known.discard("hpexpireat")  # it cannot read RDB version 12
     server = new_server(shards=2, args={**DEBUG, "appendonly": "yes"})
     client = server.client()
     fill(client, known)
@@ -148,25 +149,25 @@ def test_what_another_server_loads(new_server, tmp_path, program):
             assert describe(other.client()) == wanted, appendonly
 
 
-def keep(program, name):
-    """Makes the kept files of a server anew."""
+def record_fixtures(program, name):
+    """Regenerates the fixtures for one peer."""
     with Server() as ours:
         known = commands_of(ours.client())
     with Server(program=program, args={**DEBUG, "appendonly": "yes"}) as other:
         client = other.client()
-        fill(client, known & commands_of(client), is_kept=True)
+        fill(client, known & commands_of(client), is_fixture=True)
         client("SAVE")
-        shutil.copy(other.folder / "dump.rdb", KEPT / f"{name}.rdb")
+        shutil.copy(other.folder / "dump.rdb", FIXTURES / f"{name}.rdb")
         rewrite(client)
         path, = (other.folder / "appendonlydir").glob("*.base.aof")
-        shutil.copy(path, KEPT / f"{name}.aof")
+        shutil.copy(path, FIXTURES / f"{name}.aof")
         for kind, command in (("array", "ARSET numbers 0 1 two 3.5"), ("vectors", "VADD points VALUES 2 1 2 here")):
             client("FLUSHALL")
             client("FUNCTION", "FLUSH")
             if client.do(command) == 1 or kind == "array" and client("ARLEN", "numbers") == 3:
                 client("SAVE")
-                shutil.copy(other.folder / "dump.rdb", KEPT / f"{name}-{kind}.rdb")
+                shutil.copy(other.folder / "dump.rdb", FIXTURES / f"{name}-{kind}.rdb")
 
 
 if __name__ == "__main__":
-    keep(*sys.argv[1:])
+    record_fixtures(*sys.argv[1:])

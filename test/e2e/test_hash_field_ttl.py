@@ -1,4 +1,4 @@
-"""Fields of hashes that expire: commands newer than the Redis we compare with, and what no command is needed for."""
+"""Hash field TTLs: the commands, which the reference Redis 7.0 lacks, and active expiry."""
 
 import time
 
@@ -9,13 +9,13 @@ from support.wait import wait_until
 
 pytestmark = pytest.mark.smoke
 
-FORMS = {"listpack": 512, "table": 0}
+ENCODINGS = {"listpack": 512, "table": 0}
 
 
-@pytest.fixture(params=FORMS)
+@pytest.fixture(params=ENCODINGS)
 def hashes(client, request):
-    """A client of a server whose hashes have that form."""
-    client("CONFIG", "SET", "hash-max-listpack-entries", FORMS[request.param])
+    """A client of a server configured for each hash encoding."""
+    client("CONFIG", "SET", "hash-max-listpack-entries", ENCODINGS[request.param])
     yield client
     client("CONFIG", "SET", "hash-max-listpack-entries", 512)
 
@@ -25,7 +25,7 @@ def ttl_near(seconds):
     return pytest.approx(seconds - 10, abs=10)
 
 
-def test_times_are_set_and_read(hashes):
+def test_field_ttls_are_set_and_read(hashes):
     hashes("HSET", "h", "a", "1", "b", "2", "c", "3")
     assert hashes("HEXPIRE", "h", "100", "FIELDS", "2", "a", "x") == [1, -2]
     assert hashes("HPEXPIRE", "h", "200000", "NX", "FIELDS", "2", "a", "b") == [0, 1]
@@ -43,7 +43,7 @@ def test_times_are_set_and_read(hashes):
     assert hashes("HTTL", "h", "FIELDS", "1", "a") == [-1]
 
 
-def test_a_past_time_deletes(hashes):
+def test_a_past_deadline_deletes_the_field(hashes):
     hashes("HSET", "h", "a", "1", "b", "2")
     assert hashes("HEXPIREAT", "h", "1", "FIELDS", "2", "a", "x") == [2, -2]
     assert hashes("HKEYS", "h") == [b"b"] and hashes("HVALS", "h") == [b"2"]
@@ -63,7 +63,7 @@ def test_getex_setex_getdel(hashes):
     assert hashes("EXISTS", "h") == 0
 
 
-def test_fields_vanish_without_being_touched(hashes):
+def test_active_expiry_deletes_fields(hashes):
     for key in range(20):
         hashes("HSET", f"h{key}", "a", "1", "b", "2")
         hashes("HPEXPIRE", f"h{key}", "30", "FIELDS", "1", "a")
@@ -72,7 +72,7 @@ def test_fields_vanish_without_being_touched(hashes):
     wait_until(lambda: all(hashes("HLEN", f"h{key}") == 1 for key in range(20)))
 
 
-def test_an_expired_field_is_not_seen_while_it_is_still_there(hashes):
+def test_an_expired_field_is_hidden_before_it_is_deleted(hashes):
     hashes("DEBUG", "SET-ACTIVE-EXPIRE", "0")
     try:
         hashes("HSET", "h", "a", "1", "b", "2", "c", "3")
@@ -89,7 +89,7 @@ def test_an_expired_field_is_not_seen_while_it_is_still_there(hashes):
         hashes("DEBUG", "SET-ACTIVE-EXPIRE", "1")
 
 
-def test_times_follow_the_key(hashes):
+def test_field_ttls_move_with_the_key(hashes):
     hashes("HSETEX", "h", "EX", "100", "FIELDS", "1", "a", "1")
     hashes("HSET", "h", "b", "2")
     assert hashes("COPY", "h", "copy") == 1
@@ -102,7 +102,7 @@ def test_times_follow_the_key(hashes):
     wait_until(lambda: hashes("HLEN", "copy") == 1 and hashes("HLEN", "again") == 1)
 
 
-def test_info_counts_hashes_with_times(hashes):
+def test_info_counts_hashes_with_field_ttls(hashes):
     hashes("HSETEX", "h", "EX", "100", "FIELDS", "1", "a", "1")
     hashes("HSET", "g", "a", "1")
     text = hashes("INFO", "keyspace").decode()
@@ -111,7 +111,7 @@ def test_info_counts_hashes_with_times(hashes):
     assert "subexpiry=0" in hashes("INFO", "keyspace").decode()
 
 
-def test_errors_name_what_is_wrong(hashes):
+def test_error_messages(hashes):
     hashes("SET", "s", "x")
     assert hashes("HEXPIRE", "s", "1", "FIELDS", "1", "f").code == "WRONGTYPE"
     for command in (("HTTL", "h", "FIELDS", "2", "f"), ("HGETDEL", "h", "FIELDS", "0", "f"),
@@ -120,8 +120,8 @@ def test_errors_name_what_is_wrong(hashes):
         assert isinstance(reply, Error) and reply.code == "ERR"
 
 
-def with_times(client, key):
-    """What a hash holds, with the time of each field."""
+def fields_with_expiry(client, key):
+    """Returns the contents of a hash with each field's expiry time."""
     fields = sorted(client("HKEYS", key))
     if not fields:
         return {}
@@ -131,8 +131,8 @@ def with_times(client, key):
 
 
 @pytest.mark.parametrize("shards", [1, 3])
-@pytest.mark.parametrize("entries", FORMS.values(), ids=FORMS.keys())
-def test_times_survive_a_restart(new_server, shards, entries):
+@pytest.mark.parametrize("entries", ENCODINGS.values(), ids=ENCODINGS.keys())
+def test_field_ttls_survive_a_restart(new_server, shards, entries):
     server = new_server(shards=shards, args={"appendonly": "yes", "appendfsync": "always",
                                              "hash-max-listpack-entries": str(entries)})
     client = server.client()
@@ -153,17 +153,17 @@ def test_times_survive_a_restart(new_server, shards, entries):
     client("RENAME", "h0", "renamed")
     client("COPY", "h1", "copied")
     keys = ["renamed", "copied"] + [f"h{i}" for i in range(1, 30)]
-    before = {key: with_times(client, key) for key in keys}
+    before = {key: fields_with_expiry(client, key) for key in keys}
     assert before["h1"][b"a"] == (b"1", at + 1) and before["h1"][b"c"][0] == b"30.5"
     server.kill()
     server.start()
     client = server.client()
-    assert {key: with_times(client, key) for key in keys} == before
+    assert {key: fields_with_expiry(client, key) for key in keys} == before
     wait_until(lambda: client("EXISTS", "later") == 0)
     assert client("DBSIZE") == len(keys)
 
 
-def test_a_lent_hash_is_read_without_its_expired_fields(new_server):
+def test_cross_shard_reads_skip_expired_fields(new_server):
     server = new_server(shards=4)
     client = server.client()
     client("DEBUG", "SET-ACTIVE-EXPIRE", "0")

@@ -1,4 +1,4 @@
-"""XREAD and XREADGROUP that wait: what wakes them, and what they are told."""
+"""Blocking XREAD and XREADGROUP: what unblocks them and what they return."""
 
 import time
 
@@ -16,8 +16,8 @@ def blocked(server):
         return int(info_dict(watcher("INFO", "clients"))["blocked_clients"])
 
 
-def waiting(server, *command, resp=2):
-    """A client that waits with this command."""
+def start_blocked(server, *command, resp=2):
+    """Returns a client that is blocked in the given command."""
     client = server.client(resp)
     before = blocked(server)
     client.send(*command)
@@ -28,43 +28,43 @@ def waiting(server, *command, resp=2):
     return client
 
 
-def ids(answer):
-    """{stream: [ids]} of an answer to XREAD, whichever the protocol."""
-    pairs = [list(pair) for pair in answer] if isinstance(answer, Map) else answer
+def ids(reply):
+    """Converts a RESP2 or RESP3 XREAD reply to {stream: [ids]}."""
+    pairs = [list(pair) for pair in reply] if isinstance(reply, Map) else reply
     return {stream: [entry[0] for entry in entries] for stream, entries in pairs}
 
 
 def test_all_readers_get_a_new_entry(server, client, resp):
     client("XADD", "s", "1-1", "a", "1")
-    readers = [waiting(server, "XREAD", "BLOCK", "0", "STREAMS", "s", "$", resp=resp) for _ in range(4)]
-    readers.append(waiting(server, "XREAD", "BLOCK", "0", "STREAMS", "s", "1-1", resp=resp))
+    readers = [start_blocked(server, "XREAD", "BLOCK", "0", "STREAMS", "s", "$", resp=resp) for _ in range(4)]
+    readers.append(start_blocked(server, "XREAD", "BLOCK", "0", "STREAMS", "s", "1-1", resp=resp))
     client("XADD", "s", "2-1", "a", "2")
     assert [ids(reader.reply()) for reader in readers] == [{b"s": [b"2-1"]}] * 5
 
 
 def test_a_reader_of_several_streams_is_served_by_any(server, client):
     for key in KEYS:
-        reader = waiting(server, "XREAD", "BLOCK", "0", "STREAMS", *KEYS, *["$"] * len(KEYS))
+        reader = start_blocked(server, "XREAD", "BLOCK", "0", "STREAMS", *KEYS, *["$"] * len(KEYS))
         client("XADD", key, "*", "a", "1")
         assert list(ids(reader.reply())) == [key.encode()]
 
 
-def test_what_came_before_the_id_wakes_nobody(server, client):
-    reader = waiting(server, "XREAD", "BLOCK", "0", "STREAMS", "s", "5-0")
+def test_entries_below_the_id_do_not_unblock(server, client):
+    reader = start_blocked(server, "XREAD", "BLOCK", "0", "STREAMS", "s", "5-0")
     client("XADD", "s", "4-0", "a", "1")
     client("XADD", "s", "5-0", "a", "1")
     client("XADD", "s", "5-1", "a", "1")
     assert ids(reader.reply()) == {b"s": [b"5-1"]}
 
 
-def test_a_wait_in_vain_ends_with_null(client):
-    begun = time.monotonic()
+def test_timeout_returns_null(client):
+    started_at = time.monotonic()
     assert client("XREAD", "BLOCK", "30", "STREAMS", "s", "$") is None
-    assert time.monotonic() - begun > 0.025
+    assert time.monotonic() - started_at > 0.025
 
 
-def test_the_last_entry_is_given_at_once_or_waited_for(server, client):
-    reader = waiting(server, "XREAD", "BLOCK", "0", "STREAMS", "s", "+")
+def test_reading_the_last_entry_returns_it_or_blocks(server, client):
+    reader = start_blocked(server, "XREAD", "BLOCK", "0", "STREAMS", "s", "+")
     client("XADD", "s", "1-0", "a", "1")
     assert ids(reader.reply()) == {b"s": [b"1-0"]}
     client("XADD", "s", "2-0", "a", "1")
@@ -73,7 +73,7 @@ def test_the_last_entry_is_given_at_once_or_waited_for(server, client):
 
 def test_each_message_goes_to_one_consumer_of_a_group(server, client):
     client("XGROUP", "CREATE", "s", "g", "$", "MKSTREAM")
-    readers = [waiting(server, "XREADGROUP", "GROUP", "g", f"c{i}", "BLOCK", "0", "STREAMS", "s", ">") for i in range(3)]
+    readers = [start_blocked(server, "XREADGROUP", "GROUP", "g", f"c{i}", "BLOCK", "0", "STREAMS", "s", ">") for i in range(3)]
     for i, reader in enumerate(readers):
         client("XADD", "s", f"{i + 1}-0", "a", "1")
         assert ids(reader.reply()) == {b"s": [f"{i + 1}-0".encode()]}
@@ -86,10 +86,10 @@ def make_group(client, *keys):
         client("XGROUP", "CREATE", key, "g", "$", "MKSTREAM")
 
 
-def test_readers_of_a_group_hear_that_it_is_gone(server, client):
+def test_removing_a_group_unblocks_its_readers(server, client):
     def reader():
         make_group(client, "s", "t")
-        return waiting(server, "XREADGROUP", "GROUP", "g", "c", "BLOCK", "0", "STREAMS", "s", "t", ">", ">")
+        return start_blocked(server, "XREADGROUP", "GROUP", "g", "c", "BLOCK", "0", "STREAMS", "s", "t", ">", ">")
 
     for command in (["XGROUP", "DESTROY", "t", "g"], ["DEL", "s"], ["FLUSHALL"], ["RENAME", "s", "u"]):
         other = reader()
@@ -102,30 +102,30 @@ def test_readers_of_a_group_hear_that_it_is_gone(server, client):
 
 def test_a_renamed_stream_serves_its_new_readers(server, client):
     make_group(client, "s", "t")
-    reader = waiting(server, "XREADGROUP", "GROUP", "g", "c", "BLOCK", "0", "STREAMS", "t", ">")
+    reader = start_blocked(server, "XREADGROUP", "GROUP", "g", "c", "BLOCK", "0", "STREAMS", "t", ">")
     client("XADD", "s", "7-0", "a", "1")
     client("RENAME", "s", "t")
     assert ids(reader.reply()) == {b"t": [b"7-0"]}
 
 
-def test_a_message_that_is_given_back_wakes_who_claims(server, client):
+def test_xnack_unblocks_a_claiming_reader(server, client):
     make_group(client, "s")
     client("XADD", "s", "1-0", "a", "1")
     client("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
-    reader = waiting(server, "XREADGROUP", "GROUP", "g", "d", "BLOCK", "0", "CLAIM", "100000", "STREAMS", "s", ">")
+    reader = start_blocked(server, "XREADGROUP", "GROUP", "g", "d", "BLOCK", "0", "CLAIM", "100000", "STREAMS", "s", ">")
     client("XNACK", "s", "g", "FAIL", "IDS", "1", "1-0")
     assert ids(reader.reply()) == {b"s": [b"1-0"]}
     assert client("XPENDING", "s", "g", "-", "+", "9")[0][1] == b"d"
 
 
-def test_a_message_that_becomes_old_enough_wakes_who_claims(server, client):
+def test_reaching_min_idle_time_unblocks_a_claiming_reader(server, client):
     keys = ("s", "t", "u")
     make_group(client, *keys)
     client("XADD", "s", "1-0", "a", "1")
     for among in (("s",), keys):
         client("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")
         client("XCLAIM", "s", "g", "c", "0", "1-0")
-        reader = waiting(
+        reader = start_blocked(
             server, "XREADGROUP", "GROUP", "g", "d", "BLOCK", "0", "CLAIM", "400", "STREAMS", *among, *">" * len(among)
         )
         assert ids(reader.reply()) == {b"s": [b"1-0"]}

@@ -1,0 +1,95 @@
+"""Runs all command scripts on Basalt and Redis and compares keyspace notifications and the dirty counter.
+
+Events are compared in order per key; a multi-key command may emit the events of different shards in any order. Not
+compared: the timing of expiry, duplicate keymiss events from Redis, and the consumer that XCLAIM creates eagerly
+since Redis 7.2.
+"""
+
+from pathlib import Path
+
+import pytest
+
+from script import SectionRunner, read_script
+from support.resp import info_dict
+
+EXCLUDED = (
+    "bitmap:bitfield_errors",  # allocates a 512 MB string
+    "connection:client_errors",  # also closes the test's connections
+    "string_set:set_with_times_to_live",  # keys that expire between commands
+)
+SECTIONS = [section for path in sorted(Path(__file__).parent.glob("scripts/*.txt")) for section in read_script(path)
+            if 2 in section.resps and section.name not in EXCLUDED and path.stem not in ("protocol", "cluster")]
+CHANNELS = "__key*@*__:*"
+END = b"end of a command"
+MORE_CHANGES = {"stream_group:claim": 1,  # XCLAIM creates the consumer eagerly
+                "stream_group:read_acknowledge": -6}  # since Redis 8.0, reading a consumer's history does not count as a change
+
+
+class EventCollector:
+    """Collects the keyspace notifications of each command."""
+
+    def __init__(self, server):
+        self.sender = server.client()
+        self.sender("CONFIG", "SET", "notify-keyspace-events", "KEAnm")
+        self.client = server.client()
+        self.client("PSUBSCRIBE", CHANNELS)
+        self.client("SUBSCRIBE", END)
+
+    def received(self):
+        self.sender("PUBLISH", END, "")
+        events = []
+        while True:
+            message = self.client.read()
+            if message[0] == b"message":
+                return events
+            events.append((bytes(message[2]).decode("latin-1"), bytes(message[3]).decode("latin-1")))
+
+    def changes(self):
+        return int(info_dict(self.sender("INFO", "persistence"))["rdb_changes_since_last_save"])
+
+    def close(self):
+        self.sender("CONFIG", "SET", "notify-keyspace-events", "")
+        self.sender.close()
+        self.client.close()
+
+
+def comparable(line, events):
+    """Filters out the events that are allowed to differ."""
+    kept = []
+    for channel, text in events:
+        where, name = channel.split(":", 1)
+        key, event = (text, name) if where.startswith("__keyevent") else (name, text)
+        is_duplicate = event == "keymiss" and (key, channel, text) in kept
+        if event != "expired" and not is_duplicate and not (event == "xgroup-createconsumer" and line.args[0] == b"XCLAIM"):
+            kept.append((key, channel, text))
+    return [event[1:] for event in sorted(kept, key=lambda event: event[0])]
+
+
+def run_with_events(server, section, expected=None):
+    """Returns the reply and events of each line, and the total dirty count."""
+    with server.client() as client:
+        client("FLUSHALL")
+    collector = EventCollector(server)
+    runner = SectionRunner(server, 2)
+    results = []
+    changes = -collector.changes()
+    try:
+        for i, line in enumerate(section.lines):
+            reply = runner.step(line, expected[i][0] if expected else None)
+            results.append((reply, comparable(line, collector.received())))
+        changes += collector.changes()
+    finally:
+        runner.close(section)
+        collector.close()
+    return results, changes
+
+
+@pytest.mark.parametrize("server", [(7, "io_uring")], indirect=True, ids=["7-io_uring"])
+@pytest.mark.parametrize("section", [pytest.param(section, id=section.name) for section in SECTIONS])
+def test_notifications_match_redis(section, server, redis_oracle):
+    theirs, their_changes = run_with_events(redis_oracle, section)
+    ours, our_changes = run_with_events(server, section, theirs)
+    found = [f"{Path(section.path).name}:{line.number}: {line.text}\n    Redis : {b}\n    Basalt: {a}"
+             for line, (_, a), (_, b) in zip(section.lines, ours, theirs) if a != b]
+    assert not found, f"the events of {len(found)} commands differ:\n" + "\n".join(found)
+    assert our_changes == their_changes + MORE_CHANGES.get(section.name, 0), "the dirty counters differ"

@@ -1,0 +1,194 @@
+"""Corrupt AOF files: the server either truncates a torn tail or refuses to start and explains why.
+
+It only ever serves a prefix of the writes, and never overwrites a file that it could not read.
+"""
+
+import random
+import shutil
+import time
+
+import pytest
+
+from write_model import Model, contents, prefix_length, random_command
+
+
+def make_aof(new_server, seed, commands=120, policy="always", shards=2):
+    """Creates an AOF of known commands by writing to a server and killing it.
+
+    With everysec the writes span several epochs, and truncating at any of them leaves a prefix of the global command
+    order. Trailing zeros are removed, so that corruption at any offset hits data.
+    """
+    rng = random.Random(seed)
+    server = new_server(shards=shards, args={"appendonly": "yes", "appendfsync": policy})
+    client = server.client()
+    sent = [random_command(rng, "", i) for i in range(commands)]
+    for number, command in enumerate(sent):
+        client(*command)
+        if policy == "everysec" and number % (commands // 3) == 0:
+            time.sleep(1.1)
+    server.kill()
+    for path in aof_files(server.folder):
+        path.write_bytes(path.read_bytes().rstrip(b"\0"))
+    return server, sent
+
+
+def aof_files(folder):
+    return sorted(path for path in folder.glob("appendonlydir/*") if path.is_file() and path.suffix != ".tails")
+
+
+def try_start(new_server, folder, shards=3):
+    """Starts on a copy of the directory; returns (contents, server), or (None, server log) if startup fails."""
+    server = new_server(start=False, shards=shards, args={"appendonly": "yes", "appendfsync": "always"}, folder=folder)
+    server.start(wait=False)
+    if server._wait_until_ready():
+        return contents(server.client()), server
+    status = server.process.poll()
+    server.process = None
+    assert status not in (0, None), "the failed start exited with status 0"
+    assert status > 0, f"killed by signal {-status}:\n{server.log()}"
+    return None, server.log()
+
+
+def copy_of(server, tmp_path, name):
+    folder = tmp_path / name
+    shutil.copytree(server.folder, folder, ignore=shutil.ignore_patterns("sock", "server.log"))
+    return folder
+
+
+def check_outcome(new_server, folder, sent, what):
+    found, rest = try_start(new_server, folder)
+    if found is None:
+        assert len(rest.strip().splitlines()) >= 2, f"{what}: startup failed without an error message"
+        return "refused"
+    length = prefix_length(Model(), sent, found)
+    assert length is not None, f"{what}: the data is not a prefix of the writes"
+    assert rest.client()("SET", "later", "x") == "OK"
+    rest.kill()
+    rest.start(shards=2)
+    assert contents(rest.client()) == {**found, "later": "x"}, f"{what}: the data differs after a second restart"
+    rest.kill()
+    return "all" if length == len(sent) else "cut"
+
+
+@pytest.mark.slow
+def test_aof_truncated_near_its_end(new_server, tmp_path, seed, long):
+    server, sent = make_aof(new_server, seed, policy="everysec")
+    outcomes = {}
+    for path in aof_files(server.folder):
+        if path.suffix == ".manifest":
+            continue
+        size = path.stat().st_size
+        step = max(1, int(7 / long))
+        for cut in range(1, min(size, 160), step):
+            folder = copy_of(server, tmp_path, f"{path.name}-{cut}")
+            with open(folder / "appendonlydir" / path.name, "r+b") as file:
+                file.truncate(size - cut)
+            outcome = check_outcome(new_server, folder, sent, f"{path.name} cut by {cut}")
+            outcomes[outcome] = outcomes.get(outcome, 0) + 1
+            shutil.rmtree(folder)
+    print(outcomes)
+    assert outcomes.get("cut", 0) > 0, "with everysec, a torn tail must be truncated, not rejected"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("filling", [b"\x00", b"\xff", None], ids=["zeros", "ones", "garbage"])
+def test_overwritten_tail(new_server, tmp_path, seed, filling):
+    server, sent = make_aof(new_server, seed, policy="everysec")
+    rng = random.Random(seed)
+    for path in aof_files(server.folder):
+        if path.suffix == ".manifest":
+            continue
+        size = path.stat().st_size
+        for length in (1, 5, 30, 100, min(700, size)):
+            folder = copy_of(server, tmp_path, f"{path.name}-{length}")
+            with open(folder / "appendonlydir" / path.name, "r+b") as file:
+                file.seek(size - length)
+                file.write(filling * length if filling else bytes(rng.randrange(256) for _ in range(length)))
+            check_outcome(new_server, folder, sent, f"{path.name} overwritten for {length}")
+            shutil.rmtree(folder)
+
+
+@pytest.mark.slow
+def test_trailing_zeros_are_not_corruption(new_server, tmp_path, seed):
+    """A file that was preallocated, or whose size reached the disk before its data."""
+    server, sent = make_aof(new_server, seed)
+    for path in aof_files(server.folder):
+        if path.suffix != ".manifest":
+            with open(path, "ab") as file:
+                file.write(bytes(5000))
+    found, rest = try_start(new_server, server.folder)
+    assert found is not None, rest
+    assert prefix_length(Model(), sent, found) == len(sent)
+
+
+@pytest.mark.slow
+def test_a_bit_flip_never_silently_changes_data(new_server, tmp_path, seed, long):
+    server, sent = make_aof(new_server, seed, commands=60, policy="everysec")
+    rng = random.Random(seed)
+    outcomes = {}
+    for i in range(int(60 * long)):
+        path = rng.choice(aof_files(server.folder))
+        folder = copy_of(server, tmp_path, f"flip{i}")
+        data = bytearray(path.read_bytes())
+        bit = rng.randrange(len(data) * 8)
+        data[bit // 8] ^= 1 << (bit % 8)
+        (folder / "appendonlydir" / path.name).write_bytes(data)
+        outcome = check_outcome(new_server, folder, sent, f"{path.name}, bit {bit} (seed {seed})")
+        outcomes[outcome] = outcomes.get(outcome, 0) + 1
+        shutil.rmtree(folder)
+    print(outcomes)
+    assert outcomes.get("refused", 0) + outcomes.get("cut", 0) > 0
+
+
+@pytest.mark.slow
+def test_a_missing_file_is_detected(new_server, tmp_path, seed):
+    server, sent = make_aof(new_server, seed)
+    for path in aof_files(server.folder):
+        folder = copy_of(server, tmp_path, f"without-{path.name}")
+        (folder / "appendonlydir" / path.name).unlink()
+        before = {p.name: p.read_bytes() for p in aof_files(folder)}
+        found, rest = try_start(new_server, folder)
+        assert found is None, f"started without {path.name}, with {len(found)} keys"
+        assert path.name in rest or "manifest" in rest, f"the error does not name the missing file:\n{rest}"
+        assert {p.name: p.read_bytes() for p in aof_files(folder)} == before, "the failed start modified the files"
+
+
+@pytest.mark.slow
+def test_unrelated_files_are_not_modified(new_server, seed):
+    server, sent = make_aof(new_server, seed)
+    unrelated = server.folder / "appendonlydir" / "appendonly.aof.99.0-of-2.seg"
+    unrelated.write_bytes(b"not mine")
+    found, rest = try_start(new_server, server.folder)
+    assert found is not None, rest
+    assert prefix_length(Model(), sent, found) == len(sent)
+    assert unrelated.read_bytes() == b"not mine"
+
+
+@pytest.mark.slow
+def test_files_of_another_server_are_refused(new_server, tmp_path, seed):
+    """A segment replaced by its counterpart from another AOF is not loaded."""
+    first, sent = make_aof(new_server, seed, commands=80)
+    second, _ = make_aof(new_server, seed + 1, commands=80)
+    segments = [path for path in aof_files(first.folder) if path.suffix != ".manifest"]
+    other = second.folder / "appendonlydir" / segments[0].name
+    assert other.exists()
+    folder = copy_of(first, tmp_path, "swapped")
+    shutil.copy(other, folder / "appendonlydir" / segments[0].name)
+    found, rest = try_start(new_server, folder)
+    assert found is None or prefix_length(Model(), sent, found) is not None
+
+
+@pytest.mark.slow
+def test_corruption_in_the_middle_is_rejected(new_server, tmp_path, seed):
+    """Data that was known to be durable must never be truncated silently."""
+    server, _ = make_aof(new_server, seed, commands=200)
+    for path in aof_files(server.folder):
+        if path.suffix == ".manifest":
+            continue
+        folder = copy_of(server, tmp_path, f"middle-{path.name}")
+        data = bytearray(path.read_bytes())
+        data[len(data) // 4] ^= 0x20
+        (folder / "appendonlydir" / path.name).write_bytes(data)
+        found, rest = try_start(new_server, folder)
+        assert found is None, f"started with {len(found)} keys although {path.name} is damaged in its first half"
+        assert path.name in rest, f"the error does not name the file:\n{rest}"
