@@ -61,10 +61,10 @@ NEWER = {
 # Initial key states. "x=y" replaces key x with y in the command.
 SCENARIOS = {
     "no target": (),
-    "target of another type, with a time": ("HSET t f v", "PEXPIRE t 1000000"),
-    "target of the same type, with a time": ("COPY b t", "PEXPIRE t 1000000"),
+    "target of another type, with a TTL": ("HSET t f v", "PEXPIRE t 1000000"),
+    "target of the same type, with a TTL": ("COPY b t", "PEXPIRE t 1000000"),
     "target is the first source": ("t=a",),
-    "target is the second source, with a time": ("t=b", "PEXPIRE b 1000000"),
+    "target is the second source, with a TTL": ("t=b", "PEXPIRE b 1000000"),
     "one source twice": ("b=a",),
     "first source missing": ("DEL a", "COPY b t"),
     "second source missing": ("DEL b", "COPY a t"),
@@ -75,7 +75,7 @@ SCENARIOS = {
     "target expired": ("COPY b t", f"PEXPIRE t {SHORT_TTL_MS}"),
     "first source of another type": ("DEL a", "HSET a f v", "COPY b t"),
     "second source of another type": ("DEL b", "HSET b f v", "COPY a t"),
-    "sources with a time": ("PEXPIRE a 1000000", "PEXPIRE b 2000000"),
+    "sources with a TTL": ("PEXPIRE a 1000000", "PEXPIRE b 2000000"),
 }
 
 # If nothing is stored at an expired destination, Redis counts a deletion and Basalt an expiry.
@@ -152,7 +152,7 @@ def test_multi_key_commands_match_redis_for_every_key_state(families, is_newer, 
     for db, (scenario, _, command) in enumerate(table):
         a, b = ([*side[0][db], {key: side[1].get((db, key)) for key in (A, B, TARGET)}, side[2][db]] for side in (ours, theirs))
         if a != b:
-            found.append(f"{quote(command)}, {scenario}\n    wanted: {b}\n    given : {a}")
+            found.append(f"{quote(command)}, {scenario}\n    expected: {b}\n    actual:   {a}")
     assert not found, f"{len(found)} of {len(table)} cells differ:\n" + "\n".join(found)
     assert ours[3] == theirs[3], "the dirty counters differ"
     with server.client() as client:

@@ -18,4 +18,4 @@ def test_replies_match_redis(section, server, resp, redis_oracle, redis_replies)
     theirs = redis_replies[key]
     ours = run_section(server, section, resp, theirs)
     found = differences(section, ours, theirs)
-    assert not found, f"{len(found)} answers differ from those of Redis:\n" + "\n".join(found)
+    assert not found, f"{len(found)} replies differ from Redis:\n" + "\n".join(found)

@@ -1,6 +1,6 @@
 /* shifted_clock.c: a wall clock that a test can set, preloaded into the server by test_clock.py.
  *
- * The file that SHIFTED_CLOCK names holds one number, the seconds to add, and is read with each look at the clock. */
+ * The file that SHIFTED_CLOCK names holds one number, the seconds to add, and is read on every clock call. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>

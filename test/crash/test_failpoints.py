@@ -35,7 +35,8 @@ def failpoint_server(new_server, request):
     usual_shards, backend = CONFIGURATIONS[variant % len(CONFIGURATIONS)]
 
     def make(shards=usual_shards, **args):
-        server = new_server(program=program(), shards=shards, backend=backend, args={**AOF_ARGS, **{name.replace("_", "-"): args[name] for name in args}})
+        server = new_server(program=program(), shards=shards, backend=backend,
+                            args={**AOF_ARGS, **{name.replace("_", "-"): args[name] for name in args}})
         if isinstance(server.client()("DEBUG", "FAILPOINT"), Error):
             pytest.skip(f"{server.program} was built without failpoints")
         return server

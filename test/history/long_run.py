@@ -61,7 +61,8 @@ def run(options, folder):
             if time.monotonic() >= deadline:
                 break
             has_aof = (seed - options.seed) % 2 == 1
-            with Server(shards=shards, backend=("io_uring", "epoll")[(shards + (seed - options.seed) // 2) % 2], args=AOF_ARGS if has_aof else None) as server:
+            with Server(shards=shards, backend=("io_uring", "epoll")[(shards + (seed - options.seed) // 2) % 2],
+                        args=AOF_ARGS if has_aof else None) as server:
                 should_stop = threading.Event()
                 saver = threading.Thread(target=save_continuously, args=(server, should_stop))
                 if has_aof:
@@ -82,7 +83,7 @@ def main():
     parser.add_argument("--minutes", type=float, default=60)
     parser.add_argument("--shards", type=int, nargs="+", default=range(1, 9))
     parser.add_argument("--loads", nargs="+", help="names; all by default")
-    parser.add_argument("--slice", type=float, default=4, help="seconds for each load at a time")
+    parser.add_argument("--slice", type=float, default=4, help="seconds per workload run")
     parser.add_argument("--threads", type=int, default=8)
     parser.add_argument("--seed", type=int, default=1)
     with tempfile.TemporaryDirectory(prefix="basalt-history-") as folder:

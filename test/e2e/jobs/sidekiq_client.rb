@@ -1,4 +1,4 @@
-# Gives jobs to a Sidekiq worker and waits for what they do: ruby sidekiq_client.rb, with REDIS_URL set.
+# Submits jobs to a Sidekiq worker and waits for the results: ruby sidekiq_client.rb, with REDIS_URL set.
 require_relative "sidekiq_jobs"
 require "sidekiq/api"
 

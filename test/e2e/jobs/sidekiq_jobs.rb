@@ -1,4 +1,4 @@
-# What the Sidekiq worker of test_job_queues.py can do. Sidekiq keeps no results: jobs push theirs to a list.
+# Sidekiq jobs for test_job_queues.py. Sidekiq keeps no results: jobs push theirs to a list.
 require "sidekiq"
 require "sidekiq/scheduled"
 require "sidekiq/job_retry"
@@ -30,8 +30,8 @@ class FailForEver
   end
 end
 
-# Sidekiq spreads its processes over time: it waits up to 5 seconds before the first look at jobs that are due, and 15
-# and more before a retry. All else about both is its own.
+# Sidekiq adds jitter: it waits up to 5 seconds before first polling for scheduled jobs, and 15
+# or more before a retry. Only these delays are overridden.
 module Sidekiq
   class Scheduled::Poller
     def initial_wait; end

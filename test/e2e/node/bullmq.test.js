@@ -1,4 +1,4 @@
-// BullMQ, a job queue made of scripts, against a server: node bullmq.test.js PORT. Its scripts use keys that they are not given.
+// BullMQ, a job queue built on Lua scripts: node bullmq.test.js PORT. Its scripts use undeclared keys.
 "use strict";
 const assert = require("node:assert/strict");
 const { FlowProducer, Queue, QueueEvents, Worker } = require("bullmq");

@@ -1,4 +1,4 @@
-// node-redis with its client-side cache, which the server must keep true: node client_cache.test.js PORT.
+// node-redis with its client-side cache, which depends on invalidation messages: node client_cache.test.js PORT.
 "use strict";
 const assert = require("node:assert/strict");
 const { BasicClientSideCache, createClient } = require("redis");
@@ -19,7 +19,7 @@ async function main(port) {
   }
   assert.deepEqual([cache.stats().hitCount, cache.stats().missCount], [18, 2]);
 
-  // The key that is told, what changes it, and what a reader then finds instead of what it had in its cache.
+  // Each case has the invalidated key, the write that changes it, and the expected read result.
   const changes = [
     ["k", () => writer.set("k", "new"), () => reader.get("k"), "new"],
     ["k", () => writer.eval("return redis.call('APPEND', 'k', '!')"), () => reader.get("k"), "new!"],

@@ -1,4 +1,4 @@
-// ioredis against a server: node ioredis.test.js PORT. Ends with status 0 when all is as a client expects.
+// ioredis against a server: node ioredis.test.js PORT. Exits with status 0 on success.
 "use strict";
 const assert = require("node:assert/strict");
 const Redis = require("ioredis");

@@ -1,4 +1,4 @@
-// node-redis against a server: node node_redis.test.js PORT. Ends with status 0 when all is as a client expects.
+// node-redis against a server: node node_redis.test.js PORT. Exits with status 0 on success.
 "use strict";
 const assert = require("node:assert/strict");
 const { createClient } = require("redis");

@@ -1,5 +1,5 @@
-// Runs the main function of a test program with the server's port. "NAME: ok" and status 0 mean that all was as a client
-// expects. Connections may still be open.
+// Runs the main function of a test program with the server's port. "NAME: ok" and status 0 mean success.
+// Connections may still be open.
 "use strict";
 
 module.exports = (name, main) =>

@@ -1,4 +1,4 @@
-// rate-limiter-flexible against a server, over both of the clients that it knows: node rate_limiter.test.js PORT.
+// rate-limiter-flexible against a server, with both supported clients: node rate_limiter.test.js PORT.
 "use strict";
 const assert = require("node:assert/strict");
 const Redis = require("ioredis");

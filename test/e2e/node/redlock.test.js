@@ -1,4 +1,4 @@
-// redlock, locks made of scripts, against a server: node redlock.test.js PORT.
+// redlock, a lock library built on Lua scripts, against a server: node redlock.test.js PORT.
 "use strict";
 const assert = require("node:assert/strict");
 const Redis = require("ioredis");
@@ -21,7 +21,7 @@ async function main(port) {
   assert.equal(await redis.exists("lock:a", "lock:b", "lock:c"), 0);
   await assert.rejects(extended.unlock(), { name: "LockError" });
 
-  // Reading and writing apart loses no step as long as only one does it at a time.
+  // A read-modify-write under the lock loses no update.
   await redis.set("counter", 0);
   const step = async () => {
     const mine = await patient.lock("lock:counter", 60000);
@@ -31,7 +31,7 @@ async function main(port) {
   await Promise.all(Array.from({ length: 20 }, step));
   assert.equal(await redis.get("counter"), "20");
 
-  // A lock that nobody gives back ends by itself.
+  // An unreleased lock expires.
   await redis.set("lock:forgotten", "somebody else", "PX", 50);
   await (await patient.lock("lock:forgotten", 60000)).unlock();
 }
