@@ -1,11 +1,8 @@
-/* main.c: the ceiling, a server that does what every server must and nothing else.
+/* main.c: basalt-ceiling, a RESP server that stores nothing and sends constant replies.
  *
- * It receives, finds the commands, answers each with a constant and sends, on one thread with one io_uring, set up the
- * way the measurements favoured. What a real server costs beyond it per operation is the price of being a
- * database; bench/compare prints the ratio. It keeps no data and is no server for any other purpose.
+ * It runs on one thread with one io_uring and gives a lower bound for the cost of networking and parsing.
  *
- * A command that arrives in pieces is completed in the connection's carry buffer, by just the bytes it lacks; all other
- * commands are parsed in place. */
+ * Commands are parsed in place. A command split across receives is completed in the connection's carry buffer. */
 #include "bench/ceiling/request.h"
 #include "bench/wire/outbox.h"
 #include "bench/wire/ring.h"
@@ -29,7 +26,7 @@ enum { CONN_MAX = 65536, CARRY_BYTES_MAX = 64 << 20 };
 struct conn {
     struct out_conn out;
     bool is_open;
-    char *carry; /* the beginning of a command whose end has not come */
+    char *carry; /* an incomplete command */
     size_t carry_len;
     size_t carry_cap;
 };
@@ -75,12 +72,12 @@ static void conn_close(struct ceiling *c, struct conn *conn) {
     free(conn->carry);
     conn->carry = NULL;
     conn->is_open = false;
-    /* shutdown ends a multishot receive that is still armed and would keep the socket open behind close. */
+    /* shutdown() cancels the multishot receive, which would keep the socket open after close(). */
     shutdown(conn->out.fd, SHUT_RDWR);
     close(conn->out.fd);
 }
 
-static void answer(struct ceiling *c, struct conn *conn, const struct request *request) {
+static void send_reply(struct ceiling *c, struct conn *conn, const struct request *request) {
     char *out = outbox_reserve(&c->outbox, &conn->out, request_reply_bytes_max(request, &c->value));
     outbox_commit(&c->outbox, &conn->out, request_reply(out, request, &c->value));
 }
@@ -105,7 +102,7 @@ static long carry_finish(struct ceiling *c, struct conn *conn, const char *ptr, 
             return REQUEST_BAD;
         if (n > 0) {
             must((size_t)n == conn->carry_len);
-            answer(c, conn, &request);
+            send_reply(c, conn, &request);
             conn->carry_len = 0;
             return (long)taken;
         }
@@ -119,7 +116,7 @@ static long carry_finish(struct ceiling *c, struct conn *conn, const char *ptr, 
     }
 }
 
-/* False when the connection spoke nonsense. */
+/* Returns false on a protocol error. */
 static bool conn_read(struct ceiling *c, struct conn *conn, const char *ptr, size_t len) {
     if (conn->carry_len > 0) {
         long taken = carry_finish(c, conn, ptr, len);
@@ -137,7 +134,7 @@ static bool conn_read(struct ceiling *c, struct conn *conn, const char *ptr, siz
             carry_append(conn, ptr, len);
             return true;
         }
-        answer(c, conn, &request);
+        send_reply(c, conn, &request);
         ptr += n;
         len -= (size_t)n;
     }
@@ -208,7 +205,7 @@ static size_t number(const char *text, size_t max) {
     char *end;
     unsigned long value = strtoul(text, &end, 10);
     if (end == text || *end != '\0' || value > max) {
-        fprintf(stderr, "basalt-ceiling: not a number in range: %s\n", text);
+        fprintf(stderr, "basalt-ceiling: invalid or out-of-range number: %s\n", text);
         exit(2);
     }
     return value;

@@ -1,9 +1,8 @@
-/* request.c: as much of the protocol as every server has to do, and nothing that a server need not do.
+/* request.c: a minimal RESP request parser.
  *
- * Each length is read and checked, each argument skipped by its length and its line end verified, so that the work
- * per command is a fair floor. The reply is chosen by the command's name and is the same every time. A command cut
- * by the end of the input is parsed again from its start when more has come: the caller learns how many bytes it
- * must add at least, so that a large value is not parsed over and over. */
+ * It validates every length and line ending, as a real server must. The reply depends only on the command name. An
+ * incomplete command is parsed again from its start; the parser reports the minimum number of missing bytes so that
+ * large values are not parsed repeatedly. */
 #include "bench/ceiling/request.h"
 
 #include "core/base/attr.h"

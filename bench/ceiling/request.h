@@ -9,14 +9,14 @@ struct request {
     const char *name; /* borrowed from the stream */
     size_t name_len;
     long argc;   /* name included */
-    size_t need; /* when incomplete: at least so many bytes are missing */
+    size_t need; /* if incomplete: the minimum number of missing bytes */
 };
 
 /* Parses one command (array form or inline) from `len` bytes. Returns its length in bytes, REQUEST_INCOMPLETE
  * (then only `need` is written), or REQUEST_BAD. */
 long request_parse(const char *ptr, size_t len, struct request *request_out);
 
-/* The bulk string that reads are answered with. */
+/* The bulk string returned to read commands. */
 struct request_value {
     char *text; /* header and line end included */
     size_t len;

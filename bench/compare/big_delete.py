@@ -1,13 +1,10 @@
 #!/usr/bin/python3
-"""What other clients notice while a huge sorted set is deleted.
+"""Measures read latency while a large sorted set is deleted.
 
-    bench/compare/big_delete.py
-    bench/compare/big_delete.py --elements 10000000 --write
+    bench/compare/big_delete.py --elements 10000000
 
-Readers ask on a schedule (open loop); in the middle one client deletes the set with DEL and then DBSIZE is asked until
-memory has come back. The figures are the readers' largest latencies in a run without and in a run with the deletion."""
+Readers send at a fixed rate (open loop) in two runs. During the second, another client deletes the set with DEL."""
 
-import argparse
 import pathlib
 import sys
 import threading
@@ -15,9 +12,9 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
-from lib import doc, host, load, subject  # noqa: E402
+from lib import launch, load, report  # noqa: E402
 
-SECONDS = 8  # long enough for replies that a blocked server owes to come inside the run
+SECONDS = 8  # long enough for a blocked server to catch up within the run
 
 
 def readers(server, rate):
@@ -25,8 +22,8 @@ def readers(server, rate):
                     commands=[("GET __key__", 1)])  # fmt: skip
 
 
-def measure(name, make, options):
-    with subject.Server(name, make, cpus=[0]) as server:
+def measure(name, program, options):
+    with launch.Server(name, program, cpus=[0]) as server:
         server.wait_ready()
         load.fill(server, cpus=[1], keys=1000, data_bytes=32, key_prefix="r:")
         count = options.elements | 1
@@ -37,9 +34,9 @@ def measure(name, make, options):
 
         def delete():
             time.sleep(2)
-            begun = time.monotonic()
+            started = time.monotonic()
             server.call("DEL", "big")
-            took.append(time.monotonic() - begun)
+            took.append(time.monotonic() - started)
 
         thread = threading.Thread(target=delete)
         thread.start()
@@ -50,21 +47,14 @@ def measure(name, make, options):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = launch.argument_parser(__doc__)
     parser.add_argument("--elements", type=int, default=10000000)
     parser.add_argument("--rate", type=int, default=2000, help="reads per second")
-    parser.add_argument("--subject", action="append")
-    parser.add_argument("--write", action="store_true", help="put the results into docs/PERF.md")
     options = parser.parse_args()
-    mark = host.fingerprint()
-    rows = []
-    for name, make in subject.parse(options.subject or ["redis", "basalt"]).items():
-        rows.append(measure(name, make, options))
-        print("%-10s DEL took %s ms; slowest read without %s ms, with %s ms, p99.9 %s ms" % tuple(rows[-1]), flush=True)
-    if options.write:
-        header = ["server", "DEL took, ms", "slowest read without it, ms", "slowest read beside it, ms", "p99.9 beside it, ms"]
-        lead = f"A sorted set of {options.elements:,} elements; {options.rate:,} reads per second."
-        doc.replace("big_delete", "\n\n".join([lead, host.fingerprint_lines(mark), doc.table(header, rows)]))
+    programs = launch.parse(options.server)
+    rows = [measure(name, program, options) for name, program in programs.items()]
+    header = ["server", "DEL, ms", "max read before, ms", "max read during, ms", "p99.9 during, ms"]
+    report.publish_table("big_delete", header, rows, programs, options)
 
 
 if __name__ == "__main__":

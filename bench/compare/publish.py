@@ -1,10 +1,7 @@
 #!/usr/bin/python3
-"""Server CPU per PUBLISH, with nobody listening, one client, and a hundred.
+"""Measures server CPU time per PUBLISH with 0, 1 and 100 subscribers.
 
-    bench/compare/publish.py
-    bench/compare/publish.py --seconds 5 --rounds 5 --write
-
-Fifty clients publish to one channel in a closed loop; another process reads what the listeners are sent."""
+Fifty clients publish to one channel in a closed loop. The subscribers run in a separate process."""
 
 import argparse
 import pathlib
@@ -16,14 +13,14 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
-from lib import doc, host, load, subject  # noqa: E402
+from lib import launch, load, report  # noqa: E402
 
-LISTENERS = (0, 1, 100)
+SUBSCRIBERS = (0, 1, 100)
 PIPELINES = (1, 16)
 
 
-def listen(port, count):
-    """Subscribes and throws away what comes, until the server closes or our parent ends us."""
+def subscribe(port, count):
+    """Subscribes `count` connections and discards messages until one is closed."""
     poll = select.epoll()
     sockets = {}
     for _ in range(count):
@@ -33,18 +30,18 @@ def listen(port, count):
         poll.register(client, select.EPOLLIN)
         sockets[client.fileno()] = client
     print("ready", flush=True)
-    room = bytearray(1 << 20)
+    buffer = bytearray(1 << 20)
     while True:
         for number, _ in poll.poll():
-            if not sockets[number].recv_into(room):
+            if not sockets[number].recv_into(buffer):
                 return
 
 
-def measure(server, listeners, pipeline, seconds):
+def measure(server, subscribers, pipeline, seconds):
     """CPU time of the server per PUBLISH, in microseconds."""
     reader = None
-    if listeners:
-        reader = subprocess.Popen([sys.executable, __file__, "--listen", str(server.port), str(listeners)],
+    if subscribers:
+        reader = subprocess.Popen([sys.executable, __file__, "--subscribe", str(server.port), str(subscribers)],
                                   stdout=subprocess.PIPE, text=True)  # fmt: skip
         reader.stdout.readline()
     try:
@@ -58,20 +55,17 @@ def measure(server, listeners, pipeline, seconds):
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = launch.argument_parser(__doc__)
     parser.add_argument("--seconds", type=float, default=2)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--subject", action="append")
-    parser.add_argument("--write", action="store_true", help="put the results into docs/PERF.md")
-    parser.add_argument("--listen", nargs=2, type=int, help=argparse.SUPPRESS)
+    parser.add_argument("--subscribe", nargs=2, type=int, help=argparse.SUPPRESS)
     options = parser.parse_args()
-    if options.listen:
-        listen(*options.listen)
+    if options.subscribe:
+        subscribe(*options.subscribe)
         return
-    mark = host.fingerprint()
-    servers = {name: subject.Server(name, make, cpus=[0])
-               for name, make in subject.parse(options.subject or ["redis", "basalt"]).items()}  # fmt: skip
-    cases = [(listeners, pipeline) for listeners in LISTENERS for pipeline in PIPELINES]
+    programs = launch.parse(options.server)
+    servers = {name: launch.Server(name, program, cpus=[0]) for name, program in programs.items()}
+    cases = [(subscribers, pipeline) for subscribers in SUBSCRIBERS for pipeline in PIPELINES]
     results = {(name, case): [] for name in servers for case in cases}
     try:
         for server in servers.values():
@@ -85,15 +79,12 @@ def main():
         for server in servers.values():
             server.stop()
     rows = []
-    for listeners, pipeline in cases:
-        figures = [statistics.median(results[name, (listeners, pipeline)]) for name in servers]
-        rows.append([f"{listeners} listeners, 50 x {pipeline}", *(f"{figure:.2f}" for figure in figures),
-                     f"{figures[-1] / figures[0]:.2f} x"])  # fmt: skip
-        print("  ".join(f"{cell:>24}" for cell in rows[-1]), flush=True)
-    if options.write:
-        table = doc.table(["server CPU, µs per PUBLISH", *servers, f"{list(servers)[-1]} / {list(servers)[0]}"], rows)
-        doc.save("publish", {"machine": mark, "rows": rows})
-        doc.replace("publish", "\n\n".join([host.fingerprint_lines(mark), table]))
+    for subscribers, pipeline in cases:
+        stats = [statistics.median(results[name, (subscribers, pipeline)]) for name in servers]
+        rows.append([f"{subscribers} subscribers, 50 x {pipeline}", *(f"{value:.2f}" for value in stats),
+                     f"{stats[-1] / stats[0]:.2f} x"])  # fmt: skip
+    header = ["server CPU, µs per PUBLISH", *servers, f"{list(servers)[-1]} / {list(servers)[0]}"]
+    report.publish_table("publish", header, rows, programs, options)
 
 
 if __name__ == "__main__":

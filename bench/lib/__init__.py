@@ -1,1 +1,1 @@
-"""What the benchmark scripts share: servers under test, load, statistics, plots, and the generated parts of PERF.md."""
+"""Code shared by the benchmark scripts."""

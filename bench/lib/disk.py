@@ -1,6 +1,6 @@
-"""Disks to measure on: each is a context that gives a folder, and leaves nothing behind.
+"""Context managers that yield a temporary directory on a given kind of disk.
 
-All but the machine's own are an ext4 as mkfs makes it, with a journal, on a loop device; that needs root."""
+All except `local` create a journaled ext4 file system on a loop device, which requires root."""
 
 import contextlib
 import os
@@ -10,23 +10,23 @@ import subprocess
 import tempfile
 import time
 
-from lib import subject
+from lib import launch
 
 IMAGE_BYTES = 2 << 30
 
 
-def run(*words):
-    done = subprocess.run([str(word) for word in words], capture_output=True, text=True, check=False)
+def run(*args):
+    done = subprocess.run([str(arg) for arg in args], capture_output=True, text=True, check=False)
     if done.returncode != 0:
-        raise SystemExit(f"{words[0]}: {done.stderr.strip()}\nWithout root and loop devices there is only --disk own.")
+        raise SystemExit(f"{args[0]}: {done.stderr.strip()}\nThis disk requires root and loop devices; try --disk local.")
     return done.stdout.strip()
 
 
 @contextlib.contextmanager
-def own():
-    """The file system of the temporary folder, which TMPDIR chooses."""
-    with tempfile.TemporaryDirectory(prefix="bench-disk-") as folder:
-        yield pathlib.Path(folder)
+def local():
+    """The file system of TMPDIR."""
+    with tempfile.TemporaryDirectory(prefix="bench-disk-") as directory:
+        yield pathlib.Path(directory)
 
 
 @contextlib.contextmanager
@@ -35,50 +35,50 @@ def ext4_in(image):
         device = run("losetup", "--find", "--show", "--direct-io=on", image)
         undo.callback(run, "losetup", "--detach", device)
         run("mkfs.ext4", "-q", "-E", "nodiscard,lazy_itable_init=0,lazy_journal_init=0", device)
-        folder = undo.enter_context(own())
-        run("mount", device, folder)
-        undo.callback(run, "umount", folder)
-        yield folder
+        directory = undo.enter_context(local())
+        run("mount", device, directory)
+        undo.callback(run, "umount", directory)
+        yield directory
 
 
 @contextlib.contextmanager
 def journal():
-    """In a file on the machine's own disk: every write and every flush really goes there, and nothing is delayed."""
-    with own() as place:
-        image = place / "image"
+    """ext4 in an image file on the local disk, with no added latency."""
+    with local() as parent:
+        image = parent / "image"
         run("dd", "if=/dev/zero", f"of={image}", "bs=1M", f"count={IMAGE_BYTES >> 20}", "conv=fsync")
-        with ext4_in(image) as folder:
-            yield folder
+        with ext4_in(image) as directory:
+            yield directory
 
 
 @contextlib.contextmanager
 def simulated(write_us):
-    """On a device in memory whose every write takes so long (bench/slow_disk)."""
-    program = subject.program("basalt-slow-disk")
+    """ext4 on an in-memory device that delays each write by `write_us` microseconds (bench/slow_disk)."""
+    program = launch.built("basalt-slow-disk")
     if not os.path.exists(program):
-        raise SystemExit(f"there is no {program}: install libfuse3-dev, then configure and build again")
-    with own() as place:
-        image = place / "image"
+        raise SystemExit(f"{program} not found: install libfuse3-dev, then configure and build again")
+    with local() as parent:
+        image = parent / "image"
         image.touch()
         with subprocess.Popen([program, image, str(write_us)], start_new_session=True) as device:
             try:
                 while image.stat().st_size == 0:
                     if device.poll() is not None:
-                        raise SystemExit("Without root and FUSE there is no simulated disk.")
+                        raise SystemExit("The simulated disk requires root and FUSE.")
                     time.sleep(0.05)
-                with ext4_in(image) as folder:
-                    yield folder
+                with ext4_in(image) as directory:
+                    yield directory
             finally:
                 device.terminate()
 
 
-def append_us(folder):
-    """What a plain program waits for 3,000 more bytes of a file and their fdatasync; a median."""
+def append_us(directory):
+    """Returns the median time to append 3,000 bytes and fdatasync them, in microseconds."""
     times = []
-    with tempfile.TemporaryFile(dir=folder, buffering=0) as file:
+    with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
         for _ in range(200):
-            begun = time.perf_counter()
+            started = time.perf_counter()
             file.write(b"x" * 3000)
             os.fdatasync(file.fileno())
-            times.append(time.perf_counter() - begun)
+            times.append(time.perf_counter() - started)
     return statistics.median(times) * 1e6

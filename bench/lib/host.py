@@ -1,4 +1,4 @@
-"""The machine and the commit that a figure belongs to."""
+"""Describes the machine and commit on which a result was measured."""
 
 import datetime
 import os
@@ -38,30 +38,24 @@ def cache_sizes():
     return " ".join(f"{level} {size}" for level, size in sizes.items())
 
 
-def is_guest():
+def is_virtual():
     return "hypervisor" in read("/proc/cpuinfo")
 
 
-def fingerprint():
+def describe():
     """One dict of strings, in the order in which it is printed."""
     memory_kib = next((line.split()[1] for line in read("/proc/meminfo").splitlines() if line.startswith("MemTotal")), "0")
     commit = output("git", "rev-parse", "--short=12", "HEAD")
-    if output("git", "status", "--porcelain", "--untracked-files=no"):
+    if output("git", "status", "--porcelain", "--untracked-files=no", "--", ":!docs"):
         commit += " with local changes"
     return {
-        "processor": cpu_model() + (" (virtual machine)" if is_guest() else ""),
+        "CPU": cpu_model() + (" (virtual machine)" if is_virtual() else ""),
         "cores": str(os.cpu_count()),
         "caches": cache_sizes(),
         "memory": f"{int(memory_kib) / 1048576:.0f} GiB",
         "kernel": platform.release(),
         "governor": read("/sys/devices/system/cpu/cpu0/cpufreq/scaling_governor", "none"),
         "transparent huge pages": read("/sys/kernel/mm/transparent_hugepage/enabled", "unknown"),
-        "redis": output("redis-server", "--version").split(" sha=")[0].replace("Redis server v=", "") or "none",
         "commit": commit,
         "date": datetime.date.today().isoformat(),
     }
-
-
-def fingerprint_lines(mark):
-    """The fingerprint as one paragraph of Markdown."""
-    return "Measured on: " + "; ".join(f"{name} {value}" for name, value in mark.items()) + "."

@@ -1,41 +1,41 @@
-"""Runs basalt-load and collects what it says."""
+"""Runs basalt-load and parses its JSON output."""
 
 import json
 import statistics
 import subprocess
 
-from lib import subject
+from lib import launch
 
 
 def argv(server, *, cpus, pinned=True, **settings):
     """The command line. Settings are basalt-load's options with underscores; `commands` is a list of (text, weight).
-    Without `pinned` the kernel moves the load's threads about, over all processors."""
-    words = [subject.program("basalt-load"), "--json", "--port", str(server.port), "--pid", str(server.pid)]
-    words += ["--threads", str(settings.pop("threads", len(cpus)))]
+    Without `pinned` its threads may run on any CPU."""
+    args = [launch.built("basalt-load"), "--json", "--port", str(server.port), "--pid", str(server.pid)]
+    args += ["--threads", str(settings.pop("threads", len(cpus)))]
     if pinned:
-        words += ["--cpu", ",".join(map(str, cpus))]
+        args += ["--cpu", ",".join(map(str, cpus))]
     for text, weight in settings.pop("commands", []):
-        words += ["--command", text, "--weight", str(weight)]
+        args += ["--command", text, "--weight", str(weight)]
     for name, value in settings.items():
         option = "--" + name.replace("_", "-")
         if value is True:
-            words.append(option)
+            args.append(option)
         elif value is not None and value is not False:
-            words += [option, str(value)]
-    return words
+            args += [option, str(value)]
+    return args
 
 
 def run(server, *, strict=True, **settings):
-    """One run; a dict of its figures. With `strict` the program ends when a reply was an error."""
-    words = argv(server, **settings)
-    done = subprocess.run(words, capture_output=True, text=True, check=False)
+    """Runs once and returns the statistics as a dict. With `strict`, exits on an error reply or a closed connection."""
+    args = argv(server, **settings)
+    done = subprocess.run(args, capture_output=True, text=True, check=False)
     if not done.stdout.startswith("{"):
-        raise SystemExit(f"{done.stderr.strip()}\n{' '.join(words)}")
+        raise SystemExit(f"{done.stderr.strip()}\n{' '.join(args)}")
     result = json.loads(done.stdout)
     if strict and (result["errors"] or result["closed"]):
         raise SystemExit(
             f"{server.name}: {result['errors']} error replies ({result['first_error']}), {result['closed']} connections"
-            f" closed\n{' '.join(words)}\n{server.log()[-1000:]}"
+            f" closed\n{' '.join(args)}\n{server.log()[-1000:]}"
         )
     return result
 

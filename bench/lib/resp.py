@@ -1,4 +1,4 @@
-"""As much of a client as the scripts need: one command, one simple reply."""
+"""A minimal blocking RESP client for setup and INFO commands."""
 
 import socket
 
@@ -23,10 +23,10 @@ class Client:
     def __exit__(self, *_):
         self.close()
 
-    def call(self, *words):
-        parts = [f"*{len(words)}\r\n".encode()]
-        for word in words:
-            data = str(word).encode()
+    def call(self, *args):
+        parts = [f"*{len(args)}\r\n".encode()]
+        for arg in args:
+            data = str(arg).encode()
             parts.append(b"$%d\r\n%s\r\n" % (len(data), data))
         self.socket.sendall(b"".join(parts))
         return self._reply()

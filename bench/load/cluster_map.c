@@ -13,19 +13,19 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { NOBODY = 0xff };
+enum { NO_OWNER = 0xff };
 
-static void refuse(const char *why) __attribute__((noreturn));
-static void refuse(const char *why) {
+static void fail(const char *why) __attribute__((noreturn));
+static void fail(const char *why) {
     fprintf(stderr, "basalt-load: CLUSTER SLOTS: %s\n", why);
     exit(1);
 }
 
 static char *read_line(FILE *f, char *line, int bytes) {
     if (fgets(line, bytes, f) == NULL)
-        refuse("the server closed the connection");
+        fail("the server closed the connection");
     if (line[0] == '-')
-        refuse(line);
+        fail(line);
     return line + 1;
 }
 
@@ -33,17 +33,17 @@ static long read_count(FILE *f, char type) {
     char line[512];
     const char *rest = read_line(f, line, sizeof line);
     if (line[0] != type)
-        refuse("an answer of another shape");
+        fail("unexpected reply format");
     return strtol(rest, NULL, 10);
 }
 
-/* A bulk string, cut to the room there is. */
-static void read_bulk(FILE *f, char *text, size_t room) {
+/* Reads a bulk string, truncated to the buffer size. */
+static void read_bulk(FILE *f, char *text, size_t buffer) {
     long len = read_count(f, '$');
     size_t n = 0;
     for (long i = 0; i < len + 2; i++) {
         int c = fgetc(f);
-        if (c != EOF && i < len && n + 1 < room)
+        if (c != EOF && i < len && n + 1 < buffer)
             text[n++] = (char)c;
     }
     text[n] = '\0';
@@ -67,7 +67,7 @@ static uint8_t endpoint_put(struct cluster_map *map, const char *host, uint16_t 
         if (map->ports[e] == port && strcmp(map->hosts[e], host) == 0)
             return (uint8_t)e;
     if (map->endpoint_count == CLUSTER_ENDPOINTS_MAX - 1)
-        refuse("too many endpoints");
+        fail("too many endpoints");
     snprintf(map->hosts[map->endpoint_count], sizeof map->hosts[0], "%s", host);
     map->ports[map->endpoint_count] = port;
     return (uint8_t)map->endpoint_count++;
@@ -79,7 +79,7 @@ static void read_range(FILE *f, struct cluster_map *map, const char *default_hos
     long first = read_count(f, ':'), last = read_count(f, ':');
     long fields = read_count(f, '*');
     if (parts < 3 || fields < 2 || first < 0 || last >= KEYHASH_SLOT_COUNT)
-        refuse("an answer of another shape");
+        fail("unexpected reply format");
     read_bulk(f, host, sizeof host);
     long port = read_count(f, ':');
     for (long i = 2; i < fields; i++)
@@ -92,19 +92,19 @@ static void read_range(FILE *f, struct cluster_map *map, const char *default_hos
 }
 
 void cluster_map_read(struct cluster_map *map, const char *host, uint16_t port) {
-    static const char question[] = "*2\r\n$7\r\nCLUSTER\r\n$5\r\nSLOTS\r\n";
+    static const char query[] = "*2\r\n$7\r\nCLUSTER\r\n$5\r\nSLOTS\r\n";
     map->endpoint_count = 0;
-    memset(map->owner, NOBODY, sizeof map->owner);
+    memset(map->owner, NO_OWNER, sizeof map->owner);
     int fd = connect_tcp(host, port);
-    if (write(fd, question, sizeof question - 1) != (ssize_t)sizeof question - 1)
-        refuse(strerror(errno));
+    if (write(fd, query, sizeof query - 1) != (ssize_t)sizeof query - 1)
+        fail(strerror(errno));
     FILE *f = fdopen(fd, "r");
     if (f == NULL)
-        refuse(strerror(errno));
+        fail(strerror(errno));
     long ranges = read_count(f, '*');
     for (long i = 0; i < ranges; i++)
         read_range(f, map, host);
     fclose(f);
-    if (memchr(map->owner, NOBODY, sizeof map->owner) != NULL)
-        refuse("some slots have no owner");
+    if (memchr(map->owner, NO_OWNER, sizeof map->owner) != NULL)
+        fail("some slots have no owner");
 }

@@ -1,4 +1,4 @@
-/* cluster_map.h: which endpoint owns which slot, as CLUSTER SLOTS of one node says. Read once, before the run. */
+/* cluster_map.h: the slot-to-endpoint map, read once with CLUSTER SLOTS before the run. */
 #pragma once
 
 #include "core/base/keyhash.h"
@@ -14,5 +14,5 @@ struct cluster_map {
     uint8_t owner[KEYHASH_SLOT_COUNT]; /* index of an endpoint */
 };
 
-/* Asks host:port. Ends the program when the answer is no slot table or leaves a slot without owner. */
+/* Queries host:port. Exits if the reply is malformed or a slot has no owner. */
 void cluster_map_read(struct cluster_map *map, const char *host, uint16_t port);

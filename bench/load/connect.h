@@ -1,4 +1,4 @@
-/* connect.h: a connected stream socket, or the end of the program. */
+/* connect.h: opens client sockets. Each function returns a connected descriptor or exits. */
 #pragma once
 
 #include <stdint.h>

@@ -1,4 +1,4 @@
-/* keys.h: which key comes next. One source per thread. */
+/* keys.h: generates key numbers. One generator per thread. */
 #pragma once
 
 #include "bench/load/options.h"

@@ -1,14 +1,15 @@
-/* main.c: basalt-load, a load generator that costs less than the servers it drives.
+/* main.c: basalt-load, the load generator.
  *
- * It starts the workers, lets them begin together, samples the clock and the CPU time of the watched servers at both
- * ends of the measured span, and prints what came of it. With --requests everything sent is measured; with
- * --seconds the warm-up before and the draining after are not. */
+ * Starts the workers together, samples the clock and the servers' CPU time at both ends of the measured interval,
+ * and prints the results. With --requests every request is measured; with --seconds the warm-up and the final drain
+ * are excluded. */
 #include "bench/load/proc_cpu.h"
 #include "bench/load/worker.h"
 #include "core/base/attr.h"
 #include "core/base/mem.h"
 
 #include <errno.h>
+#include <math.h>
 #include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -27,8 +28,8 @@ struct result {
     double seconds;
     double own_cpu_us; /* per operation, like the next */
     double server_cpu_us;
-    double server_cpu_s; /* in all */
-    double server_wait;  /* share of the span for which the servers' threads were denied a processor */
+    double server_cpu_s; /* total */
+    double server_wait;  /* run queue wait of the server threads, as a fraction of the interval */
     double server_switches;
     uint64_t sent_bytes;
     uint64_t received_bytes;
@@ -81,8 +82,8 @@ static void result_span(struct result *r, const struct sample *begin, const stru
     r->own_cpu_us = (double)(end->own_cpu_ns - begin->own_cpu_ns) / 1000 / ops;
     r->server_cpu_us = (double)(end->servers.run_ns - begin->servers.run_ns) / 1000 / ops;
     r->server_cpu_s = (double)(end->servers.run_ns - begin->servers.run_ns) / 1e9;
-    r->server_wait = (double)(end->servers.wait_ns - begin->servers.wait_ns) / span_ns;
-    r->server_switches = (double)(end->servers.switches - begin->servers.switches) / ops;
+    r->server_wait = fmax(0, (double)end->servers.wait_ns - (double)begin->servers.wait_ns) / span_ns;
+    r->server_switches = fmax(0, (double)end->servers.switches - (double)begin->servers.switches) / ops;
 }
 
 static double us(const struct result *r, double fraction) {
@@ -118,7 +119,7 @@ static void print_line(const struct result *r, const struct options *o) {
            (double)r->ops / r->seconds, us(r, 0.5), us(r, 0.99), us(r, 0.999),
            (double)r->latency_max_ns / 1000, r->own_cpu_us);
     if (o->pid_count > 0)
-        printf("  server %.3f us/op (denied %.1f %%)", r->server_cpu_us, 100 * r->server_wait);
+        printf("  server %.3f us/op (CPU wait %.1f %%)", r->server_cpu_us, 100 * r->server_wait);
     if (r->counts.nils > 0)
         printf("  nils %llu", (unsigned long long)r->counts.nils);
     if (r->counts.errors > 0)
@@ -171,7 +172,7 @@ int main(int argc, char **argv) {
     }
     if (o.requests != 0) {
         end = sample_take(&o);
-        end.time_ns = 0; /* the last reply, not the closing of connections behind it */
+        end.time_ns = 0; /* stop at the last reply, excluding disconnects */
         for (uint32_t i = 0; i < o.threads; i++)
             end.time_ns = workers[i].finished_ns > end.time_ns ? workers[i].finished_ns : end.time_ns;
     }

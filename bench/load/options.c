@@ -12,7 +12,7 @@ static const char usage[] =
     "  --connections N   --pipeline N    in all threads together (50); commands per batch (1)\n"
     "  --requests N | --seconds S        when to stop (5 seconds)\n"
     "  --warmup S                        not measured (0.5; 0 with --requests)\n"
-    "  --rate N                          open loop: so many requests per second, latency from the planned "
+    "  --rate N                          open loop: N requests per second, latency from the planned "
     "time\n"
     "  --idle                            connect and send nothing\n"
     "  --ratio S:G                       SETs to GETs (1:10)\n"
@@ -24,7 +24,7 @@ static const char usage[] =
     "  --data-bytes N | MIN-MAX          value size (32)\n"
     "  --cluster                         ask CLUSTER SLOTS; every key goes straight to the endpoint that "
     "owns it\n"
-    "  --cpu LIST  --threads N           pin thread i to the i-th processor of a list such as 1 or 2,3\n"
+    "  --cpu LIST  --threads N           pin thread i to the i-th CPU of a list such as 1 or 2,3\n"
     "  --pid N                           report the CPU time of that server per operation; may be repeated\n"
     "  --seed N   --json   --help\n";
 
@@ -87,8 +87,8 @@ static const struct option known[] = {{"host", required_argument, NULL, OPT_HOST
                                       {"help", no_argument, NULL, OPT_HELP},
                                       {NULL, 0, NULL, 0}};
 
-static void refuse(const char *why, const char *text) __attribute__((noreturn));
-static void refuse(const char *why, const char *text) {
+static void fail(const char *why, const char *text) __attribute__((noreturn));
+static void fail(const char *why, const char *text) {
     fprintf(stderr, "basalt-load: %s: %s\n%s", why, text, usage);
     exit(2);
 }
@@ -97,7 +97,7 @@ static double real(const char *text, double min) {
     char *end;
     double value = strtod(text, &end);
     if (end == text || *end != '\0' || value < min)
-        refuse("not a number in range", text);
+        fail("invalid or out-of-range number", text);
     return value;
 }
 
@@ -105,7 +105,7 @@ static uint64_t whole(const char *text, uint64_t min, uint64_t max) {
     char *end;
     unsigned long long value = strtoull(text, &end, 10);
     if (end == text || *end != '\0' || value < min || value > max)
-        refuse("not a number in range", text);
+        fail("invalid or out-of-range number", text);
     return value;
 }
 
@@ -125,17 +125,17 @@ static void read_cpus(struct options *o, const char *text) {
     for (o->cpu_count = 0; o->cpu_count < OPTIONS_THREADS_MAX; text = end + 1) {
         long cpu = strtol(text, &end, 10);
         if (end == text || cpu < 0 || (*end != ',' && *end != '\0'))
-            refuse("not a list of processors", text);
+            fail("not a list of CPUs", text);
         o->cpus[o->cpu_count++] = (int)cpu;
         if (*end == '\0')
             return;
     }
-    refuse("too many processors", text);
+    fail("too many CPUs", text);
 }
 
 static void add_command(struct options *o, const char *text, uint32_t weight) {
     if (o->command_count == OPTIONS_COMMANDS_MAX)
-        refuse("too many commands", text);
+        fail("too many commands", text);
     o->weights[o->command_count] = weight;
     o->commands[o->command_count++] = text;
 }
@@ -151,7 +151,7 @@ static void read_ratio(struct options *o, const char *text) {
     uint32_t sets, gets;
     int n = 0;
     if (sscanf(text, "%u:%u%n", &sets, &gets, &n) != 2 || text[n] != '\0' || sets + gets == 0)
-        refuse("not a ratio", text);
+        fail("not a ratio", text);
     set_ratio(o, sets, gets);
 }
 
@@ -162,7 +162,7 @@ static enum key_dist read_dist(const char *text) {
         return KEY_ZIPF;
     if (strcmp(text, "sequential") == 0)
         return KEY_SEQUENTIAL;
-    refuse("not a distribution", text);
+    fail("not a distribution", text);
 }
 
 static void read_keys_option(struct options *o, enum option_id id, const char *text) {
@@ -189,11 +189,11 @@ static void read_work_option(struct options *o, enum option_id id, const char *t
         add_command(o, text, 1);
     } else if (id == OPT_WEIGHT) {
         if (o->command_count == 0)
-            refuse("--weight comes behind a --command", text);
+            fail("--weight must follow a --command", text);
         o->weights[o->command_count - 1] = (uint32_t)whole(text, 1, 1000000);
     } else if (id == OPT_PID) {
         if (o->pid_count == OPTIONS_PIDS_MAX)
-            refuse("too many processes", text);
+            fail("too many processes", text);
         o->pids[o->pid_count++] = (int)whole(text, 1, 1 << 30);
     } else if (id == OPT_CPU) {
         read_cpus(o, text);
@@ -253,7 +253,7 @@ void options_read(struct options *o, int argc, char **argv) {
     int id;
     while ((id = getopt_long(argc, argv, "", known, NULL)) != -1) {
         if (id == '?')
-            refuse("unknown option", "see below");
+            fail("unknown option", "see below");
         if (id == OPT_HELP) {
             fputs(usage, stdout);
             exit(0);
@@ -261,13 +261,13 @@ void options_read(struct options *o, int argc, char **argv) {
         read_option(o, (enum option_id)id, optarg);
     }
     if (optind < argc)
-        refuse("unexpected argument", argv[optind]);
+        fail("unexpected argument", argv[optind]);
     if (o->warmup_seconds < 0)
         o->warmup_seconds = o->requests ? 0 : 0.5;
     if (o->command_count == 0)
         set_ratio(o, 1, 10);
     if (o->threads > o->connections)
-        refuse("more threads than connections", "--threads");
+        fail("more threads than connections", "--threads");
     if (o->unix_path != NULL && o->is_cluster)
-        refuse("--cluster needs TCP", o->unix_path);
+        fail("--cluster needs TCP", o->unix_path);
 }

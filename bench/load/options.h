@@ -1,4 +1,4 @@
-/* options.h: what to send, to whom, how fast and for how long, as given on the command line. */
+/* options.h: the command-line options of basalt-load. */
 #pragma once
 
 #include <stdbool.h>
@@ -40,10 +40,10 @@ struct options {
     int cpus[OPTIONS_THREADS_MAX];
     uint32_t cpu_count;
     uint32_t threads;
-    int pids[OPTIONS_PIDS_MAX]; /* whose CPU time is charged to the operations */
+    int pids[OPTIONS_PIDS_MAX]; /* processes whose CPU time is measured */
     uint32_t pid_count;
     bool is_json;
 };
 
-/* Reads the command line; explains and exits where it is wrong. */
+/* Parses the command line. Prints the usage and exits on an error. */
 void options_read(struct options *o, int argc, char **argv);

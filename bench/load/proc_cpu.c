@@ -1,8 +1,11 @@
-/* proc_cpu.c: sums /proc/PID/task/<each>/schedstat, which counts in nanoseconds where stat counts in ticks. */
+/* proc_cpu.c: reads the process CPU clock and /proc/PID/task/TID/schedstat.
+ *
+ * Run time comes from the clock because schedstat omits exited threads, such as idle io_uring workers. */
 #include "bench/load/proc_cpu.h"
 
 #include <dirent.h>
 #include <stdio.h>
+#include <time.h>
 
 static void add_thread(int pid, const char *thread, struct proc_cpu *sum) {
     char path[320];
@@ -12,7 +15,6 @@ static void add_thread(int pid, const char *thread, struct proc_cpu *sum) {
         return;
     unsigned long long run, wait, switches;
     if (fscanf(f, "%llu %llu %llu", &run, &wait, &switches) == 3) {
-        sum->run_ns += run;
         sum->wait_ns += wait;
         sum->switches += switches;
     }
@@ -20,6 +22,10 @@ static void add_thread(int pid, const char *thread, struct proc_cpu *sum) {
 }
 
 void proc_cpu_add(int pid, struct proc_cpu *sum) {
+    clockid_t clock_id;
+    struct timespec used;
+    if (clock_getcpuclockid(pid, &clock_id) == 0 && clock_gettime(clock_id, &used) == 0)
+        sum->run_ns += (uint64_t)used.tv_sec * 1000000000 + (uint64_t)used.tv_nsec;
     char path[64];
     snprintf(path, sizeof path, "/proc/%d/task", pid);
     DIR *tasks = opendir(path);

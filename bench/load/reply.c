@@ -1,7 +1,7 @@
-/* reply.c: a byte-driven walk over RESP2 and RESP3, so that a reply may be cut anywhere.
+/* reply.c: an incremental RESP2 and RESP3 scanner; input may be split at any byte.
  *
- * A reply is a tree of values. Only the number of values still missing is kept: an aggregate of n adds n, each value
- * takes one away, and the reply is complete at 0. An attribute adds its values without being one itself. */
+ * It tracks only the number of pending values: an aggregate of n adds n, each value subtracts one, and the reply is
+ * complete at 0. An attribute adds its values but does not count as one. */
 #include "bench/load/reply.h"
 
 #include "core/base/attr.h"
@@ -51,7 +51,7 @@ static void line_end(struct reply_state *s, struct reply_counts *counts) {
     value_done(s, counts);
 }
 
-/* Reads on in a header line; returns the bytes taken. */
+/* Continues a header line. Returns the bytes consumed. */
 static size_t line_feed(struct reply_state *s, const char *ptr, size_t len, struct reply_counts *counts) {
     bool is_error = s->type == '-' && counts->errors == 1;
     for (size_t i = 0; i < len; i++) {

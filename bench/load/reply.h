@@ -5,7 +5,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Where one connection's stream stands. Zero-initialise. */
+/* Scanner state of one connection. Zero-initialise. */
 struct reply_state {
     uint64_t skip;    /* payload bytes still to come */
     uint64_t pending; /* values still to come until the current reply is complete; 0 between replies */

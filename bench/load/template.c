@@ -1,7 +1,6 @@
-/* template.c: compile to pieces, render by copying.
+/* template.c: compiles a command template into pieces and renders it by copying them.
  *
- * All that is the same in every command is one run of text, values of fixed size included, so that a SET of three bytes
- * is two copies and a key. */
+ * Adjacent constant bytes, including fixed-size values, form one piece. */
 #include "bench/load/template.h"
 
 #include "core/base/attr.h"
@@ -13,18 +12,18 @@
 static const char key_word[] = "__key__";
 static const char data_word[] = "__data__";
 
-static void refuse(const char *why, const char *text) __attribute__((noreturn));
-static void refuse(const char *why, const char *text) {
+static void fail(const char *why, const char *text) __attribute__((noreturn));
+static void fail(const char *why, const char *text) {
     fprintf(stderr, "basalt-load: %s: %s\n", why, text);
     exit(2);
 }
 
-void key_form_init(struct key_form *form, const struct options *o) {
+void key_format_init(struct key_format *form, const struct options *o) {
     char highest[32];
     int digits = snprintf(highest, sizeof highest, "%llu", (unsigned long long)(o->key_min + o->keys - 1));
     size_t prefix = strlen(o->key_prefix);
     if (prefix + (size_t)digits > o->key_bytes)
-        refuse("keys are too short for their prefix and number", "--key-bytes");
+        fail("keys are too short for their prefix and number", "--key-bytes");
     form->len = o->key_bytes;
     form->blank = malloc(form->len);
     must(form->blank != NULL);
@@ -32,11 +31,11 @@ void key_form_init(struct key_form *form, const struct options *o) {
     memcpy(form->blank, o->key_prefix, prefix);
 }
 
-void key_form_deinit(struct key_form *form) {
+void key_format_deinit(struct key_format *form) {
     free(form->blank);
 }
 
-void key_form_write(const struct key_form *form, char *out, uint64_t number) {
+void key_format_write(const struct key_format *form, char *out, uint64_t number) {
     memcpy(out, form->blank, form->len);
     char *p = out + form->len;
     while (number > 0) {
@@ -60,7 +59,7 @@ static void text_add(struct template *t, const char *text, size_t len) {
     t->bytes_max += len;
 }
 
-static void hole_add(struct template *t, enum piece_kind kind, size_t bytes_max) {
+static void placeholder_add(struct template *t, enum piece_kind kind, size_t bytes_max) {
     must(t->piece_count < TEMPLATE_PIECES_MAX);
     t->pieces[t->piece_count++] = (struct piece){.kind = kind};
     t->bytes_max += bytes_max;
@@ -74,7 +73,7 @@ static void header_add(struct template *t, char type, size_t number) {
 
 static void data_add(struct template *t) {
     if (t->data_bytes_min != t->data_bytes_max) {
-        hole_add(t, PIECE_DATA, t->data_bytes_max + 32);
+        placeholder_add(t, PIECE_DATA, t->data_bytes_max + 32);
         return;
     }
     header_add(t, '$', t->data_bytes_min);
@@ -85,7 +84,7 @@ static void data_add(struct template *t) {
 static void argument_add(struct template *t, const char *arg, size_t len) {
     char word[1024];
     if (len >= sizeof word)
-        refuse("argument too long", arg);
+        fail("argument too long", arg);
     memcpy(word, arg, len);
     word[len] = '\0';
     if (strcmp(word, data_word) == 0) {
@@ -96,17 +95,17 @@ static void argument_add(struct template *t, const char *arg, size_t len) {
     for (const char *at = word; (at = strstr(at, key_word)) != NULL; at += sizeof key_word - 1)
         total = total - (sizeof key_word - 1) + t->form->len;
     header_add(t, '$', total);
-    const char *from = word, *hole;
-    while ((hole = strstr(from, key_word)) != NULL) {
-        text_add(t, from, (size_t)(hole - from));
-        hole_add(t, PIECE_KEY, t->form->len);
-        from = hole + sizeof key_word - 1;
+    const char *from = word, *placeholder;
+    while ((placeholder = strstr(from, key_word)) != NULL) {
+        text_add(t, from, (size_t)(placeholder - from));
+        placeholder_add(t, PIECE_KEY, t->form->len);
+        from = placeholder + sizeof key_word - 1;
     }
     text_add(t, from, strlen(from));
     text_add(t, "\r\n", 2);
 }
 
-/* The next argument of *at, which moves behind it. Returns its length, 0 at the end. */
+/* Advances *at past the next argument. Returns its length, or 0 at the end. */
 static size_t next_argument(const char **at, const char **arg_out) {
     const char *p = *at + strspn(*at, " ");
     size_t len = strcspn(p, " ");
@@ -115,19 +114,19 @@ static size_t next_argument(const char **at, const char **arg_out) {
     return len;
 }
 
-/* Compiles one command of the text and moves *at behind the ';' that ends it, or to the end. */
+/* Compiles one command of the text and moves *at past the ';' that ends it, or to the end. */
 static void command_add(struct template *t, const char **at) {
     size_t argc = 0, len;
     const char *arg, *end = *at;
     while ((len = next_argument(&end, &arg)) > 0 && !(len == 1 && *arg == ';'))
         argc++;
     if (argc == 0)
-        refuse("empty command", *at);
+        fail("empty command", *at);
     header_add(t, '*', argc);
     for (; argc > 0; argc--) {
         len = next_argument(at, &arg);
         if (t->piece_count > TEMPLATE_PIECES_MAX - 8)
-            refuse("too many arguments", arg);
+            fail("too many arguments", arg);
         argument_add(t, arg, len);
     }
     *at = end;
@@ -135,7 +134,7 @@ static void command_add(struct template *t, const char **at) {
 }
 
 void template_init(struct template *t, const char *command, const struct options *o,
-                   const struct key_form *form) {
+                   const struct key_format *form) {
     *t = (struct template){
         .data_bytes_min = o->data_bytes_min, .data_bytes_max = o->data_bytes_max, .form = form};
     size_t noise_bytes = TEMPLATE_NOISE_BYTES + o->data_bytes_max;
@@ -176,7 +175,7 @@ size_t template_render(const struct template *t, char *out, const struct templat
             p += piece->len;
             break;
         case PIECE_KEY:
-            key_form_write(t->form, p, source->key(source->owner));
+            key_format_write(t->form, p, source->key(source->owner));
             p += t->form->len;
             break;
         case PIECE_DATA: p += data_render(t, p, source->rng); break;

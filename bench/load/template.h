@@ -1,4 +1,4 @@
-/* template.h: a command with holes, compiled once and rendered once per request.
+/* template.h: a command with placeholders, compiled once and rendered once per request.
  *
  * "SET __key__ __data__" becomes protocol bytes in which every __key__ is another key number drawn from the caller and
  * __data__, which must be a whole argument, a value whose size is fixed or random. Arguments are split at spaces.
@@ -21,15 +21,15 @@ struct piece {
     uint32_t len;
 };
 
-/* How keys look: a prefix, then the number with leading zeros. */
-struct key_form {
+/* Key format: a prefix and a zero-padded number. */
+struct key_format {
     char *blank; /* the key with number 0 */
     size_t len;
 };
 
-void key_form_init(struct key_form *form, const struct options *o);
-void key_form_deinit(struct key_form *form);
-void key_form_write(const struct key_form *form, char *out, uint64_t number);
+void key_format_init(struct key_format *form, const struct options *o);
+void key_format_deinit(struct key_format *form);
+void key_format_write(const struct key_format *form, char *out, uint64_t number);
 
 struct template {
     char *text;
@@ -40,20 +40,20 @@ struct template {
     size_t bytes_max;     /* of a rendered operation */
     size_t data_bytes_min;
     size_t data_bytes_max;
-    const struct key_form *form; /* borrowed */
-    char *noise;                 /* values of random size are cut from it */
+    const struct key_format *form; /* borrowed */
+    char *noise;                   /* source bytes for values of random size */
 };
 
-/* What a render draws from. `key` may be called several times per command. */
+/* Key and random sources for rendering. `key` may be called several times per command. */
 struct template_source {
     uint64_t (*key)(void *owner);
     void *owner;
     struct rng *rng;
 };
 
-/* Compiles `command`; ends the program where it cannot. */
+/* Compiles `command`. Exits if it is invalid. */
 void template_init(struct template *t, const char *command, const struct options *o,
-                   const struct key_form *form);
+                   const struct key_format *form);
 void template_deinit(struct template *t);
 
 /* Writes one operation, at most bytes_max bytes; returns its length. */

@@ -1,8 +1,8 @@
 /* worker.c: the loop that sends batches and counts replies.
  *
  * Closed loop: each connection has one batch (the pipeline) in flight; when its last reply has come the next one is
- * sent in the same turn. Open loop: batch number k is due at start + k * interval whatever the server does. It goes to
- * any connection with nothing in flight; while there is none it waits, and its latency counts from when it was
+ * sent in the same iteration. Open loop: batch number k is due at start + k * interval whatever the server does. It
+ * goes to any connection with nothing in flight; while there is none it waits, and its latency counts from when it was
  * due, so that a server that stalls is charged for the requests that would have come meanwhile.
  *
  * A batch's replies arrive in one or a few pieces; every reply of a piece gets that piece's time.
@@ -47,7 +47,7 @@ void worker_init(struct worker *w, const struct options *o, const struct schedul
     /* Without a number of requests a sequential walk starts evenly spread over the keys. */
     uint64_t first = o->requests ? w->first_request : o->keys / o->threads * index;
     keys_init(&w->keys, o, first, o->seed * OPTIONS_THREADS_MAX + index);
-    key_form_init(&w->form, o);
+    key_format_init(&w->form, o);
     w->latency = histogram_new(WORKER_LATENCY_PRECISION);
     for (uint32_t i = 0; i < o->command_count; i++) {
         template_init(&w->templates[i], o->commands[i], o, &w->form);
@@ -69,7 +69,7 @@ void worker_init(struct worker *w, const struct options *o, const struct schedul
 void worker_deinit(struct worker *w) {
     for (uint32_t i = 0; i < w->options->command_count; i++)
         template_deinit(&w->templates[i]);
-    key_form_deinit(&w->form);
+    key_format_deinit(&w->form);
     free(w->conns);
     free(w->idle);
     mem_free(w->latency);
@@ -109,7 +109,7 @@ static uint64_t key_draw(void *owner) {
     char text[256];
     must(w->form.len <= sizeof text);
     for (;; key = keys_next(&w->keys)) {
-        key_form_write(&w->form, text, key);
+        key_format_write(&w->form, text, key);
         if (w->map->owner[keyhash_slot((struct bytes){.ptr = text, .len = w->form.len})] == w->key_endpoint)
             return key;
     }
@@ -178,7 +178,7 @@ static void conn_close(struct worker *w, struct load_conn *c) {
 static void on_done(struct worker *w, struct load_conn *c, uint64_t count) {
     uint64_t now_ns = worker_now_ns();
     if (count > c->outstanding) {
-        conn_close(w, c); /* more replies than requests: the stream is out of step */
+        conn_close(w, c); /* more replies than requests: the stream is out of sync */
         return;
     }
     if (now_ns >= w->schedule->measure_ns && now_ns < w->schedule->end_ns) {
@@ -199,7 +199,7 @@ static void on_done(struct worker *w, struct load_conn *c, uint64_t count) {
         batch_send(w, c, now_ns);
 }
 
-/* How many operations got their last reply, when so many more replies have come. */
+/* Returns the number of operations that the new replies complete. */
 static uint64_t operations_done(const struct worker *w, struct load_conn *c, uint64_t replies) {
     uint64_t total = c->early_replies + replies;
     c->early_replies = (uint32_t)(total % w->replies_per_operation);
@@ -245,7 +245,7 @@ static bool is_done(const struct worker *w, uint64_t now_ns) {
 }
 
 /* Begins the closed loop, a full outbox at a time. */
-static void kick(struct worker *w) {
+static void start_closed_loop(struct worker *w) {
     for (uint32_t i = 0; i < w->conn_count && w->issued < w->requests; i++) {
         if (outbox_is_full(&w->outbox)) {
             outbox_flush(&w->outbox, &w->ring);
@@ -260,7 +260,7 @@ static void run(struct worker *w) {
     bool is_open_loop = w->options->rate > 0;
     uint64_t now_ns = worker_now_ns();
     if (!is_open_loop && !w->options->is_idle)
-        kick(w);
+        start_closed_loop(w);
     while (!is_done(w, now_ns)) {
         int64_t wait_ns = is_open_loop ? issue_due(w, now_ns) : sleep_max_ns;
         if (now_ns < w->schedule->end_ns && w->schedule->end_ns - now_ns < (uint64_t)wait_ns)

@@ -1,7 +1,8 @@
-/* worker.h: one thread of the load: its ring, its connections, its share of the requests, what it measured.
+/* worker.h: one thread of the load: its ring, its connections, its share of the requests, its results.
  *
- * Life: worker_init (any thread), then worker_main on the thread itself, which connects, waits at the barrier twice
- * (when it is ready; when the schedule has been set), runs, and disconnects. The results may be read after the join. */
+ * Lifecycle: worker_init (any thread), then worker_main on the thread itself, which connects, waits at the barrier
+ * twice (when it is ready; when the schedule has been set), runs, and disconnects. The results may be read after the
+ * join. */
 #pragma once
 
 #include "bench/load/cluster_map.h"
@@ -17,7 +18,7 @@
 
 enum { WORKER_LATENCY_PRECISION = 6 }; /* bits: a percentile is at most 1.6 % too large */
 
-/* When things happen, on the monotonic clock. Set once, between the two waits at the barrier. */
+/* Start and end times on the monotonic clock. Set once, between the two barrier waits. */
 struct schedule {
     uint64_t start_ns;
     uint64_t measure_ns;
@@ -28,7 +29,7 @@ struct load_conn {
     struct out_conn out;
     struct reply_state reply;
     uint32_t outstanding;   /* operations */
-    uint32_t early_replies; /* of an operation that has not had its last one */
+    uint32_t early_replies; /* replies received for an incomplete operation */
     uint8_t endpoint;
     bool is_open;
     uint64_t start_ns; /* of the batch in flight: when it was sent, or in an open loop should have been */
@@ -51,14 +52,14 @@ struct worker {
     uint32_t idle_count;
     uint32_t open_count;
     struct keys keys;
-    struct key_form form;
+    struct key_format form;
     struct template templates[OPTIONS_COMMANDS_MAX];
     uint32_t weight_total;
     uint32_t replies_per_operation;
     uint64_t issued;
     uint64_t outstanding;
     double batch_interval_ns;
-    uint64_t batches_due; /* open loop: batches begun so far */
+    uint64_t batches_due; /* open loop: batches started so far */
     uint8_t key_endpoint; /* cluster: where the command being rendered goes */
 
     struct reply_counts counts;

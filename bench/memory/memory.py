@@ -1,22 +1,20 @@
 #!/usr/bin/python3
-"""Bytes of resident memory per key, for servers beside each other.
+"""Measures resident memory (RSS) per key.
 
     bench/memory/memory.py                     5 million string keys of 16 B with values of 32 B, in ten steps
     bench/memory/memory.py --grid              a table over key and value sizes, 1 million keys each
     bench/memory/memory.py --types             bytes per element of the other types, half a million each
-    bench/memory/memory.py --keys 1000000 --value-bytes 100 --subject redis --subject basalt --write
+    bench/memory/memory.py --keys 1000000 --value-bytes 100 --server redis --server basalt --write
 
-A fresh server's resident set is subtracted. Filling in steps shows what a table that doubles does between two sizes:
-the figure at one number of keys can be lucky. *Peak* is the highest resident set that the server ever had on its way,
-which is what a machine has to have."""
+The RSS of the empty server is subtracted. Filling in steps shows the effect of hash table resizing, which a single key
+count can hide. Peak is the highest RSS during the fill."""
 
-import argparse
 import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
-from lib import doc, host, load, subject, svg  # noqa: E402
+from lib import chart, host, launch, load, report  # noqa: E402
 
 STEPS = 10
 GRID_KEY_BYTES = [16, 40]
@@ -24,8 +22,8 @@ GRID_VALUE_BYTES = [8, 32, 64, 200, 1000]
 COMMANDS = {"string": "SET __key__ __data__", "string with expiry": "SET __key__ __data__ EX 1000000"}
 
 
-# Elements of 16 B. The number of elements is odd where a command takes two numbers, so that a walk through them in order
-# meets each of them in both places.
+# Elements are 16 B. The count is odd so that a sequential run of a command with two __key__ placeholders uses every
+# number in both positions.
 TYPE_ELEMENTS = 500001
 TYPES = {
     "hash, values of 4 B": "HSET hash __key__ __data__",
@@ -43,18 +41,18 @@ def peak_bytes(server):
     return 0
 
 
-def fill_steps(name, make, shape, steps):
+def fill_steps(name, program, dataset, steps):
     """Fills a fresh server; a list of (keys, bytes per key now, bytes per key at the peak)."""
-    step = shape["keys"] // steps
+    step = dataset["keys"] // steps
     points = []
-    with subject.Server(name, make, cpus=[0], shards=shape["shards"]) as server:
+    with launch.Server(name, program, cpus=[0], shards=dataset["shards"]) as server:
         server.wait_ready()
         empty = server.rss_bytes()
         for i in range(steps):
             load.run(
                 server, cpus=[1], requests=step, keys=step, key_min=i * step, key_dist="sequential",
-                key_bytes=shape["key_bytes"], key_prefix="k", data_bytes=shape["value_bytes"],
-                connections=4, pipeline=64, commands=[(shape["command"], 1)],
+                key_bytes=dataset["key_bytes"], key_prefix="k", data_bytes=dataset["value_bytes"],
+                connections=4, pipeline=64, commands=[(dataset["command"], 1)],
             )  # fmt: skip
             keys = server.call("DBSIZE")
             if keys != (i + 1) * step:
@@ -63,10 +61,10 @@ def fill_steps(name, make, shape, steps):
     return points
 
 
-def type_bytes(name, make, command, shards):
-    with subject.Server(name, make, cpus=[0], shards=shards) as server:
+def type_bytes(name, program, command, shards):
+    with launch.Server(name, program, cpus=[0], shards=shards) as server:
         server.wait_ready()
-        # Input buffers and the like, which do not depend on the number of elements, are there before the count begins.
+        # Warm up first, so that fixed costs such as input buffers are not counted.
         load.run(server, cpus=[1], requests=TYPE_ELEMENTS, connections=4, pipeline=64, data_bytes=64,
                  commands=[("SET warm __data__", 1)])  # fmt: skip
         empty = server.rss_bytes()
@@ -75,79 +73,68 @@ def type_bytes(name, make, command, shards):
         return (server.rss_bytes() - empty) / TYPE_ELEMENTS
 
 
-def types(subjects, options):
+def types(programs, options):
     rows = []
     for kind, command in TYPES.items():
-        per_element = {name: type_bytes(name, make, command, options.shards) for name, make in subjects.items()}
+        per_element = {name: type_bytes(name, program, command, options.shards) for name, program in programs.items()}
         row = [kind, *(f"{value:.1f}" for value in per_element.values())]
         if "redis" in per_element:
             row += [f"{value / per_element['redis']:.2f} x" for name, value in per_element.items() if name != "redis"]
         print("  ".join(row), flush=True)
         rows.append(row)
-    ratios = [f"{name} / redis" for name in subjects if name != "redis"] if "redis" in subjects else []
-    return doc.table(["bytes per element", *subjects, *ratios], rows)
+    ratios = [f"{name} / redis" for name in programs if name != "redis"] if "redis" in programs else []
+    return ["bytes per element", *programs, *ratios], rows
 
 
-def curve(subjects, options):
-    table_rows, now = [], {}
+def curve(programs, options):
+    table_rows, series = [], {}
     for kind, command in COMMANDS.items():
-        for name, make in subjects.items():
-            shape = {**vars(options), "command": command}
-            points = fill_steps(name, make, shape, STEPS)
+        for name, program in programs.items():
+            dataset = {**vars(options), "command": command}
+            points = fill_steps(name, program, dataset, STEPS)
             keys, at_end, peak = points[-1]
             worst = max(per_key for _, per_key, _ in points)
             payload = options.key_bytes + options.value_bytes
             print(f"{kind:20} {name:10} {keys:9} keys: {at_end:6.1f} B/key, peak {peak:6.1f}, payload {payload}", flush=True)
             table_rows.append([kind, name, f"{at_end:.1f}", f"{worst:.1f}", f"{peak:.1f}", f"{at_end - payload:.1f}"])
-            now[f"{name}, {kind}"] = [(f"{count / 1e6:.1f}", per_key) for count, per_key, _ in points]
-    return table_rows, now
+            series[f"{name}, {kind}"] = [(f"{count / 1e6:g}", per_key) for count, per_key, _ in points]
+    return table_rows, series
 
 
-def grid(subjects, options):
+def grid(programs, options):
     rows = []
     for key_bytes in GRID_KEY_BYTES:
         for value_bytes in GRID_VALUE_BYTES:
             row = [f"{key_bytes} B, {value_bytes} B"]
-            for name, make in subjects.items():
-                shape = {**vars(options), "key_bytes": key_bytes, "value_bytes": value_bytes, "keys": 1000000}
-                _, per_key, _ = fill_steps(name, make, {**shape, "command": COMMANDS["string"]}, 1)[-1]
+            for name, program in programs.items():
+                dataset = {**vars(options), "key_bytes": key_bytes, "value_bytes": value_bytes, "keys": 1000000}
+                _, per_key, _ = fill_steps(name, program, {**dataset, "command": COMMANDS["string"]}, 1)[-1]
                 row.append(f"{per_key:.1f}")
             print("  ".join(row), flush=True)
             rows.append(row)
-    return doc.table(["key, value", *(f"{name}, B per key" for name in subjects)], rows)
+    return ["key, value", *(f"{name}, B per key" for name in programs)], rows
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = launch.argument_parser(__doc__)
     parser.add_argument("--keys", type=int, default=5000000)
     parser.add_argument("--key-bytes", type=int, default=16)
     parser.add_argument("--value-bytes", type=int, default=32)
     parser.add_argument("--shards", type=int, default=1)
-    parser.add_argument("--subject", action="append")
     parser.add_argument("--grid", action="store_true")
     parser.add_argument("--types", action="store_true")
-    parser.add_argument("--write", action="store_true", help="put the results into docs/PERF.md")
     options = parser.parse_args()
-    mark = host.fingerprint()
-    subjects = subject.parse(options.subject or ["redis", "basalt"])
+    programs = launch.parse(options.server)
     if options.grid:
-        text = grid(subjects, options)
+        report.publish_table("memory_grid", *grid(programs, options), programs, options)
+    elif options.types:
+        report.publish_table("memory_types", *types(programs, options), programs, options)
+    else:
+        rows, series = curve(programs, options)
+        report.publish_table("memory", ["type", "server", "B per key", "worst step", "peak", "overhead"], rows, programs, options)
         if options.write:
-            doc.replace("memory_grid", host.fingerprint_lines(mark) + "\n\n" + text)
-        return
-    if options.types:
-        text = types(subjects, options)
-        if options.write:
-            doc.replace("memory_types", host.fingerprint_lines(mark) + "\n\n" + text)
-        return
-    rows, now = curve(subjects, options)
-    if options.write:
-        header = ["kind", "server", "B per key", "worst step", "peak", "beyond key and value"]
-        title = f"Resident bytes per key ({options.key_bytes} B keys, {options.value_bytes} B values)"
-        image = doc.save_plot("memory", svg.lines(title, "million keys", "B per key", now))
-        doc.save("memory", {"machine": mark, "rows": rows, "curve": now})
-        lead = f"{options.keys:,} keys of {options.key_bytes} B, values of {options.value_bytes} B."
-        doc.replace("memory", "\n\n".join([lead, host.fingerprint_lines(mark), doc.table(header, rows), f"![{title}]({image})"]))
+            title = f"RSS per key ({options.key_bytes} B keys, {options.value_bytes} B values)"
+            chart.lines("memory", title, "million keys", "B per key", series)
 
 
 if __name__ == "__main__":

@@ -4,7 +4,7 @@
  *   basalt-micro-hash_bench FIELDS      one line, for hashes of that many fields
  *
  * Fields and values are 16 bytes. Small hashes are measured on many of them, so that their memory is cold as it is in
- * a server; "find+" is a search whose reads were asked for beforehand, sixteen at a time (value_ops.prefetch). Times
+ * a server; "find+" is a search with prefetching, sixteen at a time (value_ops.prefetch). Times
  * are of a single thread, with fields and hashes chosen at random. */
 #include "core/base/mem.h"
 #include "core/value/hash.h"
@@ -26,19 +26,19 @@ struct bench {
 
 static uint64_t now_ns(void) {
     struct timespec t;
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t); /* others may use the processor meanwhile */
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t); /* excludes other processes */
     return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
 }
 
-static struct bytes text_of(char room[TEXT_BYTES + 1], const char *word, uint64_t n) {
-    snprintf(room, TEXT_BYTES + 1, "%s:%010" PRIu64, word, n % UINT64_C(10000000000));
-    return bytes_of(room, TEXT_BYTES);
+static struct bytes text_of(char buffer[TEXT_BYTES + 1], const char *word, uint64_t n) {
+    snprintf(buffer, TEXT_BYTES + 1, "%s:%010" PRIu64, word, n % UINT64_C(10000000000));
+    return bytes_of(buffer, TEXT_BYTES);
 }
 
 static void put(struct bench *b, struct entry *e, uint64_t field, uint64_t value) {
-    char field_room[TEXT_BYTES + 1];
-    char value_room[TEXT_BYTES + 1];
-    if (hash_put(e, &b->limits, text_of(field_room, "field", field), text_of(value_room, "value", value),
+    char field_buffer[TEXT_BYTES + 1];
+    char value_buffer[TEXT_BYTES + 1];
+    if (hash_put(e, &b->limits, text_of(field_buffer, "field", field), text_of(value_buffer, "value", value),
                  HASH_NO_EXPIRE) == HASH_NO_MEMORY)
         abort();
 }
@@ -59,7 +59,7 @@ static double replace(struct bench *b) {
 }
 
 static double find(struct bench *b, bool has_prefetch) {
-    char rooms[BATCH][TEXT_BYTES + 1];
+    char buffers[BATCH][TEXT_BYTES + 1];
     struct value_search fields[BATCH];
     const struct entry *hashes[BATCH];
     struct hash_item item;
@@ -67,7 +67,7 @@ static double find(struct bench *b, bool has_prefetch) {
     for (size_t done = 0; done < OPERATIONS; done += BATCH) {
         for (size_t i = 0; i < BATCH; i++) {
             hashes[i] = b->hashes[rng_below(&b->rng, b->hash_count)];
-            fields[i].element = text_of(rooms[i], "field", rng_below(&b->rng, b->fields));
+            fields[i].element = text_of(buffers[i], "field", rng_below(&b->rng, b->fields));
         }
         uint64_t begin = now_ns();
         for (unsigned stage = 0; has_prefetch && stage < VALUE_PREFETCH_STAGES; stage++)

@@ -3,7 +3,7 @@
  *   basalt-micro-keyspace_bench                    the table below for 1, 2 and 5 million keys
  *   basalt-micro-keyspace_bench COUNT              the same for a number of your choice
  *   basalt-micro-keyspace_bench pauses COUNT       the times of single puts only
- *   basalt-micro-keyspace_bench saw COUNT          one line per growth of 5 per cent up to COUNT keys
+ *   basalt-micro-keyspace_bench growth COUNT       one line per growth of 5 per cent up to COUNT keys
  *
  * Keys are 16 bytes, values 32. "entry" is what the keyspace accounts for entries, "table" for itself, "rss" the
  * growth of the resident set per key since the start. Times are of a single thread with random keys. */
@@ -107,7 +107,7 @@ static uint64_t time_puts(struct keyspace *ks, size_t count, uint32_t *took_ns) 
     return total;
 }
 
-/* The same puts three times: what took long each time was the table, the rest was the machine. */
+/* Repeats the inserts three times and keeps the minimum for each, to filter out system noise. */
 static void pauses(size_t count) {
     uint32_t *took_ns = mem_alloc(count * sizeof(*took_ns));
     memset(took_ns, 0xff, count * sizeof(*took_ns));
@@ -150,7 +150,7 @@ static void measure(size_t count) {
     pauses(count);
 }
 
-static void saw(size_t count_max) {
+static void growth(size_t count_max) {
     size_t rss_before = rss_bytes();
     struct keyspace *ks = keyspace_new(&(struct keyspace_options){.hash_seed = 42});
     double next = 1000;
@@ -165,8 +165,8 @@ static void saw(size_t count_max) {
 }
 
 int main(int argc, char **argv) {
-    if (argc == 3 && strcmp(argv[1], "saw") == 0) {
-        saw(strtoull(argv[2], NULL, 10));
+    if (argc == 3 && strcmp(argv[1], "growth") == 0) {
+        growth(strtoull(argv[2], NULL, 10));
         return 0;
     }
     if (argc == 3 && strcmp(argv[1], "pauses") == 0) {
@@ -177,7 +177,7 @@ int main(int argc, char **argv) {
         measure(strtoull(argv[1], NULL, 10));
         return 0;
     }
-    /* A process of its own each, so that no resident memory is left from the one before. */
+    /* Each size runs in a new process, so that RSS starts from the same level. */
     static const size_t counts[] = {1000000, 2000000, 5000000};
     for (size_t i = 0; i < COUNT_OF(counts); i++) {
         pid_t child = fork();

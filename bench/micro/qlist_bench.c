@@ -4,7 +4,7 @@
  *   basalt-micro-qlist_bench COUNT      another number
  *
  * Elements are 16 bytes; "rss" is the growth of the resident set per element. "queue" is a push at one end and a pop
- * at the other, on a list of that length. Times are processor time. "rss" of the second fill is what the first one
+ * at the other, on a list of that length. Times are CPU time. "rss" of the second fill is what the first one
  * did not leave behind. */
 #include "core/base/rng.h"
 #include "core/ds/qlist.h"
@@ -71,8 +71,8 @@ static void bench_listpack(void) {
     for (size_t t = 0; t < TIMES; t++)
         sum += listpack_find(lp, lp + LISTPACK_HEADER_BYTES, elements[t % PACKED], 0) != NULL;
     double find_ns = per(begin, TIMES);
-    printf("listpack of %d: append %.1f ns, walk %.1f ns an element, find %.0f ns (%zu)\n", PACKED, append_ns,
-           walk_ns, find_ns, sum % 10);
+    printf("listpack of %d: append %.1f ns, walk %.1f ns per element, find %.0f ns (%zu)\n", PACKED,
+           append_ns, walk_ns, find_ns, sum % 10);
     listpack_free(lp);
 }
 
@@ -92,9 +92,9 @@ static struct qlist *fill(size_t count, enum qlist_end end) {
         }
         spent += now_ns() - begin;
     }
-    printf("  push at the %s %.1f ns, %.2f bytes an element, rss %.2f\n", end == QLIST_HEAD ? "head" : "tail",
-           (double)spent / (double)count, (double)qlist_bytes(q) / (double)count,
-           (double)(rss_bytes() - rss) / (double)count);
+    printf("  push at the %s %.1f ns, %.2f bytes per element, rss %.2f\n",
+           end == QLIST_HEAD ? "head" : "tail", (double)spent / (double)count,
+           (double)qlist_bytes(q) / (double)count, (double)(rss_bytes() - rss) / (double)count);
     return q;
 }
 
@@ -130,7 +130,7 @@ static void time_reads(const struct qlist *q, size_t count) {
     while (qlist_iter_next(&it, scratch, &value))
         sum += value.len;
     qlist_iter_deinit(&it);
-    printf("  index %.0f ns, walk %.1f ns an element (%zu)\n", index_ns, per(begin, count), sum % 10);
+    printf("  index %.0f ns, walk %.1f ns per element (%zu)\n", index_ns, per(begin, count), sum % 10);
 }
 
 static void time_inserts(struct qlist *q, size_t count) {
@@ -158,7 +158,7 @@ static void bench(size_t count) {
     time_inserts(q, count);
     uint64_t begin = now_ns();
     qlist_free(q);
-    printf("  free %.1f ns an element\n", per(begin, count));
+    printf("  free %.1f ns per element\n", per(begin, count));
 }
 
 int main(int argc, char **argv) {

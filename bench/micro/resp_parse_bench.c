@@ -56,7 +56,7 @@ static void bench_parse(const char *name, struct bytes command, double seconds) 
         double each = (end - begin) / (double)commands;
         best = each < best ? each : best;
     }
-    (void)sink; /* What keeps the parser from being optimised away. */
+    (void)sink; /* Prevents the compiler from removing the parser. */
     printf("%-28s %8.1f ns per command  %7zu bytes\n", name, best, command.len);
     resp_parser_deinit(&p);
     buf_deinit(&b);

@@ -1,8 +1,8 @@
-/* small_bench.c: nanoseconds per operation of what is a block of bytes or a number: intset, HyperLogLog, geohash.
+/* small_bench.c: nanoseconds per operation of the small structures: intset, HyperLogLog, geohash.
  *
  *   basalt-micro-small_bench
  *
- * Listpacks are measured by qlist_bench. Times are processor time. */
+ * Listpacks are measured by qlist_bench. Times are CPU time. */
 #include "core/base/rng.h"
 #include "core/ds/geohash.h"
 #include "core/ds/hll.h"
@@ -39,8 +39,8 @@ static void bench_intset(size_t count) {
     double add_ns = per(begin, TIMES * count);
     begin = now_ns();
     for (int i = 0; i < LOOKUPS; i++) {
-        size_t place;
-        found += intset_find(is, (int64_t)rng_below(&rng, 1000000), &place);
+        size_t position;
+        found += intset_find(is, (int64_t)rng_below(&rng, 1000000), &position);
     }
     printf("intset of %zu: add %.1f ns, find %.1f ns (%zu)\n", count, add_ns, per(begin, LOOKUPS),
            found % 10);
@@ -71,30 +71,30 @@ static void bench_hll(void) {
 }
 
 static void bench_geohash(void) {
-    enum { PLACES = 1000000 };
+    enum { POINTS = 1000000 };
     struct rng rng;
     uint64_t sum = 0;
     rng_init(&rng, 2);
     struct geohash_shape shape = {.radius = 10000};
     uint64_t begin = now_ns();
-    for (int i = 0; i < PLACES; i++)
+    for (int i = 0; i < POINTS; i++)
         sum += geohash_encode((struct geohash_point){rng_unit(&rng) * 360 - 180, rng_unit(&rng) * 170 - 85});
-    double encode_ns = per(begin, PLACES);
+    double encode_ns = per(begin, POINTS);
     begin = now_ns();
-    for (int i = 0; i < PLACES; i++) {
+    for (int i = 0; i < POINTS; i++) {
         double distance;
-        struct geohash_point place = geohash_decode(rng_next(&rng) >> 12);
-        sum += geohash_is_inside(&shape, place, &distance);
+        struct geohash_point point = geohash_decode(rng_next(&rng) >> 12);
+        sum += geohash_is_inside(&shape, point, &distance);
     }
-    double inside_ns = per(begin, PLACES);
+    double inside_ns = per(begin, POINTS);
     begin = now_ns();
-    for (int i = 0; i < PLACES; i++) {
+    for (int i = 0; i < POINTS; i++) {
         struct geohash_range ranges[GEOHASH_CELLS_MAX];
         shape.centre = (struct geohash_point){rng_unit(&rng) * 360 - 180, rng_unit(&rng) * 170 - 85};
         sum += geohash_cover(&shape, ranges);
     }
     printf("geohash: encode %.1f ns, decode and compare %.1f ns, cover %.1f ns (%d)\n", encode_ns, inside_ns,
-           per(begin, PLACES), (int)(sum % 10));
+           per(begin, POINTS), (int)(sum % 10));
 }
 
 int main(void) {

@@ -4,8 +4,8 @@
  *   basalt-micro-zset_index_bench COUNT      another number
  *
  * Names are 16 bytes, scores random; "rss" is the growth of the resident set per element, which includes what an
- * earlier, freed one has left behind. "pause" is the longest single add. Times are processor times, with random
- * names. "Rank+" is a find and rank whose reads were asked for beforehand, sixteen at a time (zset_dict_prefetch). */
+ * earlier, freed one has left behind. "pause" is the longest single add. Times are CPU times, with random
+ * names. "Rank+" is a find and rank with prefetching, sixteen at a time (zset_dict_prefetch). */
 #include "core/base/rng.h"
 #include "core/ds/zset_index.h"
 
@@ -17,7 +17,7 @@
 
 enum { NAME_BYTES = 16, LOOKUPS = 1000000, BATCH = 16 };
 
-/* Processor time of this thread: what others do on the machine does not count. */
+/* Returns the CPU time of this thread. */
 static uint64_t now_ns(void) {
     struct timespec t;
     clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
@@ -60,7 +60,7 @@ static struct zset_index *fill(size_t count, uint64_t *longest_out) {
     return r;
 }
 
-/* The times of adding: the mean of all, and the longest single one. */
+/* Prints the mean and the maximum insert time. */
 static struct zset_index *time_fill(size_t count) {
     uint64_t longest = 0;
     zset_index_free(fill(count, &longest));
@@ -75,14 +75,14 @@ static struct zset_index *time_fill(size_t count) {
 static double time_batches(const struct zset_index *r, size_t count, bool has_prefetch) {
     struct rng rng;
     rng_init(&rng, 3);
-    char rooms[BATCH][NAME_BYTES + 8];
+    char buffers[BATCH][NAME_BYTES + 8];
     struct bytes names[BATCH];
     uint64_t hashes[BATCH];
     uint64_t spent = 0;
     size_t ranks = 0;
     for (size_t done = 0; done < LOOKUPS; done += BATCH) {
         for (size_t i = 0; i < BATCH; i++)
-            names[i] = make_name(rooms[i], rng_below(&rng, count));
+            names[i] = make_name(buffers[i], rng_below(&rng, count));
         uint64_t begin = now_ns();
         for (size_t i = 0; i < BATCH && has_prefetch; i++)
             hashes[i] = zset_dict_hash(&r->index, names[i]);

@@ -5,17 +5,16 @@
     bench/scaling/scaling.py --shards 1 --shards 2 --seconds 1 --rounds 3 --write
 
 With random keys all but 1/shards of the commands belong to a shard other than the connection's, and multi-key commands touch
-several shards. The load takes the cores that are left. Where none is left it shares them all, and throughput says little; the server's CPU
-time per operation still does: flat is perfect scaling, the rise is what the hop costs."""
+several shards. The load generator uses the remaining cores, or shares all of them if none remain. In that case only
+CPU time per operation is meaningful: its increase is the cost of cross-shard messages."""
 
-import argparse
 import os
 import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
-from lib import doc, host, load, subject, svg  # noqa: E402
+from lib import chart, launch, load, report  # noqa: E402
 
 SET = [("SET __key__ __data__", 1)]
 GET = [("GET __key__", 1)]
@@ -43,10 +42,10 @@ def load_cpus(shards):
     return list(range(shards, cores)) if shards < cores else list(range(cores))
 
 
-def measure(make, shards, options):
+def measure(program, shards, options):
     """Workload -> medians."""
     results = {}
-    with subject.Server("basalt", make, cpus=list(range(shards)), shards=shards) as server:
+    with launch.Server("basalt", program, cpus=list(range(shards)), shards=shards) as server:
         server.wait_ready()
         load.fill(server, cpus=load_cpus(shards), keys=KEYS, data_bytes=32)
         for name, settings in WORKLOADS.items():
@@ -57,51 +56,48 @@ def measure(make, shards, options):
                 for _ in range(options.rounds)
             ]
             results[name] = load.medians(runs)
-            figures = results[name]
+            stats = results[name]
             print(
-                f"{shards} shards  {name:28} {figures['server_cpu_us']:8.3f} us/op {figures['ops_per_s']:12.0f} op/s"
-                f"   p99 {figures['p99_us']:6.0f} us   denied {100 * figures['server_wait']:.0f} %",
+                f"{shards} shards  {name:28} {stats['server_cpu_us']:8.3f} us/op {stats['ops_per_s']:12.0f} op/s"
+                f"   p99 {stats['p99_us']:6.0f} us   CPU wait {100 * stats['server_wait']:.0f} %",
                 flush=True,
             )
     return results
 
 
-def report(by_shards, mark):
+def publish(by_shards, programs, write):
     names = list(dict.fromkeys(name for results in by_shards.values() for name in results))
     header = ["workload"] + [f"{shards} shard{'s' if shards > 1 else ''}, {what}" for shards in by_shards for what in ("µs", "op/s")]
     rows = []
     for name in names:
         row = [name]
         for results in by_shards.values():
-            figures = results.get(name)
-            row += [f"{figures['server_cpu_us']:.3f}", f"{figures['ops_per_s']:,.0f}"] if figures else ["", ""]
+            stats = results.get(name)
+            row += [f"{stats['server_cpu_us']:.3f}", f"{stats['ops_per_s']:,.0f}"] if stats else ["", ""]
         rows.append(row)
     curves = {
         name: [(shards, results[name]["server_cpu_us"]) for shards, results in by_shards.items() if name in results]
         for name in names
         if "x 1" not in name or "x 16" in name
     }
-    title = "Server CPU per operation by number of shards"
-    image = doc.save_plot("scaling", svg.lines(title, "shards", "µs per operation", curves))
-    doc.save("scaling", {"machine": mark, "results": by_shards})
-    doc.replace("scaling", "\n\n".join([host.fingerprint_lines(mark), doc.table(header, rows), f"![{title}]({image})"]))
+    report.publish("scaling", report.table(header, rows), {"results": by_shards}, programs, write)
+    if write:
+        chart.lines("scaling", "Server CPU per operation by shard count", "shards", "µs per operation", curves)
 
 
 def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = launch.argument_parser(__doc__)
     parser.add_argument("--shards", type=int, action="append")
     parser.add_argument("--seconds", type=float, default=1.5)
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--write", action="store_true", help="put the results into docs/PERF.md")
     options = parser.parse_args()
-    subjects = subject.parse(["basalt"])
-    if not subjects:
-        raise SystemExit(1)
+    programs = launch.parse(options.server or ["basalt"])
+    if list(programs) != ["basalt"]:
+        parser.error("only --server basalt=PATH is supported")
     by_shards = {}
     for shards in options.shards or shard_counts():
-        by_shards[shards] = measure(subjects["basalt"], shards, options)
-    if options.write:
-        report(by_shards, host.fingerprint())
+        by_shards[shards] = measure(programs["basalt"], shards, options)
+    publish(by_shards, programs, options.write)
 
 
 if __name__ == "__main__":

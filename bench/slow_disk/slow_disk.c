@@ -1,11 +1,8 @@
-/* slow_disk.c: a file in memory to which every write takes a given time; bench/lib/disk.py makes a disk of it.
+/* slow_disk.c: an in-memory FUSE file with a fixed write latency. Usage: basalt-slow-disk FILE MICROSECONDS
  *
- *     basalt-slow-disk FILE MICROSECONDS
- *
- * How a server does under `appendfsync always` depends on the disk, and the one at hand may be faster than most. This
- * stands for a volume on a network: a write costs one round trip, whatever its size; several may be under way; there
- * is no cache to flush. It lies below the file system, so every server pays for just the writes that it causes, those
- * of the journal too, by whatever system call. FILE is covered by a FUSE mount until the process is told to end. */
+ * It models a network volume: each write costs one round trip regardless of size, writes may overlap, and there is
+ * no cache to flush. bench/lib/disk.py creates a file system on it, so journal writes are delayed too. FILE stays
+ * mounted until the process is terminated. */
 #define FUSE_USE_VERSION 31
 
 #include <errno.h>
@@ -25,7 +22,7 @@ struct disk {
     long write_ns;
 };
 
-static int disk_describe(const char *path, struct stat *stat_out, struct fuse_file_info *file) {
+static int disk_getattr(const char *path, struct stat *stat_out, struct fuse_file_info *file) {
     (void)path, (void)file;
     *stat_out = (struct stat){.st_mode = S_IFREG | 0600, .st_nlink = 1, .st_size = (off_t)DISK_BYTES};
     return 0;
@@ -58,7 +55,7 @@ static int disk_write(const char *path, const char *from, size_t len, off_t offs
 
 int main(int argc, char **argv) {
     static const struct fuse_operations operations = {
-        .getattr = disk_describe, .read = disk_read, .write = disk_write};
+        .getattr = disk_getattr, .read = disk_read, .write = disk_write};
     long us = argc == 3 ? strtol(argv[2], NULL, 10) : 0;
     if (us <= 0 || us > SECOND_NS / 1000) {
         fprintf(stderr, "usage: %s FILE MICROSECONDS, at most a second\n", argv[0]);

@@ -1,14 +1,14 @@
-/* outbox.c: one arena, one send per connection and turn, and the rule for short sends.
+/* outbox.c: one arena, one send per connection and iteration, and the rule for short sends.
  *
  * Sends carry MSG_DONTWAIT and CQE_SKIP_SUCCESS: a complete one is over when io_uring_enter returns and leaves no
  * event, so that the arena is free again.
  *   I1. A connection has at most one send in a submission. Two would be reordered when the first is short.
- *   I2. After an enter, and before the arena is written again, every new event is looked at; a short send's
+ *   I2. After an enter, and before the arena is written again, every new event is inspected; a short send's
  *       remainder is copied to `rest` then. The owner may still have older events to take: looking ahead does
  *       not take anything.
  *   I3. While `rest` is in flight it does not move, and later bytes go to `queued`, never to the arena.
- *   I4. The last conn that reserved lies at the end of the arena; another one that comes back in the same turn is
- *       moved there first. That is rare: a turn's events of one connection usually follow each other. */
+ *   I4. The last conn that reserved lies at the end of the arena; another one that comes back in the same iteration is
+ *       moved there first. That is rare: an iteration's events of one connection usually follow each other. */
 #include "bench/wire/outbox.h"
 
 #include "core/base/attr.h"
@@ -19,7 +19,7 @@
 #include <sys/mman.h>
 #include <sys/socket.h>
 
-static const size_t arena_bytes = (size_t)1 << 32; /* address space only; pages come with use */
+static const size_t arena_bytes = (size_t)1 << 32; /* virtual; pages are allocated on use */
 
 void outbox_init(struct outbox *o, void *owner, struct out_conn *(*conn_find)(void *, uint32_t, uint32_t)) {
     *o = (struct outbox){.owner = owner, .conn_find = conn_find};
@@ -106,7 +106,7 @@ void outbox_flush(struct outbox *o, struct ring *r) {
     o->dirty_count = 0;
 }
 
-static void rescue(struct outbox *o, struct ring *r, struct out_conn *c, int32_t res) {
+static void requeue_remainder(struct outbox *o, struct ring *r, struct out_conn *c, int32_t res) {
     if (res < 0 && res != -EAGAIN) {
         c->is_failed = true;
         return;
@@ -127,7 +127,7 @@ void outbox_settle(struct outbox *o, struct ring *r) {
             continue;
         struct out_conn *c = o->conn_find(o->owner, event.token.gen, event.token.id);
         if (c != NULL)
-            rescue(o, r, c, event.res);
+            requeue_remainder(o, r, c, event.res);
     }
     o->used = 0;
 }

@@ -6,10 +6,10 @@
  *   I1. taken_bytes[b] is the offset in buffer b at which the next event's bytes begin. Events are taken in the order
  *       in which the kernel posted them, so that adding up their lengths gives the offsets.
  *   I2. A buffer goes back when its last event (no BUF_MORE flag) has been consumed, not earlier; the tail that
- *       shows this to the kernel is stored once per turn, before submission, so that a receive re-armed after
+ *       shows this to the kernel is stored once per iteration, before submission, so that a receive re-armed after
  *       ENOBUFS finds it.
- *   I3. The kernel keeps its place in a buffer in the ring's entry. When everything was read it is set back, so that
- *       the same few pages, which are in the cache, receive turn after turn.
+ *   I3. The kernel keeps its offset in a buffer in the ring's entry. When everything was read it is reset, so that
+ *       the same few pages, which are in the cache, receive in every iteration.
  *
  * Registration goes through the raw system call because library versions disagree about the name and place of the
  * flags; the kernel's layout is the one below. */
@@ -95,7 +95,7 @@ static void buffers_publish(struct ring *r) {
     r->returned_count = 0;
 }
 
-/* Lets the kernel begin the buffer anew that it is filling (I3). */
+/* Rewinds the buffer that the kernel is filling (I3). */
 static void buffer_rewind(struct ring *r) {
     struct io_uring_buf *entry = &r->buffers->bufs[r->filled_count & (r->buffer_count - 1U)];
     uint64_t begin = (uint64_t)(uintptr_t)(r->memory + (size_t)entry->bid * r->buffer_bytes);

@@ -1,11 +1,10 @@
-/* ring.h: the io_uring of one benchmark thread, with a ring of provided receive buffers.
+/* ring.h: the io_uring of one benchmark thread, with provided receive buffers.
  *
- * Shared by bench/ceiling and bench/load, which must not cost more than the kernel makes them: one system call per
- * turn, multishot accept and receive, received bytes read where the kernel put them. One thread owns a ring.
- * Failures end the program with a message: a benchmark that goes on after one would print a wrong number.
+ * It uses one system call per event loop iteration and multishot accept and receive. One thread owns a ring. Any
+ * failure prints a message and exits, because continuing would give wrong results.
  *
- * Terms: an *event* is one completion. Its *token* says which operation (`op`) on which connection (`id`) it
- * completes; `gen` tells a connection from an earlier one with the same id. */
+ * An event is one completion. Its token identifies the operation (`op`) and connection (`id`); the generation
+ * (`gen`) distinguishes connections that reuse an id. */
 #pragma once
 
 #include <liburing.h>
@@ -45,13 +44,13 @@ struct ring {
     uint32_t buffer_bytes;
     uint16_t buffer_count;
     bool is_incremental;     /* the kernel fills a buffer by several receives */
-    uint16_t returned_count; /* buffers given back in this turn, not yet published */
-    uint32_t filled_count;   /* buffers that the kernel has ever filled: the next one's place in the ring */
+    uint16_t returned_count; /* buffers given back in this iteration, not yet published */
+    uint32_t filled_count;   /* total buffers filled; gives the ring index of the next one */
     uint32_t taken_bytes[RING_BUFFER_COUNT_MAX];
     uint64_t enter_count;
 };
 
-/* Sets up the ring of the calling thread. Ends the program where io_uring is not to be had. */
+/* Sets up the calling thread's ring. Exits if io_uring is unavailable. */
 void ring_init(struct ring *r);
 void ring_deinit(struct ring *r);
 
@@ -69,11 +68,11 @@ void ring_enter(struct ring *r, int64_t timeout_ns);
 /* Takes the oldest event. False when there is none. */
 bool ring_next(struct ring *r, struct ring_event *event_out);
 
-/* The bytes that a RING_RECV event with res > 0 brought. Lent until ring_recv_done. */
+/* Returns the data of a RING_RECV event with res > 0. Valid until ring_recv_done. */
 const char *ring_recv_begin(struct ring *r, const struct ring_event *event);
 void ring_recv_done(struct ring *r, const struct ring_event *event);
 
-/* Position behind the newest event, and the event at a position, taken or not: for looking ahead. */
+/* Return the completion queue's tail and the event at a position, without consuming events. */
 uint32_t ring_tail(const struct ring *r);
 struct ring_event ring_at(const struct ring *r, uint32_t position);
 

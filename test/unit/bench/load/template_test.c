@@ -17,18 +17,18 @@ static struct options options_of(size_t min, size_t max) {
 }
 
 static size_t render(const char *command, const struct options *o, char *out, uint64_t first_key) {
-    struct key_form form;
+    struct key_format form;
     struct template t;
     struct rng rng;
     rng_init(&rng, 1);
-    key_form_init(&form, o);
+    key_format_init(&form, o);
     template_init(&t, command, o, &form);
     struct template_source source = {.key = key_count, .owner = &first_key, .rng = &rng};
     size_t len = template_render(&t, out, &source);
     cr_assert_leq(len, t.bytes_max);
     out[len] = '\0';
     template_deinit(&t);
-    key_form_deinit(&form);
+    key_format_deinit(&form);
     return len;
 }
 
@@ -43,11 +43,11 @@ Test(template, values_of_random_size_stay_in_their_range_and_announce_their_leng
     char out[512];
     struct options o = options_of(5, 120);
     size_t shortest = 1000, longest = 0;
-    struct key_form form;
+    struct key_format form;
     struct template t;
     struct rng rng;
     rng_init(&rng, 3);
-    key_form_init(&form, &o);
+    key_format_init(&form, &o);
     template_init(&t, "SET __key__ __data__", &o, &form);
     uint64_t key = 0;
     struct template_source source = {.key = key_count, .owner = &key, .rng = &rng};
@@ -63,5 +63,5 @@ Test(template, values_of_random_size_stay_in_their_range_and_announce_their_leng
     cr_assert_eq(shortest, 5);
     cr_assert_eq(longest, 120);
     template_deinit(&t);
-    key_form_deinit(&form);
+    key_format_deinit(&form);
 }

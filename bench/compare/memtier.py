@@ -1,0 +1,154 @@
+#!/usr/bin/python3
+"""Produces the README's table and chart with memtier_benchmark, which must be on PATH.
+
+    bench/compare/memtier.py --server 'Redis 8.8=PATH' --server 'Valkey 9.1=PATH' --server basalt --write
+
+Each server runs on CPU 0 (Basalt with one shard), memtier_benchmark on CPU 1. Every case starts new servers; rounds are
+interleaved and the results are medians. Server CPU time covers the whole run, including connection setup. Memory is
+the growth of the resident set per key. The ratio is the last server divided by the best of the others."""
+
+import contextlib
+import json
+import pathlib
+import shutil
+import subprocess
+import sys
+import tempfile
+from typing import NamedTuple
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+
+from lib import chart, host, launch, load, report  # noqa: E402
+
+COMMON = "taskset -c 1 memtier_benchmark -s 127.0.0.1 -p {port} -t 1 --hide-histogram --distinct-client-seed"
+FILL = "-c 1 --ratio 1:0 --key-pattern P:P -n allkeys"
+
+
+class Case(NamedTuple):
+    """A data set and the arguments of the timed run. A case without a timed run measures memory."""
+
+    value_bytes: int
+    keys: int
+    timed: str = ""
+
+    def data_args(self):
+        return f"-d {self.value_bytes} --key-minimum 1 --key-maximum {self.keys}"
+
+    def fill_args(self):
+        return f"{self.data_args()} {FILL} --pipeline 64"
+
+    def timed_args(self, seconds):
+        return f"{self.data_args()} {self.timed} --test-time {seconds}"
+
+
+CASES = {
+    "SET:GET 1:10, 32 B, no pipeline": Case(32, 100000, "-c 50 --ratio 1:10"),
+    "SET 32 B, pipeline 16": Case(32, 100000, "-c 50 --ratio 1:0 --pipeline 16"),
+    "GET 32 B, pipeline 16": Case(32, 100000, "-c 50 --ratio 0:1 --pipeline 16"),
+    "GET 64 KiB": Case(65536, 2000, "-c 50 --ratio 0:1"),
+    "GET 1 MiB": Case(1048576, 200, "-c 10 --ratio 0:1"),
+    "Memory, 32 B values": Case(32, 300000),
+    "Memory, 1,000 B values": Case(1000, 100000),
+}
+
+
+def memtier(server, args):
+    """Runs memtier_benchmark once and returns the totals of its JSON report. Exits on an error reply or a miss."""
+    with tempfile.NamedTemporaryFile("r") as output:
+        argv = [*COMMON.format(port=server.port).split(), *args.split(), "--json-out-file", output.name]
+        done = subprocess.run(argv, capture_output=True, text=True, check=False)
+        if done.returncode != 0 or "error response" in done.stderr:
+            raise SystemExit(f"{done.stderr[-1000:]}\n{' '.join(argv)}")
+        totals = json.load(output)["ALL STATS"]["Totals"]
+    if totals["Misses/sec"]:
+        raise SystemExit(f"{server.name}: GET missed keys that were written\n{' '.join(argv)}")
+    return totals
+
+
+def fill(server, case):
+    """Writes every key once to a new server and returns the memory used."""
+    server.wait_ready()
+    empty = server.rss_bytes()
+    memtier(server, case.fill_args())
+    return {"bytes_per_key": (server.rss_bytes() - empty) / server.call("DBSIZE")}
+
+
+def timed_run(server, case, seconds):
+    """Throughput is derived from the request count: the Ops/sec of memtier_benchmark 2.3.0 is unreliable in short runs."""
+    before = server.cpu_seconds()
+    totals = memtier(server, case.timed_args(seconds))
+    return {"server_cpu_us": (server.cpu_seconds() - before) * 1e6 / totals["Count"], "ops_per_s": totals["Count"] / seconds,
+            "p99_us": totals["Percentile Latencies"]["p99.00"] * 1e3}  # fmt: skip
+
+
+def measure_cpu(case, programs, options):
+    """Returns one dict per round, from server name to results."""
+    with contextlib.ExitStack() as running:
+        servers = [running.enter_context(launch.Server(name, program, cpus=[0])) for name, program in programs.items()]
+        for server in servers:
+            fill(server, case)
+        return [{server.name: timed_run(server, case, options.seconds) for server in servers} for _ in range(options.rounds)]
+
+
+def measure_memory(case, programs, options):
+    """Like measure_cpu, with new servers in every round."""
+
+    def run(name):
+        with launch.Server(name, programs[name], cpus=[0]) as server:
+            return fill(server, case)
+
+    return [{name: run(name) for name in programs} for _ in range(options.rounds)]
+
+
+def cost(result):
+    return result.get("server_cpu_us") or result["bytes_per_key"]
+
+
+def cell(result):
+    if "bytes_per_key" in result:
+        return f"{report.number(cost(result))} B/key"
+    return f"{report.number(cost(result))} µs ({report.number(result['ops_per_s'] / 1e3)}k op/s)"
+
+
+def table(medians, names):
+    *peers, last = names
+    rows = [[title, *map(cell, row.values()), f"{cost(row[last]) / min(cost(row[peer]) for peer in peers):.2f}"]
+            for title, row in medians.items()]  # fmt: skip
+    return report.table(["Server CPU per operation, or memory", *names, f"{last} / best peer"], rows)
+
+
+def command_lines(seconds):
+    lines = [f'M="{COMMON.format(port=6379)}"']
+    for title, case in CASES.items():
+        lines += [f"# {title}", f"$M {case.fill_args()}"]
+        if case.timed:
+            lines.append(f"$M {case.timed_args(seconds)}")
+    return lines
+
+
+def main():
+    parser = launch.argument_parser(__doc__)
+    parser.add_argument("--seconds", type=int, default=1, help="duration of each run")
+    parser.add_argument("--rounds", type=int, default=3)
+    options = parser.parse_args()
+    programs = launch.parse(options.server)
+    if len(programs) < 2:
+        parser.error("give at least two servers")
+    if not shutil.which("memtier_benchmark"):
+        parser.error("memtier_benchmark is not on PATH")
+    rounds, medians = {}, {}
+    for title, case in CASES.items():
+        print(f"# {title}", file=sys.stderr)
+        rounds[title] = (measure_cpu if case.timed else measure_memory)(case, programs, options)
+        medians[title] = {name: load.medians([row[name] for row in rounds[title]]) for name in programs}
+    client, commands = host.output("memtier_benchmark", "--version").splitlines()[0], command_lines(options.seconds)
+    text = "\n".join([table(medians, list(programs)), "", "```sh", f"# {client}", *commands, "```"])
+    report.publish("memtier", text, {"client": client, "commands": commands, "rounds": rounds}, programs, options.write)
+    if options.write:
+        values = {title: {name: cost(result) for name, result in row.items()} for title, row in medians.items()}
+        units = {title: "µs" if case.timed else "B/key" for title, case in CASES.items()}
+        chart.relative_bars("memtier", "Server CPU per operation and memory per key, one core", values, units)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,169 @@
+"""Selects, starts and stops the servers under test. Each runs in its own directory, pinned to the given CPUs."""
+
+import argparse
+import ctypes
+import os
+import pathlib
+import re
+import shlex
+import shutil
+import signal
+import socket
+import subprocess
+import tempfile
+import time
+
+from lib import host
+from lib.resp import Client, info
+
+# Automatic rewrites are off: Redis runs them in a child process, whose CPU time would not be counted.
+AOF = ["--appendonly", "yes", "--auto-aof-rewrite-percentage", "0"]
+PERSISTENCE = {
+    "none": ["--appendonly", "no"],
+    "everysec": [*AOF, "--appendfsync", "everysec"],
+    "always": [*AOF, "--appendfsync", "always"],
+}
+
+
+def built(name):
+    """Returns the path of a program in the build directory: BENCH_BUILD, or build/release."""
+    return str(pathlib.Path(os.environ.get("BENCH_BUILD", host.ROOT / "build" / "release"), name))
+
+
+KNOWN = {"ceiling": built("basalt-ceiling"), "redis": "redis-server", "basalt": built("basalt-server")}
+
+
+class Program:
+    """A server executable and extra arguments. Unless its file name is one of Basalt's, it takes Redis's options."""
+
+    def __init__(self, path, *extra):
+        if not shutil.which(path):
+            raise SystemExit(f"{path} not found: build or install it, or select other servers with --server")
+        self.path = os.path.abspath(shutil.which(path))
+        self.extra = list(extra)
+        self.wrapper = []  # a command that runs the server, such as valgrind
+        self.is_basalt = os.path.basename(path).startswith("basalt-server")
+        self.is_ceiling = os.path.basename(path) == "basalt-ceiling"
+
+    def argv(self, port, directory, shards, cpus, persistence, value_bytes):
+        if self.is_ceiling:
+            args = ["--cpu", cpus[0], "--value-bytes", value_bytes]
+        else:
+            args = ["--bind", "127.0.0.1", "--dir", directory, "--save", "", *PERSISTENCE[persistence]]
+        if self.is_basalt:
+            args += ["--shards", shards, "--cpu-list", ",".join(map(str, cpus))]
+        return [*self.wrapper, self.path, "--port", str(port), *map(str, args), *self.extra]
+
+    def version(self):
+        match = re.search(r"\d+\.\d+\.\d+", host.output(self.path, "--version"))
+        return match[0] if match else "unversioned"
+
+
+def argument_parser(description):
+    """Returns a parser with the options that all scripts share."""
+    parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--server", action="append", help=f"{', '.join(KNOWN)} or 'NAME=PATH [ARGS]'; may be repeated")
+    parser.add_argument("--write", action="store_true", help="save the results in docs/perf")
+    return parser
+
+
+def parse(specs):
+    """Converts --server values (default: Redis and Basalt) to a dict from name to Program."""
+    programs = {}
+    for spec in specs or ["redis", "basalt"]:
+        name, _, command = spec.partition("=")
+        if not command and name not in KNOWN:
+            raise SystemExit(f"unknown server {name}: use {', '.join(KNOWN)} or NAME=PATH")
+        programs[name] = Program(*shlex.split(command)) if command else Program(KNOWN[name])
+    return programs
+
+
+def free_port():
+    with socket.socket() as s:
+        s.bind(("127.0.0.1", 0))
+        return s.getsockname()[1]
+
+
+def is_loading(client):
+    """Returns whether INFO reports loading; False for a server without INFO."""
+    try:
+        return info(client, "persistence").get("loading", "0") != "0"
+    except Client.Error:
+        return False
+
+
+class Server:
+    """A running server. Its directory is deleted when it stops, unless it was passed in."""
+
+    def __init__(self, name, program, *, cpus, shards=1, persistence="none", value_bytes=32, directory=None, options=()):
+        self.name = name
+        self.port = free_port()
+        self.cpus = cpus
+        self.own_directory = None
+        if directory is None:
+            self.own_directory = tempfile.mkdtemp(prefix="bench-")
+            directory = self.own_directory
+        self.directory = pathlib.Path(directory)
+        argv = program.argv(self.port, directory, shards, cpus, persistence, value_bytes) + list(options)
+        self.log_path = self.directory / "bench.log"
+        with self.log_path.open("ab") as log:
+            pinned = ["taskset", "-c", ",".join(map(str, cpus)), *argv]
+            self.started = time.monotonic()
+            self.process = subprocess.Popen(pinned, stdout=log, stderr=log, stdin=subprocess.DEVNULL)
+        self.pid = self.process.pid
+
+    def log(self):
+        return self.log_path.read_text(encoding="utf-8", errors="replace")
+
+    def wait_ready(self, timeout=120.0):
+        """Seconds from start to the first PONG of a loaded server."""
+        deadline = self.started + timeout
+        while time.monotonic() < deadline:
+            if self.process.poll() is not None:
+                raise SystemExit(f"{self.name} exited with {self.process.returncode}:\n{self.log()[-2000:]}")
+            try:
+                with Client(self.port, timeout) as client:
+                    if client.call("PING") == "PONG" and not is_loading(client):
+                        return time.monotonic() - self.started
+            except (OSError, Client.Error):
+                pass
+            time.sleep(0.002)
+        raise SystemExit(f"{self.name} was not ready after {timeout:.0f} s:\n{self.log()[-2000:]}")
+
+    def call(self, *args):
+        with Client(self.port) as client:
+            return client.call(*args)
+
+    def info(self, section):
+        with Client(self.port) as client:
+            return info(client, section)
+
+    def cpu_seconds(self):
+        """Returns the user and system time of all threads, including those that have exited."""
+        clock = ctypes.c_int()
+        if ctypes.CDLL(None).clock_getcpuclockid(self.pid, ctypes.byref(clock)) != 0:
+            raise SystemExit(f"{self.name} has exited:\n{self.log()[-2000:]}")
+        return time.clock_gettime(clock.value)
+
+    def rss_bytes(self):
+        for line in host.read(f"/proc/{self.pid}/status").splitlines():
+            if line.startswith("VmRSS:"):
+                return int(line.split()[1]) * 1024
+        return 0
+
+    def stop(self):
+        if self.process.poll() is None:
+            self.process.send_signal(signal.SIGTERM)
+            try:
+                self.process.wait(10)
+            except subprocess.TimeoutExpired:
+                self.process.kill()
+                self.process.wait()
+        if self.own_directory is not None:
+            shutil.rmtree(self.own_directory, ignore_errors=True)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.stop()
