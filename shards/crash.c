@@ -148,6 +148,7 @@ static void crash_set(struct server *server) {
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
     (void)server; /* the sanitizer's own report says more */
     (void)crash_on_signal;
+    (void)crash_signals;
 #else
     struct sigaction action = {.sa_sigaction = crash_on_signal, .sa_flags = SA_SIGINFO | SA_ONSTACK};
     sigemptyset(&action.sa_mask);
