@@ -200,9 +200,15 @@ static bool writer_can_write(const struct aof_writer *w) {
 
 /* The loop repeats only after a retry, when more frames were buffered meanwhile. */
 static void writer_write_now(struct aof_writer *w) {
-    while (writer_can_write(w) && writer_begin_write(w) &&
-           writer_end_write(w, io_fs_write(w->fs, w->fd, buf_bytes(&w->flight), w->offset)))
+    while (writer_can_write(w)) {
+        io_file_block_begin(w->io);
+        bool is_written = writer_begin_write(w) &&
+                          writer_end_write(w, io_fs_write(w->fs, w->fd, buf_bytes(&w->flight), w->offset));
+        io_file_block_end(w->io);
+        if (!is_written)
+            return;
         w->ops->on_progress(w);
+    }
 }
 
 void aof_writer_write(struct aof_writer *w) {
@@ -228,9 +234,13 @@ void aof_writer_sync_now(struct aof_writer *w) {
 
 /* Starts a background write with its fsync. */
 static void writer_start_write(struct aof_writer *w) {
-    if (!writer_can_write(w) || !writer_begin_write(w))
+    if (!writer_can_write(w))
         return;
-    w->is_writing = true;
+    io_file_block_begin(w->io); /* a store to the mapped tail table blocks on a frozen file system */
+    w->is_writing = writer_begin_write(w);
+    io_file_block_end(w->io);
+    if (!w->is_writing)
+        return;
     w->write_begun_ns = io_now_ns(w->io);
     w->write = (struct io_file_op){
         .kind = IO_FILE_WRITE_FSYNC,

@@ -1,10 +1,10 @@
-/* disk_stall.h: detects background file operations that neither complete nor fail.
+/* disk_stall.h: detects file operations that neither complete nor fail.
  *
  * An operation that has run for disk-stall-timeout counts as a persistence error until it returns: it is logged, INFO
  * shows it, and admission refuses writes with MISCONF (docs/HOSTS.md).
  *
- * Invariant: only shard 0 writes this state. `is_stalled` publishes no other data and is written only when it
- * changes, so any thread may read it for each command. */
+ * Invariant: each field has one writer and publishes no other data. `is_stalled` and its neighbours are written at
+ * most once per sample or tick, so any thread may read them for each command. */
 #pragma once
 
 #include <stdatomic.h>
@@ -15,12 +15,19 @@ struct server;
 
 /* The state of one kind of persistence. All zeros is the initial state. */
 struct disk_stall {
+    /* Written by the main thread. */
     atomic_bool is_stalled;
-    int64_t pending_ms; /* shard 0: age of the oldest running operation at the last tick; 0: none */
+    _Atomic int64_t pending_ms; /* age of the oldest running operation at the last sample; 0: none */
+    /* Written by shard 0. */
+    _Atomic int64_t timeout_ms;
+    atomic_bool owns_snapshot_io; /* snapshot workers currently work for this kind */
 };
 
-/* Updates server->aof_stall and server->rdb_stall. On shard 0, once per tick. */
+/* Publishes what disk_stall_monitor needs from shard 0. Before the shards start, then on shard 0 once per tick. */
 void disk_stall_tick(struct server *server);
+
+/* Samples all file I/O until every shard has closed. On the main thread, because a disk can block any shard. */
+void disk_stall_monitor(struct server *server);
 
 /* Any thread. */
 static inline bool disk_stall_is_active(const struct disk_stall *stall) {

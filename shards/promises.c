@@ -66,8 +66,9 @@ void promises_keep(struct shard *shard, unsigned from, uint64_t durable) {
 }
 
 void promises_tick(struct shard *shard) {
-    if (atomic_load_explicit(&shard->server->log_fault, memory_order_relaxed) == ERR_OK ||
-        shard_log_is_always(shard))
+    bool is_failing = atomic_load_explicit(&shard->server->log_fault, memory_order_relaxed) != ERR_OK ||
+                      disk_stall_is_active(&shard->server->aof_stall);
+    if (!is_failing || shard_log_is_always(shard))
         return;
     for (unsigned from = 0; from < shard->server->shard_count; from++)
         promises_release(&shard->promises.from[from], UINT64_MAX, true);

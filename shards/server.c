@@ -172,6 +172,7 @@ void server_end_shard(struct shard *shard) {
         server_say_unsaved(shard);
     pthread_mutex_lock(&server->start_mutex);
     shard->is_open = false;
+    pthread_cond_broadcast(&server->start_changed);
     pthread_mutex_unlock(&server->start_mutex);
     loop_close(shard);
 }
@@ -276,6 +277,7 @@ static unsigned server_create_threads(struct server *server) {
 int server_run(struct server *server) {
     if (recovery_is_needed(server))
         server_prepare_recovery(server);
+    disk_stall_tick(server);
     unsigned thread_count = server_create_threads(server);
     bool ok = server_wait_started(server);
     if (ok)
@@ -287,6 +289,8 @@ int server_run(struct server *server) {
     server->may_serve = true;
     pthread_cond_broadcast(&server->start_changed);
     pthread_mutex_unlock(&server->start_mutex);
+    if (ok)
+        disk_stall_monitor(server);
     for (unsigned i = 0; i < thread_count; i++)
         pthread_join(server->shards[i]->thread, NULL);
     io_worker_free(server->errand_worker);

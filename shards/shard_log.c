@@ -40,7 +40,7 @@ bool shard_log_holds_replies(const struct shard *shard) {
 /* Under everysec and no, reads continue while the AOF cannot be written. */
 static bool log_holds_reads(const struct shard_log *log) {
     return log->sync == AOF_SYNC_ALWAYS ||
-           (!log->is_leaving &&
+           (!log->is_leaving && !disk_stall_is_active(&log->shard->server->aof_stall) &&
             atomic_load_explicit(&log->shard->server->log_fault, memory_order_relaxed) == ERR_OK);
 }
 

@@ -18,6 +18,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdarg.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <sys/socket.h>
 #include <time.h>
@@ -256,7 +257,20 @@ void io_file_submit(struct io *io, struct io_file_op *op) {
 }
 
 int64_t io_file_busy_ns(const struct io *io, enum io_file_queue queue) {
-    return io->pool ? io_pool_busy_ns(io->pool, queue) : 0;
+    if (!io->pool)
+        return 0;
+    int64_t since_ns = atomic_load_explicit(&io->blocked_since_ns, memory_order_relaxed);
+    int64_t blocked_ns = queue == IO_QUEUE_AOF && since_ns ? io__monotonic_ns() - since_ns : 0;
+    int64_t worker_ns = io_pool_busy_ns(io->pool, queue);
+    return blocked_ns > worker_ns ? blocked_ns : worker_ns;
+}
+
+void io_file_block_begin(struct io *io) {
+    atomic_store_explicit(&io->blocked_since_ns, io__monotonic_ns(), memory_order_relaxed);
+}
+
+void io_file_block_end(struct io *io) {
+    atomic_store_explicit(&io->blocked_since_ns, 0, memory_order_relaxed);
 }
 
 /* ---- shared by the backends ---- */

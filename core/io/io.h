@@ -216,6 +216,10 @@ void io_file_submit(struct io *io, struct io_file_op *op);
 /* How long the queue's current operation has been running; 0 when idle, and in a simulation. Any thread. */
 int64_t io_file_busy_ns(const struct io *io, enum io_file_queue queue);
 
+/* Bracket synchronous AOF I/O, so that io_file_busy_ns counts it for IO_QUEUE_AOF. One thread at a time; no nesting. */
+void io_file_block_begin(struct io *io);
+void io_file_block_end(struct io *io);
+
 /* Yields the CPU to the thread that carries out what was submitted:
  * with one processor for both, an fsync would else wait until all of the turn's replies are sent. May be called in
  * the middle of a turn, before its first io_stream_send. `waiter_count` replies wait for the disk; if they are many

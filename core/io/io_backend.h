@@ -33,10 +33,11 @@ struct io {
     struct io_pool *pool; /* NULL if the backend has file_submit */
     uint64_t turn; /* number of polls so far, counted from 1; a stream whose sent_turn equals it has sent */
     uint64_t syscalls;
-    int64_t now_ns;       /* monotonic clock of the last poll */
-    int64_t wall_ms;      /* wall clock of the last poll */
-    int64_t wall_read_ns; /* when the real wall clock was read last, on the monotonic clock, */
-    int64_t wall_read_ms; /* and what it said */
+    int64_t now_ns;                   /* monotonic clock of the last poll */
+    int64_t wall_ms;                  /* wall clock of the last poll */
+    int64_t wall_read_ns;             /* when the real wall clock was read last, on the monotonic clock, */
+    int64_t wall_read_ms;             /* and what it said */
+    _Atomic int64_t blocked_since_ns; /* see io_file_block_begin; 0: not blocked. Publishes no other data */
 };
 
 /* Bits of io_stream.flags. The first group means the same everywhere. */

@@ -47,6 +47,31 @@ def test_a_stall_is_reported_and_ends_with_the_operation(new_server, point, shar
     assert f"{name} I/O is no longer stalled" in server.log()
 
 
+@pytest.mark.parametrize("shards", [1, 4])
+def test_a_shard_blocked_in_an_aof_write_is_reported(new_server, shards):
+    args = {"appendonly": "yes", "enable-debug-command": "yes", "visiting": "no", "disk-stall-timeout": 1000}
+    server = new_server(program=program(), shards=shards, args=args)
+    writer, *others = [server.client() for _ in range(2 * shards)]
+    assert all(client("PING") == "PONG" for client in others)
+    assert writer("DEBUG", "FAILPOINT", "log_write", "hang") == "OK"
+    writer.send("SET", "b", 1)  # on shard 0
+    wait_until(lambda: "AOF I/O is stalled" in server.log())
+    if shards > 1:
+        for client in others:
+            client.send("SET", "b", 2)
+        wait_until(lambda: any(not client.is_silent() and is_misconf(client.reply()) for client in others))
+    server.kill()
+
+
+def test_a_reply_held_by_a_stalled_rewrite_becomes_misconf(new_server):
+    _, client = start_hanging(new_server, "manifest_fsync", {"appendonly": "yes", "appendfsync": "no"}, shards=4)
+    assert "started" in client("BGREWRITEAOF")
+    wait_until(lambda: int(persistence_info(client)["aof_pending_io_ms"]) > 200)
+    assert is_misconf(client.pipeline(("CONFIG", "SET", "disk-stall-timeout", 1000), ("SET", "key", 2))[1])
+    assert client("GET", "key") in (b"1", b"2")
+    assert client("DEBUG", "FAILPOINT", "manifest_fsync", "off") == "OK"
+
+
 def test_a_write_that_waits_for_the_final_snapshot_gets_misconf(new_server):
     server, client = start_hanging(new_server, "snapshot_write", {"save": "3600 1", "disk-stall-timeout": 0}, shards=4)
     server.process.terminate()
