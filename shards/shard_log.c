@@ -195,7 +195,9 @@ void shard_log_put_place(struct log_slot *slot, struct bytes effects) {
 
 uint64_t shard_log_fill_place(struct shard *shard, struct log_slot *slot) {
     uint64_t seq = slot->seq;
-    bool must_wait = slot->frame.is_always || !shard->log->is_leaving;
+    bool is_read = slot->payload.len == 0;
+    bool must_wait =
+        slot->frame.is_always || (is_read ? log_holds_reads(shard->log) : !shard->log->is_leaving);
     log_give_up_place(shard->log, slot);
     return must_wait ? seq : 0;
 }
@@ -314,7 +316,8 @@ static uint64_t log_seen_ticket(struct shard *shard, const struct request *r) {
 uint64_t shard_log_end(struct shard *shard, const struct request *r) {
     struct shard_log *log = shard->log;
     bool has_own_frame = log->is_own_frame;
-    bool has_written = has_own_frame || shard->engine.effects.len != log->seen;
+    bool has_effects = shard->engine.effects.len != log->seen;
+    bool has_written = has_own_frame || has_effects;
     uint64_t seq = log->last_seq + 1;
     if (has_own_frame)
         seq = log_end_own(log, r);
@@ -322,8 +325,8 @@ uint64_t shard_log_end(struct shard *shard, const struct request *r) {
         log_see_effects(log);
     if (log->is_leaving || log_newest(log) <= log->acked)
         return 0;
-    if (has_written && !request_may_write(r) && !log_holds_reads(log))
-        return 0; /* a read that expired a key */
+    if (has_written && !(has_effects && request_may_write(r)) && !log_holds_reads(log))
+        return 0; /* a read that expired a key, or a write that changed nothing */
     uint64_t ticket = has_written ? log_write_ticket(shard, r, seq) : log_seen_ticket(shard, r);
     if (ticket) {
         shard_set_add(&log->interested, r->to.coordinator);

@@ -94,6 +94,8 @@ def test_a_failed_store_to_the_tail_table_is_a_write_error(new_server, crash_log
     os.truncate(table, 0)
     assert client("MSET", "a", 1, "b", 2).code == "MISCONF"
     assert client("GET", "k") == b"old"
+    for keys in ((), ("k", "a", "b")):  # scripts that only read are answered, as in Redis
+        assert client("EVAL", "redis.call('MGET', 'a', 'b') return redis.call('GET', 'k')", len(keys), *keys) == b"old"
     os.truncate(table, size)
     deadline = time.monotonic() + 30
     while client("SET", "k", "new") != "OK":
