@@ -142,7 +142,8 @@ static void loop_resume(struct shard *shard) {
     while ((node = link_pop_front(&shard->resume)) != NULL)
         link_push_back(&waiting, node);
     while ((node = link_pop_front(&waiting)) != NULL)
-        conn_resume(CONTAINER_OF(node, struct conn, paused_link));
+        if (!atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
+            conn_resume(CONTAINER_OF(node, struct conn, paused_link));
 }
 
 /* Step 4. A visited shard's replies are in our inbox at once; running them now saves a turn. */

@@ -304,8 +304,8 @@ static bool route_must_stall(struct shard *shard, struct conn *conn, const struc
 /* Nothing behind a barrier is routed before it is answered: commands that wait, and those that change who may log in.
  * Commands that read streams wait only if they say so. */
 static bool route_is_barrier(const struct request *r) {
-    if (r->command->id == COMMAND_CLIENT_KILL) /* it may close its own connection */
-        return true;
+    if (r->command->id == COMMAND_CLIENT_KILL || r->command->id == COMMAND_SHUTDOWN)
+        return true; /* they may close their own connection */
     if (r->command->flags & CMD_ADMIN)
         return r->command->scope == SCOPE_NODE &&
                (r->command->parent == COMMAND_ACL || r->command->id == COMMAND_CONFIG_SET);

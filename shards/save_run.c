@@ -76,9 +76,9 @@ static void run_over(struct shard *shard, struct save_run *run) {
     bool ok = run->fault == ERR_OK;
     bool must_stop = save_note_end(shard, run);
     if (run->wish.kind == SAVE_FINAL && must_stop) {
+        server_stop(shard->server); /* first, so that the caller is not resumed */
         if (run->wish.caller != NULL)
             parked_answer(shard, run->wish.caller); /* nothing: its connection ends */
-        server_stop(shard->server);
     } else if (run->wish.kind == SAVE_FINAL) {
         run_answer(shard, run, "ERR Errors trying to SHUTDOWN. Check logs.", NULL);
         (void)server_cancel_stop_signal(shard->server);

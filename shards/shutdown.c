@@ -113,9 +113,9 @@ static void stop_begin(struct shard *shard, struct stop *stop) {
     if (!shutdown_may_begin(server, stop->options)) {
         stop_refuse(shard, stop);
     } else if (!shutdown_must_save(server, stop->options)) {
-        if (stop->caller) /* no reply but the end of its connection: an empty one settles its place */
+        server_stop(server); /* first, so that the caller is not resumed */
+        if (stop->caller)    /* no reply but the end of its connection: an empty one settles its place */
             parked_answer(shard, stop->caller);
-        server_stop(server);
     } else if (!save_and_stop(shard, stop->caller, (stop->options & CONFIG_SHUTDOWN_FORCE) != 0)) {
         stop_refuse(shard, stop);
     }

@@ -189,6 +189,16 @@ def test_replies_that_wait_for_the_aof_are_sent_and_shutdown_keeps_earlier_write
     assert own.start().client()("DBSIZE") == 400
 
 
+@pytest.mark.parametrize("option", ["NOSAVE", "SAVE"])
+def test_commands_behind_shutdown_do_not_run(server, new_server, option):
+    own = new_server(shards=server.shards, backend=server.backend, args={"appendonly": "yes"})
+    client = own.client()
+    assert client("SET", "a", 1) == "OK"
+    assert replies(half_close(client, f"SHUTDOWN {option}\r\nPING\r\nDEL a\r\n".encode())) == []
+    assert own.wait_for_exit() == 0
+    assert own.start().client()("GET", "a") == b"1"
+
+
 def test_the_idle_timeout_spares_slow_readers_and_unblocked_clients(server, admin):
     admin("SETRANGE", "big", 2 * BIG, "x")
     blocked = [server.client() for _ in range(20)]
