@@ -66,7 +66,11 @@ static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
         return;
     }
     shard->holder = waiter;
-    bool is_answered = run_request_unlocked(shard, &p->request, &p->reply, &p->ticket);
+    bool is_answered = true;
+    if (run_make_room(shard, &p->request, &p->reply))
+        is_answered = run_request_unlocked(shard, &p->request, &p->reply, &p->ticket);
+    else if (p->request.log_slot)
+        (void)shard_log_fill_place(shard, p->request.log_slot);
     shard->holder = NULL;
     locks_leave(&shard->locks, waiter);
     if (is_answered)

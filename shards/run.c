@@ -84,11 +84,9 @@ bool run_request_unlocked(struct shard *shard, const struct request *r, struct b
     return !x.is_deferred && !x.needs_global_txn;
 }
 
-/* A request from the inbox was admitted before the commands ahead of it had run, so the owner checks maxmemory again.
- * False: it is refused, and the error is in `out`. One part of a multi-shard command is never refused. */
-static bool run_make_room(struct shard *shard, const struct request *r, struct buf *out) {
-    bool is_from_inbox = r->to.coordinator != shard->index || shard->running != NULL;
-    if (!(r->command->flags & CMD_DENYOOM) || !is_from_inbox || evict_loop_make_room(shard) || r->to.fanout)
+bool run_make_room(struct shard *shard, const struct request *r, struct buf *out) {
+    bool has_waited = r->to.coordinator != shard->index || shard->running || shard->holder;
+    if (!(r->command->flags & CMD_DENYOOM) || !has_waited || evict_loop_make_room(shard) || r->to.fanout)
         return true;
     struct resp_out reply;
     resp_out_init(&reply, out, r->proto);

@@ -14,3 +14,7 @@ bool run_request(struct shard *shard, const struct request *request, struct buf 
 /* The same for a request whose keys are known to be free (a parked one whose turn has come). */
 bool run_request_unlocked(struct shard *shard, const struct request *request, struct buf *out,
                           uint64_t *ticket_out);
+
+/* Checks maxmemory again for a request that waited in the inbox or for a key lock after its admission. False: it is
+ * refused, and the error is appended to `out`. One part of a multi-shard command is never refused. */
+bool run_make_room(struct shard *shard, const struct request *request, struct buf *out);

@@ -478,6 +478,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     evict_loop_publish_change(shard);
     shard->tracking.changed_by = 0;
     engine->stats.dirty += lend->dirty;
+    bool is_write = lend->is_write;
     if (shard->log && lend->log_slot)
         shard_log_put_place(lend->log_slot, buf_bytes(&lend->effects));
     txn_serve(shard, lend);
@@ -498,6 +499,8 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     } else {
         txn_lend_free(lend);
     }
+    if (is_write && engine->config->maxmemory != 0 && !evict_loop_is_spared(shard))
+        evict_loop_keep(shard); /* admission has evicted on the coordinator only */
     locks_run_ready(shard, &shard->locks);
 }
 

@@ -53,6 +53,25 @@ def test_writes_are_refused_when_nothing_can_be_evicted(server, kind, policy, de
     assert any("OOM" in error for error in errors(replies))
 
 
+@pytest.mark.parametrize("appendonly", ["no", "yes"])
+def test_writes_that_waited_for_a_key_lock_are_refused(server, new_server, appendonly):
+    client = new_server(shards=server.shards, backend=server.backend, args={"appendonly": appendonly}).client()
+    client.pipeline(*[("SET", "b", 1)] * 200)
+    maxmemory = limit(client, "noeviction", 2 * MB)
+    client.pipeline(("RENAME", "b", "a"), *(("SETRANGE", "a", i * MB, "x") for i in range(16)))
+    assert used_memory(client) < maxmemory + 3 * MB
+    assert client("DEL", "a") == 1
+
+
+def test_cross_shard_transactions_evict_on_the_shard_that_grows(server):
+    client = server.client()
+    maxmemory = limit(client, "allkeys-lru", 4 * MB)
+    script = "return redis.call('SETRANGE', KEYS[1], 200000, 'x')"
+    client.pipeline(*(("SET", i, 1) for i in range(2000)))
+    client.pipeline(*(("EVAL", script, 2, f"{{a}}{i}", f"{{b}}{i}") for i in range(100)))
+    assert client("EXISTS", *(f"{{a}}{i}" for i in range(100))) * 200000 < maxmemory + MB
+
+
 def test_keys_of_another_shard_are_evicted_before_a_write_is_refused(server):
     client = server.client()
     client.pipeline(*(("SET", f"{{c}}{i}", VALUE, "EX", 1000) for i in range(80)))
