@@ -97,14 +97,14 @@ def test_aof_can_be_truncated_to_a_timestamp(new_server, set_clock):
         server.start(shards=shards)
         assert server.client()("MSET", "day", day, "other", day) == "OK"
         assert server.terminate() == 0
-    folder = server.folder / "appendonlydir"
-    assert "No later time" in tool("--cut-aof", now + 4 * DAY, folder)
+    data_dir = server.data_dir / "appendonlydir"
+    assert "No later time" in tool("--cut-aof", now + 4 * DAY, data_dir)
     for day in (2, 1, 0):
-        assert ".whole" in tool("--cut-aof", now + day * DAY + 3600, folder)
-        assert "All is well" in tool("--check-aof", folder)
+        assert ".whole" in tool("--cut-aof", now + day * DAY + 3600, data_dir)
+        assert "All is well" in tool("--check-aof", data_dir)
         set_clock(day * DAY)
         server.start()
         assert server.client()("MGET", "day", "other") == [b"%d" % day] * 2
         assert server.terminate() == 0
-    assert "begins later" in tool("--cut-aof", now - DAY, folder, code=1)
-    assert "Unix time" in tool("--cut-aof", "yesterday", folder, code=2)
+    assert "begins later" in tool("--cut-aof", now - DAY, data_dir, code=1)
+    assert "Unix time" in tool("--cut-aof", "yesterday", data_dir, code=2)

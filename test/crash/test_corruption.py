@@ -27,18 +27,18 @@ def make_aof(new_server, seed, commands=120, policy="always", shards=2):
         if policy == "everysec" and number % (commands // 3) == 0:
             time.sleep(1.1)
     server.kill()
-    for path in aof_files(server.folder):
+    for path in aof_files(server.data_dir):
         path.write_bytes(path.read_bytes().rstrip(b"\0"))
     return server, sent
 
 
-def aof_files(folder):
-    return sorted(path for path in folder.glob("appendonlydir/*") if path.is_file() and path.suffix != ".tails")
+def aof_files(data_dir):
+    return sorted(path for path in data_dir.glob("appendonlydir/*") if path.is_file() and path.suffix != ".tails")
 
 
-def try_start(new_server, folder, shards=3):
+def try_start(new_server, data_dir, shards=3):
     """Starts on a copy of the directory; returns (contents, server), or (None, server log) if startup fails."""
-    server = new_server(start=False, shards=shards, args={"appendonly": "yes", "appendfsync": "always"}, folder=folder)
+    server = new_server(start=False, shards=shards, args={"appendonly": "yes", "appendfsync": "always"}, data_dir=data_dir)
     server.start(wait=False)
     if server._wait_until_ready():
         return contents(server.client()), server
@@ -50,13 +50,13 @@ def try_start(new_server, folder, shards=3):
 
 
 def copy_of(server, tmp_path, name):
-    folder = tmp_path / name
-    shutil.copytree(server.folder, folder, ignore=shutil.ignore_patterns("sock", "server.log"))
-    return folder
+    data_dir = tmp_path / name
+    shutil.copytree(server.data_dir, data_dir, ignore=shutil.ignore_patterns("sock", "server.log"))
+    return data_dir
 
 
-def check_outcome(new_server, folder, sent, what):
-    found, rest = try_start(new_server, folder)
+def check_outcome(new_server, data_dir, sent, what):
+    found, rest = try_start(new_server, data_dir)
     if found is None:
         assert len(rest.strip().splitlines()) >= 2, f"{what}: startup failed without an error message"
         return "refused"
@@ -74,18 +74,18 @@ def check_outcome(new_server, folder, sent, what):
 def test_aof_truncated_near_its_end(new_server, tmp_path, seed, long):
     server, sent = make_aof(new_server, seed, policy="everysec")
     outcomes = {}
-    for path in aof_files(server.folder):
+    for path in aof_files(server.data_dir):
         if path.suffix == ".manifest":
             continue
         size = path.stat().st_size
         step = max(1, int(7 / long))
         for cut in range(1, min(size, 160), step):
-            folder = copy_of(server, tmp_path, f"{path.name}-{cut}")
-            with open(folder / "appendonlydir" / path.name, "r+b") as file:
+            data_dir = copy_of(server, tmp_path, f"{path.name}-{cut}")
+            with open(data_dir / "appendonlydir" / path.name, "r+b") as file:
                 file.truncate(size - cut)
-            outcome = check_outcome(new_server, folder, sent, f"{path.name} cut by {cut}")
+            outcome = check_outcome(new_server, data_dir, sent, f"{path.name} cut by {cut}")
             outcomes[outcome] = outcomes.get(outcome, 0) + 1
-            shutil.rmtree(folder)
+            shutil.rmtree(data_dir)
     print(outcomes)
     assert outcomes.get("cut", 0) > 0, "with everysec, a torn tail must be truncated, not rejected"
 
@@ -95,28 +95,28 @@ def test_aof_truncated_near_its_end(new_server, tmp_path, seed, long):
 def test_overwritten_tail(new_server, tmp_path, seed, filling):
     server, sent = make_aof(new_server, seed, policy="everysec")
     rng = random.Random(seed)
-    for path in aof_files(server.folder):
+    for path in aof_files(server.data_dir):
         if path.suffix == ".manifest":
             continue
         size = path.stat().st_size
         for length in (1, 5, 30, 100, min(700, size)):
-            folder = copy_of(server, tmp_path, f"{path.name}-{length}")
-            with open(folder / "appendonlydir" / path.name, "r+b") as file:
+            data_dir = copy_of(server, tmp_path, f"{path.name}-{length}")
+            with open(data_dir / "appendonlydir" / path.name, "r+b") as file:
                 file.seek(size - length)
                 file.write(filling * length if filling else bytes(rng.randrange(256) for _ in range(length)))
-            check_outcome(new_server, folder, sent, f"{path.name} overwritten for {length}")
-            shutil.rmtree(folder)
+            check_outcome(new_server, data_dir, sent, f"{path.name} overwritten for {length}")
+            shutil.rmtree(data_dir)
 
 
 @pytest.mark.slow
 def test_trailing_zeros_are_not_corruption(new_server, tmp_path, seed):
     """A file that was preallocated, or whose size reached the disk before its data."""
     server, sent = make_aof(new_server, seed)
-    for path in aof_files(server.folder):
+    for path in aof_files(server.data_dir):
         if path.suffix != ".manifest":
             with open(path, "ab") as file:
                 file.write(bytes(5000))
-    found, rest = try_start(new_server, server.folder)
+    found, rest = try_start(new_server, server.data_dir)
     assert found is not None, rest
     assert prefix_length(Model(), sent, found) == len(sent)
 
@@ -127,15 +127,15 @@ def test_a_bit_flip_never_silently_changes_data(new_server, tmp_path, seed, long
     rng = random.Random(seed)
     outcomes = {}
     for i in range(int(60 * long)):
-        path = rng.choice(aof_files(server.folder))
-        folder = copy_of(server, tmp_path, f"flip{i}")
+        path = rng.choice(aof_files(server.data_dir))
+        data_dir = copy_of(server, tmp_path, f"flip{i}")
         data = bytearray(path.read_bytes())
         bit = rng.randrange(len(data) * 8)
         data[bit // 8] ^= 1 << (bit % 8)
-        (folder / "appendonlydir" / path.name).write_bytes(data)
-        outcome = check_outcome(new_server, folder, sent, f"{path.name}, bit {bit} (seed {seed})")
+        (data_dir / "appendonlydir" / path.name).write_bytes(data)
+        outcome = check_outcome(new_server, data_dir, sent, f"{path.name}, bit {bit} (seed {seed})")
         outcomes[outcome] = outcomes.get(outcome, 0) + 1
-        shutil.rmtree(folder)
+        shutil.rmtree(data_dir)
     print(outcomes)
     assert outcomes.get("refused", 0) + outcomes.get("cut", 0) > 0
 
@@ -143,22 +143,22 @@ def test_a_bit_flip_never_silently_changes_data(new_server, tmp_path, seed, long
 @pytest.mark.slow
 def test_a_missing_file_is_detected(new_server, tmp_path, seed):
     server, sent = make_aof(new_server, seed)
-    for path in aof_files(server.folder):
-        folder = copy_of(server, tmp_path, f"without-{path.name}")
-        (folder / "appendonlydir" / path.name).unlink()
-        before = {p.name: p.read_bytes() for p in aof_files(folder)}
-        found, rest = try_start(new_server, folder)
+    for path in aof_files(server.data_dir):
+        data_dir = copy_of(server, tmp_path, f"without-{path.name}")
+        (data_dir / "appendonlydir" / path.name).unlink()
+        before = {p.name: p.read_bytes() for p in aof_files(data_dir)}
+        found, rest = try_start(new_server, data_dir)
         assert found is None, f"started without {path.name}, with {len(found)} keys"
         assert path.name in rest or "manifest" in rest, f"the error does not name the missing file:\n{rest}"
-        assert {p.name: p.read_bytes() for p in aof_files(folder)} == before, "the failed start modified the files"
+        assert {p.name: p.read_bytes() for p in aof_files(data_dir)} == before, "the failed start modified the files"
 
 
 @pytest.mark.slow
 def test_unrelated_files_are_not_modified(new_server, seed):
     server, sent = make_aof(new_server, seed)
-    unrelated = server.folder / "appendonlydir" / "appendonly.aof.99.0-of-2.seg"
+    unrelated = server.data_dir / "appendonlydir" / "appendonly.aof.99.0-of-2.seg"
     unrelated.write_bytes(b"not mine")
-    found, rest = try_start(new_server, server.folder)
+    found, rest = try_start(new_server, server.data_dir)
     assert found is not None, rest
     assert prefix_length(Model(), sent, found) == len(sent)
     assert unrelated.read_bytes() == b"not mine"
@@ -169,12 +169,12 @@ def test_files_of_another_server_are_refused(new_server, tmp_path, seed):
     """A segment replaced by its counterpart from another AOF is not loaded."""
     first, sent = make_aof(new_server, seed, commands=80)
     second, _ = make_aof(new_server, seed + 1, commands=80)
-    segments = [path for path in aof_files(first.folder) if path.suffix != ".manifest"]
-    other = second.folder / "appendonlydir" / segments[0].name
+    segments = [path for path in aof_files(first.data_dir) if path.suffix != ".manifest"]
+    other = second.data_dir / "appendonlydir" / segments[0].name
     assert other.exists()
-    folder = copy_of(first, tmp_path, "swapped")
-    shutil.copy(other, folder / "appendonlydir" / segments[0].name)
-    found, rest = try_start(new_server, folder)
+    data_dir = copy_of(first, tmp_path, "swapped")
+    shutil.copy(other, data_dir / "appendonlydir" / segments[0].name)
+    found, rest = try_start(new_server, data_dir)
     assert found is None or prefix_length(Model(), sent, found) is not None
 
 
@@ -182,13 +182,13 @@ def test_files_of_another_server_are_refused(new_server, tmp_path, seed):
 def test_corruption_in_the_middle_is_rejected(new_server, tmp_path, seed):
     """Data that was known to be durable must never be truncated silently."""
     server, _ = make_aof(new_server, seed, commands=200)
-    for path in aof_files(server.folder):
+    for path in aof_files(server.data_dir):
         if path.suffix == ".manifest":
             continue
-        folder = copy_of(server, tmp_path, f"middle-{path.name}")
+        data_dir = copy_of(server, tmp_path, f"middle-{path.name}")
         data = bytearray(path.read_bytes())
         data[len(data) // 4] ^= 0x20
-        (folder / "appendonlydir" / path.name).write_bytes(data)
-        found, rest = try_start(new_server, folder)
+        (data_dir / "appendonlydir" / path.name).write_bytes(data)
+        found, rest = try_start(new_server, data_dir)
         assert found is None, f"started with {len(found)} keys although {path.name} is damaged in its first half"
         assert path.name in rest, f"the error does not name the file:\n{rest}"

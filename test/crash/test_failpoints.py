@@ -125,7 +125,7 @@ def test_aof_write_error_rejects_writes_until_it_clears(failpoint_server, action
 
 
 def files(server):
-    return {path.name for path in (server.folder / "appendonlydir").iterdir()}
+    return {path.name for path in (server.data_dir / "appendonlydir").iterdir()}
 
 
 @pytest.mark.parametrize("times", [1, 4])
@@ -303,7 +303,7 @@ def test_a_failed_snapshot_keeps_the_previous_one(failpoint_server, failpoint, a
     assert "could not be saved" in server.log()
     refused = client("SET", "a", 1)
     assert refused.code == "MISCONF" and "persist to disk" in refused
-    kept = server.folder / "dump.rdb"
+    kept = server.data_dir / "dump.rdb"
     is_old = failpoint != "folder_fsync"  # otherwise the new file exists, but the rename may not be durable
     before = kept.read_bytes()
     assert client("SAVE") == "OK"
@@ -403,7 +403,7 @@ def tear_tail(server):
     def generation(path):
         return int(path.name.split(".")[2])
 
-    segments = list((server.folder / "appendonlydir").glob("*.seg"))
+    segments = list((server.data_dir / "appendonlydir").glob("*.seg"))
     for path in segments:
         if generation(path) == max(map(generation, segments)):
             path.write_bytes(path.read_bytes() + b"#half a fr")
@@ -452,7 +452,7 @@ def test_a_crash_at_each_step_of_a_snapshot(failpoint_server, failpoint, step):
     last = 20 if failpoint == "folder_fsync" else 10
     assert check_rounds(client, last) == last
     assert client("SAVE") == "OK"
-    assert [path.name for path in server.folder.glob("*.rdb*")] == ["dump.rdb"]
+    assert [path.name for path in server.data_dir.glob("*.rdb*")] == ["dump.rdb"]
 
 
 def test_release_builds_have_no_failpoints(new_server):

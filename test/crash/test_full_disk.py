@@ -16,7 +16,7 @@ VALUE = "v" * 20000
 
 
 @pytest.fixture
-def folder(tmp_path):
+def data_dir(tmp_path):
     done = subprocess.run(["mount", "-t", "tmpfs", "-o", "size=8m", "tmpfs", str(tmp_path)], capture_output=True, text=True, check=False)
     if done.returncode != 0:
         pytest.skip(f"mount: {done.stderr.strip()}")
@@ -42,9 +42,9 @@ def fill(client, begin):
 
 
 @pytest.mark.parametrize("policy", ["everysec", "always"])
-def test_a_full_disk_refuses_writes_and_loses_none(new_server, folder, policy):
-    (folder / "spare").write_bytes(bytes(SPARE_BYTES))
-    server = new_server(shards=2, folder=folder, args={"appendonly": "yes", "appendfsync": policy, "auto-aof-rewrite-percentage": 0})
+def test_a_full_disk_refuses_writes_and_loses_none(new_server, data_dir, policy):
+    (data_dir / "spare").write_bytes(bytes(SPARE_BYTES))
+    server = new_server(shards=2, data_dir=data_dir, args={"appendonly": "yes", "appendfsync": policy, "auto-aof-rewrite-percentage": 0})
     client, other = server.client(), server.client()
     acked = fill(client, 0)
     assert other("SET", "a", 1).code == "MISCONF"
@@ -53,7 +53,7 @@ def test_a_full_disk_refuses_writes_and_loses_none(new_server, folder, policy):
     assert "started" in other("BGREWRITEAOF")  # also runs out of space, which must do no harm
     wait_until(lambda: persistence_info(other)["aof_rewrite_in_progress"] == "0")
     assert persistence_info(other)["aof_last_bgrewrite_status"] == "err"
-    (folder / "spare").unlink()
+    (data_dir / "spare").unlink()
     wait_until(lambda: other("SET", "a", 1) == "OK")
     assert other("WAITAOF", 1, 0, 0) == [1, 0]
     server.kill()
@@ -67,22 +67,22 @@ def test_a_full_disk_refuses_writes_and_loses_none(new_server, folder, policy):
     assert fill(client, 0) > acked // 2, "the failed rewrite must release its disk space"
 
 
-def test_a_snapshot_on_a_full_disk_keeps_the_previous_one(new_server, folder):
-    server = new_server(shards=2, folder=folder, args={"save": "3600 1", "rdbcompression": "no"})
+def test_a_snapshot_on_a_full_disk_keeps_the_previous_one(new_server, data_dir):
+    server = new_server(shards=2, data_dir=data_dir, args={"save": "3600 1", "rdbcompression": "no"})
     client = server.client()
     for number in range(100):
         assert client("SET", f"key{number}", f"{number:20000}") == "OK"
     assert client("SAVE") == "OK"
     for number in range(100, 450):
         assert client("SET", f"key{number}", f"{number:20000}") == "OK"
-    (folder / "spare").write_bytes(bytes(SPARE_BYTES))
+    (data_dir / "spare").write_bytes(bytes(SPARE_BYTES))
     assert client("SAVE").code == "ERR"
     assert client("SET", "a", 1) == "OK"
     assert "started" in client("BGSAVE")
     wait_until(lambda: persistence_info(client)["rdb_last_bgsave_status"] == "err")
     assert client("SET", "a", 1).code == "MISCONF"
     assert client("SHUTDOWN") == "ERR Errors trying to SHUTDOWN. Check logs."
-    assert sorted(path.name for path in folder.iterdir()) == ["dump.rdb", "server.log", "spare"]
+    assert sorted(path.name for path in data_dir.iterdir()) == ["dump.rdb", "server.log", "spare"]
     server.kill()
     server.start()
     assert server.client()("DBSIZE") == 100

@@ -29,7 +29,7 @@ def keys_with_prefix(found, prefix):
 
 def remove_tail_tables(server):
     """Makes recovery truncate at the last common epoch marker, as after a power cut."""
-    for path in server.folder.glob("appendonlydir/*.tails"):
+    for path in server.data_dir.glob("appendonlydir/*.tails"):
         path.unlink()
 
 
@@ -60,14 +60,14 @@ def test_data_loss_is_detected(history_program, new_server, seed):
     """The checker reports acknowledged writes that are missing."""
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "everysec"})
     with CrashCheck(history_program, server, "counters", seed >> 2) as crash_check:
-        segment = max(server.folder.glob("appendonlydir/*.seg"))
+        segment = max(server.data_dir.glob("appendonlydir/*.seg"))
         size = segment.stat().st_size
         deadline = time.monotonic() + 60
         while segment.stat().st_size < size + 20000:
             assert time.monotonic() < deadline
             time.sleep(0.01)
         server.kill()
-        shutil.rmtree(server.folder / "appendonlydir")
+        shutil.rmtree(server.data_dir / "appendonlydir")
         server.start()
         assert "BROKEN" in crash_check.verify()
 
@@ -256,8 +256,8 @@ def test_aof_can_be_enabled_at_runtime(new_server):
 def test_a_second_server_in_the_same_directory_is_refused_or_harmless(new_server):
     server = new_server(shards=2, args={"appendonly": "yes", "appendfsync": "always"})
     server.client()("SET", "k", "v")
-    second = new_server(start=False, shards=2, args={"appendonly": "yes"}, folder=server.folder)
-    second.log_path = server.folder / "second.log"
+    second = new_server(start=False, shards=2, args={"appendonly": "yes"}, data_dir=server.data_dir)
+    second.log_path = server.data_dir / "second.log"
     second.start(wait=False)
     time.sleep(0.7)
     if second.is_alive():

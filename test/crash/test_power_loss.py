@@ -43,12 +43,12 @@ def stop_threads(process):
 
 
 class Disk:
-    """An ext4 image, mounted at `folder` between power cuts."""
+    """An ext4 image, mounted at `data_dir` between power cuts."""
 
     def __init__(self, parent_dir):
         self.image = parent_dir / "disk"
-        self.folder = parent_dir / "mounted"
-        self.folder.mkdir()
+        self.data_dir = parent_dir / "mounted"
+        self.data_dir.mkdir()
         with open(self.image, "wb") as image:
             image.truncate(DISK_BYTES)
         self.run("mkfs.ext4", "-q", "-F", str(self.image))
@@ -67,14 +67,14 @@ class Disk:
         """Mounts a copy of the image: another mount namespace may still hold the shut-down file system of the original."""
         self.run("cp", "--sparse=always", str(self.image), f"{self.image}.copy")
         os.replace(f"{self.image}.copy", self.image)
-        self.run("mount", "-o", "loop", str(self.image), str(self.folder))
+        self.run("mount", "-o", "loop", str(self.image), str(self.data_dir))
         self.is_mounted = True
 
     def cut(self, process):
         """Cuts the power and kills the process, if one is given."""
         if process is not None and process.poll() is None:
             stop_threads(process)
-        handle = os.open(self.folder, os.O_RDONLY)
+        handle = os.open(self.data_dir, os.O_RDONLY)
         try:
             fcntl.ioctl(handle, SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
         except OSError as error:
@@ -88,7 +88,7 @@ class Disk:
         """Unmounts the image. io_uring workers may keep files open briefly after their process exits."""
         deadline = time.monotonic() + 20
         while self.is_mounted:
-            done = subprocess.run(["umount", str(self.folder)], capture_output=True, text=True, check=False)
+            done = subprocess.run(["umount", str(self.data_dir)], capture_output=True, text=True, check=False)
             self.is_mounted = done.returncode != 0
             assert not self.is_mounted or time.monotonic() < deadline, done.stderr
             if self.is_mounted:
@@ -98,9 +98,9 @@ class Disk:
 class FsyncProbe(threading.Thread):
     """Measures the longest fsync, including one in progress. The everysec loss window depends on it."""
 
-    def __init__(self, folder):
+    def __init__(self, data_dir):
         super().__init__(daemon=True)
-        self.file = open(folder / "probe", "ab", buffering=0)
+        self.file = open(data_dir / "probe", "ab", buffering=0)
         self.slowest = 0
         self.started_at = None
         self.should_stop = False
@@ -151,7 +151,7 @@ def new_disk_server(disk, new_server, tmp_path, seed):
     rng = random.Random(seed)
 
     def make(policy, shards=None, **args):
-        server = new_server(shards=shards or rng.choice(SHARDS), backend=rng.choice(BACKENDS), folder=disk.folder, start=False,
+        server = new_server(shards=shards or rng.choice(SHARDS), backend=rng.choice(BACKENDS), data_dir=disk.data_dir, start=False,
                             args={"appendonly": "yes", "appendfsync": policy, **args})
         server.log_path = tmp_path / "server.log"
         return server.start()
@@ -164,14 +164,14 @@ def new_disk_server(disk, new_server, tmp_path, seed):
 
 def test_a_power_cut_discards_unsynced_data(disk):
     """Validates the simulation on which the other tests rely."""
-    (disk.folder / "synced").write_text("x")
-    subprocess.run(["sync", str(disk.folder / "synced")], check=True)
-    (disk.folder / "unsynced").write_text("x")
+    (disk.data_dir / "synced").write_text("x")
+    subprocess.run(["sync", str(disk.data_dir / "synced")], check=True)
+    (disk.data_dir / "unsynced").write_text("x")
     disk.cut(None)
     disk.unmount()
     disk.mount()
-    assert (disk.folder / "synced").read_text() == "x"
-    assert not (disk.folder / "unsynced").exists() or (disk.folder / "unsynced").read_text() == ""
+    assert (disk.data_dir / "synced").read_text() == "x"
+    assert not (disk.data_dir / "unsynced").exists() or (disk.data_dir / "unsynced").read_text() == ""
 
 
 @pytest.mark.slow
@@ -184,7 +184,7 @@ def test_state_after_a_power_cut_is_consistent_with_the_history(history_program,
     server = new_disk_server(policy)
     for number, load in enumerate(pick_workloads(rng, int(os.environ.get("BASALT_CUTS", cuts)))):
         with CrashCheck(history_program, server, load, rng.getrandbits(30)) as crash_check:
-            probe = FsyncProbe(disk.folder)
+            probe = FsyncProbe(disk.data_dir)
             probe.start()
             time.sleep(rng.uniform(0.1, seconds_max))
             cut_at = time.monotonic()
@@ -213,7 +213,7 @@ def test_a_power_cut_during_a_long_script_loses_at_most_two_seconds(disk, new_di
     """While a script occupies one shard, no common epoch marker covers the writes that other shards acknowledge."""
     server = new_disk_server("everysec", shards=2, **{"busy-reply-threshold": "30000"})
     writer = client_on_other_thread(server, "key", "k2")
-    probe = FsyncProbe(disk.folder)
+    probe = FsyncProbe(disk.data_dir)
     probe.start()
     answered = []
     begins_at = time.monotonic() + new_disk_server.rng.uniform(1.2, 2.2)

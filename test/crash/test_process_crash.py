@@ -72,7 +72,7 @@ def test_a_lost_page_cache_is_detected_without_a_reboot(new_server, seed, lost):
     server = start(new_server, policy="no")
     client = server.client()
     commands = write(client, seed, 20)
-    earlier = {path: path.read_bytes() for name in lost for path in server.folder.glob(f"appendonlydir/{name}")}
+    earlier = {path: path.read_bytes() for name in lost for path in server.data_dir.glob(f"appendonlydir/{name}")}
     assert len(earlier) == len(lost)
     for number in range(100):
         commands.append(("SET", f"later{number}", "v"))
@@ -89,7 +89,7 @@ def test_a_failed_store_to_the_tail_table_is_a_write_error(new_server, crash_log
     server = new_server(shards=2, args={"appendonly": "yes", "crash-log-enabled": crash_log})
     client = server.client()
     assert client("SET", "k", "old") == "OK"
-    table, = server.folder.glob("appendonlydir/*.tails")
+    table, = server.data_dir.glob("appendonlydir/*.tails")
     size = table.stat().st_size
     os.truncate(table, 0)
     assert client("MSET", "a", 1, "b", 2).code == "MISCONF"

@@ -160,7 +160,7 @@ def test_secrets_are_not_logged(new_server):
 
 def test_config_rewrite_keeps_users(new_server):
     server = new_server(shards=2, start=False)
-    conf = server.folder / "my.conf"
+    conf = server.data_dir / "my.conf"
     conf.write_text("# mine\nuser anna on >x ~a* +get (~b* +set)\nuser default on nopass ~* &* +@all -flushdb\n")
     command = server.command
     server.command = lambda: [command()[0], str(conf), *command()[1:]]
@@ -181,7 +181,7 @@ def test_config_rewrite_keeps_users(new_server):
 
 def test_an_aclfile_is_read_and_written(new_server):
     server = new_server(shards=2, start=False, args={"aclfile": "users.acl"})
-    path = server.folder / "users.acl"
+    path = server.data_dir / "users.acl"
     path.write_text("user anna on >x ~a* +@all\n\nuser ben on nopass +ping\n")
     path.chmod(0o600)
     server.start()
@@ -215,7 +215,7 @@ def test_an_aclfile_is_read_and_written(new_server):
 def test_invalid_user_definitions_fail_startup(new_server, args, text, why):
     server = new_server(shards=1, start=False, args={name: value.split() for name, value in args.items()})
     if text is not None:
-        (server.folder / "users.acl").write_text(text)
+        (server.data_dir / "users.acl").write_text(text)
     server.start(wait=False)
     assert server.wait_for_exit() == 1
     assert why in server.log()

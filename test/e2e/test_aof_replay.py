@@ -49,7 +49,7 @@ def dataset(client):
 @pytest.mark.parametrize("peer", ["redis-8.8", "valkey-9.1"])
 def test_a_peer_aof_gives_the_data_that_the_peer_held(stopped, peer):
     expected = dict(map(ast.literal_eval, (RECORDED / f"{peer}-writes.txt").read_text().splitlines()))
-    path = shutil.copy(RECORDED / f"{peer}-writes.aof", stopped.folder / "appendonly.aof")
+    path = shutil.copy(RECORDED / f"{peer}-writes.aof", stopped.data_dir / "appendonly.aof")
     tool("--check-aof", path)
     assert dataset(stopped.start().client()) == expected
 
@@ -57,13 +57,13 @@ def test_a_peer_aof_gives_the_data_that_the_peer_held(stopped, peer):
 def test_a_duplicate_xadd_stays_a_duplicate_after_its_window(new_server):
     """Redis 8.8 logs the duplicate too, with the ID *."""
     server = new_server(start=False, args=AOF)
-    (server.folder / "appendonly.aof").write_bytes(commands("XADD s IDMP p i 1-0 f v", "XADD s IDMP p i * f v", "XADD s 2-0 f v"))
+    (server.data_dir / "appendonly.aof").write_bytes(commands("XADD s IDMP p i 1-0 f v", "XADD s IDMP p i * f v", "XADD s 2-0 f v"))
     assert [entry[0] for entry in server.start().client().do("XRANGE s - +")] == [b"1-0", b"2-0"]
 
 
 def test_commands_after_the_preamble_of_a_base_are_replayed(stopped):
     """Redis 7 adopts the single AOF of an older version as its base, and adds an empty incremental file."""
-    directory = stopped.folder / "appendonlydir"
+    directory = stopped.data_dir / "appendonlydir"
     directory.mkdir()
     (directory / "appendonly.aof").write_bytes(rdb(b"REDIS0009", b"\0" + string(b"a") + string(b"1")) + commands("SET b 2"))
     (directory / "appendonly.aof.1.incr.aof").touch()
@@ -74,7 +74,7 @@ def test_commands_after_the_preamble_of_a_base_are_replayed(stopped):
 # ---- refused commands ----
 
 def aof_files(server):
-    return {path: path.read_bytes() for path in server.folder.rglob("appendonly.aof*")}
+    return {path: path.read_bytes() for path in server.data_dir.rglob("appendonly.aof*")}
 
 
 def assert_refused(server, path, line, offline_tools=(), remedy="BGREWRITEAOF"):
@@ -82,8 +82,8 @@ def assert_refused(server, path, line, offline_tools=(), remedy="BGREWRITEAOF"):
     before = aof_files(server)
     server.start(wait=False)
     assert server.wait_for_exit() == 1
-    export = server.folder / "export.rdb"
-    outputs = [server.log_since_start(), tool("--export-rdb", export, "--dir", server.folder, "--appendonly", "yes", code=1)]
+    export = server.data_dir / "export.rdb"
+    outputs = [server.log_since_start(), tool("--export-rdb", export, "--dir", server.data_dir, "--appendonly", "yes", code=1)]
     outputs += [tool(name, path.parent if path.suffix == ".seg" else path, code=1) for name in offline_tools]
     message = f"{path.name}: cannot replay the command at offset {before[path].index(commands(line))} ({' '.join(line.split()[:2])})"
     for output in outputs:
@@ -95,20 +95,20 @@ def assert_refused(server, path, line, offline_tools=(), remedy="BGREWRITEAOF"):
                                   "EVAL return 0", "XGROUP NEWSUBCOMMAND s g", "CLUSTER FLUSHSLOT 1", "RESTORE k 0 text"])
 def test_an_unsupported_command_stops_the_start(new_server, line):
     server = new_server(start=False, args=AOF)
-    path = server.folder / "appendonly.aof"
+    path = server.data_dir / "appendonly.aof"
     path.write_bytes(commands("SET a 1") + b"#TS:1\r\n" + commands(line, "SET b 2"))
     assert_refused(server, path, line, ("--check-aof", "--fix-aof"))
 
 
 def test_a_failing_command_in_multi_stops_the_start(stopped):
-    path = stopped.folder / "appendonly.aof"
+    path = stopped.data_dir / "appendonly.aof"
     path.write_bytes(commands("MULTI", "SET a 1", "LPUSH a 1", "SET b 2", "EXEC"))
     assert_refused(stopped, path, "LPUSH a 1")
 
 
 def test_too_few_databases_stop_the_start(new_server):
     server = new_server(start=False, args=AOF)
-    path = server.folder / "appendonly.aof"
+    path = server.data_dir / "appendonly.aof"
     path.write_bytes(commands("SELECT 16", "SET a 1"))
     assert_refused(server, path, "SELECT 16", remedy="'databases'")
 
@@ -155,7 +155,7 @@ def listpack(*items):
 
 
 def load_rdb(server, data):
-    (server.folder / "dump.rdb").write_bytes(data)
+    (server.data_dir / "dump.rdb").write_bytes(data)
     return server.start(args={"appendonly": "no"}).client()
 
 
@@ -178,7 +178,7 @@ def test_rdb_saved_during_a_valkey_slot_import(stopped):
 
 def test_restore_accepts_a_zero_checksum(stopped):
     payload = b"\0" + string(b"v") + struct.pack("<H", 14)
-    (stopped.folder / "appendonly.aof").write_bytes(encode("RESTORE", "a", 0, payload + bytes(8), "ABSTTL"))
+    (stopped.data_dir / "appendonly.aof").write_bytes(encode("RESTORE", "a", 0, payload + bytes(8), "ABSTTL"))
     client = stopped.start().client()
     assert client("RESTORE", "b", 0, payload + bytes(8)) == "OK"
     assert "checksum" in client("RESTORE", "c", 0, payload + b"\1" + bytes(7))
@@ -189,7 +189,7 @@ def record(program, name):
     with Server(program=program, args={**AOF, "appendfsync": "always"}) as peer:
         client = peer.client()
         peer_writes.run_scenarios(client, peer_writes.COMMON + (peer_writes.VALKEY if "valkey" in name else peer_writes.REDIS))
-        shutil.copy(next(peer.folder.glob("appendonlydir/*.incr.aof")), RECORDED / f"{name}-writes.aof")
+        shutil.copy(next(peer.data_dir.glob("appendonlydir/*.incr.aof")), RECORDED / f"{name}-writes.aof")
         (RECORDED / f"{name}-writes.txt").write_text("".join(f"{item!r}\n" for item in dataset(client).items()))
 
 

@@ -30,7 +30,7 @@ def wait_for_rewrite(client, seconds=30):
 
 
 def files(server):
-    return sorted(path.name for path in (server.folder / "appendonlydir").iterdir())
+    return sorted(path.name for path in (server.data_dir / "appendonlydir").iterdir())
 
 
 def test_a_rewritten_aof_restores_the_same_data(new_server, seed):

@@ -84,8 +84,8 @@ def test_redirect(server, target_resp):
         assert f" redir={number} ".encode() in client("CLIENT", "INFO")
         client("GET", "k")
         writer("SET", "k", "v")
-        told = target.read()
-        assert told == ([b"message", b"__redis__:invalidate", [b"k"]] if target_resp == 2 else [b"invalidate", [b"k"]])
+        invalidated = target.read()
+        assert invalidated == ([b"message", b"__redis__:invalidate", [b"k"]] if target_resp == 2 else [b"invalidate", [b"k"]])
         writer("FLUSHALL")
         assert target.read()[-1] is None
 
@@ -116,8 +116,8 @@ def test_tracking_table_is_bounded(server):
     known = int(info_dict(observer("INFO"))["tracking_total_keys"])
     assert 0 < known
     client("PING")
-    told = [key for push in client.pushes for key in push[1]]
-    assert len(told) == len(set(told)) == 200 - known and set(told) <= keys
+    invalidated = [key for push in client.pushes for key in push[1]]
+    assert len(invalidated) == len(set(invalidated)) == 200 - known and set(invalidated) <= keys
 
 
 @pytest.mark.parametrize("limit", [1, 5])
@@ -127,8 +127,8 @@ def test_lowering_the_table_limit_applies_immediately(server, limit):
     keys = {b"k%d" % i for i in range(30)}
     client.pipeline(*(("GET", key) for key in keys))
     observer("CONFIG", "SET", "tracking-table-max-keys", limit)
-    told = {client.read()[1][0] for _ in range(len(keys) - limit)}
-    assert told < keys
+    invalidated = {client.read()[1][0] for _ in range(len(keys) - limit)}
+    assert invalidated < keys
     assert info_dict(observer("INFO"))["tracking_total_keys"] == str(limit)
 
 
@@ -169,12 +169,12 @@ def test_bcast_sends_each_key_once_per_loop_iteration(server):
     client, writer = server.client(3), server.client()
     client("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "a", "PREFIX", "b")
     writer.pipeline(*(("INCR", f"{letter}{i % 3}") for i in range(30) for letter in "abc"))
-    told = set()
-    while len(told) < 6:
+    invalidated = set()
+    while len(invalidated) < 6:
         push = client.read()
         assert sorted(push[1]) == push[1] and len({key[:1] for key in push[1]}) == 1
-        told |= set(push[1])
-    assert told == {b"%c%d" % (letter, i) for letter in b"ab" for i in range(3)}
+        invalidated |= set(push[1])
+    assert invalidated == {b"%c%d" % (letter, i) for letter in b"ab" for i in range(3)}
     assert info_dict(writer("INFO"))["tracking_total_prefixes"] == "2"
 
 

@@ -55,7 +55,7 @@ def words_of_script(path):
 
 def used():
     names = set()
-    sources = [words_of_python(path) for folder in ("e2e", "compat", "crash") for path in (TEST / folder).glob("*.py")
+    sources = [words_of_python(path) for directory in ("e2e", "compat", "crash") for path in (TEST / directory).glob("*.py")
                if path != Path(__file__)]
     sources += [words_of_script(path) for path in (TEST / "compat/scripts").glob("*.txt")]
     for source in sources:

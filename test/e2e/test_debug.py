@@ -71,7 +71,7 @@ def test_reloading_a_corrupt_snapshot_exits_and_keeps_the_file(new_server):
     client = server.client()
     client("SET", "k", "needle")
     assert client("SAVE") == "OK"
-    file = server.folder / "dump.rdb"
+    file = server.data_dir / "dump.rdb"
     damaged = file.read_bytes().replace(b"needle", b"noodle")
     file.write_bytes(damaged)
     client.send("DEBUG", "RELOAD", "NOSAVE")

@@ -107,7 +107,7 @@ def test_an_unreadable_aof_fails_startup(new_server):
     server = new_server(shards=2, args={"appendonly": "yes"})
     fill(server)
     assert server.terminate() == 0
-    segment = next(server.folder.glob("appendonlydir/*0-of-2.seg"))
+    segment = next(server.data_dir.glob("appendonlydir/*0-of-2.seg"))
     data = bytearray(segment.read_bytes())
     data[0] ^= 1
     segment.write_bytes(data)
@@ -123,4 +123,4 @@ def test_a_port_conflict_is_detected_before_loading(new_server):
     other.start(wait=False)
     assert other.wait_for_exit() == 1
     assert "Failed listening on port" in other.log()
-    assert not (other.folder / "appendonlydir").exists()
+    assert not (other.data_dir / "appendonlydir").exists()

@@ -66,7 +66,7 @@ def expected():
 def test_files_of_newer_servers(new_server, expected, name):
     is_aof = name.endswith(".aof")
     server = new_server(start=False, shards=2, args={**DEBUG, "appendonly": "yes" if is_aof else "no"})
-    shutil.copy(FIXTURES / name, server.folder / ("appendonly.aof" if is_aof else "dump.rdb"))
+    shutil.copy(FIXTURES / name, server.data_dir / ("appendonly.aof" if is_aof else "dump.rdb"))
     server.start()
     assert describe(server.client()) == expected[name.split("-")[0]]
 
@@ -76,7 +76,7 @@ def test_files_of_newer_servers(new_server, expected, name):
 def test_unsupported_types_are_named_in_the_error(new_server, name, why):
     """Startup fails and leaves the file intact."""
     server = new_server(start=False, shards=2)
-    path = server.folder / "dump.rdb"
+    path = server.data_dir / "dump.rdb"
     shutil.copy(FIXTURES / name, path)
     server.start(wait=False)
     assert server.wait_for_exit() == 1
@@ -88,7 +88,7 @@ def test_idempotent_stream_entries_in_an_aof(new_server):
     """Redis 8.6 logs them with their assigned IDs."""
     server = new_server(start=False, args={"appendonly": "yes"})
     lines = [("XADD", "s", "IDMP", "p", "one", "1-1", "a", "b"), ("XADD", "s", "IDMPAUTO", "p", "1-2", "a", "b")]
-    (server.folder / "appendonly.aof").write_bytes(b"".join(encode(*line) for line in lines))
+    (server.data_dir / "appendonly.aof").write_bytes(b"".join(encode(*line) for line in lines))
     server.start()
     assert server.client()("XRANGE", "s", "-", "+") == [[b"1-1", [b"a", b"b"]], [b"1-2", [b"a", b"b"]]]
 
@@ -114,18 +114,18 @@ def test_basalt_loads_peer_files(new_server, program):
         fill(client, known & commands_of(client))
         assert client("SAVE") == "OK"
         wanted = describe(client, incomparable_digests(program))
-        directories = [other.folder / "grown", other.folder / "rewritten"]
-        shutil.copytree(other.folder / "appendonlydir", directories[0])
+        directories = [other.data_dir / "grown", other.data_dir / "rewritten"]
+        shutil.copytree(other.data_dir / "appendonlydir", directories[0])
         rewrite(client)
-        shutil.copytree(other.folder / "appendonlydir", directories[1])
-        for folder in (None, *directories):
-            server = new_server(start=False, shards=3, args={**DEBUG, "appendonly": "yes" if folder else "no"})
-            if folder:
-                shutil.copytree(folder, server.folder / "appendonlydir")
+        shutil.copytree(other.data_dir / "appendonlydir", directories[1])
+        for data_dir in (None, *directories):
+            server = new_server(start=False, shards=3, args={**DEBUG, "appendonly": "yes" if data_dir else "no"})
+            if data_dir:
+                shutil.copytree(data_dir, server.data_dir / "appendonlydir")
             else:
-                shutil.copy(other.folder / "dump.rdb", server.folder)
+                shutil.copy(other.data_dir / "dump.rdb", server.data_dir)
             server.start()
-            assert describe(server.client(), incomparable_digests(program)) == wanted, folder
+            assert describe(server.client(), incomparable_digests(program)) == wanted, data_dir
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
@@ -140,11 +140,11 @@ def test_peer_loads_basalt_files(new_server, tmp_path, program):
     assert client("SAVE") == "OK"
     wanted = describe(client)
     assert server.terminate() == 0
-    tool("--export-aof", tmp_path / "log", "--dir", server.folder, "--appendonly", "yes")
+    tool("--export-aof", tmp_path / "log", "--dir", server.data_dir, "--appendonly", "yes")
     for appendonly in ("no", "yes"):
         other = Server(program=program, args={**DEBUG, "appendonly": appendonly})
-        shutil.copy(server.folder / "dump.rdb", other.folder)
-        shutil.copytree(tmp_path / "log", other.folder / "appendonlydir")
+        shutil.copy(server.data_dir / "dump.rdb", other.data_dir)
+        shutil.copytree(tmp_path / "log", other.data_dir / "appendonlydir")
         with other:
             assert describe(other.client()) == wanted, appendonly
 
@@ -157,16 +157,16 @@ def record_fixtures(program, name):
         client = other.client()
         fill(client, known & commands_of(client), is_fixture=True)
         client("SAVE")
-        shutil.copy(other.folder / "dump.rdb", FIXTURES / f"{name}.rdb")
+        shutil.copy(other.data_dir / "dump.rdb", FIXTURES / f"{name}.rdb")
         rewrite(client)
-        path, = (other.folder / "appendonlydir").glob("*.base.aof")
+        path, = (other.data_dir / "appendonlydir").glob("*.base.aof")
         shutil.copy(path, FIXTURES / f"{name}.aof")
         for kind, command in (("array", "ARSET numbers 0 1 two 3.5"), ("vectors", "VADD points VALUES 2 1 2 here")):
             client("FLUSHALL")
             client("FUNCTION", "FLUSH")
             if client.do(command) == 1 or kind == "array" and client("ARLEN", "numbers") == 3:
                 client("SAVE")
-                shutil.copy(other.folder / "dump.rdb", FIXTURES / f"{name}-{kind}.rdb")
+                shutil.copy(other.data_dir / "dump.rdb", FIXTURES / f"{name}-{kind}.rdb")
 
 
 if __name__ == "__main__":

@@ -52,28 +52,28 @@ def test_invalid_rename_command_fails_startup(tmp_path, line, why):
 
 def test_config_get_dir_returns_the_working_directory(new_server):
     server = new_server(shards=2)
-    assert server.client()("CONFIG", "GET", "dir") == [b"dir", os.path.realpath(server.folder).encode()]
+    assert server.client()("CONFIG", "GET", "dir") == [b"dir", os.path.realpath(server.data_dir).encode()]
 
 
 def test_pid_file_is_created_and_removed(new_server):
     server = new_server(shards=2, args={"pidfile": "its.pid"})
-    path = server.folder / "its.pid"
+    path = server.data_dir / "its.pid"
     assert int(path.read_text()) == server.process.pid
     assert server.terminate() == 0
     assert not path.exists()
 
 
 @contextlib.contextmanager
-def daemonized(folder):
+def daemonized(data_dir):
     """Runs a daemonized server and provides its process and a connection."""
     port = free_port()
-    command = [program_under_test(), "--port", str(port), "--bind", "127.0.0.1", "--daemonize", "yes", "--dir", str(folder), "--save", "",
-               "--appendonly", "no", "--pidfile", str(folder / "pid"), "--logfile", str(folder / "log"), "--shards", "2",
+    command = [program_under_test(), "--port", str(port), "--bind", "127.0.0.1", "--daemonize", "yes", "--dir", str(data_dir), "--save", "",
+               "--appendonly", "no", "--pidfile", str(data_dir / "pid"), "--logfile", str(data_dir / "log"), "--shards", "2",
                "--enable-debug-command", "yes"]
     assert subprocess.run(command, timeout=20).returncode == 0
-    pid = int(wait_until(lambda: (folder / "pid").exists() and (folder / "pid").read_text()))
+    pid = int(wait_until(lambda: (data_dir / "pid").exists() and (data_dir / "pid").read_text()))
     try:
-        wait_until(lambda: "Ready to accept" in (folder / "log").read_text())
+        wait_until(lambda: "Ready to accept" in (data_dir / "log").read_text())
         with Client(port) as client:
             yield pid, client
     finally:

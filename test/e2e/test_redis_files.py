@@ -46,7 +46,7 @@ def fill(client, seed, count=1500):
 class Files:
     """Files written by Redis: a snapshot, and an AOF with half of its data in the incremental file."""
 
-    def __init__(self, folder, seed):
+    def __init__(self, data_dir, seed):
         with redis_server(args={**DEBUG, "appendonly": "yes"}) as redis:
             client = redis.client(timeout=60)
             fill(client, seed)
@@ -65,11 +65,11 @@ class Files:
             assert client("SAVE") == "OK"
             self.digest = client("DEBUG", "DIGEST")
             redis.kill()
-            shutil.copy(redis.folder / "dump.rdb", folder)
-            shutil.copytree(redis.folder / "appendonlydir", folder / "appendonlydir")
-        self.folder = folder
-        self.snapshot = folder / "dump.rdb"
-        self.log = folder / "appendonlydir"
+            shutil.copy(redis.data_dir / "dump.rdb", data_dir)
+            shutil.copytree(redis.data_dir / "appendonlydir", data_dir / "appendonlydir")
+        self.data_dir = data_dir
+        self.snapshot = data_dir / "dump.rdb"
+        self.log = data_dir / "appendonlydir"
 
 
 @pytest.fixture(scope="module")
@@ -80,17 +80,17 @@ def files(tmp_path_factory, request):
 def load_in_redis(path, functions=()):
     """Loads a snapshot in Redis, checks its functions and returns the digest."""
     redis = redis_server(args=DEBUG)
-    shutil.copy(path, redis.folder / "dump.rdb")
+    shutil.copy(path, redis.data_dir / "dump.rdb")
     with redis:
         client = redis.client(timeout=60)
         assert [client("FCALL", name, 0) for name in functions] == [name.encode() for name in functions]
         return client("DEBUG", "DIGEST")
 
 
-def load_aof_in_redis(folder):
+def load_aof_in_redis(data_dir):
     """Loads an AOF in Redis, which continues to append to it, and returns the digest."""
     redis = redis_server(args={**DEBUG, "appendonly": "yes"})
-    shutil.copytree(folder, redis.folder / "appendonlydir")
+    shutil.copytree(data_dir, redis.data_dir / "appendonlydir")
     with redis:
         digest = redis.client(timeout=60)("DEBUG", "DIGEST")
         redis.client()("SET", "more", 1)
@@ -104,7 +104,7 @@ def load_aof_in_redis(folder):
 @pytest.mark.parametrize("shards,backend", [(1, "io_uring"), (3, "epoll")])
 def test_a_snapshot_is_loaded(new_server, files, shards, backend):
     server = new_server(start=False, shards=shards, backend=backend, args=DEBUG)
-    shutil.copy(files.snapshot, server.folder)
+    shutil.copy(files.snapshot, server.data_dir)
     server.start()
     client = server.client()
     assert client("DEBUG", "DIGEST") == files.digest
@@ -120,7 +120,7 @@ def test_a_snapshot_is_loaded(new_server, files, shards, backend):
 @pytest.mark.parametrize("shards", (1, 3))
 def test_a_redis_aof_is_imported(new_server, files, tmp_path, shards):
     server = new_server(start=False, shards=shards, args={**DEBUG, "appendonly": "yes"})
-    shutil.copytree(files.log, server.folder / "appendonlydir")
+    shutil.copytree(files.log, server.data_dir / "appendonlydir")
     server.start()
     assert server.client()("DEBUG", "DIGEST") == files.digest
     for number in range(2):
@@ -130,19 +130,19 @@ def test_a_redis_aof_is_imported(new_server, files, tmp_path, shards):
         server.start(shards=2)
         assert server.client()("DEBUG", "DIGEST") == digest
         assert [server.client()("FCALL", name, 0) for name in ("older", "newer")] == [b"older", b"newer"]
-    kept = next((server.folder / "appendonlydir").glob("redis.*"))
+    kept = next((server.data_dir / "appendonlydir").glob("redis.*"))
     assert {p.name: p.read_bytes() for p in kept.iterdir()} == {p.name: p.read_bytes() for p in files.log.iterdir()}
     assert server.terminate() == 0
-    before = {p: p.read_bytes() for p in server.folder.rglob("*.seg")}
+    before = {p: p.read_bytes() for p in server.data_dir.rglob("*.seg")}
     out = tmp_path / "export.rdb"
-    tool("--export-rdb", out, "--dir", server.folder, "--appendonly", "yes", "--shards", shards)
-    assert before == {p: p.read_bytes() for p in server.folder.rglob("*.seg")}
+    tool("--export-rdb", out, "--dir", server.data_dir, "--appendonly", "yes", "--shards", shards)
+    assert before == {p: p.read_bytes() for p in server.data_dir.rglob("*.seg")}
     assert load_in_redis(out, ("older", "newer")) == digest
-    folder = tmp_path / "appendonlydir"
-    tool("--export-aof", folder, "--dir", server.folder, "--appendonly", "yes", "--shards", shards)
-    assert load_aof_in_redis(folder) == digest
-    tool("--export-aof", folder, "--dir", server.folder, "--appendonly", "yes", code=1)
-    assert "All is well" in tool("--check-rdb", out) and "All is well" in tool("--check-aof", server.folder / "appendonlydir")
+    data_dir = tmp_path / "appendonlydir"
+    tool("--export-aof", data_dir, "--dir", server.data_dir, "--appendonly", "yes", "--shards", shards)
+    assert load_aof_in_redis(data_dir) == digest
+    tool("--export-aof", data_dir, "--dir", server.data_dir, "--appendonly", "yes", code=1)
+    assert "All is well" in tool("--check-rdb", out) and "All is well" in tool("--check-aof", server.data_dir / "appendonlydir")
 
 
 def test_a_single_file_aof_with_a_torn_tail(new_server, files):
@@ -150,14 +150,14 @@ def test_a_single_file_aof_with_a_torn_tail(new_server, files):
     base, = files.log.glob("*.base.rdb")
     commands, = files.log.glob("*.incr.aof")
     server = new_server(start=False, shards=2, args={**DEBUG, "appendonly": "yes"})
-    old = server.folder / "appendonly.aof"
+    old = server.data_dir / "appendonly.aof"
     text = base.read_bytes() + commands.read_bytes()
     old.write_bytes(text + b"*1\r\n$5\r\nMULTI\r\n*1\r\n$8\r\nFLUSHALL\r\n")
     assert "cut off" in tool("--check-aof", old, code=1)
     server.start(wait=False, args={"aof-load-truncated": "no"})
     assert server.wait_for_exit() == 1
     assert "aof-load-truncated is no" in server.log_since_start()
-    assert not list(server.folder.glob("appendonlydir/*"))
+    assert not list(server.data_dir.glob("appendonlydir/*"))
     server.start(args={"aof-load-truncated": "yes"})
     assert server.client()("DEBUG", "DIGEST") == files.digest
     tool("--fix-aof", old)
@@ -167,18 +167,18 @@ def test_a_single_file_aof_with_a_torn_tail(new_server, files):
 def test_a_snapshot_seeds_a_new_aof(new_server, files):
     """Enabling appendonly in the configuration file and restarting keeps the data."""
     server = new_server(start=False, shards=2, args={**DEBUG, "appendonly": "yes"})
-    shutil.copy(files.snapshot, server.folder)
+    shutil.copy(files.snapshot, server.data_dir)
     server.start()
     assert server.client()("DEBUG", "DIGEST") == files.digest
     server.kill()
-    (server.folder / "dump.rdb").unlink()
+    (server.data_dir / "dump.rdb").unlink()
     server.start()
     assert server.client()("DEBUG", "DIGEST") == files.digest
 
 
 def test_a_corrupt_snapshot_fails_startup(new_server, files):
     server = new_server(start=False, shards=2)
-    path = server.folder / "dump.rdb"
+    path = server.data_dir / "dump.rdb"
     whole = files.snapshot.read_bytes()
     middle = len(whole) // 2
     flipped = whole[:middle] + bytes([whole[middle] ^ 1]) + whole[middle + 1:]
@@ -201,7 +201,7 @@ def test_legacy_value_encodings(new_server):
         body = path.read_bytes()
         records += body[:1] + text(path.name.encode()) + body[1:]
     server = new_server(start=False, shards=2, args=DEBUG)
-    path = server.folder / "dump.rdb"
+    path = server.data_dir / "dump.rdb"
     path.write_bytes(b"REDIS0009\xfe\x00" + records + b"\xff" + bytes(8))
     server.start()
     assert server.client()("DEBUG", "DIGEST") == load_in_redis(path)
@@ -212,13 +212,13 @@ def test_functions_survive_a_snapshot_and_a_rewrite(new_server):
     client = server.client()
     assert client("FUNCTION", "LOAD", LIBRARY.format("kept")) == b"kept"
     assert client("SAVE") == "OK"
-    load_in_redis(server.folder / "dump.rdb", ("kept",))
+    load_in_redis(server.data_dir / "dump.rdb", ("kept",))
     assert client("BGREWRITEAOF")
     deadline = time.monotonic() + 30
     while info_dict(client("INFO", "persistence"))["aof_rewrite_in_progress"] != "0":
         assert time.monotonic() < deadline
         time.sleep(0.01)
     assert server.terminate() == 0
-    assert list(server.folder.glob("appendonlydir/*.base.rdb"))
+    assert list(server.data_dir.glob("appendonlydir/*.base.rdb"))
     server.start()
     assert server.client()("FCALL", "kept", 0) == b"kept"

@@ -21,7 +21,7 @@ def wait_for_line(server, text, seconds=10):
 def test_a_signal_uses_its_configured_shutdown_options(new_server):
     server = new_server(shards=2, args={"shutdown-on-sigterm": "save", "dbfilename": "taken.rdb"})
     client = server.client()
-    (server.folder / "taken.rdb").mkdir()  # makes the save fail
+    (server.data_dir / "taken.rdb").mkdir()  # makes the save fail
     server.process.send_signal(signal.SIGTERM)
     wait_for_line(server, "Error trying to save the DB, can't exit.")
     assert client("PING") == "PONG"

@@ -25,7 +25,7 @@ class RdbReader:
         self.client = self.server.client(timeout=60)
 
     def read(self, path):
-        shutil.copy(path, self.server.folder / "dump.rdb")
+        shutil.copy(path, self.server.data_dir / "dump.rdb")
         self.client("SELECT", 0)
         assert self.client("DEBUG", "RELOAD", "NOSAVE") == "OK", self.server.log()
         return self.client
@@ -63,7 +63,7 @@ def wait_for_save(client, seconds=30):
 
 
 def dump(server):
-    return server.folder / "dump.rdb"
+    return server.data_dir / "dump.rdb"
 
 
 def test_every_type_is_read_by_redis(server, rdb_reader, seed):
@@ -196,7 +196,7 @@ def test_flush_aborts_a_running_save(pair):
 def test_writes_are_rejected_after_a_failed_save(pair):
     client = pair.client()
     client("SET", "a", 1)
-    os.mkdir(pair.folder / "there.rdb")  # the file cannot be renamed over a folder
+    os.mkdir(pair.data_dir / "there.rdb")  # the file cannot be renamed over a directory
     client("CONFIG", "SET", "dbfilename", "there.rdb")
     assert client("CONFIG", "SET", "save", "3600 1") == "OK"
     assert isinstance(client("SAVE"), Error)
@@ -215,7 +215,7 @@ def test_writes_are_rejected_after_a_failed_save(pair):
     client("CONFIG", "SET", "stop-writes-on-bgsave-error", "yes", "dbfilename", "other.rdb")
     assert client("SAVE") == "OK"
     assert client("SET", "a", 5) == "OK"
-    assert not list(pair.folder.glob("*.tmp"))
+    assert not list(pair.data_dir.glob("*.tmp"))
 
 
 @pytest.mark.parametrize("how", ["SAVE", "NOSAVE", "SIGTERM"])

@@ -37,7 +37,7 @@ def test_a_killed_server_can_rebind_its_port_immediately(new_server):
     for _ in range(10):
         server.process.kill()
         server.process.wait()
-        server.process = subprocess.Popen(server.command(), cwd=server.folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        server.process = subprocess.Popen(server.command(), cwd=server.data_dir, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         for line in server.process.stdout:
             assert b"Failed listening" not in line
             if b"Ready to accept" in line:
@@ -53,10 +53,10 @@ def test_no_logo_without_a_terminal(new_server):
 
 def test_a_rotated_log_file_is_recreated(new_server):
     server = new_server(shards=2, args={**DEBUG, "logfile": "own.log"})
-    path = server.folder / "own.log"
-    path.rename(server.folder / "old.log")
+    path = server.data_dir / "own.log"
+    path.rename(server.data_dir / "old.log")
     assert server.client()("DEBUG", "LOG", "hello") == "OK"
-    assert "hello" in path.read_text() and "hello" not in (server.folder / "old.log").read_text()
+    assert "hello" in path.read_text() and "hello" not in (server.data_dir / "old.log").read_text()
 
 
 def test_startup_fails_without_a_listener(new_server):

@@ -10,15 +10,15 @@ def test_a_corrupt_aof_is_repaired(new_server):
     for number in range(40):
         assert client("MSET", "left", number, "right", number, "other", number) == "OK"
     assert server.terminate() == 0
-    segment = max(server.folder.glob("appendonlydir/*.seg"), key=lambda path: path.stat().st_size)
+    segment = max(server.data_dir.glob("appendonlydir/*.seg"), key=lambda path: path.stat().st_size)
     data = bytearray(segment.read_bytes())
     data[len(data) // 2] ^= 1
     segment.write_bytes(data)
     server.start(wait=False)
     assert server.wait_for_exit() == 1
-    folder = server.folder / "appendonlydir"
-    assert "damaged" in tool("--check-aof", folder, code=1)
-    assert "All is well" in tool("--fix-aof", folder)
+    data_dir = server.data_dir / "appendonlydir"
+    assert "damaged" in tool("--check-aof", data_dir, code=1)
+    assert "All is well" in tool("--fix-aof", data_dir)
     assert segment.with_name(segment.name + ".damaged").read_bytes() == data
     for shards in (2, 3):
         server.start(shards=shards)
@@ -27,7 +27,7 @@ def test_a_corrupt_aof_is_repaired(new_server):
         assert left == right == other and (shards == 3 or 0 < int(left) < 39)
         assert client("MSET", "left", 100, "right", 100, "other", 100) == "OK"
         assert server.terminate() == 0
-    assert "All is well" in tool("--check-aof", folder)
+    assert "All is well" in tool("--check-aof", data_dir)
 
 
 def test_help_lists_the_tools():

@@ -45,14 +45,14 @@ def run_loads(program, server, loads, options, seed, deadline):
         done = subprocess.run([program, "--port", str(server.port), "--load", load, "--seconds", str(options.slice), "--seed", str(seed),
                                "--threads", str(options.threads)], capture_output=True, text=True, check=False)
         print(f"{server.shards} shards, {server.backend}, {'logged' if server.args else 'memory'}: {done.stdout.strip()}", flush=True)
-        if done.returncode != 0 or not server.is_alive() or server.alarms():
-            print(done.stderr, server.log(), server.alarms(), sep="\n")
+        if done.returncode != 0 or not server.is_alive() or server.error_reports():
+            print(done.stderr, server.log(), server.error_reports(), sep="\n")
             return False
     return True
 
 
-def run(options, folder):
-    program = build(Path(folder))
+def run(options, data_dir):
+    program = build(Path(data_dir))
     loads = options.loads or all_loads(program)
     deadline = time.monotonic() + options.minutes * 60
     seed = options.seed
@@ -86,8 +86,8 @@ def main():
     parser.add_argument("--slice", type=float, default=4, help="seconds per workload run")
     parser.add_argument("--threads", type=int, default=8)
     parser.add_argument("--seed", type=int, default=1)
-    with tempfile.TemporaryDirectory(prefix="basalt-history-") as folder:
-        return run(parser.parse_args(), folder)
+    with tempfile.TemporaryDirectory(prefix="basalt-history-") as data_dir:
+        return run(parser.parse_args(), data_dir)
 
 
 if __name__ == "__main__":

@@ -8,18 +8,18 @@ from support.server import ROOT
 SOURCES = ROOT / "test" / "history"
 
 
-def build(folder):
+def build(directory):
     """Compiles the checker and returns its path."""
-    program = folder / "history"
+    program = directory / "history"
     sources = [str(path.relative_to(ROOT)) for path in sorted(SOURCES.glob("*.c"))]
     subprocess.run([os.environ.get("CC", "cc"), "-std=c11", "-D_GNU_SOURCE", "-O2", "-g", "-pthread", "-I.", "-o", str(program), *sources],
                    cwd=ROOT, check=True)
     return program
 
 
-def planted_server(bug, folder):
-    """Returns a server binary with one injected bug (planted.h), building it in `folder`/`bug` if necessary."""
-    place = folder / str(bug)
+def planted_server(bug, directory):
+    """Returns a server binary with one injected bug (planted.h), building it in `directory`/`bug` if necessary."""
+    place = directory / str(bug)
     if not (place / "basalt-server").exists():
         subprocess.run(["cmake", "-G", "Ninja", "-S", str(ROOT), "-B", str(place), "-DCMAKE_BUILD_TYPE=Release",
                         "-DBASALT_TESTS=OFF", "-DBASALT_BENCH=OFF", f"-DBASALT_PLANTED={bug}"], check=True)

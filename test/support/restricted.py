@@ -35,7 +35,7 @@ def debian_unit_filter():
 def restrict(server, **restrictions):
     """Keywords: allow or deny (system call names), uid, threads (RLIMIT_NPROC), cgroup (a directory). Returns the server."""
     if restrictions.get("uid"):
-        os.chown(server.folder, restrictions["uid"], -1)
+        os.chown(server.data_dir, restrictions["uid"], -1)
     server.command = lambda: [sys.executable, __file__, json.dumps(restrictions), *type(server).command(server)]
     return server
 

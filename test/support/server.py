@@ -24,8 +24,8 @@ START_SECONDS_MAX = 30
 STOP_SECONDS_MAX = 20
 
 # Log lines that fail a test: sanitizer reports, failed assertions and crash reports.
-ALARMS = re.compile(r"AddressSanitizer|LeakSanitizer|ThreadSanitizer|UndefinedBehaviorSanitizer|runtime error:"
-                    r"|must\(|dcheck\(|Assertion|=== REDIS BUG REPORT|crash report", re.IGNORECASE)
+FATAL_LOG_PATTERN = re.compile(r"AddressSanitizer|LeakSanitizer|ThreadSanitizer|UndefinedBehaviorSanitizer|runtime error:"
+                               r"|must\(|dcheck\(|Assertion|=== REDIS BUG REPORT|crash report", re.IGNORECASE)
 
 
 class ServerDied(AssertionError):
@@ -65,26 +65,26 @@ def free_port():
 
 
 class Server:
-    """One server process and its data directory (`folder`). `args` maps option names, without dashes, to values."""
+    """One server process and its data directory (`data_dir`). `args` maps option names, without dashes, to values."""
 
-    def __init__(self, program=None, shards=1, backend="io_uring", args=None, folder=None, unix=False):
+    def __init__(self, program=None, shards=1, backend="io_uring", args=None, data_dir=None, unix=False):
         self.program = str(Path(program).absolute()) if program else program_under_test()
         if not self.program:
             raise RuntimeError("no server: build it or set BASALT_SERVER")
         self.shards = shards
         self.backend = backend
         self.args = dict(args or {})
-        self.owns_folder = folder is None
-        self.folder = Path(folder or tempfile.mkdtemp(prefix="basalt-test-"))
-        self.unix_path = str(self.folder / "sock") if unix else None
+        self.owns_data_dir = data_dir is None
+        self.data_dir = Path(data_dir or tempfile.mkdtemp(prefix="basalt-test-"))
+        self.unix_path = str(self.data_dir / "sock") if unix else None
         self.port = None
         self.process = None
         self.clients = []
-        self.log_path = self.folder / "server.log"
+        self.log_path = self.data_dir / "server.log"
         self.log_mark = 0
 
     def command(self):
-        flags = {"port": self.port, "bind": "127.0.0.1", "dir": self.folder, "save": "", "appendonly": "no"}
+        flags = {"port": self.port, "bind": "127.0.0.1", "dir": self.data_dir, "save": "", "appendonly": "no"}
         if not is_redis(self.program):
             flags.update({"shards": self.shards, "io-backend": self.backend})
         if self.unix_path:
@@ -101,7 +101,7 @@ class Server:
         for name in ("ASAN_OPTIONS", "UBSAN_OPTIONS", "TSAN_OPTIONS"):
             if "log_path" not in env.get(name, ""):
                 kept = env[name] + ":" if env.get(name) else ""
-                env[name] = f"{kept}log_path={self.folder}/sanitizer"
+                env[name] = f"{kept}log_path={self.data_dir}/sanitizer"
         return env
 
     def start(self, wait=True, **changes):
@@ -114,7 +114,7 @@ class Server:
             self.port = free_port()
             self.log_mark = self.log_path.stat().st_size if self.log_path.exists() else 0
             with open(self.log_path, "ab") as log:
-                self.process = subprocess.Popen(self.command(), cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log,
+                self.process = subprocess.Popen(self.command(), cwd=self.data_dir, stdin=subprocess.DEVNULL, stdout=log,
                                                 stderr=subprocess.STDOUT, env=self.environment())
             if not wait:
                 return self
@@ -196,13 +196,13 @@ class Server:
             return ""
         return self.log_path.read_bytes()[self.log_mark:].decode(errors="replace")
 
-    def alarms(self):
+    def error_reports(self):
         """Returns sanitizer reports and failed assertions as text; empty if there are none."""
         found = []
         if self.log_path.exists():
             text = self.log_path.read_text(errors="replace")
-            found += [line for line in text.splitlines() if ALARMS.search(line)]
-        for report in self.folder.glob("sanitizer.*"):
+            found += [line for line in text.splitlines() if FATAL_LOG_PATTERN.search(line)]
+        for report in self.data_dir.glob("sanitizer.*"):
             found.append(report.read_text(errors="replace")[:4000])
         return "\n".join(found)
 
@@ -211,9 +211,9 @@ class Server:
         if self.process is not None and self.process.poll() is not None:
             status = self.process.returncode
             self.process = None
-            raise ServerDied(f"the server exited with status {status}:\n{self.log()}\n{self.alarms()}")
-        alarms = self.alarms()
-        assert not alarms, f"the server reported an internal error:\n{alarms}"
+            raise ServerDied(f"the server exited with status {status}:\n{self.log()}\n{self.error_reports()}")
+        error_reports = self.error_reports()
+        assert not error_reports, f"the server reported an internal error:\n{error_reports}"
 
     def stop(self):
         """Kills the process and removes its temporary directory. With BASALT_STOP=gentle it sends SIGTERM instead, so that
@@ -222,16 +222,16 @@ class Server:
         try:
             if self.is_alive() and os.environ.get("BASALT_STOP") == "gentle" and not is_redis(self.program):
                 self.terminate()
-                alarms = self.alarms()
-                assert not alarms, f"the server reported an error during shutdown:\n{alarms}"
+                error_reports = self.error_reports()
+                assert not error_reports, f"the server reported an error during shutdown:\n{error_reports}"
         finally:
             if self.process is not None:
                 if self.process.poll() is None:
                     self.process.kill()
                 self.process.wait()
                 self.process = None
-            if self.owns_folder:
-                shutil.rmtree(self.folder, ignore_errors=True)
+            if self.owns_data_dir:
+                shutil.rmtree(self.data_dir, ignore_errors=True)
 
     def __enter__(self):
         return self.start()
