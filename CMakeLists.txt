@@ -7,7 +7,7 @@ option(BASALT_WERROR "Treat compiler warnings as errors" OFF)
 option(BASALT_TESTS "Build the unit, stress and simulation tests" ON)
 option(BASALT_BENCH "Build the benchmark programs" ON)
 option(BASALT_FUZZ "Build the libFuzzer targets instead of the other tests (needs clang)" OFF)
-set(BASALT_PLANTED 0 CACHE STRING "A deliberate bug for checking the checkers: shards/planted.h")
+set(BASALT_PLANTED 0 CACHE STRING "A deliberate bug for checking the checkers: shards/runtime/planted_bugs.h")
 option(BASALT_HOSTILE "Verify a value whenever it was changed" OFF)
 option(BASALT_FAILPOINTS "DEBUG FAILPOINT makes the disk fail: core/io/failpoint.h" OFF)
 option(BASALT_LTO "Link-time optimisation" OFF)
@@ -23,6 +23,8 @@ add_layer(core/ds       USES core/base)
 add_layer(core/io       USES core/base)
 add_layer(core/resp     USES core/base)
 add_layer(core/config   USES core/base core/ds)
+add_layer(core/log      USES core/base core/config)
+add_layer(core/os       USES core/base core/config core/log)
 add_layer(core/value    USES core/base core/ds)
 add_layer(core/rdb      USES core/base core/ds core/value)
 add_layer(core/command  USES core/base core/resp EXCEPT command_index_gen.c)
@@ -35,13 +37,41 @@ add_layer(core/script   USES core/base core/ds core/value core/command core/keys
                              core/rdb core/cmd)
 add_layer(net           USES core/base core/ds core/io core/resp core/config core/command core/acl core/exec core/value
                              core/keyspace)
-add_layer(persist       USES core/base core/ds core/io core/resp core/config core/command core/exec core/value
-                             core/keyspace core/rdb)
-add_layer(cluster       USES core/base core/ds core/io core/resp core/config core/command core/exec core/value
-                             core/keyspace core/rdb core/cmd core/script net persist)
-add_layer(shards        USES core/base core/ds core/io core/resp core/config core/command core/acl core/exec core/value
-                             core/keyspace core/rdb core/cmd core/script net persist cluster
-                        EXCEPT main.c)
+
+set(engine core/base core/ds core/io core/resp core/config core/command core/exec core/value core/keyspace core/rdb)
+add_layer(persist/rdb   USES ${engine} core/cmd)
+add_layer(persist/aof   USES ${engine})
+add_layer(persist/tools USES ${engine} core/cmd persist/rdb persist/aof)
+add_layer(cluster       USES ${engine} core/cmd core/script net persist/rdb persist/aof)
+
+# The layers of shards/, from the bottom up (shards/README.md).
+set(host ${engine} core/acl core/log core/os net)
+set(feature ${host} core/cmd shards/runtime shards/stats shards/request)
+set(durability persist/rdb persist/aof shards/durability)
+set(script_store core/script shards/script_store)
+add_layer(shards/runtime      USES ${host})
+add_layer(shards/stats        USES ${host} shards/runtime)
+add_layer(shards/request      USES ${host} shards/runtime shards/stats)
+add_layer(shards/script_store USES ${engine} core/script)
+add_layer(shards/pubsub       USES ${feature})
+add_layer(shards/memory       USES ${feature})
+add_layer(shards/durability   USES ${feature} ${script_store} shards/memory persist/rdb persist/aof)
+add_layer(shards/recovery     USES ${feature} ${script_store} ${durability})
+add_layer(shards/blocking     USES ${feature} ${durability})
+add_layer(shards/acl          USES ${feature} shards/pubsub shards/memory shards/blocking)
+add_layer(shards/txn          USES ${feature} shards/pubsub shards/memory ${durability} shards/blocking shards/acl)
+add_layer(shards/scripting    USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
+                                   shards/txn)
+add_layer(shards/clients      USES ${feature} shards/blocking shards/acl)
+add_layer(shards/control      USES ${feature} shards/pubsub shards/memory ${durability} shards/acl shards/scripting
+                                   shards/clients core/script)
+add_layer(shards/route        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
+                                   shards/txn shards/scripting shards/clients shards/control)
+add_layer(shards/admin        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
+                                   shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control)
+add_layer(shards/server       USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
+                                   shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control
+                                   shards/route shards/admin persist/tools cluster EXCEPT main.c)
 
 include(cmake/command_index.cmake)
 layer_library(core_base lib_mimalloc)
@@ -49,15 +79,15 @@ layer_library(core_base lib_crypto)
 layer_library(core_ds lib_lzf)
 layer_library(core_io lib_uring)
 layer_library(core_script lib_lua)
-layer_library(shards lib_ck)
-layer_library(shards lib_systemd)
+layer_library(shards_runtime lib_ck)
+layer_library(core_os lib_systemd)
 
-if(EXISTS ${CMAKE_SOURCE_DIR}/shards/main.c)
-    add_executable(basalt-server shards/main.c)
+if(EXISTS ${CMAKE_SOURCE_DIR}/shards/server/main.c)
+    add_executable(basalt-server shards/server/main.c)
     # ENABLE_EXPORTS: the crash report names functions.
     set_target_properties(basalt-server PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR} ENABLE_EXPORTS ON)
-    target_include_directories(basalt-server PRIVATE ${CMAKE_BINARY_DIR}/layers/shards/include)
-    target_link_libraries(basalt-server PRIVATE shards basalt_flags)
+    target_include_directories(basalt-server PRIVATE ${CMAKE_BINARY_DIR}/layers/shards_server/include)
+    target_link_libraries(basalt-server PRIVATE shards_server basalt_flags)
 endif()
 
 if(BASALT_BENCH AND NOT BASALT_FUZZ)

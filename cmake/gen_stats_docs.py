@@ -1,4 +1,4 @@
-"""Writes docs/STATS.md from shards/stats.def.
+"""Writes docs/STATS.md from shards/admin/stats.def.
 
     cmake/gen_stats_docs.py           writes the page
     cmake/gen_stats_docs.py --check   fails if the page is out of date
@@ -10,13 +10,13 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-ROWS = ROOT / "shards/stats.def"
+ROWS = ROOT / "shards/admin/stats.def"
 PAGE = ROOT / "docs/STATS.md"
 
 PREAMBLE = """\
 # The fields of INFO
 
-*Generated from shards/stats.def by cmake/gen_stats_docs.py; edit the table, not this page.*
+*Generated from shards/admin/stats.def by cmake/gen_stats_docs.py; edit the table, not this page.*
 
 `INFO` prints the sections marked *default*; `INFO all` those marked *all* too; `INFO everything` every one. Several
 sections may be named: `INFO memory keyspace`. Numbers are summed over the shards, which are sampled at slightly

@@ -15,6 +15,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import rules_structure
+
 ROOT = Path(__file__).resolve().parent.parent
 LAYER_FOLDERS = ("core/", "net/", "persist/", "cluster/", "shards/")
 FILE_LINES_NOTE = 500
@@ -173,10 +175,10 @@ def rule_prefix(tree):
 
 
 def allowed_prefixes(path):
-    """core/resp/rax_walk.c may export rax_walk_*, rax_* and resp_*; shards/route.c may export shard_*."""
+    """core/resp/rax_walk.c may export rax_walk_*, rax_* and resp_*."""
     words = Path(path).stem.split("_")
     folder = Path(path).parent.name
-    prefixes = ["_".join(words[:count]) for count in range(len(words), 0, -1)] + [folder, folder.removesuffix("s")]
+    prefixes = ["_".join(words[:count]) for count in range(len(words), 0, -1)] + [folder]
     return list(dict.fromkeys(prefixes))
 
 
@@ -187,15 +189,16 @@ def has_prefix(name, prefixes):
 # header pattern -> where it may be included, within the layers
 INCLUDERS = [
     (r"liburing(/.*)?\.h|linux/io_uring\.h", r"core/io/io_uring\w*\.[ch]"),
-    (r"ck_\w+\.h", r"shards/inbox\.c"),
+    (r"ck_\w+\.h", r"shards/runtime/inbox\.c"),
+    (r"shards/runtime/order_lock\.h", r"shards/runtime/(shard\.h|delivery\.c)"),
     (r"mimalloc.*\.h", r"core/base/mem\.c"),
     (r"openssl/.*", r"core/base/sha\d+\.[ch]"),
-    (r"systemd/.*", r"shards/(.*/)?process\.c"),
+    (r"systemd/.*", r"core/os/process\.c"),
     (r"(.*/)?lzf\.h", r"core/ds/compress\.c"),
     (r"(lua|lauxlib|lualib|luaconf|lua-cjson)\.h", r"core/script/.*"),
-    (r"stdatomic\.h", r"shards/.*|core/io/.*|core/base/mem\.c"),
+    (r"stdatomic\.h", r"shards/.*|core/io/.*|core/log/logger\.[ch]|core/base/mem\.c"),
     (r"pthread\.h|threads\.h|sys/socket\.h|sys/epoll\.h|netinet/.*|arpa/.*",
-     r"core/io/.*|net/.*|persist/.*|cluster/.*|shards/.*"),
+     r"core/(io|log|os)/.*|net/.*|persist/.*|cluster/.*|shards/.*"),
 ]
 INCLUDE = re.compile(r'^[ \t]*#[ \t]*include[ \t]*([<"])([^>"]+)[>"]', re.MULTILINE)
 ATOMIC = re.compile(r"\b(?:_Atomic\b|__atomic_\w+|__sync_\w+|atomic_(?:load|store|fetch|exchange|compare|thread|init)\w*)")
@@ -218,8 +221,8 @@ def rule_includes(tree):
 
 
 def rule_atomics(tree):
-    """Atomics belong to shards, core/io and core/base/mem.c."""
-    where = re.compile(r"shards/.*|core/io/.*|core/base/mem\.c")
+    """Atomics belong to shards, core/io, the log level and core/base/mem.c."""
+    where = re.compile(r"shards/.*|core/io/.*|core/log/logger\.[ch]|core/base/mem\.c")
     for source in tree:
         if source.is_c and source.in_layer and not where.fullmatch(source.path):
             for match in ATOMIC.finditer(source.code):
@@ -330,6 +333,7 @@ def rule_links(tree, root=None):
 RULES = [rule_top_level,
          rule_file_size, rule_function_size, rule_comment_width, rule_prefix, rule_includes, rule_atomics, rule_calls, rule_prefetch,
          rule_markers, rule_paths, rule_opening, rule_typedefs, rule_dead_headers, rule_links]
+RULES += rules_structure.RULES
 
 
 # ---- rules over compiled objects

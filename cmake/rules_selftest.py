@@ -5,6 +5,7 @@ import tempfile
 from pathlib import Path
 
 import rules
+import rules_structure
 from rules import Source
 
 THEORY = "/* Theory. */\n"
@@ -37,7 +38,7 @@ CASES = [
     (rules.rule_prefix, "core/cmd/cmd_zset_read.c", "void zscore(struct cmd *c) {\n}\n", 1),
     (rules.rule_prefix, "core/ds/rax_walk.c", "int rax_walk_next(void) {\n}\nint rax_next(void) {\n}\nint ds_x(void) {\n}\n", 0),
     (rules.rule_prefix, "core/ds/rax_walk.c", "int walk_next(void) {\n}\nint raxon(void) {\n}\n", 2),
-    (rules.rule_prefix, "shards/route.c", "int shard_of_key(void) {\n}\n", 0),
+    (rules.rule_includes, "shards/txn/a.c", '#include "shards/runtime/order_lock.h"\n', 1),
     (rules.rule_prefix, "test/unit/a_test.c", "int anything(void) {\n    return 1;\n}\n", 0),
     (rules.rule_includes, "core/ds/a.c", '#include "dict.h"\n', 1),
     (rules.rule_includes, "core/ds/a.c", '#include "../io/io.h"\n', 1),
@@ -46,8 +47,8 @@ CASES = [
     (rules.rule_includes, "net/conn.c", "#include <liburing.h>\n", 1),
     (rules.rule_includes, "core/io/io_uring.c", "#include <liburing.h>\n", 0),
     (rules.rule_includes, "bench/ceiling/main.c", "#include <liburing.h>\n", 0),
-    (rules.rule_includes, "shards/shard.c", "#include <ck_fifo.h>\n", 1),
-    (rules.rule_includes, "shards/inbox.c", "#include <ck_fifo.h>\n", 0),
+    (rules.rule_includes, "shards/runtime/shard.c", "#include <ck_fifo.h>\n", 1),
+    (rules.rule_includes, "shards/runtime/inbox.c", "#include <ck_fifo.h>\n", 0),
     (rules.rule_includes, "core/ds/a.c", "#include <mimalloc.h>\n", 1),
     (rules.rule_includes, "core/value/a.c", "#include <liblzf/lzf.h>\n", 1),
     (rules.rule_includes, "core/cmd/cmd_a.c", "#include <lua.h>\n", 1),
@@ -84,6 +85,29 @@ CASES += [
     (rules.rule_calls, "core/ds/a.c", "void a_f(struct a *a) { a->free(a); mem_free(a); } /* free(a) */\n", 0),
 ]
 
+
+def chain(modules, is_closed):
+    """{path: text} of modules that each include the next one; if closed, the last includes the first."""
+    targets = modules[1:] + [modules[0] if is_closed else modules[-1]]
+    files = {f"{module}.c": f'#include "{target}.h"\n' for module, target in zip(modules, targets)}
+    return files | {f"{module}.h": "" for module in modules}
+
+
+def numbered(count):
+    return [f"net/m{number}" for number in range(count)]
+
+
+# Cases of several files: rule, description, {path: text}, expected number of findings
+CASES += [
+    (rules_structure.rule_folder_size, "31 modules", chain(numbered(31), False), 1),
+    (rules_structure.rule_folder_size, "30 and a subfolder", chain(numbered(30) + ["net/sub/a"], False), 0),
+    (rules_structure.rule_folder_cycles, "no module cycle", chain(["net/a/x", "net/b/x", "net/c/x", "net/a/y"], False), 1),
+    (rules_structure.rule_folder_cycles, "layers", chain(["net/a/x", "net/a/y", "net/b/x"], False), 0),
+    (rules_structure.rule_module_cycles, "cycle of 11", chain(numbered(11), True), 1),
+    (rules_structure.rule_module_cycles, "cycle of 10", chain(numbered(10), True), 0),
+    (rules_structure.rule_module_cycles, "chain of 11", chain(numbered(11), False), 0),
+]
+
 # C source, allow-list, expected number of findings
 OBJECT_CASES = [
     ("int a_count;\n", "", 1),
@@ -98,7 +122,8 @@ OBJECT_CASES = [
 
 
 def findings_of_case(rule, path, text):
-    tree = [Source(path, text)]
+    files = text if isinstance(text, dict) else {path: text}
+    tree = [Source(*file) for file in files.items()]
     if rule is rules.rule_paths:
         return list(rule(tree, "/place/of/checkout"))
     return list(rule(tree))
@@ -120,7 +145,7 @@ def run():
         found = findings_of_case(rule, path, text)
         if len(found) != expected:
             failed += 1
-            print(f"{rule.__name__}: {expected} expected, got {found} in {path}:\n{text[:200]}")
+            print(f"{rule.__name__}: {expected} expected, got {found} in {path}:\n{str(text)[:200]}")
     for text, allowed, expected in OBJECT_CASES:
         found = findings_of_object(text, allowed)
         if len(found) != expected:

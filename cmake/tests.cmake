@@ -104,7 +104,8 @@ if(NOT BASALT_SANITIZE MATCHES thread)
         cmake_path(RELATIVE_PATH source BASE_DIRECTORY ${CMAKE_SOURCE_DIR}/test/unit OUTPUT_VARIABLE path)
         cmake_path(GET path PARENT_PATH folder)
         string(REPLACE "/" "_" layer "${folder}")
-        if(NOT layer IN_LIST layers)
+        # Tests of shards/ may create a whole server.
+        if(NOT layer IN_LIST layers OR layer MATCHES "^shards_")
             set(layer ${layers})
         endif()
         test_program(${source} unit 300 ${layer} lib_criterion)
@@ -112,17 +113,17 @@ if(NOT BASALT_SANITIZE MATCHES thread)
 endif()
 
 # The simulators that use test/sim/world run the real shards, compiled a second time with their yield points
-# (shards/yield.h), in one thread.
-# For each planted bug (shards/planted.h) there is one more of them, which must find it.
-file(GLOB shard_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/shards/*.c)
-list(REMOVE_ITEM shard_sources ${CMAKE_SOURCE_DIR}/shards/main.c)
+# (shards/runtime/yield.h), in one thread.
+# For each planted bug (shards/runtime/planted_bugs.h) there is one more of them, which must find it.
+file(GLOB_RECURSE shard_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/shards/*.c)
+list(REMOVE_ITEM shard_sources ${CMAKE_SOURCE_DIR}/shards/server/main.c)
 file(GLOB sim_world CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/sim/world/*.c)
 file(GLOB sim_programs CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/test/sim/*.c)
 set(sim_layers ${layers})
-list(REMOVE_ITEM sim_layers shards)
+list(FILTER sim_layers EXCLUDE REGEX "^shards_")
 set(planted_sources "")
 foreach(source ${shard_sources})
-    file(STRINGS ${source} uses REGEX "include \"shards/planted\\.h\"")
+    file(STRINGS ${source} uses REGEX "include \"shards/runtime/planted_bugs\\.h\"")
     if(uses)
         list(APPEND planted_sources ${source})
     endif()

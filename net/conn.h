@@ -23,7 +23,7 @@ struct conn;
 struct entry;
 struct fieldset;
 struct subscriptions;
-struct waiter;
+struct blocked_client;
 
 /* One command as cut out of the stream. What the host learns about it in on_peek stays here for on_command. */
 struct conn_request {
@@ -211,11 +211,11 @@ struct conn {
     int routed_first;      /* first destination of that turn, -1 when there were several */
     uint64_t barrier;      /* no command is taken before the replies of all slots up to this one have left */
     uint64_t events_until; /* commands up to this slot may tell events; only while somebody may hear them */
-    struct waiter *waiter; /* the command that waits for a key, NULL: none */
-    bool is_served;        /* it has been run, and its reply is on the way: nothing overtakes it any more */
-    struct multi *multi;   /* queued commands and watched keys, NULL: neither (shards/multi.h) */
-    int multi_count;       /* queued commands */
-    bool is_queueing;      /* between MULTI and EXEC */
+    struct blocked_client *waiter; /* the command that waits for a key, NULL: none */
+    bool is_served;      /* it has been run, and its reply is on the way: nothing overtakes it any more */
+    struct multi *multi; /* queued commands and watched keys, NULL: neither (shards/txn/multi.h) */
+    int multi_count;     /* queued commands */
+    bool is_queueing;    /* between MULTI and EXEC */
     int watch_count;
     size_t multi_bytes;
     size_t watched_bytes; /* names of watched keys, and what is kept for each */

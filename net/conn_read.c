@@ -12,7 +12,7 @@
  *   I2  while is_blocked, nothing is parsed; what still arrives is appended to query. The socket is paused, but for a
  *       client whose command waits (BLPOP, CLIENT PAUSE): it may wait for ever, and its end must be noticed, so it
  *       is read until its input is too much.
- *   I3  a command that runs for long may let others be read meanwhile (shards/script_serve.h). What then happens to
+ *   I3  a command that runs for long may let others be read meanwhile (shards/server/busy_loop.h). What then happens to
  *       the very connection whose command it is, is late: it waits until that has been read. */
 #include "net/conn_read.h"
 

@@ -5,7 +5,6 @@
 #pragma once
 
 #include "core/base/sha1.h"
-#include "core/value/entry.h"
 
 struct digest {
     uint8_t of[SHA1_DIGEST_BYTES]; /* initially zero */
@@ -16,9 +15,6 @@ void digest_xor(struct digest *digest, struct bytes data);
 
 /* digest = SHA1(digest ^ SHA1(data)) */
 void digest_mix(struct digest *digest, struct bytes data);
-
-/* Adds the type, the value, and whether it expires. */
-void digest_put_value(struct digest *digest, const struct entry *e);
 
 /* 40 lower-case hexadecimal digits, without a NUL. */
 void digest_hex(const struct digest *digest, char hex[SHA1_HEX_BYTES]);

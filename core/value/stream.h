@@ -11,7 +11,6 @@
 
 #include "core/ds/ordset.h"
 #include "core/value/stream_id.h"
-#include "core/value/value.h"
 
 enum {
     STREAM_NODE_BYTES_LIMIT = 1 << 30, /* maximum size of an entry and of a node */
@@ -37,8 +36,6 @@ struct stream {
     struct stream_idmp *idmp;        /* XADD IDMP state, or NULL */
     size_t bytes;
 };
-
-extern const struct value_ops stream_value_ops;
 
 /* Creates an empty stream. */
 struct stream *stream_new(void);

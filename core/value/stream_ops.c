@@ -1,5 +1,5 @@
 /* stream_ops.c: the value_ops of streams, and their consistency check. */
-#include "core/value/stream.h"
+#include "core/value/stream_ops.h"
 
 #include "core/base/mem.h"
 #include "core/value/digest.h"

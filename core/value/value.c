@@ -6,7 +6,7 @@
 #include "core/value/hash.h"
 #include "core/value/list.h"
 #include "core/value/set.h"
-#include "core/value/stream.h"
+#include "core/value/stream_ops.h"
 #include "core/value/zset.h"
 
 /* clang-format off */

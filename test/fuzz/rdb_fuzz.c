@@ -3,6 +3,7 @@
 #include "core/base/mem.h"
 #include "core/rdb/rdb_value.h"
 #include "core/value/digest.h"
+#include "core/value/entry_digest.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -44,7 +45,7 @@ static void check(const struct entry *e) {
 
 static struct digest digest_of(const struct entry *e) {
     struct digest digest = {{0}};
-    digest_put_value(&digest, e);
+    entry_digest(&digest, e);
     return digest;
 }
 

@@ -6,10 +6,10 @@
  * twice; what it finds intact is replayed into an engine. */
 #include "core/base/mem.h"
 #include "core/io/io_sim.h"
-#include "persist/aof_cut.h"
-#include "persist/aof_load.h"
-#include "persist/manifest.h"
-#include "shards/dispatch.h"
+#include "persist/aof/aof_cut.h"
+#include "persist/aof/aof_load.h"
+#include "persist/aof/manifest.h"
+#include "shards/server/dispatch.h"
 
 #include <fcntl.h>
 

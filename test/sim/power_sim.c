@@ -26,15 +26,16 @@
 #include "core/io/io_sim.h"
 #include "core/resp/resp_read.h"
 #include "core/value/str.h"
-#include "shards/accept.h"
-#include "shards/loop.h"
-#include "shards/recovery.h"
-#include "shards/recovery_internal.h"
-#include "shards/server.h"
-#include "shards/server_hooks.h"
-#include "shards/server_life.h"
-#include "shards/shard_life.h"
-#include "shards/shard_log.h"
+#include "shards/clients/accept.h"
+#include "shards/durability/aof.h"
+#include "shards/recovery/recovery.h"
+#include "shards/recovery/recovery_internal.h"
+#include "shards/runtime/inbox.h"
+#include "shards/runtime/server.h"
+#include "shards/server/event_loop.h"
+#include "shards/server/server_hooks.h"
+#include "shards/server/server_lifecycle.h"
+#include "shards/server/shard_lifecycle.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -135,7 +136,7 @@ static bool power_start(struct power_run *run, unsigned shards) {
     run->server->logger = (struct logger){.fd = getenv("POWER_LOG") ? 1 : -1};
     for (unsigned i = 0; i < shards; i++) {
         server_set_up_shard(run->server->shards[i]);
-        bool is_open = loop_open(run->server->shards[i], why, sizeof why);
+        bool is_open = event_loop_open(run->server->shards[i], why, sizeof why);
         must(is_open);
     }
     struct recovery *recovery = recovery_new(run->server);
@@ -163,8 +164,8 @@ static void power_turn(struct power_run *run, const struct io *io) {
     must(shard != NULL);
     if (!baton_is_held(&shard->baton))
         baton_take_back(&shard->baton);
-    loop_turn(shard, rng_below(&run->rng, 2) == 0);
-    locks_check(&shard->locks);
+    event_loop_run_once(shard, rng_below(&run->rng, 2) == 0);
+    key_locks_check(&shard->locks);
     if (rng_below(&run->rng, 3) == 0) {
         io_wake(shard->io);
         return;

@@ -1,8 +1,8 @@
 /* hosted.h: a whole server inside a stress program, with its real threads, reached through a UNIX socket. */
 #pragma once
 
-#include "shards/server.h"
-#include "shards/server_life.h"
+#include "shards/runtime/server.h"
+#include "shards/server/server_lifecycle.h"
 #include "test/stress/stress.h"
 
 #include <ftw.h>

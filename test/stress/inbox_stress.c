@@ -4,7 +4,7 @@
  * The same with the rule broken that only one thread takes at a time, as two holders of a baton would break it: the
  * order must come apart, else the test could not fail. */
 #include "core/base/mem.h"
-#include "shards/inbox.h"
+#include "shards/runtime/inbox.h"
 #include "test/stress/stress.h"
 
 #include <stdatomic.h>

@@ -1,6 +1,6 @@
 /* order_stress.c: inboxes, order locks and batons together, with real threads. Owners run their inboxes and fall
- * asleep; senders push to one inbox or, under the order locks, to several, and visit who sleeps (shards/order_lock.h,
- * baton.h).
+ * asleep; senders push to one inbox or, under the order locks, to several, and visit who sleeps
+ * (shards/runtime/order_lock.h, baton.h).
  *
  *   nothing is lost      when all senders have ended, every message was run
  *   one holder           never two threads act for one shard
@@ -11,9 +11,9 @@
  * Each rule left out must be noticed. */
 #include "core/base/mem.h"
 #include "core/base/rng.h"
-#include "shards/baton.h"
-#include "shards/inbox.h"
-#include "shards/order_lock.h"
+#include "shards/runtime/baton.h"
+#include "shards/runtime/inbox.h"
+#include "shards/runtime/order_lock.h"
 #include "test/stress/stress.h"
 
 #include <semaphore.h>

@@ -6,9 +6,10 @@
 #include "core/base/mem.h"
 #include "core/base/rng.h"
 #include "net/conn.h"
-#include "shards/inbox.h"
-#include "shards/reply.h"
-#include "shards/shard.h"
+#include "shards/request/pending_replies.h"
+#include "shards/request/reply.h"
+#include "shards/runtime/inbox.h"
+#include "shards/runtime/shard.h"
 #include "test/stress/stress.h"
 
 enum { OWNERS = 3, REQUESTS = STRESS_IS_TSAN ? 100000 : 1000000, OUTSTANDING = 500, HELD = 8 };
@@ -16,7 +17,7 @@ enum { OWNERS = 3, REQUESTS = STRESS_IS_TSAN ? 100000 : 1000000, OUTSTANDING = 5
 struct reply_run;
 
 /* A request that travels to its owners one after the other and comes back; or, with `durable`, news of an owner. */
-struct errand {
+struct background_io {
     struct message message;
     unsigned number;
     uint64_t slot;
@@ -48,7 +49,7 @@ struct reply_run {
     unsigned left;                                 /* replies that have left */
 };
 
-static void reply_answer(struct reply_owner *o, struct rng *rng, struct errand *e) {
+static void reply_answer(struct reply_owner *o, struct rng *rng, struct background_io *e) {
     bool has_written = rng_below(rng, 3) != 0;
     o->written += has_written;
     e->sources[e->done++] = (struct reply_source){o->index, has_written ? o->written : 0};
@@ -58,11 +59,11 @@ static void reply_answer(struct reply_owner *o, struct rng *rng, struct errand *
 }
 
 static void reply_sync(struct reply_owner *o) {
-    struct errand *news = mem_zalloc(sizeof *news);
+    struct background_io *news = mem_zalloc(sizeof *news);
     uint64_t durable = o->written;
     if (!o->run->is_lying)
         atomic_store(&o->durable, durable);
-    *news = (struct errand){.durable = durable, .from = o->index};
+    *news = (struct background_io){.durable = durable, .from = o->index};
     inbox_push(o->run->home, &news->message);
     stress_pause();
     atomic_store(&o->durable, durable);
@@ -70,7 +71,7 @@ static void reply_sync(struct reply_owner *o) {
 
 static void *reply_own(void *ctx) {
     struct reply_owner *o = ctx;
-    struct errand *held[HELD];
+    struct background_io *held[HELD];
     unsigned held_count = 0;
     struct rng rng;
     rng_init(&rng, o->index + 7);
@@ -80,7 +81,7 @@ static void *reply_own(void *ctx) {
             reply_answer(o, &rng, held[--held_count]);
         for (struct message *next; message; message = next) {
             next = message->next;
-            struct errand *e = (struct errand *)(void *)message;
+            struct background_io *e = (struct background_io *)(void *)message;
             if (held_count < HELD && rng_below(&rng, 10) == 0)
                 held[held_count++] = e;
             else
@@ -114,9 +115,9 @@ static void reply_judge(struct reply_run *run) {
     buf_clear(out, SIZE_MAX);
 }
 
-static void reply_come_home(struct reply_run *run, struct errand *e) {
+static void reply_come_home(struct reply_run *run, struct background_io *e) {
     if (e->durable) {
-        promises_keep(run->shard, e->from, e->durable);
+        pending_replies_commit(run->shard, e->from, e->durable, false);
     } else {
         memset(run->stands_on[e->number % OUTSTANDING], 0, sizeof run->stands_on[0]);
         memcpy(run->stands_on[e->number % OUTSTANDING], e->sources, e->owner_count * sizeof e->sources[0]);
@@ -132,8 +133,8 @@ static void reply_coordinate(struct reply_run *run) {
     rng_init(&rng, 3);
     for (unsigned sent = 0; run->left < REQUESTS;) {
         while (sent < REQUESTS && sent - run->left < OUTSTANDING) {
-            struct errand *e = mem_zalloc(sizeof *e);
-            *e = (struct errand){.number = sent++, .owner_count = 1 + (rng_below(&rng, 4) == 0)};
+            struct background_io *e = mem_zalloc(sizeof *e);
+            *e = (struct background_io){.number = sent++, .owner_count = 1 + (rng_below(&rng, 4) == 0)};
             run->conn->in_flight++;
             e->slot = reply_order_open(&run->conn->order, false);
             inbox_push(run->owners[rng_below(&rng, OWNERS)].inbox, &e->message);
@@ -143,7 +144,7 @@ static void reply_coordinate(struct reply_run *run) {
             stress_pause();
         for (struct message *next; message; message = next) {
             next = message->next;
-            reply_come_home(run, (struct errand *)(void *)message);
+            reply_come_home(run, (struct background_io *)(void *)message);
         }
     }
 }
@@ -155,7 +156,9 @@ static bool reply_holds(unsigned is_lying) {
     run->is_lying = is_lying;
     run->home = inbox_new();
     run->shard = mem_zalloc_aligned(sizeof *run->shard, CACHE_LINE_BYTES);
-    promises_init(&run->shard->promises, OWNERS);
+    struct pending_replies pending = {0};
+    run->shard->pending_replies = &pending;
+    pending_replies_init(run->shard->pending_replies, OWNERS);
     run->conn = mem_zalloc(sizeof *run->conn);
     run->conn->host = &host;
     host.ctx = run->shard;
@@ -176,7 +179,7 @@ static bool reply_holds(unsigned is_lying) {
     for (unsigned i = 0; i < OWNERS; i++)
         inbox_free(run->owners[i].inbox);
     inbox_free(run->home);
-    promises_deinit(&run->shard->promises, OWNERS);
+    pending_replies_deinit(run->shard->pending_replies, OWNERS);
     reply_order_deinit(&run->conn->order);
     buf_deinit(&run->conn->out);
     mem_free(run->conn);

@@ -6,6 +6,7 @@
 #include "core/cmd/opts.h"
 #include "core/rdb/rdb_value.h"
 #include "core/value/digest.h"
+#include "core/value/entry_digest.h"
 
 #include <limits.h>
 
@@ -194,7 +195,7 @@ void cmd_debug_digest_value(struct exec *x) {
         struct digest digest = {{0}};
         char hex[SHA1_HEX_BYTES];
         if (key_open_no_effects(x, x->argv[i], &kv))
-            digest_put_value(&digest, kv.entry);
+            entry_digest(&digest, kv.entry);
         digest_hex(&digest, hex);
         resp_simple(x->out, bytes_of(hex, sizeof(hex)));
     }

@@ -3,12 +3,15 @@
 
 #include "core/base/mem.h"
 #include "core/io/io_sim_world.h"
-#include "shards/accept.h"
-#include "shards/loop.h"
-#include "shards/recovery.h"
-#include "shards/server_hooks.h"
-#include "shards/server_life.h"
-#include "shards/shard_life.h"
+#include "shards/clients/accept.h"
+#include "shards/clients/listeners.h"
+#include "shards/memory/eviction.h"
+#include "shards/recovery/recovery.h"
+#include "shards/runtime/inbox.h"
+#include "shards/server/event_loop.h"
+#include "shards/server/server_hooks.h"
+#include "shards/server/server_lifecycle.h"
+#include "shards/server/shard_lifecycle.h"
 #include "test/sim/world/coro.h"
 
 #include <stdlib.h>
@@ -27,7 +30,7 @@ static struct node_grave *node_graves;
 static void node_task(void *ctx) {
     struct shard *shard = ctx;
     while (!atomic_load(&shard->server->is_stopping))
-        loop_turn(shard, true);
+        event_loop_run_once(shard, true);
     server_end_shard(shard);
 }
 
@@ -48,7 +51,7 @@ static void node_configure(struct config *config, const struct node_options *opt
 
 static void node_listen(struct node *node) {
     struct server *server = node->server;
-    struct listener *listener = &server->listeners[server->listener_count++];
+    struct listener *listener = &server->listeners->items[server->listeners->count++];
     *listener = (struct listener){.ctx = server->shards[0]};
     listener->io.on_accept = accept_take;
     listener->io.fd = node->listen_fd = io_sim_listen(node->sim, NODE_PORT);
@@ -60,7 +63,7 @@ static void node_open_shards(struct node *node) {
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         struct shard *shard = node->server->shards[i];
         server_set_up_shard(shard);
-        must(loop_open(shard, why, sizeof why));
+        must(event_loop_open(shard, why, sizeof why));
         shard->is_open = true;
     }
 }
@@ -109,7 +112,7 @@ const char *node_find_forgotten(const struct node *node) {
             return "all shards sleep, and one has replies to send";
         if (!link_is_empty(&shard->resume) || atomic_load(&shard->wants_owner))
             return "all shards sleep, and one has work for its thread";
-        if (!shard_set_is_empty(&shard->flush.filled) || atomic_load(&shard->order.is_held))
+        if (!shard_set_is_empty(&shard->outbox.filled) || atomic_load(&shard->order.is_held))
             return "all shards sleep in the middle of a flush";
     }
     return NULL;
@@ -118,8 +121,8 @@ const char *node_find_forgotten(const struct node *node) {
 bool node_is_quiet(const struct node *node) {
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         const struct shard *shard = node->server->shards[i];
-        if (!inbox_is_empty(shard->inbox) || shard->flush.outstanding || shard->locks.waiters ||
-            !shard_set_is_empty(&shard->flush.to_look_at) || atomic_load(&shard->order.is_held))
+        if (!inbox_is_empty(shard->inbox) || shard->outbox.outstanding || shard->locks.waiters ||
+            !shard_set_is_empty(&shard->outbox.to_look_at) || atomic_load(&shard->order.is_held))
             return false;
         for (const struct link *l = shard->conns.next; l != &shard->conns; l = l->next) {
             const struct conn *conn = CONTAINER_OF(l, struct conn, all_link);
@@ -145,11 +148,11 @@ void node_check(const struct node *node) {
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         struct shard *shard = node->server->shards[i];
         must(shard->locks.keys.count == 0);
-        must(shard->lent_bytes == 0);
+        must(shard->eviction->lent_bytes == 0);
         must(shard->conn_count != 0 || shard->host.conn_bytes == 0);
-        must(shard_set_is_empty(&shard->flush.filled) && shard_set_is_empty(&shard->flush.to_look_at));
+        must(shard_set_is_empty(&shard->outbox.filled) && shard_set_is_empty(&shard->outbox.to_look_at));
         must(!atomic_load(&shard->order.is_held));
-        locks_check(&shard->locks);
+        key_locks_check(&shard->locks);
         for (int db = 0; db < shard->engine.db_count; db++) {
             const struct keyspace *ks = engine_find_db(&shard->engine, db);
             struct node_place place = {node, i};

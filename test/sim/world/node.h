@@ -2,7 +2,7 @@
 #pragma once
 
 #include "core/config/config.h"
-#include "shards/server.h"
+#include "shards/runtime/server.h"
 #include "test/sim/world/sched.h"
 
 enum { NODE_PORT = 7000 };

@@ -6,7 +6,7 @@
 #include "test/sim/world/sched.h"
 
 #include "core/base/attr.h"
-#include "shards/yield.h"
+#include "shards/runtime/yield.h"
 #include "test/sim/world/coro.h"
 
 static const int64_t SCHED_ALONE_NS = 100000;

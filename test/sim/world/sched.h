@@ -1,4 +1,4 @@
-/* sched.h: which shard runs next: coroutines under a seeded scheduler. It defines the hooks of shards/yield.h.
+/* sched.h: which shard runs next: coroutines under a seeded scheduler. It defines the hooks of shards/runtime/yield.h.
  *
  * A task is a shard's thread. At a yield point it may lose the processor, for a moment or, more rarely, for long, as a
  * thread does that the kernel has put aside in the middle of something. How often is drawn from the seed, too: bugs of

@@ -3,7 +3,7 @@
 
 #include "core/base/mem.h"
 #include "core/value/str.h"
-#include "shards/recovery_internal.h"
+#include "shards/recovery/recovery_internal.h"
 
 #include <stdarg.h>
 #include <stdio.h>

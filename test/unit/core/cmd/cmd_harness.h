@@ -15,6 +15,7 @@
 #include "core/cmd/cmd.h"
 #include "core/resp/resp_parse.h"
 #include "core/value/digest.h"
+#include "core/value/entry_digest.h"
 #include "core/value/hash.h"
 
 #include <criterion/criterion.h>
@@ -194,8 +195,8 @@ static void harness_compare_visit(void *ctx, struct entry *e, uint64_t hash) {
     cr_assert_not_null(twin, "replay lost key %.*s", (int)key.len, key.ptr);
     entry_check(e);
     cr_assert_eq(entry_type(e), entry_type(twin));
-    digest_put_value(&digest, e);
-    digest_put_value(&twin_digest, twin);
+    entry_digest(&digest, e);
+    entry_digest(&twin_digest, twin);
     cr_assert(memcmp(&digest, &twin_digest, sizeof digest) == 0, "replay differs in key %.*s", (int)key.len,
               key.ptr);
     if (entry_type(e) == VALUE_HASH)

@@ -10,10 +10,12 @@
 #include "core/ds/hashtable.h"
 #include "core/ds/hll.h"
 #include "core/ds/intset.h"
+#include "core/value/entry_digest.h"
 #include "core/value/list.h"
 #include "core/value/set.h"
 #include "core/value/stream_group.h"
 #include "core/value/stream_idmp.h"
+#include "core/value/stream_ops.h"
 #include "core/value/zset.h"
 #include "test/unit/core/cmd/cmd_harness.h"
 
@@ -91,7 +93,7 @@ static void add_key(void *ctx, struct entry *e, uint64_t hash) {
     struct digest one = {{0}};
     (void)hash;
     digest_mix(&one, entry_key(e));
-    digest_put_value(&one, e);
+    entry_digest(&one, e);
     digest_xor(ctx, bytes_of(one.of, sizeof one.of));
 }
 

@@ -4,6 +4,7 @@
 #include "core/base/rng.h"
 #include "core/rdb/rdb_value.h"
 #include "core/value/digest.h"
+#include "core/value/entry_digest.h"
 #include "core/value/str.h"
 #include "core/value/stream_group.h"
 #include "core/value/stream_idmp.h"
@@ -195,6 +196,6 @@ static inline void sample_check(const struct entry *e) {
 
 static inline struct digest sample_digest(const struct entry *e) {
     struct digest digest = {{0}};
-    digest_put_value(&digest, e);
+    entry_digest(&digest, e);
     return digest;
 }

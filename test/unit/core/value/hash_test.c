@@ -4,6 +4,7 @@
 #include "core/base/mem.h"
 #include "core/ds/listpack.h"
 #include "core/value/digest.h"
+#include "core/value/entry_digest.h"
 
 #include <criterion/criterion.h>
 #include <math.h>
@@ -183,8 +184,8 @@ static struct entry *model_step(struct entry *e, struct model *model, struct rng
         struct digest one = {{0}};
         struct digest other = {{0}};
         cr_assert_str_eq(entry_encoding_name(copy), entry_encoding_name(e));
-        digest_put_value(&one, e);
-        digest_put_value(&other, copy);
+        entry_digest(&one, e);
+        entry_digest(&other, copy);
         cr_assert_arr_eq(one.of, other.of, sizeof one.of);
         entry_free(e);
         return copy;

@@ -2,6 +2,7 @@
 #include "core/base/mem.h"
 #include "core/base/rng.h"
 #include "core/value/stream_group.h"
+#include "core/value/stream_ops.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>

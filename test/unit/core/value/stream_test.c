@@ -5,6 +5,7 @@
 #include "core/value/stream.h"
 #include "core/value/stream_group.h"
 #include "core/value/stream_iter.h"
+#include "core/value/stream_ops.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>

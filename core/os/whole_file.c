@@ -1,0 +1,58 @@
+/* whole_file.c: a new text is written beside the file, made durable, and takes its name. Who could not read the old
+ * file cannot read the new one. */
+#include "core/os/whole_file.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+bool whole_file_read(const char *path, struct buf *text) {
+    FILE *file = fopen(path, "re");
+    if (!file)
+        return false;
+    char block[4096];
+    size_t got;
+    while ((got = fread(block, 1, sizeof block, file)) > 0)
+        buf_put(text, block, got);
+    bool is_read = !ferror(file);
+    fclose(file);
+    return is_read;
+}
+
+static bool write_all(int fd, struct bytes text) {
+    while (text.len > 0) {
+        ssize_t written = write(fd, text.ptr, text.len);
+        if (written < 0 && errno == EINTR)
+            continue;
+        if (written < 0)
+            return false;
+        text = bytes_of(text.ptr + written, text.len - (size_t)written);
+    }
+    return fsync(fd) == 0;
+}
+
+bool whole_file_replace(const char *path, struct bytes text) {
+    char fresh[PATH_MAX];
+    struct stat old;
+    mode_t mode = stat(path, &old) == 0 ? old.st_mode & 0777 : 0644;
+    int len = snprintf(fresh, sizeof fresh, "%s.%d.tmp", path, (int)getpid());
+    if (len < 0 || (size_t)len >= sizeof fresh) {
+        errno = ENAMETOOLONG;
+        return false;
+    }
+    int fd = open(fresh, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode);
+    if (fd < 0)
+        return false;
+    bool is_done = write_all(fd, text);
+    is_done = close(fd) == 0 && is_done;
+    is_done = is_done && rename(fresh, path) == 0;
+    if (!is_done) {
+        int why = errno;
+        unlink(fresh);
+        errno = why;
+    }
+    return is_done;
+}

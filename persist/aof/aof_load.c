@@ -1,0 +1,187 @@
+/* aof_load.c: effects back into keys.
+ *
+ * A payload is parsed where the reader has put it, and the handlers copy what they keep: no allocation besides the
+ * entries. Effects are taken in windows: a few are parsed and looked up in the table of commands, the places of their
+ * keys in the keyspace are prefetched, then they run; so that the cache misses of a window overlap.
+ *
+ * An effect that answers an error was not an effect when it was written, or met another state than then: the data would
+ * silently differ, so loading ends there. */
+#include "persist/aof/aof_load.h"
+
+#include "core/base/keyhash.h"
+#include "persist/aof/aof_command.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+enum {
+    AOF_PROGRESS_BYTES = 8 << 20,
+    AOF_REPLY_KEEP_BYTES = 64 * 1024,
+    AOF_WINDOW = 16,
+    AOF_WINDOW_ARGC_MAX = 8, /* effects with more arguments run alone */
+};
+
+/* An effect that is ready to run. */
+struct aof_effect {
+    const struct command *command;
+    struct aof_command source;
+    int db;
+    uint64_t hash; /* of its first key; 0: unknown */
+};
+
+struct aof_loader {
+    struct engine *engine;
+    struct resp_parser parser;
+    struct buf reply;
+    int db;
+    unsigned count; /* effects in the window */
+    struct aof_effect window[AOF_WINDOW];
+    struct bytes args[AOF_WINDOW][AOF_WINDOW_ARGC_MAX];
+    char *why;
+    size_t why_size;
+};
+
+static enum err aof_refuse(struct aof_loader *l, const char *what, uint64_t offset) {
+    snprintf(l->why, l->why_size, "%s at offset %" PRIu64 ". Restore the AOF directory from a backup", what,
+             offset);
+    return ERR_CORRUPT;
+}
+
+static enum err aof_run(struct aof_loader *l, const struct aof_effect *effect) {
+    struct resp_out out;
+    buf_clear(&l->reply, AOF_REPLY_KEEP_BYTES);
+    resp_out_init(&out, &l->reply, 2);
+    struct exec x = {
+        .engine = l->engine,
+        .command = effect->command,
+        .argc = effect->source.argc,
+        .argv = effect->source.argv,
+        .out = &out,
+        .db = effect->db,
+        .first_key_hash = effect->hash,
+    };
+    exec_run(&x);
+    if (out.errors == 0)
+        return ERR_OK;
+    aof_command_report_error(&effect->source, buf_bytes(&l->reply), l->why, l->why_size);
+    return ERR_CORRUPT;
+}
+
+/* Fetches what the window's effects will touch; they are nearly always of one database. */
+static void aof_foresee(const struct aof_loader *l) {
+    struct keyspace *ks = l->count ? engine_find_db(l->engine, l->window[0].db) : NULL;
+    if (ks == NULL)
+        return;
+    struct keyspace_plan plan;
+    keyspace_plan_init(&plan);
+    for (unsigned i = 0; i < l->count; i++)
+        if (l->window[i].hash != 0 && l->window[i].db == l->window[0].db)
+            keyspace_plan_add(&plan, l->window[i].hash, false);
+    keyspace_prefetch_batch(ks, &plan);
+}
+
+/* What is replayed is not counted: it was, when it happened. */
+static enum err aof_run_window(struct aof_loader *l) {
+    enum err e = ERR_OK;
+    struct engine_stats stats = l->engine->stats;
+    aof_foresee(l);
+    for (unsigned i = 0; i < l->count && e == ERR_OK; i++)
+        e = aof_run(l, &l->window[i]);
+    l->engine->stats = stats;
+    l->count = 0;
+    return e;
+}
+
+/* Puts the effect that was parsed into the window; runs it when that is full, or cannot hold it. */
+static enum err aof_take(struct aof_loader *l, uint64_t offset) {
+    const struct bytes *argv = l->parser.argv;
+    int argc = l->parser.argc;
+    struct aof_effect effect = {.source = {argv, argc, offset}, .db = l->db};
+    switch (aof_command_classify(&effect.source, &effect.command, l->why, l->why_size)) {
+    case AOF_ACTION_RUN: break;
+    case AOF_ACTION_SELECT:
+        return aof_command_select(&effect.source, l->engine->db_count, &l->db, l->why, l->why_size)
+                   ? ERR_OK
+                   : ERR_CORRUPT;
+    case AOF_ACTION_IGNORE: return aof_refuse(l, "a command that is not a write", offset);
+    case AOF_ACTION_REFUSE: return ERR_CORRUPT;
+    }
+    const struct command *command = effect.command;
+    if (l->db < 0)
+        return aof_refuse(l, "missing SELECT before the command", offset);
+    if (argc > AOF_WINDOW_ARGC_MAX) {
+        enum err e = aof_run_window(l);
+        l->window[l->count++] = effect;
+        return e == ERR_OK ? aof_run_window(l) : e;
+    }
+    struct bytes *args = l->args[l->count];
+    memcpy(args, argv, (size_t)argc * sizeof *args);
+    effect.source.argv = args;
+    if (argc > 1 && command->keyspec_count && command->keys[0].first == 1)
+        effect.hash = keyhash_hash(args[1], l->engine->hash_seed);
+    l->window[l->count++] = effect;
+    return l->count == AOF_WINDOW ? aof_run_window(l) : ERR_OK;
+}
+
+/* Each payload selects its database itself. `end` is the file offset after the payload. */
+static enum err aof_load_payload(struct aof_loader *l, struct bytes payload, uint64_t end,
+                                 uint64_t *effects) {
+    l->db = -1;
+    while (payload.len > 0) {
+        size_t used;
+        if (aof_command_parse(&l->parser, payload, &used) != RESP_COMMAND)
+            return aof_refuse(l, "no RESP command", end - payload.len);
+        enum err e = aof_take(l, end - payload.len);
+        if (e != ERR_OK)
+            return e;
+        payload = bytes_of(payload.ptr + used, payload.len - used);
+        ++*effects;
+    }
+    return aof_run_window(l);
+}
+
+static enum err aof_load_frames(struct aof_loader *l, struct segment_reader *r, uint64_t end,
+                                void (*on_progress)(void *ctx, uint64_t offset), void *ctx,
+                                struct aof_load_stats *stats) {
+    uint64_t told = r->next;
+    while (r->next < end) {
+        enum err fault;
+        enum segment_read found = segment_reader_next(r, false, &fault);
+        if (found == SEGMENT_READ_FAULT)
+            return fault;
+        if (found != SEGMENT_READ_FRAME)
+            return aof_refuse(l, "the file has changed while it was being loaded", r->next);
+        fault = aof_load_payload(l, r->payload, r->next, &stats->effects);
+        if (fault != ERR_OK)
+            return fault;
+        stats->frames++;
+        if (on_progress && r->next - told >= AOF_PROGRESS_BYTES) {
+            told = r->next;
+            on_progress(ctx, told);
+        }
+    }
+    return ERR_OK;
+}
+
+enum err aof_load(struct segment_reader *r, uint64_t end, struct engine *engine,
+                  void (*on_progress)(void *ctx, uint64_t offset), void *ctx,
+                  struct aof_load_stats *stats_out, char *why, size_t why_size) {
+    struct aof_loader l = {.engine = engine, .why = why, .why_size = why_size};
+    bool effects_on = engine->effects_on;
+    bool is_replaying = engine->is_replaying;
+    *stats_out = (struct aof_load_stats){0};
+    resp_parser_init(&l.parser);
+    buf_init(&l.reply);
+    engine->effects_on = false;
+    engine->is_replaying = true;
+    segment_reader_seek(r, r->first);
+    enum err e = aof_load_frames(&l, r, end, on_progress, ctx, stats_out);
+    stats_out->bytes = r->next - r->first;
+    engine->effects_on = effects_on;
+    engine->is_replaying = is_replaying;
+    resp_parser_deinit(&l.parser);
+    buf_deinit(&l.reply);
+    if (e != ERR_OK && e != ERR_CORRUPT)
+        snprintf(why, why_size, "cannot be read: %s", err_text(e));
+    return e;
+}

@@ -1,0 +1,297 @@
+/* aof_writer.c: one write of frames and one fsync under way at most, and zeros ahead of them.
+ *
+ * Two buffers change places: frames are appended to `fill` while the kernel reads `flight`.
+ *
+ *   I1  the file holds whole frames up to `offset`, and nothing else is promised about what is behind it.
+ *   I2  flight is constant while a write is under way, and is kept until that write has succeeded.
+ *   I3  `durable` covers only frames whose write had completed before the fsync that covers them was submitted, or
+ *       whose write is the first half of the same operation.
+ *   I4  durable <= written <= appended.
+ *   I6  frames are never written where zeros are on their way to.
+ *   I5  after a failed fsync no operation is started: the kernel reports such a failure once and drops the pages, so a
+ *       second fsync would succeed without the data (what PostgreSQL learned in 2018).
+ *
+ * Why not more writes in parallel: they may complete in any order, and a hole in front of a completed write is no
+ * gain; a device that can do more gets it from the other shards. */
+#include "persist/aof/aof_writer.h"
+
+#include "core/base/mem.h"
+
+enum {
+    AOF_KEEP_BYTES = 256 * 1024,
+    AOF_ROOM_MIN_BYTES = 64 * 1024, /* an eighth of the file, within these bounds */
+    AOF_ROOM_MAX_BYTES = 1024 * 1024,
+    AOF_ROOM_WRITES = 4, /* larger writes do not gain by it */
+};
+
+static const int64_t AOF_SECOND_NS = 1000000000;
+
+void aof_writer_open(struct aof_writer *w, const struct aof_writer_options *options) {
+    *w = (struct aof_writer){
+        .ops = options->ops,
+        .io = options->io,
+        .fs = options->fs,
+        .fd = options->fd,
+        .tail = options->tail,
+        .id = options->id,
+        .appended = options->seq,
+        .written = options->seq,
+        .durable = options->seq,
+        .before = options->before,
+        .offset = options->offset,
+    };
+}
+
+void aof_writer_close(struct aof_writer *w) {
+    must(aof_writer_is_idle(w));
+    tail_entry_close(&w->tail);
+    buf_deinit(&w->fill);
+    buf_deinit(&w->flight);
+    if (w->room > w->offset && !w->is_poisoned && io_fs_truncate(w->fs, w->fd, w->offset) != ERR_OK)
+        w->room = w->offset; /* the zeros stay, which is as good */
+    if (aof_writer_has_file(w))
+        io_fs_close(w->fs, w->fd);
+    w->fd = -1;
+}
+
+uint64_t aof_writer_append(struct aof_writer *w, struct segment_frame *frame, struct bytes payload) {
+    uint64_t known = frame->is_always ? frame->known : w->durable;
+    frame->seq = ++w->appended - w->before;
+    frame->known = known > w->before ? known - w->before : 0;
+    if (aof_writer_has_file(w))
+        segment_put_frame(&w->fill, w->id, frame, payload);
+    return w->appended;
+}
+
+static void writer_poison(struct aof_writer *w, enum err e) {
+    w->fault = e;
+    w->is_poisoned = true; /* I5 */
+    w->ops->on_fault(w);
+}
+
+static void writer_note_durable(struct aof_writer *w, uint64_t seq) {
+    w->synced_ns = io_now_ns(w->io);
+    if (seq <= w->durable)
+        return;
+    w->durable = seq;
+    dcheck(w->durable <= w->written && w->written <= w->appended); /* I4 */
+    w->ops->on_progress(w);
+}
+
+/* The write failed: nothing of it may stay, so that the file ends with a whole frame (I1). It is repeated later. */
+static void writer_take_back(struct aof_writer *w, enum err e) {
+    if (io_fs_truncate(w->fs, w->fd, w->offset) != ERR_OK) {
+        writer_poison(w, e);
+        return;
+    }
+    w->room = w->offset;
+    w->retry_ns = 0;
+    w->fault = e;
+    w->ops->on_fault(w);
+}
+
+/* Puts the buffered frames in flight, unless a failed write is to be repeated (I2). False: the write has failed. */
+static bool writer_begin_write(struct aof_writer *w) {
+    if (w->flight.len == 0) {
+        struct buf empty = w->flight;
+        w->flight = w->fill;
+        w->fill = empty;
+        w->flying = w->appended;
+    }
+    enum err e = tail_entry_begin_write(&w->tail, w->flying - w->before);
+    if (e != ERR_OK)
+        writer_take_back(w, e);
+    return e == ERR_OK;
+}
+
+/* True if the frames in flight now count as written. */
+static bool writer_end_write(struct aof_writer *w, enum err result) {
+    if (result == ERR_OK)
+        result = tail_entry_end_write(&w->tail, w->flying - w->before);
+    if (result != ERR_OK) {
+        writer_take_back(w, result);
+        return false;
+    }
+    w->offset += w->flight.len;
+    w->written = w->flying;
+    buf_clear(&w->flight, AOF_KEEP_BYTES);
+    if (w->fault != ERR_OK) {
+        w->fault = ERR_OK;
+        w->ops->on_fault(w);
+    }
+    return true;
+}
+
+static void writer_on_written(struct io_file_op *op, enum err result, size_t written) {
+    struct aof_writer *w = CONTAINER_OF(op, struct aof_writer, write);
+    w->is_writing = false;
+    w->ops->on_took(w, op->kind, io_now_ns(w->io) - w->write_begun_ns);
+    if (w->is_poisoned)
+        return;
+    must(result != ERR_OK || written == w->flight.len);
+    if (result != ERR_OK && op->fsync_failed)
+        writer_poison(w, result);
+    else if (writer_end_write(w, result))
+        writer_note_durable(w, w->written); /* I3 */
+}
+
+static void writer_on_synced(struct io_file_op *op, enum err result, size_t written) {
+    struct aof_writer *w = CONTAINER_OF(op, struct aof_writer, sync);
+    (void)written;
+    w->is_syncing = false;
+    w->ops->on_took(w, op->kind, io_now_ns(w->io) - w->sync_begun_ns);
+    if (w->is_poisoned)
+        return;
+    if (result != ERR_OK)
+        writer_poison(w, result);
+    else
+        writer_note_durable(w, w->syncing); /* I3 */
+}
+
+/* ---- room ---- */
+
+static void writer_on_grown(struct io_file_op *op, enum err result, size_t written) {
+    struct aof_writer *w = CONTAINER_OF(op, struct aof_writer, grow);
+    w->is_growing = false;
+    mem_free((void *)(uintptr_t)op->data.ptr);
+    if (w->is_poisoned)
+        return;
+    if (result == ERR_OK)
+        w->room = op->offset + written;
+    else if (op->fsync_failed)
+        writer_poison(w, result); /* the kernel may have meant frames, and tells it once */
+    else
+        w->retry_ns = io_now_ns(w->io) + AOF_SECOND_NS; /* the disk is full: frames take what is left */
+}
+
+/* Writes zeros behind those there are, before these are used up. */
+static void writer_make_room(struct aof_writer *w) {
+    uint64_t end = w->offset + w->flight.len;
+    uint64_t bytes = w->offset / 8;
+    bytes = bytes < AOF_ROOM_MIN_BYTES   ? AOF_ROOM_MIN_BYTES
+            : bytes > AOF_ROOM_MAX_BYTES ? AOF_ROOM_MAX_BYTES
+                                         : bytes;
+    if (w->is_growing || w->fault != ERR_OK || io_now_ns(w->io) < w->retry_ns ||
+        w->flight.len > bytes / AOF_ROOM_WRITES || w->room > end + bytes / 2)
+        return;
+    uint64_t from = w->room > end ? w->room : end;
+    w->is_growing = true;
+    w->grow = (struct io_file_op){
+        .kind = IO_FILE_WRITE_FSYNC,
+        .fd = w->fd,
+        .offset = from,
+        .data = bytes_of(mem_zalloc(bytes), bytes),
+        .on_done = writer_on_grown,
+    };
+    io_file_submit(w->io, &w->grow);
+}
+
+/* I6 */
+static bool writer_must_wait_for_room(const struct aof_writer *w) {
+    size_t len = w->flight.len ? w->flight.len : w->fill.len;
+    return w->is_growing && w->offset + len > w->grow.offset;
+}
+
+/* ---- writes and fsyncs ---- */
+
+static bool writer_can_write(const struct aof_writer *w) {
+    return aof_writer_buffered(w) > 0 && !w->is_writing && !writer_must_wait_for_room(w);
+}
+
+/* The loop repeats only after a retry, when more frames were buffered meanwhile. */
+static void writer_write_now(struct aof_writer *w) {
+    while (writer_can_write(w)) {
+        io_file_block_begin(w->io);
+        bool is_written = writer_begin_write(w) &&
+                          writer_end_write(w, io_fs_write(w->fs, w->fd, buf_bytes(&w->flight), w->offset));
+        io_file_block_end(w->io);
+        if (!is_written)
+            return;
+        w->ops->on_progress(w);
+    }
+}
+
+void aof_writer_write(struct aof_writer *w) {
+    if (!aof_writer_has_file(w)) {
+        w->durable = w->written = w->appended;
+        w->ops->on_progress(w);
+    } else if (w->fault == ERR_OK) {
+        writer_write_now(w);
+    }
+}
+
+void aof_writer_sync_now(struct aof_writer *w) {
+    must(aof_writer_is_idle(w));
+    aof_writer_write(w);
+    if (w->fault != ERR_OK)
+        return;
+    enum err e = io_fs_fsync(w->fs, w->fd);
+    if (e == ERR_OK)
+        writer_note_durable(w, w->written);
+    else
+        writer_poison(w, e);
+}
+
+/* Starts a background write with its fsync. */
+static void writer_start_write(struct aof_writer *w) {
+    if (!writer_can_write(w))
+        return;
+    io_file_block_begin(w->io); /* a store to the mapped tail table blocks on a frozen file system */
+    w->is_writing = writer_begin_write(w);
+    io_file_block_end(w->io);
+    if (!w->is_writing)
+        return;
+    w->write_begun_ns = io_now_ns(w->io);
+    w->write = (struct io_file_op){
+        .kind = IO_FILE_WRITE_FSYNC,
+        .fd = w->fd,
+        .offset = w->offset,
+        .data = buf_bytes(&w->flight),
+        .on_done = writer_on_written,
+    };
+    io_file_submit(w->io, &w->write);
+}
+
+void aof_writer_sync(struct aof_writer *w) {
+    if (w->is_syncing || w->is_poisoned || !aof_writer_has_file(w))
+        return;
+    w->is_syncing = true;
+    w->sync_begun_ns = io_now_ns(w->io);
+    w->syncing = w->written;
+    w->sync = (struct io_file_op){.kind = IO_FILE_FSYNC, .fd = w->fd, .on_done = writer_on_synced};
+    io_file_submit(w->io, &w->sync);
+}
+
+/* Is there something written whose fsync is due? */
+static bool writer_must_sync(const struct aof_writer *w, enum aof_sync sync) {
+    if (w->durable == w->written || w->is_syncing)
+        return false;
+    switch (sync) {
+    case AOF_SYNC_NO: return false;
+    case AOF_SYNC_EVERYSEC: return io_now_ns(w->io) - w->synced_ns >= AOF_SECOND_NS;
+    case AOF_SYNC_ALWAYS: return !w->is_writing;
+    }
+    return false;
+}
+
+bool aof_writer_flush(struct aof_writer *w, enum aof_sync sync) {
+    if (!aof_writer_has_file(w)) {
+        aof_writer_write(w);
+        return false;
+    }
+    if (w->is_poisoned) /* I5 */
+        return false;
+    bool was_writing = w->is_writing;
+    if (w->fault != ERR_OK && w->retry_ns == 0)
+        w->retry_ns = io_now_ns(w->io) + AOF_SECOND_NS;
+    bool may_write = w->fault == ERR_OK || io_now_ns(w->io) >= w->retry_ns;
+    if (may_write && sync == AOF_SYNC_ALWAYS)
+        writer_start_write(w);
+    else if (may_write)
+        writer_write_now(w);
+    if (sync == AOF_SYNC_ALWAYS && w->is_writing)
+        writer_make_room(w);
+    if (writer_must_sync(w, sync))
+        aof_writer_sync(w);
+    return w->is_writing && !was_writing;
+}

@@ -1,0 +1,58 @@
+/* redis_replay.c: runs the commands of a Redis or Valkey AOF in order.
+ *
+ * The engine acts as the only shard, so multi-key commands find all their keys. An AOF holds only commands that
+ * succeeded; an error reply therefore means that a write would be lost, and stops the load. */
+#include "persist/aof/redis_replay.h"
+
+enum { REPLY_KEEP_BYTES = 64 * 1024 };
+
+struct replay {
+    struct engine *engine;
+    struct buf reply;
+    int db;
+    char *why;
+    size_t why_size;
+};
+
+static bool replay_command(struct replay *r, const struct aof_command *c) {
+    const struct command *command;
+    switch (aof_command_classify(c, &command, r->why, r->why_size)) {
+    case AOF_ACTION_RUN: break;
+    case AOF_ACTION_SELECT: return aof_command_select(c, r->engine->db_count, &r->db, r->why, r->why_size);
+    case AOF_ACTION_IGNORE: return true;
+    case AOF_ACTION_REFUSE: return false;
+    }
+    struct resp_out out;
+    buf_clear(&r->reply, REPLY_KEEP_BYTES);
+    resp_out_init(&out, &r->reply, 2);
+    struct exec x = {
+        .engine = r->engine, .command = command, .argc = c->argc, .argv = c->argv, .out = &out, .db = r->db};
+    exec_run(&x);
+    if (out.errors != 0)
+        aof_command_report_error(c, buf_bytes(&r->reply), r->why, r->why_size);
+    return out.errors == 0;
+}
+
+enum redis_aof_found redis_replay(struct redis_aof *log, struct engine *engine, uint64_t *commands_out,
+                                  char *why, size_t why_size) {
+    struct replay r = {.engine = engine, .why = why, .why_size = why_size};
+    struct engine_stats stats = engine->stats;
+    bool effects_on = engine->effects_on, is_replaying = engine->is_replaying;
+    enum redis_aof_found found;
+    *commands_out = 0;
+    why[0] = '\0';
+    engine->effects_on = false;
+    engine->is_replaying = true;
+    while ((found = redis_aof_next(log)) == REDIS_AOF_COMMAND) {
+        if (!replay_command(&r, &log->command)) {
+            found = REDIS_AOF_BAD;
+            break;
+        }
+        ++*commands_out;
+    }
+    engine->effects_on = effects_on;
+    engine->is_replaying = is_replaying;
+    engine->stats = stats;
+    buf_deinit(&r.reply);
+    return found;
+}

@@ -1,0 +1,44 @@
+/* tail_table.h: records where every segment of an AOF generation ends, so that recovery can tell a process crash (the
+ * segments are complete) from a loss of the page cache (ADR 40; the layout is in docs/FORMATS.md).
+ *
+ * Frames are numbered within their segment. Each entry has one writer, its segment's; calls block. */
+#pragma once
+
+#include "core/io/io_map.h"
+#include "persist/aof/manifest.h"
+#include "persist/aof/segment_scan.h"
+
+/* The end of the table's file name. */
+#define TAIL_TABLE_SUFFIX ".tails"
+
+/* One segment's entry, open for writing. All zero: closed. Fields are private. */
+struct tail_entry {
+    struct io_map map;
+    size_t offset;
+};
+
+/* Writes the table's path to `path_out`, which has MANIFEST_PATH_MAX bytes. */
+void tail_table_path(const struct manifest_location *place, const struct manifest_generation *g,
+                     char *path_out);
+
+/* Opens the entry of segment `shard`, which ends with frame `seq`; creates the table if needed. On failure the entry
+ * is closed. */
+enum err tail_entry_open(const struct manifest_location *place, const struct manifest_generation *g,
+                         unsigned shard, uint64_t seq, struct tail_entry *entry_out) ATTR_MUST_USE;
+void tail_entry_close(struct tail_entry *entry);
+
+/* Call before and after each write to the segment; `seq` is the write's last frame. If either fails, the write must
+ * not be acknowledged. Both do nothing on a closed entry. */
+enum err tail_entry_begin_write(struct tail_entry *entry, uint64_t seq) ATTR_MUST_USE;
+enum err tail_entry_end_write(struct tail_entry *entry, uint64_t seq) ATTR_MUST_USE;
+
+/* Sets is_complete in the scans of all segments of `g`. A missing table or entry means incomplete. Fails only if the
+ * table exists and cannot be read. */
+enum err tail_table_check(const struct manifest_location *place, const struct manifest_generation *g,
+                          struct segment_scan *scans) ATTR_MUST_USE;
+
+/* Call before recovery truncates a complete segment to frame `seq`: it then counts as complete at either length, in
+ * case recovery is interrupted. */
+enum err tail_table_allow_truncation(const struct manifest_location *place,
+                                     const struct manifest_generation *g, unsigned shard,
+                                     uint64_t seq) ATTR_MUST_USE;

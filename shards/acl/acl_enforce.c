@@ -1,0 +1,179 @@
+/* acl_enforce.c: judging, telling what was refused, and following a new table of users.
+ *
+ * A container without a known subcommand is let through: it does nothing but say so. */
+#include "shards/acl/acl_enforce.h"
+
+#include "core/cmd/generic/sort_plan.h"
+#include "net/conn_user.h"
+#include "shards/acl/acl_log.h"
+#include "shards/blocking/blocked_client.h"
+#include "shards/blocking/blocking.h"
+#include "shards/memory/output_limit.h"
+#include "shards/pubsub/topics.h"
+#include "shards/runtime/shard.h"
+
+/* ---- texts ---- */
+
+static const char *acl_enforce_exec_reason(enum acl_verdict verdict) {
+    static const char *const texts[ACL_VERDICT_COUNT] = {
+        [ACL_DENIED_COMMAND] = "no permission to execute the command or subcommand",
+        [ACL_DENIED_KEY] = "no permission to touch the specified keys",
+        [ACL_DENIED_CHANNEL] = "no permission to access one of the channels used as arguments",
+    };
+    return texts[verdict];
+}
+
+static const char *acl_enforce_script_reason(enum acl_verdict verdict) {
+    static const char *const texts[ACL_VERDICT_COUNT] = {
+        [ACL_DENIED_COMMAND] = "can't run this command or subcommand",
+        [ACL_DENIED_KEY] = "can't access at least one of the keys mentioned in the command arguments",
+        [ACL_DENIED_CHANNEL] = "can't publish to the channel mentioned in the command",
+    };
+    return texts[verdict];
+}
+
+static void acl_enforce_put_error(const struct acl_request *wish, enum acl_verdict verdict,
+                                  struct buf *error) {
+    switch (wish->context) {
+    case ACL_CONTEXT_TOPLEVEL:
+    case ACL_CONTEXT_QUEUED:
+        if (verdict == ACL_DENIED_COMMAND)
+            buf_printf(error, "NOPERM this user has no permissions to run the '%s' command",
+                       acl_command_of(wish->command)->fullname);
+        else
+            buf_put_bytes(error, reply_err_text(verdict == ACL_DENIED_KEY ? REPLY_ERR_NOPERM_KEY
+                                                                          : REPLY_ERR_NOPERM_CHANNEL));
+        break;
+    case ACL_CONTEXT_EXEC:
+        buf_printf(
+            error,
+            "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC "
+            "call. This command is no longer allowed for the following reason: %s",
+            acl_enforce_exec_reason(verdict));
+        break;
+    case ACL_CONTEXT_SCRIPT:
+        buf_printf(error, "ERR The user executing the script %s", acl_enforce_script_reason(verdict));
+        break;
+    case ACL_CONTEXT_COUNT: break;
+    }
+}
+
+/* ---- judging ---- */
+
+/* BY and GET patterns read keys that the arguments do not name. Arguments that are wrong before the first pattern are
+ * for the handler to tell. */
+static bool acl_enforce_check_patterns(const struct acl_user *user, const struct acl_request *wish,
+                                       struct buf *error) {
+    struct sort_plan plan;
+    (void)!sort_plan_parse(&plan, wish->command, wish->argc, wish->argv, NULL);
+    int get_at = plan.get_count ? plan.gets[0] : 0;
+    bool has_patterns = plan.by_at || get_at;
+    bool is_by = plan.by_at && (!get_at || plan.by_at < get_at);
+    sort_plan_deinit(&plan);
+    if (!has_patterns || acl_may_read_all(user, wish->command, wish->argc, wish->argv))
+        return true;
+    buf_printf(error, "ERR %s option of SORT denied due to insufficient ACL permissions.",
+               is_by ? "BY" : "GET");
+    return false;
+}
+
+static bool acl_enforce_judge(struct shard *shard, const struct conn *conn, const struct acl_user *user,
+                              const struct acl_request *wish, struct buf *error) {
+    int at = 0;
+    if (acl_command_is_container(wish->command))
+        return true;
+    enum acl_verdict verdict =
+        user ? acl_check(user, wish->command, wish->argc, wish->argv, &at) : ACL_DENIED_COMMAND;
+    if (verdict == ACL_ALLOWED) {
+        bool is_sort = wish->command->id == COMMAND_SORT || wish->command->id == COMMAND_SORT_RO;
+        return !is_sort || acl_enforce_check_patterns(user, wish, error);
+    }
+    struct acl_denial denial = {
+        .reason = verdict,
+        .context = wish->context,
+        .object = at ? wish->argv[at] : bytes_cstr(acl_command_of(wish->command)->fullname),
+        .user = user ? acl_user_name(user) : BYTES_NONE,
+    };
+    acl_log_note(shard, conn, &denial);
+    acl_enforce_put_error(wish, verdict, error);
+    return false;
+}
+
+bool acl_enforce_check(struct shard *shard, const struct conn *conn, const struct acl_request *wish,
+                       struct buf *error) {
+    if (conn->limited_as == 0)
+        return true;
+    if (!conn->is_authenticated && !(wish->command->flags & CMD_NO_AUTH)) {
+        buf_put_bytes(error, reply_err_text(REPLY_ERR_NOAUTH));
+        return false;
+    }
+    return acl_enforce_judge(shard, conn, conn->user, wish, error);
+}
+
+bool acl_enforce_check_nested(struct shard *shard, const struct request *outer,
+                              const struct acl_request *wish, struct buf *error) {
+    if (outer->user == 0)
+        return true;
+    const struct acl_user *user = acl_users_find_id(shard->host.users, outer->user);
+    return acl_enforce_judge(shard, outer->to.conn, user, wish, error);
+}
+
+bool acl_enforce_may(const struct shard *shard, const struct request *outer, const struct acl_request *wish) {
+    if (outer->user == 0)
+        return true;
+    const struct acl_user *user = acl_users_find_id(shard->host.users, outer->user);
+    int at;
+    return user && acl_check(user, wish->command, wish->argc, wish->argv, &at) == ACL_ALLOWED;
+}
+
+void acl_enforce_wrong_login(struct conn *conn, struct bytes word, struct bytes user) {
+    struct acl_denial denial = {
+        .reason = ACL_DENIED_LOGIN, .context = ACL_CONTEXT_TOPLEVEL, .object = word, .user = user};
+    acl_log_note(conn->host->ctx, conn, &denial);
+}
+
+/* ---- a new table ---- */
+
+/* Does the connection listen to nothing that its user may not hear? */
+static bool acl_enforce_may_listen(const struct conn *conn) {
+    static const enum conn_topic_kind kinds[] = {CONN_CHANNELS, CONN_PATTERNS, CONN_SHARD_CHANNELS};
+    for (size_t k = 0; k < COUNT_OF(kinds) && conn->limited_as; k++) {
+        for (uint32_t i = 0; i < conn->subscribed[kinds[k]]; i++) {
+            const struct topic *topic = conn->subscriptions->of[kinds[k]][i].topic;
+            if (!acl_may_subscribe(conn->user, topic_name(topic), kinds[k] == CONN_PATTERNS))
+                return false;
+        }
+    }
+    return true;
+}
+
+/* A command that waits was allowed when it came. */
+static void acl_enforce_judge_wait(struct shard *shard, const struct conn *conn) {
+    if (!conn->waiter || !conn->limited_as)
+        return;
+    const struct request *r = &conn->waiter->request;
+    struct acl_request wish = {ACL_CONTEXT_TOPLEVEL, r->command, r->argc, r->argv};
+    struct buf error;
+    buf_init(&error);
+    if (!acl_enforce_check(shard, conn, &wish, &error))
+        blocking_refuse(shard, conn->waiter, buf_bytes(&error));
+    buf_deinit(&error);
+}
+
+void acl_enforce_install(struct shard *shard, const struct acl_users *users, uint64_t caller_id) {
+    for (struct link *node = shard->conns.next, *next; node != &shard->conns; node = next) {
+        struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
+        next = node->next;
+        if (conn_user_follow(conn, users) && acl_enforce_may_listen(conn)) {
+            acl_enforce_judge_wait(shard, conn);
+            continue;
+        }
+        if (conn->id == caller_id)
+            conn_close_after_reply(conn, CONN_CLOSED_BY_KILL);
+        else
+            conn_close(conn, CONN_CLOSED_BY_KILL);
+    }
+    shard->host.users = users;
+    shard->host.output_watch_bytes =
+        output_limit_watch_bytes(shard->engine.config, !conn_user_is_open(users));
+}

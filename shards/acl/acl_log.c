@@ -1,0 +1,286 @@
+/* acl_log.c: noting refusals, and making one log of several.
+ *
+ * Whoever is refused again and again for the same thing must not fill the log, nor make it slow: a new refusal is
+ * compared with the latest few entries only, and long keys are cut. When the log is read, entries of different shards
+ * that are alike are joined in the same way: sorted by what they are about and by time, those that belong together
+ * stand side by side.
+ *
+ * I1  An entry's texts stand in one block: the object, the user's name, the client's description. */
+#include "shards/acl/acl_log.h"
+
+#include "core/base/mem.h"
+#include "net/conn_describe.h"
+#include "shards/acl/acl_enforce.h"
+#include "shards/runtime/server.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+enum { ACL_LOG_LOOK_BACK = 10, ACL_LOG_OBJECT_MAX = 1024 };
+
+static const int64_t ACL_LOG_ALIKE_MS = 60000;
+
+struct acl_log_entry {
+    struct link link;
+    uint64_t id;
+    uint64_t order; /* of the last change, among all of the server */
+    int64_t created_ms;
+    int64_t updated_ms;
+    uint64_t count;
+    enum acl_verdict reason;
+    const char *context;
+    struct buf text; /* I1 */
+    size_t object_len;
+    size_t user_len;
+};
+
+static struct bytes acl_log_object(const struct acl_log_entry *e) {
+    return bytes_of(e->text.ptr, e->object_len);
+}
+
+static struct bytes acl_log_user(const struct acl_log_entry *e) {
+    return bytes_of(e->text.ptr + e->object_len, e->user_len);
+}
+
+static struct bytes acl_log_client(const struct acl_log_entry *e) {
+    size_t at = e->object_len + e->user_len;
+    return bytes_of(e->text.ptr + at, e->text.len - at);
+}
+
+/* ---- keeping ---- */
+
+void acl_log_init(struct acl_log *log) {
+    link_init_head(&log->entries);
+    log->count = 0;
+}
+
+static void acl_log_free(struct acl_log_entry *e) {
+    buf_deinit(&e->text);
+    mem_free(e);
+}
+
+static void acl_log_keep(struct acl_log *log, uint64_t count_max) {
+    while (log->count > count_max) {
+        struct link *oldest = log->entries.prev;
+        link_remove(oldest);
+        acl_log_free(CONTAINER_OF(oldest, struct acl_log_entry, link));
+        log->count--;
+    }
+}
+
+void acl_log_reset(struct acl_log *log) {
+    acl_log_keep(log, 0);
+}
+
+void acl_log_deinit(struct acl_log *log) {
+    acl_log_reset(log);
+}
+
+static void acl_log_trim(struct shard *shard) {
+    acl_log_keep(shard->acl_log, (uint64_t)shard->engine.config->acllog_max_len);
+}
+
+/* ---- noting ---- */
+
+static const char *acl_log_context(enum acl_context context) {
+    static const char *const names[ACL_CONTEXT_COUNT] = {
+        [ACL_CONTEXT_TOPLEVEL] = "toplevel",
+        [ACL_CONTEXT_QUEUED] = "multi",
+        [ACL_CONTEXT_EXEC] = "multi",
+        [ACL_CONTEXT_SCRIPT] = "lua",
+    };
+    return names[context];
+}
+
+static void acl_log_put_object(struct buf *text, struct bytes object) {
+    if (object.len <= ACL_LOG_OBJECT_MAX) {
+        buf_put_bytes(text, object);
+        return;
+    }
+    buf_put(text, object.ptr, ACL_LOG_OBJECT_MAX);
+    buf_printf(text, "... (%zu more bytes)", object.len - ACL_LOG_OBJECT_MAX);
+}
+
+/* The client may live on another shard, and go on there. */
+static void acl_log_put_client(const struct shard *shard, const struct conn *conn,
+                               const struct acl_denial *denial, struct buf *text) {
+    if (!conn)
+        return;
+    if (conn->host == &shard->host && pthread_equal(pthread_self(), shard->thread))
+        conn_describe(conn, text);
+    else
+        buf_printf(text, "id=%" PRIu64 " addr=%s laddr=%s%s user=%.*s", conn->id, conn->addr, conn->laddr,
+                   denial->context == ACL_CONTEXT_EXEC ? " cmd=exec" : "", (int)denial->user.len,
+                   denial->user.ptr);
+}
+
+static struct acl_log_entry *acl_log_make(const struct acl_denial *denial) {
+    struct acl_log_entry *e = mem_zalloc(sizeof *e);
+    e->reason = denial->reason;
+    e->context = acl_log_context(denial->context);
+    acl_log_put_object(&e->text, denial->object);
+    e->object_len = e->text.len;
+    buf_put_bytes(&e->text, denial->user);
+    e->user_len = denial->user.len;
+    return e;
+}
+
+/* Order by what entries are about; 0: they are about the same. */
+static int acl_log_compare(const struct acl_log_entry *a, const struct acl_log_entry *b) {
+    if (a->reason != b->reason)
+        return a->reason < b->reason ? -1 : 1;
+    int order = strcmp(a->context, b->context);
+    if (order == 0)
+        order = bytes_compare(acl_log_user(a), acl_log_user(b));
+    return order ? order : bytes_compare(acl_log_object(a), acl_log_object(b));
+}
+
+/* The entry that a new refusal belongs to; else NULL. */
+static struct acl_log_entry *acl_log_find(const struct acl_log *log, const struct acl_log_entry *new,
+                                          int64_t now_ms) {
+    struct link *node = log->entries.next;
+    for (int i = 0; i < ACL_LOG_LOOK_BACK && node != &log->entries; i++, node = node->next) {
+        struct acl_log_entry *e = CONTAINER_OF(node, struct acl_log_entry, link);
+        if (now_ms - e->updated_ms <= ACL_LOG_ALIKE_MS && acl_log_compare(e, new) == 0)
+            return e;
+    }
+    return NULL;
+}
+
+static void acl_log_count(struct shard *shard, enum acl_verdict reason) {
+    switch (reason) {
+    case ACL_DENIED_COMMAND: shard->stats.denied_commands++; break;
+    case ACL_DENIED_KEY: shard->stats.denied_keys++; break;
+    case ACL_DENIED_CHANNEL: shard->stats.denied_channels++; break;
+    case ACL_DENIED_LOGIN: shard->stats.denied_logins++; break;
+    case ACL_ALLOWED:
+    case ACL_VERDICT_COUNT: break;
+    }
+}
+
+void acl_log_note(struct shard *shard, const struct conn *conn, const struct acl_denial *denial) {
+    struct acl_log *log = shard->acl_log;
+    int64_t now_ms = shard->engine.now_ms;
+    acl_log_count(shard, denial->reason);
+    if (shard->engine.config->acllog_max_len == 0)
+        return;
+    struct acl_log_entry *new = acl_log_make(denial);
+    struct acl_log_entry *e = acl_log_find(log, new, now_ms);
+    if (e) {
+        acl_log_free(new);
+        link_remove(&e->link);
+    } else {
+        e = new;
+        e->id = atomic_fetch_add_explicit(&shard->server->acl->next_log_id, 1, memory_order_relaxed);
+        e->created_ms = now_ms;
+        log->count++;
+    }
+    e->order = atomic_fetch_add_explicit(&shard->server->acl->log_order, 1, memory_order_relaxed);
+    e->updated_ms = now_ms;
+    e->count++;
+    e->text.len = e->object_len + e->user_len;
+    acl_log_put_client(shard, conn, denial, &e->text);
+    link_push_front(&log->entries, &e->link);
+    acl_log_trim(shard);
+}
+
+/* ---- reading ---- */
+
+struct acl_log_copy acl_log_copy(const struct acl_log *log) {
+    struct acl_log_copy copy = {mem_alloc((log->count + 1) * sizeof *copy.entries), 0};
+    for (struct link *node = log->entries.next; node != &log->entries; node = node->next) {
+        const struct acl_log_entry *e = CONTAINER_OF(node, struct acl_log_entry, link);
+        struct acl_log_entry *to = &copy.entries[copy.count++];
+        *to = *e;
+        buf_init(&to->text);
+        buf_put_bytes(&to->text, buf_bytes(&e->text));
+    }
+    return copy;
+}
+
+void acl_log_copy_free(struct acl_log_copy *copy) {
+    for (size_t i = 0; i < copy->count; i++)
+        buf_deinit(&copy->entries[i].text);
+    mem_free(copy->entries);
+}
+
+/* Those about the same stand together, the latest first. */
+static int acl_log_by_matter(const void *left, const void *right) {
+    const struct acl_log_entry *a = *(struct acl_log_entry *const *)left;
+    const struct acl_log_entry *b = *(struct acl_log_entry *const *)right;
+    int order = acl_log_compare(a, b);
+    return order ? order : a->order > b->order ? -1 : a->order < b->order;
+}
+
+static int acl_log_by_order(const void *left, const void *right) {
+    const struct acl_log_entry *a = *(struct acl_log_entry *const *)left;
+    const struct acl_log_entry *b = *(struct acl_log_entry *const *)right;
+    return a->order > b->order ? -1 : a->order < b->order;
+}
+
+/* Joins what is alike; returns how many are left. */
+static size_t acl_log_join(struct acl_log_entry **entries, size_t count) {
+    size_t kept = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct acl_log_entry *e = entries[i];
+        struct acl_log_entry *last = kept ? entries[kept - 1] : NULL;
+        if (!last || acl_log_compare(last, e) != 0 || last->created_ms - e->updated_ms > ACL_LOG_ALIKE_MS) {
+            entries[kept++] = e;
+            continue;
+        }
+        last->count += e->count;
+        last->id = e->id < last->id ? e->id : last->id;
+        last->created_ms = e->created_ms < last->created_ms ? e->created_ms : last->created_ms;
+    }
+    return kept;
+}
+
+static void acl_log_reply_entry(const struct acl_log_entry *e, int64_t now_ms, struct resp_out *out) {
+    static const char *const reasons[ACL_VERDICT_COUNT] = {
+        [ACL_DENIED_COMMAND] = "command",
+        [ACL_DENIED_KEY] = "key",
+        [ACL_DENIED_CHANNEL] = "channel",
+        [ACL_DENIED_LOGIN] = "auth",
+    };
+    resp_map(out, 10);
+    resp_bulk_cstr(out, "count");
+    resp_int(out, (int64_t)e->count);
+    resp_bulk_cstr(out, "reason");
+    resp_bulk_cstr(out, reasons[e->reason]);
+    resp_bulk_cstr(out, "context");
+    resp_bulk_cstr(out, e->context);
+    resp_bulk_cstr(out, "object");
+    resp_bulk(out, acl_log_object(e));
+    resp_bulk_cstr(out, "username");
+    resp_bulk(out, acl_log_user(e));
+    resp_bulk_cstr(out, "age-seconds");
+    resp_double(out, (double)(now_ms > e->updated_ms ? now_ms - e->updated_ms : 0) / 1000);
+    resp_bulk_cstr(out, "client-info");
+    resp_bulk(out, acl_log_client(e));
+    resp_bulk_cstr(out, "entry-id");
+    resp_int(out, (int64_t)e->id);
+    resp_bulk_cstr(out, "timestamp-created");
+    resp_int(out, e->created_ms);
+    resp_bulk_cstr(out, "timestamp-last-updated");
+    resp_int(out, e->updated_ms);
+}
+
+void acl_log_reply(struct acl_log_copy *copies, unsigned copy_count, size_t count_max, int64_t now_ms,
+                   struct resp_out *out) {
+    size_t count = 0;
+    for (unsigned i = 0; i < copy_count; i++)
+        count += copies[i].count;
+    struct acl_log_entry **entries = mem_alloc((count + 1) * sizeof *entries);
+    count = 0;
+    for (unsigned i = 0; i < copy_count; i++)
+        for (size_t k = 0; k < copies[i].count; k++)
+            entries[count++] = &copies[i].entries[k];
+    qsort(entries, count, sizeof(struct acl_log_entry *), acl_log_by_matter);
+    count = acl_log_join(entries, count);
+    qsort(entries, count, sizeof(struct acl_log_entry *), acl_log_by_order);
+    count = count < count_max ? count : count_max;
+    resp_array(out, count);
+    for (size_t i = 0; i < count; i++)
+        acl_log_reply_entry(entries[i], now_ms, out);
+    mem_free(entries);
+}

@@ -1,0 +1,265 @@
+/* acl_update.c: tables on their way to the shards.
+ *
+ * Each publication is one gather (scatter_gather.h): every shard takes the table over on its own thread, and when all
+ * have answered, the old one is freed and the command that made the change is answered.
+ *
+ * I1  A table is freed by shard 0, when every shard has a newer one.
+ * I2  A shard never goes back. Inside EXEC a table may be installed at once while an older one is still on its way;
+ *     that one is then passed over without being looked at, for it may be freed already. */
+#include "shards/acl/acl_update.h"
+
+#include "core/base/mem.h"
+#include "core/os/whole_file.h"
+#include "shards/acl/acl_enforce.h"
+#include "shards/request/deferred.h"
+#include "shards/request/scatter_gather.h"
+#include "shards/runtime/server.h"
+
+#include <errno.h>
+
+struct acl_rules acl_update_rules(const struct server *server) {
+    return (struct acl_rules){.catalog = &server->acl->catalog,
+                              .has_all_channels_by_default =
+                                  server->config->acl_pubsub_default == ACL_PUBSUB_ALLCHANNELS};
+}
+
+bool acl_update_has_file(const struct server *server) {
+    const char *path = server->config->aclfile;
+    return path && path[0];
+}
+
+/* ---- publishing ---- */
+
+struct acl_update {
+    struct acl_users *before;
+    const struct acl_users *after;
+    uint64_t version;
+    uint64_t caller_id;
+    int64_t count; /* the reply; negative: +OK */
+};
+
+static void acl_update_ask(struct shard *shard, const void *question, void *answer) {
+    const struct acl_update *change = question;
+    (void)answer;
+    if (change->version <= shard->acl->users_version) /* I2 */
+        return;
+    shard->acl->users_version = change->version;
+    acl_enforce_install(shard, change->after, change->caller_id);
+}
+
+static void acl_update_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    const struct acl_update *change = scatter_gather_question(gather);
+    (void)shard;
+    if (out && change->count >= 0)
+        resp_int(out, change->count);
+    else if (out)
+        resp_ok(out);
+}
+
+static void acl_update_free(void *question) {
+    struct acl_update *change = question;
+    acl_users_free(change->before); /* I1 */
+    mem_free(change);
+}
+
+static const struct scatter_gather_ops acl_update_how = {
+    .ask = acl_update_ask,
+    .finish = acl_update_finish,
+    .free_question = acl_update_free,
+    .needs_thread = true,
+};
+
+/* The table becomes the server's. */
+static struct acl_update *acl_update_new(struct server *server, struct acl_users *users) {
+    struct acl_update *change = mem_zalloc(sizeof *change);
+    change->before = server->acl->users;
+    change->after = server->acl->users = users;
+    change->version = ++server->acl->users_version;
+    return change;
+}
+
+void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count) {
+    struct shard *shard = x->host;
+    const struct conn *caller = shard->current->to.conn; /* it waits for the reply */
+    struct acl_update *change = acl_update_new(shard->server, users);
+    dcheck(shard->index == 0);
+    change->caller_id = caller ? caller->id : 0;
+    change->count = count;
+    scatter_gather_start(x, &acl_update_how, change);
+}
+
+/* ---- requirepass ---- */
+
+static void acl_update_say_ok(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    (void)shard;
+    (void)gather;
+    resp_ok(out);
+}
+
+static const struct scatter_gather_ops acl_update_ok = {.finish = acl_update_say_ok, .needs_thread = true};
+
+void acl_update_answer_again(struct shard *shard, struct scatter_gather *gather) {
+    scatter_gather_again(shard, gather, &acl_update_ok, NULL);
+}
+
+/* ---- the user `default` ---- */
+
+static struct acl_user *acl_update_new_default(const struct server *server, const struct acl_users *users) {
+    const struct config_secret *password = &server->config->requirepass;
+    struct acl_user *user = acl_user_copy(acl_users_default(users));
+    acl_user_set_password(user, bytes_of(password->ptr, password->len));
+    return user;
+}
+
+void acl_update_init(struct server *server) {
+    acl_catalog_init(&server->acl->catalog);
+    struct acl_rules rules = acl_update_rules(server);
+    server->acl->users = acl_users_new(NULL);
+    acl_users_put_default(server->acl->users, &rules, 0);
+    acl_users_put(server->acl->users, acl_update_new_default(server, server->acl->users), rules.catalog);
+}
+
+void acl_update_deinit(struct server *server) {
+    acl_users_free(server->acl->users);
+}
+
+void acl_update_password(struct server *server) {
+    struct acl_users *users = acl_users_copy(server->acl->users);
+    acl_users_put(users, acl_update_new_default(server, users), &server->acl->catalog);
+    scatter_gather_start_silent(server->shards[0], &acl_update_how, acl_update_new(server, users));
+}
+
+/* ---- files ---- */
+
+/* A line's words without "user": the name and the rules. */
+static struct config_list acl_update_words(const struct acl_user *user) {
+    struct config_list list = {mem_alloc((user->rules_len + 2) * sizeof *list.items), 0};
+    char *at = mem_alloc(user->name_len + user->rules_len + 2);
+    memcpy(at, user->name, user->name_len + 1);
+    list.items[list.count++] = at;
+    at += user->name_len + 1;
+    memcpy(at, user->rules, user->rules_len);
+    at[user->rules_len] = '\0';
+    for (char *end; at; at = end) {
+        end = strchr(at, ' ');
+        if (end)
+            *end++ = '\0';
+        list.items[list.count++] = at;
+    }
+    return list;
+}
+
+void acl_update_put_config(struct server *server) {
+    const struct acl_users *users = server->acl->users;
+    if (acl_update_has_file(server)) {
+        config_put_users(server->config, NULL, 0);
+        return;
+    }
+    struct config_list *lists = mem_alloc(users->count * sizeof *lists);
+    for (size_t i = 0; i < users->count; i++)
+        lists[i] = acl_update_words(users->by_name[i]);
+    config_put_users(server->config, lists, users->count);
+    for (size_t i = 0; i < users->count; i++) {
+        mem_free(lists[i].items[0]); /* all words are one block */
+        mem_free(lists[i].items);
+    }
+    mem_free(lists);
+}
+
+struct acl_users *acl_update_read_file(const struct server *server, struct buf *errors) {
+    const char *path = server->config->aclfile;
+    struct acl_rules rules = acl_update_rules(server);
+    struct acl_users *users = NULL;
+    struct buf text;
+    buf_init(&text);
+    if (whole_file_read(path, &text)) {
+        users = acl_users_read(buf_bytes(&text), path, &rules, server->acl->users, errors);
+        if (!users)
+            BUF_PUT_LIT(errors,
+                        "WARNING: ACL errors detected, no change to the previously active ACL rules was "
+                        "performed");
+    } else {
+        buf_printf(errors, "Error loading ACLs, opening file '%s': %s", path, strerror(errno));
+    }
+    buf_deinit(&text);
+    return users;
+}
+
+/* One line `user NAME RULE...` of the configuration. `default` begins anew; others may stand there once. */
+static bool acl_update_load_line(struct server *server, const struct config_list *line,
+                                 const struct config_list *earlier, size_t earlier_count, struct buf *error) {
+    struct acl_rules rules = acl_update_rules(server);
+    struct bytes name = bytes_cstr(line->items[0]);
+    for (size_t i = 0; i < earlier_count; i++) {
+        if (!bytes_equal(bytes_cstr(earlier[i].items[0]), name))
+            continue;
+        BUF_PUT_LIT(error, "Duplicate user found. A user can only be defined once in config files");
+        return false;
+    }
+    if (acl_text_has_whitespace(name)) {
+        BUF_PUT_LIT(error, "Spaces not allowed in ACL usernames");
+        return false;
+    }
+    struct acl_user *user = acl_user_new(name, &rules);
+    if (acl_users_find(server->acl->users, name))
+        must(acl_user_apply(user, &rules, BYTES_LIT("reset")) == ACL_ERROR_NONE);
+    struct bytes *words = mem_alloc(line->count * sizeof *words);
+    for (size_t i = 1; i < line->count; i++)
+        words[i - 1] = bytes_cstr(line->items[i]);
+    bool is_done = acl_user_apply_args(user, &rules, words, line->count - 1, error);
+    mem_free(words);
+    if (!is_done) {
+        acl_user_free(user);
+        return false;
+    }
+    if (!user->is_on)
+        logger_say(
+            &server->logger, LOGLEVEL_NOTICE,
+            "The user '%s' is disabled (there is no 'on' modifier in the user description). Make sure this "
+            "is not a configuration error.",
+            user->name);
+    acl_users_put(server->acl->users, user, rules.catalog);
+    return true;
+}
+
+static bool acl_update_load_lines(struct server *server) {
+    const struct config *config = server->config;
+    bool is_done = true;
+    struct buf error;
+    buf_init(&error);
+    for (size_t i = 0; i < config->user_count && is_done; i++) {
+        is_done = acl_update_load_line(server, &config->users[i], config->users, i, &error);
+        if (!is_done)
+            logger_say(&server->logger, LOGLEVEL_WARNING, "Error in the declaration of user '%s': %.*s",
+                       config->users[i].items[0], (int)error.len, error.ptr);
+    }
+    buf_deinit(&error);
+    return is_done;
+}
+
+bool acl_update_load(struct server *server) {
+    const struct config *config = server->config;
+    if (!acl_update_has_file(server)) {
+        bool is_done = acl_update_load_lines(server);
+        config_put_users(server->config, NULL, 0); /* from now on server->acl->users tells */
+        return is_done;
+    }
+    if (config->user_count) {
+        logger_say(
+            &server->logger, LOGLEVEL_WARNING,
+            "Users are declared in the configuration and in the aclfile. Declare them in one of the two.");
+        return false;
+    }
+    struct buf errors;
+    buf_init(&errors);
+    struct acl_users *users = acl_update_read_file(server, &errors);
+    if (users) {
+        acl_users_free(server->acl->users);
+        server->acl->users = users;
+    } else {
+        logger_say(&server->logger, LOGLEVEL_WARNING, "Aborting startup because of ACL errors: %.*s",
+                   (int)errors.len, errors.ptr);
+    }
+    buf_deinit(&errors);
+    return users != NULL;
+}

@@ -1,0 +1,325 @@
+/* cmd_acl.c: ACL: looking at users, and changing them.
+ *
+ * What only looks reads the table that the connection's own shard has. What changes users runs on shard 0 and is a
+ * barrier for its connection (shards/route/route.c), so that a client who sends ACL SETUSER and AUTH together is let
+ * in. */
+#include "core/acl/acl_check.h"
+#include "core/acl/acl_describe.h"
+#include "core/base/mem.h"
+#include "core/cmd/cmd.h"
+#include "core/os/whole_file.h"
+#include "net/conn.h"
+#include "shards/acl/acl_enforce.h"
+#include "shards/acl/acl_update.h"
+#include "shards/runtime/server.h"
+
+#include <errno.h>
+#include <sys/random.h>
+
+static const struct acl_users *acl_table(const struct exec *x) {
+    return ((const struct shard *)x->host)->host.users;
+}
+
+/* As for a subcommand that nobody knows, when there are too many arguments. */
+static bool acl_has_args(struct exec *x, int argc_max) {
+    if (x->argc <= argc_max)
+        return true;
+    resp_errorf(x->out, "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try ACL HELP.",
+                (int)x->argv[1].len, x->argv[1].ptr);
+    return false;
+}
+
+/* ---- looking ---- */
+
+void cmd_acl_whoami(struct exec *x) {
+    resp_bulk(x->out, acl_user_name(x->conn->user));
+}
+
+void cmd_acl_users(struct exec *x) {
+    const struct acl_users *users = acl_table(x);
+    resp_array(x->out, users->count);
+    for (size_t i = 0; i < users->count; i++)
+        resp_bulk(x->out, acl_user_name(users->by_name[i]));
+}
+
+void cmd_acl_list(struct exec *x) {
+    const struct acl_users *users = acl_table(x);
+    struct buf line;
+    buf_init(&line);
+    resp_array(x->out, users->count);
+    for (size_t i = 0; i < users->count; i++) {
+        line.len = 0;
+        acl_users_print_one(users->by_name[i], &line);
+        resp_bulk(x->out, buf_bytes(&line));
+    }
+    buf_deinit(&line);
+}
+
+/* Three pairs of a map. */
+static void acl_reply_selector(struct exec *x, const struct acl_selector *selector) {
+    const struct shard *shard = x->host;
+    struct buf text;
+    buf_init(&text);
+    acl_describe_commands(selector, &shard->server->acl->catalog, &text);
+    resp_bulk_cstr(x->out, "commands");
+    resp_bulk(x->out, buf_bytes(&text));
+    text.len = 0;
+    acl_describe_keys(selector, &text);
+    resp_bulk_cstr(x->out, "keys");
+    resp_bulk(x->out, buf_bytes(&text));
+    text.len = 0;
+    acl_describe_channels(selector, &text);
+    resp_bulk_cstr(x->out, "channels");
+    resp_bulk(x->out, buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+static void acl_reply_flags(struct exec *x, const struct acl_user *user) {
+    const char *flags[3];
+    size_t count = 0;
+    flags[count++] = user->is_on ? "on" : "off";
+    if (user->is_nopass)
+        flags[count++] = "nopass";
+    if (user->sanitize != ACL_SANITIZE_UNSET)
+        flags[count++] = user->sanitize == ACL_SANITIZE_SKIP ? "skip-sanitize-payload" : "sanitize-payload";
+    resp_set(x->out, count);
+    for (size_t i = 0; i < count; i++)
+        resp_bulk_cstr(x->out, flags[i]);
+}
+
+void cmd_acl_getuser(struct exec *x) {
+    const struct acl_user *user = acl_users_find(acl_table(x), x->argv[2]);
+    if (!user) {
+        resp_null(x->out);
+        return;
+    }
+    resp_map(x->out, 6);
+    resp_bulk_cstr(x->out, "flags");
+    acl_reply_flags(x, user);
+    resp_bulk_cstr(x->out, "passwords");
+    resp_array(x->out, user->password_count);
+    for (size_t i = 0; i < user->password_count; i++)
+        resp_bulk(x->out, bytes_of(user->passwords[i].hex, SHA256_HEX_BYTES));
+    acl_reply_selector(x, &user->selectors[0]);
+    resp_bulk_cstr(x->out, "selectors");
+    resp_array(x->out, user->selector_count - 1);
+    for (size_t i = 1; i < user->selector_count; i++) {
+        resp_map(x->out, 3);
+        acl_reply_selector(x, &user->selectors[i]);
+    }
+}
+
+void cmd_acl_cat(struct exec *x) {
+    if (!acl_has_args(x, 3))
+        return;
+    if (x->argc == 2) {
+        resp_array(x->out, CATEGORY_COUNT);
+        for (unsigned i = 0; i < CATEGORY_COUNT; i++)
+            resp_bulk_cstr(x->out, command_category_name((enum command_category)i));
+        return;
+    }
+    enum command_category category = command_category_find(x->argv[2]);
+    if (category == CATEGORY_COUNT) {
+        int len = x->argv[2].len < 128 ? (int)x->argv[2].len : 128;
+        resp_errorf(x->out, "ERR Unknown category '%.*s'", len, x->argv[2].ptr);
+        return;
+    }
+    const struct shard *shard = x->host;
+    const struct acl_commands *members = &shard->server->acl->catalog.members[category];
+    size_t mark = resp_defer(x->out);
+    size_t count = 0;
+    for (unsigned id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
+        if (!acl_commands_has(members, id))
+            continue;
+        resp_bulk_cstr(x->out, command_get((enum command_id)id)->fullname);
+        count++;
+    }
+    resp_defer_array(x->out, mark, count);
+}
+
+/* Answers why the user may not run the command at argv[3]. */
+static void acl_reply_verdict(struct exec *x, const struct command *command, enum acl_verdict verdict,
+                              struct bytes object) {
+    struct buf text;
+    buf_init(&text);
+    if (verdict == ACL_DENIED_COMMAND)
+        buf_printf(&text, "This user has no permissions to run the '%s' command", command->fullname);
+    else
+        buf_printf(&text, "This user has no permissions to access the '%.*s' %s", (int)object.len, object.ptr,
+                   verdict == ACL_DENIED_KEY ? "key" : "channel");
+    resp_bulk(x->out, buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+void cmd_acl_dryrun(struct exec *x) {
+    const struct acl_user *user = acl_users_find(acl_table(x), x->argv[2]);
+    int argc = x->argc - 3;
+    const struct bytes *argv = x->argv + 3;
+    if (!user) {
+        resp_errorf(x->out, "ERR User '%.*s' not found", (int)x->argv[2].len, x->argv[2].ptr);
+        return;
+    }
+    const struct command *command = command_names_find(x->engine->names, argc, argv);
+    if (!command || (argc > 1 && acl_command_is_container(command))) {
+        resp_errorf(x->out, "ERR Command '%.*s' not found", (int)argv[0].len, argv[0].ptr);
+        return;
+    }
+    command = acl_command_of(command);
+    if (!command_arity_ok(command, argc)) {
+        resp_errorf(x->out, "ERR wrong number of arguments for '%s' command", command->fullname);
+        return;
+    }
+    int at;
+    enum acl_verdict verdict = acl_check(user, command, argc, argv, &at);
+    if (verdict == ACL_ALLOWED)
+        resp_ok(x->out);
+    else
+        acl_reply_verdict(x, command, verdict, argv[at]);
+}
+
+void cmd_acl_genpass(struct exec *x) {
+    enum { BITS_MAX = 4096 };
+    int64_t bits = 256;
+    uint8_t random[BITS_MAX / 8];
+    if (!acl_has_args(x, 3) || (x->argc == 3 && !cmd_arg_int(x, 2, &bits)))
+        return;
+    if (bits <= 0 || bits > BITS_MAX) {
+        resp_errorf(x->out,
+                    "ERR ACL GENPASS argument must be the number of bits for the output password, a positive "
+                    "number up to %d",
+                    BITS_MAX);
+        return;
+    }
+    size_t digits = ((size_t)bits + 3) / 4;
+    size_t bytes = (digits + 1) / 2;
+    for (size_t got = 0; got < bytes;) {
+        ssize_t more = getrandom(random + got, bytes - got, 0);
+        must(more > 0 || errno == EINTR);
+        got += more > 0 ? (size_t)more : 0;
+    }
+    num_hex(resp_bulk_room(x->out, digits), random, digits);
+}
+
+/* ---- changing ---- */
+
+void cmd_acl_setuser(struct exec *x) {
+    struct shard *shard = x->host;
+    struct server *server = shard->server;
+    struct acl_rules rules = acl_update_rules(server);
+    struct bytes name = x->argv[2];
+    if (acl_text_has_whitespace(name)) {
+        resp_errorf(x->out, "ERR Usernames can't contain spaces or null characters");
+        return;
+    }
+    struct buf error;
+    buf_init(&error);
+    const struct acl_user *old = acl_users_find(server->acl->users, name);
+    struct acl_user *user = old ? acl_user_copy(old) : acl_user_new(name, &rules);
+    if (acl_user_apply_args(user, &rules, x->argv + 3, (size_t)x->argc - 3, &error)) {
+        struct acl_users *users = acl_users_copy(server->acl->users);
+        acl_users_put(users, user, rules.catalog);
+        acl_update_publish(x, users, -1);
+    } else {
+        acl_user_free(user);
+        resp_error(x->out, buf_bytes(&error));
+    }
+    buf_deinit(&error);
+}
+
+void cmd_acl_deluser(struct exec *x) {
+    struct shard *shard = x->host;
+    for (int i = 2; i < x->argc; i++) {
+        if (bytes_equal(x->argv[i], BYTES_LIT("default"))) {
+            resp_errorf(x->out, "ERR The 'default' user cannot be removed");
+            return;
+        }
+    }
+    struct acl_users *users = acl_users_copy(shard->server->acl->users);
+    int64_t count = 0;
+    for (int i = 2; i < x->argc; i++)
+        count += acl_users_remove(users, x->argv[i]);
+    acl_update_publish(x, users, count);
+}
+
+/* ---- the aclfile ---- */
+
+static bool acl_has_file(struct exec *x) {
+    const struct shard *shard = x->host;
+    if (acl_update_has_file(shard->server))
+        return true;
+    resp_errorf(
+        x->out,
+        "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via "
+        "the ACL SETUSER command and then issue a CONFIG REWRITE (assuming you have a Redis configuration "
+        "file set) in order to store users in the Redis configuration.");
+    return false;
+}
+
+void cmd_acl_load(struct exec *x) {
+    struct shard *shard = x->host;
+    if (!acl_has_file(x))
+        return;
+    struct buf errors;
+    buf_init(&errors);
+    BUF_PUT_LIT(&errors, "ERR ");
+    struct acl_users *users = acl_update_read_file(shard->server, &errors);
+    if (users) {
+        acl_update_publish(x, users, -1);
+    } else {
+        resp_error(x->out, buf_bytes(&errors));
+    }
+    buf_deinit(&errors);
+}
+
+void cmd_acl_save(struct exec *x) {
+    const struct shard *shard = x->host;
+    const struct server *server = shard->server;
+    if (!acl_has_file(x))
+        return;
+    struct buf text;
+    buf_init(&text);
+    for (size_t i = 0; i < server->acl->users->count; i++) {
+        acl_users_print_one(server->acl->users->by_name[i], &text);
+        buf_put_char(&text, '\n');
+    }
+    if (whole_file_replace(server->config->aclfile, buf_bytes(&text))) {
+        resp_ok(x->out);
+    } else {
+        logger_say(&server->logger, LOGLEVEL_WARNING, "Writing the aclfile for ACL SAVE: %s",
+                   strerror(errno));
+        resp_errorf(x->out,
+                    "ERR There was an error trying to save the ACLs. Please check the server logs for more "
+                    "information");
+    }
+    buf_deinit(&text);
+}
+
+void cmd_acl_help(struct exec *x) {
+    static const char *const lines[] = {
+        "CAT [<category>]",
+        "    List the categories of commands, or the commands of one.",
+        "DELUSER <username> [<username> ...]",
+        "    Remove users and close their connections.",
+        "DRYRUN <username> <command> [<arg> ...]",
+        "    Tell whether the user may run the command, without running it.",
+        "GETUSER <username>",
+        "    Describe a user.",
+        "GENPASS [<bits>]",
+        "    Make up a password of 256 bits, or of as many as wanted.",
+        "LIST",
+        "    Describe all users, each in a line as files have it.",
+        "LOAD",
+        "    Read the aclfile again.",
+        "LOG [<count> | RESET]",
+        "    Show what was refused lately, or forget it.",
+        "SAVE",
+        "    Write the users into the aclfile.",
+        "SETUSER <username> <rule> [<rule> ...]",
+        "    Make a user, or change what it may do.",
+        "USERS",
+        "    List the names of all users.",
+        "WHOAMI",
+        "    Give the name of this connection's user.",
+    };
+    cmd_reply_help(x, "ACL", lines, COUNT_OF(lines));
+}

@@ -1,0 +1,69 @@
+/* cmd_acl_log.c: ACL LOG over all shards. */
+#include "core/base/mem.h"
+#include "core/cmd/cmd.h"
+#include "shards/acl/acl_log.h"
+#include "shards/request/scatter_gather.h"
+#include "shards/runtime/shard.h"
+
+enum { ACL_LOG_DEFAULT = 10 };
+
+static void acl_log_ask(struct shard *shard, const void *question, void *answer) {
+    (void)question;
+    *(struct acl_log_copy *)answer = acl_log_copy(shard->acl_log);
+}
+
+static void acl_log_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    unsigned count = scatter_gather_count(gather);
+    struct acl_log_copy *copies = mem_alloc(count * sizeof *copies);
+    uint64_t longest = (uint64_t)shard->engine.config->acllog_max_len;
+    for (unsigned i = 0; i < count; i++) {
+        copies[i] = *(const struct acl_log_copy *)scatter_gather_answer(gather, i);
+        if (copies[i].count > (uint64_t)shard->engine.config->acllog_max_len)
+            longest = UINT64_MAX; /* a lower limit counts when there is something new */
+    }
+    uint64_t wanted = *(const uint64_t *)scatter_gather_question(gather);
+    acl_log_reply(copies, count, wanted < longest ? wanted : longest, shard->engine.now_ms, out);
+    for (unsigned i = 0; i < count; i++)
+        acl_log_copy_free(&copies[i]);
+    mem_free(copies);
+}
+
+static const struct scatter_gather_ops acl_log_how = {
+    .answer_bytes = sizeof(struct acl_log_copy),
+    .ask = acl_log_ask,
+    .finish = acl_log_finish,
+    .free_question = mem_free,
+};
+
+static void acl_log_reset_ask(struct shard *shard, const void *question, void *answer) {
+    (void)question;
+    (void)answer;
+    acl_log_reset(shard->acl_log);
+}
+
+static void acl_log_reset_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    (void)shard;
+    (void)gather;
+    resp_ok(out);
+}
+
+static const struct scatter_gather_ops acl_log_reset_ops = {.ask = acl_log_reset_ask,
+                                                            .finish = acl_log_reset_finish};
+
+void cmd_acl_log(struct exec *x) {
+    int64_t count = ACL_LOG_DEFAULT;
+    if (x->argc > 3) {
+        resp_errorf(x->out, "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try ACL HELP.",
+                    (int)x->argv[1].len, x->argv[1].ptr);
+        return;
+    }
+    if (x->argc == 3 && bytes_is_word(x->argv[2], "reset")) {
+        scatter_gather_start(x, &acl_log_reset_ops, NULL);
+        return;
+    }
+    if (x->argc == 3 && !cmd_arg_int(x, 2, &count))
+        return;
+    uint64_t *wanted = mem_alloc(sizeof *wanted);
+    *wanted = count < 0 ? 0 : (uint64_t)count;
+    scatter_gather_start(x, &acl_log_how, wanted);
+}

@@ -1,0 +1,272 @@
+/* cmd_config.c: CONFIG GET, SET, RESETSTAT, REWRITE.
+ *
+ * CONFIG SET changes the master copy, on shard 0, and then hands every shard a new snapshot. The reply leaves when the
+ * last shard works with it; then nobody reads the old snapshot, and it is freed. Two CONFIG SETs may be under way: each
+ * replaces the snapshot of the one before, and every shard sees them in order because shard 0 sends both. */
+#include "core/base/mem.h"
+#include "core/cmd/cmd.h"
+#include "core/os/whole_file.h"
+#include "shards/acl/acl_update.h"
+#include "shards/admin/cmd_debug_state.h"
+#include "shards/control/live_config.h"
+#include "shards/durability/aof_rewrite.h"
+#include "shards/durability/rdb_save.h"
+#include "shards/request/scatter_gather.h"
+#include "shards/runtime/server.h"
+#include "shards/script_store/script_store.h"
+#include "shards/stats/stats.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <unistd.h>
+
+/* ---- GET ---- */
+
+struct config_reply {
+    struct resp_out *out;
+    size_t count;
+};
+
+static void config_reply_row(void *context, struct bytes name, struct bytes value) {
+    struct config_reply *reply = context;
+    resp_bulk(reply->out, name);
+    resp_bulk(reply->out, value);
+    reply->count++;
+}
+
+void cmd_config_get(struct exec *x) {
+    const struct shard *shard = x->host;
+    struct config_reply reply = {x->out, 0};
+    size_t mark = resp_defer(x->out);
+    config_get(shard->server->config, x->argv + 2, (size_t)x->argc - 2, config_reply_row, &reply);
+    resp_defer_map(x->out, mark, reply.count);
+}
+
+/* ---- SET ---- */
+
+struct config_change {
+    struct config *before;
+    const struct config *after;
+    bool has_password; /* the shards are being told of a new one, too */
+};
+
+static void config_swap_ask(struct shard *shard, const void *question, void *answer) {
+    (void)answer;
+    live_config_install(shard, ((const struct config_change *)question)->after);
+}
+
+static void config_swap_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    const struct config_change *change = scatter_gather_question(gather);
+    if (change && change->has_password)
+        acl_update_answer_again(shard, gather);
+    else
+        resp_ok(out);
+}
+
+static void config_change_free(void *question) {
+    struct config_change *change = question;
+    config_free(change->before);
+    mem_free(change);
+}
+
+static const struct scatter_gather_ops config_swap = {
+    .ask = config_swap_ask,
+    .finish = config_swap_finish,
+    .free_question = config_change_free,
+};
+
+/* CONFIG GET dir shows where the process is, not how it was told to go there. */
+static void config_note_dir(struct config *config) {
+    char path[PATH_MAX];
+    struct buf error;
+    if (!getcwd(path, sizeof path))
+        return;
+    buf_init(&error);
+    (void)config_put(config, CONFIG_dir, bytes_cstr(path), &error);
+    buf_deinit(&error);
+}
+
+static bool config_ids_are_none(const struct config_ids *ids) {
+    for (size_t i = 0; i < COUNT_OF(ids->words); i++)
+        if (ids->words[i])
+            return false;
+    return true;
+}
+
+/* What came of a CONFIG SET on shard 0. */
+struct config_outcome {
+    struct buf error;             /* the reply, if it failed */
+    struct config_change *change; /* for the shards; NULL when there is nothing to tell them */
+};
+
+/* Changes the master copy. The client's address may be read here: it is constant, and the client waits for the
+ * reply. */
+static void config_change_master(struct shard *shard, const struct request *r,
+                                 struct config_outcome *outcome) {
+    struct server *server = shard->server;
+    struct config_ids changed;
+    const struct conn *conn = r->to.conn;
+    size_t count = (size_t)(r->argc - 2) / 2;
+    struct config_pair *pairs = mem_alloc(count * sizeof *pairs);
+    for (size_t i = 0; i < count; i++)
+        pairs[i] = (struct config_pair){r->argv[2 + 2 * i], r->argv[3 + 2 * i]};
+    struct config_apply apply = {
+        .owner = server, .apply = live_config_apply, .caller_is_local = conn && conn_is_local(conn)};
+    if (config_set(server->config, pairs, count, &apply, &changed, &outcome->error) &&
+        !config_ids_are_none(&changed)) {
+        if (config_ids_has(&changed, CONFIG_dir))
+            config_note_dir(server->config);
+        outcome->change = mem_alloc(sizeof *outcome->change);
+        outcome->change->before = server->snapshot;
+        outcome->change->after = server->snapshot = config_clone(server->config);
+        outcome->change->has_password = config_ids_has(&changed, CONFIG_requirepass);
+    }
+    mem_free(pairs);
+}
+
+/* A change that needs shard 0's own thread is made there, as the answer of shard 0; others answer nothing. */
+static void config_thread_ask(struct shard *shard, const void *question, void *answer) {
+    const struct request *r = question;
+    if (shard->index == 0)
+        config_change_master(shard, r, answer);
+}
+
+static void config_thread_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    struct config_outcome *outcome = scatter_gather_answer(gather, 0);
+    if (outcome->error.len)
+        resp_error(out, buf_bytes(&outcome->error));
+    else if (outcome->change)
+        scatter_gather_again(shard, gather, &config_swap, outcome->change);
+    else
+        resp_ok(out);
+    buf_deinit(&outcome->error);
+}
+
+static const struct scatter_gather_ops config_thread = {
+    .answer_bytes = sizeof(struct config_outcome),
+    .ask = config_thread_ask,
+    .finish = config_thread_finish,
+    .needs_thread = true,
+};
+
+static bool config_needs_thread(const struct exec *x) {
+    for (int i = 2; i + 1 < x->argc; i += 2) {
+        enum config_id id = config_find(x->argv[i]);
+        if (id != CONFIG_COUNT && live_config_needs_thread(id))
+            return true;
+    }
+    return false;
+}
+
+/* Clients know this error and try again, so it is said before any other. */
+static bool config_must_wait(const struct exec *x) {
+    const struct shard *shard = x->host;
+    if (LIKELY(!atomic_load(&shard->server->is_loading)))
+        return false;
+    for (int i = 2; i + 1 < x->argc; i += 2) {
+        enum config_id id = config_find(x->argv[i]);
+        if (id != CONFIG_COUNT && (config_flags(id) & CONFIG_AFTER_LOADING))
+            return true;
+    }
+    return false;
+}
+
+void cmd_config_set(struct exec *x) {
+    struct shard *shard = x->host;
+    struct config_outcome outcome = {0};
+    if (x->argc & 1) {
+        resp_err(x->out, REPLY_ERR_SYNTAX);
+        return;
+    }
+    if (config_must_wait(x)) {
+        resp_err(x->out, REPLY_ERR_LOADING);
+        return;
+    }
+    if (config_needs_thread(x)) {
+        scatter_gather_start_with_request(x, &config_thread);
+        return;
+    }
+    config_change_master(shard, shard->current, &outcome);
+    if (outcome.error.len)
+        resp_error(x->out, buf_bytes(&outcome.error));
+    else if (outcome.change)
+        scatter_gather_start(x, &config_swap, outcome.change);
+    else
+        resp_ok(x->out);
+    buf_deinit(&outcome.error);
+}
+
+/* ---- RESETSTAT ---- */
+
+static void config_reset_ask(struct shard *shard, const void *question, void *answer) {
+    (void)question;
+    (void)answer;
+    stats_reset(shard);
+    struct server *server = shard->server;
+    if (shard == server->shards[0]) { /* what the server counts as a whole is its */
+        server->save->saves = 0;
+        server->rewrite->count = 0;
+        atomic_store(&server->scripts->evicted, 0);
+    }
+}
+
+static const struct scatter_gather_ops config_reset = {.ask = config_reset_ask, .finish = config_swap_finish};
+
+void cmd_config_resetstat(struct exec *x) {
+    scatter_gather_start(x, &config_reset, NULL);
+}
+
+/* ---- REWRITE ---- */
+
+static void config_rewrite_file(struct exec *x, bool is_all) {
+    const struct shard *shard = x->host;
+    struct server *server = shard->server;
+    const char *path = server->config->config_file;
+    if (!path) {
+        resp_errorf(x->out, "ERR The server is running without a config file");
+        return;
+    }
+    struct buf before;
+    struct buf after;
+    buf_init(&before);
+    buf_init(&after);
+    bool is_done = whole_file_read(path, &before) || errno == ENOENT; /* a missing one is made anew */
+    if (is_done) {
+        acl_update_put_config(server);
+        (is_all ? config_rewrite_all : config_rewrite)(server->config, buf_bytes(&before), &after);
+        config_put_users(server->config, NULL, 0);
+        is_done = whole_file_replace(path, buf_bytes(&after));
+    }
+    if (is_done) {
+        logger_say(&server->logger, LOGLEVEL_NOTICE, "CONFIG REWRITE executed with success.");
+        resp_ok(x->out);
+    } else {
+        const char *why = strerror(errno);
+        logger_say(&server->logger, LOGLEVEL_WARNING, "CONFIG REWRITE failed: %s", why);
+        resp_errorf(x->out, "ERR Rewriting config file: %s", why);
+    }
+    buf_deinit(&before);
+    buf_deinit(&after);
+}
+
+void cmd_config_rewrite(struct exec *x) {
+    config_rewrite_file(x, false);
+}
+
+void cmd_config_rewrite_all(struct exec *x) {
+    config_rewrite_file(x, true);
+}
+
+void cmd_config_help(struct exec *x) {
+    static const char *const lines[] = {
+        "GET <pattern> [<pattern> ...]",
+        "    Give the directives that match the patterns, with their values.",
+        "SET <directive> <value> [<directive> <value> ...]",
+        "    Change directives, all of them or none.",
+        "RESETSTAT",
+        "    Set the counters that INFO shows to zero.",
+        "REWRITE",
+        "    Write the running configuration into the configuration file.",
+    };
+    cmd_reply_help(x, "CONFIG", lines, COUNT_OF(lines));
+}

@@ -1,0 +1,91 @@
+/* cmd_server.c: TIME, LASTSAVE, LOLWUT, SHUTDOWN. */
+#include "core/cmd/cmd.h"
+#include "shards/control/shutdown.h"
+#include "shards/control/version.h"
+#include "shards/durability/rdb_save.h"
+#include "shards/request/deferred.h"
+#include "shards/runtime/server.h"
+
+#include <time.h>
+
+/* Read afresh: the clock of a turn is only good to the millisecond. */
+void cmd_time(struct exec *x) {
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    int64_t now_us = (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000;
+    if (x->is_nested)
+        now_us = x->engine->now_us; /* the clock by which keys expire here */
+    resp_array(x->out, 2);
+    resp_bulk_int(x->out, now_us / 1000000);
+    resp_bulk_int(x->out, now_us % 1000000);
+}
+
+/* Before the first snapshot it is the time of the start. */
+void cmd_lastsave(struct exec *x) {
+    const struct shard *shard = x->host;
+    resp_int(x->out, atomic_load(&shard->server->save->last_save_s));
+}
+
+/* ---- LOLWUT ---- */
+
+enum { LOLWUT_WIDTH = 60, LOLWUT_HEIGHT = 9, LOLWUT_COLUMN = 5 };
+
+/* Basalt columns seen from the side: each breaks off at its own height, and its top shows as a hexagon's edge. */
+static void lolwut_draw(struct rng *rng, struct buf *text) {
+    unsigned tops[LOLWUT_WIDTH / LOLWUT_COLUMN];
+    for (size_t i = 0; i < COUNT_OF(tops); i++) {
+        unsigned rise = (unsigned)(i < COUNT_OF(tops) / 2 ? i : COUNT_OF(tops) - 1 - i);
+        tops[i] = 1 + rise + (unsigned)rng_below(rng, 3);
+    }
+    for (unsigned row = LOLWUT_HEIGHT; row-- > 0;) {
+        for (size_t i = 0; i < COUNT_OF(tops); i++) {
+            if (row > tops[i])
+                BUF_PUT_LIT(text, "     ");
+            else if (row == tops[i])
+                BUF_PUT_LIT(text, " ___ ");
+            else if (row + 1 == tops[i])
+                BUF_PUT_LIT(text, "/   \\");
+            else
+                BUF_PUT_LIT(text, "|   |");
+        }
+        buf_put_char(text, '\n');
+    }
+}
+
+void cmd_lolwut(struct exec *x) {
+    int64_t version = 1;
+    if (x->argc >= 3 && bytes_is_word(x->argv[1], "VERSION") && !cmd_arg_int(x, 2, &version))
+        return;
+    struct buf text;
+    buf_init(&text);
+    lolwut_draw(&x->engine->rng, &text);
+    buf_printf(&text, "Basalt ver. %s\n", BASALT_VERSION);
+    resp_verbatim(x->out, "txt", buf_bytes(&text));
+    buf_deinit(&text);
+}
+
+/* ---- SHUTDOWN ---- */
+
+static void shutdown_abort(struct exec *x) {
+    struct shard *shard = x->host;
+    bool was_asked = server_cancel_stop_signal(shard->server);
+    if (rdb_save_abort_stop(shard) || was_asked)
+        resp_ok(x->out);
+    else
+        resp_errorf(x->out, "ERR No shutdown in progress.");
+}
+
+void cmd_shutdown(struct exec *x) {
+    struct shard *shard = x->host;
+    unsigned options;
+    if (!shutdown_read_options(x->argc, x->argv, &options)) {
+        resp_err(x->out, REPLY_ERR_SYNTAX);
+        return;
+    }
+    if (options & SHUTDOWN_ABORT) {
+        shutdown_abort(x);
+        return;
+    }
+    logger_say(&shard->server->logger, LOGLEVEL_WARNING, "User requested shutdown...");
+    shutdown_by_command(shard, options, deferred_begin(x));
+}

@@ -1,0 +1,160 @@
+/* blocked_client.c: making a waiter, and the moves of its word.
+ *
+ *   I1  from WAITING to TAKEN and from WAITING to DONE only by compare-and-swap: one of all who try wins.
+ *   I2  who is TAKEN's author alone moves it on; others may only turn it into POKED.
+ *   I3  DONE is for ever.
+ *
+ * Why an atomic word and not the order of messages: the coordinator could decide alone if owners asked it before they
+ * pop; but then a push would be followed by a question and an answer, and in between others could take the element
+ * that the first in the queue has waited for. With the word, the owner serves in the same step in which the key
+ * became ready, as Redis does. */
+#include "shards/blocking/blocked_client.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/value/value.h"
+#include "shards/runtime/yield.h"
+
+static enum value_type value_type_of_group(const struct command *command) {
+    if (command->group == GROUP_LIST)
+        return VALUE_LIST;
+    if (command->group == GROUP_SORTED_SET)
+        return VALUE_ZSET;
+    must(command->group == GROUP_STREAM);
+    return VALUE_STREAM;
+}
+
+/* Numbers of tickets, from 1 on, by the hash of their keys: at most half of the places are taken. */
+struct ticket_table {
+    unsigned *places;
+    size_t mask;
+};
+
+static struct ticket_table ticket_table_new(int key_count) {
+    size_t size = 2;
+    while (size < 2 * (size_t)key_count)
+        size *= 2;
+    return (struct ticket_table){mem_zalloc(size * sizeof(unsigned)), size - 1};
+}
+
+/* Enters ticket `next` of `all`. False: one before it has the same key. */
+static bool ticket_table_add(struct ticket_table *table, const struct wait_queue_entry *all, unsigned next) {
+    size_t at = all[next].hash & table->mask;
+    for (; table->places[at]; at = (at + 1) & table->mask)
+        if (bytes_equal(all[table->places[at] - 1].name, all[next].name))
+            return false;
+    table->places[at] = next + 1;
+    return true;
+}
+
+/* One ticket for each different key, in the order of the arguments, those of a part behind each other. */
+static void make_tickets(struct blocked_client *w, const struct exec *x, const struct exec_block *how,
+                         const unsigned *key_part) {
+    struct wait_queue_entry *all = mem_zalloc((size_t)how->key_count * sizeof *all);
+    struct ticket_table table = ticket_table_new(how->key_count);
+    unsigned count = 0;
+    w->parts = mem_zalloc(w->part_count * sizeof *w->parts);
+    for (unsigned p = 0; p < w->part_count; p++) {
+        struct blocked_client_part *part = &w->parts[p];
+        part->waiter = w;
+        part->tickets = &all[count];
+        for (int k = 0; k < how->key_count; k++) {
+            struct bytes key = w->argv[how->first_key + k];
+            if (key_part && key_part[k] != p)
+                continue;
+            all[count] = (struct wait_queue_entry){
+                .part = part, .name = key, .hash = keyhash_hash(key, x->engine->hash_seed)};
+            if (!ticket_table_add(&table, all, count))
+                continue;
+            count++;
+            part->ticket_count++;
+        }
+    }
+    mem_free(table.places);
+}
+
+static struct blocked_client *make(const struct request *request, int argc, const struct bytes *argv) {
+    struct blocked_client *w = mem_zalloc(sizeof *w);
+    atomic_init(&w->state, BLOCKED_CLIENT_WAITING);
+    w->request = *request;
+    w->request.log_slot = NULL;
+    w->request.argc = argc;
+    w->request.argv = w->argv = request_copy_args(argc, argv);
+    timer_node_init(&w->timer);
+    return w;
+}
+
+struct blocked_client *blocked_client_new_for_copies(const struct request *request,
+                                                     const struct blocked_client_ack_ops *copies,
+                                                     int64_t deadline_ms) {
+    struct blocked_client *w = make(request, request->argc, request->argv);
+    w->copies = copies;
+    w->deadline_ms = deadline_ms;
+    return w;
+}
+
+struct blocked_client *blocked_client_new(const struct exec *x, const struct request *request,
+                                          const struct exec_block *how, enum blocked_client_mode mode,
+                                          unsigned part_count, const unsigned *key_part) {
+    struct blocked_client *w = make(request, x->argc, how->argv ? how->argv : x->argv);
+    w->deadline_ms = how->deadline_ms;
+    w->retry_at_ms = how->retry_at_ms;
+    w->is_null_array = how->is_null_array;
+    w->needs_all_keys = how->needs_all_keys;
+    w->mode = mode;
+    w->value_type = (uint8_t)value_type_of_group(x->command);
+    w->part_count = part_count;
+    make_tickets(w, x, how, key_part);
+    return w;
+}
+
+void blocked_client_free(struct blocked_client *w) {
+    if (w->parts != NULL)
+        mem_free(w->parts[0].tickets);
+    mem_free(w->parts);
+    buf_deinit(&w->reply);
+    mem_free(w->argv);
+    mem_free(w);
+}
+
+/* Tries one move; *state is what was found. */
+static bool move(struct blocked_client *w, int *state, int to) {
+    YIELD_POINT();
+    bool has_moved = atomic_compare_exchange_strong_explicit(&w->state, state, to, memory_order_acq_rel,
+                                                             memory_order_acquire);
+    YIELD_POINT();
+    return has_moved;
+}
+
+bool blocked_client_claim(struct blocked_client *w) {
+    int state = BLOCKED_CLIENT_WAITING;
+    for (;;) {
+        if (state == BLOCKED_CLIENT_WAITING && move(w, &state, BLOCKED_CLIENT_TAKEN)) /* I1 */
+            return true;
+        if (state == BLOCKED_CLIENT_DONE || state == BLOCKED_CLIENT_POKED)
+            return false;
+        if (state == BLOCKED_CLIENT_TAKEN && move(w, &state, BLOCKED_CLIENT_POKED)) /* I2 */
+            return false;
+    }
+}
+
+bool blocked_client_release(struct blocked_client *w) {
+    int state = BLOCKED_CLIENT_TAKEN;
+    if (move(w, &state, BLOCKED_CLIENT_WAITING))
+        return false;
+    must(state == BLOCKED_CLIENT_POKED);
+    atomic_store_explicit(&w->state, BLOCKED_CLIENT_WAITING, memory_order_release);
+    return true;
+}
+
+void blocked_client_finish(struct blocked_client *w) {
+    YIELD_POINT();
+    atomic_store_explicit(&w->state, BLOCKED_CLIENT_DONE, memory_order_release); /* I3 */
+}
+
+enum blocked_client_race blocked_client_try_end(struct blocked_client *w) {
+    int state = BLOCKED_CLIENT_WAITING;
+    if (move(w, &state, BLOCKED_CLIENT_DONE))
+        return BLOCKED_CLIENT_RACE_WON;
+    return state == BLOCKED_CLIENT_DONE ? BLOCKED_CLIENT_RACE_LOST : BLOCKED_CLIENT_RACE_BUSY;
+}

@@ -1,0 +1,81 @@
+/* listeners.c: opens and closes the listening sockets; all of them are polled by shard 0. */
+#include "shards/clients/listeners.h"
+
+#include "core/base/err.h"
+#include "core/io/io.h"
+#include "core/log/logger.h"
+#include "core/os/process.h"
+#include "net/listener.h"
+#include "shards/clients/accept.h"
+#include "shards/clients/protocol_abuse.h"
+#include "shards/runtime/server.h"
+
+#include <unistd.h>
+
+static bool listeners_open_one(struct server *server, const char *address, int port) {
+    char why[256] = "";
+    struct listener *listener = &server->listeners->items[server->listeners->count];
+    enum err e =
+        port ? listener_open_tcp(listener, address, port, server->config->tcp_backlog, why, sizeof why)
+             : listener_open_unix(listener, address, server->config->unixsocketperm,
+                                  server->config->tcp_backlog, why, sizeof why);
+    if (e == ERR_NOTFOUND && address[0] == '-')
+        return true;
+    if (e != ERR_OK) {
+        logger_say(&server->logger, LOGLEVEL_WARNING, "%s: %s",
+                   port ? "Could not create server TCP listening socket" : "Failed opening Unix socket", why);
+        if (port)
+            logger_say(&server->logger, LOGLEVEL_WARNING, "Failed listening on port %d (TCP), aborting.",
+                       port);
+        return false;
+    }
+    listener->ctx = server->shards[0];
+    listener->io.on_accept = accept_take;
+    listener->io.on_accept_error = protocol_abuse_accept_failed;
+    if (io_listener_start(server->shards[0]->io, &listener->io) != ERR_OK)
+        return false;
+    server->listeners->count++;
+    return true;
+}
+
+/* On shard 0's thread. */
+bool listeners_open(struct server *server) {
+    const struct config *config = server->config;
+    bool ok = true;
+    for (size_t i = 0; config->port && i < config->bind.count && server->listeners->count < LISTENERS_MAX;
+         i++)
+        ok = listeners_open_one(server, config->bind.items[i], config->port) && ok;
+    if (config->unixsocket && config->unixsocket[0] && server->listeners->count < LISTENERS_MAX)
+        ok = listeners_open_one(server, config->unixsocket, 0) && ok;
+    return ok && (!config->port || server->listeners->count != 0);
+}
+
+void listeners_report_ready(const struct server *server) {
+    const struct config *config = server->config;
+    if (config->port)
+        logger_say(&server->logger, LOGLEVEL_NOTICE, "Ready to accept connections tcp");
+    if (config->unixsocket && config->unixsocket[0])
+        logger_say(&server->logger, LOGLEVEL_NOTICE, "Ready to accept connections unix");
+    if (server->is_notifying)
+        process_notify("STATUS=Ready to accept connections\nREADY=1\n");
+}
+
+void listeners_close(struct server *server) {
+    for (unsigned i = 0; i < server->listeners->count; i++) {
+        io_listener_stop(server->shards[0]->io, &server->listeners->items[i].io);
+        listener_close(&server->listeners->items[i]);
+    }
+    if (server->config->unixsocket && server->config->unixsocket[0])
+        unlink(server->config->unixsocket);
+    server->listeners->count = 0;
+}
+
+bool listeners_reopen(struct server *server) {
+    listeners_close(server);
+    bool ok = listeners_open(server);
+    if (ok)
+        listeners_report_ready(server);
+    else
+        listeners_close(server);
+    return ok;
+}

@@ -1,0 +1,27 @@
+/* listeners.h: the server's listening sockets (port, bind, unixsocket). Only on shard 0's own thread. */
+#pragma once
+
+#include "net/listener.h"
+
+#include <stdbool.h>
+
+struct server;
+
+/* Per server. */
+struct listeners {
+    struct listener items[LISTENERS_MAX];
+    unsigned count;
+};
+
+/* Opens the configured sockets. Returns false, and logs the reason, if one cannot be opened. */
+bool listeners_open(struct server *server);
+
+/* Closes all of them and removes the Unix socket file. Connections stay open. */
+void listeners_close(struct server *server);
+
+/* Reports readiness to the log and to systemd. */
+void listeners_report_ready(const struct server *server);
+
+/* Closes the listeners and opens those that the configuration names now; connections stay. False when one cannot be
+ * opened: then none is. On shard 0's own thread. */
+bool listeners_reopen(struct server *server);

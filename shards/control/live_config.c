@@ -1,0 +1,194 @@
+/* live_config.c: putting configuration to work.
+ *
+ * Most rows are simply read from the snapshot at the moment they matter. Here stand the others: those that somebody
+ * keeps in another form (limits of the parser, switches that any thread reads), and those that the operating system
+ * must agree to. */
+#include "shards/control/live_config.h"
+
+#include "core/base/mem.h"
+#include "net/conn_user.h"
+#include "shards/acl/acl_update.h"
+#include "shards/clients/listeners.h"
+#include "shards/control/crash_report.h"
+#include "shards/control/shutdown.h"
+#include "shards/durability/aof_toggle.h"
+#include "shards/memory/client_eviction.h"
+#include "shards/memory/eviction.h"
+#include "shards/memory/output_limit.h"
+#include "shards/pubsub/notify.h"
+#include "shards/pubsub/tracking.h"
+#include "shards/runtime/server.h"
+#include "shards/stats/slowlog.h"
+#include "shards/stats/stats.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+enum {
+    LIVE_CONFIG_SPARE_FDS = 32, /* besides clients: rings, logs, listeners */
+    LIVE_CONFIG_INLINE_MAX = 64 * 1024,
+};
+
+void live_config_install(struct shard *shard, const struct config *config) {
+    shard->engine.config = config;
+    engine_set_clock(&shard->engine, shard->engine.now_us);
+    shard->host.query_max_bytes = (size_t)config->client_query_buffer_limit;
+    shard->host.output_watch_bytes = output_limit_watch_bytes(config, !conn_user_is_open(shard->host.users));
+    shard->host.limits = (struct resp_limits){
+        .bulk_max_bytes = (int64_t)config->proto_max_bulk_len,
+        .args_max = INT32_MAX,
+        .inline_max_bytes = LIVE_CONFIG_INLINE_MAX,
+        .query_max_bytes = (size_t)config->client_query_buffer_limit,
+    };
+    stats_configure(shard);
+    notify_configure(shard);
+    client_eviction_configure(shard);
+    eviction_publish_change(shard);
+    tracking_keep_limit(shard);
+    slowlog_trim(shard);
+}
+
+/* ---- rows that need more than a new value ---- */
+
+typedef bool live_config_fn(struct server *server, const struct config *config, struct buf *error_out);
+
+static bool apply_loglevel(struct server *server, const struct config *config, struct buf *error_out) {
+    (void)error_out;
+    logger_set_level(&server->logger, config->loglevel);
+    return true;
+}
+
+static bool apply_visiting(struct server *server, const struct config *config, struct buf *error_out) {
+    (void)error_out;
+    atomic_store(&server->is_visiting_on, config->visiting);
+    return true;
+}
+
+static bool apply_pipeline_order(struct server *server, const struct config *config, struct buf *error_out) {
+    (void)error_out;
+    atomic_store(&server->is_order_strict, config->pipeline_order == PIPELINE_ORDER_STRICT);
+    return true;
+}
+
+/* Raises the limit of open files if it must be raised. */
+static bool apply_maxclients(struct server *server, const struct config *config, struct buf *error_out) {
+    (void)server;
+    struct rlimit limit;
+    rlim_t wanted = (rlim_t)config->maxclients + LIVE_CONFIG_SPARE_FDS;
+    if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || limit.rlim_cur >= wanted)
+        return true;
+    struct rlimit raised = {wanted, limit.rlim_max > wanted ? limit.rlim_max : wanted};
+    if (setrlimit(RLIMIT_NOFILE, &raised) == 0)
+        return true;
+    raised = (struct rlimit){limit.rlim_max, limit.rlim_max};
+    if (limit.rlim_max >= wanted && setrlimit(RLIMIT_NOFILE, &raised) == 0)
+        return true;
+    buf_printf(
+        error_out,
+        "The operating system is not able to handle the specified number of clients, try with %" PRIu64,
+        (uint64_t)(limit.rlim_cur > LIVE_CONFIG_SPARE_FDS ? limit.rlim_cur - LIVE_CONFIG_SPARE_FDS : 0));
+    return false;
+}
+
+static bool apply_dir(struct server *server, const struct config *config, struct buf *error_out) {
+    (void)server;
+    if (chdir(config->dir) == 0)
+        return true;
+    buf_printf(error_out, "%s", strerror(errno));
+    return false;
+}
+
+static bool apply_crash_log(struct server *server, const struct config *config, struct buf *error_out) {
+    (void)error_out;
+    if (config->crash_log_enabled)
+        crash_start(server);
+    else
+        crash_stop();
+    return true;
+}
+
+static bool apply_port(struct server *server, const struct config *config, struct buf *error_out) {
+    (void)config;
+    if (listeners_reopen(server))
+        return true;
+    BUF_PUT_LIT(error_out, "Unable to listen on this port. Check server logs.");
+    return false;
+}
+
+static bool apply_bind(struct server *server, const struct config *config, struct buf *error_out) {
+    (void)config;
+    if (listeners_reopen(server))
+        return true;
+    BUF_PUT_LIT(error_out, "Failed to bind to specified addresses.");
+    return false;
+}
+
+static bool apply_oom_score(struct server *server, const struct config *config, struct buf *error_out) {
+    if (oom_score_apply(&server->oom_score, config, &server->logger))
+        return true;
+    BUF_PUT_LIT(error_out, "Failed to apply new oom_score_adj configuration, check server logs.");
+    return false;
+}
+
+static bool apply_title(struct server *server, const struct config *config, struct buf *error_out) {
+    if (process_title_show(&server->title, config))
+        return true;
+    BUF_PUT_LIT(error_out, "template format is invalid or contains unknown variables");
+    return false;
+}
+
+static bool apply_shutdown(struct server *server, const struct config *config, struct buf *error_out) {
+    (void)error_out;
+    atomic_store(&server->shutdown->on_sigint, config->shutdown_on_sigint);
+    atomic_store(&server->shutdown->on_sigterm, config->shutdown_on_sigterm);
+    return true;
+}
+
+static bool apply_requirepass(struct server *server, const struct config *config, struct buf *error_out) {
+    (void)config;
+    (void)error_out;
+    acl_update_password(server);
+    return true;
+}
+
+static bool apply_appendonly(struct server *server, const struct config *config, struct buf *error_out) {
+    (void)config;
+    (void)error_out;
+    aof_toggle_go_on(server->shards[0]);
+    return true;
+}
+
+/* Refused only while the server runs; both values are good at a start. */
+static const struct {
+    enum config_id id;
+    live_config_fn *apply;
+} settings_table[] = {
+    {CONFIG_loglevel, apply_loglevel},
+    {CONFIG_visiting, apply_visiting},
+    {CONFIG_pipeline_order, apply_pipeline_order},
+    {CONFIG_maxclients, apply_maxclients},
+    {CONFIG_dir, apply_dir},
+    {CONFIG_crash_log_enabled, apply_crash_log},
+    {CONFIG_oom_score_adj, apply_oom_score},
+    {CONFIG_oom_score_adj_values, apply_oom_score},
+    {CONFIG_shutdown_on_sigint, apply_shutdown},
+    {CONFIG_shutdown_on_sigterm, apply_shutdown},
+    {CONFIG_proc_title_template, apply_title},
+    {CONFIG_port, apply_port},
+    {CONFIG_bind, apply_bind},
+    {CONFIG_requirepass, apply_requirepass},
+    {CONFIG_appendonly, apply_appendonly},
+};
+
+bool live_config_apply(void *server, const struct config *config, enum config_id id, struct buf *error_out) {
+    for (size_t i = 0; i < COUNT_OF(settings_table); i++)
+        if (settings_table[i].id == id)
+            return settings_table[i].apply(server, config, error_out);
+    return true;
+}
+
+bool live_config_needs_thread(enum config_id id) {
+    return id == CONFIG_port || id == CONFIG_bind;
+}

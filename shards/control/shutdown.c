@@ -1,0 +1,203 @@
+/* shutdown.c: what the options of a shutdown mean here.
+ *
+ * A snapshot is saved when SAVE asks for it, or when the `save` directive has points and NOSAVE does not forbid it; a
+ * server that is still loading has nothing to save. The append-only file is complete and synced when the last shard
+ * has closed it, whatever the options. NOW has nothing to skip: there are no replicas to wait for. While a log is
+ * wanted and none is whole yet, the next start would not find the data: only FORCE ends the server then.
+ *
+ * A server whose shard is in the middle of a script cannot end in order. So first every shard is asked, which answers
+ * between two commands. Where a script turns out to be busy, it is as in Redis: SHUTDOWN is refused, and a signal
+ * waits for the end of the script, while clients go on hearing -BUSY and can end it. */
+#include "shards/control/shutdown.h"
+
+#include "core/base/mem.h"
+#include "shards/durability/aof_rewrite.h"
+#include "shards/durability/aof_state.h"
+#include "shards/durability/rdb_save.h"
+#include "shards/request/busy.h"
+#include "shards/request/deferred.h"
+#include "shards/request/scatter_gather.h"
+#include "shards/runtime/background_io.h"
+#include "shards/runtime/server.h"
+#include "shards/scripting/script_busy.h"
+#include "shards/stats/stats.h"
+
+#include <signal.h>
+#include <unistd.h>
+
+/* Ends the process at once, in the middle of whatever it does: for when a shard can neither go on nor give up. The
+ * log is left as by a crash: with appendfsync always nothing is lost that was answered, else perhaps the last
+ * moments. Any thread. */
+_Noreturn static void shutdown_exit_now(struct server *server) {
+    logger_say(&server->logger, LOGLEVEL_WARNING, "A script that has written is given up: exiting at once");
+    if (server->aof->lock >= 0)
+        (void)syncfs(server->aof->lock);
+    if (server->config->unixsocket && server->config->unixsocket[0])
+        unlink(server->config->unixsocket);
+    if (server->pid_path)
+        unlink(server->pid_path);
+    _exit(0);
+}
+
+void shutdown_while_busy(struct server *server) {
+    if (!script_busy_kill_all(server))
+        shutdown_exit_now(server);
+    server_stop(server);
+}
+
+bool shutdown_must_save(const struct server *server, unsigned options) {
+    if (atomic_load(&server->is_loading) || (options & CONFIG_SHUTDOWN_NOSAVE))
+        return false;
+    return (options & CONFIG_SHUTDOWN_SAVE) || server->config->save.count > 0;
+}
+
+bool shutdown_may_begin(struct server *server, unsigned options) {
+    bool is_forced = (options & CONFIG_SHUTDOWN_FORCE) != 0;
+    if (!server->config->appendonly || atomic_load(&server->is_loading) || aof_rewrite_is_log_whole(server))
+        return true;
+    logger_say(&server->logger, LOGLEVEL_WARNING,
+               is_forced ? "Writing initial AOF. Exit anyway." : "Writing initial AOF, can't exit.");
+    return is_forced;
+}
+
+bool shutdown_read_options(int argc, const struct bytes *argv, unsigned *options_out) {
+    static const struct {
+        const char *word;
+        unsigned bit;
+    } words[] = {
+        {"save", CONFIG_SHUTDOWN_SAVE},   {"nosave", CONFIG_SHUTDOWN_NOSAVE}, {"now", CONFIG_SHUTDOWN_NOW},
+        {"force", CONFIG_SHUTDOWN_FORCE}, {"abort", SHUTDOWN_ABORT},
+    };
+    unsigned both = CONFIG_SHUTDOWN_SAVE | CONFIG_SHUTDOWN_NOSAVE;
+    unsigned seen = 0;
+    for (int i = 1; i < argc; i++) {
+        unsigned bit = 0;
+        for (size_t w = 0; w < COUNT_OF(words); w++)
+            if (bytes_is_word(argv[i], words[w].word))
+                bit = words[w].bit;
+        if (bit == 0)
+            return false;
+        seen |= bit;
+    }
+    *options_out = seen;
+    return !((seen & SHUTDOWN_ABORT) && seen != SHUTDOWN_ABORT) && (seen & both) != both;
+}
+
+/* ---- beginning ---- */
+
+/* A wish to end the server, for which every shard is being asked. */
+struct stop {
+    struct link link; /* server->shutdown->stops */
+    unsigned options;
+    int number;              /* of the signal; 0: it was SHUTDOWN */
+    struct deferred *caller; /* which is answered if the server goes on; NULL: a signal, or it was answered */
+};
+
+static void stop_answer(struct shard *shard, struct stop *stop, struct bytes error) {
+    struct resp_out out;
+    resp_out_init(&out, &stop->caller->reply, stop->caller->request.proto);
+    resp_error(&out, error);
+    stats_note_failure(shard, stop->caller->request.command, error);
+    deferred_answer(shard, stop->caller);
+    stop->caller = NULL;
+}
+
+static void stop_refuse(struct shard *shard, struct stop *stop) {
+    if (stop->number == 0) {
+        stop_answer(shard, stop, BYTES_LIT("ERR Errors trying to SHUTDOWN. Check logs."));
+        return;
+    }
+    logger_say(&shard->server->logger, LOGLEVEL_WARNING,
+               "%s received but errors trying to shut down the server, check the logs for more information",
+               stop->number == SIGTERM ? "SIGTERM" : "SIGINT");
+    (void)server_cancel_stop_signal(shard->server);
+}
+
+static void stop_begin(struct shard *shard, struct stop *stop) {
+    struct server *server = shard->server;
+    if (!shutdown_may_begin(server, stop->options)) {
+        stop_refuse(shard, stop);
+    } else if (!shutdown_must_save(server, stop->options)) {
+        server_stop(server); /* first, so that the caller is not resumed */
+        if (stop->caller)    /* no reply but the end of its connection: an empty one settles its place */
+            deferred_answer(shard, stop->caller);
+    } else if (!rdb_save_and_stop(shard, stop->caller, (stop->options & CONFIG_SHUTDOWN_FORCE) != 0)) {
+        stop_refuse(shard, stop);
+    }
+}
+
+/* Every shard has been between two commands since the wish came. */
+static void stop_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    struct stop *stop = scatter_gather_question(gather);
+    struct server *server = shard->server;
+    bool is_busy = atomic_load(&server->busy_shards) != 0;
+    (void)out;
+    link_remove(&stop->link);
+    if (stop->number ? !is_busy && atomic_load(&server->stop_signal) != 0 : stop->caller != NULL)
+        stop_begin(shard, stop);
+}
+
+static void stop_ask(struct shard *shard, unsigned options, int number, struct deferred *caller) {
+    static const struct scatter_gather_ops how = {.finish = stop_finish, .free_question = mem_free};
+    struct stop *stop = mem_zalloc(sizeof *stop);
+    *stop = (struct stop){.options = options, .number = number, .caller = caller};
+    link_push_back(&shard->server->shutdown->stops, &stop->link);
+    scatter_gather_start_silent(shard, &how, stop);
+}
+
+void shutdown_by_command(struct shard *shard, unsigned options, struct deferred *caller) {
+    stop_ask(shard, options, 0, caller);
+}
+
+/* ---- while a script is busy ---- */
+
+/* SHUTDOWN came before the script was known to be long: it is answered as those that come now (busy_loop.c). */
+static void stop_meet_busy(struct shard *shard, struct stop *stop) {
+    struct buf error;
+    if (stop->options & CONFIG_SHUTDOWN_NOSAVE) {
+        shutdown_while_busy(shard->server);
+        return;
+    }
+    buf_init(&error);
+    busy_put_error(shard->server, &error);
+    stop_answer(shard, stop, buf_bytes(&error));
+    buf_deinit(&error);
+}
+
+void shutdown_tick(struct shard *shard) {
+    struct server *server = shard->server;
+    bool is_busy = atomic_load(&server->busy_shards) != 0;
+    bool is_asked = false;
+    for (struct link *node = server->shutdown->stops.next; node != &server->shutdown->stops;
+         node = node->next) {
+        struct stop *stop = CONTAINER_OF(node, struct stop, link);
+        is_asked |= stop->number != 0;
+        if (is_busy && stop->caller)
+            stop_meet_busy(shard, stop);
+    }
+    int number = atomic_load(&server->stop_signal);
+    if (UNLIKELY(number != 0) && !is_asked && !is_busy && rdb_save_can_stop(server) &&
+        !atomic_load(&server->is_stopping))
+        stop_ask(
+            shard,
+            atomic_load(number == SIGTERM ? &server->shutdown->on_sigterm : &server->shutdown->on_sigint),
+            number, NULL);
+}
+
+/* ---- signals ---- */
+
+static void stop_wish_arrive(struct shard *shard, struct message *message) {
+    mem_free(message);
+    shutdown_tick(shard);
+}
+
+void shutdown_by_signal(struct server *server, int number) {
+    if (atomic_exchange(&server->stop_signal, number) != 0)
+        return; /* it is being seen to */
+    struct message *message = mem_zalloc(sizeof *message);
+    message->run = stop_wish_arrive;
+    if (!atomic_load(&server->is_loading) && background_io_post(server, message))
+        return;
+    mem_free(message);
+    server_stop(server);
+}

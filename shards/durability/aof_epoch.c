@@ -1,0 +1,169 @@
+/* aof_epoch.c: making marks.
+ *
+ * Ten marks a second under everysec, so that a power cut loses little more than what was not synced; one a second under
+ * always, where they only bound how far recovery must look back for transactions. None while nothing is written.
+ *
+ * "Was anything written" is one flag for all shards: the first frame after a shard's mark raises it, shard 0 lowers
+ * it before it sends the next mark. A frame made between the lowering and the mark's arrival at its shard stands
+ * before the mark and is covered by it; a later one raises the flag again.
+ *
+ * What survives a power cut is what stands before a mark that all shards have on their disks: there recovery cuts.
+ * Under always it is all that was answered, as soon as the mark that began this policy is there itself. Neither holds
+ * while the log is one that a start would not find (aof_rewrite.h), or one that lacks something. */
+#include "shards/durability/aof_epoch.h"
+
+#include "core/base/mem.h"
+#include "shards/durability/aof.h"
+#include "shards/durability/aof_rewrite.h"
+#include "shards/durability/aof_state.h"
+#include "shards/request/busy.h"
+#include "shards/runtime/commit_group.h"
+#include "shards/runtime/delivery.h"
+#include "shards/runtime/planted_bugs.h"
+#include "shards/runtime/server.h"
+
+static const int64_t MARK_ALWAYS_NS = 1000000000;
+
+struct aof_epoch_marker {
+    struct message message;
+    uint64_t epoch;
+    uint64_t settled;
+    enum aof_sync sync;
+    struct commit_member *member; /* only in the marker that begins appendfsync always */
+};
+
+enum aof_sync aof_epoch_policy(const struct config *config) {
+    switch (config->appendfsync) {
+    case APPENDFSYNC_NO: return AOF_SYNC_NO;
+    case APPENDFSYNC_EVERYSEC: return AOF_SYNC_EVERYSEC;
+    case APPENDFSYNC_ALWAYS: return AOF_SYNC_ALWAYS;
+    }
+    return AOF_SYNC_EVERYSEC;
+}
+
+static void aof_epoch_arrive(struct shard *shard, struct message *message) {
+    struct aof_epoch_marker *mark = CONTAINER_OF(message, struct aof_epoch_marker, message);
+    if (mark->member)
+        aof_begin_group(shard, mark->member);
+    if (shard->aof)
+        aof_mark(shard, mark->epoch, mark->settled, mark->sync);
+    if (mark->member)
+        aof_end_group(shard);
+    mem_free(mark);
+}
+
+bool aof_epoch_serve(struct shard *shard, struct message *message) {
+    if (message->run != aof_epoch_arrive)
+        return false;
+    const struct aof_epoch_marker *mark = CONTAINER_OF(message, struct aof_epoch_marker, message);
+    if (mark->member)
+        return false;
+    bool is_actor = atomic_load_explicit(&shard->busy->word, memory_order_relaxed) != 0;
+    if (shard->aof && is_actor && !aof_mark_inside(shard, mark->epoch, mark->settled, mark->sync))
+        return false;
+    if (shard->aof && !is_actor)
+        aof_mark(shard, mark->epoch, mark->settled, mark->sync);
+    mem_free(message);
+    return true;
+}
+
+/* The last mark that all shards have on their disks. */
+static uint64_t aof_epoch_durable(const struct server *server) {
+    uint64_t all = UINT64_MAX;
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        uint64_t one =
+            atomic_load_explicit(&server->shards[i]->aof_status->durable_epoch, memory_order_acquire);
+        all = one < all ? one : all;
+    }
+    return all;
+}
+
+/* The same for the segments that are being written: earlier marks stand in others. */
+static uint64_t aof_epoch_settled(const struct server *server) {
+    uint64_t durable = aof_epoch_durable(server);
+    return durable >= server->aof->first_epoch ? durable : 0;
+}
+
+static void aof_epoch_send(struct shard *shard, enum aof_sync sync) {
+    struct server *server = shard->server;
+    struct message *marks[SHARDS_MAX];
+    uint64_t epoch = ++server->aof->epoch;
+    uint64_t settled = aof_epoch_settled(server);
+    struct commit_group *group = NULL;
+    if (sync != AOF_SYNC_ALWAYS) {
+        server->aof->always_epoch = UINT64_MAX;
+        atomic_store(&server->aof->is_always, false);
+    } else if (server->aof->always_epoch == UINT64_MAX) {
+        struct shard_set all = {{0}};
+        for (unsigned i = 0; i < server->shard_count; i++)
+            shard_set_add(&all, i);
+        group = commit_group_new(&all);
+        server->aof->always_epoch = epoch;
+    }
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        struct aof_epoch_marker *mark = mem_zalloc(sizeof *mark);
+        *mark = (struct aof_epoch_marker){
+            {NULL, aof_epoch_arrive}, epoch, settled, sync, group ? commit_group_member(group, i) : NULL};
+        marks[i] = &mark->message;
+    }
+    for (unsigned i = 0; i < server->shard_count && PLANTED(LOOSE_MARK); i++)
+        shard_send(shard, i, marks[i]);
+    if (!PLANTED(LOOSE_MARK))
+        delivery_broadcast(shard, marks);
+}
+
+uint64_t aof_epoch_order(struct server *server) {
+    uint64_t next = atomic_load(&server->aof->epoch) + 1; /* before the flag: else it might be made already */
+    atomic_store(&server->aof->is_dirty, true);
+    return next;
+}
+
+bool aof_epoch_is_safe(const struct server *server, uint64_t epoch) {
+    return atomic_load(&server->aof->is_always) ||
+           (epoch != 0 && atomic_load(&server->aof->safe_epoch) >= epoch);
+}
+
+static void aof_epoch_publish(struct server *server) {
+    uint64_t durable = aof_epoch_durable(server);
+    bool is_whole = aof_rewrite_is_log_whole(server) && atomic_load(&server->aof->closing_count) == 0;
+    atomic_store(&server->aof->is_always, is_whole && durable >= server->aof->always_epoch);
+    if (is_whole && durable > atomic_load(&server->aof->safe_epoch))
+        atomic_store(&server->aof->safe_epoch, durable);
+}
+
+/* None are made while logs begin or end. */
+static bool aof_epoch_is_on(const struct shard *shard) {
+    return shard->aof != NULL && !aof_is_blank(shard) &&
+           atomic_load(&shard->server->aof->closing_count) == 0 &&
+           !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
+}
+
+void aof_epoch_watch(struct shard *shard) {
+    uint64_t common = UINT64_MAX;
+    if (!shard->aof)
+        return;
+    for (unsigned i = 0; i < shard->server->shard_count; i++) {
+        uint64_t one =
+            atomic_load_explicit(&shard->server->shards[i]->aof_status->marked_epoch, memory_order_acquire);
+        common = one < common ? one : common;
+    }
+    aof_note_marks(shard, common, aof_epoch_is_on(shard));
+}
+
+void aof_epoch_tick(struct shard *shard) {
+    struct server *server = shard->server;
+    if (atomic_load_explicit(&server->is_stopping, memory_order_relaxed))
+        return;
+    aof_epoch_publish(server);
+    if (!aof_epoch_is_on(shard))
+        return;
+    enum aof_sync sync = aof_epoch_policy(server->config);
+    bool is_always = aof_is_always(shard);
+    bool has_changed = sync != aof_policy(shard);
+    if (!has_changed && is_always && io_now_ns(shard->io) < server->aof->next_mark_ns)
+        return;
+    if (!atomic_exchange_explicit(&server->aof->is_dirty, false, memory_order_relaxed) && !has_changed)
+        return;
+    server->aof->next_mark_ns = io_now_ns(shard->io) + MARK_ALWAYS_NS;
+    aof_epoch_send(shard, sync);
+}

@@ -1,0 +1,52 @@
+/* cmd_save.c: SAVE, BGSAVE and BGREWRITEAOF. The first two are the same work, answered at its end or at its
+ * beginning; the third excludes them. Also the way back: DEBUG RELOAD. */
+#include "core/cmd/cmd.h"
+#include "shards/durability/aof_rewrite.h"
+#include "shards/durability/rdb_save.h"
+#include "shards/request/deferred.h"
+#include "shards/runtime/server.h"
+
+void cmd_save(struct exec *x) {
+    struct shard *shard = x->host;
+    if (!rdb_save_may_ask(shard->server))
+        resp_errorf(x->out, "ERR Background save already in progress");
+    else
+        rdb_save_request(shard, RDB_SAVE_FOREGROUND, deferred_begin(x), false);
+}
+
+void cmd_bgsave(struct exec *x) {
+    struct shard *shard = x->host;
+    bool may_wait = x->argc == 2 && bytes_is_word(x->argv[1], "schedule");
+    if (x->argc > 1 && !may_wait) {
+        resp_err(x->out, REPLY_ERR_SYNTAX);
+    } else if (shard->server->rewrite->run == NULL && !rdb_save_may_ask(shard->server)) {
+        resp_errorf(x->out, "ERR Background save already in progress");
+    } else if (shard->server->rewrite->run == NULL) {
+        rdb_save_request(shard, RDB_SAVE_BACKGROUND, x->is_nested ? NULL : deferred_begin(x), false);
+        if (x->is_nested) /* inside EXEC nothing is answered later */
+            RESP_SIMPLE_LIT(x->out, "Background saving started");
+    } else if (may_wait) {
+        if (rdb_save_is_free(shard->server))
+            rdb_save_request(shard, RDB_SAVE_BACKGROUND, NULL, false);
+        RESP_SIMPLE_LIT(x->out, "Background saving scheduled");
+    } else {
+        resp_errorf(
+            x->out,
+            "ERR Another child process is active (AOF?): can't BGSAVE right now. Use BGSAVE SCHEDULE in "
+            "order to schedule a BGSAVE whenever possible.");
+    }
+}
+
+void cmd_bgrewriteaof(struct exec *x) {
+    struct shard *shard = x->host;
+    struct server *server = shard->server;
+    bool is_later = server->rewrite->run == NULL && (server->save->run != NULL || x->is_nested);
+    if (is_later) {
+        server->rewrite->is_scheduled = true;
+        RESP_SIMPLE_LIT(x->out, "Background append only file rewriting scheduled");
+    } else if (aof_rewrite_ask(shard)) {
+        RESP_SIMPLE_LIT(x->out, "Background append only file rewriting started");
+    } else {
+        resp_errorf(x->out, "ERR Background append only file rewriting already in progress");
+    }
+}

@@ -1,0 +1,98 @@
+/* disk_stall.c: samples how long each worker or shard has been in its current file operation.
+ *
+ * The workers record the time themselves, so a shard that is late to collect a completion does not look like a slow
+ * disk. A stall must be seen by two samples in a row: after SIGSTOP or a paused VM every operation looks old once. */
+#include "shards/durability/disk_stall.h"
+
+#include "core/io/io_worker.h"
+#include "shards/durability/aof_rewrite.h"
+#include "shards/runtime/server.h"
+
+#include <inttypes.h>
+#include <time.h>
+
+enum { SLOW_MS = 2000 }; /* the age at which Redis logs a slow AOF fsync */
+enum { SAMPLE_NS = 100 * 1000 * 1000, SECOND_NS = 1000 * 1000 * 1000 };
+
+static int64_t longer(int64_t a, int64_t b) {
+    return a > b ? a : b;
+}
+
+/* The caller holds start_mutex, which keeps the io of an open shard alive. */
+static int64_t oldest_ns(const struct server *server, enum io_file_queue queue) {
+    int64_t ns = 0;
+    for (unsigned i = 0; i < server->shard_count; i++)
+        if (server->shards[i]->is_open)
+            ns = longer(ns, io_file_busy_ns(server->shards[i]->io, queue));
+    return ns;
+}
+
+static void update(struct server *server, struct disk_stall *stall, const char *name, int64_t pending_ns) {
+    int64_t timeout_ms = stall->timeout_ms;
+    int64_t previous_ms = stall->pending_ms;
+    int64_t pending_ms = pending_ns / 1000000;
+    stall->pending_ms = pending_ms;
+    if (previous_ms < SLOW_MS && pending_ms >= SLOW_MS)
+        logger_say(&server->logger, LOGLEVEL_NOTICE,
+                   "%s I/O is slow: an operation has been running for %" PRId64 " ms", name, pending_ms);
+    bool is_stalled = timeout_ms != 0 && previous_ms >= timeout_ms && pending_ms >= timeout_ms;
+    if (is_stalled == disk_stall_is_active(stall))
+        return;
+    atomic_store(&stall->is_stalled, is_stalled);
+    if (is_stalled)
+        logger_say(&server->logger, LOGLEVEL_WARNING,
+                   "%s I/O is stalled: an operation has been running for %" PRId64
+                   " ms and counts as a write error "
+                   "until it completes. Check the disk, or raise disk-stall-timeout.",
+                   name, pending_ms);
+    else
+        logger_say(&server->logger, LOGLEVEL_WARNING, "%s I/O is no longer stalled", name);
+}
+
+void disk_stall_tick(struct server *server) {
+    /* New records can depend on a rewrite: it switches the segments and creates the first AOF. */
+    bool is_rewrite = server->rewrite->run != NULL;
+    server->aof_stall->owns_snapshot_io = is_rewrite;
+    server->rdb_stall->owns_snapshot_io = !is_rewrite;
+    server->aof_stall->timeout_ms = server->config->disk_stall_timeout;
+    server->rdb_stall->timeout_ms = server->config->disk_stall_timeout;
+}
+
+static bool has_open_shard(const struct server *server) {
+    for (unsigned i = 0; i < server->shard_count; i++)
+        if (server->shards[i]->is_open)
+            return true;
+    return false;
+}
+
+/* Waits for the next sample or for a shard to close; the caller holds start_mutex. False: all had closed. */
+static bool wait_for_sample(struct server *server) {
+    if (!has_open_shard(server))
+        return false;
+    struct timespec at;
+    clock_gettime(CLOCK_MONOTONIC, &at);
+    at.tv_sec += (at.tv_nsec + SAMPLE_NS) / SECOND_NS;
+    at.tv_nsec = (at.tv_nsec + SAMPLE_NS) % SECOND_NS;
+    pthread_cond_clockwait(&server->start_changed, &server->start_mutex, CLOCK_MONOTONIC, &at);
+    return true;
+}
+
+void disk_stall_monitor(struct server *server) {
+    struct disk_stall *aof = server->aof_stall;
+    struct disk_stall *rdb = server->rdb_stall;
+    pthread_mutex_lock(&server->start_mutex);
+    while (wait_for_sample(server)) {
+        int64_t aof_ns = oldest_ns(server, IO_QUEUE_AOF);
+        int64_t snapshot_ns =
+            longer(oldest_ns(server, IO_QUEUE_SNAPSHOT), io_worker_busy_ns(server->background_worker));
+        pthread_mutex_unlock(&server->start_mutex); /* logging can block */
+        update(server, aof, "AOF", longer(aof_ns, aof->owns_snapshot_io ? snapshot_ns : 0));
+        update(server, rdb, "Snapshot", rdb->owns_snapshot_io ? snapshot_ns : 0);
+        pthread_mutex_lock(&server->start_mutex);
+    }
+    pthread_mutex_unlock(&server->start_mutex);
+}
+
+bool disk_stall_is_any(const struct server *server) {
+    return disk_stall_is_active(server->aof_stall) || disk_stall_is_active(server->rdb_stall);
+}

@@ -1,0 +1,253 @@
+/* rdb_save.c: who wants a snapshot, and what came of it.
+ *
+ * One at a time. What is wanted meanwhile is remembered, refused, or, for the end of the server, takes the place of
+ * what is under way: that one would be outdated when it is complete. */
+#include "shards/durability/rdb_save.h"
+
+#include "shards/durability/aof.h"
+#include "shards/durability/aof_rewrite.h"
+#include "shards/durability/rdb_save_run.h"
+#include "shards/durability/snapshot.h"
+#include "shards/request/deferred.h"
+#include "shards/request/fanout_clock.h"
+#include "shards/runtime/server.h"
+
+enum { RDB_SAVE_RETRY_S = 5 }; /* after a failure, for the directive */
+
+void rdb_save_init(struct rdb_save *save, int64_t now_s) {
+    *save = (struct rdb_save){.is_last_ok = true, .last_took_s = -1};
+    link_init_head(&save->flushed);
+    atomic_init(&save->last_save_s, now_s);
+}
+
+static int64_t wall_s(const struct shard *shard) {
+    return shard->engine.now_ms / 1000;
+}
+
+/* ---- what is known ---- */
+
+int64_t rdb_save_current_s(const struct server *server) {
+    const struct rdb_save_run *run = server->save->run;
+    return run == NULL ? -1 : wall_s(server->shards[0]) - run->begun_s;
+}
+
+uint64_t rdb_save_keys(const struct server *server) {
+    return server->save->run == NULL ? 0 : atomic_load(&server->save->run->snapshot.keys);
+}
+
+uint64_t rdb_save_keys_done(const struct server *server) {
+    return server->save->run == NULL ? 0 : atomic_load(&server->save->run->snapshot.keys_done);
+}
+
+/* Changes of all shards that no snapshot holds, as of their last ticks. */
+static uint64_t rdb_save_dirty(const struct server *server) {
+    uint64_t dirty = 0;
+    for (unsigned i = 0; i < server->shard_count; i++)
+        dirty += atomic_load_explicit(&server->shards[i]->published_dirty, memory_order_relaxed);
+    return dirty > server->save->saved_dirty ? dirty - server->save->saved_dirty : 0;
+}
+
+/* ---- the end of a run ---- */
+
+static void note_success(struct shard *shard, const struct rdb_save_run *run) {
+    struct rdb_save *save = shard->server->save;
+    save->saves++;
+    save->is_last_ok = true;
+    atomic_store(&shard->server->save->is_broken, false);
+    save->last_peak_bytes = atomic_load(&run->snapshot.peak_bytes);
+    save->saved_dirty = run->dirty;
+    atomic_store(&save->last_save_s, wall_s(shard));
+    save->counted_from_ns = io_fresh_ns(shard->io);
+    logger_say(&shard->server->logger, LOGLEVEL_NOTICE, "DB saved on disk");
+}
+
+bool rdb_save_note_end(struct shard *shard, const struct rdb_save_run *run) {
+    struct server *server = shard->server;
+    struct rdb_save *save = server->save;
+    save->run = NULL;
+    save->last_took_s = wall_s(shard) - run->begun_s;
+    if (run->fault == ERR_CANCELED)
+        return false;
+    if (run->fault == ERR_OK) {
+        note_success(shard, run);
+        return true;
+    }
+    if (run->wish.kind ==
+        RDB_SAVE_BACKGROUND) { /* nobody else would notice; of the others the caller hears it */
+        save->is_last_ok = false;
+        atomic_store(&server->save->is_broken, true);
+    }
+    logger_say(&server->logger, LOGLEVEL_WARNING, "The snapshot %s could not be saved: %s", run->path,
+               err_text(run->fault));
+    if (run->wish.kind == RDB_SAVE_FINAL)
+        logger_say(&server->logger, LOGLEVEL_WARNING,
+                   run->wish.is_forced ? "Error trying to save the DB. Exit anyway."
+                                       : "Error trying to save the DB, can't exit.");
+    return run->wish.is_forced;
+}
+
+/* ---- beginning ---- */
+
+bool rdb_save_is_free(const struct server *server) {
+    return server->save->run == NULL && server->save->next.kind == RDB_SAVE_NONE;
+}
+
+bool rdb_save_may_ask(const struct server *server) {
+    const struct rdb_save *save = server->save;
+    return save->next.kind == RDB_SAVE_NONE && (save->run == NULL || save->run->wish.is_for_flush);
+}
+
+void rdb_save_go_on(struct shard *shard) {
+    struct server *server = shard->server;
+    struct rdb_save_request wish = server->save->next;
+    if (wish.kind == RDB_SAVE_NONE || server->save->run != NULL || server->rewrite->run != NULL)
+        return;
+    server->save->next = (struct rdb_save_request){0};
+    rdb_save_run_start(shard, &wish);
+}
+
+void rdb_save_request(struct shard *shard, enum rdb_save_kind kind, struct deferred *caller, bool is_forced) {
+    must(rdb_save_may_ask(shard->server));
+    shard->server->save->next =
+        (struct rdb_save_request){.kind = kind, .caller = caller, .is_forced = is_forced};
+    rdb_save_go_on(shard);
+}
+
+/* ---- the directive ---- */
+
+static int64_t seconds_since(int64_t ns, int64_t now_ns) {
+    return (now_ns - ns) / 1000000000;
+}
+
+static bool point_is_reached(const struct server *server, const struct config_save_point *point,
+                             int64_t now_ns) {
+    return seconds_since(server->save->counted_from_ns, now_ns) > point->seconds &&
+           rdb_save_dirty(server) >= (uint64_t)point->changes;
+}
+
+/* ---- FLUSHALL ---- */
+
+/* Not where that may take long: behind a rewrite of the log, or behind a snapshot that somebody waits for. */
+static bool flushed_may_wait(const struct server *server, const struct exec *x) {
+    const struct rdb_save *save = server->save;
+    return !x->is_nested && server->rewrite->run == NULL &&
+           (save->run == NULL || save->run->wish.kind == RDB_SAVE_BACKGROUND);
+}
+
+void rdb_save_on_flushed(void *ctx, struct exec *x) {
+    struct shard *shard = ctx;
+    struct server *server = shard->server;
+    struct rdb_save *save = server->save;
+    if (save->run != NULL && save->run->wish.kind == RDB_SAVE_BACKGROUND)
+        snapshot_fail(&save->run->snapshot, ERR_CANCELED);
+    if (server->config->save.count == 0 || !rdb_save_can_stop(server) ||
+        atomic_load_explicit(&server->is_stopping, memory_order_relaxed))
+        return;
+    if (save->next.kind == RDB_SAVE_NONE)
+        save->next = (struct rdb_save_request){.kind = RDB_SAVE_BACKGROUND, .is_for_flush = true};
+    if (flushed_may_wait(server, x)) {
+        struct deferred *parked = deferred_begin(x);
+        link_push_back(&save->flushed, &parked->link);
+    }
+    rdb_save_go_on(shard);
+}
+
+void rdb_save_answer_flushed(struct shard *shard, struct link *flushed) {
+    struct link *node;
+    while ((node = link_pop_front(flushed)) != NULL) {
+        struct deferred *parked = CONTAINER_OF(node, struct deferred, link);
+        struct resp_out out;
+        struct exec_part part = {0};
+        resp_out_init(&out, &parked->reply, parked->request.proto);
+        resp_ok(&out);
+        if (parked->request.flags & REQUEST_IS_PART)
+            fanout_clock_close(&part, shard->engine.now_ms, &parked->reply);
+        if (aof_holds_replies(shard)) {
+            parked->ticket =
+                aof_read_all_ticket(shard); /* the deletion may still be on its way to the log's file */
+            aof_note_interest(shard, parked->request.to.coordinator);
+        }
+        deferred_answer(shard, parked);
+    }
+}
+
+/* ---- each tick ---- */
+
+void rdb_save_tick(struct shard *shard) {
+    struct server *server = shard->server;
+    struct rdb_save *save = server->save;
+    const struct config_save *points = &server->config->save;
+    int64_t now_ns = io_fresh_ns(shard->io);
+    if (save->counted_from_ns == 0)
+        save->counted_from_ns = now_ns;
+    rdb_save_go_on(shard);
+    if (!rdb_save_is_free(server) || server->rewrite->run != NULL ||
+        atomic_load_explicit(&server->is_stopping, memory_order_relaxed) ||
+        (!save->is_last_ok && seconds_since(save->last_try_ns, now_ns) <= RDB_SAVE_RETRY_S))
+        return;
+    for (size_t i = 0; i < points->count; i++) {
+        if (!point_is_reached(server, &points->points[i], now_ns))
+            continue;
+        logger_say(&server->logger, LOGLEVEL_NOTICE, "%d changes in %d seconds. Saving...",
+                   points->points[i].changes, (int)points->points[i].seconds);
+        save->last_try_ns = now_ns;
+        rdb_save_request(shard, RDB_SAVE_BACKGROUND, NULL, false);
+        return;
+    }
+}
+
+/* ---- the end of the server ---- */
+
+bool rdb_save_can_stop(const struct server *server) {
+    const struct rdb_save *save = server->save;
+    return save->next.kind != RDB_SAVE_FINAL && (save->run == NULL || save->run->wish.kind != RDB_SAVE_FINAL);
+}
+
+/* A command that waited for a snapshot which will not come. */
+static void rdb_save_refuse(struct shard *shard, struct deferred *caller) {
+    struct resp_out out;
+    if (caller == NULL)
+        return;
+    resp_out_init(&out, &caller->reply, caller->request.proto);
+    resp_errorf(&out, "ERR");
+    deferred_answer(shard, caller);
+}
+
+bool rdb_save_and_stop(struct shard *shard, struct deferred *caller, bool is_forced) {
+    struct server *server = shard->server;
+    struct rdb_save *save = server->save;
+    if (!rdb_save_can_stop(server))
+        return false;
+    logger_say(&server->logger, LOGLEVEL_NOTICE, "Saving the final RDB snapshot before exiting.");
+    if (save->run != NULL)
+        snapshot_fail(&save->run->snapshot, ERR_CANCELED);
+    aof_rewrite_cancel(server);
+    rdb_save_refuse(shard, save->next.caller);
+    save->next = (struct rdb_save_request){.kind = RDB_SAVE_FINAL, .caller = caller, .is_forced = is_forced};
+    rdb_save_go_on(shard);
+    return true;
+}
+
+bool rdb_save_abort_stop(struct shard *shard) {
+    struct rdb_save *save = shard->server->save;
+    if (rdb_save_can_stop(shard->server))
+        return false;
+    if (save->run != NULL && save->run->wish.kind == RDB_SAVE_FINAL) {
+        snapshot_fail(&save->run->snapshot, ERR_CANCELED);
+        return true;
+    }
+    rdb_save_refuse(shard, save->next.caller);
+    save->next = (struct rdb_save_request){0};
+    return true;
+}
+
+void rdb_save_end(struct shard *shard) {
+    struct rdb_save *save = shard->server->save;
+    rdb_save_refuse(shard, save->next.caller);
+    save->next = (struct rdb_save_request){0};
+    if (save->run != NULL)
+        snapshot_fail(&save->run->snapshot, ERR_CANCELED);
+    while (save->run != NULL)
+        shard_run_loop_once(shard, true);
+    rdb_save_answer_flushed(shard, &save->flushed);
+}

@@ -1,0 +1,48 @@
+/* write_check.c: the OOM and MISCONF checks. */
+#include "shards/durability/write_check.h"
+
+#include "core/base/attr.h"
+#include "core/base/buf.h"
+#include "core/base/err.h"
+#include "core/resp/reply_err.h"
+#include "shards/durability/aof_state.h"
+#include "shards/durability/disk_stall.h"
+#include "shards/durability/rdb_save.h"
+#include "shards/memory/eviction.h"
+#include "shards/runtime/server.h"
+
+/* Commands that change data are refused while the server cannot save it, and so is PING, which watchers send. */
+bool write_check_rdb(const struct shard *shard, bool is_concerned, struct buf *error) {
+    const struct config *config = shard->engine.config;
+    bool is_failing = atomic_load_explicit(&shard->server->save->is_broken, memory_order_relaxed) ||
+                      disk_stall_is_active(shard->server->rdb_stall);
+    if (LIKELY(!is_failing) || !config->stop_writes_on_bgsave_error || config->save.count == 0 ||
+        !is_concerned)
+        return true;
+    BUF_PUT_LIT(error,
+                "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to "
+                "disk. Commands that may modify the data set are disabled, because this instance is "
+                "configured to report errors during writes if RDB snapshotting fails "
+                "(stop-writes-on-bgsave-error option). Please check the Redis logs for details about the "
+                "RDB error.");
+    return false;
+}
+
+bool write_check_aof(struct shard *shard, uint32_t flags, struct buf *error) {
+    enum err fault = (enum err)atomic_load_explicit(&shard->server->aof->fault, memory_order_relaxed);
+    if (UNLIKELY(disk_stall_is_active(shard->server->aof_stall)) && shard->engine.config->appendonly)
+        fault = ERR_STALLED;
+    if (LIKELY(fault == ERR_OK) || !(flags & CMD_WRITE))
+        return true;
+    buf_printf(error, "MISCONF Errors writing to the AOF file: %s", err_text(fault));
+    return false;
+}
+
+bool write_check(struct shard *shard, uint32_t flags, struct buf *error) {
+    if (UNLIKELY(shard->engine.config->maxmemory != 0) && (flags & CMD_DENYOOM) &&
+        !eviction_free_memory(shard)) {
+        buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
+        return false;
+    }
+    return write_check_rdb(shard, (flags & CMD_WRITE) != 0, error) && write_check_aof(shard, flags, error);
+}

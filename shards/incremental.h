@@ -1,8 +1,0 @@
-/* incremental.h: commands that finish as an incremental task (jobs.h), such as KEYS on a large database. */
-#pragma once
-
-struct exec;
-struct exec_task;
-
-/* engine_ops.defer: the running command will be answered when its rest is done. `ctx` is the shard. */
-void incremental_start(void *ctx, struct exec *x, struct exec_task *rest);

@@ -1,0 +1,69 @@
+/* active_expire.c: deletes expired keys and hash fields in the background, skipping locked keys. */
+#include "shards/memory/active_expire.h"
+
+#include "core/exec/exec.h"
+#include "core/exec/field_expiry.h"
+#include "core/io/io.h"
+#include "core/keyspace/expire.h"
+#include "shards/runtime/key_locks.h"
+#include "shards/runtime/shard.h"
+#include "shards/stats/latency.h"
+
+struct cycle {
+    struct shard *shard;
+    struct exec x;
+    int db;
+    int64_t deadline_ns;
+    bool is_over; /* it has stopped for that */
+};
+
+static bool cycle_is_over(void *ctx) {
+    struct cycle *t = ctx;
+    t->is_over = io_fresh_ns(t->shard->io) >= t->deadline_ns;
+    return t->is_over;
+}
+
+/* An entry is about to be removed because its time has come: effect, event, count. */
+static void cycle_on_expired(void *ctx, struct entry *e, uint64_t hash) {
+    struct cycle *t = ctx;
+    struct key_view kv = {.x = &t->x, .key = entry_key(e), .hash = hash, .db = t->db};
+    t->shard->engine.stats.expired++;
+    effect_put_implicit_del(&kv);
+    exec_event(&kv, EVENT_EXPIRED, "expired");
+    exec_ready(&kv);
+}
+
+/* Fields of a hash are due. True if none is left. */
+static bool cycle_expire_fields(void *ctx, struct entry *e, uint64_t hash) {
+    struct cycle *t = ctx;
+    return field_expiry_step(&t->x, t->db, e, hash);
+}
+
+/* A locked key belongs to the requests that wait for it: a deletion now would stand in the log behind the places that
+ * they have kept, and undo them when it is replayed. */
+static bool cycle_may_expire(void *ctx, uint64_t hash) {
+    const struct cycle *t = ctx;
+    return !key_locks_is_locked(&t->shard->locks, hash);
+}
+
+/* True: time was over first. */
+bool active_expire_cycle(struct shard *shard, int64_t begun_ns, int64_t deadline_ns) {
+    struct cycle t = {.shard = shard, .x = {.engine = &shard->engine}, .deadline_ns = deadline_ns};
+    for (t.db = 0; t.db < shard->engine.db_count; t.db++) {
+        struct keyspace *ks = engine_find_db(&shard->engine, t.db);
+        if (!ks || expire_next_ms(ks) > shard->engine.now_ms)
+            continue;
+        struct expire_job job = {.now_ms = shard->engine.now_ms,
+                                 .on_expired = cycle_on_expired,
+                                 .expire_fields = cycle_expire_fields,
+                                 .may_remove = key_locks_are_none(&shard->locks) ? NULL : cycle_may_expire,
+                                 .is_over = cycle_is_over,
+                                 .ctx = &t};
+        expire_step(ks, &job);
+    }
+    int64_t end_ns = io_fresh_ns(shard->io);
+    latency_note(shard, LATENCY_EXPIRE_CYCLE, (uint64_t)(end_ns - begun_ns) / 1000000);
+    shard->stats.expiry_ns += (uint64_t)(end_ns - begun_ns);
+    shard->stats.expiry_overruns += t.is_over;
+    return t.is_over;
+}

@@ -1,0 +1,140 @@
+/* client_eviction.c: weights, their sum, and who is the heaviest.
+ *
+ *   I1  server->client_bytes is the sum of conn->weight over all connections.
+ *   I2  shard->client_eviction->largest_bytes is at least the weight of each connection of the shard that may be
+ *       closed; it is made exact when it matters, by looking at all of them.
+ *
+ * A shard closes its own connections only. One that finds another shard's heaviest heavier than its own leaves the
+ * matter to that one. */
+#include "shards/memory/client_eviction.h"
+
+#include "core/base/mem.h"
+#include "net/conn_describe.h"
+#include "shards/runtime/server.h"
+
+struct client_eviction_call {
+    struct message message;
+};
+
+static size_t client_eviction_bytes(const struct config *config) {
+    if (config->maxmemory_clients >= 0)
+        return (size_t)config->maxmemory_clients;
+    return (size_t)((uint64_t)-config->maxmemory_clients * (uint64_t)config->maxmemory / 100);
+}
+
+static bool client_eviction_is_over(const struct shard *shard) {
+    return atomic_load_explicit(&shard->server->client_bytes, memory_order_relaxed) >
+           shard->client_eviction->limit_bytes;
+}
+
+static bool client_eviction_may_close(const struct conn *conn) {
+    return !conn->is_no_evict && !conn->close_asap && conn->client_class != CONFIG_CLASS_REPLICA;
+}
+
+static void client_eviction_set(struct conn *conn, size_t weight) {
+    struct shard *shard = conn->host->ctx;
+    atomic_fetch_add_explicit(&shard->server->client_bytes, weight - conn->weight,
+                              memory_order_relaxed); /* I1 */
+    conn->weight = weight;
+    if (weight > atomic_load_explicit(&shard->client_eviction->largest_bytes, memory_order_relaxed))
+        atomic_store_explicit(&shard->client_eviction->largest_bytes, weight, memory_order_relaxed); /* I2 */
+}
+
+bool client_eviction_weigh(struct conn *conn) {
+    struct shard *shard = conn->host->ctx;
+    size_t weight = conn_memory(conn);
+    if (conn->close_asap)
+        return false;
+    bool is_new = weight != conn->weight;
+    if (is_new)
+        client_eviction_set(conn, weight);
+    bool is_over = client_eviction_is_over(shard);
+    if (UNLIKELY(is_over && is_new))
+        shard->client_eviction->is_exceeded = true;
+    return is_over;
+}
+
+void client_eviction_forget(struct conn *conn) {
+    if (conn->weight)
+        client_eviction_set(conn, 0);
+}
+
+void client_eviction_configure(struct shard *shard) {
+    size_t before = shard->client_eviction->limit_bytes;
+    shard->client_eviction->limit_bytes = client_eviction_bytes(shard->engine.config);
+    if (shard->client_eviction->limit_bytes == before)
+        return;
+    bool is_on = shard->client_eviction->limit_bytes != 0;
+    shard->host.on_weigh = is_on ? client_eviction_weigh : NULL;
+    for (struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
+        struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
+        client_eviction_set(conn, is_on && !conn->close_asap ? conn_memory(conn) : 0);
+    }
+    shard->client_eviction->is_exceeded = is_on;
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+}
+
+/* Makes heaviest_client exact. */
+static struct conn *client_eviction_find(struct shard *shard) {
+    struct conn *heaviest = NULL;
+    for (struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
+        struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
+        if (client_eviction_may_close(conn) && conn->weight && (!heaviest || conn->weight > heaviest->weight))
+            heaviest = conn;
+    }
+    atomic_store_explicit(&shard->client_eviction->largest_bytes, heaviest ? heaviest->weight : 0,
+                          memory_order_relaxed);
+    return heaviest;
+}
+
+static void client_eviction_close(struct shard *shard, struct conn *conn) {
+    struct buf line;
+    buf_init(&line);
+    conn_describe(conn, &line);
+    logger_say(&shard->server->logger, LOGLEVEL_NOTICE, "Evicting client: %.*s", (int)line.len, line.ptr);
+    buf_deinit(&line);
+    shard->stats.evicted_clients++;
+    conn_close(conn, CONN_CLOSED_BY_LIMIT);
+}
+
+static void client_eviction_arrive(struct shard *shard, struct message *message) {
+    mem_free(CONTAINER_OF(message, struct client_eviction_call, message));
+    shard->client_eviction->is_exceeded = true;
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+}
+
+/* The shard with the heaviest connection; `self` if it is as heavy as any. */
+static unsigned client_eviction_choose(const struct server *server, unsigned self) {
+    unsigned best = self;
+    size_t most =
+        atomic_load_explicit(&server->shards[self]->client_eviction->largest_bytes, memory_order_relaxed);
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        size_t weight =
+            atomic_load_explicit(&server->shards[i]->client_eviction->largest_bytes, memory_order_relaxed);
+        if (weight > most) {
+            most = weight;
+            best = i;
+        }
+    }
+    return best;
+}
+
+void client_eviction_keep(struct shard *shard) {
+    if (LIKELY(!shard->client_eviction->is_exceeded))
+        return;
+    shard->client_eviction->is_exceeded = false;
+    while (shard->client_eviction->limit_bytes && client_eviction_is_over(shard)) {
+        struct conn *heaviest = client_eviction_find(shard);
+        unsigned chosen = client_eviction_choose(shard->server, shard->index);
+        if (chosen != shard->index) {
+            struct client_eviction_call *call = mem_zalloc(sizeof *call);
+            call->message.run = client_eviction_arrive;
+            shard_send(shard, chosen, &call->message);
+            outbox_notify(shard);
+            return;
+        }
+        if (!heaviest)
+            return;
+        client_eviction_close(shard, heaviest);
+    }
+}

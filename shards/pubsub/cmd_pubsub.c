@@ -1,0 +1,294 @@
+/* cmd_pubsub.c: commands about channels.
+ *
+ * SUBSCRIBE and its kin run on the connection's own shard, where everything it listens to is known. PUBLISH runs on
+ * each shard that may have listeners, and the numbers of receivers are added up (shards/route/route.c). PUBSUB asks all
+ * shards. */
+#include "core/base/keyhash.h"
+#include "core/cmd/cmd.h"
+#include "core/ds/glob.h"
+#include "shards/pubsub/pubsub.h"
+#include "shards/pubsub/topics.h"
+#include "shards/request/scatter_gather.h"
+#include "shards/runtime/server.h"
+
+/* ---- listening ---- */
+
+/* Names that belong together in the protocol. */
+static const struct {
+    const char *join;
+    const char *leave;
+} words[CONN_TOPIC_KINDS] = {
+    [CONN_CHANNELS] = {"subscribe", "unsubscribe"},
+    [CONN_PATTERNS] = {"psubscribe", "punsubscribe"},
+    [CONN_SHARD_CHANNELS] = {"ssubscribe", "sunsubscribe"},
+};
+
+/* Shard channels are counted apart. */
+static int64_t topics_left(const struct conn *conn, enum conn_topic_kind kind) {
+    if (kind == CONN_SHARD_CHANNELS)
+        return conn->subscribed[CONN_SHARD_CHANNELS];
+    return (int64_t)conn->subscribed[CONN_CHANNELS] + conn->subscribed[CONN_PATTERNS];
+}
+
+static void reply_change(struct resp_out *out, const char *word, struct bytes name, int64_t left) {
+    resp_push(out, 3);
+    resp_bulk_cstr(out, word);
+    resp_bulk(out, name);
+    resp_int(out, left);
+}
+
+static enum conn_topic_kind kind_joined(const struct command *command) {
+    if (command->id == COMMAND_SUBSCRIBE)
+        return CONN_CHANNELS;
+    return command->id == COMMAND_PSUBSCRIBE ? CONN_PATTERNS : CONN_SHARD_CHANNELS;
+}
+
+static void join_all(struct shard *shard, const struct request *r, struct resp_out *out) {
+    enum conn_topic_kind kind = kind_joined(r->command);
+    struct conn *conn = r->to.conn;
+    for (int i = 1; i < r->argc; i++) {
+        if (!conn->close_asap) /* else nobody would make it leave */
+            pubsub_join(shard, conn, kind, r->argv[i]);
+        reply_change(out, words[kind].join, r->argv[i], topics_left(conn, kind));
+    }
+}
+
+static void unpin_all(struct shard *shard, const struct request *r) {
+    for (int i = 1; i < r->argc; i++)
+        pubsub_unpin(shard, kind_joined(r->command), r->argv[i]);
+}
+
+static void join_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    join_all(shard, scatter_gather_request(gather), out);
+    unpin_all(shard, scatter_gather_request(gather));
+}
+
+static const struct scatter_gather_ops join_how = {.finish = join_finish};
+
+/* With one shard, or in a transaction, nobody is asked: there it may happen that an old message is heard. */
+static void join(struct exec *x) {
+    struct shard *shard = x->host;
+    bool is_known = true;
+    if (shard->server->shard_count == 1 || x->is_nested) {
+        join_all(shard, shard->current, x->out);
+        return;
+    }
+    for (int i = 1; i < x->argc; i++)
+        is_known &= pubsub_pin(shard, kind_joined(x->command), x->argv[i]);
+    if (is_known) {
+        join_all(shard, shard->current, x->out);
+        unpin_all(shard, shard->current);
+        return;
+    }
+    x->conn->barrier = x->conn->order.next + 1; /* the slot of this command is the next */
+    scatter_gather_start_with_request(x, &join_how);
+}
+
+static void leave_all(struct exec *x, enum conn_topic_kind kind) {
+    struct conn *conn = x->conn;
+    int64_t left = topics_left(conn, kind);
+    uint32_t count = conn->subscribed[kind];
+    if (count == 0) {
+        resp_push(x->out, 3);
+        resp_bulk_cstr(x->out, words[kind].leave);
+        resp_null(x->out);
+        resp_int(x->out, left);
+        return;
+    }
+    for (uint32_t i = 0; i < count; i++)
+        reply_change(x->out, words[kind].leave, topic_name(conn->subscriptions->of[kind][i].topic), --left);
+    pubsub_leave_kind(x->host, conn, kind);
+}
+
+static void leave(struct exec *x, enum conn_topic_kind kind) {
+    if (x->argc == 1) {
+        leave_all(x, kind);
+        return;
+    }
+    for (int i = 1; i < x->argc; i++) {
+        pubsub_leave(x->host, x->conn, kind, x->argv[i]);
+        reply_change(x->out, words[kind].leave, x->argv[i], topics_left(x->conn, kind));
+    }
+}
+
+void cmd_subscribe(struct exec *x) {
+    join(x);
+}
+
+void cmd_psubscribe(struct exec *x) {
+    join(x);
+}
+
+void cmd_ssubscribe(struct exec *x) {
+    if (x->is_nested) /* Redis lets the other two pass, for old clients */
+        resp_error(x->out, BYTES_LIT("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"));
+    else
+        join(x);
+}
+
+void cmd_unsubscribe(struct exec *x) {
+    leave(x, CONN_CHANNELS);
+}
+
+void cmd_punsubscribe(struct exec *x) {
+    leave(x, CONN_PATTERNS);
+}
+
+void cmd_sunsubscribe(struct exec *x) {
+    leave(x, CONN_SHARD_CHANNELS);
+}
+
+/* ---- speaking ---- */
+
+void cmd_publish(struct exec *x) {
+    resp_int(x->out, (int64_t)pubsub_deliver(x->host, CONN_CHANNELS, x->argv[1], x->argv[2]));
+}
+
+void cmd_spublish(struct exec *x) {
+    resp_int(x->out, (int64_t)pubsub_deliver(x->host, CONN_SHARD_CHANNELS, x->argv[1], x->argv[2]));
+}
+
+/* ---- PUBSUB ---- */
+
+static enum conn_topic_kind kind_asked(const struct request *r) {
+    bool is_shard =
+        r->command->id == COMMAND_PUBSUB_SHARDCHANNELS || r->command->id == COMMAND_PUBSUB_SHARDNUMSUB;
+    return is_shard ? CONN_SHARD_CHANNELS : CONN_CHANNELS;
+}
+
+struct channels_answer {
+    struct buf names; /* as elements of the reply */
+    size_t count;
+};
+
+/* Each topic is told by its home alone. */
+static void channels_ask(struct shard *shard, const void *question, void *answer) {
+    const struct request *r = question;
+    struct channels_answer *a = answer;
+    const struct topics *topics = &shard->pubsub->of[kind_asked(r)];
+    struct resp_out out;
+    resp_out_init(&out, &a->names, r->proto);
+    for (const struct link *node = topics->all.next; node != &topics->all; node = node->next) {
+        const struct topic *topic = CONTAINER_OF(node, const struct topic, link);
+        if (topic->shards == 0 || (r->argc == 3 && !glob_match(r->argv[2], topic_name(topic), GLOB_CASE)))
+            continue;
+        resp_bulk(&out, topic_name(topic));
+        a->count++;
+    }
+}
+
+static void channels_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    size_t count = 0;
+    (void)shard;
+    for (unsigned i = 0; i < scatter_gather_count(gather); i++)
+        count += ((const struct channels_answer *)scatter_gather_answer(gather, i))->count;
+    resp_array(out, count);
+    for (unsigned i = 0; i < scatter_gather_count(gather); i++) {
+        struct channels_answer *a = scatter_gather_answer(gather, i);
+        resp_raw(out, buf_bytes(&a->names));
+        buf_deinit(&a->names);
+    }
+}
+
+static const struct scatter_gather_ops channels_how = {
+    .answer_bytes = sizeof(struct channels_answer), .ask = channels_ask, .finish = channels_finish};
+
+static void reply_channels(struct exec *x) {
+    if (x->argc > 3) {
+        resp_errorf(x->out,
+                    "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try PUBSUB HELP.",
+                    (int)x->argv[1].len, x->argv[1].ptr);
+        return;
+    }
+    scatter_gather_start_with_request(x, &channels_how);
+}
+
+void cmd_pubsub_channels(struct exec *x) {
+    reply_channels(x);
+}
+
+void cmd_pubsub_shardchannels(struct exec *x) {
+    reply_channels(x);
+}
+
+struct numsub_answer {
+    struct buf counts; /* uint32_t for each channel that was named */
+};
+
+static void numsub_ask(struct shard *shard, const void *question, void *answer) {
+    const struct request *r = question;
+    struct numsub_answer *a = answer;
+    const struct topics *topics = &shard->pubsub->of[kind_asked(r)];
+    for (int i = 2; i < r->argc; i++) {
+        const struct topic *topic =
+            topics_find(topics, r->argv[i], keyhash_hash(r->argv[i], shard->engine.hash_seed));
+        uint32_t count = topic ? topic->count : 0;
+        buf_put(&a->counts, &count, sizeof count);
+    }
+}
+
+static void numsub_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    const struct request *r = scatter_gather_request(gather);
+    (void)shard;
+    resp_array(out, (size_t)(r->argc - 2) * 2);
+    for (int i = 2; i < r->argc; i++) {
+        int64_t sum = 0;
+        for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
+            const struct numsub_answer *a = scatter_gather_answer(gather, s);
+            uint32_t count;
+            memcpy(&count, a->counts.ptr + (size_t)(i - 2) * sizeof count, sizeof count);
+            sum += count;
+        }
+        resp_bulk(out, r->argv[i]);
+        resp_int(out, sum);
+    }
+    for (unsigned s = 0; s < scatter_gather_count(gather); s++)
+        buf_deinit(&((struct numsub_answer *)scatter_gather_answer(gather, s))->counts);
+}
+
+static const struct scatter_gather_ops numsub_how = {
+    .answer_bytes = sizeof(struct numsub_answer), .ask = numsub_ask, .finish = numsub_finish};
+
+void cmd_pubsub_numsub(struct exec *x) {
+    scatter_gather_start_with_request(x, &numsub_how);
+}
+
+void cmd_pubsub_shardnumsub(struct exec *x) {
+    scatter_gather_start_with_request(x, &numsub_how);
+}
+
+static void numpat_ask(struct shard *shard, const void *question, void *answer) {
+    (void)question;
+    *(uint32_t *)answer = shard->pubsub->known[CONN_PATTERNS];
+}
+
+static void numpat_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    int64_t sum = 0;
+    (void)shard;
+    for (unsigned i = 0; i < scatter_gather_count(gather); i++)
+        sum += *(const uint32_t *)scatter_gather_answer(gather, i);
+    resp_int(out, sum);
+}
+
+static const struct scatter_gather_ops numpat_how = {
+    .answer_bytes = sizeof(uint32_t), .ask = numpat_ask, .finish = numpat_finish};
+
+void cmd_pubsub_numpat(struct exec *x) {
+    scatter_gather_start(x, &numpat_how, NULL);
+}
+
+void cmd_pubsub_help(struct exec *x) {
+    static const char *const lines[] = {
+        "CHANNELS [<pattern>]",
+        "    List channels that somebody listens to, by name, if their names match the pattern.",
+        "NUMPAT",
+        "    Count the patterns that clients listen to.",
+        "NUMSUB [<channel> ...]",
+        "    Count the listeners of these channels; those who listen to patterns are left out.",
+        "SHARDCHANNELS [<pattern>]",
+        "    List shard channels that somebody listens to.",
+        "SHARDNUMSUB [<shardchannel> ...]",
+        "    Count the listeners of these shard channels.",
+    };
+    cmd_reply_help(x, "PUBSUB", lines, COUNT_OF(lines));
+}

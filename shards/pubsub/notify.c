@@ -1,0 +1,156 @@
+/* notify.c: from an event to the listeners of two channels.
+ *
+ * An event travels as it is, once for each shard, and the two messages are made where they are read. */
+#include "shards/pubsub/notify.h"
+
+#include "core/base/mem.h"
+#include "core/base/shard_set.h"
+#include "net/conn.h"
+#include "shards/pubsub/pubsub.h"
+#include "shards/request/undo_log.h"
+#include "shards/runtime/message.h"
+#include "shards/runtime/shard.h"
+
+enum { NOTIFY_KEEP_BYTES = 4096 };
+
+struct notify_event {
+    struct message message;
+    int db;
+    const char *name; /* constant text */
+    size_t key_len;
+    char key[];
+};
+
+/* The classes have their letters in the configuration, in an order of its own. */
+static unsigned notify_letter(unsigned event_class) {
+    switch ((enum event_class)event_class) {
+    case EVENT_GENERIC: return CONFIG_NOTIFY_GENERIC;
+    case EVENT_STRING: return CONFIG_NOTIFY_STRING;
+    case EVENT_LIST: return CONFIG_NOTIFY_LIST;
+    case EVENT_SET: return CONFIG_NOTIFY_SET;
+    case EVENT_HASH: return CONFIG_NOTIFY_HASH;
+    case EVENT_ZSET: return CONFIG_NOTIFY_ZSET;
+    case EVENT_EXPIRED: return CONFIG_NOTIFY_EXPIRED;
+    case EVENT_EVICTED: return CONFIG_NOTIFY_EVICTED;
+    case EVENT_STREAM: return CONFIG_NOTIFY_STREAM;
+    case EVENT_NEW: return CONFIG_NOTIFY_NEW;
+    case EVENT_KEY_MISS: return CONFIG_NOTIFY_KEY_MISS;
+    }
+    return 0;
+}
+
+/* The two channels of an event, in one buffer. */
+static void notify_channels(struct buf *text, unsigned wanted, int db, struct bytes key, const char *name,
+                            struct bytes *by_key_out, struct bytes *by_event_out) {
+    buf_clear(text, NOTIFY_KEEP_BYTES);
+    buf_printf(text, "__keyspace@%d__:", db);
+    buf_put_bytes(text, key);
+    size_t at = text->len;
+    buf_printf(text, "__keyevent@%d__:%s", db, name);
+    *by_key_out = wanted & CONFIG_NOTIFY_KEYSPACE ? bytes_of(text->ptr, at) : BYTES_NONE;
+    *by_event_out = wanted & CONFIG_NOTIFY_KEYEVENT ? bytes_of(text->ptr + at, text->len - at) : BYTES_NONE;
+}
+
+static void notify_deliver(struct shard *shard, struct bytes by_key, struct bytes by_event, struct bytes key,
+                           const char *name) {
+    if (by_key.len)
+        pubsub_deliver(shard, CONN_CHANNELS, by_key, bytes_cstr(name));
+    if (by_event.len)
+        pubsub_deliver(shard, CONN_CHANNELS, by_event, key);
+}
+
+static void notify_arrive(struct shard *shard, struct message *message) {
+    struct notify_event *e = CONTAINER_OF(message, struct notify_event, message);
+    struct bytes key = bytes_of(e->key, e->key_len);
+    struct bytes by_key;
+    struct bytes by_event;
+    notify_channels(&shard->pubsub->notify_text, shard->engine.config->notify_keyspace_events, e->db, key,
+                    e->name, &by_key, &by_event);
+    notify_deliver(shard, by_key, by_event, key, e->name);
+    mem_free(e);
+}
+
+static void notify_send(struct shard *shard, unsigned to, int db, struct bytes key, const char *name) {
+    struct notify_event *e = mem_alloc(sizeof *e + key.len);
+    *e = (struct notify_event){.message.run = notify_arrive, .db = db, .name = name, .key_len = key.len};
+    if (key.len)
+        memcpy(e->key, key.ptr, key.len);
+    shard_send(shard, to, &e->message);
+}
+
+void notify_tell(struct shard *shard, int db, struct bytes key, const char *name) {
+    unsigned wanted = shard->engine.config->notify_keyspace_events;
+    struct bytes by_key;
+    struct bytes by_event;
+    struct shard_set listening = {{0}};
+    struct shard_set more = {{0}};
+    notify_channels(&shard->pubsub->notify_text, wanted, db, key, name, &by_key, &by_event);
+    if (by_key.len)
+        pubsub_find_shards(shard, command_get(COMMAND_PUBLISH), by_key, &listening);
+    if (by_event.len)
+        pubsub_find_shards(shard, command_get(COMMAND_PUBLISH), by_event, &more);
+    for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
+        listening.words[w] |= more.words[w];
+    for (unsigned to = shard_set_next(&listening, 0); to < SHARDS_MAX;
+         to = shard_set_next(&listening, to + 1))
+        if (to != shard->index)
+            notify_send(shard, to, db, key, name);
+    if (shard_set_has(&listening, shard->index))
+        notify_deliver(shard, by_key, by_event, key, name);
+}
+
+/* Something to be told. Behind it stand the channel and the text, or the key. */
+struct held_message {
+    const struct command *command; /* NULL: an event */
+    const char *event;
+    int db;
+    size_t first_len;
+    size_t text_len;
+};
+
+uint64_t notify_hold_message(struct undo *undo, const struct command *command, const struct bytes *argv) {
+    struct held_message m = {.command = command, .first_len = argv[1].len, .text_len = argv[2].len};
+    buf_put(&undo->messages, &m, sizeof m);
+    buf_put_bytes(&undo->messages, argv[1]);
+    buf_put_bytes(&undo->messages, argv[2]);
+    return pubsub_count(undo->x->host, pubsub_kind(command), argv[1]);
+}
+
+static void notify_hold_event(struct undo *undo, int db, struct bytes key, const char *name) {
+    struct held_message m = {.event = name, .db = db, .first_len = key.len};
+    buf_put(&undo->messages, &m, sizeof m);
+    buf_put_bytes(&undo->messages, key);
+}
+
+void notify_release_held(const struct undo *undo) {
+    for (size_t at = 0; at < undo->messages.len;) {
+        struct held_message m;
+        memcpy(&m, undo->messages.ptr + at, sizeof m);
+        struct bytes first = bytes_of(undo->messages.ptr + at + sizeof m, m.first_len);
+        if (m.command)
+            pubsub_deliver(undo->x->host, pubsub_kind(m.command), first,
+                           bytes_of(first.ptr + first.len, m.text_len));
+        else
+            notify_tell(undo->x->host, m.db, first, m.event);
+        at += sizeof m + m.first_len + m.text_len;
+    }
+}
+
+/* engine_ops.on_event */
+static void notify_on_event(void *ctx, int db, struct bytes key, unsigned event_class, const char *name) {
+    struct shard *shard = ctx;
+    unsigned wanted = shard->engine.config->notify_keyspace_events;
+    if (!(wanted & notify_letter(event_class)) || shard->engine.is_replaying)
+        return;
+    if (UNLIKELY(shard->undo != NULL))
+        notify_hold_event(shard->undo, db, key, name);
+    else
+        notify_tell(shard, db, key, name);
+}
+
+void notify_configure(struct shard *shard) {
+    unsigned wanted = shard->engine.config->notify_keyspace_events;
+    unsigned channels = CONFIG_NOTIFY_KEYSPACE | CONFIG_NOTIFY_KEYEVENT;
+    bool is_on = (wanted & channels) && (wanted & ~channels);
+    shard->engine.ops.on_event = is_on ? notify_on_event : NULL;
+}

@@ -1,0 +1,240 @@
+/* pubsub.c: subscriptions of one shard's connections, and copying messages to them.
+ *
+ *   I1  the interest table counts a topic for this shard exactly while it has listeners here, or pins.
+ *   I2  a topic's home hears of the first listener and of the end of the last one on each shard, in this order.
+ *   I3  client_class is CONFIG_CLASS_PUBSUB exactly while the connection listens to something.
+ *
+ *   I4  a topic is_known only while I1 holds without a break since all shards have answered.
+ *
+ * Forbidden interleaving, without pins: the last listener leaves, and the table says so; a publisher elsewhere leaves
+ * us out; somebody joins, and first hears a message that was on its way all the time, sent before those that we were
+ * not sent. A shard answers between two flushes: what it routed before stands in front of its answer in our inbox,
+ * and behind it nothing is left out.
+ *
+ * The text of a message is the same in RESP2 and RESP3 but for its first byte, so it is made once. */
+#include "shards/pubsub/pubsub.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/ds/glob.h"
+#include "core/resp/resp_write.h"
+#include "shards/pubsub/subscriber_index.h"
+#include "shards/pubsub/topics.h"
+#include "shards/runtime/server.h"
+
+enum { PUBSUB_KEEP_BYTES = 64 * 1024 };
+
+/* A shard tells a topic's home that it has listeners now, or none any more. */
+struct pubsub_census {
+    struct message message;
+    uint64_t hash;
+    enum conn_topic_kind kind;
+    bool is_more;
+    uint32_t name_len;
+    char name[];
+};
+
+void pubsub_init(struct pubsub *pubsub) {
+    *pubsub = (struct pubsub){0};
+    for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
+        topics_init(&pubsub->of[kind], (enum conn_topic_kind)kind);
+}
+
+void pubsub_deinit(struct pubsub *pubsub) {
+    for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
+        topics_deinit(&pubsub->of[kind]);
+    buf_deinit(&pubsub->text);
+}
+
+/* ---- topics of the whole server ---- */
+
+/* On the topic's home. */
+static void pubsub_count_shard(struct pubsub *pubsub, enum conn_topic_kind kind, struct topic *topic,
+                               bool is_more) {
+    must(is_more || topic->shards != 0);
+    if (is_more)
+        pubsub->known[kind] += topic->shards++ == 0;
+    else
+        pubsub->known[kind] -= --topic->shards == 0;
+}
+
+static void pubsub_census_arrive(struct shard *shard, struct message *message) {
+    struct pubsub_census *c = CONTAINER_OF(message, struct pubsub_census, message);
+    struct topics *topics = &shard->pubsub->of[c->kind];
+    struct topic *topic = topics_get(topics, bytes_of(c->name, c->name_len), c->hash);
+    pubsub_count_shard(shard->pubsub, c->kind, topic, c->is_more);
+    topics_release(topics, topic);
+    mem_free(c);
+}
+
+/* The topic has its first listener here, or its last one has gone. */
+static void pubsub_turn(struct shard *shard, enum conn_topic_kind kind, struct topic *topic, bool is_more) {
+    struct server *server = shard->server;
+    uint64_t hash = topic->node.hash;
+    if (is_more)
+        subscriber_index_add(server->subscribers, kind, hash, shard->index); /* I1 */
+    else
+        subscriber_index_remove(server->subscribers, kind, hash, shard->index);
+    unsigned home = (unsigned)(hash >> 32) % server->shard_count;
+    if (home == shard->index) {
+        pubsub_count_shard(shard->pubsub, kind, topic, is_more);
+        return;
+    }
+    struct pubsub_census *c = mem_alloc(sizeof *c + topic->name_len);
+    *c = (struct pubsub_census){.message.run = pubsub_census_arrive,
+                                .hash = hash,
+                                .kind = kind,
+                                .is_more = is_more,
+                                .name_len = topic->name_len};
+    memcpy(c->name, topic->name, topic->name_len);
+    shard_send(shard, home, &c->message); /* I2 */
+}
+
+/* ---- subscriptions ---- */
+
+/* Prefixes of keys do not count as subscriptions. */
+static void pubsub_note_change(struct shard *shard, struct conn *conn) {
+    bool was_subscribed = conn_is_subscribed(conn);
+    bool is_subscribed = conn->subscribed[CONN_CHANNELS] || conn->subscribed[CONN_PATTERNS] ||
+                         conn->subscribed[CONN_SHARD_CHANNELS];
+    if (was_subscribed == is_subscribed)
+        return;
+    conn->client_class = is_subscribed ? CONFIG_CLASS_PUBSUB : CONFIG_CLASS_NORMAL; /* I3 */
+    conn->is_listening = is_subscribed || conn->tracking;
+    shard->pubsub->clients += is_subscribed ? 1 : UINT32_MAX;
+}
+
+bool pubsub_pin(struct shard *shard, enum conn_topic_kind kind, struct bytes name) {
+    struct topic *topic =
+        topics_get(&shard->pubsub->of[kind], name, keyhash_hash(name, shard->engine.hash_seed));
+    if (topic->pins++ == 0 && topic->count == 0)
+        pubsub_turn(shard, kind, topic, true); /* I1 */
+    return topic->is_known;
+}
+
+/* Nobody may be left who wants the topic's messages. */
+static void pubsub_settle(struct shard *shard, enum conn_topic_kind kind, struct topic *topic) {
+    if (topic->count != 0 || topic->pins != 0)
+        return;
+    topic->is_known = false; /* I4 */
+    pubsub_turn(shard, kind, topic, false);
+    topics_release(&shard->pubsub->of[kind], topic);
+}
+
+void pubsub_unpin(struct shard *shard, enum conn_topic_kind kind, struct bytes name) {
+    struct topic *topic =
+        topics_find(&shard->pubsub->of[kind], name, keyhash_hash(name, shard->engine.hash_seed));
+    must(topic != NULL && topic->pins != 0);
+    topic->pins--;
+    topic->is_known = true; /* I4 */
+    pubsub_settle(shard, kind, topic);
+}
+
+void pubsub_join(struct shard *shard, struct conn *conn, enum conn_topic_kind kind, struct bytes name) {
+    struct topics *topics = &shard->pubsub->of[kind];
+    uint64_t hash = keyhash_hash(name, shard->engine.hash_seed);
+    struct topic *topic = topics_get(topics, name, hash);
+    if (!topics_join(topics, topic, conn))
+        return;
+    if (topic->count == 1 && topic->pins == 0)
+        pubsub_turn(shard, kind, topic, true);
+    pubsub_note_change(shard, conn);
+}
+
+void pubsub_leave(struct shard *shard, struct conn *conn, enum conn_topic_kind kind, struct bytes name) {
+    struct topics *topics = &shard->pubsub->of[kind];
+    uint64_t hash = keyhash_hash(name, shard->engine.hash_seed);
+    struct topic *topic = topics_find(topics, name, hash);
+    if (!topic || !topics_leave(topics, topic, conn))
+        return;
+    pubsub_note_change(shard, conn);
+    pubsub_settle(shard, kind, topic);
+}
+
+void pubsub_leave_kind(struct shard *shard, struct conn *conn, enum conn_topic_kind kind) {
+    while (conn->subscribed[kind]) {
+        const struct topic *last = conn->subscriptions->of[kind][conn->subscribed[kind] - 1].topic;
+        pubsub_leave(shard, conn, kind, topic_name(last));
+    }
+}
+
+void pubsub_leave_all(struct conn *conn) {
+    for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
+        pubsub_leave_kind(conn->host->ctx, conn, (enum conn_topic_kind)kind);
+    topics_forget_conn(conn);
+}
+
+/* ---- messages ---- */
+
+unsigned pubsub_find_shards(const struct shard *shard, const struct command *command, struct bytes channel,
+                            struct shard_set *shards_out) {
+    uint64_t hash = keyhash_hash(channel, shard->engine.hash_seed);
+    return subscriber_index_find(shard->server->subscribers, pubsub_kind(command), hash, shards_out);
+}
+
+uint64_t pubsub_count(const struct shard *shard, enum conn_topic_kind kind, struct bytes channel) {
+    const struct pubsub *pubsub = shard->pubsub;
+    uint64_t hash = keyhash_hash(channel, shard->engine.hash_seed);
+    const struct topic *topic = topics_find(&pubsub->of[kind], channel, hash);
+    uint64_t count = topic ? topic->count : 0;
+    const struct topics *patterns = &pubsub->of[CONN_PATTERNS];
+    if (kind != CONN_CHANNELS || patterns->listeners == 0)
+        return count;
+    for (const struct link *node = patterns->all.next; node != &patterns->all; node = node->next) {
+        const struct topic *pattern = CONTAINER_OF(node, const struct topic, link);
+        if (pattern->count && glob_match(topic_name(pattern), channel, GLOB_CASE))
+            count += pattern->count;
+    }
+    return count;
+}
+
+/* Copies the text, which has RESP3's first byte, to all who listen to the topic. */
+static void pubsub_copy(const struct topic *topic, struct buf *text) {
+    for (uint32_t i = 0; i < topic->count; i++) {
+        struct conn *conn = topic->listeners[i].conn;
+        text->ptr[0] = (char)(conn->proto >= 3 ? RESP_PUSH : RESP_ARRAY);
+        conn_push(conn, buf_bytes(text));
+    }
+}
+
+static void pubsub_match(struct shard *shard, struct bytes channel, struct bytes message,
+                         struct resp_out *out, uint64_t *receivers) {
+    const struct topics *patterns = &shard->pubsub->of[CONN_PATTERNS];
+    if (patterns->listeners == 0)
+        return;
+    for (const struct link *node = patterns->all.next; node != &patterns->all; node = node->next) {
+        const struct topic *pattern = CONTAINER_OF(node, const struct topic, link);
+        if (pattern->count == 0 || !glob_match(topic_name(pattern), channel, GLOB_CASE))
+            continue;
+        buf_clear(out->buf, PUBSUB_KEEP_BYTES);
+        resp_push(out, 4);
+        resp_bulk_cstr(out, "pmessage");
+        resp_bulk(out, topic_name(pattern));
+        resp_bulk(out, channel);
+        resp_bulk(out, message);
+        pubsub_copy(pattern, out->buf);
+        *receivers += pattern->count;
+    }
+}
+
+uint64_t pubsub_deliver(struct shard *shard, enum conn_topic_kind kind, struct bytes channel,
+                        struct bytes message) {
+    struct pubsub *pubsub = shard->pubsub;
+    uint64_t hash = keyhash_hash(channel, shard->engine.hash_seed);
+    const struct topic *topic = topics_find(&pubsub->of[kind], channel, hash);
+    uint64_t receivers = 0;
+    struct resp_out out;
+    resp_out_init(&out, &pubsub->text, 3);
+    if (topic && topic->count) {
+        buf_clear(&pubsub->text, PUBSUB_KEEP_BYTES);
+        resp_push(&out, 3);
+        resp_bulk_cstr(&out, kind == CONN_SHARD_CHANNELS ? "smessage" : "message");
+        resp_bulk(&out, channel);
+        resp_bulk(&out, message);
+        pubsub_copy(topic, &pubsub->text);
+        receivers = topic->count;
+    }
+    if (kind == CONN_CHANNELS)
+        pubsub_match(shard, channel, message, &out, &receivers);
+    return receivers;
+}

@@ -1,0 +1,133 @@
+/* tracking_broadcast.c: changed keys for clients that want to hear of all with a prefix.
+ *
+ * Each key is sent to the shards with such clients as soon as it has changed, and waits there for the end of the turn:
+ * however often it changes meanwhile, it is told once, and all keys of a turn together. Prefixes are topics of the
+ * registry of subscriptions (topics.h), so clients with the same prefix share one text. */
+#include "core/base/mem.h"
+#include "shards/pubsub/pubsub.h"
+#include "shards/pubsub/subscriber_index.h"
+#include "shards/pubsub/topics.h"
+#include "shards/pubsub/tracking.h"
+#include "shards/runtime/server.h"
+
+#include <stdlib.h>
+
+struct changed_key {
+    struct message message;
+    struct hashtable_node node;
+    uint64_t writer; /* who changed it last */
+    uint32_t name_len;
+    char name[];
+};
+
+static struct bytes changed_name(const struct changed_key *key) {
+    return bytes_of(key->name, key->name_len);
+}
+
+/* Notes the key for the end of the turn; takes it. */
+static void broadcast_arrive(struct shard *shard, struct message *message) {
+    struct changed_key *key = CONTAINER_OF(message, struct changed_key, message);
+    struct hashtable *changed = &shard->tracking->changed;
+    for (struct hashtable_node *n = hashtable_find(changed, key->node.hash); n; n = hashtable_find_next(n)) {
+        struct changed_key *known = CONTAINER_OF(n, struct changed_key, node);
+        if (!bytes_equal(changed_name(known), changed_name(key)))
+            continue;
+        known->writer = key->writer;
+        mem_free(key);
+        return;
+    }
+    hashtable_add(changed, &key->node);
+    atomic_store_explicit(&shard->wants_owner, true,
+                          memory_order_release); /* a visitor ends no turn of ours */
+}
+
+bool tracking_broadcast(struct shard *shard, struct bytes name, uint64_t hash, uint64_t writer) {
+    struct shard_set shards;
+    if (subscriber_index_find(shard->server->subscribers, CONN_PREFIXES, 0, &shards) == 0)
+        return false;
+    for (unsigned to = shard_set_next(&shards, 0); to < SHARDS_MAX; to = shard_set_next(&shards, to + 1)) {
+        struct changed_key *key = mem_alloc(sizeof *key + name.len);
+        *key = (struct changed_key){.message.run = broadcast_arrive,
+                                    .node.hash = hash,
+                                    .writer = writer,
+                                    .name_len = (uint32_t)name.len};
+        if (name.len)
+            memcpy(key->name, name.ptr, name.len);
+        if (to == shard->index)
+            broadcast_arrive(shard, &key->message);
+        else
+            shard_send(shard, to, &key->message);
+    }
+    return true;
+}
+
+static int changed_compare(const void *left, const void *right) {
+    const struct changed_key *a = *(struct changed_key *const *)left;
+    const struct changed_key *b = *(struct changed_key *const *)right;
+    int order = memcmp(a->name, b->name, a->name_len < b->name_len ? a->name_len : b->name_len);
+    return order ? order : a->name_len < b->name_len ? -1 : a->name_len > b->name_len;
+}
+
+/* The keys of a turn, in the order of their names, so that those with a prefix stand together. */
+struct changed_list {
+    struct changed_key **keys;
+    size_t count;
+};
+
+/* Makes the text for those with this prefix; without the keys that `but` has changed itself (0: with all). False: there
+ * are none. */
+static bool broadcast_text(const struct changed_list *list, struct bytes prefix, uint64_t but,
+                           struct buf *text) {
+    struct resp_out out;
+    size_t count = 0;
+    text->len = 0;
+    resp_out_init(&out, text, 3);
+    for (size_t i = 0; i < list->count; i++) {
+        struct bytes name = changed_name(list->keys[i]);
+        if (name.len < prefix.len || (prefix.len && memcmp(name.ptr, prefix.ptr, prefix.len) != 0) ||
+            (but && list->keys[i]->writer == but))
+            continue;
+        resp_bulk(&out, name);
+        count++;
+    }
+    resp_defer_array(&out, 0, count);
+    return count != 0;
+}
+
+static void broadcast_prefix(struct shard *shard, const struct changed_list *list, const struct topic *prefix,
+                             struct buf *text) {
+    bool is_for_all = false;
+    for (uint32_t i = 0; i < prefix->count; i++) {
+        struct conn *conn = prefix->listeners[i].conn;
+        bool is_own = (conn->tracking & CONN_TRACKING_NOLOOP) != 0;
+        if ((is_own || !is_for_all) &&
+            !broadcast_text(list, topic_name(prefix), is_own ? conn->id : 0, text)) {
+            if (!is_own)
+                return;
+            continue;
+        }
+        is_for_all = !is_own;
+        tracking_tell(shard, conn, buf_bytes(text));
+    }
+}
+
+void tracking_flush(struct shard *shard) {
+    struct hashtable *changed = &shard->tracking->changed;
+    if (LIKELY(changed->count == 0))
+        return;
+    struct changed_list list = {.keys = mem_alloc(changed->count * sizeof *list.keys)};
+    for (size_t b = 0; b < changed->bucket_count; b++)
+        for (struct hashtable_node *n = hashtable_bucket(changed, b); n; n = n->next)
+            list.keys[list.count++] = CONTAINER_OF(n, struct changed_key, node);
+    qsort(list.keys, list.count, sizeof *list.keys, changed_compare);
+    const struct topics *prefixes = &shard->pubsub->of[CONN_PREFIXES];
+    struct buf text;
+    buf_init(&text);
+    for (const struct link *node = prefixes->all.next; node != &prefixes->all; node = node->next)
+        broadcast_prefix(shard, &list, CONTAINER_OF(node, const struct topic, link), &text);
+    buf_deinit(&text);
+    for (size_t i = 0; i < list.count; i++)
+        mem_free(list.keys[i]);
+    mem_free(list.keys);
+    hashtable_deinit(changed);
+}

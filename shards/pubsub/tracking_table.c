@@ -1,0 +1,136 @@
+/* tracking_table.c: a table of names, each with a sorted array of readers.
+ *
+ *   I1  every key in the table has at least one reader; its readers are different and in ascending order.
+ *   I2  `items` and `bytes` are sums over the keys.
+ *
+ * Nearly every key has one reader or few, and one that many read is read again by the same ones much more often than by
+ * new ones; so the search is quick and an insertion may move memory. */
+#include "shards/pubsub/tracking_table.h"
+
+#include "core/base/mem.h"
+
+enum { TRACKING_TABLE_FIRST_CAP = 4 };
+
+void tracking_table_init(struct tracking_table *tracked) {
+    *tracked = (struct tracking_table){0};
+    hashtable_init(&tracked->keys);
+}
+
+static size_t tracking_table_bytes(const struct tracked_key *key) {
+    return sizeof *key + key->name_len + (key->cap > 1 ? key->cap * sizeof *key->readers : 0);
+}
+
+void tracking_table_free_key(struct tracked_key *key) {
+    if (key->readers != &key->first)
+        mem_free(key->readers);
+    mem_free(key);
+}
+
+void tracking_table_deinit(struct tracking_table *tracked) {
+    for (size_t b = 0; b < tracked->keys.bucket_count; b++) {
+        struct hashtable_node *next;
+        for (struct hashtable_node *n = hashtable_bucket(&tracked->keys, b); n; n = next) {
+            next = n->next;
+            tracking_table_free_key(CONTAINER_OF(n, struct tracked_key, node));
+        }
+    }
+    hashtable_deinit(&tracked->keys);
+}
+
+static struct tracked_key *tracking_table_find(const struct tracking_table *tracked, struct bytes name,
+                                               uint64_t hash) {
+    for (struct hashtable_node *n = hashtable_find(&tracked->keys, hash); n; n = hashtable_find_next(n)) {
+        struct tracked_key *key = CONTAINER_OF(n, struct tracked_key, node);
+        if (bytes_equal(tracking_table_name(key), name))
+            return key;
+    }
+    return NULL;
+}
+
+/* Where the reader stands, or would stand. */
+static uint32_t tracking_table_place(const struct tracked_key *key, uint64_t reader) {
+    uint32_t from = 0;
+    uint32_t to = key->count;
+    while (from < to) {
+        uint32_t middle = from + (to - from) / 2;
+        if (key->readers[middle] < reader)
+            from = middle + 1;
+        else
+            to = middle;
+    }
+    return from;
+}
+
+static void tracking_table_grow(struct tracked_key *key) {
+    uint32_t cap = key->cap == 1 ? TRACKING_TABLE_FIRST_CAP : key->cap * 2;
+    uint64_t *readers = mem_realloc(key->cap == 1 ? NULL : key->readers, cap * sizeof *readers);
+    if (key->cap == 1)
+        readers[0] = key->first;
+    key->readers = readers;
+    key->cap = cap;
+}
+
+void tracking_table_add(struct tracking_table *tracked, struct bytes name, uint64_t hash, uint64_t reader) {
+    struct tracked_key *key = tracking_table_find(tracked, name, hash);
+    if (!key) {
+        key = mem_alloc(sizeof *key + name.len);
+        *key = (struct tracked_key){
+            .node.hash = hash, .first = reader, .count = 1, .cap = 1, .name_len = (uint32_t)name.len};
+        key->readers = &key->first;
+        if (name.len)
+            memcpy(key->name, name.ptr, name.len);
+        hashtable_add(&tracked->keys, &key->node);
+        tracked->items++;
+        tracked->bytes += tracking_table_bytes(key);
+        return;
+    }
+    uint32_t at = tracking_table_place(key, reader);
+    if (at < key->count && key->readers[at] == reader)
+        return;
+    if (key->count == key->cap) {
+        tracked->bytes -= tracking_table_bytes(key);
+        tracking_table_grow(key);
+        tracked->bytes += tracking_table_bytes(key);
+    }
+    memmove(key->readers + at + 1, key->readers + at, (key->count - at) * sizeof *key->readers); /* I1 */
+    key->readers[at] = reader;
+    key->count++;
+    tracked->items++;
+}
+
+static struct tracked_key *tracking_table_remove(struct tracking_table *tracked, struct tracked_key *key) {
+    hashtable_remove(&tracked->keys, &key->node);
+    tracked->items -= key->count; /* I2 */
+    tracked->bytes -= tracking_table_bytes(key);
+    return key;
+}
+
+struct tracked_key *tracking_table_take(struct tracking_table *tracked, struct bytes name, uint64_t hash) {
+    struct tracked_key *key = tracking_table_find(tracked, name, hash);
+    return key ? tracking_table_remove(tracked, key) : NULL;
+}
+
+struct tracked_key *tracking_table_take_any(struct tracking_table *tracked, uint64_t random) {
+    must(tracked->keys.count != 0);
+    size_t bucket = (size_t)(random % tracked->keys.bucket_count);
+    while (!hashtable_bucket(&tracked->keys, bucket))
+        bucket = (bucket + 1) % tracked->keys.bucket_count;
+    return tracking_table_remove(
+        tracked, CONTAINER_OF(hashtable_bucket(&tracked->keys, bucket), struct tracked_key, node));
+}
+
+void tracking_table_check(const struct tracking_table *tracked) {
+    uint64_t items = 0;
+    size_t bytes = 0;
+    hashtable_check(&tracked->keys);
+    for (size_t b = 0; b < tracked->keys.bucket_count; b++)
+        for (struct hashtable_node *n = hashtable_bucket(&tracked->keys, b); n; n = n->next) {
+            const struct tracked_key *key = CONTAINER_OF(n, struct tracked_key, node);
+            must(key->count != 0 && key->count <= key->cap); /* I1 */
+            for (uint32_t i = 1; i < key->count; i++)
+                must(key->readers[i - 1] < key->readers[i]);
+            items += key->count;
+            bytes += tracking_table_bytes(key);
+        }
+    must(items == tracked->items && bytes == tracked->bytes);
+}

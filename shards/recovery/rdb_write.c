@@ -1,0 +1,176 @@
+/* rdb_write.c: blocks of records, each written where the next free place is.
+ *
+ * A block begins with its database and ends with a record, so blocks may stand in any order. A value too large for a
+ * block is gone through twice: first to know its size, so that a place can be taken for all of it, then to write it
+ * there in pieces. */
+#include "shards/recovery/rdb_write.h"
+
+#include "core/base/crc64.h"
+#include "core/base/mem.h"
+#include "persist/rdb/snapshot_writer.h"
+#include "shards/script_store/function_store.h"
+
+#include <fcntl.h>
+
+enum { WRITE_BLOCK_BYTES = 1 << 20, WRITE_SCAN_KEYS = 256 };
+
+/* One thread's share. */
+struct engine_writer {
+    struct rdb_write_file *file;
+    struct engine *engine;
+    struct buf block;
+    int block_db; /* that the block has selected; -1: it is empty */
+    int db;
+    enum err fault;
+    enum err (*on_piece)(void *ctx);
+    void *ctx;
+};
+
+enum err rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, const char *path,
+                         const struct config *config, const struct rdb_file_info *info,
+                         struct function_store *functions) {
+    struct rdb_writer w;
+    *file = (struct rdb_write_file){.fs = fs, .fd = -1, .is_compressing = config->rdbcompression};
+    enum err e = io_fs_open(fs, path, O_RDWR | O_CREAT | O_TRUNC, 0644, &file->fd);
+    if (e != ERR_OK)
+        return e;
+    rdb_writer_init(&w, &file->head, false);
+    rdb_file_put_info(&w, info);
+    function_store_save(functions, &w);
+    atomic_init(&file->end, RDB_FILE_MAGIC_BYTES + file->head.len);
+    atomic_init(&file->version, RDB_VERSION_COMMON);
+    return ERR_OK;
+}
+
+/* ---- blocks ---- */
+
+/* Writes bytes that have the place that ends at `end`. */
+static void write_at(struct engine_writer *w, struct bytes data, uint64_t end) {
+    uint64_t sum = snapshot_sum_of_block(crc64_feed(0, data.ptr, data.len), end);
+    atomic_fetch_xor_explicit(&w->file->sum, sum, memory_order_relaxed);
+    if (w->fault == ERR_OK)
+        w->fault = io_fs_write(w->file->fs, w->file->fd, data, end - data.len);
+    if (w->fault == ERR_OK)
+        w->fault = w->on_piece(w->ctx);
+}
+
+static uint64_t take_place(struct engine_writer *w, uint64_t bytes) {
+    return atomic_fetch_add_explicit(&w->file->end, bytes, memory_order_relaxed);
+}
+
+static void write_block(struct engine_writer *w) {
+    if (w->block.len > 0)
+        write_at(w, buf_bytes(&w->block), take_place(w, w->block.len) + w->block.len);
+    buf_clear(&w->block, 2 * WRITE_BLOCK_BYTES);
+    w->block_db = -1;
+}
+
+/* ---- entries ---- */
+
+static void note_type(struct engine_writer *w, enum rdb_type type) {
+    uint64_t needed = rdb_version_of(type);
+    uint64_t version = atomic_load_explicit(&w->file->version, memory_order_relaxed);
+    while (needed > version && !atomic_compare_exchange_weak(&w->file->version, &version, needed)) {
+    }
+}
+
+static void begin_record(struct engine_writer *w, struct rdb_writer *to, struct rdb_saver *saver,
+                         const struct entry *e) {
+    if (w->block_db != w->db)
+        rdb_file_put_db(to, w->db);
+    w->block_db = w->db;
+    rdb_file_begin_entry(to, saver, e, (struct rdb_access){RDB_ACCESS_NONE, 0});
+    note_type(w, saver->type);
+}
+
+/* The block is empty: measures the record, then writes it piece by piece. */
+static void write_large(struct engine_writer *w, const struct entry *e) {
+    uint64_t bytes = 0, at = 0;
+    for (int is_writing = 0; is_writing < 2 && w->fault == ERR_OK; is_writing++) {
+        struct rdb_writer to;
+        struct rdb_saver saver;
+        bool is_done = false;
+        if (is_writing)
+            at = take_place(w, bytes);
+        rdb_writer_init(&to, &w->block, w->file->is_compressing);
+        begin_record(w, &to, &saver, e);
+        while (!is_done && w->fault == ERR_OK) {
+            is_done = rdb_saver_step(&saver, &to, WRITE_BLOCK_BYTES);
+            bytes += is_writing ? 0 : w->block.len;
+            at += w->block.len;
+            if (is_writing)
+                write_at(w, buf_bytes(&w->block), at);
+            w->block.len = 0;
+        }
+        w->block_db = -1;
+    }
+}
+
+static void write_entry(void *ctx, struct entry *e, uint64_t hash) {
+    struct engine_writer *w = ctx;
+    struct rdb_writer to;
+    struct rdb_saver saver;
+    size_t before = w->block.len;
+    int db_before = w->block_db;
+    (void)hash;
+    if (w->fault != ERR_OK)
+        return;
+    atomic_fetch_add_explicit(&w->file->keys, 1, memory_order_relaxed);
+    rdb_writer_init(&to, &w->block, w->file->is_compressing);
+    begin_record(w, &to, &saver, e);
+    if (!rdb_saver_step(&saver, &to, WRITE_BLOCK_BYTES)) {
+        w->block.len = before;
+        w->block_db = db_before;
+        write_block(w);
+        write_large(w, e);
+    } else if (w->block.len >= WRITE_BLOCK_BYTES) {
+        write_block(w);
+    }
+}
+
+enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, enum err (*on_piece)(void *ctx),
+                          void *ctx) {
+    struct engine_writer w = {
+        .file = file, .engine = engine, .block_db = -1, .on_piece = on_piece, .ctx = ctx};
+    for (w.db = 0; w.db < engine->db_count; w.db++) {
+        struct keyspace *ks = engine_find_db(engine, w.db);
+        for (uint64_t at = ks ? 0 : KEYSPACE_POSITION_END; at != KEYSPACE_POSITION_END && w.fault == ERR_OK;)
+            at = keyspace_scan(ks, at, WRITE_SCAN_KEYS, (struct keyspace_visitor){write_entry, &w});
+    }
+    write_block(&w);
+    buf_deinit(&w.block);
+    return w.fault;
+}
+
+/* ---- the end ---- */
+
+void rdb_write_drop(struct rdb_write_file *file) {
+    if (file->fd >= 0)
+        io_fs_close(file->fs, file->fd);
+    buf_deinit(&file->head);
+    file->fd = -1;
+}
+
+enum err rdb_write_end(struct rdb_write_file *file) {
+    struct buf text;
+    struct rdb_writer w;
+    uint64_t end = atomic_load(&file->end);
+    buf_init(&text);
+    rdb_writer_init(&w, &text, false);
+    rdb_file_put_magic(&w, (unsigned)atomic_load(&file->version));
+    buf_put_bytes(&text, buf_bytes(&file->head));
+    uint64_t sum =
+        atomic_load(&file->sum) ^ snapshot_sum_of_block(crc64_feed(0, text.ptr, text.len), text.len);
+    enum err e = io_fs_write(file->fs, file->fd, buf_bytes(&text), 0);
+    text.len = 0;
+    rdb_file_put_end(&w, snapshot_sum_to_crc(sum, end));
+    file->bytes = end + text.len;
+    memcpy(&file->crc, text.ptr + text.len - sizeof file->crc, sizeof file->crc);
+    if (e == ERR_OK)
+        e = io_fs_write(file->fs, file->fd, buf_bytes(&text), end);
+    if (e == ERR_OK)
+        e = io_fs_fsync(file->fs, file->fd);
+    buf_deinit(&text);
+    rdb_write_drop(file);
+    return e;
+}

@@ -1,0 +1,60 @@
+/* client_pause.c: a list of connections, and a moment.
+ *
+ * I1  A connection stands on pause.waiting only while is_blocked: it was refused a command.
+ * I2  Ending a pause moves all of them to the shard's resume list, which the loop works off on the shard's own
+ *     thread. If the same connections must wait again, under a new pause, they come back here. */
+#include "shards/request/client_pause.h"
+
+#include "net/conn.h"
+#include "shards/runtime/shard.h"
+
+void client_pause_init(struct client_pause *pause) {
+    pause->until_ms = 0;
+    pause->is_for_all = false;
+    link_init_head(&pause->waiting);
+}
+
+bool client_pause_holds(const struct shard *shard, const struct conn *conn, bool may_write) {
+    const struct client_pause *pause = shard->pause;
+    if (pause->until_ms == 0 || conn->is_exempt_from_pause)
+        return false;
+    return pause->is_for_all || may_write;
+}
+
+void client_pause_wait(struct shard *shard, struct conn *conn) {
+    conn->is_postponed = true;
+    link_remove(&conn->paused_link);
+    link_push_back(&shard->pause->waiting, &conn->paused_link); /* I1 */
+}
+
+/* I2 */
+static void client_pause_let_go(struct shard *shard) {
+    struct link *node;
+    while ((node = link_pop_front(&shard->pause->waiting)) != NULL)
+        link_push_back(&shard->resume, node);
+}
+
+void client_pause_begin(struct shard *shard, int64_t until_ms, bool is_for_all) {
+    if (until_ms > shard->pause->until_ms)
+        shard->pause->until_ms = until_ms;
+    shard->pause->is_for_all = is_for_all;
+    client_pause_let_go(shard);
+}
+
+void client_pause_end(struct shard *shard) {
+    shard->pause->until_ms = 0;
+    client_pause_let_go(shard);
+}
+
+void client_pause_check(struct shard *shard) {
+    if (UNLIKELY(shard->pause->until_ms != 0) && shard->engine.now_ms >= shard->pause->until_ms)
+        client_pause_end(shard);
+}
+
+unsigned client_pause_count(const struct shard *shard) {
+    unsigned count = 0;
+    for (const struct link *node = shard->pause->waiting.next; node != &shard->pause->waiting;
+         node = node->next)
+        count++;
+    return count;
+}

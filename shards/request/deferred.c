@@ -1,0 +1,48 @@
+/* deferred.c: requests that wait, and their way home. */
+#include "shards/request/deferred.h"
+
+#include "core/base/mem.h"
+#include "shards/request/reply.h"
+#include "shards/runtime/shard.h"
+
+struct deferred *deferred_new(struct shard *shard, const struct request *request) {
+    struct deferred *p = mem_zalloc(sizeof *p);
+    p->request = *request;
+    p->owner = shard->index;
+    p->request.argv = p->argv = request_copy_args(request->argc, request->argv);
+    return p;
+}
+
+void deferred_free(struct deferred *p) {
+    buf_deinit(&p->reply);
+    mem_free(p->argv);
+    mem_free(p);
+}
+
+static void deferred_deliver(struct shard *shard, struct message *message) {
+    struct deferred *p = CONTAINER_OF(message, struct deferred, message);
+    reply_deliver(shard, &p->request.to, buf_bytes(&p->reply), p->owner, p->ticket);
+    deferred_free(p);
+}
+
+bool deferred_serve(struct shard *shard, struct message *message) {
+    if (message->run != deferred_deliver)
+        return false;
+    deferred_deliver(shard, message);
+    return true;
+}
+
+void deferred_answer(struct shard *shard, struct deferred *p) {
+    dcheck(p->owner == shard->index);
+    p->message.run = deferred_deliver;
+    shard_send(shard, p->request.to.coordinator, &p->message);
+}
+
+struct deferred *deferred_begin(struct exec *x) {
+    struct shard *shard = x->host;
+    must(shard->current != NULL && !x->is_deferred);
+    x->is_deferred = true;
+    struct deferred *p = deferred_new(shard, shard->current);
+    p->request.log_slot = NULL; /* its run fills that one */
+    return p;
+}

@@ -1,0 +1,133 @@
+/* fanout.c: cutting a command into parts, and collecting them.
+ *
+ * The coordinator's own part travels through its own inbox like all others: run here and now it would stand before
+ * commands that are already in the inbox, while the other parts stand behind theirs. */
+#include "shards/request/fanout.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "shards/request/fanout_merge.h"
+#include "shards/request/reply.h"
+#include "shards/runtime/server.h"
+
+/* One block: the fan-out, room for `part_max` parts, and the parts of `key_count` keys. */
+static struct fanout *fanout_new(struct shard *shard, struct conn *conn, uint64_t slot,
+                                 const struct request *request, unsigned part_max, int key_count) {
+    struct fanout *f =
+        mem_alloc(sizeof *f + part_max * sizeof *f->parts + (size_t)key_count * sizeof *f->key_part);
+    *f = (struct fanout){
+        .conn = conn,
+        .slot = slot,
+        .command = request->command,
+        .proto = request->proto,
+        .txn_id = shard_next_txn_id(shard),
+        .key_count = key_count,
+    };
+    f->parts = (struct fanout_part *)(f + 1);
+    f->key_part = (uint16_t *)(f->parts + part_max);
+    return f;
+}
+
+static unsigned fanout_add_part(struct fanout *f, unsigned owner) {
+    unsigned part = f->part_count++;
+    f->parts[part] = (struct fanout_part){.shard = owner};
+    f->pending++;
+    shard_set_add(&f->participants, owner);
+    return part;
+}
+
+static void fanout_free(struct fanout *f) {
+    for (unsigned i = 0; i < f->part_count; i++)
+        buf_deinit(&f->parts[i].reply);
+    mem_free(f);
+}
+
+static void fanout_send(struct shard *shard, struct fanout *f, unsigned part, const struct request *request) {
+    struct request r = *request;
+    unsigned owner = f->parts[part].shard;
+    r.flags |= REQUEST_IS_PART;
+    r.to = (struct reply_to){
+        .conn = f->conn, .fanout = f, .part = (uint16_t)part, .coordinator = (uint16_t)shard->index};
+    outbox_add_part(shard, owner, &r);
+}
+
+/* Makes a part for each owner of keys and notes the part of each key; key_counts gets the number of keys of each
+ * part. */
+static void fanout_find_parts(struct shard *shard, struct fanout *f, const struct request *request,
+                              const struct command_keys *keys, int *key_counts) {
+    uint16_t part_of[SHARDS_MAX]; /* for participants */
+    for (int k = 0; k < keys->count; k++) {
+        unsigned owner = shard_of_key(shard->server, request->argv[keys->index[k]]);
+        if (!shard_set_has(&f->participants, owner)) {
+            part_of[owner] = (uint16_t)fanout_add_part(f, owner);
+            key_counts[part_of[owner]] = 0;
+        }
+        f->key_part[k] = part_of[owner];
+        key_counts[part_of[owner]]++;
+    }
+}
+
+/* The arguments of all parts are written side by side, in one pass over the keys. */
+void fanout_split(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
+                  const struct command_keys *keys) {
+    unsigned shard_count = shard->server->shard_count;
+    unsigned part_max = (unsigned)keys->count < shard_count ? (unsigned)keys->count : shard_count;
+    struct fanout *f = fanout_new(shard, conn, slot, request, part_max, keys->count);
+    int key_counts[SHARDS_MAX];
+    fanout_find_parts(shard, f, request, keys, key_counts);
+    int first = request->command->keys[0].first;
+    int step = request->command->keys[0].step;
+    struct bytes *argv =
+        mem_alloc(((size_t)keys->count * (size_t)step + f->part_count * (size_t)first) * sizeof *argv);
+    struct bytes *ends[SHARDS_MAX]; /* of the parts' arguments so far */
+    struct bytes *at = argv;
+    for (unsigned part = 0; part < f->part_count; part++) {
+        for (int i = 0; i < first; i++)
+            at[i] = request->argv[i];
+        ends[part] = at + first;
+        at += first + key_counts[part] * step;
+    }
+    for (int k = 0; k < keys->count; k++)
+        for (int i = 0; i < step; i++)
+            *ends[f->key_part[k]]++ = request->argv[keys->index[k] + i];
+    struct request r = *request;
+    r.argv = argv;
+    for (unsigned part = 0; part < f->part_count; part++) {
+        r.argc = first + key_counts[part] * step;
+        r.hash = keyhash_hash(r.argv[first], shard->engine.hash_seed);
+        fanout_send(shard, f, part, &r);
+        r.argv += r.argc;
+    }
+    mem_free(argv);
+}
+
+void fanout_whole(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
+                  const struct shard_set *shards) {
+    struct fanout *f = fanout_new(shard, conn, slot, request, shard_set_count(shards), 0);
+    for (unsigned to = shard_set_next(shards, 0); to < SHARDS_MAX; to = shard_set_next(shards, to + 1))
+        fanout_add_part(f, to);
+    for (unsigned part = 0; part < f->part_count; part++)
+        fanout_send(shard, f, part, request);
+}
+
+void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct bytes reply, unsigned from,
+                    uint64_t ticket) {
+    must(part < f->part_count && f->pending > 0);
+    dcheck(f->parts[part].shard == from);
+    f->parts[part].ticket = ticket;
+    f->parts[part].text = reply;
+    if (--f->pending != 0) {
+        buf_put_bytes(&f->parts[part].reply, reply);
+        f->parts[part].text = buf_bytes(&f->parts[part].reply);
+        return;
+    }
+    struct reply_source sources[SHARDS_MAX];
+    for (unsigned i = 0; i < f->part_count; i++)
+        sources[i] = (struct reply_source){f->parts[i].shard, f->parts[i].ticket};
+    struct resp_out out;
+    buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
+    resp_out_init(&out, &shard->scratch, f->proto);
+    fanout_merge(f, &out, &shard->engine.rng);
+    reply_deliver_merged(shard, f->conn, f->slot, buf_bytes(&shard->scratch), sources, f->part_count);
+    fanout_free(f);
+}

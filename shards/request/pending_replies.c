@@ -1,0 +1,70 @@
+/* pending_replies.c: queues of held replies, one per shard that made them.
+ *
+ *   I1  tickets rise within a queue almost always: replies of one shard reach the coordinator in the order they were
+ *       made. A parked command may overtake by a little, so keeping scans while the head is due, and a later, smaller
+ *       ticket waits for its elders: late, never early. */
+#include "shards/request/pending_replies.h"
+
+#include "core/base/mem.h"
+#include "shards/request/reply.h"
+#include "shards/runtime/server.h"
+
+void pending_replies_init(struct pending_replies *promises, unsigned shard_count) {
+    promises->from = mem_zalloc(shard_count * sizeof *promises->from);
+}
+
+void pending_replies_deinit(struct pending_replies *promises, unsigned shard_count) {
+    for (unsigned i = 0; i < shard_count; i++)
+        mem_free(promises->from[i].ring);
+    mem_free(promises->from);
+}
+
+static void pending_replies_grow(struct pending_reply_queue *q) {
+    uint32_t cap = q->cap ? q->cap * 2 : 64;
+    struct pending_reply *ring = mem_alloc(cap * sizeof *ring);
+    for (uint64_t i = q->head; i < q->tail; i++)
+        ring[i & (cap - 1)] = q->ring[i & (q->cap - 1)];
+    mem_free(q->ring);
+    q->ring = ring;
+    q->cap = cap;
+}
+
+void pending_replies_add(struct pending_replies *promises, unsigned from,
+                         const struct pending_reply *promise) {
+    struct pending_reply_queue *q = &promises->from[from];
+    if (q->tail - q->head == q->cap)
+        pending_replies_grow(q);
+    q->ring[q->tail++ & (q->cap - 1)] = *promise;
+    promise->conn->in_flight++;
+}
+
+/* Releases the replies up to `ticket`; if `is_failed`, an error takes their place. */
+static void pending_replies_release(struct pending_reply_queue *q, uint64_t ticket, bool is_failed) {
+    static const char error[] =
+        "-MISCONF Errors writing to the AOF file: the command was executed, but its result "
+        "is not persisted. See the server log\r\n";
+    while (q->head != q->tail) {
+        struct pending_reply p = q->ring[q->head & (q->cap - 1)];
+        if (p.ticket > ticket)
+            return;
+        q->head++;
+        if (UNLIKELY(is_failed))
+            reply_order_replace(&p.conn->order, p.slot, p.reply_bytes, bytes_cstr(error));
+        if (reply_order_settle(&p.conn->order, p.slot, &p.conn->out) && !p.conn->close_asap)
+            conn_has_output(p.conn);
+        reply_check_resume(p.conn);
+        conn_release(p.conn, 1);
+    }
+}
+
+void pending_replies_commit(struct shard *shard, unsigned from, uint64_t durable, bool is_lost) {
+    struct pending_reply_queue *q = &shard->pending_replies->from[from];
+    if (durable > q->durable)
+        q->durable = durable;
+    pending_replies_release(q, q->durable, is_lost);
+}
+
+void pending_replies_fail_all(struct shard *shard) {
+    for (unsigned from = 0; from < shard->server->shard_count; from++)
+        pending_replies_release(&shard->pending_replies->from[from], UINT64_MAX, true);
+}

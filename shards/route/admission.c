@@ -1,0 +1,134 @@
+/* admission.c: the checks before a command, in the order in which Redis makes them: known, arity, rights, memory,
+ * log. After them a part of the command on another shard cannot fail any more for these reasons. */
+#include "shards/route/admission.h"
+
+#include "shards/acl/acl_enforce.h"
+#include "shards/durability/aof_state.h"
+#include "shards/durability/disk_stall.h"
+#include "shards/durability/rdb_save.h"
+#include "shards/durability/write_check.h"
+#include "shards/memory/eviction.h"
+#include "shards/runtime/server.h"
+#include "shards/txn/multi.h"
+
+enum { ADMISSION_QUOTE_MAX = 128 };
+
+static void admission_unknown(const struct conn_request *request, struct buf *error) {
+    int argc = request->argc;
+    const struct bytes *argv = request->argv;
+    buf_printf(error, "ERR unknown command '%.*s', with args beginning with: ",
+               (int)(argv[0].len < ADMISSION_QUOTE_MAX ? argv[0].len : ADMISSION_QUOTE_MAX), argv[0].ptr);
+    size_t from = error->len;
+    for (int i = 1; i < argc && error->len - from < ADMISSION_QUOTE_MAX; i++) {
+        size_t room = ADMISSION_QUOTE_MAX - (error->len - from);
+        buf_printf(error, "'%.*s' ", (int)(argv[i].len < room ? argv[i].len : room), argv[i].ptr);
+    }
+}
+
+/* DEBUG is for those whom enable-debug-command names. */
+static bool admission_debug(const struct shard *shard, const struct conn *conn, const struct command *command,
+                            struct buf *error) {
+    if (command->id != COMMAND_DEBUG && command->parent != COMMAND_DEBUG)
+        return true;
+    switch (shard->engine.config->enable_debug_command) {
+    case PROTECTED_ACTION_YES: return true;
+    case PROTECTED_ACTION_LOCAL:
+        if (conn_is_local(conn))
+            return true;
+        break;
+    case PROTECTED_ACTION_NO: break;
+    }
+    BUF_PUT_LIT(error,
+                "ERR DEBUG command not allowed. If the enable-debug-command option is set to \"local\", you "
+                "can run it from a local connection, otherwise you need to set this option in the "
+                "configuration file, and then restart the server.");
+    return false;
+}
+
+/* A RESP2 client that listens cannot tell replies from messages: it may only change what it listens to, ask whether
+ * we are there, and go. */
+static bool admission_listener(const struct conn *conn, const struct command *command, struct buf *error) {
+    switch (command->id) {
+    case COMMAND_PING:
+    case COMMAND_SUBSCRIBE:
+    case COMMAND_SSUBSCRIBE:
+    case COMMAND_PSUBSCRIBE:
+    case COMMAND_UNSUBSCRIBE:
+    case COMMAND_SUNSUBSCRIBE:
+    case COMMAND_PUNSUBSCRIBE:
+    case COMMAND_QUIT:
+    case COMMAND_RESET: return true;
+    default: break;
+    }
+    if (conn->proto != 2)
+        return true;
+    buf_printf(error,
+               "ERR Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are "
+               "allowed in this context",
+               command->fullname);
+    return false;
+}
+
+const struct command *admission_hear(struct shard *shard, struct conn *conn,
+                                     const struct conn_request *request, struct buf *error) {
+    const struct command *command = request->command;
+    if (UNLIKELY(!command)) {
+        conn->last_command = "NULL";
+        admission_unknown(request,
+                          error); /* strangers too, as in Redis: the table of commands is no secret */
+        return NULL;
+    }
+    conn->last_command = command->fullname;
+    if (UNLIKELY(!command_arity_ok(command, request->argc))) {
+        buf_printf(error, "ERR wrong number of arguments for '%s' command", command->fullname);
+        return NULL;
+    }
+    if (UNLIKELY(command->flags & CMD_ADMIN) && !admission_debug(shard, conn, command, error))
+        return NULL;
+    if (UNLIKELY(conn->is_queueing) && (command->flags & CMD_NO_MULTI)) {
+        BUF_PUT_LIT(error, "ERR Command not allowed inside a transaction");
+        return NULL;
+    }
+    if (UNLIKELY(conn->limited_as)) {
+        enum acl_context context = conn->is_queueing ? ACL_CONTEXT_QUEUED : ACL_CONTEXT_TOPLEVEL;
+        struct acl_request wish = {context, command, request->argc, request->argv};
+        if (!acl_enforce_check(shard, conn, &wish, error))
+            return NULL;
+    }
+    if (UNLIKELY(conn_is_subscribed(conn)) && !admission_listener(conn, command, error))
+        return NULL;
+    if (UNLIKELY(conn->is_monitor) && (command->flags & (CMD_WRITE | CMD_READONLY | CMD_MAY_REPLICATE))) {
+        BUF_PUT_LIT(error, "ERR Replica can't interact with the keyspace");
+        return NULL;
+    }
+    /* acquire: what the loading threads read of this engine, they read before they said that it is over */
+    if (UNLIKELY(atomic_load_explicit(&shard->server->is_loading, memory_order_acquire)) &&
+        !(command->flags & CMD_LOADING)) {
+        buf_put_bytes(error, reply_err_text(REPLY_ERR_LOADING));
+        return NULL;
+    }
+    return command;
+}
+
+const struct command *admission_check(struct shard *shard, struct conn *conn,
+                                      const struct conn_request *request, struct buf *error) {
+    const struct command *command = admission_hear(shard, conn, request, error);
+    if (UNLIKELY(!command))
+        return NULL;
+    if (UNLIKELY(command->id == COMMAND_PING) && !write_check_rdb(shard, true, error))
+        return NULL;
+    uint32_t flags = multi_flags(conn, command);
+    if (UNLIKELY(shard->engine.config->maxmemory != 0) && !(flags & CMD_DENYOOM) &&
+        !eviction_is_spared(shard))
+        eviction_keep(shard); /* so that what goes is told before the command's reply */
+    return write_check(shard, flags, error) ? command : NULL;
+}
+
+bool admission_is_open(const struct shard *shard, const struct conn *conn) {
+    const struct server *server = shard->server;
+    return !conn->is_queueing && !conn->limited_as && !conn_is_subscribed(conn) && !conn->is_monitor &&
+           !atomic_load_explicit(&server->is_loading, memory_order_acquire) &&
+           !atomic_load_explicit(&server->save->is_broken, memory_order_relaxed) &&
+           !disk_stall_is_any(server) &&
+           atomic_load_explicit(&server->aof->fault, memory_order_relaxed) == ERR_OK;
+}

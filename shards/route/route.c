@@ -1,0 +1,504 @@
+/* route.c: routing by scope.
+ *
+ * A reply goes straight to the connection's output when nothing older is outstanding; else it takes a slot first
+ * (net/reply_order.h), so that replies leave in order of requests whatever shard is faster.
+ *
+ * Some twenty rare things can stand in a command's way. In a pipeline they are asked about once (route_is_calm), and
+ * the answer holds for the simple commands that follow in the same window: none of these changes any of them, and what
+ * another shard changes meanwhile is later than the window's bytes, which had all arrived. */
+#include "shards/route/route.h"
+
+#include "core/base/keyhash.h"
+#include "core/cmd/generic/sort_plan.h"
+#include "shards/clients/protocol_abuse.h"
+#include "shards/durability/aof.h"
+#include "shards/memory/eviction.h"
+#include "shards/memory/memory_reclaim.h"
+#include "shards/pubsub/pubsub.h"
+#include "shards/pubsub/tracking.h"
+#include "shards/request/busy.h"
+#include "shards/request/client_pause.h"
+#include "shards/request/fanout.h"
+#include "shards/request/himport.h"
+#include "shards/request/key_list.h"
+#include "shards/request/pending_replies.h"
+#include "shards/request/reply.h"
+#include "shards/route/admission.h"
+#include "shards/runtime/planted_bugs.h"
+#include "shards/runtime/server.h"
+#include "shards/scripting/script_busy.h"
+#include "shards/scripting/scripting.h"
+#include "shards/stats/stats.h"
+#include "shards/txn/execute.h"
+#include "shards/txn/multi.h"
+#include "shards/txn/txn_cross_shard.h"
+#include "shards/txn/txn_global.h"
+
+/* CLIENT REPLY OFF and SKIP: is the reply of the command that takes a slot now dropped? */
+static bool route_is_muted(struct conn *conn) {
+    if (LIKELY(conn->reply_mode == CONN_REPLY_ON))
+        return false;
+    if (conn->reply_mode == CONN_REPLY_SKIP)
+        conn->reply_mode = CONN_REPLY_ON;
+    return true;
+}
+
+static uint64_t route_open_slot(struct conn *conn) {
+    conn->in_flight++;
+    return reply_order_open(&conn->order, route_is_muted(conn));
+}
+
+void route_answer(struct shard *shard, struct conn *conn, struct bytes reply, uint64_t ticket) {
+    struct reply_source source = {shard->index, ticket};
+    uint64_t slot = route_open_slot(conn);
+    reply_deliver_merged(shard, conn, slot, reply, &source, 1);
+}
+
+/* SUBSCRIBE and its kin are answered by pushed texts, which CLIENT REPLY does not turn off. */
+static bool route_is_push(const struct command *command) {
+    return (command->flags & (CMD_PUBSUB | CMD_NOSCRIPT)) == (CMD_PUBSUB | CMD_NOSCRIPT);
+}
+
+/* Runs the request on this shard, now. */
+static void route_run_alone(struct shard *shard, struct conn *conn, struct request *r) {
+    bool is_direct = reply_order_is_idle(&conn->order) && conn->reply_mode == CONN_REPLY_ON;
+    struct buf *out = is_direct ? &conn->out : &shard->scratch;
+    if (!is_direct)
+        buf_clear(out, REPLY_SCRATCH_KEEP_BYTES);
+    size_t before = out->len;
+    uint64_t ticket;
+    /* A request that cannot be answered now needs its slot before it is parked. A spare one is taken back below. */
+    r->to = (struct reply_to){.conn = conn, .slot = conn->order.next, .coordinator = (uint16_t)shard->index};
+    bool is_answered = execute_request(shard, r, out, &ticket);
+    if (UNLIKELY(conn->reply_mode != CONN_REPLY_ON) &&
+        is_direct) { /* that was CLIENT REPLY OFF or SKIP itself */
+        out->len = before;
+        if (conn->reply_mode == CONN_REPLY_SKIP_NEXT)
+            conn->reply_mode = CONN_REPLY_SKIP;
+        return;
+    }
+    if (!is_answered) {
+        bool is_muted = route_is_muted(conn) && !route_is_push(r->command);
+        uint64_t slot = reply_order_open(&conn->order, is_muted);
+        conn->in_flight++;
+        must(slot == r->to.slot);
+        return;
+    }
+    if (is_direct && LIKELY(!pending_replies_must_hold(shard->pending_replies, shard->index, ticket))) {
+        conn_has_output(conn);
+        return;
+    }
+    if (UNLIKELY(conn->reply_mode != CONN_REPLY_ON) && route_is_push(r->command)) {
+        conn_push(conn, buf_bytes(out));
+        (void)route_is_muted(conn);
+        return;
+    }
+    if (!is_direct) {
+        route_answer(shard, conn, buf_bytes(out), ticket);
+        if (conn->reply_mode == CONN_REPLY_SKIP_NEXT)
+            conn->reply_mode = CONN_REPLY_SKIP;
+        return;
+    }
+    /* Held until it is durable: move it from the output to a slot. */
+    buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
+    buf_put(&shard->scratch, out->ptr + before, out->len - before);
+    out->len = before;
+    route_answer(shard, conn, buf_bytes(&shard->scratch), ticket);
+}
+
+/* The same; what the command causes to be pushed to its own client comes behind its reply. */
+static void route_run_here(struct shard *shard, struct conn *conn, struct request *r) {
+    bool is_listening = conn->is_listening;
+    if (UNLIKELY(is_listening))
+        conn_hold_pushes(conn);
+    route_run_alone(shard, conn, r);
+    if (UNLIKELY(is_listening))
+        conn_release_pushes(conn);
+}
+
+/* Notes that the connection has routed to `owner` this turn; a second destination orders the flush (R1). */
+static void route_note_destination(struct shard *shard, struct conn *conn, unsigned owner) {
+    if (conn->routed_turn != shard->turn) {
+        conn->routed_turn = shard->turn;
+        conn->routed_first = (int)owner;
+        return;
+    }
+    if (conn->routed_first == (int)owner)
+        return;
+    if (!atomic_load_explicit(&shard->server->is_order_strict, memory_order_relaxed))
+        return;
+    if (conn->routed_first >= 0)
+        outbox_order(&shard->outbox, (unsigned)conn->routed_first);
+    outbox_order(&shard->outbox, owner);
+    conn->routed_first = -1;
+}
+
+ATTR_LINK_INLINE void route_to(struct shard *shard, struct conn *conn, unsigned owner, struct request *r) {
+    if (owner == shard->index && (conn->routed_turn != shard->turn || PLANTED(LOCAL_OVERTAKES))) {
+        route_run_here(shard, conn, r);
+        return;
+    }
+    r->to =
+        (struct reply_to){.conn = conn, .slot = route_open_slot(conn), .coordinator = (uint16_t)shard->index};
+    route_note_destination(shard, conn, owner);
+    outbox_add(shard, owner, r);
+}
+
+uint64_t route_open_slot_everywhere(struct shard *shard, struct conn *conn) {
+    conn->routed_turn = shard->turn;
+    conn->routed_first = -1;
+    return route_open_slot(conn);
+}
+
+/* Keys with several owners: in parts, or by lending. */
+static void route_apart(struct shard *shard, struct conn *conn, struct request *r,
+                        const struct command_keys *keys) {
+    uint64_t slot = route_open_slot_everywhere(shard, conn);
+    if (r->command->merge != MERGE_NONE) {
+        fanout_split(shard, conn, slot, r, keys);
+        return;
+    }
+    struct key_list places;
+    key_list_init(&places);
+    key_list_add_command(&places, shard->server, r->command, r->argc, r->argv, r->db);
+    txn_begin(shard, conn, slot, r, &places);
+    key_list_deinit(&places);
+}
+
+/* Scripts, where there are several shards. */
+static void route_script(struct shard *shard, struct conn *conn, struct request *r) {
+    bool may_be_long;
+    enum scripting_reach reach = scripting_reach(shard, r->command, r->argc, r->argv, &may_be_long);
+    if (may_be_long)
+        r->flags |= REQUEST_MAY_BE_LONG;
+    if (reach == SCRIPTING_GLOBAL)
+        txn_global_begin(shard, conn, route_open_slot_everywhere(shard, conn), r);
+    else
+        route_keys(shard, conn, r);
+    if (reach == SCRIPTING_UNSURE)
+        conn->barrier = conn->order.next; /* what txn_global_retry asks for */
+}
+
+void route_keys(struct shard *shard, struct conn *conn, struct request *r) {
+    struct command_keys keys;
+    if (shard->server->shard_count > 1 && UNLIKELY(sort_plan_has_patterns(r->command, r->argc, r->argv))) {
+        txn_global_begin(shard, conn, route_open_slot_everywhere(shard, conn), r);
+        return;
+    }
+    command_keys_init(&keys);
+    if (!command_keys_find(r->command, r->argc, r->argv, &keys) || keys.count == 0) {
+        route_to(shard, conn, shard->index, r); /* the handler answers what is wrong */
+        command_keys_deinit(&keys);
+        return;
+    }
+    r->hash = keyhash_hash(r->argv[keys.index[0]], shard->engine.hash_seed);
+    unsigned first = shard_of_key(shard->server, r->argv[keys.index[0]]);
+    bool is_one = true;
+    for (int k = 1; k < keys.count && is_one; k++)
+        is_one = shard_of_key(shard->server, r->argv[keys.index[k]]) == first;
+    if (is_one)
+        route_to(shard, conn, first, r);
+    else
+        route_apart(shard, conn, r, &keys);
+    command_keys_deinit(&keys);
+}
+
+static void route_all(struct shard *shard, struct conn *conn, struct request *r) {
+    if (shard->server->shard_count == 1) {
+        route_to(shard, conn, 0, r);
+        return;
+    }
+    if (r->command->merge == MERGE_CURSOR) {
+        int64_t cursor = 0;
+        unsigned owner = 0;
+        if (r->argc > 1 && num_parse_int(r->argv[1], &cursor))
+            owner = (unsigned)(cursor & (ENGINE_CURSOR_SHARDS - 1));
+        route_to(shard, conn, owner < shard->server->shard_count ? owner : 0, r);
+        return;
+    }
+    struct shard_set all = {{0}};
+    for (unsigned i = 0; i < shard->server->shard_count; i++)
+        shard_set_add(&all, i);
+    fanout_whole(shard, conn, route_open_slot_everywhere(shard, conn), r, &all);
+}
+
+/* A message goes where somebody may listen. Where nobody does, it only has to be answered. */
+static void route_message(struct shard *shard, struct conn *conn, struct request *r) {
+    struct shard_set listening;
+    unsigned count = pubsub_find_shards(shard, r->command, r->argv[1], &listening);
+    if (count == 0)
+        route_run_here(shard, conn, r);
+    else if (count == 1)
+        route_to(shard, conn, shard_set_next(&listening, 0), r);
+    else
+        fanout_whole(shard, conn, route_open_slot_everywhere(shard, conn), r, &listening);
+}
+
+/* Expands HIMPORT SET and sends it to the owner of its key, or replies with the error. */
+static void route_himport(struct shard *shard, struct conn *conn, struct request *r) {
+    struct himport import = himport_open(conn, r->argc, r->argv);
+    if (import.error) {
+        route_fail(shard, conn, r->command, import.error);
+    } else {
+        r->argc = import.argc;
+        r->argv = import.argv;
+        route_to(shard, conn, shard_of_key(shard->server, r->argv[2]), r);
+    }
+    himport_close(&import);
+}
+
+static void route_key(struct shard *shard, struct conn *conn, struct request *r,
+                      const struct conn_request *peeked) {
+    if (LIKELY(peeked->has_hash)) {
+        r->hash = peeked->hash;
+        route_to(shard, conn, peeked->owner, r);
+        return;
+    }
+    if (himport_is_set(r->command)) {
+        route_himport(shard, conn, r);
+        return;
+    }
+    int first = r->command->keyspec_count ? r->command->keys[0].first : 0;
+    bool has_key = first > 0 && first < r->argc;
+    route_to(shard, conn, has_key ? shard_of_key(shard->server, r->argv[first]) : shard->index, r);
+}
+
+static void route_say_error(struct shard *shard, struct conn *conn, const char *text) {
+    struct resp_out out;
+    buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
+    resp_out_init(&out, &shard->scratch, conn->proto);
+    resp_error(&out, bytes_cstr(text));
+    route_answer(shard, conn, buf_bytes(&shard->scratch), 0);
+}
+
+void route_fail(struct shard *shard, struct conn *conn, const struct command *command, const char *text) {
+    stats_note_failure(shard, command, bytes_cstr(text));
+    route_say_error(shard, conn, text);
+}
+
+void route_reject(struct shard *shard, struct conn *conn, const struct command *command, struct buf *error) {
+    if (command && command->id == COMMAND_EXEC) {
+        (void)multi_discard(conn);
+        struct bytes why = buf_bytes(error);
+        if (why.len > 4 && memcmp(why.ptr, "ERR ", 4) == 0)
+            why = bytes_of(why.ptr + 4, why.len - 4);
+        struct buf text;
+        buf_init(&text);
+        buf_printf(&text, "EXECABORT Transaction discarded because of: %.*s", (int)why.len, why.ptr);
+        buf_deinit(error);
+        *error = text;
+    }
+    multi_note_refused(conn);
+    buf_put_char(error, '\0');
+    stats_note_rejected(shard, command, bytes_cstr(error->ptr));
+    route_say_error(shard, conn, error->ptr);
+    buf_deinit(error);
+}
+
+void route_queue(struct shard *shard, struct conn *conn, const struct command *command,
+                 const struct conn_request *peeked) {
+    multi_queue(conn, command, peeked->argc, peeked->argv);
+    route_answer(shard, conn, BYTES_LIT("+QUEUED\r\n"), 0);
+}
+
+/* Writes wait while a log cannot take more; the next tick lets the connection try again. Beside a busy script they
+ * are refused instead. */
+static bool route_must_stall(struct shard *shard, struct conn *conn, const struct conn_request *peeked) {
+    if (!command_may_write(peeked->command) || busy_is_any(shard->server))
+        return false;
+    if (!link_is_linked(&conn->paused_link))
+        link_push_back(&shard->stalled, &conn->paused_link);
+    return true;
+}
+
+/* Nothing behind a barrier is routed before it is answered: commands that wait, and those that change who may log in.
+ * Commands that read streams wait only if they say so. */
+static bool route_is_barrier(const struct request *r) {
+    if (r->command->id == COMMAND_CLIENT_KILL || r->command->id == COMMAND_SHUTDOWN)
+        return true; /* they may close their own connection */
+    if (r->command->flags & CMD_ADMIN)
+        return r->command->scope == SCOPE_NODE &&
+               (r->command->parent == COMMAND_ACL || r->command->id == COMMAND_CONFIG_SET);
+    if (r->command->keyspec_count == 0 || r->command->keys[0].find != KEYFIND_STREAMS)
+        return true;
+    for (int i = 1; i < r->argc && !bytes_is_word(r->argv[i], "streams"); i++)
+        if (bytes_is_word(r->argv[i], "block"))
+            return true;
+    return false;
+}
+
+/* A few bytes of requests may ask for a lot of output. What the socket does not take piles up, in each turn so much
+ * that others are served in between. */
+static bool route_must_yield(struct shard *shard, struct conn *conn) {
+    if (conn->output_turn != shard->turn) {
+        conn->output_turn = shard->turn;
+        conn->output_before = conn->waiting.bytes;
+    }
+    if (conn->waiting.bytes < conn->output_before + ROUTE_TURN_OUTPUT_BYTES)
+        return false;
+    if (!link_is_linked(&conn->paused_link))
+        link_push_back(&shard->resume, &conn->paused_link);
+    return true;
+}
+
+/* Commands that are about all that their connection has written run when that is answered: WAIT, WAITAOF. */
+static bool route_is_about_writes(const struct command *command) {
+    return (command->flags & CMD_BLOCKING) && command->keyspec_count == 0;
+}
+
+/* Owners tell their events when a command runs; a message that is sent behind that command must not be faster. */
+static bool route_may_overtake_events(struct shard *shard, struct conn *conn,
+                                      const struct conn_request *peeked, const struct command *command) {
+    return UNLIKELY(conn->order.head < conn->events_until) &&
+           (multi_flags(conn, command) & CMD_MAY_REPLICATE) &&
+           (command->group != GROUP_SCRIPTING ||
+            scripting_reach(shard, command, peeked->argc, peeked->argv, NULL) != SCRIPTING_DECLARED);
+}
+
+/* Owners cannot refuse their part of a multi-key command or transaction, so admission must see what earlier commands
+ * have added. The closer memory is to a limit that eviction cannot keep, the fewer commands may be in flight. */
+static bool route_may_exceed_maxmemory(struct shard *shard, const struct conn *conn,
+                                       const struct command *command) {
+    if (LIKELY(shard->engine.config->maxmemory == 0) || shard->server->shard_count == 1 ||
+        command->scope == SCOPE_KEY || multi_wants(conn, command))
+        return false;
+    bool may_grow =
+        (command->flags & CMD_DENYOOM) || command->id == COMMAND_EXEC || command->group == GROUP_SCRIPTING;
+    return may_grow && !eviction_has_headroom(shard, (uint64_t)conn->in_flight * ROUTE_GROWTH_GUESS_BYTES);
+}
+
+/* Must the command wait until all older ones of its connection have been answered? */
+static bool route_must_wait(struct shard *shard, struct conn *conn, const struct conn_request *peeked,
+                            const struct command *command) {
+    return UNLIKELY(route_is_about_writes(command)) ||
+           (UNLIKELY(command->group == GROUP_SCRIPTING) &&
+            scripting_must_wait(shard, command, peeked->argc, peeked->argv)) ||
+           route_may_overtake_events(shard, conn, peeked, command) ||
+           route_may_exceed_maxmemory(shard, conn, command);
+}
+
+/* Sends an admitted command where it runs. */
+static void route_send(struct shard *shard, struct conn *conn, struct request *r,
+                       const struct conn_request *peeked) {
+    switch ((enum command_scope)r->command->scope) {
+    case SCOPE_KEY: route_key(shard, conn, r, peeked); break;
+    case SCOPE_SPLIT: route_keys(shard, conn, r); break;
+    case SCOPE_LEND:
+        if (UNLIKELY(r->command->group == GROUP_SCRIPTING) && shard->server->shard_count > 1)
+            route_script(shard, conn, r);
+        else
+            route_keys(shard, conn, r);
+        break;
+    case SCOPE_ALL: route_all(shard, conn, r); break;
+    case SCOPE_CONN: route_run_here(shard, conn, r); break;
+    case SCOPE_SUBSCRIBERS: route_message(shard, conn, r); break;
+    case SCOPE_NODE:
+        route_to(shard, conn, 0, r);
+        if (r->command->flags & CMD_WRITE) /* FUNCTION LOAD: all shards see what it changes */
+            conn->barrier = conn->order.next;
+        break;
+    case SCOPE_MULTI: route_multi(shard, conn, r); break;
+    }
+    if (UNLIKELY(r->command->flags & (CMD_BLOCKING | CMD_ADMIN)) && route_is_barrier(r))
+        conn->barrier = conn->order.next;
+    if (UNLIKELY(shard->engine.ops.on_event != NULL) && r->command->scope != SCOPE_SUBSCRIBERS)
+        conn->events_until = conn->order.next;
+}
+
+static inline struct request route_request_of(const struct conn *conn, const struct conn_request *peeked) {
+    return (struct request){
+        .command = peeked->command,
+        .argv = peeked->argv,
+        .argc = peeked->argc,
+        .db = conn->db,
+        .proto = conn->proto,
+        .flags = conn->is_no_touch ? REQUEST_NO_TOUCH : 0,
+        .user = conn->limited_as,
+    };
+}
+
+/* Any command in any state. A new reason to hold one back belongs into route_is_calm, too. */
+ATTR_NOINLINE static bool route_with_care(struct shard *shard, struct conn *conn,
+                                          const struct conn_request *peeked) {
+    if (UNLIKELY(!reply_may_take(conn)))
+        return false;
+    if (UNLIKELY(conn->waiting.count) && route_must_yield(shard, conn))
+        return false;
+    if (UNLIKELY(shard->engine.config->maxmemory != 0) && memory_reclaim_must_wait(shard, conn))
+        return false;
+    if (UNLIKELY(!peeked->command) && protocol_abuse_is_http(conn, peeked->argv[0]))
+        return true;
+    struct buf error;
+    buf_init(&error);
+    const struct command *command = admission_check(shard, conn, peeked, &error);
+    if (UNLIKELY(!command)) {
+        route_reject(shard, conn, peeked->command, &error);
+        return true;
+    }
+    /* After admission: when the disk has stalled, writes get MISCONF instead of waiting. */
+    if (UNLIKELY(aof_is_full(shard)) && route_must_stall(shard, conn, peeked))
+        return false;
+    if (UNLIKELY(shard->pause->until_ms) &&
+        client_pause_holds(shard, conn, route_may_write(shard, conn, peeked))) {
+        client_pause_wait(shard, conn);
+        buf_deinit(&error);
+        return false;
+    }
+    if (!reply_order_is_idle(&conn->order) && route_must_wait(shard, conn, peeked, command)) {
+        conn->barrier = conn->order.next;
+        buf_deinit(&error);
+        return false;
+    }
+    bool is_busy = busy_is_any(shard->server);
+    if (UNLIKELY(is_busy) && busy_is_caller(shard->server, conn)) {
+        buf_deinit(&error);
+        return false;
+    }
+    conn->commands++;
+    struct request r = route_request_of(conn, peeked);
+    if (UNLIKELY(is_busy) && script_busy_refuses(shard, &r, &error)) {
+        route_reject(shard, conn, command, &error);
+        return true;
+    }
+    if (UNLIKELY(multi_wants(conn, command))) {
+        route_queue(shard, conn, command, peeked);
+        return true;
+    }
+    if (UNLIKELY(atomic_load_explicit(&shard->server->metrics->monitor_count, memory_order_relaxed)))
+        multi_monitor(shard, conn, command, peeked->argc, peeked->argv);
+    if (UNLIKELY(is_busy) && (command->flags & CMD_ALLOW_BUSY) && command->scope == SCOPE_NODE) {
+        route_busy_run(shard, conn, &r); /* shard 0 may be the busy one */
+        return true;
+    }
+    if (UNLIKELY(conn->is_listening))
+        r.flags |= tracking_flag(conn, command);
+    route_send(shard, conn, &r, peeked);
+    return true;
+}
+
+/* Would route_with_care just send on a simple command of this connection, as long as there is room for it? */
+static bool route_is_calm(const struct shard *shard, const struct conn *conn) {
+    return admission_is_open(shard, conn) && !conn->is_listening && !aof_is_full(shard) &&
+           shard->pause->until_ms == 0 && !busy_is_any(shard->server) && shard->engine.ops.on_event == NULL &&
+           atomic_load_explicit(&shard->server->metrics->monitor_count, memory_order_relaxed) == 0;
+}
+
+/* What each command uses up: places for replies, output, memory. */
+static bool route_has_room(struct shard *shard, const struct conn *conn) {
+    uint64_t limit = shard->engine.config->maxmemory;
+    return reply_may_take(conn) && conn->waiting.count == 0 && (limit == 0 || eviction_fits(shard, limit));
+}
+
+bool route_command(struct conn *conn, const struct conn_request *peeked) {
+    struct shard *shard = conn->host->ctx;
+    struct conn_window *window = &conn->host->window;
+    window->is_calm = peeked->is_simple && (window->is_calm || route_is_calm(shard, conn));
+    if (!window->is_calm || UNLIKELY(!route_has_room(shard, conn)))
+        return route_with_care(shard, conn, peeked);
+    struct request r = route_request_of(conn, peeked);
+    r.hash = peeked->hash;
+    conn->last_command = r.command->fullname;
+    conn->commands++;
+    route_to(shard, conn, peeked->owner, &r);
+    return true;
+}

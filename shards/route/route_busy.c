@@ -1,0 +1,52 @@
+/* route_busy.c: commands that are answered while a script is busy: SCRIPT KILL, SHUTDOWN NOSAVE and a few others. */
+#include "shards/route/route.h"
+
+#include "core/exec/exec.h"
+#include "core/log/logger.h"
+#include "shards/control/shutdown.h"
+#include "shards/durability/rdb_save.h"
+#include "shards/request/busy.h"
+#include "shards/runtime/server.h"
+
+/* SHUTDOWN: only without saving, for that would have to wait for the script. A shutdown that waits already is known
+ * to shard 0. */
+static void serve_shutdown(struct shard *shard, struct conn *conn, const struct request *r) {
+    unsigned options;
+    if (!shutdown_read_options(r->argc, r->argv, &options)) {
+        route_fail(shard, conn, r->command, "ERR syntax error");
+    } else if ((options & SHUTDOWN_ABORT) && shard->index == 0) {
+        bool was_asked = server_cancel_stop_signal(shard->server);
+        if (rdb_save_abort_stop(shard) || was_asked)
+            route_answer(shard, conn, BYTES_LIT("+OK\r\n"), 0);
+        else
+            route_fail(shard, conn, r->command, "ERR No shutdown in progress.");
+    } else if (!(options & CONFIG_SHUTDOWN_NOSAVE)) {
+        struct buf error;
+        buf_init(&error);
+        busy_put_error(shard->server, &error);
+        route_reject(shard, conn, r->command, &error);
+    } else {
+        logger_say(&shard->server->logger, LOGLEVEL_WARNING, "User requested shutdown...");
+        shutdown_while_busy(shard->server);
+    }
+}
+
+void route_busy_run(struct shard *shard, struct conn *conn, struct request *r) {
+    if (r->command->id == COMMAND_SHUTDOWN) {
+        serve_shutdown(shard, conn, r);
+        return;
+    }
+    struct buf text;
+    struct resp_out reply;
+    buf_init(&text);
+    resp_out_init(&reply, &text, conn->proto);
+    struct exec x = shard_exec(shard, r, &reply);
+    x.conn = conn;
+    const struct request *outer = shard->current;
+    shard->current = r;
+    exec_run(&x);
+    must(!x.is_deferred && !x.needs_global_txn);
+    shard->current = outer; /* I2 */
+    route_answer(shard, conn, buf_bytes(&text), 0);
+    buf_deinit(&text);
+}

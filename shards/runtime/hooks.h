@@ -1,0 +1,35 @@
+/* hooks.h: every call from a lower layer of shards/ to a higher one.
+ *
+ * The server installs one constant table (server->hooks) before any shard exists. Plain commands call no hook. The
+ * caller holds the shard's baton. Asynchronous work needs no hook, because a message carries its handler. */
+#pragma once
+
+#include "core/base/bytes.h"
+
+struct command;
+struct shard;
+
+struct hooks {
+    /* Runs one event loop iteration, for code that waits while clients are served (loading, shutdown). Only on the
+     * shard's own thread. */
+    void (*run_loop_once)(struct shard *shard, bool may_sleep);
+    /* Lets the features publish what a visit has changed. Returns true if I/O is pending that only the shard's own
+     * thread can submit. */
+    bool (*end_visit)(struct shard *shard);
+    /* Installed as engine_ops.on_changed while the shard has observers (shard_observe_changes). */
+    void (*on_key_changed)(void *shard, int db, struct bytes key, uint64_t hash);
+    /* True if this script call accesses only the keys that its arguments name. */
+    bool (*has_declared_keys)(struct shard *shard, const struct command *command, const struct bytes *argv);
+    /* Inside a global transaction: lets the other shards process messages until `is_over` returns true. */
+    void (*yield_global)(struct shard *shard, bool (*is_over)(const void *ctx), const void *ctx);
+
+    /* The restricted event loop that runs inside a long command of shard `actor` (busy_loop.h). */
+    struct {
+        /* Returns the shard of the calling thread, the `host` of the other calls; NULL in the simulator. */
+        struct shard *(*begin)(struct shard *actor);
+        void (*poll)(struct shard *host, struct shard *actor);
+        void (*end)(struct shard *host, struct shard *actor);
+        /* Processes the inbox: restricted between begin and end, in full otherwise. */
+        void (*run_inbox)(struct shard *shard);
+    } busy_loop;
+};

@@ -1,0 +1,203 @@
+/* key_locks.c: queues of waiters per locked key.
+ *
+ *   I1  a key_lock exists exactly while its queue is not empty.
+ *   I2  waiter->waiting counts its places that are not first in their queue.
+ *   I3  a barrier that is pending stands first in `behind`; nobody enters a queue while `behind` is not empty.
+ *   I4  the barrier becomes ready when no queue is left; those behind it enter when it leaves, in their order. */
+#include "shards/runtime/key_locks.h"
+
+#include "core/base/mem.h"
+#include "shards/runtime/shard.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+struct key_lock {
+    struct hashtable_node node;
+    struct link queue; /* struct lock_entry */
+};
+
+void key_locks_init(struct key_locks *locks) {
+    *locks = (struct key_locks){0};
+    link_init_head(&locks->ready);
+    link_init_head(&locks->behind);
+}
+
+void key_locks_deinit(struct key_locks *locks) {
+    must(locks->waiters == 0);
+    hashtable_deinit(&locks->keys);
+}
+
+static struct key_lock *key_locks_find(const struct key_locks *locks, uint64_t hash) {
+    struct hashtable_node *node = hashtable_find(&locks->keys, hash);
+    return node ? CONTAINER_OF(node, struct key_lock, node) : NULL;
+}
+
+bool key_locks_is_locked(const struct key_locks *locks, uint64_t hash) {
+    return !link_is_empty(&locks->behind) || key_locks_find(locks, hash) != NULL;
+}
+
+bool key_locks_is_held_by(const struct key_locks *locks, uint64_t hash, const struct lock_waiter *waiter) {
+    const struct key_lock *lock = key_locks_find(locks, hash);
+    return lock && CONTAINER_OF(lock->queue.next, const struct lock_entry, link)->waiter == waiter;
+}
+
+/* False: the waiter stands there already. */
+static bool key_locks_stand(struct key_locks *locks, struct lock_waiter *waiter, struct lock_entry *place,
+                            uint64_t hash) {
+    struct key_lock *lock = key_locks_find(locks, hash);
+    if (lock && CONTAINER_OF(lock->queue.prev, struct lock_entry, link)->waiter == waiter)
+        return false;
+    if (!lock) {
+        lock = mem_zalloc(sizeof *lock);
+        lock->node.hash = hash;
+        link_init_head(&lock->queue);
+        hashtable_add(&locks->keys, &lock->node);
+    } else {
+        waiter->waiting++; /* I2 */
+    }
+    place->waiter = waiter;
+    place->lock = lock;
+    link_push_back(&lock->queue, &place->link);
+    return true;
+}
+
+static void key_locks_enter_queues(struct key_locks *locks, struct lock_waiter *waiter,
+                                   const uint64_t *hashes, unsigned count) {
+    waiter->places = mem_zalloc(count * sizeof *waiter->places);
+    for (unsigned i = 0; i < count; i++)
+        waiter->place_count +=
+            key_locks_stand(locks, waiter, &waiter->places[waiter->place_count], hashes[i]);
+    if (waiter->waiting == 0)
+        link_push_back(&locks->ready, &waiter->link);
+}
+
+static void key_locks_enter_barrier(struct key_locks *locks, struct lock_waiter *waiter) {
+    waiter->is_barrier = true;
+    link_push_back(&locks->behind, &waiter->link); /* I3 */
+    if (locks->keys.count == 0 && locks->behind.next == &waiter->link) {
+        /* I4: it stays first in `behind`, and runs through a second link. */
+        waiter->waiting = 0;
+    } else {
+        waiter->waiting = 1;
+    }
+}
+
+void key_locks_enter(struct key_locks *locks, struct lock_waiter *waiter, const uint64_t *hashes,
+                     unsigned count, int64_t now_ms) {
+    waiter->place_count = 0;
+    waiter->waiting = 0;
+    waiter->places = NULL;
+    waiter->hashes = NULL;
+    waiter->is_barrier = false;
+    waiter->is_running = false;
+    waiter->entered_ms = now_ms;
+    locks->waiters++;
+    if (count == 0) {
+        key_locks_enter_barrier(locks, waiter);
+        return;
+    }
+    if (!link_is_empty(&locks->behind)) { /* I3 */
+        waiter->hashes = mem_alloc(count * sizeof *hashes);
+        memcpy(waiter->hashes, hashes, count * sizeof *hashes);
+        waiter->place_count = count;
+        waiter->waiting = 1;
+        link_push_back(&locks->behind, &waiter->link);
+        return;
+    }
+    key_locks_enter_queues(locks, waiter, hashes, count);
+}
+
+static void key_locks_leave_place(struct key_locks *locks, struct lock_entry *place) {
+    struct key_lock *lock = place->lock;
+    dcheck(lock->queue.next == &place->link);
+    link_remove(&place->link);
+    if (link_is_empty(&lock->queue)) { /* I1 */
+        hashtable_remove(&locks->keys, &lock->node);
+        mem_free(lock);
+        return;
+    }
+    struct lock_waiter *first = CONTAINER_OF(lock->queue.next, struct lock_entry, link)->waiter;
+    must(first->waiting > 0);
+    if (--first->waiting == 0)
+        link_push_back(&locks->ready, &first->link);
+}
+
+/* After a barrier: those behind it enter the queues, up to the next barrier. */
+static void key_locks_admit_behind(struct key_locks *locks) {
+    while (!link_is_empty(&locks->behind)) {
+        struct lock_waiter *waiter = CONTAINER_OF(locks->behind.next, struct lock_waiter, link);
+        if (waiter->is_barrier)
+            return;
+        link_remove(&waiter->link);
+        uint64_t *hashes = waiter->hashes;
+        unsigned count = waiter->place_count;
+        waiter->hashes = NULL;
+        waiter->place_count = 0;
+        waiter->waiting = 0;
+        key_locks_enter_queues(locks, waiter, hashes, count);
+        mem_free(hashes);
+    }
+}
+
+void key_locks_leave(struct key_locks *locks, struct lock_waiter *waiter) {
+    must(waiter->waiting == 0 && locks->waiters > 0);
+    locks->waiters--;
+    if (waiter->is_barrier) {
+        link_remove(&waiter->link);
+        key_locks_admit_behind(locks);
+        return;
+    }
+    for (unsigned i = 0; i < waiter->place_count; i++)
+        key_locks_leave_place(locks, &waiter->places[i]);
+    mem_free(waiter->places);
+    waiter->places = NULL;
+}
+
+/* The barrier whose time has come, or NULL (I4). */
+static struct lock_waiter *key_locks_due_barrier(struct key_locks *locks) {
+    if (locks->keys.count != 0 || link_is_empty(&locks->behind) || !link_is_empty(&locks->ready))
+        return NULL;
+    struct lock_waiter *waiter = CONTAINER_OF(locks->behind.next, struct lock_waiter, link);
+    return waiter->is_barrier && !waiter->is_running ? waiter : NULL;
+}
+
+void key_locks_run_ready(struct shard *shard, struct key_locks *locks) {
+    for (;;) {
+        struct link *node = link_pop_front(&locks->ready);
+        struct lock_waiter *waiter =
+            node ? CONTAINER_OF(node, struct lock_waiter, link) : key_locks_due_barrier(locks);
+        if (!waiter)
+            return;
+        waiter->waiting = 0;
+        waiter->is_running = true;
+        waiter->on_ready(shard, waiter);
+    }
+}
+
+static unsigned key_locks_length(const struct link *head) {
+    unsigned count = 0;
+    for (const struct link *node = head->next; node != head; node = node->next)
+        count++;
+    return count;
+}
+
+void key_locks_describe(const struct key_locks *locks, int64_t now_ms, struct buf *text) {
+    for (struct hashtable_node *n = hashtable_first(&locks->keys); n; n = hashtable_next(&locks->keys, n)) {
+        const struct key_lock *lock = CONTAINER_OF(n, struct key_lock, node);
+        const struct lock_entry *first = CONTAINER_OF(lock->queue.next, const struct lock_entry, link);
+        buf_printf(text, "  key %016" PRIx64 ": %u in its queue, the first for %" PRId64 " ms%s\n", n->hash,
+                   key_locks_length(&lock->queue), now_ms - first->waiter->entered_ms,
+                   first->waiter->waiting ? ", which waits for other keys too" : "");
+    }
+    if (!link_is_empty(&locks->behind))
+        buf_printf(text, "  a barrier waits, and %u behind it\n", key_locks_length(&locks->behind) - 1);
+}
+
+void key_locks_check(const struct key_locks *locks) {
+    hashtable_check(&locks->keys);
+    for (struct hashtable_node *n = hashtable_first(&locks->keys); n; n = hashtable_next(&locks->keys, n)) {
+        const struct key_lock *lock = CONTAINER_OF(n, struct key_lock, node);
+        must(!link_is_empty(&lock->queue));
+    }
+}

@@ -1,0 +1,94 @@
+/* shard.c: key ownership, the clock, and running the inbox.
+ *
+ * Messages are run in the order in which they were pushed, after the order lock is seen free (R2): a flush with several
+ * destinations is then visible in all of them. */
+#include "shards/runtime/shard.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "shards/runtime/cycles.h"
+#include "shards/runtime/delivery.h"
+#include "shards/runtime/inbox.h"
+#include "shards/runtime/server.h"
+#include "shards/runtime/yield.h"
+
+static const int64_t SHARD_CLOCK_STEP_US = 1000000;
+static const int64_t SHARD_LONG_COMMAND_US = 1000;
+
+struct conn *shard_find_conn(const struct shard *shard, uint64_t id) {
+    struct hashtable_node *node = hashtable_find(&shard->conns_by_id, id);
+    return node ? CONTAINER_OF(node, struct conn, id_node) : NULL;
+}
+
+void shard_set_clock(struct shard *shard, int64_t wall_us) {
+    int64_t back_us = shard->engine.now_us - wall_us;
+    if (back_us <= 0 || back_us >= SHARD_CLOCK_STEP_US)
+        engine_set_clock(&shard->engine, wall_us);
+}
+
+void shard_pass_time(struct shard *shard, int64_t begun_us, uint64_t ticks) {
+    int64_t us = (int64_t)((double)ticks / shard->server->ticks_per_us);
+    if (us >= SHARD_LONG_COMMAND_US)
+        shard_set_clock(shard, begun_us + us);
+}
+
+void shard_send(struct shard *from, unsigned to, struct message *message) {
+    YIELD_POINT();
+    inbox_push(from->server->shards[to]->inbox, message);
+    YIELD_POINT();
+    shard_set_add(&from->outbox.to_look_at, to);
+}
+
+static void shard_run_messages(struct shard *shard, struct message *oldest) {
+    struct message *outer = shard->taken; /* when a command that acts as all shards lets messages be run */
+    struct message *outer_running = shard->running;
+    shard->taken = oldest;
+    while (shard->taken) {
+        struct message *message = shard->taken;
+        shard->taken = message->next;
+        shard->running = message;
+        shard->stats.messages++;
+        shard->ticks = cycles_now();
+        message->run(shard, message);
+        YIELD_POINT();
+    }
+    shard->taken = outer;
+    shard->running = outer_running;
+}
+
+bool shard_run_inbox(struct shard *shard) {
+    dcheck(baton_is_held(&shard->baton));
+    bool has_run = false;
+    do {
+        struct message *oldest = delivery_receive(shard);
+        if (!oldest)
+            return has_run;
+        has_run = true;
+        shard_run_messages(shard, oldest);
+    } while (UNLIKELY(inbox_has_returned(shard->inbox)));
+    return true;
+}
+
+uint64_t shard_next_txn_id(struct shard *shard) {
+    return (++shard->txn_count << 8) | shard->index;
+}
+
+unsigned shard_of_slot(const struct server *server, unsigned slot) {
+    return keyhash_owner(slot, server->shard_count);
+}
+
+unsigned shard_of_key(const struct server *server, struct bytes key) {
+    return server->shard_count == 1 ? 0 : shard_of_slot(server, keyhash_slot(key));
+}
+
+void shard_observe_changes(struct shard *shard, bool *is_registered, bool is_wanted) {
+    if (*is_registered == is_wanted)
+        return;
+    *is_registered = is_wanted;
+    shard->change_observers += is_wanted ? 1 : -1;
+    shard->engine.ops.on_changed = shard->change_observers != 0 ? shard->server->hooks->on_key_changed : NULL;
+}
+
+void shard_run_loop_once(struct shard *shard, bool may_sleep) {
+    shard->server->hooks->run_loop_once(shard, may_sleep);
+}

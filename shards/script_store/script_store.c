@@ -1,0 +1,138 @@
+/* script_store.c: a hash table of texts, and a list of those that EVAL brought, for eviction in the order of last use.
+ *
+ * A script may run on all shards a million times a second, so a run must not write to what they share. Time is
+ * therefore counted in scripts that have come: a run only notes it if another one has come since the last run.
+ *
+ * I1  The list is in the order of placed_at, and nothing has been used earlier than its place says. So the first one
+ *     that has not been used since it got its place has to go; others get theirs anew when eviction meets them. */
+#include "shards/script_store/script_store.h"
+
+#include "core/base/mem.h"
+#include "core/script/script_keys.h"
+
+void script_store_init(struct script_store *store) {
+    pthread_mutex_init(&store->mutex, NULL);
+    hashtable_init(&store->by_sha);
+    link_init_head(&store->evals);
+}
+
+void script_store_deinit(struct script_store *store) {
+    script_store_flush(store);
+    pthread_mutex_destroy(&store->mutex);
+}
+
+static struct script_text *store_get(struct script_store *store, const char *sha) {
+    for (struct hashtable_node *n = hashtable_find(&store->by_sha, script_store_sha_hash(sha)); n;
+         n = hashtable_find_next(n)) {
+        struct script_text *text = CONTAINER_OF(n, struct script_text, node);
+        if (memcmp(text->sha, sha, SHA1_HEX_BYTES) == 0) {
+            atomic_fetch_add_explicit(&text->refs, 1, memory_order_relaxed);
+            return text;
+        }
+    }
+    return NULL;
+}
+
+struct script_text *script_store_find(struct script_store *store, const char *sha) {
+    pthread_mutex_lock(&store->mutex);
+    struct script_text *text = store_get(store, sha);
+    pthread_mutex_unlock(&store->mutex);
+    return text;
+}
+
+void script_store_release(struct script_text *text) {
+    if (atomic_fetch_sub_explicit(&text->refs, 1, memory_order_acq_rel) == 1)
+        mem_free(text);
+}
+
+static size_t store_bytes(const struct script_text *text) {
+    return sizeof *text + text->text.len;
+}
+
+/* Releases a script that the caller removes from by_sha. Shards that still run it hold their own reference. */
+static void store_drop(struct script_store *store, struct script_text *text) {
+    if (link_is_linked(&text->link)) {
+        link_remove(&text->link);
+        store->eval_count--;
+    }
+    store->count--;
+    store->bytes -= store_bytes(text);
+    atomic_store_explicit(&text->is_dropped, true, memory_order_release);
+    atomic_fetch_add_explicit(&store->drops, 1, memory_order_relaxed);
+    script_store_release(text);
+}
+
+/* Puts it on the list by its last use, behind those of the same time. */
+static void store_place(struct script_store *store, struct script_text *text) {
+    text->placed_at = atomic_load_explicit(&text->used_at, memory_order_relaxed);
+    struct link *at = &store->evals;
+    while (at->prev != &store->evals &&
+           CONTAINER_OF(at->prev, struct script_text, link)->placed_at > text->placed_at)
+        at = at->prev;
+    link_insert_before(&text->link, at);
+}
+
+static void store_evict(struct script_store *store) {
+    for (;;) {
+        struct script_text *text = CONTAINER_OF(store->evals.next, struct script_text, link);
+        if (atomic_load_explicit(&text->used_at, memory_order_relaxed) <= text->placed_at) {
+            hashtable_remove(&store->by_sha, &text->node);
+            store_drop(store, text);
+            store->evicted++;
+            return;
+        }
+        link_remove(&text->link);
+        store_place(store, text);
+    }
+}
+
+static struct script_text *store_insert(struct script_store *store, struct bytes text, const char *sha,
+                                        uint32_t flags, size_t skip) {
+    struct script_text *made = mem_zalloc(sizeof *made + text.len);
+    char *copy = (char *)(made + 1);
+    if (text.len)
+        memcpy(copy, text.ptr, text.len);
+    made->text = bytes_of(copy, text.len);
+    memcpy(made->sha, sha, SHA1_HEX_BYTES);
+    made->flags = flags;
+    made->skip = skip;
+    made->is_declared = script_keys_are_declared(bytes_of(copy + skip, text.len - skip));
+    atomic_init(&made->refs, 2); /* the store's and the caller's */
+    made->node.hash = script_store_sha_hash(sha);
+    hashtable_add(&store->by_sha, &made->node);
+    store->count++;
+    store->bytes += store_bytes(made);
+    return made;
+}
+
+struct script_text *script_store_add(struct script_store *store, struct bytes text, const char *sha,
+                                     uint32_t flags, size_t skip, bool is_loaded) {
+    pthread_mutex_lock(&store->mutex);
+    struct script_text *known = store_get(store, sha);
+    if (!known) {
+        if (!is_loaded && store->eval_count == SCRIPT_STORE_EVALS_MAX)
+            store_evict(store);
+        known = store_insert(store, text, sha, flags, skip);
+        if (!is_loaded) {
+            atomic_store_explicit(&known->used_at, ++store->comers, memory_order_relaxed);
+            store_place(store, known);
+            store->eval_count++;
+        }
+    } else if (is_loaded && link_is_linked(&known->link)) {
+        link_remove(&known->link);
+        store->eval_count--;
+    }
+    pthread_mutex_unlock(&store->mutex);
+    return known;
+}
+
+void script_store_flush(struct script_store *store) {
+    pthread_mutex_lock(&store->mutex);
+    for (struct hashtable_node *n = hashtable_first(&store->by_sha), *next; n; n = next) {
+        next = hashtable_next(&store->by_sha, n);
+        store_drop(store, CONTAINER_OF(n, struct script_text, node));
+    }
+    hashtable_deinit(&store->by_sha);
+    atomic_fetch_add_explicit(&store->flushes, 1, memory_order_release);
+    pthread_mutex_unlock(&store->mutex);
+}

@@ -1,0 +1,234 @@
+/* cmd_function.c: FUNCTION and its subcommands.
+ *
+ * They run on shard 0. What changes the libraries is logged so that it can be repeated on whatever the log finds: a
+ * LOAD with REPLACE, because a snapshot may have the library already. */
+#include "core/cmd/cmd.h"
+#include "core/ds/glob.h"
+#include "core/rdb/rdb_dump.h"
+#include "core/script/script_flags.h"
+#include "shards/runtime/shard.h"
+#include "shards/script_store/function_store.h"
+#include "shards/scripting/script_busy.h"
+
+static struct function_store *function_store_of(struct exec *x) {
+    return x->engine->functions;
+}
+
+/* Writes what a function of the store left in `error`. */
+static void function_refuse(struct exec *x, const struct buf *error) {
+    resp_errorf(x->out, "ERR %.*s", (int)error->len, error->ptr);
+}
+
+/* ---- changes ---- */
+
+void cmd_function_load(struct exec *x) {
+    struct function_load how = {.is_replay = x->engine->is_replaying};
+    struct bytes text = x->argv[x->argc - 1];
+    for (int i = 2; i < x->argc - 1; i++) {
+        if (!bytes_is_word(x->argv[i], "replace")) {
+            resp_errorf(x->out, "ERR Unknown option given: %.*s", (int)x->argv[i].len, x->argv[i].ptr);
+            return;
+        }
+        how.is_replacing = true;
+    }
+    struct buf name, error;
+    buf_init(&name);
+    buf_init(&error);
+    if (function_store_load(function_store_of(x), text, how, &name, &error)) {
+        effect_put_global(x, 4, (struct bytes[]){x->argv[0], x->argv[1], BYTES_LIT("REPLACE"), text});
+        resp_bulk(x->out, buf_bytes(&name));
+    } else {
+        function_refuse(x, &error);
+    }
+    buf_deinit(&name);
+    buf_deinit(&error);
+}
+
+void cmd_function_delete(struct exec *x) {
+    if (!function_store_delete(function_store_of(x), x->argv[2])) {
+        resp_error(x->out, BYTES_LIT("ERR Library not found"));
+        return;
+    }
+    effect_put_global(x, x->argc, x->argv);
+    resp_ok(x->out);
+}
+
+static void function_reply_arity(struct exec *x) {
+    resp_errorf(x->out, "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try FUNCTION HELP.",
+                (int)x->argv[1].len, x->argv[1].ptr);
+}
+
+void cmd_function_flush(struct exec *x) {
+    if (x->argc > 3) {
+        function_reply_arity(x);
+        return;
+    }
+    if (x->argc == 3 && !bytes_is_word(x->argv[2], "sync") && !bytes_is_word(x->argv[2], "async")) {
+        resp_error(x->out, BYTES_LIT("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
+        return;
+    }
+    function_store_flush(function_store_of(x));
+    effect_put_global(x, 2, x->argv);
+    resp_ok(x->out);
+}
+
+static const struct {
+    const char *word;
+    enum function_restore how;
+} function_policies[] = {
+    {"append", FUNCTION_RESTORE_APPEND},
+    {"replace", FUNCTION_RESTORE_REPLACE},
+    {"flush", FUNCTION_RESTORE_FLUSH},
+};
+
+void cmd_function_restore(struct exec *x) {
+    if (x->argc > 4) {
+        function_reply_arity(x);
+        return;
+    }
+    size_t policy = 0;
+    while (x->argc == 4 && policy < COUNT_OF(function_policies) &&
+           !bytes_is_word(x->argv[3], function_policies[policy].word))
+        policy++;
+    if (policy == COUNT_OF(function_policies)) {
+        resp_error(
+            x->out,
+            BYTES_LIT("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE."));
+        return;
+    }
+    enum function_restore how = function_policies[policy].how;
+    struct buf error;
+    buf_init(&error);
+    if (function_store_restore(function_store_of(x), x->argv[2], how, x->engine->is_replaying, &error)) {
+        struct bytes again = how == FUNCTION_RESTORE_FLUSH ? BYTES_LIT("FLUSH") : BYTES_LIT("REPLACE");
+        effect_put_global(x, 4, (struct bytes[]){x->argv[0], x->argv[1], x->argv[2], again});
+        resp_ok(x->out);
+    } else {
+        function_refuse(x, &error);
+    }
+    buf_deinit(&error);
+}
+
+/* ---- questions ---- */
+
+void cmd_function_dump(struct exec *x) {
+    struct buf dump;
+    struct rdb_writer w;
+    buf_init(&dump);
+    rdb_writer_init(&w, &dump, x->engine->config->rdbcompression);
+    function_store_save(function_store_of(x), &w);
+    rdb_dump_put_footer(&dump, 0, RDB_VERSION_COMMON);
+    resp_bulk(x->out, buf_bytes(&dump));
+    buf_deinit(&dump);
+}
+
+static void function_reply_flags(struct resp_out *out, uint32_t flags) {
+    uint32_t flag;
+    size_t count = 0;
+    for (unsigned i = 0; script_flags_name(i, &flag); i++)
+        count += (flags & flag) != 0;
+    resp_set(out, count);
+    const char *word;
+    for (unsigned i = 0; (word = script_flags_name(i, &flag)) != NULL; i++)
+        if (flags & flag)
+            resp_simple(out, bytes_cstr(word));
+}
+
+static void function_reply_library(struct resp_out *out, const struct function_library *library,
+                                   bool has_code) {
+    resp_map(out, has_code ? 4 : 3);
+    resp_bulk_cstr(out, "library_name");
+    resp_bulk(out, library->name);
+    resp_bulk_cstr(out, "engine");
+    resp_bulk_cstr(out, "LUA");
+    resp_bulk_cstr(out, "functions");
+    resp_array(out, (size_t)library->made.count);
+    for (int i = 0; i < library->made.count; i++) {
+        const struct script_function *f = &library->made.functions[i];
+        resp_map(out, 3);
+        resp_bulk_cstr(out, "name");
+        resp_bulk(out, f->name);
+        resp_bulk_cstr(out, "description");
+        if (f->description.ptr)
+            resp_bulk(out, f->description);
+        else
+            resp_null(out);
+        resp_bulk_cstr(out, "flags");
+        function_reply_flags(out, f->flags);
+    }
+    if (has_code) {
+        resp_bulk_cstr(out, "library_code");
+        resp_bulk(out, library->text);
+    }
+}
+
+void cmd_function_list(struct exec *x) {
+    bool has_code = false;
+    const struct bytes *pattern = NULL;
+    for (int i = 2; i < x->argc; i++) {
+        if (!has_code && bytes_is_word(x->argv[i], "withcode")) {
+            has_code = true;
+        } else if (!pattern && bytes_is_word(x->argv[i], "libraryname")) {
+            if (i == x->argc - 1) {
+                resp_error(x->out, BYTES_LIT("ERR library name argument was not given"));
+                return;
+            }
+            pattern = &x->argv[++i];
+        } else {
+            resp_errorf(x->out, "ERR Unknown argument %.*s", (int)x->argv[i].len, x->argv[i].ptr);
+            return;
+        }
+    }
+    struct function_list list = function_store_list(function_store_of(x));
+    size_t mark = resp_defer(x->out);
+    size_t count = 0;
+    for (unsigned i = 0; i < list.count; i++) {
+        if (pattern && !glob_match(*pattern, list.items[i]->name, GLOB_NOCASE))
+            continue;
+        function_reply_library(x->out, list.items[i], has_code);
+        count++;
+    }
+    resp_defer_array(x->out, mark, count);
+    function_list_deinit(&list);
+}
+
+void cmd_function_stats(struct exec *x) {
+    const struct function_store *store = function_store_of(x);
+    if (!script_busy_show(((struct shard *)x->host)->server, x->out))
+        return;
+    resp_bulk_cstr(x->out, "engines");
+    resp_map(x->out, 1);
+    resp_bulk_cstr(x->out, "LUA");
+    resp_map(x->out, 2);
+    resp_bulk_cstr(x->out, "libraries_count");
+    resp_int(x->out, atomic_load_explicit(&store->library_count, memory_order_relaxed));
+    resp_bulk_cstr(x->out, "functions_count");
+    resp_int(x->out, atomic_load_explicit(&store->function_count, memory_order_relaxed));
+}
+
+void cmd_function_kill(struct exec *x) {
+    struct shard *shard = x->host;
+    script_busy_kill(shard->server, true, x->out);
+}
+
+void cmd_function_help(struct exec *x) {
+    static const char *const lines[] = {
+        "DELETE <library-name>",
+        "    Forget a library and its functions.",
+        "DUMP",
+        "    Give all libraries as a payload for RESTORE.",
+        "FLUSH [ASYNC|SYNC]",
+        "    Forget all libraries.",
+        "KILL",
+        "    End the function that runs too long, if it has written nothing.",
+        "LIST [LIBRARYNAME <pattern>] [WITHCODE]",
+        "    Show libraries and their functions.",
+        "LOAD [REPLACE] <text>",
+        "    Make a library known; gives its name.",
+        "RESTORE <payload> [APPEND|REPLACE|FLUSH]",
+        "    Add the libraries of a payload; the last word says what becomes of the old ones.",
+        "STATS",
+        "    Tell which function runs, and how many there are.",
+    };
+    cmd_reply_help(x, "FUNCTION", lines, COUNT_OF(lines));
+}

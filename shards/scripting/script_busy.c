@@ -1,0 +1,288 @@
+/* script_busy.c: one word per shard.
+ *
+ *   0 ── the threshold has passed ──> run << 4 | MAY_BE_KILLED ── first write ──> run << 4 | HAS_WRITTEN ──> 0
+ *                                               └── SCRIPT KILL ──> run << 4 | KILLED ──────────────────────> 0
+ *
+ * Both ways out of MAY_BE_KILLED are compare-and-swaps of the whole word, so that a script is never told to end after
+ * it has written, and an order never reaches the next script.
+ *
+ * A script that acts as all shards holds all batons. It lets the others go on for a moment now and then
+ * (txn_global_yield); they can reach no key, but hear SCRIPT KILL. */
+#include "shards/scripting/script_busy.h"
+
+#include "core/base/mem.h"
+#include "shards/durability/aof.h"
+#include "shards/pubsub/pubsub.h"
+#include "shards/request/busy.h"
+#include "shards/request/key_list.h"
+#include "shards/runtime/cycles.h"
+#include "shards/runtime/server.h"
+#include "shards/scripting/scripting.h"
+#include "shards/txn/lock_wait.h"
+#include "shards/txn/txn_global.h"
+
+enum {
+    BUSY_LOOK_US = 5000, /* in commands, after which the time is looked at */
+    BUSY_BREATH_EVERY_NS = 200 * 1000 * 1000,
+    BUSY_BREATH_NS = 20 * 1000 * 1000, /* long enough for threads that have to share processors */
+};
+
+static struct script_busy *busy_of(struct shard *shard) {
+    return &shard->scripting->busy;
+}
+
+/* ---- the shard that runs the script ---- */
+
+/* Functions can be asked for (FUNCTION STATS). */
+static void busy_tell_story(struct shard *shard, const struct script_run *run) {
+    struct resp_out out;
+    pthread_mutex_lock(&shard->server->scripting->busy_mutex);
+    resp_out_init(&out, &busy_of(shard)->story, 2);
+    resp_bulk_cstr(&out, "name");
+    resp_bulk(&out, run->name);
+    resp_bulk_cstr(&out, "command");
+    resp_array(&out, (size_t)run->x->argc);
+    for (int i = 0; i < run->x->argc; i++)
+        resp_bulk(&out, run->x->argv[i]);
+    pthread_mutex_unlock(&shard->server->scripting->busy_mutex);
+}
+
+static void busy_refuse_arrive(struct shard *shard, struct message *message) {
+    mem_free(message);
+    if (atomic_load_explicit(&shard->server->busy_shards, memory_order_relaxed))
+        lock_wait_refuse_all(shard);
+}
+
+bool script_busy_serve(struct shard *shard, struct message *message) {
+    if (message->run != busy_refuse_arrive)
+        return false;
+    busy_refuse_arrive(shard, message);
+    return true;
+}
+
+/* Requests that came before, and wait for keys. Those that come later are refused when they would have to wait. */
+static void busy_refuse_waiting(struct shard *shard, bool is_world) {
+    struct server *server = shard->server;
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        if (is_world || i == shard->index) {
+            lock_wait_refuse_all(server->shards[i]);
+            continue;
+        }
+        struct message *message = mem_zalloc(sizeof *message);
+        message->run = busy_refuse_arrive;
+        shard_send(shard, i, message);
+    }
+}
+
+static void busy_announce(struct shard *shard, const struct script_run *run, int64_t elapsed_ms) {
+    struct script_busy *busy = busy_of(shard);
+    busy->host = shard->server->hooks->busy_loop.begin(shard);
+    if (run->is_function)
+        busy_tell_story(shard, run);
+    atomic_store_explicit(&shard->busy->client, (uintptr_t)shard->current->to.conn, memory_order_relaxed);
+    uint64_t word =
+        ++busy->run << BUSY_RUN_SHIFT | (run->has_written ? BUSY_HAS_WRITTEN : BUSY_MAY_BE_KILLED);
+    if (run->is_function)
+        word |= BUSY_IS_FUNCTION;
+    if (run->x->engines != NULL || run->x->lent != NULL)
+        word |= BUSY_IS_EVERYWHERE;
+    atomic_store_explicit(&shard->busy->word, word, memory_order_release);
+    atomic_fetch_add_explicit(&shard->server->busy_shards, 1, memory_order_relaxed);
+    logger_say(
+        &shard->server->logger, LOGLEVEL_WARNING,
+        "Slow script detected: still in execution after %lld milliseconds. You can try killing the script "
+        "using the %s command. Script name is: %.*s.",
+        (long long)elapsed_ms, run->is_function ? "FUNCTION KILL" : "SCRIPT KILL", (int)run->name.len,
+        run->name.ptr);
+    busy_refuse_waiting(shard, run->x->engines != NULL);
+}
+
+struct breath {
+    const struct io *io;
+    int64_t until_ns;
+};
+
+static bool breath_is_over(const void *ctx) {
+    const struct breath *breath = ctx;
+    return io_fresh_ns(breath->io) >= breath->until_ns;
+}
+
+bool script_busy_is_due(struct shard *shard) {
+    struct script_busy *busy = &shard->scripting->busy;
+    uint64_t now = cycles_now();
+    uint64_t since = busy->asked_ticks > shard->ticks ? busy->asked_ticks : shard->ticks;
+    if (LIKELY(now - since < (uint64_t)(shard->server->ticks_per_us * BUSY_LOOK_US)))
+        return false;
+    busy->asked_ticks = now;
+    return true;
+}
+
+bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
+    struct script_busy *busy = busy_of(shard);
+    int64_t now_ns = io_fresh_ns(shard->io);
+    if (UNLIKELY(atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed)) &&
+        !run->has_written)
+        return true; /* nobody can end it any more */
+    if (busy->seen_ns == 0) {
+        busy->seen_ns = now_ns;
+        return false;
+    }
+    uint64_t word = atomic_load_explicit(&shard->busy->word, memory_order_relaxed);
+    int64_t threshold_ms = shard->engine.config->busy_reply_threshold;
+    int64_t elapsed_ms = (now_ns - busy->seen_ns) / 1000000;
+    if (word == 0) {
+        if (threshold_ms > 0 && elapsed_ms >= threshold_ms)
+            busy_announce(shard, run, elapsed_ms);
+        return false;
+    }
+    if (busy->host)
+        shard->server->hooks->busy_loop.poll(busy->host, shard);
+    if (run->x->engines != NULL && now_ns >= busy->breath_ns) {
+        struct breath breath = {shard->io, now_ns + BUSY_BREATH_NS};
+        txn_global_yield(shard, breath_is_over, &breath);
+        busy->breath_ns = now_ns + BUSY_BREATH_EVERY_NS;
+    }
+    word = atomic_load_explicit(&shard->busy->word, memory_order_acquire);
+    return (word & BUSY_STATE_BITS) == BUSY_KILLED;
+}
+
+bool script_busy_may_write(struct shard *shard) {
+    uint_fast64_t word = atomic_load_explicit(&shard->busy->word, memory_order_relaxed);
+    if (word == 0)
+        return true;
+    uint_fast64_t written = (word & ~(uint_fast64_t)BUSY_STATE_BITS) | BUSY_HAS_WRITTEN;
+    return (word & BUSY_STATE_BITS) == BUSY_HAS_WRITTEN ||
+           ((word & BUSY_STATE_BITS) == BUSY_MAY_BE_KILLED &&
+            atomic_compare_exchange_strong_explicit(&shard->busy->word, &word, written, memory_order_acq_rel,
+                                                    memory_order_relaxed));
+}
+
+void script_busy_end(struct shard *shard) {
+    struct script_busy *busy = busy_of(shard);
+    busy->seen_ns = 0;
+    busy->breath_ns = 0;
+    if (atomic_exchange_explicit(&shard->busy->word, 0, memory_order_acq_rel) == 0)
+        return;
+    if (busy->host)
+        shard->server->hooks->busy_loop.end(busy->host, shard);
+    busy->host = NULL;
+    pthread_mutex_lock(&shard->server->scripting->busy_mutex);
+    buf_deinit(&busy->story);
+    pthread_mutex_unlock(&shard->server->scripting->busy_mutex);
+    atomic_fetch_sub_explicit(&shard->server->busy_shards, 1, memory_order_relaxed);
+}
+
+/* ---- the others ---- */
+
+static bool busy_kill(struct shard *shard, uint_fast64_t word) {
+    if ((word & BUSY_STATE_BITS) != BUSY_MAY_BE_KILLED)
+        return (word & BUSY_STATE_BITS) == BUSY_KILLED;
+    uint_fast64_t killed = (word & ~(uint_fast64_t)BUSY_STATE_BITS) | BUSY_KILLED;
+    return atomic_compare_exchange_strong_explicit(&shard->busy->word, &word, killed, memory_order_acq_rel,
+                                                   memory_order_relaxed);
+}
+
+void script_busy_kill(struct server *server, bool is_function, struct resp_out *out) {
+    bool is_other_kind = false;
+    bool has_written = false;
+    bool is_killed = false;
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        uint_fast64_t word = atomic_load_explicit(&server->shards[i]->busy->word, memory_order_acquire);
+        if (word == 0)
+            continue;
+        if (((word & BUSY_IS_FUNCTION) != 0) != is_function)
+            is_other_kind = true;
+        else if (busy_kill(server->shards[i], word))
+            is_killed = true;
+        else
+            has_written = true;
+    }
+    if (is_killed)
+        resp_ok(out);
+    else if (has_written)
+        resp_err(out, REPLY_ERR_UNKILLABLE);
+    else if (is_other_kind)
+        resp_err(out, is_function ? REPLY_ERR_BUSY_SCRIPT : REPLY_ERR_BUSY_FUNCTION);
+    else
+        resp_err(out, REPLY_ERR_NOTBUSY);
+}
+
+bool script_busy_kill_all(struct server *server) {
+    bool has_written = false;
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        uint_fast64_t word = atomic_load_explicit(&server->shards[i]->busy->word, memory_order_acquire);
+        has_written |= word != 0 && !busy_kill(server->shards[i], word);
+    }
+    return !has_written;
+}
+
+bool script_busy_show(struct server *server, struct resp_out *out) {
+    uint64_t word = busy_any_word(server);
+    if (word != 0 && !(word & BUSY_IS_FUNCTION)) {
+        resp_err(out, REPLY_ERR_BUSY_SCRIPT);
+        return false;
+    }
+    resp_map(out, 2);
+    resp_bulk_cstr(out, "running_script");
+    pthread_mutex_lock(&server->scripting->busy_mutex);
+    const struct script_busy *shown = NULL;
+    for (unsigned i = 0; i < server->shard_count && !shown; i++)
+        if (server->shards[i]->scripting->busy.story.len)
+            shown = &server->shards[i]->scripting->busy;
+    if (shown) {
+        resp_map(out, 3);
+        buf_put_bytes(out->buf, buf_bytes(&shown->story));
+        resp_bulk_cstr(out, "duration_ms");
+        resp_int(out, (io_fresh_ns(server->shards[0]->io) - shown->seen_ns) / 1000000);
+    } else {
+        resp_null(out);
+    }
+    pthread_mutex_unlock(&server->scripting->busy_mutex);
+    return true;
+}
+
+/* The busy shard among those that the request needs: its word, or 0. Commands without keys ask all of them, as PING
+ * does in Redis. */
+static uint64_t busy_among(struct shard *shard, const struct request *r) {
+    const struct server *server = shard->server;
+    uint64_t word = 0;
+    struct shard_set listening;
+    struct key_list keys;
+    switch ((enum command_scope)r->command->scope) {
+    case SCOPE_SUBSCRIBERS:
+        (void)pubsub_find_shards(shard, r->command, r->argv[1], &listening);
+        for (unsigned i = shard_set_next(&listening, 0); i < SHARDS_MAX && word == 0;
+             i = shard_set_next(&listening, i + 1))
+            word = busy_word(server, i);
+        return word;
+    case SCOPE_CONN:
+    case SCOPE_NODE:
+    case SCOPE_ALL:
+    case SCOPE_MULTI: return busy_any_word(server);
+    case SCOPE_KEY:
+    case SCOPE_SPLIT:
+    case SCOPE_LEND: break;
+    }
+    key_list_init(&keys);
+    key_list_add_command(&keys, server, r->command, r->argc, r->argv, r->db);
+    for (unsigned i = 0; i < keys.count && word == 0; i++)
+        word = busy_word(server, keys.places[i].owner);
+    key_list_deinit(&keys);
+    return word;
+}
+
+/* Marks are taken beside a script (aof_epoch_serve), unless something of before it is not complete. Then the logs soon
+ * count as full, and what would wait for them is refused. */
+static bool busy_endangers(const struct shard *shard, const struct request *r) {
+    return command_may_write(r->command) && aof_is_full(shard);
+}
+
+bool script_busy_refuses(struct shard *shard, const struct request *request, struct buf *error) {
+    if (request->command->flags & CMD_ALLOW_BUSY)
+        return false;
+    uint64_t word =
+        busy_endangers(shard, request) ? busy_any_word(shard->server) : busy_among(shard, request);
+    if (word != 0)
+        busy_put_word_error(word, error);
+    return word != 0;
+}

@@ -1,0 +1,143 @@
+/* script_cache.c: two hash tables over the same entries.
+ *
+ * EVAL sends the whole text each time. Its SHA-1 would cost more than running a short script, so a text that is known
+ * is found by a fast hash and a comparison, and SHA-1 is computed once.
+ *
+ * An entry whose text the store has dropped is a miss; such entries are swept out when many have gathered. */
+#include "shards/scripting/script_cache.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/script/script_flags.h"
+#include "shards/script_store/script_store.h"
+
+enum { CACHE_SWEEP_AFTER = 256 };
+
+void script_cache_init(struct script_cache *cache, struct script_store *store, struct script_vm *vm,
+                       uint64_t hash_seed) {
+    *cache = (struct script_cache){.store = store, .vm = vm, .hash_seed = hash_seed};
+}
+
+static void cache_free_entry(struct script_cache *cache, struct script_entry *entry) {
+    script_vm_drop(cache->vm, entry->function);
+    script_store_release(entry->text);
+    mem_free(entry);
+}
+
+static bool entry_is_live(const struct script_entry *entry) {
+    return LIKELY(!atomic_load_explicit(&entry->text->is_dropped, memory_order_acquire));
+}
+
+static bool cache_free_if_dropped(void *ctx, struct hashtable_node *sha_node) {
+    struct script_cache *cache = ctx;
+    struct script_entry *entry = CONTAINER_OF(sha_node, struct script_entry, sha_node);
+    if (entry_is_live(entry))
+        return false;
+    hashtable_remove(&cache->by_text, &entry->text_node);
+    cache_free_entry(cache, entry);
+    return true;
+}
+
+void script_cache_deinit(struct script_cache *cache) {
+    for (struct hashtable_node *n = hashtable_first(&cache->by_sha), *next; n; n = next) {
+        next = hashtable_next(&cache->by_sha, n);
+        cache_free_entry(cache, CONTAINER_OF(n, struct script_entry, sha_node));
+    }
+    hashtable_deinit(&cache->by_sha);
+    hashtable_deinit(&cache->by_text);
+}
+
+/* Takes over the reference to `text`. NULL if Lua does not take it (there is no memory). */
+static struct script_entry *cache_add(struct script_cache *cache, struct script_text *text,
+                                      uint64_t text_hash, int function) {
+    uint64_t drops = atomic_load_explicit(&cache->store->drops, memory_order_relaxed);
+    if (drops - cache->drops >= CACHE_SWEEP_AFTER) {
+        cache->drops = drops;
+        hashtable_remove_if(&cache->by_sha, cache_free_if_dropped, cache);
+    }
+    struct script_entry *entry = mem_zalloc(sizeof *entry);
+    entry->text = text;
+    entry->function = function;
+    entry->sha_node.hash = script_store_sha_hash(text->sha);
+    entry->text_node.hash = text_hash;
+    hashtable_add(&cache->by_sha, &entry->sha_node);
+    hashtable_add(&cache->by_text, &entry->text_node);
+    return entry;
+}
+
+static struct script_entry *cache_use(const struct script_cache *cache, struct script_entry *entry) {
+    uint64_t now = atomic_load_explicit(&cache->store->comers, memory_order_relaxed);
+    if (UNLIKELY(atomic_load_explicit(&entry->text->used_at, memory_order_relaxed) != now))
+        atomic_store_explicit(&entry->text->used_at, now, memory_order_relaxed);
+    return entry;
+}
+
+static int cache_compile(struct script_cache *cache, struct bytes text, size_t skip, struct buf *error) {
+    return script_vm_compile(cache->vm, bytes_of(text.ptr + skip, text.len - skip), error);
+}
+
+struct script_entry *script_cache_find(struct script_cache *cache, struct bytes sha) {
+    if (sha.len != SHA1_HEX_BYTES)
+        return NULL;
+    char digits[SHA1_HEX_BYTES];
+    for (int i = 0; i < SHA1_HEX_BYTES; i++)
+        digits[i] = (char)(sha.ptr[i] | ('a' - 'A')); /* changes no digit, and more bytes than it should */
+    if (UNLIKELY(memcmp(digits, sha.ptr, sizeof digits) != 0) &&
+        !bytes_equal_nocase(bytes_of(digits, sizeof digits), sha))
+        return NULL;
+    for (struct hashtable_node *n = hashtable_find(&cache->by_sha, script_store_sha_hash(digits)); n;
+         n = hashtable_find_next(n)) {
+        struct script_entry *entry = CONTAINER_OF(n, struct script_entry, sha_node);
+        if (memcmp(entry->text->sha, digits, sizeof digits) == 0 && entry_is_live(entry))
+            return cache_use(cache, entry);
+    }
+
+    struct script_text *text = script_store_find(cache->store, digits);
+    if (!text)
+        return NULL;
+    struct buf error;
+    buf_init(&error);
+    int function = cache_compile(cache, text->text, text->skip, &error);
+    buf_deinit(&error);
+    if (!function) { /* it did on another shard; here there is no memory for it */
+        script_store_release(text);
+        return NULL;
+    }
+    return cache_use(cache, cache_add(cache, text, keyhash_hash(text->text, cache->hash_seed), function));
+}
+
+static struct script_entry *cache_find_text(const struct script_cache *cache, struct bytes text,
+                                            uint64_t hash) {
+    for (struct hashtable_node *n = hashtable_find(&cache->by_text, hash); n; n = hashtable_find_next(n)) {
+        struct script_entry *entry = CONTAINER_OF(n, struct script_entry, text_node);
+        if (bytes_equal(entry->text->text, text) && entry_is_live(entry))
+            return entry;
+    }
+    return NULL;
+}
+
+struct script_entry *script_cache_get(struct script_cache *cache, struct bytes text, bool is_loaded,
+                                      struct buf *error) {
+    uint64_t hash = keyhash_hash(text, cache->hash_seed);
+    struct script_entry *entry = cache_find_text(cache, text, hash);
+    if (entry && !is_loaded)
+        return cache_use(cache, entry);
+    char sha[SHA1_HEX_BYTES];
+    if (entry) { /* SCRIPT LOAD keeps what EVAL has brought */
+        script_store_release(script_store_add(cache->store, text, entry->text->sha, 0, 0, true));
+        return entry;
+    }
+    uint32_t flags;
+    size_t skip;
+    if (!script_flags_read(text, &flags, &skip, error))
+        return NULL;
+    size_t before = error->len;
+    BUF_PUT_LIT(error, "ERR Error compiling script (new function): ");
+    int function = cache_compile(cache, text, skip, error);
+    if (!function)
+        return NULL;
+    error->len = before;
+    sha1_hex(text, sha);
+    struct script_text *known = script_store_add(cache->store, text, sha, flags, skip, is_loaded);
+    return cache_use(cache, cache_add(cache, known, hash, function));
+}

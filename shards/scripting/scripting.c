@@ -1,0 +1,298 @@
+/* scripting.c: the door through which scripts reach commands.
+ *
+ * A refused command is an error reply like any other: redis.call raises it, redis.pcall returns it. What is refused
+ * for the state of the server (memory, disk) is refused only until the script has written something: from then on it
+ * has to come to its end. */
+#include "shards/scripting/scripting.h"
+
+#include "core/base/keyhash.h"
+#include "shards/acl/acl_enforce.h"
+#include "shards/durability/write_check.h"
+#include "shards/memory/eviction.h"
+#include "shards/pubsub/notify.h"
+#include "shards/request/undo_log.h"
+#include "shards/runtime/server.h"
+#include "shards/script_store/script_store.h"
+#include "shards/scripting/functions.h"
+#include "shards/scripting/script_busy.h"
+#include "shards/scripting/script_cache.h"
+#include "shards/stats/monitor.h"
+#include "shards/stats/stats.h"
+#include "shards/txn/nested_call.h"
+
+enum { SCRIPTING_MEMORY_MAX = 1024 * 1024 * 1024 };
+
+static bool scripting_refuses(struct shard *shard, const struct script_run *run,
+                              const struct command *command, struct buf *error) {
+    if (run->has_written)
+        return false;
+    if (script_busy_is_noticed(&shard->scripting->busy) && (command->flags & CMD_WRITE) &&
+        !script_busy_may_write(shard)) {
+        BUF_PUT_LIT(error, "ERR Script killed by user with SCRIPT KILL...");
+        return true;
+    }
+    if (!write_check_aof(shard, command->flags, error))
+        return true;
+    if (!shard->scripting->is_full || !(command->flags & CMD_DENYOOM) || (run->flags & SCRIPT_ALLOW_OOM))
+        return false;
+    buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
+    return true;
+}
+
+static bool scripting_call(void *ctx, struct script_run *run, const struct command *command, int argc,
+                           const struct bytes *argv, struct buf *reply) {
+    struct shard *shard = ctx;
+    if ((command->flags & (CMD_WRITE | CMD_DENYOOM)) || UNLIKELY(shard->current->user != 0)) {
+        struct acl_request wish = {ACL_CONTEXT_SCRIPT, command, argc, argv};
+        struct buf error;
+        buf_init(&error);
+        if (UNLIKELY(!acl_enforce_check_nested(shard, shard->current, &wish, &error) ||
+                     scripting_refuses(shard, run, command, &error))) {
+            struct resp_out out;
+            resp_out_init(&out, reply, run->proto);
+            resp_error(&out, buf_bytes(&error));
+            stats_note_rejected(shard, command, buf_bytes(&error));
+            buf_deinit(&error);
+            return true;
+        }
+    }
+    if (UNLIKELY(atomic_load_explicit(&shard->server->metrics->monitor_count, memory_order_relaxed)))
+        monitor_note_call(shard, run->db, command, argc, argv);
+    struct nested_call call = {command, argc, argv, &run->db, run->proto};
+    bool was_logging = shard->engine.effects_on;
+    if (UNLIKELY(run->repl == 0))
+        shard->engine.effects_on = false;
+    enum nested_end end = nested_run(run->x, &call, reply);
+    shard->engine.effects_on = was_logging;
+    run->is_due = script_busy_is_due(shard);
+    if (end == NESTED_DONE && (command->flags & CMD_WRITE))
+        run->has_written = true;
+    return end == NESTED_DONE;
+}
+
+static bool scripting_may_call(void *ctx, struct script_run *run, const struct command *command, int argc,
+                               const struct bytes *argv) {
+    const struct shard *shard = ctx;
+    struct acl_request wish = {ACL_CONTEXT_SCRIPT, command, argc, argv};
+    (void)run;
+    return acl_enforce_may(shard, shard->current, &wish);
+}
+
+static void scripting_log(void *ctx, int level, struct bytes text) {
+    static const enum loglevel levels[] = {LOGLEVEL_DEBUG, LOGLEVEL_VERBOSE, LOGLEVEL_NOTICE,
+                                           LOGLEVEL_WARNING};
+    const struct shard *shard = ctx;
+    logger_say(&shard->server->logger, levels[level], "%.*s", (int)text.len, text.ptr);
+}
+
+static bool scripting_must_stop(void *ctx, struct script_run *run) {
+    return script_busy_must_stop(ctx, run);
+}
+
+static void scripting_refused(void *ctx, const struct command *command, struct bytes error) {
+    stats_note_rejected(ctx, command, error);
+}
+
+struct script_vm *scripting_new_vm(struct shard *shard) {
+    struct script_host door = {
+        .ctx = shard,
+        .call = scripting_call,
+        .may_call = scripting_may_call,
+        .log = scripting_log,
+        .must_stop = scripting_must_stop,
+        .refused = scripting_refused,
+    };
+    return script_vm_new(&door, shard->engine.config->redis_version, SCRIPTING_MEMORY_MAX);
+}
+
+struct scripting *scripting_of(struct shard *shard) {
+    struct scripting *scripting = shard->scripting;
+    if (LIKELY(scripting->vm != NULL))
+        return scripting;
+    scripting->vm = scripting_new_vm(shard);
+    script_cache_init(&scripting->cache, shard->server->scripts, scripting->vm, shard->engine.hash_seed);
+    return scripting;
+}
+
+void scripting_deinit(struct shard *shard) {
+    if (!shard->scripting->vm)
+        return;
+    script_cache_deinit(&shard->scripting->cache);
+    script_vm_free(shard->scripting->vm);
+}
+
+void scripting_tick(struct shard *shard) {
+    struct scripting *scripting = shard->scripting;
+    unsigned flushes = atomic_load_explicit(&shard->server->scripts->flushes, memory_order_acquire);
+    if (LIKELY(flushes == scripting->flushes))
+        return;
+    scripting->flushes = flushes;
+    scripting_deinit(shard);
+    scripting->vm = NULL;
+}
+
+/* The checks that Redis makes before a script runs, which read its flags. False: the error was written. */
+static bool scripting_admit(struct shard *shard, struct script_run *run) {
+    struct resp_out *out = run->x->out;
+    shard->scripting->is_full = !eviction_free_memory(shard);
+    if (!(run->flags & SCRIPT_HAS_FLAGS))
+        return true;
+    if (run->flags & SCRIPT_NO_WRITES) {
+        run->is_read_only = true;
+        return true;
+    }
+    if (run->is_read_only) {
+        resp_error(out, BYTES_LIT("ERR Can not execute a script with write flag using *_ro command."));
+        return false;
+    }
+    if (shard->scripting->is_full && !(run->flags & SCRIPT_ALLOW_OOM)) {
+        resp_error(out,
+                   BYTES_LIT("OOM allow-oom flag is not set on the script, can not run it when used memory > "
+                             "'maxmemory'"));
+        return false;
+    }
+    return true;
+}
+
+/* All keys have a hash tag, and the same one: keys that the script makes up will have it, too. */
+static bool scripting_has_tag(const struct scripting_call *call) {
+    for (int i = 0; i < call->key_count; i++) {
+        const char *open = call->keys[i].len ? memchr(call->keys[i].ptr, '{', call->keys[i].len) : NULL;
+        if (!open || keyhash_slot(call->keys[i]) != keyhash_slot(call->keys[0]))
+            return false;
+    }
+    return call->key_count != 0;
+}
+
+bool scripting_read_keys(struct exec *x, struct scripting_call *call_out, struct bytes not_a_number) {
+    enum { KEYS_AT = 3 };
+    int64_t count;
+    if (!num_parse_int(x->argv[KEYS_AT - 1], &count)) {
+        resp_error(x->out, not_a_number);
+        return false;
+    }
+    if (count > x->argc - KEYS_AT) {
+        resp_error(x->out, BYTES_LIT("ERR Number of keys can't be greater than number of args"));
+        return false;
+    }
+    if (count < 0) {
+        resp_error(x->out, BYTES_LIT("ERR Number of keys can't be negative"));
+        return false;
+    }
+    call_out->key_count = (int)count;
+    call_out->keys = x->argv + KEYS_AT;
+    call_out->arg_count = x->argc - KEYS_AT - (int)count;
+    call_out->args = call_out->keys + count;
+    return true;
+}
+
+bool scripting_run(struct shard *shard, struct script_run *run, const struct scripting_call *call) {
+    if (!scripting_admit(shard, run))
+        return true;
+    struct exec *x = run->x;
+    struct undo undo;
+    bool has_undo = shard->server->shard_count > 1 && !(call->text && call->text->is_declared) &&
+                    !x->engines && !x->is_nested;
+    size_t shown_before = shard->monitor->lines.len;
+    if (has_undo)
+        undo_begin(&undo, x, scripting_has_tag(call));
+    script_vm_run(call->vm, run, call->function, call->key_count, call->keys, call->arg_count, call->args);
+    bool was_quick = !script_busy_is_noticed(&shard->scripting->busy);
+    if (UNLIKELY(!was_quick))
+        script_busy_end(shard);
+    if (call->text)
+        script_text_note_run(call->text, was_quick);
+    if (run->stop == SCRIPT_NEEDS_RETRY) {
+        x->needs_global_txn = has_undo && undo_back(&undo);
+        if (x->needs_global_txn)
+            shard->monitor->lines.len = shown_before; /* the next run will be shown */
+        else
+            resp_error(x->out,
+                       BYTES_LIT("ERR Script attempted to access a key that it did not declare, after it had "
+                                 "changed large values"));
+    }
+    if (has_undo) {
+        notify_release_held(&undo);
+        undo_end(&undo);
+    }
+    monitor_flush(shard);
+    return run->stop != SCRIPT_NEEDS_RETRY;
+}
+
+/* ---- routing ---- */
+
+/* The script that the arguments name, if it is known. */
+static const struct script_text *scripting_find(struct shard *shard, const struct command *command,
+                                                const struct bytes *argv) {
+    struct script_cache *cache = &scripting_of(shard)->cache;
+    struct script_entry *entry;
+    if (command->id == COMMAND_EVALSHA || command->id == COMMAND_EVALSHA_RO) {
+        entry = script_cache_find(cache, argv[1]);
+    } else {
+        struct buf error;
+        buf_init(&error);
+        entry = script_cache_get(cache, argv[1], false, &error);
+        buf_deinit(&error);
+    }
+    return entry ? entry->text : NULL;
+}
+
+enum scripting_reach scripting_reach(struct shard *shard, const struct command *command, int argc,
+                                     const struct bytes *argv, bool *may_be_long_out) {
+    if (may_be_long_out)
+        *may_be_long_out = false;
+    if (command->group != GROUP_SCRIPTING || command->scope != SCOPE_LEND ||
+        shard->server->shard_count == 1 || argc < 3)
+        return SCRIPTING_DECLARED;
+    if (command->id == COMMAND_FCALL || command->id == COMMAND_FCALL_RO)
+        return functions_need_world(shard, argv[1]) ? SCRIPTING_GLOBAL : SCRIPTING_UNSURE;
+    int64_t keys;
+    if (!num_parse_int(argv[2], &keys) || keys < 0 || keys > argc - 3)
+        return SCRIPTING_DECLARED; /* there will be an error, and the script need not be known for it */
+    const struct script_text *text = scripting_find(shard, command, argv);
+    if (!text) /* there will be an error, unless it becomes known until then */
+        return SCRIPTING_UNSURE;
+    if (may_be_long_out)
+        *may_be_long_out = !script_text_is_quick(text);
+    if (atomic_load_explicit(&text->needs_global_txn, memory_order_relaxed))
+        return SCRIPTING_GLOBAL;
+    return text->is_declared ? SCRIPTING_DECLARED : SCRIPTING_UNSURE;
+}
+
+bool scripting_is_declared(struct shard *shard, const struct command *command, const struct bytes *argv) {
+    if (command->group != GROUP_SCRIPTING || command->scope != SCOPE_LEND)
+        return true;
+    if (command->id == COMMAND_FCALL || command->id == COMMAND_FCALL_RO)
+        return false;
+    const struct script_text *text = scripting_find(shard, command, argv);
+    return text != NULL && text->is_declared;
+}
+
+bool scripting_may_write(struct shard *shard, const struct command *command, const struct bytes *argv) {
+    if (!(command->flags & (CMD_WRITE | CMD_MAY_WRITE | CMD_MAY_REPLICATE)))
+        return false;
+    switch (command->id) {
+    case COMMAND_FCALL: return !(functions_flags(shard, argv[1]) & SCRIPT_NO_WRITES);
+    case COMMAND_EVAL:
+    case COMMAND_EVALSHA: {
+        const struct script_text *text = scripting_find(shard, command, argv);
+        return !text || !(text->flags & SCRIPT_NO_WRITES);
+    }
+    default: return true;
+    }
+}
+
+bool scripting_must_wait(struct shard *shard, const struct command *command, int argc,
+                         const struct bytes *argv) {
+    switch (command->id) {
+    case COMMAND_FUNCTION_LOAD:
+    case COMMAND_FUNCTION_DELETE:
+    case COMMAND_FUNCTION_FLUSH:
+    case COMMAND_FUNCTION_RESTORE:
+    case COMMAND_SCRIPT_FLUSH:
+    case COMMAND_SCRIPT_EXISTS: return true;
+    case COMMAND_EVALSHA:
+    case COMMAND_EVALSHA_RO: return argc > 1 && !scripting_find(shard, command, argv);
+    default: return false;
+    }
+}

@@ -1,0 +1,43 @@
+/* banner.c: columns of basalt, drawn in characters. */
+#include "shards/server/banner.h"
+
+#include "shards/control/version.h"
+#include "shards/runtime/server.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+static bool banner_is_wanted(const struct server *server) {
+    const struct config *config = server->config;
+    bool has_file = config->syslog_enabled || server->logger.path;
+    return config->always_show_logo || (!has_file && isatty(STDOUT_FILENO));
+}
+
+void banner_say(const struct server *server) {
+    const struct config *config = server->config;
+    logger_say(&server->logger, LOGLEVEL_NOTICE, "Basalt %s starting, %u shards, port=%d, pid=%d",
+               BASALT_VERSION, server->shard_count, config->port, (int)getpid());
+}
+
+static void banner_draw(const struct server *server) {
+    const struct config *config = server->config;
+    char text[512];
+    int len =
+        snprintf(text, sizeof text,
+                 "\n"
+                 "      __    __\n"
+                 "   __/  \\__/  \\     Basalt %s, %d bit\n"
+                 "  /  \\__/  \\__/|    %u shards, standalone\n"
+                 "  \\__/  \\__/ | |\n"
+                 "  |  |__|  |_|_|    Port: %d\n"
+                 "  |__|  |__|        PID: %d\n"
+                 "\n",
+                 BASALT_VERSION, (int)sizeof(void *) * 8, server->shard_count, config->port, (int)getpid());
+    logger_put(&server->logger, bytes_of(text, (size_t)len));
+}
+
+void banner_say_open(const struct server *server) {
+    if (banner_is_wanted(server))
+        banner_draw(server);
+    logger_say(&server->logger, LOGLEVEL_NOTICE, "Server initialized");
+}

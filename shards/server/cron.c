@@ -1,0 +1,135 @@
+/* cron.c: periodic work of one shard, each piece within its budget.
+ *
+ * Active expiry runs in slices. While keys are left that are due, the next slice does not wait for a tick, but only so
+ * long that expiry has a quarter of the time: else a cache would get keys faster than it loses them. A database that
+ * has nothing due costs one comparison. What is left of a slice evicts, where maxmemory has been lowered.
+ *
+ * Idle clients are looked for in slices, a part of the list each tick, so that ten thousand connections never cost a
+ * pause; each then is as busy as it was a second ago, or quiet and gives its spare buffers back. */
+#include "shards/server/cron.h"
+
+#include "shards/blocking/blocking.h"
+#include "shards/blocking/wait_queue.h"
+#include "shards/control/shutdown.h"
+#include "shards/durability/aof.h"
+#include "shards/durability/aof_epoch.h"
+#include "shards/durability/aof_rewrite.h"
+#include "shards/durability/aof_state.h"
+#include "shards/durability/aof_toggle.h"
+#include "shards/durability/disk_stall.h"
+#include "shards/durability/rdb_save.h"
+#include "shards/memory/active_expire.h"
+#include "shards/memory/eviction.h"
+#include "shards/memory/memory_reclaim.h"
+#include "shards/memory/output_limit.h"
+#include "shards/pubsub/tracking.h"
+#include "shards/request/busy.h"
+#include "shards/request/client_pause.h"
+#include "shards/runtime/server.h"
+#include "shards/scripting/functions.h"
+#include "shards/scripting/scripting.h"
+#include "shards/stats/stats.h"
+
+enum {
+    CRON_SLICE_NS = 500 * 1000, /* times active-expire-effort */
+    CRON_REST_NS = 3 * CRON_SLICE_NS,
+    CRON_EVICTIONS_MAX = 1024, /* tries in a slice */
+    CRON_CLIENTS_MIN = 50,     /* looked at in a tick; more when a second's ticks would not reach all */
+    CRON_CLIENTS_MAX = 1000,
+    CRON_QUIET_MS = 2000, /* silence after which a client's buffers are freed */
+};
+
+void cron_remove_keys(struct shard *shard) {
+    shard->next_removal_ns = shard->next_tick_ns;
+    if (shard->is_cron_paused || shard->pause->until_ms != 0 ||
+        atomic_load_explicit(&shard->server->is_loading, memory_order_acquire))
+        return;
+    int64_t begun_ns = io_fresh_ns(shard->io);
+    int64_t deadline_ns = begun_ns + (int64_t)CRON_SLICE_NS * shard->engine.config->active_expire_effort;
+    bool is_behind = !shard->engine.is_active_expiry_off && active_expire_cycle(shard, begun_ns, deadline_ns);
+    for (unsigned count = 1; !is_behind && eviction_step(shard); count++)
+        is_behind = count == CRON_EVICTIONS_MAX || io_fresh_ns(shard->io) >= deadline_ns;
+    int64_t again_ns = io_fresh_ns(shard->io) + CRON_REST_NS;
+    if (is_behind && again_ns < shard->next_tick_ns)
+        shard->next_removal_ns = again_ns;
+}
+
+static bool cron_client_is_idle(const struct shard *shard, const struct conn *conn) {
+    int64_t limit_ms = (int64_t)shard->engine.config->timeout * 1000;
+    return limit_ms != 0 && !conn->is_monitor && conn->client_class == CONFIG_CLASS_NORMAL &&
+           !conn->is_blocked && conn->in_flight == 0 && !link_is_linked(&conn->output_link) &&
+           shard->host.now_ms - conn->last_ms > limit_ms;
+}
+
+static void cron_client(struct shard *shard, struct conn *conn) {
+    if (conn->close_asap)
+        return;
+    if (conn->stream.unsent_bytes != conn->last_unsent_bytes) { /* it is reading a large reply */
+        conn->last_unsent_bytes = conn->stream.unsent_bytes;
+        conn->last_ms = shard->host.now_ms;
+    }
+    if (cron_client_is_idle(shard, conn)) {
+        logger_say(&shard->server->logger, LOGLEVEL_VERBOSE, "Closing idle client");
+        conn_close(conn, CONN_CLOSED_BY_TIMEOUT);
+        return;
+    }
+    if (shard->host.now_ms - conn->last_ms >= CRON_QUIET_MS && !shard->is_trimming_off)
+        conn_trim(conn);
+    if (conn->soft_limit_since_ms)
+        output_limit_check(conn);
+}
+
+/* The list rotates: those looked at go to its end. */
+static void cron_clients(struct shard *shard, int hz) {
+    uint64_t count = shard->conn_count / (uint64_t)hz + 1;
+    count = count < CRON_CLIENTS_MIN ? CRON_CLIENTS_MIN : count > CRON_CLIENTS_MAX ? CRON_CLIENTS_MAX : count;
+    for (uint64_t i = 0; i < count && i < shard->conn_count; i++) {
+        struct link *node = link_pop_front(&shard->conns);
+        struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
+        link_push_back(&shard->conns, node);
+        cron_client(shard, conn);
+        stats_note_client(shard, conn);
+    }
+}
+
+/* Connections whose writes had to wait for the log may try again. */
+static void cron_stalled(struct shard *shard) {
+    struct link *node;
+    if (aof_is_full(shard) && !busy_is_any(shard->server) && !disk_stall_is_any(shard->server))
+        return;
+    while ((node = link_pop_front(&shard->stalled)) != NULL)
+        link_push_back(&shard->resume, node);
+}
+
+void cron_run(struct shard *shard) {
+    int hz = shard->engine.config->hz > 0 ? shard->engine.config->hz : 10;
+    int64_t period_ns = 1000000000 / hz;
+    shard->next_tick_ns = io_now_ns(shard->io) + period_ns;
+    bool is_loading = atomic_load_explicit(&shard->server->is_loading, memory_order_acquire);
+    cron_remove_keys(shard);
+    if (!shard->is_cron_paused) {
+        cron_clients(shard, hz);
+        eviction_keep(shard);
+        tracking_keep_limit(shard);
+    }
+    cron_stalled(shard);
+    aof_fail_held_replies(shard);
+    memory_reclaim_tick(shard);
+    scripting_tick(shard);
+    functions_tick(shard);
+    wait_queue_note_time(shard);
+    blocking_note_time(shard);
+    blocking_note_copies(shard);
+    stats_tick(shard);
+    atomic_store_explicit(&shard->published_dirty, shard->engine.stats.dirty, memory_order_relaxed);
+    atomic_store_explicit(&shard->aof_status->file_bytes, aof_sizes(shard).file_bytes, memory_order_relaxed);
+    aof_toggle_tick(shard);
+    aof_epoch_watch(shard);
+    if (shard->index != 0 || is_loading)
+        return;
+    aof_epoch_tick(shard);
+    disk_stall_tick(shard->server);
+    shutdown_tick(shard);
+    rdb_save_tick(shard);
+    aof_rewrite_tick(shard);
+}

@@ -1,0 +1,10 @@
+/* cron.h: what a shard does ten times a second (hz), and its background work. */
+#pragma once
+
+struct shard;
+
+/* Runs the periodic work that is due and sets the time of the next tick. */
+void cron_run(struct shard *shard);
+
+/* A slice of active expiry and eviction; sets the time of the next one. Each tick begins with one. */
+void cron_remove_keys(struct shard *shard);

@@ -1,0 +1,229 @@
+/* event_loop.c: one turn after the other.
+ *
+ *   1  io_poll: submit, sleep if nothing is due, reap
+ *   2  run the inbox, as it stands after the reaping
+ *   3  dispatch what was reaped: bytes become commands, commands run or go into batches
+ *   4  push the batches, look after sleeping targets (and run what came back at once)
+ *   5  write the log's records, send each connection's replies
+ *   6  timers and background work, within a budget
+ *
+ * That 2 comes before 3 is a rule of correctness: a command may take the fast path only after every message that was in
+ * the inbox when its bytes were reaped.
+ *
+ * Sleeping: with replies outstanding, and nothing to do, the shard first spins for a bounded while, because they
+ * usually come within a microsecond and a wake-up costs more than a whole receive and send. If they do not, a turn
+ * later it puts the baton down, looks at the inbox once more, and sleeps until the next timer. */
+#include "shards/server/event_loop.h"
+
+#include "shards/blocking/blocking.h"
+#include "shards/blocking/wait_queue.h"
+#include "shards/clients/accept.h"
+#include "shards/durability/aof.h"
+#include "shards/memory/client_eviction.h"
+#include "shards/memory/eviction.h"
+#include "shards/pubsub/tracking.h"
+#include "shards/request/client_pause.h"
+#include "shards/request/scatter_gather.h"
+#include "shards/runtime/cycles.h"
+#include "shards/runtime/inbox.h"
+#include "shards/runtime/server.h"
+#include "shards/runtime/visit.h"
+#include "shards/runtime/yield.h"
+#include "shards/server/busy_loop.h"
+#include "shards/server/cron.h"
+#include "shards/stats/monitor.h"
+#include "shards/txn/txn_cross_shard.h"
+#include "shards/txn/txn_global.h"
+
+#include <stdio.h>
+
+enum {
+    EVENT_LOOP_SPINS = 400, /* looks at the inbox before sleeping, with replies outstanding: about 20 us */
+    EVENT_LOOP_LOCAL_ROUNDS = 8,    /* rounds of step 4 before the turn goes on */
+    EVENT_LOOP_TIMER_MAX_MS = 1000, /* timers farther off than this are behind some tick */
+};
+
+bool event_loop_open(struct shard *shard, char *why, size_t why_size) {
+    struct io_options options = {
+        .backend = shard->server->backend, .sim = shard->server->sim, .why = why, .why_size = why_size};
+    enum err e = io_open(&options, &shard->io);
+    if (e != ERR_OK) {
+        if (why[0] == '\0')
+            snprintf(why, why_size, "%s", err_text(e));
+        return false;
+    }
+    shard->host.io = shard->io;
+    shard->host.now_ms = io_wall_ms(shard->io);
+    blocking_set_clock(shard, io_wall_ms(shard->io));
+    engine_set_clock(&shard->engine, io_wall_ms(shard->io) * 1000);
+    return true;
+}
+
+static bool event_loop_is_busy(const struct shard *shard) {
+    return !link_is_empty(&shard->resume) || !inbox_is_empty(shard->inbox) || task_is_due(shard) ||
+           !link_is_empty(&shard->global_txns->ready) || !link_is_empty(&shard->global_txns->retries) ||
+           atomic_load_explicit(&shard->wants_owner, memory_order_relaxed);
+}
+
+/* True when something came. */
+static bool event_loop_spin(const struct shard *shard) {
+    for (int i = 0; i < EVENT_LOOP_SPINS; i++) {
+        if (!inbox_is_empty(shard->inbox))
+            return true;
+        spin_pause();
+        YIELD_POINT();
+    }
+    return false;
+}
+
+/* Enters the kernel without sleeping, and if it has nothing, waits a bounded while for outstanding replies. False:
+ * nothing is outstanding, or they have been waited for. */
+static bool event_loop_await_replies(struct shard *shard) {
+    bool is_waiting = shard->outbox.outstanding != 0 && !shard->has_awaited;
+    shard->has_awaited = is_waiting && io_poll(shard->io, 0) == 0 && !event_loop_spin(shard);
+    return is_waiting;
+}
+
+/* The time until the next tick or timer. Timers count in milliseconds of the wall clock, as of the last look at it. */
+static int64_t event_loop_wait_ns(const struct shard *shard) {
+    int64_t now_ns = io_fresh_ns(shard->io);
+    int64_t at_ns = shard->next_removal_ns;
+    int64_t timer_ms = blocking_next_ms(shard->blocking) - shard->engine.now_ms;
+    if (timer_ms < EVENT_LOOP_TIMER_MAX_MS && io_now_ns(shard->io) + timer_ms * 1000000 < at_ns)
+        at_ns = io_now_ns(shard->io) + timer_ms * 1000000;
+    if (UNLIKELY(!link_is_empty(&shard->tasks.resting)) && task_next_ns(shard) < at_ns)
+        at_ns = task_next_ns(shard);
+    if (shard->aof && aof_next_ns(shard) < at_ns)
+        at_ns = aof_next_ns(shard);
+    return at_ns - now_ns;
+}
+
+/* A log has threads that take the processor, too, and completions that must not wait. */
+static void event_loop_plan_coalescing(struct shard *shard) {
+    const struct config *config = shard->engine.config;
+    struct conn_host *host = &shard->host;
+    struct wake_coalescing_sample now = {
+        .at_ns = io_now_ns(shard->io), .reads = host->reads, .senders = host->senders};
+    if (config->wake_coalescing && config->visiting && shard->aof == NULL && io_can_poll_many(shard->io) &&
+        wake_coalescing_is_busy(&shard->coalesce, &now))
+        now.denied_ns = cpu_denied_ns();
+    wake_coalescing_plan(&shard->coalesce, &now);
+    host->span++;
+    host->senders = 0;
+}
+
+/* Enters the kernel; sleeps, with the baton down, when nothing is due. */
+static void event_loop_poll(struct shard *shard, bool may_sleep) {
+    bool is_busy = !may_sleep || event_loop_is_busy(shard);
+    if (!is_busy && event_loop_await_replies(shard))
+        return;
+    if (is_busy || !link_is_empty(&shard->host.with_output)) {
+        io_poll(shard->io, 0);
+        return;
+    }
+    int64_t wait_ns = event_loop_wait_ns(shard);
+    bool may_coalesce =
+        shard->coalesce.events != 0 && shard->outbox.outstanding == 0 && wait_ns >= WAKE_COALESCING_NS;
+    shard->stats.coalesced_wakes += may_coalesce;
+    baton_put_down(&shard->baton);
+    if (!inbox_is_empty(shard->inbox) && baton_try_take(&shard->baton, BATON_OWNER)) {
+        io_poll(shard->io, 0);
+        return;
+    }
+    YIELD_SLEEP();
+    if (may_coalesce) {
+        unsigned events = io_poll_many(shard->io, WAKE_COALESCING_NS, shard->coalesce.events);
+        wake_coalescing_note(&shard->coalesce, events, io_now_ns(shard->io));
+    } else {
+        io_poll(shard->io, wait_ns > 0 ? wait_ns : 0);
+    }
+    busy_loop_take_baton(shard);
+}
+
+/* Lets connections go on that had to wait. */
+static void event_loop_resume(struct shard *shard) {
+    struct link waiting;
+    struct link *node;
+    link_init_head(&waiting);
+    while ((node = link_pop_front(&shard->resume)) != NULL)
+        link_push_back(&waiting, node);
+    while ((node = link_pop_front(&waiting)) != NULL)
+        if (!atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
+            conn_resume(CONTAINER_OF(node, struct conn, paused_link));
+}
+
+/* Step 4. A visited shard's replies are in our inbox at once; running them now saves a turn. */
+static void event_loop_exchange(struct shard *shard) {
+    for (int round = 0; round < EVENT_LOOP_LOCAL_ROUNDS; round++) {
+        outbox_push(shard);
+        outbox_notify(shard);
+        if (inbox_is_empty(shard->inbox))
+            return;
+        shard_run_inbox(shard);
+    }
+    outbox_push(shard);
+    outbox_notify(shard);
+}
+
+/* Background work has made keys ready, or rather made them go away. */
+static void event_loop_serve_waiters(struct shard *shard) {
+    if (LIKELY(!wait_queue_is_due(shard->wait_queue)))
+        return;
+    wait_queue_serve_apart(shard, false);
+    outbox_notify(shard);
+}
+
+void event_loop_run_once(struct shard *shard, bool may_sleep) {
+    txn_global_safepoint(shard);
+    event_loop_poll(shard, may_sleep);
+    visit_wake_noticed(shard);
+    atomic_store_explicit(&shard->wants_owner, false, memory_order_relaxed);
+    uint64_t begun = cycles_now();
+    shard->turn++;
+    shard->stats.turns++;
+    shard->ticks = begun;
+    shard->host.now_ms = io_wall_ms(shard->io);
+    shard_set_clock(shard, io_wall_ms(shard->io) * 1000);
+    shard_run_inbox(shard);
+    client_pause_check(shard);
+    blocking_tick(shard);
+    accept_newcomers(shard);
+    scatter_gather_run_waiting(shard);
+    event_loop_resume(shard);
+    txn_retry_blocked(shard);
+    txn_global_run_due(shard);
+    io_dispatch(shard->io);
+    monitor_flush(shard);
+    event_loop_exchange(shard);
+    if (io_now_ns(shard->io) >= shard->next_tick_ns)
+        cron_run(shard);
+    else if (io_now_ns(shard->io) >= shard->next_removal_ns)
+        cron_remove_keys(shard);
+    if (wake_coalescing_is_due(&shard->coalesce, io_now_ns(shard->io)))
+        event_loop_plan_coalescing(shard);
+    event_loop_serve_waiters(shard);
+    task_run(shard);
+    if (shard->aof)
+        aof_flush(shard);
+    eviction_publish(shard);
+    tracking_flush(shard);
+    outbox_notify(shard);
+    conn_flush_all(&shard->host, shard->outbox.outstanding != 0);
+    client_eviction_keep(shard); /* not for the sake of those who were closed for their output just now */
+    shard->stats.turn_ticks += cycles_now() - begun;
+}
+
+void event_loop_close_conns(struct shard *shard) {
+    struct link *node;
+    for (node = shard->conns.next; node != &shard->conns;) {
+        struct link *next = node->next;
+        conn_close(CONTAINER_OF(node, struct conn, all_link), CONN_CLOSED_BY_SHUTDOWN);
+        node = next;
+    }
+    while (!link_is_empty(&shard->conns))
+        event_loop_run_once(shard, true);
+}
+
+void event_loop_close(struct shard *shard) {
+    io_close(shard->io);
+}

@@ -1,0 +1,146 @@
+/* export.c: a start that ends with a file instead of a server.
+ *
+ *   recovery_run      all   load, changing nothing
+ *   rdb_write_begin   0
+ *   rdb_write_engine  all   each its own keys
+ *   rdb_write_end     0     and the file gets its name */
+#include "shards/server/export.h"
+
+#include "core/io/io_worker.h"
+#include "shards/recovery/rdb_write.h"
+#include "shards/recovery/recovery.h"
+#include "shards/runtime/server.h"
+#include "shards/server/event_loop.h"
+#include "shards/server/server_hooks.h"
+
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+enum { EXPORT_PATH_MAX = 4096 };
+
+struct export {
+    struct server *server;
+    const char *path;
+    char temporary[EXPORT_PATH_MAX];
+    struct rdb_write_file file;
+    pthread_barrier_t barrier;
+    atomic_int fault; /* enum err */
+};
+
+struct export_thread {
+    struct export *export;
+    struct shard *shard;
+    pthread_t thread;
+    bool is_loaded;
+};
+
+static void export_fail(struct export *x, enum err e) {
+    int none = ERR_OK;
+    atomic_compare_exchange_strong(&x->fault, &none, e);
+}
+
+static enum err export_on_piece(void *ctx) {
+    struct export *x = ctx;
+    return (enum err)atomic_load_explicit(&x->fault, memory_order_relaxed);
+}
+
+static void export_begin(struct export *x) {
+    const struct config *config = x->server->config;
+    struct rdb_file_info info = {.redis_version = config->redis_version,
+                                 .created_s = io_wall_ms(x->server->shards[0]->io) / 1000};
+    enum err e = rdb_write_begin(&x->file, io_fs_real(), x->temporary, config, &info, x->server->functions);
+    if (e != ERR_OK)
+        export_fail(x, e);
+}
+
+static void export_end(struct export *x) {
+    if (atomic_load(&x->fault) == ERR_OK) {
+        enum err e = rdb_write_end(&x->file);
+        if (e == ERR_OK)
+            e = io_fs_rename(io_fs_real(), x->temporary, x->path);
+        if (e != ERR_OK)
+            export_fail(x, e);
+    } else {
+        rdb_write_drop(&x->file);
+    }
+}
+
+static void *export_main(void *context) {
+    struct export_thread *t = context;
+    struct export *x = t->export;
+    struct shard *shard = t->shard;
+    t->is_loaded = recovery_run(x->server->recovery, shard);
+    if (!t->is_loaded)
+        return NULL; /* so it is on all threads */
+    if (shard->index == 0)
+        export_begin(x);
+    pthread_barrier_wait(&x->barrier);
+    if (atomic_load(&x->fault) == ERR_OK) {
+        enum err e = rdb_write_engine(&x->file, &shard->engine, export_on_piece, x);
+        if (e != ERR_OK)
+            export_fail(x, e);
+    }
+    pthread_barrier_wait(&x->barrier);
+    if (shard->index == 0)
+        export_end(x);
+    return NULL;
+}
+
+/* On the shard's thread, since its io is bound to that. */
+static void *export_thread_main(void *context) {
+    struct export_thread *t = context;
+    char why[256] = "";
+    server_set_up_shard(t->shard);
+    bool is_open = event_loop_open(t->shard, why, sizeof why);
+    if (!is_open) {
+        logger_say(&t->export->server->logger, LOGLEVEL_WARNING, "A thread could not begin: %s", why);
+        export_fail(t->export, ERR_IO);
+    }
+    pthread_barrier_wait(&t->export->barrier);
+    if (atomic_load(&t->export->fault) == ERR_OK)
+        export_main(t);
+    if (is_open)
+        event_loop_close(t->shard);
+    return NULL;
+}
+
+static int export_say(struct export *x, bool is_loaded) {
+    const struct logger *logger = &x->server->logger;
+    enum err e = (enum err)atomic_load(&x->fault);
+    if (e != ERR_OK)
+        logger_say(logger, LOGLEVEL_WARNING, "%s could not be written: %s", x->path, err_text(e));
+    else if (is_loaded)
+        logger_say(logger, LOGLEVEL_NOTICE, "%" PRIuFAST64 " keys exported to %s, RDB version %u",
+                   atomic_load(&x->file.keys), x->path, (unsigned)atomic_load(&x->file.version));
+    return e == ERR_OK && is_loaded ? 0 : 1;
+}
+
+int export_run(struct server *server, const char *path) {
+    struct export x = {.server = server, .path = path};
+    struct export_thread threads[SHARDS_MAX];
+    if (!recovery_is_needed(server)) {
+        logger_say(&server->logger, LOGLEVEL_WARNING, "There is nothing to export: %s does not exist",
+                   server->config->dbfilename);
+        return 1;
+    }
+    snprintf(x.temporary, sizeof x.temporary, "%s.tmp", path);
+    pthread_barrier_init(&x.barrier, NULL, server->shard_count);
+    server->recovery = recovery_new(server);
+    recovery_only_look(server->recovery);
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        threads[i] = (struct export_thread){.export = &x, .shard = server->shards[i]};
+        int e = pthread_create(&threads[i].thread, NULL, export_thread_main, &threads[i]);
+        if (e != 0) { /* the other threads wait at the barrier and have written nothing */
+            logger_say(&server->logger, LOGLEVEL_WARNING,
+                       "Cannot create a thread (%s): " IO_WORKER_LIMIT_ADVICE, strerror(e));
+            _exit(1);
+        }
+    }
+    for (unsigned i = 0; i < server->shard_count; i++)
+        pthread_join(threads[i].thread, NULL);
+    pthread_barrier_destroy(&x.barrier);
+    return export_say(&x, threads[0].is_loaded);
+}

@@ -1,0 +1,98 @@
+/* server_hooks.c: connects the features to the callbacks of the runtime (hooks.h) and of connections (conn_host). */
+#include "shards/server/server_hooks.h"
+
+#include "core/base/bytes.h"
+#include "core/ds/hashtable.h"
+#include "shards/acl/acl_enforce.h"
+#include "shards/blocking/blocking.h"
+#include "shards/clients/accept.h"
+#include "shards/clients/protocol_abuse.h"
+#include "shards/control/live_config.h"
+#include "shards/durability/aof.h"
+#include "shards/memory/client_eviction.h"
+#include "shards/memory/eviction.h"
+#include "shards/memory/output_limit.h"
+#include "shards/pubsub/pubsub.h"
+#include "shards/pubsub/tracking.h"
+#include "shards/route/prefetch.h"
+#include "shards/route/route.h"
+#include "shards/runtime/hooks.h"
+#include "shards/runtime/server.h"
+#include "shards/scripting/scripting.h"
+#include "shards/server/busy_loop.h"
+#include "shards/server/event_loop.h"
+#include "shards/stats/monitor.h"
+#include "shards/txn/multi.h"
+#include "shards/txn/txn_global.h"
+#include "shards/txn/watch.h"
+
+static void shard_on_changed(void *ctx, int db, struct bytes key, uint64_t hash) {
+    struct shard *shard = ctx;
+    if (shard->watch->keys.count != 0)
+        watch_note_changed(shard, db, key, hash);
+    if (tracking_is_on(shard->tracking))
+        tracking_note_changed(shard, key, hash);
+}
+
+static bool server_end_visit(struct shard *shard) {
+    eviction_publish_change(shard);
+    if (shard->aof)
+        aof_write(shard);
+    return aof_needs_flush(shard);
+}
+
+const struct hooks *server_hooks(void) {
+    static const struct hooks hooks = {
+        .run_loop_once = event_loop_run_once,
+        .end_visit = server_end_visit,
+        .on_key_changed = shard_on_changed,
+        .has_declared_keys = scripting_is_declared,
+        .yield_global = txn_global_yield,
+        .busy_loop = {busy_loop_begin, busy_loop_poll, busy_loop_end, busy_loop_inbox},
+    };
+    return &hooks;
+}
+
+/* It is told nothing any more that it does not ask for. */
+static void server_conn_hush(struct conn *conn) {
+    tracking_stop(conn);
+    pubsub_leave_all(conn);
+}
+
+static void server_conn_reset(struct conn *conn) {
+    multi_forget(conn);
+    server_conn_hush(conn);
+}
+
+static void server_conn_closing(struct conn *conn) {
+    struct shard *shard = conn->host->ctx;
+    hashtable_remove(&shard->conns_by_id, &conn->id_node);
+    blocking_conn_closing(conn);
+    server_conn_hush(conn);
+    client_eviction_forget(conn);
+}
+
+static void server_conn_gone(struct conn *conn) {
+    multi_forget(conn);
+    accept_gone(conn);
+}
+
+void server_set_up_shard(struct shard *shard) {
+    shard->host.ctx = shard;
+    shard->host.index = shard->index;
+    shard->host.on_soon = prefetch_lookahead;
+    shard->host.on_peek = prefetch_window;
+    shard->host.on_command = route_command;
+    shard->host.on_late = busy_loop_resume;
+    shard->host.on_gone = server_conn_gone;
+    shard->host.on_closing = server_conn_closing;
+    shard->host.on_abandoned = blocking_conn_closing;
+    shard->host.on_reset = server_conn_reset;
+    shard->host.on_monitor = monitor_switch;
+    shard->host.on_wrong_login = acl_enforce_wrong_login;
+    shard->host.on_misuse = protocol_abuse_report;
+    shard->host.on_output_watch = output_limit_check;
+    shard->engine.names = shard->server->names;
+    shard->host.users = shard->server->acl->users;
+    live_config_install(shard, shard->server->snapshot);
+}

@@ -1,0 +1,348 @@
+/* server_lifecycle.c: from a configuration to running shards, and back.
+ *
+ * Start: every shard's thread pins itself and opens its io; when all have, shard 0 opens the listeners, and the data is
+ * recovered while clients hear that it is being loaded (loading.h); then the shards serve.
+ * Stop: is_stopping is raised and every thread is woken; each closes its connections, which waits for what they have
+ * under way elsewhere; shards go on serving each other until all have come so far (server_meet), so that nobody is sent
+ * to, visited or woken after its io is closed. */
+#include "shards/server/server_lifecycle.h"
+
+#include "core/base/mem.h"
+#include "core/io/io_worker.h"
+#include "core/log/logger.h"
+#include "core/os/cpu.h"
+#include "core/os/process.h"
+#include "shards/acl/acl_enforce.h"
+#include "shards/acl/acl_update.h"
+#include "shards/clients/listeners.h"
+#include "shards/clients/protocol_abuse.h"
+#include "shards/control/shutdown.h"
+#include "shards/durability/aof.h"
+#include "shards/durability/aof_rewrite.h"
+#include "shards/durability/aof_state.h"
+#include "shards/durability/disk_stall.h"
+#include "shards/durability/rdb_save.h"
+#include "shards/memory/eviction.h"
+#include "shards/pubsub/subscriber_index.h"
+#include "shards/pubsub/tracking.h"
+#include "shards/recovery/loading.h"
+#include "shards/recovery/recovery.h"
+#include "shards/recovery/reload.h"
+#include "shards/runtime/background_io.h"
+#include "shards/runtime/cycles.h"
+#include "shards/runtime/server.h"
+#include "shards/runtime/yield.h"
+#include "shards/script_store/function_store.h"
+#include "shards/script_store/script_store.h"
+#include "shards/scripting/script_busy.h"
+#include "shards/server/banner.h"
+#include "shards/server/dispatch.h"
+#include "shards/server/event_loop.h"
+#include "shards/server/server_hooks.h"
+#include "shards/server/shard_lifecycle.h"
+#include "shards/stats/stats.h"
+
+#include <errno.h>
+#include <sched.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/random.h>
+#include <time.h>
+#include <unistd.h>
+
+static enum io_backend server_backend(const struct config *config) {
+    switch (config->io_backend) {
+    case IO_BACKEND_URING: return IO_URING;
+    case IO_BACKEND_EPOLL: return IO_EPOLL;
+    case IO_BACKEND_AUTO: break;
+    }
+    return IO_AUTO;
+}
+
+/* One allocation holds the server and the state of its features; freeing the server frees all of it. */
+struct server_block {
+    struct server server;
+    struct stats_shared metrics;
+    struct script_store scripts;
+    struct function_store functions;
+    struct subscriber_index subscribers;
+    struct tracking_shared tracking;
+    struct eviction_shared eviction;
+    struct aof_shared aof;
+    struct disk_stall aof_stall;
+    struct disk_stall rdb_stall;
+    struct rdb_save save;
+    struct aof_rewrite rewrite;
+    struct loading loading;
+    struct reload reload;
+    struct acl_shared acl;
+    struct script_busy_shared scripting;
+    struct listeners listeners;
+    struct protocol_abuse abuse;
+    struct shutdown shutdown;
+};
+
+static struct server *server_alloc(void) {
+    struct server_block *block = mem_zalloc_aligned(sizeof *block, CACHE_LINE_BYTES);
+    struct server *server = &block->server;
+    server->metrics = &block->metrics;
+    server->scripts = &block->scripts;
+    server->functions = &block->functions;
+    server->subscribers = &block->subscribers;
+    server->tracking = &block->tracking;
+    server->eviction = &block->eviction;
+    server->aof = &block->aof;
+    server->aof_stall = &block->aof_stall;
+    server->rdb_stall = &block->rdb_stall;
+    server->save = &block->save;
+    server->rewrite = &block->rewrite;
+    server->loading = &block->loading;
+    server->reload = &block->reload;
+    server->acl = &block->acl;
+    server->scripting = &block->scripting;
+    server->listeners = &block->listeners;
+    server->abuse = &block->abuse;
+    server->shutdown = &block->shutdown;
+    return server;
+}
+
+struct server *server_new(struct config *config, const char *executable, char *why, size_t why_size) {
+    struct server *server = server_alloc();
+    if (!cpu_plan_make(&server->cpus, (unsigned)config->shards, config->cpu_list, SHARDS_MAX, why,
+                       why_size)) {
+        mem_free(server);
+        return NULL;
+    }
+    server->config = config;
+    server->aof->lock = -1;
+    server->snapshot = config_clone(config);
+    acl_update_init(server);
+    server->shard_count = server->cpus.shard_count;
+    server->hash_seed = server_random();
+    server->handlers = dispatch_handlers();
+    server->hooks = server_hooks();
+    server->backend = server_backend(config);
+    server->start_ms = (int64_t)time(NULL) * 1000;
+    rdb_save_init(server->save, server->start_ms / 1000);
+    aof_rewrite_init(server->rewrite);
+    server->ticks_per_us = cycles_per_us();
+    server->executable = mem_alloc(strlen(executable) + 1);
+    memcpy(server->executable, executable, strlen(executable) + 1);
+    server_make_id(server->run_id);
+    server_make_id(server->repl_id);
+    atomic_init(&server->shutdown->on_sigint, config->shutdown_on_sigint);
+    atomic_init(&server->shutdown->on_sigterm, config->shutdown_on_sigterm);
+    link_init_head(&server->shutdown->stops);
+    atomic_init(&server->is_visiting_on, config->visiting);
+    atomic_init(&server->is_order_strict, config->pipeline_order == PIPELINE_ORDER_STRICT);
+    pthread_mutex_init(&server->start_mutex, NULL);
+    pthread_mutex_init(&server->scripting->busy_mutex, NULL);
+    pthread_cond_init(&server->start_changed, NULL);
+    subscriber_index_init(server->subscribers, server->shard_count);
+    script_store_init(server->scripts);
+    function_store_init(server->functions, config->redis_version);
+    server->shards = mem_zalloc(server->shard_count * sizeof(struct shard *));
+    for (unsigned i = 0; i < server->shard_count; i++)
+        server->shards[i] = shard_new(server, i);
+    server->base_bytes = server->shard_count * shard_base_bytes();
+    server->used_peak_bytes = server->base_bytes;
+    atomic_init(&server->used_bytes, server->base_bytes);
+    return server;
+}
+
+void server_free(struct server *server) {
+    for (unsigned i = 0; i < server->shard_count; i++)
+        shard_free(server->shards[i]);
+    mem_free(server->shards);
+    subscriber_index_deinit(server->subscribers);
+    script_store_deinit(server->scripts);
+    function_store_deinit(server->functions);
+    mem_free(server->executable);
+    recovery_free(server->recovery);
+    if (server->aof->lock >= 0)
+        close(server->aof->lock);
+    acl_update_deinit(server);
+    config_free(server->snapshot);
+    cpu_plan_free(&server->cpus);
+    pthread_mutex_destroy(&server->start_mutex);
+    pthread_mutex_destroy(&server->scripting->busy_mutex);
+    pthread_cond_destroy(&server->start_changed);
+    mem_free(server);
+}
+
+/* ---- a shard's thread ---- */
+
+static void server_count_start(struct shard *shard, bool is_ok) {
+    struct server *server = shard->server;
+    pthread_mutex_lock(&server->start_mutex);
+    shard->is_open = is_ok;
+    server->started += is_ok;
+    server->failed += !is_ok;
+    pthread_cond_broadcast(&server->start_changed);
+    while (is_ok && !server->may_serve)
+        pthread_cond_wait(&server->start_changed, &server->start_mutex);
+    pthread_mutex_unlock(&server->start_mutex);
+}
+
+/* Turns until every shard has come to this point of the stop. `met` counts arrivals at it. */
+static void server_meet(struct shard *shard, atomic_uint *met) {
+    atomic_fetch_add_explicit(met, 1, memory_order_acq_rel);
+    while (atomic_load_explicit(met, memory_order_acquire) < shard->server->shard_count) {
+        event_loop_run_once(shard, false);
+        sched_yield();
+        YIELD_SPIN();
+    }
+}
+
+static void server_say_unsaved(const struct shard *shard) {
+    logger_say(&shard->server->logger, LOGLEVEL_WARNING,
+               "Shard %u: the last of its append-only file could not be written, the latest writes are lost",
+               shard->index);
+}
+
+void server_end_shard(struct shard *shard) {
+    struct server *server = shard->server;
+    if (shard->index == 0 && server->is_notifying)
+        process_notify("STOPPING=1\n");
+    if (shard->index == 0)
+        listeners_close(server);
+    if (shard->index == 0) {
+        rdb_save_end(shard);
+        aof_rewrite_end(shard);
+    }
+    event_loop_close_conns(shard);
+    server_meet(shard, &server->met_without_clients);
+    event_loop_run_once(shard, false);
+    server_meet(shard, &server->met_without_messages);
+    bool is_lost = atomic_load(&server->aof->is_lost);
+    if (shard->aof && aof_close(shard, server->aof->epoch + 1) != ERR_OK)
+        is_lost = true;
+    if (is_lost)
+        server_say_unsaved(shard);
+    pthread_mutex_lock(&server->start_mutex);
+    shard->is_open = false;
+    pthread_cond_broadcast(&server->start_changed);
+    pthread_mutex_unlock(&server->start_mutex);
+    event_loop_close(shard);
+}
+
+/* Some shard could not open its io: nobody has clients or messages. */
+static void server_abandon_shard(struct shard *shard) {
+    pthread_mutex_lock(&shard->server->start_mutex);
+    shard->is_open = false;
+    pthread_mutex_unlock(&shard->server->start_mutex);
+    event_loop_close(shard);
+}
+
+/* From an open io to a shard that serves, or a server that is being stopped. */
+static void server_begin_shard(struct shard *shard) {
+    struct server *server = shard->server;
+    bool is_first = shard->index == 0;
+    bool ok = !is_first || listeners_open(server);
+    if (!ok)
+        server_stop(server);
+    else if (is_first)
+        banner_say_open(server);
+    bool is_loaded = !server->recovery || recovery_run(server->recovery, shard);
+    if (!is_first)
+        return;
+    bool is_stopped = atomic_load(&server->is_stopping);
+    if (ok && is_loaded && !is_stopped)
+        listeners_report_ready(server);
+    if (ok && (is_loaded || is_stopped))
+        return;
+    server->has_failed = true;
+    server_stop(server);
+}
+
+void *server_shard_main(void *context) {
+    struct shard *shard = context;
+    struct server *server = shard->server;
+    char why[256] = "";
+    int cpu = server->cpus.cpus[shard->index];
+    if (!cpu_pin(cpu))
+        logger_say(&server->logger, LOGLEVEL_WARNING, "Shard %u could not be pinned to processor %d: %s",
+                   shard->index, cpu, strerror(errno));
+    server_set_up_shard(shard);
+    bool is_open = event_loop_open(shard, why, sizeof why);
+    if (!is_open)
+        logger_say(&server->logger, LOGLEVEL_WARNING, "Shard %u could not open its event loop: %s",
+                   shard->index, why);
+    else if (why[0] && shard->index == 0)
+        logger_say(&server->logger, LOGLEVEL_NOTICE, "Using epoll instead of io_uring: %s", why);
+    server_count_start(shard, is_open);
+    if (!is_open)
+        return NULL;
+    if (server->failed) {
+        server_abandon_shard(shard);
+        return NULL;
+    }
+    server_begin_shard(shard);
+    while (!atomic_load_explicit(&server->is_stopping, memory_order_acquire)) {
+        event_loop_run_once(shard, true);
+        if (UNLIKELY(reload_is_wanted(server->reload)))
+            reload_run(shard);
+    }
+    if (shard->index == 0)
+        reload_refuse(shard);
+    server_end_shard(shard);
+    return NULL;
+}
+
+/* Waits until every shard has opened its io or failed to. */
+static bool server_wait_started(struct server *server) {
+    pthread_mutex_lock(&server->start_mutex);
+    while (server->started + server->failed < server->shard_count)
+        pthread_cond_wait(&server->start_changed, &server->start_mutex);
+    bool ok = server->failed == 0;
+    pthread_mutex_unlock(&server->start_mutex);
+    return ok;
+}
+
+static void server_prepare_recovery(struct server *server) {
+    server->recovery = recovery_new(server);
+    recovery_serve(server->recovery);
+    atomic_store(&server->is_loading, true);
+}
+
+/* Returns how many shard threads were created; the others count as failed. */
+static unsigned server_create_threads(struct server *server) {
+    unsigned count = 0;
+    server->background_worker = background_io_worker_new(server);
+    int error = server->background_worker ? 0 : errno;
+    while (error == 0 && count < server->shard_count) {
+        error =
+            pthread_create(&server->shards[count]->thread, NULL, server_shard_main, server->shards[count]);
+        count += error == 0;
+    }
+    if (error != 0)
+        logger_say(&server->logger, LOGLEVEL_WARNING, "Cannot create a thread (%s): " IO_WORKER_LIMIT_ADVICE,
+                   strerror(error));
+    for (unsigned i = count; i < server->shard_count; i++)
+        server_count_start(server->shards[i], false);
+    return count;
+}
+
+int server_run(struct server *server) {
+    if (recovery_is_needed(server))
+        server_prepare_recovery(server);
+    disk_stall_tick(server);
+    unsigned thread_count = server_create_threads(server);
+    bool ok = server_wait_started(server);
+    if (ok)
+        logger_say(&server->logger, LOGLEVEL_NOTICE, "%u shards, multiplexing by %s", server->shard_count,
+                   io_backend_name(server->shards[0]->io));
+    else
+        atomic_store(&server->is_stopping, true);
+    pthread_mutex_lock(&server->start_mutex);
+    server->may_serve = true;
+    pthread_cond_broadcast(&server->start_changed);
+    pthread_mutex_unlock(&server->start_mutex);
+    if (ok)
+        disk_stall_monitor(server);
+    for (unsigned i = 0; i < thread_count; i++)
+        pthread_join(server->shards[i]->thread, NULL);
+    io_worker_free(server->background_worker);
+    server->background_worker = NULL;
+    return server->failed || server->has_failed ? 1 : 0;
+}

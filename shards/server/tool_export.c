@@ -1,0 +1,123 @@
+/* tool_export.c: --export-rdb FILE and --export-aof FOLDER, each with [configuration as for the server].
+ *
+ * The configuration says where the data are and what they are: the log with appendonly yes, else the snapshot. A log
+ * of Redis 7 is a base, which is an RDB file, commands since, of which there are none, and a manifest, which is
+ * written last. */
+#include "shards/runtime/server.h"
+#include "shards/server/export.h"
+#include "shards/server/server_lifecycle.h"
+#include "shards/server/tool.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+enum { EXPORT_PATH_MAX = PATH_MAX + NAME_MAX + 32 };
+
+/* A path that stays right when the working folder changes. */
+static bool make_absolute(const char *path, char *to, size_t size) {
+    char folder[PATH_MAX];
+    if (path[0] == '/')
+        return (size_t)snprintf(to, size, "%s", path) < size;
+    return getcwd(folder, sizeof folder) != NULL && (size_t)snprintf(to, size, "%s/%s", folder, path) < size;
+}
+
+static int export_with(struct config *config, char *program, const char *path) {
+    char why[512] = "";
+    if (config->dir && chdir(config->dir) != 0) {
+        fprintf(stderr, "Can't chdir to '%s': %s\n", config->dir, strerror(errno));
+        return 1;
+    }
+    struct buf error;
+    buf_init(&error);
+    bool is_put = config_put(config, CONFIG_logfile, BYTES_NONE, &error); /* what happens is told here */
+    must(is_put);
+    struct server *server = server_new(config, program, why, sizeof why);
+    if (!server) {
+        fprintf(stderr, "basalt-server: %s\n", why);
+        return 1;
+    }
+    int code = 1;
+    if (logger_open(&server->logger, config)) {
+        code = export_run(server, path);
+        logger_close(&server->logger);
+    }
+    server_free(server);
+    return code;
+}
+
+static enum err write_file(const char *path, struct bytes text) {
+    struct io_fs *fs = io_fs_real();
+    int fd;
+    enum err e = io_fs_open(fs, path, O_WRONLY | O_CREAT | O_EXCL, 0644, &fd);
+    if (e != ERR_OK)
+        return e;
+    e = io_fs_write(fs, fd, text, 0);
+    if (e == ERR_OK)
+        e = io_fs_fsync(fs, fd);
+    enum err closed = io_fs_close(fs, fd);
+    return e == ERR_OK ? closed : e;
+}
+
+/* The commands, none, and the manifest. */
+static enum err write_rest(const char *folder, const char *name) {
+    char path[EXPORT_PATH_MAX];
+    struct buf manifest;
+    buf_init(&manifest);
+    buf_printf(&manifest, "file %s.1.base.rdb seq 1 type b\nfile %s.1.incr.aof seq 1 type i\n", name, name);
+    snprintf(path, sizeof path, "%s/%s.1.incr.aof", folder, name);
+    enum err e = write_file(path, BYTES_NONE);
+    snprintf(path, sizeof path, "%s/%s.manifest", folder, name);
+    if (e == ERR_OK)
+        e = write_file(path, buf_bytes(&manifest));
+    buf_deinit(&manifest);
+    return e == ERR_OK ? io_fs_sync_dir(io_fs_real(), folder) : e;
+}
+
+static int export_log(struct config *config, char *program, const char *folder) {
+    char path[EXPORT_PATH_MAX];
+    if (mkdir(folder, 0755) != 0) {
+        fprintf(stderr, "Can't make the folder '%s': %s\n", folder, strerror(errno));
+        return 1;
+    }
+    snprintf(path, sizeof path, "%s/%s.1.base.rdb", folder, config->appendfilename);
+    if (export_with(config, program, path) != 0)
+        return 1;
+    enum err e = write_rest(folder, config->appendfilename);
+    if (e != ERR_OK)
+        fprintf(stderr, "The files in %s could not be written: %s\n", folder, err_text(e));
+    return e != ERR_OK;
+}
+
+static int export_to(int argc, char **argv,
+                     int (*run)(struct config *config, char *program, const char *path)) {
+    struct config config;
+    struct buf error;
+    char path[PATH_MAX];
+    int code = 1;
+    buf_init(&error);
+    config_init_defaults(&config);
+    bool is_path = make_absolute(argv[2], path, sizeof path);
+    argv[2] = argv[0]; /* what is left is a command line of the server */
+    if (!is_path)
+        fprintf(stderr, "The path is too long, or the working folder is gone\n");
+    else if (config_load_args(&config, argc - 2, argv + 2, stdin, &error) != CONFIG_ARGS_RUN)
+        fprintf(stderr, "%.*s\n", (int)error.len, error.ptr ? error.ptr : "");
+    else
+        code = run(&config, argv[0], path);
+    buf_deinit(&error);
+    config_deinit(&config);
+    return code;
+}
+
+int tool_export_rdb(int argc, char **argv) {
+    return export_to(argc, argv, export_with);
+}
+
+int tool_export_aof(int argc, char **argv) {
+    return export_to(argc, argv, export_log);
+}

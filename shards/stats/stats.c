@@ -1,0 +1,226 @@
+/* stats.c: counting, on one shard.
+ *
+ * The hot path is stats_note: a few additions in the command's own counters and one in its histogram. Everything rare
+ * (errors, slow commands) is behind one comparison each.
+ *
+ * A command that is cut into parts (MGET over three shards) is one call, not three: the part with number 0 stands for
+ * it. Times are added up over the parts, for they are what the command has cost. */
+#include "shards/stats/stats.h"
+
+#include "core/base/mem.h"
+#include "shards/runtime/server.h"
+#include "shards/stats/latency.h"
+#include "shards/stats/slowlog.h"
+
+enum { STATS_JOURNAL_MAX = 4 * 1024 * 1024 }; /* half a million commands; later ones cannot be taken back */
+
+void stats_init(struct shard *shard) {
+    shard->metrics->commands = mem_zalloc(COMMAND_COUNT * sizeof *shard->metrics->commands);
+    shard->metrics->errors = mem_zalloc(STATS_ERRORS_MAX * sizeof *shard->metrics->errors);
+    stats_configure(shard);
+}
+
+void stats_deinit(struct shard *shard) {
+    for (unsigned i = 0; i < COMMAND_COUNT; i++)
+        mem_free(shard->metrics->commands[i].times);
+    mem_free(shard->metrics->commands);
+    mem_free(shard->metrics->errors);
+}
+
+void stats_configure(struct shard *shard) {
+    const struct config *config = shard->engine.config;
+    struct stats *stats = shard->metrics;
+    double per_us = shard->server->ticks_per_us;
+    stats->is_timing = config->latency_tracking;
+    stats->slow_ticks = UINT64_MAX;
+    if (config->slowlog_log_slower_than >= 0)
+        stats->slow_ticks = (uint64_t)((double)config->slowlog_log_slower_than * per_us);
+    if (config->latency_monitor_threshold > 0) {
+        uint64_t ticks = (uint64_t)((double)config->latency_monitor_threshold * 1000 * per_us);
+        if (ticks < stats->slow_ticks)
+            stats->slow_ticks = ticks;
+    }
+}
+
+/* Returns the place of its code. */
+static unsigned stats_count_error(struct stats *stats, struct bytes code) {
+    if (code.len > RESP_ERROR_CODE_MAX || code.len == 0)
+        code = BYTES_LIT("ERR");
+    unsigned i = 0;
+    while (i < stats->error_count && !bytes_equal(bytes_cstr(stats->errors[i].code), code))
+        i++;
+    if (i == STATS_ERRORS_MAX) {
+        i--;
+    } else if (i == stats->error_count) {
+        memcpy(stats->errors[i].code, code.ptr, code.len);
+        stats->error_count++;
+    }
+    stats->errors[i].count++;
+    return i;
+}
+
+/* Returns 1 + the place of the error's code, or 0. */
+ATTR_COLD static unsigned stats_note_failed(struct shard *shard, struct command_stats *command,
+                                            const struct resp_out *reply) {
+    if (reply->error_code[0]) {
+        command->failed++;
+        return 1 + stats_count_error(shard->metrics, bytes_cstr(reply->error_code));
+    }
+    command->failed += reply->errors; /* a script's reply: it has counted them (script_reply.c) */
+    return 0;
+}
+
+ATTR_COLD static void stats_write_down(struct stats *stats, const struct command *command, unsigned error,
+                                       bool is_rejected, uint64_t ticks) {
+    struct stats_journal_entry noted = {command ? command->id : COMMAND_COUNT, (uint8_t)error, is_rejected,
+                                        ticks < UINT32_MAX ? (uint32_t)ticks : UINT32_MAX};
+    if (stats->journal->len < STATS_JOURNAL_MAX)
+        buf_put(stats->journal, &noted, sizeof noted);
+}
+
+void stats_take_back(struct shard *shard, struct bytes journal) {
+    struct stats *stats = shard->metrics;
+    for (size_t at = 0; at < journal.len; at += sizeof(struct stats_journal_entry)) {
+        struct stats_journal_entry noted;
+        memcpy(&noted, journal.ptr + at, sizeof noted);
+        if (noted.error)
+            stats->errors[noted.error - 1].count--;
+        if (noted.command == COMMAND_COUNT)
+            continue;
+        struct command_stats *command = &shard->metrics->commands[noted.command];
+        if (noted.is_rejected) {
+            command->rejected--;
+            continue;
+        }
+        command->calls--;
+        stats->calls--;
+        command->failed -= noted.error != 0;
+        command->ticks -= noted.ticks;
+        if (command->times)
+            histogram_remove(command->times, noted.ticks);
+    }
+}
+
+static bool stats_is_first_part(const struct request *r) {
+    return LIKELY(!(r->flags & REQUEST_IS_PART)) || r->to.part == 0;
+}
+
+static uint64_t stats_us(const struct shard *shard, uint64_t ticks) {
+    return (uint64_t)((double)ticks / shard->server->ticks_per_us);
+}
+
+void stats_note_slow(struct shard *shard, const struct request *r, uint64_t us) {
+    bool is_fast = (r->command->flags & CMD_FAST) != 0;
+    latency_note(shard, is_fast ? LATENCY_FAST_COMMAND : LATENCY_COMMAND, us / 1000);
+    slowlog_note(shard, r, us);
+}
+
+ATTR_LINK_INLINE void stats_note(struct shard *shard, const struct request *r, const struct resp_out *reply,
+                                 uint64_t ticks, bool is_answered) {
+    struct command_stats *command = &shard->metrics->commands[r->command->id];
+    unsigned error = 0;
+    if (stats_is_first_part(r)) {
+        command->calls++;
+        shard->metrics->calls++;
+        if (UNLIKELY(reply->errors != 0))
+            error = stats_note_failed(shard, command, reply);
+    }
+    command->ticks += ticks;
+    shard->stats.command_ticks += ticks;
+    if (LIKELY(shard->metrics->is_timing)) {
+        if (UNLIKELY(!command->times))
+            command->times = histogram_new(STATS_PRECISION);
+        histogram_add(command->times, ticks, 1);
+    }
+    if (UNLIKELY(shard->metrics->journal != NULL))
+        stats_write_down(shard->metrics, r->command, error, false, ticks);
+    if (UNLIKELY(ticks >= shard->metrics->slow_ticks) && is_answered)
+        stats_note_slow(shard, r, stats_us(shard, ticks));
+}
+
+/* Returns the place of its code. */
+static unsigned stats_note_error(struct shard *shard, struct bytes error) {
+    const char *space = error.len ? memchr(error.ptr, ' ', error.len) : NULL;
+    shard->engine.stats.errors++;
+    return stats_count_error(shard->metrics, bytes_of(error.ptr, space ? (size_t)(space - error.ptr) : 0));
+}
+
+void stats_note_rejected(struct shard *shard, const struct command *command, struct bytes error) {
+    unsigned place = stats_note_error(shard, error);
+    if (command)
+        shard->metrics->commands[command->id].rejected++;
+    if (UNLIKELY(shard->metrics->journal != NULL))
+        stats_write_down(shard->metrics, command, 1 + place, true, 0);
+}
+
+void stats_note_failure(struct shard *shard, const struct command *command, struct bytes error) {
+    stats_note_error(shard, error);
+    shard->metrics->commands[command->id].calls++;
+    shard->metrics->commands[command->id].failed++;
+    shard->metrics->calls++;
+}
+
+void stats_note_late(struct shard *shard, const struct request *r, const struct resp_out *reply,
+                     uint64_t ticks) {
+    shard->engine.stats.errors += reply->errors;
+    stats_note(shard, r, reply, ticks, true);
+}
+
+void stats_note_client(struct shard *shard, struct conn *conn) {
+    struct stats_walk *walk = &shard->metrics->walk;
+    size_t output = conn_output_bytes(conn);
+    conn_recount_all(conn);
+    walk->input_max = conn->query.cap > walk->input_max ? conn->query.cap : walk->input_max;
+    walk->output_max = output > walk->output_max ? output : walk->output_max;
+    walk->clients++;
+}
+
+/* The figures become valid when the walk has come round. */
+static void stats_end_walk(struct shard *shard) {
+    struct stats_walk *walk = &shard->metrics->walk;
+    if (walk->clients < shard->conn_count)
+        return;
+    shard->metrics->recent_max_input_bytes = walk->input_max;
+    shard->metrics->recent_max_output_bytes = walk->output_max;
+    *walk = (struct stats_walk){0};
+}
+
+static void stats_note_peak(struct server *server) {
+    uint64_t used = atomic_load_explicit(&server->used_bytes, memory_order_relaxed);
+    if (used > server->used_peak_bytes)
+        server->used_peak_bytes = used;
+}
+
+void stats_tick(struct shard *shard) {
+    struct stats *stats = shard->metrics;
+    struct stats_sample *sample = &stats->samples[stats->sample_count++ % STATS_SAMPLES];
+    *sample = (struct stats_sample){.at_ms = shard->host.now_ms,
+                                    .commands = stats->calls,
+                                    .net_in_bytes = shard->host.net_in_bytes,
+                                    .net_out_bytes = shard->host.net_out_bytes,
+                                    .turns = shard->stats.turns,
+                                    .turn_ticks = shard->stats.turn_ticks};
+    stats_end_walk(shard);
+    if (shard->index == 0)
+        stats_note_peak(shard->server);
+}
+
+void stats_reset(struct shard *shard) {
+    struct stats *stats = shard->metrics;
+    for (unsigned i = 0; i < COMMAND_COUNT; i++) {
+        mem_free(shard->metrics->commands[i].times);
+        shard->metrics->commands[i] = (struct command_stats){0};
+    }
+    memset(stats->errors, 0, STATS_ERRORS_MAX * sizeof *stats->errors);
+    stats->error_count = 0;
+    stats->calls = 0;
+    stats->sample_count = 0;
+    stats->net_in_before = shard->host.net_in_bytes;
+    stats->net_out_before = shard->host.net_out_bytes;
+    stats->reads_before = shard->host.reads;
+    stats->writes_before = shard->host.writes;
+    stats->protocol_errors_before = shard->host.protocol_errors;
+    uint64_t dirty = shard->engine.stats.dirty;
+    shard->engine.stats = (struct engine_stats){.dirty = dirty};
+    shard->stats = (struct shard_stats){0};
+}

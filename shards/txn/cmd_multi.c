@@ -1,0 +1,125 @@
+/* cmd_multi.c: MULTI, EXEC, DISCARD, WATCH, UNWATCH.
+ *
+ * MULTI, DISCARD and UNWATCH run on the connection's shard. WATCH runs at the owners of its keys, EXEC wherever the
+ * queued commands can reach their keys (exec_batch.h): there they run one after the other, and nothing comes in
+ * between. */
+#include "core/base/keyhash.h"
+#include "core/exec/key_view.h"
+#include "shards/acl/acl_enforce.h"
+#include "shards/pubsub/tracking.h"
+#include "shards/request/exec_batch.h"
+#include "shards/runtime/server.h"
+#include "shards/stats/stats.h"
+#include "shards/txn/multi.h"
+#include "shards/txn/nested_call.h"
+#include "shards/txn/watch.h"
+
+/* MULTI */
+void cmd_multi(struct exec *x) {
+    if (multi_open(x->conn))
+        resp_ok(x->out);
+    else
+        resp_error(x->out, BYTES_LIT("ERR MULTI calls can not be nested"));
+}
+
+/* DISCARD */
+void cmd_discard(struct exec *x) {
+    if (multi_discard(x->conn))
+        resp_ok(x->out);
+    else
+        resp_error(x->out, BYTES_LIT("ERR DISCARD without MULTI"));
+}
+
+/* UNWATCH */
+void cmd_unwatch(struct exec *x) {
+    if (!x->is_nested) /* EXEC has taken all marks already */
+        multi_unwatch(x->conn);
+    resp_ok(x->out);
+}
+
+/* WATCH key [key ...]: an owner's part */
+void cmd_watch(struct exec *x) {
+    struct shard *shard = x->host;
+    for (int i = 1; i < x->argc; i++) {
+        key_expire_if_due(x, x->argv[i]); /* what expired before it was watched is no change */
+        uint64_t hash = keyhash_hash(x->argv[i], x->engine->hash_seed);
+        watch_add(shard, shard->current->to.conn, x->db, x->argv[i], hash);
+    }
+    resp_ok(x->out);
+}
+
+/* Takes back what the client watched. False: some of it has changed. */
+static bool exec_is_clean(struct exec *x, const struct exec_batch *bundle) {
+    struct shard *shard = x->host;
+    if (!bundle->watcher)
+        return true;
+    if (x->lent != NULL)
+        return !bundle->has_changed; /* the owners have looked when they lent */
+    if (x->engines == NULL)
+        return watch_take_all(bundle, shard);
+    bool is_clean = true;
+    for (unsigned i = 0; i < shard->server->shard_count; i++)
+        is_clean &= watch_take_all(bundle, shard->server->shards[i]);
+    return is_clean;
+}
+
+/* Rights may have changed since the command was queued. False: the error was appended. */
+static bool exec_is_allowed(struct exec *x, const struct nested_call *call) {
+    struct shard *shard = x->host;
+    struct acl_request wish = {ACL_CONTEXT_EXEC, call->command, call->argc, call->argv};
+    struct buf error;
+    buf_init(&error);
+    bool is_allowed = acl_enforce_check_nested(shard, shard->current, &wish, &error);
+    if (!is_allowed) {
+        resp_error(x->out, buf_bytes(&error));
+        stats_note_rejected(shard, NULL, buf_bytes(&error));
+    }
+    buf_deinit(&error);
+    return is_allowed;
+}
+
+/* What the client says about tracking in a transaction counts for the rest of it. */
+static void exec_note_tracking(struct conn *conn, const struct command *command, struct request *request) {
+    if (command->id != COMMAND_CLIENT_CACHING && command->id != COMMAND_CLIENT_TRACKING)
+        return;
+    request->flags &= (uint8_t)~REQUEST_TRACK;
+    request->flags |= tracking_flag_inside(conn);
+}
+
+/* EXEC. Frees the bundle. */
+void cmd_exec(struct exec *x) {
+    struct shard *shard = x->host;
+    struct exec_batch *bundle = exec_batch_of(x->argc, x->argv);
+    if (!exec_is_clean(x, bundle)) {
+        resp_null_array(x->out);
+        exec_batch_free(bundle);
+        return;
+    }
+    int db = x->db;
+    bool is_last_denied = false;
+    const struct request *outer = shard->current;
+    struct request request = *outer;
+    shard->current = &request;
+    resp_array(x->out, bundle->count);
+    for (unsigned i = 0; i < bundle->count; i++) {
+        const struct exec_batch_item *item = &bundle->items[i];
+        struct nested_call call = {.command = item->command,
+                                   .argc = item->argc,
+                                   .argv = item->argv,
+                                   .db = &db,
+                                   .proto = x->conn ? x->conn->proto : x->out->proto};
+        is_last_denied = UNLIKELY(shard->current->user) && !exec_is_allowed(x, &call);
+        if (is_last_denied)
+            continue;
+        enum nested_end end = nested_run(x, &call, x->out->buf);
+        must(end == NESTED_DONE); /* bundle_plan has seen to it */
+        if (x->conn)
+            exec_note_tracking(x->conn, call.command, &request);
+    }
+    shard->current = outer;
+    if (UNLIKELY(x->out->errors != 0))
+        exec_set_failures(x, is_last_denied); /* as Redis counts: what runs behind an error hides it */
+    if (x->conn)
+        x->conn->db = db;
+    exec_batch_free(bundle);
+}

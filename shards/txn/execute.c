@@ -1,0 +1,117 @@
+/* execute.c: the one place where a command meets a shard's engine.
+ *
+ * While no transaction is under way (the normal case) a command costs one comparison more than its handler. A key that
+ * is lent makes the request wait in that key's queue; a command over the whole keyspace (SCOPE_ALL) waits as a barrier
+ * when anything is lent. */
+#include "shards/txn/execute.h"
+
+#include "core/base/keyhash.h"
+#include "shards/blocking/wait_queue.h"
+#include "shards/durability/aof.h"
+#include "shards/durability/snapshot.h"
+#include "shards/memory/eviction.h"
+#include "shards/pubsub/tracking.h"
+#include "shards/request/client_pause.h"
+#include "shards/request/fanout_clock.h"
+#include "shards/request/request_keys.h"
+#include "shards/runtime/cycles.h"
+#include "shards/runtime/shard.h"
+#include "shards/stats/stats.h"
+#include "shards/txn/lock_wait.h"
+#include "shards/txn/txn_cross_shard.h"
+#include "shards/txn/txn_global.h"
+
+enum { EXECUTE_HASHES = 64 };
+
+/* Must the request wait for a lent key? */
+static bool execute_must_wait(const struct shard *shard, const struct request *r) {
+    if (r->command->scope == SCOPE_ALL)
+        return true;
+    bool has_keys = r->command->keyspec_count != 0 && r->command->scope != SCOPE_SUBSCRIBERS;
+    if (!has_keys && r->command->id != COMMAND_EXEC)
+        return false;
+    uint64_t hashes[EXECUTE_HASHES];
+    unsigned count = request_key_hashes(shard, r, hashes, EXECUTE_HASHES);
+    if (count > EXECUTE_HASHES)
+        return true;
+    for (unsigned i = 0; i < count; i++)
+        if (key_locks_is_locked(&shard->locks, hashes[i]))
+            return true;
+    return false;
+}
+
+/* The connection, for handlers that are about it: they run on its shard. EXEC may hold some. */
+static struct conn *execute_conn(const struct shard *shard, const struct request *r) {
+    bool is_exec = r->command->id == COMMAND_EXEC && r->to.coordinator == shard->index;
+    return r->command->scope == SCOPE_CONN || UNLIKELY(is_exec) ? r->to.conn : NULL;
+}
+
+bool execute_request_unlocked(struct shard *shard, const struct request *r, struct buf *out,
+                              uint64_t *ticket_out) {
+    struct resp_out reply;
+    struct exec_part part = {0};
+    resp_out_init(&reply, out, r->proto);
+    struct exec x = shard_exec(shard, r, &reply);
+    x.first_key_hash = r->hash;
+    x.is_lazy_expiry_paused = !key_locks_are_none(&shard->locks) || shard->pause->until_ms != 0;
+    x.part = r->flags & REQUEST_IS_PART ? &part : NULL;
+    x.conn = execute_conn(shard, r);
+    const struct request *outer = shard->current;
+    shard->current = r;
+    uint64_t begun = shard->ticks;
+    int64_t begun_us = shard->engine.now_us;
+    bool is_logged = shard->aof && request_may_write(r);
+    if (UNLIKELY(is_logged))
+        aof_begin(shard, r);
+    exec_run(&x);
+    shard->ticks = cycles_now();
+    if (LIKELY(!x.is_waiting && !x.needs_global_txn && !x.is_gathering))
+        stats_note(shard, r, &reply, shard->ticks - begun, !x.is_deferred);
+    if (UNLIKELY(x.needs_global_txn))
+        txn_global_retry(shard, r);
+    bool has_woken = wait_queue_is_due(shard->wait_queue);
+    if (UNLIKELY(has_woken)) {
+        shard_pass_time(shard, begun_us, shard->ticks - begun);
+        wait_queue_serve(shard, r->log_slot != NULL);
+    }
+    *ticket_out = UNLIKELY(shard->aof != NULL) ? aof_end(shard, r) : 0;
+    if (UNLIKELY(has_woken))
+        wait_queue_answer(shard, *ticket_out);
+    if (UNLIKELY(r->flags & REQUEST_TRACK))
+        tracking_note_read(shard, r);
+    shard->current = outer;
+    if (UNLIKELY(r->flags & REQUEST_IS_PART) && !x.is_deferred)
+        fanout_clock_close(&part, shard->engine.now_ms, out);
+    return !x.is_deferred && !x.needs_global_txn;
+}
+
+bool execute_make_room(struct shard *shard, const struct request *r, struct buf *out) {
+    bool has_waited = r->to.coordinator != shard->index || shard->running || shard->holder;
+    if (!(r->command->flags & CMD_DENYOOM) || !has_waited || eviction_free_memory(shard) || r->to.fanout)
+        return true;
+    struct resp_out reply;
+    resp_out_init(&reply, out, r->proto);
+    resp_err(&reply, REPLY_ERR_OOM);
+    stats_note_rejected(shard, r->command, reply_err_text(REPLY_ERR_OOM));
+    return false;
+}
+
+bool execute_request(struct shard *shard, const struct request *r, struct buf *out, uint64_t *ticket_out) {
+    *ticket_out = 0;
+    if (UNLIKELY(r->flags & (REQUEST_LEND | REQUEST_HOLD))) {
+        if (r->flags & REQUEST_LEND)
+            txn_lend(shard, r);
+        else
+            txn_global_hold(shard, r);
+        return false;
+    }
+    if (UNLIKELY(shard->engine.snapshot != NULL))
+        snapshot_protect(shard, r);
+    if (UNLIKELY(!key_locks_are_none(&shard->locks)) && execute_must_wait(shard, r)) {
+        lock_wait_begin(shard, r);
+        return false;
+    }
+    if (UNLIKELY(shard->engine.config->maxmemory != 0) && !execute_make_room(shard, r, out))
+        return true;
+    return execute_request_unlocked(shard, r, out, ticket_out);
+}

@@ -1,0 +1,108 @@
+/* lock_wait.c: queues a request on its key locks, and runs or refuses it later. */
+#include "shards/txn/lock_wait.h"
+
+#include "core/base/buf.h"
+#include "core/base/link.h"
+#include "core/base/mem.h"
+#include "core/command/command.h"
+#include "core/exec/exec.h"
+#include "shards/durability/aof.h"
+#include "shards/request/busy.h"
+#include "shards/request/deferred.h"
+#include "shards/request/fanout_clock.h"
+#include "shards/request/request_keys.h"
+#include "shards/runtime/key_locks.h"
+#include "shards/runtime/server.h"
+#include "shards/stats/stats.h"
+#include "shards/txn/execute.h"
+
+enum { LOCK_WAIT_HASHES = 64 };
+
+bool lock_wait_may_refuse(const struct shard *shard, const struct request *r) {
+    bool is_part = (r->flags & REQUEST_IS_PART) || r->to.fanout != NULL;
+    return !(r->flags & (REQUEST_LEND | REQUEST_HOLD)) && !(is_part && !(r->command->flags & CMD_READONLY)) &&
+           r->command->scope != SCOPE_MULTI && !busy_is_caller(shard->server, r->to.conn);
+}
+
+void lock_wait_refuse(struct shard *shard, const struct request *r, struct bytes error) {
+    struct request bare = {.command = r->command, .to = r->to, .proto = r->proto};
+    struct deferred *p = deferred_new(shard, &bare);
+    struct resp_out reply;
+    struct exec_part part = {0};
+    resp_out_init(&reply, &p->reply, r->proto);
+    resp_error(&reply, error);
+    if (r->flags & REQUEST_IS_PART)
+        fanout_clock_close(&part, shard->engine.now_ms, &p->reply);
+    if (!(r->flags & REQUEST_IS_PART) || r->to.part == 0)
+        stats_note_rejected(shard, r->command, error);
+    deferred_answer(shard, p);
+}
+
+void lock_wait_refuse_all(struct shard *shard) {
+    struct buf error;
+    buf_init(&error);
+    busy_put_error(shard->server, &error);
+    for (struct link *node = shard->waiting_for_keys.next; node != &shard->waiting_for_keys;
+         node = node->next) {
+        struct deferred *p = CONTAINER_OF(node, struct deferred, link);
+        if (p->is_refused || !lock_wait_may_refuse(shard, &p->request))
+            continue;
+        lock_wait_refuse(shard, &p->request, buf_bytes(&error));
+        p->is_refused = true;
+    }
+    buf_deinit(&error);
+}
+
+/* ---- waiting for keys ---- */
+
+/* All keys are free: run, leave the queues, answer. */
+static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
+    struct deferred *p = CONTAINER_OF(waiter, struct deferred, waiter);
+    link_remove(&p->link);
+    if (UNLIKELY(p->is_refused)) {
+        if (p->request.log_slot)
+            (void)aof_fill_place(shard, p->request.log_slot);
+        key_locks_leave(&shard->locks, waiter);
+        deferred_free(p);
+        return;
+    }
+    shard->holder = waiter;
+    bool is_answered = true;
+    if (execute_make_room(shard, &p->request, &p->reply))
+        is_answered = execute_request_unlocked(shard, &p->request, &p->reply, &p->ticket);
+    else if (p->request.log_slot)
+        (void)aof_fill_place(shard, p->request.log_slot);
+    shard->holder = NULL;
+    key_locks_leave(&shard->locks, waiter);
+    if (is_answered)
+        deferred_answer(shard, p);
+    else
+        deferred_free(p); /* the handler has deferred it into another one */
+}
+
+void lock_wait_begin(struct shard *shard, const struct request *request) {
+    if (UNLIKELY(atomic_load_explicit(&shard->server->busy_shards, memory_order_relaxed)) &&
+        lock_wait_may_refuse(shard, request)) {
+        struct buf error;
+        buf_init(&error);
+        busy_put_error(shard->server, &error);
+        lock_wait_refuse(shard, request, buf_bytes(&error));
+        buf_deinit(&error);
+        return;
+    }
+    struct deferred *p = deferred_new(shard, request);
+    p->request.log_slot = aof_keep_place(shard, request);
+    uint64_t few[LOCK_WAIT_HASHES];
+    uint64_t *hashes = few;
+    unsigned count = request_key_hashes(shard, &p->request, few, LOCK_WAIT_HASHES);
+    if (count > LOCK_WAIT_HASHES) {
+        hashes = mem_alloc(count * sizeof *hashes);
+        request_key_hashes(shard, &p->request, hashes, count);
+    }
+    p->waiter.on_ready = lock_wait_ready;
+    p->has_entered = true;
+    key_locks_enter(&shard->locks, &p->waiter, hashes, count, shard->engine.now_ms);
+    if (hashes != few)
+        mem_free(hashes);
+    link_push_back(&shard->waiting_for_keys, &p->link);
+}

@@ -1,0 +1,227 @@
+/* nested_call.c: what a command inside another one can reach, and running it there.
+ *
+ *   outer runs ...          reaches
+ *   at an owner             its keys, and any other key of this shard that is not lent away
+ *   over lent keys          these keys
+ *   as all shards           everything
+ *
+ * With one shard everything is at hand in any case. Commands about all keys run once per shard and their replies are
+ * merged as those of a fan-out (fanout.h); here that happens in one go. */
+#include "shards/txn/nested_call.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/base/num.h"
+#include "core/cmd/generic/sort_plan.h"
+#include "core/exec/lent.h"
+#include "shards/pubsub/notify.h"
+#include "shards/pubsub/pubsub.h"
+#include "shards/pubsub/tracking.h"
+#include "shards/request/fanout.h"
+#include "shards/request/fanout_clock.h"
+#include "shards/request/fanout_merge.h"
+#include "shards/request/himport.h"
+#include "shards/request/key_list.h"
+#include "shards/request/undo_log.h"
+#include "shards/runtime/cycles.h"
+#include "shards/runtime/server.h"
+#include "shards/stats/stats.h"
+
+static bool nested_reaches_key(const struct shard *shard, const struct exec *outer,
+                               const struct key_ref *key) {
+    if (outer->lent != NULL)
+        return lent_set_find(outer->lent, key->db, key->name) != NULL;
+    if (key->owner != shard->index)
+        return false;
+    if (LIKELY(key_locks_are_none(&shard->locks)))
+        return true;
+    uint64_t hash = keyhash_hash(key->name, shard->engine.hash_seed);
+    return !key_locks_is_locked(&shard->locks, hash) ||
+           (shard->holder != NULL && key_locks_is_held_by(&shard->locks, hash, shard->holder));
+}
+
+/* Are all keys of the call within reach, and may they be written? */
+static bool nested_reaches_keys(const struct shard *shard, const struct exec *outer,
+                                const struct nested_call *call) {
+    if (sort_plan_has_patterns(call->command, call->argc, call->argv))
+        return false;
+    struct key_list keys;
+    key_list_init(&keys);
+    key_list_add_command(&keys, shard->server, call->command, call->argc, call->argv, *call->db);
+    bool is_reached = true;
+    for (unsigned i = 0; i < keys.count && is_reached; i++)
+        is_reached = nested_reaches_key(shard, outer, &keys.places[i]);
+    if (is_reached && outer->undo != NULL && (call->command->flags & CMD_WRITE))
+        is_reached = undo_keep(outer->undo, &keys);
+    key_list_deinit(&keys);
+    return is_reached;
+}
+
+/* EXEC has looked before it was sent here (exec_batch.c); who began to listen meanwhile comes too late. */
+static bool nested_reaches_listeners(const struct shard *shard, const struct exec *outer,
+                                     const struct nested_call *call) {
+    struct shard_set listening;
+    unsigned count = pubsub_find_shards(shard, call->command, call->argv[1], &listening);
+    return count == 0 || (count == 1 && shard_set_has(&listening, shard->index)) ||
+           outer->command->id == COMMAND_EXEC;
+}
+
+static bool nested_reaches(const struct shard *shard, const struct exec *outer,
+                           const struct nested_call *call) {
+    if (outer->engines != NULL || (shard->server->shard_count == 1 && outer->lent == NULL))
+        return true;
+    switch ((enum command_scope)call->command->scope) {
+    case SCOPE_KEY:
+    case SCOPE_SPLIT:
+    case SCOPE_LEND: return nested_reaches_keys(shard, outer, call);
+    case SCOPE_CONN: return !command_queries_all_shards(call->command);
+    case SCOPE_SUBSCRIBERS: return nested_reaches_listeners(shard, outer, call);
+    case SCOPE_ALL:
+    case SCOPE_NODE:
+    case SCOPE_MULTI: break;
+    }
+    return false;
+}
+
+/* There is a connection only where the outer command runs on its shard; scripts have none. */
+static void nested_select(const struct exec *outer, const struct nested_call *call, struct resp_out *out) {
+    int64_t db;
+    if (!num_parse_int(call->argv[1], &db)) {
+        resp_err(out, REPLY_ERR_NOT_INT);
+        return;
+    }
+    if (db < 0 || db >= outer->engine->db_count) {
+        resp_err(out, REPLY_ERR_DB_INDEX);
+        return;
+    }
+    *call->db = (int)db;
+    resp_ok(out);
+}
+
+static struct exec nested_exec(const struct exec *outer, const struct nested_call *call,
+                               struct resp_out *out) {
+    return (struct exec){
+        .engine = outer->engine,
+        .engines = outer->engines,
+        .command = call->command,
+        .argc = call->argc,
+        .argv = call->argv,
+        .out = out,
+        .db = *call->db,
+        .is_no_touch = outer->is_no_touch,
+        .is_lazy_expiry_paused = outer->is_lazy_expiry_paused,
+        .is_nested = true,
+        .lent = outer->lent,
+        .conn = outer->conn,
+        .host = outer->host,
+    };
+}
+
+/* A command about all keys or for all listeners, as all shards. */
+static void nested_run_all(const struct exec *outer, const struct nested_call *call, struct resp_out *out) {
+    const struct shard *shard = outer->host;
+    unsigned count = outer->engine->shard_count;
+    if (call->command->merge == MERGE_CURSOR) {
+        struct exec x = nested_exec(outer, call, out);
+        int64_t cursor = 0;
+        if (call->argc > 1 && num_parse_int(call->argv[1], &cursor))
+            x.engine = outer->engines[(unsigned)(cursor & (ENGINE_CURSOR_SHARDS - 1)) % count];
+        exec_run(&x);
+        return;
+    }
+    struct fanout f = {.command = call->command, .proto = out->proto, .part_count = count};
+    f.parts = mem_zalloc(count * sizeof *f.parts);
+    for (unsigned i = 0; i < count; i++) {
+        struct resp_out part_out;
+        struct exec_part part = {0};
+        resp_out_init(&part_out, &f.parts[i].reply, out->proto);
+        struct exec x = nested_exec(outer, call, &part_out);
+        struct shard *host = shard->server->shards[i];
+        const struct request *current = host->current;
+        host->current = shard->current;
+        x.engine = outer->engines[i];
+        x.host = host;
+        x.part = &part;
+        exec_run(&x);
+        host->current = current;
+        fanout_clock_close(&part, outer->engine->now_ms, &f.parts[i].reply);
+        f.parts[i].text = buf_bytes(&f.parts[i].reply);
+    }
+    fanout_merge(&f, out, &outer->engine->rng);
+    for (unsigned i = 0; i < count; i++)
+        buf_deinit(&f.parts[i].reply);
+    mem_free(f.parts);
+}
+
+/* HIMPORT SET: transactions with it run where the connection is, which knows the names of the fields. */
+static void nested_import(const struct exec *outer, const struct nested_call *call, struct resp_out *out) {
+    struct himport import = himport_open(outer->conn, call->argc, call->argv);
+    if (import.error) {
+        resp_errorf(out, "%s", import.error);
+        outer->engine->stats.errors += out->errors; /* as exec_run does */
+    } else {
+        struct exec x = nested_exec(outer, call, out);
+        x.argc = import.argc;
+        x.argv = import.argv;
+        exec_run(&x);
+    }
+    himport_close(&import);
+}
+
+/* The client will hear when the keys change that the command has read. */
+static void nested_track(const struct exec *outer, const struct request *r) {
+    struct key_list keys;
+    const struct server *server = ((const struct shard *)outer->host)->server;
+    key_list_init(&keys);
+    key_list_add_command(&keys, server, r->command, r->argc, r->argv, r->db);
+    for (unsigned i = 0; i < keys.count; i++) {
+        const struct key_ref *key = &keys.places[i];
+        struct lent_key *lent = outer->lent ? lent_set_find(outer->lent, key->db, key->name) : NULL;
+        uint64_t hash = keyhash_hash(key->name, outer->engine->hash_seed);
+        if (lent)
+            lent->is_read = true;
+        else
+            tracking_note_key(server->shards[key->owner], tracking_reader(r), key->name, hash);
+    }
+    key_list_deinit(&keys);
+}
+
+enum nested_end nested_run(struct exec *outer, const struct nested_call *call, struct buf *reply) {
+    struct shard *shard = outer->host;
+    if (UNLIKELY(!nested_reaches(shard, outer, call)))
+        return NESTED_ELSEWHERE;
+    struct resp_out out;
+    resp_out_init(&out, reply, call->proto);
+    struct request request = *shard->current;
+    request.command = call->command;
+    request.argc = call->argc;
+    request.argv = call->argv;
+    request.db = *call->db;
+    request.flags &= (uint8_t)~REQUEST_IS_PART;
+    bool is_node = call->command->scope == SCOPE_NODE && outer->engines != NULL;
+    struct shard *host = is_node ? shard->server->shards[0] : shard;
+    const struct request *current = host->current;
+    host->current = &request;
+    uint64_t begun = cycles_now();
+    if (call->command->scope == SCOPE_SUBSCRIBERS && outer->undo != NULL) {
+        resp_int(&out, (int64_t)notify_hold_message(outer->undo, call->command, call->argv));
+    } else if (call->command->id == COMMAND_SELECT) {
+        nested_select(outer, call, &out);
+        outer->engine->stats.errors += out.errors; /* as exec_run does */
+    } else if (himport_is_set(call->command)) {
+        nested_import(outer, call, &out);
+    } else if (outer->engines != NULL &&
+               (call->command->scope == SCOPE_ALL || call->command->scope == SCOPE_SUBSCRIBERS)) {
+        nested_run_all(outer, call, &out);
+    } else {
+        struct exec x = nested_exec(outer, call, &out);
+        x.engine = is_node ? outer->engines[0] : outer->engine;
+        x.host = host;
+        exec_run(&x);
+    }
+    stats_note(shard, &request, &out, cycles_now() - begun, true);
+    if (UNLIKELY(request.flags & REQUEST_TRACK) && tracking_is_read(call->command))
+        nested_track(outer, &request);
+    host->current = current;
+    return NESTED_DONE;
+}

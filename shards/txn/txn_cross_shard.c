@@ -1,0 +1,522 @@
+/* txn_cross_shard.c: lending, running, returning.
+ *
+ * Invariants:
+ *   I1  between lend and return the keys are locked at their owner: commands on them wait, others go on.
+ *   I2  an entry is in exactly one place: the owner's table, or the coordinator's lent set.
+ *   I3  tables, expiry, accounting and the log are touched by the owner alone.
+ *   I4  every lend is returned, also when the handler answered an error, or has begun to wait, or the client has gone.
+ *   I5  the handler's clock is not before any owner's at the time it lent: keys that expire together are seen together.
+ *
+ * The alternative, shipping values by copy and installing results blindly, would copy every big value twice. */
+#include "shards/txn/txn_cross_shard.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/exec/key_view.h"
+#include "core/exec/lent.h"
+#include "shards/blocking/blocked_client.h"
+#include "shards/blocking/blocking.h"
+#include "shards/blocking/wait_queue.h"
+#include "shards/durability/aof.h"
+#include "shards/durability/snapshot.h"
+#include "shards/durability/write_check.h"
+#include "shards/memory/eviction.h"
+#include "shards/pubsub/tracking.h"
+#include "shards/pubsub/tracking_table.h"
+#include "shards/request/exec_batch.h"
+#include "shards/request/key_list.h"
+#include "shards/request/reply.h"
+#include "shards/runtime/cycles.h"
+#include "shards/runtime/outbox.h"
+#include "shards/runtime/planted_bugs.h"
+#include "shards/runtime/shard.h"
+#include "shards/stats/stats.h"
+#include "shards/txn/txn_global.h"
+#include "shards/txn/watch.h"
+
+/* One owner's share of a transaction. */
+struct lend {
+    struct message message;
+    struct lock_waiter waiter;
+    struct txn *txn; /* followed by the coordinator only */
+    unsigned owner;
+    unsigned coordinator;
+    unsigned part; /* index of this owner in the transaction */
+    unsigned key_count;
+    struct lent_key *keys;   /* names point into `names` */
+    struct lent_index index; /* of them, while they are gathered */
+    struct buf names;
+    struct buf effects; /* coming home */
+    uint64_t dirty;
+    size_t bytes;     /* of the entries when they were lent: our part of the owner's lent_bytes */
+    int64_t clock_ms; /* the owner's, when it lent */
+    bool is_write;
+    uint64_t client;           /* number of the connection */
+    bool has_changed;          /* a key that the client of EXEC has watched */
+    struct aof_slot *log_slot; /* kept for our share of its effects; NULL: nothing is logged */
+    /* Coming home: who waits for our keys from now on, or waits on; NULL: nobody. */
+    struct blocked_client_part *waits;
+    bool wants_done; /* the coordinator holds the reply until it knows our ticket */
+    uint64_t ticket;
+};
+
+struct txn {
+    struct conn *conn;
+    uint64_t slot;
+    struct request request; /* argv is txn->argv */
+    struct bytes *argv;
+    uint64_t id;
+    struct shard_set participants;
+    unsigned lend_count;
+    unsigned pending;
+    struct lend **lends;
+    struct buf reply;
+    struct reply_source *sources;
+    struct blocked_client *waiter; /* this is another run of a command that has waited; NULL: the first run */
+    bool needs_global_txn;         /* the handler wants to be run again as all shards */
+    struct exec_batch *bundle;     /* of EXEC, else NULL; owners read it while they lend */
+};
+
+/* ---- coordinator: beginning ---- */
+
+/* Sends owner `owner` the databases and names of its keys, as pairs of arguments. */
+static void txn_send(struct shard *shard, struct txn *txn, unsigned owner, unsigned part,
+                     const struct key_list *keys) {
+    struct bytes *argv = mem_alloc((size_t)keys->count * 2 * sizeof *argv);
+    int argc = 0;
+    for (unsigned k = 0; k < keys->count; k++) {
+        if (keys->places[k].owner != owner)
+            continue;
+        argv[argc++] = bytes_of(&keys->places[k].db, sizeof keys->places[k].db);
+        argv[argc++] = keys->places[k].name;
+    }
+    struct request r = txn->request;
+    r.argv = argv;
+    r.argc = argc;
+    r.hash = 0;
+    r.flags |= REQUEST_LEND;
+    r.to = (struct reply_to){.conn = txn->conn,
+                             .slot = txn->slot,
+                             .txn = txn,
+                             .part = (uint16_t)part,
+                             .coordinator = (uint16_t)shard->index};
+    outbox_add_part(shard, owner, &r);
+    mem_free(argv);
+}
+
+static void txn_start(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
+                      const struct key_list *keys, struct blocked_client *waiter) {
+    struct txn *txn = mem_zalloc(sizeof *txn);
+    txn->waiter = waiter;
+    txn->conn = conn;
+    txn->slot = slot;
+    txn->id = shard_next_txn_id(shard);
+    txn->request = *request;
+    txn->request.argv = txn->argv = request_copy_args(request->argc, request->argv);
+    txn->request.to = (struct reply_to){.conn = conn, .slot = slot, .coordinator = (uint16_t)shard->index};
+    if (request->command->id == COMMAND_EXEC)
+        txn->bundle = exec_batch_of(request->argc, request->argv);
+    for (unsigned k = 0; k < keys->count; k++)
+        shard_set_add(&txn->participants, keys->places[k].owner);
+    txn->lend_count = txn->pending = shard_set_count(&txn->participants);
+    txn->lends = mem_zalloc(txn->lend_count * sizeof *txn->lends);
+    shard->stats.txns++;
+    unsigned part = 0;
+    for (unsigned owner = shard_set_next(&txn->participants, 0); owner < SHARDS_MAX;
+         owner = shard_set_next(&txn->participants, owner + 1))
+        txn_send(shard, txn, owner, part++, keys);
+}
+
+void txn_begin(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
+               const struct key_list *keys) {
+    txn_start(shard, conn, slot, request, keys, NULL);
+}
+
+/* Runs a waiting command again, whose keys have several owners. It holds the keys when it runs, so it may find that
+ * somebody was faster; then it waits on. On the shard's own thread. */
+static void txn_begin_again(struct shard *shard, struct blocked_client *waiter) {
+    const struct request *r = &waiter->request;
+    struct key_list keys;
+    key_list_init(&keys);
+    key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
+    must(keys.count != 0);
+    txn_start(shard, r->to.conn, r->to.slot, r, &keys, waiter);
+    key_list_deinit(&keys);
+}
+
+void txn_retry_blocked(struct shard *shard) {
+    struct blocked_client *waiter;
+    while ((waiter = blocking_take_due(shard)) != NULL)
+        txn_begin_again(shard, waiter);
+}
+
+/* ---- owner: lending ---- */
+
+static void txn_lend_arrive(struct shard *shard, struct message *message);
+static void txn_return_arrive(struct shard *shard, struct message *message);
+static void txn_done_arrive(struct shard *shard, struct message *message);
+
+/* Moves one key's entry out of the table; an expired one is deleted first, or, for a transaction that only reads, stays
+ * where it is and is not lent. */
+static void txn_take_key(struct shard *shard, const struct lend *lend, struct lent_key *key) {
+    struct engine *engine = &shard->engine;
+    struct keyspace *ks = engine_find_db(engine, key->db);
+    if (!ks)
+        return;
+    struct entry *e = keyspace_find(ks, key->key, key->hash);
+    if (!e)
+        return;
+    bool is_expired = entry_is_expired(e, engine->now_ms);
+    if (is_expired && !lend->is_write)
+        return;
+    key->entry = keyspace_take(ks, key->key, key->hash); /* I2 */
+    if (!is_expired)
+        return;
+    struct exec x = {.engine = engine, .db = key->db};
+    struct key_view kv = {.x = &x, .key = key->key, .hash = key->hash, .db = key->db};
+    engine->stats.expired++;
+    effect_put_implicit_del(&kv);
+    exec_event(&kv, EVENT_EXPIRED, "expired");
+    lazyfree_put(&engine->lazyfree, key->entry);
+    key->entry = NULL;
+    key->is_ready = true;
+}
+
+static void txn_lend_ready(struct shard *shard, struct lock_waiter *waiter) {
+    struct lend *lend = CONTAINER_OF(waiter, struct lend, waiter);
+    if (UNLIKELY(lend->txn->bundle != NULL))
+        lend->has_changed = !watch_take_all(lend->txn->bundle, shard);
+    if (shard->aof)
+        aof_begin_place(shard, lend->log_slot);
+    for (unsigned i = 0; i < lend->key_count; i++)
+        txn_take_key(shard, lend, &lend->keys[i]);
+    if (shard->aof)
+        aof_end_place(shard, lend->log_slot);
+    for (unsigned i = 0; i < lend->key_count; i++)
+        lend->bytes += lend->keys[i].entry ? entry_bytes(lend->keys[i].entry) : 0;
+    shard->eviction->lent_bytes += lend->bytes;
+    if (PLANTED(EARLY_UNLOCK))
+        key_locks_leave(&shard->locks, &lend->waiter);
+    lend->clock_ms = shard->engine.now_ms;
+    lend->message.run = txn_lend_arrive;
+    shard_send(shard, lend->coordinator, &lend->message);
+}
+
+/* RENAME a a lends one key. */
+static void txn_lend_add(struct shard *shard, struct lend *lend, int db, struct bytes key, uint64_t hash,
+                         char **name_at) {
+    if (db < 0 || db >= shard->engine.db_count ||
+        lent_index_find(&lend->index, lend->keys, lend->key_count, db, key, hash) < lend->key_count)
+        return;
+    if (key.len)
+        memcpy(*name_at, key.ptr, key.len);
+    lend->keys[lend->key_count] = (struct lent_key){
+        .key = bytes_of(*name_at, key.len),
+        .hash = hash,
+        .db = db,
+        .owner = lend->part,
+    };
+    lent_index_add(&lend->index, lend->keys, lend->key_count++);
+    *name_at += key.len;
+}
+
+void txn_lend(struct shard *shard, const struct request *r) {
+    struct lend *lend = mem_zalloc(sizeof *lend);
+    lend->txn = r->to.txn;
+    lend->owner = shard->index;
+    lend->coordinator = r->to.coordinator;
+    lend->part = r->to.part;
+    lend->is_write = request_may_write(r);
+    lend->client = r->to.conn->id; /* constant */
+    if (lend->is_write)
+        lend->log_slot = aof_keep_txn_place(shard, r->to.txn->id, &r->to.txn->participants);
+    lend->keys = mem_zalloc((size_t)r->argc / 2 * sizeof *lend->keys);
+    lent_index_init(&lend->index, (unsigned)r->argc / 2);
+    size_t name_bytes = 0;
+    for (int i = 1; i < r->argc; i += 2)
+        name_bytes += r->argv[i].len;
+    char *name_at = buf_room(&lend->names, name_bytes + 1);
+    uint64_t *hashes = mem_alloc((size_t)r->argc * sizeof *hashes);
+    unsigned hash_count = 0;
+    for (int i = 0; i + 1 < r->argc; i += 2) {
+        int db;
+        memcpy(&db, r->argv[i].ptr, sizeof db);
+        hashes[hash_count++] = keyhash_hash(r->argv[i + 1], shard->engine.hash_seed);
+        txn_lend_add(shard, lend, db, r->argv[i + 1], hashes[hash_count - 1], &name_at);
+        if (UNLIKELY(r->flags & REQUEST_TRACK) && tracking_is_read(r->command))
+            tracking_note_key(shard, tracking_reader(r), r->argv[i + 1], hashes[hash_count - 1]);
+        if (UNLIKELY(shard->engine.snapshot != NULL))
+            snapshot_protect_key(shard, db, r->argv[i + 1], hashes[hash_count - 1]);
+    }
+    lent_index_deinit(&lend->index);
+    lend->waiter.on_ready = txn_lend_ready;
+    key_locks_enter(&shard->locks, &lend->waiter, hashes, hash_count, shard->engine.now_ms); /* I1 */
+    mem_free(hashes);
+    key_locks_run_ready(shard, &shard->locks);
+}
+
+/* ---- coordinator: running ---- */
+
+static void txn_gather(const struct shard *shard, struct txn *txn, struct lent_set *set) {
+    unsigned count = 0;
+    for (unsigned i = 0; i < txn->lend_count; i++)
+        count += txn->lends[i]->key_count;
+    lent_set_init(set, count, txn->lend_count, shard->engine.hash_seed);
+    unsigned at = 0;
+    for (unsigned i = 0; i < txn->lend_count; i++)
+        for (unsigned k = 0; k < txn->lends[i]->key_count; k++) {
+            set->keys[at] = txn->lends[i]->keys[k];
+            lent_index_add(&set->index, set->keys, at++);
+        }
+}
+
+/* Gives every owner its entries and effects (I4). */
+static void txn_give_back(struct shard *shard, struct txn *txn, struct lent_set *set, bool wants_done) {
+    unsigned at = 0;
+    for (unsigned i = 0; i < txn->lend_count; i++) {
+        struct lend *lend = txn->lends[i];
+        for (unsigned k = 0; k < lend->key_count; k++) {
+            struct bytes name = lend->keys[k].key;
+            lend->keys[k] = set->keys[at];
+            lend->keys[k].key = name;
+            set->keys[at++].entry = NULL; /* I2 */
+        }
+        lend->effects = set->effects[i].text;
+        buf_init(&set->effects[i].text);
+        lend->dirty = set->effects[i].dirty;
+        lend->wants_done = wants_done;
+        lend->message.run = txn_return_arrive;
+        shard_send(shard, lend->owner, &lend->message);
+    }
+}
+
+static void txn_free(struct txn *txn) {
+    buf_deinit(&txn->reply);
+    mem_free(txn->argv);
+    mem_free(txn->lends);
+    mem_free(txn->sources);
+    mem_free(txn);
+}
+
+/* The handler's clock is the latest of all owners': a key that one of them found expired, and every key that expired
+ * with it on another, is then gone for all (I5). */
+static void txn_set_clock(struct shard *shard, const struct txn *txn) {
+    int64_t clock_ms = shard->engine.now_ms;
+    for (unsigned i = 0; i < txn->lend_count; i++)
+        clock_ms = txn->lends[i]->clock_ms > clock_ms ? txn->lends[i]->clock_ms : clock_ms;
+    if (clock_ms > shard->engine.now_ms)
+        shard_set_clock(shard, clock_ms * 1000);
+}
+
+/* Names to each owner its part of the waiter. In a new waiter, parts know their owners by the order of the lends. */
+static void txn_attach_parts(struct txn *txn, struct blocked_client *w, bool is_new) {
+    for (unsigned p = 0; p < w->part_count; p++) {
+        struct blocked_client_part *part = &w->parts[p];
+        for (unsigned i = 0; i < txn->lend_count; i++) {
+            struct lend *lend = txn->lends[i];
+            if (lend->waits || (is_new ? part->owner != i : part->owner != lend->owner))
+                continue;
+            part->owner = lend->owner;
+            lend->waits = part;
+            break;
+        }
+    }
+}
+
+/* Runs the handler. False: it waits, or has waited in vain and is not run any more, so there is no reply. */
+static bool txn_exec(struct shard *shard, struct txn *txn, struct lent_set *set) {
+    struct resp_out reply;
+    resp_out_init(&reply, &txn->reply, txn->request.proto);
+    struct exec x = shard_exec(shard, &txn->request, &reply);
+    x.is_block_retry = txn->waiter != NULL;
+    x.block_deadline_ms = txn->waiter ? txn->waiter->deadline_ms : 0;
+    x.lent = set;
+    x.conn = txn->bundle ? txn->conn : NULL;
+    uint64_t begun = cycles_now();
+    const struct request *outer = shard->current;
+    shard->current = &txn->request;
+    exec_run(&x);
+    shard->current = outer;
+    txn->needs_global_txn = x.needs_global_txn;
+    if (x.needs_global_txn)
+        return false;
+    if (!x.is_waiting)
+        stats_note(shard, &txn->request, &reply, cycles_now() - begun, true);
+    else if (txn->waiter)
+        txn->waiter->retry_at_ms = x.block_retry_at_ms;
+    return !x.is_waiting;
+}
+
+/* The same for a command that has waited, if its client still does. */
+static bool txn_exec_again(struct shard *shard, struct txn *txn, struct lent_set *set,
+                           bool *was_claimed_out) {
+    struct blocked_client *w = txn->waiter;
+    *was_claimed_out = blocked_client_claim(w);
+    if (!*was_claimed_out)
+        return false;
+    txn_attach_parts(txn, w, false);
+    struct buf error;
+    buf_init(&error);
+    bool is_served = true;
+    if (write_check(shard, w->request.command->flags, &error)) {
+        is_served = txn_exec(shard, txn, set);
+    } else {
+        struct resp_out reply;
+        resp_out_init(&reply, &txn->reply, txn->request.proto);
+        resp_error(&reply, buf_bytes(&error));
+        stats_note_rejected(shard, w->request.command, buf_bytes(&error));
+        buf_deinit(&error);
+    }
+    if (!is_served)
+        must(!blocked_client_release(w)); /* all its keys are lent to us: nobody can have wanted it */
+    return is_served;
+}
+
+static void txn_run(struct shard *shard, struct txn *txn) {
+    struct lent_set set;
+    struct blocked_client *waiter = txn->waiter;
+    bool was_claimed = false;
+    txn_gather(shard, txn, &set);
+    txn_set_clock(shard, txn);
+    bool is_answered = waiter ? txn_exec_again(shard, txn, &set, &was_claimed) : txn_exec(shard, txn, &set);
+    struct blocked_client *fresh =
+        !waiter && !is_answered && !txn->needs_global_txn ? wait_queue_take_fresh(shard->wait_queue) : NULL;
+    if (fresh) {
+        fresh->request.to =
+            (struct reply_to){.conn = txn->conn, .slot = txn->slot, .coordinator = (uint16_t)shard->index};
+        txn_attach_parts(txn, fresh, true);
+    }
+    bool wants_done = is_answered && aof_holds_replies(shard);
+    txn->pending =
+        txn->lend_count; /* with wants_done: owners that have not told where their log has its share */
+    txn->sources = mem_zalloc(txn->lend_count * sizeof *txn->sources);
+    txn_give_back(shard, txn, &set, wants_done);
+    lent_set_deinit(&set);
+    if (fresh)
+        blocking_begin(shard, fresh); /* its end may send messages about its parts: behind the parts */
+    if (waiter)
+        blocking_txn_ran(shard, waiter, was_claimed && is_answered);
+    if (wants_done)
+        return;
+    if (UNLIKELY(txn->needs_global_txn)) {
+        txn->request.to =
+            (struct reply_to){.conn = txn->conn, .slot = txn->slot, .coordinator = (uint16_t)shard->index};
+        txn_global_retry(shard, &txn->request);
+    } else if (is_answered) {
+        reply_deliver_merged(shard, txn->conn, txn->slot, buf_bytes(&txn->reply), NULL, 0);
+    }
+    txn_free(txn);
+}
+
+static void txn_lend_arrive(struct shard *shard, struct message *message) {
+    struct lend *lend = CONTAINER_OF(message, struct lend, message);
+    struct txn *txn = lend->txn;
+    must(txn->pending > 0 && !txn->lends[lend->part]);
+    if (UNLIKELY(lend->has_changed))
+        txn->bundle->has_changed = true;
+    txn->lends[lend->part] = lend;
+    if (--txn->pending == 0)
+        txn_run(shard, txn);
+}
+
+/* ---- owner: taking back ---- */
+
+static void txn_lend_free(struct lend *lend) {
+    buf_deinit(&lend->names);
+    buf_deinit(&lend->effects);
+    mem_free(lend->keys);
+    mem_free(lend);
+}
+
+/* The share's effects go to the place that was kept for them, and behind them those of the commands that had waited for
+ * its keys; a share that only reads stands on what its keys hold. */
+static void txn_log_share(struct shard *shard, struct lend *lend) {
+    if (lend->log_slot)
+        lend->ticket = aof_fill_place(shard, lend->log_slot);
+    for (unsigned i = 0; i < lend->key_count; i++) {
+        uint64_t hash = lend->keys[i].hash;
+        if (lend->log_slot && lend->ticket)
+            aof_note_write(shard, hash, lend->ticket);
+        else if (!lend->log_slot && aof_read_ticket(shard, hash) > lend->ticket)
+            lend->ticket = aof_read_ticket(shard, hash);
+    }
+}
+
+/* Those who wait for the keys that have come home. New ones take their places before the keys are unlocked. */
+static void txn_serve(struct shard *shard, struct lend *lend) {
+    if (lend->waits && !PLANTED(LATE_TICKET))
+        wait_queue_stand(shard, lend->waits);
+    for (unsigned i = 0; i < lend->key_count; i++) {
+        const struct lent_key *key = &lend->keys[i];
+        if (key->is_ready)
+            wait_queue_note_ready(shard, key->db, key->key, key->hash);
+        else
+            wait_queue_note_home(shard, key->db, key->key, key->hash);
+    }
+    if (LIKELY(!wait_queue_is_due(shard->wait_queue)))
+        return;
+    if (!lend->log_slot) {
+        wait_queue_serve_apart(shard, true);
+        return;
+    }
+    aof_begin_place(shard, lend->log_slot);
+    wait_queue_serve(shard, true);
+    aof_end_place(shard, lend->log_slot);
+}
+
+static void txn_return_arrive(struct shard *shard, struct message *message) {
+    struct lend *lend = CONTAINER_OF(message, struct lend, message);
+    struct engine *engine = &shard->engine;
+    shard->tracking->changed_by = lend->client;
+    for (unsigned i = 0; i < lend->key_count; i++) {
+        struct lent_key *key = &lend->keys[i];
+        if (key->entry)
+            keyspace_put(engine_get_db(engine, key->db), key->hash, key->entry); /* I3 */
+        if (UNLIKELY(
+                key->is_read)) /* before the same transaction may have changed it: better told in vain than not */
+            tracking_note_key(shard, tracking_table_reader(lend->client, lend->coordinator), key->key,
+                              key->hash);
+        if (key->is_changed && engine->ops.on_changed != NULL)
+            engine->ops.on_changed(engine->ops.ctx, key->db, key->key, key->hash);
+    }
+    shard->eviction->lent_bytes -= lend->bytes;
+    eviction_publish_change(shard);
+    shard->tracking->changed_by = 0;
+    engine->stats.dirty += lend->dirty;
+    bool is_write = lend->is_write;
+    if (shard->aof && lend->log_slot)
+        aof_put_place(lend->log_slot, buf_bytes(&lend->effects));
+    txn_serve(shard, lend);
+    if (shard->aof)
+        txn_log_share(shard, lend);
+    wait_queue_answer(shard, lend->ticket);
+    if (!PLANTED(EARLY_UNLOCK))
+        key_locks_leave(&shard->locks, &lend->waiter);
+    if (lend->waits && PLANTED(LATE_TICKET)) {
+        key_locks_run_ready(shard, &shard->locks);
+        wait_queue_stand(shard, lend->waits);
+    }
+    if (lend->wants_done) {
+        if (lend->ticket)
+            aof_note_interest(shard, lend->coordinator);
+        lend->message.run = txn_done_arrive;
+        shard_send(shard, lend->coordinator, &lend->message);
+    } else {
+        txn_lend_free(lend);
+    }
+    if (is_write && engine->config->maxmemory != 0 && !eviction_is_spared(shard))
+        eviction_keep(shard); /* admission has evicted on the coordinator only */
+    key_locks_run_ready(shard, &shard->locks);
+}
+
+/* Coordinator, with the AOF on: one owner has logged its share. */
+static void txn_done_arrive(struct shard *shard, struct message *message) {
+    struct lend *lend = CONTAINER_OF(message, struct lend, message);
+    struct txn *txn = lend->txn;
+    txn->sources[lend->part] = (struct reply_source){lend->owner, lend->ticket};
+    txn_lend_free(lend);
+    if (--txn->pending != 0)
+        return;
+    reply_deliver_merged(shard, txn->conn, txn->slot, buf_bytes(&txn->reply), txn->sources, txn->lend_count);
+    txn_free(txn);
+}

@@ -1,0 +1,77 @@
+/* Who listens to what, against a matrix. */
+#include "shards/pubsub/topics.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/base/rng.h"
+
+#include <criterion/criterion.h>
+
+enum { CONNS = 40, NAMES = 60 };
+
+static struct bytes name_of(unsigned n, char *room) {
+    room[0] = (char)('A' + n);
+    return bytes_of(room, 1);
+}
+
+static uint64_t hash_of(struct bytes name) {
+    return keyhash_hash(name, 5);
+}
+
+static void leave_and_release(struct topics *topics, struct topic *topic, struct conn *conn) {
+    cr_assert(topics_leave(topics, topic, conn));
+    topics_release(topics, topic);
+}
+
+Test(topics, both_sides_agree) {
+    static bool listens[CONNS][NAMES];
+    struct conn *conns = mem_zalloc(CONNS * sizeof *conns);
+    struct topics topics;
+    struct rng rng;
+    rng_init(&rng, 3);
+    topics_init(&topics, CONN_PATTERNS);
+    for (int step = 0; step < 50000; step++) {
+        char room[1];
+        unsigned c = (unsigned)rng_below(&rng, CONNS);
+        unsigned n =
+            (unsigned)(rng_below(&rng, NAMES) * rng_below(&rng, NAMES) / NAMES); /* some are popular */
+        struct bytes name = name_of(n, room);
+        if (rng_below(&rng, 2)) {
+            struct topic *topic = topics_get(&topics, name, hash_of(name));
+            cr_assert_eq(topics_join(&topics, topic, &conns[c]), !listens[c][n]);
+            listens[c][n] = true;
+        } else {
+            struct topic *topic = topics_find(&topics, name, hash_of(name));
+            cr_assert(topic || !listens[c][n]);
+            if (topic) {
+                cr_assert_eq(topics_leave(&topics, topic, &conns[c]), listens[c][n]);
+                topics_release(&topics, topic);
+            }
+            listens[c][n] = false;
+        }
+        if (step % 100 == 0)
+            topics_check(&topics);
+    }
+    for (unsigned c = 0; c < CONNS; c++) {
+        while (conns[c].subscribed[CONN_PATTERNS])
+            leave_and_release(&topics, conns[c].subscriptions->of[CONN_PATTERNS][0].topic, &conns[c]);
+        topics_forget_conn(&conns[c]);
+    }
+    cr_expect_eq(topics.names.count, 0);
+    topics_deinit(&topics);
+    mem_free(conns);
+}
+
+Test(topics, a_counted_topic_stays_without_listeners) {
+    struct topics topics;
+    struct bytes name = BYTES_LIT("news");
+    topics_init(&topics, CONN_CHANNELS);
+    struct topic *topic = topics_get(&topics, name, hash_of(name));
+    topic->shards = 1;
+    topics_release(&topics, topic);
+    cr_expect_eq(topics_find(&topics, name, hash_of(name)), topic);
+    topic->shards = 0;
+    topics_release(&topics, topic);
+    cr_expect_null(topics_find(&topics, name, hash_of(name)));
+    topics_deinit(&topics);
+}

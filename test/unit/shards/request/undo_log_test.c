@@ -1,0 +1,69 @@
+/* What a script has published is heard once: when it has ended, and not at all if it was taken back. */
+#include "shards/request/undo_log.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "shards/pubsub/notify.h"
+#include "shards/pubsub/pubsub.h"
+#include "shards/runtime/server.h"
+#include "shards/stats/stats.h"
+
+#include <criterion/criterion.h>
+
+static const struct bytes publish[] = {{"PUBLISH", 7}, {"news", 4}, {"x", 1}};
+
+struct stage {
+    struct shard *shard;
+    struct pubsub pubsub;
+    struct stats stats;
+    struct conn conn;
+    struct exec x;
+    struct undo undo;
+};
+
+static void stage_begin(struct stage *s) {
+    *s = (struct stage){.shard = mem_zalloc_aligned(sizeof *s->shard, CACHE_LINE_BYTES)};
+    s->shard->pubsub = &s->pubsub;
+    s->shard->metrics = &s->stats;
+    pubsub_init(s->shard->pubsub);
+    link_init_head(&s->shard->host.with_output);
+    s->conn.host = &s->shard->host;
+    s->conn.proto = 2;
+    struct topics *channels = &s->shard->pubsub->of[CONN_CHANNELS];
+    topics_join(channels, topics_get(channels, publish[1], keyhash_hash(publish[1], 0)), &s->conn);
+    s->x = (struct exec){.engine = &s->shard->engine, .host = s->shard};
+    undo_begin(&s->undo, &s->x, false);
+    cr_expect_eq(notify_hold_message(&s->undo, command_get(COMMAND_PUBLISH), publish), 1);
+    cr_expect_eq(s->conn.out.len, 0);
+}
+
+static void stage_end(struct stage *s) {
+    struct topics *channels = &s->shard->pubsub->of[CONN_CHANNELS];
+    struct topic *topic = topics_find(channels, publish[1], keyhash_hash(publish[1], 0));
+    cr_expect(topics_leave(channels, topic, &s->conn));
+    topics_release(channels, topic);
+    topics_forget_conn(&s->conn);
+    buf_deinit(&s->conn.out);
+    pubsub_deinit(s->shard->pubsub);
+    mem_free(s->shard);
+}
+
+Test(undo, a_message_is_sent_when_the_script_has_ended) {
+    struct stage s;
+    stage_begin(&s);
+    notify_release_held(&s.undo);
+    undo_end(&s.undo);
+    cr_expect(
+        bytes_equal(buf_bytes(&s.conn.out), BYTES_LIT("*3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$1\r\nx\r\n")));
+    stage_end(&s);
+}
+
+Test(undo, a_message_that_was_taken_back_is_never_sent) {
+    struct stage s;
+    stage_begin(&s);
+    cr_expect(undo_back(&s.undo));
+    notify_release_held(&s.undo);
+    undo_end(&s.undo);
+    cr_expect_eq(s.conn.out.len, 0);
+    stage_end(&s);
+}
