@@ -24,6 +24,7 @@ struct site {
     struct config *config;
     struct server *server;
     bool refuses_tails; /* aof-load-truncated no */
+    bool is_everysec;   /* appendfsync; always otherwise */
 };
 
 /* Servers that were killed. There is no orderly way to free them; kept, so that leak detection still finds their
@@ -50,7 +51,7 @@ static inline bool site_start(struct site *site, int shards) {
     site->config->shards = shards;
     site->config->appendonly = true;
     site->config->aof_load_truncated = !site->refuses_tails;
-    site->config->appendfsync = APPENDFSYNC_ALWAYS;
+    site->config->appendfsync = site->is_everysec ? APPENDFSYNC_EVERYSEC : APPENDFSYNC_ALWAYS;
     site->server = server_new(site->config, "test", why, sizeof why);
     cr_assert(site->server != NULL, "%s", why);
     cr_assert_lt(grave_count, COUNT_OF(graves));

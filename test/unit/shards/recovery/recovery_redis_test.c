@@ -136,7 +136,9 @@ static void take_over(void (*put)(struct site *site), const char *c, bool is_pow
         site_begin(&site);
         put(&site);
         begin_mortal(&site, steps);
+        site.is_everysec = true; /* under always, a failed AOF write exits the test process */
         (void)site_start(&site, 2);
+        site.is_everysec = false;
         bool is_alive = mortal.steps_left > 0;
         site.fs->ops = mortal.real;
         if (is_power_cut)
