@@ -1,4 +1,4 @@
-"""Writes docs/CONFIG.md from core/config/config.def and config_enum.def.
+"""Writes docs/guides/CONFIG.md from core/config/config.def and config_enum.def.
 
     cmake/gen_config_docs.py           writes the page
     cmake/gen_config_docs.py --check   fails if the page is out of date
@@ -16,7 +16,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent
 ROWS = ROOT / "core/config/config.def"
 ENUMS = ROOT / "core/config/config_enum.def"
-PAGE = ROOT / "docs/CONFIG.md"
+PAGE = ROOT / "docs/guides/CONFIG.md"
 CODE_FOLDERS = ("core", "net", "persist", "cluster", "shards")
 
 PREAMBLE = """\
@@ -197,7 +197,7 @@ def main():
     text = page(groups)
     if arguments.check:
         if not PAGE.exists() or PAGE.read_text() != text:
-            print("docs/CONFIG.md is out of date: run cmake/gen_config_docs.py")
+            print("docs/guides/CONFIG.md is out of date: run cmake/gen_config_docs.py")
             return 1
         return 0
     PAGE.write_text(text)

@@ -1,4 +1,4 @@
-"""Writes docs/STATS.md from shards/admin/stats.def.
+"""Writes docs/guides/STATS.md from shards/admin/stats.def.
 
     cmake/gen_stats_docs.py           writes the page
     cmake/gen_stats_docs.py --check   fails if the page is out of date
@@ -11,7 +11,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 ROWS = ROOT / "shards/admin/stats.def"
-PAGE = ROOT / "docs/STATS.md"
+PAGE = ROOT / "docs/guides/STATS.md"
 
 PREAMBLE = """\
 # The fields of INFO
@@ -86,7 +86,7 @@ def main():
     parser.add_argument("--check", action="store_true")
     if parser.parse_args().check:
         if not PAGE.exists() or PAGE.read_text() != page():
-            print("docs/STATS.md is out of date: run cmake/gen_stats_docs.py")
+            print("docs/guides/STATS.md is out of date: run cmake/gen_stats_docs.py")
             return 1
         return 0
     PAGE.write_text(page())

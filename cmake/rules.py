@@ -1,4 +1,4 @@
-"""Checks the repository against the rules of docs/STYLE.md.
+"""Checks the repository against the rules of docs/internals/STYLE.md.
 
     cmake/rules.py                       source rules; needs no build
     cmake/rules.py --objects build/dev   symbol rules for compiled objects

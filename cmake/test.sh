@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs the test dependencies and runs one tier of tests; see docs/TESTING.md.
+# Installs the test dependencies and runs one tier of tests; see docs/internals/TESTING.md.
 # Usage: cmake/test.sh [quick|ci|long] [STAGE...] [--list]
 set -eu
 cd "$(dirname "$0")/.."

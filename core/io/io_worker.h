@@ -1,6 +1,6 @@
 /* io_worker.h: one thread that runs blocking tasks in submission order.
  *
- * Workers are created at start-up, so a thread limit reached later cannot stop persistence (docs/HOSTS.md). The queue
+ * Workers are created at start-up, so a thread limit reached later cannot stop persistence (docs/guides/HOSTS.md). The queue
  * is intrusive: its length is bounded by the tasks that callers own. */
 #pragma once
 

@@ -1,4 +1,4 @@
-/* manifest.h: the file that names the files of the append-only log (docs/FORMATS.md, "Manifest").
+/* manifest.h: the file that names the files of the append-only log (docs/internals/FORMATS.md, "Manifest").
  *
  * A *generation* is a set of segments, one for each shard of a server that had that many shards. A start with another
  * number of shards begins a new generation; the older ones are closed and stay as history, to be replayed first.

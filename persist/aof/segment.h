@@ -1,4 +1,4 @@
-/* segment.h: the format of a shard's append-only log file (docs/FORMATS.md, "Segments").
+/* segment.h: the format of a shard's append-only log file (docs/internals/FORMATS.md, "Segments").
  *
  * A segment is a header line and then frames. A frame is an annotation line, which begins with '#', and a payload of
  * `payload_bytes` bytes: effects, that is, ordinary RESP commands, which select their database themselves. A frame is

@@ -1,5 +1,5 @@
 /* tail_table.h: records where every segment of an AOF generation ends, so that recovery can tell a process crash (the
- * segments are complete) from a loss of the page cache (ADR 40; the layout is in docs/FORMATS.md).
+ * segments are complete) from a loss of the page cache (ADR 40; the layout is in docs/internals/FORMATS.md).
  *
  * Frames are numbered within their segment. Each entry has one writer, its segment's; calls block. */
 #pragma once

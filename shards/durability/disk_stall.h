@@ -1,7 +1,7 @@
 /* disk_stall.h: detects file operations that neither complete nor fail.
  *
  * An operation that has run for disk-stall-timeout counts as a persistence error until it returns: it is logged, INFO
- * shows it, and admission refuses writes with MISCONF (docs/HOSTS.md).
+ * shows it, and admission refuses writes with MISCONF (docs/guides/HOSTS.md).
  *
  * Invariant: each field has one writer and publishes no other data. `is_stalled` and its neighbours are written at
  * most once per sample or tick, so any thread may read them for each command. */

@@ -1,4 +1,4 @@
-/* event_loop.h: the turn of a shard's loop (docs/ARCHITECTURE.md, "One turn"). */
+/* event_loop.h: the turn of a shard's loop (docs/internals/ARCHITECTURE.md, "One turn"). */
 #pragma once
 
 #include <stdbool.h>

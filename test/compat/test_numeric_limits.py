@@ -1,6 +1,6 @@
 """Compares boundary and out-of-range values for every numeric argument of the data type commands with Redis.
 
-is_known_difference() accepts the intentional differences listed in docs/COMPATIBILITY.md.
+is_known_difference() accepts the intentional differences listed in docs/guides/COMPATIBILITY.md.
 """
 
 import pytest

@@ -114,7 +114,7 @@ def test_too_few_databases_stop_the_start(new_server):
 
 
 def replace_in_segment(data, old, new):
-    """Replaces bytes of equal length in one frame and corrects its checksum (docs/FORMATS.md)."""
+    """Replaces bytes of equal length in one frame and corrects its checksum (docs/internals/FORMATS.md)."""
     xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits_withSeed
     xxh3.argtypes, xxh3.restype = (ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64), ctypes.c_uint64
     assert len(old) == len(new)

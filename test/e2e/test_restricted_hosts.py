@@ -1,4 +1,4 @@
-"""System call filters, thread limits and CPU quotas (docs/HOSTS.md).
+"""System call filters, thread limits and CPU quotas (docs/guides/HOSTS.md).
 
 Redis 8.8.0 runs under the filter of Debian's redis-server.service, and at the thread limit it keeps writing its AOF
 and saves on SIGTERM.
