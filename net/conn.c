@@ -108,13 +108,13 @@ static void conn_on_closed(struct io_stream *stream) {
 static void conn_on_soon(struct io_stream *stream, struct bytes data) {
     const struct conn *conn = CONTAINER_OF(stream, struct conn, stream);
     prefetch_line(conn->out.ptr ? (const void *)conn->out.ptr : conn);
-    if (conn->host->on_soon && conn->query.len == 0)
-        conn->host->on_soon(conn, data);
+    if (conn->host->on_lookahead && conn->query.len == 0)
+        conn->host->on_lookahead(conn, data);
 }
 
 static const struct io_stream_ops conn_stream_ops = {
     .on_data = conn_read_data,
-    .on_soon = conn_on_soon,
+    .on_lookahead = conn_on_soon,
     .on_end = conn_on_end,
     .on_drained = conn_on_drained,
     .on_closed = conn_on_closed,

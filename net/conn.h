@@ -64,7 +64,7 @@ struct conn_host {
     struct io *io;
     struct conn_window window; /* of the connection that is being read */
     /* A command that begins with these bytes will soon be read; may be NULL. */
-    void (*on_soon)(const struct conn *conn, struct bytes data);
+    void (*on_lookahead)(const struct conn *conn, struct bytes data);
     /* The window is full or the input is at its end: looks its commands up and begins to fetch their memory. */
     void (*on_peek)(struct conn *conn, struct conn_window *window);
     /* Routes one command. False: no more commands can be taken now (the limit of commands in flight is reached, or the

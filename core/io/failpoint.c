@@ -1,8 +1,8 @@
-/* failpoint.c: what is ordered for each place, and how a failure comes back.
+/* failpoint.c: matches file operations to failpoints and applies the configured action.
  *
  * io_fs.c and io_pool.c call this module before each operation, on the thread that performs it.
  *
- *   I1  the lock guards all of failpoint_state. */
+ * I1. The lock guards all of failpoint_state. */
 #include "core/io/failpoint.h"
 
 #if BASALT_FAILPOINTS
@@ -17,7 +17,7 @@
 static const struct failpoint_row {
     const char *name;
     enum failpoint_operation operation;
-    const char *part; /* of the file's name */
+    const char *part; /* substring of the file name */
 } failpoint_rows[] = {
 #define FAILPOINT(name, operation, part, what) {#name, FAILPOINT_##operation, part},
 #include "core/io/failpoints.def"
@@ -29,11 +29,11 @@ enum { FAILPOINTS = COUNT_OF(failpoint_rows) };
 static struct {
     pthread_mutex_t lock;
     pthread_cond_t changed;
-    struct failpoint_order orders[FAILPOINTS];
+    struct failpoint_config configs[FAILPOINTS];
     uint64_t seen[FAILPOINTS];
 } failpoint_state = {.lock = PTHREAD_MUTEX_INITIALIZER, .changed = PTHREAD_COND_INITIALIZER};
 
-/* ---- orders ---- */
+/* ---- configuration ---- */
 
 bool failpoint_find(struct bytes name, unsigned *point_out) {
     for (*point_out = 0; *point_out < FAILPOINTS; (*point_out)++)
@@ -42,29 +42,29 @@ bool failpoint_find(struct bytes name, unsigned *point_out) {
     return false;
 }
 
-bool failpoint_parse(struct bytes action, struct failpoint_order *order_out) {
+bool failpoint_parse(struct bytes action, struct failpoint_config *config_out) {
     static const char *const words[] = {"off", "eio", "enospc", "short", "delay", "exit", "hang"};
     char text[32];
-    *order_out = (struct failpoint_order){0};
+    *config_out = (struct failpoint_config){0};
     snprintf(text, sizeof text, "%.*s", (int)action.len, action.ptr);
     char *value = strchr(text, '=');
     if (value != NULL) {
         *value = '\0';
-        order_out->delay_ms = strtoull(value + 1, NULL, 10);
+        config_out->delay_ms = strtoull(value + 1, NULL, 10);
     }
     for (unsigned i = 0; i < COUNT_OF(words); i++) {
         if (strcmp(text, words[i]) == 0) {
-            order_out->action = (enum failpoint_action)i;
-            return (value != NULL) == (order_out->action == FAILPOINT_DELAY);
+            config_out->action = (enum failpoint_action)i;
+            return (value != NULL) == (config_out->action == FAILPOINT_DELAY);
         }
     }
     return false;
 }
 
-void failpoint_set(unsigned point, const struct failpoint_order *order) {
+void failpoint_set(unsigned point, const struct failpoint_config *config) {
     must(point < FAILPOINTS);
     pthread_mutex_lock(&failpoint_state.lock);
-    failpoint_state.orders[point] = *order;
+    failpoint_state.configs[point] = *config;
     pthread_cond_broadcast(&failpoint_state.changed);
     pthread_mutex_unlock(&failpoint_state.lock);
 }
@@ -74,15 +74,15 @@ void failpoint_read_environment(void) {
     char name[32], action[32];
     unsigned long long times = 0, skip = 0;
     unsigned point;
-    struct failpoint_order order;
+    struct failpoint_config config;
     if (text == NULL)
         return;
     must(sscanf(text, "%31s %31s %llu %llu", name, action, &times, &skip) >= 2);
     must(failpoint_find(bytes_cstr(name), &point));
-    must(failpoint_parse(bytes_cstr(action), &order));
-    order.times = times;
-    order.skip = skip;
-    failpoint_set(point, &order);
+    must(failpoint_parse(bytes_cstr(action), &config));
+    config.times = times;
+    config.skip = skip;
+    failpoint_set(point, &config);
 }
 
 unsigned failpoint_count(void) {
@@ -97,9 +97,9 @@ const char *failpoint_name(unsigned point, uint64_t *seen_out) {
     return failpoint_rows[point].name;
 }
 
-/* ---- places ---- */
+/* ---- evaluation ---- */
 
-/* The place that an operation is at; FAILPOINTS: none. */
+/* Returns the first matching failpoint, or FAILPOINTS if none matches. */
 static unsigned point_of_path(enum failpoint_operation operation, const char *path) {
     const char *slash = strrchr(path, '/');
     const char *name = slash != NULL ? slash + 1 : path;
@@ -117,20 +117,20 @@ static unsigned point_of_file(enum failpoint_operation operation, int fd) {
     return point_of_path(operation, path);
 }
 
-/* An operation comes by: counts it, and says what happens to it. */
-static struct failpoint_order point_pass(unsigned point) {
-    struct failpoint_order now = {0};
+/* Counts a hit and returns the action to apply to it. */
+static struct failpoint_config point_hit(unsigned point) {
+    struct failpoint_config now = {0};
     if (point == FAILPOINTS)
         return now;
     pthread_mutex_lock(&failpoint_state.lock);
-    struct failpoint_order *order = &failpoint_state.orders[point];
+    struct failpoint_config *config = &failpoint_state.configs[point];
     failpoint_state.seen[point]++;
-    if (order->action != FAILPOINT_OFF && order->skip > 0) {
-        order->skip--;
+    if (config->action != FAILPOINT_OFF && config->skip > 0) {
+        config->skip--;
     } else {
-        now = *order;
-        if (order->times > 0 && --order->times == 0)
-            order->action = FAILPOINT_OFF;
+        now = *config;
+        if (config->times > 0 && --config->times == 0)
+            config->action = FAILPOINT_OFF;
     }
     pthread_mutex_unlock(&failpoint_state.lock);
     return now;
@@ -144,17 +144,17 @@ static void sleep_ms(uint64_t ms) {
 
 static void wait_while_hanging(unsigned point) {
     pthread_mutex_lock(&failpoint_state.lock);
-    while (failpoint_state.orders[point].action == FAILPOINT_HANG)
+    while (failpoint_state.configs[point].action == FAILPOINT_HANG)
         pthread_cond_wait(&failpoint_state.changed, &failpoint_state.lock);
     pthread_mutex_unlock(&failpoint_state.lock);
 }
 
-static enum err point_answer(unsigned point, struct bytes *data) {
-    struct failpoint_order order = point_pass(point);
+static enum err point_apply(unsigned point, struct bytes *data) {
+    struct failpoint_config config = point_hit(point);
     size_t written = 0;
-    switch (order.action) {
+    switch (config.action) {
     case FAILPOINT_OFF: return ERR_OK;
-    case FAILPOINT_DELAY: sleep_ms(order.delay_ms); return ERR_OK;
+    case FAILPOINT_DELAY: sleep_ms(config.delay_ms); return ERR_OK;
     case FAILPOINT_HANG: wait_while_hanging(point); return ERR_OK;
     case FAILPOINT_EXIT:
         dprintf(STDERR_FILENO, "failpoint %s: the process ends here\n", failpoint_rows[point].name);
@@ -165,19 +165,19 @@ static enum err point_answer(unsigned point, struct bytes *data) {
     }
     if (data != NULL)
         data->len = written;
-    return order.action == FAILPOINT_EIO ? ERR_IO : ERR_NOSPACE;
+    return config.action == FAILPOINT_EIO ? ERR_IO : ERR_NOSPACE;
 }
 
 enum err failpoint_path(enum failpoint_operation operation, const char *path) {
-    return point_answer(point_of_path(operation, path), NULL);
+    return point_apply(point_of_path(operation, path), NULL);
 }
 
 enum err failpoint_file(enum failpoint_operation operation, int fd) {
-    return point_answer(point_of_file(operation, fd), NULL);
+    return point_apply(point_of_file(operation, fd), NULL);
 }
 
 enum err failpoint_write(int fd, struct bytes *data) {
-    return point_answer(point_of_file(FAILPOINT_WRITE, fd), data);
+    return point_apply(point_of_file(FAILPOINT_WRITE, fd), data);
 }
 
 #endif

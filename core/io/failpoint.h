@@ -1,11 +1,7 @@
-/* failpoint.h: making real disks fail on purpose, in builds for tests only (BASALT_FAILPOINTS).
+/* failpoint.h: fault injection for real files, in test builds only (BASALT_FAILPOINTS).
  *
- * A full or broken disk is hard
- * to come by at the one moment that a test is about. So such a build looks at every operation on a real file before
- * it is carried out. What the file is for is told by its name; failpoints.def lists the places. DEBUG FAILPOINT sets
- * them. The simulated disk has faults of its own (io_sim.h).
- *
- * In all other builds nothing of this exists, and what the rest of core/io calls is empty. Any thread. */
+ * Each file operation is matched against failpoints.def by operation and file name. DEBUG FAILPOINT sets the action.
+ * In other builds the hooks are empty. The simulated disk has its own fault injection (io_sim.h). Any thread. */
 #pragma once
 
 #include "core/io/io.h"
@@ -17,48 +13,47 @@ enum failpoint_operation {
     FAILPOINT_TRUNCATE,
     FAILPOINT_RENAME,
     FAILPOINT_UNLINK,
-    FAILPOINT_FSYNC_FOLDER,
+    FAILPOINT_FSYNC_DIR,
 };
 
 #if BASALT_FAILPOINTS
 
 enum failpoint_action {
     FAILPOINT_OFF,
-    FAILPOINT_EIO,    /* nothing is done, and the answer is ERR_IO */
-    FAILPOINT_ENOSPC, /* nothing is done, and the answer is ERR_NOSPACE */
-    FAILPOINT_SHORT,  /* of a write, the first half; then ERR_NOSPACE */
-    FAILPOINT_DELAY,  /* it is done later */
-    FAILPOINT_EXIT, /* the process ends before it, with status FAILPOINT_EXIT_STATUS, as if it were killed there */
-    FAILPOINT_HANG, /* it blocks until the failpoint is set to another action */
+    FAILPOINT_EIO,    /* fail with ERR_IO */
+    FAILPOINT_ENOSPC, /* fail with ERR_NOSPACE */
+    FAILPOINT_SHORT,  /* write half of the data, then fail with ERR_NOSPACE */
+    FAILPOINT_DELAY,  /* sleep, then perform the operation */
+    FAILPOINT_EXIT,   /* _exit(FAILPOINT_EXIT_STATUS) before the operation */
+    FAILPOINT_HANG,   /* block until another action is set */
 };
 
 enum { FAILPOINT_EXIT_STATUS = 86 };
 
-struct failpoint_order {
+struct failpoint_config {
     enum failpoint_action action;
-    uint64_t delay_ms; /* of FAILPOINT_DELAY */
-    uint64_t times;    /* so many operations are hit; 0: all */
-    uint64_t skip;     /* after so many have passed */
+    uint64_t delay_ms; /* FAILPOINT_DELAY only */
+    uint64_t times;    /* operations to affect; 0: unlimited */
+    uint64_t skip;     /* operations to let through first */
 };
 
-/* What a place's name and an action's word ("delay=MS" for a delay) mean; false: nothing. */
+/* Parse a failpoint name and an action (such as "eio" or "delay=MS"). Return false if it is unknown. */
 bool failpoint_find(struct bytes name, unsigned *point_out);
-bool failpoint_parse(struct bytes action, struct failpoint_order *order_out);
+bool failpoint_parse(struct bytes action, struct failpoint_config *config_out);
 
-/* Replaces what was ordered for the place. */
-void failpoint_set(unsigned point, const struct failpoint_order *order);
+/* Replaces the failpoint's configuration. */
+void failpoint_set(unsigned point, const struct failpoint_config *config);
 
-/* Obeys the variable BASALT_FAILPOINT, which holds a place, an action and perhaps the two numbers: for what happens
- * before anybody can be asked. Once, at the start. */
+/* Applies the environment variable BASALT_FAILPOINT="NAME ACTION [TIMES [SKIP]]", for faults during start-up. Call
+ * once. Aborts on a malformed value. */
 void failpoint_read_environment(void);
 
-/* The place's name, and how many operations have come by since the start. Places count from 0 to failpoint_count() -
- * 1. */
+/* Enumerate failpoints 0 to failpoint_count() - 1. *seen_out receives the number of hits since start-up. */
 unsigned failpoint_count(void);
 const char *failpoint_name(unsigned point, uint64_t *seen_out);
 
-/* To be asked before an operation; anything but ERR_OK is its answer. failpoint_write leaves in `data` what is to be
- * written all the same. */
+/* Call before an operation; a result other than ERR_OK is the error that it must report. failpoint_write shortens
+ * `data` to the part that must still be written. */
 enum err failpoint_path(enum failpoint_operation operation, const char *path);
 enum err failpoint_file(enum failpoint_operation operation, int fd);
 enum err failpoint_write(int fd, struct bytes *data);

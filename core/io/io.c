@@ -1,14 +1,11 @@
-/* io.c: the door itself: picks a backend and forwards to it; clocks and the rests of short sends, which all share.
+/* io.c: backend selection and forwarding, plus the code that backends share: clocks and short sends.
  *
- * A backend is a table of operations behind the first field of struct io, so that one program holds io_uring, epoll and
- * the simulation side by side: tests run each behaviour on all three, and a server falls back at start without being
- * built twice. The price is one indirect call per operation, a few nanoseconds beside a system call's thousands.
+ * A backend is a vtable, so one binary contains io_uring, epoll and the simulator and can fall back at start-up.
+ *   I1  stream->backend is the io that the stream was started on, until on_closed.
+ *   I2  IO_STREAM_BUSY is set exactly while `rest` is allocated; unsent_bytes counts its bytes not yet sent.
  *
- * I1. stream->backend is the io that the stream was started on, until on_closed.
- * I2. IO_STREAM_BUSY is set exactly while `rest` holds a block, and unsent_bytes is then what is still to go of it.
- *
- * The wall clock is derived from the monotonic one between two real readings at most 50 ms apart: one clock call a turn
- * instead of two, and a step of the system's clock still shows at once by any human measure. */
+ * The wall clock is read every 50 ms and extrapolated from the monotonic clock in between, which saves one clock
+ * call per iteration. */
 #include "core/io/io_backend.h"
 
 #include "core/base/mem.h"
@@ -40,7 +37,7 @@ void io__set_why(const struct io_options *options, const char *format, ...) {
 void io__init(struct io *io, const struct io_ops *ops) {
     io->ops = ops;
     io->pool = NULL;
-    io->turn = 1;
+    io->iteration = 1;
     io->syscalls = 0;
     io->now_ns = io->wall_ms = io->wall_read_ns = io->wall_read_ms = 0;
 }
@@ -98,8 +95,7 @@ int64_t io__monotonic_ns(void) {
 }
 
 bool io__process_cpus(cpu_set_t *cpus) {
-    return sched_getaffinity(getpid(), sizeof *cpus, cpus) ==
-           0; /* the process's first thread is pinned to none */
+    return sched_getaffinity(getpid(), sizeof *cpus, cpus) == 0; /* the main thread is never pinned */
 }
 
 void io__update_clock(struct io *io) {
@@ -130,7 +126,7 @@ uint64_t io_syscalls(const struct io *io) {
     return io->syscalls;
 }
 
-/* ---- the turn ---- */
+/* ---- event loop ---- */
 
 static unsigned reap_files(struct io *io) {
     return io->pool ? io_pool_reap(io->pool) : 0;
@@ -196,15 +192,15 @@ static bool stream_is_free(const struct io_stream *stream) {
 }
 
 bool io_stream_can_send(const struct io_stream *stream) {
-    return stream_is_free(stream) && stream->sent_turn != stream->backend->turn;
+    return stream_is_free(stream) && stream->sent_iteration != stream->backend->iteration;
 }
 
 bool io_stream_has_sent(const struct io_stream *stream) {
-    return stream_is_free(stream) && stream->sent_turn == stream->backend->turn;
+    return stream_is_free(stream) && stream->sent_iteration == stream->backend->iteration;
 }
 
 bool io_stream_is_borrowing(const struct io_stream *stream) {
-    return stream->sent_turn == stream->backend->turn;
+    return stream->sent_iteration == stream->backend->iteration;
 }
 
 bool io_stream_is_broken(const struct io_stream *stream) {
@@ -215,7 +211,7 @@ void io_stream_send(struct io *io, struct io_stream *stream, struct bytes data) 
     dcheck(stream->backend == io);
     must(data.len > 0);
     must(io_stream_can_send(stream));
-    stream->sent_turn = io->turn;
+    stream->sent_iteration = io->iteration;
     stream->sending = data;
     io->ops->stream_send(io, stream);
 }

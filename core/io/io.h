@@ -1,29 +1,24 @@
-/* io.h: the sole door to the kernel for a shard's event loop.
+/* io.h: sockets, files and clocks for a shard's event loop.
  *
- * One struct io belongs to one thread, its owner. A turn of the loop is
+ * A struct io belongs to one thread, its owner. One event loop iteration has three steps:
+ *   1. io_poll submits queued operations, optionally sleeps, and reaps completions with their received data.
+ *   2. The caller drains its inbox, so messages sent before this data arrived run before it.
+ *   3. io_dispatch calls the handlers of the reaped events.
  *
- *     io_poll()       submits what was prepared, sleeps if allowed, reaps completions and the bytes they brought
- *     (the loop takes its inbox here: everything that was sent before these bytes came in runs before them)
- *     io_dispatch()   calls the handlers of what was reaped
+ * Step 2 requires that a backend has read the data before io_poll returns, so the epoll backend calls recv there.
  *
- * Reaping and dispatching are two calls because of the order rule above: a backend must have *read* the bytes of a
- * socket before io_poll returns (the epoll backend therefore calls recv inside io_poll).
+ * Backends: io_uring, epoll (both run file operations on two threads that io_open creates) and a deterministic
+ * simulator (io_sim.h). IO_AUTO tries io_uring and falls back to epoll.
  *
- * Backends: io_uring, epoll (both run file operations on two threads that io_open creates), and
- * a seeded simulation (network, disk and clock; short reads, torn writes, lost fsyncs, stalls). io_open(IO_AUTO)
- * probes for io_uring and takes epoll where it is refused.
+ * Handlers run on the owner's thread, inside io_dispatch only, and may start, send on and close any stream. An
+ * on_data handler may call io_poll and io_dispatch, one level deep, to serve other clients during a long command.
+ * Its own data stays valid meanwhile; events it leaves undispatched follow after it returns.
  *
- * A handler of on_data may itself poll and dispatch, as often as it likes but one level deep: its own view stays valid
- * meanwhile, and what it has not dispatched follows when it returns. That is for commands that run so long that others
- * must be heard.
+ * While io_poll runs, other threads may call only functions marked "any thread". This includes a thread that runs
+ * the shard on behalf of its sleeping owner: io_poll updates the streams and the cached clocks.
  *
- * While io_poll runs, nobody else may touch the io or its streams (it copies the rests of short sends and moves the
- * cached clock), except by io_wake; that holds for whoever acts for a sleeping owner, too.
- *
- * Rules for all handlers: called on the owner's thread, inside io_dispatch only; they may start, send on and close any
- * stream. All functions are for the owner's thread unless they say otherwise. Times are nanoseconds of a monotonic
- * clock, except wall clocks, which are milliseconds since 1970.
- */
+ * Functions are for the owner's thread unless noted. Monotonic times are in nanoseconds, wall times in Unix
+ * milliseconds. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -39,39 +34,38 @@ enum io_backend { IO_AUTO, IO_URING, IO_EPOLL, IO_SIM };
 
 struct io_options {
     enum io_backend backend;
-    struct io_sim *sim; /* for IO_SIM: the simulated world that this io is a node's shard of; else NULL */
+    struct io_sim *sim; /* the simulator for IO_SIM, else NULL; borrowed */
 
-    /* Of io_uring only; 0 = default. Small values make the rare paths common, for tests. */
-    unsigned ring_entries;   /* submissions that fit in the queue; eight times as many completions */
+    /* io_uring only; 0 selects the default. Tests use small values to reach the overflow paths. */
+    unsigned ring_entries;   /* submission queue size; the completion queue is 8 times larger */
     unsigned recv_buf_count; /* provided buffers, rounded up to a power of two */
-    unsigned recv_buf_bytes; /* bytes of each */
+    unsigned recv_buf_bytes; /* size of each buffer */
     bool recv_buf_whole;     /* one receive per buffer, as on kernels before 6.12 */
 
-    char *why; /* receives why io_uring was refused, in one line ("" if it was not); may be NULL */
+    char *why; /* receives a one-line reason for a failure or fallback, else ""; may be NULL */
     size_t why_size;
 };
 
-/* Gives an io. Called on the owner's thread: io_uring binds the ring to the thread that makes it. ERR_UNSUPPORTED when
- * the wished backend is refused here (IO_AUTO falls back and succeeds). io_wake works from here on, before any poll.
- * ERR_LIMIT when the file I/O threads cannot be created; options->why then says what to do. */
+/* Creates an io; release it with io_close. Call on the owner's thread, because io_uring binds a ring to its creator.
+ * io_wake works immediately. Errors, explained in options->why: ERR_UNSUPPORTED if the requested backend is
+ * unavailable (IO_AUTO falls back instead), ERR_LIMIT if the file I/O threads cannot be created. */
 enum err io_open(const struct io_options *options, struct io **io_out) ATTR_MUST_USE;
 
-/* Takes the io. All streams and listeners must have been closed, all file operations have completed. On the owner's
- * thread. */
+/* Frees the io. All streams and listeners must be closed and all file operations complete. */
 void io_close(struct io *io);
 
 /* "io_uring", "epoll" or "sim": what INFO calls multiplexing_api. */
 const char *io_backend_name(const struct io *io);
 
-/* ---- the turn ---- */
+/* ---- event loop ---- */
 
-/* Submits prepared operations and reaps. timeout_ns: 0 = do not sleep, <0 = sleep until something happens. Returns
- * the number of events reaped (0 = timeout, a bare io_wake or a signal). After it returns, the bytes given to
- * io_stream_send in the turn before may be reused. */
+/* Submits queued operations and reaps completions. timeout_ns: 0 does not block, negative blocks indefinitely.
+ * Returns the number of events; 0 after a timeout, an io_wake or a signal. Buffers passed to io_stream_send may be
+ * reused once it returns. */
 unsigned io_poll(struct io *io, int64_t timeout_ns);
 
-/* Can the backend sleep through events? Then io_poll_many is io_poll that returns only when about `count` of them
- * have come, wakes included, or at the timeout. */
+/* io_poll_many is like io_poll, but waits for about `count` events (wake-ups included) or the timeout. Available
+ * only if io_can_poll_many returns true. */
 bool io_can_poll_many(const struct io *io);
 unsigned io_poll_many(struct io *io, int64_t timeout_ns, unsigned count);
 
@@ -81,21 +75,20 @@ void io_dispatch(struct io *io);
 /* Makes a sleeping io_poll of this io return soon. Any thread. Calls between two polls may be merged into one. */
 void io_wake(struct io *io);
 
-/* Monotonic and wall clock as of the last io_poll (cached: no system call), and read afresh. */
+/* io_now_ns and io_wall_ms return the clocks cached by the last io_poll; io_fresh_ns reads the monotonic clock. */
 int64_t io_now_ns(const struct io *io);
 int64_t io_wall_ms(const struct io *io);
 int64_t io_fresh_ns(const struct io *io);
 
-/* System calls this io made since it was opened (io_uring_enter, or epoll_wait + recv + send + accept); not those of
- * io_wake, which belong to the waker. For benches. */
+/* Number of polling and socket system calls since io_open, excluding io_wake. For benchmarks. */
 uint64_t io_syscalls(const struct io *io);
 
 /* ---- listeners ---- */
 
 struct io_listener {
-    /* Takes fd (non-blocking is not promised; hand it to io_stream_start, here or in another thread's io). */
+    /* Takes ownership of fd, which may be in blocking mode. Pass it to io_stream_start of any io. */
     void (*on_accept)(struct io_listener *listener, int fd);
-    /* accept failed (e.g. EMFILE); the backend goes on accepting after a pause of 100 ms. */
+    /* accept failed (e.g. EMFILE); the backend retries after 100 ms. May be NULL. */
     void (*on_accept_error)(struct io_listener *listener, int errno_value);
     int fd;        /* a listening socket, made by net/listener */
     void *backend; /* private to the backend */
@@ -112,11 +105,11 @@ void io_listener_stop(struct io *io, struct io_listener *listener);
 struct io_stream;
 
 struct io_stream_ops {
-    /* Bytes came in; the view is valid during the call only. May be called several times a turn for one stream. */
+    /* Delivers received data, valid during the call only. May be called several times per iteration. */
     void (*on_data)(struct io_stream *stream, struct bytes data);
-    /* A hint that these bytes will soon come by on_data, mostly in the same turn, so that the memory they need can be
-     * fetched; the view is valid during the call only. Not every backend gives it. May be NULL. */
-    void (*on_soon)(struct io_stream *stream, struct bytes data);
+    /* Prefetch hint: on_data will deliver this data soon, usually in the same iteration. `data` is valid during the
+     * call only. Only io_uring calls it. May be NULL. */
+    void (*on_lookahead)(struct io_stream *stream, struct bytes data);
     /* The input has ended: the peer closed (ERR_CLOSED) or the socket failed. Called at most once, after on_data for
      * everything the socket received, even if a send failed earlier. Sending still works unless io_stream_is_broken
      * (a client may half-close and then read its replies). The owner must eventually call io_stream_close. */
@@ -128,16 +121,16 @@ struct io_stream_ops {
     void (*on_closed)(struct io_stream *stream);
 };
 
-/* Embedded in the connection that owns it. All fields but ops are the backend's. */
+/* Embedded in its connection. All fields except ops belong to the backend. */
 struct io_stream {
     const struct io_stream_ops *ops;
     int fd;
     uint32_t backend_slot;
     uint32_t flags;
-    size_t unsent_bytes;  /* bytes of a short send that the backend still holds; readable by the owner */
-    uint64_t sent_turn;   /* the turn of the last io_stream_send */
-    struct bytes sending; /* what that send was given */
-    char *rest; /* the block with what a short send left over: its last unsent_bytes are still to go */
+    size_t unsent_bytes;     /* bytes of a short send that the backend still holds; readable by the owner */
+    uint64_t sent_iteration; /* iteration of the last io_stream_send */
+    struct bytes sending;    /* data of that send */
+    char *rest;              /* remainder of a short send; its last unsent_bytes are pending */
     size_t rest_bytes;
     struct io *backend;
     struct link link; /* the backend's list */
@@ -148,15 +141,16 @@ struct io_stream {
 enum err io_stream_start(struct io *io, struct io_stream *stream, const struct io_stream_ops *ops,
                          int fd) ATTR_MUST_USE;
 
-/* Stops and resumes receiving (back-pressure). Bytes that the backend took from the socket before the pause reached
- * it are still delivered, in this turn or the next. A paused stream does not notice its peer's end. Idempotent. */
+/* Stop and resume receiving (back-pressure). Data already read is still delivered, in this iteration or the next. A
+ * paused stream does not detect a disconnect. Idempotent. */
 void io_stream_pause(struct io *io, struct io_stream *stream);
 void io_stream_resume(struct io *io, struct io_stream *stream);
 
-/* True when io_stream_send may be called: no send of this stream is under way and none was made this turn. */
+/* True if io_stream_send is allowed: the stream is usable, has no send in flight and has not sent in this iteration. */
 bool io_stream_can_send(const struct io_stream *stream);
 
-/* True when nothing but another send of this turn is in the way: no on_drained follows, and the next turn will do. */
+/* True if only the limit of one send per iteration prevents sending. Retry in the next iteration; do not wait for
+ * on_drained. */
 bool io_stream_has_sent(const struct io_stream *stream);
 
 /* True from io_stream_send until the next io_poll returns: its bytes must stay valid. */
@@ -165,19 +159,17 @@ bool io_stream_is_borrowing(const struct io_stream *stream);
 /* True once the socket has failed: nothing can be sent any more. */
 bool io_stream_is_broken(const struct io_stream *stream);
 
-/* Prepares one send of at least one byte; at most one per stream and turn, and only while io_stream_can_send. Borrows
- * `data` until the next io_poll returns. What the socket does not take at once the backend copies aside and sends by
- * itself; on_drained follows in that case, and after an error. */
+/* Queues a non-empty send. Requires io_stream_can_send. Borrows `data` until the next io_poll returns. After a short
+ * send the backend copies the remainder, sends it and calls on_drained. on_drained is also called after an error. */
 void io_stream_send(struct io *io, struct io_stream *stream, struct bytes data);
 
-/* Sends at once what the socket takes, at most `data`, and returns how much that was: for output so large that its
- * memory had better be reused while it is in the cache. May be called whenever io_stream_can_send; the rest is the
- * caller's to send in the usual way. 0 also when the socket has failed, which the next usual send will tell, and in a
- * simulation. */
+/* Sends immediately without blocking, so that a large output buffer can be reused while it is in the CPU cache.
+ * Requires io_stream_can_send. Returns the bytes sent; the caller sends the remainder with io_stream_send. Returns 0
+ * in the simulator and on an error, which the next io_stream_send reports. */
 size_t io_stream_send_now(struct io *io, struct io_stream *stream, struct bytes data);
 
-/* Closes: a send prepared before it in the same turn still goes out (as far as the socket takes it at once), then the
- * socket is shut and closed; on_closed follows in a later dispatch. */
+/* Closes the socket. A send queued earlier in this iteration is attempted once, without blocking. on_closed follows
+ * in a later dispatch. */
 void io_stream_close(struct io *io, struct io_stream *stream);
 
 /* ---- files ---- */
@@ -185,7 +177,7 @@ void io_stream_close(struct io *io, struct io_stream *stream);
 enum io_file_kind {
     IO_FILE_WRITE,       /* write all bytes at offset; partial writes are continued by the backend */
     IO_FILE_FSYNC,       /* fdatasync */
-    IO_FILE_WRITE_FSYNC, /* the write, and after it succeeded the fdatasync: one completion */
+    IO_FILE_WRITE_FSYNC, /* write, then fdatasync if it succeeded; one completion */
 };
 
 /* Each queue has its own thread, so the AOF never waits behind a snapshot. */
@@ -197,19 +189,19 @@ struct io_file_op {
     int fd;
     uint64_t offset;
     struct bytes data; /* borrowed until on_done */
-    /* IO_FILE_FSYNC: nobody will read the file soon, so its pages are given back afterwards. */
+    /* IO_FILE_FSYNC: drop the file from the page cache afterwards. */
     bool drops_cache;
-    /* err ERR_OK, or the fault of the write or of the fsync; `written` counts bytes that reached the file. */
+    /* `result` is ERR_OK or the write or fsync error; `written` counts the bytes that reached the file. */
     void (*on_done)(struct io_file_op *op, enum err result, size_t written);
     bool fsync_failed; /* tells which half of WRITE_FSYNC failed */
 
-    /* The backend's. */
+    /* Private to the backend. */
     size_t done_bytes;
     enum err result;
     struct link link;
 };
 
-/* Starts the operation; on_done follows in a later dispatch. Several may be under way, and they may run and complete
+/* Starts the operation; on_done follows in a later dispatch. Several may be in flight, and they may run and complete
  * in any order: only the two halves of IO_FILE_WRITE_FSYNC are ordered. Borrows op until on_done. */
 void io_file_submit(struct io *io, struct io_file_op *op);
 
@@ -220,20 +212,20 @@ int64_t io_file_busy_ns(const struct io *io, enum io_file_queue queue);
 void io_file_block_begin(struct io *io);
 void io_file_block_end(struct io *io);
 
-/* Yields the CPU to the thread that carries out what was submitted:
- * with one processor for both, an fsync would else wait until all of the turn's replies are sent. May be called in
- * the middle of a turn, before its first io_stream_send. `waiter_count` replies wait for the disk; if they are many
- * beside those that this turn sends, that thread may have the processor between the sends, too. */
+/* Yields the CPU to the file I/O thread; if both share a CPU, an fsync would otherwise wait until all replies of
+ * this iteration are sent. Call before the iteration's first io_stream_send. `waiter_count` is the number of replies
+ * waiting for the disk; if it is large relative to the sends, they are submitted in small batches so that the file
+ * I/O thread can run in between. */
 void io_file_begin(struct io *io, uint64_t waiter_count);
 
 /* ---- synchronous files: start-up, manifest, recovery (real or simulated disk) ---- */
 
 struct io_fs;
 
-/* The real file system, or the one of a simulated node. */
+/* Returns the real file system, a static object that any thread may use. See also io_sim_fs. */
 struct io_fs *io_fs_real(void);
 
-/* Each returns a fault; paths are NUL-terminated. Descriptors are those of io_file_op. */
+/* Blocking equivalents of the POSIX calls, with errno mapped to enum err. The descriptors work with io_file_op. */
 enum err io_fs_open(struct io_fs *fs, const char *path, int flags, mode_t mode, int *fd_out) ATTR_MUST_USE;
 enum err io_fs_close(struct io_fs *fs, int fd);
 enum err io_fs_size(struct io_fs *fs, int fd, uint64_t *bytes_out) ATTR_MUST_USE;
@@ -248,7 +240,7 @@ void io_fs_write_back(struct io_fs *fs, const char *path);
 enum err io_fs_truncate(struct io_fs *fs, int fd, uint64_t bytes) ATTR_MUST_USE;
 enum err io_fs_rename(struct io_fs *fs, const char *from, const char *to) ATTR_MUST_USE;
 enum err io_fs_unlink(struct io_fs *fs, const char *path) ATTR_MUST_USE;
-enum err io_fs_mkdir(struct io_fs *fs, const char *path) ATTR_MUST_USE; /* ERR_EXISTS if it is there */
+enum err io_fs_mkdir(struct io_fs *fs, const char *path) ATTR_MUST_USE; /* ERR_EXISTS if it exists */
 enum err io_fs_sync_dir(struct io_fs *fs, const char *path) ATTR_MUST_USE;
 /* Calls `each` with the name of every entry of the directory but "." and "..". */
 enum err io_fs_list(struct io_fs *fs, const char *path, void (*each)(void *ctx, const char *name),

@@ -1,20 +1,18 @@
-/* io_epoll.c: the backend for places without io_uring: containers whose seccomp profile forbids it, older kernels.
+/* io_epoll.c: the fallback backend, for older kernels and containers that forbid io_uring.
  *
- * It keeps the promises of io.h in their order: io_poll first sends what the turn prepared, then waits, then *reads*
- * the sockets that are ready into an arena and accepts connections, and io_dispatch hands all of that out. Readiness
- * is level-triggered, so what does not fit in this turn (one recv of at most 64 KiB per stream, one arena for all) is
- * reported again in the next one, behind the others: no stream starves another.
+ * io_poll performs the queued sends, waits, then reads ready sockets into an arena and accepts connections. Each
+ * stream gets one recv of up to 64 KiB per iteration. Readiness is level-triggered, so the remainder is reported
+ * again and no stream starves.
  *
- * A descriptor is registered for input while its stream wants bytes and for output only while a short send has a
- * rest. One that wants neither is taken out of the set: epoll reports errors and hang-ups even to those who asked for
- * nothing, and a paused stream whose peer is gone would keep the loop awake for ever.
+ * A descriptor is registered for input while its stream is reading, and for output during a short send. Otherwise it
+ * is removed from the set: epoll always reports errors and hang-ups, so a paused, disconnected stream would make the
+ * loop spin.
  *
- * Waking: an eventfd, edge-triggered, never read: each write is a new edge.
- *
- * I1. A stream is on `sends` from io_stream_send to the next poll, on `closes` from then (or from io_stream_close)
- *     until its socket is closed.
- * I2. WATCH_IN and WATCH_OUT say what the kernel's set holds; none of them set means the descriptor is not in it.
- * I3. epoll_event.data is an aligned address plus a tag in its low bits. */
+ * io_wake writes to an edge-triggered eventfd, which is never read.
+ *   I1  A stream is on `sends` from io_stream_send to the next poll. A closing stream is then on `closes` until its
+ *       socket is closed.
+ *   I2  WATCH_IN and WATCH_OUT mirror the epoll set; with neither, the descriptor is not registered.
+ *   I3  epoll_event.data is an aligned pointer with a tag in its low bits. */
 #include "core/io/io_backend.h"
 #include "core/io/io_reaped.h"
 
@@ -27,11 +25,11 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define EVENTS_PER_TURN  512
+#define EVENTS_PER_POLL  512
 #define ARENA_BYTES      ((size_t)2 << 20)
 #define RECV_BYTES       ((size_t)64 << 10)
-#define RECV_BYTES_MIN   ((size_t)16 << 10) /* less room than this waits for the next turn */
-#define ACCEPTS_PER_TURN 256
+#define RECV_BYTES_MIN   ((size_t)16 << 10) /* with less arena space, read in the next iteration */
+#define ACCEPTS_PER_POLL 256
 
 enum { TAG_STREAM = 0, TAG_LISTENER = 1, TAG_WAKE = 2, TAG_MASK = 3 };
 
@@ -50,14 +48,14 @@ struct epoll {
     struct link closes;
     struct link listeners;
     struct io_reaped reaped;
-    struct epoll_event events[EVENTS_PER_TURN];
+    struct epoll_event events[EVENTS_PER_POLL];
 };
 
 static struct epoll *epoll_of(struct io *io) {
     return CONTAINER_OF(io, struct epoll, base);
 }
 
-/* ---- the kernel's set ---- */
+/* ---- epoll registration ---- */
 
 static int control(struct epoll *e, int op, int fd, uint32_t events, void *object, unsigned tag) {
     struct epoll_event event = {.events = events, .data.u64 = (uint64_t)(uintptr_t)object | tag};
@@ -65,22 +63,22 @@ static int control(struct epoll *e, int op, int fd, uint32_t events, void *objec
     return epoll_ctl(e->epoll_fd, op, fd, &event);
 }
 
-/* Registers the stream for what it wants now. */
+/* Updates the stream's registration to match its flags. */
 static bool watch(struct epoll *e, struct io_stream *stream) {
-    uint32_t wish = 0;
+    uint32_t wanted = 0;
     if (!(stream->flags & (IO_STREAM_PAUSED | IO_STREAM_ENDED | IO_STREAM_CLOSING)))
-        wish |= IO_STREAM_WATCH_IN;
+        wanted |= IO_STREAM_WATCH_IN;
     if ((stream->flags & (IO_STREAM_BUSY | IO_STREAM_BROKEN | IO_STREAM_CLOSING)) == IO_STREAM_BUSY)
-        wish |= IO_STREAM_WATCH_OUT;
+        wanted |= IO_STREAM_WATCH_OUT;
     uint32_t have = stream->flags & (IO_STREAM_WATCH_IN | IO_STREAM_WATCH_OUT);
-    if (wish == have)
+    if (wanted == have)
         return true;
-    uint32_t events = (wish & IO_STREAM_WATCH_IN ? (uint32_t)EPOLLIN : 0) |
-                      (wish & IO_STREAM_WATCH_OUT ? (uint32_t)EPOLLOUT : 0);
-    int op = !have ? EPOLL_CTL_ADD : wish ? EPOLL_CTL_MOD : EPOLL_CTL_DEL;
+    uint32_t events = (wanted & IO_STREAM_WATCH_IN ? (uint32_t)EPOLLIN : 0) |
+                      (wanted & IO_STREAM_WATCH_OUT ? (uint32_t)EPOLLOUT : 0);
+    int op = !have ? EPOLL_CTL_ADD : wanted ? EPOLL_CTL_MOD : EPOLL_CTL_DEL;
     if (control(e, op, stream->fd, events, stream, TAG_STREAM) < 0)
         return false;
-    stream->flags = (stream->flags & ~have) | wish; /* I2 */
+    stream->flags = (stream->flags & ~have) | wanted; /* I2 */
     return true;
 }
 
@@ -111,14 +109,14 @@ static void fail_send(struct epoll *e, struct io_stream *stream) {
         fail_stream(e, stream, errno);
 }
 
-/* Sends as much of `data` as the socket takes at once. Gives the bytes taken, or -errno. */
+/* Sends without blocking. Returns the bytes sent, or -errno. */
 static ssize_t send_now(struct epoll *e, const struct io_stream *stream, struct bytes data) {
     size_t sent = 0;
     while (sent < data.len) {
         size_t left = data.len - sent;
-        size_t piece = left < IO_TRANSFER_BYTES_MAX ? left : IO_TRANSFER_BYTES_MAX;
+        size_t chunk = left < IO_TRANSFER_BYTES_MAX ? left : IO_TRANSFER_BYTES_MAX;
         e->base.syscalls++;
-        ssize_t n = send(stream->fd, data.ptr + sent, piece, MSG_DONTWAIT | MSG_NOSIGNAL);
+        ssize_t n = send(stream->fd, data.ptr + sent, chunk, MSG_DONTWAIT | MSG_NOSIGNAL);
         if (n < 0 && errno == EINTR)
             continue;
         if (n < 0 && errno != EAGAIN)
@@ -126,7 +124,7 @@ static ssize_t send_now(struct epoll *e, const struct io_stream *stream, struct 
         if (n < 0)
             break;
         sent += (size_t)n;
-        if ((size_t)n < piece)
+        if ((size_t)n < chunk)
             break;
     }
     return (ssize_t)sent;
@@ -178,16 +176,16 @@ static void close_streams(struct epoll *e) {
 /* ---- receiving ---- */
 
 static void receive(struct epoll *e, struct io_stream *stream) {
-    size_t room;
-    char *to = io_reaped__room(&e->reaped, &room);
-    if (room < RECV_BYTES_MIN)
+    size_t space;
+    char *to = io_reaped__free_space(&e->reaped, &space);
+    if (space < RECV_BYTES_MIN)
         return;
     e->base.syscalls++;
-    ssize_t n = recv(stream->fd, to, room < RECV_BYTES ? room : RECV_BYTES, MSG_DONTWAIT);
+    ssize_t n = recv(stream->fd, to, space < RECV_BYTES ? space : RECV_BYTES, MSG_DONTWAIT);
     if (n > 0) {
         io_reaped__data(&e->reaped, stream, (size_t)n);
     } else if (n == 0) {
-        /* A rest may still be sent: the peer may have shut only its own direction. */
+        /* Keep sending after a half-close. */
         stream->flags |= IO_STREAM_ENDED;
         (void)watch(e, stream);
         stream->flags &= ~(uint32_t)IO_STREAM_ENDED;
@@ -198,10 +196,10 @@ static void receive(struct epoll *e, struct io_stream *stream) {
 }
 
 static void handle_stream(struct epoll *e, struct io_stream *stream, uint32_t events) {
-    const uint32_t trouble = EPOLLERR | EPOLLHUP;
-    if ((stream->flags & IO_STREAM_WATCH_OUT) && (events & (EPOLLOUT | trouble)))
+    const uint32_t error_events = EPOLLERR | EPOLLHUP;
+    if ((stream->flags & IO_STREAM_WATCH_OUT) && (events & (EPOLLOUT | error_events)))
         send_rest(e, stream);
-    if ((stream->flags & IO_STREAM_WATCH_IN) && (events & (EPOLLIN | trouble)))
+    if ((stream->flags & IO_STREAM_WATCH_IN) && (events & (EPOLLIN | error_events)))
         receive(e, stream);
 }
 
@@ -212,7 +210,7 @@ static bool is_transient(int error) {
 }
 
 static void accept_all(struct epoll *e, struct epoll_listener *l) {
-    for (unsigned i = 0; i < ACCEPTS_PER_TURN; i++) {
+    for (unsigned i = 0; i < ACCEPTS_PER_POLL; i++) {
         e->base.syscalls++;
         int fd = accept4(l->listener->fd, NULL, NULL, SOCK_CLOEXEC);
         if (fd >= 0) {
@@ -235,7 +233,7 @@ static enum err watch_listener(struct epoll *e, struct epoll_listener *l) {
     return ERR_OK;
 }
 
-/* Re-arms listeners whose pause is over; shortens the timeout to the next such moment. */
+/* Re-arms listeners whose back-off has ended and shortens the timeout to the next retry. */
 static void retry_accepts(struct epoll *e, int64_t *timeout_ns) {
     if (e->retry_count == 0)
         return;
@@ -285,13 +283,13 @@ static void epoll_listener_stop(struct io *io, struct io_listener *listener) {
         e->retry_count--;
     else
         (void)control(e, EPOLL_CTL_DEL, listener->fd, 0, NULL, 0);
-    io_reaped__forget_listener(&e->reaped, listener, close_descriptor, NULL);
+    io_reaped__cancel_listener(&e->reaped, listener, close_descriptor, NULL);
     link_remove(&l->link);
     mem_free(l);
     listener->backend = NULL;
 }
 
-/* ---- the turn ---- */
+/* ---- event loop ---- */
 
 static int timeout_to_ms(int64_t timeout_ns) {
     if (timeout_ns < 0)
@@ -302,14 +300,14 @@ static int timeout_to_ms(int64_t timeout_ns) {
 
 static unsigned epoll_poll(struct io *io, int64_t timeout_ns) {
     struct epoll *e = epoll_of(io);
-    io->turn++;
+    io->iteration++;
     send_prepared(e);
     close_streams(e);
     retry_accepts(e, &timeout_ns);
     if (io_reaped__waiting(&e->reaped) > 0)
         timeout_ns = 0;
     io->syscalls++;
-    int count = epoll_wait(e->epoll_fd, e->events, EVENTS_PER_TURN, timeout_to_ms(timeout_ns));
+    int count = epoll_wait(e->epoll_fd, e->events, EVENTS_PER_POLL, timeout_to_ms(timeout_ns));
     must(count >= 0 || errno == EINTR);
     for (int i = 0; i < count; i++) {
         uint64_t data = e->events[i].data.u64;
@@ -359,7 +357,7 @@ static void epoll_stream_send(struct io *io, struct io_stream *stream) {
 }
 
 static void epoll_stream_close(struct io *io, struct io_stream *stream) {
-    /* With a send prepared, the stream moves on when that has been made. */
+    /* If a send is queued, send_prepared moves the stream to `closes`. */
     if (!link_is_linked(&stream->link))
         link_push_back(&epoll_of(io)->closes, &stream->link);
 }

@@ -1,9 +1,7 @@
-/* io_fs.c: synchronous files: the calls of io.h forwarded to a table, and the table of the real file system.
+/* io_fs.c: synchronous file operations: vtable forwarding and the real file system.
  *
- * Start-up, recovery and the manifest are written as plain sequential code; only the data path is asynchronous. Putting
- * them behind a table costs nothing there and lets the same recovery code run over a simulated disk that loses power.
- * The real functions continue short reads and writes and repeat interrupted calls, so that callers see all or a
- * fault. */
+ * The vtable lets start-up and recovery run unchanged on the simulated disk. The real implementation continues short
+ * transfers and retries them on EINTR. */
 #include "core/io/failpoint.h"
 #include "core/io/io_fs_ops.h"
 
@@ -14,24 +12,24 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-static enum err fault(void) {
+static enum err last_error(void) {
     return err_from_errno(errno);
 }
 
 static enum err real_open(struct io_fs *fs, const char *path, int flags, mode_t mode, int *fd_out) {
     (void)fs;
-    enum err planned = (flags & O_ACCMODE) == O_RDONLY ? ERR_OK : failpoint_path(FAILPOINT_OPEN, path);
+    enum err injected = (flags & O_ACCMODE) == O_RDONLY ? ERR_OK : failpoint_path(FAILPOINT_OPEN, path);
     *fd_out = -1;
-    if (planned != ERR_OK)
-        return planned;
+    if (injected != ERR_OK)
+        return injected;
     *fd_out = open(path, flags | O_CLOEXEC, mode);
-    return *fd_out < 0 ? fault() : ERR_OK;
+    return *fd_out < 0 ? last_error() : ERR_OK;
 }
 
 static enum err real_close(struct io_fs *fs, int fd) {
     (void)fs;
     /* On Linux the descriptor is gone whatever close returns; an interrupted one must not be closed twice. */
-    return close(fd) < 0 && errno != EINTR ? fault() : ERR_OK;
+    return close(fd) < 0 && errno != EINTR ? last_error() : ERR_OK;
 }
 
 static enum err real_size(struct io_fs *fs, int fd, uint64_t *bytes_out) {
@@ -39,7 +37,7 @@ static enum err real_size(struct io_fs *fs, int fd, uint64_t *bytes_out) {
     struct stat st;
     *bytes_out = 0;
     if (fstat(fd, &st) < 0)
-        return fault();
+        return last_error();
     *bytes_out = (uint64_t)st.st_size;
     return ERR_OK;
 }
@@ -53,7 +51,7 @@ static enum err real_read(struct io_fs *fs, int fd, void *to, size_t len, uint64
             continue;
         if (n < 0) {
             *read_out = done;
-            return fault();
+            return last_error();
         }
         if (n == 0)
             break;
@@ -65,71 +63,71 @@ static enum err real_read(struct io_fs *fs, int fd, void *to, size_t len, uint64
 
 static enum err real_write(struct io_fs *fs, int fd, struct bytes data, uint64_t offset) {
     (void)fs;
-    enum err planned = failpoint_write(fd, &data);
+    enum err injected = failpoint_write(fd, &data);
     size_t done = 0;
     while (done < data.len) {
         ssize_t n = pwrite(fd, data.ptr + done, data.len - done, (off_t)(offset + done));
         if (n < 0 && errno == EINTR)
             continue;
         if (n < 0)
-            return fault();
+            return last_error();
         if (n == 0)
             return ERR_IO;
         done += (size_t)n;
     }
-    return planned;
+    return injected;
 }
 
 static enum err real_fsync(struct io_fs *fs, int fd) {
     (void)fs;
-    enum err planned = failpoint_file(FAILPOINT_FSYNC, fd);
-    if (planned != ERR_OK)
-        return planned;
-    return fdatasync(fd) < 0 ? fault() : ERR_OK;
+    enum err injected = failpoint_file(FAILPOINT_FSYNC, fd);
+    if (injected != ERR_OK)
+        return injected;
+    return fdatasync(fd) < 0 ? last_error() : ERR_OK;
 }
 
 static enum err real_truncate(struct io_fs *fs, int fd, uint64_t bytes) {
     (void)fs;
-    enum err planned = failpoint_file(FAILPOINT_TRUNCATE, fd);
-    if (planned != ERR_OK)
-        return planned;
+    enum err injected = failpoint_file(FAILPOINT_TRUNCATE, fd);
+    if (injected != ERR_OK)
+        return injected;
     while (ftruncate(fd, (off_t)bytes) < 0) {
         if (errno != EINTR)
-            return fault();
+            return last_error();
     }
     return ERR_OK;
 }
 
 static enum err real_rename(struct io_fs *fs, const char *from, const char *to) {
     (void)fs;
-    enum err planned = failpoint_path(FAILPOINT_RENAME, from);
-    if (planned != ERR_OK)
-        return planned;
-    return rename(from, to) < 0 ? fault() : ERR_OK;
+    enum err injected = failpoint_path(FAILPOINT_RENAME, from);
+    if (injected != ERR_OK)
+        return injected;
+    return rename(from, to) < 0 ? last_error() : ERR_OK;
 }
 
 static enum err real_unlink(struct io_fs *fs, const char *path) {
     (void)fs;
-    enum err planned = failpoint_path(FAILPOINT_UNLINK, path);
-    if (planned != ERR_OK)
-        return planned;
-    return unlink(path) < 0 ? fault() : ERR_OK;
+    enum err injected = failpoint_path(FAILPOINT_UNLINK, path);
+    if (injected != ERR_OK)
+        return injected;
+    return unlink(path) < 0 ? last_error() : ERR_OK;
 }
 
 static enum err real_mkdir(struct io_fs *fs, const char *path) {
     (void)fs;
-    return mkdir(path, 0755) < 0 ? fault() : ERR_OK;
+    return mkdir(path, 0755) < 0 ? last_error() : ERR_OK;
 }
 
 static enum err real_sync_dir(struct io_fs *fs, const char *path) {
     (void)fs;
-    enum err planned = failpoint_path(FAILPOINT_FSYNC_FOLDER, path);
-    if (planned != ERR_OK)
-        return planned;
+    enum err injected = failpoint_path(FAILPOINT_FSYNC_DIR, path);
+    if (injected != ERR_OK)
+        return injected;
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0)
-        return fault();
-    enum err e = fsync(fd) < 0 ? fault() : ERR_OK;
+        return last_error();
+    enum err e = fsync(fd) < 0 ? last_error() : ERR_OK;
     close(fd);
     return e;
 }
@@ -139,13 +137,13 @@ static enum err real_list(struct io_fs *fs, const char *path, void (*each)(void 
     (void)fs;
     DIR *dir = opendir(path);
     if (!dir)
-        return fault();
+        return last_error();
     enum err e = ERR_OK;
     for (;;) {
         errno = 0;
         const struct dirent *entry = readdir(dir);
         if (!entry) {
-            e = errno ? fault() : ERR_OK;
+            e = errno ? last_error() : ERR_OK;
             break;
         }
         if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)

@@ -1,5 +1,4 @@
-/* io_fs_ops.h: the table behind struct io_fs. Private to this folder: io_fs.c forwards to it, io_sim_disk.c fills
- * one. */
+/* io_fs_ops.h: the vtable of struct io_fs, implemented by io_fs.c and io_sim_disk.c. Private to this directory. */
 #pragma once
 
 #include "core/io/io.h"

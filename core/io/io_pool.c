@@ -43,8 +43,8 @@ static enum err write_all(struct io_file_op *op) {
     enum err injected = failpoint_write(op->fd, &data);
     while (op->done_bytes < data.len) {
         size_t left = data.len - op->done_bytes;
-        size_t piece = left < IO_TRANSFER_BYTES_MAX ? left : IO_TRANSFER_BYTES_MAX;
-        ssize_t n = pwrite(op->fd, data.ptr + op->done_bytes, piece, (off_t)(op->offset + op->done_bytes));
+        size_t chunk = left < IO_TRANSFER_BYTES_MAX ? left : IO_TRANSFER_BYTES_MAX;
+        ssize_t n = pwrite(op->fd, data.ptr + op->done_bytes, chunk, (off_t)(op->offset + op->done_bytes));
         if (n <= 0)
             return n < 0 ? err_from_errno(errno) : ERR_IO;
         op->done_bytes += (size_t)n;

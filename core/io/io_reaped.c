@@ -1,15 +1,14 @@
-/* io_reaped.c: the list behind io_reaped.h.
+/* io_reaped.c: queues reaped events and dispatches them.
  *
- * A handler may close any stream and stop any listener, also ones with events further down the list. So the rules of
- * io.h ("no on_data after on_end", "only on_closed after io_stream_close") are checked here when an event is
- * dispatched, not when it is reaped. A stream lives until its on_closed, which is reaped in a later poll than the
- * close, so behind all of its other events. */
+ * A handler may close a stream or stop a listener that still has queued events. The rules of io.h (no on_data after
+ * on_end, only on_closed after io_stream_close) are therefore checked at dispatch. on_closed is reaped in a later
+ * poll than the close, so it is always a stream's last event. */
 #include "core/io/io_reaped.h"
 
 #include "core/base/mem.h"
 
 enum io_reaped_kind {
-    REAPED_NOTHING, /* forgotten */
+    REAPED_NOTHING, /* cancelled */
     REAPED_DATA,
     REAPED_END,
     REAPED_DRAINED,
@@ -79,7 +78,7 @@ void io_reaped__file(struct io_reaped *r, struct io_file_op *op) {
     push(r, REAPED_FILE, op);
 }
 
-void io_reaped__forget_listener(struct io_reaped *r, const struct io_listener *listener,
+void io_reaped__cancel_listener(struct io_reaped *r, const struct io_listener *listener,
                                 void (*close_fd)(void *ctx, int fd), void *ctx) {
     for (size_t i = r->next; i < r->count; i++) {
         struct io_reaped_event *event = &r->events[i];
@@ -134,14 +133,14 @@ static void dispatch_event(struct io_reaped_event event) {
     }
 }
 
-/* The view that the outer handler reads lies in the arena: the next bytes go to another. */
-static void keep_view(struct io_reaped *r) {
-    if (r->has_changed)
+/* Switches arenas after a nested dispatch, because the outer handler still reads the current one. */
+static void swap_arenas(struct io_reaped *r) {
+    if (r->has_swapped)
         return;
     char *viewed = r->arena;
     r->arena = r->spare ? r->spare : mem_alloc(r->arena_bytes);
     r->spare = viewed;
-    r->has_changed = true;
+    r->has_swapped = true;
 }
 
 void io_reaped__dispatch(struct io_reaped *r) {
@@ -151,8 +150,8 @@ void io_reaped__dispatch(struct io_reaped *r) {
         dispatch_event(event);
     }
     if (--r->depth != 0)
-        keep_view(r);
+        swap_arenas(r);
     else
-        r->has_changed = false;
+        r->has_swapped = false;
     r->next = r->count = r->arena_used = 0;
 }

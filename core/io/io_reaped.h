@@ -1,8 +1,8 @@
-/* io_reaped.h: what a poll has reaped, for backends that read the bytes themselves (epoll, the simulation). Private to
- * this folder.
+/* io_reaped.h: the event queue of backends that read sockets themselves (epoll, simulator). Private to this
+ * directory.
  *
- * A list of events in the order they were reaped, and an arena with the bytes that came in. io_poll fills both,
- * io_reaped__dispatch calls the handlers and empties them. */
+ * io_poll appends events and stores received data in an arena; io_reaped__dispatch calls the handlers and resets
+ * both. */
 #pragma once
 
 #include "core/io/io_backend.h"
@@ -14,10 +14,10 @@ struct io_reaped {
     size_t count;
     size_t cap;
     size_t next;      /* the first event not yet dispatched */
-    char *arena;      /* moves never: views point into it */
-    char *spare;      /* the other arena while a handler dispatches; NULL: there was no need yet */
-    unsigned depth;   /* dispatches under way: one may run inside a handler */
-    bool has_changed; /* the handler's view lies in `spare` */
+    char *arena;      /* never reallocated: events point into it */
+    char *spare;      /* second arena for nested dispatch; allocated on demand */
+    unsigned depth;   /* dispatch nesting depth */
+    bool has_swapped; /* the outer handler's data is in `spare` */
     size_t arena_bytes;
     size_t arena_used;
 };
@@ -31,12 +31,12 @@ static inline unsigned io_reaped__waiting(const struct io_reaped *r) {
 }
 
 /* Free bytes of the arena, to be filled and then reported by io_reaped__data. */
-static inline char *io_reaped__room(const struct io_reaped *r, size_t *bytes_out) {
+static inline char *io_reaped__free_space(const struct io_reaped *r, size_t *bytes_out) {
     *bytes_out = r->arena_bytes - r->arena_used;
     return r->arena + r->arena_used;
 }
 
-/* The first `len` bytes of the room belong to the stream. */
+/* Queues the first `len` bytes of the free space as data for the stream. */
 void io_reaped__data(struct io_reaped *r, struct io_stream *stream, size_t len);
 
 /* The stream ended: in an orderly way if why is ERR_CLOSED and is_broken is not set. */
@@ -51,8 +51,8 @@ void io_reaped__accept_failed(struct io_reaped *r, struct io_listener *listener,
 /* op->result and op->done_bytes say how it ended. */
 void io_reaped__file(struct io_reaped *r, struct io_file_op *op);
 
-/* Forgets a listener's events; close_fd takes the descriptors of connections that nobody will get. */
-void io_reaped__forget_listener(struct io_reaped *r, const struct io_listener *listener,
+/* Cancels a listener's events; calls close_fd for each connection not yet delivered. */
+void io_reaped__cancel_listener(struct io_reaped *r, const struct io_listener *listener,
                                 void (*close_fd)(void *ctx, int fd), void *ctx);
 
 void io_reaped__dispatch(struct io_reaped *r);

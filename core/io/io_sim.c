@@ -1,16 +1,12 @@
-/* io_sim.c: the simulated world: its clock, its scheduler, and the backend that makes a struct io of it.
+/* io_sim.c: the simulator's clock, scheduler and io backend.
  *
- * The backend does in io_poll what a kernel would have done by now: it takes prepared sends, closes, reads what has
- * arrived, accepts, and completes file operations whose time has come, in random order where no order is promised. All
- * random choices come from the world's one generator and all lists are walked in the order of creation, so that nothing
- * depends on addresses or on real time.
+ * io_poll performs the sends, closes, reads, accepts and file operations that are due, in random order where io.h
+ * guarantees none. All randomness comes from one seeded generator; nothing depends on addresses or real time.
+ *   I1  A stream is on sim_io.streams from io_stream_start until its on_closed is reaped.
+ *   I2  io_due is at most the current time exactly if the next io_poll would return events or send.
  *
- * I1. A stream is on sim_io.streams from io_stream_start until its on_closed was reaped.
- * I2. is_due(io) holds exactly if its next io_poll would return events or send something.
- *
- * Not threads with a seeded lock-step: turns are the grain at which shards interleave by design, everything below is
- * the business of the inbox's own model. */
-#include "core/io/io_sim_world.h"
+ * This scheduler interleaves whole event loop iterations. test/sim and test/model cover finer interleavings. */
+#include "core/io/io_sim_internal.h"
 
 #include "core/base/mem.h"
 
@@ -23,7 +19,7 @@
 #define ARENA_BYTES           ((size_t)256 << 10)
 #define READ_BYTES            ((size_t)16 << 10)
 
-/* In io_stream.flags: a send was prepared in this turn. */
+/* In io_stream.flags: a send was prepared in this iteration. */
 #define SIM_PREPARED (1U << 20)
 
 struct sim_listener {
@@ -43,7 +39,7 @@ static struct sim_io *sim_io_of(const struct io *io) {
     return CONTAINER_OF(io, struct sim_io, base);
 }
 
-/* ---- the world ---- */
+/* ---- simulator state ---- */
 
 struct io_sim *io_sim_new(const struct io_sim_options *options) {
     struct io_sim *sim = mem_zalloc(sizeof *sim);
@@ -65,7 +61,7 @@ void io_sim_free(struct io_sim *sim) {
     mem_free(sim);
 }
 
-bool io_sim__chance(struct io_sim *sim, unsigned n) {
+bool io_sim__one_in(struct io_sim *sim, unsigned n) {
     return rng_below(&sim->rng, n) == 0;
 }
 
@@ -115,10 +111,10 @@ void io_sim_fail_accepts(struct io_sim *sim, unsigned count, int errno_value) {
     sim->accept_errno = errno_value;
 }
 
-/* ---- what is due ---- */
+/* ---- next event time ---- */
 
-static struct sim_end *end_of(const struct sim_io *s, const struct io_stream *stream) {
-    struct sim_end *end = io_sim__fd_object(s->sim, stream->fd, SIM_FD_END);
+static struct sim_endpoint *end_of(const struct sim_io *s, const struct io_stream *stream) {
+    struct sim_endpoint *end = io_sim__fd_object(s->sim, stream->fd, SIM_FD_END);
     must(end);
     return end;
 }
@@ -131,7 +127,7 @@ static int64_t earlier(int64_t a, int64_t b) {
     return a < b ? a : b;
 }
 
-static int64_t stream_delivery(const struct sim_io *s, const struct io_stream *stream) {
+static int64_t stream_due(const struct sim_io *s, const struct io_stream *stream) {
     if (stream->flags & (SIM_PREPARED | IO_STREAM_CLOSING))
         return 0;
     int64_t at = SIM_NEVER;
@@ -156,7 +152,7 @@ static int64_t file_op_due(const struct sim_io *s, const struct sim_file_op *f) 
 static int64_t io_due(const struct sim_io *s) {
     int64_t at = io_reaped__waiting(&s->reaped) > 0 ? 0 : SIM_NEVER;
     for (struct link *n = s->streams.next; n != &s->streams; n = n->next)
-        at = earlier(at, stream_delivery(s, CONTAINER_OF(n, struct io_stream, link)));
+        at = earlier(at, stream_due(s, CONTAINER_OF(n, struct io_stream, link)));
     for (struct link *n = s->listeners.next; n != &s->listeners; n = n->next)
         at = earlier(at, listener_due(CONTAINER_OF(n, struct sim_listener, link)));
     for (struct link *n = s->file_ops.next; n != &s->file_ops; n = n->next)
@@ -180,18 +176,18 @@ struct io *io_sim_step(struct io_sim *sim) {
         return NULL;
     if (sim->now_ns < first)
         sim->now_ns = first;
-    /* One of those that are runnable now, each with equal chance. */
+    /* Choose uniformly among the runnable ios. */
     struct sim_io *chosen = NULL;
     unsigned seen = 0;
     for (struct link *n = sim->ios.next; n != &sim->ios; n = n->next) {
         struct sim_io *s = CONTAINER_OF(n, struct sim_io, link);
-        if (runnable_at(s) <= sim->now_ns && io_sim__chance(sim, ++seen))
+        if (runnable_at(s) <= sim->now_ns && io_sim__one_in(sim, ++seen))
             chosen = s;
     }
     return &chosen->base;
 }
 
-/* ---- the turn ---- */
+/* ---- event loop ---- */
 
 static void fail_stream(struct sim_io *s, struct io_stream *stream) {
     io__drop_rest(stream);
@@ -205,7 +201,7 @@ static void fail_send(struct sim_io *s, struct io_stream *stream) {
 }
 
 static void poll_sends(struct sim_io *s, struct io_stream *stream) {
-    struct sim_end *end = end_of(s, stream);
+    struct sim_endpoint *end = end_of(s, stream);
     bool is_closing = (stream->flags & IO_STREAM_CLOSING) != 0;
     if (stream->flags & SIM_PREPARED) {
         stream->flags &= ~SIM_PREPARED;
@@ -231,11 +227,11 @@ static void poll_sends(struct sim_io *s, struct io_stream *stream) {
 }
 
 static void poll_receive(struct sim_io *s, struct io_stream *stream) {
-    size_t room;
-    char *to = io_reaped__room(&s->reaped, &room);
-    if (!wants_bytes(stream) || room == 0)
+    size_t space;
+    char *to = io_reaped__free_space(&s->reaped, &space);
+    if (!wants_bytes(stream) || space == 0)
         return;
-    ssize_t n = io_sim_net__read(s->sim, end_of(s, stream), to, room < READ_BYTES ? room : READ_BYTES);
+    ssize_t n = io_sim_net__read(s->sim, end_of(s, stream), to, space < READ_BYTES ? space : READ_BYTES);
     if (n > 0)
         io_reaped__data(&s->reaped, stream, (size_t)n);
     else if (n == 0)
@@ -244,9 +240,9 @@ static void poll_receive(struct sim_io *s, struct io_stream *stream) {
         fail_stream(s, stream);
 }
 
-/* The streams' places in the list rotate by chance, so that no order among them can be relied on. */
+/* Randomly rotates the list, so that callers cannot depend on the order of streams. */
 static void shuffle(struct sim_io *s) {
-    if (link_is_empty(&s->streams) || io_sim__chance(s->sim, 2))
+    if (link_is_empty(&s->streams) || io_sim__one_in(s->sim, 2))
         return;
     struct link *first = s->streams.next;
     link_remove(first);
@@ -304,7 +300,7 @@ static void update_clock(struct sim_io *s) {
 
 static unsigned sim_poll(struct io *io, int64_t timeout_ns) {
     struct sim_io *s = sim_io_of(io);
-    io->turn++;
+    io->iteration++;
     io->syscalls++;
     poll_streams(s);
     for (struct link *node = s->listeners.next; node != &s->listeners; node = node->next)
@@ -351,7 +347,7 @@ static void close_end_fd(void *ctx, int fd) {
 static void sim_listener_stop(struct io *io, struct io_listener *listener) {
     struct sim_io *s = sim_io_of(io);
     struct sim_listener *l = listener->backend;
-    io_reaped__forget_listener(&s->reaped, listener, close_end_fd, s->sim);
+    io_reaped__cancel_listener(&s->reaped, listener, close_end_fd, s->sim);
     link_remove(&l->link);
     mem_free(l);
     listener->backend = NULL;
@@ -411,7 +407,7 @@ void io_sim_kill(struct io *io, bool silent) {
         struct io_stream *stream = CONTAINER_OF(node, struct io_stream, link);
         io__drop_rest(stream);
         if (silent)
-            io_sim_net__cut(end_of(s, stream), true);
+            io_sim_net__partition(end_of(s, stream), true);
         io_sim_net__reset(s->sim, end_of(s, stream));
     }
     while (!link_is_empty(&s->listeners))
@@ -421,7 +417,7 @@ void io_sim_kill(struct io *io, bool silent) {
     free_sim_io(s);
 }
 
-/* Power fails under the operations of all ios on this node's files. */
+/* Interrupts all operations in flight on the node's files. */
 static void interrupt_files(struct io_sim *sim, unsigned node_index) {
     for (struct link *n = sim->ios.next; n != &sim->ios; n = n->next) {
         struct sim_io *s = CONTAINER_OF(n, struct sim_io, link);
@@ -461,7 +457,7 @@ static const struct io_ops sim_ops = {
 
 enum err io_sim__open(const struct io_options *options, struct io **io_out) {
     if (!options->sim) {
-        io__set_why(options, "there is no simulated world");
+        io__set_why(options, "IO_SIM requires a simulator");
         return ERR_UNSUPPORTED;
     }
     struct sim_io *s = mem_zalloc(sizeof *s);

@@ -1,23 +1,18 @@
-/* io_sim_disk.c: files of a simulated node: what is on the platter, what is only in the page cache, and what a power
- * cut makes of the difference.
+/* io_sim_disk.c: a simulated disk with a page cache and power loss.
  *
- * A file has two contents: `data` is what reads see, `stable` is what is surely on the platter, and a mark per page
- * says where they may differ. Names have two maps likewise, `now` and `stable`, with the list of changes between
- * them, in order. An fsync copies the marked pages; io_fs_sync_dir moves changes to the stable map. A power cut
- * decides by chance about every marked page (kept, lost, or torn at sector borders) and about how many of the changes
- * of names survive, always the first ones, as a journal keeps them; then what is stable is all there is.
+ * A file has cached contents (`data`), durable contents (`stable`) and a dirty flag per page. The namespace has a
+ * current map (`now`), a durable map (`stable`) and a journal of the changes between them. fsync copies dirty pages;
+ * io_fs_sync_dir applies the journal. Pages are also written back at random. See io_sim_power_cut for power loss.
  *
- * Stricter than most real file systems: an fsync of a new file does not make its name durable. Code that holds here
- * holds there. Pages also reach the platter by themselves now and then, as write-back makes them.
+ * The model is stricter than most file systems: fsync on a new file does not make its name durable.
  *
- * A failed fsync clears the marks without copying: as on Linux, the pages count as clean, a second fsync succeeds, and
- * the bytes are lost with the power all the same. This is why a failed fsync must never be retried.
- *
- * I1. Where a page is not marked and no fsync failed, data and stable agree on it.
- * I2. A file lives while a map, a change or a descriptor refers to it (refs).
- * I3. stable map + all changes in order = now map. */
+ * As on Linux, a failed fsync marks the pages clean without writing them. A second fsync succeeds although the data
+ * is not durable, which is why a failed fsync must not simply be retried.
+ *   I1  Unless an fsync failed, data and stable agree on every clean page.
+ *   I2  A file lives while a map, a change or a descriptor refers to it (refs).
+ *   I3  Applying all changes in order to the stable map yields the current map. */
+#include "core/io/io_sim_internal.h"
 #include "core/io/io_sim_names.h"
-#include "core/io/io_sim_world.h"
 
 #include "core/base/buf.h"
 #include "core/base/mem.h"
@@ -70,8 +65,8 @@ static size_t page_count(size_t bytes) {
     return (bytes + PAGE_BYTES - 1) / PAGE_BYTES;
 }
 
-/* Copies bytes [from, to) of a page to the platter; the file there grows if it must. */
-static void settle(struct sim_file *file, size_t from, size_t to) {
+/* Makes bytes [from, to) durable, extending the durable file if needed. */
+static void write_back(struct sim_file *file, size_t from, size_t to) {
     if (to > file->data.len)
         to = file->data.len;
     if (from >= to)
@@ -81,24 +76,24 @@ static void settle(struct sim_file *file, size_t from, size_t to) {
     memcpy(file->stable.ptr + from, file->data.ptr + from, to - from);
 }
 
-static void settle_page(struct sim_file *file, size_t page) {
-    settle(file, page * PAGE_BYTES, (page + 1) * PAGE_BYTES);
-    file->marks.ptr[page] = 0;
+static void write_back_page(struct sim_file *file, size_t page) {
+    write_back(file, page * PAGE_BYTES, (page + 1) * PAGE_BYTES);
+    file->dirty.ptr[page] = 0;
 }
 
-static void settle_all(struct sim_file *file) {
-    for (size_t page = 0; page < file->marks.len; page++) {
-        if (file->marks.ptr[page])
-            settle_page(file, page);
+static void write_back_all(struct sim_file *file) {
+    for (size_t page = 0; page < file->dirty.len; page++) {
+        if (file->dirty.ptr[page])
+            write_back_page(file, page);
     }
     resize(&file->stable, file->data.len);
     file->is_size_unsynced = false;
 }
 
-static void mark(struct sim_file *file, size_t from, size_t to) {
-    resize(&file->marks, page_count(file->data.len));
+static void mark_dirty(struct sim_file *file, size_t from, size_t to) {
+    resize(&file->dirty, page_count(file->data.len));
     for (size_t page = from / PAGE_BYTES; page < page_count(to); page++)
-        file->marks.ptr[page] = 1; /* I1 */
+        file->dirty.ptr[page] = 1; /* I1 */
 }
 
 /* Bytes of all files that are visible now. */
@@ -110,8 +105,8 @@ static uint64_t used_bytes(const struct sim_disk *disk) {
 }
 
 /* How many of `len` bytes at offset the disk has room for. */
-static size_t room_for(const struct sim_disk *disk, const struct sim_file *file, uint64_t offset,
-                       size_t len) {
+static size_t space_for(const struct sim_disk *disk, const struct sim_file *file, uint64_t offset,
+                        size_t len) {
     uint64_t end = offset + len;
     if (disk->faults.capacity_bytes == 0 || end <= file->data.len)
         return len;
@@ -130,15 +125,15 @@ static enum err write_file(struct sim_disk *disk, struct sim_file *file, struct 
         disk->faults.fail_writes--;
         return ERR_IO;
     }
-    size_t len = room_for(disk, file, offset, data.len);
+    size_t len = space_for(disk, file, offset, data.len);
     if (len > 0) {
         size_t old = file->data.len;
         if (old < offset + len)
             resize(&file->data, offset + len);
         memcpy(file->data.ptr + offset, data.ptr, len);
-        mark(file, old < offset ? old : offset, offset + len); /* a gap is new, too */
-        if (io_sim__chance(disk->sim, 8))
-            settle_page(file, rng_below(&disk->sim->rng, file->marks.len));
+        mark_dirty(file, old < offset ? old : offset, offset + len); /* a hole is dirty too */
+        if (io_sim__one_in(disk->sim, 8))
+            write_back_page(file, rng_below(&disk->sim->rng, file->dirty.len));
     }
     *written_out = len;
     return len < data.len ? ERR_NOSPACE : ERR_OK;
@@ -151,11 +146,11 @@ static enum err sync_file(struct sim_disk *disk, struct sim_file *file) {
     }
     if (disk->faults.fail_fsyncs > 0) {
         disk->faults.fail_fsyncs--;
-        for (size_t page = 0; page < file->marks.len; page++)
-            file->marks.ptr[page] = 0;
+        for (size_t page = 0; page < file->dirty.len; page++)
+            file->dirty.ptr[page] = 0;
         return ERR_IO;
     }
-    settle_all(file);
+    write_back_all(file);
     return ERR_OK;
 }
 
@@ -197,7 +192,7 @@ static void change_names(struct sim_disk *disk, enum sim_change_kind kind, char 
 }
 
 /* Makes the first `count` changes durable and forgets the others. */
-static void settle_changes(struct sim_disk *disk, size_t count) {
+static void commit_changes(struct sim_disk *disk, size_t count) {
     while (!link_is_empty(&disk->changes)) {
         struct sim_change *c = CONTAINER_OF(disk->changes.next, struct sim_change, link);
         if (count > 0) {
@@ -208,7 +203,7 @@ static void settle_changes(struct sim_disk *disk, size_t count) {
     }
 }
 
-/* ---- the table of io_fs ---- */
+/* ---- io_fs operations ---- */
 
 static struct sim_handle *handle_of(const struct io_sim *sim, int fd) {
     return io_sim__fd_object(sim, fd, SIM_FD_FILE);
@@ -217,7 +212,7 @@ static struct sim_handle *handle_of(const struct io_sim *sim, int fd) {
 static enum err sim_open(struct io_fs *fs, const char *path, int flags, mode_t mode, int *fd_out) {
     (void)mode;
     struct sim_disk *disk = disk_of(fs);
-    char *normal = io_sim_names__normal(path);
+    char *normal = io_sim_names__normalize(path);
     const struct sim_name *name = io_sim_names__find(&disk->now, normal);
     enum err e = ERR_OK;
     *fd_out = -1;
@@ -292,28 +287,28 @@ static enum err sim_truncate(struct io_fs *fs, int fd, uint64_t bytes) {
     struct sim_file *file = handle->file;
     size_t old = file->data.len;
     resize(&file->data, bytes);
-    resize(&file->marks, page_count(bytes));
+    resize(&file->dirty, page_count(bytes));
     if (bytes > old)
-        mark(file, old, bytes);
+        mark_dirty(file, old, bytes);
     else if (bytes < old)
         file->is_size_unsynced = true;
-    /* What lies behind the new end of its last page must read as zeros when the file grows again. */
+    /* The truncated part of the last page must read as zeros if the file grows again. */
     if (bytes < old && bytes % PAGE_BYTES != 0)
-        mark(file, bytes - 1, bytes);
+        mark_dirty(file, bytes - 1, bytes);
     return ERR_OK;
 }
 
 static enum err sim_rename(struct io_fs *fs, const char *from, const char *to) {
     struct sim_disk *disk = disk_of(fs);
-    char *old_path = io_sim_names__normal(from);
-    char *new_path = io_sim_names__normal(to);
+    char *old_path = io_sim_names__normalize(from);
+    char *new_path = io_sim_names__normalize(to);
     const struct sim_name *name = io_sim_names__find(&disk->now, old_path);
     const struct sim_name *target = io_sim_names__find(&disk->now, new_path);
     enum err e = ERR_OK;
     if (!name || !io_sim_names__has_parent(&disk->now, new_path))
         e = ERR_NOTFOUND;
     else if (!name->file || (target && !target->file))
-        e = ERR_UNSUPPORTED; /* directories keep their names here */
+        e = ERR_UNSUPPORTED; /* renaming directories is not simulated */
     if (e == ERR_OK && strcmp(old_path, new_path) != 0) {
         change_names(disk, CHANGE_MOVE, old_path, new_path, NULL);
         return ERR_OK;
@@ -325,7 +320,7 @@ static enum err sim_rename(struct io_fs *fs, const char *from, const char *to) {
 
 static enum err sim_unlink(struct io_fs *fs, const char *path) {
     struct sim_disk *disk = disk_of(fs);
-    char *normal = io_sim_names__normal(path);
+    char *normal = io_sim_names__normalize(path);
     const struct sim_name *name = io_sim_names__find(&disk->now, normal);
     if (name && name->file) {
         change_names(disk, CHANGE_REMOVE, normal, NULL, NULL);
@@ -337,7 +332,7 @@ static enum err sim_unlink(struct io_fs *fs, const char *path) {
 
 static enum err sim_mkdir(struct io_fs *fs, const char *path) {
     struct sim_disk *disk = disk_of(fs);
-    char *normal = io_sim_names__normal(path);
+    char *normal = io_sim_names__normalize(path);
     enum err e = ERR_OK;
     if (normal[0] == '\0' || io_sim_names__find(&disk->now, normal))
         e = ERR_EXISTS;
@@ -352,8 +347,8 @@ static enum err sim_mkdir(struct io_fs *fs, const char *path) {
 
 static enum err sim_sync_dir(struct io_fs *fs, const char *path) {
     struct sim_disk *disk = disk_of(fs);
-    char *dir = io_sim_names__normal(path);
-    /* A journal is written in order: whatever came before the last change of this directory goes with it. */
+    char *dir = io_sim_names__normalize(path);
+    /* The journal is ordered: commit everything up to this directory's last change. */
     size_t index = 0, count = 0;
     for (struct link *n = disk->changes.next; n != &disk->changes; n = n->next) {
         const struct sim_change *c = CONTAINER_OF(n, struct sim_change, link);
@@ -373,16 +368,16 @@ static enum err sim_sync_dir(struct io_fs *fs, const char *path) {
 static enum err sim_list(struct io_fs *fs, const char *path, void (*each)(void *ctx, const char *name),
                          void *ctx) {
     struct sim_disk *disk = disk_of(fs);
-    char *dir = io_sim_names__normal(path);
+    char *dir = io_sim_names__normalize(path);
     const struct sim_name *self = io_sim_names__find(&disk->now, dir);
-    bool is_there = dir[0] == '\0' || (self && !self->file);
-    for (size_t i = 0; is_there && i < disk->now.count; i++) {
+    bool exists = dir[0] == '\0' || (self && !self->file);
+    for (size_t i = 0; exists && i < disk->now.count; i++) {
         const char *name = disk->now.items[i].path;
         if (io_sim_names__is_in(name, dir))
             each(ctx, dir[0] ? name + strlen(dir) + 1 : name);
     }
     mem_free(dir);
-    return is_there ? ERR_OK : ERR_NOTFOUND;
+    return exists ? ERR_OK : ERR_NOTFOUND;
 }
 
 static const struct io_fs_ops sim_fs_ops = {
@@ -439,7 +434,7 @@ void io_sim_disk__free_all(struct io_sim *sim) {
         if (!disk)
             continue;
         close_all(sim, disk);
-        settle_changes(disk, 0);
+        commit_changes(disk, 0);
         io_sim_names__clear(&disk->now);
         io_sim_names__clear(&disk->stable);
         mem_free(disk->now.items);
@@ -451,31 +446,31 @@ void io_sim_disk__free_all(struct io_sim *sim) {
 
 /* ---- power cuts ---- */
 
-static void cut_page(struct io_sim *sim, struct sim_file *file, size_t page) {
+static void crash_page(struct io_sim *sim, struct sim_file *file, size_t page) {
     switch (rng_below(&sim->rng, 3)) {
     case 0: return; /* lost */
-    case 1: settle_page(file, page); return;
+    case 1: write_back_page(file, page); return;
     default: /* torn */
         for (size_t at = page * PAGE_BYTES; at < (page + 1) * PAGE_BYTES; at += SECTOR_BYTES) {
-            if (io_sim__chance(sim, 2))
-                settle(file, at, at + SECTOR_BYTES);
+            if (io_sim__one_in(sim, 2))
+                write_back(file, at, at + SECTOR_BYTES);
         }
         return;
     }
 }
 
-static void cut_file(struct io_sim *sim, struct sim_file *file) {
+static void crash_file(struct io_sim *sim, struct sim_file *file) {
     size_t len = file->data.len;
-    for (size_t page = 0; page < file->marks.len; page++) {
-        if (file->marks.ptr[page])
-            cut_page(sim, file, page);
+    for (size_t page = 0; page < file->dirty.len; page++) {
+        if (file->dirty.ptr[page])
+            crash_page(sim, file, page);
     }
-    if (file->is_size_unsynced && file->stable.len > len && io_sim__chance(sim, 2))
+    if (file->is_size_unsynced && file->stable.len > len && io_sim__one_in(sim, 2))
         resize(&file->stable, len);
     buf_clear(&file->data, SIZE_MAX);
     buf_put_bytes(&file->data, buf_bytes(&file->stable));
-    file->marks.len = 0;
-    resize(&file->marks, page_count(file->data.len));
+    file->dirty.len = 0;
+    resize(&file->dirty, page_count(file->data.len));
     file->is_size_unsynced = false;
 }
 
@@ -485,13 +480,13 @@ void io_sim_disk__power_cut(struct io_sim *sim, unsigned node) {
     size_t changes = 0;
     for (struct link *n = disk->changes.next; n != &disk->changes; n = n->next)
         changes++;
-    settle_changes(disk, rng_below(&sim->rng, changes + 1));
+    commit_changes(disk, rng_below(&sim->rng, changes + 1));
     io_sim_names__clear(&disk->now);
     for (size_t i = 0; i < disk->stable.count; i++) {
         const struct sim_name *name = &disk->stable.items[i];
         io_sim_names__put(&disk->now, name->path, name->file);
         if (name->file)
-            cut_file(sim, name->file);
+            crash_file(sim, name->file);
     }
 }
 

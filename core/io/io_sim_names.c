@@ -1,4 +1,4 @@
-/* io_sim_names.c: a list of names, searched from the front: a test's disk holds a few dozen. */
+/* io_sim_names.c: an unsorted array; a simulated disk has only a few dozen paths. */
 #include "core/io/io_sim_names.h"
 
 #include "core/base/mem.h"
@@ -8,7 +8,7 @@ void io_sim_names__unref(struct sim_file *file) {
         return;
     buf_deinit(&file->data);
     buf_deinit(&file->stable);
-    buf_deinit(&file->marks);
+    buf_deinit(&file->dirty);
     mem_free(file);
 }
 
@@ -18,7 +18,7 @@ struct sim_file *io_sim_names__ref(struct sim_file *file) {
     return file;
 }
 
-char *io_sim_names__normal(const char *path) {
+char *io_sim_names__normalize(const char *path) {
     char *normal = mem_alloc(strlen(path) + 1);
     size_t len = 0;
     while (*path) {

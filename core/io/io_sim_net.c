@@ -1,17 +1,12 @@
-/* io_sim_net.c: connections of the simulated world.
+/* io_sim_net.c: simulated TCP connections.
  *
- * A connection has two ends; each end has a way in: a list of pieces with the time when they arrive. A write is cut
- * into pieces of random sizes with random delays that never overtake each other (it is TCP that is simulated, not
- * packets), and a read takes a random part of what has arrived. The window, bytes written and not yet read, is
- * bounded, so that senders meet short sends.
- *
- * As with the real thing, an end that is closed with unread bytes resets the connection, and a reset destroys what has
- * not been read.
- *
- * I1. way.bytes is the sum of the unread bytes of its pieces, and at most the window.
- * I2. Arrival times of pieces, and of the finish behind them, do not decrease.
- * I3. A connection is freed when both ends are closed. */
-#include "core/io/io_sim_world.h"
+ * Each endpoint has a receive queue of chunks with arrival times. A write is split into chunks with random sizes and
+ * delays, delivered in order; a read returns a random amount of the data that has arrived. A bounded window causes
+ * short sends. As in TCP, closing with unread data resets the connection, and a reset discards unread data.
+ *   I1  sim_pipe.bytes is the total of its unread bytes and at most the window.
+ *   I2  The arrival times of the chunks and the final EOF do not decrease.
+ *   I3  A connection is freed when both endpoints are closed. */
+#include "core/io/io_sim_internal.h"
 
 #include "core/base/mem.h"
 
@@ -21,7 +16,7 @@
 #define DELAY_MAX_DEFAULT_NS 200000
 #define WINDOW_DEFAULT       ((size_t)64 << 10)
 
-struct sim_piece {
+struct sim_chunk {
     struct link link;
     int64_t arrives_ns;
     size_t read;
@@ -29,29 +24,29 @@ struct sim_piece {
     char bytes[];
 };
 
-struct sim_way {
-    struct link pieces;
+struct sim_pipe {
+    struct link chunks;
     size_t bytes;
-    int64_t last_ns;     /* when the last piece arrives */
-    int64_t finished_ns; /* when the news that no more will come arrives */
+    int64_t last_ns;     /* arrival time of the last chunk */
+    int64_t finished_ns; /* arrival time of EOF */
     int64_t reset_ns;
 };
 
 struct sim_conn;
 
-struct sim_end {
-    struct sim_way in;
+struct sim_endpoint {
+    struct sim_pipe in;
     struct sim_conn *conn;
-    struct sim_end *other;
+    struct sim_endpoint *other;
     int fd;
     bool is_open;
 };
 
 struct sim_conn {
-    struct sim_end ends[2];
+    struct sim_endpoint ends[2];
     struct link link; /* in its port's queue, until accepted */
     int64_t arrives_ns;
-    bool is_cut;
+    bool is_partitioned;
 };
 
 struct sim_port {
@@ -61,7 +56,7 @@ struct sim_port {
     int fd;
 };
 
-/* ---- making and freeing ---- */
+/* ---- setup and teardown ---- */
 
 static int64_t random_delay(struct io_sim *sim) {
     const struct io_sim_options *o = &sim->options;
@@ -75,28 +70,28 @@ static size_t window_bytes(const struct io_sim *sim) {
 }
 
 static void init_end(struct sim_conn *conn, unsigned index) {
-    struct sim_end *end = &conn->ends[index];
-    *end = (struct sim_end){
+    struct sim_endpoint *end = &conn->ends[index];
+    *end = (struct sim_endpoint){
         .in = {.finished_ns = SIM_NEVER, .reset_ns = SIM_NEVER},
         .conn = conn,
         .other = &conn->ends[1 - index],
         .fd = -1,
         .is_open = true,
     };
-    link_init_head(&end->in.pieces);
+    link_init_head(&end->in.chunks);
 }
 
-static void drop_pieces(struct sim_way *way) {
-    for (struct link *node; (node = link_pop_front(&way->pieces)) != NULL;)
-        mem_free(CONTAINER_OF(node, struct sim_piece, link));
-    way->bytes = 0;
+static void drop_chunks(struct sim_pipe *channel) {
+    for (struct link *node; (node = link_pop_front(&channel->chunks)) != NULL;)
+        mem_free(CONTAINER_OF(node, struct sim_chunk, link));
+    channel->bytes = 0;
 }
 
 static void free_if_closed(struct sim_conn *conn) {
     if (conn->ends[0].is_open || conn->ends[1].is_open)
         return;
-    drop_pieces(&conn->ends[0].in);
-    drop_pieces(&conn->ends[1].in);
+    drop_chunks(&conn->ends[0].in);
+    drop_chunks(&conn->ends[1].in);
     mem_free(conn); /* I3 */
 }
 
@@ -158,106 +153,106 @@ int64_t io_sim_net__acceptable_at(const struct sim_port *port) {
 /* ---- transfers ---- */
 
 /* The time at which something sent now arrives. */
-static int64_t arrival(struct io_sim *sim, struct sim_way *way) {
+static int64_t arrival(struct io_sim *sim, struct sim_pipe *channel) {
     int64_t at = sim->now_ns + random_delay(sim);
-    if (at < way->last_ns)
-        at = way->last_ns; /* I2 */
-    way->last_ns = at;
+    if (at < channel->last_ns)
+        at = channel->last_ns; /* I2 */
+    channel->last_ns = at;
     return at;
 }
 
 static size_t random_part(struct io_sim *sim, size_t len) {
     if (sim->options.net_whole || len <= 1)
         return len;
-    /* Sometimes a single byte: the cut that parsers fear most. */
-    return io_sim__chance(sim, 8) ? 1 : 1 + (size_t)rng_below(&sim->rng, len);
+    /* Favor single bytes, the hardest case for a parser. */
+    return io_sim__one_in(sim, 8) ? 1 : 1 + (size_t)rng_below(&sim->rng, len);
 }
 
-/* True if a write fails at once. A connection that is cut tells nothing, not even that. */
-static bool is_dead(const struct io_sim *sim, const struct sim_end *end) {
-    return !end->conn->is_cut && (end->in.reset_ns <= sim->now_ns || !end->other->is_open ||
-                                  end->other->in.finished_ns != SIM_NEVER);
+/* True if a write fails immediately. A partitioned connection reports no errors. */
+static bool is_dead(const struct io_sim *sim, const struct sim_endpoint *end) {
+    return !end->conn->is_partitioned && (end->in.reset_ns <= sim->now_ns || !end->other->is_open ||
+                                          end->other->in.finished_ns != SIM_NEVER);
 }
 
-ssize_t io_sim_net__write(struct io_sim *sim, struct sim_end *end, struct bytes data) {
+ssize_t io_sim_net__write(struct io_sim *sim, struct sim_endpoint *end, struct bytes data) {
     if (is_dead(sim, end))
         return IO_SIM_RESET;
-    struct sim_way *way = &end->other->in;
-    size_t room = window_bytes(sim) - way->bytes;
-    size_t len = data.len < room ? data.len : room;
+    struct sim_pipe *channel = &end->other->in;
+    size_t space = window_bytes(sim) - channel->bytes;
+    size_t len = data.len < space ? data.len : space;
     for (size_t done = 0; done < len;) {
         size_t part = random_part(sim, len - done);
-        struct sim_piece *piece = mem_alloc(sizeof *piece + part);
-        *piece = (struct sim_piece){.arrives_ns = arrival(sim, way), .len = part};
-        memcpy(piece->bytes, data.ptr + done, part);
-        link_push_back(&way->pieces, &piece->link);
-        way->bytes += part; /* I1 */
+        struct sim_chunk *chunk = mem_alloc(sizeof *chunk + part);
+        *chunk = (struct sim_chunk){.arrives_ns = arrival(sim, channel), .len = part};
+        memcpy(chunk->bytes, data.ptr + done, part);
+        link_push_back(&channel->chunks, &chunk->link);
+        channel->bytes += part; /* I1 */
         done += part;
     }
     return (ssize_t)len;
 }
 
-ssize_t io_sim_net__read(struct io_sim *sim, struct sim_end *end, void *to, size_t len) {
-    struct sim_way *way = &end->in;
-    if (end->conn->is_cut)
+ssize_t io_sim_net__read(struct io_sim *sim, struct sim_endpoint *end, void *to, size_t len) {
+    struct sim_pipe *channel = &end->in;
+    if (end->conn->is_partitioned)
         return IO_SIM_NOTHING;
-    if (way->reset_ns <= sim->now_ns)
+    if (channel->reset_ns <= sim->now_ns)
         return IO_SIM_RESET;
     size_t done = 0;
-    size_t wish = random_part(sim, len < way->bytes ? len : way->bytes);
-    while (done < wish) {
-        struct sim_piece *piece = CONTAINER_OF(way->pieces.next, struct sim_piece, link);
-        if (piece->arrives_ns > sim->now_ns)
+    size_t wanted = random_part(sim, len < channel->bytes ? len : channel->bytes);
+    while (done < wanted) {
+        struct sim_chunk *chunk = CONTAINER_OF(channel->chunks.next, struct sim_chunk, link);
+        if (chunk->arrives_ns > sim->now_ns)
             break;
-        size_t left = piece->len - piece->read;
-        size_t part = left < wish - done ? left : wish - done;
-        memcpy((char *)to + done, piece->bytes + piece->read, part);
-        piece->read += part;
-        way->bytes -= part; /* I1 */
+        size_t left = chunk->len - chunk->read;
+        size_t part = left < wanted - done ? left : wanted - done;
+        memcpy((char *)to + done, chunk->bytes + chunk->read, part);
+        chunk->read += part;
+        channel->bytes -= part; /* I1 */
         done += part;
-        if (piece->read == piece->len) {
-            link_remove(&piece->link);
-            mem_free(piece);
+        if (chunk->read == chunk->len) {
+            link_remove(&chunk->link);
+            mem_free(chunk);
         }
     }
     if (done > 0)
         return (ssize_t)done;
-    return way->bytes == 0 && way->finished_ns <= sim->now_ns ? 0 : IO_SIM_NOTHING;
+    return channel->bytes == 0 && channel->finished_ns <= sim->now_ns ? 0 : IO_SIM_NOTHING;
 }
 
-int64_t io_sim_net__readable_at(const struct sim_end *end) {
-    const struct sim_way *way = &end->in;
-    if (end->conn->is_cut)
+int64_t io_sim_net__readable_at(const struct sim_endpoint *end) {
+    const struct sim_pipe *channel = &end->in;
+    if (end->conn->is_partitioned)
         return SIM_NEVER;
-    int64_t at = link_is_empty(&way->pieces)
-                     ? way->finished_ns
-                     : CONTAINER_OF(way->pieces.next, struct sim_piece, link)->arrives_ns;
-    return at < way->reset_ns ? at : way->reset_ns;
+    int64_t at = link_is_empty(&channel->chunks)
+                     ? channel->finished_ns
+                     : CONTAINER_OF(channel->chunks.next, struct sim_chunk, link)->arrives_ns;
+    return at < channel->reset_ns ? at : channel->reset_ns;
 }
 
-int64_t io_sim_net__writable_at(const struct io_sim *sim, const struct sim_end *end) {
+int64_t io_sim_net__writable_at(const struct io_sim *sim, const struct sim_endpoint *end) {
     if (is_dead(sim, end) || end->other->in.bytes < window_bytes(sim))
         return 0;
-    return end->conn->is_cut ? SIM_NEVER : end->in.reset_ns;
+    return end->conn->is_partitioned ? SIM_NEVER : end->in.reset_ns;
 }
 
-/* ---- ends ---- */
+/* ---- closing ---- */
 
-static void finish(struct io_sim *sim, struct sim_end *end) {
-    struct sim_way *way = &end->other->in;
-    if (way->finished_ns == SIM_NEVER)
-        way->finished_ns = arrival(sim, way);
+static void finish(struct io_sim *sim, struct sim_endpoint *end) {
+    struct sim_pipe *channel = &end->other->in;
+    if (channel->finished_ns == SIM_NEVER)
+        channel->finished_ns = arrival(sim, channel);
 }
 
-static void close_end(struct io_sim *sim, struct sim_end *end) {
+static void close_end(struct io_sim *sim, struct sim_endpoint *end) {
     end->is_open = false;
     if (end->fd >= 0)
         io_sim__free_fd(sim, end->fd);
-    /* Nobody will accept a connection whose client is gone before it arrived; it stays in the queue and ends there. */
+    /* A connection not yet accepted stays in the listen queue. */
     free_if_closed(end->conn);
 }
 
-void io_sim_net__close(struct io_sim *sim, struct sim_end *end) {
+void io_sim_net__close(struct io_sim *sim, struct sim_endpoint *end) {
     if (end->in.bytes > 0)
         end->other->in.reset_ns = arrival(sim, &end->other->in);
     else
@@ -265,19 +260,19 @@ void io_sim_net__close(struct io_sim *sim, struct sim_end *end) {
     close_end(sim, end);
 }
 
-void io_sim_net__reset(struct io_sim *sim, struct sim_end *end) {
+void io_sim_net__reset(struct io_sim *sim, struct sim_endpoint *end) {
     end->other->in.reset_ns = sim->now_ns + random_delay(sim);
     close_end(sim, end);
 }
 
-void io_sim_net__cut(struct sim_end *end, bool is_cut) {
-    end->conn->is_cut = is_cut;
+void io_sim_net__partition(struct sim_endpoint *end, bool is_partitioned) {
+    end->conn->is_partitioned = is_partitioned;
 }
 
 /* ---- the client's functions ---- */
 
-static struct sim_end *get_end(const struct io_sim *sim, int fd) {
-    struct sim_end *end = io_sim__fd_object(sim, fd, SIM_FD_END);
+static struct sim_endpoint *get_end(const struct io_sim *sim, int fd) {
+    struct sim_endpoint *end = io_sim__fd_object(sim, fd, SIM_FD_END);
     must(end);
     return end;
 }
@@ -306,8 +301,8 @@ void io_sim_reset(struct io_sim *sim, int fd) {
     io_sim_net__reset(sim, get_end(sim, fd));
 }
 
-void io_sim_cut(struct io_sim *sim, int fd, bool is_cut) {
-    io_sim_net__cut(get_end(sim, fd), is_cut);
+void io_sim_partition(struct io_sim *sim, int fd, bool is_partitioned) {
+    io_sim_net__partition(get_end(sim, fd), is_partitioned);
 }
 
 void io_sim_net__free_all(struct io_sim *sim) {

@@ -1,21 +1,16 @@
-/* io_uring.c: the io_uring backend: its table of operations and its turn.
+/* io_uring.c: the io_uring backend's vtable, polling and dispatch.
  *
- * io_poll enters the kernel once: it submits all that the turn prepared, sleeps if it may, lets deferred work run,
- * and then knows a window of completions, [khead, reaped). "Reaping" is no more than remembering where the window
- * ends: the bytes of a receive are in their buffer already. io_dispatch walks the window. Requests that handlers make
- * go into the submission queue and reach the kernel at the next poll, or earlier if the queue is full; completions
- * that such an early submission brings lie behind the window's end and wait for the next turn.
+ * io_poll normally enters the kernel once, to submit, wait and run deferred task work. Reaping only records the
+ * window of completions [khead, reaped); received data is already in its buffers. io_dispatch handles that window.
+ * Requests made by handlers are submitted by the next poll, or earlier if the queue fills; their completions wait
+ * for the next iteration.
  *
- * With nothing to submit and no permission to sleep, the kernel is not entered unless its flags say that work is due,
- * so a shard that spins for a message pays two loads, not a system call.
+ * A non-blocking poll with nothing to submit enters the kernel only if the ring flags show pending work, so spinning
+ * costs no system call. io_wake writes to an eventfd that a multishot poll watches; it is never read.
+ *   I1  Only completions in the window are dispatched, in order, after those spilled from an overflowed ring.
+ *   I2  After io_poll, no earlier send refers to its caller's buffer.
  *
- * Waking: a multishot poll on an eventfd. It is edge-triggered, so the counter is never read: each write is an edge.
- *
- * I1. Only the window's completions are dispatched, in order, those spilled from an overflowed ring first.
- * I2. After io_poll no send submitted before has anything left to do with its caller's bytes.
- *
- * Not SQPOLL: measured, a kernel thread that polls costs more than the calls it saves. Not an ordinary short timeout
- * either: an idle ring that wakes ten thousand times a second takes a good part of a core from its neighbours. */
+ * SQPOLL and short periodic timeouts are not used: both cost more CPU than they save. */
 #include <liburing.h>
 
 #include "core/base/mem.h"
@@ -45,13 +40,13 @@ static void uring_wake(struct io *io) {
     (void)n; /* can fail only after 2^64 - 2 wakes */
 }
 
-/* ---- the turn ---- */
+/* ---- event loop ---- */
 
 static bool has_reaped(const struct uring *u) {
     return u->reaped != *u->ring->cq.khead || u->spill_next < u->spill_count || !link_is_empty(&u->closed);
 }
 
-/* Extends the window to everything scanned; counts what concerns the owner. */
+/* Extends the window over all scanned completions; returns the number of events visible to the owner. */
 static unsigned reap(struct uring *u) {
     const struct io_uring_cq *cq = &u->ring->cq;
     unsigned events = link_is_empty(&u->closed) ? 0 : 1;
@@ -63,21 +58,21 @@ static unsigned reap(struct uring *u) {
     return events;
 }
 
-/* The thread that syncs a file needs the processor again when the bytes are written, to ask for the flush; most
- * kernels give it none while one call of ours sends. But quicker fsyncs are more fsyncs, which clients that do not wait
- * for them only pay for (docs/adr/0031). */
-static void give_way_to_file(struct uring *u) {
+/* The fsync thread needs the CPU again after writeback to issue the device flush, and most kernels do not preempt a
+ * long submission. Small batches let it run. That also increases the fsync rate, which slows other clients, so do it
+ * only if many replies wait for the disk (docs/adr/0031). */
+static void yield_to_file_io(struct uring *u) {
     if (2 * u->file_waiter_count >= io_uring_sq_ready(u->ring))
-        io_uring_ring__submit_in_pieces(u);
+        io_uring_ring__submit_in_batches(u);
     u->file_waiter_count = 0;
 }
 
 static unsigned uring_poll_many(struct io *io, int64_t timeout_ns, unsigned count) {
     struct uring *u = uring_of(io);
-    io->turn++;
+    io->iteration++;
     io_uring_accept__retry(u, &timeout_ns);
     if (u->file_waiter_count != 0)
-        give_way_to_file(u);
+        yield_to_file_io(u);
     bool may_sleep = timeout_ns != 0 && !has_reaped(u) && u->scanned == *u->ring->cq.khead;
     if (may_sleep || io_uring_ring__is_due(u))
         io_uring_ring__enter(u, may_sleep ? count : 0, timeout_ns);
@@ -123,8 +118,8 @@ static void uring_dispatch(struct io *io) {
     for (unsigned done = 0; *cq->khead != u->reaped; done++) {
         unsigned head = *cq->khead;
         unsigned left = u->reaped - head;
-        if (done % URING_FORESIGHT == 0 && left > 1)
-            io_uring_recv__foretell(u, head, left < URING_FORESIGHT ? left : URING_FORESIGHT);
+        if (done % URING_LOOKAHEAD == 0 && left > 1)
+            io_uring_recv__lookahead(u, head, left < URING_LOOKAHEAD ? left : URING_LOOKAHEAD);
         struct io_uring_cqe cqe = cq->cqes[head & cq->ring_mask];
         io_uring_smp_store_release(cq->khead, head + 1);
         handle(u, &cqe);
@@ -187,7 +182,7 @@ static void uring_free(struct uring *u) {
 static void uring_close(struct io *io) {
     struct uring *u = uring_of(io);
     must(link_is_empty(&u->listeners) && link_is_empty(&u->closed));
-    /* Descriptors handed to the kernel for closing are closed when this returns. */
+    /* Submit the pending close requests. */
     if (io_uring_ring__is_due(u))
         io_uring_ring__enter(u, 0, 0);
     uring_free(u);

@@ -1,12 +1,9 @@
-/* io_uring_accept.c: listeners: one multishot accept each.
+/* io_uring_accept.c: one multishot accept per listener.
  *
- * A failed accept (no descriptors left, say) ends the request. The pending connection stays in the listen queue, so a
- * new request would fail again at once; it is made after a pause, whose end io_uring_accept__retry watches by
- * shortening the sleep of io_poll.
- *
- * I1. A struct uring_listener is on uring.listeners from start to stop; retry_count counts those with retry_at_ns set.
- * I2. After stop no completion finds the listener (its slot is freed), and one that still brings a connection has it
- *     closed. */
+ * An error such as EMFILE ends the request and leaves the connection in the listen queue. An immediate retry would
+ * fail again, so io_uring_accept__retry re-arms it after a back-off.
+ *   I1  A uring_listener is on uring.listeners from start to stop; retry_count counts those with retry_at_ns set.
+ *   I2  Stopping frees the listener's slot; a connection in a later completion is closed. */
 #include <liburing.h>
 
 #include "core/base/mem.h"
@@ -42,7 +39,7 @@ enum err io_uring_accept__start(struct uring *u, struct io_listener *listener) {
 
 void io_uring_accept__stop(struct uring *u, struct io_listener *listener) {
     struct uring_listener *l = listener->backend;
-    /* Entered at once: the caller may close the socket and bind its address again. */
+    /* Submit now: the caller may close the socket and bind its address again. */
     io_uring_ring__cancel(u, io_uring_ring__user_data(u, URING_ACCEPT, l->slot),
                           (uint64_t)URING_CANCEL << 56 | l->slot);
     io_uring_ring__enter(u, 0, 0);

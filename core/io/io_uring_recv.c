@@ -1,26 +1,21 @@
-/* io_uring_recv.c: receiving through one multishot request per stream and one ring of provided buffers per shard.
+/* io_uring_recv.c: one multishot receive per stream, with one provided buffer ring per shard.
  *
- * A thousand idle connections need no receive memory: the kernel takes a buffer when bytes are there. Large buffers
- * matter, since each receive fills at most one: small ones cut pipelines into pieces that cost a turn of the parser
- * each. Where the kernel can consume buffers incrementally (Linux 6.12) one buffer of a mebibyte holds many receives
- * one behind another, and 16 suffice; elsewhere each receive takes a whole buffer, so there are more, smaller ones.
+ * Idle connections use no receive memory. Buffers are large because a receive fills at most one, and small ones
+ * would fragment pipelines. With incremental consumption (Linux 6.12) many receives share a 1 MiB buffer; older
+ * kernels use a whole buffer per receive and get more, smaller ones.
  *
- * Views given to on_data lie in these buffers, so a buffer goes back as soon as its last view was handled, in the
- * order of the completions. The kernel sees it at the next store of the ring's tail (io_uring_recv__publish, before
- * each enter).
+ * on_data reads directly from these buffers. A buffer is recycled after its last completion is handled and becomes
+ * visible to the kernel at the next io_uring_recv__publish.
+ *   I1  buf_offset[b] is where the next receive into buffer b starts; 0 if it is unused.
+ *   I2  A buffer is in the ring, being filled by the kernel, or held for its final completion.
+ *   I3  RECV_ARMED is set from the request until a completion without F_MORE.
+ *   I4  A buffer is not recycled while a handler reads it, even if a nested dispatch handles its final completion.
+ *   I5  In incremental mode the kernel keeps its write position in the ring entry and accesses it only during
+ *       io_uring_enter (deferred task work). Once all data is consumed, the owner can therefore rewind it, so
+ *       receives reuse a few cached pages instead of cycling through 16 MiB.
  *
- * I1. buf_offset[b] is where the next receive into buffer b begins; 0 while the kernel has not touched it.
- * I2. A buffer is in the ring, or the kernel is filling it, or a completion that names it as finished is being handled.
- * I3. RECV_ARMED is set from the request until a completion without F_MORE.
- * I4. A buffer with a view that is being read does not go back, even if its last completion is handled by a dispatch
- *     inside that handler.
- * I5. Where buffers are consumed incrementally, the kernel keeps its place in the ring's entry, and looks at it only
- *     while the owner is in the kernel (deferred task work). So if all that has come was read, the owner sets that
- *     place back before it enters: turn after turn the same few pages receive, which are still in the cache, instead
- *     of all 16 MiB one after another.
- *
- * A request ends by itself when the buffers run out (-ENOBUFS) or the completion queue overflows; it is armed again
- * when its last completion is handled, and reaches the kernel after the buffers that were given back meanwhile. */
+ * A request ends on -ENOBUFS or completion queue overflow. It is re-armed when its last completion is handled, and
+ * submitted after the recycled buffers are published. */
 #include <liburing.h>
 
 #include "core/base/mem.h"
@@ -29,9 +24,9 @@
 #include <errno.h>
 #include <sys/mman.h>
 
-/* Newer than the headers this is built with. */
-#define PBUF_RING_INC  2U        /* of the registration: consume buffers incrementally */
-#define CQE_F_BUF_MORE (1U << 4) /* of a completion: its buffer will be filled further */
+/* Missing from older kernel headers. */
+#define PBUF_RING_INC  2U        /* registration flag: consume buffers incrementally */
+#define CQE_F_BUF_MORE (1U << 4) /* completion flag: the kernel keeps using the buffer */
 
 #define INCREMENTAL_COUNT 16
 #define INCREMENTAL_BYTES (1U << 20)
@@ -44,7 +39,7 @@
 
 /* ---- the buffers ---- */
 
-static void give(struct uring *u, unsigned index) {
+static void recycle_buffer(struct uring *u, unsigned index) {
     u->buf_offset[index] = 0; /* I1 */
     io_uring_buf_ring_add(u->bufs, u->buf_memory + (size_t)index * u->buf_bytes, u->buf_bytes,
                           (unsigned short)index, io_uring_buf_ring_mask(u->buf_count),
@@ -57,7 +52,7 @@ static bool is_all_read(const struct uring *u) {
            *u->ring->cq.khead == io_uring_smp_load_acquire(u->ring->cq.ktail);
 }
 
-/* Lets the kernel begin the buffer anew that it is filling (I5). */
+/* Resets the kernel's write position in the current buffer (I5). */
 static void rewind_buffer(struct uring *u) {
     struct io_uring_buf *entry = &u->bufs->bufs[u->buf_filled & (u->buf_count - 1)];
     uint32_t *offset = &u->buf_offset[entry->bid];
@@ -65,7 +60,7 @@ static void rewind_buffer(struct uring *u) {
     if (*offset == 0 || entry->addr != begin + *offset)
         return;
 #ifndef NDEBUG
-    memset(u->buf_memory + (size_t)entry->bid * u->buf_bytes, 0xdb, *offset); /* for who still reads there */
+    memset(u->buf_memory + (size_t)entry->bid * u->buf_bytes, 0xdb, *offset); /* poison */
 #endif
     entry->addr = begin;
     entry->len = u->buf_bytes;
@@ -126,7 +121,7 @@ enum err io_uring_recv__init(struct uring *u, const struct io_options *options) 
     u->buf_memory = memory;
     u->buf_offset = mem_zalloc(u->buf_count * sizeof *u->buf_offset);
     for (unsigned i = 0; i < u->buf_count; i++)
-        give(u, i);
+        recycle_buffer(u, i);
     io_uring_recv__publish(u);
     return ERR_OK;
 }
@@ -143,8 +138,8 @@ void io_uring_recv__deinit(struct uring *u) {
 /* ---- requests ---- */
 
 void io_uring_recv__arm(struct uring *u, struct io_stream *stream) {
-    const uint32_t unwilling = IO_STREAM_RECV_ARMED | IO_STREAM_PAUSED | IO_STREAM_ENDED | IO_STREAM_CLOSING;
-    if (stream->flags & unwilling)
+    const uint32_t skip_flags = IO_STREAM_RECV_ARMED | IO_STREAM_PAUSED | IO_STREAM_ENDED | IO_STREAM_CLOSING;
+    if (stream->flags & skip_flags)
         return;
     stream->flags |= IO_STREAM_RECV_ARMED; /* I3 */
     uint64_t id = io_uring_ring__user_data(u, URING_RECV, stream->backend_slot);
@@ -207,14 +202,14 @@ static void deliver_view(struct uring *u, struct io_stream *stream, const struct
         return;
     }
     if (is_last)
-        give(u, index); /* I2 */
+        recycle_buffer(u, index); /* I2 */
 }
 
 static bool is_received(const struct io_uring_cqe *cqe) {
     return cqe->user_data >> 56 == URING_RECV && (cqe->flags & IORING_CQE_F_BUFFER) && cqe->res > 0;
 }
 
-void io_uring_recv__foretell(struct uring *u, unsigned head, unsigned count) {
+void io_uring_recv__lookahead(struct uring *u, unsigned head, unsigned count) {
     const struct io_uring_cq *cq = &u->ring->cq;
     unsigned index = BUF_COUNT_MAX;
     const char *at = NULL;
@@ -227,8 +222,8 @@ void io_uring_recv__foretell(struct uring *u, unsigned head, unsigned count) {
             at = u->buf_memory + (size_t)index * u->buf_bytes + u->buf_offset[index];
         }
         struct io_stream *stream = io_uring_ring__object(u, cqe->user_data);
-        if (stream && stream->ops->on_soon && !(stream->flags & (IO_STREAM_ENDED | IO_STREAM_CLOSING)))
-            stream->ops->on_soon(stream, bytes_of(at, (size_t)cqe->res));
+        if (stream && stream->ops->on_lookahead && !(stream->flags & (IO_STREAM_ENDED | IO_STREAM_CLOSING)))
+            stream->ops->on_lookahead(stream, bytes_of(at, (size_t)cqe->res));
         at += cqe->res;
     }
 }
@@ -252,7 +247,7 @@ void io_uring_recv__complete(struct uring *u, const struct io_uring_cqe *cqe) {
     deliver_view(u, stream, cqe, data);
 
     stream = io_uring_ring__object(u, cqe->user_data);
-    if (!stream) /* a dispatch inside the handler has seen its end */
+    if (!stream) /* closed by a nested dispatch */
         return;
     if (stream->flags & IO_STREAM_CLOSING)
         io_uring_send__check_closed(u, stream);

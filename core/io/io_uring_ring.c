@@ -1,20 +1,15 @@
-/* io_uring_ring.c: making a ring, entering the kernel, submission entries, slots.
+/* io_uring_ring.c: ring setup, io_uring_enter, submission entries and slots.
  *
- * The ring: one issuer, deferred task work (completions are made when the owner enters the kernel, never by an
- * interrupt of its user code), no stop at a bad entry, and a completion queue eight times the submission queue,
- * because multishot operations complete many times. The registered descriptor saves a little time per system call and
- * is left out where the kernel refuses it. What we cannot do without (deferred task work, multishot receive,
- * provided buffer rings) exists since Linux 6.1; older kernels are refused, and io_open falls back to epoll.
+ * The ring uses SINGLE_ISSUER, SUBMIT_ALL and DEFER_TASKRUN, so completions are posted only while the owner is in
+ * the kernel; see io_uring_setup(2). This needs Linux 6.1. The completion queue is 8 times the submission queue
+ * because of multishot requests. The ring descriptor is registered where possible.
  *
- * The completion queue is read directly instead of through liburing's helpers, since io_poll and io_dispatch look at
- * the same window twice. Overflow: the kernel then keeps completions in a list of its own and says so in a flag. A
- * short send among them must be seen before io_poll returns, so the visible ones are moved aside until the list is
- * empty.
- *
- * I1. The submission array, where there is one, is the identity; liburing initialises it that way.
- * I2. A slot's generation differs from that in any user_data made before the slot was freed last (up to a wrap of
- *     2^24).
- * I3. scanned - khead <= entries, and every completion before `scanned` went through io_uring_send__scan once. */
+ * The completion queue is read without liburing's helpers because io_poll and io_dispatch both traverse it. On
+ * overflow the kernel holds completions back. Short sends among them must be seen before io_poll returns, so the
+ * ring is drained into `spill` until the overflow clears.
+ *   I1  The submission index array, if any, is the identity mapping; liburing initializes it.
+ *   I2  Freeing a slot changes its generation (modulo 2^24), which invalidates older user_data.
+ *   I3  scanned - khead <= entries, and io_uring_send__scan has seen every send completion before `scanned` once. */
 #include <liburing.h>
 
 #include "core/base/mem.h"
@@ -28,13 +23,13 @@
 #define SQ_ENTRIES_MIN 256
 #define CQ_PER_SQ      8
 
-/* Sends of some 25 microseconds together. */
-#define PIECE_ENTRIES 4
+/* About 25 microseconds of sends. */
+#define BATCH_ENTRIES 4
 
 /* Kernel workers per ring. The kernel uses one only for a socket request that it has stopped polling. */
 #define WORKERS_MAX 2
 
-/* ---- making ---- */
+/* ---- setup and teardown ---- */
 
 static void explain_refusal(const struct io_options *options, int error) {
     switch (error) {
@@ -116,8 +111,7 @@ bool io_uring_ring__is_due(const struct uring *u) {
            (IO_URING_READ_ONCE(*sq->kflags) & (IORING_SQ_CQ_OVERFLOW | IORING_SQ_TASKRUN)) != 0;
 }
 
-/* Looks through the completions that came since the last time. Saving a short send may enter the kernel and so come
- * here again, hence the step before the look. */
+/* Scans new completions for short sends. Handling one may re-enter this function, so advance `scanned` first. */
 static void scan(struct uring *u) {
     const struct io_uring_cq *cq = &u->ring->cq;
     while (u->scanned != io_uring_smp_load_acquire(cq->ktail)) {
@@ -168,13 +162,13 @@ void io_uring_ring__enter(struct uring *u, unsigned wait_count, int64_t timeout_
     scan(u);
 }
 
-void io_uring_ring__submit_in_pieces(struct uring *u) {
+void io_uring_ring__submit_in_batches(struct uring *u) {
     struct io_uring_sq *sq = &u->ring->sq;
     io_uring_recv__publish(u);
     io_uring_smp_store_release(sq->ktail, sq->sqe_tail);
-    while (sq->sqe_tail - *sq->khead > PIECE_ENTRIES) {
+    while (sq->sqe_tail - *sq->khead > BATCH_ENTRIES) {
         u->base.syscalls++;
-        if (io_uring_enter2((unsigned)u->ring->enter_ring_fd, PIECE_ENTRIES, 0, u->enter_flags, NULL, 0) <= 0)
+        if (io_uring_enter2((unsigned)u->ring->enter_ring_fd, BATCH_ENTRIES, 0, u->enter_flags, NULL, 0) <= 0)
             return;
     }
 }

@@ -1,11 +1,9 @@
-/* io_uring_ring.h: the io_uring backend's shared structure. Private to io_uring*.c, each of which includes liburing.h
- * itself, so that no header drags it in. What each file is for:
- *
- *     io_uring_ring.c    making the ring, entering the kernel, submission entries, slots
- *     io_uring_recv.c    provided buffers and receiving
- *     io_uring_send.c    sending, short sends, closing
- *     io_uring_accept.c  listeners
- *     io_uring.c         the table of operations and the turn */
+/* io_uring_ring.h: state shared by io_uring*.c and private to them. Does not include liburing.h.
+ *   io_uring_ring.c    ring setup, io_uring_enter, submission entries, slots
+ *   io_uring_recv.c    provided buffers and receiving
+ *   io_uring_send.c    sending, short sends, closing
+ *   io_uring_accept.c  listeners
+ *   io_uring.c         vtable, polling and dispatch */
 #pragma once
 
 #include "core/io/io_backend.h"
@@ -15,13 +13,12 @@ struct io_uring_sqe;
 struct io_uring_cqe;
 struct io_uring_buf_ring;
 
-/* What a completion is about: the top byte of its user_data. The rest is
- * a slot (32 bits) and its generation (24 bits). */
+/* Request type. user_data holds, from the top: this type (8 bits), a generation (24 bits) and a slot (32 bits). */
 enum uring_kind {
-    URING_WAKE = 1, /* no events of the owner's: */
+    URING_WAKE = 1, /* internal completions */
     URING_CANCEL,
     URING_CLOSE,
-    URING_ACCEPT, /* events: */
+    URING_ACCEPT, /* from here on: events that io_poll counts */
     URING_RECV,
     URING_SEND,
     URING_RESEND,
@@ -29,10 +26,10 @@ enum uring_kind {
 
 #define URING_GENERATION_BITS 24
 
-/* Translates what a completion carries to the stream or listener it was for. */
+/* Maps user_data to a stream or listener. */
 struct uring_slot {
     void *object;        /* NULL: free */
-    uint32_t generation; /* raised when the slot is freed: an older completion finds nobody */
+    uint32_t generation; /* incremented on free, to detect stale completions */
     uint32_t next_free;
 };
 
@@ -42,7 +39,7 @@ struct uring {
     struct io base;
     struct io_uring *ring;
     unsigned enter_flags;       /* IORING_ENTER_REGISTERED_RING where the ring fd is registered */
-    uint64_t file_waiter_count; /* of an io_file_begin in this turn */
+    uint64_t file_waiter_count; /* set by io_file_begin in this iteration */
     int wake_fd;
 
     /* Completions. Those up to `scanned` were looked through for short sends; those up to `reaped` may be
@@ -64,11 +61,11 @@ struct uring {
     unsigned buf_count;
     unsigned buf_bytes;
     bool buf_incremental;     /* the kernel fills one buffer with several receives */
-    uint32_t *buf_offset;     /* of each buffer: bytes used up; incremental only */
-    unsigned buf_filled;      /* buffers that the kernel has ever filled: the next one's place in the ring */
-    unsigned buf_unpublished; /* given back, the tail not yet stored */
-    unsigned buf_viewed;      /* the buffer that a handler reads at this moment, plus one; 0: none */
-    bool buf_viewed_is_done;  /* the kernel has filled it meanwhile */
+    uint32_t *buf_offset;     /* bytes used in each buffer; incremental mode only */
+    unsigned buf_filled;      /* total buffers filled: the kernel's ring position */
+    unsigned buf_unpublished; /* recycled but not yet published */
+    unsigned buf_viewed;      /* 1 + index of the buffer that a handler is reading; 0: none */
+    bool buf_viewed_is_done;  /* a nested dispatch saw its final completion */
 
     struct link closed;    /* streams that only wait for on_closed */
     struct link listeners; /* of struct uring_listener */
@@ -88,13 +85,13 @@ struct io_uring_sqe *io_uring_ring__sqe(struct uring *u, int opcode, int fd, uin
  * only if the kernel took part of the entries. */
 void io_uring_ring__enter(struct uring *u, unsigned wait_count, int64_t timeout_ns);
 
-/* Submits all entries but the last ones, a few with each call. io_uring_ring__enter must follow. */
-void io_uring_ring__submit_in_pieces(struct uring *u);
+/* Submits entries in small batches, except for the last batch. io_uring_ring__enter must follow. */
+void io_uring_ring__submit_in_batches(struct uring *u);
 
-/* True if entering could bring something: entries to submit, or the kernel says that it has work. */
+/* True if there are entries to submit or the kernel has pending work. */
 bool io_uring_ring__is_due(const struct uring *u);
 
-/* Requests that the operation with this user_data end. */
+/* Cancels the request whose user_data is `target`. */
 void io_uring_ring__cancel(struct uring *u, uint64_t target, uint64_t user_data);
 
 /* Slots. `object` is found by the user_data of any kind until the slot is freed. */
@@ -108,21 +105,21 @@ static inline uint64_t io_uring_ring__user_data(const struct uring *u, enum urin
 
 /* ---- io_uring_recv.c ---- */
 
-enum { URING_FORESIGHT = 32 /* completions that are foretold together */ };
+enum { URING_LOOKAHEAD = 32 /* completions per lookahead batch */ };
 
 enum err io_uring_recv__init(struct uring *u, const struct io_options *options);
 void io_uring_recv__deinit(struct uring *u);
 
-/* Tells of the receives among `count` completions from `head` on, which is handled next. */
-void io_uring_recv__foretell(struct uring *u, unsigned head, unsigned count);
+/* Calls on_lookahead for the receives among `count` completions starting at `head`, the next to be dispatched. */
+void io_uring_recv__lookahead(struct uring *u, unsigned head, unsigned count);
 
 /* Makes the buffers that were given back visible to the kernel. */
 void io_uring_recv__publish(struct uring *u);
 
-/* Begins receiving unless the stream receives already or does not want to. */
+/* Starts receiving unless the stream is already armed, paused, ended or closing. */
 void io_uring_recv__arm(struct uring *u, struct io_stream *stream);
 
-/* Requests that receiving end; RECV_ARMED stays until it has. */
+/* Cancels the receive; RECV_ARMED stays set until its last completion. */
 void io_uring_recv__cancel(struct uring *u, struct io_stream *stream);
 
 void io_uring_recv__complete(struct uring *u, const struct io_uring_cqe *cqe);
@@ -131,7 +128,7 @@ void io_uring_recv__complete(struct uring *u, const struct io_uring_cqe *cqe);
 
 void io_uring_send__start(struct uring *u, struct io_stream *stream);
 
-/* The look at a send's completion before io_poll returns: saves what a short send left. */
+/* Saves the remainder of a short send. Runs before io_poll returns. */
 void io_uring_send__scan(struct uring *u, const struct io_uring_cqe *cqe);
 
 void io_uring_send__complete(struct uring *u, const struct io_uring_cqe *cqe);
@@ -139,7 +136,7 @@ void io_uring_send__resent(struct uring *u, const struct io_uring_cqe *cqe);
 
 void io_uring_send__close(struct uring *u, struct io_stream *stream);
 
-/* Puts a closing stream on the `closed` list if the kernel has nothing of it any more. */
+/* Moves a closing stream to the `closed` list once it has no request in flight. */
 void io_uring_send__check_closed(struct uring *u, struct io_stream *stream);
 
 /* Calls on_closed for the `closed` list. */
@@ -154,5 +151,5 @@ enum err io_uring_accept__start(struct uring *u, struct io_listener *listener);
 void io_uring_accept__stop(struct uring *u, struct io_listener *listener);
 void io_uring_accept__complete(struct uring *u, const struct io_uring_cqe *cqe);
 
-/* Re-arms listeners whose pause is over; shortens the timeout to the next such moment. */
+/* Re-arms listeners whose back-off has ended and shortens the timeout to the next retry. */
 void io_uring_accept__retry(struct uring *u, int64_t *timeout_ns);

@@ -1,22 +1,18 @@
-/* io_uring_send.c: sending, what happens to short sends, and closing.
+/* io_uring_send.c: sends, short sends and closing.
  *
- * The usual send: the socket's buffer has room, the kernel copies everything while it takes the submission entry, and
- * nothing needs to be said. So it is submitted with "no completion if it succeeds" and MSG_DONTWAIT | MSG_WAITALL: the
- * first makes it finish inside the submission, the second makes anything less than everything a failure, which does
- * complete. When io_poll returns, a send without a completion is done and its bytes may be reused; a short one has its
- * rest copied aside by io_uring_send__scan before that.
+ * A send uses IOSQE_CQE_SKIP_SUCCESS with MSG_DONTWAIT | MSG_WAITALL: it finishes during submission and posts a
+ * completion only if it was short or failed. io_uring_send__scan saves the remainder of a short send before io_poll
+ * returns, so the caller can always reuse its buffer.
  *
- * The rest goes out by a second kind of request that waits for room and reports partial progress (the idle timeout
- * depends on it). Until all is sent the stream is BUSY and takes no further send: two sends of one stream in flight
- * could swap their bytes when the first is short.
+ * A resend request, which waits for socket space, transmits the remainder and reports partial progress, which the idle
+ * timeout needs. Until all is sent the stream is BUSY, because concurrent sends could reorder data.
  *
- * Closing: cancel what is in flight, close the descriptor in the same order of submission behind the last send, and
- * call on_closed when the last completion was seen.
- *
- * I1. At most one of {a send of this turn, a resend} of a stream is with the kernel.
- * I2. RESENDING is set from the resend's submission to its completion; `rest` is not freed meanwhile.
- * I3. A stream is on the `closed` list only when neither RECV_ARMED nor RESENDING is set, so no completion for it can
- *     come but that of a send in the coming submission, which its freed slot swallows. */
+ * Closing cancels the requests in flight, queues the close after the last send, and calls on_closed after the last
+ * completion.
+ *   I1  A stream has at most one send or resend in flight.
+ *   I2  RESENDING is set from a resend's submission to its completion; `rest` is not freed meanwhile.
+ *   I3  A stream on the `closed` list has neither RECV_ARMED nor RESENDING set. Only a queued send can still
+ *       complete, and the freed slot's generation filters that out. */
 #include <liburing.h>
 
 #include "core/io/io_uring_ring.h"
@@ -28,11 +24,11 @@ static void prepare(struct uring *u, struct io_stream *stream, enum uring_kind k
                     int flags) {
     uint64_t id = io_uring_ring__user_data(u, kind, stream->backend_slot);
     struct io_uring_sqe *sqe = io_uring_ring__sqe(u, IORING_OP_SEND, stream->fd, id);
-    bool is_cut = data.len > IO_TRANSFER_BYTES_MAX;
+    bool is_capped = data.len > IO_TRANSFER_BYTES_MAX;
     sqe->addr = (uint64_t)(uintptr_t)data.ptr;
-    sqe->len = (uint32_t)(is_cut ? IO_TRANSFER_BYTES_MAX : data.len);
+    sqe->len = (uint32_t)(is_capped ? IO_TRANSFER_BYTES_MAX : data.len);
     sqe->msg_flags = (uint32_t)(flags | MSG_NOSIGNAL);
-    if (kind == URING_SEND && !is_cut)
+    if (kind == URING_SEND && !is_capped)
         sqe->flags = IOSQE_CQE_SKIP_SUCCESS;
 }
 

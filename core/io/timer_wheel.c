@@ -1,28 +1,18 @@
-/* timer_wheel.c: a hierarchical timer wheel.
+/* timer_wheel.c: a hierarchical timer wheel (Varghese and Lauck, 1987).
  *
- * Read deadlines as numbers in base 64. Level L has a slot for each value of digit L. A timer hangs at the highest
- * digit in which its deadline differs from `now`, in the slot of the deadline's digit there:
+ * Deadlines are treated as base-64 numbers; level L has one slot per value of digit L. A timer is stored at the
+ * highest digit in which its deadline differs from `now`. With now = (2, 17, 63), deadline (2, 20, 5) goes to level
+ * 1, slot 20.
  *
- *                digit 2   digit 1   digit 0
- *     now           2        17        63
- *     deadline      2        20         5      differs first in digit 1: level 1, slot 20
- *     now + 1       2        18         0      level 1, slot 18
+ * When time enters a slot, its timers fire or cascade to a lower level, so a timer moves at most 7 times. A bitmap
+ * per level lets timer_wheel_advance skip empty slots.
+ *   I1  Every deadline is greater than now, except while timer_wheel_advance handles the tick `now`.
+ *   I2  Timers are placed as described above. So only slots above now's digit are occupied, and all timers of level
+ *       L are due before those of level L+1.
+ *   I3  Bit s of occupied[L] is set exactly if slots[L][s] is not empty.
+ *   I4  Timers with equal deadlines share a slot and stay in insertion order.
  *
- * When time enters a slot of a higher level (its digits below become zero), the timers in it are hung again, each at
- * least one level lower. A timer is moved at most once per level, so at most 7 times in its life, usually never: most
- * are removed or renewed long before. One bitmap per level tells which slots hold timers, so that advancing over an
- * idle hour costs a few bit operations, not 3.6 million steps.
- *
- * I1. Every timer has deadline > now, except while timer_wheel_advance handles the tick `now` itself.
- * I2. level = highest base-64 digit in which deadline and now differ, slot = the deadline's digit there.
- *     Hence at level L only slots above now's digit L are occupied, and every timer of level L is due before every
- *     timer of level L+1.
- * I3. occupied[L] has bit s exactly if slots[L][s] is not empty.
- * I4. Timers of one slot with equal deadlines hang in the order they were added: they were hung at the same place at
- *     all times, and moving keeps the order.
- *
- * Not a heap: adding and removing would be O(log n) with scattered memory, and nearly all timers are removed
- * unfired. */
+ * A heap would need O(log n) to add and remove, and nearly all timers are removed before they fire. */
 #include "core/io/timer_wheel.h"
 
 #define DIGIT_BITS 6
@@ -50,8 +40,8 @@ bool timer_node_is_set(const struct timer_node *node) {
     return link_is_linked(&node->link);
 }
 
-/* Hangs the node where its deadline, which is in the future, belongs (I2). */
-static void hang(struct timer_wheel *wheel, struct timer_node *node) {
+/* Inserts a node with a future deadline into its slot (I2). */
+static void insert_node(struct timer_wheel *wheel, struct timer_node *node) {
     uint64_t differs = node->deadline ^ wheel->now;
     dcheck(differs != 0);
     unsigned level = (63 - (unsigned)__builtin_clzll(differs)) / DIGIT_BITS;
@@ -63,13 +53,13 @@ static void hang(struct timer_wheel *wheel, struct timer_node *node) {
     wheel->occupied[level] |= UINT64_C(1) << slot;           /* I3 */
 }
 
-static void unhang(struct timer_wheel *wheel, struct timer_node *node) {
+static void remove_node(struct timer_wheel *wheel, struct timer_node *node) {
     link_remove(&node->link);
     if (link_is_empty(&wheel->slots[node->level][node->slot]))
         wheel->occupied[node->level] &= ~(UINT64_C(1) << node->slot); /* I3 */
 }
 
-/* The last deadline that can be hung now: that with all digits the wheel has at their highest. */
+/* The latest deadline that the wheel can represent. */
 static uint64_t last_deadline(const struct timer_wheel *wheel) {
     return wheel->now | AHEAD_MAX;
 }
@@ -81,13 +71,13 @@ void timer_wheel_add(struct timer_wheel *wheel, struct timer_node *node, uint64_
         deadline = wheel->now + 1; /* I1 */
     node->deadline = deadline < last ? deadline : last;
     wheel->count++;
-    hang(wheel, node);
+    insert_node(wheel, node);
 }
 
 void timer_wheel_remove(struct timer_wheel *wheel, struct timer_node *node) {
     if (!timer_node_is_set(node))
         return;
-    unhang(wheel, node);
+    remove_node(wheel, node);
     wheel->count--;
 }
 
@@ -106,16 +96,16 @@ static bool earliest_slot(const struct timer_wheel *wheel, uint64_t *tick_out, u
     return false;
 }
 
-/* Empties the slot that time has just entered: hangs its timers lower, or fires them. */
+/* Fires or cascades the timers of the slot that time has just entered. */
 static void enter_slot(struct timer_wheel *wheel, unsigned level,
                        void (*fire)(void *ctx, struct timer_node *node), void *ctx) {
     unsigned slot = digit_of(wheel->now, level);
     struct link *head = &wheel->slots[level][slot];
     while (!link_is_empty(head)) {
         struct timer_node *node = CONTAINER_OF(head->next, struct timer_node, link);
-        unhang(wheel, node);
+        remove_node(wheel, node);
         if (node->deadline > wheel->now) {
-            hang(wheel, node); /* lower: the digits from `level` up are equal now */
+            insert_node(wheel, node); /* lower: the digits from `level` up are equal now */
         } else {
             wheel->count--;
             fire(ctx, node);

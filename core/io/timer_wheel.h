@@ -1,10 +1,7 @@
-/* timer_wheel.h: timers by the thousand, with O(1) add and remove.
+/* timer_wheel.h: intrusive timers with O(1) add and remove.
  *
- * A timer is a struct timer_node inside the object it belongs to, added with an absolute deadline in ticks. What a
- * tick is, the caller decides (the server: a millisecond of its monotonic clock). Time moves only by
- * timer_wheel_advance, which takes the timers that are due off the wheel, in the order of their deadlines (equal ones
- * in the order they were added), and calls back for each. Pure structure: no clock, no memory of its own. One
- * thread. */
+ * Deadlines are absolute ticks; the server uses monotonic milliseconds. timer_wheel_advance fires timers in deadline
+ * order, with ties in insertion order. Reads no clock and allocates nothing. Not thread-safe. */
 #pragma once
 
 #include "core/base/link.h"
@@ -20,7 +17,7 @@
 struct timer_node {
     struct link link;
     uint64_t deadline;
-    uint8_t level; /* the wheel's: where the node hangs */
+    uint8_t level; /* private: position in the wheel */
     uint8_t slot;
 };
 
@@ -31,28 +28,26 @@ struct timer_wheel {
     struct link slots[TIMER_WHEEL_LEVELS][TIMER_WHEEL_SLOTS];
 };
 
-/* An empty wheel that stands at `now`. It must not move in memory afterwards. */
+/* Initializes an empty wheel at time `now`. It must not move in memory afterwards. */
 void timer_wheel_init(struct timer_wheel *wheel, uint64_t now);
 
-/* A node that is on no wheel. */
+/* Initializes an unset timer. */
 void timer_node_init(struct timer_node *node);
 bool timer_node_is_set(const struct timer_node *node);
 
-/* Sets a timer, which must not be set. A deadline that is not in the future falls due at the next tick; one beyond
- * the tick 2^48 - 1 (9,000 years of milliseconds) is brought in to that. Borrows node until it fires or is removed. */
+/* Sets an unset timer. The deadline is clamped to between the next tick and 2^48 - 1. Borrows node until it fires or
+ * is removed. */
 void timer_wheel_add(struct timer_wheel *wheel, struct timer_node *node, uint64_t deadline);
 
 /* Unsets a timer; harmless if it is not set. */
 void timer_wheel_remove(struct timer_wheel *wheel, struct timer_node *node);
 
-/* Moves the wheel to `now` (not back) and calls `fire` for every timer due by then; the node is off the wheel by then.
- * `fire` may add and remove any timers, its own too; one added with a deadline up to `now` may fire in this same call
- * only if it lies ahead of the tick being handled. */
+/* Advances to `now`, which must not decrease. Unsets each due timer and calls `fire`, which may add and remove any
+ * timer. An added timer can fire in the same call, but only at a later tick. */
 void timer_wheel_advance(struct timer_wheel *wheel, uint64_t now,
                          void (*fire)(void *ctx, struct timer_node *node), void *ctx);
 
-/* A tick at which it is worth calling timer_wheel_advance: never later than the earliest deadline, possibly earlier,
- * when that is far ahead. TIMER_WHEEL_NEVER if no timer is set. */
+/* Returns a lower bound on the earliest deadline, or TIMER_WHEEL_NEVER if no timer is set. */
 uint64_t timer_wheel_next(const struct timer_wheel *wheel);
 
 /* Verifies the invariants; aborts on a broken one. O(number of timers). */

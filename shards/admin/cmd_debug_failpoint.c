@@ -30,7 +30,7 @@ static bool failpoint_number(struct exec *x, int at, uint64_t *number_out) {
 }
 
 void cmd_debug_state_failpoint(struct exec *x) {
-    struct failpoint_order order;
+    struct failpoint_config order;
     unsigned point;
     if (x->argc == 2) {
         failpoint_list(x->out);

@@ -16,7 +16,7 @@ struct prefetch {
     struct keyspace_plan plan;
 };
 
-/* conn_host.on_soon: notes the key of a command that is not read yet. */
+/* conn_host.on_lookahead: notes the key of a command that is not read yet. */
 void prefetch_lookahead(const struct conn *conn, struct bytes data);
 
 /* conn_host.on_peek: finds the commands and owners of a window, and begins to fetch what the local ones will touch. */

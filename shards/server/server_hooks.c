@@ -80,7 +80,7 @@ static void server_conn_gone(struct conn *conn) {
 void server_set_up_shard(struct shard *shard) {
     shard->host.ctx = shard;
     shard->host.index = shard->index;
-    shard->host.on_soon = prefetch_lookahead;
+    shard->host.on_lookahead = prefetch_lookahead;
     shard->host.on_peek = prefetch_window;
     shard->host.on_command = route_command;
     shard->host.on_late = busy_loop_resume;

@@ -1,16 +1,16 @@
-/* Rules of any bytes: applying them never crashes, a refused rule changes nothing, and what a user is told to be
- * gives the same user again. The text is read as an aclfile too. */
+/* Fuzz target: ACL rules and ACL files. A rejected rule must change nothing, and a user's description must
+ * round-trip. */
 #include "core/acl/acl_check.h"
 #include "core/acl/acl_users.h"
 #include "core/base/mem.h"
 
-static size_t cut(struct bytes text, char at, struct bytes *words) {
+static size_t split(struct bytes text, char at, struct bytes *lines) {
     size_t count = 0;
     size_t begin = 0;
     for (size_t i = 0; i <= text.len; i++) {
         if (i < text.len && text.ptr[i] != at)
             continue;
-        words[count++] = bytes_of(text.ptr + begin, i - begin);
+        lines[count++] = bytes_of(text.ptr + begin, i - begin);
         begin = i + 1;
     }
     return count;
@@ -21,7 +21,7 @@ static void seal(struct acl_user *user, const struct acl_catalog *catalog) {
     acl_user_seal(user, catalog);
 }
 
-/* The description is a line of a file that gives the same description. */
+/* Loading the description as an ACL file must reproduce it. */
 static void check_file(const struct acl_user *user, const struct acl_rules *rules) {
     struct buf line, errors;
     buf_init(&line);
@@ -55,16 +55,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     has_catalog = true;
     struct acl_rules rules = {.catalog = &catalog, .has_all_channels_by_default = size % 2 == 1};
     struct bytes text = bytes_of(data, size);
-    struct bytes *words = mem_alloc((size + 1) * sizeof *words);
-    size_t count = cut(text, '\n', words);
+    struct bytes *lines = mem_alloc((size + 1) * sizeof *lines);
+    size_t count = split(text, '\n', lines);
     struct acl_user *user = acl_user_new(BYTES_LIT("u"), &rules);
     acl_user_seal(user, &catalog);
     for (size_t i = 0; i < count && i < 64; i++) {
         struct acl_user *before = acl_user_copy(user);
-        enum acl_error fault = acl_user_apply(user, &rules, words[i]);
+        enum acl_error error = acl_user_apply(user, &rules, lines[i]);
         seal(before, &catalog);
         seal(user, &catalog);
-        must(fault == ACL_ERROR_NONE || bytes_equal(acl_user_rules(before), acl_user_rules(user)));
+        must(error == ACL_ERROR_NONE || bytes_equal(acl_user_rules(before), acl_user_rules(user)));
         acl_user_free(before);
     }
     check_file(user, &rules);
@@ -77,6 +77,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     if (users)
         acl_users_free(users);
     buf_deinit(&errors);
-    mem_free(words);
+    mem_free(lines);
     return 0;
 }

@@ -1,6 +1,6 @@
-/* Configuration files of any bytes: reading never crashes, and what was read comes back from the rewritten file.
+/* Fuzz target: configuration files. Accepted settings must survive CONFIG REWRITE.
  *
- * Texts with the word "include" are left out: they would read the machine's own files. */
+ * Inputs containing "include" are skipped, because they would read local files. */
 #include "core/config/config.h"
 
 #include <strings.h>

@@ -1,6 +1,6 @@
-/* Fuzz target: the glob matcher against plain recursion that asks the matcher itself about single elements only.
+/* Fuzz target: compares the glob matcher with a dynamic programming model that uses it for single elements only.
  *
- * The first byte says how long the pattern is and whether case counts; pattern and text follow. */
+ * The first byte holds the pattern length and the case flag; the pattern and the text follow. */
 #include "core/base/mem.h"
 #include "core/ds/glob.h"
 
@@ -25,7 +25,7 @@ static size_t element_len(struct bytes p) {
     return i < p.len ? i + 1 : i;
 }
 
-/* can[i][j]: the pattern from i on matches the text from j on. Filled from the back, so that nothing grows. */
+/* can[i][j]: pattern[i..] matches text[j..]. */
 static bool model_match(struct bytes pattern, struct bytes text, enum glob_flags flags) {
     static const bool none[PATTERN_MAX + 1][TEXT_MAX + 1];
     bool can[PATTERN_MAX + 1][TEXT_MAX + 1];

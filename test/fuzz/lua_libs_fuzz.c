@@ -1,6 +1,5 @@
-/* Input that scripts hand to cmsgpack.unpack, struct.unpack and cjson.decode. The first byte chooses; for struct, the
- * second is the length of the format. What cmsgpack and cjson understand is written again, so that the writers see
- * odd values, too. */
+/* Fuzz target: cmsgpack.unpack, struct.unpack and cjson.decode. The first byte selects the library; for struct, the
+ * second is the format length. Decoded cmsgpack and cjson values are re-encoded to exercise the encoders. */
 #include "core/base/mem.h"
 #include "core/script/lib.h"
 #include "core/script/lua_numbers.h"
@@ -14,7 +13,7 @@ enum { FUZZ_MEMORY_MAX = 64 * 1024 * 1024 };
 static void *fuzz_allocate(void *ctx, void *block, size_t old_bytes, size_t bytes) {
     size_t *used = ctx;
     if (!block)
-        old_bytes = 0; /* Lua says there what the new block is for */
+        old_bytes = 0; /* for a new block, Lua passes a type tag here */
     if (bytes > old_bytes && *used + (bytes - old_bytes) > FUZZ_MEMORY_MAX)
         return NULL;
     *used += bytes - old_bytes;

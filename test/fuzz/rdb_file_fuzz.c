@@ -1,5 +1,5 @@
-/* Fuzz target: a whole RDB file from a stranger. The first byte says which entries are loaded, the others are passed
- * over; either way the file must be read to the same end. */
+/* Fuzz target: an untrusted RDB file. The first byte selects which entries are loaded and which are skipped; both
+ * must end at the same offset. */
 #include "core/rdb/rdb_file_reader.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -46,12 +46,12 @@ static bool read_file(struct bytes file, unsigned wanted, uint64_t *end_out) {
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
-    uint64_t end_loaded, end_passed;
+    uint64_t end_loaded, end_skipped;
     if (size == 0)
         return 0;
     struct bytes file = bytes_of(data + 1, size - 1);
     bool is_loaded = read_file(file, data[0], &end_loaded);
-    bool is_passed = read_file(file, 0, &end_passed);
-    must(!is_loaded || (is_passed && end_loaded == end_passed));
+    bool is_skipped = read_file(file, 0, &end_skipped);
+    must(!is_loaded || (is_skipped && end_loaded == end_skipped));
     return 0;
 }

@@ -1,5 +1,4 @@
-/* Fuzz target: a type number and the body of a value, from a stranger. What is loaded must be sound, must come back
- * from what it is saved as, and must be as it was then. */
+/* Fuzz target: an untrusted RDB type byte and value. A loaded value must be valid and survive a save and reload. */
 #include "core/base/mem.h"
 #include "core/rdb/rdb_value.h"
 #include "core/value/digest.h"

@@ -1,8 +1,7 @@
-/* Fuzz target: the request parser and the reply reader on any bytes.
+/* Fuzz target: the request parser and the reply reader.
  *
- * The first two bytes choose limits and the lengths of pieces; the rest is input. Whole and cut input must give the
- * same commands, every view must lie inside the input, and the reply reader must agree with itself on every shorter
- * part. */
+ * The first two bytes select limits and chunk sizes. Whole and chunked input must yield the same commands, and a
+ * truncated reply must be reported as incomplete. */
 #include "core/base/buf.h"
 #include "core/base/mem.h"
 #include "core/base/rng.h"
@@ -15,16 +14,16 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-/* Appends what the parser says about `data`, presented in pieces of random lengths below `piece_max`. */
-static void read_pieces(const struct resp_limits *limits, struct bytes data, uint64_t seed,
-                        uint64_t piece_max, struct buf *notes) {
+/* Parses `data` in random chunks of up to `chunk_max` bytes and appends the results to `trace`. */
+static void parse_in_chunks(const struct resp_limits *limits, struct bytes data, uint64_t seed,
+                            uint64_t chunk_max, struct buf *trace) {
     struct resp_parser p;
     resp_parser_init(&p);
     struct rng rng;
     rng_init(&rng, seed);
     size_t consumed = 0, arrived = 0;
     for (;;) {
-        /* An exact copy at a new address: a read outside, or of an old address, is a sanitizer's report. */
+        /* An exact-size copy lets ASan catch overreads and stale pointers. */
         size_t len = arrived - consumed;
         char *copy = mem_alloc(len + 1);
         if (len)
@@ -36,31 +35,31 @@ static void read_pieces(const struct resp_limits *limits, struct bytes data, uin
             must(used > 0 && used <= len);
             struct bytes key = resp_lookahead_key(bytes_of(copy, len));
             must(key.len == 0 || p.argc < 2 || (key.ptr == p.argv[1].ptr && key.len == p.argv[1].len));
-            buf_printf(notes, "%d:", p.argc);
+            buf_printf(trace, "%d:", p.argc);
             for (int i = 0; i < p.argc; i++) {
-                buf_printf(notes, "%zu=", p.argv[i].len);
-                buf_put_bytes(notes, p.argv[i]);
+                buf_printf(trace, "%zu=", p.argv[i].len);
+                buf_put_bytes(trace, p.argv[i]);
             }
             consumed += used;
         }
         mem_free(copy);
         if (status == RESP_ERROR) {
-            buf_printf(notes, "!%s", p.error);
+            buf_printf(trace, "!%s", p.error);
             break;
         }
         if (status == RESP_MORE) {
             must(p.need_bytes > len);
             if (arrived == data.len)
                 break;
-            size_t piece = (size_t)(1 + rng_below(&rng, piece_max));
-            arrived += piece < data.len - arrived ? piece : data.len - arrived;
+            size_t chunk = (size_t)(1 + rng_below(&rng, chunk_max));
+            arrived += chunk < data.len - arrived ? chunk : data.len - arrived;
         }
     }
     resp_parser_deinit(&p);
 }
 
-/* What the quick way takes is the same command for the parser, under the lowest limits that a server has. */
-static void check_plain(struct bytes data) {
+/* The fast path must agree with the full parser, even at the lowest configurable limits. */
+static void check_fast_path(struct bytes data) {
     struct resp_limits limits = {
         .bulk_max_bytes = 1 << 20, .args_max = 1 << 20, .inline_max_bytes = 64 << 10};
     struct bytes args[RESP_PARSE_FAST_ARGS_MAX];
@@ -100,15 +99,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct buf whole, cut;
     buf_init(&whole);
     buf_init(&cut);
-    read_pieces(&limits, input, 0, UINT64_MAX, &whole);
-    read_pieces(&limits, input, 0, 1, &cut);
+    parse_in_chunks(&limits, input, 0, UINT64_MAX, &whole);
+    parse_in_chunks(&limits, input, 0, 1, &cut);
     must(bytes_equal(buf_bytes(&whole), buf_bytes(&cut)));
     buf_clear(&cut, SIZE_MAX);
-    read_pieces(&limits, input, data[1], 1 + data[1], &cut);
+    parse_in_chunks(&limits, input, data[1], 1 + data[1], &cut);
     must(bytes_equal(buf_bytes(&whole), buf_bytes(&cut)));
     buf_deinit(&whole);
     buf_deinit(&cut);
-    check_plain(input);
+    check_fast_path(input);
     check_replies(input);
     return 0;
 }

@@ -1,8 +1,7 @@
-/* Fuzz target: the text of a script from a stranger, in the sandbox that the server has, with an engine behind
- * redis.call. It ends in one reply, and the next script finds the world as this one has found it. A text that begins
- * as a library is loaded as one, and its functions are called.
+/* Fuzz target: an untrusted script or function library in the server's sandbox, with a real engine behind
+ * redis.call. Each run must produce one reply and leave the shared Lua state unchanged.
  *
- * Most changes of a random byte make a syntax error, so every other mutation changes whole words of Lua. */
+ * Most byte mutations cause syntax errors, so half of the mutations operate on Lua tokens. */
 #include "core/base/rng.h"
 #include "core/resp/resp_parse.h"
 #include "core/resp/resp_read.h"
@@ -28,7 +27,7 @@ enum {
     FUZZ_START_MS = 1000000,
 };
 
-/* ---- the server's side ---- */
+/* ---- script host ---- */
 
 struct fuzz_server {
     struct config config;
@@ -38,7 +37,7 @@ struct fuzz_server {
     int hooks;
 };
 
-/* Commands about keys; the others belong to shards. */
+/* Only key commands can run without shards/. */
 static bool fuzz_runs(const struct command *command) {
     return command->scope <= SCOPE_LEND && command->group != GROUP_SCRIPTING;
 }
@@ -108,7 +107,7 @@ static void fuzz_close(struct fuzz_server *server) {
 
 /* ---- running ---- */
 
-/* Runs a function, which must give one reply and may not want to be run elsewhere. */
+/* Runs a function, which must produce one reply and must not request a retry. */
 static void fuzz_run(struct fuzz_server *server, int function, bool is_function, struct buf *reply) {
     static const struct bytes keys[] = {BYTES_LIT("key"), BYTES_LIT("other")};
     static const struct bytes args[] = {BYTES_LIT("1"), BYTES_LIT("field"), BYTES_LIT("-2.5")};
@@ -155,71 +154,71 @@ static void fuzz_library(struct fuzz_server *server, struct bytes text, struct b
     script_library_drop(server->vm, &library);
 }
 
-/* ---- the world that scripts share ---- */
+/* ---- digest of the shared Lua state ---- */
 
-struct fuzz_world {
+struct state_digest {
     const void *tables[FUZZ_TABLES_MAX];
     int count;
     uint64_t sum;
 };
 
-static void world_mix(struct fuzz_world *world, uint64_t value) {
-    world->sum = (world->sum ^ value) * 0x9E3779B97F4A7C15U;
-    world->sum ^= world->sum >> 29;
+static void state_mix(struct state_digest *digest, uint64_t value) {
+    digest->sum = (digest->sum ^ value) * 0x9E3779B97F4A7C15U;
+    digest->sum ^= digest->sum >> 29;
 }
 
-static void world_look(struct fuzz_world *world, lua_State *L);
+static void state_hash_value(struct state_digest *digest, lua_State *L);
 
-/* Looks at every field of the table at the top. A script's own two tables are new each time. */
-static void world_look_inside(struct fuzz_world *world, lua_State *L) {
+/* Hashes the table on top of the stack, except KEYS and ARGV, which change with each run. */
+static void state_hash_table(struct state_digest *digest, lua_State *L) {
     lua_pushnil(L);
     while (lua_next(L, -2)) {
         const char *name = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "";
         if (strcmp(name, "KEYS") != 0 && strcmp(name, "ARGV") != 0) {
-            world_look(world, L);
+            state_hash_value(digest, L);
             lua_pushvalue(L, -2);
-            world_look(world, L);
+            state_hash_value(digest, L);
             lua_pop(L, 1);
         }
         lua_pop(L, 1);
     }
 }
 
-/* Takes the value at the top into the sum, with all that can be reached from it. */
-static void world_look(struct fuzz_world *world, lua_State *L) {
+/* Hashes the value on top of the stack and everything reachable from it. */
+static void state_hash_value(struct state_digest *digest, lua_State *L) {
     const void *at = lua_topointer(L, -1);
     double number = lua_tonumber(L, -1) + lua_toboolean(L, -1);
     uint64_t bits;
     must(lua_checkstack(L, 8));
     memcpy(&bits, &number, sizeof bits);
-    world_mix(world, at ? (uintptr_t)at : bits);
+    state_mix(digest, at ? (uintptr_t)at : bits);
     if (lua_type(L, -1) != LUA_TTABLE)
         return;
-    for (int i = 0; i < world->count; i++)
-        if (world->tables[i] == at)
+    for (int i = 0; i < digest->count; i++)
+        if (digest->tables[i] == at)
             return;
-    must(world->count < FUZZ_TABLES_MAX);
-    world->tables[world->count++] = at;
-    world_look_inside(world, L);
+    must(digest->count < FUZZ_TABLES_MAX);
+    digest->tables[digest->count++] = at;
+    state_hash_table(digest, L);
     if (lua_getmetatable(L, -1)) {
-        world_look(world, L);
+        state_hash_value(digest, L);
         lua_pop(L, 1);
     }
 }
 
-static uint64_t world_sum(const struct script_vm *vm) {
-    struct fuzz_world world = {.count = 0};
+static uint64_t state_hash(const struct script_vm *vm) {
+    struct state_digest digest = {.count = 0};
     lua_State *L = vm->L;
     must(lua_gettop(L) == 0);
     lua_rawgeti(L, LUA_REGISTRYINDEX, vm->globals);
-    world_look(&world, L);
+    state_hash_value(&digest, L);
     lua_pushglobaltable(L);
-    world_look(&world, L);
+    state_hash_value(&digest, L);
     lua_pushliteral(L, "");
     must(lua_getmetatable(L, -1));
-    world_look(&world, L);
+    state_hash_value(&digest, L);
     lua_settop(L, 0);
-    return world.sum;
+    return digest.sum;
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
@@ -230,12 +229,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     buf_init(&reply);
     fuzz_open(&server);
     fuzz_script(&server, BYTES_LIT("return 1"), &reply);
-    uint64_t sum = world_sum(server.vm);
+    uint64_t sum = state_hash(server.vm);
     if (size > library.len && memcmp(data, library.ptr, library.len) == 0)
         fuzz_library(&server, text, &reply);
     else
         fuzz_script(&server, text, &reply);
-    must(world_sum(server.vm) == sum);
+    must(state_hash(server.vm) == sum);
     fuzz_script(&server, BYTES_LIT("collectgarbage() return #KEYS + #ARGV"), &reply);
     must(bytes_equal(buf_bytes(&reply), BYTES_LIT(":5\r\n")));
     fuzz_close(&server);
@@ -245,7 +244,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
 
 /* ---- mutations ---- */
 
-static const char *const fuzz_words[] = {
+static const char *const fuzz_tokens[] = {
     "and ",
     "break ",
     "do ",
@@ -316,43 +315,43 @@ static const char *const fuzz_words[] = {
     "loadstring(",
 };
 
-static bool is_of_word(uint8_t c) {
+static bool is_name_char(uint8_t c) {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '_' || c == '.';
 }
 
-/* A word at a place of chance: a name with its dots, or one sign. Empty at the end of the text. */
-static struct bytes pick_word(const uint8_t *data, size_t size, struct rng *rng) {
+/* Returns a random token: a dotted name or one character. Empty at the end of the text. */
+static struct bytes pick_token(const uint8_t *data, size_t size, struct rng *rng) {
     size_t begin = rng_below(rng, size + 1);
     size_t end = begin;
-    while (begin > 0 && begin < size && is_of_word(data[begin]) && is_of_word(data[begin - 1]))
+    while (begin > 0 && begin < size && is_name_char(data[begin]) && is_name_char(data[begin - 1]))
         begin--;
-    while (end < size && is_of_word(data[end]))
+    while (end < size && is_name_char(data[end]))
         end++;
     if (end == begin && end < size)
         end++;
     return bytes_of(data + begin, end - begin);
 }
 
-/* Puts a word, from this text or from the list, in the place of another, or in front of it; or takes one away. */
+/* Replaces, inserts or removes a token. New tokens come from the input or the dictionary. */
 size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t max_size, unsigned seed) {
-    enum { REPLACE, INSERT, REMOVE, WAYS, COPY_MAX = 256 };
+    enum { REPLACE, INSERT, REMOVE, MUTATION_COUNT, COPY_MAX = 256 };
     struct rng rng;
     rng_init(&rng, seed);
     if (rng_below(&rng, 2) == 0)
         return LLVMFuzzerMutate(data, size, max_size);
-    unsigned way = (unsigned)rng_below(&rng, WAYS);
-    struct bytes old = pick_word(data, size, &rng);
-    struct bytes other = pick_word(data, size, &rng);
+    unsigned mutation = (unsigned)rng_below(&rng, MUTATION_COUNT);
+    struct bytes old = pick_token(data, size, &rng);
+    struct bytes other = pick_token(data, size, &rng);
     if (rng_below(&rng, 2) == 0)
-        other = bytes_cstr(fuzz_words[rng_below(&rng, COUNT_OF(fuzz_words))]);
+        other = bytes_cstr(fuzz_tokens[rng_below(&rng, COUNT_OF(fuzz_tokens))]);
     char copy[COPY_MAX];
-    size_t len = way == REMOVE ? 0 : other.len;
-    size_t gone = way == INSERT ? 0 : old.len;
-    if (len > sizeof copy || size - gone + len > max_size || size - gone + len == 0)
+    size_t len = mutation == REMOVE ? 0 : other.len;
+    size_t removed = mutation == INSERT ? 0 : old.len;
+    if (len > sizeof copy || size - removed + len > max_size || size - removed + len == 0)
         return size;
     memcpy(copy, other.ptr, len);
     size_t at = (size_t)((const uint8_t *)old.ptr - data);
-    memmove(data + at + len, data + at + gone, size - at - gone);
+    memmove(data + at + len, data + at + removed, size - at - removed);
     memcpy(data + at, copy, len);
-    return size - gone + len;
+    return size - removed + len;
 }

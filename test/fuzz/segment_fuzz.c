@@ -1,9 +1,8 @@
-/* Fuzz target: a segment file and its replay, and the manifest.
+/* Fuzz target: AOF segments, their replay, and the manifest.
  *
- * The first byte chooses: the rest is a manifest; or the bytes behind a valid header; or a list of frames, made with
- * correct checksums so that the fuzzer gets past them, with payloads from the input and a few bytes damaged afterwards.
- * Whatever stands in a file, reading ends, does not crash, keeps its promises about offsets and gives the same result
- * twice; what it finds intact is replayed into an engine. */
+ * The first byte selects how to use the input: as a manifest, as raw bytes after a valid header, or to build frames
+ * with valid checksums and optional bit flips. Scanning must terminate, report offsets within the file and be
+ * repeatable. Intact frames are replayed into an engine. */
 #include "core/base/mem.h"
 #include "core/io/io_sim.h"
 #include "persist/aof/aof_cut.h"
@@ -35,7 +34,7 @@ static void fuzz_manifest(struct bytes text) {
     if (manifest_parse(text, "a", &m, why, sizeof why)) {
         struct buf printed = {0};
         manifest_print(&m, "a", &printed);
-        must(bytes_equal(buf_bytes(&printed), text)); /* one way to write each */
+        must(bytes_equal(buf_bytes(&printed), text)); /* the format is canonical */
         must(manifest_parse(buf_bytes(&printed), "a", &again, why, sizeof why));
         manifest_deinit(&again);
         buf_deinit(&printed);
@@ -123,15 +122,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     if (what % 4 == 1) {
         buf_put(&text, in.at, in.left);
     } else {
-        unsigned damages = what % 4 == 3 ? take(&in) % 4 : 0;
-        unsigned places[8];
-        for (unsigned i = 0; i < damages * 2; i++)
-            places[i] = take(&in);
+        unsigned flips = what % 4 == 3 ? take(&in) % 4 : 0;
+        unsigned offsets[8];
+        for (unsigned i = 0; i < flips * 2; i++)
+            offsets[i] = take(&in);
         for (uint64_t seq = 1; in.left > 0; seq++)
             put_frame(&in, &text, seq);
-        for (unsigned i = 0; i < damages; i++)
-            text.ptr[(places[2 * i] * 256 + places[2 * i + 1]) % text.len] ^=
-                (char)(1 << (places[2 * i] % 8));
+        for (unsigned i = 0; i < flips; i++)
+            text.ptr[(offsets[2 * i] * 256 + offsets[2 * i + 1]) % text.len] ^=
+                (char)(1 << (offsets[2 * i] % 8));
     }
     struct io_sim *sim = io_sim_new(&(struct io_sim_options){.seed = 1});
     struct io_fs *fs = io_sim_fs(sim, 0);

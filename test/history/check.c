@@ -1,20 +1,16 @@
-/* check.c: saturation of a partial order.
+/* check.c: finds dependency cycles by saturating a partial order.
  *
- * Problem. Who wrote what a read saw is known (values are unique), but of two blind writes to a key nobody says which
- * came first. Guessing is exponential; one can instead keep adding what must hold until nothing is new:
+ * Values are unique, so each read's writer is known, but the order of blind writes is not. The order starts with
+ * program order, real time, writer before reader, and transaction 0 before all. For a read r of write w, and another
+ * write w' to the same key, two rules are applied until a fixed point:
+ *   - if w' precedes r, then w' precedes w;
+ *   - if w precedes w', then r precedes w'.
  *
- *   known from the start   program order, real time, writer before reader, transaction 0 before all
- *   w' before r            for a read r of w's value and another writer w' of the key: then w' before w
- *   w before w'            then r before w'
+ * A cycle is an anomaly, such as a torn read, lost update or stale read. There are no false positives; anomalies
+ * among otherwise unordered blind writes can be missed.
  *
- * A cycle in what must hold is an anomaly: torn reads, lost updates, stale reads, writes of a pipeline seen in the
- * wrong order, and so on. The rules are sound (a reported cycle is always real); what they could miss needs blind
- * writes that nothing else orders.
- *
- * Structure. must[i] is the bit set of what must come after i, kept transitively closed by Warshall's
- * algorithm over words; direct edges carry their reason for the report.
- *
- * Cost. count^2 bits for the order, count^2 bytes for the reasons. */
+ * must[i] is the bit set of i's successors, closed with Warshall's algorithm. Direct edges record their type for the
+ * report. Memory is O(count^2). */
 #include "test/history/check.h"
 
 #include <stdlib.h>
@@ -51,7 +47,7 @@ static bool order_add(struct order *order, int a, int b, enum edge why) {
     return true;
 }
 
-/* Makes the order transitive; false when something then precedes itself. */
+/* Computes the transitive closure; returns false on a cycle. */
 static bool order_close(struct order *order) {
     for (int via = 0; via < order->count; via++) {
         const uint64_t *from = order->must + (size_t)via * order->words;
@@ -91,8 +87,8 @@ static bool writes_key(const struct txn *txn, int key) {
     return false;
 }
 
-/* The two rules, for one read against all writers of its key; true when something new was learnt. */
-static bool order_learn(struct order *order, int reader, const struct access *read, const int *writers,
+/* Applies both rules to one read and all writers of its key; returns true if an edge was added. */
+static bool order_infer(struct order *order, int reader, const struct access *read, const int *writers,
                         int count) {
     bool is_new = false;
     int writer = read->value;
@@ -116,18 +112,18 @@ static bool order_saturate(struct order *order) {
             int key = order->txns[a].write[i].key;
             writers[key * order->count + counts[key]++] = a;
         }
-    bool is_sound = order_close(order);
-    for (bool is_new = true; is_sound && is_new;) {
+    bool is_valid = order_close(order);
+    for (bool is_new = true; is_valid && is_new;) {
         is_new = false;
         for (int a = 1; a < order->count; a++)
             for (int i = 0; i < order->txns[a].reads; i++) {
                 const struct access *read = &order->txns[a].read[i];
-                is_new |= order_learn(order, a, read, writers + read->key * order->count, counts[read->key]);
+                is_new |= order_infer(order, a, read, writers + read->key * order->count, counts[read->key]);
             }
-        is_sound = !is_new || order_close(order);
+        is_valid = !is_new || order_close(order);
     }
     free(writers);
-    return is_sound;
+    return is_valid;
 }
 
 static void describe(const struct txn *txns, int a, FILE *why) {
@@ -192,7 +188,7 @@ static void report_cycle(const struct order *order, FILE *why) {
     free(cycle);
 }
 
-/* Values that nobody wrote to that key. */
+/* Detects reads of values that were never written to their key. */
 static bool has_garbage(const struct txn *txns, int count, FILE *why) {
     for (int a = 1; a < count; a++)
         for (int i = 0; i < txns[a].reads; i++) {
@@ -213,10 +209,10 @@ bool check_history(const struct txn *txns, int count, FILE *why) {
     order.must = calloc((size_t)count * order.words, sizeof *order.must);
     order.direct = calloc((size_t)count * (size_t)count, 1);
     order_begin(&order);
-    bool is_sound = order_saturate(&order);
-    if (!is_sound)
+    bool is_valid = order_saturate(&order);
+    if (!is_valid)
         report_cycle(&order, why);
     free(order.must);
     free(order.direct);
-    return is_sound;
+    return is_valid;
 }

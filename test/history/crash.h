@@ -1,45 +1,40 @@
-/* crash.h: loads whose server is ended in their middle and comes back, perhaps elsewhere and with another number of
- * shards.
+/* crash.h: support for workloads during which an external driver kills and restarts the server.
  *
- * Somebody else ends and starts the server; this program learns of it by two lines:
+ * This program prints "begun" once its setup is durable. After the restart the driver writes "PORT SECONDS" to
+ * stdin. SECONDS is the durability cutoff on the monotonic clock: writes acknowledged before it must have survived.
+ * It is "inf" with appendfsync always and about two seconds before the crash with everysec.
  *
- *   it writes   begun           what was set up is on the disk; from now on the server may end
- *   it reads    PORT SECONDS    the server is back. What was answered before that moment of the monotonic clock has to
- *                               be there: "inf" under appendfsync always, some two seconds before the end under
- *                               everysec
- *
- * A load is the same with and without a crash: without, all that was answered has to be there in the end, and nothing
- * is in flight. */
+ * Without --crash the same checks apply, with an infinite cutoff and nothing in flight. */
 #pragma once
 
-#include "test/history/load.h"
 #include "test/history/wire.h"
+#include "test/history/workload.h"
 
 #include <stdatomic.h>
 
-/* The load is set up. `wire` is a connection that has set something up. */
-void crash_begin(const struct load_options *options, struct wire *wire);
+/* In crash mode, waits until the setup written through `wire` is durable and notifies the driver. */
+void crash_begin(const struct workload_options *options, struct wire *wire);
 
-/* All threads have ended. If the server went away, waits until it is back and opens `wire` anew. Gives the moment up
- * to which all that was answered has to be there, for crash_is_safe; INT64_MAX: all. */
-int64_t crash_end(const struct load_options *options, struct wire *wire);
+/* Call after the workers stop. In crash mode, waits for the restart and reconnects `wire`. Returns the durability
+ * cutoff in monotonic nanoseconds, or INT64_MAX. */
+int64_t crash_end(const struct workload_options *options, struct wire *wire);
 
-/* Counts what was answered, over time, so that one can say afterwards how much must have survived. */
+/* Counts acknowledged operations per time slice, to bound how many must survive a crash. Thread-safe. */
 enum { TALLY_SLICE_MS = 10, TALLY_SLICES = 6000 };
 
 struct tally {
     int64_t begun_ns;
-    atomic_long flying;                 /* sent and not yet answered */
-    atomic_long answered[TALLY_SLICES]; /* the last one holds all that came later, too */
+    atomic_long in_flight;           /* sent and not yet answered */
+    atomic_long acked[TALLY_SLICES]; /* the last slice includes all later ones */
 };
 
 struct tally *tally_new(void);
 void tally_free(struct tally *tally);
 
-/* Before a command is sent; and when it was answered, has it done what is counted? */
+/* Call before sending a command and after its reply. is_done: the command took effect. */
 void tally_send(struct tally *tally);
-void tally_answer(struct tally *tally, bool is_done);
+void tally_ack(struct tally *tally, bool is_done);
 
-/* The least and the most that the server may hold now. */
-long tally_least(struct tally *tally, int64_t safe_ns);
-long tally_most(struct tally *tally);
+/* Lower and upper bounds on the number of operations that the server's state reflects. */
+long tally_min(struct tally *tally, int64_t safe_ns);
+long tally_max(struct tally *tally);

@@ -1,13 +1,13 @@
-/* main.c: runs workloads against a server and says whether what the clients saw has an explanation.
- *
+/* main.c: runs workloads against a server and checks the histories for consistency.
  *   history --self-test
  *   history --port 6379 [--load registers] [--seconds 5] [--threads 8] [--seed 1] [--crash]
  *
- * Without --load all workloads run, sharing the seconds. With --crash the load goes on until the server ends, and
- * what it holds when it is back has to be explained, too (crash.h). Status 0: explained; 1: an anomaly, described on
- * standard output; 2: wrong usage; 3: the server went away or answered nonsense. */
-#include "test/history/load.h"
+ * Without --load, all workloads share the time. With --crash, the workload runs until the server dies and the
+ * recovered state is checked too (crash.h).
+ *
+ * Exit status: 0 consistent, 1 anomaly (described on stdout), 2 usage error, 3 connection or protocol error. */
 #include "test/history/selftest.h"
+#include "test/history/workload.h"
 
 #include <getopt.h>
 #include <stdlib.h>
@@ -19,17 +19,17 @@ static int usage(void) {
     fputs("usage: history --self-test | --port N [--load NAME] [--seconds S] [--threads N] [--seed N] "
           "[--crash]\n",
           stderr);
-    for (int i = 0; i < load_count; i++)
-        fprintf(stderr, "  %-16s %s\n", load_table[i].name, load_table[i].promise);
+    for (int i = 0; i < workload_count; i++)
+        fprintf(stderr, "  %-16s %s\n", workload_table[i].name, workload_table[i].property);
     return 2;
 }
 
-static bool run_one(const struct load *load, const struct load_options *options) {
-    struct load_result result = load->run(options, stdout);
-    printf("%s  %s: %ld commands in %ld episodes, seed %llu\n", result.is_sound ? "sound " : "BROKEN",
-           load->name, result.commands, result.episodes, (unsigned long long)options->seed);
+static bool run_one(const struct workload *workload, const struct workload_options *options) {
+    struct workload_result result = workload->run(options, stdout);
+    printf("%s  %s: %ld commands in %ld rounds, seed %llu\n", result.is_valid ? "sound " : "BROKEN",
+           workload->name, result.commands, result.rounds, (unsigned long long)options->seed);
     fflush(stdout);
-    return result.is_sound;
+    return result.is_valid;
 }
 
 int main(int argc, char **argv) {
@@ -39,7 +39,7 @@ int main(int argc, char **argv) {
         {"threads", required_argument, NULL, 't'}, {"seed", required_argument, NULL, 'r'},
         {"crash", no_argument, NULL, 'c'},         {NULL, 0, NULL, 0},
     };
-    struct load_options options = {.threads = 8, .seconds = 5, .seed = 1};
+    struct workload_options options = {.threads = 8, .seconds = 5, .seed = 1};
     const char *only = NULL;
     for (int c; (c = getopt_long(argc, argv, "", names, NULL)) != -1;) {
         switch (c) {
@@ -58,16 +58,16 @@ int main(int argc, char **argv) {
     }
     if (options.port <= 0 || options.threads < 2 || (options.has_crash && !only))
         return usage();
-    bool is_sound = true, is_known = false;
+    bool is_valid = true, is_known = false;
     if (!only)
-        options.seconds /= load_count;
-    for (int i = 0; i < load_count && is_sound; i++) {
-        if (only && strcmp(only, load_table[i].name) != 0)
+        options.seconds /= workload_count;
+    for (int i = 0; i < workload_count && is_valid; i++) {
+        if (only && strcmp(only, workload_table[i].name) != 0)
             continue;
         is_known = true;
-        is_sound = run_one(&load_table[i], &options);
+        is_valid = run_one(&workload_table[i], &options);
     }
     if (!is_known)
         return usage();
-    return is_sound ? 0 : 1;
+    return is_valid ? 0 : 1;
 }

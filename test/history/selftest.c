@@ -1,8 +1,7 @@
-/* selftest.c: small histories, good and bad, with the verdict that each must get.
+/* selftest.c: small valid and invalid histories that the checker must classify correctly.
  *
- * Written one transaction a line:  connection sent replied reads writes,  reads as key=value, writes as keys. A value
- * is the number of the line that wrote it, 0 the empty database. A checker that finds nothing wrong with anything, or
- * with everything, fails here. */
+ * Each line is a transaction: connection, send time, reply time, reads (key=value), written keys. A value is the
+ * number of the line that wrote it; 0 means absent. */
 #include "test/history/selftest.h"
 
 #include "test/history/check.h"
@@ -12,7 +11,7 @@
 
 struct known {
     const char *name;
-    bool is_sound;
+    bool is_valid;
     const char *lines[8];
 };
 
@@ -90,9 +89,9 @@ bool selftest_run(FILE *out) {
         char *text = NULL;
         size_t size = 0;
         FILE *why = open_memstream(&text, &size);
-        bool is_sound = check_history(txns, count, why);
+        bool is_valid = check_history(txns, count, why);
         fclose(why);
-        bool is_right = is_sound == histories[i].is_sound && (is_sound || size > 0);
+        bool is_right = is_valid == histories[i].is_valid && (is_valid || size > 0);
         wrong += !is_right;
         fprintf(out, "%s  %s\n", is_right ? "ok   " : "WRONG", histories[i].name);
         if (!is_right)

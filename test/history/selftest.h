@@ -4,5 +4,5 @@
 #include <stdbool.h>
 #include <stdio.h>
 
-/* Runs them all; says which verdicts were wrong. */
+/* Prints each result to `out`; returns true if all pass. */
 bool selftest_run(FILE *out);

@@ -1,7 +1,4 @@
-/* wire.c: the blocking RESP2 client.
- *
- * Requests are inline-like texts turned into multibulk form, because a test that spells out lengths by hand gets them
- * wrong. Replies are not built into trees: the caller knows what it asked for, so it reads head after head. */
+/* wire.c: encodes space-separated commands as RESP arrays and reads replies one element at a time. */
 #include "test/history/wire.h"
 
 #include <arpa/inet.h>
@@ -15,7 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { WIRE_WORDS_MAX = 64, WIRE_LINE_MAX = 4096 };
+enum { WIRE_ARGS_MAX = 64, WIRE_LINE_MAX = 4096 };
 
 void wire_fail(const char *format, ...) {
     va_list args;
@@ -27,14 +24,14 @@ void wire_fail(const char *format, ...) {
     exit(3);
 }
 
-/* The server is not there any more. */
-static void wire_lose(struct wire *wire, const char *what) {
+/* Handles a lost connection. */
+static void wire_disconnected(struct wire *wire, const char *what) {
     if (wire->gone)
         longjmp(*wire->gone, 1);
     wire_fail("%s: %s", what, strerror(errno));
 }
 
-bool wire_outlive(struct wire *wire, void (*body)(struct wire *wire, void *context), void *context) {
+bool wire_try(struct wire *wire, void (*body)(struct wire *wire, void *context), void *context) {
     jmp_buf gone;
     if (setjmp(gone) != 0) {
         wire->gone = NULL;
@@ -67,7 +64,7 @@ void wire_open(struct wire *wire, int port) {
     wire->out = malloc(wire->out_cap);
     wire->in = malloc(wire->in_cap);
     if (!wire->out || !wire->in)
-        wire_fail("no memory");
+        wire_fail("out of memory");
 }
 
 void wire_close(struct wire *wire) {
@@ -81,7 +78,7 @@ static void wire_append(struct wire *wire, const char *text, size_t size) {
         wire->out_cap *= 2;
         wire->out = realloc(wire->out, wire->out_cap);
         if (!wire->out)
-            wire_fail("no memory");
+            wire_fail("out of memory");
     }
     memcpy(wire->out + wire->out_size, text, size);
     wire->out_size += size;
@@ -89,8 +86,8 @@ static void wire_append(struct wire *wire, const char *text, size_t size) {
 
 void wire_add(struct wire *wire, const char *format, ...) {
     char line[WIRE_LINE_MAX];
-    const char *words[WIRE_WORDS_MAX];
-    size_t sizes[WIRE_WORDS_MAX];
+    const char *words[WIRE_ARGS_MAX];
+    size_t sizes[WIRE_ARGS_MAX];
     int count = 0;
     va_list args;
     va_start(args, format);
@@ -100,7 +97,7 @@ void wire_add(struct wire *wire, const char *format, ...) {
         wire_fail("a command is too long");
     for (char *at = line; *at;) {
         size_t length = strcspn(at, " ");
-        if (count == WIRE_WORDS_MAX)
+        if (count == WIRE_ARGS_MAX)
             wire_fail("a command has too many words");
         words[count] = at;
         sizes[count++] = length;
@@ -120,7 +117,7 @@ void wire_send(struct wire *wire) {
     for (size_t sent = 0; sent < wire->out_size;) {
         ssize_t n = send(wire->fd, wire->out + sent, wire->out_size - sent, MSG_NOSIGNAL);
         if (n <= 0 && errno != EINTR)
-            wire_lose(wire, "cannot send");
+            wire_disconnected(wire, "cannot send");
         sent += n > 0 ? (size_t)n : 0;
     }
     wire->out_size = 0;
@@ -136,19 +133,19 @@ static void wire_fill(struct wire *wire) {
         wire->in_cap *= 2;
         wire->in = realloc(wire->in, wire->in_cap);
         if (!wire->in)
-            wire_fail("no memory");
+            wire_fail("out of memory");
     }
     ssize_t n = recv(wire->fd, wire->in + wire->in_end, wire->in_cap - wire->in_end, 0);
     if (n == 0 || (n < 0 && errno == ECONNRESET)) {
         errno = ECONNRESET;
-        wire_lose(wire, "no reply came");
+        wire_disconnected(wire, "no reply came");
     }
     if (n < 0 && errno != EINTR)
         wire_fail("no reply came: %s", strerror(errno));
     wire->in_end += n > 0 ? (size_t)n : 0;
 }
 
-/* Waits until `size` bytes are there; returns where they begin. */
+/* Blocks until `size` bytes are buffered and returns them. */
 static char *wire_need(struct wire *wire, size_t size) {
     while (wire->in_end - wire->in_begin < size)
         wire_fill(wire);

@@ -1,76 +1,66 @@
-/*
- * Inboxes, order locks and the baton, exhaustively for two shards and three senders.
+/* Exhaustive model of the inboxes, order locks and baton (the right to run a shard).
  *
- * Problem.  Two shards own keys.  Three connections each send a pipeline of up to two commands; a command
- * touches shard 0, shard 1 or both.  Connection 0 lives on shard 0, connection 1 on shard 1, connection 2
- * on a third thread that owns no keys and never sleeps.  The model chooses what every command touches,
- * whether a pipeline is read in one turn or in two, when the owners sleep, and every interleaving of single
- * reads and writes of shared memory.
+ * Three connections each send up to two pipelined commands, which access shard 0, shard 1 or both. Connections 0 and
+ * 1 are on those shards; connection 2 is on a thread that owns no keys and never sleeps. The model varies the shards
+ * accessed, how a pipeline is split across reads, when owners sleep, and the interleaving of shared memory accesses.
  *
- * Property.  When nothing can move any more, every command has run exactly once on each of its shards (so no
- * wake-up was lost and nobody waits for ever) and no work that needs an owner's thread is left undone.
- * At every step only the holder of a shard's baton runs anything there, and there is one order of all commands
- * that agrees with the order in which each shard ran them, with each pipeline's order, and with real time
- * (a command that had run everywhere before another one's bytes were read stands before it).
+ * Safety: only the baton holder runs a shard, and one serial order agrees with each shard's execution order, each
+ * pipeline's order and real time. At quiescence every command has run exactly once on each of its shards and no work
+ * for an owner thread remains.
  *
- * THE PROTOCOL, step for step as the implementation must do it
+ * Each shard has an MPSC FIFO inbox, an order lock, the baton state `st` and a sticky wake event (an eventfd). The
+ * implementation must follow the steps below and cites their numbers.
  *
- * Shared per shard: the inbox (many producers, one consumer, first in first out), the order lock, the baton word
- * `st`, a wake event that sticks until it is consumed (eventfd, or a message to the shard's ring).
+ * Take (baton holder; the owner does this after reading its sockets and before running their commands):
+ *   T1  Wait until this shard's order lock is free. It need not stay free.
+ *   T2  Take the inbox up to its current tail. Wait for any claimed but unlinked message, because completed pushes
+ *       may follow it.
+ *   T3  Run the messages, then the commands read from sockets.
  *
- * Take (the holder of the baton; the owner does it after the turn's bytes were reaped, before they are run)
- *   T1  wait until the own order lock is free (a load; the lock need not stay free)
- *   T2  take the inbox as it is now, up to its tail; if a producer has claimed a place but not yet linked its
- *       message, wait for the link: a message behind it may belong to a push that has long returned
- *   T3  run what was taken, then what was reaped
- *   T1 is there for T3's second half: a command on the fast path must not overtake the other half of a
- *   flush of which some shard has already run one half.  It has to come before T2, not after.  A visitor runs
- *   nothing but the inbox and may leave T1 out (the model passes with and without: VISIT_LOOKS).
+ * T1 must precede T2. It stops a local fast-path command from overtaking a flush that another shard has already
+ * partly run. A visitor runs only the inbox and may omit T1 (VISIT_WAITS keeps it).
  *
- * Push
- *   P1  a connection's flush with several destinations (the own shard counts) takes the order locks of all
- *       of them in ascending order, pushes, and releases them after the last push.  (Each may be released right
- *       after its own push: UNLOCK_EACH holds.  What matters is that all are held before the first push.)
- *   P2  any other command batch first waits until the destination's order lock is free (look, then push:
- *       need not be one atomic step).  Batches without locks leave before the locked ones are begun, so
- *       that nobody ever waits for anything but a higher order lock while holding one
- *   P3  after the last unlock, for each destination but the own shard: full fence; if st == ASLEEP and
- *       CAS(st, ASLEEP -> HELD) succeeds, visit it.  Any other state, or a CAS that fails: nothing to
- *       do, whoever holds the baton is bound to look at the inbox again after this push.
+ * Push:
+ *   P1  A connection's flush to several shards, counting its own, acquires all their order locks in ascending order
+ *       before the first push and releases them after the last. Releasing each after its own push is also correct
+ *       (UNLOCK_EACH).
+ *   P2  Any other command batch waits until the destination's order lock is free, then pushes; this need not be
+ *       atomic. Such batches go first, so a lock holder only ever waits for a higher order lock.
+ *   P3  After unlocking, for each remote destination: full fence; if st == ASLEEP and CAS(st, ASLEEP -> HELD)
+ *       succeeds, visit it. Otherwise the baton holder will recheck the inbox.
  *
- * Visit (st == HELD is mine; I hold no order lock)
- *   V1  take and run as above; push what it produced (P1, P2), looking in (P3) at its targets after V4
- *   V2  st = ASLEEP
- *   V3  if anything run in V1 needs the owner's own thread (a socket of its own, a timer, an fsync), send the
- *       wake event: after V2, never before
- *   V4  full fence; inbox not empty and CAS(st, ASLEEP -> HELD) succeeds: back to V1.  Else done:
- *       either it is empty, or somebody else holds the baton and will look.
+ * Visit (a sender runs a sleeping shard; it holds the baton and no order lock):
+ *   V1  Take and run the inbox, and push the output (P1, P2). Do P3 for those destinations after V4.
+ *   V2  st = ASLEEP.
+ *   V3  If V1 left work for the owner thread (socket, timer, fsync), send the wake event. Must follow V2.
+ *   V4  Full fence; if the inbox is not empty and CAS(st, ASLEEP -> HELD) succeeds, go to V1.
  *
- * Sleep (the owner; st == AWAKE)
- *   S1  exchange st = ASLEEP; full fence
- *   S2  inbox not empty and CAS(st, ASLEEP -> AWAKE) succeeds: next turn.  (If the CAS fails a visitor
- *       is at it and will look again after its release; sleep on.)
- *   S3  block in the kernel until an event of its own or the wake event
- *   S4  try CAS(st, ASLEEP -> AWAKE) until it succeeds
- *   Where visits may be long, the owner need not spin in S4 (HAND_OVER; it holds, and is a choice): S4 is CAS(st, ASLEEP -> AWAKE)
- *   or else CAS(st, HELD -> WANTED), then block until st == AWAKE, looking again at each wake event; V2 is
- *   CAS(st, HELD -> ASLEEP) or, if that fails, st = AWAKE and the wake event, and no V4.
- *   "Not empty" is judged by the tail, not by the first link.
+ * Sleep (the owner, with st == AWAKE):
+ *   S1  Exchange st = ASLEEP; full fence.
+ *   S2  If the inbox is not empty and CAS(st, ASLEEP -> AWAKE) succeeds, start the next iteration. If the CAS fails,
+ *       a visitor holds the baton and will recheck.
+ *   S3  Block until an I/O event or the wake event.
+ *   S4  Retry CAS(st, ASLEEP -> AWAKE) until it succeeds.
  *
- * Waking (WAKES): what may take long is nothing for a visitor.
- *   W1  instead of P3: full fence; if st == ASLEEP: waking = true, then send the wake event
- *   W2  a visitor looks at `waking` before each CAS of P3 and V4, and leaves if it is set
- *   W3  the owner sets it to false after each return from the kernel, then a full fence, then T1
+ * Emptiness is determined from the tail, not the first link.
  *
- * Why nothing is lost: the producer writes the inbox and then reads st; the sleeper (owner or visitor) writes
- * st and then reads the inbox; with a full fence in between on both sides one of them sees the other.
- * Spin's memory is sequentially consistent, so those fences are an obligation which this model takes for granted.
- * Why nothing deadlocks: order locks are held over pushes only.  A baton is only tried for, except by its owner,
- * who holds nothing while it waits, and a visitor waits only for holders of order locks.  So a visit
- * may lead to another one, at any depth; a work list is kinder to the stack.
+ * HAND_OVER is a correct alternative to spinning in S4: the owner does CAS(st, HELD -> WANTED) and blocks until st
+ * == AWAKE. V2 becomes CAS(st, HELD -> ASLEEP); if that fails, the visitor sets st = AWAKE, sends the wake event and
+ * skips V4.
  *
- * Planted bugs, each of which must be caught: see the macros below.  run.sh does it all.
- */
+ * Wake (WAKES), for work too long for a visitor:
+ *   W1  Instead of P3: full fence; if st == ASLEEP, set `waking` and send the wake event.
+ *   W2  A visitor skips the CAS of P3 and V4 if `waking` is set.
+ *   W3  After each return from the kernel the owner clears `waking`, then does a full fence and T1.
+ *
+ * No lost wake-ups: the producer writes the inbox and reads st; the releasing thread writes st and reads the inbox.
+ * With a full fence on both sides, one sees the other. Spin is sequentially consistent, so it does not verify the
+ * fences.
+ *
+ * No deadlock: order locks are held only during pushes. Only an owner waits for a baton, and it holds nothing then.
+ * A visitor waits only for order locks. Visits may therefore chain.
+ *
+ * The macros below inject bugs; run.sh checks that each is detected. */
 #define AWAKE  0
 #define ASLEEP 1
 #define HELD   2
@@ -86,7 +76,7 @@ byte st[2];
 bool wake[2];
 bool waking[2];
 bool need[2];    /* work left for the owner's thread */
-byte who[2];     /* ghost: thread acting as the shard, plus one */
+byte holder[2];     /* ghost: thread acting as the shard, plus one */
 
 byte q[10];      /* inbox of shard s: 5s .. 5s+ql[s]-1; a message is sender * 4 + command bits + 1 */
 byte ql[2];
@@ -96,52 +86,50 @@ byte ql[2];
 byte mask[NC];   /* shards of a command, one bit each */
 byte done[NC];   /* shards that have run it */
 
-/* The order of commands, kept just far enough to see a cycle at the step that closes it.  A new edge always
- * ends in a command that has not finished, so only such commands need a row: the set of what must
- * come after them.  Bits 0..5 are commands; RAN(s): "something that shard s has run", from which an edge
- * will lead to whatever s runs next; FINISHED: "a finished command", from which an edge leads to whatever
- * is read from a socket next (real time). */
+/* Precedence graph for cycle detection. New edges always end in unfinished commands, so only those need a successor
+ * set. Bits 0..5 are commands. RAN(s) stands for any command that shard s has run and precedes whatever s runs next.
+ * FINISHED stands for any finished command and precedes whatever is next read from a socket (real time). */
 short after[NC];
 #define RAN(s) (64 << (s))
 #define FINISHED 256
 
-/* The rules, each as a macro that a planted bug blunts. */
+/* Each rule is a macro that an injected bug can override. */
 #define FREE(s) (!ol[s])
 #define T1(s) FREE(s)
 #define T1_LATE(s) true
 #define VISIT_T1(s) true
 #define TAKEABLE(s) (!GAP_IN(s))
-#define LOOK(s) FREE(s)
+#define P2_WAIT(s) FREE(s)
 #define LOCKABLE(s) FREE(s)
 #define LOCKED true
 #define UNLOCK_AFTER_FIRST(first, last) skip
 #define UNLOCK_AFTER_LAST(first, last) ol[first] = false; ol[last] = false
 #define MAY_RUN_AT_ONCE (!b0 && !b1)
-#define VISITOR_LOOKS_AGAIN (ql[d] > 0)
-#define SLEEPER_LOOKS_AGAIN (ql[me] > 0)
-#define TELLS_OWNER true
+#define VISITOR_RECHECKS (ql[d] > 0)
+#define SLEEPER_RECHECKS (ql[me] > 0)
+#define WAKES_OWNER true
 #define HANDS_OVER (st[d] == WANTED)
 #if defined(HAND_OVER) || defined(NO_HANDOVER)
-#define ASKS_FOR_IT (st[me] == HELD)
-#define TAKES_WHEN_LEFT false
+#define REQUESTS_BATON (st[me] == HELD)
+#define TAKES_WHEN_RELEASED false
 #else
-#define ASKS_FOR_IT false
-#define TAKES_WHEN_LEFT (st[me] == ASLEEP)
+#define REQUESTS_BATON false
+#define TAKES_WHEN_RELEASED (st[me] == ASLEEP)
 #endif
 
 /* W1 to W3 */
-#if defined(WAKES) || defined(NO_NOTICE)
+#if defined(WAKES) || defined(NO_CLEAR_WAKING)
 #define MAY_WAKE true
 #else
 #define MAY_WAKE false
 #endif
-#if defined(NO_NOTICE)
-#define NOTICE skip
+#if defined(NO_CLEAR_WAKING)
+#define CLEAR_WAKING skip
 #else
-#define NOTICE waking[me] = false
+#define CLEAR_WAKING waking[me] = false
 #endif
 
-#if defined(VISIT_LOOKS) /* not a bug: visitors may do T1 like owners */
+#if defined(VISIT_WAITS) /* not a bug: visitors may do T1 like owners */
 #undef VISIT_T1
 #define VISIT_T1(s) FREE(s)
 #elif defined(NO_ORDER_LOCK)
@@ -149,9 +137,9 @@ short after[NC];
 #define LOCKABLE(s) true
 #undef LOCKED
 #define LOCKED false
-#elif defined(NO_LOOK)
-#undef LOOK
-#define LOOK(s) true
+#elif defined(PUSH_NO_WAIT)
+#undef P2_WAIT
+#define P2_WAIT(s) true
 #elif defined(EARLY_UNLOCK)
 #undef UNLOCK_AFTER_FIRST
 #define UNLOCK_AFTER_FIRST(first, last) ol[first] = false; ol[last] = false
@@ -165,10 +153,10 @@ short after[NC];
 #elif defined(LOCAL_OVERTAKES)
 #undef MAY_RUN_AT_ONCE
 #define MAY_RUN_AT_ONCE true
-#elif defined(TAKE_NO_LOOK)
+#elif defined(TAKE_NO_WAIT)
 #undef T1
 #define T1(s) true
-#elif defined(TAKE_LOOKS_LATE)
+#elif defined(TAKE_WAITS_LATE)
 #undef T1
 #define T1(s) true
 #undef T1_LATE
@@ -177,14 +165,14 @@ short after[NC];
 #undef TAKEABLE
 #define TAKEABLE(s) true
 #elif defined(BATON_NO_RECHECK)
-#undef VISITOR_LOOKS_AGAIN
-#define VISITOR_LOOKS_AGAIN false
+#undef VISITOR_RECHECKS
+#define VISITOR_RECHECKS false
 #elif defined(SLEEP_NO_RECHECK)
-#undef SLEEPER_LOOKS_AGAIN
-#define SLEEPER_LOOKS_AGAIN false
+#undef SLEEPER_RECHECKS
+#define SLEEPER_RECHECKS false
 #elif defined(NO_OWNER_WAKE)
-#undef TELLS_OWNER
-#define TELLS_OWNER false
+#undef WAKES_OWNER
+#define WAKES_OWNER false
 #elif defined(NO_HANDOVER)
 #undef HANDS_OVER
 #define HANDS_OVER false
@@ -208,27 +196,26 @@ inline forget(c) {
 }
 
 inline execute(s, c) {
-    assert(who[s] == me + 1);
+    assert(holder[s] == me + 1);
     assert(!(done[c] & (1 << s)));
     extend(RAN(s), after[c] | (1 << c));
     after[c] = after[c] | RAN(s);
     extend(1 << c, after[c]);
-    assert(!(after[c] & (1 << c))); /* a cycle: no order of the commands explains this run */
+    assert(!(after[c] & (1 << c))); /* a cycle: not serializable */
     done[c] = done[c] | (1 << s);
     if
     :: done[c] == mask[c] -> extend(1 << c, FINISHED); after[c] = 0; forget(c)
     :: else
     fi;
     if
-    :: NEEDS_OWNER(c) && me != s -> need[s] = true; tell = TELLS_OWNER
+    :: NEEDS_OWNER(c) && me != s -> need[s] = true; must_wake = WAKES_OWNER
     :: else
     fi
 }
 
-/* T2 and T3 for the inbox, in one step.  Whoever looks at what has finished halfway learns less than somebody who
- * looks later, and nothing else of it shows, so the coarse step hides no anomaly.  In the same way steps
- * are joined elsewhere where one of them commutes with all that others do: private work, taking the
- * second lock and the first push under it, the last push and the unlocks. */
+/* T2 and T3 for the inbox as one step. This hides no anomaly: an observer in the middle gets fewer constraints than
+ * one at the end. Steps that commute with all other threads are merged elsewhere too: private work, the second lock
+ * with the first push, and the last push with the unlocks. */
 inline take_and_run(s) {
     d_step {
         do
@@ -291,37 +278,37 @@ inline flush() {
            atomic { link(0); UNLOCK_AFTER_LAST(1, 0) }
         fi
 #endif
-    :: b0 && !b1 && LOOK(0) -> atomic { claim(0, b0) }; link(0)
-    :: !b0 && b1 && LOOK(1) -> atomic { claim(1, b1) }; link(1)
+    :: b0 && !b1 && P2_WAIT(0) -> atomic { claim(0, b0) }; link(0)
+    :: !b0 && b1 && P2_WAIT(1) -> atomic { claim(1, b1) }; link(1)
     fi
 }
 
-/* V1 to V4, with the baton of shard d in hand. */
+/* V1 to V4, holding the baton of shard d. */
 inline visit() {
     do
     ::
         VISIT_T1(d);
         atomic { TAKEABLE(d) -> take_and_run(d) };
         atomic {
-            who[d] = 0;
+            holder[d] = 0;
             if
-            :: HANDS_OVER -> st[d] = AWAKE; who[d] = d + 1; wake[d] = true; left = false
+            :: HANDS_OVER -> st[d] = AWAKE; holder[d] = d + 1; wake[d] = true; left = false
             :: else -> st[d] = ASLEEP; left = true
             fi;
-            if :: tell -> wake[d] = true; tell = false :: else fi
+            if :: must_wake -> wake[d] = true; must_wake = false :: else fi
         };
         atomic {
             if
-            :: left && VISITOR_LOOKS_AGAIN && st[d] == ASLEEP && !waking[d] ->
-                left = false; st[d] = HELD; assert(who[d] == 0); who[d] = me + 1
+            :: left && VISITOR_RECHECKS && st[d] == ASLEEP && !waking[d] ->
+                left = false; st[d] = HELD; assert(holder[d] == 0); holder[d] = me + 1
             :: else -> left = false; break
             fi
         }
     od
 }
 
-/* P3 for every destination of the flush but the own shard. */
-inline look_in() {
+/* P3 for each remote destination of the flush. */
+inline notify_targets() {
     do
     :: atomic { b0 || b1 ->
             if
@@ -330,22 +317,22 @@ inline look_in() {
             fi;
             if
             :: d != me && st[d] == ASLEEP && !waking[d] -> left = true
-            :: MAY_WAKE && d != me && st[d] == ASLEEP -> tell = true
+            :: MAY_WAKE && d != me && st[d] == ASLEEP -> must_wake = true
             :: d != me && st[d] == ASLEEP && waking[d]
             :: else
             fi;
 #ifndef BATON_NO_CAS
             if
-            :: left -> st[d] = HELD; assert(who[d] == 0); who[d] = me + 1
+            :: left -> st[d] = HELD; assert(holder[d] == 0); holder[d] = me + 1
             :: else
             fi
 #endif
         };
 #ifdef BATON_NO_CAS
-        if :: left -> atomic { st[d] = HELD; who[d] = me + 1 } :: else fi;
+        if :: left -> atomic { st[d] = HELD; holder[d] = me + 1 } :: else fi;
 #endif
         if
-        :: tell && !left -> waking[d] = true; atomic { wake[d] = true; tell = false }
+        :: must_wake && !left -> waking[d] = true; atomic { wake[d] = true; must_wake = false }
         :: else
         fi;
         if :: left -> left = false; visit() :: else fi;
@@ -354,7 +341,7 @@ inline look_in() {
     od
 }
 
-/* The bytes of one command or of both arrive: `got` commands from number nx on. */
+/* Reads `got` commands (one or two) from the socket, starting at nx. */
 inline reap() {
     if
     :: got = 1
@@ -367,7 +354,7 @@ inline reap() {
     }
 }
 
-/* Routing of the reaped commands; local ones run at once unless something went elsewhere first. */
+/* Routes the commands read. A local one runs immediately unless an earlier one was queued. */
 inline route() {
     d_step {
         do
@@ -385,45 +372,45 @@ inline route() {
     }
 }
 
-/* S1 to S4; leaves with the baton in hand. */
+/* S1 to S4; returns holding the baton. */
 inline sleep() {
-    atomic { who[me] = 0; st[me] = ASLEEP };
+    atomic { holder[me] = 0; st[me] = ASLEEP };
     if
-    :: atomic { SLEEPER_LOOKS_AGAIN && st[me] == ASLEEP -> st[me] = AWAKE; who[me] = me + 1 }
-    :: !SLEEPER_LOOKS_AGAIN || st[me] != ASLEEP ->
+    :: atomic { SLEEPER_RECHECKS && st[me] == ASLEEP -> st[me] = AWAKE; holder[me] = me + 1 }
+    :: !SLEEPER_RECHECKS || st[me] != ASLEEP ->
         atomic { wake[me] || MORE ->
             wake[me] = false;
             if
-            :: st[me] == ASLEEP -> st[me] = AWAKE; assert(who[me] == 0); who[me] = me + 1
-            :: ASKS_FOR_IT -> st[me] = WANTED
+            :: st[me] == ASLEEP -> st[me] = AWAKE; assert(holder[me] == 0); holder[me] = me + 1
+            :: REQUESTS_BATON -> st[me] = WANTED
             :: else
             fi
         };
         do
         :: st[me] == AWAKE -> break
-        :: atomic { TAKES_WHEN_LEFT -> st[me] = AWAKE; assert(who[me] == 0); who[me] = me + 1 }
+        :: atomic { TAKES_WHEN_RELEASED -> st[me] = AWAKE; assert(holder[me] == 0); holder[me] = me + 1 }
         :: atomic { st[me] != AWAKE && wake[me] -> wake[me] = false }
         od
     fi;
     need[me] = false;
-    NOTICE
+    CLEAR_WAKING
 }
 
 proctype owner(byte me) {
     byte m, c, d, x, nx, got, b0, b1;
-    bool left, tell;
+    bool left, must_wake;
 
     do
     :: ql[me] == 0 -> sleep()
     :: ql[me] > 0 || MORE ->
-        NOTICE;
+        CLEAR_WAKING;
 #ifdef REAP_LATE
         T1(me);
         atomic { TAKEABLE(me) -> take_and_run(me) };
         atomic { if :: MORE -> reap() :: skip fi; route() };
 #else
         atomic { T1(me) -> if :: MORE -> reap() :: ql[me] > 0 fi };
-#ifdef TAKE_LOOKS_LATE
+#ifdef TAKE_WAITS_LATE
         atomic { TAKEABLE(me) -> take_and_run(me) };
         atomic { T1_LATE(me) -> route() };
 #else
@@ -431,7 +418,7 @@ proctype owner(byte me) {
 #endif
 #endif
         if
-        :: b0 || b1 -> flush(); look_in()
+        :: b0 || b1 -> flush(); notify_targets()
         :: else
         fi
     od
@@ -440,18 +427,18 @@ proctype owner(byte me) {
 /* A thread without keys of its own: it sends, and visits. */
 proctype sender(byte me) {
     byte m, c, d, x, nx, got, b0, b1;
-    bool left, tell;
+    bool left, must_wake;
 
     do
     :: atomic { MORE -> reap(); route() };
         flush();
-        look_in()
+        notify_targets()
     :: else -> break
     od
 }
 
-/* Nothing can move any more. */
-inline judge() {
+/* Assertions at quiescence. */
+inline check_final_state() {
     d_step {
         for (i : 0 .. 1) {
             assert(ql[i] == 0);
@@ -462,9 +449,8 @@ inline judge() {
     }
 }
 
-/* What the pipelines touch: either given from outside (-DM0=.. to -DM5=..), so that a script can go through all
- * of them, or chosen from the shapes a cycle over two shards needs: its four turning points are two commands on
- * both shards, two pipelines over both shards, or one of each.  The two shards are alike. */
+/* The shards that each command accesses: set by -DM0 to -DM5, or chosen from the shapes that can form a cycle over
+ * two shards (two cross-shard commands, two cross-shard pipelines, or one of each). The shards are symmetric. */
 inline shape(i) {
     if
     :: mask[2 * i] = 1; mask[2 * i + 1] = 2
@@ -493,11 +479,11 @@ init {
         shapes();
         for (i : 0 .. 2) { after[2 * i] = 1 << (2 * i + 1) }
         i = 0;
-        who[0] = 1;
-        who[1] = 2;
+        holder[0] = 1;
+        holder[1] = 2;
         run owner(0);
         run owner(1);
         run sender(2)
     }
-    timeout -> judge()
+    timeout -> check_final_state()
 }

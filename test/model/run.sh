@@ -1,5 +1,5 @@
 #!/bin/sh
-# Explores inbox.pml: it must hold as it stands, and every planted bug must be found.
+# Explores inbox.pml: the unmodified model must pass, and every planted bug must be found.
 # Prints one line per run and, last, "N passed, M failed".  Needs spin and a C compiler.
 # `run.sh long` also verifies alternative designs of the protocol.
 set -eu
@@ -46,22 +46,22 @@ start() {
     fi
 }
 
-start as_it_stands holds -DPLAIN
-# Of one set of pipelines; over all of them it has 74 million states, and held on 23 December 2026.
+start baseline holds -DPLAIN
+# One set of pipelines only; the full search has 74 million states, and held on 23 December 2026.
 start WAKES holds -DWAKES -DM0=1 -DM1=2 -DM2=2 -DM3=1 -DM4=3 -DM5=0
-for bug in NO_ORDER_LOCK LOCKS_ONE_BY_ONE NO_LOOK EARLY_UNLOCK LOCAL_OVERTAKES REAP_LATE TAKE_NO_LOOK TAKE_LOOKS_LATE \
-    TAKE_STOPS_AT_GAP BATON_NO_RECHECK SLEEP_NO_RECHECK NO_OWNER_WAKE NO_HANDOVER BATON_NO_CAS NO_NOTICE; do
+for bug in NO_ORDER_LOCK LOCKS_ONE_BY_ONE PUSH_NO_WAIT EARLY_UNLOCK LOCAL_OVERTAKES REAP_LATE TAKE_NO_WAIT TAKE_WAITS_LATE \
+    TAKE_STOPS_AT_GAP BATON_NO_RECHECK SLEEP_NO_RECHECK NO_OWNER_WAKE NO_HANDOVER BATON_NO_CAS NO_CLEAR_WAKING; do
     start "$bug" found "-D$bug"
 done
 
 if [ "${1:-}" = long ]; then
-    for variant in VISIT_LOOKS HAND_OVER UNLOCK_EACH; do
+    for variant in VISIT_WAITS HAND_OVER UNLOCK_EACH; do
         start "$variant" holds "-D$variant"
     done
 fi
 
 if [ -n "${MODEL_FULL:-}" ]; then
-    # Every combination; command 4 never touches shard 1 alone, for the two shards are alike.
+    # Every combination; command 4 never touches shard 1 alone, by symmetry.
     for a in 1 2 3; do for b in 1 2 3; do for c in 1 2 3; do for d in 1 2 3; do for e in 1 3; do for f in 1 2 3; do
         start "all_$a$b$c$d$e$f" holds -DM0=$a -DM1=$b -DM2=$c -DM3=$d -DM4=$e -DM5=$f
     done; done; done; done; done; done

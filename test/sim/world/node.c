@@ -2,7 +2,7 @@
 #include "test/sim/world/node.h"
 
 #include "core/base/mem.h"
-#include "core/io/io_sim_world.h"
+#include "core/io/io_sim_internal.h"
 #include "shards/clients/accept.h"
 #include "shards/clients/listeners.h"
 #include "shards/memory/eviction.h"

@@ -76,8 +76,7 @@ Test(io_file, a_write_with_fsync_reaches_the_file_and_completes_once) {
     }
 }
 
-/* Whether pages are really given back is the file system's affair; the fsync's answer must not be that of the
- * advice. */
+/* Dropping pages is only advice. The result must be that of the fsync, not of posix_fadvise. */
 Test(io_file, an_fsync_that_drops_the_cache_completes_once) {
     for (unsigned i = 0; i < COUNT_OF(backends); i++) {
         struct io *io = open_io(backends[i]);
@@ -124,7 +123,7 @@ Test(io_file, a_full_device_is_reported_as_no_space) {
 }
 
 /* This device takes writes but has no fsync. */
-Test(io_file, a_failed_fsync_is_told_from_a_failed_write) {
+Test(io_file, fsync_and_write_errors_are_distinguished) {
     for (unsigned i = 0; i < COUNT_OF(backends); i++) {
         struct io *io = open_io(backends[i]);
         int fd = open("/dev/null", O_WRONLY);
@@ -176,7 +175,7 @@ Test(io_file, a_descriptor_open_for_reading_refuses_writes) {
     }
 }
 
-Test(io_file, many_operations_may_be_under_way) {
+Test(io_file, many_operations_can_be_in_flight) {
     enum { COUNT = 500, BYTES = 4096 };
     for (unsigned i = 0; i < COUNT_OF(backends); i++) {
         struct io *io = open_io(backends[i]);

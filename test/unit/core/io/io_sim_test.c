@@ -1,4 +1,4 @@
-/* io_sim_test.c: the simulated world: its scheduler, its determinism, its disk and what power cuts do to it. */
+/* io_sim_test.c: the simulator's scheduler, determinism, disk and power loss. */
 #include "core/io/io_sim.h"
 
 #include "core/base/buf.h"
@@ -11,7 +11,7 @@
 
 #define SEEDS 300
 
-static struct io_sim *new_world(uint64_t seed) {
+static struct io_sim *new_sim(uint64_t seed) {
     return io_sim_new(&(struct io_sim_options){.seed = seed});
 }
 
@@ -33,7 +33,7 @@ struct node {
     size_t received;
     bool has_ended;
     bool is_closed;
-    uint64_t trace; /* of everything that happened, and when */
+    uint64_t trace; /* hash of all events and their times */
 };
 
 static void trace(struct node *n, uint64_t what) {
@@ -73,7 +73,7 @@ static void node_accept(struct io_listener *listener, int fd) {
     n->is_open = true;
 }
 
-static void node_turn(struct node *n) {
+static void node_step(struct node *n) {
     static char message[3000];
     io_poll(n->io, -1);
     io_dispatch(n->io);
@@ -83,9 +83,9 @@ static void node_turn(struct node *n) {
     }
 }
 
-/* Two nodes send each other 50 messages. Gives a number that stands for the whole course of events. */
+/* Two nodes send each other 50 messages. Returns a hash of the event trace. */
 static uint64_t run_pair(uint64_t seed) {
-    struct io_sim *sim = new_world(seed);
+    struct io_sim *sim = new_sim(seed);
     struct node nodes[2] = {{.left = 50}, {.left = 50}};
     nodes[0].io = open_io(sim);
     nodes[1].io = open_io(sim);
@@ -95,10 +95,10 @@ static uint64_t run_pair(uint64_t seed) {
                  ERR_OK);
     nodes[1].is_open = true;
 
-    unsigned turns = 0;
-    for (struct io *io; (io = io_sim_step(sim)) != NULL; turns++) {
-        cr_assert_lt(turns, 100000, "the world does not come to rest");
-        node_turn(&nodes[io == nodes[1].io]);
+    unsigned iterations = 0;
+    for (struct io *io; (io = io_sim_step(sim)) != NULL; iterations++) {
+        cr_assert_lt(iterations, 100000, "the simulation does not terminate");
+        node_step(&nodes[io == nodes[1].io]);
     }
     cr_assert_eq(nodes[0].received, 150000);
     cr_assert_eq(nodes[1].received, 150000);
@@ -107,7 +107,7 @@ static uint64_t run_pair(uint64_t seed) {
     for (unsigned i = 0; i < 2; i++) {
         io_stream_close(nodes[i].io, &nodes[i].stream);
         for (unsigned n = 0; n < 3 && !nodes[i].is_closed; n++)
-            node_turn(&nodes[i]);
+            node_step(&nodes[i]);
         cr_assert(nodes[i].is_closed);
         io_close(nodes[i].io);
     }
@@ -125,7 +125,7 @@ Test(io_sim, the_same_seed_gives_the_same_run_and_another_seed_another) {
 }
 
 Test(io_sim, time_moves_to_the_end_of_the_next_sleep_when_nothing_else_is_due) {
-    struct io_sim *sim = new_world(3);
+    struct io_sim *sim = new_sim(3);
     struct io *io = open_io(sim);
     cr_assert_eq(io_sim_step(sim), io, "a new io runs at once");
     int64_t before = io_sim_now_ns(sim);
@@ -140,8 +140,8 @@ Test(io_sim, time_moves_to_the_end_of_the_next_sleep_when_nothing_else_is_due) {
     io_sim_free(sim);
 }
 
-Test(io_sim, the_wall_clock_can_jump_and_the_other_cannot) {
-    struct io_sim *sim = new_world(3);
+Test(io_sim, a_wall_clock_jump_does_not_affect_the_monotonic_clock) {
+    struct io_sim *sim = new_sim(3);
     struct io *io = open_io(sim);
     io_poll(io, 0);
     int64_t wall = io_wall_ms(io), now = io_now_ns(io);
@@ -154,9 +154,9 @@ Test(io_sim, the_wall_clock_can_jump_and_the_other_cannot) {
     io_sim_free(sim);
 }
 
-/* A client and a node with one connection; the node's io is killed. What does the client see? */
+/* Kills a node's io and returns the result of its client's next read. */
 static ssize_t client_after_kill(bool silent) {
-    struct io_sim *sim = new_world(5);
+    struct io_sim *sim = new_sim(5);
     struct node node = {.io = open_io(sim)};
     int port = io_sim_listen(sim, 1);
     node.listener = (struct io_listener){.on_accept = node_accept, .fd = port};
@@ -164,7 +164,7 @@ static ssize_t client_after_kill(bool silent) {
     int fd = io_sim_connect(sim, 1);
     while (!node.is_open) {
         io_sim_advance(sim, 100000);
-        node_turn(&node);
+        node_step(&node);
     }
     io_sim_kill(node.io, silent);
     io_sim_advance(sim, 1000000000);
@@ -182,26 +182,26 @@ Test(io_sim, a_killed_io_resets_its_connections_or_falls_silent) {
     cr_assert_eq(client_after_kill(true), IO_SIM_NOTHING);
 }
 
-Test(io_sim, a_cut_connection_carries_nothing_until_it_is_mended) {
-    struct io_sim *sim = new_world(5);
+Test(io_sim, a_partition_delays_data_until_it_heals) {
+    struct io_sim *sim = new_sim(5);
     struct node node = {.io = open_io(sim)};
     node.listener = (struct io_listener){.on_accept = node_accept, .fd = io_sim_listen(sim, 1)};
     cr_assert_eq(io_listener_start(node.io, &node.listener), ERR_OK);
     int fd = io_sim_connect(sim, 1);
     while (!node.is_open) {
         io_sim_advance(sim, 100000);
-        node_turn(&node);
+        node_step(&node);
     }
-    io_sim_cut(sim, fd, true);
+    io_sim_partition(sim, fd, true);
     io_sim_write(sim, fd, BYTES_LIT("hello"));
     for (unsigned i = 0; i < 20; i++) {
         io_sim_advance(sim, 1000000);
-        node_turn(&node);
+        node_step(&node);
     }
     cr_assert_eq(node.received, 0);
-    io_sim_cut(sim, fd, false);
+    io_sim_partition(sim, fd, false);
     while (node.received < 5)
-        node_turn(&node);
+        node_step(&node);
     io_sim_kill(node.io, false);
     io_sim_free(sim);
 }
@@ -240,8 +240,8 @@ static struct file_op run_op(struct io_sim *sim, struct io *io, enum io_file_kin
     return f;
 }
 
-Test(io_sim, file_operations_complete_later_and_fail_as_they_are_told_to) {
-    struct io_sim *sim = new_world(9);
+Test(io_sim, file_operations_are_asynchronous_and_report_injected_faults) {
+    struct io_sim *sim = new_sim(9);
     struct io *io = open_io(sim);
     struct io_fs *fs = io_sim_fs(sim, 0);
     struct io_sim_faults *faults = io_sim_faults(sim, 0);
@@ -271,7 +271,7 @@ Test(io_sim, file_operations_complete_later_and_fail_as_they_are_told_to) {
 
 /* ---- disk: power cuts ---- */
 
-/* True if the file is there; its content then. */
+/* Reads a file; returns false if it does not exist. */
 static bool read_file(struct io_fs *fs, const char *path, char *to, size_t size, size_t *len_out) {
     int fd;
     *len_out = 0;
@@ -287,7 +287,7 @@ static bool read_file(struct io_fs *fs, const char *path, char *to, size_t size,
 Test(io_sim, what_was_synced_survives_a_power_cut_and_the_rest_may_not) {
     unsigned kept = 0, lost = 0;
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
-        struct io_sim *sim = new_world(seed);
+        struct io_sim *sim = new_sim(seed);
         struct io_fs *fs = io_sim_fs(sim, 0);
         int fd = open_file(fs, "dir-less");
         cr_assert_eq(io_fs_write(fs, fd, BYTES_LIT("durable"), 0), ERR_OK);
@@ -295,7 +295,7 @@ Test(io_sim, what_was_synced_survives_a_power_cut_and_the_rest_may_not) {
         cr_assert_eq(io_fs_sync_dir(fs, "."), ERR_OK);
         cr_assert_eq(io_fs_write(fs, fd, BYTES_LIT("fleeting"), 8192), ERR_OK);
         io_sim_power_cut(sim, 0);
-        cr_assert_neq(io_fs_fsync(fs, fd), ERR_OK, "the descriptor outlived the power");
+        cr_assert_neq(io_fs_fsync(fs, fd), ERR_OK, "the descriptor survived the power loss");
         static char got[20000];
         size_t len;
         cr_assert(read_file(fs, "dir-less", got, sizeof got, &len));
@@ -314,7 +314,7 @@ enum { SECTOR = 512, SECTORS = 64 };
 /* Sectors are written with rising version numbers, synced now and then, and the power fails: each sector must hold a
  * version between the one synced last and the one written last. */
 static unsigned sectors_lost(uint64_t seed) {
-    struct io_sim *sim = new_world(seed);
+    struct io_sim *sim = new_sim(seed);
     struct io_fs *fs = io_sim_fs(sim, 2);
     struct rng r;
     rng_init(&r, seed);
@@ -366,7 +366,7 @@ Test(io_sim, every_sector_holds_a_version_between_the_last_synced_and_the_last_w
 Test(io_sim, a_name_is_durable_only_after_its_directory_was_synced) {
     unsigned there = 0;
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
-        struct io_sim *sim = new_world(seed);
+        struct io_sim *sim = new_sim(seed);
         struct io_fs *fs = io_sim_fs(sim, 0);
         char got[16];
         size_t len;
@@ -387,7 +387,7 @@ Test(io_sim, a_name_is_durable_only_after_its_directory_was_synced) {
 Test(io_sim, a_rename_over_a_file_leaves_the_old_content_or_the_new_one) {
     unsigned old_count = 0, new_count = 0;
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
-        struct io_sim *sim = new_world(seed);
+        struct io_sim *sim = new_sim(seed);
         struct io_fs *fs = io_sim_fs(sim, 0);
         char got[16];
         size_t len;
@@ -412,7 +412,7 @@ Test(io_sim, a_rename_over_a_file_leaves_the_old_content_or_the_new_one) {
 }
 
 Test(io_sim, bytes_under_a_failed_or_lying_fsync_are_lost_although_a_later_one_succeeds) {
-    struct io_sim *sim = new_world(1);
+    struct io_sim *sim = new_sim(1);
     struct io_fs *fs = io_sim_fs(sim, 0);
     struct io_sim_faults *faults = io_sim_faults(sim, 0);
     static char page[4096];
@@ -435,7 +435,7 @@ Test(io_sim, bytes_under_a_failed_or_lying_fsync_are_lost_although_a_later_one_s
         static char got[3 * sizeof page];
         size_t len;
         cr_assert(read_file(fs, "f", got, sizeof got, &len));
-        cr_assert_arr_eq(got, page, sizeof page, "before the cut all is to be seen");
+        cr_assert_arr_eq(got, page, sizeof page, "data must be readable before the power loss");
         io_sim_power_cut(sim, 0);
         cr_assert(read_file(fs, "f", got, sizeof got, &len));
         lost_by_failure += memcmp(got, page, sizeof page) != 0;
@@ -449,7 +449,7 @@ Test(io_sim, bytes_under_a_failed_or_lying_fsync_are_lost_although_a_later_one_s
 Test(io_sim, a_write_under_way_when_the_power_fails_never_completes) {
     unsigned parts[3] = {0};
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
-        struct io_sim *sim = new_world(seed);
+        struct io_sim *sim = new_sim(seed);
         struct io *io = open_io(sim);
         struct io_fs *fs = io_sim_fs(sim, 0);
         int fd = open_file(fs, "f");
@@ -479,7 +479,7 @@ static void collect(void *ctx, const char *name) {
 }
 
 Test(io_sim, the_simulated_file_system_answers_as_the_real_one) {
-    struct io_sim *sim = new_world(1);
+    struct io_sim *sim = new_sim(1);
     struct io_fs *fs = io_sim_fs(sim, 7);
     int fd;
     cr_assert_eq(io_fs_open(fs, "/a/b", O_RDWR | O_CREAT, 0644, &fd), ERR_NOTFOUND);

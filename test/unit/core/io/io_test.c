@@ -1,5 +1,5 @@
-/* io_test.c: what io.h promises, on every backend. */
-#include "test/unit/core/io/io_rig.h"
+/* io_test.c: the io.h contract, on every backend. */
+#include "test/unit/core/io/io_fixture.h"
 
 #include "core/base/rng.h"
 
@@ -11,8 +11,8 @@
 #include <sys/syscall.h>
 #include <time.h>
 
-static struct rig rig_storage;
-static struct rig *const rig = &rig_storage;
+static struct fixture fixture_storage;
+static struct fixture *const fixture = &fixture_storage;
 
 static void write_all(struct peer p, const char *text) {
     struct bytes left = bytes_cstr(text);
@@ -22,12 +22,12 @@ static void write_all(struct peer p, const char *text) {
         left.ptr += n;
         left.len -= (size_t)n;
         if (left.len > 0)
-            rig_turn(rig);
+            fixture_step(fixture);
     }
     cr_assert_eq(left.len, 0);
 }
 
-/* Reads until `len` bytes are there, turning the rig meanwhile. */
+/* Reads `len` bytes, running the loop while it waits. */
 static size_t read_exactly(struct peer p, char *to, size_t len) {
     size_t done = 0;
     for (unsigned i = 0; i < 20000 && done < len; i++) {
@@ -35,7 +35,7 @@ static size_t read_exactly(struct peer p, char *to, size_t len) {
         if (n == 0 || n == PEER_DEAD)
             break;
         if (n == PEER_NOTHING)
-            rig_turn(rig);
+            fixture_step(fixture);
         else
             done += (size_t)n;
     }
@@ -49,7 +49,7 @@ static bool reads_end(struct peer p) {
         if (n == 0 || n == PEER_DEAD)
             return true;
         cr_assert_eq(n, PEER_NOTHING);
-        rig_turn(rig);
+        fixture_step(fixture);
     }
     return false;
 }
@@ -95,37 +95,37 @@ static void expect_fallback(int errno_value, const char *word) {
     io_close(io);
 }
 
-Test(io, auto_takes_epoll_and_says_why_where_io_uring_is_forbidden) {
+Test(io, auto_falls_back_to_epoll_when_io_uring_is_forbidden) {
     expect_fallback(EPERM, "seccomp");
 }
 
-Test(io, auto_takes_epoll_and_says_why_where_there_is_no_io_uring) {
+Test(io, auto_falls_back_to_epoll_when_there_is_no_io_uring) {
     expect_fallback(ENOSYS, "no io_uring");
 }
 
-Test(io, auto_takes_epoll_and_says_why_where_io_uring_is_too_old) {
+Test(io, auto_falls_back_to_epoll_when_io_uring_is_too_old) {
     expect_fallback(EINVAL, "too old");
 }
 
-Test(io, auto_takes_epoll_and_says_why_where_io_uring_gets_no_memory) {
+Test(io, auto_falls_back_to_epoll_when_io_uring_gets_no_memory) {
     expect_fallback(ENOMEM, "MEMLOCK");
 }
 
 Test(io, the_clock_is_cached_until_the_next_poll) {
-    FOR_EACH_BACKEND(rig) {
-        int64_t before = io_now_ns(rig->io);
-        cr_assert_geq(io_fresh_ns(rig->io), before);
-        cr_assert_eq(io_now_ns(rig->io), before);
-        rig_turn(rig);
-        cr_assert_gt(io_now_ns(rig->io), before);
+    FOR_EACH_BACKEND(fixture) {
+        int64_t before = io_now_ns(fixture->io);
+        cr_assert_geq(io_fresh_ns(fixture->io), before);
+        cr_assert_eq(io_now_ns(fixture->io), before);
+        fixture_step(fixture);
+        cr_assert_gt(io_now_ns(fixture->io), before);
     }
 }
 
 /* ---- sending and receiving ---- */
 
 Test(io, bytes_come_back_from_an_echoing_connection) {
-    FOR_EACH_BACKEND(rig) {
-        struct peer p = rig_connect_one(rig);
+    FOR_EACH_BACKEND(fixture) {
+        struct peer p = fixture_connect_one(fixture);
         char got[5];
         for (unsigned i = 0; i < 20; i++) {
             write_all(p, "hello");
@@ -136,11 +136,11 @@ Test(io, bytes_come_back_from_an_echoing_connection) {
     }
 }
 
-/* The peer reads nothing until all is written, so that most of the echo must wait as rests of short sends. */
+/* The peer reads nothing until it has written everything, which forces short sends. */
 Test(io, ten_megabytes_come_back_unharmed_through_short_sends, .timeout = 60) {
     const size_t total = 10 << 20;
-    FOR_EACH_BACKEND(rig) {
-        struct peer p = rig_connect_one(rig);
+    FOR_EACH_BACKEND(fixture) {
+        struct peer p = fixture_connect_one(fixture);
         struct rng writing, reading;
         rng_init(&writing, 7);
         rng_init(&reading, 7);
@@ -156,67 +156,69 @@ Test(io, ten_megabytes_come_back_unharmed_through_short_sends, .timeout = 60) {
             cr_assert_geq(n, 0);
             written += (size_t)n;
             chunk_left -= (size_t)n;
-            rig_turn_for(rig, 0);
+            fixture_step_for(fixture, 0);
         }
         while (read < total) {
             char got[8192];
             size_t n = read_exactly(p, got, sizeof got);
-            cr_assert_eq(n, sizeof got, "%s: the echo ends after %zu bytes", rig->name, read);
+            cr_assert_eq(n, sizeof got, "%s: the echo ends after %zu bytes", fixture->name, read);
             for (size_t i = 0; i < n; i++)
-                cr_assert_eq(got[i], (char)rng_next(&reading), "%s: byte %zu differs", rig->name, read + i);
+                cr_assert_eq(got[i], (char)rng_next(&reading), "%s: byte %zu differs", fixture->name,
+                             read + i);
             read += n;
         }
-        RIG_UNTIL(rig, rig->conns[0]->out.len == 0 && rig->conns[0]->stream.unsent_bytes == 0);
-        cr_assert_gt(rig->conns[0]->drained_calls, 0, "%s: no send was short: the test tests nothing",
-                     rig->name);
+        FIXTURE_UNTIL(fixture,
+                      fixture->conns[0]->out.len == 0 && fixture->conns[0]->stream.unsent_bytes == 0);
+        cr_assert_gt(fixture->conns[0]->drained_calls, 0, "%s: no send was short: the test tests nothing",
+                     fixture->name);
         peer_close(p);
     }
 }
 
-Test(io, a_stream_that_has_a_rest_cannot_send) {
-    FOR_EACH_BACKEND(rig) {
-        struct peer p = rig_connect_one(rig);
-        struct conn *c = rig->conns[0];
+Test(io, a_pending_short_send_blocks_further_sends) {
+    FOR_EACH_BACKEND(fixture) {
+        struct peer p = fixture_connect_one(fixture);
+        struct conn *c = fixture->conns[0];
         size_t len = 32 << 20;
         memset(buf_room(&c->out, len), 'x', len);
         buf_commit(&c->out, len);
-        rig_turns(rig, 3);
+        fixture_steps(fixture, 3);
         cr_assert_not(io_stream_can_send(&c->stream));
         cr_assert_gt(c->stream.unsent_bytes, 0);
         cr_assert_lt(c->stream.unsent_bytes, len);
         char *got = mem_alloc(len);
         cr_assert_eq(read_exactly(p, got, len), len);
         for (size_t i = 0; i < len; i += 4097)
-            cr_assert_eq(got[i], 'x', "%s: the caller's buffer was used after the poll", rig->name);
-        RIG_UNTIL(rig, c->drained_calls == 1);
+            cr_assert_eq(got[i], 'x', "%s: the caller's buffer was used after the poll", fixture->name);
+        FIXTURE_UNTIL(fixture, c->drained_calls == 1);
         mem_free(got);
         peer_close(p);
     }
 }
 
-Test(io, a_send_that_is_taken_whole_is_no_event) {
-    FOR_EACH_BACKEND(rig) {
-        struct peer p = rig_connect_one(rig);
-        rig_turns(rig, 2);
-        io_stream_send(rig->io, &rig->conns[0]->stream, BYTES_LIT("reply"));
-        cr_assert_eq(io_poll(rig->io, 0), 0);
-        io_dispatch(rig->io);
+Test(io, a_complete_send_produces_no_event) {
+    FOR_EACH_BACKEND(fixture) {
+        struct peer p = fixture_connect_one(fixture);
+        fixture_steps(fixture, 2);
+        io_stream_send(fixture->io, &fixture->conns[0]->stream, BYTES_LIT("reply"));
+        cr_assert_eq(io_poll(fixture->io, 0), 0);
+        io_dispatch(fixture->io);
         char got[5];
         cr_assert_eq(read_exactly(p, got, 5), 5);
         peer_close(p);
     }
 }
 
-Test(io, a_stream_sends_once_a_turn) {
-    FOR_EACH_BACKEND(rig) {
-        struct peer p = rig_connect_one(rig);
-        struct conn *c = rig->conns[0];
+Test(io, a_stream_sends_once_per_iteration) {
+    FOR_EACH_BACKEND(fixture) {
+        struct peer p = fixture_connect_one(fixture);
+        struct conn *c = fixture->conns[0];
         cr_assert(io_stream_can_send(&c->stream));
-        io_stream_send(rig->io, &c->stream, BYTES_LIT("a"));
+        io_stream_send(fixture->io, &c->stream, BYTES_LIT("a"));
         cr_assert(io_stream_has_sent(&c->stream) && !io_stream_can_send(&c->stream));
-        io_poll(rig->io, 0);
+        io_poll(fixture->io, 0);
         cr_assert(io_stream_can_send(&c->stream) && !io_stream_has_sent(&c->stream));
-        io_dispatch(rig->io);
+        io_dispatch(fixture->io);
         char got;
         cr_assert_eq(read_exactly(p, &got, 1), 1);
         peer_close(p);
@@ -225,14 +227,14 @@ Test(io, a_stream_sends_once_a_turn) {
 
 Test(io, a_thousand_connections_each_get_their_own_bytes, .timeout = 60) {
     enum { COUNT = 1000 };
-    FOR_EACH_BACKEND(rig) {
+    FOR_EACH_BACKEND(fixture) {
         static struct peer peers[COUNT];
         for (unsigned i = 0; i < COUNT; i++) {
-            peers[i] = peer_connect(rig);
+            peers[i] = peer_connect(fixture);
             if (i % 50 == 49)
-                rig_turn(rig);
+                fixture_step(fixture);
         }
-        rig_await_conns(rig, COUNT);
+        fixture_await_conns(fixture, COUNT);
         for (unsigned round = 0; round < 3; round++) {
             for (unsigned i = 0; i < COUNT; i++) {
                 char text[32];
@@ -249,43 +251,43 @@ Test(io, a_thousand_connections_each_get_their_own_bytes, .timeout = 60) {
         for (unsigned i = 0; i < COUNT; i++)
             peer_close(peers[i]);
         for (unsigned i = 0; i < COUNT; i++)
-            RIG_UNTIL(rig, rig->conns[i]->has_ended);
+            FIXTURE_UNTIL(fixture, fixture->conns[i]->has_ended);
     }
 }
 
-Test(io, io_uring_foretells_what_others_receive_in_the_same_turn) {
+Test(io, io_uring_reports_lookahead_for_a_batch_of_receives) {
     enum { PEERS = 6 };
-    FOR_EACH_BACKEND(rig) {
+    FOR_EACH_BACKEND(fixture) {
         struct peer peers[PEERS];
         for (unsigned i = 0; i < PEERS; i++)
-            peers[i] = peer_connect(rig);
-        rig_await_conns(rig, PEERS);
-        rig_turns(rig, 2);
+            peers[i] = peer_connect(fixture);
+        fixture_await_conns(fixture, PEERS);
+        fixture_steps(fixture, 2);
         for (unsigned i = 0; i < PEERS; i++)
             write_all(peers[i], i % 2 ? "short" : "somewhat longer");
         for (unsigned i = 0; i < PEERS; i++) {
             size_t len = i % 2 ? 5 : 15;
-            RIG_UNTIL(rig, rig->conns[i]->received == len);
+            FIXTURE_UNTIL(fixture, fixture->conns[i]->received == len);
         }
-        if (rig_i == 0)
-            cr_assert_eq(rig->foretold, PEERS);
+        if (fixture_i == 0)
+            cr_assert_eq(fixture->lookahead_calls, PEERS);
         for (unsigned i = 0; i < PEERS; i++)
             peer_close(peers[i]);
     }
 }
 
-/* Else every message would come to memory that has long left the cache. Kernels before 6.12 spend a buffer on each:
- * nothing can be done there. */
-Test(io, what_was_read_makes_room_for_what_comes_next) {
-    if (!rig_open(rig, (struct io_options){.backend = IO_URING}))
+/* Reuse keeps the receive buffer in the CPU cache. Kernels before 6.12 use a whole buffer per receive and are
+ * exempt. */
+Test(io, consumed_receive_buffer_space_is_reused) {
+    if (!fixture_open(fixture, (struct io_options){.backend = IO_URING}))
         return;
-    struct peer p = rig_connect_one(rig);
-    struct conn *c = rig->conns[0];
+    struct peer p = fixture_connect_one(fixture);
+    struct conn *c = fixture->conns[0];
     c->echoes = false;
     uintptr_t first = 0;
     for (size_t i = 1; i <= 1000; i++) {
         peer_write(p, BYTES_LIT("one message"));
-        RIG_UNTIL(rig, c->received == i * strlen("one message"));
+        FIXTURE_UNTIL(fixture, c->received == i * strlen("one message"));
         if (i == 1)
             first = c->last_view;
         if (i == 2 && c->last_view - first >= 4096)
@@ -293,18 +295,18 @@ Test(io, what_was_read_makes_room_for_what_comes_next) {
         cr_assert_eq(c->last_view, first);
     }
     peer_close(p);
-    rig_shut(rig);
+    fixture_close(fixture);
 }
 
 /* Far more bytes than all receive buffers together hold, from many connections at once. */
 Test(io, receiving_goes_on_when_the_buffers_run_out, .timeout = 60) {
     enum { COUNT = 64 };
     const size_t each = 1 << 20;
-    FOR_EACH_BACKEND(rig) {
-        rig->conns_echo = false;
+    FOR_EACH_BACKEND(fixture) {
+        fixture->conns_echo = false;
         struct peer peers[COUNT];
         for (unsigned i = 0; i < COUNT; i++)
-            peers[i] = rig_connect_one(rig);
+            peers[i] = fixture_connect_one(fixture);
         static char block[1 << 16];
         size_t left[COUNT];
         for (unsigned i = 0; i < COUNT; i++)
@@ -322,10 +324,10 @@ Test(io, receiving_goes_on_when_the_buffers_run_out, .timeout = 60) {
                 }
                 more |= left[i] > 0;
             }
-            rig_turn(rig);
+            fixture_step(fixture);
         }
         for (unsigned i = 0; i < COUNT; i++)
-            RIG_UNTIL(rig, rig->conns[i]->received == each);
+            FIXTURE_UNTIL(fixture, fixture->conns[i]->received == each);
         for (unsigned i = 0; i < COUNT; i++)
             peer_close(peers[i]);
     }
@@ -334,29 +336,29 @@ Test(io, receiving_goes_on_when_the_buffers_run_out, .timeout = 60) {
 /* ---- pausing ---- */
 
 Test(io, a_paused_stream_receives_nothing_until_it_is_resumed) {
-    FOR_EACH_BACKEND(rig) {
-        rig->conns_echo = false;
-        struct peer p = rig_connect_one(rig);
-        struct conn *c = rig->conns[0];
-        io_stream_pause(rig->io, &c->stream);
-        io_stream_pause(rig->io, &c->stream);
-        rig_turns(rig, 3);
+    FOR_EACH_BACKEND(fixture) {
+        fixture->conns_echo = false;
+        struct peer p = fixture_connect_one(fixture);
+        struct conn *c = fixture->conns[0];
+        io_stream_pause(fixture->io, &c->stream);
+        io_stream_pause(fixture->io, &c->stream);
+        fixture_steps(fixture, 3);
         write_all(p, "one");
-        rig_turns(rig, 10);
+        fixture_steps(fixture, 10);
         cr_assert_eq(c->received, 0);
-        io_stream_resume(rig->io, &c->stream);
-        io_stream_resume(rig->io, &c->stream);
-        RIG_UNTIL(rig, c->received == 3);
+        io_stream_resume(fixture->io, &c->stream);
+        io_stream_resume(fixture->io, &c->stream);
+        FIXTURE_UNTIL(fixture, c->received == 3);
         peer_close(p);
-        RIG_UNTIL(rig, c->has_ended);
+        FIXTURE_UNTIL(fixture, c->has_ended);
     }
 }
 
-Test(io, pausing_and_resuming_in_any_rhythm_loses_nothing, .timeout = 60) {
-    FOR_EACH_BACKEND(rig) {
-        rig->conns_echo = false;
-        struct peer p = rig_connect_one(rig);
-        struct conn *c = rig->conns[0];
+Test(io, random_pause_and_resume_loses_no_data, .timeout = 60) {
+    FOR_EACH_BACKEND(fixture) {
+        fixture->conns_echo = false;
+        struct peer p = fixture_connect_one(fixture);
+        struct conn *c = fixture->conns[0];
         struct rng r;
         rng_init(&r, 11);
         size_t written = 0;
@@ -366,15 +368,15 @@ Test(io, pausing_and_resuming_in_any_rhythm_loses_nothing, .timeout = 60) {
                 written++;
             for (uint64_t n = rng_below(&r, 4); n > 0; n--) {
                 if (rng_below(&r, 2))
-                    io_stream_pause(rig->io, &c->stream);
+                    io_stream_pause(fixture->io, &c->stream);
                 else
-                    io_stream_resume(rig->io, &c->stream);
+                    io_stream_resume(fixture->io, &c->stream);
             }
             if (rng_below(&r, 2))
-                rig_turn_for(rig, 0);
+                fixture_step_for(fixture, 0);
         }
-        io_stream_resume(rig->io, &c->stream);
-        RIG_UNTIL(rig, c->received == written);
+        io_stream_resume(fixture->io, &c->stream);
+        FIXTURE_UNTIL(fixture, c->received == written);
         for (size_t i = 0; i < written; i++)
             cr_assert_eq(c->in.ptr[i], (char)i);
         peer_close(p);
@@ -382,41 +384,41 @@ Test(io, pausing_and_resuming_in_any_rhythm_loses_nothing, .timeout = 60) {
 }
 
 Test(io, a_paused_stream_whose_peer_is_gone_does_not_keep_the_loop_awake) {
-    FOR_EACH_BACKEND(rig) {
-        struct peer p = rig_connect_one(rig);
-        io_stream_pause(rig->io, &rig->conns[0]->stream);
-        rig_turns(rig, 3);
+    FOR_EACH_BACKEND(fixture) {
+        struct peer p = fixture_connect_one(fixture);
+        io_stream_pause(fixture->io, &fixture->conns[0]->stream);
+        fixture_steps(fixture, 3);
         peer_reset(p);
-        rig_turns(rig, 3);
+        fixture_steps(fixture, 3);
         unsigned events = 0;
         for (unsigned i = 0; i < 20; i++)
-            events += rig_turn(rig);
-        cr_assert_leq(events, 1, "%s: %u events in 20 turns", rig->name, events);
+            events += fixture_step(fixture);
+        cr_assert_leq(events, 1, "%s: %u events in 20 iterations", fixture->name, events);
     }
 }
 
-/* ---- ends ---- */
+/* ---- disconnects ---- */
 
-Test(io, an_orderly_end_is_reported_after_the_last_bytes) {
-    FOR_EACH_BACKEND(rig) {
-        rig->conns_echo = false;
-        struct peer p = rig_connect_one(rig);
-        struct conn *c = rig->conns[0];
+Test(io, eof_follows_the_last_data) {
+    FOR_EACH_BACKEND(fixture) {
+        fixture->conns_echo = false;
+        struct peer p = fixture_connect_one(fixture);
+        struct conn *c = fixture->conns[0];
         write_all(p, "last words");
         peer_close(p);
-        RIG_UNTIL(rig, c->has_ended);
+        FIXTURE_UNTIL(fixture, c->has_ended);
         cr_assert_eq(c->why, ERR_CLOSED);
         cr_assert_eq(c->received, 10);
     }
 }
 
-Test(io, a_peer_that_shut_its_direction_still_gets_its_replies) {
-    FOR_EACH_BACKEND(rig) {
-        struct peer p = rig_connect_one(rig);
-        struct conn *c = rig->conns[0];
+Test(io, a_half_closed_peer_receives_its_replies) {
+    FOR_EACH_BACKEND(fixture) {
+        struct peer p = fixture_connect_one(fixture);
+        struct conn *c = fixture->conns[0];
         write_all(p, "question");
         peer_finish(p);
-        RIG_UNTIL(rig, c->has_ended);
+        FIXTURE_UNTIL(fixture, c->has_ended);
         c->close_after_flush = true;
         char got[8];
         cr_assert_eq(read_exactly(p, got, 8), 8);
@@ -426,28 +428,28 @@ Test(io, a_peer_that_shut_its_direction_still_gets_its_replies) {
 }
 
 Test(io, a_reset_by_the_peer_ends_the_stream) {
-    FOR_EACH_BACKEND(rig) {
-        struct peer p = rig_connect_one(rig);
-        struct conn *c = rig->conns[0];
+    FOR_EACH_BACKEND(fixture) {
+        struct peer p = fixture_connect_one(fixture);
+        struct conn *c = fixture->conns[0];
         peer_reset(p);
-        RIG_UNTIL(rig, c->has_ended);
+        FIXTURE_UNTIL(fixture, c->has_ended);
         cr_assert_eq(c->why, ERR_CLOSED);
         cr_assert_not(io_stream_can_send(&c->stream));
     }
 }
 
 Test(io, a_reset_during_a_short_send_ends_the_stream_once) {
-    FOR_EACH_BACKEND(rig) {
-        struct peer p = rig_connect_one(rig);
-        struct conn *c = rig->conns[0];
+    FOR_EACH_BACKEND(fixture) {
+        struct peer p = fixture_connect_one(fixture);
+        struct conn *c = fixture->conns[0];
         size_t len = 16 << 20;
         memset(buf_room(&c->out, len), 'x', len);
         buf_commit(&c->out, len);
-        rig_turns(rig, 3);
+        fixture_steps(fixture, 3);
         cr_assert_gt(c->stream.unsent_bytes, 0);
         peer_reset(p);
-        RIG_UNTIL(rig, c->has_ended);
-        rig_turns(rig, 5);
+        FIXTURE_UNTIL(fixture, c->has_ended);
+        fixture_steps(fixture, 5);
         cr_assert_not(io_stream_can_send(&c->stream));
     }
 }
@@ -455,31 +457,31 @@ Test(io, a_reset_during_a_short_send_ends_the_stream_once) {
 /* ---- closing ---- */
 
 Test(io, a_send_prepared_before_a_close_still_goes_out) {
-    FOR_EACH_BACKEND(rig) {
-        struct peer p = rig_connect_one(rig);
-        struct conn *c = rig->conns[0];
-        io_stream_send(rig->io, &c->stream, BYTES_LIT("-ERR goodbye\r\n"));
+    FOR_EACH_BACKEND(fixture) {
+        struct peer p = fixture_connect_one(fixture);
+        struct conn *c = fixture->conns[0];
+        io_stream_send(fixture->io, &c->stream, BYTES_LIT("-ERR goodbye\r\n"));
         conn_close(c);
         char got[14];
         cr_assert_eq(read_exactly(p, got, sizeof got), sizeof got);
         cr_assert_arr_eq(got, "-ERR goodbye\r\n", sizeof got);
         cr_assert(reads_end(p));
-        RIG_UNTIL(rig, c->is_closed);
+        FIXTURE_UNTIL(fixture, c->is_closed);
         peer_close(p);
     }
 }
 
-Test(io, closing_while_a_rest_is_being_sent_drops_the_rest) {
-    FOR_EACH_BACKEND(rig) {
-        struct peer p = rig_connect_one(rig);
-        struct conn *c = rig->conns[0];
+Test(io, close_discards_the_remainder_of_a_short_send) {
+    FOR_EACH_BACKEND(fixture) {
+        struct peer p = fixture_connect_one(fixture);
+        struct conn *c = fixture->conns[0];
         size_t len = 16 << 20;
         memset(buf_room(&c->out, len), 'x', len);
         buf_commit(&c->out, len);
-        rig_turns(rig, 3);
+        fixture_steps(fixture, 3);
         cr_assert_gt(c->stream.unsent_bytes, 0);
         conn_close(c);
-        RIG_UNTIL(rig, c->is_closed);
+        FIXTURE_UNTIL(fixture, c->is_closed);
         char *got = mem_alloc(len);
         cr_assert_lt(read_exactly(p, got, len), len);
         mem_free(got);
@@ -488,12 +490,12 @@ Test(io, closing_while_a_rest_is_being_sent_drops_the_rest) {
 }
 
 Test(io, closing_in_every_state_calls_on_closed_once, .timeout = 60) {
-    FOR_EACH_BACKEND(rig) {
+    FOR_EACH_BACKEND(fixture) {
         struct rng r;
         rng_init(&r, 5);
         for (unsigned i = 0; i < 300; i++) {
-            struct peer p = rig_connect_one(rig);
-            struct conn *c = rig->conns[rig->conn_count - 1];
+            struct peer p = fixture_connect_one(fixture);
+            struct conn *c = fixture->conns[fixture->conn_count - 1];
             if (rng_below(&r, 2))
                 write_all(p, "some bytes");
             if (rng_below(&r, 3) == 0)
@@ -502,18 +504,18 @@ Test(io, closing_in_every_state_calls_on_closed_once, .timeout = 60) {
                 peer_close(p);
             for (uint64_t n = rng_below(&r, 4); n > 0; n--) {
                 if (rng_below(&r, 2))
-                    io_stream_pause(rig->io, &c->stream);
+                    io_stream_pause(fixture->io, &c->stream);
                 else
-                    io_stream_resume(rig->io, &c->stream);
+                    io_stream_resume(fixture->io, &c->stream);
                 if (rng_below(&r, 2))
-                    rig_turn_for(rig, 0);
+                    fixture_step_for(fixture, 0);
             }
             if (rng_below(&r, 2) && io_stream_can_send(&c->stream))
-                io_stream_send(rig->io, &c->stream, BYTES_LIT("reply"));
+                io_stream_send(fixture->io, &c->stream, BYTES_LIT("reply"));
             conn_close(c);
         }
-        for (unsigned i = 0; i < rig->conn_count; i++)
-            RIG_UNTIL(rig, rig->conns[i]->is_closed);
+        for (unsigned i = 0; i < fixture->conn_count; i++)
+            FIXTURE_UNTIL(fixture, fixture->conns[i]->is_closed);
     }
 }
 
@@ -533,7 +535,7 @@ Test(io, a_wake_from_another_thread_ends_the_sleep) {
         struct io_options options = {.backend = real_backends[i]};
         struct io *io;
         cr_assert_eq(io_open(&options, &io), ERR_OK);
-        /* The first is given before any poll; each ends one sleep that would have no end. */
+        /* The first wake-up precedes any poll. Each one ends an indefinite sleep. */
         io_wake(io);
         cr_assert_eq(io_poll(io, -1), 0);
         io_dispatch(io);
@@ -548,7 +550,7 @@ Test(io, a_wake_from_another_thread_ends_the_sleep) {
     }
 }
 
-Test(io, a_poll_sleeps_no_longer_than_it_may_and_wakes_up_for_nothing_seldom) {
+Test(io, poll_honors_its_timeout_with_few_spurious_wakeups) {
     for (unsigned i = 0; i < COUNT_OF(real_backends); i++) {
         struct io_options options = {.backend = real_backends[i]};
         struct io *io;
@@ -589,41 +591,41 @@ Test(io, an_idle_io_uring_spins_without_system_calls) {
 
 /* ---- listeners ---- */
 
-/* Makes the next accept fail as it does when no descriptors are left, and ends that. */
+/* Makes the next accept fail with EMFILE. Returns the limit to restore. */
 static struct rlimit exhaust_descriptors(void) {
     struct rlimit old, none;
     cr_assert_eq(getrlimit(RLIMIT_NOFILE, &old), 0);
     none = old;
     none.rlim_cur = 3;
-    if (rig->sim)
-        io_sim_fail_accepts(rig->sim, 1, EMFILE);
+    if (fixture->sim)
+        io_sim_fail_accepts(fixture->sim, 1, EMFILE);
     else
         cr_assert_eq(setrlimit(RLIMIT_NOFILE, &none), 0);
     return old;
 }
 
 Test(io, a_failed_accept_is_reported_and_accepting_goes_on_later) {
-    FOR_EACH_BACKEND(rig) {
-        struct peer waiting = peer_connect(rig);
+    FOR_EACH_BACKEND(fixture) {
+        struct peer waiting = peer_connect(fixture);
         struct rlimit old = exhaust_descriptors();
-        RIG_UNTIL(rig, rig->accept_errors > 0);
-        cr_assert_eq(rig->last_accept_error, EMFILE);
-        rig_turns(rig, 10);
-        cr_assert_eq(rig->accept_errors, 1, "%s: no pause after the failure", rig->name);
+        FIXTURE_UNTIL(fixture, fixture->accept_errors > 0);
+        cr_assert_eq(fixture->last_accept_error, EMFILE);
+        fixture_steps(fixture, 10);
+        cr_assert_eq(fixture->accept_errors, 1, "%s: no pause after the failure", fixture->name);
         cr_assert_eq(setrlimit(RLIMIT_NOFILE, &old), 0);
-        rig_await_conns(rig, 1);
+        fixture_await_conns(fixture, 1);
         peer_close(waiting);
     }
 }
 
 Test(io, a_stopped_listener_accepts_nobody_and_can_be_started_again) {
-    FOR_EACH_BACKEND(rig) {
-        io_listener_stop(rig->io, &rig->listener);
-        struct peer p = peer_connect(rig);
-        rig_turns(rig, 10);
-        cr_assert_eq(rig->conn_count, 0);
-        cr_assert_eq(io_listener_start(rig->io, &rig->listener), ERR_OK);
-        rig_await_conns(rig, 1);
+    FOR_EACH_BACKEND(fixture) {
+        io_listener_stop(fixture->io, &fixture->listener);
+        struct peer p = peer_connect(fixture);
+        fixture_steps(fixture, 10);
+        cr_assert_eq(fixture->conn_count, 0);
+        cr_assert_eq(io_listener_start(fixture->io, &fixture->listener), ERR_OK);
+        fixture_await_conns(fixture, 1);
         peer_close(p);
     }
 }

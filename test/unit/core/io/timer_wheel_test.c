@@ -170,7 +170,7 @@ Test(timer_wheel, a_handler_may_remove_a_timer_that_is_due_in_the_same_tick) {
     timer_wheel_check(&rec.wheel);
 }
 
-Test(timer_wheel, a_deadline_beyond_the_wheel_is_brought_in) {
+Test(timer_wheel, a_deadline_beyond_the_wheel_is_clamped) {
     struct timer_node node;
     timer_node_init(&node);
     struct recorder rec = {.count = 0};

@@ -1,17 +1,11 @@
-/* load_queues.c: clients that wait for elements of lists.
+/* workload_queues.c: blocking pops. In each round one thread drives the blocked clients and the others push.
  *
- * A conductor has many connections that wait; the other threads push. All of them go round by round.
+ * queues: each client blocks on all keys while one element per client is pushed, concurrently with CLIENT UNBLOCK,
+ * CLIENT KILL, disconnects and BLMOVE. Anomalies are duplicate deliveries, lost wake-ups, and more lost elements
+ * than disconnected clients.
  *
- * queues. Every waiting client waits for all keys, in an order of its own, and there are as many elements as clients,
- * pushed while these are still coming. So each must get an element before long, although some are unblocked and come
- * again, others go away or are killed in the middle of their wait, and movers take elements from one key to another.
- * An element that nobody got, though nobody went away, or that two got, is an anomaly; so is a client that waits in
- * vain: its wake-up was lost.
- *
- * queue-order. The clients begin to wait one after the other, each for some keys, and only then elements are pushed,
- * those of each key by one thread. Of the clients that a key has served, those who came earlier have the earlier
- * elements. */
-#include "test/history/load_queues.h"
+ * queue-order: clients block one at a time before any push. Each key must serve them in FIFO order. */
+#include "test/history/workload_queues.h"
 
 #include "test/history/wire.h"
 
@@ -23,7 +17,7 @@
 enum { QUEUES = 6, CLIENTS = 10, MOVERS = 2, LEAVERS = 2, WAIT_S = 3, ELEMENTS_MAX = CLIENTS + LEAVERS };
 
 struct queues {
-    const struct load_options *options;
+    const struct workload_options *options;
     int64_t until_ns;
     FILE *why;
     bool is_order;
@@ -45,19 +39,19 @@ static void count_commands(struct queues *queues, long count) {
     atomic_fetch_add(&queues->commands, count);
 }
 
-/* ---- those who push ---- */
+/* ---- producers ---- */
 
-/* queues: elements on any key, and now and then a client is unblocked. */
+/* queues: pushes to random keys and occasionally unblocks a client. */
 static void push_some(struct queues *queues, struct wire *wire, uint64_t *random) {
     for (;;) {
         int element = atomic_fetch_add(&queues->next_element, 1);
         if (element >= ELEMENTS_MAX)
             return;
-        bool is_unblocking = load_below(random, 4) == 0;
+        bool is_unblocking = workload_below(random, 4) == 0;
         if (is_unblocking)
-            wire_add(wire, "CLIENT UNBLOCK %ld", queues->client_ids[load_below(random, CLIENTS)]);
-        wire_add(wire, "%s queue:%u %d", load_below(random, 2) ? "RPUSH" : "LPUSH",
-                 load_below(random, QUEUES), element);
+            wire_add(wire, "CLIENT UNBLOCK %ld", queues->client_ids[workload_below(random, CLIENTS)]);
+        wire_add(wire, "%s queue:%u %d", workload_below(random, 2) ? "RPUSH" : "LPUSH",
+                 workload_below(random, QUEUES), element);
         wire_send(wire);
         if (is_unblocking)
             wire_read(wire);
@@ -68,7 +62,7 @@ static void push_some(struct queues *queues, struct wire *wire, uint64_t *random
     }
 }
 
-/* queue-order: as many elements as clients on each key of this thread, in their order. */
+/* queue-order: pushes one element per client, in order, to each of this thread's keys. */
 static void push_in_order(struct queues *queues, struct wire *wire, int index, uint64_t *random) {
     int pushers = queues->options->threads - 1;
     int count = 0;
@@ -77,7 +71,7 @@ static void push_in_order(struct queues *queues, struct wire *wire, int index, u
             wire_add(wire, "RPUSH queue:%d %d", key, i);
             count++;
         }
-        if (load_below(random, 3) == 0)
+        if (workload_below(random, 3) == 0)
             wire_send(wire);
     }
     wire_send(wire);
@@ -103,17 +97,17 @@ static void push_thread(struct queues *queues, int index) {
     wire_close(&wire);
 }
 
-/* ---- those who wait ---- */
+/* ---- consumers ---- */
 
 /* Sends BLPOP for `count` different keys in random order. */
-static void send_wait(struct wire *wire, uint64_t *random, int count) {
+static void send_blpop(struct wire *wire, uint64_t *random, int count) {
     int keys[QUEUES];
     char line[256];
     int size = snprintf(line, sizeof line, "BLPOP");
     for (int i = 0; i < QUEUES; i++)
         keys[i] = i;
     for (int i = 0; i < count; i++) {
-        int other = i + (int)load_below(random, (unsigned)(QUEUES - i));
+        int other = i + (int)workload_below(random, (unsigned)(QUEUES - i));
         int key = keys[other];
         keys[other] = keys[i];
         size += snprintf(line + size, sizeof line - (size_t)size, " queue:%d", key);
@@ -122,7 +116,7 @@ static void send_wait(struct wire *wire, uint64_t *random, int count) {
     wire_send(wire);
 }
 
-/* Reads what a waiting client got: the element, and its key. -1: nothing. */
+/* Reads a BLPOP reply; returns the element and its key index, or -1 for a null reply. */
 static int read_element(struct wire *wire, int *key_out) {
     struct reply head = wire_read(wire);
     *key_out = -1;
@@ -140,13 +134,13 @@ static void note_element(struct queues *queues, bool *seen, int element) {
     if (element < 0 || element >= ELEMENTS_MAX)
         report(queues, "an element that was never pushed", element, 0);
     else if (seen[element])
-        report(queues, "an element that was got twice", element, 0);
+        report(queues, "an element that was delivered twice", element, 0);
     else
         seen[element] = true;
 }
 
-/* Reads until the client has got an element; unblocked ones try again. */
-static void be_served(struct queues *queues, struct wire *wire, bool *seen, uint64_t *random) {
+/* Waits for an element; blocks again after CLIENT UNBLOCK. */
+static void await_element(struct queues *queues, struct wire *wire, bool *seen, uint64_t *random) {
     int64_t begun_ns = wire_now_ns();
     while (!atomic_load(&queues->is_broken)) {
         int key;
@@ -156,11 +150,10 @@ static void be_served(struct queues *queues, struct wire *wire, bool *seen, uint
             return;
         }
         if (wire_now_ns() - begun_ns > (int64_t)(WAIT_S - 1) * 1000000000) {
-            report(queues, "a client has waited in vain beside its element, round, seconds",
-                   atomic_load(&queues->rounds), WAIT_S);
+            report(queues, "lost wake-up (round, seconds)", atomic_load(&queues->rounds), WAIT_S);
             return;
         }
-        send_wait(wire, random, QUEUES);
+        send_blpop(wire, random, QUEUES);
         count_commands(queues, 1);
     }
 }
@@ -183,7 +176,7 @@ static void race_round(struct queues *queues, struct wire *control, struct wire 
     struct wire leavers[LEAVERS];
     long leaver_ids[LEAVERS];
     bool seen[ELEMENTS_MAX] = {false};
-    int leaver_count = (int)load_below(random, LEAVERS + 1);
+    int leaver_count = (int)workload_below(random, LEAVERS + 1);
     int gone = 0;
     atomic_store(&queues->next_element, LEAVERS - leaver_count);
     for (int i = 0; i < LEAVERS - leaver_count; i++)
@@ -194,19 +187,19 @@ static void race_round(struct queues *queues, struct wire *control, struct wire 
     }
     pthread_barrier_wait(&queues->barrier);
     for (int i = 0; i < CLIENTS; i++) {
-        if (gone < leaver_count && load_below(random, 3) == 0) {
-            send_wait(&leavers[gone], random, 1 + (int)load_below(random, QUEUES));
+        if (gone < leaver_count && workload_below(random, 3) == 0) {
+            send_blpop(&leavers[gone], random, 1 + (int)workload_below(random, QUEUES));
             gone++;
         }
         if (i < MOVERS) {
-            wire_add(&movers[i], "BLMOVE queue:%u queue:%u LEFT RIGHT 0.02", load_below(random, QUEUES),
-                     load_below(random, QUEUES));
+            wire_add(&movers[i], "BLMOVE queue:%u queue:%u LEFT RIGHT 0.02", workload_below(random, QUEUES),
+                     workload_below(random, QUEUES));
             wire_send(&movers[i]);
         }
-        send_wait(&clients[i], random, QUEUES);
+        send_blpop(&clients[i], random, QUEUES);
     }
     for (int i = 0; i < leaver_count; i++) {
-        if (load_below(random, 2)) {
+        if (workload_below(random, 2)) {
             char line[64];
             snprintf(line, sizeof line, "CLIENT KILL ID %ld", leaver_ids[i]);
             wire_call(control, line);
@@ -214,7 +207,7 @@ static void race_round(struct queues *queues, struct wire *control, struct wire 
         wire_close(&leavers[i]);
     }
     for (int i = 0; i < CLIENTS; i++)
-        be_served(queues, &clients[i], seen, random);
+        await_element(queues, &clients[i], seen, random);
     for (int i = 0; i < MOVERS; i++)
         wire_read(&movers[i]);
     count_commands(queues, CLIENTS + MOVERS + gone);
@@ -224,11 +217,11 @@ static void race_round(struct queues *queues, struct wire *control, struct wire 
     for (int i = 0; i < ELEMENTS_MAX; i++)
         missing += !seen[i];
     if (missing > gone)
-        report(queues, "elements that nobody got, clients that went away", missing, gone);
+        report(queues, "lost elements (count, disconnected clients)", missing, gone);
 }
 
-/* Waits until so many clients wait. */
-static void wait_for_waiting(struct wire *control, int count) {
+/* Waits until `count` clients are blocked. */
+static void wait_for_blocked(struct wire *control, int count) {
     for (;;) {
         struct reply reply = wire_call(control, "INFO clients");
         const char *at = memmem(reply.text, reply.size, "blocked_clients:", 16);
@@ -243,15 +236,15 @@ static void order_round(struct queues *queues, struct wire *control, struct wire
     int client_of[QUEUES][CLIENTS];
     memset(client_of, -1, sizeof client_of);
     for (int i = 0; i < CLIENTS; i++) {
-        send_wait(&clients[i], random, 1 + (int)load_below(random, 3));
-        wait_for_waiting(control, i + 1);
+        send_blpop(&clients[i], random, 1 + (int)workload_below(random, 3));
+        wait_for_blocked(control, i + 1);
     }
     pthread_barrier_wait(&queues->barrier);
     for (int i = 0; i < CLIENTS; i++) {
         int key;
         int element = read_element(&clients[i], &key);
         if (element < 0 || element >= CLIENTS || key < 0 || key >= QUEUES)
-            report(queues, "a client has waited in vain, number, element", i, element);
+            report(queues, "client not served (client, element)", i, element);
         else
             client_of[key][element] = i;
     }
@@ -260,9 +253,7 @@ static void order_round(struct queues *queues, struct wire *control, struct wire
         for (int element = 0; element < CLIENTS; element++) {
             int client = client_of[key][element];
             if (client >= 0 && client < last)
-                report(queues,
-                       "the later of two clients got the earlier element, the earlier one, the later one",
-                       client, last);
+                report(queues, "FIFO violation (earlier client, later client)", client, last);
             if (client >= 0)
                 last = client;
         }
@@ -272,7 +263,7 @@ static void order_round(struct queues *queues, struct wire *control, struct wire
     wire_call(control, "FLUSHALL");
 }
 
-static void conduct(struct queues *queues) {
+static void run_consumers(struct queues *queues) {
     struct wire control, clients[CLIENTS], movers[MOVERS];
     uint64_t random = queues->options->seed * 89;
     wire_open(&control, queues->options->port);
@@ -301,26 +292,26 @@ static void conduct(struct queues *queues) {
 
 static void queues_thread(void *context, int index) {
     if (index == 0)
-        conduct(context);
+        run_consumers(context);
     else
         push_thread(context, index);
 }
 
-static struct load_result run(const struct load_options *options, FILE *why, bool is_order) {
+static struct workload_result run(const struct workload_options *options, FILE *why, bool is_order) {
     struct queues queues = {.options = options, .why = why, .is_order = is_order};
     pthread_barrier_init(&queues.barrier, NULL, (unsigned)options->threads);
     queues.until_ns = wire_now_ns() + (int64_t)(options->seconds * 1e9);
-    load_in_threads(options->threads, queues_thread, &queues);
+    workload_run_threads(options->threads, queues_thread, &queues);
     pthread_barrier_destroy(&queues.barrier);
-    return (struct load_result){.is_sound = !atomic_load(&queues.is_broken),
-                                .episodes = atomic_load(&queues.rounds),
-                                .commands = atomic_load(&queues.commands)};
+    return (struct workload_result){.is_valid = !atomic_load(&queues.is_broken),
+                                    .rounds = atomic_load(&queues.rounds),
+                                    .commands = atomic_load(&queues.commands)};
 }
 
-struct load_result load_queues(const struct load_options *options, FILE *why) {
+struct workload_result workload_queues(const struct workload_options *options, FILE *why) {
     return run(options, why, false);
 }
 
-struct load_result load_queue_order(const struct load_options *options, FILE *why) {
+struct workload_result workload_queue_order(const struct workload_options *options, FILE *why) {
     return run(options, why, true);
 }

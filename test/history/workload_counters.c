@@ -1,17 +1,13 @@
-/* load_counters.c: counters that must not overtake each other.
+/* workload_counters.c: causal order and lost updates on counters.
  *
- * causal. Writers increment a and then b, half of them in one pipeline and half in two calls. At every moment b <= a;
- * so a reader that asks for b and then for a, or for both at once in either order, never finds b ahead. A server
- * whose shards take the two halves of a pipeline independently fails within seconds. Several pairs, so that some
- * pairs lie on two shards and some on one.
+ * causal: writers increment a and then b, pipelined or not, so b <= a always holds. Readers check this with MGET, or
+ * with GET b followed by GET a. Several pairs cover both the same-shard and the cross-shard case.
  *
- * counters. Every increment counts exactly once, replies of one connection's increments of a counter rise, and a GET
- * behind them in the same pipeline sees them.
+ * counters: each increment counts exactly once, and a connection reads its own writes.
  *
- * In the end, and after a crash, each counter is what was added to it. Under appendfsync always a crash may take the
- * first of two increments that were under way in one pipeline, and leave the second; everysec leaves a prefix of the
- * order, where b is never ahead. */
-#include "test/history/load_counters.h"
+ * Final and recovered values must match the increments. With appendfsync always, a crash may lose the first of two
+ * unacknowledged increments and keep the second; everysec recovers a prefix, so b <= a still holds. */
+#include "test/history/workload_counters.h"
 
 #include "test/history/crash.h"
 
@@ -21,12 +17,12 @@
 enum { PAIRS = 6, COUNTERS = 5, PIPELINE = 10, TALLIES = COUNTERS + 2 * PAIRS };
 
 struct counting {
-    const struct load_options *options;
+    const struct workload_options *options;
     int64_t until_ns;
     FILE *why;
     atomic_bool is_broken;
     atomic_long commands;
-    struct tally *added[TALLIES]; /* to c:0 .., a:0 .., b:0 .. */
+    struct tally *added[TALLIES]; /* increments of c:*, then a:*, then b:* */
 };
 
 static void report(struct counting *counting, const char *text, int64_t a, int64_t b) {
@@ -34,7 +30,7 @@ static void report(struct counting *counting, const char *text, int64_t a, int64
         fprintf(counting->why, "%s: %lld and %lld\n", text, (long long)a, (long long)b);
 }
 
-static bool is_going_on(struct counting *counting) {
+static bool is_running(struct counting *counting) {
     return !atomic_load(&counting->is_broken) && wire_now_ns() < counting->until_ns;
 }
 
@@ -50,35 +46,35 @@ static int64_t read_number(struct wire *wire) {
 }
 
 static void causal_write(struct counting *counting, struct wire *wire, uint64_t *random) {
-    unsigned pair = load_below(random, PAIRS);
+    unsigned pair = workload_below(random, PAIRS);
     struct tally *a = counting->added[COUNTERS + pair], *b = counting->added[COUNTERS + PAIRS + pair];
-    bool is_pipeline = load_below(random, 2);
-    unsigned padding = is_pipeline ? load_below(random, 3) : 0;
+    bool is_pipeline = workload_below(random, 2);
+    unsigned padding = is_pipeline ? workload_below(random, 3) : 0;
     wire_add(wire, "INCR a:%u", pair);
     tally_send(a);
     for (unsigned i = 0; i < padding; i++)
-        wire_add(wire, "GET pad:%u", load_below(random, 1000));
+        wire_add(wire, "GET pad:%u", workload_below(random, 1000));
     if (!is_pipeline) {
         wire_send(wire);
         wire_read(wire);
-        tally_answer(a, true);
+        tally_ack(a, true);
     }
     wire_add(wire, "INCR b:%u", pair);
     tally_send(b);
     wire_send(wire);
     if (is_pipeline) {
         wire_read(wire);
-        tally_answer(a, true);
+        tally_ack(a, true);
     }
     for (unsigned i = 0; i < padding + 1; i++)
         wire_read(wire);
-    tally_answer(b, true);
+    tally_ack(b, true);
     atomic_fetch_add(&counting->commands, 2 + (long)padding);
 }
 
 static void causal_read(struct counting *counting, struct wire *wire, uint64_t *random) {
-    unsigned pair = load_below(random, PAIRS);
-    unsigned how = load_below(random, 4);
+    unsigned pair = workload_below(random, PAIRS);
+    unsigned how = workload_below(random, 4);
     int64_t a, b;
     if (how < 2) {
         wire_add(wire, how == 0 ? "MGET a:%u b:%u" : "MGET b:%u a:%u", pair, pair);
@@ -114,7 +110,7 @@ static void causal_read(struct counting *counting, struct wire *wire, uint64_t *
 static void causal_thread(void *context, struct wire *wire, int index) {
     struct counting *counting = context;
     uint64_t random = counting->options->seed * 77 + (uint64_t)index;
-    while (is_going_on(counting)) {
+    while (is_running(counting)) {
         if (index % 2 == 0)
             causal_write(counting, wire, &random);
         else
@@ -126,8 +122,8 @@ static void counter_round(struct counting *counting, struct wire *wire, uint64_t
     unsigned which[PIPELINE];
     bool is_get[PIPELINE];
     for (int i = 0; i < PIPELINE; i++) {
-        which[i] = load_below(random, COUNTERS);
-        is_get[i] = load_below(random, 3) == 0;
+        which[i] = workload_below(random, COUNTERS);
+        is_get[i] = workload_below(random, 3) == 0;
         wire_add(wire, is_get[i] ? "GET c:%u" : "INCR c:%u", which[i]);
         if (!is_get[i])
             tally_send(counting->added[which[i]]);
@@ -140,7 +136,7 @@ static void counter_round(struct counting *counting, struct wire *wire, uint64_t
             report(counting, "a counter went back on one connection", *seen, now);
         *seen = now;
         if (!is_get[i])
-            tally_answer(counting->added[which[i]], true);
+            tally_ack(counting->added[which[i]], true);
     }
     atomic_fetch_add(&counting->commands, PIPELINE);
 }
@@ -149,13 +145,13 @@ static void counter_thread(void *context, struct wire *wire, int index) {
     struct counting *counting = context;
     int64_t last[COUNTERS] = {0};
     uint64_t random = counting->options->seed * 91 + (uint64_t)index;
-    while (is_going_on(counting))
+    while (is_running(counting))
         counter_round(counting, wire, &random, last);
 }
 
-/* What the counters are in the end. */
-static void count_up(struct counting *counting, struct wire *wire, int64_t safe_ns) {
-    int64_t is[TALLIES];
+/* Checks the final values. */
+static void check_totals(struct counting *counting, struct wire *wire, int64_t safe_ns) {
+    int64_t actual[TALLIES];
     for (int i = 0; i < TALLIES; i++) {
         bool is_c = i < COUNTERS;
         wire_add(wire, "GET %c:%d",
@@ -164,18 +160,18 @@ static void count_up(struct counting *counting, struct wire *wire, int64_t safe_
                                         : 'b',
                  is_c ? i : (i - COUNTERS) % PAIRS);
         wire_send(wire);
-        is[i] = read_number(wire);
-        long least = tally_least(counting->added[i], safe_ns);
-        if (is[i] < least || is[i] > tally_most(counting->added[i]))
-            report(counting, "a counter is not what was added to it", is[i], least);
+        actual[i] = read_number(wire);
+        long least = tally_min(counting->added[i], safe_ns);
+        if (actual[i] < least || actual[i] > tally_max(counting->added[i]))
+            report(counting, "a counter is not what was added to it", actual[i], least);
     }
     for (int i = COUNTERS; i < COUNTERS + PAIRS && safe_ns != INT64_MAX; i++)
-        if (is[i + PAIRS] > is[i])
-            report(counting, "b is ahead of a after a crash", is[i + PAIRS], is[i]);
+        if (actual[i + PAIRS] > actual[i])
+            report(counting, "b is ahead of a after a crash", actual[i + PAIRS], actual[i]);
 }
 
-static struct load_result run_counting(const struct load_options *options, FILE *why,
-                                       void (*body)(void *context, struct wire *wire, int index)) {
+static struct workload_result run_counting(const struct workload_options *options, FILE *why,
+                                           void (*body)(void *context, struct wire *wire, int index)) {
     struct counting counting = {.options = options, .why = why};
     struct wire wire;
     wire_open(&wire, options->port);
@@ -184,20 +180,20 @@ static struct load_result run_counting(const struct load_options *options, FILE 
         counting.added[i] = tally_new();
     crash_begin(options, &wire);
     counting.until_ns = wire_now_ns() + (int64_t)(options->seconds * 1e9);
-    load_on_wires(options, body, &counting);
-    count_up(&counting, &wire, crash_end(options, &wire));
+    workload_run_clients(options, body, &counting);
+    check_totals(&counting, &wire, crash_end(options, &wire));
     wire_close(&wire);
     for (int i = 0; i < TALLIES; i++)
         tally_free(counting.added[i]);
-    return (struct load_result){.is_sound = !atomic_load(&counting.is_broken),
-                                .episodes = 1,
-                                .commands = atomic_load(&counting.commands)};
+    return (struct workload_result){.is_valid = !atomic_load(&counting.is_broken),
+                                    .rounds = 1,
+                                    .commands = atomic_load(&counting.commands)};
 }
 
-struct load_result load_causal(const struct load_options *options, FILE *why) {
+struct workload_result workload_causal(const struct workload_options *options, FILE *why) {
     return run_counting(options, why, causal_thread);
 }
 
-struct load_result load_counters(const struct load_options *options, FILE *why) {
+struct workload_result workload_counters(const struct workload_options *options, FILE *why) {
     return run_counting(options, why, counter_thread);
 }

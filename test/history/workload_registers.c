@@ -1,14 +1,11 @@
-/* load_registers.c: random MSET, MGET, GET, SET and SET ... GET over a few fresh keys; in one variant also GETs and
- * SETs inside MULTI and EXEC, some of them with a command that makes the server run them in another place (its
- * owner's, or as all shards).
+/* workload_registers.c: random MSET, MGET, GET, SET and SET ... GET on a few keys.
  *
- * SET ... GET reads and writes at once and so tells which of two writes came first, which blind writes do not.
- *
- * Times: sent_ns is taken before the write of the pipeline, replied_ns after the read of the reply; both err to the
- * side that accuses nobody wrongly. */
-#include "test/history/load_registers.h"
+ * One variant uses MULTI, sometimes with ECHO or DBSIZE to force another execution path. SET ... GET reveals the
+ * order of writes. sent_ns is taken before the send and replied_ns after the read, so timing causes no false
+ * positives. */
+#include "test/history/workload_registers.h"
 
-#include "test/history/episodes.h"
+#include "test/history/rounds.h"
 
 #include <stdlib.h>
 
@@ -22,14 +19,14 @@ struct registers {
 
 enum wrapping { WRAP_NONE, WRAP_MULTI, WRAP_MULTI_ECHO, WRAP_MULTI_DBSIZE, WRAP_COUNT };
 
-static void add_keys(struct wire *wire, const struct episodes *episode, struct txn *txn, bool is_write,
-                     int value, uint64_t *random, int wanted) {
+static void add_keys(struct wire *wire, const struct rounds *round, struct txn *txn, bool is_write, int value,
+                     uint64_t *random, int wanted) {
     char line[512];
     int keys[CHECK_PART_MAX];
     int size = snprintf(line, sizeof line, "%s", is_write ? "MSET" : "MGET");
-    episodes_pick_keys(episode, random, wanted, keys);
+    rounds_pick_keys(round, random, wanted, keys);
     for (int i = 0; i < wanted; i++) {
-        size += snprintf(line + size, sizeof line - (size_t)size, " e%ld:%d", episode->number, keys[i]);
+        size += snprintf(line + size, sizeof line - (size_t)size, " e%ld:%d", round->number, keys[i]);
         if (is_write) {
             size += snprintf(line + size, sizeof line - (size_t)size, " %d", value);
             txn->write[txn->writes++] = (struct access){keys[i], value};
@@ -41,46 +38,46 @@ static void add_keys(struct wire *wire, const struct episodes *episode, struct t
 }
 
 /* Adds GETs of some keys and then SETs of some, as one transaction. */
-static void add_multi(struct wire *wire, const struct episodes *episode, struct txn *txn, int value,
+static void add_multi(struct wire *wire, const struct rounds *round, struct txn *txn, int value,
                       uint64_t *random, enum wrapping wrapping) {
     int keys[CHECK_PART_MAX];
-    int most = episode->keys < CHECK_PART_MAX ? episode->keys : CHECK_PART_MAX;
-    txn->reads = (int)load_below(random, (unsigned)most + 1);
-    txn->writes = (int)load_below(random, (unsigned)most + 1);
+    int most = round->keys < CHECK_PART_MAX ? round->keys : CHECK_PART_MAX;
+    txn->reads = (int)workload_below(random, (unsigned)most + 1);
+    txn->writes = (int)workload_below(random, (unsigned)most + 1);
     wire_add(wire, "MULTI");
     if (wrapping == WRAP_MULTI_ECHO)
         wire_add(wire, "ECHO x");
     if (wrapping == WRAP_MULTI_DBSIZE)
         wire_add(wire, "DBSIZE");
-    episodes_pick_keys(episode, random, txn->reads, keys);
+    rounds_pick_keys(round, random, txn->reads, keys);
     for (int i = 0; i < txn->reads; i++) {
-        wire_add(wire, "GET e%ld:%d", episode->number, keys[i]);
+        wire_add(wire, "GET e%ld:%d", round->number, keys[i]);
         txn->read[i] = (struct access){keys[i], 0};
     }
-    episodes_pick_keys(episode, random, txn->writes, keys);
+    rounds_pick_keys(round, random, txn->writes, keys);
     for (int i = 0; i < txn->writes; i++) {
-        wire_add(wire, "SET e%ld:%d %d", episode->number, keys[i], value);
+        wire_add(wire, "SET e%ld:%d %d", round->number, keys[i], value);
         txn->write[i] = (struct access){keys[i], value};
     }
     wire_add(wire, "EXEC");
 }
 
 /* Adds one random transaction to the pipeline. */
-static void add_txn(struct wire *wire, const struct episodes *episode, struct txn *txn, int value,
+static void add_txn(struct wire *wire, const struct rounds *round, struct txn *txn, int value,
                     uint64_t *random) {
-    unsigned what = load_below(random, 100);
-    int most = episode->keys < CHECK_PART_MAX ? episode->keys : CHECK_PART_MAX;
-    int key = (int)load_below(random, (unsigned)episode->keys);
+    unsigned what = workload_below(random, 100);
+    int most = round->keys < CHECK_PART_MAX ? round->keys : CHECK_PART_MAX;
+    int key = (int)workload_below(random, (unsigned)round->keys);
     if (what < 25) {
-        add_keys(wire, episode, txn, true, value, random, 2 + (int)load_below(random, (unsigned)most - 1));
+        add_keys(wire, round, txn, true, value, random, 2 + (int)workload_below(random, (unsigned)most - 1));
     } else if (what < 55) {
-        add_keys(wire, episode, txn, false, value, random, 2 + (int)load_below(random, (unsigned)most - 1));
+        add_keys(wire, round, txn, false, value, random, 2 + (int)workload_below(random, (unsigned)most - 1));
     } else if (what < 70) {
-        wire_add(wire, "GET e%ld:%d", episode->number, key);
+        wire_add(wire, "GET e%ld:%d", round->number, key);
         txn->read[txn->reads++] = (struct access){key, 0};
     } else {
         bool gets = what < 85;
-        wire_add(wire, gets ? "SET e%ld:%d %d GET" : "SET e%ld:%d %d", episode->number, key, value);
+        wire_add(wire, gets ? "SET e%ld:%d %d GET" : "SET e%ld:%d %d", round->number, key, value);
         txn->write[txn->writes++] = (struct access){key, value};
         if (gets)
             txn->read[txn->reads++] = (struct access){key, 0};
@@ -127,28 +124,28 @@ static void read_txn(struct wire *wire, struct txn *txn, enum wrapping wrapping)
     txn->replied_ns = wire_now_ns();
 }
 
-static int look(struct episodes *episode, struct wire *wire, int key, FILE *why) {
-    wire_add(wire, "GET e%ld:%d", episode->number, key);
+static int observe(struct rounds *round, struct wire *wire, int key, FILE *why) {
+    wire_add(wire, "GET e%ld:%d", round->number, key);
     wire_send(wire);
-    (void)why; /* the judge knows what was never written */
+    (void)why; /* check_history detects invalid values */
     return read_value(wire);
 }
 
-static void run_part(struct episodes *episode, struct wire *wire, int first, int total, uint64_t *random) {
-    const struct registers *registers = episode->context;
+static void run_part(struct rounds *round, struct wire *wire, int first, int total, uint64_t *random) {
+    const struct registers *registers = round->context;
     for (int done = 0; done < total;) {
-        int wanted = 1 + (int)load_below(random, (unsigned)registers->pipeline_max);
+        int wanted = 1 + (int)workload_below(random, (unsigned)registers->pipeline_max);
         int count = wanted < total - done ? wanted : total - done;
-        struct txn *txns = episode->txns + first + done;
+        struct txn *txns = round->txns + first + done;
         char *wrapping = registers->wrapping + first + done;
         for (int i = 0; i < count; i++) {
             int value = first + done + i;
-            bool is_multi = registers->has_multi && load_below(random, 3) != 0;
-            wrapping[i] = (char)(is_multi ? 1 + load_below(random, WRAP_COUNT - 1) : WRAP_NONE);
+            bool is_multi = registers->has_multi && workload_below(random, 3) != 0;
+            wrapping[i] = (char)(is_multi ? 1 + workload_below(random, WRAP_COUNT - 1) : WRAP_NONE);
             if (is_multi)
-                add_multi(wire, episode, &txns[i], value, random, (enum wrapping)wrapping[i]);
+                add_multi(wire, round, &txns[i], value, random, (enum wrapping)wrapping[i]);
             else
-                add_txn(wire, episode, &txns[i], value, random);
+                add_txn(wire, round, &txns[i], value, random);
         }
         int64_t now = wire_now_ns();
         for (int i = 0; i < count; i++)
@@ -160,24 +157,24 @@ static void run_part(struct episodes *episode, struct wire *wire, int first, int
     }
 }
 
-static struct load_result run_registers(const struct load_options *options, FILE *why, int pipeline_max,
-                                        bool has_multi) {
+static struct workload_result run_registers(const struct workload_options *options, FILE *why,
+                                            int pipeline_max, bool has_multi) {
     struct registers registers = {.pipeline_max = pipeline_max, .has_multi = has_multi};
-    struct episodes episodes = {.options = options, .run = run_part, .look = look, .context = &registers};
-    registers.wrapping = calloc(EPISODE_TXNS + 1, 1);
-    struct load_result result = episodes_run(&episodes, why);
+    struct rounds rounds = {.options = options, .run = run_part, .observe = observe, .context = &registers};
+    registers.wrapping = calloc(ROUND_TXNS + 1, 1);
+    struct workload_result result = rounds_run(&rounds, why);
     free(registers.wrapping);
     return result;
 }
 
-struct load_result load_registers(const struct load_options *options, FILE *why) {
+struct workload_result workload_registers(const struct workload_options *options, FILE *why) {
     return run_registers(options, why, PIPELINE_MAX, false);
 }
 
-struct load_result load_registers_calls(const struct load_options *options, FILE *why) {
+struct workload_result workload_registers_calls(const struct workload_options *options, FILE *why) {
     return run_registers(options, why, 1, false);
 }
 
-struct load_result load_registers_multi(const struct load_options *options, FILE *why) {
+struct workload_result workload_registers_multi(const struct workload_options *options, FILE *why) {
     return run_registers(options, why, PIPELINE_MAX / 4, true);
 }

@@ -1,15 +1,12 @@
-/* load_bank.c: money moves, none is made or lost.
+/* workload_bank.c: transfers between accounts on several shards must preserve the total.
  *
- * Accounts lie on several shards. Tellers transfer blindly (DECRBY and INCRBY in a MULTI) or after a look (WATCH,
- * MGET, then SETs of the new balances, which must fail when somebody else was there in between), or by a script,
- * which names its keys or does not. Auditors add up all accounts, by one MGET, by GETs in a MULTI, some with a
- * command in it that reaches every shard, or by a script; the sum is always the same. A counter that is only raised
- * by WATCH, GET and SET must end at the number of EXECs that succeeded.
+ * Transfers use MULTI with DECRBY and INCRBY, optimistic locking with WATCH, or a script with or without declared
+ * keys. Audits sum the accounts with MGET, MULTI or a script. A counter incremented with WATCH, GET and SET must
+ * equal the number of successful EXECs.
  *
- * In the flushed variant a reformer now and then puts new accounts in the place of all, in one MULTI: after FLUSHALL,
- * or in another database that is then swapped with this one. A teller who had looked before, and is not stopped by
- * it, makes or loses money. There is no counter there, which would be flushed, too. */
-#include "test/history/load_bank.h"
+ * The flushed variant has no counter. It periodically resets all accounts in one MULTI, using FLUSHALL or SWAPDB. If
+ * that fails to invalidate a WATCH, the total changes. */
+#include "test/history/workload_bank.h"
 
 #include "test/history/crash.h"
 
@@ -19,18 +16,18 @@
 enum { ACCOUNTS = 6, START = 1000 };
 
 struct bank {
-    const struct load_options *options;
+    const struct workload_options *options;
     int64_t until_ns;
     FILE *why;
     bool is_flushed;
     atomic_bool is_broken;
     atomic_long commands;
-    struct tally *raised;
+    struct tally *increments;
 };
 
-static void report(struct bank *bank, const char *text, int64_t is, int64_t should) {
+static void report(struct bank *bank, const char *text, int64_t actual, int64_t expected) {
     if (!atomic_exchange(&bank->is_broken, true))
-        fprintf(bank->why, "%s: %lld, not %lld\n", text, (long long)is, (long long)should);
+        fprintf(bank->why, "%s: %lld, not %lld\n", text, (long long)actual, (long long)expected);
 }
 
 static int64_t read_number(struct wire *wire) {
@@ -50,7 +47,7 @@ static void read_many(struct wire *wire, int count) {
     }
 }
 
-static void transfer_blindly(struct wire *wire, unsigned from, unsigned to, unsigned amount) {
+static void transfer_by_multi(struct wire *wire, unsigned from, unsigned to, unsigned amount) {
     wire_add(wire, "MULTI");
     wire_add(wire, "DECRBY acct:%u %u", from, amount);
     wire_add(wire, "INCRBY acct:%u %u", to, amount);
@@ -59,7 +56,7 @@ static void transfer_blindly(struct wire *wire, unsigned from, unsigned to, unsi
     read_many(wire, 4 + 2);
 }
 
-/* A word cannot hold a space (wire_add). */
+/* wire_add splits arguments at spaces, so the scripts contain none. */
 static void transfer_by_script(struct wire *wire, unsigned from, unsigned to, unsigned amount,
                                bool is_declared) {
     if (is_declared)
@@ -78,7 +75,7 @@ static void transfer_by_script(struct wire *wire, unsigned from, unsigned to, un
 
 #define NEW_ACCOUNTS "MSET acct:0 1000 acct:1 1000 acct:2 1000 acct:3 1000 acct:4 1000 acct:5 1000"
 
-static void reform(struct wire *wire, bool by_swapping) {
+static void reset_accounts(struct wire *wire, bool by_swapping) {
     wire_add(wire, "MULTI");
     if (by_swapping)
         wire_add(wire, "SELECT 1");
@@ -93,7 +90,7 @@ static void reform(struct wire *wire, bool by_swapping) {
     read_many(wire, 2 * (by_swapping ? 5 : 2) + 2);
 }
 
-static void transfer_after_a_look(struct wire *wire, unsigned from, unsigned to, unsigned amount) {
+static void transfer_by_watch(struct wire *wire, unsigned from, unsigned to, unsigned amount) {
     wire_add(wire, "WATCH acct:%u acct:%u", from, to);
     wire_add(wire, "MGET acct:%u acct:%u", from, to);
     wire_send(wire);
@@ -110,7 +107,7 @@ static void transfer_after_a_look(struct wire *wire, unsigned from, unsigned to,
         read_many(wire, 2);
 }
 
-static void raise_counter(struct bank *bank, struct wire *wire) {
+static void increment_counter(struct bank *bank, struct wire *wire) {
     wire_add(wire, "WATCH counter");
     wire_add(wire, "GET counter");
     wire_send(wire);
@@ -119,17 +116,17 @@ static void raise_counter(struct bank *bank, struct wire *wire) {
     wire_add(wire, "MULTI");
     wire_add(wire, "SET counter %lld", (long long)now + 1);
     wire_add(wire, "EXEC");
-    tally_send(bank->raised);
+    tally_send(bank->increments);
     wire_send(wire);
     read_many(wire, 2);
-    bool is_raised = wire_read(wire).kind == REPLY_ARRAY;
-    tally_answer(bank->raised, is_raised);
-    if (is_raised)
+    bool is_incremented = wire_read(wire).kind == REPLY_ARRAY;
+    tally_ack(bank->increments, is_incremented);
+    if (is_incremented)
         read_many(wire, 1);
 }
 
 static void audit(struct bank *bank, struct wire *wire, uint64_t *random) {
-    unsigned how = load_below(random, 5);
+    unsigned how = workload_below(random, 5);
     int64_t sum = 0;
     if (how == 0) {
         wire_add(wire, "MGET acct:0 acct:1 acct:2 acct:3 acct:4 acct:5");
@@ -164,28 +161,28 @@ static void bank_thread(void *context, struct wire *wire, int index) {
     struct bank *bank = context;
     uint64_t random = bank->options->seed * 31 + (uint64_t)index;
     while (!atomic_load(&bank->is_broken) && wire_now_ns() < bank->until_ns) {
-        unsigned from = load_below(&random, ACCOUNTS);
-        unsigned to = (from + 1 + load_below(&random, ACCOUNTS - 1)) % ACCOUNTS;
-        unsigned amount = 1 + load_below(&random, 9);
-        switch (load_below(&random, 7)) {
+        unsigned from = workload_below(&random, ACCOUNTS);
+        unsigned to = (from + 1 + workload_below(&random, ACCOUNTS - 1)) % ACCOUNTS;
+        unsigned amount = 1 + workload_below(&random, 9);
+        switch (workload_below(&random, 7)) {
         case 0:
             if (!bank->is_flushed)
-                raise_counter(bank, wire);
+                increment_counter(bank, wire);
             else
-                reform(wire, load_below(&random, 2) != 0);
+                reset_accounts(wire, workload_below(&random, 2) != 0);
             break;
         case 1: audit(bank, wire, &random); break;
         case 2:
-        case 3: transfer_after_a_look(wire, from, to, amount); break;
-        case 4: transfer_by_script(wire, from, to, amount, load_below(&random, 3) != 0); break;
-        default: transfer_blindly(wire, from, to, amount); break;
+        case 3: transfer_by_watch(wire, from, to, amount); break;
+        case 4: transfer_by_script(wire, from, to, amount, workload_below(&random, 3) != 0); break;
+        default: transfer_by_multi(wire, from, to, amount); break;
         }
         atomic_fetch_add(&bank->commands, 4);
     }
 }
 
-static struct load_result run_bank(const struct load_options *options, FILE *why, bool is_flushed) {
-    struct bank bank = {.options = options, .why = why, .is_flushed = is_flushed, .raised = tally_new()};
+static struct workload_result run_bank(const struct workload_options *options, FILE *why, bool is_flushed) {
+    struct bank bank = {.options = options, .why = why, .is_flushed = is_flushed, .increments = tally_new()};
     struct wire wire;
     uint64_t random = options->seed;
     wire_open(&wire, options->port);
@@ -194,27 +191,27 @@ static struct load_result run_bank(const struct load_options *options, FILE *why
     wire_call(&wire, NEW_ACCOUNTS);
     crash_begin(options, &wire);
     bank.until_ns = wire_now_ns() + (int64_t)(options->seconds * 1e9);
-    load_on_wires(options, bank_thread, &bank);
+    workload_run_clients(options, bank_thread, &bank);
     int64_t safe_ns = crash_end(options, &wire);
     audit(&bank, &wire, &random);
     if (!is_flushed) {
         wire_add(&wire, "GET counter");
         wire_send(&wire);
         int64_t counted = read_number(&wire);
-        long least = tally_least(bank.raised, safe_ns);
-        if (counted < least || counted > tally_most(bank.raised))
+        long least = tally_min(bank.increments, safe_ns);
+        if (counted < least || counted > tally_max(bank.increments))
             report(&bank, "the counter", counted, least);
     }
     wire_close(&wire);
-    tally_free(bank.raised);
-    return (struct load_result){
-        .is_sound = !atomic_load(&bank.is_broken), .episodes = 1, .commands = atomic_load(&bank.commands)};
+    tally_free(bank.increments);
+    return (struct workload_result){
+        .is_valid = !atomic_load(&bank.is_broken), .rounds = 1, .commands = atomic_load(&bank.commands)};
 }
 
-struct load_result load_bank(const struct load_options *options, FILE *why) {
+struct workload_result workload_bank(const struct workload_options *options, FILE *why) {
     return run_bank(options, why, false);
 }
 
-struct load_result load_bank_flushed(const struct load_options *options, FILE *why) {
+struct workload_result workload_bank_flushed(const struct workload_options *options, FILE *why) {
     return run_bank(options, why, true);
 }

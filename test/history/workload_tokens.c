@@ -1,14 +1,11 @@
-/* load_tokens.c: tokens on a ring, and MSETNX against itself.
+/* workload_tokens.c: atomicity of RENAME, RENAMENX and MSETNX across shards.
  *
- * ring. A number of tokens lie on a ring of keys. Movers rename them with RENAMENX, which refuses an occupied place, so
- * their number is constant at every moment: MGET over the ring, EXISTS over the ring and DBSIZE must always find just
- * that many, and MGET each of them once. One more token on a ring of its own is moved with RENAME, which needs its
- * source: exactly one of its keys exists. Moves of one ring run over all shards in two phases, so a read that falls
- * between the phases would find a token missing or twice.
+ * ring: RENAMENX moves a fixed set of tokens among keys. MGET, EXISTS and DBSIZE must always see each token once.
+ * RENAME moves one more token among separate keys.
  *
- * exclusive. In each round all threads try MSETNX on the same fresh keys in different orders. One answer is 1; and
- * readers see no key or all keys of a round, with one winner's name on them. */
-#include "test/history/load_tokens.h"
+ * exclusive: threads race to MSETNX the same keys in different orders. Exactly one succeeds, and readers see either
+ * no keys or all keys with the winner's value. */
+#include "test/history/workload_tokens.h"
 
 #include "test/history/crash.h"
 
@@ -20,7 +17,7 @@
 enum { RING = 9, TOKENS = 4, SINGLE = 5, GROUP = 5 };
 
 struct tokens {
-    const struct load_options *options;
+    const struct workload_options *options;
     int64_t until_ns;
     FILE *why;
     atomic_bool is_broken;
@@ -31,12 +28,12 @@ struct tokens {
     bool is_over;
 };
 
-static void report(struct tokens *tokens, const char *text, long long is, long long should) {
+static void report(struct tokens *tokens, const char *text, long long actual, long long expected) {
     if (!atomic_exchange(&tokens->is_broken, true))
-        fprintf(tokens->why, "%s: %lld, not %lld\n", text, is, should);
+        fprintf(tokens->why, "%s: %lld, not %lld\n", text, actual, expected);
 }
 
-static bool is_going_on(struct tokens *tokens) {
+static bool is_running(struct tokens *tokens) {
     return !atomic_load(&tokens->is_broken) && wire_now_ns() < tokens->until_ns;
 }
 
@@ -63,7 +60,7 @@ static void read_ring(struct tokens *tokens, struct wire *wire) {
         report(tokens, "MGET over the ring found tokens", found, TOKENS);
     for (int i = 0; i < TOKENS; i++)
         if (times[i] != 1)
-            report(tokens, "MGET over the ring found one token so often", times[i], 1);
+            report(tokens, "MGET over the ring found copies of one token", times[i], 1);
 }
 
 static void watch_ring(struct tokens *tokens, struct wire *wire) {
@@ -86,10 +83,10 @@ static void watch_ring(struct tokens *tokens, struct wire *wire) {
 }
 
 static void move_ring(struct tokens *tokens, struct wire *wire, uint64_t *random) {
-    int moves = 1 + (int)load_below(random, 5);
+    int moves = 1 + (int)workload_below(random, 5);
     for (int i = 0; i < moves; i++) {
-        unsigned from = load_below(random, RING), to = load_below(random, RING);
-        if (load_below(random, 4) == 0)
+        unsigned from = workload_below(random, RING), to = workload_below(random, RING);
+        if (workload_below(random, 4) == 0)
             wire_add(wire, "RENAME one:%u one:%u", from % SINGLE, to % SINGLE);
         else
             wire_add(wire, "RENAMENX ring:%u ring:%u", from, to);
@@ -107,7 +104,7 @@ static void move_ring(struct tokens *tokens, struct wire *wire, uint64_t *random
 static void ring_thread(void *context, struct wire *wire, int index) {
     struct tokens *tokens = context;
     uint64_t random = tokens->options->seed * 31 + (uint64_t)index;
-    while (is_going_on(tokens)) {
+    while (is_running(tokens)) {
         if (index % 2 == 0)
             move_ring(tokens, wire, &random);
         else
@@ -115,7 +112,7 @@ static void ring_thread(void *context, struct wire *wire, int index) {
     }
 }
 
-struct load_result load_ring(const struct load_options *options, FILE *why) {
+struct workload_result workload_ring(const struct workload_options *options, FILE *why) {
     struct tokens tokens = {.options = options, .why = why};
     struct wire wire;
     wire_open(&wire, options->port);
@@ -128,16 +125,15 @@ struct load_result load_ring(const struct load_options *options, FILE *why) {
     wire_call(&wire, "SET one:0 x");
     crash_begin(options, &wire);
     tokens.until_ns = wire_now_ns() + (int64_t)(options->seconds * 1e9);
-    load_on_wires(options, ring_thread, &tokens);
+    workload_run_clients(options, ring_thread, &tokens);
     crash_end(options, &wire);
     watch_ring(&tokens, &wire);
     wire_close(&wire);
-    return (struct load_result){.is_sound = !atomic_load(&tokens.is_broken),
-                                .episodes = 1,
-                                .commands = atomic_load(&tokens.commands)};
+    return (struct workload_result){
+        .is_valid = !atomic_load(&tokens.is_broken), .rounds = 1, .commands = atomic_load(&tokens.commands)};
 }
 
-static void look_at_group(struct tokens *tokens, struct wire *wire, long round) {
+static void check_group(struct tokens *tokens, struct wire *wire, long round) {
     char line[512], names[GROUP][32];
     int found = 0;
     int size = snprintf(line, sizeof line, "MGET");
@@ -153,15 +149,15 @@ static void look_at_group(struct tokens *tokens, struct wire *wire, long round) 
         snprintf(names[found++], sizeof names[0], "%.*s", (int)reply.size, reply.text);
     }
     if (found != 0 && found != GROUP)
-        report(tokens, "MGET saw so many keys of an MSETNX", found, GROUP);
+        report(tokens, "MGET saw a partial MSETNX", found, GROUP);
     for (int i = 1; i < found; i++)
         if (strncmp(names[0], names[i], sizeof names[0]) != 0)
-            report(tokens, "two MSETNX both left their mark, on key", i, 0);
+            report(tokens, "two MSETNX both wrote, at key", i, 0);
 }
 
 static void try_group(struct tokens *tokens, struct wire *wire, long round, int index, uint64_t *random) {
     char line[512];
-    unsigned shift = load_below(random, GROUP);
+    unsigned shift = workload_below(random, GROUP);
     int size = snprintf(line, sizeof line, "MSETNX");
     for (unsigned i = 0; i < GROUP; i++)
         size += snprintf(line + size, sizeof line - (size_t)size, " x%ld:%u t%d", round, (i + shift) % GROUP,
@@ -187,7 +183,7 @@ static void exclusive_thread(void *context, int index) {
             try_group(tokens, &wire, round, index, &random);
         else
             for (int i = 0; i < 3; i++)
-                look_at_group(tokens, &wire, round);
+                check_group(tokens, &wire, round);
         atomic_fetch_add(&tokens->commands, 2);
         pthread_barrier_wait(&tokens->barrier);
         if (index != 0)
@@ -196,18 +192,18 @@ static void exclusive_thread(void *context, int index) {
             report(tokens, "winners of an MSETNX round other than", 0, 1);
         atomic_fetch_add(&tokens->rounds, 1);
         wire_call(&wire, "FLUSHALL");
-        tokens->is_over = !is_going_on(tokens);
+        tokens->is_over = !is_running(tokens);
     }
     wire_close(&wire);
 }
 
-struct load_result load_exclusive(const struct load_options *options, FILE *why) {
+struct workload_result workload_exclusive(const struct workload_options *options, FILE *why) {
     struct tokens tokens = {.options = options, .why = why};
     pthread_barrier_init(&tokens.barrier, NULL, (unsigned)options->threads);
     tokens.until_ns = wire_now_ns() + (int64_t)(options->seconds * 1e9);
-    load_in_threads(options->threads, exclusive_thread, &tokens);
+    workload_run_threads(options->threads, exclusive_thread, &tokens);
     pthread_barrier_destroy(&tokens.barrier);
-    return (struct load_result){.is_sound = !atomic_load(&tokens.is_broken),
-                                .episodes = atomic_load(&tokens.rounds),
-                                .commands = atomic_load(&tokens.commands)};
+    return (struct workload_result){.is_valid = !atomic_load(&tokens.is_broken),
+                                    .rounds = atomic_load(&tokens.rounds),
+                                    .commands = atomic_load(&tokens.commands)};
 }

@@ -1,8 +1,5 @@
-/* io_sim_world.h: the simulation's shared structure. Private to io_sim*.c:
- *
- *     io_sim.c       the world, its clock and scheduler, and the io backend
- *     io_sim_net.c   connections
- *     io_sim_disk.c  files, names, power cuts */
+/* io_sim_internal.h: state shared by io_sim.c (clock, scheduler, backend), io_sim_net.c (connections) and io_sim_disk.c
+ * (files, power loss). */
 #pragma once
 
 #include "core/io/io_fs_ops.h"
@@ -21,7 +18,7 @@ struct sim_fd {
 };
 
 struct sim_disk;
-struct sim_end;
+struct sim_endpoint;
 struct sim_port;
 
 struct io_sim {
@@ -47,37 +44,37 @@ struct sim_io {
     struct link listeners; /* of struct sim_listener */
     struct link file_ops;  /* of struct sim_file_op */
     struct io_reaped reaped;
-    bool is_awake; /* its last turn was not idle, or somebody woke it */
+    bool is_awake; /* woken, or its last poll would not have slept */
     int64_t sleeps_until_ns;
 };
 
 /* ---- io_sim.c ---- */
 
-/* The lowest free descriptor now means this object. */
+/* Allocates the lowest free descriptor for the object. */
 int io_sim__take_fd(struct io_sim *sim, enum sim_fd_kind kind, void *object);
 void io_sim__free_fd(struct io_sim *sim, int fd);
 
 /* NULL if fd is not of this kind. */
 void *io_sim__fd_object(const struct io_sim *sim, int fd, enum sim_fd_kind kind);
 
-/* True in one of `n` cases. */
-bool io_sim__chance(struct io_sim *sim, unsigned n);
+/* True with probability 1/n. */
+bool io_sim__one_in(struct io_sim *sim, unsigned n);
 
 /* Uniform in [min, max]. */
 int64_t io_sim__between(struct io_sim *sim, int64_t min, int64_t max);
 
-/* ---- io_sim_net.c: what the backend does with a connection's end ---- */
+/* ---- io_sim_net.c ---- */
 
 /* As io_sim_write, io_sim_read and io_sim_close_fd. */
-ssize_t io_sim_net__write(struct io_sim *sim, struct sim_end *end, struct bytes data);
-ssize_t io_sim_net__read(struct io_sim *sim, struct sim_end *end, void *to, size_t len);
-void io_sim_net__close(struct io_sim *sim, struct sim_end *end);
-void io_sim_net__reset(struct io_sim *sim, struct sim_end *end);
-void io_sim_net__cut(struct sim_end *end, bool is_cut);
+ssize_t io_sim_net__write(struct io_sim *sim, struct sim_endpoint *end, struct bytes data);
+ssize_t io_sim_net__read(struct io_sim *sim, struct sim_endpoint *end, void *to, size_t len);
+void io_sim_net__close(struct io_sim *sim, struct sim_endpoint *end);
+void io_sim_net__reset(struct io_sim *sim, struct sim_endpoint *end);
+void io_sim_net__partition(struct sim_endpoint *end, bool is_partitioned);
 
-/* When a read, or a write, will give something else than nothing: a time up to now if it would now. */
-int64_t io_sim_net__readable_at(const struct sim_end *end);
-int64_t io_sim_net__writable_at(const struct io_sim *sim, const struct sim_end *end);
+/* The time at which a read or write stops blocking; may be in the past. */
+int64_t io_sim_net__readable_at(const struct sim_endpoint *end);
+int64_t io_sim_net__writable_at(const struct io_sim *sim, const struct sim_endpoint *end);
 
 /* Takes a connection that has arrived at the port: a descriptor, or -1. */
 int io_sim_net__accept(struct io_sim *sim, struct sim_port *port);
@@ -90,10 +87,10 @@ void io_sim_net__free_all(struct io_sim *sim);
 /* Performs the operation on the simulated file now; fills in result, done_bytes and fsync_failed. */
 void io_sim_disk__perform(struct io_sim *sim, struct io_file_op *op);
 
-/* The moment before which operations on this file do not complete. */
+/* The time until which operations on this file stall. */
 int64_t io_sim_disk__stalled_until(const struct io_sim *sim, int fd);
 
-/* Power is lost under an operation: a part of its write may have been done. */
+/* Applies a random prefix of a write interrupted by power loss. */
 void io_sim_disk__interrupt(struct io_sim *sim, struct io_file_op *op);
 bool io_sim_disk__is_on_node(const struct io_sim *sim, int fd, unsigned node);
 

@@ -1,35 +1,31 @@
-/* load_jobs.c: jobs in some lists. All threads push new ones, move them from list to list and take them, some of them
- * waiting.
+/* workload_jobs.c: threads push, move and pop jobs; each job must end up in one list or be popped once.
  *
- * In the end each job that was pushed is in one list, or somebody has taken it. After a crash that is asked for what
- * was answered early enough; beside that
- *
- *   a job may be gone that a client was about to take when the server went away: one for each such client; a job may
- *   be back that was taken later than what has to have survived. But the state is that of one moment: if it has a job
- *   in it that was pushed at some time, then it has all that had been answered before that time. */
-#include "test/history/load_jobs.h"
+ * After a crash this applies to operations acknowledged before the durability cutoff. Each pop in flight may lose
+ * one job, and a job popped after the cutoff may reappear. The recovered state must be a point in time: if it
+ * contains a job, it reflects everything acknowledged before that job was sent. */
+#include "test/history/workload_jobs.h"
 
 #include "test/history/crash.h"
 
 #include <stdlib.h>
 
-/* More is pushed than taken, so that there is always something to lose. */
+/* Pushes outnumber pops, so the lists have jobs when the server crashes. */
 enum { LISTS = 5, JOBS = 1 << 16, PUSHES_MAX = 3, TAKES_MAX = 2 };
 
 struct job {
     int64_t sent_ns, pushed_ns;
     atomic_llong taken_ns;
-    bool is_held; /* by the server, in the end */
+    bool is_held; /* present in the final state */
 };
 
 struct jobs {
-    const struct load_options *options;
+    const struct workload_options *options;
     int64_t until_ns;
     FILE *why;
-    struct job *all; /* JOBS of each thread */
+    struct job *all; /* JOBS entries per thread */
     atomic_bool is_broken;
     atomic_long commands;
-    atomic_long takes; /* under way */
+    atomic_long takes; /* pops in flight */
 };
 
 static void report(struct jobs *jobs, const char *text, long job) {
@@ -47,10 +43,10 @@ static void push(struct wire *wire, struct job *job, long number, unsigned list)
     job->pushed_ns = wire_now_ns();
 }
 
-/* Reads the number of a job. False: there was none. */
+/* Reads a job number; returns false if there is none. */
 static bool read_job(struct jobs *jobs, struct wire *wire, long *number_out) {
     struct reply reply = wire_read(wire);
-    if (reply.kind == REPLY_ARRAY) { /* of BLPOP: the list's name comes first */
+    if (reply.kind == REPLY_ARRAY) { /* BLPOP: skip the key */
         wire_read(wire);
         reply = wire_read(wire);
     }
@@ -66,9 +62,9 @@ static bool read_job(struct jobs *jobs, struct wire *wire, long *number_out) {
 }
 
 static void take(struct jobs *jobs, struct wire *wire, uint64_t *random) {
-    unsigned first = load_below(random, LISTS);
+    unsigned first = workload_below(random, LISTS);
     long number;
-    if (load_below(random, 2))
+    if (workload_below(random, 2))
         wire_add(wire, "LPOP jobs:%u", first);
     else
         wire_add(wire, "BLPOP jobs:%u jobs:%u jobs:%u 0.01", first, (first + 1) % LISTS, (first + 2) % LISTS);
@@ -81,8 +77,8 @@ static void take(struct jobs *jobs, struct wire *wire, uint64_t *random) {
 
 static void move(struct jobs *jobs, struct wire *wire, uint64_t *random) {
     long number;
-    wire_add(wire, "BLMOVE jobs:%u jobs:%u %s RIGHT 0.01", load_below(random, LISTS),
-             load_below(random, LISTS), load_below(random, 2) ? "LEFT" : "RIGHT");
+    wire_add(wire, "BLMOVE jobs:%u jobs:%u %s RIGHT 0.01", workload_below(random, LISTS),
+             workload_below(random, LISTS), workload_below(random, 2) ? "LEFT" : "RIGHT");
     wire_send(wire);
     read_job(jobs, wire, &number);
 }
@@ -92,16 +88,16 @@ static void jobs_thread(void *context, struct wire *wire, int index) {
     uint64_t random = jobs->options->seed * 13 + (uint64_t)index;
     long next = (long)index * JOBS, end = next + JOBS;
     while (!atomic_load(&jobs->is_broken) && wire_now_ns() < jobs->until_ns) {
-        for (unsigned i = load_below(&random, PUSHES_MAX + 1); i > 0 && next < end; i--, next++)
-            push(wire, &jobs->all[next], next, load_below(&random, LISTS));
+        for (unsigned i = workload_below(&random, PUSHES_MAX + 1); i > 0 && next < end; i--, next++)
+            push(wire, &jobs->all[next], next, workload_below(&random, LISTS));
         move(jobs, wire, &random);
-        for (unsigned i = load_below(&random, TAKES_MAX + 1); i > 0; i--)
+        for (unsigned i = workload_below(&random, TAKES_MAX + 1); i > 0; i--)
             take(jobs, wire, &random);
         atomic_fetch_add(&jobs->commands, 1 + (PUSHES_MAX + TAKES_MAX) / 2);
     }
 }
 
-/* Notes what the server holds; gives the time when the last of it was pushed. */
+/* Marks the jobs on the server; returns the latest send time among them. */
 static int64_t find_held(struct jobs *jobs, struct wire *wire) {
     int64_t last_ns = 0;
     for (unsigned list = 0; list < LISTS; list++) {
@@ -122,7 +118,7 @@ static int64_t find_held(struct jobs *jobs, struct wire *wire) {
     return last_ns;
 }
 
-static void judge(struct jobs *jobs, struct wire *wire, int64_t safe_ns) {
+static void check_jobs(struct jobs *jobs, struct wire *wire, int64_t safe_ns) {
     long missing = 0;
     int64_t held_ns = find_held(jobs, wire);
     if (held_ns > safe_ns)
@@ -138,20 +134,20 @@ static void judge(struct jobs *jobs, struct wire *wire, int64_t safe_ns) {
         report(jobs, "jobs that are lost", missing);
 }
 
-struct load_result load_jobs(const struct load_options *options, FILE *why) {
+struct workload_result workload_jobs(const struct workload_options *options, FILE *why) {
     struct jobs jobs = {.options = options, .why = why};
     struct wire wire;
     jobs.all = calloc((size_t)options->threads * JOBS, sizeof *jobs.all);
     if (!jobs.all)
-        wire_fail("no memory");
+        wire_fail("out of memory");
     wire_open(&wire, options->port);
     wire_call(&wire, "FLUSHALL");
     crash_begin(options, &wire);
     jobs.until_ns = wire_now_ns() + (int64_t)(options->seconds * 1e9);
-    load_on_wires(options, jobs_thread, &jobs);
-    judge(&jobs, &wire, crash_end(options, &wire));
+    workload_run_clients(options, jobs_thread, &jobs);
+    check_jobs(&jobs, &wire, crash_end(options, &wire));
     wire_close(&wire);
     free(jobs.all);
-    return (struct load_result){
-        .is_sound = !atomic_load(&jobs.is_broken), .episodes = 1, .commands = atomic_load(&jobs.commands)};
+    return (struct workload_result){
+        .is_valid = !atomic_load(&jobs.is_broken), .rounds = 1, .commands = atomic_load(&jobs.commands)};
 }
