@@ -46,7 +46,7 @@ set(failpoints 0)
 if(BASALT_FAILPOINTS)
     set(failpoints 1)
 endif()
-target_compile_definitions(basalt_flags INTERFACE BASALT_HOSTILE=${hostile} BASALT_PLANTED=${BASALT_PLANTED}
+target_compile_definitions(basalt_flags INTERFACE BASALT_HOSTILE=${hostile} BASALT_INJECTED_BUG=${BASALT_INJECTED_BUG}
                            BASALT_FAILPOINTS=${failpoints})
 
 set(sanitize ${BASALT_SANITIZE})

@@ -1,5 +1,4 @@
-/* cmd_client.c: the subcommands of CLIENT that are about the caller's own connection. Those that are about others reach
- * all shards and live there. */
+/* cmd_client.c: CLIENT subcommands that affect only the calling connection. The others are in shards/. */
 #include "core/exec/exec.h"
 #include "net/conn.h"
 #include "net/conn_describe.h"
@@ -54,14 +53,14 @@ void cmd_client_info(struct exec *x) {
     buf_deinit(&line);
 }
 
-/* Reads argv[2] as ON or OFF into *is_on; answers the command. */
+/* Parses argv[2] as ON or OFF into *is_on and replies. */
 static void client_switch(struct exec *x, bool *is_on) {
-    bool wish = bytes_is_word(x->argv[2], "on");
-    if (!wish && !bytes_is_word(x->argv[2], "off")) {
+    bool enable = bytes_is_word(x->argv[2], "on");
+    if (!enable && !bytes_is_word(x->argv[2], "off")) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return;
     }
-    *is_on = wish;
+    *is_on = enable;
     resp_ok(x->out);
 }
 
@@ -73,7 +72,7 @@ void cmd_client_no_touch(struct exec *x) {
     client_switch(x, &x->conn->is_no_touch);
 }
 
-/* The router drops the reply where the new mode says so. SKIP while replies are off changes nothing. */
+/* The router applies the new mode, including to this reply. SKIP has no effect while replies are off. */
 void cmd_client_reply(struct exec *x) {
     struct conn *conn = x->conn;
     if (bytes_is_word(x->argv[2], "on")) {

@@ -16,7 +16,7 @@ void cmd_ping(struct exec *x) {
     }
     struct bytes text = x->argc == 2 ? x->argv[1] : BYTES_NONE;
     if (x->conn && x->out->proto == 2 && conn_is_subscribed(x->conn)) {
-        resp_array(x->out, 2); /* what a subscriber reads is all of this form */
+        resp_array(x->out, 2); /* RESP2 subscribers receive only arrays */
         resp_bulk_cstr(x->out, "pong");
         resp_bulk(x->out, text);
     } else if (x->argc == 2) {
@@ -157,7 +157,7 @@ void cmd_hello(struct exec *x) {
     resp_array(x->out, 0);
 }
 
-/* The connection is shown every command from now on, until RESET, QUIT or its end. */
+/* MONITOR lasts until RESET, QUIT or a disconnect. */
 void cmd_monitor(struct exec *x) {
     struct conn *conn = x->conn;
     if (x->is_nested) {

@@ -9,7 +9,7 @@ static int compare_fields(const void *a, const void *b) {
     return bytes_compare(*(const struct bytes *)a, *(const struct bytes *)b);
 }
 
-static bool has_twins(int count, const struct bytes *fields) {
+static bool has_duplicates(int count, const struct bytes *fields) {
     struct bytes *sorted = mem_alloc((size_t)count * sizeof *sorted);
     memcpy(sorted, fields, (size_t)count * sizeof *sorted);
     qsort(sorted, (size_t)count, sizeof *sorted, compare_fields);
@@ -22,7 +22,7 @@ static bool has_twins(int count, const struct bytes *fields) {
 
 /* HIMPORT PREPARE fieldset field [field ...] */
 void cmd_himport_prepare(struct exec *x) {
-    if (has_twins(x->argc - 3, x->argv + 3)) {
+    if (has_duplicates(x->argc - 3, x->argv + 3)) {
         resp_errorf(x->out, "ERR duplicate field name in fieldset");
         return;
     }

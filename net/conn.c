@@ -1,13 +1,12 @@
-/* conn.c: birth and death of a connection.
+/* conn.c: connection lifecycle.
  *
- * Life: conn_open -> (reads, writes) -> conn_close -> io says on_closed -> in_flight falls to 0 -> host->on_gone.
- * The last two may come in either order; conn_check_gone runs after both (I1).
- *
+ * After conn_close, the socket's on_closed and the last conn_release can come in either order; each calls
+ * conn_check_gone.
  *   I1  on_gone is called exactly once, when is_socket_gone and in_flight == 0.
- *   I2  after conn_close no on_command is called for it, and its replies are dropped.
- *   I3  the peer's FIN or reset closes it only after every complete command received has run and, unless the socket is
- *       broken, every reply is sent. As in Redis, a command that blocks (BLPOP, WAIT, CLIENT PAUSE) is cancelled
- *       instead, together with the input behind it. */
+ *   I2  After conn_close, on_command is not called and replies are dropped.
+ *   I3  The peer's FIN or reset closes the connection only after every complete command received has run and, unless
+ *       the socket is broken, every reply is sent. As in Redis, a command that blocks (BLPOP, WAIT, CLIENT PAUSE) is
+ *       cancelled instead, together with the input after it. */
 #include "net/conn.h"
 
 #include "core/base/mem.h"
@@ -41,7 +40,7 @@ static void conn_address_text(const struct sockaddr_storage *address, char *text
     }
 }
 
-static void conn_learn_addresses(struct conn *conn, int fd) {
+static void conn_init_addresses(struct conn *conn, int fd) {
     struct sockaddr_storage address;
     socklen_t len = sizeof address;
     memset(&address, 0, sizeof address);
@@ -81,7 +80,7 @@ void conn_check_end(struct conn *conn) {
     if (conn_is_finished(conn) && conn_is_drained(conn) && !io_stream_has_sent(&conn->stream))
         conn_close(conn, CONN_CLOSED_BY_PEER);
     else
-        conn_has_output(conn); /* the flush closes it */
+        conn_schedule_flush(conn); /* the flush closes it */
 }
 
 static void conn_on_end(struct io_stream *stream, enum err why) {
@@ -94,7 +93,7 @@ static void conn_on_end(struct io_stream *stream, enum err why) {
 static void conn_on_drained(struct io_stream *stream) {
     struct conn *conn = CONTAINER_OF(stream, struct conn, stream);
     if (conn->out.len || conn->waiting.count || conn->close_after_reply || conn->soft_limit_since_ms)
-        conn_has_output(conn);
+        conn_schedule_flush(conn);
     conn_recount(conn);
     conn_check_end(conn);
 }
@@ -105,7 +104,7 @@ static void conn_on_closed(struct io_stream *stream) {
     conn_check_gone(conn);
 }
 
-static void conn_on_soon(struct io_stream *stream, struct bytes data) {
+static void conn_on_lookahead(struct io_stream *stream, struct bytes data) {
     const struct conn *conn = CONTAINER_OF(stream, struct conn, stream);
     prefetch_line(conn->out.ptr ? (const void *)conn->out.ptr : conn);
     if (conn->host->on_lookahead && conn->query.len == 0)
@@ -114,7 +113,7 @@ static void conn_on_soon(struct io_stream *stream, struct bytes data) {
 
 static const struct io_stream_ops conn_stream_ops = {
     .on_data = conn_read_data,
-    .on_lookahead = conn_on_soon,
+    .on_lookahead = conn_on_lookahead,
     .on_end = conn_on_end,
     .on_drained = conn_on_drained,
     .on_closed = conn_on_closed,
@@ -126,16 +125,16 @@ struct conn *conn_open(struct conn_host *host, int fd, uint64_t id) {
     conn->id = id;
     conn->proto = 2;
     conn->routed_first = -1;
-    conn->reply_bytes_guess = CONN_REPLY_FIRST_GUESS_BYTES;
+    conn->reply_bytes_estimate = CONN_REPLY_INITIAL_ESTIMATE_BYTES;
     conn->created_ms = conn->last_ms = host->now_ms;
     conn->last_command = "NULL";
     resp_parser_init(&conn->parser);
     buf_init(&conn->query);
-    buf_init(&conn->late);
+    buf_init(&conn->deferred_input);
     buf_init(&conn->out);
     buf_init(&conn->sending);
     reply_order_init(&conn->order);
-    conn_learn_addresses(conn, fd);
+    conn_init_addresses(conn, fd);
     if (io_stream_start(host->io, &conn->stream, &conn_stream_ops, fd) != ERR_OK) {
         close(fd);
         conn_free(conn);
@@ -152,7 +151,7 @@ void conn_free(struct conn *conn) {
     link_remove(&conn->all_link);
     resp_parser_deinit(&conn->parser);
     buf_deinit(&conn->query);
-    buf_deinit(&conn->late);
+    buf_deinit(&conn->deferred_input);
     buf_deinit(&conn->out);
     buf_deinit(&conn->sending);
     reply_order_deinit(&conn->order);
@@ -182,7 +181,7 @@ void conn_release(struct conn *conn, uint32_t count) {
     must(conn->in_flight >= count);
     conn->in_flight -= count;
     if (UNLIKELY(conn->close_after_reply || conn_is_finished(conn)))
-        conn_has_output(conn); /* the flush must close it even if the last reply was muted */
+        conn_schedule_flush(conn); /* the flush must close it even if the last reply was muted */
     conn_check_gone(conn);
 }
 

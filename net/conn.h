@@ -1,13 +1,11 @@
-/* conn.h: one client connection: its socket, its unread input, its unsent output, and what the client has told us about
- * itself.
+/* conn.h: a client connection: socket, query buffer, output buffers and client state.
  *
- * A connection belongs to one shard for life. Its memory is freed when the socket is closed *and* no command of it is
- * under way on another shard (in_flight is 0), so messages may carry a plain pointer to it.
+ * A connection belongs to one shard for life; only the holder of that shard's baton may access it, and functions
+ * that use the socket must run on the shard's own thread. It is freed once the socket is closed and in_flight is 0,
+ * so cross-shard messages may carry a plain pointer to it.
  *
- * Bytes in: io -> conn_read (cuts commands out of the stream) -> host->on_command. Bytes out: replies are appended to
- * `out` directly or through `order`, the connection is put on the host's list of those with output, and conn_write
- * sends once per turn.
- */
+ * Input: io -> conn_read.c -> host->on_command. Output: replies are appended to `out`, directly or through `order`,
+ * and conn_write.c sends them once per event loop iteration. */
 #pragma once
 
 #include "core/acl/acl_users.h"
@@ -25,93 +23,91 @@ struct fieldset;
 struct subscriptions;
 struct blocked_client;
 
-/* One command as cut out of the stream. What the host learns about it in on_peek stays here for on_command. */
+/* A parsed command. argv is borrowed from the input. on_prefetch fills in the fields from `command` on. */
 struct conn_request {
     int argc;
     const struct bytes *argv;
-    size_t end;                    /* offset of the byte behind it in the view that is being parsed */
+    size_t end;                    /* offset just past the command in the input being parsed */
     const struct command *command; /* NULL: unknown */
     uint64_t hash;                 /* of the first key, if has_hash */
     unsigned owner;                /* shard of the first key, if has_hash */
     bool has_hash;
-    bool is_simple; /* well formed, about that one key, and never waits */
+    bool is_simple; /* valid arity, one key, never blocks */
 };
 
-/* Commands of one connection that are complete in the input are cut out some at a time, so that the host can fetch the
- * memory they will need before it runs the first of them. */
+/* Pipelined commands are parsed in batches (windows), so that the host can prefetch their keys before running them. */
 enum { CONN_WINDOW = 32, CONN_WINDOW_ARGS = 256, CONN_WINDOW_ARGC_MAX = 32 };
 
 struct conn_window {
     int count;
     int arg_count;
-    bool is_calm; /* the host's: nothing stands in the way of simple requests */
+    bool is_fast_path; /* set by the host: simple requests may take the fast path */
     struct conn_request requests[CONN_WINDOW];
     struct bytes args[CONN_WINDOW_ARGS];
 };
 
-/* What a client does wrong and is closed for; the host writes it to the log. */
-enum conn_misuse {
-    CONN_MISUSE_PROTOCOL,    /* bytes that are no command; what is wrong stands in the detail */
-    CONN_MISUSE_QUERY_LIMIT, /* more unfinished input than client-query-buffer-limit */
+/* Client errors that close the connection; the host logs them. */
+enum conn_error {
+    CONN_ERROR_PROTOCOL,    /* protocol error, described by `detail` */
+    CONN_ERROR_QUERY_LIMIT, /* client-query-buffer-limit exceeded */
 };
 
 enum { CONN_SPARES_MAX = 8 };
 
-/* Upward calls, owned by the shard that hosts the connection. All on the owner's thread. */
+/* Per-shard state shared by its connections, and callbacks into the shard. Callbacks run on the shard's thread. */
 struct conn_host {
     void *ctx;
-    unsigned index; /* of the shard */
+    unsigned index; /* shard index */
     struct io *io;
-    struct conn_window window; /* of the connection that is being read */
-    /* A command that begins with these bytes will soon be read; may be NULL. */
+    struct conn_window window; /* commands of the connection being read */
+    /* Prefetch hint: this input will be parsed soon. May be NULL. */
     void (*on_lookahead)(const struct conn *conn, struct bytes data);
-    /* The window is full or the input is at its end: looks its commands up and begins to fetch their memory. */
-    void (*on_peek)(struct conn *conn, struct conn_window *window);
-    /* Routes one command. False: no more commands can be taken now (the limit of commands in flight is reached, or the
-     * connection waits); the command was NOT taken and comes again after conn_resume. */
+    /* Looks up the window's commands and prefetches their keys. */
+    void (*on_prefetch)(struct conn *conn, struct conn_window *window);
+    /* Routes one command. Returns false to refuse it for now (too many commands in flight, or the client is
+     * blocked); it is offered again after conn_resume. */
     bool (*on_command)(struct conn *conn, const struct conn_request *request);
-    /* Bytes have come while a command of the connection ran: it takes no more commands until conn_resume, which must
-     * come in a later turn. */
-    void (*on_late)(struct conn *conn);
+    /* Input processing was deferred; the host must call conn_resume in a later iteration. */
+    void (*on_deferred)(struct conn *conn);
     /* The socket is closed and in_flight is 0: the last call about this connection, which the host then frees. */
     void (*on_gone)(struct conn *conn);
     /* The connection is being closed, for whatever reason; may be NULL. */
     void (*on_closing)(struct conn *conn);
     /* The peer has left (conn_has_peer_left) while `waiter` is set: cancels the blocking command. */
     void (*on_abandoned)(struct conn *conn);
-    /* RESET: the connection gives up whatever the host has noted for it; may be NULL. */
+    /* RESET: the host clears its state for the connection. May be NULL. */
     void (*on_reset)(struct conn *conn);
     /* The connection has begun or ended MONITOR; may be NULL. */
     void (*on_monitor)(struct conn *conn, bool is_on);
-    /* Somebody tried to log in as `user` and was refused; may be NULL. */
-    void (*on_wrong_login)(struct conn *conn, struct bytes word, struct bytes user);
-    /* The connection will be closed for this; may be NULL. */
-    void (*on_misuse)(struct conn *conn, enum conn_misuse what, const char *detail);
-    /* More than output_watch_bytes wait to be sent, or did at the last call (soft_limit_since_ms is set): closes the
-     * connection if that is too much. */
-    void (*on_output_watch)(struct conn *conn);
-    /* The connection has read or sent something; NULL: nobody counts the memory of clients. True: they have too much,
-     * and some will be closed at the end of the turn. */
-    bool (*on_weigh)(struct conn *conn);
-    const struct conn *holding; /* whose pushed texts are held back; NULL: nobody's */
+    /* Authentication as `user` failed. May be NULL. */
+    void (*on_auth_failure)(struct conn *conn, struct bytes command_name, struct bytes user);
+    /* The connection is about to be closed for this error. May be NULL. */
+    void (*on_client_error)(struct conn *conn, enum conn_error what, const char *detail);
+    /* Enforces client-output-buffer-limit. Called while output exceeds output_check_bytes or the soft limit timer
+     * runs. */
+    void (*on_output_check)(struct conn *conn);
+    /* Updates the maxmemory-clients accounting after a read or send; NULL if disabled. Returns true if the limit is
+     * exceeded and clients will be evicted at the end of the iteration. */
+    bool (*on_memory_change)(struct conn *conn);
+    const struct conn *holding; /* the connection whose pushes are buffered in `held`, or NULL */
     struct buf held;
-    struct buf spares[CONN_SPARES_MAX]; /* blocks for output that was sent early, still in the cache */
+    struct buf spares[CONN_SPARES_MAX]; /* cache-warm output buffers freed by early sends */
     unsigned spare_count;
     size_t spare_bytes;
-    size_t long_output_bytes; /* of long output that has come this turn and not been sent early */
-    size_t output_watch_bytes;
+    size_t long_output_bytes; /* large output accumulated since the last early send or flush */
+    size_t output_check_bytes;
     size_t conn_bytes;       /* sum of conn->counted.total_bytes: the clients' part of used_memory */
-    struct link with_output; /* connections that have output to send this turn (conn->output_link) */
+    struct link with_output; /* connections with pending output (conn->output_link) */
     struct resp_limits limits;
-    size_t query_max_bytes; /* client-query-buffer-limit; strangers have CONN_STRANGER_QUERY_MAX_BYTES */
-    int64_t now_ms;         /* wall clock of the turn */
+    size_t query_max_bytes; /* client-query-buffer-limit; see also CONN_UNAUTH_QUERY_MAX_BYTES */
+    int64_t now_ms;         /* cached Unix time of this iteration */
     const struct acl_users *users;
     uint64_t net_in_bytes;
     uint64_t net_out_bytes;
-    uint64_t reads;   /* pieces of input */
+    uint64_t reads;   /* on_data calls */
     uint64_t writes;  /* sends */
-    uint32_t span;    /* the shard's count of periods, */
-    uint32_t senders; /* and connections that input came from in the present one */
+    uint32_t period;  /* current sampling period, advanced by the shard */
+    uint32_t senders; /* connections that sent input in this period */
     uint64_t protocol_errors;
 };
 
@@ -126,36 +122,36 @@ enum conn_close_reason {
     CONN_CLOSED_BY_SHUTDOWN,
 };
 
-/* What a client can listen to. */
+/* Subscription types. */
 enum conn_topic_kind {
     CONN_CHANNELS,
     CONN_PATTERNS,
     CONN_SHARD_CHANNELS,
-    CONN_PREFIXES, /* of keys whose changes it is told: CLIENT TRACKING ... BCAST */
+    CONN_PREFIXES, /* key prefixes of CLIENT TRACKING BCAST */
     CONN_TOPIC_KINDS
 };
 
-/* How a client is told of changed keys; 0: not at all. */
+/* CLIENT TRACKING flags; 0: off. */
 enum conn_tracking {
     CONN_TRACKING_ON = 1 << 0,
-    CONN_TRACKING_BROADCAST = 1 << 1, /* all that begin with its prefixes; else those that it has read */
-    CONN_TRACKING_OPTIN = 1 << 2,     /* only those read behind CLIENT CACHING YES */
-    CONN_TRACKING_OPTOUT = 1 << 3,    /* not those read behind CLIENT CACHING NO */
-    CONN_TRACKING_NOLOOP = 1 << 4,    /* not what it changes itself */
+    CONN_TRACKING_BROADCAST = 1 << 1, /* track prefixes instead of keys read */
+    CONN_TRACKING_OPTIN = 1 << 2,     /* track only after CLIENT CACHING YES */
+    CONN_TRACKING_OPTOUT = 1 << 3,    /* do not track after CLIENT CACHING NO */
+    CONN_TRACKING_NOLOOP = 1 << 4,    /* ignore the client's own writes */
     CONN_TRACKING_CACHING = 1 << 5,   /* CLIENT CACHING was the last command */
-    CONN_TRACKING_BROKEN = 1 << 6,    /* the connection that it redirects to is gone */
+    CONN_TRACKING_BROKEN = 1 << 6,    /* the redirect target has disconnected */
 };
 
 enum conn_reply_mode { CONN_REPLY_ON, CONN_REPLY_OFF, CONN_REPLY_SKIP_NEXT, CONN_REPLY_SKIP };
 
 enum {
     CONN_ADDR_MAX = 128,
-    CONN_STRANGER_QUERY_MAX_BYTES = 1 << 20, /* unfinished input of a client that has not authenticated */
-    CONN_LONG_OUTPUT_BYTES = 16 << 10,       /* output that may not wait for the end of the turn */
-    CONN_SEND_EARLY_BYTES = 128 << 10,       /* so much of it, of all connections, is sent at once */
-    CONN_OUTPUT_BLOCK_BYTES = 1 << 20,       /* of output from which on a new buffer is begun */
-    CONN_REPLY_FIRST_GUESS_BYTES = 256 << 10,
-    CONN_BEHIND_QUERY_MAX_BYTES = 1 << 20, /* read-ahead behind a slow command or during CLIENT PAUSE */
+    CONN_UNAUTH_QUERY_MAX_BYTES = 1 << 20, /* query buffer limit before authentication */
+    CONN_LONG_OUTPUT_BYTES = 16 << 10,     /* output of this size may be sent early */
+    CONN_SEND_EARLY_BYTES = 128 << 10,     /* per-shard total that triggers early sends */
+    CONN_OUTPUT_BLOCK_BYTES = 1 << 20,     /* output size at which a new block starts */
+    CONN_REPLY_INITIAL_ESTIMATE_BYTES = 256 << 10,
+    CONN_READ_AHEAD_MAX_BYTES = 1 << 20, /* read-ahead limit after a slow command or during CLIENT PAUSE */
 };
 
 /* What a connection contributes to used_memory (conn_memory.c). */
@@ -168,79 +164,80 @@ struct conn_counted {
 struct conn {
     struct io_stream stream;
     struct conn_host *host;
-    struct link all_link;          /* every connection of the shard */
-    struct hashtable_node id_node; /* the same, by number; in the table from the accept to conn_close */
+    struct link all_link;          /* the shard's list of connections */
+    struct hashtable_node id_node; /* the shard's index by ID, until conn_close */
     struct link output_link;       /* host->with_output */
-    struct link paused_link;  /* shard's lists of connections whose input waits (CLIENT PAUSE) or may go on */
-    struct link monitor_link; /* shard's connections that MONITOR */
+    struct link paused_link;       /* the shard's paused or resumable list */
+    struct link monitor_link;      /* the shard's MONITOR list */
 
     /* input */
     struct resp_parser parser;
-    struct buf query;    /* bytes of an unfinished command, or commands not taken yet */
-    size_t query_start;  /* leading bytes of `query` that were already executed; 0 unless is_blocked */
-    size_t taken_bytes;  /* length of the command that was taken last */
-    bool is_blocked;     /* on_command said no: input is not parsed */
-    bool is_reading;     /* inside conn_read: conn_resume must not re-enter */
-    bool is_postponed;   /* is_blocked because of CLIENT PAUSE; set by the host, cleared by conn_resume */
-    bool is_input_ended; /* FIN or a socket error: no more bytes will arrive */
-    uint32_t read_span;  /* host->span of its last input */
-    struct buf late;     /* bytes that came behind those that are read */
+    struct buf query;     /* unprocessed input */
+    size_t query_start;   /* leading bytes of `query` that were already executed; 0 unless is_blocked */
+    size_t taken_bytes;   /* size of the last command offered */
+    bool is_blocked;      /* parsing is suspended until conn_resume */
+    bool is_reading;      /* inside conn_read: conn_resume must not re-enter */
+    bool is_postponed;    /* is_blocked because of CLIENT PAUSE; set by the host, cleared by conn_resume */
+    bool is_input_ended;  /* FIN or a socket error: no more bytes will arrive */
+    uint32_t read_period; /* host->period at the last read */
+    struct buf deferred_input; /* input received while is_reading */
 
     /* output */
     struct reply_order order;
-    struct out_queue waiting;   /* replies in order, not yet handed to io, in blocks */
-    struct buf out;             /* the same, behind them */
-    struct buf sending;         /* handed to io this turn; reusable after the next io_poll */
-    uint32_t reply_bytes_guess; /* what a reply that comes from another shard may have, by the latest ones */
-    uint32_t in_flight;         /* commands or messages elsewhere that point to this connection */
-    uint8_t waited_turns;       /* that the output has waited for the replies behind it */
+    struct out_queue waiting;      /* full output blocks, not yet passed to io */
+    struct buf out;                /* the newest output; follows those blocks */
+    struct buf sending;            /* passed to io; reusable after the next io_poll */
+    uint32_t reply_bytes_estimate; /* estimated size of the next cross-shard reply */
+    uint32_t in_flight;            /* references held by commands and messages */
+    uint8_t delayed_iterations;    /* iterations that output has waited for later replies */
     bool is_socket_gone;
     bool close_after_reply;
     bool close_asap;
     uint8_t close_reason; /* enum conn_close_reason */
-    uint8_t client_class; /* enum config_client_class: whose output limits apply */
+    uint8_t client_class; /* enum config_client_class: selects the output limits */
     int64_t soft_limit_since_ms;
     size_t last_unsent_bytes; /* stream.unsent_bytes at the last idle check */
-    size_t weight;            /* its memory, as the host last counted it */
+    size_t eviction_bytes;    /* size last counted for maxmemory-clients */
     struct conn_counted counted;
 
-    /* routing, kept by the shards */
-    uint64_t output_turn;  /* last turn in which a command was taken although output waited */
-    size_t output_before;  /* bytes that waited at the beginning of it */
-    uint64_t routed_turn;  /* last turn in which a command went to another shard */
-    int routed_first;      /* first destination of that turn, -1 when there were several */
-    uint64_t barrier;      /* no command is taken before the replies of all slots up to this one have left */
-    uint64_t events_until; /* commands up to this slot may tell events; only while somebody may hear them */
-    struct blocked_client *waiter; /* the command that waits for a key, NULL: none */
-    bool is_served;      /* it has been run, and its reply is on the way: nothing overtakes it any more */
-    struct multi *multi; /* queued commands and watched keys, NULL: neither (shards/txn/multi.h) */
-    int multi_count;     /* queued commands */
-    bool is_queueing;    /* between MULTI and EXEC */
+    /* routing; maintained by shards/ */
+    uint64_t output_iteration; /* last iteration that accepted a command despite pending output */
+    size_t output_before;      /* pending output bytes at its start */
+    uint64_t routed_iteration; /* last iteration that routed a command to another shard */
+    int routed_first;          /* its destination shard; -1: several */
+    uint64_t barrier;          /* accept no command until order.head reaches this slot */
+    /* Commands up to this slot may emit keyspace events; set only if there are subscribers. */
+    uint64_t events_until;
+    struct blocked_client *waiter; /* the blocked command, or NULL */
+    bool is_served;                /* it has run; pushes may no longer overtake its reply */
+    struct multi *multi;           /* queued commands and watched keys, or NULL */
+    int multi_count;               /* queued commands */
+    bool is_queueing;              /* between MULTI and EXEC */
     int watch_count;
     size_t multi_bytes;
-    size_t watched_bytes; /* names of watched keys, and what is kept for each */
+    size_t watched_bytes; /* memory of the watched keys */
 
-    /* messages to the client that answer no request, kept by the shards */
+    /* Pub/Sub and tracking; maintained by shards/ */
     struct subscriptions *subscriptions; /* NULL: none since the last RESET */
-    uint64_t redirect;                   /* who is told of changed keys instead; 0: nobody */
+    uint64_t redirect;                   /* client ID that receives invalidations; 0: no redirect */
     uint16_t redirect_shard;
     uint8_t tracking;                      /* enum conn_tracking */
-    size_t subscribed_bytes;               /* names of what it listens to, and what is kept for each */
-    uint32_t subscribed[CONN_TOPIC_KINDS]; /* number of its channels, patterns and shard channels */
+    size_t subscribed_bytes;               /* memory of the subscriptions */
+    uint32_t subscribed[CONN_TOPIC_KINDS]; /* subscription count per type */
 
     struct fieldset *fieldsets; /* fieldsets.h; NULL: none */
     size_t fieldset_bytes;
 
-    /* the client */
+    /* client state */
     uint64_t id;
     int db;
     uint8_t proto;               /* 2 or 3 */
     uint8_t reply_mode;          /* enum conn_reply_mode */
-    const struct acl_user *user; /* conn_user.h keeps these four */
-    uint32_t limited_as; /* id of the user by whose rights commands must be judged; 0: it may do everything */
-    bool is_listening;   /* messages may come while a command of its own runs */
+    const struct acl_user *user; /* maintained by conn_user.h */
+    uint32_t acl_user_id;        /* user ID for ACL checks; 0: unrestricted */
+    bool is_listening;           /* may receive pushes while its own command runs */
     bool is_authenticated;
-    bool is_guest;
+    bool is_provisional;
     bool is_monitor;
     bool is_no_evict;
     bool is_no_touch;
@@ -259,54 +256,53 @@ struct conn {
     char laddr[CONN_ADDR_MAX];
 };
 
-/* Makes a connection of a freshly accepted socket (takes fd) and begins reading. NULL when the io refuses it (fd is
- * closed then). */
+/* Creates a connection for an accepted socket and starts reading. Takes fd; on failure closes it and returns NULL.
+ * The host must outlive the connection. */
 struct conn *conn_open(struct conn_host *host, int fd, uint64_t id);
 
-/* Frees it; only from host->on_gone. */
+/* Frees the connection. Call only from host->on_gone. */
 void conn_free(struct conn *conn);
 
-/* Parses and routes whatever `query` holds, after on_command had said no. */
+/* Resumes processing `query` after on_command refused a command. May free the connection. */
 void conn_resume(struct conn *conn);
 
 /* ---- output (conn_write.c) ---- */
 
-/* `out` becomes a block that waits. */
-void conn_cut_output(struct conn *conn);
+/* Moves `out` to the queue of full blocks. */
+void conn_queue_output(struct conn *conn);
 
-/* `out` has grown: sends at the end of the turn. Nothing is sent on a connection that is being closed. */
-static inline void conn_has_output(struct conn *conn) {
+/* Schedules a flush at the end of the iteration, unless the connection is closing. Call after appending to `out`. */
+static inline void conn_schedule_flush(struct conn *conn) {
     if (UNLIKELY(conn->out.len >= CONN_OUTPUT_BLOCK_BYTES))
-        conn_cut_output(conn);
+        conn_queue_output(conn);
     if (!conn->close_asap && !link_is_linked(&conn->output_link))
         link_push_back(&conn->host->with_output, &conn->output_link);
 }
 
-/* Copies a text that answers no request. It leaves behind the replies to older requests, but for that of a command that
- * waits. By whoever acts as the shard. */
+/* Queues a copy of a RESP-encoded push message. It follows the replies to earlier requests, except that of a blocked
+ * command. Any holder of the shard's baton may call it. */
 void conn_push(struct conn *conn, struct bytes text);
 
-/* Between these two, what is pushed to the connection is kept back: it runs a command whose reply comes first. */
+/* Between these calls pushes are buffered, so that the running command's reply comes first. One connection per host
+ * at a time. */
 void conn_hold_pushes(struct conn *conn);
 void conn_release_pushes(struct conn *conn);
 
-/* The command of reply slot `slot` has begun to wait: see reply_order_let_wait. */
-void conn_let_wait(struct conn *conn, uint64_t slot);
+/* The command of reply slot `slot` has blocked; see reply_order_mark_blocked. */
+void conn_mark_blocked(struct conn *conn, uint64_t slot);
 
-/* Sends the output of every connection that has some; at most one send each. Called once at the end of a turn.
- * may_wait: what stands before replies that are on the way from other shards is sent a few turns later, with them if
- * they have come by then. */
+/* Flushes all pending output, with at most one send per connection. Call at the end of an iteration. may_wait:
+ * output may be delayed a few iterations to share a send with outstanding cross-shard replies. */
 void conn_flush_all(struct conn_host *host, bool may_wait);
 
-/* The connection has got much output. Once there is CONN_SEND_EARLY_BYTES of such, of all connections, or half of
- * that for this one, it is sent, if it may leave: pipelines of long values would else fill a block of memory for
- * every connection before the first is sent. Not each alone, for clients that sleep would have to be woken for each. */
+/* Accounts for a large output buffer. Large buffers are sent immediately once they total CONN_SEND_EARLY_BYTES or
+ * this one reaches half of that. This limits memory use with large values, while batching limits client wake-ups. */
 void conn_note_long_output(struct conn *conn);
 
 /* Closes after the output so far is sent (QUIT, protocol errors). */
 void conn_close_after_reply(struct conn *conn, enum conn_close_reason why);
 
-/* Closes now; output that is not on its way is dropped. */
+/* Closes now and drops unsent output. */
 void conn_close(struct conn *conn, enum conn_close_reason why);
 
 /* True after FIN, a reset or a failed send. Received commands still run, but none may block. */
@@ -314,22 +310,22 @@ static inline bool conn_has_peer_left(const struct conn *conn) {
     return conn->is_input_ended || io_stream_is_broken(&conn->stream);
 }
 
-/* The client listens to something: in RESP2 it may then only change what it listens to. */
+/* True if the client is in Pub/Sub mode, which restricts its commands in RESP2. */
 static inline bool conn_is_subscribed(const struct conn *conn) {
     return conn->client_class == CONFIG_CLASS_PUBSUB;
 }
 
-/* What CLIENT GETREDIR tells: -1 without tracking, 0 without another connection. */
+/* The CLIENT GETREDIR value: -1 without tracking, 0 without a redirect. */
 static inline int64_t conn_redirect(const struct conn *conn) {
     return conn->tracking ? (int64_t)conn->redirect : -1;
 }
 
-/* True while a command that may wait is under way: nothing behind it is taken. */
+/* True while later commands must wait for a potentially blocking one. */
 static inline bool conn_is_behind_barrier(const struct conn *conn) {
     return conn->order.head < conn->barrier;
 }
 
-/* So many messages that pointed to the connection have come back. */
+/* Drops `count` in_flight references. May free the connection. */
 void conn_release(struct conn *conn, uint32_t count);
 
 /* Bytes of memory that the connection occupies: struct, input, output. */
@@ -351,8 +347,8 @@ static inline bool conn_is_drained(const struct conn *conn) {
     return reply_order_is_idle(&conn->order) && conn_output_bytes(conn) == 0;
 }
 
-/* Frees the buffers that a quiet connection does not need. Not between io_stream_send and the next io_poll. */
+/* Frees an idle connection's buffers. Must not be called between io_stream_send and the next io_poll. */
 void conn_trim(struct conn *conn);
 
-/* Does the client come from this machine (for settings that say "local")? */
+/* True for loopback and UNIX socket clients. */
 bool conn_is_local(const struct conn *conn);

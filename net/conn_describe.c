@@ -1,27 +1,25 @@
-/* conn_describe.c: the fields are those of Redis, in its order, because tools cut this line into pieces.
+/* conn_describe.c: uses the fields and order of Redis's CLIENT LIST, because tools parse this line.
  *
- * What Redis keeps in two places (a fixed reply buffer and a list of blocks) is one buffer here plus what waits: obl
- * counts the replies that are ready to be sent, omem those that the socket has not taken or that wait for older
- * ones. */
+ * obl counts output ready to send; omem counts output waiting for the socket or for earlier replies. */
 #include "net/conn_describe.h"
 
 #include <inttypes.h>
 #include <string.h>
 
-bool conn_class_from_word(struct bytes word, enum config_client_class *class_out) {
+bool conn_class_from_name(struct bytes name, enum config_client_class *class_out) {
     static const struct {
-        const char *word;
+        const char *name;
         enum config_client_class client_class;
-    } words[] = {
+    } names[] = {
         {"normal", CONFIG_CLASS_NORMAL},
         {"replica", CONFIG_CLASS_REPLICA},
         {"slave", CONFIG_CLASS_REPLICA},
         {"pubsub", CONFIG_CLASS_PUBSUB},
     };
     *class_out = CONFIG_CLASS_NORMAL;
-    for (size_t i = 0; i < COUNT_OF(words); i++) {
-        if (bytes_is_word(word, words[i].word)) {
-            *class_out = words[i].client_class;
+    for (size_t i = 0; i < COUNT_OF(names); i++) {
+        if (bytes_is_word(name, names[i].name)) {
+            *class_out = names[i].client_class;
             return true;
         }
     }
@@ -60,9 +58,8 @@ static void conn_put_flags(const struct conn *conn, struct buf *text) {
         buf_put_char(text, 'N');
 }
 
-/* Input that has not been understood yet, and the command that is being run: parsed where the kernel put it, it
- * stands in no buffer of the connection unless it came in pieces. A command that waits for a key has been copied and
- * is no input any more. */
+/* The qbuf field: unparsed input, or else the size of the running command, which is parsed in place. A blocked
+ * command has been copied and does not count. */
 static size_t conn_input_bytes(const struct conn *conn) {
     if (conn->query.len)
         return conn->query.len - conn->query_start - conn->parser.at;
@@ -76,7 +73,8 @@ static const char *conn_text(const char *text) {
 
 void conn_describe(const struct conn *conn, struct buf *text) {
     const struct conn_host *host = conn->host;
-    size_t fresh = conn->stream.unsent_bytes ? 0 : conn->out.len; /* behind what is stuck everything waits */
+    /* After a short send, all output is waiting. */
+    size_t fresh = conn->stream.unsent_bytes ? 0 : conn->out.len;
     size_t waiting = conn_output_bytes(conn) - fresh;
     buf_printf(text, "id=%" PRIu64 " addr=%s laddr=%s fd=%d name=%s age=%" PRId64 " idle=%" PRId64 " flags=",
                conn->id, conn->addr, conn->laddr, conn->stream.fd, conn_text(conn->name),

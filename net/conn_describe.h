@@ -3,9 +3,8 @@
 
 #include "net/conn.h"
 
-/* Appends "id=7 addr=127.0.0.1:5000 ..." without a line end. Owner's thread only: it looks at the socket's state. */
+/* Appends "id=7 addr=127.0.0.1:5000 ..." without a newline. Shard's own thread only: it reads the socket state. */
 void conn_describe(const struct conn *conn, struct buf *text);
 
-/* The word of a class of clients, e.g. "replica", and the class of a word in any case ("slave" is "replica"). False: no
- * client is of that class, ever ("master"), or the word is unknown. */
-bool conn_class_from_word(struct bytes word, enum config_client_class *class_out);
+/* Parses a client type, ignoring case; "slave" means "replica". Returns false for unknown names and for "master". */
+bool conn_class_from_name(struct bytes name, enum config_client_class *class_out);

@@ -1,4 +1,4 @@
-/* conn_name.c: texts of a connection, which appear in CLIENT LIST's one-line format and therefore hold no spaces. */
+/* conn_name.c: these strings appear in CLIENT LIST's space-separated format, so they cannot contain spaces. */
 #include "net/conn_name.h"
 
 #include "core/base/mem.h"

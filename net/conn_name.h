@@ -1,4 +1,4 @@
-/* conn_name.h: the texts a client gives its connection: name, library name and version. */
+/* conn_name.h: client-supplied connection attributes: name, library name and version, MONITOR mode. */
 #pragma once
 
 #include "net/conn.h"

@@ -1,19 +1,13 @@
-/* conn_read.c: cuts commands out of a connection's byte stream.
+/* conn_read.c: parses a connection's input into commands.
  *
- * Bytes are parsed where the kernel put them. Only what is left of an unfinished command is copied, to conn->query;
- * the next bytes are appended there and parsing goes on in that buffer until it is empty again. So a client that
- * sends whole commands never pays for a copy, and a value of many megabytes is copied once.
- *
- * Commands are taken in windows (struct conn_window): all complete ones, up to a limit, are cut out first, then the
- * host is told about them so that it can prefetch, then they run. With pipelines the cache misses of a window overlap
- * instead of adding up: measured with 100 k keys and pipelines of 16, they were a third of all server time.
- *
- *   I1  if query is not empty, all unparsed bytes are in it, in order.
- *   I2  while is_blocked, nothing is parsed; what still arrives is appended to query. The socket is paused, but for a
- *       client whose command waits (BLPOP, CLIENT PAUSE): it may wait for ever, and its end must be noticed, so it
- *       is read until its input is too much.
- *   I3  a command that runs for long may let others be read meanwhile (shards/server/busy_loop.h). What then happens to
- *       the very connection whose command it is, is late: it waits until that has been read. */
+ * Input is parsed in the receive buffer. Only the unprocessed remainder is copied to conn->query, and parsing
+ * continues there until it is empty. Complete commands are parsed a window at a time (struct conn_window),
+ * prefetched and then run, so that the cache misses of a pipeline overlap.
+ *   I1  If query is not empty, it holds all unparsed input, in order.
+ *   I2  While is_blocked, nothing is parsed and new input is appended to query. The socket is paused, except that a
+ *       client in BLPOP or CLIENT PAUSE is read up to a limit, to detect a disconnect.
+ *   I3  A long script may poll for other clients. Events on its own connection are deferred until the outer read
+ *       returns. */
 #include "net/conn_read.h"
 
 #include "core/resp/resp_parse_fast.h"
@@ -23,41 +17,41 @@ enum { QUERY_KEEP_BYTES = 32 * 1024, PARSER_KEEP_ARGS = 4096 };
 _Static_assert((int)RESP_PARSE_FAST_ARGS_MAX <= (int)CONN_WINDOW_ARGC_MAX,
                "a window has room for the next command");
 
-static void conn_read_too_much(struct conn *conn) {
-    if (conn->host->on_misuse)
-        conn->host->on_misuse(conn, CONN_MISUSE_QUERY_LIMIT, "");
+static void conn_close_over_query_limit(struct conn *conn) {
+    if (conn->host->on_client_error)
+        conn->host->on_client_error(conn, CONN_ERROR_QUERY_LIMIT, "");
     conn_close(conn, CONN_CLOSED_BY_LIMIT);
 }
 
-/* The unfinished input is more than one client may have. */
-static bool conn_read_is_too_much(const struct conn *conn) {
+/* True if the query buffer exceeds its limit. */
+static bool conn_is_over_query_limit(const struct conn *conn) {
     size_t limit = conn->host->query_max_bytes;
-    if (!conn->is_authenticated && limit > CONN_STRANGER_QUERY_MAX_BYTES)
-        limit = CONN_STRANGER_QUERY_MAX_BYTES;
+    if (!conn->is_authenticated && limit > CONN_UNAUTH_QUERY_MAX_BYTES)
+        limit = CONN_UNAUTH_QUERY_MAX_BYTES;
     return conn->query.len > limit;
 }
 
 static void conn_read_protocol_error(struct conn *conn) {
     if (conn->parser.is_silent) {
-        conn_read_too_much(conn);
+        conn_close_over_query_limit(conn);
         return;
     }
     conn->host->protocol_errors++;
-    if (conn->host->on_misuse)
-        conn->host->on_misuse(conn, CONN_MISUSE_PROTOCOL, conn->parser.error);
+    if (conn->host->on_client_error)
+        conn->host->on_client_error(conn, CONN_ERROR_PROTOCOL, conn->parser.error);
     struct buf text;
     buf_init(&text);
     buf_printf(&text, "-ERR %s\r\n", conn->parser.error);
     uint64_t slot = reply_order_open(&conn->order, false);
     if (reply_order_fill(&conn->order, slot, buf_bytes(&text), 0, &conn->out))
-        conn_has_output(conn);
+        conn_schedule_flush(conn);
     buf_deinit(&text);
     conn_close_after_reply(conn, CONN_CLOSED_BY_PROTOCOL);
 }
 
-/* Parses what resp_parse_fast has refused. The arguments are in args if the command remains valid while others are
- * parsed: not an inline one, whose words lie in the parser's scratch, nor one with many arguments. */
-static enum resp_status conn_read_other(struct conn *conn, struct bytes data, struct bytes *args,
+/* Parses a command that resp_parse_fast declined and copies argv to `args`. Inline commands and those with many
+ * arguments keep the parser's argv, which is valid only until the next parse. */
+static enum resp_status conn_parse_slow(struct conn *conn, struct bytes data, struct bytes *args,
                                         struct conn_request *r, size_t *used_out) {
     const struct resp_parser *p = &conn->parser;
     enum resp_status status = resp_parse(&conn->parser, &conn->host->limits, data, used_out);
@@ -73,9 +67,8 @@ static enum resp_status conn_read_other(struct conn *conn, struct bytes data, st
     return status;
 }
 
-/* Cuts complete commands out of data from `at` on, until the window is full or something else must be done first: the
- * input ends or is broken, or a command is there that does not stay valid and must run before the next is parsed.
- * Returns the parser's last word; *at_out is the offset behind the last command. */
+/* Parses from offset *at_out until the window is full, the input ends or is invalid, or a command must run before
+ * the next is parsed. Returns the last parser status and advances *at_out past the last command. */
 static enum resp_status conn_read_window(struct conn *conn, struct bytes data, size_t *at_out) {
     struct conn_window *w = &conn->host->window;
     w->count = w->arg_count = 0;
@@ -88,7 +81,7 @@ static enum resp_status conn_read_window(struct conn *conn, struct bytes data, s
         *r = (struct conn_request){.argv = args};
         r->argc = is_midway ? 0 : resp_parse_fast(rest, args, &used);
         if (UNLIKELY(r->argc == 0)) {
-            enum resp_status status = conn_read_other(conn, rest, args, r, &used);
+            enum resp_status status = conn_parse_slow(conn, rest, args, r, &used);
             if (status != RESP_COMMAND)
                 return status;
         }
@@ -106,17 +99,17 @@ static enum resp_status conn_read_window(struct conn *conn, struct bytes data, s
     return RESP_MORE;
 }
 
-/* Routes the window's commands. Returns the offset behind the last one taken; `at` if all were. */
+/* Routes the window's commands. Returns the offset past the last one accepted; `at` if all were. */
 static size_t conn_run_window(struct conn *conn, size_t from, size_t at) {
     struct conn_window *w = &conn->host->window;
     if (w->count == 0)
         return at;
-    conn->host->on_peek(conn, w);
+    conn->host->on_prefetch(conn, w);
     for (int i = 0; i < w->count && !conn->close_asap && !conn->close_after_reply; i++) {
         conn->taken_bytes = w->requests[i].end - from;
         if (!conn->host->on_command(conn, &w->requests[i])) {
             conn->is_blocked = true; /* I2 */
-            /* What was parsed behind this command will be parsed again. */
+            /* This command and those after it will be parsed again. */
             resp_parser_deinit(&conn->parser);
             resp_parser_init(&conn->parser);
             return from;
@@ -170,22 +163,21 @@ static void conn_read_query(struct conn *conn) {
         conn->query_start = used; /* moving a long backlog at every resume would take quadratic time */
     else
         conn_consume_query(conn, used);
-    if (conn_read_is_too_much(conn) && !conn->is_blocked)
-        conn_read_too_much(conn);
+    if (conn_is_over_query_limit(conn) && !conn->is_blocked)
+        conn_close_over_query_limit(conn);
 }
 
-/* A command that came in pieces is complete, and weighs most at this moment. If clients have too much memory now, it
- * is run in the next turn: when the heaviest, perhaps this one, have been closed. */
-static bool conn_read_is_too_heavy(struct conn *conn) {
-    if (LIKELY(conn->host->on_weigh == NULL) || !conn->host->on_weigh(conn))
+/* Memory use peaks when a buffered command is complete. If maxmemory-clients is exceeded, defer the command until
+ * client eviction has run. */
+static bool conn_defer_for_eviction(struct conn *conn) {
+    if (LIKELY(conn->host->on_memory_change == NULL) || !conn->host->on_memory_change(conn))
         return false;
     conn->is_blocked = true;
-    conn->host->on_late(conn);
+    conn->host->on_deferred(conn);
     return true;
 }
 
-/* Keeps input that no command has taken yet. A long value's length is known when its beginning has come; from the
- * half on, the buffer gets that length, and not the next power of two. */
+/* Buffers input. Once half of a large value has arrived, reserves its exact size instead of the next power of two. */
 static void conn_keep_input(struct conn *conn, struct bytes data) {
     size_t len = conn->query.len + data.len;
     size_t need = conn->parser.need_bytes;
@@ -198,7 +190,7 @@ static void conn_keep_input(struct conn *conn, struct bytes data) {
 static size_t conn_read_ahead_bytes(const struct conn *conn) {
     if (conn->waiter)
         return conn->host->query_max_bytes;
-    return conn->is_postponed || conn_is_behind_barrier(conn) ? CONN_BEHIND_QUERY_MAX_BYTES : 0;
+    return conn->is_postponed || conn_is_behind_barrier(conn) ? CONN_READ_AHEAD_MAX_BYTES : 0;
 }
 
 void conn_apply_backpressure(struct conn *conn) {
@@ -225,10 +217,10 @@ static void conn_take_data(struct conn *conn, struct bytes data) {
     } else {
         conn_keep_input(conn, data);
         if (!conn->is_blocked && conn->query.len >= conn->parser.need_bytes) {
-            if (!conn_read_is_too_heavy(conn))
+            if (!conn_defer_for_eviction(conn))
                 conn_read_query(conn);
-        } else if (conn_read_is_too_much(conn) && !conn->is_blocked) {
-            conn_read_too_much(conn);
+        } else if (conn_is_over_query_limit(conn) && !conn->is_blocked) {
+            conn_close_over_query_limit(conn);
         }
     }
     conn->is_reading = false;
@@ -236,24 +228,24 @@ static void conn_take_data(struct conn *conn, struct bytes data) {
         conn_apply_backpressure(conn);
     if (conn->out.len >= CONN_LONG_OUTPUT_BYTES)
         conn_note_long_output(conn);
-    if (UNLIKELY(conn->host->on_weigh != NULL))
-        conn->host->on_weigh(conn);
+    if (UNLIKELY(conn->host->on_memory_change != NULL))
+        conn->host->on_memory_change(conn);
 }
 
-/* I3. The bytes run in another turn, when all messages that came before them have been run. */
-static void conn_take_late(struct conn *conn) {
+/* I3. The input runs in a later iteration, after the inbox messages that preceded it. */
+static void conn_queue_deferred_input(struct conn *conn) {
     if (!conn->close_asap && !conn->close_after_reply) {
-        buf_put_bytes(&conn->query, buf_bytes(&conn->late));
-        buf_deinit(&conn->late);
+        buf_put_bytes(&conn->query, buf_bytes(&conn->deferred_input));
+        buf_deinit(&conn->deferred_input);
         conn->is_blocked = true;
-        conn->host->on_late(conn);
+        conn->host->on_deferred(conn);
     }
 }
 
 /* Handles what happened to the connection while its commands ran. It may be freed afterwards. */
 static void conn_end_reading(struct conn *conn) {
-    if (UNLIKELY(conn->late.len))
-        conn_take_late(conn);
+    if (UNLIKELY(conn->deferred_input.len))
+        conn_queue_deferred_input(conn);
     if (UNLIKELY(conn->parser.args_cap > PARSER_KEEP_ARGS))
         resp_parser_trim(&conn->parser);
     conn_recount(conn);
@@ -264,13 +256,13 @@ static void conn_end_reading(struct conn *conn) {
 void conn_read_data(struct io_stream *stream, struct bytes data) {
     struct conn *conn = CONTAINER_OF(stream, struct conn, stream);
     conn->host->reads++;
-    conn->host->senders += conn->read_span != conn->host->span;
-    conn->read_span = conn->host->span;
+    conn->host->senders += conn->read_period != conn->host->period;
+    conn->read_period = conn->host->period;
     conn->host->net_in_bytes += data.len;
     conn->net_in_bytes += data.len;
     if (UNLIKELY(conn->is_reading)) {
-        buf_put_bytes(&conn->late, data);
-        if (conn->late.len > CONN_BEHIND_QUERY_MAX_BYTES)
+        buf_put_bytes(&conn->deferred_input, data);
+        if (conn->deferred_input.len > CONN_READ_AHEAD_MAX_BYTES)
             io_stream_pause(conn->host->io, stream);
         return;
     }

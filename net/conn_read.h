@@ -1,4 +1,4 @@
-/* conn_read.h: from a socket's bytes to commands; shared inside net only. */
+/* conn_read.h: input handling shared within net/. */
 #pragma once
 
 #include "net/conn.h"

@@ -1,24 +1,22 @@
-/* conn_user.h: as whom a connection acts.
+/* conn_user.h: a connection's ACL user.
  *
- * A connection points to its user in the table that its shard has at the moment (conn_host.users). It begins as the
- * user `default`, and may do nothing but log in while that one needs a password. conn->limited_as sums up whether a
- * command must be looked at before it runs: it is 0 for those who may do everything, so that they pay one test.
- * Owner: the connection's shard. */
+ * conn->user points into the shard's current table (conn_host.users) and starts as `default`. conn->acl_user_id is 0
+ * for authenticated, unrestricted users, so their ACL check is one comparison. Call on the connection's shard. */
 #pragma once
 
 #include "net/conn.h"
 
-/* A new connection, or RESET. */
+/* Selects the default user, for a new connection or RESET. */
 void conn_user_begin(struct conn *conn);
 
-/* AUTH and HELLO, the word as the client wrote it. False: user or password are wrong; nothing has changed but that
- * host->on_wrong_login was told. */
-bool conn_user_login(struct conn *conn, struct bytes word, struct bytes name,
+/* Authenticates for AUTH or HELLO; `command_name` is argv[0]. On failure calls host->on_auth_failure, changes
+ * nothing and returns false. */
+bool conn_user_login(struct conn *conn, struct bytes command_name, struct bytes name,
                      struct bytes password) ATTR_MUST_USE;
 
-/* The host is about to have another table: takes over the user from there. False: that user is gone (a new one may
- * have its name); the connection is a stranger now and must be closed. */
-bool conn_user_follow(struct conn *conn, const struct acl_users *users) ATTR_MUST_USE;
+/* Rebinds the connection to its user in a new table. Returns false if the user was deleted, even if recreated; the
+ * caller must then close the connection. */
+bool conn_user_rebind(struct conn *conn, const struct acl_users *users) ATTR_MUST_USE;
 
-/* True if the user `default` needs no password, so that everybody is let in. */
+/* True if the default user is enabled and nopass. */
 bool conn_user_is_open(const struct acl_users *users);

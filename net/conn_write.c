@@ -1,38 +1,35 @@
-/* conn_write.c: from replies to the socket: one send per connection and turn.
+/* conn_write.c: sends replies, with one queued send per connection and iteration.
  *
- * `out` collects replies; at the end of the turn it changes places with `sending`, which io borrows until the next
- * io_poll returns. When it gets long it becomes a block of `waiting` instead, and these are sent first, one a turn.
- * While a short send is pending in io, replies stay in `out` and the connection leaves the list; io's on_drained puts
- * it back.
+ * `out` collects replies. At the flush it is swapped with `sending`, which io borrows until the next io_poll
+ * returns. A large `out` moves to the `waiting` queue, whose blocks are sent first. During a short send the
+ * connection leaves the flush list until on_drained.
  *
- * Limits are looked at here, before the send: at the end of every turn that added output, and while a soft limit's time
- * runs, at every chance to send. Where there is no limit, output grows as long as the client reads nothing: one that
- * writes all its commands before it reads must not be kept from writing, or neither side would ever go on. */
+ * Output limits are checked before each send. Without a limit, output grows while the client does not read: pausing
+ * its input would deadlock a client that writes a whole pipeline before reading. */
 #include "net/conn.h"
 
 #include "net/conn_read.h"
 
 enum {
     OUTPUT_KEEP_BYTES = 16 * 1024,
-    OUTPUT_SPARE_BYTES =
-        256 * 1024, /* all blocks for output that was sent early, together at most twice that */
-    OUTPUT_FREE_BYTES = 64 * 1024, /* a larger send buffer is worth an extra turn to free it */
-    OUTPUT_WAIT_TURNS = 4,         /* for replies that are on the way from other shards */
+    OUTPUT_SPARE_BYTES = 256 * 1024, /* largest spare buffer; their total is at most twice this */
+    OUTPUT_FREE_BYTES = 64 * 1024,   /* larger send buffers are freed in the next iteration */
+    OUTPUT_DELAY_ITERATIONS = 4,     /* maximum delay for outstanding cross-shard replies */
 };
 
-/* The output has a moment ago been too much for somebody: asks again. */
-static void conn_look_at_output(struct conn *conn) {
+/* Asks the host to enforce the output limits. */
+static void conn_check_output_limit(struct conn *conn) {
     struct conn_host *host = conn->host;
     size_t bytes = conn_output_bytes(conn);
-    if ((bytes > host->output_watch_bytes || conn->soft_limit_since_ms) && host->on_output_watch)
-        host->on_output_watch(conn);
+    if ((bytes > host->output_check_bytes || conn->soft_limit_since_ms) && host->on_output_check)
+        host->on_output_check(conn);
 }
 
-void conn_cut_output(struct conn *conn) {
+void conn_queue_output(struct conn *conn) {
     out_queue_push(&conn->waiting, &conn->out);
 }
 
-static bool conn_has_nothing(const struct conn *conn) {
+static bool conn_is_output_empty(const struct conn *conn) {
     return conn->waiting.count == 0 && conn->out.len == 0;
 }
 
@@ -49,12 +46,13 @@ static void conn_take_output(struct conn *conn) {
     buf_clear(&conn->out, OUTPUT_KEEP_BYTES);
 }
 
-/* The next replies of a pipeline are under way: a send for each part of it would cost more than all the rest. */
-static bool conn_awaits_rest(struct conn *conn) {
-    bool is_waiting = conn->waited_turns < OUTPUT_WAIT_TURNS && !reply_order_is_idle(&conn->order) &&
-                      conn->waiter == NULL && !conn->close_after_reply && conn->waiting.count == 0 &&
+/* True if output should wait for the rest of a pipeline's replies, to save a send. */
+static bool conn_should_delay_send(struct conn *conn) {
+    bool is_waiting = conn->delayed_iterations < OUTPUT_DELAY_ITERATIONS &&
+                      !reply_order_is_idle(&conn->order) && conn->waiter == NULL &&
+                      !conn->close_after_reply && conn->waiting.count == 0 &&
                       conn->out.len < CONN_LONG_OUTPUT_BYTES;
-    conn->waited_turns = is_waiting ? conn->waited_turns + 1 : 0;
+    conn->delayed_iterations = is_waiting ? conn->delayed_iterations + 1 : 0;
     return is_waiting;
 }
 
@@ -74,8 +72,8 @@ static void conn_free_sent(struct conn *conn) {
     conn_recount(conn);
 }
 
-/* True when the connection must be looked at again next turn: it has more to send, or it is to be closed once its
- * last reply is really sent, or the time of its soft limit runs until then, or a large buffer is to be freed. */
+/* Returns true if the connection needs another flush in the next iteration: more output, a pending close, a running
+ * soft limit timer, or a large buffer to free. */
 static bool conn_flush(struct conn *conn, bool may_wait) {
     struct conn_host *host = conn->host;
     if (conn->close_asap)
@@ -91,21 +89,21 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
         conn_discard_output(conn);
     if (UNLIKELY(conn->sending.cap > OUTPUT_FREE_BYTES || conn->counted.total_bytes > OUTPUT_FREE_BYTES))
         conn_free_sent(conn);
-    if (UNLIKELY(conn_output_bytes(conn) > host->output_watch_bytes || conn->soft_limit_since_ms))
-        conn_look_at_output(conn);
-    if (UNLIKELY(host->on_weigh != NULL))
-        host->on_weigh(conn);
+    if (UNLIKELY(conn_output_bytes(conn) > host->output_check_bytes || conn->soft_limit_since_ms))
+        conn_check_output_limit(conn);
+    if (UNLIKELY(host->on_memory_change != NULL))
+        host->on_memory_change(conn);
     if (conn->close_asap)
         return false;
     if (!is_discarding && !io_stream_can_send(&conn->stream))
         return io_stream_has_sent(
-            &conn->stream); /* a long script has flushed, too; else on_drained brings it back */
-    if (conn_has_nothing(conn)) {
+            &conn->stream); /* a long script already flushed; otherwise on_drained reschedules */
+    if (conn_is_output_empty(conn)) {
         if (conn->close_after_reply && reply_order_is_idle(&conn->order))
             conn_close(conn, (enum conn_close_reason)conn->close_reason);
         return false;
     }
-    if (may_wait && conn_awaits_rest(conn))
+    if (may_wait && conn_should_delay_send(conn))
         return true;
     conn_take_output(conn);
     conn->last_ms = host->now_ms;
@@ -113,7 +111,7 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
     host->net_out_bytes += conn->sending.len;
     conn->net_out_bytes += conn->sending.len;
     io_stream_send(host->io, &conn->stream, buf_bytes(&conn->sending));
-    return conn->close_after_reply || conn->soft_limit_since_ms || !conn_has_nothing(conn) ||
+    return conn->close_after_reply || conn->soft_limit_since_ms || !conn_is_output_empty(conn) ||
            conn->sending.cap > OUTPUT_FREE_BYTES;
 }
 
@@ -125,7 +123,7 @@ void conn_push(struct conn *conn, struct bytes text) {
         return;
     }
     if (reply_order_push(&conn->order, text, conn->waiter != NULL && !conn->is_served, &conn->out))
-        conn_has_output(conn);
+        conn_schedule_flush(conn);
 }
 
 void conn_hold_pushes(struct conn *conn) {
@@ -142,9 +140,9 @@ void conn_release_pushes(struct conn *conn) {
     buf_clear(&host->held, OUTPUT_KEEP_BYTES);
 }
 
-void conn_let_wait(struct conn *conn, uint64_t slot) {
-    if (reply_order_let_wait(&conn->order, slot, &conn->out) || conn->is_blocked)
-        conn_has_output(conn); /* the flush also resumes a paused socket */
+void conn_mark_blocked(struct conn *conn, uint64_t slot) {
+    if (reply_order_mark_blocked(&conn->order, slot, &conn->out) || conn->is_blocked)
+        conn_schedule_flush(conn); /* the flush also resumes a paused socket */
 }
 
 void conn_flush_all(struct conn_host *host, bool may_wait) {
@@ -162,9 +160,9 @@ void conn_flush_all(struct conn_host *host, bool may_wait) {
 static void conn_send_early(struct conn *conn) {
     struct conn_host *host = conn->host;
     if (conn->close_asap || conn->close_after_reply || conn->is_input_ended || !conn->is_authenticated ||
-        conn->waiting.count || conn_output_bytes(conn) > host->output_watch_bytes ||
+        conn->waiting.count || conn_output_bytes(conn) > host->output_check_bytes ||
         !io_stream_can_send(&conn->stream))
-        return; /* what may be over a limit is counted before it leaves; so is a stranger's output */
+        return; /* leave it to conn_flush, which checks the limits */
     size_t sent = io_stream_send_now(host->io, &conn->stream, buf_bytes(&conn->out));
     host->writes++;
     host->net_out_bytes += sent;
@@ -206,5 +204,5 @@ void conn_close_after_reply(struct conn *conn, enum conn_close_reason why) {
         return;
     conn->close_after_reply = true;
     conn->close_reason = (uint8_t)why;
-    conn_has_output(conn);
+    conn_schedule_flush(conn);
 }

@@ -1,10 +1,9 @@
-/* fieldsets.c: a client has few fieldsets, one for each kind of hash that it imports: they are a chain, newest
- * first. */
+/* fieldsets.c: a linked list, newest first; a client has only a few fieldsets. */
 #include "net/fieldsets.h"
 
 #include "core/base/mem.h"
 
-/* Copies a text to `end`, which moves on. */
+/* Copies text to *end and advances it. */
 static struct bytes fieldset_keep(char **end, struct bytes text) {
     struct bytes copy = bytes_of(*end, text.len);
     memcpy(*end, text.ptr, text.len);

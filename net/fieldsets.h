@@ -1,26 +1,25 @@
-/* fieldsets.h: lists of field names that a client has prepared, so that it need not send them with every hash.
+/* fieldsets.h: named lists of hash fields, created by HIMPORT PREPARE and used by HIMPORT SET.
  *
- * HIMPORT PREPARE names a list, HIMPORT SET makes a hash of the names in it and the values that come with the
- * command. A list is the connection's own and goes with RESET or with the connection. */
+ * The connection owns them; RESET or a disconnect frees them. */
 #pragma once
 
 #include "net/conn.h"
 
 struct fieldset {
-    struct fieldset *next; /* of the same connection */
-    struct bytes name;     /* these bytes and those of the fields stand behind the array, in the same block */
+    struct fieldset *next; /* next in the connection's list */
+    struct bytes name;     /* name and field bytes follow the array in the same allocation */
     int count;
     struct bytes fields[];
 };
 
-/* The connection's list of that name, or NULL. */
+/* Returns the fieldset, valid until it is dropped or replaced, or NULL. */
 const struct fieldset *fieldsets_find(const struct conn *conn, struct bytes name);
 
-/* Copies the names. What had the fieldset's name is forgotten. */
+/* Adds or replaces a fieldset. Copies its arguments. */
 void fieldsets_put(struct conn *conn, struct bytes name, int count, const struct bytes *fields);
 
-/* Forgets one; false: there was none of that name. */
+/* Removes a fieldset; returns false if it does not exist. */
 bool fieldsets_drop(struct conn *conn, struct bytes name);
 
-/* Forgets all of them; says how many there were. */
+/* Removes all fieldsets and returns their count. */
 int fieldsets_drop_all(struct conn *conn);

@@ -52,8 +52,8 @@ static bool listener_address(const char *text, int port, struct sockaddr_storage
     return false;
 }
 
-/* The kernel takes an io_uring apart behind the end of its process, and the sockets that were waiting in it: for some
- * milliseconds the port of a server that has died is taken. Whoever starts the next one at once must not be refused. */
+/* The kernel tears down an io_uring asynchronously, so a dead server's port stays bound for a few milliseconds.
+ * Retry, so that an immediate restart succeeds. */
 static int listener_bind(int fd, const struct sockaddr *where, socklen_t len) {
     const struct timespec pause = {.tv_nsec = LISTENER_RETRY_NS};
     for (int tries = 1; bind(fd, where, len) != 0; tries++) {

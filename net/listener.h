@@ -9,21 +9,22 @@ enum { LISTENERS_MAX = 32 };
 struct listener {
     struct io_listener io; /* first field */
     bool is_unix;
-    void *ctx; /* of whoever accepts */
+    void *ctx; /* for the accept handler */
 };
 
-/* Opens a listening socket on `address` ("*", "::", "127.0.0.1", a host's name is not resolved) and port. An address
- * with a leading '-' that is not available here gives ERR_NOTFOUND and is to be skipped, as in Redis. On any other
- * failure `why` says what happened. */
+/* Listens on an IP address, "*", "::*" or "localhost"; other names are not resolved. On failure writes the reason to
+ * `why`. ERR_NOTFOUND means that the address is unavailable; as in Redis, the caller skips it if it has a leading
+ * '-'. */
 enum err listener_open_tcp(struct listener *listener, const char *address, int port, int backlog, char *why,
                            size_t why_size) ATTR_MUST_USE;
 
-/* Opens a UNIX socket, replacing an old socket file; `mode` 0 leaves the permissions as they come. */
+/* Listens on a UNIX socket, replacing an existing file. `mode` 0 keeps the default permissions. On failure writes
+ * the reason to `why`. */
 enum err listener_open_unix(struct listener *listener, const char *path, unsigned mode, int backlog,
                             char *why, size_t why_size) ATTR_MUST_USE;
 
 /* Closes the socket. */
 void listener_close(struct listener *listener);
 
-/* Sets what connected TCP sockets need that they do not inherit: keep-alive in seconds (0: off). */
+/* Enables TCP keepalive on an accepted socket; keepalive_s is in seconds, 0 leaves it off. */
 void listener_tune(int fd, int keepalive_s);

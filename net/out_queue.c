@@ -1,4 +1,4 @@
-/* out_queue.c: a ring of buffers, which goes when the last block does: waiting output is rare. */
+/* out_queue.c: a ring of buffers, freed when empty because queued output is rare. */
 #include "net/out_queue.h"
 
 #include "core/base/mem.h"

@@ -1,8 +1,6 @@
-/* out_queue.h: blocks of output that wait for a socket, first in first out.
+/* out_queue.h: a connection's FIFO of output blocks; all zero is empty.
  *
- * A client that does not read lets its output grow without bound, where no limit is set. Growing in one buffer would
- * copy all of it again and again; so when a buffer is full enough it goes here whole, and a new one is begun. Owner:
- * the connection. */
+ * Using blocks avoids reallocating one ever-growing buffer for a client that does not read. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -10,11 +8,11 @@
 #include <stdint.h>
 
 struct out_queue {
-    struct buf *ring; /* a power of two of places */
+    struct buf *ring; /* `cap` entries, a power of two */
     uint32_t cap;
     uint32_t head;
     uint32_t count;
-    size_t bytes; /* in all blocks together */
+    size_t bytes; /* total of all blocks */
 };
 
 void out_queue_deinit(struct out_queue *queue);
@@ -22,5 +20,5 @@ void out_queue_deinit(struct out_queue *queue);
 /* Takes the block's contents; *block is empty then. */
 void out_queue_push(struct out_queue *queue, struct buf *block);
 
-/* Gives the first block; the queue must have one. */
+/* Removes the first block; the caller owns it. The queue must not be empty. */
 struct buf out_queue_pop(struct out_queue *queue);

@@ -1,17 +1,12 @@
 /* reply_order.c: the ring of reply slots.
+ *   I1  head <= next, next - head <= cap; slot n is ring[n & (cap - 1)].
+ *   I2  The head slot, if any, is unfilled or held, except between reply_order_fill_batched and reply_order_release.
+ *   I3  stored_bytes is the total data in the slots, for the output buffer limit.
+ *   I4  small_len says where a slot's data is; `large` is otherwise empty.
+ *   I5  An unfilled slot may contain pushes that precede its reply, unless it is the head.
+ *   I6  At most one slot follows the last command's; it contains all later pushes.
  *
- * Invariants:
- *   I1  head <= next, next - head <= cap; slot n lives at ring[n & (cap - 1)].
- *   I2  the slot `head`, if any, is not ready (unfilled, or with open promises): ready ones leave at once, or at the
- *       end of the row.
- *   I3  stored_bytes is the sum of the texts' lengths, for the output-buffer limit.
- *   I4  small_len says where the text is; `large` is empty unless it is there.
- *   I5  a slot that is not filled may have a text: what was pushed before the command's reply. The slot `head` has
- *       none, for such a text waits for older replies only.
- *   I6  of the slots behind the last command's there is at most one, with all that was pushed since.
- *
- * A text that arrives for the head slot is appended to the output without a stop in the slot; only early replies are
- * copied twice. */
+ * A reply for the head slot goes straight to the output; only out-of-order and held replies are copied twice. */
 #include "net/reply_order.h"
 
 #include "core/base/mem.h"
@@ -48,7 +43,7 @@ static struct reply_slot *reply_order_slot(struct reply_order *ro, uint64_t numb
 void reply_order_grow(struct reply_order *ro) {
     uint32_t cap = ro->cap ? ro->cap * 2 : REPLY_ORDER_FIRST_CAP;
     struct reply_slot *ring = mem_zalloc(cap * sizeof *ring);
-    must(ro->next - ro->head == ro->cap); /* every old slot is live, so every block moves along */
+    must(ro->next - ro->head == ro->cap); /* all slots are live, so no buffer leaks */
     for (uint64_t n = ro->head; n < ro->next; n++)
         ring[n & (cap - 1)] = ro->ring[n & (ro->cap - 1)];
     mem_free(ro->ring);
@@ -77,7 +72,8 @@ static void reply_slot_store(struct reply_slot *slot, struct bytes text) {
 static size_t reply_slot_move(struct reply_slot *slot, struct buf *out) {
     size_t len = slot->small_len;
     if (LIKELY(len != REPLY_SLOT_IN_LARGE)) {
-        memcpy(buf_room(out, REPLY_SLOT_SMALL), slot->small, REPLY_SLOT_SMALL); /* all: no call for a few */
+        /* Fixed size, so it is inlined. */
+        memcpy(buf_room(out, REPLY_SLOT_SMALL), slot->small, REPLY_SLOT_SMALL);
         buf_commit(out, len);
     } else {
         len = slot->large->len;
@@ -92,7 +88,7 @@ bool reply_order_release(struct reply_order *ro, struct buf *out) {
     bool grew = false;
     while (ro->head != ro->next) {
         struct reply_slot *slot = reply_order_slot(ro, ro->head);
-        if (slot->open_promises != 0)
+        if (slot->pending_commits != 0)
             break;
         size_t len = reply_slot_move(slot, out);
         ro->stored_bytes -= len;
@@ -104,15 +100,15 @@ bool reply_order_release(struct reply_order *ro, struct buf *out) {
     return grew;
 }
 
-bool reply_order_fill(struct reply_order *ro, uint64_t number, struct bytes reply, uint32_t promises,
+bool reply_order_fill(struct reply_order *ro, uint64_t number, struct bytes reply, uint32_t commits,
                       struct buf *out) {
     struct reply_slot *slot = reply_order_slot(ro, number);
     must(!slot->is_filled);
     slot->is_filled = true;
-    slot->open_promises = promises;
+    slot->pending_commits = commits;
     if (slot->is_muted)
         reply.len = 0;
-    if (number == ro->head && promises == 0) {
+    if (number == ro->head && commits == 0) {
         buf_put_bytes(out, reply);
         ro->head++;
         bool grew = reply_order_release(ro, out);
@@ -123,16 +119,16 @@ bool reply_order_fill(struct reply_order *ro, uint64_t number, struct bytes repl
     return false;
 }
 
-bool reply_order_settle(struct reply_order *ro, uint64_t number, struct buf *out) {
+bool reply_order_commit(struct reply_order *ro, uint64_t number, struct buf *out) {
     struct reply_slot *slot = reply_order_slot(ro, number);
-    must(slot->open_promises > 0);
-    slot->open_promises--;
+    must(slot->pending_commits > 0);
+    slot->pending_commits--;
     return number == ro->head && reply_order_release(ro, out);
 }
 
 void reply_order_replace(struct reply_order *ro, uint64_t number, size_t reply_bytes, struct bytes error) {
     struct reply_slot *slot = reply_order_slot(ro, number);
-    must(slot->open_promises > 0);
+    must(slot->pending_commits > 0);
     if (slot->is_muted)
         return;
     slot->is_muted = true;
@@ -144,7 +140,7 @@ void reply_order_replace(struct reply_order *ro, uint64_t number, size_t reply_b
     ro->stored_bytes = ro->stored_bytes - reply_bytes + error.len;
 }
 
-/* The slot behind the last command's, or NULL (I6). */
+/* The trailing push slot, or NULL (I6). */
 static struct reply_slot *reply_order_pushed(struct reply_order *ro) {
     struct reply_slot *last = reply_order_is_idle(ro) ? NULL : reply_order_slot(ro, ro->next - 1);
     return last && last->is_pushed ? last : NULL;
@@ -166,7 +162,7 @@ bool reply_order_push(struct reply_order *ro, struct bytes text, bool before_las
     return false;
 }
 
-bool reply_order_let_wait(struct reply_order *ro, uint64_t number, struct buf *out) {
+bool reply_order_mark_blocked(struct reply_order *ro, uint64_t number, struct buf *out) {
     struct reply_slot *pushed = reply_order_pushed(ro);
     if (!pushed)
         return false;

@@ -145,12 +145,12 @@ def history_program(tmp_path_factory):
 
 
 @pytest.fixture
-def planted_server(tmp_path, long):
-    """Maps a bug number to a server binary with that bug injected. BASALT_PLANTED_BUILDS may name a directory of builds."""
-    builds = os.environ.get("BASALT_PLANTED_BUILDS")
+def buggy_server(tmp_path, long):
+    """Maps a bug number to a server binary with that bug injected. BASALT_BUG_BUILDS may name a directory of builds."""
+    builds = os.environ.get("BASALT_BUG_BUILDS")
     if builds is None and long < 2:
         pytest.skip("builds extra servers: runs in the long tier, or with BASALT_LONG=2")
-    return lambda bug: history.planted_server(bug, Path(builds or tmp_path))
+    return lambda bug: history.buggy_server(bug, Path(builds or tmp_path))
 
 
 @pytest.fixture

@@ -101,7 +101,7 @@ static bool acl_enforce_judge(struct shard *shard, const struct conn *conn, cons
 
 bool acl_enforce_check(struct shard *shard, const struct conn *conn, const struct acl_request *wish,
                        struct buf *error) {
-    if (conn->limited_as == 0)
+    if (conn->acl_user_id == 0)
         return true;
     if (!conn->is_authenticated && !(wish->command->flags & CMD_NO_AUTH)) {
         buf_put_bytes(error, reply_err_text(REPLY_ERR_NOAUTH));
@@ -137,7 +137,7 @@ void acl_enforce_wrong_login(struct conn *conn, struct bytes word, struct bytes 
 /* Does the connection listen to nothing that its user may not hear? */
 static bool acl_enforce_may_listen(const struct conn *conn) {
     static const enum conn_topic_kind kinds[] = {CONN_CHANNELS, CONN_PATTERNS, CONN_SHARD_CHANNELS};
-    for (size_t k = 0; k < COUNT_OF(kinds) && conn->limited_as; k++) {
+    for (size_t k = 0; k < COUNT_OF(kinds) && conn->acl_user_id; k++) {
         for (uint32_t i = 0; i < conn->subscribed[kinds[k]]; i++) {
             const struct topic *topic = conn->subscriptions->of[kinds[k]][i].topic;
             if (!acl_may_subscribe(conn->user, topic_name(topic), kinds[k] == CONN_PATTERNS))
@@ -149,7 +149,7 @@ static bool acl_enforce_may_listen(const struct conn *conn) {
 
 /* A command that waits was allowed when it came. */
 static void acl_enforce_judge_wait(struct shard *shard, const struct conn *conn) {
-    if (!conn->waiter || !conn->limited_as)
+    if (!conn->waiter || !conn->acl_user_id)
         return;
     const struct request *r = &conn->waiter->request;
     struct acl_request wish = {ACL_CONTEXT_TOPLEVEL, r->command, r->argc, r->argv};
@@ -164,7 +164,7 @@ void acl_enforce_install(struct shard *shard, const struct acl_users *users, uin
     for (struct link *node = shard->conns.next, *next; node != &shard->conns; node = next) {
         struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
         next = node->next;
-        if (conn_user_follow(conn, users) && acl_enforce_may_listen(conn)) {
+        if (conn_user_rebind(conn, users) && acl_enforce_may_listen(conn)) {
             acl_enforce_judge_wait(shard, conn);
             continue;
         }
@@ -174,6 +174,6 @@ void acl_enforce_install(struct shard *shard, const struct acl_users *users, uin
             conn_close(conn, CONN_CLOSED_BY_KILL);
     }
     shard->host.users = users;
-    shard->host.output_watch_bytes =
+    shard->host.output_check_bytes =
         output_limit_watch_bytes(shard->engine.config, !conn_user_is_open(users));
 }

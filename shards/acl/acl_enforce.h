@@ -41,7 +41,7 @@ struct acl_shared {
 };
 
 /* May the connection do this? False: the error reply is in `error` (the whole line, without CR LF), and the refusal
- * is counted and stands in ACL LOG. True at once if conn->limited_as is 0. On the connection's own thread. */
+ * is counted and stands in ACL LOG. True at once if conn->acl_user_id is 0. On the connection's own thread. */
 bool acl_enforce_check(struct shard *shard, const struct conn *conn, const struct acl_request *wish,
                        struct buf *error) ATTR_MUST_USE;
 
@@ -52,7 +52,7 @@ bool acl_enforce_check_nested(struct shard *shard, const struct request *outer,
 /* The same as a question: a refusal is neither told nor noted. */
 bool acl_enforce_may(const struct shard *shard, const struct request *outer, const struct acl_request *wish);
 
-/* conn_host.on_wrong_login */
+/* conn_host.on_auth_failure */
 void acl_enforce_wrong_login(struct conn *conn, struct bytes word, struct bytes user);
 
 /* The shard judges by this table from now on; borrowed until the next call. Closes connections whose user is gone or

@@ -152,7 +152,7 @@ static void begin(struct shard *shard, struct blocked_client *w) {
     link_push_back(&waiting->all, &w->link);
     if (w->is_timed)
         set_timer(shard, w, w->deadline_ms);
-    conn_let_wait(conn, w->request.to.slot);
+    conn_mark_blocked(conn, w->request.to.slot);
     /* While the connection is being read, the reply slot is not open yet; on_abandoned follows the read. */
     if (conn->close_asap || (conn_has_peer_left(conn) && !conn->is_reading))
         blocking_conn_closing(conn);

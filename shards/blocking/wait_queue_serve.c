@@ -23,7 +23,7 @@
 #include "shards/request/client_pause.h"
 #include "shards/request/request_keys.h"
 #include "shards/runtime/cycles.h"
-#include "shards/runtime/planted_bugs.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
 
@@ -148,11 +148,11 @@ static bool wake(struct shard *shard, const struct wait_queue_entry *ticket) {
 }
 
 static struct link *first_ticket(const struct wait_queue_key *key) {
-    return PLANTED(LAST_FIRST) ? key->tickets.prev : key->tickets.next;
+    return INJECTED(LAST_FIRST) ? key->tickets.prev : key->tickets.next;
 }
 
 static struct link *next_ticket(const struct link *node) {
-    return PLANTED(LAST_FIRST) ? node->prev : node->next;
+    return INJECTED(LAST_FIRST) ? node->prev : node->next;
 }
 
 /* Offers the key to all who wait for it and have not looked at its last event, in order, until it is gone. */

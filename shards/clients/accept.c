@@ -64,8 +64,8 @@ static void accept_open(struct shard *shard, int fd, uint64_t id) {
     hashtable_add(&shard->conns_by_id, &conn->id_node);
     shard->conn_count++;
     shard->stats.connections++;
-    if (shard->host.on_weigh != NULL)
-        shard->host.on_weigh(conn); /* it may never send anything */
+    if (shard->host.on_memory_change != NULL)
+        shard->host.on_memory_change(conn); /* it may never send anything */
 }
 
 static void accept_arrive(struct shard *shard, struct message *message) {

@@ -108,7 +108,7 @@ static bool kill_read_type(struct exec *x, int i, struct kill_filter *f) {
         return true;
     }
     f->has_class = true;
-    if (conn_class_from_word(x->argv[i], &f->client_class))
+    if (conn_class_from_name(x->argv[i], &f->client_class))
         return true;
     resp_errorf(x->out, "ERR Unknown client type '%.*s'", (int)x->argv[i].len, x->argv[i].ptr);
     return false;

@@ -101,7 +101,7 @@ static bool list_read(struct exec *x, struct list_filter *filter) {
     if (x->argc == 4 && bytes_is_word(x->argv[2], "type")) {
         filter->has_class = true;
         filter->is_nobody = bytes_is_word(x->argv[3], "master");
-        if (!filter->is_nobody && !conn_class_from_word(x->argv[3], &filter->client_class)) {
+        if (!filter->is_nobody && !conn_class_from_name(x->argv[3], &filter->client_class)) {
             resp_errorf(x->out, "ERR Unknown client type '%.*s'", (int)x->argv[3].len, x->argv[3].ptr);
             return false;
         }

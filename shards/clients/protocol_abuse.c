@@ -8,17 +8,17 @@
 
 enum { PROTOCOL_ABUSE_ATTACK_PAUSE_MS = 60000, PROTOCOL_ABUSE_ACCEPT_PAUSE_MS = 10000 };
 
-void protocol_abuse_report(struct conn *conn, enum conn_misuse what, const char *detail) {
+void protocol_abuse_report(struct conn *conn, enum conn_error what, const char *detail) {
     struct shard *shard = conn->host->ctx;
     struct buf line;
     buf_init(&line);
     conn_describe(conn, &line);
     switch (what) {
-    case CONN_MISUSE_PROTOCOL:
+    case CONN_ERROR_PROTOCOL:
         logger_say(&shard->server->logger, LOGLEVEL_VERBOSE, "Protocol error (%s) from client: %.*s", detail,
                    (int)line.len, line.ptr);
         break;
-    case CONN_MISUSE_QUERY_LIMIT:
+    case CONN_ERROR_QUERY_LIMIT:
         shard->stats.query_limit_closes++;
         logger_say(&shard->server->logger, LOGLEVEL_WARNING,
                    "Closing client that reached max query buffer length: %.*s", (int)line.len, line.ptr);

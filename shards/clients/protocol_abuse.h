@@ -13,8 +13,8 @@ struct protocol_abuse {
     atomic_int_fast64_t accept_fault_logged_ms;
 };
 
-/* conn_host.on_misuse. */
-void protocol_abuse_report(struct conn *conn, enum conn_misuse what, const char *detail);
+/* conn_host.on_client_error. */
+void protocol_abuse_report(struct conn *conn, enum conn_error what, const char *detail);
 
 /* A browser that was tricked into talking to us: the first word of an HTTP request's line. Closes the connection, and
  * says so in the log at most once a minute. True when it was one. */

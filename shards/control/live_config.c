@@ -35,7 +35,7 @@ void live_config_install(struct shard *shard, const struct config *config) {
     shard->engine.config = config;
     engine_set_clock(&shard->engine, shard->engine.now_us);
     shard->host.query_max_bytes = (size_t)config->client_query_buffer_limit;
-    shard->host.output_watch_bytes = output_limit_watch_bytes(config, !conn_user_is_open(shard->host.users));
+    shard->host.output_check_bytes = output_limit_watch_bytes(config, !conn_user_is_open(shard->host.users));
     shard->host.limits = (struct resp_limits){
         .bulk_max_bytes = (int64_t)config->proto_max_bulk_len,
         .args_max = INT32_MAX,

@@ -26,7 +26,7 @@
 #include "shards/durability/group_commit.h"
 #include "shards/request/fanout.h"
 #include "shards/request/request_keys.h"
-#include "shards/runtime/planted_bugs.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
 enum { LOG_HASHES = 64, LOG_KEEP_BYTES = 256 * 1024 };
@@ -248,7 +248,7 @@ uint64_t aof_read_ticket(const struct shard *shard, uint64_t hash) {
     const struct aof *log = shard->aof;
     uint64_t last = log->last_write[hash & (AOF_LAST_WRITES - 1)];
     uint64_t ticket = last > log->floor ? last : log->floor;
-    bool must_wait = ticket > log->acked && log_holds_reads(log) && !PLANTED(NO_READ_WAIT);
+    bool must_wait = ticket > log->acked && log_holds_reads(log) && !INJECTED(NO_READ_WAIT);
     return must_wait ? ticket : 0;
 }
 

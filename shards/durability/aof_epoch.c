@@ -19,7 +19,7 @@
 #include "shards/request/busy.h"
 #include "shards/runtime/commit_group.h"
 #include "shards/runtime/delivery.h"
-#include "shards/runtime/planted_bugs.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
 static const int64_t MARK_ALWAYS_NS = 1000000000;
@@ -106,9 +106,9 @@ static void aof_epoch_send(struct shard *shard, enum aof_sync sync) {
             {NULL, aof_epoch_arrive}, epoch, settled, sync, group ? commit_group_member(group, i) : NULL};
         marks[i] = &mark->message;
     }
-    for (unsigned i = 0; i < server->shard_count && PLANTED(LOOSE_MARK); i++)
+    for (unsigned i = 0; i < server->shard_count && INJECTED(LOOSE_MARK); i++)
         shard_send(shard, i, marks[i]);
-    if (!PLANTED(LOOSE_MARK))
+    if (!INJECTED(LOOSE_MARK))
         delivery_broadcast(shard, marks);
 }
 

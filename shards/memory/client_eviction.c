@@ -1,6 +1,6 @@
 /* client_eviction.c: weights, their sum, and who is the heaviest.
  *
- *   I1  server->client_bytes is the sum of conn->weight over all connections.
+ *   I1  server->client_bytes is the sum of conn->eviction_bytes over all connections.
  *   I2  shard->client_eviction->largest_bytes is at least the weight of each connection of the shard that may be
  *       closed; it is made exact when it matters, by looking at all of them.
  *
@@ -33,9 +33,9 @@ static bool client_eviction_may_close(const struct conn *conn) {
 
 static void client_eviction_set(struct conn *conn, size_t weight) {
     struct shard *shard = conn->host->ctx;
-    atomic_fetch_add_explicit(&shard->server->client_bytes, weight - conn->weight,
+    atomic_fetch_add_explicit(&shard->server->client_bytes, weight - conn->eviction_bytes,
                               memory_order_relaxed); /* I1 */
-    conn->weight = weight;
+    conn->eviction_bytes = weight;
     if (weight > atomic_load_explicit(&shard->client_eviction->largest_bytes, memory_order_relaxed))
         atomic_store_explicit(&shard->client_eviction->largest_bytes, weight, memory_order_relaxed); /* I2 */
 }
@@ -45,7 +45,7 @@ bool client_eviction_weigh(struct conn *conn) {
     size_t weight = conn_memory(conn);
     if (conn->close_asap)
         return false;
-    bool is_new = weight != conn->weight;
+    bool is_new = weight != conn->eviction_bytes;
     if (is_new)
         client_eviction_set(conn, weight);
     bool is_over = client_eviction_is_over(shard);
@@ -55,7 +55,7 @@ bool client_eviction_weigh(struct conn *conn) {
 }
 
 void client_eviction_forget(struct conn *conn) {
-    if (conn->weight)
+    if (conn->eviction_bytes)
         client_eviction_set(conn, 0);
 }
 
@@ -65,7 +65,7 @@ void client_eviction_configure(struct shard *shard) {
     if (shard->client_eviction->limit_bytes == before)
         return;
     bool is_on = shard->client_eviction->limit_bytes != 0;
-    shard->host.on_weigh = is_on ? client_eviction_weigh : NULL;
+    shard->host.on_memory_change = is_on ? client_eviction_weigh : NULL;
     for (struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
         struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
         client_eviction_set(conn, is_on && !conn->close_asap ? conn_memory(conn) : 0);
@@ -79,10 +79,11 @@ static struct conn *client_eviction_find(struct shard *shard) {
     struct conn *heaviest = NULL;
     for (struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
         struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
-        if (client_eviction_may_close(conn) && conn->weight && (!heaviest || conn->weight > heaviest->weight))
+        if (client_eviction_may_close(conn) && conn->eviction_bytes &&
+            (!heaviest || conn->eviction_bytes > heaviest->eviction_bytes))
             heaviest = conn;
     }
-    atomic_store_explicit(&shard->client_eviction->largest_bytes, heaviest ? heaviest->weight : 0,
+    atomic_store_explicit(&shard->client_eviction->largest_bytes, heaviest ? heaviest->eviction_bytes : 0,
                           memory_order_relaxed);
     return heaviest;
 }

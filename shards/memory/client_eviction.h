@@ -25,7 +25,7 @@ struct client_eviction {
 /* Puts the shard's configuration to work; by whoever acts as the shard. */
 void client_eviction_configure(struct shard *shard);
 
-/* conn_host.on_weigh: the connection's memory may have changed. */
+/* conn_host.on_memory_change: the connection's memory may have changed. */
 bool client_eviction_weigh(struct conn *conn);
 
 /* The connection is being closed: it weighs nothing any more. */

@@ -20,5 +20,5 @@ bool output_limit_is_over(const struct config_output_limit *limit, size_t bytes,
  * must log in first. */
 size_t output_limit_watch_bytes(const struct config *config, bool has_strangers);
 
-/* conn_host.on_output_watch: closes the connection if it is over its limit, and writes that to the log. */
+/* conn_host.on_output_check: closes the connection if it is over its limit, and writes that to the log. */
 void output_limit_check(struct conn *conn);

@@ -7,7 +7,7 @@
 #include "persist/aof/tail_table.h"
 #include "shards/recovery/loading.h"
 #include "shards/recovery/recovery_internal.h"
-#include "shards/runtime/planted_bugs.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
 #include <fcntl.h>
@@ -204,7 +204,7 @@ void recovery__trim(struct recovery *r, unsigned k) {
         e = tail_table_allow_truncation(&r->place, r->generation, k, s->tail.seq);
     if (e == ERR_OK && s->tail.end < s->reader.size)
         e = io_fs_truncate(r->place.fs, s->reader.fd, s->tail.end);
-    if (e == ERR_OK && !PLANTED(TRUST_CACHE))
+    if (e == ERR_OK && !INJECTED(TRUST_CACHE))
         e = recovery_write_again(r, s);
     if (e == ERR_OK)
         e = io_fs_fsync(r->place.fs,

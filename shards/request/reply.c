@@ -13,14 +13,14 @@
 
 /* Notes the largest of `count` replies; as many small ones as eight make the old guess forgotten. */
 static void reply_note_size(struct conn *conn, size_t bytes, uint32_t count) {
-    uint32_t guess = count < 8 ? conn->reply_bytes_guess - conn->reply_bytes_guess / 8 * count : 0;
-    conn->reply_bytes_guess = bytes <= guess ? guess : bytes < UINT32_MAX ? (uint32_t)bytes : UINT32_MAX;
+    uint32_t guess = count < 8 ? conn->reply_bytes_estimate - conn->reply_bytes_estimate / 8 * count : 0;
+    conn->reply_bytes_estimate = bytes <= guess ? guess : bytes < UINT32_MAX ? (uint32_t)bytes : UINT32_MAX;
 }
 
 bool reply_may_take(const struct conn *conn) {
     uint64_t outstanding = reply_order_outstanding(&conn->order);
     return outstanding == 0 || (outstanding < REPLY_IN_FLIGHT_MAX && !conn_is_behind_barrier(conn) &&
-                                outstanding * conn->reply_bytes_guess < REPLY_IN_FLIGHT_BYTES);
+                                outstanding * conn->reply_bytes_estimate < REPLY_IN_FLIGHT_BYTES);
 }
 
 void reply_check_resume(struct conn *conn) {
@@ -37,7 +37,7 @@ void reply_row_end(const struct reply_row *row) {
     reply_note_size(conn, row->largest, row->count);
     reply_order_release(&conn->order, &conn->out);
     if (conn->out.len != 0 && !conn->close_asap)
-        conn_has_output(conn);
+        conn_schedule_flush(conn);
     reply_check_resume(conn);
     conn_release(conn, row->count);
 }

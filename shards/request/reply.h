@@ -28,12 +28,12 @@ struct reply_row {
 
 /* The reply for slot `slot` of the row's connection. Copies the bytes. */
 static inline void reply_row_put(struct reply_row *row, uint64_t slot, struct bytes reply) {
-    reply_order_fill_row(&row->conn->order, slot, reply, &row->conn->out);
+    reply_order_fill_batched(&row->conn->order, slot, reply, &row->conn->out);
     row->count++;
     if (reply.len > row->largest)
         row->largest = reply.len;
     if (UNLIKELY(row->conn->out.len >= CONN_OUTPUT_BLOCK_BYTES))
-        conn_has_output(row->conn);
+        conn_schedule_flush(row->conn);
 }
 
 /* The row is complete. The connection may be gone afterwards. */

@@ -89,7 +89,7 @@ const struct command *admission_hear(struct shard *shard, struct conn *conn,
         BUF_PUT_LIT(error, "ERR Command not allowed inside a transaction");
         return NULL;
     }
-    if (UNLIKELY(conn->limited_as)) {
+    if (UNLIKELY(conn->acl_user_id)) {
         enum acl_context context = conn->is_queueing ? ACL_CONTEXT_QUEUED : ACL_CONTEXT_TOPLEVEL;
         struct acl_request wish = {context, command, request->argc, request->argv};
         if (!acl_enforce_check(shard, conn, &wish, error))
@@ -126,7 +126,7 @@ const struct command *admission_check(struct shard *shard, struct conn *conn,
 
 bool admission_is_open(const struct shard *shard, const struct conn *conn) {
     const struct server *server = shard->server;
-    return !conn->is_queueing && !conn->limited_as && !conn_is_subscribed(conn) && !conn->is_monitor &&
+    return !conn->is_queueing && !conn->acl_user_id && !conn_is_subscribed(conn) && !conn->is_monitor &&
            !atomic_load_explicit(&server->is_loading, memory_order_acquire) &&
            !atomic_load_explicit(&server->save->is_broken, memory_order_relaxed) &&
            !disk_stall_is_any(server) &&

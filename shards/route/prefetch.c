@@ -92,7 +92,7 @@ static struct keyspace *prefetch_fetch(struct shard *shard, int db, const struct
 void prefetch_window(struct conn *conn, struct conn_window *window) {
     struct shard *shard = conn->host->ctx;
     /* Those that run now; behind a command for another shard all go into batches, which fetch for themselves. */
-    int here = conn->routed_turn == shard->turn ? 0 : window->count;
+    int here = conn->routed_iteration == shard->turn ? 0 : window->count;
     bool has_elements = false;
     struct keyspace_plan plan;
     keyspace_plan_init(&plan);
@@ -122,6 +122,6 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
     else if (has_elements)
         prefetch_elements(ks, window, here);
     keyspace_plan_init(&shard->prefetch->plan);
-    window->is_calm = false;
+    window->is_fast_path = false;
     shard->ticks = cycles_now();
 }

@@ -19,5 +19,6 @@ struct prefetch {
 /* conn_host.on_lookahead: notes the key of a command that is not read yet. */
 void prefetch_lookahead(const struct conn *conn, struct bytes data);
 
-/* conn_host.on_peek: finds the commands and owners of a window, and begins to fetch what the local ones will touch. */
+/* conn_host.on_prefetch: finds the commands and owners of a window, and begins to fetch what the local ones will
+ * touch. */
 void prefetch_window(struct conn *conn, struct conn_window *window);

@@ -24,7 +24,7 @@
 #include "shards/request/pending_replies.h"
 #include "shards/request/reply.h"
 #include "shards/route/admission.h"
-#include "shards/runtime/planted_bugs.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/script_busy.h"
 #include "shards/scripting/scripting.h"
@@ -85,7 +85,7 @@ static void route_run_alone(struct shard *shard, struct conn *conn, struct reque
         return;
     }
     if (is_direct && LIKELY(!pending_replies_must_hold(shard->pending_replies, shard->index, ticket))) {
-        conn_has_output(conn);
+        conn_schedule_flush(conn);
         return;
     }
     if (UNLIKELY(conn->reply_mode != CONN_REPLY_ON) && route_is_push(r->command)) {
@@ -118,8 +118,8 @@ static void route_run_here(struct shard *shard, struct conn *conn, struct reques
 
 /* Notes that the connection has routed to `owner` this turn; a second destination orders the flush (R1). */
 static void route_note_destination(struct shard *shard, struct conn *conn, unsigned owner) {
-    if (conn->routed_turn != shard->turn) {
-        conn->routed_turn = shard->turn;
+    if (conn->routed_iteration != shard->turn) {
+        conn->routed_iteration = shard->turn;
         conn->routed_first = (int)owner;
         return;
     }
@@ -134,7 +134,7 @@ static void route_note_destination(struct shard *shard, struct conn *conn, unsig
 }
 
 ATTR_LINK_INLINE void route_to(struct shard *shard, struct conn *conn, unsigned owner, struct request *r) {
-    if (owner == shard->index && (conn->routed_turn != shard->turn || PLANTED(LOCAL_OVERTAKES))) {
+    if (owner == shard->index && (conn->routed_iteration != shard->turn || INJECTED(LOCAL_OVERTAKES))) {
         route_run_here(shard, conn, r);
         return;
     }
@@ -145,7 +145,7 @@ ATTR_LINK_INLINE void route_to(struct shard *shard, struct conn *conn, unsigned 
 }
 
 uint64_t route_open_slot_everywhere(struct shard *shard, struct conn *conn) {
-    conn->routed_turn = shard->turn;
+    conn->routed_iteration = shard->turn;
     conn->routed_first = -1;
     return route_open_slot(conn);
 }
@@ -330,8 +330,8 @@ static bool route_is_barrier(const struct request *r) {
 /* A few bytes of requests may ask for a lot of output. What the socket does not take piles up, in each turn so much
  * that others are served in between. */
 static bool route_must_yield(struct shard *shard, struct conn *conn) {
-    if (conn->output_turn != shard->turn) {
-        conn->output_turn = shard->turn;
+    if (conn->output_iteration != shard->turn) {
+        conn->output_iteration = shard->turn;
         conn->output_before = conn->waiting.bytes;
     }
     if (conn->waiting.bytes < conn->output_before + ROUTE_TURN_OUTPUT_BYTES)
@@ -413,7 +413,7 @@ static inline struct request route_request_of(const struct conn *conn, const str
         .db = conn->db,
         .proto = conn->proto,
         .flags = conn->is_no_touch ? REQUEST_NO_TOUCH : 0,
-        .user = conn->limited_as,
+        .user = conn->acl_user_id,
     };
 }
 
@@ -492,8 +492,8 @@ static bool route_has_room(struct shard *shard, const struct conn *conn) {
 bool route_command(struct conn *conn, const struct conn_request *peeked) {
     struct shard *shard = conn->host->ctx;
     struct conn_window *window = &conn->host->window;
-    window->is_calm = peeked->is_simple && (window->is_calm || route_is_calm(shard, conn));
-    if (!window->is_calm || UNLIKELY(!route_has_room(shard, conn)))
+    window->is_fast_path = peeked->is_simple && (window->is_fast_path || route_is_calm(shard, conn));
+    if (!window->is_fast_path || UNLIKELY(!route_has_room(shard, conn)))
         return route_with_care(shard, conn, peeked);
     struct request r = route_request_of(conn, peeked);
     r.hash = peeked->hash;

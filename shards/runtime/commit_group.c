@@ -15,7 +15,7 @@
 #include "shards/runtime/commit_group.h"
 
 #include "core/base/mem.h"
-#include "shards/runtime/planted_bugs.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/yield.h"
 
 #include <stdatomic.h>
@@ -156,7 +156,7 @@ void commit_queue_end(struct commit_queue *queue, struct shard_set *notify) {
 }
 
 static bool is_committed(const struct commit_member *member) {
-    return PLANTED(NO_PART_WAIT) ||
+    return INJECTED(NO_PART_WAIT) ||
            atomic_load_explicit(&member->successor, memory_order_acquire) == member->group; /* I2 */
 }
 

@@ -7,12 +7,12 @@
 #include "core/base/shard_set.h"
 #include "core/io/io.h"
 #include "shards/runtime/inbox.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/order_lock.h"
-#include "shards/runtime/planted_bugs.h"
 #include "shards/runtime/server.h"
 
 static void delivery_wait(struct shard *shard) {
-    if (!PLANTED(NO_LOOK))
+    if (!INJECTED(NO_LOCK_WAIT))
         order_lock_wait(&shard->order); /* R2 */
 }
 
@@ -22,23 +22,23 @@ void delivery_send(struct shard *from, unsigned to, struct message *message) {
 }
 
 static void delivery_unlock(struct shard *shard, const struct shard_set *set) {
-    for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX && !PLANTED(NO_ORDER_LOCK);
+    for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX && !INJECTED(NO_ORDER_LOCK);
          to = shard_set_next(set, to + 1))
         order_lock_release(&shard->server->shards[to]->order);
 }
 
 void delivery_multicast(struct shard *from, const struct shard_set *set, struct message *const *messages) {
-    for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX && !PLANTED(NO_ORDER_LOCK);
+    for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX && !INJECTED(NO_ORDER_LOCK);
          to = shard_set_next(set, to + 1))
         order_lock_take(&from->server->shards[to]->order); /* R1 */
     YIELD_POINT();
     for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX; to = shard_set_next(set, to + 1)) {
         shard_send(from, to, messages[to]);
-        PLANTED_PAUSE();
-        if (PLANTED(EARLY_RELEASE) && to == shard_set_next(set, 0))
+        INJECTED_PAUSE();
+        if (INJECTED(EARLY_RELEASE) && to == shard_set_next(set, 0))
             delivery_unlock(from, set);
     }
-    if (!PLANTED(EARLY_RELEASE))
+    if (!INJECTED(EARLY_RELEASE))
         delivery_unlock(from, set);
 }
 

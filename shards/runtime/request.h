@@ -40,7 +40,7 @@ struct request {
     uint64_t hash; /* of the first key; 0 when there is none */
     uint8_t proto;
     uint8_t flags; /* enum request_flag */
-    uint32_t user; /* conn->limited_as, for the commands that this one runs (acl_enforce.h) */
+    uint32_t user; /* conn->acl_user_id, for the commands that this one runs (acl_enforce.h) */
     struct reply_to to;
     struct aof_slot *log_slot; /* the place kept for its effects in the log; NULL: none */
 };

@@ -29,7 +29,7 @@
 struct serve_outer {
     struct conn_window window;
     struct resp_limits limits;
-    void (*on_peek)(struct conn *conn, struct conn_window *window);
+    void (*on_prefetch)(struct conn *conn, struct conn_window *window);
     bool (*on_command)(struct conn *conn, const struct conn_request *request);
     struct buf scratch;
     uint64_t ticks;
@@ -92,7 +92,7 @@ static bool serve_command(struct conn *conn, const struct conn_request *peeked) 
             .argc = peeked->argc,
             .db = conn->db,
             .proto = conn->proto,
-            .user = conn->limited_as,
+            .user = conn->acl_user_id,
         };
         route_busy_run(shard, conn, &r);
     }
@@ -178,11 +178,11 @@ static void serve_sort_output(struct shard *shard) {
 /* One turn for the clients of the calling thread's own shard. */
 static void serve_turn(struct shard *shard) {
     struct conn_host *host = &shard->host;
-    struct serve_outer outer = {host->window,   host->limits, host->on_peek,          host->on_command,
+    struct serve_outer outer = {host->window,   host->limits, host->on_prefetch,      host->on_command,
                                 shard->scratch, shard->ticks, shard->metrics->journal};
     if (!shard->busy_loop->is_on)
         serve_sort_output(shard);
-    host->on_peek = serve_peek;
+    host->on_prefetch = serve_peek;
     host->on_command = serve_command;
     shard->metrics->journal = NULL;
     buf_init(&shard->scratch);
@@ -199,7 +199,7 @@ static void serve_turn(struct shard *shard) {
     buf_deinit(&shard->scratch);
     host->window = outer.window;
     host->limits = outer.limits;
-    host->on_peek = outer.on_peek;
+    host->on_prefetch = outer.on_prefetch;
     host->on_command = outer.on_command;
     shard->scratch = outer.scratch;
     shard->ticks = outer.ticks;

@@ -58,5 +58,5 @@ void busy_loop_end(struct shard *host, struct shard *actor);
  * long. */
 void busy_loop_take_baton(struct shard *shard);
 
-/* conn_host.on_late: lets the connection go on in the next turn. */
+/* conn_host.on_deferred: lets the connection go on in the next turn. */
 void busy_loop_resume(struct conn *conn);

@@ -108,7 +108,7 @@ static void event_loop_plan_coalescing(struct shard *shard) {
         wake_coalescing_is_busy(&shard->coalesce, &now))
         now.denied_ns = cpu_denied_ns();
     wake_coalescing_plan(&shard->coalesce, &now);
-    host->span++;
+    host->period++;
     host->senders = 0;
 }
 

@@ -27,8 +27,8 @@
 #include "shards/request/key_list.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/cycles.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/outbox.h"
-#include "shards/runtime/planted_bugs.h"
 #include "shards/runtime/shard.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/txn_global.h"
@@ -195,7 +195,7 @@ static void txn_lend_ready(struct shard *shard, struct lock_waiter *waiter) {
     for (unsigned i = 0; i < lend->key_count; i++)
         lend->bytes += lend->keys[i].entry ? entry_bytes(lend->keys[i].entry) : 0;
     shard->eviction->lent_bytes += lend->bytes;
-    if (PLANTED(EARLY_UNLOCK))
+    if (INJECTED(EARLY_UNLOCK))
         key_locks_leave(&shard->locks, &lend->waiter);
     lend->clock_ms = shard->engine.now_ms;
     lend->message.run = txn_lend_arrive;
@@ -444,7 +444,7 @@ static void txn_log_share(struct shard *shard, struct lend *lend) {
 
 /* Those who wait for the keys that have come home. New ones take their places before the keys are unlocked. */
 static void txn_serve(struct shard *shard, struct lend *lend) {
-    if (lend->waits && !PLANTED(LATE_TICKET))
+    if (lend->waits && !INJECTED(LATE_TICKET))
         wait_queue_stand(shard, lend->waits);
     for (unsigned i = 0; i < lend->key_count; i++) {
         const struct lent_key *key = &lend->keys[i];
@@ -490,9 +490,9 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     if (shard->aof)
         txn_log_share(shard, lend);
     wait_queue_answer(shard, lend->ticket);
-    if (!PLANTED(EARLY_UNLOCK))
+    if (!INJECTED(EARLY_UNLOCK))
         key_locks_leave(&shard->locks, &lend->waiter);
-    if (lend->waits && PLANTED(LATE_TICKET)) {
+    if (lend->waits && INJECTED(LATE_TICKET)) {
         key_locks_run_ready(shard, &shard->locks);
         wait_queue_stand(shard, lend->waits);
     }

@@ -106,7 +106,7 @@ static void txn_global_begin_again(struct shard *shard) {
     while (UNLIKELY((node = link_pop_front(&shard->global_txns->retries)) != NULL)) {
         struct deferred *parked = CONTAINER_OF(node, struct deferred, link);
         const struct reply_to *to = &parked->request.to;
-        to->conn->routed_turn = shard->turn;
+        to->conn->routed_iteration = shard->turn;
         to->conn->routed_first = -1;
         txn_global_begin(shard, to->conn, to->slot, &parked->request);
         deferred_free(parked);

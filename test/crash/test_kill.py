@@ -75,10 +75,10 @@ def test_data_loss_is_detected(history_program, new_server, seed):
 @pytest.mark.slow
 @pytest.mark.parametrize("bug, policy", [(6, "always"), (7, "always"), (8, "everysec")],
                          ids=["answered-before-all-parts-are-safe", "reads-wait-for-nothing", "marks-do-not-fit-together"])
-def test_an_injected_bug_is_detected(history_program, new_server, planted_server, seed, bug, policy):
+def test_an_injected_bug_is_detected(history_program, new_server, buggy_server, seed, bug, policy):
     """Either the checker or startup reports that acknowledged writes are missing."""
     rng = random.Random(seed)
-    server = new_server(program=planted_server(bug), shards=4, args={"appendonly": "yes", "appendfsync": policy})
+    server = new_server(program=buggy_server(bug), shards=4, args={"appendonly": "yes", "appendfsync": policy})
     for load in pick_workloads(rng, 100):
         try:
             violation = run_kill_cycle(history_program, server, load, rng, rng.uniform(0.05, 0.7), policy != "always")

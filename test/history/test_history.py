@@ -6,7 +6,7 @@ import pytest
 
 LOADS = ("registers", "registers-calls", "registers-multi", "lists-multi", "lists-script", "bank", "bank-flushed", "causal", "counters",
          "ring", "exclusive", "whole", "queues", "queue-order")
-PLANTED = {1: "no order locks", 2: "order locks not checked", 3: "keys unlocked too early", 4: "local commands overtake",
+INJECTED = {1: "no order locks", 2: "order locks not checked", 3: "keys unlocked too early", 4: "local commands overtake",
            10: "blocked clients served LIFO", 11: "tickets are taken too late"}
 
 BLOCKING_BUGS = (10, 11)  # the subset that affects blocked clients
@@ -45,9 +45,9 @@ def test_checker_accepts_redis(history_program, redis_oracle, seed):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("bug", PLANTED, ids=lambda bug: PLANTED[bug].replace(" ", "-"))
-def test_injected_bug_is_detected(history_program, new_server, planted_server, bug):
-    server = new_server(program=planted_server(bug), shards=2)
+@pytest.mark.parametrize("bug", INJECTED, ids=lambda bug: INJECTED[bug].replace(" ", "-"))
+def test_injected_bug_is_detected(history_program, new_server, buggy_server, bug):
+    server = new_server(program=buggy_server(bug), shards=2)
     found = []
     for round_number in range(10):
         for load in ("queues", "queue-order") if bug in BLOCKING_BUGS else ("registers", "registers-calls", "lists-multi", "ring"):
@@ -57,4 +57,4 @@ def test_injected_bug_is_detected(history_program, new_server, planted_server, b
                 print(result.stdout)
         if found:
             break
-    assert found, f"injected bug not detected: {PLANTED[bug]}"
+    assert found, f"injected bug not detected: {INJECTED[bug]}"

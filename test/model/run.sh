@@ -1,5 +1,5 @@
 #!/bin/sh
-# Explores inbox.pml: the unmodified model must pass, and every planted bug must be found.
+# Explores inbox.pml: the unmodified model must pass, and every injected bug must be found.
 # Prints one line per run and, last, "N passed, M failed".  Needs spin and a C compiler.
 # `run.sh long` also verifies alternative designs of the protocol.
 set -eu

@@ -1,4 +1,4 @@
-"""The model holds, and each planted bug is found in it."""
+"""The model holds, and each injected bug is found in it."""
 
 import shutil
 import subprocess
@@ -8,7 +8,7 @@ import pytest
 
 
 @pytest.mark.slow
-def test_model_holds_and_planted_bugs_are_found():
+def test_model_holds_and_injected_bugs_are_found():
     if not shutil.which("spin"):
         pytest.skip("spin is not installed")
     result = subprocess.run([str(Path(__file__).parent / "run.sh")], text=True, capture_output=True, check=False)

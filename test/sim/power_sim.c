@@ -1,26 +1,17 @@
-/* power_sim.c: shards with a log on a simulated disk that loses power, in one thread, under a seeded scheduler.
+/* power_sim.c: crash recovery on a simulated disk, scheduling whole event loop iterations.
  *
- * Every seed is a life of a server: it serves clients, dies at some moment (its process is killed, or the machine loses
- * power and with it, torn at sector borders, what was not synced), starts again, perhaps with another number of shards,
- * and so on. After each start the data is judged against what clients had been told:
+ * For each seed the server repeatedly serves clients, crashes or loses power, and restarts, sometimes with another
+ * shard count. After each recovery:
+ *   registers  Keys written by one cross-shard MSET are equal. With appendfsync always, no acknowledged MSET is
+ *              lost.
+ *   counter    With always, no increment that was acknowledged or read is lost.
+ *   causal     A pipeline sets a, then b. With everysec, b is never ahead of a.
+ *   ring       A token moved by RENAME is never duplicated, and with always never lost.
  *
- *   registers   one client MSETs a rising number to keys on several shards: they are always equal (a transaction is
- *               kept whole or not at all), never ahead of what was sent, and under appendfsync always never behind
- *               what was answered
- *   counter     one client INCRs, another one reads it, by GET or through a transaction with a key elsewhere: under
- *               always neither an answered increment nor one that was read may be missing
- *   cause       one pipeline SETs a, then b (other shards): under everysec, where a prefix of the order survives, b is
- *               never ahead of a
- *   ring        one token is RENAMEd around keys on several shards: there is always exactly one
- *   chaos       SETs with short and long expiries, DELs, RENAMEs and MSETs of the same keys on all shards
+ * Other clients make random writes with TTLs, and some runs keep changing appendfsync. If the server was idle for
+ * three seconds before the crash, the data must be identical after recovery.
  *
- * Some runs change the policy all the time.
- *
- * At the end of a life that was left in peace for three seconds, the data after the start is compared, key by key, with
- * the data before: the order of the log gave the same result as the order of execution.
- *
- *     power_sim [SEEDS [FIRST]]      prints the seed of a failing run; give 1 and that seed to replay it
- */
+ * Usage: power_sim [SEEDS [FIRST]]. Replay a failure with "power_sim 1 SEED". */
 #include "core/base/mem.h"
 #include "core/base/rng.h"
 #include "core/io/io_sim.h"
@@ -43,19 +34,19 @@
 enum {
     POWER_PORT = 7000,
     POWER_KEYS = 4,
-    POWER_LIVES = 4,
+    POWER_CYCLES = 4,
     POWER_CHAOS_KEYS = 8,
-    POWER_STEPS_MAX = 3000, /* of one life */
+    POWER_STEPS_MAX = 3000, /* between restarts */
 };
 
 enum power_role {
     ROLE_REGISTER,
     ROLE_COUNT,
-    ROLE_LOOK,
+    ROLE_READ,
     ROLE_CAUSE,
     ROLE_RING,
     ROLE_CHAOS,
-    ROLE_CHAOS_TOO,
+    ROLE_CHAOS_2,
     ROLES
 };
 
@@ -63,7 +54,7 @@ struct power_client {
     enum power_role role;
     int fd;
     int replies_due;
-    bool is_count; /* the request under way is about the counter */
+    bool is_count; /* the pending request returns the counter */
     struct buf to_send;
     struct buf received;
 };
@@ -71,44 +62,44 @@ struct power_client {
 #define POWER_DIGITS "01234567890123456789"
 
 /* What clients know. */
-struct power_facts {
+struct power_model {
     int64_t register_sent, register_answered;
-    int64_t count_sent, count_answered; /* answered: by INCR or seen by GET */
-    int64_t cause_sent, cause_answered;
+    int64_t count_sent, count_answered; /* acknowledged by INCR or observed by a read */
+    int64_t causal_sent, causal_answered;
     bool has_token;
     bool has_digits;
 };
 
-/* A server that has died. Kept, so that leak detection still finds its memory: there is no orderly way to free it. */
-struct power_grave {
-    struct power_grave *next;
+/* A crashed server cannot be freed cleanly; this list keeps it reachable for the leak checker. */
+struct crashed_server {
+    struct crashed_server *next;
     struct server *server;
     struct config *config;
 };
 
-static struct power_grave *graves;
+static struct crashed_server *crashed_servers;
 
 struct power_run {
     uint64_t seed;
     struct rng rng;
     struct io_sim *sim;
     bool is_always;
-    bool is_mixed; /* the policy changes all the time: only what holds under both is judged */
+    bool is_mixed; /* appendfsync keeps changing: check only the common guarantees */
     struct config *config;
     struct server *server;
     struct listener *listener;
     struct power_client clients[ROLES];
-    struct power_facts facts;
+    struct power_model model;
     char keys[POWER_KEYS][16]; /* spread over the slots */
     bool has_failed;
 };
 
-static void power_fail(struct power_run *run, const char *what, int64_t is, int64_t wanted) {
+static void power_fail(struct power_run *run, const char *what, int64_t actual, int64_t wanted) {
     printf("seed %llu (%s): %s: %lld, %lld\n", (unsigned long long)run->seed,
            run->is_mixed    ? "mixed"
            : run->is_always ? "always"
                             : "everysec",
-           what, (long long)is, (long long)wanted);
+           what, (long long)actual, (long long)wanted);
     run->has_failed = true;
 }
 
@@ -121,11 +112,9 @@ static bool power_start(struct power_run *run, unsigned shards) {
     run->config->shards = (int)shards;
     run->config->visiting = rng_below(&run->rng, 2) != 0;
     run->config->appendonly = true;
-    run->config->auto_aof_rewrite_percentage =
-        rng_below(&run->rng, 2) ? 1 : 0; /* else it rewrites all the time */
+    run->config->auto_aof_rewrite_percentage = rng_below(&run->rng, 2) ? 1 : 0; /* 1: rewrite continuously */
     run->config->auto_aof_rewrite_min_size = 1;
-    run->config->hz =
-        rng_below(&run->rng, 2) ? 500 : 10; /* ticks, and with them marks and expiry, among all else */
+    run->config->hz = rng_below(&run->rng, 2) ? 500 : 10; /* 500: frequent epoch markers and expiry */
     run->config->appendfsync = run->is_always || (run->is_mixed && rng_below(&run->rng, 2))
                                    ? APPENDFSYNC_ALWAYS
                                    : APPENDFSYNC_EVERYSEC;
@@ -143,7 +132,7 @@ static bool power_start(struct power_run *run, unsigned shards) {
     bool ok = recovery_run_alone(recovery);
     recovery_free(recovery);
     if (!ok) {
-        power_fail(run, "the log could not be loaded", 0, 0);
+        power_fail(run, "the AOF could not be loaded", 0, 0);
         return false;
     }
     run->listener = mem_zalloc(sizeof *run->listener);
@@ -156,7 +145,7 @@ static bool power_start(struct power_run *run, unsigned shards) {
     return true;
 }
 
-static void power_turn(struct power_run *run, const struct io *io) {
+static void power_step_shard(struct power_run *run, const struct io *io) {
     struct shard *shard = NULL;
     for (unsigned i = 0; i < run->server->shard_count; i++)
         if (run->server->shards[i]->io == io)
@@ -175,7 +164,7 @@ static void power_turn(struct power_run *run, const struct io *io) {
         io_wake(shard->io);
 }
 
-static void power_die(struct power_run *run, bool is_power_cut) {
+static void power_crash(struct power_run *run, bool is_power_cut) {
     if (is_power_cut)
         io_sim_power_cut(run->sim, 0);
     for (int i = 0; i < ROLES; i++) {
@@ -191,9 +180,9 @@ static void power_die(struct power_run *run, bool is_power_cut) {
         io_sim_close_fd(run->sim, listening);
     mem_free(run->listener);
     run->listener = NULL;
-    struct power_grave *grave = mem_zalloc(sizeof *grave);
-    *grave = (struct power_grave){graves, run->server, run->config};
-    graves = grave;
+    struct crashed_server *record = mem_zalloc(sizeof *record);
+    *record = (struct crashed_server){crashed_servers, run->server, run->config};
+    crashed_servers = record;
 }
 
 /* ---- clients ---- */
@@ -234,10 +223,10 @@ static void power_request_chaos(struct power_run *run, struct power_client *c) {
     }
 }
 
-static void power_request_look(struct power_run *run, struct power_client *c) {
+static void power_request_read(struct power_run *run, struct power_client *c) {
     c->is_count = false;
-    /* The longest common subsequence of a number and a text in which every number is hidden is that number. */
-    if (!run->facts.has_digits) {
+    /* "digits" contains the counter's value as a subsequence, so LCS reads the counter in a cross-shard transaction. */
+    if (!run->model.has_digits) {
         COMMAND(c, "SET", "digits", POWER_DIGITS POWER_DIGITS POWER_DIGITS POWER_DIGITS POWER_DIGITS);
         return;
     }
@@ -253,7 +242,7 @@ static void power_request_look(struct power_run *run, struct power_client *c) {
 }
 
 static void power_request(struct power_run *run, struct power_client *c) {
-    struct power_facts *f = &run->facts;
+    struct power_model *f = &run->model;
     char number[24], a[24], b[24];
     switch (c->role) {
     case ROLE_REGISTER:
@@ -268,9 +257,9 @@ static void power_request(struct power_run *run, struct power_client *c) {
         c->is_count = true;
         COMMAND(c, "INCR", "count");
         return;
-    case ROLE_LOOK: power_request_look(run, c); return;
+    case ROLE_READ: power_request_read(run, c); return;
     case ROLE_CAUSE:
-        snprintf(number, sizeof number, "%lld", (long long)++f->cause_sent);
+        snprintf(number, sizeof number, "%lld", (long long)++f->causal_sent);
         snprintf(a, sizeof a, "c%s", run->keys[0]);
         snprintf(b, sizeof b, "c%s", run->keys[1]);
         COMMAND(c, "SET", a, number);
@@ -285,7 +274,7 @@ static void power_request(struct power_run *run, struct power_client *c) {
             COMMAND(c, "SET", a, "token");
         return;
     case ROLE_CHAOS:
-    case ROLE_CHAOS_TOO:
+    case ROLE_CHAOS_2:
         for (uint64_t n = rng_below(&run->rng, 12); n != UINT64_MAX; n--)
             power_request_chaos(run, c);
         return;
@@ -302,21 +291,21 @@ static int64_t power_number(struct bytes reply) {
 }
 
 static void power_answered(struct power_run *run, const struct power_client *c, struct bytes reply) {
-    struct power_facts *f = &run->facts;
+    struct power_model *f = &run->model;
     switch (c->role) {
     case ROLE_REGISTER: f->register_answered = f->register_sent; return;
     case ROLE_COUNT:
-    case ROLE_LOOK:
-        f->has_digits |= c->role == ROLE_LOOK;
+    case ROLE_READ:
+        f->has_digits |= c->role == ROLE_READ;
         if (!c->is_count)
             return;
         if (power_number(reply) > f->count_answered)
             f->count_answered = power_number(reply);
         return;
-    case ROLE_CAUSE: f->cause_answered = f->cause_sent; return;
+    case ROLE_CAUSE: f->causal_answered = f->causal_sent; return;
     case ROLE_RING: f->has_token = true; return;
     case ROLE_CHAOS:
-    case ROLE_CHAOS_TOO:
+    case ROLE_CHAOS_2:
     case ROLES: return;
     }
 }
@@ -355,7 +344,7 @@ static void power_connect(struct power_run *run) {
     }
 }
 
-/* ---- judging ---- */
+/* ---- checks ---- */
 
 static const struct entry *power_find(struct power_run *run, const char *key) {
     struct engine *engine = &run->server->shards[shard_of_key(run->server, bytes_cstr(key))]->engine;
@@ -374,9 +363,9 @@ static int64_t power_value(struct power_run *run, const char *key) {
     return strtoll(text, NULL, 10);
 }
 
-/* The data after a start. What was lost is forgotten by the clients, too. */
-static void power_judge(struct power_run *run) {
-    struct power_facts *f = &run->facts;
+/* Checks the recovered data and resets the clients' expectations to it. */
+static void power_check(struct power_run *run) {
+    struct power_model *f = &run->model;
     int64_t registers = power_value(run, run->keys[0]);
     for (int i = 1; i < POWER_KEYS; i++)
         if (power_value(run, run->keys[i]) != registers)
@@ -392,8 +381,8 @@ static void power_judge(struct power_run *run) {
     int64_t cause = power_value(run, a), effect = power_value(run, b);
     if (!run->is_always && !run->is_mixed && cause < effect)
         power_fail(run, "an effect without its cause", cause, effect);
-    if (run->is_always && (cause < f->cause_answered || effect < f->cause_answered))
-        power_fail(run, "causes", cause, f->cause_answered);
+    if (run->is_always && (cause < f->causal_answered || effect < f->causal_answered))
+        power_fail(run, "causes", cause, f->causal_answered);
     int tokens = 0;
     for (int i = 0; i < POWER_KEYS; i++) {
         snprintf(a, sizeof a, "r%s", run->keys[i]);
@@ -403,8 +392,8 @@ static void power_judge(struct power_run *run) {
         power_fail(run, "tokens", tokens, 1);
     f->register_sent = f->register_answered = registers;
     f->count_sent = f->count_answered = count;
-    f->cause_sent = cause > effect ? cause : effect;
-    f->cause_answered = cause < effect ? cause : effect;
+    f->causal_sent = cause > effect ? cause : effect;
+    f->causal_answered = cause < effect ? cause : effect;
     f->has_token = tokens == 1;
     f->has_digits = power_find(run, "digits") != NULL;
 }
@@ -443,9 +432,9 @@ static struct power_digest power_digest(const struct power_run *run) {
     return d;
 }
 
-/* ---- lives ---- */
+/* ---- crash cycles ---- */
 
-/* Clients work, or, in peace, only get what they have asked for. */
+/* Runs the clients and the server. Without may_ask, clients only finish their pending requests. */
 static void power_work(struct power_run *run, uint64_t steps, bool may_ask) {
     for (uint64_t i = 0; i < steps; i++) {
         if (run->is_mixed && rng_below(&run->rng, 200) == 0)
@@ -458,7 +447,7 @@ static void power_work(struct power_run *run, uint64_t steps, bool may_ask) {
         }
         struct io *io = io_sim_step(run->sim);
         if (io)
-            power_turn(run, io);
+            power_step_shard(run, io);
     }
 }
 
@@ -469,11 +458,11 @@ static bool power_is_quiet(const struct power_run *run) {
     return true;
 }
 
-/* Until all is answered and three seconds have passed. */
-static void power_rest(struct power_run *run) {
+/* Drains all requests, then idles for three seconds. */
+static void power_quiesce(struct power_run *run) {
     for (int i = 0; !power_is_quiet(run); i++) {
         if (i == 4000) {
-            power_fail(run, "clients wait for ever", 0, 0);
+            power_fail(run, "clients hang", 0, 0);
             return;
         }
         power_work(run, 50, false);
@@ -496,37 +485,37 @@ static bool power_one(uint64_t seed) {
     for (unsigned i = 0; i < POWER_KEYS; i++)
         snprintf(run.keys[i], sizeof run.keys[i], "k%u", i * 7);
     unsigned shards = power_choose_shards(&run);
-    for (int life = 0; life < POWER_LIVES && !run.has_failed; life++) {
+    for (int generation = 0; generation < POWER_CYCLES && !run.has_failed; generation++) {
         if (rng_below(&run.rng, 4) == 0)
             shards = power_choose_shards(&run);
         if (!power_start(&run, shards))
             break;
-        power_judge(&run);
+        power_check(&run);
         power_connect(&run);
         power_work(&run, rng_below(&run.rng, POWER_STEPS_MAX), true);
-        bool is_peaceful = rng_below(&run.rng, 2) == 0;
-        if (is_peaceful)
-            power_rest(&run);
+        bool is_quiesced = rng_below(&run.rng, 2) == 0;
+        if (is_quiesced)
+            power_quiesce(&run);
         struct power_digest before = power_digest(&run);
-        power_die(&run, rng_below(&run.rng, 3) != 0);
-        if (!is_peaceful || run.has_failed)
+        power_crash(&run, rng_below(&run.rng, 3) != 0);
+        if (!is_quiesced || run.has_failed)
             continue;
         if (!power_start(&run, shards))
             break;
         struct power_digest after = power_digest(&run);
         if (after.keys != before.keys || after.sum != before.sum)
-            power_fail(&run, "other data after the start: keys", (int64_t)after.keys, (int64_t)before.keys);
+            power_fail(&run, "other data after recovery: keys", (int64_t)after.keys, (int64_t)before.keys);
         for (int i = 0; i < ROLES; i++)
             run.clients[i] = (struct power_client){.fd = -1};
-        power_die(&run, true);
+        power_crash(&run, true);
     }
     if (run.has_failed)
-        return false; /* it died in the middle: its world is not in order */
+        return false; /* a failed run cannot be freed cleanly */
     io_sim_free(run.sim);
     return true;
 }
 
-/* A process that dies in the middle of a turn frees nothing; what it leaves is no leak. */
+/* Simulated crashes leak by design. */
 const char *__asan_default_options(void);
 const char *__asan_default_options(void) {
     return "detect_leaks=0";

@@ -20,7 +20,7 @@ struct run {
     atomic_bool is_notified[SHARDS];
     atomic_uint next_shard;
     atomic_bool is_broken;
-    bool has_liar;
+    bool reports_early;
 };
 
 static void make_groups(struct run *run) {
@@ -68,7 +68,7 @@ static void *run_shard(void *ctx) {
         }
         while (appended == before && !atomic_exchange(&run->is_notified[self], false))
             stress_pause();
-        atomic_store_explicit(&run->stored[self], run->has_liar && self == 0 ? before : appended,
+        atomic_store_explicit(&run->stored[self], run->reports_early && self == 0 ? before : appended,
                               memory_order_relaxed);
         for (uint64_t limit = commit_queue_limit(&queue, appended, &notify); acked < limit; acked++)
             check_acknowledged(run, self, acked);
@@ -79,10 +79,10 @@ static void *run_shard(void *ctx) {
     return NULL;
 }
 
-static bool groups_hold(unsigned has_liar) {
+static bool groups_hold(unsigned reports_early) {
     struct run *run = mem_zalloc(sizeof *run);
     struct stress_threads threads = {0};
-    run->has_liar = has_liar;
+    run->reports_early = reports_early;
     make_groups(run);
     for (unsigned i = 0; i < SHARDS; i++)
         stress_start(&threads, run_shard, run);

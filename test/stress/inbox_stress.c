@@ -1,8 +1,7 @@
-/* inbox_stress.c: many producers and one consumer on one inbox, with real threads: nothing is lost, what a producer
- * pushes arrives in its order, and what it wrote before the push is seen.
+/* inbox_stress.c: several producers and one consumer on an inbox. Checks that no message is lost, each producer's
+ * order is preserved, and writes before a push are visible.
  *
- * The same with the rule broken that only one thread takes at a time, as two holders of a baton would break it: the
- * order must come apart, else the test could not fail. */
+ * Negative control: two concurrent consumers must break the order. */
 #include "core/base/mem.h"
 #include "shards/runtime/inbox.h"
 #include "test/stress/stress.h"

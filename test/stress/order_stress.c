@@ -1,14 +1,13 @@
-/* order_stress.c: inboxes, order locks and batons together, with real threads. Owners run their inboxes and fall
- * asleep; senders push to one inbox or, under the order locks, to several, and visit who sleeps
- * (shards/runtime/order_lock.h, baton.h).
+/* order_stress.c: inboxes, order locks and batons with real threads.
  *
- *   nothing is lost      when all senders have ended, every message was run
- *   one holder           never two threads act for one shard
- *   order                two flushes that share two inboxes stand in the same order in both, and what a sender pushes
- *                        to an inbox is run in its order
- *   all at once          who has seen a flush to all inboxes at work in one of them finds it in the others
+ * Owners drain their inboxes and sleep. Senders push to one inbox, or to several under the order locks, and run
+ * sleeping shards themselves. Checks:
+ *   - Every message runs.
+ *   - Only one thread runs a shard at a time.
+ *   - Each sender's order is preserved, and two flushes have the same order in all inboxes that they share.
+ *   - A flush observed on one shard is already visible on its other shards.
  *
- * Each rule left out must be noticed. */
+ * Negative controls disable one rule at a time. */
 #include "core/base/mem.h"
 #include "core/base/rng.h"
 #include "shards/runtime/baton.h"
@@ -20,14 +19,14 @@
 
 enum { SHARDS = 3, SENDERS = 3, FLUSHES = STRESS_IS_TSAN ? 30000 : 150000, FLUSHES_BROKEN = 300 };
 
-enum order_rule { RULE_NONE, RULE_LOCK, RULE_LOOK, RULE_SECOND_LOOK, RULE_CAS };
+enum order_rule { RULE_NONE, RULE_LOCK, RULE_WAIT, RULE_RECHECK, RULE_CAS };
 
 struct order_message {
     struct message message;
     unsigned sender;
-    unsigned number; /* of the sender's flush */
+    unsigned number; /* the sender's flush number */
     unsigned destinations;
-    unsigned needed[SENDERS]; /* flushes to all that the sender had seen at work somewhere */
+    unsigned needed[SENDERS]; /* latest broadcast from each sender that this one had observed */
 };
 
 struct order_shard {
@@ -35,21 +34,21 @@ struct order_shard {
     struct baton baton;
     struct inbox *inbox;
     sem_t wake;
-    unsigned entered; /* by holders of the baton, so plain */
+    unsigned entered; /* non-atomic, so that TSan checks the baton */
     atomic_uint inside;
     unsigned last[SENDERS];
-    atomic_uint full[SENDERS];  /* the last flush to all that was run here */
-    struct order_message **log; /* what was run */
+    atomic_uint full[SENDERS];  /* latest broadcast run here */
+    struct order_message **log; /* messages in execution order */
     unsigned log_count;
 };
 
 struct order_run {
     enum order_rule broken;
-    unsigned flushes; /* of each sender */
+    unsigned flushes; /* per sender */
     struct order_shard shards[SHARDS];
     atomic_uint sent;
-    atomic_bool is_over;
-    atomic_bool is_wrong;
+    atomic_bool is_done;
+    atomic_bool has_failed;
 };
 
 struct order_actor {
@@ -57,29 +56,29 @@ struct order_actor {
     unsigned index;
 };
 
-static void order_blame(struct order_run *run, const char *what) {
-    if (!atomic_exchange(&run->is_wrong, true) && run->broken == RULE_NONE)
+static void order_fail(struct order_run *run, const char *what) {
+    if (!atomic_exchange(&run->has_failed, true) && run->broken == RULE_NONE)
         printf("%s\n", what);
 }
 
 static void order_run_one(struct order_run *run, struct order_shard *s, struct order_message *m) {
     if (m->number <= s->last[m->sender])
-        order_blame(run, "a sender's messages have changed places");
+        order_fail(run, "a sender's messages were reordered");
     s->last[m->sender] = m->number;
     if (m->destinations == SHARDS)
         atomic_store_explicit(&s->full[m->sender], m->number, memory_order_release);
     for (unsigned i = 0; i < SENDERS; i++)
         if (m->needed[i] > s->last[i])
-            order_blame(run, "a flush was seen in one inbox before it was in another");
+            order_fail(run, "a flush was seen in one inbox before it was in another");
     s->log[s->log_count++] = m;
 }
 
-/* Baton in hand. */
-static void order_act(struct order_run *run, struct order_shard *s) {
+/* Drains the inbox; the caller holds the baton. */
+static void order_drain(struct order_run *run, struct order_shard *s) {
     if (atomic_fetch_add(&s->inside, 1) != 0)
-        order_blame(run, "two holders of a baton");
+        order_fail(run, "two holders of a baton");
     s->entered++;
-    if (run->broken != RULE_LOOK)
+    if (run->broken != RULE_WAIT)
         order_lock_wait(&s->order);
     for (struct message *message = inbox_take(s->inbox), *next; message; message = next) {
         next = message->next;
@@ -88,26 +87,26 @@ static void order_act(struct order_run *run, struct order_shard *s) {
     atomic_fetch_sub(&s->inside, 1);
 }
 
-static void order_put_down(struct order_run *run, struct order_shard *s) {
-    if (run->broken == RULE_SECOND_LOOK)
-        stress_pause(); /* somebody may push */
+static void order_release_baton(struct order_run *run, struct order_shard *s) {
+    if (run->broken == RULE_RECHECK)
+        stress_pause(); /* widen the race window */
     baton_put_down(&s->baton);
 }
 
-static void *order_own(void *ctx) {
+static void *order_owner_main(void *ctx) {
     const struct order_actor *actor = ctx;
     struct order_run *run = actor->run;
     struct order_shard *s = &run->shards[actor->index];
-    while (!atomic_load(&run->is_over)) {
-        order_act(run, s);
-        order_put_down(run, s);
-        if (run->broken != RULE_SECOND_LOOK && !inbox_is_empty(s->inbox) &&
+    while (!atomic_load(&run->is_done)) {
+        order_drain(run, s);
+        order_release_baton(run, s);
+        if (run->broken != RULE_RECHECK && !inbox_is_empty(s->inbox) &&
             baton_try_take(&s->baton, BATON_OWNER))
             continue;
         sem_wait(&s->wake);
         baton_take_back(&s->baton);
     }
-    order_act(run, s);
+    order_drain(run, s);
     return NULL;
 }
 
@@ -125,9 +124,9 @@ static void order_visit(struct order_run *run, struct order_shard *s) {
     while (baton_is_free(&s->baton)) {
         if (!order_take_for_visit(run, s))
             return;
-        order_act(run, s);
-        order_put_down(run, s);
-        if (run->broken == RULE_SECOND_LOOK || inbox_is_empty(s->inbox))
+        order_drain(run, s);
+        order_release_baton(run, s);
+        if (run->broken == RULE_RECHECK || inbox_is_empty(s->inbox))
             return;
     }
 }
@@ -147,10 +146,10 @@ static void order_flush(struct order_run *run, struct rng *rng, struct order_mes
     for (unsigned i = 0; i < SHARDS; i++) {
         if (!(set >> i & 1))
             continue;
-        if (m->destinations == 1 && run->broken != RULE_LOOK)
+        if (m->destinations == 1 && run->broken != RULE_WAIT)
             order_lock_wait(&run->shards[i].order);
         order_push(run, &run->shards[i], m);
-        if ((run->broken == RULE_LOCK || run->broken == RULE_LOOK) && rng_below(rng, 8) == 0)
+        if ((run->broken == RULE_LOCK || run->broken == RULE_WAIT) && rng_below(rng, 8) == 0)
             stress_pause();
     }
     for (unsigned i = 0; i < SHARDS && is_locked; i++)
@@ -182,7 +181,7 @@ static void *order_send(void *ctx) {
     return NULL;
 }
 
-/* Flushes that stand in both logs, in the order of the first: their places in the second must rise. */
+/* True if the flushes common to both shards ran in the same order. */
 static bool order_is_same(const struct order_shard *a, const struct order_shard *b, unsigned flushes) {
     unsigned *place = mem_zalloc((size_t)SENDERS * (flushes + 1) * sizeof *place);
     unsigned last = 0;
@@ -200,19 +199,19 @@ static bool order_is_same(const struct order_shard *a, const struct order_shard 
     return ok;
 }
 
-static void order_judge(struct order_run *run) {
+static void order_check(struct order_run *run) {
     unsigned ran = 0;
     for (unsigned i = 0; i < SHARDS; i++) {
         ran += run->shards[i].log_count;
         for (unsigned k = i + 1; k < SHARDS; k++)
             if (!order_is_same(&run->shards[i], &run->shards[k], run->flushes))
-                order_blame(run, "two inboxes have two flushes in different orders");
+                order_fail(run, "two inboxes have two flushes in different orders");
     }
     if (ran != atomic_load(&run->sent))
-        order_blame(run, "messages are lost");
+        order_fail(run, "messages are lost");
 }
 
-/* All senders have ended: whoever still acts comes to an end, and then no inbox may hold anything. */
+/* After the senders finish, waits until all shards sleep and checks that the inboxes are empty. */
 static void order_wait_asleep(struct order_run *run) {
     for (unsigned i = 0; i < SHARDS; i++) {
         struct order_shard *s = &run->shards[i];
@@ -224,7 +223,7 @@ static void order_wait_asleep(struct order_run *run) {
     }
     for (unsigned i = 0; i < SHARDS; i++)
         if (!inbox_is_empty(run->shards[i].inbox) && atomic_load(&run->shards[i].baton.state) == BATON_FREE)
-            order_blame(run, "all sleep, and an inbox holds a message");
+            order_fail(run, "all sleep, and an inbox holds a message");
 }
 
 static bool order_holds(unsigned broken) {
@@ -240,7 +239,7 @@ static bool order_holds(unsigned broken) {
         s->log = mem_alloc((size_t)SENDERS * run->flushes * sizeof *s->log);
         sem_init(&s->wake, 0, 0);
         owners[i] = (struct order_actor){run, i};
-        stress_start(&own, order_own, &owners[i]);
+        stress_start(&own, order_owner_main, &owners[i]);
     }
     for (unsigned i = 0; i < SENDERS; i++) {
         senders[i] = (struct order_actor){run, i};
@@ -248,12 +247,12 @@ static bool order_holds(unsigned broken) {
     }
     stress_join(&send);
     order_wait_asleep(run);
-    atomic_store(&run->is_over, true);
+    atomic_store(&run->is_done, true);
     for (unsigned i = 0; i < SHARDS; i++)
         sem_post(&run->shards[i].wake);
     stress_join(&own);
-    order_judge(run);
-    bool ok = !atomic_load(&run->is_wrong);
+    order_check(run);
+    bool ok = !atomic_load(&run->has_failed);
     for (unsigned i = 0; i < SHARDS; i++) {
         for (unsigned k = 0; k < run->shards[i].log_count; k++)
             mem_free(run->shards[i].log[k]);
@@ -269,8 +268,8 @@ int main(void) {
     struct stress_tally tally = {0};
     stress_expect(&tally, "all rules", order_holds(RULE_NONE), true);
     stress_expect_broken(&tally, "without order locks", order_holds, RULE_LOCK);
-    stress_expect_broken(&tally, "without looking at them", order_holds, RULE_LOOK);
-    stress_expect_broken(&tally, "without a second look at the inbox", order_holds, RULE_SECOND_LOOK);
+    stress_expect_broken(&tally, "without waiting for order locks", order_holds, RULE_WAIT);
+    stress_expect_broken(&tally, "without rechecking the inbox", order_holds, RULE_RECHECK);
     stress_expect_broken(&tally, "without compare-and-swap of the baton", order_holds, RULE_CAS);
     return stress_end(&tally);
 }

@@ -1,8 +1,8 @@
-/* reply_stress.c: replies and news of durability that reach a coordinator from several threads: replies leave in the
- * order of the requests, and none before everything it stands on is on the disks.
+/* reply_stress.c: several threads send replies and durability notifications to a coordinator. Replies must be
+ * released in request order, and only after all their AOF records are durable.
  *
- * Owners answer some requests late and out of order, as commands do that wait for a key; some requests have two owners.
- * An owner that tells of a durability that it has not is noticed. */
+ * Owners delay and reorder some replies; some requests have two owners. Negative control: an owner reports
+ * durability too early. */
 #include "core/base/mem.h"
 #include "core/base/rng.h"
 #include "net/conn.h"
@@ -16,8 +16,8 @@ enum { OWNERS = 3, REQUESTS = STRESS_IS_TSAN ? 100000 : 1000000, OUTSTANDING = 5
 
 struct reply_run;
 
-/* A request that travels to its owners one after the other and comes back; or, with `durable`, news of an owner. */
-struct background_io {
+/* A request that visits its owners and returns or, if `durable` is set, a durability notification. */
+struct test_message {
     struct message message;
     unsigned number;
     uint64_t slot;
@@ -37,19 +37,19 @@ struct reply_owner {
 };
 
 struct reply_run {
-    bool is_lying;
+    bool reports_early;
     struct inbox *home;
     struct reply_owner owners[OWNERS];
-    atomic_bool is_over;
-    bool is_wrong;
-    /* the coordinator's */
+    atomic_bool is_done;
+    bool has_failed;
+    /* coordinator thread only */
     struct shard *shard;
     struct conn *conn;
-    struct reply_source stands_on[OUTSTANDING][2]; /* by number */
-    unsigned left;                                 /* replies that have left */
+    struct reply_source depends_on[OUTSTANDING][2]; /* indexed by request number % OUTSTANDING */
+    unsigned released;                              /* replies released */
 };
 
-static void reply_answer(struct reply_owner *o, struct rng *rng, struct background_io *e) {
+static void reply_answer(struct reply_owner *o, struct rng *rng, struct test_message *e) {
     bool has_written = rng_below(rng, 3) != 0;
     o->written += has_written;
     e->sources[e->done++] = (struct reply_source){o->index, has_written ? o->written : 0};
@@ -59,29 +59,29 @@ static void reply_answer(struct reply_owner *o, struct rng *rng, struct backgrou
 }
 
 static void reply_sync(struct reply_owner *o) {
-    struct background_io *news = mem_zalloc(sizeof *news);
+    struct test_message *notification = mem_zalloc(sizeof *notification);
     uint64_t durable = o->written;
-    if (!o->run->is_lying)
+    if (!o->run->reports_early)
         atomic_store(&o->durable, durable);
-    *news = (struct background_io){.durable = durable, .from = o->index};
-    inbox_push(o->run->home, &news->message);
+    *notification = (struct test_message){.durable = durable, .from = o->index};
+    inbox_push(o->run->home, &notification->message);
     stress_pause();
     atomic_store(&o->durable, durable);
 }
 
-static void *reply_own(void *ctx) {
+static void *reply_owner_main(void *ctx) {
     struct reply_owner *o = ctx;
-    struct background_io *held[HELD];
+    struct test_message *held[HELD];
     unsigned held_count = 0;
     struct rng rng;
     rng_init(&rng, o->index + 7);
-    while (!atomic_load(&o->run->is_over)) {
+    while (!atomic_load(&o->run->is_done)) {
         struct message *message = inbox_take(o->inbox);
         if (!message && held_count)
             reply_answer(o, &rng, held[--held_count]);
         for (struct message *next; message; message = next) {
             next = message->next;
-            struct background_io *e = (struct background_io *)(void *)message;
+            struct test_message *e = (struct test_message *)(void *)message;
             if (held_count < HELD && rng_below(&rng, 10) == 0)
                 held[held_count++] = e;
             else
@@ -97,44 +97,44 @@ static void *reply_own(void *ctx) {
     return NULL;
 }
 
-/* What has reached the output: the next numbers, each standing on what is durable. */
-static void reply_judge(struct reply_run *run) {
+/* Checks that the released replies are in order and durable. */
+static void reply_check(struct reply_run *run) {
     struct buf *out = &run->conn->out;
     size_t at = 0;
     while (at < out->len) {
         unsigned number;
         memcpy(&number, out->ptr + at, sizeof number);
         at += sizeof number;
-        run->is_wrong |= number != run->left;
+        run->has_failed |= number != run->released;
         for (unsigned i = 0; i < 2; i++) {
-            struct reply_source on = run->stands_on[run->left % OUTSTANDING][i];
-            run->is_wrong |= on.ticket > atomic_load(&run->owners[on.from].durable);
+            struct reply_source on = run->depends_on[run->released % OUTSTANDING][i];
+            run->has_failed |= on.ticket > atomic_load(&run->owners[on.from].durable);
         }
-        run->left++;
+        run->released++;
     }
     buf_clear(out, SIZE_MAX);
 }
 
-static void reply_come_home(struct reply_run *run, struct background_io *e) {
+static void reply_receive(struct reply_run *run, struct test_message *e) {
     if (e->durable) {
         pending_replies_commit(run->shard, e->from, e->durable, false);
     } else {
-        memset(run->stands_on[e->number % OUTSTANDING], 0, sizeof run->stands_on[0]);
-        memcpy(run->stands_on[e->number % OUTSTANDING], e->sources, e->owner_count * sizeof e->sources[0]);
+        memset(run->depends_on[e->number % OUTSTANDING], 0, sizeof run->depends_on[0]);
+        memcpy(run->depends_on[e->number % OUTSTANDING], e->sources, e->owner_count * sizeof e->sources[0]);
         reply_deliver_merged(run->shard, run->conn, e->slot, bytes_of(&e->number, sizeof e->number),
                              e->sources, e->owner_count);
     }
     mem_free(e);
-    reply_judge(run);
+    reply_check(run);
 }
 
 static void reply_coordinate(struct reply_run *run) {
     struct rng rng;
     rng_init(&rng, 3);
-    for (unsigned sent = 0; run->left < REQUESTS;) {
-        while (sent < REQUESTS && sent - run->left < OUTSTANDING) {
-            struct background_io *e = mem_zalloc(sizeof *e);
-            *e = (struct background_io){.number = sent++, .owner_count = 1 + (rng_below(&rng, 4) == 0)};
+    for (unsigned sent = 0; run->released < REQUESTS;) {
+        while (sent < REQUESTS && sent - run->released < OUTSTANDING) {
+            struct test_message *e = mem_zalloc(sizeof *e);
+            *e = (struct test_message){.number = sent++, .owner_count = 1 + (rng_below(&rng, 4) == 0)};
             run->conn->in_flight++;
             e->slot = reply_order_open(&run->conn->order, false);
             inbox_push(run->owners[rng_below(&rng, OWNERS)].inbox, &e->message);
@@ -144,16 +144,16 @@ static void reply_coordinate(struct reply_run *run) {
             stress_pause();
         for (struct message *next; message; message = next) {
             next = message->next;
-            reply_come_home(run, (struct background_io *)(void *)message);
+            reply_receive(run, (struct test_message *)(void *)message);
         }
     }
 }
 
-static bool reply_holds(unsigned is_lying) {
+static bool reply_holds(unsigned reports_early) {
     struct reply_run *run = mem_zalloc(sizeof *run);
     struct conn_host host = {0};
     struct stress_threads threads = {0};
-    run->is_lying = is_lying;
+    run->reports_early = reports_early;
     run->home = inbox_new();
     run->shard = mem_zalloc_aligned(sizeof *run->shard, CACHE_LINE_BYTES);
     struct pending_replies pending = {0};
@@ -166,15 +166,15 @@ static bool reply_holds(unsigned is_lying) {
     reply_order_init(&run->conn->order);
     for (unsigned i = 0; i < OWNERS; i++) {
         run->owners[i] = (struct reply_owner){.run = run, .index = i, .inbox = inbox_new()};
-        stress_start(&threads, reply_own, &run->owners[i]);
+        stress_start(&threads, reply_owner_main, &run->owners[i]);
     }
     reply_coordinate(run);
-    atomic_store(&run->is_over, true);
+    atomic_store(&run->is_done, true);
     stress_join(&threads);
-    bool ok = !run->is_wrong;
+    bool ok = !run->has_failed;
     for (struct message *message = inbox_take(run->home), *next; message; message = next) {
         next = message->next;
-        mem_free(message); /* news that nobody waits for */
+        mem_free(message); /* leftover notifications */
     }
     for (unsigned i = 0; i < OWNERS; i++)
         inbox_free(run->owners[i].inbox);
@@ -191,6 +191,6 @@ static bool reply_holds(unsigned is_lying) {
 int main(void) {
     struct stress_tally tally = {0};
     stress_expect(&tally, "replies in order and durable", reply_holds(0), true);
-    stress_expect_broken(&tally, "an owner that tells too much", reply_holds, 1);
+    stress_expect_broken(&tally, "durability reported early", reply_holds, 1);
     return stress_end(&tally);
 }

@@ -1,27 +1,25 @@
-/* server_stress.c: the whole server in this process, with its real threads, under clients that do everything at once:
- * for ThreadSanitizer above all. Commands of all scopes, settings that change, connections that come and go, marks of
- * the log; then the server stops under load, starts again with another number of shards, and what one MSET wrote must
- * be whole. */
+/* server_stress.c: a multi-threaded server with AOF under mixed commands, CONFIG SET and reconnects, mainly for
+ * TSan. The server stops under load and restarts with another shard count; MSET must remain atomic. */
 #include "core/base/buf.h"
 #include "core/base/mem.h"
 #include "core/base/rng.h"
 #include "core/resp/resp_read.h"
-#include "test/stress/hosted.h"
+#include "test/stress/embedded.h"
 
 #include <string.h>
 #include <time.h>
 
-enum { CLIENTS = 6, LIFE_MS = STRESS_IS_TSAN ? 1500 : 1000, PIPELINE_MAX = 40 };
+enum { CLIENTS = 6, RUN_MS = STRESS_IS_TSAN ? 1500 : 1000, PIPELINE_MAX = 40 };
 
-struct life {
-    struct hosted hosted;
-    atomic_bool is_over;
-    atomic_bool is_wrong;
+struct run {
+    struct embedded embedded;
+    atomic_bool is_done;
+    atomic_bool has_failed;
     atomic_uint commands;
 };
 
-struct guest {
-    struct life *life;
+struct client {
+    struct run *run;
     struct rng rng;
     unsigned index;
     int fd;
@@ -30,22 +28,22 @@ struct guest {
     struct buf out, in;
 };
 
-static void guest_say(struct guest *g, const char *format, ...) {
+static void client_command(struct client *c, const char *format, ...) {
     char text[512];
     va_list args;
     va_start(args, format);
     vsnprintf(text, sizeof text, format, args);
     va_end(args);
-    buf_put(&g->out, text, strlen(text));
-    buf_put(&g->out, "\r\n", 2);
-    g->due++;
+    buf_put(&c->out, text, strlen(text));
+    buf_put(&c->out, "\r\n", 2);
+    c->due++;
 }
 
-static unsigned guest_pick(struct guest *g, unsigned bound) {
-    return (unsigned)rng_below(&g->rng, bound);
+static unsigned client_pick(struct client *c, unsigned bound) {
+    return (unsigned)rng_below(&c->rng, bound);
 }
 
-static void guest_ask_rarely(struct guest *g) {
+static void client_admin_command(struct client *c) {
     static const char *const commands[] = {
         "INFO",
         "CLIENT LIST",
@@ -65,50 +63,50 @@ static void guest_ask_rarely(struct guest *g) {
         "CONFIG SET appendfsync always",
         "CONFIG SET appendfsync everysec",
     };
-    const char *command = commands[guest_pick(g, COUNT_OF(commands))];
+    const char *command = commands[client_pick(c, COUNT_OF(commands))];
     if (strcmp(command, "FLUSHDB") == 0) {
-        guest_say(g, "SELECT 2");
-        guest_say(g, "FLUSHDB");
-        guest_say(g, "SELECT 0");
+        client_command(c, "SELECT 2");
+        client_command(c, "FLUSHDB");
+        client_command(c, "SELECT 0");
     } else {
-        guest_say(g, "%s", command);
+        client_command(c, "%s", command);
     }
 }
 
-static void guest_ask(struct guest *g) {
-    unsigned a = guest_pick(g, 30), b = guest_pick(g, 30), n = guest_pick(g, 100000);
-    switch (guest_pick(g, 12)) {
-    case 0: guest_say(g, "GET k%u", a); return;
-    case 1: guest_say(g, "SET k%u %u", a, n); return;
-    case 2: guest_say(g, "SET k%u %u PX %u", a, n, 1 + n % 20); return;
-    case 3: guest_say(g, "RENAME k%u k%u", a, b); return;
-    case 4: guest_say(g, "COPY k%u k%u REPLACE", a, b); return;
-    case 5: guest_say(g, "MSETNX k%u 1 k%u 2 k%u 3", a, b, n % 30); return;
-    case 6: guest_say(g, "DEL k%u k%u", a, b); return;
-    case 7: guest_say(g, "APPEND k%u x", a); return;
-    case 8: guest_say(g, "MGET k%u k%u k%u", a, b, n % 30); return;
-    case 9: guest_say(g, "BITOP OR k%u k%u k%u", a, b, n % 30); return;
-    case 10: guest_say(g, "MSET r1 %u r2 %u r3 %u r4 %u", n, n, n, n); return;
+static void client_random_command(struct client *c) {
+    unsigned a = client_pick(c, 30), b = client_pick(c, 30), n = client_pick(c, 100000);
+    switch (client_pick(c, 12)) {
+    case 0: client_command(c, "GET k%u", a); return;
+    case 1: client_command(c, "SET k%u %u", a, n); return;
+    case 2: client_command(c, "SET k%u %u PX %u", a, n, 1 + n % 20); return;
+    case 3: client_command(c, "RENAME k%u k%u", a, b); return;
+    case 4: client_command(c, "COPY k%u k%u REPLACE", a, b); return;
+    case 5: client_command(c, "MSETNX k%u 1 k%u 2 k%u 3", a, b, n % 30); return;
+    case 6: client_command(c, "DEL k%u k%u", a, b); return;
+    case 7: client_command(c, "APPEND k%u x", a); return;
+    case 8: client_command(c, "MGET k%u k%u k%u", a, b, n % 30); return;
+    case 9: client_command(c, "BITOP OR k%u k%u k%u", a, b, n % 30); return;
+    case 10: client_command(c, "MSET r1 %u r2 %u r3 %u r4 %u", n, n, n, n); return;
     default:
-        if (guest_pick(g, 10) == 0)
-            guest_ask_rarely(g);
+        if (client_pick(c, 10) == 0)
+            client_admin_command(c);
         else
-            guest_say(g, "PING");
+            client_command(c, "PING");
     }
 }
 
-static bool guest_connect(struct guest *g) {
-    g->fd = hosted_connect(&g->life->hosted);
-    return g->fd >= 0;
+static bool client_connect(struct client *c) {
+    c->fd = embedded_connect(&c->run->embedded);
+    return c->fd >= 0;
 }
 
-static bool guest_hears_loading(struct bytes reply) {
+static bool is_loading_error(struct bytes reply) {
     return reply.len > 8 && memcmp(reply.ptr, "-LOADING", 8) == 0;
 }
 
-/* The registers, one MGET's reply: all the same? */
-static bool guest_is_whole(struct bytes reply) {
-    if (guest_hears_loading(reply))
+/* True if all values in the MGET reply are equal. */
+static bool are_values_equal(struct bytes reply) {
+    if (is_loading_error(reply))
         return true;
     const char *first = memchr(reply.ptr, '\n', reply.len);
     if (!first)
@@ -124,102 +122,102 @@ static bool guest_is_whole(struct bytes reply) {
 }
 
 /* Sends the operation and reads all its replies. False: the connection has ended. */
-static bool guest_exchange(struct guest *g) {
+static bool client_exchange(struct client *c) {
     size_t sent = 0, at = 0;
-    buf_clear(&g->in, SIZE_MAX);
-    while (g->due) {
-        if (sent < g->out.len) {
-            ssize_t n = send(g->fd, g->out.ptr + sent, g->out.len - sent, MSG_NOSIGNAL);
+    buf_clear(&c->in, SIZE_MAX);
+    while (c->due) {
+        if (sent < c->out.len) {
+            ssize_t n = send(c->fd, c->out.ptr + sent, c->out.len - sent, MSG_NOSIGNAL);
             if (n <= 0)
                 return false;
             sent += (size_t)n;
         }
-        ssize_t n = recv(g->fd, buf_room(&g->in, 65536), 65536, 0);
+        ssize_t n = recv(c->fd, buf_room(&c->in, 65536), 65536, 0);
         if (n <= 0)
             return false;
-        buf_commit(&g->in, (size_t)n);
-        for (size_t len; g->due && (len = resp_reply_skip(bytes_of(g->in.ptr + at, g->in.len - at))) != 0;
-             g->due--) {
+        buf_commit(&c->in, (size_t)n);
+        for (size_t len; c->due && (len = resp_reply_skip(bytes_of(c->in.ptr + at, c->in.len - at))) != 0;
+             c->due--) {
             must(len != RESP_REPLY_BROKEN);
-            if (g->is_checking && !guest_is_whole(bytes_of(g->in.ptr + at, len)))
-                atomic_store(&g->life->is_wrong, true);
+            if (c->is_checking && !are_values_equal(bytes_of(c->in.ptr + at, len)))
+                atomic_store(&c->run->has_failed, true);
             at += len;
-            atomic_fetch_add_explicit(&g->life->commands, 1, memory_order_relaxed);
+            atomic_fetch_add_explicit(&c->run->commands, 1, memory_order_relaxed);
         }
     }
     return true;
 }
 
-static void *guest_live(void *ctx) {
-    struct guest *g = ctx;
-    rng_init(&g->rng, g->index + 1);
-    g->fd = -1;
-    while (!atomic_load(&g->life->is_over)) {
-        if (g->fd < 0 && !guest_connect(g)) {
+static void *client_main(void *ctx) {
+    struct client *c = ctx;
+    rng_init(&c->rng, c->index + 1);
+    c->fd = -1;
+    while (!atomic_load(&c->run->is_done)) {
+        if (c->fd < 0 && !client_connect(c)) {
             stress_pause();
             continue;
         }
-        buf_clear(&g->out, SIZE_MAX);
-        g->due = 0;
-        g->is_checking = guest_pick(g, 4) == 0;
-        if (g->is_checking)
-            guest_say(g, "MGET r1 r2 r3 r4");
-        for (unsigned i = guest_pick(g, PIPELINE_MAX) + 1; i > 0 && !g->is_checking; i--)
-            guest_ask(g);
-        bool leaves = guest_pick(g, 50) == 0;
+        buf_clear(&c->out, SIZE_MAX);
+        c->due = 0;
+        c->is_checking = client_pick(c, 4) == 0;
+        if (c->is_checking)
+            client_command(c, "MGET r1 r2 r3 r4");
+        for (unsigned i = client_pick(c, PIPELINE_MAX) + 1; i > 0 && !c->is_checking; i--)
+            client_random_command(c);
+        bool leaves = client_pick(c, 50) == 0;
         if (leaves)
-            (void)!send(g->fd, g->out.ptr, g->out.len, MSG_NOSIGNAL);
-        if (leaves || !guest_exchange(g)) {
-            close(g->fd);
-            g->fd = -1;
+            (void)!send(c->fd, c->out.ptr, c->out.len, MSG_NOSIGNAL);
+        if (leaves || !client_exchange(c)) {
+            close(c->fd);
+            c->fd = -1;
         }
     }
-    if (g->fd >= 0)
-        close(g->fd);
-    buf_deinit(&g->in);
-    buf_deinit(&g->out);
+    if (c->fd >= 0)
+        close(c->fd);
+    buf_deinit(&c->in);
+    buf_deinit(&c->out);
     return NULL;
 }
 
-/* One life under load, one more to look at what is left. */
-static bool life_holds(const char *socket, const char *backend, const char *shards, const char *then) {
-    struct life life = {.hosted = {.socket = socket, .backend = backend}};
-    struct guest guests[CLIENTS];
+/* Runs under load, then restarts and checks the recovered data. */
+static bool run_and_restart(const char *socket, const char *backend, const char *shards, const char *then) {
+    struct run run = {.embedded = {.socket = socket, .backend = backend}};
+    struct client clients[CLIENTS];
     struct stress_threads threads = {0};
-    hosted_start(&life.hosted, shards, "yes");
+    embedded_start(&run.embedded, shards, "yes");
     for (unsigned i = 0; i < CLIENTS; i++) {
-        guests[i] = (struct guest){.life = &life, .index = i};
-        stress_start(&threads, guest_live, &guests[i]);
+        clients[i] = (struct client){.run = &run, .index = i};
+        stress_start(&threads, client_main, &clients[i]);
     }
-    nanosleep(&(struct timespec){LIFE_MS / 1000, LIFE_MS % 1000 * 1000000}, NULL);
-    hosted_stop(&life.hosted); /* under load */
-    atomic_store(&life.is_over, true);
+    nanosleep(&(struct timespec){RUN_MS / 1000, RUN_MS % 1000 * 1000000}, NULL);
+    embedded_stop(&run.embedded); /* under load */
+    atomic_store(&run.is_done, true);
     stress_join(&threads);
-    printf("%u commands; ", atomic_load(&life.commands));
-    hosted_start(&life.hosted, then, "yes");
-    struct guest g = {.life = &life, .is_checking = true};
-    while (!guest_connect(&g))
+    printf("%u commands; ", atomic_load(&run.commands));
+    embedded_start(&run.embedded, then, "yes");
+    struct client c = {.run = &run, .is_checking = true};
+    while (!client_connect(&c))
         stress_pause();
     bool ok;
     do {
-        buf_clear(&g.out, SIZE_MAX);
-        guest_say(&g, "MGET r1 r2 r3 r4");
-        ok = guest_exchange(&g);
-    } while (ok && guest_hears_loading(buf_bytes(&g.in)));
-    close(g.fd);
-    hosted_stop(&life.hosted);
-    buf_deinit(&g.in);
-    buf_deinit(&g.out);
-    return ok && !atomic_load(&life.is_wrong);
+        buf_clear(&c.out, SIZE_MAX);
+        client_command(&c, "MGET r1 r2 r3 r4");
+        ok = client_exchange(&c);
+    } while (ok && is_loading_error(buf_bytes(&c.in)));
+    close(c.fd);
+    embedded_stop(&run.embedded);
+    buf_deinit(&c.in);
+    buf_deinit(&c.out);
+    return ok && !atomic_load(&run.has_failed);
 }
 
 int main(void) {
     struct stress_tally tally = {0};
-    char folder[] = "/tmp/server-stress-XXXXXX";
+    char dir[] = "/tmp/server-stress-XXXXXX";
     char socket[64];
-    hosted_enter(folder, socket, sizeof socket);
-    stress_expect(&tally, "three shards, then two", life_holds(socket, "auto", "3", "2"), true);
-    stress_expect(&tally, "two shards, then four", life_holds(socket, "epoll", "2", "4"), true);
-    hosted_leave(folder);
+    embedded_enter(dir, socket, sizeof socket);
+    stress_expect(&tally, "three shards, then two", run_and_restart(socket, "auto", "3", "2"), true);
+    stress_expect(&tally, "two shards, then four", run_and_restart(socket, "epoll", "2", "4"), true);
+    embedded_leave(dir);
     return stress_end(&tally);
 }

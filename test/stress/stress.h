@@ -1,7 +1,7 @@
-/* stress.h: what stress programs share: threads, and counting.
+/* stress.h: thread and result helpers for stress tests.
  *
- * A program shows that something holds with real threads, and that it sees when a rule is broken. Broken rules are data
- * races, so that half is left out under ThreadSanitizer. */
+ * Negative controls break a rule to show that the test can fail. They contain data races, so they are skipped under
+ * TSan. */
 #pragma once
 
 #include "core/base/attr.h"
@@ -40,7 +40,7 @@ static inline void stress_join(struct stress_threads *t) {
     t->count = 0;
 }
 
-/* In loops that wait for another thread; there may be fewer processors than threads. */
+/* Call in spin loops; there may be fewer CPUs than threads. */
 static inline void stress_pause(void) {
     sched_yield();
 }
@@ -49,14 +49,14 @@ struct stress_tally {
     unsigned passed, failed;
 };
 
-static inline void stress_expect(struct stress_tally *tally, const char *what, bool is, bool wanted) {
-    printf("%s: %s\n", what, is == wanted ? "as it should be" : wanted ? "BROKEN" : "NOT NOTICED");
+static inline void stress_expect(struct stress_tally *tally, const char *what, bool actual, bool wanted) {
+    printf("%s: %s\n", what, actual == wanted ? "ok" : wanted ? "BROKEN" : "NOT DETECTED");
     fflush(stdout);
-    tally->passed += is == wanted;
-    tally->failed += is != wanted;
+    tally->passed += actual == wanted;
+    tally->failed += actual != wanted;
 }
 
-/* `holds(how)` must be false in one of some tries. */
+/* Negative control: `holds(how)` must return false within STRESS_TRIES attempts. */
 static inline void stress_expect_broken(struct stress_tally *tally, const char *what,
                                         bool (*holds)(unsigned how), unsigned how) {
     bool ok = true;

@@ -17,11 +17,11 @@ def build(directory):
     return program
 
 
-def planted_server(bug, directory):
-    """Returns a server binary with one injected bug (planted.h), building it in `directory`/`bug` if necessary."""
+def buggy_server(bug, directory):
+    """Returns a server binary with one injected bug (injected_bugs.h), building it in `directory`/`bug` if necessary."""
     place = directory / str(bug)
     if not (place / "basalt-server").exists():
         subprocess.run(["cmake", "-G", "Ninja", "-S", str(ROOT), "-B", str(place), "-DCMAKE_BUILD_TYPE=Release",
-                        "-DBASALT_TESTS=OFF", "-DBASALT_BENCH=OFF", f"-DBASALT_PLANTED={bug}"], check=True)
+                        "-DBASALT_TESTS=OFF", "-DBASALT_BENCH=OFF", f"-DBASALT_INJECTED_BUG={bug}"], check=True)
         subprocess.run(["cmake", "--build", str(place), "--target", "basalt-server", "--parallel"], check=True)
     return str(place / "basalt-server")

@@ -1,11 +1,11 @@
-/* The line about a connection, and the words for kinds of clients. */
+/* CLIENT LIST formatting and client type names. */
 #include "net/conn_describe.h"
 
 #include <criterion/criterion.h>
 
-Test(conn_describe, kinds_are_known_by_redis_words_in_any_case) {
+Test(conn_describe, client_type_names_are_case_insensitive) {
     static const struct {
-        const char *word;
+        const char *name;
         bool is_known;
         enum config_client_class client_class;
     } rows[] = {
@@ -16,8 +16,8 @@ Test(conn_describe, kinds_are_known_by_redis_words_in_any_case) {
     };
     for (size_t i = 0; i < COUNT_OF(rows); i++) {
         enum config_client_class client_class = CONFIG_CLASS_COUNT;
-        cr_assert_eq(conn_class_from_word(bytes_cstr(rows[i].word), &client_class), rows[i].is_known, "%s",
-                     rows[i].word);
+        cr_assert_eq(conn_class_from_name(bytes_cstr(rows[i].name), &client_class), rows[i].is_known, "%s",
+                     rows[i].name);
         cr_assert_eq(client_class, rows[i].client_class);
     }
 }

@@ -1,4 +1,4 @@
-/* Blocks of output that wait. */
+/* The FIFO of output blocks. */
 #include "net/out_queue.h"
 
 #include <criterion/criterion.h>

@@ -1,4 +1,4 @@
-/* Replies leave in the order of requests: random slots, fills and promises against a plain list. */
+/* Reply ordering: random opens, fills and commits, compared with an array model. */
 #include "net/reply_order.h"
 
 #include "core/base/rng.h"
@@ -13,22 +13,22 @@ enum { MODEL_SLOTS = 4000, MODEL_OPEN_MAX = 300 };
 struct model_slot {
     bool is_filled;
     bool is_muted;
-    uint32_t promises;
+    uint32_t commits;
 };
 
 static struct model_slot model[MODEL_SLOTS];
 
-static struct bytes model_text(uint64_t number, char *room) {
-    int len = snprintf(room, 64, "<%llu>", (unsigned long long)number);
-    return bytes_of(room, number % 7 == 0 ? 0 : (size_t)len);
+static struct bytes model_text(uint64_t number, char *scratch) {
+    int len = snprintf(scratch, 64, "<%llu>", (unsigned long long)number);
+    return bytes_of(scratch, number % 7 == 0 ? 0 : (size_t)len);
 }
 
-/* Appends what may leave and returns the first slot that may not. */
+/* Appends the ready replies and returns the first slot that is not ready. */
 static uint64_t model_release(uint64_t head, uint64_t next, struct buf *out) {
-    char room[64];
-    for (; head < next && model[head].is_filled && model[head].promises == 0; head++)
+    char scratch[64];
+    for (; head < next && model[head].is_filled && model[head].commits == 0; head++)
         if (!model[head].is_muted)
-            buf_put_bytes(out, model_text(head, room));
+            buf_put_bytes(out, model_text(head, scratch));
     return head;
 }
 
@@ -37,7 +37,7 @@ static uint64_t seed_of_run(void) {
     return given ? strtoull(given, NULL, 10) : (uint64_t)time(NULL);
 }
 
-Test(reply_order, any_order_of_answers_leaves_in_the_order_of_requests) {
+Test(reply_order, replies_are_released_in_request_order) {
     uint64_t seed = seed_of_run();
     struct reply_order ro;
     struct buf out;
@@ -51,7 +51,7 @@ Test(reply_order, any_order_of_answers_leaves_in_the_order_of_requests) {
     buf_init(&out);
     buf_init(&expected);
     while (head < MODEL_SLOTS) {
-        char room[64];
+        char scratch[64];
         size_t before = out.len;
         if (next < MODEL_SLOTS && next - head < MODEL_OPEN_MAX && rng_below(&rng, 2) == 0) {
             model[next] = (struct model_slot){.is_muted = rng_below(&rng, 10) == 0};
@@ -64,11 +64,11 @@ Test(reply_order, any_order_of_answers_leaves_in_the_order_of_requests) {
             bool grew = false;
             if (!slot->is_filled) {
                 slot->is_filled = true;
-                slot->promises = rng_below(&rng, 4) == 0 ? (uint32_t)rng_below(&rng, 3) : 0;
-                grew = reply_order_fill(&ro, n, model_text(n, room), slot->promises, &out);
-            } else if (slot->promises > 0) {
-                slot->promises--;
-                grew = reply_order_settle(&ro, n, &out);
+                slot->commits = rng_below(&rng, 4) == 0 ? (uint32_t)rng_below(&rng, 3) : 0;
+                grew = reply_order_fill(&ro, n, model_text(n, scratch), slot->commits, &out);
+            } else if (slot->commits > 0) {
+                slot->commits--;
+                grew = reply_order_commit(&ro, n, &out);
             }
             head = model_release(head, next, &expected);
             cr_assert(!grew || out.len > before, "seed %llu", (unsigned long long)seed);
@@ -88,7 +88,7 @@ Test(reply_order, any_order_of_answers_leaves_in_the_order_of_requests) {
     buf_deinit(&expected);
 }
 
-Test(reply_order, a_trimmed_ring_counts_on) {
+Test(reply_order, trimming_preserves_slot_numbers) {
     struct reply_order ro;
     struct buf out;
     reply_order_init(&ro);
@@ -110,7 +110,7 @@ static void expect_out(struct buf *out, const char *text) {
     out->len = 0;
 }
 
-Test(reply_order, pushed_texts_stay_behind_older_replies) {
+Test(reply_order, pushes_follow_earlier_replies) {
     struct reply_order ro;
     struct buf out;
     reply_order_init(&ro);
@@ -136,7 +136,7 @@ Test(reply_order, pushed_texts_stay_behind_older_replies) {
     reply_order_deinit(&ro);
 }
 
-Test(reply_order, pushed_texts_overtake_a_command_that_waits) {
+Test(reply_order, pushes_overtake_a_blocked_command) {
     struct reply_order ro;
     struct buf out;
     reply_order_init(&ro);
@@ -144,7 +144,7 @@ Test(reply_order, pushed_texts_overtake_a_command_that_waits) {
     uint64_t older = reply_order_open(&ro, false);
     uint64_t waits = reply_order_open(&ro, false);
     reply_order_push(&ro, BYTES_LIT("a"), false, &out);
-    cr_expect(!reply_order_let_wait(&ro, waits, &out));
+    cr_expect(!reply_order_mark_blocked(&ro, waits, &out));
     cr_expect_eq(reply_order_outstanding(&ro), 2);
     cr_expect(!reply_order_push(&ro, BYTES_LIT("b"), true, &out));
     expect_out(&out, "");

@@ -1,4 +1,4 @@
-/* hosted.h: a whole server inside a stress program, with its real threads, reached through a UNIX socket. */
+/* embedded.h: runs a real multi-threaded server inside a stress test, on a UNIX socket. */
 #pragma once
 
 #include "shards/runtime/server.h"
@@ -13,21 +13,21 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-struct hosted {
+struct embedded {
     const char *socket;
-    const char *backend; /* ThreadSanitizer cannot follow io_uring: there it is always epoll */
+    const char *backend; /* ignored under TSan, which needs epoll */
     struct config config;
     struct server *server;
     pthread_t thread;
 };
 
-static inline void *hosted_serve(void *ctx) {
-    struct hosted *h = ctx;
+static inline void *embedded_serve(void *ctx) {
+    struct embedded *h = ctx;
     must(server_run(h->server) == 0);
     return NULL;
 }
 
-static inline void hosted_start(struct hosted *h, const char *shards, const char *appendonly) {
+static inline void embedded_start(struct embedded *h, const char *shards, const char *appendonly) {
     char why[256] = "";
     char *argv[] = {"server",
                     "--port",
@@ -47,18 +47,18 @@ static inline void hosted_start(struct hosted *h, const char *shards, const char
     h->server = server_new(&h->config, "server", why, sizeof why);
     must(h->server != NULL);
     h->server->logger.fd = -1;
-    must(pthread_create(&h->thread, NULL, hosted_serve, h) == 0);
+    must(pthread_create(&h->thread, NULL, embedded_serve, h) == 0);
 }
 
-static inline void hosted_stop(struct hosted *h) {
+static inline void embedded_stop(struct embedded *h) {
     server_stop(h->server);
     pthread_join(h->thread, NULL);
     server_free(h->server);
     config_deinit(&h->config);
 }
 
-/* A connection; -1: the server does not listen. */
-static inline int hosted_connect(const struct hosted *h) {
+/* Returns a connected socket, or -1 if the server is not listening. */
+static inline int embedded_connect(const struct embedded *h) {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     snprintf(address.sun_path, sizeof address.sun_path, "%s", h->socket);
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -69,19 +69,19 @@ static inline int hosted_connect(const struct hosted *h) {
     return fd;
 }
 
-/* Goes to a new folder for the server's files; writes the path of its socket. */
-static inline void hosted_enter(char *folder, char *socket, size_t socket_size) {
-    must(mkdtemp(folder) != NULL && chdir(folder) == 0);
-    snprintf(socket, socket_size, "%s/socket", folder);
+/* Creates and enters a temporary directory from a mkdtemp template; formats the socket path. */
+static inline void embedded_enter(char *dir, char *socket, size_t socket_size) {
+    must(mkdtemp(dir) != NULL && chdir(dir) == 0);
+    snprintf(socket, socket_size, "%s/socket", dir);
 }
 
-static inline int hosted_remove_one(const char *path, const struct stat *facts, int type, struct FTW *at) {
-    (void)facts;
+static inline int embedded_remove_one(const char *path, const struct stat *info, int type, struct FTW *at) {
+    (void)info;
     (void)type;
     (void)at;
     return remove(path);
 }
 
-static inline void hosted_leave(const char *folder) {
-    must(nftw(folder, hosted_remove_one, 16, FTW_DEPTH | FTW_PHYS) == 0);
+static inline void embedded_leave(const char *dir) {
+    must(nftw(dir, embedded_remove_one, 16, FTW_DEPTH | FTW_PHYS) == 0);
 }

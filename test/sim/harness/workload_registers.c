@@ -1,16 +1,15 @@
-/* work_registers.c: MSET writes one unique number to keys of several shards, MGET reads them. What is read is the same
- * everywhere, and never a number that was certainly overwritten before the read began. */
-#include "test/sim/world/world.h"
+/* workload_registers.c: MSET writes a unique number to keys on several shards. Reads must be neither torn nor stale. */
+#include "test/sim/harness/harness.h"
 
 #include "core/base/mem.h"
 
-/* Steps between which a number was written; `ended` is the first moment at which it is known to have been. */
+/* The interval from sending a write until it is acknowledged or observed. */
 struct registers_write {
-    uint64_t begun, ended; /* ended 0: not known */
+    uint64_t begun, ended; /* step numbers; ended is 0 while the outcome is unknown */
 };
 
 struct registers {
-    struct registers_write *writes; /* [0]: never written */
+    struct registers_write *writes; /* indexed by value; [0] is the initial state */
     unsigned count, cap;
 };
 
@@ -19,8 +18,8 @@ struct registers_client {
     int single;     /* which key a GET reads; -1: MGET */
 };
 
-static void registers_begin(struct world *w, void *shared) {
-    (void)w;
+static void registers_begin(struct harness *h, void *shared) {
+    (void)h;
     struct registers *r = shared;
     r->count = 1;
     r->cap = 8192;
@@ -30,36 +29,36 @@ static void registers_begin(struct world *w, void *shared) {
 static void registers_write(struct client *c) {
     struct registers *r = c->shared;
     struct registers_client *own = c->own;
-    char key[WORLD_KEY_MAX];
+    char key[HARNESS_KEY_MAX];
     char text[512] = "MSET";
     must(r->count < r->cap);
     own->value = r->count++;
     r->writes[own->value].begun = c->begun;
     size_t at = strlen(text);
-    for (unsigned k = 0; k < WORLD_KEYS; k++) {
-        world_key(c->world, "r", k, key);
+    for (unsigned k = 0; k < HARNESS_KEYS; k++) {
+        harness_key(c->harness, "r", k, key);
         at += (size_t)snprintf(text + at, sizeof text - at, " %s %u", key, own->value);
     }
-    client_say(c, "%s", text);
+    client_command(c, "%s", text);
 }
 
 static void registers_request(struct client *c) {
     struct registers_client *own = c->own;
-    char keys[WORLD_KEYS][WORLD_KEY_MAX];
+    char keys[HARNESS_KEYS][HARNESS_KEY_MAX];
     if (c->role % 2 == 0) {
         registers_write(c);
         return;
     }
-    for (unsigned k = 0; k < WORLD_KEYS; k++)
-        world_key(c->world, "r", k, keys[k]);
-    own->single = client_pick(c, 4) == 0 ? (int)client_pick(c, WORLD_KEYS) : -1;
+    for (unsigned k = 0; k < HARNESS_KEYS; k++)
+        harness_key(c->harness, "r", k, keys[k]);
+    own->single = client_pick(c, 4) == 0 ? (int)client_pick(c, HARNESS_KEYS) : -1;
     if (own->single >= 0)
-        client_say(c, "GET %s", keys[own->single]);
+        client_command(c, "GET %s", keys[own->single]);
     else
-        client_say(c, "MGET %s %s %s %s", keys[0], keys[1], keys[2], keys[3]);
+        client_command(c, "MGET %s %s %s %s", keys[0], keys[1], keys[2], keys[3]);
 }
 
-/* True if some write began after `value` was there and was there before the step `read_begun`. */
+/* True if another write started after `value` completed and itself completed before step `read_begun`. */
 static bool registers_is_overwritten(const struct registers *r, unsigned value, uint64_t read_begun) {
     uint64_t ended = r->writes[value].ended;
     if (value && !ended)
@@ -77,23 +76,23 @@ static void registers_check_read(struct client *c) {
     const struct registers_client *own = c->own;
     bool is_single = own->single >= 0;
     int64_t first = 0;
-    for (unsigned k = 0; k < (is_single ? 1 : WORLD_KEYS); k++) {
+    for (unsigned k = 0; k < (is_single ? 1 : HARNESS_KEYS); k++) {
         struct bytes one = is_single ? client_reply(c, 0) : client_element(c, client_reply(c, 0), k);
         int64_t value = client_number(c, one);
         if (value == CLIENT_NULL)
             value = 0;
         if (k > 0 && value != first)
-            world_fail(c->world, "a torn MGET: %.*s", (int)client_replies(c).len, client_replies(c).ptr);
+            harness_fail(c->harness, "a torn MGET: %.*s", (int)client_replies(c).len, client_replies(c).ptr);
         first = value;
     }
     if (first < 0 || first >= r->count) {
-        world_fail(c->world, "a number that nobody wrote: %lld", (long long)first);
+        harness_fail(c->harness, "a number that nobody wrote: %lld", (long long)first);
         return;
     }
     if (registers_is_overwritten(r, (unsigned)first, c->begun))
-        world_fail(c->world, "a stale read: %lld", (long long)first);
+        harness_fail(c->harness, "a stale read: %lld", (long long)first);
     if (first && !r->writes[first].ended)
-        r->writes[first].ended = c->world->step; /* it was seen, so it is there */
+        r->writes[first].ended = c->harness->step; /* observed, so it has completed */
 }
 
 static void registers_check(struct client *c) {
@@ -102,7 +101,7 @@ static void registers_check(struct client *c) {
     if (c->role % 2 != 0)
         registers_check_read(c);
     else if (!r->writes[own->value].ended)
-        r->writes[own->value].ended = c->world->step;
+        r->writes[own->value].ended = c->harness->step;
 }
 
 static void registers_free(void *shared) {
@@ -110,41 +109,41 @@ static void registers_free(void *shared) {
     mem_free(r->writes);
 }
 
-/* The numbers that may have been lost are as if they had never ended. */
-static void registers_crashed(struct world *w, void *shared) {
+/* Checks the recovered value and marks all other writes as indeterminate. */
+static void registers_crashed(struct harness *h, void *shared) {
     struct registers *r = shared;
     unsigned first = 0;
-    for (unsigned k = 0; k < WORLD_KEYS; k++) {
-        char key[WORLD_KEY_MAX];
-        world_key(w, "r", k, key);
-        unsigned value = (unsigned)world_number(w, key, 0);
+    for (unsigned k = 0; k < HARNESS_KEYS; k++) {
+        char key[HARNESS_KEY_MAX];
+        harness_key(h, "r", k, key);
+        unsigned value = (unsigned)harness_number(h, key, 0);
         if (k > 0 && value != first)
-            world_fail(w, "a torn MSET after the start: %u %u", first, value);
+            harness_fail(h, "a torn MSET after recovery: %u %u", first, value);
         first = value;
     }
     if (first >= r->count) {
-        world_fail(w, "a number that nobody wrote after the start: %u", first);
+        harness_fail(h, "a number that nobody wrote after recovery: %u", first);
         return;
     }
-    if (!world_may_lose(w) && registers_is_overwritten(r, first, w->step))
-        world_fail(w, "what was written, and answered, is lost: %u is there", first);
+    if (!harness_may_lose(h) && registers_is_overwritten(r, first, h->step))
+        harness_fail(h, "an acknowledged write is lost: %u is there", first);
     for (unsigned v = 1; v < r->count; v++)
         r->writes[v].ended = 0;
     if (first)
-        r->writes[first].ended = w->step;
+        r->writes[first].ended = h->step;
 }
 
-const struct work work_registers = {
+const struct workload workload_registers = {
     .name = "registers",
     .shared_bytes = sizeof(struct registers),
     .client_bytes = sizeof(struct registers_client),
     .clients_min = 2,
     .clients_max = 5,
-    .bears_relaxed = true,
-    .may_leave = true,
+    .allows_relaxed = true,
+    .may_disconnect = true,
     .begin = registers_begin,
     .request = registers_request,
     .check = registers_check,
-    .crashed = registers_crashed,
+    .check_recovery = registers_crashed,
     .free_shared = registers_free,
 };

@@ -1,7 +1,7 @@
-/* client.c: clients of the simulated world: they send and read when the scheduler lets them. */
+/* client.c: simulated clients, advanced one step at a time. */
 #include "core/base/mem.h"
 #include "core/resp/resp_read.h"
-#include "test/sim/world/world.h"
+#include "test/sim/harness/harness.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -16,7 +16,7 @@ void client_put(struct client *c, int argc, const char *const *argv) {
     c->due++;
 }
 
-void client_say(struct client *c, const char *format, ...) {
+void client_command(struct client *c, const char *format, ...) {
     char text[1024];
     const char *argv[64];
     int argc = 0;
@@ -44,7 +44,7 @@ struct bytes client_replies(const struct client *c) {
 }
 
 unsigned client_pick(struct client *c, unsigned bound) {
-    return (unsigned)rng_below(&c->world->rng, bound);
+    return (unsigned)rng_below(&c->harness->rng, bound);
 }
 
 int64_t client_number(struct client *c, struct bytes reply) {
@@ -52,7 +52,7 @@ int64_t client_number(struct client *c, struct bytes reply) {
     if (is_bulk && reply.ptr[1] == '-')
         return CLIENT_NULL;
     if (!is_bulk && (reply.len < 2 || reply.ptr[0] != ':')) {
-        world_fail(c->world, "%s: no number: %.*s", c->work->name, (int)reply.len, reply.ptr);
+        harness_fail(c->harness, "%s: no number: %.*s", c->workload->name, (int)reply.len, reply.ptr);
         return CLIENT_NULL;
     }
     const char *digits = is_bulk ? (const char *)memchr(reply.ptr, '\n', reply.len) + 1 : reply.ptr + 1;
@@ -62,8 +62,8 @@ int64_t client_number(struct client *c, struct bytes reply) {
 struct bytes client_element(struct client *c, struct bytes reply, unsigned n) {
     const char *end = reply.len ? memchr(reply.ptr, '\n', reply.len) : NULL;
     if (!end || reply.ptr[0] != '*' || strtol(reply.ptr + 1, NULL, 10) <= (long)n) {
-        world_fail(c->world, "%s: no array with %u elements: %.*s", c->work->name, n + 1, (int)reply.len,
-                   reply.ptr);
+        harness_fail(c->harness, "%s: no array with %u elements: %.*s", c->workload->name, n + 1,
+                     (int)reply.len, reply.ptr);
         return BYTES_LIT("$-1\r\n");
     }
     struct bytes rest = bytes_of(end + 1, reply.len - (size_t)(end + 1 - reply.ptr));
@@ -77,20 +77,20 @@ struct bytes client_element(struct client *c, struct bytes reply, unsigned n) {
 }
 
 static void client_end_operation(struct client *c) {
-    if (!c->steps_to_listen)
+    if (!c->steps_to_monitor)
         buf_clear(&c->received, 0);
     c->due = c->got = 0;
     c->parsed = 0;
-    c->is_greeting = c->is_refused = false;
+    c->is_in_setup = c->is_refused = false;
 }
 
 static void client_forget(struct client *c) {
-    c->steps_to_leave = c->steps_to_listen = 0;
+    c->steps_to_disconnect = c->steps_to_monitor = 0;
     buf_clear(&c->to_send, 0);
     client_end_operation(c);
 }
 
-/* Was a command of the operation refused, as far as it was answered? */
+/* True if a reply received for this operation is a MISCONF error. */
 static bool client_is_refused(struct client *c) {
     for (unsigned n = 0; n < c->got && !c->is_refused; n++) {
         struct bytes reply = client_reply(c, n);
@@ -104,38 +104,39 @@ void client_drop(struct client *c) {
     if (c->fd < 0)
         return;
     if (client_pick(c, 2))
-        io_sim_close_fd(c->world->sim, c->fd);
+        io_sim_close_fd(c->harness->sim, c->fd);
     else
-        io_sim_reset(c->world->sim, c->fd);
+        io_sim_reset(c->harness->sim, c->fd);
     c->fd = -1;
     client_is_refused(c);
-    if (c->due && !c->is_greeting && c->work->lost)
-        c->work->lost(c);
+    if (c->due && !c->is_in_setup && c->workload->on_indeterminate)
+        c->workload->on_indeterminate(c);
     client_forget(c);
 }
 
 static void client_connect(struct client *c) {
-    c->fd = io_sim_connect(c->world->sim, NODE_PORT);
-    if (c->fd < 0 || !c->work->greet)
+    c->fd = io_sim_connect(c->harness->sim, NODE_PORT);
+    if (c->fd < 0 || !c->workload->on_connect)
         return;
-    c->is_greeting = true;
-    c->work->greet(c);
+    c->is_in_setup = true;
+    c->workload->on_connect(c);
 }
 
 static void client_send(struct client *c) {
     if (!c->to_send.len)
         return;
-    ssize_t n = io_sim_write(c->world->sim, c->fd, buf_bytes(&c->to_send));
+    ssize_t n = io_sim_write(c->harness->sim, c->fd, buf_bytes(&c->to_send));
     if (n > 0)
         buf_consume(&c->to_send, (size_t)n);
 }
 
-/* Finds the ends of replies in what has come. */
+/* Records the boundaries of complete replies. */
 static void client_parse(struct client *c) {
     while (c->got < c->due) {
         size_t len = resp_reply_skip(bytes_of(c->received.ptr + c->parsed, c->received.len - c->parsed));
         if (len == RESP_REPLY_BROKEN) {
-            world_fail(c->world, "%s: not a reply: %.*s", c->work->name, 80, c->received.ptr + c->parsed);
+            harness_fail(c->harness, "%s: not a reply: %.*s", c->workload->name, 80,
+                         c->received.ptr + c->parsed);
             return;
         }
         if (len == 0)
@@ -153,7 +154,7 @@ static void client_parse(struct client *c) {
 static bool client_read(struct client *c) {
     char bytes[16384];
     size_t room = c->is_slow ? 1 + client_pick(c, 64) : sizeof bytes;
-    ssize_t n = io_sim_read(c->world->sim, c->fd, bytes, room);
+    ssize_t n = io_sim_read(c->harness->sim, c->fd, bytes, room);
     if (n == 0 || n == IO_SIM_RESET)
         return false;
     if (n < 0)
@@ -163,18 +164,18 @@ static bool client_read(struct client *c) {
     return true;
 }
 
-/* MONITOR: what comes is thrown away, if it is whole status lines. */
-static void client_listen(struct client *c) {
+/* Validates and discards MONITOR output. */
+static void client_monitor(struct client *c) {
     bool is_open = client_read(c);
     size_t len;
     while (is_open && (len = resp_reply_skip(buf_bytes(&c->received))) != 0) {
         if (len == RESP_REPLY_BROKEN || c->received.ptr[0] != '+') {
-            world_fail(c->world, "not a line of MONITOR: %.*s", 80, c->received.ptr);
+            harness_fail(c->harness, "not a line of MONITOR: %.*s", 80, c->received.ptr);
             return;
         }
         buf_consume(&c->received, len);
     }
-    if (--c->steps_to_listen == 0 || !is_open)
+    if (--c->steps_to_monitor == 0 || !is_open)
         client_drop(c);
 }
 
@@ -184,48 +185,48 @@ void client_step(struct client *c) {
             client_connect(c);
         return;
     }
-    if (c->steps_to_listen) {
-        client_listen(c);
+    if (c->steps_to_monitor) {
+        client_monitor(c);
         return;
     }
     if (c->due == 0 && c->ops_left) {
         c->ops_left--;
-        c->begun = c->world->step;
-        const struct world *w = c->world;
-        if (w->leave_one_in && c->work->may_leave && client_pick(c, w->leave_one_in) == 0)
-            c->steps_to_leave = 1 + client_pick(c, CLIENT_LEAVE_STEPS);
-        c->work->request(c);
+        c->begun = c->harness->step;
+        const struct harness *h = c->harness;
+        if (h->disconnect_one_in && c->workload->may_disconnect && client_pick(c, h->disconnect_one_in) == 0)
+            c->steps_to_disconnect = 1 + client_pick(c, CLIENT_LEAVE_STEPS);
+        c->workload->request(c);
     }
     client_send(c);
     if (!client_read(c)) {
-        if (c->world->node.is_up && !c->work->may_leave)
-            world_fail(c->world, "%s: the server has closed a connection", c->work->name);
+        if (c->harness->node.is_up && !c->workload->may_disconnect)
+            harness_fail(c->harness, "%s: the server has closed a connection", c->workload->name);
         client_drop(c);
         return;
     }
     if (c->due == 0 && c->received.len)
-        world_fail(c->world, "%s: a reply to nothing: %.*s", c->work->name, 80, c->received.ptr);
+        harness_fail(c->harness, "%s: unsolicited reply: %.*s", c->workload->name, 80, c->received.ptr);
     if (c->due && c->got == c->due) {
-        if (c->is_greeting)
-            c->is_greeting = false;
+        if (c->is_in_setup)
+            c->is_in_setup = false;
         else if (!client_is_refused(c))
-            c->work->check(c);
-        else if (c->work->lost)
-            c->work->lost(c);
-        if (c->steps_to_listen)
-            buf_consume(&c->received, c->parsed); /* the rest came unasked */
+            c->workload->check(c);
+        else if (c->workload->on_indeterminate)
+            c->workload->on_indeterminate(c);
+        if (c->steps_to_monitor)
+            buf_consume(&c->received, c->parsed); /* the remainder is MONITOR output */
         else if (c->received.len != c->parsed)
-            world_fail(c->world, "%s: a reply too many: %.*s", c->work->name, 80,
-                       c->received.ptr + c->parsed);
+            harness_fail(c->harness, "%s: extra reply: %.*s", c->workload->name, 80,
+                         c->received.ptr + c->parsed);
         client_end_operation(c);
     }
-    if (c->steps_to_leave && --c->steps_to_leave == 0)
+    if (c->steps_to_disconnect && --c->steps_to_disconnect == 0)
         client_drop(c);
 }
 
 void client_free(struct client *c) {
-    if (c->work->free_client)
-        c->work->free_client(c);
+    if (c->workload->free_client)
+        c->workload->free_client(c);
     buf_deinit(&c->to_send);
     buf_deinit(&c->received);
     mem_free(c->ends);

@@ -1,21 +1,20 @@
-/* work_noise.c: commands about the server and about connections, which ask or tell all shards: lists of clients,
- * pauses, kills, settings, MONITOR, sessions that end in the middle of a command. It promises nothing but well-formed
- * replies; the other works' promises must hold meanwhile. */
-#include "test/sim/world/world.h"
+/* workload_noise.c: administrative commands (CLIENT, CONFIG, INFO, MONITOR) and mid-command disconnects. Checks only
+ * that replies are well formed; its purpose is to disturb the other workloads. */
+#include "test/sim/harness/harness.h"
 
 enum { NOISE_LISTEN_STEPS = 300 };
 
 struct noise {
-    int64_t victim; /* the id of a connection of this work */
+    int64_t victim; /* client ID to kill */
 };
 
-enum noise_way { NOISE_OTHER, NOISE_ID, NOISE_MONITOR, NOISE_HALF };
+enum noise_op { NOISE_OTHER, NOISE_ID, NOISE_MONITOR, NOISE_HALF };
 
 struct noise_client {
-    enum noise_way way;
+    enum noise_op op;
 };
 
-static void noise_say_setting(struct client *c) {
+static void noise_config_set(struct client *c) {
     static const char *const settings[] = {"hz 10",
                                            "hz 100",
                                            "visiting yes",
@@ -24,7 +23,7 @@ static void noise_say_setting(struct client *c) {
                                            "maxclients 5000",
                                            "latency-monitor-threshold 1",
                                            "slowlog-log-slower-than 0"};
-    client_say(c, "CONFIG SET %s", settings[client_pick(c, COUNT_OF(settings))]);
+    client_command(c, "CONFIG SET %s", settings[client_pick(c, COUNT_OF(settings))]);
 }
 
 static void noise_request(struct client *c) {
@@ -56,52 +55,52 @@ static void noise_request(struct client *c) {
     const struct noise *shared = c->shared;
     struct noise_client *own = c->own;
     unsigned choice = client_pick(c, COUNT_OF(commands) + 8);
-    own->way = NOISE_OTHER;
+    own->op = NOISE_OTHER;
     if (choice < COUNT_OF(commands)) {
-        client_say(c, "%s", commands[choice]);
+        client_command(c, "%s", commands[choice]);
     } else if (choice == COUNT_OF(commands)) {
-        own->way = NOISE_ID;
-        client_say(c, "CLIENT ID");
+        own->op = NOISE_ID;
+        client_command(c, "CLIENT ID");
     } else if (choice == COUNT_OF(commands) + 1) {
-        own->way = NOISE_MONITOR;
-        client_say(c, "MONITOR");
+        own->op = NOISE_MONITOR;
+        client_command(c, "MONITOR");
     } else if (choice == COUNT_OF(commands) + 2) {
-        client_say(c, "CLIENT KILL ID %lld", (long long)shared->victim);
+        client_command(c, "CLIENT KILL ID %lld", (long long)shared->victim);
     } else if (choice == COUNT_OF(commands) + 3) {
-        client_say(c, "PING");
-        buf_printf(&c->to_send, "*3\r\n$3\r\nSET\r\n$5\r\nhalf"); /* and nothing more */
-        own->way = NOISE_HALF;
+        client_command(c, "PING");
+        buf_printf(&c->to_send, "*3\r\n$3\r\nSET\r\n$5\r\nhalf"); /* truncated command */
+        own->op = NOISE_HALF;
     } else {
-        noise_say_setting(c);
+        noise_config_set(c);
     }
 }
 
 static void noise_check(struct client *c) {
     struct noise *shared = c->shared;
     const struct noise_client *own = c->own;
-    if (own->way == NOISE_ID)
+    if (own->op == NOISE_ID)
         shared->victim = client_number(c, client_reply(c, 0));
-    if (own->way == NOISE_HALF)
-        c->steps_to_leave = 1;
-    if (own->way == NOISE_MONITOR)
-        c->steps_to_listen = 1 + client_pick(c, NOISE_LISTEN_STEPS);
+    if (own->op == NOISE_HALF)
+        c->steps_to_disconnect = 1;
+    if (own->op == NOISE_MONITOR)
+        c->steps_to_monitor = 1 + client_pick(c, NOISE_LISTEN_STEPS);
 }
 
-static void noise_crashed(struct world *w, void *shared) {
+static void noise_crashed(struct harness *h, void *shared) {
     struct noise *noise = shared;
-    (void)w;
-    noise->victim = 0; /* numbers begin anew */
+    (void)h;
+    noise->victim = 0; /* client IDs restart */
 }
 
-const struct work work_noise = {
+const struct workload workload_noise = {
     .name = "noise",
     .shared_bytes = sizeof(struct noise),
     .client_bytes = sizeof(struct noise_client),
     .clients_min = 1,
     .clients_max = 3,
-    .bears_relaxed = true,
-    .may_leave = true,
+    .allows_relaxed = true,
+    .may_disconnect = true,
     .request = noise_request,
     .check = noise_check,
-    .crashed = noise_crashed,
+    .check_recovery = noise_crashed,
 };

@@ -1,11 +1,10 @@
-/* work_private.c: each client has keys of its own on all shards, so every reply is known beforehand: random commands
- * of all scopes in pipelines of up to some thousands, whose replies must be, byte for byte and in order, what a naive
- * model says.
+/* workload_private.c: each client sends long random pipelines on its own keys and compares the replies byte for byte
+ * with a model.
  *
- * With a log the model keeps its states, one after each command. After a crash the data must be one of them: the last
- * one answered or a later one under always, where each key is judged by itself because what was not answered may
- * survive on one shard and not on another; any of them under everysec. */
-#include "test/sim/world/world.h"
+ * With the AOF, the model saves its state after each command. If a crash must leave a prefix (harness_keeps_prefix),
+ * the recovered data must equal one of those states. Otherwise each key is checked separately, because
+ * unacknowledged commands may survive on only some shards. */
+#include "test/sim/harness/harness.h"
 
 #include "core/base/mem.h"
 
@@ -19,7 +18,7 @@ enum {
     PRIVATE_STATES_MAX = 2000
 };
 
-/* A key's value; a number of bytes, -1 for none. */
+/* A key's value; len is -1 if the key is absent. */
 struct private_value {
     int len;
     char bytes[PRIVATE_VALUE_MAX];
@@ -31,11 +30,11 @@ struct private_state {
 
 struct private_client {
     struct private_state now;
-    struct private_state *states; /* of this life, NULL if they are not kept */
+    struct private_state *states; /* states of this generation; NULL if not recorded */
     unsigned state_count;
-    unsigned answered; /* the state after the last command that was answered */
-    bool must_renew;   /* what became of the last operation is not known */
-    unsigned life;     /* connections so far: the keys' names change with them */
+    unsigned answered;   /* the state after the last command that was answered */
+    bool must_renew;     /* the last operation's outcome is unknown */
+    unsigned generation; /* part of the key names; incremented to get new keys */
     unsigned db;
     struct buf expected;
 };
@@ -48,9 +47,9 @@ static struct private_value *private_value(struct client *c, unsigned key) {
     return &private_of(c)->now.values[private_of(c)->db][key];
 }
 
-/* Named by client, life and number: in tags, so that they spread over the shards. */
-static const char *private_key(struct client *c, unsigned key, char name[WORLD_KEY_MAX]) {
-    snprintf(name, WORLD_KEY_MAX, "p{%u:%u}:%u", key, c->number, private_of(c)->life);
+/* Formats a key name; the hash tag spreads the keys over the shards. */
+static const char *private_key(struct client *c, unsigned key, char name[HARNESS_KEY_MAX]) {
+    snprintf(name, HARNESS_KEY_MAX, "p{%u:%u}:%u", key, c->number, private_of(c)->generation);
     return name;
 }
 
@@ -83,49 +82,49 @@ static void private_keep_state(struct client *c) {
         own->states[own->state_count++] = own->now;
         return;
     }
-    mem_free(own->states); /* this life was too long */
+    mem_free(own->states); /* too many states */
     own->states = NULL;
 }
 
-/* Other names, and nothing there. */
+/* Switches to new, empty keys. */
 static void private_renew(struct client *c) {
     struct private_client *own = c->own;
-    own->life++;
+    own->generation++;
     own->db = 0;
     own->must_renew = false;
     for (unsigned db = 0; db < PRIVATE_DBS; db++)
         for (unsigned k = 0; k < PRIVATE_KEYS; k++)
             own->now.values[db][k] = (struct private_value){.len = -1};
-    if (c->world->options.has_log && !own->states)
+    if (c->harness->options.has_aof && !own->states)
         own->states = mem_alloc(PRIVATE_STATES_MAX * sizeof *own->states);
     own->state_count = own->answered = 0;
     private_keep_state(c);
 }
 
-static void private_greet(struct client *c) {
+static void private_connect(struct client *c) {
     private_renew(c);
-    client_say(c, "CLIENT SETNAME private%u", c->number);
+    client_command(c, "CLIENT SETNAME private%u", c->number);
 }
 
 /* One key, one command. */
 static void private_single(struct client *c) {
-    char key[WORLD_KEY_MAX], text[24];
+    char key[HARNESS_KEY_MAX], text[24];
     unsigned k = client_pick(c, PRIVATE_KEYS);
     struct private_value *v = private_value(c, k);
     private_key(c, k, key);
     snprintf(text, sizeof text, "v%u", client_pick(c, 100000));
     switch (client_pick(c, 7)) {
     case 0:
-        client_say(c, "GETSET %s %s", key, text);
+        client_command(c, "GETSET %s %s", key, text);
         private_expect_value(c, v);
         private_set(v, text);
         return;
     case 1:
-        client_say(c, "STRLEN %s", key);
+        client_command(c, "STRLEN %s", key);
         private_expect_int(c, v->len < 0 ? 0 : v->len);
         return;
     case 2:
-        client_say(c, "SETNX %s %s", key, text);
+        client_command(c, "SETNX %s %s", key, text);
         private_expect_int(c, v->len < 0);
         if (v->len < 0)
             private_set(v, text);
@@ -133,136 +132,136 @@ static void private_single(struct client *c) {
     case 3:
         if (v->len > PRIVATE_VALUE_MAX - 8)
             return;
-        client_say(c, "APPEND %s +a", key);
+        client_command(c, "APPEND %s +a", key);
         v->len = v->len < 0 ? 0 : v->len;
         memcpy(v->bytes + v->len, "+a", 2);
         v->len += 2;
         private_expect_int(c, v->len);
         return;
     case 4:
-        client_say(c, "GETDEL %s", key);
+        client_command(c, "GETDEL %s", key);
         private_expect_value(c, v);
         v->len = -1;
         return;
     case 5:
-        client_say(c, "TYPE %s", key);
+        client_command(c, "TYPE %s", key);
         private_expect(c, v->len < 0 ? "+none\r\n" : "+string\r\n");
         return;
     default:
-        client_say(c, "SET %s %s", key, text);
+        client_command(c, "SET %s %s", key, text);
         private_expect(c, "+OK\r\n");
         private_set(v, text);
     }
 }
 
 static void private_read(struct client *c) {
-    char key[WORLD_KEY_MAX];
+    char key[HARNESS_KEY_MAX];
     unsigned k = client_pick(c, PRIVATE_KEYS);
-    client_say(c, "GET %s", private_key(c, k, key));
+    client_command(c, "GET %s", private_key(c, k, key));
     private_expect_value(c, private_value(c, k));
 }
 
-/* A few keys, perhaps the same one twice, in one command that is split. */
+/* A scatter-gather command, possibly with duplicate keys. */
 static void private_split(struct client *c) {
-    char key[WORLD_KEY_MAX], text[512];
+    char key[HARNESS_KEY_MAX], text[512];
     unsigned count = 1 + client_pick(c, 4), keys[4];
     static const char *const names[] = {"MGET", "DEL", "EXISTS", "TOUCH", "UNLINK", "MSET", "MSETNX"};
-    unsigned way = client_pick(c, COUNT_OF(names));
-    bool is_pairs = way >= 5;
-    size_t at = (size_t)snprintf(text, sizeof text, "%s", names[way]);
-    long long there = 0;
-    if (way == 0)
+    unsigned op = client_pick(c, COUNT_OF(names));
+    bool is_pairs = op >= 5;
+    size_t at = (size_t)snprintf(text, sizeof text, "%s", names[op]);
+    long long existing = 0;
+    if (op == 0)
         buf_printf(&private_of(c)->expected, "*%u\r\n", count);
     for (unsigned i = 0; i < count; i++) {
         keys[i] = client_pick(c, PRIVATE_KEYS);
         struct private_value *v = private_value(c, keys[i]);
         at += (size_t)snprintf(text + at, sizeof text - at, is_pairs ? " %s m%u" : " %s",
                                private_key(c, keys[i], key), i);
-        there += v->len >= 0;
-        if (way == 0)
+        existing += v->len >= 0;
+        if (op == 0)
             private_expect_value(c, v);
-        if (way == 1 || way == 4)
+        if (op == 1 || op == 4)
             v->len = -1;
     }
-    client_say(c, "%s", text);
-    for (unsigned i = 0; is_pairs && i < count && (way == 5 || there == 0); i++)
+    client_command(c, "%s", text);
+    for (unsigned i = 0; is_pairs && i < count && (op == 5 || existing == 0); i++)
         private_set(private_value(c, keys[i]), (char[]){'m', (char)('0' + i), '\0'});
-    if (way == 5)
+    if (op == 5)
         private_expect(c, "+OK\r\n");
-    else if (way == 6)
-        private_expect_int(c, there == 0);
-    else if (way != 0)
-        private_expect_int(c, there);
+    else if (op == 6)
+        private_expect_int(c, existing == 0);
+    else if (op != 0)
+        private_expect_int(c, existing);
 }
 
-/* Two keys, the result of one deciding about the other. */
+/* RENAME, RENAMENX or COPY. */
 static void private_move(struct client *c) {
-    char a[WORLD_KEY_MAX], b[WORLD_KEY_MAX];
+    char a[HARNESS_KEY_MAX], b[HARNESS_KEY_MAX];
     unsigned ka = client_pick(c, PRIVATE_KEYS), kb = client_pick(c, PRIVATE_KEYS);
     struct private_value *va = private_value(c, ka), *vb = private_value(c, kb);
     static const char *const names[] = {"RENAME", "RENAMENX", "COPY"};
-    unsigned way = client_pick(c, 3);
+    unsigned op = client_pick(c, 3);
     private_key(c, ka, a);
     private_key(c, kb, b);
-    client_say(c, "%s %s %s", names[way], a, b);
-    if (way == 2 && ka == kb) {
+    client_command(c, "%s %s %s", names[op], a, b);
+    if (op == 2 && ka == kb) {
         private_expect(c, "-ERR source and destination objects are the same\r\n");
         return;
     }
     if (va->len < 0) {
-        private_expect(c, way == 2 ? ":0\r\n" : "-ERR no such key\r\n");
+        private_expect(c, op == 2 ? ":0\r\n" : "-ERR no such key\r\n");
         return;
     }
-    bool is_done = way == 0 || vb->len < 0;
-    private_expect(c, way == 0 ? "+OK\r\n" : is_done ? ":1\r\n" : ":0\r\n");
+    bool is_done = op == 0 || vb->len < 0;
+    private_expect(c, op == 0 ? "+OK\r\n" : is_done ? ":1\r\n" : ":0\r\n");
     if (!is_done || ka == kb)
         return;
     *vb = *va;
-    if (way != 2)
+    if (op != 2)
         va->len = -1;
 }
 
-/* Commands about the connection, and wrong ones. */
-static void private_about(struct client *c) {
+/* Connection commands and invalid commands. */
+static void private_connection_command(struct client *c) {
     char text[32];
     switch (client_pick(c, 6)) {
     case 0:
         private_of(c)->db = client_pick(c, PRIVATE_DBS);
-        client_say(c, "SELECT %u", private_of(c)->db);
+        client_command(c, "SELECT %u", private_of(c)->db);
         private_expect(c, "+OK\r\n");
         return;
     case 1:
         snprintf(text, sizeof text, "e%u", client_pick(c, 1000));
-        client_say(c, "ECHO %s", text);
+        client_command(c, "ECHO %s", text);
         buf_printf(&private_of(c)->expected, "$%zu\r\n%s\r\n", strlen(text), text);
         return;
     case 2:
-        client_say(c, "GET");
+        client_command(c, "GET");
         private_expect(c, "-ERR wrong number of arguments for 'get' command\r\n");
         return;
     case 3:
-        client_say(c, "CLIENT GETNAME");
+        client_command(c, "CLIENT GETNAME");
         snprintf(text, sizeof text, "private%u", c->number);
         buf_printf(&private_of(c)->expected, "$%zu\r\n%s\r\n", strlen(text), text);
         return;
     case 4:
-        client_say(c, "CONFIG GET maxmemory");
+        client_command(c, "CONFIG GET maxmemory");
         private_expect(c, "*2\r\n$9\r\nmaxmemory\r\n$1\r\n0\r\n");
         return;
-    default: client_say(c, "PING"); private_expect(c, "+PONG\r\n");
+    default: client_command(c, "PING"); private_expect(c, "+PONG\r\n");
     }
 }
 
 static void private_request(struct client *c) {
     unsigned sort = client_pick(c, 40);
-    unsigned count = sort == 0 && !c->world->has_small_window ? PRIVATE_HUGE
-                     : sort < 8                               ? 1 + client_pick(c, 60)
-                                                              : 1 + client_pick(c, 4);
+    unsigned count = sort == 0 && !c->harness->has_small_window ? PRIVATE_HUGE
+                     : sort < 8                                 ? 1 + client_pick(c, 60)
+                                                                : 1 + client_pick(c, 4);
     struct private_client *own = c->own;
     buf_clear(&own->expected, 0);
     if (own->must_renew) {
         private_renew(c);
-        client_say(c, "SELECT 0");
+        client_command(c, "SELECT 0");
         private_expect(c, "+OK\r\n");
         private_keep_state(c);
     }
@@ -273,7 +272,7 @@ static void private_request(struct client *c) {
         case 1: private_read(c); break;
         case 2: private_split(c); break;
         case 3: private_move(c); break;
-        case 4: private_about(c); break;
+        case 4: private_connection_command(c); break;
         default: private_single(c); break;
         }
         if (c->due != due)
@@ -292,9 +291,9 @@ static void private_check(struct client *c) {
     while (at < expected.len && at < got.len && expected.ptr[at] == got.ptr[at])
         at++;
     size_t from = at > 40 ? at - 40 : 0;
-    world_fail(c->world, "client %u: at byte %zu of its replies expected \"%.*s\", got \"%.*s\"", c->number,
-               at, (int)(expected.len - from < 80 ? expected.len - from : 80), expected.ptr + from,
-               (int)(got.len - from < 80 ? got.len - from : 80), got.ptr + from);
+    harness_fail(c->harness, "client %u: at byte %zu of its replies expected \"%.*s\", got \"%.*s\"",
+                 c->number, at, (int)(expected.len - from < 80 ? expected.len - from : 80),
+                 expected.ptr + from, (int)(got.len - from < 80 ? got.len - from : 80), got.ptr + from);
 }
 
 static void private_lost(struct client *c) {
@@ -307,16 +306,16 @@ static void private_lost(struct client *c) {
     own->states = NULL;
 }
 
-/* What the node has of this client's keys. */
+/* Reads this client's keys directly from the server. */
 static void private_find(struct client *c, struct private_state *found) {
     struct buf text = {0};
-    char key[WORLD_KEY_MAX];
+    char key[HARNESS_KEY_MAX];
     for (unsigned db = 0; db < PRIVATE_DBS; db++)
         for (unsigned k = 0; k < PRIVATE_KEYS; k++) {
             buf_clear(&text, SIZE_MAX);
             struct private_value *v = &found->values[db][k];
             *v = (struct private_value){.len = -1};
-            if (!world_value(c->world, (int)db, private_key(c, k, key), &text))
+            if (!harness_value(c->harness, (int)db, private_key(c, k, key), &text))
                 continue;
             must(text.len < PRIVATE_VALUE_MAX);
             v->len = (int)text.len;
@@ -329,7 +328,8 @@ static bool private_is_same(const struct private_value *a, const struct private_
     return a->len == b->len && (a->len < 0 || memcmp(a->bytes, b->bytes, (size_t)a->len) == 0);
 }
 
-static bool private_was(const struct private_client *own, const struct private_state *found, unsigned state) {
+static bool private_matches_state(const struct private_client *own, const struct private_state *found,
+                                  unsigned state) {
     for (unsigned db = 0; db < PRIVATE_DBS; db++)
         for (unsigned k = 0; k < PRIVATE_KEYS; k++)
             if (!private_is_same(&found->values[db][k], &own->states[state].values[db][k]))
@@ -337,50 +337,51 @@ static bool private_was(const struct private_client *own, const struct private_s
     return true;
 }
 
-static bool private_key_was(const struct private_client *own, const struct private_state *found, unsigned db,
-                            unsigned k) {
+static bool private_key_matches_state(const struct private_client *own, const struct private_state *found,
+                                      unsigned db, unsigned k) {
     for (unsigned state = own->answered; state < own->state_count; state++)
         if (private_is_same(&found->values[db][k], &own->states[state].values[db][k]))
             return true;
     return false;
 }
 
-static void private_judge(struct client *c) {
+static void private_check_recovered(struct client *c) {
     struct private_client *own = c->own;
     struct private_state found;
     private_find(c, &found);
-    if (world_keeps_prefix(c->world)) {
+    if (harness_keeps_prefix(c->harness)) {
         for (unsigned state = 0; state < own->state_count; state++)
-            if (private_was(own, &found, state))
+            if (private_matches_state(own, &found, state))
                 return;
-        world_fail(c->world, "client %u: no prefix of what it did gives the data after the start", c->number);
+        harness_fail(c->harness, "client %u: no prefix of what it did gives the data after recovery",
+                     c->number);
         return;
     }
-    if (world_may_lose(c->world))
+    if (harness_may_lose(c->harness))
         own->answered = 0;
     for (unsigned db = 0; db < PRIVATE_DBS; db++)
         for (unsigned k = 0; k < PRIVATE_KEYS; k++)
-            if (!private_key_was(own, &found, db, k)) {
-                const struct private_value *is = &found.values[db][k];
+            if (!private_key_matches_state(own, &found, db, k)) {
+                const struct private_value *actual = &found.values[db][k];
                 const struct private_value *was = &own->states[own->answered].values[db][k];
-                world_fail(c->world,
-                           "client %u: key %u of database %u has \"%.*s\" after the start; when command %u "
-                           "of %u was "
-                           "answered it had \"%.*s\"",
-                           c->number, k, db, is->len, is->bytes, own->answered, own->state_count - 1,
-                           was->len, was->bytes);
+                harness_fail(c->harness,
+                             "client %u: key %u of database %u has \"%.*s\" after recovery; when command %u "
+                             "of %u was "
+                             "answered it had \"%.*s\"",
+                             c->number, k, db, actual->len, actual->bytes, own->answered,
+                             own->state_count - 1, was->len, was->bytes);
                 return;
             }
 }
 
-static void private_crashed(struct world *w, void *shared) {
-    for (unsigned i = 0; i < w->client_count; i++) {
-        struct client *c = &w->clients[i];
+static void private_crashed(struct harness *h, void *shared) {
+    for (unsigned i = 0; i < h->client_count; i++) {
+        struct client *c = &h->clients[i];
         struct private_client *own = c->own;
         if (c->shared != shared)
             continue;
         if (own->states && own->state_count)
-            private_judge(c);
+            private_check_recovered(c);
         own->state_count = 0; /* until it connects again */
     }
 }
@@ -390,17 +391,17 @@ static void private_free(struct client *c) {
     buf_deinit(&private_of(c)->expected);
 }
 
-const struct work work_private = {
+const struct workload workload_private = {
     .name = "private",
     .client_bytes = sizeof(struct private_client),
     .clients_min = 1,
     .clients_max = 3,
-    .bears_relaxed = true,
-    .may_leave = true,
-    .greet = private_greet,
+    .allows_relaxed = true,
+    .may_disconnect = true,
+    .on_connect = private_connect,
     .request = private_request,
     .check = private_check,
-    .lost = private_lost,
-    .crashed = private_crashed,
+    .on_indeterminate = private_lost,
+    .check_recovery = private_crashed,
     .free_client = private_free,
 };

@@ -1,13 +1,12 @@
-/* sched.c: choosing among tasks.
+/* sched.c: picks the next task.
  *
- * A step is one stretch of a task from one yield to the next. Tasks in the middle of a turn may always be chosen; one
- * that sleeps only when its io has something for it, and if nobody is in the middle of a turn, time moves on to that
- * moment. Time may move on while a task is in the middle of a turn, too: it was put aside for long. */
-#include "test/sim/world/sched.h"
+ * A step runs a task until it yields. A preempted task is runnable unless stalled; a sleeping task needs an io
+ * event. Simulated time can also advance while a task is preempted. */
+#include "test/sim/harness/sched.h"
 
 #include "core/base/attr.h"
 #include "shards/runtime/yield.h"
-#include "test/sim/world/coro.h"
+#include "test/sim/harness/coro.h"
 
 static const int64_t SCHED_ALONE_NS = 100000;
 
@@ -18,7 +17,7 @@ void sched_use(struct sched *sched) {
     sched_active = sched;
 }
 
-static unsigned sched_draw(struct rng *rng, const unsigned *choices, unsigned count) {
+static unsigned sched_pick(struct rng *rng, const unsigned *choices, unsigned count) {
     return choices[rng_below(rng, count)];
 }
 
@@ -28,10 +27,10 @@ void sched_init(struct sched *sched, struct io_sim *sim, uint64_t seed) {
     static const unsigned lengths[] = {10, 40, 150, 600, 3000};
     *sched = (struct sched){.sim = sim};
     rng_init(&sched->rng, seed ^ 0x5c4ed);
-    sched->switch_one_in = sched_draw(&sched->rng, switches, COUNT_OF(switches));
-    sched->stall_one_in = sched_draw(&sched->rng, stalls, COUNT_OF(stalls));
-    sched->stall_steps_max = sched_draw(&sched->rng, lengths, COUNT_OF(lengths));
-    if (sched->stall_one_in < sched->stall_steps_max / 5) /* else nothing gets done */
+    sched->switch_one_in = sched_pick(&sched->rng, switches, COUNT_OF(switches));
+    sched->stall_one_in = sched_pick(&sched->rng, stalls, COUNT_OF(stalls));
+    sched->stall_steps_max = sched_pick(&sched->rng, lengths, COUNT_OF(lengths));
+    if (sched->stall_one_in < sched->stall_steps_max / 5) /* ensure progress */
         sched->stall_one_in = sched->stall_steps_max / 5;
 }
 
@@ -53,14 +52,14 @@ static void sched_run(struct sched_task *task) {
     sched_running = NULL;
 }
 
-/* A task in the middle of a turn, NULL if there is none; *are_any_out: there are some, but they may be put aside. */
+/* Picks a runnable preempted task, or NULL. *are_any_out: some task is awake, though possibly stalled. */
 static struct sched_task *sched_choose_awake(struct sched *sched, bool *are_any_out) {
     struct sched_task *chosen = NULL;
     unsigned seen = 0;
     *are_any_out = false;
     for (unsigned i = 0; i < sched->count; i++) {
         struct sched_task *task = &sched->tasks[i];
-        if (task->is_asleep || coro_is_over(task->coro))
+        if (task->is_asleep || coro_is_done(task->coro))
             continue;
         *are_any_out = true;
         if (task->stalled_until <= sched->step && rng_below(&sched->rng, ++seen) == 0)
@@ -69,24 +68,24 @@ static struct sched_task *sched_choose_awake(struct sched *sched, bool *are_any_
     return chosen;
 }
 
-/* The task of an io that has something; time may move on. NULL: nobody's. */
+/* Picks a task with an io event, or NULL. May advance the clock. */
 static struct sched_task *sched_choose_by_io(struct sched *sched) {
     const struct io *io = io_sim_step(sched->sim);
     for (unsigned i = 0; io && i < sched->count; i++)
-        if (sched->tasks[i].io == io && !coro_is_over(sched->tasks[i].coro))
+        if (sched->tasks[i].io == io && !coro_is_done(sched->tasks[i].coro))
             return &sched->tasks[i];
     return NULL;
 }
 
 bool sched_step(struct sched *sched) {
     bool are_any_awake;
-    bool is_over = true;
+    bool is_done = true;
     sched->step++;
     if (sched->has_exited)
         return false;
     for (unsigned i = 0; i < sched->count; i++)
-        is_over = is_over && coro_is_over(sched->tasks[i].coro);
-    if (is_over)
+        is_done = is_done && coro_is_done(sched->tasks[i].coro);
+    if (is_done)
         return false;
     struct sched_task *task = sched_choose_awake(sched, &are_any_awake);
     if (!task || rng_below(&sched->rng, 4) == 0) {
@@ -113,7 +112,7 @@ void yield_point(void) {
 }
 
 void yield_spin(void) {
-    must(sched_running != NULL); /* outside of tasks there is nobody to wait for */
+    must(sched_running != NULL); /* spinning outside a task would never end */
     coro_yield();
 }
 

@@ -1,5 +1,5 @@
-/* node.c: what server_run and server_shard_main do with threads, with tasks. */
-#include "test/sim/world/node.h"
+/* node.c: the equivalent of server_run, with scheduler tasks instead of threads. */
+#include "test/sim/harness/node.h"
 
 #include "core/base/mem.h"
 #include "core/io/io_sim_internal.h"
@@ -12,21 +12,21 @@
 #include "shards/server/server_hooks.h"
 #include "shards/server/server_lifecycle.h"
 #include "shards/server/shard_lifecycle.h"
-#include "test/sim/world/coro.h"
+#include "test/sim/harness/coro.h"
 
 #include <stdlib.h>
 #include <unistd.h>
 
-/* Servers that were killed: their memory cannot be freed in order, but it is no leak. */
-struct node_grave {
-    struct node_grave *next;
+/* A crashed server cannot be freed cleanly; this list keeps it reachable for the leak checker. */
+struct crashed_server {
+    struct crashed_server *next;
     struct server *server;
     struct config config;
 };
 
-static struct node_grave *node_graves;
+static struct crashed_server *crashed_servers;
 
-/* The body of a shard's thread, from where the data is there. */
+/* A shard's main loop, entered after recovery. */
 static void node_task(void *ctx) {
     struct shard *shard = ctx;
     while (!atomic_load(&shard->server->is_stopping))
@@ -39,13 +39,13 @@ static void node_configure(struct config *config, const struct node_options *opt
     config->shards = (int)options->shards;
     config->visiting = options->is_visiting_on;
     config->pipeline_order = options->is_order_relaxed ? PIPELINE_ORDER_RELAXED : PIPELINE_ORDER_STRICT;
-    config->appendonly = options->has_log;
+    config->appendonly = options->has_aof;
     config->appendfsync = options->appendfsync;
     config->auto_aof_rewrite_percentage = 0;
     if (!options->is_ticking_fast)
         return;
     config->hz = 500;
-    config->auto_aof_rewrite_percentage = 1; /* the log is rewritten all the time */
+    config->auto_aof_rewrite_percentage = 1; /* rewrite the AOF continuously */
     config->auto_aof_rewrite_min_size = 1;
 }
 
@@ -80,7 +80,7 @@ bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
     node->server->sim = sim;
     node->server->logger.fd = getenv("SIM_LOG") ? STDERR_FILENO : -1;
     node_open_shards(node);
-    if (options->has_log) {
+    if (options->has_aof) {
         node->server->recovery = recovery_new(node->server);
         if (!recovery_run_alone(node->server->recovery))
             return false;
@@ -101,7 +101,7 @@ static bool node_is_asleep(const struct node *node) {
     return true;
 }
 
-const char *node_find_forgotten(const struct node *node) {
+const char *node_find_lost_wakeup(const struct node *node) {
     if (node->sched->has_exited || !node_is_asleep(node))
         return NULL;
     for (unsigned i = 0; i < node->server->shard_count; i++) {
@@ -166,7 +166,7 @@ void node_check(const struct node *node) {
     }
 }
 
-void node_ask_stop(struct node *node) {
+void node_request_stop(struct node *node) {
     server_stop(node->server);
 }
 
@@ -180,11 +180,11 @@ void node_close(struct node *node) {
 }
 
 void node_kill(struct node *node, bool is_power_cut) {
-    struct node_grave *grave = mem_zalloc(sizeof *grave);
-    grave->server = node->server;
-    grave->config = node->config;
-    grave->next = node_graves;
-    node_graves = grave;
+    struct crashed_server *record = mem_zalloc(sizeof *record);
+    record->server = node->server;
+    record->config = node->config;
+    record->next = crashed_servers;
+    crashed_servers = record;
     if (is_power_cut)
         io_sim_power_cut(node->sim, 0);
     for (unsigned i = 0; i < node->server->shard_count; i++)

@@ -1,9 +1,9 @@
-/* coro.c: coroutines over ucontext. A switch costs two system calls for the signal mask, which is little beside a
- * shard's turn; in exchange it works on every machine, and AddressSanitizer can be told about it. (It also intercepts
- * swapcontext, to say that it does not understand it; so its builds ask the C library for the real one.)
+/* coro.c: ucontext coroutines with AddressSanitizer fiber annotations.
  *
- *   I1  coro_running is the coroutine that runs, NULL on the main stack. A coroutine resumes nobody. */
-#include "test/sim/world/coro.h"
+ * ASan builds call libc's swapcontext directly, to avoid the warning in ASan's interceptor.
+ *
+ * I1. coro_running is the current coroutine, or NULL on the main stack. Coroutines do not resume each other. */
+#include "test/sim/harness/coro.h"
 
 #include "core/base/attr.h"
 #include "core/base/mem.h"
@@ -39,11 +39,11 @@ enum { CORO_STACK_BYTES = 512 << 10, CORO_GUARD_BYTES = 1 << 16 };
 struct coro {
     ucontext_t context;
     ucontext_t main;
-    char *stack; /* with a guard at its lower end */
+    char *stack; /* starts with a guard region */
     void (*body)(void *ctx);
     void *ctx;
-    bool is_over;
-    /* AddressSanitizer's: the fake stacks to come back to, and where the main stack is */
+    bool is_done;
+    /* ASan: saved fake stacks and the bounds of the main stack. */
     void *fake;
     void *main_fake;
     const void *main_bottom;
@@ -94,7 +94,7 @@ static void coro_main(void) {
     struct coro *coro = coro_running;
     CORO_ARRIVE(NULL, &coro->main_bottom, &coro->main_bytes);
     coro->body(coro->ctx);
-    coro->is_over = true;
+    coro->is_done = true;
     coro_running = NULL;
     CORO_LEAVE(NULL, coro->main_bottom, coro->main_bytes);
     setcontext(&coro->main);
@@ -120,7 +120,7 @@ void coro_free(struct coro *coro) {
 }
 
 void coro_resume(struct coro *coro) {
-    must(coro_running == NULL && !coro->is_over);
+    must(coro_running == NULL && !coro->is_done);
     coro_running = coro;
     CORO_LEAVE(&coro->main_fake, coro->stack + CORO_GUARD_BYTES, CORO_STACK_BYTES - CORO_GUARD_BYTES);
     must(coro_find_swap()(&coro->main, &coro->context) == 0);
@@ -136,6 +136,6 @@ void coro_yield(void) {
     CORO_ARRIVE(coro->fake, &coro->main_bottom, &coro->main_bytes);
 }
 
-bool coro_is_over(const struct coro *coro) {
-    return coro->is_over;
+bool coro_is_done(const struct coro *coro) {
+    return coro->is_done;
 }

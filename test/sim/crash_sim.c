@@ -1,0 +1,117 @@
+/* crash_sim.c: runs the workloads across process crashes and power losses, with the AOF enabled.
+ *
+ * A crash can occur at any yield point, and the restart may change the shard count. After each recovery,
+ * workload.check_recovery compares the data with the replies that clients received. Some runs inject disk faults, or
+ * crash again immediately to check that recovery is idempotent.
+ *
+ * See seeds.h for usage. SIM_WORKLOAD=name runs a single workload. */
+#include "test/sim/harness/harness.h"
+#include "test/sim/harness/seeds.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { CYCLES_MAX = 5, CYCLE_STEPS_MAX = 40000 };
+
+static void add_workloads(struct harness *h) {
+    unsigned count = 0;
+    while (harness_workloads[count])
+        count++;
+    const char *only = getenv("SIM_WORKLOAD");
+    for (unsigned k = 0; only && k < count; k++)
+        if (strcmp(harness_workloads[k]->name, only) == 0)
+            harness_add_workload(h, harness_workloads[k], 500);
+    unsigned wanted = only ? 0 : 1 + (unsigned)rng_below(&h->rng, 4);
+    for (unsigned i = 0; i < wanted; i++) {
+        const struct workload *workload = harness_workloads[rng_below(&h->rng, count)];
+        bool is_duplicate = false;
+        for (unsigned k = 0; k < h->workload_count; k++)
+            is_duplicate = is_duplicate || h->workloads[k] == workload;
+        if (!is_duplicate)
+            harness_add_workload(h, workload, 500);
+    }
+}
+
+/* Injects a random disk fault. */
+static void inject_disk_fault(struct harness *h) {
+    struct io_sim_faults *faults = io_sim_faults(h->sim, 0);
+    switch (rng_below(&h->rng, 4)) {
+    case 0: faults->fail_fsyncs = 1; return;
+    case 1: faults->fail_writes = 1; return;
+    case 2: faults->capacity_bytes = 1 + rng_below(&h->rng, 20000); return;
+    default: faults->stall_until_ns = io_sim_now_ns(h->sim) + (int64_t)rng_below(&h->rng, 5000000000); return;
+    }
+}
+
+static void run_until_crash(struct harness *h) {
+    uint64_t steps = rng_below(&h->rng, CYCLE_STEPS_MAX);
+    bool is_faulty = rng_below(&h->rng, 3) == 0;
+    uint64_t breaks_at = rng_below(&h->rng, steps + 1);
+    h->is_disk_broken = is_faulty;
+    uint64_t heals_at = breaks_at + rng_below(&h->rng, steps + 1);
+    for (uint64_t i = 0; i < steps && !h->has_failed && !h->sched.has_exited && !harness_is_done(h); i++) {
+        if (is_faulty && i == breaks_at)
+            inject_disk_fault(h);
+        if (is_faulty && i == heals_at)
+            io_sim_faults(h->sim, 0)->capacity_bytes = 0;
+        harness_step(h);
+    }
+    *io_sim_faults(h->sim, 0) = (struct io_sim_faults){0};
+}
+
+/* Restarts the server, and sometimes crashes and restarts it once more. */
+static bool restart(struct harness *h) {
+    struct node_options options = h->options;
+    if (rng_below(&h->rng, 3) == 0)
+        options.shards = 1 + (unsigned)rng_below(&h->rng, 5);
+    if (!harness_restart(h, &options))
+        return false;
+    if (rng_below(&h->rng, 4) != 0)
+        return true;
+    uint64_t before = harness_digest(h);
+    int64_t crashed_ns = h->crashed_ns;
+    node_kill(&h->node, rng_below(&h->rng, 2));
+    if (rng_below(&h->rng, 3) == 0)
+        options.shards = 1 + (unsigned)rng_below(&h->rng, 5);
+    bool is_up = harness_restart(h, &options);
+    h->crashed_ns = crashed_ns;
+    if (is_up && harness_digest(h) != before)
+        harness_fail(h, "the second recovery differs from the first");
+    return is_up;
+}
+
+static bool run_seed(uint64_t seed) {
+    static const unsigned step_ns[] = {1000, 20000, 500000};
+    struct rng rng;
+    struct harness h;
+    rng_init(&rng, seed ^ 0x11fe5);
+    struct node_options options = {
+        .shards = 1 + (unsigned)rng_below(&rng, 5),
+        .is_visiting_on = rng_below(&rng, 4) != 0,
+        .has_aof = true,
+        .appendfsync = rng_below(&rng, 2) ? APPENDFSYNC_ALWAYS : APPENDFSYNC_EVERYSEC,
+        .is_ticking_fast = rng_below(&rng, 3) == 0,
+    };
+    must(harness_open(&h, seed, &options));
+    h.step_ns_max = step_ns[rng_below(&rng, COUNT_OF(step_ns))];
+    add_workloads(&h);
+    unsigned cycles = 2 + (unsigned)rng_below(&rng, CYCLES_MAX - 1);
+    for (unsigned generation = 1; generation < cycles && !h.has_failed; generation++) {
+        run_until_crash(&h);
+        if (h.has_failed)
+            break;
+        harness_crash(&h, !h.sched.has_exited && rng_below(&rng, 2));
+        restart(&h);
+    }
+    if (!h.has_failed)
+        harness_crash(&h, true);
+    if (h.has_failed)
+        return false;
+    harness_close(&h);
+    return true;
+}
+
+int main(int argc, char **argv) {
+    return seeds_main(argc, argv,
+                      &(struct seeds_options){.one = run_seed, .count = 200, .per_child = 10, .leaks = true});
+}

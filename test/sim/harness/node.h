@@ -1,0 +1,51 @@
+/* node.h: a simulated server, with one scheduler task per shard. */
+#pragma once
+
+#include "core/config/config.h"
+#include "shards/runtime/server.h"
+#include "test/sim/harness/sched.h"
+
+enum { NODE_PORT = 7000 };
+
+struct node_options {
+    unsigned shards;
+    bool is_visiting_on;
+    bool is_order_relaxed;
+    bool has_aof;
+    enum appendfsync appendfsync;
+    bool is_ticking_fast; /* hz 500 and continuous AOF rewrites */
+};
+
+struct node {
+    struct io_sim *sim;
+    struct sched *sched;
+    struct config config;
+    struct server *server;
+    int listen_fd;
+    bool is_up;
+};
+
+/* Starts the server, loading the AOF if enabled. Returns false if recovery fails. */
+bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
+               const struct node_options *options);
+
+/* True if no message or command is in flight or waiting for a key lock. */
+bool node_is_quiet(const struct node *node);
+
+/* Detects pending work while all shards sleep. Returns a static description, or NULL. */
+const char *node_find_lost_wakeup(const struct node *node);
+
+/* Checks the invariants of a quiescent server; aborts on a violation. */
+void node_check(const struct node *node);
+
+/* Requests shutdown; keep stepping until the tasks finish. */
+void node_request_stop(struct node *node);
+
+/* Frees the server after all tasks have finished. */
+void node_close(struct node *node);
+
+/* Simulates a process crash or power loss. The server's memory is not freed. */
+void node_kill(struct node *node, bool is_power_cut);
+
+/* Returns database `db` of the shard that owns `key`, for inspection. */
+struct keyspace *node_keyspace(const struct node *node, int db, struct bytes key);

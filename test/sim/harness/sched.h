@@ -1,0 +1,48 @@
+/* sched.h: a seeded scheduler that runs shard threads as coroutines. Implements the hooks of yield.h.
+ *
+ * At a yield point a task may be preempted briefly or stalled for many steps. The rates depend on the seed, because
+ * different bugs need different rates. */
+#pragma once
+
+#include "core/base/rng.h"
+#include "core/io/io_sim.h"
+
+#include <stdbool.h>
+
+enum { SCHED_TASKS_MAX = 16 };
+
+struct coro;
+
+struct sched_task {
+    struct coro *coro;
+    const struct io *io;
+    bool is_asleep;         /* waiting for an io event */
+    uint64_t stalled_until; /* step number */
+};
+
+struct sched {
+    struct io_sim *sim;
+    struct rng rng;
+    uint64_t step;
+    unsigned switch_one_in; /* preempt at one in N yield points */
+    unsigned stall_one_in;  /* stall at one in N yield points */
+    unsigned stall_steps_max;
+    bool has_exited; /* a task called yield_exit */
+    unsigned count;
+    struct sched_task tasks[SCHED_TASKS_MAX];
+};
+
+/* Draws the rates from the seed. */
+void sched_init(struct sched *sched, struct io_sim *sim, uint64_t seed);
+
+/* Adds a task that sleeps in `io`. */
+void sched_add(struct sched *sched, const struct io *io, void (*body)(void *ctx), void *ctx);
+
+/* Runs one step. Returns false if all tasks have finished or one has exited the process. */
+bool sched_step(struct sched *sched);
+
+/* Frees all tasks without unwinding them. */
+void sched_drop(struct sched *sched);
+
+/* Selects the scheduler that the yield hooks use; NULL for none. */
+void sched_use(struct sched *sched);

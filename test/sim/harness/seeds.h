@@ -1,0 +1,18 @@
+/* seeds.h: the simulators' main function. Runs seeds in child processes, so that an abort is reported as one failed
+ * seed. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct seeds_options {
+    bool (*one)(uint64_t seed);
+    uint64_t count;     /* default number of seeds */
+    unsigned per_child; /* seeds that share a process */
+    bool leaks;         /* skip leak checking */
+};
+
+/* Usage: PROGRAM [--must-fail] [SEEDS [FIRST]]. Calls `one` per seed and prints each seed that fails, aborts or
+ * times out, then "N passed, M failed". Returns the exit status. A single seed runs in this process, for debugging.
+ * With --must-fail (for injected bugs), the first failure ends the run and counts as a pass. */
+int seeds_main(int argc, char **argv, const struct seeds_options *options);
