@@ -63,12 +63,13 @@ def test_writes_that_waited_for_a_key_lock_are_refused(server, new_server, appen
     assert client("DEL", "a") == 1
 
 
-def test_cross_shard_transactions_evict_on_the_shard_that_grows(server):
+@pytest.mark.parametrize("other_tag", ["a", "b"])
+def test_transactions_evict_on_the_shard_that_grows(server, other_tag):
     client = server.client()
     maxmemory = limit(client, "allkeys-lru", 4 * MB)
-    script = "return redis.call('SETRANGE', KEYS[1], 200000, 'x')"
     client.pipeline(*(("SET", i, 1) for i in range(2000)))
-    client.pipeline(*(("EVAL", script, 2, f"{{a}}{i}", f"{{b}}{i}") for i in range(100)))
+    client.pipeline(*(command for i in range(100) for command in (
+        ("MULTI",), ("SETRANGE", f"{{a}}{i}", 200000, "x"), ("SET", f"{{{other_tag}}}small{i}", 1), ("EXEC",))))
     assert client("EXISTS", *(f"{{a}}{i}" for i in range(100))) * 200000 < maxmemory + MB
 
 
