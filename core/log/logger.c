@@ -62,7 +62,7 @@ static char logger_mark(enum loglevel level) {
     return ' ';
 }
 
-void logger_say(const struct logger *logger, enum loglevel level, const char *format, ...) {
+void logger_log(const struct logger *logger, enum loglevel level, const char *format, ...) {
     if ((int)level < atomic_load_explicit(&logger->level, memory_order_relaxed) || logger->fd < 0)
         return;
     char line[LOGGER_LINE_MAX];
@@ -80,7 +80,7 @@ void logger_say(const struct logger *logger, enum loglevel level, const char *fo
     va_end(args);
     size_t len = strnlen(line, sizeof line - 2);
     if (logger->system)
-        system_log_say(logger->system, level, bytes_of(line + at, len - (size_t)at));
+        system_log_send(logger->system, level, bytes_of(line + at, len - (size_t)at));
     (void)more;
     line[len++] = '\n';
     logger_put(logger, bytes_of(line, len));

@@ -37,4 +37,4 @@ void logger_put(const struct logger *logger, struct bytes text);
 void logger_set_level(struct logger *logger, enum loglevel level);
 
 /* Writes the line if `level` is at least the logger's. */
-void logger_say(const struct logger *logger, enum loglevel level, const char *format, ...) ATTR_PRINTF(3, 4);
+void logger_log(const struct logger *logger, enum loglevel level, const char *format, ...) ATTR_PRINTF(3, 4);

@@ -67,7 +67,7 @@ void system_log_close(struct system_log *log) {
     mem_free(log);
 }
 
-void system_log_say(const struct system_log *log, enum loglevel level, struct bytes text) {
+void system_log_send(const struct system_log *log, enum loglevel level, struct bytes text) {
     static const char months[12][4] = {"Jan", "Feb", "Mar", "Apr", "May", "Jun",
                                        "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"};
     char line[SYSTEM_LOG_LINE_MAX];

@@ -18,4 +18,4 @@ struct system_log *system_log_open(const char *path, const char *ident, enum sys
 /* Takes it; NULL is nothing. */
 void system_log_close(struct system_log *log);
 
-void system_log_say(const struct system_log *log, enum loglevel level, struct bytes text);
+void system_log_send(const struct system_log *log, enum loglevel level, struct bytes text);

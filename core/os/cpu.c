@@ -91,7 +91,7 @@ bool cpu_pin(int cpu) {
     return sched_setaffinity(0, sizeof set, &set) == 0;
 }
 
-int64_t cpu_denied_ns(void) {
+int64_t cpu_run_delay_ns(void) {
     char line[96];
     FILE *file = fopen("/proc/thread-self/schedstat", "re");
     if (file == NULL)

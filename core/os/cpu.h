@@ -23,4 +23,4 @@ bool cpu_pin(int cpu);
 
 /* How long the calling thread has been ready to run while its processor did something else; 0 if the kernel does not
  * tell. Takes some microseconds. */
-int64_t cpu_denied_ns(void);
+int64_t cpu_run_delay_ns(void);

@@ -48,7 +48,7 @@ bool oom_score_apply(struct oom_score *score, const struct config *config, const
     if (!score->is_changed)
         score->base = oom_score_read();
     if (!oom_score_write(oom_score_wanted(score, config))) {
-        logger_say(logger, LOGLEVEL_WARNING, "Unable to write oom_score_adj: %s", strerror(errno));
+        logger_log(logger, LOGLEVEL_WARNING, "Unable to write oom_score_adj: %s", strerror(errno));
         return false;
     }
     score->is_changed = config->oom_score_adj != OOM_SCORE_ADJ_NO;

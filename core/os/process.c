@@ -65,7 +65,7 @@ static rlim_t process_try_raise(rlim_t wanted, struct rlimit limit) {
     return limit.rlim_cur;
 }
 
-bool process_raise_files(struct config *config, struct buf *notes) {
+bool process_raise_fd_limit(struct config *config, struct buf *notes) {
     struct rlimit limit;
     rlim_t spare = process_spare_files(config);
     rlim_t wanted = (rlim_t)config->maxclients + spare;
@@ -118,7 +118,7 @@ const char *process_pid_path(const struct config *config, bool is_background) {
 void process_write_pid(const char *path, const struct logger *logger) {
     FILE *file = fopen(path, "we");
     if (!file) {
-        logger_say(logger, LOGLEVEL_WARNING, "Failed to write PID file: %s", strerror(errno));
+        logger_log(logger, LOGLEVEL_WARNING, "Failed to write PID file: %s", strerror(errno));
         return;
     }
     fprintf(file, "%d\n", (int)getpid());

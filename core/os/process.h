@@ -18,7 +18,7 @@ struct process_title {
 
 /* Raises the limit of open files to what maxclients needs; where that is not allowed, lowers maxclients instead. Notes
  * what happened, in lines for the log. False: there is no room for a single client. */
-bool process_raise_files(struct config *config, struct buf *notes);
+bool process_raise_fd_limit(struct config *config, struct buf *notes);
 
 /* Goes to the background: the caller goes on in a child of the first process, which ends. What is written to standard
  * error then goes to the log file, if there is one (NULL: none): why a server ends that has no memory left, for one.

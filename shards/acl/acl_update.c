@@ -213,7 +213,7 @@ static bool acl_update_load_line(struct server *server, const struct config_list
         return false;
     }
     if (!user->is_on)
-        logger_say(
+        logger_log(
             &server->logger, LOGLEVEL_NOTICE,
             "The user '%s' is disabled (there is no 'on' modifier in the user description). Make sure this "
             "is not a configuration error.",
@@ -230,7 +230,7 @@ static bool acl_update_load_lines(struct server *server) {
     for (size_t i = 0; i < config->user_count && is_done; i++) {
         is_done = acl_update_load_line(server, &config->users[i], config->users, i, &error);
         if (!is_done)
-            logger_say(&server->logger, LOGLEVEL_WARNING, "Error in the declaration of user '%s': %.*s",
+            logger_log(&server->logger, LOGLEVEL_WARNING, "Error in the declaration of user '%s': %.*s",
                        config->users[i].items[0], (int)error.len, error.ptr);
     }
     buf_deinit(&error);
@@ -245,7 +245,7 @@ bool acl_update_load(struct server *server) {
         return is_done;
     }
     if (config->user_count) {
-        logger_say(
+        logger_log(
             &server->logger, LOGLEVEL_WARNING,
             "Users are declared in the configuration and in the aclfile. Declare them in one of the two.");
         return false;
@@ -257,7 +257,7 @@ bool acl_update_load(struct server *server) {
         acl_users_free(server->acl->users);
         server->acl->users = users;
     } else {
-        logger_say(&server->logger, LOGLEVEL_WARNING, "Aborting startup because of ACL errors: %.*s",
+        logger_log(&server->logger, LOGLEVEL_WARNING, "Aborting startup because of ACL errors: %.*s",
                    (int)errors.len, errors.ptr);
     }
     buf_deinit(&errors);

@@ -285,7 +285,7 @@ void cmd_acl_save(struct exec *x) {
     if (whole_file_replace(server->config->aclfile, buf_bytes(&text))) {
         resp_ok(x->out);
     } else {
-        logger_say(&server->logger, LOGLEVEL_WARNING, "Writing the aclfile for ACL SAVE: %s",
+        logger_log(&server->logger, LOGLEVEL_WARNING, "Writing the aclfile for ACL SAVE: %s",
                    strerror(errno));
         resp_errorf(x->out,
                     "ERR There was an error trying to save the ACLs. Please check the server logs for more "

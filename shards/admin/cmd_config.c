@@ -238,11 +238,11 @@ static void config_rewrite_file(struct exec *x, bool is_all) {
         is_done = whole_file_replace(path, buf_bytes(&after));
     }
     if (is_done) {
-        logger_say(&server->logger, LOGLEVEL_NOTICE, "CONFIG REWRITE executed with success.");
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "CONFIG REWRITE executed with success.");
         resp_ok(x->out);
     } else {
         const char *why = strerror(errno);
-        logger_say(&server->logger, LOGLEVEL_WARNING, "CONFIG REWRITE failed: %s", why);
+        logger_log(&server->logger, LOGLEVEL_WARNING, "CONFIG REWRITE failed: %s", why);
         resp_errorf(x->out, "ERR Rewriting config file: %s", why);
     }
     buf_deinit(&before);

@@ -242,7 +242,7 @@ static void debug_protocol_late(struct exec *x, bool is_push) {
         }
         resp_bulk_cstr(&out, "Some real reply following the attribute");
     }
-    deferred_answer(x->host, parked);
+    deferred_reply(x->host, parked);
 }
 
 static void debug_protocol(struct exec *x) {
@@ -343,7 +343,7 @@ static void debug_stringmatch(struct exec *x) {
         matches += glob_match(debug_random_text(&x->engine->rng, pattern),
                               debug_random_text(&x->engine->rng, text), (enum glob_flags)0);
     const struct shard *shard = x->host;
-    logger_say(&shard->server->logger, LOGLEVEL_NOTICE, "DEBUG STRINGMATCH-TEST: %" PRIu64 " matches",
+    logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "DEBUG STRINGMATCH-TEST: %" PRIu64 " matches",
                matches);
     resp_simple(x->out, BYTES_LIT("Apparently Redis did not crash: test passed"));
 }
@@ -368,7 +368,7 @@ static void debug_error(struct exec *x) {
 
 static void debug_log(struct exec *x) {
     const struct shard *shard = x->host;
-    logger_say(&shard->server->logger, LOGLEVEL_WARNING, "DEBUG LOG: %.*s", (int)x->argv[2].len,
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING, "DEBUG LOG: %.*s", (int)x->argv[2].len,
                x->argv[2].ptr);
     resp_ok(x->out);
 }
@@ -381,7 +381,7 @@ ATTR_NORETURN static void debug_segfault(struct exec *x) {
 
 ATTR_NORETURN static void debug_panic(struct exec *x) {
     const struct shard *shard = x->host;
-    logger_say(&shard->server->logger, LOGLEVEL_WARNING, "Told to crash by DEBUG PANIC");
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING, "Told to crash by DEBUG PANIC");
     abort();
 }
 

@@ -21,7 +21,7 @@ static void debug_shards_ask(struct shard *shard, const void *question, void *an
     struct debug_shard_answer *a = answer;
     (void)question;
     *a = (struct debug_shard_answer){
-        .turn = shard->turn,
+        .turn = shard->iteration,
         .outstanding = shard->outbox.outstanding,
         .waiters = shard->locks.waiters,
         .locked_keys = (unsigned)shard->locks.keys.count,

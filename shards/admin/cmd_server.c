@@ -86,6 +86,6 @@ void cmd_shutdown(struct exec *x) {
         shutdown_abort(x);
         return;
     }
-    logger_say(&shard->server->logger, LOGLEVEL_WARNING, "User requested shutdown...");
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING, "User requested shutdown...");
     shutdown_by_command(shard, options, deferred_begin(x));
 }

@@ -70,8 +70,8 @@ static void info_ask_rates(const struct stats *stats, struct info_rates *rates) 
     rates->commands = (double)(newest->commands - oldest->commands) / s;
     rates->net_in_bytes = (double)(newest->net_in_bytes - oldest->net_in_bytes) / s;
     rates->net_out_bytes = (double)(newest->net_out_bytes - oldest->net_out_bytes) / s;
-    rates->turns = (double)(newest->turns - oldest->turns) / s;
-    rates->turn_ticks = (double)(newest->turn_ticks - oldest->turn_ticks) / s;
+    rates->iterations = (double)(newest->iterations - oldest->iterations) / s;
+    rates->iteration_ticks = (double)(newest->iteration_ticks - oldest->iteration_ticks) / s;
 }
 
 static void info_ask_commands(const struct shard *shard, bool wants_times, struct info_shard *a) {
@@ -111,14 +111,14 @@ void info_ask(struct shard *shard, const void *question, void *answer) {
     a->watched_keys = shard->watch->keys.count;
     a->pubsub_clients = shard->pubsub->clients;
     a->tracking_clients = shard->tracking->clients;
-    a->tracked_keys = shard->tracking->known.keys.count;
-    a->tracked_items = shard->tracking->known.items;
+    a->tracked_keys = shard->tracking->table.keys.count;
+    a->tracked_items = shard->tracking->table.items;
     for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
-        a->topics[kind] = shard->pubsub->known[kind];
+        a->topics[kind] = shard->pubsub->home_topics[kind];
     a->waiting_clients = client_pause_count(shard) + shard->blocking->count;
     a->timed_clients = shard->blocking->timed_count;
     a->waited_keys = wait_queue_key_count(shard->wait_queue);
-    a->waited_keys_on_nokey = wait_queue_needy_count(shard->wait_queue);
+    a->waited_keys_on_nokey = wait_queue_nokey_count(shard->wait_queue);
     a->client_bytes = shard->host.conn_bytes;
     a->script_bytes = shard->scripting->vm ? script_vm_used_bytes(shard->scripting->vm) : 0;
     a->function_bytes = shard->functions->vm ? script_vm_used_bytes(shard->functions->vm) : 0;
@@ -164,10 +164,10 @@ static void info_add_counters(struct info_shard *sum, const struct info_shard *a
     sum->rates.commands += a->rates.commands;
     sum->rates.net_in_bytes += a->rates.net_in_bytes;
     sum->rates.net_out_bytes += a->rates.net_out_bytes;
-    sum->rates.turns += a->rates.turns;
-    sum->rates.turn_ticks += a->rates.turn_ticks;
-    sum->shard.turns += a->shard.turns;
-    sum->shard.turn_ticks += a->shard.turn_ticks;
+    sum->rates.iterations += a->rates.iterations;
+    sum->rates.iteration_ticks += a->rates.iteration_ticks;
+    sum->shard.iterations += a->shard.iterations;
+    sum->shard.iteration_ticks += a->shard.iteration_ticks;
     sum->shard.command_ticks += a->shard.command_ticks;
     sum->shard.coalesced_wakes += a->shard.coalesced_wakes;
     sum->shard.expiry_ns += a->shard.expiry_ns;

@@ -23,8 +23,8 @@ struct info_rates {
     double commands;
     double net_in_bytes;
     double net_out_bytes;
-    double turns;
-    double turn_ticks;
+    double iterations;
+    double iteration_ticks;
 };
 
 /* What one shard answers; and, with arrays merged, the sum over all. */

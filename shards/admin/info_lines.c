@@ -43,7 +43,7 @@ void info_put_shards(const struct info *info, struct buf *text) {
                    ",turns=%" PRIu64 ",messages=%" PRIu64 ",batches=%" PRIu64 ",hops=%" PRIu64
                    ",visits=%" PRIu64 ",wakes=%" PRIu64 ",order_locks=%" PRIu64 ",txns=%" PRIu64
                    ",locked_keys=%" PRIu64 ",waiters=%" PRIu64 "\r\n",
-                   s, a->cpu_us, a->clients, a->keys, a->calls, a->shard.turns, a->shard.messages,
+                   s, a->cpu_us, a->clients, a->keys, a->calls, a->shard.iterations, a->shard.messages,
                    a->shard.batches, a->shard.hops, a->shard.visits, a->shard.wakes, a->shard.order_locks,
                    a->shard.txns, a->locked_keys, a->waiters);
     }

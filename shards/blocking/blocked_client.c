@@ -84,9 +84,9 @@ static struct blocked_client *make(const struct request *request, int argc, cons
     return w;
 }
 
-struct blocked_client *blocked_client_new_for_copies(const struct request *request,
-                                                     const struct blocked_client_ack_ops *copies,
-                                                     int64_t deadline_ms) {
+struct blocked_client *blocked_client_new_for_acks(const struct request *request,
+                                                   const struct blocked_client_ack_ops *copies,
+                                                   int64_t deadline_ms) {
     struct blocked_client *w = make(request, request->argc, request->argv);
     w->copies = copies;
     w->deadline_ms = deadline_ms;
@@ -129,20 +129,20 @@ static bool move(struct blocked_client *w, int *state, int to) {
 bool blocked_client_claim(struct blocked_client *w) {
     int state = BLOCKED_CLIENT_WAITING;
     for (;;) {
-        if (state == BLOCKED_CLIENT_WAITING && move(w, &state, BLOCKED_CLIENT_TAKEN)) /* I1 */
+        if (state == BLOCKED_CLIENT_WAITING && move(w, &state, BLOCKED_CLIENT_CLAIMED)) /* I1 */
             return true;
-        if (state == BLOCKED_CLIENT_DONE || state == BLOCKED_CLIENT_POKED)
+        if (state == BLOCKED_CLIENT_DONE || state == BLOCKED_CLIENT_CONTENDED)
             return false;
-        if (state == BLOCKED_CLIENT_TAKEN && move(w, &state, BLOCKED_CLIENT_POKED)) /* I2 */
+        if (state == BLOCKED_CLIENT_CLAIMED && move(w, &state, BLOCKED_CLIENT_CONTENDED)) /* I2 */
             return false;
     }
 }
 
 bool blocked_client_release(struct blocked_client *w) {
-    int state = BLOCKED_CLIENT_TAKEN;
+    int state = BLOCKED_CLIENT_CLAIMED;
     if (move(w, &state, BLOCKED_CLIENT_WAITING))
         return false;
-    must(state == BLOCKED_CLIENT_POKED);
+    must(state == BLOCKED_CLIENT_CONTENDED);
     atomic_store_explicit(&w->state, BLOCKED_CLIENT_WAITING, memory_order_release);
     return true;
 }

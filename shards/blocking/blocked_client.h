@@ -39,8 +39,8 @@ struct blocked_client;
 
 enum blocked_client_state {
     BLOCKED_CLIENT_WAITING,
-    BLOCKED_CLIENT_TAKEN,
-    BLOCKED_CLIENT_POKED, /* TAKEN, and somebody wanted it meanwhile */
+    BLOCKED_CLIENT_CLAIMED,
+    BLOCKED_CLIENT_CONTENDED, /* TAKEN, and somebody wanted it meanwhile */
     BLOCKED_CLIENT_DONE,
 };
 
@@ -53,9 +53,9 @@ struct blocked_client_ack_ops {
 
 /* How a command is run again. */
 enum blocked_client_mode {
-    BLOCKED_CLIENT_WHOLE, /* all its keys have one owner, who runs it as it is */
+    BLOCKED_CLIENT_SINGLE_SHARD, /* all its keys have one owner, who runs it as it is */
     /* Keys of several owners, any of which can serve it: the owner of the ready key runs it over that one. */
-    BLOCKED_CLIENT_ALONE,
+    BLOCKED_CLIENT_PER_KEY,
     BLOCKED_CLIENT_TXN, /* it needs keys of several owners: its coordinator runs it over lent keys */
 };
 
@@ -119,14 +119,14 @@ struct blocked_client {
     struct message served;   /* to the coordinator, with the reply; at first: that it waits */
     struct link served_link; /* waiters.served */
     struct buf reply;
-    /* exec_block.retry_at_ms of its last run. BLOCKED_CLIENT_WHOLE: the owner's; BLOCKED_CLIENT_TXN: the
+    /* exec_block.retry_at_ms of its last run. BLOCKED_CLIENT_SINGLE_SHARD: the owner's; BLOCKED_CLIENT_TXN: the
      * coordinator's. */
     int64_t retry_at_ms;
     unsigned served_by;
     uint64_t ticket; /* log record that the reply stands on */
 
     /* the coordinator's */
-    struct message begun;    /* BLOCKED_CLIENT_WHOLE: the owner tells that it waits */
+    struct message begun;    /* BLOCKED_CLIENT_SINGLE_SHARD: the owner tells that it waits */
     struct link link;        /* waiting.all */
     struct link due;         /* waiting.due */
     struct timer_node timer; /* deadline_ms, or the next try of `wish` */
@@ -143,15 +143,16 @@ struct blocked_client *blocked_client_new(const struct exec *x, const struct req
                                           const struct exec_block *how, enum blocked_client_mode mode,
                                           unsigned part_count, const unsigned *key_part);
 /* For a command that waits for copies. */
-struct blocked_client *blocked_client_new_for_copies(const struct request *request,
-                                                     const struct blocked_client_ack_ops *copies,
-                                                     int64_t deadline_ms);
+struct blocked_client *blocked_client_new_for_acks(const struct request *request,
+                                                   const struct blocked_client_ack_ops *copies,
+                                                   int64_t deadline_ms);
 
 void blocked_client_free(struct blocked_client *w);
 
 /* True if time alone may let it be served, and the side that `mode` names must look. Does not change during the
  * wait. */
-static inline bool blocked_client_is_looking(const struct blocked_client *w, enum blocked_client_mode mode) {
+static inline bool blocked_client_has_timed_retry(const struct blocked_client *w,
+                                                  enum blocked_client_mode mode) {
     return w->mode == mode && w->retry_at_ms != 0;
 }
 

@@ -66,8 +66,8 @@ static void leave(struct shard *shard, struct blocked_client *w, unsigned but) {
     w->request.to.conn->is_served = false;
     waiting->count--;
     waiting->timed_count -= w->is_timed;
-    waiting->copies_count -= w->copies != NULL;
-    waiting->looking_count -= blocked_client_is_looking(w, BLOCKED_CLIENT_TXN);
+    waiting->ack_wait_count -= w->copies != NULL;
+    waiting->timed_retry_count -= blocked_client_has_timed_retry(w, BLOCKED_CLIENT_TXN);
     timer_wheel_remove(&waiting->wheel, &w->timer);
     link_remove(&w->link);
     link_push_back(&waiting->ended, &w->link);
@@ -77,7 +77,7 @@ static void leave(struct shard *shard, struct blocked_client *w, unsigned but) {
             w->away--;
             continue;
         }
-        part->forget.run = wait_queue_forget_arrive;
+        part->forget.run = wait_queue_on_cancel;
         shard_send(shard, part->owner, &part->forget);
     }
 }
@@ -147,8 +147,8 @@ static void begin(struct shard *shard, struct blocked_client *w) {
     w->is_timed = w->deadline_ms != 0;
     waiting->count++;
     waiting->timed_count += w->is_timed;
-    waiting->copies_count += w->copies != NULL;
-    waiting->looking_count += blocked_client_is_looking(w, BLOCKED_CLIENT_TXN);
+    waiting->ack_wait_count += w->copies != NULL;
+    waiting->timed_retry_count += blocked_client_has_timed_retry(w, BLOCKED_CLIENT_TXN);
     link_push_back(&waiting->all, &w->link);
     if (w->is_timed)
         set_timer(shard, w, w->deadline_ms);
@@ -162,13 +162,13 @@ void blocking_begin(struct shard *shard, struct blocked_client *w) {
     begin(shard, w);
 }
 
-void blocking_begun_arrive(struct shard *shard, struct message *message) {
+void blocking_on_begun(struct shard *shard, struct message *message) {
     begin(shard, CONTAINER_OF(message, struct blocked_client, begun));
 }
 
 /* ---- served ---- */
 
-void blocking_served_arrive(struct shard *shard, struct message *message) {
+void blocking_on_served(struct shard *shard, struct message *message) {
     struct blocked_client *w = CONTAINER_OF(message, struct blocked_client, served);
     const struct reply_source source = {w->served_by, w->ticket};
     leave(shard, w, w->served_by);
@@ -176,7 +176,7 @@ void blocking_served_arrive(struct shard *shard, struct message *message) {
     free_if_over(w);
 }
 
-void blocking_home_arrive(struct shard *shard, struct message *message) {
+void blocking_on_part_returned(struct shard *shard, struct message *message) {
     struct blocked_client *w = CONTAINER_OF(message, struct blocked_client_part, forget)->waiter;
     (void)shard;
     must(w->away > 0);
@@ -194,24 +194,24 @@ static void run_again(struct shard *shard, struct blocked_client *w) {
 }
 
 /* A run that is under way looks at this key after it became ready: else the owner would have the key's part back. */
-void blocking_ready_arrive(struct shard *shard, struct message *message) {
+void blocking_on_ready(struct shard *shard, struct message *message) {
     run_again(shard, CONTAINER_OF(message, struct blocked_client_part, ready)->waiter);
 }
 
-void blocking_note_time(struct shard *shard) {
-    if (shard->blocking->looking_count == 0)
+void blocking_check_retries(struct shard *shard) {
+    if (shard->blocking->timed_retry_count == 0)
         return;
     for (struct link *node = shard->blocking->all.next; node != &shard->blocking->all; node = node->next) {
         struct blocked_client *w = CONTAINER_OF(node, struct blocked_client, link);
-        if (blocked_client_is_looking(w, BLOCKED_CLIENT_TXN) && w->retry_at_ms <= shard->engine.now_ms)
+        if (blocked_client_has_timed_retry(w, BLOCKED_CLIENT_TXN) && w->retry_at_ms <= shard->engine.now_ms)
             run_again(shard, w);
     }
 }
 
-void blocking_note_copies(struct shard *shard) {
+void blocking_check_acks(struct shard *shard) {
     struct link *next;
     for (struct link *node = shard->blocking->all.next;
-         shard->blocking->copies_count && node != &shard->blocking->all; node = next) {
+         shard->blocking->ack_wait_count && node != &shard->blocking->all; node = next) {
         struct blocked_client *w = CONTAINER_OF(node, struct blocked_client, link);
         next = node->next;
         if (w->copies && w->copies->is_over(shard, w))

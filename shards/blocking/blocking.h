@@ -12,14 +12,14 @@
 struct shard;
 
 struct blocking {
-    struct link all;          /* waiters whose clients wait (waiter.link) */
-    struct link due;          /* waiters that must be run again as transactions (waiter.due) */
-    struct link ended;        /* waiters whose parts are not all home (waiter.link) */
-    unsigned count;           /* of `all` */
-    unsigned timed_count;     /* of these, with a timeout */
-    unsigned copies_count;    /* of these, for copies of data, not for keys */
-    unsigned looking_count;   /* of these, transactions that may be served by time alone */
-    struct timer_wheel wheel; /* in milliseconds of the wall clock */
+    struct link all;            /* waiters whose clients wait (waiter.link) */
+    struct link due;            /* waiters that must be run again as transactions (waiter.due) */
+    struct link ended;          /* waiters whose parts are not all home (waiter.link) */
+    unsigned count;             /* of `all` */
+    unsigned timed_count;       /* of these, with a timeout */
+    unsigned ack_wait_count;    /* of these, for copies of data, not for keys */
+    unsigned timed_retry_count; /* of these, transactions that may be served by time alone */
+    struct timer_wheel wheel;   /* in milliseconds of the wall clock */
 };
 
 /* `now_ms` is the wall clock. */
@@ -33,16 +33,16 @@ void blocking_set_clock(struct shard *shard, int64_t now_ms);
 void blocking_begin(struct shard *shard, struct blocked_client *w);
 
 /* Message `begun`: a waiter was made by the owner of all its keys. */
-void blocking_begun_arrive(struct shard *shard, struct message *message);
+void blocking_on_begun(struct shard *shard, struct message *message);
 
 /* Message `served`: an owner has run the command. */
-void blocking_served_arrive(struct shard *shard, struct message *message);
+void blocking_on_served(struct shard *shard, struct message *message);
 
 /* Message `ready` of a part: the command should be run again as a transaction. */
-void blocking_ready_arrive(struct shard *shard, struct message *message);
+void blocking_on_ready(struct shard *shard, struct message *message);
 
 /* Message `forget` of a part: it has come home. */
-void blocking_home_arrive(struct shard *shard, struct message *message);
+void blocking_on_part_returned(struct shard *shard, struct message *message);
 
 /* The transaction that ran the waiter's command again is over, the lent keys are on their way home. is_served: it was
  * claimed and has answered, and the reply goes to the waiter's slot next. Else it waits on, or its wait has ended. */
@@ -59,10 +59,10 @@ void blocking_refuse(struct shard *shard, struct blocked_client *w, struct bytes
 void blocking_conn_closing(struct conn *conn);
 
 /* Once a tick: transactions that may be served by now, although nobody has touched their keys, are due. */
-void blocking_note_time(struct shard *shard);
+void blocking_check_retries(struct shard *shard);
 
 /* Once a tick: ends the waits for copies that are there. */
-void blocking_note_copies(struct shard *shard);
+void blocking_check_acks(struct shard *shard);
 
 /* Once a turn: ends the waits whose time is over. */
 void blocking_tick(struct shard *shard);

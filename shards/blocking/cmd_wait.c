@@ -16,8 +16,8 @@ enum { WAIT_REPLICAS = 0 };
 static void put_waiter(struct exec *x, const struct blocked_client_ack_ops *copies, int64_t timeout_ms,
                        uint64_t epoch) {
     struct shard *shard = x->host;
-    struct blocked_client *w = blocked_client_new_for_copies(shard->current, copies,
-                                                             timeout_ms ? x->engine->now_ms + timeout_ms : 0);
+    struct blocked_client *w =
+        blocked_client_new_for_acks(shard->current, copies, timeout_ms ? x->engine->now_ms + timeout_ms : 0);
     w->epoch = epoch;
     x->is_deferred = x->is_waiting = true;
     blocking_begin(shard, w);

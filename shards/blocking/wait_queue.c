@@ -81,50 +81,52 @@ static void take_places(struct shard *shard, struct blocked_client_part *part) {
         ticket->seen = ticket->key->events;
         link_push_back(&ticket->key->tickets, &ticket->link); /* I2 */
         ticket->key->count++;
-        ticket->key->needy_count += part->waiter->needs_all_keys;
-        shard->wait_queue->looking += blocked_client_is_looking(part->waiter, BLOCKED_CLIENT_WHOLE);
+        ticket->key->nokey_count += part->waiter->needs_all_keys;
+        shard->wait_queue->looking +=
+            blocked_client_has_timed_retry(part->waiter, BLOCKED_CLIENT_SINGLE_SHARD);
     }
 }
 
-void wait_queue__leave_places(struct shard *shard, struct blocked_client_part *part) {
+void wait_queue__dequeue(struct shard *shard, struct blocked_client_part *part) {
     for (unsigned i = 0; i < part->ticket_count; i++) {
         struct wait_queue_entry *ticket = &part->tickets[i];
         if (!link_is_linked(&ticket->link))
             continue;
         link_remove(&ticket->link);
         ticket->key->count--;
-        ticket->key->needy_count -= part->waiter->needs_all_keys;
-        shard->wait_queue->looking -= blocked_client_is_looking(part->waiter, BLOCKED_CLIENT_WHOLE);
+        ticket->key->nokey_count -= part->waiter->needs_all_keys;
+        shard->wait_queue->looking -=
+            blocked_client_has_timed_retry(part->waiter, BLOCKED_CLIENT_SINGLE_SHARD);
         wait_queue__drop_key(shard, ticket->key);
     }
 }
 
-void wait_queue__look_at(struct shard *shard, struct wait_queue_key *key) {
+void wait_queue__mark_ready(struct shard *shard, struct wait_queue_key *key) {
     if (!link_is_linked(&key->ready))
         link_push_back(&shard->wait_queue->ready, &key->ready);
 }
 
-void wait_queue__untell(struct shard *shard, struct blocked_client_part *part) {
+void wait_queue__end_retry(struct shard *shard, struct blocked_client_part *part) {
     if (!part->is_told)
         return;
     part->is_told = false;
     for (unsigned i = 0; i < part->ticket_count; i++) {
         struct wait_queue_entry *ticket = &part->tickets[i];
         if (link_is_linked(&ticket->link) && ticket->key->is_held)
-            wait_queue__look_at(shard, ticket->key);
+            wait_queue__mark_ready(shard, ticket->key);
     }
 }
 
-void wait_queue_stand(struct shard *shard, struct blocked_client_part *part) {
+void wait_queue_enqueue(struct shard *shard, struct blocked_client_part *part) {
     if (link_is_linked(&part->tickets[0].link))
-        wait_queue__untell(shard, part);
+        wait_queue__end_retry(shard, part);
     else
         take_places(shard, part);
 }
 
 static void note_event(struct shard *shard, struct wait_queue_key *key) {
     key->events++;
-    wait_queue__look_at(shard, key);
+    wait_queue__mark_ready(shard, key);
 }
 
 void wait_queue_note_ready(void *ctx, int db, struct bytes name, uint64_t hash) {
@@ -134,10 +136,10 @@ void wait_queue_note_ready(void *ctx, int db, struct bytes name, uint64_t hash) 
         note_event(shard, key);
 }
 
-void wait_queue_note_home(struct shard *shard, int db, struct bytes name, uint64_t hash) {
+void wait_queue_note_returned(struct shard *shard, int db, struct bytes name, uint64_t hash) {
     struct wait_queue_key *key = find_key(shard->wait_queue, db, name, hash);
     if (key && key->is_held)
-        wait_queue__look_at(shard, key);
+        wait_queue__mark_ready(shard, key);
 }
 
 void wait_queue_note_replaced(struct shard *shard, int db) {
@@ -151,24 +153,25 @@ void wait_queue_note_replaced(struct shard *shard, int db) {
 }
 
 /* Only commands that need all their keys are served by time alone. Those over keys of several owners are their
- * coordinator's (blocking_note_time). */
+ * coordinator's (blocking_check_retries). */
 static bool is_time_due(const struct shard *shard, const struct wait_queue_key *key) {
     for (const struct link *node = key->tickets.next; node != &key->tickets; node = node->next) {
         const struct blocked_client *w = CONTAINER_OF(node, struct wait_queue_entry, link)->part->waiter;
-        if (blocked_client_is_looking(w, BLOCKED_CLIENT_WHOLE) && w->retry_at_ms <= shard->engine.now_ms)
+        if (blocked_client_has_timed_retry(w, BLOCKED_CLIENT_SINGLE_SHARD) &&
+            w->retry_at_ms <= shard->engine.now_ms)
             return true;
     }
     return false;
 }
 
-void wait_queue_note_time(struct shard *shard) {
+void wait_queue_check_retries(struct shard *shard) {
     const struct wait_queue *waiters = shard->wait_queue;
     if (waiters->looking == 0)
         return;
     for (struct hashtable_node *n = hashtable_first(&waiters->keys); n;
          n = hashtable_next(&waiters->keys, n)) {
         struct wait_queue_key *key = CONTAINER_OF(n, struct wait_queue_key, node);
-        if (key->needy_count != 0 && is_time_due(shard, key))
+        if (key->nokey_count != 0 && is_time_due(shard, key))
             note_event(shard, key);
     }
 }
@@ -201,7 +204,7 @@ static struct blocked_client *new_over_lent(const struct exec *x, const struct r
         key_part[k] = part;
     }
     struct blocked_client *w = blocked_client_new(
-        x, r, how, is_any ? BLOCKED_CLIENT_ALONE : BLOCKED_CLIENT_TXN, part_count, key_part);
+        x, r, how, is_any ? BLOCKED_CLIENT_PER_KEY : BLOCKED_CLIENT_TXN, part_count, key_part);
     for (unsigned part = 0; part < part_count; part++)
         w->parts[part].owner = part_owner[part];
     mem_free(key_part);
@@ -223,13 +226,13 @@ bool wait_queue_block(void *ctx, struct exec *x, const struct exec_block *how) {
         shard->wait_queue->fresh->is_any = is_any;
         return true;
     }
-    struct blocked_client *w = blocked_client_new(x, r, how, BLOCKED_CLIENT_WHOLE, 1, NULL);
+    struct blocked_client *w = blocked_client_new(x, r, how, BLOCKED_CLIENT_SINGLE_SHARD, 1, NULL);
     w->is_any = is_any;
     w->parts[0].owner = shard->index;
     take_places(shard, &w->parts[0]);
-    w->begun.run = blocking_begun_arrive;
+    w->begun.run = blocking_on_begun;
     if (r->to.coordinator == shard->index)
-        blocking_begun_arrive(shard, &w->begun);
+        blocking_on_begun(shard, &w->begun);
     else
         shard_send(shard, r->to.coordinator, &w->begun);
     return true;
@@ -237,12 +240,12 @@ bool wait_queue_block(void *ctx, struct exec *x, const struct exec_block *how) {
 
 /* ---- looking ---- */
 
-unsigned wait_queue_needy_count(const struct wait_queue *waiters) {
+unsigned wait_queue_nokey_count(const struct wait_queue *waiters) {
     unsigned count = 0;
     for (struct hashtable_node *n = hashtable_first(&waiters->keys); n;
          n = hashtable_next(&waiters->keys, n)) {
         const struct wait_queue_key *key = CONTAINER_OF(n, struct wait_queue_key, node);
-        count += key->needy_count != 0;
+        count += key->nokey_count != 0;
     }
     return count;
 }
@@ -262,7 +265,7 @@ void wait_queue_check(const struct wait_queue *waiters) {
             needy += ticket->part->waiter->needs_all_keys;
         }
         must(count == key->count); /* I1 */
-        must(needy == key->needy_count);
+        must(needy == key->nokey_count);
         must(count != 0 || key->is_busy || link_is_linked(&key->ready));
     }
 }

@@ -9,7 +9,7 @@
  *     exec_run(...)
  *     if (wait_queue_is_due(shard->wait_queue)) wait_queue_serve(shard, ...)
  *     ticket = aof_end(...)
- *     wait_queue_answer(shard, ticket)
+ *     wait_queue_send_replies(shard, ticket)
  *
  * Owner: whoever acts as the shard. */
 #pragma once
@@ -39,7 +39,7 @@ void wait_queue_deinit(struct wait_queue *waiters);
 bool wait_queue_block(void *ctx, struct exec *x, const struct exec_block *how);
 
 /* The waiter that the transaction's handler, run just now over lent keys, has made. */
-static inline struct blocked_client *wait_queue_take_fresh(struct wait_queue *waiters) {
+static inline struct blocked_client *wait_queue_take_newly_blocked(struct wait_queue *waiters) {
     struct blocked_client *fresh = waiters->fresh;
     must(fresh != NULL);
     waiters->fresh = NULL;
@@ -53,7 +53,7 @@ void wait_queue_note_ready(void *ctx, int db, struct bytes key, uint64_t hash);
 void wait_queue_note_replaced(struct shard *shard, int db);
 
 /* Once a tick: keys whose waiters may be served by now, although nobody has touched them, have become ready. */
-void wait_queue_note_time(struct shard *shard);
+void wait_queue_check_retries(struct shard *shard);
 
 static inline bool wait_queue_is_due(const struct wait_queue *waiters) {
     return UNLIKELY(waiters->ready.next != &waiters->ready);
@@ -64,23 +64,23 @@ static inline bool wait_queue_is_due(const struct wait_queue *waiters) {
 void wait_queue_serve(struct shard *shard, bool has_place);
 
 /* That command is in the log: sends the replies of those who were served with it. `ticket` is its own. */
-void wait_queue_answer(struct shard *shard, uint64_t ticket);
+void wait_queue_send_replies(struct shard *shard, uint64_t ticket);
 
 /* Outside of any such bracket (expiry in the background, a transaction that only reads): serves, logs and answers.
  * is_in_hand: the ready keys are locked for us or not at all; else those that are locked are waited for. */
-void wait_queue_serve_apart(struct shard *shard, bool is_in_hand);
+void wait_queue_serve_standalone(struct shard *shard, bool is_in_hand);
 
 /* Message `forget` of a part: the wait is over. Gives the places up and sends the part home. */
-void wait_queue_forget_arrive(struct shard *shard, struct message *message);
+void wait_queue_on_cancel(struct shard *shard, struct message *message);
 
 /* ---- transactions over lent keys ---- */
 
 /* The part's tickets take their places, in the step in which the keys come home from the look that found them empty; or
  * they stand there already, and the run that they were told of is over. */
-void wait_queue_stand(struct shard *shard, struct blocked_client_part *part);
+void wait_queue_enqueue(struct shard *shard, struct blocked_client_part *part);
 
 /* A lent key has come home: those who were kept waiting behind a run that is now over are due. */
-void wait_queue_note_home(struct shard *shard, int db, struct bytes key, uint64_t hash);
+void wait_queue_note_returned(struct shard *shard, int db, struct bytes key, uint64_t hash);
 
 /* ---- looking ---- */
 
@@ -90,7 +90,7 @@ static inline unsigned wait_queue_key_count(const struct wait_queue *waiters) {
 }
 
 /* The number of those among them whose end is waited for, too. */
-unsigned wait_queue_needy_count(const struct wait_queue *waiters);
+unsigned wait_queue_nokey_count(const struct wait_queue *waiters);
 
 /* Verifies queues and counts; must() on damage. */
 void wait_queue_check(const struct wait_queue *waiters);

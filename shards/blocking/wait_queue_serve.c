@@ -51,7 +51,7 @@ static bool run_waiter(struct shard *shard, struct blocked_client *w, const stru
     struct resp_out reply;
     resp_out_init(&reply, &w->reply, r->proto);
     struct exec x = shard_exec(shard, r, &reply);
-    x.is_lazy_expiry_paused = !key_locks_are_none(&shard->locks) || shard->pause->until_ms != 0;
+    x.is_lazy_expiry_paused = !key_locks_is_empty(&shard->locks) || shard->pause->until_ms != 0;
     x.block_deadline_ms = w->deadline_ms;
     x.is_block_retry = true;
     x.lent = alone ? &veil : NULL;
@@ -71,7 +71,7 @@ static bool run_waiter(struct shard *shard, struct blocked_client *w, const stru
 
 static void tell_coordinator(struct shard *shard, struct blocked_client_part *part) {
     part->is_told = true;
-    part->ready.run = blocking_ready_arrive;
+    part->ready.run = blocking_on_ready;
     shard_send(shard, part->waiter->request.to.coordinator, &part->ready);
 }
 
@@ -79,7 +79,7 @@ static void tell_coordinator(struct shard *shard, struct blocked_client_part *pa
 static void settle(struct shard *shard, struct blocked_client_part *part, bool is_served) {
     struct blocked_client *w = part->waiter;
     if (is_served) {
-        wait_queue__leave_places(shard, part);
+        wait_queue__dequeue(shard, part);
         blocked_client_finish(w);
         link_push_back(&shard->wait_queue->served, &w->served_link);
     } else if (blocked_client_release(w) && !part->is_told) {
@@ -103,7 +103,7 @@ static const struct entry *value_of(const struct shard *shard, const struct wait
 /* Are all keys of the command but this one, which is, free to be used now? */
 static bool has_free_keys(const struct shard *shard, const struct blocked_client *w,
                           const struct wait_queue_key *key) {
-    if (key_locks_are_none(&shard->locks))
+    if (key_locks_is_empty(&shard->locks))
         return true;
     uint64_t hashes[WAIT_QUEUE_HASHES];
     unsigned count = request_key_hashes(shard, &w->request, hashes, WAIT_QUEUE_HASHES);
@@ -134,10 +134,10 @@ static bool wake(struct shard *shard, const struct wait_queue_entry *ticket) {
         return false;
     }
     if (!shard->wait_queue->is_in_hand && key_locks_is_locked(&shard->locks, ticket->hash)) {
-        run_later(shard, part, w->mode == BLOCKED_CLIENT_ALONE ? ticket : NULL);
+        run_later(shard, part, w->mode == BLOCKED_CLIENT_PER_KEY ? ticket : NULL);
         return false;
     }
-    bool has_all = w->mode == BLOCKED_CLIENT_WHOLE && has_free_keys(shard, w, ticket->key) &&
+    bool has_all = w->mode == BLOCKED_CLIENT_SINGLE_SHARD && has_free_keys(shard, w, ticket->key) &&
                    (w->is_any || !shard->wait_queue->has_place); /* I4 */
     if (!has_all && !w->is_any) {
         run_later(shard, part, NULL);
@@ -165,7 +165,7 @@ static void serve_key(struct shard *shard, struct wait_queue_key *key) {
         const struct entry *e = value_of(shard, key);
         if (!e && !shard->wait_queue->is_in_hand && key_locks_is_locked(&shard->locks, key->node.hash))
             key->is_held = true; /* perhaps it is only lent away: it is looked at again when it comes home */
-        if (!e && key->needy_count == 0)
+        if (!e && key->nokey_count == 0)
             return;
         if (ticket->seen == key->events || blocked_client_is_done(w) ||
             (!w->needs_all_keys && (!e || entry_type(e) != w->value_type)))
@@ -246,7 +246,7 @@ static void enter_queues(struct shard *shard, struct blocked_client_part *part) 
         mem_free(hashes);
 }
 
-void wait_queue_answer(struct shard *shard, uint64_t ticket) {
+void wait_queue_send_replies(struct shard *shard, uint64_t ticket) {
     struct wait_queue *waiters = shard->wait_queue;
     struct link *node;
     while ((node = link_pop_front(&waiters->served)) != NULL) {
@@ -256,9 +256,9 @@ void wait_queue_answer(struct shard *shard, uint64_t ticket) {
         w->ticket = ticket;
         if (aof_holds_replies(shard))
             note_in_log(shard, w);
-        w->served.run = blocking_served_arrive;
+        w->served.run = blocking_on_served;
         if (to == shard->index)
-            blocking_served_arrive(shard, &w->served);
+            blocking_on_served(shard, &w->served);
         else
             shard_send(shard, to, &w->served);
     }
@@ -267,7 +267,7 @@ void wait_queue_answer(struct shard *shard, uint64_t ticket) {
 }
 
 static void go_home(struct shard *shard, struct blocked_client_part *part) {
-    part->forget.run = blocking_home_arrive;
+    part->forget.run = blocking_on_part_returned;
     shard_send(shard, part->waiter->request.to.coordinator, &part->forget);
 }
 
@@ -282,7 +282,7 @@ static void lock_ready(struct shard *shard, struct lock_waiter *waiter) {
     r.log_slot = part->log_slot;
     if (shard->aof)
         aof_begin(shard, &r);
-    wait_queue__untell(shard, part);
+    wait_queue__end_retry(shard, part);
     if (is_claimed)
         settle(shard, part, is_refused || run_waiter(shard, w, part->alone ? &part->alone->name : NULL));
     if (wait_queue_is_due(shard->wait_queue))
@@ -291,28 +291,28 @@ static void lock_ready(struct shard *shard, struct lock_waiter *waiter) {
     key_locks_leave(&shard->locks, waiter);
     part->is_queued = false;
     bool is_forgotten = part->is_forgotten;
-    wait_queue_answer(shard, ticket); /* the waiter may be gone now, but not one that was forgotten */
+    wait_queue_send_replies(shard, ticket); /* the waiter may be gone now, but not one that was forgotten */
     if (is_forgotten)
         go_home(shard, part);
 }
 
-void wait_queue_serve_apart(struct shard *shard, bool is_in_hand) {
+void wait_queue_serve_standalone(struct shard *shard, bool is_in_hand) {
     if (!wait_queue_is_due(shard->wait_queue) || is_loading(shard))
         return;
     const struct request r = {.command = command_get(COMMAND_PING), .to.coordinator = (uint16_t)shard->index};
     if (shard->aof)
         aof_begin(shard, &r);
     serve_all(shard, is_in_hand, false);
-    wait_queue_answer(shard, shard->aof ? aof_end(shard, &r) : 0);
+    wait_queue_send_replies(shard, shard->aof ? aof_end(shard, &r) : 0);
 }
 
-void wait_queue_forget_arrive(struct shard *shard, struct message *message) {
+void wait_queue_on_cancel(struct shard *shard, struct message *message) {
     struct blocked_client_part *part = CONTAINER_OF(message, struct blocked_client_part, forget);
-    wait_queue__untell(shard, part);
-    wait_queue__leave_places(shard, part);
+    wait_queue__end_retry(shard, part);
+    wait_queue__dequeue(shard, part);
     if (part->is_queued)
         part->is_forgotten = true;
     else
         go_home(shard, part);
-    wait_queue_serve_apart(shard, false);
+    wait_queue_serve_standalone(shard, false);
 }

@@ -70,7 +70,7 @@ static void accept_open(struct shard *shard, int fd, uint64_t id) {
 
 static void accept_arrive(struct shard *shard, struct message *message) {
     struct newcomer *newcomer = CONTAINER_OF(message, struct newcomer, message);
-    link_push_back(&shard->newcomers, &newcomer->link);
+    link_push_back(&shard->accepted_sockets, &newcomer->link);
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
@@ -83,7 +83,7 @@ bool accept_serve(struct shard *shard, struct message *message) {
 
 void accept_newcomers(struct shard *shard) {
     struct link *node;
-    while ((node = link_pop_front(&shard->newcomers)) != NULL) {
+    while ((node = link_pop_front(&shard->accepted_sockets)) != NULL) {
         struct newcomer *newcomer = CONTAINER_OF(node, struct newcomer, link);
         if (atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed)) {
             close(newcomer->fd);

@@ -22,10 +22,10 @@ static bool listeners_open_one(struct server *server, const char *address, int p
     if (e == ERR_NOTFOUND && address[0] == '-')
         return true;
     if (e != ERR_OK) {
-        logger_say(&server->logger, LOGLEVEL_WARNING, "%s: %s",
+        logger_log(&server->logger, LOGLEVEL_WARNING, "%s: %s",
                    port ? "Could not create server TCP listening socket" : "Failed opening Unix socket", why);
         if (port)
-            logger_say(&server->logger, LOGLEVEL_WARNING, "Failed listening on port %d (TCP), aborting.",
+            logger_log(&server->logger, LOGLEVEL_WARNING, "Failed listening on port %d (TCP), aborting.",
                        port);
         return false;
     }
@@ -53,10 +53,10 @@ bool listeners_open(struct server *server) {
 void listeners_report_ready(const struct server *server) {
     const struct config *config = server->config;
     if (config->port)
-        logger_say(&server->logger, LOGLEVEL_NOTICE, "Ready to accept connections tcp");
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "Ready to accept connections tcp");
     if (config->unixsocket && config->unixsocket[0])
-        logger_say(&server->logger, LOGLEVEL_NOTICE, "Ready to accept connections unix");
-    if (server->is_notifying)
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "Ready to accept connections unix");
+    if (server->has_systemd)
         process_notify("STATUS=Ready to accept connections\nREADY=1\n");
 }
 

@@ -15,12 +15,12 @@ void protocol_abuse_report(struct conn *conn, enum conn_error what, const char *
     conn_describe(conn, &line);
     switch (what) {
     case CONN_ERROR_PROTOCOL:
-        logger_say(&shard->server->logger, LOGLEVEL_VERBOSE, "Protocol error (%s) from client: %.*s", detail,
+        logger_log(&shard->server->logger, LOGLEVEL_VERBOSE, "Protocol error (%s) from client: %.*s", detail,
                    (int)line.len, line.ptr);
         break;
     case CONN_ERROR_QUERY_LIMIT:
         shard->stats.query_limit_closes++;
-        logger_say(&shard->server->logger, LOGLEVEL_WARNING,
+        logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                    "Closing client that reached max query buffer length: %.*s", (int)line.len, line.ptr);
         break;
     }
@@ -42,7 +42,7 @@ bool protocol_abuse_is_http(struct conn *conn, struct bytes word) {
     struct shard *shard = conn->host->ctx;
     if (protocol_abuse_may_log(&shard->server->abuse->attack_logged_ms, conn->host->now_ms,
                                PROTOCOL_ABUSE_ATTACK_PAUSE_MS))
-        logger_say(
+        logger_log(
             &shard->server->logger, LOGLEVEL_WARNING,
             "Possible SECURITY ATTACK detected. It looks like somebody is sending POST or Host: commands to "
             "Redis. This is likely due to an attacker attempting to use Cross Protocol Scripting to "
@@ -57,6 +57,6 @@ void protocol_abuse_accept_failed(struct io_listener *listener, int errno_value)
     struct shard *shard = CONTAINER_OF(listener, struct listener, io)->ctx;
     if (protocol_abuse_may_log(&shard->server->abuse->accept_fault_logged_ms, shard->host.now_ms,
                                PROTOCOL_ABUSE_ACCEPT_PAUSE_MS))
-        logger_say(&shard->server->logger, LOGLEVEL_WARNING, "Accepting client connection: %s",
+        logger_log(&shard->server->logger, LOGLEVEL_WARNING, "Accepting client connection: %s",
                    strerror(errno_value));
 }

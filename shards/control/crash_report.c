@@ -97,7 +97,7 @@ static void crash_say_shards(int fd, struct server *server) {
         bool is_here = pthread_equal(shard->thread, pthread_self()) != 0;
         crash_say(fd, "shard %u: %s, turn %llu, %llu clients, %u keys lent, %u waiters%s\n", i,
                   state >= BATON_OWNER && state <= BATON_VISITOR ? states[state] : "?",
-                  (unsigned long long)shard->turn, (unsigned long long)shard->conn_count,
+                  (unsigned long long)shard->iteration, (unsigned long long)shard->conn_count,
                   (unsigned)shard->locks.keys.count, shard->locks.waiters, is_here ? " <- crashed" : "");
         if (is_here || state == BATON_VISITOR)
             crash_say_command(fd, shard);

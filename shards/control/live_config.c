@@ -46,7 +46,7 @@ void live_config_install(struct shard *shard, const struct config *config) {
     notify_configure(shard);
     client_eviction_configure(shard);
     eviction_publish_change(shard);
-    tracking_keep_limit(shard);
+    tracking_enforce_limit(shard);
     slowlog_trim(shard);
 }
 

@@ -29,7 +29,7 @@
  * log is left as by a crash: with appendfsync always nothing is lost that was answered, else perhaps the last
  * moments. Any thread. */
 _Noreturn static void shutdown_exit_now(struct server *server) {
-    logger_say(&server->logger, LOGLEVEL_WARNING, "A script that has written is given up: exiting at once");
+    logger_log(&server->logger, LOGLEVEL_WARNING, "A script that has written is given up: exiting at once");
     if (server->aof->lock >= 0)
         (void)syncfs(server->aof->lock);
     if (server->config->unixsocket && server->config->unixsocket[0])
@@ -55,7 +55,7 @@ bool shutdown_may_begin(struct server *server, unsigned options) {
     bool is_forced = (options & CONFIG_SHUTDOWN_FORCE) != 0;
     if (!server->config->appendonly || atomic_load(&server->is_loading) || aof_rewrite_is_log_whole(server))
         return true;
-    logger_say(&server->logger, LOGLEVEL_WARNING,
+    logger_log(&server->logger, LOGLEVEL_WARNING,
                is_forced ? "Writing initial AOF. Exit anyway." : "Writing initial AOF, can't exit.");
     return is_forced;
 }
@@ -98,7 +98,7 @@ static void stop_answer(struct shard *shard, struct stop *stop, struct bytes err
     resp_out_init(&out, &stop->caller->reply, stop->caller->request.proto);
     resp_error(&out, error);
     stats_note_failure(shard, stop->caller->request.command, error);
-    deferred_answer(shard, stop->caller);
+    deferred_reply(shard, stop->caller);
     stop->caller = NULL;
 }
 
@@ -107,7 +107,7 @@ static void stop_refuse(struct shard *shard, struct stop *stop) {
         stop_answer(shard, stop, BYTES_LIT("ERR Errors trying to SHUTDOWN. Check logs."));
         return;
     }
-    logger_say(&shard->server->logger, LOGLEVEL_WARNING,
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                "%s received but errors trying to shut down the server, check the logs for more information",
                stop->number == SIGTERM ? "SIGTERM" : "SIGINT");
     (void)server_cancel_stop_signal(shard->server);
@@ -120,7 +120,7 @@ static void stop_begin(struct shard *shard, struct stop *stop) {
     } else if (!shutdown_must_save(server, stop->options)) {
         server_stop(server); /* first, so that the caller is not resumed */
         if (stop->caller)    /* no reply but the end of its connection: an empty one settles its place */
-            deferred_answer(shard, stop->caller);
+            deferred_reply(shard, stop->caller);
     } else if (!rdb_save_and_stop(shard, stop->caller, (stop->options & CONFIG_SHUTDOWN_FORCE) != 0)) {
         stop_refuse(shard, stop);
     }

@@ -28,10 +28,10 @@ static void *signals_main(void *context) {
         if (sigwait(&set, &number) != 0 || number == SIGUSR2)
             return NULL;
         if (number == SIGINT && atomic_load(&server->stop_signal) != 0) {
-            logger_say(&server->logger, LOGLEVEL_WARNING, "You insist... exiting now.");
+            logger_log(&server->logger, LOGLEVEL_WARNING, "You insist... exiting now.");
             _exit(1);
         }
-        logger_say(&server->logger, LOGLEVEL_WARNING, "Received %s, scheduling shutdown...",
+        logger_log(&server->logger, LOGLEVEL_WARNING, "Received %s, scheduling shutdown...",
                    number == SIGTERM ? "SIGTERM" : "SIGINT");
         shutdown_by_signal(server, number);
     }
@@ -45,7 +45,7 @@ bool signals_start(struct server *server) {
     signal(SIGHUP, SIG_IGN);
     int error = pthread_create(&server->shutdown->signal_thread, NULL, signals_main, server);
     if (error != 0)
-        logger_say(&server->logger, LOGLEVEL_WARNING, "Cannot create a thread (%s): " IO_WORKER_LIMIT_ADVICE,
+        logger_log(&server->logger, LOGLEVEL_WARNING, "Cannot create a thread (%s): " IO_WORKER_LIMIT_ADVICE,
                    strerror(error));
     return error == 0;
 }

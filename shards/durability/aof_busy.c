@@ -32,7 +32,7 @@ static void log_part_effects(struct aof *log) {
         before -= head;
     }
     if (log->shard->undo)
-        undo_note_parted(log->shard->undo, before);
+        undo_shift_effects(log->shard->undo, before);
     buf_deinit(&own);
 }
 

@@ -70,7 +70,7 @@ void aof_forgive(struct server *server) {
             atomic_store(&server->aof->is_lost, true);
     log_clear_fault(server);
     if (was_lost && atomic_load(&server->aof->fault) == ERR_OK)
-        logger_say(&server->logger, LOGLEVEL_NOTICE,
+        logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "Writes are taken again: the append-only file that failed "
                    "is not needed any more");
 }
@@ -80,7 +80,7 @@ static void log_fail(struct aof *log, const char *what, enum err fault, bool is_
     struct server *server = log->shard->server;
     atomic_store(&log->shard->aof_status->fault, (int)fault);
     if (log->sync == AOF_SYNC_ALWAYS && (is_lost || fault != ERR_NOSPACE)) {
-        logger_say(&server->logger, LOGLEVEL_WARNING,
+        logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Shard %u: %s of the append-only file failed (%s). With appendfsync always no reply may "
                    "be sent for "
                    "what is not on the disk, so the server ends here. Everything acknowledged so far is on "
@@ -94,7 +94,7 @@ static void log_fail(struct aof *log, const char *what, enum err fault, bool is_
         atomic_store(&server->aof->is_lost, true);
     }
     if (atomic_exchange(&server->aof->fault, (int)fault) == ERR_OK || is_lost)
-        logger_say(&server->logger, LOGLEVEL_WARNING,
+        logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Shard %u: %s of the append-only file failed (%s): writes are refused until %s",
                    log->shard->index, what, err_text(fault),
                    is_lost ? "a new one is complete" : "it works again");
@@ -109,7 +109,7 @@ static void log_on_fault(struct aof_writer *writer) {
     }
     atomic_store(&log->shard->aof_status->fault, ERR_OK);
     log_clear_fault(server);
-    logger_say(&server->logger, LOGLEVEL_NOTICE, "Shard %u: the append-only file can be written again",
+    logger_log(&server->logger, LOGLEVEL_NOTICE, "Shard %u: the append-only file can be written again",
                log->shard->index);
 }
 

@@ -110,10 +110,10 @@ static void run_over(struct shard *shard, struct aof_rewrite_run *run) {
         rewrite->last_peak_bytes = atomic_load(&run->snapshot.peak_bytes);
         rewrite->closed_bytes = run->manifest.base.bytes;
         rewrite->base_bytes = aof_rewrite_log_bytes(server);
-        logger_say(&server->logger, LOGLEVEL_NOTICE, "Background AOF rewrite finished successfully");
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "Background AOF rewrite finished successfully");
     } else if (run->fault != ERR_CANCELED) {
         rewrite->failures++;
-        logger_say(&server->logger, LOGLEVEL_WARNING, "The append-only file could not be rewritten: %s",
+        logger_log(&server->logger, LOGLEVEL_WARNING, "The append-only file could not be rewritten: %s",
                    run->why[0] ? run->why : err_text(run->fault));
     }
     if (run->fault != ERR_CANCELED)
@@ -536,7 +536,7 @@ void aof_rewrite_tick(struct shard *shard) {
     if (!is_wanted && (rewrite->is_last_ok || aof_rewrite_has_rested(shard, AOF_REWRITE_RETRY_S)) &&
         has_grown(shard)) {
         is_wanted = true;
-        logger_say(&server->logger, LOGLEVEL_NOTICE, "Starting automatic rewriting of AOF on %d%% growth",
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "Starting automatic rewriting of AOF on %d%% growth",
                    server->config->auto_aof_rewrite_percentage);
     }
     if (is_wanted)

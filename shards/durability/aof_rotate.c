@@ -100,7 +100,7 @@ bool aof_is_blank(const struct shard *shard) {
 void aof_drop_blank(struct shard *shard) {
     struct aof *log = shard->aof;
     aof_flush(shard); /* the turn's effects are forgotten, too */
-    if (!key_locks_are_none(&shard->locks) || !link_is_empty(&log->queue) || log->acked != log->last_seq)
+    if (!key_locks_is_empty(&shard->locks) || !link_is_empty(&log->queue) || log->acked != log->last_seq)
         return;
     aof__free(log);
 }

@@ -33,20 +33,20 @@ static void update(struct server *server, struct disk_stall *stall, const char *
     int64_t pending_ms = pending_ns / 1000000;
     stall->pending_ms = pending_ms;
     if (previous_ms < SLOW_MS && pending_ms >= SLOW_MS)
-        logger_say(&server->logger, LOGLEVEL_NOTICE,
+        logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "%s I/O is slow: an operation has been running for %" PRId64 " ms", name, pending_ms);
     bool is_stalled = timeout_ms != 0 && previous_ms >= timeout_ms && pending_ms >= timeout_ms;
     if (is_stalled == disk_stall_is_active(stall))
         return;
     atomic_store(&stall->is_stalled, is_stalled);
     if (is_stalled)
-        logger_say(&server->logger, LOGLEVEL_WARNING,
+        logger_log(&server->logger, LOGLEVEL_WARNING,
                    "%s I/O is stalled: an operation has been running for %" PRId64
                    " ms and counts as a write error "
                    "until it completes. Check the disk, or raise disk-stall-timeout.",
                    name, pending_ms);
     else
-        logger_say(&server->logger, LOGLEVEL_WARNING, "%s I/O is no longer stalled", name);
+        logger_log(&server->logger, LOGLEVEL_WARNING, "%s I/O is no longer stalled", name);
 }
 
 void disk_stall_tick(struct server *server) {

@@ -58,7 +58,7 @@ static void note_success(struct shard *shard, const struct rdb_save_run *run) {
     save->saved_dirty = run->dirty;
     atomic_store(&save->last_save_s, wall_s(shard));
     save->counted_from_ns = io_fresh_ns(shard->io);
-    logger_say(&shard->server->logger, LOGLEVEL_NOTICE, "DB saved on disk");
+    logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "DB saved on disk");
 }
 
 bool rdb_save_note_end(struct shard *shard, const struct rdb_save_run *run) {
@@ -77,10 +77,10 @@ bool rdb_save_note_end(struct shard *shard, const struct rdb_save_run *run) {
         save->is_last_ok = false;
         atomic_store(&server->save->is_broken, true);
     }
-    logger_say(&server->logger, LOGLEVEL_WARNING, "The snapshot %s could not be saved: %s", run->path,
+    logger_log(&server->logger, LOGLEVEL_WARNING, "The snapshot %s could not be saved: %s", run->path,
                err_text(run->fault));
     if (run->wish.kind == RDB_SAVE_FINAL)
-        logger_say(&server->logger, LOGLEVEL_WARNING,
+        logger_log(&server->logger, LOGLEVEL_WARNING,
                    run->wish.is_forced ? "Error trying to save the DB. Exit anyway."
                                        : "Error trying to save the DB, can't exit.");
     return run->wish.is_forced;
@@ -161,13 +161,13 @@ void rdb_save_answer_flushed(struct shard *shard, struct link *flushed) {
         resp_out_init(&out, &parked->reply, parked->request.proto);
         resp_ok(&out);
         if (parked->request.flags & REQUEST_IS_PART)
-            fanout_clock_close(&part, shard->engine.now_ms, &parked->reply);
+            fanout_clock_append(&part, shard->engine.now_ms, &parked->reply);
         if (aof_holds_replies(shard)) {
             parked->ticket =
                 aof_read_all_ticket(shard); /* the deletion may still be on its way to the log's file */
             aof_note_interest(shard, parked->request.to.coordinator);
         }
-        deferred_answer(shard, parked);
+        deferred_reply(shard, parked);
     }
 }
 
@@ -188,7 +188,7 @@ void rdb_save_tick(struct shard *shard) {
     for (size_t i = 0; i < points->count; i++) {
         if (!point_is_reached(server, &points->points[i], now_ns))
             continue;
-        logger_say(&server->logger, LOGLEVEL_NOTICE, "%d changes in %d seconds. Saving...",
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "%d changes in %d seconds. Saving...",
                    points->points[i].changes, (int)points->points[i].seconds);
         save->last_try_ns = now_ns;
         rdb_save_request(shard, RDB_SAVE_BACKGROUND, NULL, false);
@@ -210,7 +210,7 @@ static void rdb_save_refuse(struct shard *shard, struct deferred *caller) {
         return;
     resp_out_init(&out, &caller->reply, caller->request.proto);
     resp_errorf(&out, "ERR");
-    deferred_answer(shard, caller);
+    deferred_reply(shard, caller);
 }
 
 bool rdb_save_and_stop(struct shard *shard, struct deferred *caller, bool is_forced) {
@@ -218,7 +218,7 @@ bool rdb_save_and_stop(struct shard *shard, struct deferred *caller, bool is_for
     struct rdb_save *save = server->save;
     if (!rdb_save_can_stop(server))
         return false;
-    logger_say(&server->logger, LOGLEVEL_NOTICE, "Saving the final RDB snapshot before exiting.");
+    logger_log(&server->logger, LOGLEVEL_NOTICE, "Saving the final RDB snapshot before exiting.");
     if (save->run != NULL)
         snapshot_fail(&save->run->snapshot, ERR_CANCELED);
     aof_rewrite_cancel(server);

@@ -61,7 +61,7 @@ static void run_answer(struct shard *shard, struct rdb_save_run *run, const char
         resp_errorf(&out, "%s", error);
     else
         resp_simple(&out, bytes_cstr(status));
-    deferred_answer(shard, run->wish.caller);
+    deferred_reply(shard, run->wish.caller);
     run->wish.caller = NULL;
 }
 
@@ -80,7 +80,7 @@ static void run_over(struct shard *shard, struct rdb_save_run *run) {
     if (run->wish.kind == RDB_SAVE_FINAL && must_stop) {
         server_stop(shard->server); /* first, so that the caller is not resumed */
         if (run->wish.caller != NULL)
-            deferred_answer(shard, run->wish.caller); /* nothing: its connection ends */
+            deferred_reply(shard, run->wish.caller); /* nothing: its connection ends */
     } else if (run->wish.kind == RDB_SAVE_FINAL) {
         run_answer(shard, run, "ERR Errors trying to SHUTDOWN. Check logs.", NULL);
         (void)server_cancel_stop_signal(shard->server);

@@ -137,7 +137,7 @@ void snapshot_protect_key(struct shard *shard, int db, struct bytes key, uint64_
 
 static void protect_list(struct shard *shard, const struct key_list *keys) {
     for (unsigned i = 0; i < keys->count; i++) {
-        const struct key_ref *key = &keys->places[i];
+        const struct key_ref *key = &keys->items[i];
         snapshot_protect_key(shard, key->db, key->name, keyhash_hash(key->name, shard->engine.hash_seed));
     }
 }
@@ -293,7 +293,7 @@ static bool share_step(struct shard *shard, struct task *job, int64_t deadline_n
     int64_t now_ns = deadline_ns - TASK_SLICE_NS, next_ns = share_next_ns(share, now_ns);
     if (next_ns > now_ns) {
         share->is_resting = true;
-        task_rest(shard, job, next_ns);
+        task_add_delayed(shard, job, next_ns);
         return false;
     }
     share->is_resting = false;

@@ -52,7 +52,7 @@ struct snapshot_part {
     struct link wanted;  /* large values that somebody wants to change: struct snapshot_wanted */
     bool is_walked;      /* all entries have been written down */
     bool is_asleep;      /* the job waits for a write to end */
-    bool is_resting;     /* or for its time (task_rest) */
+    bool is_resting;     /* or for its time (task_add_delayed) */
     bool is_choked;      /* counted in server->aof->full_count */
 };
 

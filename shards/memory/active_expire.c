@@ -56,7 +56,7 @@ bool active_expire_cycle(struct shard *shard, int64_t begun_ns, int64_t deadline
         struct expire_job job = {.now_ms = shard->engine.now_ms,
                                  .on_expired = cycle_on_expired,
                                  .expire_fields = cycle_expire_fields,
-                                 .may_remove = key_locks_are_none(&shard->locks) ? NULL : cycle_may_expire,
+                                 .may_remove = key_locks_is_empty(&shard->locks) ? NULL : cycle_may_expire,
                                  .is_over = cycle_is_over,
                                  .ctx = &t};
         expire_step(ks, &job);

@@ -92,7 +92,7 @@ static void client_eviction_close(struct shard *shard, struct conn *conn) {
     struct buf line;
     buf_init(&line);
     conn_describe(conn, &line);
-    logger_say(&shard->server->logger, LOGLEVEL_NOTICE, "Evicting client: %.*s", (int)line.len, line.ptr);
+    logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Evicting client: %.*s", (int)line.len, line.ptr);
     buf_deinit(&line);
     shard->stats.evicted_clients++;
     conn_close(conn, CONN_CLOSED_BY_LIMIT);

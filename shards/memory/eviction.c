@@ -109,7 +109,7 @@ static bool eviction_one(struct shard *shard) {
     }
     if (best_db < 0)
         return false;
-    if (!key_locks_are_none(&shard->locks) && key_locks_is_locked(&shard->locks, best.hash))
+    if (!key_locks_is_empty(&shard->locks) && key_locks_is_locked(&shard->locks, best.hash))
         return true; /* it belongs to requests that wait for it; another one is found next time */
     struct exec x = {.engine = engine, .db = best_db};
     struct key_view kv = {.x = &x, .key = entry_key(best.entry), .hash = best.hash, .db = best_db};

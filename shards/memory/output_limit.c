@@ -46,7 +46,7 @@ void output_limit_check(struct conn *conn) {
     struct buf line;
     buf_init(&line);
     conn_describe(conn, &line);
-    logger_say(&shard->server->logger, LOGLEVEL_WARNING,
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                "Client %.*s closed for overcoming of output buffer limits.", (int)line.len, line.ptr);
     buf_deinit(&line);
     shard->stats.output_limit_closes++;

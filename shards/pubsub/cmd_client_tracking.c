@@ -164,9 +164,9 @@ static void tracking_change(struct shard *shard, const struct request *r, int fo
         conn->is_listening = true;
         int at = 3;
         for (const struct bytes *p; is_broadcast && (p = next_prefix(r->argc, r->argv, &at)) != NULL;)
-            pubsub_join(shard, conn, CONN_PREFIXES, *p);
+            pubsub_subscribe(shard, conn, CONN_PREFIXES, *p);
         if (is_broadcast && w.prefix_count == 0)
-            pubsub_join(shard, conn, CONN_PREFIXES, BYTES_NONE);
+            pubsub_subscribe(shard, conn, CONN_PREFIXES, BYTES_NONE);
     }
     resp_ok(out);
 }

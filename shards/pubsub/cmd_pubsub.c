@@ -48,7 +48,7 @@ static void join_all(struct shard *shard, const struct request *r, struct resp_o
     struct conn *conn = r->to.conn;
     for (int i = 1; i < r->argc; i++) {
         if (!conn->close_asap) /* else nobody would make it leave */
-            pubsub_join(shard, conn, kind, r->argv[i]);
+            pubsub_subscribe(shard, conn, kind, r->argv[i]);
         reply_change(out, words[kind].join, r->argv[i], topics_left(conn, kind));
     }
 }
@@ -97,7 +97,7 @@ static void leave_all(struct exec *x, enum conn_topic_kind kind) {
     }
     for (uint32_t i = 0; i < count; i++)
         reply_change(x->out, words[kind].leave, topic_name(conn->subscriptions->of[kind][i].topic), --left);
-    pubsub_leave_kind(x->host, conn, kind);
+    pubsub_unsubscribe_kind(x->host, conn, kind);
 }
 
 static void leave(struct exec *x, enum conn_topic_kind kind) {
@@ -106,7 +106,7 @@ static void leave(struct exec *x, enum conn_topic_kind kind) {
         return;
     }
     for (int i = 1; i < x->argc; i++) {
-        pubsub_leave(x->host, x->conn, kind, x->argv[i]);
+        pubsub_unsubscribe(x->host, x->conn, kind, x->argv[i]);
         reply_change(x->out, words[kind].leave, x->argv[i], topics_left(x->conn, kind));
     }
 }
@@ -259,7 +259,7 @@ void cmd_pubsub_shardnumsub(struct exec *x) {
 
 static void numpat_ask(struct shard *shard, const void *question, void *answer) {
     (void)question;
-    *(uint32_t *)answer = shard->pubsub->known[CONN_PATTERNS];
+    *(uint32_t *)answer = shard->pubsub->home_topics[CONN_PATTERNS];
 }
 
 static void numpat_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {

@@ -78,7 +78,7 @@ static void notify_send(struct shard *shard, unsigned to, int db, struct bytes k
     shard_send(shard, to, &e->message);
 }
 
-void notify_tell(struct shard *shard, int db, struct bytes key, const char *name) {
+void notify_publish(struct shard *shard, int db, struct bytes key, const char *name) {
     unsigned wanted = shard->engine.config->notify_keyspace_events;
     struct bytes by_key;
     struct bytes by_event;
@@ -131,7 +131,7 @@ void notify_release_held(const struct undo *undo) {
             pubsub_deliver(undo->x->host, pubsub_kind(m.command), first,
                            bytes_of(first.ptr + first.len, m.text_len));
         else
-            notify_tell(undo->x->host, m.db, first, m.event);
+            notify_publish(undo->x->host, m.db, first, m.event);
         at += sizeof m + m.first_len + m.text_len;
     }
 }
@@ -145,7 +145,7 @@ static void notify_on_event(void *ctx, int db, struct bytes key, unsigned event_
     if (UNLIKELY(shard->undo != NULL))
         notify_hold_event(shard->undo, db, key, name);
     else
-        notify_tell(shard, db, key, name);
+        notify_publish(shard, db, key, name);
 }
 
 void notify_configure(struct shard *shard) {

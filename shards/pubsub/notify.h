@@ -17,7 +17,7 @@ struct shard;
 struct undo;
 
 /* Tells an event that somebody wants to hear. */
-void notify_tell(struct shard *shard, int db, struct bytes key, const char *name);
+void notify_publish(struct shard *shard, int db, struct bytes key, const char *name);
 
 /* Puts the shard's configuration to work. */
 void notify_configure(struct shard *shard);

@@ -53,9 +53,9 @@ static void pubsub_count_shard(struct pubsub *pubsub, enum conn_topic_kind kind,
                                bool is_more) {
     must(is_more || topic->shards != 0);
     if (is_more)
-        pubsub->known[kind] += topic->shards++ == 0;
+        pubsub->home_topics[kind] += topic->shards++ == 0;
     else
-        pubsub->known[kind] -= --topic->shards == 0;
+        pubsub->home_topics[kind] -= --topic->shards == 0;
 }
 
 static void pubsub_census_arrive(struct shard *shard, struct message *message) {
@@ -130,38 +130,39 @@ void pubsub_unpin(struct shard *shard, enum conn_topic_kind kind, struct bytes n
     pubsub_settle(shard, kind, topic);
 }
 
-void pubsub_join(struct shard *shard, struct conn *conn, enum conn_topic_kind kind, struct bytes name) {
+void pubsub_subscribe(struct shard *shard, struct conn *conn, enum conn_topic_kind kind, struct bytes name) {
     struct topics *topics = &shard->pubsub->of[kind];
     uint64_t hash = keyhash_hash(name, shard->engine.hash_seed);
     struct topic *topic = topics_get(topics, name, hash);
-    if (!topics_join(topics, topic, conn))
+    if (!topics_subscribe(topics, topic, conn))
         return;
     if (topic->count == 1 && topic->pins == 0)
         pubsub_turn(shard, kind, topic, true);
     pubsub_note_change(shard, conn);
 }
 
-void pubsub_leave(struct shard *shard, struct conn *conn, enum conn_topic_kind kind, struct bytes name) {
+void pubsub_unsubscribe(struct shard *shard, struct conn *conn, enum conn_topic_kind kind,
+                        struct bytes name) {
     struct topics *topics = &shard->pubsub->of[kind];
     uint64_t hash = keyhash_hash(name, shard->engine.hash_seed);
     struct topic *topic = topics_find(topics, name, hash);
-    if (!topic || !topics_leave(topics, topic, conn))
+    if (!topic || !topics_unsubscribe(topics, topic, conn))
         return;
     pubsub_note_change(shard, conn);
     pubsub_settle(shard, kind, topic);
 }
 
-void pubsub_leave_kind(struct shard *shard, struct conn *conn, enum conn_topic_kind kind) {
+void pubsub_unsubscribe_kind(struct shard *shard, struct conn *conn, enum conn_topic_kind kind) {
     while (conn->subscribed[kind]) {
         const struct topic *last = conn->subscriptions->of[kind][conn->subscribed[kind] - 1].topic;
-        pubsub_leave(shard, conn, kind, topic_name(last));
+        pubsub_unsubscribe(shard, conn, kind, topic_name(last));
     }
 }
 
-void pubsub_leave_all(struct conn *conn) {
+void pubsub_unsubscribe_all(struct conn *conn) {
     for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
-        pubsub_leave_kind(conn->host->ctx, conn, (enum conn_topic_kind)kind);
-    topics_forget_conn(conn);
+        pubsub_unsubscribe_kind(conn->host->ctx, conn, (enum conn_topic_kind)kind);
+    topics_free_subscriptions(conn);
 }
 
 /* ---- messages ---- */

@@ -20,10 +20,10 @@ struct shard;
 
 struct pubsub {
     struct topics of[CONN_TOPIC_KINDS];
-    uint32_t known[CONN_TOPIC_KINDS]; /* topics of the whole server with listeners, whose home we are */
-    uint32_t clients;                 /* our connections that listen to something */
-    struct buf text;                  /* of the message that is being copied */
-    struct buf notify_text;           /* names of channels, while an event is told */
+    uint32_t home_topics[CONN_TOPIC_KINDS]; /* topics of the whole server with listeners, whose home we are */
+    uint32_t clients;                       /* our connections that listen to something */
+    struct buf text;                        /* of the message that is being copied */
+    struct buf notify_text;                 /* names of channels, while an event is told */
 };
 
 void pubsub_init(struct pubsub *pubsub);
@@ -38,14 +38,14 @@ bool pubsub_pin(struct shard *shard, enum conn_topic_kind kind, struct bytes nam
 void pubsub_unpin(struct shard *shard, enum conn_topic_kind kind, struct bytes name);
 
 /* The connection, which is the shard's, begins or ends to listen. */
-void pubsub_join(struct shard *shard, struct conn *conn, enum conn_topic_kind kind, struct bytes name);
-void pubsub_leave(struct shard *shard, struct conn *conn, enum conn_topic_kind kind, struct bytes name);
+void pubsub_subscribe(struct shard *shard, struct conn *conn, enum conn_topic_kind kind, struct bytes name);
+void pubsub_unsubscribe(struct shard *shard, struct conn *conn, enum conn_topic_kind kind, struct bytes name);
 
 /* It ends to listen to all topics of one kind. */
-void pubsub_leave_kind(struct shard *shard, struct conn *conn, enum conn_topic_kind kind);
+void pubsub_unsubscribe_kind(struct shard *shard, struct conn *conn, enum conn_topic_kind kind);
 
 /* It ends to listen to anything. */
-void pubsub_leave_all(struct conn *conn);
+void pubsub_unsubscribe_all(struct conn *conn);
 
 /* What PUBLISH or SPUBLISH speaks to. */
 static inline enum conn_topic_kind pubsub_kind(const struct command *command) {

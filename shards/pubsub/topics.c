@@ -85,7 +85,7 @@ static size_t topic_conn_bytes(const struct topic *topic) {
     return sizeof(struct subscription) + sizeof(struct topic_subscriber) + sizeof *topic + topic->name_len;
 }
 
-bool topics_join(struct topics *topics, struct topic *topic, struct conn *conn) {
+bool topics_subscribe(struct topics *topics, struct topic *topic, struct conn *conn) {
     enum conn_topic_kind kind = topics->kind;
     uint32_t mine = conn->subscribed[kind];
     if (topics_place(topics, topic, conn) < mine)
@@ -109,7 +109,7 @@ bool topics_join(struct topics *topics, struct topic *topic, struct conn *conn) 
     return true;
 }
 
-bool topics_leave(struct topics *topics, struct topic *topic, struct conn *conn) {
+bool topics_unsubscribe(struct topics *topics, struct topic *topic, struct conn *conn) {
     enum conn_topic_kind kind = topics->kind;
     uint32_t mine = topics_place(topics, topic, conn);
     if (mine == conn->subscribed[kind])
@@ -131,7 +131,7 @@ bool topics_leave(struct topics *topics, struct topic *topic, struct conn *conn)
     return true;
 }
 
-void topics_forget_conn(struct conn *conn) {
+void topics_free_subscriptions(struct conn *conn) {
     if (!conn->subscriptions)
         return;
     for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++) {

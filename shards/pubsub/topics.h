@@ -69,13 +69,13 @@ struct topic *topics_get(struct topics *topics, struct bytes name, uint64_t hash
 void topics_release(struct topics *topics, struct topic *topic);
 
 /* The connection listens from now on; false if it did already. */
-bool topics_join(struct topics *topics, struct topic *topic, struct conn *conn);
+bool topics_subscribe(struct topics *topics, struct topic *topic, struct conn *conn);
 
 /* The connection listens no longer; false if it did not. The topic stays, also without listeners. */
-bool topics_leave(struct topics *topics, struct topic *topic, struct conn *conn);
+bool topics_unsubscribe(struct topics *topics, struct topic *topic, struct conn *conn);
 
 /* Frees the connection's lists, which must be empty. */
-void topics_forget_conn(struct conn *conn);
+void topics_free_subscriptions(struct conn *conn);
 
 /* Verifies both sides of the relation; must() on damage. */
 void topics_check(const struct topics *topics);

@@ -47,7 +47,7 @@ struct tracking_mail {
 
 void tracking_init(struct tracking *tracking) {
     *tracking = (struct tracking){0};
-    tracking_table_init(&tracking->known);
+    tracking_table_init(&tracking->table);
     hashtable_init(&tracking->changed);
     link_init_head(&tracking->dropped);
 }
@@ -56,12 +56,12 @@ void tracking_init(struct tracking *tracking) {
 struct tracking_dropped {
     struct task job;
     struct link link;
-    struct tracking_table known;
+    struct tracking_table table;
 };
 
 static void tracking_free_dropped(struct tracking_dropped *d) {
     link_remove(&d->link);
-    tracking_table_deinit(&d->known);
+    tracking_table_deinit(&d->table);
     mem_free(d);
 }
 
@@ -70,7 +70,7 @@ void tracking_deinit(struct tracking *tracking) {
     struct link *node;
     while ((node = link_pop_front(&tracking->dropped)) != NULL)
         tracking_free_dropped(CONTAINER_OF(node, struct tracking_dropped, link));
-    tracking_table_deinit(&tracking->known);
+    tracking_table_deinit(&tracking->table);
     hashtable_deinit(&tracking->changed);
 }
 
@@ -135,7 +135,7 @@ static void tracking_mail_arrive(struct shard *shard, struct message *message) {
     shard_send(shard, mail->from_shard, &mail->message);
 }
 
-void tracking_tell(struct shard *shard, struct conn *conn, struct bytes keys) {
+void tracking_send_invalidation(struct shard *shard, struct conn *conn, struct bytes keys) {
     if (conn->redirect == 0) {
         tracking_push(conn, keys, false);
         return;
@@ -158,7 +158,7 @@ void tracking_tell(struct shard *shard, struct conn *conn, struct bytes keys) {
 
 /* The number of our keys that somebody knows; other shards read it when the limit is small. */
 static void tracking_publish(struct shard *shard) {
-    atomic_store_explicit(&shard->tracking->published_tracked, shard->tracking->known.keys.count,
+    atomic_store_explicit(&shard->tracking->published_tracked, shard->tracking->table.keys.count,
                           memory_order_relaxed);
 }
 
@@ -177,7 +177,7 @@ static void tracking_tell_readers(struct shard *shard, const struct tracking_cha
             continue;
         if (c->has_waited && conn->id == c->writer)
             conn->is_served = conn->waiter != NULL; /* I3 */
-        tracking_tell(shard, conn, buf_bytes(&keys));
+        tracking_send_invalidation(shard, conn, buf_bytes(&keys));
     }
     buf_deinit(&keys);
 }
@@ -225,7 +225,7 @@ static uint64_t tracking_writer(const struct shard *shard) {
 void tracking_note_changed(struct shard *shard, struct bytes key, uint64_t hash) {
     struct tracking *t = shard->tracking;
     uint64_t writer = tracking_writer(shard);
-    struct tracked_key *known = t->known.keys.count ? tracking_table_take(&t->known, key, hash) : NULL;
+    struct tracked_key *known = t->table.keys.count ? tracking_table_take(&t->table, key, hash) : NULL;
     if (known) {
         tracking_publish(shard);
         tracking_forget(shard, known, writer);
@@ -260,7 +260,7 @@ uint8_t tracking_flag(struct conn *conn, const struct command *command) {
     return may_read ? tracking_flag_of(mode, is_said) : 0;
 }
 
-uint8_t tracking_flag_inside(struct conn *conn) {
+uint8_t tracking_flag_in_exec(struct conn *conn) {
     uint8_t mode = conn->tracking;
     conn->tracking &= (uint8_t)~CONN_TRACKING_CACHING;
     return tracking_flag_of(mode, (mode & CONN_TRACKING_CACHING) != 0);
@@ -272,10 +272,10 @@ uint64_t tracking_reader(const struct request *r) {
 }
 
 void tracking_note_key(struct shard *shard, uint64_t reader, struct bytes key, uint64_t hash) {
-    tracking_table_add(&shard->tracking->known, key, hash, reader);
+    tracking_table_add(&shard->tracking->table, key, hash, reader);
     tracking_publish(shard);
     shard_observe_changes(shard, &shard->tracking->is_observing, true); /* I1 */
-    tracking_keep_limit(shard);
+    tracking_enforce_limit(shard);
 }
 
 void tracking_note_read(struct shard *shard, const struct request *r) {
@@ -292,7 +292,7 @@ void tracking_note_read(struct shard *shard, const struct request *r) {
 }
 
 static void tracking_forget_some(struct shard *shard, uint64_t count) {
-    struct tracking_table *known = &shard->tracking->known;
+    struct tracking_table *known = &shard->tracking->table;
     for (uint64_t i = 0; i < count && i < TRACKING_FORGET_MAX && known->keys.count != 0; i++)
         tracking_forget(shard, tracking_table_take_any(known, rng_next(&shard->engine.rng)), 0);
     tracking_publish(shard);
@@ -311,10 +311,10 @@ static void tracking_keep_small_limit(struct shard *shard, uint64_t max) {
     atomic_store_explicit(&server->tracking->is_forgetting, false, memory_order_release);
 }
 
-void tracking_keep_limit(struct shard *shard) {
+void tracking_enforce_limit(struct shard *shard) {
     uint64_t max = (uint64_t)shard->engine.config->tracking_table_max_keys;
     uint64_t share = max / shard->server->shard_count;
-    uint64_t own = shard->tracking->known.keys.count;
+    uint64_t own = shard->tracking->table.keys.count;
     if (LIKELY(max == 0 || own <= share))
         return;
     if (share >= TRACKING_SHARE_MIN)
@@ -327,9 +327,9 @@ void tracking_keep_limit(struct shard *shard) {
 
 static bool tracking_free_step(struct shard *shard, struct task *job, int64_t deadline_ns) {
     struct tracking_dropped *d = CONTAINER_OF(job, struct tracking_dropped, job);
-    while (d->known.keys.count) {
-        for (int i = 0; i < TRACKING_FREE_KEYS && d->known.keys.count; i++)
-            tracking_table_free_key(tracking_table_take_any(&d->known, d->known.keys.bucket_count - 1));
+    while (d->table.keys.count) {
+        for (int i = 0; i < TRACKING_FREE_KEYS && d->table.keys.count; i++)
+            tracking_table_free_key(tracking_table_take_any(&d->table, d->table.keys.bucket_count - 1));
         if (io_fresh_ns(shard->io) >= deadline_ns)
             return true;
     }
@@ -344,10 +344,10 @@ void tracking_note_flush(struct shard *shard) {
     if (t->flushed_at == now || !r || r->command->id == COMMAND_SWAPDB)
         return;
     t->flushed_at = now; /* FLUSHALL empties one database after the other */
-    if (t->known.keys.count) {
+    if (t->table.keys.count) {
         struct tracking_dropped *d = mem_alloc(sizeof *d);
-        *d = (struct tracking_dropped){.job.step = tracking_free_step, .known = t->known};
-        tracking_table_init(&t->known);
+        *d = (struct tracking_dropped){.job.step = tracking_free_step, .table = t->table};
+        tracking_table_init(&t->table);
         tracking_publish(shard);
         link_push_back(&t->dropped, &d->link);
         task_add(shard, &d->job);
@@ -357,7 +357,7 @@ void tracking_note_flush(struct shard *shard) {
     for (struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
         struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
         if (conn->tracking)
-            tracking_tell(shard, conn, BYTES_NONE);
+            tracking_send_invalidation(shard, conn, BYTES_NONE);
     }
 }
 
@@ -368,6 +368,6 @@ void tracking_stop(struct conn *conn) {
     conn->tracking = 0;
     conn->redirect = 0;
     conn->is_listening = conn_is_subscribed(conn);
-    pubsub_leave_kind(shard, conn, CONN_PREFIXES);
+    pubsub_unsubscribe_kind(shard, conn, CONN_PREFIXES);
     shard->tracking->clients--;
 }

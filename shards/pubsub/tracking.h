@@ -23,7 +23,7 @@ struct shard;
 struct conn;
 
 struct tracking {
-    struct tracking_table known;            /* our keys, and who has read them */
+    struct tracking_table table;            /* our keys, and who has read them */
     struct hashtable changed;               /* keys to be broadcast to our clients at the end of the turn */
     uint64_t changed_by;                    /* the client whose transaction brings keys home now; else 0 */
     struct link dropped;                    /* what FLUSHALL has left of `known`, until it is freed */
@@ -52,7 +52,7 @@ static inline bool tracking_is_read(const struct command *command) {
 uint8_t tracking_flag(struct conn *conn, const struct command *command);
 
 /* CLIENT TRACKING or CACHING has run in a transaction: the same for what follows in it. */
-uint8_t tracking_flag_inside(struct conn *conn);
+uint8_t tracking_flag_in_exec(struct conn *conn);
 
 /* A REQUEST_TRACK command has run here: notes the keys of ours that it has read; or one of them. */
 void tracking_note_read(struct shard *shard, const struct request *request);
@@ -63,7 +63,7 @@ uint64_t tracking_reader(const struct request *request);
 
 /* Must the shard hear of changes of its keys for our sake? */
 static inline bool tracking_is_on(const struct tracking *tracking) {
-    return tracking->known.keys.count != 0 || tracking->is_broadcasting;
+    return tracking->table.keys.count != 0 || tracking->is_broadcasting;
 }
 
 /* A key of ours was changed, made or removed: tells who knows it. */
@@ -76,10 +76,10 @@ void tracking_begin_broadcast(struct shard *shard);
 void tracking_note_flush(struct shard *shard);
 
 /* Forgets keys that are more than tracking-table-max-keys allows, and tells those who knew them. */
-void tracking_keep_limit(struct shard *shard);
+void tracking_enforce_limit(struct shard *shard);
 
 /* Tells the client; `keys` is an array in the protocol, or empty for "all keys". */
-void tracking_tell(struct shard *shard, struct conn *conn, struct bytes keys);
+void tracking_send_invalidation(struct shard *shard, struct conn *conn, struct bytes keys);
 
 /* The connection wants to hear nothing any more. */
 void tracking_stop(struct conn *conn);

@@ -107,7 +107,7 @@ static void broadcast_prefix(struct shard *shard, const struct changed_list *lis
             continue;
         }
         is_for_all = !is_own;
-        tracking_tell(shard, conn, buf_bytes(text));
+        tracking_send_invalidation(shard, conn, buf_bytes(text));
     }
 }
 

@@ -110,7 +110,7 @@ bool recovery__fail(struct recovery *r, const char *file, const char *why) {
     atomic_store(&r->has_failed, true);
     if (recovery_must_end(r))
         return false; /* recovery_is_interrupted tells */
-    logger_say(&r->server->logger, LOGLEVEL_WARNING, "%s cannot be loaded: %s: %s", r->what, file, why);
+    logger_log(&r->server->logger, LOGLEVEL_WARNING, "%s cannot be loaded: %s: %s", r->what, file, why);
     return true;
 }
 
@@ -279,7 +279,7 @@ static void recovery_on_progress(void *ctx, uint64_t offset) {
     if (now_ns < s->next_tell_ns)
         return;
     if (s->next_tell_ns != 0)
-        logger_say(&server->logger, LOGLEVEL_NOTICE,
+        logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "Loading segment %u of %u: %" PRIu64 " of %" PRIu64 " MB", p->segment,
                    p->recovery->generation->shard_count, offset >> 20, s->tail.end >> 20);
     s->next_tell_ns = now_ns + RECOVERY_TELL_NS;
@@ -310,7 +310,7 @@ static void recovery_renew(struct recovery *r) {
         m->end_bytes = r->segments[k].tail.end;
         m->end_frames = r->segments[k].tail.seq;
     }
-    logger_say(&r->server->logger, LOGLEVEL_NOTICE,
+    logger_log(&r->server->logger, LOGLEVEL_NOTICE,
                "The log was written by %u shards, now there are %u: a new generation begins",
                r->segment_count, r->threads);
     r->generation = NULL; /* the manifest's array moves */
@@ -383,14 +383,14 @@ static void recovery_finish(struct recovery *r) {
                 keys += keyspace_count(server->shards[i]->engine.dbs[db]);
     double seconds = (double)(io_fresh_ns(server->shards[0]->io) - r->begun_ns) / 1e9;
     atomic_store(&server->is_loading, false);
-    logger_say(&server->logger, LOGLEVEL_NOTICE,
+    logger_log(&server->logger, LOGLEVEL_NOTICE,
                "DB loaded from %s: %.3f seconds (%" PRIu64 " keys, %" PRIu64 " effects, %.1f MB)",
                r->is_log ? "append only file" : "disk", seconds, keys, r->effects, (double)r->bytes / 1e6);
 }
 
 static void recovery_give_up(struct recovery *r, struct shard *shard) {
     if (shard->aof && aof_close(shard, r->epoch + 2) != ERR_OK)
-        logger_say(&r->server->logger, LOGLEVEL_WARNING, "Shard %u: its log could not be closed",
+        logger_log(&r->server->logger, LOGLEVEL_WARNING, "Shard %u: its log could not be closed",
                    shard->index);
     if (shard->index != 0)
         return;
@@ -502,7 +502,7 @@ static bool recovery_is_interrupted(struct recovery *r) {
         return false;
     atomic_store(&r->has_failed, true);
     if (r->begun_ns)
-        logger_say(&r->server->logger, LOGLEVEL_NOTICE, "Loading was interrupted");
+        logger_log(&r->server->logger, LOGLEVEL_NOTICE, "Loading was interrupted");
     return true;
 }
 

@@ -122,7 +122,7 @@ static void recovery_tell_cut(const struct recovery *r, unsigned k) {
         return;
     char path[MANIFEST_PATH_MAX];
     recovery__path(r, k, path);
-    logger_say(&r->server->logger, LOGLEVEL_WARNING,
+    logger_log(&r->server->logger, LOGLEVEL_WARNING,
                "%s: cut from %" PRIu64 " to %" PRIu64 " bytes (frame %" PRIu64 "): %s", path, s->scan.size,
                s->tail.end, s->tail.seq,
                r->are_tails_complete

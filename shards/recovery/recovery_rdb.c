@@ -35,7 +35,7 @@ struct recovery_rdb {
 /* Those who start servers by script wait for these words, as for Redis's. */
 static void rdb_fail(struct recovery *r, const char *path, const char *why) {
     if (recovery__fail(r, path, why))
-        logger_say(&r->server->logger, LOGLEVEL_WARNING,
+        logger_log(&r->server->logger, LOGLEVEL_WARNING,
                    "Fatal error loading the DB. Terminating server after rdb file reading failure.");
 }
 
@@ -81,13 +81,13 @@ static void rdb_note_field(struct server *server, const struct rdb_file_reader *
     int64_t number = 0;
     bool is_number = num_parse_int(value, &number);
     if (bytes_is_word(name, "redis-ver") || bytes_is_word(name, "valkey-ver"))
-        logger_say(&server->logger, LOGLEVEL_NOTICE, "Loading RDB produced by version %.*s", (int)value.len,
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "Loading RDB produced by version %.*s", (int)value.len,
                    value.ptr);
     else if (bytes_is_word(name, "ctime") && is_number) {
         int64_t age = (int64_t)time(NULL) - number;
-        logger_say(&server->logger, LOGLEVEL_NOTICE, "RDB age %" PRId64 " seconds", age > 0 ? age : 0);
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "RDB age %" PRId64 " seconds", age > 0 ? age : 0);
     } else if (bytes_is_word(name, "used-mem") && is_number)
-        logger_say(&server->logger, LOGLEVEL_NOTICE, "RDB memory usage when created %.2f Mb",
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "RDB memory usage when created %.2f Mb",
                    (double)number / (1024 * 1024));
 }
 
@@ -113,7 +113,7 @@ static bool rdb_on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f
     if (item == RDB_ITEM_AUX)
         rdb_note_field(server, f);
     else if (item == RDB_ITEM_MODULE_AUX)
-        logger_say(
+        logger_log(
             &server->logger, LOGLEVEL_WARNING,
             "The RDB file has data of the module type '%.*s', which are left out: there are no modules here",
             (int)f->name.bytes.len, f->name.bytes.ptr);
@@ -127,7 +127,7 @@ static void rdb_on_empty(void *ctx, struct bytes key) {
         return;
     buf_init(&name);
     rdb_file_put_name(&name, key);
-    logger_say(&share->recovery->server->logger, LOGLEVEL_WARNING,
+    logger_log(&share->recovery->server->logger, LOGLEVEL_WARNING,
                "The RDB file has a value without elements: skipping empty key: %.*s", (int)name.len,
                name.len ? name.ptr : "");
     buf_deinit(&name);
@@ -169,7 +169,7 @@ void recovery__rdb_judge(struct recovery *r) {
         is_true &= rdb->file.size == rdb->expected_bytes && shares[0].checksum_stored == rdb->expected_crc;
     r->rdb_end = shares[0].end;
     if (shares[0].checksum_stored == 0)
-        logger_say(&server->logger, LOGLEVEL_NOTICE,
+        logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "RDB file was saved with checksum disabled: no check performed.");
     mem_free(shares);
     if (!is_true) {
@@ -177,7 +177,7 @@ void recovery__rdb_judge(struct recovery *r) {
         return;
     }
     r->bytes += r->rdb_end;
-    logger_say(&server->logger, LOGLEVEL_NOTICE,
+    logger_log(&server->logger, LOGLEVEL_NOTICE,
                "Done loading RDB, keys loaded: %" PRIu64 ", keys expired: %" PRIu64
                ", empty keys skipped: %" PRIu64 ".",
                sum.keys, sum.expired, sum.empty);

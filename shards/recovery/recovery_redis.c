@@ -93,7 +93,7 @@ void recovery__redis_find(struct recovery *r) {
         recovery__redis_close(r);
         return;
     }
-    logger_say(&r->server->logger, LOGLEVEL_NOTICE, "There is no log of this server yet: taking over %s",
+    logger_log(&r->server->logger, LOGLEVEL_NOTICE, "There is no log of this server yet: taking over %s",
                redis->files.paths[0]);
     r->engines_first = redis->has_commands ? 1 : r->threads;
     if (has_rdb)
@@ -108,7 +108,7 @@ void recovery__redis_close(struct recovery *r) {
     if (redis->is_writing) { /* given up on the way */
         rdb_write_drop(&redis->file);
         if (io_fs_unlink(r->place.fs, redis->temporary) != ERR_OK)
-            logger_say(&r->server->logger, LOGLEVEL_WARNING, "%s could not be removed", redis->temporary);
+            logger_log(&r->server->logger, LOGLEVEL_WARNING, "%s could not be removed", redis->temporary);
     }
     redis_files_deinit(&redis->files);
     mem_free(redis);
@@ -140,7 +140,7 @@ static bool redis_judge(struct recovery *r, const char *path, bool is_last, enum
         break;
     case REDIS_AOF_TORN:
         if (is_last && r->server->config->aof_load_truncated) {
-            logger_say(logger, LOGLEVEL_WARNING,
+            logger_log(logger, LOGLEVEL_WARNING,
                        "%s ends in the middle of a command or transaction: what stands behind offset %" PRIu64
                        " is left out",
                        path, log->valid);
@@ -281,7 +281,7 @@ static void redis_move_files(struct recovery *r, const char *folder) {
     if (e == ERR_OK)
         e = io_fs_sync_dir(r->place.fs, r->place.dir);
     if (e != ERR_OK)
-        logger_say(&r->server->logger, LOGLEVEL_WARNING, "Some files of Redis could not be moved to %s: %s",
+        logger_log(&r->server->logger, LOGLEVEL_WARNING, "Some files of Redis could not be moved to %s: %s",
                    folder, err_text(e));
 }
 
@@ -305,7 +305,7 @@ void recovery__redis_adopt(struct recovery *r) {
     }
     if (folder[0])
         redis_move_files(r, folder);
-    logger_say(&r->server->logger, LOGLEVEL_NOTICE,
+    logger_log(&r->server->logger, LOGLEVEL_NOTICE,
                "All data stand in %s now. %s is as Redis left it, and not needed any more", redis->base,
                folder[0] ? folder : redis->files.paths[0]);
 }

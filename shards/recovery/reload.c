@@ -80,7 +80,7 @@ void reload_begin_snapshot(struct exec *x) {
  * on. */
 static bool reload_is_busy(const struct shard *shard) {
     const struct conn *asking = shard->server->reload->parked->request.to.conn; /* compared only */
-    if (!key_locks_are_none(&shard->locks) || shard->outbox.outstanding != 0 || !inbox_is_empty(shard->inbox))
+    if (!key_locks_is_empty(&shard->locks) || shard->outbox.outstanding != 0 || !inbox_is_empty(shard->inbox))
         return true;
     for (const struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
         const struct conn *conn = CONTAINER_OF(node, const struct conn, all_link);
@@ -152,10 +152,10 @@ static void reload_answer(struct shard *shard, bool is_done) {
         resp_errorf(&out, "ERR Error trying to load the data, check server logs");
     struct exec_part part = {0};
     if (parked->request.flags & REQUEST_IS_PART)
-        fanout_clock_close(&part, shard->engine.now_ms, &parked->reply);
+        fanout_clock_append(&part, shard->engine.now_ms, &parked->reply);
     server->reload->parked = NULL;
     atomic_store(&server->is_loading, false);
-    deferred_answer(shard, parked);
+    deferred_reply(shard, parked);
 }
 
 /* I2. True: all are here. */

@@ -10,7 +10,7 @@ uint64_t busy_word(const struct server *server, unsigned index) {
     uint64_t found = 0;
     for (unsigned i = 0; i < server->shard_count; i++) {
         uint64_t word = atomic_load_explicit(&server->shards[i]->busy->word, memory_order_acquire);
-        if (word != 0 && (i == index || (word & BUSY_IS_EVERYWHERE)))
+        if (word != 0 && (i == index || (word & BUSY_IS_GLOBAL)))
             found = word;
     }
     return found;

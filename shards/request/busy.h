@@ -17,8 +17,7 @@ enum busy_state {
     BUSY_KILLED = 3,
     BUSY_STATE_BITS = 3,
     BUSY_IS_FUNCTION = 4, /* beside one of the states */
-    BUSY_IS_EVERYWHERE =
-        8, /* it has taken keys of other shards, or acts as all of them: nobody can be served */
+    BUSY_IS_GLOBAL = 8, /* it has taken keys of other shards, or acts as all of them: nobody can be served */
     BUSY_RUN_SHIFT = 4,
 };
 

@@ -14,7 +14,7 @@ void client_pause_init(struct client_pause *pause) {
     link_init_head(&pause->waiting);
 }
 
-bool client_pause_holds(const struct shard *shard, const struct conn *conn, bool may_write) {
+bool client_pause_applies(const struct shard *shard, const struct conn *conn, bool may_write) {
     const struct client_pause *pause = shard->pause;
     if (pause->until_ms == 0 || conn->is_exempt_from_pause)
         return false;

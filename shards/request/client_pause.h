@@ -23,7 +23,7 @@ struct client_pause {
 void client_pause_init(struct client_pause *pause);
 
 /* Must this connection's next command wait? */
-bool client_pause_holds(const struct shard *shard, const struct conn *conn, bool may_write);
+bool client_pause_applies(const struct shard *shard, const struct conn *conn, bool may_write);
 
 /* The connection's next command waits: its host is told to take it again when the pause is over. */
 void client_pause_wait(struct shard *shard, struct conn *conn);

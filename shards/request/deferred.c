@@ -25,14 +25,14 @@ static void deferred_deliver(struct shard *shard, struct message *message) {
     deferred_free(p);
 }
 
-bool deferred_serve(struct shard *shard, struct message *message) {
+bool deferred_handle_while_busy(struct shard *shard, struct message *message) {
     if (message->run != deferred_deliver)
         return false;
     deferred_deliver(shard, message);
     return true;
 }
 
-void deferred_answer(struct shard *shard, struct deferred *p) {
+void deferred_reply(struct shard *shard, struct deferred *p) {
     dcheck(p->owner == shard->index);
     p->message.run = deferred_deliver;
     shard_send(shard, p->request.to.coordinator, &p->message);

@@ -28,14 +28,14 @@ struct deferred {
 struct deferred *deferred_new(struct shard *shard, const struct request *request);
 
 /* For a handler that answers later: the running request, copied. Write the reply to parked->reply and call
- * deferred_answer. Marks x as deferred. */
+ * deferred_reply. Marks x as deferred. */
 struct deferred *deferred_begin(struct exec *x);
 
 /* Frees a parked request that is answered in another way. */
 void deferred_free(struct deferred *parked);
 
 /* If the message is an answered request that has come home, delivers its reply: true. */
-bool deferred_serve(struct shard *shard, struct message *message);
+bool deferred_handle_while_busy(struct shard *shard, struct message *message);
 
 /* The reply is complete: sends it to the coordinator. Takes parked. */
-void deferred_answer(struct shard *shard, struct deferred *parked);
+void deferred_reply(struct shard *shard, struct deferred *parked);

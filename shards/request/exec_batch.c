@@ -14,7 +14,7 @@ void exec_batch_free(struct exec_batch *bundle) {
     for (unsigned i = 0; i < bundle->count; i++)
         mem_free(bundle->items[i].argv);
     for (unsigned i = 0; i < bundle->watched.count; i++)
-        mem_free((void *)(uintptr_t)bundle->watched.places[i].name.ptr);
+        mem_free((void *)(uintptr_t)bundle->watched.items[i].name.ptr);
     key_list_deinit(&bundle->watched);
     key_list_deinit(&bundle->keys);
     mem_free(bundle->items);
@@ -43,6 +43,6 @@ struct exec_batch *exec_batch_of(int argc, const struct bytes *argv) {
 unsigned exec_batch_key_hashes(const struct exec_batch *bundle, uint64_t seed, uint64_t *hashes,
                                unsigned max) {
     for (unsigned i = 0; i < bundle->keys.count && i < max; i++)
-        hashes[i] = keyhash_hash(bundle->keys.places[i].name, seed);
+        hashes[i] = keyhash_hash(bundle->keys.items[i].name, seed);
     return bundle->keys.count;
 }

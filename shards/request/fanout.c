@@ -101,8 +101,8 @@ void fanout_split(struct shard *shard, struct conn *conn, uint64_t slot, const s
     mem_free(argv);
 }
 
-void fanout_whole(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
-                  const struct shard_set *shards) {
+void fanout_multicast(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
+                      const struct shard_set *shards) {
     struct fanout *f = fanout_new(shard, conn, slot, request, shard_set_count(shards), 0);
     for (unsigned to = shard_set_next(shards, 0); to < SHARDS_MAX; to = shard_set_next(shards, to + 1))
         fanout_add_part(f, to);

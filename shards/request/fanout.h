@@ -44,8 +44,8 @@ void fanout_split(struct shard *shard, struct conn *conn, uint64_t slot, const s
                   const struct command_keys *keys);
 
 /* Routes a command to every shard of the set, with all its arguments. Takes the slot. */
-void fanout_whole(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
-                  const struct shard_set *shards);
+void fanout_multicast(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
+                      const struct shard_set *shards);
 
 /* A part's reply has come; the last one answers the command and frees the fan-out. */
 void fanout_collect(struct shard *shard, struct fanout *fanout, unsigned part, struct bytes reply,

@@ -3,7 +3,7 @@
 
 enum { CLOCK_TRAILER_BYTES = sizeof(int64_t) + sizeof(uint32_t) };
 
-void fanout_clock_close(struct exec_part *part, int64_t now_ms, struct buf *reply) {
+void fanout_clock_append(struct exec_part *part, int64_t now_ms, struct buf *reply) {
     uint32_t count = (uint32_t)(part->expiring.len / sizeof(struct exec_expiring_key));
     buf_put_bytes(reply, buf_bytes(&part->expiring));
     buf_put(reply, (const char *)&count, sizeof count);
@@ -28,7 +28,7 @@ static struct exec_expiring_key clock_soon(const struct fanout_clock *clock, uin
     return expiring;
 }
 
-bool fanout_clock_is_gone(const struct fanout_clock *clock, uint32_t nth, int64_t now_ms) {
+bool fanout_clock_is_expired(const struct fanout_clock *clock, uint32_t nth, int64_t now_ms) {
     uint32_t from = 0; /* entries are in ascending order of nth */
     uint32_t to = clock->soon_count;
     while (from < to) {
@@ -44,7 +44,7 @@ bool fanout_clock_is_gone(const struct fanout_clock *clock, uint32_t nth, int64_
     return false;
 }
 
-uint32_t fanout_clock_gone_count(const struct fanout_clock *clock, int64_t now_ms) {
+uint32_t fanout_clock_expired_count(const struct fanout_clock *clock, int64_t now_ms) {
     uint32_t gone = 0;
     for (uint32_t i = 0; i < clock->soon_count; i++)
         gone += clock_soon(clock, i).expire_ms <= now_ms;

@@ -15,7 +15,7 @@
 #include "core/exec/exec.h"
 
 /* Owner: appends the trailer to a part's reply. Takes what the part has collected. */
-void fanout_clock_close(struct exec_part *part, int64_t now_ms, struct buf *reply);
+void fanout_clock_append(struct exec_part *part, int64_t now_ms, struct buf *reply);
 
 /* Coordinator: splits a part's reply. Gives its RESP text; the rest stays in *clock_out, which borrows from `reply`. */
 struct fanout_clock {
@@ -27,7 +27,7 @@ struct fanout_clock {
 struct bytes fanout_clock_split(struct bytes reply, struct fanout_clock *clock_out);
 
 /* True if the nth key of the part, found alive, has expired by `now_ms`. */
-bool fanout_clock_is_gone(const struct fanout_clock *clock, uint32_t nth, int64_t now_ms);
+bool fanout_clock_is_expired(const struct fanout_clock *clock, uint32_t nth, int64_t now_ms);
 
 /* How many keys of the part have expired by `now_ms`. */
-uint32_t fanout_clock_gone_count(const struct fanout_clock *clock, int64_t now_ms);
+uint32_t fanout_clock_expired_count(const struct fanout_clock *clock, int64_t now_ms);

@@ -23,7 +23,7 @@ static void merge_sum(const struct fanout *f, int64_t now_ms, struct resp_out *o
     size_t header;
     for (unsigned i = 0; i < f->part_count; i++) {
         sum += merge_number(f->parts[i].text, &header);
-        sum -= fanout_clock_gone_count(&f->parts[i].clock, now_ms);
+        sum -= fanout_clock_expired_count(&f->parts[i].clock, now_ms);
     }
     resp_int(out, sum);
 }
@@ -40,7 +40,7 @@ static void merge_elements(const struct fanout_part *part, int64_t now_ms, struc
         struct bytes rest = bytes_of(part->text.ptr + at, part->text.len - at);
         size_t len = resp_reply_skip(rest);
         must(len != 0 && len != RESP_REPLY_BROKEN);
-        if (!fanout_clock_is_gone(&part->clock, nth, now_ms))
+        if (!fanout_clock_is_expired(&part->clock, nth, now_ms))
             resp_raw(out, bytes_of(rest.ptr, len));
         at += len;
     }
@@ -51,7 +51,7 @@ static void merge_concat(const struct fanout *f, int64_t now_ms, struct resp_out
     size_t header;
     for (unsigned i = 0; i < f->part_count; i++) {
         count += merge_number(f->parts[i].text, &header);
-        count -= fanout_clock_gone_count(&f->parts[i].clock, now_ms);
+        count -= fanout_clock_expired_count(&f->parts[i].clock, now_ms);
     }
     resp_array(out, (size_t)count);
     for (unsigned i = 0; i < f->part_count; i++)
@@ -69,7 +69,7 @@ static void merge_keys(struct fanout *f, int64_t now_ms, struct resp_out *out) {
             bytes_of(part->text.ptr + part->merged_bytes, part->text.len - part->merged_bytes);
         size_t len = resp_reply_skip(rest);
         must(len != 0 && len != RESP_REPLY_BROKEN);
-        if (UNLIKELY(fanout_clock_is_gone(&part->clock, part->merged_keys, now_ms)))
+        if (UNLIKELY(fanout_clock_is_expired(&part->clock, part->merged_keys, now_ms)))
             resp_null(out);
         else
             resp_raw(out, bytes_of(rest.ptr, len));

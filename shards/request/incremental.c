@@ -31,8 +31,8 @@ static bool put_off_go_on(struct shard *shard, struct put_off *p, int64_t deadli
         if (io_fresh_ns(shard->io) >= deadline_ns)
             return true;
     if (p->parked->request.flags & REQUEST_IS_PART)
-        fanout_clock_close(&p->rest->part, shard->engine.now_ms, &p->parked->reply);
-    deferred_answer(shard, p->parked);
+        fanout_clock_append(&p->rest->part, shard->engine.now_ms, &p->parked->reply);
+    deferred_reply(shard, p->parked);
     p->rest->free(p->rest);
     mem_free(p);
     return false;
@@ -48,7 +48,7 @@ static void put_off_ready(struct shard *shard, struct lock_waiter *waiter) {
 
 static bool put_off_step(struct shard *shard, struct task *job, int64_t deadline_ns) {
     struct put_off *p = CONTAINER_OF(job, struct put_off, job);
-    if (key_locks_are_none(&shard->locks))
+    if (key_locks_is_empty(&shard->locks))
         return put_off_go_on(shard, p, deadline_ns);
     p->waiter.on_ready = put_off_ready;
     key_locks_enter(&shard->locks, &p->waiter, NULL, 0, shard->engine.now_ms);

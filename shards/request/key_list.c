@@ -11,16 +11,16 @@ void key_list_init(struct key_list *list) {
 }
 
 void key_list_deinit(struct key_list *list) {
-    mem_free(list->places);
+    mem_free(list->items);
     key_list_init(list);
 }
 
 void key_list_add(struct key_list *list, const struct server *server, struct bytes name, int db) {
     if (list->count == list->cap) {
         list->cap = list->cap ? list->cap * 2 : 8;
-        list->places = mem_realloc(list->places, list->cap * sizeof *list->places);
+        list->items = mem_realloc(list->items, list->cap * sizeof *list->items);
     }
-    list->places[list->count++] =
+    list->items[list->count++] =
         (struct key_ref){.name = name, .db = db, .owner = shard_of_key(server, name)};
 }
 
@@ -55,9 +55,9 @@ void key_list_add_command(struct key_list *list, const struct server *server, co
 }
 
 bool key_list_has_one_owner(const struct key_list *list, unsigned *owner_out) {
-    *owner_out = list->count ? list->places[0].owner : 0;
+    *owner_out = list->count ? list->items[0].owner : 0;
     for (unsigned i = 1; i < list->count; i++)
-        if (list->places[i].owner != *owner_out)
+        if (list->items[i].owner != *owner_out)
             return false;
     return true;
 }

@@ -15,7 +15,7 @@ struct key_ref {
 };
 
 struct key_list {
-    struct key_ref *places;
+    struct key_ref *items;
     unsigned count;
     unsigned cap;
 };

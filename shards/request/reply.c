@@ -17,7 +17,7 @@ static void reply_note_size(struct conn *conn, size_t bytes, uint32_t count) {
     conn->reply_bytes_estimate = bytes <= guess ? guess : bytes < UINT32_MAX ? (uint32_t)bytes : UINT32_MAX;
 }
 
-bool reply_may_take(const struct conn *conn) {
+bool reply_has_capacity(const struct conn *conn) {
     uint64_t outstanding = reply_order_outstanding(&conn->order);
     return outstanding == 0 || (outstanding < REPLY_IN_FLIGHT_MAX && !conn_is_behind_barrier(conn) &&
                                 outstanding * conn->reply_bytes_estimate < REPLY_IN_FLIGHT_BYTES);
@@ -26,11 +26,11 @@ bool reply_may_take(const struct conn *conn) {
 void reply_check_resume(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     if (conn->is_blocked && !conn->close_asap && !link_is_linked(&conn->paused_link) &&
-        reply_order_outstanding(&conn->order) <= REPLY_IN_FLIGHT_MAX / 2 && reply_may_take(conn))
+        reply_order_outstanding(&conn->order) <= REPLY_IN_FLIGHT_MAX / 2 && reply_has_capacity(conn))
         link_push_back(&shard->resume, &conn->paused_link);
 }
 
-void reply_row_end(const struct reply_row *row) {
+void reply_group_end(const struct reply_group *row) {
     struct conn *conn = row->conn;
     if (!conn)
         return;
@@ -53,9 +53,9 @@ void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t slot,
             promises++;
         }
     }
-    struct reply_row row = {.conn = conn, .count = 1, .largest = reply.len};
+    struct reply_group row = {.conn = conn, .count = 1, .largest = reply.len};
     reply_order_fill(&conn->order, slot, reply, promises, &conn->out);
-    reply_row_end(&row);
+    reply_group_end(&row);
 }
 
 void reply_deliver(struct shard *shard, const struct reply_to *to, struct bytes reply, unsigned from,

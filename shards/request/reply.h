@@ -20,14 +20,14 @@ void reply_deliver(struct shard *shard, const struct reply_to *to, struct bytes 
 
 /* Replies to commands that one connection sent one behind the other, and that stand on nothing which must be waited
  * for. */
-struct reply_row {
+struct reply_group {
     struct conn *conn; /* NULL: no row */
     uint32_t count;
     size_t largest;
 };
 
 /* The reply for slot `slot` of the row's connection. Copies the bytes. */
-static inline void reply_row_put(struct reply_row *row, uint64_t slot, struct bytes reply) {
+static inline void reply_group_put(struct reply_group *row, uint64_t slot, struct bytes reply) {
     reply_order_fill_batched(&row->conn->order, slot, reply, &row->conn->out);
     row->count++;
     if (reply.len > row->largest)
@@ -37,10 +37,10 @@ static inline void reply_row_put(struct reply_row *row, uint64_t slot, struct by
 }
 
 /* The row is complete. The connection may be gone afterwards. */
-void reply_row_end(const struct reply_row *row);
+void reply_group_end(const struct reply_group *row);
 
 /* May the connection have one more command under way, as far as those under way are concerned? */
-bool reply_may_take(const struct conn *conn);
+bool reply_has_capacity(const struct conn *conn);
 
 /* Lets a connection that was refused commands go on, if nothing keeps it any more: no pause, not too many commands
  * under way. */

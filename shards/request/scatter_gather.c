@@ -7,7 +7,7 @@
  * I1  `pending` is touched by the asking shard alone.
  * I3  Questions for a shard's own thread are answered in the order in which they came, whoever takes them from the
  *     inbox.
- * I2  The command's connection stays alive: its reply slot is open until deferred_answer has been delivered. */
+ * I2  The command's connection stays alive: its reply slot is open until deferred_reply has been delivered. */
 #include "shards/request/scatter_gather.h"
 
 #include "core/base/mem.h"
@@ -55,7 +55,7 @@ static void scatter_gather_finish(struct shard *shard, struct scatter_gather *g)
     g->how->finish(shard, g, &out);
     if (g->parked && !g->is_inline) {
         stats_note_late(shard, &g->parked->request, &out, cycles_now() - g->begun);
-        deferred_answer(shard, g->parked);
+        deferred_reply(shard, g->parked);
     }
     scatter_gather_free(g);
 }

@@ -2,7 +2,7 @@
  *
  *   I1  keys[] holds each key once, with its value before the script's first write to it (NULL: there was none).
  *   I2  effects are text that only grows while the script runs, so taking them back is cutting the text off. (What
- *       stands before them may leave: undo_note_parted.)
+ *       stands before them may leave: undo_shift_effects.)
  *
  * What else the script has caused stays: marks of WATCH are dirty, which is an EXEC too few at worst. */
 #include "shards/request/undo_log.h"
@@ -79,9 +79,9 @@ static bool undo_keep_one(struct undo *undo, const struct key_ref *place) {
     return true;
 }
 
-bool undo_keep(struct undo *undo, const struct key_list *keys) {
+bool undo_save_keys(struct undo *undo, const struct key_list *keys) {
     for (unsigned i = 0; i < keys->count; i++)
-        if (!undo_keep_one(undo, &keys->places[i]))
+        if (!undo_keep_one(undo, &keys->items[i]))
             return false;
     return true;
 }
@@ -97,7 +97,7 @@ static void undo_key(struct undo *undo, struct undo_key *key) {
     key->before = NULL;
 }
 
-void undo_note_parted(struct undo *undo, size_t bytes) {
+void undo_shift_effects(struct undo *undo, size_t bytes) {
     if (undo->x->lent != NULL)
         return; /* its effects are not in the shard's buffer */
     must(undo->marks[0].len >= bytes);
@@ -115,7 +115,7 @@ static void undo_counts(const struct undo *undo) {
     stats->misses = undo->before.misses;
 }
 
-bool undo_back(struct undo *undo) {
+bool undo_rollback(struct undo *undo) {
     struct exec *x = undo->x;
     if (undo->is_lost)
         return false;

@@ -38,13 +38,13 @@ struct undo {
 void undo_begin(struct undo *undo, struct exec *x, bool is_trusting);
 
 /* These keys are about to be written. False: they must not be, here. */
-bool undo_keep(struct undo *undo, const struct key_list *keys) ATTR_MUST_USE;
+bool undo_save_keys(struct undo *undo, const struct key_list *keys) ATTR_MUST_USE;
 
 /* So many bytes in front of the effects have gone their own way. */
-void undo_note_parted(struct undo *undo, size_t bytes);
+void undo_shift_effects(struct undo *undo, size_t bytes);
 
 /* Takes everything back. False: that is impossible, and nothing was done. */
-bool undo_back(struct undo *undo) ATTR_MUST_USE;
+bool undo_rollback(struct undo *undo) ATTR_MUST_USE;
 
 /* Frees the copies; x->undo is NULL again. */
 void undo_end(struct undo *undo);

@@ -69,8 +69,8 @@ static bool admission_listener(const struct conn *conn, const struct command *co
     return false;
 }
 
-const struct command *admission_hear(struct shard *shard, struct conn *conn,
-                                     const struct conn_request *request, struct buf *error) {
+const struct command *admission_check_client(struct shard *shard, struct conn *conn,
+                                             const struct conn_request *request, struct buf *error) {
     const struct command *command = request->command;
     if (UNLIKELY(!command)) {
         conn->last_command = "NULL";
@@ -112,7 +112,7 @@ const struct command *admission_hear(struct shard *shard, struct conn *conn,
 
 const struct command *admission_check(struct shard *shard, struct conn *conn,
                                       const struct conn_request *request, struct buf *error) {
-    const struct command *command = admission_hear(shard, conn, request, error);
+    const struct command *command = admission_check_client(shard, conn, request, error);
     if (UNLIKELY(!command))
         return NULL;
     if (UNLIKELY(command->id == COMMAND_PING) && !write_check_rdb(shard, true, error))
@@ -124,7 +124,7 @@ const struct command *admission_check(struct shard *shard, struct conn *conn,
     return write_check(shard, flags, error) ? command : NULL;
 }
 
-bool admission_is_open(const struct shard *shard, const struct conn *conn) {
+bool admission_allows_fast_path(const struct shard *shard, const struct conn *conn) {
     const struct server *server = shard->server;
     return !conn->is_queueing && !conn->acl_user_id && !conn_is_subscribed(conn) && !conn->is_monitor &&
            !atomic_load_explicit(&server->is_loading, memory_order_acquire) &&

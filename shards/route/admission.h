@@ -12,8 +12,8 @@ const struct command *admission_check(struct shard *shard, struct conn *conn,
                                       const struct conn_request *request, struct buf *error);
 
 /* True if admission_check has nothing against any simple request (net/conn.h) of this client, while there is memory. */
-bool admission_is_open(const struct shard *shard, const struct conn *conn);
+bool admission_allows_fast_path(const struct shard *shard, const struct conn *conn);
 
 /* The part of these checks that looks at the client and the command only, not at memory, snapshots and log. */
-const struct command *admission_hear(struct shard *shard, struct conn *conn,
-                                     const struct conn_request *request, struct buf *error);
+const struct command *admission_check_client(struct shard *shard, struct conn *conn,
+                                             const struct conn_request *request, struct buf *error);

@@ -92,7 +92,7 @@ static struct keyspace *prefetch_fetch(struct shard *shard, int db, const struct
 void prefetch_window(struct conn *conn, struct conn_window *window) {
     struct shard *shard = conn->host->ctx;
     /* Those that run now; behind a command for another shard all go into batches, which fetch for themselves. */
-    int here = conn->routed_iteration == shard->turn ? 0 : window->count;
+    int here = conn->routed_iteration == shard->iteration ? 0 : window->count;
     bool has_elements = false;
     struct keyspace_plan plan;
     keyspace_plan_init(&plan);

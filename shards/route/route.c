@@ -48,7 +48,7 @@ static uint64_t route_open_slot(struct conn *conn) {
     return reply_order_open(&conn->order, route_is_muted(conn));
 }
 
-void route_answer(struct shard *shard, struct conn *conn, struct bytes reply, uint64_t ticket) {
+void route_reply(struct shard *shard, struct conn *conn, struct bytes reply, uint64_t ticket) {
     struct reply_source source = {shard->index, ticket};
     uint64_t slot = route_open_slot(conn);
     reply_deliver_merged(shard, conn, slot, reply, &source, 1);
@@ -94,7 +94,7 @@ static void route_run_alone(struct shard *shard, struct conn *conn, struct reque
         return;
     }
     if (!is_direct) {
-        route_answer(shard, conn, buf_bytes(out), ticket);
+        route_reply(shard, conn, buf_bytes(out), ticket);
         if (conn->reply_mode == CONN_REPLY_SKIP_NEXT)
             conn->reply_mode = CONN_REPLY_SKIP;
         return;
@@ -103,7 +103,7 @@ static void route_run_alone(struct shard *shard, struct conn *conn, struct reque
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     buf_put(&shard->scratch, out->ptr + before, out->len - before);
     out->len = before;
-    route_answer(shard, conn, buf_bytes(&shard->scratch), ticket);
+    route_reply(shard, conn, buf_bytes(&shard->scratch), ticket);
 }
 
 /* The same; what the command causes to be pushed to its own client comes behind its reply. */
@@ -118,8 +118,8 @@ static void route_run_here(struct shard *shard, struct conn *conn, struct reques
 
 /* Notes that the connection has routed to `owner` this turn; a second destination orders the flush (R1). */
 static void route_note_destination(struct shard *shard, struct conn *conn, unsigned owner) {
-    if (conn->routed_iteration != shard->turn) {
-        conn->routed_iteration = shard->turn;
+    if (conn->routed_iteration != shard->iteration) {
+        conn->routed_iteration = shard->iteration;
         conn->routed_first = (int)owner;
         return;
     }
@@ -134,7 +134,7 @@ static void route_note_destination(struct shard *shard, struct conn *conn, unsig
 }
 
 ATTR_LINK_INLINE void route_to(struct shard *shard, struct conn *conn, unsigned owner, struct request *r) {
-    if (owner == shard->index && (conn->routed_iteration != shard->turn || INJECTED(LOCAL_OVERTAKES))) {
+    if (owner == shard->index && (conn->routed_iteration != shard->iteration || INJECTED(LOCAL_OVERTAKES))) {
         route_run_here(shard, conn, r);
         return;
     }
@@ -144,8 +144,8 @@ ATTR_LINK_INLINE void route_to(struct shard *shard, struct conn *conn, unsigned 
     outbox_add(shard, owner, r);
 }
 
-uint64_t route_open_slot_everywhere(struct shard *shard, struct conn *conn) {
-    conn->routed_iteration = shard->turn;
+uint64_t route_open_ordered_slot(struct shard *shard, struct conn *conn) {
+    conn->routed_iteration = shard->iteration;
     conn->routed_first = -1;
     return route_open_slot(conn);
 }
@@ -153,7 +153,7 @@ uint64_t route_open_slot_everywhere(struct shard *shard, struct conn *conn) {
 /* Keys with several owners: in parts, or by lending. */
 static void route_apart(struct shard *shard, struct conn *conn, struct request *r,
                         const struct command_keys *keys) {
-    uint64_t slot = route_open_slot_everywhere(shard, conn);
+    uint64_t slot = route_open_ordered_slot(shard, conn);
     if (r->command->merge != MERGE_NONE) {
         fanout_split(shard, conn, slot, r, keys);
         return;
@@ -168,21 +168,21 @@ static void route_apart(struct shard *shard, struct conn *conn, struct request *
 /* Scripts, where there are several shards. */
 static void route_script(struct shard *shard, struct conn *conn, struct request *r) {
     bool may_be_long;
-    enum scripting_reach reach = scripting_reach(shard, r->command, r->argc, r->argv, &may_be_long);
+    enum scripting_scope reach = scripting_scope(shard, r->command, r->argc, r->argv, &may_be_long);
     if (may_be_long)
         r->flags |= REQUEST_MAY_BE_LONG;
     if (reach == SCRIPTING_GLOBAL)
-        txn_global_begin(shard, conn, route_open_slot_everywhere(shard, conn), r);
+        txn_global_begin(shard, conn, route_open_ordered_slot(shard, conn), r);
     else
         route_keys(shard, conn, r);
-    if (reach == SCRIPTING_UNSURE)
+    if (reach == SCRIPTING_MAY_RETRY)
         conn->barrier = conn->order.next; /* what txn_global_retry asks for */
 }
 
 void route_keys(struct shard *shard, struct conn *conn, struct request *r) {
     struct command_keys keys;
     if (shard->server->shard_count > 1 && UNLIKELY(sort_plan_has_patterns(r->command, r->argc, r->argv))) {
-        txn_global_begin(shard, conn, route_open_slot_everywhere(shard, conn), r);
+        txn_global_begin(shard, conn, route_open_ordered_slot(shard, conn), r);
         return;
     }
     command_keys_init(&keys);
@@ -219,7 +219,7 @@ static void route_all(struct shard *shard, struct conn *conn, struct request *r)
     struct shard_set all = {{0}};
     for (unsigned i = 0; i < shard->server->shard_count; i++)
         shard_set_add(&all, i);
-    fanout_whole(shard, conn, route_open_slot_everywhere(shard, conn), r, &all);
+    fanout_multicast(shard, conn, route_open_ordered_slot(shard, conn), r, &all);
 }
 
 /* A message goes where somebody may listen. Where nobody does, it only has to be answered. */
@@ -231,7 +231,7 @@ static void route_message(struct shard *shard, struct conn *conn, struct request
     else if (count == 1)
         route_to(shard, conn, shard_set_next(&listening, 0), r);
     else
-        fanout_whole(shard, conn, route_open_slot_everywhere(shard, conn), r, &listening);
+        fanout_multicast(shard, conn, route_open_ordered_slot(shard, conn), r, &listening);
 }
 
 /* Expands HIMPORT SET and sends it to the owner of its key, or replies with the error. */
@@ -268,7 +268,7 @@ static void route_say_error(struct shard *shard, struct conn *conn, const char *
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     resp_out_init(&out, &shard->scratch, conn->proto);
     resp_error(&out, bytes_cstr(text));
-    route_answer(shard, conn, buf_bytes(&shard->scratch), 0);
+    route_reply(shard, conn, buf_bytes(&shard->scratch), 0);
 }
 
 void route_fail(struct shard *shard, struct conn *conn, const struct command *command, const char *text) {
@@ -288,7 +288,7 @@ void route_reject(struct shard *shard, struct conn *conn, const struct command *
         buf_deinit(error);
         *error = text;
     }
-    multi_note_refused(conn);
+    multi_mark_aborted(conn);
     buf_put_char(error, '\0');
     stats_note_rejected(shard, command, bytes_cstr(error->ptr));
     route_say_error(shard, conn, error->ptr);
@@ -298,7 +298,7 @@ void route_reject(struct shard *shard, struct conn *conn, const struct command *
 void route_queue(struct shard *shard, struct conn *conn, const struct command *command,
                  const struct conn_request *peeked) {
     multi_queue(conn, command, peeked->argc, peeked->argv);
-    route_answer(shard, conn, BYTES_LIT("+QUEUED\r\n"), 0);
+    route_reply(shard, conn, BYTES_LIT("+QUEUED\r\n"), 0);
 }
 
 /* Writes wait while a log cannot take more; the next tick lets the connection try again. Beside a busy script they
@@ -330,11 +330,11 @@ static bool route_is_barrier(const struct request *r) {
 /* A few bytes of requests may ask for a lot of output. What the socket does not take piles up, in each turn so much
  * that others are served in between. */
 static bool route_must_yield(struct shard *shard, struct conn *conn) {
-    if (conn->output_iteration != shard->turn) {
-        conn->output_iteration = shard->turn;
+    if (conn->output_iteration != shard->iteration) {
+        conn->output_iteration = shard->iteration;
         conn->output_before = conn->waiting.bytes;
     }
-    if (conn->waiting.bytes < conn->output_before + ROUTE_TURN_OUTPUT_BYTES)
+    if (conn->waiting.bytes < conn->output_before + ROUTE_ITERATION_OUTPUT_BYTES)
         return false;
     if (!link_is_linked(&conn->paused_link))
         link_push_back(&shard->resume, &conn->paused_link);
@@ -352,7 +352,7 @@ static bool route_may_overtake_events(struct shard *shard, struct conn *conn,
     return UNLIKELY(conn->order.head < conn->events_until) &&
            (multi_flags(conn, command) & CMD_MAY_REPLICATE) &&
            (command->group != GROUP_SCRIPTING ||
-            scripting_reach(shard, command, peeked->argc, peeked->argv, NULL) != SCRIPTING_DECLARED);
+            scripting_scope(shard, command, peeked->argc, peeked->argv, NULL) != SCRIPTING_DECLARED);
 }
 
 /* Owners cannot refuse their part of a multi-key command or transaction, so admission must see what earlier commands
@@ -360,11 +360,11 @@ static bool route_may_overtake_events(struct shard *shard, struct conn *conn,
 static bool route_may_exceed_maxmemory(struct shard *shard, const struct conn *conn,
                                        const struct command *command) {
     if (LIKELY(shard->engine.config->maxmemory == 0) || shard->server->shard_count == 1 ||
-        command->scope == SCOPE_KEY || multi_wants(conn, command))
+        command->scope == SCOPE_KEY || multi_should_queue(conn, command))
         return false;
     bool may_grow =
         (command->flags & CMD_DENYOOM) || command->id == COMMAND_EXEC || command->group == GROUP_SCRIPTING;
-    return may_grow && !eviction_has_headroom(shard, (uint64_t)conn->in_flight * ROUTE_GROWTH_GUESS_BYTES);
+    return may_grow && !eviction_has_headroom(shard, (uint64_t)conn->in_flight * ROUTE_GROWTH_ESTIMATE_BYTES);
 }
 
 /* Must the command wait until all older ones of its connection have been answered? */
@@ -420,7 +420,7 @@ static inline struct request route_request_of(const struct conn *conn, const str
 /* Any command in any state. A new reason to hold one back belongs into route_is_calm, too. */
 ATTR_NOINLINE static bool route_with_care(struct shard *shard, struct conn *conn,
                                           const struct conn_request *peeked) {
-    if (UNLIKELY(!reply_may_take(conn)))
+    if (UNLIKELY(!reply_has_capacity(conn)))
         return false;
     if (UNLIKELY(conn->waiting.count) && route_must_yield(shard, conn))
         return false;
@@ -439,7 +439,7 @@ ATTR_NOINLINE static bool route_with_care(struct shard *shard, struct conn *conn
     if (UNLIKELY(aof_is_full(shard)) && route_must_stall(shard, conn, peeked))
         return false;
     if (UNLIKELY(shard->pause->until_ms) &&
-        client_pause_holds(shard, conn, route_may_write(shard, conn, peeked))) {
+        client_pause_applies(shard, conn, route_may_write(shard, conn, peeked))) {
         client_pause_wait(shard, conn);
         buf_deinit(&error);
         return false;
@@ -460,7 +460,7 @@ ATTR_NOINLINE static bool route_with_care(struct shard *shard, struct conn *conn
         route_reject(shard, conn, command, &error);
         return true;
     }
-    if (UNLIKELY(multi_wants(conn, command))) {
+    if (UNLIKELY(multi_should_queue(conn, command))) {
         route_queue(shard, conn, command, peeked);
         return true;
     }
@@ -478,7 +478,7 @@ ATTR_NOINLINE static bool route_with_care(struct shard *shard, struct conn *conn
 
 /* Would route_with_care just send on a simple command of this connection, as long as there is room for it? */
 static bool route_is_calm(const struct shard *shard, const struct conn *conn) {
-    return admission_is_open(shard, conn) && !conn->is_listening && !aof_is_full(shard) &&
+    return admission_allows_fast_path(shard, conn) && !conn->is_listening && !aof_is_full(shard) &&
            shard->pause->until_ms == 0 && !busy_is_any(shard->server) && shard->engine.ops.on_event == NULL &&
            atomic_load_explicit(&shard->server->metrics->monitor_count, memory_order_relaxed) == 0;
 }
@@ -486,7 +486,8 @@ static bool route_is_calm(const struct shard *shard, const struct conn *conn) {
 /* What each command uses up: places for replies, output, memory. */
 static bool route_has_room(struct shard *shard, const struct conn *conn) {
     uint64_t limit = shard->engine.config->maxmemory;
-    return reply_may_take(conn) && conn->waiting.count == 0 && (limit == 0 || eviction_fits(shard, limit));
+    return reply_has_capacity(conn) && conn->waiting.count == 0 &&
+           (limit == 0 || eviction_fits(shard, limit));
 }
 
 bool route_command(struct conn *conn, const struct conn_request *peeked) {

@@ -10,8 +10,9 @@
 #include "shards/runtime/request.h"
 
 enum {
-    ROUTE_GROWTH_GUESS_BYTES = 1 << 20, /* memory that a command in flight is assumed to add */
-    ROUTE_TURN_OUTPUT_BYTES = 8 << 20,  /* output that one connection's commands may pile up in one turn */
+    ROUTE_GROWTH_ESTIMATE_BYTES = 1 << 20, /* memory that a command in flight is assumed to add */
+    ROUTE_ITERATION_OUTPUT_BYTES =
+        8 << 20, /* output that one connection's commands may pile up in one turn */
 };
 
 struct shard;
@@ -28,10 +29,10 @@ void route_to(struct shard *shard, struct conn *conn, unsigned owner, struct req
 void route_keys(struct shard *shard, struct conn *conn, struct request *request);
 
 /* The reply slot of a command that goes to several shards in one ordered flush. */
-uint64_t route_open_slot_everywhere(struct shard *shard, struct conn *conn);
+uint64_t route_open_ordered_slot(struct shard *shard, struct conn *conn);
 
 /* Answers at once with bytes that stand on log record `ticket` (0: none). */
-void route_answer(struct shard *shard, struct conn *conn, struct bytes reply, uint64_t ticket);
+void route_reply(struct shard *shard, struct conn *conn, struct bytes reply, uint64_t ticket);
 
 /* The command waits for EXEC. */
 void route_queue(struct shard *shard, struct conn *conn, const struct command *command,

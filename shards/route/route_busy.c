@@ -17,7 +17,7 @@ static void serve_shutdown(struct shard *shard, struct conn *conn, const struct 
     } else if ((options & SHUTDOWN_ABORT) && shard->index == 0) {
         bool was_asked = server_cancel_stop_signal(shard->server);
         if (rdb_save_abort_stop(shard) || was_asked)
-            route_answer(shard, conn, BYTES_LIT("+OK\r\n"), 0);
+            route_reply(shard, conn, BYTES_LIT("+OK\r\n"), 0);
         else
             route_fail(shard, conn, r->command, "ERR No shutdown in progress.");
     } else if (!(options & CONFIG_SHUTDOWN_NOSAVE)) {
@@ -26,7 +26,7 @@ static void serve_shutdown(struct shard *shard, struct conn *conn, const struct 
         busy_put_error(shard->server, &error);
         route_reject(shard, conn, r->command, &error);
     } else {
-        logger_say(&shard->server->logger, LOGLEVEL_WARNING, "User requested shutdown...");
+        logger_log(&shard->server->logger, LOGLEVEL_WARNING, "User requested shutdown...");
         shutdown_while_busy(shard->server);
     }
 }
@@ -47,6 +47,6 @@ void route_busy_run(struct shard *shard, struct conn *conn, struct request *r) {
     exec_run(&x);
     must(!x.is_deferred && !x.needs_global_txn);
     shard->current = outer; /* I2 */
-    route_answer(shard, conn, buf_bytes(&text), 0);
+    route_reply(shard, conn, buf_bytes(&text), 0);
     buf_deinit(&text);
 }

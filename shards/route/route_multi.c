@@ -37,7 +37,7 @@ static enum exec_batch_mode bundle_message_place(const struct shard *shard,
 }
 
 static enum exec_batch_mode bundle_item_place(struct shard *shard, const struct exec_batch_item *item) {
-    if (scripting_reach(shard, item->command, item->argc, item->argv, NULL) != SCRIPTING_DECLARED)
+    if (scripting_scope(shard, item->command, item->argc, item->argv, NULL) != SCRIPTING_DECLARED)
         return BUNDLE_EVERYWHERE; /* it cannot be run again from the middle of a transaction */
     if (himport_is_set(item->command))
         return BUNDLE_LENT;
@@ -72,7 +72,7 @@ static enum exec_batch_mode bundle_plan(struct exec_batch *bundle, struct shard 
         key_list_add_command(&bundle->keys, server, item->command, item->argc, item->argv, (int)db);
     }
     for (unsigned i = 0; i < bundle->watched.count; i++)
-        key_list_add(&bundle->keys, server, bundle->watched.places[i].name, bundle->watched.places[i].db);
+        key_list_add(&bundle->keys, server, bundle->watched.items[i].name, bundle->watched.items[i].db);
     bool is_one = key_list_has_one_owner(&bundle->keys, owner_out);
     if (bundle->keys.count == 0)
         *owner_out = shard->index;
@@ -103,10 +103,8 @@ static void multi_send(struct shard *shard, struct conn *conn, struct request *r
         r->flags |= REQUEST_MAY_WRITE;
     switch (place) {
     case BUNDLE_WHOLE: route_to(shard, conn, owner, r); break;
-    case BUNDLE_LENT:
-        txn_begin(shard, conn, route_open_slot_everywhere(shard, conn), r, &bundle->keys);
-        break;
-    case BUNDLE_EVERYWHERE: txn_global_begin(shard, conn, route_open_slot_everywhere(shard, conn), r); break;
+    case BUNDLE_LENT: txn_begin(shard, conn, route_open_ordered_slot(shard, conn), r, &bundle->keys); break;
+    case BUNDLE_EVERYWHERE: txn_global_begin(shard, conn, route_open_ordered_slot(shard, conn), r); break;
     }
     if (is_about_conn)
         conn->barrier = conn->order.next;

@@ -33,11 +33,11 @@ struct batch_item {
 /* What the owner tells of an item. It stands apart, so that few cache lines go back: to fetch one from another core
  * takes as long as to run a command. */
 struct batch_result {
-    size_t reply_bytes; /* BATCH_PARKED: it answers by itself */
+    size_t reply_bytes; /* BATCH_DEFERRED: it answers by itself */
     uint64_t ticket;    /* log record that the reply stands on, 0: none */
 };
 
-#define BATCH_PARKED SIZE_MAX
+#define BATCH_DEFERRED SIZE_MAX
 
 struct batch {
     struct message message;

@@ -19,7 +19,7 @@ void baton_pause(unsigned spins) {
     YIELD_SPIN();
 }
 
-void baton_take_back(struct baton *baton) {
+void baton_reacquire(struct baton *baton) {
     for (unsigned spins = 0; !baton_try_take(baton, BATON_OWNER); spins++)
         baton_pause(spins);
 }

@@ -58,7 +58,7 @@ static inline bool baton_try_take(struct baton *baton, enum baton_state as) {
 }
 
 /* Puts it down and fences: what the caller looks at next is newer than the put-down. */
-static inline void baton_put_down(struct baton *baton) {
+static inline void baton_release(struct baton *baton) {
     atomic_store_explicit(&baton->state, BATON_FREE, memory_order_release);
     baton_fence(baton);
     YIELD_POINT();
@@ -73,4 +73,4 @@ static inline bool baton_is_held(struct baton *baton) {
 void baton_pause(unsigned spins);
 
 /* The owner's thread takes its baton back, waiting for a visitor to leave. */
-void baton_take_back(struct baton *baton);
+void baton_reacquire(struct baton *baton);

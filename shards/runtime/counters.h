@@ -12,12 +12,12 @@ struct shard_stats {
     uint64_t coalesced_wakes; /* sleeps for several events (wake_coalescing.h) */
     uint64_t expiry_ns;       /* spent in active expiry */
     uint64_t expiry_overruns; /* slices of it that left work undone */
-    uint64_t turns;
-    uint64_t turn_ticks;    /* spent in them, but for sleeping; of shards/runtime/cycles */
-    uint64_t command_ticks; /* of these, in commands */
+    uint64_t iterations;
+    uint64_t iteration_ticks; /* spent in them, but for sleeping; of shards/runtime/cycles */
+    uint64_t command_ticks;   /* of these, in commands */
     uint64_t order_locks;
     uint64_t txns;
-    uint64_t worlds; /* of these, the ones that acted as all shards (txn_global.h) */
+    uint64_t global_txns; /* of these, the ones that acted as all shards (txn_global.h) */
     uint64_t connections;
     uint64_t rejected_connections;
     uint64_t evicted_clients;     /* closed for maxmemory-clients */

@@ -58,7 +58,7 @@ void inbox_push(struct inbox *inbox, struct message *message) {
     ck_pr_fence_memory();
 }
 
-void inbox_put_back(struct inbox *inbox, struct message *oldest) {
+void inbox_requeue(struct inbox *inbox, struct message *oldest) {
     must(inbox->kept == NULL);
     ck_pr_store_ptr(&inbox->kept, oldest);
 }
@@ -90,7 +90,7 @@ struct message *inbox_take(struct inbox *inbox) {
     return oldest;
 }
 
-bool inbox_has_returned(const struct inbox *inbox) {
+bool inbox_has_requeued(const struct inbox *inbox) {
     return inbox->kept != NULL;
 }
 

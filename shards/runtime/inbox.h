@@ -21,10 +21,10 @@ struct message *inbox_take(struct inbox *inbox);
 
 /* Gives back what was taken and not run: it comes first at the next take. Whoever holds the baton; nothing may have
  * been given back since the last take. */
-void inbox_put_back(struct inbox *inbox, struct message *oldest);
+void inbox_requeue(struct inbox *inbox, struct message *oldest);
 
 /* Was something given back and not taken again? Whoever holds the baton. */
-bool inbox_has_returned(const struct inbox *inbox);
+bool inbox_has_requeued(const struct inbox *inbox);
 
 /* A look that may be outdated at once. */
 bool inbox_is_empty(const struct inbox *inbox);

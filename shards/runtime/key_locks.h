@@ -1,7 +1,7 @@
 /* key_locks.h: key locks of one shard: who waits for which key, first in first out.
  *
  * Only transactions over several shards lock keys, from the moment the owner lends them until they come back;
- * normally the table is empty and a command pays for one comparison (key_locks_are_none). A waiter asks for all its
+ * normally the table is empty and a command pays for one comparison (key_locks_is_empty). A waiter asks for all its
  * keys at once and stands in each key's queue from then on; it is ready when it is at the head of all of them. A waiter
  * without keys is a *barrier*: it is ready when nothing older stands anywhere, and everything newer waits behind it
  * (FLUSHALL, SWAPDB).
@@ -53,7 +53,7 @@ struct key_locks {
 void key_locks_init(struct key_locks *locks);
 void key_locks_deinit(struct key_locks *locks);
 
-static inline bool key_locks_are_none(const struct key_locks *locks) {
+static inline bool key_locks_is_empty(const struct key_locks *locks) {
     return __builtin_expect(locks->waiters == 0, 1);
 }
 

@@ -110,11 +110,11 @@ void outbox_push(struct shard *shard) {
 
 void outbox_notify(struct shard *shard) {
     struct outbox *flush = &shard->outbox;
-    while (!shard_set_is_empty(&flush->to_look_at)) { /* visited shards have sent something on */
+    while (!shard_set_is_empty(&flush->to_notify)) { /* visited shards have sent something on */
         struct shard_set *set = &flush->looking;
         struct shard_set to_wake = flush->to_wake;
-        *set = flush->to_look_at;
-        flush->to_look_at = flush->to_wake = (struct shard_set){{0}};
+        *set = flush->to_notify;
+        flush->to_notify = flush->to_wake = (struct shard_set){{0}};
         for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX; to = shard_set_next(set, to + 1)) {
             shard_set_remove(set, to);
             if (to == shard->index)
@@ -131,12 +131,12 @@ void outbox_wake(struct shard *shard) {
     struct outbox *flush = &shard->outbox;
     for (unsigned to = 0; to < shard->server->shard_count; to++)
         if (to != shard->index &&
-            (shard_set_has(&flush->to_look_at, to) || shard_set_has(&flush->looking, to)))
+            (shard_set_has(&flush->to_notify, to) || shard_set_has(&flush->looking, to)))
             visit_wake(shard, shard->server->shards[to]);
-    flush->to_look_at = flush->looking = flush->to_wake = (struct shard_set){{0}};
+    flush->to_notify = flush->looking = flush->to_wake = (struct shard_set){{0}};
 }
 
-void outbox_give_back(struct outbox *flush, struct batch *batch) {
+void outbox_recycle(struct outbox *flush, struct batch *batch) {
     must(flush->outstanding > 0);
     flush->outstanding--;
     if (flush->free_count >= OUTBOX_FREE_MAX) {

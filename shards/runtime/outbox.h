@@ -17,14 +17,14 @@ struct request;
 struct outbox {
     /* The message handler of every batch. */
     void (*run_batch)(struct shard *shard, struct message *message);
-    struct batch **to;           /* per shard: the batch being filled, or NULL */
-    struct shard_set filled;     /* shards with a batch */
-    struct shard_set ordered;    /* of these, the ones whose batch needs the order locks */
-    struct shard_set writing;    /* of these, the ones that get a part of a cross-shard write */
-    struct shard_set to_look_at; /* shards that were sent something since the last look */
-    struct shard_set looking;    /* those that outbox_notify has still to come to */
-    struct shard_set to_wake;    /* of these, the ones that were sent what may take long: no visits there */
-    struct batch *free;          /* spare batches */
+    struct batch **to;          /* per shard: the batch being filled, or NULL */
+    struct shard_set filled;    /* shards with a batch */
+    struct shard_set ordered;   /* of these, the ones whose batch needs the order locks */
+    struct shard_set writing;   /* of these, the ones that get a part of a cross-shard write */
+    struct shard_set to_notify; /* shards that were sent something since the last look */
+    struct shard_set looking;   /* those that outbox_notify has still to come to */
+    struct shard_set to_wake;   /* of these, the ones that were sent what may take long: no visits there */
+    struct batch *free;         /* spare batches */
     unsigned free_count;
     uint64_t outstanding; /* batches that have not come back */
 };
@@ -55,4 +55,4 @@ void outbox_notify(struct shard *shard);
 void outbox_wake(struct shard *shard);
 
 /* Keeps an emptied batch for later turns. */
-void outbox_give_back(struct outbox *flush, struct batch *batch);
+void outbox_recycle(struct outbox *flush, struct batch *batch);

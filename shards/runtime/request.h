@@ -28,8 +28,8 @@ enum request_flag {
     REQUEST_MAY_WRITE = 1 << 3, /* what it runs may write, though its own row does not say so (EXEC) */
     REQUEST_TRACK = 1 << 4, /* the client wants to hear when the keys that it reads change; see tracking.h */
     REQUEST_MAY_BE_LONG =
-        1 << 5,            /* a script that has not run often yet: no visitor should stand still for it */
-    REQUEST_HOLD = 1 << 7, /* the shard is to be held; see txn_global.h */
+        1 << 5,               /* a script that has not run often yet: no visitor should stand still for it */
+    REQUEST_BARRIER = 1 << 7, /* the shard is to be held; see txn_global.h */
 };
 
 struct request {

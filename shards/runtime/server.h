@@ -30,7 +30,7 @@ struct server {
     const struct hooks *hooks;
     const struct command_names *names; /* borrowed; NULL: nothing was renamed */
     const char *pid_path;              /* the file with our process id; NULL: there is none */
-    bool is_notifying;                 /* systemd wants to be told when we are ready and when we stop */
+    bool has_systemd;                  /* systemd wants to be told when we are ready and when we stop */
     enum io_backend backend;
     struct io_sim *sim; /* with IO_SIM: the simulated world */
     struct cpu_plan cpus;
@@ -83,11 +83,11 @@ struct server {
     atomic_bool is_order_strict;
     pthread_mutex_t start_mutex; /* guards the next three: start-up only */
     pthread_cond_t start_changed;
-    unsigned started;                /* shards whose io is open */
-    unsigned failed;                 /* shards that could not start */
-    bool has_failed;                 /* shard 0: could not listen, or the data could not be loaded */
-    atomic_uint met_without_clients; /* shards that have come so far in the stop */
-    atomic_uint met_without_messages;
+    unsigned started;                   /* shards whose io is open */
+    unsigned failed;                    /* shards that could not start */
+    bool has_failed;                    /* shard 0: could not listen, or the data could not be loaded */
+    atomic_uint shards_without_clients; /* shards that have come so far in the stop */
+    atomic_uint shards_without_messages;
     bool may_serve;            /* recovery is done: shards may run */
     struct recovery *recovery; /* the last one; NULL: there was none */
     atomic_uint busy_shards;   /* that other clients have to be told of; see busy.h */

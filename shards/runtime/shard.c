@@ -26,7 +26,7 @@ void shard_set_clock(struct shard *shard, int64_t wall_us) {
         engine_set_clock(&shard->engine, wall_us);
 }
 
-void shard_pass_time(struct shard *shard, int64_t begun_us, uint64_t ticks) {
+void shard_advance_clock(struct shard *shard, int64_t begun_us, uint64_t ticks) {
     int64_t us = (int64_t)((double)ticks / shard->server->ticks_per_us);
     if (us >= SHARD_LONG_COMMAND_US)
         shard_set_clock(shard, begun_us + us);
@@ -36,7 +36,7 @@ void shard_send(struct shard *from, unsigned to, struct message *message) {
     YIELD_POINT();
     inbox_push(from->server->shards[to]->inbox, message);
     YIELD_POINT();
-    shard_set_add(&from->outbox.to_look_at, to);
+    shard_set_add(&from->outbox.to_notify, to);
 }
 
 static void shard_run_messages(struct shard *shard, struct message *oldest) {
@@ -65,7 +65,7 @@ bool shard_run_inbox(struct shard *shard) {
             return has_run;
         has_run = true;
         shard_run_messages(shard, oldest);
-    } while (UNLIKELY(inbox_has_returned(shard->inbox)));
+    } while (UNLIKELY(inbox_has_requeued(shard->inbox)));
     return true;
 }
 

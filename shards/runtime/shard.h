@@ -95,19 +95,19 @@ struct shard {
     struct link resume;           /* connections that may take commands again (conn->paused_link) */
     struct link stalled;          /* connections whose writes wait for the log (conn->paused_link) */
     struct link questions;        /* of scatter_gather.h, waiting for our thread */
-    struct link newcomers;        /* sockets handed to us, not opened yet */
+    struct link accepted_sockets; /* sockets handed to us, not opened yet */
     struct link waiting_for_keys; /* requests that do (lock_wait.h) */
     uint64_t conn_count;
     /* cycles_now() when the last command ended, or before the first of a window or message: the time of a command is
      * counted from there, with one look at the clock for each. */
     uint64_t ticks;
-    uint64_t turn;
+    uint64_t iteration;
     int64_t next_tick_ns;
     int64_t next_removal_ns; /* of cron_remove_keys; next_tick_ns at the latest */
     struct wake_coalescing coalesce;
-    bool has_awaited;     /* replies of other shards, in vain: it may sleep */
-    bool is_cron_paused;  /* DEBUG PAUSE-CRON 1 */
-    bool is_trimming_off; /* DEBUG REPLYBUFFER RESIZING 0: quiet clients keep their buffers */
+    bool has_spun_for_replies; /* replies of other shards, in vain: it may sleep */
+    bool is_cron_paused;       /* DEBUG PAUSE-CRON 1 */
+    bool is_trimming_off;      /* DEBUG REPLYBUFFER RESIZING 0: quiet clients keep their buffers */
     bool is_stopping;
 };
 
@@ -127,7 +127,7 @@ void shard_set_clock(struct shard *shard, int64_t wall_us);
 /* A command that began when the shard's clock was at begun_us has taken so many ticks (cycles.h). Time stands still
  * for it; what runs behind it in the same turn, and must see what has expired since, calls this first. The clock may
  * have gone on meanwhile: other turns run inside some commands. */
-void shard_pass_time(struct shard *shard, int64_t begun_us, uint64_t ticks);
+void shard_advance_clock(struct shard *shard, int64_t begun_us, uint64_t ticks);
 
 /* What a handler sees of a request that this shard runs; the caller adds what is particular. */
 static inline struct exec shard_exec(struct shard *shard, const struct request *r, struct resp_out *out) {

@@ -28,8 +28,8 @@ void task_add(struct shard *shard, struct task *job) {
     link_push_back(&shard->tasks.list, &job->link);
 }
 
-void task_rest(struct shard *shard, struct task *job, int64_t until_ns) {
-    job->rests_until_ns = until_ns;
+void task_add_delayed(struct shard *shard, struct task *job, int64_t until_ns) {
+    job->not_before_ns = until_ns;
     link_push_back(&shard->tasks.resting, &job->link);
 }
 
@@ -38,7 +38,7 @@ int64_t task_next_ns(const struct shard *shard) {
     for (const struct link *node = shard->tasks.resting.next; node != &shard->tasks.resting;
          node = node->next) {
         const struct task *job = CONTAINER_OF(node, const struct task, link);
-        next_ns = job->rests_until_ns < next_ns ? job->rests_until_ns : next_ns;
+        next_ns = job->not_before_ns < next_ns ? job->not_before_ns : next_ns;
     }
     return next_ns;
 }
@@ -49,7 +49,7 @@ static void task_rouse(struct shard *shard) {
     for (struct link *node = resting->next, *next; node != resting; node = next) {
         struct task *job = CONTAINER_OF(node, struct task, link);
         next = node->next;
-        if (job->rests_until_ns > io_now_ns(shard->io))
+        if (job->not_before_ns > io_now_ns(shard->io))
             continue;
         link_remove(node);
         task_add(shard, job);

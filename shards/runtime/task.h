@@ -19,7 +19,7 @@ enum { TASK_SLICE_NS = 100000 };
 
 struct task {
     struct link link;
-    int64_t rests_until_ns; /* task_rest */
+    int64_t not_before_ns; /* task_add_delayed */
     /* Goes on until `deadline_ns` (of io_fresh_ns), roughly. True: there is more to do. False: the job is finished, or
      * has gone to wait elsewhere, and may have freed itself. */
     bool (*step)(struct shard *shard, struct task *job, int64_t deadline_ns);
@@ -43,7 +43,7 @@ void task_run(struct shard *shard);
 void task_add(struct shard *shard, struct task *job);
 
 /* As task_add, but not before this time (of io_now_ns); the shard may sleep until then. On the shard's own thread. */
-void task_rest(struct shard *shard, struct task *job, int64_t until_ns);
+void task_add_delayed(struct shard *shard, struct task *job, int64_t until_ns);
 
 /* When the first resting job wants to go on; INT64_MAX when none rests. */
 int64_t task_next_ns(const struct shard *shard);

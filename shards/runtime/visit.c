@@ -17,11 +17,11 @@ void visit_wake_owner(struct shard *shard, struct shard *target) {
     io_wake(target->io);
 }
 
-void visit_take_over(struct shard *shard, struct shard *target) {
+void visit_finish(struct shard *shard, struct shard *target) {
     bool has_pending_io = target->server->hooks->end_visit(target);
     for (unsigned w = 0; w < SHARD_SET_WORDS; w++) {
-        shard->outbox.to_look_at.words[w] |= target->outbox.to_look_at.words[w];
-        target->outbox.to_look_at.words[w] = 0;
+        shard->outbox.to_notify.words[w] |= target->outbox.to_notify.words[w];
+        target->outbox.to_notify.words[w] = 0;
     }
     if (!link_is_empty(&target->host.with_output) || !link_is_empty(&target->resume) || task_is_due(target) ||
         has_pending_io)
@@ -32,7 +32,7 @@ static void visit_act(struct shard *shard, struct shard *target) {
     shard->stats.visits++;
     shard_set_clock(target, shard->engine.now_us);
     shard_run_inbox(target);
-    visit_take_over(shard, target);
+    visit_finish(shard, target);
 }
 
 void visit_wake(struct shard *shard, struct shard *target) {
@@ -46,7 +46,7 @@ void visit_wake(struct shard *shard, struct shard *target) {
 /* The fence comes between the store and the look at the inbox that follows; a visitor's between its push and its look
  * at is_waking (baton_is_free). So either he sees that the thread is up, or it sees what he has pushed. The wake-up
  * itself cannot be missed: it is sent behind the store of visit_wake, and ends a later sleep if not this one. */
-void visit_wake_noticed(struct shard *shard) {
+void visit_wake_ack(struct shard *shard) {
     if (LIKELY(!atomic_load_explicit(&shard->is_waking, memory_order_relaxed)))
         return;
     atomic_store_explicit(&shard->is_waking, false, memory_order_relaxed);
@@ -57,7 +57,7 @@ void visit(struct shard *shard, struct shard *target) {
     while (baton_is_free(&target->baton)) {
         YIELD_POINT();
         if (UNLIKELY(atomic_load_explicit(&target->is_waking, memory_order_relaxed)))
-            return; /* it will run what we have pushed: see visit_wake_noticed */
+            return; /* it will run what we have pushed: see visit_wake_ack */
         if (!atomic_load_explicit(&shard->server->is_visiting_on, memory_order_relaxed)) {
             shard->stats.wakes++;
             io_wake(target->io);
@@ -66,7 +66,7 @@ void visit(struct shard *shard, struct shard *target) {
         if (!baton_try_take(&target->baton, BATON_VISITOR))
             return; /* whoever took it looks at the inbox before putting it down for good */
         visit_act(shard, target);
-        baton_put_down(&target->baton);
+        baton_release(&target->baton);
         visit_wake_owner(shard, target);
         if (inbox_is_empty(target->inbox))
             return;

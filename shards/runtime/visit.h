@@ -11,11 +11,11 @@ void visit(struct shard *shard, struct shard *target);
 void visit_wake(struct shard *shard, struct shard *target);
 
 /* The shard's own thread has its baton again, and will look at its inbox next. */
-void visit_wake_noticed(struct shard *shard);
+void visit_wake_ack(struct shard *shard);
 
 /* The caller has acted for `target` and is about to put its baton down: takes over looking after those whom the
  * target has sent something, and notes what its own thread must do. */
-void visit_take_over(struct shard *shard, struct shard *target);
+void visit_finish(struct shard *shard, struct shard *target);
 
 /* Wakes the target's own thread if a visitor left it work that only the thread can do. */
 void visit_wake_owner(struct shard *shard, struct shard *target);

@@ -27,18 +27,18 @@ bool wake_coalescing_is_busy(const struct wake_coalescing *c, const struct wake_
     return events_worth_waiting(c, now) != 0;
 }
 
-static int64_t denied_permille(const struct wake_coalescing_sample *last,
-                               const struct wake_coalescing_sample *now) {
-    if (last->denied_ns == 0 || now->denied_ns <= last->denied_ns)
+static int64_t run_delay_permille(const struct wake_coalescing_sample *last,
+                                  const struct wake_coalescing_sample *now) {
+    if (last->run_delay_ns == 0 || now->run_delay_ns <= last->run_delay_ns)
         return 0;
-    int64_t permille = (now->denied_ns - last->denied_ns) * 1000 / (now->at_ns - last->at_ns);
+    int64_t permille = (now->run_delay_ns - last->run_delay_ns) * 1000 / (now->at_ns - last->at_ns);
     return permille < SPAN_PERMILLE_MAX ? permille : SPAN_PERMILLE_MAX;
 }
 
 void wake_coalescing_plan(struct wake_coalescing *c, const struct wake_coalescing_sample *now) {
-    c->denied_permille = (3 * c->denied_permille + denied_permille(&c->last, now)) / 4;
+    c->run_delay_permille = (3 * c->run_delay_permille + run_delay_permille(&c->last, now)) / 4;
     bool is_shared =
-        now->denied_ns != 0 && c->denied_permille >= (c->events ? GO_ON_PERMILLE : BEGIN_PERMILLE);
+        now->run_delay_ns != 0 && c->run_delay_permille >= (c->events ? GO_ON_PERMILLE : BEGIN_PERMILLE);
     c->events = is_shared && now->at_ns >= c->rest_until_ns ? events_worth_waiting(c, now) : 0;
     c->last = *now;
 }
@@ -55,5 +55,5 @@ void wake_coalescing_note(struct wake_coalescing *c, unsigned events, int64_t no
         return;
     c->doubt = 0;
     c->events = 0;
-    c->rest_until_ns = now_ns + WAKE_COALESCING_REST_NS;
+    c->rest_until_ns = now_ns + WAKE_COALESCING_BACKOFF_NS;
 }

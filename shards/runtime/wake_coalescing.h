@@ -15,8 +15,8 @@
 
 enum {
     WAKE_COALESCING_NS = 800 * 1000,
-    WAKE_COALESCING_SPAN_NS = 20 * 1000 * 1000, /* between two plans, at least */
-    WAKE_COALESCING_REST_NS = 1000 * 1000 * 1000,
+    WAKE_COALESCING_PERIOD_NS = 20 * 1000 * 1000, /* between two plans, at least */
+    WAKE_COALESCING_BACKOFF_NS = 1000 * 1000 * 1000,
     WAKE_COALESCING_EVENTS_MIN = 4,
     WAKE_COALESCING_EVENTS_MAX = 16,
 };
@@ -24,24 +24,24 @@ enum {
 /* What has happened up to a moment. */
 struct wake_coalescing_sample {
     int64_t at_ns;
-    uint64_t reads;    /* from clients, ever */
-    uint64_t senders;  /* clients that they came from, since the sample before */
-    int64_t denied_ns; /* cpu_denied_ns; 0: not known */
+    uint64_t reads;       /* from clients, ever */
+    uint64_t senders;     /* clients that they came from, since the sample before */
+    int64_t run_delay_ns; /* cpu_run_delay_ns; 0: not known */
 };
 
 struct wake_coalescing {
     unsigned events; /* to wait for; 0: wake for the first */
     struct wake_coalescing_sample last;
-    int64_t denied_permille; /* of the time, smoothed */
+    int64_t run_delay_permille; /* of the time, smoothed */
     int64_t rest_until_ns;
     unsigned doubt; /* rises with waits in vain, falls with the others */
 };
 
 static inline bool wake_coalescing_is_due(const struct wake_coalescing *c, int64_t now_ns) {
-    return now_ns - c->last.at_ns >= WAKE_COALESCING_SPAN_NS;
+    return now_ns - c->last.at_ns >= WAKE_COALESCING_PERIOD_NS;
 }
 
-/* Is there traffic enough? Only then does wake_coalescing_plan need denied_ns. Both when wake_coalescing_is_due. */
+/* Is there traffic enough? Only then does wake_coalescing_plan need run_delay_ns. Both when wake_coalescing_is_due. */
 bool wake_coalescing_is_busy(const struct wake_coalescing *c, const struct wake_coalescing_sample *now);
 
 /* Sets `events` for the next span. */

@@ -30,7 +30,7 @@ void function_library_release(struct function_library *library) {
     if (atomic_fetch_sub_explicit(&library->refs, 1, memory_order_acq_rel) != 1)
         return;
     script_library_drop(NULL, &library->made);
-    mem_free(library->need_world);
+    mem_free(library->needs_global_txn);
     mem_free(library);
 }
 
@@ -120,7 +120,7 @@ static struct function_library *library_make(const struct function_store *store,
         function_library_release(library);
         return NULL;
     }
-    library->need_world = mem_zalloc((size_t)library->made.count * sizeof *library->need_world);
+    library->needs_global_txn = mem_zalloc((size_t)library->made.count * sizeof *library->needs_global_txn);
     return library;
 }
 

@@ -21,13 +21,13 @@ struct rdb_writer;
 /* A library. Constant, but for the atomics and what belongs to the store. */
 struct function_library {
     struct bytes name;
-    struct bytes text;          /* all of it */
-    size_t skip;                /* of its first line */
-    struct script_library made; /* its functions; their numbers mean nothing here */
-    atomic_bool *need_world;    /* for each function: it has once named a key that it was not given */
-    atomic_uint refs;           /* the store's, and one for each shard that keeps it */
-    atomic_bool is_dropped;     /* the store does not know it any more */
-    struct link link;           /* among the store's, in the order in which they came */
+    struct bytes text;             /* all of it */
+    size_t skip;                   /* of its first line */
+    struct script_library made;    /* its functions; their numbers mean nothing here */
+    atomic_bool *needs_global_txn; /* for each function: it has once named a key that it was not given */
+    atomic_uint refs;              /* the store's, and one for each shard that keeps it */
+    atomic_bool is_dropped;        /* the store does not know it any more */
+    struct link link;              /* among the store's, in the order in which they came */
 };
 
 struct function_store {

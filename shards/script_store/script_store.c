@@ -114,7 +114,7 @@ struct script_text *script_store_add(struct script_store *store, struct bytes te
             store_evict(store);
         known = store_insert(store, text, sha, flags, skip);
         if (!is_loaded) {
-            atomic_store_explicit(&known->used_at, ++store->comers, memory_order_relaxed);
+            atomic_store_explicit(&known->used_at, ++store->lru_clock, memory_order_relaxed);
             store_place(store, known);
             store->eval_count++;
         }

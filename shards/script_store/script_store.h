@@ -31,7 +31,7 @@ struct script_text {
     atomic_uint quick_runs;       /* in a row, up to SCRIPT_STORE_QUICK_RUNS */
     atomic_uint refs;             /* the store's, and one for each shard that keeps it */
     atomic_bool is_dropped;       /* the store does not know it any more */
-    atomic_uint_fast64_t used_at; /* store->comers when it last ran */
+    atomic_uint_fast64_t used_at; /* store->lru_clock when it last ran */
     struct hashtable_node node;   /* in store->by_sha */
     struct link link;             /* among those of EVAL; else unlinked */
     uint64_t placed_at;           /* used_at when it got its place there */
@@ -54,8 +54,9 @@ struct script_store {
     struct hashtable by_sha;
     struct link evals; /* I1: in the order of placed_at, lowest first */
     unsigned eval_count;
-    atomic_uint_fast64_t comers; /* scripts of EVAL that have ever come: the time by which use is ordered */
-    atomic_uint count;           /* this and the next two: read by any thread */
+    atomic_uint_fast64_t
+        lru_clock;     /* scripts of EVAL that have ever come: the time by which use is ordered */
+    atomic_uint count; /* this and the next two: read by any thread */
     atomic_uint_fast64_t bytes;
     atomic_uint_fast64_t evicted;
     atomic_uint flushes;        /* tells the shards to give their interpreters up */

@@ -11,7 +11,7 @@
 #include "shards/script_store/function_store.h"
 #include "shards/scripting/scripting.h"
 
-struct functions_known {
+struct cached_library {
     struct function_library *library; /* a reference */
     struct script_library made;       /* without functions: it was not run yet */
     struct link link;
@@ -22,11 +22,11 @@ void functions_init(struct functions *f) {
     function_index_init(&f->index);
 }
 
-static bool known_is_dropped(const struct functions_known *known) {
+static bool known_is_dropped(const struct cached_library *known) {
     return atomic_load_explicit(&known->library->is_dropped, memory_order_acquire);
 }
 
-static void functions_forget(struct functions *f, struct functions_known *known) {
+static void functions_forget(struct functions *f, struct cached_library *known) {
     const struct script_library *names = &known->library->made;
     for (int i = 0; i < names->count; i++) {
         struct function_index_entry *place = function_index_find(&f->index, names->functions[i].name, false);
@@ -42,7 +42,7 @@ static void functions_forget(struct functions *f, struct functions_known *known)
 static void functions_forget_all(struct functions *f, bool only_dropped) {
     struct link *next;
     for (struct link *at = f->known.next; at != &f->known; at = next) {
-        struct functions_known *known = CONTAINER_OF(at, struct functions_known, link);
+        struct cached_library *known = CONTAINER_OF(at, struct cached_library, link);
         next = at->next;
         if (!only_dropped || known_is_dropped(known))
             functions_forget(f, known);
@@ -51,7 +51,7 @@ static void functions_forget_all(struct functions *f, bool only_dropped) {
 
 /* Takes the reference. Whoever has one of its names here was dropped before it came. */
 static void functions_learn(struct functions *f, struct function_library *library) {
-    struct functions_known *known = mem_zalloc(sizeof *known);
+    struct cached_library *known = mem_zalloc(sizeof *known);
     known->library = library;
     link_push_back(&f->known, &known->link);
     for (int i = 0; i < library->made.count; i++) {
@@ -67,7 +67,7 @@ static void functions_learn(struct functions *f, struct function_library *librar
 }
 
 /* The function's library; NULL: there is none. */
-static struct functions_known *functions_look(struct shard *shard, struct bytes name, int *function_out) {
+static struct cached_library *functions_look(struct shard *shard, struct bytes name, int *function_out) {
     struct functions *f = shard->functions;
     const struct function_index_entry *place = function_index_find(&f->index, name, false);
     *function_out = 0;
@@ -82,7 +82,7 @@ static struct functions_known *functions_look(struct shard *shard, struct bytes 
     return place->owner;
 }
 
-static bool functions_make(struct shard *shard, struct functions_known *known, struct resp_out *out) {
+static bool functions_make(struct shard *shard, struct cached_library *known, struct resp_out *out) {
     struct functions *f = shard->functions;
     const struct function_library *library = known->library;
     if (!f->vm)
@@ -102,7 +102,7 @@ static bool functions_make(struct shard *shard, struct functions_known *known, s
 bool functions_find(struct shard *shard, struct bytes name, struct functions_found *found_out,
                     struct resp_out *out) {
     int function;
-    struct functions_known *known = functions_look(shard, name, &function);
+    struct cached_library *known = functions_look(shard, name, &function);
     *found_out = (struct functions_found){0};
     if (!known) {
         resp_error(out, BYTES_LIT("ERR Function not found"));
@@ -113,21 +113,21 @@ bool functions_find(struct shard *shard, struct bytes name, struct functions_fou
     *found_out = (struct functions_found){
         .vm = shard->functions->vm,
         .function = &known->made.functions[function],
-        .needs_global_txn = &known->library->need_world[function],
+        .needs_global_txn = &known->library->needs_global_txn[function],
     };
     return true;
 }
 
 uint32_t functions_flags(struct shard *shard, struct bytes name) {
     int function;
-    const struct functions_known *known = functions_look(shard, name, &function);
+    const struct cached_library *known = functions_look(shard, name, &function);
     return known ? known->library->made.functions[function].flags : 0;
 }
 
-bool functions_need_world(struct shard *shard, struct bytes name) {
+bool functions_need_global_txn(struct shard *shard, struct bytes name) {
     int function;
-    const struct functions_known *known = functions_look(shard, name, &function);
-    return known && atomic_load_explicit(&known->library->need_world[function], memory_order_relaxed);
+    const struct cached_library *known = functions_look(shard, name, &function);
+    return known && atomic_load_explicit(&known->library->needs_global_txn[function], memory_order_relaxed);
 }
 
 void functions_tick(struct shard *shard) {

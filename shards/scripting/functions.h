@@ -17,7 +17,7 @@ struct shard;
 struct functions {
     struct script_vm *vm;        /* NULL: no function has been called since there were none */
     struct function_index index; /* of `known`, each the owner of its functions' names */
-    struct link known;           /* struct functions_known */
+    struct link known;           /* struct cached_library */
     uint64_t drops;              /* store->drops when `known` was last looked through */
 };
 
@@ -40,7 +40,7 @@ bool functions_find(struct shard *shard, struct bytes name, struct functions_fou
 uint32_t functions_flags(struct shard *shard, struct bytes name);
 
 /* Is the function known to need all shards? */
-bool functions_need_world(struct shard *shard, struct bytes name);
+bool functions_need_global_txn(struct shard *shard, struct bytes name);
 
 /* Frees what the store has dropped, and with the last library the interpreter. Not while a function runs. */
 void functions_tick(struct shard *shard);

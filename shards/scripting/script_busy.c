@@ -53,7 +53,7 @@ static void busy_refuse_arrive(struct shard *shard, struct message *message) {
         lock_wait_refuse_all(shard);
 }
 
-bool script_busy_serve(struct shard *shard, struct message *message) {
+bool script_busy_handle_notice(struct shard *shard, struct message *message) {
     if (message->run != busy_refuse_arrive)
         return false;
     busy_refuse_arrive(shard, message);
@@ -85,10 +85,10 @@ static void busy_announce(struct shard *shard, const struct script_run *run, int
     if (run->is_function)
         word |= BUSY_IS_FUNCTION;
     if (run->x->engines != NULL || run->x->lent != NULL)
-        word |= BUSY_IS_EVERYWHERE;
+        word |= BUSY_IS_GLOBAL;
     atomic_store_explicit(&shard->busy->word, word, memory_order_release);
     atomic_fetch_add_explicit(&shard->server->busy_shards, 1, memory_order_relaxed);
-    logger_say(
+    logger_log(
         &shard->server->logger, LOGLEVEL_WARNING,
         "Slow script detected: still in execution after %lld milliseconds. You can try killing the script "
         "using the %s command. Script name is: %.*s.",
@@ -110,10 +110,10 @@ static bool breath_is_over(const void *ctx) {
 bool script_busy_is_due(struct shard *shard) {
     struct script_busy *busy = &shard->scripting->busy;
     uint64_t now = cycles_now();
-    uint64_t since = busy->asked_ticks > shard->ticks ? busy->asked_ticks : shard->ticks;
+    uint64_t since = busy->polled_ticks > shard->ticks ? busy->polled_ticks : shard->ticks;
     if (LIKELY(now - since < (uint64_t)(shard->server->ticks_per_us * BUSY_LOOK_US)))
         return false;
-    busy->asked_ticks = now;
+    busy->polled_ticks = now;
     return true;
 }
 
@@ -137,10 +137,10 @@ bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
     }
     if (busy->host)
         shard->server->hooks->busy_loop.poll(busy->host, shard);
-    if (run->x->engines != NULL && now_ns >= busy->breath_ns) {
+    if (run->x->engines != NULL && now_ns >= busy->next_yield_ns) {
         struct breath breath = {shard->io, now_ns + BUSY_BREATH_NS};
         txn_global_yield(shard, breath_is_over, &breath);
-        busy->breath_ns = now_ns + BUSY_BREATH_EVERY_NS;
+        busy->next_yield_ns = now_ns + BUSY_BREATH_EVERY_NS;
     }
     word = atomic_load_explicit(&shard->busy->word, memory_order_acquire);
     return (word & BUSY_STATE_BITS) == BUSY_KILLED;
@@ -160,7 +160,7 @@ bool script_busy_may_write(struct shard *shard) {
 void script_busy_end(struct shard *shard) {
     struct script_busy *busy = busy_of(shard);
     busy->seen_ns = 0;
-    busy->breath_ns = 0;
+    busy->next_yield_ns = 0;
     if (atomic_exchange_explicit(&shard->busy->word, 0, memory_order_acq_rel) == 0)
         return;
     if (busy->host)
@@ -266,7 +266,7 @@ static uint64_t busy_among(struct shard *shard, const struct request *r) {
     key_list_init(&keys);
     key_list_add_command(&keys, server, r->command, r->argc, r->argv, r->db);
     for (unsigned i = 0; i < keys.count && word == 0; i++)
-        word = busy_word(server, keys.places[i].owner);
+        word = busy_word(server, keys.items[i].owner);
     key_list_deinit(&keys);
     return word;
 }

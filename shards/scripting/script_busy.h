@@ -20,11 +20,11 @@ struct server;
 struct shard;
 
 struct script_busy {
-    uint64_t run;         /* own: how many long scripts there have been */
-    uint64_t asked_ticks; /* own: of shards/runtime/cycles, when it was last asked, or its turn began */
-    int64_t seen_ns;      /* own: when the running script was first noticed to take time; 0: not yet */
-    int64_t breath_ns;    /* own: when the other shards may go on for a moment, if it acts as all */
-    struct shard *host;   /* own: whose thread runs it; NULL: nobody is served there */
+    uint64_t run;          /* own: how many long scripts there have been */
+    uint64_t polled_ticks; /* own: of shards/runtime/cycles, when it was last asked, or its turn began */
+    int64_t seen_ns;       /* own: when the running script was first noticed to take time; 0: not yet */
+    int64_t next_yield_ns; /* own: when the other shards may go on for a moment, if it acts as all */
+    struct shard *host;    /* own: whose thread runs it; NULL: nobody is served there */
     struct buf story; /* under server->scripting->busy_mutex: a function's name and its command, as replies */
 };
 
@@ -41,7 +41,7 @@ bool script_busy_must_stop(struct shard *shard, struct script_run *run);
 bool script_busy_is_due(struct shard *shard);
 
 /* If the message, which has come while a script keeps this thread, tells of a busy script, hears it: true. */
-bool script_busy_serve(struct shard *shard, struct message *message);
+bool script_busy_handle_notice(struct shard *shard, struct message *message);
 
 /* It is about to write for the first time, and cannot be ended any more. False: it has been ended just before. */
 bool script_busy_may_write(struct shard *shard);

@@ -66,7 +66,7 @@ static struct script_entry *cache_add(struct script_cache *cache, struct script_
 }
 
 static struct script_entry *cache_use(const struct script_cache *cache, struct script_entry *entry) {
-    uint64_t now = atomic_load_explicit(&cache->store->comers, memory_order_relaxed);
+    uint64_t now = atomic_load_explicit(&cache->store->lru_clock, memory_order_relaxed);
     if (UNLIKELY(atomic_load_explicit(&entry->text->used_at, memory_order_relaxed) != now))
         atomic_store_explicit(&entry->text->used_at, now, memory_order_relaxed);
     return entry;

@@ -62,7 +62,7 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
     bool was_logging = shard->engine.effects_on;
     if (UNLIKELY(run->repl == 0))
         shard->engine.effects_on = false;
-    enum nested_end end = nested_run(run->x, &call, reply);
+    enum nested_result end = nested_run(run->x, &call, reply);
     shard->engine.effects_on = was_logging;
     run->is_due = script_busy_is_due(shard);
     if (end == NESTED_DONE && (command->flags & CMD_WRITE))
@@ -82,7 +82,7 @@ static void scripting_log(void *ctx, int level, struct bytes text) {
     static const enum loglevel levels[] = {LOGLEVEL_DEBUG, LOGLEVEL_VERBOSE, LOGLEVEL_NOTICE,
                                            LOGLEVEL_WARNING};
     const struct shard *shard = ctx;
-    logger_say(&shard->server->logger, levels[level], "%.*s", (int)text.len, text.ptr);
+    logger_log(&shard->server->logger, levels[level], "%.*s", (int)text.len, text.ptr);
 }
 
 static bool scripting_must_stop(void *ctx, struct script_run *run) {
@@ -203,7 +203,7 @@ bool scripting_run(struct shard *shard, struct script_run *run, const struct scr
     if (call->text)
         script_text_note_run(call->text, was_quick);
     if (run->stop == SCRIPT_NEEDS_RETRY) {
-        x->needs_global_txn = has_undo && undo_back(&undo);
+        x->needs_global_txn = has_undo && undo_rollback(&undo);
         if (x->needs_global_txn)
             shard->monitor->lines.len = shown_before; /* the next run will be shown */
         else
@@ -237,7 +237,7 @@ static const struct script_text *scripting_find(struct shard *shard, const struc
     return entry ? entry->text : NULL;
 }
 
-enum scripting_reach scripting_reach(struct shard *shard, const struct command *command, int argc,
+enum scripting_scope scripting_scope(struct shard *shard, const struct command *command, int argc,
                                      const struct bytes *argv, bool *may_be_long_out) {
     if (may_be_long_out)
         *may_be_long_out = false;
@@ -245,18 +245,18 @@ enum scripting_reach scripting_reach(struct shard *shard, const struct command *
         shard->server->shard_count == 1 || argc < 3)
         return SCRIPTING_DECLARED;
     if (command->id == COMMAND_FCALL || command->id == COMMAND_FCALL_RO)
-        return functions_need_world(shard, argv[1]) ? SCRIPTING_GLOBAL : SCRIPTING_UNSURE;
+        return functions_need_global_txn(shard, argv[1]) ? SCRIPTING_GLOBAL : SCRIPTING_MAY_RETRY;
     int64_t keys;
     if (!num_parse_int(argv[2], &keys) || keys < 0 || keys > argc - 3)
         return SCRIPTING_DECLARED; /* there will be an error, and the script need not be known for it */
     const struct script_text *text = scripting_find(shard, command, argv);
     if (!text) /* there will be an error, unless it becomes known until then */
-        return SCRIPTING_UNSURE;
+        return SCRIPTING_MAY_RETRY;
     if (may_be_long_out)
         *may_be_long_out = !script_text_is_quick(text);
     if (atomic_load_explicit(&text->needs_global_txn, memory_order_relaxed))
         return SCRIPTING_GLOBAL;
-    return text->is_declared ? SCRIPTING_DECLARED : SCRIPTING_UNSURE;
+    return text->is_declared ? SCRIPTING_DECLARED : SCRIPTING_MAY_RETRY;
 }
 
 bool scripting_is_declared(struct shard *shard, const struct command *command, const struct bytes *argv) {

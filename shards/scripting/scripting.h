@@ -51,14 +51,14 @@ bool scripting_read_keys(struct exec *x, struct scripting_call *call_out,
 bool scripting_run(struct shard *shard, struct script_run *run, const struct scripting_call *call);
 
 /* What a request for a script means for the router. */
-enum scripting_reach {
+enum scripting_scope {
     SCRIPTING_DECLARED, /* it touches the keys it names; a command like any other, or none of ours */
-    SCRIPTING_UNSURE, /* it may have to be run again as all shards: nothing of its connection may be routed behind it */
+    SCRIPTING_MAY_RETRY, /* it may have to be run again as all shards: nothing of its connection may be routed behind it */
     SCRIPTING_GLOBAL, /* it is known to need all shards */
 };
 
 /* *may_be_long_out (may be NULL): the script is not known to be quick. */
-enum scripting_reach scripting_reach(struct shard *shard, const struct command *command, int argc,
+enum scripting_scope scripting_scope(struct shard *shard, const struct command *command, int argc,
                                      const struct bytes *argv, bool *may_be_long_out);
 
 /* Does the command use the keys that its arguments name, and no others? False also where nobody knows. */

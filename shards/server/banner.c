@@ -13,9 +13,9 @@ static bool banner_is_wanted(const struct server *server) {
     return config->always_show_logo || (!has_file && isatty(STDOUT_FILENO));
 }
 
-void banner_say(const struct server *server) {
+void banner_log_start(const struct server *server) {
     const struct config *config = server->config;
-    logger_say(&server->logger, LOGLEVEL_NOTICE, "Basalt %s starting, %u shards, port=%d, pid=%d",
+    logger_log(&server->logger, LOGLEVEL_NOTICE, "Basalt %s starting, %u shards, port=%d, pid=%d",
                BASALT_VERSION, server->shard_count, config->port, (int)getpid());
 }
 
@@ -36,8 +36,8 @@ static void banner_draw(const struct server *server) {
     logger_put(&server->logger, bytes_of(text, (size_t)len));
 }
 
-void banner_say_open(const struct server *server) {
+void banner_log_listening(const struct server *server) {
     if (banner_is_wanted(server))
         banner_draw(server);
-    logger_say(&server->logger, LOGLEVEL_NOTICE, "Server initialized");
+    logger_log(&server->logger, LOGLEVEL_NOTICE, "Server initialized");
 }

@@ -65,13 +65,13 @@ void busy_loop_resume(struct conn *conn) {
 /* conn_host.on_command (I1) */
 static bool serve_command(struct conn *conn, const struct conn_request *peeked) {
     struct shard *shard = conn->host->ctx;
-    if (!reply_may_take(conn))
+    if (!reply_has_capacity(conn))
         return false;
     if (!peeked->command && protocol_abuse_is_http(conn, peeked->argv[0]))
         return true;
     struct buf error;
     buf_init(&error);
-    const struct command *command = admission_hear(shard, conn, peeked, &error);
+    const struct command *command = admission_check_client(shard, conn, peeked, &error);
     if (command && !(command->flags & CMD_ALLOW_BUSY)) {
         busy_put_error(shard->server, &error);
         command = NULL;
@@ -80,7 +80,7 @@ static bool serve_command(struct conn *conn, const struct conn_request *peeked) 
         route_reject(shard, conn, peeked->command, &error);
         return true;
     }
-    if (multi_wants(conn, command)) {
+    if (multi_should_queue(conn, command)) {
         route_queue(shard, conn, command, peeked);
     } else if (command->id == COMMAND_WATCH) { /* the owners of its keys must run it */
         busy_loop_resume(conn);
@@ -108,8 +108,8 @@ static void serve_messages(struct shard *shard, struct message *message, struct 
     while (message) {
         struct message *next = message->next;
         bool is_first = serve->is_clear && serve->kept == NULL;
-        if (!batch_serve(shard, message, error) && !deferred_serve(shard, message) &&
-            !accept_serve(shard, message) && !script_busy_serve(shard, message) &&
+        if (!batch_handle_while_busy(shard, message, error) && !deferred_handle_while_busy(shard, message) &&
+            !accept_serve(shard, message) && !script_busy_handle_notice(shard, message) &&
             !aof_serve(shard, message) && !(is_first && aof_epoch_serve(shard, message))) { /* I4 */
             message->next = NULL;
             if (serve->kept)
@@ -131,7 +131,7 @@ static void serve_inbox(struct shard *shard) {
     struct buf error;
     buf_init(&error);
     busy_put_error(shard->server, &error);
-    shard->busy_loop->is_clear = batch_serve_running(shard, shard->running, buf_bytes(&error));
+    shard->busy_loop->is_clear = batch_reject_remaining(shard, shard->running, buf_bytes(&error));
     serve_messages(shard, taken, buf_bytes(&error));
     serve_messages(shard, fresh, buf_bytes(&error));
     buf_deinit(&error);
@@ -187,7 +187,7 @@ static void serve_turn(struct shard *shard) {
     shard->metrics->journal = NULL;
     buf_init(&shard->scratch);
     outbox_push(shard);
-    shard->turn++; /* what was routed before is on its way */
+    shard->iteration++; /* what was routed before is on its way */
     io_poll(shard->io, 0);
     host->now_ms = io_wall_ms(shard->io);
     serve_inbox(shard);
@@ -275,7 +275,7 @@ static void serve_end(struct shard *shard) {
     while (serve->is_on && (node = link_pop_front(&serve->held)) != NULL)
         link_push_back(&shard->host.with_output, node);
     if (serve->kept)
-        inbox_put_back(shard->inbox, serve->kept);
+        inbox_requeue(shard->inbox, serve->kept);
     serve->is_on = false;
     serve->kept = serve->kept_last = NULL;
 }

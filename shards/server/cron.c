@@ -69,7 +69,7 @@ static void cron_client(struct shard *shard, struct conn *conn) {
         conn->last_ms = shard->host.now_ms;
     }
     if (cron_client_is_idle(shard, conn)) {
-        logger_say(&shard->server->logger, LOGLEVEL_VERBOSE, "Closing idle client");
+        logger_log(&shard->server->logger, LOGLEVEL_VERBOSE, "Closing idle client");
         conn_close(conn, CONN_CLOSED_BY_TIMEOUT);
         return;
     }
@@ -110,16 +110,16 @@ void cron_run(struct shard *shard) {
     if (!shard->is_cron_paused) {
         cron_clients(shard, hz);
         eviction_keep(shard);
-        tracking_keep_limit(shard);
+        tracking_enforce_limit(shard);
     }
     cron_stalled(shard);
     aof_fail_held_replies(shard);
     memory_reclaim_tick(shard);
     scripting_tick(shard);
     functions_tick(shard);
-    wait_queue_note_time(shard);
-    blocking_note_time(shard);
-    blocking_note_copies(shard);
+    wait_queue_check_retries(shard);
+    blocking_check_retries(shard);
+    blocking_check_acks(shard);
     stats_tick(shard);
     atomic_store_explicit(&shard->published_dirty, shard->engine.stats.dirty, memory_order_relaxed);
     atomic_store_explicit(&shard->aof_status->file_bytes, aof_sizes(shard).file_bytes, memory_order_relaxed);

@@ -79,8 +79,8 @@ static bool event_loop_spin(const struct shard *shard) {
 /* Enters the kernel without sleeping, and if it has nothing, waits a bounded while for outstanding replies. False:
  * nothing is outstanding, or they have been waited for. */
 static bool event_loop_await_replies(struct shard *shard) {
-    bool is_waiting = shard->outbox.outstanding != 0 && !shard->has_awaited;
-    shard->has_awaited = is_waiting && io_poll(shard->io, 0) == 0 && !event_loop_spin(shard);
+    bool is_waiting = shard->outbox.outstanding != 0 && !shard->has_spun_for_replies;
+    shard->has_spun_for_replies = is_waiting && io_poll(shard->io, 0) == 0 && !event_loop_spin(shard);
     return is_waiting;
 }
 
@@ -106,7 +106,7 @@ static void event_loop_plan_coalescing(struct shard *shard) {
         .at_ns = io_now_ns(shard->io), .reads = host->reads, .senders = host->senders};
     if (config->wake_coalescing && config->visiting && shard->aof == NULL && io_can_poll_many(shard->io) &&
         wake_coalescing_is_busy(&shard->coalesce, &now))
-        now.denied_ns = cpu_denied_ns();
+        now.run_delay_ns = cpu_run_delay_ns();
     wake_coalescing_plan(&shard->coalesce, &now);
     host->period++;
     host->senders = 0;
@@ -125,7 +125,7 @@ static void event_loop_poll(struct shard *shard, bool may_sleep) {
     bool may_coalesce =
         shard->coalesce.events != 0 && shard->outbox.outstanding == 0 && wait_ns >= WAKE_COALESCING_NS;
     shard->stats.coalesced_wakes += may_coalesce;
-    baton_put_down(&shard->baton);
+    baton_release(&shard->baton);
     if (!inbox_is_empty(shard->inbox) && baton_try_take(&shard->baton, BATON_OWNER)) {
         io_poll(shard->io, 0);
         return;
@@ -169,18 +169,18 @@ static void event_loop_exchange(struct shard *shard) {
 static void event_loop_serve_waiters(struct shard *shard) {
     if (LIKELY(!wait_queue_is_due(shard->wait_queue)))
         return;
-    wait_queue_serve_apart(shard, false);
+    wait_queue_serve_standalone(shard, false);
     outbox_notify(shard);
 }
 
 void event_loop_run_once(struct shard *shard, bool may_sleep) {
     txn_global_safepoint(shard);
     event_loop_poll(shard, may_sleep);
-    visit_wake_noticed(shard);
+    visit_wake_ack(shard);
     atomic_store_explicit(&shard->wants_owner, false, memory_order_relaxed);
     uint64_t begun = cycles_now();
-    shard->turn++;
-    shard->stats.turns++;
+    shard->iteration++;
+    shard->stats.iterations++;
     shard->ticks = begun;
     shard->host.now_ms = io_wall_ms(shard->io);
     shard_set_clock(shard, io_wall_ms(shard->io) * 1000);
@@ -210,7 +210,7 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     outbox_notify(shard);
     conn_flush_all(&shard->host, shard->outbox.outstanding != 0);
     client_eviction_keep(shard); /* not for the sake of those who were closed for their output just now */
-    shard->stats.turn_ticks += cycles_now() - begun;
+    shard->stats.iteration_ticks += cycles_now() - begun;
 }
 
 void event_loop_close_conns(struct shard *shard) {

@@ -96,7 +96,7 @@ static void *export_thread_main(void *context) {
     server_set_up_shard(t->shard);
     bool is_open = event_loop_open(t->shard, why, sizeof why);
     if (!is_open) {
-        logger_say(&t->export->server->logger, LOGLEVEL_WARNING, "A thread could not begin: %s", why);
+        logger_log(&t->export->server->logger, LOGLEVEL_WARNING, "A thread could not begin: %s", why);
         export_fail(t->export, ERR_IO);
     }
     pthread_barrier_wait(&t->export->barrier);
@@ -111,9 +111,9 @@ static int export_say(struct export *x, bool is_loaded) {
     const struct logger *logger = &x->server->logger;
     enum err e = (enum err)atomic_load(&x->fault);
     if (e != ERR_OK)
-        logger_say(logger, LOGLEVEL_WARNING, "%s could not be written: %s", x->path, err_text(e));
+        logger_log(logger, LOGLEVEL_WARNING, "%s could not be written: %s", x->path, err_text(e));
     else if (is_loaded)
-        logger_say(logger, LOGLEVEL_NOTICE, "%" PRIuFAST64 " keys exported to %s, RDB version %u",
+        logger_log(logger, LOGLEVEL_NOTICE, "%" PRIuFAST64 " keys exported to %s, RDB version %u",
                    atomic_load(&x->file.keys), x->path, (unsigned)atomic_load(&x->file.version));
     return e == ERR_OK && is_loaded ? 0 : 1;
 }
@@ -122,7 +122,7 @@ int export_run(struct server *server, const char *path) {
     struct export x = {.server = server, .path = path};
     struct export_thread threads[SHARDS_MAX];
     if (!recovery_is_needed(server)) {
-        logger_say(&server->logger, LOGLEVEL_WARNING, "There is nothing to export: %s does not exist",
+        logger_log(&server->logger, LOGLEVEL_WARNING, "There is nothing to export: %s does not exist",
                    server->config->dbfilename);
         return 1;
     }
@@ -134,7 +134,7 @@ int export_run(struct server *server, const char *path) {
         threads[i] = (struct export_thread){.export = &x, .shard = server->shards[i]};
         int e = pthread_create(&threads[i].thread, NULL, export_thread_main, &threads[i]);
         if (e != 0) { /* the other threads wait at the barrier and have written nothing */
-            logger_say(&server->logger, LOGLEVEL_WARNING,
+            logger_log(&server->logger, LOGLEVEL_WARNING,
                        "Cannot create a thread (%s): " IO_WORKER_LIMIT_ADVICE, strerror(e));
             _exit(1);
         }

@@ -59,7 +59,7 @@ static bool main_rename_commands(const struct config *config, struct command_nam
 static void main_ask_kernel(struct server *server) {
     const struct config *config = server->config;
     if (config->disable_thp && prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0) != 0)
-        logger_say(&server->logger, LOGLEVEL_WARNING, "Transparent huge pages could not be turned off: %s",
+        logger_log(&server->logger, LOGLEVEL_WARNING, "Transparent huge pages could not be turned off: %s",
                    strerror(errno));
     (void)oom_score_apply(&server->oom_score, config, &server->logger);
 }
@@ -67,13 +67,13 @@ static void main_ask_kernel(struct server *server) {
 /* Turns off the features that a seccomp filter would kill the process for. */
 static void main_probe_syscalls(struct server *server) {
     if (server->cpus.cpus[0] >= 0 && !syscall_probe_affinity()) {
-        logger_say(&server->logger, LOGLEVEL_NOTICE,
+        logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "Shards are not pinned to CPUs: the system call filter denies sched_setaffinity");
         for (unsigned i = 0; i < server->shard_count; i++)
             server->cpus.cpus[i] = -1;
     }
     if (server->backend != IO_EPOLL && !syscall_probe_io_uring()) {
-        logger_say(&server->logger, LOGLEVEL_WARNING,
+        logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Using epoll instead of io_uring: the system call filter denies io_uring");
         server->backend = IO_EPOLL;
     }
@@ -88,15 +88,15 @@ static int main_serve(struct server *server) {
         fprintf(stderr, "Can't go to the background: %s\n", strerror(errno));
         return 1;
     }
-    server->is_notifying = supervisor == SUPERVISED_SYSTEMD;
+    server->has_systemd = supervisor == SUPERVISED_SYSTEMD;
     if (supervisor == SUPERVISED_UPSTART)
         process_stop_for_upstart();
     server->pid_path = process_pid_path(config, is_background);
     if (server->pid_path)
         process_write_pid(server->pid_path, &server->logger);
-    banner_say(server);
+    banner_log_start(server);
     if (!config->port && !(config->unixsocket && config->unixsocket[0])) {
-        logger_say(&server->logger, LOGLEVEL_WARNING, "Configured to not listen anywhere, exiting.");
+        logger_log(&server->logger, LOGLEVEL_WARNING, "Configured to not listen anywhere, exiting.");
         return 1;
     }
     main_ask_kernel(server);
@@ -114,7 +114,7 @@ static int main_serve(struct server *server) {
     if (server->pid_path)
         unlink(server->pid_path);
     if (code == 0) /* else the last line says why */
-        logger_say(&server->logger, LOGLEVEL_NOTICE, "Basalt is now ready to exit, bye bye...");
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "Basalt is now ready to exit, bye bye...");
     return code;
 }
 
@@ -127,7 +127,7 @@ static void main_say_notes(const struct logger *logger, const struct config *con
         return;
     for (const char *at = notes->ptr, *end = at + notes->len; at < end;) {
         const char *newline = memchr(at, '\n', (size_t)(end - at));
-        logger_say(logger, LOGLEVEL_WARNING, "%.*s", (int)(newline - at), at);
+        logger_log(logger, LOGLEVEL_WARNING, "%.*s", (int)(newline - at), at);
         at = newline + 1;
     }
 }
@@ -140,7 +140,7 @@ static int main_run(struct config *config, int argc, char **argv) {
     buf_init(&notes);
     if (!main_enter_dir(config) || !main_rename_commands(config, &names))
         goto out;
-    if (!process_raise_files(config, &notes)) {
+    if (!process_raise_fd_limit(config, &notes)) {
         fprintf(stderr, "The limit of open files leaves no room for clients: increase 'ulimit -n'.\n");
         goto out;
     }

@@ -56,11 +56,11 @@ const struct hooks *server_hooks(void) {
 /* It is told nothing any more that it does not ask for. */
 static void server_conn_hush(struct conn *conn) {
     tracking_stop(conn);
-    pubsub_leave_all(conn);
+    pubsub_unsubscribe_all(conn);
 }
 
 static void server_conn_reset(struct conn *conn) {
-    multi_forget(conn);
+    multi_free(conn);
     server_conn_hush(conn);
 }
 
@@ -73,7 +73,7 @@ static void server_conn_closing(struct conn *conn) {
 }
 
 static void server_conn_gone(struct conn *conn) {
-    multi_forget(conn);
+    multi_free(conn);
     accept_gone(conn);
 }
 

@@ -195,14 +195,14 @@ static void server_meet(struct shard *shard, atomic_uint *met) {
 }
 
 static void server_say_unsaved(const struct shard *shard) {
-    logger_say(&shard->server->logger, LOGLEVEL_WARNING,
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                "Shard %u: the last of its append-only file could not be written, the latest writes are lost",
                shard->index);
 }
 
 void server_end_shard(struct shard *shard) {
     struct server *server = shard->server;
-    if (shard->index == 0 && server->is_notifying)
+    if (shard->index == 0 && server->has_systemd)
         process_notify("STOPPING=1\n");
     if (shard->index == 0)
         listeners_close(server);
@@ -211,9 +211,9 @@ void server_end_shard(struct shard *shard) {
         aof_rewrite_end(shard);
     }
     event_loop_close_conns(shard);
-    server_meet(shard, &server->met_without_clients);
+    server_meet(shard, &server->shards_without_clients);
     event_loop_run_once(shard, false);
-    server_meet(shard, &server->met_without_messages);
+    server_meet(shard, &server->shards_without_messages);
     bool is_lost = atomic_load(&server->aof->is_lost);
     if (shard->aof && aof_close(shard, server->aof->epoch + 1) != ERR_OK)
         is_lost = true;
@@ -242,7 +242,7 @@ static void server_begin_shard(struct shard *shard) {
     if (!ok)
         server_stop(server);
     else if (is_first)
-        banner_say_open(server);
+        banner_log_listening(server);
     bool is_loaded = !server->recovery || recovery_run(server->recovery, shard);
     if (!is_first)
         return;
@@ -261,15 +261,15 @@ void *server_shard_main(void *context) {
     char why[256] = "";
     int cpu = server->cpus.cpus[shard->index];
     if (!cpu_pin(cpu))
-        logger_say(&server->logger, LOGLEVEL_WARNING, "Shard %u could not be pinned to processor %d: %s",
+        logger_log(&server->logger, LOGLEVEL_WARNING, "Shard %u could not be pinned to processor %d: %s",
                    shard->index, cpu, strerror(errno));
     server_set_up_shard(shard);
     bool is_open = event_loop_open(shard, why, sizeof why);
     if (!is_open)
-        logger_say(&server->logger, LOGLEVEL_WARNING, "Shard %u could not open its event loop: %s",
+        logger_log(&server->logger, LOGLEVEL_WARNING, "Shard %u could not open its event loop: %s",
                    shard->index, why);
     else if (why[0] && shard->index == 0)
-        logger_say(&server->logger, LOGLEVEL_NOTICE, "Using epoll instead of io_uring: %s", why);
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "Using epoll instead of io_uring: %s", why);
     server_count_start(shard, is_open);
     if (!is_open)
         return NULL;
@@ -316,7 +316,7 @@ static unsigned server_create_threads(struct server *server) {
         count += error == 0;
     }
     if (error != 0)
-        logger_say(&server->logger, LOGLEVEL_WARNING, "Cannot create a thread (%s): " IO_WORKER_LIMIT_ADVICE,
+        logger_log(&server->logger, LOGLEVEL_WARNING, "Cannot create a thread (%s): " IO_WORKER_LIMIT_ADVICE,
                    strerror(error));
     for (unsigned i = count; i < server->shard_count; i++)
         server_count_start(server->shards[i], false);
@@ -330,7 +330,7 @@ int server_run(struct server *server) {
     unsigned thread_count = server_create_threads(server);
     bool ok = server_wait_started(server);
     if (ok)
-        logger_say(&server->logger, LOGLEVEL_NOTICE, "%u shards, multiplexing by %s", server->shard_count,
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "%u shards, multiplexing by %s", server->shard_count,
                    io_backend_name(server->shards[0]->io));
     else
         atomic_store(&server->is_stopping, true);

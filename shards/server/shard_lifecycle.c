@@ -40,7 +40,7 @@ static void shard_on_db_replaced(void *ctx, int db) {
 
 static void shard_on_broken_payload(void *ctx, const char *what) {
     const struct shard *shard = ctx;
-    logger_say(&shard->server->logger, LOGLEVEL_WARNING,
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
                "RESTORE refused a payload with a right checksum: %s integrity check failed", what);
 }
 
@@ -125,7 +125,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
     link_init_head(&shard->resume);
     link_init_head(&shard->stalled);
     link_init_head(&shard->questions);
-    link_init_head(&shard->newcomers);
+    link_init_head(&shard->accepted_sockets);
     link_init_head(&shard->global_txns->ready);
     link_init_head(&shard->global_txns->retries);
     link_init_head(&shard->waiting_for_keys);

@@ -198,8 +198,8 @@ void stats_tick(struct shard *shard) {
                                     .commands = stats->calls,
                                     .net_in_bytes = shard->host.net_in_bytes,
                                     .net_out_bytes = shard->host.net_out_bytes,
-                                    .turns = shard->stats.turns,
-                                    .turn_ticks = shard->stats.turn_ticks};
+                                    .iterations = shard->stats.iterations,
+                                    .iteration_ticks = shard->stats.iteration_ticks};
     stats_end_walk(shard);
     if (shard->index == 0)
         stats_note_peak(shard->server);

@@ -41,8 +41,8 @@ struct stats_sample {
     uint64_t commands;
     uint64_t net_in_bytes;
     uint64_t net_out_bytes;
-    uint64_t turns;
-    uint64_t turn_ticks;
+    uint64_t iterations;
+    uint64_t iteration_ticks;
 };
 
 /* A walk over the connections that is not finished. */

@@ -49,7 +49,7 @@ static const char *batch_get_args(struct shard *shard, const char *at, int *argc
 /* Can the item's reply be the next of a row? */
 static bool batch_is_in_row(const struct shard *shard, const struct batch *batch,
                             const struct batch_item *item, const struct batch_result *result) {
-    return result->reply_bytes != BATCH_PARKED && item->to.fanout == NULL &&
+    return result->reply_bytes != BATCH_DEFERRED && item->to.fanout == NULL &&
            !pending_replies_must_hold(shard->pending_replies, batch->to, result->ticket);
 }
 
@@ -57,23 +57,23 @@ static bool batch_is_in_row(const struct shard *shard, const struct batch *batch
  * pipelined stands in a row: what is done for a connection is done once for the row. */
 static void batch_deliver(struct shard *shard, const struct batch *batch, uint32_t from, uint32_t end) {
     const char *reply = batch->replies.ptr;
-    struct reply_row row = {0};
+    struct reply_group row = {0};
     for (uint32_t i = from; i < end; i++) {
         const struct batch_item *item = &batch->items[i];
         const struct batch_result *result = &batch->results[i];
-        struct bytes text = bytes_of(reply, result->reply_bytes == BATCH_PARKED ? 0 : result->reply_bytes);
+        struct bytes text = bytes_of(reply, result->reply_bytes == BATCH_DEFERRED ? 0 : result->reply_bytes);
         reply += text.len;
         if (LIKELY(batch_is_in_row(shard, batch, item, result))) {
             if (item->to.conn != row.conn) {
-                reply_row_end(&row);
-                row = (struct reply_row){.conn = item->to.conn};
+                reply_group_end(&row);
+                row = (struct reply_group){.conn = item->to.conn};
             }
-            reply_row_put(&row, item->to.slot, text);
-        } else if (result->reply_bytes != BATCH_PARKED) {
+            reply_group_put(&row, item->to.slot, text);
+        } else if (result->reply_bytes != BATCH_DEFERRED) {
             reply_deliver(shard, &item->to, text, batch->to, result->ticket);
         }
     }
-    reply_row_end(&row);
+    reply_group_end(&row);
 }
 
 /* Begins to fetch some items, from `from` on, and their arguments from the cache of the core that has written them. */
@@ -115,7 +115,7 @@ static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at
         .to = item->to,
     };
     *args = batch_get_args(shard, *args, &request.argc);
-    result->reply_bytes = BATCH_PARKED;
+    result->reply_bytes = BATCH_DEFERRED;
     if (UNLIKELY(item->is_refused))
         return;
     request.argv = shard->argv;
@@ -126,7 +126,7 @@ static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at
 
 static void batch_go_home(struct shard *shard, struct batch *batch) {
     batch_reset(batch);
-    outbox_give_back(&shard->outbox, batch);
+    outbox_recycle(&shard->outbox, batch);
 }
 
 /* The owner has done its part. */
@@ -195,20 +195,20 @@ static bool batch_refuse(struct shard *shard, struct batch *batch, uint32_t firs
             continue;
         }
         lock_wait_refuse(shard, &request, error);
-        batch->results[i].reply_bytes = BATCH_PARKED;
+        batch->results[i].reply_bytes = BATCH_DEFERRED;
         item->is_refused = true;
     }
     return is_over;
 }
 
-bool batch_serve_running(struct shard *shard, struct message *message, struct bytes error) {
+bool batch_reject_remaining(struct shard *shard, struct message *message, struct bytes error) {
     if (!message || message->run != batch_run)
         return message == NULL;
     struct batch *batch = CONTAINER_OF(message, struct batch, message);
     return batch_refuse(shard, batch, batch->at + 1, error);
 }
 
-bool batch_serve(struct shard *shard, struct message *message, struct bytes error) {
+bool batch_handle_while_busy(struct shard *shard, struct message *message, struct bytes error) {
     if (message->run == batch_return) {
         batch_return(shard, message);
         return true;

@@ -12,8 +12,8 @@ void batch_run(struct shard *shard, struct message *message);
 /* A message that has come while a script keeps the shard. If it is one of our batches coming home, delivers the
  * replies: true. If it is a batch for this shard, answers the requests in it that stand alone with `error`: they will
  * not run when the batch does. True if these were all, and the batch is gone. */
-bool batch_serve(struct shard *shard, struct message *message, struct bytes error);
+bool batch_handle_while_busy(struct shard *shard, struct message *message, struct bytes error);
 
 /* The same for the message that runs at this moment (NULL: none): answers what stands in it behind the script. True
  * if nothing is left there. */
-bool batch_serve_running(struct shard *shard, struct message *message, struct bytes error);
+bool batch_reject_remaining(struct shard *shard, struct message *message, struct bytes error);

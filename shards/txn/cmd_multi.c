@@ -83,7 +83,7 @@ static void exec_note_tracking(struct conn *conn, const struct command *command,
     if (command->id != COMMAND_CLIENT_CACHING && command->id != COMMAND_CLIENT_TRACKING)
         return;
     request->flags &= (uint8_t)~REQUEST_TRACK;
-    request->flags |= tracking_flag_inside(conn);
+    request->flags |= tracking_flag_in_exec(conn);
 }
 
 /* EXEC. Frees the bundle. */
@@ -111,7 +111,7 @@ void cmd_exec(struct exec *x) {
         is_last_denied = UNLIKELY(shard->current->user) && !exec_is_allowed(x, &call);
         if (is_last_denied)
             continue;
-        enum nested_end end = nested_run(x, &call, x->out->buf);
+        enum nested_result end = nested_run(x, &call, x->out->buf);
         must(end == NESTED_DONE); /* bundle_plan has seen to it */
         if (x->conn)
             exec_note_tracking(x->conn, call.command, &request);

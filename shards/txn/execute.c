@@ -53,7 +53,7 @@ bool execute_request_unlocked(struct shard *shard, const struct request *r, stru
     resp_out_init(&reply, out, r->proto);
     struct exec x = shard_exec(shard, r, &reply);
     x.first_key_hash = r->hash;
-    x.is_lazy_expiry_paused = !key_locks_are_none(&shard->locks) || shard->pause->until_ms != 0;
+    x.is_lazy_expiry_paused = !key_locks_is_empty(&shard->locks) || shard->pause->until_ms != 0;
     x.part = r->flags & REQUEST_IS_PART ? &part : NULL;
     x.conn = execute_conn(shard, r);
     const struct request *outer = shard->current;
@@ -71,21 +71,21 @@ bool execute_request_unlocked(struct shard *shard, const struct request *r, stru
         txn_global_retry(shard, r);
     bool has_woken = wait_queue_is_due(shard->wait_queue);
     if (UNLIKELY(has_woken)) {
-        shard_pass_time(shard, begun_us, shard->ticks - begun);
+        shard_advance_clock(shard, begun_us, shard->ticks - begun);
         wait_queue_serve(shard, r->log_slot != NULL);
     }
     *ticket_out = UNLIKELY(shard->aof != NULL) ? aof_end(shard, r) : 0;
     if (UNLIKELY(has_woken))
-        wait_queue_answer(shard, *ticket_out);
+        wait_queue_send_replies(shard, *ticket_out);
     if (UNLIKELY(r->flags & REQUEST_TRACK))
         tracking_note_read(shard, r);
     shard->current = outer;
     if (UNLIKELY(r->flags & REQUEST_IS_PART) && !x.is_deferred)
-        fanout_clock_close(&part, shard->engine.now_ms, out);
+        fanout_clock_append(&part, shard->engine.now_ms, out);
     return !x.is_deferred && !x.needs_global_txn;
 }
 
-bool execute_make_room(struct shard *shard, const struct request *r, struct buf *out) {
+bool execute_check_maxmemory(struct shard *shard, const struct request *r, struct buf *out) {
     bool has_waited = r->to.coordinator != shard->index || shard->running || shard->holder;
     if (has_waited && r->command->id == COMMAND_EXEC && request_may_write(r))
         (void)eviction_free_memory(shard); /* only admission can refuse a transaction */
@@ -100,20 +100,20 @@ bool execute_make_room(struct shard *shard, const struct request *r, struct buf 
 
 bool execute_request(struct shard *shard, const struct request *r, struct buf *out, uint64_t *ticket_out) {
     *ticket_out = 0;
-    if (UNLIKELY(r->flags & (REQUEST_LEND | REQUEST_HOLD))) {
+    if (UNLIKELY(r->flags & (REQUEST_LEND | REQUEST_BARRIER))) {
         if (r->flags & REQUEST_LEND)
             txn_lend(shard, r);
         else
-            txn_global_hold(shard, r);
+            txn_global_barrier(shard, r);
         return false;
     }
     if (UNLIKELY(shard->engine.snapshot != NULL))
         snapshot_protect(shard, r);
-    if (UNLIKELY(!key_locks_are_none(&shard->locks)) && execute_must_wait(shard, r)) {
+    if (UNLIKELY(!key_locks_is_empty(&shard->locks)) && execute_must_wait(shard, r)) {
         lock_wait_begin(shard, r);
         return false;
     }
-    if (UNLIKELY(shard->engine.config->maxmemory != 0) && !execute_make_room(shard, r, out))
+    if (UNLIKELY(shard->engine.config->maxmemory != 0) && !execute_check_maxmemory(shard, r, out))
         return true;
     return execute_request_unlocked(shard, r, out, ticket_out);
 }

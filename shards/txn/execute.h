@@ -18,4 +18,4 @@ bool execute_request_unlocked(struct shard *shard, const struct request *request
 
 /* Checks maxmemory again for a request that waited in the inbox or for a key lock after its admission. False: it is
  * refused, and the error is appended to `out`. One part of a multi-shard command is never refused. */
-bool execute_make_room(struct shard *shard, const struct request *request, struct buf *out);
+bool execute_check_maxmemory(struct shard *shard, const struct request *request, struct buf *out);

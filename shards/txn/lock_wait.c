@@ -20,8 +20,9 @@ enum { LOCK_WAIT_HASHES = 64 };
 
 bool lock_wait_may_refuse(const struct shard *shard, const struct request *r) {
     bool is_part = (r->flags & REQUEST_IS_PART) || r->to.fanout != NULL;
-    return !(r->flags & (REQUEST_LEND | REQUEST_HOLD)) && !(is_part && !(r->command->flags & CMD_READONLY)) &&
-           r->command->scope != SCOPE_MULTI && !busy_is_caller(shard->server, r->to.conn);
+    return !(r->flags & (REQUEST_LEND | REQUEST_BARRIER)) &&
+           !(is_part && !(r->command->flags & CMD_READONLY)) && r->command->scope != SCOPE_MULTI &&
+           !busy_is_caller(shard->server, r->to.conn);
 }
 
 void lock_wait_refuse(struct shard *shard, const struct request *r, struct bytes error) {
@@ -32,10 +33,10 @@ void lock_wait_refuse(struct shard *shard, const struct request *r, struct bytes
     resp_out_init(&reply, &p->reply, r->proto);
     resp_error(&reply, error);
     if (r->flags & REQUEST_IS_PART)
-        fanout_clock_close(&part, shard->engine.now_ms, &p->reply);
+        fanout_clock_append(&part, shard->engine.now_ms, &p->reply);
     if (!(r->flags & REQUEST_IS_PART) || r->to.part == 0)
         stats_note_rejected(shard, r->command, error);
-    deferred_answer(shard, p);
+    deferred_reply(shard, p);
 }
 
 void lock_wait_refuse_all(struct shard *shard) {
@@ -68,14 +69,14 @@ static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
     }
     shard->holder = waiter;
     bool is_answered = true;
-    if (execute_make_room(shard, &p->request, &p->reply))
+    if (execute_check_maxmemory(shard, &p->request, &p->reply))
         is_answered = execute_request_unlocked(shard, &p->request, &p->reply, &p->ticket);
     else if (p->request.log_slot)
         (void)aof_fill_place(shard, p->request.log_slot);
     shard->holder = NULL;
     key_locks_leave(&shard->locks, waiter);
     if (is_answered)
-        deferred_answer(shard, p);
+        deferred_reply(shard, p);
     else
         deferred_free(p); /* the handler has deferred it into another one */
 }

@@ -49,7 +49,7 @@ static void multi_settle(struct conn *conn) {
     conn->multi = NULL;
 }
 
-bool multi_wants(const struct conn *conn, const struct command *command) {
+bool multi_should_queue(const struct conn *conn, const struct command *command) {
     if (!conn->is_queueing)
         return false;
     switch (command->id) {
@@ -70,7 +70,7 @@ void multi_queue(struct conn *conn, const struct command *command, int argc, con
     multi_settle(conn);
 }
 
-void multi_note_refused(struct conn *conn) {
+void multi_mark_aborted(struct conn *conn) {
     if (UNLIKELY(conn->is_queueing))
         conn->multi->is_broken = true;
 }
@@ -81,7 +81,7 @@ uint32_t multi_flags(const struct conn *conn, const struct command *command) {
     if (command->id == COMMAND_EXEC)
         return command->flags | conn->multi->queue->flags;
     /* A queue takes memory, whatever is in it. */
-    return command->flags | (multi_wants(conn, command) ? CMD_DENYOOM : 0);
+    return command->flags | (multi_should_queue(conn, command) ? CMD_DENYOOM : 0);
 }
 
 bool multi_open(struct conn *conn) {
@@ -113,7 +113,7 @@ void multi_unwatch(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     struct exec_batch **of_owner = mem_zalloc(shard->server->shard_count * sizeof(struct exec_batch *));
     for (unsigned i = 0; i < multi->watched.count; i++) {
-        const struct key_ref *place = &multi->watched.places[i];
+        const struct key_ref *place = &multi->watched.items[i];
         if (!of_owner[place->owner]) {
             of_owner[place->owner] = exec_batch_new();
             of_owner[place->owner]->watcher = conn;
@@ -144,7 +144,7 @@ bool multi_discard(struct conn *conn) {
     return true;
 }
 
-void multi_forget(struct conn *conn) {
+void multi_free(struct conn *conn) {
     if (!multi_discard(conn))
         multi_unwatch(conn);
 }
@@ -161,7 +161,7 @@ void multi_monitor(struct shard *shard, const struct conn *conn, const struct co
 
 static bool multi_is_watched(const struct multi *multi, struct bytes name, int db) {
     for (unsigned i = 0; i < multi->watched.count; i++)
-        if (multi->watched.places[i].db == db && bytes_equal(multi->watched.places[i].name, name))
+        if (multi->watched.items[i].db == db && bytes_equal(multi->watched.items[i].name, name))
             return true;
     return false;
 }

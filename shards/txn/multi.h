@@ -14,13 +14,13 @@ struct exec_batch;
 struct shard;
 
 /* True while the connection queues commands; then this one, unless it is one that steers the transaction. */
-bool multi_wants(const struct conn *conn, const struct command *command);
+bool multi_should_queue(const struct conn *conn, const struct command *command);
 
 /* Copies the command into the queue. The caller answers +QUEUED. */
 void multi_queue(struct conn *conn, const struct command *command, int argc, const struct bytes *argv);
 
 /* A command was refused: if the connection queues commands, EXEC will refuse all of them. */
-void multi_note_refused(struct conn *conn);
+void multi_mark_aborted(struct conn *conn);
 
 /* Flags (enum command_flag) of everything that this command will run: its own, and for EXEC those of the queue. */
 uint32_t multi_flags(const struct conn *conn, const struct command *command);
@@ -38,7 +38,7 @@ void multi_monitor(struct shard *shard, const struct conn *conn, const struct co
 
 /* Frees what the connection has; its marks at other shards are taken back by message. When nothing of it is under
  * way. */
-void multi_forget(struct conn *conn);
+void multi_free(struct conn *conn);
 
 /* Copies the key names of a WATCH request. The caller routes the request to their owners. */
 void multi_watch(struct shard *shard, struct conn *conn, const struct request *request);

@@ -33,7 +33,7 @@ static bool nested_reaches_key(const struct shard *shard, const struct exec *out
         return lent_set_find(outer->lent, key->db, key->name) != NULL;
     if (key->owner != shard->index)
         return false;
-    if (LIKELY(key_locks_are_none(&shard->locks)))
+    if (LIKELY(key_locks_is_empty(&shard->locks)))
         return true;
     uint64_t hash = keyhash_hash(key->name, shard->engine.hash_seed);
     return !key_locks_is_locked(&shard->locks, hash) ||
@@ -50,9 +50,9 @@ static bool nested_reaches_keys(const struct shard *shard, const struct exec *ou
     key_list_add_command(&keys, shard->server, call->command, call->argc, call->argv, *call->db);
     bool is_reached = true;
     for (unsigned i = 0; i < keys.count && is_reached; i++)
-        is_reached = nested_reaches_key(shard, outer, &keys.places[i]);
+        is_reached = nested_reaches_key(shard, outer, &keys.items[i]);
     if (is_reached && outer->undo != NULL && (call->command->flags & CMD_WRITE))
-        is_reached = undo_keep(outer->undo, &keys);
+        is_reached = undo_save_keys(outer->undo, &keys);
     key_list_deinit(&keys);
     return is_reached;
 }
@@ -144,7 +144,7 @@ static void nested_run_all(const struct exec *outer, const struct nested_call *c
         x.part = &part;
         exec_run(&x);
         host->current = current;
-        fanout_clock_close(&part, outer->engine->now_ms, &f.parts[i].reply);
+        fanout_clock_append(&part, outer->engine->now_ms, &f.parts[i].reply);
         f.parts[i].text = buf_bytes(&f.parts[i].reply);
     }
     fanout_merge(&f, out, &outer->engine->rng);
@@ -175,7 +175,7 @@ static void nested_track(const struct exec *outer, const struct request *r) {
     key_list_init(&keys);
     key_list_add_command(&keys, server, r->command, r->argc, r->argv, r->db);
     for (unsigned i = 0; i < keys.count; i++) {
-        const struct key_ref *key = &keys.places[i];
+        const struct key_ref *key = &keys.items[i];
         struct lent_key *lent = outer->lent ? lent_set_find(outer->lent, key->db, key->name) : NULL;
         uint64_t hash = keyhash_hash(key->name, outer->engine->hash_seed);
         if (lent)
@@ -186,10 +186,10 @@ static void nested_track(const struct exec *outer, const struct request *r) {
     key_list_deinit(&keys);
 }
 
-enum nested_end nested_run(struct exec *outer, const struct nested_call *call, struct buf *reply) {
+enum nested_result nested_run(struct exec *outer, const struct nested_call *call, struct buf *reply) {
     struct shard *shard = outer->host;
     if (UNLIKELY(!nested_reaches(shard, outer, call)))
-        return NESTED_ELSEWHERE;
+        return NESTED_NEEDS_GLOBAL;
     struct resp_out out;
     resp_out_init(&out, reply, call->proto);
     struct request request = *shard->current;

@@ -7,9 +7,9 @@
 
 #include "core/exec/exec.h"
 
-enum nested_end {
-    NESTED_DONE,      /* exactly one reply was appended */
-    NESTED_ELSEWHERE, /* it needs a key or a shard that cannot be reached from here; nothing was done. The outer
+enum nested_result {
+    NESTED_DONE,         /* exactly one reply was appended */
+    NESTED_NEEDS_GLOBAL, /* it needs a key or a shard that cannot be reached from here; nothing was done. The outer
                          command must be given up and run again as all shards */
 };
 
@@ -22,4 +22,4 @@ struct nested_call {
 };
 
 /* Appends the reply to `reply`. On behalf of the shard that runs `outer`. */
-enum nested_end nested_run(struct exec *outer, const struct nested_call *call, struct buf *reply);
+enum nested_result nested_run(struct exec *outer, const struct nested_call *call, struct buf *reply);

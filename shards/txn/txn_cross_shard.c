@@ -85,10 +85,10 @@ static void txn_send(struct shard *shard, struct txn *txn, unsigned owner, unsig
     struct bytes *argv = mem_alloc((size_t)keys->count * 2 * sizeof *argv);
     int argc = 0;
     for (unsigned k = 0; k < keys->count; k++) {
-        if (keys->places[k].owner != owner)
+        if (keys->items[k].owner != owner)
             continue;
-        argv[argc++] = bytes_of(&keys->places[k].db, sizeof keys->places[k].db);
-        argv[argc++] = keys->places[k].name;
+        argv[argc++] = bytes_of(&keys->items[k].db, sizeof keys->items[k].db);
+        argv[argc++] = keys->items[k].name;
     }
     struct request r = txn->request;
     r.argv = argv;
@@ -117,7 +117,7 @@ static void txn_start(struct shard *shard, struct conn *conn, uint64_t slot, con
     if (request->command->id == COMMAND_EXEC)
         txn->bundle = exec_batch_of(request->argc, request->argv);
     for (unsigned k = 0; k < keys->count; k++)
-        shard_set_add(&txn->participants, keys->places[k].owner);
+        shard_set_add(&txn->participants, keys->items[k].owner);
     txn->lend_count = txn->pending = shard_set_count(&txn->participants);
     txn->lends = mem_zalloc(txn->lend_count * sizeof *txn->lends);
     shard->stats.txns++;
@@ -379,8 +379,9 @@ static void txn_run(struct shard *shard, struct txn *txn) {
     txn_gather(shard, txn, &set);
     txn_set_clock(shard, txn);
     bool is_answered = waiter ? txn_exec_again(shard, txn, &set, &was_claimed) : txn_exec(shard, txn, &set);
-    struct blocked_client *fresh =
-        !waiter && !is_answered && !txn->needs_global_txn ? wait_queue_take_fresh(shard->wait_queue) : NULL;
+    struct blocked_client *fresh = !waiter && !is_answered && !txn->needs_global_txn
+                                       ? wait_queue_take_newly_blocked(shard->wait_queue)
+                                       : NULL;
     if (fresh) {
         fresh->request.to =
             (struct reply_to){.conn = txn->conn, .slot = txn->slot, .coordinator = (uint16_t)shard->index};
@@ -445,18 +446,18 @@ static void txn_log_share(struct shard *shard, struct lend *lend) {
 /* Those who wait for the keys that have come home. New ones take their places before the keys are unlocked. */
 static void txn_serve(struct shard *shard, struct lend *lend) {
     if (lend->waits && !INJECTED(LATE_TICKET))
-        wait_queue_stand(shard, lend->waits);
+        wait_queue_enqueue(shard, lend->waits);
     for (unsigned i = 0; i < lend->key_count; i++) {
         const struct lent_key *key = &lend->keys[i];
         if (key->is_ready)
             wait_queue_note_ready(shard, key->db, key->key, key->hash);
         else
-            wait_queue_note_home(shard, key->db, key->key, key->hash);
+            wait_queue_note_returned(shard, key->db, key->key, key->hash);
     }
     if (LIKELY(!wait_queue_is_due(shard->wait_queue)))
         return;
     if (!lend->log_slot) {
-        wait_queue_serve_apart(shard, true);
+        wait_queue_serve_standalone(shard, true);
         return;
     }
     aof_begin_place(shard, lend->log_slot);
@@ -489,12 +490,12 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     txn_serve(shard, lend);
     if (shard->aof)
         txn_log_share(shard, lend);
-    wait_queue_answer(shard, lend->ticket);
+    wait_queue_send_replies(shard, lend->ticket);
     if (!INJECTED(EARLY_UNLOCK))
         key_locks_leave(&shard->locks, &lend->waiter);
     if (lend->waits && INJECTED(LATE_TICKET)) {
         key_locks_run_ready(shard, &shard->locks);
-        wait_queue_stand(shard, lend->waits);
+        wait_queue_enqueue(shard, lend->waits);
     }
     if (lend->wants_done) {
         if (lend->ticket)

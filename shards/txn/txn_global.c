@@ -68,7 +68,7 @@ void txn_global_begin(struct shard *shard, struct conn *conn, uint64_t slot, con
     world->request.argv = world->argv = request_copy_args(request->argc, request->argv);
     world->request.to = (struct reply_to){.conn = conn, .slot = slot, .coordinator = (uint16_t)shard->index};
     shard->stats.txns++;
-    shard->stats.worlds++;
+    shard->stats.global_txns++;
     for (unsigned i = 0; i < world->part_count; i++)
         shard_set_add(&world->everybody, i);
     for (unsigned i = 0; i < world->part_count; i++) {
@@ -79,7 +79,7 @@ void txn_global_begin(struct shard *shard, struct conn *conn, uint64_t slot, con
         r.argv = &arg;
         r.argc = 1;
         r.hash = 0;
-        r.flags |= REQUEST_HOLD;
+        r.flags |= REQUEST_BARRIER;
         r.to = (struct reply_to){
             .conn = conn, .slot = slot, .part = (uint16_t)i, .coordinator = (uint16_t)shard->index};
         outbox_add_part(shard, i, &r);
@@ -106,7 +106,7 @@ static void txn_global_begin_again(struct shard *shard) {
     while (UNLIKELY((node = link_pop_front(&shard->global_txns->retries)) != NULL)) {
         struct deferred *parked = CONTAINER_OF(node, struct deferred, link);
         const struct reply_to *to = &parked->request.to;
-        to->conn->routed_iteration = shard->turn;
+        to->conn->routed_iteration = shard->iteration;
         to->conn->routed_first = -1;
         txn_global_begin(shard, to->conn, to->slot, &parked->request);
         deferred_free(parked);
@@ -131,7 +131,7 @@ static void txn_global_hold_ready(struct shard *shard, struct lock_waiter *waite
     shard_send(shard, part->world->coordinator, &part->message);
 }
 
-void txn_global_hold(struct shard *shard, const struct request *r) {
+void txn_global_barrier(struct shard *shard, const struct request *r) {
     struct txn_global_part *part;
     must(r->argc == 1 && r->argv[0].len == sizeof part);
     memcpy(&part, r->argv[0].ptr, sizeof part);
@@ -146,18 +146,18 @@ void txn_global_hold(struct shard *shard, const struct request *r) {
 /* ---- batons ---- */
 
 void txn_global_safepoint(struct shard *shard) {
-    const atomic_uint *worlds = &shard->server->all_batons_wanted;
-    if (LIKELY(atomic_load_explicit(worlds, memory_order_relaxed) == 0))
+    const atomic_uint *global_txns = &shard->server->all_batons_wanted;
+    if (LIKELY(atomic_load_explicit(global_txns, memory_order_relaxed) == 0))
         return;
-    baton_put_down(&shard->baton);
-    for (unsigned spins = 0; atomic_load_explicit(worlds, memory_order_acquire) != 0; spins++) {
+    baton_release(&shard->baton);
+    for (unsigned spins = 0; atomic_load_explicit(global_txns, memory_order_acquire) != 0; spins++) {
         if (spins < TXN_GLOBAL_SPINS)
             spin_pause();
         else
             sched_yield();
         YIELD_SPIN();
     }
-    baton_take_back(&shard->baton);
+    baton_reacquire(&shard->baton);
 }
 
 static void txn_global_take_batons(struct shard *shard) {
@@ -184,10 +184,10 @@ static void txn_global_put_down_batons(struct shard *shard) {
         struct shard *other = server->shards[i];
         if (other == shard)
             continue;
-        visit_take_over(shard, other);
-        baton_put_down(&other->baton);
+        visit_finish(shard, other);
+        baton_release(&other->baton);
         visit_wake_owner(shard, other);
-        shard_set_add(&shard->outbox.to_look_at, i);
+        shard_set_add(&shard->outbox.to_notify, i);
     }
     atomic_fetch_sub_explicit(&server->all_batons_wanted, 1, memory_order_seq_cst);
 }
@@ -268,7 +268,7 @@ static void txn_global_let_go(struct shard *owner, struct txn_global_part *part)
     } else if (owner->aof != NULL) {
         part->ticket = aof_read_all_ticket(owner);
     }
-    wait_queue_answer(owner, part->ticket);
+    wait_queue_send_replies(owner, part->ticket);
     if (part->ticket)
         aof_note_interest(owner, part->world->coordinator);
     key_locks_leave(&owner->locks, &part->waiter); /* I1 */
@@ -293,7 +293,7 @@ static void txn_global_run(struct shard *shard, struct txn_global *world) {
     shard->global_txns->running = NULL;
     struct reply_source *sources = mem_alloc(world->part_count * sizeof *sources);
     for (unsigned i = 0; i < world->part_count; i++) {
-        shard_pass_time(server->shards[i], begun_us, ticks);
+        shard_advance_clock(server->shards[i], begun_us, ticks);
         txn_global_let_go(server->shards[i], &world->parts[i]);
         sources[i] = (struct reply_source){i, world->parts[i].ticket};
     }

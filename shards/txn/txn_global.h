@@ -40,8 +40,8 @@ void txn_global_begin(struct shard *shard, struct conn *conn, uint64_t slot, con
  * Copies the request. Its connection has routed nothing behind it meanwhile. */
 void txn_global_retry(struct shard *shard, const struct request *request);
 
-/* On every shard: a REQUEST_HOLD item has come. */
-void txn_global_hold(struct shard *shard, const struct request *request);
+/* On every shard: a REQUEST_BARRIER item has come. */
+void txn_global_barrier(struct shard *shard, const struct request *request);
 
 /* Once a turn, on the shard's own thread: runs the commands that have all shards. */
 void txn_global_run_due(struct shard *shard);

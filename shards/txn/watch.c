@@ -134,7 +134,7 @@ void watch_check(const struct watch *watch) {
 bool watch_take_all(const struct exec_batch *bundle, struct shard *shard) {
     bool is_clean = true;
     for (unsigned i = 0; i < bundle->watched.count; i++) {
-        const struct key_ref *place = &bundle->watched.places[i];
+        const struct key_ref *place = &bundle->watched.items[i];
         if (place->owner != shard->index)
             continue;
         uint64_t hash = keyhash_hash(place->name, shard->engine.hash_seed);

@@ -152,14 +152,14 @@ static void power_step_shard(struct power_run *run, const struct io *io) {
             shard = run->server->shards[i];
     must(shard != NULL);
     if (!baton_is_held(&shard->baton))
-        baton_take_back(&shard->baton);
+        baton_reacquire(&shard->baton);
     event_loop_run_once(shard, rng_below(&run->rng, 2) == 0);
     key_locks_check(&shard->locks);
     if (rng_below(&run->rng, 3) == 0) {
         io_wake(shard->io);
         return;
     }
-    baton_put_down(&shard->baton);
+    baton_release(&shard->baton);
     if (!inbox_is_empty(shard->inbox) && baton_try_take(&shard->baton, BATON_OWNER))
         io_wake(shard->io);
 }

@@ -90,7 +90,7 @@ static void order_drain(struct order_run *run, struct order_shard *s) {
 static void order_release_baton(struct order_run *run, struct order_shard *s) {
     if (run->broken == RULE_RECHECK)
         stress_pause(); /* widen the race window */
-    baton_put_down(&s->baton);
+    baton_release(&s->baton);
 }
 
 static void *order_owner_main(void *ctx) {
@@ -104,7 +104,7 @@ static void *order_owner_main(void *ctx) {
             baton_try_take(&s->baton, BATON_OWNER))
             continue;
         sem_wait(&s->wake);
-        baton_take_back(&s->baton);
+        baton_reacquire(&s->baton);
     }
     order_drain(run, s);
     return NULL;

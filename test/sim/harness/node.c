@@ -122,7 +122,7 @@ bool node_is_quiet(const struct node *node) {
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         const struct shard *shard = node->server->shards[i];
         if (!inbox_is_empty(shard->inbox) || shard->outbox.outstanding || shard->locks.waiters ||
-            !shard_set_is_empty(&shard->outbox.to_look_at) || atomic_load(&shard->order.is_held))
+            !shard_set_is_empty(&shard->outbox.to_notify) || atomic_load(&shard->order.is_held))
             return false;
         for (const struct link *l = shard->conns.next; l != &shard->conns; l = l->next) {
             const struct conn *conn = CONTAINER_OF(l, struct conn, all_link);
@@ -150,7 +150,7 @@ void node_check(const struct node *node) {
         must(shard->locks.keys.count == 0);
         must(shard->eviction->lent_bytes == 0);
         must(shard->conn_count != 0 || shard->host.conn_bytes == 0);
-        must(shard_set_is_empty(&shard->outbox.filled) && shard_set_is_empty(&shard->outbox.to_look_at));
+        must(shard_set_is_empty(&shard->outbox.filled) && shard_set_is_empty(&shard->outbox.to_notify));
         must(!atomic_load(&shard->order.is_held));
         key_locks_check(&shard->locks);
         for (int db = 0; db < shard->engine.db_count; db++) {

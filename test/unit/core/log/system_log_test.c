@@ -46,7 +46,7 @@ Test(system_log, a_line_has_priority_date_name_process_and_text) {
     service_start();
     struct system_log *log = system_log_open(path, "basalt", SYSLOG_LOCAL3);
     cr_assert_not_null(log);
-    system_log_say(log, LOGLEVEL_WARNING, BYTES_LIT("disk is full"));
+    system_log_send(log, LOGLEVEL_WARNING, BYTES_LIT("disk is full"));
     service_read(line, sizeof line);
     snprintf(expected_end, sizeof expected_end, " basalt[%d]: disk is full", (int)getpid());
     cr_assert_eq(sscanf(line, "<%d>", &priority), 1, "%s", line);
@@ -67,7 +67,7 @@ Test(system_log, the_severity_follows_the_level) {
     for (size_t i = 0; i < COUNT_OF(rows); i++) {
         char line[256];
         int priority = 0;
-        system_log_say(log, rows[i].level, BYTES_LIT("x"));
+        system_log_send(log, rows[i].level, BYTES_LIT("x"));
         service_read(line, sizeof line);
         cr_assert_eq(sscanf(line, "<%d>", &priority), 1);
         cr_expect_eq(priority, 8 + rows[i].severity);
@@ -79,12 +79,12 @@ Test(system_log, a_service_that_comes_later_or_again_is_found) {
     char line[256];
     struct system_log *log = system_log_open(path, "b", SYSLOG_USER);
     cr_assert_not_null(log);
-    system_log_say(log, LOGLEVEL_NOTICE, BYTES_LIT("lost"));
+    system_log_send(log, LOGLEVEL_NOTICE, BYTES_LIT("lost"));
     for (int round = 0; round < 2; round++) {
         service_start();
         service_read(line, sizeof line);
         cr_expect_str_empty(line);
-        system_log_say(log, LOGLEVEL_NOTICE, BYTES_LIT("heard"));
+        system_log_send(log, LOGLEVEL_NOTICE, BYTES_LIT("heard"));
         service_read(line, sizeof line);
         cr_expect_not_null(strstr(line, "heard"));
         close(service);
@@ -108,7 +108,7 @@ Test(system_log, long_lines_are_cut) {
     service_start();
     memset(text, 'y', sizeof text);
     struct system_log *log = system_log_open(path, "b", SYSLOG_USER);
-    system_log_say(log, LOGLEVEL_NOTICE, bytes_of(text, sizeof text));
+    system_log_send(log, LOGLEVEL_NOTICE, bytes_of(text, sizeof text));
     service_read(line, sizeof line);
     cr_expect_gt(strlen(line), 1000);
     cr_expect_lt(strlen(line), 2048);

@@ -8,8 +8,8 @@
 static struct blocked_client *make(struct exec *x, const struct request *r, int key_count, unsigned parts,
                                    const unsigned *key_part) {
     const struct exec_block how = {.first_key = 1, .key_count = key_count, .deadline_ms = 7};
-    return blocked_client_new(x, r, &how, parts > 1 ? BLOCKED_CLIENT_ALONE : BLOCKED_CLIENT_WHOLE, parts,
-                              key_part);
+    return blocked_client_new(x, r, &how, parts > 1 ? BLOCKED_CLIENT_PER_KEY : BLOCKED_CLIENT_SINGLE_SHARD,
+                              parts, key_part);
 }
 
 struct made {

@@ -19,7 +19,7 @@ static uint64_t hash_of(struct bytes name) {
 }
 
 static void leave_and_release(struct topics *topics, struct topic *topic, struct conn *conn) {
-    cr_assert(topics_leave(topics, topic, conn));
+    cr_assert(topics_unsubscribe(topics, topic, conn));
     topics_release(topics, topic);
 }
 
@@ -38,13 +38,13 @@ Test(topics, both_sides_agree) {
         struct bytes name = name_of(n, room);
         if (rng_below(&rng, 2)) {
             struct topic *topic = topics_get(&topics, name, hash_of(name));
-            cr_assert_eq(topics_join(&topics, topic, &conns[c]), !listens[c][n]);
+            cr_assert_eq(topics_subscribe(&topics, topic, &conns[c]), !listens[c][n]);
             listens[c][n] = true;
         } else {
             struct topic *topic = topics_find(&topics, name, hash_of(name));
             cr_assert(topic || !listens[c][n]);
             if (topic) {
-                cr_assert_eq(topics_leave(&topics, topic, &conns[c]), listens[c][n]);
+                cr_assert_eq(topics_unsubscribe(&topics, topic, &conns[c]), listens[c][n]);
                 topics_release(&topics, topic);
             }
             listens[c][n] = false;
@@ -55,7 +55,7 @@ Test(topics, both_sides_agree) {
     for (unsigned c = 0; c < CONNS; c++) {
         while (conns[c].subscribed[CONN_PATTERNS])
             leave_and_release(&topics, conns[c].subscriptions->of[CONN_PATTERNS][0].topic, &conns[c]);
-        topics_forget_conn(&conns[c]);
+        topics_free_subscriptions(&conns[c]);
     }
     cr_expect_eq(topics.names.count, 0);
     topics_deinit(&topics);

@@ -22,13 +22,13 @@ Test(fanout_clock, a_part_without_keys_that_expire_soon_has_an_empty_trailer) {
     note(&part, ENTRY_NO_EXPIRE);
     note(&part, NOW_MS + EXEC_EXPIRY_WINDOW_MS + 1);
     exec_part_record_key(&part, NULL, NOW_MS);
-    fanout_clock_close(&part, NOW_MS, &reply);
+    fanout_clock_append(&part, NOW_MS, &reply);
     struct fanout_clock clock;
     struct bytes text = fanout_clock_split(buf_bytes(&reply), &clock);
     cr_assert(bytes_equal(text, BYTES_LIT("*1\r\n$1\r\nv\r\n")));
     cr_assert_eq(clock.now_ms, NOW_MS);
     cr_assert_eq(clock.soon_count, 0);
-    cr_assert_eq(fanout_clock_gone_count(&clock, INT64_MAX), 0);
+    cr_assert_eq(fanout_clock_expired_count(&clock, INT64_MAX), 0);
     buf_deinit(&reply);
 }
 
@@ -42,7 +42,7 @@ Test(fanout_clock, keys_are_judged_by_their_place_and_by_the_clock_that_is_asked
     note(&part, NOW_MS + 3);                   /* 2 */
     note(&part, ENTRY_NO_EXPIRE);              /* 3 */
     note(&part, NOW_MS + 2);                   /* 4 */
-    fanout_clock_close(&part, NOW_MS, &reply);
+    fanout_clock_append(&part, NOW_MS, &reply);
     struct fanout_clock clock;
     fanout_clock_split(buf_bytes(&reply), &clock);
     static const struct {
@@ -56,9 +56,9 @@ Test(fanout_clock, keys_are_judged_by_their_place_and_by_the_clock_that_is_asked
         {NOW_MS + 3, 3, {true, false, true, false, true, false}},
     };
     for (size_t i = 0; i < COUNT_OF(table); i++) {
-        cr_assert_eq(fanout_clock_gone_count(&clock, table[i].at_ms), table[i].gone);
+        cr_assert_eq(fanout_clock_expired_count(&clock, table[i].at_ms), table[i].gone);
         for (uint32_t nth = 0; nth < 6; nth++)
-            cr_assert_eq(fanout_clock_is_gone(&clock, nth, table[i].at_ms), table[i].is_gone[nth],
+            cr_assert_eq(fanout_clock_is_expired(&clock, nth, table[i].at_ms), table[i].is_gone[nth],
                          "row %zu key %u", i, nth);
     }
     buf_deinit(&reply);

@@ -30,7 +30,7 @@ static void stage_begin(struct stage *s) {
     s->conn.host = &s->shard->host;
     s->conn.proto = 2;
     struct topics *channels = &s->shard->pubsub->of[CONN_CHANNELS];
-    topics_join(channels, topics_get(channels, publish[1], keyhash_hash(publish[1], 0)), &s->conn);
+    topics_subscribe(channels, topics_get(channels, publish[1], keyhash_hash(publish[1], 0)), &s->conn);
     s->x = (struct exec){.engine = &s->shard->engine, .host = s->shard};
     undo_begin(&s->undo, &s->x, false);
     cr_expect_eq(notify_hold_message(&s->undo, command_get(COMMAND_PUBLISH), publish), 1);
@@ -40,9 +40,9 @@ static void stage_begin(struct stage *s) {
 static void stage_end(struct stage *s) {
     struct topics *channels = &s->shard->pubsub->of[CONN_CHANNELS];
     struct topic *topic = topics_find(channels, publish[1], keyhash_hash(publish[1], 0));
-    cr_expect(topics_leave(channels, topic, &s->conn));
+    cr_expect(topics_unsubscribe(channels, topic, &s->conn));
     topics_release(channels, topic);
-    topics_forget_conn(&s->conn);
+    topics_free_subscriptions(&s->conn);
     buf_deinit(&s->conn.out);
     pubsub_deinit(s->shard->pubsub);
     mem_free(s->shard);
@@ -61,7 +61,7 @@ Test(undo, a_message_is_sent_when_the_script_has_ended) {
 Test(undo, a_message_that_was_taken_back_is_never_sent) {
     struct stage s;
     stage_begin(&s);
-    cr_expect(undo_back(&s.undo));
+    cr_expect(undo_rollback(&s.undo));
     notify_release_held(&s.undo);
     undo_end(&s.undo);
     cr_expect_eq(s.conn.out.len, 0);

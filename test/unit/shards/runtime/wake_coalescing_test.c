@@ -10,10 +10,10 @@ static unsigned pass(struct wake_coalescing *c, int spans, uint64_t reads_per_s,
                      int64_t permille) {
     for (int i = 0; i < spans; i++) {
         struct wake_coalescing_sample now = {
-            .at_ns = c->last.at_ns + WAKE_COALESCING_SPAN_NS,
-            .reads = c->last.reads + reads_per_s * WAKE_COALESCING_SPAN_NS / 1000000000,
+            .at_ns = c->last.at_ns + WAKE_COALESCING_PERIOD_NS,
+            .reads = c->last.reads + reads_per_s * WAKE_COALESCING_PERIOD_NS / 1000000000,
             .senders = senders,
-            .denied_ns = c->last.denied_ns + WAKE_COALESCING_SPAN_NS / 1000 * permille,
+            .run_delay_ns = c->last.run_delay_ns + WAKE_COALESCING_PERIOD_NS / 1000 * permille,
         };
         cr_assert(wake_coalescing_is_due(c, now.at_ns));
         wake_coalescing_plan(c, &now);
@@ -42,7 +42,7 @@ Test(coalesce, goes_on_until_the_neighbour_is_gone_or_it_is_turned_off) {
     cr_assert_eq(pass(&c, 100, 100000, 24, COALESCING), 12);
     cr_assert_eq(pass(&c, 10, 100000, 24, ALONE), 0);
     cr_assert_eq(pass(&c, 10, 100000, 24, SHARED), 12);
-    wake_coalescing_plan(&c, &(struct wake_coalescing_sample){c.last.at_ns + WAKE_COALESCING_SPAN_NS,
+    wake_coalescing_plan(&c, &(struct wake_coalescing_sample){c.last.at_ns + WAKE_COALESCING_PERIOD_NS,
                                                               c.last.reads + 2000, 24, 0});
     cr_assert_eq(c.events, 0);
 }
@@ -56,6 +56,6 @@ Test(coalesce, one_quick_client_among_slow_ones_waits_eight_times_a_second) {
     for (int i = 0; i < 8; i++)
         wake_coalescing_note(&c, 1, c.last.at_ns);
     cr_assert_eq(c.events, 0);
-    cr_assert_eq(pass(&c, WAKE_COALESCING_REST_NS / WAKE_COALESCING_SPAN_NS - 1, 100000, 24, SHARED), 0);
+    cr_assert_eq(pass(&c, WAKE_COALESCING_BACKOFF_NS / WAKE_COALESCING_PERIOD_NS - 1, 100000, 24, SHARED), 0);
     cr_assert_eq(pass(&c, 1, 100000, 24, SHARED), 12);
 }
