@@ -1,7 +1,8 @@
 /* aof_rewrite.h: replacing the append-only log by a shorter one that gives the same data, while it is being written.
  *
  * The log goes on in a new generation of segments, and a snapshot of the moment between the two becomes its base
- * (docs/internals/FORMATS.md, "Rewriting"). Whatever happens in between, the manifest names files that give all the data.
+ * (docs/internals/FORMATS.md, "Rewriting"). Whatever happens in between, the manifest names files that give all the
+ * data.
  *
  * One at a time, and none while a snapshot is saved. Owner: shard 0. */
 #pragma once

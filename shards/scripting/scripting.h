@@ -53,7 +53,8 @@ bool scripting_run(struct shard *shard, struct script_run *run, const struct scr
 /* What a request for a script means for the router. */
 enum scripting_scope {
     SCRIPTING_DECLARED, /* it touches the keys it names; a command like any other, or none of ours */
-    SCRIPTING_MAY_RETRY, /* it may have to be run again as all shards: nothing of its connection may be routed behind it */
+    /* it may have to be run again as all shards: nothing of its connection may be routed behind it */
+    SCRIPTING_MAY_RETRY,
     SCRIPTING_GLOBAL, /* it is known to need all shards */
 };
 
