@@ -20,7 +20,7 @@ uint64_t aof_cut_epoch(const struct segment_scan *scans, unsigned count) {
     for (unsigned agreed = 0; agreed < count;) {
         agreed = 0;
         for (unsigned k = 0; k < count; k++) {
-            const struct segment_mark *mark = segment_scan_mark(&scans[k], epoch);
+            const struct segment_marker *mark = segment_scan_find_marker(&scans[k], epoch);
             if (!mark)
                 return 0;
             agreed += mark->epoch == epoch;
@@ -122,7 +122,7 @@ static void cut_add_part(struct aof_cut_tail *tail, const struct segment_reader 
  * `keeps_all`. The scan has found them valid. */
 static enum err cut_read_tail(struct segment_reader *r, const struct segment_scan *scan, uint64_t epoch,
                               bool keeps_all, struct aof_cut_tail *tail) {
-    const struct segment_mark *mark = epoch ? segment_scan_mark(scan, epoch) : NULL;
+    const struct segment_marker *mark = epoch ? segment_scan_find_marker(scan, epoch) : NULL;
     tail->end = mark ? mark->end : scan->first;
     tail->seq = mark ? mark->seq : 0;
     segment_reader_seek(r, tail->end);
@@ -150,7 +150,7 @@ static bool cut_has_settled(const struct segment_scan *scans, unsigned count, ui
     if (settled <= epoch)
         return true;
     for (unsigned k = 0; k < count; k++) {
-        const struct segment_mark *mark = segment_scan_mark(&scans[k], settled);
+        const struct segment_marker *mark = segment_scan_find_marker(&scans[k], settled);
         if (mark && mark->epoch == settled)
             continue;
         *segment_out = k;

@@ -71,11 +71,11 @@ enum err aof_files_lock(const struct manifest_location *place, int *lock_out, ch
         snprintf(why, why_size, "cannot make the directory: %s", err_text(e));
         return e;
     }
-    return aof_files_lock_present(place, lock_out, why, why_size);
+    return aof_files_lock_existing(place, lock_out, why, why_size);
 }
 
-enum err aof_files_lock_present(const struct manifest_location *place, int *lock_out, char *why,
-                                size_t why_size) {
+enum err aof_files_lock_existing(const struct manifest_location *place, int *lock_out, char *why,
+                                 size_t why_size) {
     enum err e;
     *lock_out = -1;
     if (place->fs != io_fs_real())
@@ -116,7 +116,7 @@ void aof_files_base_paths(const struct manifest_location *place, uint64_t number
              (unsigned long long)number, BASE_TEMPORARY);
 }
 
-enum err aof_files_name_base(const struct manifest_location *place, uint64_t number) {
+enum err aof_files_publish_base(const struct manifest_location *place, uint64_t number) {
     char path[MANIFEST_PATH_MAX], temporary[MANIFEST_PATH_MAX];
     int fd;
     aof_files_base_paths(place, number, path, temporary);
@@ -161,8 +161,8 @@ static bool files_is_taken(const struct manifest_location *place, const struct m
     return !files_is_empty_segment(place, path);
 }
 
-enum err aof_files_make(const struct manifest_location *place, struct manifest *manifest,
-                        unsigned shard_count, char *why, size_t why_size) {
+enum err aof_files_create(const struct manifest_location *place, struct manifest *manifest,
+                          unsigned shard_count, char *why, size_t why_size) {
     uint64_t ids[SHARDS_MAX];
     if (getrandom(ids, shard_count * sizeof *ids, 0) != (ssize_t)(shard_count * sizeof *ids)) {
         snprintf(why, why_size, "the system gives no random numbers");
@@ -188,7 +188,7 @@ enum err aof_files_make(const struct manifest_location *place, struct manifest *
 
 enum err aof_files_add(const struct manifest_location *place, struct manifest *manifest, unsigned shard_count,
                        char *why, size_t why_size) {
-    enum err e = aof_files_make(place, manifest, shard_count, why, why_size);
+    enum err e = aof_files_create(place, manifest, shard_count, why, why_size);
     if (e != ERR_OK)
         return e;
     e = manifest_write(place, manifest);
@@ -216,7 +216,8 @@ enum err aof_files_hide_segments(const struct manifest_location *place, const st
     return e;
 }
 
-enum err aof_files_name_segments(const struct manifest_location *place, const struct manifest_generation *g) {
+enum err aof_files_publish_segments(const struct manifest_location *place,
+                                    const struct manifest_generation *g) {
     char path[MANIFEST_PATH_MAX], hidden[MANIFEST_PATH_MAX + 8];
     enum err e = ERR_OK;
     bool is_changed = false;

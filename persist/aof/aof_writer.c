@@ -125,7 +125,7 @@ static bool writer_end_write(struct aof_writer *w, enum err result) {
 static void writer_on_written(struct io_file_op *op, enum err result, size_t written) {
     struct aof_writer *w = CONTAINER_OF(op, struct aof_writer, write);
     w->is_writing = false;
-    w->ops->on_took(w, op->kind, io_now_ns(w->io) - w->write_begun_ns);
+    w->ops->on_latency(w, op->kind, io_now_ns(w->io) - w->write_begun_ns);
     if (w->is_poisoned)
         return;
     must(result != ERR_OK || written == w->flight.len);
@@ -139,7 +139,7 @@ static void writer_on_synced(struct io_file_op *op, enum err result, size_t writ
     struct aof_writer *w = CONTAINER_OF(op, struct aof_writer, sync);
     (void)written;
     w->is_syncing = false;
-    w->ops->on_took(w, op->kind, io_now_ns(w->io) - w->sync_begun_ns);
+    w->ops->on_latency(w, op->kind, io_now_ns(w->io) - w->sync_begun_ns);
     if (w->is_poisoned)
         return;
     if (result != ERR_OK)

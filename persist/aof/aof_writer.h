@@ -31,7 +31,7 @@ struct aof_writer_ops {
     /* A write or fsync has failed (writer->fault, writer->is_poisoned tell), or after a failure works again. */
     void (*on_fault)(struct aof_writer *writer);
     /* A write, an fsync, or both in one have taken so long, from their start to the turn that noticed their end. */
-    void (*on_took)(struct aof_writer *writer, enum io_file_kind kind, int64_t ns);
+    void (*on_latency)(struct aof_writer *writer, enum io_file_kind kind, int64_t ns);
 };
 
 struct aof_writer {

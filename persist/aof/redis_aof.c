@@ -81,7 +81,7 @@ static bool log_pass_annotation(struct redis_aof *log) {
 }
 
 /* The next command of whatever kind. */
-static enum redis_aof_found log_read(struct redis_aof *log) {
+static enum redis_aof_result log_read(struct redis_aof *log) {
     for (;;) {
         struct bytes rest = log_rest(log);
         if (rest.len == 0 && !log_slide(log))
@@ -111,10 +111,10 @@ static bool log_is_word(const struct redis_aof *log, const char *word) {
 }
 
 /* Behind a MULTI: looks for its EXEC, and comes back when it is there. */
-static enum redis_aof_found log_find_exec(struct redis_aof *log) {
+static enum redis_aof_result log_find_exec(struct redis_aof *log) {
     uint64_t first = log->next;
     for (;;) {
-        enum redis_aof_found found = log_read(log);
+        enum redis_aof_result found = log_read(log);
         if (found == REDIS_AOF_END)
             return REDIS_AOF_TORN;
         if (found != REDIS_AOF_COMMAND)
@@ -127,11 +127,11 @@ static enum redis_aof_found log_find_exec(struct redis_aof *log) {
     }
 }
 
-enum redis_aof_found redis_aof_next(struct redis_aof *log) {
+enum redis_aof_result redis_aof_next(struct redis_aof *log) {
     for (;;) {
         if (log->exec_end == 0)
             log->valid = log->next;
-        enum redis_aof_found found = log_read(log);
+        enum redis_aof_result found = log_read(log);
         if (found == REDIS_AOF_END)
             log->valid = log->next;
         if (found != REDIS_AOF_COMMAND)

@@ -12,7 +12,7 @@
 #include "core/io/io.h"
 #include "persist/aof/aof_command.h"
 
-enum redis_aof_found {
+enum redis_aof_result {
     REDIS_AOF_COMMAND, /* `command` */
     REDIS_AOF_END,
     REDIS_AOF_TORN, /* the file ends in the middle of a command or a transaction: all before `valid` is good */
@@ -46,4 +46,4 @@ struct redis_aof {
 void redis_aof_open(struct redis_aof *log, struct io_fs *fs, int fd, uint64_t offset);
 void redis_aof_close(struct redis_aof *log);
 
-enum redis_aof_found redis_aof_next(struct redis_aof *log);
+enum redis_aof_result redis_aof_next(struct redis_aof *log);

@@ -122,7 +122,7 @@ bool redis_files_parse(const struct manifest_location *place, struct bytes text,
     struct resp_parser parser;
     struct redis_lines before = {0};
     const char *wrong = NULL;
-    *files_out = (struct redis_files){.kind = REDIS_FILES_PARTS};
+    *files_out = (struct redis_files){.kind = REDIS_FILES_MULTI_PART};
     resp_parser_init(&parser);
     for (unsigned number = 1; text.len > 0 && !wrong; number++) {
         struct redis_line l;

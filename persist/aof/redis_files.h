@@ -8,9 +8,9 @@
 
 enum redis_files_kind {
     REDIS_FILES_NONE,
-    REDIS_FILES_PARTS,    /* named by a manifest */
-    REDIS_FILES_SINGLE,   /* one append-only file, as before version 7 */
-    REDIS_FILES_SNAPSHOT, /* no log: an RDB file */
+    REDIS_FILES_MULTI_PART, /* named by a manifest */
+    REDIS_FILES_SINGLE,     /* one append-only file, as before version 7 */
+    REDIS_FILES_SNAPSHOT,   /* no log: an RDB file */
 };
 
 struct redis_files {

@@ -33,12 +33,12 @@ static bool replay_command(struct replay *r, const struct aof_command *c) {
     return out.errors == 0;
 }
 
-enum redis_aof_found redis_replay(struct redis_aof *log, struct engine *engine, uint64_t *commands_out,
-                                  char *why, size_t why_size) {
+enum redis_aof_result redis_replay(struct redis_aof *log, struct engine *engine, uint64_t *commands_out,
+                                   char *why, size_t why_size) {
     struct replay r = {.engine = engine, .why = why, .why_size = why_size};
     struct engine_stats stats = engine->stats;
     bool effects_on = engine->effects_on, is_replaying = engine->is_replaying;
-    enum redis_aof_found found;
+    enum redis_aof_result found;
     *commands_out = 0;
     why[0] = '\0';
     engine->effects_on = false;

@@ -80,7 +80,7 @@ void segment_put_header(struct buf *to, const struct segment_header *header) {
 
 void segment_put_frame(struct buf *to, uint64_t segment_id, const struct segment_frame *frame,
                        struct bytes payload) {
-    static const char letters[] = {[SEGMENT_EFFECTS] = 'e', [SEGMENT_PART] = 't', [SEGMENT_MARK] = 'm'};
+    static const char letters[] = {[SEGMENT_EFFECTS] = 'e', [SEGMENT_PART] = 't', [SEGMENT_MARKER] = 'm'};
     char *line = buf_room(to, SEGMENT_LINE_MAX + payload.len);
     char *at = line;
     *at++ = '#';
@@ -95,7 +95,7 @@ void segment_put_frame(struct buf *to, uint64_t segment_id, const struct segment
         at = segment_write_hex(at, frame->txn_id);
         at = segment_write_set(at, &frame->participants);
         break;
-    case SEGMENT_MARK:
+    case SEGMENT_MARKER:
         at = segment_write_hex(at, frame->epoch);
         at = segment_write_hex(at, frame->settled);
         if (frame->time_ms)
@@ -194,7 +194,7 @@ static bool segment_read_kind(struct segment_cursor *c, struct segment_frame *f)
     switch (f->is_always ? letter - 'A' + 'a' : letter) {
     case 'e': f->kind = SEGMENT_EFFECTS; break;
     case 't': f->kind = SEGMENT_PART; break;
-    case 'm': f->kind = SEGMENT_MARK; break;
+    case 'm': f->kind = SEGMENT_MARKER; break;
     default: return false;
     }
     c->at += 3;
@@ -216,7 +216,7 @@ enum segment_parse_result segment_parse_frame(struct bytes data, struct segment_
     bool ok = true;
     if (f.kind == SEGMENT_PART)
         ok = segment_read_hex(&c, &f.txn_id) && segment_read_set(&c, &f.participants);
-    if (f.kind == SEGMENT_MARK)
+    if (f.kind == SEGMENT_MARKER)
         ok = segment_read_hex(&c, &f.epoch) && segment_read_hex(&c, &f.settled) && f.payload_bytes == 0 &&
              (c.at == c.end || (segment_read_hex(&c, &f.time_ms) && f.time_ms != 0));
     if (!ok || c.at != c.end)

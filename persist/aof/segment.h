@@ -29,7 +29,7 @@ struct segment_header {
 enum segment_kind {
     SEGMENT_EFFECTS, /* what one turn of the shard changed */
     SEGMENT_PART,    /* this shard's share of a transaction over several shards, perhaps empty */
-    SEGMENT_MARK,    /* an epoch; no payload */
+    SEGMENT_MARKER,  /* an epoch; no payload */
 };
 
 struct segment_frame {
@@ -40,9 +40,9 @@ struct segment_frame {
     uint64_t known;
     uint64_t txn_id;               /* SEGMENT_PART */
     struct shard_set participants; /* SEGMENT_PART */
-    uint64_t epoch;                /* SEGMENT_MARK */
-    uint64_t settled;              /* SEGMENT_MARK: an epoch that was on the disks of all shards */
-    uint64_t time_ms;              /* SEGMENT_MARK: Unix time; 0: it was not noted */
+    uint64_t epoch;                /* SEGMENT_MARKER */
+    uint64_t settled;              /* SEGMENT_MARKER: an epoch that was on the disks of all shards */
+    uint64_t time_ms;              /* SEGMENT_MARKER: Unix time; 0: it was not noted */
 };
 
 /* Appends the header line. */

@@ -17,14 +17,14 @@
 #include <stdio.h>
 
 static bool scan_add_mark(struct segment_scan *s, const struct segment_reader *r) {
-    if (s->mark_count > 0 && s->marks[s->mark_count - 1].epoch >= r->frame.epoch)
+    if (s->marker_count > 0 && s->marks[s->marker_count - 1].epoch >= r->frame.epoch)
         return false; /* I2 */
-    if (s->mark_count == s->mark_cap) {
-        s->mark_cap = s->mark_cap ? s->mark_cap * 2 : 64;
-        s->marks = mem_realloc(s->marks, s->mark_cap * sizeof *s->marks);
+    if (s->marker_count == s->marker_cap) {
+        s->marker_cap = s->marker_cap ? s->marker_cap * 2 : 64;
+        s->marks = mem_realloc(s->marks, s->marker_cap * sizeof *s->marks);
     }
-    s->marks[s->mark_count++] =
-        (struct segment_mark){r->frame.epoch, r->next, r->frame.seq, r->frame.time_ms};
+    s->marks[s->marker_count++] =
+        (struct segment_marker){r->frame.epoch, r->next, r->frame.seq, r->frame.time_ms};
     if (r->frame.settled > s->settled)
         s->settled = r->frame.settled;
     return true;
@@ -46,7 +46,7 @@ static bool scan_take(struct segment_scan *s, const struct segment_reader *r) {
         if (f->txn_id >> 8 > s->txn_count)
             s->txn_count = f->txn_id >> 8;
         break;
-    case SEGMENT_MARK:
+    case SEGMENT_MARKER:
         if (!scan_add_mark(s, r))
             return false;
         break;
@@ -108,8 +108,8 @@ void segment_scan_deinit(struct segment_scan *s) {
     *s = (struct segment_scan){0};
 }
 
-const struct segment_mark *segment_scan_mark(const struct segment_scan *s, uint64_t epoch) {
-    size_t low = 0, high = s->mark_count; /* marks before `low` have an epoch of at most `epoch` */
+const struct segment_marker *segment_scan_find_marker(const struct segment_scan *s, uint64_t epoch) {
+    size_t low = 0, high = s->marker_count; /* marks before `low` have an epoch of at most `epoch` */
     while (low < high) {
         size_t middle = low + (high - low) / 2;
         if (s->marks[middle].epoch <= epoch)

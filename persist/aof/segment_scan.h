@@ -8,7 +8,7 @@
 #include "core/base/err.h"
 #include "persist/aof/segment_reader.h"
 
-struct segment_mark {
+struct segment_marker {
     uint64_t epoch;
     uint64_t end; /* offset behind the mark */
     uint64_t seq;
@@ -24,9 +24,9 @@ struct segment_scan {
     uint64_t settled;      /* highest epoch known to be on the disks of all shards */
     uint64_t txn_count;    /* highest transaction number without its shard part (txn_id >> 8) */
     bool is_complete;      /* it ends where the tail table says; set by tail_table_check */
-    struct segment_mark *marks;
-    size_t mark_count;
-    size_t mark_cap;
+    struct segment_marker *marks;
+    size_t marker_count;
+    size_t marker_cap;
 };
 
 /* Reads all frames. ERR_OK: `scan_out` tells (scan->end < scan->size: there is a torn tail). ERR_CORRUPT: frames that
@@ -37,4 +37,4 @@ enum err segment_scan(struct segment_reader *r, struct segment_scan *scan_out, c
 void segment_scan_deinit(struct segment_scan *scan);
 
 /* The greatest mark with an epoch of at most `epoch`; NULL when there is none. */
-const struct segment_mark *segment_scan_mark(const struct segment_scan *scan, uint64_t epoch);
+const struct segment_marker *segment_scan_find_marker(const struct segment_scan *scan, uint64_t epoch);

@@ -181,7 +181,7 @@ enum err rdb_load(const struct rdb_load_file *file, struct engine *engine, const
     return e == ERR_OK ? last : e;
 }
 
-bool rdb_load_is_sum_true(const struct rdb_load_file *file, const struct rdb_load_part *shares) {
+bool rdb_load_is_checksum_valid(const struct rdb_load_file *file, const struct rdb_load_part *shares) {
     uint64_t sum = 0;
     for (unsigned i = 0; i < file->share_count; i++) {
         uint64_t from = load_sum_from(file, i), to = load_sum_to(file, i);

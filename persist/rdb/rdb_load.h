@@ -46,4 +46,4 @@ enum err rdb_load(const struct rdb_load_file *file, struct engine *engine, const
                   struct rdb_load_part *share_out, char *why, size_t why_size) ATTR_MUST_USE;
 
 /* Whether the shares' sums make the checksum of the file. */
-bool rdb_load_is_sum_true(const struct rdb_load_file *file, const struct rdb_load_part *shares);
+bool rdb_load_is_checksum_valid(const struct rdb_load_file *file, const struct rdb_load_part *shares);

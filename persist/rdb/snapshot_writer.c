@@ -63,7 +63,7 @@ uint64_t snapshot_sum_to_crc(uint64_t sum, uint64_t file_bytes) {
 
 /* ---- blocks ---- */
 
-static void fill_reset(struct snapshot_fill *fill) {
+static void fill_reset(struct snapshot_buffer *fill) {
     fill->db = -1;
     fill->summed = 0;
     fill->crc = 0;
@@ -98,7 +98,7 @@ void snapshot_writer_deinit(struct snapshot_writer *w) {
 }
 
 /* Covers the first `bytes` of the block, once enough has come together. */
-static void fill_sum(const struct snapshot_writer *w, struct snapshot_fill *fill, size_t bytes,
+static void fill_sum(const struct snapshot_writer *w, struct snapshot_buffer *fill, size_t bytes,
                      size_t least) {
     if (!w->options.is_summing || bytes - fill->summed < least)
         return;
@@ -115,7 +115,7 @@ static struct snapshot_block *block_new(struct snapshot_writer *w) {
 }
 
 /* The block is complete: it exchanges its memory with that of an empty one. */
-static void fill_seal(struct snapshot_writer *w, struct snapshot_fill *fill, uint64_t offset) {
+static void fill_seal(struct snapshot_writer *w, struct snapshot_buffer *fill, uint64_t offset) {
     if (fill->buf.len == 0)
         return;
     fill_sum(w, fill, fill->buf.len, 1);
@@ -143,7 +143,7 @@ static struct rdb_access access_of(const struct evict_rules *rules, const struct
 }
 
 /* Everything of the record but its body. */
-static void begin_record(struct snapshot_writer *w, struct snapshot_fill *fill,
+static void begin_record(struct snapshot_writer *w, struct snapshot_buffer *fill,
                          struct snapshot_record *record) {
     struct rdb_writer rdb;
     rdb_writer_init(&rdb, &fill->buf, record->is_compressing);
@@ -156,7 +156,7 @@ static void begin_record(struct snapshot_writer *w, struct snapshot_fill *fill,
     rdb_file_put_head(&rdb, &record->saver, record->access);
 }
 
-static bool step_record(struct snapshot_fill *fill, struct snapshot_record *record) {
+static bool step_record(struct snapshot_buffer *fill, struct snapshot_record *record) {
     struct rdb_writer rdb;
     rdb_writer_init(&rdb, &fill->buf, record->is_compressing);
     bool is_complete = rdb_saver_step(&record->saver, &rdb, STEP_BYTES);
@@ -179,7 +179,7 @@ static void end_record(struct snapshot_writer *w, struct snapshot_record *record
     w->keys++;
 }
 
-void snapshot_writer_announce(struct snapshot_writer *w, int db, uint64_t keys, uint64_t expiring) {
+void snapshot_writer_put_resizedb(struct snapshot_writer *w, int db, uint64_t keys, uint64_t expiring) {
     struct rdb_writer rdb;
     rdb_writer_init(&rdb, &w->walk.fill.buf, w->options.is_compressing);
     rdb_file_put_db(&rdb, db);
@@ -202,7 +202,8 @@ void snapshot_writer_begin(struct snapshot_stream *stream, struct snapshot_write
 }
 
 /* In the hope that it is not large. */
-static bool try_step(struct snapshot_writer *w, struct snapshot_fill *fill, struct snapshot_record *record) {
+static bool try_step(struct snapshot_writer *w, struct snapshot_buffer *fill,
+                     struct snapshot_record *record) {
     if (step_record(fill, record)) {
         end_record(w, record);
         fill_sum(w, fill, fill->buf.len, SUM_BYTES);
@@ -221,7 +222,7 @@ static bool try_step(struct snapshot_writer *w, struct snapshot_fill *fill, stru
     return false;
 }
 
-static bool measure_step(struct snapshot_writer *w, struct snapshot_fill *fill,
+static bool measure_step(struct snapshot_writer *w, struct snapshot_buffer *fill,
                          struct snapshot_record *record) {
     bool is_measured = step_record(fill, record);
     record->bytes += fill->buf.len;
@@ -235,7 +236,7 @@ static bool measure_step(struct snapshot_writer *w, struct snapshot_fill *fill,
     return false;
 }
 
-static bool write_step(struct snapshot_writer *w, struct snapshot_fill *fill,
+static bool write_step(struct snapshot_writer *w, struct snapshot_buffer *fill,
                        struct snapshot_record *record) {
     bool is_complete = step_record(fill, record);
     fill_sum(w, fill, fill->buf.len, SUM_BYTES);
@@ -274,7 +275,7 @@ static bool complete(struct snapshot_stream *stream, struct snapshot_writer *w, 
 void snapshot_writer_save(struct snapshot_writer *w, int db, const struct entry *e) {
     if (complete(&w->walk, w, e) || complete(&w->apart, w, e))
         return;
-    struct snapshot_fill *fill = &w->early;
+    struct snapshot_buffer *fill = &w->early;
     struct snapshot_record record = {
         .entry = e,
         .db = db,

@@ -31,7 +31,7 @@ struct snapshot_writer_options {
 };
 
 /* A block that is being filled. */
-struct snapshot_fill {
+struct snapshot_buffer {
     struct buf buf;
     int db;        /* that its records belong to; -1: it is empty */
     size_t summed; /* bytes that `crc` covers */
@@ -54,7 +54,7 @@ struct snapshot_record {
 
 /* Entries that come in steps, one after the other. */
 struct snapshot_stream {
-    struct snapshot_fill fill;
+    struct snapshot_buffer fill;
     struct snapshot_record record;
 };
 
@@ -62,12 +62,12 @@ struct snapshot_writer {
     struct snapshot_writer_options options;
     struct snapshot_stream walk;
     struct snapshot_stream apart;
-    struct snapshot_fill early; /* filled by what is about to change */
-    struct link ready;          /* blocks whose write has not begun */
-    struct link spare;          /* blocks without content */
-    size_t buffered_bytes;      /* of complete blocks in memory */
-    unsigned flying;            /* writes and fsyncs under way */
-    size_t unsynced_bytes;      /* begun since the last fsync */
+    struct snapshot_buffer early; /* filled by what is about to change */
+    struct link ready;            /* blocks whose write has not begun */
+    struct link spare;            /* blocks without content */
+    size_t buffered_bytes;        /* of complete blocks in memory */
+    unsigned flying;              /* writes and fsyncs under way */
+    size_t unsynced_bytes;        /* begun since the last fsync */
     struct io_file_op sync;
     bool is_syncing;
     unsigned spare_count;
@@ -85,7 +85,7 @@ void snapshot_writer_init(struct snapshot_writer *w, const struct snapshot_write
 void snapshot_writer_deinit(struct snapshot_writer *w);
 
 /* Tells readers how many keys to expect in a database, over all writers; before the first entry. */
-void snapshot_writer_announce(struct snapshot_writer *w, int db, uint64_t keys, uint64_t expiring);
+void snapshot_writer_put_resizedb(struct snapshot_writer *w, int db, uint64_t keys, uint64_t expiring);
 
 /* The entry is about to change: takes down all of it. Also when it is the one that a stream is at. */
 void snapshot_writer_save(struct snapshot_writer *w, int db, const struct entry *e);

@@ -108,7 +108,7 @@ static bool begins_with(int fd, const char *text) {
 static struct tool_check check_commands(struct aof_verifier *v, const char *path, int fd, uint64_t from) {
     struct redis_aof log;
     uint64_t size = 0, count = 0;
-    enum redis_aof_found found;
+    enum redis_aof_result found;
     redis_aof_open(&log, io_fs_real(), fd, from);
     while ((found = redis_aof_next(&log)) == REDIS_AOF_COMMAND && (!v || aof_verify_command(v, &log.command)))
         count++;
@@ -275,7 +275,7 @@ static void on_name(void *ctx, const char *name) {
         snprintf(found, MANIFEST_PATH_MAX, "%.*s", (int)(len - suffix), name);
 }
 
-bool tool_check_find_place(const char *path, char *dir, char *name, struct manifest_location *place_out) {
+bool tool_check_find_location(const char *path, char *dir, char *name, struct manifest_location *place_out) {
     struct stat status;
     name[0] = '\0';
     snprintf(dir, MANIFEST_PATH_MAX, "%s", path);
@@ -295,7 +295,7 @@ static bool check_path(struct aof_verifier *v, const char *path) {
     char dir[MANIFEST_PATH_MAX], name[MANIFEST_PATH_MAX];
     struct manifest_location place;
     struct stat status;
-    if (tool_check_find_place(path, dir, name, &place))
+    if (tool_check_find_location(path, dir, name, &place))
         return check_folder(v, &place);
     if (stat(path, &status) == 0 && S_ISDIR(status.st_mode)) {
         printf("%s: there is no manifest in it\n", path);

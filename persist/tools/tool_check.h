@@ -20,7 +20,7 @@ struct tool_check tool_check_redis_file(struct aof_verifier *v, const char *path
 
 /* The place that a path means: a folder with one manifest, or that manifest. False: it is none. `dir` and `name` have
  * room for MANIFEST_PATH_MAX bytes each, and are borrowed by *place_out. */
-bool tool_check_find_place(const char *path, char *dir, char *name, struct manifest_location *place_out);
+bool tool_check_find_location(const char *path, char *dir, char *name, struct manifest_location *place_out);
 
 /* Entry points: argv[0] is the program, argv[1] the option that names the tool. They return the exit code. */
 int tool_check_rdb(int argc, char **argv);

@@ -206,11 +206,11 @@ static bool fix_log(struct fix *fix) {
     return is_good;
 }
 
-/* The first mark of this generation that was made later; mark_count: none was. */
+/* The first mark of this generation that was made later; marker_count: none was. */
 static size_t find_later(const struct fix *fix, uint64_t until_ms) {
     const struct segment_scan *scan = &fix->scans[0];
     size_t i = 0;
-    while (i < scan->mark_count && scan->marks[i].time_ms <= until_ms)
+    while (i < scan->marker_count && scan->marks[i].time_ms <= until_ms)
         i++;
     return i;
 }
@@ -222,7 +222,7 @@ static bool end_at(struct fix *fix, uint64_t epoch) {
     if (common == 0)
         return false;
     for (unsigned k = 0; k < count; k++)
-        fix->tails[k].end = segment_scan_mark(&fix->scans[k], epoch < common ? epoch : common)->end;
+        fix->tails[k].end = segment_scan_find_marker(&fix->scans[k], epoch < common ? epoch : common)->end;
     return fix_write(fix, WHOLE);
 }
 
@@ -232,7 +232,7 @@ static bool cut_log(struct fix *fix, uint64_t until_ms) {
     for (fix->at = 0; is_good && !is_later && fix->at < fix->manifest.count; fix->at++) {
         is_good = fix_open(fix, &is_hurt) && !is_hurt;
         size_t later = is_good ? find_later(fix, until_ms) : 0;
-        is_later = is_good && later < fix->scans[0].mark_count;
+        is_later = is_good && later < fix->scans[0].marker_count;
         epoch = is_later && later > 0 ? fix->scans[0].marks[later - 1].epoch : 0;
         fix_close(fix);
     }
@@ -257,7 +257,7 @@ static bool fix_folder(const struct manifest_location *place) {
     char why[FIX_WHY_MAX] = "";
     int lock;
     buf_init(&text);
-    bool is_good = aof_files_lock_present(place, &lock, why, sizeof why) == ERR_OK &&
+    bool is_good = aof_files_lock_existing(place, &lock, why, sizeof why) == ERR_OK &&
                    redis_files_read_manifest(place, &text) == ERR_OK;
     if (is_good && redis_files_is_manifest(buf_bytes(&text)))
         is_good = redis_files_parse(place, buf_bytes(&text), &files, why, sizeof why) &&
@@ -279,8 +279,8 @@ int tool_fix_aof(int argc, char **argv, exec_handler *const *handlers) {
     struct manifest_location place;
     bool is_good = true;
     for (int i = 2; i < argc; i++)
-        is_good = (tool_check_find_place(argv[i], dir, name, &place) ? fix_folder(&place)
-                                                                     : fix_redis_file(argv[i])) &&
+        is_good = (tool_check_find_location(argv[i], dir, name, &place) ? fix_folder(&place)
+                                                                        : fix_redis_file(argv[i])) &&
                   is_good;
     return is_good ? tool_check_aof(argc, argv, handlers) : 1;
 }
@@ -291,12 +291,12 @@ int tool_cut_aof(int argc, char **argv) {
     uint64_t seconds;
     int lock = -1;
     if (argc != 4 || !num_parse_uint(bytes_cstr(argv[2]), &seconds) || seconds > INT32_MAX * UINT64_C(1000) ||
-        !tool_check_find_place(argv[3], dir, name, &place)) {
+        !tool_check_find_location(argv[3], dir, name, &place)) {
         puts("What is wanted is a Unix time in seconds, and the folder of a log.");
         return 2;
     }
     struct fix fix = {.place = &place};
-    bool is_good = aof_files_lock_present(&place, &lock, why, sizeof why) == ERR_OK &&
+    bool is_good = aof_files_lock_existing(&place, &lock, why, sizeof why) == ERR_OK &&
                    manifest_read(&place, &fix.manifest, why, sizeof why) == ERR_OK &&
                    cut_log(&fix, seconds * 1000 + 999);
     if (why[0])

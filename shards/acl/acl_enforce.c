@@ -94,7 +94,7 @@ static bool acl_enforce_judge(struct shard *shard, const struct conn *conn, cons
         .object = at ? wish->argv[at] : bytes_cstr(acl_command_of(wish->command)->fullname),
         .user = user ? acl_user_name(user) : BYTES_NONE,
     };
-    acl_log_note(shard, conn, &denial);
+    acl_log_record(shard, conn, &denial);
     acl_enforce_put_error(wish, verdict, error);
     return false;
 }
@@ -118,7 +118,8 @@ bool acl_enforce_check_nested(struct shard *shard, const struct request *outer,
     return acl_enforce_judge(shard, outer->to.conn, user, wish, error);
 }
 
-bool acl_enforce_may(const struct shard *shard, const struct request *outer, const struct acl_request *wish) {
+bool acl_enforce_is_allowed(const struct shard *shard, const struct request *outer,
+                            const struct acl_request *wish) {
     if (outer->user == 0)
         return true;
     const struct acl_user *user = acl_users_find_id(shard->host.users, outer->user);
@@ -126,10 +127,10 @@ bool acl_enforce_may(const struct shard *shard, const struct request *outer, con
     return user && acl_check(user, wish->command, wish->argc, wish->argv, &at) == ACL_ALLOWED;
 }
 
-void acl_enforce_wrong_login(struct conn *conn, struct bytes word, struct bytes user) {
+void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct bytes user) {
     struct acl_denial denial = {
         .reason = ACL_DENIED_LOGIN, .context = ACL_CONTEXT_TOPLEVEL, .object = word, .user = user};
-    acl_log_note(conn->host->ctx, conn, &denial);
+    acl_log_record(conn->host->ctx, conn, &denial);
 }
 
 /* ---- a new table ---- */
@@ -175,5 +176,5 @@ void acl_enforce_install(struct shard *shard, const struct acl_users *users, uin
     }
     shard->host.users = users;
     shard->host.output_check_bytes =
-        output_limit_watch_bytes(shard->engine.config, !conn_user_is_open(users));
+        output_limit_check_bytes(shard->engine.config, !conn_user_is_open(users));
 }

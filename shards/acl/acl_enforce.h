@@ -50,10 +50,11 @@ bool acl_enforce_check_nested(struct shard *shard, const struct request *outer,
                               const struct acl_request *wish, struct buf *error) ATTR_MUST_USE;
 
 /* The same as a question: a refusal is neither told nor noted. */
-bool acl_enforce_may(const struct shard *shard, const struct request *outer, const struct acl_request *wish);
+bool acl_enforce_is_allowed(const struct shard *shard, const struct request *outer,
+                            const struct acl_request *wish);
 
 /* conn_host.on_auth_failure */
-void acl_enforce_wrong_login(struct conn *conn, struct bytes word, struct bytes user);
+void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct bytes user);
 
 /* The shard judges by this table from now on; borrowed until the next call. Closes connections whose user is gone or
  * may no longer hear what they listen to, that of `caller_id` after its reply; and ends waits for what their users

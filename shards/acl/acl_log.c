@@ -158,7 +158,7 @@ static void acl_log_count(struct shard *shard, enum acl_verdict reason) {
     }
 }
 
-void acl_log_note(struct shard *shard, const struct conn *conn, const struct acl_denial *denial) {
+void acl_log_record(struct shard *shard, const struct conn *conn, const struct acl_denial *denial) {
     struct acl_log *log = shard->acl_log;
     int64_t now_ms = shard->engine.now_ms;
     acl_log_count(shard, denial->reason);

@@ -26,7 +26,7 @@ void acl_log_deinit(struct acl_log *log);
 
 /* Counts the refusal and puts it into the log. On any thread that acts as the shard; of a connection that lives
  * elsewhere only what is constant is told. */
-void acl_log_note(struct shard *shard, const struct conn *conn, const struct acl_denial *denial);
+void acl_log_record(struct shard *shard, const struct conn *conn, const struct acl_denial *denial);
 
 void acl_log_reset(struct acl_log *log);
 

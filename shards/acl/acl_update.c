@@ -98,7 +98,7 @@ static void acl_update_say_ok(struct shard *shard, struct scatter_gather *gather
 
 static const struct scatter_gather_ops acl_update_ok = {.finish = acl_update_say_ok, .needs_thread = true};
 
-void acl_update_answer_again(struct shard *shard, struct scatter_gather *gather) {
+void acl_update_reply_when_installed(struct shard *shard, struct scatter_gather *gather) {
     scatter_gather_again(shard, gather, &acl_update_ok, NULL);
 }
 

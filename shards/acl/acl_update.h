@@ -40,7 +40,7 @@ void acl_update_password(struct server *server);
 
 /* Inside the finish of a gather (scatter_gather.h): answers +OK when all shards have the tables that were sent so
  * far. */
-void acl_update_answer_again(struct shard *shard, struct scatter_gather *gather);
+void acl_update_reply_when_installed(struct shard *shard, struct scatter_gather *gather);
 
 /* Notes the users in server->config, for CONFIG REWRITE; none if there is an aclfile. */
 void acl_update_put_config(struct server *server);

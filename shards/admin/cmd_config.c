@@ -58,7 +58,7 @@ static void config_swap_ask(struct shard *shard, const void *question, void *ans
 static void config_swap_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     const struct config_change *change = scatter_gather_question(gather);
     if (change && change->has_password)
-        acl_update_answer_again(shard, gather);
+        acl_update_reply_when_installed(shard, gather);
     else
         resp_ok(out);
 }

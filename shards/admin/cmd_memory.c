@@ -138,17 +138,17 @@ static void memory_finish(struct shard *shard, struct scatter_gather *gather, st
 
 static const struct scatter_gather_ops memory_how = {
     .answer_bytes = sizeof(struct info_shard),
-    .ask = info_ask,
+    .ask = info_query_shard,
     .finish = memory_finish,
     .free_question = mem_free,
 };
 
 void cmd_memory_stats(struct exec *x) {
-    scatter_gather_start(x, &memory_how, mem_zalloc(sizeof(struct info_question)));
+    scatter_gather_start(x, &memory_how, mem_zalloc(sizeof(struct info_query)));
 }
 
 void cmd_memory_doctor(struct exec *x) {
-    scatter_gather_start(x, &memory_how, mem_zalloc(sizeof(struct info_question)));
+    scatter_gather_start(x, &memory_how, mem_zalloc(sizeof(struct info_query)));
 }
 
 /* ---- MALLOC-STATS, HELP ---- */

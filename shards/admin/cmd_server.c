@@ -78,7 +78,7 @@ static void shutdown_abort(struct exec *x) {
 void cmd_shutdown(struct exec *x) {
     struct shard *shard = x->host;
     unsigned options;
-    if (!shutdown_read_options(x->argc, x->argv, &options)) {
+    if (!shutdown_parse_options(x->argc, x->argv, &options)) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return;
     }

@@ -26,7 +26,7 @@ static void slowlog_get_ask(struct shard *shard, const void *question, void *ans
         max = shard->slowlog->count;
     buf_init(&a->text);
     a->shown = mem_alloc((max + 1) * sizeof *a->shown);
-    a->count = slowlog_show(shard->slowlog, (unsigned)max, &a->text, a->shown);
+    a->count = slowlog_serialize(shard->slowlog, (unsigned)max, &a->text, a->shown);
 }
 
 /* The shard with the newest entry that was not written; NULL at the end. */

@@ -93,8 +93,8 @@ static int64_t info_cpu_us(const struct shard *shard) {
     return (int64_t)t.tv_sec * 1000000 + t.tv_nsec / 1000;
 }
 
-void info_ask(struct shard *shard, const void *question, void *answer) {
-    const struct info_question *q = question;
+void info_query_shard(struct shard *shard, const void *question, void *answer) {
+    const struct info_query *q = question;
     struct info_shard *a = answer;
     const struct stats *stats = shard->metrics;
     eviction_publish(shard);
@@ -117,8 +117,8 @@ void info_ask(struct shard *shard, const void *question, void *answer) {
         a->topics[kind] = shard->pubsub->home_topics[kind];
     a->waiting_clients = client_pause_count(shard) + shard->blocking->count;
     a->timed_clients = shard->blocking->timed_count;
-    a->waited_keys = wait_queue_key_count(shard->wait_queue);
-    a->waited_keys_on_nokey = wait_queue_nokey_count(shard->wait_queue);
+    a->blocking_keys = wait_queue_key_count(shard->wait_queue);
+    a->blocking_keys_on_nokey = wait_queue_nokey_count(shard->wait_queue);
     a->client_bytes = shard->host.conn_bytes;
     a->script_bytes = shard->scripting->vm ? script_vm_used_bytes(shard->scripting->vm) : 0;
     a->function_bytes = shard->functions->vm ? script_vm_used_bytes(shard->functions->vm) : 0;
@@ -129,8 +129,8 @@ void info_ask(struct shard *shard, const void *question, void *answer) {
     a->cpu_us = info_cpu_us(shard);
     struct aof_sizes log = aof_sizes(shard);
     a->log_bytes = log.file_bytes;
-    a->log_buffered_bytes = log.buffered_bytes;
-    a->logs_syncing = log.is_syncing;
+    a->aof_buffered_bytes = log.buffered_bytes;
+    a->aof_pending_fsyncs = log.is_syncing;
     info_ask_rates(stats, &a->rates);
     info_ask_dbs(shard, a);
     a->error_count = stats->error_count;
@@ -189,8 +189,8 @@ static void info_add_counters(struct info_shard *sum, const struct info_shard *a
         sum->topics[kind] += a->topics[kind];
     sum->waiting_clients += a->waiting_clients;
     sum->timed_clients += a->timed_clients;
-    sum->waited_keys += a->waited_keys;
-    sum->waited_keys_on_nokey += a->waited_keys_on_nokey;
+    sum->blocking_keys += a->blocking_keys;
+    sum->blocking_keys_on_nokey += a->blocking_keys_on_nokey;
     sum->keys += a->keys;
     sum->entry_bytes += a->entry_bytes;
     sum->table_bytes += a->table_bytes;
@@ -199,8 +199,8 @@ static void info_add_counters(struct info_shard *sum, const struct info_shard *a
     sum->function_bytes += a->function_bytes;
     sum->dropped_keys += a->dropped_keys;
     sum->log_bytes += a->log_bytes;
-    sum->log_buffered_bytes += a->log_buffered_bytes;
-    sum->logs_syncing += a->logs_syncing;
+    sum->aof_buffered_bytes += a->aof_buffered_bytes;
+    sum->aof_pending_fsyncs += a->aof_pending_fsyncs;
     if (a->input_max_bytes > sum->input_max_bytes)
         sum->input_max_bytes = a->input_max_bytes;
     if (a->output_max_bytes > sum->output_max_bytes)
@@ -271,7 +271,7 @@ static void info_ask_process(struct info *info) {
 
 void info_collect(struct shard *shard, const struct scatter_gather *gather, struct info *info) {
     struct server *server = shard->server;
-    const struct info_question *q = scatter_gather_question(gather);
+    const struct info_query *q = scatter_gather_question(gather);
     *info = (struct info){.server = server, .config = server->config, .answers = gather};
     struct info_shard *sum = &info->sum;
     sum->dbs = mem_zalloc((size_t)server->config->databases * sizeof *sum->dbs);

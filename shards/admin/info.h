@@ -40,8 +40,8 @@ struct info_shard {
     uint64_t protocol_errors;
     uint64_t waiting_clients; /* held by CLIENT PAUSE, or waiting for keys */
     uint64_t timed_clients;   /* waiting for keys, with a timeout */
-    uint64_t waited_keys;
-    uint64_t waited_keys_on_nokey; /* of these, keys whose end is waited for, too */
+    uint64_t blocking_keys;
+    uint64_t blocking_keys_on_nokey; /* of these, keys whose end is waited for, too */
     uint64_t clients;
     uint64_t watching_clients;
     uint64_t watched_keys;
@@ -62,8 +62,8 @@ struct info_shard {
     uint64_t locked_keys;
     uint64_t waiters;
     uint64_t log_bytes;
-    uint64_t log_buffered_bytes;
-    uint64_t logs_syncing;
+    uint64_t aof_buffered_bytes;
+    uint64_t aof_pending_fsyncs;
     int64_t cpu_us;
     struct error_stats *errors;
     unsigned error_count;
@@ -87,13 +87,13 @@ struct info {
 };
 
 /* Parts of the answer that are copied only when somebody wants them. */
-struct info_question {
+struct info_query {
     bool wants_commands;
     bool wants_times;
 };
 
-/* gather_how.ask with a struct info_question, and struct info_shard as the answer. */
-void info_ask(struct shard *shard, const void *question, void *answer);
+/* gather_how.ask with a struct info_query, and struct info_shard as the answer. */
+void info_query_shard(struct shard *shard, const void *question, void *answer);
 
 /* Sums the answers and adds what the process knows. On shard 0. */
 void info_collect(struct shard *shard, const struct scatter_gather *gather, struct info *info_out);

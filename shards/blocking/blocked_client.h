@@ -21,7 +21,7 @@
  *
  * Memory: made by the shard that saw the keys empty, freed by the coordinator when every part has come home. What is
  * under "constant" may be read by all; tickets are their owner's; the rest is the coordinator's, except `reply` and
- * `ticket`, which belong to the claimer until he gives them away. */
+ * `lsn`, which belong to the claimer until he gives them away. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -93,7 +93,7 @@ struct blocked_client_part {
     bool is_forgotten;         /* goes home when it has left the queues of locked keys */
     struct lock_waiter locked; /* waits for keys that are lent away, or for one of them: */
     const struct wait_queue_entry *alone;
-    struct aof_slot *log_slot;
+    struct aof_slot *aof_slot;
     struct link link; /* waiters.to_queue */
 };
 
@@ -123,7 +123,7 @@ struct blocked_client {
      * coordinator's. */
     int64_t retry_at_ms;
     unsigned served_by;
-    uint64_t ticket; /* log record that the reply stands on */
+    uint64_t lsn; /* log record that the reply stands on */
 
     /* the coordinator's */
     struct message begun;    /* BLOCKED_CLIENT_SINGLE_SHARD: the owner tells that it waits */

@@ -96,7 +96,7 @@ static void write_end(struct shard *shard, const struct blocked_client *w, enum 
     else
         resp_null(&out);
     shard->engine.stats.errors += out.errors;
-    stats_note(shard, &w->request, &out, 0, true);
+    stats_record(shard, &w->request, &out, 0, true);
 }
 
 /* The wait has ended unserved. */
@@ -131,7 +131,7 @@ void blocking_refuse(struct shard *shard, struct blocked_client *w, struct bytes
     buf_init(&text);
     resp_out_init(&out, &text, w->request.proto);
     resp_error(&out, error);
-    stats_note_rejected(shard, w->request.command, error);
+    stats_record_rejected(shard, w->request.command, error);
     answer_end(shard, w, buf_bytes(&text));
     buf_deinit(&text);
 }
@@ -170,7 +170,7 @@ void blocking_on_begun(struct shard *shard, struct message *message) {
 
 void blocking_on_served(struct shard *shard, struct message *message) {
     struct blocked_client *w = CONTAINER_OF(message, struct blocked_client, served);
-    const struct reply_source source = {w->served_by, w->ticket};
+    const struct reply_source source = {w->served_by, w->lsn};
     leave(shard, w, w->served_by);
     reply_deliver_merged(shard, w->request.to.conn, w->request.to.slot, buf_bytes(&w->reply), &source, 1);
     free_if_over(w);

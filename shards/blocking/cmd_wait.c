@@ -51,7 +51,7 @@ void cmd_wait(struct exec *x) {
 
 /* ---- WAITAOF ---- */
 
-static void reply_no_log(struct resp_out *out) {
+static void reply_aof_disabled(struct resp_out *out) {
     resp_errorf(out, "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.");
 }
 
@@ -74,14 +74,14 @@ static bool log_is_gone(const struct shard *shard, const struct blocked_client *
 
 static bool disk_is_enough(const struct shard *shard, const struct blocked_client *w) {
     return log_is_gone(shard, w) ||
-           (wish(w, 1) <= aof_epoch_is_safe(shard->server, w->epoch) && wish(w, 2) <= WAIT_REPLICAS);
+           (wish(w, 1) <= aof_epoch_is_durable(shard->server, w->epoch) && wish(w, 2) <= WAIT_REPLICAS);
 }
 
 static void reply_disk(const struct shard *shard, const struct blocked_client *w, struct resp_out *out) {
     if (log_is_gone(shard, w))
-        reply_no_log(out);
+        reply_aof_disabled(out);
     else
-        reply_copies(out, aof_epoch_is_safe(shard->server, w->epoch));
+        reply_copies(out, aof_epoch_is_durable(shard->server, w->epoch));
 }
 
 static bool read_wishes(struct exec *x, int64_t *local_out, int64_t *replicas_out, int64_t *timeout_ms_out) {
@@ -108,11 +108,11 @@ void cmd_waitaof(struct exec *x) {
     if (!read_wishes(x, &local, &replicas, &timeout_ms))
         return;
     bool has_log = x->engine->config->appendonly;
-    bool is_on_disk = aof_epoch_is_safe(server, 0);
+    bool is_on_disk = aof_epoch_is_durable(server, 0);
     if (local != 0 && !has_log)
-        reply_no_log(x->out);
+        reply_aof_disabled(x->out);
     else if ((local <= is_on_disk && replicas <= WAIT_REPLICAS) || x->is_nested)
         reply_copies(x->out, is_on_disk);
     else
-        put_waiter(x, &copies, timeout_ms, has_log ? aof_epoch_order(server) : 0);
+        put_waiter(x, &copies, timeout_ms, has_log ? aof_epoch_request(server) : 0);
 }

@@ -8,8 +8,8 @@
  *
  *     exec_run(...)
  *     if (wait_queue_is_due(shard->wait_queue)) wait_queue_serve(shard, ...)
- *     ticket = aof_end(...)
- *     wait_queue_send_replies(shard, ticket)
+ *     lsn = aof_end(...)
+ *     wait_queue_send_replies(shard, lsn)
  *
  * Owner: whoever acts as the shard. */
 #pragma once
@@ -63,8 +63,8 @@ static inline bool wait_queue_is_due(const struct wait_queue *waiters) {
  * command that did it; has_place: that command's place in the log was kept while others ran. */
 void wait_queue_serve(struct shard *shard, bool has_place);
 
-/* That command is in the log: sends the replies of those who were served with it. `ticket` is its own. */
-void wait_queue_send_replies(struct shard *shard, uint64_t ticket);
+/* That command is in the log: sends the replies of those who were served with it. `lsn` is its own. */
+void wait_queue_send_replies(struct shard *shard, uint64_t lsn);
 
 /* Outside of any such bracket (expiry in the background, a transaction that only reads): serves, logs and answers.
  * is_in_hand: the ready keys are locked for us or not at all; else those that are locked are waited for. */

@@ -38,7 +38,7 @@ static bool admit(struct shard *shard, struct blocked_client *w) {
     struct resp_out reply;
     resp_out_init(&reply, &w->reply, w->request.proto);
     resp_error(&reply, buf_bytes(&error));
-    stats_note_rejected(shard, w->request.command, buf_bytes(&error));
+    stats_record_rejected(shard, w->request.command, buf_bytes(&error));
     buf_deinit(&error);
     return false;
 }
@@ -62,7 +62,7 @@ static bool run_waiter(struct shard *shard, struct blocked_client *w, const stru
     exec_run(&x);
     shard->is_retry = false;
     if (!x.is_waiting)
-        stats_note(shard, r, &reply, cycles_now() - begun, true);
+        stats_record(shard, r, &reply, cycles_now() - begun, true);
     else
         w->retry_at_ms = x.block_retry_at_ms;
     shard->current = outer;
@@ -207,19 +207,19 @@ void wait_queue_serve(struct shard *shard, bool has_place) {
 
 /* ---- answering ---- */
 
-/* What a waiter has written stands in the frame `ticket`; what it has only seen may stand in earlier ones. */
+/* What a waiter has written stands in the frame `lsn`; what it has only seen may stand in earlier ones. */
 static void note_in_log(struct shard *shard, struct blocked_client *w) {
     uint64_t hashes[WAIT_QUEUE_HASHES];
     unsigned count = request_key_hashes(shard, &w->request, hashes, WAIT_QUEUE_HASHES);
     for (unsigned i = 0; i < count && i < WAIT_QUEUE_HASHES; i++) {
-        uint64_t seen = aof_read_ticket(shard, hashes[i]);
-        if (seen > w->ticket)
-            w->ticket = seen;
+        uint64_t seen = aof_read_lsn(shard, hashes[i]);
+        if (seen > w->lsn)
+            w->lsn = seen;
     }
-    for (unsigned i = 0; i < count && i < WAIT_QUEUE_HASHES && w->ticket; i++)
-        aof_note_write(shard, hashes[i], w->ticket);
-    if (w->ticket)
-        aof_note_interest(shard, w->request.to.coordinator);
+    for (unsigned i = 0; i < count && i < WAIT_QUEUE_HASHES && w->lsn; i++)
+        aof_track_write(shard, hashes[i], w->lsn);
+    if (w->lsn)
+        aof_request_commit_notice(shard, w->request.to.coordinator);
 }
 
 static void lock_ready(struct shard *shard, struct lock_waiter *waiter);
@@ -238,7 +238,7 @@ static void enter_queues(struct shard *shard, struct blocked_client_part *part) 
         hashes = mem_alloc(count * sizeof *hashes);
         request_key_hashes(shard, r, hashes, count);
     }
-    part->log_slot = aof_keep_place(shard, r);
+    part->aof_slot = aof_reserve_slot(shard, r);
     part->is_queued = true;
     part->locked.on_ready = lock_ready;
     key_locks_enter(&shard->locks, &part->locked, hashes, count, shard->engine.now_ms);
@@ -246,14 +246,14 @@ static void enter_queues(struct shard *shard, struct blocked_client_part *part) 
         mem_free(hashes);
 }
 
-void wait_queue_send_replies(struct shard *shard, uint64_t ticket) {
+void wait_queue_send_replies(struct shard *shard, uint64_t lsn) {
     struct wait_queue *waiters = shard->wait_queue;
     struct link *node;
     while ((node = link_pop_front(&waiters->served)) != NULL) {
         struct blocked_client *w = CONTAINER_OF(node, struct blocked_client, served_link);
         unsigned to = w->request.to.coordinator;
         w->served_by = shard->index;
-        w->ticket = ticket;
+        w->lsn = lsn;
         if (aof_holds_replies(shard))
             note_in_log(shard, w);
         w->served.run = blocking_on_served;
@@ -279,19 +279,19 @@ static void lock_ready(struct shard *shard, struct lock_waiter *waiter) {
     bool is_claimed = blocked_client_claim(w); /* I1 */
     bool is_refused =
         is_claimed && !admit(shard, w); /* it may evict keys, which must not stand in our place of the log */
-    r.log_slot = part->log_slot;
+    r.aof_slot = part->aof_slot;
     if (shard->aof)
         aof_begin(shard, &r);
     wait_queue__end_retry(shard, part);
     if (is_claimed)
         settle(shard, part, is_refused || run_waiter(shard, w, part->alone ? &part->alone->name : NULL));
     if (wait_queue_is_due(shard->wait_queue))
-        wait_queue_serve(shard, r.log_slot != NULL);
-    uint64_t ticket = shard->aof ? aof_end(shard, &r) : 0;
+        wait_queue_serve(shard, r.aof_slot != NULL);
+    uint64_t lsn = shard->aof ? aof_end(shard, &r) : 0;
     key_locks_leave(&shard->locks, waiter);
     part->is_queued = false;
     bool is_forgotten = part->is_forgotten;
-    wait_queue_send_replies(shard, ticket); /* the waiter may be gone now, but not one that was forgotten */
+    wait_queue_send_replies(shard, lsn); /* the waiter may be gone now, but not one that was forgotten */
     if (is_forgotten)
         go_home(shard, part);
 }

@@ -74,14 +74,14 @@ static void accept_arrive(struct shard *shard, struct message *message) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
-bool accept_serve(struct shard *shard, struct message *message) {
+bool accept_handle_while_busy(struct shard *shard, struct message *message) {
     if (message->run != accept_arrive)
         return false;
     accept_arrive(shard, message);
     return true;
 }
 
-void accept_newcomers(struct shard *shard) {
+void accept_open_pending(struct shard *shard) {
     struct link *node;
     while ((node = link_pop_front(&shard->accepted_sockets)) != NULL) {
         struct newcomer *newcomer = CONTAINER_OF(node, struct newcomer, link);
@@ -109,7 +109,7 @@ static struct shard *accept_choose(struct server *server) {
     return best;
 }
 
-void accept_take(struct io_listener *listener, int fd) {
+void accept_on_connection(struct io_listener *listener, int fd) {
     struct shard *self = ((struct listener *)(void *)listener)->ctx;
     struct server *server = self->server;
     if (atomic_fetch_add(&server->conn_count, 1) >= (unsigned)server->config->maxclients) {
@@ -141,7 +141,7 @@ void accept_take(struct io_listener *listener, int fd) {
     shard_send(self, target->index, &newcomer->message);
 }
 
-void accept_gone(struct conn *conn) {
+void accept_on_closed(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     shard->conn_count--;
     atomic_fetch_sub(&shard->load, 1);

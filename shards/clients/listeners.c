@@ -30,7 +30,7 @@ static bool listeners_open_one(struct server *server, const char *address, int p
         return false;
     }
     listener->ctx = server->shards[0];
-    listener->io.on_accept = accept_take;
+    listener->io.on_accept = accept_on_connection;
     listener->io.on_accept_error = protocol_abuse_accept_failed;
     if (io_listener_start(server->shards[0]->io, &listener->io) != ERR_OK)
         return false;

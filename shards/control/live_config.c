@@ -35,7 +35,7 @@ void live_config_install(struct shard *shard, const struct config *config) {
     shard->engine.config = config;
     engine_set_clock(&shard->engine, shard->engine.now_us);
     shard->host.query_max_bytes = (size_t)config->client_query_buffer_limit;
-    shard->host.output_check_bytes = output_limit_watch_bytes(config, !conn_user_is_open(shard->host.users));
+    shard->host.output_check_bytes = output_limit_check_bytes(config, !conn_user_is_open(shard->host.users));
     shard->host.limits = (struct resp_limits){
         .bulk_max_bytes = (int64_t)config->proto_max_bulk_len,
         .args_max = INT32_MAX,
@@ -156,7 +156,7 @@ static bool apply_requirepass(struct server *server, const struct config *config
 static bool apply_appendonly(struct server *server, const struct config *config, struct buf *error_out) {
     (void)config;
     (void)error_out;
-    aof_toggle_go_on(server->shards[0]);
+    aof_toggle_apply(server->shards[0]);
     return true;
 }
 

@@ -53,14 +53,15 @@ bool shutdown_must_save(const struct server *server, unsigned options) {
 
 bool shutdown_may_begin(struct server *server, unsigned options) {
     bool is_forced = (options & CONFIG_SHUTDOWN_FORCE) != 0;
-    if (!server->config->appendonly || atomic_load(&server->is_loading) || aof_rewrite_is_log_whole(server))
+    if (!server->config->appendonly || atomic_load(&server->is_loading) ||
+        aof_rewrite_is_aof_loadable(server))
         return true;
     logger_log(&server->logger, LOGLEVEL_WARNING,
                is_forced ? "Writing initial AOF. Exit anyway." : "Writing initial AOF, can't exit.");
     return is_forced;
 }
 
-bool shutdown_read_options(int argc, const struct bytes *argv, unsigned *options_out) {
+bool shutdown_parse_options(int argc, const struct bytes *argv, unsigned *options_out) {
     static const struct {
         const char *word;
         unsigned bit;
@@ -97,7 +98,7 @@ static void stop_answer(struct shard *shard, struct stop *stop, struct bytes err
     struct resp_out out;
     resp_out_init(&out, &stop->caller->reply, stop->caller->request.proto);
     resp_error(&out, error);
-    stats_note_failure(shard, stop->caller->request.command, error);
+    stats_record_failure(shard, stop->caller->request.command, error);
     deferred_reply(shard, stop->caller);
     stop->caller = NULL;
 }

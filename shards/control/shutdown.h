@@ -24,7 +24,7 @@ struct shutdown {
 };
 
 /* Reads the words behind SHUTDOWN. False: they make no sense. */
-bool shutdown_read_options(int argc, const struct bytes *argv, unsigned *options_out);
+bool shutdown_parse_options(int argc, const struct bytes *argv, unsigned *options_out);
 
 /* Ends the server in order, as soon as no script is busy, after saving a snapshot where the configuration asks for
  * one. From the thread that waits for signals. */

@@ -53,8 +53,8 @@ static void log_write_frame(struct aof *log, struct segment_frame *frame, uint64
     frame->known = log->acked >= log->always_seq ? log->acked : 0;
     uint64_t given = aof_writer_append(&log->writer, frame, payload);
     must(given == seq);
-    if (frame->kind == SEGMENT_MARK)
-        atomic_store_explicit(&log->shard->aof_status->marked_epoch, frame->epoch, memory_order_release);
+    if (frame->kind == SEGMENT_MARKER)
+        atomic_store_explicit(&log->shard->aof_status->appended_epoch, frame->epoch, memory_order_release);
 }
 
 static struct aof_slot *log_queue_slot(struct aof *log, const struct segment_frame *frame) {
@@ -102,7 +102,7 @@ static void log_put_frame(struct aof *log, struct segment_frame *frame, struct b
     }
 }
 
-void aof__forget_effects(struct aof *log) {
+void aof__clear_effects(struct aof *log) {
     struct engine *engine = &log->shard->engine;
     buf_clear(&engine->effects, LOG_KEEP_BYTES);
     engine->effects_db = -1;
@@ -123,7 +123,7 @@ static void log_check_floor(struct aof *log) {
 }
 
 /* Pending plain effects become a frame (I3). */
-void aof__cut(struct aof *log) {
+void aof__end_frame(struct aof *log) {
     struct engine *engine = &log->shard->engine;
     if (engine->effects.len == 0)
         return;
@@ -131,7 +131,7 @@ void aof__cut(struct aof *log) {
     struct segment_frame frame = {.kind = SEGMENT_EFFECTS, .is_always = log->sync == AOF_SYNC_ALWAYS};
     log_put_frame(log, &frame, buf_bytes(&engine->effects));
     log_note_frame(log, &frame, log->last_seq);
-    aof__forget_effects(log);
+    aof__clear_effects(log);
 }
 
 static struct segment_frame log_part_frame(const struct aof *log, uint64_t txn_id,
@@ -151,39 +151,39 @@ static bool log_is_part(const struct request *r) {
 /* ---- places ---- */
 
 static struct aof_slot *log_keep(struct shard *shard, const struct segment_frame *frame) {
-    aof__cut(shard->aof); /* I3 */
+    aof__end_frame(shard->aof); /* I3 */
     struct aof_slot *slot = log_queue_slot(shard->aof, frame);
     log_note_frame(shard->aof, frame, slot->seq);
     return slot;
 }
 
-struct aof_slot *aof_keep_txn_place(struct shard *shard, uint64_t txn_id,
-                                    const struct shard_set *participants) {
+struct aof_slot *aof_reserve_txn_slot(struct shard *shard, uint64_t txn_id,
+                                      const struct shard_set *participants) {
     if (!shard->aof)
         return NULL;
     struct segment_frame frame = log_part_frame(shard->aof, txn_id, participants);
     return log_keep(shard, &frame);
 }
 
-struct aof_slot *aof_keep_place(struct shard *shard, const struct request *r) {
+struct aof_slot *aof_reserve_slot(struct shard *shard, const struct request *r) {
     if (!shard->aof || !request_may_write(r))
         return NULL;
     if (log_is_part(r))
-        return aof_keep_txn_place(shard, r->to.fanout->txn_id, &r->to.fanout->participants);
+        return aof_reserve_txn_slot(shard, r->to.fanout->txn_id, &r->to.fanout->participants);
     struct segment_frame frame = {.kind = SEGMENT_EFFECTS, .is_always = aof_is_always(shard)};
     return log_keep(shard, &frame);
 }
 
-void aof_begin_place(struct shard *shard, const struct aof_slot *slot) {
+void aof_slot_begin(struct shard *shard, const struct aof_slot *slot) {
     if (slot)
-        aof__cut(shard->aof);
+        aof__end_frame(shard->aof);
 }
 
-void aof_end_place(struct shard *shard, struct aof_slot *slot) {
+void aof_slot_end(struct shard *shard, struct aof_slot *slot) {
     if (!slot)
         return;
     buf_put_bytes(&slot->payload, buf_bytes(&shard->engine.effects));
-    aof__forget_effects(shard->aof);
+    aof__clear_effects(shard->aof);
 }
 
 static void log_give_up_place(struct aof *log, struct aof_slot *slot) {
@@ -191,11 +191,11 @@ static void log_give_up_place(struct aof *log, struct aof_slot *slot) {
     aof__drain(log);
 }
 
-void aof_put_place(struct aof_slot *slot, struct bytes effects) {
+void aof_slot_append(struct aof_slot *slot, struct bytes effects) {
     buf_put_bytes(&slot->payload, effects);
 }
 
-uint64_t aof_fill_place(struct shard *shard, struct aof_slot *slot) {
+uint64_t aof_slot_fill(struct shard *shard, struct aof_slot *slot) {
     uint64_t seq = slot->seq;
     bool is_read = slot->payload.len == 0;
     bool must_wait =
@@ -208,9 +208,9 @@ uint64_t aof_fill_place(struct shard *shard, struct aof_slot *slot) {
 
 void aof_begin(struct shard *shard, const struct request *r) {
     struct aof *log = shard->aof;
-    log->is_own_frame = r->log_slot != NULL || log_is_part(r);
+    log->is_own_frame = r->aof_slot != NULL || log_is_part(r);
     if (log->is_own_frame)
-        aof__cut(log);
+        aof__end_frame(log);
     else
         log_check_floor(log);
 }
@@ -219,16 +219,16 @@ void aof_begin(struct shard *shard, const struct request *r) {
 static uint64_t log_end_own(struct aof *log, const struct request *r) {
     struct shard *shard = log->shard;
     log->is_own_frame = false;
-    if (r->log_slot) {
-        uint64_t seq = r->log_slot->seq;
-        aof_end_place(shard, r->log_slot);
-        log_give_up_place(log, r->log_slot);
+    if (r->aof_slot) {
+        uint64_t seq = r->aof_slot->seq;
+        aof_slot_end(shard, r->aof_slot);
+        log_give_up_place(log, r->aof_slot);
         return seq;
     }
     struct segment_frame frame = log_part_frame(log, r->to.fanout->txn_id, &r->to.fanout->participants);
     log_put_frame(log, &frame, buf_bytes(&shard->engine.effects));
     log_note_frame(log, &frame, log->last_seq);
-    aof__forget_effects(log);
+    aof__clear_effects(log);
     return log->last_seq;
 }
 
@@ -237,33 +237,33 @@ static uint64_t log_newest(const struct aof *log) {
     return log->last_seq + (log->shard->engine.effects.len > 0);
 }
 
-void aof_note_write(struct shard *shard, uint64_t hash, uint64_t ticket) {
+void aof_track_write(struct shard *shard, uint64_t hash, uint64_t lsn) {
     uint64_t *last = &shard->aof->last_write[hash & (AOF_LAST_WRITES - 1)];
     /* No entry exceeds the newest ticket, so the usual case does not wait for a load that misses the cache. */
-    if (LIKELY(ticket >= log_newest(shard->aof)) || ticket > *last)
-        *last = ticket;
+    if (LIKELY(lsn >= log_newest(shard->aof)) || lsn > *last)
+        *last = lsn;
 }
 
-uint64_t aof_read_ticket(const struct shard *shard, uint64_t hash) {
+uint64_t aof_read_lsn(const struct shard *shard, uint64_t hash) {
     const struct aof *log = shard->aof;
     uint64_t last = log->last_write[hash & (AOF_LAST_WRITES - 1)];
-    uint64_t ticket = last > log->floor ? last : log->floor;
-    bool must_wait = ticket > log->acked && log_holds_reads(log) && !INJECTED(NO_READ_WAIT);
-    return must_wait ? ticket : 0;
+    uint64_t lsn = last > log->floor ? last : log->floor;
+    bool must_wait = lsn > log->acked && log_holds_reads(log) && !INJECTED(NO_READ_WAIT);
+    return must_wait ? lsn : 0;
 }
 
-void aof_note_write_all(struct shard *shard, uint64_t ticket) {
-    if (ticket > shard->aof->floor)
-        shard->aof->floor = ticket;
+void aof_track_write_all(struct shard *shard, uint64_t lsn) {
+    if (lsn > shard->aof->floor)
+        shard->aof->floor = lsn;
 }
 
-uint64_t aof_read_all_ticket(const struct shard *shard) {
+uint64_t aof_read_all_lsn(const struct shard *shard) {
     const struct aof *log = shard->aof;
     bool must_wait = log_newest(log) > log->acked && log_holds_reads(log);
     return must_wait ? log_newest(log) : 0;
 }
 
-void aof_note_interest(struct shard *shard, unsigned coordinator) {
+void aof_request_commit_notice(struct shard *shard, unsigned coordinator) {
     shard_set_add(&shard->aof->interested, coordinator);
     shard->aof->wanted[coordinator] = log_newest(shard->aof);
 }
@@ -291,14 +291,14 @@ static bool log_hashes(struct shard *shard, const struct request *r, uint64_t *h
 /* The ticket of a write that frame `seq` holds. */
 static uint64_t log_write_ticket(struct shard *shard, const struct request *r, uint64_t seq) {
     if (shard->aof->sync == AOF_SYNC_ALWAYS)
-        group_commit_note_write(&shard->aof->group);
+        group_commit_count_write(&shard->aof->group);
     uint64_t hashes[LOG_HASHES];
     unsigned count;
     if (log_hashes(shard, r, hashes, &count))
         for (unsigned i = 0; i < count; i++)
-            aof_note_write(shard, hashes[i], seq);
+            aof_track_write(shard, hashes[i], seq);
     else
-        aof_note_write_all(shard, seq);
+        aof_track_write_all(shard, seq);
     return seq;
 }
 
@@ -307,13 +307,13 @@ static uint64_t log_seen_ticket(struct shard *shard, const struct request *r) {
     uint64_t hashes[LOG_HASHES];
     unsigned count;
     if (!log_hashes(shard, r, hashes, &count))
-        return aof_read_all_ticket(shard);
-    uint64_t ticket = 0;
+        return aof_read_all_lsn(shard);
+    uint64_t lsn = 0;
     for (unsigned i = 0; i < count; i++) {
-        uint64_t one = aof_read_ticket(shard, hashes[i]);
-        ticket = one > ticket ? one : ticket;
+        uint64_t one = aof_read_lsn(shard, hashes[i]);
+        lsn = one > lsn ? one : lsn;
     }
-    return ticket;
+    return lsn;
 }
 
 uint64_t aof_end(struct shard *shard, const struct request *r) {
@@ -330,19 +330,19 @@ uint64_t aof_end(struct shard *shard, const struct request *r) {
         return 0;
     if (has_written && !(has_effects && request_may_write(r)) && !log_holds_reads(log))
         return 0; /* a read that expired a key, or a write that changed nothing */
-    uint64_t ticket = has_written ? log_write_ticket(shard, r, seq) : log_seen_ticket(shard, r);
-    if (ticket) {
+    uint64_t lsn = has_written ? log_write_ticket(shard, r, seq) : log_seen_ticket(shard, r);
+    if (lsn) {
         shard_set_add(&log->interested, r->to.coordinator);
         log->wanted[r->to.coordinator] = log_newest(log);
     }
-    return ticket;
+    return lsn;
 }
 
 /* ---- marks ---- */
 
-void aof__put_mark(struct aof *log, uint64_t epoch, uint64_t settled) {
+void aof__put_marker(struct aof *log, uint64_t epoch, uint64_t settled) {
     struct segment_frame frame = {
-        .kind = SEGMENT_MARK,
+        .kind = SEGMENT_MARKER,
         .is_always = log->sync == AOF_SYNC_ALWAYS,
         .epoch = epoch,
         .settled = settled,
@@ -351,19 +351,19 @@ void aof__put_mark(struct aof *log, uint64_t epoch, uint64_t settled) {
     };
     log_put_frame(log, &frame, BYTES_NONE);
     log->is_dirty = false;
-    if (log->mark_seq == 0) {
-        log->mark_seq = log->last_seq;
-        log->mark_epoch = epoch;
+    if (log->marker_seq == 0) {
+        log->marker_seq = log->last_seq;
+        log->marker_epoch = epoch;
     } else {
-        log->next_mark_seq = log->last_seq;
-        log->next_mark_epoch = epoch;
+        log->next_marker_seq = log->last_seq;
+        log->next_marker_epoch = epoch;
     }
 }
 
-void aof_mark(struct shard *shard, uint64_t epoch, uint64_t settled, enum aof_sync sync) {
+void aof_append_marker(struct shard *shard, uint64_t epoch, uint64_t settled, enum aof_sync sync) {
     struct aof *log = shard->aof;
-    aof__cut(log);
-    aof__put_mark(log, epoch, settled);
+    aof__end_frame(log);
+    aof__put_marker(log, epoch, settled);
     if (sync == AOF_SYNC_ALWAYS && log->sync != AOF_SYNC_ALWAYS) {
         /* What was not acknowledged by fsync so far is a dependency of all that will be: the mark counts as a part. */
         commit_queue_add_part(&log->commits, log->last_seq);
@@ -374,15 +374,15 @@ void aof_mark(struct shard *shard, uint64_t epoch, uint64_t settled, enum aof_sy
     log->sync = sync;
 }
 
-void aof_mark_first(struct shard *shard, uint64_t epoch, enum aof_sync sync) {
+void aof_append_first_marker(struct shard *shard, uint64_t epoch, enum aof_sync sync) {
     shard->aof->sync = sync;
-    aof_mark(shard, epoch, 0, sync);
+    aof_append_marker(shard, epoch, 0, sync);
 }
 
-void aof_mark_recovered(struct shard *shard, uint64_t epoch, uint64_t settled) {
+void aof_append_recovery_marker(struct shard *shard, uint64_t epoch, uint64_t settled) {
     struct aof *log = shard->aof;
     log->always_seq = log->last_seq + 1; /* the recovered frames may be from another policy */
-    aof__put_mark(log, epoch, settled);
+    aof__put_marker(log, epoch, settled);
     aof_writer_sync_now(&log->writer);
 }
 

@@ -45,65 +45,66 @@ void aof_begin(struct shard *shard, const struct request *request);
 uint64_t aof_end(struct shard *shard, const struct request *request);
 
 /* Keeps a place in the log for a write request that cannot run now; gives it. NULL without a log, or for a request that
- * leaves nothing in it. The request's run fills it (request->log_slot). */
-struct aof_slot *aof_keep_place(struct shard *shard, const struct request *request);
+ * leaves nothing in it. The request's run fills it (request->aof_slot). */
+struct aof_slot *aof_reserve_slot(struct shard *shard, const struct request *request);
 
 /* ---- transactions that borrow keys ---- */
 
-/* Keeps the place of this shard's share; NULL without a log. aof_fill_place fills it. */
-struct aof_slot *aof_keep_txn_place(struct shard *shard, uint64_t txn_id,
-                                    const struct shard_set *participants);
+/* Keeps the place of this shard's share; NULL without a log. aof_slot_fill fills it. */
+struct aof_slot *aof_reserve_txn_slot(struct shard *shard, uint64_t txn_id,
+                                      const struct shard_set *participants);
 
 /* Around something that this shard does on behalf of the transaction before its share comes home (an expired key is
  * deleted): its effects go to the place. Harmless when `slot` is NULL. */
-void aof_begin_place(struct shard *shard, const struct aof_slot *slot);
-void aof_end_place(struct shard *shard, struct aof_slot *slot);
+void aof_slot_begin(struct shard *shard, const struct aof_slot *slot);
+void aof_slot_end(struct shard *shard, struct aof_slot *slot);
 
 /* Appends effects to what the place will hold. */
-void aof_put_place(struct aof_slot *slot, struct bytes effects);
+void aof_slot_append(struct aof_slot *slot, struct bytes effects);
 
 /* The share has come: gives the place up. The ticket; 0: none. */
-uint64_t aof_fill_place(struct shard *shard, struct aof_slot *slot);
+uint64_t aof_slot_fill(struct shard *shard, struct aof_slot *slot);
 
 /* The frame that will hold what `ticket` stands for has written this key. */
-void aof_note_write(struct shard *shard, uint64_t hash, uint64_t ticket);
+void aof_track_write(struct shard *shard, uint64_t hash, uint64_t lsn);
 
 /* The ticket that a reader of this key stands on; 0: none. */
-uint64_t aof_read_ticket(const struct shard *shard, uint64_t hash);
+uint64_t aof_read_lsn(const struct shard *shard, uint64_t hash);
 
 /* The same for a frame that may have written any key, and for a reader of any number of them. */
-void aof_note_write_all(struct shard *shard, uint64_t ticket);
-uint64_t aof_read_all_ticket(const struct shard *shard);
+void aof_track_write_all(struct shard *shard, uint64_t lsn);
+uint64_t aof_read_all_lsn(const struct shard *shard);
 
 /* `coordinator` holds a reply that stands on our log. */
-void aof_note_interest(struct shard *shard, unsigned coordinator);
+void aof_request_commit_notice(struct shard *shard, unsigned coordinator);
 
 /* ---- marks ---- */
 
 /* Appends the mark of an epoch; from here on `sync` is the policy. `settled` is an epoch that all shards had on
  * disk. The mark that begins appendfsync always must be inside a commit group of all shards. */
-void aof_mark(struct shard *shard, uint64_t epoch, uint64_t settled, enum aof_sync sync);
+void aof_append_marker(struct shard *shard, uint64_t epoch, uint64_t settled, enum aof_sync sync);
 
 /* Appends the first marker of a new generation, which is written under `sync` from its start. */
-void aof_mark_first(struct shard *shard, uint64_t epoch, enum aof_sync sync);
+void aof_append_first_marker(struct shard *shard, uint64_t epoch, enum aof_sync sync);
 
 /* Appends a marker after the recovered frames and syncs it, blocking, so that a later power cut cannot drop them. */
-void aof_mark_recovered(struct shard *shard, uint64_t epoch, uint64_t settled);
+void aof_append_recovery_marker(struct shard *shard, uint64_t epoch, uint64_t settled);
 
 /* Runs `message` and returns true if it is a commit notification. These are safe to run inside a busy script. */
-bool aof_serve(struct shard *shard, struct message *message);
+bool aof_handle_while_busy(struct shard *shard, struct message *message);
 
-/* aof_mark while a command runs and stands still: before its effects. False: not yet, for something older is not
- * complete, or replies wait for the log. Nothing that came before the mark may be left to be run. */
-bool aof_mark_inside(struct shard *shard, uint64_t epoch, uint64_t settled, enum aof_sync sync) ATTR_MUST_USE;
+/* aof_append_marker while a command runs and stands still: before its effects. False: not yet, for something older
+ * is not complete, or replies wait for the log. Nothing that came before the mark may be left to be run. */
+bool aof_append_marker_while_busy(struct shard *shard, uint64_t epoch, uint64_t settled,
+                                  enum aof_sync sync) ATTR_MUST_USE;
 
 /* Hands frames to the segment meanwhile. On the shard's own thread. */
-void aof_flush_inside(struct shard *shard);
+void aof_flush_while_busy(struct shard *shard);
 
 /* At each tick: the last mark that all logs have taken. While it stands still, though there are frames behind it, a
  * crash would take back more and more; so after 0.8 seconds the log counts as full. is_awaited: marks are made at
  * all. */
-void aof_note_marks(struct shard *shard, uint64_t common_epoch, bool is_awaited);
+void aof_check_marker_lag(struct shard *shard, uint64_t common_epoch, bool is_awaited);
 
 /* The policy in force. */
 enum aof_sync aof_policy(const struct shard *shard);
@@ -152,22 +153,22 @@ struct aof_rotation {
     uint64_t end_frames;
 };
 
-/* What follows belongs to the new segment. Borrows `border` until aof_cross. */
-void aof_divide(struct shard *shard, struct aof_rotation *border);
+/* What follows belongs to the new segment. Borrows `border` until aof_rotate_commit. */
+void aof_rotate_begin(struct shard *shard, struct aof_rotation *border);
 
 /* The same where what follows will be forgotten: no reply waits for it. */
-void aof_divide_last(struct shard *shard, struct aof_rotation *border);
+void aof_rotate_begin_disable(struct shard *shard, struct aof_rotation *border);
 
 /* Continues in the segment given by fd, tail, id and offset of `next`. Nobody waits for the old one any more, not
  * even if it is lost: then what it lacks must be in a snapshot, or the log is given up. */
-void aof_cross(struct shard *shard, const struct aof_options *next);
+void aof_rotate_commit(struct shard *shard, const struct aof_options *next);
 
 /* Goes on in the old one after all. */
-void aof_stay(struct shard *shard);
+void aof_rotate_abort(struct shard *shard);
 
 /* After either: a start may not find what is written from here on. The same follows as from a failed fsync: under
  * always the server ends, else writes are refused until a new log is complete. */
-void aof_lose(struct shard *shard, enum err fault);
+void aof_fail_permanently(struct shard *shard, enum err fault);
 
 /* ---- without a file ----
  *
@@ -175,13 +176,13 @@ void aof_lose(struct shard *shard, enum err fault);
  * first segment begins, and none is left when the log goes away; what is logged is forgotten. */
 
 /* Begins such a log. Nothing may be under way on the shard. */
-void aof_open_blank(struct shard *shard, struct io_fs *fs);
+void aof_open_detached(struct shard *shard, struct io_fs *fs);
 
 /* True if there is a log and it has no file. */
-bool aof_is_blank(const struct shard *shard);
+bool aof_is_detached(const struct shard *shard);
 
 /* Ends it, if no request has a place in it and no other shard needs to hear from it; else another time. */
-void aof_drop_blank(struct shard *shard);
+void aof_try_close_detached(struct shard *shard);
 
 /* For INFO; all zero without a log. */
 struct aof_sizes {
@@ -201,7 +202,7 @@ bool aof_is_full(const struct shard *shard);
 
 /* Nobody stands on the logs that have failed any more: a new one has all the data, or none is wanted. Writes are
  * admitted again, unless the new one has failed as well. On shard 0. */
-void aof_forgive(struct server *server);
+void aof_clear_errors(struct server *server);
 
 /* The end: puts everything on the disk, waiting for it, with a last mark, and closes the segment. ERR_OK, or what went
  * wrong. Nothing may be under way on any shard. shard->aof is NULL afterwards. */

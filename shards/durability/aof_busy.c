@@ -23,7 +23,7 @@ static void log_part_effects(struct aof *log) {
     buf_init(&own);
     buf_put(&own, engine->effects.ptr + before, engine->effects.len - before);
     engine->effects.len = before;
-    aof__cut(log);
+    aof__end_frame(log);
     if (own.len != 0) {
         effect_put_select(engine, log->seen_db);
         size_t head = engine->effects.len;
@@ -36,17 +36,17 @@ static void log_part_effects(struct aof *log) {
     buf_deinit(&own);
 }
 
-bool aof_mark_inside(struct shard *shard, uint64_t epoch, uint64_t settled, enum aof_sync sync) {
+bool aof_append_marker_while_busy(struct shard *shard, uint64_t epoch, uint64_t settled, enum aof_sync sync) {
     struct aof *log = shard->aof;
     if (log->is_own_frame || !link_is_empty(&log->queue) || sync != log->sync ||
         sync == AOF_SYNC_ALWAYS) /* I1 */
         return false;
     log_part_effects(log);
-    aof__put_mark(log, epoch, settled);
+    aof__put_marker(log, epoch, settled);
     return true;
 }
 
-void aof_flush_inside(struct shard *shard) {
+void aof_flush_while_busy(struct shard *shard) {
     struct aof *log = shard->aof;
     log_part_effects(log);
     (void)aof_writer_flush(&log->writer, aof__write_policy(log));

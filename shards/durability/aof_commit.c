@@ -83,7 +83,7 @@ void aof_end_group(struct shard *shard) {
     commit_and_notify(shard->aof, &notify); /* a busy script in the batch may have stored the parts already */
 }
 
-bool aof_serve(struct shard *shard, struct message *message) {
+bool aof_handle_while_busy(struct shard *shard, struct message *message) {
     if (message->run != on_notice)
         return false;
     on_notice(shard, message);

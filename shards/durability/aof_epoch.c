@@ -22,7 +22,7 @@
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
-static const int64_t MARK_ALWAYS_NS = 1000000000;
+static const int64_t MARKER_ALWAYS_NS = 1000000000;
 
 struct aof_epoch_marker {
     struct message message;
@@ -46,23 +46,24 @@ static void aof_epoch_arrive(struct shard *shard, struct message *message) {
     if (mark->member)
         aof_begin_group(shard, mark->member);
     if (shard->aof)
-        aof_mark(shard, mark->epoch, mark->settled, mark->sync);
+        aof_append_marker(shard, mark->epoch, mark->settled, mark->sync);
     if (mark->member)
         aof_end_group(shard);
     mem_free(mark);
 }
 
-bool aof_epoch_serve(struct shard *shard, struct message *message) {
+bool aof_epoch_handle_while_busy(struct shard *shard, struct message *message) {
     if (message->run != aof_epoch_arrive)
         return false;
     const struct aof_epoch_marker *mark = CONTAINER_OF(message, struct aof_epoch_marker, message);
     if (mark->member)
         return false;
     bool is_actor = atomic_load_explicit(&shard->busy->word, memory_order_relaxed) != 0;
-    if (shard->aof && is_actor && !aof_mark_inside(shard, mark->epoch, mark->settled, mark->sync))
+    if (shard->aof && is_actor &&
+        !aof_append_marker_while_busy(shard, mark->epoch, mark->settled, mark->sync))
         return false;
     if (shard->aof && !is_actor)
-        aof_mark(shard, mark->epoch, mark->settled, mark->sync);
+        aof_append_marker(shard, mark->epoch, mark->settled, mark->sync);
     mem_free(message);
     return true;
 }
@@ -112,20 +113,20 @@ static void aof_epoch_send(struct shard *shard, enum aof_sync sync) {
         delivery_broadcast(shard, marks);
 }
 
-uint64_t aof_epoch_order(struct server *server) {
+uint64_t aof_epoch_request(struct server *server) {
     uint64_t next = atomic_load(&server->aof->epoch) + 1; /* before the flag: else it might be made already */
     atomic_store(&server->aof->is_dirty, true);
     return next;
 }
 
-bool aof_epoch_is_safe(const struct server *server, uint64_t epoch) {
+bool aof_epoch_is_durable(const struct server *server, uint64_t epoch) {
     return atomic_load(&server->aof->is_always) ||
            (epoch != 0 && atomic_load(&server->aof->safe_epoch) >= epoch);
 }
 
 static void aof_epoch_publish(struct server *server) {
     uint64_t durable = aof_epoch_durable(server);
-    bool is_whole = aof_rewrite_is_log_whole(server) && atomic_load(&server->aof->closing_count) == 0;
+    bool is_whole = aof_rewrite_is_aof_loadable(server) && atomic_load(&server->aof->closing_count) == 0;
     atomic_store(&server->aof->is_always, is_whole && durable >= server->aof->always_epoch);
     if (is_whole && durable > atomic_load(&server->aof->safe_epoch))
         atomic_store(&server->aof->safe_epoch, durable);
@@ -133,21 +134,21 @@ static void aof_epoch_publish(struct server *server) {
 
 /* None are made while logs begin or end. */
 static bool aof_epoch_is_on(const struct shard *shard) {
-    return shard->aof != NULL && !aof_is_blank(shard) &&
+    return shard->aof != NULL && !aof_is_detached(shard) &&
            atomic_load(&shard->server->aof->closing_count) == 0 &&
            !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
 }
 
-void aof_epoch_watch(struct shard *shard) {
+void aof_epoch_check_lag(struct shard *shard) {
     uint64_t common = UINT64_MAX;
     if (!shard->aof)
         return;
     for (unsigned i = 0; i < shard->server->shard_count; i++) {
         uint64_t one =
-            atomic_load_explicit(&shard->server->shards[i]->aof_status->marked_epoch, memory_order_acquire);
+            atomic_load_explicit(&shard->server->shards[i]->aof_status->appended_epoch, memory_order_acquire);
         common = one < common ? one : common;
     }
-    aof_note_marks(shard, common, aof_epoch_is_on(shard));
+    aof_check_marker_lag(shard, common, aof_epoch_is_on(shard));
 }
 
 void aof_epoch_tick(struct shard *shard) {
@@ -160,10 +161,10 @@ void aof_epoch_tick(struct shard *shard) {
     enum aof_sync sync = aof_epoch_policy(server->config);
     bool is_always = aof_is_always(shard);
     bool has_changed = sync != aof_policy(shard);
-    if (!has_changed && is_always && io_now_ns(shard->io) < server->aof->next_mark_ns)
+    if (!has_changed && is_always && io_now_ns(shard->io) < server->aof->next_marker_ns)
         return;
     if (!atomic_exchange_explicit(&server->aof->is_dirty, false, memory_order_relaxed) && !has_changed)
         return;
-    server->aof->next_mark_ns = io_now_ns(shard->io) + MARK_ALWAYS_NS;
+    server->aof->next_marker_ns = io_now_ns(shard->io) + MARKER_ALWAYS_NS;
     aof_epoch_send(shard, sync);
 }

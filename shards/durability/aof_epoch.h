@@ -21,14 +21,14 @@ void aof_epoch_tick(struct shard *shard);
 
 /* A message that has come while a script keeps this thread, behind nothing that is still to be run: if it is a mark,
  * and can be taken now, takes it: true. */
-bool aof_epoch_serve(struct shard *shard, struct message *message);
+bool aof_epoch_handle_while_busy(struct shard *shard, struct message *message);
 
 /* Every shard's, at each tick: looks whether the others take the marks. */
-void aof_epoch_watch(struct shard *shard);
+void aof_epoch_check_lag(struct shard *shard);
 
 /* Any thread: asks for a mark behind all that has run by now; gives its epoch. */
-uint64_t aof_epoch_order(struct server *server);
+uint64_t aof_epoch_request(struct server *server);
 
-/* Any thread: does everything that was answered before the call of aof_epoch_order survive a crash? `epoch` 0: nothing
- * was ordered, and only appendfsync always can tell. Late by up to a tick. */
-bool aof_epoch_is_safe(const struct server *server, uint64_t epoch);
+/* Any thread: does everything that was answered before the call of aof_epoch_request survive a crash? `epoch` 0:
+ * nothing was ordered, and only appendfsync always can tell. Late by up to a tick. */
+bool aof_epoch_is_durable(const struct server *server, uint64_t epoch);

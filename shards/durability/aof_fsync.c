@@ -21,14 +21,15 @@ enum { LOG_BACKLOG_MAX = 64 << 20, LOG_UNCOVERED_MAX_NS = 800 * 1000 * 1000 };
 /* ---- durability ---- */
 
 static void log_note_epochs(struct aof *log) {
-    if (log->mark_seq && log->mark_seq <= log->writer.durable) {
-        atomic_store_explicit(&log->shard->aof_status->durable_epoch, log->mark_epoch, memory_order_release);
-        log->mark_seq = 0;
+    if (log->marker_seq && log->marker_seq <= log->writer.durable) {
+        atomic_store_explicit(&log->shard->aof_status->durable_epoch, log->marker_epoch,
+                              memory_order_release);
+        log->marker_seq = 0;
     }
-    if (log->mark_seq == 0) {
-        log->mark_seq = log->next_mark_seq;
-        log->mark_epoch = log->next_mark_epoch;
-        log->next_mark_seq = 0;
+    if (log->marker_seq == 0) {
+        log->marker_seq = log->next_marker_seq;
+        log->marker_epoch = log->next_marker_epoch;
+        log->next_marker_seq = 0;
     }
 }
 
@@ -58,12 +59,12 @@ static void log_clear_fault(struct server *server) {
         atomic_store(&server->aof->fault, fault);
 }
 
-void aof__forget_faults(struct shard *shard) {
+void aof__reset_errors(struct shard *shard) {
     atomic_store(&shard->aof_status->fault, ERR_OK);
     atomic_store(&shard->aof_status->is_lost, false);
 }
 
-void aof_forgive(struct server *server) {
+void aof_clear_errors(struct server *server) {
     bool was_lost = atomic_exchange(&server->aof->is_lost, false);
     for (unsigned i = 0; i < server->shard_count; i++)
         if (atomic_load(&server->shards[i]->aof_status->is_lost))
@@ -113,7 +114,7 @@ static void log_on_fault(struct aof_writer *writer) {
                log->shard->index);
 }
 
-void aof_lose(struct shard *shard, enum err fault) {
+void aof_fail_permanently(struct shard *shard, enum err fault) {
     log_fail(shard->aof, "the manifest", fault, true);
 }
 
@@ -123,12 +124,12 @@ static void log_on_took(struct aof_writer *writer, enum io_file_kind kind, int64
     struct aof *log = CONTAINER_OF(writer, struct aof, writer);
     uint64_t ms = (uint64_t)ns / 1000000;
     switch (kind) {
-    case IO_FILE_WRITE: latency_note(log->shard, LATENCY_AOF_WRITE, ms); break;
+    case IO_FILE_WRITE: latency_record(log->shard, LATENCY_AOF_WRITE, ms); break;
     case IO_FILE_WRITE_FSYNC:
-        latency_note(log->shard, LATENCY_AOF_FSYNC_ALWAYS, ms);
+        latency_record(log->shard, LATENCY_AOF_FSYNC_ALWAYS, ms);
         group_commit_end(&log->group, io_now_ns(log->shard->io), ns);
         break;
-    case IO_FILE_FSYNC: latency_note(log->shard, LATENCY_AOF_FSYNC, ms); break;
+    case IO_FILE_FSYNC: latency_record(log->shard, LATENCY_AOF_FSYNC, ms); break;
     }
 }
 
@@ -172,18 +173,18 @@ void aof_open(struct shard *shard, const struct aof_options *options) {
     commit_queue_init(&log->commits);
     log->wanted = mem_zalloc(shard->server->shard_count * sizeof *log->wanted);
     log->covered_ns = io_now_ns(shard->io);
-    atomic_store(&shard->aof_status->marked_epoch, options->epoch);
+    atomic_store(&shard->aof_status->appended_epoch, options->epoch);
     atomic_store(&shard->aof_status->durable_epoch, options->epoch);
     shard->aof = log;
     shard->engine.effects_on = true;
-    aof__forget_effects(log);
+    aof__clear_effects(log);
 }
 
 void aof_write(struct shard *shard) {
     struct aof *log = shard->aof;
     if (aof__write_policy(log) == AOF_SYNC_ALWAYS)
         return;
-    aof__cut(log);
+    aof__end_frame(log);
     if (log->writer.written == log->writer.appended)
         return;
     uint64_t begun = cycles_now();
@@ -196,7 +197,7 @@ bool aof_needs_flush(const struct shard *shard) {
     const struct aof *log = shard->aof;
     if (!log)
         return false;
-    if (log->border != NULL && !log->is_border_told)
+    if (log->border != NULL && !log->is_rotation_reported)
         return true;
     bool has_effects = shard->engine.effects.len > 0 && link_is_empty(&log->queue);
     return aof_writer_has_work(&log->writer) || (has_effects && !log->writer.is_writing);
@@ -222,11 +223,11 @@ static void log_write(struct aof *log) {
 
 void aof_flush(struct shard *shard) {
     struct aof *log = shard->aof;
-    aof__cut(log);
+    aof__end_frame(log);
     aof_write(shard);
     log_write(log);
     if (UNLIKELY(log->border != NULL))
-        aof__check_border(log);
+        aof__check_rotation(log);
     bool is_full =
         log->is_uncovered || aof_writer_buffered(&log->writer) + log->queued_bytes > LOG_BACKLOG_MAX;
     if (is_full == log->is_full)
@@ -238,10 +239,10 @@ void aof_flush(struct shard *shard) {
         atomic_fetch_sub_explicit(&shard->server->aof->full_count, 1, memory_order_relaxed);
 }
 
-void aof_note_marks(struct shard *shard, uint64_t common_epoch, bool is_awaited) {
+void aof_check_marker_lag(struct shard *shard, uint64_t common_epoch, bool is_awaited) {
     struct aof *log = shard->aof;
     int64_t now_ns = io_now_ns(shard->io);
-    bool is_covered = !log->is_dirty && common_epoch >= atomic_load(&shard->aof_status->marked_epoch);
+    bool is_covered = !log->is_dirty && common_epoch >= atomic_load(&shard->aof_status->appended_epoch);
     if (!is_awaited || is_covered || log->sync == AOF_SYNC_ALWAYS || common_epoch != log->common_epoch)
         log->covered_ns = now_ns;
     log->common_epoch = common_epoch;
@@ -264,7 +265,7 @@ void aof__free(struct aof *log) {
     shard->aof = NULL;
     shard->engine.effects_on = false;
     atomic_store(&shard->aof_status->durable_epoch, 0);
-    aof__forget_faults(shard);
+    aof__reset_errors(shard);
 }
 
 static void log_wait(struct aof *log) {
@@ -282,7 +283,7 @@ enum err aof_close(struct shard *shard, uint64_t last_epoch) {
     }
     must(link_is_empty(&log->queue));
     log->is_closing = true;
-    aof_mark(shard, last_epoch, 0, log->sync);
+    aof_append_marker(shard, last_epoch, 0, log->sync);
     struct aof_writer *w = &log->writer;
     while (w->durable < w->appended && !w->is_poisoned && w->fault == ERR_OK) {
         aof_writer_flush(w, AOF_SYNC_ALWAYS);

@@ -26,7 +26,7 @@ struct aof {
     struct shard *shard;
     struct aof_writer writer;
     enum aof_sync sync;
-    struct link queue; /* of log_slot (I1) */
+    struct link queue; /* of aof_slot (I1) */
     size_t queued_bytes;
     uint64_t last_seq; /* I2 */
     size_t seen;       /* bytes of pending effects whose origin is known (I4) */
@@ -39,12 +39,12 @@ struct aof {
     uint64_t common_epoch;
     int64_t covered_ns; /* when that mark last went on, or there were none */
     /* marks that are not known to be durable: the oldest such, and the newest */
-    uint64_t mark_seq, mark_epoch;
-    uint64_t next_mark_seq, next_mark_epoch;
+    uint64_t marker_seq, marker_epoch;
+    uint64_t next_marker_seq, next_marker_epoch;
     /* another segment */
-    struct aof_rotation *border;  /* who waits for the old one's end; NULL: nobody */
-    struct aof_slot *border_slot; /* its place in the queue, which is never filled */
-    bool is_border_told;
+    struct aof_rotation *border;    /* who waits for the old one's end; NULL: nobody */
+    struct aof_slot *rotation_slot; /* its place in the queue, which is never filled */
+    bool is_rotation_reported;
     bool is_leaving; /* the AOF is being disabled: new replies do not wait for it */
     bool is_closing; /* no reply is held any more, and other shards may have stopped */
     /* held replies */
@@ -61,7 +61,7 @@ struct aof {
 };
 
 /* Pending plain effects become a frame. */
-void aof__cut(struct aof *log);
+void aof__end_frame(struct aof *log);
 
 /* The writer's options for a segment; `seq` and `before` are left to the caller. */
 struct aof_writer_options aof__writer_options(const struct shard *shard, struct io_fs *fs,
@@ -73,10 +73,10 @@ static inline enum aof_sync aof__write_policy(const struct aof *log) {
 }
 
 /* Appends a mark. */
-void aof__put_mark(struct aof *log, uint64_t epoch, uint64_t settled);
+void aof__put_marker(struct aof *log, uint64_t epoch, uint64_t settled);
 
 /* While there is a border: tells when the segment before it is complete. On the shard's own thread. */
-void aof__check_border(struct aof *log);
+void aof__check_rotation(struct aof *log);
 
 /* Moves filled places to the writer. */
 void aof__drain(struct aof *log);
@@ -85,10 +85,10 @@ void aof__drain(struct aof *log);
 void aof__commit(struct aof *log);
 
 /* The file that failed is closed; others may be well. */
-void aof__forget_faults(struct shard *shard);
+void aof__reset_errors(struct shard *shard);
 
 /* Closes the file; the shard has no log afterwards. */
 void aof__free(struct aof *log);
 
 /* Empties the engine's effects; the next ones select their database anew. */
-void aof__forget_effects(struct aof *log);
+void aof__clear_effects(struct aof *log);

@@ -2,7 +2,7 @@
  *
  *   prepare   errand    the new generation's segments, empty, and the file of its base
  *   cut       shards    at one place of the order of arrival: the snapshot begins, and the log's border is set
- *                       (aof_divide); what is logged behind it waits in memory
+ *                       (aof_rotate_begin); what is logged behind it waits in memory
  *   close     errand    when all old segments are complete on the disk: a manifest that names them closed, and the new
  *                       ones
  *   cross     shards    the log goes on in the new segments
@@ -90,7 +90,7 @@ static int64_t wall_s(const struct shard *shard) {
 }
 
 void aof_rewrite_init(struct aof_rewrite *rewrite) {
-    *rewrite = (struct aof_rewrite){.is_last_ok = true, .last_took_s = -1};
+    *rewrite = (struct aof_rewrite){.is_last_ok = true, .last_duration_s = -1};
 }
 
 /* ---- the end ---- */
@@ -99,17 +99,17 @@ static void run_over(struct shard *shard, struct aof_rewrite_run *run) {
     struct server *server = shard->server;
     struct aof_rewrite *rewrite = server->rewrite;
     rewrite->run = NULL;
-    rewrite->last_took_s = wall_s(shard) - run->begun_s;
+    rewrite->last_duration_s = wall_s(shard) - run->begun_s;
     if (run->is_fresh && run->is_logging)
         rewrite->is_unnamed = run->fault != ERR_OK;
     if (run->is_fresh && run->is_logging && run->fault == ERR_OK)
-        aof_forgive(server);
+        aof_clear_errors(server);
     if (run->fault == ERR_OK) {
         rewrite->count++;
         rewrite->failures = 0;
         rewrite->last_peak_bytes = atomic_load(&run->snapshot.peak_bytes);
         rewrite->closed_bytes = run->manifest.base.bytes;
-        rewrite->base_bytes = aof_rewrite_log_bytes(server);
+        rewrite->base_bytes = aof_rewrite_aof_bytes(server);
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Background AOF rewrite finished successfully");
     } else if (run->fault != ERR_CANCELED) {
         rewrite->failures++;
@@ -123,7 +123,7 @@ static void run_over(struct shard *shard, struct aof_rewrite_run *run) {
     manifest_deinit(&run->manifest);
     mem_free(run->parts);
     mem_free(run);
-    rdb_save_go_on(shard);
+    rdb_save_start_pending(shard);
 }
 
 /* ---- finish ---- */
@@ -153,9 +153,9 @@ static void run_finish(struct background_io *errand) {
     manifest_rebase(&run->manifest, &base);
     run->fault = manifest_write(&run->place, &run->manifest);
     if (run->fault == ERR_OK)
-        run->fault = aof_files_name_base(&run->place, run->number);
+        run->fault = aof_files_publish_base(&run->place, run->number);
     if (run->fault == ERR_OK && run->is_fresh)
-        run->fault = aof_files_name_segments(&run->place, &run->manifest.generations[0]);
+        run->fault = aof_files_publish_segments(&run->place, &run->manifest.generations[0]);
     if (run->fault == ERR_OK)
         aof_files_remove_old(&run->place, run->number);
 }
@@ -203,12 +203,13 @@ static void part_crossed_arrive(struct shard *shard, struct message *message) {
 static void part_cross_arrive(struct shard *shard, struct message *message) {
     struct aof_rewrite_part *part = CONTAINER_OF(message, struct aof_rewrite_part, message);
     if (part->fd >= 0)
-        aof_cross(shard, &(struct aof_options){
-                             .fd = part->fd, .tail = part->tail, .id = part->id, .offset = part->offset});
+        aof_rotate_commit(shard,
+                          &(struct aof_options){
+                              .fd = part->fd, .tail = part->tail, .id = part->id, .offset = part->offset});
     else
-        aof_stay(shard);
+        aof_rotate_abort(shard);
     if (part->run->is_unsure)
-        aof_lose(shard, part->run->fault);
+        aof_fail_permanently(shard, part->run->fault);
     message->run = part_crossed_arrive;
     shard_send(shard, 0, message);
 }
@@ -297,8 +298,8 @@ static void run_on_cut(struct shard *shard, struct snapshot *snapshot) {
     if (!run->is_logging)
         return;
     part->border.on_complete = part_on_complete;
-    aof_divide(shard, &part->border);
-    aof_mark_first(shard, run->epoch, run->is_fresh ? run->sync : aof_policy(shard));
+    aof_rotate_begin(shard, &part->border);
+    aof_append_first_marker(shard, run->epoch, run->is_fresh ? run->sync : aof_policy(shard));
 }
 
 /* ---- prepare ---- */
@@ -362,7 +363,7 @@ static void run_prepare(struct background_io *errand) {
         return;
     run->number = manifest_next_number(&run->manifest);
     run->fault =
-        aof_files_make(&run->place, &run->manifest, run->server->shard_count, run->why, sizeof run->why);
+        aof_files_create(&run->place, &run->manifest, run->server->shard_count, run->why, sizeof run->why);
     if (run->fault == ERR_OK)
         run->fault = run_open_segments(run);
     if (run->fault == ERR_OK && !run->is_fresh)
@@ -414,7 +415,7 @@ static void part_fence_ready(struct shard *shard, struct lock_waiter *waiter) {
     struct aof_rewrite_part *part = CONTAINER_OF(waiter, struct aof_rewrite_part, waiter);
     key_locks_leave(&shard->locks, waiter);
     if (shard->aof == NULL)
-        aof_open_blank(shard, part->run->place.fs);
+        aof_open_detached(shard, part->run->place.fs);
     part->message.run = part_fenced_arrive;
     shard_send(shard, 0, &part->message);
 }
@@ -450,13 +451,13 @@ static void run_set_place(struct aof_rewrite_run *run) {
     run->place.dir = run->folder;
 }
 
-bool aof_rewrite_has_log(const struct shard *shard) {
-    return shard->aof != NULL && !aof_is_blank(shard) && !shard->server->rewrite->is_unnamed;
+bool aof_rewrite_has_aof(const struct shard *shard) {
+    return shard->aof != NULL && !aof_is_detached(shard) && !shard->server->rewrite->is_unnamed;
 }
 
-bool aof_rewrite_is_log_whole(const struct server *server) {
+bool aof_rewrite_is_aof_loadable(const struct server *server) {
     const struct aof_rewrite_run *run = server->rewrite->run;
-    return aof_rewrite_has_log(server->shards[0]) && (run == NULL || !run->is_fresh) &&
+    return aof_rewrite_has_aof(server->shards[0]) && (run == NULL || !run->is_fresh) &&
            !atomic_load(&server->aof->is_lost);
 }
 
@@ -470,7 +471,7 @@ void aof_rewrite_start(struct shard *shard) {
     run->begun_s = wall_s(shard);
     run->server = server;
     run->is_logging = server->config->appendonly;
-    run->is_fresh = !aof_rewrite_has_log(shard);
+    run->is_fresh = !aof_rewrite_has_aof(shard);
     run->lock = server->aof->lock;
     run_set_place(run);
     run->parts = mem_zalloc(server->shard_count * sizeof *run->parts);
@@ -490,7 +491,7 @@ int64_t aof_rewrite_current_s(const struct server *server) {
     return run == NULL ? -1 : wall_s(server->shards[0]) - run->begun_s;
 }
 
-uint64_t aof_rewrite_log_bytes(const struct server *server) {
+uint64_t aof_rewrite_aof_bytes(const struct server *server) {
     uint64_t bytes = server->rewrite->closed_bytes;
     for (unsigned i = 0; i < server->shard_count; i++)
         bytes += atomic_load_explicit(&server->shards[i]->aof_status->file_bytes, memory_order_relaxed);
@@ -500,21 +501,21 @@ uint64_t aof_rewrite_log_bytes(const struct server *server) {
 static bool has_grown(const struct shard *shard) {
     const struct server *server = shard->server;
     const struct config *config = server->config;
-    if (!aof_rewrite_has_log(shard))
+    if (!aof_rewrite_has_aof(shard))
         return false;
-    uint64_t bytes = aof_rewrite_log_bytes(server);
+    uint64_t bytes = aof_rewrite_aof_bytes(server);
     uint64_t base = server->rewrite->base_bytes ? server->rewrite->base_bytes : 1;
     return config->auto_aof_rewrite_percentage > 0 && bytes > (uint64_t)config->auto_aof_rewrite_min_size &&
            (bytes - (bytes < base ? bytes : base)) * 100 / base >=
                (uint64_t)config->auto_aof_rewrite_percentage;
 }
 
-bool aof_rewrite_has_rested(const struct shard *shard, int64_t seconds) {
+bool aof_rewrite_backoff_elapsed(const struct shard *shard, int64_t seconds) {
     int64_t last_ns = shard->server->rewrite->last_try_ns;
     return last_ns == 0 || io_fresh_ns(shard->io) - last_ns > seconds * 1000000000;
 }
 
-bool aof_rewrite_ask(struct shard *shard) {
+bool aof_rewrite_request(struct shard *shard) {
     struct aof_rewrite *rewrite = shard->server->rewrite;
     if (rewrite->is_promised ||
         (rewrite->run != NULL && atomic_load(&rewrite->run->snapshot.fault) != ERR_CANCELED))
@@ -528,12 +529,12 @@ void aof_rewrite_tick(struct shard *shard) {
     struct server *server = shard->server;
     struct aof_rewrite *rewrite = server->rewrite;
     bool is_wanted = rewrite->is_scheduled || rewrite->is_promised;
-    bool is_log_leaving =
+    bool is_aof_disabling =
         atomic_load(&server->aof->closing_count) != 0 || (shard->aof != NULL && !server->config->appendonly);
-    if (rewrite->run != NULL || is_log_leaving || !rdb_save_is_free(server) ||
+    if (rewrite->run != NULL || is_aof_disabling || !rdb_save_is_idle(server) ||
         atomic_load_explicit(&server->is_stopping, memory_order_relaxed))
         return;
-    if (!is_wanted && (rewrite->is_last_ok || aof_rewrite_has_rested(shard, AOF_REWRITE_RETRY_S)) &&
+    if (!is_wanted && (rewrite->is_last_ok || aof_rewrite_backoff_elapsed(shard, AOF_REWRITE_RETRY_S)) &&
         has_grown(shard)) {
         is_wanted = true;
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Starting automatic rewriting of AOF on %d%% growth",
@@ -548,7 +549,7 @@ void aof_rewrite_cancel(struct server *server) {
         snapshot_fail(&server->rewrite->run->snapshot, ERR_CANCELED);
 }
 
-void aof_rewrite_cancel_log(struct server *server) {
+void aof_rewrite_cancel_unless_standalone(struct server *server) {
     if (server->rewrite->run != NULL && server->rewrite->run->is_logging)
         aof_rewrite_cancel(server);
 }

@@ -24,8 +24,8 @@ struct aof_rewrite {
     bool is_unnamed;
     /* The last one was made while appendonly was no: nothing has been added since, and DEBUG LOADAOF may read it. */
     bool is_alone;
-    int64_t last_took_s; /* -1: there was none */
-    int64_t last_try_ns; /* by a clock that nobody sets */
+    int64_t last_duration_s; /* -1: there was none */
+    int64_t last_try_ns;     /* by a clock that nobody sets */
     uint64_t last_peak_bytes;
     uint64_t count;
     uint64_t failures;     /* since the last success */
@@ -40,25 +40,25 @@ void aof_rewrite_start(struct shard *shard);
 
 /* The same for a client, as soon as nothing is left of one that is being given up, or of a log that was switched off.
  * False: another one is under way. On shard 0. */
-bool aof_rewrite_ask(struct shard *shard);
+bool aof_rewrite_request(struct shard *shard);
 
 /* True if there is a log that gives all the data. On shard 0. */
-bool aof_rewrite_has_log(const struct shard *shard);
+bool aof_rewrite_has_aof(const struct shard *shard);
 
 /* True if a start would find it, too, and nothing can be missing in it but its end. On shard 0. */
-bool aof_rewrite_is_log_whole(const struct server *server);
+bool aof_rewrite_is_aof_loadable(const struct server *server);
 
 /* Begins one if it is scheduled, or if the log has grown as much as the configuration says. Once a tick, on shard 0. */
 void aof_rewrite_tick(struct shard *shard);
 
 /* Have so many seconds gone by since the last one was begun? On shard 0. */
-bool aof_rewrite_has_rested(const struct shard *shard, int64_t seconds);
+bool aof_rewrite_backoff_elapsed(const struct shard *shard, int64_t seconds);
 
 /* Gives up what is under way, if there is anything. */
 void aof_rewrite_cancel(struct server *server);
 
 /* The same, unless no log is to follow: appendonly was no when it began. */
-void aof_rewrite_cancel_log(struct server *server);
+void aof_rewrite_cancel_unless_standalone(struct server *server);
 
 /* Gives up what is under way and waits until nothing is left of it. At the end of shard 0's thread. */
 void aof_rewrite_end(struct shard *shard);
@@ -67,4 +67,4 @@ void aof_rewrite_end(struct shard *shard);
 int64_t aof_rewrite_current_s(const struct server *server);
 
 /* Size of the whole log, as of the shards' last ticks. */
-uint64_t aof_rewrite_log_bytes(const struct server *server);
+uint64_t aof_rewrite_aof_bytes(const struct server *server);

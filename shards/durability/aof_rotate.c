@@ -12,19 +12,19 @@
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/shard.h"
 
-void aof_divide(struct shard *shard, struct aof_rotation *border) {
+void aof_rotate_begin(struct shard *shard, struct aof_rotation *border) {
     struct aof *log = shard->aof;
     must(log->border == NULL);
-    aof__cut(log);
+    aof__end_frame(log);
     log->border = border;
-    log->border_slot = mem_zalloc(sizeof *log->border_slot);
-    log->is_border_told = false;
-    link_push_back(&log->queue, &log->border_slot->link);
+    log->rotation_slot = mem_zalloc(sizeof *log->rotation_slot);
+    log->is_rotation_reported = false;
+    link_push_back(&log->queue, &log->rotation_slot->link);
 }
 
 /* All shards do this at one place of the order of arrival, so none waits for another's news of what follows. */
-void aof_divide_last(struct shard *shard, struct aof_rotation *border) {
-    aof_divide(shard, border);
+void aof_rotate_begin_disable(struct shard *shard, struct aof_rotation *border) {
+    aof_rotate_begin(shard, border);
     if (shard->aof->sync == AOF_SYNC_ALWAYS)
         shard->aof->always_end_seq = shard->aof->last_seq;
     shard->aof->sync = AOF_SYNC_NO;
@@ -32,16 +32,16 @@ void aof_divide_last(struct shard *shard, struct aof_rotation *border) {
 }
 
 static void log_tell_border(struct aof *log, bool is_lost) {
-    log->is_border_told = true;
+    log->is_rotation_reported = true;
     log->border->is_lost = is_lost;
     log->border->on_complete(log->shard, log->border);
 }
 
 /* The old segment is complete when the queue has come to the border and all is on the disk. Nobody waits for a disk
  * that refuses it: it may be full, and what waits may be what fills it. */
-void aof__check_border(struct aof *log) {
+void aof__check_rotation(struct aof *log) {
     struct aof_writer *w = &log->writer;
-    if (log->is_border_told || log->queue.next != &log->border_slot->link)
+    if (log->is_rotation_reported || log->queue.next != &log->rotation_slot->link)
         return;
     if (w->fault != ERR_OK) {
         if (aof_writer_is_idle(w))
@@ -63,41 +63,41 @@ void aof__check_border(struct aof *log) {
 
 /* What has waited goes to the writer. */
 static void log_open_border(struct aof *log) {
-    link_remove(&log->border_slot->link);
-    mem_free(log->border_slot);
+    link_remove(&log->rotation_slot->link);
+    mem_free(log->rotation_slot);
     log->border = NULL;
-    log->border_slot = NULL;
+    log->rotation_slot = NULL;
     aof__drain(log);
 }
 
-void aof_cross(struct shard *shard, const struct aof_options *next) {
+void aof_rotate_commit(struct shard *shard, const struct aof_options *next) {
     struct aof *log = shard->aof;
-    must(log->is_border_told);
+    must(log->is_rotation_reported);
     struct aof_writer_options writer = aof__writer_options(shard, log->writer.fs, next);
     writer.seq = writer.before = log->writer.appended;
     aof_writer_close(&log->writer);
     aof_writer_open(&log->writer, &writer);
-    aof__forget_faults(shard);
+    aof__reset_errors(shard);
     aof__commit(log);
     log_open_border(log);
 }
 
-void aof_stay(struct shard *shard) {
+void aof_rotate_abort(struct shard *shard) {
     log_open_border(shard->aof);
 }
 
 /* ---- without a file ---- */
 
-void aof_open_blank(struct shard *shard, struct io_fs *fs) {
+void aof_open_detached(struct shard *shard, struct io_fs *fs) {
     struct aof_options options = {.fd = -1, .fs = fs, .sync = AOF_SYNC_NO};
     aof_open(shard, &options);
 }
 
-bool aof_is_blank(const struct shard *shard) {
+bool aof_is_detached(const struct shard *shard) {
     return shard->aof != NULL && !aof_writer_has_file(&shard->aof->writer);
 }
 
-void aof_drop_blank(struct shard *shard) {
+void aof_try_close_detached(struct shard *shard) {
     struct aof *log = shard->aof;
     aof_flush(shard); /* the turn's effects are forgotten, too */
     if (!key_locks_is_empty(&shard->locks) || !link_is_empty(&log->queue) || log->acked != log->last_seq)

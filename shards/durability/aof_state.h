@@ -6,10 +6,10 @@
 
 /* Per shard. Any thread may read the atomic fields; the others belong to the holder of the baton. */
 struct aof_status {
-    atomic_int fault;                   /* enum err: why our log cannot be written */
-    atomic_bool is_lost;                /* and it never can be again: an fsync has failed */
-    atomic_uint_fast64_t marked_epoch;  /* the last mark that our log has taken */
-    atomic_uint_fast64_t durable_epoch; /* and the last that it has on its disk */
+    atomic_int fault;                    /* enum err: why our log cannot be written */
+    atomic_bool is_lost;                 /* and it never can be again: an fsync has failed */
+    atomic_uint_fast64_t appended_epoch; /* the last mark that our log has taken */
+    atomic_uint_fast64_t durable_epoch;  /* and the last that it has on its disk */
     uint64_t seq; /* of the last frame of the log before: numbers rise for ever (pending_replies.h) */
     atomic_uint_fast64_t file_bytes; /* the same of aof_sizes.file_bytes */
 };
@@ -29,5 +29,5 @@ struct aof_shared {
     int lock;                  /* descriptor that holds the lock on the log's files; -1: none */
     atomic_uint full_count;    /* logs that cannot take more: no commands are read meanwhile */
     atomic_uint closing_count; /* shards whose log is being switched off and is still there */
-    int64_t next_mark_ns;      /* shard 0: under appendfsync always */
+    int64_t next_marker_ns;    /* shard 0: under appendfsync always */
 };

@@ -24,14 +24,14 @@ struct log_leave {
 
 /* The segment is complete on the disk. */
 static void leave_on_complete(struct shard *shard, struct aof_rotation *border) {
-    aof_cross(shard, &(struct aof_options){.fd = -1});
+    aof_rotate_commit(shard, &(struct aof_options){.fd = -1});
     mem_free(CONTAINER_OF(border, struct log_leave, border));
 }
 
 static void leave_arrive(struct shard *shard, struct message *message) {
     struct log_leave *leave = CONTAINER_OF(message, struct log_leave, message);
     leave->border.on_complete = leave_on_complete;
-    aof_divide_last(shard, &leave->border);
+    aof_rotate_begin_disable(shard, &leave->border);
 }
 
 static void aof_toggle_off(struct shard *shard) {
@@ -56,38 +56,38 @@ static bool aof_toggle_has_lost(const struct server *server) {
     return false;
 }
 
-void aof_toggle_go_on(struct shard *shard) {
+void aof_toggle_apply(struct shard *shard) {
     struct server *server = shard->server;
     bool is_wanted = server->config->appendonly;
     if (!is_wanted)
-        aof_rewrite_cancel_log(server);
+        aof_rewrite_cancel_unless_standalone(server);
     if (server->rewrite->run != NULL || atomic_load(&server->aof->closing_count) != 0 ||
         atomic_load(&server->is_stopping))
         return;
-    bool has_rested = aof_rewrite_has_rested(shard, SWITCH_RETRY_S);
+    bool has_rested = aof_rewrite_backoff_elapsed(shard, SWITCH_RETRY_S);
     if (shard->aof != NULL && (!is_wanted || (has_rested && aof_toggle_has_lost(server)))) {
         aof_toggle_off(shard); /* a new one begins when it has left */
         return;
     }
     if (!is_wanted && shard->aof == NULL && atomic_load(&server->aof->fault) != ERR_OK)
-        aof_forgive(server);
-    if (aof_toggle_is_waiting(server) && rdb_save_is_free(server) &&
+        aof_clear_errors(server);
+    if (aof_toggle_is_pending(server) && rdb_save_is_idle(server) &&
         (server->rewrite->is_last_ok || has_rested))
         aof_rewrite_start(shard);
 }
 
-bool aof_toggle_is_waiting(const struct server *server) {
-    bool is_there = aof_rewrite_has_log(server->shards[0]) && atomic_load(&server->aof->closing_count) == 0;
+bool aof_toggle_is_pending(const struct server *server) {
+    bool is_there = aof_rewrite_has_aof(server->shards[0]) && atomic_load(&server->aof->closing_count) == 0;
     return server->config->appendonly && server->rewrite->run == NULL && !is_there;
 }
 
 void aof_toggle_tick(struct shard *shard) {
     atomic_uint *leaving = &shard->server->aof->closing_count;
-    if (atomic_load_explicit(leaving, memory_order_relaxed) != 0 && aof_is_blank(shard)) {
-        aof_drop_blank(shard);
+    if (atomic_load_explicit(leaving, memory_order_relaxed) != 0 && aof_is_detached(shard)) {
+        aof_try_close_detached(shard);
         if (shard->aof == NULL)
             atomic_fetch_sub(leaving, 1);
     }
     if (shard->index == 0 && !atomic_load(&shard->server->is_loading))
-        aof_toggle_go_on(shard);
+        aof_toggle_apply(shard);
 }

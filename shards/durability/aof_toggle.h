@@ -13,10 +13,10 @@ struct server;
 struct shard;
 
 /* Does what the directive asks for, if nothing is in its way; it is called again once a tick. On shard 0. */
-void aof_toggle_go_on(struct shard *shard);
+void aof_toggle_apply(struct shard *shard);
 
 /* True while a log is wanted and not even begun. On shard 0. */
-bool aof_toggle_is_waiting(const struct server *server);
+bool aof_toggle_is_pending(const struct server *server);
 
 /* Once a tick, on each shard's thread. */
 void aof_toggle_tick(struct shard *shard);

@@ -8,7 +8,7 @@
 
 void cmd_save(struct exec *x) {
     struct shard *shard = x->host;
-    if (!rdb_save_may_ask(shard->server))
+    if (!rdb_save_can_request(shard->server))
         resp_errorf(x->out, "ERR Background save already in progress");
     else
         rdb_save_request(shard, RDB_SAVE_FOREGROUND, deferred_begin(x), false);
@@ -19,14 +19,14 @@ void cmd_bgsave(struct exec *x) {
     bool may_wait = x->argc == 2 && bytes_is_word(x->argv[1], "schedule");
     if (x->argc > 1 && !may_wait) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
-    } else if (shard->server->rewrite->run == NULL && !rdb_save_may_ask(shard->server)) {
+    } else if (shard->server->rewrite->run == NULL && !rdb_save_can_request(shard->server)) {
         resp_errorf(x->out, "ERR Background save already in progress");
     } else if (shard->server->rewrite->run == NULL) {
         rdb_save_request(shard, RDB_SAVE_BACKGROUND, x->is_nested ? NULL : deferred_begin(x), false);
         if (x->is_nested) /* inside EXEC nothing is answered later */
             RESP_SIMPLE_LIT(x->out, "Background saving started");
     } else if (may_wait) {
-        if (rdb_save_is_free(shard->server))
+        if (rdb_save_is_idle(shard->server))
             rdb_save_request(shard, RDB_SAVE_BACKGROUND, NULL, false);
         RESP_SIMPLE_LIT(x->out, "Background saving scheduled");
     } else {
@@ -44,7 +44,7 @@ void cmd_bgrewriteaof(struct exec *x) {
     if (is_later) {
         server->rewrite->is_scheduled = true;
         RESP_SIMPLE_LIT(x->out, "Background append only file rewriting scheduled");
-    } else if (aof_rewrite_ask(shard)) {
+    } else if (aof_rewrite_request(shard)) {
         RESP_SIMPLE_LIT(x->out, "Background append only file rewriting started");
     } else {
         resp_errorf(x->out, "ERR Background append only file rewriting already in progress");

@@ -40,7 +40,7 @@ bool group_commit_must_wait(struct group_commit *group, int64_t now_ns, bool may
     if (group->is_holding)
         return true;
     if (!are_there)
-        group->rest = GROUP_COMMIT_REST;
+        group->rest = GROUP_COMMIT_BACKOFF;
     group->until_ns = 0;
     return false;
 }

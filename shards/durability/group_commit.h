@@ -4,7 +4,7 @@
  * synced for the other, and waits for two fsyncs instead of one. So the next fsync waits until about as many writes are
  * there as clients are known to be writing: those that the last one has set free, and those that came meanwhile. It
  * waits no longer than an fsync takes, and not if none has come for a quarter of that time; and if they were too few,
- * this is not tried again for GROUP_COMMIT_REST fsyncs. A single client never waits.
+ * this is not tried again for GROUP_COMMIT_BACKOFF fsyncs. A single client never waits.
  *
  * Plain bookkeeping; owner: whoever acts as the shard. Zeros are a good beginning. */
 #pragma once
@@ -12,7 +12,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-enum { GROUP_COMMIT_REST = 32 };
+enum { GROUP_COMMIT_BACKOFF = 32 };
 
 struct group_commit {
     uint64_t waiting;  /* writes that no fsync has begun for */
@@ -27,7 +27,7 @@ struct group_commit {
 };
 
 /* A write is in the log. */
-static inline void group_commit_note_write(struct group_commit *group) {
+static inline void group_commit_count_write(struct group_commit *group) {
     group->waiting++;
 }
 

@@ -15,7 +15,7 @@
 enum { RDB_SAVE_RETRY_S = 5 }; /* after a failure, for the directive */
 
 void rdb_save_init(struct rdb_save *save, int64_t now_s) {
-    *save = (struct rdb_save){.is_last_ok = true, .last_took_s = -1};
+    *save = (struct rdb_save){.is_last_ok = true, .last_duration_s = -1};
     link_init_head(&save->flushed);
     atomic_init(&save->last_save_s, now_s);
 }
@@ -61,11 +61,11 @@ static void note_success(struct shard *shard, const struct rdb_save_run *run) {
     logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "DB saved on disk");
 }
 
-bool rdb_save_note_end(struct shard *shard, const struct rdb_save_run *run) {
+bool rdb_save_on_done(struct shard *shard, const struct rdb_save_run *run) {
     struct server *server = shard->server;
     struct rdb_save *save = server->save;
     save->run = NULL;
-    save->last_took_s = wall_s(shard) - run->begun_s;
+    save->last_duration_s = wall_s(shard) - run->begun_s;
     if (run->fault == ERR_CANCELED)
         return false;
     if (run->fault == ERR_OK) {
@@ -88,16 +88,16 @@ bool rdb_save_note_end(struct shard *shard, const struct rdb_save_run *run) {
 
 /* ---- beginning ---- */
 
-bool rdb_save_is_free(const struct server *server) {
+bool rdb_save_is_idle(const struct server *server) {
     return server->save->run == NULL && server->save->next.kind == RDB_SAVE_NONE;
 }
 
-bool rdb_save_may_ask(const struct server *server) {
+bool rdb_save_can_request(const struct server *server) {
     const struct rdb_save *save = server->save;
     return save->next.kind == RDB_SAVE_NONE && (save->run == NULL || save->run->wish.is_for_flush);
 }
 
-void rdb_save_go_on(struct shard *shard) {
+void rdb_save_start_pending(struct shard *shard) {
     struct server *server = shard->server;
     struct rdb_save_request wish = server->save->next;
     if (wish.kind == RDB_SAVE_NONE || server->save->run != NULL || server->rewrite->run != NULL)
@@ -107,10 +107,10 @@ void rdb_save_go_on(struct shard *shard) {
 }
 
 void rdb_save_request(struct shard *shard, enum rdb_save_kind kind, struct deferred *caller, bool is_forced) {
-    must(rdb_save_may_ask(shard->server));
+    must(rdb_save_can_request(shard->server));
     shard->server->save->next =
         (struct rdb_save_request){.kind = kind, .caller = caller, .is_forced = is_forced};
-    rdb_save_go_on(shard);
+    rdb_save_start_pending(shard);
 }
 
 /* ---- the directive ---- */
@@ -149,10 +149,10 @@ void rdb_save_on_flushed(void *ctx, struct exec *x) {
         struct deferred *parked = deferred_begin(x);
         link_push_back(&save->flushed, &parked->link);
     }
-    rdb_save_go_on(shard);
+    rdb_save_start_pending(shard);
 }
 
-void rdb_save_answer_flushed(struct shard *shard, struct link *flushed) {
+void rdb_save_reply_to_flushall(struct shard *shard, struct link *flushed) {
     struct link *node;
     while ((node = link_pop_front(flushed)) != NULL) {
         struct deferred *parked = CONTAINER_OF(node, struct deferred, link);
@@ -163,9 +163,9 @@ void rdb_save_answer_flushed(struct shard *shard, struct link *flushed) {
         if (parked->request.flags & REQUEST_IS_PART)
             fanout_clock_append(&part, shard->engine.now_ms, &parked->reply);
         if (aof_holds_replies(shard)) {
-            parked->ticket =
-                aof_read_all_ticket(shard); /* the deletion may still be on its way to the log's file */
-            aof_note_interest(shard, parked->request.to.coordinator);
+            parked->lsn =
+                aof_read_all_lsn(shard); /* the deletion may still be on its way to the log's file */
+            aof_request_commit_notice(shard, parked->request.to.coordinator);
         }
         deferred_reply(shard, parked);
     }
@@ -180,8 +180,8 @@ void rdb_save_tick(struct shard *shard) {
     int64_t now_ns = io_fresh_ns(shard->io);
     if (save->counted_from_ns == 0)
         save->counted_from_ns = now_ns;
-    rdb_save_go_on(shard);
-    if (!rdb_save_is_free(server) || server->rewrite->run != NULL ||
+    rdb_save_start_pending(shard);
+    if (!rdb_save_is_idle(server) || server->rewrite->run != NULL ||
         atomic_load_explicit(&server->is_stopping, memory_order_relaxed) ||
         (!save->is_last_ok && seconds_since(save->last_try_ns, now_ns) <= RDB_SAVE_RETRY_S))
         return;
@@ -224,7 +224,7 @@ bool rdb_save_and_stop(struct shard *shard, struct deferred *caller, bool is_for
     aof_rewrite_cancel(server);
     rdb_save_refuse(shard, save->next.caller);
     save->next = (struct rdb_save_request){.kind = RDB_SAVE_FINAL, .caller = caller, .is_forced = is_forced};
-    rdb_save_go_on(shard);
+    rdb_save_start_pending(shard);
     return true;
 }
 
@@ -249,5 +249,5 @@ void rdb_save_end(struct shard *shard) {
         snapshot_fail(&save->run->snapshot, ERR_CANCELED);
     while (save->run != NULL)
         shard_run_loop_once(shard, true);
-    rdb_save_answer_flushed(shard, &save->flushed);
+    rdb_save_reply_to_flushall(shard, &save->flushed);
 }

@@ -39,7 +39,7 @@ struct rdb_save {
     struct rdb_save_request next;    /* follows what is under way */
     bool is_last_ok;                 /* how the last one ended */
     atomic_int_fast64_t last_save_s; /* unix time; at first that of the start. Any thread reads it */
-    int64_t last_took_s;             /* -1: there was none */
+    int64_t last_duration_s;         /* -1: there was none */
     int64_t counted_from_ns;         /* the directive's seconds, by a clock that nobody sets; 0: not yet */
     int64_t last_try_ns;             /* when the last one was begun by the directive */
     uint64_t last_peak_bytes;
@@ -57,17 +57,17 @@ uint64_t rdb_save_keys(const struct server *server);
 uint64_t rdb_save_keys_done(const struct server *server);
 
 /* True if nobody else's snapshot is under way or waits to begin. Shard 0, as all below. */
-bool rdb_save_is_free(const struct server *server);
+bool rdb_save_is_idle(const struct server *server);
 
 /* The same, or the one under way is FLUSHALL's: a client's follows it. */
-bool rdb_save_may_ask(const struct server *server);
+bool rdb_save_can_request(const struct server *server);
 
-/* Begins one, or as soon as what is under way is over; rdb_save_may_ask must be true. Takes `caller`, a command to be
- * answered as `kind` says; may be NULL. */
+/* Begins one, or as soon as what is under way is over; rdb_save_can_request must be true. Takes `caller`, a command
+ * to be answered as `kind` says; may be NULL. */
 void rdb_save_request(struct shard *shard, enum rdb_save_kind kind, struct deferred *caller, bool is_forced);
 
 /* Begins what waits, if it may begin now. */
-void rdb_save_go_on(struct shard *shard);
+void rdb_save_start_pending(struct shard *shard);
 
 /* The same, or one that the `save` directive wants. Once a tick. */
 void rdb_save_tick(struct shard *shard);
@@ -77,7 +77,7 @@ void rdb_save_tick(struct shard *shard);
 void rdb_save_on_flushed(void *ctx, struct exec *x);
 
 /* Answers the commands that have waited for this. (rdb_save_run.c) */
-void rdb_save_answer_flushed(struct shard *shard, struct link *flushed);
+void rdb_save_reply_to_flushall(struct shard *shard, struct link *flushed);
 
 /* Saves, and then stops the server if all went well, or in any case with `is_forced`; gives up what is under way. Takes
  * `caller`, the command that is answered if the server goes on; may be NULL. False: that is under way already. */

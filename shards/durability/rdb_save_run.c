@@ -71,12 +71,12 @@ static void run_answer_flushed(struct shard *shard, struct rdb_save_run *run) {
     if (run->fault == ERR_CANCELED && save->next.kind != RDB_SAVE_NONE)
         link_move_all(&save->flushed, &run->flushed);
     else
-        rdb_save_answer_flushed(shard, &run->flushed);
+        rdb_save_reply_to_flushall(shard, &run->flushed);
 }
 
 static void run_over(struct shard *shard, struct rdb_save_run *run) {
     bool ok = run->fault == ERR_OK;
-    bool must_stop = rdb_save_note_end(shard, run);
+    bool must_stop = rdb_save_on_done(shard, run);
     if (run->wish.kind == RDB_SAVE_FINAL && must_stop) {
         server_stop(shard->server); /* first, so that the caller is not resumed */
         if (run->wish.caller != NULL)
@@ -91,7 +91,7 @@ static void run_over(struct shard *shard, struct rdb_save_run *run) {
     run_answer_flushed(shard, run);
     snapshot_frame_deinit(&run->snapshot.frame);
     mem_free(run);
-    rdb_save_go_on(shard);
+    rdb_save_start_pending(shard);
 }
 
 static void run_closed(struct shard *shard, struct background_io *errand) {

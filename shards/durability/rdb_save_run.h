@@ -32,4 +32,4 @@ struct rdb_save_run {
 void rdb_save_run_start(struct shard *shard, const struct rdb_save_request *wish);
 
 /* The run is over and will be freed. True: a final one has done its part, the server may stop. (rdb_save.c) */
-bool rdb_save_note_end(struct shard *shard, const struct rdb_save_run *run);
+bool rdb_save_on_done(struct shard *shard, const struct rdb_save_run *run);

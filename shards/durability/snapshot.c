@@ -331,8 +331,8 @@ static void share_announce(struct snapshot_part *share) {
     uint64_t shards = share->shard->server->shard_count;
     for (unsigned i = 0; i < share->cut.source_count; i++) {
         const struct engine_snapshot_source *source = &share->cut.sources[i];
-        snapshot_writer_announce(&share->writer, source->db, keyspace_count(source->ks) * shards,
-                                 keyspace_expiring_count(source->ks) * shards);
+        snapshot_writer_put_resizedb(&share->writer, source->db, keyspace_count(source->ks) * shards,
+                                     keyspace_expiring_count(source->ks) * shards);
     }
 }
 

@@ -62,7 +62,7 @@ bool active_expire_cycle(struct shard *shard, int64_t begun_ns, int64_t deadline
         expire_step(ks, &job);
     }
     int64_t end_ns = io_fresh_ns(shard->io);
-    latency_note(shard, LATENCY_EXPIRE_CYCLE, (uint64_t)(end_ns - begun_ns) / 1000000);
+    latency_record(shard, LATENCY_EXPIRE_CYCLE, (uint64_t)(end_ns - begun_ns) / 1000000);
     shard->stats.expiry_ns += (uint64_t)(end_ns - begun_ns);
     shard->stats.expiry_overruns += t.is_over;
     return t.is_over;

@@ -40,7 +40,7 @@ static void client_eviction_set(struct conn *conn, size_t weight) {
         atomic_store_explicit(&shard->client_eviction->largest_bytes, weight, memory_order_relaxed); /* I2 */
 }
 
-bool client_eviction_weigh(struct conn *conn) {
+bool client_eviction_update_usage(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     size_t weight = conn_memory(conn);
     if (conn->close_asap)
@@ -54,7 +54,7 @@ bool client_eviction_weigh(struct conn *conn) {
     return is_over;
 }
 
-void client_eviction_forget(struct conn *conn) {
+void client_eviction_remove(struct conn *conn) {
     if (conn->eviction_bytes)
         client_eviction_set(conn, 0);
 }
@@ -65,7 +65,7 @@ void client_eviction_configure(struct shard *shard) {
     if (shard->client_eviction->limit_bytes == before)
         return;
     bool is_on = shard->client_eviction->limit_bytes != 0;
-    shard->host.on_memory_change = is_on ? client_eviction_weigh : NULL;
+    shard->host.on_memory_change = is_on ? client_eviction_update_usage : NULL;
     for (struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
         struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
         client_eviction_set(conn, is_on && !conn->close_asap ? conn_memory(conn) : 0);
@@ -120,7 +120,7 @@ static unsigned client_eviction_choose(const struct server *server, unsigned sel
     return best;
 }
 
-void client_eviction_keep(struct shard *shard) {
+void client_eviction_enforce(struct shard *shard) {
     if (LIKELY(!shard->client_eviction->is_exceeded))
         return;
     shard->client_eviction->is_exceeded = false;

@@ -26,10 +26,10 @@ struct client_eviction {
 void client_eviction_configure(struct shard *shard);
 
 /* conn_host.on_memory_change: the connection's memory may have changed. */
-bool client_eviction_weigh(struct conn *conn);
+bool client_eviction_update_usage(struct conn *conn);
 
 /* The connection is being closed: it weighs nothing any more. */
-void client_eviction_forget(struct conn *conn);
+void client_eviction_remove(struct conn *conn);
 
 /* Once a turn: closes connections if there is too much. */
-void client_eviction_keep(struct shard *shard);
+void client_eviction_enforce(struct shard *shard);

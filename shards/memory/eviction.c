@@ -152,11 +152,12 @@ static bool eviction_some(struct shard *shard, uint64_t limit) {
     for (uint64_t i = 0; i < keys_max && has_victims && !eviction_fits(shard, limit); i++)
         has_victims = eviction_one(shard);
     if (is_timed)
-        latency_note(shard, LATENCY_EVICTION_CYCLE, (uint64_t)(io_fresh_ns(shard->io) - begun_ns) / 1000000);
+        latency_record(shard, LATENCY_EVICTION_CYCLE,
+                       (uint64_t)(io_fresh_ns(shard->io) - begun_ns) / 1000000);
     return has_victims;
 }
 
-bool eviction_is_spared(struct shard *shard) {
+bool eviction_is_exempt(struct shard *shard) {
     uint64_t limit = shard->engine.config->maxmemory;
     uint64_t share = limit / shard->server->shard_count;
     eviction_publish(shard);
@@ -173,7 +174,7 @@ bool eviction_free_memory(struct shard *shard) {
         return true;
     if (shard->engine.evict.policy == EVICT_NOEVICTION)
         return false;
-    if (!eviction_is_spared(shard))
+    if (!eviction_is_exempt(shard))
         (void)eviction_some(shard, limit);
     return eviction_can_any_evict(shard) || eviction_fits(shard, limit);
 }
@@ -184,7 +185,7 @@ static bool eviction_may_remove(const struct shard *shard) {
            !atomic_load_explicit(&shard->server->is_loading, memory_order_acquire);
 }
 
-void eviction_keep(struct shard *shard) {
+void eviction_enforce(struct shard *shard) {
     uint64_t limit = shard->engine.config->maxmemory;
     if (eviction_may_remove(shard) && !eviction_fits(shard, limit))
         (void)eviction_some(shard, limit);
@@ -192,7 +193,7 @@ void eviction_keep(struct shard *shard) {
 
 bool eviction_is_stuck(struct shard *shard) {
     uint64_t limit = shard->engine.config->maxmemory;
-    return eviction_may_remove(shard) && !eviction_fits(shard, limit) && !eviction_is_spared(shard) &&
+    return eviction_may_remove(shard) && !eviction_fits(shard, limit) && !eviction_is_exempt(shard) &&
            !eviction_some(shard, limit) && eviction_can_any_evict(shard) && !eviction_fits(shard, limit);
 }
 

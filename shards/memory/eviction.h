@@ -34,16 +34,16 @@ bool eviction_has_headroom(struct shard *shard, uint64_t bytes);
 /* Evicts what is too much now, though nobody needs memory: the limit may be new, or replies pile up that nobody
  * reads. Before a command that only reads, and with each tick. Not while keys may not be removed (CLIENT PAUSE,
  * loading). */
-void eviction_keep(struct shard *shard);
+void eviction_enforce(struct shard *shard);
 
 /* For the background: evicts one key if memory is too much and this shard has more than its share. False: it is not
  * so, or nothing may be evicted. */
 bool eviction_step(struct shard *shard);
 
 /* True if commands need not make this shard evict: it has less than its share, and the excess is small. */
-bool eviction_is_spared(struct shard *shard);
+bool eviction_is_exempt(struct shard *shard);
 
-/* Does as eviction_keep unless spared; true if it is still too much, and only other shards can evict. */
+/* Does as eviction_enforce unless spared; true if it is still too much, and only other shards can evict. */
 bool eviction_is_stuck(struct shard *shard);
 
 /* Publishes this shard's accounted bytes and whether it can evict; once a turn. */

@@ -37,7 +37,7 @@ static void memory_reclaim_answer_arrive(struct shard *shard, struct message *me
 static void memory_reclaim_call_arrive(struct shard *shard, struct message *message) {
     struct memory_reclaim_call *call = CONTAINER_OF(message, struct memory_reclaim_call, message);
     uint64_t evicted = shard->engine.stats.evicted;
-    eviction_keep(shard);
+    eviction_enforce(shard);
     eviction_publish(shard);
     call->has_evicted = shard->engine.stats.evicted != evicted;
     call->message.run = memory_reclaim_answer_arrive;

@@ -19,10 +19,10 @@ bool output_limit_is_over(const struct config_output_limit *limit, size_t bytes,
     return now_ms - *soft_since_ms > limit->soft_seconds * 1000;
 }
 
-size_t output_limit_watch_bytes(const struct config *config, bool has_strangers) {
+size_t output_limit_check_bytes(const struct config *config, bool requires_auth) {
     uint64_t least = SIZE_MAX;
-    if (has_strangers)
-        least = OUTPUT_LIMIT_STRANGER_BYTES;
+    if (requires_auth)
+        least = OUTPUT_LIMIT_UNAUTH_BYTES;
     for (int i = 0; i < CONFIG_CLASS_COUNT; i++) {
         const struct config_output_limit *limit = &config->client_output_buffer_limit.of[i];
         if (limit->hard_bytes && limit->hard_bytes - 1 < least)
@@ -37,9 +37,9 @@ void output_limit_check(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     const struct config *config = shard->engine.config;
     size_t bytes = conn_output_bytes(conn);
-    if (bytes <= OUTPUT_LIMIT_FREE_BYTES)
+    if (bytes <= OUTPUT_LIMIT_EXEMPT_BYTES)
         bytes = 0;
-    bool is_stranger = !conn->is_authenticated && bytes > OUTPUT_LIMIT_STRANGER_BYTES;
+    bool is_stranger = !conn->is_authenticated && bytes > OUTPUT_LIMIT_UNAUTH_BYTES;
     if (!is_stranger && !output_limit_is_over(&config->client_output_buffer_limit.of[conn->client_class],
                                               bytes, conn->host->now_ms, &conn->soft_limit_since_ms))
         return;

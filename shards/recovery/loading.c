@@ -10,12 +10,12 @@
 
 #include "shards/runtime/server.h"
 
-bool loading_pause(struct shard *shard) {
+bool loading_process_events(struct shard *shard) {
     shard_run_loop_once(shard, false);
     return !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
 }
 
-void loading_meet(struct shard *shard) {
+void loading_barrier(struct shard *shard) {
     struct server *server = shard->server;
     struct loading *loading = server->loading;
     unsigned round = atomic_load_explicit(&loading->round, memory_order_acquire);

@@ -23,7 +23,7 @@ struct loading {
 };
 
 /* Between two pieces: serves what has come. False: the server is being stopped, so the work is to be given up. */
-bool loading_pause(struct shard *shard);
+bool loading_process_events(struct shard *shard);
 
 /* Waits, serving, until all shards' threads have come here. What was done before is visible to all afterwards. */
-void loading_meet(struct shard *shard);
+void loading_barrier(struct shard *shard);

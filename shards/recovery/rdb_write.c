@@ -144,7 +144,7 @@ enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, en
 
 /* ---- the end ---- */
 
-void rdb_write_drop(struct rdb_write_file *file) {
+void rdb_write_abort(struct rdb_write_file *file) {
     if (file->fd >= 0)
         io_fs_close(file->fs, file->fd);
     buf_deinit(&file->head);
@@ -171,6 +171,6 @@ enum err rdb_write_end(struct rdb_write_file *file) {
     if (e == ERR_OK)
         e = io_fs_fsync(file->fs, file->fd);
     buf_deinit(&text);
-    rdb_write_drop(file);
+    rdb_write_abort(file);
     return e;
 }

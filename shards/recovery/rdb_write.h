@@ -43,4 +43,4 @@ enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, en
 enum err rdb_write_end(struct rdb_write_file *file) ATTR_MUST_USE;
 
 /* Closes a file that is given up. */
-void rdb_write_drop(struct rdb_write_file *file);
+void rdb_write_abort(struct rdb_write_file *file);

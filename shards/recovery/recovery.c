@@ -84,15 +84,15 @@ bool recovery_is_needed(const struct server *server) {
     return e != ERR_NOTFOUND;
 }
 
-void recovery_serve(struct recovery *r) {
+void recovery_set_serving(struct recovery *r) {
     r->is_serving = true;
 }
 
-void recovery_only_look(struct recovery *r) {
+void recovery_set_read_only(struct recovery *r) {
     r->is_looking = true;
 }
 
-void recovery_only_look_at_log(struct recovery *r) {
+void recovery_set_read_only_aof(struct recovery *r) {
     r->is_looking = r->is_log = true;
     r->what = "The append-only log";
 }
@@ -101,9 +101,9 @@ static bool recovery_must_end(const struct recovery *r) {
     return r->is_serving && atomic_load_explicit(&r->server->is_stopping, memory_order_relaxed);
 }
 
-enum err recovery__pause(struct recovery *r, unsigned k) {
+enum err recovery__yield(struct recovery *r, unsigned k) {
     unsigned thread = r->step == STEP_CUT ? 0 : k % r->threads;
-    return !r->is_serving || loading_pause(r->server->shards[thread]) ? ERR_OK : ERR_CANCELED;
+    return !r->is_serving || loading_process_events(r->server->shards[thread]) ? ERR_OK : ERR_CANCELED;
 }
 
 bool recovery__fail(struct recovery *r, const char *file, const char *why) {
@@ -155,9 +155,9 @@ static void recovery_prepare_generations(struct recovery *r) {
     if (base->number == 0)
         return;
     manifest_base_path(&r->place, base->number, path);
-    enum err e = r->is_looking ? ERR_OK : aof_files_name_base(&r->place, base->number);
+    enum err e = r->is_looking ? ERR_OK : aof_files_publish_base(&r->place, base->number);
     if (e == ERR_OK && !r->is_looking)
-        e = aof_files_name_segments(&r->place, r->generation);
+        e = aof_files_publish_segments(&r->place, r->generation);
     if (e != ERR_OK) {
         recovery__fail(r, path, err_text(e));
         return;
@@ -171,8 +171,8 @@ static void recovery_prepare_log(struct recovery *r) {
     char why[RECOVERY_WHY_MAX] = "";
     enum err e = ERR_OK;
     if (r->server->aof->lock < 0)
-        e = (r->is_looking ? aof_files_lock_present : aof_files_lock)(&r->place, &r->server->aof->lock, why,
-                                                                      sizeof why);
+        e = (r->is_looking ? aof_files_lock_existing : aof_files_lock)(&r->place, &r->server->aof->lock, why,
+                                                                       sizeof why);
     if (e == ERR_OK)
         e = manifest_read(&r->place, &r->manifest, why, sizeof why);
     if (e == ERR_OK) {
@@ -355,7 +355,7 @@ static void recovery_open_log(struct recovery *r, struct shard *shard) {
         return;
     }
     aof_open(shard, &options);
-    aof_mark_recovered(shard, r->epoch + 1, r->settled);
+    aof_append_recovery_marker(shard, r->epoch + 1, r->settled);
 }
 
 /* What the next rewrite compares with. */
@@ -410,7 +410,7 @@ static void recovery_act_alone(struct recovery *r) {
     switch (r->step) {
     case STEP_PREPARE: recovery_prepare(r); return;
     case STEP_RDB_JUDGE:
-        recovery__rdb_judge(r);
+        recovery__rdb_verify(r);
         recovery__rdb_close(r);
         if (!r->redis)
             r->engines_first = 0;
@@ -418,7 +418,7 @@ static void recovery_act_alone(struct recovery *r) {
     case STEP_REDIS_REPLAY: recovery__redis_replay(r); return;
     case STEP_REDIS_BEGIN: recovery__redis_begin(r); return;
     case STEP_REDIS_ADOPT:
-        recovery__redis_adopt(r);
+        recovery__redis_commit(r);
         recovery__redis_close(r);
         if (!atomic_load(&r->has_failed))
             recovery_open_generation(r, 0);
@@ -451,7 +451,7 @@ static void recovery_act_on(struct recovery *r, unsigned k) {
     if (r->step == STEP_SCAN)
         recovery__scan(r, k);
     else if (r->step == STEP_TRIM)
-        recovery__trim(r, k);
+        recovery__truncate(r, k);
     else if (r->step == STEP_REPLAY)
         recovery_replay(r, k);
 }
@@ -542,7 +542,7 @@ static enum recovery_step recovery_next(struct recovery *r) {
 
 static void recovery_meet(struct recovery *r, struct shard *shard) {
     if (r->is_serving)
-        loading_meet(shard);
+        loading_barrier(shard);
     else
         pthread_barrier_wait(&r->barrier);
 }
@@ -566,7 +566,7 @@ bool recovery_run(struct recovery *r, struct shard *shard) {
     return !atomic_load(&r->has_failed);
 }
 
-bool recovery_run_alone(struct recovery *r) {
+bool recovery_run_single_thread(struct recovery *r) {
     while (r->step != STEP_DONE) {
         for (unsigned i = 0; i < r->threads; i++)
             recovery_act(r, r->server->shards[i]);

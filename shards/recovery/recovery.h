@@ -22,13 +22,13 @@ struct recovery *recovery_new(struct server *server);
 void recovery_free(struct recovery *recovery);
 
 /* Lets the shards serve while they load (loading.h); before recovery_run. */
-void recovery_serve(struct recovery *recovery);
+void recovery_set_serving(struct recovery *recovery);
 
 /* Changes no file: the data are only loaded, and there will be no log; before recovery_run. */
-void recovery_only_look(struct recovery *recovery);
+void recovery_set_read_only(struct recovery *recovery);
 
 /* The same, and the data are those of the log, also where appendonly is no; before recovery_run. */
-void recovery_only_look_at_log(struct recovery *recovery);
+void recovery_set_read_only_aof(struct recovery *recovery);
 
 /* On each shard's thread, after its io has been opened: returns when all are done. True: the data is in the engines and
  * every shard has its log. False, on all of them: the start has failed or was interrupted by a stop, the reason was
@@ -36,4 +36,4 @@ void recovery_only_look_at_log(struct recovery *recovery);
 bool recovery_run(struct recovery *recovery, struct shard *shard);
 
 /* The same for all shards from one thread, for a simulation. */
-bool recovery_run_alone(struct recovery *recovery);
+bool recovery_run_single_thread(struct recovery *recovery);

@@ -35,7 +35,7 @@ void recovery__sum_sizes(struct recovery *r) {
 
 static enum err recovery_on_piece(void *ctx) {
     const struct recovery_segment *s = ctx;
-    return recovery__pause(s->recovery, s->index);
+    return recovery__yield(s->recovery, s->index);
 }
 
 void recovery__scan(struct recovery *r, unsigned k) {
@@ -156,7 +156,7 @@ void recovery__cut(struct recovery *r) {
         return;
     for (unsigned k = 0; k < r->generation->shard_count; k++) {
         const struct recovery_segment *s = &r->segments[k];
-        const struct segment_mark *last = segment_scan_mark(&s->scan, UINT64_MAX);
+        const struct segment_marker *last = segment_scan_find_marker(&s->scan, UINT64_MAX);
         if (is_last && last && last->epoch > r->epoch)
             r->epoch = last->epoch;
         if (s->scan.txn_count > r->txn_count)
@@ -167,14 +167,14 @@ void recovery__cut(struct recovery *r) {
 /* Writes again what is not known to be on the disk. After a failed fsync the kernel keeps the pages and takes them for
  * written: they can be read until the power goes, and no later fsync covers them unless they are written anew. */
 static enum err recovery_write_again(struct recovery *r, const struct recovery_segment *s) {
-    const struct segment_mark *settled = segment_scan_mark(&s->scan, s->scan.settled);
+    const struct segment_marker *settled = segment_scan_find_marker(&s->scan, s->scan.settled);
     uint64_t at = settled ? settled->end : s->scan.first;
     char *piece = mem_alloc(RECOVERY_PIECE_BYTES);
     enum err e = ERR_OK;
     while (e == ERR_OK && at < s->tail.end) {
         size_t got = 0;
         uint64_t left = s->tail.end - at;
-        e = recovery__pause(r, s->index);
+        e = recovery__yield(r, s->index);
         if (e != ERR_OK)
             break;
         e = io_fs_read(r->place.fs, s->reader.fd, piece,
@@ -189,7 +189,7 @@ static enum err recovery_write_again(struct recovery *r, const struct recovery_s
     return e;
 }
 
-void recovery__trim(struct recovery *r, unsigned k) {
+void recovery__truncate(struct recovery *r, unsigned k) {
     struct recovery_segment *s = &r->segments[k];
     char path[MANIFEST_PATH_MAX];
     if (r->generation->segments[k].is_closed)

@@ -97,7 +97,7 @@ struct recovery {
 bool recovery__fail(struct recovery *r, const char *file, const char *why);
 
 /* Between two pieces of the work on segment k. ERR_CANCELED: the server is being stopped. */
-enum err recovery__pause(struct recovery *r, unsigned k);
+enum err recovery__yield(struct recovery *r, unsigned k);
 
 /* The path of a segment of the generation at hand. */
 void recovery__path(const struct recovery *r, unsigned k, char *path);
@@ -116,7 +116,7 @@ void recovery__rdb_close(struct recovery *r);
 void recovery__rdb_load(struct recovery *r, unsigned k);
 
 /* All shares have been loaded: is the file whole? */
-void recovery__rdb_judge(struct recovery *r);
+void recovery__rdb_verify(struct recovery *r);
 
 /* ---- recovery_redis.c: steps that take over what a stock Redis has left ---- */
 
@@ -130,7 +130,7 @@ void recovery__redis_replay(struct recovery *r);
 /* All keys are where they belong: a base of our own is begun, written by all, and named by the manifest. */
 void recovery__redis_begin(struct recovery *r);
 void recovery__redis_write(struct recovery *r, unsigned k);
-void recovery__redis_adopt(struct recovery *r);
+void recovery__redis_commit(struct recovery *r);
 
 /* ---- recovery_check.c: steps that judge the files of the generation at hand ---- */
 
@@ -144,4 +144,4 @@ void recovery__scan(struct recovery *r, unsigned k);
 void recovery__cut(struct recovery *r);
 
 /* Cuts segment k there and puts what is kept on the disk. */
-void recovery__trim(struct recovery *r, unsigned k);
+void recovery__truncate(struct recovery *r, unsigned k);

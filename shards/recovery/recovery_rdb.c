@@ -139,7 +139,7 @@ static enum err rdb_on_piece(void *ctx, uint64_t offset) {
     struct recovery_share *share = ctx;
     if (share->index == 0) /* all go at about the same pace */
         atomic_store_explicit(&share->recovery->server->loading->loaded_bytes, offset, memory_order_relaxed);
-    return recovery__pause(share->recovery, share->index);
+    return recovery__yield(share->recovery, share->index);
 }
 
 void recovery__rdb_load(struct recovery *r, unsigned k) {
@@ -153,7 +153,7 @@ void recovery__rdb_load(struct recovery *r, unsigned k) {
 
 /* ---- judge ---- */
 
-void recovery__rdb_judge(struct recovery *r) {
+void recovery__rdb_verify(struct recovery *r) {
     struct recovery_rdb *rdb = r->rdb;
     struct server *server = r->server;
     struct rdb_load_part sum = {0};
@@ -164,7 +164,7 @@ void recovery__rdb_judge(struct recovery *r) {
         sum.expired += shares[k].expired;
         sum.empty += shares[k].empty;
     }
-    bool is_true = rdb_load_is_sum_true(&rdb->file, shares) || !server->config->rdbchecksum;
+    bool is_true = rdb_load_is_checksum_valid(&rdb->file, shares) || !server->config->rdbchecksum;
     if (rdb->has_expectation)
         is_true &= rdb->file.size == rdb->expected_bytes && shares[0].checksum_stored == rdb->expected_crc;
     r->rdb_end = shares[0].end;

@@ -106,7 +106,7 @@ void recovery__redis_close(struct recovery *r) {
     if (!redis)
         return;
     if (redis->is_writing) { /* given up on the way */
-        rdb_write_drop(&redis->file);
+        rdb_write_abort(&redis->file);
         if (io_fs_unlink(r->place.fs, redis->temporary) != ERR_OK)
             logger_log(&r->server->logger, LOGLEVEL_WARNING, "%s could not be removed", redis->temporary);
     }
@@ -120,11 +120,11 @@ void recovery__redis_close(struct recovery *r) {
 static enum err redis_on_piece(void *ctx, uint64_t offset) {
     struct recovery *r = ctx;
     (void)offset;
-    return recovery__pause(r, 0);
+    return recovery__yield(r, 0);
 }
 
 /* What came of one file. False: the start ends here. */
-static bool redis_judge(struct recovery *r, const char *path, bool is_last, enum redis_aof_found found,
+static bool redis_judge(struct recovery *r, const char *path, bool is_last, enum redis_aof_result found,
                         const struct redis_aof *log, char *why, size_t why_size) {
     const struct logger *logger = &r->server->logger;
     switch (found) {
@@ -170,7 +170,7 @@ static bool redis_replay_file(struct recovery *r, size_t i) {
     redis_aof_open(&log, r->place.fs, fd, i == 0 ? r->rdb_end : 0);
     log.on_piece = redis_on_piece;
     log.ctx = r;
-    enum redis_aof_found found = redis_replay(&log, r->engines[0], &commands, why, sizeof why);
+    enum redis_aof_result found = redis_replay(&log, r->engines[0], &commands, why, sizeof why);
     bool ok = redis_judge(r, files->paths[i], i + 1 == files->count, found, &log, why, sizeof why);
     r->effects += commands;
     r->bytes += log.valid;
@@ -230,7 +230,7 @@ struct redis_writing {
 
 static enum err redis_on_write(void *ctx) {
     struct redis_writing *w = ctx;
-    return recovery__pause(w->recovery, w->thread);
+    return recovery__yield(w->recovery, w->thread);
 }
 
 void recovery__redis_write(struct recovery *r, unsigned k) {
@@ -285,19 +285,19 @@ static void redis_move_files(struct recovery *r, const char *folder) {
                    folder, err_text(e));
 }
 
-void recovery__redis_adopt(struct recovery *r) {
+void recovery__redis_commit(struct recovery *r) {
     struct recovery_redis *redis = r->redis;
     char why[RECOVERY_WHY_MAX] = "";
     char folder[MANIFEST_PATH_MAX] = "";
     enum err e = rdb_write_end(&redis->file);
-    if (e == ERR_OK && redis->files.kind == REDIS_FILES_PARTS)
+    if (e == ERR_OK && redis->files.kind == REDIS_FILES_MULTI_PART)
         e = redis_make_folder(r, folder);
     r->manifest.base = (struct manifest_base){redis->number, redis->file.bytes, redis->file.crc};
     if (e == ERR_OK)
         e = aof_files_add(&r->place, &r->manifest, r->threads, why, sizeof why); /* I1 */
     if (e == ERR_OK) {
         redis->is_writing = false;
-        e = aof_files_name_base(&r->place, redis->number);
+        e = aof_files_publish_base(&r->place, redis->number);
     }
     if (e != ERR_OK) {
         recovery__fail(r, redis->base, why[0] ? why : err_text(e));

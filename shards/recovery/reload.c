@@ -29,7 +29,7 @@ static const char *reload_obstacle(const struct exec *x, bool is_snapshot) {
     struct shard *shard = x->host;
     struct server *server = shard->server;
     bool is_leaving = atomic_load(&server->aof->closing_count) != 0;
-    bool has_log = server->config->appendonly ? aof_rewrite_has_log(shard) : server->rewrite->is_alone;
+    bool has_log = server->config->appendonly ? aof_rewrite_has_aof(shard) : server->rewrite->is_alone;
     if (x->is_nested)
         return "ERR Inside another command no data can be loaded";
     if (!is_snapshot && (is_leaving || !has_log))
@@ -38,7 +38,7 @@ static const char *reload_obstacle(const struct exec *x, bool is_snapshot) {
         return "ERR The log would not know of what a snapshot brings: appendonly is yes";
     if (is_snapshot && !recovery_is_needed(server))
         return "ERR Error trying to load the RDB dump, check server logs.";
-    if (!rdb_save_is_free(server) || server->rewrite->run != NULL)
+    if (!rdb_save_is_idle(server) || server->rewrite->run != NULL)
         return "ERR A snapshot is being taken, try again when it is complete";
     if (atomic_load(&server->aof->fault) != ERR_OK)
         return "ERR The log cannot be written, so it is not complete";
@@ -63,7 +63,7 @@ static void reload_call(struct exec *x, bool is_snapshot) {
     server->reload->is_quiet = server->reload->is_given_up = false;
     atomic_store(&server->reload->busy, 0);
     atomic_store(&server->reload->arrived, 0);
-    atomic_store_explicit(&server->reload->state, RELOAD_CALLED, memory_order_release);
+    atomic_store_explicit(&server->reload->state, RELOAD_REQUESTED, memory_order_release);
     for (unsigned i = 0; i < server->shard_count; i++)
         io_wake(server->shards[i]->io);
 }
@@ -103,13 +103,13 @@ static bool reload_wait_until_quiet(struct shard *shard) {
     struct reload *reload = shard->server->reload;
     for (;;) {
         shard_run_loop_once(shard, false);
-        loading_meet(shard);
+        loading_barrier(shard);
         if (reload_is_busy(shard))
             atomic_fetch_add(&reload->busy, 1);
-        loading_meet(shard);
+        loading_barrier(shard);
         if (shard->index == 0)
             reload_judge(shard);
-        loading_meet(shard);
+        loading_barrier(shard);
         if (reload->is_given_up || reload->is_quiet)
             return !reload->is_given_up;
     }
@@ -119,9 +119,9 @@ static bool reload_data(struct shard *shard) {
     struct server *server = shard->server;
     if (shard->aof && aof_close(shard, server->aof->epoch + 1) != ERR_OK)
         atomic_store(&server->aof->fault, ERR_IO);
-    loading_meet(shard);
+    loading_barrier(shard);
     shard_run_loop_once(shard, false); /* I4 */
-    loading_meet(shard);
+    loading_barrier(shard);
     if (atomic_load(&server->aof->fault) != ERR_OK)
         return false;
     for (int db = 0; db < shard->engine.db_count; db++)
@@ -129,13 +129,13 @@ static bool reload_data(struct shard *shard) {
     if (shard->index == 0) {
         recovery_free(server->recovery);
         server->recovery = recovery_new(server);
-        recovery_serve(server->recovery);
+        recovery_set_serving(server->recovery);
         if (server->reload->is_snapshot)
             function_store_flush(server->functions);
         else if (!server->config->appendonly)
-            recovery_only_look_at_log(server->recovery);
+            recovery_set_read_only_aof(server->recovery);
     }
-    loading_meet(shard);
+    loading_barrier(shard);
     return recovery_run(server->recovery, shard);
 }
 
@@ -162,27 +162,27 @@ static void reload_answer(struct shard *shard, bool is_done) {
 static bool reload_assemble(struct shard *shard) {
     struct server *server = shard->server;
     struct reload *reload = server->reload;
-    int called = RELOAD_CALLED;
+    int called = RELOAD_REQUESTED;
     if (atomic_fetch_add(&reload->arrived, 1) + 1 == server->shard_count) {
-        atomic_compare_exchange_strong(&reload->state, &called, RELOAD_ON);
+        atomic_compare_exchange_strong(&reload->state, &called, RELOAD_RUNNING);
         for (unsigned i = 0; i < server->shard_count; i++)
             io_wake(server->shards[i]->io);
     }
-    while (atomic_load(&reload->state) == RELOAD_CALLED) {
-        called = RELOAD_CALLED;
+    while (atomic_load(&reload->state) == RELOAD_REQUESTED) {
+        called = RELOAD_REQUESTED;
         if (atomic_load(&server->is_stopping))
-            atomic_compare_exchange_strong(&reload->state, &called, RELOAD_OFF);
+            atomic_compare_exchange_strong(&reload->state, &called, RELOAD_CANCELED);
         else
             shard_run_loop_once(shard, true);
     }
-    return atomic_load(&reload->state) == RELOAD_ON;
+    return atomic_load(&reload->state) == RELOAD_RUNNING;
 }
 
 void reload_refuse(struct shard *shard) {
     struct reload *reload = shard->server->reload;
     if (!reload->parked)
         return;
-    atomic_store(&reload->state, RELOAD_OFF);
+    atomic_store(&reload->state, RELOAD_CANCELED);
     reload->is_given_up = true;
     reload_answer(shard, false);
 }
@@ -193,7 +193,7 @@ void reload_run(struct shard *shard) {
         return;
     bool is_quiet = reload_wait_until_quiet(shard);
     bool is_done = is_quiet && reload_data(shard);
-    loading_meet(shard);
+    loading_barrier(shard);
     if (shard->index == 0) {
         if (is_quiet && !is_done && !atomic_load(&server->is_stopping)) {
             server->has_failed = true; /* there is neither data nor a log any more */
@@ -202,5 +202,5 @@ void reload_run(struct shard *shard) {
         reload_answer(shard, is_done);
         atomic_store_explicit(&server->reload->state, RELOAD_NONE, memory_order_release);
     }
-    loading_meet(shard);
+    loading_barrier(shard);
 }

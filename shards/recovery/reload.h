@@ -17,9 +17,9 @@ struct shard;
 
 enum reload_state {
     RELOAD_NONE,
-    RELOAD_CALLED, /* all shards' threads are to come */
-    RELOAD_ON,     /* all have come: none leaves before the end */
-    RELOAD_OFF,    /* the server stops first: nobody begins */
+    RELOAD_REQUESTED, /* all shards' threads are to come */
+    RELOAD_RUNNING,   /* all have come: none leaves before the end */
+    RELOAD_CANCELED,  /* the server stops first: nobody begins */
 };
 
 struct reload {
@@ -39,8 +39,8 @@ void reload_begin(struct exec *x);
 /* The same from the snapshot. */
 void reload_begin_snapshot(struct exec *x);
 
-static inline bool reload_is_wanted(const struct reload *reload) {
-    return atomic_load_explicit(&reload->state, memory_order_acquire) == RELOAD_CALLED;
+static inline bool reload_is_requested(const struct reload *reload) {
+    return atomic_load_explicit(&reload->state, memory_order_acquire) == RELOAD_REQUESTED;
 }
 
 /* On each shard's thread, between two turns, when it is wanted. */

@@ -21,7 +21,7 @@ void deferred_free(struct deferred *p) {
 
 static void deferred_deliver(struct shard *shard, struct message *message) {
     struct deferred *p = CONTAINER_OF(message, struct deferred, message);
-    reply_deliver(shard, &p->request.to, buf_bytes(&p->reply), p->owner, p->ticket);
+    reply_deliver(shard, &p->request.to, buf_bytes(&p->reply), p->owner, p->lsn);
     deferred_free(p);
 }
 
@@ -43,6 +43,6 @@ struct deferred *deferred_begin(struct exec *x) {
     must(shard->current != NULL && !x->is_deferred);
     x->is_deferred = true;
     struct deferred *p = deferred_new(shard, shard->current);
-    p->request.log_slot = NULL; /* its run fills that one */
+    p->request.aof_slot = NULL; /* its run fills that one */
     return p;
 }

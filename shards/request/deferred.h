@@ -18,7 +18,7 @@ struct deferred {
     struct bytes *argv;
     struct buf reply;
     unsigned owner; /* the shard that runs it */
-    uint64_t ticket;
+    uint64_t lsn;
     bool has_entered; /* stands in key queues */
     bool is_refused;  /* it has been answered, and only keeps its place until then */
     struct link link; /* shard->waiting_for_keys, shard->global_txns->retries, or save.flushed */

@@ -111,10 +111,10 @@ void fanout_multicast(struct shard *shard, struct conn *conn, uint64_t slot, con
 }
 
 void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct bytes reply, unsigned from,
-                    uint64_t ticket) {
+                    uint64_t lsn) {
     must(part < f->part_count && f->pending > 0);
     dcheck(f->parts[part].shard == from);
-    f->parts[part].ticket = ticket;
+    f->parts[part].lsn = lsn;
     f->parts[part].text = reply;
     if (--f->pending != 0) {
         buf_put_bytes(&f->parts[part].reply, reply);
@@ -123,7 +123,7 @@ void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct
     }
     struct reply_source sources[SHARDS_MAX];
     for (unsigned i = 0; i < f->part_count; i++)
-        sources[i] = (struct reply_source){f->parts[i].shard, f->parts[i].ticket};
+        sources[i] = (struct reply_source){f->parts[i].shard, f->parts[i].lsn};
     struct resp_out out;
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     resp_out_init(&out, &shard->scratch, f->proto);

@@ -20,7 +20,7 @@ struct fanout_part {
     struct bytes text; /* the reply, with the trailer of fanout_clock.h until it is merged */
     struct fanout_clock clock;
     unsigned shard;
-    uint64_t ticket;
+    uint64_t lsn;
     size_t merged_bytes; /* of the text */
     uint32_t merged_keys;
 };
@@ -49,4 +49,4 @@ void fanout_multicast(struct shard *shard, struct conn *conn, uint64_t slot, con
 
 /* A part's reply has come; the last one answers the command and frees the fan-out. */
 void fanout_collect(struct shard *shard, struct fanout *fanout, unsigned part, struct bytes reply,
-                    unsigned from, uint64_t ticket);
+                    unsigned from, uint64_t lsn);

@@ -39,13 +39,13 @@ void pending_replies_add(struct pending_replies *promises, unsigned from,
 }
 
 /* Releases the replies up to `ticket`; if `is_failed`, an error takes their place. */
-static void pending_replies_release(struct pending_reply_queue *q, uint64_t ticket, bool is_failed) {
+static void pending_replies_release(struct pending_reply_queue *q, uint64_t lsn, bool is_failed) {
     static const char error[] =
         "-MISCONF Errors writing to the AOF file: the command was executed, but its result "
         "is not persisted. See the server log\r\n";
     while (q->head != q->tail) {
         struct pending_reply p = q->ring[q->head & (q->cap - 1)];
-        if (p.ticket > ticket)
+        if (p.lsn > lsn)
             return;
         q->head++;
         if (UNLIKELY(is_failed))

@@ -15,7 +15,7 @@ struct shard;
 struct conn;
 
 struct pending_reply {
-    uint64_t ticket;
+    uint64_t lsn;
     struct conn *conn; /* kept alive by its in_flight */
     uint64_t slot;
     size_t reply_bytes;
@@ -37,8 +37,8 @@ void pending_replies_deinit(struct pending_replies *promises, unsigned shard_cou
 
 /* True when a reply with this ticket of shard `from` must be held. */
 static inline int pending_replies_must_hold(const struct pending_replies *promises, unsigned from,
-                                            uint64_t ticket) {
-    return ticket > promises->from[from].durable;
+                                            uint64_t lsn) {
+    return lsn > promises->from[from].durable;
 }
 
 /* Holds a reply until shard `from` has committed its ticket. Copies `promise`. */

@@ -46,10 +46,10 @@ void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t slot,
                           const struct reply_source *sources, unsigned source_count) {
     uint32_t promises = 0;
     for (unsigned i = 0; i < source_count; i++) {
-        if (sources[i].ticket &&
-            pending_replies_must_hold(shard->pending_replies, sources[i].from, sources[i].ticket)) {
+        if (sources[i].lsn &&
+            pending_replies_must_hold(shard->pending_replies, sources[i].from, sources[i].lsn)) {
             pending_replies_add(shard->pending_replies, sources[i].from,
-                                &(struct pending_reply){sources[i].ticket, conn, slot, reply.len});
+                                &(struct pending_reply){sources[i].lsn, conn, slot, reply.len});
             promises++;
         }
     }
@@ -59,12 +59,12 @@ void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t slot,
 }
 
 void reply_deliver(struct shard *shard, const struct reply_to *to, struct bytes reply, unsigned from,
-                   uint64_t ticket) {
+                   uint64_t lsn) {
     dcheck(to->coordinator == shard->index);
     if (to->fanout) {
-        fanout_collect(shard, to->fanout, to->part, reply, from, ticket);
+        fanout_collect(shard, to->fanout, to->part, reply, from, lsn);
         return;
     }
-    struct reply_source source = {from, ticket};
-    reply_deliver_merged(shard, to->conn, to->slot, reply, &source, ticket ? 1 : 0);
+    struct reply_source source = {from, lsn};
+    reply_deliver_merged(shard, to->conn, to->slot, reply, &source, lsn ? 1 : 0);
 }

@@ -16,7 +16,7 @@ struct shard;
 
 /* A reply for `to` came from shard `from`, standing on log record `ticket` of it (0: none). Copies the bytes. */
 void reply_deliver(struct shard *shard, const struct reply_to *to, struct bytes reply, unsigned from,
-                   uint64_t ticket);
+                   uint64_t lsn);
 
 /* Replies to commands that one connection sent one behind the other, and that stand on nothing which must be waited
  * for. */
@@ -48,7 +48,7 @@ void reply_check_resume(struct conn *conn);
 
 struct reply_source {
     unsigned from;
-    uint64_t ticket;
+    uint64_t lsn;
 };
 
 /* The same for a reply that stands on several shards' logs. */

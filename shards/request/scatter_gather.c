@@ -54,7 +54,7 @@ static void scatter_gather_finish(struct shard *shard, struct scatter_gather *g)
     resp_out_init(&out, &g->parked->reply, g->parked->request.proto);
     g->how->finish(shard, g, &out);
     if (g->parked && !g->is_inline) {
-        stats_note_late(shard, &g->parked->request, &out, cycles_now() - g->begun);
+        stats_record_deferred(shard, &g->parked->request, &out, cycles_now() - g->begun);
         deferred_reply(shard, g->parked);
     }
     scatter_gather_free(g);

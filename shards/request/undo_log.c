@@ -109,7 +109,7 @@ void undo_shift_effects(struct undo *undo, size_t bytes) {
 /* The script's commands have not run: they will, and be counted then. */
 static void undo_counts(const struct undo *undo) {
     struct engine_stats *stats = &undo->x->engine->stats;
-    stats_take_back(undo->x->host, buf_bytes(&undo->noted));
+    stats_rollback(undo->x->host, buf_bytes(&undo->noted));
     stats->errors = undo->before.errors;
     stats->hits = undo->before.hits;
     stats->misses = undo->before.misses;

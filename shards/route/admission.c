@@ -119,8 +119,8 @@ const struct command *admission_check(struct shard *shard, struct conn *conn,
         return NULL;
     uint32_t flags = multi_flags(conn, command);
     if (UNLIKELY(shard->engine.config->maxmemory != 0) && !(flags & CMD_DENYOOM) &&
-        !eviction_is_spared(shard))
-        eviction_keep(shard); /* so that what goes is told before the command's reply */
+        !eviction_is_exempt(shard))
+        eviction_enforce(shard); /* so that what goes is told before the command's reply */
     return write_check(shard, flags, error) ? command : NULL;
 }
 

@@ -48,8 +48,8 @@ static uint64_t route_open_slot(struct conn *conn) {
     return reply_order_open(&conn->order, route_is_muted(conn));
 }
 
-void route_reply(struct shard *shard, struct conn *conn, struct bytes reply, uint64_t ticket) {
-    struct reply_source source = {shard->index, ticket};
+void route_reply(struct shard *shard, struct conn *conn, struct bytes reply, uint64_t lsn) {
+    struct reply_source source = {shard->index, lsn};
     uint64_t slot = route_open_slot(conn);
     reply_deliver_merged(shard, conn, slot, reply, &source, 1);
 }
@@ -66,10 +66,10 @@ static void route_run_alone(struct shard *shard, struct conn *conn, struct reque
     if (!is_direct)
         buf_clear(out, REPLY_SCRATCH_KEEP_BYTES);
     size_t before = out->len;
-    uint64_t ticket;
+    uint64_t lsn;
     /* A request that cannot be answered now needs its slot before it is parked. A spare one is taken back below. */
     r->to = (struct reply_to){.conn = conn, .slot = conn->order.next, .coordinator = (uint16_t)shard->index};
-    bool is_answered = execute_request(shard, r, out, &ticket);
+    bool is_answered = execute_request(shard, r, out, &lsn);
     if (UNLIKELY(conn->reply_mode != CONN_REPLY_ON) &&
         is_direct) { /* that was CLIENT REPLY OFF or SKIP itself */
         out->len = before;
@@ -84,7 +84,7 @@ static void route_run_alone(struct shard *shard, struct conn *conn, struct reque
         must(slot == r->to.slot);
         return;
     }
-    if (is_direct && LIKELY(!pending_replies_must_hold(shard->pending_replies, shard->index, ticket))) {
+    if (is_direct && LIKELY(!pending_replies_must_hold(shard->pending_replies, shard->index, lsn))) {
         conn_schedule_flush(conn);
         return;
     }
@@ -94,7 +94,7 @@ static void route_run_alone(struct shard *shard, struct conn *conn, struct reque
         return;
     }
     if (!is_direct) {
-        route_reply(shard, conn, buf_bytes(out), ticket);
+        route_reply(shard, conn, buf_bytes(out), lsn);
         if (conn->reply_mode == CONN_REPLY_SKIP_NEXT)
             conn->reply_mode = CONN_REPLY_SKIP;
         return;
@@ -103,7 +103,7 @@ static void route_run_alone(struct shard *shard, struct conn *conn, struct reque
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     buf_put(&shard->scratch, out->ptr + before, out->len - before);
     out->len = before;
-    route_reply(shard, conn, buf_bytes(&shard->scratch), ticket);
+    route_reply(shard, conn, buf_bytes(&shard->scratch), lsn);
 }
 
 /* The same; what the command causes to be pushed to its own client comes behind its reply. */
@@ -272,7 +272,7 @@ static void route_say_error(struct shard *shard, struct conn *conn, const char *
 }
 
 void route_fail(struct shard *shard, struct conn *conn, const struct command *command, const char *text) {
-    stats_note_failure(shard, command, bytes_cstr(text));
+    stats_record_failure(shard, command, bytes_cstr(text));
     route_say_error(shard, conn, text);
 }
 
@@ -290,7 +290,7 @@ void route_reject(struct shard *shard, struct conn *conn, const struct command *
     }
     multi_mark_aborted(conn);
     buf_put_char(error, '\0');
-    stats_note_rejected(shard, command, bytes_cstr(error->ptr));
+    stats_record_rejected(shard, command, bytes_cstr(error->ptr));
     route_say_error(shard, conn, error->ptr);
     buf_deinit(error);
 }

@@ -32,7 +32,7 @@ void route_keys(struct shard *shard, struct conn *conn, struct request *request)
 uint64_t route_open_ordered_slot(struct shard *shard, struct conn *conn);
 
 /* Answers at once with bytes that stand on log record `ticket` (0: none). */
-void route_reply(struct shard *shard, struct conn *conn, struct bytes reply, uint64_t ticket);
+void route_reply(struct shard *shard, struct conn *conn, struct bytes reply, uint64_t lsn);
 
 /* The command waits for EXEC. */
 void route_queue(struct shard *shard, struct conn *conn, const struct command *command,

@@ -12,7 +12,7 @@
  * to shard 0. */
 static void serve_shutdown(struct shard *shard, struct conn *conn, const struct request *r) {
     unsigned options;
-    if (!shutdown_read_options(r->argc, r->argv, &options)) {
+    if (!shutdown_parse_options(r->argc, r->argv, &options)) {
         route_fail(shard, conn, r->command, "ERR syntax error");
     } else if ((options & SHUTDOWN_ABORT) && shard->index == 0) {
         bool was_asked = server_cancel_stop_signal(shard->server);

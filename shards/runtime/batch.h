@@ -34,7 +34,7 @@ struct batch_item {
  * takes as long as to run a command. */
 struct batch_result {
     size_t reply_bytes; /* BATCH_DEFERRED: it answers by itself */
-    uint64_t ticket;    /* log record that the reply stands on, 0: none */
+    uint64_t lsn;       /* log record that the reply stands on, 0: none */
 };
 
 #define BATCH_DEFERRED SIZE_MAX

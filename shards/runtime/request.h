@@ -42,7 +42,7 @@ struct request {
     uint8_t flags; /* enum request_flag */
     uint32_t user; /* conn->acl_user_id, for the commands that this one runs (acl_enforce.h) */
     struct reply_to to;
-    struct aof_slot *log_slot; /* the place kept for its effects in the log; NULL: none */
+    struct aof_slot *aof_slot; /* the place kept for its effects in the log; NULL: none */
 };
 
 /* Copies arguments that are to outlive their buffer. Gives one block, to be freed with mem_free. */

@@ -271,8 +271,8 @@ static uint64_t busy_among(struct shard *shard, const struct request *r) {
     return word;
 }
 
-/* Marks are taken beside a script (aof_epoch_serve), unless something of before it is not complete. Then the logs soon
- * count as full, and what would wait for them is refused. */
+/* Marks are taken beside a script (aof_epoch_handle_while_busy), unless something of before it is not complete. Then
+ * the logs soon count as full, and what would wait for them is refused. */
 static bool busy_endangers(const struct shard *shard, const struct request *r) {
     return command_may_write(r->command) && aof_is_full(shard);
 }

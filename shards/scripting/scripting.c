@@ -51,13 +51,13 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
             struct resp_out out;
             resp_out_init(&out, reply, run->proto);
             resp_error(&out, buf_bytes(&error));
-            stats_note_rejected(shard, command, buf_bytes(&error));
+            stats_record_rejected(shard, command, buf_bytes(&error));
             buf_deinit(&error);
             return true;
         }
     }
     if (UNLIKELY(atomic_load_explicit(&shard->server->metrics->monitor_count, memory_order_relaxed)))
-        monitor_note_call(shard, run->db, command, argc, argv);
+        monitor_feed_script_call(shard, run->db, command, argc, argv);
     struct nested_call call = {command, argc, argv, &run->db, run->proto};
     bool was_logging = shard->engine.effects_on;
     if (UNLIKELY(run->repl == 0))
@@ -75,7 +75,7 @@ static bool scripting_may_call(void *ctx, struct script_run *run, const struct c
     const struct shard *shard = ctx;
     struct acl_request wish = {ACL_CONTEXT_SCRIPT, command, argc, argv};
     (void)run;
-    return acl_enforce_may(shard, shard->current, &wish);
+    return acl_enforce_is_allowed(shard, shard->current, &wish);
 }
 
 static void scripting_log(void *ctx, int level, struct bytes text) {
@@ -90,7 +90,7 @@ static bool scripting_must_stop(void *ctx, struct script_run *run) {
 }
 
 static void scripting_refused(void *ctx, const struct command *command, struct bytes error) {
-    stats_note_rejected(ctx, command, error);
+    stats_record_rejected(ctx, command, error);
 }
 
 struct script_vm *scripting_new_vm(struct shard *shard) {

@@ -36,7 +36,7 @@ struct serve_outer {
     struct buf *journal;
 };
 
-enum { SERVE_SLEEP_NS = 100 * 1000 * 1000, SERVE_MARK_NS = 100 * 1000 * 1000 };
+enum { SERVE_SLEEP_NS = 100 * 1000 * 1000, SERVE_MARKER_NS = 100 * 1000 * 1000 };
 
 /* Between a shard's own thread and the visitor that runs a long script on its behalf.
  *
@@ -109,8 +109,9 @@ static void serve_messages(struct shard *shard, struct message *message, struct 
         struct message *next = message->next;
         bool is_first = serve->is_clear && serve->kept == NULL;
         if (!batch_handle_while_busy(shard, message, error) && !deferred_handle_while_busy(shard, message) &&
-            !accept_serve(shard, message) && !script_busy_handle_notice(shard, message) &&
-            !aof_serve(shard, message) && !(is_first && aof_epoch_serve(shard, message))) { /* I4 */
+            !accept_handle_while_busy(shard, message) && !script_busy_handle_notice(shard, message) &&
+            !aof_handle_while_busy(shard, message) &&
+            !(is_first && aof_epoch_handle_while_busy(shard, message))) { /* I4 */
             message->next = NULL;
             if (serve->kept)
                 serve->kept_last->next = message;
@@ -147,14 +148,14 @@ void busy_loop_inbox(struct shard *shard) {
 /* ---- the log ---- */
 
 /* Marks are made, taken and written, so that what the other shards answer stays. */
-static void serve_log(struct shard *shard) {
+static void serve_aof(struct shard *shard) {
     int64_t now_ns = io_now_ns(shard->io);
     if (shard->index == 0 && now_ns >= shard->busy_loop->mark_ns) {
-        shard->busy_loop->mark_ns = now_ns + SERVE_MARK_NS;
+        shard->busy_loop->mark_ns = now_ns + SERVE_MARKER_NS;
         aof_epoch_tick(shard);
     }
     if (shard->aof)
-        aof_flush_inside(shard);
+        aof_flush_while_busy(shard);
 }
 
 /* ---- the turn ---- */
@@ -191,9 +192,9 @@ static void serve_turn(struct shard *shard) {
     io_poll(shard->io, 0);
     host->now_ms = io_wall_ms(shard->io);
     serve_inbox(shard);
-    accept_newcomers(shard);
+    accept_open_pending(shard);
     io_dispatch(shard->io);
-    serve_log(shard);
+    serve_aof(shard);
     outbox_wake(shard);
     conn_flush_all(host, false);
     buf_deinit(&shard->scratch);

@@ -88,7 +88,7 @@ static void cron_clients(struct shard *shard, int hz) {
         struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
         link_push_back(&shard->conns, node);
         cron_client(shard, conn);
-        stats_note_client(shard, conn);
+        stats_sample_client(shard, conn);
     }
 }
 
@@ -109,7 +109,7 @@ void cron_run(struct shard *shard) {
     cron_remove_keys(shard);
     if (!shard->is_cron_paused) {
         cron_clients(shard, hz);
-        eviction_keep(shard);
+        eviction_enforce(shard);
         tracking_enforce_limit(shard);
     }
     cron_stalled(shard);
@@ -124,7 +124,7 @@ void cron_run(struct shard *shard) {
     atomic_store_explicit(&shard->published_dirty, shard->engine.stats.dirty, memory_order_relaxed);
     atomic_store_explicit(&shard->aof_status->file_bytes, aof_sizes(shard).file_bytes, memory_order_relaxed);
     aof_toggle_tick(shard);
-    aof_epoch_watch(shard);
+    aof_epoch_check_lag(shard);
     if (shard->index != 0 || is_loading)
         return;
     aof_epoch_tick(shard);

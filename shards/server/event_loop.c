@@ -187,7 +187,7 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     shard_run_inbox(shard);
     client_pause_check(shard);
     blocking_tick(shard);
-    accept_newcomers(shard);
+    accept_open_pending(shard);
     scatter_gather_run_waiting(shard);
     event_loop_resume(shard);
     txn_retry_blocked(shard);
@@ -209,7 +209,7 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     tracking_flush(shard);
     outbox_notify(shard);
     conn_flush_all(&shard->host, shard->outbox.outstanding != 0);
-    client_eviction_keep(shard); /* not for the sake of those who were closed for their output just now */
+    client_eviction_enforce(shard); /* not for the sake of those who were closed for their output just now */
     shard->stats.iteration_ticks += cycles_now() - begun;
 }
 

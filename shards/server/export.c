@@ -64,7 +64,7 @@ static void export_end(struct export *x) {
         if (e != ERR_OK)
             export_fail(x, e);
     } else {
-        rdb_write_drop(&x->file);
+        rdb_write_abort(&x->file);
     }
 }
 
@@ -129,7 +129,7 @@ int export_run(struct server *server, const char *path) {
     snprintf(x.temporary, sizeof x.temporary, "%s.tmp", path);
     pthread_barrier_init(&x.barrier, NULL, server->shard_count);
     server->recovery = recovery_new(server);
-    recovery_only_look(server->recovery);
+    recovery_set_read_only(server->recovery);
     for (unsigned i = 0; i < server->shard_count; i++) {
         threads[i] = (struct export_thread){.export = &x, .shard = server->shards[i]};
         int e = pthread_create(&threads[i].thread, NULL, export_thread_main, &threads[i]);

@@ -69,12 +69,12 @@ static void server_conn_closing(struct conn *conn) {
     hashtable_remove(&shard->conns_by_id, &conn->id_node);
     blocking_conn_closing(conn);
     server_conn_hush(conn);
-    client_eviction_forget(conn);
+    client_eviction_remove(conn);
 }
 
 static void server_conn_gone(struct conn *conn) {
     multi_free(conn);
-    accept_gone(conn);
+    accept_on_closed(conn);
 }
 
 void server_set_up_shard(struct shard *shard) {
@@ -88,8 +88,8 @@ void server_set_up_shard(struct shard *shard) {
     shard->host.on_closing = server_conn_closing;
     shard->host.on_abandoned = blocking_conn_closing;
     shard->host.on_reset = server_conn_reset;
-    shard->host.on_monitor = monitor_switch;
-    shard->host.on_auth_failure = acl_enforce_wrong_login;
+    shard->host.on_monitor = monitor_set_enabled;
+    shard->host.on_auth_failure = acl_enforce_on_auth_failure;
     shard->host.on_client_error = protocol_abuse_report;
     shard->host.on_output_check = output_limit_check;
     shard->engine.names = shard->server->names;

@@ -280,7 +280,7 @@ void *server_shard_main(void *context) {
     server_begin_shard(shard);
     while (!atomic_load_explicit(&server->is_stopping, memory_order_acquire)) {
         event_loop_run_once(shard, true);
-        if (UNLIKELY(reload_is_wanted(server->reload)))
+        if (UNLIKELY(reload_is_requested(server->reload)))
             reload_run(shard);
     }
     if (shard->index == 0)
@@ -301,7 +301,7 @@ static bool server_wait_started(struct server *server) {
 
 static void server_prepare_recovery(struct server *server) {
     server->recovery = recovery_new(server);
-    recovery_serve(server->recovery);
+    recovery_set_serving(server->recovery);
     atomic_store(&server->is_loading, true);
 }
 

@@ -78,7 +78,7 @@ static enum err write_rest(const char *folder, const char *name) {
     return e == ERR_OK ? io_fs_sync_dir(io_fs_real(), folder) : e;
 }
 
-static int export_log(struct config *config, char *program, const char *folder) {
+static int export_aof(struct config *config, char *program, const char *folder) {
     char path[EXPORT_PATH_MAX];
     if (mkdir(folder, 0755) != 0) {
         fprintf(stderr, "Can't make the folder '%s': %s\n", folder, strerror(errno));
@@ -119,5 +119,5 @@ int tool_export_rdb(int argc, char **argv) {
 }
 
 int tool_export_aof(int argc, char **argv) {
-    return export_to(argc, argv, export_log);
+    return export_to(argc, argv, export_aof);
 }

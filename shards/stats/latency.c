@@ -25,7 +25,7 @@ void latency_add(struct latency_series *series, struct latency_sample sample) {
     series->samples[series->count++] = sample;
 }
 
-void latency_note(struct shard *shard, enum latency_event event, uint64_t ms) {
+void latency_record(struct shard *shard, enum latency_event event, uint64_t ms) {
     int64_t threshold = shard->engine.config->latency_monitor_threshold;
     if (threshold <= 0 || ms < (uint64_t)threshold)
         return;

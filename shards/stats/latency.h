@@ -44,7 +44,7 @@ struct latency {
 void latency_deinit(struct latency *latency);
 
 /* Something took `ms`; kept if it is as long as the threshold. Owner: whoever acts as the shard. */
-void latency_note(struct shard *shard, enum latency_event event, uint64_t ms);
+void latency_record(struct shard *shard, enum latency_event event, uint64_t ms);
 
 /* Forgets one kind; false when there was nothing. */
 bool latency_reset(struct latency *latency, enum latency_event event);

@@ -32,7 +32,7 @@ void monitor_deinit(struct monitor *monitor) {
     buf_deinit(&monitor->lines);
 }
 
-void monitor_switch(struct conn *conn, bool is_on) {
+void monitor_set_enabled(struct conn *conn, bool is_on) {
     struct shard *shard = conn->host->ctx;
     if (is_on == link_is_linked(&conn->monitor_link))
         return;
@@ -98,13 +98,13 @@ static void monitor_put_line(struct shard *shard, const struct conn *conn, int d
     BUF_PUT_LIT(line, "\r\n");
 }
 
-void monitor_note(struct shard *shard, const struct conn *conn, const struct command *command, int argc,
+void monitor_feed(struct shard *shard, const struct conn *conn, const struct command *command, int argc,
                   const struct bytes *argv) {
     monitor_put_line(shard, conn, conn->db, command, argc, argv);
 }
 
-void monitor_note_call(struct shard *shard, int db, const struct command *command, int argc,
-                       const struct bytes *argv) {
+void monitor_feed_script_call(struct shard *shard, int db, const struct command *command, int argc,
+                              const struct bytes *argv) {
     monitor_put_line(shard, NULL, db, command, argc, argv);
 }
 

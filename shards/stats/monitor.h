@@ -27,16 +27,16 @@ void monitor_init(struct monitor *monitor);
 void monitor_deinit(struct monitor *monitor);
 
 /* conn_host.on_monitor: the connection begins or ends to be shown commands. */
-void monitor_switch(struct conn *conn, bool is_on);
+void monitor_set_enabled(struct conn *conn, bool is_on);
 
 /* Writes the command down, unless it is one that is not shown. Call it while server->metrics->monitor_count is not
  * 0. */
-void monitor_note(struct shard *shard, const struct conn *conn, const struct command *command, int argc,
+void monitor_feed(struct shard *shard, const struct conn *conn, const struct command *command, int argc,
                   const struct bytes *argv);
 
 /* The same for what a script calls. Call monitor_flush when it has ended. */
-void monitor_note_call(struct shard *shard, int db, const struct command *command, int argc,
-                       const struct bytes *argv);
+void monitor_feed_script_call(struct shard *shard, int db, const struct command *command, int argc,
+                              const struct bytes *argv);
 
 /* Sends the lines that were written down. */
 void monitor_flush(struct shard *shard);

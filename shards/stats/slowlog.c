@@ -115,7 +115,7 @@ static void slowlog_arrive(struct shard *shard, struct message *message) {
     slowlog_settle(shard, CONTAINER_OF(message, struct slowlog_entry, message));
 }
 
-void slowlog_note(struct shard *shard, const struct request *r, uint64_t us) {
+void slowlog_record(struct shard *shard, const struct request *r, uint64_t us) {
     const struct config *config = shard->engine.config;
     if (config->slowlog_log_slower_than < 0 || us < (uint64_t)config->slowlog_log_slower_than ||
         config->slowlog_max_len == 0 || (r->command->flags & CMD_SKIP_SLOWLOG))
@@ -136,8 +136,8 @@ void slowlog_note(struct shard *shard, const struct request *r, uint64_t us) {
 
 /* ---- showing ---- */
 
-unsigned slowlog_show(const struct slowlog *log, unsigned max, struct buf *text,
-                      struct slowlog_reply_entry *shown) {
+unsigned slowlog_serialize(const struct slowlog *log, unsigned max, struct buf *text,
+                           struct slowlog_reply_entry *shown) {
     struct resp_out out;
     unsigned count = 0;
     resp_out_init(&out, text, 2);

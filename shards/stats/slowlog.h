@@ -19,7 +19,7 @@ void slowlog_init(struct slowlog *log);
 void slowlog_deinit(struct slowlog *log);
 
 /* The request ran on this shard and took `us`: makes an entry if that is as long as slowlog-log-slower-than says. */
-void slowlog_note(struct shard *shard, const struct request *request, uint64_t us);
+void slowlog_record(struct shard *shard, const struct request *request, uint64_t us);
 
 /* Drops the oldest entries beyond slowlog-max-len. */
 void slowlog_trim(struct shard *shard);
@@ -35,5 +35,5 @@ struct slowlog_reply_entry {
 
 /* Writes the newest entries, at most `max`, into `text`; their numbers and places into `shown` (room for max). Returns
  * how many. */
-unsigned slowlog_show(const struct slowlog *log, unsigned max, struct buf *text,
-                      struct slowlog_reply_entry *shown);
+unsigned slowlog_serialize(const struct slowlog *log, unsigned max, struct buf *text,
+                           struct slowlog_reply_entry *shown);

@@ -1,6 +1,6 @@
 /* stats.c: counting, on one shard.
  *
- * The hot path is stats_note: a few additions in the command's own counters and one in its histogram. Everything rare
+ * The hot path is stats_record: a few additions in the command's own counters and one in its histogram. Everything rare
  * (errors, slow commands) is behind one comparison each.
  *
  * A command that is cut into parts (MGET over three shards) is one call, not three: the part with number 0 stands for
@@ -78,7 +78,7 @@ ATTR_COLD static void stats_write_down(struct stats *stats, const struct command
         buf_put(stats->journal, &noted, sizeof noted);
 }
 
-void stats_take_back(struct shard *shard, struct bytes journal) {
+void stats_rollback(struct shard *shard, struct bytes journal) {
     struct stats *stats = shard->metrics;
     for (size_t at = 0; at < journal.len; at += sizeof(struct stats_journal_entry)) {
         struct stats_journal_entry noted;
@@ -109,14 +109,14 @@ static uint64_t stats_us(const struct shard *shard, uint64_t ticks) {
     return (uint64_t)((double)ticks / shard->server->ticks_per_us);
 }
 
-void stats_note_slow(struct shard *shard, const struct request *r, uint64_t us) {
+void stats_record_slow(struct shard *shard, const struct request *r, uint64_t us) {
     bool is_fast = (r->command->flags & CMD_FAST) != 0;
-    latency_note(shard, is_fast ? LATENCY_FAST_COMMAND : LATENCY_COMMAND, us / 1000);
-    slowlog_note(shard, r, us);
+    latency_record(shard, is_fast ? LATENCY_FAST_COMMAND : LATENCY_COMMAND, us / 1000);
+    slowlog_record(shard, r, us);
 }
 
-ATTR_LINK_INLINE void stats_note(struct shard *shard, const struct request *r, const struct resp_out *reply,
-                                 uint64_t ticks, bool is_answered) {
+ATTR_LINK_INLINE void stats_record(struct shard *shard, const struct request *r, const struct resp_out *reply,
+                                   uint64_t ticks, bool is_answered) {
     struct command_stats *command = &shard->metrics->commands[r->command->id];
     unsigned error = 0;
     if (stats_is_first_part(r)) {
@@ -135,7 +135,7 @@ ATTR_LINK_INLINE void stats_note(struct shard *shard, const struct request *r, c
     if (UNLIKELY(shard->metrics->journal != NULL))
         stats_write_down(shard->metrics, r->command, error, false, ticks);
     if (UNLIKELY(ticks >= shard->metrics->slow_ticks) && is_answered)
-        stats_note_slow(shard, r, stats_us(shard, ticks));
+        stats_record_slow(shard, r, stats_us(shard, ticks));
 }
 
 /* Returns the place of its code. */
@@ -145,7 +145,7 @@ static unsigned stats_note_error(struct shard *shard, struct bytes error) {
     return stats_count_error(shard->metrics, bytes_of(error.ptr, space ? (size_t)(space - error.ptr) : 0));
 }
 
-void stats_note_rejected(struct shard *shard, const struct command *command, struct bytes error) {
+void stats_record_rejected(struct shard *shard, const struct command *command, struct bytes error) {
     unsigned place = stats_note_error(shard, error);
     if (command)
         shard->metrics->commands[command->id].rejected++;
@@ -153,21 +153,21 @@ void stats_note_rejected(struct shard *shard, const struct command *command, str
         stats_write_down(shard->metrics, command, 1 + place, true, 0);
 }
 
-void stats_note_failure(struct shard *shard, const struct command *command, struct bytes error) {
+void stats_record_failure(struct shard *shard, const struct command *command, struct bytes error) {
     stats_note_error(shard, error);
     shard->metrics->commands[command->id].calls++;
     shard->metrics->commands[command->id].failed++;
     shard->metrics->calls++;
 }
 
-void stats_note_late(struct shard *shard, const struct request *r, const struct resp_out *reply,
-                     uint64_t ticks) {
+void stats_record_deferred(struct shard *shard, const struct request *r, const struct resp_out *reply,
+                           uint64_t ticks) {
     shard->engine.stats.errors += reply->errors;
-    stats_note(shard, r, reply, ticks, true);
+    stats_record(shard, r, reply, ticks, true);
 }
 
-void stats_note_client(struct shard *shard, struct conn *conn) {
-    struct stats_walk *walk = &shard->metrics->walk;
+void stats_sample_client(struct shard *shard, struct conn *conn) {
+    struct stats_client_scan *walk = &shard->metrics->walk;
     size_t output = conn_output_bytes(conn);
     conn_recount_all(conn);
     walk->input_max = conn->query.cap > walk->input_max ? conn->query.cap : walk->input_max;
@@ -177,12 +177,12 @@ void stats_note_client(struct shard *shard, struct conn *conn) {
 
 /* The figures become valid when the walk has come round. */
 static void stats_end_walk(struct shard *shard) {
-    struct stats_walk *walk = &shard->metrics->walk;
+    struct stats_client_scan *walk = &shard->metrics->walk;
     if (walk->clients < shard->conn_count)
         return;
     shard->metrics->recent_max_input_bytes = walk->input_max;
     shard->metrics->recent_max_output_bytes = walk->output_max;
-    *walk = (struct stats_walk){0};
+    *walk = (struct stats_client_scan){0};
 }
 
 static void stats_note_peak(struct server *server) {

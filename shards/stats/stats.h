@@ -46,7 +46,7 @@ struct stats_sample {
 };
 
 /* A walk over the connections that is not finished. */
-struct stats_walk {
+struct stats_client_scan {
     uint64_t clients;
     size_t input_max;
     size_t output_max;
@@ -67,7 +67,7 @@ struct stats {
     bool is_timing;         /* latency-tracking */
     uint64_t slow_ticks;    /* commands that take as long are looked at again */
     uint64_t calls;         /* of all commands */
-    struct buf *journal;    /* set: gets a struct stats_journal_entry for each command, for stats_take_back */
+    struct buf *journal;    /* set: gets a struct stats_journal_entry for each command, for stats_rollback */
     uint64_t net_in_before; /* values of the connection host's counters at the last reset */
     uint64_t net_out_before;
     uint64_t reads_before;
@@ -75,7 +75,7 @@ struct stats {
     uint64_t protocol_errors_before;
     struct stats_sample samples[STATS_SAMPLES];
     uint64_t sample_count;
-    struct stats_walk walk;
+    struct stats_client_scan walk;
     size_t recent_max_input_bytes; /* largest buffers of a client seen lately */
     size_t recent_max_output_bytes;
     struct command_stats *commands; /* COMMAND_COUNT */
@@ -95,29 +95,29 @@ void stats_configure(struct shard *shard);
 
 /* One command has run and taken so many ticks. With is_answered false its reply comes later, and whether it was slow is
  * for whoever answers to say. */
-void stats_note(struct shard *shard, const struct request *request, const struct resp_out *reply,
-                uint64_t ticks, bool is_answered);
+void stats_record(struct shard *shard, const struct request *request, const struct resp_out *reply,
+                  uint64_t ticks, bool is_answered);
 
 /* A command took so long that it may belong into the slow log or among the latency events. */
-void stats_note_slow(struct shard *shard, const struct request *request, uint64_t us);
+void stats_record_slow(struct shard *shard, const struct request *request, uint64_t us);
 
 /* A command was refused before it ran; command is NULL when its name is unknown. */
-void stats_note_rejected(struct shard *shard, const struct command *command, struct bytes error);
+void stats_record_rejected(struct shard *shard, const struct command *command, struct bytes error);
 
 /* What the journal says has not happened: calls, errors and times. The slow log keeps what it has, for it did take so
  * long. */
-void stats_take_back(struct shard *shard, struct bytes journal);
+void stats_rollback(struct shard *shard, struct bytes journal);
 
 /* A command that is carried out by the router failed there. */
-void stats_note_failure(struct shard *shard, const struct command *command, struct bytes error);
+void stats_record_failure(struct shard *shard, const struct command *command, struct bytes error);
 
 /* A command has been answered later, so many ticks after it began: counts an error reply, and looks whether it was
  * slow. */
-void stats_note_late(struct shard *shard, const struct request *request, const struct resp_out *reply,
-                     uint64_t ticks);
+void stats_record_deferred(struct shard *shard, const struct request *request, const struct resp_out *reply,
+                           uint64_t ticks);
 
 /* The walk over the connections (shards/server/cron.c) has come to this one. */
-void stats_note_client(struct shard *shard, struct conn *conn);
+void stats_sample_client(struct shard *shard, struct conn *conn);
 
 /* Ten times a second: rates and largest buffers of connections. */
 void stats_tick(struct shard *shard);

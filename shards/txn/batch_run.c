@@ -50,7 +50,7 @@ static const char *batch_get_args(struct shard *shard, const char *at, int *argc
 static bool batch_is_in_row(const struct shard *shard, const struct batch *batch,
                             const struct batch_item *item, const struct batch_result *result) {
     return result->reply_bytes != BATCH_DEFERRED && item->to.fanout == NULL &&
-           !pending_replies_must_hold(shard->pending_replies, batch->to, result->ticket);
+           !pending_replies_must_hold(shard->pending_replies, batch->to, result->lsn);
 }
 
 /* Delivers the replies of the items from `from` to `end`, which stand in batch->replies. What a connection has
@@ -70,7 +70,7 @@ static void batch_deliver(struct shard *shard, const struct batch *batch, uint32
             }
             reply_group_put(&row, item->to.slot, text);
         } else if (result->reply_bytes != BATCH_DEFERRED) {
-            reply_deliver(shard, &item->to, text, batch->to, result->ticket);
+            reply_deliver(shard, &item->to, text, batch->to, result->lsn);
         }
     }
     reply_group_end(&row);
@@ -120,7 +120,7 @@ static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at
         return;
     request.argv = shard->argv;
     size_t before = batch->replies.len;
-    if (execute_request(shard, &request, &batch->replies, &result->ticket))
+    if (execute_request(shard, &request, &batch->replies, &result->lsn))
         result->reply_bytes = batch->replies.len - before;
 }
 

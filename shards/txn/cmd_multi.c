@@ -72,7 +72,7 @@ static bool exec_is_allowed(struct exec *x, const struct nested_call *call) {
     bool is_allowed = acl_enforce_check_nested(shard, shard->current, &wish, &error);
     if (!is_allowed) {
         resp_error(x->out, buf_bytes(&error));
-        stats_note_rejected(shard, NULL, buf_bytes(&error));
+        stats_record_rejected(shard, NULL, buf_bytes(&error));
     }
     buf_deinit(&error);
     return is_allowed;

@@ -47,7 +47,7 @@ static struct conn *execute_conn(const struct shard *shard, const struct request
 }
 
 bool execute_request_unlocked(struct shard *shard, const struct request *r, struct buf *out,
-                              uint64_t *ticket_out) {
+                              uint64_t *lsn_out) {
     struct resp_out reply;
     struct exec_part part = {0};
     resp_out_init(&reply, out, r->proto);
@@ -66,17 +66,17 @@ bool execute_request_unlocked(struct shard *shard, const struct request *r, stru
     exec_run(&x);
     shard->ticks = cycles_now();
     if (LIKELY(!x.is_waiting && !x.needs_global_txn && !x.is_gathering))
-        stats_note(shard, r, &reply, shard->ticks - begun, !x.is_deferred);
+        stats_record(shard, r, &reply, shard->ticks - begun, !x.is_deferred);
     if (UNLIKELY(x.needs_global_txn))
         txn_global_retry(shard, r);
     bool has_woken = wait_queue_is_due(shard->wait_queue);
     if (UNLIKELY(has_woken)) {
         shard_advance_clock(shard, begun_us, shard->ticks - begun);
-        wait_queue_serve(shard, r->log_slot != NULL);
+        wait_queue_serve(shard, r->aof_slot != NULL);
     }
-    *ticket_out = UNLIKELY(shard->aof != NULL) ? aof_end(shard, r) : 0;
+    *lsn_out = UNLIKELY(shard->aof != NULL) ? aof_end(shard, r) : 0;
     if (UNLIKELY(has_woken))
-        wait_queue_send_replies(shard, *ticket_out);
+        wait_queue_send_replies(shard, *lsn_out);
     if (UNLIKELY(r->flags & REQUEST_TRACK))
         tracking_note_read(shard, r);
     shard->current = outer;
@@ -94,12 +94,12 @@ bool execute_check_maxmemory(struct shard *shard, const struct request *r, struc
     struct resp_out reply;
     resp_out_init(&reply, out, r->proto);
     resp_err(&reply, REPLY_ERR_OOM);
-    stats_note_rejected(shard, r->command, reply_err_text(REPLY_ERR_OOM));
+    stats_record_rejected(shard, r->command, reply_err_text(REPLY_ERR_OOM));
     return false;
 }
 
-bool execute_request(struct shard *shard, const struct request *r, struct buf *out, uint64_t *ticket_out) {
-    *ticket_out = 0;
+bool execute_request(struct shard *shard, const struct request *r, struct buf *out, uint64_t *lsn_out) {
+    *lsn_out = 0;
     if (UNLIKELY(r->flags & (REQUEST_LEND | REQUEST_BARRIER))) {
         if (r->flags & REQUEST_LEND)
             txn_lend(shard, r);
@@ -115,5 +115,5 @@ bool execute_request(struct shard *shard, const struct request *r, struct buf *o
     }
     if (UNLIKELY(shard->engine.config->maxmemory != 0) && !execute_check_maxmemory(shard, r, out))
         return true;
-    return execute_request_unlocked(shard, r, out, ticket_out);
+    return execute_request_unlocked(shard, r, out, lsn_out);
 }

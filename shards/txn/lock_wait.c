@@ -35,7 +35,7 @@ void lock_wait_refuse(struct shard *shard, const struct request *r, struct bytes
     if (r->flags & REQUEST_IS_PART)
         fanout_clock_append(&part, shard->engine.now_ms, &p->reply);
     if (!(r->flags & REQUEST_IS_PART) || r->to.part == 0)
-        stats_note_rejected(shard, r->command, error);
+        stats_record_rejected(shard, r->command, error);
     deferred_reply(shard, p);
 }
 
@@ -61,8 +61,8 @@ static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
     struct deferred *p = CONTAINER_OF(waiter, struct deferred, waiter);
     link_remove(&p->link);
     if (UNLIKELY(p->is_refused)) {
-        if (p->request.log_slot)
-            (void)aof_fill_place(shard, p->request.log_slot);
+        if (p->request.aof_slot)
+            (void)aof_slot_fill(shard, p->request.aof_slot);
         key_locks_leave(&shard->locks, waiter);
         deferred_free(p);
         return;
@@ -70,9 +70,9 @@ static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
     shard->holder = waiter;
     bool is_answered = true;
     if (execute_check_maxmemory(shard, &p->request, &p->reply))
-        is_answered = execute_request_unlocked(shard, &p->request, &p->reply, &p->ticket);
-    else if (p->request.log_slot)
-        (void)aof_fill_place(shard, p->request.log_slot);
+        is_answered = execute_request_unlocked(shard, &p->request, &p->reply, &p->lsn);
+    else if (p->request.aof_slot)
+        (void)aof_slot_fill(shard, p->request.aof_slot);
     shard->holder = NULL;
     key_locks_leave(&shard->locks, waiter);
     if (is_answered)
@@ -92,7 +92,7 @@ void lock_wait_begin(struct shard *shard, const struct request *request) {
         return;
     }
     struct deferred *p = deferred_new(shard, request);
-    p->request.log_slot = aof_keep_place(shard, request);
+    p->request.aof_slot = aof_reserve_slot(shard, request);
     uint64_t few[LOCK_WAIT_HASHES];
     uint64_t *hashes = few;
     unsigned count = request_key_hashes(shard, &p->request, few, LOCK_WAIT_HASHES);

@@ -153,8 +153,8 @@ void multi_monitor(struct shard *shard, const struct conn *conn, const struct co
                    const struct bytes *argv) {
     const struct exec_batch *queue = conn->multi && command->id == COMMAND_EXEC ? conn->multi->queue : NULL;
     for (unsigned i = 0; queue && i < queue->count; i++)
-        monitor_note(shard, conn, queue->items[i].command, queue->items[i].argc, queue->items[i].argv);
-    monitor_note(shard, conn, command, argc, argv);
+        monitor_feed(shard, conn, queue->items[i].command, queue->items[i].argc, queue->items[i].argv);
+    monitor_feed(shard, conn, command, argc, argv);
 }
 
 /* ---- WATCH ---- */

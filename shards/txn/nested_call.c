@@ -219,7 +219,7 @@ enum nested_result nested_run(struct exec *outer, const struct nested_call *call
         x.host = host;
         exec_run(&x);
     }
-    stats_note(shard, &request, &out, cycles_now() - begun, true);
+    stats_record(shard, &request, &out, cycles_now() - begun, true);
     if (UNLIKELY(request.flags & REQUEST_TRACK) && tracking_is_read(call->command))
         nested_track(outer, &request);
     host->current = current;

@@ -53,11 +53,11 @@ struct lend {
     bool is_write;
     uint64_t client;           /* number of the connection */
     bool has_changed;          /* a key that the client of EXEC has watched */
-    struct aof_slot *log_slot; /* kept for our share of its effects; NULL: nothing is logged */
+    struct aof_slot *aof_slot; /* kept for our share of its effects; NULL: nothing is logged */
     /* Coming home: who waits for our keys from now on, or waits on; NULL: nobody. */
     struct blocked_client_part *waits;
     bool wants_done; /* the coordinator holds the reply until it knows our ticket */
-    uint64_t ticket;
+    uint64_t lsn;
 };
 
 struct txn {
@@ -187,11 +187,11 @@ static void txn_lend_ready(struct shard *shard, struct lock_waiter *waiter) {
     if (UNLIKELY(lend->txn->bundle != NULL))
         lend->has_changed = !watch_take_all(lend->txn->bundle, shard);
     if (shard->aof)
-        aof_begin_place(shard, lend->log_slot);
+        aof_slot_begin(shard, lend->aof_slot);
     for (unsigned i = 0; i < lend->key_count; i++)
         txn_take_key(shard, lend, &lend->keys[i]);
     if (shard->aof)
-        aof_end_place(shard, lend->log_slot);
+        aof_slot_end(shard, lend->aof_slot);
     for (unsigned i = 0; i < lend->key_count; i++)
         lend->bytes += lend->keys[i].entry ? entry_bytes(lend->keys[i].entry) : 0;
     shard->eviction->lent_bytes += lend->bytes;
@@ -229,7 +229,7 @@ void txn_lend(struct shard *shard, const struct request *r) {
     lend->is_write = request_may_write(r);
     lend->client = r->to.conn->id; /* constant */
     if (lend->is_write)
-        lend->log_slot = aof_keep_txn_place(shard, r->to.txn->id, &r->to.txn->participants);
+        lend->aof_slot = aof_reserve_txn_slot(shard, r->to.txn->id, &r->to.txn->participants);
     lend->keys = mem_zalloc((size_t)r->argc / 2 * sizeof *lend->keys);
     lent_index_init(&lend->index, (unsigned)r->argc / 2);
     size_t name_bytes = 0;
@@ -341,7 +341,7 @@ static bool txn_exec(struct shard *shard, struct txn *txn, struct lent_set *set)
     if (x.needs_global_txn)
         return false;
     if (!x.is_waiting)
-        stats_note(shard, &txn->request, &reply, cycles_now() - begun, true);
+        stats_record(shard, &txn->request, &reply, cycles_now() - begun, true);
     else if (txn->waiter)
         txn->waiter->retry_at_ms = x.block_retry_at_ms;
     return !x.is_waiting;
@@ -364,7 +364,7 @@ static bool txn_exec_again(struct shard *shard, struct txn *txn, struct lent_set
         struct resp_out reply;
         resp_out_init(&reply, &txn->reply, txn->request.proto);
         resp_error(&reply, buf_bytes(&error));
-        stats_note_rejected(shard, w->request.command, buf_bytes(&error));
+        stats_record_rejected(shard, w->request.command, buf_bytes(&error));
         buf_deinit(&error);
     }
     if (!is_served)
@@ -431,15 +431,15 @@ static void txn_lend_free(struct lend *lend) {
 
 /* The share's effects go to the place that was kept for them, and behind them those of the commands that had waited for
  * its keys; a share that only reads stands on what its keys hold. */
-static void txn_log_share(struct shard *shard, struct lend *lend) {
-    if (lend->log_slot)
-        lend->ticket = aof_fill_place(shard, lend->log_slot);
+static void txn_aof_append_part(struct shard *shard, struct lend *lend) {
+    if (lend->aof_slot)
+        lend->lsn = aof_slot_fill(shard, lend->aof_slot);
     for (unsigned i = 0; i < lend->key_count; i++) {
         uint64_t hash = lend->keys[i].hash;
-        if (lend->log_slot && lend->ticket)
-            aof_note_write(shard, hash, lend->ticket);
-        else if (!lend->log_slot && aof_read_ticket(shard, hash) > lend->ticket)
-            lend->ticket = aof_read_ticket(shard, hash);
+        if (lend->aof_slot && lend->lsn)
+            aof_track_write(shard, hash, lend->lsn);
+        else if (!lend->aof_slot && aof_read_lsn(shard, hash) > lend->lsn)
+            lend->lsn = aof_read_lsn(shard, hash);
     }
 }
 
@@ -456,13 +456,13 @@ static void txn_serve(struct shard *shard, struct lend *lend) {
     }
     if (LIKELY(!wait_queue_is_due(shard->wait_queue)))
         return;
-    if (!lend->log_slot) {
+    if (!lend->aof_slot) {
         wait_queue_serve_standalone(shard, true);
         return;
     }
-    aof_begin_place(shard, lend->log_slot);
+    aof_slot_begin(shard, lend->aof_slot);
     wait_queue_serve(shard, true);
-    aof_end_place(shard, lend->log_slot);
+    aof_slot_end(shard, lend->aof_slot);
 }
 
 static void txn_return_arrive(struct shard *shard, struct message *message) {
@@ -485,12 +485,12 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     shard->tracking->changed_by = 0;
     engine->stats.dirty += lend->dirty;
     bool is_write = lend->is_write;
-    if (shard->aof && lend->log_slot)
-        aof_put_place(lend->log_slot, buf_bytes(&lend->effects));
+    if (shard->aof && lend->aof_slot)
+        aof_slot_append(lend->aof_slot, buf_bytes(&lend->effects));
     txn_serve(shard, lend);
     if (shard->aof)
-        txn_log_share(shard, lend);
-    wait_queue_send_replies(shard, lend->ticket);
+        txn_aof_append_part(shard, lend);
+    wait_queue_send_replies(shard, lend->lsn);
     if (!INJECTED(EARLY_UNLOCK))
         key_locks_leave(&shard->locks, &lend->waiter);
     if (lend->waits && INJECTED(LATE_TICKET)) {
@@ -498,15 +498,15 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
         wait_queue_enqueue(shard, lend->waits);
     }
     if (lend->wants_done) {
-        if (lend->ticket)
-            aof_note_interest(shard, lend->coordinator);
+        if (lend->lsn)
+            aof_request_commit_notice(shard, lend->coordinator);
         lend->message.run = txn_done_arrive;
         shard_send(shard, lend->coordinator, &lend->message);
     } else {
         txn_lend_free(lend);
     }
-    if (is_write && engine->config->maxmemory != 0 && !eviction_is_spared(shard))
-        eviction_keep(shard); /* admission has evicted on the coordinator only */
+    if (is_write && engine->config->maxmemory != 0 && !eviction_is_exempt(shard))
+        eviction_enforce(shard); /* admission has evicted on the coordinator only */
     key_locks_run_ready(shard, &shard->locks);
 }
 
@@ -514,7 +514,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
 static void txn_done_arrive(struct shard *shard, struct message *message) {
     struct lend *lend = CONTAINER_OF(message, struct lend, message);
     struct txn *txn = lend->txn;
-    txn->sources[lend->part] = (struct reply_source){lend->owner, lend->ticket};
+    txn->sources[lend->part] = (struct reply_source){lend->owner, lend->lsn};
     txn_lend_free(lend);
     if (--txn->pending != 0)
         return;

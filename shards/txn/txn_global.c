@@ -35,9 +35,9 @@ struct txn_global_part {
     struct message message;
     struct lock_waiter waiter;
     struct txn_global *world;
-    struct aof_slot *log_slot; /* I4; NULL: nothing is logged */
+    struct aof_slot *aof_slot; /* I4; NULL: nothing is logged */
     int64_t clock_us;
-    uint64_t ticket;
+    uint64_t lsn;
 };
 
 struct txn_global {
@@ -95,7 +95,7 @@ static void txn_global_again_arrive(struct shard *shard, struct message *message
 
 void txn_global_retry(struct shard *shard, const struct request *request) {
     struct deferred *parked = deferred_new(shard, request);
-    parked->request.log_slot = NULL;
+    parked->request.aof_slot = NULL;
     parked->request.flags &= (uint8_t)~(REQUEST_LEND | REQUEST_IS_PART);
     parked->message.run = txn_global_again_arrive;
     shard_send(shard, request->to.coordinator, &parked->message);
@@ -137,7 +137,7 @@ void txn_global_barrier(struct shard *shard, const struct request *r) {
     memcpy(&part, r->argv[0].ptr, sizeof part);
     const struct txn_global *world = part->world;
     if (request_may_write(&world->request)) /* I4 */
-        part->log_slot = aof_keep_txn_place(shard, world->id, &world->everybody);
+        part->aof_slot = aof_reserve_txn_slot(shard, world->id, &world->everybody);
     part->waiter.on_ready = txn_global_hold_ready;
     key_locks_enter(&shard->locks, &part->waiter, NULL, 0, shard->engine.now_ms); /* I1 */
     key_locks_run_ready(shard, &shard->locks);
@@ -197,13 +197,13 @@ static void txn_global_put_down_batons(struct shard *shard) {
 static void txn_global_put_effects(struct shard *shard) {
     const struct txn_global *world = shard->global_txns->running;
     for (unsigned i = 0; i < world->part_count; i++)
-        aof_end_place(shard->server->shards[i], world->parts[i].log_slot);
+        aof_slot_end(shard->server->shards[i], world->parts[i].aof_slot);
 }
 
 static void txn_global_begin_effects(struct shard *shard) {
     const struct txn_global *world = shard->global_txns->running;
     for (unsigned i = 0; i < world->part_count; i++)
-        aof_begin_place(shard->server->shards[i], world->parts[i].log_slot);
+        aof_slot_begin(shard->server->shards[i], world->parts[i].aof_slot);
 }
 
 void txn_global_yield(struct shard *shard, bool (*is_over)(const void *ctx), const void *ctx) {
@@ -249,7 +249,7 @@ static uint64_t txn_global_exec(struct shard *shard, struct txn_global *world, s
     uint64_t begun = cycles_now();
     exec_run(&x);
     uint64_t ticks = cycles_now() - begun;
-    stats_note(shard, &world->request, &reply, ticks, true);
+    stats_record(shard, &world->request, &reply, ticks, true);
     for (unsigned i = 0; i < server->shard_count; i++)
         server->shards[i]->tracking->changed_by = 0;
     shard->current = outer;
@@ -261,16 +261,16 @@ static uint64_t txn_global_exec(struct shard *shard, struct txn_global *world, s
 static void txn_global_let_go(struct shard *owner, struct txn_global_part *part) {
     if (wait_queue_is_due(owner->wait_queue))
         wait_queue_serve(owner, true);
-    if (part->log_slot != NULL) {
-        aof_end_place(owner, part->log_slot);
-        part->ticket = aof_fill_place(owner, part->log_slot);
-        aof_note_write_all(owner, part->ticket);
+    if (part->aof_slot != NULL) {
+        aof_slot_end(owner, part->aof_slot);
+        part->lsn = aof_slot_fill(owner, part->aof_slot);
+        aof_track_write_all(owner, part->lsn);
     } else if (owner->aof != NULL) {
-        part->ticket = aof_read_all_ticket(owner);
+        part->lsn = aof_read_all_lsn(owner);
     }
-    wait_queue_send_replies(owner, part->ticket);
-    if (part->ticket)
-        aof_note_interest(owner, part->world->coordinator);
+    wait_queue_send_replies(owner, part->lsn);
+    if (part->lsn)
+        aof_request_commit_notice(owner, part->world->coordinator);
     key_locks_leave(&owner->locks, &part->waiter); /* I1 */
 }
 
@@ -295,7 +295,7 @@ static void txn_global_run(struct shard *shard, struct txn_global *world) {
     for (unsigned i = 0; i < world->part_count; i++) {
         shard_advance_clock(server->shards[i], begun_us, ticks);
         txn_global_let_go(server->shards[i], &world->parts[i]);
-        sources[i] = (struct reply_source){i, world->parts[i].ticket};
+        sources[i] = (struct reply_source){i, world->parts[i].lsn};
     }
     for (unsigned i = 0; i < world->part_count; i++)
         key_locks_run_ready(server->shards[i], &server->shards[i]->locks);

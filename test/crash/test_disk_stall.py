@@ -11,7 +11,7 @@ from support.resp import Error
 AOF = ({"appendonly": "yes"}, "AOF", "aof_last_write_status", "aof_pending_io_ms")
 RDB = ({"save": "3600 1"}, "Snapshot", "rdb_last_bgsave_status", "rdb_pending_io_ms")
 CASES = {
-    "log_fsync": ("SET key 1", *AOF),
+    "aof_fsync": ("SET key 1", *AOF),
     "base_write": ("BGREWRITEAOF", *AOF),
     "snapshot_write": ("BGSAVE", *RDB),
     "snapshot_rename": ("BGSAVE", *RDB),
@@ -53,7 +53,7 @@ def test_a_shard_blocked_in_an_aof_write_is_reported(new_server, shards):
     server = new_server(program=program(), shards=shards, args=args)
     writer, *others = [server.client() for _ in range(2 * shards)]
     assert all(client("PING") == "PONG" for client in others)
-    assert writer("DEBUG", "FAILPOINT", "log_write", "hang") == "OK"
+    assert writer("DEBUG", "FAILPOINT", "aof_write", "hang") == "OK"
     writer.send("SET", "b", 1)  # on shard 0
     wait_until(lambda: "AOF I/O is stalled" in server.log())
     if shards > 1:

@@ -91,7 +91,7 @@ def test_every_failpoint_is_reachable(failpoint_server):
     """A test that arms an unreachable failpoint would pass without testing anything."""
     server = failpoint_server(appendfsync="everysec")
     client = server.client()
-    client("DEBUG", "FAILPOINT", "log_write", "enospc", 1)
+    client("DEBUG", "FAILPOINT", "aof_write", "enospc", 1)
     client("SET", "a", 1)
     wait_until(lambda: persistence_info(client)["aof_last_write_status"] == "err")
     wait_until(lambda: persistence_info(client)["aof_last_write_status"] == "ok")
@@ -107,7 +107,7 @@ def test_every_failpoint_is_reachable(failpoint_server):
 @pytest.mark.parametrize("action", ["enospc", "short", "eio"])
 def test_aof_write_error_rejects_writes_until_it_clears(failpoint_server, action):
     server, client = start_with_rounds(failpoint_server, 20, appendfsync="everysec")
-    client("DEBUG", "FAILPOINT", "log_write", action)
+    client("DEBUG", "FAILPOINT", "aof_write", action)
     reached = put_rounds(client, 20, 100000)
     assert reached < 100000
     refused = client("SET", "a", 1)
@@ -115,7 +115,7 @@ def test_aof_write_error_rejects_writes_until_it_clears(failpoint_server, action
     assert client("GET", "left") is not None
     assert persistence_info(client)["aof_last_write_status"] == "err"
     assert "of the append-only file failed" in server.log()
-    client("DEBUG", "FAILPOINT", "log_write", "off")
+    client("DEBUG", "FAILPOINT", "aof_write", "off")
     wait_until(lambda: persistence_info(client)["aof_last_write_status"] == "ok")
     reached = put_rounds(client, check_rounds(client, reached), reached + 20)
     time.sleep(1.5)  # everysec
@@ -136,7 +136,7 @@ def test_aof_is_replaced_after_an_fsync_error(failpoint_server, times):
     server, client = start_with_rounds(failpoint_server, 20, appendfsync="everysec")
     assert client("WAITAOF", 1, 0, 0) == [1, 0]
     before = files(server)
-    client("DEBUG", "FAILPOINT", "log_fsync", "eio", times)
+    client("DEBUG", "FAILPOINT", "aof_fsync", "eio", times)
     reached = put_rounds(client, 20, 1000000)
     assert client("SET", "a", 1).code == "MISCONF"
     assert client("GET", "left") is not None
@@ -154,7 +154,7 @@ def test_aof_is_replaced_after_an_fsync_error(failpoint_server, times):
     check_rounds(server.client(), reached + 20)
 
 
-@pytest.mark.parametrize("failpoint", ["log_write", "log_fsync"])
+@pytest.mark.parametrize("failpoint", ["aof_write", "aof_fsync"])
 def test_appendfsync_always_exits_rather_than_acknowledge_a_lost_write(failpoint_server, failpoint):
     server, client = start_with_rounds(failpoint_server, 20)
     client("DEBUG", "FAILPOINT", failpoint, "eio")
@@ -171,13 +171,13 @@ def test_appendfsync_always_exits_rather_than_acknowledge_a_lost_write(failpoint
 
 def test_appendfsync_always_delays_replies_while_the_disk_is_full(failpoint_server):
     server, client = start_with_rounds(failpoint_server, 20)
-    client("DEBUG", "FAILPOINT", "log_write", "enospc")
+    client("DEBUG", "FAILPOINT", "aof_write", "enospc")
     client.send("MSET", "left", 20, "right", 20, "one20", "x")
     other = server.client()
     wait_until(lambda: persistence_info(other)["aof_last_write_status"] == "err")
     assert other("SET", "a", 1).code == "MISCONF"
     assert client.is_silent(0.2)
-    other("DEBUG", "FAILPOINT", "log_write", "off")
+    other("DEBUG", "FAILPOINT", "aof_write", "off")
     assert client.reply() == "OK"
     server.kill()
     server.start()
@@ -191,7 +191,7 @@ def test_appendfsync_always_never_exposes_unsynced_writes(failpoint_server, shar
     client, writer = server.client(), server.client()
     readers = [server.client() for _ in range(3)]
     client("RPUSH", "{k}list", "a", "b")
-    client("DEBUG", "FAILPOINT", "log_write", "enospc")
+    client("DEBUG", "FAILPOINT", "aof_write", "enospc")
     writer.send("EVAL", "return redis.call('set', ARGV[1], 1)", 1, "{k}named", "{k}a")
     wait_until(lambda: persistence_info(client)["aof_last_write_status"] == "err")
     readers[0].send("GET", "{k}a")
@@ -203,10 +203,10 @@ def test_appendfsync_always_never_exposes_unsynced_writes(failpoint_server, shar
 def test_a_slow_fsync_delays_only_dependent_replies(failpoint_server):
     server = failpoint_server()
     client, others = server.client(), [server.client() for _ in range(8)]
-    client("DEBUG", "FAILPOINT", "log_fsync", "delay=1000", 1)
+    client("DEBUG", "FAILPOINT", "aof_fsync", "delay=1000", 1)
     before = dict(client("DEBUG", "FAILPOINT"))
     client.send("SET", "a", 1)
-    wait_until(lambda: dict(others[0]("DEBUG", "FAILPOINT"))[b"log_write"] > before[b"log_write"])
+    wait_until(lambda: dict(others[0]("DEBUG", "FAILPOINT"))[b"aof_write"] > before[b"aof_write"])
     assert [other("PING") for other in others] == ["PONG"] * 8
     assert client.is_silent(0.1)
     assert client.reply() == "OK"
@@ -215,14 +215,14 @@ def test_a_slow_fsync_delays_only_dependent_replies(failpoint_server):
 def test_replies_do_not_wait_for_a_disabled_aof(failpoint_server):
     server = failpoint_server()
     client, other = server.client(), server.client()
-    client("DEBUG", "FAILPOINT", "log_write", "enospc")
+    client("DEBUG", "FAILPOINT", "aof_write", "enospc")
     client.send("MSET", "left", 0, "right", 0, "one0", "x")
     wait_until(lambda: persistence_info(other)["aof_last_write_status"] == "err")
     assert client.is_silent()
     assert other("CONFIG", "SET", "appendonly", "no") == "OK"
     assert client.reply() == "OK"
     wait_until(lambda: other("SET", "a", 1) == "OK")
-    other("DEBUG", "FAILPOINT", "log_write", "off")
+    other("DEBUG", "FAILPOINT", "aof_write", "off")
     other("CONFIG", "SET", "appendonly", "yes")
     assert other("WAITAOF", 1, 0, 0) == [1, 0]
     server.kill()
@@ -231,10 +231,10 @@ def test_replies_do_not_wait_for_a_disabled_aof(failpoint_server):
 
 
 # Rewrite failpoints: name, number of hits to skip, and whether the AOF keeps its size after the failure.
-REWRITE_FAILPOINTS = [("log_open", 0), ("log_write", 0), ("log_fsync", 0), ("folder_fsync", 0), ("base_open", 0), ("base_write", 0),
+REWRITE_FAILPOINTS = [("aof_open", 0), ("aof_write", 0), ("aof_fsync", 0), ("dir_fsync", 0), ("base_open", 0), ("base_write", 0),
                   ("base_write", 1), ("base_fsync", 0), ("manifest_open", 0), ("manifest_write", 0), ("manifest_fsync", 0),
-                  ("manifest_rename", 0), ("folder_fsync", 1), ("folder_fsync", 2), ("manifest_open", 1), ("manifest_write", 1),
-                  ("manifest_fsync", 1), ("manifest_rename", 1), ("folder_fsync", 3), ("base_rename", 0), ("folder_fsync", 4)]
+                  ("manifest_rename", 0), ("dir_fsync", 1), ("dir_fsync", 2), ("manifest_open", 1), ("manifest_write", 1),
+                  ("manifest_fsync", 1), ("manifest_rename", 1), ("dir_fsync", 3), ("base_rename", 0), ("dir_fsync", 4)]
 
 
 @pytest.mark.parametrize("action", ["enospc", "eio"])
@@ -261,7 +261,7 @@ def test_an_unsynced_manifest_is_not_relied_on(failpoint_server):
     manifest, which does not list the new segments.
     """
     server, client = start_with_rounds(failpoint_server, 20)
-    client("DEBUG", "FAILPOINT", "folder_fsync", "eio", 2, 1)
+    client("DEBUG", "FAILPOINT", "dir_fsync", "eio", 2, 1)
     client("DEBUG", "FAILPOINT", "manifest_fsync", "delay=100")
     client("DEBUG", "FAILPOINT", "base_write", "delay=150")  # makes the snapshot finish during the manifest retry
     client("BGREWRITEAOF")
@@ -275,7 +275,7 @@ def test_an_unsynced_manifest_is_not_relied_on(failpoint_server):
 
 def test_everysec_starts_a_new_aof_after_an_unsynced_manifest(failpoint_server):
     server, client = start_with_rounds(failpoint_server, 20, appendfsync="everysec")
-    client("DEBUG", "FAILPOINT", "folder_fsync", "eio", 2, 1)
+    client("DEBUG", "FAILPOINT", "dir_fsync", "eio", 2, 1)
     assert rewrite(client) == "err"
     assert client("SET", "a", 1).code == "MISCONF"
     wait_until(lambda: client("SET", "a", 1) == "OK")
@@ -288,7 +288,7 @@ def test_everysec_starts_a_new_aof_after_an_unsynced_manifest(failpoint_server):
 
 def snapshot_failures(test):
     """Lists the snapshot failures to inject: a full disk or an I/O error at each step."""
-    failpoints = ["snapshot_open", "snapshot_write", "snapshot_fsync", "snapshot_rename", "folder_fsync"]
+    failpoints = ["snapshot_open", "snapshot_write", "snapshot_fsync", "snapshot_rename", "dir_fsync"]
     return pytest.mark.parametrize("action", ["enospc", "eio"])(pytest.mark.parametrize("failpoint", failpoints)(test))
 
 
@@ -304,7 +304,7 @@ def test_a_failed_snapshot_keeps_the_previous_one(failpoint_server, failpoint, a
     refused = client("SET", "a", 1)
     assert refused.code == "MISCONF" and "persist to disk" in refused
     kept = server.data_dir / "dump.rdb"
-    is_old = failpoint != "folder_fsync"  # otherwise the new file exists, but the rename may not be durable
+    is_old = failpoint != "dir_fsync"  # otherwise the new file exists, but the rename may not be durable
     before = kept.read_bytes()
     assert client("SAVE") == "OK"
     assert put_rounds(client, 20, 30) == 30
@@ -375,8 +375,8 @@ def rewrite_while_writing(server, acked):
 
 
 STEPS_MAX = 8  # ordinary writes also hit some failpoints
-FAILPOINTS = ["log_open", "log_write", "log_fsync", "base_open", "base_write", "base_fsync", "base_rename", "manifest_open",
-          "manifest_write", "manifest_fsync", "manifest_rename", "old_unlink", "folder_fsync"]
+FAILPOINTS = ["aof_open", "aof_write", "aof_fsync", "base_open", "base_write", "base_fsync", "base_rename", "manifest_open",
+          "manifest_write", "manifest_fsync", "manifest_rename", "old_unlink", "dir_fsync"]
 
 
 @pytest.mark.slow
@@ -410,18 +410,18 @@ def tear_tail(server):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("failpoint", ["log_open", "log_write", "log_fsync", "log_truncate", "manifest_open", "manifest_write",
-                                   "manifest_fsync", "manifest_rename", "folder_fsync"])
+@pytest.mark.parametrize("failpoint", ["aof_open", "aof_write", "aof_fsync", "aof_truncate", "manifest_open", "manifest_write",
+                                   "manifest_fsync", "manifest_rename", "dir_fsync"])
 def test_a_crash_at_each_step_of_startup(failpoint_server, monkeypatch, failpoint):
     """Startup either begins a generation for a new shard count or truncates a torn tail."""
     server = failpoint_server()
     acked = put_rounds(server.client(), 0, 5)
     for skip in range(STEPS_MAX):
         server.kill()
-        if failpoint == "log_truncate":
+        if failpoint == "aof_truncate":
             tear_tail(server)
         monkeypatch.setenv("BASALT_FAILPOINT", f"{failpoint} exit 1 {skip}")
-        server.start(wait=False, shards=2 if failpoint == "log_truncate" else 3)
+        server.start(wait=False, shards=2 if failpoint == "aof_truncate" else 3)
         monkeypatch.delenv("BASALT_FAILPOINT")
         has_survived = server._wait_until_ready()
         if has_survived:
@@ -437,7 +437,7 @@ def test_a_crash_at_each_step_of_startup(failpoint_server, monkeypatch, failpoin
 
 
 @pytest.mark.parametrize("failpoint, step", [("snapshot_open", 0), ("snapshot_write", 0), ("snapshot_write", 1), ("snapshot_fsync", 0),
-                                         ("snapshot_rename", 0), ("folder_fsync", 0)])
+                                         ("snapshot_rename", 0), ("dir_fsync", 0)])
 def test_a_crash_at_each_step_of_a_snapshot(failpoint_server, failpoint, step):
     """Either the old or the new snapshot is intact."""
     server, client = start_with_rounds(failpoint_server, 10, appendonly="no", save="3600 1")
@@ -449,7 +449,7 @@ def test_a_crash_at_each_step_of_a_snapshot(failpoint_server, failpoint, step):
     assert server.wait_for_exit() == EXIT_STATUS
     server.start()
     client = server.client()
-    last = 20 if failpoint == "folder_fsync" else 10
+    last = 20 if failpoint == "dir_fsync" else 10
     assert check_rounds(client, last) == last
     assert client("SAVE") == "OK"
     assert [path.name for path in server.data_dir.glob("*.rdb*")] == ["dump.rdb"]

@@ -55,11 +55,11 @@ static void put_frame(struct input *in, struct buf *text, uint64_t seq) {
         .settled = take(in),
         .time_ms = kind & 32 ? take(in) : 0,
     };
-    size_t len = f.kind == SEGMENT_MARK ? 0 : take(in);
+    size_t len = f.kind == SEGMENT_MARKER ? 0 : take(in);
     if (len > in->left)
         len = in->left;
     struct buf payload = {0};
-    if (f.kind != SEGMENT_MARK && kind & 16)
+    if (f.kind != SEGMENT_MARKER && kind & 16)
         BUF_PUT_LIT(&payload, "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n");
     buf_put(&payload, in->at, len);
     in->at += len;

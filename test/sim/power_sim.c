@@ -129,7 +129,7 @@ static bool power_start(struct power_run *run, unsigned shards) {
         must(is_open);
     }
     struct recovery *recovery = recovery_new(run->server);
-    bool ok = recovery_run_alone(recovery);
+    bool ok = recovery_run_single_thread(recovery);
     recovery_free(recovery);
     if (!ok) {
         power_fail(run, "the AOF could not be loaded", 0, 0);
@@ -137,7 +137,7 @@ static bool power_start(struct power_run *run, unsigned shards) {
     }
     run->listener = mem_zalloc(sizeof *run->listener);
     run->listener->ctx = run->server->shards[0];
-    run->listener->io.on_accept = accept_take;
+    run->listener->io.on_accept = accept_on_connection;
     run->listener->io.fd = io_sim_listen(run->sim, POWER_PORT);
     must(run->listener->io.fd >= 0);
     enum err e = io_listener_start(run->server->shards[0]->io, &run->listener->io);

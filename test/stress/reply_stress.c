@@ -108,7 +108,7 @@ static void reply_check(struct reply_run *run) {
         run->has_failed |= number != run->released;
         for (unsigned i = 0; i < 2; i++) {
             struct reply_source on = run->depends_on[run->released % OUTSTANDING][i];
-            run->has_failed |= on.ticket > atomic_load(&run->owners[on.from].durable);
+            run->has_failed |= on.lsn > atomic_load(&run->owners[on.from].durable);
         }
         run->released++;
     }

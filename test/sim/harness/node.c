@@ -53,7 +53,7 @@ static void node_listen(struct node *node) {
     struct server *server = node->server;
     struct listener *listener = &server->listeners->items[server->listeners->count++];
     *listener = (struct listener){.ctx = server->shards[0]};
-    listener->io.on_accept = accept_take;
+    listener->io.on_accept = accept_on_connection;
     listener->io.fd = node->listen_fd = io_sim_listen(node->sim, NODE_PORT);
     must(io_listener_start(server->shards[0]->io, &listener->io) == ERR_OK);
 }
@@ -82,7 +82,7 @@ bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
     node_open_shards(node);
     if (options->has_aof) {
         node->server->recovery = recovery_new(node->server);
-        if (!recovery_run_alone(node->server->recovery))
+        if (!recovery_run_single_thread(node->server->recovery))
             return false;
     }
     node_listen(node);

@@ -65,7 +65,7 @@ static inline bool site_start(struct site *site, int shards) {
         cr_assert(event_loop_open(site->server->shards[i], why, sizeof why));
     }
     struct recovery *recovery = recovery_new(site->server);
-    bool ok = recovery_run_alone(recovery);
+    bool ok = recovery_run_single_thread(recovery);
     recovery_free(recovery);
     return ok;
 }
@@ -91,13 +91,13 @@ static inline void site_kill(struct site *site) {
 static inline void site_run(struct site *site, int db, int argc, const char *const *words) {
     struct bytes argv[8];
     struct buf reply = {0};
-    uint64_t ticket;
+    uint64_t lsn;
     for (int i = 0; i < argc; i++)
         argv[i] = bytes_cstr(words[i]);
     struct shard *shard = site->server->shards[argc > 1 ? shard_of_key(site->server, argv[1]) : 0];
     struct request r = {
         .command = command_find(argc, argv), .argv = argv, .argc = argc, .db = db, .proto = 2};
-    cr_assert(execute_request(shard, &r, &reply, &ticket));
+    cr_assert(execute_request(shard, &r, &reply, &lsn));
     cr_assert_neq(reply.ptr[0], '-', "%.*s", (int)reply.len, reply.ptr);
     buf_deinit(&reply);
 }

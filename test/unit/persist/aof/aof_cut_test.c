@@ -116,7 +116,7 @@ static void model_write(const struct model *m, const struct rig *rig, size_t end
             const struct model_frame *f = &m->frames[k][i];
             struct segment_frame frame = {.kind = SEGMENT_EFFECTS, .seq = i + 1, .is_always = m->is_always};
             if (f->kind == EVENT_MARK) {
-                frame.kind = SEGMENT_MARK;
+                frame.kind = SEGMENT_MARKER;
                 frame.epoch = f->epoch;
             } else if (f->kind == EVENT_PART) {
                 frame.kind = SEGMENT_PART;
@@ -203,13 +203,13 @@ static enum err cut_two(const struct segment_frame *a, size_t a_count, const str
 
 Test(aof_cut, frames_of_always_stand_behind_the_mark_until_the_first_other_one) {
     static const struct segment_frame a[] = {
-        {.kind = SEGMENT_MARK, .seq = 1, .epoch = 1},
+        {.kind = SEGMENT_MARKER, .seq = 1, .epoch = 1},
         {.kind = SEGMENT_EFFECTS, .is_always = true, .seq = 2},
-        {.kind = SEGMENT_MARK, .is_always = true, .seq = 3, .epoch = 2},
+        {.kind = SEGMENT_MARKER, .is_always = true, .seq = 3, .epoch = 2},
         {.kind = SEGMENT_EFFECTS, .seq = 4},
         {.kind = SEGMENT_EFFECTS, .is_always = true, .seq = 5},
     };
-    static const struct segment_frame b[] = {{.kind = SEGMENT_MARK, .seq = 1, .epoch = 1},
+    static const struct segment_frame b[] = {{.kind = SEGMENT_MARKER, .seq = 1, .epoch = 1},
                                              {.kind = SEGMENT_EFFECTS, .seq = 2}};
     uint64_t kept[2];
     unsigned bad;
@@ -219,11 +219,11 @@ Test(aof_cut, frames_of_always_stand_behind_the_mark_until_the_first_other_one) 
 }
 
 Test(aof_cut, the_last_common_epoch_may_be_older_than_every_last_one) {
-    static const struct segment_frame a[] = {{.kind = SEGMENT_MARK, .seq = 1, .epoch = 3},
-                                             {.kind = SEGMENT_MARK, .seq = 2, .epoch = 5}};
-    static const struct segment_frame b[] = {{.kind = SEGMENT_MARK, .seq = 1, .epoch = 3},
-                                             {.kind = SEGMENT_MARK, .seq = 2, .epoch = 4},
-                                             {.kind = SEGMENT_MARK, .seq = 3, .epoch = 6}};
+    static const struct segment_frame a[] = {{.kind = SEGMENT_MARKER, .seq = 1, .epoch = 3},
+                                             {.kind = SEGMENT_MARKER, .seq = 2, .epoch = 5}};
+    static const struct segment_frame b[] = {{.kind = SEGMENT_MARKER, .seq = 1, .epoch = 3},
+                                             {.kind = SEGMENT_MARKER, .seq = 2, .epoch = 4},
+                                             {.kind = SEGMENT_MARKER, .seq = 3, .epoch = 6}};
     uint64_t kept[2];
     unsigned bad;
     char why[512];
@@ -232,8 +232,8 @@ Test(aof_cut, the_last_common_epoch_may_be_older_than_every_last_one) {
 }
 
 Test(aof_cut, a_settled_mark_that_is_missing_is_refused) {
-    static const struct segment_frame a[] = {{.kind = SEGMENT_MARK, .seq = 1, .epoch = 1},
-                                             {.kind = SEGMENT_MARK, .seq = 2, .epoch = 2, .settled = 1}};
+    static const struct segment_frame a[] = {{.kind = SEGMENT_MARKER, .seq = 1, .epoch = 1},
+                                             {.kind = SEGMENT_MARKER, .seq = 2, .epoch = 2, .settled = 1}};
     uint64_t kept[2];
     unsigned bad;
     char why[512] = "";

@@ -36,13 +36,13 @@ static void on_fault(struct aof_writer *w) {
         desk->faults++;
 }
 
-static void on_took(struct aof_writer *w, enum io_file_kind kind, int64_t ns) {
+static void on_latency(struct aof_writer *w, enum io_file_kind kind, int64_t ns) {
     (void)w;
     (void)kind;
     cr_assert_geq(ns, 0);
 }
 
-static const struct aof_writer_ops ops = {on_progress, on_fault, on_took};
+static const struct aof_writer_ops ops = {on_progress, on_fault, on_latency};
 
 static void desk_begin(struct desk *desk, const char *path) {
     struct buf head = {0};

@@ -18,9 +18,9 @@ static int file_with(struct bytes text) {
 }
 
 /* Reads all, writing the words of each command and a bar behind it. */
-static enum redis_aof_found read_all(struct bytes text, struct buf *words, uint64_t *valid_out) {
+static enum redis_aof_result read_all(struct bytes text, struct buf *words, uint64_t *valid_out) {
     struct redis_aof log;
-    enum redis_aof_found found;
+    enum redis_aof_result found;
     int fd = file_with(text);
     redis_aof_open(&log, io_fs_real(), fd, 0);
     while ((found = redis_aof_next(&log)) == REDIS_AOF_COMMAND) {
@@ -59,7 +59,7 @@ Test(redis_log, a_file_cut_anywhere_gives_whole_transactions_only) {
         struct buf words = {0};
         uint64_t valid;
         BUF_PUT_LIT(&words, "|");
-        enum redis_aof_found found = read_all(bytes_of(sample, cut), &words, &valid);
+        enum redis_aof_result found = read_all(bytes_of(sample, cut), &words, &valid);
         cr_expect(found == REDIS_AOF_TORN || (found == REDIS_AOF_END && valid == cut), "cut at %zu", cut);
         cr_expect_leq(valid, cut);
         bool has_set = memmem(words.ptr, words.len, "SET a", 5) != NULL;

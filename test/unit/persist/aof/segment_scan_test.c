@@ -19,7 +19,7 @@ static struct sample sample_new(unsigned lag) {
     for (unsigned n = 1; n <= FRAMES; n++) {
         struct segment_frame f = {.kind = SEGMENT_EFFECTS, .seq = n, .known = n > lag ? n - lag : 0};
         if (n % 3 == 0) {
-            f.kind = SEGMENT_MARK;
+            f.kind = SEGMENT_MARKER;
             f.epoch = n / 3;
             f.settled = f.epoch - 1;
         }
@@ -48,12 +48,12 @@ Test(segment_scan, a_whole_segment_is_valid_to_its_end) {
     struct segment_scan scan;
     cr_assert_eq(scan_text(&rig, buf_bytes(&s.text), &scan), ERR_OK);
     cr_assert(scan.end == s.text.len && scan.seq == FRAMES && scan.first == s.ends[0]);
-    cr_assert_eq(scan.mark_count, 2);
+    cr_assert_eq(scan.marker_count, 2);
     cr_assert(scan.marks[1].epoch == 2 && scan.marks[1].seq == 6 && scan.marks[1].end == s.ends[6]);
     cr_assert_eq(scan.settled, 1);
-    cr_assert_eq(segment_scan_mark(&scan, 1), &scan.marks[0]);
-    cr_assert_eq(segment_scan_mark(&scan, 0), NULL);
-    cr_assert_eq(segment_scan_mark(&scan, 99), &scan.marks[1]);
+    cr_assert_eq(segment_scan_find_marker(&scan, 1), &scan.marks[0]);
+    cr_assert_eq(segment_scan_find_marker(&scan, 0), NULL);
+    cr_assert_eq(segment_scan_find_marker(&scan, 99), &scan.marks[1]);
     segment_scan_deinit(&scan);
     buf_deinit(&s.text);
     io_sim_free(rig.sim);
@@ -195,7 +195,7 @@ Test(segment_scan, intact_frames_that_contradict_each_other_are_refused) {
         {.kind = SEGMENT_EFFECTS, .seq = 3},                                  /* a gap */
         {.kind = SEGMENT_EFFECTS, .seq = 1},                                  /* twice */
         {.kind = SEGMENT_EFFECTS, .seq = 2, .known = 2},                      /* knows itself */
-        {.kind = SEGMENT_MARK, .seq = 2, .epoch = 5},                         /* an epoch again */
+        {.kind = SEGMENT_MARKER, .seq = 2, .epoch = 5},                       /* an epoch again */
         {.kind = SEGMENT_PART, .seq = 2, .txn_id = 1, .participants = {{2}}}, /* not a participant */
         {.kind = SEGMENT_PART, .seq = 2, .txn_id = 1, .participants = {{5}}}, /* a shard that there is not */
     };
@@ -204,7 +204,7 @@ Test(segment_scan, intact_frames_that_contradict_each_other_are_refused) {
         struct buf text = {0};
         struct segment_scan scan;
         rig_put_header(&text, 7, 0, 2);
-        segment_put_frame(&text, 7, &(struct segment_frame){.kind = SEGMENT_MARK, .seq = 1, .epoch = 5},
+        segment_put_frame(&text, 7, &(struct segment_frame){.kind = SEGMENT_MARKER, .seq = 1, .epoch = 5},
                           BYTES_NONE);
         segment_put_frame(&text, 7, &second[i], BYTES_NONE);
         cr_assert_eq(scan_text(&rig, buf_bytes(&text), &scan), ERR_CORRUPT, "case %zu", i);

@@ -26,7 +26,7 @@ static bool is_valid(uint64_t segment_id, struct bytes text) {
 Test(segment, golden_bytes) {
     struct buf b = {0};
     segment_put_header(&b, &(struct segment_header){.id = id, .generation = 1, .shard = 0, .shard_count = 2});
-    segment_put_frame(&b, id, &(struct segment_frame){.kind = SEGMENT_MARK, .seq = 1, .epoch = 1},
+    segment_put_frame(&b, id, &(struct segment_frame){.kind = SEGMENT_MARKER, .seq = 1, .epoch = 1},
                       BYTES_NONE);
     struct shard_set both = {{3}};
     struct bytes effects =
@@ -55,15 +55,15 @@ Test(segment, every_kind_of_frame_reads_back) {
         {.kind = SEGMENT_EFFECTS, .is_always = true, .seq = UINT64_MAX, .known = UINT64_MAX - 1},
         {.kind = SEGMENT_PART, .seq = 0x10, .known = 0xf, .txn_id = 0x1234, .participants = few},
         {.kind = SEGMENT_PART, .is_always = true, .seq = 7, .txn_id = UINT64_MAX, .participants = many},
-        {.kind = SEGMENT_MARK, .seq = 9, .epoch = 77, .settled = 76},
-        {.kind = SEGMENT_MARK, .seq = 9, .epoch = 77, .settled = 76, .time_ms = 1798000000123},
-        {.kind = SEGMENT_MARK, .is_always = true, .seq = 9, .epoch = UINT64_MAX, .settled = UINT64_MAX},
+        {.kind = SEGMENT_MARKER, .seq = 9, .epoch = 77, .settled = 76},
+        {.kind = SEGMENT_MARKER, .seq = 9, .epoch = 77, .settled = 76, .time_ms = 1798000000123},
+        {.kind = SEGMENT_MARKER, .is_always = true, .seq = 9, .epoch = UINT64_MAX, .settled = UINT64_MAX},
     };
     for (size_t i = 0; i < COUNT_OF(frames); i++) {
         struct buf b = {0};
         size_t line_bytes;
         struct bytes payload =
-            frames[i].kind == SEGMENT_MARK ? BYTES_NONE : BYTES_LIT("*1\r\n$4\r\nPING\r\n");
+            frames[i].kind == SEGMENT_MARKER ? BYTES_NONE : BYTES_LIT("*1\r\n$4\r\nPING\r\n");
         segment_put_frame(&b, id, &frames[i], payload);
         struct segment_frame f = parse_whole(buf_bytes(&b), &line_bytes);
         cr_assert(line_bytes <= SEGMENT_LINE_MAX);

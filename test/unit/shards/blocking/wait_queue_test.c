@@ -140,10 +140,10 @@ static void push(struct twin *t, int key) {
                             bytes_of(text, (size_t)snprintf(text, sizeof text, "%d", item))};
     struct request r = {.command = command_get(COMMAND_RPUSH), .argv = argv, .argc = 3, .proto = 2};
     struct buf out;
-    uint64_t ticket;
+    uint64_t lsn;
     buf_init(&out);
     if (t->item_count[key] < ITEMS_MAX) {
-        cr_assert(execute_request(owner, &r, &out, &ticket));
+        cr_assert(execute_request(owner, &r, &out, &lsn));
         t->items[key][t->item_count[key]++] = item;
         twin_serve(t, key);
     }

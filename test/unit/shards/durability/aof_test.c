@@ -10,12 +10,12 @@ static uint64_t ticket_of(struct site *site, const char *name, const char *key, 
     struct bytes argv[3] = {bytes_cstr(name), bytes_cstr(key ? key : ""), bytes_cstr(value ? value : "")};
     int argc = 1 + (key != NULL) + (value != NULL);
     struct buf reply = {0};
-    uint64_t ticket;
+    uint64_t lsn;
     struct request r = {.command = command_find(argc, argv), .argv = argv, .argc = argc, .proto = 2};
-    cr_assert(execute_request(site->server->shards[0], &r, &reply, &ticket));
+    cr_assert(execute_request(site->server->shards[0], &r, &reply, &lsn));
     cr_assert_neq(reply.ptr[0], '-', "%.*s", (int)reply.len, reply.ptr);
     buf_deinit(&reply);
-    return ticket;
+    return lsn;
 }
 
 Test(shard_log, replies_stand_on_the_last_write_they_saw_until_it_is_durable) {
@@ -84,14 +84,14 @@ Test(shard_log, what_follows_a_place_waits_until_it_is_filled) {
     struct shard *shard = site.server->shards[0];
     site_turn(&site);
     struct shard_set alone = {{1}};
-    struct aof_slot *slot = aof_keep_txn_place(shard, 256, &alone);
+    struct aof_slot *slot = aof_reserve_txn_slot(shard, 256, &alone);
     uint64_t behind = ticket_of(&site, "SET", "k", "behind");
     site_turn(&site);
     cr_assert_eq(ticket_of(&site, "GET", "k", NULL), behind,
                  "it became durable although its place is behind");
-    aof_put_place(
+    aof_slot_append(
         slot, BYTES_LIT("*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$6\r\nbefore\r\n"));
-    uint64_t filled = aof_fill_place(shard, slot);
+    uint64_t filled = aof_slot_fill(shard, slot);
     cr_assert_eq(filled + 1, behind);
     site_turn(&site);
     cr_assert_eq(ticket_of(&site, "GET", "k", NULL), 0);

@@ -7,7 +7,7 @@ enum { SYNC_NS = 1000 };
 
 static void write_some(struct group_commit *g, unsigned count) {
     while (count--)
-        group_commit_note_write(g);
+        group_commit_count_write(g);
 }
 
 /* An fsync that carries `carried` writes, while `meanwhile` others come, and ends at `now_ns`. */
@@ -64,12 +64,12 @@ Test(group_commit, what_was_in_vain_is_not_tried_again_for_a_while) {
     struct group_commit g = {0};
     sync_once(&g, 8, 1, 0);
     cr_assert_not(group_commit_must_wait(&g, SYNC_NS, true));
-    for (int i = 1; i < GROUP_COMMIT_REST; i++) {
+    for (int i = 1; i < GROUP_COMMIT_BACKOFF; i++) {
         sync_once(&g, 8, 1, i * SYNC_NS);
         cr_assert_not(group_commit_must_wait(&g, i * SYNC_NS + 1, true));
     }
-    sync_once(&g, 8, 1, GROUP_COMMIT_REST * SYNC_NS);
-    cr_assert(group_commit_must_wait(&g, GROUP_COMMIT_REST * SYNC_NS + 1, true));
+    sync_once(&g, 8, 1, GROUP_COMMIT_BACKOFF * SYNC_NS);
+    cr_assert(group_commit_must_wait(&g, GROUP_COMMIT_BACKOFF * SYNC_NS + 1, true));
 }
 
 Test(group_commit, a_log_without_new_writes_does_not_wait) {

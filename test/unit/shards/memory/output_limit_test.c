@@ -36,12 +36,12 @@ Test(output_limit, a_soft_limit_is_over_when_it_was_exceeded_all_the_time) {
 Test(output_limit, the_smallest_limit_is_watched) {
     struct config config;
     config_init_defaults(&config);
-    cr_assert_eq(output_limit_watch_bytes(&config, false), 8388608 - 1); /* pubsub's soft limit */
+    cr_assert_eq(output_limit_check_bytes(&config, false), 8388608 - 1); /* pubsub's soft limit */
     config.client_output_buffer_limit = (struct config_output_limits){0};
-    cr_assert_eq(output_limit_watch_bytes(&config, false), SIZE_MAX);
+    cr_assert_eq(output_limit_check_bytes(&config, false), SIZE_MAX);
     config.client_output_buffer_limit.of[CONFIG_CLASS_NORMAL].hard_bytes = 5000;
-    cr_assert_eq(output_limit_watch_bytes(&config, false), 4999);
+    cr_assert_eq(output_limit_check_bytes(&config, false), 4999);
     config.client_output_buffer_limit.of[CONFIG_CLASS_NORMAL].hard_bytes = 1 << 20;
-    cr_assert_eq(output_limit_watch_bytes(&config, true), OUTPUT_LIMIT_STRANGER_BYTES);
+    cr_assert_eq(output_limit_check_bytes(&config, true), OUTPUT_LIMIT_UNAUTH_BYTES);
     config_deinit(&config);
 }

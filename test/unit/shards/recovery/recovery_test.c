@@ -145,8 +145,8 @@ Test(recovery, other_numbers_of_shards_keep_all_keys_and_what_flushes_meant) {
             struct request r = {
                 .command = command_find(1, argv), .argv = argv, .argc = 1, .db = 1, .proto = 2};
             struct buf reply = {0};
-            uint64_t ticket;
-            cr_assert(execute_request(shard, &r, &reply, &ticket));
+            uint64_t lsn;
+            cr_assert(execute_request(shard, &r, &reply, &lsn));
             buf_deinit(&reply);
         }
         site_turn(&site);
