@@ -136,7 +136,6 @@ struct conn *conn_open(struct conn_host *host, int fd, uint64_t id) {
     reply_order_init(&conn->order);
     conn_init_addresses(conn, fd);
     if (io_stream_start(host->io, &conn->stream, &conn_stream_ops, fd) != ERR_OK) {
-        close(fd);
         conn_free(conn);
         return NULL;
     }
