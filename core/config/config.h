@@ -184,10 +184,11 @@ void config_free(struct config *snapshot);
 /* ---- loading, before the server starts */
 
 enum config_args {
-    CONFIG_ARGS_RUN,     /* cfg is ready */
-    CONFIG_ARGS_VERSION, /* --version or -v; cfg untouched */
-    CONFIG_ARGS_HELP,    /* --help or -h; cfg untouched */
-    CONFIG_ARGS_ERROR,   /* error_out has a multi-line report for stderr; discard cfg */
+    CONFIG_ARGS_RUN,         /* cfg is ready */
+    CONFIG_ARGS_VERSION,     /* --version or -v; cfg untouched */
+    CONFIG_ARGS_HELP,        /* --help or -h; cfg untouched */
+    CONFIG_ARGS_HELP_CONFIG, /* --help-config; cfg untouched */
+    CONFIG_ARGS_ERROR,       /* error_out has a multi-line report for stderr; discard cfg */
 };
 
 /* Parses a redis-server command line: [file] [-] [--directive value...]... Reads the file, then `standard_input` if
@@ -265,3 +266,6 @@ void config_print_notes(const struct config *cfg, struct buf *lines_out);
 
 /* The text of --help. */
 void config_print_help(FILE *out);
+
+/* The text of --help-config: every directive that has an effect. */
+void config_print_directives(FILE *out);

@@ -79,6 +79,8 @@ enum config_args config_load_args(struct config *cfg, int argc, char *const argv
         return CONFIG_ARGS_VERSION;
     if (argc >= 2 && is_either(argv[1], "-h", "--help"))
         return CONFIG_ARGS_HELP;
+    if (argc >= 2 && strcmp(argv[1], "--help-config") == 0)
+        return CONFIG_ARGS_HELP_CONFIG;
     struct buf text, lines;
     buf_init(&text);
     buf_init(&lines);

@@ -1,7 +1,8 @@
-/* logger.c: formatting a line on the stack and writing it at once, so that lines of several threads never mix.
+/* logger.c: formats each line on the stack and writes it in one call, so lines of different threads never
+ * interleave.
  *
- * A log file is opened for each write, as Redis does: whoever moves it away finds a new one begun, without a signal.
- * Log lines are too rare for the two system calls to matter. */
+ * Like Redis, it opens the log file for each write, so log rotation needs no signal. Log lines are too rare for the
+ * two extra system calls to matter. */
 #include "core/log/logger.h"
 
 #include <fcntl.h>
@@ -52,7 +53,7 @@ void logger_put(const struct logger *logger, struct bytes text) {
     logger_end(logger, fd);
 }
 
-static char logger_mark(enum loglevel level) {
+static char logger_level_symbol(enum loglevel level) {
     switch (level) {
     case LOGLEVEL_DEBUG: return '.';
     case LOGLEVEL_VERBOSE: return '-';
@@ -73,7 +74,7 @@ void logger_log(const struct logger *logger, enum loglevel level, const char *fo
     char date[32];
     strftime(date, sizeof date, "%d %b %Y %H:%M:%S", &local);
     int at = snprintf(line, sizeof line, "%d:M %s.%03ld %c ", (int)getpid(), date, now.tv_nsec / 1000000,
-                      logger_mark(level));
+                      logger_level_symbol(level));
     va_list args;
     va_start(args, format);
     int more = vsnprintf(line + at, sizeof line - (size_t)at - 1, format, args);

@@ -1,9 +1,9 @@
-/* logger.h: the server's log: one line per event, in the form that people and tools know from Redis:
+/* logger.h: the server log, in Redis's format:
  *
- *     12345:M 22 Nov 2026 16:01:02.345 * Ready to accept connections
+ *   12345:M 22 Nov 2026 16:01:02.345 * Ready to accept connections
  *
- * The mark stands for the level: . debug, - verbose, * notice, # warning. Any thread; each line is one write. Where the
- * configuration asks for it, the machine's log service gets each line too (system_log.h). */
+ * The symbol is the level: . debug, - verbose, * notice, # warning. Any thread; each line is one write. With
+ * syslog-enabled, lines also go to syslog (system_log.h). */
 #pragma once
 
 #include "core/base/attr.h"
@@ -14,23 +14,23 @@
 #include <stdatomic.h>
 
 struct logger {
-    int fd;                    /* where lines go without a path; negative: there is no log */
-    const char *path;          /* the log file, the configuration's text; or NULL */
+    int fd;                    /* used when `path` is NULL; negative: logging is off */
+    const char *path;          /* log file, borrowed from the configuration; or NULL */
     atomic_int level;          /* enum loglevel */
-    struct system_log *system; /* NULL: the log service gets nothing */
+    struct system_log *system; /* NULL: syslog is off */
 };
 
-/* As logfile, loglevel and the syslog directives say; standard output when logfile is empty. False when the file cannot
- * be opened (errno tells why). */
+/* Applies logfile (empty: standard output), loglevel and the syslog directives. Returns false and sets errno if the
+ * file cannot be opened. */
 bool logger_open(struct logger *logger, const struct config *config);
 void logger_close(struct logger *logger);
 
-/* The file to write to, for those who cannot use the functions below, such as the handler of a crash; negative when
- * there is none. Ends with logger_end. Async-signal-safe. */
+/* Returns a descriptor for writing to the log directly, as the crash handler does; negative if there is none. Pass
+ * it to logger_end afterwards. Async-signal-safe. */
 int logger_begin(const struct logger *logger);
 void logger_end(const struct logger *logger, int fd);
 
-/* Writes the text as it is, whatever its level. Any thread. */
+/* Writes raw text, regardless of the log level. Any thread. */
 void logger_put(const struct logger *logger, struct bytes text);
 
 /* Any thread. */

@@ -1,4 +1,4 @@
-/* system_log.c: datagrams to the log service. */
+/* system_log.c: formats and sends syslog datagrams. */
 #include "core/log/system_log.h"
 
 #include "core/base/mem.h"

@@ -1,21 +1,21 @@
-/* system_log.h: lines for the machine's log service (syslog), one datagram each:
+/* system_log.h: sends lines to syslog, one datagram each (RFC 3164):
  *
- *     <133>Nov 22 16:01:02 redis[12345]: Ready to accept connections
+ *   <133>Nov 22 16:01:02 redis[12345]: Ready to accept connections
  *
- * The number is facility * 8 + severity. The C library's syslog() keeps its socket and its name in globals, which two
- * servers in one process would share; and a service that is restarted must be found again, so every line is sent to the
- * service's path anew. A line that cannot be delivered is lost: the server waits for nobody's log. Any thread. */
+ * The number is facility * 8 + severity. syslog(3) keeps its socket and ident in globals, which two servers in one
+ * process would share. Each line is addressed by path, so a restarted daemon is found again. Sending never blocks;
+ * undeliverable lines are dropped. Any thread. */
 #pragma once
 
 #include "core/config/config.h"
 
 struct system_log;
 
-/* Prepares sending to the socket at `path`, under the name `ident` (both copied). NULL when there is no socket to be
- * had. Nobody needs to listen there yet. */
+/* Gives a sender for the socket at `path`, which need not exist yet. Copies `path` and `ident`. Returns NULL if the
+ * path is too long or no socket can be created. */
 struct system_log *system_log_open(const char *path, const char *ident, enum syslog_facility facility);
 
-/* Takes it; NULL is nothing. */
+/* Closes and frees it. Accepts NULL. */
 void system_log_close(struct system_log *log);
 
 void system_log_send(const struct system_log *log, enum loglevel level, struct bytes text);

@@ -1,8 +1,8 @@
-/* cpu.c: processors we may use.
+/* cpu.c: finds the usable CPUs.
  *
- * A container's quota (cgroup v2 cpu.max, v1 cpu.cfs_quota_us) limits how much processor time there is, whatever the
- * affinity says: with a quota of 2 on a 48-core machine, 48 shards would be throttled together. Pinning is only done
- * where each shard has a processor for itself; shards sharing processors are better left to the scheduler. */
+ * A container's quota (cgroup v2 cpu.max, v1 cpu.cfs_quota_us) limits CPU time regardless of affinity: with a quota
+ * of 2 on a 48-core machine, 48 shards would all be throttled. By default shards are pinned only if each has its own
+ * CPU; otherwise the scheduler does better. */
 #include "core/os/cpu.h"
 
 #include "core/base/mem.h"
@@ -24,7 +24,7 @@ static unsigned cpu_affinity(int *cpus, unsigned max) {
     return count;
 }
 
-/* Reads "0-3,8" into cpus; returns the count, 0 when the text is wrong. */
+/* Parses a list such as "0-3,8". Returns the count, or 0 if it is invalid. */
 static unsigned cpu_parse_list(const char *text, int *cpus, unsigned max) {
     unsigned count = 0;
     while (*text) {
@@ -56,7 +56,7 @@ bool cpu_plan_make(struct cpu_plan *plan, unsigned wanted, const char *list, uns
     if (has_list) {
         usable = cpu_parse_list(list, usable_cpus, CPU_SETSIZE);
         if (usable == 0) {
-            snprintf(why, why_size, "cpu-list '%s' is not a list of processors such as 0-3,8", list);
+            snprintf(why, why_size, "cpu-list '%s' is not a list of CPUs such as 0-3,8", list);
             return false;
         }
     }
@@ -65,13 +65,13 @@ bool cpu_plan_make(struct cpu_plan *plan, unsigned wanted, const char *list, uns
         usable_cpus[0] = -1;
     }
     unsigned quota = has_list ? 0 : cgroup_cpu_quota("");
-    unsigned worth = quota && quota < usable ? quota : usable;
-    plan->usable = worth;
-    plan->shard_count = wanted ? wanted : worth;
+    unsigned available = quota && quota < usable ? quota : usable;
+    plan->usable = available;
+    plan->shard_count = wanted ? wanted : available;
     if (plan->shard_count > shards_max)
         plan->shard_count = shards_max;
     plan->cpus = mem_alloc(plan->shard_count * sizeof *plan->cpus);
-    bool may_pin = has_list || (worth == usable && plan->shard_count == usable);
+    bool may_pin = has_list || (available == usable && plan->shard_count == usable);
     for (unsigned i = 0; i < plan->shard_count; i++)
         plan->cpus[i] = may_pin ? usable_cpus[i % usable] : -1;
     return true;

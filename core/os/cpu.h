@@ -1,4 +1,4 @@
-/* cpu.h: which processors the shards may use: affinity, cgroup quota, --cpu-list. */
+/* cpu.h: chooses the shard count and CPUs from the affinity mask, the cgroup quota and cpu-list. */
 #pragma once
 
 #include <stdbool.h>
@@ -7,13 +7,13 @@
 
 struct cpu_plan {
     unsigned shard_count;
-    int *cpus;       /* processor of each shard, or -1: not pinned */
-    unsigned usable; /* processors this process may use, quota included */
+    int *cpus;       /* CPU of each shard; -1: not pinned */
+    unsigned usable; /* CPUs available to the process, limited by the quota */
 };
 
-/* Plans shards and their processors. wanted = 0: one shard per usable processor. `list` ("0-3,8") may be NULL; with a
- * list, shards are pinned to its processors in turn, otherwise to the affinity's if there is one for each. False:
- * `why` tells what is wrong with the list. */
+/* Plans `wanted` shards (0: one per usable CPU). With a `list` ("0-3,8"; may be NULL), shards are pinned to its CPUs
+ * round-robin; otherwise only if the affinity mask has exactly one usable CPU per shard. Returns false, with the
+ * reason in `why`, if the list is invalid. */
 bool cpu_plan_make(struct cpu_plan *plan, unsigned wanted, const char *list, unsigned shards_max, char *why,
                    size_t why_size);
 void cpu_plan_free(struct cpu_plan *plan);
@@ -21,6 +21,6 @@ void cpu_plan_free(struct cpu_plan *plan);
 /* Pins the calling thread; cpu -1 does nothing. False when the system refuses. */
 bool cpu_pin(int cpu);
 
-/* How long the calling thread has been ready to run while its processor did something else; 0 if the kernel does not
- * tell. Takes some microseconds. */
+/* Returns the total time that the calling thread has waited in the run queue (/proc/thread-self/schedstat), or 0 if
+ * unavailable. Takes a few microseconds. */
 int64_t cpu_run_delay_ns(void);

@@ -1,4 +1,4 @@
-/* oom_score.h: telling the kernel how readily it may kill this process when memory runs out. */
+/* oom_score.h: sets the process's priority for the kernel's OOM killer. */
 #pragma once
 
 #include "core/config/config.h"
@@ -6,10 +6,10 @@
 struct logger;
 
 struct oom_score {
-    int base;        /* what it was before we changed it */
-    bool is_changed; /* by us: "no" puts the base back */
+    int base;        /* the original oom_score_adj */
+    bool is_changed; /* if set, `oom-score-adj no` restores `base` */
 };
 
-/* Sets what oom-score-adj and oom-score-adj-values ask for (the first value: this server is a primary). False: the
- * kernel refused, which the log explains. */
+/* Applies oom-score-adj and the first (primary) value of oom-score-adj-values. Logs the error and returns false if
+ * the kernel refuses. */
 bool oom_score_apply(struct oom_score *score, const struct config *config, const struct logger *logger);

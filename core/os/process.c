@@ -1,8 +1,7 @@
-/* process.c: daemon, pid file, title, supervisor.
+/* process.c: daemon, PID file, title and supervisor.
  *
- * The title: the kernel shows, as a process's command line, the bytes between the first argument and the end of the
- * last one; if these are not terminated, it reads on into the environment, which lies right behind. So the
- * environment is copied elsewhere, and both areas are one room for the title. */
+ * The kernel reports the argv area as the command line and, if it is not terminated, continues into the environment
+ * that follows it. Moving the environment elsewhere makes both areas available for the title. */
 #include "core/os/process.h"
 
 #include "core/base/mem.h"
@@ -46,7 +45,7 @@ bool process_daemonize(const char *log_path) {
 
 /* ---- open files ---- */
 
-/* Open files besides those of clients: as many as Redis keeps, and what each shard needs. */
+/* File descriptors reserved for other uses than clients: as many as in Redis, plus some per shard. */
 static rlim_t process_spare_files(const struct config *config) {
     long shards = config->shards ? config->shards : sysconf(_SC_NPROCESSORS_ONLN);
     return PROCESS_SPARE_FILES_MIN + (shards > 8 ? 4 * (rlim_t)shards : 0);
@@ -178,8 +177,7 @@ static bool process_put_variable(const struct config *config, const char *name, 
         if (config->config_file)
             buf_put_bytes(text, bytes_cstr(config->config_file));
     } else {
-        return bytes_equal(variable,
-                           BYTES_LIT("server-mode")); /* empty: neither a cluster's node nor a sentinel */
+        return bytes_equal(variable, BYTES_LIT("server-mode")); /* empty in standalone mode */
     }
     return true;
 }

@@ -1,5 +1,5 @@
-/* whole_file.c: a new text is written beside the file, made durable, and takes its name. Who could not read the old
- * file cannot read the new one. */
+/* whole_file.c: replaces a file by writing a temporary file, fsync and rename. The new file's permissions are no
+ * wider than the old one's. */
 #include "core/os/whole_file.h"
 
 #include <errno.h>
@@ -35,23 +35,23 @@ static bool write_all(int fd, struct bytes text) {
 }
 
 bool whole_file_replace(const char *path, struct bytes text) {
-    char fresh[PATH_MAX];
+    char temp_path[PATH_MAX];
     struct stat old;
     mode_t mode = stat(path, &old) == 0 ? old.st_mode & 0777 : 0644;
-    int len = snprintf(fresh, sizeof fresh, "%s.%d.tmp", path, (int)getpid());
-    if (len < 0 || (size_t)len >= sizeof fresh) {
+    int len = snprintf(temp_path, sizeof temp_path, "%s.%d.tmp", path, (int)getpid());
+    if (len < 0 || (size_t)len >= sizeof temp_path) {
         errno = ENAMETOOLONG;
         return false;
     }
-    int fd = open(fresh, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode);
+    int fd = open(temp_path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, mode);
     if (fd < 0)
         return false;
     bool is_done = write_all(fd, text);
     is_done = close(fd) == 0 && is_done;
-    is_done = is_done && rename(fresh, path) == 0;
+    is_done = is_done && rename(temp_path, path) == 0;
     if (!is_done) {
         int why = errno;
-        unlink(fresh);
+        unlink(temp_path);
         errno = why;
     }
     return is_done;

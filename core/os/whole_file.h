@@ -3,9 +3,8 @@
 
 #include "core/base/buf.h"
 
-/* Appends the file. False: errno says why. */
+/* Appends the file's contents to `text`. Returns false and sets errno on failure. */
 bool whole_file_read(const char *path, struct buf *text) ATTR_MUST_USE;
 
-/* Replaces the file at once: whoever reads it sees the old text or the new one. False: errno says why, and the old
- * one is there. */
+/* Replaces the file atomically. On failure returns false, sets errno and keeps the old file. */
 bool whole_file_replace(const char *path, struct bytes text) ATTR_MUST_USE;

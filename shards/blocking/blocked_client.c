@@ -1,13 +1,12 @@
-/* blocked_client.c: making a waiter, and the moves of its word.
+/* blocked_client.c: creates blocked clients and implements their state transitions.
  *
- *   I1  from WAITING to TAKEN and from WAITING to DONE only by compare-and-swap: one of all who try wins.
- *   I2  who is TAKEN's author alone moves it on; others may only turn it into POKED.
- *   I3  DONE is for ever.
+ *   I1  WAITING is left only by compare-and-swap, so exactly one contender wins.
+ *   I2  Only the claimer ends a claim. Others may only change CLAIMED to CONTENDED.
+ *   I3  DONE is final.
  *
- * Why an atomic word and not the order of messages: the coordinator could decide alone if owners asked it before they
- * pop; but then a push would be followed by a question and an answer, and in between others could take the element
- * that the first in the queue has waited for. With the word, the owner serves in the same step in which the key
- * became ready, as Redis does. */
+ * Owners could instead ask the coordinator before popping, but during that round trip another client could take the
+ * element from the first in the queue. With the atomic state, the owner serves in the same step in which the key
+ * becomes ready, as Redis does. */
 #include "shards/blocking/blocked_client.h"
 
 #include "core/base/keyhash.h"
@@ -24,53 +23,53 @@ static enum value_type value_type_of_group(const struct command *command) {
     return VALUE_STREAM;
 }
 
-/* Numbers of tickets, from 1 on, by the hash of their keys: at most half of the places are taken. */
-struct ticket_table {
-    unsigned *places;
+/* An open-addressing set of entry indexes (plus one), at most half full. Finds duplicate keys. */
+struct entry_table {
+    unsigned *buckets;
     size_t mask;
 };
 
-static struct ticket_table ticket_table_new(int key_count) {
+static struct entry_table entry_table_new(int key_count) {
     size_t size = 2;
     while (size < 2 * (size_t)key_count)
         size *= 2;
-    return (struct ticket_table){mem_zalloc(size * sizeof(unsigned)), size - 1};
+    return (struct entry_table){mem_zalloc(size * sizeof(unsigned)), size - 1};
 }
 
-/* Enters ticket `next` of `all`. False: one before it has the same key. */
-static bool ticket_table_add(struct ticket_table *table, const struct wait_queue_entry *all, unsigned next) {
+/* Adds all[next]. Returns false if an earlier entry has the same key. */
+static bool entry_table_add(struct entry_table *table, const struct wait_queue_entry *all, unsigned next) {
     size_t at = all[next].hash & table->mask;
-    for (; table->places[at]; at = (at + 1) & table->mask)
-        if (bytes_equal(all[table->places[at] - 1].name, all[next].name))
+    for (; table->buckets[at]; at = (at + 1) & table->mask)
+        if (bytes_equal(all[table->buckets[at] - 1].name, all[next].name))
             return false;
-    table->places[at] = next + 1;
+    table->buckets[at] = next + 1;
     return true;
 }
 
-/* One ticket for each different key, in the order of the arguments, those of a part behind each other. */
-static void make_tickets(struct blocked_client *w, const struct exec *x, const struct exec_block *how,
+/* Creates one entry per distinct key, grouped by part and otherwise in argument order. */
+static void make_entries(struct blocked_client *w, const struct exec *x, const struct exec_block *how,
                          const unsigned *key_part) {
     struct wait_queue_entry *all = mem_zalloc((size_t)how->key_count * sizeof *all);
-    struct ticket_table table = ticket_table_new(how->key_count);
+    struct entry_table table = entry_table_new(how->key_count);
     unsigned count = 0;
     w->parts = mem_zalloc(w->part_count * sizeof *w->parts);
     for (unsigned p = 0; p < w->part_count; p++) {
         struct blocked_client_part *part = &w->parts[p];
         part->waiter = w;
-        part->tickets = &all[count];
+        part->entries = &all[count];
         for (int k = 0; k < how->key_count; k++) {
             struct bytes key = w->argv[how->first_key + k];
             if (key_part && key_part[k] != p)
                 continue;
             all[count] = (struct wait_queue_entry){
                 .part = part, .name = key, .hash = keyhash_hash(key, x->engine->hash_seed)};
-            if (!ticket_table_add(&table, all, count))
+            if (!entry_table_add(&table, all, count))
                 continue;
             count++;
-            part->ticket_count++;
+            part->entry_count++;
         }
     }
-    mem_free(table.places);
+    mem_free(table.buckets);
 }
 
 static struct blocked_client *make(const struct request *request, int argc, const struct bytes *argv) {
@@ -85,10 +84,10 @@ static struct blocked_client *make(const struct request *request, int argc, cons
 }
 
 struct blocked_client *blocked_client_new_for_acks(const struct request *request,
-                                                   const struct blocked_client_ack_ops *copies,
+                                                   const struct blocked_client_ack_ops *ack_ops,
                                                    int64_t deadline_ms) {
     struct blocked_client *w = make(request, request->argc, request->argv);
-    w->copies = copies;
+    w->ack_ops = ack_ops;
     w->deadline_ms = deadline_ms;
     return w;
 }
@@ -104,21 +103,21 @@ struct blocked_client *blocked_client_new(const struct exec *x, const struct req
     w->mode = mode;
     w->value_type = (uint8_t)value_type_of_group(x->command);
     w->part_count = part_count;
-    make_tickets(w, x, how, key_part);
+    make_entries(w, x, how, key_part);
     return w;
 }
 
 void blocked_client_free(struct blocked_client *w) {
     if (w->parts != NULL)
-        mem_free(w->parts[0].tickets);
+        mem_free(w->parts[0].entries);
     mem_free(w->parts);
     buf_deinit(&w->reply);
     mem_free(w->argv);
     mem_free(w);
 }
 
-/* Tries one move; *state is what was found. */
-static bool move(struct blocked_client *w, int *state, int to) {
+/* Tries one transition. On failure, *state is the current state. */
+static bool transition(struct blocked_client *w, int *state, int to) {
     YIELD_POINT();
     bool has_moved = atomic_compare_exchange_strong_explicit(&w->state, state, to, memory_order_acq_rel,
                                                              memory_order_acquire);
@@ -129,18 +128,18 @@ static bool move(struct blocked_client *w, int *state, int to) {
 bool blocked_client_claim(struct blocked_client *w) {
     int state = BLOCKED_CLIENT_WAITING;
     for (;;) {
-        if (state == BLOCKED_CLIENT_WAITING && move(w, &state, BLOCKED_CLIENT_CLAIMED)) /* I1 */
+        if (state == BLOCKED_CLIENT_WAITING && transition(w, &state, BLOCKED_CLIENT_CLAIMED)) /* I1 */
             return true;
         if (state == BLOCKED_CLIENT_DONE || state == BLOCKED_CLIENT_CONTENDED)
             return false;
-        if (state == BLOCKED_CLIENT_CLAIMED && move(w, &state, BLOCKED_CLIENT_CONTENDED)) /* I2 */
+        if (state == BLOCKED_CLIENT_CLAIMED && transition(w, &state, BLOCKED_CLIENT_CONTENDED)) /* I2 */
             return false;
     }
 }
 
 bool blocked_client_release(struct blocked_client *w) {
     int state = BLOCKED_CLIENT_CLAIMED;
-    if (move(w, &state, BLOCKED_CLIENT_WAITING))
+    if (transition(w, &state, BLOCKED_CLIENT_WAITING))
         return false;
     must(state == BLOCKED_CLIENT_CONTENDED);
     atomic_store_explicit(&w->state, BLOCKED_CLIENT_WAITING, memory_order_release);
@@ -154,7 +153,7 @@ void blocked_client_finish(struct blocked_client *w) {
 
 enum blocked_client_race blocked_client_try_end(struct blocked_client *w) {
     int state = BLOCKED_CLIENT_WAITING;
-    if (move(w, &state, BLOCKED_CLIENT_DONE))
+    if (transition(w, &state, BLOCKED_CLIENT_DONE))
         return BLOCKED_CLIENT_RACE_WON;
     return state == BLOCKED_CLIENT_DONE ? BLOCKED_CLIENT_RACE_LOST : BLOCKED_CLIENT_RACE_BUSY;
 }

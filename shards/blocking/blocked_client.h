@@ -1,27 +1,22 @@
-/* blocked_client.h: one command that waits for a key (BLPOP, XREAD BLOCK), and the word that decides who ends its wait.
+/* blocked_client.h: a blocked command (BLPOP, XREAD BLOCK) and the atomic state that decides who unblocks it.
  *
- * A waiter belongs to two sides. Its *coordinator*, the shard of the connection, knows the client: it holds the
- * timer, hears of CLIENT UNBLOCK and of a connection that closes (blocking.h). The *owners* of its keys hold its
- * tickets, one in the queue of each key it waits for (wait_queue.h), and run the command again when a key becomes
- * ready.
+ * Two sides share a blocked client. The *coordinator*, the connection's shard, handles the timeout, CLIENT UNBLOCK
+ * and disconnects (blocking.h). The *owners* of its keys keep an entry in each key's wait queue (wait_queue.h) and
+ * retry the command when a key becomes ready. They may race, so one atomic state decides:
  *
- * Several may want to end the wait at the same moment: owners of different keys, and the coordinator. One atomic word
- * decides:
+ *   WAITING -> CLAIMED    claim: the claimer retries the command
+ *   CLAIMED -> DONE       finish: it was served
+ *   CLAIMED -> WAITING    release: it was not served, and keeps its queue positions
+ *   CLAIMED -> CONTENDED  another owner tried to claim it; continues like CLAIMED
+ *   WAITING -> DONE       the coordinator ends it: timeout, CLIENT UNBLOCK or disconnect
  *
- *     WAITING ──claim──> TAKEN ──served──> DONE        whoever claims runs the command
- *        ^                 │
- *        └── release ──────┘                           it was not served after all: it waits on, in its place
- *     WAITING ──end────> DONE                          the coordinator: timeout, unblock, close
+ * Two owners must not both pop an element for one client, and the timer must not reply null while an owner pops.
+ * Each starts with a compare-and-swap from WAITING, which only one wins. An owner with a ready key that finds
+ * CLAIMED sets CONTENDED; a claimer that sees this on release has the command retried on all keys. Otherwise owner 2
+ * would skip a client that owner 1 is just failing to serve, and the wake-up would be lost.
  *
- * Forbidden interleaving: two owners serve one waiter, and an element is popped for nobody; or the timer answers a
- * null while an owner pops. Both begin with a compare-and-swap from WAITING, which one of them wins. Who finds the
- * word TAKEN leaves a mark (POKED) if he brought a key that may serve the waiter: if it is then released, he who
- * releases it sees the mark and has the command run once more, over all keys. Without the mark, owner 2 would pass
- * over a waiter that owner 1 is just finding unserved, and nobody would look again: a lost wake-up.
- *
- * Memory: made by the shard that saw the keys empty, freed by the coordinator when every part has come home. What is
- * under "constant" may be read by all; tickets are their owner's; the rest is the coordinator's, except `reply` and
- * `lsn`, which belong to the claimer until he gives them away. */
+ * The shard that found the keys empty allocates it. The coordinator frees it once all parts have been returned. Wait
+ * queue entries belong to the key's owner; the other fields are grouped by who may access them. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -40,26 +35,26 @@ struct blocked_client;
 enum blocked_client_state {
     BLOCKED_CLIENT_WAITING,
     BLOCKED_CLIENT_CLAIMED,
-    BLOCKED_CLIENT_CONTENDED, /* TAKEN, and somebody wanted it meanwhile */
+    BLOCKED_CLIENT_CONTENDED, /* CLAIMED, and another claim has failed since */
     BLOCKED_CLIENT_DONE,
 };
 
-/* What a command that waits for copies of data asks for, at its coordinator. */
+/* Callbacks for WAIT and WAITAOF, which wait for acknowledgements. They run on the coordinator. */
 struct blocked_client_ack_ops {
-    bool (*is_over)(const struct shard *shard, const struct blocked_client *w);
+    bool (*is_satisfied)(const struct shard *shard, const struct blocked_client *w);
     void (*reply)(const struct shard *shard, const struct blocked_client *w,
-                  struct resp_out *out); /* whether over or not */
+                  struct resp_out *out); /* also called on timeout */
 };
 
-/* How a command is run again. */
+/* How the command is retried. */
 enum blocked_client_mode {
-    BLOCKED_CLIENT_SINGLE_SHARD, /* all its keys have one owner, who runs it as it is */
-    /* Keys of several owners, any of which can serve it: the owner of the ready key runs it over that one. */
+    BLOCKED_CLIENT_SINGLE_SHARD, /* the owner of all its keys runs it */
+    /* Any of its keys, on several shards, can serve it: the owner of the ready key runs it on that key only. */
     BLOCKED_CLIENT_PER_KEY,
-    BLOCKED_CLIENT_TXN, /* it needs keys of several owners: its coordinator runs it over lent keys */
+    BLOCKED_CLIENT_TXN, /* the coordinator runs it on lent keys */
 };
 
-/* Why a wait ends unserved. */
+/* Why a client is unblocked without being served. */
 enum blocked_client_end {
     BLOCKED_CLIENT_END_TIMEOUT,
     BLOCKED_CLIENT_END_UNBLOCK_TIMEOUT,
@@ -67,90 +62,88 @@ enum blocked_client_end {
     BLOCKED_CLIENT_END_CLOSE
 };
 
-/* A place in the queue of one key. */
+/* An entry in the wait queue of one key. */
 struct wait_queue_entry {
-    struct link link; /* waited_key.tickets; unlinked while there is no such place */
+    struct link link; /* in wait_queue_key.entries; unlinked if not queued */
     struct wait_queue_key *key;
     struct blocked_client_part *part;
-    struct bytes name; /* points into the waiter's arguments */
+    struct bytes name; /* points into the blocked command's arguments */
     uint64_t hash;
-    uint64_t seen; /* the last event of the key that its command has looked at, or is about to */
+    uint64_t seen; /* the key's `events` at the last retry, done or scheduled */
 };
 
-/* What of a waiter is at one owner. */
+/* The state of a blocked client on one key owner. */
 struct blocked_client_part {
-    struct message forget; /* from the coordinator, and home again */
-    struct message ready;  /* to the coordinator: it should be run again as a transaction */
+    struct message cancel; /* from the coordinator and back */
+    struct message ready;  /* asks the coordinator to retry as a transaction */
     struct blocked_client *waiter;
     unsigned owner;
-    struct wait_queue_entry *tickets;
-    unsigned ticket_count;
-    bool is_away; /* coordinator's: the owner has it */
+    struct wait_queue_entry *entries;
+    unsigned entry_count;
+    bool is_at_owner; /* coordinator only: the owner holds the part */
 
-    /* the owner's */
-    bool is_told;              /* its next run is under way: nobody needs to wake it */
-    bool is_queued;            /* `locked` has entered */
-    bool is_forgotten;         /* goes home when it has left the queues of locked keys */
-    struct lock_waiter locked; /* waits for keys that are lent away, or for one of them: */
-    const struct wait_queue_entry *alone;
+    /* Key owner only. */
+    bool is_retry_pending;     /* a retry is already scheduled */
+    bool is_queued;            /* `locked` is queued on key locks */
+    bool is_cancelled;         /* return the part once it has left the lock queues */
+    struct lock_waiter locked; /* waits for all the command's keys, or for `only` if set */
+    const struct wait_queue_entry *only;
     struct aof_slot *aof_slot;
-    struct link link; /* waiters.to_queue */
+    struct link link; /* in wait_queue.needs_locks */
 };
 
 struct blocked_client {
     atomic_int state; /* enum blocked_client_state */
 
-    /* constant */
-    struct request request; /* argv is the waiter's own; to.conn is for the coordinator only */
+    /* Constant; any thread. Only the coordinator may use request.to.conn. */
+    struct request request; /* its argv points to the copy below */
     struct bytes *argv;
     int64_t deadline_ms;
-    uint64_t epoch; /* with `copies`: the mark that must be on the disk; 0: none */
+    uint64_t epoch; /* WAITAOF: the epoch marker that must be durable; 0: none */
     enum blocked_client_mode mode;
     uint8_t value_type; /* enum value_type of the keys that can serve it */
     bool is_null_array;
     bool needs_all_keys;
-    bool is_any; /* it waits for all its keys, and any of them can serve it */
-    const struct blocked_client_ack_ops
-        *copies; /* WAIT, WAITAOF: it waits for no key, and has no parts; else NULL */
+    bool is_any_key; /* it waits for all its keys, and any of them can serve it */
+    const struct blocked_client_ack_ops *ack_ops; /* WAIT and WAITAOF (no keys or parts); else NULL */
     unsigned part_count;
     struct blocked_client_part *parts;
 
-    /* the claimer's */
-    struct message served;   /* to the coordinator, with the reply; at first: that it waits */
-    struct link served_link; /* waiters.served */
+    /* Claimer only, until it sends `served`. */
+    struct message served;   /* carries the reply to the coordinator */
+    struct link served_link; /* in wait_queue.served */
     struct buf reply;
-    /* exec_block.retry_at_ms of its last run. BLOCKED_CLIENT_SINGLE_SHARD: the owner's; BLOCKED_CLIENT_TXN: the
-     * coordinator's. */
+    /* exec_block.retry_at_ms of the last run. Belongs to the key owner in SINGLE_SHARD mode and to the coordinator
+     * in TXN mode. */
     int64_t retry_at_ms;
     unsigned served_by;
-    uint64_t lsn; /* log record that the reply stands on */
+    uint64_t lsn; /* LSN that the reply depends on */
 
-    /* the coordinator's */
-    struct message begun;    /* BLOCKED_CLIENT_SINGLE_SHARD: the owner tells that it waits */
-    struct link link;        /* waiting.all */
-    struct link due;         /* waiting.due */
-    struct timer_node timer; /* deadline_ms, or the next try of `wish` */
+    /* Coordinator only. */
+    struct message begun;    /* SINGLE_SHARD: the owner reports that the command blocked */
+    struct link link;        /* in blocking.all or blocking.ended */
+    struct link due;         /* in blocking.due */
+    struct timer_node timer; /* deadline_ms, or the next attempt to unblock */
     bool is_timed;           /* it has a deadline */
     bool is_closing;         /* its connection is closed */
     bool is_running;         /* a transaction runs it again */
-    unsigned away;           /* parts that owners have */
+    unsigned parts_out;      /* parts not yet returned by their owners */
 };
 
-/* Copies the request that is running, with the arguments that `how` names, and makes a part for each owner; the
- * tickets stand nowhere yet. key_part[k] is the part that the k-th waited key belongs to, 0 .. part_count - 1; NULL:
- * there is one part. */
+/* Gives a blocked client with a copy of the running request (with how->argv if set) and one part per owner. Its
+ * entries are not queued yet. key_part[k], below part_count, is the part of the k-th key; NULL means a single part. */
 struct blocked_client *blocked_client_new(const struct exec *x, const struct request *request,
                                           const struct exec_block *how, enum blocked_client_mode mode,
                                           unsigned part_count, const unsigned *key_part);
-/* For a command that waits for copies. */
+/* Gives a blocked client for WAIT or WAITAOF. `deadline_ms` is Unix time; 0: no timeout. */
 struct blocked_client *blocked_client_new_for_acks(const struct request *request,
-                                                   const struct blocked_client_ack_ops *copies,
+                                                   const struct blocked_client_ack_ops *ack_ops,
                                                    int64_t deadline_ms);
 
 void blocked_client_free(struct blocked_client *w);
 
-/* True if time alone may let it be served, and the side that `mode` names must look. Does not change during the
- * wait. */
+/* True if the client has this mode and must be retried at retry_at_ms even if no key changes. Constant while
+ * blocked. */
 static inline bool blocked_client_has_timed_retry(const struct blocked_client *w,
                                                   enum blocked_client_mode mode) {
     return w->mode == mode && w->retry_at_ms != 0;
@@ -160,17 +153,17 @@ static inline bool blocked_client_is_done(const struct blocked_client *w) {
     return atomic_load_explicit(&w->state, memory_order_acquire) == BLOCKED_CLIENT_DONE;
 }
 
-/* Tries to get the right to run the command. False: it is done, or somebody has it, who will look again if need be. */
+/* Claims the right to retry the command. Returns false if it is done, or claimed by another shard, which will then
+ * retry it if needed. Any thread. */
 bool blocked_client_claim(struct blocked_client *w);
 
-/* The claimed command was not served: it waits on. True: it was wanted meanwhile and must be run again over all
- * keys. */
+/* Releases a claim without serving the client. Returns true if it was contended and must be retried on all keys. */
 bool blocked_client_release(struct blocked_client *w) ATTR_MUST_USE;
 
-/* The claimed command has been served. */
+/* Marks a claimed client as served. */
 void blocked_client_finish(struct blocked_client *w);
 
 enum blocked_client_race { BLOCKED_CLIENT_RACE_WON, BLOCKED_CLIENT_RACE_BUSY, BLOCKED_CLIENT_RACE_LOST };
 
-/* The coordinator wants to end the wait. BUSY: it is being run at this moment; try again soon. */
+/* Tries to unblock the client, on the coordinator. BUSY: it is claimed, so try again soon. LOST: it is already done. */
 enum blocked_client_race blocked_client_try_end(struct blocked_client *w);

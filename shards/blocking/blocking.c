@@ -1,17 +1,16 @@
-/* blocking.c: clients that wait: how their wait begins, ends, and is taken up again.
+/* blocking.c: blocks, retries and unblocks clients on their coordinator.
  *
- *   I1  conn->waiter is set from the moment this shard knows of the wait until it has ended; the waiter is then in
- *       `all`, and its word is not DONE, or the message with its reply is on its way.
- *   I2  a waiter is freed when its wait has ended, no part of it is away, and no transaction runs it.
- *   I3  its reply slot is filled once: by the owner's message, by the transaction that served it, or by the end of
- *       the wait.
+ *   I1  conn->waiter is set from when this shard learns of the block until it ends. Meanwhile the client is in
+ *       `all`, and either its state is not DONE or its reply is in transit.
+ *   I2  It is freed once it is unblocked, all parts are returned and no transaction is running it.
+ *   I3  Its reply slot is filled once: by an owner's message, by the transaction that served it, or on unblocking.
  *
- * A part that is to be forgotten is sent a message and comes back with it; owners answer messages in order, so
- * whatever else they had sent about it has arrived before. Such a message goes through the inbox also where the owner
- * is this very shard: the places are then given up between two commands and never inside one.
+ * A part is cancelled by a message that its owner sends back. Messages are FIFO, so all others about that part have
+ * arrived by then. A local part also goes through the inbox, so entries are removed between commands and never
+ * during one.
  *
- * Timers run by the wall clock, as all expiry does, because the deadline of a command is a moment of it. A wheel that
- * stands still while nobody waits catches up at the next turn. */
+ * Timers use the wall clock, like key expiration, because deadlines are Unix times. The wheel does not advance while
+ * it is empty and catches up in the next iteration. */
 #include "shards/blocking/blocking.h"
 
 #include "core/base/mem.h"
@@ -22,75 +21,75 @@
 #include "shards/runtime/shard.h"
 #include "shards/stats/stats.h"
 
-enum { BLOCKING_RETRY_MS = 1 }; /* until an end is tried again that came upon a running command */
+enum { BLOCKING_RETRY_MS = 1 }; /* delay before trying again to unblock a claimed client */
 
-void blocking_init(struct blocking *waiting) {
-    *waiting = (struct blocking){0};
-    link_init_head(&waiting->all);
-    link_init_head(&waiting->due);
-    link_init_head(&waiting->ended);
-    timer_wheel_init(&waiting->wheel, 0);
+void blocking_init(struct blocking *blocking) {
+    *blocking = (struct blocking){0};
+    link_init_head(&blocking->all);
+    link_init_head(&blocking->due);
+    link_init_head(&blocking->ended);
+    timer_wheel_init(&blocking->wheel, 0);
 }
 
-/* At the end of the server parts may still have been on their way home. */
-void blocking_deinit(struct blocking *waiting) {
-    must(link_is_empty(&waiting->all));
+/* At shutdown, some parts may not have been returned. */
+void blocking_deinit(struct blocking *blocking) {
+    must(link_is_empty(&blocking->all));
     struct link *node;
-    while ((node = link_pop_front(&waiting->ended)) != NULL)
+    while ((node = link_pop_front(&blocking->ended)) != NULL)
         blocked_client_free(CONTAINER_OF(node, struct blocked_client, link));
 }
 
 static void set_timer(struct shard *shard, struct blocked_client *w, int64_t at_ms) {
-    struct blocking *waiting = shard->blocking;
-    timer_wheel_remove(&waiting->wheel, &w->timer);
-    timer_wheel_add(&waiting->wheel, &w->timer, at_ms > 0 ? (uint64_t)at_ms : 0);
-    /* A visitor may have set it while our thread sleeps towards a later one. */
+    struct blocking *blocking = shard->blocking;
+    timer_wheel_remove(&blocking->wheel, &w->timer);
+    timer_wheel_add(&blocking->wheel, &w->timer, at_ms > 0 ? (uint64_t)at_ms : 0);
+    /* During a visit, the shard's thread may be sleeping until a later deadline. */
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
-/* ---- the end ---- */
+/* ---- unblocking ---- */
 
-static void free_if_over(struct blocked_client *w) {
-    if (!blocked_client_is_done(w) || w->away || w->is_running || link_is_linked(&w->due)) /* I2 */
+static void free_if_unused(struct blocked_client *w) {
+    if (!blocked_client_is_done(w) || w->parts_out || w->is_running || link_is_linked(&w->due)) /* I2 */
         return;
     link_remove(&w->link);
     blocked_client_free(w);
 }
 
-/* The wait is over: nobody may find the waiter by its connection, and owners give back what they have of it. `but` is
- * the owner that has given its part back already; SHARDS_MAX: none. */
-static void leave(struct shard *shard, struct blocked_client *w, unsigned but) {
-    struct blocking *waiting = shard->blocking;
+/* Detaches the client from its connection and cancels its parts. Shard `except` has already returned its part;
+ * SHARDS_MAX: none has. */
+static void detach(struct shard *shard, struct blocked_client *w, unsigned except) {
+    struct blocking *blocking = shard->blocking;
     must(w->request.to.conn->waiter == w); /* I1 */
     w->request.to.conn->waiter = NULL;
     w->request.to.conn->is_served = false;
-    waiting->count--;
-    waiting->timed_count -= w->is_timed;
-    waiting->ack_wait_count -= w->copies != NULL;
-    waiting->timed_retry_count -= blocked_client_has_timed_retry(w, BLOCKED_CLIENT_TXN);
-    timer_wheel_remove(&waiting->wheel, &w->timer);
+    blocking->count--;
+    blocking->timed_count -= w->is_timed;
+    blocking->ack_wait_count -= w->ack_ops != NULL;
+    blocking->timed_retry_count -= blocked_client_has_timed_retry(w, BLOCKED_CLIENT_TXN);
+    timer_wheel_remove(&blocking->wheel, &w->timer);
     link_remove(&w->link);
-    link_push_back(&waiting->ended, &w->link);
+    link_push_back(&blocking->ended, &w->link);
     for (unsigned i = 0; i < w->part_count; i++) {
         struct blocked_client_part *part = &w->parts[i];
-        if (part->owner == but) {
-            w->away--;
+        if (part->owner == except) {
+            w->parts_out--;
             continue;
         }
-        part->forget.run = wait_queue_on_cancel;
-        shard_send(shard, part->owner, &part->forget);
+        part->cancel.run = wait_queue_on_cancel;
+        shard_send(shard, part->owner, &part->cancel);
     }
 }
 
-/* What the client of an ended wait is told; the command counts as called, now that it is answered. */
+/* Writes the timeout or CLIENT UNBLOCK reply, and counts the call in the statistics. */
 static void write_end(struct shard *shard, const struct blocked_client *w, enum blocked_client_end why,
                       struct buf *text) {
     struct resp_out out;
     resp_out_init(&out, text, w->request.proto);
     if (why == BLOCKED_CLIENT_END_UNBLOCK_ERROR)
         resp_err(&out, REPLY_ERR_UNBLOCKED);
-    else if (w->copies)
-        w->copies->reply(shard, w, &out);
+    else if (w->ack_ops)
+        w->ack_ops->reply(shard, w, &out);
     else if (w->is_null_array)
         resp_null_array(&out);
     else
@@ -99,14 +98,14 @@ static void write_end(struct shard *shard, const struct blocked_client *w, enum 
     stats_record(shard, &w->request, &out, 0, true);
 }
 
-/* The wait has ended unserved. */
+/* Unblocks an unserved client with `reply`. */
 static void answer_end(struct shard *shard, struct blocked_client *w, struct bytes reply) {
-    leave(shard, w, SHARDS_MAX);
+    detach(shard, w, SHARDS_MAX);
     reply_deliver_merged(shard, w->request.to.conn, w->request.to.slot, reply, NULL, 0); /* I3 */
-    free_if_over(w);
+    free_if_unused(w);
 }
 
-/* Tries to end the wait unserved. */
+/* Tries to unblock the client without serving it. */
 static enum blocked_client_race end_wait(struct shard *shard, struct blocked_client *w,
                                          enum blocked_client_end why) {
     enum blocked_client_race race = blocked_client_try_end(w);
@@ -136,20 +135,20 @@ void blocking_refuse(struct shard *shard, struct blocked_client *w, struct bytes
     buf_deinit(&text);
 }
 
-/* ---- the beginning ---- */
+/* ---- blocking ---- */
 
 static void begin(struct shard *shard, struct blocked_client *w) {
-    struct blocking *waiting = shard->blocking;
+    struct blocking *blocking = shard->blocking;
     struct conn *conn = w->request.to.conn;
     must(conn->waiter == NULL);
     conn->waiter = w; /* I1 */
-    w->away = w->part_count;
+    w->parts_out = w->part_count;
     w->is_timed = w->deadline_ms != 0;
-    waiting->count++;
-    waiting->timed_count += w->is_timed;
-    waiting->ack_wait_count += w->copies != NULL;
-    waiting->timed_retry_count += blocked_client_has_timed_retry(w, BLOCKED_CLIENT_TXN);
-    link_push_back(&waiting->all, &w->link);
+    blocking->count++;
+    blocking->timed_count += w->is_timed;
+    blocking->ack_wait_count += w->ack_ops != NULL;
+    blocking->timed_retry_count += blocked_client_has_timed_retry(w, BLOCKED_CLIENT_TXN);
+    link_push_back(&blocking->all, &w->link);
     if (w->is_timed)
         set_timer(shard, w, w->deadline_ms);
     conn_mark_blocked(conn, w->request.to.slot);
@@ -171,31 +170,32 @@ void blocking_on_begun(struct shard *shard, struct message *message) {
 void blocking_on_served(struct shard *shard, struct message *message) {
     struct blocked_client *w = CONTAINER_OF(message, struct blocked_client, served);
     const struct reply_source source = {w->served_by, w->lsn};
-    leave(shard, w, w->served_by);
+    detach(shard, w, w->served_by);
     reply_deliver_merged(shard, w->request.to.conn, w->request.to.slot, buf_bytes(&w->reply), &source, 1);
-    free_if_over(w);
+    free_if_unused(w);
 }
 
 void blocking_on_part_returned(struct shard *shard, struct message *message) {
-    struct blocked_client *w = CONTAINER_OF(message, struct blocked_client_part, forget)->waiter;
+    struct blocked_client *w = CONTAINER_OF(message, struct blocked_client_part, cancel)->waiter;
     (void)shard;
-    must(w->away > 0);
-    w->away--;
-    free_if_over(w);
+    must(w->parts_out > 0);
+    w->parts_out--;
+    free_if_unused(w);
 }
 
-/* ---- runs as transactions ---- */
+/* ---- retries as transactions ---- */
 
-static void run_again(struct shard *shard, struct blocked_client *w) {
+static void schedule_retry(struct shard *shard, struct blocked_client *w) {
     if (blocked_client_is_done(w) || w->is_running || link_is_linked(&w->due))
         return;
     link_push_back(&shard->blocking->due, &w->due);
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
-/* A run that is under way looks at this key after it became ready: else the owner would have the key's part back. */
+/* A retry in progress suffices: it sees this key after it became ready, or else the owner would already have its
+ * part back. */
 void blocking_on_ready(struct shard *shard, struct message *message) {
-    run_again(shard, CONTAINER_OF(message, struct blocked_client_part, ready)->waiter);
+    schedule_retry(shard, CONTAINER_OF(message, struct blocked_client_part, ready)->waiter);
 }
 
 void blocking_check_retries(struct shard *shard) {
@@ -204,7 +204,7 @@ void blocking_check_retries(struct shard *shard) {
     for (struct link *node = shard->blocking->all.next; node != &shard->blocking->all; node = node->next) {
         struct blocked_client *w = CONTAINER_OF(node, struct blocked_client, link);
         if (blocked_client_has_timed_retry(w, BLOCKED_CLIENT_TXN) && w->retry_at_ms <= shard->engine.now_ms)
-            run_again(shard, w);
+            schedule_retry(shard, w);
     }
 }
 
@@ -214,7 +214,7 @@ void blocking_check_acks(struct shard *shard) {
          shard->blocking->ack_wait_count && node != &shard->blocking->all; node = next) {
         struct blocked_client *w = CONTAINER_OF(node, struct blocked_client, link);
         next = node->next;
-        if (w->copies && w->copies->is_over(shard, w))
+        if (w->ack_ops && w->ack_ops->is_satisfied(shard, w))
             must(end_wait(shard, w, BLOCKED_CLIENT_END_TIMEOUT) == BLOCKED_CLIENT_RACE_WON);
     }
 }
@@ -224,7 +224,7 @@ struct blocked_client *blocking_take_due(struct shard *shard) {
     while ((node = link_pop_front(&shard->blocking->due)) != NULL) {
         struct blocked_client *w = CONTAINER_OF(node, struct blocked_client, due);
         if (blocked_client_is_done(w)) {
-            free_if_over(w);
+            free_if_unused(w);
             continue;
         }
         w->is_running = true;
@@ -237,12 +237,12 @@ void blocking_txn_ran(struct shard *shard, struct blocked_client *w, bool is_ser
     w->is_running = false;
     if (is_served) {
         blocked_client_finish(w);
-        leave(shard, w, SHARDS_MAX);
+        detach(shard, w, SHARDS_MAX);
     }
-    free_if_over(w);
+    free_if_unused(w);
 }
 
-/* ---- ends ---- */
+/* ---- CLIENT UNBLOCK and disconnects ---- */
 
 enum blocked_client_race blocking_unblock(struct shard *shard, uint64_t conn_id, bool is_error) {
     for (struct link *node = shard->blocking->all.next; node != &shard->blocking->all; node = node->next) {
@@ -264,7 +264,7 @@ void blocking_conn_closing(struct conn *conn) {
         set_timer(shard, w, shard->engine.now_ms + BLOCKING_RETRY_MS);
 }
 
-/* ---- time ---- */
+/* ---- timeouts ---- */
 
 void blocking_set_clock(struct shard *shard, int64_t now_ms) {
     timer_wheel_init(&shard->blocking->wheel, (uint64_t)now_ms);
@@ -285,7 +285,7 @@ void blocking_tick(struct shard *shard) {
         timer_wheel_advance(wheel, (uint64_t)now_ms, on_time, shard);
 }
 
-int64_t blocking_next_ms(const struct blocking *waiting) {
-    uint64_t next = timer_wheel_next(&waiting->wheel);
+int64_t blocking_next_ms(const struct blocking *blocking) {
+    uint64_t next = timer_wheel_next(&blocking->wheel);
     return next > (uint64_t)INT64_MAX ? INT64_MAX : (int64_t)next;
 }

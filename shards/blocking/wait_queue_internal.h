@@ -1,4 +1,4 @@
-/* wait_queue_internal.h: what the files of waiters share: the queue of one key. */
+/* wait_queue_internal.h: the wait queue of one key, private to this folder. */
 #pragma once
 
 #include "core/base/link.h"
@@ -10,23 +10,23 @@ struct wait_queue_key {
     int db;
     unsigned count;
     uint64_t events;      /* times that it has become ready */
-    unsigned nokey_count; /* tickets of waiters that also wait for the key to go away */
-    bool is_held;         /* a run for it is under way elsewhere: nobody behind is served */
+    unsigned nokey_count; /* entries that are also woken when the key is deleted */
+    bool is_held;         /* serving is suspended until a pending retry ends */
     bool is_busy;         /* its queue is being walked */
-    struct link tickets;
-    struct link ready; /* waiters.ready */
+    struct link entries;
+    struct link ready; /* in wait_queue.ready */
     size_t name_bytes;
     char name[];
 };
 
-/* Frees the key if nobody waits for it and nobody is about to look at it. */
+/* Frees the key if its queue is empty and it is neither ready nor being served. */
 void wait_queue__drop_key(struct shard *shard, struct wait_queue_key *key);
 
-/* Gives up the places of all the part's tickets. */
+/* Removes all the part's entries from their queues. */
 void wait_queue__dequeue(struct shard *shard, struct blocked_client_part *part);
 
-/* Those who wait for the key and have not looked at its last event will be looked at. */
+/* Adds the key to the ready list, to retry the clients that have not seen its last event. */
 void wait_queue__mark_ready(struct shard *shard, struct wait_queue_key *key);
 
-/* The run that the part was told of is over, or will not be: who was kept waiting behind it is looked at. */
+/* Clears the part's pending retry, finished or cancelled, and resumes the queues that it held. */
 void wait_queue__end_retry(struct shard *shard, struct blocked_client_part *part);

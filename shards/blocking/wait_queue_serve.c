@@ -1,17 +1,16 @@
-/* wait_queue_serve.c: running the commands that waited, in the step in which their key became ready.
+/* wait_queue_serve.c: retries blocked commands in the step in which their key becomes ready.
  *
- *   I1  a waiter is run by this shard only between a claim and its finish or release.
- *   I2  of those who compete for elements (all but XREAD) nobody is served past one whose run is under way elsewhere
- *       (is_told): the key is *held* until that run is over, then those behind are looked at.
- *   I3  what a waiter writes stands in the log right behind what woke it, in the same frame.
- *   I4  if that frame has kept its place since before others ran (a parked request, a share of a transaction), I3
- *       would put the waiter in front of those others. That is right for the ready key, which they could not touch,
- *       but not for other keys: a command that needs more than the ready key (BLMOVE) then takes a place of its own,
- *       at the end.
+ *   I1  A shard runs a blocked command only between a claim and its finish or release.
+ *   I2  Among clients that compete for elements (all but XREAD), none overtakes one with a pending retry. The queue
+ *       is *held* until that retry ends.
+ *   I3  A served client's effects directly follow those of the command that woke it, in the same AOF frame.
+ *   I4  If that frame's slot was reserved before other commands ran (after a lock wait, or in a transaction), I3
+ *       orders the client before them. That is correct for the ready key, which was locked, but not for other keys.
+ *       A command that needs more (BLMOVE) therefore reserves its own slot at the end.
  *
- * Redis looks at every client that waits for a key whenever the key changes; so do we for streams, whose readers do
- * not compete. For the others the walk ends when the key is gone. Cost: a push onto a key that nobody waits for, one
- * lookup in a small table, if anybody waits at all; a wake, the command itself. */
+ * Redis checks every blocked client whenever the key changes. Basalt does so for streams, whose readers do not
+ * compete; for other types it stops when the key is gone. While any client is blocked, a push costs one extra hash
+ * lookup. */
 #include "core/base/mem.h"
 #include "core/exec/lent.h"
 #include "shards/blocking/blocked_client.h"
@@ -29,7 +28,7 @@
 
 enum { WAIT_QUEUE_HASHES = 64 };
 
-/* May the command still run? False: the reply to it is in w->reply. */
+/* Repeats the write checks. Returns false with the error in w->reply. */
 static bool admit(struct shard *shard, struct blocked_client *w) {
     struct buf error;
     buf_init(&error);
@@ -43,18 +42,18 @@ static bool admit(struct shard *shard, struct blocked_client *w) {
     return false;
 }
 
-/* Runs the claimed waiter's command here, over its keys as they are or over one of them alone; the reply is in
- * w->reply. False: it could not be served. */
-static bool run_waiter(struct shard *shard, struct blocked_client *w, const struct bytes *alone) {
+/* Runs the claimed command on all its keys, or on `only` if set, writing to w->reply. Returns false if it would
+ * still block. */
+static bool retry_command(struct shard *shard, struct blocked_client *w, const struct bytes *only) {
     const struct request *r = &w->request;
-    struct lent_set veil = {.only_key = alone};
+    struct lent_set single_key = {.only_key = only};
     struct resp_out reply;
     resp_out_init(&reply, &w->reply, r->proto);
     struct exec x = shard_exec(shard, r, &reply);
     x.is_lazy_expiry_paused = !key_locks_is_empty(&shard->locks) || shard->pause->until_ms != 0;
     x.block_deadline_ms = w->deadline_ms;
     x.is_block_retry = true;
-    x.lent = alone ? &veil : NULL;
+    x.lent = only ? &single_key : NULL;
     const struct request *outer = shard->current;
     shard->current = r;
     uint64_t begun = cycles_now();
@@ -69,27 +68,27 @@ static bool run_waiter(struct shard *shard, struct blocked_client *w, const stru
     return !x.is_waiting;
 }
 
-static void tell_coordinator(struct shard *shard, struct blocked_client_part *part) {
-    part->is_told = true;
+static void request_txn_retry(struct shard *shard, struct blocked_client_part *part) {
+    part->is_retry_pending = true;
     part->ready.run = blocking_on_ready;
     shard_send(shard, part->waiter->request.to.coordinator, &part->ready);
 }
 
-/* A claimed waiter has been run; its places are given up if it was served. */
-static void settle(struct shard *shard, struct blocked_client_part *part, bool is_served) {
+/* Ends the claim after a retry. A served client leaves its queues. */
+static void end_claim(struct shard *shard, struct blocked_client_part *part, bool is_served) {
     struct blocked_client *w = part->waiter;
     if (is_served) {
         wait_queue__dequeue(shard, part);
         blocked_client_finish(w);
         link_push_back(&shard->wait_queue->served, &w->served_link);
-    } else if (blocked_client_release(w) && !part->is_told) {
-        tell_coordinator(shard, part);
+    } else if (blocked_client_release(w) && !part->is_retry_pending) {
+        request_txn_retry(shard, part);
     }
 }
 
-static void try_to_serve(struct shard *shard, struct blocked_client_part *part, const struct bytes *alone) {
+static void try_to_serve(struct shard *shard, struct blocked_client_part *part, const struct bytes *only) {
     if (blocked_client_claim(part->waiter)) /* I1 */
-        settle(shard, part, !admit(shard, part->waiter) || run_waiter(shard, part->waiter, alone));
+        end_claim(shard, part, !admit(shard, part->waiter) || retry_command(shard, part->waiter, only));
 }
 
 /* The value under the key, or NULL. */
@@ -100,7 +99,7 @@ static const struct entry *value_of(const struct shard *shard, const struct wait
     return e && !entry_is_expired(e, shard->engine.now_ms) ? e : NULL;
 }
 
-/* Are all keys of the command but this one, which is, free to be used now? */
+/* True if none of the command's keys other than `key` is locked. */
 static bool has_free_keys(const struct shard *shard, const struct blocked_client *w,
                           const struct wait_queue_key *key) {
     if (key_locks_is_empty(&shard->locks))
@@ -115,100 +114,100 @@ static bool has_free_keys(const struct shard *shard, const struct blocked_client
     return true;
 }
 
-/* The part will be run when its keys, or the one key `alone`, are free. */
+/* Schedules a retry for when the command's keys, or `only` if set, are unlocked. */
 static void run_later(struct shard *shard, struct blocked_client_part *part,
-                      const struct wait_queue_entry *alone) {
-    part->is_told = true;
-    part->alone = alone;
-    link_push_back(&shard->wait_queue->to_queue, &part->link);
+                      const struct wait_queue_entry *only) {
+    part->is_retry_pending = true;
+    part->only = only;
+    link_push_back(&shard->wait_queue->needs_locks, &part->link);
 }
 
-/* Begins the waiter's next run, here and now if possible. False: it will be run later. */
-static bool wake(struct shard *shard, const struct wait_queue_entry *ticket) {
-    struct blocked_client_part *part = ticket->part;
+/* Retries the client now if possible. Returns false if the retry is pending instead. */
+static bool wake(struct shard *shard, const struct wait_queue_entry *entry) {
+    struct blocked_client_part *part = entry->part;
     struct blocked_client *w = part->waiter;
-    if (part->is_told)
+    if (part->is_retry_pending)
         return false;
     if (w->mode == BLOCKED_CLIENT_TXN) {
-        tell_coordinator(shard, part);
+        request_txn_retry(shard, part);
         return false;
     }
-    if (!shard->wait_queue->is_in_hand && key_locks_is_locked(&shard->locks, ticket->hash)) {
-        run_later(shard, part, w->mode == BLOCKED_CLIENT_PER_KEY ? ticket : NULL);
+    if (!shard->wait_queue->holds_locks && key_locks_is_locked(&shard->locks, entry->hash)) {
+        run_later(shard, part, w->mode == BLOCKED_CLIENT_PER_KEY ? entry : NULL);
         return false;
     }
-    bool has_all = w->mode == BLOCKED_CLIENT_SINGLE_SHARD && has_free_keys(shard, w, ticket->key) &&
-                   (w->is_any || !shard->wait_queue->has_place); /* I4 */
-    if (!has_all && !w->is_any) {
+    bool has_all = w->mode == BLOCKED_CLIENT_SINGLE_SHARD && has_free_keys(shard, w, entry->key) &&
+                   (w->is_any_key || !shard->wait_queue->has_aof_slot); /* I4 */
+    if (!has_all && !w->is_any_key) {
         run_later(shard, part, NULL);
         return false;
     }
-    try_to_serve(shard, part, has_all ? NULL : &ticket->name);
+    try_to_serve(shard, part, has_all ? NULL : &entry->name);
     return true;
 }
 
-static struct link *first_ticket(const struct wait_queue_key *key) {
-    return INJECTED(LAST_FIRST) ? key->tickets.prev : key->tickets.next;
+static struct link *first_entry(const struct wait_queue_key *key) {
+    return INJECTED(LAST_FIRST) ? key->entries.prev : key->entries.next;
 }
 
-static struct link *next_ticket(const struct link *node) {
+static struct link *next_entry(const struct link *node) {
     return INJECTED(LAST_FIRST) ? node->prev : node->next;
 }
 
-/* Offers the key to all who wait for it and have not looked at its last event, in order, until it is gone. */
+/* Retries, in order, the clients that have not seen the key's last event, until the key is gone. */
 static void serve_key(struct shard *shard, struct wait_queue_key *key) {
     key->is_held = false;
-    for (struct link *node = first_ticket(key), *next; node != &key->tickets; node = next) {
-        struct wait_queue_entry *ticket = CONTAINER_OF(node, struct wait_queue_entry, link);
-        const struct blocked_client *w = ticket->part->waiter;
-        next = next_ticket(node);
+    for (struct link *node = first_entry(key), *next; node != &key->entries; node = next) {
+        struct wait_queue_entry *entry = CONTAINER_OF(node, struct wait_queue_entry, link);
+        const struct blocked_client *w = entry->part->waiter;
+        next = next_entry(node);
         const struct entry *e = value_of(shard, key);
-        if (!e && !shard->wait_queue->is_in_hand && key_locks_is_locked(&shard->locks, key->node.hash))
-            key->is_held = true; /* perhaps it is only lent away: it is looked at again when it comes home */
+        if (!e && !shard->wait_queue->holds_locks && key_locks_is_locked(&shard->locks, key->node.hash))
+            key->is_held = true; /* it may be lent: check again when it returns */
         if (!e && key->nokey_count == 0)
             return;
-        if (ticket->seen == key->events || blocked_client_is_done(w) ||
+        if (entry->seen == key->events || blocked_client_is_done(w) ||
             (!w->needs_all_keys && (!e || entry_type(e) != w->value_type)))
             continue;
-        ticket->seen = key->events;
-        if (!wake(shard, ticket) && (w->value_type != VALUE_STREAM || w->needs_all_keys)) {
+        entry->seen = key->events;
+        if (!wake(shard, entry) && (w->value_type != VALUE_STREAM || w->needs_all_keys)) {
             key->is_held = true; /* I2 */
             return;
         }
     }
 }
 
-static void serve_all(struct shard *shard, bool is_in_hand, bool has_place) {
-    struct wait_queue *waiters = shard->wait_queue;
-    must(!waiters->is_serving);
-    waiters->is_serving = true;
-    waiters->is_in_hand = is_in_hand;
-    waiters->has_place = has_place;
+static void serve_all(struct shard *shard, bool holds_locks, bool has_aof_slot) {
+    struct wait_queue *queue = shard->wait_queue;
+    must(!queue->is_serving);
+    queue->is_serving = true;
+    queue->holds_locks = holds_locks;
+    queue->has_aof_slot = has_aof_slot;
     struct link *node;
-    while ((node = link_pop_front(&waiters->ready)) != NULL) {
+    while ((node = link_pop_front(&queue->ready)) != NULL) {
         struct wait_queue_key *key = CONTAINER_OF(node, struct wait_queue_key, ready);
         key->is_busy = true;
         serve_key(shard, key);
         key->is_busy = false;
         wait_queue__drop_key(shard, key);
     }
-    waiters->is_serving = false;
+    queue->is_serving = false;
 }
 
-/* DEBUG LOADAOF: the keys are looked at when all of them are there again. */
+/* During DEBUG LOADAOF, ready keys are served only after loading ends. */
 static bool is_loading(const struct shard *shard) {
     return atomic_load_explicit(&shard->server->is_loading, memory_order_relaxed);
 }
 
-void wait_queue_serve(struct shard *shard, bool has_place) {
+void wait_queue_serve(struct shard *shard, bool has_aof_slot) {
     if (LIKELY(!is_loading(shard)))
-        serve_all(shard, true, has_place);
+        serve_all(shard, true, has_aof_slot);
 }
 
-/* ---- answering ---- */
+/* ---- replies ---- */
 
-/* What a waiter has written stands in the frame `lsn`; what it has only seen may stand in earlier ones. */
-static void note_in_log(struct shard *shard, struct blocked_client *w) {
+/* Makes the reply depend on the frame of the client's own writes and on the last writes to the keys it has read. */
+static void set_reply_lsn(struct shard *shard, struct blocked_client *w) {
     uint64_t hashes[WAIT_QUEUE_HASHES];
     unsigned count = request_key_hashes(shard, &w->request, hashes, WAIT_QUEUE_HASHES);
     for (unsigned i = 0; i < count && i < WAIT_QUEUE_HASHES; i++) {
@@ -224,14 +223,14 @@ static void note_in_log(struct shard *shard, struct blocked_client *w) {
 
 static void lock_ready(struct shard *shard, struct lock_waiter *waiter);
 
-/* Keys of the part's command are lent away: it takes a place behind those who have them. */
+/* Queues the part on its key locks, behind the transactions that hold them. */
 static void enter_queues(struct shard *shard, struct blocked_client_part *part) {
     struct request *r = &part->waiter->request;
     uint64_t few[WAIT_QUEUE_HASHES];
     uint64_t *hashes = few;
     unsigned count = 1;
-    if (part->alone)
-        few[0] = part->alone->hash;
+    if (part->only)
+        few[0] = part->only->hash;
     else
         count = request_key_hashes(shard, r, few, WAIT_QUEUE_HASHES);
     if (count > WAIT_QUEUE_HASHES) {
@@ -247,72 +246,72 @@ static void enter_queues(struct shard *shard, struct blocked_client_part *part) 
 }
 
 void wait_queue_send_replies(struct shard *shard, uint64_t lsn) {
-    struct wait_queue *waiters = shard->wait_queue;
+    struct wait_queue *queue = shard->wait_queue;
     struct link *node;
-    while ((node = link_pop_front(&waiters->served)) != NULL) {
+    while ((node = link_pop_front(&queue->served)) != NULL) {
         struct blocked_client *w = CONTAINER_OF(node, struct blocked_client, served_link);
         unsigned to = w->request.to.coordinator;
         w->served_by = shard->index;
         w->lsn = lsn;
         if (aof_holds_replies(shard))
-            note_in_log(shard, w);
+            set_reply_lsn(shard, w);
         w->served.run = blocking_on_served;
         if (to == shard->index)
             blocking_on_served(shard, &w->served);
         else
             shard_send(shard, to, &w->served);
     }
-    while ((node = link_pop_front(&waiters->to_queue)) != NULL)
+    while ((node = link_pop_front(&queue->needs_locks)) != NULL)
         enter_queues(shard, CONTAINER_OF(node, struct blocked_client_part, link));
 }
 
-static void go_home(struct shard *shard, struct blocked_client_part *part) {
-    part->forget.run = blocking_on_part_returned;
-    shard_send(shard, part->waiter->request.to.coordinator, &part->forget);
+static void return_part(struct shard *shard, struct blocked_client_part *part) {
+    part->cancel.run = blocking_on_part_returned;
+    shard_send(shard, part->waiter->request.to.coordinator, &part->cancel);
 }
 
-/* The keys are free: runs the command if its client still waits, and then those who were kept waiting behind it. */
+/* The locks are granted: retries the command if it is still blocked, then the clients held behind it. */
 static void lock_ready(struct shard *shard, struct lock_waiter *waiter) {
     struct blocked_client_part *part = CONTAINER_OF(waiter, struct blocked_client_part, locked);
     struct blocked_client *w = part->waiter;
     struct request r = w->request;
     bool is_claimed = blocked_client_claim(w); /* I1 */
     bool is_refused =
-        is_claimed && !admit(shard, w); /* it may evict keys, which must not stand in our place of the log */
+        is_claimed && !admit(shard, w); /* before aof_begin: evictions must not go into this slot */
     r.aof_slot = part->aof_slot;
     if (shard->aof)
         aof_begin(shard, &r);
     wait_queue__end_retry(shard, part);
     if (is_claimed)
-        settle(shard, part, is_refused || run_waiter(shard, w, part->alone ? &part->alone->name : NULL));
+        end_claim(shard, part, is_refused || retry_command(shard, w, part->only ? &part->only->name : NULL));
     if (wait_queue_is_due(shard->wait_queue))
         wait_queue_serve(shard, r.aof_slot != NULL);
     uint64_t lsn = shard->aof ? aof_end(shard, &r) : 0;
     key_locks_leave(&shard->locks, waiter);
     part->is_queued = false;
-    bool is_forgotten = part->is_forgotten;
-    wait_queue_send_replies(shard, lsn); /* the waiter may be gone now, but not one that was forgotten */
-    if (is_forgotten)
-        go_home(shard, part);
+    bool is_cancelled = part->is_cancelled;
+    wait_queue_send_replies(shard, lsn); /* may free the client, unless the part is cancelled */
+    if (is_cancelled)
+        return_part(shard, part);
 }
 
-void wait_queue_serve_standalone(struct shard *shard, bool is_in_hand) {
+void wait_queue_serve_standalone(struct shard *shard, bool holds_locks) {
     if (!wait_queue_is_due(shard->wait_queue) || is_loading(shard))
         return;
     const struct request r = {.command = command_get(COMMAND_PING), .to.coordinator = (uint16_t)shard->index};
     if (shard->aof)
         aof_begin(shard, &r);
-    serve_all(shard, is_in_hand, false);
+    serve_all(shard, holds_locks, false);
     wait_queue_send_replies(shard, shard->aof ? aof_end(shard, &r) : 0);
 }
 
 void wait_queue_on_cancel(struct shard *shard, struct message *message) {
-    struct blocked_client_part *part = CONTAINER_OF(message, struct blocked_client_part, forget);
+    struct blocked_client_part *part = CONTAINER_OF(message, struct blocked_client_part, cancel);
     wait_queue__end_retry(shard, part);
     wait_queue__dequeue(shard, part);
     if (part->is_queued)
-        part->is_forgotten = true;
+        part->is_cancelled = true;
     else
-        go_home(shard, part);
+        return_part(shard, part);
     wait_queue_serve_standalone(shard, false);
 }

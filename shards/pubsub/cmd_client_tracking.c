@@ -1,8 +1,7 @@
 /* cmd_client_tracking.c: CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO.
  *
- * Two things need the other shards: whether the connection exists that texts are to be sent to, and that all owners
- * of keys tell of changes, for broadcasts. Then the command is carried out when all have answered, and the
- * connection's later commands wait for it. */
+ * Two options need a scatter-gather: REDIRECT to find the target connection, and BCAST to make all shards report
+ * changes. The command takes effect when all shards have answered, and the connection's later commands wait for it. */
 #include "core/cmd/cmd.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/subscriber_index.h"
@@ -11,17 +10,17 @@
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
 
-enum { ASK_NOBODY = -1, ASK_MISSING = -2 }; /* instead of the shard of the connection that REDIRECT names */
+enum { REDIRECT_NONE = -1, REDIRECT_MISSING = -2 }; /* special values for the redirect target's shard */
 
-/* The arguments, read. Prefixes stay where they are. */
-struct tracking_wish {
+/* Parsed options. The prefixes stay in argv. */
+struct tracking_options {
     uint8_t mode; /* enum conn_tracking */
     bool is_off;
     int64_t redirect;
     int prefix_count;
 };
 
-/* The n-th prefix behind argv[from], and its position; NULL at the end. */
+/* Returns the next PREFIX argument from argv[*at] on and advances *at; NULL at the end. */
 static const struct bytes *next_prefix(int argc, const struct bytes *argv, int *at) {
     for (int i = *at; i < argc; i++) {
         if (bytes_is_word(argv[i], "redirect")) {
@@ -39,17 +38,18 @@ static bool refuse(struct resp_out *out, const char *text) {
     return false;
 }
 
-static bool read_redirect(struct bytes text, int found, struct tracking_wish *w, struct resp_out *out) {
+static bool read_redirect(struct bytes text, int found, struct tracking_options *w, struct resp_out *out) {
     if (w->redirect != 0)
         return refuse(out, "ERR A client can only redirect to a single other client");
     if (!num_parse_int(text, &w->redirect)) {
         resp_err(out, REPLY_ERR_NOT_INT);
         return false;
     }
-    return found != ASK_MISSING || refuse(out, "ERR The client ID you want redirect to does not exist");
+    return found != REDIRECT_MISSING || refuse(out, "ERR The client ID you want redirect to does not exist");
 }
 
-static bool read_wish(const struct request *r, int found, struct tracking_wish *w, struct resp_out *out) {
+static bool parse_options(const struct request *r, int found, struct tracking_options *w,
+                          struct resp_out *out) {
     static const struct {
         const char *word;
         uint8_t mode;
@@ -57,7 +57,7 @@ static bool read_wish(const struct request *r, int found, struct tracking_wish *
                  {"optin", CONN_TRACKING_OPTIN},
                  {"optout", CONN_TRACKING_OPTOUT},
                  {"noloop", CONN_TRACKING_NOLOOP}};
-    *w = (struct tracking_wish){.mode = CONN_TRACKING_ON};
+    *w = (struct tracking_options){.mode = CONN_TRACKING_ON};
     for (int i = 3; i < r->argc; i++) {
         bool has_more = i + 1 < r->argc;
         size_t k = 0;
@@ -86,8 +86,8 @@ static bool read_wish(const struct request *r, int found, struct tracking_wish *
     return false;
 }
 
-/* Do the options suit each other, and what the connection has already? */
-static bool check_modes(const struct conn *conn, const struct tracking_wish *w, struct resp_out *out) {
+/* Checks that the options are compatible with each other and with the connection's current mode. */
+static bool check_modes(const struct conn *conn, const struct tracking_options *w, struct resp_out *out) {
     uint8_t had = conn->tracking;
     if (!(w->mode & CONN_TRACKING_BROADCAST) && w->prefix_count)
         return refuse(out, "ERR PREFIX option requires BCAST mode to be enabled");
@@ -112,7 +112,7 @@ static bool overlap(struct bytes a, struct bytes b) {
     return len == 0 || memcmp(a.ptr, b.ptr, len) == 0;
 }
 
-/* Prefixes of one client may not begin with each other: it would be told twice. */
+/* Rejects overlapping prefixes, which would cause duplicate invalidations. */
 static bool check_prefixes(const struct conn *conn, const struct request *r, struct resp_out *out) {
     int at = 3;
     for (const struct bytes *p; (p = next_prefix(r->argc, r->argv, &at)) != NULL;) {
@@ -142,11 +142,11 @@ static bool check_prefixes(const struct conn *conn, const struct request *r, str
     return true;
 }
 
-/* Puts the wish to work. `found` is the shard of the connection to redirect to, or one of the ASK_ values. */
+/* Applies the options. `found` is the redirect target's shard, or a REDIRECT_ value. */
 static void tracking_change(struct shard *shard, const struct request *r, int found, struct resp_out *out) {
     struct conn *conn = r->to.conn;
-    struct tracking_wish w;
-    if (!read_wish(r, found, &w, out))
+    struct tracking_options w;
+    if (!parse_options(r, found, &w, out))
         return;
     if (w.is_off) {
         tracking_stop(conn);
@@ -156,7 +156,7 @@ static void tracking_change(struct shard *shard, const struct request *r, int fo
     bool is_broadcast = (w.mode & CONN_TRACKING_BROADCAST) != 0;
     if (!check_modes(conn, &w, out) || (is_broadcast && !check_prefixes(conn, r, out)))
         return;
-    if (!conn->close_asap) { /* else nobody would end it */
+    if (!conn->close_asap) { /* a closing connection was already cleaned up */
         shard->tracking->clients += conn->tracking == 0;
         conn->tracking = w.mode;
         conn->redirect = (uint64_t)w.redirect;
@@ -171,10 +171,10 @@ static void tracking_change(struct shard *shard, const struct request *r, int fo
     resp_ok(out);
 }
 
-/* ---- asking the others ---- */
+/* ---- scatter-gather ---- */
 
-/* The last number behind REDIRECT, the only one where all is well; 0: none. */
-static uint64_t redirect_asked(const struct request *r) {
+/* Returns the client ID after the last REDIRECT (a valid command has at most one), or 0. */
+static uint64_t redirect_id(const struct request *r) {
     int64_t id = 0;
     for (int i = 3; i + 1 < r->argc; i++)
         if (bytes_is_word(r->argv[i], "redirect") && !num_parse_int(r->argv[++i], &id))
@@ -193,13 +193,13 @@ static bool has_word(const struct request *r, const char *word) {
 
 static void tracking_ask(struct shard *shard, const void *question, void *answer) {
     const struct request *r = question;
-    *(bool *)answer = shard_find_conn(shard, redirect_asked(r)) != NULL;
+    *(bool *)answer = shard_find_conn(shard, redirect_id(r)) != NULL;
     if (has_word(r, "bcast"))
         tracking_begin_broadcast(shard);
 }
 
 static void tracking_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
-    int found = ASK_MISSING;
+    int found = REDIRECT_MISSING;
     for (unsigned i = 0; i < scatter_gather_count(gather); i++)
         if (*(const bool *)scatter_gather_answer(gather, i))
             found = (int)i;
@@ -207,23 +207,23 @@ static void tracking_finish(struct shard *shard, struct scatter_gather *gather, 
     subscriber_index_remove(shard->server->subscribers, CONN_PREFIXES, 0, shard->index);
 }
 
-static const struct scatter_gather_ops tracking_how = {
+static const struct scatter_gather_ops tracking_ops = {
     .answer_bytes = sizeof(bool), .ask = tracking_ask, .finish = tracking_finish};
 
 void cmd_client_tracking(struct exec *x) {
     struct shard *shard = x->host;
     if (!has_word(shard->current, "redirect") && !has_word(shard->current, "bcast")) {
-        tracking_change(shard, shard->current, ASK_NOBODY, x->out);
+        tracking_change(shard, shard->current, REDIRECT_NONE, x->out);
         return;
     }
     if (!x->is_nested)
         x->conn->barrier = x->conn->order.next + 1; /* the slot of this command is the next */
-    /* Until the answers are in: an owner that found nobody interested would cease to tell of changes. */
+    /* Register until all shards have answered: one that saw no BCAST client would stop reporting changes. */
     subscriber_index_add(shard->server->subscribers, CONN_PREFIXES, 0, shard->index);
-    scatter_gather_start_with_request(x, &tracking_how);
+    scatter_gather_start_with_request(x, &tracking_ops);
 }
 
-/* ---- the others ---- */
+/* ---- other subcommands ---- */
 
 void cmd_client_caching(struct exec *x) {
     uint8_t mode = x->conn->tracking;

@@ -1,8 +1,7 @@
-/* cmd_pubsub.c: commands about channels.
+/* cmd_pubsub.c: the Pub/Sub commands.
  *
- * SUBSCRIBE and its kin run on the connection's own shard, where everything it listens to is known. PUBLISH runs on
- * each shard that may have listeners, and the numbers of receivers are added up (shards/route/route.c). PUBSUB asks all
- * shards. */
+ * The SUBSCRIBE family runs on the connection's shard, which stores its subscriptions. PUBLISH runs on each shard
+ * that may have subscribers, and the receiver counts are summed (shards/route/route.c). PUBSUB queries all shards. */
 #include "core/base/keyhash.h"
 #include "core/cmd/cmd.h"
 #include "core/ds/glob.h"
@@ -11,19 +10,19 @@
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
 
-/* ---- listening ---- */
+/* ---- subscribing ---- */
 
-/* Names that belong together in the protocol. */
+/* The reply types for each kind of topic. */
 static const struct {
-    const char *join;
-    const char *leave;
+    const char *subscribe;
+    const char *unsubscribe;
 } words[CONN_TOPIC_KINDS] = {
     [CONN_CHANNELS] = {"subscribe", "unsubscribe"},
     [CONN_PATTERNS] = {"psubscribe", "punsubscribe"},
     [CONN_SHARD_CHANNELS] = {"ssubscribe", "sunsubscribe"},
 };
 
-/* Shard channels are counted apart. */
+/* Shard channels are counted separately. */
 static int64_t topics_left(const struct conn *conn, enum conn_topic_kind kind) {
     if (kind == CONN_SHARD_CHANNELS)
         return conn->subscribed[CONN_SHARD_CHANNELS];
@@ -37,108 +36,110 @@ static void reply_change(struct resp_out *out, const char *word, struct bytes na
     resp_int(out, left);
 }
 
-static enum conn_topic_kind kind_joined(const struct command *command) {
+static enum conn_topic_kind subscribe_kind(const struct command *command) {
     if (command->id == COMMAND_SUBSCRIBE)
         return CONN_CHANNELS;
     return command->id == COMMAND_PSUBSCRIBE ? CONN_PATTERNS : CONN_SHARD_CHANNELS;
 }
 
-static void join_all(struct shard *shard, const struct request *r, struct resp_out *out) {
-    enum conn_topic_kind kind = kind_joined(r->command);
+static void subscribe_all(struct shard *shard, const struct request *r, struct resp_out *out) {
+    enum conn_topic_kind kind = subscribe_kind(r->command);
     struct conn *conn = r->to.conn;
     for (int i = 1; i < r->argc; i++) {
-        if (!conn->close_asap) /* else nobody would make it leave */
+        if (!conn->close_asap) /* a closing connection was already cleaned up */
             pubsub_subscribe(shard, conn, kind, r->argv[i]);
-        reply_change(out, words[kind].join, r->argv[i], topics_left(conn, kind));
+        reply_change(out, words[kind].subscribe, r->argv[i], topics_left(conn, kind));
     }
 }
 
 static void unpin_all(struct shard *shard, const struct request *r) {
     for (int i = 1; i < r->argc; i++)
-        pubsub_unpin(shard, kind_joined(r->command), r->argv[i]);
+        pubsub_unpin(shard, subscribe_kind(r->command), r->argv[i]);
 }
 
-static void join_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
-    join_all(shard, scatter_gather_request(gather), out);
+static void subscribe_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    subscribe_all(shard, scatter_gather_request(gather), out);
     unpin_all(shard, scatter_gather_request(gather));
 }
 
-static const struct scatter_gather_ops join_how = {.finish = join_finish};
+static const struct scatter_gather_ops subscribe_ops = {.finish = subscribe_finish};
 
-/* With one shard, or in a transaction, nobody is asked: there it may happen that an old message is heard. */
-static void join(struct exec *x) {
+/* The scatter-gather is skipped with one shard and inside a transaction, where the client may receive an older
+ * message. */
+static void subscribe(struct exec *x) {
     struct shard *shard = x->host;
-    bool is_known = true;
+    bool is_announced = true;
     if (shard->server->shard_count == 1 || x->is_nested) {
-        join_all(shard, shard->current, x->out);
+        subscribe_all(shard, shard->current, x->out);
         return;
     }
     for (int i = 1; i < x->argc; i++)
-        is_known &= pubsub_pin(shard, kind_joined(x->command), x->argv[i]);
-    if (is_known) {
-        join_all(shard, shard->current, x->out);
+        is_announced &= pubsub_pin(shard, subscribe_kind(x->command), x->argv[i]);
+    if (is_announced) {
+        subscribe_all(shard, shard->current, x->out);
         unpin_all(shard, shard->current);
         return;
     }
     x->conn->barrier = x->conn->order.next + 1; /* the slot of this command is the next */
-    scatter_gather_start_with_request(x, &join_how);
+    scatter_gather_start_with_request(x, &subscribe_ops);
 }
 
-static void leave_all(struct exec *x, enum conn_topic_kind kind) {
+static void unsubscribe_all(struct exec *x, enum conn_topic_kind kind) {
     struct conn *conn = x->conn;
     int64_t left = topics_left(conn, kind);
     uint32_t count = conn->subscribed[kind];
     if (count == 0) {
         resp_push(x->out, 3);
-        resp_bulk_cstr(x->out, words[kind].leave);
+        resp_bulk_cstr(x->out, words[kind].unsubscribe);
         resp_null(x->out);
         resp_int(x->out, left);
         return;
     }
     for (uint32_t i = 0; i < count; i++)
-        reply_change(x->out, words[kind].leave, topic_name(conn->subscriptions->of[kind][i].topic), --left);
+        reply_change(x->out, words[kind].unsubscribe, topic_name(conn->subscriptions->of[kind][i].topic),
+                     --left);
     pubsub_unsubscribe_kind(x->host, conn, kind);
 }
 
-static void leave(struct exec *x, enum conn_topic_kind kind) {
+static void unsubscribe(struct exec *x, enum conn_topic_kind kind) {
     if (x->argc == 1) {
-        leave_all(x, kind);
+        unsubscribe_all(x, kind);
         return;
     }
     for (int i = 1; i < x->argc; i++) {
         pubsub_unsubscribe(x->host, x->conn, kind, x->argv[i]);
-        reply_change(x->out, words[kind].leave, x->argv[i], topics_left(x->conn, kind));
+        reply_change(x->out, words[kind].unsubscribe, x->argv[i], topics_left(x->conn, kind));
     }
 }
 
 void cmd_subscribe(struct exec *x) {
-    join(x);
+    subscribe(x);
 }
 
 void cmd_psubscribe(struct exec *x) {
-    join(x);
+    subscribe(x);
 }
 
 void cmd_ssubscribe(struct exec *x) {
-    if (x->is_nested) /* Redis lets the other two pass, for old clients */
+    if (x->is_nested) /* Redis allows SUBSCRIBE and PSUBSCRIBE here, for old clients */
         resp_error(x->out, BYTES_LIT("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client"));
     else
-        join(x);
+        subscribe(x);
 }
 
 void cmd_unsubscribe(struct exec *x) {
-    leave(x, CONN_CHANNELS);
+    unsubscribe(x, CONN_CHANNELS);
 }
 
 void cmd_punsubscribe(struct exec *x) {
-    leave(x, CONN_PATTERNS);
+    unsubscribe(x, CONN_PATTERNS);
 }
 
 void cmd_sunsubscribe(struct exec *x) {
-    leave(x, CONN_SHARD_CHANNELS);
+    unsubscribe(x, CONN_SHARD_CHANNELS);
 }
 
-/* ---- speaking ---- */
+/* ---- publishing ---- */
 
 void cmd_publish(struct exec *x) {
     resp_int(x->out, (int64_t)pubsub_deliver(x->host, CONN_CHANNELS, x->argv[1], x->argv[2]));
@@ -150,7 +151,7 @@ void cmd_spublish(struct exec *x) {
 
 /* ---- PUBSUB ---- */
 
-static enum conn_topic_kind kind_asked(const struct request *r) {
+static enum conn_topic_kind query_kind(const struct request *r) {
     bool is_shard =
         r->command->id == COMMAND_PUBSUB_SHARDCHANNELS || r->command->id == COMMAND_PUBSUB_SHARDNUMSUB;
     return is_shard ? CONN_SHARD_CHANNELS : CONN_CHANNELS;
@@ -161,11 +162,11 @@ struct channels_answer {
     size_t count;
 };
 
-/* Each topic is told by its home alone. */
+/* Only a topic's home shard reports it. */
 static void channels_ask(struct shard *shard, const void *question, void *answer) {
     const struct request *r = question;
     struct channels_answer *a = answer;
-    const struct topics *topics = &shard->pubsub->of[kind_asked(r)];
+    const struct topics *topics = &shard->pubsub->of[query_kind(r)];
     struct resp_out out;
     resp_out_init(&out, &a->names, r->proto);
     for (const struct link *node = topics->all.next; node != &topics->all; node = node->next) {
@@ -190,7 +191,7 @@ static void channels_finish(struct shard *shard, struct scatter_gather *gather, 
     }
 }
 
-static const struct scatter_gather_ops channels_how = {
+static const struct scatter_gather_ops channels_ops = {
     .answer_bytes = sizeof(struct channels_answer), .ask = channels_ask, .finish = channels_finish};
 
 static void reply_channels(struct exec *x) {
@@ -200,7 +201,7 @@ static void reply_channels(struct exec *x) {
                     (int)x->argv[1].len, x->argv[1].ptr);
         return;
     }
-    scatter_gather_start_with_request(x, &channels_how);
+    scatter_gather_start_with_request(x, &channels_ops);
 }
 
 void cmd_pubsub_channels(struct exec *x) {
@@ -218,7 +219,7 @@ struct numsub_answer {
 static void numsub_ask(struct shard *shard, const void *question, void *answer) {
     const struct request *r = question;
     struct numsub_answer *a = answer;
-    const struct topics *topics = &shard->pubsub->of[kind_asked(r)];
+    const struct topics *topics = &shard->pubsub->of[query_kind(r)];
     for (int i = 2; i < r->argc; i++) {
         const struct topic *topic =
             topics_find(topics, r->argv[i], keyhash_hash(r->argv[i], shard->engine.hash_seed));
@@ -246,15 +247,15 @@ static void numsub_finish(struct shard *shard, struct scatter_gather *gather, st
         buf_deinit(&((struct numsub_answer *)scatter_gather_answer(gather, s))->counts);
 }
 
-static const struct scatter_gather_ops numsub_how = {
+static const struct scatter_gather_ops numsub_ops = {
     .answer_bytes = sizeof(struct numsub_answer), .ask = numsub_ask, .finish = numsub_finish};
 
 void cmd_pubsub_numsub(struct exec *x) {
-    scatter_gather_start_with_request(x, &numsub_how);
+    scatter_gather_start_with_request(x, &numsub_ops);
 }
 
 void cmd_pubsub_shardnumsub(struct exec *x) {
-    scatter_gather_start_with_request(x, &numsub_how);
+    scatter_gather_start_with_request(x, &numsub_ops);
 }
 
 static void numpat_ask(struct shard *shard, const void *question, void *answer) {
@@ -270,25 +271,25 @@ static void numpat_finish(struct shard *shard, struct scatter_gather *gather, st
     resp_int(out, sum);
 }
 
-static const struct scatter_gather_ops numpat_how = {
+static const struct scatter_gather_ops numpat_ops = {
     .answer_bytes = sizeof(uint32_t), .ask = numpat_ask, .finish = numpat_finish};
 
 void cmd_pubsub_numpat(struct exec *x) {
-    scatter_gather_start(x, &numpat_how, NULL);
+    scatter_gather_start(x, &numpat_ops, NULL);
 }
 
 void cmd_pubsub_help(struct exec *x) {
     static const char *const lines[] = {
         "CHANNELS [<pattern>]",
-        "    List channels that somebody listens to, by name, if their names match the pattern.",
+        "    List the channels with subscribers, optionally filtered by a pattern.",
         "NUMPAT",
-        "    Count the patterns that clients listen to.",
+        "    Count the patterns with subscribers.",
         "NUMSUB [<channel> ...]",
-        "    Count the listeners of these channels; those who listen to patterns are left out.",
+        "    Count the subscribers of these channels, excluding pattern subscribers.",
         "SHARDCHANNELS [<pattern>]",
-        "    List shard channels that somebody listens to.",
+        "    List shard channels with subscribers.",
         "SHARDNUMSUB [<shardchannel> ...]",
-        "    Count the listeners of these shard channels.",
+        "    Count the subscribers of these shard channels.",
     };
     cmd_reply_help(x, "PUBSUB", lines, COUNT_OF(lines));
 }

@@ -1,6 +1,6 @@
-/* notify.c: from an event to the listeners of two channels.
+/* notify.c: publishes an event on its keyspace and keyevent channels.
  *
- * An event travels as it is, once for each shard, and the two messages are made where they are read. */
+ * The event is sent once per shard, and the receiving shard builds the two messages. */
 #include "shards/pubsub/notify.h"
 
 #include "core/base/mem.h"
@@ -21,8 +21,8 @@ struct notify_event {
     char key[];
 };
 
-/* The classes have their letters in the configuration, in an order of its own. */
-static unsigned notify_letter(unsigned event_class) {
+/* Maps an event class to its notify-keyspace-events flag. */
+static unsigned notify_flag(unsigned event_class) {
     switch ((enum event_class)event_class) {
     case EVENT_GENERIC: return CONFIG_NOTIFY_GENERIC;
     case EVENT_STRING: return CONFIG_NOTIFY_STRING;
@@ -82,24 +82,24 @@ void notify_publish(struct shard *shard, int db, struct bytes key, const char *n
     unsigned wanted = shard->engine.config->notify_keyspace_events;
     struct bytes by_key;
     struct bytes by_event;
-    struct shard_set listening = {{0}};
+    struct shard_set subscribed = {{0}};
     struct shard_set more = {{0}};
     notify_channels(&shard->pubsub->notify_text, wanted, db, key, name, &by_key, &by_event);
     if (by_key.len)
-        pubsub_find_shards(shard, command_get(COMMAND_PUBLISH), by_key, &listening);
+        pubsub_find_shards(shard, command_get(COMMAND_PUBLISH), by_key, &subscribed);
     if (by_event.len)
         pubsub_find_shards(shard, command_get(COMMAND_PUBLISH), by_event, &more);
     for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
-        listening.words[w] |= more.words[w];
-    for (unsigned to = shard_set_next(&listening, 0); to < SHARDS_MAX;
-         to = shard_set_next(&listening, to + 1))
+        subscribed.words[w] |= more.words[w];
+    for (unsigned to = shard_set_next(&subscribed, 0); to < SHARDS_MAX;
+         to = shard_set_next(&subscribed, to + 1))
         if (to != shard->index)
             notify_send(shard, to, db, key, name);
-    if (shard_set_has(&listening, shard->index))
+    if (shard_set_has(&subscribed, shard->index))
         notify_deliver(shard, by_key, by_event, key, name);
 }
 
-/* Something to be told. Behind it stand the channel and the text, or the key. */
+/* The header of a held message, followed by the channel and payload, or by the key of an event. */
 struct held_message {
     const struct command *command; /* NULL: an event */
     const char *event;
@@ -140,7 +140,7 @@ void notify_release_held(const struct undo *undo) {
 static void notify_on_event(void *ctx, int db, struct bytes key, unsigned event_class, const char *name) {
     struct shard *shard = ctx;
     unsigned wanted = shard->engine.config->notify_keyspace_events;
-    if (!(wanted & notify_letter(event_class)) || shard->engine.is_replaying)
+    if (!(wanted & notify_flag(event_class)) || shard->engine.is_replaying)
         return;
     if (UNLIKELY(shard->undo != NULL))
         notify_hold_event(shard->undo, db, key, name);

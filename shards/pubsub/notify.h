@@ -1,13 +1,13 @@
-/* notify.h: keyspace notifications: what happens to keys is told on channels.
+/* notify.h: keyspace notifications.
  *
- *     __keyspace@<db>__:<key>     says the event's name
- *     __keyevent@<db>__:<event>   says the key's name
+ *   __keyspace@<db>__:<key>    the message is the event name
+ *   __keyevent@<db>__:<event>  the message is the key name
  *
- * Handlers tell every event (exec_event). Whether anybody wants it, directive notify-keyspace-events decides; where
- * it wants nothing, events cost one comparison. An event goes to the shards with listeners before the reply of the
- * command that caused it goes anywhere: who has heard the reply, and then hears something else, has heard the event.
+ * Handlers report every event (exec_event), and notify-keyspace-events filters them. When it is empty, an event
+ * costs one comparison. An event is sent to the subscribers' shards before the command's reply, so subscribers
+ * receive it before any message caused by that reply.
  *
- * Owner: whoever acts as the shard. */
+ * The caller holds the shard's baton. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -16,14 +16,13 @@ struct command;
 struct shard;
 struct undo;
 
-/* Tells an event that somebody wants to hear. */
+/* Publishes an event that has passed the filter. `name` must be a static string. */
 void notify_publish(struct shard *shard, int db, struct bytes key, const char *name);
 
-/* Puts the shard's configuration to work. */
+/* Applies notify-keyspace-events to the shard. */
 void notify_configure(struct shard *shard);
 
-/* PUBLISH or SPUBLISH to listeners of this shard: keeps the message, and gives the number of those whom it will
- * reach. */
+/* Holds a script's PUBLISH or SPUBLISH in the undo log. Returns the number of local subscribers it will reach. */
 uint64_t notify_hold_message(struct undo *undo, const struct command *command, const struct bytes *argv);
 
 /* Delivers the messages and events that were held and not rolled back. Call it before undo_end. */

@@ -1,17 +1,16 @@
-/* pubsub.c: subscriptions of one shard's connections, and copying messages to them.
+/* pubsub.c: the subscriptions of one shard's connections, and delivery to them.
  *
- *   I1  the interest table counts a topic for this shard exactly while it has listeners here, or pins.
- *   I2  a topic's home hears of the first listener and of the end of the last one on each shard, in this order.
- *   I3  client_class is CONFIG_CLASS_PUBSUB exactly while the connection listens to something.
+ *   I1  The subscriber index counts a topic for this shard exactly while it has local subscribers or pins.
+ *   I2  A topic's home is notified, in order, when a shard gains its first subscriber and loses its last.
+ *   I3  client_class is CONFIG_CLASS_PUBSUB exactly while the connection has a subscription.
+ *   I4  is_announced is set only if the topic has been in the index continuously since all shards acknowledged it.
  *
- *   I4  a topic is_known only while I1 holds without a break since all shards have answered.
+ * Without pins a subscriber could see a gap: the last subscriber leaves, publishers start skipping this shard, a new
+ * client subscribes and receives a message still in transit from before the skipped ones. A shard acknowledges
+ * between two outbox pushes, so what it routed earlier arrives before its acknowledgement, and nothing later is
+ * skipped.
  *
- * Forbidden interleaving, without pins: the last listener leaves, and the table says so; a publisher elsewhere leaves
- * us out; somebody joins, and first hears a message that was on its way all the time, sent before those that we were
- * not sent. A shard answers between two flushes: what it routed before stands in front of its answer in our inbox,
- * and behind it nothing is left out.
- *
- * The text of a message is the same in RESP2 and RESP3 but for its first byte, so it is made once. */
+ * A message is encoded once, because RESP2 and RESP3 differ only in its first byte. */
 #include "shards/pubsub/pubsub.h"
 
 #include "core/base/keyhash.h"
@@ -24,12 +23,12 @@
 
 enum { PUBSUB_KEEP_BYTES = 64 * 1024 };
 
-/* A shard tells a topic's home that it has listeners now, or none any more. */
-struct pubsub_census {
+/* Notifies a topic's home that a shard has gained its first subscriber or lost its last. */
+struct topic_update {
     struct message message;
     uint64_t hash;
     enum conn_topic_kind kind;
-    bool is_more;
+    bool is_added;
     uint32_t name_len;
     char name[];
 };
@@ -50,49 +49,50 @@ void pubsub_deinit(struct pubsub *pubsub) {
 
 /* On the topic's home. */
 static void pubsub_count_shard(struct pubsub *pubsub, enum conn_topic_kind kind, struct topic *topic,
-                               bool is_more) {
-    must(is_more || topic->shards != 0);
-    if (is_more)
+                               bool is_added) {
+    must(is_added || topic->shards != 0);
+    if (is_added)
         pubsub->home_topics[kind] += topic->shards++ == 0;
     else
         pubsub->home_topics[kind] -= --topic->shards == 0;
 }
 
-static void pubsub_census_arrive(struct shard *shard, struct message *message) {
-    struct pubsub_census *c = CONTAINER_OF(message, struct pubsub_census, message);
+static void pubsub_on_topic_update(struct shard *shard, struct message *message) {
+    struct topic_update *c = CONTAINER_OF(message, struct topic_update, message);
     struct topics *topics = &shard->pubsub->of[c->kind];
     struct topic *topic = topics_get(topics, bytes_of(c->name, c->name_len), c->hash);
-    pubsub_count_shard(shard->pubsub, c->kind, topic, c->is_more);
+    pubsub_count_shard(shard->pubsub, c->kind, topic, c->is_added);
     topics_release(topics, topic);
     mem_free(c);
 }
 
-/* The topic has its first listener here, or its last one has gone. */
-static void pubsub_turn(struct shard *shard, enum conn_topic_kind kind, struct topic *topic, bool is_more) {
+/* Registers or unregisters this shard for the topic, in the index and on the topic's home. */
+static void pubsub_set_registered(struct shard *shard, enum conn_topic_kind kind, struct topic *topic,
+                                  bool is_added) {
     struct server *server = shard->server;
     uint64_t hash = topic->node.hash;
-    if (is_more)
+    if (is_added)
         subscriber_index_add(server->subscribers, kind, hash, shard->index); /* I1 */
     else
         subscriber_index_remove(server->subscribers, kind, hash, shard->index);
     unsigned home = (unsigned)(hash >> 32) % server->shard_count;
     if (home == shard->index) {
-        pubsub_count_shard(shard->pubsub, kind, topic, is_more);
+        pubsub_count_shard(shard->pubsub, kind, topic, is_added);
         return;
     }
-    struct pubsub_census *c = mem_alloc(sizeof *c + topic->name_len);
-    *c = (struct pubsub_census){.message.run = pubsub_census_arrive,
-                                .hash = hash,
-                                .kind = kind,
-                                .is_more = is_more,
-                                .name_len = topic->name_len};
+    struct topic_update *c = mem_alloc(sizeof *c + topic->name_len);
+    *c = (struct topic_update){.message.run = pubsub_on_topic_update,
+                               .hash = hash,
+                               .kind = kind,
+                               .is_added = is_added,
+                               .name_len = topic->name_len};
     memcpy(c->name, topic->name, topic->name_len);
     shard_send(shard, home, &c->message); /* I2 */
 }
 
 /* ---- subscriptions ---- */
 
-/* Prefixes of keys do not count as subscriptions. */
+/* Updates the client class. Tracking prefixes do not count as subscriptions. */
 static void pubsub_note_change(struct shard *shard, struct conn *conn) {
     bool was_subscribed = conn_is_subscribed(conn);
     bool is_subscribed = conn->subscribed[CONN_CHANNELS] || conn->subscribed[CONN_PATTERNS] ||
@@ -108,16 +108,16 @@ bool pubsub_pin(struct shard *shard, enum conn_topic_kind kind, struct bytes nam
     struct topic *topic =
         topics_get(&shard->pubsub->of[kind], name, keyhash_hash(name, shard->engine.hash_seed));
     if (topic->pins++ == 0 && topic->count == 0)
-        pubsub_turn(shard, kind, topic, true); /* I1 */
-    return topic->is_known;
+        pubsub_set_registered(shard, kind, topic, true); /* I1 */
+    return topic->is_announced;
 }
 
-/* Nobody may be left who wants the topic's messages. */
-static void pubsub_settle(struct shard *shard, enum conn_topic_kind kind, struct topic *topic) {
+/* Unregisters and releases the topic if it has no subscribers or pins. */
+static void pubsub_release_if_unused(struct shard *shard, enum conn_topic_kind kind, struct topic *topic) {
     if (topic->count != 0 || topic->pins != 0)
         return;
-    topic->is_known = false; /* I4 */
-    pubsub_turn(shard, kind, topic, false);
+    topic->is_announced = false; /* I4 */
+    pubsub_set_registered(shard, kind, topic, false);
     topics_release(&shard->pubsub->of[kind], topic);
 }
 
@@ -126,8 +126,8 @@ void pubsub_unpin(struct shard *shard, enum conn_topic_kind kind, struct bytes n
         topics_find(&shard->pubsub->of[kind], name, keyhash_hash(name, shard->engine.hash_seed));
     must(topic != NULL && topic->pins != 0);
     topic->pins--;
-    topic->is_known = true; /* I4 */
-    pubsub_settle(shard, kind, topic);
+    topic->is_announced = true; /* I4 */
+    pubsub_release_if_unused(shard, kind, topic);
 }
 
 void pubsub_subscribe(struct shard *shard, struct conn *conn, enum conn_topic_kind kind, struct bytes name) {
@@ -137,7 +137,7 @@ void pubsub_subscribe(struct shard *shard, struct conn *conn, enum conn_topic_ki
     if (!topics_subscribe(topics, topic, conn))
         return;
     if (topic->count == 1 && topic->pins == 0)
-        pubsub_turn(shard, kind, topic, true);
+        pubsub_set_registered(shard, kind, topic, true);
     pubsub_note_change(shard, conn);
 }
 
@@ -149,7 +149,7 @@ void pubsub_unsubscribe(struct shard *shard, struct conn *conn, enum conn_topic_
     if (!topic || !topics_unsubscribe(topics, topic, conn))
         return;
     pubsub_note_change(shard, conn);
-    pubsub_settle(shard, kind, topic);
+    pubsub_release_if_unused(shard, kind, topic);
 }
 
 void pubsub_unsubscribe_kind(struct shard *shard, struct conn *conn, enum conn_topic_kind kind) {
@@ -179,7 +179,7 @@ uint64_t pubsub_count(const struct shard *shard, enum conn_topic_kind kind, stru
     const struct topic *topic = topics_find(&pubsub->of[kind], channel, hash);
     uint64_t count = topic ? topic->count : 0;
     const struct topics *patterns = &pubsub->of[CONN_PATTERNS];
-    if (kind != CONN_CHANNELS || patterns->listeners == 0)
+    if (kind != CONN_CHANNELS || patterns->subscribers == 0)
         return count;
     for (const struct link *node = patterns->all.next; node != &patterns->all; node = node->next) {
         const struct topic *pattern = CONTAINER_OF(node, const struct topic, link);
@@ -189,10 +189,10 @@ uint64_t pubsub_count(const struct shard *shard, enum conn_topic_kind kind, stru
     return count;
 }
 
-/* Copies the text, which has RESP3's first byte, to all who listen to the topic. */
+/* Copies the encoded message to each subscriber, setting the first byte for its RESP version. */
 static void pubsub_copy(const struct topic *topic, struct buf *text) {
     for (uint32_t i = 0; i < topic->count; i++) {
-        struct conn *conn = topic->listeners[i].conn;
+        struct conn *conn = topic->subscribers[i].conn;
         text->ptr[0] = (char)(conn->proto >= 3 ? RESP_PUSH : RESP_ARRAY);
         conn_push(conn, buf_bytes(text));
     }
@@ -201,7 +201,7 @@ static void pubsub_copy(const struct topic *topic, struct buf *text) {
 static void pubsub_match(struct shard *shard, struct bytes channel, struct bytes message,
                          struct resp_out *out, uint64_t *receivers) {
     const struct topics *patterns = &shard->pubsub->of[CONN_PATTERNS];
-    if (patterns->listeners == 0)
+    if (patterns->subscribers == 0)
         return;
     for (const struct link *node = patterns->all.next; node != &patterns->all; node = node->next) {
         const struct topic *pattern = CONTAINER_OF(node, const struct topic, link);

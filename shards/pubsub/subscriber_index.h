@@ -1,13 +1,12 @@
-/* subscriber_index.h: which shards may have somebody who listens to a channel.
+/* subscriber_index.h: a server-wide table of the shards that may have subscribers for a channel.
  *
- * One small table for the whole server, so that a message goes only to shards where somebody may want it, and nowhere
- * when nobody listens. Channels fall into rows by their hash; a row has a counter for each shard: how many such
- * topics with listeners the shard has. Patterns have a row of their own, which every channel looks at.
+ * Messages go only to these shards. Channels hash to rows, and a row counts each shard's subscribed topics. Patterns
+ * have their own row, which applies to every channel.
  *
- * A shard counts a topic before it answers SUBSCRIBE, and waits until everybody must have seen it (pubsub_pin). A
- * collision of two channels only costs a message for nothing.
+ * A shard counts a topic, and waits until all shards have seen that (pubsub_pin), before it replies to SUBSCRIBE. A
+ * hash collision only costs an unnecessary message.
  *
- * Any thread may read. Counters of a shard are written by whoever acts as the shard. */
+ * Any thread may read. Only a shard's baton holder writes its counters. */
 #pragma once
 
 #include "core/base/shard_set.h"
@@ -15,22 +14,22 @@
 
 #include <stdatomic.h>
 
-enum { SUBSCRIBER_INDEX_ROWS = 1024 }; /* besides those of the patterns, and of the prefixes of keys */
+enum { SUBSCRIBER_INDEX_ROWS = 1024 }; /* plus one for patterns, one for tracking prefixes */
 
 struct subscriber_index {
     atomic_uint *counts; /* (SUBSCRIBER_INDEX_ROWS + 2) * shard_count */
     unsigned shard_count;
 };
 
-void subscriber_index_init(struct subscriber_index *interest, unsigned shard_count);
-void subscriber_index_deinit(struct subscriber_index *interest);
+void subscriber_index_init(struct subscriber_index *index, unsigned shard_count);
+void subscriber_index_deinit(struct subscriber_index *index);
 
-/* The shard has one more topic, or one less, that somebody listens to. */
-void subscriber_index_add(struct subscriber_index *interest, enum conn_topic_kind kind, uint64_t hash,
+/* Increment and decrement the shard's count of subscribed topics. */
+void subscriber_index_add(struct subscriber_index *index, enum conn_topic_kind kind, uint64_t hash,
                           unsigned shard);
-void subscriber_index_remove(struct subscriber_index *interest, enum conn_topic_kind kind, uint64_t hash,
+void subscriber_index_remove(struct subscriber_index *index, enum conn_topic_kind kind, uint64_t hash,
                              unsigned shard);
 
 /* The shards that a message for this channel, or shard channel, must reach; returns their number. */
-unsigned subscriber_index_find(const struct subscriber_index *interest, enum conn_topic_kind kind,
-                               uint64_t hash, struct shard_set *shards_out);
+unsigned subscriber_index_find(const struct subscriber_index *index, enum conn_topic_kind kind, uint64_t hash,
+                               struct shard_set *shards_out);

@@ -1,11 +1,10 @@
-/* topics.c: two lists for each side of the relation, with places that point at each other.
+/* topics.c: one array on each side of the relation, with indexes into each other.
  *
- *   I1  topic->listeners[i] = {conn, k} exactly if conn's k-th subscription of this kind is {topic, i}.
- *   I2  both lists are dense: the last one moves to where one has left, and its partner is told.
+ *   I1  topic->subscribers[i] = {conn, k} exactly if conn's k-th subscription of this kind is {topic, i}.
+ *   I2  Both arrays are dense: a removal moves the last element into the gap and updates its reverse index.
  *
- * A table of pairs would find a pair at once, but cost as much memory again. The search through the shorter list is
- * short unless thousands of clients each listen to thousands of channels, and a message is copied to an array of
- * connections either way. */
+ * A hash table of pairs would avoid the scan but double the memory. The scan is short unless thousands of clients
+ * each subscribe to thousands of channels, and delivery needs the array anyway. */
 #include "shards/pubsub/topics.h"
 
 #include "core/base/mem.h"
@@ -20,10 +19,10 @@ void topics_init(struct topics *topics, enum conn_topic_kind kind) {
 
 void topics_deinit(struct topics *topics) {
     struct link *node;
-    must(topics->listeners == 0);
+    must(topics->subscribers == 0);
     while ((node = link_pop_front(&topics->all)) != NULL) {
         struct topic *topic = CONTAINER_OF(node, struct topic, link);
-        mem_free(topic->listeners);
+        mem_free(topic->subscribers);
         mem_free(topic);
     }
     hashtable_deinit(&topics->names);
@@ -57,13 +56,13 @@ void topics_release(struct topics *topics, struct topic *topic) {
         return;
     hashtable_remove(&topics->names, &topic->node);
     link_remove(&topic->link);
-    mem_free(topic->listeners);
+    mem_free(topic->subscribers);
     mem_free(topic);
 }
 
-/* Where the topic stands among the connection's; conn->subscribed[kind] if it does not. */
-static uint32_t topics_place(const struct topics *topics, const struct topic *topic,
-                             const struct conn *conn) {
+/* Returns the topic's index in the connection's list, or conn->subscribed[kind] if absent. */
+static uint32_t topics_index_of(const struct topics *topics, const struct topic *topic,
+                                const struct conn *conn) {
     uint32_t mine = conn->subscribed[topics->kind];
     if (mine == 0)
         return 0;
@@ -75,12 +74,12 @@ static uint32_t topics_place(const struct topics *topics, const struct topic *to
         return at;
     }
     for (uint32_t i = 0; i < topic->count; i++)
-        if (topic->listeners[i].conn == conn)
-            return topic->listeners[i].at;
+        if (topic->subscribers[i].conn == conn)
+            return topic->subscribers[i].at;
     return mine;
 }
 
-/* What a listener costs; as if it had the topic for itself, as far as that goes. */
+/* The memory charged to a subscriber, as if it were the topic's only one. */
 static size_t topic_conn_bytes(const struct topic *topic) {
     return sizeof(struct subscription) + sizeof(struct topic_subscriber) + sizeof *topic + topic->name_len;
 }
@@ -88,7 +87,7 @@ static size_t topic_conn_bytes(const struct topic *topic) {
 bool topics_subscribe(struct topics *topics, struct topic *topic, struct conn *conn) {
     enum conn_topic_kind kind = topics->kind;
     uint32_t mine = conn->subscribed[kind];
-    if (topics_place(topics, topic, conn) < mine)
+    if (topics_index_of(topics, topic, conn) < mine)
         return false;
     if (!conn->subscriptions)
         conn->subscriptions = mem_zalloc(sizeof *conn->subscriptions);
@@ -99,35 +98,35 @@ bool topics_subscribe(struct topics *topics, struct topic *topic, struct conn *c
     }
     if (topic->count == topic->cap) {
         topic->cap = topic->cap ? topic->cap * 2 : TOPICS_FIRST_CAP;
-        topic->listeners = mem_realloc(topic->listeners, topic->cap * sizeof *topic->listeners);
+        topic->subscribers = mem_realloc(topic->subscribers, topic->cap * sizeof *topic->subscribers);
     }
     s->of[kind][mine] = (struct subscription){topic, topic->count}; /* I1 */
-    topic->listeners[topic->count++] = (struct topic_subscriber){conn, mine};
+    topic->subscribers[topic->count++] = (struct topic_subscriber){conn, mine};
     conn->subscribed[kind]++;
     conn->subscribed_bytes += topic_conn_bytes(topic);
-    topics->listeners++;
+    topics->subscribers++;
     return true;
 }
 
 bool topics_unsubscribe(struct topics *topics, struct topic *topic, struct conn *conn) {
     enum conn_topic_kind kind = topics->kind;
-    uint32_t mine = topics_place(topics, topic, conn);
+    uint32_t mine = topics_index_of(topics, topic, conn);
     if (mine == conn->subscribed[kind])
         return false;
     struct subscription *list = conn->subscriptions->of[kind];
     uint32_t its = list[mine].at;
-    const struct topic_subscriber last_listener = topic->listeners[--topic->count]; /* I2 */
+    const struct topic_subscriber last_subscriber = topic->subscribers[--topic->count]; /* I2 */
     if (its != topic->count) {
-        topic->listeners[its] = last_listener;
-        last_listener.conn->subscriptions->of[kind][last_listener.at].at = its;
+        topic->subscribers[its] = last_subscriber;
+        last_subscriber.conn->subscriptions->of[kind][last_subscriber.at].at = its;
     }
     const struct subscription last = list[--conn->subscribed[kind]]; /* I2 */
     if (mine != conn->subscribed[kind]) {
         list[mine] = last;
-        last.topic->listeners[last.at].at = mine;
+        last.topic->subscribers[last.at].at = mine;
     }
     conn->subscribed_bytes -= topic_conn_bytes(topic);
-    topics->listeners--;
+    topics->subscribers--;
     return true;
 }
 
@@ -143,19 +142,19 @@ void topics_free_subscriptions(struct conn *conn) {
 }
 
 void topics_check(const struct topics *topics) {
-    uint32_t listeners = 0;
+    uint32_t subscribers = 0;
     hashtable_check(&topics->names);
     for (const struct link *node = topics->all.next; node != &topics->all; node = node->next) {
         const struct topic *topic = CONTAINER_OF(node, const struct topic, link);
         must(topic->count != 0 || topic->pins != 0 || topic->shards != 0);
         must(topics_find(topics, topic_name(topic), topic->node.hash) == topic);
-        listeners += topic->count;
+        subscribers += topic->count;
         for (uint32_t i = 0; i < topic->count; i++) { /* I1 */
-            const struct topic_subscriber *l = &topic->listeners[i];
+            const struct topic_subscriber *l = &topic->subscribers[i];
             must(l->at < l->conn->subscribed[topics->kind]);
             const struct subscription *s = &l->conn->subscriptions->of[topics->kind][l->at];
             must(s->topic == topic && s->at == i);
         }
     }
-    must(listeners == topics->listeners);
+    must(subscribers == topics->subscribers);
 }

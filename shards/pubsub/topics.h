@@ -1,11 +1,11 @@
-/* topics.h: who of one shard's clients listens to what: a relation between topics (channels, patterns or shard
- * channels) and connections.
+/* topics.h: the many-to-many relation between one shard's connections and topics (channels, patterns, shard
+ * channels).
  *
- * A topic is there while somebody refers to it: its listeners, and, on the shard that counts it for the whole server
- * (pubsub.h), the shards that have listeners. Joining, leaving and finding take constant time but for one search,
- * through the listeners of the topic or through the topics of the connection, whichever are fewer.
+ * A topic exists while it has subscribers or pins or, on its home shard (pubsub.h), while any shard has subscribers.
+ * Operations take constant time, apart from one scan of the topic's subscribers or the connection's topics,
+ * whichever is shorter.
  *
- * Owner: whoever acts as the shard. Names are copied. */
+ * The caller holds the shard's baton. Names are copied. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -13,7 +13,7 @@
 #include "core/ds/hashtable.h"
 #include "net/conn.h"
 
-/* The listener knows at which place of its own list the topic stands, and the topic the other way round. */
+/* `at` is the topic's index in the connection's list. struct subscription holds the reverse index. */
 struct topic_subscriber {
     struct conn *conn;
     uint32_t at;
@@ -22,12 +22,12 @@ struct topic_subscriber {
 struct topic {
     struct hashtable_node node;
     struct link link;
-    struct topic_subscriber *listeners;
+    struct topic_subscriber *subscribers;
     uint32_t count;
     uint32_t cap;
-    uint32_t pins;   /* commands that are about to join it */
-    bool is_known;   /* every shard sends its messages here */
-    uint32_t shards; /* that have listeners; counted by the topic's home alone */
+    uint32_t pins;     /* SUBSCRIBE commands in progress */
+    bool is_announced; /* every shard sends its messages here */
+    uint32_t shards;   /* shards with subscribers; kept on the home shard only */
     uint32_t name_len;
     char name[];
 };
@@ -35,8 +35,8 @@ struct topic {
 struct topics {
     enum conn_topic_kind kind;
     struct hashtable names;
-    struct link all;    /* every topic, the oldest first */
-    uint32_t listeners; /* of all topics together */
+    struct link all;      /* every topic, the oldest first */
+    uint32_t subscribers; /* of all topics together */
 };
 
 struct subscription {
@@ -44,7 +44,7 @@ struct subscription {
     uint32_t at;
 };
 
-/* Everything one connection listens to; its numbers stand in conn->subscribed. */
+/* The subscriptions of one connection. The array lengths are in conn->subscribed. */
 struct subscriptions {
     struct subscription *of[CONN_TOPIC_KINDS];
     uint32_t cap[CONN_TOPIC_KINDS];
@@ -52,7 +52,7 @@ struct subscriptions {
 
 void topics_init(struct topics *topics, enum conn_topic_kind kind);
 
-/* Frees the topics; nobody may listen any more. */
+/* Frees the topics, which must have no subscribers. */
 void topics_deinit(struct topics *topics);
 
 static inline struct bytes topic_name(const struct topic *topic) {
@@ -62,20 +62,20 @@ static inline struct bytes topic_name(const struct topic *topic) {
 /* The topic with this name, or NULL; `hash` is keyhash_hash of the name. */
 struct topic *topics_find(const struct topics *topics, struct bytes name, uint64_t hash);
 
-/* The same; a missing one is made. */
+/* Like topics_find, but creates a missing topic. */
 struct topic *topics_get(struct topics *topics, struct bytes name, uint64_t hash);
 
 /* Frees the topic if nobody refers to it. */
 void topics_release(struct topics *topics, struct topic *topic);
 
-/* The connection listens from now on; false if it did already. */
+/* Adds a subscriber. Returns false if it was already subscribed. */
 bool topics_subscribe(struct topics *topics, struct topic *topic, struct conn *conn);
 
-/* The connection listens no longer; false if it did not. The topic stays, also without listeners. */
+/* Removes a subscriber. Returns false if it was not subscribed. Does not free the topic. */
 bool topics_unsubscribe(struct topics *topics, struct topic *topic, struct conn *conn);
 
 /* Frees the connection's lists, which must be empty. */
 void topics_free_subscriptions(struct conn *conn);
 
-/* Verifies both sides of the relation; must() on damage. */
+/* Verifies the invariants; aborts on a violation. */
 void topics_check(const struct topics *topics);

@@ -1,15 +1,13 @@
-/* tracking.c: from a changed key to those who have read it.
+/* tracking.c: sends invalidations to the readers of a changed key.
  *
- *   I1  while a key of ours is known to anybody, or broadcasts are wanted, engine_ops.on_changed is set
- *       (shard_observe_changes).
- *   I2  a message for a client names it by number and is dropped where it does not exist any more.
- *   I3  a client whose command has waited hears of what that command did behind its reply, though a command that
- *       waits is overtaken by all else: whoever runs it marks the news, which come before the reply.
+ *   I1  engine_ops.on_changed is set while any key is tracked or broadcasting is on (shard_observe_changes).
+ *   I2  Messages identify clients by ID and are dropped if the client is gone.
+ *   I3  Push messages normally overtake a blocked command, but invalidations caused by that command must follow its
+ *       reply. They arrive first, so the executing shard flags them (was_blocked).
  *
- * Why nothing overtakes: the owner sends the reply of a read, and later the news of a change, to the same inbox.
- * Where both happen in one batch the news is even faster; but then the reply's slot is still open, and pushed texts
- * wait behind open slots (net/reply_order.h). FLUSHALL reaches all shards at one place of the order, so each tells
- * its own clients. */
+ * An invalidation cannot overtake a read's reply, because the owner sends both to the same inbox. Within one batch
+ * the invalidation arrives first, but the reply slot is still open then, and pushes wait behind open slots
+ * (net/reply_order.h). FLUSHALL is an ordered multicast, so each shard notifies its own clients. */
 #include "shards/pubsub/tracking.h"
 
 #include "core/base/keyhash.h"
@@ -19,23 +17,23 @@
 #include "shards/runtime/server.h"
 
 enum {
-    TRACKING_FREE_KEYS = 64,   /* freed between two looks at the clock */
-    TRACKING_FORGET_MAX = 100, /* keys over the limit that are forgotten in one go */
-    TRACKING_SHARE_MIN = 1000, /* a shard's share of the limit that need not be exact */
+    TRACKING_FREE_KEYS = 64,   /* freed between two clock reads */
+    TRACKING_EVICT_MAX = 100,  /* keys evicted per call */
+    TRACKING_SHARE_MIN = 1000, /* per-shard limits from this size on are enforced locally */
 };
 
-/* A key that some clients of one shard know has changed. */
+/* An invalidation of one key for its readers on one shard. */
 struct tracking_change {
     struct message message;
-    uint64_t writer; /* the client that did it; 0: nobody */
-    bool has_waited; /* its command did, and its reply is on the way, too */
+    uint64_t writer;  /* ID of the writing client; 0: none */
+    bool was_blocked; /* the writer was blocked; its reply follows (I3) */
     uint32_t count;
     uint32_t name_len;
     uint64_t conns[]; /* then the name */
 };
 
-/* A text for a connection on another shard, from a client that redirects to it; or the answer that it is not there. */
-struct tracking_mail {
+/* An invalidation for a redirect target. It is sent back if the target is gone. */
+struct tracking_redirect {
     struct message message;
     uint64_t to;
     uint64_t from;
@@ -52,9 +50,9 @@ void tracking_init(struct tracking *tracking) {
     link_init_head(&tracking->dropped);
 }
 
-/* What FLUSHALL leaves, freed between later turns. */
+/* A flushed table, freed by an incremental task. */
 struct tracking_dropped {
-    struct task job;
+    struct task task;
     struct link link;
     struct tracking_table table;
 };
@@ -74,13 +72,13 @@ void tracking_deinit(struct tracking *tracking) {
     hashtable_deinit(&tracking->changed);
 }
 
-/* ---- telling a client ---- */
+/* ---- sending invalidations ---- */
 
 static struct bytes tracking_null(const struct conn *conn) {
     return conn->proto >= 3 ? BYTES_LIT("_\r\n") : BYTES_LIT("$-1\r\n");
 }
 
-/* RESP2 has a form for this only as a message of a channel, for clients that expect such. */
+/* RESP2 can carry an invalidation only as a Pub/Sub message to a subscribed redirect target. */
 static void tracking_push(struct conn *conn, struct bytes keys, bool is_redirected) {
     struct resp_out out;
     struct buf text;
@@ -118,21 +116,21 @@ static void tracking_note_broken(struct shard *shard, uint64_t conn_id, uint64_t
     buf_deinit(&text);
 }
 
-static void tracking_mail_arrive(struct shard *shard, struct message *message) {
-    struct tracking_mail *mail = CONTAINER_OF(message, struct tracking_mail, message);
-    if (mail->is_returned) {
-        tracking_note_broken(shard, mail->from, mail->to);
-        mem_free(mail);
+static void tracking_on_redirect(struct shard *shard, struct message *message) {
+    struct tracking_redirect *msg = CONTAINER_OF(message, struct tracking_redirect, message);
+    if (msg->is_returned) {
+        tracking_note_broken(shard, msg->from, msg->to);
+        mem_free(msg);
         return;
     }
-    struct conn *conn = shard_find_conn(shard, mail->to);
+    struct conn *conn = shard_find_conn(shard, msg->to);
     if (conn && !conn->close_asap && !conn->close_after_reply) {
-        tracking_push(conn, bytes_of(mail->keys, mail->len), true);
-        mem_free(mail);
+        tracking_push(conn, bytes_of(msg->keys, msg->len), true);
+        mem_free(msg);
         return;
     }
-    mail->is_returned = true;
-    shard_send(shard, mail->from_shard, &mail->message);
+    msg->is_returned = true;
+    shard_send(shard, msg->from_shard, &msg->message);
 }
 
 void tracking_send_invalidation(struct shard *shard, struct conn *conn, struct bytes keys) {
@@ -140,30 +138,30 @@ void tracking_send_invalidation(struct shard *shard, struct conn *conn, struct b
         tracking_push(conn, keys, false);
         return;
     }
-    struct tracking_mail *mail = mem_alloc(sizeof *mail + keys.len);
-    *mail = (struct tracking_mail){.message.run = tracking_mail_arrive,
-                                   .to = conn->redirect,
-                                   .from = conn->id,
-                                   .from_shard = shard->index,
-                                   .len = keys.len};
+    struct tracking_redirect *msg = mem_alloc(sizeof *msg + keys.len);
+    *msg = (struct tracking_redirect){.message.run = tracking_on_redirect,
+                                      .to = conn->redirect,
+                                      .from = conn->id,
+                                      .from_shard = shard->index,
+                                      .len = keys.len};
     if (keys.len)
-        memcpy(mail->keys, keys.ptr, keys.len);
+        memcpy(msg->keys, keys.ptr, keys.len);
     if (conn->redirect_shard == shard->index)
-        tracking_mail_arrive(shard, &mail->message);
+        tracking_on_redirect(shard, &msg->message);
     else
-        shard_send(shard, conn->redirect_shard, &mail->message);
+        shard_send(shard, conn->redirect_shard, &msg->message);
 }
 
 /* ---- a key has changed ---- */
 
-/* The number of our keys that somebody knows; other shards read it when the limit is small. */
+/* Publishes the number of tracked keys, which other shards read when the limit is small. */
 static void tracking_publish(struct shard *shard) {
     atomic_store_explicit(&shard->tracking->published_tracked, shard->tracking->table.keys.count,
                           memory_order_relaxed);
 }
 
-/* On the shard of the clients, which may have gone or changed their minds. */
-static void tracking_tell_readers(struct shard *shard, const struct tracking_change *c) {
+/* On the readers' shard. They may have disconnected or changed their tracking mode. */
+static void tracking_invalidate_readers(struct shard *shard, const struct tracking_change *c) {
     struct resp_out out;
     struct buf keys;
     buf_init(&keys);
@@ -175,7 +173,7 @@ static void tracking_tell_readers(struct shard *shard, const struct tracking_cha
         if (!conn || !conn->tracking || (conn->tracking & CONN_TRACKING_BROADCAST) ||
             ((conn->tracking & CONN_TRACKING_NOLOOP) && conn->id == c->writer))
             continue;
-        if (c->has_waited && conn->id == c->writer)
+        if (c->was_blocked && conn->id == c->writer)
             conn->is_served = conn->waiter != NULL; /* I3 */
         tracking_send_invalidation(shard, conn, buf_bytes(&keys));
     }
@@ -184,16 +182,16 @@ static void tracking_tell_readers(struct shard *shard, const struct tracking_cha
 
 static void tracking_change_arrive(struct shard *shard, struct message *message) {
     struct tracking_change *c = CONTAINER_OF(message, struct tracking_change, message);
-    tracking_tell_readers(shard, c);
+    tracking_invalidate_readers(shard, c);
     mem_free(c);
 }
 
 static struct tracking_change *tracking_change_new(const struct tracked_key *key, uint64_t writer,
-                                                   bool has_waited, unsigned shard) {
+                                                   bool was_blocked, unsigned shard) {
     struct tracking_change *c = mem_alloc(sizeof *c + key->count * sizeof c->conns[0] + key->name_len);
     *c = (struct tracking_change){.message.run = tracking_change_arrive,
                                   .writer = writer,
-                                  .has_waited = has_waited,
+                                  .was_blocked = was_blocked,
                                   .name_len = key->name_len};
     for (uint32_t i = 0; i < key->count; i++)
         if (tracking_table_reader_shard(key->readers[i]) == shard)
@@ -202,8 +200,8 @@ static struct tracking_change *tracking_change_new(const struct tracked_key *key
     return c;
 }
 
-/* Tells the key's readers, whose shards may be others. Takes the key. */
-static void tracking_forget(struct shard *shard, struct tracked_key *key, uint64_t writer) {
+/* Sends the invalidation to each shard with readers. Takes the key. */
+static void tracking_invalidate_key(struct shard *shard, struct tracked_key *key, uint64_t writer) {
     struct shard_set shards = {{0}};
     for (uint32_t i = 0; i < key->count; i++)
         shard_set_add(&shards, tracking_table_reader_shard(key->readers[i]));
@@ -228,7 +226,7 @@ void tracking_note_changed(struct shard *shard, struct bytes key, uint64_t hash)
     struct tracked_key *known = t->table.keys.count ? tracking_table_take(&t->table, key, hash) : NULL;
     if (known) {
         tracking_publish(shard);
-        tracking_forget(shard, known, writer);
+        tracking_invalidate_key(shard, known, writer);
     }
     if (t->is_broadcasting)
         t->is_broadcasting = tracking_broadcast(shard, key, hash, writer);
@@ -241,23 +239,23 @@ void tracking_begin_broadcast(struct shard *shard) {
     shard_observe_changes(shard, &shard->tracking->is_observing, true); /* I1 */
 }
 
-/* ---- who reads what ---- */
+/* ---- recording reads ---- */
 
-static uint8_t tracking_flag_of(uint8_t mode, bool is_said) {
-    if (!mode || (mode & CONN_TRACKING_BROADCAST) || ((mode & CONN_TRACKING_OPTIN) && !is_said) ||
-        ((mode & CONN_TRACKING_OPTOUT) && is_said))
+static uint8_t tracking_flag_of(uint8_t mode, bool has_caching_flag) {
+    if (!mode || (mode & CONN_TRACKING_BROADCAST) || ((mode & CONN_TRACKING_OPTIN) && !has_caching_flag) ||
+        ((mode & CONN_TRACKING_OPTOUT) && has_caching_flag))
         return 0;
     return REQUEST_TRACK;
 }
 
 uint8_t tracking_flag(struct conn *conn, const struct command *command) {
     uint8_t mode = conn->tracking;
-    bool is_said = (mode & CONN_TRACKING_CACHING) != 0;
-    if (is_said && command->parent != COMMAND_CLIENT && command->id != COMMAND_MULTI)
+    bool has_caching_flag = (mode & CONN_TRACKING_CACHING) != 0;
+    if (has_caching_flag && command->parent != COMMAND_CLIENT && command->id != COMMAND_MULTI)
         conn->tracking &= (uint8_t)~CONN_TRACKING_CACHING; /* CLIENT CACHING is for one command */
     bool may_read =
         tracking_is_read(command) || command->id == COMMAND_EXEC || command->group == GROUP_SCRIPTING;
-    return may_read ? tracking_flag_of(mode, is_said) : 0;
+    return may_read ? tracking_flag_of(mode, has_caching_flag) : 0;
 }
 
 uint8_t tracking_flag_in_exec(struct conn *conn) {
@@ -267,7 +265,7 @@ uint8_t tracking_flag_in_exec(struct conn *conn) {
 }
 
 uint64_t tracking_reader(const struct request *r) {
-    /* conn->id is constant: the one thing of another shard's connection that may be read. */
+    /* conn->id is constant, so another shard may read it. */
     return tracking_table_reader(r->to.conn->id, r->to.coordinator);
 }
 
@@ -280,7 +278,7 @@ void tracking_note_key(struct shard *shard, uint64_t reader, struct bytes key, u
 
 void tracking_note_read(struct shard *shard, const struct request *r) {
     if (!tracking_is_read(r->command))
-        return; /* what runs inside it has been noted */
+        return; /* nested commands record their own reads */
     struct command_keys keys;
     command_keys_init(&keys);
     if (command_keys_find(r->command, r->argc, r->argv, &keys))
@@ -291,24 +289,24 @@ void tracking_note_read(struct shard *shard, const struct request *r) {
     command_keys_deinit(&keys);
 }
 
-static void tracking_forget_some(struct shard *shard, uint64_t count) {
+static void tracking_evict(struct shard *shard, uint64_t count) {
     struct tracking_table *known = &shard->tracking->table;
-    for (uint64_t i = 0; i < count && i < TRACKING_FORGET_MAX && known->keys.count != 0; i++)
-        tracking_forget(shard, tracking_table_take_any(known, rng_next(&shard->engine.rng)), 0);
+    for (uint64_t i = 0; i < count && i < TRACKING_EVICT_MAX && known->keys.count != 0; i++)
+        tracking_invalidate_key(shard, tracking_table_take_any(known, rng_next(&shard->engine.rng)), 0);
     tracking_publish(shard);
 }
 
-/* A small limit is kept for all shards together: one shard at a time adds up what they know. */
-static void tracking_keep_small_limit(struct shard *shard, uint64_t max) {
+/* Enforces a small limit on the sum of all shards, one shard at a time. */
+static void tracking_enforce_small_limit(struct shard *shard, uint64_t max) {
     struct server *server = shard->server;
     uint64_t sum = 0;
-    if (atomic_exchange_explicit(&server->tracking->is_forgetting, true, memory_order_acquire))
-        return; /* the next tick looks again */
+    if (atomic_exchange_explicit(&server->tracking->is_evicting, true, memory_order_acquire))
+        return; /* the next tick retries */
     for (unsigned i = 0; i < server->shard_count; i++)
         sum += atomic_load_explicit(&server->shards[i]->tracking->published_tracked, memory_order_relaxed);
     if (sum > max)
-        tracking_forget_some(shard, sum - max);
-    atomic_store_explicit(&server->tracking->is_forgetting, false, memory_order_release);
+        tracking_evict(shard, sum - max);
+    atomic_store_explicit(&server->tracking->is_evicting, false, memory_order_release);
 }
 
 void tracking_enforce_limit(struct shard *shard) {
@@ -318,15 +316,15 @@ void tracking_enforce_limit(struct shard *shard) {
     if (LIKELY(max == 0 || own <= share))
         return;
     if (share >= TRACKING_SHARE_MIN)
-        tracking_forget_some(shard, own - share);
+        tracking_evict(shard, own - share);
     else
-        tracking_keep_small_limit(shard, max);
+        tracking_enforce_small_limit(shard, max);
 }
 
-/* ---- all keys have gone ---- */
+/* ---- FLUSHALL and FLUSHDB ---- */
 
-static bool tracking_free_step(struct shard *shard, struct task *job, int64_t deadline_ns) {
-    struct tracking_dropped *d = CONTAINER_OF(job, struct tracking_dropped, job);
+static bool tracking_free_step(struct shard *shard, struct task *task, int64_t deadline_ns) {
+    struct tracking_dropped *d = CONTAINER_OF(task, struct tracking_dropped, task);
     while (d->table.keys.count) {
         for (int i = 0; i < TRACKING_FREE_KEYS && d->table.keys.count; i++)
             tracking_table_free_key(tracking_table_take_any(&d->table, d->table.keys.bucket_count - 1));
@@ -346,11 +344,11 @@ void tracking_note_flush(struct shard *shard) {
     t->flushed_at = now; /* FLUSHALL empties one database after the other */
     if (t->table.keys.count) {
         struct tracking_dropped *d = mem_alloc(sizeof *d);
-        *d = (struct tracking_dropped){.job.step = tracking_free_step, .table = t->table};
+        *d = (struct tracking_dropped){.task.step = tracking_free_step, .table = t->table};
         tracking_table_init(&t->table);
         tracking_publish(shard);
         link_push_back(&t->dropped, &d->link);
-        task_add(shard, &d->job);
+        task_add(shard, &d->task);
     }
     if (t->clients == 0)
         return;

@@ -1,16 +1,15 @@
-/* tracking.h: client-side caching: clients are told when keys change that they may have in a cache of their own.
+/* tracking.h: invalidation messages for client-side caching (CLIENT TRACKING).
  *
- * By default the owner of a key remembers who has read it (tracking_table.h), and tells them once, when the key has
- * changed. A client that wants *broadcasts* is told of all changed keys that begin with one of its prefixes; these are
- * collected and sent at the end of a turn. After FLUSHALL or FLUSHDB every such client hears that it knows nothing
- * any more.
+ * By default a key's owner records its readers (tracking_table.h) and invalidates them once, when the key changes. A
+ * BCAST client receives all changed keys that match its prefixes, batched per event loop iteration. FLUSHALL and
+ * FLUSHDB send a null invalidation to every tracking client.
  *
- * What a client is told leaves behind the replies of everything it has asked for before, so that it never has an old
- * value after it was told that there is a new one. With REDIRECT the texts go to another connection.
+ * An invalidation follows the replies to all of the client's earlier commands, so a stale value never arrives after
+ * it. With REDIRECT it takes one more hop:
  *
- *     owner of the key --change--> shard of the client --mail--> shard of the connection that it redirects to
+ *   key owner -> the client's shard -> the shard of the redirect target
  *
- * Owner: whoever acts as the shard. */
+ * The caller holds the shard's baton. */
 #pragma once
 
 #include "core/base/link.h"
@@ -23,71 +22,71 @@ struct shard;
 struct conn;
 
 struct tracking {
-    struct tracking_table table;            /* our keys, and who has read them */
-    struct hashtable changed;               /* keys to be broadcast to our clients at the end of the turn */
-    uint64_t changed_by;                    /* the client whose transaction brings keys home now; else 0 */
-    struct link dropped;                    /* what FLUSHALL has left of `known`, until it is freed */
-    bool is_broadcasting;                   /* somebody may want to hear of all our changes */
-    uint64_t flushed_at;                    /* number of the command that has emptied databases last */
-    uint32_t clients;                       /* our connections with tracking on */
+    struct tracking_table table;            /* this shard's keys and their readers */
+    struct hashtable changed;               /* keys to broadcast at the end of the iteration */
+    uint64_t changed_by;                    /* ID of the client whose transaction is being applied, or 0 */
+    struct link dropped;                    /* flushed tables waiting for lazy free */
+    bool is_broadcasting;                   /* some shard may have BCAST clients */
+    uint64_t flushed_at;                    /* sequence number of the last flush command */
+    uint32_t clients;                       /* local connections with tracking on */
     bool is_observing;                      /* see shard_observe_changes */
-    atomic_uint_fast64_t published_tracked; /* see tracking.c */
+    atomic_uint_fast64_t published_tracked; /* number of keys in `table`; any thread may read */
 };
 
 /* Per server; any thread. */
 struct tracking_shared {
-    atomic_bool is_forgetting; /* a shard counts the keys that clients are told of (tracking.c) */
+    atomic_bool is_evicting; /* a shard is enforcing tracking-table-max-keys */
 };
 
 void tracking_init(struct tracking *tracking);
 void tracking_deinit(struct tracking *tracking);
 
-/* Does the command read keys, itself? */
+/* True if the command reads keys directly, not through nested commands. */
 static inline bool tracking_is_read(const struct command *command) {
     return (command->flags & CMD_READONLY) && command->keyspec_count != 0 &&
            command->group != GROUP_SCRIPTING;
 }
 
-/* REQUEST_TRACK if the connection wants to hear of the keys that this command, its next, reads; else 0. */
+/* Returns REQUEST_TRACK if the keys read by this command must be tracked, else 0. Consumes CLIENT CACHING. */
 uint8_t tracking_flag(struct conn *conn, const struct command *command);
 
-/* CLIENT TRACKING or CACHING has run in a transaction: the same for what follows in it. */
+/* The same for the rest of a transaction, after CLIENT TRACKING or CLIENT CACHING has run in it. */
 uint8_t tracking_flag_in_exec(struct conn *conn);
 
-/* A REQUEST_TRACK command has run here: notes the keys of ours that it has read; or one of them. */
+/* Record all keys that a REQUEST_TRACK command has read on this shard, or a single key. */
 void tracking_note_read(struct shard *shard, const struct request *request);
 void tracking_note_key(struct shard *shard, uint64_t reader, struct bytes key, uint64_t hash);
 
-/* The client of a request, as tracking_table.h names it. */
+/* Returns the reader ID (tracking_table.h) of the request's client. */
 uint64_t tracking_reader(const struct request *request);
 
-/* Must the shard hear of changes of its keys for our sake? */
+/* True if tracking needs to observe this shard's key changes. */
 static inline bool tracking_is_on(const struct tracking *tracking) {
     return tracking->table.keys.count != 0 || tracking->is_broadcasting;
 }
 
-/* A key of ours was changed, made or removed: tells who knows it. */
+/* Sends invalidations for a created, modified or deleted key. */
 void tracking_note_changed(struct shard *shard, struct bytes key, uint64_t hash);
 
-/* Changes of this shard's keys are to be told from now on, to those who want broadcasts. */
+/* Starts reporting this shard's key changes to BCAST clients. */
 void tracking_begin_broadcast(struct shard *shard);
 
 /* Databases were emptied: engine_ops.on_db_replaced. */
 void tracking_note_flush(struct shard *shard);
 
-/* Forgets keys that are more than tracking-table-max-keys allows, and tells those who knew them. */
+/* Evicts and invalidates tracked keys in excess of tracking-table-max-keys. */
 void tracking_enforce_limit(struct shard *shard);
 
-/* Tells the client; `keys` is an array in the protocol, or empty for "all keys". */
+/* Sends an invalidation to a local client or its redirect target. `keys` is a RESP array, or empty for all keys. */
 void tracking_send_invalidation(struct shard *shard, struct conn *conn, struct bytes keys);
 
-/* The connection wants to hear nothing any more. */
+/* Turns tracking off for the connection. */
 void tracking_stop(struct conn *conn);
 
 /* ---- broadcasts (tracking_broadcast.c) ---- */
 
-/* A key of ours has changed: tells all shards whose clients want broadcasts. False: there are none any more. */
+/* Sends a changed key to all shards with BCAST clients. Returns false if there are none. */
 bool tracking_broadcast(struct shard *shard, struct bytes key, uint64_t hash, uint64_t writer);
 
-/* Once a turn: sends what has come together. */
+/* Sends the collected BCAST invalidations. Called once per event loop iteration. */
 void tracking_flush(struct shard *shard);

@@ -1,8 +1,8 @@
-/* tracking_broadcast.c: changed keys for clients that want to hear of all with a prefix.
+/* tracking_broadcast.c: invalidations for BCAST clients.
  *
- * Each key is sent to the shards with such clients as soon as it has changed, and waits there for the end of the turn:
- * however often it changes meanwhile, it is told once, and all keys of a turn together. Prefixes are topics of the
- * registry of subscriptions (topics.h), so clients with the same prefix share one text. */
+ * A changed key is sent at once to the shards with such clients. They collect and deduplicate keys until the end of
+ * the iteration. Prefixes are stored as topics (topics.h), so clients with the same prefix share one encoded
+ * message. */
 #include "core/base/mem.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/subscriber_index.h"
@@ -15,7 +15,7 @@
 struct changed_key {
     struct message message;
     struct hashtable_node node;
-    uint64_t writer; /* who changed it last */
+    uint64_t writer; /* ID of the last writer */
     uint32_t name_len;
     char name[];
 };
@@ -24,7 +24,7 @@ static struct bytes changed_name(const struct changed_key *key) {
     return bytes_of(key->name, key->name_len);
 }
 
-/* Notes the key for the end of the turn; takes it. */
+/* Takes the key and keeps it until the end of the iteration. */
 static void broadcast_arrive(struct shard *shard, struct message *message) {
     struct changed_key *key = CONTAINER_OF(message, struct changed_key, message);
     struct hashtable *changed = &shard->tracking->changed;
@@ -37,8 +37,7 @@ static void broadcast_arrive(struct shard *shard, struct message *message) {
         return;
     }
     hashtable_add(changed, &key->node);
-    atomic_store_explicit(&shard->wants_owner, true,
-                          memory_order_release); /* a visitor ends no turn of ours */
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release); /* a visitor does not flush */
 }
 
 bool tracking_broadcast(struct shard *shard, struct bytes name, uint64_t hash, uint64_t writer) {
@@ -68,15 +67,15 @@ static int changed_compare(const void *left, const void *right) {
     return order ? order : a->name_len < b->name_len ? -1 : a->name_len > b->name_len;
 }
 
-/* The keys of a turn, in the order of their names, so that those with a prefix stand together. */
+/* The keys changed in one iteration, sorted by name. */
 struct changed_list {
     struct changed_key **keys;
     size_t count;
 };
 
-/* Makes the text for those with this prefix; without the keys that `but` has changed itself (0: with all). False: there
- * are none. */
-static bool broadcast_text(const struct changed_list *list, struct bytes prefix, uint64_t but,
+/* Encodes the keys with this prefix, omitting those last written by client `except` (0: none). Returns false if
+ * there are no such keys. */
+static bool broadcast_text(const struct changed_list *list, struct bytes prefix, uint64_t except,
                            struct buf *text) {
     struct resp_out out;
     size_t count = 0;
@@ -85,7 +84,7 @@ static bool broadcast_text(const struct changed_list *list, struct bytes prefix,
     for (size_t i = 0; i < list->count; i++) {
         struct bytes name = changed_name(list->keys[i]);
         if (name.len < prefix.len || (prefix.len && memcmp(name.ptr, prefix.ptr, prefix.len) != 0) ||
-            (but && list->keys[i]->writer == but))
+            (except && list->keys[i]->writer == except))
             continue;
         resp_bulk(&out, name);
         count++;
@@ -98,7 +97,7 @@ static void broadcast_prefix(struct shard *shard, const struct changed_list *lis
                              struct buf *text) {
     bool is_for_all = false;
     for (uint32_t i = 0; i < prefix->count; i++) {
-        struct conn *conn = prefix->listeners[i].conn;
+        struct conn *conn = prefix->subscribers[i].conn;
         bool is_own = (conn->tracking & CONN_TRACKING_NOLOOP) != 0;
         if ((is_own || !is_for_all) &&
             !broadcast_text(list, topic_name(prefix), is_own ? conn->id : 0, text)) {

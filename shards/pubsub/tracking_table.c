@@ -1,10 +1,10 @@
-/* tracking_table.c: a table of names, each with a sorted array of readers.
+/* tracking_table.c: a hash table of key names, each with a sorted array of readers.
  *
- *   I1  every key in the table has at least one reader; its readers are different and in ascending order.
+ *   I1  Every key has at least one reader; its readers are distinct and ascending.
  *   I2  `items` and `bytes` are sums over the keys.
  *
- * Nearly every key has one reader or few, and one that many read is read again by the same ones much more often than by
- * new ones; so the search is quick and an insertion may move memory. */
+ * Most keys have few readers, and a popular key is mostly reread by the same clients. So lookups must be fast, while
+ * an insertion can afford a memmove. */
 #include "shards/pubsub/tracking_table.h"
 
 #include "core/base/mem.h"
@@ -47,8 +47,8 @@ static struct tracked_key *tracking_table_find(const struct tracking_table *trac
     return NULL;
 }
 
-/* Where the reader stands, or would stand. */
-static uint32_t tracking_table_place(const struct tracked_key *key, uint64_t reader) {
+/* Returns the reader's index, or its insertion point. */
+static uint32_t tracking_table_lower_bound(const struct tracked_key *key, uint64_t reader) {
     uint32_t from = 0;
     uint32_t to = key->count;
     while (from < to) {
@@ -84,7 +84,7 @@ void tracking_table_add(struct tracking_table *tracked, struct bytes name, uint6
         tracked->bytes += tracking_table_bytes(key);
         return;
     }
-    uint32_t at = tracking_table_place(key, reader);
+    uint32_t at = tracking_table_lower_bound(key, reader);
     if (at < key->count && key->readers[at] == reader)
         return;
     if (key->count == key->cap) {

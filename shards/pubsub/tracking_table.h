@@ -1,9 +1,9 @@
-/* tracking_table.h: who has read which key, as the key's owner remembers it for client-side caching.
+/* tracking_table.h: maps a shard's keys to the clients that have read them.
  *
- * A *reader* is a connection's number together with the shard it lives on, in one word. A key's readers are told once
- * that it has changed and are then forgotten. Names are remembered without their database, as Redis does.
+ * A *reader* is a connection ID and its shard, packed into 64 bits. A key is removed when it is invalidated. As in
+ * Redis, the database is ignored.
  *
- * Owner: whoever acts as the shard. Cost: a search in a table, and one among the key's readers, by halves. */
+ * The caller holds the shard's baton. An insertion costs a hash lookup and a binary search. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -46,10 +46,10 @@ static inline struct bytes tracking_table_name(const struct tracked_key *key) {
     return bytes_of(key->name, key->name_len);
 }
 
-/* Remembers that the reader knows the key; copies the name. */
+/* Adds a reader to the key. Copies the name. */
 void tracking_table_add(struct tracking_table *tracked, struct bytes name, uint64_t hash, uint64_t reader);
 
-/* Gives the key with its readers, to be freed by tracking_table_free_key, and forgets it; NULL: nobody knows it. */
+/* Removes and gives the key with its readers, or NULL if it is not tracked. Free it with tracking_table_free_key. */
 struct tracked_key *tracking_table_take(struct tracking_table *tracked, struct bytes name, uint64_t hash);
 
 /* The same for some key, chosen by `random`; there must be one. */
@@ -57,5 +57,5 @@ struct tracked_key *tracking_table_take_any(struct tracking_table *tracked, uint
 
 void tracking_table_free_key(struct tracked_key *key);
 
-/* Verifies order and counts; must() on damage. */
+/* Verifies the invariants; aborts on a violation. */
 void tracking_table_check(const struct tracking_table *tracked);

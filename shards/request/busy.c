@@ -5,7 +5,6 @@
 #include "core/resp/reply_err.h"
 #include "shards/runtime/server.h"
 
-/* The word of the script that keeps this shard busy. */
 uint64_t busy_word(const struct server *server, unsigned index) {
     uint64_t found = 0;
     for (unsigned i = 0; i < server->shard_count; i++) {

@@ -16,24 +16,23 @@ enum busy_state {
     BUSY_HAS_WRITTEN = 2,
     BUSY_KILLED = 3,
     BUSY_STATE_BITS = 3,
-    BUSY_IS_FUNCTION = 4, /* beside one of the states */
-    BUSY_IS_GLOBAL = 8, /* it has taken keys of other shards, or acts as all of them: nobody can be served */
+    BUSY_IS_FUNCTION = 4, /* flag, combined with a state */
+    BUSY_IS_GLOBAL = 8,   /* uses lent keys or a global transaction: all shards are busy */
     BUSY_RUN_SHIFT = 4,
 };
 
 struct busy {
-    atomic_uint_fast64_t word; /* any thread: number of the run, and enum busy_state; 0: no long script */
-    atomic_uintptr_t client;   /* any thread: the connection that waits for it, not to be followed */
+    atomic_uint_fast64_t word; /* run number and enum busy_state; 0: not busy */
+    atomic_uintptr_t client;   /* the calling connection; compare only, never dereference */
 };
 
 /* Is any script busy? */
 bool busy_is_any(const struct server *server);
 
-/* Does the connection wait for a long script of its own? Its later commands then wait, too, as with a server of one
- * thread. */
+/* True if this connection called a busy script. Its later commands wait instead of getting -BUSY, as in Redis. */
 bool busy_is_caller(const struct server *server, const struct conn *conn);
 
-/* Appends the -BUSY error that tells which script it is; that of a script if none is busy any more. */
+/* Appends the -BUSY error for the busy script or function; the script variant if none is busy any more. */
 void busy_put_error(const struct server *server, struct buf *error);
 
 /* The state word of the script that holds up shard `index`, or any shard; 0 if there is none. */

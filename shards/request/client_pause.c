@@ -1,8 +1,8 @@
-/* client_pause.c: a list of connections, and a moment.
+/* client_pause.c: a deadline and a list of postponed connections.
  *
- * I1  A connection stands on pause.waiting only while is_blocked: it was refused a command.
- * I2  Ending a pause moves all of them to the shard's resume list, which the loop works off on the shard's own
- *     thread. If the same connections must wait again, under a new pause, they come back here. */
+ *   I1  A connection is on pause.waiting only while is_blocked, that is, while it has a postponed command.
+ *   I2  Ending a pause moves them all to shard->resume, which the shard's own thread processes. Under a new pause
+ *       they return to the list. */
 #include "shards/request/client_pause.h"
 
 #include "net/conn.h"
@@ -28,7 +28,7 @@ void client_pause_wait(struct shard *shard, struct conn *conn) {
 }
 
 /* I2 */
-static void client_pause_let_go(struct shard *shard) {
+static void client_pause_resume_all(struct shard *shard) {
     struct link *node;
     while ((node = link_pop_front(&shard->pause->waiting)) != NULL)
         link_push_back(&shard->resume, node);
@@ -38,12 +38,12 @@ void client_pause_begin(struct shard *shard, int64_t until_ms, bool is_for_all) 
     if (until_ms > shard->pause->until_ms)
         shard->pause->until_ms = until_ms;
     shard->pause->is_for_all = is_for_all;
-    client_pause_let_go(shard);
+    client_pause_resume_all(shard);
 }
 
 void client_pause_end(struct shard *shard) {
     shard->pause->until_ms = 0;
-    client_pause_let_go(shard);
+    client_pause_resume_all(shard);
 }
 
 void client_pause_check(struct shard *shard) {

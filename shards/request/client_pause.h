@@ -1,10 +1,10 @@
-/* client_pause.h: CLIENT PAUSE: for a while clients' commands, or only those that write, wait where they are.
+/* client_pause.h: CLIENT PAUSE, which postpones all commands or only writes.
  *
- * Each shard has its own copy of the pause, set and ended by a message. A command that must wait is not taken: its
- * connection keeps it in its input and stands in a list until the pause is over. Replies to what was taken before still
- * leave. Nothing expires actively while a pause is on, so that a copy made meanwhile stays equal.
+ * Each shard has a copy of the pause state, updated by message. A postponed command stays in its connection's input
+ * buffer, and the connection waits on a list. Replies to earlier commands are still sent. Active expiration stops
+ * during a pause, so the data set does not change.
  *
- * Owner: whoever acts as the shard. */
+ * The caller holds the shard's baton. */
 #pragma once
 
 #include "core/base/link.h"
@@ -16,7 +16,7 @@ struct conn;
 
 struct client_pause {
     int64_t until_ms;    /* wall clock; 0: no pause */
-    bool is_for_all;     /* else for commands that write */
+    bool is_for_all;     /* false: only writes are paused */
     struct link waiting; /* connections, by paused_link */
 };
 
@@ -25,17 +25,17 @@ void client_pause_init(struct client_pause *pause);
 /* Must this connection's next command wait? */
 bool client_pause_applies(const struct shard *shard, const struct conn *conn, bool may_write);
 
-/* The connection's next command waits: its host is told to take it again when the pause is over. */
+/* Postpones the connection's next command until the pause ends. */
 void client_pause_wait(struct shard *shard, struct conn *conn);
 
-/* Begins a pause. One that is on is for the commands of the new one from now on, and ends when the later of both
- * does; who waits is asked again. */
+/* Starts a pause until `until_ms` (Unix time). If one is active, the new mode and the later end time apply, and
+ * postponed commands are checked again. */
 void client_pause_begin(struct shard *shard, int64_t until_ms, bool is_for_all);
 
-/* Ends it; harmless when there is none. */
+/* Ends the pause, if any. */
 void client_pause_end(struct shard *shard);
 
-/* Ends a pause whose time is over; once a turn. */
+/* Ends the pause if it has expired. Called once per event loop iteration. */
 void client_pause_check(struct shard *shard);
 
 /* The number of connections that wait. */

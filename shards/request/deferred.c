@@ -1,4 +1,4 @@
-/* deferred.c: requests that wait, and their way home. */
+/* deferred.c: copies deferred requests and delivers their replies. */
 #include "shards/request/deferred.h"
 
 #include "core/base/mem.h"
@@ -43,6 +43,6 @@ struct deferred *deferred_begin(struct exec *x) {
     must(shard->current != NULL && !x->is_deferred);
     x->is_deferred = true;
     struct deferred *p = deferred_new(shard, shard->current);
-    p->request.aof_slot = NULL; /* its run fills that one */
+    p->request.aof_slot = NULL; /* the current execution fills the slot */
     return p;
 }

@@ -1,8 +1,7 @@
-/* deferred.h: a request that cannot be answered at once: its key is lent to a transaction, or its handler answers
- * later.
+/* deferred.h: a request whose reply comes later, because its key is lent or its handler is asynchronous.
  *
- * It is made by the shard that was to run it, holds copies of the arguments, and travels to its coordinator with the
- * reply, where it is freed. */
+ * The executing shard creates it with a copy of the arguments, and sends it with the reply to the coordinator, which
+ * frees it. The caller holds the shard's baton. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -14,28 +13,28 @@
 struct deferred {
     struct message message;
     struct lock_waiter waiter;
-    struct request request; /* argv is parked->argv */
+    struct request request; /* its argv points to the copy below */
     struct bytes *argv;
     struct buf reply;
     unsigned owner; /* the shard that runs it */
     uint64_t lsn;
-    bool has_entered; /* stands in key queues */
-    bool is_refused;  /* it has been answered, and only keeps its place until then */
+    bool has_entered; /* queued on key locks */
+    bool is_refused;  /* already rejected; stays queued until it gets its locks */
     struct link link; /* shard->waiting_for_keys, shard->global_txns->retries, or save.flushed */
 };
 
-/* Gives a copy of the request, for whoever will answer it. */
+/* Gives a copy of the request. */
 struct deferred *deferred_new(struct shard *shard, const struct request *request);
 
-/* For a handler that answers later: the running request, copied. Write the reply to parked->reply and call
- * deferred_reply. Marks x as deferred. */
+/* Marks `x` as deferred and gives a copy of the running request. Write the reply to its `reply` buffer, then call
+ * deferred_reply. */
 struct deferred *deferred_begin(struct exec *x);
 
-/* Frees a parked request that is answered in another way. */
-void deferred_free(struct deferred *parked);
+/* Frees a deferred request without sending its reply. */
+void deferred_free(struct deferred *deferred);
 
-/* If the message is an answered request that has come home, delivers its reply: true. */
+/* If the message is a deferred reply, takes and delivers it, and returns true. */
 bool deferred_handle_while_busy(struct shard *shard, struct message *message);
 
-/* The reply is complete: sends it to the coordinator. Takes parked. */
-void deferred_reply(struct shard *shard, struct deferred *parked);
+/* Takes the request and sends its completed reply to the coordinator. */
+void deferred_reply(struct shard *shard, struct deferred *deferred);

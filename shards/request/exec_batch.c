@@ -10,39 +10,39 @@ struct exec_batch *exec_batch_new(void) {
     return mem_zalloc(sizeof(struct exec_batch));
 }
 
-void exec_batch_free(struct exec_batch *bundle) {
-    for (unsigned i = 0; i < bundle->count; i++)
-        mem_free(bundle->items[i].argv);
-    for (unsigned i = 0; i < bundle->watched.count; i++)
-        mem_free((void *)(uintptr_t)bundle->watched.items[i].name.ptr);
-    key_list_deinit(&bundle->watched);
-    key_list_deinit(&bundle->keys);
-    mem_free(bundle->items);
-    mem_free(bundle);
+void exec_batch_free(struct exec_batch *batch) {
+    for (unsigned i = 0; i < batch->count; i++)
+        mem_free(batch->items[i].argv);
+    for (unsigned i = 0; i < batch->watched.count; i++)
+        mem_free((void *)(uintptr_t)batch->watched.items[i].name.ptr);
+    key_list_deinit(&batch->watched);
+    key_list_deinit(&batch->keys);
+    mem_free(batch->items);
+    mem_free(batch);
 }
 
-void exec_batch_add(struct exec_batch *bundle, const struct command *command, int argc,
+void exec_batch_add(struct exec_batch *batch, const struct command *command, int argc,
                     const struct bytes *argv) {
-    if (bundle->count == bundle->cap) {
-        bundle->cap = bundle->cap ? bundle->cap * 2 : 8;
-        bundle->items = mem_realloc(bundle->items, bundle->cap * sizeof *bundle->items);
+    if (batch->count == batch->cap) {
+        batch->cap = batch->cap ? batch->cap * 2 : 8;
+        batch->items = mem_realloc(batch->items, batch->cap * sizeof *batch->items);
     }
     struct bytes *copy = request_copy_args(argc, argv);
-    bundle->items[bundle->count++] = (struct exec_batch_item){command, argc, copy};
-    bundle->bytes += mem_usable(copy);
-    bundle->flags |= command->flags;
+    batch->items[batch->count++] = (struct exec_batch_item){command, argc, copy};
+    batch->bytes += mem_usable(copy);
+    batch->flags |= command->flags;
 }
 
 struct exec_batch *exec_batch_of(int argc, const struct bytes *argv) {
-    struct exec_batch *bundle;
-    must(argc == 2 && argv[1].len == sizeof bundle);
-    memcpy(&bundle, argv[1].ptr, sizeof bundle);
-    return bundle;
+    struct exec_batch *batch;
+    must(argc == 2 && argv[1].len == sizeof batch);
+    memcpy(&batch, argv[1].ptr, sizeof batch);
+    return batch;
 }
 
-unsigned exec_batch_key_hashes(const struct exec_batch *bundle, uint64_t seed, uint64_t *hashes,
+unsigned exec_batch_key_hashes(const struct exec_batch *batch, uint64_t seed, uint64_t *hashes,
                                unsigned max) {
-    for (unsigned i = 0; i < bundle->keys.count && i < max; i++)
-        hashes[i] = keyhash_hash(bundle->keys.items[i].name, seed);
-    return bundle->keys.count;
+    for (unsigned i = 0; i < batch->keys.count && i < max; i++)
+        hashes[i] = keyhash_hash(batch->keys.items[i].name, seed);
+    return batch->keys.count;
 }

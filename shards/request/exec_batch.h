@@ -1,11 +1,10 @@
-/* exec_batch.h: the commands that MULTI has queued, on their way to be run by EXEC.
+/* exec_batch.h: the commands queued between MULTI and EXEC.
  *
- * The coordinator fills it while the client queues; from EXEC on it is constant, travels as the only argument of the
- * EXEC request (its address), and is freed by whoever has run it. So a queue of any length costs a hop no more than a
- * GET.
+ * The coordinator fills the batch. After EXEC its commands are constant, its address is the only argument of the
+ * EXEC request, and the executing shard frees it. Sending a transaction of any length therefore costs as much as
+ * sending a GET.
  *
- * `keys` are those of all commands and of WATCH, in the databases that the commands will see: SELECT inside the queue
- * counts. */
+ * `keys` holds the keys of all commands and of WATCH, with databases that account for queued SELECTs. */
 #pragma once
 
 #include "shards/request/key_list.h"
@@ -17,7 +16,7 @@ struct shard;
 struct exec_batch_item {
     const struct command *command;
     int argc;
-    struct bytes *argv; /* one block with the bytes behind it */
+    struct bytes *argv; /* one allocation, including the argument bytes */
 };
 
 struct exec_batch {
@@ -27,24 +26,23 @@ struct exec_batch {
     size_t bytes;   /* memory of the arguments */
     uint32_t flags; /* enum command_flag of all commands together */
 
-    /* from EXEC on */
+    /* Set at EXEC. */
     int db; /* selected when it begins */
     struct key_list keys;
-    const struct conn *watcher; /* whose marks must be clean; NULL: nothing was watched */
-    struct key_list watched;    /* names belong to the bundle */
-    bool has_changed;           /* a watched key has; known before it runs where keys are lent */
+    const struct conn *watcher; /* the watching client; NULL: no WATCH */
+    struct key_list watched;    /* owns the key names */
+    bool has_changed;           /* a watched key has changed; set when keys are lent */
 };
 
 struct exec_batch *exec_batch_new(void);
-void exec_batch_free(struct exec_batch *bundle);
+void exec_batch_free(struct exec_batch *batch);
 
 /* Copies the arguments. */
-void exec_batch_add(struct exec_batch *bundle, const struct command *command, int argc,
+void exec_batch_add(struct exec_batch *batch, const struct command *command, int argc,
                     const struct bytes *argv);
 
-/* The bundle of an EXEC request. */
+/* Returns the batch that the arguments of an EXEC request point to. */
 struct exec_batch *exec_batch_of(int argc, const struct bytes *argv);
 
 /* The hashes of its keys, as request_key_hashes. */
-unsigned exec_batch_key_hashes(const struct exec_batch *bundle, uint64_t seed, uint64_t *hashes,
-                               unsigned max);
+unsigned exec_batch_key_hashes(const struct exec_batch *batch, uint64_t seed, uint64_t *hashes, unsigned max);

@@ -1,7 +1,7 @@
-/* fanout.c: cutting a command into parts, and collecting them.
+/* fanout.c: splits a command into parts and collects their replies.
  *
- * The coordinator's own part travels through its own inbox like all others: run here and now it would stand before
- * commands that are already in the inbox, while the other parts stand behind theirs. */
+ * The coordinator's own part also goes through its inbox. If it ran immediately, it would overtake queued commands
+ * that the other parts run after. */
 #include "shards/request/fanout.h"
 
 #include "core/base/keyhash.h"
@@ -10,7 +10,7 @@
 #include "shards/request/reply.h"
 #include "shards/runtime/server.h"
 
-/* One block: the fan-out, room for `part_max` parts, and the parts of `key_count` keys. */
+/* One allocation: the fan-out, `part_max` parts, and a part index for each of `key_count` keys. */
 static struct fanout *fanout_new(struct shard *shard, struct conn *conn, uint64_t slot,
                                  const struct request *request, unsigned part_max, int key_count) {
     struct fanout *f =
@@ -55,7 +55,7 @@ static void fanout_send(struct shard *shard, struct fanout *f, unsigned part, co
  * part. */
 static void fanout_find_parts(struct shard *shard, struct fanout *f, const struct request *request,
                               const struct command_keys *keys, int *key_counts) {
-    uint16_t part_of[SHARDS_MAX]; /* for participants */
+    uint16_t part_of[SHARDS_MAX]; /* valid for participants only */
     for (int k = 0; k < keys->count; k++) {
         unsigned owner = shard_of_key(shard->server, request->argv[keys->index[k]]);
         if (!shard_set_has(&f->participants, owner)) {
@@ -79,7 +79,7 @@ void fanout_split(struct shard *shard, struct conn *conn, uint64_t slot, const s
     int step = request->command->keys[0].step;
     struct bytes *argv =
         mem_alloc(((size_t)keys->count * (size_t)step + f->part_count * (size_t)first) * sizeof *argv);
-    struct bytes *ends[SHARDS_MAX]; /* of the parts' arguments so far */
+    struct bytes *ends[SHARDS_MAX]; /* end of each part's arguments */
     struct bytes *at = argv;
     for (unsigned part = 0; part < f->part_count; part++) {
         for (int i = 0; i < first; i++)

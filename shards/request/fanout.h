@@ -1,11 +1,10 @@
-/* fanout.h: a one-phase command over several shards: parts that need nothing from each other.
+/* fanout.h: one-phase multi-shard commands, whose parts are independent.
  *
- * The coordinator cuts the command into one part per owner (MGET a b c: owner 1 runs "MGET a c", owner 2 "MGET b") and
- * sends them in one flush under the order locks, so that every shard sees it at the same place in the order. Each owner
- * runs the ordinary handler over its part. When all replies are in, they are merged as the command's row says.
+ * The coordinator splits the command into one part per owner (MGET a b c becomes "MGET a c" and "MGET b") and sends
+ * them in one ordered multicast. Each owner runs the ordinary handler on its part. The replies are merged according
+ * to the merge column of commands.def.
  *
- * While parts are under way, owners read txn_id and participants, which are constant; everything else belongs to the
- * coordinator. */
+ * Owners may read txn_id and participants, which are constant. All other fields belong to the coordinator. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -16,12 +15,12 @@
 struct shard;
 
 struct fanout_part {
-    struct buf reply;  /* of one that did not come last */
+    struct buf reply;  /* copy of the reply, unless it arrived last */
     struct bytes text; /* the reply, with the trailer of fanout_clock.h until it is merged */
     struct fanout_clock clock;
     unsigned shard;
     uint64_t lsn;
-    size_t merged_bytes; /* of the text */
+    size_t merged_bytes; /* bytes of `text` consumed by the merge */
     uint32_t merged_keys;
 };
 
@@ -29,7 +28,7 @@ struct fanout {
     struct conn *conn;
     uint64_t slot;
     const struct command *command;
-    uint64_t txn_id; /* names the transaction in the logs of its participants */
+    uint64_t txn_id; /* identifies the transaction in the participants' AOFs */
     struct shard_set participants;
     uint8_t proto;
     unsigned part_count;
@@ -47,6 +46,6 @@ void fanout_split(struct shard *shard, struct conn *conn, uint64_t slot, const s
 void fanout_multicast(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
                       const struct shard_set *shards);
 
-/* A part's reply has come; the last one answers the command and frees the fan-out. */
+/* Records the reply of one part. The last one sends the merged reply and frees the fan-out. Coordinator only. */
 void fanout_collect(struct shard *shard, struct fanout *fanout, unsigned part, struct bytes reply,
                     unsigned from, uint64_t lsn);

@@ -14,15 +14,15 @@ void fanout_clock_append(struct exec_part *part, int64_t now_ms, struct buf *rep
 struct bytes fanout_clock_split(struct bytes reply, struct fanout_clock *clock) {
     must(reply.len >= CLOCK_TRAILER_BYTES);
     const char *tail = reply.ptr + reply.len - CLOCK_TRAILER_BYTES;
-    memcpy(&clock->soon_count, tail, sizeof clock->soon_count);
-    memcpy(&clock->now_ms, tail + sizeof clock->soon_count, sizeof clock->now_ms);
-    size_t soon_bytes = clock->soon_count * sizeof(struct exec_expiring_key);
-    must(reply.len >= CLOCK_TRAILER_BYTES + soon_bytes);
-    clock->expiring = tail - soon_bytes;
-    return bytes_of(reply.ptr, reply.len - CLOCK_TRAILER_BYTES - soon_bytes);
+    memcpy(&clock->expiring_count, tail, sizeof clock->expiring_count);
+    memcpy(&clock->now_ms, tail + sizeof clock->expiring_count, sizeof clock->now_ms);
+    size_t expiring_bytes = clock->expiring_count * sizeof(struct exec_expiring_key);
+    must(reply.len >= CLOCK_TRAILER_BYTES + expiring_bytes);
+    clock->expiring = tail - expiring_bytes;
+    return bytes_of(reply.ptr, reply.len - CLOCK_TRAILER_BYTES - expiring_bytes);
 }
 
-static struct exec_expiring_key clock_soon(const struct fanout_clock *clock, uint32_t i) {
+static struct exec_expiring_key clock_entry(const struct fanout_clock *clock, uint32_t i) {
     struct exec_expiring_key expiring;
     memcpy(&expiring, clock->expiring + i * sizeof expiring, sizeof expiring);
     return expiring;
@@ -30,10 +30,10 @@ static struct exec_expiring_key clock_soon(const struct fanout_clock *clock, uin
 
 bool fanout_clock_is_expired(const struct fanout_clock *clock, uint32_t nth, int64_t now_ms) {
     uint32_t from = 0; /* entries are in ascending order of nth */
-    uint32_t to = clock->soon_count;
+    uint32_t to = clock->expiring_count;
     while (from < to) {
         uint32_t middle = from + (to - from) / 2;
-        struct exec_expiring_key expiring = clock_soon(clock, middle);
+        struct exec_expiring_key expiring = clock_entry(clock, middle);
         if (expiring.nth == nth)
             return expiring.expire_ms <= now_ms;
         if (expiring.nth < nth)
@@ -46,7 +46,7 @@ bool fanout_clock_is_expired(const struct fanout_clock *clock, uint32_t nth, int
 
 uint32_t fanout_clock_expired_count(const struct fanout_clock *clock, int64_t now_ms) {
     uint32_t gone = 0;
-    for (uint32_t i = 0; i < clock->soon_count; i++)
-        gone += clock_soon(clock, i).expire_ms <= now_ms;
+    for (uint32_t i = 0; i < clock->expiring_count; i++)
+        gone += clock_entry(clock, i).expire_ms <= now_ms;
     return gone;
 }

@@ -1,15 +1,13 @@
-/* fanout_clock.h: one moment for all parts of a one-phase command.
+/* fanout_clock.h: applies one expiration time to all parts of a fan-out.
  *
- * Every shard has its own clock, read once a turn. Two keys that expire in the same millisecond could therefore be
- * seen apart by one MGET: alive on the shard whose clock lags, gone on the other. So each part says at what time it
- * ran and which of the keys that it found alive were about to expire, and the coordinator judges them all by the
- * latest of the times.
+ * Each shard reads its clock once per iteration. One MGET could therefore see two keys with the same expiration time
+ * differently: live on the shard whose clock lags, expired on the other. So each part reports its clock and the live
+ * keys that are about to expire, and the coordinator checks those against the latest clock.
  *
- * Why this is enough: a shard's clock never passes the real time, and a key that any part found gone had expired by
- * that part's clock. At the latest clock both judgements hold for all keys. What is corrected is the reply alone; a
- * key that is counted as gone expires on its own shard as soon as that looks at the time.
+ * This suffices because no shard's clock is ahead of real time, and a key that was expired by one part's clock is
+ * also expired by the latest. Only the reply is corrected; the key expires on its shard at the next clock update.
  *
- * A part's reply carries this behind the RESP text: entries, then their number and the clock. */
+ * The trailer follows the part's RESP reply: the entries, their count (u32) and the clock (i64, Unix milliseconds). */
 #pragma once
 
 #include "core/exec/exec.h"
@@ -17,10 +15,10 @@
 /* Owner: appends the trailer to a part's reply. Takes what the part has collected. */
 void fanout_clock_append(struct exec_part *part, int64_t now_ms, struct buf *reply);
 
-/* Coordinator: splits a part's reply. Gives its RESP text; the rest stays in *clock_out, which borrows from `reply`. */
+/* A decoded trailer, which borrows from the reply. fanout_clock_split fills it and returns the RESP text. */
 struct fanout_clock {
     int64_t now_ms;
-    uint32_t soon_count;
+    uint32_t expiring_count;
     const char *expiring; /* packed struct exec_expiring_key */
 };
 

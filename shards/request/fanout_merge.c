@@ -1,7 +1,6 @@
-/* fanout_merge.c: joining part replies, as the merge column of commands.def says.
+/* fanout_merge.c: merges part replies according to the merge column of commands.def.
  *
- * Part replies are well-formed RESP of our own making, so they are cut with resp_reply_skip and copied, never
- * decoded. */
+ * The server produced them, so they are valid RESP. They are split with resp_reply_skip and copied without decoding. */
 #include "shards/request/fanout_merge.h"
 
 #include "core/resp/resp_read.h"
@@ -28,11 +27,11 @@ static void merge_sum(const struct fanout *f, int64_t now_ms, struct resp_out *o
     resp_int(out, sum);
 }
 
-/* Copies the elements of a part's array, except those that are gone. */
+/* Copies the elements of a part's array, except for expired keys. */
 static void merge_elements(const struct fanout_part *part, int64_t now_ms, struct resp_out *out) {
     size_t at;
     int64_t count = merge_number(part->text, &at);
-    if (LIKELY(part->clock.soon_count == 0)) {
+    if (LIKELY(part->clock.expiring_count == 0)) {
         resp_raw(out, bytes_of(part->text.ptr + at, part->text.len - at));
         return;
     }

@@ -1,10 +1,10 @@
-/* fanout_merge.h: from the replies of the parts to the reply of the command. Pure. */
+/* fanout_merge.h: merges the replies of a fan-out's parts. Uses no shard state. */
 #pragma once
 
 #include "core/base/rng.h"
 #include "core/resp/resp_write.h"
 #include "shards/request/fanout.h"
 
-/* Appends the merged reply to `out`; keys that have expired by the latest of the parts' clocks count as gone. An
- * error of any part is the command's answer (the first in order of parts). */
+/* Appends the merged reply to `out`, treating keys that have expired by the latest part's clock as missing. If any
+ * part failed, the reply is the error of the first such part. */
 void fanout_merge(struct fanout *fanout, struct resp_out *out, struct rng *rng);

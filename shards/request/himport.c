@@ -1,4 +1,4 @@
-/* himport.c: a prepared fieldset and the values of one hash become the pairs of that hash. */
+/* himport.c: pairs the names of a prepared fieldset with the values of one hash. */
 #include "shards/request/himport.h"
 
 #include "core/base/mem.h"

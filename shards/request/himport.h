@@ -1,6 +1,7 @@
-/* himport.h: HIMPORT SET on its way from the connection, which knows the names of the fields, to the owner of the key.
+/* himport.h: expands HIMPORT SET before it is sent to the key's owner.
  *
- * The command is spelled out: behind the fieldset's name come pairs of a field and its value, as in HSET. */
+ * Only the connection knows the fieldset. In the expanded command, field-value pairs follow the fieldset name, as in
+ * HSET. */
 #pragma once
 
 #include "core/command/command.h"
@@ -11,7 +12,7 @@ struct shard;
 
 struct himport {
     int argc;
-    struct bytes *argv; /* the texts are those of the command and of the fieldset */
+    struct bytes *argv; /* the bytes are borrowed from the command and the fieldset */
     const char *error;  /* the line of the error reply; NULL: none */
 };
 
@@ -20,7 +21,7 @@ static inline bool himport_is_set(const struct command *command) {
     return command->id == COMMAND_HIMPORT_SET;
 }
 
-/* Spells a command out; himport_close afterwards, whatever came of it. */
+/* Expands a command on the connection's shard. Call himport_close afterwards, even if `error` is set. */
 struct himport himport_open(const struct conn *conn, int argc, const struct bytes *argv);
 
 void himport_close(struct himport *import);

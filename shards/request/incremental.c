@@ -1,9 +1,8 @@
 /* incremental.c: runs the remainder of a long command in time slices.
  *
- * A command that was put off reads the keyspace while other commands change it. Keys that a transaction has borrowed
- * are not in the table meanwhile, so a slice must not run then: it would pass over a key that is there all the time.
- * Such a slice waits as a barrier, like any command over the whole keyspace, runs when nothing is lent, and lets go
- * again. */
+ * The command scans the keyspace while other commands change it. Lent keys are absent from the table, so a slice
+ * that ran then would miss keys that exist throughout. While any key is locked, the slice therefore waits as a
+ * barrier. */
 #include "shards/request/incremental.h"
 
 #include "core/base/attr.h"
@@ -16,41 +15,41 @@
 #include "shards/runtime/shard.h"
 #include "shards/runtime/task.h"
 
-struct put_off {
-    struct task job;
+struct incremental {
+    struct task task;
     struct lock_waiter waiter;
-    struct deferred *parked;
+    struct deferred *deferred;
     struct exec_task *rest;
 };
 
-/* Goes on until the deadline; true when there is more to do. */
-static bool put_off_go_on(struct shard *shard, struct put_off *p, int64_t deadline_ns) {
+/* Runs until the deadline. Returns true if work remains. */
+static bool incremental_run(struct shard *shard, struct incremental *p, int64_t deadline_ns) {
     struct resp_out out;
-    resp_out_init(&out, &p->parked->reply, p->parked->request.proto);
+    resp_out_init(&out, &p->deferred->reply, p->deferred->request.proto);
     while (!p->rest->step(&shard->engine, p->rest, &out))
         if (io_fresh_ns(shard->io) >= deadline_ns)
             return true;
-    if (p->parked->request.flags & REQUEST_IS_PART)
-        fanout_clock_append(&p->rest->part, shard->engine.now_ms, &p->parked->reply);
-    deferred_reply(shard, p->parked);
+    if (p->deferred->request.flags & REQUEST_IS_PART)
+        fanout_clock_append(&p->rest->part, shard->engine.now_ms, &p->deferred->reply);
+    deferred_reply(shard, p->deferred);
     p->rest->free(p->rest);
     mem_free(p);
     return false;
 }
 
-static void put_off_ready(struct shard *shard, struct lock_waiter *waiter) {
-    struct put_off *p = CONTAINER_OF(waiter, struct put_off, waiter);
-    key_locks_leave(&shard->locks, waiter); /* nothing is lent now, nor will be before this returns */
+static void incremental_on_barrier(struct shard *shard, struct lock_waiter *waiter) {
+    struct incremental *p = CONTAINER_OF(waiter, struct incremental, waiter);
+    key_locks_leave(&shard->locks, waiter); /* no key can be lent before this returns */
     p->waiter = (struct lock_waiter){0};
-    if (put_off_go_on(shard, p, io_fresh_ns(shard->io) + TASK_SLICE_NS))
-        task_add(shard, &p->job);
+    if (incremental_run(shard, p, io_fresh_ns(shard->io) + TASK_SLICE_NS))
+        task_add(shard, &p->task);
 }
 
-static bool put_off_step(struct shard *shard, struct task *job, int64_t deadline_ns) {
-    struct put_off *p = CONTAINER_OF(job, struct put_off, job);
+static bool incremental_step(struct shard *shard, struct task *task, int64_t deadline_ns) {
+    struct incremental *p = CONTAINER_OF(task, struct incremental, task);
     if (key_locks_is_empty(&shard->locks))
-        return put_off_go_on(shard, p, deadline_ns);
-    p->waiter.on_ready = put_off_ready;
+        return incremental_run(shard, p, deadline_ns);
+    p->waiter.on_ready = incremental_on_barrier;
     key_locks_enter(&shard->locks, &p->waiter, NULL, 0, shard->engine.now_ms);
     key_locks_run_ready(shard, &shard->locks);
     return false;
@@ -58,9 +57,9 @@ static bool put_off_step(struct shard *shard, struct task *job, int64_t deadline
 
 void incremental_start(void *ctx, struct exec *x, struct exec_task *rest) {
     struct shard *shard = ctx;
-    struct put_off *p = mem_zalloc(sizeof *p);
-    p->job.step = put_off_step;
+    struct incremental *p = mem_zalloc(sizeof *p);
+    p->task.step = incremental_step;
     p->rest = rest;
-    p->parked = deferred_begin(x);
-    task_add(shard, &p->job);
+    p->deferred = deferred_begin(x);
+    task_add(shard, &p->task);
 }

@@ -4,5 +4,5 @@
 struct exec;
 struct exec_task;
 
-/* engine_ops.defer: the running command will be answered when its rest is done. `ctx` is the shard. */
+/* engine_ops.defer: takes `rest`, runs it in slices and replies when it is done. `ctx` is the shard. */
 void incremental_start(void *ctx, struct exec *x, struct exec_task *rest);

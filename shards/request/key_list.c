@@ -1,5 +1,4 @@
-/* key_list.c: an array that grows. A key that is named twice stands in it twice; who locks or lends keys drops
- * doubles. */
+/* key_list.c: a growable array. Duplicates are kept; locking and lending ignore them. */
 #include "shards/request/key_list.h"
 
 #include "core/base/mem.h"
@@ -24,7 +23,7 @@ void key_list_add(struct key_list *list, const struct server *server, struct byt
         (struct key_ref){.name = name, .db = db, .owner = shard_of_key(server, name)};
 }
 
-/* The database that a number among the arguments names; `otherwise` if it is none. */
+/* Parses a database index; returns `otherwise` if it is invalid. */
 static int key_list_db(const struct server *server, struct bytes text, int otherwise) {
     int64_t db;
     bool is_one = num_parse_int(text, &db) && db >= 0 && db < server->shards[0]->engine.db_count;

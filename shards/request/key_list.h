@@ -1,7 +1,7 @@
-/* key_list.h: the keys that one command, or several that run as one, will touch: name, database and owner of each.
+/* key_list.h: the name, database and owner of each key of a command or transaction.
  *
- * commands.def says where a command's keys stand among its arguments; this adds the database, which for MOVE and COPY
- * is not always the client's. Names are borrowed from the arguments. */
+ * commands.def gives the key positions. This module adds the database, which for MOVE and COPY may differ from the
+ * selected one. Names are borrowed from the arguments. */
 #pragma once
 
 #include "core/command/command.h"
@@ -25,8 +25,8 @@ void key_list_deinit(struct key_list *list);
 
 void key_list_add(struct key_list *list, const struct server *server, struct bytes name, int db);
 
-/* Adds the keys of a command that is run with database `db` selected. Arguments that do not fit its key specification
- * add none: its handler will say what is wrong with them. */
+/* Adds the keys of a command run in database `db`. Adds nothing if the arguments do not match the key specification;
+ * the handler reports that error. */
 void key_list_add_command(struct key_list *list, const struct server *server, const struct command *command,
                           int argc, const struct bytes *argv, int db);
 

@@ -1,22 +1,21 @@
-/* pending_replies.c: queues of held replies, one per shard that made them.
+/* pending_replies.c: one queue of pending replies per source shard.
  *
- *   I1  tickets rise within a queue almost always: replies of one shard reach the coordinator in the order they were
- *       made. A parked command may overtake by a little, so keeping scans while the head is due, and a later, smaller
- *       ticket waits for its elders: late, never early. */
+ *   I1  LSNs within a queue almost always ascend, because a shard's replies arrive in order. A deferred reply can be
+ *       slightly out of order. Only the head is released, so such a reply may leave late but never early. */
 #include "shards/request/pending_replies.h"
 
 #include "core/base/mem.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/server.h"
 
-void pending_replies_init(struct pending_replies *promises, unsigned shard_count) {
-    promises->from = mem_zalloc(shard_count * sizeof *promises->from);
+void pending_replies_init(struct pending_replies *pending, unsigned shard_count) {
+    pending->from = mem_zalloc(shard_count * sizeof *pending->from);
 }
 
-void pending_replies_deinit(struct pending_replies *promises, unsigned shard_count) {
+void pending_replies_deinit(struct pending_replies *pending, unsigned shard_count) {
     for (unsigned i = 0; i < shard_count; i++)
-        mem_free(promises->from[i].ring);
-    mem_free(promises->from);
+        mem_free(pending->from[i].ring);
+    mem_free(pending->from);
 }
 
 static void pending_replies_grow(struct pending_reply_queue *q) {
@@ -29,16 +28,15 @@ static void pending_replies_grow(struct pending_reply_queue *q) {
     q->cap = cap;
 }
 
-void pending_replies_add(struct pending_replies *promises, unsigned from,
-                         const struct pending_reply *promise) {
-    struct pending_reply_queue *q = &promises->from[from];
+void pending_replies_add(struct pending_replies *pending, unsigned from, const struct pending_reply *entry) {
+    struct pending_reply_queue *q = &pending->from[from];
     if (q->tail - q->head == q->cap)
         pending_replies_grow(q);
-    q->ring[q->tail++ & (q->cap - 1)] = *promise;
-    promise->conn->in_flight++;
+    q->ring[q->tail++ & (q->cap - 1)] = *entry;
+    entry->conn->in_flight++;
 }
 
-/* Releases the replies up to `ticket`; if `is_failed`, an error takes their place. */
+/* Releases the replies up to `lsn`; if `is_failed`, an error takes their place. */
 static void pending_replies_release(struct pending_reply_queue *q, uint64_t lsn, bool is_failed) {
     static const char error[] =
         "-MISCONF Errors writing to the AOF file: the command was executed, but its result "

@@ -1,8 +1,7 @@
-/* pending_replies.h: replies that wait until the AOF records they depend on are committed (ADR 40).
+/* pending_replies.h: replies that wait until the AOF frames they depend on are committed (ADR 40).
  *
- * A reply made by shard S carries the number of the log record of S that it depends on (its ticket). The coordinator
- * holds the reply in its slot until S has told that all records up to the ticket are committed. Promises of one
- * shard are kept in order, so each shard's are one queue.
+ * A reply from shard S carries the LSN in S's AOF that it depends on. The coordinator holds the reply in its slot
+ * until S reports that this LSN is committed. There is one FIFO queue per source shard.
  *
  * Owner: the coordinating shard. */
 #pragma once
@@ -25,27 +24,26 @@ struct pending_reply_queue {
     struct pending_reply *ring; /* power of two */
     uint32_t cap;
     uint64_t head, tail;
-    uint64_t durable; /* every record up to here is committed */
+    uint64_t durable; /* last committed LSN */
 };
 
 struct pending_replies {
     struct pending_reply_queue *from; /* per shard */
 };
 
-void pending_replies_init(struct pending_replies *promises, unsigned shard_count);
-void pending_replies_deinit(struct pending_replies *promises, unsigned shard_count);
+void pending_replies_init(struct pending_replies *pending, unsigned shard_count);
+void pending_replies_deinit(struct pending_replies *pending, unsigned shard_count);
 
-/* True when a reply with this ticket of shard `from` must be held. */
-static inline int pending_replies_must_hold(const struct pending_replies *promises, unsigned from,
+/* True if shard `from` has not yet committed this LSN. */
+static inline int pending_replies_must_hold(const struct pending_replies *pending, unsigned from,
                                             uint64_t lsn) {
-    return lsn > promises->from[from].durable;
+    return lsn > pending->from[from].durable;
 }
 
-/* Holds a reply until shard `from` has committed its ticket. Copies `promise`. */
-void pending_replies_add(struct pending_replies *promises, unsigned from,
-                         const struct pending_reply *promise);
+/* Holds a reply until shard `from` has committed its LSN. Copies the entry. */
+void pending_replies_add(struct pending_replies *pending, unsigned from, const struct pending_reply *entry);
 
-/* Shard `from` has committed up to `durable`: settles what waited for it; with an error if `is_lost`. */
+/* Releases the replies up to the LSN that shard `from` has committed. If AOF data was lost, they become errors. */
 void pending_replies_commit(struct shard *shard, unsigned from, uint64_t durable, bool is_lost);
 
 /* Answers all held replies with MISCONF. */

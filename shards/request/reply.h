@@ -1,4 +1,4 @@
-/* reply.h: replies arriving at the shard that coordinates their command. */
+/* reply.h: delivers replies to their connection. The caller holds the coordinator's baton. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -6,44 +6,41 @@
 #include "shards/runtime/request.h"
 
 enum {
-    REPLY_IN_FLIGHT_MAX = 1024, /* commands of one connection whose replies have not left */
-    REPLY_IN_FLIGHT_BYTES =
-        32 << 20, /* replies expected of commands under way, beyond which no more are taken */
+    REPLY_IN_FLIGHT_MAX = 1024,       /* outstanding commands per connection */
+    REPLY_IN_FLIGHT_BYTES = 32 << 20, /* estimated outstanding reply bytes per connection */
     REPLY_SCRATCH_KEEP_BYTES = 64 * 1024,
 };
 
 struct shard;
 
-/* A reply for `to` came from shard `from`, standing on log record `ticket` of it (0: none). Copies the bytes. */
+/* Delivers a reply from shard `from` that depends on the given LSN of its AOF (0: none). Copies the bytes. */
 void reply_deliver(struct shard *shard, const struct reply_to *to, struct bytes reply, unsigned from,
                    uint64_t lsn);
 
-/* Replies to commands that one connection sent one behind the other, and that stand on nothing which must be waited
- * for. */
+/* Consecutive replies to one connection, none of which waits for the AOF. */
 struct reply_group {
-    struct conn *conn; /* NULL: no row */
+    struct conn *conn; /* NULL: the group is empty */
     uint32_t count;
     size_t largest;
 };
 
-/* The reply for slot `slot` of the row's connection. Copies the bytes. */
-static inline void reply_group_put(struct reply_group *row, uint64_t slot, struct bytes reply) {
-    reply_order_fill_batched(&row->conn->order, slot, reply, &row->conn->out);
-    row->count++;
-    if (reply.len > row->largest)
-        row->largest = reply.len;
-    if (UNLIKELY(row->conn->out.len >= CONN_OUTPUT_BLOCK_BYTES))
-        conn_schedule_flush(row->conn);
+/* Copies a reply into slot `slot` of the group's connection. */
+static inline void reply_group_put(struct reply_group *group, uint64_t slot, struct bytes reply) {
+    reply_order_fill_batched(&group->conn->order, slot, reply, &group->conn->out);
+    group->count++;
+    if (reply.len > group->largest)
+        group->largest = reply.len;
+    if (UNLIKELY(group->conn->out.len >= CONN_OUTPUT_BLOCK_BYTES))
+        conn_schedule_flush(group->conn);
 }
 
-/* The row is complete. The connection may be gone afterwards. */
-void reply_group_end(const struct reply_group *row);
+/* Releases the group's replies for sending. This may free the connection. */
+void reply_group_end(const struct reply_group *group);
 
-/* May the connection have one more command under way, as far as those under way are concerned? */
+/* True if the in-flight limits and barriers allow the connection another command. */
 bool reply_has_capacity(const struct conn *conn);
 
-/* Lets a connection that was refused commands go on, if nothing keeps it any more: no pause, not too many commands
- * under way. */
+/* Schedules a suspended connection to resume if it is not paused and is well below its in-flight limit. */
 void reply_check_resume(struct conn *conn);
 
 struct reply_source {
@@ -51,6 +48,6 @@ struct reply_source {
     uint64_t lsn;
 };
 
-/* The same for a reply that stands on several shards' logs. */
+/* Like reply_deliver, for a reply that depends on the AOFs of several shards. */
 void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t slot, struct bytes reply,
                           const struct reply_source *sources, unsigned source_count);

@@ -1,13 +1,11 @@
-/* scatter_gather.c: one message per shard, there and back.
+/* scatter_gather.c: one message per shard, which carries the question out and the answer back.
  *
- * The block holds a message for each shard, and behind them the answers, each on cache lines of its own because shards
- * fill them at the same time. The same message that carried the question brings the answer home. No order locks are
- * taken: questions are not commands on keys, and nothing is promised about their order.
+ * Answers are on separate cache lines because shards fill them concurrently. No order locks are taken, since no
+ * order relative to commands is guaranteed.
  *
- * I1  `pending` is touched by the asking shard alone.
- * I3  Questions for a shard's own thread are answered in the order in which they came, whoever takes them from the
- *     inbox.
- * I2  The command's connection stays alive: its reply slot is open until deferred_reply has been delivered. */
+ *   I1  Only the initiating shard accesses `pending`.
+ *   I2  The connection stays alive: its reply slot is open until the deferred reply is delivered.
+ *   I3  Parts that need a shard's own thread run in arrival order, whichever thread took them from the inbox. */
 #include "shards/request/scatter_gather.h"
 
 #include "core/base/mem.h"
@@ -24,12 +22,12 @@ struct scatter_gather_part {
 };
 
 struct scatter_gather {
-    const struct scatter_gather_ops *how;
-    struct deferred *parked; /* NULL: nobody waits, or scatter_gather_again has moved it on */
+    const struct scatter_gather_ops *ops;
+    struct deferred *deferred; /* NULL: no command waits, or scatter_gather_again took it */
     void *question;
     uint64_t begun; /* in ticks */
-    bool is_inline; /* runs inside another command: all of it happens now */
-    unsigned asker;
+    bool is_inline; /* nested in another command: completes synchronously */
+    unsigned origin;
     unsigned count;
     unsigned pending;
     size_t answer_stride;
@@ -38,31 +36,31 @@ struct scatter_gather {
 };
 
 static void scatter_gather_free(struct scatter_gather *g) {
-    if (g->how->free_question)
-        g->how->free_question(g->question);
+    if (g->ops->free_question)
+        g->ops->free_question(g->question);
     mem_free(g->answers);
     mem_free(g);
 }
 
 static void scatter_gather_finish(struct shard *shard, struct scatter_gather *g) {
-    if (!g->parked) {
-        g->how->finish(shard, g, NULL);
+    if (!g->deferred) {
+        g->ops->finish(shard, g, NULL);
         scatter_gather_free(g);
         return;
     }
     struct resp_out out;
-    resp_out_init(&out, &g->parked->reply, g->parked->request.proto);
-    g->how->finish(shard, g, &out);
-    if (g->parked && !g->is_inline) {
-        stats_record_deferred(shard, &g->parked->request, &out, cycles_now() - g->begun);
-        deferred_reply(shard, g->parked);
+    resp_out_init(&out, &g->deferred->reply, g->deferred->request.proto);
+    g->ops->finish(shard, g, &out);
+    if (g->deferred && !g->is_inline) {
+        stats_record_deferred(shard, &g->deferred->request, &out, cycles_now() - g->begun);
+        deferred_reply(shard, g->deferred);
     }
     scatter_gather_free(g);
 }
 
-static void scatter_gather_come_home(struct shard *shard, struct message *message) {
+static void scatter_gather_on_answer(struct shard *shard, struct message *message) {
     struct scatter_gather *g = CONTAINER_OF(message, struct scatter_gather_part, message)->gather;
-    dcheck(g->asker == shard->index);
+    dcheck(g->origin == shard->index);
     must(g->pending > 0);
     if (--g->pending == 0 && !g->is_inline) /* I1 */
         scatter_gather_finish(shard, g);
@@ -70,10 +68,10 @@ static void scatter_gather_come_home(struct shard *shard, struct message *messag
 
 static void scatter_gather_ask(struct shard *shard, struct scatter_gather_part *part) {
     struct scatter_gather *g = part->gather;
-    if (g->how->ask)
-        g->how->ask(shard, g->question, scatter_gather_answer(g, part->shard));
-    part->message.run = scatter_gather_come_home;
-    shard_send(shard, g->asker, &part->message);
+    if (g->ops->ask)
+        g->ops->ask(shard, g->question, scatter_gather_answer(g, part->shard));
+    part->message.run = scatter_gather_on_answer;
+    shard_send(shard, g->origin, &part->message);
 }
 
 void scatter_gather_run_waiting(struct shard *shard) {
@@ -86,7 +84,7 @@ static void scatter_gather_arrive(struct shard *shard, struct message *message) 
     struct scatter_gather_part *part = CONTAINER_OF(message, struct scatter_gather_part, message);
     dcheck(part->shard == shard->index);
     bool is_thread = pthread_equal(pthread_self(), shard->thread);
-    if (part->gather->how->needs_thread && (!is_thread || !link_is_empty(&shard->questions))) { /* I3 */
+    if (part->gather->ops->needs_thread && (!is_thread || !link_is_empty(&shard->questions))) { /* I3 */
         link_push_back(&shard->questions, &part->link);
         atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
     } else {
@@ -99,34 +97,35 @@ static bool scatter_gather_is_answered(const void *ctx) {
     return g->pending == 0; /* I1 */
 }
 
-/* All shards are ours. What only their own threads may do, they are let do while no key is served (txn_global.h). */
+/* The caller holds all batons. If the shards' own threads are needed, it yields to them with all keys locked
+ * (txn_global.h). */
 static void scatter_gather_ask_inline(struct shard *shard, struct scatter_gather *g) {
     struct server *server = shard->server;
-    if (g->how->needs_thread && g->count > 1) {
-        g->asker = server->actor->index;
+    if (g->ops->needs_thread && g->count > 1) {
+        g->origin = server->actor->index;
         for (unsigned i = 0; i < g->count; i++)
             shard_send(server->actor, i, &g->parts[i].message);
         server->hooks->yield_global(server->actor, scatter_gather_is_answered, g);
-    } else if (g->how->ask) {
+    } else if (g->ops->ask) {
         for (unsigned i = 0; i < g->count; i++)
-            g->how->ask(server->shards[i], g->question, scatter_gather_answer(g, i));
+            g->ops->ask(server->shards[i], g->question, scatter_gather_answer(g, i));
     }
     scatter_gather_finish(shard, g);
 }
 
-static void scatter_gather_send(struct shard *shard, struct deferred *parked,
-                                const struct scatter_gather_ops *how, void *question, uint64_t begun,
+static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
+                                const struct scatter_gather_ops *ops, void *question, uint64_t begun,
                                 bool is_inline) {
     unsigned count = shard->server->shard_count;
     struct scatter_gather *g = mem_zalloc(sizeof *g + count * sizeof g->parts[0]);
-    g->how = how;
-    g->parked = parked;
+    g->ops = ops;
+    g->deferred = deferred;
     g->question = question;
     g->begun = begun;
     g->is_inline = is_inline;
-    g->asker = shard->index;
+    g->origin = shard->index;
     g->count = g->pending = count;
-    g->answer_stride = (how->answer_bytes + CACHE_LINE_BYTES - 1) / CACHE_LINE_BYTES * CACHE_LINE_BYTES;
+    g->answer_stride = (ops->answer_bytes + CACHE_LINE_BYTES - 1) / CACHE_LINE_BYTES * CACHE_LINE_BYTES;
     if (g->answer_stride)
         g->answers = mem_zalloc_aligned(count * g->answer_stride, CACHE_LINE_BYTES);
     for (unsigned i = 0; i < count; i++)
@@ -140,36 +139,36 @@ static void scatter_gather_send(struct shard *shard, struct deferred *parked,
         shard_send(shard, i, &g->parts[i].message);
 }
 
-static void scatter_gather_begin(struct exec *x, const struct scatter_gather_ops *how,
-                                 struct deferred *parked, void *question) {
-    scatter_gather_send(x->host, parked, how, question, cycles_now(), x->is_nested); /* I2 */
+static void scatter_gather_begin(struct exec *x, const struct scatter_gather_ops *ops,
+                                 struct deferred *deferred, void *question) {
+    scatter_gather_send(x->host, deferred, ops, question, cycles_now(), x->is_nested); /* I2 */
     if (!x->is_nested) {
         x->is_gathering = true;
         return;
     }
     x->is_deferred = false;
-    resp_raw(x->out, buf_bytes(&parked->reply));
-    deferred_free(parked);
+    resp_raw(x->out, buf_bytes(&deferred->reply));
+    deferred_free(deferred);
 }
 
-void scatter_gather_start(struct exec *x, const struct scatter_gather_ops *how, void *question) {
-    scatter_gather_begin(x, how, deferred_begin(x), question);
+void scatter_gather_start(struct exec *x, const struct scatter_gather_ops *ops, void *question) {
+    scatter_gather_begin(x, ops, deferred_begin(x), question);
 }
 
-void scatter_gather_start_with_request(struct exec *x, const struct scatter_gather_ops *how) {
-    struct deferred *parked = deferred_begin(x);
-    scatter_gather_begin(x, how, parked, &parked->request);
+void scatter_gather_start_with_request(struct exec *x, const struct scatter_gather_ops *ops) {
+    struct deferred *deferred = deferred_begin(x);
+    scatter_gather_begin(x, ops, deferred, &deferred->request);
 }
 
-void scatter_gather_start_silent(struct shard *shard, const struct scatter_gather_ops *how, void *question) {
-    scatter_gather_send(shard, NULL, how, question, cycles_now(), false);
+void scatter_gather_start_silent(struct shard *shard, const struct scatter_gather_ops *ops, void *question) {
+    scatter_gather_send(shard, NULL, ops, question, cycles_now(), false);
 }
 
-void scatter_gather_again(struct shard *shard, struct scatter_gather *g, const struct scatter_gather_ops *how,
+void scatter_gather_again(struct shard *shard, struct scatter_gather *g, const struct scatter_gather_ops *ops,
                           void *question) {
-    struct deferred *parked = g->parked;
-    g->parked = NULL;
-    scatter_gather_send(shard, parked, how, question, g->begun, g->is_inline);
+    struct deferred *deferred = g->deferred;
+    g->deferred = NULL;
+    scatter_gather_send(shard, deferred, ops, question, g->begun, g->is_inline);
 }
 
 unsigned scatter_gather_count(const struct scatter_gather *g) {
@@ -186,6 +185,6 @@ void *scatter_gather_question(const struct scatter_gather *g) {
 }
 
 const struct request *scatter_gather_request(const struct scatter_gather *g) {
-    must(g->parked != NULL);
-    return &g->parked->request;
+    must(g->deferred != NULL);
+    return &g->deferred->request;
 }

@@ -1,23 +1,23 @@
-/* scatter_gather.h: asking every shard.
+/* scatter_gather.h: runs a callback on every shard and combines the results.
  *
- * Commands about the server or about connections (INFO, CONFIG SET, CLIENT LIST, SLOWLOG GET) need something from
- * each shard. Their handler runs on one shard, which sends a question to all shards, itself included; each fills an
- * answer of its own, and when the last one is back, the asking shard writes the reply.
+ * INFO, CONFIG SET, CLIENT LIST and similar commands need something from each shard. The handler sends one input
+ * (the question) to all shards, including its own. Each fills its own result (the answer), and the initiating shard
+ * writes the reply when all are back.
  *
- *     struct len_answer { uint64_t count; };
- *     static void len_ask(struct shard *shard, const void *question, void *answer) {...}
- *     static void len_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {...}
- *     static const struct scatter_gather_ops len_how = {sizeof(struct len_answer), len_ask, len_finish, NULL};
- *     void cmd_slowlog_len(struct exec *x) { scatter_gather_start(x, &len_how, NULL); }
+ *   struct len_answer { uint64_t count; };
+ *   static void len_ask(struct shard *shard, const void *question, void *answer) {...}
+ *   static void len_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {...}
+ *   static const struct scatter_gather_ops len_ops = {sizeof(struct len_answer), len_ask, len_finish};
+ *   void cmd_slowlog_len(struct exec *x) { scatter_gather_start(x, &len_ops, NULL); }
  *
- * Shards answer at different moments: answers are true each for its shard, not for one instant of the whole server. No
- * order among commands is promised beyond this: what a shard did before it answered, it had done when the reply leaves.
+ * Shards answer at different times, so the result is not a consistent snapshot. The only ordering guarantee is that
+ * what a shard did before answering happens before the reply.
  *
- * Inside another command (EXEC) there is no later: the handler has every shard in its hands (txn_global.h), asks them
- * one after the other, and the reply is there when scatter_gather_start returns.
+ * Inside EXEC the handler runs in a global transaction (txn_global.h), and the reply is complete when
+ * scatter_gather_start returns.
  *
- * Thread: `ask` runs on the asked shard, perhaps by a visitor, so it may touch the shard's own fields but not those
- * marked "thread" (shard.h), unless needs_thread is set. `finish` runs on the asking shard, under the same rule. */
+ * `ask` runs on each shard, possibly during a visit: it may use fields reserved for the shard's own thread (shard.h)
+ * only if needs_thread is set. `finish` runs on the initiating shard, also possibly during a visit. */
 #pragma once
 
 #include "core/exec/exec.h"
@@ -28,38 +28,38 @@ struct scatter_gather;
 
 struct scatter_gather_ops {
     size_t answer_bytes;
-    /* Fills the answer, which is zero before. The question is constant until all have answered. NULL: shards only
+    /* Fills the zeroed answer. The question is constant until all shards have answered. NULL: shards only
      * acknowledge. */
     void (*ask)(struct shard *shard, const void *question, void *answer);
-    /* All answers are in: writes exactly one reply to `out`, or calls scatter_gather_again. With a gather that no
-     * command waits for, out is NULL. Frees what the answers own; not the answers themselves. */
+    /* Called when all answers are in. Writes exactly one reply to `out` (NULL if no command waits) or calls
+     * scatter_gather_again. Frees what the answers own, but not the answers. */
     void (*finish)(struct shard *shard, struct scatter_gather *gather, struct resp_out *out);
     /* `ask` must run on the shard's own thread, not by a visitor: the shard is woken for it. */
     bool needs_thread;
-    /* Frees the question; NULL: there is nothing to free. */
+    /* Frees the question; may be NULL. */
     void (*free_question)(void *question);
 };
 
-/* For a handler that runs on this shard: the reply will come later. Takes the question (may be NULL). */
-void scatter_gather_start(struct exec *x, const struct scatter_gather_ops *how, void *question);
+/* Starts a scatter-gather for the running command and defers its reply. Takes the question, which may be NULL. */
+void scatter_gather_start(struct exec *x, const struct scatter_gather_ops *ops, void *question);
 
 /* The same, and the question is the command itself: a const struct request *. */
-void scatter_gather_start_with_request(struct exec *x, const struct scatter_gather_ops *how);
+void scatter_gather_start_with_request(struct exec *x, const struct scatter_gather_ops *ops);
 
 /* The same without a command that waits. */
-void scatter_gather_start_silent(struct shard *shard, const struct scatter_gather_ops *how, void *question);
+void scatter_gather_start_silent(struct shard *shard, const struct scatter_gather_ops *ops, void *question);
 
 /* Inside finish: asks another question for the same command, instead of replying. */
 void scatter_gather_again(struct shard *shard, struct scatter_gather *gather,
-                          const struct scatter_gather_ops *how, void *question);
+                          const struct scatter_gather_ops *ops, void *question);
 
 /* Inside finish: the number of shards, and the answer of each. */
 unsigned scatter_gather_count(const struct scatter_gather *gather);
 void *scatter_gather_answer(const struct scatter_gather *gather, unsigned shard);
 void *scatter_gather_question(const struct scatter_gather *gather);
 
-/* Runs the questions that waited for the shard's own thread; once a turn. */
+/* Runs the parts that need the shard's own thread. Called once per event loop iteration. */
 void scatter_gather_run_waiting(struct shard *shard);
 
-/* Inside finish: the command that waits, with its arguments; must not be silent. */
+/* Inside finish: returns the waiting request. Not valid after scatter_gather_start_silent. */
 const struct request *scatter_gather_request(const struct scatter_gather *gather);

@@ -1,10 +1,10 @@
-/* undo_log.c: copies of values, and how far the effects had come.
+/* undo_log.c: saved values and effect buffer positions.
  *
- *   I1  keys[] holds each key once, with its value before the script's first write to it (NULL: there was none).
- *   I2  effects are text that only grows while the script runs, so taking them back is cutting the text off. (What
- *       stands before them may leave: undo_shift_effects.)
+ *   I1  keys[] holds each key once, with its value before the script's first write to it (NULL: it did not exist).
+ *   I2  The script only appends to the effects, so a rollback truncates them. Earlier effects may be flushed
+ *       meanwhile (undo_shift_effects).
  *
- * What else the script has caused stays: marks of WATCH are dirty, which is an EXEC too few at worst. */
+ * WATCH entries stay dirty after a rollback, which at worst aborts an EXEC unnecessarily. */
 #include "shards/request/undo_log.h"
 
 #include "core/base/mem.h"
@@ -14,74 +14,73 @@
 #include "shards/stats/stats.h"
 
 struct undo_key {
-    struct bytes name; /* ours */
+    struct bytes name; /* owned */
     int db;
     struct entry *before;
 };
 
-struct undo_mark {
+struct undo_position {
     size_t len;
     int db;
     uint64_t dirty;
 };
 
-void undo_begin(struct undo *undo, struct exec *x, bool is_trusting) {
-    *undo = (struct undo){.x = x, .is_trusting = is_trusting};
+void undo_begin(struct undo *undo, struct exec *x, bool may_skip_copy) {
+    *undo = (struct undo){.x = x, .may_skip_copy = may_skip_copy};
     struct shard *shard = x->host;
     x->undo = undo;
     shard->undo = undo;
-    shard->metrics->journal = &undo->noted;
+    shard->metrics->journal = &undo->stats_journal;
     undo->before = x->engine->stats;
     unsigned owners = x->lent ? x->lent->owner_count : 1;
-    undo->marks = mem_alloc(owners * sizeof *undo->marks);
+    undo->positions = mem_alloc(owners * sizeof *undo->positions);
     if (!x->lent)
-        undo->marks[0] =
-            (struct undo_mark){x->engine->effects.len, x->engine->effects_db, x->engine->stats.dirty};
+        undo->positions[0] =
+            (struct undo_position){x->engine->effects.len, x->engine->effects_db, x->engine->stats.dirty};
     for (unsigned i = 0; x->lent && i < owners; i++) {
         const struct lent_effects *e = &x->lent->effects[i];
-        undo->marks[i] = (struct undo_mark){e->text.len, e->db, e->dirty};
+        undo->positions[i] = (struct undo_position){e->text.len, e->db, e->dirty};
     }
 }
 
-static bool undo_has(const struct undo *undo, const struct key_ref *place) {
+static bool undo_has(const struct undo *undo, const struct key_ref *ref) {
     for (unsigned i = 0; i < undo->count; i++)
-        if (undo->keys[i].db == place->db && bytes_equal(undo->keys[i].name, place->name))
+        if (undo->keys[i].db == ref->db && bytes_equal(undo->keys[i].name, ref->name))
             return true;
     return false;
 }
 
-/* The value as it is, or NULL. */
-static const struct entry *undo_look(const struct undo *undo, const struct key_ref *place) {
-    struct exec x = {.engine = undo->x->engine, .lent = undo->x->lent, .db = place->db};
+/* Returns the current entry, or NULL. */
+static const struct entry *undo_lookup(const struct undo *undo, const struct key_ref *ref) {
+    struct exec x = {.engine = undo->x->engine, .lent = undo->x->lent, .db = ref->db};
     struct key_view kv;
-    return key_open_no_effects(&x, place->name, &kv) ? kv.entry : NULL;
+    return key_open_no_effects(&x, ref->name, &kv) ? kv.entry : NULL;
 }
 
-static bool undo_keep_one(struct undo *undo, const struct key_ref *place) {
-    if (undo->is_lost || undo_has(undo, place))
+static bool undo_save_key(struct undo *undo, const struct key_ref *ref) {
+    if (undo->is_irreversible || undo_has(undo, ref))
         return true; /* I1 */
-    const struct entry *e = undo_look(undo, place);
-    size_t bytes = sizeof(struct undo_key) + place->name.len + (e ? entry_bytes(e) : 0);
+    const struct entry *e = undo_lookup(undo, ref);
+    size_t bytes = sizeof(struct undo_key) + ref->name.len + (e ? entry_bytes(e) : 0);
     if (undo->bytes + bytes > UNDO_BYTES_MAX) {
-        undo->is_lost = undo->is_trusting;
-        return undo->is_trusting;
+        undo->is_irreversible = undo->may_skip_copy;
+        return undo->may_skip_copy;
     }
     if (undo->count == undo->cap) {
         undo->cap = undo->cap ? undo->cap * 2 : 8;
         undo->keys = mem_realloc(undo->keys, undo->cap * sizeof *undo->keys);
     }
-    char *name = mem_alloc(place->name.len + 1);
-    memcpy(name, place->name.ptr, place->name.len);
+    char *name = mem_alloc(ref->name.len + 1);
+    memcpy(name, ref->name.ptr, ref->name.len);
     undo->bytes += bytes;
-    undo->keys[undo->count++] = (struct undo_key){.name = bytes_of(name, place->name.len),
-                                                  .db = place->db,
-                                                  .before = e ? entry_dup(e, place->name) : NULL};
+    undo->keys[undo->count++] = (struct undo_key){
+        .name = bytes_of(name, ref->name.len), .db = ref->db, .before = e ? entry_dup(e, ref->name) : NULL};
     return true;
 }
 
 bool undo_save_keys(struct undo *undo, const struct key_list *keys) {
     for (unsigned i = 0; i < keys->count; i++)
-        if (!undo_keep_one(undo, &keys->items[i]))
+        if (!undo_save_key(undo, &keys->items[i]))
             return false;
     return true;
 }
@@ -89,10 +88,10 @@ bool undo_save_keys(struct undo *undo, const struct key_list *keys) {
 static void undo_key(struct undo *undo, struct undo_key *key) {
     struct exec x = {.engine = undo->x->engine, .lent = undo->x->lent, .db = key->db};
     struct key_view kv;
-    bool is_there = key_open_write(&x, key->name, &kv);
+    bool exists = key_open_write(&x, key->name, &kv);
     if (key->before)
         key_put(&kv, key->before);
-    else if (is_there)
+    else if (exists)
         key_delete(&kv);
     key->before = NULL;
 }
@@ -100,16 +99,16 @@ static void undo_key(struct undo *undo, struct undo_key *key) {
 void undo_shift_effects(struct undo *undo, size_t bytes) {
     if (undo->x->lent != NULL)
         return; /* its effects are not in the shard's buffer */
-    must(undo->marks[0].len >= bytes);
-    undo->marks[0].len -= bytes;
-    if (undo->marks[0].len == 0)
-        undo->marks[0].db = -1;
+    must(undo->positions[0].len >= bytes);
+    undo->positions[0].len -= bytes;
+    if (undo->positions[0].len == 0)
+        undo->positions[0].db = -1;
 }
 
-/* The script's commands have not run: they will, and be counted then. */
+/* Rolls back the statistics, because the retry counts the commands again. */
 static void undo_counts(const struct undo *undo) {
     struct engine_stats *stats = &undo->x->engine->stats;
-    stats_rollback(undo->x->host, buf_bytes(&undo->noted));
+    stats_rollback(undo->x->host, buf_bytes(&undo->stats_journal));
     stats->errors = undo->before.errors;
     stats->hits = undo->before.hits;
     stats->misses = undo->before.misses;
@@ -117,22 +116,22 @@ static void undo_counts(const struct undo *undo) {
 
 bool undo_rollback(struct undo *undo) {
     struct exec *x = undo->x;
-    if (undo->is_lost)
+    if (undo->is_irreversible)
         return false;
     undo_counts(undo);
     for (unsigned i = undo->count; i-- > 0;)
         undo_key(undo, &undo->keys[i]);
-    undo->messages.len = 0; /* those of putting things back, too */
+    undo->messages.len = 0; /* including events caused by the rollback */
     if (!x->lent) {         /* I2 */
-        x->engine->effects.len = undo->marks[0].len;
-        x->engine->effects_db = undo->marks[0].db;
-        x->engine->stats.dirty = undo->marks[0].dirty;
+        x->engine->effects.len = undo->positions[0].len;
+        x->engine->effects_db = undo->positions[0].db;
+        x->engine->stats.dirty = undo->positions[0].dirty;
         return true;
     }
     for (unsigned i = 0; i < x->lent->owner_count; i++) {
-        x->lent->effects[i].text.len = undo->marks[i].len;
-        x->lent->effects[i].db = undo->marks[i].db;
-        x->lent->effects[i].dirty = undo->marks[i].dirty;
+        x->lent->effects[i].text.len = undo->positions[i].len;
+        x->lent->effects[i].db = undo->positions[i].db;
+        x->lent->effects[i].dirty = undo->positions[i].dirty;
     }
     return true;
 }
@@ -141,13 +140,13 @@ void undo_end(struct undo *undo) {
     struct shard *shard = undo->x->host;
     shard->undo = NULL;
     shard->metrics->journal = NULL;
-    buf_deinit(&undo->noted);
+    buf_deinit(&undo->stats_journal);
     buf_deinit(&undo->messages);
     for (unsigned i = 0; i < undo->count; i++) {
         mem_free((void *)(uintptr_t)undo->keys[i].name.ptr);
         entry_free(undo->keys[i].before);
     }
     mem_free(undo->keys);
-    mem_free(undo->marks);
+    mem_free(undo->positions);
     undo->x->undo = NULL;
 }

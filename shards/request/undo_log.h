@@ -1,15 +1,14 @@
-/* undo_log.h: taking back what a script has changed, so that it can be run again in another place.
+/* undo_log.h: rolls back a script's writes so that it can be retried as a global transaction.
  *
- * A script says which keys it will use, and most keep to that. One that then names a key of another shard cannot go
- * on where it runs: it is given up, and run again as all shards (txn_global.h). What it has written until then must not
- * have happened. So before a script writes a key for the first time, a copy of the value is kept here.
+ * A script that accesses an undeclared key of another shard is aborted and retried (txn_global.h), and its earlier
+ * writes must be undone. So each value is copied here before the script first writes to it. Only multi-shard servers
+ * need this.
  *
- * Only servers with several shards need it. Large values are not copied, nor very many: UNDO_BYTES_MAX. A script that
- * is about to change more is given up at that point, unless all its keys have one hash tag: then it is taken at its
- * word, for keys that it makes up will have the tag, too. Should it disappoint, nothing can be taken back, and it
- * fails.
+ * The copies are limited to UNDO_BYTES_MAX. A script that would exceed the limit is aborted and retried at that
+ * point, unless all its declared keys share a hash tag. Then the keys it builds are assumed to have that tag too,
+ * and it continues without copies. If the assumption is wrong, it cannot be rolled back and fails with an error.
  *
- * Owner: whoever runs the script. Lives on its stack. */
+ * The undo log lives on the stack of the thread that runs the script. */
 #pragma once
 
 #include "core/exec/exec.h"
@@ -25,25 +24,25 @@ struct undo {
     unsigned count;
     unsigned cap;
     size_t bytes;
-    bool is_trusting; /* large values may be changed without a copy */
-    bool is_lost;     /* one was: there is no way back */
-    /* And events, in their order: told when the script has ended; nobody can take them back. */
+    bool may_skip_copy;   /* large values may be changed without a copy */
+    bool is_irreversible; /* a value was changed without a copy */
+    /* Pub/Sub messages and keyspace events, in order. They cannot be undone, so they are held until the script ends. */
     struct buf messages;
-    struct undo_mark *marks; /* where the effects stood at the beginning, for each owner */
-    struct buf noted;        /* what the script's commands have counted (stats.h) */
+    struct undo_position *positions; /* per owner: the end of its effects when the script started */
+    struct buf stats_journal;        /* journal of command statistics (stats.h) */
     struct engine_stats before;
 };
 
-/* Nothing has been written yet. x must live as long; x->undo leads here from now on. */
-void undo_begin(struct undo *undo, struct exec *x, bool is_trusting);
+/* Starts an undo log before the first write and sets x->undo. Borrows `x` until undo_end. */
+void undo_begin(struct undo *undo, struct exec *x, bool may_skip_copy);
 
-/* These keys are about to be written. False: they must not be, here. */
+/* Saves the values of keys that are about to be written. Returns false if the script must be aborted instead. */
 bool undo_save_keys(struct undo *undo, const struct key_list *keys) ATTR_MUST_USE;
 
-/* So many bytes in front of the effects have gone their own way. */
+/* Records that `bytes` were removed from the front of the shard's effects buffer. */
 void undo_shift_effects(struct undo *undo, size_t bytes);
 
-/* Takes everything back. False: that is impossible, and nothing was done. */
+/* Undoes all writes. Returns false, and changes nothing, if a value was not saved. */
 bool undo_rollback(struct undo *undo) ATTR_MUST_USE;
 
 /* Frees the copies; x->undo is NULL again. */

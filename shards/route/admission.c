@@ -1,5 +1,5 @@
-/* admission.c: the checks before a command, in the order in which Redis makes them: known, arity, rights, memory,
- * log. After them a part of the command on another shard cannot fail any more for these reasons. */
+/* admission.c: the checks before a command, in Redis's order: existence, arity, ACL, memory, persistence errors.
+ * Once admitted, a part of the command on another shard cannot fail for these reasons. */
 #include "shards/route/admission.h"
 
 #include "shards/acl/acl_enforce.h"
@@ -25,7 +25,7 @@ static void admission_unknown(const struct conn_request *request, struct buf *er
     }
 }
 
-/* DEBUG is for those whom enable-debug-command names. */
+/* Enforces enable-debug-command. */
 static bool admission_debug(const struct shard *shard, const struct conn *conn, const struct command *command,
                             struct buf *error) {
     if (command->id != COMMAND_DEBUG && command->parent != COMMAND_DEBUG)
@@ -45,9 +45,9 @@ static bool admission_debug(const struct shard *shard, const struct conn *conn, 
     return false;
 }
 
-/* A RESP2 client that listens cannot tell replies from messages: it may only change what it listens to, ask whether
- * we are there, and go. */
-static bool admission_listener(const struct conn *conn, const struct command *command, struct buf *error) {
+/* A RESP2 subscriber cannot distinguish replies from messages, so only subscription commands, PING, QUIT and RESET
+ * are allowed. */
+static bool admission_subscriber(const struct conn *conn, const struct command *command, struct buf *error) {
     switch (command->id) {
     case COMMAND_PING:
     case COMMAND_SUBSCRIBE:
@@ -74,8 +74,7 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
     const struct command *command = request->command;
     if (UNLIKELY(!command)) {
         conn->last_command = "NULL";
-        admission_unknown(request,
-                          error); /* strangers too, as in Redis: the table of commands is no secret */
+        admission_unknown(request, error); /* also before AUTH, as in Redis */
         return NULL;
     }
     conn->last_command = command->fullname;
@@ -91,17 +90,17 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
     }
     if (UNLIKELY(conn->acl_user_id)) {
         enum acl_context context = conn->is_queueing ? ACL_CONTEXT_QUEUED : ACL_CONTEXT_TOPLEVEL;
-        struct acl_request wish = {context, command, request->argc, request->argv};
-        if (!acl_enforce_check(shard, conn, &wish, error))
+        struct acl_request acl_request = {context, command, request->argc, request->argv};
+        if (!acl_enforce_check(shard, conn, &acl_request, error))
             return NULL;
     }
-    if (UNLIKELY(conn_is_subscribed(conn)) && !admission_listener(conn, command, error))
+    if (UNLIKELY(conn_is_subscribed(conn)) && !admission_subscriber(conn, command, error))
         return NULL;
     if (UNLIKELY(conn->is_monitor) && (command->flags & (CMD_WRITE | CMD_READONLY | CMD_MAY_REPLICATE))) {
         BUF_PUT_LIT(error, "ERR Replica can't interact with the keyspace");
         return NULL;
     }
-    /* acquire: what the loading threads read of this engine, they read before they said that it is over */
+    /* Acquire: the loading threads' reads of this engine happen before is_loading is cleared. */
     if (UNLIKELY(atomic_load_explicit(&shard->server->is_loading, memory_order_acquire)) &&
         !(command->flags & CMD_LOADING)) {
         buf_put_bytes(error, reply_err_text(REPLY_ERR_LOADING));
@@ -120,7 +119,7 @@ const struct command *admission_check(struct shard *shard, struct conn *conn,
     uint32_t flags = multi_flags(conn, command);
     if (UNLIKELY(shard->engine.config->maxmemory != 0) && !(flags & CMD_DENYOOM) &&
         !eviction_is_exempt(shard))
-        eviction_enforce(shard); /* so that what goes is told before the command's reply */
+        eviction_enforce(shard); /* eviction notifications precede the reply */
     return write_check(shard, flags, error) ? command : NULL;
 }
 

@@ -1,4 +1,4 @@
-/* admission.h: whether a command may run at all, decided once, before anything is sent anywhere. */
+/* admission.h: the checks that the connection's shard makes once, before it routes a command. */
 #pragma once
 
 #include "core/command/command.h"
@@ -11,9 +11,9 @@ struct shard;
 const struct command *admission_check(struct shard *shard, struct conn *conn,
                                       const struct conn_request *request, struct buf *error);
 
-/* True if admission_check has nothing against any simple request (net/conn.h) of this client, while there is memory. */
+/* True if admission_check would accept any simple request (net/conn.h) of this client, apart from maxmemory. */
 bool admission_allows_fast_path(const struct shard *shard, const struct conn *conn);
 
-/* The part of these checks that looks at the client and the command only, not at memory, snapshots and log. */
+/* Like admission_check, without the maxmemory, RDB and AOF checks. */
 const struct command *admission_check_client(struct shard *shard, struct conn *conn,
                                              const struct conn_request *request, struct buf *error);

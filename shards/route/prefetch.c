@@ -1,4 +1,4 @@
-/* prefetch.c: the commands of one window are looked up together, for pipelines repeat themselves. */
+/* prefetch.c: resolves a window of commands together, because pipelines tend to repeat one command. */
 #include "shards/route/prefetch.h"
 
 #include "core/base/keyhash.h"
@@ -9,23 +9,23 @@
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/shard.h"
 
-enum { PREFETCH_FETCH_MIN = 2 /* keys from which on it is worth it */ };
+enum { PREFETCH_FETCH_MIN = 2 /* fewest keys worth prefetching */ };
 
 _Static_assert((int)CONN_WINDOW <= (int)KEYSPACE_PLAN_MAX, "a window is one plan");
 
 void prefetch_lookahead(const struct conn *conn, struct bytes data) {
     struct shard *shard = conn->host->ctx;
-    struct prefetch *peek = shard->prefetch;
-    if (peek->plan.count == 0)
-        peek->db = conn->db;
-    if (peek->plan.count == KEYSPACE_PLAN_MAX || peek->db != conn->db)
+    struct prefetch *lookahead = shard->prefetch;
+    if (lookahead->plan.count == 0)
+        lookahead->db = conn->db;
+    if (lookahead->plan.count == KEYSPACE_PLAN_MAX || lookahead->db != conn->db)
         return;
     struct bytes key = resp_lookahead_key(data);
     if (key.len != 0 && shard_of_key(shard->server, key) == shard->index)
-        keyspace_plan_add(&peek->plan, keyhash_hash(key, shard->engine.hash_seed), true);
+        keyspace_plan_add(&lookahead->plan, keyhash_hash(key, shard->engine.hash_seed), true);
 }
 
-/* Where a command names the element of a value that it will look for first; 0: nowhere. */
+/* Returns the argv index of the first field or member that the command looks up; 0: none. */
 static int prefetch_element_at(const struct command *command) {
     if (command->group == GROUP_HASH || command->group == GROUP_SET)
         return 2;
@@ -41,13 +41,13 @@ static int prefetch_element_at(const struct command *command) {
     }
 }
 
-/* What the searches for these elements will read, of all of them at a time. */
-static void prefetch_elements(const struct keyspace *ks, const struct conn_window *window, int here) {
+/* Prefetches these field and member lookups, one stage at a time across all commands. */
+static void prefetch_elements(const struct keyspace *ks, const struct conn_window *window, int local_count) {
     const struct entry *entries[CONN_WINDOW];
     struct value_search searches[CONN_WINDOW];
     int count = 0;
     unsigned keys = 0;
-    for (int i = 0; i < here; i++) {
+    for (int i = 0; i < local_count; i++) {
         const struct conn_request *p = &window->requests[i];
         int at = p->has_hash ? prefetch_element_at(p->command) : 0;
         keys += p->has_hash;
@@ -62,7 +62,7 @@ static void prefetch_elements(const struct keyspace *ks, const struct conn_windo
             keyspace_prefetch_element(entries[i], &searches[i], stage);
 }
 
-/* Says which command the request is, and of what kind. */
+/* Looks up and classifies the request's command. */
 static void prefetch_command(const struct shard *shard, struct conn_request *p) {
     const struct command *c = command_names_find(shard->engine.names, p->argc, p->argv);
     p->command = c;
@@ -71,17 +71,17 @@ static void prefetch_command(const struct shard *shard, struct conn_request *p) 
                    !(c->flags & (CMD_BLOCKING | CMD_ADMIN));
 }
 
-/* Pipelines repeat themselves: the same word is the same command again, if a key follows it, and no subcommand. */
+/* True if `p` repeats the previous command. The name alone decides, since argv[1] is a key and not a subcommand. */
 static bool prefetch_is_repeated(const struct conn_request *last, const struct conn_request *p) {
     return last->has_hash && last->argc == p->argc && command_is_same_word(last->argv[0], p->argv[0]);
 }
 
-/* Does the command touch much of a present value? A write seldom touches more than it brings. */
+/* True if the command probably touches much of the existing value. A write rarely touches more than it supplies. */
 static bool prefetch_touches_much(const struct conn_request *p) {
     return !(p->command->flags & CMD_WRITE) || (p->argc > 2 && p->argv[2].len >= KEYSPACE_LONG_VALUE_BYTES);
 }
 
-/* The keyspace in which the plan is under way now; NULL if it is not. */
+/* Starts the prefetch and returns its keyspace, or NULL if it was skipped. */
 static struct keyspace *prefetch_fetch(struct shard *shard, int db, const struct keyspace_plan *plan) {
     struct keyspace *ks = plan->count >= PREFETCH_FETCH_MIN ? engine_find_db(&shard->engine, db) : NULL;
     if (ks != NULL)
@@ -91,8 +91,9 @@ static struct keyspace *prefetch_fetch(struct shard *shard, int db, const struct
 
 void prefetch_window(struct conn *conn, struct conn_window *window) {
     struct shard *shard = conn->host->ctx;
-    /* Those that run now; behind a command for another shard all go into batches, which fetch for themselves. */
-    int here = conn->routed_iteration == shard->iteration ? 0 : window->count;
+    /* The number of commands that run immediately. From the first remote one on, they go into batches, which
+     * prefetch separately. */
+    int local_count = conn->routed_iteration == shard->iteration ? 0 : window->count;
     bool has_elements = false;
     struct keyspace_plan plan;
     keyspace_plan_init(&plan);
@@ -111,16 +112,16 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
         }
         p->hash = keyhash_hash(p->argv[1], shard->engine.hash_seed);
         p->owner = shard_of_key(shard->server, p->argv[1]);
-        if (i < here && p->owner != shard->index)
-            here = i;
-        if (i < here)
+        if (i < local_count && p->owner != shard->index)
+            local_count = i;
+        if (i < local_count)
             keyspace_plan_add(&plan, p->hash, prefetch_touches_much(p));
     }
     const struct keyspace *ks = prefetch_fetch(shard, conn->db, &plan);
     if (ks == NULL)
         (void)prefetch_fetch(shard, shard->prefetch->db, &shard->prefetch->plan);
     else if (has_elements)
-        prefetch_elements(ks, window, here);
+        prefetch_elements(ks, window, local_count);
     keyspace_plan_init(&shard->prefetch->plan);
     window->is_fast_path = false;
     shard->ticks = cycles_now();

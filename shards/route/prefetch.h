@@ -1,24 +1,22 @@
-/* prefetch.h: looks at commands before they run, and fetches the memory that they will need.
+/* prefetch.h: prefetches the keys of commands before they run.
  *
- * With a hundred thousand keys a command misses the cache at least twice, for the bucket and for the entry; those of
- * many commands can be fetched together (core/keyspace/keyspace_prefetch.c). Of a pipeline, all commands of a window
- * are known before the first one runs. With clients that send one command and wait, the shard glances at the bytes of
- * several clients before it reads the first one's. All this is a guess: whatever happens meanwhile, only time is
- * lost. */
+ * With a hundred thousand keys, a command has at least two cache misses, for the bucket and the entry. Those of many
+ * commands can overlap (core/keyspace/keyspace_prefetch.c). In a pipeline, a whole window of commands is parsed
+ * before the first runs. Without pipelining, the shard looks ahead in the input of several clients. Prefetching is
+ * only a hint and never affects results. Only on the shard's own thread. */
 #pragma once
 
 #include "core/keyspace/keyspace.h"
 #include "net/conn.h"
 
-/* Keys that were glanced at and are not fetched yet; one per shard. Zeros are a good beginning. */
+/* Keys found by lookahead and not prefetched yet. One per shard; zero-initialize it. */
 struct prefetch {
     int db;
     struct keyspace_plan plan;
 };
 
-/* conn_host.on_lookahead: notes the key of a command that is not read yet. */
+/* Connection callback: records the key of a command that is not parsed yet. */
 void prefetch_lookahead(const struct conn *conn, struct bytes data);
 
-/* conn_host.on_prefetch: finds the commands and owners of a window, and begins to fetch what the local ones will
- * touch. */
+/* Connection callback: resolves the commands and key owners of a window, and prefetches the local keys. */
 void prefetch_window(struct conn *conn, struct conn_window *window);

@@ -1,11 +1,11 @@
-/* route.c: routing by scope.
+/* route.c: routes commands by scope.
  *
- * A reply goes straight to the connection's output when nothing older is outstanding; else it takes a slot first
- * (net/reply_order.h), so that replies leave in order of requests whatever shard is faster.
+ * A reply goes directly to the output buffer if no earlier reply is outstanding. Otherwise it takes a slot
+ * (net/reply_order.h), so replies leave in request order.
  *
- * Some twenty rare things can stand in a command's way. In a pipeline they are asked about once (route_is_calm), and
- * the answer holds for the simple commands that follow in the same window: none of these changes any of them, and what
- * another shard changes meanwhile is later than the window's bytes, which had all arrived. */
+ * About twenty rare conditions need the slow path. They are checked once (route_allows_fast_path), and the result
+ * holds for the following simple commands of the window: those commands change none of the conditions, and a
+ * concurrent change by another shard can be ordered after them, since they have all been received. */
 #include "shards/route/route.h"
 
 #include "core/base/keyhash.h"
@@ -54,20 +54,20 @@ void route_reply(struct shard *shard, struct conn *conn, struct bytes reply, uin
     reply_deliver_merged(shard, conn, slot, reply, &source, 1);
 }
 
-/* SUBSCRIBE and its kin are answered by pushed texts, which CLIENT REPLY does not turn off. */
+/* The SUBSCRIBE family replies with push messages, which CLIENT REPLY does not suppress. */
 static bool route_is_push(const struct command *command) {
     return (command->flags & (CMD_PUBSUB | CMD_NOSCRIPT)) == (CMD_PUBSUB | CMD_NOSCRIPT);
 }
 
 /* Runs the request on this shard, now. */
-static void route_run_alone(struct shard *shard, struct conn *conn, struct request *r) {
+static void route_execute(struct shard *shard, struct conn *conn, struct request *r) {
     bool is_direct = reply_order_is_idle(&conn->order) && conn->reply_mode == CONN_REPLY_ON;
     struct buf *out = is_direct ? &conn->out : &shard->scratch;
     if (!is_direct)
         buf_clear(out, REPLY_SCRATCH_KEEP_BYTES);
     size_t before = out->len;
     uint64_t lsn;
-    /* A request that cannot be answered now needs its slot before it is parked. A spare one is taken back below. */
+    /* A deferred request copies its slot number, so set it now. The slot is opened below only if needed. */
     r->to = (struct reply_to){.conn = conn, .slot = conn->order.next, .coordinator = (uint16_t)shard->index};
     bool is_answered = execute_request(shard, r, out, &lsn);
     if (UNLIKELY(conn->reply_mode != CONN_REPLY_ON) &&
@@ -99,24 +99,24 @@ static void route_run_alone(struct shard *shard, struct conn *conn, struct reque
             conn->reply_mode = CONN_REPLY_SKIP;
         return;
     }
-    /* Held until it is durable: move it from the output to a slot. */
+    /* The reply must wait for the AOF: move it from the output buffer to a slot. */
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     buf_put(&shard->scratch, out->ptr + before, out->len - before);
     out->len = before;
     route_reply(shard, conn, buf_bytes(&shard->scratch), lsn);
 }
 
-/* The same; what the command causes to be pushed to its own client comes behind its reply. */
-static void route_run_here(struct shard *shard, struct conn *conn, struct request *r) {
+/* The same, holding push messages to this client until after the reply. */
+static void route_run_local(struct shard *shard, struct conn *conn, struct request *r) {
     bool is_listening = conn->is_listening;
     if (UNLIKELY(is_listening))
         conn_hold_pushes(conn);
-    route_run_alone(shard, conn, r);
+    route_execute(shard, conn, r);
     if (UNLIKELY(is_listening))
         conn_release_pushes(conn);
 }
 
-/* Notes that the connection has routed to `owner` this turn; a second destination orders the flush (R1). */
+/* Records a destination of the connection in this iteration. A second destination makes the batches ordered (R1). */
 static void route_note_destination(struct shard *shard, struct conn *conn, unsigned owner) {
     if (conn->routed_iteration != shard->iteration) {
         conn->routed_iteration = shard->iteration;
@@ -135,7 +135,7 @@ static void route_note_destination(struct shard *shard, struct conn *conn, unsig
 
 ATTR_LINK_INLINE void route_to(struct shard *shard, struct conn *conn, unsigned owner, struct request *r) {
     if (owner == shard->index && (conn->routed_iteration != shard->iteration || INJECTED(LOCAL_OVERTAKES))) {
-        route_run_here(shard, conn, r);
+        route_run_local(shard, conn, r);
         return;
     }
     r->to =
@@ -150,33 +150,33 @@ uint64_t route_open_ordered_slot(struct shard *shard, struct conn *conn) {
     return route_open_slot(conn);
 }
 
-/* Keys with several owners: in parts, or by lending. */
-static void route_apart(struct shard *shard, struct conn *conn, struct request *r,
-                        const struct command_keys *keys) {
+/* Routes keys with several owners, as a fan-out or a transaction. */
+static void route_cross_shard(struct shard *shard, struct conn *conn, struct request *r,
+                              const struct command_keys *keys) {
     uint64_t slot = route_open_ordered_slot(shard, conn);
     if (r->command->merge != MERGE_NONE) {
         fanout_split(shard, conn, slot, r, keys);
         return;
     }
-    struct key_list places;
-    key_list_init(&places);
-    key_list_add_command(&places, shard->server, r->command, r->argc, r->argv, r->db);
-    txn_begin(shard, conn, slot, r, &places);
-    key_list_deinit(&places);
+    struct key_list key_list;
+    key_list_init(&key_list);
+    key_list_add_command(&key_list, shard->server, r->command, r->argc, r->argv, r->db);
+    txn_begin(shard, conn, slot, r, &key_list);
+    key_list_deinit(&key_list);
 }
 
-/* Scripts, where there are several shards. */
+/* Routes a script on a multi-shard server. */
 static void route_script(struct shard *shard, struct conn *conn, struct request *r) {
     bool may_be_long;
-    enum scripting_scope reach = scripting_scope(shard, r->command, r->argc, r->argv, &may_be_long);
+    enum scripting_scope scope = scripting_scope(shard, r->command, r->argc, r->argv, &may_be_long);
     if (may_be_long)
         r->flags |= REQUEST_MAY_BE_LONG;
-    if (reach == SCRIPTING_GLOBAL)
+    if (scope == SCRIPTING_GLOBAL)
         txn_global_begin(shard, conn, route_open_ordered_slot(shard, conn), r);
     else
         route_keys(shard, conn, r);
-    if (reach == SCRIPTING_MAY_RETRY)
-        conn->barrier = conn->order.next; /* what txn_global_retry asks for */
+    if (scope == SCRIPTING_MAY_RETRY)
+        conn->barrier = conn->order.next; /* required by txn_global_retry */
 }
 
 void route_keys(struct shard *shard, struct conn *conn, struct request *r) {
@@ -187,19 +187,19 @@ void route_keys(struct shard *shard, struct conn *conn, struct request *r) {
     }
     command_keys_init(&keys);
     if (!command_keys_find(r->command, r->argc, r->argv, &keys) || keys.count == 0) {
-        route_to(shard, conn, shard->index, r); /* the handler answers what is wrong */
+        route_to(shard, conn, shard->index, r); /* the handler reports any error */
         command_keys_deinit(&keys);
         return;
     }
     r->hash = keyhash_hash(r->argv[keys.index[0]], shard->engine.hash_seed);
     unsigned first = shard_of_key(shard->server, r->argv[keys.index[0]]);
-    bool is_one = true;
-    for (int k = 1; k < keys.count && is_one; k++)
-        is_one = shard_of_key(shard->server, r->argv[keys.index[k]]) == first;
-    if (is_one)
+    bool has_one_owner = true;
+    for (int k = 1; k < keys.count && has_one_owner; k++)
+        has_one_owner = shard_of_key(shard->server, r->argv[keys.index[k]]) == first;
+    if (has_one_owner)
         route_to(shard, conn, first, r);
     else
-        route_apart(shard, conn, r, &keys);
+        route_cross_shard(shard, conn, r, &keys);
     command_keys_deinit(&keys);
 }
 
@@ -222,16 +222,16 @@ static void route_all(struct shard *shard, struct conn *conn, struct request *r)
     fanout_multicast(shard, conn, route_open_ordered_slot(shard, conn), r, &all);
 }
 
-/* A message goes where somebody may listen. Where nobody does, it only has to be answered. */
-static void route_message(struct shard *shard, struct conn *conn, struct request *r) {
-    struct shard_set listening;
-    unsigned count = pubsub_find_shards(shard, r->command, r->argv[1], &listening);
+/* Routes PUBLISH to the shards that may have subscribers, or runs it locally if there are none. */
+static void route_publish(struct shard *shard, struct conn *conn, struct request *r) {
+    struct shard_set subscribed;
+    unsigned count = pubsub_find_shards(shard, r->command, r->argv[1], &subscribed);
     if (count == 0)
-        route_run_here(shard, conn, r);
+        route_run_local(shard, conn, r);
     else if (count == 1)
-        route_to(shard, conn, shard_set_next(&listening, 0), r);
+        route_to(shard, conn, shard_set_next(&subscribed, 0), r);
     else
-        fanout_multicast(shard, conn, route_open_ordered_slot(shard, conn), r, &listening);
+        fanout_multicast(shard, conn, route_open_ordered_slot(shard, conn), r, &subscribed);
 }
 
 /* Expands HIMPORT SET and sends it to the owner of its key, or replies with the error. */
@@ -248,10 +248,10 @@ static void route_himport(struct shard *shard, struct conn *conn, struct request
 }
 
 static void route_key(struct shard *shard, struct conn *conn, struct request *r,
-                      const struct conn_request *peeked) {
-    if (LIKELY(peeked->has_hash)) {
-        r->hash = peeked->hash;
-        route_to(shard, conn, peeked->owner, r);
+                      const struct conn_request *parsed) {
+    if (LIKELY(parsed->has_hash)) {
+        r->hash = parsed->hash;
+        route_to(shard, conn, parsed->owner, r);
         return;
     }
     if (himport_is_set(r->command)) {
@@ -263,7 +263,7 @@ static void route_key(struct shard *shard, struct conn *conn, struct request *r,
     route_to(shard, conn, has_key ? shard_of_key(shard->server, r->argv[first]) : shard->index, r);
 }
 
-static void route_say_error(struct shard *shard, struct conn *conn, const char *text) {
+static void route_reply_error(struct shard *shard, struct conn *conn, const char *text) {
     struct resp_out out;
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     resp_out_init(&out, &shard->scratch, conn->proto);
@@ -273,7 +273,7 @@ static void route_say_error(struct shard *shard, struct conn *conn, const char *
 
 void route_fail(struct shard *shard, struct conn *conn, const struct command *command, const char *text) {
     stats_record_failure(shard, command, bytes_cstr(text));
-    route_say_error(shard, conn, text);
+    route_reply_error(shard, conn, text);
 }
 
 void route_reject(struct shard *shard, struct conn *conn, const struct command *command, struct buf *error) {
@@ -291,28 +291,27 @@ void route_reject(struct shard *shard, struct conn *conn, const struct command *
     multi_mark_aborted(conn);
     buf_put_char(error, '\0');
     stats_record_rejected(shard, command, bytes_cstr(error->ptr));
-    route_say_error(shard, conn, error->ptr);
+    route_reply_error(shard, conn, error->ptr);
     buf_deinit(error);
 }
 
 void route_queue(struct shard *shard, struct conn *conn, const struct command *command,
-                 const struct conn_request *peeked) {
-    multi_queue(conn, command, peeked->argc, peeked->argv);
+                 const struct conn_request *parsed) {
+    multi_queue(conn, command, parsed->argc, parsed->argv);
     route_reply(shard, conn, BYTES_LIT("+QUEUED\r\n"), 0);
 }
 
-/* Writes wait while a log cannot take more; the next tick lets the connection try again. Beside a busy script they
- * are refused instead. */
-static bool route_must_stall(struct shard *shard, struct conn *conn, const struct conn_request *peeked) {
-    if (!command_may_write(peeked->command) || busy_is_any(shard->server))
+/* Writes wait while an AOF buffer is full, and cron resumes them. While a script is busy they are rejected instead. */
+static bool route_must_stall(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
+    if (!command_may_write(parsed->command) || busy_is_any(shard->server))
         return false;
     if (!link_is_linked(&conn->paused_link))
         link_push_back(&shard->stalled, &conn->paused_link);
     return true;
 }
 
-/* Nothing behind a barrier is routed before it is answered: commands that wait, and those that change who may log in.
- * Commands that read streams wait only if they say so. */
+/* True if later commands must wait for this one's reply: blocking commands, and those that affect authentication.
+ * Stream reads block only with BLOCK. */
 static bool route_is_barrier(const struct request *r) {
     if (r->command->id == COMMAND_CLIENT_KILL || r->command->id == COMMAND_SHUTDOWN)
         return true; /* they may close their own connection */
@@ -327,8 +326,8 @@ static bool route_is_barrier(const struct request *r) {
     return false;
 }
 
-/* A few bytes of requests may ask for a lot of output. What the socket does not take piles up, in each turn so much
- * that others are served in between. */
+/* Small requests can produce large replies. Limits the unsent output that a connection adds per iteration, so that
+ * other clients are served. */
 static bool route_must_yield(struct shard *shard, struct conn *conn) {
     if (conn->output_iteration != shard->iteration) {
         conn->output_iteration = shard->iteration;
@@ -341,18 +340,18 @@ static bool route_must_yield(struct shard *shard, struct conn *conn) {
     return true;
 }
 
-/* Commands that are about all that their connection has written run when that is answered: WAIT, WAITAOF. */
-static bool route_is_about_writes(const struct command *command) {
+/* WAIT and WAITAOF cover all earlier writes of the connection, so they wait for those replies. */
+static bool route_is_wait_command(const struct command *command) {
     return (command->flags & CMD_BLOCKING) && command->keyspec_count == 0;
 }
 
-/* Owners tell their events when a command runs; a message that is sent behind that command must not be faster. */
+/* Key owners publish keyspace events when a command runs. A PUBLISH pipelined after it must not overtake them. */
 static bool route_may_overtake_events(struct shard *shard, struct conn *conn,
-                                      const struct conn_request *peeked, const struct command *command) {
+                                      const struct conn_request *parsed, const struct command *command) {
     return UNLIKELY(conn->order.head < conn->events_until) &&
            (multi_flags(conn, command) & CMD_MAY_REPLICATE) &&
            (command->group != GROUP_SCRIPTING ||
-            scripting_scope(shard, command, peeked->argc, peeked->argv, NULL) != SCRIPTING_DECLARED);
+            scripting_scope(shard, command, parsed->argc, parsed->argv, NULL) != SCRIPTING_DECLARED);
 }
 
 /* Owners cannot refuse their part of a multi-key command or transaction, so admission must see what earlier commands
@@ -368,20 +367,20 @@ static bool route_may_exceed_maxmemory(struct shard *shard, const struct conn *c
 }
 
 /* Must the command wait until all older ones of its connection have been answered? */
-static bool route_must_wait(struct shard *shard, struct conn *conn, const struct conn_request *peeked,
+static bool route_must_wait(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
                             const struct command *command) {
-    return UNLIKELY(route_is_about_writes(command)) ||
+    return UNLIKELY(route_is_wait_command(command)) ||
            (UNLIKELY(command->group == GROUP_SCRIPTING) &&
-            scripting_must_wait(shard, command, peeked->argc, peeked->argv)) ||
-           route_may_overtake_events(shard, conn, peeked, command) ||
+            scripting_must_wait(shard, command, parsed->argc, parsed->argv)) ||
+           route_may_overtake_events(shard, conn, parsed, command) ||
            route_may_exceed_maxmemory(shard, conn, command);
 }
 
 /* Sends an admitted command where it runs. */
 static void route_send(struct shard *shard, struct conn *conn, struct request *r,
-                       const struct conn_request *peeked) {
+                       const struct conn_request *parsed) {
     switch ((enum command_scope)r->command->scope) {
-    case SCOPE_KEY: route_key(shard, conn, r, peeked); break;
+    case SCOPE_KEY: route_key(shard, conn, r, parsed); break;
     case SCOPE_SPLIT: route_keys(shard, conn, r); break;
     case SCOPE_LEND:
         if (UNLIKELY(r->command->group == GROUP_SCRIPTING) && shard->server->shard_count > 1)
@@ -390,8 +389,8 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
             route_keys(shard, conn, r);
         break;
     case SCOPE_ALL: route_all(shard, conn, r); break;
-    case SCOPE_CONN: route_run_here(shard, conn, r); break;
-    case SCOPE_SUBSCRIBERS: route_message(shard, conn, r); break;
+    case SCOPE_CONN: route_run_local(shard, conn, r); break;
+    case SCOPE_SUBSCRIBERS: route_publish(shard, conn, r); break;
     case SCOPE_NODE:
         route_to(shard, conn, 0, r);
         if (r->command->flags & CMD_WRITE) /* FUNCTION LOAD: all shards see what it changes */
@@ -405,11 +404,11 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
         conn->events_until = conn->order.next;
 }
 
-static inline struct request route_request_of(const struct conn *conn, const struct conn_request *peeked) {
+static inline struct request route_request_of(const struct conn *conn, const struct conn_request *parsed) {
     return (struct request){
-        .command = peeked->command,
-        .argv = peeked->argv,
-        .argc = peeked->argc,
+        .command = parsed->command,
+        .argv = parsed->argv,
+        .argc = parsed->argc,
         .db = conn->db,
         .proto = conn->proto,
         .flags = conn->is_no_touch ? REQUEST_NO_TOUCH : 0,
@@ -417,34 +416,34 @@ static inline struct request route_request_of(const struct conn *conn, const str
     };
 }
 
-/* Any command in any state. A new reason to hold one back belongs into route_is_calm, too. */
-ATTR_NOINLINE static bool route_with_care(struct shard *shard, struct conn *conn,
-                                          const struct conn_request *peeked) {
+/* The slow path, for any command in any state. Add each new condition to route_allows_fast_path too. */
+ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn,
+                                          const struct conn_request *parsed) {
     if (UNLIKELY(!reply_has_capacity(conn)))
         return false;
     if (UNLIKELY(conn->waiting.count) && route_must_yield(shard, conn))
         return false;
     if (UNLIKELY(shard->engine.config->maxmemory != 0) && memory_reclaim_must_wait(shard, conn))
         return false;
-    if (UNLIKELY(!peeked->command) && protocol_abuse_is_http(conn, peeked->argv[0]))
+    if (UNLIKELY(!parsed->command) && protocol_abuse_is_http(conn, parsed->argv[0]))
         return true;
     struct buf error;
     buf_init(&error);
-    const struct command *command = admission_check(shard, conn, peeked, &error);
+    const struct command *command = admission_check(shard, conn, parsed, &error);
     if (UNLIKELY(!command)) {
-        route_reject(shard, conn, peeked->command, &error);
+        route_reject(shard, conn, parsed->command, &error);
         return true;
     }
     /* After admission: when the disk has stalled, writes get MISCONF instead of waiting. */
-    if (UNLIKELY(aof_is_full(shard)) && route_must_stall(shard, conn, peeked))
+    if (UNLIKELY(aof_is_full(shard)) && route_must_stall(shard, conn, parsed))
         return false;
     if (UNLIKELY(shard->pause->until_ms) &&
-        client_pause_applies(shard, conn, route_may_write(shard, conn, peeked))) {
+        client_pause_applies(shard, conn, route_may_write(shard, conn, parsed))) {
         client_pause_wait(shard, conn);
         buf_deinit(&error);
         return false;
     }
-    if (!reply_order_is_idle(&conn->order) && route_must_wait(shard, conn, peeked, command)) {
+    if (!reply_order_is_idle(&conn->order) && route_must_wait(shard, conn, parsed, command)) {
         conn->barrier = conn->order.next;
         buf_deinit(&error);
         return false;
@@ -455,51 +454,51 @@ ATTR_NOINLINE static bool route_with_care(struct shard *shard, struct conn *conn
         return false;
     }
     conn->commands++;
-    struct request r = route_request_of(conn, peeked);
+    struct request r = route_request_of(conn, parsed);
     if (UNLIKELY(is_busy) && script_busy_refuses(shard, &r, &error)) {
         route_reject(shard, conn, command, &error);
         return true;
     }
     if (UNLIKELY(multi_should_queue(conn, command))) {
-        route_queue(shard, conn, command, peeked);
+        route_queue(shard, conn, command, parsed);
         return true;
     }
     if (UNLIKELY(atomic_load_explicit(&shard->server->metrics->monitor_count, memory_order_relaxed)))
-        multi_monitor(shard, conn, command, peeked->argc, peeked->argv);
+        multi_monitor(shard, conn, command, parsed->argc, parsed->argv);
     if (UNLIKELY(is_busy) && (command->flags & CMD_ALLOW_BUSY) && command->scope == SCOPE_NODE) {
         route_busy_run(shard, conn, &r); /* shard 0 may be the busy one */
         return true;
     }
     if (UNLIKELY(conn->is_listening))
         r.flags |= tracking_flag(conn, command);
-    route_send(shard, conn, &r, peeked);
+    route_send(shard, conn, &r, parsed);
     return true;
 }
 
-/* Would route_with_care just send on a simple command of this connection, as long as there is room for it? */
-static bool route_is_calm(const struct shard *shard, const struct conn *conn) {
+/* True if route_slow_path would simply forward this connection's simple commands, given route_has_capacity. */
+static bool route_allows_fast_path(const struct shard *shard, const struct conn *conn) {
     return admission_allows_fast_path(shard, conn) && !conn->is_listening && !aof_is_full(shard) &&
            shard->pause->until_ms == 0 && !busy_is_any(shard->server) && shard->engine.ops.on_event == NULL &&
            atomic_load_explicit(&shard->server->metrics->monitor_count, memory_order_relaxed) == 0;
 }
 
-/* What each command uses up: places for replies, output, memory. */
-static bool route_has_room(struct shard *shard, const struct conn *conn) {
+/* The limits that must be checked per command: reply slots, output and memory. */
+static bool route_has_capacity(struct shard *shard, const struct conn *conn) {
     uint64_t limit = shard->engine.config->maxmemory;
     return reply_has_capacity(conn) && conn->waiting.count == 0 &&
            (limit == 0 || eviction_fits(shard, limit));
 }
 
-bool route_command(struct conn *conn, const struct conn_request *peeked) {
+bool route_command(struct conn *conn, const struct conn_request *parsed) {
     struct shard *shard = conn->host->ctx;
     struct conn_window *window = &conn->host->window;
-    window->is_fast_path = peeked->is_simple && (window->is_fast_path || route_is_calm(shard, conn));
-    if (!window->is_fast_path || UNLIKELY(!route_has_room(shard, conn)))
-        return route_with_care(shard, conn, peeked);
-    struct request r = route_request_of(conn, peeked);
-    r.hash = peeked->hash;
+    window->is_fast_path = parsed->is_simple && (window->is_fast_path || route_allows_fast_path(shard, conn));
+    if (!window->is_fast_path || UNLIKELY(!route_has_capacity(shard, conn)))
+        return route_slow_path(shard, conn, parsed);
+    struct request r = route_request_of(conn, parsed);
+    r.hash = parsed->hash;
     conn->last_command = r.command->fullname;
     conn->commands++;
-    route_to(shard, conn, peeked->owner, &r);
+    route_to(shard, conn, parsed->owner, &r);
     return true;
 }

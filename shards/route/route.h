@@ -1,45 +1,44 @@
-/* route.h: from a parsed command to the shard or shards that run it.
+/* route.h: sends a parsed command to the shards that run it.
  *
- * Routing switches on the scope column of commands.def and on nothing else. A command whose key is owned here, on a
- * connection that has routed nothing elsewhere this turn, runs at once; everything else goes into batches. Once a
- * connection has routed anything to another shard in a turn, its later local commands go through the local inbox too,
- * in the same flush, instead of overtaking it. */
+ * Routing follows the scope column of commands.def. A command with a local key runs immediately if its connection
+ * has routed nothing elsewhere in this iteration; all others go into the outbox. After a connection has routed to
+ * another shard, its local commands go through the local inbox in the same push, so they cannot overtake. Only on
+ * the shard's own thread. */
 #pragma once
 
 #include "net/conn.h"
 #include "shards/runtime/request.h"
 
 enum {
-    ROUTE_GROWTH_ESTIMATE_BYTES = 1 << 20, /* memory that a command in flight is assumed to add */
-    ROUTE_ITERATION_OUTPUT_BYTES =
-        8 << 20, /* output that one connection's commands may pile up in one turn */
+    ROUTE_GROWTH_ESTIMATE_BYTES = 1 << 20,  /* memory that a command in flight is assumed to add */
+    ROUTE_ITERATION_OUTPUT_BYTES = 8 << 20, /* output per connection and iteration */
 };
 
 struct shard;
 
-/* conn_host.on_command: routes one command; false when the connection has too much under way. */
+/* conn_host.on_command: routes one command. Returns false if the connection must retry it later. */
 bool route_command(struct conn *conn, const struct conn_request *request);
 
-/* ---- for commands that route themselves (multi.h) ---- */
+/* ---- shared by the files of route/ ---- */
 
 /* Sends the request to one shard, or runs it here if that keeps the order. */
 void route_to(struct shard *shard, struct conn *conn, unsigned owner, struct request *request);
 
-/* A command with several keys: whole to their owner if they have one, else in parts or by lending. */
+/* Routes a multi-key command: to the keys' only owner, or else as a fan-out or transaction. */
 void route_keys(struct shard *shard, struct conn *conn, struct request *request);
 
-/* The reply slot of a command that goes to several shards in one ordered flush. */
+/* Opens and returns the reply slot for a command sent in an ordered multicast. */
 uint64_t route_open_ordered_slot(struct shard *shard, struct conn *conn);
 
-/* Answers at once with bytes that stand on log record `ticket` (0: none). */
+/* Replies with a copy of `reply`, which depends on the given LSN of this shard (0: none). */
 void route_reply(struct shard *shard, struct conn *conn, struct bytes reply, uint64_t lsn);
 
-/* The command waits for EXEC. */
+/* Queues the command for EXEC and replies +QUEUED. */
 void route_queue(struct shard *shard, struct conn *conn, const struct command *command,
-                 const struct conn_request *peeked);
+                 const struct conn_request *parsed);
 
-/* The command (NULL: unknown) was not admitted. Takes the error. A transaction fails with the first refusal, and with
- * that of EXEC. */
+/* Rejects a command (NULL: unknown) with `error`, which it takes. An open MULTI is marked as aborted, or discarded
+ * if the command is EXEC. */
 void route_reject(struct shard *shard, struct conn *conn, const struct command *command, struct buf *error);
 
 /* The command ran here and failed: answers at once with an error (its line, without CR LF). */

@@ -8,9 +8,9 @@
 #include "shards/request/busy.h"
 #include "shards/runtime/server.h"
 
-/* SHUTDOWN: only without saving, for that would have to wait for the script. A shutdown that waits already is known
- * to shard 0. */
-static void serve_shutdown(struct shard *shard, struct conn *conn, const struct request *r) {
+/* Only SHUTDOWN NOSAVE is allowed, since saving would wait for the script. ABORT needs shard 0, which tracks a
+ * pending shutdown. */
+static void route_busy_shutdown(struct shard *shard, struct conn *conn, const struct request *r) {
     unsigned options;
     if (!shutdown_parse_options(r->argc, r->argv, &options)) {
         route_fail(shard, conn, r->command, "ERR syntax error");
@@ -33,7 +33,7 @@ static void serve_shutdown(struct shard *shard, struct conn *conn, const struct 
 
 void route_busy_run(struct shard *shard, struct conn *conn, struct request *r) {
     if (r->command->id == COMMAND_SHUTDOWN) {
-        serve_shutdown(shard, conn, r);
+        route_busy_shutdown(shard, conn, r);
         return;
     }
     struct buf text;
@@ -46,7 +46,7 @@ void route_busy_run(struct shard *shard, struct conn *conn, struct request *r) {
     shard->current = r;
     exec_run(&x);
     must(!x.is_deferred && !x.needs_global_txn);
-    shard->current = outer; /* I2 */
+    shard->current = outer; /* I2 of busy_loop.c */
     route_reply(shard, conn, buf_bytes(&text), 0);
     buf_deinit(&text);
 }

@@ -1,7 +1,7 @@
 /* route_multi.c: routes WATCH and EXEC, and decides where a MULTI transaction runs.
  *
- * The plan looks at scopes, as the router does for single commands. The cheapest place that can reach everything is
- * taken: one owner, else lent keys, else all shards. */
+ * From the scopes of the queued commands it picks the cheapest mode that can access everything: one shard, lent
+ * keys, or a global transaction. */
 #include "shards/route/route.h"
 
 #include "core/base/num.h"
@@ -17,96 +17,93 @@
 #include "shards/txn/txn_cross_shard.h"
 #include "shards/txn/txn_global.h"
 
-/* Where it can run. */
+/* In order of increasing cost. */
 enum exec_batch_mode {
-    BUNDLE_WHOLE, /* all keys have one owner, who runs it */
-    /* Several have, who lend them to the coordinator; or commands are about the connection, or messages for its
-     * shard. */
-    BUNDLE_LENT,
-    BUNDLE_EVERYWHERE, /* a command is about all keys or about the server: it acts as all shards */
+    EXEC_MODE_SINGLE_SHARD, /* on the owner of all keys */
+    /* On the coordinator with lent keys: there are several owners, connection commands or local subscribers. */
+    EXEC_MODE_LENT,
+    EXEC_MODE_GLOBAL, /* contains a whole-keyspace or server command */
 };
 
-/* Messages are delivered by who runs the bundle; listeners elsewhere need all shards. */
-static enum exec_batch_mode bundle_message_place(const struct shard *shard,
-                                                 const struct exec_batch_item *item) {
-    struct shard_set listening;
-    unsigned count = pubsub_find_shards(shard, item->command, item->argv[1], &listening);
+/* The executing shard delivers PUBLISH, so subscribers on other shards need a global transaction. */
+static enum exec_batch_mode exec_publish_mode(const struct shard *shard, const struct exec_batch_item *item) {
+    struct shard_set subscribed;
+    unsigned count = pubsub_find_shards(shard, item->command, item->argv[1], &subscribed);
     if (count == 0)
-        return BUNDLE_WHOLE;
-    return count == 1 && shard_set_has(&listening, shard->index) ? BUNDLE_LENT : BUNDLE_EVERYWHERE;
+        return EXEC_MODE_SINGLE_SHARD;
+    return count == 1 && shard_set_has(&subscribed, shard->index) ? EXEC_MODE_LENT : EXEC_MODE_GLOBAL;
 }
 
-static enum exec_batch_mode bundle_item_place(struct shard *shard, const struct exec_batch_item *item) {
+static enum exec_batch_mode exec_item_mode(struct shard *shard, const struct exec_batch_item *item) {
     if (scripting_scope(shard, item->command, item->argc, item->argv, NULL) != SCRIPTING_DECLARED)
-        return BUNDLE_EVERYWHERE; /* it cannot be run again from the middle of a transaction */
+        return EXEC_MODE_GLOBAL; /* a script cannot be retried in the middle of EXEC */
     if (himport_is_set(item->command))
-        return BUNDLE_LENT;
+        return EXEC_MODE_LENT;
     switch ((enum command_scope)item->command->scope) {
     case SCOPE_KEY:
     case SCOPE_SPLIT:
     case SCOPE_LEND:
-        return sort_plan_has_patterns(item->command, item->argc, item->argv) ? BUNDLE_EVERYWHERE
-                                                                             : BUNDLE_WHOLE;
-    case SCOPE_CONN: return command_queries_all_shards(item->command) ? BUNDLE_EVERYWHERE : BUNDLE_LENT;
-    case SCOPE_SUBSCRIBERS: return bundle_message_place(shard, item);
+        return sort_plan_has_patterns(item->command, item->argc, item->argv) ? EXEC_MODE_GLOBAL
+                                                                             : EXEC_MODE_SINGLE_SHARD;
+    case SCOPE_CONN: return command_queries_all_shards(item->command) ? EXEC_MODE_GLOBAL : EXEC_MODE_LENT;
+    case SCOPE_SUBSCRIBERS: return exec_publish_mode(shard, item);
     case SCOPE_ALL:
     case SCOPE_NODE:
     case SCOPE_MULTI: break;
     }
-    return BUNDLE_EVERYWHERE;
+    return EXEC_MODE_GLOBAL;
 }
 
-/* Fills `keys` and decides; *owner_out is for BUNDLE_WHOLE. */
-static enum exec_batch_mode bundle_plan(struct exec_batch *bundle, struct shard *shard, unsigned *owner_out) {
+/* Fills batch->keys and chooses the mode. *owner_out applies to EXEC_MODE_SINGLE_SHARD. */
+static enum exec_batch_mode exec_plan(struct exec_batch *batch, struct shard *shard, unsigned *owner_out) {
     const struct server *server = shard->server;
-    enum exec_batch_mode place = BUNDLE_WHOLE;
-    int64_t db = bundle->db;
-    for (unsigned i = 0; i < bundle->count; i++) {
-        const struct exec_batch_item *item = &bundle->items[i];
-        enum exec_batch_mode own = bundle_item_place(shard, item);
-        place = own > place ? own : place;
-        int64_t wish;
-        if (item->command->id == COMMAND_SELECT && num_parse_int(item->argv[1], &wish) && wish >= 0 &&
-            wish < shard->engine.db_count)
-            db = wish;
-        key_list_add_command(&bundle->keys, server, item->command, item->argc, item->argv, (int)db);
+    enum exec_batch_mode mode = EXEC_MODE_SINGLE_SHARD;
+    int64_t db = batch->db;
+    for (unsigned i = 0; i < batch->count; i++) {
+        const struct exec_batch_item *item = &batch->items[i];
+        enum exec_batch_mode own = exec_item_mode(shard, item);
+        mode = own > mode ? own : mode;
+        int64_t selected;
+        if (item->command->id == COMMAND_SELECT && num_parse_int(item->argv[1], &selected) && selected >= 0 &&
+            selected < shard->engine.db_count)
+            db = selected;
+        key_list_add_command(&batch->keys, server, item->command, item->argc, item->argv, (int)db);
     }
-    for (unsigned i = 0; i < bundle->watched.count; i++)
-        key_list_add(&bundle->keys, server, bundle->watched.items[i].name, bundle->watched.items[i].db);
-    bool is_one = key_list_has_one_owner(&bundle->keys, owner_out);
-    if (bundle->keys.count == 0)
+    for (unsigned i = 0; i < batch->watched.count; i++)
+        key_list_add(&batch->keys, server, batch->watched.items[i].name, batch->watched.items[i].db);
+    bool has_one_owner = key_list_has_one_owner(&batch->keys, owner_out);
+    if (batch->keys.count == 0)
         *owner_out = shard->index;
-    if (server->shard_count == 1 || (is_one && place == BUNDLE_WHOLE))
-        return BUNDLE_WHOLE;
-    if (place != BUNDLE_EVERYWHERE && is_one && *owner_out == shard->index)
-        return BUNDLE_WHOLE; /* connection and keys are at home */
-    return place == BUNDLE_EVERYWHERE ? BUNDLE_EVERYWHERE : BUNDLE_LENT;
+    if (server->shard_count == 1 || (has_one_owner && mode == EXEC_MODE_SINGLE_SHARD))
+        return EXEC_MODE_SINGLE_SHARD;
+    if (mode != EXEC_MODE_GLOBAL && has_one_owner && *owner_out == shard->index)
+        return EXEC_MODE_SINGLE_SHARD; /* the connection and the keys are local */
+    return mode == EXEC_MODE_GLOBAL ? EXEC_MODE_GLOBAL : EXEC_MODE_LENT;
 }
 
-/* Commands about the connection change what the next ones must know, or know what these would change: they are waited
- * for. */
-static bool multi_is_about_conn(const struct exec_batch *bundle) {
-    for (unsigned i = 0; i < bundle->count; i++)
-        if (bundle->items[i].command->scope == SCOPE_CONN || himport_is_set(bundle->items[i].command))
+/* True if the batch reads or changes connection state. Later commands must then wait for EXEC. */
+static bool multi_uses_conn(const struct exec_batch *batch) {
+    for (unsigned i = 0; i < batch->count; i++)
+        if (batch->items[i].command->scope == SCOPE_CONN || himport_is_set(batch->items[i].command))
             return true;
     return false;
 }
 
-static void multi_send(struct shard *shard, struct conn *conn, struct request *r, struct exec_batch *bundle) {
+static void multi_send(struct shard *shard, struct conn *conn, struct request *r, struct exec_batch *batch) {
     unsigned owner;
-    enum exec_batch_mode place = bundle_plan(bundle, shard, &owner);
-    struct bytes argv[2] = {r->argv[0], bytes_of(&bundle, sizeof bundle)};
-    bool is_about_conn = multi_is_about_conn(bundle); /* it may be gone when it was routed */
+    enum exec_batch_mode mode = exec_plan(batch, shard, &owner);
+    struct bytes argv[2] = {r->argv[0], bytes_of(&batch, sizeof batch)};
+    bool uses_conn = multi_uses_conn(batch); /* routing may free the batch */
     r->argv = argv;
     r->argc = 2;
-    if (bundle->flags & (CMD_WRITE | CMD_MAY_WRITE | CMD_MAY_REPLICATE))
+    if (batch->flags & (CMD_WRITE | CMD_MAY_WRITE | CMD_MAY_REPLICATE))
         r->flags |= REQUEST_MAY_WRITE;
-    switch (place) {
-    case BUNDLE_WHOLE: route_to(shard, conn, owner, r); break;
-    case BUNDLE_LENT: txn_begin(shard, conn, route_open_ordered_slot(shard, conn), r, &bundle->keys); break;
-    case BUNDLE_EVERYWHERE: txn_global_begin(shard, conn, route_open_ordered_slot(shard, conn), r); break;
+    switch (mode) {
+    case EXEC_MODE_SINGLE_SHARD: route_to(shard, conn, owner, r); break;
+    case EXEC_MODE_LENT: txn_begin(shard, conn, route_open_ordered_slot(shard, conn), r, &batch->keys); break;
+    case EXEC_MODE_GLOBAL: txn_global_begin(shard, conn, route_open_ordered_slot(shard, conn), r); break;
     }
-    if (is_about_conn)
+    if (uses_conn)
         conn->barrier = conn->order.next;
 }
 
@@ -115,9 +112,9 @@ static void route_exec(struct shard *shard, struct conn *conn, struct request *r
         route_fail(shard, conn, r->command, "ERR EXEC without MULTI");
         return;
     }
-    struct exec_batch *bundle = multi_take(conn, r->db);
-    if (bundle)
-        multi_send(shard, conn, r, bundle);
+    struct exec_batch *batch = multi_take(conn, r->db);
+    if (batch)
+        multi_send(shard, conn, r, batch);
     else
         route_fail(shard, conn, r->command, "EXECABORT Transaction discarded because of previous errors.");
 }

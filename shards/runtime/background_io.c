@@ -1,7 +1,7 @@
-/* background_io.c: runs errands on one worker that is created at start-up.
+/* background_io.c: runs file operations on one worker thread, created at start-up.
  *
- * The message is pushed by a thread that is no shard: it looks at the order lock as every sender does (order_lock.h,
- * R2), and wakes shard 0 itself, because it cannot act for it. */
+ * The worker is not a shard. Like any sender it waits for the order lock (R2 in order_lock.h), but it cannot visit,
+ * so it always wakes shard 0. */
 #include "shards/runtime/background_io.h"
 
 #include "core/io/io_worker.h"
@@ -9,11 +9,11 @@
 #include "shards/runtime/server.h"
 
 static void background_io_arrive(struct shard *shard, struct message *message) {
-    struct background_io *errand = CONTAINER_OF(message, struct background_io, message);
-    errand->done(shard, errand);
+    struct background_io *op = CONTAINER_OF(message, struct background_io, message);
+    op->done(shard, op);
 }
 
-/* The mutex keeps the io open: once it is closed, nobody would take the message. */
+/* The mutex keeps shard 0's event loop from closing, which would strand the message. */
 bool background_io_post(struct server *server, struct message *message) {
     struct shard *first = server->shards[0];
     pthread_mutex_lock(&server->start_mutex);
@@ -25,22 +25,22 @@ bool background_io_post(struct server *server, struct message *message) {
 }
 
 static void background_io_run(void *server, struct link *task) {
-    struct background_io *errand = CONTAINER_OF(task, struct background_io, link);
-    errand->work(errand);
-    must(background_io_post(server, &errand->message)); /* shard 0 waits for its errands before it ends */
+    struct background_io *op = CONTAINER_OF(task, struct background_io, link);
+    op->work(op);
+    must(background_io_post(server, &op->message)); /* shard 0 drains operations before it stops */
 }
 
 struct io_worker *background_io_worker_new(struct server *server) {
     return io_worker_new("basalt-files", background_io_run, server);
 }
 
-void background_io_submit(struct shard *shard, struct background_io *errand) {
+void background_io_submit(struct shard *shard, struct background_io *op) {
     must(shard->index == 0);
-    errand->message.run = background_io_arrive;
+    op->message.run = background_io_arrive;
     if (shard->server->background_worker) {
-        io_worker_submit(shard->server->background_worker, &errand->link);
+        io_worker_submit(shard->server->background_worker, &op->link);
         return;
     }
-    errand->work(errand);
-    shard_send(shard, 0, &errand->message);
+    op->work(op);
+    shard_send(shard, 0, &op->message);
 }

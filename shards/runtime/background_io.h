@@ -1,9 +1,9 @@
-/* background_io.h: a piece of work that may wait for the disk: opening, renaming, removing and syncing files.
+/* background_io.h: runs blocking file operations (open, rename, unlink, fsync) on a worker thread.
  *
- * A shard's thread never waits. Shard 0 sends an errand away; it is done on a worker thread and comes back to
- * shard 0 as a message. In a simulation it is done at once, so that nothing depends on threads.
+ * Shard 0 submits an operation and receives its completion as a message, so it never waits for the disk. The
+ * simulator runs the operation inline to stay deterministic.
  *
- * The struct is embedded in what it belongs to; the sender owns it again when `done` is called. */
+ * Embed the struct in the caller's state. The caller owns it again when `done` is called. */
 #pragma once
 
 #include "core/base/link.h"
@@ -15,21 +15,21 @@ struct server;
 struct shard;
 
 struct background_io {
-    /* On the worker thread. It may touch what the errand's owner leaves alone meanwhile, and nothing of a shard. */
-    void (*work)(struct background_io *errand);
-    /* On shard 0, perhaps by a visitor. */
-    void (*done)(struct shard *shard, struct background_io *errand);
+    /* Runs on the worker thread. It must not access shard state, or data that the submitter uses meanwhile. */
+    void (*work)(struct background_io *op);
+    /* Runs on shard 0, possibly during a visit. */
+    void (*done)(struct shard *shard, struct background_io *op);
 
     /* Private. */
     struct message message;
     struct link link;
 };
 
-/* Gives the worker for server->background_worker. NULL: its thread cannot be created, and errno says why. */
+/* Gives the worker for server->background_worker. Returns NULL and sets errno if no thread can be created. */
 struct io_worker *background_io_worker_new(struct server *server);
 
-/* On shard 0. Errands run one at a time, in order. */
-void background_io_submit(struct shard *shard, struct background_io *errand);
+/* Queues an operation. Operations run one at a time, in order. Shard 0 only. */
+void background_io_submit(struct shard *shard, struct background_io *op);
 
-/* Pushes a message to shard 0 from a thread that is no shard. False: it is not open, nothing was pushed. */
+/* Sends a message to shard 0 from a non-shard thread. Returns false, without sending, if its event loop is closed. */
 bool background_io_post(struct server *server, struct message *message);

@@ -53,7 +53,7 @@ ATTR_LINK_INLINE void batch_add(struct batch *batch, const struct request *r) {
         batch_grow(batch);
     struct batch_item *item = &batch->items[batch->count++];
     *item = (struct batch_item){
-        /* Word by word, as it was written just now: the processor waits if one load needs two stores. */
+        /* Copy field by field, as just written: a load that spans two recent stores stalls the CPU. */
         .to.conn = r->to.conn,
         .to.slot = r->to.slot,
         .to.fanout = r->to.fanout,

@@ -1,13 +1,12 @@
-/* batch.h: the commands that one shard sends another in one turn, and their replies on the way back.
+/* batch.h: the commands that one shard sends to another in one event loop iteration, and their replies.
  *
- * One block of memory makes the round trip: the sender (coordinator) writes requests and arguments into it, the owner
- * runs them in order and writes the replies behind, and the sender delivers these and keeps the block for its next
- * turn. Nothing is allocated or freed across threads. Arguments are copied into the batch: for the short ones that make
- * up nearly all traffic one sequential copy is cheaper than keeping the read buffer alive and letting the other core
- * fetch its scattered lines (docs/adr/0003).
+ * One object makes the round trip. The sender (coordinator) writes requests and arguments into it, the key owner
+ * runs them in order and appends the replies, and the sender delivers them and reuses the batch. Arguments are
+ * copied: nearly all are short, so one sequential copy is cheaper than keeping the read buffer alive while another
+ * core fetches scattered cache lines from it (ADR 3).
  *
- * A request that must wait (its key is lent to a transaction) leaves the batch (struct deferred) and answers by itself,
- * so a batch always returns at once. */
+ * A request that must wait for a lent key leaves the batch and replies separately (deferred.h), so a batch always
+ * returns at once. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -17,8 +16,8 @@
 
 enum { BATCH_KEEP_BYTES = 256 * 1024 };
 
-/* Written by the sender, read by the owner, and read by the sender again, which has it in its cache still. Its
- * arguments and its reply stand in batch->args and batch->replies, in order of the items. */
+/* One request. Only the sender normally writes it, so it stays in the sender's cache. Arguments and replies are
+ * stored in batch->args and batch->replies, in item order. */
 struct batch_item {
     struct reply_to to;
     uint64_t hash; /* of the first key, 0: none */
@@ -27,14 +26,14 @@ struct batch_item {
     uint16_t command;
     uint8_t proto;
     uint8_t flags;
-    bool is_refused; /* has answered already, and must not run */
+    bool is_refused; /* already rejected; must not run */
 };
 
-/* What the owner tells of an item. It stands apart, so that few cache lines go back: to fetch one from another core
- * takes as long as to run a command. */
+/* The result of an item. It is separate from the item so that few cache lines travel back: fetching one from another
+ * core takes as long as running a command. */
 struct batch_result {
-    size_t reply_bytes; /* BATCH_DEFERRED: it answers by itself */
-    uint64_t lsn;       /* log record that the reply stands on, 0: none */
+    size_t reply_bytes; /* BATCH_DEFERRED: the reply is sent separately */
+    uint64_t lsn;       /* LSN that the reply depends on; 0: none */
 };
 
 #define BATCH_DEFERRED SIZE_MAX
@@ -44,14 +43,14 @@ struct batch {
     struct batch *next_free;
     unsigned from;
     unsigned to;
-    bool is_ordered;                     /* must be pushed under the order locks of its flush (R1) */
+    bool is_ordered;                     /* must be pushed under the order locks (R1) */
     struct commit_member *commit_member; /* set if it holds parts of cross-shard writes and the AOF is on */
     uint32_t count;
     uint32_t cap;
-    uint32_t at; /* the item that runs, while the owner works on the batch */
+    uint32_t at; /* index of the item being executed */
     struct batch_item *items;
     struct batch_result *results;
-    struct buf args; /* each item's: a 32-bit count, then so many times a 32-bit length and the bytes */
+    struct buf args; /* per item: u32 argc, then a u32 length and the bytes of each argument */
     struct buf replies;
 };
 
@@ -61,5 +60,5 @@ void batch_free(struct batch *batch);
 /* Copies the request into the batch. */
 void batch_add(struct batch *batch, const struct request *request);
 
-/* Empties a returned batch for the next turn. */
+/* Empties a returned batch for reuse. */
 void batch_reset(struct batch *batch);

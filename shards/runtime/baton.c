@@ -1,7 +1,7 @@
-/* baton.c: the owner's wait for its baton.
+/* baton.c: waiting for a baton.
  *
- * Visits are short (one inbox), so the owner spins first; a visitor that runs a long command, or was descheduled, is
- * waited for with sched_yield so that it can have this core. */
+ * Visits are short, so the owner spins first. It then calls sched_yield, in case the visitor runs a long command or
+ * was preempted and needs this CPU. */
 #include "shards/runtime/baton.h"
 
 #include "shards/runtime/spin.h"

@@ -1,20 +1,19 @@
-/* baton.h: the right to act as a shard.
+/* baton.h: the baton, an exclusive right to access a shard's state.
  *
- * A shard's own thread holds its baton while awake and puts it down before it sleeps. A sender that has pushed to a
- * sleeping shard takes the baton (one compare-and-swap), runs the inbox on the shard's behalf and puts it down again:
- * a *visit*, which costs far less than waking the thread. "The owner's thread" in every contract of this project means:
- * whoever holds the baton.
+ * A shard's thread holds its baton while awake and releases it before sleeping. A sender that has pushed to a
+ * sleeping shard takes the baton (one compare-and-swap), processes that shard's inbox and releases the baton. This
+ * is a *visit*; it is much cheaper than waking the thread. In all contracts, "the owner's thread" means the baton
+ * holder.
  *
- * The protocol, where "empty" is a look at the inbox:
+ * The protocol, where "empty" tests the inbox:
  *
- *   owner sleeps:  put_down; full fence; if not empty and try_take: stay awake; else sleep in the kernel
- *   owner wakes:   take (waits for a visitor to finish)
- *   sender:        push; full fence; if free and try_take: { run the inbox; put_down; full fence; again if not empty }
+ *   - The owner sleeps: release; full fence; if not empty and try_take, stay awake; else sleep in the kernel.
+ *   - The owner wakes: take, waiting for any visitor to finish.
+ *   - A sender: push; full fence; if free and try_take: { run the inbox; release; full fence; repeat if not empty }.
  *
- * Lost wake-up, the forbidden interleaving: the owner (or a visitor) looks at the inbox, finds it empty, and puts the
- * baton down; the sender pushes and finds the baton held; nobody runs the message. The look comes *after* the put-down,
- * both sides fence between their store and their load, so at least one of them sees the other's.
- */
+ * A wake-up would be lost if the holder found the inbox empty, the sender pushed and found the baton held, and the
+ * holder then released it. To prevent this, the inbox is checked *after* the release, and both sides fence between
+ * their store and their load. At least one of them sees the other's store. */
 #pragma once
 
 #include "core/base/attr.h"
@@ -33,8 +32,8 @@ static inline void baton_init(struct baton *baton) {
     atomic_init(&baton->state, BATON_OWNER);
 }
 
-/* A full fence. ThreadSanitizer knows none, so its builds use a read-modify-write of the state, which orders as much on
- * the machines they run on. */
+/* A full fence. ThreadSanitizer does not model fences, so its builds use a read-modify-write, which gives the same
+ * ordering on the machines they run on. */
 static inline void baton_fence(struct baton *baton) {
 #if defined(__SANITIZE_THREAD__)
     atomic_fetch_add_explicit(&baton->state, 0, memory_order_seq_cst);
@@ -44,33 +43,33 @@ static inline void baton_fence(struct baton *baton) {
 #endif
 }
 
-/* For senders, after a push: is the shard asleep and unvisited? Fences. */
+/* Fences, then returns true if the shard is asleep and has no visitor. Call it after a push. Any thread. */
 static inline bool baton_is_free(struct baton *baton) {
     baton_fence(baton);
     return atomic_load_explicit(&baton->state, memory_order_acquire) == BATON_FREE;
 }
 
-/* Takes a free baton; false when somebody else has it. */
+/* Takes the baton. Returns false if another thread holds it. Any thread. */
 static inline bool baton_try_take(struct baton *baton, enum baton_state as) {
     int expected = BATON_FREE;
     return atomic_compare_exchange_strong_explicit(&baton->state, &expected, (int)as, memory_order_seq_cst,
                                                    memory_order_relaxed);
 }
 
-/* Puts it down and fences: what the caller looks at next is newer than the put-down. */
+/* Releases the baton and fences, so the caller's next loads are ordered after the release. */
 static inline void baton_release(struct baton *baton) {
     atomic_store_explicit(&baton->state, BATON_FREE, memory_order_release);
     baton_fence(baton);
     YIELD_POINT();
 }
 
-/* True when the caller's thread, acting as `as`, may act for the shard; for checks. */
+/* True if some thread holds the baton. For assertions. */
 static inline bool baton_is_held(struct baton *baton) {
     return atomic_load_explicit(&baton->state, memory_order_relaxed) != BATON_FREE;
 }
 
-/* A moment of waiting for a baton that somebody else holds; `spins` counts them. */
+/* Backs off once while waiting for a baton. `spins` is the number of attempts so far. */
 void baton_pause(unsigned spins);
 
-/* The owner's thread takes its baton back, waiting for a visitor to leave. */
+/* Takes the baton on the shard's own thread, waiting for any visitor to finish. */
 void baton_reacquire(struct baton *baton);

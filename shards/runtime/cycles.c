@@ -1,4 +1,4 @@
-/* cycles.c: how long a tick is, by comparison with the monotonic clock. */
+/* cycles.c: calibrates the tick rate against the monotonic clock. */
 #include "shards/runtime/cycles.h"
 
 static double cycles_clock_us(void) {

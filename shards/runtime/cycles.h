@@ -1,5 +1,5 @@
-/* cycles.h: a cheap clock for measuring commands: the processor's time-stamp counter where there is one. The unit is a
- * tick; cycles_per_us, measured once at start, converts. Not for wall-clock or deadlines. */
+/* cycles.h: a cheap clock for timing commands, based on the CPU's time-stamp counter where available. The unit is a
+ * tick; cycles_per_us gives the rate. Do not use it for wall-clock time or deadlines. Any thread. */
 #pragma once
 
 #include <stdint.h>

@@ -1,13 +1,11 @@
-/* inbox.c: the inbox as libck's lock-free stack, taken whole and turned round.
+/* inbox.c: the inbox is a lock-free libck stack, taken as a whole and reversed.
  *
- * A stack whose only consumer takes everything with one exchange gives a total order of pushes, the order of their
- * successful compare-and-swaps; reversing the chain restores it. There is no ABA problem: nodes are never popped one by
- * one. The alternative, a linked MPSC queue, has a moment between its exchange and its link store in which a stalled
- * producer hides everything behind it; here a producer stalls nobody.
+ * Pushes are totally ordered by their successful compare-and-swaps, and reversing the list restores that order.
+ * There is no ABA problem because nodes are never popped individually. In a linked MPSC queue, a producer that
+ * stalls between its exchange and its link store hides all later messages; here it delays nobody.
  *
- * The forbidden interleaving: a consumer sees message m but not the writes that filled it. The push's compare-and-swap
- * releases, the take's exchange acquires. ThreadSanitizer does not see libck's fences, so the same fact is told to it
- * on the message's address, here and nowhere else. */
+ * The consumer must see the writes that filled a message: the push releases and the take acquires. ThreadSanitizer
+ * does not see libck's fences, so this file annotates that ordering on the message's address. */
 #include "shards/runtime/inbox.h"
 
 #include "core/base/mem.h"
@@ -35,7 +33,7 @@ void __tsan_release(void *address);
 
 struct inbox {
     _Alignas(CACHE_LINE_BYTES) struct ck_stack stack;
-    struct message *kept; /* given back: older than all in the stack */
+    struct message *requeued; /* older than every message on the stack */
     char pad[CACHE_LINE_BYTES - sizeof(struct ck_stack) - sizeof(struct message *)];
 };
 
@@ -59,14 +57,14 @@ void inbox_push(struct inbox *inbox, struct message *message) {
 }
 
 void inbox_requeue(struct inbox *inbox, struct message *oldest) {
-    must(inbox->kept == NULL);
-    ck_pr_store_ptr(&inbox->kept, oldest);
+    must(inbox->requeued == NULL);
+    ck_pr_store_ptr(&inbox->requeued, oldest);
 }
 
-static struct message *inbox_take_kept(struct inbox *inbox) {
-    struct message *oldest = inbox->kept;
+static struct message *inbox_take_requeued(struct inbox *inbox) {
+    struct message *oldest = inbox->requeued;
     struct message *last = oldest;
-    ck_pr_store_ptr(&inbox->kept, NULL);
+    ck_pr_store_ptr(&inbox->requeued, NULL);
     while (last->next)
         last = last->next;
     last->next = inbox_take(inbox);
@@ -74,8 +72,8 @@ static struct message *inbox_take_kept(struct inbox *inbox) {
 }
 
 struct message *inbox_take(struct inbox *inbox) {
-    if (UNLIKELY(inbox->kept != NULL))
-        return inbox_take_kept(inbox);
+    if (UNLIKELY(inbox->requeued != NULL))
+        return inbox_take_requeued(inbox);
     if (CK_STACK_ISEMPTY(&inbox->stack))
         return NULL;
     struct message *newest = (struct message *)(void *)ck_stack_batch_pop_upmc(&inbox->stack);
@@ -91,9 +89,9 @@ struct message *inbox_take(struct inbox *inbox) {
 }
 
 bool inbox_has_requeued(const struct inbox *inbox) {
-    return inbox->kept != NULL;
+    return inbox->requeued != NULL;
 }
 
 bool inbox_is_empty(const struct inbox *inbox) {
-    return ck_pr_load_ptr(&inbox->stack.head) == NULL && LIKELY(ck_pr_load_ptr(&inbox->kept) == NULL);
+    return ck_pr_load_ptr(&inbox->stack.head) == NULL && LIKELY(ck_pr_load_ptr(&inbox->requeued) == NULL);
 }

@@ -1,5 +1,5 @@
-/* inbox.h: a shard's one queue of incoming messages: many producers, one consumer, first in first out over all
- * producers. A push never blocks and never fails; whoever routes commands has bounded them before.
+/* inbox.h: a shard's multi-producer, single-consumer message queue, FIFO across all producers. A push never blocks
+ * or fails; the router limits the number of commands in flight.
  *
  * Any thread may push. Only the holder of the shard's baton may take. */
 #pragma once
@@ -19,12 +19,12 @@ void inbox_push(struct inbox *inbox, struct message *message);
 /* Gives everything that was pushed, oldest first, linked by `next`; NULL when empty. Wait-free. */
 struct message *inbox_take(struct inbox *inbox);
 
-/* Gives back what was taken and not run: it comes first at the next take. Whoever holds the baton; nothing may have
- * been given back since the last take. */
+/* Takes back unprocessed messages; the next inbox_take returns them first. Baton holder only, at most once between
+ * two takes. */
 void inbox_requeue(struct inbox *inbox, struct message *oldest);
 
-/* Was something given back and not taken again? Whoever holds the baton. */
+/* True if requeued messages are waiting. Baton holder only. */
 bool inbox_has_requeued(const struct inbox *inbox);
 
-/* A look that may be outdated at once. */
+/* Any thread. The result may be stale immediately. */
 bool inbox_is_empty(const struct inbox *inbox);

@@ -1,6 +1,6 @@
-/* injected_bugs.h: deliberate bugs, for checking the checkers.
+/* injected_bugs.h: deliberate bugs, used to test the checkers.
  *
- * A build with -DBASALT_INJECTED_BUG=n leaves one rule of the message order or of the log out; the simulator or the
+ * A build with -DBASALT_INJECTED_BUG=n leaves one rule of the message order or of the AOF out; the simulator or the
  * history checker must then report an anomaly (test/history, test/sim). Every real build has 0, and the compiler
  * removes all of it. */
 #pragma once
@@ -11,17 +11,17 @@
 
 enum injected {
     INJECTED_NOTHING,
-    INJECTED_NO_ORDER_LOCK,   /* 1: a flush with several destinations takes no locks (R1) */
-    INJECTED_NO_LOCK_WAIT,    /* 2: single pushes and takers do not look at the lock (R2) */
+    INJECTED_NO_ORDER_LOCK,   /* 1: a multicast takes no locks (R1) */
+    INJECTED_NO_LOCK_WAIT,    /* 2: single pushes and receivers ignore the lock (R2) */
     INJECTED_EARLY_UNLOCK,    /* 3: lent keys are unlocked when they are lent */
-    INJECTED_LOCAL_OVERTAKES, /* 4: local commands run at once although others of the turn went elsewhere */
+    INJECTED_LOCAL_OVERTAKES, /* 4: local commands overtake those routed to other shards */
     INJECTED_EARLY_RELEASE,   /* 5: all order locks are released after the first push */
     INJECTED_NO_PART_WAIT, /* 6: a part is acknowledged when it is durable here, whatever the others have */
     INJECTED_NO_READ_WAIT, /* 7: a read does not wait for what it has seen */
-    INJECTED_LOOSE_MARK,   /* 8: a mark is sent without order locks */
+    INJECTED_LOOSE_MARK,   /* 8: an epoch marker is sent without order locks */
     INJECTED_TRUST_CACHE,  /* 9: recovery does not write again what a failed fsync may have left out */
-    INJECTED_LAST_FIRST,   /* 10: of those who wait for a key, the last is served first */
-    INJECTED_LATE_TICKET,  /* 11: after a lent look, tickets are taken after the keys were unlocked */
+    INJECTED_LAST_FIRST,   /* 10: blocked clients are served in LIFO order */
+    INJECTED_LATE_TICKET,  /* 11: a client joins the wait queues after its lent keys are unlocked */
 };
 
 #define INJECTED(bug) (BASALT_INJECTED_BUG == INJECTED_##bug)

@@ -1,9 +1,10 @@
-/* key_locks.c: queues of waiters per locked key.
+/* key_locks.c: one queue of waiters per locked key.
  *
- *   I1  a key_lock exists exactly while its queue is not empty.
- *   I2  waiter->waiting counts its places that are not first in their queue.
- *   I3  a barrier that is pending stands first in `behind`; nobody enters a queue while `behind` is not empty.
- *   I4  the barrier becomes ready when no queue is left; those behind it enter when it leaves, in their order. */
+ *   I1  A key_lock exists exactly while its queue is not empty.
+ *   I2  waiter->waiting counts its entries that are not first in their queue.
+ *   I3  A pending barrier is first in `barrier_queue`. No new waiter joins a key's queue while that list is not
+ *       empty.
+ *   I4  The barrier becomes ready when no key is locked. When it leaves, the waiters after it enter in order. */
 #include "shards/runtime/key_locks.h"
 
 #include "core/base/mem.h"
@@ -20,7 +21,7 @@ struct key_lock {
 void key_locks_init(struct key_locks *locks) {
     *locks = (struct key_locks){0};
     link_init_head(&locks->ready);
-    link_init_head(&locks->behind);
+    link_init_head(&locks->barrier_queue);
 }
 
 void key_locks_deinit(struct key_locks *locks) {
@@ -34,7 +35,7 @@ static struct key_lock *key_locks_find(const struct key_locks *locks, uint64_t h
 }
 
 bool key_locks_is_locked(const struct key_locks *locks, uint64_t hash) {
-    return !link_is_empty(&locks->behind) || key_locks_find(locks, hash) != NULL;
+    return !link_is_empty(&locks->barrier_queue) || key_locks_find(locks, hash) != NULL;
 }
 
 bool key_locks_is_held_by(const struct key_locks *locks, uint64_t hash, const struct lock_waiter *waiter) {
@@ -42,9 +43,9 @@ bool key_locks_is_held_by(const struct key_locks *locks, uint64_t hash, const st
     return lock && CONTAINER_OF(lock->queue.next, const struct lock_entry, link)->waiter == waiter;
 }
 
-/* False: the waiter stands there already. */
-static bool key_locks_stand(struct key_locks *locks, struct lock_waiter *waiter, struct lock_entry *place,
-                            uint64_t hash) {
+/* Returns false if the waiter is already in this queue. */
+static bool key_locks_enqueue(struct key_locks *locks, struct lock_waiter *waiter, struct lock_entry *entry,
+                              uint64_t hash) {
     struct key_lock *lock = key_locks_find(locks, hash);
     if (lock && CONTAINER_OF(lock->queue.prev, struct lock_entry, link)->waiter == waiter)
         return false;
@@ -56,27 +57,27 @@ static bool key_locks_stand(struct key_locks *locks, struct lock_waiter *waiter,
     } else {
         waiter->waiting++; /* I2 */
     }
-    place->waiter = waiter;
-    place->lock = lock;
-    link_push_back(&lock->queue, &place->link);
+    entry->waiter = waiter;
+    entry->lock = lock;
+    link_push_back(&lock->queue, &entry->link);
     return true;
 }
 
 static void key_locks_enter_queues(struct key_locks *locks, struct lock_waiter *waiter,
                                    const uint64_t *hashes, unsigned count) {
-    waiter->places = mem_zalloc(count * sizeof *waiter->places);
+    waiter->entries = mem_zalloc(count * sizeof *waiter->entries);
     for (unsigned i = 0; i < count; i++)
-        waiter->place_count +=
-            key_locks_stand(locks, waiter, &waiter->places[waiter->place_count], hashes[i]);
+        waiter->entry_count +=
+            key_locks_enqueue(locks, waiter, &waiter->entries[waiter->entry_count], hashes[i]);
     if (waiter->waiting == 0)
         link_push_back(&locks->ready, &waiter->link);
 }
 
 static void key_locks_enter_barrier(struct key_locks *locks, struct lock_waiter *waiter) {
     waiter->is_barrier = true;
-    link_push_back(&locks->behind, &waiter->link); /* I3 */
-    if (locks->keys.count == 0 && locks->behind.next == &waiter->link) {
-        /* I4: it stays first in `behind`, and runs through a second link. */
+    link_push_back(&locks->barrier_queue, &waiter->link); /* I3 */
+    if (locks->keys.count == 0 && locks->barrier_queue.next == &waiter->link) {
+        /* I4: it stays first in barrier_queue, where key_locks_due_barrier finds it. */
         waiter->waiting = 0;
     } else {
         waiter->waiting = 1;
@@ -85,9 +86,9 @@ static void key_locks_enter_barrier(struct key_locks *locks, struct lock_waiter 
 
 void key_locks_enter(struct key_locks *locks, struct lock_waiter *waiter, const uint64_t *hashes,
                      unsigned count, int64_t now_ms) {
-    waiter->place_count = 0;
+    waiter->entry_count = 0;
     waiter->waiting = 0;
-    waiter->places = NULL;
+    waiter->entries = NULL;
     waiter->hashes = NULL;
     waiter->is_barrier = false;
     waiter->is_running = false;
@@ -97,21 +98,21 @@ void key_locks_enter(struct key_locks *locks, struct lock_waiter *waiter, const 
         key_locks_enter_barrier(locks, waiter);
         return;
     }
-    if (!link_is_empty(&locks->behind)) { /* I3 */
+    if (!link_is_empty(&locks->barrier_queue)) { /* I3 */
         waiter->hashes = mem_alloc(count * sizeof *hashes);
         memcpy(waiter->hashes, hashes, count * sizeof *hashes);
-        waiter->place_count = count;
+        waiter->entry_count = count;
         waiter->waiting = 1;
-        link_push_back(&locks->behind, &waiter->link);
+        link_push_back(&locks->barrier_queue, &waiter->link);
         return;
     }
     key_locks_enter_queues(locks, waiter, hashes, count);
 }
 
-static void key_locks_leave_place(struct key_locks *locks, struct lock_entry *place) {
-    struct key_lock *lock = place->lock;
-    dcheck(lock->queue.next == &place->link);
-    link_remove(&place->link);
+static void key_locks_dequeue(struct key_locks *locks, struct lock_entry *entry) {
+    struct key_lock *lock = entry->lock;
+    dcheck(lock->queue.next == &entry->link);
+    link_remove(&entry->link);
     if (link_is_empty(&lock->queue)) { /* I1 */
         hashtable_remove(&locks->keys, &lock->node);
         mem_free(lock);
@@ -123,17 +124,17 @@ static void key_locks_leave_place(struct key_locks *locks, struct lock_entry *pl
         link_push_back(&locks->ready, &first->link);
 }
 
-/* After a barrier: those behind it enter the queues, up to the next barrier. */
-static void key_locks_admit_behind(struct key_locks *locks) {
-    while (!link_is_empty(&locks->behind)) {
-        struct lock_waiter *waiter = CONTAINER_OF(locks->behind.next, struct lock_waiter, link);
+/* After a barrier leaves, admits the following waiters up to the next barrier. */
+static void key_locks_admit_after_barrier(struct key_locks *locks) {
+    while (!link_is_empty(&locks->barrier_queue)) {
+        struct lock_waiter *waiter = CONTAINER_OF(locks->barrier_queue.next, struct lock_waiter, link);
         if (waiter->is_barrier)
             return;
         link_remove(&waiter->link);
         uint64_t *hashes = waiter->hashes;
-        unsigned count = waiter->place_count;
+        unsigned count = waiter->entry_count;
         waiter->hashes = NULL;
-        waiter->place_count = 0;
+        waiter->entry_count = 0;
         waiter->waiting = 0;
         key_locks_enter_queues(locks, waiter, hashes, count);
         mem_free(hashes);
@@ -145,20 +146,20 @@ void key_locks_leave(struct key_locks *locks, struct lock_waiter *waiter) {
     locks->waiters--;
     if (waiter->is_barrier) {
         link_remove(&waiter->link);
-        key_locks_admit_behind(locks);
+        key_locks_admit_after_barrier(locks);
         return;
     }
-    for (unsigned i = 0; i < waiter->place_count; i++)
-        key_locks_leave_place(locks, &waiter->places[i]);
-    mem_free(waiter->places);
-    waiter->places = NULL;
+    for (unsigned i = 0; i < waiter->entry_count; i++)
+        key_locks_dequeue(locks, &waiter->entries[i]);
+    mem_free(waiter->entries);
+    waiter->entries = NULL;
 }
 
-/* The barrier whose time has come, or NULL (I4). */
+/* Returns the barrier that is ready to run, or NULL (I4). */
 static struct lock_waiter *key_locks_due_barrier(struct key_locks *locks) {
-    if (locks->keys.count != 0 || link_is_empty(&locks->behind) || !link_is_empty(&locks->ready))
+    if (locks->keys.count != 0 || link_is_empty(&locks->barrier_queue) || !link_is_empty(&locks->ready))
         return NULL;
-    struct lock_waiter *waiter = CONTAINER_OF(locks->behind.next, struct lock_waiter, link);
+    struct lock_waiter *waiter = CONTAINER_OF(locks->barrier_queue.next, struct lock_waiter, link);
     return waiter->is_barrier && !waiter->is_running ? waiter : NULL;
 }
 
@@ -190,8 +191,9 @@ void key_locks_describe(const struct key_locks *locks, int64_t now_ms, struct bu
                    key_locks_length(&lock->queue), now_ms - first->waiter->entered_ms,
                    first->waiter->waiting ? ", which waits for other keys too" : "");
     }
-    if (!link_is_empty(&locks->behind))
-        buf_printf(text, "  a barrier waits, and %u behind it\n", key_locks_length(&locks->behind) - 1);
+    if (!link_is_empty(&locks->barrier_queue))
+        buf_printf(text, "  a barrier waits, and %u behind it\n",
+                   key_locks_length(&locks->barrier_queue) - 1);
 }
 
 void key_locks_check(const struct key_locks *locks) {

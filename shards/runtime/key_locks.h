@@ -1,15 +1,14 @@
-/* key_locks.h: key locks of one shard: who waits for which key, first in first out.
+/* key_locks.h: the FIFO key locks of one shard.
  *
- * Only transactions over several shards lock keys, from the moment the owner lends them until they come back;
- * normally the table is empty and a command pays for one comparison (key_locks_is_empty). A waiter asks for all its
- * keys at once and stands in each key's queue from then on; it is ready when it is at the head of all of them. A waiter
- * without keys is a *barrier*: it is ready when nothing older stands anywhere, and everything newer waits behind it
- * (FLUSHALL, SWAPDB).
+ * Cross-shard transactions lock keys while they are lent. Normally the table is empty and a command pays one
+ * comparison (key_locks_is_empty). A waiter requests all its keys at once, joins the queue of each, and is ready
+ * when it heads all of them. A waiter without keys is a *barrier* (FLUSHALL, SWAPDB): it is ready when all older
+ * waiters have left, and all newer ones wait for it.
  *
- * Locks are known by the key's 64-bit hash, whatever the database: two keys that collide merely wait for each other.
+ * A lock is identified by the key's 64-bit hash, regardless of the database. A collision only causes extra waiting.
  *
- * Deadlock is impossible: waiters of different shards enter in the same order everywhere (order_lock.h), so each waits
- * for older ones only. Owner: whoever acts as the shard. */
+ * There is no deadlock: transactions enter in the same order on every shard (order_lock.h), so each waits only for
+ * older ones. The caller holds the shard's baton. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -23,7 +22,7 @@ struct shard;
 struct key_lock;
 struct lock_waiter;
 
-/* One place in one key's queue. */
+/* A waiter's entry in the queue of one key. */
 struct lock_entry {
     struct link link;
     struct lock_waiter *waiter;
@@ -31,11 +30,11 @@ struct lock_entry {
 };
 
 struct lock_waiter {
-    /* Called, on the shard, when all places are at the head; the waiter holds its keys until key_locks_leave. */
+    /* Called on the shard when the waiter heads all its queues. It holds the locks until key_locks_leave. */
     void (*on_ready)(struct shard *shard, struct lock_waiter *waiter);
-    struct lock_entry *places; /* place_count, made by key_locks_enter */
-    unsigned place_count;
-    unsigned waiting; /* places that are not at the head */
+    struct lock_entry *entries; /* entry_count items, allocated by key_locks_enter */
+    unsigned entry_count;
+    unsigned waiting; /* entries that are not at the head of their queue */
     bool is_barrier;
     bool is_running;  /* on_ready was called */
     struct link link; /* on the ready list, or behind a barrier */
@@ -44,10 +43,10 @@ struct lock_waiter {
 };
 
 struct key_locks {
-    unsigned waiters;      /* waiters that have entered and not left */
-    struct link ready;     /* waiters whose on_ready is due */
-    struct link behind;    /* waiters behind the pending barrier, the barrier first */
-    struct hashtable keys; /* struct key_lock: the locked keys */
+    unsigned waiters;          /* waiters that have entered and not left */
+    struct link ready;         /* waiters whose on_ready is due */
+    struct link barrier_queue; /* waiters behind the pending barrier, the barrier first */
+    struct hashtable keys;     /* struct key_lock: the locked keys */
 };
 
 void key_locks_init(struct key_locks *locks);
@@ -60,23 +59,22 @@ static inline bool key_locks_is_empty(const struct key_locks *locks) {
 /* True when a command on this key must wait. */
 bool key_locks_is_locked(const struct key_locks *locks, uint64_t hash);
 
-/* Does the waiter have this key? */
+/* True if the waiter heads the queue of this key. */
 bool key_locks_is_held_by(const struct key_locks *locks, uint64_t hash, const struct lock_waiter *waiter);
 
-/* Enters the queues of all keys (doubles in `hashes` are dropped). on_ready is called by the next
- * key_locks_run_ready, at the earliest. With count 0 the waiter is a barrier. */
+/* Joins the queue of each key, ignoring duplicate hashes; count 0 makes a barrier. Borrows `waiter` until
+ * key_locks_leave. on_ready is called only from a later key_locks_run_ready. */
 void key_locks_enter(struct key_locks *locks, struct lock_waiter *waiter, const uint64_t *hashes,
                      unsigned count, int64_t now_ms);
 
-/* A ready waiter gives up its places; others may become ready. */
+/* Releases the locks of a ready waiter. Other waiters may become ready. */
 void key_locks_leave(struct key_locks *locks, struct lock_waiter *waiter);
 
-/* Calls on_ready of everybody who has become ready, in order, until there is none. */
+/* Calls on_ready for each ready waiter, in order, until none is left. */
 void key_locks_run_ready(struct shard *shard, struct key_locks *locks);
 
-/* Appends a line per locked key, and one for a pending barrier: the key's hash, how many stand in its queue, and for
- * how long the first has. */
+/* Appends one line per locked key (hash, queue length, age of the first waiter) and one for a pending barrier. */
 void key_locks_describe(const struct key_locks *locks, int64_t now_ms, struct buf *text);
 
-/* Verifies the queues; must() on damage. */
+/* Verifies the invariants; aborts on a violation. */
 void key_locks_check(const struct key_locks *locks);

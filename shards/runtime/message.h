@@ -1,8 +1,8 @@
-/* message.h: what travels between shards.
+/* message.h: the header of every message between shards.
  *
- * A message is embedded in a larger object (a batch of commands, a lend, a new connection) and says by `run` what the
- * receiving shard does with it. Whoever pushes a message gives it away; `run` decides who has it next: most objects go
- * back to the shard that made them with their result and are freed or reused at home. */
+ * A message is embedded in a larger object (a batch, lent keys, a new connection), and `run` is its handler on the
+ * receiving shard. Sending transfers ownership to the handler. Most objects return to their sender with a result and
+ * are freed or reused there. */
 #pragma once
 
 #include "core/base/attr.h"

@@ -1,21 +1,18 @@
-/* order_lock.h: the tiny lock that makes a flush with several destinations visible everywhere at once.
+/* order_lock.h: a spin lock that makes a push to several inboxes atomic. Each inbox has one.
  *
- * Each inbox has one. A flush in which one connection's commands, or one command, have more than one destination takes
- * the locks of all those destinations in ascending order of shards, pushes, and releases them (rule R1). Everybody else
- * only looks: a single push waits while the lock is held, and a shard waits for its own lock before it takes its inbox
- * (rule R2).
+ *   R1  When one command, or one connection's commands, go to several shards, the sender takes the locks of all
+ *       destinations in ascending shard order, pushes, and releases them.
+ *   R2  Others only read the lock: a single push waits until it is free, and so does a shard before it takes its
+ *       inbox.
  *
- * Forbidden interleaving, with clients X (commands a1 to shard 1, a2 to shard 2) and Y (b1, b2): shard 1 sees a1 b1
- * while shard 2 sees b2 a2. With the locks both inboxes hold X's and Y's pair in the same order. Without the look of
- * R2, a single command pushed in between would be seen after X's part on one shard, and a later one of the same
- * client before X's part on the other.
+ * Suppose client X sends a1 to shard 1 and a2 to shard 2, and Y sends b1 and b2. R1 prevents shard 1 from seeing a1
+ * b1 while shard 2 sees b2 a2. Without R2, a single command could run after X's part on one shard, and the same
+ * client's next command before X's part on the other.
  *
- * No deadlock: locks are taken in one order, and nothing is waited for while holding but other locks of that order. A
- * holder only pushes (tens of nanoseconds each), so waiters spin; but a holder that the system has taken off its
- * processor stays away for milliseconds, and comes back the later the more others spin where it should run. So a
- * waiter spins for some microseconds, longer than any holder on a processor takes, and then yields its own with each
- * look. That cannot be a futex: a holder would have to look for sleepers at each release, which costs everybody a
- * fence for what happens only where shards share processors. */
+ * There is no deadlock: locks are taken in one order, and a holder waits for nothing else. A push takes tens of
+ * nanoseconds, so waiters spin. A preempted holder can be gone for milliseconds, and spinning on its CPU delays it
+ * further, so after a few microseconds a waiter calls sched_yield between checks. A futex would add a fence to every
+ * release, to check for sleepers, for a case that only occurs when shards share CPUs. */
 #pragma once
 
 #include "core/base/attr.h"

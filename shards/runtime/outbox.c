@@ -1,7 +1,7 @@
-/* outbox.c: pushing a turn's batches, and looking after their targets.
+/* outbox.c: sends an iteration's batches and notifies their destinations.
  *
- * Batches that need no lock go first, so that nothing is done under the locks but pushing. Each push that is made
- * without holding the target's lock waits while somebody else holds it (R2). */
+ * Unordered batches go first, so the order locks are held only for the ordered pushes. An unordered push waits while
+ * the destination's lock is held (R2). */
 #include "shards/runtime/outbox.h"
 
 #include "core/base/mem.h"
@@ -13,48 +13,48 @@
 
 enum { OUTBOX_FREE_MAX = 64 };
 
-void outbox_init(struct outbox *flush, unsigned shard_count,
+void outbox_init(struct outbox *outbox, unsigned shard_count,
                  void (*run_batch)(struct shard *shard, struct message *message)) {
-    *flush = (struct outbox){.run_batch = run_batch};
-    flush->to = mem_zalloc(shard_count * sizeof(struct batch *));
+    *outbox = (struct outbox){.run_batch = run_batch};
+    outbox->to = mem_zalloc(shard_count * sizeof(struct batch *));
 }
 
-void outbox_deinit(struct outbox *flush, unsigned shard_count) {
+void outbox_deinit(struct outbox *outbox, unsigned shard_count) {
     for (unsigned i = 0; i < shard_count; i++)
-        if (flush->to[i])
-            batch_free(flush->to[i]);
-    while (flush->free) {
-        struct batch *batch = flush->free;
-        flush->free = batch->next_free;
+        if (outbox->to[i])
+            batch_free(outbox->to[i]);
+    while (outbox->free) {
+        struct batch *batch = outbox->free;
+        outbox->free = batch->next_free;
         batch_free(batch);
     }
-    mem_free(flush->to);
+    mem_free(outbox->to);
 }
 
-/* The turn's batch for shard `to`, which has none yet. */
+/* Starts this iteration's batch for shard `to`. */
 ATTR_COLD static void outbox_begin_batch(struct shard *shard, unsigned to) {
-    struct outbox *flush = &shard->outbox;
-    struct batch *batch = flush->free;
+    struct outbox *outbox = &shard->outbox;
+    struct batch *batch = outbox->free;
     if (batch) {
-        flush->free = batch->next_free;
-        flush->free_count--;
+        outbox->free = batch->next_free;
+        outbox->free_count--;
     } else {
         batch = batch_new(shard->index);
     }
     batch->to = to;
-    batch->message.run = flush->run_batch;
-    flush->to[to] = batch;
-    shard_set_add(&flush->filled, to);
+    batch->message.run = outbox->run_batch;
+    outbox->to[to] = batch;
+    shard_set_add(&outbox->filled, to);
 }
 
 void outbox_add(struct shard *shard, unsigned to, const struct request *request) {
-    struct outbox *flush = &shard->outbox;
-    if (UNLIKELY(flush->to[to] == NULL))
+    struct outbox *outbox = &shard->outbox;
+    if (UNLIKELY(outbox->to[to] == NULL))
         outbox_begin_batch(shard, to);
     if (UNLIKELY(request->flags & REQUEST_MAY_BE_LONG))
-        shard_set_add(&flush->to_wake, to);
+        shard_set_add(&outbox->to_wake, to);
     shard->stats.hops += to != shard->index;
-    batch_add(flush->to[to], request);
+    batch_add(outbox->to[to], request);
 }
 
 void outbox_add_part(struct shard *shard, unsigned to, const struct request *request) {
@@ -65,20 +65,20 @@ void outbox_add_part(struct shard *shard, unsigned to, const struct request *req
 }
 
 /* The cross-shard writes of one push commit together. */
-static void outbox_attach_commit_group(struct outbox *flush) {
-    struct commit_group *group = commit_group_new(&flush->writing);
+static void outbox_attach_commit_group(struct outbox *outbox) {
+    struct commit_group *group = commit_group_new(&outbox->writing);
     unsigned rank = 0;
-    for (unsigned to = shard_set_next(&flush->writing, 0); to < SHARDS_MAX;
-         to = shard_set_next(&flush->writing, to + 1))
-        flush->to[to]->commit_member = commit_group_member(group, rank++);
+    for (unsigned to = shard_set_next(&outbox->writing, 0); to < SHARDS_MAX;
+         to = shard_set_next(&outbox->writing, to + 1))
+        outbox->to[to]->commit_member = commit_group_member(group, rank++);
 }
 
 /* Gives the filled batch for shard `to` and counts it as sent. */
 static struct message *outbox_take_batch(struct shard *shard, unsigned to) {
-    struct outbox *flush = &shard->outbox;
-    struct batch *batch = flush->to[to];
-    flush->to[to] = NULL;
-    flush->outstanding++;
+    struct outbox *outbox = &shard->outbox;
+    struct batch *batch = outbox->to[to];
+    outbox->to[to] = NULL;
+    outbox->outstanding++;
     shard->stats.batches++;
     return &batch->message;
 }
@@ -92,29 +92,30 @@ static void outbox_push_ordered(struct shard *shard, const struct shard_set *set
 }
 
 void outbox_push(struct shard *shard) {
-    struct outbox *flush = &shard->outbox;
-    if (shard_set_is_empty(&flush->filled))
+    struct outbox *outbox = &shard->outbox;
+    if (shard_set_is_empty(&outbox->filled))
         return;
-    struct shard_set alone = flush->filled;
-    struct shard_set ordered = flush->ordered;
+    struct shard_set unordered = outbox->filled;
+    struct shard_set ordered = outbox->ordered;
     for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
-        alone.words[w] &= ~ordered.words[w];
-    if (shard->aof && !shard_set_is_empty(&flush->writing))
-        outbox_attach_commit_group(flush);
-    flush->filled = flush->ordered = flush->writing = (struct shard_set){{0}};
-    for (unsigned to = shard_set_next(&alone, 0); to < SHARDS_MAX; to = shard_set_next(&alone, to + 1))
+        unordered.words[w] &= ~ordered.words[w];
+    if (shard->aof && !shard_set_is_empty(&outbox->writing))
+        outbox_attach_commit_group(outbox);
+    outbox->filled = outbox->ordered = outbox->writing = (struct shard_set){{0}};
+    for (unsigned to = shard_set_next(&unordered, 0); to < SHARDS_MAX;
+         to = shard_set_next(&unordered, to + 1))
         delivery_send(shard, to, outbox_take_batch(shard, to));
     if (!shard_set_is_empty(&ordered))
         outbox_push_ordered(shard, &ordered);
 }
 
 void outbox_notify(struct shard *shard) {
-    struct outbox *flush = &shard->outbox;
-    while (!shard_set_is_empty(&flush->to_notify)) { /* visited shards have sent something on */
-        struct shard_set *set = &flush->looking;
-        struct shard_set to_wake = flush->to_wake;
-        *set = flush->to_notify;
-        flush->to_notify = flush->to_wake = (struct shard_set){{0}};
+    struct outbox *outbox = &shard->outbox;
+    while (!shard_set_is_empty(&outbox->to_notify)) { /* visits can send further messages */
+        struct shard_set *set = &outbox->notifying;
+        struct shard_set to_wake = outbox->to_wake;
+        *set = outbox->to_notify;
+        outbox->to_notify = outbox->to_wake = (struct shard_set){{0}};
         for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX; to = shard_set_next(set, to + 1)) {
             shard_set_remove(set, to);
             if (to == shard->index)
@@ -128,22 +129,22 @@ void outbox_notify(struct shard *shard) {
 }
 
 void outbox_wake(struct shard *shard) {
-    struct outbox *flush = &shard->outbox;
+    struct outbox *outbox = &shard->outbox;
     for (unsigned to = 0; to < shard->server->shard_count; to++)
         if (to != shard->index &&
-            (shard_set_has(&flush->to_notify, to) || shard_set_has(&flush->looking, to)))
+            (shard_set_has(&outbox->to_notify, to) || shard_set_has(&outbox->notifying, to)))
             visit_wake(shard, shard->server->shards[to]);
-    flush->to_notify = flush->looking = flush->to_wake = (struct shard_set){{0}};
+    outbox->to_notify = outbox->notifying = outbox->to_wake = (struct shard_set){{0}};
 }
 
-void outbox_recycle(struct outbox *flush, struct batch *batch) {
-    must(flush->outstanding > 0);
-    flush->outstanding--;
-    if (flush->free_count >= OUTBOX_FREE_MAX) {
+void outbox_recycle(struct outbox *outbox, struct batch *batch) {
+    must(outbox->outstanding > 0);
+    outbox->outstanding--;
+    if (outbox->free_count >= OUTBOX_FREE_MAX) {
         batch_free(batch);
         return;
     }
-    batch->next_free = flush->free;
-    flush->free = batch;
-    flush->free_count++;
+    batch->next_free = outbox->free;
+    outbox->free = batch;
+    outbox->free_count++;
 }

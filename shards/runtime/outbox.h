@@ -1,11 +1,10 @@
-/* outbox.h: what a shard sends at the end of a turn.
+/* outbox.h: the batches that a shard sends at the end of an event loop iteration.
  *
- * While the turn routes commands, each goes into the batch for its destination. outbox_push then makes all of them
- * visible: first the batches that need no order, then, under the order locks of all their destinations, those of
- * connections and commands that have several (rule R1 of order_lock.h). Last, the targets are looked at: a sleeping one
- * is visited or woken.
+ * Routing appends each command to the batch of its destination. outbox_push first sends the batches that need no
+ * ordering, then, under the order locks, those of connections and commands with several destinations (R1 in
+ * order_lock.h). outbox_notify then visits or wakes the destinations that are asleep.
  *
- * Owner: the shard, on its own thread (a visitor never routes). */
+ * Only the shard's own thread routes; a visitor never does. */
 #pragma once
 
 #include "core/base/shard_set.h"
@@ -21,38 +20,38 @@ struct outbox {
     struct shard_set filled;    /* shards with a batch */
     struct shard_set ordered;   /* of these, the ones whose batch needs the order locks */
     struct shard_set writing;   /* of these, the ones that get a part of a cross-shard write */
-    struct shard_set to_notify; /* shards that were sent something since the last look */
-    struct shard_set looking;   /* those that outbox_notify has still to come to */
-    struct shard_set to_wake;   /* of these, the ones that were sent what may take long: no visits there */
+    struct shard_set to_notify; /* destinations not notified yet */
+    struct shard_set notifying; /* destinations left in the current outbox_notify round */
+    struct shard_set to_wake;   /* wake these instead of visiting: the work may be slow */
     struct batch *free;         /* spare batches */
     unsigned free_count;
     uint64_t outstanding; /* batches that have not come back */
 };
 
-void outbox_init(struct outbox *flush, unsigned shard_count,
+void outbox_init(struct outbox *outbox, unsigned shard_count,
                  void (*run_batch)(struct shard *shard, struct message *message));
-void outbox_deinit(struct outbox *flush, unsigned shard_count);
+void outbox_deinit(struct outbox *outbox, unsigned shard_count);
 
-/* Puts a request into the batch for `to`. */
+/* Copies a request into the batch for shard `to`. */
 void outbox_add(struct shard *shard, unsigned to, const struct request *request);
 
 /* The same for one part of a cross-shard transaction; implies outbox_order. */
 void outbox_add_part(struct shard *shard, unsigned to, const struct request *request);
 
-/* The batch for `to` belongs to a flush with several destinations. */
-static inline void outbox_order(struct outbox *flush, unsigned to) {
-    shard_set_add(&flush->ordered, to);
+/* Marks the batch for shard `to` as part of an ordered multicast. */
+static inline void outbox_order(struct outbox *outbox, unsigned to) {
+    shard_set_add(&outbox->ordered, to);
 }
 
 /* Pushes all batches. */
 void outbox_push(struct shard *shard);
 
-/* Visits or wakes the sleeping ones among the shards that were sent something. */
+/* Visits or wakes each sleeping shard that was sent a message. */
 void outbox_notify(struct shard *shard);
 
-/* In the middle of a command that takes long: wakes all that were sent something, outbox_notify's rest included, to run
- * it themselves. */
+/* Wakes all destinations without visiting, including those left by an interrupted outbox_notify. For use inside a
+ * long command. */
 void outbox_wake(struct shard *shard);
 
-/* Keeps an emptied batch for later turns. */
-void outbox_recycle(struct outbox *flush, struct batch *batch);
+/* Takes a returned, empty batch and keeps it for reuse or frees it. */
+void outbox_recycle(struct outbox *outbox, struct batch *batch);

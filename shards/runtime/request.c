@@ -1,9 +1,9 @@
-/* request.c: keeping a command's arguments. */
+/* request.c: copies a command's arguments. */
 #include "shards/runtime/request.h"
 
 #include "core/base/mem.h"
 
-/* One block: the views, and behind them the text that they point to. */
+/* One allocation: the array, followed by the argument bytes. */
 struct bytes *request_copy_args(int argc, const struct bytes *argv) {
     size_t views = (size_t)argc * sizeof *argv;
     size_t text = 0;

@@ -20,7 +20,7 @@ void server_make_id(char *id) {
 
 void server_stop(struct server *server) {
     atomic_store_explicit(&server->is_stopping, true, memory_order_release);
-    pthread_mutex_lock(&server->start_mutex); /* nobody closes its io meanwhile */
+    pthread_mutex_lock(&server->start_mutex); /* keeps the event loops open */
     for (unsigned i = 0; i < server->shard_count; i++)
         if (server->shards[i]->is_open)
             io_wake(server->shards[i]->io);

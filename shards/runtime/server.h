@@ -1,7 +1,7 @@
-/* server.h: the one start-up object: configuration, shards, listeners, identity.
+/* server.h: server-wide state: configuration, shards, listeners and identity.
  *
- * Everything here is written before the shards start, or by shard 0 alone, except the atomics. Several servers can live
- * in one process; nothing of ours is global. */
+ * Except for the atomics, fields are written before the shards start or by shard 0 only. There is no global state,
+ * so one process can run several servers. */
 #pragma once
 
 #include "core/config/config.h"
@@ -18,24 +18,24 @@
 enum { RUN_ID_CHARS = 40 };
 
 struct server {
-    /* constant after the start */
+    /* Constant after start-up. */
     struct shard **shards;
     unsigned shard_count;
     uint64_t hash_seed;
     char run_id[RUN_ID_CHARS + 1];
-    char repl_id[RUN_ID_CHARS + 1]; /* shard 0: name of the history of this server's data */
+    char repl_id[RUN_ID_CHARS + 1]; /* replication ID; shard 0 only */
     char *executable;
     int64_t start_ms;
     exec_handler *const *handlers;
     const struct hooks *hooks;
     const struct command_names *names; /* borrowed; NULL: nothing was renamed */
-    const char *pid_path;              /* the file with our process id; NULL: there is none */
-    bool has_systemd;                  /* systemd wants to be told when we are ready and when we stop */
+    const char *pid_path;              /* PID file; NULL: none */
+    bool has_systemd;                  /* notify systemd of readiness and shutdown */
     enum io_backend backend;
-    struct io_sim *sim; /* with IO_SIM: the simulated world */
+    struct io_sim *sim; /* the simulated environment, with IO_SIM */
     struct cpu_plan cpus;
     double ticks_per_us; /* of shards/runtime/cycles.h */
-    uint64_t base_bytes; /* of used_bytes: what was there before the first key and client */
+    uint64_t base_bytes; /* used_bytes without any keys or clients */
     struct logger logger;
     struct io_worker *background_worker; /* exists during server_run; NULL in a simulation */
 
@@ -62,23 +62,23 @@ struct server {
 
     /* shard 0 writes; other shards have a snapshot through their engine */
     struct config *config;
-    /* What the shards work with, or will when CONFIG SET has answered (live_config.h). */
+    /* The configuration that the shards use, or will use once CONFIG SET has replied (live_config.h). */
     struct config *snapshot;
 
     struct oom_score oom_score;
     struct process_title title;
-    uint64_t used_peak_bytes; /* most that used_bytes was seen to be */
+    uint64_t used_peak_bytes; /* highest observed used_bytes */
 
-    /* any thread */
+    /* Any thread. */
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t next_conn_id;
     atomic_uint conn_count;          /* for maxclients */
     atomic_uint_fast64_t used_bytes; /* sum of what the shards last published */
-    atomic_size_t client_bytes;      /* weights of all clients; only while maxmemory-clients is set */
+    atomic_size_t client_bytes;      /* memory of all clients; only with maxmemory-clients */
     _Alignas(CACHE_LINE_BYTES) atomic_bool is_loading;
     atomic_bool is_stopping;
-    atomic_int stop_signal; /* the signal that has asked the server to end, and was not given up; 0: none */
-    atomic_uint all_batons_wanted; /* commands that want, or have, the batons of all shards (txn_global.h) */
-    struct shard *actor; /* the shard whose thread has the batons of all; theirs who has any baton */
+    atomic_int stop_signal;        /* signal of the pending shutdown; 0: none */
+    atomic_uint all_batons_wanted; /* global transactions that want or hold all batons */
+    struct shard *actor;           /* the shard that holds all batons; read under any baton */
     atomic_bool is_visiting_on;
     atomic_bool is_order_strict;
     pthread_mutex_t start_mutex; /* guards the next three: start-up only */
@@ -86,20 +86,20 @@ struct server {
     unsigned started;                   /* shards whose io is open */
     unsigned failed;                    /* shards that could not start */
     bool has_failed;                    /* shard 0: could not listen, or the data could not be loaded */
-    atomic_uint shards_without_clients; /* shards that have come so far in the stop */
+    atomic_uint shards_without_clients; /* this and the next: arrivals at the shutdown barriers */
     atomic_uint shards_without_messages;
     bool may_serve;            /* recovery is done: shards may run */
     struct recovery *recovery; /* the last one; NULL: there was none */
-    atomic_uint busy_shards;   /* that other clients have to be told of; see busy.h */
+    atomic_uint busy_shards;   /* shards running a busy script; see busy.h */
 };
 
-/* Fills in a new random name of RUN_ID_CHARS digits. */
+/* Writes RUN_ID_CHARS random hex digits to `id`. Any thread. */
 void server_make_id(char *id);
 
 /* Asks all shards to stop; any thread. */
 void server_stop(struct server *server);
 
-/* Forgets the signal that has asked the server to end. False: there was none. Any thread. */
+/* Clears the pending shutdown signal. Returns false if there was none. Any thread. */
 bool server_cancel_stop_signal(struct server *server);
 
 /* 64 random bits from the kernel, or from the seed in the simulator. Any thread. */

@@ -1,7 +1,7 @@
-/* shard.c: key ownership, the clock, and running the inbox.
+/* shard.c: key ownership, the clock and inbox processing.
  *
- * Messages are run in the order in which they were pushed, after the order lock is seen free (R2): a flush with several
- * destinations is then visible in all of them. */
+ * Messages run in push order, once the order lock is free (R2), so a multicast has reached all its destinations by
+ * then. */
 #include "shards/runtime/shard.h"
 
 #include "core/base/keyhash.h"
@@ -40,7 +40,7 @@ void shard_send(struct shard *from, unsigned to, struct message *message) {
 }
 
 static void shard_run_messages(struct shard *shard, struct message *oldest) {
-    struct message *outer = shard->taken; /* when a command that acts as all shards lets messages be run */
+    struct message *outer = shard->taken; /* nested call from a global transaction */
     struct message *outer_running = shard->running;
     shard->taken = oldest;
     while (shard->taken) {

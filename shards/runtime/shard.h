@@ -1,9 +1,8 @@
-/* shard.h: a shard: one pinned thread and all it owns.
+/* shard.h: a shard: one thread and the state it owns.
  *
- * Fields above the line "own" may be touched by any thread, by the rules of their types. The rest belongs to whoever
- * holds the baton, except the parts marked "thread": they need the shard's own thread (its ring and its sockets), so a
- * visitor leaves them alone and asks for a wake-up instead (wants_owner).
- */
+ * Fields are grouped by who may access them: any thread (under the rules of their types), the baton holder, or only
+ * the shard's own thread (its ring and sockets). A visitor that needs the last group sets wants_owner to have that
+ * thread woken. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -28,13 +27,13 @@ struct aof;
 struct undo;
 
 struct shard {
-    /* any thread */
+    /* Any thread. */
     struct order_lock order;
     struct baton baton;
     struct inbox *inbox;
-    atomic_uint load;                     /* connections, for the choice of the least loaded */
+    atomic_uint load;                     /* connection count, for load balancing */
     atomic_bool wants_owner;              /* a visitor left work for the shard's own thread */
-    atomic_bool is_waking;                /* that thread has been woken for what no visitor should do */
+    atomic_bool is_waking;                /* its thread was woken for slow work: do not visit */
     atomic_uint_fast64_t published_dirty; /* engine.stats.dirty as of the last tick */
     unsigned index;
     struct server *server;
@@ -67,15 +66,15 @@ struct shard {
     struct prefetch *prefetch;
     struct busy_loop *busy_loop;
 
-    /* own */
-    _Alignas(CACHE_LINE_BYTES) struct message *running; /* that of the inbox which runs at this moment */
+    /* Baton holder only. */
+    _Alignas(CACHE_LINE_BYTES) struct message *running; /* the inbox message being processed */
     struct message *taken;                              /* from the inbox, not run yet */
     struct engine engine;
     struct outbox outbox;
     struct key_locks locks;
-    /* Of the command that runs, if it had to wait for its keys; else NULL. */
+    /* The key locks of the running command, if it had to wait for them; else NULL. */
     const struct lock_waiter *holder;
-    struct undo *undo;             /* of the script that runs here and may have to be taken back; else NULL */
+    struct undo *undo;             /* undo log of the running script, or NULL */
     const struct request *current; /* the request that is running, for handlers that answer later */
     bool is_retry;                 /* `current` was blocked and is running again */
     int change_observers;          /* see shard_observe_changes */
@@ -83,29 +82,29 @@ struct shard {
     struct bytes *argv;            /* decoded arguments of a batch item */
     int argv_cap;
     struct shard_stats stats;
-    uint64_t txn_count; /* transactions coordinated so far: their numbers */
+    uint64_t txn_count; /* transactions coordinated so far; source of their IDs */
     struct aof *aof;    /* NULL: appendonly no */
     struct task_queue tasks;
 
-    /* own, thread */
+    /* The shard's own thread only. */
     pthread_t thread;
     struct conn_host host;
     struct link conns; /* every connection */
     struct hashtable conns_by_id;
     struct link resume;           /* connections that may take commands again (conn->paused_link) */
-    struct link stalled;          /* connections whose writes wait for the log (conn->paused_link) */
-    struct link questions;        /* of scatter_gather.h, waiting for our thread */
-    struct link accepted_sockets; /* sockets handed to us, not opened yet */
-    struct link waiting_for_keys; /* requests that do (lock_wait.h) */
+    struct link stalled;          /* connections waiting for AOF buffer space (conn->paused_link) */
+    struct link questions;        /* scatter-gather parts that need this thread */
+    struct link accepted_sockets; /* sockets assigned to this shard, not opened yet */
+    struct link waiting_for_keys; /* requests waiting for key locks (lock_wait.h) */
     uint64_t conn_count;
-    /* cycles_now() when the last command ended, or before the first of a window or message: the time of a command is
-     * counted from there, with one look at the clock for each. */
+    /* cycles_now() at the end of the last command, or at the start of a window or message. The next command is timed
+     * from here, so each needs only one clock read. */
     uint64_t ticks;
     uint64_t iteration;
     int64_t next_tick_ns;
-    int64_t next_removal_ns; /* of cron_remove_keys; next_tick_ns at the latest */
+    int64_t next_removal_ns; /* next cron_remove_keys; at most next_tick_ns */
     struct wake_coalescing coalesce;
-    bool has_spun_for_replies; /* replies of other shards, in vain: it may sleep */
+    bool has_spun_for_replies; /* the spin found no replies, so the shard may sleep */
     bool is_cron_paused;       /* DEBUG PAUSE-CRON 1 */
     bool is_trimming_off;      /* DEBUG REPLYBUFFER RESIZING 0: quiet clients keep their buffers */
     bool is_stopping;
@@ -117,19 +116,19 @@ unsigned shard_of_slot(const struct server *server, unsigned slot);
 /* The shard that owns a key. */
 unsigned shard_of_key(const struct server *server, struct bytes key);
 
-/* The shard's connection with this number, or NULL if it is gone or being closed. */
+/* Returns the shard's connection with this ID, or NULL if it is closed or closing. */
 struct conn *shard_find_conn(const struct shard *shard, uint64_t id);
 
-/* Sets the shard's clock, but not back by less than a second: threads read the time at different moments, and a key
- * that has expired must not come back. A clock that was really set back is followed. */
+/* Sets the shard's clock (Unix microseconds). Backward steps of less than a second are ignored: threads read the
+ * time at different moments, and an expired key must not reappear. A larger step is a real clock change. */
 void shard_set_clock(struct shard *shard, int64_t wall_us);
 
-/* A command that began when the shard's clock was at begun_us has taken so many ticks (cycles.h). Time stands still
- * for it; what runs behind it in the same turn, and must see what has expired since, calls this first. The clock may
- * have gone on meanwhile: other turns run inside some commands. */
+/* Advances the clock after a slow command that started at `begun_us` and took `ticks` (cycles.h). The clock is
+ * frozen during a command, so call this before follow-up work in the same iteration that must see new expirations. A
+ * nested event loop may have advanced the clock already. */
 void shard_advance_clock(struct shard *shard, int64_t begun_us, uint64_t ticks);
 
-/* What a handler sees of a request that this shard runs; the caller adds what is particular. */
+/* Returns the basic execution context for a request on this shard. The caller sets any other fields. */
 static inline struct exec shard_exec(struct shard *shard, const struct request *r, struct resp_out *out) {
     return (struct exec){
         .engine = &shard->engine,
@@ -143,14 +142,14 @@ static inline struct exec shard_exec(struct shard *shard, const struct request *
     };
 }
 
-/* Sends a message to a shard (itself included) that needs no order among commands: replies, lends, returns. The
- * target is visited or woken at the end of the turn. */
+/* Takes a message and sends it to shard `to`, which may be the sender, outside the global command order (replies,
+ * lent keys). The target is visited or woken at the end of the iteration. */
 void shard_send(struct shard *from, unsigned to, struct message *message);
 
 /* Takes and runs the whole inbox; the caller holds the baton. Returns whether there was anything. */
 bool shard_run_inbox(struct shard *shard);
 
-/* The number of the next transaction that this shard coordinates; unique in the server. */
+/* Returns a new transaction ID, unique within the server. */
 uint64_t shard_next_txn_id(struct shard *shard);
 
 /* Registers or removes one observer of key changes; hooks.on_key_changed is called while there is any.

@@ -1,9 +1,8 @@
-/* visit.c: acting for a sleeping shard instead of waking its thread (protocol: baton.h).
+/* visit.c: processes a sleeping shard's inbox instead of waking its thread (protocol: baton.h).
  *
- * A visitor runs the messages exactly as the owner would, rule R2 included. What they send on is noted in the target's
- * flush and looked after by the visitor, in a loop rather than by nested visits, so that the stack stays flat. What
- * needs the target's own thread (output for its sockets, its log's fsync) makes wants_owner true, and the visitor wakes
- * the thread once, after putting the baton down. */
+ * A visitor runs messages exactly as the owner would, including rule R2. It takes over the notifications for any
+ * messages they send and handles them in a loop, so visits never nest. Work that needs the target's own thread
+ * (socket output, fsync) sets wants_owner, and the visitor wakes that thread once, after releasing the baton. */
 #include "shards/runtime/visit.h"
 
 #include "shards/runtime/inbox.h"
@@ -43,9 +42,9 @@ void visit_wake(struct shard *shard, struct shard *target) {
     io_wake(target->io);
 }
 
-/* The fence comes between the store and the look at the inbox that follows; a visitor's between its push and its look
- * at is_waking (baton_is_free). So either he sees that the thread is up, or it sees what he has pushed. The wake-up
- * itself cannot be missed: it is sent behind the store of visit_wake, and ends a later sleep if not this one. */
+/* The owner fences between clearing is_waking and reading the inbox. A sender fences between its push and reading
+ * is_waking (baton_is_free). So either the sender sees the flag cleared or the owner sees the message. The wake-up
+ * cannot be lost: visit_wake sends it after setting the flag, and it ends this sleep or a later one. */
 void visit_wake_ack(struct shard *shard) {
     if (LIKELY(!atomic_load_explicit(&shard->is_waking, memory_order_relaxed)))
         return;
@@ -57,14 +56,14 @@ void visit(struct shard *shard, struct shard *target) {
     while (baton_is_free(&target->baton)) {
         YIELD_POINT();
         if (UNLIKELY(atomic_load_explicit(&target->is_waking, memory_order_relaxed)))
-            return; /* it will run what we have pushed: see visit_wake_ack */
+            return; /* the woken thread will run it; see visit_wake_ack */
         if (!atomic_load_explicit(&shard->server->is_visiting_on, memory_order_relaxed)) {
             shard->stats.wakes++;
             io_wake(target->io);
             return;
         }
         if (!baton_try_take(&target->baton, BATON_VISITOR))
-            return; /* whoever took it looks at the inbox before putting it down for good */
+            return; /* the holder rechecks the inbox after releasing the baton */
         visit_act(shard, target);
         baton_release(&target->baton);
         visit_wake_owner(shard, target);

@@ -1,20 +1,20 @@
-/* visit.h: looking after a shard that was sent something while it may sleep. */
+/* visit.h: gets a possibly sleeping shard's inbox processed, by a visit (baton.h) or a wake-up. */
 #pragma once
 
 struct shard;
 
-/* `target` was sent a message by the caller's thread, which acts as `shard`. If the target sleeps: runs its inbox on
- * its behalf (or, with visiting off, wakes its thread). */
+/* Call after sending to `target`, holding the baton of `shard`. If the target is asleep, processes its inbox, or
+ * wakes it when visiting is disabled. */
 void visit(struct shard *shard, struct shard *target);
 
-/* The same where what was sent may take long: wakes the target's own thread, and nobody visits until that is up. */
+/* Like visit, for work that may be slow: wakes the target's thread and prevents visits until it runs. */
 void visit_wake(struct shard *shard, struct shard *target);
 
-/* The shard's own thread has its baton again, and will look at its inbox next. */
+/* Allows visits again. The shard's own thread calls it after taking its baton and before reading its inbox. */
 void visit_wake_ack(struct shard *shard);
 
-/* The caller has acted for `target` and is about to put its baton down: takes over looking after those whom the
- * target has sent something, and notes what its own thread must do. */
+/* Call before releasing the baton of `target`. Takes over its pending notifications, and sets wants_owner if work is
+ * left for its own thread. */
 void visit_finish(struct shard *shard, struct shard *target);
 
 /* Wakes the target's own thread if a visitor left it work that only the thread can do. */

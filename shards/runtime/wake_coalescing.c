@@ -1,15 +1,15 @@
 /* wake_coalescing.c: the thresholds.
  *
- * A shard with a processor of its own is denied it for some 5 per mille of the time, one that shares it with its
- * clients for 350 and more; but for only 40 while it coalesces. So it takes much to begin, and little to go on. */
+ * Run queue delay is about 0.5% of the time on a dedicated CPU, and 35% or more on a CPU shared with clients, but
+ * only 4% while coalescing. The threshold to start is therefore much higher than the one to continue. */
 #include "shards/runtime/wake_coalescing.h"
 
 enum {
     BEGIN_PERMILLE = 150,
-    GO_ON_PERMILLE = 15,
-    SPAN_PERMILLE_MAX = 400, /* a single stall begins nothing */
-    DOUBT_IN_VAIN = 4,       /* one wait in five may be */
-    DOUBT_MAX = 32,
+    CONTINUE_PERMILLE = 15,
+    PERIOD_PERMILLE_MAX = 400, /* so that a single stall does not start coalescing */
+    TIMEOUT_PENALTY = 4,       /* tolerates one timeout in five waits */
+    TIMEOUT_SCORE_MAX = 32,
 };
 
 static unsigned events_worth_waiting(const struct wake_coalescing *c,
@@ -32,28 +32,28 @@ static int64_t run_delay_permille(const struct wake_coalescing_sample *last,
     if (last->run_delay_ns == 0 || now->run_delay_ns <= last->run_delay_ns)
         return 0;
     int64_t permille = (now->run_delay_ns - last->run_delay_ns) * 1000 / (now->at_ns - last->at_ns);
-    return permille < SPAN_PERMILLE_MAX ? permille : SPAN_PERMILLE_MAX;
+    return permille < PERIOD_PERMILLE_MAX ? permille : PERIOD_PERMILLE_MAX;
 }
 
 void wake_coalescing_plan(struct wake_coalescing *c, const struct wake_coalescing_sample *now) {
     c->run_delay_permille = (3 * c->run_delay_permille + run_delay_permille(&c->last, now)) / 4;
     bool is_shared =
-        now->run_delay_ns != 0 && c->run_delay_permille >= (c->events ? GO_ON_PERMILLE : BEGIN_PERMILLE);
-    c->events = is_shared && now->at_ns >= c->rest_until_ns ? events_worth_waiting(c, now) : 0;
+        now->run_delay_ns != 0 && c->run_delay_permille >= (c->events ? CONTINUE_PERMILLE : BEGIN_PERMILLE);
+    c->events = is_shared && now->at_ns >= c->backoff_until_ns ? events_worth_waiting(c, now) : 0;
     c->last = *now;
 }
 
 void wake_coalescing_note(struct wake_coalescing *c, unsigned events, int64_t now_ns) {
     if (events >= c->events) {
-        c->doubt -= c->doubt > 0;
+        c->timeout_score -= c->timeout_score > 0;
         return;
     }
-    if (events == 0) /* nobody has waited */
+    if (events == 0) /* no client was delayed */
         return;
-    c->doubt += DOUBT_IN_VAIN;
-    if (c->doubt < DOUBT_MAX)
+    c->timeout_score += TIMEOUT_PENALTY;
+    if (c->timeout_score < TIMEOUT_SCORE_MAX)
         return;
-    c->doubt = 0;
+    c->timeout_score = 0;
     c->events = 0;
-    c->rest_until_ns = now_ns + WAKE_COALESCING_BACKOFF_NS;
+    c->backoff_until_ns = now_ns + WAKE_COALESCING_BACKOFF_NS;
 }

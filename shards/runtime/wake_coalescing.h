@@ -1,13 +1,12 @@
-/* wake_coalescing.h: whether a shard sleeps on until several clients have sent something (`wake-coalescing`).
+/* wake_coalescing.h: decides when a shard sleeps until several clients have sent data (`wake-coalescing`).
  *
- * A shard with a processor of its own wakes for every packet: nobody else wants that time. Where clients run on the
- * same processor, each of their sends gives it to the shard for a turn of one or two commands, and the changing costs
- * both more than the commands. So a shard that has to wait for its processor, and has many busy clients, wakes when
- * as many packets are there as come in half of WAKE_COALESCING_NS, from at most half of these clients; or after
- * WAKE_COALESCING_NS. If too often they do not come, it rests from this for a second: a few quick clients must not wait
- * for slow ones.
+ * A shard with a dedicated CPU wakes for every packet. When clients share its CPU, each send causes a context switch
+ * that costs more than the one or two commands it serves. So a shard that waits in the run queue and has many active
+ * clients wakes only after several packets, or after WAKE_COALESCING_NS. It waits for the packets expected in half
+ * that time, from at most half of the active clients. If waits time out too often, it backs off for a second, so
+ * that a few fast clients do not wait for slow ones.
  *
- * Plain bookkeeping; owner: the shard's own thread. Zeros are a good beginning. Measurements: docs/adr/0032. */
+ * Does no I/O. Zero-initialize the state. Only on the shard's own thread. Measurements: ADR 32. */
 #pragma once
 
 #include <stdbool.h>
@@ -15,37 +14,38 @@
 
 enum {
     WAKE_COALESCING_NS = 800 * 1000,
-    WAKE_COALESCING_PERIOD_NS = 20 * 1000 * 1000, /* between two plans, at least */
+    WAKE_COALESCING_PERIOD_NS = 20 * 1000 * 1000, /* minimum time between plans */
     WAKE_COALESCING_BACKOFF_NS = 1000 * 1000 * 1000,
     WAKE_COALESCING_EVENTS_MIN = 4,
     WAKE_COALESCING_EVENTS_MAX = 16,
 };
 
-/* What has happened up to a moment. */
+/* Traffic and scheduler counters at one point in time. */
 struct wake_coalescing_sample {
     int64_t at_ns;
-    uint64_t reads;       /* from clients, ever */
-    uint64_t senders;     /* clients that they came from, since the sample before */
-    int64_t run_delay_ns; /* cpu_run_delay_ns; 0: not known */
+    uint64_t reads;       /* total socket reads */
+    uint64_t senders;     /* distinct clients read since the previous sample */
+    int64_t run_delay_ns; /* cpu_run_delay_ns; 0: unknown */
 };
 
 struct wake_coalescing {
     unsigned events; /* to wait for; 0: wake for the first */
     struct wake_coalescing_sample last;
-    int64_t run_delay_permille; /* of the time, smoothed */
-    int64_t rest_until_ns;
-    unsigned doubt; /* rises with waits in vain, falls with the others */
+    int64_t run_delay_permille; /* smoothed share of time spent in the run queue */
+    int64_t backoff_until_ns;
+    unsigned timeout_score; /* rises when a wait times out, falls otherwise */
 };
 
 static inline bool wake_coalescing_is_due(const struct wake_coalescing *c, int64_t now_ns) {
     return now_ns - c->last.at_ns >= WAKE_COALESCING_PERIOD_NS;
 }
 
-/* Is there traffic enough? Only then does wake_coalescing_plan need run_delay_ns. Both when wake_coalescing_is_due. */
+/* True if there is enough traffic to coalesce; only then does wake_coalescing_plan need run_delay_ns. Call both when
+ * wake_coalescing_is_due. */
 bool wake_coalescing_is_busy(const struct wake_coalescing *c, const struct wake_coalescing_sample *now);
 
-/* Sets `events` for the next span. */
+/* Sets `events` for the next period. */
 void wake_coalescing_plan(struct wake_coalescing *c, const struct wake_coalescing_sample *now);
 
-/* A wait of WAKE_COALESCING_NS at most has ended with so many events. */
+/* Records that a coalesced wait returned `events` events. */
 void wake_coalescing_note(struct wake_coalescing *c, unsigned events, int64_t now_ns);

@@ -1,14 +1,13 @@
-/* yield.h: the places where another shard may come in between, for the simulator.
+/* yield.h: preemption points for the simulator.
  *
- * Real threads are interrupted anywhere; the simulator (test/sim) runs all shards in one thread and needs to be told
- * where. A build with -DBASALT_YIELD=1 calls hooks that the simulator defines, and it switches to another shard if
- * its seed says so. In every real build the macros are nothing.
+ * The simulator (test/sim) runs all shards on one thread. With -DBASALT_YIELD=1 these macros call into it, and it
+ * may switch shards depending on its seed. In other builds they have no effect.
  *
- *   YIELD_POINT()     somebody may come in between: between two steps that others can observe
- *   YIELD_SPIN()      nothing goes on here until somebody else has done something; in the body of every unbounded spin
- *   YIELD_SLEEP()     the shard's thread goes to sleep in the kernel, if nothing is due
- *   YIELD_RANDOM(r)   the value r, unless the simulator wants another: for what a real process draws from the kernel
- *   YIELD_EXIT()      the process would end here at once */
+ *   YIELD_POINT()    between two steps that other threads can observe
+ *   YIELD_SPIN()     in every unbounded spin loop: progress depends on another thread
+ *   YIELD_SLEEP()    before the shard's thread sleeps in the kernel
+ *   YIELD_RANDOM(r)  the kernel's random value r, or a seeded one in the simulator
+ *   YIELD_EXIT()     where the process would exit immediately */
 #pragma once
 
 #ifndef BASALT_YIELD

@@ -1,4 +1,4 @@
-/* function_index.c: a place for each name, in chains by a hash that knows no case. */
+/* function_index.c: one hash table for both kinds of name, with a case-insensitive hash. */
 #include "shards/script_store/function_index.h"
 
 #include "core/base/mem.h"
@@ -10,43 +10,43 @@ static uint64_t index_hash(struct bytes name) {
     return hash ^ hash >> 32;
 }
 
-static bool place_is(const struct function_index_entry *place, struct bytes name, bool is_library) {
-    if ((place->function == FUNCTION_INDEX_LIBRARY) != is_library)
+static bool entry_matches(const struct function_index_entry *entry, struct bytes name, bool is_library) {
+    if ((entry->function == FUNCTION_INDEX_LIBRARY) != is_library)
         return false;
-    return is_library ? bytes_equal(place->name, name) : bytes_equal_nocase(place->name, name);
+    return is_library ? bytes_equal(entry->name, name) : bytes_equal_nocase(entry->name, name);
 }
 
 void function_index_init(struct function_index *index) {
-    hashtable_init(&index->places);
+    hashtable_init(&index->entries);
 }
 
 void function_index_deinit(struct function_index *index) {
-    for (size_t b = 0; b < index->places.bucket_count; b++) {
+    for (size_t b = 0; b < index->entries.bucket_count; b++) {
         struct hashtable_node *next;
-        for (struct hashtable_node *n = hashtable_bucket(&index->places, b); n; n = next) {
+        for (struct hashtable_node *n = hashtable_bucket(&index->entries, b); n; n = next) {
             next = n->next;
             mem_free(CONTAINER_OF(n, struct function_index_entry, node));
         }
     }
-    hashtable_deinit(&index->places);
+    hashtable_deinit(&index->entries);
 }
 
 struct function_index_entry *function_index_find(const struct function_index *index, struct bytes name,
                                                  bool is_library) {
-    struct hashtable_node *n = hashtable_find(&index->places, index_hash(name));
-    while (n && !place_is(CONTAINER_OF(n, struct function_index_entry, node), name, is_library))
+    struct hashtable_node *n = hashtable_find(&index->entries, index_hash(name));
+    while (n && !entry_matches(CONTAINER_OF(n, struct function_index_entry, node), name, is_library))
         n = hashtable_find_next(n);
     return n ? CONTAINER_OF(n, struct function_index_entry, node) : NULL;
 }
 
 void function_index_add(struct function_index *index, struct bytes name, void *owner, int function) {
-    struct function_index_entry *place = mem_alloc(sizeof *place);
-    *place = (struct function_index_entry){
+    struct function_index_entry *entry = mem_alloc(sizeof *entry);
+    *entry = (struct function_index_entry){
         .node.hash = index_hash(name), .name = name, .owner = owner, .function = function};
-    hashtable_add(&index->places, &place->node);
+    hashtable_add(&index->entries, &entry->node);
 }
 
-void function_index_remove(struct function_index *index, struct function_index_entry *place) {
-    hashtable_remove(&index->places, &place->node);
-    mem_free(place);
+void function_index_remove(struct function_index *index, struct function_index_entry *entry) {
+    hashtable_remove(&index->entries, &entry->node);
+    mem_free(entry);
 }

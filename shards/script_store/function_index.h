@@ -1,7 +1,7 @@
-/* function_index.h: finds functions and libraries by their names.
+/* function_index.h: looks up functions (case-insensitive) and libraries (case-sensitive) by name.
  *
- * The case of a function's name does not matter, that of a library's does. Names and owners are borrowed. Owner:
- * whoever has the table; the server's store (function_store.h) and each shard (functions.h) have one. */
+ * Names and owners are borrowed. Not thread-safe: the store (function_store.h) and each shard (functions.h) have
+ * their own index. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -13,24 +13,24 @@ struct function_index_entry {
     struct hashtable_node node;
     struct bytes name;
     void *owner;
-    int function; /* which one of its library, or FUNCTION_INDEX_LIBRARY */
+    int function; /* index in its library, or FUNCTION_INDEX_LIBRARY */
 };
 
 struct function_index {
-    struct hashtable places;
+    struct hashtable entries;
 };
 
 void function_index_init(struct function_index *index);
 
-/* Empties it. */
+/* Frees all entries, leaving the index empty. */
 void function_index_deinit(struct function_index *index);
 
 /* The function, or the library, with this name; NULL: there is none. */
 struct function_index_entry *function_index_find(const struct function_index *index, struct bytes name,
                                                  bool is_library);
 
-/* Adds what is not there yet. */
+/* Adds a name, which must not be present. */
 void function_index_add(struct function_index *index, struct bytes name, void *owner, int function);
 
-/* Frees the place. */
-void function_index_remove(struct function_index *index, struct function_index_entry *place);
+/* Removes and frees the entry. */
+void function_index_remove(struct function_index *index, struct function_index_entry *entry);

@@ -1,12 +1,11 @@
-/* function_store.c: changing the set of libraries, and loading into it.
+/* function_store.c: validates libraries and changes the library set atomically.
  *
- * Whether a library is sound, and which functions it has, is found out by running it, in an interpreter that is made
- * for this and thrown away: nothing that other libraries did can change the outcome, no shard is disturbed, and 500
- * ms are the limit, as in Redis. The shards then run it again in their own interpreters, when they need it.
+ * A library is validated, and its functions are discovered, by running it in a temporary VM. Other libraries cannot
+ * affect the result, no shard's VM is touched, and the time limit is 500 ms, as in Redis. Shards load it again on
+ * demand.
  *
- * A change takes some libraries out of the index and enters others. Two functions of one name show then, and all is
- * put back. Only when everything has its place do libraries come and go. It costs what these libraries cost, however
- * many there are. */
+ * A change first removes the old libraries from the index and adds the new ones. A name conflict rolls the index
+ * back; otherwise the change is committed. Its cost depends only on the libraries involved. */
 #include "shards/script_store/function_store.h"
 
 #include "core/base/mem.h"
@@ -20,8 +19,8 @@
 enum {
     STORE_LOAD_MS_MAX = 500,
     STORE_LOAD_MEMORY_MAX = 256 * 1024 * 1024,
-    STORE_RDB_LIBRARY = 245,       /* opcode of the record: a string, the text */
-    STORE_RDB_LIBRARY_EARLY = 246, /* of release candidates of Redis 7.0 */
+    STORE_RDB_LIBRARY = 245,       /* RDB opcode, followed by the source as a string */
+    STORE_RDB_LIBRARY_EARLY = 246, /* opcode in Redis 7.0 release candidates */
 };
 
 /* ---- libraries and lists of them ---- */
@@ -29,7 +28,7 @@ enum {
 void function_library_release(struct function_library *library) {
     if (atomic_fetch_sub_explicit(&library->refs, 1, memory_order_acq_rel) != 1)
         return;
-    script_library_drop(NULL, &library->made);
+    script_library_drop(NULL, &library->compiled);
     mem_free(library->needs_global_txn);
     mem_free(library);
 }
@@ -54,49 +53,49 @@ void function_list_deinit(struct function_list *list) {
     *list = (struct function_list){0};
 }
 
-/* ---- judging a library ---- */
+/* ---- validation ---- */
 
-struct store_judge {
+struct validator {
     int64_t deadline_ms; /* 0: none */
 };
 
-static int64_t judge_now_ms(void) {
+static int64_t validator_now_ms(void) {
     struct timespec t;
     clock_gettime(CLOCK_MONOTONIC, &t);
     return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
 }
 
-static bool judge_must_stop(void *ctx, struct script_run *run) {
+static bool validator_must_stop(void *ctx, struct script_run *run) {
     (void)run;
-    const struct store_judge *judge = ctx;
-    return judge->deadline_ms != 0 && judge_now_ms() > judge->deadline_ms;
+    const struct validator *validator = ctx;
+    return validator->deadline_ms != 0 && validator_now_ms() > validator->deadline_ms;
 }
 
-/* What redis.log says is heard when a shard loads the library, and once is enough. */
-static void judge_log(void *ctx, int level, struct bytes text) {
+/* Discards redis.log output; it appears when a shard loads the library. */
+static void validator_log(void *ctx, int level, struct bytes text) {
     (void)ctx;
     (void)level;
     (void)text;
 }
 
 /* Finds out which functions the library has. */
-static bool judge_run(struct function_library *library, const char *redis_version, bool is_replay,
-                      struct buf *error) {
-    struct store_judge judge = {is_replay ? 0 : judge_now_ms() + STORE_LOAD_MS_MAX};
-    struct script_host door = {.ctx = &judge, .must_stop = judge_must_stop, .log = judge_log};
-    struct script_vm *vm = script_vm_new(&door, redis_version, STORE_LOAD_MEMORY_MAX);
+static bool validate_library(struct function_library *library, const char *redis_version, bool is_replay,
+                             struct buf *error) {
+    struct validator validator = {is_replay ? 0 : validator_now_ms() + STORE_LOAD_MS_MAX};
+    struct script_host host = {.ctx = &validator, .must_stop = validator_must_stop, .log = validator_log};
+    struct script_vm *vm = script_vm_new(&host, redis_version, STORE_LOAD_MEMORY_MAX);
     struct script_run run = {0};
     struct bytes code = bytes_of(library->text.ptr + library->skip, library->text.len - library->skip);
-    bool is_fine = script_library_run(vm, &run, code, &library->made, error);
+    bool ok = script_library_run(vm, &run, code, &library->compiled, error);
     script_vm_free(vm);
-    if (is_fine && library->made.count == 0) {
+    if (ok && library->compiled.count == 0) {
         BUF_PUT_LIT(error, "No functions registered");
         return false;
     }
-    return is_fine;
+    return ok;
 }
 
-/* Makes a library of the text, which is copied. NULL: `error` gets the reason. */
+/* Gives a validated library with a copy of the source, or NULL with the reason in `error`. */
 static struct function_library *library_make(const struct function_store *store, struct bytes text,
                                              bool is_replay, struct buf *error) {
     struct resp_parser line;
@@ -116,47 +115,48 @@ static struct function_library *library_make(const struct function_store *store,
     library->text = bytes_of(copy + name.len, text.len);
     library->skip = skip;
     atomic_init(&library->refs, 1);
-    if (!judge_run(library, store->redis_version, is_replay, error)) {
+    if (!validate_library(library, store->redis_version, is_replay, error)) {
         function_library_release(library);
         return NULL;
     }
-    library->needs_global_txn = mem_zalloc((size_t)library->made.count * sizeof *library->needs_global_txn);
+    library->needs_global_txn =
+        mem_zalloc((size_t)library->compiled.count * sizeof *library->needs_global_txn);
     return library;
 }
 
 /* ---- changes, under the mutex ---- */
 
 static struct function_library *store_get(const struct function_store *store, struct bytes name) {
-    const struct function_index_entry *place = function_index_find(&store->index, name, true);
-    return place ? place->owner : NULL;
+    const struct function_index_entry *entry = function_index_find(&store->index, name, true);
+    return entry ? entry->owner : NULL;
 }
 
-/* Takes whatever the library has in the index out of it. */
-static void store_leave(struct function_store *store, const struct function_library *library) {
-    struct function_index_entry *place = function_index_find(&store->index, library->name, true);
-    if (place && place->owner == library)
-        function_index_remove(&store->index, place);
-    for (int i = 0; i < library->made.count; i++) {
-        place = function_index_find(&store->index, library->made.functions[i].name, false);
-        if (place && place->owner == library)
-            function_index_remove(&store->index, place);
+/* Removes the library's names from the index. */
+static void store_unindex(struct function_store *store, const struct function_library *library) {
+    struct function_index_entry *entry = function_index_find(&store->index, library->name, true);
+    if (entry && entry->owner == library)
+        function_index_remove(&store->index, entry);
+    for (int i = 0; i < library->compiled.count; i++) {
+        entry = function_index_find(&store->index, library->compiled.functions[i].name, false);
+        if (entry && entry->owner == library)
+            function_index_remove(&store->index, entry);
     }
 }
 
-/* Enters its names. A library may have two that differ in their case only; the first one is found. False: another
- * library has one of them; what has been entered stays. */
-static bool store_enter(struct function_store *store, struct function_library *library, struct buf *error) {
+/* Adds the library's names to the index. Of its own names that differ only in case, the first wins. Returns false on
+ * a conflict with another library, leaving the names added so far. */
+static bool store_index(struct function_store *store, struct function_library *library, struct buf *error) {
     if (store_get(store, library->name)) {
         buf_printf(error, "Library '%.*s' already exists", (int)library->name.len, library->name.ptr);
         return false;
     }
     function_index_add(&store->index, library->name, library, FUNCTION_INDEX_LIBRARY);
-    for (int i = 0; i < library->made.count; i++) {
-        struct bytes name = library->made.functions[i].name;
-        const struct function_index_entry *place = function_index_find(&store->index, name, false);
-        if (!place) {
+    for (int i = 0; i < library->compiled.count; i++) {
+        struct bytes name = library->compiled.functions[i].name;
+        const struct function_index_entry *entry = function_index_find(&store->index, name, false);
+        if (!entry) {
             function_index_add(&store->index, name, library, i);
-        } else if (place->owner != library) {
+        } else if (entry->owner != library) {
             buf_printf(error, "Function %.*s already exists", (int)name.len, name.ptr);
             return false;
         }
@@ -167,77 +167,77 @@ static bool store_enter(struct function_store *store, struct function_library *l
 static void store_count(struct function_store *store, const struct function_library *library, bool is_new) {
     unsigned sign = is_new ? 1 : UINT32_MAX;
     atomic_fetch_add_explicit(&store->library_count, sign, memory_order_relaxed);
-    atomic_fetch_add_explicit(&store->function_count, sign * (unsigned)library->made.count,
+    atomic_fetch_add_explicit(&store->function_count, sign * (unsigned)library->compiled.count,
                               memory_order_relaxed);
     atomic_fetch_add_explicit(&store->bytes, is_new ? library->text.len : -library->text.len,
                               memory_order_relaxed);
 }
 
-/* Libraries of `gone` have left the index, those of `come` have entered it. Takes the latter. */
-static void store_commit(struct function_store *store, struct function_list *gone,
-                         struct function_list *come) {
-    for (unsigned i = 0; i < gone->count; i++) {
-        struct function_library *library = gone->items[i];
+/* Commits a change that the index already reflects: drops `removed` and takes a new reference to each of `added`. */
+static void store_commit(struct function_store *store, struct function_list *removed,
+                         struct function_list *added) {
+    for (unsigned i = 0; i < removed->count; i++) {
+        struct function_library *library = removed->items[i];
         link_remove(&library->link);
         store_count(store, library, false);
         atomic_store_explicit(&library->is_dropped, true, memory_order_release);
     }
-    atomic_fetch_add_explicit(&store->drops, gone->count, memory_order_release);
-    for (unsigned i = 0; i < come->count; i++) {
-        library_hold(come->items[i]);
-        link_push_back(&store->libraries, &come->items[i]->link);
-        store_count(store, come->items[i], true);
+    atomic_fetch_add_explicit(&store->drops, removed->count, memory_order_release);
+    for (unsigned i = 0; i < added->count; i++) {
+        library_hold(added->items[i]);
+        link_push_back(&store->libraries, &added->items[i]->link);
+        store_count(store, added->items[i], true);
     }
-    function_list_deinit(gone); /* the store's references */
+    function_list_deinit(removed); /* the store's references */
 }
 
-/* Takes all libraries out of the index, and notes them. */
-static void store_leave_all(struct function_store *store, struct function_list *gone) {
+/* Removes all libraries from the index and lists them in `removed`. */
+static void store_unindex_all(struct function_store *store, struct function_list *removed) {
     for (struct link *at = store->libraries.next; at != &store->libraries; at = at->next)
-        list_add(gone, CONTAINER_OF(at, struct function_library, link));
+        list_add(removed, CONTAINER_OF(at, struct function_library, link));
     function_index_deinit(&store->index);
 }
 
-/* Takes those out that the new ones replace. False: they may not be replaced. */
-static bool store_leave_same(struct function_store *store, const struct function_list *come,
-                             bool is_replacing, struct function_list *gone, struct buf *error) {
-    for (unsigned i = 0; i < come->count; i++) {
-        struct function_library *old = store_get(store, come->items[i]->name);
+/* Removes the libraries that the new ones replace. Returns false if replacing is not allowed. */
+static bool store_unindex_replaced(struct function_store *store, const struct function_list *added,
+                                   bool is_replacing, struct function_list *removed, struct buf *error) {
+    for (unsigned i = 0; i < added->count; i++) {
+        struct function_library *old = store_get(store, added->items[i]->name);
         if (old && !is_replacing) {
             buf_printf(error, "Library %.*s already exists", (int)old->name.len, old->name.ptr);
             return false;
         }
         if (old) {
-            store_leave(store, old);
-            list_add(gone, old);
+            store_unindex(store, old);
+            list_add(removed, old);
         }
     }
     return true;
 }
 
-/* Makes the new libraries known, all or none. */
-static bool store_change(struct function_store *store, struct function_list *come, enum function_restore how,
+/* Installs the new libraries atomically. */
+static bool store_change(struct function_store *store, struct function_list *added, enum function_restore how,
                          struct buf *error) {
-    struct function_list gone = {0};
-    bool is_fine = true;
+    struct function_list removed = {0};
+    bool ok = true;
     pthread_mutex_lock(&store->mutex);
     if (how == FUNCTION_RESTORE_FLUSH)
-        store_leave_all(store, &gone);
+        store_unindex_all(store, &removed);
     else
-        is_fine = store_leave_same(store, come, how == FUNCTION_RESTORE_REPLACE, &gone, error);
-    for (unsigned i = 0; i < come->count && is_fine; i++)
-        is_fine = store_enter(store, come->items[i], error);
-    if (is_fine) {
-        store_commit(store, &gone, come);
+        ok = store_unindex_replaced(store, added, how == FUNCTION_RESTORE_REPLACE, &removed, error);
+    for (unsigned i = 0; i < added->count && ok; i++)
+        ok = store_index(store, added->items[i], error);
+    if (ok) {
+        store_commit(store, &removed, added);
     } else {
-        for (unsigned i = 0; i < come->count; i++)
-            store_leave(store, come->items[i]);
-        for (unsigned i = 0; i < gone.count; i++)
-            must(store_enter(store, gone.items[i], error));
-        mem_free(gone.items);
+        for (unsigned i = 0; i < added->count; i++)
+            store_unindex(store, added->items[i]);
+        for (unsigned i = 0; i < removed.count; i++)
+            must(store_index(store, removed.items[i], error));
+        mem_free(removed.items);
     }
     pthread_mutex_unlock(&store->mutex);
-    return is_fine;
+    return ok;
 }
 
 /* ---- the store ---- */
@@ -256,8 +256,8 @@ void function_store_deinit(struct function_store *store) {
 
 struct function_library *function_store_find(struct function_store *store, struct bytes function) {
     pthread_mutex_lock(&store->mutex);
-    const struct function_index_entry *place = function_index_find(&store->index, function, false);
-    struct function_library *library = place ? place->owner : NULL;
+    const struct function_index_entry *entry = function_index_find(&store->index, function, false);
+    struct function_library *library = entry ? entry->owner : NULL;
     if (library)
         library_hold(library);
     pthread_mutex_unlock(&store->mutex);
@@ -300,23 +300,23 @@ bool function_store_load(struct function_store *store, struct bytes text, struct
     struct function_library *library = library_make(store, text, how.is_replay, error);
     if (!library)
         return false;
-    struct function_list come = {0};
-    list_add(&come, library);
+    struct function_list added = {0};
+    list_add(&added, library);
     buf_put_bytes(name, library->name);
-    bool is_fine = store_change(store, &come,
-                                how.is_replacing ? FUNCTION_RESTORE_REPLACE : FUNCTION_RESTORE_APPEND, error);
-    function_list_deinit(&come);
-    return is_fine;
+    bool ok = store_change(store, &added,
+                           how.is_replacing ? FUNCTION_RESTORE_REPLACE : FUNCTION_RESTORE_APPEND, error);
+    function_list_deinit(&added);
+    return ok;
 }
 
 bool function_store_delete(struct function_store *store, struct bytes name) {
-    struct function_list gone = {0};
+    struct function_list removed = {0};
     pthread_mutex_lock(&store->mutex);
     struct function_library *library = store_get(store, name);
     if (library) {
-        store_leave(store, library);
-        list_add(&gone, library);
-        store_commit(store, &gone, &(struct function_list){0});
+        store_unindex(store, library);
+        list_add(&removed, library);
+        store_commit(store, &removed, &(struct function_list){0});
     }
     pthread_mutex_unlock(&store->mutex);
     return library != NULL;
@@ -326,7 +326,7 @@ void function_store_flush(struct function_store *store) {
     must(store_change(store, &(struct function_list){0}, FUNCTION_RESTORE_FLUSH, NULL));
 }
 
-/* ---- as RDB has them ---- */
+/* ---- RDB format ---- */
 
 void function_store_save(struct function_store *store, struct rdb_writer *w) {
     struct function_list list = function_store_list(store);
@@ -337,7 +337,7 @@ void function_store_save(struct function_store *store, struct rdb_writer *w) {
     function_list_deinit(&list);
 }
 
-/* Makes the libraries of the records. False: one of them cannot be made. */
+/* Creates a library from each record. Returns false if one is invalid. */
 static bool store_read(const struct function_store *store, struct rdb_reader *r, bool is_replay,
                        struct function_list *list, struct buf *error) {
     while (rdb_reader_left(r) != 0) {
@@ -366,7 +366,7 @@ static bool store_read(const struct function_store *store, struct rdb_reader *r,
 
 bool function_store_restore(struct function_store *store, struct bytes payload, enum function_restore how,
                             bool is_replay, struct buf *error) {
-    struct function_list come = {0};
+    struct function_list added = {0};
     struct bytes records;
     if (!rdb_dump_strip_footer(payload, &records)) {
         BUF_PUT_LIT(error, "DUMP payload version or checksum are wrong");
@@ -374,7 +374,7 @@ bool function_store_restore(struct function_store *store, struct bytes payload, 
     }
     struct rdb_reader r;
     rdb_reader_init(&r, records);
-    bool is_fine = store_read(store, &r, is_replay, &come, error) && store_change(store, &come, how, error);
-    function_list_deinit(&come);
-    return is_fine;
+    bool ok = store_read(store, &r, is_replay, &added, error) && store_change(store, &added, how, error);
+    function_list_deinit(&added);
+    return ok;
 }

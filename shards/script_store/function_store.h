@@ -1,12 +1,10 @@
-/* function_store.h: the libraries of functions that the server has: what FCALL finds, whatever shard it runs on.
+/* function_store.h: the function libraries that all shards share.
  *
- * A library never changes: another of the same name takes its place. All that one command changes is changed at once,
- * and what does not load changes nothing. Shards keep the libraries whose functions they call (functions.h), with a
- * reference, and see by the library itself that it has been dropped. Whoever finds that it has comes here, and waits
- * until the change is complete: so a change is seen as a whole.
+ * A library is immutable; replacing it creates a new one. Each command's change is atomic, and a failed load changes
+ * nothing. Shards cache references to libraries (functions.h) and check is_dropped. A shard that finds it set
+ * queries the store under the mutex, so it never sees a partial change.
  *
- * One store per server; any thread, a mutex guards it. Changes are effects of the commands that make them: they
- * belong to shard 0, whose log keeps their order. */
+ * One store per server; any thread. Changes are effects of commands on shard 0, whose AOF orders them. */
 #pragma once
 
 #include "core/base/link.h"
@@ -18,16 +16,16 @@
 
 struct rdb_writer;
 
-/* A library. Constant, but for the atomics and what belongs to the store. */
+/* A library. Constant, except for the atomics and the store's link. */
 struct function_library {
     struct bytes name;
-    struct bytes text;             /* all of it */
-    size_t skip;                   /* of its first line */
-    struct script_library made;    /* its functions; their numbers mean nothing here */
-    atomic_bool *needs_global_txn; /* for each function: it has once named a key that it was not given */
-    atomic_uint refs;              /* the store's, and one for each shard that keeps it */
-    atomic_bool is_dropped;        /* the store does not know it any more */
-    struct link link;              /* among the store's, in the order in which they came */
+    struct bytes text;              /* full source */
+    size_t skip;                    /* length of the shebang line */
+    struct script_library compiled; /* its function metadata; the VM references are not valid */
+    atomic_bool *needs_global_txn;  /* per function: it has needed a global transaction */
+    atomic_uint refs;               /* the store's, and one for each shard that keeps it */
+    atomic_bool is_dropped;         /* removed from the store */
+    struct link link;               /* in store->libraries, in load order */
 };
 
 struct function_store {
@@ -38,13 +36,13 @@ struct function_store {
     atomic_uint library_count; /* this and the next: read by any thread */
     atomic_uint function_count;
     atomic_uint_fast64_t bytes; /* of the libraries' texts */
-    atomic_uint_fast64_t drops; /* libraries dropped so far: tells the shards when to look through theirs */
+    atomic_uint_fast64_t drops; /* drops so far; shards sweep their caches when it grows */
 };
 
 void function_store_init(struct function_store *store, const char *redis_version);
 void function_store_deinit(struct function_store *store);
 
-/* The library with this function, whose case does not matter, with a reference for the caller; NULL: there is none. */
+/* Gives a reference to the library that defines this function (case-insensitive), or NULL. */
 struct function_library *function_store_find(struct function_store *store, struct bytes function);
 void function_library_release(struct function_library *library);
 
@@ -54,17 +52,17 @@ struct function_list {
     unsigned count;
 };
 
-/* All there are at this moment, in the order in which they came. */
+/* Gives references to all libraries, in load order. */
 struct function_list function_store_list(struct function_store *store);
 void function_list_deinit(struct function_list *list);
 
 struct function_load {
-    bool is_replacing; /* a library of the same name goes */
-    bool is_replay;    /* it has loaded before: it may take its time */
+    bool is_replacing; /* replace a library of the same name */
+    bool is_replay;    /* loading from disk: no time limit */
 };
 
-/* Runs the text in an interpreter of its own, and makes the library known. The name is copied to `name`. False:
- * `error` gets the reason, without a code word; nothing has changed. */
+/* Validates the source in a temporary VM, adds the library and appends its name to `name`. Returns false, with the
+ * reason (no error code) in `error`, and leaves the store unchanged on failure. */
 bool function_store_load(struct function_store *store, struct bytes text, struct function_load how,
                          struct buf *name, struct buf *error);
 
@@ -72,13 +70,13 @@ bool function_store_load(struct function_store *store, struct bytes text, struct
 bool function_store_delete(struct function_store *store, struct bytes name);
 void function_store_flush(struct function_store *store);
 
-/* ---- as RDB has them ---- */
+/* ---- RDB format ---- */
 
-/* Writes every library as a record of an RDB file. Any thread. For a snapshot, call it at the moment of the cut. */
+/* Writes each library as an RDB record. Any thread. For a snapshot, call it at the snapshot point. */
 void function_store_save(struct function_store *store, struct rdb_writer *w);
 
 enum function_restore { FUNCTION_RESTORE_APPEND, FUNCTION_RESTORE_REPLACE, FUNCTION_RESTORE_FLUSH };
 
-/* Takes the records of a payload of FUNCTION DUMP, all or none. False: as function_store_load. */
+/* Loads a FUNCTION DUMP payload atomically. Fails like function_store_load. */
 bool function_store_restore(struct function_store *store, struct bytes payload, enum function_restore how,
                             bool is_replay, struct buf *error);

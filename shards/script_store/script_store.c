@@ -1,10 +1,10 @@
-/* script_store.c: a hash table of texts, and a list of those that EVAL brought, for eviction in the order of last use.
+/* script_store.c: a hash table of scripts, and an LRU list of those added by EVAL.
  *
- * A script may run on all shards a million times a second, so a run must not write to what they share. Time is
- * therefore counted in scripts that have come: a run only notes it if another one has come since the last run.
+ * A script may run a million times a second on all shards, so a run must not write shared memory. The LRU clock
+ * therefore advances only when a script is added, and a run writes used_at only if the clock has changed.
  *
- * I1  The list is in the order of placed_at, and nothing has been used earlier than its place says. So the first one
- *     that has not been used since it got its place has to go; others get theirs anew when eviction meets them. */
+ *   I1  The list is sorted by placed_at, and used_at >= placed_at. The first script not used since its insertion is
+ *       thus the least recently used; eviction reinserts the ones before it. */
 #include "shards/script_store/script_store.h"
 
 #include "core/base/mem.h"
@@ -62,8 +62,8 @@ static void store_drop(struct script_store *store, struct script_text *text) {
     script_store_release(text);
 }
 
-/* Puts it on the list by its last use, behind those of the same time. */
-static void store_place(struct script_store *store, struct script_text *text) {
+/* Inserts the script into the LRU list by used_at, after any with the same value. */
+static void store_lru_insert(struct script_store *store, struct script_text *text) {
     text->placed_at = atomic_load_explicit(&text->used_at, memory_order_relaxed);
     struct link *at = &store->evals;
     while (at->prev != &store->evals &&
@@ -82,27 +82,27 @@ static void store_evict(struct script_store *store) {
             return;
         }
         link_remove(&text->link);
-        store_place(store, text);
+        store_lru_insert(store, text);
     }
 }
 
 static struct script_text *store_insert(struct script_store *store, struct bytes text, const char *sha,
                                         uint32_t flags, size_t skip) {
-    struct script_text *made = mem_zalloc(sizeof *made + text.len);
-    char *copy = (char *)(made + 1);
+    struct script_text *script = mem_zalloc(sizeof *script + text.len);
+    char *copy = (char *)(script + 1);
     if (text.len)
         memcpy(copy, text.ptr, text.len);
-    made->text = bytes_of(copy, text.len);
-    memcpy(made->sha, sha, SHA1_HEX_BYTES);
-    made->flags = flags;
-    made->skip = skip;
-    made->is_declared = script_keys_are_declared(bytes_of(copy + skip, text.len - skip));
-    atomic_init(&made->refs, 2); /* the store's and the caller's */
-    made->node.hash = script_store_sha_hash(sha);
-    hashtable_add(&store->by_sha, &made->node);
+    script->text = bytes_of(copy, text.len);
+    memcpy(script->sha, sha, SHA1_HEX_BYTES);
+    script->flags = flags;
+    script->skip = skip;
+    script->is_declared = script_keys_are_declared(bytes_of(copy + skip, text.len - skip));
+    atomic_init(&script->refs, 2); /* the store's and the caller's */
+    script->node.hash = script_store_sha_hash(sha);
+    hashtable_add(&store->by_sha, &script->node);
     store->count++;
-    store->bytes += store_bytes(made);
-    return made;
+    store->bytes += store_bytes(script);
+    return script;
 }
 
 struct script_text *script_store_add(struct script_store *store, struct bytes text, const char *sha,
@@ -115,7 +115,7 @@ struct script_text *script_store_add(struct script_store *store, struct bytes te
         known = store_insert(store, text, sha, flags, skip);
         if (!is_loaded) {
             atomic_store_explicit(&known->used_at, ++store->lru_clock, memory_order_relaxed);
-            store_place(store, known);
+            store_lru_insert(store, known);
             store->eval_count++;
         }
     } else if (is_loaded && link_is_linked(&known->link)) {

@@ -1,4 +1,4 @@
-/* cmd_eval.c: EVAL, EVALSHA, their read-only sisters, and SCRIPT. */
+/* cmd_eval.c: EVAL, EVALSHA, their read-only variants, and SCRIPT. */
 #include "core/cmd/cmd.h"
 #include "core/exec/exec.h"
 #include "shards/runtime/server.h"
@@ -108,7 +108,7 @@ void cmd_script_kill(struct exec *x) {
     script_busy_kill(shard->server, false, x->out);
 }
 
-/* There is no debugger; turning it off is no mistake. */
+/* There is no debugger, but SCRIPT DEBUG NO succeeds. */
 void cmd_script_debug(struct exec *x) {
     if (bytes_is_word(x->argv[2], "no"))
         resp_ok(x->out);
@@ -132,15 +132,15 @@ void cmd_script_help(struct exec *x) {
         "DEBUG NO",
         "    Accepted; there is no debugger to turn on.",
         "EXISTS <sha1> [<sha1> ...]",
-        "    Tell for each SHA whether the server knows the script.",
+        "    Report for each SHA-1 whether the script is cached.",
         "FLUSH [ASYNC|SYNC]",
-        "    Forget all scripts.",
+        "    Remove all cached scripts.",
         "KILL",
-        "    End the script that runs too long, if it has written nothing.",
+        "    Kill the busy script, unless it has written.",
         "LOAD <script>",
-        "    Make a script known without running it; gives its SHA.",
+        "    Cache a script without running it and return its SHA-1.",
         "SHOW <sha1>",
-        "    Give the text of a script.",
+        "    Return the source of a script.",
     };
     cmd_reply_help(x, "SCRIPT", lines, COUNT_OF(lines));
 }

@@ -1,7 +1,7 @@
 /* cmd_function.c: FUNCTION and its subcommands.
  *
- * They run on shard 0. What changes the libraries is logged so that it can be repeated on whatever the log finds: a
- * LOAD with REPLACE, because a snapshot may have the library already. */
+ * They run on shard 0. Changes are written to the AOF in an idempotent form (LOAD with REPLACE), because the
+ * snapshot may already contain the library. */
 #include "core/cmd/cmd.h"
 #include "core/ds/glob.h"
 #include "core/rdb/rdb_dump.h"
@@ -14,7 +14,7 @@ static struct function_store *function_store_of(struct exec *x) {
     return x->engine->functions;
 }
 
-/* Writes what a function of the store left in `error`. */
+/* Replies with an error from the store. */
 static void function_refuse(struct exec *x, const struct buf *error) {
     resp_errorf(x->out, "ERR %.*s", (int)error->len, error->ptr);
 }
@@ -109,7 +109,7 @@ void cmd_function_restore(struct exec *x) {
     buf_deinit(&error);
 }
 
-/* ---- questions ---- */
+/* ---- queries ---- */
 
 void cmd_function_dump(struct exec *x) {
     struct buf dump;
@@ -142,9 +142,9 @@ static void function_reply_library(struct resp_out *out, const struct function_l
     resp_bulk_cstr(out, "engine");
     resp_bulk_cstr(out, "LUA");
     resp_bulk_cstr(out, "functions");
-    resp_array(out, (size_t)library->made.count);
-    for (int i = 0; i < library->made.count; i++) {
-        const struct script_function *f = &library->made.functions[i];
+    resp_array(out, (size_t)library->compiled.count);
+    for (int i = 0; i < library->compiled.count; i++) {
+        const struct script_function *f = &library->compiled.functions[i];
         resp_map(out, 3);
         resp_bulk_cstr(out, "name");
         resp_bulk(out, f->name);
@@ -214,21 +214,21 @@ void cmd_function_kill(struct exec *x) {
 void cmd_function_help(struct exec *x) {
     static const char *const lines[] = {
         "DELETE <library-name>",
-        "    Forget a library and its functions.",
+        "    Delete a library and its functions.",
         "DUMP",
-        "    Give all libraries as a payload for RESTORE.",
+        "    Return all libraries as a payload for RESTORE.",
         "FLUSH [ASYNC|SYNC]",
-        "    Forget all libraries.",
+        "    Delete all libraries.",
         "KILL",
-        "    End the function that runs too long, if it has written nothing.",
+        "    Kill the busy function, unless it has written.",
         "LIST [LIBRARYNAME <pattern>] [WITHCODE]",
         "    Show libraries and their functions.",
         "LOAD [REPLACE] <text>",
-        "    Make a library known; gives its name.",
+        "    Load a library and return its name.",
         "RESTORE <payload> [APPEND|REPLACE|FLUSH]",
-        "    Add the libraries of a payload; the last word says what becomes of the old ones.",
+        "    Add the libraries of a payload; the policy applies to existing libraries.",
         "STATS",
-        "    Tell which function runs, and how many there are.",
+        "    Show the running function and the library and function counts.",
     };
     cmd_reply_help(x, "FUNCTION", lines, COUNT_OF(lines));
 }

@@ -1,7 +1,6 @@
-/* functions.c: keeping up with the store.
+/* functions.c: keeps the shard's library cache consistent with the store.
  *
- * A call of a function costs a look into a hash table, and one at its library: whether the store has dropped it. Only
- * for a name that is not here, or not any more, the store is asked. */
+ * A call costs one hash lookup and one load of is_dropped. The store is queried only on a miss or a dropped library. */
 #include "shards/scripting/functions.h"
 
 #include "core/base/mem.h"
@@ -13,121 +12,121 @@
 
 struct cached_library {
     struct function_library *library; /* a reference */
-    struct script_library made;       /* without functions: it was not run yet */
+    struct script_library compiled;   /* empty until loaded into this shard's VM */
     struct link link;
 };
 
 void functions_init(struct functions *f) {
-    link_init_head(&f->known);
+    link_init_head(&f->cached);
     function_index_init(&f->index);
 }
 
-static bool known_is_dropped(const struct cached_library *known) {
-    return atomic_load_explicit(&known->library->is_dropped, memory_order_acquire);
+static bool cached_is_dropped(const struct cached_library *cached) {
+    return atomic_load_explicit(&cached->library->is_dropped, memory_order_acquire);
 }
 
-static void functions_forget(struct functions *f, struct cached_library *known) {
-    const struct script_library *names = &known->library->made;
+static void functions_evict(struct functions *f, struct cached_library *cached) {
+    const struct script_library *names = &cached->library->compiled;
     for (int i = 0; i < names->count; i++) {
-        struct function_index_entry *place = function_index_find(&f->index, names->functions[i].name, false);
-        if (place && place->owner == known)
-            function_index_remove(&f->index, place);
+        struct function_index_entry *entry = function_index_find(&f->index, names->functions[i].name, false);
+        if (entry && entry->owner == cached)
+            function_index_remove(&f->index, entry);
     }
-    script_library_drop(f->vm, &known->made);
-    function_library_release(known->library);
-    link_remove(&known->link);
-    mem_free(known);
+    script_library_drop(f->vm, &cached->compiled);
+    function_library_release(cached->library);
+    link_remove(&cached->link);
+    mem_free(cached);
 }
 
-static void functions_forget_all(struct functions *f, bool only_dropped) {
+static void functions_evict_all(struct functions *f, bool only_dropped) {
     struct link *next;
-    for (struct link *at = f->known.next; at != &f->known; at = next) {
-        struct cached_library *known = CONTAINER_OF(at, struct cached_library, link);
+    for (struct link *at = f->cached.next; at != &f->cached; at = next) {
+        struct cached_library *cached = CONTAINER_OF(at, struct cached_library, link);
         next = at->next;
-        if (!only_dropped || known_is_dropped(known))
-            functions_forget(f, known);
+        if (!only_dropped || cached_is_dropped(cached))
+            functions_evict(f, cached);
     }
 }
 
-/* Takes the reference. Whoever has one of its names here was dropped before it came. */
-static void functions_learn(struct functions *f, struct function_library *library) {
-    struct cached_library *known = mem_zalloc(sizeof *known);
-    known->library = library;
-    link_push_back(&f->known, &known->link);
-    for (int i = 0; i < library->made.count; i++) {
-        struct bytes name = library->made.functions[i].name;
-        const struct function_index_entry *place = function_index_find(&f->index, name, false);
-        if (place &&
-            place->owner == known) /* two names that differ in their case only: the first one is found */
+/* Caches a library and takes the reference. Any cached library with a conflicting name was already dropped from the
+ * store. */
+static void functions_cache(struct functions *f, struct function_library *library) {
+    struct cached_library *cached = mem_zalloc(sizeof *cached);
+    cached->library = library;
+    link_push_back(&f->cached, &cached->link);
+    for (int i = 0; i < library->compiled.count; i++) {
+        struct bytes name = library->compiled.functions[i].name;
+        const struct function_index_entry *entry = function_index_find(&f->index, name, false);
+        if (entry && entry->owner == cached) /* names differ only in case: the first wins */
             continue;
-        if (place)
-            functions_forget(f, place->owner);
-        function_index_add(&f->index, name, known, i);
+        if (entry)
+            functions_evict(f, entry->owner);
+        function_index_add(&f->index, name, cached, i);
     }
 }
 
 /* The function's library; NULL: there is none. */
-static struct cached_library *functions_look(struct shard *shard, struct bytes name, int *function_out) {
+static struct cached_library *functions_lookup(struct shard *shard, struct bytes name, int *function_out) {
     struct functions *f = shard->functions;
-    const struct function_index_entry *place = function_index_find(&f->index, name, false);
+    const struct function_index_entry *entry = function_index_find(&f->index, name, false);
     *function_out = 0;
-    if (UNLIKELY(!place || known_is_dropped(place->owner))) {
+    if (UNLIKELY(!entry || cached_is_dropped(entry->owner))) {
         struct function_library *library = function_store_find(shard->server->functions, name);
         if (!library)
             return NULL;
-        functions_learn(f, library);
-        place = function_index_find(&f->index, name, false);
+        functions_cache(f, library);
+        entry = function_index_find(&f->index, name, false);
     }
-    *function_out = place->function;
-    return place->owner;
+    *function_out = entry->function;
+    return entry->owner;
 }
 
-static bool functions_make(struct shard *shard, struct cached_library *known, struct resp_out *out) {
+static bool functions_load(struct shard *shard, struct cached_library *cached, struct resp_out *out) {
     struct functions *f = shard->functions;
-    const struct function_library *library = known->library;
+    const struct function_library *library = cached->library;
     if (!f->vm)
         f->vm = scripting_new_vm(shard);
     struct buf error;
     buf_init(&error);
     BUF_PUT_LIT(&error, "ERR ");
     struct bytes code = bytes_of(library->text.ptr + library->skip, library->text.len - library->skip);
-    bool is_fine = script_library_run(f->vm, NULL, code, &known->made, &error) &&
-                   known->made.count == library->made.count;
-    if (!is_fine)
+    bool ok = script_library_run(f->vm, NULL, code, &cached->compiled, &error) &&
+              cached->compiled.count == library->compiled.count;
+    if (!ok)
         resp_error(out, buf_bytes(&error));
     buf_deinit(&error);
-    return is_fine;
+    return ok;
 }
 
 bool functions_find(struct shard *shard, struct bytes name, struct functions_found *found_out,
                     struct resp_out *out) {
     int function;
-    struct cached_library *known = functions_look(shard, name, &function);
+    struct cached_library *cached = functions_lookup(shard, name, &function);
     *found_out = (struct functions_found){0};
-    if (!known) {
+    if (!cached) {
         resp_error(out, BYTES_LIT("ERR Function not found"));
         return false;
     }
-    if (UNLIKELY(known->made.count == 0) && !functions_make(shard, known, out))
+    if (UNLIKELY(cached->compiled.count == 0) && !functions_load(shard, cached, out))
         return false;
     *found_out = (struct functions_found){
         .vm = shard->functions->vm,
-        .function = &known->made.functions[function],
-        .needs_global_txn = &known->library->needs_global_txn[function],
+        .function = &cached->compiled.functions[function],
+        .needs_global_txn = &cached->library->needs_global_txn[function],
     };
     return true;
 }
 
 uint32_t functions_flags(struct shard *shard, struct bytes name) {
     int function;
-    const struct cached_library *known = functions_look(shard, name, &function);
-    return known ? known->library->made.functions[function].flags : 0;
+    const struct cached_library *cached = functions_lookup(shard, name, &function);
+    return cached ? cached->library->compiled.functions[function].flags : 0;
 }
 
 bool functions_need_global_txn(struct shard *shard, struct bytes name) {
     int function;
-    const struct cached_library *known = functions_look(shard, name, &function);
-    return known && atomic_load_explicit(&known->library->needs_global_txn[function], memory_order_relaxed);
+    const struct cached_library *cached = functions_lookup(shard, name, &function);
+    return cached && atomic_load_explicit(&cached->library->needs_global_txn[function], memory_order_relaxed);
 }
 
 void functions_tick(struct shard *shard) {
@@ -136,8 +135,8 @@ void functions_tick(struct shard *shard) {
     if (LIKELY(drops == f->drops))
         return;
     f->drops = drops;
-    functions_forget_all(f, true);
-    if (link_is_empty(&f->known)) {
+    functions_evict_all(f, true);
+    if (link_is_empty(&f->cached)) {
         script_vm_free(f->vm);
         f->vm = NULL;
     }
@@ -145,7 +144,7 @@ void functions_tick(struct shard *shard) {
 
 void functions_deinit(struct shard *shard) {
     struct functions *f = shard->functions;
-    functions_forget_all(f, false);
+    functions_evict_all(f, false);
     function_index_deinit(&f->index);
     script_vm_free(f->vm);
 }

@@ -1,8 +1,8 @@
-/* functions.h: a shard's functions: an interpreter of their own, and the libraries as it has run them.
+/* functions.h: a shard's Lua VM for functions, and its cache of libraries.
  *
- * Libraries come from the server's store (function_store.h). One is kept here from the first time that one of its
- * functions is wanted, and run when the first of them is called. It stays until the store has it no more; so what its
- * functions keep in local variables is kept for each shard by itself. Owner: whoever acts as the shard. */
+ * A library is fetched from the store (function_store.h) at the first lookup of one of its functions, and loaded at
+ * the first call. It stays until the store drops it. Lua local variables of a library are therefore per shard. The
+ * caller holds the shard's baton. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -15,32 +15,32 @@ struct resp_out;
 struct shard;
 
 struct functions {
-    struct script_vm *vm;        /* NULL: no function has been called since there were none */
-    struct function_index index; /* of `known`, each the owner of its functions' names */
-    struct link known;           /* struct cached_library */
-    uint64_t drops;              /* store->drops when `known` was last looked through */
+    struct script_vm *vm;        /* created on first use */
+    struct function_index index; /* function name -> struct cached_library */
+    struct link cached;          /* struct cached_library */
+    uint64_t drops;              /* store->drops at the last sweep */
 };
 
 /* A function that can be called. */
 struct functions_found {
     struct script_vm *vm;
-    const struct script_function *function; /* there */
-    atomic_bool *needs_global_txn;          /* to be noted here, for all shards */
+    const struct script_function *function; /* in `vm` */
+    atomic_bool *needs_global_txn;          /* shared by all shards; the caller sets it */
 };
 
 void functions_init(struct functions *f);
 void functions_deinit(struct shard *shard);
 
-/* Finds the function with this name. False: there is none, or its library does not load here (there is no memory);
- * the error was written. */
+/* Finds a function and loads its library if needed. Returns false after writing an error if it does not exist or the
+ * library fails to load (out of memory). */
 bool functions_find(struct shard *shard, struct bytes name, struct functions_found *found_out,
                     struct resp_out *out);
 
-/* What the function says about itself (enum script_flag); 0 if there is none. */
+/* Returns the function's flags (enum script_flag), or 0 if it does not exist. */
 uint32_t functions_flags(struct shard *shard, struct bytes name);
 
-/* Is the function known to need all shards? */
+/* True if the function is known to need a global transaction. */
 bool functions_need_global_txn(struct shard *shard, struct bytes name);
 
-/* Frees what the store has dropped, and with the last library the interpreter. Not while a function runs. */
+/* Frees dropped libraries, and the VM with the last one. Must not be called while a function runs. */
 void functions_tick(struct shard *shard);

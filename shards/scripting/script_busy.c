@@ -1,13 +1,15 @@
-/* script_busy.c: one word per shard.
+/* script_busy.c: one atomic word per shard, holding run << 4 | state.
  *
- *   0 ── the threshold has passed ──> run << 4 | MAY_BE_KILLED ── first write ──> run << 4 | HAS_WRITTEN ──> 0
- *                                               └── SCRIPT KILL ──> run << 4 | KILLED ──────────────────────> 0
+ *   0 -> MAY_BE_KILLED            the threshold has passed
+ *   MAY_BE_KILLED -> HAS_WRITTEN  the first write
+ *   MAY_BE_KILLED -> KILLED       SCRIPT KILL
+ *   any -> 0                      the script ends
  *
- * Both ways out of MAY_BE_KILLED are compare-and-swaps of the whole word, so that a script is never told to end after
- * it has written, and an order never reaches the next script.
+ * The write and the kill both compare-and-swap the whole word, so a script is never killed after writing, and a kill
+ * never hits the next script.
  *
- * A script that acts as all shards holds all batons. It lets the others go on for a moment now and then
- * (txn_global_yield); they can reach no key, but hear SCRIPT KILL. */
+ * A script in a global transaction holds all batons. It periodically yields to the other shards (txn_global_yield),
+ * which cannot access keys but can receive SCRIPT KILL. */
 #include "shards/scripting/script_busy.h"
 
 #include "core/base/mem.h"
@@ -22,9 +24,9 @@
 #include "shards/txn/txn_global.h"
 
 enum {
-    BUSY_LOOK_US = 5000, /* in commands, after which the time is looked at */
-    BUSY_BREATH_EVERY_NS = 200 * 1000 * 1000,
-    BUSY_BREATH_NS = 20 * 1000 * 1000, /* long enough for threads that have to share processors */
+    BUSY_CHECK_US = 5000, /* time in redis.call between two checks */
+    BUSY_YIELD_INTERVAL_NS = 200 * 1000 * 1000,
+    BUSY_YIELD_NS = 20 * 1000 * 1000, /* long enough for threads that share CPUs */
 };
 
 static struct script_busy *busy_of(struct shard *shard) {
@@ -33,11 +35,11 @@ static struct script_busy *busy_of(struct shard *shard) {
 
 /* ---- the shard that runs the script ---- */
 
-/* Functions can be asked for (FUNCTION STATS). */
-static void busy_tell_story(struct shard *shard, const struct script_run *run) {
+/* Publishes the function's name and command for FUNCTION STATS. */
+static void busy_describe(struct shard *shard, const struct script_run *run) {
     struct resp_out out;
     pthread_mutex_lock(&shard->server->scripting->busy_mutex);
-    resp_out_init(&out, &busy_of(shard)->story, 2);
+    resp_out_init(&out, &busy_of(shard)->description, 2);
     resp_bulk_cstr(&out, "name");
     resp_bulk(&out, run->name);
     resp_bulk_cstr(&out, "command");
@@ -60,11 +62,11 @@ bool script_busy_handle_notice(struct shard *shard, struct message *message) {
     return true;
 }
 
-/* Requests that came before, and wait for keys. Those that come later are refused when they would have to wait. */
-static void busy_refuse_waiting(struct shard *shard, bool is_world) {
+/* Rejects the requests already waiting for key locks. Later ones are rejected in lock_wait_begin. */
+static void busy_refuse_waiting(struct shard *shard, bool is_global) {
     struct server *server = shard->server;
     for (unsigned i = 0; i < server->shard_count; i++) {
-        if (is_world || i == shard->index) {
+        if (is_global || i == shard->index) {
             lock_wait_refuse_all(server->shards[i]);
             continue;
         }
@@ -78,7 +80,7 @@ static void busy_announce(struct shard *shard, const struct script_run *run, int
     struct script_busy *busy = busy_of(shard);
     busy->host = shard->server->hooks->busy_loop.begin(shard);
     if (run->is_function)
-        busy_tell_story(shard, run);
+        busy_describe(shard, run);
     atomic_store_explicit(&shard->busy->client, (uintptr_t)shard->current->to.conn, memory_order_relaxed);
     uint64_t word =
         ++busy->run << BUSY_RUN_SHIFT | (run->has_written ? BUSY_HAS_WRITTEN : BUSY_MAY_BE_KILLED);
@@ -97,21 +99,21 @@ static void busy_announce(struct shard *shard, const struct script_run *run, int
     busy_refuse_waiting(shard, run->x->engines != NULL);
 }
 
-struct breath {
+struct yield_timer {
     const struct io *io;
     int64_t until_ns;
 };
 
-static bool breath_is_over(const void *ctx) {
-    const struct breath *breath = ctx;
-    return io_fresh_ns(breath->io) >= breath->until_ns;
+static bool yield_is_over(const void *ctx) {
+    const struct yield_timer *yield_timer = ctx;
+    return io_fresh_ns(yield_timer->io) >= yield_timer->until_ns;
 }
 
 bool script_busy_is_due(struct shard *shard) {
     struct script_busy *busy = &shard->scripting->busy;
     uint64_t now = cycles_now();
     uint64_t since = busy->polled_ticks > shard->ticks ? busy->polled_ticks : shard->ticks;
-    if (LIKELY(now - since < (uint64_t)(shard->server->ticks_per_us * BUSY_LOOK_US)))
+    if (LIKELY(now - since < (uint64_t)(shard->server->ticks_per_us * BUSY_CHECK_US)))
         return false;
     busy->polled_ticks = now;
     return true;
@@ -122,7 +124,7 @@ bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
     int64_t now_ns = io_fresh_ns(shard->io);
     if (UNLIKELY(atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed)) &&
         !run->has_written)
-        return true; /* nobody can end it any more */
+        return true; /* no client can send SCRIPT KILL any more */
     if (busy->seen_ns == 0) {
         busy->seen_ns = now_ns;
         return false;
@@ -138,9 +140,9 @@ bool script_busy_must_stop(struct shard *shard, struct script_run *run) {
     if (busy->host)
         shard->server->hooks->busy_loop.poll(busy->host, shard);
     if (run->x->engines != NULL && now_ns >= busy->next_yield_ns) {
-        struct breath breath = {shard->io, now_ns + BUSY_BREATH_NS};
-        txn_global_yield(shard, breath_is_over, &breath);
-        busy->next_yield_ns = now_ns + BUSY_BREATH_EVERY_NS;
+        struct yield_timer yield_timer = {shard->io, now_ns + BUSY_YIELD_NS};
+        txn_global_yield(shard, yield_is_over, &yield_timer);
+        busy->next_yield_ns = now_ns + BUSY_YIELD_INTERVAL_NS;
     }
     word = atomic_load_explicit(&shard->busy->word, memory_order_acquire);
     return (word & BUSY_STATE_BITS) == BUSY_KILLED;
@@ -167,12 +169,12 @@ void script_busy_end(struct shard *shard) {
         shard->server->hooks->busy_loop.end(busy->host, shard);
     busy->host = NULL;
     pthread_mutex_lock(&shard->server->scripting->busy_mutex);
-    buf_deinit(&busy->story);
+    buf_deinit(&busy->description);
     pthread_mutex_unlock(&shard->server->scripting->busy_mutex);
     atomic_fetch_sub_explicit(&shard->server->busy_shards, 1, memory_order_relaxed);
 }
 
-/* ---- the others ---- */
+/* ---- other shards ---- */
 
 static bool busy_kill(struct shard *shard, uint_fast64_t word) {
     if ((word & BUSY_STATE_BITS) != BUSY_MAY_BE_KILLED)
@@ -227,11 +229,11 @@ bool script_busy_show(struct server *server, struct resp_out *out) {
     pthread_mutex_lock(&server->scripting->busy_mutex);
     const struct script_busy *shown = NULL;
     for (unsigned i = 0; i < server->shard_count && !shown; i++)
-        if (server->shards[i]->scripting->busy.story.len)
+        if (server->shards[i]->scripting->busy.description.len)
             shown = &server->shards[i]->scripting->busy;
     if (shown) {
         resp_map(out, 3);
-        buf_put_bytes(out->buf, buf_bytes(&shown->story));
+        buf_put_bytes(out->buf, buf_bytes(&shown->description));
         resp_bulk_cstr(out, "duration_ms");
         resp_int(out, (io_fresh_ns(server->shards[0]->io) - shown->seen_ns) / 1000000);
     } else {
@@ -241,18 +243,18 @@ bool script_busy_show(struct server *server, struct resp_out *out) {
     return true;
 }
 
-/* The busy shard among those that the request needs: its word, or 0. Commands without keys ask all of them, as PING
- * does in Redis. */
-static uint64_t busy_among(struct shard *shard, const struct request *r) {
+/* Returns the word of a busy shard that the request needs, or 0. Keyless commands check all shards, so PING gets
+ * -BUSY as in Redis. */
+static uint64_t busy_word_for_request(struct shard *shard, const struct request *r) {
     const struct server *server = shard->server;
     uint64_t word = 0;
-    struct shard_set listening;
+    struct shard_set subscribed;
     struct key_list keys;
     switch ((enum command_scope)r->command->scope) {
     case SCOPE_SUBSCRIBERS:
-        (void)pubsub_find_shards(shard, r->command, r->argv[1], &listening);
-        for (unsigned i = shard_set_next(&listening, 0); i < SHARDS_MAX && word == 0;
-             i = shard_set_next(&listening, i + 1))
+        (void)pubsub_find_shards(shard, r->command, r->argv[1], &subscribed);
+        for (unsigned i = shard_set_next(&subscribed, 0); i < SHARDS_MAX && word == 0;
+             i = shard_set_next(&subscribed, i + 1))
             word = busy_word(server, i);
         return word;
     case SCOPE_CONN:
@@ -271,17 +273,17 @@ static uint64_t busy_among(struct shard *shard, const struct request *r) {
     return word;
 }
 
-/* Marks are taken beside a script (aof_epoch_handle_while_busy), unless something of before it is not complete. Then
- * the logs soon count as full, and what would wait for them is refused. */
-static bool busy_endangers(const struct shard *shard, const struct request *r) {
+/* Epoch markers are appended during a busy script (aof_epoch_handle_while_busy) unless earlier work is incomplete.
+ * In that case the AOF soon counts as full, and writes are rejected instead of waiting. */
+static bool busy_would_stall(const struct shard *shard, const struct request *r) {
     return command_may_write(r->command) && aof_is_full(shard);
 }
 
 bool script_busy_refuses(struct shard *shard, const struct request *request, struct buf *error) {
     if (request->command->flags & CMD_ALLOW_BUSY)
         return false;
-    uint64_t word =
-        busy_endangers(shard, request) ? busy_any_word(shard->server) : busy_among(shard, request);
+    uint64_t word = busy_would_stall(shard, request) ? busy_any_word(shard->server)
+                                                     : busy_word_for_request(shard, request);
     if (word != 0)
         busy_put_word_error(word, error);
     return word != 0;

@@ -1,9 +1,10 @@
-/* script_busy.h: scripts that run for long: telling the other shards, and ending them.
+/* script_busy.h: detects busy scripts and implements SCRIPT KILL.
  *
- * What everybody has to know stands in one atomic word per shard: that it runs a script since busy-reply-threshold
- * milliseconds or more, and whether that may still be ended. The other shards answer -BUSY for it, and SCRIPT KILL
- * writes into the word, which the script looks at every hundred thousand instructions. The clients of the thread that
- * runs it are served at the same moments (busy_loop.h). */
+ * One atomic word per shard (busy.h) shows whether its script has exceeded busy-reply-threshold and can still be
+ * killed. Other shards read it to reply -BUSY. SCRIPT KILL sets it, and the script checks it every 100,000
+ * instructions. The same check serves the thread's clients (busy_loop.h).
+ *
+ * State belongs to the baton holder unless noted. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -20,49 +21,47 @@ struct server;
 struct shard;
 
 struct script_busy {
-    uint64_t run;          /* own: how many long scripts there have been */
-    uint64_t polled_ticks; /* own: of shards/runtime/cycles, when it was last asked, or its turn began */
-    int64_t seen_ns;       /* own: when the running script was first noticed to take time; 0: not yet */
-    int64_t next_yield_ns; /* own: when the other shards may go on for a moment, if it acts as all */
-    struct shard *host;    /* own: whose thread runs it; NULL: nobody is served there */
-    struct buf story; /* under server->scripting->busy_mutex: a function's name and its command, as replies */
+    uint64_t run;           /* number of busy scripts so far */
+    uint64_t polled_ticks;  /* cycles_now() when script_busy_is_due last returned true */
+    int64_t seen_ns;        /* time of the running script's first check; 0: none yet */
+    int64_t next_yield_ns;  /* when a global script next lets the other shards run */
+    struct shard *host;     /* the shard whose thread runs it; NULL: no restricted loop */
+    struct buf description; /* RESP name and command for FUNCTION STATS; under busy_mutex */
 };
 
 /* Per server; any thread. */
 struct script_busy_shared {
-    pthread_mutex_t busy_mutex; /* guards script_busy.story */
+    pthread_mutex_t busy_mutex; /* guards script_busy.description */
 };
 
-/* The running script's question whether it has to stop, asked now and then. */
+/* The running script's periodic check. Returns true if the script must stop. */
 bool script_busy_must_stop(struct shard *shard, struct script_run *run);
 
-/* A command of the running script has ended: has so much time passed that script_busy_must_stop is to be asked,
- * though the script has done few instructions of its own? */
+/* Call after each redis.call. Returns true if enough time has passed to call script_busy_must_stop, even though few
+ * Lua instructions have run. */
 bool script_busy_is_due(struct shard *shard);
 
-/* If the message, which has come while a script keeps this thread, tells of a busy script, hears it: true. */
+/* In the restricted loop: if the message announces a busy script, takes and handles it, and returns true. */
 bool script_busy_handle_notice(struct shard *shard, struct message *message);
 
-/* It is about to write for the first time, and cannot be ended any more. False: it has been ended just before. */
+/* Makes the script unkillable before its first write. Returns false if it was already killed. */
 bool script_busy_may_write(struct shard *shard);
 
-/* It is over. */
+/* Clears the busy state when the script ends. */
 void script_busy_end(struct shard *shard);
 
 static inline bool script_busy_is_noticed(const struct script_busy *busy) {
     return __builtin_expect(busy->seen_ns != 0, 0);
 }
 
-/* What FUNCTION STATS says about the long function that runs, or null. False: it is a script, and the error was
- * written. */
+/* Writes the map header and `running_script` of FUNCTION STATS. Returns false after writing -BUSY if an EVAL script
+ * is busy. */
 bool script_busy_show(struct server *server, struct resp_out *out);
 
-/* SCRIPT KILL and FUNCTION KILL: ends all long scripts, or functions, that have written nothing, and writes the
- * reply. */
+/* SCRIPT KILL and FUNCTION KILL: kills all busy scripts of that kind that have not written, and replies. Any thread. */
 void script_busy_kill(struct server *server, bool is_function, struct resp_out *out);
 
-/* Must the request be refused, for it needs a shard that is busy, or an answer of its thread? The reply's text is in
- * `error` then. */
+/* Returns true, with the -BUSY text in `error`, if the request needs a busy shard. */
 bool script_busy_refuses(struct shard *shard, const struct request *request, struct buf *error);
 
 /* Kills all busy scripts. Returns false if one has written and cannot be killed. Any thread. */

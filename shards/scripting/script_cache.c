@@ -1,9 +1,9 @@
 /* script_cache.c: two hash tables over the same entries.
  *
- * EVAL sends the whole text each time. Its SHA-1 would cost more than running a short script, so a text that is known
- * is found by a fast hash and a comparison, and SHA-1 is computed once.
+ * EVAL sends the whole source each time, and its SHA-1 would cost more than running a short script. So a cached
+ * source is found by a fast hash and a comparison, and SHA-1 is computed only once.
  *
- * An entry whose text the store has dropped is a miss; such entries are swept out when many have gathered. */
+ * An entry dropped from the store is a miss. Such entries are swept once enough have accumulated. */
 #include "shards/scripting/script_cache.h"
 
 #include "core/base/keyhash.h"
@@ -47,7 +47,7 @@ void script_cache_deinit(struct script_cache *cache) {
     hashtable_deinit(&cache->by_text);
 }
 
-/* Takes over the reference to `text`. NULL if Lua does not take it (there is no memory). */
+/* Adds a compiled script. Takes the reference to `text`. */
 static struct script_entry *cache_add(struct script_cache *cache, struct script_text *text,
                                       uint64_t text_hash, int function) {
     uint64_t drops = atomic_load_explicit(&cache->store->drops, memory_order_relaxed);
@@ -81,7 +81,7 @@ struct script_entry *script_cache_find(struct script_cache *cache, struct bytes 
         return NULL;
     char digits[SHA1_HEX_BYTES];
     for (int i = 0; i < SHA1_HEX_BYTES; i++)
-        digits[i] = (char)(sha.ptr[i] | ('a' - 'A')); /* changes no digit, and more bytes than it should */
+        digits[i] = (char)(sha.ptr[i] | ('a' - 'A')); /* lower-cases; invalid bytes are caught below */
     if (UNLIKELY(memcmp(digits, sha.ptr, sizeof digits) != 0) &&
         !bytes_equal_nocase(bytes_of(digits, sizeof digits), sha))
         return NULL;
@@ -99,7 +99,7 @@ struct script_entry *script_cache_find(struct script_cache *cache, struct bytes 
     buf_init(&error);
     int function = cache_compile(cache, text->text, text->skip, &error);
     buf_deinit(&error);
-    if (!function) { /* it did on another shard; here there is no memory for it */
+    if (!function) { /* it compiled before, so this VM is out of memory */
         script_store_release(text);
         return NULL;
     }
@@ -123,7 +123,7 @@ struct script_entry *script_cache_get(struct script_cache *cache, struct bytes t
     if (entry && !is_loaded)
         return cache_use(cache, entry);
     char sha[SHA1_HEX_BYTES];
-    if (entry) { /* SCRIPT LOAD keeps what EVAL has brought */
+    if (entry) { /* SCRIPT LOAD exempts an EVAL script from eviction */
         script_store_release(script_store_add(cache->store, text, entry->text->sha, 0, 0, true));
         return entry;
     }

@@ -1,7 +1,6 @@
-/* script_cache.h: the scripts that one shard has compiled, found by SHA (EVALSHA) or by their text (EVAL).
+/* script_cache.h: one shard's compiled scripts, indexed by SHA-1 (EVALSHA) and by source (EVAL).
  *
- * Owner: whoever acts as the shard. What the server does not know any more (script_store.h) is not found here
- * either. */
+ * Scripts dropped from the store (script_store.h) are not found here either. The caller holds the shard's baton. */
 #pragma once
 
 #include "core/script/script_vm.h"
@@ -20,7 +19,7 @@ struct script_cache {
     uint64_t hash_seed;
     struct hashtable by_sha;
     struct hashtable by_text;
-    uint64_t drops; /* store->drops when the cache was last looked through */
+    uint64_t drops; /* store->drops at the last sweep */
 };
 
 /* Borrows store and VM. */
@@ -28,10 +27,10 @@ void script_cache_init(struct script_cache *cache, struct script_store *store, s
                        uint64_t hash_seed);
 void script_cache_deinit(struct script_cache *cache);
 
-/* The script with this SHA, compiled; NULL: the server does not know it. */
+/* Returns the compiled script with this SHA-1, or NULL if it is not in the store. */
 struct script_entry *script_cache_find(struct script_cache *cache, struct bytes sha);
 
-/* The script with this text, compiled; it is made known if it was not. NULL: it is wrong, and `error` gets the
- * reply's text. */
+/* Returns the compiled script for this source, adding it to the store if needed. Returns NULL, with the reply text
+ * in `error`, if it is invalid. */
 struct script_entry *script_cache_get(struct script_cache *cache, struct bytes text, bool is_loaded,
                                       struct buf *error);

@@ -1,8 +1,7 @@
-/* scripting.c: the door through which scripts reach commands.
+/* scripting.c: the host interface through which scripts run commands.
  *
- * A refused command is an error reply like any other: redis.call raises it, redis.pcall returns it. What is refused
- * for the state of the server (memory, disk) is refused only until the script has written something: from then on it
- * has to come to its end. */
+ * A rejected command is an ordinary error reply: redis.call raises it and redis.pcall returns it. OOM and disk
+ * errors apply only until the script's first write; after that it must run to completion. */
 #include "shards/scripting/scripting.h"
 
 #include "core/base/keyhash.h"
@@ -43,10 +42,10 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
                            const struct bytes *argv, struct buf *reply) {
     struct shard *shard = ctx;
     if ((command->flags & (CMD_WRITE | CMD_DENYOOM)) || UNLIKELY(shard->current->user != 0)) {
-        struct acl_request wish = {ACL_CONTEXT_SCRIPT, command, argc, argv};
+        struct acl_request acl_request = {ACL_CONTEXT_SCRIPT, command, argc, argv};
         struct buf error;
         buf_init(&error);
-        if (UNLIKELY(!acl_enforce_check_nested(shard, shard->current, &wish, &error) ||
+        if (UNLIKELY(!acl_enforce_check_nested(shard, shard->current, &acl_request, &error) ||
                      scripting_refuses(shard, run, command, &error))) {
             struct resp_out out;
             resp_out_init(&out, reply, run->proto);
@@ -73,9 +72,9 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
 static bool scripting_may_call(void *ctx, struct script_run *run, const struct command *command, int argc,
                                const struct bytes *argv) {
     const struct shard *shard = ctx;
-    struct acl_request wish = {ACL_CONTEXT_SCRIPT, command, argc, argv};
+    struct acl_request acl_request = {ACL_CONTEXT_SCRIPT, command, argc, argv};
     (void)run;
-    return acl_enforce_is_allowed(shard, shard->current, &wish);
+    return acl_enforce_is_allowed(shard, shard->current, &acl_request);
 }
 
 static void scripting_log(void *ctx, int level, struct bytes text) {
@@ -94,7 +93,7 @@ static void scripting_refused(void *ctx, const struct command *command, struct b
 }
 
 struct script_vm *scripting_new_vm(struct shard *shard) {
-    struct script_host door = {
+    struct script_host host = {
         .ctx = shard,
         .call = scripting_call,
         .may_call = scripting_may_call,
@@ -102,7 +101,7 @@ struct script_vm *scripting_new_vm(struct shard *shard) {
         .must_stop = scripting_must_stop,
         .refused = scripting_refused,
     };
-    return script_vm_new(&door, shard->engine.config->redis_version, SCRIPTING_MEMORY_MAX);
+    return script_vm_new(&host, shard->engine.config->redis_version, SCRIPTING_MEMORY_MAX);
 }
 
 struct scripting *scripting_of(struct shard *shard) {
@@ -154,7 +153,7 @@ static bool scripting_admit(struct shard *shard, struct script_run *run) {
     return true;
 }
 
-/* All keys have a hash tag, and the same one: keys that the script makes up will have it, too. */
+/* True if all keys share a hash tag. Keys that the script builds are then assumed to have it too. */
 static bool scripting_has_tag(const struct scripting_call *call) {
     for (int i = 0; i < call->key_count; i++) {
         const char *open = call->keys[i].len ? memchr(call->keys[i].ptr, '{', call->keys[i].len) : NULL;
@@ -205,7 +204,7 @@ bool scripting_run(struct shard *shard, struct script_run *run, const struct scr
     if (run->stop == SCRIPT_NEEDS_RETRY) {
         x->needs_global_txn = has_undo && undo_rollback(&undo);
         if (x->needs_global_txn)
-            shard->monitor->lines.len = shown_before; /* the next run will be shown */
+            shard->monitor->lines.len = shown_before; /* MONITOR shows the retry instead */
         else
             resp_error(x->out,
                        BYTES_LIT("ERR Script attempted to access a key that it did not declare, after it had "
@@ -248,9 +247,9 @@ enum scripting_scope scripting_scope(struct shard *shard, const struct command *
         return functions_need_global_txn(shard, argv[1]) ? SCRIPTING_GLOBAL : SCRIPTING_MAY_RETRY;
     int64_t keys;
     if (!num_parse_int(argv[2], &keys) || keys < 0 || keys > argc - 3)
-        return SCRIPTING_DECLARED; /* there will be an error, and the script need not be known for it */
+        return SCRIPTING_DECLARED; /* invalid numkeys: fails without running */
     const struct script_text *text = scripting_find(shard, command, argv);
-    if (!text) /* there will be an error, unless it becomes known until then */
+    if (!text) /* fails, unless it is loaded before it runs */
         return SCRIPTING_MAY_RETRY;
     if (may_be_long_out)
         *may_be_long_out = !script_text_is_quick(text);

@@ -1,9 +1,8 @@
-/* scripting.h: a shard's scripts: its interpreter, what it has compiled, and how a script's commands run.
+/* scripting.h: runs scripts on a shard: its Lua VM, its script cache and redis.call.
  *
- * The interpreter is made when the first script comes. EVAL and its kin are handlers like any other (cmd_eval.c): the
- * router brings them to the shard that owns all declared keys, or lends the keys of several shards to the
- * coordinator. A script that then wants something else cannot go on there; it is given up and run again over all
- * shards. */
+ * The VM is created on first use. The EVAL commands are ordinary handlers (cmd_eval.c), routed to the owner of the
+ * declared keys or run on lent keys. A script that needs an inaccessible key is rolled back and retried as a global
+ * transaction. The caller holds the shard's baton. */
 #pragma once
 
 #include "shards/scripting/script_busy.h"
@@ -12,27 +11,26 @@
 struct shard;
 
 struct scripting {
-    struct script_vm *vm; /* NULL: no script has come yet */
+    struct script_vm *vm; /* created on first use */
     struct script_cache cache;
     struct script_busy busy;
-    unsigned flushes; /* store->flushes when the interpreter was made, or later */
+    unsigned flushes; /* last seen value of store->flushes */
     bool is_full;     /* memory was beyond maxmemory when the running script began */
 };
 
-/* The shard's scripts, with an interpreter. */
+/* Returns the shard's scripting state, creating the VM if needed. */
 struct scripting *scripting_of(struct shard *shard);
 void scripting_deinit(struct shard *shard);
 
-/* Gives the interpreter up if there was a SCRIPT FLUSH, and with it the memory that scripts have left in it. Not
- * while a script runs. */
+/* Frees the VM and its memory after a SCRIPT FLUSH. Must not be called while a script runs. */
 void scripting_tick(struct shard *shard);
 
-/* Gives another interpreter through which the shard's commands can be reached. */
+/* Gives a new VM whose redis.call runs on this shard. */
 struct script_vm *scripting_new_vm(struct shard *shard);
 
 struct scripting_call {
     struct script_vm *vm;
-    int function; /* there */
+    int function; /* in `vm` */
     int key_count;
     const struct bytes *keys;
     int arg_count;
@@ -40,35 +38,35 @@ struct scripting_call {
     struct script_text *text; /* NULL: a function */
 };
 
-/* Reads `<command> <name> <number of keys> key ... argument ...` into the call. Writes the error and returns false
- * where the number does not fit; `not_a_number` is the text for one that is none. */
+/* Parses `<command> <name> <numkeys> key ... arg ...`. Returns false after writing an error if numkeys is invalid;
+ * `not_a_number` is the error for a non-integer. */
 bool scripting_read_keys(struct exec *x, struct scripting_call *call_out,
                          struct bytes not_a_number) ATTR_MUST_USE;
 
-/* Runs a script or function, after the checks that Redis makes before. Exactly one reply is written, or
- * x->needs_global_txn is set: false then, and also when it wanted more keys than can be reached here, and could not be
- * taken back any more. */
+/* Runs a script or function after the same checks as Redis. Either writes exactly one reply or sets
+ * x->needs_global_txn. Returns false if the script needed a global transaction, whether or not it could be rolled
+ * back. */
 bool scripting_run(struct shard *shard, struct script_run *run, const struct scripting_call *call);
 
-/* What a request for a script means for the router. */
+/* How a script call must be routed. */
 enum scripting_scope {
-    SCRIPTING_DECLARED, /* it touches the keys it names; a command like any other, or none of ours */
-    /* it may have to be run again as all shards: nothing of its connection may be routed behind it */
+    SCRIPTING_DECLARED, /* uses only declared keys, or is not a script */
+    /* may be retried globally: later commands must wait for it */
     SCRIPTING_MAY_RETRY,
-    SCRIPTING_GLOBAL, /* it is known to need all shards */
+    SCRIPTING_GLOBAL, /* known to need a global transaction */
 };
 
-/* *may_be_long_out (may be NULL): the script is not known to be quick. */
+/* Classifies a call. *may_be_long_out (may be NULL) is set if the script is not known to be fast. */
 enum scripting_scope scripting_scope(struct shard *shard, const struct command *command, int argc,
                                      const struct bytes *argv, bool *may_be_long_out);
 
-/* Does the command use the keys that its arguments name, and no others? False also where nobody knows. */
+/* True if the command is known to use only the keys that its arguments name. */
 bool scripting_is_declared(struct shard *shard, const struct command *command, const struct bytes *argv);
 
-/* May the command change data, or have it changed elsewhere? Scripts and functions that say "no-writes" may not. */
+/* True if the command may write or be propagated. False for scripts and functions flagged no-writes. */
 bool scripting_may_write(struct shard *shard, const struct command *command, const struct bytes *argv);
 
-/* Must the command wait until all older ones of its connection have been answered? Which scripts there are is one
- * fact for all shards, known at once; commands that change or ask it must not overtake those on their way. */
+/* True if the command must wait for the connection's earlier replies. Changes to the script and function stores are
+ * visible to all shards at once, so commands that change or query them must not overtake commands in flight. */
 bool scripting_must_wait(struct shard *shard, const struct command *command, int argc,
                          const struct bytes *argv);

@@ -1,4 +1,4 @@
-/* banner.c: columns of basalt, drawn in characters. */
+/* banner.c: the start-up log lines and the ASCII logo. */
 #include "shards/server/banner.h"
 
 #include "shards/control/version.h"

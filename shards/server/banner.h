@@ -1,12 +1,11 @@
-/* banner.h: what the log shows of a server when it starts. */
+/* banner.h: the start-up banner in the server log. */
 #pragma once
 
 struct server;
 
-/* The first line, with the version, the port and the process id. */
+/* Logs the version, port and PID. */
 void banner_log_start(const struct server *server);
 
-/* The ports are open: a drawing with the same facts, if `always-show-logo` asks for it or the log is a terminal, and
- * a line that says so. Scripts wait for the drawing's "PID: ", those of Redis 8 for the line behind it, and then
- * connect. */
+/* Call once the ports are open. Prints the logo, if `always-show-logo` is set or the log is a terminal, and "Server
+ * initialized". Redis's test scripts wait for the logo's "PID: " or (Redis 8) for that line before connecting. */
 void banner_log_listening(const struct server *server);

@@ -1,9 +1,9 @@
-/* busy_loop.c: a turn of the event loop inside a command.
+/* busy_loop.c: an event loop iteration nested inside a command.
  *
- *   I1  while on_command is ours, no handler runs but those of CMD_ALLOW_BUSY, and these know their connection only.
- *   I2  what the outer command uses (struct serve_outer) is as it was when we return to it.
- *   I3  earlier output of the connection being read is not sent: the outer command may be writing to it.
- *   I4  messages are kept in their order, before all that come later. */
+ *   I1  Only CMD_ALLOW_BUSY handlers run, and they access no keys.
+ *   I2  The state that the outer command uses (struct saved_state) is restored before returning to it.
+ *   I3  Earlier output of the connection being read is not sent: the outer command may be writing to it.
+ *   I4  Postponed messages keep their order and run before later ones. */
 #include "shards/server/busy_loop.h"
 
 #include "core/exec/exec.h"
@@ -26,7 +26,7 @@
 
 #include <sched.h>
 
-struct serve_outer {
+struct saved_state {
     struct conn_window window;
     struct resp_limits limits;
     void (*on_prefetch)(struct conn *conn, struct conn_window *window);
@@ -38,17 +38,20 @@ struct serve_outer {
 
 enum { SERVE_SLEEP_NS = 100 * 1000 * 1000, SERVE_MARKER_NS = 100 * 1000 * 1000 };
 
-/* Between a shard's own thread and the visitor that runs a long script on its behalf.
+/* The handoff between a shard's own thread and a visitor that runs a busy script on it.
  *
- *   CLOSED ── visitor: the script is long ──> OPEN ── thread ──> ASKED ── visitor, in the script ──> GRANTED
- *                                               └<────────────── thread, when it has served ─────────┘
+ *   CLOSED -> OPEN             visitor: the script became busy
+ *   OPEN -> REQUESTED          thread: it has work
+ *   REQUESTED -> GRANTED       visitor, from inside the script
+ *   GRANTED -> OPEN            thread: it has run one iteration
+ *   OPEN, REQUESTED -> CLOSED  visitor: the script ended
  *
- * The script stands still while it is GRANTED. Its end is CLOSED, from OPEN or ASKED. */
-enum serve_hand { SERVE_CLOSED, SERVE_OPEN, SERVE_ASKED, SERVE_GRANTED };
+ * The script is paused while the state is GRANTED. */
+enum handoff_state { HANDOFF_CLOSED, HANDOFF_OPEN, HANDOFF_REQUESTED, HANDOFF_GRANTED };
 
 /* ---- commands ---- */
 
-static void serve_peek(struct conn *conn, struct conn_window *window) {
+static void lookup_commands(struct conn *conn, struct conn_window *window) {
     const struct shard *shard = conn->host->ctx;
     for (int i = 0; i < window->count; i++) {
         struct conn_request *p = &window->requests[i];
@@ -63,33 +66,33 @@ void busy_loop_resume(struct conn *conn) {
 }
 
 /* conn_host.on_command (I1) */
-static bool serve_command(struct conn *conn, const struct conn_request *peeked) {
+static bool serve_command(struct conn *conn, const struct conn_request *parsed) {
     struct shard *shard = conn->host->ctx;
     if (!reply_has_capacity(conn))
         return false;
-    if (!peeked->command && protocol_abuse_is_http(conn, peeked->argv[0]))
+    if (!parsed->command && protocol_abuse_is_http(conn, parsed->argv[0]))
         return true;
     struct buf error;
     buf_init(&error);
-    const struct command *command = admission_check_client(shard, conn, peeked, &error);
+    const struct command *command = admission_check_client(shard, conn, parsed, &error);
     if (command && !(command->flags & CMD_ALLOW_BUSY)) {
         busy_put_error(shard->server, &error);
         command = NULL;
     }
     if (!command) {
-        route_reject(shard, conn, peeked->command, &error);
+        route_reject(shard, conn, parsed->command, &error);
         return true;
     }
     if (multi_should_queue(conn, command)) {
-        route_queue(shard, conn, command, peeked);
+        route_queue(shard, conn, command, parsed);
     } else if (command->id == COMMAND_WATCH) { /* the owners of its keys must run it */
         busy_loop_resume(conn);
         return false;
     } else {
         struct request r = {
             .command = command,
-            .argv = peeked->argv,
-            .argc = peeked->argc,
+            .argv = parsed->argv,
+            .argc = parsed->argc,
             .db = conn->db,
             .proto = conn->proto,
             .user = conn->acl_user_id,
@@ -102,22 +105,22 @@ static bool serve_command(struct conn *conn, const struct conn_request *peeked) 
 
 /* ---- messages ---- */
 
-/* Messages of the shard that runs the script; `error` is for those who are refused. */
+/* Handles or postpones each message. Rejected requests get `error`. */
 static void serve_messages(struct shard *shard, struct message *message, struct bytes error) {
-    struct busy_loop *serve = shard->busy_loop;
+    struct busy_loop *loop = shard->busy_loop;
     while (message) {
         struct message *next = message->next;
-        bool is_first = serve->is_clear && serve->kept == NULL;
+        bool is_first = loop->is_message_drained && loop->postponed == NULL;
         if (!batch_handle_while_busy(shard, message, error) && !deferred_handle_while_busy(shard, message) &&
             !accept_handle_while_busy(shard, message) && !script_busy_handle_notice(shard, message) &&
             !aof_handle_while_busy(shard, message) &&
             !(is_first && aof_epoch_handle_while_busy(shard, message))) { /* I4 */
             message->next = NULL;
-            if (serve->kept)
-                serve->kept_last->next = message;
+            if (loop->postponed)
+                loop->postponed_last->next = message;
             else
-                serve->kept = message;
-            serve->kept_last = message;
+                loop->postponed = message;
+            loop->postponed_last = message;
         }
         message = next;
     }
@@ -132,7 +135,7 @@ static void serve_inbox(struct shard *shard) {
     struct buf error;
     buf_init(&error);
     busy_put_error(shard->server, &error);
-    shard->busy_loop->is_clear = batch_reject_remaining(shard, shard->running, buf_bytes(&error));
+    shard->busy_loop->is_message_drained = batch_reject_remaining(shard, shard->running, buf_bytes(&error));
     serve_messages(shard, taken, buf_bytes(&error));
     serve_messages(shard, fresh, buf_bytes(&error));
     buf_deinit(&error);
@@ -145,9 +148,9 @@ void busy_loop_inbox(struct shard *shard) {
         shard_run_inbox(shard);
 }
 
-/* ---- the log ---- */
+/* ---- AOF ---- */
 
-/* Marks are made, taken and written, so that what the other shards answer stays. */
+/* Keeps issuing and writing epoch markers, so that writes acknowledged by other shards survive recovery. */
 static void serve_aof(struct shard *shard) {
     int64_t now_ns = io_now_ns(shard->io);
     if (shard->index == 0 && now_ns >= shard->busy_loop->mark_ns) {
@@ -158,37 +161,37 @@ static void serve_aof(struct shard *shard) {
         aof_flush_while_busy(shard);
 }
 
-/* ---- the turn ---- */
+/* ---- the restricted iteration ---- */
 
 /* I3 */
-static void serve_sort_output(struct shard *shard) {
-    struct busy_loop *serve = shard->busy_loop;
-    struct link leaving;
+static void hold_output(struct shard *shard) {
+    struct busy_loop *loop = shard->busy_loop;
+    struct link sendable;
     struct link *node;
-    serve->is_on = true;
-    link_init_head(&serve->held);
-    link_init_head(&leaving);
+    loop->is_on = true;
+    link_init_head(&loop->held);
+    link_init_head(&sendable);
     while ((node = link_pop_front(&shard->host.with_output)) != NULL) {
         const struct conn *conn = CONTAINER_OF(node, struct conn, output_link);
-        link_push_back(conn->is_reading ? &serve->held : &leaving, node);
+        link_push_back(conn->is_reading ? &loop->held : &sendable, node);
     }
-    while ((node = link_pop_front(&leaving)) != NULL)
+    while ((node = link_pop_front(&sendable)) != NULL)
         link_push_back(&shard->host.with_output, node);
 }
 
-/* One turn for the clients of the calling thread's own shard. */
-static void serve_turn(struct shard *shard) {
+/* Runs one restricted iteration for the calling thread's own shard. */
+static void run_iteration(struct shard *shard) {
     struct conn_host *host = &shard->host;
-    struct serve_outer outer = {host->window,   host->limits, host->on_prefetch,      host->on_command,
+    struct saved_state outer = {host->window,   host->limits, host->on_prefetch,      host->on_command,
                                 shard->scratch, shard->ticks, shard->metrics->journal};
     if (!shard->busy_loop->is_on)
-        serve_sort_output(shard);
-    host->on_prefetch = serve_peek;
+        hold_output(shard);
+    host->on_prefetch = lookup_commands;
     host->on_command = serve_command;
     shard->metrics->journal = NULL;
     buf_init(&shard->scratch);
     outbox_push(shard);
-    shard->iteration++; /* what was routed before is on its way */
+    shard->iteration++; /* earlier batches have been pushed */
     io_poll(shard->io, 0);
     host->now_ms = io_wall_ms(shard->io);
     serve_inbox(shard);
@@ -207,30 +210,29 @@ static void serve_turn(struct shard *shard) {
     shard->metrics->journal = outer.journal;
 }
 
-/* ---- on a visit ---- */
+/* ---- handoff during a visit ---- */
 
-/* The shard's own thread, on behalf of which a visitor runs the script: sleeps until there is something to do, and
- * asks. */
-static void serve_ask(struct shard *shard) {
-    atomic_int *hand = &shard->busy_loop->hand;
-    int open = SERVE_OPEN;
+/* On the visited shard's own thread: waits for I/O, requests the handoff and runs one iteration. */
+static void handoff_request(struct shard *shard) {
+    atomic_int *handoff = &shard->busy_loop->handoff;
+    int open = HANDOFF_OPEN;
     (void)io_poll(shard->io, SERVE_SLEEP_NS);
-    if (!atomic_compare_exchange_strong_explicit(hand, &open, SERVE_ASKED, memory_order_acq_rel,
+    if (!atomic_compare_exchange_strong_explicit(handoff, &open, HANDOFF_REQUESTED, memory_order_acq_rel,
                                                  memory_order_relaxed))
         return;
-    while (atomic_load_explicit(hand, memory_order_acquire) == SERVE_ASKED)
+    while (atomic_load_explicit(handoff, memory_order_acquire) == HANDOFF_REQUESTED)
         sched_yield();
-    if (atomic_load_explicit(hand, memory_order_acquire) != SERVE_GRANTED)
+    if (atomic_load_explicit(handoff, memory_order_acquire) != HANDOFF_GRANTED)
         return;
-    serve_turn(shard);
-    atomic_store_explicit(hand, SERVE_OPEN, memory_order_release);
+    run_iteration(shard);
+    atomic_store_explicit(handoff, HANDOFF_OPEN, memory_order_release);
 }
 
-/* The visitor, in the script. */
-static void serve_grant(struct shard *shard, struct shard *actor) {
-    atomic_int *hand = &actor->busy_loop->hand;
-    int asked = SERVE_ASKED;
-    if (!atomic_compare_exchange_strong_explicit(hand, &asked, SERVE_GRANTED, memory_order_acq_rel,
+/* On the visitor, inside the script: grants a requested handoff and waits for it to end. */
+static void handoff_grant(struct shard *shard, struct shard *actor) {
+    atomic_int *handoff = &actor->busy_loop->handoff;
+    int requested = HANDOFF_REQUESTED;
+    if (!atomic_compare_exchange_strong_explicit(handoff, &requested, HANDOFF_GRANTED, memory_order_acq_rel,
                                                  memory_order_relaxed)) {
         if (!actor->busy_loop->is_on || !inbox_is_empty(actor->inbox)) {
             shard->stats.wakes++;
@@ -238,14 +240,15 @@ static void serve_grant(struct shard *shard, struct shard *actor) {
         }
         return;
     }
-    while (atomic_load_explicit(hand, memory_order_acquire) == SERVE_GRANTED)
+    while (atomic_load_explicit(handoff, memory_order_acquire) == HANDOFF_GRANTED)
         sched_yield();
 }
 
 void busy_loop_take_baton(struct shard *shard) {
     for (unsigned spins = 0; !baton_try_take(&shard->baton, BATON_OWNER); spins++) {
-        if (UNLIKELY(atomic_load_explicit(&shard->busy_loop->hand, memory_order_acquire) != SERVE_CLOSED))
-            serve_ask(shard);
+        if (UNLIKELY(atomic_load_explicit(&shard->busy_loop->handoff, memory_order_acquire) !=
+                     HANDOFF_CLOSED))
+            handoff_request(shard);
         else
             baton_pause(spins);
     }
@@ -260,31 +263,31 @@ struct shard *busy_loop_begin(struct shard *actor) {
         if (pthread_equal(server->shards[i]->thread, pthread_self()))
             host = server->shards[i];
     if (host && host != actor)
-        atomic_store_explicit(&actor->busy_loop->hand, SERVE_OPEN, memory_order_release);
+        atomic_store_explicit(&actor->busy_loop->handoff, HANDOFF_OPEN, memory_order_release);
     return host;
 }
 
 void busy_loop_poll(struct shard *host, struct shard *actor) {
-    serve_turn(host);
+    run_iteration(host);
     if (host != actor)
-        serve_grant(host, actor);
+        handoff_grant(host, actor);
 }
 
 static void serve_end(struct shard *shard) {
-    struct busy_loop *serve = shard->busy_loop;
+    struct busy_loop *loop = shard->busy_loop;
     struct link *node;
-    while (serve->is_on && (node = link_pop_front(&serve->held)) != NULL)
+    while (loop->is_on && (node = link_pop_front(&loop->held)) != NULL)
         link_push_back(&shard->host.with_output, node);
-    if (serve->kept)
-        inbox_requeue(shard->inbox, serve->kept);
-    serve->is_on = false;
-    serve->kept = serve->kept_last = NULL;
+    if (loop->postponed)
+        inbox_requeue(shard->inbox, loop->postponed);
+    loop->is_on = false;
+    loop->postponed = loop->postponed_last = NULL;
 }
 
 void busy_loop_end(struct shard *host, struct shard *actor) {
     serve_end(host);
     if (host == actor)
         return;
-    atomic_store_explicit(&actor->busy_loop->hand, SERVE_CLOSED, memory_order_release);
+    atomic_store_explicit(&actor->busy_loop->handoff, HANDOFF_CLOSED, memory_order_release);
     serve_end(actor);
 }

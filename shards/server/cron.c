@@ -1,11 +1,11 @@
-/* cron.c: periodic work of one shard, each piece within its budget.
+/* cron.c: a shard's periodic work, each item with its own budget.
  *
- * Active expiry runs in slices. While keys are left that are due, the next slice does not wait for a tick, but only so
- * long that expiry has a quarter of the time: else a cache would get keys faster than it loses them. A database that
- * has nothing due costs one comparison. What is left of a slice evicts, where maxmemory has been lowered.
+ * Active expiration runs in slices. While expired keys remain, the next slice does not wait for a tick but is timed
+ * to use a quarter of the CPU; otherwise a cache could gain keys faster than it loses them. A database with nothing
+ * due costs one comparison. Time left in a slice goes to eviction, in case maxmemory was lowered.
  *
- * Idle clients are looked for in slices, a part of the list each tick, so that ten thousand connections never cost a
- * pause; each then is as busy as it was a second ago, or quiet and gives its spare buffers back. */
+ * Each tick checks only part of the client list, so ten thousand connections cause no latency spike. A client is
+ * checked about once a second for its timeout and for unused buffers. */
 #include "shards/server/cron.h"
 
 #include "shards/blocking/blocking.h"
@@ -32,11 +32,11 @@
 
 enum {
     CRON_SLICE_NS = 500 * 1000, /* times active-expire-effort */
-    CRON_REST_NS = 3 * CRON_SLICE_NS,
-    CRON_EVICTIONS_MAX = 1024, /* tries in a slice */
-    CRON_CLIENTS_MIN = 50,     /* looked at in a tick; more when a second's ticks would not reach all */
+    CRON_PAUSE_NS = 3 * CRON_SLICE_NS,
+    CRON_EVICTIONS_MAX = 1024, /* eviction attempts per slice */
+    CRON_CLIENTS_MIN = 50,     /* per tick; more if needed to check all in a second */
     CRON_CLIENTS_MAX = 1000,
-    CRON_QUIET_MS = 2000, /* silence after which a client's buffers are freed */
+    CRON_QUIET_MS = 2000, /* idle time before a client's buffers are freed */
 };
 
 void cron_remove_keys(struct shard *shard) {
@@ -49,7 +49,7 @@ void cron_remove_keys(struct shard *shard) {
     bool is_behind = !shard->engine.is_active_expiry_off && active_expire_cycle(shard, begun_ns, deadline_ns);
     for (unsigned count = 1; !is_behind && eviction_step(shard); count++)
         is_behind = count == CRON_EVICTIONS_MAX || io_fresh_ns(shard->io) >= deadline_ns;
-    int64_t again_ns = io_fresh_ns(shard->io) + CRON_REST_NS;
+    int64_t again_ns = io_fresh_ns(shard->io) + CRON_PAUSE_NS;
     if (is_behind && again_ns < shard->next_tick_ns)
         shard->next_removal_ns = again_ns;
 }
@@ -79,7 +79,7 @@ static void cron_client(struct shard *shard, struct conn *conn) {
         output_limit_check(conn);
 }
 
-/* The list rotates: those looked at go to its end. */
+/* Rotates the list: checked clients move to its end. */
 static void cron_clients(struct shard *shard, int hz) {
     uint64_t count = shard->conn_count / (uint64_t)hz + 1;
     count = count < CRON_CLIENTS_MIN ? CRON_CLIENTS_MIN : count > CRON_CLIENTS_MAX ? CRON_CLIENTS_MAX : count;
@@ -92,7 +92,7 @@ static void cron_clients(struct shard *shard, int hz) {
     }
 }
 
-/* Connections whose writes had to wait for the log may try again. */
+/* Resumes the connections whose writes waited for AOF buffer space. */
 static void cron_stalled(struct shard *shard) {
     struct link *node;
     if (aof_is_full(shard) && !busy_is_any(shard->server) && !disk_stall_is_any(shard->server))

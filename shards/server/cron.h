@@ -1,4 +1,4 @@
-/* cron.h: what a shard does ten times a second (hz), and its background work. */
+/* cron.h: a shard's periodic work, run `hz` times per second on its own thread. */
 #pragma once
 
 struct shard;

@@ -1,18 +1,18 @@
-/* event_loop.c: one turn after the other.
+/* event_loop.c: the steps of an event loop iteration.
  *
- *   1  io_poll: submit, sleep if nothing is due, reap
- *   2  run the inbox, as it stands after the reaping
- *   3  dispatch what was reaped: bytes become commands, commands run or go into batches
- *   4  push the batches, look after sleeping targets (and run what came back at once)
- *   5  write the log's records, send each connection's replies
- *   6  timers and background work, within a budget
+ *   1. io_poll: submit, sleep if nothing is due, reap completions.
+ *   2. Process the inbox.
+ *   3. Dispatch the completions: parse commands, and run them or add them to the outbox.
+ *   4. Push the outbox, visit or wake the destinations, and process immediate replies.
+ *   5. Run cron and incremental tasks, within a budget.
+ *   6. Flush the AOF and send the replies.
  *
- * That 2 comes before 3 is a rule of correctness: a command may take the fast path only after every message that was in
- * the inbox when its bytes were reaped.
+ * Step 2 must precede step 3: a command may run immediately only after every message that was in the inbox when its
+ * bytes were reaped.
  *
- * Sleeping: with replies outstanding, and nothing to do, the shard first spins for a bounded while, because they
- * usually come within a microsecond and a wake-up costs more than a whole receive and send. If they do not, a turn
- * later it puts the baton down, looks at the inbox once more, and sleeps until the next timer. */
+ * An idle shard with outstanding replies spins briefly, because they usually arrive within a microsecond and a
+ * wake-up costs more than a receive and a send. If none arrives, the next iteration releases the baton, rechecks the
+ * inbox and sleeps until the next timer. */
 #include "shards/server/event_loop.h"
 
 #include "shards/blocking/blocking.h"
@@ -38,9 +38,9 @@
 #include <stdio.h>
 
 enum {
-    EVENT_LOOP_SPINS = 400, /* looks at the inbox before sleeping, with replies outstanding: about 20 us */
-    EVENT_LOOP_LOCAL_ROUNDS = 8,    /* rounds of step 4 before the turn goes on */
-    EVENT_LOOP_TIMER_MAX_MS = 1000, /* timers farther off than this are behind some tick */
+    EVENT_LOOP_SPINS = 400,         /* inbox checks for outstanding replies: about 20 us */
+    EVENT_LOOP_LOCAL_ROUNDS = 8,    /* maximum rounds of step 4 */
+    EVENT_LOOP_TIMER_MAX_MS = 1000, /* a cron tick always precedes later timers */
 };
 
 bool event_loop_open(struct shard *shard, char *why, size_t why_size) {
@@ -65,7 +65,7 @@ static bool event_loop_is_busy(const struct shard *shard) {
            atomic_load_explicit(&shard->wants_owner, memory_order_relaxed);
 }
 
-/* True when something came. */
+/* Returns true if a message arrived. */
 static bool event_loop_spin(const struct shard *shard) {
     for (int i = 0; i < EVENT_LOOP_SPINS; i++) {
         if (!inbox_is_empty(shard->inbox))
@@ -76,29 +76,29 @@ static bool event_loop_spin(const struct shard *shard) {
     return false;
 }
 
-/* Enters the kernel without sleeping, and if it has nothing, waits a bounded while for outstanding replies. False:
- * nothing is outstanding, or they have been waited for. */
+/* Polls without sleeping and, if there is no I/O, spins briefly for outstanding replies. Returns false if none is
+ * outstanding or the last spin failed. */
 static bool event_loop_await_replies(struct shard *shard) {
     bool is_waiting = shard->outbox.outstanding != 0 && !shard->has_spun_for_replies;
     shard->has_spun_for_replies = is_waiting && io_poll(shard->io, 0) == 0 && !event_loop_spin(shard);
     return is_waiting;
 }
 
-/* The time until the next tick or timer. Timers count in milliseconds of the wall clock, as of the last look at it. */
+/* Returns the time until the next tick or timer. Blocking timeouts are relative to the cached wall clock. */
 static int64_t event_loop_wait_ns(const struct shard *shard) {
     int64_t now_ns = io_fresh_ns(shard->io);
     int64_t at_ns = shard->next_removal_ns;
     int64_t timer_ms = blocking_next_ms(shard->blocking) - shard->engine.now_ms;
     if (timer_ms < EVENT_LOOP_TIMER_MAX_MS && io_now_ns(shard->io) + timer_ms * 1000000 < at_ns)
         at_ns = io_now_ns(shard->io) + timer_ms * 1000000;
-    if (UNLIKELY(!link_is_empty(&shard->tasks.resting)) && task_next_ns(shard) < at_ns)
+    if (UNLIKELY(!link_is_empty(&shard->tasks.delayed)) && task_next_ns(shard) < at_ns)
         at_ns = task_next_ns(shard);
     if (shard->aof && aof_next_ns(shard) < at_ns)
         at_ns = aof_next_ns(shard);
     return at_ns - now_ns;
 }
 
-/* A log has threads that take the processor, too, and completions that must not wait. */
+/* Coalescing is off with the AOF: its threads also cause run queue delay, and its completions must not wait. */
 static void event_loop_plan_coalescing(struct shard *shard) {
     const struct config *config = shard->engine.config;
     struct conn_host *host = &shard->host;
@@ -112,7 +112,7 @@ static void event_loop_plan_coalescing(struct shard *shard) {
     host->senders = 0;
 }
 
-/* Enters the kernel; sleeps, with the baton down, when nothing is due. */
+/* Polls for I/O. If nothing is due, releases the baton and sleeps. */
 static void event_loop_poll(struct shard *shard, bool may_sleep) {
     bool is_busy = !may_sleep || event_loop_is_busy(shard);
     if (!is_busy && event_loop_await_replies(shard))
@@ -140,7 +140,7 @@ static void event_loop_poll(struct shard *shard, bool may_sleep) {
     busy_loop_take_baton(shard);
 }
 
-/* Lets connections go on that had to wait. */
+/* Resumes suspended connections. */
 static void event_loop_resume(struct shard *shard) {
     struct link waiting;
     struct link *node;
@@ -152,7 +152,7 @@ static void event_loop_resume(struct shard *shard) {
             conn_resume(CONTAINER_OF(node, struct conn, paused_link));
 }
 
-/* Step 4. A visited shard's replies are in our inbox at once; running them now saves a turn. */
+/* Step 4. A visited shard's replies arrive immediately; processing them now saves an iteration. */
 static void event_loop_exchange(struct shard *shard) {
     for (int round = 0; round < EVENT_LOOP_LOCAL_ROUNDS; round++) {
         outbox_push(shard);
@@ -165,8 +165,8 @@ static void event_loop_exchange(struct shard *shard) {
     outbox_notify(shard);
 }
 
-/* Background work has made keys ready, or rather made them go away. */
-static void event_loop_serve_waiters(struct shard *shard) {
+/* Serves the clients blocked on keys that background work has deleted or marked ready. */
+static void event_loop_serve_blocked(struct shard *shard) {
     if (LIKELY(!wait_queue_is_due(shard->wait_queue)))
         return;
     wait_queue_serve_standalone(shard, false);
@@ -201,7 +201,7 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
         cron_remove_keys(shard);
     if (wake_coalescing_is_due(&shard->coalesce, io_now_ns(shard->io)))
         event_loop_plan_coalescing(shard);
-    event_loop_serve_waiters(shard);
+    event_loop_serve_blocked(shard);
     task_run(shard);
     if (shard->aof)
         aof_flush(shard);
@@ -209,7 +209,7 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     tracking_flush(shard);
     outbox_notify(shard);
     conn_flush_all(&shard->host, shard->outbox.outstanding != 0);
-    client_eviction_enforce(shard); /* not for the sake of those who were closed for their output just now */
+    client_eviction_enforce(shard); /* after the flush, which may close clients and free memory */
     shard->stats.iteration_ticks += cycles_now() - begun;
 }
 

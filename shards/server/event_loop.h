@@ -1,4 +1,4 @@
-/* event_loop.h: the turn of a shard's loop (docs/internals/ARCHITECTURE.md, "One turn"). */
+/* event_loop.h: a shard's event loop (docs/ARCHITECTURE.md). Only on the shard's own thread. */
 #pragma once
 
 #include <stdbool.h>
@@ -10,11 +10,11 @@ struct shard;
 /* Opens the shard's io on the calling thread, which becomes its own. False: `why` says what failed. */
 bool event_loop_open(struct shard *shard, char *why, size_t why_size);
 
-/* Runs one turn; may sleep if `may_sleep`. */
+/* Runs one iteration; may sleep if `may_sleep`. */
 void event_loop_run_once(struct shard *shard, bool may_sleep);
 
-/* Closes all connections and turns until they are gone, their commands on other shards answered. */
+/* Closes all connections, and runs the loop until their in-flight commands have finished and they are freed. */
 void event_loop_close_conns(struct shard *shard);
 
-/* Closes the io; nobody may wake or visit this shard any more. */
+/* Closes the event loop. The shard must not be woken or visited afterwards. */
 void event_loop_close(struct shard *shard);

@@ -1,9 +1,9 @@
-/* export.c: a start that ends with a file instead of a server.
+/* export.c: runs start-up recovery, then writes an RDB file instead of serving.
  *
- *   recovery_run      all   load, changing nothing
- *   rdb_write_begin   0
- *   rdb_write_engine  all   each its own keys
- *   rdb_write_end     0     and the file gets its name */
+ *   recovery_run      all shards, read-only
+ *   rdb_write_begin   shard 0
+ *   rdb_write_engine  all shards, each for its own keys
+ *   rdb_write_end     shard 0, which then renames the file */
 #include "shards/server/export.h"
 
 #include "core/io/io_worker.h"
@@ -74,7 +74,7 @@ static void *export_main(void *context) {
     struct shard *shard = t->shard;
     t->is_loaded = recovery_run(x->server->recovery, shard);
     if (!t->is_loaded)
-        return NULL; /* so it is on all threads */
+        return NULL; /* recovery fails on all threads or none */
     if (shard->index == 0)
         export_begin(x);
     pthread_barrier_wait(&x->barrier);
@@ -89,14 +89,14 @@ static void *export_main(void *context) {
     return NULL;
 }
 
-/* On the shard's thread, since its io is bound to that. */
+/* Opens the event loop here, because it is bound to its thread. */
 static void *export_thread_main(void *context) {
     struct export_thread *t = context;
     char why[256] = "";
     server_set_up_shard(t->shard);
     bool is_open = event_loop_open(t->shard, why, sizeof why);
     if (!is_open) {
-        logger_log(&t->export->server->logger, LOGLEVEL_WARNING, "A thread could not begin: %s", why);
+        logger_log(&t->export->server->logger, LOGLEVEL_WARNING, "Cannot open an event loop: %s", why);
         export_fail(t->export, ERR_IO);
     }
     pthread_barrier_wait(&t->export->barrier);
@@ -107,7 +107,7 @@ static void *export_thread_main(void *context) {
     return NULL;
 }
 
-static int export_say(struct export *x, bool is_loaded) {
+static int export_report(struct export *x, bool is_loaded) {
     const struct logger *logger = &x->server->logger;
     enum err e = (enum err)atomic_load(&x->fault);
     if (e != ERR_OK)
@@ -142,5 +142,5 @@ int export_run(struct server *server, const char *path) {
     for (unsigned i = 0; i < server->shard_count; i++)
         pthread_join(threads[i].thread, NULL);
     pthread_barrier_destroy(&x.barrier);
-    return export_say(&x, threads[0].is_loaded);
+    return export_report(&x, threads[0].is_loaded);
 }

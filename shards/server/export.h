@@ -1,11 +1,10 @@
-/* export.h: writing the data that a server would start with into one RDB file, without starting it: the way back to
- * Redis, and into every tool that reads its files.
+/* export.h: loads the server's data offline and writes it as one RDB file, for Redis and its tools.
  *
- * No file of the server is changed. All shards' threads take part, as in a start. */
+ * The server's files are not modified. All shard threads take part, as at start-up. */
 #pragma once
 
 struct server;
 
-/* Loads and writes. Instead of server_run; the value is the exit code of the process, and the log tells what went
- * wrong. `path` is replaced when the file is complete. */
+/* Call instead of server_run. Replaces `path` once the file is complete. Logs any error and returns the process exit
+ * code. */
 int export_run(struct server *server, const char *path);

@@ -1,4 +1,4 @@
-/* main.c: the program basalt-server: reads the configuration, makes one server, runs it. */
+/* main.c: the entry point of basalt-server: reads the configuration and runs one server. */
 #include "core/base/mem.h"
 #include "core/io/failpoint.h"
 #include "core/os/process.h"
@@ -19,7 +19,7 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 
-/* Goes to the working folder; from now on CONFIG GET shows where that really is. */
+/* Changes to the working directory and stores its absolute path for CONFIG GET. */
 static bool main_enter_dir(struct config *config) {
     char path[PATH_MAX];
     struct buf error;
@@ -28,13 +28,13 @@ static bool main_enter_dir(struct config *config) {
         return false;
     }
     if (!getcwd(path, sizeof path)) {
-        fprintf(stderr, "Can't find out the working folder: %s\n", strerror(errno));
+        fprintf(stderr, "Can't get the working directory: %s\n", strerror(errno));
         return false;
     }
     buf_init(&error);
     bool is_put = config_put(config, CONFIG_dir, bytes_cstr(path), &error);
     if (!is_put)
-        fprintf(stderr, "Can't work in '%s': %.*s\n", path, (int)error.len, error.ptr);
+        fprintf(stderr, "Can't use the working directory '%s': %.*s\n", path, (int)error.len, error.ptr);
     buf_deinit(&error);
     return is_put;
 }
@@ -55,8 +55,8 @@ static bool main_rename_commands(const struct config *config, struct command_nam
     return true;
 }
 
-/* Wishes that the kernel may refuse; the server works all the same. */
-static void main_ask_kernel(struct server *server) {
+/* Applies optional kernel settings. Failures are only logged. */
+static void main_tune_kernel(struct server *server) {
     const struct config *config = server->config;
     if (config->disable_thp && prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0) != 0)
         logger_log(&server->logger, LOGLEVEL_WARNING, "Transparent huge pages could not be turned off: %s",
@@ -85,7 +85,7 @@ static int main_serve(struct server *server) {
     enum supervised_mode supervisor = process_supervisor(config);
     bool is_background = config->daemonize && supervisor == SUPERVISED_NONE;
     if (is_background && !process_daemonize(server->logger.path)) {
-        fprintf(stderr, "Can't go to the background: %s\n", strerror(errno));
+        fprintf(stderr, "Can't daemonize: %s\n", strerror(errno));
         return 1;
     }
     server->has_systemd = supervisor == SUPERVISED_SYSTEMD;
@@ -99,7 +99,7 @@ static int main_serve(struct server *server) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "Configured to not listen anywhere, exiting.");
         return 1;
     }
-    main_ask_kernel(server);
+    main_tune_kernel(server);
     main_probe_syscalls(server);
     if (config->crash_log_enabled)
         crash_start(server);
@@ -113,13 +113,13 @@ static int main_serve(struct server *server) {
     crash_stop();
     if (server->pid_path)
         unlink(server->pid_path);
-    if (code == 0) /* else the last line says why */
+    if (code == 0) /* on failure, keep the reason as the last line */
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Basalt is now ready to exit, bye bye...");
     return code;
 }
 
-/* A log line for each line of the notes, and for each directive that was given but changes nothing. */
-static void main_say_notes(const struct logger *logger, const struct config *config, struct buf *notes) {
+/* Logs each line of `notes`, and each configured directive that has no effect. */
+static void main_log_notes(const struct logger *logger, const struct config *config, struct buf *notes) {
     if (notes->len)
         buf_put_char(notes, '\n');
     config_print_notes(config, notes);
@@ -141,7 +141,7 @@ static int main_run(struct config *config, int argc, char **argv) {
     if (!main_enter_dir(config) || !main_rename_commands(config, &names))
         goto out;
     if (!process_raise_fd_limit(config, &notes)) {
-        fprintf(stderr, "The limit of open files leaves no room for clients: increase 'ulimit -n'.\n");
+        fprintf(stderr, "The open file limit is too low to accept clients: increase 'ulimit -n'.\n");
         goto out;
     }
     struct server *server = server_new(config, argv[0], why, sizeof why);
@@ -155,7 +155,7 @@ static int main_run(struct config *config, int argc, char **argv) {
         (void)process_title_show(&server->title, config);
     }
     if (logger_open(&server->logger, config)) {
-        main_say_notes(&server->logger, config, &notes);
+        main_log_notes(&server->logger, config, &notes);
         code = acl_update_load(server) ? main_serve(server) : 1;
         logger_close(&server->logger);
     } else {
@@ -187,6 +187,10 @@ int main(int argc, char **argv) {
     case CONFIG_ARGS_HELP:
         config_print_help(stdout);
         tool_print_help(stdout);
+        code = 0;
+        break;
+    case CONFIG_ARGS_HELP_CONFIG:
+        config_print_directives(stdout);
         code = 0;
         break;
     case CONFIG_ARGS_ERROR: fprintf(stderr, "%.*s\n", (int)error.len, error.ptr); break;

@@ -53,22 +53,22 @@ const struct hooks *server_hooks(void) {
     return &hooks;
 }
 
-/* It is told nothing any more that it does not ask for. */
-static void server_conn_hush(struct conn *conn) {
+/* Stops client tracking and all subscriptions. */
+static void server_conn_stop_pushes(struct conn *conn) {
     tracking_stop(conn);
     pubsub_unsubscribe_all(conn);
 }
 
 static void server_conn_reset(struct conn *conn) {
     multi_free(conn);
-    server_conn_hush(conn);
+    server_conn_stop_pushes(conn);
 }
 
 static void server_conn_closing(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     hashtable_remove(&shard->conns_by_id, &conn->id_node);
     blocking_conn_closing(conn);
-    server_conn_hush(conn);
+    server_conn_stop_pushes(conn);
     client_eviction_remove(conn);
 }
 

@@ -7,5 +7,5 @@ struct shard;
 /* The constant table for server->hooks. */
 const struct hooks *server_hooks(void);
 
-/* Fills what the shard's connections need of it; before event_loop_open. */
+/* Installs the shard's connection callbacks and configuration. Call it before event_loop_open. */
 void server_set_up_shard(struct shard *shard);

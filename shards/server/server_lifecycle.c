@@ -1,10 +1,11 @@
-/* server_lifecycle.c: from a configuration to running shards, and back.
+/* server_lifecycle.c: server start-up and shutdown.
  *
- * Start: every shard's thread pins itself and opens its io; when all have, shard 0 opens the listeners, and the data is
- * recovered while clients hear that it is being loaded (loading.h); then the shards serve.
- * Stop: is_stopping is raised and every thread is woken; each closes its connections, which waits for what they have
- * under way elsewhere; shards go on serving each other until all have come so far (server_meet), so that nobody is sent
- * to, visited or woken after its io is closed. */
+ * At start-up each shard thread pins itself and opens its event loop. Then shard 0 opens the listeners, the data is
+ * loaded while clients get -LOADING (loading.h), and the shards start serving.
+ *
+ * Shutdown sets is_stopping and wakes every thread. Each closes its connections, waiting for their in-flight
+ * commands. Shards keep processing messages until all have reached server_stop_barrier, so none is sent to, visited
+ * or woken after its event loop is closed. */
 #include "shards/server/server_lifecycle.h"
 
 #include "core/base/mem.h"
@@ -184,19 +185,19 @@ static void server_count_start(struct shard *shard, bool is_ok) {
     pthread_mutex_unlock(&server->start_mutex);
 }
 
-/* Turns until every shard has come to this point of the stop. `met` counts arrivals at it. */
-static void server_meet(struct shard *shard, atomic_uint *met) {
-    atomic_fetch_add_explicit(met, 1, memory_order_acq_rel);
-    while (atomic_load_explicit(met, memory_order_acquire) < shard->server->shard_count) {
+/* Runs the event loop until all shards have reached this barrier. */
+static void server_stop_barrier(struct shard *shard, atomic_uint *arrivals) {
+    atomic_fetch_add_explicit(arrivals, 1, memory_order_acq_rel);
+    while (atomic_load_explicit(arrivals, memory_order_acquire) < shard->server->shard_count) {
         event_loop_run_once(shard, false);
         sched_yield();
         YIELD_SPIN();
     }
 }
 
-static void server_say_unsaved(const struct shard *shard) {
+static void server_log_lost_writes(const struct shard *shard) {
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
-               "Shard %u: the last of its append-only file could not be written, the latest writes are lost",
+               "Shard %u: the AOF could not be flushed at shutdown, the latest writes are lost",
                shard->index);
 }
 
@@ -211,14 +212,14 @@ void server_end_shard(struct shard *shard) {
         aof_rewrite_end(shard);
     }
     event_loop_close_conns(shard);
-    server_meet(shard, &server->shards_without_clients);
+    server_stop_barrier(shard, &server->shards_without_clients);
     event_loop_run_once(shard, false);
-    server_meet(shard, &server->shards_without_messages);
+    server_stop_barrier(shard, &server->shards_without_messages);
     bool is_lost = atomic_load(&server->aof->is_lost);
     if (shard->aof && aof_close(shard, server->aof->epoch + 1) != ERR_OK)
         is_lost = true;
     if (is_lost)
-        server_say_unsaved(shard);
+        server_log_lost_writes(shard);
     pthread_mutex_lock(&server->start_mutex);
     shard->is_open = false;
     pthread_cond_broadcast(&server->start_changed);
@@ -226,7 +227,7 @@ void server_end_shard(struct shard *shard) {
     event_loop_close(shard);
 }
 
-/* Some shard could not open its io: nobody has clients or messages. */
+/* Closes a shard after another failed to start. There are no clients or messages yet. */
 static void server_abandon_shard(struct shard *shard) {
     pthread_mutex_lock(&shard->server->start_mutex);
     shard->is_open = false;
@@ -234,7 +235,7 @@ static void server_abandon_shard(struct shard *shard) {
     event_loop_close(shard);
 }
 
-/* From an open io to a shard that serves, or a server that is being stopped. */
+/* Opens the listeners (shard 0) and loads the data. Stops the server on failure. */
 static void server_begin_shard(struct shard *shard) {
     struct server *server = shard->server;
     bool is_first = shard->index == 0;
@@ -261,7 +262,7 @@ void *server_shard_main(void *context) {
     char why[256] = "";
     int cpu = server->cpus.cpus[shard->index];
     if (!cpu_pin(cpu))
-        logger_log(&server->logger, LOGLEVEL_WARNING, "Shard %u could not be pinned to processor %d: %s",
+        logger_log(&server->logger, LOGLEVEL_WARNING, "Shard %u could not be pinned to CPU %d: %s",
                    shard->index, cpu, strerror(errno));
     server_set_up_shard(shard);
     bool is_open = event_loop_open(shard, why, sizeof why);

@@ -7,8 +7,8 @@ struct config;
 struct server;
 struct shard;
 
-/* Makes shards and their engines from the configuration (borrowed until server_free); no thread runs yet. NULL: `why`
- * says what is wrong. */
+/* Gives a server with its shards, without starting threads. Borrows `config` until server_free. Returns NULL with
+ * the reason in `why` on failure. */
 struct server *server_new(struct config *config, const char *executable, char *why, size_t why_size);
 
 void server_free(struct server *server);
@@ -17,9 +17,8 @@ void server_free(struct server *server);
  * value is the exit code of the process. */
 int server_run(struct server *server);
 
-/* The orderly end of a shard that has run: first no clients, then no messages, then no io. Waits for the other
- * shards. */
+/* Shuts a shard down in step with the others: closes its clients, drains its messages, then closes its AOF and I/O. */
 void server_end_shard(struct shard *shard);
 
-/* The body of the shard's thread: opens its io, runs turns until it is told to stop, closes everything. */
+/* The entry point of a shard's thread: opens the event loop, runs it until the server stops, and closes it. */
 void *server_shard_main(void *shard);

@@ -38,10 +38,10 @@ static void shard_on_db_replaced(void *ctx, int db) {
     tracking_note_flush(ctx);
 }
 
-static void shard_on_broken_payload(void *ctx, const char *what) {
+static void shard_on_corrupt_payload(void *ctx, const char *what) {
     const struct shard *shard = ctx;
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
-               "RESTORE refused a payload with a right checksum: %s integrity check failed", what);
+               "RESTORE refused a payload with a valid checksum: %s integrity check failed", what);
 }
 
 /* One allocation holds the shard and the state of its features; freeing the shard frees all of it. */
@@ -139,7 +139,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .defer = incremental_start,
         .block = wait_queue_block,
         .on_db_replaced = shard_on_db_replaced,
-        .on_corrupt_payload = shard_on_broken_payload,
+        .on_corrupt_payload = shard_on_corrupt_payload,
         .on_flushed = index == 0 ? rdb_save_on_flushed : NULL,
     };
     monitor_init(shard->monitor);

@@ -1,9 +1,9 @@
-/* shard_lifecycle.h: a shard's beginning, its thread, and its end; for server_lifecycle.c. */
+/* shard_lifecycle.h: creates and frees a shard, for server_lifecycle.c. */
 #pragma once
 
 #include "shards/runtime/shard.h"
 
-/* Makes the shard's data; its thread does not run yet. */
+/* Gives a new shard, without starting its thread. */
 struct shard *shard_new(struct server *server, unsigned index);
 
 /* Memory of an empty shard. */

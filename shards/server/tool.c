@@ -23,21 +23,12 @@ static const struct {
     int (*run)(int argc, char **argv);
     const char *help;
 } tools[] = {
-    {"--check-rdb", "FILE", 3, tool_check_rdb,
-     "Reads an RDB file, of this server or any Redis, and tells whether it is whole."},
-    {"--check-aof", "FILE|FOLDER", 3, run_check_aof,
-     "Does the same with an append-only file, or with a folder of them and its manifest."},
-    {"--fix-aof", "FILE|FOLDER", 3, run_fix_aof,
-     "Lets a damaged log end before the damage. The original files are kept beside it, as NAME.damaged."},
-    {"--cut-aof", "SECONDS FOLDER", 4, tool_cut_aof,
-     "Lets a log that was written with aof-timestamp-enabled end at that Unix time. The original files are "
-     "kept "
-     "beside it, as NAME.whole."},
-    {"--export-rdb", "FILE [configuration as for the server]", 3, tool_export_rdb,
-     "Writes the data that the server would start with into one RDB file, which Redis 7.0 can load. Changes "
-     "nothing."},
-    {"--export-aof", "FOLDER [configuration as for the server]", 3, tool_export_aof,
-     "Writes the same as a new folder that Redis 7.0 can take for its appendonlydir."},
+    {"--check-rdb", "FILE", 3, tool_check_rdb, "verify an RDB file"},
+    {"--check-aof", "FILE|DIR", 3, run_check_aof, "verify an AOF file or directory"},
+    {"--fix-aof", "FILE|DIR", 3, run_fix_aof, "truncate a corrupt AOF; keeps NAME.damaged"},
+    {"--cut-aof", "SECONDS DIR", 4, tool_cut_aof, "truncate an AOF at a Unix time; keeps NAME.whole"},
+    {"--export-rdb", "FILE [OPTIONS]", 3, tool_export_rdb, "export the data as an RDB file for Redis"},
+    {"--export-aof", "DIR [OPTIONS]", 3, tool_export_aof, "export the data as an AOF directory for Redis"},
 };
 
 bool tool_run(int argc, char **argv, int *code_out) {
@@ -56,7 +47,7 @@ bool tool_run(int argc, char **argv, int *code_out) {
 }
 
 void tool_print_help(FILE *out) {
-    fputs("\nTools, named by the first argument:\n", out);
+    fputs("\nOffline tools (first argument; see man basalt-server):\n", out);
     for (size_t i = 0; i < COUNT_OF(tools); i++)
-        fprintf(out, "  %s %s\n      %s\n", tools[i].name, tools[i].arguments, tools[i].help);
+        fprintf(out, "  %-12s %-14s  %s\n", tools[i].name, tools[i].arguments, tools[i].help);
 }

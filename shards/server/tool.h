@@ -1,13 +1,13 @@
-/* tool.h: programs beside the server in the same binary: `basalt-server --check-rdb FILE` and its kin.
+/* tool.h: offline tools built into the server binary, such as `basalt-server --check-rdb FILE`.
  *
- * The first argument names the tool, so that no directive of the server can be taken for one. Tools write what they
- * find to standard output; the exit code is 0 when all is well. */
+ * Only the first argument can select a tool, so directives are never mistaken for one. Tools report to standard
+ * output and exit with 0 on success. */
 #pragma once
 
 #include <stdbool.h>
 #include <stdio.h>
 
-/* Runs the tool that the arguments name. False: they name none. */
+/* Runs the tool that argv[1] names and sets its exit code. Returns false if argv[1] is not a tool. */
 bool tool_run(int argc, char **argv, int *code_out);
 
 /* The part of --help that is about tools. */

@@ -1,8 +1,7 @@
-/* tool_export.c: --export-rdb FILE and --export-aof FOLDER, each with [configuration as for the server].
+/* tool_export.c: --export-rdb FILE and --export-aof DIR, each followed by server options.
  *
- * The configuration says where the data are and what they are: the log with appendonly yes, else the snapshot. A log
- * of Redis 7 is a base, which is an RDB file, commands since, of which there are none, and a manifest, which is
- * written last. */
+ * The options select the source: the AOF with appendonly yes, otherwise the RDB file. The exported Redis 7 AOF has
+ * an RDB base file, an empty incremental file and a manifest, which is written last. */
 #include "shards/runtime/server.h"
 #include "shards/server/export.h"
 #include "shards/server/server_lifecycle.h"
@@ -18,12 +17,12 @@
 
 enum { EXPORT_PATH_MAX = PATH_MAX + NAME_MAX + 32 };
 
-/* A path that stays right when the working folder changes. */
+/* Makes the path absolute, so that it survives chdir. */
 static bool make_absolute(const char *path, char *to, size_t size) {
-    char folder[PATH_MAX];
+    char dir[PATH_MAX];
     if (path[0] == '/')
         return (size_t)snprintf(to, size, "%s", path) < size;
-    return getcwd(folder, sizeof folder) != NULL && (size_t)snprintf(to, size, "%s/%s", folder, path) < size;
+    return getcwd(dir, sizeof dir) != NULL && (size_t)snprintf(to, size, "%s/%s", dir, path) < size;
 }
 
 static int export_with(struct config *config, char *program, const char *path) {
@@ -34,7 +33,7 @@ static int export_with(struct config *config, char *program, const char *path) {
     }
     struct buf error;
     buf_init(&error);
-    bool is_put = config_put(config, CONFIG_logfile, BYTES_NONE, &error); /* what happens is told here */
+    bool is_put = config_put(config, CONFIG_logfile, BYTES_NONE, &error); /* log to standard output */
     must(is_put);
     struct server *server = server_new(config, program, why, sizeof why);
     if (!server) {
@@ -63,33 +62,33 @@ static enum err write_file(const char *path, struct bytes text) {
     return e == ERR_OK ? closed : e;
 }
 
-/* The commands, none, and the manifest. */
-static enum err write_rest(const char *folder, const char *name) {
+/* Writes the empty incremental file and the manifest. */
+static enum err write_incr_and_manifest(const char *dir, const char *name) {
     char path[EXPORT_PATH_MAX];
     struct buf manifest;
     buf_init(&manifest);
     buf_printf(&manifest, "file %s.1.base.rdb seq 1 type b\nfile %s.1.incr.aof seq 1 type i\n", name, name);
-    snprintf(path, sizeof path, "%s/%s.1.incr.aof", folder, name);
+    snprintf(path, sizeof path, "%s/%s.1.incr.aof", dir, name);
     enum err e = write_file(path, BYTES_NONE);
-    snprintf(path, sizeof path, "%s/%s.manifest", folder, name);
+    snprintf(path, sizeof path, "%s/%s.manifest", dir, name);
     if (e == ERR_OK)
         e = write_file(path, buf_bytes(&manifest));
     buf_deinit(&manifest);
-    return e == ERR_OK ? io_fs_sync_dir(io_fs_real(), folder) : e;
+    return e == ERR_OK ? io_fs_sync_dir(io_fs_real(), dir) : e;
 }
 
-static int export_aof(struct config *config, char *program, const char *folder) {
+static int export_aof(struct config *config, char *program, const char *dir) {
     char path[EXPORT_PATH_MAX];
-    if (mkdir(folder, 0755) != 0) {
-        fprintf(stderr, "Can't make the folder '%s': %s\n", folder, strerror(errno));
+    if (mkdir(dir, 0755) != 0) {
+        fprintf(stderr, "Can't create the directory '%s': %s\n", dir, strerror(errno));
         return 1;
     }
-    snprintf(path, sizeof path, "%s/%s.1.base.rdb", folder, config->appendfilename);
+    snprintf(path, sizeof path, "%s/%s.1.base.rdb", dir, config->appendfilename);
     if (export_with(config, program, path) != 0)
         return 1;
-    enum err e = write_rest(folder, config->appendfilename);
+    enum err e = write_incr_and_manifest(dir, config->appendfilename);
     if (e != ERR_OK)
-        fprintf(stderr, "The files in %s could not be written: %s\n", folder, err_text(e));
+        fprintf(stderr, "The files in %s could not be written: %s\n", dir, err_text(e));
     return e != ERR_OK;
 }
 
@@ -102,9 +101,9 @@ static int export_to(int argc, char **argv,
     buf_init(&error);
     config_init_defaults(&config);
     bool is_path = make_absolute(argv[2], path, sizeof path);
-    argv[2] = argv[0]; /* what is left is a command line of the server */
+    argv[2] = argv[0]; /* the rest is a server command line */
     if (!is_path)
-        fprintf(stderr, "The path is too long, or the working folder is gone\n");
+        fprintf(stderr, "The path is too long, or the working directory no longer exists\n");
     else if (config_load_args(&config, argc - 2, argv + 2, stdin, &error) != CONFIG_ARGS_RUN)
         fprintf(stderr, "%.*s\n", (int)error.len, error.ptr ? error.ptr : "");
     else

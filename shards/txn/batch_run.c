@@ -1,7 +1,7 @@
-/* batch_run.c: a batch's round trip: filled at home, run by the owner, delivered at home.
+/* batch_run.c: runs a batch on the key owner and delivers its replies on the sender.
  *
- * While the owner runs an item, it has the memory fetched that later ones need, as for the commands of its own
- * connections (prefetch.h): their misses overlap instead of adding up. */
+ * The owner prefetches the keys of upcoming items, as for local commands (prefetch.h), so their cache misses
+ * overlap. */
 #include "shards/txn/batch_run.h"
 
 #include "core/base/mem.h"
@@ -15,9 +15,9 @@
 #include "shards/txn/lock_wait.h"
 
 enum {
-    BATCH_WINDOW = KEYSPACE_PLAN_MAX, /* items whose memory is fetched together */
-    BATCH_FETCH_BYTES = 1024,         /* of arguments that are fetched before the items run */
-    BATCH_DELIVER_BYTES = 16 * 1024,  /* of replies that are kept before they are delivered at home */
+    BATCH_WINDOW = KEYSPACE_PLAN_MAX, /* items prefetched together */
+    BATCH_FETCH_BYTES = 1024,         /* argument bytes prefetched per window */
+    BATCH_DELIVER_BYTES = 16 * 1024,  /* a local batch delivers after this many reply bytes */
 };
 
 static void batch_return(struct shard *shard, struct message *message);
@@ -27,8 +27,8 @@ static const char *batch_get_u32(const char *at, uint32_t *value_out) {
     return at + sizeof *value_out;
 }
 
-/* Decodes the arguments at `at` into the shard's array; they point into the batch. Gives where the next item's
- * stand. */
+/* Decodes the arguments at `at` into shard->argv, pointing into the batch. Returns the start of the next item's
+ * arguments. */
 static const char *batch_get_args(struct shard *shard, const char *at, int *argc_out) {
     uint32_t argc;
     at = batch_get_u32(at, &argc);
@@ -46,62 +46,62 @@ static const char *batch_get_args(struct shard *shard, const char *at, int *argc
     return at;
 }
 
-/* Can the item's reply be the next of a row? */
-static bool batch_is_in_row(const struct shard *shard, const struct batch *batch,
+/* True if the item's reply can join a reply_group. */
+static bool batch_can_group(const struct shard *shard, const struct batch *batch,
                             const struct batch_item *item, const struct batch_result *result) {
     return result->reply_bytes != BATCH_DEFERRED && item->to.fanout == NULL &&
            !pending_replies_must_hold(shard->pending_replies, batch->to, result->lsn);
 }
 
-/* Delivers the replies of the items from `from` to `end`, which stand in batch->replies. What a connection has
- * pipelined stands in a row: what is done for a connection is done once for the row. */
+/* Delivers the replies of items [from, end) from batch->replies. Consecutive replies to one connection are grouped,
+ * so per-connection work is done once. */
 static void batch_deliver(struct shard *shard, const struct batch *batch, uint32_t from, uint32_t end) {
     const char *reply = batch->replies.ptr;
-    struct reply_group row = {0};
+    struct reply_group group = {0};
     for (uint32_t i = from; i < end; i++) {
         const struct batch_item *item = &batch->items[i];
         const struct batch_result *result = &batch->results[i];
         struct bytes text = bytes_of(reply, result->reply_bytes == BATCH_DEFERRED ? 0 : result->reply_bytes);
         reply += text.len;
-        if (LIKELY(batch_is_in_row(shard, batch, item, result))) {
-            if (item->to.conn != row.conn) {
-                reply_group_end(&row);
-                row = (struct reply_group){.conn = item->to.conn};
+        if (LIKELY(batch_can_group(shard, batch, item, result))) {
+            if (item->to.conn != group.conn) {
+                reply_group_end(&group);
+                group = (struct reply_group){.conn = item->to.conn};
             }
-            reply_group_put(&row, item->to.slot, text);
+            reply_group_put(&group, item->to.slot, text);
         } else if (result->reply_bytes != BATCH_DEFERRED) {
             reply_deliver(shard, &item->to, text, batch->to, result->lsn);
         }
     }
-    reply_group_end(&row);
+    reply_group_end(&group);
 }
 
-/* Begins to fetch some items, from `from` on, and their arguments from the cache of the core that has written them. */
-static void batch_fetch(const struct batch *batch, uint32_t from, const char *args) {
+/* Prefetches a window of items and their arguments, which are in the sender's cache. */
+static void batch_prefetch_items(const struct batch *batch, uint32_t from, const char *args) {
     uint32_t left = batch->count - from;
     prefetch_lines(&batch->items[from], (left < BATCH_WINDOW ? left : BATCH_WINDOW) * sizeof *batch->items);
     size_t args_left = (size_t)(batch->args.ptr + batch->args.len - args);
     prefetch_lines(args, args_left < BATCH_FETCH_BYTES ? args_left : BATCH_FETCH_BYTES);
 }
 
-/* Fetches what the items from `from` on will touch; they are nearly always of one database. A write touches as much
- * of an old value as it brings: here, what all of them bring on average. */
-static void batch_foresee(const struct shard *shard, const struct batch *batch, uint32_t from) {
+/* Prefetches the keys of a window; they are nearly always in one database. A write is assumed to touch as much of
+ * the old value as it supplies, estimated from the batch's average argument size. */
+static void batch_prefetch_keys(const struct shard *shard, const struct batch *batch, uint32_t from) {
     const struct batch_item *items = &batch->items[from];
     struct keyspace *ks = engine_find_db(&shard->engine, items[0].db);
     if (ks == NULL)
         return;
-    bool brings_much = batch->args.len / KEYSPACE_LONG_VALUE_BYTES >= batch->count;
+    bool has_long_values = batch->args.len / KEYSPACE_LONG_VALUE_BYTES >= batch->count;
     struct keyspace_plan plan;
     keyspace_plan_init(&plan);
     for (uint32_t i = 0; i < batch->count - from && i < BATCH_WINDOW; i++)
         if (items[i].hash != 0 && items[i].db == items[0].db)
             keyspace_plan_add(&plan, items[i].hash,
-                              brings_much || !(command_get(items[i].command)->flags & CMD_WRITE));
+                              has_long_values || !(command_get(items[i].command)->flags & CMD_WRITE));
     keyspace_prefetch_batch(ks, &plan);
 }
 
-/* Runs item `at`, whose arguments stand at *args; its reply is appended to batch->replies. */
+/* Runs item `at`, advances *args past its arguments, and appends its reply to batch->replies. */
 static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at, const char **args) {
     const struct batch_item *item = &batch->items[at];
     struct batch_result *result = &batch->results[at];
@@ -124,28 +124,27 @@ static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at
         result->reply_bytes = batch->replies.len - before;
 }
 
-static void batch_go_home(struct shard *shard, struct batch *batch) {
+static void batch_recycle(struct shard *shard, struct batch *batch) {
     batch_reset(batch);
     outbox_recycle(&shard->outbox, batch);
 }
 
-/* The owner has done its part. */
-static void batch_leave(struct shard *shard, struct batch *batch) {
+/* Returns a finished batch to its sender. */
+static void batch_finish(struct shard *shard, struct batch *batch) {
     if (batch->from == shard->index) {
-        batch_go_home(shard, batch);
+        batch_recycle(shard, batch);
         return;
     }
-    eviction_publish_change(shard); /* for the next command of whoever has read the reply */
+    eviction_publish_change(shard); /* must be visible to the client's next command */
     batch->message.run = batch_return;
     shard_send(shard, batch->from, &batch->message);
 }
 
-/* On the owner: runs the items in order and sends the batch home. One that is at home already delivers now and then,
- * so that long replies are not kept twice. */
+/* A local batch delivers replies as it goes, so that large replies are not buffered twice. */
 void batch_run(struct shard *shard, struct message *message) {
     struct batch *batch = CONTAINER_OF(message, struct batch, message);
     dcheck(batch->to == shard->index);
-    bool is_home = batch->from == shard->index;
+    bool is_local = batch->from == shard->index;
     const char *args = batch->args.ptr;
     uint32_t delivered = 0;
     if (batch->commit_member)
@@ -153,11 +152,11 @@ void batch_run(struct shard *shard, struct message *message) {
     for (uint32_t i = 0; i < batch->count; i++) {
         batch->at = i;
         if (i % BATCH_WINDOW == 0 && batch->count > 1) {
-            batch_fetch(batch, i, args);
-            batch_foresee(shard, batch, i);
+            batch_prefetch_items(batch, i, args);
+            batch_prefetch_keys(shard, batch, i);
         }
-        bool may_be_long = batch->items[i].flags & REQUEST_MAY_BE_LONG; /* nobody waits for that */
-        if (is_home && (batch->replies.len >= BATCH_DELIVER_BYTES || UNLIKELY(may_be_long))) {
+        bool may_be_long = batch->items[i].flags & REQUEST_MAY_BE_LONG; /* deliver earlier replies first */
+        if (is_local && (batch->replies.len >= BATCH_DELIVER_BYTES || UNLIKELY(may_be_long))) {
             batch_deliver(shard, batch, delivered, i);
             batch->replies.len = 0;
             delivered = i;
@@ -166,20 +165,20 @@ void batch_run(struct shard *shard, struct message *message) {
     }
     if (batch->commit_member)
         aof_end_group(shard);
-    if (is_home)
+    if (is_local)
         batch_deliver(shard, batch, delivered, batch->count);
-    batch_leave(shard, batch);
+    batch_finish(shard, batch);
 }
 
-/* At home: delivers the replies and keeps the batch. */
+/* On the sender: delivers the replies and recycles the batch. */
 static void batch_return(struct shard *shard, struct message *message) {
     struct batch *batch = CONTAINER_OF(message, struct batch, message);
     dcheck(batch->from == shard->index);
     batch_deliver(shard, batch, 0, batch->count);
-    batch_go_home(shard, batch);
+    batch_recycle(shard, batch);
 }
 
-/* Answers the items from `first` on that may be refused. True: these were all. */
+/* Rejects the items from `first` on, where allowed. Returns true if none is left to run. */
 static bool batch_refuse(struct shard *shard, struct batch *batch, uint32_t first, struct bytes error) {
     bool is_over = true;
     for (uint32_t i = first; i < batch->count; i++) {
@@ -218,6 +217,6 @@ bool batch_handle_while_busy(struct shard *shard, struct message *message, struc
     struct batch *batch = CONTAINER_OF(message, struct batch, message);
     if (!batch_refuse(shard, batch, 0, error) || batch->commit_member)
         return false;
-    batch_leave(shard, batch);
+    batch_finish(shard, batch);
     return true;
 }

@@ -9,11 +9,11 @@ struct shard;
 /* The message handler of a batch. Runs its requests in order and returns it to the sender. */
 void batch_run(struct shard *shard, struct message *message);
 
-/* A message that has come while a script keeps the shard. If it is one of our batches coming home, delivers the
- * replies: true. If it is a batch for this shard, answers the requests in it that stand alone with `error`: they will
- * not run when the batch does. True if these were all, and the batch is gone. */
+/* Handles a message while a script is busy. For a returning batch, delivers the replies. For an incoming batch,
+ * rejects with `error` the requests that allow it (lock_wait_may_refuse). Returns true if it took the message, false
+ * if the message must still be run later. */
 bool batch_handle_while_busy(struct shard *shard, struct message *message, struct bytes error);
 
-/* The same for the message that runs at this moment (NULL: none): answers what stands in it behind the script. True
- * if nothing is left there. */
+/* Rejects the requests that follow the busy script in the running message (may be NULL). Returns true if nothing in
+ * the message remains to be run. */
 bool batch_reject_remaining(struct shard *shard, struct message *message, struct bytes error);

@@ -1,8 +1,7 @@
 /* cmd_multi.c: MULTI, EXEC, DISCARD, WATCH, UNWATCH.
  *
- * MULTI, DISCARD and UNWATCH run on the connection's shard. WATCH runs at the owners of its keys, EXEC wherever the
- * queued commands can reach their keys (exec_batch.h): there they run one after the other, and nothing comes in
- * between. */
+ * MULTI, DISCARD and UNWATCH run on the connection's shard, and WATCH on the owners of its keys. EXEC runs its
+ * commands atomically wherever all their keys are accessible (route_multi.c). */
 #include "core/base/keyhash.h"
 #include "core/exec/key_view.h"
 #include "shards/acl/acl_enforce.h"
@@ -32,7 +31,7 @@ void cmd_discard(struct exec *x) {
 
 /* UNWATCH */
 void cmd_unwatch(struct exec *x) {
-    if (!x->is_nested) /* EXEC has taken all marks already */
+    if (!x->is_nested) /* EXEC has already unwatched all keys */
         multi_unwatch(x->conn);
     resp_ok(x->out);
 }
@@ -41,35 +40,35 @@ void cmd_unwatch(struct exec *x) {
 void cmd_watch(struct exec *x) {
     struct shard *shard = x->host;
     for (int i = 1; i < x->argc; i++) {
-        key_expire_if_due(x, x->argv[i]); /* what expired before it was watched is no change */
+        key_expire_if_due(x, x->argv[i]); /* expiring before WATCH is not a change */
         uint64_t hash = keyhash_hash(x->argv[i], x->engine->hash_seed);
         watch_add(shard, shard->current->to.conn, x->db, x->argv[i], hash);
     }
     resp_ok(x->out);
 }
 
-/* Takes back what the client watched. False: some of it has changed. */
-static bool exec_is_clean(struct exec *x, const struct exec_batch *bundle) {
+/* Unwatches the client's keys. Returns false if any has changed. */
+static bool exec_is_clean(struct exec *x, const struct exec_batch *batch) {
     struct shard *shard = x->host;
-    if (!bundle->watcher)
+    if (!batch->watcher)
         return true;
     if (x->lent != NULL)
-        return !bundle->has_changed; /* the owners have looked when they lent */
+        return !batch->has_changed; /* the owners checked when they lent the keys */
     if (x->engines == NULL)
-        return watch_take_all(bundle, shard);
+        return watch_take_all(batch, shard);
     bool is_clean = true;
     for (unsigned i = 0; i < shard->server->shard_count; i++)
-        is_clean &= watch_take_all(bundle, shard->server->shards[i]);
+        is_clean &= watch_take_all(batch, shard->server->shards[i]);
     return is_clean;
 }
 
-/* Rights may have changed since the command was queued. False: the error was appended. */
+/* ACL permissions may have changed since the command was queued. Returns false after appending the error. */
 static bool exec_is_allowed(struct exec *x, const struct nested_call *call) {
     struct shard *shard = x->host;
-    struct acl_request wish = {ACL_CONTEXT_EXEC, call->command, call->argc, call->argv};
+    struct acl_request acl_request = {ACL_CONTEXT_EXEC, call->command, call->argc, call->argv};
     struct buf error;
     buf_init(&error);
-    bool is_allowed = acl_enforce_check_nested(shard, shard->current, &wish, &error);
+    bool is_allowed = acl_enforce_check_nested(shard, shard->current, &acl_request, &error);
     if (!is_allowed) {
         resp_error(x->out, buf_bytes(&error));
         stats_record_rejected(shard, NULL, buf_bytes(&error));
@@ -78,7 +77,7 @@ static bool exec_is_allowed(struct exec *x, const struct nested_call *call) {
     return is_allowed;
 }
 
-/* What the client says about tracking in a transaction counts for the rest of it. */
+/* CLIENT TRACKING and CLIENT CACHING apply to the rest of the transaction. */
 static void exec_note_tracking(struct conn *conn, const struct command *command, struct request *request) {
     if (command->id != COMMAND_CLIENT_CACHING && command->id != COMMAND_CLIENT_TRACKING)
         return;
@@ -86,13 +85,13 @@ static void exec_note_tracking(struct conn *conn, const struct command *command,
     request->flags |= tracking_flag_in_exec(conn);
 }
 
-/* EXEC. Frees the bundle. */
+/* EXEC. Frees the batch. */
 void cmd_exec(struct exec *x) {
     struct shard *shard = x->host;
-    struct exec_batch *bundle = exec_batch_of(x->argc, x->argv);
-    if (!exec_is_clean(x, bundle)) {
+    struct exec_batch *batch = exec_batch_of(x->argc, x->argv);
+    if (!exec_is_clean(x, batch)) {
         resp_null_array(x->out);
-        exec_batch_free(bundle);
+        exec_batch_free(batch);
         return;
     }
     int db = x->db;
@@ -100,9 +99,9 @@ void cmd_exec(struct exec *x) {
     const struct request *outer = shard->current;
     struct request request = *outer;
     shard->current = &request;
-    resp_array(x->out, bundle->count);
-    for (unsigned i = 0; i < bundle->count; i++) {
-        const struct exec_batch_item *item = &bundle->items[i];
+    resp_array(x->out, batch->count);
+    for (unsigned i = 0; i < batch->count; i++) {
+        const struct exec_batch_item *item = &batch->items[i];
         struct nested_call call = {.command = item->command,
                                    .argc = item->argc,
                                    .argv = item->argv,
@@ -112,14 +111,14 @@ void cmd_exec(struct exec *x) {
         if (is_last_denied)
             continue;
         enum nested_result end = nested_run(x, &call, x->out->buf);
-        must(end == NESTED_DONE); /* bundle_plan has seen to it */
+        must(end == NESTED_DONE); /* guaranteed by exec_plan in route_multi.c */
         if (x->conn)
             exec_note_tracking(x->conn, call.command, &request);
     }
     shard->current = outer;
     if (UNLIKELY(x->out->errors != 0))
-        exec_set_failures(x, is_last_denied); /* as Redis counts: what runs behind an error hides it */
+        exec_set_failures(x, is_last_denied); /* as in Redis, only the last command's error counts */
     if (x->conn)
         x->conn->db = db;
-    exec_batch_free(bundle);
+    exec_batch_free(batch);
 }

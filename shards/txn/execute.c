@@ -1,8 +1,7 @@
-/* execute.c: the one place where a command meets a shard's engine.
+/* execute.c: runs a request on a shard's engine.
  *
- * While no transaction is under way (the normal case) a command costs one comparison more than its handler. A key that
- * is lent makes the request wait in that key's queue; a command over the whole keyspace (SCOPE_ALL) waits as a barrier
- * when anything is lent. */
+ * While no key is locked, which is the normal case, locking costs one comparison. A request for a lent key waits in
+ * that key's queue. A SCOPE_ALL command waits as a barrier if any key is lent. */
 #include "shards/txn/execute.h"
 
 #include "core/base/keyhash.h"
@@ -40,7 +39,7 @@ static bool execute_must_wait(const struct shard *shard, const struct request *r
     return false;
 }
 
-/* The connection, for handlers that are about it: they run on its shard. EXEC may hold some. */
+/* Returns the connection for commands that use it, including EXEC on the connection's shard; else NULL. */
 static struct conn *execute_conn(const struct shard *shard, const struct request *r) {
     bool is_exec = r->command->id == COMMAND_EXEC && r->to.coordinator == shard->index;
     return r->command->scope == SCOPE_CONN || UNLIKELY(is_exec) ? r->to.conn : NULL;

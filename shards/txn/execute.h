@@ -1,4 +1,4 @@
-/* execute.h: running one request on this shard, now or when its keys are free. */
+/* execute.h: runs one request on this shard, now or when its keys are unlocked. The caller holds the shard's baton. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -6,12 +6,12 @@
 
 struct shard;
 
-/* Runs the request and appends its reply to `out`; *lsn_out is the log record the reply stands on, or 0. False: the
- * reply will come by itself (a key is lent away, or the handler answers later); nothing was appended. The request's
- * arguments are copied in that case. */
+/* Runs the request, appends its reply to `out`, and outputs the LSN that the reply depends on (0: none). Returns
+ * false if the reply is deferred because a key is lent or the handler is asynchronous; then nothing is appended and
+ * the arguments are copied. */
 bool execute_request(struct shard *shard, const struct request *request, struct buf *out, uint64_t *lsn_out);
 
-/* The same for a request whose keys are known to be free (a parked one whose turn has come). */
+/* Like execute_request, for a request whose keys are unlocked or locked by itself. */
 bool execute_request_unlocked(struct shard *shard, const struct request *request, struct buf *out,
                               uint64_t *lsn_out);
 

@@ -56,7 +56,7 @@ void lock_wait_refuse_all(struct shard *shard) {
 
 /* ---- waiting for keys ---- */
 
-/* All keys are free: run, leave the queues, answer. */
+/* All locks are granted: runs the request, unlocks and replies. */
 static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
     struct deferred *p = CONTAINER_OF(waiter, struct deferred, waiter);
     link_remove(&p->link);
@@ -78,7 +78,7 @@ static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
     if (is_answered)
         deferred_reply(shard, p);
     else
-        deferred_free(p); /* the handler has deferred it into another one */
+        deferred_free(p); /* the handler made its own deferred copy */
 }
 
 void lock_wait_begin(struct shard *shard, const struct request *request) {

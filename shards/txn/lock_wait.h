@@ -6,18 +6,18 @@
 struct request;
 struct shard;
 
-/* Copies the request and waits for its keys; runs and answers when they are free. While a script is busy it is
- * refused, if it may be. */
+/* Copies the request, and runs it and replies once its keys are unlocked. While a script is busy, rejects it instead
+ * if lock_wait_may_refuse. */
 void lock_wait_begin(struct shard *shard, const struct request *request);
 
-/* May a request that has come to its owner be refused because a script is busy? What other shards have begun must
- * wait, unless it only reads; so must what the coordinator has taken for done (WATCH, EXEC), and what the script's
- * own client has sent behind it. */
+/* True if the owner may reject this request with -BUSY. These must wait instead: parts of multi-shard commands other
+ * than read-only fan-outs; WATCH and EXEC, for which the coordinator has already changed state; and commands from
+ * the script's own client. */
 bool lock_wait_may_refuse(const struct shard *shard, const struct request *request);
 
-/* Answers such a request with an error. It must not run. */
+/* Replies to such a request with `error`. The caller must not run it. */
 void lock_wait_refuse(struct shard *shard, const struct request *request, struct bytes error);
 
-/* A script has become busy: refuses those that wait for keys already. It may have these, or a transaction that waits
- * for it. */
+/* Rejects the requests already waiting for locks when a script becomes busy. The script, or a transaction waiting
+ * for it, may hold these locks. */
 void lock_wait_refuse_all(struct shard *shard);

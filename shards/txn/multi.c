@@ -1,10 +1,10 @@
-/* multi.c: what a connection has queued and watches.
+/* multi.c: a connection's queued commands and watched keys.
  *
- *   I1  conn->multi exists exactly while something is queued or watched, or MULTI is open; conn->multi_count and
- *       watch_count say so to those who describe connections.
- *   I2  WATCH is a barrier: when anything behind it is routed, its marks stand with their owners. So a message that
- *       takes marks back cannot overtake the command that made them.
- *   I3  marks go with EXEC: whoever runs it takes them away. All other ends send messages. */
+ *   I1  conn->multi exists exactly while MULTI is open or a key is watched. conn->multi_count and watch_count mirror
+ *       it for CLIENT LIST.
+ *   I2  WATCH is a pipeline barrier: later commands are routed only after the owners have registered it. An unwatch
+ *       message therefore cannot overtake it.
+ *   I3  EXEC carries the watched keys and unwatches them where it runs. Every other path sends unwatch messages. */
 #include "shards/txn/multi.h"
 
 #include "core/base/keyhash.h"
@@ -15,12 +15,12 @@
 #include "shards/stats/monitor.h"
 #include "shards/txn/watch.h"
 
-enum { MULTI_WATCH_BYTES = 64 }; /* about what a watched key costs here and at its owner, besides its name */
+enum { MULTI_WATCH_BYTES = 64 }; /* approximate memory per watched key, excluding its name */
 
 struct multi {
     struct exec_batch *queue; /* NULL: not between MULTI and EXEC */
-    bool is_broken;           /* a command was refused */
-    struct key_list watched;  /* names are ours */
+    bool is_aborted;          /* a command was refused */
+    struct key_list watched;  /* owns the key names */
 };
 
 /* ---- queueing ---- */
@@ -32,7 +32,7 @@ static struct multi *multi_get(struct conn *conn) {
 }
 
 /* I1 */
-static void multi_settle(struct conn *conn) {
+static void multi_sync_conn(struct conn *conn) {
     struct multi *multi = conn->multi;
     conn->is_queueing = multi->queue != NULL;
     conn->multi_count = multi->queue ? (int)multi->queue->count : 0;
@@ -64,15 +64,15 @@ bool multi_should_queue(const struct conn *conn, const struct command *command) 
 }
 
 void multi_queue(struct conn *conn, const struct command *command, int argc, const struct bytes *argv) {
-    if (conn->multi->is_broken) /* nothing of it will run */
+    if (conn->multi->is_aborted) /* EXEC will abort anyway */
         return;
     exec_batch_add(conn->multi->queue, command, argc, argv);
-    multi_settle(conn);
+    multi_sync_conn(conn);
 }
 
 void multi_mark_aborted(struct conn *conn) {
     if (UNLIKELY(conn->is_queueing))
-        conn->multi->is_broken = true;
+        conn->multi->is_aborted = true;
 }
 
 uint32_t multi_flags(const struct conn *conn, const struct command *command) {
@@ -80,7 +80,7 @@ uint32_t multi_flags(const struct conn *conn, const struct command *command) {
         return command->flags;
     if (command->id == COMMAND_EXEC)
         return command->flags | conn->multi->queue->flags;
-    /* A queue takes memory, whatever is in it. */
+    /* Queueing any command uses memory. */
     return command->flags | (multi_should_queue(conn, command) ? CMD_DENYOOM : 0);
 }
 
@@ -88,22 +88,22 @@ bool multi_open(struct conn *conn) {
     if (conn->is_queueing)
         return false;
     multi_get(conn)->queue = exec_batch_new();
-    multi_settle(conn);
+    multi_sync_conn(conn);
     return true;
 }
 
-/* ---- giving up ---- */
+/* ---- UNWATCH and DISCARD ---- */
 
-struct multi_farewell {
+struct unwatch_message {
     struct message message;
-    struct exec_batch *bundle; /* what is no longer watched, of one owner */
+    struct exec_batch *batch; /* the keys to unwatch on one owner */
 };
 
-static void multi_farewell_arrive(struct shard *shard, struct message *message) {
-    struct multi_farewell *farewell = CONTAINER_OF(message, struct multi_farewell, message);
-    (void)watch_take_all(farewell->bundle, shard);
-    exec_batch_free(farewell->bundle);
-    mem_free(farewell);
+static void multi_on_unwatch(struct shard *shard, struct message *message) {
+    struct unwatch_message *unwatch = CONTAINER_OF(message, struct unwatch_message, message);
+    (void)watch_take_all(unwatch->batch, shard);
+    exec_batch_free(unwatch->batch);
+    mem_free(unwatch);
 }
 
 void multi_unwatch(struct conn *conn) {
@@ -113,24 +113,24 @@ void multi_unwatch(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     struct exec_batch **of_owner = mem_zalloc(shard->server->shard_count * sizeof(struct exec_batch *));
     for (unsigned i = 0; i < multi->watched.count; i++) {
-        const struct key_ref *place = &multi->watched.items[i];
-        if (!of_owner[place->owner]) {
-            of_owner[place->owner] = exec_batch_new();
-            of_owner[place->owner]->watcher = conn;
+        const struct key_ref *ref = &multi->watched.items[i];
+        if (!of_owner[ref->owner]) {
+            of_owner[ref->owner] = exec_batch_new();
+            of_owner[ref->owner]->watcher = conn;
         }
-        key_list_add(&of_owner[place->owner]->watched, shard->server, place->name, place->db);
+        key_list_add(&of_owner[ref->owner]->watched, shard->server, ref->name, ref->db);
     }
     for (unsigned i = 0; i < shard->server->shard_count; i++) {
         if (!of_owner[i])
             continue;
-        struct multi_farewell *farewell = mem_zalloc(sizeof *farewell);
-        farewell->message.run = multi_farewell_arrive;
-        farewell->bundle = of_owner[i];
-        shard_send(shard, i, &farewell->message); /* I2 */
+        struct unwatch_message *unwatch = mem_zalloc(sizeof *unwatch);
+        unwatch->message.run = multi_on_unwatch;
+        unwatch->batch = of_owner[i];
+        shard_send(shard, i, &unwatch->message); /* I2 */
     }
     mem_free(of_owner);
     multi->watched.count = 0;
-    multi_settle(conn);
+    multi_sync_conn(conn);
 }
 
 bool multi_discard(struct conn *conn) {
@@ -138,8 +138,8 @@ bool multi_discard(struct conn *conn) {
         return false;
     exec_batch_free(conn->multi->queue);
     conn->multi->queue = NULL;
-    conn->multi->is_broken = false;
-    multi_settle(conn);
+    conn->multi->is_aborted = false;
+    multi_sync_conn(conn);
     multi_unwatch(conn);
     return true;
 }
@@ -176,7 +176,7 @@ void multi_watch(struct shard *shard, struct conn *conn, const struct request *r
         key_list_add(&multi->watched, shard->server, bytes_of(name, r->argv[i].len), r->db);
         conn->watched_bytes += MULTI_WATCH_BYTES + 2 * r->argv[i].len;
     }
-    multi_settle(conn);
+    multi_sync_conn(conn);
 }
 
 /* ---- EXEC ---- */
@@ -187,16 +187,16 @@ const struct exec_batch *multi_queued(const struct conn *conn) {
 
 struct exec_batch *multi_take(struct conn *conn, int db) {
     struct multi *multi = conn->multi;
-    if (multi->is_broken) {
+    if (multi->is_aborted) {
         multi_discard(conn);
         return NULL;
     }
-    struct exec_batch *bundle = multi->queue;
-    bundle->db = db;
-    bundle->watched = multi->watched; /* I3 */
-    bundle->watcher = bundle->watched.count ? conn : NULL;
+    struct exec_batch *batch = multi->queue;
+    batch->db = db;
+    batch->watched = multi->watched; /* I3 */
+    batch->watcher = batch->watched.count ? conn : NULL;
     multi->queue = NULL;
     key_list_init(&multi->watched);
-    multi_settle(conn);
-    return bundle;
+    multi_sync_conn(conn);
+    return batch;
 }

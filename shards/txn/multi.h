@@ -1,8 +1,8 @@
-/* multi.h: MULTI, WATCH and EXEC at the coordinator: queueing, and sending off what was queued.
+/* multi.h: the MULTI and WATCH state of a connection.
  *
- * Between MULTI and EXEC the router hands admitted commands to multi_queue instead of running them. EXEC then sends
- * them as one request to where they can run together (exec_batch.h). What a client watches is known here by name, so
- * that EXEC reaches the owners, and to the owners (watch.h), who know whether it has changed.
+ * Between MULTI and EXEC the router passes admitted commands to multi_queue. EXEC sends them as one request
+ * (exec_batch.h). Watched key names are kept here so that EXEC reaches their owners, which track whether they have
+ * changed (watch.h).
  *
  * Owner: the connection's shard, on its own thread. */
 #pragma once
@@ -13,31 +13,30 @@
 struct exec_batch;
 struct shard;
 
-/* True while the connection queues commands; then this one, unless it is one that steers the transaction. */
+/* True if MULTI is open and the command is to be queued (unlike EXEC, DISCARD, QUIT and similar). */
 bool multi_should_queue(const struct conn *conn, const struct command *command);
 
 /* Copies the command into the queue. The caller answers +QUEUED. */
 void multi_queue(struct conn *conn, const struct command *command, int argc, const struct bytes *argv);
 
-/* A command was refused: if the connection queues commands, EXEC will refuse all of them. */
+/* Records a rejected command. If MULTI is open, EXEC will fail with EXECABORT. */
 void multi_mark_aborted(struct conn *conn);
 
 /* Flags (enum command_flag) of everything that this command will run: its own, and for EXEC those of the queue. */
 uint32_t multi_flags(const struct conn *conn, const struct command *command);
 
-/* Begins and gives up a transaction; false when there is one already, or none. */
+/* MULTI and DISCARD. They return false if a transaction is already open, or not open, respectively. */
 bool multi_open(struct conn *conn);
 bool multi_discard(struct conn *conn);
 
 /* Forgets all watched keys. */
 void multi_unwatch(struct conn *conn);
 
-/* Shows the command to those who MONITOR; before EXEC, what it runs. */
+/* Feeds the command to MONITOR clients; for EXEC, the queued commands first. */
 void multi_monitor(struct shard *shard, const struct conn *conn, const struct command *command, int argc,
                    const struct bytes *argv);
 
-/* Frees what the connection has; its marks at other shards are taken back by message. When nothing of it is under
- * way. */
+/* Discards the transaction and unwatches all keys by message. The connection must have no request in flight. */
 void multi_free(struct conn *conn);
 
 /* Copies the key names of a WATCH request. The caller routes the request to their owners. */

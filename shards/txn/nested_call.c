@@ -1,12 +1,11 @@
-/* nested_call.c: what a command inside another one can reach, and running it there.
+/* nested_call.c: checks what a nested command can access, and runs it.
  *
- *   outer runs ...          reaches
- *   at an owner             its keys, and any other key of this shard that is not lent away
- *   over lent keys          these keys
- *   as all shards           everything
+ *   - On a key owner: the outer command's keys, and any other unlocked key of that shard.
+ *   - In a cross-shard transaction: the lent keys.
+ *   - In a global transaction, or with a single shard: everything.
  *
- * With one shard everything is at hand in any case. Commands about all keys run once per shard and their replies are
- * merged as those of a fan-out (fanout.h); here that happens in one go. */
+ * Whole-keyspace commands run once per shard, synchronously, and their replies are merged like a fan-out's
+ * (fanout.h). */
 #include "shards/txn/nested_call.h"
 
 #include "core/base/keyhash.h"
@@ -27,8 +26,8 @@
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
 
-static bool nested_reaches_key(const struct shard *shard, const struct exec *outer,
-                               const struct key_ref *key) {
+static bool nested_can_access_key(const struct shard *shard, const struct exec *outer,
+                                  const struct key_ref *key) {
     if (outer->lent != NULL)
         return lent_set_find(outer->lent, key->db, key->name) != NULL;
     if (key->owner != shard->index)
@@ -40,42 +39,43 @@ static bool nested_reaches_key(const struct shard *shard, const struct exec *out
            (shard->holder != NULL && key_locks_is_held_by(&shard->locks, hash, shard->holder));
 }
 
-/* Are all keys of the call within reach, and may they be written? */
-static bool nested_reaches_keys(const struct shard *shard, const struct exec *outer,
-                                const struct nested_call *call) {
+/* True if all keys of the call are accessible and, for a write, saved in the undo log. */
+static bool nested_can_access_keys(const struct shard *shard, const struct exec *outer,
+                                   const struct nested_call *call) {
     if (sort_plan_has_patterns(call->command, call->argc, call->argv))
         return false;
     struct key_list keys;
     key_list_init(&keys);
     key_list_add_command(&keys, shard->server, call->command, call->argc, call->argv, *call->db);
-    bool is_reached = true;
-    for (unsigned i = 0; i < keys.count && is_reached; i++)
-        is_reached = nested_reaches_key(shard, outer, &keys.items[i]);
-    if (is_reached && outer->undo != NULL && (call->command->flags & CMD_WRITE))
-        is_reached = undo_save_keys(outer->undo, &keys);
+    bool is_accessible = true;
+    for (unsigned i = 0; i < keys.count && is_accessible; i++)
+        is_accessible = nested_can_access_key(shard, outer, &keys.items[i]);
+    if (is_accessible && outer->undo != NULL && (call->command->flags & CMD_WRITE))
+        is_accessible = undo_save_keys(outer->undo, &keys);
     key_list_deinit(&keys);
-    return is_reached;
+    return is_accessible;
 }
 
-/* EXEC has looked before it was sent here (exec_batch.c); who began to listen meanwhile comes too late. */
-static bool nested_reaches_listeners(const struct shard *shard, const struct exec *outer,
-                                     const struct nested_call *call) {
-    struct shard_set listening;
-    unsigned count = pubsub_find_shards(shard, call->command, call->argv[1], &listening);
-    return count == 0 || (count == 1 && shard_set_has(&listening, shard->index)) ||
+/* EXEC was checked when it was routed (route_multi.c). Clients that subscribed on other shards since then miss the
+ * message. */
+static bool nested_can_publish(const struct shard *shard, const struct exec *outer,
+                               const struct nested_call *call) {
+    struct shard_set subscribed;
+    unsigned count = pubsub_find_shards(shard, call->command, call->argv[1], &subscribed);
+    return count == 0 || (count == 1 && shard_set_has(&subscribed, shard->index)) ||
            outer->command->id == COMMAND_EXEC;
 }
 
-static bool nested_reaches(const struct shard *shard, const struct exec *outer,
+static bool nested_can_run(const struct shard *shard, const struct exec *outer,
                            const struct nested_call *call) {
     if (outer->engines != NULL || (shard->server->shard_count == 1 && outer->lent == NULL))
         return true;
     switch ((enum command_scope)call->command->scope) {
     case SCOPE_KEY:
     case SCOPE_SPLIT:
-    case SCOPE_LEND: return nested_reaches_keys(shard, outer, call);
+    case SCOPE_LEND: return nested_can_access_keys(shard, outer, call);
     case SCOPE_CONN: return !command_queries_all_shards(call->command);
-    case SCOPE_SUBSCRIBERS: return nested_reaches_listeners(shard, outer, call);
+    case SCOPE_SUBSCRIBERS: return nested_can_publish(shard, outer, call);
     case SCOPE_ALL:
     case SCOPE_NODE:
     case SCOPE_MULTI: break;
@@ -83,7 +83,7 @@ static bool nested_reaches(const struct shard *shard, const struct exec *outer,
     return false;
 }
 
-/* There is a connection only where the outer command runs on its shard; scripts have none. */
+/* SELECT without a connection: scripts have none, and EXEC has one only on the coordinator. */
 static void nested_select(const struct exec *outer, const struct nested_call *call, struct resp_out *out) {
     int64_t db;
     if (!num_parse_int(call->argv[1], &db)) {
@@ -117,7 +117,7 @@ static struct exec nested_exec(const struct exec *outer, const struct nested_cal
     };
 }
 
-/* A command about all keys or for all listeners, as all shards. */
+/* Runs a whole-keyspace command or PUBLISH inside a global transaction. */
 static void nested_run_all(const struct exec *outer, const struct nested_call *call, struct resp_out *out) {
     const struct shard *shard = outer->host;
     unsigned count = outer->engine->shard_count;
@@ -153,7 +153,7 @@ static void nested_run_all(const struct exec *outer, const struct nested_call *c
     mem_free(f.parts);
 }
 
-/* HIMPORT SET: transactions with it run where the connection is, which knows the names of the fields. */
+/* HIMPORT SET. Its transaction runs on the connection's shard, which holds the fieldsets. */
 static void nested_import(const struct exec *outer, const struct nested_call *call, struct resp_out *out) {
     struct himport import = himport_open(outer->conn, call->argc, call->argv);
     if (import.error) {
@@ -168,7 +168,7 @@ static void nested_import(const struct exec *outer, const struct nested_call *ca
     himport_close(&import);
 }
 
-/* The client will hear when the keys change that the command has read. */
+/* Records the keys that the command has read, for client tracking. */
 static void nested_track(const struct exec *outer, const struct request *r) {
     struct key_list keys;
     const struct server *server = ((const struct shard *)outer->host)->server;
@@ -188,7 +188,7 @@ static void nested_track(const struct exec *outer, const struct request *r) {
 
 enum nested_result nested_run(struct exec *outer, const struct nested_call *call, struct buf *reply) {
     struct shard *shard = outer->host;
-    if (UNLIKELY(!nested_reaches(shard, outer, call)))
+    if (UNLIKELY(!nested_can_run(shard, outer, call)))
         return NESTED_NEEDS_GLOBAL;
     struct resp_out out;
     resp_out_init(&out, reply, call->proto);

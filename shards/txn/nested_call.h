@@ -1,16 +1,17 @@
-/* nested_call.h: a command that runs inside another one: a queued command of EXEC, redis.call of a script.
+/* nested_call.h: runs a command inside EXEC or redis.call.
  *
- * The outer command has got somewhere: to the owner of its keys, to the coordinator with keys lent to it, or everywhere
- * (txn_global.h). A nested one runs in the same place, at the same moment, over what can be reached from there, with
- * the ordinary handlers. It neither waits nor is put off, and its effects are part of the outer command's. */
+ * The outer command runs on the owner of its keys, on the coordinator with lent keys, or as a global transaction
+ * (txn_global.h). A nested command runs synchronously in the same context, with its ordinary handler. It never
+ * blocks or defers, and its effects belong to the outer command. */
 #pragma once
 
 #include "core/exec/exec.h"
 
 enum nested_result {
-    NESTED_DONE,         /* exactly one reply was appended */
-    NESTED_NEEDS_GLOBAL, /* it needs a key or a shard that cannot be reached from here; nothing was done. The outer
-                         command must be given up and run again as all shards */
+    NESTED_DONE, /* exactly one reply was appended */
+    /* Nothing was done, because a key or shard is not accessible here. Abort the outer command and retry it as a
+     * global transaction. */
+    NESTED_NEEDS_GLOBAL,
 };
 
 struct nested_call {
@@ -18,8 +19,8 @@ struct nested_call {
     int argc;
     const struct bytes *argv;
     int *db;       /* the selected database; SELECT changes it */
-    uint8_t proto; /* 2 or 3: the form of the reply */
+    uint8_t proto; /* RESP version of the reply: 2 or 3 */
 };
 
-/* Appends the reply to `reply`. On behalf of the shard that runs `outer`. */
+/* Runs the call on the shard that runs `outer`, and appends its reply to `reply`. */
 enum nested_result nested_run(struct exec *outer, const struct nested_call *call, struct buf *reply);

@@ -1,13 +1,13 @@
-/* txn_cross_shard.c: lending, running, returning.
+/* txn_cross_shard.c: lends keys to the coordinator, runs the command and returns them.
  *
- * Invariants:
- *   I1  between lend and return the keys are locked at their owner: commands on them wait, others go on.
- *   I2  an entry is in exactly one place: the owner's table, or the coordinator's lent set.
- *   I3  tables, expiry, accounting and the log are touched by the owner alone.
- *   I4  every lend is returned, also when the handler answered an error, or has begun to wait, or the client has gone.
- *   I5  the handler's clock is not before any owner's at the time it lent: keys that expire together are seen together.
+ *   I1  Lent keys are locked on their owner. Commands on them wait; other commands continue.
+ *   I2  An entry is in exactly one place: the owner's table or the coordinator's lent set.
+ *   I3  Only the owner modifies its tables, expiry index, accounting and AOF.
+ *   I4  Lent keys are always returned, even if the handler fails or blocks, or the client disconnects.
+ *   I5  The handler's clock is not earlier than any owner's was when it lent, so expiration is consistent across
+ *       keys.
  *
- * The alternative, shipping values by copy and installing results blindly, would copy every big value twice. */
+ * Sending copies of the values and writing the results back would copy every large value twice. */
 #include "shards/txn/txn_cross_shard.h"
 
 #include "core/base/keyhash.h"
@@ -34,36 +34,36 @@
 #include "shards/txn/txn_global.h"
 #include "shards/txn/watch.h"
 
-/* One owner's share of a transaction. */
+/* One owner's part of a transaction. */
 struct lend {
     struct message message;
     struct lock_waiter waiter;
-    struct txn *txn; /* followed by the coordinator only */
+    struct txn *txn; /* owners may read only its constant fields */
     unsigned owner;
     unsigned coordinator;
     unsigned part; /* index of this owner in the transaction */
     unsigned key_count;
     struct lent_key *keys;   /* names point into `names` */
-    struct lent_index index; /* of them, while they are gathered */
+    struct lent_index index; /* finds duplicates while `keys` is built */
     struct buf names;
-    struct buf effects; /* coming home */
+    struct buf effects; /* set by the coordinator on return */
     uint64_t dirty;
-    size_t bytes;     /* of the entries when they were lent: our part of the owner's lent_bytes */
+    size_t bytes;     /* entry sizes when lent; counted in the owner's lent_bytes */
     int64_t clock_ms; /* the owner's, when it lent */
     bool is_write;
-    uint64_t client;           /* number of the connection */
-    bool has_changed;          /* a key that the client of EXEC has watched */
-    struct aof_slot *aof_slot; /* kept for our share of its effects; NULL: nothing is logged */
-    /* Coming home: who waits for our keys from now on, or waits on; NULL: nobody. */
-    struct blocked_client_part *waits;
-    bool wants_done; /* the coordinator holds the reply until it knows our ticket */
+    uint64_t client;           /* connection ID */
+    bool has_changed;          /* a watched key has changed (EXEC) */
+    struct aof_slot *aof_slot; /* AOF slot reserved for its effects; NULL: none */
+    /* Set on return: the client that is now, or still, blocked on these keys; or NULL. */
+    struct blocked_client_part *blocked_part;
+    bool wants_done; /* the coordinator holds the reply until it gets `lsn` */
     uint64_t lsn;
 };
 
 struct txn {
     struct conn *conn;
     uint64_t slot;
-    struct request request; /* argv is txn->argv */
+    struct request request; /* its argv points to the copy below */
     struct bytes *argv;
     uint64_t id;
     struct shard_set participants;
@@ -72,12 +72,12 @@ struct txn {
     struct lend **lends;
     struct buf reply;
     struct reply_source *sources;
-    struct blocked_client *waiter; /* this is another run of a command that has waited; NULL: the first run */
-    bool needs_global_txn;         /* the handler wants to be run again as all shards */
-    struct exec_batch *bundle;     /* of EXEC, else NULL; owners read it while they lend */
+    struct blocked_client *waiter; /* the blocked client being retried; NULL on the first run */
+    bool needs_global_txn;         /* retry as a global transaction */
+    struct exec_batch *batch;      /* of EXEC, else NULL; owners read it while they lend */
 };
 
-/* ---- coordinator: beginning ---- */
+/* ---- coordinator: start ---- */
 
 /* Sends owner `owner` the databases and names of its keys, as pairs of arguments. */
 static void txn_send(struct shard *shard, struct txn *txn, unsigned owner, unsigned part,
@@ -115,7 +115,7 @@ static void txn_start(struct shard *shard, struct conn *conn, uint64_t slot, con
     txn->request.argv = txn->argv = request_copy_args(request->argc, request->argv);
     txn->request.to = (struct reply_to){.conn = conn, .slot = slot, .coordinator = (uint16_t)shard->index};
     if (request->command->id == COMMAND_EXEC)
-        txn->bundle = exec_batch_of(request->argc, request->argv);
+        txn->batch = exec_batch_of(request->argc, request->argv);
     for (unsigned k = 0; k < keys->count; k++)
         shard_set_add(&txn->participants, keys->items[k].owner);
     txn->lend_count = txn->pending = shard_set_count(&txn->participants);
@@ -132,9 +132,9 @@ void txn_begin(struct shard *shard, struct conn *conn, uint64_t slot, const stru
     txn_start(shard, conn, slot, request, keys, NULL);
 }
 
-/* Runs a waiting command again, whose keys have several owners. It holds the keys when it runs, so it may find that
- * somebody was faster; then it waits on. On the shard's own thread. */
-static void txn_begin_again(struct shard *shard, struct blocked_client *waiter) {
+/* Retries a blocked command whose keys have several owners. If another client was faster, it stays blocked. Only on
+ * the shard's own thread. */
+static void txn_begin_retry(struct shard *shard, struct blocked_client *waiter) {
     const struct request *r = &waiter->request;
     struct key_list keys;
     key_list_init(&keys);
@@ -147,7 +147,7 @@ static void txn_begin_again(struct shard *shard, struct blocked_client *waiter) 
 void txn_retry_blocked(struct shard *shard) {
     struct blocked_client *waiter;
     while ((waiter = blocking_take_due(shard)) != NULL)
-        txn_begin_again(shard, waiter);
+        txn_begin_retry(shard, waiter);
 }
 
 /* ---- owner: lending ---- */
@@ -184,8 +184,8 @@ static void txn_take_key(struct shard *shard, const struct lend *lend, struct le
 
 static void txn_lend_ready(struct shard *shard, struct lock_waiter *waiter) {
     struct lend *lend = CONTAINER_OF(waiter, struct lend, waiter);
-    if (UNLIKELY(lend->txn->bundle != NULL))
-        lend->has_changed = !watch_take_all(lend->txn->bundle, shard);
+    if (UNLIKELY(lend->txn->batch != NULL))
+        lend->has_changed = !watch_take_all(lend->txn->batch, shard);
     if (shard->aof)
         aof_slot_begin(shard, lend->aof_slot);
     for (unsigned i = 0; i < lend->key_count; i++)
@@ -271,7 +271,7 @@ static void txn_gather(const struct shard *shard, struct txn *txn, struct lent_s
 }
 
 /* Gives every owner its entries and effects (I4). */
-static void txn_give_back(struct shard *shard, struct txn *txn, struct lent_set *set, bool wants_done) {
+static void txn_return_keys(struct shard *shard, struct txn *txn, struct lent_set *set, bool wants_done) {
     unsigned at = 0;
     for (unsigned i = 0; i < txn->lend_count; i++) {
         struct lend *lend = txn->lends[i];
@@ -298,8 +298,8 @@ static void txn_free(struct txn *txn) {
     mem_free(txn);
 }
 
-/* The handler's clock is the latest of all owners': a key that one of them found expired, and every key that expired
- * with it on another, is then gone for all (I5). */
+/* Uses the latest clock of all owners, so a key that has expired by any owner's clock is expired for the handler
+ * (I5). */
 static void txn_set_clock(struct shard *shard, const struct txn *txn) {
     int64_t clock_ms = shard->engine.now_ms;
     for (unsigned i = 0; i < txn->lend_count; i++)
@@ -308,22 +308,23 @@ static void txn_set_clock(struct shard *shard, const struct txn *txn) {
         shard_set_clock(shard, clock_ms * 1000);
 }
 
-/* Names to each owner its part of the waiter. In a new waiter, parts know their owners by the order of the lends. */
+/* Attaches each part of the blocked client to its owner's lend. In a new client, part->owner is still an index into
+ * the lends. */
 static void txn_attach_parts(struct txn *txn, struct blocked_client *w, bool is_new) {
     for (unsigned p = 0; p < w->part_count; p++) {
         struct blocked_client_part *part = &w->parts[p];
         for (unsigned i = 0; i < txn->lend_count; i++) {
             struct lend *lend = txn->lends[i];
-            if (lend->waits || (is_new ? part->owner != i : part->owner != lend->owner))
+            if (lend->blocked_part || (is_new ? part->owner != i : part->owner != lend->owner))
                 continue;
             part->owner = lend->owner;
-            lend->waits = part;
+            lend->blocked_part = part;
             break;
         }
     }
 }
 
-/* Runs the handler. False: it waits, or has waited in vain and is not run any more, so there is no reply. */
+/* Runs the handler. Returns false if there is no reply yet, because it blocked or needs a global transaction. */
 static bool txn_exec(struct shard *shard, struct txn *txn, struct lent_set *set) {
     struct resp_out reply;
     resp_out_init(&reply, &txn->reply, txn->request.proto);
@@ -331,7 +332,7 @@ static bool txn_exec(struct shard *shard, struct txn *txn, struct lent_set *set)
     x.is_block_retry = txn->waiter != NULL;
     x.block_deadline_ms = txn->waiter ? txn->waiter->deadline_ms : 0;
     x.lent = set;
-    x.conn = txn->bundle ? txn->conn : NULL;
+    x.conn = txn->batch ? txn->conn : NULL;
     uint64_t begun = cycles_now();
     const struct request *outer = shard->current;
     shard->current = &txn->request;
@@ -347,8 +348,8 @@ static bool txn_exec(struct shard *shard, struct txn *txn, struct lent_set *set)
     return !x.is_waiting;
 }
 
-/* The same for a command that has waited, if its client still does. */
-static bool txn_exec_again(struct shard *shard, struct txn *txn, struct lent_set *set,
+/* The same for a retry, provided that the client is still blocked. */
+static bool txn_exec_retry(struct shard *shard, struct txn *txn, struct lent_set *set,
                            bool *was_claimed_out) {
     struct blocked_client *w = txn->waiter;
     *was_claimed_out = blocked_client_claim(w);
@@ -368,7 +369,7 @@ static bool txn_exec_again(struct shard *shard, struct txn *txn, struct lent_set
         buf_deinit(&error);
     }
     if (!is_served)
-        must(!blocked_client_release(w)); /* all its keys are lent to us: nobody can have wanted it */
+        must(!blocked_client_release(w)); /* no contention: all its keys are lent here */
     return is_served;
 }
 
@@ -378,23 +379,22 @@ static void txn_run(struct shard *shard, struct txn *txn) {
     bool was_claimed = false;
     txn_gather(shard, txn, &set);
     txn_set_clock(shard, txn);
-    bool is_answered = waiter ? txn_exec_again(shard, txn, &set, &was_claimed) : txn_exec(shard, txn, &set);
-    struct blocked_client *fresh = !waiter && !is_answered && !txn->needs_global_txn
-                                       ? wait_queue_take_newly_blocked(shard->wait_queue)
-                                       : NULL;
-    if (fresh) {
-        fresh->request.to =
+    bool is_answered = waiter ? txn_exec_retry(shard, txn, &set, &was_claimed) : txn_exec(shard, txn, &set);
+    struct blocked_client *newly_blocked = !waiter && !is_answered && !txn->needs_global_txn
+                                               ? wait_queue_take_newly_blocked(shard->wait_queue)
+                                               : NULL;
+    if (newly_blocked) {
+        newly_blocked->request.to =
             (struct reply_to){.conn = txn->conn, .slot = txn->slot, .coordinator = (uint16_t)shard->index};
-        txn_attach_parts(txn, fresh, true);
+        txn_attach_parts(txn, newly_blocked, true);
     }
     bool wants_done = is_answered && aof_holds_replies(shard);
-    txn->pending =
-        txn->lend_count; /* with wants_done: owners that have not told where their log has its share */
+    txn->pending = txn->lend_count; /* with wants_done: owners yet to report their LSN */
     txn->sources = mem_zalloc(txn->lend_count * sizeof *txn->sources);
-    txn_give_back(shard, txn, &set, wants_done);
+    txn_return_keys(shard, txn, &set, wants_done);
     lent_set_deinit(&set);
-    if (fresh)
-        blocking_begin(shard, fresh); /* its end may send messages about its parts: behind the parts */
+    if (newly_blocked)
+        blocking_begin(shard, newly_blocked); /* may send cancel messages, which must follow the parts */
     if (waiter)
         blocking_txn_ran(shard, waiter, was_claimed && is_answered);
     if (wants_done)
@@ -414,13 +414,13 @@ static void txn_lend_arrive(struct shard *shard, struct message *message) {
     struct txn *txn = lend->txn;
     must(txn->pending > 0 && !txn->lends[lend->part]);
     if (UNLIKELY(lend->has_changed))
-        txn->bundle->has_changed = true;
+        txn->batch->has_changed = true;
     txn->lends[lend->part] = lend;
     if (--txn->pending == 0)
         txn_run(shard, txn);
 }
 
-/* ---- owner: taking back ---- */
+/* ---- owner: return ---- */
 
 static void txn_lend_free(struct lend *lend) {
     buf_deinit(&lend->names);
@@ -429,8 +429,8 @@ static void txn_lend_free(struct lend *lend) {
     mem_free(lend);
 }
 
-/* The share's effects go to the place that was kept for them, and behind them those of the commands that had waited for
- * its keys; a share that only reads stands on what its keys hold. */
+/* Fills the reserved AOF slot with this part's effects, followed by those of the clients it unblocked. A read-only
+ * part depends on the last writes to its keys. */
 static void txn_aof_append_part(struct shard *shard, struct lend *lend) {
     if (lend->aof_slot)
         lend->lsn = aof_slot_fill(shard, lend->aof_slot);
@@ -443,10 +443,10 @@ static void txn_aof_append_part(struct shard *shard, struct lend *lend) {
     }
 }
 
-/* Those who wait for the keys that have come home. New ones take their places before the keys are unlocked. */
-static void txn_serve(struct shard *shard, struct lend *lend) {
-    if (lend->waits && !INJECTED(LATE_TICKET))
-        wait_queue_enqueue(shard, lend->waits);
+/* Serves the clients blocked on the returned keys. A newly blocked client is queued before the keys are unlocked. */
+static void txn_serve_blocked(struct shard *shard, struct lend *lend) {
+    if (lend->blocked_part && !INJECTED(LATE_TICKET))
+        wait_queue_enqueue(shard, lend->blocked_part);
     for (unsigned i = 0; i < lend->key_count; i++) {
         const struct lent_key *key = &lend->keys[i];
         if (key->is_ready)
@@ -473,8 +473,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
         struct lent_key *key = &lend->keys[i];
         if (key->entry)
             keyspace_put(engine_get_db(engine, key->db), key->hash, key->entry); /* I3 */
-        if (UNLIKELY(
-                key->is_read)) /* before the same transaction may have changed it: better told in vain than not */
+        if (UNLIKELY(key->is_read)) /* track first: a spurious invalidation is safe */
             tracking_note_key(shard, tracking_table_reader(lend->client, lend->coordinator), key->key,
                               key->hash);
         if (key->is_changed && engine->ops.on_changed != NULL)
@@ -487,15 +486,15 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     bool is_write = lend->is_write;
     if (shard->aof && lend->aof_slot)
         aof_slot_append(lend->aof_slot, buf_bytes(&lend->effects));
-    txn_serve(shard, lend);
+    txn_serve_blocked(shard, lend);
     if (shard->aof)
         txn_aof_append_part(shard, lend);
     wait_queue_send_replies(shard, lend->lsn);
     if (!INJECTED(EARLY_UNLOCK))
         key_locks_leave(&shard->locks, &lend->waiter);
-    if (lend->waits && INJECTED(LATE_TICKET)) {
+    if (lend->blocked_part && INJECTED(LATE_TICKET)) {
         key_locks_run_ready(shard, &shard->locks);
-        wait_queue_enqueue(shard, lend->waits);
+        wait_queue_enqueue(shard, lend->blocked_part);
     }
     if (lend->wants_done) {
         if (lend->lsn)
@@ -510,7 +509,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     key_locks_run_ready(shard, &shard->locks);
 }
 
-/* Coordinator, with the AOF on: one owner has logged its share. */
+/* On the coordinator, with the AOF on: one owner has appended its part. */
 static void txn_done_arrive(struct shard *shard, struct message *message) {
     struct lend *lend = CONTAINER_OF(message, struct lend, message);
     struct txn *txn = lend->txn;

@@ -1,14 +1,14 @@
-/* txn_cross_shard.h: a two-phase command over several shards: the result of one key decides about another.
+/* txn_cross_shard.h: two-phase transactions, for commands whose keys are on several shards and depend on each other.
  *
- *   route     the coordinator sends each owner, under the order locks, the list of its keys to lend
- *   lend      each owner, when the keys are free, locks them and moves their entries out, to the coordinator
- *   run       with all lent, the coordinator runs the ordinary handler over them (core/exec/lent.h)
- *   return    each owner gets its entries and effects back, installs and logs them, and unlocks the keys
+ *   route   the coordinator sends each owner the list of keys to lend, in one ordered multicast
+ *   lend    each owner locks its keys and moves their entries to the coordinator
+ *   run     the coordinator runs the ordinary handler on the lent keys (core/exec/lent.h)
+ *   return  each owner reinserts its entries, appends its effects to the AOF and unlocks the keys
  *
- * The reply leaves after `run`: nobody can see the keys before they are unlocked, so it cannot be too early. Under
- * appendfsync always it is held until every owner's log has its share.
+ * The reply may be sent right after `run`, because no command can see the keys until they are unlocked. With the AOF
+ * on, it is held until every owner has committed its part.
  *
- * Memory: struct txn is the coordinator's; each struct lend is made and freed by its owner and travels between. */
+ * The coordinator owns struct txn. Each owner allocates a struct lend, which travels between the two. */
 #pragma once
 
 #include "shards/runtime/request.h"
@@ -20,7 +20,7 @@ struct shard;
 void txn_begin(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
                const struct key_list *keys);
 
-/* On an owner: a REQUEST_LEND item has come. */
+/* Handles a REQUEST_LEND request on a key owner. */
 void txn_lend(struct shard *shard, const struct request *request);
 
 /* Retries the blocked commands that are due and need keys of several shards. Once per event loop iteration. */

@@ -1,12 +1,11 @@
-/* watch.c: a small chained table of watched keys, each with the marks of its watchers.
+/* watch.c: a hash table of watched keys, each with a list of watchers.
  *
- *   I1  a watched key is in the table exactly while it has marks.
- *   I2  engine_ops.on_changed leads here while there are watched keys (shard_observe_changes).
- *   I3  was_there tells whether the key existed when its marks were made, as long as one of them is clean: a change
- *       would have made them dirty. Where a whole database is replaced, a key that is there neither before nor after
- *       has not changed.
+ *   I1  A key is in the table exactly while it has watchers.
+ *   I2  engine_ops.on_changed calls this module while any key is watched (shard_observe_changes).
+ *   I3  `existed` records whether the key existed at WATCH, and stays accurate while the watcher is clean. When a
+ *       database is flushed or swapped, a key that exists neither before nor after has not changed.
  *
- * A key whose time is over when it is first watched is deleted then, so that a later deletion is a change. */
+ * WATCH first deletes an already expired key, so any later deletion is a real change. */
 #include "shards/txn/watch.h"
 
 #include "core/base/keyhash.h"
@@ -14,16 +13,16 @@
 #include "shards/request/exec_batch.h"
 #include "shards/runtime/shard.h"
 
-struct watch_mark {
-    struct watch_mark *next;
+struct watch_entry {
+    struct watch_entry *next;
     const struct conn *client;
     bool is_dirty;
-    bool was_there; /* I3 */
+    bool existed; /* I3 */
 };
 
 struct watched_key {
     struct hashtable_node node;
-    struct watch_mark *marks;
+    struct watch_entry *watchers;
     int db;
     uint32_t len;
     char name[];
@@ -42,18 +41,18 @@ void watch_deinit(struct watch *watch) {
     for (struct hashtable_node *n = hashtable_first(&watch->keys), *next; n; n = next) {
         next = hashtable_next(&watch->keys, n);
         struct watched_key *key = CONTAINER_OF(n, struct watched_key, node);
-        for (struct watch_mark *mark = key->marks; mark;) {
-            struct watch_mark *after = mark->next;
-            mem_free(mark);
-            mark = after;
+        for (struct watch_entry *entry = key->watchers; entry;) {
+            struct watch_entry *after = entry->next;
+            mem_free(entry);
+            entry = after;
         }
         mem_free(key);
     }
     hashtable_deinit(&watch->keys);
 }
 
-/* Is the key there, in the eyes of a client? */
-static bool watch_finds(const struct shard *shard, int db, struct bytes key, uint64_t hash) {
+/* True if the key exists and has not expired. */
+static bool watch_key_exists(const struct shard *shard, int db, struct bytes key, uint64_t hash) {
     const struct keyspace *ks = engine_find_db(&shard->engine, db);
     const struct entry *e = ks ? keyspace_find(ks, key, hash) : NULL;
     return e != NULL && !entry_is_expired(e, shard->engine.now_ms);
@@ -72,14 +71,14 @@ void watch_add(struct shard *shard, const struct conn *client, int db, struct by
         hashtable_add(&watch->keys, &watched->node); /* I1 */
         shard_observe_changes(shard, &watch->is_observing, watch->keys.count != 0);
     }
-    for (const struct watch_mark *mark = watched->marks; mark; mark = mark->next)
-        if (mark->client == client)
+    for (const struct watch_entry *entry = watched->watchers; entry; entry = entry->next)
+        if (entry->client == client)
             return;
-    struct watch_mark *mark = mem_zalloc(sizeof *mark);
-    mark->client = client;
-    mark->was_there = watch_finds(shard, db, key, hash);
-    mark->next = watched->marks;
-    watched->marks = mark;
+    struct watch_entry *entry = mem_zalloc(sizeof *entry);
+    entry->client = client;
+    entry->existed = watch_key_exists(shard, db, key, hash);
+    entry->next = watched->watchers;
+    watched->watchers = entry;
 }
 
 bool watch_take(struct shard *shard, const struct conn *client, int db, struct bytes key, uint64_t hash) {
@@ -87,16 +86,16 @@ bool watch_take(struct shard *shard, const struct conn *client, int db, struct b
     struct watched_key *watched = watch_lookup(watch, db, key, hash);
     if (!watched)
         return true;
-    struct watch_mark **at = &watched->marks;
+    struct watch_entry **at = &watched->watchers;
     while (*at && (*at)->client != client)
         at = &(*at)->next;
-    struct watch_mark *mark = *at;
-    if (!mark)
+    struct watch_entry *entry = *at;
+    if (!entry)
         return true;
-    bool is_clean = !mark->is_dirty && (!mark->was_there || watch_finds(shard, db, key, hash));
-    *at = mark->next;
-    mem_free(mark);
-    if (!watched->marks) { /* I1 */
+    bool is_clean = !entry->is_dirty && (!entry->existed || watch_key_exists(shard, db, key, hash));
+    *at = entry->next;
+    mem_free(entry);
+    if (!watched->watchers) { /* I1 */
         hashtable_remove(&watch->keys, &watched->node);
         mem_free(watched);
         shard_observe_changes(shard, &watch->is_observing, watch->keys.count != 0);
@@ -107,8 +106,8 @@ bool watch_take(struct shard *shard, const struct conn *client, int db, struct b
 void watch_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash) {
     const struct watched_key *watched = watch_lookup(shard->watch, db, key, hash);
     if (watched)
-        for (struct watch_mark *mark = watched->marks; mark; mark = mark->next)
-            mark->is_dirty = true;
+        for (struct watch_entry *entry = watched->watchers; entry; entry = entry->next)
+            entry->is_dirty = true;
 }
 
 void watch_note_replaced(struct shard *shard, int db) {
@@ -117,9 +116,9 @@ void watch_note_replaced(struct shard *shard, int db) {
         struct watched_key *key = CONTAINER_OF(n, struct watched_key, node);
         if (key->db != db)
             continue;
-        bool is_there = watch_finds(shard, db, bytes_of(key->name, key->len), n->hash);
-        for (struct watch_mark *mark = key->marks; mark; mark = mark->next)
-            mark->is_dirty |= mark->was_there || is_there; /* I3 */
+        bool exists = watch_key_exists(shard, db, bytes_of(key->name, key->len), n->hash);
+        for (struct watch_entry *entry = key->watchers; entry; entry = entry->next)
+            entry->is_dirty |= entry->existed || exists; /* I3 */
     }
 }
 
@@ -127,18 +126,18 @@ void watch_check(const struct watch *watch) {
     hashtable_check(&watch->keys);
     for (struct hashtable_node *n = hashtable_first(&watch->keys); n; n = hashtable_next(&watch->keys, n)) {
         const struct watched_key *key = CONTAINER_OF(n, struct watched_key, node);
-        must(key->marks != NULL);
+        must(key->watchers != NULL);
     }
 }
 
-bool watch_take_all(const struct exec_batch *bundle, struct shard *shard) {
+bool watch_take_all(const struct exec_batch *batch, struct shard *shard) {
     bool is_clean = true;
-    for (unsigned i = 0; i < bundle->watched.count; i++) {
-        const struct key_ref *place = &bundle->watched.items[i];
-        if (place->owner != shard->index)
+    for (unsigned i = 0; i < batch->watched.count; i++) {
+        const struct key_ref *ref = &batch->watched.items[i];
+        if (ref->owner != shard->index)
             continue;
-        uint64_t hash = keyhash_hash(place->name, shard->engine.hash_seed);
-        is_clean &= watch_take(shard, bundle->watcher, place->db, place->name, hash);
+        uint64_t hash = keyhash_hash(ref->name, shard->engine.hash_seed);
+        is_clean &= watch_take(shard, batch->watcher, ref->db, ref->name, hash);
     }
     return is_clean;
 }

@@ -1,13 +1,12 @@
-/* watch.h: which clients watch keys of this shard (WATCH), and whether the keys have changed since.
+/* watch.h: tracks which clients WATCH keys of this shard, and whether these keys have changed.
  *
- * A mark says that one client watches one key. It stands with the key's owner, who hears of every change
- * (engine_ops.on_changed) and makes the mark dirty. EXEC, which reaches the owners of all watched keys as it reaches
- * those of its commands' keys, takes the marks away and looks whether they were clean. Who gives up (UNWATCH,
- * DISCARD, RESET, the end of the connection) has them taken away by message (multi.h).
+ * The key's owner keeps one entry per watching client and marks it dirty on every change (engine_ops.on_changed).
+ * EXEC reaches the owners of all watched keys, removes the entries and checks that they are clean. UNWATCH, DISCARD,
+ * RESET and a disconnect remove them by message (multi.h).
  *
- * Clients are known by the address of their connection, which nobody here follows.
+ * A client is identified by its connection's address, which is never dereferenced here.
  *
- * Owner: whoever acts as the shard. Cost while nobody watches: nothing. */
+ * The caller holds the shard's baton. There is no cost while no key is watched. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -25,20 +24,20 @@ struct watch {
 
 void watch_deinit(struct watch *watch);
 
-/* The client watches the key from now on. Once more has no effect. */
+/* Starts watching a key for the client. Copies the name. Idempotent. */
 void watch_add(struct shard *shard, const struct conn *client, int db, struct bytes key, uint64_t hash);
 
-/* The client watches the key no longer. False: the key has changed since watch_add, or has expired. */
+/* Stops watching a key. Returns false if it has changed or expired since watch_add. */
 bool watch_take(struct shard *shard, const struct conn *client, int db, struct bytes key, uint64_t hash);
 
-/* The key was changed, made or removed. */
+/* Marks the watchers of a created, modified or deleted key dirty. */
 void watch_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash);
 
-/* Other keys, or none, have come in the place of all keys of the database. */
+/* The same for a database that was flushed or swapped. */
 void watch_note_replaced(struct shard *shard, int db);
 
-/* Verifies counts and lists; must() on damage. */
+/* Verifies the invariants; aborts on a violation. */
 void watch_check(const struct watch *watch);
 
-/* Forgets what its client watches among the keys of this shard. False: some of it has changed. */
-bool watch_take_all(const struct exec_batch *bundle, struct shard *shard);
+/* Calls watch_take for the batch's watched keys on this shard. Returns false if any has changed. */
+bool watch_take_all(const struct exec_batch *batch, struct shard *shard);

@@ -30,6 +30,14 @@ def test_a_corrupt_aof_is_repaired(new_server):
     assert "All is well" in tool("--check-aof", data_dir)
 
 
+def test_help_fits_on_one_screen_and_points_to_the_directive_list():
+    text = tool("--help")
+    lines = text.splitlines()
+    assert text.startswith("Usage: basalt-server ") and "--help-config" in text
+    assert len(lines) <= 24 and max(map(len, lines)) <= 80
+    assert "\n  --appendfsync\n" in tool("--help-config")
+
+
 def test_help_lists_the_tools():
     text = tool("--help")
     for name in ("--check-rdb", "--check-aof", "--fix-aof", "--cut-aof", "--export-rdb", "--export-aof"):

@@ -1,4 +1,4 @@
-/* The text of --help. */
+/* The text of --help-config. */
 #include "core/config/config.h"
 
 #include <criterion/criterion.h>
@@ -8,9 +8,8 @@ Test(config_help, names_directives_that_have_an_effect_and_no_others) {
     char *text = NULL;
     size_t size = 0;
     FILE *out = open_memstream(&text, &size);
-    config_print_help(out);
+    config_print_directives(out);
     fclose(out);
-    cr_expect_eq(strncmp(text, "Usage: basalt-server ", strlen("Usage: basalt-server ")), 0);
     for (unsigned i = 0; i < CONFIG_COUNT; i++) {
         enum config_id id = (enum config_id)i;
         char line[80];

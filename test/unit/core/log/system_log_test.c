@@ -1,4 +1,4 @@
-/* What the log service receives. */
+/* The datagrams that syslog receives. */
 #include "core/log/system_log.h"
 
 #include <criterion/criterion.h>
@@ -9,8 +9,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-static int service; /* a log service of our own */
-static char folder[] = "/tmp/system_log_XXXXXX";
+static int service; /* the test's syslog socket */
+static char dir[] = "/tmp/system_log_XXXXXX";
 static char path[64];
 
 static void service_start(void) {
@@ -21,14 +21,14 @@ static void service_start(void) {
 }
 
 static void setup(void) {
-    cr_assert_not_null(mkdtemp(folder));
-    snprintf(path, sizeof path, "%s/log", folder);
+    cr_assert_not_null(mkdtemp(dir));
+    snprintf(path, sizeof path, "%s/log", dir);
 }
 
 static void teardown(void) {
     close(service);
     unlink(path);
-    rmdir(folder);
+    rmdir(dir);
 }
 
 TestSuite(system_log, .init = setup, .fini = teardown);
@@ -75,7 +75,7 @@ Test(system_log, the_severity_follows_the_level) {
     system_log_close(log);
 }
 
-Test(system_log, a_service_that_comes_later_or_again_is_found) {
+Test(system_log, reaches_a_late_or_restarted_daemon) {
     char line[256];
     struct system_log *log = system_log_open(path, "b", SYSLOG_USER);
     cr_assert_not_null(log);
@@ -94,7 +94,7 @@ Test(system_log, a_service_that_comes_later_or_again_is_found) {
     system_log_close(log);
 }
 
-Test(system_log, a_path_too_long_for_a_socket_gives_nothing) {
+Test(system_log, an_overlong_socket_path_fails) {
     char longest[256];
     memset(longest, 'a', sizeof longest - 1);
     longest[sizeof longest - 1] = '\0';
@@ -102,7 +102,7 @@ Test(system_log, a_path_too_long_for_a_socket_gives_nothing) {
     cr_expect_null(system_log_open(longest, "b", SYSLOG_USER));
 }
 
-Test(system_log, long_lines_are_cut) {
+Test(system_log, long_lines_are_truncated) {
     static char text[5000];
     char line[4096];
     service_start();

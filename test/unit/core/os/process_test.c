@@ -46,7 +46,7 @@ Test(process, a_pid_file_is_written_where_asked_for_or_in_the_background) {
     config_deinit(&config);
 }
 
-Test(process, the_supervisor_is_found_by_the_marks_it_leaves) {
+Test(process, the_supervisor_is_detected_from_the_environment) {
     static const struct {
         enum supervised_mode wish;
         bool has_upstart, has_systemd;

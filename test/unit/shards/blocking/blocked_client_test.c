@@ -1,4 +1,4 @@
-/* The word that decides who ends a wait, and the tickets of a waiter. */
+/* The state transitions and wait queue entries of a blocked client. */
 #include "shards/blocking/blocked_client.h"
 
 #include "core/base/mem.h"
@@ -28,22 +28,22 @@ static void begin(struct made *m, int argc, const char *const *words) {
     m->r = (struct request){.command = m->x.command, .argc = argc, .argv = m->argv};
 }
 
-Test(waiter, each_different_key_has_one_ticket_in_the_part_of_its_owner) {
+Test(blocked_client, each_distinct_key_has_one_entry_in_its_owners_part) {
     static const char *const words[] = {"BLPOP", "a", "b", "a", "c", "b", "0"};
     static const unsigned key_part[] = {0, 1, 0, 0, 1};
     struct made m;
     begin(&m, 7, words);
     struct blocked_client *w = make(&m.x, &m.r, 5, 2, key_part);
-    cr_assert_eq(w->parts[0].ticket_count, 2);
-    cr_assert(bytes_equal(w->parts[0].tickets[0].name, BYTES_LIT("a")));
-    cr_assert(bytes_equal(w->parts[0].tickets[1].name, BYTES_LIT("c")));
-    cr_assert_eq(w->parts[1].ticket_count, 1);
-    cr_assert(bytes_equal(w->parts[1].tickets[0].name, BYTES_LIT("b")));
-    cr_assert_eq(w->parts[1].tickets[0].part, &w->parts[1]);
+    cr_assert_eq(w->parts[0].entry_count, 2);
+    cr_assert(bytes_equal(w->parts[0].entries[0].name, BYTES_LIT("a")));
+    cr_assert(bytes_equal(w->parts[0].entries[1].name, BYTES_LIT("c")));
+    cr_assert_eq(w->parts[1].entry_count, 1);
+    cr_assert(bytes_equal(w->parts[1].entries[0].name, BYTES_LIT("b")));
+    cr_assert_eq(w->parts[1].entries[0].part, &w->parts[1]);
     blocked_client_free(w);
 }
 
-Test(waiter, arguments_are_its_own) {
+Test(blocked_client, arguments_are_copied) {
     static const char *const words[] = {"BLPOP", "a", "0"};
     struct made m;
     begin(&m, 3, words);
@@ -54,7 +54,7 @@ Test(waiter, arguments_are_its_own) {
     blocked_client_free(w);
 }
 
-Test(waiter, one_of_those_who_want_it_wins) {
+Test(blocked_client, only_one_contender_wins) {
     static const char *const words[] = {"BLPOP", "a", "0"};
     struct made m;
     begin(&m, 3, words);
@@ -69,7 +69,7 @@ Test(waiter, one_of_those_who_want_it_wins) {
     blocked_client_free(w);
 }
 
-Test(waiter, who_comes_upon_a_claim_leaves_a_mark_that_the_claimer_sees) {
+Test(blocked_client, release_reports_a_contended_claim) {
     static const char *const words[] = {"BLPOP", "a", "0"};
     struct made m;
     begin(&m, 3, words);

@@ -1,5 +1,5 @@
-/* Waiting over one and several shards, step by step, against a naive twin: a list of clients in the order in which they
- * began to wait. The shards are run by hand, each command until nothing is under way. */
+/* Compares blocking on one and several shards with a reference model: a FIFO list of clients. The test drives the
+ * shards until they are idle after each command. */
 #include "shards/blocking/wait_queue.h"
 
 #include "core/base/mem.h"
@@ -18,7 +18,7 @@
 
 enum { CLIENTS = 9, KEYS = 7, STEPS = 4000, ITEMS_MAX = 64, START_MS = 1000000 };
 
-struct twin_client {
+struct model_client {
     struct conn conn;
     struct shard *home;
     bool is_waiting;
@@ -29,7 +29,7 @@ struct twin_client {
     char expected[64];
 };
 
-struct twin {
+struct model {
     struct config *config;
     struct server *server;
     struct rng rng;
@@ -37,12 +37,12 @@ struct twin {
     uint64_t step;
     int items[KEYS][ITEMS_MAX];
     int item_count[KEYS];
-    struct twin_client clients[CLIENTS];
+    struct model_client clients[CLIENTS];
 };
 
-static void begin(struct twin *t, int shards, uint64_t seed) {
+static void begin(struct model *t, int shards, uint64_t seed) {
     char why[256] = "";
-    *t = (struct twin){.now_ms = START_MS};
+    *t = (struct model){.now_ms = START_MS};
     rng_init(&t->rng, seed);
     t->config = mem_zalloc(sizeof *t->config);
     config_init_defaults(t->config);
@@ -56,13 +56,13 @@ static void begin(struct twin *t, int shards, uint64_t seed) {
         blocking_set_clock(t->server->shards[i], t->now_ms);
     }
     for (int i = 0; i < CLIENTS; i++) {
-        struct twin_client *c = &t->clients[i];
+        struct model_client *c = &t->clients[i];
         c->home = t->server->shards[i % shards];
         c->conn = (struct conn){.host = &c->home->host, .proto = 2, .id = (uint64_t)i + 1, .in_flight = 1};
     }
 }
 
-static void end(struct twin *t) {
+static void end(struct model *t) {
     for (int i = 0; i < CLIENTS; i++) {
         link_remove(&t->clients[i].conn.output_link);
         buf_deinit(&t->clients[i].conn.out);
@@ -73,8 +73,8 @@ static void end(struct twin *t) {
     mem_free(t->config);
 }
 
-/* Runs all shards until nothing is under way. */
-static void settle(struct twin *t) {
+/* Runs all shards until they are idle. */
+static void settle(struct model *t) {
     unsigned quiet = 0; /* shards in a row that had nothing to do */
     for (unsigned i = 0; quiet <= t->server->shard_count; i = (i + 1) % t->server->shard_count) {
         struct shard *shard = t->server->shards[i];
@@ -95,12 +95,12 @@ static struct bytes key_name(int key) {
     return bytes_cstr(names[key]);
 }
 
-/* ---- the twin ---- */
+/* ---- the reference model ---- */
 
-static struct twin_client *first_waiting_for(struct twin *t, int key) {
-    struct twin_client *first = NULL;
+static struct model_client *first_waiting_for(struct model *t, int key) {
+    struct model_client *first = NULL;
     for (int i = 0; i < CLIENTS; i++) {
-        struct twin_client *c = &t->clients[i];
+        struct model_client *c = &t->clients[i];
         bool wants = false;
         for (int k = 0; k < c->key_count && c->is_waiting; k++)
             wants |= c->keys[k] == key;
@@ -110,29 +110,29 @@ static struct twin_client *first_waiting_for(struct twin *t, int key) {
     return first;
 }
 
-static int take(struct twin *t, int key) {
+static int take(struct model *t, int key) {
     int item = t->items[key][0];
     t->item_count[key]--;
     memmove(&t->items[key][0], &t->items[key][1], sizeof(int) * (size_t)t->item_count[key]);
     return item;
 }
 
-static void expect_item(struct twin *t, struct twin_client *c, int key) {
+static void expect_item(struct model *t, struct model_client *c, int key) {
     char item[16];
     int size = snprintf(item, sizeof item, "%d", take(t, key));
     snprintf(c->expected, sizeof c->expected, "*2\r\n$2\r\nk%d\r\n$%d\r\n%s\r\n", key, size, item);
     c->is_waiting = false;
 }
 
-static void twin_serve(struct twin *t, int key) {
-    struct twin_client *c;
+static void model_serve(struct model *t, int key) {
+    struct model_client *c;
     while (t->item_count[key] && (c = first_waiting_for(t, key)) != NULL)
         expect_item(t, c, key);
 }
 
 /* ---- steps ---- */
 
-static void push(struct twin *t, int key) {
+static void push(struct model *t, int key) {
     char text[16];
     int item = (int)t->step;
     struct shard *owner = t->server->shards[shard_of_key(t->server, key_name(key))];
@@ -145,13 +145,13 @@ static void push(struct twin *t, int key) {
     if (t->item_count[key] < ITEMS_MAX) {
         cr_assert(execute_request(owner, &r, &out, &lsn));
         t->items[key][t->item_count[key]++] = item;
-        twin_serve(t, key);
+        model_serve(t, key);
     }
     buf_deinit(&out);
 }
 
-/* BLPOP by an idle client; of several keys with elements, the first of the arguments serves. */
-static void wait_for_keys(struct twin *t, struct twin_client *c) {
+/* BLPOP by an idle client. The first non-empty key in argument order serves it. */
+static void wait_for_keys(struct model *t, struct model_client *c) {
     struct bytes argv[KEYS + 2] = {BYTES_LIT("BLPOP")};
     bool is_timed = rng_below(&t->rng, 3) == 0;
     c->key_count = 1 + (int)rng_below(&t->rng, KEYS);
@@ -186,38 +186,38 @@ static void wait_for_keys(struct twin *t, struct twin_client *c) {
     key_list_deinit(&keys);
 }
 
-static void end_in_vain(struct twin_client *c, const char *reply) {
+static void expect_unserved(struct model_client *c, const char *reply) {
     c->is_waiting = false;
     snprintf(c->expected, sizeof c->expected, "%s", reply);
 }
 
-static void unblock(struct twin *t, struct twin_client *c) {
+static void unblock(struct model *t, struct model_client *c) {
     bool is_error = rng_below(&t->rng, 2);
     enum blocked_client_race race = blocking_unblock(c->home, c->conn.id, is_error);
     cr_assert_eq(race, c->is_waiting ? BLOCKED_CLIENT_RACE_WON : BLOCKED_CLIENT_RACE_LOST);
     if (c->is_waiting)
-        end_in_vain(c, is_error ? "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n" : "*-1\r\n");
+        expect_unserved(c, is_error ? "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n" : "*-1\r\n");
 }
 
-/* Also at each step: commands that serve waiters move a shard's clock by the time that they took. */
-static void set_clocks(const struct twin *t) {
+/* Called at every step, because serving blocked clients advances a shard's clock. */
+static void set_clocks(const struct model *t) {
     for (unsigned i = 0; i < t->server->shard_count; i++)
         engine_set_clock(&t->server->shards[i]->engine, t->now_ms * 1000);
 }
 
-static void pass_time(struct twin *t) {
+static void pass_time(struct model *t) {
     t->now_ms += 3;
     set_clocks(t);
     for (unsigned i = 0; i < t->server->shard_count; i++)
         blocking_tick(t->server->shards[i]);
     for (int i = 0; i < CLIENTS; i++)
         if (t->clients[i].is_waiting && t->clients[i].deadline_ms <= t->now_ms)
-            end_in_vain(&t->clients[i], "*-1\r\n");
+            expect_unserved(&t->clients[i], "*-1\r\n");
 }
 
-static void check_replies(struct twin *t, uint64_t seed) {
+static void check_replies(struct model *t, uint64_t seed) {
     for (int i = 0; i < CLIENTS; i++) {
-        struct twin_client *c = &t->clients[i];
+        struct model_client *c = &t->clients[i];
         struct bytes got = buf_bytes(&c->conn.out);
         cr_assert(bytes_equal(got, bytes_cstr(c->expected)),
                   "seed %llu, step %llu, client %d: \"%.*s\", not \"%s\"", (unsigned long long)seed,
@@ -231,10 +231,10 @@ static void check_replies(struct twin *t, uint64_t seed) {
 }
 
 static void run_model(int shards, uint64_t seed) {
-    static struct twin t;
+    static struct model t;
     begin(&t, shards, seed);
     for (t.step = 1; t.step <= STEPS; t.step++) {
-        struct twin_client *c = &t.clients[rng_below(&t.rng, CLIENTS)];
+        struct model_client *c = &t.clients[rng_below(&t.rng, CLIENTS)];
         unsigned what = (unsigned)rng_below(&t.rng, 10);
         set_clocks(&t);
         if (what < 4)
@@ -260,7 +260,7 @@ static void run_model(int shards, uint64_t seed) {
     end(&t);
 }
 
-Test(waiters, clients_are_served_as_a_naive_twin_says) {
+Test(wait_queue, serving_order_matches_the_reference_model) {
     static const int shard_counts[] = {1, 2, 5};
     for (size_t i = 0; i < COUNT_OF(shard_counts); i++)
         for (uint64_t seed = 1; seed <= 3; seed++)

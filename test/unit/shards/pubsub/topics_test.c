@@ -1,4 +1,4 @@
-/* Who listens to what, against a matrix. */
+/* Compares the subscription relation with a matrix. */
 #include "shards/pubsub/topics.h"
 
 #include "core/base/keyhash.h"
@@ -62,7 +62,7 @@ Test(topics, both_sides_agree) {
     mem_free(conns);
 }
 
-Test(topics, a_counted_topic_stays_without_listeners) {
+Test(topics, a_home_topic_survives_without_local_subscribers) {
     struct topics topics;
     struct bytes name = BYTES_LIT("news");
     topics_init(&topics, CONN_CHANNELS);

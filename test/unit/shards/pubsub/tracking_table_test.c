@@ -1,4 +1,4 @@
-/* Who has read which key: a table against a matrix, and the bound on it. */
+/* Compares the tracking table with a matrix. */
 #include "shards/pubsub/tracking_table.h"
 
 #include "core/base/keyhash.h"
@@ -13,7 +13,7 @@ static struct bytes name_of(unsigned k, char *room) {
     return bytes_of(room, k);
 }
 
-Test(tracked, remembers_each_reader_once_and_forgets_all_with_the_key) {
+Test(tracking_table, readers_are_unique_and_removed_with_their_key) {
     static bool knows[KEYS][READERS];
     struct tracking_table tracked;
     struct rng rng;

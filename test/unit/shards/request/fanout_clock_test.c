@@ -1,4 +1,4 @@
-/* The trailer of a part's reply: what it carries, and how keys are judged by it. */
+/* The trailer of a part's reply, and the expiration checks that use it. */
 #include "shards/request/fanout_clock.h"
 
 #include "core/base/mem.h"
@@ -27,12 +27,12 @@ Test(fanout_clock, a_part_without_keys_that_expire_soon_has_an_empty_trailer) {
     struct bytes text = fanout_clock_split(buf_bytes(&reply), &clock);
     cr_assert(bytes_equal(text, BYTES_LIT("*1\r\n$1\r\nv\r\n")));
     cr_assert_eq(clock.now_ms, NOW_MS);
-    cr_assert_eq(clock.soon_count, 0);
+    cr_assert_eq(clock.expiring_count, 0);
     cr_assert_eq(fanout_clock_expired_count(&clock, INT64_MAX), 0);
     buf_deinit(&reply);
 }
 
-Test(fanout_clock, keys_are_judged_by_their_place_and_by_the_clock_that_is_asked_for) {
+Test(fanout_clock, expiration_depends_on_key_index_and_the_given_clock) {
     struct exec_part part = {0};
     struct buf reply;
     buf_init(&reply);

@@ -1,4 +1,4 @@
-/* What a script has published is heard once: when it has ended, and not at all if it was taken back. */
+/* A script's messages are delivered once when it ends, and never after a rollback. */
 #include "shards/request/undo_log.h"
 
 #include "core/base/keyhash.h"
@@ -58,7 +58,7 @@ Test(undo, a_message_is_sent_when_the_script_has_ended) {
     stage_end(&s);
 }
 
-Test(undo, a_message_that_was_taken_back_is_never_sent) {
+Test(undo, a_rolled_back_message_is_never_sent) {
     struct stage s;
     stage_begin(&s);
     cr_expect(undo_rollback(&s.undo));

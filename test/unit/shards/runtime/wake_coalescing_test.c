@@ -1,14 +1,14 @@
-/* Who is made to wait for others, and who never is. */
+/* When wake coalescing starts, stops and backs off. */
 #include "shards/runtime/wake_coalescing.h"
 
 #include <criterion/criterion.h>
 
-enum { ALONE = 5, COALESCING = 40, SHARED = 350 }; /* per mille of the time without the processor */
+enum { ALONE = 5, COALESCING = 40, SHARED = 350 }; /* run queue delay, per mille */
 
-/* So many spans pass. Returns the events that are waited for then. */
-static unsigned pass(struct wake_coalescing *c, int spans, uint64_t reads_per_s, uint64_t senders,
+/* Simulates some periods and returns the planned event count. */
+static unsigned pass(struct wake_coalescing *c, int periods, uint64_t reads_per_s, uint64_t senders,
                      int64_t permille) {
-    for (int i = 0; i < spans; i++) {
+    for (int i = 0; i < periods; i++) {
         struct wake_coalescing_sample now = {
             .at_ns = c->last.at_ns + WAKE_COALESCING_PERIOD_NS,
             .reads = c->last.reads + reads_per_s * WAKE_COALESCING_PERIOD_NS / 1000000000,
@@ -21,13 +21,13 @@ static unsigned pass(struct wake_coalescing *c, int spans, uint64_t reads_per_s,
     return c->events;
 }
 
-Test(coalesce, a_shard_with_its_own_processor_wakes_at_once_even_after_a_stall) {
+Test(coalesce, dedicated_cpu_never_coalesces_even_after_a_stall) {
     struct wake_coalescing c = {0};
     cr_assert_eq(pass(&c, 100, 100000, 1000, ALONE), 0);
     cr_assert_eq(pass(&c, 1, 100000, 1000, 1000), 0);
 }
 
-Test(coalesce, waits_for_no_more_than_clients_and_traffic_will_bring) {
+Test(coalesce, event_count_is_limited_by_clients_and_traffic) {
     struct wake_coalescing c = {0};
     cr_assert_eq(pass(&c, 10, 100000, 1000, SHARED), WAKE_COALESCING_EVENTS_MAX);
     cr_assert_eq(pass(&c, 1, 100000, 24, SHARED), 12);
@@ -36,7 +36,7 @@ Test(coalesce, waits_for_no_more_than_clients_and_traffic_will_bring) {
     cr_assert_eq(pass(&c, 1, 5000, 100, SHARED), 0);
 }
 
-Test(coalesce, goes_on_until_the_neighbour_is_gone_or_it_is_turned_off) {
+Test(coalesce, continues_until_cpu_contention_ends_or_it_is_disabled) {
     struct wake_coalescing c = {0};
     pass(&c, 10, 100000, 24, SHARED);
     cr_assert_eq(pass(&c, 100, 100000, 24, COALESCING), 12);

@@ -1,4 +1,4 @@
-/* Names come and go in any order, and the table has those that are there. */
+/* Adds and removes names in random order. */
 #include "shards/script_store/function_index.h"
 
 #include "core/base/attr.h"
@@ -9,7 +9,7 @@
 
 enum { NAMES = 300, STEPS = 20000 };
 
-Test(function_index, it_has_what_is_there) {
+Test(function_index, finds_exactly_the_added_names) {
     struct function_index index;
     function_index_init(&index);
     struct rng rng;
@@ -20,11 +20,11 @@ Test(function_index, it_has_what_is_there) {
         snprintf(names[i], sizeof names[i], "f%d", i);
     for (int step = 0; step < STEPS; step++) {
         uint64_t i = rng_below(&rng, NAMES);
-        struct function_index_entry *place = function_index_find(&index, bytes_cstr(names[i]), false);
-        cr_assert_eq(place != NULL, is_there[i], "step %d", step);
-        if (place) {
-            cr_assert_eq(place->function, (int)i);
-            function_index_remove(&index, place);
+        struct function_index_entry *entry = function_index_find(&index, bytes_cstr(names[i]), false);
+        cr_assert_eq(entry != NULL, is_there[i], "step %d", step);
+        if (entry) {
+            cr_assert_eq(entry->function, (int)i);
+            function_index_remove(&index, entry);
         } else {
             function_index_add(&index, bytes_cstr(names[i]), names, (int)i);
         }
@@ -33,7 +33,7 @@ Test(function_index, it_has_what_is_there) {
     function_index_deinit(&index);
 }
 
-Test(function_index, names_of_libraries_are_others) {
+Test(function_index, libraries_have_a_separate_namespace) {
     struct function_index index;
     function_index_init(&index);
     function_index_add(&index, BYTES_LIT("a"), &index, FUNCTION_INDEX_LIBRARY);

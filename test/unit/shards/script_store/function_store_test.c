@@ -1,4 +1,4 @@
-/* The store of libraries without a server: changes are whole or not at all, and payloads come from strangers. */
+/* The function store without a server: atomic changes and untrusted payloads. */
 #include "shards/script_store/function_store.h"
 
 #include "core/rdb/rdb_dump.h"
@@ -27,10 +27,10 @@ static bool load(const char *text, bool is_replacing) {
     struct buf name;
     buf_init(&name);
     buf_clear(&error, SIZE_MAX);
-    bool is_fine = function_store_load(&store, bytes_cstr(text),
-                                       (struct function_load){.is_replacing = is_replacing}, &name, &error);
+    bool ok = function_store_load(&store, bytes_cstr(text),
+                                  (struct function_load){.is_replacing = is_replacing}, &name, &error);
     buf_deinit(&name);
-    return is_fine;
+    return ok;
 }
 
 static bool restore(const struct buf *payload, enum function_restore how) {
@@ -63,7 +63,7 @@ Test(function_store, a_refused_change_changes_nothing) {
     cr_expect(store.library_count == 2 && store.function_count == 2);
 }
 
-Test(function_store, dropped_libraries_live_as_long_as_somebody_has_them) {
+Test(function_store, dropped_libraries_live_until_the_last_reference) {
     cr_assert(load(TEXT("a", "fa"), false));
     struct function_library *old = function_store_find(&store, BYTES_LIT("FA"));
     cr_assert(load(TEXT("a", "fb"), true));
@@ -93,10 +93,10 @@ Test(function_store, many_functions_are_found) {
     buf_deinit(&text);
 }
 
-Test(function_store, payloads_of_strangers) {
+Test(function_store, untrusted_payloads_are_validated) {
     static const struct {
         struct bytes records;
-        const char *error; /* NULL: it is taken */
+        const char *error; /* NULL: accepted */
     } rows[] = {
         {{"", 0}, NULL},
         {{"\x00\x01x", 3}, "given type is not a function"},
@@ -122,7 +122,7 @@ Test(function_store, payloads_of_strangers) {
     }
 }
 
-Test(function_store, a_payload_is_taken_as_a_whole) {
+Test(function_store, restore_is_atomic) {
     struct buf payload;
     struct rdb_writer w;
     buf_init(&payload);

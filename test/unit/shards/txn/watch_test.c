@@ -1,4 +1,4 @@
-/* Watched keys: what makes a mark dirty, and a long random run against a naive twin. */
+/* WATCH: what makes a watcher dirty, and a randomized comparison with a reference model. */
 #include "shards/txn/watch.h"
 
 #include "core/base/keyhash.h"
@@ -66,7 +66,7 @@ static void add(const struct site *site, const void *client, int db, struct byte
     watch_check(site->shard->watch);
 }
 
-Test(watch, a_key_whose_time_comes_has_changed) {
+Test(watch, an_expired_key_counts_as_changed) {
     struct site site;
     int client;
     struct bytes key = BYTES_LIT("k");
@@ -79,7 +79,7 @@ Test(watch, a_key_whose_time_comes_has_changed) {
     end(&site);
 }
 
-Test(watch, an_emptied_database_changes_only_keys_that_were_there) {
+Test(watch, a_flush_changes_only_existing_keys) {
     struct site site;
     int client;
     begin(&site);
@@ -96,7 +96,7 @@ Test(watch, an_emptied_database_changes_only_keys_that_were_there) {
     end(&site);
 }
 
-Test(watch, agrees_with_a_naive_twin) {
+Test(watch, matches_the_reference_model) {
     struct site site;
     struct rng rng;
     char clients[CLIENTS];
@@ -112,7 +112,7 @@ Test(watch, agrees_with_a_naive_twin) {
         struct bytes key = bytes_of(name, (size_t)snprintf(name, sizeof name, "key:%d", k));
         struct exec x = {.engine = &site.shard->engine, .db = db};
         struct key_view kv;
-        bool was_there = key_open_no_effects(&x, key, &kv);
+        bool existed = key_open_no_effects(&x, key, &kv);
         unsigned what = (unsigned)rng_below(&rng, 4);
         if (what == 0) {
             is_dirty[c][db][k] &= is_watched[c][db][k];
@@ -128,7 +128,7 @@ Test(watch, agrees_with_a_naive_twin) {
             else
                 drop(&site, db, key);
             for (int i = 0; i < CLIENTS; i++)
-                is_dirty[i][db][k] |= what == 2 || was_there;
+                is_dirty[i][db][k] |= what == 2 || existed;
         }
         watch_check(site.shard->watch);
     }
