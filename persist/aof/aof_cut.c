@@ -1,12 +1,10 @@
-/* aof_cut.c: computing the cut.
+/* aof_cut.c: computes the consistent cut.
  *
- * Rule 3 is a fixpoint: dropping a part drops everything behind it in that segment, other parts among it, whose
- * partners must then go as well. It terminates because ends only fall, and its result is unique and the greatest,
- * because each step drops only what no consistent cut below the start can hold. Only frames behind the last common
- * mark are looked at: before it, parts are complete by the meaning of a mark. There are about a second's worth of
- * them.
- *
- *   I1  transaction numbers are unique in a generation (recovery goes on counting above the highest one seen). */
+ * Rule 3 is a fixpoint: dropping a part drops all later frames of its segment, which may include parts of other
+ * transactions. The iteration terminates because tails only shrink. The result is the unique greatest cut, because
+ * each step drops only frames that no consistent cut can contain. Transactions before the last common marker are
+ * complete by definition, so only later frames are examined, about a second's worth.
+ *   I1  Transaction ids are unique within a generation; recovery continues above the highest one seen. */
 #include "persist/aof/aof_cut.h"
 
 #include "core/base/mem.h"
@@ -20,11 +18,11 @@ uint64_t aof_cut_epoch(const struct segment_scan *scans, unsigned count) {
     for (unsigned agreed = 0; agreed < count;) {
         agreed = 0;
         for (unsigned k = 0; k < count; k++) {
-            const struct segment_marker *mark = segment_scan_find_marker(&scans[k], epoch);
-            if (!mark)
+            const struct segment_marker *marker = segment_scan_find_marker(&scans[k], epoch);
+            if (!marker)
                 return 0;
-            agreed += mark->epoch == epoch;
-            epoch = mark->epoch;
+            agreed += marker->epoch == epoch;
+            epoch = marker->epoch;
         }
     }
     return epoch;
@@ -44,7 +42,7 @@ struct cut_entry {
     uint64_t seq;
 };
 
-/* One segment's parts by transaction number. */
+/* One segment's parts, sorted by transaction id. */
 struct cut_index {
     struct cut_entry *entries;
     size_t count;
@@ -70,7 +68,7 @@ static bool cut_has(const struct cut_index *index, const struct aof_cut_tail *ta
     return found && found->seq <= tail->seq;
 }
 
-/* Lowers tail k before its first part that a participant lacks; true if there was one. */
+/* Ends tail k before its first incomplete transaction. Returns true if there was one. */
 static bool cut_lower(struct aof_cut_tail *tails, const struct cut_index *indexes, unsigned count,
                       unsigned k) {
     struct aof_cut_tail *tail = &tails[k];
@@ -118,13 +116,13 @@ static void cut_add_part(struct aof_cut_tail *tail, const struct segment_reader 
     };
 }
 
-/* Rule 2, second half: from the mark on, as long as frames were written under always, or to the end if
- * `keeps_all`. The scan has found them valid. */
+/* Rule 2, second half: keeps the frames after the marker while they were written under appendfsync always, or all of
+ * them if `keeps_all`. The scan has already validated them. */
 static enum err cut_read_tail(struct segment_reader *r, const struct segment_scan *scan, uint64_t epoch,
                               bool keeps_all, struct aof_cut_tail *tail) {
-    const struct segment_marker *mark = epoch ? segment_scan_find_marker(scan, epoch) : NULL;
-    tail->end = mark ? mark->end : scan->first;
-    tail->seq = mark ? mark->seq : 0;
+    const struct segment_marker *marker = epoch ? segment_scan_find_marker(scan, epoch) : NULL;
+    tail->end = marker ? marker->end : scan->first;
+    tail->seq = marker ? marker->seq : 0;
     segment_reader_seek(r, tail->end);
     while (r->next < scan->end) {
         enum err fault;
@@ -141,7 +139,7 @@ static enum err cut_read_tail(struct segment_reader *r, const struct segment_sca
     return ERR_OK;
 }
 
-/* The epoch that all shards had on their disks must be there. */
+/* An epoch recorded as durable on all shards must be present in every segment. */
 static bool cut_has_settled(const struct segment_scan *scans, unsigned count, uint64_t epoch,
                             unsigned *segment_out, char *why, size_t why_size) {
     uint64_t settled = 0;
@@ -150,13 +148,13 @@ static bool cut_has_settled(const struct segment_scan *scans, unsigned count, ui
     if (settled <= epoch)
         return true;
     for (unsigned k = 0; k < count; k++) {
-        const struct segment_marker *mark = segment_scan_find_marker(&scans[k], settled);
-        if (mark && mark->epoch == settled)
+        const struct segment_marker *marker = segment_scan_find_marker(&scans[k], settled);
+        if (marker && marker->epoch == settled)
             continue;
         *segment_out = k;
         snprintf(why, why_size,
-                 "mark %" PRIu64
-                 " is missing, though all segments had it on their disks: frames are lost behind "
+                 "epoch marker %" PRIu64
+                 " is missing although it was durable in all segments: data is lost after "
                  "frame %" PRIu64 " at offset %" PRIu64,
                  settled, scans[k].seq, scans[k].end);
         return false;
@@ -189,8 +187,8 @@ enum err aof_cut(struct segment_reader *readers, const struct segment_scan *scan
         *segment_out = k;
         snprintf(why, why_size,
                  "frames up to number %" PRIu64
-                 " were acknowledged, but what they depend on in other segments is "
-                 "missing: only %" PRIu64 " frames could be kept",
+                 " were acknowledged, but frames they depend on in other segments are missing: only %" PRIu64
+                 " frames could be kept",
                  scans[k].acknowledged, tails[k].seq);
         return ERR_CORRUPT;
     }

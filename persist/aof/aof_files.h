@@ -1,52 +1,50 @@
-/* aof_files.h: beginning a log: a directory without a manifest, and a new generation of segments.
+/* aof_files.h: locks the AOF directory and creates, renames and removes the files of a generation.
  *
- * Texts `why` name the file. Owner: one thread of recovery. */
+ * All calls block. On failure, `why` receives a one-line message. Thread: one at a time, in recovery or background
+ * I/O. */
 #pragma once
 
 #include "persist/aof/manifest.h"
 
-/* Makes the directory if it is missing, and takes the lock on it, which nobody else must have: two servers that
- * append to the same files destroy them. *lock_out is the descriptor that holds the lock until it is closed, or -1 on
- * a simulated disk. */
-enum err aof_files_lock(const struct manifest_location *place, int *lock_out, char *why,
+/* Creates the directory if needed and locks it exclusively, because two servers appending to the same files would
+ * corrupt them. *lock_out is a descriptor that holds the lock until it is closed, or -1 on a simulated disk. */
+enum err aof_files_lock(const struct manifest_location *location, int *lock_out, char *why,
                         size_t why_size) ATTR_MUST_USE;
 
-/* The same for a directory that must be there. */
-enum err aof_files_lock_existing(const struct manifest_location *place, int *lock_out, char *why,
+/* Like aof_files_lock, but the directory must exist. */
+enum err aof_files_lock_existing(const struct manifest_location *location, int *lock_out, char *why,
                                  size_t why_size) ATTR_MUST_USE;
 
-/* There is no manifest: is the folder free, so that a log may begin there? What an interrupted beginning has left is
- * removed. ERR_EXISTS when something may hold data: `why` says what, and what to do. */
-enum err aof_files_check(const struct manifest_location *place, char *why, size_t why_size) ATTR_MUST_USE;
+/* Checks that a new AOF can be created in a directory without a manifest, and removes the leftovers of an
+ * interrupted attempt. Returns ERR_EXISTS if a file may hold data; `why` names the file and the remedy. */
+enum err aof_files_check(const struct manifest_location *location, char *why, size_t why_size) ATTR_MUST_USE;
 
-/* The path of the manifest's base, and of the same file while it is being written: it gets its name when the manifest
- * has been replaced. If that was interrupted, aof_files_publish_base makes up for it. */
-void aof_files_base_paths(const struct manifest_location *place, uint64_t number, char *path_out,
+/* Writes the final and the temporary path of a base file (MANIFEST_PATH_MAX bytes each). aof_files_publish_base
+ * renames the file once the manifest lists it. It is idempotent, so recovery can complete an interrupted rename. */
+void aof_files_base_paths(const struct manifest_location *location, uint64_t number, char *path_out,
                           char *temporary_out);
-enum err aof_files_publish_base(const struct manifest_location *place, uint64_t number) ATTR_MUST_USE;
+enum err aof_files_publish_base(const struct manifest_location *location, uint64_t number) ATTR_MUST_USE;
 
-/* Adds a generation for `shard_count` shards to the manifest: writes its segments, which hold a header only, and then
- * the manifest. */
-enum err aof_files_add(const struct manifest_location *place, struct manifest *manifest, unsigned shard_count,
-                       char *why, size_t why_size) ATTR_MUST_USE;
+/* Adds a generation for `shard_count` shards: creates its empty segments, then writes the manifest. */
+enum err aof_files_add(const struct manifest_location *location, struct manifest *manifest,
+                       unsigned shard_count, char *why, size_t why_size) ATTR_MUST_USE;
 
-/* The same without writing the manifest. */
-enum err aof_files_create(const struct manifest_location *place, struct manifest *manifest,
+/* Like aof_files_add, but changes the manifest only in memory. */
+enum err aof_files_create(const struct manifest_location *location, struct manifest *manifest,
                           unsigned shard_count, char *why, size_t why_size) ATTR_MUST_USE;
 
-/* Removes segments and bases of generations before number `first`: the manifest names none of them any more. */
-void aof_files_remove_old(const struct manifest_location *place, uint64_t first);
+/* Removes the files of all generations before `first`. The manifest must no longer list them. */
+void aof_files_remove_old(const struct manifest_location *location, uint64_t first);
 
-/* The highest generation of which there is any file; 0: there is none. */
-uint64_t aof_files_highest(const struct manifest_location *place);
+/* Returns the highest generation number of any file in the directory, or 0. */
+uint64_t aof_files_highest(const struct manifest_location *location);
 
-/* A log that is begun while the server runs has no meaning before its base is complete. Until the manifest names
- * them, its segments are hidden under other names; aof_files_publish_segments gives them theirs, also after an
- * interruption. */
-enum err aof_files_hide_segments(const struct manifest_location *place,
+/* An AOF enabled at run time is unusable until its base is complete, so its segments have temporary names until the
+ * manifest lists them. aof_files_publish_segments restores the final names and is idempotent. */
+enum err aof_files_hide_segments(const struct manifest_location *location,
                                  const struct manifest_generation *g) ATTR_MUST_USE;
-enum err aof_files_publish_segments(const struct manifest_location *place,
+enum err aof_files_publish_segments(const struct manifest_location *location,
                                     const struct manifest_generation *g) ATTR_MUST_USE;
 
-/* Removes them, whether hidden or not. */
-void aof_files_remove_segments(const struct manifest_location *place, const struct manifest_generation *g);
+/* Removes the generation's segments, under either name, and its tail table. */
+void aof_files_remove_segments(const struct manifest_location *location, const struct manifest_generation *g);

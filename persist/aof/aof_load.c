@@ -1,11 +1,11 @@
-/* aof_load.c: effects back into keys.
+/* aof_load.c: parses and executes effects.
  *
- * A payload is parsed where the reader has put it, and the handlers copy what they keep: no allocation besides the
- * entries. Effects are taken in windows: a few are parsed and looked up in the table of commands, the places of their
- * keys in the keyspace are prefetched, then they run; so that the cache misses of a window overlap.
+ * Payloads are parsed in the reader's buffer and handlers copy what they keep, so only entries are allocated.
+ * Effects run in small windows: parse, look up the commands, prefetch the keys, execute. This overlaps the cache
+ * misses.
  *
- * An effect that answers an error was not an effect when it was written, or met another state than then: the data would
- * silently differ, so loading ends there. */
+ * An effect that fails was invalid when written or has met different data. Continuing would silently change the data
+ * set, so the load stops. */
 #include "persist/aof/aof_load.h"
 
 #include "core/base/keyhash.h"
@@ -67,8 +67,8 @@ static enum err aof_run(struct aof_loader *l, const struct aof_effect *effect) {
     return ERR_CORRUPT;
 }
 
-/* Fetches what the window's effects will touch; they are nearly always of one database. */
-static void aof_foresee(const struct aof_loader *l) {
+/* Prefetches the window's keys. They are nearly always in one database. */
+static void aof_prefetch(const struct aof_loader *l) {
     struct keyspace *ks = l->count ? engine_find_db(l->engine, l->window[0].db) : NULL;
     if (ks == NULL)
         return;
@@ -80,11 +80,11 @@ static void aof_foresee(const struct aof_loader *l) {
     keyspace_prefetch_batch(ks, &plan);
 }
 
-/* What is replayed is not counted: it was, when it happened. */
+/* Replayed commands do not count in the statistics. */
 static enum err aof_run_window(struct aof_loader *l) {
     enum err e = ERR_OK;
     struct engine_stats stats = l->engine->stats;
-    aof_foresee(l);
+    aof_prefetch(l);
     for (unsigned i = 0; i < l->count && e == ERR_OK; i++)
         e = aof_run(l, &l->window[i]);
     l->engine->stats = stats;
@@ -92,8 +92,8 @@ static enum err aof_run_window(struct aof_loader *l) {
     return e;
 }
 
-/* Puts the effect that was parsed into the window; runs it when that is full, or cannot hold it. */
-static enum err aof_take(struct aof_loader *l, uint64_t offset) {
+/* Adds the parsed effect to the window. Runs the window if it is full or the effect has too many arguments. */
+static enum err aof_enqueue(struct aof_loader *l, uint64_t offset) {
     const struct bytes *argv = l->parser.argv;
     int argc = l->parser.argc;
     struct aof_effect effect = {.source = {argv, argc, offset}, .db = l->db};
@@ -131,7 +131,7 @@ static enum err aof_load_payload(struct aof_loader *l, struct bytes payload, uin
         size_t used;
         if (aof_command_parse(&l->parser, payload, &used) != RESP_COMMAND)
             return aof_refuse(l, "no RESP command", end - payload.len);
-        enum err e = aof_take(l, end - payload.len);
+        enum err e = aof_enqueue(l, end - payload.len);
         if (e != ERR_OK)
             return e;
         payload = bytes_of(payload.ptr + used, payload.len - used);
@@ -143,7 +143,7 @@ static enum err aof_load_payload(struct aof_loader *l, struct bytes payload, uin
 static enum err aof_load_frames(struct aof_loader *l, struct segment_reader *r, uint64_t end,
                                 void (*on_progress)(void *ctx, uint64_t offset), void *ctx,
                                 struct aof_load_stats *stats) {
-    uint64_t told = r->next;
+    uint64_t reported = r->next;
     while (r->next < end) {
         enum err fault;
         enum segment_read found = segment_reader_next(r, false, &fault);
@@ -155,9 +155,9 @@ static enum err aof_load_frames(struct aof_loader *l, struct segment_reader *r, 
         if (fault != ERR_OK)
             return fault;
         stats->frames++;
-        if (on_progress && r->next - told >= AOF_PROGRESS_BYTES) {
-            told = r->next;
-            on_progress(ctx, told);
+        if (on_progress && r->next - reported >= AOF_PROGRESS_BYTES) {
+            reported = r->next;
+            on_progress(ctx, reported);
         }
     }
     return ERR_OK;

@@ -1,7 +1,7 @@
-/* aof_load.h: replaying a segment's effects into an engine.
+/* aof_load.h: replays the effects in an AOF segment into an engine.
  *
- * Effects run through the same handlers as clients' commands, with engine->is_replaying set: expired keys are kept (the
- * expiry that follows deletes them), and no effects are made. Owner: one thread, the engine's. */
+ * Effects run through the normal command handlers with engine->is_replaying set: keys do not expire during the
+ * replay, and no new effects are produced. Thread: the engine's. */
 #pragma once
 
 #include "core/exec/exec.h"
@@ -13,9 +13,9 @@ struct aof_load_stats {
     uint64_t bytes;
 };
 
-/* Replays the frames from the reader's beginning up to offset `end`, which must be the end of a frame. `on_progress`
- * (may be NULL) is called every few megabytes with the offset reached. Faults: ERR_CORRUPT, `why` says which effect
- * could not be repeated; the engine is then half full and of no use. */
+/* Replays all frames before offset `end`, a frame boundary. Calls `on_progress` (may be NULL) every few megabytes.
+ * Returns ERR_CORRUPT if an effect cannot be replayed, or a read error. After a failure `why` is set and the engine
+ * must be discarded. */
 enum err aof_load(struct segment_reader *r, uint64_t end, struct engine *engine,
                   void (*on_progress)(void *ctx, uint64_t offset), void *ctx,
                   struct aof_load_stats *stats_out, char *why, size_t why_size) ATTR_MUST_USE;

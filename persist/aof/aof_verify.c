@@ -91,11 +91,11 @@ static bool verify_next_frame(struct aof_verifier *v, struct segment_reader *r, 
 
 bool aof_verify_segment(struct aof_verifier *v, struct segment_reader *r, uint64_t end) {
     struct resp_parser parser;
-    bool is_good = true;
+    bool ok = true;
     resp_parser_init(&parser);
     segment_reader_seek(r, r->first);
-    while (is_good && r->next < end)
-        is_good = verify_next_frame(v, r, &parser);
+    while (ok && r->next < end)
+        ok = verify_next_frame(v, r, &parser);
     resp_parser_deinit(&parser);
-    return is_good;
+    return ok;
 }

@@ -1,27 +1,26 @@
-/* aof_writer.c: one write of frames and one fsync under way at most, and zeros ahead of them.
+/* aof_writer.c: keeps at most one frame write, one fsync and one preallocation in flight.
  *
- * Two buffers change places: frames are appended to `fill` while the kernel reads `flight`.
- *
- *   I1  the file holds whole frames up to `offset`, and nothing else is promised about what is behind it.
- *   I2  flight is constant while a write is under way, and is kept until that write has succeeded.
- *   I3  `durable` covers only frames whose write had completed before the fsync that covers them was submitted, or
- *       whose write is the first half of the same operation.
+ * Double buffering: frames are appended to `fill` while the kernel reads `flight`.
+ *   I1  The file holds complete frames up to `offset`; later bytes are undefined.
+ *   I2  `flight` does not change during a write and is kept until the write succeeds.
+ *   I3  `durable` covers only frames whose write completed before the fsync was submitted, or is the first half of
+ *       the same operation.
  *   I4  durable <= written <= appended.
- *   I6  frames are never written where zeros are on their way to.
- *   I5  after a failed fsync no operation is started: the kernel reports such a failure once and drops the pages, so a
- *       second fsync would succeed without the data (what PostgreSQL learned in 2018).
+ *   I5  No operation starts after a failed fsync. The kernel reports the failure once and drops the pages, so a
+ *       second fsync would succeed without the data (PostgreSQL's "fsyncgate", 2018).
+ *   I6  Frames are never written to a range that a preallocation in flight is zeroing.
  *
- * Why not more writes in parallel: they may complete in any order, and a hole in front of a completed write is no
- * gain; a device that can do more gets it from the other shards. */
+ * Parallel writes would not help: they may complete out of order, and data after a gap is unusable. The other shards
+ * already give the device parallel work. */
 #include "persist/aof/aof_writer.h"
 
 #include "core/base/mem.h"
 
 enum {
     AOF_KEEP_BYTES = 256 * 1024,
-    AOF_ROOM_MIN_BYTES = 64 * 1024, /* an eighth of the file, within these bounds */
-    AOF_ROOM_MAX_BYTES = 1024 * 1024,
-    AOF_ROOM_WRITES = 4, /* larger writes do not gain by it */
+    PREALLOC_MIN_BYTES = 64 * 1024, /* an eighth of the file, within these bounds */
+    PREALLOC_MAX_BYTES = 1024 * 1024,
+    PREALLOC_WRITES_MIN = 4, /* preallocate only if this many writes fit; larger writes do not benefit */
 };
 
 static const int64_t AOF_SECOND_NS = 1000000000;
@@ -37,7 +36,7 @@ void aof_writer_open(struct aof_writer *w, const struct aof_writer_options *opti
         .appended = options->seq,
         .written = options->seq,
         .durable = options->seq,
-        .before = options->before,
+        .base_lsn = options->base_lsn,
         .offset = options->offset,
     };
 }
@@ -47,8 +46,8 @@ void aof_writer_close(struct aof_writer *w) {
     tail_entry_close(&w->tail);
     buf_deinit(&w->fill);
     buf_deinit(&w->flight);
-    if (w->room > w->offset && !w->is_poisoned && io_fs_truncate(w->fs, w->fd, w->offset) != ERR_OK)
-        w->room = w->offset; /* the zeros stay, which is as good */
+    if (w->prealloc_end > w->offset && !w->is_poisoned && io_fs_truncate(w->fs, w->fd, w->offset) != ERR_OK)
+        w->prealloc_end = w->offset; /* trailing zeros are harmless */
     if (aof_writer_has_file(w))
         io_fs_close(w->fs, w->fd);
     w->fd = -1;
@@ -56,8 +55,8 @@ void aof_writer_close(struct aof_writer *w) {
 
 uint64_t aof_writer_append(struct aof_writer *w, struct segment_frame *frame, struct bytes payload) {
     uint64_t known = frame->is_always ? frame->known : w->durable;
-    frame->seq = ++w->appended - w->before;
-    frame->known = known > w->before ? known - w->before : 0;
+    frame->seq = ++w->appended - w->base_lsn;
+    frame->known = known > w->base_lsn ? known - w->base_lsn : 0;
     if (aof_writer_has_file(w))
         segment_put_frame(&w->fill, w->id, frame, payload);
     return w->appended;
@@ -69,7 +68,7 @@ static void writer_poison(struct aof_writer *w, enum err e) {
     w->ops->on_fault(w);
 }
 
-static void writer_note_durable(struct aof_writer *w, uint64_t seq) {
+static void writer_advance_durable(struct aof_writer *w, uint64_t seq) {
     w->synced_ns = io_now_ns(w->io);
     if (seq <= w->durable)
         return;
@@ -78,13 +77,13 @@ static void writer_note_durable(struct aof_writer *w, uint64_t seq) {
     w->ops->on_progress(w);
 }
 
-/* The write failed: nothing of it may stay, so that the file ends with a whole frame (I1). It is repeated later. */
-static void writer_take_back(struct aof_writer *w, enum err e) {
+/* Truncates a failed write so that the file ends with a complete frame (I1). The write is retried later. */
+static void writer_roll_back(struct aof_writer *w, enum err e) {
     if (io_fs_truncate(w->fs, w->fd, w->offset) != ERR_OK) {
         writer_poison(w, e);
         return;
     }
-    w->room = w->offset;
+    w->prealloc_end = w->offset;
     w->retry_ns = 0;
     w->fault = e;
     w->ops->on_fault(w);
@@ -96,24 +95,24 @@ static bool writer_begin_write(struct aof_writer *w) {
         struct buf empty = w->flight;
         w->flight = w->fill;
         w->fill = empty;
-        w->flying = w->appended;
+        w->in_flight = w->appended;
     }
-    enum err e = tail_entry_begin_write(&w->tail, w->flying - w->before);
+    enum err e = tail_entry_begin_write(&w->tail, w->in_flight - w->base_lsn);
     if (e != ERR_OK)
-        writer_take_back(w, e);
+        writer_roll_back(w, e);
     return e == ERR_OK;
 }
 
 /* True if the frames in flight now count as written. */
 static bool writer_end_write(struct aof_writer *w, enum err result) {
     if (result == ERR_OK)
-        result = tail_entry_end_write(&w->tail, w->flying - w->before);
+        result = tail_entry_end_write(&w->tail, w->in_flight - w->base_lsn);
     if (result != ERR_OK) {
-        writer_take_back(w, result);
+        writer_roll_back(w, result);
         return false;
     }
     w->offset += w->flight.len;
-    w->written = w->flying;
+    w->written = w->in_flight;
     buf_clear(&w->flight, AOF_KEEP_BYTES);
     if (w->fault != ERR_OK) {
         w->fault = ERR_OK;
@@ -132,7 +131,7 @@ static void writer_on_written(struct io_file_op *op, enum err result, size_t wri
     if (result != ERR_OK && op->fsync_failed)
         writer_poison(w, result);
     else if (writer_end_write(w, result))
-        writer_note_durable(w, w->written); /* I3 */
+        writer_advance_durable(w, w->written); /* I3 */
 }
 
 static void writer_on_synced(struct io_file_op *op, enum err result, size_t written) {
@@ -145,10 +144,10 @@ static void writer_on_synced(struct io_file_op *op, enum err result, size_t writ
     if (result != ERR_OK)
         writer_poison(w, result);
     else
-        writer_note_durable(w, w->syncing); /* I3 */
+        writer_advance_durable(w, w->syncing); /* I3 */
 }
 
-/* ---- room ---- */
+/* ---- preallocation ---- */
 
 static void writer_on_grown(struct io_file_op *op, enum err result, size_t written) {
     struct aof_writer *w = CONTAINER_OF(op, struct aof_writer, grow);
@@ -157,24 +156,24 @@ static void writer_on_grown(struct io_file_op *op, enum err result, size_t writt
     if (w->is_poisoned)
         return;
     if (result == ERR_OK)
-        w->room = op->offset + written;
+        w->prealloc_end = op->offset + written;
     else if (op->fsync_failed)
-        writer_poison(w, result); /* the kernel may have meant frames, and tells it once */
+        writer_poison(w, result); /* the error may concern frames and is reported only once */
     else
-        w->retry_ns = io_now_ns(w->io) + AOF_SECOND_NS; /* the disk is full: frames take what is left */
+        w->retry_ns = io_now_ns(w->io) + AOF_SECOND_NS; /* disk full: leave the remaining space for frames */
 }
 
-/* Writes zeros behind those there are, before these are used up. */
-static void writer_make_room(struct aof_writer *w) {
+/* Extends the zero-filled range before it runs out. */
+static void writer_preallocate(struct aof_writer *w) {
     uint64_t end = w->offset + w->flight.len;
     uint64_t bytes = w->offset / 8;
-    bytes = bytes < AOF_ROOM_MIN_BYTES   ? AOF_ROOM_MIN_BYTES
-            : bytes > AOF_ROOM_MAX_BYTES ? AOF_ROOM_MAX_BYTES
+    bytes = bytes < PREALLOC_MIN_BYTES   ? PREALLOC_MIN_BYTES
+            : bytes > PREALLOC_MAX_BYTES ? PREALLOC_MAX_BYTES
                                          : bytes;
     if (w->is_growing || w->fault != ERR_OK || io_now_ns(w->io) < w->retry_ns ||
-        w->flight.len > bytes / AOF_ROOM_WRITES || w->room > end + bytes / 2)
+        w->flight.len > bytes / PREALLOC_WRITES_MIN || w->prealloc_end > end + bytes / 2)
         return;
-    uint64_t from = w->room > end ? w->room : end;
+    uint64_t from = w->prealloc_end > end ? w->prealloc_end : end;
     w->is_growing = true;
     w->grow = (struct io_file_op){
         .kind = IO_FILE_WRITE_FSYNC,
@@ -187,7 +186,7 @@ static void writer_make_room(struct aof_writer *w) {
 }
 
 /* I6 */
-static bool writer_must_wait_for_room(const struct aof_writer *w) {
+static bool writer_must_wait_for_prealloc(const struct aof_writer *w) {
     size_t len = w->flight.len ? w->flight.len : w->fill.len;
     return w->is_growing && w->offset + len > w->grow.offset;
 }
@@ -195,7 +194,7 @@ static bool writer_must_wait_for_room(const struct aof_writer *w) {
 /* ---- writes and fsyncs ---- */
 
 static bool writer_can_write(const struct aof_writer *w) {
-    return aof_writer_buffered(w) > 0 && !w->is_writing && !writer_must_wait_for_room(w);
+    return aof_writer_buffered(w) > 0 && !w->is_writing && !writer_must_wait_for_prealloc(w);
 }
 
 /* The loop repeats only after a retry, when more frames were buffered meanwhile. */
@@ -227,7 +226,7 @@ void aof_writer_sync_now(struct aof_writer *w) {
         return;
     enum err e = io_fs_fsync(w->fs, w->fd);
     if (e == ERR_OK)
-        writer_note_durable(w, w->written);
+        writer_advance_durable(w, w->written);
     else
         writer_poison(w, e);
 }
@@ -262,7 +261,7 @@ void aof_writer_sync(struct aof_writer *w) {
     io_file_submit(w->io, &w->sync);
 }
 
-/* Is there something written whose fsync is due? */
+/* True if written frames are due for an fsync. */
 static bool writer_must_sync(const struct aof_writer *w, enum aof_sync sync) {
     if (w->durable == w->written || w->is_syncing)
         return false;
@@ -290,7 +289,7 @@ bool aof_writer_flush(struct aof_writer *w, enum aof_sync sync) {
     else if (may_write)
         writer_write_now(w);
     if (sync == AOF_SYNC_ALWAYS && w->is_writing)
-        writer_make_room(w);
+        writer_preallocate(w);
     if (writer_must_sync(w, sync))
         aof_writer_sync(w);
     return w->is_writing && !was_writing;

@@ -1,18 +1,18 @@
 /* aof_writer.h: appends frames to one AOF segment.
  *
- * Frames are buffered until the next flush. Under AOF_SYNC_NO and AOF_SYNC_EVERYSEC the flush writes them to the page
- * cache synchronously, and under the latter a background fsync follows once a second. Under AOF_SYNC_ALWAYS write and
- * fsync are one background operation; frames appended meanwhile go out with the next one (group commit).
+ * Frames are buffered until the next flush. Under AOF_SYNC_NO and AOF_SYNC_EVERYSEC the flush writes them to the
+ * page cache synchronously, and under the latter a background fsync follows once a second. Under AOF_SYNC_ALWAYS
+ * write and fsync are one background operation; frames appended meanwhile go out with the next one (group commit).
  *
- * Room: an fsync of bytes that replace others costs half of one of bytes that the file has grown by, for the file
- * system need not note where they are. So under AOF_SYNC_ALWAYS zeros are written ahead; they are cut off when the
- * segment is closed, and what reads a segment takes zeros at its end for nothing (segment_scan.c).
+ * Preallocation: an fsync after an overwrite costs half as much as one after an append, because no block mapping
+ * changes. Under AOF_SYNC_ALWAYS the file is therefore extended with zeros in advance. Closing the segment truncates
+ * them, and readers ignore trailing zeros (segment_scan.c).
  *
- * Faults: a write that fails is cut back to the last whole frame and repeated a second later, for as long as it takes
- * (ENOSPC heals); a failed fsync poisons the segment: nothing is written to it any more, because nobody can know what
- * is on the disk.
+ * Errors: after a failed write the file is truncated to the last complete frame and the write is retried every
+ * second, since ENOSPC can clear. A failed fsync poisons the segment: its content on disk is unknown, so it is never
+ * written again.
  *
- * Owner: the shard. append, write and the queries: whoever acts as the shard; flush: its own thread. */
+ * Thread: the holder of the shard's baton may append, write and query. Only the shard's own thread flushes. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -26,11 +26,11 @@ enum aof_sync { AOF_SYNC_NO, AOF_SYNC_EVERYSEC, AOF_SYNC_ALWAYS };
 struct aof_writer;
 
 struct aof_writer_ops {
-    /* `written` or `durable` has risen. */
+    /* `written` or `durable` has advanced. */
     void (*on_progress)(struct aof_writer *writer);
-    /* A write or fsync has failed (writer->fault, writer->is_poisoned tell), or after a failure works again. */
+    /* A write or fsync failed (see `fault` and `is_poisoned`), or a retry succeeded. */
     void (*on_fault)(struct aof_writer *writer);
-    /* A write, an fsync, or both in one have taken so long, from their start to the turn that noticed their end. */
+    /* Reports an operation's duration, from submission to the event loop iteration that saw it complete. */
     void (*on_latency)(struct aof_writer *writer, enum io_file_kind kind, int64_t ns);
 };
 
@@ -41,24 +41,24 @@ struct aof_writer {
     int fd;
     uint64_t id;
 
-    uint64_t appended; /* seq of the last frame taken */
-    uint64_t written;  /* of the last one that the file has */
-    uint64_t durable;  /* of the last one on the disk */
-    enum err fault;    /* of the last operation; ERR_OK: all is well */
+    uint64_t appended; /* LSN of the last frame appended */
+    uint64_t written;  /* LSN of the last frame written to the file */
+    uint64_t durable;  /* LSN of the last frame covered by an fsync */
+    enum err fault;    /* result of the last operation */
     bool is_poisoned;
 
     /* Private. */
-    uint64_t before;   /* frames that earlier files hold: the file's own numbers begin behind it */
-    uint64_t offset;   /* of the file: behind what is written */
-    uint64_t flying;   /* last frame of the write under way */
-    uint64_t syncing;  /* last frame that the fsync under way covers */
-    struct buf fill;   /* frames that no write has taken */
-    struct buf flight; /* frames of the write under way, or of the one to repeat */
-    uint64_t room;     /* zeros are on the disk up to this offset */
+    uint64_t base_lsn;     /* frames in earlier segments: LSN = base_lsn + the frame's seq */
+    uint64_t offset;       /* end of the written frames in the file */
+    uint64_t in_flight;    /* last LSN of the write in flight */
+    uint64_t syncing;      /* last LSN covered by the fsync in flight */
+    struct buf fill;       /* frames not yet submitted */
+    struct buf flight;     /* frames of the write in flight, or of the one to retry */
+    uint64_t prealloc_end; /* the file is zero-filled up to this offset */
     struct tail_entry tail;
     struct io_file_op write;
     struct io_file_op sync;
-    struct io_file_op grow; /* zeros */
+    struct io_file_op grow; /* preallocation */
     bool is_writing;
     bool is_syncing;
     bool is_growing;
@@ -75,9 +75,9 @@ struct aof_writer_options {
     struct tail_entry tail; /* taken */
     uint64_t id;            /* of the segment */
     uint64_t offset;        /* where the next frame goes */
-    uint64_t seq;           /* of the last frame in the file, which is on the disk */
-    /* Where the log goes on from another file: that one's last frame, which is `seq` then; else 0. */
-    uint64_t before;
+    uint64_t seq;           /* LSN of the last frame in the file, which is durable */
+    /* LSN that precedes the file's first frame. Equals `seq` after a segment rotation. */
+    uint64_t base_lsn;
 };
 
 /* Bytes of frames that are not in the file yet. */
@@ -85,18 +85,18 @@ static inline size_t aof_writer_buffered(const struct aof_writer *w) {
     return w->fill.len + w->flight.len;
 }
 
-/* Takes fd; -1: there is no file, frames are counted and forgotten. */
+/* Takes options->fd. If it is -1, frames are counted and discarded. */
 void aof_writer_open(struct aof_writer *w, const struct aof_writer_options *options);
 
-/* No operation may be under way. Closes fd. */
+/* Closes the file. The writer must be idle. */
 void aof_writer_close(struct aof_writer *w);
 
-/* Takes a frame: fills in its seq and known (`known`; durable under everysec and no) and gives the seq. Those in the
- * frame are counted from the beginning of the file, as its readers do, all others from that of the log. */
+/* Copies a frame into the buffer and returns its LSN. Sets frame->seq and frame->known, both relative to this file.
+ * Under appendfsync always the caller passes an LSN in frame->known; otherwise `durable` is used. */
 uint64_t aof_writer_append(struct aof_writer *w, struct segment_frame *frame, struct bytes payload);
 
 /* Writes the buffered frames synchronously, unless a background write or a retry is pending. Does not use the event
- * loop, so any thread that acts as the shard may call it. Reports through the callbacks. */
+ * loop, so any holder of the shard's baton may call it. Reports through the callbacks. */
 void aof_writer_write(struct aof_writer *w);
 
 /* Writes and fsyncs synchronously, for start-up. The writer must be idle. Reports through the callbacks. */
@@ -105,7 +105,7 @@ void aof_writer_sync_now(struct aof_writer *w);
 /* Writes, retries and syncs as the policy demands. True when a background write began. */
 bool aof_writer_flush(struct aof_writer *w, enum aof_sync sync);
 
-/* Starts an fsync of all that is written, whatever the policy; for the end. */
+/* Starts an fsync of all written frames, regardless of the policy. */
 void aof_writer_sync(struct aof_writer *w);
 
 static inline bool aof_writer_is_idle(const struct aof_writer *w) {

@@ -7,10 +7,10 @@
  *   file appendonly.aof.1.1-of-2.seg seq 1 type s shard 1 of 2 id 01f4...
  *   check 5b0c...
  *
- * A line is read and printed again, and must come out the same: so there is one way to write each, and no byte of it is
+ * Each parsed line must print back to the same bytes, so the encoding is canonical and no byte of a line is
  * ignored.
  *
- *   I1  generations are numbered in steps of one, from 1 or from the number of the base on; each has all its shards, in
+ *   I1  Generations are numbered consecutively, from 1 or from the number of the base. Each lists all its shards in
  *       order; all but the last are closed.
  *
  * It is replaced by writing a temporary file, syncing it, renaming it and syncing the directory: a crash leaves the old
@@ -128,7 +128,7 @@ void manifest_print(const struct manifest *m, const char *name, struct buf *to) 
     buf_deinit(&text);
 }
 
-/* What one line says. */
+/* A parsed line. */
 struct manifest_line {
     uint64_t number;
     unsigned shard;
@@ -136,7 +136,8 @@ struct manifest_line {
     struct manifest_segment segment;
 };
 
-/* How much of the line is "file " and `name`, which may have blanks and line ends in it. 0: it does not begin so. */
+/* Returns the length of the prefix "file " plus `name`, or 0 if it is absent. `name` may contain spaces and
+ * newlines. */
 static size_t manifest_head_bytes(struct bytes line, const char *name) {
     size_t head = 5 + strlen(name);
     return line.len >= head && memcmp(line.ptr, "file ", 5) == 0 && memcmp(line.ptr + 5, name, head - 5) == 0
@@ -144,7 +145,7 @@ static size_t manifest_head_bytes(struct bytes line, const char *name) {
                : 0;
 }
 
-/* Copies a line from " seq " on, so that it can be scanned. False: there is no such place, or it is too long. */
+/* Copies the line from " seq " on, for sscanf. Returns false if that is missing or too long. */
 static bool manifest_cut_line(struct bytes line, const char *name, char *text, size_t text_size) {
     size_t head = manifest_head_bytes(line, name);
     const char *found = memmem(line.ptr + head, line.len - head, " seq ", 5);
@@ -198,7 +199,7 @@ static bool manifest_read_line(struct bytes line, const char *name, struct manif
     return is_same && l->shard_count >= 1 && l->shard_count <= SHARDS_MAX && l->shard < l->shard_count;
 }
 
-/* Adds what a line says; false when it does not follow the ones before (I1). *next is the shard that is due. */
+/* Adds a parsed line; returns false if it is out of sequence (I1). *next is the expected shard. */
 static bool manifest_take_line(struct manifest *m, const struct manifest_line *l, unsigned *next) {
     if (*next == 0) {
         uint64_t ids[SHARDS_MAX] = {0};
@@ -218,20 +219,19 @@ static bool manifest_take_line(struct manifest *m, const struct manifest_line *l
     return true;
 }
 
-/* Is this line one of a manifest that Redis has written? */
-static bool manifest_is_foreign(struct bytes line) {
+/* True if the line comes from a Redis manifest. */
+static bool manifest_is_redis_line(struct bytes line) {
     const char *type = memmem(line.ptr, line.len, " type ", 6);
     return type && type + 6 < line.ptr + line.len && strchr("bhi", type[6]) != NULL;
 }
 
 static bool manifest_refuse_line(struct bytes line, unsigned number, char *why, size_t why_size) {
-    if (manifest_is_foreign(line))
+    if (manifest_is_redis_line(line))
         snprintf(why, why_size,
                  "line %u names a file written by Redis, which this version cannot load yet: %.*s", number,
                  (int)line.len, line.ptr);
     else
-        snprintf(why, why_size, "line %u cannot be understood or is out of place: %.*s", number,
-                 (int)line.len, line.ptr);
+        snprintf(why, why_size, "line %u is invalid or out of order: %.*s", number, (int)line.len, line.ptr);
     return false;
 }
 
@@ -253,9 +253,9 @@ bool manifest_parse(struct bytes text, const char *name, struct manifest *m, cha
             struct buf sum = {0};
             buf_put(&sum, text.ptr, at);
             manifest_put_check(&sum);
-            bool is_true = sum.len == text.len && memcmp(sum.ptr, text.ptr, sum.len) == 0;
+            bool is_valid = sum.len == text.len && memcmp(sum.ptr, text.ptr, sum.len) == 0;
             buf_deinit(&sum);
-            if (is_true && next == 0 && m->count > 0)
+            if (is_valid && next == 0 && m->count > 0)
                 return true;
             snprintf(why, why_size, "line %u: the checksum is wrong, or files are missing before it", number);
             return false;
@@ -271,33 +271,34 @@ bool manifest_parse(struct bytes text, const char *name, struct manifest *m, cha
         at += line.len + 1;
         number++;
     }
-    snprintf(why, why_size, "it ends without its checksum");
+    snprintf(why, why_size, "the checksum line is missing");
     return false;
 }
 
 /* ---- files ---- */
 
-static void manifest_path(const struct manifest_location *place, const char *suffix, char *path_out) {
-    snprintf(path_out, MANIFEST_PATH_MAX, "%s/%s%s", place->dir, place->name, suffix);
+static void manifest_path(const struct manifest_location *location, const char *suffix, char *path_out) {
+    snprintf(path_out, MANIFEST_PATH_MAX, "%s/%s%s", location->dir, location->name, suffix);
 }
 
-void manifest_base_path(const struct manifest_location *place, uint64_t number, char *path_out) {
-    snprintf(path_out, MANIFEST_PATH_MAX, "%s/%s.%" PRIu64 ".base.rdb", place->dir, place->name, number);
+void manifest_base_path(const struct manifest_location *location, uint64_t number, char *path_out) {
+    snprintf(path_out, MANIFEST_PATH_MAX, "%s/%s.%" PRIu64 ".base.rdb", location->dir, location->name,
+             number);
 }
 
-void manifest_segment_path(const struct manifest_location *place, const struct manifest_generation *g,
+void manifest_segment_path(const struct manifest_location *location, const struct manifest_generation *g,
                            unsigned shard, char *path_out) {
-    snprintf(path_out, MANIFEST_PATH_MAX, "%s/%s.%" PRIu64 ".%u-of-%u.seg", place->dir, place->name,
+    snprintf(path_out, MANIFEST_PATH_MAX, "%s/%s.%" PRIu64 ".%u-of-%u.seg", location->dir, location->name,
              g->number, shard, g->shard_count);
 }
 
-enum err manifest_read(const struct manifest_location *place, struct manifest *m, char *why,
+enum err manifest_read(const struct manifest_location *location, struct manifest *m, char *why,
                        size_t why_size) {
     char path[MANIFEST_PATH_MAX];
     *m = (struct manifest){0};
-    manifest_path(place, ".manifest", path);
+    manifest_path(location, ".manifest", path);
     int fd;
-    enum err e = io_fs_open(place->fs, path, O_RDONLY, 0, &fd);
+    enum err e = io_fs_open(location->fs, path, O_RDONLY, 0, &fd);
     if (e != ERR_OK) {
         snprintf(why, why_size, "%s: %s", path, err_text(e));
         return e;
@@ -305,19 +306,19 @@ enum err manifest_read(const struct manifest_location *place, struct manifest *m
     uint64_t size;
     size_t got = 0;
     char *text = NULL;
-    e = io_fs_size(place->fs, fd, &size);
+    e = io_fs_size(location->fs, fd, &size);
     if (e == ERR_OK && size > MANIFEST_BYTES_MAX)
         e = ERR_LIMIT;
     if (e == ERR_OK) {
         text = mem_alloc((size_t)size + 1);
-        e = io_fs_read(place->fs, fd, text, (size_t)size, 0, &got);
+        e = io_fs_read(location->fs, fd, text, (size_t)size, 0, &got);
     }
-    io_fs_close(place->fs, fd);
+    io_fs_close(location->fs, fd);
     if (e != ERR_OK) {
         snprintf(why, why_size, "%s: %s", path, err_text(e));
     } else {
         char what[512];
-        if (!manifest_parse(bytes_of(text, got), place->name, m, what, sizeof what)) {
+        if (!manifest_parse(bytes_of(text, got), location->name, m, what, sizeof what)) {
             snprintf(why, why_size, "%s: %s", path, what);
             e = ERR_CORRUPT;
         }
@@ -338,19 +339,19 @@ static enum err manifest_write_file(struct io_fs *fs, const char *path, struct b
     return e;
 }
 
-enum err manifest_write(const struct manifest_location *place, const struct manifest *m) {
+enum err manifest_write(const struct manifest_location *location, const struct manifest *m) {
     char path[MANIFEST_PATH_MAX];
     char temporary[MANIFEST_PATH_MAX];
     struct buf text;
     buf_init(&text);
-    manifest_path(place, ".manifest", path);
-    manifest_path(place, ".manifest.tmp", temporary);
-    manifest_print(m, place->name, &text);
-    enum err e = manifest_write_file(place->fs, temporary, buf_bytes(&text));
+    manifest_path(location, ".manifest", path);
+    manifest_path(location, ".manifest.tmp", temporary);
+    manifest_print(m, location->name, &text);
+    enum err e = manifest_write_file(location->fs, temporary, buf_bytes(&text));
     if (e == ERR_OK)
-        e = io_fs_rename(place->fs, temporary, path);
+        e = io_fs_rename(location->fs, temporary, path);
     if (e == ERR_OK)
-        e = io_fs_sync_dir(place->fs, place->dir);
+        e = io_fs_sync_dir(location->fs, location->dir);
     buf_deinit(&text);
     return e;
 }

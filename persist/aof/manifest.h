@@ -1,11 +1,11 @@
-/* manifest.h: the file that names the files of the append-only log (docs/internals/FORMATS.md, "Manifest").
+/* manifest.h: the manifest, which lists the files of the AOF (docs/internals/FORMATS.md, "Manifest").
  *
- * A *generation* is a set of segments, one for each shard of a server that had that many shards. A start with another
- * number of shards begins a new generation; the older ones are closed and stay as history, to be replayed first.
- * Rewriting the log begins one, too, and then puts a *base* in the place of what came before: an RDB file with all
- * data as they were when the generation began. Nothing that the manifest does not name is ever loaded.
+ * A generation is a set of segments, one per shard. Starting with a different shard count begins a new generation;
+ * older ones are closed and are replayed first. An AOF rewrite also begins a generation, then replaces the older
+ * ones with a base: an RDB file of the data set at the start of that generation. Only files listed in the manifest
+ * are loaded.
  *
- * Owner: one thread. All texts `why` are one line without an end. */
+ * Owner: one thread. `why` receives one line without a newline. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -17,21 +17,21 @@ enum { MANIFEST_PATH_MAX = 4096 };
 
 struct manifest_segment {
     uint64_t id;
-    bool is_closed;      /* nothing will be appended any more: its end is known */
-    uint64_t end_bytes;  /* of a closed segment: size of the file */
-    uint64_t end_frames; /* and number of its last frame */
+    bool is_closed;      /* no more frames will be appended */
+    uint64_t end_bytes;  /* if closed: file size */
+    uint64_t end_frames; /* if closed: seq of the last frame */
 };
 
 struct manifest_generation {
-    uint64_t number; /* each by one more than the one before; the first is 1 without a base */
+    uint64_t number; /* consecutive; starts at 1 if there is no base */
     unsigned shard_count;
-    struct manifest_segment *segments; /* shard_count */
+    struct manifest_segment *segments; /* shard_count elements */
 };
 
 struct manifest_base {
-    uint64_t number; /* of the generation that it stands in front of; 0: there is no base */
+    uint64_t number; /* the generation that follows it; 0: no base */
     uint64_t bytes;  /* size of the file */
-    uint64_t crc;    /* the checksum that ends it */
+    uint64_t crc;    /* checksum in the RDB trailer */
 };
 
 struct manifest {
@@ -40,18 +40,18 @@ struct manifest {
     size_t count;
 };
 
-/* Where the log lives. Borrows its fields. */
+/* The location of an AOF. Borrows its fields. */
 struct manifest_location {
     struct io_fs *fs;
-    const char *dir;  /* of the files; "." for the working directory */
-    const char *name; /* what the names of all files begin with */
+    const char *dir;  /* appenddirname; "." for the working directory */
+    const char *name; /* appendfilename: the prefix of all file names */
 };
 
-/* Adds a generation for `shard_count` shards, whose segments have these ids. Gives the generation. */
+/* Adds a generation with the given `shard_count` segment ids. The result is valid until `m` changes. */
 struct manifest_generation *manifest_add(struct manifest *m, unsigned shard_count, const uint64_t *ids);
 void manifest_deinit(struct manifest *m);
 
-/* Gives a copy. */
+/* Returns a deep copy; free it with manifest_deinit. */
 struct manifest manifest_copy(const struct manifest *m);
 
 /* The number that the next generation will have. */
@@ -60,25 +60,26 @@ uint64_t manifest_next_number(const struct manifest *m);
 /* Bytes of the base and of all closed segments. */
 uint64_t manifest_closed_bytes(const struct manifest *m);
 
-/* Forgets the generations before number `base->number`, which the base replaces. */
+/* Sets the base and drops the generations before `base->number`. */
 void manifest_rebase(struct manifest *m, const struct manifest_base *base);
 
-/* The text of the manifest, and back. manifest_parse: false when it is not one; `why` tells. Free in any case. */
+/* Convert to and from text. manifest_parse returns false and fills `why` if the text is invalid; call
+ * manifest_deinit either way. */
 void manifest_print(const struct manifest *m, const char *name, struct buf *to);
 bool manifest_parse(struct bytes text, const char *name, struct manifest *manifest_out, char *why,
                     size_t why_size);
 
-/* Reads the manifest. ERR_NOTFOUND: there is none. ERR_CORRUPT: `why` tells. Free in any case. */
-enum err manifest_read(const struct manifest_location *place, struct manifest *manifest_out, char *why,
+/* Reads the manifest. Returns ERR_NOTFOUND, ERR_CORRUPT or an I/O error, and then fills `why`. Call manifest_deinit
+ * either way. */
+enum err manifest_read(const struct manifest_location *location, struct manifest *manifest_out, char *why,
                        size_t why_size) ATTR_MUST_USE;
 
-/* Replaces it: whatever happens, the old one or the new one is there afterwards, and on the disk when it returns
- * ERR_OK. */
-enum err manifest_write(const struct manifest_location *place, const struct manifest *m) ATTR_MUST_USE;
+/* Replaces the manifest atomically. On ERR_OK the new one is durable; after an error either one may be on disk. */
+enum err manifest_write(const struct manifest_location *location, const struct manifest *m) ATTR_MUST_USE;
 
-/* The path of the base that stands in front of generation `number`. */
-void manifest_base_path(const struct manifest_location *place, uint64_t number, char *path_out);
+/* Writes the path of the base of generation `number`; `path_out` has MANIFEST_PATH_MAX bytes. */
+void manifest_base_path(const struct manifest_location *location, uint64_t number, char *path_out);
 
-/* The path of a segment; at most MANIFEST_PATH_MAX bytes with the NUL. */
-void manifest_segment_path(const struct manifest_location *place, const struct manifest_generation *g,
+/* Writes the path of a segment; `path_out` has MANIFEST_PATH_MAX bytes. */
+void manifest_segment_path(const struct manifest_location *location, const struct manifest_generation *g,
                            unsigned shard, char *path_out);

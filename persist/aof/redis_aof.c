@@ -1,148 +1,147 @@
-/* redis_aof.c: a window that slides over commands.
+/* redis_aof.c: parses commands from a sliding window over the file.
  *
- * When a MULTI comes, the reader first walks on to its EXEC and then goes back: so a transaction that was cut off by
- * a crash is known before any of it has run. It is read twice, and needs no memory.
- *
- *   I1  `next` is where a command, an annotation or the end stands, and lies in the window or right behind it.
- *   I2  the parser stands at the beginning of a command whenever the window moves to another offset. */
+ * At MULTI the reader looks ahead for EXEC and then rewinds, so a truncated transaction is detected before any of it
+ * runs. Reading it twice avoids buffering it.
+ *   I1  `next` is at a command, an annotation or the end of the file, inside the window or at its end.
+ *   I2  The parser is at a command boundary whenever the reader seeks. */
 #include "persist/aof/redis_aof.h"
 
 #include "core/base/mem.h"
 
-enum { LOG_WINDOW_BYTES = 256 << 10, LOG_ANNOTATION_MAX = 1024 };
+enum { WINDOW_BYTES = 256 << 10, ANNOTATION_BYTES_MAX = 1024 };
 
-void redis_aof_open(struct redis_aof *log, struct io_fs *fs, int fd, uint64_t offset) {
-    *log = (struct redis_aof){.fs = fs, .fd = fd, .valid = offset, .next = offset, .window_at = offset};
-    resp_parser_init(&log->parser);
+void redis_aof_open(struct redis_aof *aof, struct io_fs *fs, int fd, uint64_t offset) {
+    *aof = (struct redis_aof){.fs = fs, .fd = fd, .valid = offset, .next = offset, .window_at = offset};
+    resp_parser_init(&aof->parser);
 }
 
-void redis_aof_close(struct redis_aof *log) {
-    resp_parser_deinit(&log->parser);
-    mem_free(log->window);
-    log->window = NULL;
+void redis_aof_close(struct redis_aof *aof) {
+    resp_parser_deinit(&aof->parser);
+    mem_free(aof->window);
+    aof->window = NULL;
 }
 
-/* Moves the window to `next` and fills it, with more room when it held no more than what is still needed. False:
- * nothing came, because the file ends there or has a fault. */
-static bool log_slide(struct redis_aof *log) {
-    size_t gone = (size_t)(log->next - log->window_at);
-    size_t left = log->window_len - gone, got = 0;
-    if (log->is_last || log->fault != ERR_OK)
+/* Slides the window to `next` and refills it, doubling it if at least half is still needed. Returns false at the end
+ * of the file or on error. */
+static bool refill(struct redis_aof *aof) {
+    size_t consumed = (size_t)(aof->next - aof->window_at);
+    size_t left = aof->window_len - consumed, got = 0;
+    if (aof->is_last || aof->fault != ERR_OK)
         return false;
-    if (left > 0 && gone > 0)
-        memmove(log->window, log->window + gone, left);
-    log->window_at = log->next;
-    if (left >= log->window_cap / 2) {
-        log->window_cap = log->window_cap ? log->window_cap * 2 : LOG_WINDOW_BYTES;
-        log->window = mem_realloc(log->window, log->window_cap);
+    if (left > 0 && consumed > 0)
+        memmove(aof->window, aof->window + consumed, left);
+    aof->window_at = aof->next;
+    if (left >= aof->window_cap / 2) {
+        aof->window_cap = aof->window_cap ? aof->window_cap * 2 : WINDOW_BYTES;
+        aof->window = mem_realloc(aof->window, aof->window_cap);
     }
-    if (log->on_piece)
-        log->fault = log->on_piece(log->ctx, log->window_at + left);
-    if (log->fault == ERR_OK)
-        log->fault = io_fs_read(log->fs, log->fd, log->window + left, log->window_cap - left,
-                                log->window_at + left, &got);
-    if (log->fault != ERR_OK)
+    if (aof->on_chunk)
+        aof->fault = aof->on_chunk(aof->ctx, aof->window_at + left);
+    if (aof->fault == ERR_OK)
+        aof->fault = io_fs_read(aof->fs, aof->fd, aof->window + left, aof->window_cap - left,
+                                aof->window_at + left, &got);
+    if (aof->fault != ERR_OK)
         got = 0;
-    log->is_last = got < log->window_cap - left;
-    log->window_len = left + got;
+    aof->is_last = got < aof->window_cap - left;
+    aof->window_len = left + got;
     return got > 0;
 }
 
-/* What the window has from `next` on. */
-static struct bytes log_rest(const struct redis_aof *log) {
-    size_t gone = (size_t)(log->next - log->window_at);
-    if (log->window == NULL)
+/* The buffered bytes from `next` on. */
+static struct bytes buffered(const struct redis_aof *aof) {
+    size_t consumed = (size_t)(aof->next - aof->window_at);
+    if (aof->window == NULL)
         return BYTES_NONE;
-    return bytes_of(log->window + gone, log->window_len - gone);
+    return bytes_of(aof->window + consumed, aof->window_len - consumed);
 }
 
-/* Goes back to an offset that was read. */
-static void log_return(struct redis_aof *log, uint64_t offset) {
-    log->next = offset;
-    if (offset >= log->window_at)
+/* Seeks back to an earlier offset. */
+static void seek_back(struct redis_aof *aof, uint64_t offset) {
+    aof->next = offset;
+    if (offset >= aof->window_at)
         return;
-    log->window_at = offset;
-    log->window_len = 0;
-    log->is_last = false;
+    aof->window_at = offset;
+    aof->window_len = 0;
+    aof->is_last = false;
 }
 
-/* Passes over a line that begins with '#'; false when its end does not come. */
-static bool log_pass_annotation(struct redis_aof *log) {
+/* Skips a line that begins with '#'. Returns false if it is unterminated. */
+static bool skip_annotation(struct redis_aof *aof) {
     for (;;) {
-        struct bytes rest = log_rest(log);
+        struct bytes rest = buffered(aof);
         const char *end = memchr(rest.ptr, '\n', rest.len);
         if (end) {
-            log->next += (uint64_t)(end + 1 - rest.ptr);
+            aof->next += (uint64_t)(end + 1 - rest.ptr);
             return true;
         }
-        if (rest.len > LOG_ANNOTATION_MAX || !log_slide(log))
+        if (rest.len > ANNOTATION_BYTES_MAX || !refill(aof))
             return false;
     }
 }
 
-/* The next command of whatever kind. */
-static enum redis_aof_result log_read(struct redis_aof *log) {
+/* Reads the next command, including MULTI and EXEC. */
+static enum redis_aof_result read_command(struct redis_aof *aof) {
     for (;;) {
-        struct bytes rest = log_rest(log);
-        if (rest.len == 0 && !log_slide(log))
-            return log->fault != ERR_OK ? REDIS_AOF_FAULT : REDIS_AOF_END;
-        rest = log_rest(log);
-        if (rest.ptr[0] == '#' && !resp_parser_is_midway(&log->parser)) {
-            if (!log_pass_annotation(log))
-                return log->fault != ERR_OK ? REDIS_AOF_FAULT : log->is_last ? REDIS_AOF_TORN : REDIS_AOF_BAD;
+        struct bytes rest = buffered(aof);
+        if (rest.len == 0 && !refill(aof))
+            return aof->fault != ERR_OK ? REDIS_AOF_FAULT : REDIS_AOF_END;
+        rest = buffered(aof);
+        if (rest.ptr[0] == '#' && !resp_parser_is_midway(&aof->parser)) {
+            if (!skip_annotation(aof))
+                return aof->fault != ERR_OK ? REDIS_AOF_FAULT : aof->is_last ? REDIS_AOF_TORN : REDIS_AOF_BAD;
             continue;
         }
         size_t used;
-        enum resp_status status = aof_command_parse(&log->parser, rest, &used);
+        enum resp_status status = aof_command_parse(&aof->parser, rest, &used);
         if (status == RESP_ERROR)
             return REDIS_AOF_BAD;
         if (status == RESP_COMMAND) {
-            log->command = (struct aof_command){log->parser.argv, log->parser.argc, log->next};
-            log->next += used;
+            aof->command = (struct aof_command){aof->parser.argv, aof->parser.argc, aof->next};
+            aof->next += used;
             return REDIS_AOF_COMMAND;
         }
-        if (!log_slide(log))
-            return log->fault != ERR_OK ? REDIS_AOF_FAULT : REDIS_AOF_TORN;
+        if (!refill(aof))
+            return aof->fault != ERR_OK ? REDIS_AOF_FAULT : REDIS_AOF_TORN;
     }
 }
 
-static bool log_is_word(const struct redis_aof *log, const char *word) {
-    return log->parser.argc == 1 && bytes_is_word(log->parser.argv[0], word);
+static bool is_command(const struct redis_aof *aof, const char *word) {
+    return aof->parser.argc == 1 && bytes_is_word(aof->parser.argv[0], word);
 }
 
-/* Behind a MULTI: looks for its EXEC, and comes back when it is there. */
-static enum redis_aof_result log_find_exec(struct redis_aof *log) {
-    uint64_t first = log->next;
+/* After MULTI: looks for EXEC and rewinds if it is found. */
+static enum redis_aof_result find_exec(struct redis_aof *aof) {
+    uint64_t first = aof->next;
     for (;;) {
-        enum redis_aof_result found = log_read(log);
+        enum redis_aof_result found = read_command(aof);
         if (found == REDIS_AOF_END)
             return REDIS_AOF_TORN;
         if (found != REDIS_AOF_COMMAND)
             return found;
-        if (!log_is_word(log, "EXEC"))
+        if (!is_command(aof, "EXEC"))
             continue;
-        log->exec_end = log->next;
-        log_return(log, first);
+        aof->exec_end = aof->next;
+        seek_back(aof, first);
         return REDIS_AOF_COMMAND;
     }
 }
 
-enum redis_aof_result redis_aof_next(struct redis_aof *log) {
+enum redis_aof_result redis_aof_next(struct redis_aof *aof) {
     for (;;) {
-        if (log->exec_end == 0)
-            log->valid = log->next;
-        enum redis_aof_result found = log_read(log);
+        if (aof->exec_end == 0)
+            aof->valid = aof->next;
+        enum redis_aof_result found = read_command(aof);
         if (found == REDIS_AOF_END)
-            log->valid = log->next;
+            aof->valid = aof->next;
         if (found != REDIS_AOF_COMMAND)
             return found;
-        if (log->exec_end != 0 && log->next == log->exec_end) {
-            log->exec_end = 0;
+        if (aof->exec_end != 0 && aof->next == aof->exec_end) {
+            aof->exec_end = 0;
             continue;
         }
-        if (!log_is_word(log, "MULTI"))
+        if (!is_command(aof, "MULTI"))
             return REDIS_AOF_COMMAND;
-        found = log_find_exec(log);
+        found = find_exec(aof);
         if (found != REDIS_AOF_COMMAND)
             return found;
     }

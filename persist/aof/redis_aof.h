@@ -1,11 +1,10 @@
-/* redis_aof.h: reading the commands in an append-only file that Redis wrote.
+/* redis_aof.h: reads the commands of an AOF written by Redis.
  *
- * Such a file is a sequence of commands (RESP arrays), with lines between them that begin with '#'. Between MULTI and
- * EXEC stands what belongs together: the reader gives these commands only when the EXEC is there, and neither of the
- * two words.
+ * The file is a sequence of RESP arrays and of annotation lines that begin with '#'. The commands of a transaction
+ * are returned only if its EXEC is present; MULTI and EXEC themselves are omitted.
  *
- * Memory: a window that grows with the longest command that is really in the file. Views are valid until the next call.
- * Owner: one thread. */
+ * Memory: a buffer that grows to the longest command actually in the file. Returned views are valid until the next
+ * call. Owner: one thread. */
 #pragma once
 
 #include "core/base/err.h"
@@ -13,11 +12,11 @@
 #include "persist/aof/aof_command.h"
 
 enum redis_aof_result {
-    REDIS_AOF_COMMAND, /* `command` */
+    REDIS_AOF_COMMAND, /* see `command` */
     REDIS_AOF_END,
-    REDIS_AOF_TORN, /* the file ends in the middle of a command or a transaction: all before `valid` is good */
-    REDIS_AOF_BAD,  /* at `valid` stands something that is no command */
-    REDIS_AOF_FAULT, /* `fault`: the file cannot be read, or on_piece gave up */
+    REDIS_AOF_TORN,  /* the file ends inside a command or transaction; it is intact up to `valid` */
+    REDIS_AOF_BAD,   /* invalid RESP after `valid` */
+    REDIS_AOF_FAULT, /* see `fault`: a read or on_chunk failed */
 };
 
 struct redis_aof {
@@ -25,11 +24,11 @@ struct redis_aof {
     int fd;
     struct resp_parser parser;
     struct aof_command command; /* the last one read */
-    uint64_t valid;             /* offset behind the last command or transaction that was read as a whole */
+    uint64_t valid;             /* end offset of the last complete command or transaction */
     enum err fault;
 
-    /* May be set; called before another piece is read, with its offset. Anything but ERR_OK becomes the fault. */
-    enum err (*on_piece)(void *ctx, uint64_t offset);
+    /* Optional; called with the offset before each read. An error stops reading and is stored in `fault`. */
+    enum err (*on_chunk)(void *ctx, uint64_t offset);
     void *ctx;
 
     /* Private. */
@@ -38,12 +37,12 @@ struct redis_aof {
     size_t window_len;
     uint64_t window_at; /* offset of its first byte */
     uint64_t next;      /* offset of the next command */
-    uint64_t exec_end;  /* in a transaction: offset behind its EXEC; else 0 */
+    uint64_t exec_end;  /* inside a transaction: end offset of its EXEC; else 0 */
     bool is_last;       /* the window reaches the end of the file */
 };
 
-/* Begins at this offset of the file, which the caller keeps open. */
-void redis_aof_open(struct redis_aof *log, struct io_fs *fs, int fd, uint64_t offset);
-void redis_aof_close(struct redis_aof *log);
+/* Starts reading at `offset`. Borrows `fd`. */
+void redis_aof_open(struct redis_aof *aof, struct io_fs *fs, int fd, uint64_t offset);
+void redis_aof_close(struct redis_aof *aof);
 
-enum redis_aof_result redis_aof_next(struct redis_aof *log);
+enum redis_aof_result redis_aof_next(struct redis_aof *aof);

@@ -1,13 +1,13 @@
-/* redis_files.c: finding and naming the files of a stock Redis.
+/* redis_files.c: parses the manifest of a Redis multi-part AOF.
  *
- * A line of its manifest is a list of pairs of words, quoted where needed:
+ * Each line is a list of key-value pairs, quoted where needed:
  *
  *     file appendonly.aof.2.base.rdb seq 2 type b          b: base, at most one
- *     file appendonly.aof.5.incr.aof seq 5 type i          i: commands, in rising order of seq
- *     file appendonly.aof.4.incr.aof seq 4 type h          h: not needed any more
+ *     file appendonly.aof.5.incr.aof seq 5 type i          i: incremental, in ascending seq order
+ *     file appendonly.aof.4.incr.aof seq 4 type h          h: history, ignored
  *
- * Newer versions add pairs, which are passed over, and lines may be comments. What is wrong with a manifest is told
- * in the words that scripts know from Redis's log. */
+ * Comment lines and the unknown keys of newer versions are skipped. Errors are reported
+ * in Redis's wording, which start scripts match. */
 #include "persist/aof/redis_files.h"
 
 #include "core/base/mem.h"
@@ -19,7 +19,7 @@
 
 enum { LINE_BYTES_MAX = 1024, LINE_SHOWN_MAX = 200 };
 
-/* What one line says. */
+/* A parsed line. */
 struct redis_line {
     struct bytes name;
     uint64_t seq;
@@ -43,7 +43,7 @@ static void files_add(struct redis_files *files, const char *path) {
     memcpy(files->paths[files->count++], path, size);
 }
 
-/* The base comes first, wherever it was named. */
+/* The base is loaded first, wherever the manifest lists it. */
 static void files_add_base(struct redis_files *files, const char *path) {
     files_add(files, path);
     char *base = files->paths[files->count - 1];
@@ -53,7 +53,7 @@ static void files_add_base(struct redis_files *files, const char *path) {
 
 /* ---- manifest ---- */
 
-/* Cuts the next line, with its end, off the text. */
+/* Removes and returns the first line of `text`, including its newline. */
 static struct bytes next_line(struct bytes *text) {
     const char *end = memchr(text->ptr, '\n', text->len);
     struct bytes line = bytes_of(text->ptr, end ? (size_t)(end + 1 - text->ptr) : text->len);
@@ -61,7 +61,7 @@ static struct bytes next_line(struct bytes *text) {
     return line;
 }
 
-/* Reads a line; its texts are views into the line or the parser. False: it makes no sense. */
+/* Parses a line; the result borrows from the line or the parser. Returns false if it is invalid. */
 static bool read_line(struct resp_parser *parser, struct bytes line, struct redis_line *l) {
     size_t used;
     *l = (struct redis_line){0};
@@ -88,17 +88,17 @@ bool redis_files_is_manifest(struct bytes text) {
     return !is_ours && (text.ptr[0] == '#' || memmem(text.ptr, text.len, "file", 4));
 }
 
-/* What the lines so far have said. */
+/* State accumulated from the previous lines. */
 struct redis_lines {
     bool has_base;
     uint64_t last_seq;
 };
 
-/* Adds what a line says, in its order. NULL, or what is wrong. */
-static const char *take_line(const struct manifest_location *place, const struct redis_line *l,
+/* Adds the line's file in load order. Returns NULL or an error message. */
+static const char *take_line(const struct manifest_location *location, const struct redis_line *l,
                              struct redis_lines *before, struct redis_files *files) {
     char path[MANIFEST_PATH_MAX];
-    snprintf(path, sizeof path, "%s/%.*s", place->dir, (int)l->name.len, l->name.ptr);
+    snprintf(path, sizeof path, "%s/%.*s", location->dir, (int)l->name.len, l->name.ptr);
     switch (l->type) {
     case 'h': return NULL;
     case 'b':
@@ -117,54 +117,54 @@ static const char *take_line(const struct manifest_location *place, const struct
     }
 }
 
-bool redis_files_parse(const struct manifest_location *place, struct bytes text,
+bool redis_files_parse(const struct manifest_location *location, struct bytes text,
                        struct redis_files *files_out, char *why, size_t why_size) {
     struct resp_parser parser;
     struct redis_lines before = {0};
-    const char *wrong = NULL;
+    const char *error = NULL;
     *files_out = (struct redis_files){.kind = REDIS_FILES_MULTI_PART};
     resp_parser_init(&parser);
-    for (unsigned number = 1; text.len > 0 && !wrong; number++) {
+    for (unsigned number = 1; text.len > 0 && !error; number++) {
         struct redis_line l;
         struct bytes line = next_line(&text);
         if (line.ptr[0] == '#')
             continue;
         if (line.len > LINE_BYTES_MAX)
-            wrong = "The AOF manifest file contains too long line";
+            error = "The AOF manifest file contains too long line";
         else if (line.ptr[line.len - 1] != '\n' || !read_line(&parser, line, &l))
-            wrong = "Invalid AOF manifest file format";
+            error = "Invalid AOF manifest file format";
         else
-            wrong = take_line(place, &l, &before, files_out);
-        if (wrong)
-            snprintf(why, why_size, "%s, in line %u: %.*s", wrong, number,
+            error = take_line(location, &l, &before, files_out);
+        if (error)
+            snprintf(why, why_size, "%s, in line %u: %.*s", error, number,
                      (int)(line.len < LINE_SHOWN_MAX ? line.len - 1 : LINE_SHOWN_MAX), line.ptr);
     }
-    if (!wrong && files_out->count == 0)
+    if (!error && files_out->count == 0)
         snprintf(why, why_size, "it names no files");
     resp_parser_deinit(&parser);
-    return !wrong && files_out->count > 0;
+    return !error && files_out->count > 0;
 }
 
 /* ---- finding ---- */
 
-enum err redis_files_read_manifest(const struct manifest_location *place, struct buf *text) {
+enum err redis_files_read_manifest(const struct manifest_location *location, struct buf *text) {
     char path[MANIFEST_PATH_MAX];
     uint64_t size;
     size_t got = 0;
     int fd;
-    snprintf(path, sizeof path, "%s/%s.manifest", place->dir, place->name);
-    enum err e = io_fs_open(place->fs, path, O_RDONLY, 0, &fd);
+    snprintf(path, sizeof path, "%s/%s.manifest", location->dir, location->name);
+    enum err e = io_fs_open(location->fs, path, O_RDONLY, 0, &fd);
     if (e != ERR_OK)
         return e;
-    e = io_fs_size(place->fs, fd, &size);
+    e = io_fs_size(location->fs, fd, &size);
     if (e == ERR_OK)
-        e = io_fs_read(place->fs, fd, buf_room(text, (size_t)size + 1), (size_t)size, 0, &got);
+        e = io_fs_read(location->fs, fd, buf_room(text, (size_t)size + 1), (size_t)size, 0, &got);
     buf_commit(text, got);
-    io_fs_close(place->fs, fd);
+    io_fs_close(location->fs, fd);
     return e;
 }
 
-/* Adds the file if it is there. */
+/* Adds the file if it exists. */
 static enum err find_one(struct io_fs *fs, const char *path, enum redis_files_kind kind,
                          struct redis_files *files) {
     int fd;
@@ -177,40 +177,40 @@ static enum err find_one(struct io_fs *fs, const char *path, enum redis_files_ki
     return ERR_OK;
 }
 
-/* A Redis 7 that finds the single file of an older one writes a manifest first, and then moves the file to its
- * folder. It may have died in between. */
-static void find_unmoved(const struct manifest_location *place, struct redis_files *files) {
+/* Redis 7 upgrades a single-file AOF by writing a manifest and then moving the file into the AOF directory. This
+ * handles a crash between the two steps. */
+static void find_unmoved(const struct manifest_location *location, struct redis_files *files) {
     int fd;
     const char *name = files->count == 1 ? strrchr(files->paths[0], '/') : NULL;
-    if (!name || strcmp(name + 1, place->name) != 0)
+    if (!name || strcmp(name + 1, location->name) != 0)
         return;
-    if (io_fs_open(place->fs, files->paths[0], O_RDONLY, 0, &fd) == ERR_OK) {
-        io_fs_close(place->fs, fd);
+    if (io_fs_open(location->fs, files->paths[0], O_RDONLY, 0, &fd) == ERR_OK) {
+        io_fs_close(location->fs, fd);
         return;
     }
     redis_files_deinit(files);
     files->kind = REDIS_FILES_SINGLE;
-    files_add(files, place->name);
+    files_add(files, location->name);
 }
 
-enum err redis_files_find(const struct manifest_location *place, const char *snapshot,
+enum err redis_files_find(const struct manifest_location *location, const char *snapshot,
                           struct redis_files *files_out, char *why, size_t why_size) {
     struct buf text;
-    const char *path = place->name;
+    const char *path = location->name;
     *files_out = (struct redis_files){0};
     buf_init(&text);
-    enum err e = redis_files_read_manifest(place, &text);
+    enum err e = redis_files_read_manifest(location, &text);
     if (e == ERR_OK && redis_files_is_manifest(buf_bytes(&text)) &&
-        !redis_files_parse(place, buf_bytes(&text), files_out, why, why_size))
+        !redis_files_parse(location, buf_bytes(&text), files_out, why, why_size))
         e = ERR_CORRUPT;
     buf_deinit(&text);
     if (e == ERR_OK)
-        find_unmoved(place, files_out);
+        find_unmoved(location, files_out);
     if (e != ERR_NOTFOUND)
         return e;
-    e = find_one(place->fs, path, REDIS_FILES_SINGLE, files_out);
+    e = find_one(location->fs, path, REDIS_FILES_SINGLE, files_out);
     if (e == ERR_OK && files_out->kind == REDIS_FILES_NONE)
-        e = find_one(place->fs, path = snapshot, REDIS_FILES_SNAPSHOT, files_out);
+        e = find_one(location->fs, path = snapshot, REDIS_FILES_SNAPSHOT, files_out);
     if (e != ERR_OK)
         snprintf(why, why_size, "%s: %s", path, err_text(e));
     return e;

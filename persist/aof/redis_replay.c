@@ -33,7 +33,7 @@ static bool replay_command(struct replay *r, const struct aof_command *c) {
     return out.errors == 0;
 }
 
-enum redis_aof_result redis_replay(struct redis_aof *log, struct engine *engine, uint64_t *commands_out,
+enum redis_aof_result redis_replay(struct redis_aof *aof, struct engine *engine, uint64_t *commands_out,
                                    char *why, size_t why_size) {
     struct replay r = {.engine = engine, .why = why, .why_size = why_size};
     struct engine_stats stats = engine->stats;
@@ -43,8 +43,8 @@ enum redis_aof_result redis_replay(struct redis_aof *log, struct engine *engine,
     why[0] = '\0';
     engine->effects_on = false;
     engine->is_replaying = true;
-    while ((found = redis_aof_next(log)) == REDIS_AOF_COMMAND) {
-        if (!replay_command(&r, &log->command)) {
+    while ((found = redis_aof_next(aof)) == REDIS_AOF_COMMAND) {
+        if (!replay_command(&r, &aof->command)) {
             found = REDIS_AOF_BAD;
             break;
         }

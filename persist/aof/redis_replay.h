@@ -9,5 +9,5 @@
 /* Replays to the end of the file and counts the commands. Returns REDIS_AOF_END or the reader's failure, with `why`
  * empty. A command that is unknown or fails gives REDIS_AOF_BAD and a message in `why`; the engine then holds partial
  * data and must be discarded. */
-enum redis_aof_result redis_replay(struct redis_aof *log, struct engine *engine, uint64_t *commands_out,
+enum redis_aof_result redis_replay(struct redis_aof *aof, struct engine *engine, uint64_t *commands_out,
                                    char *why, size_t why_size);

@@ -1,6 +1,5 @@
-/* reshard.c: entries change hands as pointers, through one list per (thread that takes, target).
- *
- *   I1  an entry is in exactly one of: its source's table, a list, its target's table. */
+/* reshard.c: moves entries by pointer, through one list per source thread and target engine.
+ *   I1  An entry is in exactly one of: its source table, a list, its target table. */
 #include "persist/aof/reshard.h"
 
 #include "core/base/keyhash.h"
@@ -50,7 +49,7 @@ static void move_add(struct move_list *list, const struct move_item *item) {
     list->items[list->count++] = *item;
 }
 
-/* What the walk over one table needs. */
+/* Context for the scan of one table. */
 struct move_walk {
     struct reshard *move;
     unsigned thread;
@@ -64,7 +63,7 @@ static void move_visit(void *ctx, struct entry *e, uint64_t hash) {
     move_add(&walk->move->lists[(size_t)walk->thread * walk->move->to_count + to], &item);
 }
 
-/* The tables may not change under a walk, so all entries are listed first and taken after. */
+/* A table must not change during a scan, so entries are listed first and removed afterwards. */
 static void move_take_db(struct reshard *move, unsigned thread, struct engine *engine, int db) {
     struct keyspace *ks = engine_find_db(engine, db);
     if (!ks)

@@ -1,7 +1,7 @@
-/* reshard.h: bringing all keys of one set of engines to another set with another number of shards.
+/* reshard.h: moves all keys from one set of engines to a set with a different shard count.
  *
- * Two steps with a barrier of the caller between them; in each, thread t works on the engines whose number is t
- * modulo the number of threads. The sources are empty afterwards. */
+ * There are two steps, and the caller puts a barrier between them. In each, thread t handles the engines whose index
+ * is t modulo the thread count. The source engines end up empty. */
 #pragma once
 
 #include "core/exec/exec.h"
@@ -13,8 +13,8 @@ struct reshard *reshard_new(struct engine **from, unsigned from_count, struct en
                             unsigned threads);
 void reshard_free(struct reshard *move);
 
-/* Step 1: takes the entries out of this thread's sources. */
+/* Step 1: removes the entries from this thread's source engines. */
 void reshard_take(struct reshard *move, unsigned thread);
 
-/* Step 2: puts the entries of this thread's targets where they belong. */
+/* Step 2: inserts the entries into this thread's target engines. */
 void reshard_put(struct reshard *move, unsigned thread);

@@ -1,19 +1,19 @@
 /* segment.c: frames as text.
  *
- * The annotation line is text so that a person with a pager can read a log, and tools that skip lines beginning with
+ * The annotation line is text so that an AOF can be read with a pager, and tools that skip lines beginning with
  * '#' see nothing but commands. Numbers are lower-case hexadecimal without leading zeros, and the line of a plain
- * frame costs about 35 bytes for a whole turn of the loop.
+ * frame costs about 35 bytes per event loop iteration.
  *
  *   #e SEQ BYTES KNOWN SUM                          effects
  *   #t SEQ BYTES KNOWN TXN PARTICIPANTS SUM         part of a transaction
- *   #m SEQ BYTES KNOWN EPOCH SETTLED SUM            mark
- *   #m SEQ BYTES KNOWN EPOCH SETTLED TIME SUM       mark, with aof-timestamp-enabled
+ *   #m SEQ BYTES KNOWN EPOCH SETTLED SUM            epoch marker
+ *   #m SEQ BYTES KNOWN EPOCH SETTLED TIME SUM       epoch marker, with aof-timestamp-enabled
  *
  * The letter is upper case when the frame was written under appendfsync always. SUM has 16 digits.
  *
  *   I1  SUM = XXH3(line up to and including the space before SUM, seed XXH3(payload, seed segment id)).
  *
- * A checksum rather than a length alone, because a crash may leave a file whose size is right and whose blocks are not;
+ * A length alone is not enough, because a crash may leave a file of the right size with wrong blocks. The checksum is
  * seeded by the id, because a recycled block may hold a frame that was valid in another file. */
 #include "persist/aof/segment.h"
 
@@ -42,7 +42,7 @@ static char *segment_write_hex(char *to, uint64_t value) {
     return to;
 }
 
-/* One hexadecimal number whose bit k stands for shard k. */
+/* Writes a hexadecimal bit mask in which bit k is shard k. */
 static char *segment_write_set(char *to, const struct shard_set *set) {
     int w = SHARD_SET_WORDS - 1;
     while (w > 0 && set->words[w] == 0)
@@ -119,7 +119,7 @@ static int segment_digit(char c) {
     return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
 }
 
-/* Reads one number and the space behind it. */
+/* Reads a number and the following space. */
 static bool segment_read_hex(struct segment_cursor *c, uint64_t *value_out) {
     uint64_t value = 0;
     int digits = 0;

@@ -1,22 +1,24 @@
-/* segment.h: the format of a shard's append-only log file (docs/internals/FORMATS.md, "Segments").
+/* segment.h: the format of an AOF segment, the file that one shard appends to (docs/internals/FORMATS.md,
+ * "Segments").
  *
- * A segment is a header line and then frames. A frame is an annotation line, which begins with '#', and a payload of
- * `payload_bytes` bytes: effects, that is, ordinary RESP commands, which select their database themselves. A frame is
- * valid as a whole or not at all: one checksum, seeded by the segment's id, covers its line and its payload.
+ * A segment is a header line followed by frames. A frame is an annotation line that begins with '#' and a payload of
+ * effects: RESP commands, starting with a SELECT. A frame is atomic: one checksum, seeded with the segment id,
+ * covers line and payload.
  *
- * Words: seq    the number of a frame in its segment: 1, 2, 3 ... without gaps, over restarts too
- *        known  a seq that was known to be on the disk when this frame was made
- *        epoch  the number of a mark; the marks with one epoch stand at one consistent cut of all segments
+ * Terms:
+ *   seq    a frame's number in its segment: 1, 2, 3 ... without gaps, also across restarts
+ *   known  a seq that was known to be durable when the frame was created
+ *   epoch  the number of an epoch marker; the markers of one epoch form a consistent cut of all segments
  *
- * Pure functions on bytes; any thread. */
+ * Pure functions; any thread. */
 #pragma once
 
 #include "core/base/buf.h"
 #include "core/base/shard_set.h"
 
 enum {
-    SEGMENT_HEADER_MAX = 160, /* bytes that a header line needs at most */
-    SEGMENT_LINE_MAX = 256,   /* bytes that an annotation line needs at most */
+    SEGMENT_HEADER_MAX = 160, /* maximum length of the header line */
+    SEGMENT_LINE_MAX = 256,   /* maximum length of an annotation line */
 };
 
 struct segment_header {
@@ -27,9 +29,9 @@ struct segment_header {
 };
 
 enum segment_kind {
-    SEGMENT_EFFECTS, /* what one turn of the shard changed */
-    SEGMENT_PART,    /* this shard's share of a transaction over several shards, perhaps empty */
-    SEGMENT_MARKER,  /* an epoch; no payload */
+    SEGMENT_EFFECTS, /* the writes of one event loop iteration */
+    SEGMENT_PART,    /* this shard's part of a cross-shard transaction; may be empty */
+    SEGMENT_MARKER,  /* an epoch marker; no payload */
 };
 
 struct segment_frame {
@@ -41,14 +43,14 @@ struct segment_frame {
     uint64_t txn_id;               /* SEGMENT_PART */
     struct shard_set participants; /* SEGMENT_PART */
     uint64_t epoch;                /* SEGMENT_MARKER */
-    uint64_t settled;              /* SEGMENT_MARKER: an epoch that was on the disks of all shards */
-    uint64_t time_ms;              /* SEGMENT_MARKER: Unix time; 0: it was not noted */
+    uint64_t settled;              /* SEGMENT_MARKER: an epoch that was durable on all shards */
+    uint64_t time_ms;              /* SEGMENT_MARKER: Unix time; 0: not recorded */
 };
 
 /* Appends the header line. */
 void segment_put_header(struct buf *to, const struct segment_header *header);
 
-/* Reads the header line at the front of `data`; false when there is none, or its checksum is wrong. */
+/* Parses the header line at the start of `data`. Returns false if it is missing or its checksum is wrong. */
 bool segment_parse_header(struct bytes data, struct segment_header *header_out, size_t *line_bytes_out);
 
 /* Appends a frame; frame->payload_bytes is taken from `payload`. Copies. */
@@ -56,14 +58,14 @@ void segment_put_frame(struct buf *to, uint64_t segment_id, const struct segment
                        struct bytes payload);
 
 enum segment_parse_result {
-    SEGMENT_LINE, /* the line reads well; whether it is true, segment_verify tells */
-    SEGMENT_MORE, /* the line's end is not in the data */
-    SEGMENT_BAD,  /* no annotation line of ours */
+    SEGMENT_LINE, /* well-formed; segment_verify checks the checksum */
+    SEGMENT_MORE, /* the line is incomplete */
+    SEGMENT_BAD,  /* malformed */
 };
 
-/* Reads the annotation line at the front of `data`. */
+/* Parses the annotation line at the start of `data`. */
 enum segment_parse_result segment_parse_frame(struct bytes data, struct segment_frame *frame_out,
                                               size_t *line_bytes_out);
 
-/* Whether a line that segment_parse_frame has read, and the payload behind it, are what was written to this segment. */
+/* True if the checksum matches. `line` must have been accepted by segment_parse_frame. */
 bool segment_verify(uint64_t segment_id, struct bytes line, struct bytes payload);

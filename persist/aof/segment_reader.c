@@ -1,11 +1,9 @@
-/* segment_reader.c: a window that slides over the file.
+/* segment_reader.c: reads a segment through a sliding window.
+ *   I1  The window holds file bytes [window_at, window_at + window_len), which include the current view.
+ *   I2  window_cap exceeds SEGMENT_READER_BYTES only for a larger frame that lies entirely within the file, so a
+ *       corrupt length cannot allocate more than the file size.
  *
- *   I1  window_at <= offset of what is looked at; bytes [window_at, window_at + window_len) of the file are in it.
- *   I2  window_cap exceeds SEGMENT_READER_BYTES only for a frame that is that large and lies whole inside the file,
- *       so a damaged length cannot make us allocate more than the file has.
- *
- * Reading, not mapping: a mapped file that shrinks or has a bad sector kills the process with SIGBUS, and the simulated
- * disk of the tests has no pages to map. */
+ * mmap is not used: a truncated file or bad sector would raise SIGBUS, and the simulated disk cannot be mapped. */
 #include "persist/aof/segment_reader.h"
 
 #include "core/base/mem.h"
@@ -14,11 +12,11 @@
 
 enum {
     SEGMENT_READER_BYTES = 1 << 20,
-    /* A search ends when it has hashed this many times the bytes that were left: payloads may imitate frames. */
+    /* Payloads can imitate frames, so a search hashes at most this multiple of the remaining bytes. */
     SEGMENT_SEARCH_FACTOR = 16,
 };
 
-/* Makes [offset, offset + len) of the file readable in the window, or as much as the limit allows; gives it. */
+/* Loads [offset, offset + len), clamped to the limit, and sets *view_out to it. */
 static enum err reader_view(struct segment_reader *r, uint64_t offset, size_t len, struct bytes *view_out) {
     *view_out = BYTES_NONE;
     if (offset >= r->limit)
@@ -34,7 +32,7 @@ static enum err reader_view(struct segment_reader *r, uint64_t offset, size_t le
         }
         size_t got;
         r->window_len = 0;
-        enum err e = r->on_piece ? r->on_piece(r->ctx) : ERR_OK;
+        enum err e = r->on_chunk ? r->on_chunk(r->ctx) : ERR_OK;
         if (e == ERR_OK)
             e = io_fs_read(r->fs, r->fd, r->window, want, offset, &got);
         if (e != ERR_OK)
@@ -127,8 +125,8 @@ enum err segment_reader_find_zeros(struct segment_reader *r, uint64_t from, uint
     return ERR_OK;
 }
 
-/* The next '#' at or behind `at`; the limit when there is none. */
-static enum err reader_find_mark(struct segment_reader *r, uint64_t at, uint64_t *at_out) {
+/* Finds the first '#' at or after `at`; the limit if there is none. */
+static enum err reader_find_annotation(struct segment_reader *r, uint64_t at, uint64_t *at_out) {
     *at_out = r->limit;
     while (at < r->limit) {
         struct bytes view;
@@ -136,9 +134,9 @@ static enum err reader_find_mark(struct segment_reader *r, uint64_t at, uint64_t
         if (e != ERR_OK || view.len == 0)
             return e;
         view.len = (size_t)(r->window_at + r->window_len - at);
-        const char *mark = memchr(view.ptr, '#', view.len);
-        if (mark) {
-            *at_out = at + (uint64_t)(mark - view.ptr);
+        const char *marker = memchr(view.ptr, '#', view.len);
+        if (marker) {
+            *at_out = at + (uint64_t)(marker - view.ptr);
             return ERR_OK;
         }
         at += view.len;
@@ -153,7 +151,7 @@ bool segment_reader_search(struct segment_reader *r, bool *gave_up_out, enum err
         struct bytes view;
         struct segment_frame frame;
         size_t line_bytes;
-        *fault_out = reader_find_mark(r, at, &at);
+        *fault_out = reader_find_annotation(r, at, &at);
         if (*fault_out != ERR_OK || at >= r->limit)
             return false;
         *fault_out = reader_view(r, at, SEGMENT_LINE_MAX, &view);

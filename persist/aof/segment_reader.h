@@ -1,7 +1,7 @@
-/* segment_reader.h: walking the frames of a segment file from front to back.
+/* segment_reader.h: iterates over the frames of a segment file.
  *
- * The file is read in large pieces into one buffer, which grows only for a frame that is larger than it, and never
- * beyond what the file holds. Views are valid until the next call. Owner: one thread. */
+ * The file is read in large chunks into one buffer, which grows only for a larger frame and never beyond the file
+ * size. Returned views are valid until the next call. Owner: one thread. */
 #pragma once
 
 #include "core/base/err.h"
@@ -12,19 +12,18 @@ struct segment_reader {
     struct io_fs *fs;
     int fd;
     uint64_t size;  /* of the file */
-    uint64_t limit; /* frames beyond it are not read; the size unless narrowed */
+    uint64_t limit; /* reading stops at this offset; initially the file size */
     struct segment_header header;
     uint64_t first; /* offset of the first frame */
     uint64_t next;  /* offset of the next frame */
 
-    /* The last frame. */
+    /* The frame read last. */
     struct segment_frame frame;
     uint64_t at; /* its offset */
     struct bytes payload;
 
-    /* May be set after opening; called before another piece of the file is read. Anything but ERR_OK becomes a fault,
-     * and ends the reading. */
-    enum err (*on_piece)(void *ctx);
+    /* Optional; set it after opening. Called before each read; an error is treated as a read error. */
+    enum err (*on_chunk)(void *ctx);
     void *ctx;
 
     /* Private: a window of the file. */
@@ -37,8 +36,8 @@ struct segment_reader {
 enum segment_read {
     SEGMENT_READ_FRAME,
     SEGMENT_READ_END,     /* the limit was reached at the end of a frame */
-    SEGMENT_READ_DAMAGED, /* what stands at `next` is no valid frame; it may be torn */
-    SEGMENT_READ_FAULT,   /* the file cannot be read: `fault` of the call */
+    SEGMENT_READ_DAMAGED, /* no valid frame at `next`; possibly a torn write */
+    SEGMENT_READ_FAULT,   /* read error; see *fault_out */
 };
 
 /* Opens the file for reading and writing and reads its header. ERR_CORRUPT when there is no valid header. After a
@@ -46,15 +45,15 @@ enum segment_read {
 enum err segment_reader_open(struct segment_reader *r, struct io_fs *fs, const char *path) ATTR_MUST_USE;
 void segment_reader_close(struct segment_reader *r);
 
-/* Goes to an offset: that of a frame, or one to search from. */
+/* Sets `next` to the offset of a frame or the start of a search. */
 void segment_reader_seek(struct segment_reader *r, uint64_t offset);
 
-/* Reads the next frame; checks its checksum if `is_checked`. *fault_out says more after SEGMENT_READ_FAULT. */
+/* Reads the next frame and, if `is_checked`, verifies its checksum. SEGMENT_READ_FAULT sets *fault_out. */
 enum segment_read segment_reader_next(struct segment_reader *r, bool is_checked, enum err *fault_out);
 
-/* Where the zeros begin in which the file ends: the limit if there are none, `from` if nothing else follows it. */
+/* Sets *end_out to the start of the trailing zeros: at least `from`, and `limit` if there are none. */
 enum err segment_reader_find_zeros(struct segment_reader *r, uint64_t from, uint64_t *end_out) ATTR_MUST_USE;
 
-/* Looks for a valid frame at or behind `next`, at any offset. True when there is one: it is the last frame
- * then. *gave_up_out: so many false traces were found that the search was ended. */
+/* Searches every offset from `next` on for a valid frame. Returns true after reading one. *gave_up_out is set if the
+ * search stopped because of too many false candidates. */
 bool segment_reader_search(struct segment_reader *r, bool *gave_up_out, enum err *fault_out);

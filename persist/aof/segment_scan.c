@@ -1,14 +1,13 @@
-/* segment_scan.c: one pass over a segment, and the judgement of its end.
+/* segment_scan.c: scans a segment and classifies its tail.
  *
- * A crash of the process leaves a prefix of what was written. A crash of the machine may leave holes in what had not
- * been synced, with valid frames behind them. Both are torn tails. What must never be taken for one is damage to
- * frames that an fsync had covered: so behind the first bad place we look for a valid frame, and if one of them says
- * "known" about a frame at or behind the damage, we refuse.
+ * A process crash leaves a prefix of the written data. A power loss may also leave gaps in unsynced data, followed
+ * by valid frames. Both are torn tails. Damage to fsynced frames must never be mistaken for one, so the scan
+ * searches for valid frames after the first bad offset and fails if the `known` field of any of them covers the
+ * damaged frame.
  *
- * Zeros up to the end are neither: they are room for frames to come (aof_writer.h).
- *
- *   I1  frames [first, end) are valid and number themselves 1, 2, 3 ...
- *   I2  marks rise in epoch and offset. */
+ * Trailing zeros are preallocated space (aof_writer.h), not damage.
+ *   I1  The frames in [first, end) are valid and numbered 1, 2, 3 ...
+ *   I2  Markers ascend in epoch and offset. */
 #include "persist/aof/segment_scan.h"
 
 #include "core/base/mem.h"
@@ -16,22 +15,22 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-static bool scan_add_mark(struct segment_scan *s, const struct segment_reader *r) {
-    if (s->marker_count > 0 && s->marks[s->marker_count - 1].epoch >= r->frame.epoch)
+static bool scan_add_marker(struct segment_scan *s, const struct segment_reader *r) {
+    if (s->marker_count > 0 && s->markers[s->marker_count - 1].epoch >= r->frame.epoch)
         return false; /* I2 */
     if (s->marker_count == s->marker_cap) {
         s->marker_cap = s->marker_cap ? s->marker_cap * 2 : 64;
-        s->marks = mem_realloc(s->marks, s->marker_cap * sizeof *s->marks);
+        s->markers = mem_realloc(s->markers, s->marker_cap * sizeof *s->markers);
     }
-    s->marks[s->marker_count++] =
+    s->markers[s->marker_count++] =
         (struct segment_marker){r->frame.epoch, r->next, r->frame.seq, r->frame.time_ms};
     if (r->frame.settled > s->settled)
         s->settled = r->frame.settled;
     return true;
 }
 
-/* Takes a valid frame into the account; false when it contradicts the ones before. */
-static bool scan_take(struct segment_scan *s, const struct segment_reader *r) {
+/* Records a valid frame. Returns false if it contradicts earlier ones. */
+static bool scan_add_frame(struct segment_scan *s, const struct segment_reader *r) {
     const struct segment_frame *f = &r->frame;
     if (f->seq != s->seq + 1 || f->known >= f->seq) /* I1 */
         return false;
@@ -47,7 +46,7 @@ static bool scan_take(struct segment_scan *s, const struct segment_reader *r) {
             s->txn_count = f->txn_id >> 8;
         break;
     case SEGMENT_MARKER:
-        if (!scan_add_mark(s, r))
+        if (!scan_add_marker(s, r))
             return false;
         break;
     }
@@ -56,9 +55,9 @@ static bool scan_take(struct segment_scan *s, const struct segment_reader *r) {
     return true;
 }
 
-/* The place at s->end is bad. Is it behind everything that was known to be on the disk? */
-static enum err scan_judge(struct segment_reader *r, const struct segment_scan *s, char *why,
-                           size_t why_size) {
+/* The frame at s->end is invalid. Returns ERR_OK for a torn tail, ERR_CORRUPT if it was known to be durable. */
+static enum err scan_classify_damage(struct segment_reader *r, const struct segment_scan *s, char *why,
+                                     size_t why_size) {
     enum err fault;
     bool gave_up;
     segment_reader_seek(r, s->end + 1);
@@ -67,14 +66,14 @@ static enum err scan_judge(struct segment_reader *r, const struct segment_scan *
             continue;
         snprintf(why, why_size,
                  "the frame at offset %" PRIu64 " (number %" PRIu64
-                 ") is damaged, but the intact frame at offset %" PRIu64
-                 " says that it had been written to the disk",
+                 ") is damaged, but the intact frame at offset %" PRIu64 " shows that it had been fsynced",
                  s->end, s->seq + 1, r->at);
         return ERR_CORRUPT;
     }
     if (gave_up) {
         snprintf(why, why_size,
-                 "the frame at offset %" PRIu64 " is damaged, and what follows cannot be understood", s->end);
+                 "the frame at offset %" PRIu64 " is damaged, and the rest of the file cannot be parsed",
+                 s->end);
         return ERR_CORRUPT;
     }
     return fault;
@@ -86,7 +85,7 @@ enum err segment_scan(struct segment_reader *r, struct segment_scan *s, char *wh
     for (;;) {
         switch (segment_reader_next(r, true, &fault)) {
         case SEGMENT_READ_FRAME:
-            if (scan_take(s, r))
+            if (scan_add_frame(s, r))
                 continue;
             snprintf(why, why_size,
                      "the frame at offset %" PRIu64 " is intact but does not follow frame %" PRIu64, r->at,
@@ -95,7 +94,7 @@ enum err segment_scan(struct segment_reader *r, struct segment_scan *s, char *wh
         case SEGMENT_READ_END: return ERR_OK;
         case SEGMENT_READ_DAMAGED:
             fault = segment_reader_find_zeros(r, s->end, &s->size);
-            return fault != ERR_OK || s->size == s->end ? fault : scan_judge(r, s, why, why_size);
+            return fault != ERR_OK || s->size == s->end ? fault : scan_classify_damage(r, s, why, why_size);
         case SEGMENT_READ_FAULT:
             snprintf(why, why_size, "cannot be read at offset %" PRIu64 ": %s", r->next, err_text(fault));
             return fault;
@@ -104,18 +103,18 @@ enum err segment_scan(struct segment_reader *r, struct segment_scan *s, char *wh
 }
 
 void segment_scan_deinit(struct segment_scan *s) {
-    mem_free(s->marks);
+    mem_free(s->markers);
     *s = (struct segment_scan){0};
 }
 
 const struct segment_marker *segment_scan_find_marker(const struct segment_scan *s, uint64_t epoch) {
-    size_t low = 0, high = s->marker_count; /* marks before `low` have an epoch of at most `epoch` */
+    size_t low = 0, high = s->marker_count; /* markers before `low` are at most `epoch` */
     while (low < high) {
         size_t middle = low + (high - low) / 2;
-        if (s->marks[middle].epoch <= epoch)
+        if (s->markers[middle].epoch <= epoch)
             low = middle + 1;
         else
             high = middle;
     }
-    return low ? &s->marks[low - 1] : NULL;
+    return low ? &s->markers[low - 1] : NULL;
 }

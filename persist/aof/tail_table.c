@@ -23,35 +23,35 @@ struct tail_record {
 
 _Static_assert(sizeof(struct tail_record) == 64, "an entry is one cache line");
 
-void tail_table_path(const struct manifest_location *place, const struct manifest_generation *g,
+void tail_table_path(const struct manifest_location *location, const struct manifest_generation *g,
                      char *path_out) {
-    snprintf(path_out, MANIFEST_PATH_MAX, "%s/%s.%" PRIu64 TAIL_TABLE_SUFFIX, place->dir, place->name,
+    snprintf(path_out, MANIFEST_PATH_MAX, "%s/%s.%" PRIu64 TAIL_TABLE_SUFFIX, location->dir, location->name,
              g->number);
 }
 
-static enum err open_table(const struct manifest_location *place, const struct manifest_generation *g,
+static enum err open_table(const struct manifest_location *location, const struct manifest_generation *g,
                            int flags, int *fd_out) {
     char path[MANIFEST_PATH_MAX];
-    tail_table_path(place, g, path);
-    return io_fs_open(place->fs, path, flags, 0644, fd_out);
+    tail_table_path(location, g, path);
+    return io_fs_open(location->fs, path, flags, 0644, fd_out);
 }
 
-enum err tail_entry_open(const struct manifest_location *place, const struct manifest_generation *g,
+enum err tail_entry_open(const struct manifest_location *location, const struct manifest_generation *g,
                          unsigned shard, uint64_t seq, struct tail_entry *entry_out) {
     struct tail_record record = {
         .segment_id = htole64(g->segments[shard].id), .started = htole64(seq), .finished = htole64(seq)};
     int fd;
     *entry_out = (struct tail_entry){.offset = shard * sizeof record};
-    enum err e = open_table(place, g, O_RDWR | O_CREAT, &fd);
+    enum err e = open_table(location, g, O_RDWR | O_CREAT, &fd);
     if (e != ERR_OK)
         return e;
-    e = io_fs_write(place->fs, fd, bytes_of(&record, sizeof record), entry_out->offset);
+    e = io_fs_write(location->fs, fd, bytes_of(&record, sizeof record), entry_out->offset);
     if (e == ERR_OK)
-        e = io_fs_fsync(place->fs, fd); /* I2 */
+        e = io_fs_fsync(location->fs, fd); /* I2 */
     if (e == ERR_OK)
-        io_map_open(&entry_out->map, place->fs, fd, entry_out->offset + sizeof record);
+        io_map_open(&entry_out->map, location->fs, fd, entry_out->offset + sizeof record);
     else
-        io_fs_close(place->fs, fd);
+        io_fs_close(location->fs, fd);
     return e;
 }
 
@@ -71,33 +71,33 @@ enum err tail_entry_end_write(struct tail_entry *entry, uint64_t seq) {
     return store(entry, offsetof(struct tail_record, finished), seq);
 }
 
-enum err tail_table_check(const struct manifest_location *place, const struct manifest_generation *g,
+enum err tail_table_check(const struct manifest_location *location, const struct manifest_generation *g,
                           struct segment_scan *scans) {
     int fd;
-    enum err e = open_table(place, g, O_RDONLY, &fd);
+    enum err e = open_table(location, g, O_RDONLY, &fd);
     if (e != ERR_OK)
         return e == ERR_NOTFOUND ? ERR_OK : e;
     for (unsigned k = 0; k < g->shard_count && e == ERR_OK; k++) {
         struct tail_record record = {0};
         size_t got;
-        e = io_fs_read(place->fs, fd, &record, sizeof record, k * sizeof record, &got);
+        e = io_fs_read(location->fs, fd, &record, sizeof record, k * sizeof record, &got);
         scans[k].is_complete = got == sizeof record && le64toh(record.segment_id) == g->segments[k].id &&
                                le64toh(record.finished) <= scans[k].seq &&
                                scans[k].seq <= le64toh(record.started); /* I1 */
     }
-    io_fs_close(place->fs, fd);
+    io_fs_close(location->fs, fd);
     return e;
 }
 
-enum err tail_table_allow_truncation(const struct manifest_location *place,
+enum err tail_table_allow_truncation(const struct manifest_location *location,
                                      const struct manifest_generation *g, unsigned shard, uint64_t seq) {
     uint64_t finished = htole64(seq);
     int fd;
-    enum err e = open_table(place, g, O_RDWR, &fd);
+    enum err e = open_table(location, g, O_RDWR, &fd);
     if (e != ERR_OK)
         return e;
-    e = io_fs_write(place->fs, fd, bytes_of(&finished, sizeof finished),
+    e = io_fs_write(location->fs, fd, bytes_of(&finished, sizeof finished),
                     shard * sizeof(struct tail_record) + offsetof(struct tail_record, finished));
-    io_fs_close(place->fs, fd);
+    io_fs_close(location->fs, fd);
     return e;
 }

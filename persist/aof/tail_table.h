@@ -18,12 +18,12 @@ struct tail_entry {
 };
 
 /* Writes the table's path to `path_out`, which has MANIFEST_PATH_MAX bytes. */
-void tail_table_path(const struct manifest_location *place, const struct manifest_generation *g,
+void tail_table_path(const struct manifest_location *location, const struct manifest_generation *g,
                      char *path_out);
 
 /* Opens the entry of segment `shard`, which ends with frame `seq`; creates the table if needed. On failure the entry
  * is closed. */
-enum err tail_entry_open(const struct manifest_location *place, const struct manifest_generation *g,
+enum err tail_entry_open(const struct manifest_location *location, const struct manifest_generation *g,
                          unsigned shard, uint64_t seq, struct tail_entry *entry_out) ATTR_MUST_USE;
 void tail_entry_close(struct tail_entry *entry);
 
@@ -34,11 +34,11 @@ enum err tail_entry_end_write(struct tail_entry *entry, uint64_t seq) ATTR_MUST_
 
 /* Sets is_complete in the scans of all segments of `g`. A missing table or entry means incomplete. Fails only if the
  * table exists and cannot be read. */
-enum err tail_table_check(const struct manifest_location *place, const struct manifest_generation *g,
+enum err tail_table_check(const struct manifest_location *location, const struct manifest_generation *g,
                           struct segment_scan *scans) ATTR_MUST_USE;
 
 /* Call before recovery truncates a complete segment to frame `seq`: it then counts as complete at either length, in
  * case recovery is interrupted. */
-enum err tail_table_allow_truncation(const struct manifest_location *place,
+enum err tail_table_allow_truncation(const struct manifest_location *location,
                                      const struct manifest_generation *g, unsigned shard,
                                      uint64_t seq) ATTR_MUST_USE;

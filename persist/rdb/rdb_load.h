@@ -1,10 +1,10 @@
-/* rdb_load.h: loading an RDB file into engines.
+/* rdb_load.h: loads an RDB file into several engines in parallel.
  *
- * A file is loaded in shares, one for each of the engines that the keys go to: each reads the whole file, passes over
- * what belongs to others, and sums a part of it. So the threads need nothing from each other until the end, when
- * rdb_load_judge decides whether all is well. Passing over a value costs a tenth of loading it.
+ * Each engine loads one part: it reads the whole file, skips the keys of other shards and checksums one byte range.
+ * The threads share nothing until rdb_load_is_checksum_valid combines the results. Skipping a value costs a tenth of
+ * loading it.
  *
- * Thread: the one that fills the engine. Nobody else may use that meanwhile. */
+ * Thread: the caller has exclusive use of the engine. */
 #pragma once
 
 #include "core/exec/exec.h"
@@ -15,35 +15,35 @@ struct rdb_load_file {
     struct io_fs *fs;
     int fd;
     uint64_t size;
-    unsigned share_count;    /* = engine->shard_count of each engine */
-    bool is_keeping_expired; /* what follows the file in a log was made when these keys were there */
+    unsigned part_count; /* = engine->shard_count of each engine */
+    bool keeps_expired;  /* for an AOF base: later commands assume that these keys exist */
 };
 
 struct rdb_load_ops {
     void *ctx;
-    /* Before each piece of the file is read: `offset` is how far it was. Anything but ERR_OK ends the loading. */
-    enum err (*on_piece)(void *ctx, uint64_t offset);
-    /* Another item than a key; for the first share only. False: refuse the file; `why` is to be filled. */
+    /* Called with the offset before each read. An error stops the load. */
+    enum err (*on_chunk)(void *ctx, uint64_t offset);
+    /* Called in part 0 for each item that is not a key. To reject the file, fill f->why and return false. */
     bool (*on_item)(void *ctx, enum rdb_item item, struct rdb_file_reader *f);
-    /* A key whose value has no elements is left out; for every share. May be NULL. */
+    /* Optional; called in any part for a key that is skipped because its value is empty. */
     void (*on_empty)(void *ctx, struct bytes key);
 };
 
-/* What came of a share. */
+/* The result of loading one part. */
 struct rdb_load_part {
     uint64_t keys;
-    uint64_t expired;         /* keys that were expired and left out */
-    uint64_t empty;           /* keys without a value, left out */
-    uint64_t checksum_offset; /* offset of the checksum, and behind it */
+    uint64_t expired;         /* keys skipped as expired */
+    uint64_t empty;           /* keys skipped as empty */
+    uint64_t checksum_offset; /* the stored checksum occupies [checksum_offset, end) */
     uint64_t end;
-    uint64_t sum; /* of the share's part of the file */
+    uint64_t sum; /* CRC64 of this part's byte range */
     uint64_t checksum_stored;
 };
 
-/* Loads share number engine->shard_index. ERR_CORRUPT: `why` tells; ERR_CANCELED: on_piece wished so. The engine is
- * half full then and of no use. */
+/* Loads part engine->shard_index. Returns ERR_CORRUPT with `why`, or ERR_CANCELED from on_chunk. After a failure the
+ * engine must be discarded. */
 enum err rdb_load(const struct rdb_load_file *file, struct engine *engine, const struct rdb_load_ops *ops,
-                  struct rdb_load_part *share_out, char *why, size_t why_size) ATTR_MUST_USE;
+                  struct rdb_load_part *part_out, char *why, size_t why_size) ATTR_MUST_USE;
 
-/* Whether the shares' sums make the checksum of the file. */
-bool rdb_load_is_checksum_valid(const struct rdb_load_file *file, const struct rdb_load_part *shares);
+/* True if the combined checksums of all file->part_count parts match the stored one. */
+bool rdb_load_is_checksum_valid(const struct rdb_load_file *file, const struct rdb_load_part *parts);

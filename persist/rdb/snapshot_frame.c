@@ -1,12 +1,12 @@
-/* snapshot_frame.c: two small writes around many large ones. The header's checksum is added like that of any block. */
+/* snapshot_frame.c: writes the RDB header and trailer. The header's checksum is combined like that of a block. */
 #include "persist/rdb/snapshot_frame.h"
 
 #include "core/base/crc64.h"
 #include "persist/rdb/snapshot_writer.h"
 
-void snapshot_frame_init(struct snapshot_frame *frame, const struct rdb_file_info *info, bool is_summing) {
+void snapshot_frame_init(struct snapshot_frame *frame, const struct rdb_file_info *info, bool has_checksum) {
     struct rdb_writer w;
-    *frame = (struct snapshot_frame){.version = RDB_VERSION_COMMON, .is_summing = is_summing};
+    *frame = (struct snapshot_frame){.version = RDB_VERSION_COMMON, .has_checksum = has_checksum};
     rdb_writer_init(&w, &frame->info, false);
     rdb_file_put_info(&w, info);
     frame->end = RDB_FILE_MAGIC_BYTES + frame->info.len;
@@ -34,7 +34,7 @@ static enum err write_end(struct snapshot_frame *frame, struct io_fs *fs, int fd
     struct rdb_writer w;
     buf_init(&text);
     rdb_writer_init(&w, &text, false);
-    if (frame->is_summing)
+    if (frame->has_checksum)
         rdb_file_put_end(&w, snapshot_sum_to_crc(frame->sum, frame->end));
     else
         rdb_file_put_end_no_checksum(&w);

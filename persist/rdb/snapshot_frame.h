@@ -1,7 +1,7 @@
-/* snapshot_frame.h: what stands before and behind the blocks of a snapshot file (snapshot_writer.h).
+/* snapshot_frame.h: the RDB header and trailer around the blocks of a snapshot (snapshot_writer.h).
  *
- * The header is written when all else is there: only then it is known which version of the format the values need.
- * Its length is known from the beginning, so the blocks can leave room for it. */
+ * The header is written last, because the RDB version depends on the values saved. Its length is known in advance,
+ * so the blocks start after it. Owner: one thread at a time. */
 #pragma once
 
 #include "core/base/err.h"
@@ -9,20 +9,20 @@
 #include "core/rdb/rdb_file_writer.h"
 
 struct snapshot_frame {
-    struct buf info;  /* rdb_file_put_info */
-    unsigned version; /* of the format */
-    uint64_t sum;     /* snapshot_writer.h */
-    uint64_t end;     /* of the last block */
-    bool is_summing;
+    struct buf info;  /* AUX fields, from rdb_file_put_info */
+    unsigned version; /* RDB version */
+    uint64_t sum;     /* XOR of snapshot_sum_of_block over all blocks */
+    uint64_t end;     /* end offset of the last block */
+    bool has_checksum;
 
-    /* Made by snapshot_frame_write. */
+    /* Set by snapshot_frame_write. */
     uint64_t bytes; /* size of the file */
-    uint64_t crc;   /* the checksum that ends it; 0 without */
+    uint64_t crc;   /* checksum in the trailer; 0 if disabled */
 };
 
-/* Prepares it; `end` is where the first block goes. */
-void snapshot_frame_init(struct snapshot_frame *frame, const struct rdb_file_info *info, bool is_summing);
+/* Sets frame->end to the offset of the first block. */
+void snapshot_frame_init(struct snapshot_frame *frame, const struct rdb_file_info *info, bool has_checksum);
 void snapshot_frame_deinit(struct snapshot_frame *frame);
 
-/* Writes header and end, and syncs the file. May wait for the disk. */
+/* Writes header and trailer and fsyncs the file. Blocks. */
 enum err snapshot_frame_write(struct snapshot_frame *frame, struct io_fs *fs, int fd) ATTR_MUST_USE;

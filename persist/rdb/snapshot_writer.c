@@ -1,28 +1,25 @@
-/* snapshot_writer.c: blocks, and values that are larger than any block.
+/* snapshot_writer.c: builds blocks and handles values larger than a block.
  *
- * Blocks of several writers stand next to each other in the file, and a record must not be torn apart by somebody
- * else's block. So a record stands within one block, which costs memory for its whole length; or its length is known
- * before its first byte is written. RDB does not say how long a value will be, so a value that turns out to be large
- * is gone through twice: once to count, and once to write, piece by piece, to a place of exactly that length.
+ * Blocks of different writers are interleaved in the file, but a record must be contiguous. It must therefore either
+ * be buffered whole in one block or have a known length before it is written. The encoded length is not known in
+ * advance, so a large value is serialized twice: once to measure it, and once to write it in chunks to a reserved
+ * range.
+ *   I1  Both passes produce the same bytes: the access metadata and step size are fixed per record, and a command
+ *       that changes the value completes the record first.
+ *   I2  A block being filled holds complete records, except for the stream's current one, which the checksum does
+ *       not cover yet.
  *
- *   I1  a record that is written in pieces is the same both times: what it depends on besides the value (the access
- *       bits, the size of the steps) is kept, and whoever is about to change the value lets it be completed first.
- *   I2  a block that is filled holds whole records, but for the last one while a stream is at it; the checksum never
- *       covers that one.
+ * Compression. Images and encrypted data do not compress, and the attempt dominates the cost. After
+ * INCOMPRESSIBLE_MAX consecutive failures only one record in TRY_EVERY is tried, until one shrinks.
  *
- * Packing. Pictures, encrypted text and the like do not get smaller, and trying costs more than everything else. So
- * when UNPACKABLE_MAX strings in a row were tried in vain, only one record in TRY_EVERY is tried, until one of them
- * gets smaller.
+ * I/O. An fsync every SYNC_EVERY_BYTES starts writeback early and keeps the final fsync short. Each also drops the
+ * written pages from the page cache: they will not be read soon, and writing to recently used memory is three times
+ * as fast (0.1 instead of 0.3 ms per block on a virtual machine).
  *
- * The disk. An fsync every SYNC_EVERY_BYTES lets it work from the beginning and keeps the last one short. After each,
- * the page cache lets go of what was written: nobody will read it soon, and memory that was in use a moment ago takes
- * the next block three times as fast as memory that was not (0.1 instead of 0.3 ms for a block, on a virtual
- * machine).
- *
- * Sums. The CRC64 of a file is linear: each block adds crc * x^(8 * bytes behind it) modulo the polynomial, and bytes
- * behind it are known only at the end. So x^(-8 * end) is used in the meantime, and the whole sum is multiplied by
- * x^(8 * length) at the end. There is such a power because a^(2^64 - 1) = 1 in that field: x^(-8n) is (x^8)^(2^64 - 1
- * - n), which crc64_combine gives. */
+ * Checksums. CRC64 is linear: each block contributes crc * x^(8 * bytes after it) modulo the polynomial. That byte
+ * count is known only at the end, so blocks use x^(-8 * end) and the total is finally multiplied by x^(8 * length).
+ * The inverse exists because a^(2^64 - 1) = 1 in that field: x^(-8n) is (x^8)^(2^64 - 1 - n), which crc64_combine
+ * computes. */
 #include "persist/rdb/snapshot_writer.h"
 
 #include "core/base/crc64.h"
@@ -30,15 +27,15 @@
 
 enum {
     BLOCK_BYTES = 256 * 1024,
-    STEP_BYTES = 32 * 1024,     /* of a value at once */
-    RECORD_BYTES_MAX = 1 << 20, /* longer ones are written in pieces */
-    SUM_BYTES = 16 * 1024,      /* summed at once */
-    PLAIN_BYTES_MAX =
-        8 << 20, /* in memory up to which a client need not wait for the packing of what it changes */
-    FLYING_MAX = 4,
+    STEP_BYTES = 32 * 1024,     /* serialized per step */
+    RECORD_BYTES_MAX = 1 << 20, /* longer records are written in chunks */
+    SUM_BYTES = 16 * 1024,      /* minimum bytes per checksum update */
+    UNCOMPRESSED_BYTES_MAX =
+        8 << 20, /* below this backlog, entries that a client waits for are saved uncompressed */
+    IN_FLIGHT_MAX = 4,
     SYNC_EVERY_BYTES = 32 << 20,
     SPARE_MAX = 4,
-    UNPACKABLE_MAX = 64,
+    INCOMPRESSIBLE_MAX = 64,
     TRY_EVERY = 32,
 };
 
@@ -48,10 +45,10 @@ struct snapshot_block {
     struct snapshot_writer *writer;
     struct buf data;
     uint64_t crc;
-    uint64_t offset; /* or NO_PLACE */
+    uint64_t offset; /* or NO_OFFSET */
 };
 
-#define NO_PLACE UINT64_MAX
+#define NO_OFFSET UINT64_MAX
 
 uint64_t snapshot_sum_of_block(uint64_t crc, uint64_t end) {
     return crc64_combine(crc, 0, UINT64_MAX - end);
@@ -71,8 +68,8 @@ static void fill_reset(struct snapshot_buffer *fill) {
 
 void snapshot_writer_init(struct snapshot_writer *w, const struct snapshot_writer_options *options) {
     *w = (struct snapshot_writer){.options = *options, .version = RDB_VERSION_COMMON};
-    fill_reset(&w->walk.fill);
-    fill_reset(&w->apart.fill);
+    fill_reset(&w->scan.fill);
+    fill_reset(&w->urgent.fill);
     fill_reset(&w->early);
     link_init_head(&w->ready);
     link_init_head(&w->spare);
@@ -89,18 +86,18 @@ static void free_blocks(struct link *list) {
 }
 
 void snapshot_writer_deinit(struct snapshot_writer *w) {
-    must(w->flying == 0);
+    must(w->in_flight == 0);
     free_blocks(&w->ready);
     free_blocks(&w->spare);
-    buf_deinit(&w->walk.fill.buf);
-    buf_deinit(&w->apart.fill.buf);
+    buf_deinit(&w->scan.fill.buf);
+    buf_deinit(&w->urgent.fill.buf);
     buf_deinit(&w->early.buf);
 }
 
-/* Covers the first `bytes` of the block, once enough has come together. */
+/* Extends the checksum to the first `bytes` of the block if that adds at least `least` bytes. */
 static void fill_sum(const struct snapshot_writer *w, struct snapshot_buffer *fill, size_t bytes,
                      size_t least) {
-    if (!w->options.is_summing || bytes - fill->summed < least)
+    if (!w->options.has_checksum || bytes - fill->summed < least)
         return;
     fill->crc = crc64_feed(fill->crc, fill->buf.ptr + fill->summed, bytes - fill->summed);
     fill->summed = bytes;
@@ -114,7 +111,7 @@ static struct snapshot_block *block_new(struct snapshot_writer *w) {
     return CONTAINER_OF(node, struct snapshot_block, link);
 }
 
-/* The block is complete: it exchanges its memory with that of an empty one. */
+/* Queues the block for writing and swaps its buffer with an empty one. */
 static void fill_seal(struct snapshot_writer *w, struct snapshot_buffer *fill, uint64_t offset) {
     if (fill->buf.len == 0)
         return;
@@ -142,7 +139,7 @@ static struct rdb_access access_of(const struct evict_rules *rules, const struct
     return (struct rdb_access){RDB_ACCESS_NONE, 0};
 }
 
-/* Everything of the record but its body. */
+/* Writes the record up to the value. */
 static void begin_record(struct snapshot_writer *w, struct snapshot_buffer *fill,
                          struct snapshot_record *record) {
     struct rdb_writer rdb;
@@ -152,7 +149,7 @@ static void begin_record(struct snapshot_writer *w, struct snapshot_buffer *fill
     if (fill->db != record->db)
         rdb_file_put_db(&rdb, record->db);
     fill->db = record->db;
-    rdb_saver_begin(&record->saver, record->entry, w->options.reach);
+    rdb_saver_begin(&record->saver, record->entry, w->options.target);
     rdb_file_put_head(&rdb, &record->saver, record->access);
 }
 
@@ -166,25 +163,25 @@ static bool step_record(struct snapshot_buffer *fill, struct snapshot_record *re
 }
 
 /* Decided once per record (I1). */
-static bool is_worth_packing(const struct snapshot_writer *w) {
-    return w->options.is_compressing && (w->unpackable < UNPACKABLE_MAX || w->keys % TRY_EVERY == 0);
+static bool should_compress(const struct snapshot_writer *w) {
+    return w->options.is_compressing && (w->incompressible < INCOMPRESSIBLE_MAX || w->keys % TRY_EVERY == 0);
 }
 
 static void end_record(struct snapshot_writer *w, struct snapshot_record *record) {
     unsigned version = rdb_version_of(record->saver.type);
     if (version > w->version)
         w->version = version;
-    w->unpackable = record->packed != 0 ? 0 : w->unpackable + record->tried;
+    w->incompressible = record->packed != 0 ? 0 : w->incompressible + record->tried;
     record->entry = NULL;
     w->keys++;
 }
 
 void snapshot_writer_put_resizedb(struct snapshot_writer *w, int db, uint64_t keys, uint64_t expiring) {
     struct rdb_writer rdb;
-    rdb_writer_init(&rdb, &w->walk.fill.buf, w->options.is_compressing);
+    rdb_writer_init(&rdb, &w->scan.fill.buf, w->options.is_compressing);
     rdb_file_put_db(&rdb, db);
     rdb_file_put_sizes(&rdb, keys, expiring);
-    w->walk.fill.db = db;
+    w->scan.fill.db = db;
 }
 
 void snapshot_writer_begin(struct snapshot_stream *stream, struct snapshot_writer *w, int db,
@@ -193,30 +190,30 @@ void snapshot_writer_begin(struct snapshot_stream *stream, struct snapshot_write
     must(record->entry == NULL);
     record->entry = e;
     record->db = db;
-    record->stage = RECORD_TRIED;
-    record->is_compressing = is_worth_packing(w);
+    record->stage = RECORD_BUFFERING;
+    record->is_compressing = should_compress(w);
     record->tried = record->packed = 0;
     record->access = access_of(&w->options.access, e);
     record->begin = stream->fill.buf.len;
     begin_record(w, &stream->fill, record);
 }
 
-/* In the hope that it is not large. */
+/* Serializes into the current block; switches to two passes if the record grows too large. */
 static bool try_step(struct snapshot_writer *w, struct snapshot_buffer *fill,
                      struct snapshot_record *record) {
     if (step_record(fill, record)) {
         end_record(w, record);
         fill_sum(w, fill, fill->buf.len, SUM_BYTES);
         if (fill->buf.len >= BLOCK_BYTES)
-            fill_seal(w, fill, NO_PLACE);
+            fill_seal(w, fill, NO_OFFSET);
         return true;
     }
     if (fill->buf.len - record->begin <= RECORD_BYTES_MAX)
         return false;
-    fill->buf.len = record->begin; /* its place will be elsewhere, and begins with its database */
-    fill_seal(w, fill, NO_PLACE);
+    fill->buf.len = record->begin; /* restart in a range of its own, beginning with SELECTDB */
+    fill_seal(w, fill, NO_OFFSET);
     fill_reset(fill);
-    record->stage = RECORD_MEASURED;
+    record->stage = RECORD_MEASURING;
     record->bytes = 0;
     begin_record(w, fill, record);
     return false;
@@ -229,7 +226,7 @@ static bool measure_step(struct snapshot_writer *w, struct snapshot_buffer *fill
     fill->buf.len = 0;
     if (!is_measured)
         return false;
-    record->stage = RECORD_WRITTEN;
+    record->stage = RECORD_WRITING;
     record->next = w->options.reserve(w->options.ctx, record->bytes);
     fill_reset(fill);
     begin_record(w, fill, record);
@@ -256,14 +253,14 @@ static bool write_step(struct snapshot_writer *w, struct snapshot_buffer *fill,
 
 bool snapshot_writer_step(struct snapshot_stream *stream, struct snapshot_writer *w) {
     switch (stream->record.stage) {
-    case RECORD_TRIED: return try_step(w, &stream->fill, &stream->record);
-    case RECORD_MEASURED: return measure_step(w, &stream->fill, &stream->record);
-    case RECORD_WRITTEN: return write_step(w, &stream->fill, &stream->record);
+    case RECORD_BUFFERING: return try_step(w, &stream->fill, &stream->record);
+    case RECORD_MEASURING: return measure_step(w, &stream->fill, &stream->record);
+    case RECORD_WRITING: return write_step(w, &stream->fill, &stream->record);
     }
     return true;
 }
 
-/* True if the stream was at that entry. */
+/* Completes the stream's record and returns true if it is for entry `e`. */
 static bool complete(struct snapshot_stream *stream, struct snapshot_writer *w, const struct entry *e) {
     if (stream->record.entry != e)
         return false;
@@ -273,14 +270,14 @@ static bool complete(struct snapshot_stream *stream, struct snapshot_writer *w, 
 }
 
 void snapshot_writer_save(struct snapshot_writer *w, int db, const struct entry *e) {
-    if (complete(&w->walk, w, e) || complete(&w->apart, w, e))
+    if (complete(&w->scan, w, e) || complete(&w->urgent, w, e))
         return;
     struct snapshot_buffer *fill = &w->early;
     struct snapshot_record record = {
         .entry = e,
         .db = db,
         .access = access_of(&w->options.access, e),
-        .is_compressing = w->buffered_bytes > PLAIN_BYTES_MAX && is_worth_packing(w),
+        .is_compressing = w->buffered_bytes > UNCOMPRESSED_BYTES_MAX && should_compress(w),
     };
     begin_record(w, fill, &record);
     while (!step_record(fill, &record)) {
@@ -288,14 +285,14 @@ void snapshot_writer_save(struct snapshot_writer *w, int db, const struct entry 
     end_record(w, &record);
     fill_sum(w, fill, fill->buf.len, SUM_BYTES);
     if (fill->buf.len >= BLOCK_BYTES)
-        fill_seal(w, fill, NO_PLACE);
+        fill_seal(w, fill, NO_OFFSET);
 }
 
 void snapshot_writer_finish(struct snapshot_writer *w) {
-    must(w->walk.record.entry == NULL && w->apart.record.entry == NULL);
-    fill_seal(w, &w->walk.fill, NO_PLACE);
-    fill_seal(w, &w->apart.fill, NO_PLACE);
-    fill_seal(w, &w->early, NO_PLACE);
+    must(w->scan.record.entry == NULL && w->urgent.record.entry == NULL);
+    fill_seal(w, &w->scan.fill, NO_OFFSET);
+    fill_seal(w, &w->urgent.fill, NO_OFFSET);
+    fill_seal(w, &w->early, NO_OFFSET);
 }
 
 /* ---- writing ---- */
@@ -304,7 +301,7 @@ static void on_block_written(struct io_file_op *op, enum err result, size_t writ
     struct snapshot_block *block = CONTAINER_OF(op, struct snapshot_block, op);
     struct snapshot_writer *w = block->writer;
     (void)written;
-    w->flying--;
+    w->in_flight--;
     w->buffered_bytes -= block->data.len;
     if (result != ERR_OK && w->fault == ERR_OK)
         w->fault = result;
@@ -321,19 +318,19 @@ static void on_block_written(struct io_file_op *op, enum err result, size_t writ
 static void on_synced(struct io_file_op *op, enum err result, size_t written) {
     struct snapshot_writer *w = CONTAINER_OF(op, struct snapshot_writer, sync);
     (void)written;
-    w->flying--;
+    w->in_flight--;
     w->is_syncing = false;
     if (result != ERR_OK && w->fault == ERR_OK)
         w->fault = result;
     w->options.on_written(w->options.ctx);
 }
 
-static void sync_sometimes(struct snapshot_writer *w, struct io *io, int fd) {
+static void sync_if_due(struct snapshot_writer *w, struct io *io, int fd) {
     if (w->unsynced_bytes < SYNC_EVERY_BYTES || w->is_syncing)
         return;
     w->unsynced_bytes = 0;
     w->is_syncing = true;
-    w->flying++;
+    w->in_flight++;
     w->sync = (struct io_file_op){
         .kind = IO_FILE_FSYNC,
         .queue = IO_QUEUE_SNAPSHOT,
@@ -345,11 +342,11 @@ static void sync_sometimes(struct snapshot_writer *w, struct io *io, int fd) {
 }
 
 void snapshot_writer_submit(struct snapshot_writer *w, struct io *io, int fd) {
-    while (w->flying < FLYING_MAX && !link_is_empty(&w->ready)) {
+    while (w->in_flight < IN_FLIGHT_MAX && !link_is_empty(&w->ready)) {
         struct snapshot_block *block = CONTAINER_OF(link_pop_front(&w->ready), struct snapshot_block, link);
-        if (block->offset == NO_PLACE)
+        if (block->offset == NO_OFFSET)
             block->offset = w->options.reserve(w->options.ctx, block->data.len);
-        if (w->options.is_summing)
+        if (w->options.has_checksum)
             w->sum ^= snapshot_sum_of_block(block->crc, block->offset + block->data.len);
         block->op = (struct io_file_op){
             .kind = IO_FILE_WRITE,
@@ -359,20 +356,20 @@ void snapshot_writer_submit(struct snapshot_writer *w, struct io *io, int fd) {
             .data = buf_bytes(&block->data),
             .on_done = on_block_written,
         };
-        w->flying++;
+        w->in_flight++;
         w->unsynced_bytes += block->data.len;
         io_file_submit(io, &block->op);
     }
-    sync_sometimes(w, io, fd);
+    sync_if_due(w, io, fd);
 }
 
 void snapshot_writer_drop(struct snapshot_writer *w) {
     for (struct link *node = w->ready.next; node != &w->ready; node = node->next)
         w->buffered_bytes -= CONTAINER_OF(node, struct snapshot_block, link)->data.len;
     free_blocks(&w->ready);
-    w->walk.record.entry = w->apart.record.entry = NULL;
-    w->walk.fill.buf.len = w->apart.fill.buf.len = w->early.buf.len = 0;
-    fill_reset(&w->walk.fill);
-    fill_reset(&w->apart.fill);
+    w->scan.record.entry = w->urgent.record.entry = NULL;
+    w->scan.fill.buf.len = w->urgent.fill.buf.len = w->early.buf.len = 0;
+    fill_reset(&w->scan.fill);
+    fill_reset(&w->urgent.fill);
     fill_reset(&w->early);
 }

@@ -1,15 +1,14 @@
-/* snapshot_writer.h: one shard's share of a snapshot file: entries in, blocks of records out.
+/* snapshot_writer.h: serializes one shard's keys into blocks of an RDB file.
  *
- * Several writers fill one file side by side (core/rdb/rdb_file_writer.h): each makes blocks that begin with the
- * database of their records, and takes a place in the file for each when it is complete. Checksums are made per block
- * and add up to that of the file, wherever the blocks stand.
+ * Several writers fill one file in parallel (core/rdb/rdb_file_writer.h). Each block starts with SELECTDB and
+ * reserves its file range when it is complete. Block checksums combine into the file checksum in any order.
  *
- * Entries come in two ways: in steps, so that a huge one holds nobody up, or, when one is about to change, at once
- * and whole. Steps are taken in two streams, so that an entry for which somebody waits can overtake the one that the
- * walk is at.
+ * An entry is saved either incrementally, so that a large value does not stall the shard, or all at once when it is
+ * about to change. There are two incremental streams, so that an entry a client is waiting for can overtake the
+ * keyspace scan.
  *
- * Nothing here waits for the disk: what is complete stays in memory until snapshot_writer_submit may start its write.
- * Owner: the shard; submit only on its own thread, the rest by whoever acts as it. */
+ * No call blocks on I/O: complete blocks stay in memory until snapshot_writer_submit writes them. Thread: the holder
+ * of the shard's baton; snapshot_writer_submit only on the shard's own thread. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -19,40 +18,40 @@
 #include "core/rdb/rdb_file_writer.h"
 
 struct snapshot_writer_options {
-    /* Gives the place in the file for so many bytes. */
+    /* Reserves `bytes` in the file and returns their offset. */
     uint64_t (*reserve)(void *ctx, uint64_t bytes);
-    /* A write has ended; `fault` may be set now. On the shard's own thread. */
+    /* Called on the shard's own thread when a write or fsync completes; `fault` may be set. */
     void (*on_written)(void *ctx);
     void *ctx;
-    struct evict_rules access; /* policy and clock of the cut */
-    enum rdb_target reach;
+    struct evict_rules access; /* eviction policy and clock at the snapshot point */
+    enum rdb_target target;
     bool is_compressing;
-    bool is_summing;
+    bool has_checksum;
 };
 
 /* A block that is being filled. */
 struct snapshot_buffer {
     struct buf buf;
-    int db;        /* that its records belong to; -1: it is empty */
+    int db;        /* selected database; -1 if the block is empty */
     size_t summed; /* bytes that `crc` covers */
     uint64_t crc;
 };
 
-/* The entry that a stream is at. */
+/* The entry that a stream is serializing. */
 struct snapshot_record {
     const struct entry *entry; /* NULL: none */
     int db;
-    enum { RECORD_TRIED, RECORD_MEASURED, RECORD_WRITTEN } stage;
+    enum { RECORD_BUFFERING, RECORD_MEASURING, RECORD_WRITING } stage;
     bool is_compressing;
-    unsigned tried, packed; /* of its strings: rdb_writer.h */
+    unsigned tried, packed; /* string compression counters (rdb_writer.h) */
     struct rdb_access access;
     struct rdb_saver saver;
-    size_t begin;   /* RECORD_TRIED: where it stands in the block */
-    uint64_t bytes; /* RECORD_MEASURED: so far; then in all */
-    uint64_t next;  /* RECORD_WRITTEN: place in the file of what is to come */
+    size_t begin;   /* RECORD_BUFFERING: its offset in the block */
+    uint64_t bytes; /* RECORD_MEASURING: size so far; RECORD_WRITING: bytes left */
+    uint64_t next;  /* RECORD_WRITING: file offset of the next chunk */
 };
 
-/* Entries that come in steps, one after the other. */
+/* Serializes entries incrementally, one at a time. */
 struct snapshot_stream {
     struct snapshot_buffer fill;
     struct snapshot_record record;
@@ -60,63 +59,63 @@ struct snapshot_stream {
 
 struct snapshot_writer {
     struct snapshot_writer_options options;
-    struct snapshot_stream walk;
-    struct snapshot_stream apart;
-    struct snapshot_buffer early; /* filled by what is about to change */
-    struct link ready;            /* blocks whose write has not begun */
-    struct link spare;            /* blocks without content */
+    struct snapshot_stream scan;
+    struct snapshot_stream urgent;
+    struct snapshot_buffer early; /* entries saved because they are about to change */
+    struct link ready;            /* complete blocks not yet submitted */
+    struct link spare;            /* empty blocks for reuse */
     size_t buffered_bytes;        /* of complete blocks in memory */
-    unsigned flying;              /* writes and fsyncs under way */
-    size_t unsynced_bytes;        /* begun since the last fsync */
+    unsigned in_flight;           /* writes and fsyncs in flight */
+    size_t unsynced_bytes;        /* submitted since the last fsync */
     struct io_file_op sync;
     bool is_syncing;
     unsigned spare_count;
 
-    uint64_t keys;       /* told so far */
-    uint64_t sum;        /* of the blocks that have a place: snapshot_writer_crc */
-    unsigned unpackable; /* strings since the last one that packing made smaller */
-    unsigned version;    /* of RDB, which the values need */
-    enum err fault;      /* of the first write that failed */
+    uint64_t keys;           /* saved so far */
+    uint64_t sum;            /* XOR of snapshot_sum_of_block over the submitted blocks */
+    unsigned incompressible; /* consecutive strings that compression did not shrink */
+    unsigned version;        /* lowest RDB version that supports the saved values */
+    enum err fault;          /* first I/O error */
 };
 
 void snapshot_writer_init(struct snapshot_writer *w, const struct snapshot_writer_options *options);
 
-/* No write may be under way. What was not written is dropped. */
+/* Discards unwritten data. No write may be in flight. */
 void snapshot_writer_deinit(struct snapshot_writer *w);
 
-/* Tells readers how many keys to expect in a database, over all writers; before the first entry. */
+/* Writes a RESIZEDB hint; the counts cover all writers. Call before the first entry. */
 void snapshot_writer_put_resizedb(struct snapshot_writer *w, int db, uint64_t keys, uint64_t expiring);
 
-/* The entry is about to change: takes down all of it. Also when it is the one that a stream is at. */
+/* Saves a whole entry that is about to change. If a stream is serializing it, completes that record. */
 void snapshot_writer_save(struct snapshot_writer *w, int db, const struct entry *e);
 
-/* Begins an entry in a stream of the writer that is at none. Steps follow until one gives true; each takes some tens of
- * microseconds, however large the value. The entry stays where it is meanwhile, or is handed to
- * snapshot_writer_save. */
+/* Starts an entry on an idle stream. Call snapshot_writer_step until it returns true; a step takes tens of
+ * microseconds for any value size. Until then the entry must not change or move, unless snapshot_writer_save is
+ * called first. */
 void snapshot_writer_begin(struct snapshot_stream *stream, struct snapshot_writer *w, int db,
                            const struct entry *e);
 bool snapshot_writer_step(struct snapshot_stream *stream, struct snapshot_writer *w);
 
-/* Nothing more will come: completes the blocks. */
+/* Seals the partly filled blocks after the last entry. */
 void snapshot_writer_finish(struct snapshot_writer *w);
 
-/* Gives complete blocks their places and starts their writes, some at a time. */
+/* Reserves file ranges for complete blocks and starts a bounded number of writes. */
 void snapshot_writer_submit(struct snapshot_writer *w, struct io *io, int fd);
 
-/* Forgets what is complete and not under way: the snapshot is given up. */
+/* Discards all data that is not in flight, to abort the snapshot. */
 void snapshot_writer_drop(struct snapshot_writer *w);
 
-/* All that is complete has been written. */
+/* True if all complete blocks have been written. */
 static inline bool snapshot_writer_is_idle(const struct snapshot_writer *w) {
-    return w->flying == 0 && link_is_empty(&w->ready);
+    return w->in_flight == 0 && link_is_empty(&w->ready);
 }
 
 /* Bytes in memory. */
 static inline size_t snapshot_writer_memory(const struct snapshot_writer *w) {
-    return w->buffered_bytes + w->walk.fill.buf.len + w->apart.fill.buf.len + w->early.buf.len;
+    return w->buffered_bytes + w->scan.fill.buf.len + w->urgent.fill.buf.len + w->early.buf.len;
 }
 
-/* Checksums of blocks, independent of each other: the sum (by exclusive or) of these over all bytes of a file,
- * whatever the order, gives the file's CRC64. `crc` is that of a block alone, `end` the offset behind it. */
+/* Order-independent checksums. `crc` is the CRC64 of one block and `end` its end offset. XOR the results for blocks
+ * that cover the whole file; snapshot_sum_to_crc converts that sum to the file's CRC64. */
 uint64_t snapshot_sum_of_block(uint64_t crc, uint64_t end);
 uint64_t snapshot_sum_to_crc(uint64_t sum, uint64_t file_bytes);

@@ -1,7 +1,7 @@
-/* tool_check.c: --check-rdb and --check-aof.
+/* tool_check.c: --check-rdb and --check-aof. No file is modified.
  *
- * Every value of an RDB file is made, looked at and freed, so that what passes here can be loaded; every frame of a
- * segment is verified, and the cut that a start would make is computed (persist/aof/aof_cut.h). Nothing is changed. */
+ * Every RDB value is decoded and freed, so a file that passes can be loaded. Every AOF frame is verified, and the
+ * consistent cut is computed as at startup (persist/aof/aof_cut.h). */
 #include "persist/tools/tool_check.h"
 
 #include "core/base/mem.h"
@@ -22,8 +22,8 @@ enum { CHECK_WHY_MAX = 1024 };
 
 /* ---- RDB ---- */
 
-/* What the keys of an RDB file are. */
-struct rdb_census {
+/* Counts for the summary line. */
+struct rdb_counts {
     uint64_t keys, expiring, expired, functions;
 };
 
@@ -31,23 +31,23 @@ static enum err read_fd(void *ctx, void *to, size_t len, uint64_t offset, size_t
     return io_fs_read(io_fs_real(), *(int *)ctx, to, len, offset, read_out);
 }
 
-static bool census_take(struct rdb_census *census, struct rdb_file_reader *f, struct engine *engine) {
+static bool count_entry(struct rdb_counts *counts, struct rdb_file_reader *f, struct engine *engine) {
     struct rdb_rules rules = cmd_dump_rules(engine);
     enum rdb_loaded result;
-    census->keys++;
-    census->expiring += f->expire_ms != ENTRY_NO_EXPIRE;
-    census->expired += f->expire_ms != ENTRY_NO_EXPIRE && f->expire_ms < (int64_t)time(NULL) * 1000;
+    counts->keys++;
+    counts->expiring += f->expire_ms != ENTRY_NO_EXPIRE;
+    counts->expired += f->expire_ms != ENTRY_NO_EXPIRE && f->expire_ms < (int64_t)time(NULL) * 1000;
     entry_free(rdb_file_load(f, &rules, &result));
     return result == RDB_LOADED || result == RDB_LOAD_EMPTY;
 }
 
-static bool census_run(struct rdb_census *census, struct rdb_file_reader *f, struct engine *engine) {
+static bool count_items(struct rdb_counts *counts, struct rdb_file_reader *f, struct engine *engine) {
     for (;;) {
         enum rdb_item item = rdb_file_next(f);
         if (item == RDB_ITEM_END)
             return true;
-        census->functions += item == RDB_ITEM_FUNCTION;
-        if (item == RDB_ITEM_BAD || (item == RDB_ITEM_ENTRY && !census_take(census, f, engine)))
+        counts->functions += item == RDB_ITEM_FUNCTION;
+        if (item == RDB_ITEM_BAD || (item == RDB_ITEM_ENTRY && !count_entry(counts, f, engine)))
             return false;
     }
 }
@@ -56,7 +56,7 @@ bool tool_check_rdb_file(const char *path, uint64_t *end_out) {
     struct config config;
     struct engine engine;
     struct rdb_file_reader f;
-    struct rdb_census census = {0};
+    struct rdb_counts counts = {0};
     int fd;
     *end_out = 0;
     enum err e = io_fs_open(io_fs_real(), path, O_RDONLY, 0, &fd);
@@ -67,36 +67,36 @@ bool tool_check_rdb_file(const char *path, uint64_t *end_out) {
     config_init_defaults(&config);
     engine_init(&engine, &config, 1, 0, 1, NULL);
     rdb_file_open(&f, (struct rdb_source){read_fd, &fd});
-    bool is_whole = census_run(&census, &f, &engine);
-    if (!is_whole)
+    bool is_valid = count_items(&counts, &f, &engine);
+    if (!is_valid)
         printf("%s: damaged: %s\n", path, f.why);
     else
-        printf("%s: RDB version %u, %" PRIu64 " keys, %" PRIu64 " of them expire, %" PRIu64
-               " have expired; %" PRIu64 " libraries of functions\n",
-               path, f.version, census.keys, census.expiring, census.expired, census.functions);
-    if (is_whole && !rdb_file_is_checksum_valid(f.checksum_stored, f.checksum_computed)) {
+        printf("%s: RDB version %u, %" PRIu64 " keys, %" PRIu64 " with a TTL, %" PRIu64
+               " already expired; %" PRIu64 " function libraries\n",
+               path, f.version, counts.keys, counts.expiring, counts.expired, counts.functions);
+    if (is_valid && !rdb_file_is_checksum_valid(f.checksum_stored, f.checksum_computed)) {
         printf("%s: damaged: the checksum is wrong\n", path);
-        is_whole = false;
+        is_valid = false;
     }
     *end_out = f.end;
     rdb_file_close(&f);
     engine_deinit(&engine);
     config_deinit(&config);
     io_fs_close(io_fs_real(), fd);
-    return is_whole;
+    return is_valid;
 }
 
 int tool_check_rdb(int argc, char **argv) {
     uint64_t end;
-    bool is_good = true;
+    bool ok = true;
     for (int i = 2; i < argc; i++)
-        is_good = tool_check_rdb_file(argv[i], &end) && is_good;
-    if (is_good)
-        printf("All is well.\n");
-    return is_good ? 0 : 1;
+        ok = tool_check_rdb_file(argv[i], &end) && ok;
+    if (ok)
+        printf("No errors found.\n");
+    return ok ? 0 : 1;
 }
 
-/* ---- files of Redis ---- */
+/* ---- Redis AOF ---- */
 
 static bool begins_with(int fd, const char *text) {
     char head[32];
@@ -106,13 +106,13 @@ static bool begins_with(int fd, const char *text) {
 }
 
 static struct tool_check check_commands(struct aof_verifier *v, const char *path, int fd, uint64_t from) {
-    struct redis_aof log;
+    struct redis_aof aof;
     uint64_t size = 0, count = 0;
     enum redis_aof_result found;
-    redis_aof_open(&log, io_fs_real(), fd, from);
-    while ((found = redis_aof_next(&log)) == REDIS_AOF_COMMAND && (!v || aof_verify_command(v, &log.command)))
+    redis_aof_open(&aof, io_fs_real(), fd, from);
+    while ((found = redis_aof_next(&aof)) == REDIS_AOF_COMMAND && (!v || aof_verify_command(v, &aof.command)))
         count++;
-    struct tool_check check = {found == REDIS_AOF_END, found == REDIS_AOF_TORN, log.valid};
+    struct tool_check check = {found == REDIS_AOF_END, found == REDIS_AOF_TORN, aof.valid};
     if (found == REDIS_AOF_FAULT || io_fs_size(io_fs_real(), fd, &size) != ERR_OK)
         printf("%s: cannot be read\n", path);
     else if (v && found == REDIS_AOF_COMMAND)
@@ -120,11 +120,10 @@ static struct tool_check check_commands(struct aof_verifier *v, const char *path
     else if (found == REDIS_AOF_END)
         printf("%s: %" PRIu64 " commands\n", path, count);
     else
-        printf("%s: %" PRIu64 " commands, and %s behind offset %" PRIu64 " of %" PRIu64 "\n", path, count,
-               found == REDIS_AOF_TORN ? "one that is cut off, or a transaction without its end,"
-                                       : "something that is no command",
-               log.valid, size);
-    redis_aof_close(&log);
+        printf("%s: %" PRIu64 " commands, and %s after offset %" PRIu64 " of %" PRIu64 "\n", path, count,
+               found == REDIS_AOF_TORN ? "a truncated command or transaction" : "invalid RESP", aof.valid,
+               size);
+    redis_aof_close(&aof);
     return check;
 }
 
@@ -145,21 +144,20 @@ struct tool_check tool_check_redis_file(struct aof_verifier *v, const char *path
 }
 
 static bool check_redis_files(struct aof_verifier *v, const struct redis_files *files) {
-    bool is_good = true;
+    bool ok = true;
     for (size_t i = 0; i < files->count; i++)
-        is_good = tool_check_redis_file(v, files->paths[i]).is_good && is_good;
-    return is_good;
+        ok = tool_check_redis_file(v, files->paths[i]).ok && ok;
+    return ok;
 }
 
-/* ---- our own ---- */
+/* ---- Basalt AOF ---- */
 
 static bool check_segment(struct aof_verifier *v, const char *path, struct segment_reader *reader,
                           struct segment_scan *scan) {
     char why[CHECK_WHY_MAX];
     enum err e = segment_reader_open(reader, io_fs_real(), path);
     if (e != ERR_OK) {
-        printf("%s: %s\n", path,
-               e == ERR_CORRUPT ? "does not begin with the header of a segment" : err_text(e));
+        printf("%s: %s\n", path, e == ERR_CORRUPT ? "invalid segment header" : err_text(e));
         return false;
     }
     if (segment_scan(reader, scan, why, sizeof why) != ERR_OK) {
@@ -171,7 +169,7 @@ static bool check_segment(struct aof_verifier *v, const char *path, struct segme
         return false;
     }
     printf("%s: %" PRIu64 " frames%s\n", path, scan->seq,
-           scan->end < scan->size ? ", and a torn end, which a start cuts off" : "");
+           scan->end < scan->size ? ", and a torn tail, which is truncated at startup" : "");
     return true;
 }
 
@@ -179,39 +177,39 @@ static bool check_cut(struct segment_reader *readers, const struct segment_scan 
     struct aof_cut_tail *tails = mem_zalloc(count * sizeof *tails);
     char why[CHECK_WHY_MAX];
     unsigned bad;
-    bool is_good = aof_cut(readers, scans, count, tails, &bad, why, sizeof why) == ERR_OK;
-    if (!is_good)
+    bool ok = aof_cut(readers, scans, count, tails, &bad, why, sizeof why) == ERR_OK;
+    if (!ok)
         printf("Segment %u: %s\n", bad, why);
     for (unsigned k = 0; k < count; k++)
         aof_cut_tail_deinit(&tails[k]);
     mem_free(tails);
-    return is_good;
+    return ok;
 }
 
-static bool check_generation(struct aof_verifier *v, const struct manifest_location *place,
+static bool check_generation(struct aof_verifier *v, const struct manifest_location *location,
                              const struct manifest_generation *g) {
     struct segment_reader *readers = mem_zalloc(g->shard_count * sizeof *readers);
     struct segment_scan *scans = mem_zalloc(g->shard_count * sizeof *scans);
-    bool is_good = true;
+    bool ok = true;
     for (unsigned k = 0; k < g->shard_count; k++) {
         char path[MANIFEST_PATH_MAX];
         const struct manifest_segment *m = &g->segments[k];
-        manifest_segment_path(place, g, k, path);
+        manifest_segment_path(location, g, k, path);
         readers[k].fd = -1;
         bool is_read = check_segment(v, path, &readers[k], &scans[k]);
         if (is_read && (readers[k].header.id != m->id ||
                         (m->is_closed && (scans[k].end != m->end_bytes || scans[k].seq != m->end_frames)))) {
-            printf("%s: is not the file that the manifest means, or not as it was closed\n", path);
+            printf("%s: id, size or frame count does not match the manifest\n", path);
             is_read = false;
         }
-        is_good = is_read && is_good;
+        ok = is_read && ok;
     }
-    if (is_good && !g->segments[0].is_closed && tail_table_check(place, g, scans) != ERR_OK) {
-        printf("%s: the tail table of generation %" PRIu64 " cannot be read\n", place->dir, g->number);
-        is_good = false;
+    if (ok && !g->segments[0].is_closed && tail_table_check(location, g, scans) != ERR_OK) {
+        printf("%s: the tail table of generation %" PRIu64 " cannot be read\n", location->dir, g->number);
+        ok = false;
     }
-    if (is_good && !g->segments[0].is_closed)
-        is_good = check_cut(readers, scans, g->shard_count);
+    if (ok && !g->segments[0].is_closed)
+        ok = check_cut(readers, scans, g->shard_count);
     for (unsigned k = 0; k < g->shard_count; k++) {
         if (readers[k].fd >= 0)
             segment_reader_close(&readers[k]);
@@ -219,54 +217,54 @@ static bool check_generation(struct aof_verifier *v, const struct manifest_locat
     }
     mem_free(readers);
     mem_free(scans);
-    return is_good;
+    return ok;
 }
 
-static bool check_manifest(struct aof_verifier *v, const struct manifest_location *place) {
+static bool check_manifest(struct aof_verifier *v, const struct manifest_location *location) {
     struct manifest manifest;
     char why[CHECK_WHY_MAX];
     uint64_t end;
-    bool is_good = manifest_read(place, &manifest, why, sizeof why) == ERR_OK;
-    if (!is_good)
+    bool ok = manifest_read(location, &manifest, why, sizeof why) == ERR_OK;
+    if (!ok)
         printf("%s\n", why);
-    if (is_good && manifest.base.number != 0) {
+    if (ok && manifest.base.number != 0) {
         char path[MANIFEST_PATH_MAX];
-        manifest_base_path(place, manifest.base.number, path);
-        is_good = tool_check_rdb_file(path, &end);
-        if (is_good && end != manifest.base.bytes) {
-            printf("%s: is not the file that the manifest means\n", path);
-            is_good = false;
+        manifest_base_path(location, manifest.base.number, path);
+        ok = tool_check_rdb_file(path, &end);
+        if (ok && end != manifest.base.bytes) {
+            printf("%s: does not match the manifest\n", path);
+            ok = false;
         }
     }
     for (size_t i = 0; i < manifest.count; i++)
-        is_good = check_generation(v, place, &manifest.generations[i]) && is_good;
+        ok = check_generation(v, location, &manifest.generations[i]) && ok;
     manifest_deinit(&manifest);
-    return is_good;
+    return ok;
 }
 
-static bool check_folder(struct aof_verifier *v, const struct manifest_location *place) {
+static bool check_directory(struct aof_verifier *v, const struct manifest_location *location) {
     struct redis_files files = {0};
     struct buf text;
     char why[CHECK_WHY_MAX];
     buf_init(&text);
-    enum err e = redis_files_read_manifest(place, &text);
-    bool is_good = e == ERR_OK;
-    if (!is_good)
-        printf("%s/%s.manifest: %s\n", place->dir, place->name, err_text(e));
+    enum err e = redis_files_read_manifest(location, &text);
+    bool ok = e == ERR_OK;
+    if (!ok)
+        printf("%s/%s.manifest: %s\n", location->dir, location->name, err_text(e));
     else if (!redis_files_is_manifest(buf_bytes(&text)))
-        is_good = check_manifest(v, place);
-    else if (redis_files_parse(place, buf_bytes(&text), &files, why, sizeof why))
-        is_good = check_redis_files(v, &files);
+        ok = check_manifest(v, location);
+    else if (redis_files_parse(location, buf_bytes(&text), &files, why, sizeof why))
+        ok = check_redis_files(v, &files);
     else {
-        printf("%s/%s.manifest: %s\n", place->dir, place->name, why);
-        is_good = false;
+        printf("%s/%s.manifest: %s\n", location->dir, location->name, why);
+        ok = false;
     }
     redis_files_deinit(&files);
     buf_deinit(&text);
-    return is_good;
+    return ok;
 }
 
-/* ---- which of these ---- */
+/* ---- format detection ---- */
 
 static void on_name(void *ctx, const char *name) {
     char *found = ctx;
@@ -275,11 +273,12 @@ static void on_name(void *ctx, const char *name) {
         snprintf(found, MANIFEST_PATH_MAX, "%.*s", (int)(len - suffix), name);
 }
 
-bool tool_check_find_location(const char *path, char *dir, char *name, struct manifest_location *place_out) {
+bool tool_check_find_location(const char *path, char *dir, char *name,
+                              struct manifest_location *location_out) {
     struct stat status;
     name[0] = '\0';
     snprintf(dir, MANIFEST_PATH_MAX, "%s", path);
-    *place_out = (struct manifest_location){io_fs_real(), dir, name};
+    *location_out = (struct manifest_location){io_fs_real(), dir, name};
     if (stat(path, &status) == 0 && S_ISDIR(status.st_mode))
         return io_fs_list(io_fs_real(), path, on_name, name) == ERR_OK && name[0] != '\0';
     char *slash = strrchr(dir, '/');
@@ -293,12 +292,12 @@ bool tool_check_find_location(const char *path, char *dir, char *name, struct ma
 
 static bool check_path(struct aof_verifier *v, const char *path) {
     char dir[MANIFEST_PATH_MAX], name[MANIFEST_PATH_MAX];
-    struct manifest_location place;
+    struct manifest_location location;
     struct stat status;
-    if (tool_check_find_location(path, dir, name, &place))
-        return check_folder(v, &place);
+    if (tool_check_find_location(path, dir, name, &location))
+        return check_directory(v, &location);
     if (stat(path, &status) == 0 && S_ISDIR(status.st_mode)) {
-        printf("%s: there is no manifest in it\n", path);
+        printf("%s: no manifest in this directory\n", path);
         return false;
     }
     struct segment_reader reader;
@@ -310,23 +309,23 @@ static bool check_path(struct aof_verifier *v, const char *path) {
         io_fs_close(io_fs_real(), fd);
     }
     if (!is_segment)
-        return tool_check_redis_file(v, path).is_good;
+        return tool_check_redis_file(v, path).ok;
     reader.fd = -1;
-    bool is_good = check_segment(v, path, &reader, &scan);
+    bool ok = check_segment(v, path, &reader, &scan);
     if (reader.fd >= 0)
         segment_reader_close(&reader);
     segment_scan_deinit(&scan);
-    return is_good;
+    return ok;
 }
 
 int tool_check_aof(int argc, char **argv, exec_handler *const *handlers) {
     struct aof_verifier verifier;
     aof_verify_init(&verifier, handlers);
-    bool is_good = true;
+    bool ok = true;
     for (int i = 2; i < argc; i++)
-        is_good = check_path(&verifier, argv[i]) && is_good;
+        ok = check_path(&verifier, argv[i]) && ok;
     aof_verify_deinit(&verifier);
-    if (is_good)
-        printf("All is well.\n");
-    return is_good ? 0 : 1;
+    if (ok)
+        printf("No errors found.\n");
+    return ok ? 0 : 1;
 }

@@ -1,14 +1,13 @@
-/* tool_fix.c: --fix-aof FILE|FOLDER: making a log that a start refuses into one that it takes, with as little lost as
- * can be. --cut-aof SECONDS FOLDER: letting a good log end at an earlier moment.
+/* tool_fix.c: --fix-aof makes a damaged AOF loadable with minimal loss; --cut-aof truncates a valid AOF to a point
+ * in time.
  *
- * A file of Redis is cut off where it ceases to make sense. A log of ours has a file for each shard, and they must
- * end at one moment: the cut is the one that a start would make (persist/aof/aof_cut.h), but for the promises that it
- * then breaks. What came later goes, whole generations among it. An earlier moment is the mark before the first one
- * that notes a later time.
- *
- *   I1  nothing is changed in place. What is kept is copied to a new file, which takes the name of the old one when
- *       it is on the disk; the old one is kept beside it, under a name that nothing has.
- *   I2  the manifest is replaced last. Until then the tool can be run again, and finds the same cut. */
+ * A Redis AOF is truncated at the first invalid command. The segments of a Basalt AOF must end at a consistent cut,
+ * which is computed as at startup (persist/aof/aof_cut.h) except that it may drop acknowledged writes. Everything
+ * later is dropped, including whole generations. --cut-aof ends at the marker before the first one with a later
+ * timestamp.
+ *   I1  No file is modified in place. The prefix to keep is copied, fsynced and renamed; the original is kept under
+ *       an unused name.
+ *   I2  The manifest is replaced last. Until then, running the tool again finds the same cut. */
 #include "persist/tools/tool_fix.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
@@ -23,17 +22,17 @@
 #include <stdio.h>
 #include <unistd.h>
 
-enum { FIX_PIECE_BYTES = 1 << 20, FIX_WHY_MAX = 1024 };
+enum { FIX_CHUNK_BYTES = 1 << 20, FIX_WHY_MAX = 1024 };
 
-/* Endings of the names under which the original files are kept. */
+/* Suffixes for the backups of the original files. */
 #define DAMAGED ".damaged"
 #define WHOLE   ".whole"
 
 /* ---- files ---- */
 
-static enum err copy_front(const char *from, const char *to, uint64_t bytes) {
+static enum err copy_prefix(const char *from, const char *to, uint64_t bytes) {
     struct io_fs *fs = io_fs_real();
-    char *piece = mem_alloc(FIX_PIECE_BYTES);
+    char *chunk = mem_alloc(FIX_CHUNK_BYTES);
     int in = -1, out = -1;
     enum err e = io_fs_open(fs, from, O_RDONLY, 0, &in);
     if (e == ERR_OK)
@@ -41,11 +40,11 @@ static enum err copy_front(const char *from, const char *to, uint64_t bytes) {
     for (uint64_t at = 0; e == ERR_OK && at < bytes;) {
         size_t got = 0;
         uint64_t left = bytes - at;
-        e = io_fs_read(fs, in, piece, left < FIX_PIECE_BYTES ? (size_t)left : FIX_PIECE_BYTES, at, &got);
+        e = io_fs_read(fs, in, chunk, left < FIX_CHUNK_BYTES ? (size_t)left : FIX_CHUNK_BYTES, at, &got);
         if (e == ERR_OK && got == 0)
             e = ERR_TRUNCATED;
         if (e == ERR_OK)
-            e = io_fs_write(fs, out, bytes_of(piece, got), at);
+            e = io_fs_write(fs, out, bytes_of(chunk, got), at);
         at += got;
     }
     if (e == ERR_OK)
@@ -54,56 +53,56 @@ static enum err copy_front(const char *from, const char *to, uint64_t bytes) {
         io_fs_close(fs, in);
     if (out >= 0)
         io_fs_close(fs, out);
-    mem_free(piece);
+    mem_free(chunk);
     return e;
 }
 
-/* Gives the file another name, so that nothing is written over. */
-static enum err put_aside(const char *path, const char *ending) {
-    char aside[MANIFEST_PATH_MAX];
+/* Renames the file to an unused backup name. */
+static enum err rename_to_backup(const char *path, const char *suffix) {
+    char backup[MANIFEST_PATH_MAX];
     unsigned number = 0;
     do
-        snprintf(aside, sizeof aside, number ? "%s%s.%u" : "%s%s", path, ending, number);
-    while (++number && access(aside, F_OK) == 0);
-    enum err e = io_fs_rename(io_fs_real(), path, aside);
+        snprintf(backup, sizeof backup, number ? "%s%s.%u" : "%s%s", path, suffix, number);
+    while (++number && access(backup, F_OK) == 0);
+    enum err e = io_fs_rename(io_fs_real(), path, backup);
     if (e == ERR_OK)
-        printf("%s: kept as %s\n", path, aside);
+        printf("%s: kept as %s\n", path, backup);
     return e;
 }
 
 /* I1 */
-static bool keep_front(const char *path, uint64_t bytes, const char *ending) {
+static bool keep_prefix(const char *path, uint64_t bytes, const char *suffix) {
     char fixed[MANIFEST_PATH_MAX];
     snprintf(fixed, sizeof fixed, "%s.fixed", path);
-    enum err e = copy_front(path, fixed, bytes);
+    enum err e = copy_prefix(path, fixed, bytes);
     if (e == ERR_OK)
-        e = put_aside(path, ending);
+        e = rename_to_backup(path, suffix);
     if (e == ERR_OK)
         e = io_fs_rename(io_fs_real(), fixed, path);
     if (e != ERR_OK)
         printf("%s: could not be fixed: %s\n", path, err_text(e));
     else
-        printf("%s: cut off behind offset %" PRIu64 "\n", path, bytes);
+        printf("%s: truncated at offset %" PRIu64 "\n", path, bytes);
     return e == ERR_OK;
 }
 
 static bool fix_redis_file(const char *path) {
     struct tool_check check = tool_check_redis_file(NULL, path); /* an unknown command is not damage */
-    if (check.is_good)
+    if (check.ok)
         return true;
     if (check.valid == 0) {
-        printf("%s: nothing of it can be saved\n", path);
+        printf("%s: no valid data to recover\n", path);
         return false;
     }
-    return keep_front(path, check.valid, DAMAGED);
+    return keep_prefix(path, check.valid, DAMAGED);
 }
 
-/* ---- a log of ours ---- */
+/* ---- Basalt AOF ---- */
 
 struct fix {
-    const struct manifest_location *place;
+    const struct manifest_location *location;
     struct manifest manifest;
-    size_t at; /* the generation that is looked at */
+    size_t at; /* index of the current generation */
     struct segment_reader *readers;
     struct segment_scan *scans;
     struct aof_cut_tail *tails;
@@ -125,21 +124,21 @@ static void fix_close(struct fix *fix) {
     mem_free(fix->tails);
 }
 
-/* Reads the segments as far as they are good. False: one is missing, or has no header. */
-static bool fix_open(struct fix *fix, bool *is_hurt_out) {
+/* Scans the valid prefix of each segment. Returns false if one is missing or has no matching header. */
+static bool fix_open(struct fix *fix, bool *is_damaged_out) {
     const struct manifest_generation *g = fix_generation(fix);
     char path[MANIFEST_PATH_MAX], why[FIX_WHY_MAX];
     bool is_open = true;
     fix->readers = mem_zalloc(g->shard_count * sizeof *fix->readers);
     fix->scans = mem_zalloc(g->shard_count * sizeof *fix->scans);
     fix->tails = mem_zalloc(g->shard_count * sizeof *fix->tails);
-    *is_hurt_out = false;
+    *is_damaged_out = false;
     for (unsigned k = 0; k < g->shard_count; k++) {
         const struct manifest_segment *m = &g->segments[k];
-        manifest_segment_path(fix->place, g, k, path);
+        manifest_segment_path(fix->location, g, k, path);
         enum err e = segment_reader_open(&fix->readers[k], io_fs_real(), path);
         if (e != ERR_OK || fix->readers[k].header.id != m->id) {
-            printf("%s: %s\n", path, e == ERR_OK ? "is not the file that the manifest means" : err_text(e));
+            printf("%s: %s\n", path, e == ERR_OK ? "does not match the manifest" : err_text(e));
             fix->readers[k].fd = e == ERR_OK ? fix->readers[k].fd : -1;
             is_open = false;
             continue;
@@ -147,75 +146,75 @@ static bool fix_open(struct fix *fix, bool *is_hurt_out) {
         struct segment_scan *scan = &fix->scans[k];
         if (segment_scan(&fix->readers[k], scan, why, sizeof why) != ERR_OK) {
             printf("%s: %s\n", path, why);
-            *is_hurt_out = true;
+            *is_damaged_out = true;
         }
-        *is_hurt_out |= m->is_closed && (scan->end != m->end_bytes || scan->seq != m->end_frames);
+        *is_damaged_out |= m->is_closed && (scan->end != m->end_bytes || scan->seq != m->end_frames);
     }
     return is_open;
 }
 
-/* The cut; with `is_forced` without regard to what had been promised. */
+/* Computes the cut. With `is_forced` it may drop acknowledged writes. */
 static bool fix_cut(struct fix *fix, bool is_forced) {
     unsigned count = fix_generation(fix)->shard_count, bad;
     char why[FIX_WHY_MAX];
     for (unsigned k = 0; is_forced && k < count; k++)
         fix->scans[k].acknowledged = fix->scans[k].settled = 0;
-    return (is_forced || tail_table_check(fix->place, fix_generation(fix), fix->scans) == ERR_OK) &&
+    return (is_forced || tail_table_check(fix->location, fix_generation(fix), fix->scans) == ERR_OK) &&
            aof_cut(fix->readers, fix->scans, count, fix->tails, &bad, why, sizeof why) == ERR_OK;
 }
 
-static bool fix_write(struct fix *fix, const char *ending) {
+static bool fix_write(struct fix *fix, const char *suffix) {
     char path[MANIFEST_PATH_MAX];
     struct manifest_generation *g = fix_generation(fix);
     for (size_t i = fix->at + 1; i < fix->manifest.count; i++)
         for (unsigned k = 0; k < fix->manifest.generations[i].shard_count; k++) {
-            manifest_segment_path(fix->place, &fix->manifest.generations[i], k, path);
-            if (access(path, F_OK) == 0 && put_aside(path, ending) != ERR_OK)
+            manifest_segment_path(fix->location, &fix->manifest.generations[i], k, path);
+            if (access(path, F_OK) == 0 && rename_to_backup(path, suffix) != ERR_OK)
                 return false;
         }
     for (unsigned k = 0; k < g->shard_count; k++) {
-        manifest_segment_path(fix->place, g, k, path);
-        if (fix->tails[k].end != fix->scans[k].size && !keep_front(path, fix->tails[k].end, ending))
+        manifest_segment_path(fix->location, g, k, path);
+        if (fix->tails[k].end != fix->scans[k].size && !keep_prefix(path, fix->tails[k].end, suffix))
             return false;
         g->segments[k].is_closed = false;
     }
     struct manifest shorter = fix->manifest;
     shorter.count = fix->at + 1;
-    enum err e = io_fs_sync_dir(io_fs_real(), fix->place->dir);
+    enum err e = io_fs_sync_dir(io_fs_real(), fix->location->dir);
     if (e == ERR_OK)
-        e = manifest_write(fix->place, &shorter); /* I2 */
+        e = manifest_write(fix->location, &shorter); /* I2 */
     if (e != ERR_OK)
         printf("The manifest could not be replaced: %s\n", err_text(e));
     return e == ERR_OK;
 }
 
-/* Finds the first generation with damage and lets the log end there. */
-static bool fix_log(struct fix *fix) {
-    bool is_good = true, is_hurt = false;
-    for (fix->at = 0; is_good && !is_hurt && fix->at < fix->manifest.count; fix->at++) {
-        is_good = fix_open(fix, &is_hurt);
-        if (is_good && !is_hurt && !fix_generation(fix)->segments[0].is_closed) {
-            is_hurt = !fix_cut(fix, false);
-            for (unsigned k = 0; is_hurt && k < fix_generation(fix)->shard_count; k++)
+/* Truncates the AOF in the first damaged generation. */
+static bool fix_segments(struct fix *fix) {
+    bool ok = true, is_damaged = false;
+    for (fix->at = 0; ok && !is_damaged && fix->at < fix->manifest.count; fix->at++) {
+        ok = fix_open(fix, &is_damaged);
+        if (ok && !is_damaged && !fix_generation(fix)->segments[0].is_closed) {
+            is_damaged = !fix_cut(fix, false);
+            for (unsigned k = 0; is_damaged && k < fix_generation(fix)->shard_count; k++)
                 aof_cut_tail_deinit(&fix->tails[k]);
         }
-        if (is_good && is_hurt)
-            is_good = fix_cut(fix, true) && fix_write(fix, DAMAGED);
+        if (ok && is_damaged)
+            ok = fix_cut(fix, true) && fix_write(fix, DAMAGED);
         fix_close(fix);
     }
-    return is_good;
+    return ok;
 }
 
-/* The first mark of this generation that was made later; marker_count: none was. */
+/* Returns the index of this generation's first marker after `until_ms`, or marker_count. */
 static size_t find_later(const struct fix *fix, uint64_t until_ms) {
     const struct segment_scan *scan = &fix->scans[0];
     size_t i = 0;
-    while (i < scan->marker_count && scan->marks[i].time_ms <= until_ms)
+    while (i < scan->marker_count && scan->markers[i].time_ms <= until_ms)
         i++;
     return i;
 }
 
-/* Lets the log end at the last mark that all segments of this generation have, and that has no later epoch. */
+/* Truncates the AOF at this generation's last common marker that is at most `epoch`. */
 static bool end_at(struct fix *fix, uint64_t epoch) {
     unsigned count = fix_generation(fix)->shard_count;
     uint64_t common = aof_cut_epoch(fix->scans, count);
@@ -226,83 +225,84 @@ static bool end_at(struct fix *fix, uint64_t epoch) {
     return fix_write(fix, WHOLE);
 }
 
-static bool cut_log(struct fix *fix, uint64_t until_ms) {
+static bool cut_segments(struct fix *fix, uint64_t until_ms) {
     uint64_t epoch = 0;
-    bool is_good = true, is_later = false, is_hurt = false;
-    for (fix->at = 0; is_good && !is_later && fix->at < fix->manifest.count; fix->at++) {
-        is_good = fix_open(fix, &is_hurt) && !is_hurt;
-        size_t later = is_good ? find_later(fix, until_ms) : 0;
-        is_later = is_good && later < fix->scans[0].marker_count;
-        epoch = is_later && later > 0 ? fix->scans[0].marks[later - 1].epoch : 0;
+    bool ok = true, is_later = false, is_damaged = false;
+    for (fix->at = 0; ok && !is_later && fix->at < fix->manifest.count; fix->at++) {
+        ok = fix_open(fix, &is_damaged) && !is_damaged;
+        size_t later = ok ? find_later(fix, until_ms) : 0;
+        is_later = ok && later < fix->scans[0].marker_count;
+        epoch = is_later && later > 0 ? fix->scans[0].markers[later - 1].epoch : 0;
         fix_close(fix);
     }
-    if (!is_good || !is_later) {
-        puts(is_good ? "No later time is noted in the log." : "The log is damaged: --fix-aof comes first.");
-        return is_good;
+    if (!ok || !is_later) {
+        puts(ok ? "The AOF has no later timestamp; nothing to truncate."
+                : "The AOF is damaged: run --fix-aof first.");
+        return ok;
     }
-    fix->at -= epoch ? 1 : 2; /* the end of the generation before, where this one begins later */
+    fix->at -= epoch ? 1 : 2; /* if this generation starts too late, end at the previous one */
     if (fix->at >= fix->manifest.count) {
-        puts("The log begins later.");
+        puts("The AOF begins after that time.");
         return false;
     }
-    is_good = fix_open(fix, &is_hurt) && end_at(fix, epoch ? epoch : UINT64_MAX);
+    ok = fix_open(fix, &is_damaged) && end_at(fix, epoch ? epoch : UINT64_MAX);
     fix_close(fix);
-    return is_good;
+    return ok;
 }
 
-static bool fix_folder(const struct manifest_location *place) {
-    struct fix fix = {.place = place};
+static bool fix_directory(const struct manifest_location *location) {
+    struct fix fix = {.location = location};
     struct redis_files files = {0};
     struct buf text;
     char why[FIX_WHY_MAX] = "";
     int lock;
     buf_init(&text);
-    bool is_good = aof_files_lock_existing(place, &lock, why, sizeof why) == ERR_OK &&
-                   redis_files_read_manifest(place, &text) == ERR_OK;
-    if (is_good && redis_files_is_manifest(buf_bytes(&text)))
-        is_good = redis_files_parse(place, buf_bytes(&text), &files, why, sizeof why) &&
-                  fix_redis_file(files.paths[files.count - 1]);
-    else if (is_good)
-        is_good = manifest_read(place, &fix.manifest, why, sizeof why) == ERR_OK && fix_log(&fix);
+    bool ok = aof_files_lock_existing(location, &lock, why, sizeof why) == ERR_OK &&
+              redis_files_read_manifest(location, &text) == ERR_OK;
+    if (ok && redis_files_is_manifest(buf_bytes(&text)))
+        ok = redis_files_parse(location, buf_bytes(&text), &files, why, sizeof why) &&
+             fix_redis_file(files.paths[files.count - 1]);
+    else if (ok)
+        ok = manifest_read(location, &fix.manifest, why, sizeof why) == ERR_OK && fix_segments(&fix);
     if (why[0])
-        printf("%s: %s\n", place->dir, why);
+        printf("%s: %s\n", location->dir, why);
     if (lock >= 0)
         close(lock);
     manifest_deinit(&fix.manifest);
     redis_files_deinit(&files);
     buf_deinit(&text);
-    return is_good;
+    return ok;
 }
 
 int tool_fix_aof(int argc, char **argv, exec_handler *const *handlers) {
     char dir[MANIFEST_PATH_MAX], name[MANIFEST_PATH_MAX];
-    struct manifest_location place;
-    bool is_good = true;
+    struct manifest_location location;
+    bool ok = true;
     for (int i = 2; i < argc; i++)
-        is_good = (tool_check_find_location(argv[i], dir, name, &place) ? fix_folder(&place)
-                                                                        : fix_redis_file(argv[i])) &&
-                  is_good;
-    return is_good ? tool_check_aof(argc, argv, handlers) : 1;
+        ok = (tool_check_find_location(argv[i], dir, name, &location) ? fix_directory(&location)
+                                                                      : fix_redis_file(argv[i])) &&
+             ok;
+    return ok ? tool_check_aof(argc, argv, handlers) : 1;
 }
 
 int tool_cut_aof(int argc, char **argv) {
     char dir[MANIFEST_PATH_MAX], name[MANIFEST_PATH_MAX], why[FIX_WHY_MAX] = "";
-    struct manifest_location place;
+    struct manifest_location location;
     uint64_t seconds;
     int lock = -1;
     if (argc != 4 || !num_parse_uint(bytes_cstr(argv[2]), &seconds) || seconds > INT32_MAX * UINT64_C(1000) ||
-        !tool_check_find_location(argv[3], dir, name, &place)) {
-        puts("What is wanted is a Unix time in seconds, and the folder of a log.");
+        !tool_check_find_location(argv[3], dir, name, &location)) {
+        puts("Expected a Unix time in seconds and an AOF directory.");
         return 2;
     }
-    struct fix fix = {.place = &place};
-    bool is_good = aof_files_lock_existing(&place, &lock, why, sizeof why) == ERR_OK &&
-                   manifest_read(&place, &fix.manifest, why, sizeof why) == ERR_OK &&
-                   cut_log(&fix, seconds * 1000 + 999);
+    struct fix fix = {.location = &location};
+    bool ok = aof_files_lock_existing(&location, &lock, why, sizeof why) == ERR_OK &&
+              manifest_read(&location, &fix.manifest, why, sizeof why) == ERR_OK &&
+              cut_segments(&fix, seconds * 1000 + 999);
     if (why[0])
-        printf("%s: %s\n", place.dir, why);
+        printf("%s: %s\n", location.dir, why);
     if (lock >= 0)
         close(lock);
     manifest_deinit(&fix.manifest);
-    return is_good ? 0 : 1;
+    return ok ? 0 : 1;
 }

@@ -1,6 +1,6 @@
-/* acl_enforce.c: judging, telling what was refused, and following a new table of users.
+/* acl_enforce.c: checks permissions, formats denials and installs new user tables.
  *
- * A container without a known subcommand is let through: it does nothing but say so. */
+ * A container command without a known subcommand is allowed, because it only returns an error. */
 #include "shards/acl/acl_enforce.h"
 
 #include "core/cmd/generic/sort_plan.h"
@@ -12,7 +12,7 @@
 #include "shards/pubsub/topics.h"
 #include "shards/runtime/shard.h"
 
-/* ---- texts ---- */
+/* ---- error texts ---- */
 
 static const char *acl_enforce_exec_reason(enum acl_verdict verdict) {
     static const char *const texts[ACL_VERDICT_COUNT] = {
@@ -32,14 +32,14 @@ static const char *acl_enforce_script_reason(enum acl_verdict verdict) {
     return texts[verdict];
 }
 
-static void acl_enforce_put_error(const struct acl_request *wish, enum acl_verdict verdict,
+static void acl_enforce_put_error(const struct acl_request *request, enum acl_verdict verdict,
                                   struct buf *error) {
-    switch (wish->context) {
+    switch (request->context) {
     case ACL_CONTEXT_TOPLEVEL:
     case ACL_CONTEXT_QUEUED:
         if (verdict == ACL_DENIED_COMMAND)
             buf_printf(error, "NOPERM this user has no permissions to run the '%s' command",
-                       acl_command_of(wish->command)->fullname);
+                       acl_command_of(request->command)->fullname);
         else
             buf_put_bytes(error, reply_err_text(verdict == ACL_DENIED_KEY ? REPLY_ERR_NOPERM_KEY
                                                                           : REPLY_ERR_NOPERM_CHANNEL));
@@ -58,73 +58,73 @@ static void acl_enforce_put_error(const struct acl_request *wish, enum acl_verdi
     }
 }
 
-/* ---- judging ---- */
+/* ---- checks ---- */
 
-/* BY and GET patterns read keys that the arguments do not name. Arguments that are wrong before the first pattern are
- * for the handler to tell. */
-static bool acl_enforce_check_patterns(const struct acl_user *user, const struct acl_request *wish,
+/* The BY and GET patterns of SORT read undeclared keys. Syntax errors before the first pattern are left to the
+ * handler. */
+static bool acl_enforce_check_patterns(const struct acl_user *user, const struct acl_request *request,
                                        struct buf *error) {
     struct sort_plan plan;
-    (void)!sort_plan_parse(&plan, wish->command, wish->argc, wish->argv, NULL);
+    (void)!sort_plan_parse(&plan, request->command, request->argc, request->argv, NULL);
     int get_at = plan.get_count ? plan.gets[0] : 0;
     bool has_patterns = plan.by_at || get_at;
     bool is_by = plan.by_at && (!get_at || plan.by_at < get_at);
     sort_plan_deinit(&plan);
-    if (!has_patterns || acl_may_read_all(user, wish->command, wish->argc, wish->argv))
+    if (!has_patterns || acl_may_read_all(user, request->command, request->argc, request->argv))
         return true;
     buf_printf(error, "ERR %s option of SORT denied due to insufficient ACL permissions.",
                is_by ? "BY" : "GET");
     return false;
 }
 
-static bool acl_enforce_judge(struct shard *shard, const struct conn *conn, const struct acl_user *user,
-                              const struct acl_request *wish, struct buf *error) {
+static bool acl_enforce_check_user(struct shard *shard, const struct conn *conn, const struct acl_user *user,
+                                   const struct acl_request *request, struct buf *error) {
     int at = 0;
-    if (acl_command_is_container(wish->command))
+    if (acl_command_is_container(request->command))
         return true;
     enum acl_verdict verdict =
-        user ? acl_check(user, wish->command, wish->argc, wish->argv, &at) : ACL_DENIED_COMMAND;
+        user ? acl_check(user, request->command, request->argc, request->argv, &at) : ACL_DENIED_COMMAND;
     if (verdict == ACL_ALLOWED) {
-        bool is_sort = wish->command->id == COMMAND_SORT || wish->command->id == COMMAND_SORT_RO;
-        return !is_sort || acl_enforce_check_patterns(user, wish, error);
+        bool is_sort = request->command->id == COMMAND_SORT || request->command->id == COMMAND_SORT_RO;
+        return !is_sort || acl_enforce_check_patterns(user, request, error);
     }
     struct acl_denial denial = {
         .reason = verdict,
-        .context = wish->context,
-        .object = at ? wish->argv[at] : bytes_cstr(acl_command_of(wish->command)->fullname),
+        .context = request->context,
+        .object = at ? request->argv[at] : bytes_cstr(acl_command_of(request->command)->fullname),
         .user = user ? acl_user_name(user) : BYTES_NONE,
     };
     acl_log_record(shard, conn, &denial);
-    acl_enforce_put_error(wish, verdict, error);
+    acl_enforce_put_error(request, verdict, error);
     return false;
 }
 
-bool acl_enforce_check(struct shard *shard, const struct conn *conn, const struct acl_request *wish,
+bool acl_enforce_check(struct shard *shard, const struct conn *conn, const struct acl_request *request,
                        struct buf *error) {
     if (conn->acl_user_id == 0)
         return true;
-    if (!conn->is_authenticated && !(wish->command->flags & CMD_NO_AUTH)) {
+    if (!conn->is_authenticated && !(request->command->flags & CMD_NO_AUTH)) {
         buf_put_bytes(error, reply_err_text(REPLY_ERR_NOAUTH));
         return false;
     }
-    return acl_enforce_judge(shard, conn, conn->user, wish, error);
+    return acl_enforce_check_user(shard, conn, conn->user, request, error);
 }
 
 bool acl_enforce_check_nested(struct shard *shard, const struct request *outer,
-                              const struct acl_request *wish, struct buf *error) {
+                              const struct acl_request *request, struct buf *error) {
     if (outer->user == 0)
         return true;
     const struct acl_user *user = acl_users_find_id(shard->host.users, outer->user);
-    return acl_enforce_judge(shard, outer->to.conn, user, wish, error);
+    return acl_enforce_check_user(shard, outer->to.conn, user, request, error);
 }
 
 bool acl_enforce_is_allowed(const struct shard *shard, const struct request *outer,
-                            const struct acl_request *wish) {
+                            const struct acl_request *request) {
     if (outer->user == 0)
         return true;
     const struct acl_user *user = acl_users_find_id(shard->host.users, outer->user);
     int at;
-    return user && acl_check(user, wish->command, wish->argc, wish->argv, &at) == ACL_ALLOWED;
+    return user && acl_check(user, request->command, request->argc, request->argv, &at) == ACL_ALLOWED;
 }
 
 void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct bytes user) {
@@ -133,10 +133,10 @@ void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct by
     acl_log_record(conn->host->ctx, conn, &denial);
 }
 
-/* ---- a new table ---- */
+/* ---- installing a user table ---- */
 
-/* Does the connection listen to nothing that its user may not hear? */
-static bool acl_enforce_may_listen(const struct conn *conn) {
+/* True if the user is allowed all of the connection's subscriptions. */
+static bool acl_enforce_allows_subscriptions(const struct conn *conn) {
     static const enum conn_topic_kind kinds[] = {CONN_CHANNELS, CONN_PATTERNS, CONN_SHARD_CHANNELS};
     for (size_t k = 0; k < COUNT_OF(kinds) && conn->acl_user_id; k++) {
         for (uint32_t i = 0; i < conn->subscribed[kinds[k]]; i++) {
@@ -148,15 +148,15 @@ static bool acl_enforce_may_listen(const struct conn *conn) {
     return true;
 }
 
-/* A command that waits was allowed when it came. */
-static void acl_enforce_judge_wait(struct shard *shard, const struct conn *conn) {
+/* Rechecks a blocked client's command against the new permissions. */
+static void acl_enforce_recheck_blocked(struct shard *shard, const struct conn *conn) {
     if (!conn->waiter || !conn->acl_user_id)
         return;
     const struct request *r = &conn->waiter->request;
-    struct acl_request wish = {ACL_CONTEXT_TOPLEVEL, r->command, r->argc, r->argv};
+    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, r->command, r->argc, r->argv};
     struct buf error;
     buf_init(&error);
-    if (!acl_enforce_check(shard, conn, &wish, &error))
+    if (!acl_enforce_check(shard, conn, &request, &error))
         blocking_refuse(shard, conn->waiter, buf_bytes(&error));
     buf_deinit(&error);
 }
@@ -165,8 +165,8 @@ void acl_enforce_install(struct shard *shard, const struct acl_users *users, uin
     for (struct link *node = shard->conns.next, *next; node != &shard->conns; node = next) {
         struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
         next = node->next;
-        if (conn_user_rebind(conn, users) && acl_enforce_may_listen(conn)) {
-            acl_enforce_judge_wait(shard, conn);
+        if (conn_user_rebind(conn, users) && acl_enforce_allows_subscriptions(conn)) {
+            acl_enforce_recheck_blocked(shard, conn);
             continue;
         }
         if (conn->id == caller_id)

@@ -1,9 +1,8 @@
-/* acl_enforce.h: whether somebody may run a command, by the rights of its user.
+/* acl_enforce.h: ACL permission checks.
  *
- * Every shard has a table of all users that never changes (host.users), and is given a newer one by a message
- * (acl_update.h). A command is judged by the shard that its connection lives on, before it is sent anywhere.
- * Commands that run inside others (in EXEC, in a script) are judged by the shard that runs them: request->user says
- * for whom. */
+ * Every shard has an immutable user table (host.users), which is replaced by message (acl_update.h). A command is
+ * checked on its connection's shard before routing. Commands nested in EXEC or a script are checked on the executing
+ * shard, for request->user. */
 #pragma once
 
 #include "core/acl/acl_check.h"
@@ -14,16 +13,16 @@
 
 struct shard;
 
-/* Where the command was to run; decides the text of the refusal. */
+/* The context of a command; selects the error text. */
 enum acl_context {
     ACL_CONTEXT_TOPLEVEL,
-    ACL_CONTEXT_QUEUED, /* between MULTI and EXEC: it is not queued */
-    ACL_CONTEXT_EXEC,   /* it was queued, and is about to run */
+    ACL_CONTEXT_QUEUED, /* being queued after MULTI */
+    ACL_CONTEXT_EXEC,   /* about to run in EXEC */
     ACL_CONTEXT_SCRIPT,
     ACL_CONTEXT_COUNT
 };
 
-/* A command that somebody wants to run; its arity is right. */
+/* A command to check. Its arity must be valid. */
 struct acl_request {
     enum acl_context context;
     const struct command *command;
@@ -34,29 +33,29 @@ struct acl_request {
 /* Per server. Any thread may use the catalog and the atomic fields; the others belong to shard 0. */
 struct acl_shared {
     struct acl_catalog catalog;
-    struct acl_users *users; /* the newest (acl_update.h) */
-    uint64_t users_version;  /* how many were published */
+    struct acl_users *users; /* the latest table (acl_update.h) */
+    uint64_t users_version;  /* incremented for each published table */
     atomic_uint_fast64_t next_log_id;
     atomic_uint_fast64_t log_order;
 };
 
-/* May the connection do this? False: the error reply is in `error` (the whole line, without CR LF), and the refusal
- * is counted and stands in ACL LOG. True at once if conn->acl_user_id is 0. On the connection's own thread. */
-bool acl_enforce_check(struct shard *shard, const struct conn *conn, const struct acl_request *wish,
+/* Returns true if the connection may run the command; always if conn->acl_user_id is 0. Otherwise appends the error
+ * line, without CR LF, to `error` and records the denial in ACL LOG. On the connection's own thread. */
+bool acl_enforce_check(struct shard *shard, const struct conn *conn, const struct acl_request *request,
                        struct buf *error) ATTR_MUST_USE;
 
-/* The same for a command inside the request `outer`, which this shard runs. True at once if outer->user is 0. */
+/* Like acl_enforce_check, for a command nested in `outer`, which this shard runs. Always true if outer->user is 0. */
 bool acl_enforce_check_nested(struct shard *shard, const struct request *outer,
-                              const struct acl_request *wish, struct buf *error) ATTR_MUST_USE;
+                              const struct acl_request *request, struct buf *error) ATTR_MUST_USE;
 
-/* The same as a question: a refusal is neither told nor noted. */
+/* Like acl_enforce_check_nested, without an error text or an ACL LOG entry. */
 bool acl_enforce_is_allowed(const struct shard *shard, const struct request *outer,
-                            const struct acl_request *wish);
+                            const struct acl_request *request);
 
-/* conn_host.on_auth_failure */
+/* conn_host.on_auth_failure: records a failed AUTH or HELLO in ACL LOG. */
 void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct bytes user);
 
-/* The shard judges by this table from now on; borrowed until the next call. Closes connections whose user is gone or
- * may no longer hear what they listen to, that of `caller_id` after its reply; and ends waits for what their users
- * may not have any more. On the shard's own thread. */
+/* Switches the shard to `users`, borrowed until the next call. Closes connections whose user was deleted or lost
+ * access to a subscribed channel; connection `caller_id` gets its reply first. Blocked clients that lost a needed
+ * permission get NOPERM. On the shard's own thread. */
 void acl_enforce_install(struct shard *shard, const struct acl_users *users, uint64_t caller_id);

@@ -1,11 +1,9 @@
-/* acl_log.c: noting refusals, and making one log of several.
+/* acl_log.c: records denials and merges the shards' logs.
  *
- * Whoever is refused again and again for the same thing must not fill the log, nor make it slow: a new refusal is
- * compared with the latest few entries only, and long keys are cut. When the log is read, entries of different shards
- * that are alike are joined in the same way: sorted by what they are about and by time, those that belong together
- * stand side by side.
- *
- * I1  An entry's texts stand in one block: the object, the user's name, the client's description. */
+ * Repeated denials must neither fill the log nor slow it down: a denial is compared only with the latest few
+ * entries, and long keys are truncated. Reading groups entries across shards in the same way, by sorting on subject
+ * and time and merging neighbors.
+ *   I1  An entry's strings share one buffer: object, user name, client description. */
 #include "shards/acl/acl_log.h"
 
 #include "core/base/mem.h"
@@ -18,12 +16,12 @@
 
 enum { ACL_LOG_LOOK_BACK = 10, ACL_LOG_OBJECT_MAX = 1024 };
 
-static const int64_t ACL_LOG_ALIKE_MS = 60000;
+static const int64_t ACL_LOG_GROUPING_MS = 60000;
 
 struct acl_log_entry {
     struct link link;
     uint64_t id;
-    uint64_t order; /* of the last change, among all of the server */
+    uint64_t order; /* server-wide sequence number of the last update */
     int64_t created_ms;
     int64_t updated_ms;
     uint64_t count;
@@ -47,7 +45,7 @@ static struct bytes acl_log_client(const struct acl_log_entry *e) {
     return bytes_of(e->text.ptr + at, e->text.len - at);
 }
 
-/* ---- keeping ---- */
+/* ---- storage ---- */
 
 void acl_log_init(struct acl_log *log) {
     link_init_head(&log->entries);
@@ -59,7 +57,7 @@ static void acl_log_free(struct acl_log_entry *e) {
     mem_free(e);
 }
 
-static void acl_log_keep(struct acl_log *log, uint64_t count_max) {
+static void acl_log_trim_to(struct acl_log *log, uint64_t count_max) {
     while (log->count > count_max) {
         struct link *oldest = log->entries.prev;
         link_remove(oldest);
@@ -69,7 +67,7 @@ static void acl_log_keep(struct acl_log *log, uint64_t count_max) {
 }
 
 void acl_log_reset(struct acl_log *log) {
-    acl_log_keep(log, 0);
+    acl_log_trim_to(log, 0);
 }
 
 void acl_log_deinit(struct acl_log *log) {
@@ -77,10 +75,10 @@ void acl_log_deinit(struct acl_log *log) {
 }
 
 static void acl_log_trim(struct shard *shard) {
-    acl_log_keep(shard->acl_log, (uint64_t)shard->engine.config->acllog_max_len);
+    acl_log_trim_to(shard->acl_log, (uint64_t)shard->engine.config->acllog_max_len);
 }
 
-/* ---- noting ---- */
+/* ---- recording ---- */
 
 static const char *acl_log_context(enum acl_context context) {
     static const char *const names[ACL_CONTEXT_COUNT] = {
@@ -101,7 +99,7 @@ static void acl_log_put_object(struct buf *text, struct bytes object) {
     buf_printf(text, "... (%zu more bytes)", object.len - ACL_LOG_OBJECT_MAX);
 }
 
-/* The client may live on another shard, and go on there. */
+/* Another thread may be using the connection; then only its immutable fields are read. */
 static void acl_log_put_client(const struct shard *shard, const struct conn *conn,
                                const struct acl_denial *denial, struct buf *text) {
     if (!conn)
@@ -125,7 +123,7 @@ static struct acl_log_entry *acl_log_make(const struct acl_denial *denial) {
     return e;
 }
 
-/* Order by what entries are about; 0: they are about the same. */
+/* Compares the subjects: reason, context, user and object. */
 static int acl_log_compare(const struct acl_log_entry *a, const struct acl_log_entry *b) {
     if (a->reason != b->reason)
         return a->reason < b->reason ? -1 : 1;
@@ -135,13 +133,13 @@ static int acl_log_compare(const struct acl_log_entry *a, const struct acl_log_e
     return order ? order : bytes_compare(acl_log_object(a), acl_log_object(b));
 }
 
-/* The entry that a new refusal belongs to; else NULL. */
+/* Returns the recent entry that `new` duplicates, or NULL. */
 static struct acl_log_entry *acl_log_find(const struct acl_log *log, const struct acl_log_entry *new,
                                           int64_t now_ms) {
     struct link *node = log->entries.next;
     for (int i = 0; i < ACL_LOG_LOOK_BACK && node != &log->entries; i++, node = node->next) {
         struct acl_log_entry *e = CONTAINER_OF(node, struct acl_log_entry, link);
-        if (now_ms - e->updated_ms <= ACL_LOG_ALIKE_MS && acl_log_compare(e, new) == 0)
+        if (now_ms - e->updated_ms <= ACL_LOG_GROUPING_MS && acl_log_compare(e, new) == 0)
             return e;
     }
     return NULL;
@@ -204,8 +202,8 @@ void acl_log_copy_free(struct acl_log_copy *copy) {
     mem_free(copy->entries);
 }
 
-/* Those about the same stand together, the latest first. */
-static int acl_log_by_matter(const void *left, const void *right) {
+/* Sorts by subject, then newest first. */
+static int acl_log_by_subject(const void *left, const void *right) {
     const struct acl_log_entry *a = *(struct acl_log_entry *const *)left;
     const struct acl_log_entry *b = *(struct acl_log_entry *const *)right;
     int order = acl_log_compare(a, b);
@@ -218,13 +216,14 @@ static int acl_log_by_order(const void *left, const void *right) {
     return a->order > b->order ? -1 : a->order < b->order;
 }
 
-/* Joins what is alike; returns how many are left. */
-static size_t acl_log_join(struct acl_log_entry **entries, size_t count) {
+/* Merges adjacent duplicates and returns the new count. */
+static size_t acl_log_merge(struct acl_log_entry **entries, size_t count) {
     size_t kept = 0;
     for (size_t i = 0; i < count; i++) {
         struct acl_log_entry *e = entries[i];
         struct acl_log_entry *last = kept ? entries[kept - 1] : NULL;
-        if (!last || acl_log_compare(last, e) != 0 || last->created_ms - e->updated_ms > ACL_LOG_ALIKE_MS) {
+        if (!last || acl_log_compare(last, e) != 0 ||
+            last->created_ms - e->updated_ms > ACL_LOG_GROUPING_MS) {
             entries[kept++] = e;
             continue;
         }
@@ -275,8 +274,8 @@ void acl_log_reply(struct acl_log_copy *copies, unsigned copy_count, size_t coun
     for (unsigned i = 0; i < copy_count; i++)
         for (size_t k = 0; k < copies[i].count; k++)
             entries[count++] = &copies[i].entries[k];
-    qsort(entries, count, sizeof(struct acl_log_entry *), acl_log_by_matter);
-    count = acl_log_join(entries, count);
+    qsort(entries, count, sizeof(struct acl_log_entry *), acl_log_by_subject);
+    count = acl_log_merge(entries, count);
     qsort(entries, count, sizeof(struct acl_log_entry *), acl_log_by_order);
     count = count < count_max ? count : count_max;
     resp_array(out, count);

@@ -1,7 +1,7 @@
-/* acl_log.h: what was refused for want of rights, as ACL LOG shows it.
+/* acl_log.h: the log of ACL denials (ACL LOG).
  *
- * Each shard keeps the refusals that it made; the server's log is gathered when somebody reads it. Refusals that are
- * alike and come within a minute are one entry that counts them. */
+ * Each shard stores its own denials, and reading merges them. Identical denials within a minute share one entry with
+ * a count. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -12,7 +12,7 @@
 struct acl_denial {
     enum acl_verdict reason;
     enum acl_context context;
-    struct bytes object; /* the command, key or channel; of a login the word AUTH or HELLO */
+    struct bytes object; /* the command, key or channel; AUTH or HELLO for a failed login */
     struct bytes user;
 };
 
@@ -24,13 +24,13 @@ struct acl_log {
 void acl_log_init(struct acl_log *log);
 void acl_log_deinit(struct acl_log *log);
 
-/* Counts the refusal and puts it into the log. On any thread that acts as the shard; of a connection that lives
- * elsewhere only what is constant is told. */
+/* Counts and logs a denial; copies its strings. The caller holds the shard's baton. Only immutable fields are read
+ * from another thread's connection. */
 void acl_log_record(struct shard *shard, const struct conn *conn, const struct acl_denial *denial);
 
 void acl_log_reset(struct acl_log *log);
 
-/* ---- reading: copies of the entries of several shards, as one log ---- */
+/* ---- reading: merges copies of the shards' logs ---- */
 
 struct acl_log_copy {
     struct acl_log_entry *entries;

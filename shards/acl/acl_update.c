@@ -1,11 +1,10 @@
-/* acl_update.c: tables on their way to the shards.
+/* acl_update.c: distributes user tables to the shards.
  *
- * Each publication is one gather (scatter_gather.h): every shard takes the table over on its own thread, and when all
- * have answered, the old one is freed and the command that made the change is answered.
- *
- * I1  A table is freed by shard 0, when every shard has a newer one.
- * I2  A shard never goes back. Inside EXEC a table may be installed at once while an older one is still on its way;
- *     that one is then passed over without being looked at, for it may be freed already. */
+ * Each update is one scatter-gather (scatter_gather.h). Every shard installs the table on its own thread; then the
+ * old table is freed and the command gets its reply.
+ *   I1  Shard 0 frees a table once every shard has a newer one.
+ *   I2  A shard never installs an older version. Inside EXEC a table may be installed immediately while an older one
+ *       is in flight. The older one is then skipped without being read, since it may already be freed. */
 #include "shards/acl/acl_update.h"
 
 #include "core/base/mem.h"
@@ -62,14 +61,14 @@ static void acl_update_free(void *question) {
     mem_free(change);
 }
 
-static const struct scatter_gather_ops acl_update_how = {
+static const struct scatter_gather_ops acl_update_ops = {
     .ask = acl_update_ask,
     .finish = acl_update_finish,
     .free_question = acl_update_free,
     .needs_thread = true,
 };
 
-/* The table becomes the server's. */
+/* Takes `users` and makes it the server's latest table. */
 static struct acl_update *acl_update_new(struct server *server, struct acl_users *users) {
     struct acl_update *change = mem_zalloc(sizeof *change);
     change->before = server->acl->users;
@@ -80,23 +79,23 @@ static struct acl_update *acl_update_new(struct server *server, struct acl_users
 
 void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count) {
     struct shard *shard = x->host;
-    const struct conn *caller = shard->current->to.conn; /* it waits for the reply */
+    const struct conn *caller = shard->current->to.conn; /* alive until it gets the reply */
     struct acl_update *change = acl_update_new(shard->server, users);
     dcheck(shard->index == 0);
     change->caller_id = caller ? caller->id : 0;
     change->count = count;
-    scatter_gather_start(x, &acl_update_how, change);
+    scatter_gather_start(x, &acl_update_ops, change);
 }
 
 /* ---- requirepass ---- */
 
-static void acl_update_say_ok(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+static void acl_update_reply_ok(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     (void)shard;
     (void)gather;
     resp_ok(out);
 }
 
-static const struct scatter_gather_ops acl_update_ok = {.finish = acl_update_say_ok, .needs_thread = true};
+static const struct scatter_gather_ops acl_update_ok = {.finish = acl_update_reply_ok, .needs_thread = true};
 
 void acl_update_reply_when_installed(struct shard *shard, struct scatter_gather *gather) {
     scatter_gather_again(shard, gather, &acl_update_ok, NULL);
@@ -126,13 +125,13 @@ void acl_update_deinit(struct server *server) {
 void acl_update_password(struct server *server) {
     struct acl_users *users = acl_users_copy(server->acl->users);
     acl_users_put(users, acl_update_new_default(server, users), &server->acl->catalog);
-    scatter_gather_start_silent(server->shards[0], &acl_update_how, acl_update_new(server, users));
+    scatter_gather_start_silent(server->shards[0], &acl_update_ops, acl_update_new(server, users));
 }
 
 /* ---- files ---- */
 
-/* A line's words without "user": the name and the rules. */
-static struct config_list acl_update_words(const struct acl_user *user) {
+/* Returns the arguments of a `user` directive: the name and the rules. */
+static struct config_list acl_update_directive_args(const struct acl_user *user) {
     struct config_list list = {mem_alloc((user->rules_len + 2) * sizeof *list.items), 0};
     char *at = mem_alloc(user->name_len + user->rules_len + 2);
     memcpy(at, user->name, user->name_len + 1);
@@ -157,10 +156,10 @@ void acl_update_put_config(struct server *server) {
     }
     struct config_list *lists = mem_alloc(users->count * sizeof *lists);
     for (size_t i = 0; i < users->count; i++)
-        lists[i] = acl_update_words(users->by_name[i]);
+        lists[i] = acl_update_directive_args(users->by_name[i]);
     config_put_users(server->config, lists, users->count);
     for (size_t i = 0; i < users->count; i++) {
-        mem_free(lists[i].items[0]); /* all words are one block */
+        mem_free(lists[i].items[0]); /* all items share one allocation */
         mem_free(lists[i].items);
     }
     mem_free(lists);
@@ -185,7 +184,7 @@ struct acl_users *acl_update_read_file(const struct server *server, struct buf *
     return users;
 }
 
-/* One line `user NAME RULE...` of the configuration. `default` begins anew; others may stand there once. */
+/* Loads one `user NAME RULE...` directive. A user may be declared once; `default` is reset first. */
 static bool acl_update_load_line(struct server *server, const struct config_list *line,
                                  const struct config_list *earlier, size_t earlier_count, struct buf *error) {
     struct acl_rules rules = acl_update_rules(server);
@@ -241,7 +240,7 @@ bool acl_update_load(struct server *server) {
     const struct config *config = server->config;
     if (!acl_update_has_file(server)) {
         bool is_done = acl_update_load_lines(server);
-        config_put_users(server->config, NULL, 0); /* from now on server->acl->users tells */
+        config_put_users(server->config, NULL, 0); /* server->acl->users is authoritative from now on */
         return is_done;
     }
     if (config->user_count) {

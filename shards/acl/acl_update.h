@@ -1,8 +1,8 @@
-/* acl_update.h: how users change, on shard 0.
+/* acl_update.h: publishes changes to ACL users, on shard 0.
  *
- * server->acl->users is the newest table of users. A change makes another, and every shard is given it
- * (acl_enforce_install); the old one is freed when the last shard has the new one. Commands that change users answer
- * only then, so what they say is in force everywhere when the client reads the reply. */
+ * server->acl->users is the latest user table. A change builds a new table and installs it on every shard
+ * (acl_enforce_install). Only then is the old table freed and the reply sent, so the change is in effect everywhere
+ * when the client sees the reply. */
 #pragma once
 
 #include "core/acl/acl_users.h"
@@ -17,33 +17,31 @@ struct acl_shard {
     uint64_t users_version; /* of host.users (acl_update.c) */
 };
 
-/* Before there are shards: the user `default`, with the password of requirepass. */
+/* Creates the `default` user with the requirepass password. Call before creating the shards. */
 void acl_update_init(struct server *server);
 void acl_update_deinit(struct server *server);
 
-/* Before the shards run: the users of the configuration, or of the aclfile. False: the log says what is wrong. */
+/* Loads the users from the configuration or aclfile, before the shards start. Returns false after logging an error. */
 bool acl_update_load(struct server *server) ATTR_MUST_USE;
 
-/* Is there an aclfile? */
+/* True if an aclfile is configured. */
 bool acl_update_has_file(const struct server *server);
 
-/* What rules mean at the moment. */
+/* Returns the context for parsing rules: the command catalog and acl-pubsub-default. */
 struct acl_rules acl_update_rules(const struct server *server);
 
-/* For a handler: takes the table in place of server->acl->users and gives it to all shards. Answers +OK, or `count` if
- * that is not negative, when all have it. The connection that has sent the command is closed after its reply if its
- * user is gone. */
+/* For command handlers: takes `users` and installs it on all shards. Then replies with `count`, or +OK if it is
+ * negative. If the caller's user was deleted, its connection closes after the reply. */
 void acl_update_publish(struct exec *x, struct acl_users *users, int64_t count);
 
-/* requirepass has changed: makes and sends the table. */
+/* Publishes a new table after requirepass has changed. */
 void acl_update_password(struct server *server);
 
-/* Inside the finish of a gather (scatter_gather.h): answers +OK when all shards have the tables that were sent so
- * far. */
+/* For a scatter-gather `finish` callback: replies +OK once all shards have installed the tables published so far. */
 void acl_update_reply_when_installed(struct shard *shard, struct scatter_gather *gather);
 
-/* Notes the users in server->config, for CONFIG REWRITE; none if there is an aclfile. */
+/* Copies the users to server->config for CONFIG REWRITE; none if there is an aclfile. */
 void acl_update_put_config(struct server *server);
 
-/* Gives the users that the aclfile names. NULL: `errors` has a line that says why. */
+/* Parses the aclfile into a table that the caller owns. Returns NULL and appends a message to `errors` on failure. */
 struct acl_users *acl_update_read_file(const struct server *server, struct buf *errors);

@@ -1,8 +1,7 @@
-/* cmd_acl.c: ACL: looking at users, and changing them.
+/* cmd_acl.c: the ACL subcommands that read and change users.
  *
- * What only looks reads the table that the connection's own shard has. What changes users runs on shard 0 and is a
- * barrier for its connection (shards/route/route.c), so that a client who sends ACL SETUSER and AUTH together is let
- * in. */
+ * Reads use the table of the connection's shard. Changes run on shard 0 and are a barrier for their connection
+ * (shards/route/route.c), so a pipelined ACL SETUSER followed by AUTH works. */
 #include "core/acl/acl_check.h"
 #include "core/acl/acl_describe.h"
 #include "core/base/mem.h"
@@ -20,7 +19,7 @@ static const struct acl_users *acl_table(const struct exec *x) {
     return ((const struct shard *)x->host)->host.users;
 }
 
-/* As for a subcommand that nobody knows, when there are too many arguments. */
+/* With too many arguments, replies with the unknown subcommand error and returns false. */
 static bool acl_has_args(struct exec *x, int argc_max) {
     if (x->argc <= argc_max)
         return true;
@@ -29,7 +28,7 @@ static bool acl_has_args(struct exec *x, int argc_max) {
     return false;
 }
 
-/* ---- looking ---- */
+/* ---- reading ---- */
 
 void cmd_acl_whoami(struct exec *x) {
     resp_bulk(x->out, acl_user_name(x->conn->user));
@@ -55,7 +54,7 @@ void cmd_acl_list(struct exec *x) {
     buf_deinit(&line);
 }
 
-/* Three pairs of a map. */
+/* Writes three map entries: commands, keys and channels. */
 static void acl_reply_selector(struct exec *x, const struct acl_selector *selector) {
     const struct shard *shard = x->host;
     struct buf text;
@@ -137,7 +136,7 @@ void cmd_acl_cat(struct exec *x) {
     resp_defer_array(x->out, mark, count);
 }
 
-/* Answers why the user may not run the command at argv[3]. */
+/* Replies with the reason why ACL DRYRUN denies the command. */
 static void acl_reply_verdict(struct exec *x, const struct command *command, enum acl_verdict verdict,
                               struct bytes object) {
     struct buf text;
@@ -301,25 +300,25 @@ void cmd_acl_help(struct exec *x) {
         "DELUSER <username> [<username> ...]",
         "    Remove users and close their connections.",
         "DRYRUN <username> <command> [<arg> ...]",
-        "    Tell whether the user may run the command, without running it.",
+        "    Check whether the user may run the command, without running it.",
         "GETUSER <username>",
         "    Describe a user.",
         "GENPASS [<bits>]",
-        "    Make up a password of 256 bits, or of as many as wanted.",
+        "    Generate a random password, of 256 bits by default.",
         "LIST",
-        "    Describe all users, each in a line as files have it.",
+        "    List all users in aclfile format.",
         "LOAD",
         "    Read the aclfile again.",
         "LOG [<count> | RESET]",
-        "    Show what was refused lately, or forget it.",
+        "    Show or clear the recent denials.",
         "SAVE",
         "    Write the users into the aclfile.",
         "SETUSER <username> <rule> [<rule> ...]",
-        "    Make a user, or change what it may do.",
+        "    Create a user or change its rules.",
         "USERS",
         "    List the names of all users.",
         "WHOAMI",
-        "    Give the name of this connection's user.",
+        "    Show the name of this connection's user.",
     };
     cmd_reply_help(x, "ACL", lines, COUNT_OF(lines));
 }

@@ -19,7 +19,7 @@ static void acl_log_finish(struct shard *shard, struct scatter_gather *gather, s
     for (unsigned i = 0; i < count; i++) {
         copies[i] = *(const struct acl_log_copy *)scatter_gather_answer(gather, i);
         if (copies[i].count > (uint64_t)shard->engine.config->acllog_max_len)
-            longest = UINT64_MAX; /* a lower limit counts when there is something new */
+            longest = UINT64_MAX; /* a lowered limit applies only from the next entry on */
     }
     uint64_t wanted = *(const uint64_t *)scatter_gather_question(gather);
     acl_log_reply(copies, count, wanted < longest ? wanted : longest, shard->engine.now_ms, out);
@@ -28,7 +28,7 @@ static void acl_log_finish(struct shard *shard, struct scatter_gather *gather, s
     mem_free(copies);
 }
 
-static const struct scatter_gather_ops acl_log_how = {
+static const struct scatter_gather_ops acl_log_ops = {
     .answer_bytes = sizeof(struct acl_log_copy),
     .ask = acl_log_ask,
     .finish = acl_log_finish,
@@ -65,5 +65,5 @@ void cmd_acl_log(struct exec *x) {
         return;
     uint64_t *wanted = mem_alloc(sizeof *wanted);
     *wanted = count < 0 ? 0 : (uint64_t)count;
-    scatter_gather_start(x, &acl_log_how, wanted);
+    scatter_gather_start(x, &acl_log_ops, wanted);
 }

@@ -1,8 +1,8 @@
-/* cmd_config.c: CONFIG GET, SET, RESETSTAT, REWRITE.
+/* cmd_config.c: CONFIG GET, SET, RESETSTAT and REWRITE.
  *
- * CONFIG SET changes the master copy, on shard 0, and then hands every shard a new snapshot. The reply leaves when the
- * last shard works with it; then nobody reads the old snapshot, and it is freed. Two CONFIG SETs may be under way: each
- * replaces the snapshot of the one before, and every shard sees them in order because shard 0 sends both. */
+ * CONFIG SET changes the master copy on shard 0 and sends every shard a new snapshot. Once all have installed it,
+ * the old snapshot is freed and the reply is sent. Concurrent CONFIG SETs reach every shard in order, because shard
+ * 0 sends them all. */
 #include "core/base/mem.h"
 #include "core/cmd/cmd.h"
 #include "core/os/whole_file.h"
@@ -47,7 +47,7 @@ void cmd_config_get(struct exec *x) {
 struct config_change {
     struct config *before;
     const struct config *after;
-    bool has_password; /* the shards are being told of a new one, too */
+    bool has_password; /* requirepass changed, so an ACL update is also in flight */
 };
 
 static void config_swap_ask(struct shard *shard, const void *question, void *answer) {
@@ -75,8 +75,8 @@ static const struct scatter_gather_ops config_swap = {
     .free_question = config_change_free,
 };
 
-/* CONFIG GET dir shows where the process is, not how it was told to go there. */
-static void config_note_dir(struct config *config) {
+/* CONFIG GET dir returns the absolute path, not the value that was set. */
+static void config_resolve_dir(struct config *config) {
     char path[PATH_MAX];
     struct buf error;
     if (!getcwd(path, sizeof path))
@@ -86,17 +86,17 @@ static void config_note_dir(struct config *config) {
     buf_deinit(&error);
 }
 
-static bool config_ids_are_none(const struct config_ids *ids) {
+static bool config_ids_is_empty(const struct config_ids *ids) {
     for (size_t i = 0; i < COUNT_OF(ids->words); i++)
         if (ids->words[i])
             return false;
     return true;
 }
 
-/* What came of a CONFIG SET on shard 0. */
+/* The result of CONFIG SET on shard 0. */
 struct config_outcome {
     struct buf error;             /* the reply, if it failed */
-    struct config_change *change; /* for the shards; NULL when there is nothing to tell them */
+    struct config_change *change; /* to send to the shards; NULL if nothing changed */
 };
 
 /* Changes the master copy. The client's address may be read here: it is constant, and the client waits for the
@@ -113,9 +113,9 @@ static void config_change_master(struct shard *shard, const struct request *r,
     struct config_apply apply = {
         .owner = server, .apply = live_config_apply, .caller_is_local = conn && conn_is_local(conn)};
     if (config_set(server->config, pairs, count, &apply, &changed, &outcome->error) &&
-        !config_ids_are_none(&changed)) {
+        !config_ids_is_empty(&changed)) {
         if (config_ids_has(&changed, CONFIG_dir))
-            config_note_dir(server->config);
+            config_resolve_dir(server->config);
         outcome->change = mem_alloc(sizeof *outcome->change);
         outcome->change->before = server->snapshot;
         outcome->change->after = server->snapshot = config_clone(server->config);
@@ -124,7 +124,7 @@ static void config_change_master(struct shard *shard, const struct request *r,
     mem_free(pairs);
 }
 
-/* A change that needs shard 0's own thread is made there, as the answer of shard 0; others answer nothing. */
+/* Applies a change that needs shard 0's own thread. Does nothing on other shards. */
 static void config_thread_ask(struct shard *shard, const void *question, void *answer) {
     const struct request *r = question;
     if (shard->index == 0)
@@ -158,8 +158,8 @@ static bool config_needs_thread(const struct exec *x) {
     return false;
 }
 
-/* Clients know this error and try again, so it is said before any other. */
-static bool config_must_wait(const struct exec *x) {
+/* True if CONFIG SET must fail with -LOADING. Clients retry on that error, so it takes precedence over others. */
+static bool config_is_denied_while_loading(const struct exec *x) {
     const struct shard *shard = x->host;
     if (LIKELY(!atomic_load(&shard->server->is_loading)))
         return false;
@@ -178,7 +178,7 @@ void cmd_config_set(struct exec *x) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return;
     }
-    if (config_must_wait(x)) {
+    if (config_is_denied_while_loading(x)) {
         resp_err(x->out, REPLY_ERR_LOADING);
         return;
     }
@@ -203,7 +203,7 @@ static void config_reset_ask(struct shard *shard, const void *question, void *an
     (void)answer;
     stats_reset(shard);
     struct server *server = shard->server;
-    if (shard == server->shards[0]) { /* what the server counts as a whole is its */
+    if (shard == server->shards[0]) { /* shard 0 owns the server-wide counters */
         server->save->saves = 0;
         server->rewrite->count = 0;
         atomic_store(&server->scripts->evicted, 0);
@@ -230,7 +230,7 @@ static void config_rewrite_file(struct exec *x, bool is_all) {
     struct buf after;
     buf_init(&before);
     buf_init(&after);
-    bool is_done = whole_file_read(path, &before) || errno == ENOENT; /* a missing one is made anew */
+    bool is_done = whole_file_read(path, &before) || errno == ENOENT; /* a missing file is created */
     if (is_done) {
         acl_update_put_config(server);
         (is_all ? config_rewrite_all : config_rewrite)(server->config, buf_bytes(&before), &after);
@@ -260,9 +260,9 @@ void cmd_config_rewrite_all(struct exec *x) {
 void cmd_config_help(struct exec *x) {
     static const char *const lines[] = {
         "GET <pattern> [<pattern> ...]",
-        "    Give the directives that match the patterns, with their values.",
+        "    Show the directives that match the patterns, with their values.",
         "SET <directive> <value> [<directive> <value> ...]",
-        "    Change directives, all of them or none.",
+        "    Change one or more directives atomically.",
         "RESETSTAT",
         "    Set the counters that INFO shows to zero.",
         "REWRITE",

@@ -1,7 +1,7 @@
-/* cmd_debug.c: the subcommands of DEBUG that are about the server; those about single keys are in core/cmd.
+/* cmd_debug.c: server-level DEBUG subcommands. Those for single keys are in core/cmd.
  *
- * A subcommand with a row of its own in commands.def never comes here; the others are told apart by the table below.
- * Words that are unknown, or have the wrong number of arguments, get one and the same error, as in Redis. */
+ * Subcommands without their own row in commands.def are dispatched by the table below. As in Redis, an unknown
+ * subcommand and a wrong argument count give the same error. */
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/cmd/cmd.h"
@@ -23,7 +23,7 @@
 
 enum { DEBUG_TEXT_MAX = 64, DEBUG_SCAN_KEYS = 1000 };
 
-/* A copy with a NUL, cut to DEBUG_TEXT_MAX. */
+/* Returns a NUL-terminated copy, truncated to DEBUG_TEXT_MAX. */
 static const char *debug_text(struct bytes word, char text[DEBUG_TEXT_MAX]) {
     size_t len = word.len < DEBUG_TEXT_MAX - 1 ? word.len : DEBUG_TEXT_MAX - 1;
     if (len)
@@ -38,7 +38,7 @@ static void debug_finish_ok(struct shard *shard, struct scatter_gather *gather, 
     resp_ok(out);
 }
 
-/* ---- SLEEP: every shard stops, as the one thread of Redis does ---- */
+/* ---- SLEEP: blocks every shard, as it blocks all of Redis ---- */
 
 static void debug_sleep_ask(struct shard *shard, const void *question, void *answer) {
     (void)shard;
@@ -48,7 +48,7 @@ static void debug_sleep_ask(struct shard *shard, const void *question, void *ans
     }
 }
 
-static const struct scatter_gather_ops debug_sleep_how = {
+static const struct scatter_gather_ops debug_sleep_ops = {
     .ask = debug_sleep_ask, .finish = debug_finish_ok, .needs_thread = true, .free_question = mem_free};
 
 static void debug_sleep(struct exec *x) {
@@ -56,16 +56,16 @@ static void debug_sleep(struct exec *x) {
     double s = strtod(debug_text(x->argv[2], text), NULL);
     if (!(s > 0))
         s = 0;
-    struct timespec *how_long = mem_alloc(sizeof *how_long);
-    how_long->tv_sec = (time_t)s;
-    how_long->tv_nsec = (long)((s - (double)how_long->tv_sec) * 1e9);
-    scatter_gather_start(x, &debug_sleep_how, how_long);
+    struct timespec *duration = mem_alloc(sizeof *duration);
+    duration->tv_sec = (time_t)s;
+    duration->tv_nsec = (long)((s - (double)duration->tv_sec) * 1e9);
+    scatter_gather_start(x, &debug_sleep_ops, duration);
 }
 
 /* ---- DIGEST ---- */
 
 struct debug_db_digest {
-    struct digest keys; /* combined without order */
+    struct digest keys; /* order-independent */
     uint64_t count;
 };
 
@@ -104,7 +104,7 @@ static void debug_digest_ask(struct shard *shard, const void *question, void *an
     }
 }
 
-/* The number of each database that has keys is mixed in, in their order; the keys of all shards then without order. */
+/* For each non-empty database in order, mixes in its index and then XORs the key digests of all shards. */
 static void debug_digest_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     struct digest sum = {{0}};
     char hex[SHA1_HEX_BYTES];
@@ -128,19 +128,19 @@ static void debug_digest_finish(struct shard *shard, struct scatter_gather *gath
         mem_free(((struct debug_digest_answer *)scatter_gather_answer(gather, s))->dbs);
 }
 
-static const struct scatter_gather_ops debug_digest_how = {.answer_bytes = sizeof(struct debug_digest_answer),
+static const struct scatter_gather_ops debug_digest_ops = {.answer_bytes = sizeof(struct debug_digest_answer),
                                                            .ask = debug_digest_ask,
                                                            .finish = debug_digest_finish};
 
 static void debug_digest(struct exec *x) {
-    scatter_gather_start(x, &debug_digest_how, NULL);
+    scatter_gather_start(x, &debug_digest_ops, NULL);
 }
 
-/* ---- POPULATE: each shard makes the keys that are its own ---- */
+/* ---- POPULATE: each shard creates the keys it owns ---- */
 
 struct debug_populate {
     uint64_t count;
-    size_t value_bytes; /* 0: as long as the text */
+    size_t value_bytes; /* 0: no padding or truncation */
     int db;
     size_t prefix_len;
     char prefix[];
@@ -185,7 +185,7 @@ static void debug_populate_ask(struct shard *shard, const void *question, void *
     buf_deinit(&value);
 }
 
-static const struct scatter_gather_ops debug_populate_how = {
+static const struct scatter_gather_ops debug_populate_ops = {
     .ask = debug_populate_ask, .finish = debug_finish_ok, .free_question = mem_free};
 
 static void debug_populate(struct exec *x) {
@@ -203,10 +203,10 @@ static void debug_populate(struct exec *x) {
         .count = (uint64_t)count, .value_bytes = (size_t)value_bytes, .db = x->db, .prefix_len = prefix.len};
     if (prefix.len)
         memcpy(p->prefix, prefix.ptr, prefix.len);
-    scatter_gather_start(x, &debug_populate_how, p);
+    scatter_gather_start(x, &debug_populate_ops, p);
 }
 
-/* ---- PROTOCOL: a reply of each kind, for tests of clients ---- */
+/* ---- PROTOCOL: a reply of each type, for testing clients ---- */
 
 static void debug_put_numbers(struct resp_out *out, bool is_map) {
     for (int i = 0; i < 3; i++) {
@@ -216,17 +216,17 @@ static void debug_put_numbers(struct resp_out *out, bool is_map) {
     }
 }
 
-/* Two replies in one, so they go past the check that a handler writes exactly one. Scripts and transactions get the
- * second alone: they would pass over the first, or count it. */
-static void debug_protocol_late(struct exec *x, bool is_push) {
+/* Sends two RESP values as a deferred reply, bypassing the check that a handler writes exactly one. Scripts and
+ * transactions get only the second, because they would skip or miscount the first. */
+static void debug_protocol_deferred(struct exec *x, bool is_push) {
     if (x->is_nested) {
         resp_bulk_cstr(x->out, is_push ? "Some real reply following the push reply"
                                        : "Some real reply following the attribute");
         return;
     }
     struct resp_out out;
-    struct deferred *parked = deferred_begin(x);
-    resp_out_init(&out, &parked->reply, parked->request.proto);
+    struct deferred *deferred = deferred_begin(x);
+    resp_out_init(&out, &deferred->reply, deferred->request.proto);
     if (is_push) {
         resp_push(&out, 2);
         resp_bulk_cstr(&out, "server-cpu-usage");
@@ -242,7 +242,7 @@ static void debug_protocol_late(struct exec *x, bool is_push) {
         }
         resp_bulk_cstr(&out, "Some real reply following the attribute");
     }
-    deferred_reply(x->host, parked);
+    deferred_reply(x->host, deferred);
 }
 
 static void debug_protocol(struct exec *x) {
@@ -270,9 +270,9 @@ static void debug_protocol(struct exec *x) {
         resp_map(x->out, 3);
         debug_put_numbers(x->out, true);
     } else if (bytes_is_word(kind, "attrib")) {
-        debug_protocol_late(x, false);
+        debug_protocol_deferred(x, false);
     } else if (bytes_is_word(kind, "push") && x->out->proto >= 3) {
-        debug_protocol_late(x, true);
+        debug_protocol_deferred(x, true);
     } else if (bytes_is_word(kind, "push")) {
         resp_errorf(x->out, "ERR RESP2 is not supported by this command");
     } else if (bytes_is_word(kind, "verbatim")) {
@@ -285,7 +285,7 @@ static void debug_protocol(struct exec *x) {
     }
 }
 
-/* ---- PAUSE-CRON, REPLYBUFFER: switches of every shard ---- */
+/* ---- PAUSE-CRON, REPLYBUFFER: per-shard flags ---- */
 
 struct debug_switch {
     bool is_cron;
@@ -293,24 +293,24 @@ struct debug_switch {
 };
 
 static void debug_switch_ask(struct shard *shard, const void *question, void *answer) {
-    const struct debug_switch *wish = question;
+    const struct debug_switch *request = question;
     (void)answer;
-    if (wish->is_cron)
-        shard->is_cron_paused = wish->is_on;
+    if (request->is_cron)
+        shard->is_cron_paused = request->is_on;
     else
-        shard->is_trimming_off = !wish->is_on;
+        shard->is_trimming_off = !request->is_on;
 }
 
-static const struct scatter_gather_ops debug_switch_how = {
+static const struct scatter_gather_ops debug_switch_ops = {
     .ask = debug_switch_ask, .finish = debug_finish_ok, .free_question = mem_free};
 
 static void debug_switch(struct exec *x, bool is_cron) {
     int64_t wanted;
     if (!cmd_arg_int(x, x->argc - 1, &wanted))
         return;
-    struct debug_switch *wish = mem_alloc(sizeof *wish);
-    *wish = (struct debug_switch){is_cron, wanted != 0};
-    scatter_gather_start(x, &debug_switch_how, wish);
+    struct debug_switch *request = mem_alloc(sizeof *request);
+    *request = (struct debug_switch){is_cron, wanted != 0};
+    scatter_gather_start(x, &debug_switch_ops, request);
 }
 
 static void debug_pause_cron(struct exec *x) {
@@ -324,7 +324,7 @@ static void debug_replybuffer(struct exec *x) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
 }
 
-/* ---- STRINGMATCH-TEST: patterns and texts of random bytes, many of them special ones ---- */
+/* ---- STRINGMATCH-TEST: fuzzes glob matching ---- */
 
 enum { DEBUG_MATCHES = 200000, DEBUG_MATCH_BYTES = 32 };
 
@@ -348,7 +348,7 @@ static void debug_stringmatch(struct exec *x) {
     resp_simple(x->out, BYTES_LIT("Apparently Redis did not crash: test passed"));
 }
 
-/* ---- small ones ---- */
+/* ---- other subcommands ---- */
 
 static void debug_change_repl_id(struct exec *x) {
     const struct shard *shard = x->host;
@@ -381,7 +381,7 @@ ATTR_NORETURN static void debug_segfault(struct exec *x) {
 
 ATTR_NORETURN static void debug_panic(struct exec *x) {
     const struct shard *shard = x->host;
-    logger_log(&shard->server->logger, LOGLEVEL_WARNING, "Told to crash by DEBUG PANIC");
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING, "Crash requested by DEBUG PANIC");
     abort();
 }
 
@@ -394,25 +394,25 @@ static void debug_help(struct exec *x) {
         "ASSERT",
         "    Crash by a failed assertion.",
         "CHANGE-REPL-ID",
-        "    Give this server's history a new name.",
+        "    Generate a new replication ID.",
         "CONFIG-REWRITE-FORCE-ALL",
-        "    Write every directive into the configuration file, also those that have their default.",
+        "    Write every directive into the configuration file, including those with default values.",
         "DIGEST",
-        "    Give a digest of all data.",
+        "    Show a digest of all data.",
         "DIGEST-VALUE <key> [<key> ...]",
-        "    Give a digest of the value of each key.",
+        "    Show a digest of the value of each key.",
         "ERROR <text>",
         "    Answer with an error reply.",
 #if BASALT_FAILPOINTS
         "FAILPOINT [<point> <action> [<times> [<skip>]]]",
-        "    Make the disk fail at a place; without arguments, list the places.",
+        "    Inject an I/O error; without arguments, list the failpoints.",
 #endif
         "LISTPACK <key>",
         "    Print the elements of a value that is a listpack, on the server's standard error.",
         "LOADAOF",
-        "    Put the log on the disk, forget all data, and load it from the log.",
+        "    Fsync the AOF, discard all data and load the AOF.",
         "LOCKS",
-        "    Tell which keys are lent to transactions, and who waits for them.",
+        "    List the locked keys and the requests waiting for them.",
         "LOG <message>",
         "    Write a message to the server's log.",
         "OBJECT <key>",
@@ -422,31 +422,31 @@ static void debug_help(struct exec *x) {
         "PANIC",
         "    Crash by abort.",
         "PAUSE-CRON <0|1>",
-        "    Stop periodic work on clients and expired keys, or let it go on.",
+        "    Pause or resume periodic work on clients and expired keys.",
         "POPULATE <count> [<prefix>] [<size>]",
-        "    Make keys named <prefix>:<number>, unless they exist; they are neither logged nor replicated.",
+        "    Create missing keys named <prefix>:<number>, bypassing the AOF and replication.",
         "PROTOCOL <type>",
         "    Answer with a reply of a type: string, integer, double, bignum, null, array, set, map,",
         "    attrib, push, verbatim, true, false.",
         "QUICKLIST-PACKED-THRESHOLD <size>",
-        "    Keep longer elements of lists apart from others, as very long ones always are; 0 ends that.",
+        "    Store list elements above this size in their own nodes; 0 restores the default.",
         "RELOAD [NOFLUSH MERGE | NOSAVE]",
-        "    Encode every value as a snapshot would, and put what is decoded in its place;",
+        "    Encode every value as RDB and decode it again;",
         "    NOSAVE: load the last snapshot.",
         "REPLYBUFFER RESIZING <0|1>",
-        "    Let clients keep their buffers while they are quiet, or have these freed again.",
+        "    Disable or enable freeing the buffers of idle clients.",
         "SEGFAULT",
         "    Crash by an invalid access.",
         "SET-ACTIVE-EXPIRE <0|1>",
-        "    Turn the search for expired keys off or on.",
+        "    Disable or enable active expiration.",
         "SET-DISABLE-DENY-SCRIPTS <0|1>",
-        "    Let scripts run commands that are closed to them, DEBUG among them.",
+        "    Allow scripts to run noscript commands, including DEBUG.",
         "SET-SKIP-CHECKSUM-VALIDATION <0|1>",
-        "    Let RESTORE take payloads whose checksum is wrong, or refuse them again.",
+        "    With 1, RESTORE does not verify payload checksums.",
         "SHARDS",
-        "    Tell what each shard is doing, and check its locks.",
+        "    Show the state of each shard, and check its locks.",
         "SLEEP <seconds>",
-        "    Stop all shards for so long; decimals allowed.",
+        "    Block all shards for the given time; decimals allowed.",
         "STRINGMATCH-TEST",
         "    Match random patterns with random texts.",
     };
@@ -458,7 +458,7 @@ static const struct {
     int argc_min;
     int argc_max;
     void (*run)(struct exec *x);
-} debug_words[] = {
+} debug_subcommands[] = {
     {"assert", 2, 2, debug_assert},
     {"change-repl-id", 2, 2, debug_change_repl_id},
     {"config-rewrite-force-all", 2, 2, cmd_config_rewrite_all},
@@ -485,10 +485,10 @@ static const struct {
 
 void cmd_debug(struct exec *x) {
     struct bytes word = x->argv[1];
-    for (size_t i = 0; i < COUNT_OF(debug_words); i++) {
-        if (bytes_is_word(word, debug_words[i].word) && x->argc >= debug_words[i].argc_min &&
-            x->argc <= debug_words[i].argc_max) {
-            debug_words[i].run(x);
+    for (size_t i = 0; i < COUNT_OF(debug_subcommands); i++) {
+        if (bytes_is_word(word, debug_subcommands[i].word) && x->argc >= debug_subcommands[i].argc_min &&
+            x->argc <= debug_subcommands[i].argc_max) {
+            debug_subcommands[i].run(x);
             return;
         }
     }
@@ -497,8 +497,8 @@ void cmd_debug(struct exec *x) {
                 debug_text(word, text));
 }
 
-/* DEBUG RELOAD comes to every shard. Each encodes and decodes its own values; where these are to be those of the last
- * snapshot, the first shard calls all. */
+/* DEBUG RELOAD runs on every shard, and each encodes and decodes its own values. With NOSAVE, shard 0 starts a
+ * reload from the RDB file instead. */
 void cmd_debug_reload(struct exec *x) {
     const struct shard *shard = x->host;
     if (x->argc != 3 || !bytes_is_word(x->argv[2], "nosave"))

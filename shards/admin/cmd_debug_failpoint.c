@@ -1,7 +1,6 @@
-/* cmd_debug_failpoint.c: DEBUG FAILPOINT, in builds for tests: tells the disk to fail at a place (core/io/failpoint.h).
+/* cmd_debug_failpoint.c: DEBUG FAILPOINT, which injects I/O errors in test builds (core/io/failpoint.h).
  *
- * Without further words it lists the places, each with the number of operations that came by since the start: so a
- * test can see that the place it is about was really reached. */
+ * Without arguments it lists the failpoints with their hit counts, so that a test can verify that one was reached. */
 #include "shards/admin/cmd_debug_state.h"
 
 #include "core/cmd/cmd.h"
@@ -20,7 +19,7 @@ static void failpoint_list(struct resp_out *out) {
     }
 }
 
-/* The number in the argument `at`, if it is there. */
+/* Parses optional argument `at`, default 0. Returns false after replying with an error. */
 static bool failpoint_number(struct exec *x, int at, uint64_t *number_out) {
     int64_t number = 0;
     if (x->argc > at && (!cmd_arg_int(x, at, &number)))

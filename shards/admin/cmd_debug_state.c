@@ -1,7 +1,7 @@
-/* cmd_debug_state.c: DEBUG SHARDS and DEBUG LOCKS, for finding out why something hangs.
+/* cmd_debug_state.c: DEBUG SHARDS and DEBUG LOCKS, for diagnosing hangs.
  *
- * Both ask every shard. A shard that is awake but does not come to its messages would not answer, and neither would
- * these commands; the crash report (crash_report.c), which SIGABRT brings about, looks from outside. */
+ * Both query every shard, so they also hang if a shard is not processing messages. In that case send SIGABRT: the
+ * crash report (crash_report.c) reads the shards' state directly. */
 #include "shards/admin/cmd_debug_state.h"
 
 #include "shards/request/scatter_gather.h"
@@ -43,8 +43,8 @@ static void debug_shards_finish(struct shard *shard, struct scatter_gather *gath
     for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
         const struct debug_shard_answer *a = scatter_gather_answer(gather, s);
         buf_printf(&text,
-                   "shard %u: %s, turn %" PRIu64 ", %" PRIu64 " keys, %" PRIu64 " clients, %" PRIu64
-                   " batches under way, %" PRIu64 " keys lent, %" PRIu64 " waiters, %" PRIu64
+                   "shard %u: %s, iteration %" PRIu64 ", %" PRIu64 " keys, %" PRIu64 " clients, %" PRIu64
+                   " batches in flight, %" PRIu64 " keys lent, %" PRIu64 " waiters, %" PRIu64
                    " bytes of effects\n",
                    s, a->is_awake ? "awake" : "visited", a->turn, a->keys, a->conns, a->outstanding,
                    a->locked_keys, a->waiters, a->effects_bytes);
@@ -53,12 +53,12 @@ static void debug_shards_finish(struct shard *shard, struct scatter_gather *gath
     buf_deinit(&text);
 }
 
-static const struct scatter_gather_ops debug_shards_how = {.answer_bytes = sizeof(struct debug_shard_answer),
+static const struct scatter_gather_ops debug_shards_ops = {.answer_bytes = sizeof(struct debug_shard_answer),
                                                            .ask = debug_shards_ask,
                                                            .finish = debug_shards_finish};
 
 void cmd_debug_state_shards(struct exec *x) {
-    scatter_gather_start(x, &debug_shards_how, NULL);
+    scatter_gather_start(x, &debug_shards_ops, NULL);
 }
 
 /* ---- LOCKS ---- */
@@ -89,9 +89,9 @@ static void debug_locks_finish(struct shard *shard, struct scatter_gather *gathe
     buf_deinit(&text);
 }
 
-static const struct scatter_gather_ops debug_locks_how = {
+static const struct scatter_gather_ops debug_locks_ops = {
     .answer_bytes = sizeof(struct debug_locks_answer), .ask = debug_locks_ask, .finish = debug_locks_finish};
 
 void cmd_debug_state_locks(struct exec *x) {
-    scatter_gather_start(x, &debug_locks_how, NULL);
+    scatter_gather_start(x, &debug_locks_ops, NULL);
 }

@@ -1,4 +1,4 @@
-/* cmd_debug_state.h: subcommands of DEBUG that have files of their own, for cmd_debug.c. */
+/* cmd_debug_state.h: DEBUG subcommands implemented outside cmd_debug.c. */
 #pragma once
 
 struct exec;
@@ -6,7 +6,7 @@ struct exec;
 /* DEBUG SHARDS: what each shard is doing. */
 void cmd_debug_state_shards(struct exec *x);
 
-/* DEBUG LOCKS: every key that is lent, and who waits for it. */
+/* DEBUG LOCKS: lists the locked keys and the requests waiting for them. */
 void cmd_debug_state_locks(struct exec *x);
 
 /* DEBUG CONFIG-REWRITE-FORCE-ALL, in cmd_config.c: CONFIG REWRITE with all directives. */

@@ -26,7 +26,7 @@ static void info_finish(struct shard *shard, struct scatter_gather *gather, stru
     buf_deinit(&text);
 }
 
-static const struct scatter_gather_ops info_how = {
+static const struct scatter_gather_ops info_ops = {
     .answer_bytes = sizeof(struct info_shard),
     .ask = info_query_shard,
     .finish = info_finish,
@@ -38,5 +38,5 @@ void cmd_info(struct exec *x) {
     struct info_query *question = mem_zalloc(sizeof *question);
     question->wants_times = (sections & (1u << INFO_LATENCYSTATS)) != 0;
     question->wants_commands = question->wants_times || (sections & (1u << INFO_COMMANDSTATS)) != 0;
-    scatter_gather_start(x, &info_how, question);
+    scatter_gather_start(x, &info_ops, question);
 }

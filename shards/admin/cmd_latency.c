@@ -1,4 +1,4 @@
-/* cmd_latency.c: LATENCY over all shards: series of slow moments, and histograms of commands' times. */
+/* cmd_latency.c: LATENCY: merges the latency events and command histograms of all shards. */
 #include "core/base/histogram.h"
 #include "core/base/mem.h"
 #include "core/cmd/cmd.h"
@@ -21,7 +21,7 @@ static void latency_ask(struct shard *shard, const void *question, void *answer)
     }
 }
 
-/* Merges the answers into the first one, which owns the result; the others are freed. */
+/* Merges all results into the first, which is returned, and frees the others. */
 static struct latency *latency_join(const struct scatter_gather *gather) {
     struct latency *sum = scatter_gather_answer(gather, 0);
     for (unsigned s = 1; s < scatter_gather_count(gather); s++) {
@@ -115,45 +115,45 @@ static void latency_finish(struct shard *shard, struct scatter_gather *gather, s
     latency_deinit(latency);
 }
 
-static const struct scatter_gather_ops latency_how = {
+static const struct scatter_gather_ops latency_ops = {
     .answer_bytes = sizeof(struct latency), .ask = latency_ask, .finish = latency_finish};
 
 void cmd_latency_latest(struct exec *x) {
-    scatter_gather_start(x, &latency_how, NULL);
+    scatter_gather_start(x, &latency_ops, NULL);
 }
 
 void cmd_latency_history(struct exec *x) {
-    scatter_gather_start(x, &latency_how, NULL);
+    scatter_gather_start(x, &latency_ops, NULL);
 }
 
 void cmd_latency_graph(struct exec *x) {
-    scatter_gather_start(x, &latency_how, NULL);
+    scatter_gather_start(x, &latency_ops, NULL);
 }
 
 void cmd_latency_doctor(struct exec *x) {
-    scatter_gather_start(x, &latency_how, NULL);
+    scatter_gather_start(x, &latency_ops, NULL);
 }
 
 /* ---- RESET ---- */
 
-/* The question is a bit for each event to forget, the answer a bit for each that was there. */
+/* Input: a bit mask of events to reset. Output: a bit mask of those that had samples. */
 static void latency_reset_ask(struct shard *shard, const void *question, void *answer) {
     unsigned wanted = *(const unsigned *)question;
-    unsigned *were_there = answer;
+    unsigned *reset_mask = answer;
     for (unsigned e = 0; e < LATENCY_EVENT_COUNT; e++)
         if ((wanted & (1u << e)) && latency_reset(shard->latency, (enum latency_event)e))
-            *were_there |= 1u << e;
+            *reset_mask |= 1u << e;
 }
 
 static void latency_reset_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     (void)shard;
-    unsigned were_there = 0;
+    unsigned reset_mask = 0;
     for (unsigned s = 0; s < scatter_gather_count(gather); s++)
-        were_there |= *(const unsigned *)scatter_gather_answer(gather, s);
-    resp_int(out, __builtin_popcount(were_there));
+        reset_mask |= *(const unsigned *)scatter_gather_answer(gather, s);
+    resp_int(out, __builtin_popcount(reset_mask));
 }
 
-static const struct scatter_gather_ops latency_reset_how = {
+static const struct scatter_gather_ops latency_reset_ops = {
     .answer_bytes = sizeof(unsigned),
     .ask = latency_reset_ask,
     .finish = latency_reset_finish,
@@ -168,12 +168,12 @@ void cmd_latency_reset(struct exec *x) {
         if (e < LATENCY_EVENT_COUNT)
             *wanted |= 1u << e;
     }
-    scatter_gather_start(x, &latency_reset_how, wanted);
+    scatter_gather_start(x, &latency_reset_ops, wanted);
 }
 
 /* ---- HISTOGRAM ---- */
 
-/* Steps double from 1024 ns; a step ends where Redis's histograms, with their two digits, end it: 1/128 later. */
+/* Bucket bounds double from 1024 ns. Each is 1/128 higher, to match Redis's histograms with two significant digits. */
 enum { HISTOGRAM_STEPS = 21, HISTOGRAM_FIRST_NS = 1024 };
 
 struct histogram_answer {
@@ -201,8 +201,8 @@ static void latency_histogram_free(struct scatter_gather *gather) {
     }
 }
 
-/* One command: its calls, and how many took at most 1, 2, 4 ... microseconds; steps that add nothing are left out.
- * Nothing is written, and the value is false, when it was never called. */
+/* Writes one command's call count and cumulative counts for 1, 2, 4 ... microseconds, omitting empty buckets.
+ * Returns false and writes nothing if it was never called. */
 static bool latency_histogram_put(const struct scatter_gather *gather, double ticks_per_us, unsigned c,
                                   struct resp_out *out) {
     struct histogram *sum = histogram_new(STATS_PRECISION);
@@ -244,7 +244,7 @@ static bool latency_histogram_put(const struct scatter_gather *gather, double ti
     return true;
 }
 
-/* A command that is named stands for its subcommands too. */
+/* A container command selects its subcommands too. */
 static bool latency_histogram_is_wanted(const struct request *r, unsigned c) {
     if (r->argc == 2)
         return true;
@@ -268,30 +268,30 @@ static void latency_histogram_finish(struct shard *shard, struct scatter_gather 
     latency_histogram_free(gather);
 }
 
-static const struct scatter_gather_ops latency_histogram_how = {
+static const struct scatter_gather_ops latency_histogram_ops = {
     .answer_bytes = sizeof(struct histogram_answer),
     .ask = latency_histogram_ask,
     .finish = latency_histogram_finish,
 };
 
 void cmd_latency_histogram(struct exec *x) {
-    scatter_gather_start(x, &latency_histogram_how, NULL);
+    scatter_gather_start(x, &latency_histogram_ops, NULL);
 }
 
 void cmd_latency_help(struct exec *x) {
     static const char *const lines[] = {
         "DOCTOR",
-        "    Report on slow moments in words.",
+        "    Analyze the recorded latency spikes.",
         "GRAPH <event>",
-        "    Draw the slow moments of one kind.",
+        "    Plot the latency spikes of an event.",
         "HISTOGRAM [<command> ...]",
-        "    Give the distribution of commands' times: how many took at most so many microseconds.",
+        "    Show cumulative latency histograms per command, in microseconds.",
         "HISTORY <event>",
-        "    List the slow moments of one kind: time and milliseconds.",
+        "    List the latency spikes of an event: time and milliseconds.",
         "LATEST",
-        "    Give the last and the worst slow moment of each kind.",
+        "    Show the last and the highest spike of each event.",
         "RESET [<event> ...]",
-        "    Forget slow moments, of all kinds unless some are named.",
+        "    Delete the samples of the given events, or of all events.",
     };
     cmd_reply_help(x, "LATENCY", lines, COUNT_OF(lines));
 }

@@ -1,5 +1,4 @@
-/* cmd_memory.c: MEMORY STATS, DOCTOR, MALLOC-STATS. USAGE and PURGE are in core/cmd: they are about keys and the
- * allocator alone. */
+/* cmd_memory.c: MEMORY STATS, DOCTOR and MALLOC-STATS. USAGE and PURGE need no shard state and are in core/cmd. */
 #include "core/base/mem.h"
 #include "core/cmd/cmd.h"
 #include "shards/admin/info.h"
@@ -37,7 +36,7 @@ static void memory_put_ratio(struct resp_out *out, const char *name, uint64_t pa
     resp_double(out, whole ? (double)part * times / (double)whole : 0);
 }
 
-/* The tables of each database that has keys; those that expire are in the same table. Returns how many there are. */
+/* Writes the table overhead of each non-empty database and returns their count. There is no separate expires table. */
 static size_t memory_put_dbs(const struct info *info, struct resp_out *out) {
     size_t count = 0;
     for (int db = 0; db < info->config->databases; db++) {
@@ -104,7 +103,7 @@ static void memory_doctor_put(struct shard *shard, const struct info *info, stru
     (void)shard;
     buf_init(&text);
     if (sums.since_start < DOCTOR_SMALL_BYTES) {
-        BUF_PUT_LIT(&text, "There is too little data for a judgement.\n");
+        BUF_PUT_LIT(&text, "There is too little data to analyze.\n");
     } else {
         if (info->server->used_peak_bytes > info->used_bytes / 2 * 3)
             BUF_PUT_LIT(&text,
@@ -136,7 +135,7 @@ static void memory_finish(struct shard *shard, struct scatter_gather *gather, st
     info_release(&info, gather);
 }
 
-static const struct scatter_gather_ops memory_how = {
+static const struct scatter_gather_ops memory_ops = {
     .answer_bytes = sizeof(struct info_shard),
     .ask = info_query_shard,
     .finish = memory_finish,
@@ -144,11 +143,11 @@ static const struct scatter_gather_ops memory_how = {
 };
 
 void cmd_memory_stats(struct exec *x) {
-    scatter_gather_start(x, &memory_how, mem_zalloc(sizeof(struct info_query)));
+    scatter_gather_start(x, &memory_ops, mem_zalloc(sizeof(struct info_query)));
 }
 
 void cmd_memory_doctor(struct exec *x) {
-    scatter_gather_start(x, &memory_how, mem_zalloc(sizeof(struct info_query)));
+    scatter_gather_start(x, &memory_ops, mem_zalloc(sizeof(struct info_query)));
 }
 
 /* ---- MALLOC-STATS, HELP ---- */
@@ -168,15 +167,15 @@ void cmd_memory_malloc_stats(struct exec *x) {
 void cmd_memory_help(struct exec *x) {
     static const char *const lines[] = {
         "DOCTOR",
-        "    Report on memory problems in words.",
+        "    Analyze memory usage and report problems.",
         "MALLOC-STATS",
-        "    Give the allocator's own report.",
+        "    Show the allocator's own report.",
         "PURGE",
         "    Ask the allocator to give unused memory back to the system.",
         "STATS",
-        "    Give the figures of memory use.",
+        "    Show memory usage statistics.",
         "USAGE <key> [SAMPLES <count>]",
-        "    Tell the bytes that a key and its value occupy. They are known exactly: nothing is sampled.",
+        "    Show the bytes that a key and its value occupy. They are known exactly: nothing is sampled.",
     };
     cmd_reply_help(x, "MEMORY", lines, COUNT_OF(lines));
 }

@@ -8,19 +8,19 @@
 
 #include <time.h>
 
-/* Read afresh: the clock of a turn is only good to the millisecond. */
+/* Reads the system clock, because the cached one is only accurate to a millisecond. */
 void cmd_time(struct exec *x) {
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
     int64_t now_us = (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000;
     if (x->is_nested)
-        now_us = x->engine->now_us; /* the clock by which keys expire here */
+        now_us = x->engine->now_us; /* the frozen clock used for expiration */
     resp_array(x->out, 2);
     resp_bulk_int(x->out, now_us / 1000000);
     resp_bulk_int(x->out, now_us % 1000000);
 }
 
-/* Before the first snapshot it is the time of the start. */
+/* Returns the startup time before the first save. */
 void cmd_lastsave(struct exec *x) {
     const struct shard *shard = x->host;
     resp_int(x->out, atomic_load(&shard->server->save->last_save_s));

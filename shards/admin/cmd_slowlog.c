@@ -1,7 +1,7 @@
-/* cmd_slowlog.c: SLOWLOG over all shards.
+/* cmd_slowlog.c: SLOWLOG across all shards.
  *
- * Every shard keeps up to slowlog-max-len entries of its own connections. The server's log is the newest of all of
- * them, by number, and as long as one shard's may be. */
+ * Every shard keeps up to slowlog-max-len entries for its own connections. Replies merge them by id and apply the
+ * same limit to the result. */
 #include "core/base/mem.h"
 #include "core/cmd/cmd.h"
 #include "shards/request/scatter_gather.h"
@@ -120,17 +120,17 @@ static void slowlog_reset_finish(struct shard *shard, struct scatter_gather *gat
     resp_ok(out);
 }
 
-static const struct scatter_gather_ops slowlog_reset_how = {.ask = slowlog_reset_ask,
+static const struct scatter_gather_ops slowlog_reset_ops = {.ask = slowlog_reset_ask,
                                                             .finish = slowlog_reset_finish};
 
 void cmd_slowlog_reset(struct exec *x) {
-    scatter_gather_start(x, &slowlog_reset_how, NULL);
+    scatter_gather_start(x, &slowlog_reset_ops, NULL);
 }
 
 void cmd_slowlog_help(struct exec *x) {
     static const char *const lines[] = {
         "GET [<count>]",
-        "    Give the newest entries, 10 unless told, all with -1. Each is its number, the time,",
+        "    Show the newest entries (10 by default, all with -1). Each has an id, a timestamp,",
         "    the microseconds it took, its arguments, and the client's address and name.",
         "LEN",
         "    Count the entries.",

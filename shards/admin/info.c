@@ -1,7 +1,7 @@
-/* info.c: collecting what INFO shows.
+/* info.c: collects the INFO counters.
  *
- * Each shard copies its counters into its answer; shard 0 adds the answers up. So no counter is read while its shard
- * changes it, and a shard is held up for the time of a copy of some ten kilobytes. */
+ * Each shard copies its own counters and shard 0 sums the copies. No counter is read while it changes, and a shard
+ * only pays for copying some tens of kilobytes. */
 #include "shards/admin/info.h"
 
 #include "core/base/mem.h"
@@ -29,7 +29,7 @@ enum { INFO_TTL_SAMPLES = 16 };
 
 /* ---- on every shard ---- */
 
-static void info_ask_dbs(struct shard *shard, struct info_shard *a) {
+static void info_read_dbs(struct shard *shard, struct info_shard *a) {
     struct engine *engine = &shard->engine;
     a->dbs = mem_zalloc((size_t)engine->db_count * sizeof *a->dbs);
     for (int db = 0; db < engine->db_count; db++) {
@@ -56,8 +56,8 @@ static void info_ask_dbs(struct shard *shard, struct info_shard *a) {
         a->dropped_keys += keyspace_count(engine->dropped[i]);
 }
 
-/* From the oldest sample kept to the newest. */
-static void info_ask_rates(const struct stats *stats, struct info_rates *rates) {
+/* Computes rates between the oldest and the newest sample. */
+static void info_read_rates(const struct stats *stats, struct info_rates *rates) {
     if (stats->sample_count < 2)
         return;
     const struct stats_sample *newest = &stats->samples[(stats->sample_count - 1) % STATS_SAMPLES];
@@ -74,7 +74,7 @@ static void info_ask_rates(const struct stats *stats, struct info_rates *rates) 
     rates->iteration_ticks = (double)(newest->iteration_ticks - oldest->iteration_ticks) / s;
 }
 
-static void info_ask_commands(const struct shard *shard, bool wants_times, struct info_shard *a) {
+static void info_read_commands(const struct shard *shard, bool wants_times, struct info_shard *a) {
     a->commands = mem_alloc(COMMAND_COUNT * sizeof *a->commands);
     memcpy(a->commands, shard->metrics->commands, COMMAND_COUNT * sizeof *a->commands);
     for (unsigned c = 0; c < COMMAND_COUNT; c++) {
@@ -127,17 +127,17 @@ void info_query_shard(struct shard *shard, const void *question, void *answer) {
     a->locked_keys = shard->locks.keys.count;
     a->waiters = shard->locks.waiters;
     a->cpu_us = info_cpu_us(shard);
-    struct aof_sizes log = aof_sizes(shard);
-    a->log_bytes = log.file_bytes;
-    a->aof_buffered_bytes = log.buffered_bytes;
-    a->aof_pending_fsyncs = log.is_syncing;
-    info_ask_rates(stats, &a->rates);
-    info_ask_dbs(shard, a);
+    struct aof_sizes aof = aof_sizes(shard);
+    a->aof_bytes = aof.file_bytes;
+    a->aof_buffered_bytes = aof.buffered_bytes;
+    a->aof_pending_fsyncs = aof.is_syncing;
+    info_read_rates(stats, &a->rates);
+    info_read_dbs(shard, a);
     a->error_count = stats->error_count;
     a->errors = mem_zalloc(STATS_ERRORS_MAX * sizeof *a->errors);
     memcpy(a->errors, stats->errors, stats->error_count * sizeof *a->errors);
     if (q->wants_commands)
-        info_ask_commands(shard, q->wants_times, a);
+        info_read_commands(shard, q->wants_times, a);
 }
 
 /* ---- on shard 0 ---- */
@@ -198,7 +198,7 @@ static void info_add_counters(struct info_shard *sum, const struct info_shard *a
     sum->script_bytes += a->script_bytes;
     sum->function_bytes += a->function_bytes;
     sum->dropped_keys += a->dropped_keys;
-    sum->log_bytes += a->log_bytes;
+    sum->aof_bytes += a->aof_bytes;
     sum->aof_buffered_bytes += a->aof_buffered_bytes;
     sum->aof_pending_fsyncs += a->aof_pending_fsyncs;
     if (a->input_max_bytes > sum->input_max_bytes)
@@ -251,7 +251,7 @@ static int64_t info_us(struct timeval t) {
     return (int64_t)t.tv_sec * 1000000 + t.tv_usec;
 }
 
-static void info_ask_process(struct info *info) {
+static void info_read_process(struct info *info) {
     struct rusage self = {0};
     struct rusage children = {0};
     size_t rss;
@@ -299,7 +299,7 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
     info->used_bytes = atomic_load_explicit(&server->used_bytes, memory_order_relaxed);
     if (info->used_bytes > server->used_peak_bytes)
         server->used_peak_bytes = info->used_bytes;
-    info_ask_process(info);
+    info_read_process(info);
 }
 
 static void info_release_shard(struct info_shard *a) {

@@ -1,4 +1,4 @@
-/* info.h: everything that INFO and MEMORY STATS report, collected from all shards at about one moment. */
+/* info.h: collects the data for INFO and MEMORY STATS from all shards. The result is not an atomic snapshot. */
 #pragma once
 
 #include "core/exec/exec.h"
@@ -18,7 +18,7 @@ struct info_db {
     uint64_t ttl_samples;
 };
 
-/* Amounts per second, over the last ticks. */
+/* Rates per second over the last STATS_SAMPLES ticks. */
 struct info_rates {
     double commands;
     double net_in_bytes;
@@ -27,7 +27,7 @@ struct info_rates {
     double iteration_ticks;
 };
 
-/* What one shard answers; and, with arrays merged, the sum over all. */
+/* One shard's counters, or the sum over all shards. */
 struct info_shard {
     struct engine_stats engine;
     struct shard_stats shard;
@@ -38,14 +38,14 @@ struct info_shard {
     uint64_t reads;
     uint64_t writes;
     uint64_t protocol_errors;
-    uint64_t waiting_clients; /* held by CLIENT PAUSE, or waiting for keys */
-    uint64_t timed_clients;   /* waiting for keys, with a timeout */
+    uint64_t waiting_clients; /* blocked on keys or by CLIENT PAUSE */
+    uint64_t timed_clients;   /* blocked with a timeout */
     uint64_t blocking_keys;
-    uint64_t blocking_keys_on_nokey; /* of these, keys whose end is waited for, too */
+    uint64_t blocking_keys_on_nokey; /* keys whose deletion also unblocks a client */
     uint64_t clients;
     uint64_t watching_clients;
     uint64_t watched_keys;
-    uint64_t topics[CONN_TOPIC_KINDS]; /* with listeners, each counted by its home */
+    uint64_t topics[CONN_TOPIC_KINDS]; /* with subscribers; counted by the owning shard */
     uint64_t pubsub_clients;
     uint64_t tracking_clients;
     uint64_t tracked_keys;
@@ -54,14 +54,14 @@ struct info_shard {
     uint64_t entry_bytes;
     uint64_t table_bytes;
     uint64_t client_bytes;
-    uint64_t script_bytes;   /* of the interpreter for EVAL */
-    uint64_t function_bytes; /* of the one for FCALL */
+    uint64_t script_bytes;   /* Lua VM for EVAL */
+    uint64_t function_bytes; /* Lua VM for FCALL */
     uint64_t input_max_bytes;
     uint64_t output_max_bytes;
     uint64_t dropped_keys; /* of flushed databases, still to be freed */
     uint64_t locked_keys;
     uint64_t waiters;
-    uint64_t log_bytes;
+    uint64_t aof_bytes;
     uint64_t aof_buffered_bytes;
     uint64_t aof_pending_fsyncs;
     int64_t cpu_us;
@@ -83,29 +83,29 @@ struct info {
     uint64_t committed_bytes;
     int64_t cpu_user_us, cpu_sys_us;
     int64_t cpu_user_children_us, cpu_sys_children_us;
-    char word[256]; /* of the field that is being printed, when its text must be made */
+    char word[256]; /* scratch space for a text field */
 };
 
-/* Parts of the answer that are copied only when somebody wants them. */
+/* Selects the optional data to copy: command statistics and latency histograms. */
 struct info_query {
     bool wants_commands;
     bool wants_times;
 };
 
-/* gather_how.ask with a struct info_query, and struct info_shard as the answer. */
+/* Scatter-gather callback: reads a struct info_query and fills a struct info_shard. */
 void info_query_shard(struct shard *shard, const void *question, void *answer);
 
-/* Sums the answers and adds what the process knows. On shard 0. */
+/* Sums the shards' results and adds process statistics. Free with info_release. On shard 0. */
 void info_collect(struct shard *shard, const struct scatter_gather *gather, struct info *info_out);
 
-/* Frees what the answers and the sum own. */
+/* Frees the arrays of the per-shard results and of the sum. */
 void info_release(struct info *info, const struct scatter_gather *gather);
 
 static inline const struct info_shard *info_of_shard(const struct info *info, unsigned shard) {
     return scatter_gather_answer(info->answers, shard);
 }
 
-/* ---- texts (info_text.c) ---- */
+/* ---- formatting (info_text.c) ---- */
 
 /* Sections, in the order of INFO; from stats.def. */
 enum info_section {
@@ -116,17 +116,16 @@ enum info_section {
 
 enum { INFO_SECTIONS_ALL = (1 << INFO_SECTION_COUNT) - 1 };
 
-/* Bits of the sections that a word of INFO's arguments means ("memory", "default", "all", "everything"); 0 if it
- * means none. */
+/* Returns the section bit mask for an INFO argument ("memory", "default", "all", "everything"); 0 if unknown. */
 unsigned info_sections_named(struct bytes word);
 
-/* Appends the sections. */
+/* Appends the sections in the bit mask. */
 void info_put_sections(struct info *info, unsigned sections, struct buf *text);
 
-/* Appends a number of bytes as people read it: "1.50M". */
+/* Appends a human-readable size, such as "1.50M". */
 void info_put_human(struct buf *text, uint64_t bytes);
 
-/* ---- sections whose lines are not known beforehand (info_lines.c) ---- */
+/* ---- sections with a variable number of lines (info_lines.c) ---- */
 
 void info_put_listeners(const struct info *info, struct buf *text);
 void info_put_loading(const struct info *info, struct buf *text);

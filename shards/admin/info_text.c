@@ -1,5 +1,4 @@
-/* info_text.c: stats.def becomes text: a small function for each row reads its value, one table says how to print
- * it. */
+/* info_text.c: formats INFO. Each row of stats.def generates a getter and an entry in the field table. */
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "shards/admin/info.h"
@@ -24,7 +23,7 @@
 #define INFO_COMPILER                                                                                        \
     INFO_STRING(__GNUC__) "." INFO_STRING(__GNUC_MINOR__) "." INFO_STRING(__GNUC_PATCHLEVEL__)
 
-/* ---- sources that are more than an expression ---- */
+/* ---- helpers for the expressions in stats.def ---- */
 
 static const char *info_os(struct info *i) {
     struct utsname name;
@@ -64,15 +63,15 @@ static uint64_t info_overhead(const struct info *i) {
     return i->server->base_bytes + i->sum.table_bytes + i->sum.client_bytes;
 }
 
-static uint64_t info_log_bytes(const struct info *i) {
-    return i->config->appendonly ? i->server->rewrite->closed_bytes + i->sum.log_bytes : 0;
+static uint64_t info_aof_bytes(const struct info *i) {
+    return i->config->appendonly ? i->server->rewrite->closed_bytes + i->sum.aof_bytes : 0;
 }
 
 static int64_t info_is_loading(const struct info *i) {
     return atomic_load_explicit(&i->server->is_loading, memory_order_relaxed);
 }
 
-static const char *info_log_status(const struct info *i) {
+static const char *info_aof_status(const struct info *i) {
     if (disk_stall_is_active(i->server->aof_stall))
         return "err";
     return atomic_load_explicit(&i->server->aof->fault, memory_order_relaxed) == ERR_OK ? "ok" : "err";
@@ -134,7 +133,7 @@ static const struct {
 #include "shards/admin/stats.def"
 };
 
-/* ---- choosing ---- */
+/* ---- section selection ---- */
 
 static unsigned info_sections_of(enum info_set set) {
     unsigned sections = 0;

@@ -1,6 +1,6 @@
-/* latency_graph.c: a column for each sample, scaled between the lowest and the highest: '_' is the floor, '#' the
- * top, '|' what is below a top, 'o' and '.' tops a half and a quarter full. Below it stands how long ago that was,
- * written downwards. */
+/* latency_graph.c: draws one column per sample, scaled between the minimum and the maximum. '_' is the minimum; '.',
+ * 'o' and '#' are column tops of increasing height; '|' fills the column. Each sample's age is printed vertically
+ * below it. */
 #include "shards/admin/latency_graph.h"
 
 #include "shards/stats/latency.h"
@@ -31,7 +31,7 @@ static unsigned latency_height(struct range range, uint64_t ms) {
     return (unsigned)((ms - range.low) * (GRAPH_ROWS * GRAPH_STEPS - 1) / width);
 }
 
-static char latency_mark(unsigned height, unsigned row) {
+static char latency_cell(unsigned height, unsigned row) {
     static const char tops[GRAPH_STEPS] = {'.', 'o', '#'};
     unsigned top = height / GRAPH_STEPS;
     if (row > top)
@@ -83,13 +83,13 @@ void latency_graph_draw(const char *name, const struct latency_series *series, i
     buf_put_char(text, '\n');
     for (unsigned row = GRAPH_ROWS; row-- > 0;) {
         for (unsigned i = 0; i < series->count; i++)
-            buf_put_char(text, latency_mark(latency_height(range, series->samples[i].ms), row));
+            buf_put_char(text, latency_cell(latency_height(range, series->samples[i].ms), row));
         buf_put_char(text, '\n');
     }
     latency_put_ages(series, now_s, text);
 }
 
-/* ---- in words ---- */
+/* ---- LATENCY DOCTOR ---- */
 
 static void latency_describe(unsigned number, enum latency_event event, const struct latency_series *series,
                              struct buf *text) {
@@ -104,8 +104,8 @@ static void latency_describe(unsigned number, enum latency_event event, const st
     }
     int64_t span_s = series->samples[series->count - 1].unix_s - series->samples[0].unix_s;
     buf_printf(text,
-               "%u. %s: %u slow moments (mean %" PRIu64 " ms, mean deviation %" PRIu64
-               " ms, one every %.2f seconds). The worst took %" PRIu64 " ms. This kind is %s.\n",
+               "%u. %s: %u latency spikes (mean %" PRIu64 " ms, mean deviation %" PRIu64
+               " ms, one every %.2f seconds). The worst took %" PRIu64 " ms. This event covers %s.\n",
                number, latency_event_name(event), series->count, mean, deviation / series->count,
                (double)span_s / series->count, series->worst_ms, latency_event_meaning(event));
 }
@@ -123,11 +123,11 @@ static void latency_advise(const struct latency *latency, const struct config *c
                         "divided, for instance KEYS into SCAN.\n");
     }
     if (latency->of[LATENCY_FAST_COMMAND])
-        BUF_PUT_LIT(
-            text, "- Fast commands were slow: look for other programs on the same processors, for swapping, "
-                  "and for transparent huge pages.\n");
+        BUF_PUT_LIT(text,
+                    "- Fast commands were slow: look for other programs on the same CPUs, for swapping, "
+                    "and for transparent huge pages.\n");
     if (latency->of[LATENCY_EXPIRE_CYCLE])
-        BUF_PUT_LIT(text, "- Many keys expire at the same moment. Spread their times to live.\n");
+        BUF_PUT_LIT(text, "- Many keys expire at the same moment. Spread out their TTLs.\n");
     if (latency->of[LATENCY_EVICTION_CYCLE])
         BUF_PUT_LIT(text, "- Eviction takes long. A higher maxmemory, or smaller values, would help.\n");
     if (latency->of[LATENCY_AOF_WRITE] || latency->of[LATENCY_AOF_FSYNC_ALWAYS] ||
@@ -140,16 +140,16 @@ static void latency_advise(const struct latency *latency, const struct config *c
 void latency_doctor_write(const struct latency *latency, const struct config *config, struct buf *text) {
     unsigned number = 0;
     if (config->latency_monitor_threshold == 0) {
-        BUF_PUT_LIT(
-            text, "Slow moments are not being recorded. CONFIG SET latency-monitor-threshold <milliseconds> "
-                  "records those that take at least so long.\n");
+        BUF_PUT_LIT(text,
+                    "The latency monitor is disabled. CONFIG SET latency-monitor-threshold <milliseconds> "
+                    "enables it.\n");
         return;
     }
     for (unsigned e = 0; e < LATENCY_EVENT_COUNT; e++)
         if (latency->of[e])
             latency_describe(++number, (enum latency_event)e, latency->of[e], text);
     if (number == 0)
-        BUF_PUT_LIT(text, "No slow moment was recorded so far.\n");
+        BUF_PUT_LIT(text, "No latency spikes have been recorded.\n");
     else
         latency_advise(latency, config, text);
 }

@@ -1,4 +1,4 @@
-/* latency_graph.h: a series of slow moments as a drawing, and all of them in words. */
+/* latency_graph.h: formats the output of LATENCY GRAPH and LATENCY DOCTOR. Any thread. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -9,5 +9,5 @@
 void latency_graph_draw(const char *name, const struct latency_series *series, int64_t now_s,
                         struct buf *text);
 
-/* What LATENCY DOCTOR says. */
+/* Appends the LATENCY DOCTOR report. */
 void latency_doctor_write(const struct latency *latency, const struct config *config, struct buf *text);

@@ -1,8 +1,8 @@
-/* accept.c: handing new connections to shards.
+/* accept.c: distributes new connections to the shards.
  *
- * The number of connections per shard is an atomic that only moves here, so the choice is a scan of a few words. A
- * socket travels to its shard as a message; the shard's own thread opens it (its ring must), so a visitor puts the
- * message back and asks for the thread. */
+ * Each shard's connection count is an atomic that changes only here, so choosing a shard is a short scan. The socket
+ * is sent in a message. Only the shard's own thread may register it with its ring, so the handler queues it and
+ * wakes that thread. */
 #include "shards/clients/accept.h"
 
 #include "core/base/mem.h"
@@ -15,11 +15,11 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-struct newcomer {
+struct pending_conn {
     struct message message;
     struct link link;
     int fd;
-    uint64_t id; /* of the connection: given here, so that ids rise in the order of arrival */
+    uint64_t id; /* client id; assigned at accept so that ids follow arrival order */
 };
 
 static void accept_refuse(struct server *server, int fd, const char *text) {
@@ -65,34 +65,34 @@ static void accept_open(struct shard *shard, int fd, uint64_t id) {
     shard->conn_count++;
     shard->stats.connections++;
     if (shard->host.on_memory_change != NULL)
-        shard->host.on_memory_change(conn); /* it may never send anything */
+        shard->host.on_memory_change(conn); /* count the client even if it never sends anything */
 }
 
-static void accept_arrive(struct shard *shard, struct message *message) {
-    struct newcomer *newcomer = CONTAINER_OF(message, struct newcomer, message);
-    link_push_back(&shard->accepted_sockets, &newcomer->link);
+static void accept_on_handoff(struct shard *shard, struct message *message) {
+    struct pending_conn *pending_conn = CONTAINER_OF(message, struct pending_conn, message);
+    link_push_back(&shard->accepted_sockets, &pending_conn->link);
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
 bool accept_handle_while_busy(struct shard *shard, struct message *message) {
-    if (message->run != accept_arrive)
+    if (message->run != accept_on_handoff)
         return false;
-    accept_arrive(shard, message);
+    accept_on_handoff(shard, message);
     return true;
 }
 
 void accept_open_pending(struct shard *shard) {
     struct link *node;
     while ((node = link_pop_front(&shard->accepted_sockets)) != NULL) {
-        struct newcomer *newcomer = CONTAINER_OF(node, struct newcomer, link);
+        struct pending_conn *pending_conn = CONTAINER_OF(node, struct pending_conn, link);
         if (atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed)) {
-            close(newcomer->fd);
+            close(pending_conn->fd);
             atomic_fetch_sub(&shard->server->conn_count, 1);
             atomic_fetch_sub(&shard->load, 1);
         } else {
-            accept_open(shard, newcomer->fd, newcomer->id);
+            accept_open(shard, pending_conn->fd, pending_conn->id);
         }
-        mem_free(newcomer);
+        mem_free(pending_conn);
     }
 }
 
@@ -134,11 +134,11 @@ void accept_on_connection(struct io_listener *listener, int fd) {
         accept_open(self, fd, id);
         return;
     }
-    struct newcomer *newcomer = mem_zalloc(sizeof *newcomer);
-    newcomer->message.run = accept_arrive;
-    newcomer->fd = fd;
-    newcomer->id = id;
-    shard_send(self, target->index, &newcomer->message);
+    struct pending_conn *pending_conn = mem_zalloc(sizeof *pending_conn);
+    pending_conn->message.run = accept_on_handoff;
+    pending_conn->fd = fd;
+    pending_conn->id = id;
+    shard_send(self, target->index, &pending_conn->message);
 }
 
 void accept_on_closed(struct conn *conn) {

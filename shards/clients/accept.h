@@ -1,4 +1,4 @@
-/* accept.h: new connections: shard 0 accepts, the least loaded shard keeps them. */
+/* accept.h: accepts connections on shard 0 and assigns each to the shard with the fewest. */
 #pragma once
 
 #include "net/conn.h"
@@ -8,14 +8,14 @@ struct message;
 struct server;
 struct shard;
 
-/* io_listener.on_accept: runs on shard 0. */
+/* io_listener.on_accept: takes `fd`. On shard 0. */
 void accept_on_connection(struct io_listener *listener, int fd);
 
-/* Opens the connections that were handed to this shard; on its own thread, once a turn. */
+/* Opens the connections assigned to this shard. On its own thread, once per event loop iteration. */
 void accept_open_pending(struct shard *shard);
 
-/* If the message is such a connection, notes it for accept_open_pending: true. */
+/* If `message` carries a new connection, queues it for accept_open_pending and returns true. */
 bool accept_handle_while_busy(struct shard *shard, struct message *message);
 
-/* conn_host.on_gone: the connection is closed and nothing points to it. */
+/* conn_host callback: frees a closed connection that is no longer referenced. */
 void accept_on_closed(struct conn *conn);

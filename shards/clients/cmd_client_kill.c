@@ -1,7 +1,7 @@
 /* cmd_client_kill.c: CLIENT KILL and CLIENT UNBLOCK.
  *
- * Every shard closes those of its own connections that match, on its own thread because sockets are closed. The
- * caller's own connection, where it matches too, is closed last: when it has its answer. */
+ * Every shard closes its matching connections, on its own thread because that touches sockets. If the caller
+ * matches, it is closed after its reply. */
 #include "core/base/mem.h"
 #include "net/conn_describe.h"
 #include "shards/blocking/blocked_client.h"
@@ -10,15 +10,15 @@
 #include "shards/runtime/shard.h"
 
 struct kill_filter {
-    uint64_t self; /* the caller's number */
+    uint64_t self; /* the caller's client id */
     bool is_old_form;
     bool is_skipping_self;
-    bool is_nobody; /* a class that no client is ever of */
+    bool matches_none; /* TYPE master, which matches no client */
     bool has_class;
     enum config_client_class client_class;
     uint64_t id;       /* 0: any */
     int64_t age_min_s; /* 0: any */
-    struct bytes addr; /* empty: any; these three point into the copied arguments behind */
+    struct bytes addr; /* NULL: any; these three point into `text` */
     struct bytes laddr;
     struct bytes user;
     char text[];
@@ -29,10 +29,10 @@ struct kill_answer {
     bool is_self_hit;
 };
 
-static bool kill_hits(const struct kill_filter *f, const struct conn *conn) {
+static bool kill_matches(const struct kill_filter *f, const struct conn *conn) {
     if (conn->close_asap || (conn->close_after_reply && conn_is_drained(conn)))
         return false;
-    if (f->is_nobody || (f->is_skipping_self && conn->id == f->self))
+    if (f->matches_none || (f->is_skipping_self && conn->id == f->self))
         return false;
     if (f->id && f->id != conn->id)
         return false;
@@ -53,7 +53,7 @@ static void kill_ask(struct shard *shard, const void *question, void *answer) {
     for (struct link *node = shard->conns.next, *next; node != &shard->conns; node = next) {
         struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
         next = node->next;
-        if (!kill_hits(f, conn))
+        if (!kill_matches(f, conn))
             continue;
         a->count++;
         if (conn->id == f->self)
@@ -83,7 +83,7 @@ static void kill_finish(struct shard *shard, struct scatter_gather *gather, stru
         resp_err(out, REPLY_ERR_NO_CLIENT);
 }
 
-static const struct scatter_gather_ops kill_how = {
+static const struct scatter_gather_ops kill_ops = {
     .answer_bytes = sizeof(struct kill_answer),
     .ask = kill_ask,
     .finish = kill_finish,
@@ -93,7 +93,7 @@ static const struct scatter_gather_ops kill_how = {
 
 /* ---- arguments ---- */
 
-/* Reads a whole number greater than 0; false: `error` was answered. */
+/* Parses a positive integer. Returns false after replying with `error`. */
 static bool kill_read_positive(struct exec *x, int i, const char *error, int64_t *value_out) {
     *value_out = 0;
     if (num_parse_int(x->argv[i], value_out) && *value_out > 0)
@@ -104,7 +104,7 @@ static bool kill_read_positive(struct exec *x, int i, const char *error, int64_t
 
 static bool kill_read_type(struct exec *x, int i, struct kill_filter *f) {
     if (bytes_is_word(x->argv[i], "master")) {
-        f->is_nobody = true;
+        f->matches_none = true;
         return true;
     }
     f->has_class = true;
@@ -130,7 +130,7 @@ static bool kill_read_age(struct exec *x, int i, struct kill_filter *f) {
     return kill_read_positive(x, i, "maxage should be greater than 0", &f->age_min_s);
 }
 
-/* Reads one option and its value at argv[i]; false: the error was answered. */
+/* Parses the option at argv[i] and its value. Returns false after replying with an error. */
 static bool kill_read_option(struct exec *x, int i, struct kill_filter *f) {
     struct bytes word = x->argv[i];
     struct bytes value = i + 1 < x->argc ? x->argv[i + 1] : BYTES_NONE;
@@ -168,7 +168,7 @@ static bool kill_read_option(struct exec *x, int i, struct kill_filter *f) {
     return true;
 }
 
-/* Moves the text to *at, which then is behind it. */
+/* Copies `text` to *at, points it at the copy and advances *at. */
 static void kill_move(struct bytes *text, char **at) {
     if (text->len)
         memcpy(*at, text->ptr, text->len);
@@ -177,7 +177,7 @@ static void kill_move(struct bytes *text, char **at) {
     *at += text->len;
 }
 
-/* A copy whose texts lie behind it, for they outlive the command's arguments. */
+/* Returns a deep copy in one allocation, because the filter outlives the command's arguments. */
 static struct kill_filter *kill_copy(const struct kill_filter *f) {
     struct kill_filter *copy = mem_alloc(sizeof *f + f->addr.len + f->laddr.len + f->user.len + 1);
     *copy = *f;
@@ -196,7 +196,7 @@ void cmd_client_kill(struct exec *x) {
     for (int i = 2; i < x->argc && !f.is_old_form; i += 2)
         if (!kill_read_option(x, i, &f))
             return;
-    scatter_gather_start(x, &kill_how, kill_copy(&f));
+    scatter_gather_start(x, &kill_ops, kill_copy(&f));
 }
 
 /* ---- CLIENT UNBLOCK ---- */
@@ -214,14 +214,14 @@ static void unblock_ask(struct shard *shard, const void *question, void *answer)
 
 static void unblock_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out);
 
-static const struct scatter_gather_ops unblock_how = {
+static const struct scatter_gather_ops unblock_ops = {
     .answer_bytes = sizeof(enum blocked_client_race),
     .ask = unblock_ask,
     .finish = unblock_finish,
     .free_question = mem_free,
 };
 
-/* A client whose command is being run at this moment may yet wait on: it is asked again. */
+/* A client whose command is being retried right now may block again, so the request is repeated. */
 static void unblock_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     bool has_won = false;
     bool is_busy = false;
@@ -236,7 +236,7 @@ static void unblock_finish(struct shard *shard, struct scatter_gather *gather, s
     }
     struct unblock_question *again = mem_alloc(sizeof *again);
     *again = *(const struct unblock_question *)scatter_gather_question(gather);
-    scatter_gather_again(shard, gather, &unblock_how, again);
+    scatter_gather_again(shard, gather, &unblock_ops, again);
 }
 
 void cmd_client_unblock(struct exec *x) {
@@ -257,5 +257,5 @@ void cmd_client_unblock(struct exec *x) {
     }
     struct unblock_question *question = mem_alloc(sizeof *question);
     *question = (struct unblock_question){(uint64_t)id, is_error};
-    scatter_gather_start(x, &unblock_how, question);
+    scatter_gather_start(x, &unblock_ops, question);
 }

@@ -1,7 +1,7 @@
 /* cmd_client_list.c: CLIENT LIST and CLIENT HELP.
  *
- * Every shard describes its own connections, on its own thread because the state of sockets is shown. The lines are
- * then put in the order of connection numbers, which is the order of arrival. */
+ * Every shard describes its connections, on its own thread because that reads socket state. The lines are then
+ * sorted by client id, which is the order of arrival. */
 #include "core/base/mem.h"
 #include "core/cmd/cmd.h"
 #include "net/conn_describe.h"
@@ -12,7 +12,7 @@
 
 struct list_filter {
     bool has_class;
-    bool is_nobody; /* a class that no client is ever of */
+    bool matches_none; /* TYPE master, which matches no client */
     enum config_client_class client_class;
     size_t id_count; /* 0: all */
     uint64_t ids[];
@@ -30,8 +30,8 @@ struct list_answer {
     struct buf lines; /* struct list_line */
 };
 
-static bool list_shows(const struct list_filter *filter, const struct conn *conn) {
-    if (filter->is_nobody || (filter->has_class && conn->client_class != filter->client_class))
+static bool list_matches(const struct list_filter *filter, const struct conn *conn) {
+    if (filter->matches_none || (filter->has_class && conn->client_class != filter->client_class))
         return false;
     for (size_t i = 0; i < filter->id_count; i++)
         if (filter->ids[i] == conn->id)
@@ -43,7 +43,7 @@ static void list_ask(struct shard *shard, const void *question, void *answer) {
     struct list_answer *a = answer;
     for (struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
         const struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
-        if (conn->close_asap || !list_shows(question, conn))
+        if (conn->close_asap || !list_matches(question, conn))
             continue;
         struct list_line line = {.id = conn->id, .at = a->text.len};
         conn_describe(conn, &a->text);
@@ -86,7 +86,7 @@ static void list_finish(struct shard *shard, struct scatter_gather *gather, stru
     buf_deinit(&all);
 }
 
-static const struct scatter_gather_ops list_how = {
+static const struct scatter_gather_ops list_ops = {
     .answer_bytes = sizeof(struct list_answer),
     .ask = list_ask,
     .finish = list_finish,
@@ -94,14 +94,14 @@ static const struct scatter_gather_ops list_how = {
     .needs_thread = true,
 };
 
-/* Reads the arguments into the filter; false: the error was answered. */
+/* Parses the arguments into `filter`. Returns false after replying with an error. */
 static bool list_read(struct exec *x, struct list_filter *filter) {
     if (x->argc == 2)
         return true;
     if (x->argc == 4 && bytes_is_word(x->argv[2], "type")) {
         filter->has_class = true;
-        filter->is_nobody = bytes_is_word(x->argv[3], "master");
-        if (!filter->is_nobody && !conn_class_from_name(x->argv[3], &filter->client_class)) {
+        filter->matches_none = bytes_is_word(x->argv[3], "master");
+        if (!filter->matches_none && !conn_class_from_name(x->argv[3], &filter->client_class)) {
             resp_errorf(x->out, "ERR Unknown client type '%.*s'", (int)x->argv[3].len, x->argv[3].ptr);
             return false;
         }
@@ -125,7 +125,7 @@ static bool list_read(struct exec *x, struct list_filter *filter) {
 void cmd_client_list(struct exec *x) {
     struct list_filter *filter = mem_zalloc(sizeof *filter + (size_t)x->argc * sizeof filter->ids[0]);
     if (list_read(x, filter))
-        scatter_gather_start(x, &list_how, filter);
+        scatter_gather_start(x, &list_ops, filter);
     else
         mem_free(filter);
 }
@@ -135,11 +135,11 @@ void cmd_client_help(struct exec *x) {
         "CACHING (YES|NO)",
         "    Say whether the client will cache what the next command reads.",
         "GETNAME",
-        "    Give the name of this connection.",
+        "    Show the name of this connection.",
         "GETREDIR",
-        "    Give the connection that is told of changed keys instead of this one.",
+        "    Show the id of the client that receives this client's invalidations.",
         "ID",
-        "    Give the number of this connection.",
+        "    Show the id of this connection.",
         "INFO",
         "    Describe this connection in one line.",
         "KILL <ip:port>",
@@ -155,29 +155,29 @@ void cmd_client_help(struct exec *x) {
         "    * USER <username>",
         "      The user it has authenticated as.",
         "    * ID <client-id>",
-        "      The connection's number.",
+        "      The client id.",
         "    * MAXAGE <seconds>",
-        "      Connected for at least so long.",
+        "      The minimum connection age.",
         "    * SKIPME (YES|NO)",
-        "      Whether this connection is spared (default: yes).",
+        "      Whether to skip this connection (default: yes).",
         "LIST [TYPE (NORMAL|MASTER|REPLICA|PUBSUB)] [ID <client-id> [...]]",
-        "    Describe connections, one in a line.",
+        "    Describe connections, one per line.",
         "NO-EVICT (ON|OFF)",
-        "    Protect this connection from being closed for its memory.",
+        "    Exempt this connection from client eviction.",
         "NO-TOUCH (ON|OFF)",
-        "    Let this connection read keys without noting the access.",
+        "    Access keys without updating their LRU or LFU data.",
         "PAUSE <timeout> [WRITE|ALL]",
-        "    Let all commands, or those that write, wait for so many milliseconds.",
+        "    Delay all commands, or only writes, for <timeout> milliseconds.",
         "REPLY (ON|OFF|SKIP)",
         "    Turn replies to this connection on and off, or drop the next one.",
         "SETINFO <option> <value>",
-        "    Note the name (LIB-NAME) or version (LIB-VER) of the client's library.",
+        "    Set the name (LIB-NAME) or version (LIB-VER) of the client's library.",
         "SETNAME <name>",
         "    Name this connection.",
         "TRACKING (ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> [...]] [OPTIN] [OPTOUT] [NOLOOP]",
-        "    Tell the client when keys change that it has read, or that begin with a prefix.",
+        "    Send invalidations for keys that the client has read or that match a prefix.",
         "TRACKINGINFO",
-        "    Tell how this connection is told of changed keys.",
+        "    Show this connection's tracking settings.",
         "UNBLOCK <client-id> [TIMEOUT|ERROR]",
         "    Wake a client that waits in a blocking command.",
         "UNPAUSE",

@@ -1,49 +1,48 @@
 /* cmd_client_pause.c: CLIENT PAUSE and UNPAUSE.
  *
- * When PAUSE has answered, no write is under way any more: in the first round of questions every shard begins its
- * pause, which happens behind all commands it has sent to others; in the second round every shard only acknowledges,
- * which it does behind all commands that others had sent it. A transaction over several shards that has begun may
- * still be going on. */
+ * PAUSE takes two scatter-gather rounds so that no write is in flight when it replies. In the first, each shard
+ * pauses, after all commands that it has sent to others. In the second, each shard acknowledges, after all commands
+ * that others had sent to it. A cross-shard transaction that has already begun may still be running. */
 #include "core/base/mem.h"
 #include "core/cmd/cmd.h"
 #include "shards/request/client_pause.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/shard.h"
 
-struct pause_wish {
-    int64_t until_ms; /* 0: end it */
+struct pause_request {
+    int64_t until_ms; /* 0: unpause */
     bool is_for_all;
 };
 
 static void pause_ask(struct shard *shard, const void *question, void *answer) {
-    const struct pause_wish *wish = question;
+    const struct pause_request *request = question;
     (void)answer;
-    if (wish->until_ms)
-        client_pause_begin(shard, wish->until_ms, wish->is_for_all);
+    if (request->until_ms)
+        client_pause_begin(shard, request->until_ms, request->is_for_all);
     else
         client_pause_end(shard);
 }
 
-static void pause_answer(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+static void pause_reply(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     (void)shard;
     (void)gather;
     resp_ok(out);
 }
 
-static const struct scatter_gather_ops pause_settled = {.finish = pause_answer};
+static const struct scatter_gather_ops pause_drain_ops = {.finish = pause_reply};
 
-static void pause_settle(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+static void pause_drain(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     (void)out;
-    scatter_gather_again(shard, gather, &pause_settled, NULL);
+    scatter_gather_again(shard, gather, &pause_drain_ops, NULL);
 }
 
-static const struct scatter_gather_ops pause_begun = {
-    .ask = pause_ask, .finish = pause_settle, .free_question = mem_free};
-static const struct scatter_gather_ops pause_ended = {
-    .ask = pause_ask, .finish = pause_answer, .free_question = mem_free};
+static const struct scatter_gather_ops pause_begin_ops = {
+    .ask = pause_ask, .finish = pause_drain, .free_question = mem_free};
+static const struct scatter_gather_ops pause_end_ops = {
+    .ask = pause_ask, .finish = pause_reply, .free_question = mem_free};
 
-/* Reads argv[2] as a moment; false: the error was answered. */
-static bool pause_read_moment(struct exec *x, int64_t *until_ms_out) {
+/* Converts the timeout in argv[2] to a deadline. Returns false after replying with an error. */
+static bool pause_parse_deadline(struct exec *x, int64_t *until_ms_out) {
     int64_t timeout_ms;
     *until_ms_out = 0;
     if (!cmd_arg_timeout_ms(x, 2, &timeout_ms))
@@ -68,15 +67,15 @@ void cmd_client_pause(struct exec *x) {
             return;
         }
     }
-    if (!pause_read_moment(x, &until_ms))
+    if (!pause_parse_deadline(x, &until_ms))
         return;
-    struct pause_wish *wish = mem_alloc(sizeof *wish);
-    *wish = (struct pause_wish){until_ms, is_for_all};
-    pause_ask(shard, wish, NULL); /* here at once: what follows in this connection's pipeline waits, too */
-    scatter_gather_start(x, &pause_begun, wish);
+    struct pause_request *request = mem_alloc(sizeof *request);
+    *request = (struct pause_request){until_ms, is_for_all};
+    pause_ask(shard, request, NULL); /* pause this shard now, so that the rest of the pipeline waits too */
+    scatter_gather_start(x, &pause_begin_ops, request);
 }
 
 void cmd_client_unpause(struct exec *x) {
-    struct pause_wish *wish = mem_zalloc(sizeof *wish);
-    scatter_gather_start(x, &pause_ended, wish);
+    struct pause_request *request = mem_zalloc(sizeof *request);
+    scatter_gather_start(x, &pause_end_ops, request);
 }

@@ -38,7 +38,6 @@ static bool listeners_open_one(struct server *server, const char *address, int p
     return true;
 }
 
-/* On shard 0's thread. */
 bool listeners_open(struct server *server) {
     const struct config *config = server->config;
     bool ok = true;

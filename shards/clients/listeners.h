@@ -22,6 +22,6 @@ void listeners_close(struct server *server);
 /* Reports readiness to the log and to systemd. */
 void listeners_report_ready(const struct server *server);
 
-/* Closes the listeners and opens those that the configuration names now; connections stay. False when one cannot be
- * opened: then none is. On shard 0's own thread. */
+/* Reopens the listeners with the current configuration; connections stay open. Returns false, with all listeners
+ * closed, if one cannot be opened. */
 bool listeners_reopen(struct server *server);

@@ -1,5 +1,5 @@
-/* protocol_abuse.c: log lines that strangers can cause are few: an attack is told once a minute, a full table of
- * descriptors once in ten seconds. A client's unread bytes are never shown, for they may hold secrets. */
+/* protocol_abuse.c: rate-limits the warnings that unauthenticated clients can trigger: one a minute for attacks, one
+ * in ten seconds for accept errors. Query buffers are never logged, because they may hold secrets. */
 #include "shards/clients/protocol_abuse.h"
 
 #include "net/conn_describe.h"
@@ -27,7 +27,7 @@ void protocol_abuse_report(struct conn *conn, enum conn_error what, const char *
     buf_deinit(&line);
 }
 
-/* True once per `pause_ms`, whichever thread asks. */
+/* Returns true at most once per `pause_ms`, across all threads. */
 static bool protocol_abuse_may_log(atomic_int_fast64_t *last_ms, int64_t now_ms, int64_t pause_ms) {
     int_fast64_t last = atomic_load_explicit(last_ms, memory_order_relaxed);
     if (last != 0 && now_ms - last < pause_ms)

@@ -1,4 +1,4 @@
-/* protocol_abuse.h: what strangers do wrong, and the line about it in the log. */
+/* protocol_abuse.h: detects HTTP requests sent to the RESP port and logs protocol abuse. */
 #pragma once
 
 #include "net/conn.h"
@@ -9,16 +9,16 @@ struct server;
 
 /* Per server; any thread. */
 struct protocol_abuse {
-    atomic_int_fast64_t attack_logged_ms; /* when protocol_abuse.h last wrote of these; 0: never */
+    atomic_int_fast64_t attack_logged_ms; /* time of the last log line, for rate limiting; 0: never */
     atomic_int_fast64_t accept_fault_logged_ms;
 };
 
-/* conn_host.on_client_error. */
+/* conn_host.on_client_error: logs a protocol error or query buffer overflow. */
 void protocol_abuse_report(struct conn *conn, enum conn_error what, const char *detail);
 
-/* A browser that was tricked into talking to us: the first word of an HTTP request's line. Closes the connection, and
- * says so in the log at most once a minute. True when it was one. */
+/* Detects cross-protocol scripting: if the command name `word` is POST or Host:, closes the connection, logs it at
+ * most once a minute and returns true. */
 bool protocol_abuse_is_http(struct conn *conn, struct bytes word);
 
-/* io_listener.on_accept_error. */
+/* io_listener.on_accept_error: logs the error at most every ten seconds. */
 void protocol_abuse_accept_failed(struct io_listener *listener, int errno_value);

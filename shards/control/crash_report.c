@@ -1,9 +1,8 @@
-/* crash_report.c: a signal handler that trusts as little as possible.
+/* crash_report.c: the handler for fatal signals.
  *
- * After a crash any lock may be held and any structure half-written. So the handler allocates nothing, takes no lock,
- * formats into a buffer of its own, writes with write(2), and looks into other shards no deeper than their own
- * counters. The handler is gone as soon as it runs (SA_RESETHAND): a second crash inside it ends the process at
- * once. */
+ * After a crash any lock may be held and any structure may be inconsistent. The handler therefore does not allocate
+ * or lock, formats on the stack, uses write(2), and reads only plain counters of other shards. It restores the
+ * default action first, so the same fault inside it ends the process immediately. */
 #include "shards/control/crash_report.h"
 
 #include "core/io/io_map.h"
@@ -19,12 +18,12 @@
 
 enum { CRASH_FRAMES_MAX = 64, CRASH_LINE_MAX = 512, CRASH_ARGS_MAX = 8 };
 
-/* A signal handler has no argument by which it could be told. */
+/* Global because a signal handler has no context argument. */
 static _Atomic(struct server *) crash_server;
 
 static const int crash_signals[] = {SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT};
 
-ATTR_PRINTF(2, 3) static void crash_say(int fd, const char *format, ...) {
+ATTR_PRINTF(2, 3) static void crash_print(int fd, const char *format, ...) {
     char line[CRASH_LINE_MAX];
     va_list args;
     va_start(args, format);
@@ -47,7 +46,7 @@ static const char *crash_signal_name(int number) {
     }
 }
 
-static void crash_say_registers(int fd, const ucontext_t *context) {
+static void crash_print_registers(int fd, const ucontext_t *context) {
 #if defined(__x86_64__)
     static const struct {
         const char *name;
@@ -59,48 +58,47 @@ static void crash_say_registers(int fd, const ucontext_t *context) {
         {"r14", REG_R14}, {"r15", REG_R15}, {"efl", REG_EFL},
     };
     for (size_t i = 0; i < COUNT_OF(registers); i++)
-        crash_say(fd, "%s:%016llx%s", registers[i].name,
-                  (unsigned long long)context->uc_mcontext.gregs[registers[i].index],
-                  i % 4 == 3 || i + 1 == COUNT_OF(registers) ? "\n" : " ");
+        crash_print(fd, "%s:%016llx%s", registers[i].name,
+                    (unsigned long long)context->uc_mcontext.gregs[registers[i].index],
+                    i % 4 == 3 || i + 1 == COUNT_OF(registers) ? "\n" : " ");
 #elif defined(__aarch64__)
-    crash_say(fd, "pc:%016llx sp:%016llx\n", (unsigned long long)context->uc_mcontext.pc,
-              (unsigned long long)context->uc_mcontext.sp);
+    crash_print(fd, "pc:%016llx sp:%016llx\n", (unsigned long long)context->uc_mcontext.pc,
+                (unsigned long long)context->uc_mcontext.sp);
     for (int i = 0; i < 31; i++)
-        crash_say(fd, "x%d:%016llx%s", i, (unsigned long long)context->uc_mcontext.regs[i],
-                  i % 4 == 3 || i == 30 ? "\n" : " ");
+        crash_print(fd, "x%d:%016llx%s", i, (unsigned long long)context->uc_mcontext.regs[i],
+                    i % 4 == 3 || i == 30 ? "\n" : " ");
 #else
     (void)context;
-    crash_say(fd, "unknown for this processor\n");
+    crash_print(fd, "not available on this architecture\n");
 #endif
 }
 
-/* The command that a shard was running. It stands on the stack of the thread that runs it: the one that crashed, or,
- * of a visited shard, another that is still going on; that is why this comes last. */
-static void crash_say_command(int fd, const struct shard *shard) {
+/* Prints the shard's current command. The request is on the stack of the crashed thread or, for a visited shard, of
+ * a thread that is still running. Reading it may fault, so this comes last. */
+static void crash_print_command(int fd, const struct shard *shard) {
     const struct request *r = shard->current;
     if (!r || !r->command)
         return;
-    crash_say(fd,
-              "it was running '%s' in database %d with %d arguments of these lengths:", r->command->fullname,
-              r->db, r->argc);
+    crash_print(fd, "it was running '%s' in database %d with %d arguments of these lengths:",
+                r->command->fullname, r->db, r->argc);
     for (int i = 0; i < r->argc && i < CRASH_ARGS_MAX; i++)
-        crash_say(fd, " %zu", r->argv[i].len);
-    crash_say(fd, "%s\n", r->argc > CRASH_ARGS_MAX ? " ..." : "");
+        crash_print(fd, " %zu", r->argv[i].len);
+    crash_print(fd, "%s\n", r->argc > CRASH_ARGS_MAX ? " ..." : "");
 }
 
-static void crash_say_shards(int fd, struct server *server) {
+static void crash_print_shards(int fd, struct server *server) {
     static const char *const states[] = {
         [BATON_OWNER] = "awake", [BATON_FREE] = "asleep", [BATON_VISITOR] = "visited"};
     for (unsigned i = 0; i < server->shard_count; i++) {
         struct shard *shard = server->shards[i];
         int state = atomic_load_explicit(&shard->baton.state, memory_order_relaxed);
         bool is_here = pthread_equal(shard->thread, pthread_self()) != 0;
-        crash_say(fd, "shard %u: %s, turn %llu, %llu clients, %u keys lent, %u waiters%s\n", i,
-                  state >= BATON_OWNER && state <= BATON_VISITOR ? states[state] : "?",
-                  (unsigned long long)shard->iteration, (unsigned long long)shard->conn_count,
-                  (unsigned)shard->locks.keys.count, shard->locks.waiters, is_here ? " <- crashed" : "");
+        crash_print(fd, "shard %u: %s, iteration %llu, %llu clients, %u keys lent, %u waiters%s\n", i,
+                    state >= BATON_OWNER && state <= BATON_VISITOR ? states[state] : "?",
+                    (unsigned long long)shard->iteration, (unsigned long long)shard->conn_count,
+                    (unsigned)shard->locks.keys.count, shard->locks.waiters, is_here ? " <- crashed" : "");
         if (is_here || state == BATON_VISITOR)
-            crash_say_command(fd, shard);
+            crash_print_command(fd, shard);
     }
 }
 
@@ -110,24 +108,25 @@ static void crash_report(struct server *server, int number, const siginfo_t *inf
     void *frames[CRASH_FRAMES_MAX];
     struct utsname name = {0};
     uname(&name);
-    crash_say(fd, "\n=== BASALT CRASH REPORT ===\n");
-    crash_say(fd, "Basalt %s crashed by signal: %d (%s), code %d, address %p, pid %d\n", BASALT_VERSION,
-              number, crash_signal_name(number), info->si_code, info->si_addr, (int)getpid());
-    crash_say(fd, "%s %s %s, %u shards, compiled %s\n", name.sysname, name.release, name.machine,
-              server->shard_count,
+    crash_print(fd, "\n=== BASALT CRASH REPORT ===\n");
+    crash_print(fd, "Basalt %s crashed by signal: %d (%s), code %d, address %p, pid %d\n", BASALT_VERSION,
+                number, crash_signal_name(number), info->si_code, info->si_addr, (int)getpid());
+    crash_print(fd, "%s %s %s, %u shards, compiled %s\n", name.sysname, name.release, name.machine,
+                server->shard_count,
 #ifdef NDEBUG
-              "for release"
+                "for release"
 #else
-              "with debug checks"
+                "with debug checks"
 #endif
     );
-    crash_say(fd, "--- registers\n");
-    crash_say_registers(fd, context);
-    crash_say(fd, "--- stack\n");
+    crash_print(fd, "--- registers\n");
+    crash_print_registers(fd, context);
+    crash_print(fd, "--- stack\n");
     backtrace_symbols_fd(frames, backtrace(frames, CRASH_FRAMES_MAX), fd);
-    crash_say(fd, "--- shards\n");
-    crash_say_shards(fd, server);
-    crash_say(fd, "=== END OF THE REPORT. Please send it to the developers, with the lines before it. ===\n");
+    crash_print(fd, "--- shards\n");
+    crash_print_shards(fd, server);
+    crash_print(fd,
+                "=== END OF THE REPORT. Please send it to the developers, with the lines before it. ===\n");
     logger_end(&server->logger, log);
 }
 

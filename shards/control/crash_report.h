@@ -1,14 +1,13 @@
-/* crash_report.h: the report that a dying server leaves in its log: what happened where, and what its shards were
- * doing.
+/* crash_report.h: logs a crash report with the signal, registers, stack trace and shard states.
  *
- * Values of users are never in it: of the command that was running, its name and the lengths of its arguments. */
+ * The report has no user data: it gives only the name and the argument lengths of the running command. */
 #pragma once
 
 struct server;
 
-/* From now on SIGSEGV, SIGBUS, SIGFPE, SIGILL and SIGABRT write a report for this server before the process ends as it
- * would have. Signals belong to the process, so there is one such server; a later call takes its place. */
+/* Makes SIGSEGV, SIGBUS, SIGFPE, SIGILL and SIGABRT log a report before their default action. Signal handlers are
+ * process-wide, so a later call replaces `server`. */
 void crash_start(struct server *server);
 
-/* Back to ending without a report. */
+/* Disables the report. */
 void crash_stop(void);

@@ -1,8 +1,7 @@
-/* live_config.c: putting configuration to work.
+/* live_config.c: directives that need an action when they change.
  *
- * Most rows are simply read from the snapshot at the moment they matter. Here stand the others: those that somebody
- * keeps in another form (limits of the parser, switches that any thread reads), and those that the operating system
- * must agree to. */
+ * Most directives are read from the snapshot when used. The exceptions are cached in another form (parser limits,
+ * atomic flags) or need a system call that may fail. */
 #include "shards/control/live_config.h"
 
 #include "core/base/mem.h"
@@ -27,7 +26,7 @@
 #include <unistd.h>
 
 enum {
-    LIVE_CONFIG_SPARE_FDS = 32, /* besides clients: rings, logs, listeners */
+    LIVE_CONFIG_SPARE_FDS = 32, /* for rings, files and listeners */
     LIVE_CONFIG_INLINE_MAX = 64 * 1024,
 };
 
@@ -50,7 +49,7 @@ void live_config_install(struct shard *shard, const struct config *config) {
     slowlog_trim(shard);
 }
 
-/* ---- rows that need more than a new value ---- */
+/* ---- directives with side effects ---- */
 
 typedef bool live_config_fn(struct server *server, const struct config *config, struct buf *error_out);
 
@@ -72,7 +71,7 @@ static bool apply_pipeline_order(struct server *server, const struct config *con
     return true;
 }
 
-/* Raises the limit of open files if it must be raised. */
+/* Raises RLIMIT_NOFILE if necessary. */
 static bool apply_maxclients(struct server *server, const struct config *config, struct buf *error_out) {
     (void)server;
     struct rlimit limit;
@@ -160,7 +159,7 @@ static bool apply_appendonly(struct server *server, const struct config *config,
     return true;
 }
 
-/* Refused only while the server runs; both values are good at a start. */
+/* Directives not listed here need no action. */
 static const struct {
     enum config_id id;
     live_config_fn *apply;

@@ -1,7 +1,7 @@
-/* live_config.h: how the configuration reaches the shards.
+/* live_config.h: applies configuration changes to a running server.
  *
- * The master copy (server->config) belongs to shard 0 and changes in place. Shards never read it: they share a snapshot
- * that nobody changes, and CONFIG SET replaces it, shard by shard, by a newer one. */
+ * Shard 0 owns the master copy (server->config) and modifies it in place. The shards share an immutable snapshot of
+ * it, which CONFIG SET replaces shard by shard. */
 #pragma once
 
 #include "core/config/config.h"
@@ -9,12 +9,12 @@
 struct server;
 struct shard;
 
-/* The shard works with this snapshot from now on; borrowed until the next call. Owner: whoever acts as the shard. */
+/* Switches the shard to `snapshot`, borrowed until the next call. The caller holds the shard's baton. */
 void live_config_install(struct shard *shard, const struct config *snapshot);
 
-/* True if putting this row to work needs shard 0's own thread, not only its baton: sockets are opened. */
+/* True if applying the directive opens sockets, which needs shard 0's own thread rather than just its baton. */
 bool live_config_needs_thread(enum config_id id);
 
-/* config_apply.apply, with the server as its owner: puts one changed row to work where it is not read from a
- * snapshot. On shard 0. */
+/* config_apply.apply: performs the side effects of a changed directive. Returns false and fills `error_out` on
+ * failure. On shard 0. */
 bool live_config_apply(void *server, const struct config *config, enum config_id id, struct buf *error_out);

@@ -1,13 +1,12 @@
-/* shutdown.c: what the options of a shutdown mean here.
+/* shutdown.c: the shutdown sequence and its options.
  *
- * A snapshot is saved when SAVE asks for it, or when the `save` directive has points and NOSAVE does not forbid it; a
- * server that is still loading has nothing to save. The append-only file is complete and synced when the last shard
- * has closed it, whatever the options. NOW has nothing to skip: there are no replicas to wait for. While a log is
- * wanted and none is whole yet, the next start would not find the data: only FORCE ends the server then.
+ * A snapshot is saved with SAVE, or if save points are configured and NOSAVE is absent, but never during loading.
+ * The AOF is always flushed and fsynced as the shards close it. NOW has no effect, because there are no replicas to
+ * wait for. Until the initial AOF is complete a restart would lose the data, so only FORCE shuts down then.
  *
- * A server whose shard is in the middle of a script cannot end in order. So first every shard is asked, which answers
- * between two commands. Where a script turns out to be busy, it is as in Redis: SHUTDOWN is refused, and a signal
- * waits for the end of the script, while clients go on hearing -BUSY and can end it. */
+ * A shard cannot stop cleanly inside a script, so every shard must first respond between two commands. If a script
+ * is busy, the behavior follows Redis: SHUTDOWN is refused, and a signal waits for the script to end, while clients
+ * get -BUSY and can kill it. */
 #include "shards/control/shutdown.h"
 
 #include "core/base/mem.h"
@@ -25,11 +24,10 @@
 #include <signal.h>
 #include <unistd.h>
 
-/* Ends the process at once, in the middle of whatever it does: for when a shard can neither go on nor give up. The
- * log is left as by a crash: with appendfsync always nothing is lost that was answered, else perhaps the last
- * moments. Any thread. */
+/* Exits immediately, for a script that can neither finish nor be rolled back. The AOF is left as after a process
+ * crash. Any thread. */
 _Noreturn static void shutdown_exit_now(struct server *server) {
-    logger_log(&server->logger, LOGLEVEL_WARNING, "A script that has written is given up: exiting at once");
+    logger_log(&server->logger, LOGLEVEL_WARNING, "Aborting a script that has written: exiting immediately");
     if (server->aof->lock >= 0)
         (void)syncfs(server->aof->lock);
     if (server->config->unixsocket && server->config->unixsocket[0])
@@ -84,17 +82,17 @@ bool shutdown_parse_options(int argc, const struct bytes *argv, unsigned *option
     return !((seen & SHUTDOWN_ABORT) && seen != SHUTDOWN_ABORT) && (seen & both) != both;
 }
 
-/* ---- beginning ---- */
+/* ---- start ---- */
 
-/* A wish to end the server, for which every shard is being asked. */
+/* A shutdown request that waits for every shard to respond. */
 struct stop {
     struct link link; /* server->shutdown->stops */
     unsigned options;
-    int number;              /* of the signal; 0: it was SHUTDOWN */
-    struct deferred *caller; /* which is answered if the server goes on; NULL: a signal, or it was answered */
+    int number;              /* signal number; 0 for SHUTDOWN */
+    struct deferred *caller; /* gets the error on failure; NULL for a signal or after the reply */
 };
 
-static void stop_answer(struct shard *shard, struct stop *stop, struct bytes error) {
+static void stop_reply_error(struct shard *shard, struct stop *stop, struct bytes error) {
     struct resp_out out;
     resp_out_init(&out, &stop->caller->reply, stop->caller->request.proto);
     resp_error(&out, error);
@@ -105,7 +103,7 @@ static void stop_answer(struct shard *shard, struct stop *stop, struct bytes err
 
 static void stop_refuse(struct shard *shard, struct stop *stop) {
     if (stop->number == 0) {
-        stop_answer(shard, stop, BYTES_LIT("ERR Errors trying to SHUTDOWN. Check logs."));
+        stop_reply_error(shard, stop, BYTES_LIT("ERR Errors trying to SHUTDOWN. Check logs."));
         return;
     }
     logger_log(&shard->server->logger, LOGLEVEL_WARNING,
@@ -120,14 +118,14 @@ static void stop_begin(struct shard *shard, struct stop *stop) {
         stop_refuse(shard, stop);
     } else if (!shutdown_must_save(server, stop->options)) {
         server_stop(server); /* first, so that the caller is not resumed */
-        if (stop->caller)    /* no reply but the end of its connection: an empty one settles its place */
+        if (stop->caller)    /* an empty reply completes the request; the client only sees the close */
             deferred_reply(shard, stop->caller);
     } else if (!rdb_save_and_stop(shard, stop->caller, (stop->options & CONFIG_SHUTDOWN_FORCE) != 0)) {
         stop_refuse(shard, stop);
     }
 }
 
-/* Every shard has been between two commands since the wish came. */
+/* Runs once every shard has been between two commands since the request. */
 static void stop_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     struct stop *stop = scatter_gather_question(gather);
     struct server *server = shard->server;
@@ -138,7 +136,7 @@ static void stop_finish(struct shard *shard, struct scatter_gather *gather, stru
         stop_begin(shard, stop);
 }
 
-static void stop_ask(struct shard *shard, unsigned options, int number, struct deferred *caller) {
+static void stop_request(struct shard *shard, unsigned options, int number, struct deferred *caller) {
     static const struct scatter_gather_ops how = {.finish = stop_finish, .free_question = mem_free};
     struct stop *stop = mem_zalloc(sizeof *stop);
     *stop = (struct stop){.options = options, .number = number, .caller = caller};
@@ -147,13 +145,13 @@ static void stop_ask(struct shard *shard, unsigned options, int number, struct d
 }
 
 void shutdown_by_command(struct shard *shard, unsigned options, struct deferred *caller) {
-    stop_ask(shard, options, 0, caller);
+    stop_request(shard, options, 0, caller);
 }
 
 /* ---- while a script is busy ---- */
 
-/* SHUTDOWN came before the script was known to be long: it is answered as those that come now (busy_loop.c). */
-static void stop_meet_busy(struct shard *shard, struct stop *stop) {
+/* Handles a SHUTDOWN received before the script became busy like one received now (busy_loop.c). */
+static void stop_handle_busy(struct shard *shard, struct stop *stop) {
     struct buf error;
     if (stop->options & CONFIG_SHUTDOWN_NOSAVE) {
         shutdown_while_busy(shard->server);
@@ -161,7 +159,7 @@ static void stop_meet_busy(struct shard *shard, struct stop *stop) {
     }
     buf_init(&error);
     busy_put_error(shard->server, &error);
-    stop_answer(shard, stop, buf_bytes(&error));
+    stop_reply_error(shard, stop, buf_bytes(&error));
     buf_deinit(&error);
 }
 
@@ -174,12 +172,12 @@ void shutdown_tick(struct shard *shard) {
         struct stop *stop = CONTAINER_OF(node, struct stop, link);
         is_asked |= stop->number != 0;
         if (is_busy && stop->caller)
-            stop_meet_busy(shard, stop);
+            stop_handle_busy(shard, stop);
     }
     int number = atomic_load(&server->stop_signal);
     if (UNLIKELY(number != 0) && !is_asked && !is_busy && rdb_save_can_stop(server) &&
         !atomic_load(&server->is_stopping))
-        stop_ask(
+        stop_request(
             shard,
             atomic_load(number == SIGTERM ? &server->shutdown->on_sigterm : &server->shutdown->on_sigint),
             number, NULL);
@@ -187,16 +185,16 @@ void shutdown_tick(struct shard *shard) {
 
 /* ---- signals ---- */
 
-static void stop_wish_arrive(struct shard *shard, struct message *message) {
+static void stop_on_signal(struct shard *shard, struct message *message) {
     mem_free(message);
     shutdown_tick(shard);
 }
 
 void shutdown_by_signal(struct server *server, int number) {
     if (atomic_exchange(&server->stop_signal, number) != 0)
-        return; /* it is being seen to */
+        return; /* a shutdown is already pending */
     struct message *message = mem_zalloc(sizeof *message);
-    message->run = stop_wish_arrive;
+    message->run = stop_on_signal;
     if (!atomic_load(&server->is_loading) && background_io_post(server, message))
         return;
     mem_free(message);

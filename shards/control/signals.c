@@ -1,6 +1,5 @@
-/* signals.c: signals are waited for by a thread of their own (sigtimedwait), so that no handler ever interrupts a
- * shard. SIGINT, where a signal has asked already, ends the process at once: nothing else does when a script never
- * ends. */
+/* signals.c: a dedicated thread receives signals with sigwait, so no handler interrupts a shard. SIGINT after an
+ * earlier shutdown signal exits immediately, even if a script never ends. */
 #include "shards/control/signals.h"
 
 #include "core/io/io_worker.h"

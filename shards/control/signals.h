@@ -1,4 +1,4 @@
-/* signals.h: SIGTERM and SIGINT end the server in order. */
+/* signals.h: graceful shutdown on SIGTERM and SIGINT. */
 #pragma once
 
 #include <stdbool.h>
@@ -9,5 +9,5 @@ struct server;
  * cannot be created, which has been logged. */
 bool signals_start(struct server *server);
 
-/* Ends that thread. */
+/* Stops and joins the signal thread. */
 void signals_stop(struct server *server);

@@ -1,4 +1,4 @@
-/* version.h: our own version. What INFO calls redis_version is a directive (redis-version). */
+/* version.h: Basalt's version. The redis_version field of INFO comes from the redis-version directive. */
 #pragma once
 
 #define BASALT_VERSION "0.1.0"

@@ -1,21 +1,18 @@
-/* aof.c: from effects to frames, and from durable frames to replies.
+/* aof.c: builds frames from effects and computes the LSN that each reply waits for.
  *
- * The order of the log is the order of arrival. A request that waits for a locked key runs later than requests that
- * came after it, and a transaction's share comes home later still; but their effects belong where they arrived,
- * because the order locks make the order of arrival, and only that, the same on all shards: so a mark cuts no
- * transaction in two, and resolving parts (commit_group.h) has no cycles. Replaying in that order gives the same data,
- * because whatever conflicts with a waiting request waits behind it (key_locks.h), and the rest commutes.
+ * The AOF is in arrival order, not execution order. A request that waits for a locked key runs after later arrivals,
+ * and a transaction's effects return later still. But only the arrival order is consistent across shards
+ * (delivery.h), so using it ensures that a marker never splits a transaction and that commit groups (commit_group.h)
+ * have no cycles. Replay gives the same data, because requests that conflict with a waiting one queue after it
+ * (key_locks.h) and all others commute with it.
+ *   I1  `queue` holds the slots from the first unfilled one on. If it is empty, frames go directly to the writer.
+ *   I2  last_lsn belongs to the last frame or slot. Pending effects get last_lsn + 1 when their frame ends.
+ *   I3  Pending effects become a frame before a request gets its own, so each payload starts with no database
+ *       selected and the frames for one key are in execution order.
+ *   I4  Effects not produced by a command (eviction, expiration) raise floor_lsn, which all later reads wait for.
+ *   I5  acked = commit_queue_limit is the highest LSN whose replies may be sent. It never decreases.
  *
- *   I1  `queue` holds the places from the first unfilled one on; if it is empty, frames go to the writer at once.
- *   I2  last_seq is the number of the last frame or place; pending plain effects get last_seq + 1 whenever they are
- *       cut.
- *   I3  before a frame of its own is made, pending plain effects are cut into a frame, so that each frame's payload
- *       begins with no database selected and frames keep the order of execution within a key.
- *   I4  effects that no command made (eviction, expiry) lift `floor`: everything read after them waits for them.
- *   I5  acked = commit_queue_limit is the last frame that replies may stand on; it only rises.
- *
- * A reader of a key that shares its slot in last_write with one written just now waits although it need not: at worst
- * an fsync too many is waited for, never one too few. */
+ * A hash collision in last_write can make a read wait unnecessarily, but never makes it skip a required wait. */
 #include "shards/durability/aof.h"
 
 #include "core/base/mem.h"
@@ -29,131 +26,130 @@
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 
-enum { LOG_HASHES = 64, LOG_KEEP_BYTES = 256 * 1024 };
+enum { KEY_HASHES_MAX = 64, EFFECTS_KEEP_BYTES = 256 * 1024 };
 
 bool aof_is_always(const struct shard *shard) {
     return shard->aof != NULL && shard->aof->sync == AOF_SYNC_ALWAYS;
 }
 
 bool aof_holds_replies(const struct shard *shard) {
-    return shard->aof != NULL && !shard->aof->is_leaving;
+    return shard->aof != NULL && !shard->aof->is_disabling;
 }
 
 /* Under everysec and no, reads continue while the AOF cannot be written. */
-static bool log_holds_reads(const struct aof *log) {
-    return log->sync == AOF_SYNC_ALWAYS ||
-           (!log->is_leaving && !disk_stall_is_active(log->shard->server->aof_stall) &&
-            atomic_load_explicit(&log->shard->server->aof->fault, memory_order_relaxed) == ERR_OK);
+static bool reads_must_wait(const struct aof *aof) {
+    return aof->sync == AOF_SYNC_ALWAYS ||
+           (!aof->is_disabling && !disk_stall_is_active(aof->shard->server->aof_stall) &&
+            atomic_load_explicit(&aof->shard->server->aof->fault, memory_order_relaxed) == ERR_OK);
 }
 
 /* ---- frames ---- */
 
-static void log_write_frame(struct aof *log, struct segment_frame *frame, uint64_t seq,
-                            struct bytes payload) {
-    frame->known = log->acked >= log->always_seq ? log->acked : 0;
-    uint64_t given = aof_writer_append(&log->writer, frame, payload);
+static void write_frame(struct aof *aof, struct segment_frame *frame, uint64_t seq, struct bytes payload) {
+    frame->known = aof->acked >= aof->always_lsn ? aof->acked : 0;
+    uint64_t given = aof_writer_append(&aof->writer, frame, payload);
     must(given == seq);
     if (frame->kind == SEGMENT_MARKER)
-        atomic_store_explicit(&log->shard->aof_status->appended_epoch, frame->epoch, memory_order_release);
+        atomic_store_explicit(&aof->shard->aof_status->appended_epoch, frame->epoch, memory_order_release);
 }
 
-static struct aof_slot *log_queue_slot(struct aof *log, const struct segment_frame *frame) {
+static struct aof_slot *queue_slot(struct aof *aof, const struct segment_frame *frame) {
     struct aof_slot *slot = mem_zalloc(sizeof *slot);
     slot->frame = *frame;
-    slot->seq = ++log->last_seq;
-    link_push_back(&log->queue, &slot->link);
+    slot->seq = ++aof->last_lsn;
+    link_push_back(&aof->queue, &slot->link);
     return slot;
 }
 
-/* Moves filled places to the writer (I1). */
-void aof__drain(struct aof *log) {
-    while (!link_is_empty(&log->queue)) {
-        struct aof_slot *slot = CONTAINER_OF(log->queue.next, struct aof_slot, link);
+/* Maintains I1. */
+void aof__drain(struct aof *aof) {
+    while (!link_is_empty(&aof->queue)) {
+        struct aof_slot *slot = CONTAINER_OF(aof->queue.next, struct aof_slot, link);
         if (!slot->is_filled)
             return;
-        log_write_frame(log, &slot->frame, slot->seq, buf_bytes(&slot->payload));
+        write_frame(aof, &slot->frame, slot->seq, buf_bytes(&slot->payload));
         link_remove(&slot->link);
-        log->queued_bytes -= slot->counted;
+        aof->queued_bytes -= slot->counted;
         buf_deinit(&slot->payload);
         mem_free(slot);
     }
 }
 
-/* Notes what every frame but a mark means. */
-static void log_note_frame(struct aof *log, const struct segment_frame *frame, uint64_t seq) {
+/* Bookkeeping for every frame other than a marker. */
+static void track_frame(struct aof *aof, const struct segment_frame *frame, uint64_t seq) {
     if (frame->kind == SEGMENT_PART)
-        commit_queue_add_part(&log->commits, seq);
-    if (log->is_dirty)
+        commit_queue_add_part(&aof->commits, seq);
+    if (aof->is_dirty)
         return;
-    log->is_dirty = true;
-    atomic_store_explicit(&log->shard->server->aof->is_dirty, true, memory_order_relaxed);
+    aof->is_dirty = true;
+    atomic_store_explicit(&aof->shard->server->aof->is_dirty, true, memory_order_relaxed);
 }
 
-/* Makes a frame that is complete. */
-static void log_put_frame(struct aof *log, struct segment_frame *frame, struct bytes payload) {
-    if (link_is_empty(&log->queue)) {
-        log_write_frame(log, frame, ++log->last_seq, payload);
+/* Appends a complete frame, queuing it if an earlier slot is unfilled. */
+static void append_frame(struct aof *aof, struct segment_frame *frame, struct bytes payload) {
+    if (link_is_empty(&aof->queue)) {
+        write_frame(aof, frame, ++aof->last_lsn, payload);
     } else {
-        struct aof_slot *slot = log_queue_slot(log, frame);
+        struct aof_slot *slot = queue_slot(aof, frame);
         buf_put_bytes(&slot->payload, payload);
         slot->is_filled = true;
         slot->counted = payload.len + sizeof *slot;
-        log->queued_bytes += slot->counted;
+        aof->queued_bytes += slot->counted;
     }
 }
 
-void aof__clear_effects(struct aof *log) {
-    struct engine *engine = &log->shard->engine;
-    buf_clear(&engine->effects, LOG_KEEP_BYTES);
+void aof__clear_effects(struct aof *aof) {
+    struct engine *engine = &aof->shard->engine;
+    buf_clear(&engine->effects, EFFECTS_KEEP_BYTES);
     engine->effects_db = -1;
-    log->seen = 0;
+    aof->seen = 0;
 }
 
-static void log_see_effects(struct aof *log) {
-    log->seen = log->shard->engine.effects.len;
-    log->seen_db = log->shard->engine.effects_db;
+static void mark_effects_seen(struct aof *aof) {
+    aof->seen = aof->shard->engine.effects.len;
+    aof->seen_db = aof->shard->engine.effects_db;
 }
 
-/* Effects that came from no command. */
-static void log_check_floor(struct aof *log) {
-    if (log->shard->engine.effects.len != log->seen) {
-        log->floor = log->last_seq + 1; /* I4 */
-        log_see_effects(log);
+/* Accounts for effects that no command produced. */
+static void update_floor(struct aof *aof) {
+    if (aof->shard->engine.effects.len != aof->seen) {
+        aof->floor_lsn = aof->last_lsn + 1; /* I4 */
+        mark_effects_seen(aof);
     }
 }
 
-/* Pending plain effects become a frame (I3). */
-void aof__end_frame(struct aof *log) {
-    struct engine *engine = &log->shard->engine;
+/* See I3. */
+void aof__end_frame(struct aof *aof) {
+    struct engine *engine = &aof->shard->engine;
     if (engine->effects.len == 0)
         return;
-    log_check_floor(log);
-    struct segment_frame frame = {.kind = SEGMENT_EFFECTS, .is_always = log->sync == AOF_SYNC_ALWAYS};
-    log_put_frame(log, &frame, buf_bytes(&engine->effects));
-    log_note_frame(log, &frame, log->last_seq);
-    aof__clear_effects(log);
+    update_floor(aof);
+    struct segment_frame frame = {.kind = SEGMENT_EFFECTS, .is_always = aof->sync == AOF_SYNC_ALWAYS};
+    append_frame(aof, &frame, buf_bytes(&engine->effects));
+    track_frame(aof, &frame, aof->last_lsn);
+    aof__clear_effects(aof);
 }
 
-static struct segment_frame log_part_frame(const struct aof *log, uint64_t txn_id,
+static struct segment_frame txn_part_frame(const struct aof *aof, uint64_t txn_id,
                                            const struct shard_set *participants) {
     return (struct segment_frame){
         .kind = SEGMENT_PART,
-        .is_always = log->sync == AOF_SYNC_ALWAYS,
+        .is_always = aof->sync == AOF_SYNC_ALWAYS,
         .txn_id = txn_id,
         .participants = *participants,
     };
 }
 
-static bool log_is_part(const struct request *r) {
+static bool is_txn_part(const struct request *r) {
     return (r->flags & REQUEST_IS_PART) && r->to.fanout != NULL;
 }
 
-/* ---- places ---- */
+/* ---- reserved slots ---- */
 
-static struct aof_slot *log_keep(struct shard *shard, const struct segment_frame *frame) {
+static struct aof_slot *reserve_slot(struct shard *shard, const struct segment_frame *frame) {
     aof__end_frame(shard->aof); /* I3 */
-    struct aof_slot *slot = log_queue_slot(shard->aof, frame);
-    log_note_frame(shard->aof, frame, slot->seq);
+    struct aof_slot *slot = queue_slot(shard->aof, frame);
+    track_frame(shard->aof, frame, slot->seq);
     return slot;
 }
 
@@ -161,17 +157,17 @@ struct aof_slot *aof_reserve_txn_slot(struct shard *shard, uint64_t txn_id,
                                       const struct shard_set *participants) {
     if (!shard->aof)
         return NULL;
-    struct segment_frame frame = log_part_frame(shard->aof, txn_id, participants);
-    return log_keep(shard, &frame);
+    struct segment_frame frame = txn_part_frame(shard->aof, txn_id, participants);
+    return reserve_slot(shard, &frame);
 }
 
 struct aof_slot *aof_reserve_slot(struct shard *shard, const struct request *r) {
     if (!shard->aof || !request_may_write(r))
         return NULL;
-    if (log_is_part(r))
+    if (is_txn_part(r))
         return aof_reserve_txn_slot(shard, r->to.fanout->txn_id, &r->to.fanout->participants);
     struct segment_frame frame = {.kind = SEGMENT_EFFECTS, .is_always = aof_is_always(shard)};
-    return log_keep(shard, &frame);
+    return reserve_slot(shard, &frame);
 }
 
 void aof_slot_begin(struct shard *shard, const struct aof_slot *slot) {
@@ -186,9 +182,9 @@ void aof_slot_end(struct shard *shard, struct aof_slot *slot) {
     aof__clear_effects(shard->aof);
 }
 
-static void log_give_up_place(struct aof *log, struct aof_slot *slot) {
+static void complete_slot(struct aof *aof, struct aof_slot *slot) {
     slot->is_filled = true;
-    aof__drain(log);
+    aof__drain(aof);
 }
 
 void aof_slot_append(struct aof_slot *slot, struct bytes effects) {
@@ -199,78 +195,79 @@ uint64_t aof_slot_fill(struct shard *shard, struct aof_slot *slot) {
     uint64_t seq = slot->seq;
     bool is_read = slot->payload.len == 0;
     bool must_wait =
-        slot->frame.is_always || (is_read ? log_holds_reads(shard->aof) : !shard->aof->is_leaving);
-    log_give_up_place(shard->aof, slot);
+        slot->frame.is_always || (is_read ? reads_must_wait(shard->aof) : !shard->aof->is_disabling);
+    complete_slot(shard->aof, slot);
     return must_wait ? seq : 0;
 }
 
 /* ---- commands ---- */
 
 void aof_begin(struct shard *shard, const struct request *r) {
-    struct aof *log = shard->aof;
-    log->is_own_frame = r->aof_slot != NULL || log_is_part(r);
-    if (log->is_own_frame)
-        aof__end_frame(log);
+    struct aof *aof = shard->aof;
+    aof->is_own_frame = r->aof_slot != NULL || is_txn_part(r);
+    if (aof->is_own_frame)
+        aof__end_frame(aof);
     else
-        log_check_floor(log);
+        update_floor(aof);
 }
 
-/* The frame of its own of a write that has run; gives its number. */
-static uint64_t log_end_own(struct aof *log, const struct request *r) {
-    struct shard *shard = log->shard;
-    log->is_own_frame = false;
+/* Completes the separate frame of an executed write and returns its LSN. */
+static uint64_t end_own_frame(struct aof *aof, const struct request *r) {
+    struct shard *shard = aof->shard;
+    aof->is_own_frame = false;
     if (r->aof_slot) {
         uint64_t seq = r->aof_slot->seq;
         aof_slot_end(shard, r->aof_slot);
-        log_give_up_place(log, r->aof_slot);
+        complete_slot(aof, r->aof_slot);
         return seq;
     }
-    struct segment_frame frame = log_part_frame(log, r->to.fanout->txn_id, &r->to.fanout->participants);
-    log_put_frame(log, &frame, buf_bytes(&shard->engine.effects));
-    log_note_frame(log, &frame, log->last_seq);
-    aof__clear_effects(log);
-    return log->last_seq;
+    struct segment_frame frame = txn_part_frame(aof, r->to.fanout->txn_id, &r->to.fanout->participants);
+    append_frame(aof, &frame, buf_bytes(&shard->engine.effects));
+    track_frame(aof, &frame, aof->last_lsn);
+    aof__clear_effects(aof);
+    return aof->last_lsn;
 }
 
-/* The last frame there is or will be. */
-static uint64_t log_newest(const struct aof *log) {
-    return log->last_seq + (log->shard->engine.effects.len > 0);
+/* The newest LSN, counting the frame that pending effects will form. */
+static uint64_t newest_lsn(const struct aof *aof) {
+    return aof->last_lsn + (aof->shard->engine.effects.len > 0);
 }
 
 void aof_track_write(struct shard *shard, uint64_t hash, uint64_t lsn) {
     uint64_t *last = &shard->aof->last_write[hash & (AOF_LAST_WRITES - 1)];
-    /* No entry exceeds the newest ticket, so the usual case does not wait for a load that misses the cache. */
-    if (LIKELY(lsn >= log_newest(shard->aof)) || lsn > *last)
+    /* No entry exceeds the newest LSN, so the common case avoids a load that would miss the cache. */
+    if (LIKELY(lsn >= newest_lsn(shard->aof)) || lsn > *last)
         *last = lsn;
 }
 
 uint64_t aof_read_lsn(const struct shard *shard, uint64_t hash) {
-    const struct aof *log = shard->aof;
-    uint64_t last = log->last_write[hash & (AOF_LAST_WRITES - 1)];
-    uint64_t lsn = last > log->floor ? last : log->floor;
-    bool must_wait = lsn > log->acked && log_holds_reads(log) && !INJECTED(NO_READ_WAIT);
+    const struct aof *aof = shard->aof;
+    uint64_t last = aof->last_write[hash & (AOF_LAST_WRITES - 1)];
+    uint64_t lsn = last > aof->floor_lsn ? last : aof->floor_lsn;
+    bool must_wait = lsn > aof->acked && reads_must_wait(aof) && !INJECTED(NO_READ_WAIT);
     return must_wait ? lsn : 0;
 }
 
 void aof_track_write_all(struct shard *shard, uint64_t lsn) {
-    if (lsn > shard->aof->floor)
-        shard->aof->floor = lsn;
+    if (lsn > shard->aof->floor_lsn)
+        shard->aof->floor_lsn = lsn;
 }
 
 uint64_t aof_read_all_lsn(const struct shard *shard) {
-    const struct aof *log = shard->aof;
-    bool must_wait = log_newest(log) > log->acked && log_holds_reads(log);
-    return must_wait ? log_newest(log) : 0;
+    const struct aof *aof = shard->aof;
+    bool must_wait = newest_lsn(aof) > aof->acked && reads_must_wait(aof);
+    return must_wait ? newest_lsn(aof) : 0;
 }
 
 void aof_request_commit_notice(struct shard *shard, unsigned coordinator) {
-    shard_set_add(&shard->aof->interested, coordinator);
-    shard->aof->wanted[coordinator] = log_newest(shard->aof);
+    shard_set_add(&shard->aof->to_notify, coordinator);
+    shard->aof->notify_lsn[coordinator] = newest_lsn(shard->aof);
 }
 
-/* The hashes of the request's keys, at most LOG_HASHES; false: there are more, or it is about all keys, or about some
- * that it does not name. */
-static bool log_hashes(struct shard *shard, const struct request *r, uint64_t *hashes, unsigned *count_out) {
+/* Collects the hashes of the request's keys. Returns false if there are more than KEY_HASHES_MAX or it may access
+ * undeclared keys. */
+static bool collect_key_hashes(struct shard *shard, const struct request *r, uint64_t *hashes,
+                               unsigned *count_out) {
     *count_out = 0;
     if (r->command->scope == SCOPE_ALL || r->command->id == COMMAND_EXEC)
         return false;
@@ -284,17 +281,17 @@ static bool log_hashes(struct shard *shard, const struct request *r, uint64_t *h
          !shard->server->hooks->has_declared_keys(shard, r->command, r->argv)) ||
         sort_plan_has_patterns(r->command, r->argc, r->argv))
         return false;
-    *count_out = request_key_hashes(shard, r, hashes, LOG_HASHES);
-    return *count_out <= LOG_HASHES;
+    *count_out = request_key_hashes(shard, r, hashes, KEY_HASHES_MAX);
+    return *count_out <= KEY_HASHES_MAX;
 }
 
-/* The ticket of a write that frame `seq` holds. */
-static uint64_t log_write_ticket(struct shard *shard, const struct request *r, uint64_t seq) {
+/* Records that frame `seq` writes the request's keys, and returns it. */
+static uint64_t lsn_for_write(struct shard *shard, const struct request *r, uint64_t seq) {
     if (shard->aof->sync == AOF_SYNC_ALWAYS)
         group_commit_count_write(&shard->aof->group);
-    uint64_t hashes[LOG_HASHES];
+    uint64_t hashes[KEY_HASHES_MAX];
     unsigned count;
-    if (log_hashes(shard, r, hashes, &count))
+    if (collect_key_hashes(shard, r, hashes, &count))
         for (unsigned i = 0; i < count; i++)
             aof_track_write(shard, hashes[i], seq);
     else
@@ -302,11 +299,11 @@ static uint64_t log_write_ticket(struct shard *shard, const struct request *r, u
     return seq;
 }
 
-/* The ticket of a command that has changed nothing. */
-static uint64_t log_seen_ticket(struct shard *shard, const struct request *r) {
-    uint64_t hashes[LOG_HASHES];
+/* Returns the LSN that a command without effects must wait for, or 0. */
+static uint64_t lsn_for_read(struct shard *shard, const struct request *r) {
+    uint64_t hashes[KEY_HASHES_MAX];
     unsigned count;
-    if (!log_hashes(shard, r, hashes, &count))
+    if (!collect_key_hashes(shard, r, hashes, &count))
         return aof_read_all_lsn(shard);
     uint64_t lsn = 0;
     for (unsigned i = 0; i < count; i++) {
@@ -317,61 +314,62 @@ static uint64_t log_seen_ticket(struct shard *shard, const struct request *r) {
 }
 
 uint64_t aof_end(struct shard *shard, const struct request *r) {
-    struct aof *log = shard->aof;
-    bool has_own_frame = log->is_own_frame;
-    bool has_effects = shard->engine.effects.len != log->seen;
+    struct aof *aof = shard->aof;
+    bool has_own_frame = aof->is_own_frame;
+    bool has_effects = shard->engine.effects.len != aof->seen;
     bool has_written = has_own_frame || has_effects;
-    uint64_t seq = log->last_seq + 1;
+    uint64_t seq = aof->last_lsn + 1;
     if (has_own_frame)
-        seq = log_end_own(log, r);
+        seq = end_own_frame(aof, r);
     else
-        log_see_effects(log);
-    if (log->is_leaving || log_newest(log) <= log->acked)
+        mark_effects_seen(aof);
+    if (aof->is_disabling || newest_lsn(aof) <= aof->acked)
         return 0;
-    if (has_written && !(has_effects && request_may_write(r)) && !log_holds_reads(log))
+    if (has_written && !(has_effects && request_may_write(r)) && !reads_must_wait(aof))
         return 0; /* a read that expired a key, or a write that changed nothing */
-    uint64_t lsn = has_written ? log_write_ticket(shard, r, seq) : log_seen_ticket(shard, r);
+    uint64_t lsn = has_written ? lsn_for_write(shard, r, seq) : lsn_for_read(shard, r);
     if (lsn) {
-        shard_set_add(&log->interested, r->to.coordinator);
-        log->wanted[r->to.coordinator] = log_newest(log);
+        shard_set_add(&aof->to_notify, r->to.coordinator);
+        aof->notify_lsn[r->to.coordinator] = newest_lsn(aof);
     }
     return lsn;
 }
 
-/* ---- marks ---- */
+/* ---- epoch markers ---- */
 
-void aof__put_marker(struct aof *log, uint64_t epoch, uint64_t settled) {
+void aof__put_marker(struct aof *aof, uint64_t epoch, uint64_t settled) {
     struct segment_frame frame = {
         .kind = SEGMENT_MARKER,
-        .is_always = log->sync == AOF_SYNC_ALWAYS,
+        .is_always = aof->sync == AOF_SYNC_ALWAYS,
         .epoch = epoch,
         .settled = settled,
         .time_ms =
-            log->shard->engine.config->aof_timestamp_enabled ? (uint64_t)io_wall_ms(log->shard->io) : 0,
+            aof->shard->engine.config->aof_timestamp_enabled ? (uint64_t)io_wall_ms(aof->shard->io) : 0,
     };
-    log_put_frame(log, &frame, BYTES_NONE);
-    log->is_dirty = false;
-    if (log->marker_seq == 0) {
-        log->marker_seq = log->last_seq;
-        log->marker_epoch = epoch;
+    append_frame(aof, &frame, BYTES_NONE);
+    aof->is_dirty = false;
+    if (aof->marker_lsn == 0) {
+        aof->marker_lsn = aof->last_lsn;
+        aof->marker_epoch = epoch;
     } else {
-        log->next_marker_seq = log->last_seq;
-        log->next_marker_epoch = epoch;
+        aof->next_marker_lsn = aof->last_lsn;
+        aof->next_marker_epoch = epoch;
     }
 }
 
 void aof_append_marker(struct shard *shard, uint64_t epoch, uint64_t settled, enum aof_sync sync) {
-    struct aof *log = shard->aof;
-    aof__end_frame(log);
-    aof__put_marker(log, epoch, settled);
-    if (sync == AOF_SYNC_ALWAYS && log->sync != AOF_SYNC_ALWAYS) {
-        /* What was not acknowledged by fsync so far is a dependency of all that will be: the mark counts as a part. */
-        commit_queue_add_part(&log->commits, log->last_seq);
-        log->floor = log->always_seq = log->last_seq;
+    struct aof *aof = shard->aof;
+    aof__end_frame(aof);
+    aof__put_marker(aof, epoch, settled);
+    if (sync == AOF_SYNC_ALWAYS && aof->sync != AOF_SYNC_ALWAYS) {
+        /* Writes acknowledged by fsync from now on depend on all earlier ones, so the marker commits like a
+         * transaction part. */
+        commit_queue_add_part(&aof->commits, aof->last_lsn);
+        aof->floor_lsn = aof->always_lsn = aof->last_lsn;
     }
-    if (log->sync == AOF_SYNC_ALWAYS)
-        log->always_end_seq = log->last_seq;
-    log->sync = sync;
+    if (aof->sync == AOF_SYNC_ALWAYS)
+        aof->always_end_lsn = aof->last_lsn;
+    aof->sync = sync;
 }
 
 void aof_append_first_marker(struct shard *shard, uint64_t epoch, enum aof_sync sync) {
@@ -380,10 +378,10 @@ void aof_append_first_marker(struct shard *shard, uint64_t epoch, enum aof_sync 
 }
 
 void aof_append_recovery_marker(struct shard *shard, uint64_t epoch, uint64_t settled) {
-    struct aof *log = shard->aof;
-    log->always_seq = log->last_seq + 1; /* the recovered frames may be from another policy */
-    aof__put_marker(log, epoch, settled);
-    aof_writer_sync_now(&log->writer);
+    struct aof *aof = shard->aof;
+    aof->always_lsn = aof->last_lsn + 1; /* the recovered frames may be from another policy */
+    aof__put_marker(aof, epoch, settled);
+    aof_writer_sync_now(&aof->writer);
 }
 
 enum aof_sync aof_policy(const struct shard *shard) {

@@ -1,21 +1,20 @@
-/* aof_busy.c: the log of a shard on which a command stands still: a script that runs for long (busy_loop.h).
+/* aof_busy.c: keeps a shard's AOF advancing during a busy script (busy_loop.h).
  *
- * Its effects are not complete, so nothing of them may be written; but the other shards go on, and a crash cuts all
- * logs at the last mark that every one has. So marks are taken inside the command, before its effects: those of
- * earlier commands that stand in the same buffer become a frame first.
- *
- *   I1  what arrived before a mark stands before it. So a mark is taken only while nothing of before is still to be
- *       run: no place in the log is unfilled, and the caller has refused what waited in the inbox. */
+ * The script's effects are incomplete and must not be written. But the other shards continue, and a power loss
+ * truncates all segments to the last common marker. Markers are therefore appended during the script, ahead of its
+ * effects. Effects of earlier commands in the same buffer become a frame first.
+ *   I1  Requests that arrived before a marker precede it in the AOF. A marker is therefore appended only if no slot
+ *       is unfilled and the caller has rejected the requests waiting in the inbox. */
 #include "core/exec/exec.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_internal.h"
 #include "shards/request/undo_log.h"
 #include "shards/runtime/shard.h"
 
-/* The running command's effects go on in a buffer of their own. */
-static void log_part_effects(struct aof *log) {
-    struct engine *engine = &log->shard->engine;
-    size_t before = log->seen;
+/* Turns the effects of earlier commands into a frame, leaving only the running command's in the buffer. */
+static void split_effects(struct aof *aof) {
+    struct engine *engine = &aof->shard->engine;
+    size_t before = aof->seen;
     if (before == 0)
         return;
     int db = engine->effects_db;
@@ -23,31 +22,31 @@ static void log_part_effects(struct aof *log) {
     buf_init(&own);
     buf_put(&own, engine->effects.ptr + before, engine->effects.len - before);
     engine->effects.len = before;
-    aof__end_frame(log);
+    aof__end_frame(aof);
     if (own.len != 0) {
-        effect_put_select(engine, log->seen_db);
+        effect_put_select(engine, aof->seen_db);
         size_t head = engine->effects.len;
         buf_put_bytes(&engine->effects, buf_bytes(&own));
         engine->effects_db = db;
         before -= head;
     }
-    if (log->shard->undo)
-        undo_shift_effects(log->shard->undo, before);
+    if (aof->shard->undo)
+        undo_shift_effects(aof->shard->undo, before);
     buf_deinit(&own);
 }
 
 bool aof_append_marker_while_busy(struct shard *shard, uint64_t epoch, uint64_t settled, enum aof_sync sync) {
-    struct aof *log = shard->aof;
-    if (log->is_own_frame || !link_is_empty(&log->queue) || sync != log->sync ||
+    struct aof *aof = shard->aof;
+    if (aof->is_own_frame || !link_is_empty(&aof->queue) || sync != aof->sync ||
         sync == AOF_SYNC_ALWAYS) /* I1 */
         return false;
-    log_part_effects(log);
-    aof__put_marker(log, epoch, settled);
+    split_effects(aof);
+    aof__put_marker(aof, epoch, settled);
     return true;
 }
 
 void aof_flush_while_busy(struct shard *shard) {
-    struct aof *log = shard->aof;
-    log_part_effects(log);
-    (void)aof_writer_flush(&log->writer, aof__write_policy(log));
+    struct aof *aof = shard->aof;
+    split_effects(aof);
+    (void)aof_writer_flush(&aof->writer, aof__write_policy(aof));
 }

@@ -41,28 +41,28 @@ static void send_notices(struct shard *shard, const struct shard_set *targets) {
     }
 }
 
-static void commit_and_notify(struct aof *log, struct shard_set *notify) {
-    bool needs_fsync = aof__write_policy(log) == AOF_SYNC_ALWAYS;
+static void commit_and_notify(struct aof *aof, struct shard_set *notify) {
+    bool needs_fsync = aof__write_policy(aof) == AOF_SYNC_ALWAYS;
     uint64_t limit =
-        commit_queue_limit(&log->commits, needs_fsync ? log->writer.durable : log->writer.written, notify);
-    if (limit > log->acked) { /* I1 */
-        log->acked = limit;
-        for (unsigned c = shard_set_next(&log->interested, 0); c < SHARDS_MAX;
-             c = shard_set_next(&log->interested, c + 1)) {
+        commit_queue_limit(&aof->commits, needs_fsync ? aof->writer.durable : aof->writer.written, notify);
+    if (limit > aof->acked) { /* I1 */
+        aof->acked = limit;
+        for (unsigned c = shard_set_next(&aof->to_notify, 0); c < SHARDS_MAX;
+             c = shard_set_next(&aof->to_notify, c + 1)) {
             shard_set_add(notify, c);
-            if (log->wanted[c] <= limit)
-                shard_set_remove(&log->interested, c);
+            if (aof->notify_lsn[c] <= limit)
+                shard_set_remove(&aof->to_notify, c);
         }
     }
-    if (log->is_closing)
+    if (aof->is_closing)
         return;
-    send_notices(log->shard, notify);
-    release_replies(log->shard, log->shard->index, log->acked);
+    send_notices(aof->shard, notify);
+    release_replies(aof->shard, aof->shard->index, aof->acked);
 }
 
-void aof__commit(struct aof *log) {
+void aof__commit(struct aof *aof) {
     struct shard_set notify = {{0}};
-    commit_and_notify(log, &notify);
+    commit_and_notify(aof, &notify);
 }
 
 void aof_begin_group(struct shard *shard, struct commit_member *member) {

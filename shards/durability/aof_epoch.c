@@ -1,15 +1,16 @@
-/* aof_epoch.c: making marks.
+/* aof_epoch.c: sends epoch markers and tracks which epoch is durable.
  *
- * Ten marks a second under everysec, so that a power cut loses little more than what was not synced; one a second under
- * always, where they only bound how far recovery must look back for transactions. None while nothing is written.
+ * Under everysec there are ten markers a second, so that a power loss drops little more than the unsynced data.
+ * Under always there is one a second, only to bound recovery's search for incomplete transactions. An idle server
+ * sends none.
  *
- * "Was anything written" is one flag for all shards: the first frame after a shard's mark raises it, shard 0 lowers
- * it before it sends the next mark. A frame made between the lowering and the mark's arrival at its shard stands
- * before the mark and is covered by it; a later one raises the flag again.
+ * All shards share one dirty flag. A shard's first frame after a marker sets it, and shard 0 clears it before
+ * sending the next marker. A frame created between the clearing and the marker's arrival precedes the marker and is
+ * covered by it; a later frame sets the flag again.
  *
- * What survives a power cut is what stands before a mark that all shards have on their disks: there recovery cuts.
- * Under always it is all that was answered, as soon as the mark that began this policy is there itself. Neither holds
- * while the log is one that a start would not find (aof_rewrite.h), or one that lacks something. */
+ * A write survives a power loss if it precedes a marker that is durable on all shards. Under always, every
+ * acknowledged write survives once the marker that began that policy is durable. Neither holds unless
+ * aof_rewrite_is_aof_loadable. */
 #include "shards/durability/aof_epoch.h"
 
 #include "core/base/mem.h"
@@ -41,34 +42,34 @@ enum aof_sync aof_epoch_policy(const struct config *config) {
     return AOF_SYNC_EVERYSEC;
 }
 
-static void aof_epoch_arrive(struct shard *shard, struct message *message) {
-    struct aof_epoch_marker *mark = CONTAINER_OF(message, struct aof_epoch_marker, message);
-    if (mark->member)
-        aof_begin_group(shard, mark->member);
+static void on_marker(struct shard *shard, struct message *message) {
+    struct aof_epoch_marker *marker = CONTAINER_OF(message, struct aof_epoch_marker, message);
+    if (marker->member)
+        aof_begin_group(shard, marker->member);
     if (shard->aof)
-        aof_append_marker(shard, mark->epoch, mark->settled, mark->sync);
-    if (mark->member)
+        aof_append_marker(shard, marker->epoch, marker->settled, marker->sync);
+    if (marker->member)
         aof_end_group(shard);
-    mem_free(mark);
+    mem_free(marker);
 }
 
 bool aof_epoch_handle_while_busy(struct shard *shard, struct message *message) {
-    if (message->run != aof_epoch_arrive)
+    if (message->run != on_marker)
         return false;
-    const struct aof_epoch_marker *mark = CONTAINER_OF(message, struct aof_epoch_marker, message);
-    if (mark->member)
+    const struct aof_epoch_marker *marker = CONTAINER_OF(message, struct aof_epoch_marker, message);
+    if (marker->member)
         return false;
-    bool is_actor = atomic_load_explicit(&shard->busy->word, memory_order_relaxed) != 0;
-    if (shard->aof && is_actor &&
-        !aof_append_marker_while_busy(shard, mark->epoch, mark->settled, mark->sync))
+    bool is_running_script = atomic_load_explicit(&shard->busy->word, memory_order_relaxed) != 0;
+    if (shard->aof && is_running_script &&
+        !aof_append_marker_while_busy(shard, marker->epoch, marker->settled, marker->sync))
         return false;
-    if (shard->aof && !is_actor)
-        aof_append_marker(shard, mark->epoch, mark->settled, mark->sync);
+    if (shard->aof && !is_running_script)
+        aof_append_marker(shard, marker->epoch, marker->settled, marker->sync);
     mem_free(message);
     return true;
 }
 
-/* The last mark that all shards have on their disks. */
+/* The last epoch that is durable on all shards. */
 static uint64_t aof_epoch_durable(const struct server *server) {
     uint64_t all = UINT64_MAX;
     for (unsigned i = 0; i < server->shard_count; i++) {
@@ -79,7 +80,7 @@ static uint64_t aof_epoch_durable(const struct server *server) {
     return all;
 }
 
-/* The same for the segments that are being written: earlier marks stand in others. */
+/* The durable epoch if its marker is in the current segments, else 0. */
 static uint64_t aof_epoch_settled(const struct server *server) {
     uint64_t durable = aof_epoch_durable(server);
     return durable >= server->aof->first_epoch ? durable : 0;
@@ -87,7 +88,7 @@ static uint64_t aof_epoch_settled(const struct server *server) {
 
 static void aof_epoch_send(struct shard *shard, enum aof_sync sync) {
     struct server *server = shard->server;
-    struct message *marks[SHARDS_MAX];
+    struct message *markers[SHARDS_MAX];
     uint64_t epoch = ++server->aof->epoch;
     uint64_t settled = aof_epoch_settled(server);
     struct commit_group *group = NULL;
@@ -102,37 +103,38 @@ static void aof_epoch_send(struct shard *shard, enum aof_sync sync) {
         server->aof->always_epoch = epoch;
     }
     for (unsigned i = 0; i < server->shard_count; i++) {
-        struct aof_epoch_marker *mark = mem_zalloc(sizeof *mark);
-        *mark = (struct aof_epoch_marker){
-            {NULL, aof_epoch_arrive}, epoch, settled, sync, group ? commit_group_member(group, i) : NULL};
-        marks[i] = &mark->message;
+        struct aof_epoch_marker *marker = mem_zalloc(sizeof *marker);
+        *marker = (struct aof_epoch_marker){
+            {NULL, on_marker}, epoch, settled, sync, group ? commit_group_member(group, i) : NULL};
+        markers[i] = &marker->message;
     }
     for (unsigned i = 0; i < server->shard_count && INJECTED(LOOSE_MARK); i++)
-        shard_send(shard, i, marks[i]);
+        shard_send(shard, i, markers[i]);
     if (!INJECTED(LOOSE_MARK))
-        delivery_broadcast(shard, marks);
+        delivery_broadcast(shard, markers);
 }
 
 uint64_t aof_epoch_request(struct server *server) {
-    uint64_t next = atomic_load(&server->aof->epoch) + 1; /* before the flag: else it might be made already */
+    /* Read before setting the flag, which may trigger this marker. */
+    uint64_t next = atomic_load(&server->aof->epoch) + 1;
     atomic_store(&server->aof->is_dirty, true);
     return next;
 }
 
 bool aof_epoch_is_durable(const struct server *server, uint64_t epoch) {
     return atomic_load(&server->aof->is_always) ||
-           (epoch != 0 && atomic_load(&server->aof->safe_epoch) >= epoch);
+           (epoch != 0 && atomic_load(&server->aof->durable_epoch) >= epoch);
 }
 
 static void aof_epoch_publish(struct server *server) {
     uint64_t durable = aof_epoch_durable(server);
-    bool is_whole = aof_rewrite_is_aof_loadable(server) && atomic_load(&server->aof->closing_count) == 0;
-    atomic_store(&server->aof->is_always, is_whole && durable >= server->aof->always_epoch);
-    if (is_whole && durable > atomic_load(&server->aof->safe_epoch))
-        atomic_store(&server->aof->safe_epoch, durable);
+    bool is_loadable = aof_rewrite_is_aof_loadable(server) && atomic_load(&server->aof->closing_count) == 0;
+    atomic_store(&server->aof->is_always, is_loadable && durable >= server->aof->always_epoch);
+    if (is_loadable && durable > atomic_load(&server->aof->durable_epoch))
+        atomic_store(&server->aof->durable_epoch, durable);
 }
 
-/* None are made while logs begin or end. */
+/* No markers are sent while the AOF is being enabled or disabled. */
 static bool aof_epoch_is_on(const struct shard *shard) {
     return shard->aof != NULL && !aof_is_detached(shard) &&
            atomic_load(&shard->server->aof->closing_count) == 0 &&

@@ -1,9 +1,9 @@
-/* aof_epoch.h: marks: numbered points at which all shards' logs are cut at one place of the serial order.
+/* aof_epoch.h: epoch markers: numbered consistent cuts across the AOF segments of all shards.
  *
- * Shard 0 sends a mark to all shards in one flush, under the order locks of all of them (order_lock.h, R1), so it
- * stands at the same place of the order of arrival everywhere, and each shard logs it there. Recovery cuts at the
- * last mark that all segments have (persist/aof/aof_cut.h). A mark also carries the fsync policy, so that it changes at
- * one place too. */
+ * Shard 0 broadcasts a marker by ordered delivery (delivery.h), so every shard appends it at the same point of the
+ * serial order. After a power loss, recovery truncates to the last marker common to all segments
+ * (persist/aof/aof_cut.h). A marker also carries the appendfsync policy, so that all shards switch at the same
+ * point. */
 #pragma once
 
 #include "core/config/config.h"
@@ -13,22 +13,22 @@ struct message;
 struct server;
 struct shard;
 
-/* The policy that the configuration asks for. */
+/* Returns the configured appendfsync policy. */
 enum aof_sync aof_epoch_policy(const struct config *config);
 
-/* Shard 0's thread, at each tick: makes a mark if something was logged since the last one. */
+/* Sends a marker if anything was appended since the last one. At each tick, on shard 0's thread. */
 void aof_epoch_tick(struct shard *shard);
 
-/* A message that has come while a script keeps this thread, behind nothing that is still to be run: if it is a mark,
- * and can be taken now, takes it: true. */
+/* During a busy script: takes `message` and returns true if it is a marker that can be appended now. No earlier
+ * message may be waiting to run. */
 bool aof_epoch_handle_while_busy(struct shard *shard, struct message *message);
 
-/* Every shard's, at each tick: looks whether the others take the marks. */
+/* Applies backpressure if some shard lags in appending markers. At each tick, on every shard. */
 void aof_epoch_check_lag(struct shard *shard);
 
-/* Any thread: asks for a mark behind all that has run by now; gives its epoch. */
+/* Requests a marker after all commands executed so far and returns its epoch. Any thread. */
 uint64_t aof_epoch_request(struct server *server);
 
-/* Any thread: does everything that was answered before the call of aof_epoch_request survive a crash? `epoch` 0:
- * nothing was ordered, and only appendfsync always can tell. Late by up to a tick. */
+/* True if all writes acknowledged before aof_epoch_request returned `epoch` are durable. With epoch 0, true only
+ * under appendfsync always. May lag by one tick. Any thread. */
 bool aof_epoch_is_durable(const struct server *server, uint64_t epoch);

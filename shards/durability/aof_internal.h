@@ -1,5 +1,4 @@
-/* aof_internal.h: a shard's log as its two files see it: aof.c makes frames and tickets, aof_fsync.c
- * follows the frames to the disk. For these alone. */
+/* aof_internal.h: a shard's AOF state, private to the aof*.c files. The invariants cited here are in aof.c. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -19,76 +18,77 @@ struct aof_slot {
     uint64_t seq;
     struct buf payload;
     bool is_filled;
-    size_t counted; /* of queued_bytes */
+    size_t counted; /* bytes charged to queued_bytes */
 };
 
 struct aof {
     struct shard *shard;
     struct aof_writer writer;
     enum aof_sync sync;
-    struct link queue; /* of aof_slot (I1) */
+    struct link queue; /* struct aof_slot (I1) */
     size_t queued_bytes;
-    uint64_t last_seq; /* I2 */
-    size_t seen;       /* bytes of pending effects whose origin is known (I4) */
-    int seen_db;       /* the database that these have selected */
-    bool is_own_frame; /* the command that runs gets a frame of its own */
-    bool is_dirty;     /* a frame was made since the last mark */
+    uint64_t last_lsn; /* I2 */
+    size_t seen;       /* bytes of pending effects already attributed to a command or to floor_lsn (I4) */
+    int seen_db;       /* the database selected after those bytes */
+    bool is_own_frame; /* the running command gets its own frame */
+    bool is_dirty;     /* a frame was appended since the last marker */
     bool is_full;      /* counted in server->aof->full_count */
-    /* frames that no mark of all shards stands behind */
-    bool is_uncovered; /* they are too old */
+    /* Frames after the last marker common to all shards. */
+    bool is_marker_overdue; /* they have waited too long for a marker */
     uint64_t common_epoch;
-    int64_t covered_ns; /* when that mark last went on, or there were none */
-    /* marks that are not known to be durable: the oldest such, and the newest */
-    uint64_t marker_seq, marker_epoch;
-    uint64_t next_marker_seq, next_marker_epoch;
-    /* another segment */
-    struct aof_rotation *border;    /* who waits for the old one's end; NULL: nobody */
-    struct aof_slot *rotation_slot; /* its place in the queue, which is never filled */
+    int64_t covered_ns; /* when common_epoch last advanced, or there were no such frames */
+    /* The oldest and the newest marker that are not durable yet. */
+    uint64_t marker_lsn, marker_epoch;
+    uint64_t next_marker_lsn, next_marker_epoch;
+    /* Segment rotation. */
+    struct aof_rotation *rotation;  /* NULL: no rotation in progress */
+    struct aof_slot *rotation_slot; /* the boundary in `queue`; never filled */
     bool is_rotation_reported;
-    bool is_leaving; /* the AOF is being disabled: new replies do not wait for it */
-    bool is_closing; /* no reply is held any more, and other shards may have stopped */
-    /* held replies */
+    bool is_disabling; /* the AOF is being disabled: new replies do not wait for it */
+    bool is_closing;   /* no reply is held any more, and other shards may have stopped */
+    /* Pending replies. */
     struct group_commit group;
     struct commit_queue commits;
-    uint64_t acked; /* I5 */
-    uint64_t floor; /* I4 */
-    /* The mark that began this policy: what stands before it is promised to nobody until all shards have it. */
-    uint64_t always_seq;
-    uint64_t always_end_seq; /* the marker that ended it: frames up to here still need an fsync */
+    uint64_t acked;     /* I5 */
+    uint64_t floor_lsn; /* I4 */
+    /* LSN of the marker that began appendfsync always. Earlier frames are not recorded as acknowledged until it is
+     * durable on all shards. */
+    uint64_t always_lsn;
+    uint64_t always_end_lsn; /* the marker that ended it: frames up to here still need an fsync */
     uint64_t last_write[AOF_LAST_WRITES];
-    struct shard_set interested;
-    uint64_t *wanted; /* per coordinator: the highest ticket that it may hold a reply for */
+    struct shard_set to_notify;
+    uint64_t *notify_lsn; /* per coordinator: the highest LSN of its pending replies */
 };
 
-/* Pending plain effects become a frame. */
-void aof__end_frame(struct aof *log);
+/* Turns the engine's pending effects into a frame. */
+void aof__end_frame(struct aof *aof);
 
-/* The writer's options for a segment; `seq` and `before` are left to the caller. */
+/* Returns the writer options for a segment; the caller sets `seq` and `base_lsn`. */
 struct aof_writer_options aof__writer_options(const struct shard *shard, struct io_fs *fs,
                                               const struct aof_options *segment);
 
 /* The policy that the writer follows: `always` lasts until its last frame is durable. */
-static inline enum aof_sync aof__write_policy(const struct aof *log) {
-    return log->writer.durable < log->always_end_seq ? AOF_SYNC_ALWAYS : log->sync;
+static inline enum aof_sync aof__write_policy(const struct aof *aof) {
+    return aof->writer.durable < aof->always_end_lsn ? AOF_SYNC_ALWAYS : aof->sync;
 }
 
-/* Appends a mark. */
-void aof__put_marker(struct aof *log, uint64_t epoch, uint64_t settled);
+/* Appends an epoch marker. */
+void aof__put_marker(struct aof *aof, uint64_t epoch, uint64_t settled);
 
-/* While there is a border: tells when the segment before it is complete. On the shard's own thread. */
-void aof__check_rotation(struct aof *log);
+/* During a rotation: calls on_complete once the old segment is complete. On the shard's own thread. */
+void aof__check_rotation(struct aof *aof);
 
-/* Moves filled places to the writer. */
-void aof__drain(struct aof *log);
+/* Moves the filled slots at the head of the queue to the writer. */
+void aof__drain(struct aof *aof);
 
 /* Commits what the writer has stored, and releases the replies that waited for it. */
-void aof__commit(struct aof *log);
+void aof__commit(struct aof *aof);
 
-/* The file that failed is closed; others may be well. */
+/* Clears this shard's error state after the failed segment has been closed. */
 void aof__reset_errors(struct shard *shard);
 
-/* Closes the file; the shard has no log afterwards. */
-void aof__free(struct aof *log);
+/* Closes the file and sets shard->aof to NULL. */
+void aof__free(struct aof *aof);
 
-/* Empties the engine's effects; the next ones select their database anew. */
-void aof__clear_effects(struct aof *log);
+/* Clears the engine's effect buffer; the next effect starts with a SELECT. */
+void aof__clear_effects(struct aof *aof);

@@ -1,28 +1,27 @@
-/* aof_rewrite.c: the steps of a rewrite, each begun when shard 0 hears that the one before has ended.
+/* aof_rewrite.c: the rewrite state machine. Shard 0 starts each step when the previous one completes.
+ *   prepare   Background I/O creates the new generation's empty segments and its base file.
+ *   snapshot  At one point of the serial order, every shard starts the snapshot and a segment rotation
+ *             (aof_rotate_begin). Later frames are buffered.
+ *   close     Once all old segments are durable, background I/O writes a manifest that closes them and lists the new
+ *             ones.
+ *   rotate    The shards continue in the new segments.
+ *   finish    Once the base is complete too, background I/O writes a manifest that starts with it and removes the
+ *             old files.
  *
- *   prepare   errand    the new generation's segments, empty, and the file of its base
- *   cut       shards    at one place of the order of arrival: the snapshot begins, and the log's border is set
- *                       (aof_rotate_begin); what is logged behind it waits in memory
- *   close     errand    when all old segments are complete on the disk: a manifest that names them closed, and the new
- *                       ones
- *   cross     shards    the log goes on in the new segments
- *   finish    errand    when the base is complete, too: a manifest that begins with it; what it replaces is removed
+ * After a crash, recovery finds the old AOF (before `close`), the old and new generations (before `finish`), or the
+ * base and the new generation. Each holds all data. If the snapshot fails, the AOF stays complete, with one more
+ * generation.
  *
- * A crash before `close` finds the old log, one before `finish` old and new, one after it the base and the new: each
- * is all the data. If the snapshot fails, the log stays as `close` left it, longer by a generation and complete.
+ * An initial rewrite, which enables the AOF at run time, has no old files to fall back on. It skips `close`, keeps
+ * temporary file names until `finish`, and adds a step before `snapshot`:
+ *   fence     Every shard waits twice for all earlier requests. The first fence opens a detached AOF. After the
+ *             second, every waiting request has a reserved slot and is thus clearly before or after the snapshot
+ *             point.
  *
- * A log that is switched on while the server runs has nothing to fall back to: there is no `close`, its files are
- * hidden until `finish` names them, and before the cut
- *
- *   fence     shards    twice: everything older has run. The first opens logs without a file; behind the second every
- *                       request that waits has its place in them, so that what was before the cut and what behind it
- *                       is clear
- *
- * The base gets its name after the manifest that begins with it; a start makes up for that, should it be missing.
- *
- *   I1  nothing is written to a new segment before a manifest on the disk names it, unless it is hidden.
- *   I2  a generation is named closed only when all its segments are complete on the disk, and nothing is appended to
- *       them afterwards: once such a manifest may be on the disk, there is no way back to the old segments. */
+ * The base is renamed after the manifest that lists it is written; recovery completes an interrupted rename.
+ *   I1  A new segment is not written until a durable manifest lists it, unless it has a temporary name.
+ *   I2  A generation is marked closed only when all its segments are durable. Once such a manifest may be on disk,
+ *       the old segments are never appended to again. */
 #include "shards/durability/aof_rewrite.h"
 
 #include "core/base/mem.h"
@@ -47,13 +46,13 @@ enum {
     AOF_REWRITE_WRITE_BACK_PASSES = 3
 };
 
-/* One shard's border, and the message that tells of it. */
+/* One shard's rotation state and the message that drives it. */
 struct aof_rewrite_part {
     struct message message;
     struct aof_rewrite_run *run;
     struct lock_waiter waiter;
-    struct aof_rotation border;
-    int fd;                 /* of the new segment; the log takes it */
+    struct aof_rotation rotation;
+    int fd;                 /* the new segment; aof_rotate_commit takes it */
     struct tail_entry tail; /* likewise */
     uint64_t id;
     uint64_t offset;
@@ -62,26 +61,26 @@ struct aof_rewrite_part {
 struct aof_rewrite_run {
     struct server *server;
     struct snapshot snapshot;
-    struct background_io errand;
-    struct manifest_location place;
-    char folder[64]; /* place.dir */
+    struct background_io bg_io;
+    struct manifest_location location;
+    char dir[64]; /* storage for location.dir */
     struct manifest manifest;
     uint64_t number;    /* of the new generation */
-    uint64_t epoch;     /* of the mark that begins it */
-    enum aof_sync sync; /* if is_fresh: the policy from there on */
+    uint64_t epoch;     /* of its first marker */
+    enum aof_sync sync; /* if is_initial: the policy of the new AOF */
     struct aof_rewrite_part *parts;
-    bool is_fresh;    /* there is no log that has all the data, so there is none to fall back to */
-    bool is_logging;  /* false: appendonly is no, and nobody will write to the new segments */
-    unsigned fences;  /* done */
-    unsigned waiting; /* parts that are awaited */
-    bool is_crossed;
-    bool is_bound;  /* the write of the manifest that closes the old segments failed, but it is there */
-    bool is_unsure; /* which manifest the disk holds: what is logged from here on may never be found */
-    bool is_snapshot_over;
+    bool is_initial;     /* there is no complete AOF to fall back on */
+    bool is_aof_enabled; /* false with appendonly no: the new segments stay empty */
+    unsigned fences;     /* completed fences */
+    unsigned waiting;    /* shards that have not responded */
+    bool is_rotated;
+    bool is_manifest_replaced;  /* writing the closing manifest failed, but it is in place */
+    bool is_manifest_uncertain; /* either manifest may be on disk, so recovery may miss later frames */
+    bool is_snapshot_done;
     int64_t begun_s;
     int lock; /* server->aof->lock */
     enum err fault;
-    char base_path[MANIFEST_PATH_MAX]; /* while it is being written */
+    char base_path[MANIFEST_PATH_MAX]; /* temporary name */
     char why[AOF_REWRITE_WHY_MAX];
 };
 
@@ -93,16 +92,16 @@ void aof_rewrite_init(struct aof_rewrite *rewrite) {
     *rewrite = (struct aof_rewrite){.is_last_ok = true, .last_duration_s = -1};
 }
 
-/* ---- the end ---- */
+/* ---- completion ---- */
 
-static void run_over(struct shard *shard, struct aof_rewrite_run *run) {
+static void run_complete(struct shard *shard, struct aof_rewrite_run *run) {
     struct server *server = shard->server;
     struct aof_rewrite *rewrite = server->rewrite;
     rewrite->run = NULL;
     rewrite->last_duration_s = wall_s(shard) - run->begun_s;
-    if (run->is_fresh && run->is_logging)
-        rewrite->is_unnamed = run->fault != ERR_OK;
-    if (run->is_fresh && run->is_logging && run->fault == ERR_OK)
+    if (run->is_initial && run->is_aof_enabled)
+        rewrite->is_unlisted = run->fault != ERR_OK;
+    if (run->is_initial && run->is_aof_enabled && run->fault == ERR_OK)
         aof_clear_errors(server);
     if (run->fault == ERR_OK) {
         rewrite->count++;
@@ -118,7 +117,7 @@ static void run_over(struct shard *shard, struct aof_rewrite_run *run) {
     }
     if (run->fault != ERR_CANCELED)
         rewrite->is_last_ok = run->fault == ERR_OK;
-    rewrite->is_alone = run->fault == ERR_OK && !run->is_logging;
+    rewrite->is_standalone = run->fault == ERR_OK && !run->is_aof_enabled;
     snapshot_frame_deinit(&run->snapshot.frame);
     manifest_deinit(&run->manifest);
     mem_free(run->parts);
@@ -128,63 +127,63 @@ static void run_over(struct shard *shard, struct aof_rewrite_run *run) {
 
 /* ---- finish ---- */
 
-/* What no manifest has named, and none ever will, only takes room; a disk may be full. Shards may go on writing
- * there. */
-static void run_forget_segments(struct aof_rewrite_run *run) {
-    if (run->is_fresh && run->manifest.count > 0)
-        aof_files_remove_segments(&run->place, &run->manifest.generations[0]);
+/* Removes segments that no manifest will ever list, since the disk may be full. Shards may still write to the
+ * unlinked files. */
+static void run_remove_unlisted_segments(struct aof_rewrite_run *run) {
+    if (run->is_initial && run->manifest.count > 0)
+        aof_files_remove_segments(&run->location, &run->manifest.generations[0]);
 }
 
-static void run_finish(struct background_io *errand) {
-    struct aof_rewrite_run *run = CONTAINER_OF(errand, struct aof_rewrite_run, errand);
+static void run_finish(struct background_io *bg_io) {
+    struct aof_rewrite_run *run = CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io);
     if (run->fault == ERR_OK)
-        run->fault = snapshot_frame_write(&run->snapshot.frame, run->place.fs, run->snapshot.fd);
-    enum err closed = io_fs_close(run->place.fs, run->snapshot.fd);
+        run->fault = snapshot_frame_write(&run->snapshot.frame, run->location.fs, run->snapshot.fd);
+    enum err closed = io_fs_close(run->location.fs, run->snapshot.fd);
     if (run->fault == ERR_OK)
         run->fault = closed;
     if (run->fault == ERR_OK)
-        run->fault = io_fs_sync_dir(run->place.fs, run->place.dir);
+        run->fault = io_fs_sync_dir(run->location.fs, run->location.dir);
     if (run->fault != ERR_OK) {
-        closed = io_fs_unlink(run->place.fs, run->base_path);
-        run_forget_segments(run);
+        closed = io_fs_unlink(run->location.fs, run->base_path);
+        run_remove_unlisted_segments(run);
         return;
     }
     struct manifest_base base = {run->number, run->snapshot.frame.bytes, run->snapshot.frame.crc};
     manifest_rebase(&run->manifest, &base);
-    run->fault = manifest_write(&run->place, &run->manifest);
+    run->fault = manifest_write(&run->location, &run->manifest);
     if (run->fault == ERR_OK)
-        run->fault = aof_files_publish_base(&run->place, run->number);
-    if (run->fault == ERR_OK && run->is_fresh)
-        run->fault = aof_files_publish_segments(&run->place, &run->manifest.generations[0]);
+        run->fault = aof_files_publish_base(&run->location, run->number);
+    if (run->fault == ERR_OK && run->is_initial)
+        run->fault = aof_files_publish_segments(&run->location, &run->manifest.generations[0]);
     if (run->fault == ERR_OK)
-        aof_files_remove_old(&run->place, run->number);
+        aof_files_remove_old(&run->location, run->number);
 }
 
-static void run_finished(struct shard *shard, struct background_io *errand) {
-    run_over(shard, CONTAINER_OF(errand, struct aof_rewrite_run, errand));
+static void run_finished(struct shard *shard, struct background_io *bg_io) {
+    run_complete(shard, CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io));
 }
 
 static void run_try_finish(struct shard *shard, struct aof_rewrite_run *run) {
-    if (!run->is_crossed || !run->is_snapshot_over)
+    if (!run->is_rotated || !run->is_snapshot_done)
         return;
     if (run->fault == ERR_OK)
         run->fault = (enum err)atomic_load(&run->snapshot.fault);
-    run->errand.work = run_finish;
-    run->errand.done = run_finished;
-    background_io_submit(shard, &run->errand);
+    run->bg_io.work = run_finish;
+    run->bg_io.done = run_finished;
+    background_io_submit(shard, &run->bg_io);
 }
 
 static void run_on_snapshot_end(struct shard *shard, struct snapshot *snapshot) {
     struct aof_rewrite_run *run = CONTAINER_OF(snapshot, struct aof_rewrite_run, snapshot);
-    run->is_snapshot_over = true;
+    run->is_snapshot_done = true;
     run_try_finish(shard, run);
 }
 
-/* ---- close, cross ---- */
+/* ---- close, rotate ---- */
 
-/* Calls `arrive` on every shard, one message each, and counts. */
-static void run_tell_parts(struct shard *shard, struct aof_rewrite_run *run,
-                           void (*arrive)(struct shard *shard, struct message *message)) {
+/* Runs `arrive` on every shard and expects a response from each. */
+static void run_broadcast(struct shard *shard, struct aof_rewrite_run *run,
+                          void (*arrive)(struct shard *shard, struct message *message)) {
     run->waiting = shard->server->shard_count;
     for (unsigned i = 0; i < shard->server->shard_count; i++) {
         run->parts[i].message.run = arrive;
@@ -192,15 +191,15 @@ static void run_tell_parts(struct shard *shard, struct aof_rewrite_run *run,
     }
 }
 
-static void part_crossed_arrive(struct shard *shard, struct message *message) {
+static void part_on_rotated(struct shard *shard, struct message *message) {
     struct aof_rewrite_run *run = CONTAINER_OF(message, struct aof_rewrite_part, message)->run;
     if (--run->waiting != 0)
         return;
-    run->is_crossed = true;
+    run->is_rotated = true;
     run_try_finish(shard, run);
 }
 
-static void part_cross_arrive(struct shard *shard, struct message *message) {
+static void part_on_rotate(struct shard *shard, struct message *message) {
     struct aof_rewrite_part *part = CONTAINER_OF(message, struct aof_rewrite_part, message);
     if (part->fd >= 0)
         aof_rotate_commit(shard,
@@ -208,98 +207,98 @@ static void part_cross_arrive(struct shard *shard, struct message *message) {
                               .fd = part->fd, .tail = part->tail, .id = part->id, .offset = part->offset});
     else
         aof_rotate_abort(shard);
-    if (part->run->is_unsure)
+    if (part->run->is_manifest_uncertain)
         aof_fail_permanently(shard, part->run->fault);
-    message->run = part_crossed_arrive;
+    message->run = part_on_rotated;
     shard_send(shard, 0, message);
 }
 
-/* The old generation is complete. A manifest that may or may not be on the disk after an error binds us all the same
- * (I2), and must be there before anything that only it leads to is acknowledged: so it is written once more. */
-static void run_close(struct background_io *errand) {
-    struct aof_rewrite_run *run = CONTAINER_OF(errand, struct aof_rewrite_run, errand);
+/* Closes the old generation in the manifest. If the write fails but the manifest is in place, I2 applies anyway. It
+ * must be durable before writes to the new segments are acknowledged, so it is written once more. */
+static void run_close(struct background_io *bg_io) {
+    struct aof_rewrite_run *run = CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io);
     struct manifest_generation *old = &run->manifest.generations[run->manifest.count - 2];
     struct manifest found;
     for (unsigned i = 0; i < old->shard_count; i++) {
         old->segments[i].is_closed = true;
-        old->segments[i].end_bytes = run->parts[i].border.end_bytes;
-        old->segments[i].end_frames = run->parts[i].border.end_frames;
+        old->segments[i].end_bytes = run->parts[i].rotation.end_bytes;
+        old->segments[i].end_frames = run->parts[i].rotation.end_frames;
     }
-    run->fault = manifest_write(&run->place, &run->manifest);
+    run->fault = manifest_write(&run->location, &run->manifest);
     if (run->fault == ERR_OK)
         return;
-    enum err read = manifest_read(&run->place, &found, run->why, sizeof run->why);
-    run->is_bound = read == ERR_OK && found.count == run->manifest.count;
-    run->is_unsure =
-        read != ERR_OK || (run->is_bound && manifest_write(&run->place, &run->manifest) != ERR_OK);
+    enum err read = manifest_read(&run->location, &found, run->why, sizeof run->why);
+    run->is_manifest_replaced = read == ERR_OK && found.count == run->manifest.count;
+    run->is_manifest_uncertain = read != ERR_OK || (run->is_manifest_replaced &&
+                                                    manifest_write(&run->location, &run->manifest) != ERR_OK);
     manifest_deinit(&found);
 }
 
 static void run_close_segments(struct aof_rewrite_run *run) {
     for (unsigned i = 0; i < run->server->shard_count; i++) {
         if (run->parts[i].fd >= 0)
-            io_fs_close(run->place.fs, run->parts[i].fd);
+            io_fs_close(run->location.fs, run->parts[i].fd);
         tail_entry_close(&run->parts[i].tail);
         run->parts[i].fd = -1;
     }
 }
 
-static void run_closed(struct shard *shard, struct background_io *errand) {
-    struct aof_rewrite_run *run = CONTAINER_OF(errand, struct aof_rewrite_run, errand);
-    bool must_go_on = run->fault == ERR_OK || run->is_bound;
-    for (unsigned i = 0; i < shard->server->shard_count && must_go_on; i++)
-        shard->server->rewrite->closed_bytes += run->parts[i].border.end_bytes;
-    if (!must_go_on)
+static void run_closed(struct shard *shard, struct background_io *bg_io) {
+    struct aof_rewrite_run *run = CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io);
+    bool must_rotate = run->fault == ERR_OK || run->is_manifest_replaced;
+    for (unsigned i = 0; i < shard->server->shard_count && must_rotate; i++)
+        shard->server->rewrite->closed_bytes += run->parts[i].rotation.end_bytes;
+    if (!must_rotate)
         run_close_segments(run);
     if (run->fault != ERR_OK)
         snapshot_fail(&run->snapshot, run->fault);
-    run_tell_parts(shard, run, part_cross_arrive);
+    run_broadcast(shard, run, part_on_rotate);
 }
 
-/* No manifest may say that the old segments are complete: the log stays in them. */
-static void run_stay(struct shard *shard, struct aof_rewrite_run *run) {
+/* The old segments cannot be closed, so the AOF continues in them. */
+static void run_abort_rotation(struct shard *shard, struct aof_rewrite_run *run) {
     run_close_segments(run);
     snapshot_fail(&run->snapshot, run->fault);
-    run_tell_parts(shard, run, part_cross_arrive);
+    run_broadcast(shard, run, part_on_rotate);
 }
 
-static void part_complete_arrive(struct shard *shard, struct message *message) {
+static void part_on_segment_done(struct shard *shard, struct message *message) {
     struct aof_rewrite_part *part = CONTAINER_OF(message, struct aof_rewrite_part, message);
     struct aof_rewrite_run *run = part->run;
-    if (part->border.is_lost && !run->is_fresh)
+    if (part->rotation.is_lost && !run->is_initial)
         run->fault = ERR_IO;
     if (--run->waiting != 0)
         return;
-    if (run->is_fresh) {
-        run_tell_parts(shard, run, part_cross_arrive);
+    if (run->is_initial) {
+        run_broadcast(shard, run, part_on_rotate);
         return;
     }
     if (run->fault != ERR_OK) {
-        run_stay(shard, run);
+        run_abort_rotation(shard, run);
         return;
     }
-    run->errand.work = run_close;
-    run->errand.done = run_closed;
-    background_io_submit(shard, &run->errand);
+    run->bg_io.work = run_close;
+    run->bg_io.done = run_closed;
+    background_io_submit(shard, &run->bg_io);
 }
 
-static void part_on_complete(struct shard *shard, struct aof_rotation *border) {
-    struct aof_rewrite_part *part = CONTAINER_OF(border, struct aof_rewrite_part, border);
-    part->message.run = part_complete_arrive;
+static void part_on_complete(struct shard *shard, struct aof_rotation *rotation) {
+    struct aof_rewrite_part *part = CONTAINER_OF(rotation, struct aof_rewrite_part, rotation);
+    part->message.run = part_on_segment_done;
     shard_send(shard, 0, &part->message);
     outbox_notify(shard);
 }
 
-/* ---- cut ---- */
+/* ---- snapshot ---- */
 
-static void run_on_cut(struct shard *shard, struct snapshot *snapshot) {
+static void run_on_snapshot_point(struct shard *shard, struct snapshot *snapshot) {
     struct aof_rewrite_run *run = CONTAINER_OF(snapshot, struct aof_rewrite_run, snapshot);
     struct aof_rewrite_part *part = &run->parts[shard->index];
-    if (!run->is_logging)
+    if (!run->is_aof_enabled)
         return;
-    part->border.on_complete = part_on_complete;
-    aof_rotate_begin(shard, &part->border);
-    aof_append_first_marker(shard, run->epoch, run->is_fresh ? run->sync : aof_policy(shard));
+    part->rotation.on_complete = part_on_complete;
+    aof_rotate_begin(shard, &part->rotation);
+    aof_append_first_marker(shard, run->epoch, run->is_initial ? run->sync : aof_policy(shard));
 }
 
 /* ---- prepare ---- */
@@ -310,154 +309,155 @@ static enum err run_open_segments(struct aof_rewrite_run *run) {
     enum err e = ERR_OK;
     for (unsigned i = 0; i < g->shard_count && e == ERR_OK; i++) {
         struct aof_rewrite_part *part = &run->parts[i];
-        manifest_segment_path(&run->place, g, i, path);
+        manifest_segment_path(&run->location, g, i, path);
         part->id = g->segments[i].id;
-        e = io_fs_open(run->place.fs, path, O_RDWR, 0, &part->fd);
+        e = io_fs_open(run->location.fs, path, O_RDWR, 0, &part->fd);
         if (e == ERR_OK)
-            e = io_fs_size(run->place.fs, part->fd, &part->offset);
+            e = io_fs_size(run->location.fs, part->fd, &part->offset);
         if (e == ERR_OK)
-            e = tail_entry_open(&run->place, g, i, 0, &part->tail);
+            e = tail_entry_open(&run->location, g, i, 0, &part->tail);
     }
-    aof_files_base_paths(&run->place, run->number, path, run->base_path);
+    aof_files_base_paths(&run->location, run->number, path, run->base_path);
     if (e == ERR_OK)
-        e = io_fs_open(run->place.fs, run->base_path, O_WRONLY | O_CREAT | O_TRUNC, 0644, &run->snapshot.fd);
+        e = io_fs_open(run->location.fs, run->base_path, O_WRONLY | O_CREAT | O_TRUNC, 0644,
+                       &run->snapshot.fd);
     return e;
 }
 
 static void run_drop_base(struct aof_rewrite_run *run) {
-    io_fs_close(run->place.fs, run->snapshot.fd);
-    enum err e = io_fs_unlink(run->place.fs, run->base_path);
+    io_fs_close(run->location.fs, run->snapshot.fd);
+    enum err e = io_fs_unlink(run->location.fs, run->base_path);
     (void)e; /* the next rewrite that succeeds tries again */
 }
 
-/* The manifest of a log that begins with this run. */
+/* Creates the manifest for an initial rewrite. */
 static enum err run_begin_manifest(struct aof_rewrite_run *run) {
     if (run->lock < 0) {
-        enum err e = aof_files_lock(&run->place, &run->lock, run->why, sizeof run->why);
+        enum err e = aof_files_lock(&run->location, &run->lock, run->why, sizeof run->why);
         if (e != ERR_OK)
             return e;
     }
-    run->number = aof_files_highest(&run->place) + 1;
+    run->number = aof_files_highest(&run->location) + 1;
     run->manifest = (struct manifest){.base = {.number = run->number}};
     return ERR_OK;
 }
 
-/* Replies to writes wait from the cut until the old segments are synced, so most of that work is done beforehand. Each
- * pass leaves only what was appended during the pass. */
+/* Write replies are pending from the snapshot point until the old segments are synced, so most of the writeback is
+ * done beforehand. Each pass leaves only what was appended during the pass. */
 static void run_write_back(const struct aof_rewrite_run *run) {
     const struct manifest_generation *old = &run->manifest.generations[run->manifest.count - 2];
     char path[MANIFEST_PATH_MAX];
     for (unsigned i = 0; i < AOF_REWRITE_WRITE_BACK_PASSES * old->shard_count; i++) {
-        manifest_segment_path(&run->place, old, i % old->shard_count, path);
-        io_fs_write_back(run->place.fs, path);
+        manifest_segment_path(&run->location, old, i % old->shard_count, path);
+        io_fs_write_back(run->location.fs, path);
     }
 }
 
-static void run_prepare(struct background_io *errand) {
-    struct aof_rewrite_run *run = CONTAINER_OF(errand, struct aof_rewrite_run, errand);
-    if (run->is_fresh)
+static void run_prepare(struct background_io *bg_io) {
+    struct aof_rewrite_run *run = CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io);
+    if (run->is_initial)
         run->fault = run_begin_manifest(run);
     else
-        run->fault = manifest_read(&run->place, &run->manifest, run->why, sizeof run->why);
+        run->fault = manifest_read(&run->location, &run->manifest, run->why, sizeof run->why);
     if (run->fault != ERR_OK)
         return;
     run->number = manifest_next_number(&run->manifest);
     run->fault =
-        aof_files_create(&run->place, &run->manifest, run->server->shard_count, run->why, sizeof run->why);
+        aof_files_create(&run->location, &run->manifest, run->server->shard_count, run->why, sizeof run->why);
     if (run->fault == ERR_OK)
         run->fault = run_open_segments(run);
-    if (run->fault == ERR_OK && !run->is_fresh)
+    if (run->fault == ERR_OK && !run->is_initial)
         run_write_back(run);
-    if (run->fault == ERR_OK && run->is_fresh) {
-        run->fault = aof_files_hide_segments(&run->place, &run->manifest.generations[0]);
+    if (run->fault == ERR_OK && run->is_initial) {
+        run->fault = aof_files_hide_segments(&run->location, &run->manifest.generations[0]);
         if (run->fault != ERR_OK)
             run_drop_base(run);
     }
-    if (run->fault != ERR_OK && run->fault != ERR_EXISTS) /* those are somebody's */
-        run_forget_segments(run);
+    if (run->fault != ERR_OK && run->fault != ERR_EXISTS) /* existing files may hold user data */
+        run_remove_unlisted_segments(run);
 }
 
-static void run_cut(struct shard *shard, struct aof_rewrite_run *run) {
+static void run_begin_snapshot(struct shard *shard, struct aof_rewrite_run *run) {
     struct server *server = shard->server;
-    if (run->is_logging)
+    if (run->is_aof_enabled)
         server->aof->first_epoch = run->epoch = ++server->aof->epoch;
     else
         run_close_segments(run);
-    if (run->is_fresh) {
+    if (run->is_initial) {
         run->sync = aof_epoch_policy(server->config);
         server->aof->always_epoch = run->sync == AOF_SYNC_ALWAYS ? run->epoch : UINT64_MAX;
     }
-    run->is_crossed = !run->is_logging;
+    run->is_rotated = !run->is_aof_enabled;
     run->waiting = server->shard_count;
     run->snapshot.server = server;
     run->snapshot.is_aof_base = true;
-    run->snapshot.is_summing = true;
-    run->snapshot.on_cut = run_on_cut;
+    run->snapshot.has_checksum = true;
+    run->snapshot.on_snapshot_point = run_on_snapshot_point;
     run->snapshot.on_end = run_on_snapshot_end;
     snapshot_begin(shard, &run->snapshot);
 }
 
 /* ---- fence ---- */
 
-static void part_fence_arrive(struct shard *shard, struct message *message);
+static void part_on_fence(struct shard *shard, struct message *message);
 
-static void part_fenced_arrive(struct shard *shard, struct message *message) {
+static void part_on_fenced(struct shard *shard, struct message *message) {
     struct aof_rewrite_run *run = CONTAINER_OF(message, struct aof_rewrite_part, message)->run;
     if (--run->waiting != 0)
         return;
     if (++run->fences < AOF_REWRITE_FENCES)
-        run_tell_parts(shard, run, part_fence_arrive);
+        run_broadcast(shard, run, part_on_fence);
     else
-        run_cut(shard, run);
+        run_begin_snapshot(shard, run);
 }
 
 static void part_fence_ready(struct shard *shard, struct lock_waiter *waiter) {
     struct aof_rewrite_part *part = CONTAINER_OF(waiter, struct aof_rewrite_part, waiter);
     key_locks_leave(&shard->locks, waiter);
     if (shard->aof == NULL)
-        aof_open_detached(shard, part->run->place.fs);
-    part->message.run = part_fenced_arrive;
+        aof_open_detached(shard, part->run->location.fs);
+    part->message.run = part_on_fenced;
     shard_send(shard, 0, &part->message);
 }
 
-static void part_fence_arrive(struct shard *shard, struct message *message) {
+static void part_on_fence(struct shard *shard, struct message *message) {
     struct aof_rewrite_part *part = CONTAINER_OF(message, struct aof_rewrite_part, message);
     part->waiter = (struct lock_waiter){.on_ready = part_fence_ready};
     key_locks_enter(&shard->locks, &part->waiter, NULL, 0, shard->engine.now_ms);
     key_locks_run_ready(shard, &shard->locks);
 }
 
-static void run_prepared(struct shard *shard, struct background_io *errand) {
-    struct aof_rewrite_run *run = CONTAINER_OF(errand, struct aof_rewrite_run, errand);
+static void run_prepared(struct shard *shard, struct background_io *bg_io) {
+    struct aof_rewrite_run *run = CONTAINER_OF(bg_io, struct aof_rewrite_run, bg_io);
     shard->server->aof->lock = run->lock;
     if (run->fault != ERR_OK) {
         run_close_segments(run);
-        run_over(shard, run);
-    } else if (run->is_fresh && run->is_logging) {
-        run_tell_parts(shard, run, part_fence_arrive);
+        run_complete(shard, run);
+    } else if (run->is_initial && run->is_aof_enabled) {
+        run_broadcast(shard, run, part_on_fence);
     } else {
-        run_cut(shard, run);
+        run_begin_snapshot(shard, run);
     }
 }
 
-/* The working directory may have changed since the log was opened; what holds the lock on the log's folder has not. */
-static void run_set_place(struct aof_rewrite_run *run) {
+/* The working directory may have changed since the AOF was opened, so paths go through the lock descriptor. */
+static void run_set_location(struct aof_rewrite_run *run) {
     const struct server *server = run->server;
-    run->place = (struct manifest_location){server->sim ? io_sim_fs(server->sim, 0) : io_fs_real(),
-                                            server->config->appenddirname, server->config->appendfilename};
+    run->location = (struct manifest_location){server->sim ? io_sim_fs(server->sim, 0) : io_fs_real(),
+                                               server->config->appenddirname, server->config->appendfilename};
     if (server->aof->lock < 0)
         return;
-    snprintf(run->folder, sizeof run->folder, "/proc/self/fd/%d", server->aof->lock);
-    run->place.dir = run->folder;
+    snprintf(run->dir, sizeof run->dir, "/proc/self/fd/%d", server->aof->lock);
+    run->location.dir = run->dir;
 }
 
 bool aof_rewrite_has_aof(const struct shard *shard) {
-    return shard->aof != NULL && !aof_is_detached(shard) && !shard->server->rewrite->is_unnamed;
+    return shard->aof != NULL && !aof_is_detached(shard) && !shard->server->rewrite->is_unlisted;
 }
 
 bool aof_rewrite_is_aof_loadable(const struct server *server) {
     const struct aof_rewrite_run *run = server->rewrite->run;
-    return aof_rewrite_has_aof(server->shards[0]) && (run == NULL || !run->is_fresh) &&
+    return aof_rewrite_has_aof(server->shards[0]) && (run == NULL || !run->is_initial) &&
            !atomic_load(&server->aof->is_lost);
 }
 
@@ -466,25 +466,25 @@ void aof_rewrite_start(struct shard *shard) {
     struct aof_rewrite_run *run = mem_zalloc(sizeof *run);
     must(server->rewrite->run == NULL);
     server->rewrite->run = run;
-    server->rewrite->is_scheduled = server->rewrite->is_promised = false;
+    server->rewrite->is_scheduled = server->rewrite->is_starting = false;
     server->rewrite->last_try_ns = io_fresh_ns(shard->io);
     run->begun_s = wall_s(shard);
     run->server = server;
-    run->is_logging = server->config->appendonly;
-    run->is_fresh = !aof_rewrite_has_aof(shard);
+    run->is_aof_enabled = server->config->appendonly;
+    run->is_initial = !aof_rewrite_has_aof(shard);
     run->lock = server->aof->lock;
-    run_set_place(run);
+    run_set_location(run);
     run->parts = mem_zalloc(server->shard_count * sizeof *run->parts);
     for (unsigned i = 0; i < server->shard_count; i++) {
         run->parts[i].run = run;
         run->parts[i].fd = -1;
     }
-    run->errand.work = run_prepare;
-    run->errand.done = run_prepared;
-    background_io_submit(shard, &run->errand);
+    run->bg_io.work = run_prepare;
+    run->bg_io.done = run_prepared;
+    background_io_submit(shard, &run->bg_io);
 }
 
-/* ---- who wants one ---- */
+/* ---- scheduling ---- */
 
 int64_t aof_rewrite_current_s(const struct server *server) {
     const struct aof_rewrite_run *run = server->rewrite->run;
@@ -517,10 +517,10 @@ bool aof_rewrite_backoff_elapsed(const struct shard *shard, int64_t seconds) {
 
 bool aof_rewrite_request(struct shard *shard) {
     struct aof_rewrite *rewrite = shard->server->rewrite;
-    if (rewrite->is_promised ||
+    if (rewrite->is_starting ||
         (rewrite->run != NULL && atomic_load(&rewrite->run->snapshot.fault) != ERR_CANCELED))
         return false;
-    rewrite->is_promised = true;
+    rewrite->is_starting = true;
     aof_rewrite_tick(shard);
     return true;
 }
@@ -528,7 +528,7 @@ bool aof_rewrite_request(struct shard *shard) {
 void aof_rewrite_tick(struct shard *shard) {
     struct server *server = shard->server;
     struct aof_rewrite *rewrite = server->rewrite;
-    bool is_wanted = rewrite->is_scheduled || rewrite->is_promised;
+    bool is_wanted = rewrite->is_scheduled || rewrite->is_starting;
     bool is_aof_disabling =
         atomic_load(&server->aof->closing_count) != 0 || (shard->aof != NULL && !server->config->appendonly);
     if (rewrite->run != NULL || is_aof_disabling || !rdb_save_is_idle(server) ||
@@ -550,7 +550,7 @@ void aof_rewrite_cancel(struct server *server) {
 }
 
 void aof_rewrite_cancel_unless_standalone(struct server *server) {
-    if (server->rewrite->run != NULL && server->rewrite->run->is_logging)
+    if (server->rewrite->run != NULL && server->rewrite->run->is_aof_enabled)
         aof_rewrite_cancel(server);
 }
 

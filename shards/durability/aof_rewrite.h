@@ -1,10 +1,9 @@
-/* aof_rewrite.h: replacing the append-only log by a shorter one that gives the same data, while it is being written.
+/* aof_rewrite.h: AOF rewrite (BGREWRITEAOF), without fork.
  *
- * The log goes on in a new generation of segments, and a snapshot of the moment between the two becomes its base
- * (docs/internals/FORMATS.md, "Rewriting"). Whatever happens in between, the manifest names files that give all the
- * data.
+ * The AOF rotates to a new generation of segments, and a snapshot taken at the rotation point becomes its base
+ * (docs/internals/FORMATS.md, "Rewriting"). At every step the files in the manifest hold the whole data set.
  *
- * One at a time, and none while a snapshot is saved. Owner: shard 0. */
+ * Only one rewrite or RDB save runs at a time. Owner: shard 0. */
 #pragma once
 
 #include <stdbool.h>
@@ -15,56 +14,56 @@ struct server;
 struct shard;
 
 struct aof_rewrite {
-    struct aof_rewrite_run *run; /* under way; NULL: none */
-    bool is_scheduled;           /* one is to follow what is under way */
-    /* The same, and a client was told that it has begun: what is under way is only on its way out. */
-    bool is_promised;
+    struct aof_rewrite_run *run; /* NULL: none in progress */
+    bool is_scheduled;           /* start one after the current operation */
+    /* Like is_scheduled, but reported to the client as started: it only waits for a canceled operation to end. */
+    bool is_starting;
     bool is_last_ok;
-    /* The log goes to files that no manifest names: it was switched on, and has no base yet. */
-    bool is_unnamed;
-    /* The last one was made while appendonly was no: nothing has been added since, and DEBUG LOADAOF may read it. */
-    bool is_alone;
-    int64_t last_duration_s; /* -1: there was none */
-    int64_t last_try_ns;     /* by a clock that nobody sets */
+    /* The AOF was enabled at run time and has no base yet, so no manifest lists its segments. */
+    bool is_unlisted;
+    /* The last rewrite ran with appendonly no. Nothing was appended since, and DEBUG LOADAOF may load it. */
+    bool is_standalone;
+    int64_t last_duration_s; /* -1 before the first one */
+    int64_t last_try_ns;     /* monotonic clock */
     uint64_t last_peak_bytes;
     uint64_t count;
     uint64_t failures;     /* since the last success */
-    uint64_t closed_bytes; /* of the base and of segments that nothing is appended to */
-    uint64_t base_bytes;   /* size of the whole log after the last rewrite, or at the start */
+    uint64_t closed_bytes; /* size of the base and the closed segments */
+    uint64_t base_bytes;   /* total AOF size after the last rewrite or at startup */
 };
 
 void aof_rewrite_init(struct aof_rewrite *rewrite);
 
-/* Begins one; none may be under way. On shard 0. */
+/* Starts a rewrite. None may be in progress. */
 void aof_rewrite_start(struct shard *shard);
 
-/* The same for a client, as soon as nothing is left of one that is being given up, or of a log that was switched off.
- * False: another one is under way. On shard 0. */
+/* BGREWRITEAOF: starts a rewrite as soon as a canceled one has ended and a disabled AOF has closed. Returns false if
+ * one is already in progress. */
 bool aof_rewrite_request(struct shard *shard);
 
-/* True if there is a log that gives all the data. On shard 0. */
+/* True if an AOF is open and holds the whole data set. */
 bool aof_rewrite_has_aof(const struct shard *shard);
 
-/* True if a start would find it, too, and nothing can be missing in it but its end. On shard 0. */
+/* True if, in addition, a restart would find it and only its tail could be missing. */
 bool aof_rewrite_is_aof_loadable(const struct server *server);
 
-/* Begins one if it is scheduled, or if the log has grown as much as the configuration says. Once a tick, on shard 0. */
+/* Starts a rewrite if one is scheduled or auto-aof-rewrite-percentage is reached. Call at each tick. */
 void aof_rewrite_tick(struct shard *shard);
 
-/* Have so many seconds gone by since the last one was begun? On shard 0. */
+/* True unless a rewrite was started in the last `seconds`. */
 bool aof_rewrite_backoff_elapsed(const struct shard *shard, int64_t seconds);
 
-/* Gives up what is under way, if there is anything. */
+/* Cancels the running rewrite, if any. */
 void aof_rewrite_cancel(struct server *server);
 
-/* The same, unless no log is to follow: appendonly was no when it began. */
+/* Like aof_rewrite_cancel, but spares a rewrite that was started with appendonly no. */
 void aof_rewrite_cancel_unless_standalone(struct server *server);
 
-/* Gives up what is under way and waits until nothing is left of it. At the end of shard 0's thread. */
+/* Cancels the running rewrite and waits for it to end. Call when shard 0's thread exits. */
 void aof_rewrite_end(struct shard *shard);
 
-/* For INFO. */
+/* Seconds since the running rewrite started, or -1. For INFO. */
 int64_t aof_rewrite_current_s(const struct server *server);
 
-/* Size of the whole log, as of the shards' last ticks. */
+/* Total AOF size as of each shard's last tick. */
 uint64_t aof_rewrite_aof_bytes(const struct server *server);

@@ -1,51 +1,50 @@
-/* aof_rotate.c: from one segment of a shard's log to the next, while commands go on.
+/* aof_rotate.c: switches a shard to a new AOF segment while commands keep running.
  *
- * The border is a place in the queue of frames (aof.c) that is never filled: what comes behind it stays in
- * memory. When it is first in the queue, the writer has all of the old segment; when that is on the disk too, whoever
- * asked is told, writes the manifest, and says in which file the log goes on.
- *
- *   I1  numbers of frames go on over the border for everybody in memory (tickets, commit groups); only the file counts
- *       its own from 1 (aof_writer.h). */
+ * The boundary is a slot in the frame queue (aof.c) that is never filled, so later frames stay in memory. When it
+ * reaches the head of the queue, the writer has all frames of the old segment. Once they are durable the requester
+ * is notified, updates the manifest, and commits or aborts the rotation.
+ *   I1  LSNs (in pending replies and commit groups) continue across a rotation. Only the seq numbers in the file
+ *       restart at 1 (aof_writer.h). */
 #include "core/base/mem.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_internal.h"
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/shard.h"
 
-void aof_rotate_begin(struct shard *shard, struct aof_rotation *border) {
-    struct aof *log = shard->aof;
-    must(log->border == NULL);
-    aof__end_frame(log);
-    log->border = border;
-    log->rotation_slot = mem_zalloc(sizeof *log->rotation_slot);
-    log->is_rotation_reported = false;
-    link_push_back(&log->queue, &log->rotation_slot->link);
+void aof_rotate_begin(struct shard *shard, struct aof_rotation *rotation) {
+    struct aof *aof = shard->aof;
+    must(aof->rotation == NULL);
+    aof__end_frame(aof);
+    aof->rotation = rotation;
+    aof->rotation_slot = mem_zalloc(sizeof *aof->rotation_slot);
+    aof->is_rotation_reported = false;
+    link_push_back(&aof->queue, &aof->rotation_slot->link);
 }
 
-/* All shards do this at one place of the order of arrival, so none waits for another's news of what follows. */
-void aof_rotate_begin_disable(struct shard *shard, struct aof_rotation *border) {
-    aof_rotate_begin(shard, border);
+/* All shards do this at the same point of the serial order, so none waits for another to commit a later frame. */
+void aof_rotate_begin_disable(struct shard *shard, struct aof_rotation *rotation) {
+    aof_rotate_begin(shard, rotation);
     if (shard->aof->sync == AOF_SYNC_ALWAYS)
-        shard->aof->always_end_seq = shard->aof->last_seq;
+        shard->aof->always_end_lsn = shard->aof->last_lsn;
     shard->aof->sync = AOF_SYNC_NO;
-    shard->aof->is_leaving = true;
+    shard->aof->is_disabling = true;
 }
 
-static void log_tell_border(struct aof *log, bool is_lost) {
-    log->is_rotation_reported = true;
-    log->border->is_lost = is_lost;
-    log->border->on_complete(log->shard, log->border);
+static void report_rotation(struct aof *aof, bool is_lost) {
+    aof->is_rotation_reported = true;
+    aof->rotation->is_lost = is_lost;
+    aof->rotation->on_complete(aof->shard, aof->rotation);
 }
 
-/* The old segment is complete when the queue has come to the border and all is on the disk. Nobody waits for a disk
- * that refuses it: it may be full, and what waits may be what fills it. */
-void aof__check_rotation(struct aof *log) {
-    struct aof_writer *w = &log->writer;
-    if (log->is_rotation_reported || log->queue.next != &log->rotation_slot->link)
+/* The old segment is complete when the boundary heads the queue and all frames are durable. A write error fails the
+ * rotation instead of waiting for a retry, because the rewrite itself may be filling the disk. */
+void aof__check_rotation(struct aof *aof) {
+    struct aof_writer *w = &aof->writer;
+    if (aof->is_rotation_reported || aof->queue.next != &aof->rotation_slot->link)
         return;
     if (w->fault != ERR_OK) {
         if (aof_writer_is_idle(w))
-            log_tell_border(log, true);
+            report_rotation(aof, true);
         return;
     }
     if (w->written != w->appended)
@@ -56,37 +55,37 @@ void aof__check_rotation(struct aof *log) {
     }
     if (!aof_writer_is_idle(w))
         return;
-    log->border->end_bytes = w->offset;
-    log->border->end_frames = w->appended - w->before;
-    log_tell_border(log, false);
+    aof->rotation->end_bytes = w->offset;
+    aof->rotation->end_frames = w->appended - w->base_lsn;
+    report_rotation(aof, false);
 }
 
-/* What has waited goes to the writer. */
-static void log_open_border(struct aof *log) {
-    link_remove(&log->rotation_slot->link);
-    mem_free(log->rotation_slot);
-    log->border = NULL;
-    log->rotation_slot = NULL;
-    aof__drain(log);
+/* Removes the boundary and passes the buffered frames to the writer. */
+static void end_rotation(struct aof *aof) {
+    link_remove(&aof->rotation_slot->link);
+    mem_free(aof->rotation_slot);
+    aof->rotation = NULL;
+    aof->rotation_slot = NULL;
+    aof__drain(aof);
 }
 
 void aof_rotate_commit(struct shard *shard, const struct aof_options *next) {
-    struct aof *log = shard->aof;
-    must(log->is_rotation_reported);
-    struct aof_writer_options writer = aof__writer_options(shard, log->writer.fs, next);
-    writer.seq = writer.before = log->writer.appended;
-    aof_writer_close(&log->writer);
-    aof_writer_open(&log->writer, &writer);
+    struct aof *aof = shard->aof;
+    must(aof->is_rotation_reported);
+    struct aof_writer_options writer = aof__writer_options(shard, aof->writer.fs, next);
+    writer.seq = writer.base_lsn = aof->writer.appended;
+    aof_writer_close(&aof->writer);
+    aof_writer_open(&aof->writer, &writer);
     aof__reset_errors(shard);
-    aof__commit(log);
-    log_open_border(log);
+    aof__commit(aof);
+    end_rotation(aof);
 }
 
 void aof_rotate_abort(struct shard *shard) {
-    log_open_border(shard->aof);
+    end_rotation(shard->aof);
 }
 
-/* ---- without a file ---- */
+/* ---- detached AOF ---- */
 
 void aof_open_detached(struct shard *shard, struct io_fs *fs) {
     struct aof_options options = {.fd = -1, .fs = fs, .sync = AOF_SYNC_NO};
@@ -98,9 +97,9 @@ bool aof_is_detached(const struct shard *shard) {
 }
 
 void aof_try_close_detached(struct shard *shard) {
-    struct aof *log = shard->aof;
-    aof_flush(shard); /* the turn's effects are forgotten, too */
-    if (!key_locks_is_empty(&shard->locks) || !link_is_empty(&log->queue) || log->acked != log->last_seq)
+    struct aof *aof = shard->aof;
+    aof_flush(shard); /* also discards this iteration's effects */
+    if (!key_locks_is_empty(&shard->locks) || !link_is_empty(&aof->queue) || aof->acked != aof->last_lsn)
         return;
-    aof__free(log);
+    aof__free(aof);
 }

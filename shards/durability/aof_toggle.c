@@ -1,10 +1,9 @@
-/* aof_toggle.c: the log's way out, and its way back.
+/* aof_toggle.c: disables the AOF and enables it again.
  *
- * A log whose fsync has failed goes the same way as one that is switched off, and then begins anew because it is
- * still wanted. All that its last frames held is in memory, and so in the new log's base. Meanwhile writes are
- * refused, so that what a crash takes does not grow.
- *
- *   I1  the AOF starts on all shards together, so it is not enabled again before the last shard has closed its own. */
+ * After a failed fsync the AOF is disabled as usual and then recreated, because appendonly is still yes. The data of
+ * its last frames is in memory and therefore reaches the new base. Writes are refused meanwhile, which bounds what a
+ * crash can lose.
+ *   I1  The AOF starts on all shards together, so it is not enabled again before the last shard has closed its own. */
 #include "shards/durability/aof_toggle.h"
 
 #include "core/base/mem.h"
@@ -15,40 +14,40 @@
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
 
-enum { SWITCH_RETRY_S = 5 };
+enum { ENABLE_RETRY_S = 5 };
 
-struct log_leave {
+struct disable_message {
     struct message message;
-    struct aof_rotation border;
+    struct aof_rotation rotation;
 };
 
-/* The segment is complete on the disk. */
-static void leave_on_complete(struct shard *shard, struct aof_rotation *border) {
+/* The last segment has ended; continues without a file. */
+static void on_last_segment_done(struct shard *shard, struct aof_rotation *rotation) {
     aof_rotate_commit(shard, &(struct aof_options){.fd = -1});
-    mem_free(CONTAINER_OF(border, struct log_leave, border));
+    mem_free(CONTAINER_OF(rotation, struct disable_message, rotation));
 }
 
-static void leave_arrive(struct shard *shard, struct message *message) {
-    struct log_leave *leave = CONTAINER_OF(message, struct log_leave, message);
-    leave->border.on_complete = leave_on_complete;
-    aof_rotate_begin_disable(shard, &leave->border);
+static void on_disable(struct shard *shard, struct message *message) {
+    struct disable_message *disable = CONTAINER_OF(message, struct disable_message, message);
+    disable->rotation.on_complete = on_last_segment_done;
+    aof_rotate_begin_disable(shard, &disable->rotation);
 }
 
 static void aof_toggle_off(struct shard *shard) {
     struct server *server = shard->server;
-    struct message *leaves[SHARDS_MAX];
+    struct message *messages[SHARDS_MAX];
     atomic_store(&server->aof->closing_count, server->shard_count);
-    server->rewrite->is_unnamed = false;
+    server->rewrite->is_unlisted = false;
     for (unsigned i = 0; i < server->shard_count; i++) {
-        struct log_leave *leave = mem_zalloc(sizeof *leave);
-        leave->message.run = leave_arrive;
-        leaves[i] = &leave->message;
+        struct disable_message *disable = mem_zalloc(sizeof *disable);
+        disable->message.run = on_disable;
+        messages[i] = &disable->message;
     }
-    delivery_broadcast(shard, leaves);
+    delivery_broadcast(shard, messages);
     outbox_notify(shard);
 }
 
-/* Has a shard a segment that can never be written again? */
+/* True if some shard's segment has failed permanently. */
 static bool aof_toggle_has_lost(const struct server *server) {
     for (unsigned i = 0; i < server->shard_count; i++)
         if (atomic_load_explicit(&server->shards[i]->aof_status->is_lost, memory_order_relaxed))
@@ -64,29 +63,29 @@ void aof_toggle_apply(struct shard *shard) {
     if (server->rewrite->run != NULL || atomic_load(&server->aof->closing_count) != 0 ||
         atomic_load(&server->is_stopping))
         return;
-    bool has_rested = aof_rewrite_backoff_elapsed(shard, SWITCH_RETRY_S);
-    if (shard->aof != NULL && (!is_wanted || (has_rested && aof_toggle_has_lost(server)))) {
-        aof_toggle_off(shard); /* a new one begins when it has left */
+    bool can_retry = aof_rewrite_backoff_elapsed(shard, ENABLE_RETRY_S);
+    if (shard->aof != NULL && (!is_wanted || (can_retry && aof_toggle_has_lost(server)))) {
+        aof_toggle_off(shard); /* a new AOF can start once this one has closed */
         return;
     }
     if (!is_wanted && shard->aof == NULL && atomic_load(&server->aof->fault) != ERR_OK)
         aof_clear_errors(server);
     if (aof_toggle_is_pending(server) && rdb_save_is_idle(server) &&
-        (server->rewrite->is_last_ok || has_rested))
+        (server->rewrite->is_last_ok || can_retry))
         aof_rewrite_start(shard);
 }
 
 bool aof_toggle_is_pending(const struct server *server) {
-    bool is_there = aof_rewrite_has_aof(server->shards[0]) && atomic_load(&server->aof->closing_count) == 0;
-    return server->config->appendonly && server->rewrite->run == NULL && !is_there;
+    bool exists = aof_rewrite_has_aof(server->shards[0]) && atomic_load(&server->aof->closing_count) == 0;
+    return server->config->appendonly && server->rewrite->run == NULL && !exists;
 }
 
 void aof_toggle_tick(struct shard *shard) {
-    atomic_uint *leaving = &shard->server->aof->closing_count;
-    if (atomic_load_explicit(leaving, memory_order_relaxed) != 0 && aof_is_detached(shard)) {
+    atomic_uint *closing = &shard->server->aof->closing_count;
+    if (atomic_load_explicit(closing, memory_order_relaxed) != 0 && aof_is_detached(shard)) {
         aof_try_close_detached(shard);
         if (shard->aof == NULL)
-            atomic_fetch_sub(leaving, 1);
+            atomic_fetch_sub(closing, 1);
     }
     if (shard->index == 0 && !atomic_load(&shard->server->is_loading))
         aof_toggle_apply(shard);

@@ -1,5 +1,5 @@
-/* cmd_save.c: SAVE, BGSAVE and BGREWRITEAOF. The first two are the same work, answered at its end or at its
- * beginning; the third excludes them. Also the way back: DEBUG RELOAD. */
+/* cmd_save.c: SAVE, BGSAVE and BGREWRITEAOF. SAVE replies when the save ends, BGSAVE when it starts. A save and a
+ * rewrite never run together. */
 #include "core/cmd/cmd.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save.h"
@@ -23,7 +23,7 @@ void cmd_bgsave(struct exec *x) {
         resp_errorf(x->out, "ERR Background save already in progress");
     } else if (shard->server->rewrite->run == NULL) {
         rdb_save_request(shard, RDB_SAVE_BACKGROUND, x->is_nested ? NULL : deferred_begin(x), false);
-        if (x->is_nested) /* inside EXEC nothing is answered later */
+        if (x->is_nested) /* replies cannot be deferred inside EXEC */
             RESP_SIMPLE_LIT(x->out, "Background saving started");
     } else if (may_wait) {
         if (rdb_save_is_idle(shard->server))

@@ -1,26 +1,26 @@
-/* group_commit.c */
+/* group_commit.c: the fsync delay heuristic described in group_commit.h. */
 #include "shards/durability/group_commit.h"
 
 void group_commit_begin(struct group_commit *group) {
-    group->carried = group->waiting;
+    group->batch_count = group->waiting;
     group->waiting = 0;
     group->until_ns = 0;
-    if (group->rest > 0)
-        group->rest--;
+    if (group->backoff > 0)
+        group->backoff--;
 }
 
-void group_commit_end(struct group_commit *group, int64_t now_ns, int64_t took_ns) {
-    if (group->sync_ns && took_ns > 2 * group->sync_ns)
-        took_ns = 2 * group->sync_ns;
-    group->sync_ns = group->sync_ns ? (3 * group->sync_ns + took_ns) / 4 : took_ns;
-    group->expected = group->carried + group->waiting;
+void group_commit_end(struct group_commit *group, int64_t now_ns, int64_t duration_ns) {
+    if (group->sync_ns && duration_ns > 2 * group->sync_ns)
+        duration_ns = 2 * group->sync_ns;
+    group->sync_ns = group->sync_ns ? (3 * group->sync_ns + duration_ns) / 4 : duration_ns;
+    group->expected = group->batch_count + group->waiting;
     group->seen = group->waiting;
     group->end_ns = now_ns;
-    group->until_ns = group->rest ? 0 : now_ns + group->sync_ns / 4;
+    group->until_ns = group->backoff ? 0 : now_ns + group->sync_ns / 4;
 }
 
-/* Has somebody come who was not there when this was asked last? Then others may follow. */
-static void group_look(struct group_commit *group, int64_t now_ns) {
+/* Extends the delay if writes have arrived since the last check. */
+static void extend_delay(struct group_commit *group, int64_t now_ns) {
     if (group->waiting == group->seen)
         return;
     int64_t last_ns = group->end_ns + group->sync_ns;
@@ -31,16 +31,16 @@ static void group_look(struct group_commit *group, int64_t now_ns) {
 }
 
 bool group_commit_must_wait(struct group_commit *group, int64_t now_ns, bool may_wait) {
-    group->is_holding = false;
+    group->is_delaying = false;
     if (!may_wait || group->until_ns == 0 || group->waiting == 0)
         return false;
-    group_look(group, now_ns);
-    bool are_there = group->waiting >= group->expected - group->expected / 8;
-    group->is_holding = !are_there && now_ns < group->until_ns;
-    if (group->is_holding)
+    extend_delay(group, now_ns);
+    bool has_enough = group->waiting >= group->expected - group->expected / 8;
+    group->is_delaying = !has_enough && now_ns < group->until_ns;
+    if (group->is_delaying)
         return true;
-    if (!are_there)
-        group->rest = GROUP_COMMIT_BACKOFF;
+    if (!has_enough)
+        group->backoff = GROUP_COMMIT_BACKOFF;
     group->until_ns = 0;
     return false;
 }

@@ -1,7 +1,7 @@
-/* rdb_save.c: who wants a snapshot, and what came of it.
+/* rdb_save.c: queues save requests and records their results.
  *
- * One at a time. What is wanted meanwhile is remembered, refused, or, for the end of the server, takes the place of
- * what is under way: that one would be outdated when it is complete. */
+ * One save runs at a time; further requests are queued or rejected. The final save at shutdown cancels a running
+ * one, whose result would be outdated. */
 #include "shards/durability/rdb_save.h"
 
 #include "shards/durability/aof.h"
@@ -12,11 +12,11 @@
 #include "shards/request/fanout_clock.h"
 #include "shards/runtime/server.h"
 
-enum { RDB_SAVE_RETRY_S = 5 }; /* after a failure, for the directive */
+enum { RDB_SAVE_RETRY_S = 5 }; /* delay before a save point retries a failed save */
 
 void rdb_save_init(struct rdb_save *save, int64_t now_s) {
     *save = (struct rdb_save){.is_last_ok = true, .last_duration_s = -1};
-    link_init_head(&save->flushed);
+    link_init_head(&save->flushall_waiters);
     atomic_init(&save->last_save_s, now_s);
 }
 
@@ -24,7 +24,7 @@ static int64_t wall_s(const struct shard *shard) {
     return shard->engine.now_ms / 1000;
 }
 
-/* ---- what is known ---- */
+/* ---- status ---- */
 
 int64_t rdb_save_current_s(const struct server *server) {
     const struct rdb_save_run *run = server->save->run;
@@ -39,7 +39,7 @@ uint64_t rdb_save_keys_done(const struct server *server) {
     return server->save->run == NULL ? 0 : atomic_load(&server->save->run->snapshot.keys_done);
 }
 
-/* Changes of all shards that no snapshot holds, as of their last ticks. */
+/* Unsaved changes, as of each shard's last tick. */
 static uint64_t rdb_save_dirty(const struct server *server) {
     uint64_t dirty = 0;
     for (unsigned i = 0; i < server->shard_count; i++)
@@ -47,13 +47,13 @@ static uint64_t rdb_save_dirty(const struct server *server) {
     return dirty > server->save->saved_dirty ? dirty - server->save->saved_dirty : 0;
 }
 
-/* ---- the end of a run ---- */
+/* ---- completion ---- */
 
-static void note_success(struct shard *shard, const struct rdb_save_run *run) {
+static void record_success(struct shard *shard, const struct rdb_save_run *run) {
     struct rdb_save *save = shard->server->save;
     save->saves++;
     save->is_last_ok = true;
-    atomic_store(&shard->server->save->is_broken, false);
+    atomic_store(&shard->server->save->is_failing, false);
     save->last_peak_bytes = atomic_load(&run->snapshot.peak_bytes);
     save->saved_dirty = run->dirty;
     atomic_store(&save->last_save_s, wall_s(shard));
@@ -69,24 +69,23 @@ bool rdb_save_on_done(struct shard *shard, const struct rdb_save_run *run) {
     if (run->fault == ERR_CANCELED)
         return false;
     if (run->fault == ERR_OK) {
-        note_success(shard, run);
+        record_success(shard, run);
         return true;
     }
-    if (run->wish.kind ==
-        RDB_SAVE_BACKGROUND) { /* nobody else would notice; of the others the caller hears it */
+    if (run->request.kind == RDB_SAVE_BACKGROUND) { /* other kinds report the error to their caller */
         save->is_last_ok = false;
-        atomic_store(&server->save->is_broken, true);
+        atomic_store(&server->save->is_failing, true);
     }
     logger_log(&server->logger, LOGLEVEL_WARNING, "The snapshot %s could not be saved: %s", run->path,
                err_text(run->fault));
-    if (run->wish.kind == RDB_SAVE_FINAL)
+    if (run->request.kind == RDB_SAVE_FINAL)
         logger_log(&server->logger, LOGLEVEL_WARNING,
-                   run->wish.is_forced ? "Error trying to save the DB. Exit anyway."
-                                       : "Error trying to save the DB, can't exit.");
-    return run->wish.is_forced;
+                   run->request.is_forced ? "Error trying to save the DB. Exit anyway."
+                                          : "Error trying to save the DB, can't exit.");
+    return run->request.is_forced;
 }
 
-/* ---- beginning ---- */
+/* ---- scheduling ---- */
 
 bool rdb_save_is_idle(const struct server *server) {
     return server->save->run == NULL && server->save->next.kind == RDB_SAVE_NONE;
@@ -94,16 +93,16 @@ bool rdb_save_is_idle(const struct server *server) {
 
 bool rdb_save_can_request(const struct server *server) {
     const struct rdb_save *save = server->save;
-    return save->next.kind == RDB_SAVE_NONE && (save->run == NULL || save->run->wish.is_for_flush);
+    return save->next.kind == RDB_SAVE_NONE && (save->run == NULL || save->run->request.is_for_flush);
 }
 
 void rdb_save_start_pending(struct shard *shard) {
     struct server *server = shard->server;
-    struct rdb_save_request wish = server->save->next;
-    if (wish.kind == RDB_SAVE_NONE || server->save->run != NULL || server->rewrite->run != NULL)
+    struct rdb_save_request request = server->save->next;
+    if (request.kind == RDB_SAVE_NONE || server->save->run != NULL || server->rewrite->run != NULL)
         return;
     server->save->next = (struct rdb_save_request){0};
-    rdb_save_run_start(shard, &wish);
+    rdb_save_run_start(shard, &request);
 }
 
 void rdb_save_request(struct shard *shard, enum rdb_save_kind kind, struct deferred *caller, bool is_forced) {
@@ -113,7 +112,7 @@ void rdb_save_request(struct shard *shard, enum rdb_save_kind kind, struct defer
     rdb_save_start_pending(shard);
 }
 
-/* ---- the directive ---- */
+/* ---- save points ---- */
 
 static int64_t seconds_since(int64_t ns, int64_t now_ns) {
     return (now_ns - ns) / 1000000000;
@@ -127,47 +126,46 @@ static bool point_is_reached(const struct server *server, const struct config_sa
 
 /* ---- FLUSHALL ---- */
 
-/* Not where that may take long: behind a rewrite of the log, or behind a snapshot that somebody waits for. */
-static bool flushed_may_wait(const struct server *server, const struct exec *x) {
+/* FLUSHALL does not wait if its save is queued after an AOF rewrite or a foreground save, which may take long. */
+static bool flushall_can_wait(const struct server *server, const struct exec *x) {
     const struct rdb_save *save = server->save;
     return !x->is_nested && server->rewrite->run == NULL &&
-           (save->run == NULL || save->run->wish.kind == RDB_SAVE_BACKGROUND);
+           (save->run == NULL || save->run->request.kind == RDB_SAVE_BACKGROUND);
 }
 
 void rdb_save_on_flushed(void *ctx, struct exec *x) {
     struct shard *shard = ctx;
     struct server *server = shard->server;
     struct rdb_save *save = server->save;
-    if (save->run != NULL && save->run->wish.kind == RDB_SAVE_BACKGROUND)
+    if (save->run != NULL && save->run->request.kind == RDB_SAVE_BACKGROUND)
         snapshot_fail(&save->run->snapshot, ERR_CANCELED);
     if (server->config->save.count == 0 || !rdb_save_can_stop(server) ||
         atomic_load_explicit(&server->is_stopping, memory_order_relaxed))
         return;
     if (save->next.kind == RDB_SAVE_NONE)
         save->next = (struct rdb_save_request){.kind = RDB_SAVE_BACKGROUND, .is_for_flush = true};
-    if (flushed_may_wait(server, x)) {
-        struct deferred *parked = deferred_begin(x);
-        link_push_back(&save->flushed, &parked->link);
+    if (flushall_can_wait(server, x)) {
+        struct deferred *deferred = deferred_begin(x);
+        link_push_back(&save->flushall_waiters, &deferred->link);
     }
     rdb_save_start_pending(shard);
 }
 
-void rdb_save_reply_to_flushall(struct shard *shard, struct link *flushed) {
+void rdb_save_reply_to_flushall(struct shard *shard, struct link *flushall_waiters) {
     struct link *node;
-    while ((node = link_pop_front(flushed)) != NULL) {
-        struct deferred *parked = CONTAINER_OF(node, struct deferred, link);
+    while ((node = link_pop_front(flushall_waiters)) != NULL) {
+        struct deferred *deferred = CONTAINER_OF(node, struct deferred, link);
         struct resp_out out;
         struct exec_part part = {0};
-        resp_out_init(&out, &parked->reply, parked->request.proto);
+        resp_out_init(&out, &deferred->reply, deferred->request.proto);
         resp_ok(&out);
-        if (parked->request.flags & REQUEST_IS_PART)
-            fanout_clock_append(&part, shard->engine.now_ms, &parked->reply);
+        if (deferred->request.flags & REQUEST_IS_PART)
+            fanout_clock_append(&part, shard->engine.now_ms, &deferred->reply);
         if (aof_holds_replies(shard)) {
-            parked->lsn =
-                aof_read_all_lsn(shard); /* the deletion may still be on its way to the log's file */
-            aof_request_commit_notice(shard, parked->request.to.coordinator);
+            deferred->lsn = aof_read_all_lsn(shard); /* the flush may not be committed to the AOF yet */
+            aof_request_commit_notice(shard, deferred->request.to.coordinator);
         }
-        deferred_reply(shard, parked);
+        deferred_reply(shard, deferred);
     }
 }
 
@@ -196,14 +194,15 @@ void rdb_save_tick(struct shard *shard) {
     }
 }
 
-/* ---- the end of the server ---- */
+/* ---- shutdown ---- */
 
 bool rdb_save_can_stop(const struct server *server) {
     const struct rdb_save *save = server->save;
-    return save->next.kind != RDB_SAVE_FINAL && (save->run == NULL || save->run->wish.kind != RDB_SAVE_FINAL);
+    return save->next.kind != RDB_SAVE_FINAL &&
+           (save->run == NULL || save->run->request.kind != RDB_SAVE_FINAL);
 }
 
-/* A command that waited for a snapshot which will not come. */
+/* Fails a command whose queued save is dropped. */
 static void rdb_save_refuse(struct shard *shard, struct deferred *caller) {
     struct resp_out out;
     if (caller == NULL)
@@ -232,7 +231,7 @@ bool rdb_save_abort_stop(struct shard *shard) {
     struct rdb_save *save = shard->server->save;
     if (rdb_save_can_stop(shard->server))
         return false;
-    if (save->run != NULL && save->run->wish.kind == RDB_SAVE_FINAL) {
+    if (save->run != NULL && save->run->request.kind == RDB_SAVE_FINAL) {
         snapshot_fail(&save->run->snapshot, ERR_CANCELED);
         return true;
     }
@@ -249,5 +248,5 @@ void rdb_save_end(struct shard *shard) {
         snapshot_fail(&save->run->snapshot, ERR_CANCELED);
     while (save->run != NULL)
         shard_run_loop_once(shard, true);
-    rdb_save_reply_to_flushall(shard, &save->flushed);
+    rdb_save_reply_to_flushall(shard, &save->flushall_waiters);
 }

@@ -1,8 +1,7 @@
-/* rdb_save.h: when a snapshot is saved as an RDB file, and what is known about it: SAVE, BGSAVE, the `save` directive,
- * and the end of the server.
+/* rdb_save.h: schedules RDB saves and tracks their status: SAVE, BGSAVE, the `save` directive and shutdown.
  *
- * The file is written under another name, synced, and renamed over the old one, so that at any moment there is a
- * whole one. Everybody is served meanwhile, whichever command began it; SAVE only answers later than BGSAVE.
+ * The file is written under a temporary name, fsynced and renamed, so a complete file always exists. Clients are
+ * served during every kind of save; SAVE differs from BGSAVE only in replying later.
  *
  * Owner: shard 0. */
 #pragma once
@@ -22,72 +21,72 @@ struct shard;
 
 enum rdb_save_kind {
     RDB_SAVE_NONE,
-    RDB_SAVE_BACKGROUND, /* the caller, if any, is answered when it has begun */
-    RDB_SAVE_FOREGROUND, /* when it has ended */
+    RDB_SAVE_BACKGROUND, /* replies when the save starts */
+    RDB_SAVE_FOREGROUND, /* replies when the save ends */
     RDB_SAVE_FINAL,      /* the server stops afterwards */
 };
 
 struct rdb_save_request {
     enum rdb_save_kind kind;
-    struct deferred *caller; /* NULL: nobody waits */
-    bool is_forced;          /* RDB_SAVE_FINAL: the server stops although saving has failed */
-    bool is_for_flush;       /* it is FLUSHALL's, and so a short one */
+    struct deferred *caller; /* NULL: no client is waiting */
+    bool is_forced;          /* RDB_SAVE_FINAL: stop even if the save fails */
+    bool is_for_flush;       /* triggered by FLUSHALL, and therefore short */
 };
 
 struct rdb_save {
-    struct rdb_save_run *run;        /* under way; NULL: none */
-    struct rdb_save_request next;    /* follows what is under way */
-    bool is_last_ok;                 /* how the last one ended */
-    atomic_int_fast64_t last_save_s; /* unix time; at first that of the start. Any thread reads it */
-    int64_t last_duration_s;         /* -1: there was none */
-    int64_t counted_from_ns;         /* the directive's seconds, by a clock that nobody sets; 0: not yet */
-    int64_t last_try_ns;             /* when the last one was begun by the directive */
+    struct rdb_save_run *run;        /* NULL: none in progress */
+    struct rdb_save_request next;    /* starts after the current one */
+    bool is_last_ok;                 /* rdb_last_bgsave_status */
+    atomic_int_fast64_t last_save_s; /* Unix time, initially of startup; any thread may read it */
+    int64_t last_duration_s;         /* -1 before the first one */
+    int64_t counted_from_ns;         /* monotonic time from which save points count; 0: not set yet */
+    int64_t last_try_ns;             /* when a save point last triggered a save */
     uint64_t last_peak_bytes;
     uint64_t saves;
-    uint64_t saved_dirty; /* changes that the last one holds, since the start */
-    struct link flushed; /* runs of FLUSHALL that are answered when the next one has ended; struct deferred */
-    atomic_bool is_broken; /* the last snapshot could not be saved */
+    uint64_t saved_dirty;         /* the dirty counter as of the last snapshot */
+    struct link flushall_waiters; /* struct deferred: FLUSHALLs waiting for the next save */
+    atomic_bool is_failing;       /* the last background save failed */
 };
 
 void rdb_save_init(struct rdb_save *save, int64_t now_s);
 
-/* For INFO. Shard 0. */
+/* For INFO: elapsed seconds (-1 if idle), total keys and saved keys of the running save. */
 int64_t rdb_save_current_s(const struct server *server);
 uint64_t rdb_save_keys(const struct server *server);
 uint64_t rdb_save_keys_done(const struct server *server);
 
-/* True if nobody else's snapshot is under way or waits to begin. Shard 0, as all below. */
+/* True if no save is running or queued. */
 bool rdb_save_is_idle(const struct server *server);
 
-/* The same, or the one under way is FLUSHALL's: a client's follows it. */
+/* True if a client may request a save: none is queued, and none is running except for FLUSHALL. */
 bool rdb_save_can_request(const struct server *server);
 
-/* Begins one, or as soon as what is under way is over; rdb_save_can_request must be true. Takes `caller`, a command
- * to be answered as `kind` says; may be NULL. */
+/* Starts or queues a save; requires rdb_save_can_request. Takes `caller` (may be NULL) and replies according to
+ * `kind`. */
 void rdb_save_request(struct shard *shard, enum rdb_save_kind kind, struct deferred *caller, bool is_forced);
 
-/* Begins what waits, if it may begin now. */
+/* Starts the queued save unless a save or rewrite is running. */
 void rdb_save_start_pending(struct shard *shard);
 
-/* The same, or one that the `save` directive wants. Once a tick. */
+/* Starts the queued save or checks the save points. Call at each tick. */
 void rdb_save_tick(struct shard *shard);
 
-/* engine_ops.on_flushed of shard 0. A crash must not bring back what FLUSHALL has deleted: a snapshot that is under
- * way is given up, and where the directive wants snapshots another one follows, for which FLUSHALL waits if it can. */
+/* engine_ops.on_flushed of shard 0. A crash must not restore what FLUSHALL deleted, so a running background save is
+ * canceled. If save points are configured, a new save follows, and FLUSHALL waits for it when possible. */
 void rdb_save_on_flushed(void *ctx, struct exec *x);
 
-/* Answers the commands that have waited for this. (rdb_save_run.c) */
-void rdb_save_reply_to_flushall(struct shard *shard, struct link *flushed);
+/* Replies to the deferred FLUSHALLs in `flushed`. For rdb_save_run.c. */
+void rdb_save_reply_to_flushall(struct shard *shard, struct link *flushall_waiters);
 
-/* Saves, and then stops the server if all went well, or in any case with `is_forced`; gives up what is under way. Takes
- * `caller`, the command that is answered if the server goes on; may be NULL. False: that is under way already. */
+/* Cancels any save or rewrite, saves, and stops the server on success or if `is_forced`. Takes `caller` (may be
+ * NULL), which gets an error if the server keeps running. Returns false if a final save is already pending. */
 bool rdb_save_and_stop(struct shard *shard, struct deferred *caller, bool is_forced);
 
-/* False: rdb_save_and_stop would refuse. */
+/* True unless a final save is running or queued. */
 bool rdb_save_can_stop(const struct server *server);
 
 /* SHUTDOWN ABORT. False: there is nothing to abort. */
 bool rdb_save_abort_stop(struct shard *shard);
 
-/* Gives up what is under way and waits until nothing is left of it. At the end of shard 0's thread. */
+/* Cancels the running save and waits for it to end. Call when shard 0's thread exits. */
 void rdb_save_end(struct shard *shard);

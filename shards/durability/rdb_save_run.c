@@ -1,12 +1,10 @@
-/* rdb_save_run.c: one run after the other, each a chain of steps that shard 0 is told the end of.
+/* rdb_save_run.c: the steps of one save. Shard 0 starts each when the previous one completes.
+ *   open      Background I/O creates the temporary file.
+ *   snapshot  All shards write their keys (snapshot.h). BGSAVE replies when this step starts.
+ *   close     Background I/O writes header and trailer, fsyncs, renames, and fsyncs the directory.
  *
- *   open      errand    the file under its other name
- *   cut       shards    snapshot.h; BGSAVE is answered once the cut is on its way
- *   close     errand    header and end, fsync, rename, fsync of the directory
- *
- * A final run, before the server stops, must not miss what is acknowledged while it saves. So writes of all clients
- * wait first, and a message goes to every shard and back, so that each has seen that they do, before the cut is
- * taken. */
+ * The final save at shutdown must include every acknowledged write. It therefore pauses all writes first, and a
+ * round trip to every shard ensures that each has seen the pause before the snapshot point. */
 #include "shards/durability/rdb_save_run.h"
 
 #include "core/base/mem.h"
@@ -26,15 +24,15 @@ static int64_t wall_s(const struct shard *shard) {
     return shard->engine.now_ms / 1000;
 }
 
-/* ---- errands ---- */
+/* ---- background I/O ---- */
 
-static void run_open(struct background_io *errand) {
-    struct rdb_save_run *run = CONTAINER_OF(errand, struct rdb_save_run, errand);
+static void run_open(struct background_io *bg_io) {
+    struct rdb_save_run *run = CONTAINER_OF(bg_io, struct rdb_save_run, bg_io);
     run->fault = io_fs_open(run->fs, run->temporary, O_WRONLY | O_CREAT | O_TRUNC, 0644, &run->snapshot.fd);
 }
 
-static void run_close(struct background_io *errand) {
-    struct rdb_save_run *run = CONTAINER_OF(errand, struct rdb_save_run, errand);
+static void run_close(struct background_io *bg_io) {
+    struct rdb_save_run *run = CONTAINER_OF(bg_io, struct rdb_save_run, bg_io);
     if (run->fault == ERR_OK)
         run->fault = snapshot_frame_write(&run->snapshot.frame, run->fs, run->snapshot.fd);
     enum err closed = io_fs_close(run->fs, run->snapshot.fd);
@@ -43,59 +41,59 @@ static void run_close(struct background_io *errand) {
     if (run->fault == ERR_OK)
         run->fault = io_fs_rename(run->fs, run->temporary, run->path);
     if (run->fault == ERR_OK) {
-        run->fault = io_fs_sync_dir(run->fs, run->folder);
+        run->fault = io_fs_sync_dir(run->fs, run->dir);
         return;
     }
     enum err removed = io_fs_unlink(run->fs, run->temporary);
-    (void)removed; /* the next run writes over it */
+    (void)removed; /* the next save overwrites it */
 }
 
-/* ---- the end of a run ---- */
+/* ---- completion ---- */
 
-static void run_answer(struct shard *shard, struct rdb_save_run *run, const char *error, const char *status) {
+static void run_reply(struct shard *shard, struct rdb_save_run *run, const char *error, const char *status) {
     struct resp_out out;
-    if (run->wish.caller == NULL)
+    if (run->request.caller == NULL)
         return;
-    resp_out_init(&out, &run->wish.caller->reply, run->wish.caller->request.proto);
+    resp_out_init(&out, &run->request.caller->reply, run->request.caller->request.proto);
     if (error != NULL)
         resp_errorf(&out, "%s", error);
     else
         resp_simple(&out, bytes_cstr(status));
-    deferred_reply(shard, run->wish.caller);
-    run->wish.caller = NULL;
+    deferred_reply(shard, run->request.caller);
+    run->request.caller = NULL;
 }
 
-/* Where it was given up for another one, that one is waited for. */
-static void run_answer_flushed(struct shard *shard, struct rdb_save_run *run) {
+/* If this save was canceled in favor of another, the FLUSHALLs wait for that one. */
+static void run_reply_to_flushall(struct shard *shard, struct rdb_save_run *run) {
     struct rdb_save *save = shard->server->save;
     if (run->fault == ERR_CANCELED && save->next.kind != RDB_SAVE_NONE)
-        link_move_all(&save->flushed, &run->flushed);
+        link_move_all(&save->flushall_waiters, &run->flushall_waiters);
     else
-        rdb_save_reply_to_flushall(shard, &run->flushed);
+        rdb_save_reply_to_flushall(shard, &run->flushall_waiters);
 }
 
-static void run_over(struct shard *shard, struct rdb_save_run *run) {
+static void run_complete(struct shard *shard, struct rdb_save_run *run) {
     bool ok = run->fault == ERR_OK;
     bool must_stop = rdb_save_on_done(shard, run);
-    if (run->wish.kind == RDB_SAVE_FINAL && must_stop) {
+    if (run->request.kind == RDB_SAVE_FINAL && must_stop) {
         server_stop(shard->server); /* first, so that the caller is not resumed */
-        if (run->wish.caller != NULL)
-            deferred_reply(shard, run->wish.caller); /* nothing: its connection ends */
-    } else if (run->wish.kind == RDB_SAVE_FINAL) {
-        run_answer(shard, run, "ERR Errors trying to SHUTDOWN. Check logs.", NULL);
+        if (run->request.caller != NULL)
+            deferred_reply(shard, run->request.caller); /* empty reply: the connection closes */
+    } else if (run->request.kind == RDB_SAVE_FINAL) {
+        run_reply(shard, run, "ERR Errors trying to SHUTDOWN. Check logs.", NULL);
         (void)server_cancel_stop_signal(shard->server);
-        atomic_fetch_sub(&shard->server->aof->full_count, 1); /* writes need not wait any more */
+        atomic_fetch_sub(&shard->server->aof->full_count, 1); /* resume writes */
     } else {
-        run_answer(shard, run, ok ? NULL : "ERR", "OK");
+        run_reply(shard, run, ok ? NULL : "ERR", "OK");
     }
-    run_answer_flushed(shard, run);
+    run_reply_to_flushall(shard, run);
     snapshot_frame_deinit(&run->snapshot.frame);
     mem_free(run);
     rdb_save_start_pending(shard);
 }
 
-static void run_closed(struct shard *shard, struct background_io *errand) {
-    run_over(shard, CONTAINER_OF(errand, struct rdb_save_run, errand));
+static void run_closed(struct shard *shard, struct background_io *bg_io) {
+    run_complete(shard, CONTAINER_OF(bg_io, struct rdb_save_run, bg_io));
 }
 
 /* ---- the snapshot ---- */
@@ -104,79 +102,79 @@ static void run_on_end(struct shard *shard, struct snapshot *snapshot) {
     struct rdb_save_run *run = CONTAINER_OF(snapshot, struct rdb_save_run, snapshot);
     run->fault = (enum err)atomic_load(&snapshot->fault);
     run->dirty = snapshot->dirty;
-    run->errand.work = run_close;
-    run->errand.done = run_closed;
-    background_io_submit(shard, &run->errand);
+    run->bg_io.work = run_close;
+    run->bg_io.done = run_closed;
+    background_io_submit(shard, &run->bg_io);
 }
 
 static void run_begin(struct shard *shard, struct rdb_save_run *run) {
     run->snapshot.server = shard->server;
-    run->snapshot.is_summing = shard->server->config->rdbchecksum;
+    run->snapshot.has_checksum = shard->server->config->rdbchecksum;
     run->snapshot.on_end = run_on_end;
     snapshot_begin(shard, &run->snapshot);
 }
 
-/* ---- beginning ---- */
+/* ---- start ---- */
 
-static void run_go_on(struct shard *shard, struct rdb_save_run *run) {
-    if (run->wish.kind == RDB_SAVE_BACKGROUND)
-        run_answer(shard, run, NULL, "Background saving started");
+static void run_continue(struct shard *shard, struct rdb_save_run *run) {
+    if (run->request.kind == RDB_SAVE_BACKGROUND)
+        run_reply(shard, run, NULL, "Background saving started");
     if (run->fault != ERR_OK)
-        run_over(shard, run);
+        run_complete(shard, run);
     else
         run_begin(shard, run);
 }
 
-static void fence_home_arrive(struct shard *shard, struct message *message) {
+static void on_fence_ack(struct shard *shard, struct message *message) {
     struct rdb_save_fence *fence = CONTAINER_OF(message, struct rdb_save_fence, message);
     struct rdb_save_run *run = fence->run;
     mem_free(fence);
     if (--run->fences == 0)
-        run_go_on(shard, run);
+        run_continue(shard, run);
 }
 
-static void fence_arrive(struct shard *shard, struct message *message) {
-    message->run = fence_home_arrive;
+static void on_fence(struct shard *shard, struct message *message) {
+    message->run = on_fence_ack;
     shard_send(shard, 0, message);
 }
 
-static void run_opened(struct shard *shard, struct background_io *errand) {
-    struct rdb_save_run *run = CONTAINER_OF(errand, struct rdb_save_run, errand);
-    if (run->wish.kind != RDB_SAVE_FINAL) {
-        run_go_on(shard, run);
+static void run_opened(struct shard *shard, struct background_io *bg_io) {
+    struct rdb_save_run *run = CONTAINER_OF(bg_io, struct rdb_save_run, bg_io);
+    if (run->request.kind != RDB_SAVE_FINAL) {
+        run_continue(shard, run);
         return;
     }
     run->fences = shard->server->shard_count;
     for (unsigned i = 0; i < shard->server->shard_count; i++) {
         struct rdb_save_fence *fence = mem_zalloc(sizeof *fence);
-        *fence = (struct rdb_save_fence){{NULL, fence_arrive}, run};
+        *fence = (struct rdb_save_fence){{NULL, on_fence}, run};
         shard_send(shard, i, &fence->message);
     }
 }
 
 /* The working directory may change while the file is written. */
 static void run_set_paths(struct rdb_save_run *run, const struct config *config) {
-    run->folder[0] = '\0';
-    if (run->fs != io_fs_real() || getcwd(run->folder, sizeof run->folder) == NULL)
-        snprintf(run->folder, sizeof run->folder, ".");
-    snprintf(run->path, sizeof run->path, "%s/%s", run->folder, config->dbfilename);
-    snprintf(run->temporary, sizeof run->temporary, "%s/%s.tmp", run->folder, config->dbfilename);
+    run->dir[0] = '\0';
+    if (run->fs != io_fs_real() || getcwd(run->dir, sizeof run->dir) == NULL)
+        snprintf(run->dir, sizeof run->dir, ".");
+    snprintf(run->path, sizeof run->path, "%s/%s", run->dir, config->dbfilename);
+    snprintf(run->temporary, sizeof run->temporary, "%s/%s.tmp", run->dir, config->dbfilename);
 }
 
-void rdb_save_run_start(struct shard *shard, const struct rdb_save_request *wish) {
+void rdb_save_run_start(struct shard *shard, const struct rdb_save_request *request) {
     struct server *server = shard->server;
     struct rdb_save_run *run = mem_zalloc(sizeof *run);
     must(server->save->run == NULL);
     server->save->run = run;
-    run->wish = *wish;
-    link_init_head(&run->flushed);
-    link_move_all(&run->flushed, &server->save->flushed);
+    run->request = *request;
+    link_init_head(&run->flushall_waiters);
+    link_move_all(&run->flushall_waiters, &server->save->flushall_waiters);
     run->begun_s = wall_s(shard);
     run->fs = server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
     run_set_paths(run, server->config);
-    if (wish->kind == RDB_SAVE_FINAL)
+    if (request->kind == RDB_SAVE_FINAL)
         atomic_fetch_add(&server->aof->full_count, 1);
-    run->errand.work = run_open;
-    run->errand.done = run_opened;
-    background_io_submit(shard, &run->errand);
+    run->bg_io.work = run_open;
+    run->bg_io.done = run_opened;
+    background_io_submit(shard, &run->bg_io);
 }

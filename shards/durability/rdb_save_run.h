@@ -1,4 +1,4 @@
-/* rdb_save_run.h: one saving of a snapshot, from the wish to the renamed file; for rdb_save.c. */
+/* rdb_save_run.h: runs one RDB save: write a temporary file, fsync, rename. Private to rdb_save.c. */
 #pragma once
 
 #include "shards/durability/rdb_save.h"
@@ -7,29 +7,29 @@
 
 enum { RDB_SAVE_PATH_MAX = 4096 };
 
-/* A message to a shard and back. */
+/* A round trip to one shard. */
 struct rdb_save_fence {
     struct message message;
     struct rdb_save_run *run;
 };
 
 struct rdb_save_run {
-    struct rdb_save_request wish;
+    struct rdb_save_request request;
     struct snapshot snapshot;
-    struct background_io errand;
+    struct background_io bg_io;
     struct io_fs *fs;
     int64_t begun_s;
-    uint64_t dirty;      /* changes that it holds, since the start */
-    struct link flushed; /* save.flushed, of the time before it began */
-    unsigned fences;     /* under way */
+    uint64_t dirty;               /* the dirty counter at the snapshot point, summed over all shards */
+    struct link flushall_waiters; /* FLUSHALLs waiting for this save */
+    unsigned fences;              /* in flight */
     enum err fault;
-    char folder[RDB_SAVE_PATH_MAX];
+    char dir[RDB_SAVE_PATH_MAX];
     char path[RDB_SAVE_PATH_MAX * 2];
     char temporary[RDB_SAVE_PATH_MAX * 2];
 };
 
-/* Begins one; none may be under way. Takes the wish's caller. On shard 0. */
-void rdb_save_run_start(struct shard *shard, const struct rdb_save_request *wish);
+/* Starts a save; none may be in progress. Takes request->caller. On shard 0. */
+void rdb_save_run_start(struct shard *shard, const struct rdb_save_request *request);
 
-/* The run is over and will be freed. True: a final one has done its part, the server may stop. (rdb_save.c) */
+/* Records the result before `run` is freed. For a final save, returns true if the server may stop. In rdb_save.c. */
 bool rdb_save_on_done(struct shard *shard, const struct rdb_save_run *run);

@@ -1,14 +1,13 @@
-/* snapshot.c: the cut, and each shard's walk.
- *
- *   I1  the cut waits as a barrier (key_locks.h) until all that arrived before it has run and nothing is lent; what
- *       arrived later waits behind it. So the tables hold exactly what the order of arrival says, and every entry is
+/* snapshot.c: establishes the snapshot point and runs each shard's scan.
+ *   I1  The snapshot point is a barrier (key_locks.h): it waits until all earlier requests have run and no key is
+ *       lent, and later requests wait for it. The keyspace then reflects exactly the arrival order, with every entry
  *       in its table.
- *   I2  a share's job is on the shard's list, or it rests, or `is_asleep` and a write is under way whose end wakes it.
- *   I3  a share that gives up goes on walking in silence, so that the tables are ready for the next cut.
+ *   I2  A part's task is runnable, or delayed, or `is_asleep` with a write in flight whose completion wakes it.
+ *   I3  An aborted part finishes its scan without output, so that the tables are ready for the next snapshot.
  *
- * How fast. A shard without commands gives the walk one slice after the other. When it has run some since the last
- * slice, the walk rests BUSY_SHARE times as long as a slice takes; the shard may sleep then. What changes is written
- * down when it changes, whatever the share: that part of the work follows the writes. */
+ * Pacing. An idle shard runs slices back to back. If it has run commands since the last slice, the scan pauses for
+ * BUSY_PAUSE_SLICES slice lengths, and the shard may sleep. Saving entries that are about to change is not paced:
+ * that work is proportional to the writes. */
 #include "shards/durability/snapshot.h"
 
 #include "core/base/keyhash.h"
@@ -21,11 +20,11 @@
 #include "shards/script_store/function_store.h"
 
 enum {
-    BUSY_SHARE = 9,           /* of a busy shard's time the walk gets one part, commands nine */
-    LOOK_EVERY = 16,          /* entries between two looks at the clock */
-    LARGE_BYTES = 256 << 10,  /* of a value that is written down in slices before it changes */
-    WALK_BYTES_MAX = 2 << 20, /* in memory from which on the walk waits for the disk */
-    DELAY_LOOK_NS = 10000000, /* between two looks whether a walk that is delayed was given up */
+    BUSY_PAUSE_SLICES = 9,            /* the scan gets a tenth of a busy shard's time */
+    CLOCK_CHECK_ENTRIES = 16,         /* entries between clock reads */
+    LARGE_BYTES = 256 << 10,          /* from this size, a value about to change is saved in slices */
+    SCAN_BACKLOG_BYTES_MAX = 2 << 20, /* the scan waits for the disk at this backlog */
+    DELAY_POLL_NS = 10000000,         /* how often a delayed scan checks for cancellation */
 };
 
 /* ---- beginning and end ---- */
@@ -35,103 +34,104 @@ void snapshot_fail(struct snapshot *s, enum err why) {
     atomic_compare_exchange_strong(&s->fault, &none, (int)why);
 }
 
-static struct snapshot_part *share_of(struct shard *shard) {
-    return CONTAINER_OF(shard->engine.snapshot, struct snapshot_part, cut);
+static struct snapshot_part *part_of(struct shard *shard) {
+    return CONTAINER_OF(shard->engine.snapshot, struct snapshot_part, scan);
 }
 
 static bool has_failed(const struct snapshot *s) {
     return atomic_load_explicit(&s->fault, memory_order_relaxed) != ERR_OK;
 }
 
-/* Puts together what the shares know. */
+/* Combines the results of all shards. */
 static void snapshot_end(struct shard *shard, struct snapshot *s) {
     struct snapshot_frame *frame = &s->frame;
     for (unsigned i = 0; i < s->server->shard_count; i++) {
-        struct snapshot_part *share = &s->shares[i];
-        frame->sum ^= share->writer.sum;
-        if (share->writer.version > frame->version)
-            frame->version = share->writer.version;
-        s->dirty += share->dirty;
-        snapshot_writer_deinit(&share->writer);
+        struct snapshot_part *part = &s->parts[i];
+        frame->sum ^= part->writer.sum;
+        if (part->writer.version > frame->version)
+            frame->version = part->writer.version;
+        s->dirty += part->dirty;
+        snapshot_writer_deinit(&part->writer);
     }
     frame->end = atomic_load(&s->end);
-    mem_free(s->shares);
-    s->shares = NULL;
+    mem_free(s->parts);
+    s->parts = NULL;
     s->on_end(shard, s);
 }
 
-static void share_end_arrive(struct shard *shard, struct message *message) {
+static void part_on_done(struct shard *shard, struct message *message) {
     struct snapshot *s = CONTAINER_OF(message, struct snapshot_part, message)->snapshot;
     if (--s->left == 0)
         snapshot_end(shard, s);
 }
 
-/* ---- what is about to change ---- */
+/* ---- entries about to change ---- */
 
-/* Commands change more than the disk takes: all writes wait, as they do when a log is full. */
-static void share_check_memory(struct snapshot_part *share) {
-    size_t bytes = snapshot_writer_memory(&share->writer);
-    if (bytes > share->peak_bytes)
-        share->peak_bytes = bytes;
-    bool is_choked = bytes > (share->is_choked ? SNAPSHOT_EARLY_BYTES_MAX / 2 : SNAPSHOT_EARLY_BYTES_MAX);
-    if (LIKELY(is_choked == share->is_choked))
+/* Pauses all writes, like a full AOF, while entries change faster than the disk accepts them. */
+static void part_check_memory(struct snapshot_part *part) {
+    size_t bytes = snapshot_writer_memory(&part->writer);
+    if (bytes > part->peak_bytes)
+        part->peak_bytes = bytes;
+    bool is_throttling =
+        bytes > (part->is_throttling ? SNAPSHOT_EARLY_BYTES_MAX / 2 : SNAPSHOT_EARLY_BYTES_MAX);
+    if (LIKELY(is_throttling == part->is_throttling))
         return;
-    share->is_choked = is_choked;
-    atomic_uint *full = &share->shard->server->aof->full_count;
-    if (is_choked)
+    part->is_throttling = is_throttling;
+    atomic_uint *full = &part->shard->server->aof->full_count;
+    if (is_throttling)
         atomic_fetch_add_explicit(full, 1, memory_order_relaxed);
     else
         atomic_fetch_sub_explicit(full, 1, memory_order_relaxed);
 }
 
-static void share_save(void *ctx, int db, struct entry *e) {
-    struct snapshot_part *share = ctx;
-    snapshot_writer_save(&share->writer, db, e);
-    share_check_memory(share);
+static void part_save(void *ctx, int db, struct entry *e) {
+    struct snapshot_part *part = ctx;
+    snapshot_writer_save(&part->writer, db, e);
+    part_check_memory(part);
 }
 
-/* ---- large values that somebody wants to change ---- */
+/* ---- large values about to change ---- */
 
-struct snapshot_wanted {
+struct snapshot_large_key {
     struct link link;
     struct lock_waiter waiter;
     struct keyspace *ks;
-    struct entry *entry; /* it cannot go away while its key is locked */
+    struct entry *entry; /* stays valid while its key is locked */
     int db;
 };
 
-/* The job sleeps while the disk has work; there is other work now. */
-static void share_wake(struct snapshot_part *share) {
-    if (!share->is_asleep)
+/* Reschedules the task if it is waiting for I/O. */
+static void part_wake(struct snapshot_part *part) {
+    if (!part->is_asleep)
         return;
-    share->is_asleep = false;
-    task_add(share->shard, &share->job);
+    part->is_asleep = false;
+    task_add(part->shard, &part->task);
 }
 
-static void wanted_ready(struct shard *shard, struct lock_waiter *waiter) {
-    struct snapshot_part *share = share_of(shard);
-    link_push_back(&share->wanted, &CONTAINER_OF(waiter, struct snapshot_wanted, waiter)->link);
-    share_wake(share);
-    if (share->is_resting) {
-        link_remove(&share->job.link); /* of those that rest, or, if its time has come, of the others */
-        share->is_resting = false;
-        task_add(shard, &share->job);
+static void large_key_on_locked(struct shard *shard, struct lock_waiter *waiter) {
+    struct snapshot_part *part = part_of(shard);
+    link_push_back(&part->large_keys, &CONTAINER_OF(waiter, struct snapshot_large_key, waiter)->link);
+    part_wake(part);
+    if (part->is_paused) {
+        link_remove(&part->task.link); /* from the delayed list or, if already due, the run queue */
+        part->is_paused = false;
+        task_add(shard, &part->task);
     }
 }
 
 void snapshot_protect_key(struct shard *shard, int db, struct bytes key, uint64_t hash) {
-    bool has_db = db >= 0 && db < shard->engine.db_count; /* COPY may name another */
+    bool has_db = db >= 0 && db < shard->engine.db_count; /* COPY may name an invalid database */
     struct keyspace *ks = has_db ? engine_find_db(&shard->engine, db) : NULL;
     struct entry *e = ks == NULL ? NULL : keyspace_find(ks, key, hash);
     if (LIKELY(e == NULL || !keyspace_snapshot_is_pending(ks, e) || entry_bytes(e) < LARGE_BYTES) ||
         key_locks_is_locked(&shard->locks, hash))
         return;
-    struct snapshot_wanted *wanted = mem_zalloc(sizeof *wanted);
-    wanted->ks = ks;
-    wanted->entry = e;
-    wanted->db = engine_snapshot_db(shard->engine.snapshot, ks);
-    wanted->waiter.on_ready = wanted_ready;
-    key_locks_enter(&shard->locks, &wanted->waiter, &hash, 1, shard->engine.now_ms);
+    struct snapshot_large_key *large_key = mem_zalloc(sizeof *large_key);
+    large_key->ks = ks;
+    large_key->entry = e;
+    large_key->db = engine_snapshot_db(shard->engine.snapshot, ks);
+    large_key->waiter.on_ready = large_key_on_locked;
+    key_locks_enter(&shard->locks, &large_key->waiter, &hash, 1, shard->engine.now_ms);
     key_locks_run_ready(shard, &shard->locks);
 }
 
@@ -145,9 +145,9 @@ static void protect_list(struct shard *shard, const struct key_list *keys) {
 void snapshot_protect(struct shard *shard, const struct request *r) {
     struct key_list keys;
     if (r->command->id == COMMAND_EXEC) {
-        const struct exec_batch *bundle = exec_batch_of(r->argc, r->argv);
-        if (bundle->flags & CMD_WRITE)
-            protect_list(shard, &bundle->keys);
+        const struct exec_batch *batch = exec_batch_of(r->argc, r->argv);
+        if (batch->flags & CMD_WRITE)
+            protect_list(shard, &batch->keys);
         return;
     }
     if (!(r->command->flags & CMD_WRITE) || r->command->keyspec_count == 0)
@@ -158,225 +158,226 @@ void snapshot_protect(struct shard *shard, const struct request *r) {
     key_list_deinit(&keys);
 }
 
-/* It has been written down, or need not be any more: whoever waits for the key goes on. */
-static void wanted_end(struct snapshot_part *share, struct snapshot_wanted *wanted) {
-    link_remove(&wanted->link);
-    key_locks_leave(&share->shard->locks, &wanted->waiter);
-    mem_free(wanted);
-    key_locks_run_ready(share->shard, &share->shard->locks);
+/* Unlocks the key after its value was saved or the snapshot was aborted. */
+static void large_key_unlock(struct snapshot_part *part, struct snapshot_large_key *large_key) {
+    link_remove(&large_key->link);
+    key_locks_leave(&part->shard->locks, &large_key->waiter);
+    mem_free(large_key);
+    key_locks_run_ready(part->shard, &part->shard->locks);
 }
 
-/* True when it has been written down. The walk may be in the middle of it. */
-static bool wanted_step(struct snapshot_part *share, struct snapshot_wanted *wanted) {
-    struct snapshot_writer *w = &share->writer;
-    struct snapshot_stream *stream = w->walk.record.entry == wanted->entry ? &w->walk : &w->apart;
-    if (!keyspace_snapshot_is_pending(wanted->ks, wanted->entry))
+/* Returns true once the value is saved. The scan may already be serializing it. */
+static bool large_key_step(struct snapshot_part *part, struct snapshot_large_key *large_key) {
+    struct snapshot_writer *w = &part->writer;
+    struct snapshot_stream *stream = w->scan.record.entry == large_key->entry ? &w->scan : &w->urgent;
+    if (!keyspace_snapshot_is_pending(large_key->ks, large_key->entry))
         return true;
     if (stream->record.entry == NULL)
-        snapshot_writer_begin(stream, w, wanted->db, wanted->entry);
+        snapshot_writer_begin(stream, w, large_key->db, large_key->entry);
     if (!snapshot_writer_step(stream, w))
         return false;
-    keyspace_snapshot_mark_saved(wanted->ks, wanted->entry);
+    keyspace_snapshot_mark_saved(large_key->ks, large_key->entry);
     return true;
 }
 
-/* False: time is over, and there is more. */
-static bool share_serve_wanted(struct snapshot_part *share) {
-    while (!link_is_empty(&share->wanted)) {
-        struct snapshot_wanted *wanted = CONTAINER_OF(share->wanted.next, struct snapshot_wanted, link);
-        if (wanted_step(share, wanted))
-            wanted_end(share, wanted);
-        else if (io_fresh_ns(share->shard->io) >= share->deadline_ns)
+/* Returns false if the slice ended with work left. */
+static bool part_save_large_keys(struct snapshot_part *part) {
+    while (!link_is_empty(&part->large_keys)) {
+        struct snapshot_large_key *large_key =
+            CONTAINER_OF(part->large_keys.next, struct snapshot_large_key, link);
+        if (large_key_step(part, large_key))
+            large_key_unlock(part, large_key);
+        else if (io_fresh_ns(part->shard->io) >= part->deadline_ns)
             return false;
     }
     return true;
 }
 
-/* ---- the walk ---- */
+/* ---- the scan ---- */
 
-static bool share_is_late(struct snapshot_part *share) {
-    if (++share->looked < LOOK_EVERY)
+static bool part_must_yield(struct snapshot_part *part) {
+    if (++part->entries_since_clock < CLOCK_CHECK_ENTRIES)
         return false;
-    share->looked = 0;
-    return io_fresh_ns(share->shard->io) >= share->deadline_ns ||
-           snapshot_writer_memory(&share->writer) >= WALK_BYTES_MAX;
+    part->entries_since_clock = 0;
+    return io_fresh_ns(part->shard->io) >= part->deadline_ns ||
+           snapshot_writer_memory(&part->writer) >= SCAN_BACKLOG_BYTES_MAX;
 }
 
-static enum keyspace_snapshot_action share_visit(void *ctx, int db, struct entry *e) {
-    struct snapshot_part *share = ctx;
-    struct snapshot_writer *w = &share->writer;
-    snapshot_writer_begin(&w->walk, w, db, e);
-    if (!snapshot_writer_step(&w->walk, w))
+static enum keyspace_snapshot_action part_visit(void *ctx, int db, struct entry *e) {
+    struct snapshot_part *part = ctx;
+    struct snapshot_writer *w = &part->writer;
+    snapshot_writer_begin(&w->scan, w, db, e);
+    if (!snapshot_writer_step(&w->scan, w))
         return KEYSPACE_SNAPSHOT_LATER;
-    return share_is_late(share) ? KEYSPACE_SNAPSHOT_PAUSE : KEYSPACE_SNAPSHOT_SAVED;
+    return part_must_yield(part) ? KEYSPACE_SNAPSHOT_PAUSE : KEYSPACE_SNAPSHOT_SAVED;
 }
 
-/* Goes on until time or memory is used up. */
-static void share_walk(struct snapshot_part *share) {
-    struct snapshot_writer *w = &share->writer;
+/* Scans until the time or memory budget is spent. */
+static void part_scan(struct snapshot_part *part) {
+    struct snapshot_writer *w = &part->writer;
     do {
-        const struct entry *large = w->walk.record.entry;
+        const struct entry *large = w->scan.record.entry;
         if (large == NULL)
-            share->is_walked = engine_snapshot_step(&share->cut);
-        else if (snapshot_writer_step(&w->walk, w))
-            engine_snapshot_mark_saved(&share->cut, (struct entry *)(uintptr_t)large);
-        share->looked = LOOK_EVERY;
-    } while (!share->is_walked && !share_is_late(share));
-    if (share->is_walked)
+            part->is_scan_done = engine_snapshot_step(&part->scan);
+        else if (snapshot_writer_step(&w->scan, w))
+            engine_snapshot_mark_saved(&part->scan, (struct entry *)(uintptr_t)large);
+        part->entries_since_clock = CLOCK_CHECK_ENTRIES;
+    } while (!part->is_scan_done && !part_must_yield(part));
+    if (part->is_scan_done)
         snapshot_writer_finish(w);
 }
 
-static void share_give_up(struct snapshot_part *share) {
-    if (!share->is_walked)
-        engine_snapshot_cancel(&share->cut);
-    snapshot_writer_drop(&share->writer);
-    share_check_memory(share);
-    while (!link_is_empty(&share->wanted))
-        wanted_end(share, CONTAINER_OF(share->wanted.next, struct snapshot_wanted, link));
+static void part_abort(struct snapshot_part *part) {
+    if (!part->is_scan_done)
+        engine_snapshot_cancel(&part->scan);
+    snapshot_writer_drop(&part->writer);
+    part_check_memory(part);
+    while (!link_is_empty(&part->large_keys))
+        large_key_unlock(part, CONTAINER_OF(part->large_keys.next, struct snapshot_large_key, link));
 }
 
-/* True: there is more to do now. */
-static bool share_go_on(struct snapshot_part *share) {
-    struct snapshot *s = share->snapshot;
-    struct snapshot_writer *w = &share->writer;
+/* Returns true if more work is ready. */
+static bool part_run_slice(struct snapshot_part *part) {
+    struct snapshot *s = part->snapshot;
+    struct snapshot_writer *w = &part->writer;
     if (has_failed(s))
-        share_give_up(share);
-    if (!share_serve_wanted(share))
+        part_abort(part);
+    if (!part_save_large_keys(part))
         return true;
-    if (!share->is_walked && snapshot_writer_memory(w) < WALK_BYTES_MAX)
-        share_walk(share);
+    if (!part->is_scan_done && snapshot_writer_memory(w) < SCAN_BACKLOG_BYTES_MAX)
+        part_scan(part);
     if (!has_failed(s))
-        snapshot_writer_submit(w, share->shard->io, s->fd);
-    atomic_fetch_add_explicit(&s->keys_done, w->keys - share->told_keys, memory_order_relaxed);
-    share->told_keys = w->keys;
-    if (!share->is_walked && snapshot_writer_memory(w) < WALK_BYTES_MAX)
+        snapshot_writer_submit(w, part->shard->io, s->fd);
+    atomic_fetch_add_explicit(&s->keys_done, w->keys - part->reported_keys, memory_order_relaxed);
+    part->reported_keys = w->keys;
+    if (!part->is_scan_done && snapshot_writer_memory(w) < SCAN_BACKLOG_BYTES_MAX)
         return true;
-    share->is_asleep = w->flying > 0; /* I2 */
-    return !share->is_asleep && !share->is_walked;
+    part->is_asleep = w->in_flight > 0; /* I2 */
+    return !part->is_asleep && !part->is_scan_done;
 }
 
-static void share_end(struct snapshot_part *share) {
-    struct shard *shard = share->shard;
-    share_check_memory(share);
-    atomic_fetch_add_explicit(&share->snapshot->peak_bytes, share->peak_bytes, memory_order_relaxed);
-    share->message.run = share_end_arrive;
-    shard_send(shard, 0, &share->message);
+static void part_end(struct snapshot_part *part) {
+    struct shard *shard = part->shard;
+    part_check_memory(part);
+    atomic_fetch_add_explicit(&part->snapshot->peak_bytes, part->peak_bytes, memory_order_relaxed);
+    part->message.run = part_on_done;
+    shard_send(shard, 0, &part->message);
 }
 
-/* True while keys that were written down have not yet taken as long as `rdb-key-save-delay` wants. */
-static bool share_is_delayed(const struct snapshot_part *share, int64_t now_ns) {
-    return UNLIKELY(share->shard->engine.config->rdb_key_save_delay != 0) && now_ns < share->delayed_ns &&
-           !has_failed(share->snapshot);
+/* True while rdb-key-save-delay has not elapsed for the keys saved so far. */
+static bool part_is_delayed(const struct snapshot_part *part, int64_t now_ns) {
+    return UNLIKELY(part->shard->engine.config->rdb_key_save_delay != 0) && now_ns < part->delayed_ns &&
+           !has_failed(part->snapshot);
 }
 
-static void share_delay(struct snapshot_part *share, uint64_t keys) {
-    int64_t delay = share->shard->engine.config->rdb_key_save_delay;
+static void part_delay(struct snapshot_part *part, uint64_t keys) {
+    int64_t delay = part->shard->engine.config->rdb_key_save_delay;
     if (LIKELY(delay == 0))
         return;
     int64_t us = delay > 0 ? delay * (int64_t)keys : (int64_t)keys / -delay;
-    share->delayed_ns = share->rested_ns + us * 1000;
+    part->delayed_ns = part->slice_end_ns + us * 1000;
 }
 
-/* When the next slice may begin. A shard that has run commands since the last one is busy: it rests for a while. */
-static int64_t share_next_ns(const struct snapshot_part *share, int64_t now_ns) {
-    if (!link_is_empty(&share->wanted))
+/* Returns the start time of the next slice. The scan pauses if the shard has run commands since the last one. */
+static int64_t part_next_ns(const struct snapshot_part *part, int64_t now_ns) {
+    if (!link_is_empty(&part->large_keys))
         return now_ns;
-    if (share_is_delayed(share, now_ns))
-        return now_ns + DELAY_LOOK_NS;
-    if (share->shard->engine.stats.commands == share->commands)
+    if (part_is_delayed(part, now_ns))
+        return now_ns + DELAY_POLL_NS;
+    if (part->shard->engine.stats.commands == part->commands)
         return now_ns;
-    return share->rested_ns + (int64_t)TASK_SLICE_NS * BUSY_SHARE;
+    return part->slice_end_ns + (int64_t)TASK_SLICE_NS * BUSY_PAUSE_SLICES;
 }
 
-static bool share_step(struct shard *shard, struct task *job, int64_t deadline_ns) {
-    struct snapshot_part *share = CONTAINER_OF(job, struct snapshot_part, job);
-    int64_t now_ns = deadline_ns - TASK_SLICE_NS, next_ns = share_next_ns(share, now_ns);
+static bool part_step(struct shard *shard, struct task *task, int64_t deadline_ns) {
+    struct snapshot_part *part = CONTAINER_OF(task, struct snapshot_part, task);
+    int64_t now_ns = deadline_ns - TASK_SLICE_NS, next_ns = part_next_ns(part, now_ns);
     if (next_ns > now_ns) {
-        share->is_resting = true;
-        task_add_delayed(shard, job, next_ns);
+        part->is_paused = true;
+        task_add_delayed(shard, task, next_ns);
         return false;
     }
-    share->is_resting = false;
-    share->deadline_ns = deadline_ns;
-    uint64_t keys = share->told_keys;
-    bool is_more = share_go_on(share);
-    share->rested_ns = io_fresh_ns(shard->io);
-    share->commands = shard->engine.stats.commands;
-    share_delay(share, share->told_keys - keys);
-    if (is_more || share->is_asleep)
+    part->is_paused = false;
+    part->deadline_ns = deadline_ns;
+    uint64_t keys = part->reported_keys;
+    bool is_more = part_run_slice(part);
+    part->slice_end_ns = io_fresh_ns(shard->io);
+    part->commands = shard->engine.stats.commands;
+    part_delay(part, part->reported_keys - keys);
+    if (is_more || part->is_asleep)
         return is_more;
-    if (share_is_delayed(share, share->rested_ns))
+    if (part_is_delayed(part, part->slice_end_ns))
         return true;
-    share_end(share);
+    part_end(part);
     return false;
 }
 
-static void share_on_written(void *ctx) {
-    struct snapshot_part *share = ctx;
-    if (share->writer.fault != ERR_OK)
-        snapshot_fail(share->snapshot, share->writer.fault);
-    share_check_memory(share);
-    share_wake(share);
+static void part_on_written(void *ctx) {
+    struct snapshot_part *part = ctx;
+    if (part->writer.fault != ERR_OK)
+        snapshot_fail(part->snapshot, part->writer.fault);
+    part_check_memory(part);
+    part_wake(part);
 }
 
-/* ---- the cut ---- */
+/* ---- the snapshot point ---- */
 
-static uint64_t share_reserve(void *ctx, uint64_t bytes) {
-    struct snapshot_part *share = ctx;
-    return atomic_fetch_add_explicit(&share->snapshot->end, bytes, memory_order_relaxed);
+static uint64_t part_reserve(void *ctx, uint64_t bytes) {
+    struct snapshot_part *part = ctx;
+    return atomic_fetch_add_explicit(&part->snapshot->end, bytes, memory_order_relaxed);
 }
 
-/* Readers make room for so many keys. Shards have about equally many, and which block is read first is not known. */
-static void share_announce(struct snapshot_part *share) {
-    uint64_t shards = share->shard->server->shard_count;
-    for (unsigned i = 0; i < share->cut.source_count; i++) {
-        const struct engine_snapshot_source *source = &share->cut.sources[i];
-        snapshot_writer_put_resizedb(&share->writer, source->db, keyspace_count(source->ks) * shards,
+/* Writes RESIZEDB hints. Any shard's block may come first, so each extrapolates the total from its own key count. */
+static void part_put_resizedb(struct snapshot_part *part) {
+    uint64_t shards = part->shard->server->shard_count;
+    for (unsigned i = 0; i < part->scan.source_count; i++) {
+        const struct engine_snapshot_source *source = &part->scan.sources[i];
+        snapshot_writer_put_resizedb(&part->writer, source->db, keyspace_count(source->ks) * shards,
                                      keyspace_expiring_count(source->ks) * shards);
     }
 }
 
-/* Libraries of functions belong to shard 0, whose log has their changes: so they are taken where its cut is. */
-static void share_put_functions(struct snapshot_part *share) {
+/* Changes to function libraries go to shard 0's segment, so the libraries are saved at its snapshot point. */
+static void part_put_functions(struct snapshot_part *part) {
     struct rdb_writer w;
-    rdb_writer_init(&w, &share->writer.walk.fill.buf, false);
-    function_store_save(share->shard->server->functions, &w);
+    rdb_writer_init(&w, &part->writer.scan.fill.buf, false);
+    function_store_save(part->shard->server->functions, &w);
 }
 
-/* Everything older has run (I1). */
-static void share_begin(struct shard *shard, struct lock_waiter *waiter) {
-    struct snapshot_part *share = CONTAINER_OF(waiter, struct snapshot_part, waiter);
-    struct snapshot *s = share->snapshot;
-    struct engine_snapshot_ops ops = {share_save, share_visit, share};
+/* Runs once all earlier requests have finished (I1). */
+static void part_begin(struct shard *shard, struct lock_waiter *waiter) {
+    struct snapshot_part *part = CONTAINER_OF(waiter, struct snapshot_part, waiter);
+    struct snapshot *s = part->snapshot;
+    struct engine_snapshot_ops ops = {part_save, part_visit, part};
     struct snapshot_writer_options options = {
-        .reserve = share_reserve,
-        .on_written = share_on_written,
-        .ctx = share,
+        .reserve = part_reserve,
+        .on_written = part_on_written,
+        .ctx = part,
         .access = shard->engine.evict,
-        .reach = s->is_aof_base ? RDB_TARGET_BASALT : RDB_TARGET_PORTABLE,
+        .target = s->is_aof_base ? RDB_TARGET_BASALT : RDB_TARGET_PORTABLE,
         .is_compressing = shard->engine.config->rdbcompression,
-        .is_summing = s->is_summing,
+        .has_checksum = s->has_checksum,
     };
     key_locks_leave(&shard->locks, waiter);
-    link_init_head(&share->wanted);
-    snapshot_writer_init(&share->writer, &options);
-    engine_snapshot_begin(&share->cut, &shard->engine, &ops);
+    link_init_head(&part->large_keys);
+    snapshot_writer_init(&part->writer, &options);
+    engine_snapshot_begin(&part->scan, &shard->engine, &ops);
     if (shard->index == 0)
-        share_put_functions(share);
-    share_announce(share);
-    share->dirty = shard->engine.stats.dirty;
-    atomic_fetch_add_explicit(&s->keys, share->cut.key_count, memory_order_relaxed);
-    share->job.step = share_step;
-    task_add(shard, &share->job);
+        part_put_functions(part);
+    part_put_resizedb(part);
+    part->dirty = shard->engine.stats.dirty;
+    atomic_fetch_add_explicit(&s->keys, part->scan.key_count, memory_order_relaxed);
+    part->task.step = part_step;
+    task_add(shard, &part->task);
 }
 
-static void share_cut_arrive(struct shard *shard, struct message *message) {
-    struct snapshot_part *share = CONTAINER_OF(message, struct snapshot_part, message);
-    share->shard = shard;
-    if (share->snapshot->on_cut != NULL)
-        share->snapshot->on_cut(shard, share->snapshot);
-    share->waiter.on_ready = share_begin;
-    key_locks_enter(&shard->locks, &share->waiter, NULL, 0, shard->engine.now_ms);
+static void part_on_snapshot_point(struct shard *shard, struct message *message) {
+    struct snapshot_part *part = CONTAINER_OF(message, struct snapshot_part, message);
+    part->shard = shard;
+    if (part->snapshot->on_snapshot_point != NULL)
+        part->snapshot->on_snapshot_point(shard, part->snapshot);
+    part->waiter.on_ready = part_begin;
+    key_locks_enter(&shard->locks, &part->waiter, NULL, 0, shard->engine.now_ms);
     key_locks_run_ready(shard, &shard->locks);
 }
 
@@ -389,14 +390,14 @@ void snapshot_begin(struct shard *shard, struct snapshot *s) {
         .is_aof_base = s->is_aof_base,
     };
     s->left = server->shard_count;
-    s->shares = mem_zalloc(server->shard_count * sizeof *s->shares);
-    snapshot_frame_init(&s->frame, &info, s->is_summing);
+    s->parts = mem_zalloc(server->shard_count * sizeof *s->parts);
+    snapshot_frame_init(&s->frame, &info, s->has_checksum);
     atomic_store(&s->end, s->frame.end);
     struct message *messages[SHARDS_MAX];
     for (unsigned i = 0; i < server->shard_count; i++) {
-        s->shares[i].snapshot = s;
-        s->shares[i].message.run = share_cut_arrive;
-        messages[i] = &s->shares[i].message;
+        s->parts[i].snapshot = s;
+        s->parts[i].message.run = part_on_snapshot_point;
+        messages[i] = &s->parts[i].message;
     }
     delivery_broadcast(shard, messages);
 }

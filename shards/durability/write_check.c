@@ -11,10 +11,10 @@
 #include "shards/memory/eviction.h"
 #include "shards/runtime/server.h"
 
-/* Commands that change data are refused while the server cannot save it, and so is PING, which watchers send. */
+/* Applies to writes and also to PING, so that health checks notice the failure. */
 bool write_check_rdb(const struct shard *shard, bool is_concerned, struct buf *error) {
     const struct config *config = shard->engine.config;
-    bool is_failing = atomic_load_explicit(&shard->server->save->is_broken, memory_order_relaxed) ||
+    bool is_failing = atomic_load_explicit(&shard->server->save->is_failing, memory_order_relaxed) ||
                       disk_stall_is_active(shard->server->rdb_stall);
     if (LIKELY(!is_failing) || !config->stop_writes_on_bgsave_error || config->save.count == 0 ||
         !is_concerned)

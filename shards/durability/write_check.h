@@ -16,5 +16,5 @@ bool write_check(struct shard *shard, uint32_t flags, struct buf *error);
 /* Applies stop-writes-on-bgsave-error, if the command `is_concerned` by it. */
 bool write_check_rdb(const struct shard *shard, bool is_concerned, struct buf *error);
 
-/* Can the effects of a command with these flags be logged? False: the error reply is in `error`. */
+/* Refuses a write while the AOF is failing or stalled. */
 bool write_check_aof(struct shard *shard, uint32_t flags, struct buf *error);

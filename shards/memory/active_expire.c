@@ -14,7 +14,7 @@ struct cycle {
     struct exec x;
     int db;
     int64_t deadline_ns;
-    bool is_over; /* it has stopped for that */
+    bool is_over; /* the deadline was reached */
 };
 
 static bool cycle_is_over(void *ctx) {
@@ -23,7 +23,7 @@ static bool cycle_is_over(void *ctx) {
     return t->is_over;
 }
 
-/* An entry is about to be removed because its time has come: effect, event, count. */
+/* Counts an expired key and emits its DEL effect and keyspace event before it is removed. */
 static void cycle_on_expired(void *ctx, struct entry *e, uint64_t hash) {
     struct cycle *t = ctx;
     struct key_view kv = {.x = &t->x, .key = entry_key(e), .hash = hash, .db = t->db};
@@ -33,20 +33,19 @@ static void cycle_on_expired(void *ctx, struct entry *e, uint64_t hash) {
     exec_ready(&kv);
 }
 
-/* Fields of a hash are due. True if none is left. */
+/* Expires hash fields. Returns true if the hash is now empty. */
 static bool cycle_expire_fields(void *ctx, struct entry *e, uint64_t hash) {
     struct cycle *t = ctx;
     return field_expiry_step(&t->x, t->db, e, hash);
 }
 
-/* A locked key belongs to the requests that wait for it: a deletion now would stand in the log behind the places that
- * they have kept, and undo them when it is replayed. */
+/* A locked key must not expire: the DEL would follow the reserved AOF slots of the waiting requests and undo their
+ * writes on replay. */
 static bool cycle_may_expire(void *ctx, uint64_t hash) {
     const struct cycle *t = ctx;
     return !key_locks_is_locked(&t->shard->locks, hash);
 }
 
-/* True: time was over first. */
 bool active_expire_cycle(struct shard *shard, int64_t begun_ns, int64_t deadline_ns) {
     struct cycle t = {.shard = shard, .x = {.engine = &shard->engine}, .deadline_ns = deadline_ns};
     for (t.db = 0; t.db < shard->engine.db_count; t.db++) {

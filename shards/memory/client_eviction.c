@@ -1,11 +1,9 @@
-/* client_eviction.c: weights, their sum, and who is the heaviest.
- *
+/* client_eviction.c: tracks client memory usage and finds the largest client.
  *   I1  server->client_bytes is the sum of conn->eviction_bytes over all connections.
- *   I2  shard->client_eviction->largest_bytes is at least the weight of each connection of the shard that may be
- *       closed; it is made exact when it matters, by looking at all of them.
+ *   I2  largest_bytes is an upper bound on the usage of each evictable connection of the shard. A scan makes it
+ *       exact before an eviction.
  *
- * A shard closes its own connections only. One that finds another shard's heaviest heavier than its own leaves the
- * matter to that one. */
+ * A shard closes only its own connections. If another shard has a larger client, it asks that shard to evict. */
 #include "shards/memory/client_eviction.h"
 
 #include "core/base/mem.h"
@@ -31,23 +29,23 @@ static bool client_eviction_may_close(const struct conn *conn) {
     return !conn->is_no_evict && !conn->close_asap && conn->client_class != CONFIG_CLASS_REPLICA;
 }
 
-static void client_eviction_set(struct conn *conn, size_t weight) {
+static void client_eviction_set(struct conn *conn, size_t bytes) {
     struct shard *shard = conn->host->ctx;
-    atomic_fetch_add_explicit(&shard->server->client_bytes, weight - conn->eviction_bytes,
+    atomic_fetch_add_explicit(&shard->server->client_bytes, bytes - conn->eviction_bytes,
                               memory_order_relaxed); /* I1 */
-    conn->eviction_bytes = weight;
-    if (weight > atomic_load_explicit(&shard->client_eviction->largest_bytes, memory_order_relaxed))
-        atomic_store_explicit(&shard->client_eviction->largest_bytes, weight, memory_order_relaxed); /* I2 */
+    conn->eviction_bytes = bytes;
+    if (bytes > atomic_load_explicit(&shard->client_eviction->largest_bytes, memory_order_relaxed))
+        atomic_store_explicit(&shard->client_eviction->largest_bytes, bytes, memory_order_relaxed); /* I2 */
 }
 
 bool client_eviction_update_usage(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
-    size_t weight = conn_memory(conn);
+    size_t bytes = conn_memory(conn);
     if (conn->close_asap)
         return false;
-    bool is_new = weight != conn->eviction_bytes;
+    bool is_new = bytes != conn->eviction_bytes;
     if (is_new)
-        client_eviction_set(conn, weight);
+        client_eviction_set(conn, bytes);
     bool is_over = client_eviction_is_over(shard);
     if (UNLIKELY(is_over && is_new))
         shard->client_eviction->is_exceeded = true;
@@ -74,18 +72,18 @@ void client_eviction_configure(struct shard *shard) {
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
-/* Makes heaviest_client exact. */
+/* Returns the shard's largest evictable client, or NULL, and makes largest_bytes exact. */
 static struct conn *client_eviction_find(struct shard *shard) {
-    struct conn *heaviest = NULL;
+    struct conn *largest = NULL;
     for (struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
         struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
         if (client_eviction_may_close(conn) && conn->eviction_bytes &&
-            (!heaviest || conn->eviction_bytes > heaviest->eviction_bytes))
-            heaviest = conn;
+            (!largest || conn->eviction_bytes > largest->eviction_bytes))
+            largest = conn;
     }
-    atomic_store_explicit(&shard->client_eviction->largest_bytes, heaviest ? heaviest->eviction_bytes : 0,
+    atomic_store_explicit(&shard->client_eviction->largest_bytes, largest ? largest->eviction_bytes : 0,
                           memory_order_relaxed);
-    return heaviest;
+    return largest;
 }
 
 static void client_eviction_close(struct shard *shard, struct conn *conn) {
@@ -98,22 +96,22 @@ static void client_eviction_close(struct shard *shard, struct conn *conn) {
     conn_close(conn, CONN_CLOSED_BY_LIMIT);
 }
 
-static void client_eviction_arrive(struct shard *shard, struct message *message) {
+static void client_eviction_on_request(struct shard *shard, struct message *message) {
     mem_free(CONTAINER_OF(message, struct client_eviction_call, message));
     shard->client_eviction->is_exceeded = true;
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
 
-/* The shard with the heaviest connection; `self` if it is as heavy as any. */
+/* Returns the shard with the largest client, preferring `self` on a tie. */
 static unsigned client_eviction_choose(const struct server *server, unsigned self) {
     unsigned best = self;
     size_t most =
         atomic_load_explicit(&server->shards[self]->client_eviction->largest_bytes, memory_order_relaxed);
     for (unsigned i = 0; i < server->shard_count; i++) {
-        size_t weight =
+        size_t bytes =
             atomic_load_explicit(&server->shards[i]->client_eviction->largest_bytes, memory_order_relaxed);
-        if (weight > most) {
-            most = weight;
+        if (bytes > most) {
+            most = bytes;
             best = i;
         }
     }
@@ -125,17 +123,17 @@ void client_eviction_enforce(struct shard *shard) {
         return;
     shard->client_eviction->is_exceeded = false;
     while (shard->client_eviction->limit_bytes && client_eviction_is_over(shard)) {
-        struct conn *heaviest = client_eviction_find(shard);
+        struct conn *largest = client_eviction_find(shard);
         unsigned chosen = client_eviction_choose(shard->server, shard->index);
         if (chosen != shard->index) {
             struct client_eviction_call *call = mem_zalloc(sizeof *call);
-            call->message.run = client_eviction_arrive;
+            call->message.run = client_eviction_on_request;
             shard_send(shard, chosen, &call->message);
             outbox_notify(shard);
             return;
         }
-        if (!heaviest)
+        if (!largest)
             return;
-        client_eviction_close(shard, heaviest);
+        client_eviction_close(shard, largest);
     }
 }

@@ -1,11 +1,10 @@
-/* client_eviction.h: maxmemory-clients: how much memory the buffers of all clients together may have.
+/* client_eviction.h: enforces maxmemory-clients, the limit on the total memory of client buffers.
  *
- * While there is such a limit, each connection is weighed whenever it has read or sent something, and the weights of
- * the whole server are added up. At the end of a turn in which the sum was too much, the heaviest connection of the
- * server is closed, and the next one, until it fits again; CLIENT NO-EVICT protects a connection. Without a limit
- * nothing is weighed.
+ * With a limit set, a connection's memory usage is updated after each read or write and added to a server-wide
+ * total. If the total is over the limit at the end of an event loop iteration, the largest clients are closed until
+ * it fits. CLIENT NO-EVICT exempts a client. Without a limit nothing is tracked.
  *
- * Owner: the shard, on its own thread, except for client_eviction_configure. */
+ * Thread: the shard's own, except for client_eviction_configure. */
 #pragma once
 
 #include <stdatomic.h>
@@ -19,17 +18,17 @@ struct conn;
 struct client_eviction {
     atomic_size_t largest_bytes; /* see client_eviction.c */
     size_t limit_bytes;          /* of maxmemory-clients; 0: none */
-    bool is_exceeded;            /* it was exceeded */
+    bool is_exceeded;            /* client_eviction_enforce must check the total */
 };
 
-/* Puts the shard's configuration to work; by whoever acts as the shard. */
+/* Applies maxmemory-clients. The caller holds the shard's baton. */
 void client_eviction_configure(struct shard *shard);
 
-/* conn_host.on_memory_change: the connection's memory may have changed. */
+/* conn_host.on_memory_change: updates the connection's usage. Returns true if the total is over the limit. */
 bool client_eviction_update_usage(struct conn *conn);
 
-/* The connection is being closed: it weighs nothing any more. */
+/* Subtracts a closing connection from the total. */
 void client_eviction_remove(struct conn *conn);
 
-/* Once a turn: closes connections if there is too much. */
+/* Evicts clients while the total is over the limit. Call once per event loop iteration. */
 void client_eviction_enforce(struct shard *shard);

@@ -1,16 +1,15 @@
-/* eviction.c: eviction over accounted memory.
+/* eviction.c: evicts keys based on accounted memory.
  *
- * The sum over shards is an atomic that each shard moves by the difference since it last published, so reading it is
- * one load. A shard evicts only its own keys. When the process is over the limit, each shard that gets a write evicts
- * until the sum fits or some keys are gone (maxmemory-eviction-tenacity says how many); then the command runs anyway
- * if any shard can go on evicting. If none can, it is refused, wherever its keys and its connection are.
+ * The total is an atomic to which each shard adds its change since it last published, so reading it is one load.
+ * Over the limit, a shard that receives a write evicts its own keys until the total fits or its budget
+ * (maxmemory-eviction-tenacity) is spent. The command then runs if any shard can still evict. Otherwise it is
+ * refused, regardless of where its keys and connection are.
  *
- * A shard with busy clients is the first to see what their commands have added elsewhere, and would pay for it with its
- * own keys until it has none. So one that has less than its share leaves a small excess to the others.
- *
- *   I1  server->eviction->evictable_shards is the number of shards whose is_evictable is set. It is written only when a
- *       shard gains its first or loses its last evictable key, and after used_bytes: whoever reads 0 also sees the
- *       memory that the last eviction freed. */
+ * A shard with busy clients is the first to see the growth that they cause on other shards, and would evict all its
+ * own keys to compensate. A shard below an equal share therefore leaves a small excess to the others.
+ *   I1  evictable_shards counts the shards whose is_evictable is set. It changes only when a shard gains its first
+ *       or loses its last evictable key, and after used_bytes: a thread that reads 0 also sees the memory freed by
+ *       the last eviction. */
 #include "shards/memory/eviction.h"
 
 #include "core/exec/key_view.h"
@@ -19,14 +18,15 @@
 #include "shards/stats/latency.h"
 
 enum {
-    EVICTION_KEYS = 64,     /* evicted for one command at most, with the usual tenacity */
-    EVICTION_KEYS_MIN = 16, /* with none */
-    EVICT_TENACITY_USUAL = 10,
+    EVICTION_KEYS = 64,     /* budget per command at the default tenacity */
+    EVICTION_KEYS_MIN = 16, /* budget at tenacity 0 */
+    EVICT_TENACITY_DEFAULT = 10,
     EVICT_TENACITY_FULL = 100,
-    EVICTION_PIECES = 1024, /* of large values that are being freed, in place of one key */
+    EVICTION_LAZYFREE_EFFORT = 1024, /* lazy free effort that counts as one key */
     EVICTION_GROWTH_BYTES = 64 * 1024,
-    EVICTION_LACK_PART = 4,    /* of what a shard lacks of its share: the excess that it leaves to others */
-    EVICTION_EXCESS_PART = 64, /* of maxmemory: but no more */
+    EVICTION_UNUSED_DIVISOR =
+        4, /* an exempt shard tolerates an excess of its unused share divided by this, */
+    EVICTION_EXCESS_DIVISOR = 64, /* but at most maxmemory divided by this */
 };
 
 static uint64_t eviction_used_bytes(const struct shard *shard) {
@@ -91,8 +91,8 @@ bool eviction_has_headroom(struct shard *shard, uint64_t bytes) {
 /* Evicts the best victim over this shard's databases. False when there is none. */
 static bool eviction_one(struct shard *shard) {
     struct engine *engine = &shard->engine;
-    if (engine->lazyfree.count != 0) { /* memory that is on its way already */
-        lazyfree_step(&engine->lazyfree, EVICTION_PIECES);
+    if (engine->lazyfree.count != 0) { /* finish pending lazy frees first */
+        lazyfree_step(&engine->lazyfree, EVICTION_LAZYFREE_EFFORT);
         return true;
     }
     struct evict_victim best = {0};
@@ -110,7 +110,7 @@ static bool eviction_one(struct shard *shard) {
     if (best_db < 0)
         return false;
     if (!key_locks_is_empty(&shard->locks) && key_locks_is_locked(&shard->locks, best.hash))
-        return true; /* it belongs to requests that wait for it; another one is found next time */
+        return true; /* requests are waiting for this key; the next call picks another */
     struct exec x = {.engine = engine, .db = best_db};
     struct key_view kv = {.x = &x, .key = entry_key(best.entry), .hash = best.hash, .db = best_db};
     effect_put_implicit_del(&kv);
@@ -128,22 +128,22 @@ bool eviction_fits(struct shard *shard, uint64_t limit) {
     return atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed) <= limit;
 }
 
-/* How many keys one command may evict: fewer below the usual tenacity, 15 % more with each step above it, any number
- * with the full one. */
+/* Returns the keys that one command may evict: linear up to the default tenacity, 15 % more per step above it,
+ * unlimited at 100. */
 static uint64_t eviction_keys_max(int tenacity) {
     if (tenacity >= EVICT_TENACITY_FULL)
         return UINT64_MAX;
-    if (tenacity <= EVICT_TENACITY_USUAL) {
-        uint64_t keys = (uint64_t)(EVICTION_KEYS * tenacity / EVICT_TENACITY_USUAL);
+    if (tenacity <= EVICT_TENACITY_DEFAULT) {
+        uint64_t keys = (uint64_t)(EVICTION_KEYS * tenacity / EVICT_TENACITY_DEFAULT);
         return keys > EVICTION_KEYS_MIN ? keys : EVICTION_KEYS_MIN;
     }
     uint64_t keys = EVICTION_KEYS;
-    for (int i = EVICT_TENACITY_USUAL; i < tenacity; i++)
+    for (int i = EVICT_TENACITY_DEFAULT; i < tenacity; i++)
         keys += keys * 15 / 100;
     return keys;
 }
 
-/* Evicts until the sum fits or enough keys are gone; false when there was nothing to evict. */
+/* Evicts until the total fits or the budget is spent. Returns false if it ran out of candidates. */
 static bool eviction_some(struct shard *shard, uint64_t limit) {
     bool is_timed = shard->engine.config->latency_monitor_threshold > 0;
     int64_t begun_ns = is_timed ? io_fresh_ns(shard->io) : 0;
@@ -163,8 +163,8 @@ bool eviction_is_exempt(struct shard *shard) {
     eviction_publish(shard);
     if (shard->eviction->published_bytes >= share)
         return false;
-    uint64_t excess = (share - shard->eviction->published_bytes) / EVICTION_LACK_PART;
-    uint64_t excess_max = limit / EVICTION_EXCESS_PART;
+    uint64_t excess = (share - shard->eviction->published_bytes) / EVICTION_UNUSED_DIVISOR;
+    uint64_t excess_max = limit / EVICTION_EXCESS_DIVISOR;
     return eviction_fits(shard, limit + (excess < excess_max ? excess : excess_max));
 }
 

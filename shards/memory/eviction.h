@@ -1,8 +1,8 @@
-/* eviction.h: keeping the process within maxmemory.
+/* eviction.h: key eviction for maxmemory.
  *
- * Every shard publishes the bytes it accounts for; their sum, not RSS, is compared with maxmemory, so that the limit is
- * one number for the whole server however uneven its shards are. A shard that is asked to make room gives up its own
- * keys, in the order that maxmemory-policy says, until the sum fits or it has done its share. */
+ * Every shard publishes its accounted memory. The sum, not RSS, is compared with maxmemory, so the limit is
+ * server-wide however uneven the shards are. A shard evicts only its own keys, by maxmemory-policy, until the sum
+ * fits or its per-command budget is spent. The caller holds the shard's baton. */
 #pragma once
 
 #include <stdatomic.h>
@@ -31,27 +31,27 @@ bool eviction_free_memory(struct shard *shard);
 /* True when `bytes` more fit below maxmemory, which must be set, or some shard can evict. Evicts nothing. */
 bool eviction_has_headroom(struct shard *shard, uint64_t bytes);
 
-/* Evicts what is too much now, though nobody needs memory: the limit may be new, or replies pile up that nobody
- * reads. Before a command that only reads, and with each tick. Not while keys may not be removed (CLIENT PAUSE,
- * loading). */
+/* Evicts if memory is over the limit without a write, as after lowering maxmemory or when output buffers grow.
+ * Called before reads and at each tick. Does nothing during CLIENT PAUSE or loading. */
 void eviction_enforce(struct shard *shard);
 
-/* For the background: evicts one key if memory is too much and this shard has more than its share. False: it is not
- * so, or nothing may be evicted. */
+/* Background eviction: evicts one key if memory is over the limit and this shard uses more than an equal share.
+ * Returns false if there was nothing to do. */
 bool eviction_step(struct shard *shard);
 
-/* True if commands need not make this shard evict: it has less than its share, and the excess is small. */
+/* True if this shard may leave eviction to the others: it uses less than an equal share, and the excess is small. */
 bool eviction_is_exempt(struct shard *shard);
 
-/* Does as eviction_enforce unless spared; true if it is still too much, and only other shards can evict. */
+/* Evicts like eviction_enforce unless exempt. Returns true if memory is still over the limit and only other shards
+ * can evict. */
 bool eviction_is_stuck(struct shard *shard);
 
-/* Publishes this shard's accounted bytes and whether it can evict; once a turn. */
+/* Publishes this shard's accounted bytes and whether it can evict. Call once per event loop iteration. */
 void eviction_publish(struct shard *shard);
 
-/* The same after work for another shard, if maxmemory is set. Small growth is left out: the shard of a client would
- * see at once what its commands have added elsewhere, and evict its own keys for all of it. */
+/* Like eviction_publish, after work for another shard, if maxmemory is set. Small growth is not published; otherwise
+ * the client's shard would see it first and evict its own keys for all of it. */
 void eviction_publish_change(struct shard *shard);
 
-/* Publishes, and says whether all shards together use at most `limit` bytes. */
+/* Publishes this shard's usage and returns true if the total is at most `limit` bytes. */
 bool eviction_fits(struct shard *shard, uint64_t limit);

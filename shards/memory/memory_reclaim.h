@@ -1,11 +1,10 @@
-/* memory_reclaim.h: memory that only other shards can give, before a command runs.
+/* memory_reclaim.h: makes other shards evict before a command runs.
  *
- * Redis evicts keys before each command until it is within maxmemory, so a client hears of what had to go before it
- * has the command's reply. Here each shard evicts its own keys (eviction.h), which does as long as it has some. One
- * that has none left, while the server is over the limit, asks the others; the connection's next command waits until
- * they have answered, for a tick or two at most.
+ * Redis evicts down to maxmemory before each command, so a client receives the resulting notifications before the
+ * reply. Here a shard evicts only its own keys (eviction.h). If it has none left and the server is still over the
+ * limit, it asks the other shards, and the client's next command waits for their responses for at most two ticks.
  *
- * Owner: whoever acts as the shard. */
+ * Owner: the holder of the shard's baton. */
 #pragma once
 
 #include "core/base/link.h"
@@ -17,16 +16,16 @@ struct conn;
 
 struct memory_reclaim {
     struct link waiting;  /* connections, by paused_link */
-    unsigned outstanding; /* answers that are still to come */
-    unsigned ticks;       /* since they were asked for */
-    bool has_come;        /* somebody has evicted something */
-    bool is_resting;      /* nobody had anything, or takes too long: until the next tick nobody is asked */
+    unsigned outstanding; /* responses not yet received */
+    unsigned ticks;       /* since the requests were sent */
+    bool has_evicted;     /* some shard evicted a key */
+    bool is_backing_off;  /* the last round failed or timed out; do not ask before the next tick */
 };
 
-void memory_reclaim_init(struct memory_reclaim *room);
+void memory_reclaim_init(struct memory_reclaim *reclaim);
 
-/* Must the connection's next command wait? It is told to go on when it need not any more. */
+/* Returns true if the connection's next command must wait. The connection is resumed automatically. */
 bool memory_reclaim_must_wait(struct shard *shard, struct conn *conn);
 
-/* Once a tick. */
+/* Times out the wait. Call at each tick. */
 void memory_reclaim_tick(struct shard *shard);

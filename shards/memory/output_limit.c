@@ -1,6 +1,6 @@
-/* output_limit.c: a connection is looked at when a turn has given it output and it has more than the smallest limit
- * there is (net/conn_write), and in the periodic walk while the time of a soft limit runs. So the common case costs
- * one comparison per connection and turn. */
+/* output_limit.c: a connection is checked when new output takes it above the smallest limit (net/conn_write), and by
+ * the cron while its soft limit timer runs. The common case costs one comparison per connection and event loop
+ * iteration. */
 #include "shards/memory/output_limit.h"
 
 #include "net/conn_describe.h"
@@ -39,9 +39,10 @@ void output_limit_check(struct conn *conn) {
     size_t bytes = conn_output_bytes(conn);
     if (bytes <= OUTPUT_LIMIT_EXEMPT_BYTES)
         bytes = 0;
-    bool is_stranger = !conn->is_authenticated && bytes > OUTPUT_LIMIT_UNAUTH_BYTES;
-    if (!is_stranger && !output_limit_is_over(&config->client_output_buffer_limit.of[conn->client_class],
-                                              bytes, conn->host->now_ms, &conn->soft_limit_since_ms))
+    bool is_over_unauth_limit = !conn->is_authenticated && bytes > OUTPUT_LIMIT_UNAUTH_BYTES;
+    if (!is_over_unauth_limit &&
+        !output_limit_is_over(&config->client_output_buffer_limit.of[conn->client_class], bytes,
+                              conn->host->now_ms, &conn->soft_limit_since_ms))
         return;
     struct buf line;
     buf_init(&line);

@@ -1,9 +1,8 @@
-/* loading.h: the time between the opened port and the loaded data.
+/* loading.h: serves clients while the data set is loading.
  *
- * The listeners open before the data is recovered: a client that connects hears -LOADING at once (commands with the
- * LOADING flag, such as INFO, work) instead of a refused connection. So the threads, while they load, run a turn of
- * their loops between two pieces of their work, and while they wait for each other. Such a turn touches no keys:
- * admission lets no command through that would. */
+ * The listeners open before recovery, so a client gets -LOADING instead of a refused connection, and commands with
+ * the LOADING flag, such as INFO, work. Loading threads run an event loop iteration between chunks and while they
+ * wait for each other. These iterations touch no keys, because admission rejects such commands. */
 #pragma once
 
 #include <stdatomic.h>
@@ -13,17 +12,17 @@
 struct shard;
 
 struct loading {
-    atomic_uint_fast64_t total_bytes; /* of the log's segments that are known so far */
+    atomic_uint_fast64_t total_bytes; /* size of the files found so far */
     atomic_uint_fast64_t loaded_bytes;
-    int64_t started_ms; /* shard 0 */
-    atomic_uint met;    /* threads that wait in this round */
+    int64_t started_ms;  /* shard 0 */
+    atomic_uint arrived; /* threads waiting at the barrier in this round */
     atomic_uint round;
-    uint64_t rdb_keys_loaded; /* from the last RDB file, and those that had expired */
+    uint64_t rdb_keys_loaded; /* this and the next refer to the last RDB file loaded */
     uint64_t rdb_keys_expired;
 };
 
-/* Between two pieces: serves what has come. False: the server is being stopped, so the work is to be given up. */
+/* Runs one non-blocking event loop iteration. Returns false if the server is stopping and the load must abort. */
 bool loading_process_events(struct shard *shard);
 
-/* Waits, serving, until all shards' threads have come here. What was done before is visible to all afterwards. */
+/* Serves clients until all shard threads have called it. Writes before the barrier are visible to all after it. */
 void loading_barrier(struct shard *shard);

@@ -1,8 +1,7 @@
-/* rdb_write.c: blocks of records, each written where the next free place is.
+/* rdb_write.c: writes blocks of records, each at the next free offset.
  *
- * A block begins with its database and ends with a record, so blocks may stand in any order. A value too large for a
- * block is gone through twice: first to know its size, so that a place can be taken for all of it, then to write it
- * there in pieces. */
+ * A block starts with SELECTDB and holds complete records, so blocks may be in any order. A value too large for a
+ * block is serialized twice: to measure it and reserve a range, then to write it in chunks. */
 #include "shards/recovery/rdb_write.h"
 
 #include "core/base/crc64.h"
@@ -14,15 +13,15 @@
 
 enum { WRITE_BLOCK_BYTES = 1 << 20, WRITE_SCAN_KEYS = 256 };
 
-/* One thread's share. */
+/* One thread's state. */
 struct engine_writer {
     struct rdb_write_file *file;
     struct engine *engine;
     struct buf block;
-    int block_db; /* that the block has selected; -1: it is empty */
+    int block_db; /* database selected in the block; -1 if it is empty */
     int db;
     enum err fault;
-    enum err (*on_piece)(void *ctx);
+    enum err (*on_chunk)(void *ctx);
     void *ctx;
 };
 
@@ -44,30 +43,30 @@ enum err rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, const ch
 
 /* ---- blocks ---- */
 
-/* Writes bytes that have the place that ends at `end`. */
+/* Writes `data` to the reserved range that ends at `end`. */
 static void write_at(struct engine_writer *w, struct bytes data, uint64_t end) {
     uint64_t sum = snapshot_sum_of_block(crc64_feed(0, data.ptr, data.len), end);
     atomic_fetch_xor_explicit(&w->file->sum, sum, memory_order_relaxed);
     if (w->fault == ERR_OK)
         w->fault = io_fs_write(w->file->fs, w->file->fd, data, end - data.len);
     if (w->fault == ERR_OK)
-        w->fault = w->on_piece(w->ctx);
+        w->fault = w->on_chunk(w->ctx);
 }
 
-static uint64_t take_place(struct engine_writer *w, uint64_t bytes) {
+static uint64_t reserve_range(struct engine_writer *w, uint64_t bytes) {
     return atomic_fetch_add_explicit(&w->file->end, bytes, memory_order_relaxed);
 }
 
 static void write_block(struct engine_writer *w) {
     if (w->block.len > 0)
-        write_at(w, buf_bytes(&w->block), take_place(w, w->block.len) + w->block.len);
+        write_at(w, buf_bytes(&w->block), reserve_range(w, w->block.len) + w->block.len);
     buf_clear(&w->block, 2 * WRITE_BLOCK_BYTES);
     w->block_db = -1;
 }
 
 /* ---- entries ---- */
 
-static void note_type(struct engine_writer *w, enum rdb_type type) {
+static void raise_version(struct engine_writer *w, enum rdb_type type) {
     uint64_t needed = rdb_version_of(type);
     uint64_t version = atomic_load_explicit(&w->file->version, memory_order_relaxed);
     while (needed > version && !atomic_compare_exchange_weak(&w->file->version, &version, needed)) {
@@ -80,10 +79,10 @@ static void begin_record(struct engine_writer *w, struct rdb_writer *to, struct 
         rdb_file_put_db(to, w->db);
     w->block_db = w->db;
     rdb_file_begin_entry(to, saver, e, (struct rdb_access){RDB_ACCESS_NONE, 0});
-    note_type(w, saver->type);
+    raise_version(w, saver->type);
 }
 
-/* The block is empty: measures the record, then writes it piece by piece. */
+/* Measures a record, then writes it in chunks. The block must be empty. */
 static void write_large(struct engine_writer *w, const struct entry *e) {
     uint64_t bytes = 0, at = 0;
     for (int is_writing = 0; is_writing < 2 && w->fault == ERR_OK; is_writing++) {
@@ -91,7 +90,7 @@ static void write_large(struct engine_writer *w, const struct entry *e) {
         struct rdb_saver saver;
         bool is_done = false;
         if (is_writing)
-            at = take_place(w, bytes);
+            at = reserve_range(w, bytes);
         rdb_writer_init(&to, &w->block, w->file->is_compressing);
         begin_record(w, &to, &saver, e);
         while (!is_done && w->fault == ERR_OK) {
@@ -128,10 +127,10 @@ static void write_entry(void *ctx, struct entry *e, uint64_t hash) {
     }
 }
 
-enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, enum err (*on_piece)(void *ctx),
+enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, enum err (*on_chunk)(void *ctx),
                           void *ctx) {
     struct engine_writer w = {
-        .file = file, .engine = engine, .block_db = -1, .on_piece = on_piece, .ctx = ctx};
+        .file = file, .engine = engine, .block_db = -1, .on_chunk = on_chunk, .ctx = ctx};
     for (w.db = 0; w.db < engine->db_count; w.db++) {
         struct keyspace *ks = engine_find_db(engine, w.db);
         for (uint64_t at = ks ? 0 : KEYSPACE_POSITION_END; at != KEYSPACE_POSITION_END && w.fault == ERR_OK;)
@@ -142,7 +141,7 @@ enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, en
     return w.fault;
 }
 
-/* ---- the end ---- */
+/* ---- completion ---- */
 
 void rdb_write_abort(struct rdb_write_file *file) {
     if (file->fd >= 0)

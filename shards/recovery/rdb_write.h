@@ -1,11 +1,10 @@
-/* rdb_write.h: writing engines at rest into one RDB file: when a server takes over what Redis left, and for exports.
+/* rdb_write.h: writes idle engines to one RDB file, for the import of Redis files and for exports.
  *
- * Several threads fill the file side by side, each with the keys of its engines. Unlike a snapshot (snapshot.h) this
- * waits for the disk and for nobody else: no command may run meanwhile.
- *
- *     rdb_write_begin(&file, ...);                 one thread
- *     rdb_write_engine(&file, engine, ...);        each thread, for its engines
- *     rdb_write_end(&file);                        one thread */
+ * Several threads fill the file in parallel. Unlike a snapshot (snapshot.h), the calls block on I/O, and no command
+ * may run meanwhile.
+ *   1. One thread calls rdb_write_begin.
+ *   2. Each thread calls rdb_write_engine for its engines.
+ *   3. One thread calls rdb_write_end. */
 #pragma once
 
 #include "core/exec/exec.h"
@@ -18,29 +17,28 @@ struct rdb_write_file {
     struct io_fs *fs;
     int fd;
     bool is_compressing;
-    struct buf head;              /* what follows the magic */
-    atomic_uint_fast64_t end;     /* of what has a place in the file */
+    struct buf head;              /* AUX fields and function libraries */
+    atomic_uint_fast64_t end;     /* file offset of the next block */
     atomic_uint_fast64_t sum;     /* snapshot_sum_of_block of all blocks */
-    atomic_uint_fast64_t version; /* that the values need */
+    atomic_uint_fast64_t version; /* lowest RDB version that supports the saved values */
     atomic_uint_fast64_t keys;
-    uint64_t bytes; /* after the end: size and checksum of the file */
+    uint64_t bytes; /* file size; rdb_write_end sets it and `crc` */
     uint64_t crc;
 };
 
 struct function_store;
 
-/* Makes the file anew; it begins with these libraries of functions. After a failure nothing is open. */
+/* Creates or truncates the file and serializes the function libraries. After a failure nothing is open. */
 enum err rdb_write_begin(struct rdb_write_file *file, struct io_fs *fs, const char *path,
                          const struct config *config, const struct rdb_file_info *info,
                          struct function_store *functions) ATTR_MUST_USE;
 
-/* Writes all keys of the engine. `on_piece` is called now and then; anything but ERR_OK ends it. */
-enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, enum err (*on_piece)(void *ctx),
+/* Writes all keys of the engine. Calls `on_chunk` after each write; an error from it aborts and is returned. */
+enum err rdb_write_engine(struct rdb_write_file *file, struct engine *engine, enum err (*on_chunk)(void *ctx),
                           void *ctx) ATTR_MUST_USE;
 
-/* Completes the file and puts it on the disk; its name in the folder is the caller's business. Closes it in any
- * case. */
+/* Completes and fsyncs the file, and closes it even on failure. The caller renames it and syncs the directory. */
 enum err rdb_write_end(struct rdb_write_file *file) ATTR_MUST_USE;
 
-/* Closes a file that is given up. */
+/* Closes the file without completing it. */
 void rdb_write_abort(struct rdb_write_file *file);

@@ -1,32 +1,24 @@
-/* recovery.c: the start of a server that has data on the disk, as steps that all shards' threads take together.
+/* recovery.c: the recovery state machine, which all shard threads run in lockstep.
  *
- * In each step a thread touches only segments and engines whose number is its own modulo the number of threads, and
- * thread 0 alone does what concerns all. Between steps they meet, and thread 0 decides about the next one.
+ * In each step a thread touches only the segments and engines whose index is its own modulo the thread count; thread
+ * 0 does the global work. Steps are separated by barriers, at which thread 0 chooses the next one.
  *
- *   prepare      0     read the manifest, or begin a log where there is none
- *   for an RDB file (recovery_rdb.c):
- *     load       all   fill the engines
- *     judge      0     is it whole?
- *   for what a stock Redis has left: recovery_redis.c
- *   for each generation:
- *     scan       all   read and verify every segment
- *     cut        0     how much of each is kept (persist/aof/aof_cut.h)
- *     move       all   bring the keys loaded so far to engines of as many shards as the generation had (4 steps)
- *     replay     all   run its effects
- *     trim       all   truncate and fsync the files; last, so that a failed replay leaves them unchanged
- *   move         all   bring the keys to the shards
- *   renew        0     with another number of shards than the last generation: begin a new one
- *   open         all   begin logging behind the last frame, with a mark
- *   finish       0
+ * First, thread 0 reads the manifest or creates a new AOF. An RDB file is then loaded (recovery_rdb.c), or Redis
+ * files are imported (recovery_redis.c). For each generation:
+ *   scan      All threads read and verify the segments.
+ *   cut       Thread 0 decides how much of each to keep (persist/aof/aof_cut.h).
+ *   reshard   All move the keys loaded so far to engines for the generation's shard count (4 steps).
+ *   replay    All execute the effects.
+ *   truncate  All truncate and fsync the files. This is last, so that a failed replay leaves them unchanged.
  *
- *   I1  has_failed is looked at between steps only, so all threads have the same opinion about it.
- *   I2  files are cut, and that is on the disk, before anybody serves: a frame that was cut off can never come back and
- *       stand among newer ones.
- *   I3  a generation is replayed into engines of its own number of shards, because FLUSHALL or SWAPDB in a segment mean
- *       the keys of that shard alone.
+ * Finally the keys are moved to the server's shards, a new generation is added if the shard count has changed, and
+ * every shard opens its segment and appends a marker.
+ *   I1  has_failed affects the sequence of steps only at barriers, so all threads agree on it.
+ *   I2  Truncation is durable before data commands are served, so a dropped frame cannot reappear among newer ones.
+ *   I3  A generation is replayed with its original shard count, because FLUSHALL or SWAPDB in a segment applies only
+ *       to that shard's keys.
  *
- * Steps rather than one function with barriers in it, so that a simulation can take them for all shards in one
- * thread. */
+ * Explicit steps, rather than one function with barriers, let the simulator run all shards on one thread. */
 #include "shards/recovery/recovery.h"
 
 #include "core/base/mem.h"
@@ -47,17 +39,17 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-static const int64_t RECOVERY_TELL_NS = 2000000000;
+static const int64_t RECOVERY_REPORT_NS = 2000000000;
 
 struct recovery *recovery_new(struct server *server) {
     struct recovery *r = mem_zalloc(sizeof *r);
     r->server = server;
     r->threads = server->shard_count;
     r->config = config_clone(server->config);
-    r->is_log = server->config->appendonly;
-    r->what = r->is_log ? "The append-only log" : "The snapshot";
-    r->place = (struct manifest_location){server->sim ? io_sim_fs(server->sim, 0) : io_fs_real(),
-                                          server->config->appenddirname, server->config->appendfilename};
+    r->is_aof = server->config->appendonly;
+    r->what = r->is_aof ? "The AOF" : "The snapshot";
+    r->location = (struct manifest_location){server->sim ? io_sim_fs(server->sim, 0) : io_fs_real(),
+                                             server->config->appenddirname, server->config->appendfilename};
     pthread_barrier_init(&r->barrier, NULL, r->threads);
     return r;
 }
@@ -89,12 +81,12 @@ void recovery_set_serving(struct recovery *r) {
 }
 
 void recovery_set_read_only(struct recovery *r) {
-    r->is_looking = true;
+    r->is_read_only = true;
 }
 
 void recovery_set_read_only_aof(struct recovery *r) {
-    r->is_looking = r->is_log = true;
-    r->what = "The append-only log";
+    r->is_read_only = r->is_aof = true;
+    r->what = "The AOF";
 }
 
 static bool recovery_must_end(const struct recovery *r) {
@@ -109,13 +101,13 @@ enum err recovery__yield(struct recovery *r, unsigned k) {
 bool recovery__fail(struct recovery *r, const char *file, const char *why) {
     atomic_store(&r->has_failed, true);
     if (recovery_must_end(r))
-        return false; /* recovery_is_interrupted tells */
+        return false; /* recovery_is_interrupted logs it */
     logger_log(&r->server->logger, LOGLEVEL_WARNING, "%s cannot be loaded: %s: %s", r->what, file, why);
     return true;
 }
 
 void recovery__path(const struct recovery *r, unsigned k, char *path) {
-    manifest_segment_path(&r->place, r->generation, k, path);
+    manifest_segment_path(&r->location, r->generation, k, path);
 }
 
 /* ---- a generation ---- */
@@ -146,7 +138,7 @@ static void recovery_close_generation(struct recovery *r) {
 
 /* ---- prepare ---- */
 
-/* There is a manifest. */
+/* Prepares to load the files listed in the manifest. */
 static void recovery_prepare_generations(struct recovery *r) {
     const struct manifest_base *base = &r->manifest.base;
     char path[MANIFEST_PATH_MAX];
@@ -154,44 +146,44 @@ static void recovery_prepare_generations(struct recovery *r) {
     recovery__sum_sizes(r);
     if (base->number == 0)
         return;
-    manifest_base_path(&r->place, base->number, path);
-    enum err e = r->is_looking ? ERR_OK : aof_files_publish_base(&r->place, base->number);
-    if (e == ERR_OK && !r->is_looking)
-        e = aof_files_publish_segments(&r->place, r->generation);
+    manifest_base_path(&r->location, base->number, path);
+    enum err e = r->is_read_only ? ERR_OK : aof_files_publish_base(&r->location, base->number);
+    if (e == ERR_OK && !r->is_read_only)
+        e = aof_files_publish_segments(&r->location, r->generation);
     if (e != ERR_OK) {
         recovery__fail(r, path, err_text(e));
         return;
     }
-    r->engines_first = r->generation->shard_count;
-    recovery__rdb_open(r, path, r->engines_first, true);
+    r->initial_engine_count = r->generation->shard_count;
+    recovery__rdb_open(r, path, r->initial_engine_count, true);
     recovery__rdb_expect(r, base->bytes, base->crc);
 }
 
-static void recovery_prepare_log(struct recovery *r) {
+static void recovery_prepare_aof(struct recovery *r) {
     char why[RECOVERY_WHY_MAX] = "";
     enum err e = ERR_OK;
     if (r->server->aof->lock < 0)
-        e = (r->is_looking ? aof_files_lock_existing : aof_files_lock)(&r->place, &r->server->aof->lock, why,
-                                                                       sizeof why);
+        e = (r->is_read_only ? aof_files_lock_existing : aof_files_lock)(&r->location, &r->server->aof->lock,
+                                                                         why, sizeof why);
     if (e == ERR_OK)
-        e = manifest_read(&r->place, &r->manifest, why, sizeof why);
+        e = manifest_read(&r->location, &r->manifest, why, sizeof why);
     if (e == ERR_OK) {
         recovery_prepare_generations(r);
         return;
     }
     enum err found = e;
     if (e == ERR_NOTFOUND)
-        e = aof_files_check(&r->place, why, sizeof why);
+        e = aof_files_check(&r->location, why, sizeof why);
     if (e == ERR_OK || found == ERR_CORRUPT)
         recovery__redis_find(r);
     if (r->redis || atomic_load(&r->has_failed))
         return;
-    if (e == ERR_OK && r->is_looking)
+    if (e == ERR_OK && r->is_read_only)
         e = ERR_NOTFOUND;
     if (e == ERR_OK)
-        e = aof_files_add(&r->place, &r->manifest, r->threads, why, sizeof why);
+        e = aof_files_add(&r->location, &r->manifest, r->threads, why, sizeof why);
     if (e != ERR_OK)
-        recovery__fail(r, r->place.dir, why[0] ? why : err_text(e));
+        recovery__fail(r, r->location.dir, why[0] ? why : err_text(e));
     else
         recovery_open_generation(r, 0);
 }
@@ -204,10 +196,10 @@ static void recovery_prepare(struct recovery *r) {
     atomic_store(&r->server->loading->loaded_bytes, 0);
     r->server->loading->started_ms = io_wall_ms(r->server->shards[0]->io);
     atomic_store(&r->server->is_loading, true);
-    if (r->is_log)
-        recovery_prepare_log(r);
+    if (r->is_aof)
+        recovery_prepare_aof(r);
     else {
-        r->engines_first = r->threads;
+        r->initial_engine_count = r->threads;
         recovery__rdb_open(r, r->server->config->dbfilename, r->threads, false);
     }
 }
@@ -225,8 +217,8 @@ static struct engine *recovery_engine(struct recovery *r, unsigned k, unsigned c
     return e;
 }
 
-/* Makes engines for `count` shards the ones at hand; those at hand become the previous ones. */
-static void recovery_turn_over(struct recovery *r, unsigned count) {
+/* Moves the current engines to `previous` and sets up engines for `count` shards. */
+static void recovery_begin_reshard(struct recovery *r, unsigned count) {
     r->previous = r->engines;
     r->previous_count = r->engine_count;
     r->engines = mem_alloc(count * sizeof(struct engine *));
@@ -234,7 +226,7 @@ static void recovery_turn_over(struct recovery *r, unsigned count) {
     for (unsigned k = 0; k < count; k++)
         r->engines[k] = recovery_engine(r, k, count);
     if (r->previous)
-        r->move = reshard_new(r->previous, r->previous_count, r->engines, count, r->threads);
+        r->reshard = reshard_new(r->previous, r->previous_count, r->engines, count, r->threads);
 }
 
 static void recovery_drop_engines(struct recovery *r, struct engine **engines, unsigned count) {
@@ -247,19 +239,19 @@ static void recovery_drop_engines(struct recovery *r, struct engine **engines, u
     mem_free(engines);
 }
 
-/* The number of shards that the engines at hand should be for: those of the generation, or, after the last, today's. */
+/* The shard count needed next: the generation's or, after the last one, the server's. */
 static unsigned recovery_engines_wanted(const struct recovery *r) {
-    if (r->engines_first)
-        return r->engines_first;
+    if (r->initial_engine_count)
+        return r->initial_engine_count;
     return r->generations_done < r->manifest.count ? r->generation->shard_count : r->threads;
 }
 
 static void recovery_drop_previous(struct recovery *r) {
-    if (r->move)
-        reshard_free(r->move);
+    if (r->reshard)
+        reshard_free(r->reshard);
     recovery_drop_engines(r, r->previous, r->previous_count);
     r->previous = NULL;
-    r->move = NULL;
+    r->reshard = NULL;
 }
 
 /* ---- replay ---- */
@@ -273,16 +265,17 @@ static void recovery_on_progress(void *ctx, uint64_t offset) {
     struct recovery_progress *p = ctx;
     struct recovery_segment *s = &p->recovery->segments[p->segment];
     struct server *server = p->recovery->server;
-    atomic_fetch_add_explicit(&server->loading->loaded_bytes, offset - s->told_bytes, memory_order_relaxed);
-    s->told_bytes = offset;
+    atomic_fetch_add_explicit(&server->loading->loaded_bytes, offset - s->reported_bytes,
+                              memory_order_relaxed);
+    s->reported_bytes = offset;
     int64_t now_ns = io_fresh_ns(server->shards[p->segment % p->recovery->threads]->io);
-    if (now_ns < s->next_tell_ns)
+    if (now_ns < s->next_report_ns)
         return;
-    if (s->next_tell_ns != 0)
+    if (s->next_report_ns != 0)
         logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "Loading segment %u of %u: %" PRIu64 " of %" PRIu64 " MB", p->segment,
                    p->recovery->generation->shard_count, offset >> 20, s->tail.end >> 20);
-    s->next_tell_ns = now_ns + RECOVERY_TELL_NS;
+    s->next_report_ns = now_ns + RECOVERY_REPORT_NS;
 }
 
 static void recovery_replay(struct recovery *r, unsigned k) {
@@ -299,10 +292,10 @@ static void recovery_replay(struct recovery *r, unsigned k) {
     recovery__fail(r, path, why);
 }
 
-/* ---- renew, open ---- */
+/* ---- opening the AOF ---- */
 
-/* Closes the last generation in the manifest and begins one for today's number of shards. */
-static void recovery_renew(struct recovery *r) {
+/* Closes the last generation in the manifest and adds one for the current shard count. */
+static void recovery_add_generation(struct recovery *r) {
     char why[RECOVERY_WHY_MAX] = "";
     for (unsigned k = 0; k < r->generation->shard_count; k++) {
         struct manifest_segment *m = &r->generation->segments[k];
@@ -311,19 +304,19 @@ static void recovery_renew(struct recovery *r) {
         m->end_frames = r->segments[k].tail.seq;
     }
     logger_log(&r->server->logger, LOGLEVEL_NOTICE,
-               "The log was written by %u shards, now there are %u: a new generation begins",
+               "The AOF was written by %u shards, now there are %u: starting a new generation",
                r->segment_count, r->threads);
-    r->generation = NULL; /* the manifest's array moves */
-    if (aof_files_add(&r->place, &r->manifest, r->threads, why, sizeof why) != ERR_OK) {
-        recovery__fail(r, r->place.dir, why);
+    r->generation = NULL; /* the manifest's array is reallocated */
+    if (aof_files_add(&r->location, &r->manifest, r->threads, why, sizeof why) != ERR_OK) {
+        recovery__fail(r, r->location.dir, why);
         return;
     }
     recovery_close_generation(r);
     recovery_open_generation(r, r->manifest.count - 1);
-    r->epoch = r->settled = 0; /* it has no marks */
+    r->epoch = r->settled = 0; /* the new generation has no markers */
 }
 
-static void recovery_open_log(struct recovery *r, struct shard *shard) {
+static void recovery_open_aof(struct recovery *r, struct shard *shard) {
     struct recovery_segment *s = &r->segments[shard->index];
     char path[MANIFEST_PATH_MAX];
     if (!s->is_open) {
@@ -332,7 +325,7 @@ static void recovery_open_log(struct recovery *r, struct shard *shard) {
     }
     recovery__path(r, shard->index, path);
     int fd;
-    enum err e = io_fs_open(r->place.fs, path, O_RDWR, 0, &fd);
+    enum err e = io_fs_open(r->location.fs, path, O_RDWR, 0, &fd);
     if (e != ERR_OK) {
         recovery__fail(r, path, err_text(e));
         return;
@@ -340,17 +333,17 @@ static void recovery_open_log(struct recovery *r, struct shard *shard) {
     shard->txn_count = r->txn_count;
     struct aof_options options = {
         .fd = fd,
-        .fs = r->place.fs,
+        .fs = r->location.fs,
         .id = s->reader.header.id,
         .offset = s->tail.end,
         .seq = s->tail.seq,
         .epoch = r->settled,
         .sync = r->sync,
     };
-    e = tail_entry_open(&r->place, r->generation, shard->index, s->tail.seq, &options.tail);
+    e = tail_entry_open(&r->location, r->generation, shard->index, s->tail.seq, &options.tail);
     if (e != ERR_OK) {
-        io_fs_close(r->place.fs, fd);
-        tail_table_path(&r->place, r->generation, path);
+        io_fs_close(r->location.fs, fd);
+        tail_table_path(&r->location, r->generation, path);
         recovery__fail(r, path, err_text(e));
         return;
     }
@@ -358,8 +351,8 @@ static void recovery_open_log(struct recovery *r, struct shard *shard) {
     aof_append_recovery_marker(shard, r->epoch + 1, r->settled);
 }
 
-/* What the next rewrite compares with. */
-static void recovery_note_sizes(const struct recovery *r) {
+/* Sets the base size for auto-aof-rewrite-percentage. */
+static void recovery_record_sizes(const struct recovery *r) {
     struct aof_rewrite *rewrite = r->server->rewrite;
     rewrite->closed_bytes = manifest_closed_bytes(&r->manifest);
     rewrite->base_bytes = rewrite->closed_bytes;
@@ -373,7 +366,7 @@ static void recovery_finish(struct recovery *r) {
     server->aof->epoch = r->epoch + 1;
     server->aof->first_epoch = 0;
     server->aof->always_epoch = r->sync == AOF_SYNC_ALWAYS ? 0 : UINT64_MAX;
-    recovery_note_sizes(r);
+    recovery_record_sizes(r);
     recovery_close_generation(r);
     recovery_drop_engines(r, r->engines, r->engine_count);
     r->engines = NULL;
@@ -385,12 +378,12 @@ static void recovery_finish(struct recovery *r) {
     atomic_store(&server->is_loading, false);
     logger_log(&server->logger, LOGLEVEL_NOTICE,
                "DB loaded from %s: %.3f seconds (%" PRIu64 " keys, %" PRIu64 " effects, %.1f MB)",
-               r->is_log ? "append only file" : "disk", seconds, keys, r->effects, (double)r->bytes / 1e6);
+               r->is_aof ? "append only file" : "disk", seconds, keys, r->effects, (double)r->bytes / 1e6);
 }
 
-static void recovery_give_up(struct recovery *r, struct shard *shard) {
+static void recovery_abort(struct recovery *r, struct shard *shard) {
     if (shard->aof && aof_close(shard, r->epoch + 2) != ERR_OK)
-        logger_log(&r->server->logger, LOGLEVEL_WARNING, "Shard %u: its log could not be closed",
+        logger_log(&r->server->logger, LOGLEVEL_WARNING, "Shard %u: the AOF could not be closed",
                    shard->index);
     if (shard->index != 0)
         return;
@@ -405,19 +398,19 @@ static void recovery_give_up(struct recovery *r, struct shard *shard) {
 
 /* ---- steps ---- */
 
-/* What thread 0 does in this step. */
-static void recovery_act_alone(struct recovery *r) {
+/* The part of the step that only thread 0 runs. */
+static void recovery_step_global(struct recovery *r) {
     switch (r->step) {
     case STEP_PREPARE: recovery_prepare(r); return;
-    case STEP_RDB_JUDGE:
+    case STEP_RDB_VERIFY:
         recovery__rdb_verify(r);
         recovery__rdb_close(r);
         if (!r->redis)
-            r->engines_first = 0;
+            r->initial_engine_count = 0;
         return;
     case STEP_REDIS_REPLAY: recovery__redis_replay(r); return;
     case STEP_REDIS_BEGIN: recovery__redis_begin(r); return;
-    case STEP_REDIS_ADOPT:
+    case STEP_REDIS_COMMIT:
         recovery__redis_commit(r);
         recovery__redis_close(r);
         if (!atomic_load(&r->has_failed))
@@ -425,78 +418,78 @@ static void recovery_act_alone(struct recovery *r) {
         r->generations_done = r->manifest.count;
         return;
     case STEP_CUT: recovery__cut(r); return;
-    case STEP_TURN_OVER: recovery_turn_over(r, recovery_engines_wanted(r)); return;
-    case STEP_DROP: recovery_drop_previous(r); return;
+    case STEP_RESHARD_BEGIN: recovery_begin_reshard(r, recovery_engines_wanted(r)); return;
+    case STEP_RESHARD_END: recovery_drop_previous(r); return;
     case STEP_NEXT_GENERATION:
         recovery_close_generation(r);
         recovery_open_generation(r, r->generations_done);
         return;
-    case STEP_RENEW: recovery_renew(r); return;
+    case STEP_ADD_GENERATION: recovery_add_generation(r); return;
     case STEP_FINISH: recovery_finish(r); return;
     case STEP_RDB_LOAD:
     case STEP_REDIS_WRITE:
     case STEP_SCAN:
-    case STEP_TRIM:
-    case STEP_TAKE:
-    case STEP_PUT:
+    case STEP_TRUNCATE:
+    case STEP_RESHARD_TAKE:
+    case STEP_RESHARD_PUT:
     case STEP_REPLAY:
     case STEP_OPEN:
-    case STEP_GIVE_UP:
+    case STEP_ABORT:
     case STEP_DONE: return;
     }
 }
 
-/* What each thread does for each segment of its own. */
-static void recovery_act_on(struct recovery *r, unsigned k) {
+/* The part of the step that runs per segment. */
+static void recovery_step_segment(struct recovery *r, unsigned k) {
     if (r->step == STEP_SCAN)
         recovery__scan(r, k);
-    else if (r->step == STEP_TRIM)
+    else if (r->step == STEP_TRUNCATE)
         recovery__truncate(r, k);
     else if (r->step == STEP_REPLAY)
         recovery_replay(r, k);
 }
 
-static void recovery_act(struct recovery *r, struct shard *shard) {
+static void recovery_run_step(struct recovery *r, struct shard *shard) {
     unsigned thread = shard->index;
     if (thread == 0)
-        recovery_act_alone(r);
-    bool is_per_segment = r->step == STEP_SCAN || r->step == STEP_TRIM || r->step == STEP_REPLAY;
+        recovery_step_global(r);
+    bool is_per_segment = r->step == STEP_SCAN || r->step == STEP_TRUNCATE || r->step == STEP_REPLAY;
     for (unsigned k = thread; is_per_segment && k < r->generation->shard_count; k += r->threads)
-        recovery_act_on(r, k);
+        recovery_step_segment(r, k);
     for (unsigned k = thread; r->step == STEP_RDB_LOAD && k < r->engine_count; k += r->threads)
         recovery__rdb_load(r, k);
     if (r->step == STEP_REDIS_WRITE)
         recovery__redis_write(r, thread);
-    if (r->step == STEP_TAKE && r->move)
-        reshard_take(r->move, thread);
-    if (r->step == STEP_PUT && r->move)
-        reshard_put(r->move, thread);
+    if (r->step == STEP_RESHARD_TAKE && r->reshard)
+        reshard_take(r->reshard, thread);
+    if (r->step == STEP_RESHARD_PUT && r->reshard)
+        reshard_put(r->reshard, thread);
     if (r->step == STEP_OPEN)
-        recovery_open_log(r, shard);
-    if (r->step == STEP_GIVE_UP)
-        recovery_give_up(r, shard);
+        recovery_open_aof(r, shard);
+    if (r->step == STEP_ABORT)
+        recovery_abort(r, shard);
 }
 
-/* Behind the engines' step: replay the generation, or go on when all are done. */
-static enum recovery_step recovery_after_move(const struct recovery *r) {
+/* Chooses the next step once the engines have the right shard count. */
+static enum recovery_step recovery_after_reshard(const struct recovery *r) {
     if (r->rdb)
         return STEP_RDB_LOAD;
-    if (r->redis && r->engines_first)
+    if (r->redis && r->initial_engine_count)
         return STEP_REDIS_REPLAY;
     if (r->generations_done < r->manifest.count)
         return STEP_REPLAY;
-    if (r->is_looking || (!r->redis && !r->generation))
+    if (r->is_read_only || (!r->redis && !r->generation))
         return STEP_FINISH;
     if (r->redis)
         return STEP_REDIS_BEGIN;
-    return r->generation->shard_count != r->threads ? STEP_RENEW : STEP_OPEN;
+    return r->generation->shard_count != r->threads ? STEP_ADD_GENERATION : STEP_OPEN;
 }
 
-static bool recovery_must_move(const struct recovery *r) {
+static bool recovery_must_reshard(const struct recovery *r) {
     return !r->engines || r->engine_count != recovery_engines_wanted(r);
 }
 
-/* A stop was asked for; shard 0 alone looks, so all are of one mind. */
+/* True if a shutdown was requested. Only shard 0 checks, so that all threads agree. */
 static bool recovery_is_interrupted(struct recovery *r) {
     if (!recovery_must_end(r))
         return false;
@@ -507,49 +500,49 @@ static bool recovery_is_interrupted(struct recovery *r) {
 }
 
 static enum recovery_step recovery_next(struct recovery *r) {
-    if (r->step == STEP_GIVE_UP || r->step == STEP_FINISH)
+    if (r->step == STEP_ABORT || r->step == STEP_FINISH)
         return STEP_DONE;
     if (recovery_is_interrupted(r) || atomic_load(&r->has_failed)) /* I1 */
-        return STEP_GIVE_UP;
+        return STEP_ABORT;
     switch (r->step) {
-    case STEP_PREPARE: return r->engines_first ? STEP_TURN_OVER : STEP_SCAN;
-    case STEP_RDB_LOAD: return STEP_RDB_JUDGE;
-    case STEP_RDB_JUDGE: return r->redis || !r->generation ? recovery_after_move(r) : STEP_SCAN;
-    case STEP_REDIS_REPLAY: return recovery_must_move(r) ? STEP_TURN_OVER : recovery_after_move(r);
+    case STEP_PREPARE: return r->initial_engine_count ? STEP_RESHARD_BEGIN : STEP_SCAN;
+    case STEP_RDB_LOAD: return STEP_RDB_VERIFY;
+    case STEP_RDB_VERIFY: return r->redis || !r->generation ? recovery_after_reshard(r) : STEP_SCAN;
+    case STEP_REDIS_REPLAY: return recovery_must_reshard(r) ? STEP_RESHARD_BEGIN : recovery_after_reshard(r);
     case STEP_REDIS_BEGIN: return STEP_REDIS_WRITE;
-    case STEP_REDIS_WRITE: return STEP_REDIS_ADOPT;
-    case STEP_REDIS_ADOPT: return STEP_OPEN;
+    case STEP_REDIS_WRITE: return STEP_REDIS_COMMIT;
+    case STEP_REDIS_COMMIT: return STEP_OPEN;
     case STEP_NEXT_GENERATION: return STEP_SCAN;
     case STEP_SCAN: return STEP_CUT;
-    case STEP_CUT: return recovery_must_move(r) ? STEP_TURN_OVER : STEP_REPLAY;
-    case STEP_TURN_OVER: return STEP_TAKE;
-    case STEP_TAKE: return STEP_PUT;
-    case STEP_PUT: return STEP_DROP;
-    case STEP_DROP: return recovery_after_move(r);
-    case STEP_REPLAY: return STEP_TRIM;
-    case STEP_TRIM:
+    case STEP_CUT: return recovery_must_reshard(r) ? STEP_RESHARD_BEGIN : STEP_REPLAY;
+    case STEP_RESHARD_BEGIN: return STEP_RESHARD_TAKE;
+    case STEP_RESHARD_TAKE: return STEP_RESHARD_PUT;
+    case STEP_RESHARD_PUT: return STEP_RESHARD_END;
+    case STEP_RESHARD_END: return recovery_after_reshard(r);
+    case STEP_REPLAY: return STEP_TRUNCATE;
+    case STEP_TRUNCATE:
         if (++r->generations_done < r->manifest.count)
             return STEP_NEXT_GENERATION;
-        return recovery_must_move(r) ? STEP_TURN_OVER : recovery_after_move(r);
-    case STEP_RENEW: return STEP_OPEN;
+        return recovery_must_reshard(r) ? STEP_RESHARD_BEGIN : recovery_after_reshard(r);
+    case STEP_ADD_GENERATION: return STEP_OPEN;
     case STEP_OPEN: return STEP_FINISH;
     case STEP_FINISH:
-    case STEP_GIVE_UP:
+    case STEP_ABORT:
     case STEP_DONE: break;
     }
     return STEP_DONE;
 }
 
-static void recovery_meet(struct recovery *r, struct shard *shard) {
+static void recovery_barrier(struct recovery *r, struct shard *shard) {
     if (r->is_serving)
         loading_barrier(shard);
     else
         pthread_barrier_wait(&r->barrier);
 }
 
-/* Shard 0. CONFIG SET works while the data is loaded: all shards open their logs under one policy, and the next mark
- * brings another one if need be. */
-static void recovery_step_on(struct recovery *r) {
+/* On shard 0. CONFIG SET works during loading, so the policy is read once for all shards; the next marker applies
+ * any later change. */
+static void recovery_advance(struct recovery *r) {
     r->step = recovery_next(r);
     if (r->step == STEP_OPEN)
         r->sync = aof_epoch_policy(r->server->config);
@@ -557,11 +550,11 @@ static void recovery_step_on(struct recovery *r) {
 
 bool recovery_run(struct recovery *r, struct shard *shard) {
     while (r->step != STEP_DONE) {
-        recovery_act(r, shard);
-        recovery_meet(r, shard);
+        recovery_run_step(r, shard);
+        recovery_barrier(r, shard);
         if (shard->index == 0)
-            recovery_step_on(r);
-        recovery_meet(r, shard);
+            recovery_advance(r);
+        recovery_barrier(r, shard);
     }
     return !atomic_load(&r->has_failed);
 }
@@ -569,8 +562,8 @@ bool recovery_run(struct recovery *r, struct shard *shard) {
 bool recovery_run_single_thread(struct recovery *r) {
     while (r->step != STEP_DONE) {
         for (unsigned i = 0; i < r->threads; i++)
-            recovery_act(r, r->server->shards[i]);
-        recovery_step_on(r);
+            recovery_run_step(r, r->server->shards[i]);
+        recovery_advance(r);
     }
     return !atomic_load(&r->has_failed);
 }

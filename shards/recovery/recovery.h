@@ -1,10 +1,9 @@
-/* recovery.h: from the files of the append-only log, or from an RDB file, to shards that have their data and, where
- * one is wished, an open log.
+/* recovery.h: loads the AOF or an RDB file at startup and, with appendonly yes, opens the AOF for writing.
  *
- * All shards' threads run it together at the start: they scan the segments side by side, one of them computes the cut,
- * then each replays what it can on its own thread, into its own engine where the number of shards is still the same.
- * Nothing is guessed: whatever cannot be explained by a crash is refused with a line that says which file, where and
- * what to do, and no file is changed before all of a generation have been understood. */
+ * All shard threads take part. They scan the segments in parallel, one computes the consistent cut, and each replays
+ * its segments, directly into its own engine if the shard count is unchanged. Damage that a crash cannot explain
+ * stops startup with a log line that gives file, offset and remedy. No segment is modified until its whole
+ * generation has been validated. */
 #pragma once
 
 #include <stdbool.h>
@@ -13,27 +12,25 @@ struct recovery;
 struct server;
 struct shard;
 
-/* Whether there is anything to load, or a log to be opened. */
+/* True if there is a file to load or an AOF to open. */
 bool recovery_is_needed(const struct server *server);
 
-/* Before the shards' threads start. The server's configuration says where the files are (its working directory is
- * `dir`). */
+/* Call before the shard threads start. Paths come from the configuration, relative to the working directory (`dir`). */
 struct recovery *recovery_new(struct server *server);
 void recovery_free(struct recovery *recovery);
 
-/* Lets the shards serve while they load (loading.h); before recovery_run. */
+/* Makes the shards serve clients while they load (loading.h). Call before recovery_run. */
 void recovery_set_serving(struct recovery *recovery);
 
-/* Changes no file: the data are only loaded, and there will be no log; before recovery_run. */
+/* Loads the data without modifying any file or opening an AOF. Call before recovery_run. */
 void recovery_set_read_only(struct recovery *recovery);
 
-/* The same, and the data are those of the log, also where appendonly is no; before recovery_run. */
+/* Like recovery_set_read_only, but loads the AOF even with appendonly no. */
 void recovery_set_read_only_aof(struct recovery *recovery);
 
-/* On each shard's thread, after its io has been opened: returns when all are done. True: the data is in the engines and
- * every shard has its log. False, on all of them: the start has failed or was interrupted by a stop, the reason was
- * logged. */
+/* Call on every shard thread after opening its io; returns when all have finished. Returns false on all threads,
+ * with the reason logged, if loading failed or a shutdown interrupted it. */
 bool recovery_run(struct recovery *recovery, struct shard *shard);
 
-/* The same for all shards from one thread, for a simulation. */
+/* Like recovery_run for all shards on one thread, for the simulator. */
 bool recovery_run_single_thread(struct recovery *recovery);

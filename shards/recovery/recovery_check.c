@@ -1,8 +1,6 @@
-/* recovery_check.c: what a generation's files hold, how much of it is kept, and making that so.
- *
- *   I1  a file is changed only after all files of its generation have been understood.
- *   I2  when a segment has been trimmed, all that is kept is on the disk, also what the page cache had only seemed to
- *       have written. */
+/* recovery_check.c: validates a generation's segments, computes the cut and truncates them.
+ *   I1  No file is modified until all files of its generation have been validated.
+ *   I2  After truncation everything kept is durable, including pages that a failed fsync left marked clean. */
 #include "core/base/mem.h"
 #include "persist/aof/tail_table.h"
 #include "shards/recovery/loading.h"
@@ -14,7 +12,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-enum { RECOVERY_PIECE_BYTES = 256 << 10 };
+enum { RECOVERY_CHUNK_BYTES = 256 << 10 };
 
 /* ---- scan ---- */
 
@@ -24,16 +22,16 @@ void recovery__sum_sizes(struct recovery *r) {
             char path[MANIFEST_PATH_MAX];
             uint64_t bytes = 0;
             int fd;
-            manifest_segment_path(&r->place, &r->manifest.generations[i], k, path);
-            if (io_fs_open(r->place.fs, path, O_RDONLY, 0, &fd) != ERR_OK)
-                continue; /* the scan will tell */
-            if (io_fs_size(r->place.fs, fd, &bytes) == ERR_OK)
+            manifest_segment_path(&r->location, &r->manifest.generations[i], k, path);
+            if (io_fs_open(r->location.fs, path, O_RDONLY, 0, &fd) != ERR_OK)
+                continue; /* the scan reports the error */
+            if (io_fs_size(r->location.fs, fd, &bytes) == ERR_OK)
                 atomic_fetch_add(&r->server->loading->total_bytes, bytes);
-            io_fs_close(r->place.fs, fd);
+            io_fs_close(r->location.fs, fd);
         }
 }
 
-static enum err recovery_on_piece(void *ctx) {
+static enum err recovery_on_chunk(void *ctx) {
     const struct recovery_segment *s = ctx;
     return recovery__yield(s->recovery, s->index);
 }
@@ -44,19 +42,18 @@ void recovery__scan(struct recovery *r, unsigned k) {
     char path[MANIFEST_PATH_MAX];
     char why[RECOVERY_WHY_MAX];
     recovery__path(r, k, path);
-    enum err e = segment_reader_open(&s->reader, r->place.fs, path);
+    enum err e = segment_reader_open(&s->reader, r->location.fs, path);
     if (e != ERR_OK) {
-        recovery__fail(r, path,
-                       e == ERR_CORRUPT ? "does not begin with the header of a segment" : err_text(e));
+        recovery__fail(r, path, e == ERR_CORRUPT ? "invalid segment header" : err_text(e));
         return;
     }
     s->is_open = true;
-    s->reader.on_piece = recovery_on_piece;
+    s->reader.on_chunk = recovery_on_chunk;
     s->reader.ctx = s;
     const struct segment_header *h = &s->reader.header;
     if (h->id != g->segments[k].id || h->generation != g->number || h->shard != k ||
         h->shard_count != g->shard_count) {
-        recovery__fail(r, path, "is not the file that the manifest means: it was exchanged with another one");
+        recovery__fail(r, path, "does not match the manifest: the file was replaced or swapped");
         return;
     }
     if (segment_scan(&s->reader, &s->scan, why, sizeof why) != ERR_OK)
@@ -75,7 +72,7 @@ static bool recovery_check_closed(struct recovery *r) {
         if (s->scan.end == m->end_bytes && s->scan.seq == m->end_frames && s->scan.size == m->end_bytes)
             continue;
         recovery__path(r, k, path);
-        recovery__fail(r, path, "has not the size and number of frames that it was closed with");
+        recovery__fail(r, path, "size or frame count does not match the manifest");
         return false;
     }
     return true;
@@ -93,7 +90,7 @@ static bool recovery_cut_open(struct recovery *r) {
         readers[k] = r->segments[k].reader;
         scans[k] = r->segments[k].scan;
     }
-    enum err table_fault = tail_table_check(&r->place, r->generation, scans);
+    enum err table_fault = tail_table_check(&r->location, r->generation, scans);
     enum err e = aof_cut(readers, scans, count, tails, &bad, why, sizeof why);
     r->are_tails_complete = aof_cut_is_complete(scans, count);
     r->settled = aof_cut_epoch(scans, count);
@@ -105,7 +102,7 @@ static bool recovery_cut_open(struct recovery *r) {
     mem_free(scans);
     mem_free(tails);
     if (table_fault != ERR_OK) {
-        tail_table_path(&r->place, r->generation, path);
+        tail_table_path(&r->location, r->generation, path);
         recovery__fail(r, path, err_text(table_fault));
         return false;
     }
@@ -116,22 +113,22 @@ static bool recovery_cut_open(struct recovery *r) {
     return false;
 }
 
-static void recovery_tell_cut(const struct recovery *r, unsigned k) {
+static void recovery_log_truncation(const struct recovery *r, unsigned k) {
     const struct recovery_segment *s = &r->segments[k];
     if (s->tail.end == s->scan.size)
         return;
     char path[MANIFEST_PATH_MAX];
     recovery__path(r, k, path);
     logger_log(&r->server->logger, LOGLEVEL_WARNING,
-               "%s: cut from %" PRIu64 " to %" PRIu64 " bytes (frame %" PRIu64 "): %s", path, s->scan.size,
-               s->tail.end, s->tail.seq,
+               "%s: truncated from %" PRIu64 " to %" PRIu64 " bytes (frame %" PRIu64 "): %s", path,
+               s->scan.size, s->tail.end, s->tail.seq,
                r->are_tails_complete
                    ? "a process crash interrupted this write or transaction; it was not acknowledged"
-               : s->scan.end < s->scan.size ? "its end is torn, as after a power cut"
-                                            : "what follows had not reached the disk of all shards");
+               : s->scan.end < s->scan.size ? "torn tail, as after a power loss"
+                                            : "later frames were not durable on all shards");
 }
 
-/* Torn tails are cut, unless the operator wants to look at them first. */
+/* A torn tail is an error with aof-load-truncated no. */
 static bool recovery_allows_tails(struct recovery *r) {
     char path[MANIFEST_PATH_MAX];
     char why[RECOVERY_WHY_MAX];
@@ -139,7 +136,7 @@ static bool recovery_allows_tails(struct recovery *r) {
         const struct segment_scan *scan = &r->segments[k].scan;
         if (scan->end == scan->size)
             continue;
-        snprintf(why, sizeof why, "its end is torn behind offset %" PRIu64 ", and aof-load-truncated is no",
+        snprintf(why, sizeof why, "torn tail after offset %" PRIu64 ", and aof-load-truncated is no",
                  scan->end);
         recovery__path(r, k, path);
         recovery__fail(r, path, why);
@@ -164,12 +161,12 @@ void recovery__cut(struct recovery *r) {
     }
 }
 
-/* Writes again what is not known to be on the disk. After a failed fsync the kernel keeps the pages and takes them for
- * written: they can be read until the power goes, and no later fsync covers them unless they are written anew. */
+/* Rewrites the data not known to be durable. After a failed fsync the kernel marks the pages clean: they stay
+ * readable until a power loss, and no later fsync covers them unless they are written again. */
 static enum err recovery_write_again(struct recovery *r, const struct recovery_segment *s) {
     const struct segment_marker *settled = segment_scan_find_marker(&s->scan, s->scan.settled);
     uint64_t at = settled ? settled->end : s->scan.first;
-    char *piece = mem_alloc(RECOVERY_PIECE_BYTES);
+    char *chunk = mem_alloc(RECOVERY_CHUNK_BYTES);
     enum err e = ERR_OK;
     while (e == ERR_OK && at < s->tail.end) {
         size_t got = 0;
@@ -177,15 +174,15 @@ static enum err recovery_write_again(struct recovery *r, const struct recovery_s
         e = recovery__yield(r, s->index);
         if (e != ERR_OK)
             break;
-        e = io_fs_read(r->place.fs, s->reader.fd, piece,
-                       left < RECOVERY_PIECE_BYTES ? left : RECOVERY_PIECE_BYTES, at, &got);
+        e = io_fs_read(r->location.fs, s->reader.fd, chunk,
+                       left < RECOVERY_CHUNK_BYTES ? left : RECOVERY_CHUNK_BYTES, at, &got);
         if (e == ERR_OK && got == 0)
             e = ERR_IO;
         if (e == ERR_OK)
-            e = io_fs_write(r->place.fs, s->reader.fd, bytes_of(piece, got), at);
+            e = io_fs_write(r->location.fs, s->reader.fd, bytes_of(chunk, got), at);
         at += got;
     }
-    mem_free(piece);
+    mem_free(chunk);
     return e;
 }
 
@@ -194,21 +191,21 @@ void recovery__truncate(struct recovery *r, unsigned k) {
     char path[MANIFEST_PATH_MAX];
     if (r->generation->segments[k].is_closed)
         return;
-    recovery_tell_cut(r, k);
-    if (r->is_looking) {
+    recovery_log_truncation(r, k);
+    if (r->is_read_only) {
         s->reader.limit = s->tail.end;
         return;
     }
     enum err e = ERR_OK;
     if (r->are_tails_complete && s->tail.seq < s->scan.seq)
-        e = tail_table_allow_truncation(&r->place, r->generation, k, s->tail.seq);
+        e = tail_table_allow_truncation(&r->location, r->generation, k, s->tail.seq);
     if (e == ERR_OK && s->tail.end < s->reader.size)
-        e = io_fs_truncate(r->place.fs, s->reader.fd, s->tail.end);
+        e = io_fs_truncate(r->location.fs, s->reader.fd, s->tail.end);
     if (e == ERR_OK && !INJECTED(TRUST_CACHE))
         e = recovery_write_again(r, s);
     if (e == ERR_OK)
-        e = io_fs_fsync(r->place.fs,
-                        s->reader.fd); /* I2: what a killed process wrote is not on the disk yet either */
+        e = io_fs_fsync(r->location.fs,
+                        s->reader.fd); /* I2: a killed process may have left unsynced writes */
     s->reader.size = s->reader.limit = s->tail.end;
     recovery__path(r, k, path);
     if (e != ERR_OK)

@@ -1,5 +1,5 @@
-/* recovery_internal.h: the state of a recovery as its files see it: recovery.c takes the steps, recovery_check.c judges
- * the files. For these alone. */
+/* recovery_internal.h: recovery state, private to the recovery*.c files. A step reports failure through
+ * recovery__fail. */
 #pragma once
 
 #include "core/io/io.h"
@@ -16,7 +16,7 @@
 
 enum { RECOVERY_WHY_MAX = 1024 };
 
-/* One segment of the generation at hand. */
+/* One segment of the current generation. */
 struct recovery_segment {
     bool is_open;
     struct recovery *recovery;
@@ -25,88 +25,87 @@ struct recovery_segment {
     struct segment_scan scan;
     struct aof_cut_tail tail;
     struct aof_load_stats loaded;
-    int64_t next_tell_ns; /* progress */
-    uint64_t told_bytes;  /* of loading.loaded_bytes */
+    int64_t next_report_ns;  /* earliest time of the next progress log line */
+    uint64_t reported_bytes; /* already added to loading.loaded_bytes */
 };
 
 enum recovery_step {
     STEP_PREPARE,
     STEP_RDB_LOAD,
-    STEP_RDB_JUDGE,
+    STEP_RDB_VERIFY,
     STEP_REDIS_REPLAY,
     STEP_REDIS_BEGIN,
     STEP_REDIS_WRITE,
-    STEP_REDIS_ADOPT,
+    STEP_REDIS_COMMIT,
     STEP_SCAN,
     STEP_CUT,
-    STEP_TRIM,
-    STEP_TURN_OVER,
-    STEP_TAKE,
-    STEP_PUT,
-    STEP_DROP,
+    STEP_TRUNCATE,
+    STEP_RESHARD_BEGIN,
+    STEP_RESHARD_TAKE,
+    STEP_RESHARD_PUT,
+    STEP_RESHARD_END,
     STEP_REPLAY,
     STEP_NEXT_GENERATION,
-    STEP_RENEW,
+    STEP_ADD_GENERATION,
     STEP_OPEN,
     STEP_FINISH,
-    STEP_GIVE_UP,
+    STEP_ABORT,
     STEP_DONE,
 };
 
 struct recovery {
     struct server *server;
     enum recovery_step step;
-    struct manifest_location place;
+    struct manifest_location location;
     struct manifest manifest;
     pthread_barrier_t barrier;
     atomic_bool has_failed; /* I1 */
     bool is_serving;
-    bool is_looking;              /* no file may change */
-    bool is_log;                  /* the log is loaded, and not a snapshot */
-    const char *what;             /* is loaded, for messages */
-    struct recovery_rdb *rdb;     /* NULL: there is none, or it has been loaded */
-    uint64_t rdb_end;             /* of the last RDB file: commands may follow */
-    struct recovery_redis *redis; /* NULL: there is nothing to take over */
-    unsigned engines_first;       /* how many engines these are loaded into; 0: that is done */
-    struct config *config;        /* for engines of our own: the shards' snapshots come and go */
+    bool is_read_only;             /* no file may change */
+    bool is_aof;                   /* loading the AOF rather than dbfilename */
+    const char *what;              /* subject of error messages */
+    struct recovery_rdb *rdb;      /* NULL: there is none, or it has been loaded */
+    uint64_t rdb_end;              /* end offset of the RDB data; AOF commands may follow */
+    struct recovery_redis *redis;  /* NULL: no Redis files to import */
+    unsigned initial_engine_count; /* engines to load the RDB or Redis files into; 0 afterwards */
+    struct config *config; /* private copy for temporary engines; CONFIG SET replaces the shards' copies */
     unsigned threads;
 
-    /* the generation at hand; its number in the manifest's array is the number of those before */
+    /* The current generation; generations_done is its index in the manifest. */
     size_t generations_done;
     struct manifest_generation *generation;
     struct recovery_segment *segments;
     unsigned segment_count;
-    struct engine **engines; /* where its keys are, or NULL before the first */
+    struct engine **engines; /* hold its keys; NULL before the first generation */
     unsigned engine_count;
-    struct engine **previous; /* where the keys of the ones before are */
+    struct engine **previous; /* hold the keys of earlier generations during resharding */
     unsigned previous_count;
-    struct reshard *move;
+    struct reshard *reshard;
 
-    /* over all generations */
-    uint64_t epoch; /* the last mark in any segment of the last generation: marks are numbered above it */
+    /* Totals over all generations. */
+    uint64_t epoch;          /* highest epoch in the last generation; new markers continue above it */
     bool are_tails_complete; /* the open generation lost nothing from the page cache */
-    uint64_t settled;        /* the last one that all its segments have */
+    uint64_t settled;        /* the last epoch common to all its segments */
     uint64_t txn_count;
     uint64_t effects;
     uint64_t bytes;
     int64_t begun_ns;
-    enum aof_sync sync; /* the policy under which the logs are opened */
+    enum aof_sync sync; /* the policy that the AOF is opened with */
 };
 
-/* The start has failed because of this file. False: it was given up anyway, and nothing is told. */
+/* Marks recovery as failed and logs the reason. Returns false, without logging, if the server is stopping anyway. */
 bool recovery__fail(struct recovery *r, const char *file, const char *why);
 
-/* Between two pieces of the work on segment k. ERR_CANCELED: the server is being stopped. */
+/* Serves clients between chunks of segment k. Returns ERR_CANCELED if the server is stopping. */
 enum err recovery__yield(struct recovery *r, unsigned k);
 
-/* The path of a segment of the generation at hand. */
+/* Writes the path of segment k of the current generation (MANIFEST_PATH_MAX bytes). */
 void recovery__path(const struct recovery *r, unsigned k, char *path);
 
-/* ---- recovery_rdb.c: steps that concern an RDB file ---- */
+/* ---- recovery_rdb.c: loading an RDB file ---- */
 
-/* Opens the file (copies the path), for as many engines as there are shares; `is_base`: a log follows it. The start
- * may have failed then. */
-void recovery__rdb_open(struct recovery *r, const char *path, unsigned shares, bool is_base);
+/* Opens the file for loading into `parts` engines; copies `path`. `is_base`: AOF commands follow it. */
+void recovery__rdb_open(struct recovery *r, const char *path, unsigned parts, bool is_base);
 
 /* The file must have this size and checksum. */
 void recovery__rdb_expect(struct recovery *r, uint64_t bytes, uint64_t crc);
@@ -115,26 +114,26 @@ void recovery__rdb_close(struct recovery *r);
 /* Loads the keys of engine k. */
 void recovery__rdb_load(struct recovery *r, unsigned k);
 
-/* All shares have been loaded: is the file whole? */
+/* Verifies the checksum after all parts have been loaded. */
 void recovery__rdb_verify(struct recovery *r);
 
-/* ---- recovery_redis.c: steps that take over what a stock Redis has left ---- */
+/* ---- recovery_redis.c: importing Redis files ---- */
 
-/* There is no manifest of ours: is there anything of Redis? r->redis is NULL if not, or when the start has failed. */
+/* Looks for Redis files when there is no Basalt manifest. r->redis stays NULL if there are none or the search fails. */
 void recovery__redis_find(struct recovery *r);
 void recovery__redis_close(struct recovery *r);
 
-/* The commands behind the RDB file. */
+/* Replays the commands that follow the RDB data. */
 void recovery__redis_replay(struct recovery *r);
 
-/* All keys are where they belong: a base of our own is begun, written by all, and named by the manifest. */
+/* After resharding: create a base file, write it on all threads, and list it in a new manifest. */
 void recovery__redis_begin(struct recovery *r);
 void recovery__redis_write(struct recovery *r, unsigned k);
 void recovery__redis_commit(struct recovery *r);
 
-/* ---- recovery_check.c: steps that judge the files of the generation at hand ---- */
+/* ---- recovery_check.c: validating the current generation ---- */
 
-/* Tells those who ask for the progress how much there is to load, before anybody can ask. */
+/* Adds all segment sizes to loading.total_bytes, before INFO can be served. */
 void recovery__sum_sizes(struct recovery *r);
 
 /* Opens segment k, reads and verifies it. */
@@ -143,5 +142,5 @@ void recovery__scan(struct recovery *r, unsigned k);
 /* Decides how much of each segment is kept. */
 void recovery__cut(struct recovery *r);
 
-/* Cuts segment k there and puts what is kept on the disk. */
+/* Truncates segment k to the cut and makes the rest durable. */
 void recovery__truncate(struct recovery *r, unsigned k);

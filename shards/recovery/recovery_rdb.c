@@ -1,8 +1,7 @@
-/* recovery_rdb.c: the steps of a start that concern an RDB file: open, load by all threads, judge.
- *
- *   I1  nothing is served, written or renamed before the file has been judged: a damaged one ends the start, and
- *       stays as it is.
- *   I2  a file that is there and cannot be read is no missing file. */
+/* recovery_rdb.c: opens an RDB file, loads it on all threads and verifies its checksum.
+ *   I1  No data is served, written or renamed until the file is verified. A corrupt file stops startup and is left
+ *       unchanged.
+ *   I2  An unreadable file is an error; it is never treated as missing. */
 #include "core/base/mem.h"
 #include "shards/recovery/loading.h"
 #include "shards/recovery/recovery_internal.h"
@@ -14,43 +13,43 @@
 #include <stdio.h>
 #include <time.h>
 
-enum { EMPTY_TOLD_MAX = 10 }; /* empty keys that a share names */
+enum { EMPTY_LOGGED_MAX = 10 }; /* empty keys logged per part */
 
-/* One share of the work, that of one engine. */
-struct recovery_share {
+/* The load state of one engine. */
+struct recovery_part {
     struct recovery *recovery;
     unsigned index;
     struct rdb_load_part done;
-    unsigned told_empty;
+    unsigned empty_logged;
 };
 
 struct recovery_rdb {
     char path[MANIFEST_PATH_MAX];
-    bool has_expectation; /* the manifest has noted these */
+    bool has_expectation; /* the manifest records size and checksum */
     uint64_t expected_bytes, expected_crc;
     struct rdb_load_file file;
-    struct recovery_share *shares;
+    struct recovery_part *parts;
 };
 
-/* Those who start servers by script wait for these words, as for Redis's. */
+/* Uses Redis's wording, which start scripts match. */
 static void rdb_fail(struct recovery *r, const char *path, const char *why) {
     if (recovery__fail(r, path, why))
         logger_log(&r->server->logger, LOGLEVEL_WARNING,
                    "Fatal error loading the DB. Terminating server after rdb file reading failure.");
 }
 
-void recovery__rdb_open(struct recovery *r, const char *path, unsigned shares, bool is_base) {
+void recovery__rdb_open(struct recovery *r, const char *path, unsigned parts, bool is_base) {
     struct recovery_rdb *rdb = mem_zalloc(sizeof *rdb);
     snprintf(rdb->path, sizeof rdb->path, "%s", path);
-    rdb->file = (struct rdb_load_file){
-        .fs = r->place.fs, .fd = -1, .share_count = shares, .is_keeping_expired = is_base};
-    rdb->shares = mem_zalloc(shares * sizeof *rdb->shares);
-    for (unsigned k = 0; k < shares; k++)
-        rdb->shares[k] = (struct recovery_share){.recovery = r, .index = k};
+    rdb->file =
+        (struct rdb_load_file){.fs = r->location.fs, .fd = -1, .part_count = parts, .keeps_expired = is_base};
+    rdb->parts = mem_zalloc(parts * sizeof *rdb->parts);
+    for (unsigned k = 0; k < parts; k++)
+        rdb->parts[k] = (struct recovery_part){.recovery = r, .index = k};
     r->rdb = rdb;
-    enum err e = io_fs_open(r->place.fs, path, O_RDONLY, 0, &rdb->file.fd);
+    enum err e = io_fs_open(r->location.fs, path, O_RDONLY, 0, &rdb->file.fd);
     if (e == ERR_OK)
-        e = io_fs_size(r->place.fs, rdb->file.fd, &rdb->file.size);
+        e = io_fs_size(r->location.fs, rdb->file.fd, &rdb->file.size);
     if (e != ERR_OK)
         rdb_fail(r, path, err_text(e)); /* I2 */
     else
@@ -69,14 +68,14 @@ void recovery__rdb_close(struct recovery *r) {
         return;
     if (rdb->file.fd >= 0)
         io_fs_close(rdb->file.fs, rdb->file.fd);
-    mem_free(rdb->shares);
+    mem_free(rdb->parts);
     mem_free(rdb);
     r->rdb = NULL;
 }
 
-/* ---- what the file says about itself ---- */
+/* ---- metadata ---- */
 
-static void rdb_note_field(struct server *server, const struct rdb_file_reader *f) {
+static void rdb_log_aux(struct server *server, const struct rdb_file_reader *f) {
     struct bytes name = f->name.bytes, value = f->value.bytes;
     int64_t number = 0;
     bool is_number = num_parse_int(value, &number);
@@ -98,7 +97,7 @@ static bool rdb_load_library(struct server *server, struct rdb_file_reader *f) {
     buf_init(&error);
     bool is_loaded = function_store_load(server->functions, f->value.bytes, how, &name, &error);
     if (!is_loaded)
-        snprintf(f->why, sizeof f->why, "a library of functions does not load: %.*s", (int)error.len,
+        snprintf(f->why, sizeof f->why, "cannot load a function library: %.*s", (int)error.len,
                  error.len ? error.ptr : "");
     buf_deinit(&name);
     buf_deinit(&error);
@@ -106,28 +105,28 @@ static bool rdb_load_library(struct server *server, struct rdb_file_reader *f) {
 }
 
 static bool rdb_on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
-    struct recovery_share *share = ctx;
-    struct server *server = share->recovery->server;
+    struct recovery_part *part = ctx;
+    struct server *server = part->recovery->server;
     if (item == RDB_ITEM_FUNCTION)
         return rdb_load_library(server, f);
     if (item == RDB_ITEM_AUX)
-        rdb_note_field(server, f);
+        rdb_log_aux(server, f);
     else if (item == RDB_ITEM_MODULE_AUX)
         logger_log(
             &server->logger, LOGLEVEL_WARNING,
-            "The RDB file has data of the module type '%.*s', which are left out: there are no modules here",
+            "The RDB file has data of the module type '%.*s', which is skipped: modules are not supported",
             (int)f->name.bytes.len, f->name.bytes.ptr);
     return true;
 }
 
 static void rdb_on_empty(void *ctx, struct bytes key) {
-    struct recovery_share *share = ctx;
+    struct recovery_part *part = ctx;
     struct buf name;
-    if (share->told_empty++ >= EMPTY_TOLD_MAX)
+    if (part->empty_logged++ >= EMPTY_LOGGED_MAX)
         return;
     buf_init(&name);
     rdb_file_put_name(&name, key);
-    logger_log(&share->recovery->server->logger, LOGLEVEL_WARNING,
+    logger_log(&part->recovery->server->logger, LOGLEVEL_WARNING,
                "The RDB file has a value without elements: skipping empty key: %.*s", (int)name.len,
                name.len ? name.ptr : "");
     buf_deinit(&name);
@@ -135,45 +134,45 @@ static void rdb_on_empty(void *ctx, struct bytes key) {
 
 /* ---- load ---- */
 
-static enum err rdb_on_piece(void *ctx, uint64_t offset) {
-    struct recovery_share *share = ctx;
-    if (share->index == 0) /* all go at about the same pace */
-        atomic_store_explicit(&share->recovery->server->loading->loaded_bytes, offset, memory_order_relaxed);
-    return recovery__yield(share->recovery, share->index);
+static enum err rdb_on_chunk(void *ctx, uint64_t offset) {
+    struct recovery_part *part = ctx;
+    if (part->index == 0) /* all parts advance at about the same rate */
+        atomic_store_explicit(&part->recovery->server->loading->loaded_bytes, offset, memory_order_relaxed);
+    return recovery__yield(part->recovery, part->index);
 }
 
 void recovery__rdb_load(struct recovery *r, unsigned k) {
-    struct recovery_share *share = &r->rdb->shares[k];
-    struct rdb_load_ops ops = {share, rdb_on_piece, rdb_on_item, rdb_on_empty};
+    struct recovery_part *part = &r->rdb->parts[k];
+    struct rdb_load_ops ops = {part, rdb_on_chunk, rdb_on_item, rdb_on_empty};
     char why[RECOVERY_WHY_MAX] = "";
-    enum err e = rdb_load(&r->rdb->file, r->engines[k], &ops, &share->done, why, sizeof why);
-    if (e != ERR_OK && !atomic_load(&r->has_failed)) /* the others find the same */
+    enum err e = rdb_load(&r->rdb->file, r->engines[k], &ops, &part->done, why, sizeof why);
+    if (e != ERR_OK && !atomic_load(&r->has_failed)) /* log only once */
         rdb_fail(r, r->rdb->path, why[0] ? why : err_text(e));
 }
 
-/* ---- judge ---- */
+/* ---- verify ---- */
 
 void recovery__rdb_verify(struct recovery *r) {
     struct recovery_rdb *rdb = r->rdb;
     struct server *server = r->server;
     struct rdb_load_part sum = {0};
-    struct rdb_load_part *shares = mem_alloc(rdb->file.share_count * sizeof *shares);
-    for (unsigned k = 0; k < rdb->file.share_count; k++) {
-        shares[k] = rdb->shares[k].done;
-        sum.keys += shares[k].keys;
-        sum.expired += shares[k].expired;
-        sum.empty += shares[k].empty;
+    struct rdb_load_part *parts = mem_alloc(rdb->file.part_count * sizeof *parts);
+    for (unsigned k = 0; k < rdb->file.part_count; k++) {
+        parts[k] = rdb->parts[k].done;
+        sum.keys += parts[k].keys;
+        sum.expired += parts[k].expired;
+        sum.empty += parts[k].empty;
     }
-    bool is_true = rdb_load_is_checksum_valid(&rdb->file, shares) || !server->config->rdbchecksum;
+    bool is_valid = rdb_load_is_checksum_valid(&rdb->file, parts) || !server->config->rdbchecksum;
     if (rdb->has_expectation)
-        is_true &= rdb->file.size == rdb->expected_bytes && shares[0].checksum_stored == rdb->expected_crc;
-    r->rdb_end = shares[0].end;
-    if (shares[0].checksum_stored == 0)
+        is_valid &= rdb->file.size == rdb->expected_bytes && parts[0].checksum_stored == rdb->expected_crc;
+    r->rdb_end = parts[0].end;
+    if (parts[0].checksum_stored == 0)
         logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "RDB file was saved with checksum disabled: no check performed.");
-    mem_free(shares);
-    if (!is_true) {
-        rdb_fail(r, rdb->path, "CRC error: its checksum is wrong, so it is damaged, or another file");
+    mem_free(parts);
+    if (!is_valid) {
+        rdb_fail(r, rdb->path, "CRC error: the checksum is wrong; the file is damaged or was replaced");
         return;
     }
     r->bytes += r->rdb_end;

@@ -1,13 +1,12 @@
-/* reload.c: from a running server through its log, or a snapshot, to a running server.
- *
- *   I1  is_loading is set before anybody comes here, so no command that touches keys is admitted from then on; the
- *       meetings and turns below serve the rest.
- *   I2  a shard's thread that has seen the server stop comes no more. So either all come while the state is CALLED,
- *       and the last makes it ON, or one that has come sees the stop and makes it OFF; whichever is first binds all.
- *   I3  when a log is closed, no connection has anything under way (in_flight), no key is lent, no batch is out:
- *       nothing is left that would touch keys, or write to the log.
- *   I4  between the closing of the logs and their opening each shard runs one whole turn behind a meeting, so that
- *       news about the old logs, which may still stand in an inbox, never reach the new ones. */
+/* reload.c: quiesces all shards, closes the AOF and runs recovery again.
+ *   I1  is_loading is set first, so no command that touches keys is admitted afterwards. The barriers and event loop
+ *       iterations below serve the other commands.
+ *   I2  A thread that has seen the server stop never joins. Either all join in state REQUESTED and the last sets
+ *       RUNNING, or a waiting thread sees the stop and sets CANCELED. The first transition wins.
+ *   I3  When the AOF is closed, no request or batch is in flight and no key is lent, so nothing can touch keys or
+ *       append.
+ *   I4  Between closing and reopening the AOF, each shard runs a full iteration after a barrier, so that queued
+ *       messages about the old AOF never reach the new one. */
 #include "shards/recovery/reload.h"
 
 #include "shards/durability/aof.h"
@@ -24,43 +23,43 @@
 
 static const int64_t RELOAD_WAIT_NS = 10000000000;
 
-/* Why the data cannot be loaded now; NULL: they can. */
-static const char *reload_obstacle(const struct exec *x, bool is_snapshot) {
+/* Returns the error reply if a reload is not possible now, else NULL. */
+static const char *reload_check(const struct exec *x, bool is_snapshot) {
     struct shard *shard = x->host;
     struct server *server = shard->server;
-    bool is_leaving = atomic_load(&server->aof->closing_count) != 0;
-    bool has_log = server->config->appendonly ? aof_rewrite_has_aof(shard) : server->rewrite->is_alone;
+    bool is_disabling = atomic_load(&server->aof->closing_count) != 0;
+    bool has_aof = server->config->appendonly ? aof_rewrite_has_aof(shard) : server->rewrite->is_standalone;
     if (x->is_nested)
-        return "ERR Inside another command no data can be loaded";
-    if (!is_snapshot && (is_leaving || !has_log))
-        return "ERR There is no log to load: appendonly is no";
-    if (is_snapshot && (is_leaving || server->config->appendonly))
-        return "ERR The log would not know of what a snapshot brings: appendonly is yes";
+        return "ERR Cannot reload data inside a transaction or script";
+    if (!is_snapshot && (is_disabling || !has_aof))
+        return "ERR There is no AOF to load: appendonly is no";
+    if (is_snapshot && (is_disabling || server->config->appendonly))
+        return "ERR Cannot load an RDB file while appendonly is yes";
     if (is_snapshot && !recovery_is_needed(server))
         return "ERR Error trying to load the RDB dump, check server logs.";
     if (!rdb_save_is_idle(server) || server->rewrite->run != NULL)
         return "ERR A snapshot is being taken, try again when it is complete";
     if (atomic_load(&server->aof->fault) != ERR_OK)
-        return "ERR The log cannot be written, so it is not complete";
+        return "ERR The AOF is incomplete because of a write error";
     return NULL;
 }
 
-static void reload_call(struct exec *x, bool is_snapshot) {
+static void reload_request(struct exec *x, bool is_snapshot) {
     struct shard *shard = x->host;
     struct server *server = shard->server;
-    const char *obstacle = reload_obstacle(x, is_snapshot);
-    if (obstacle) {
-        resp_errorf(x->out, "%s", obstacle);
+    const char *error = reload_check(x, is_snapshot);
+    if (error) {
+        resp_errorf(x->out, "%s", error);
         return;
     }
     if (atomic_exchange(&server->is_loading, true)) {
         resp_err(x->out, REPLY_ERR_LOADING);
         return;
     }
-    server->reload->parked = deferred_begin(x);
+    server->reload->deferred = deferred_begin(x);
     server->reload->is_snapshot = is_snapshot;
     server->reload->deadline_ns = io_fresh_ns(shard->io) + RELOAD_WAIT_NS;
-    server->reload->is_quiet = server->reload->is_given_up = false;
+    server->reload->is_idle = server->reload->is_aborted = false;
     atomic_store(&server->reload->busy, 0);
     atomic_store(&server->reload->arrived, 0);
     atomic_store_explicit(&server->reload->state, RELOAD_REQUESTED, memory_order_release);
@@ -69,37 +68,36 @@ static void reload_call(struct exec *x, bool is_snapshot) {
 }
 
 void reload_begin(struct exec *x) {
-    reload_call(x, false);
+    reload_request(x, false);
 }
 
 void reload_begin_snapshot(struct exec *x) {
-    reload_call(x, true);
+    reload_request(x, true);
 }
 
-/* Is anything under way, but for the command that is to be answered? Clients that wait for a key to come may wait
- * on. */
+/* True if any request is in flight, other than the reload command and those of blocked clients. */
 static bool reload_is_busy(const struct shard *shard) {
-    const struct conn *asking = shard->server->reload->parked->request.to.conn; /* compared only */
+    const struct conn *caller = shard->server->reload->deferred->request.to.conn; /* compared only */
     if (!key_locks_is_empty(&shard->locks) || shard->outbox.outstanding != 0 || !inbox_is_empty(shard->inbox))
         return true;
     for (const struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
         const struct conn *conn = CONTAINER_OF(node, const struct conn, all_link);
-        unsigned waiting = (conn == asking ? 1u : 0u) + (conn->waiter != NULL ? 1u : 0u);
+        unsigned waiting = (conn == caller ? 1u : 0u) + (conn->waiter != NULL ? 1u : 0u);
         if (conn->in_flight > waiting)
             return true;
     }
     return false;
 }
 
-static void reload_judge(struct shard *shard) {
+static void reload_update_status(struct shard *shard) {
     struct server *server = shard->server;
     struct reload *reload = server->reload;
-    reload->is_quiet = atomic_exchange(&reload->busy, 0) == 0;
-    reload->is_given_up = io_fresh_ns(shard->io) > reload->deadline_ns || atomic_load(&server->is_stopping);
+    reload->is_idle = atomic_exchange(&reload->busy, 0) == 0;
+    reload->is_aborted = io_fresh_ns(shard->io) > reload->deadline_ns || atomic_load(&server->is_stopping);
 }
 
-/* I3. False: it takes too long, or the server stops. */
-static bool reload_wait_until_quiet(struct shard *shard) {
+/* I3. Returns false on timeout or shutdown. */
+static bool reload_wait_until_idle(struct shard *shard) {
     struct reload *reload = shard->server->reload;
     for (;;) {
         shard_run_loop_once(shard, false);
@@ -108,10 +106,10 @@ static bool reload_wait_until_quiet(struct shard *shard) {
             atomic_fetch_add(&reload->busy, 1);
         loading_barrier(shard);
         if (shard->index == 0)
-            reload_judge(shard);
+            reload_update_status(shard);
         loading_barrier(shard);
-        if (reload->is_given_up || reload->is_quiet)
-            return !reload->is_given_up;
+        if (reload->is_aborted || reload->is_idle)
+            return !reload->is_aborted;
     }
 }
 
@@ -139,39 +137,39 @@ static bool reload_data(struct shard *shard) {
     return recovery_run(server->recovery, shard);
 }
 
-static void reload_answer(struct shard *shard, bool is_done) {
+static void reload_reply(struct shard *shard, bool is_done) {
     struct server *server = shard->server;
-    struct deferred *parked = server->reload->parked;
+    struct deferred *deferred = server->reload->deferred;
     struct resp_out out;
-    resp_out_init(&out, &parked->reply, parked->request.proto);
+    resp_out_init(&out, &deferred->reply, deferred->request.proto);
     if (is_done)
         resp_ok(&out);
-    else if (server->reload->is_given_up)
-        resp_errorf(&out, "ERR Other commands are under way for too long, or the server stops");
+    else if (server->reload->is_aborted)
+        resp_errorf(&out, "ERR Timed out waiting for other commands, or the server is shutting down");
     else
         resp_errorf(&out, "ERR Error trying to load the data, check server logs");
     struct exec_part part = {0};
-    if (parked->request.flags & REQUEST_IS_PART)
-        fanout_clock_append(&part, shard->engine.now_ms, &parked->reply);
-    server->reload->parked = NULL;
+    if (deferred->request.flags & REQUEST_IS_PART)
+        fanout_clock_append(&part, shard->engine.now_ms, &deferred->reply);
+    server->reload->deferred = NULL;
     atomic_store(&server->is_loading, false);
-    deferred_reply(shard, parked);
+    deferred_reply(shard, deferred);
 }
 
-/* I2. True: all are here. */
-static bool reload_assemble(struct shard *shard) {
+/* I2. Returns true once all threads have joined, false if canceled. */
+static bool reload_join(struct shard *shard) {
     struct server *server = shard->server;
     struct reload *reload = server->reload;
-    int called = RELOAD_REQUESTED;
+    int expected = RELOAD_REQUESTED;
     if (atomic_fetch_add(&reload->arrived, 1) + 1 == server->shard_count) {
-        atomic_compare_exchange_strong(&reload->state, &called, RELOAD_RUNNING);
+        atomic_compare_exchange_strong(&reload->state, &expected, RELOAD_RUNNING);
         for (unsigned i = 0; i < server->shard_count; i++)
             io_wake(server->shards[i]->io);
     }
     while (atomic_load(&reload->state) == RELOAD_REQUESTED) {
-        called = RELOAD_REQUESTED;
+        expected = RELOAD_REQUESTED;
         if (atomic_load(&server->is_stopping))
-            atomic_compare_exchange_strong(&reload->state, &called, RELOAD_CANCELED);
+            atomic_compare_exchange_strong(&reload->state, &expected, RELOAD_CANCELED);
         else
             shard_run_loop_once(shard, true);
     }
@@ -180,26 +178,26 @@ static bool reload_assemble(struct shard *shard) {
 
 void reload_refuse(struct shard *shard) {
     struct reload *reload = shard->server->reload;
-    if (!reload->parked)
+    if (!reload->deferred)
         return;
     atomic_store(&reload->state, RELOAD_CANCELED);
-    reload->is_given_up = true;
-    reload_answer(shard, false);
+    reload->is_aborted = true;
+    reload_reply(shard, false);
 }
 
 void reload_run(struct shard *shard) {
     struct server *server = shard->server;
-    if (!reload_assemble(shard))
+    if (!reload_join(shard))
         return;
-    bool is_quiet = reload_wait_until_quiet(shard);
-    bool is_done = is_quiet && reload_data(shard);
+    bool is_idle = reload_wait_until_idle(shard);
+    bool is_done = is_idle && reload_data(shard);
     loading_barrier(shard);
     if (shard->index == 0) {
-        if (is_quiet && !is_done && !atomic_load(&server->is_stopping)) {
-            server->has_failed = true; /* there is neither data nor a log any more */
+        if (is_idle && !is_done && !atomic_load(&server->is_stopping)) {
+            server->has_failed = true; /* the AOF is closed and the data may be gone */
             server_stop(server);
         }
-        reload_answer(shard, is_done);
+        reload_reply(shard, is_done);
         atomic_store_explicit(&server->reload->state, RELOAD_NONE, memory_order_release);
     }
     loading_barrier(shard);

@@ -1,10 +1,9 @@
-/* reload.h: loading the data from the files again while the server runs: from the log (DEBUG LOADAOF), or from the
- * snapshot of a server that has none (DEBUG RELOAD NOSAVE).
+/* reload.h: reloads the data set at run time from the AOF (DEBUG LOADAOF) or, with appendonly no, from the RDB file
+ * (DEBUG RELOAD NOSAVE).
  *
- * It is the end of a log and the recovery of a start, one after the other, with the connections kept: all shards'
- * threads stop taking commands (clients hear -LOADING), let what is under way end, put their logs on the disk and
- * close them, drop their keys, and recover. Where there is no log, the files that BGREWRITEAOF has made are read, and
- * stay as they are. */
+ * This is a shutdown and a recovery with the connections kept. All shards reject commands with -LOADING, finish the
+ * requests in flight, fsync and close the AOF, drop their keys and run recovery. With appendonly no, DEBUG LOADAOF
+ * reads the files of the last BGREWRITEAOF without modifying them. */
 #pragma once
 
 #include <stdatomic.h>
@@ -17,34 +16,34 @@ struct shard;
 
 enum reload_state {
     RELOAD_NONE,
-    RELOAD_REQUESTED, /* all shards' threads are to come */
-    RELOAD_RUNNING,   /* all have come: none leaves before the end */
-    RELOAD_CANCELED,  /* the server stops first: nobody begins */
+    RELOAD_REQUESTED, /* all shard threads must call reload_run */
+    RELOAD_RUNNING,   /* all have joined and stay until the end */
+    RELOAD_CANCELED,  /* the server began to stop before all had joined */
 };
 
 struct reload {
     atomic_int state;
-    atomic_uint arrived; /* threads that have come */
-    atomic_uint busy;    /* shards with something under way, in this round */
-    /* shard 0 writes, between two meetings */
-    struct deferred *parked; /* the command to be answered; NULL: there is none */
-    int64_t deadline_ns;     /* for what is under way */
-    bool is_quiet, is_given_up;
-    bool is_snapshot; /* not the log */
+    atomic_uint arrived; /* threads that have joined */
+    atomic_uint busy;    /* shards with requests in flight in this round */
+    /* Written by shard 0 between two barriers. */
+    struct deferred *deferred; /* the command waiting for its reply, or NULL */
+    int64_t deadline_ns;       /* for requests in flight to finish */
+    bool is_idle, is_aborted;
+    bool is_snapshot; /* load the RDB file instead of the AOF */
 };
 
-/* DEBUG LOADAOF, on shard 0: answers when it is done, or at once with an error. */
+/* DEBUG LOADAOF, on shard 0. Replies after the reload, or immediately with an error. */
 void reload_begin(struct exec *x);
 
-/* The same from the snapshot. */
+/* Like reload_begin, for DEBUG RELOAD NOSAVE. */
 void reload_begin_snapshot(struct exec *x);
 
 static inline bool reload_is_requested(const struct reload *reload) {
     return atomic_load_explicit(&reload->state, memory_order_acquire) == RELOAD_REQUESTED;
 }
 
-/* On each shard's thread, between two turns, when it is wanted. */
+/* Call on each shard thread between event loop iterations if reload_is_requested. */
 void reload_run(struct shard *shard);
 
-/* On shard 0's thread, which comes no more because the server stops: answers a command that still waits. */
+/* Fails a waiting reload command when the server stops. On shard 0's thread. */
 void reload_refuse(struct shard *shard);

@@ -127,7 +127,7 @@ bool admission_allows_fast_path(const struct shard *shard, const struct conn *co
     const struct server *server = shard->server;
     return !conn->is_queueing && !conn->acl_user_id && !conn_is_subscribed(conn) && !conn->is_monitor &&
            !atomic_load_explicit(&server->is_loading, memory_order_acquire) &&
-           !atomic_load_explicit(&server->save->is_broken, memory_order_relaxed) &&
+           !atomic_load_explicit(&server->save->is_failing, memory_order_relaxed) &&
            !disk_stall_is_any(server) &&
            atomic_load_explicit(&server->aof->fault, memory_order_relaxed) == ERR_OK;
 }

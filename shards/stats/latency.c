@@ -1,5 +1,5 @@
-/* latency.c: series of slow moments. One sample stands for a second: the worst of it. A shard has its own series;
- * LATENCY merges them as if one thread had seen everything. */
+/* latency.c: time series of latency spikes, with one sample (the maximum) per second. Each shard has its own series,
+ * and LATENCY merges them. */
 #include "shards/stats/latency.h"
 
 #include "core/base/mem.h"
@@ -36,10 +36,10 @@ void latency_record(struct shard *shard, enum latency_event event, uint64_t ms) 
 }
 
 bool latency_reset(struct latency *latency, enum latency_event event) {
-    bool was_there = latency->of[event] != NULL;
+    bool existed = latency->of[event] != NULL;
     mem_free(latency->of[event]);
     latency->of[event] = NULL;
-    return was_there;
+    return existed;
 }
 
 void latency_merge(struct latency_series *into, const struct latency_series *other) {

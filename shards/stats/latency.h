@@ -1,4 +1,4 @@
-/* latency.h: slow moments of a shard by their kind, as LATENCY shows them, once latency-monitor-threshold is set. */
+/* latency.h: a shard's latency monitor: records spikes per event type when latency-monitor-threshold is set. */
 #pragma once
 
 #include <stdbool.h>
@@ -6,7 +6,7 @@
 
 struct shard;
 
-/* Kinds, with the names that users see and what they are, for LATENCY DOCTOR. */
+/* Event types: id, name, and description for LATENCY DOCTOR. */
 #define LATENCY_EVENTS(X)                                                                                    \
     X(COMMAND, "command", "commands that are not O(1) or O(log N)")                                          \
     X(FAST_COMMAND, "fast-command", "commands that are O(1) or O(log N)")                                    \
@@ -27,10 +27,10 @@ enum { LATENCY_SAMPLES = 160 };
 
 struct latency_sample {
     int64_t unix_s;
-    uint64_t ms; /* the worst of that second */
+    uint64_t ms; /* the maximum within that second */
 };
 
-/* The last samples of one kind, oldest first, and the worst ever. */
+/* The latest samples of one event, oldest first, and the all-time maximum. */
 struct latency_series {
     struct latency_sample samples[LATENCY_SAMPLES];
     unsigned count;
@@ -38,18 +38,18 @@ struct latency_series {
 };
 
 struct latency {
-    struct latency_series *of[LATENCY_EVENT_COUNT]; /* NULL: nothing happened yet */
+    struct latency_series *of[LATENCY_EVENT_COUNT]; /* NULL: no samples */
 };
 
 void latency_deinit(struct latency *latency);
 
-/* Something took `ms`; kept if it is as long as the threshold. Owner: whoever acts as the shard. */
+/* Records a sample if `ms` reaches the threshold. The caller holds the shard's baton. */
 void latency_record(struct shard *shard, enum latency_event event, uint64_t ms);
 
-/* Forgets one kind; false when there was nothing. */
+/* Deletes the samples of one event. Returns false if there were none. */
 bool latency_reset(struct latency *latency, enum latency_event event);
 
-/* Adds a sample to a series whose last one is not newer. */
+/* Adds a sample, which must not be older than the last one. */
 void latency_add(struct latency_series *series, struct latency_sample sample);
 
 /* Merges two series by time into `into`. */

@@ -1,12 +1,10 @@
-/* monitor.c: lines are made once, copied once for each shard that has monitors, and once more for each client.
+/* monitor.c: formats each line once, then copies it per monitoring shard and per client.
  *
- * Nobody pays while nobody monitors: one load of server->metrics->monitor_count per command. A client that does not
- * read meets the output limits like any other; its lines wait in its own buffer and never hold up who sends commands.
- *
- * I1  server->metrics->monitor_count is the sum of the shards' monitor counts; a shard's count is the length of its
- *     list. Both are only hints for other threads: lines may arrive at a shard that has no monitor any more, and are
- *     dropped there.
- * I2  A line takes its place behind replies that the client still waits for, so that the +OK of MONITOR comes first. */
+ * Without monitors the cost is one load of server->metrics->monitor_count per command. A slow monitor is subject to
+ * the output buffer limits and never delays other clients.
+ *   I1  A shard's count is the length of its list, and monitor_count is their sum. Other threads use both only as
+ *       hints: lines that reach a shard without monitors are dropped.
+ *   I2  Lines are queued after the client's outstanding replies, so the +OK of MONITOR comes first. */
 #include "shards/stats/monitor.h"
 
 #include "core/base/mem.h"
@@ -37,7 +35,7 @@ void monitor_set_enabled(struct conn *conn, bool is_on) {
     if (is_on == link_is_linked(&conn->monitor_link))
         return;
     if (is_on) {
-        monitor_flush(shard); /* what was before is not shown */
+        monitor_flush(shard); /* the new monitor must not see earlier commands */
         link_push_back(&shard->monitor->clients, &conn->monitor_link);
         atomic_fetch_add_explicit(&shard->monitor->count, 1, memory_order_release);
         atomic_fetch_add_explicit(&shard->server->metrics->monitor_count, 1, memory_order_release); /* I1 */
@@ -48,7 +46,7 @@ void monitor_set_enabled(struct conn *conn, bool is_on) {
     }
 }
 
-/* ---- making lines ---- */
+/* ---- formatting ---- */
 
 void monitor_put_quoted(struct buf *line, struct bytes text) {
     static const char plain[] = "\n\r\t\a\b\\\"";
@@ -77,8 +75,8 @@ static void monitor_put_origin(struct buf *line, const struct conn *conn) {
         buf_printf(line, "[%d %s]", conn->db, conn->addr);
 }
 
-/* `conn` is NULL for a call of a script. CMD_SKIP_MONITOR is not asked: it says of EVAL and its kin, in Redis, that
- * they show themselves, before what they call. */
+/* `conn` is NULL for a call from a script. CMD_SKIP_MONITOR is ignored: in Redis it only means that EVAL and similar
+ * commands feed the monitors themselves, ahead of their calls. */
 static void monitor_put_line(struct shard *shard, const struct conn *conn, int db,
                              const struct command *command, int argc, const struct bytes *argv) {
     if (command->flags & CMD_ADMIN)
@@ -108,9 +106,9 @@ void monitor_feed_script_call(struct shard *shard, int db, const struct command 
     monitor_put_line(shard, NULL, db, command, argc, argv);
 }
 
-/* ---- from shard to shard to client ---- */
+/* ---- delivery ---- */
 
-static void monitor_show(struct shard *shard, struct bytes text) {
+static void monitor_deliver(struct shard *shard, struct bytes text) {
     struct link *node;
     for (node = shard->monitor->clients.next; node != &shard->monitor->clients; node = node->next) {
         struct conn *conn = CONTAINER_OF(node, struct conn, monitor_link);
@@ -118,9 +116,9 @@ static void monitor_show(struct shard *shard, struct bytes text) {
     }
 }
 
-static void monitor_arrive(struct shard *shard, struct message *message) {
+static void monitor_on_lines(struct shard *shard, struct message *message) {
     struct monitor_lines *lines = CONTAINER_OF(message, struct monitor_lines, message);
-    monitor_show(shard, buf_bytes(&lines->text));
+    monitor_deliver(shard, buf_bytes(&lines->text));
     buf_deinit(&lines->text);
     mem_free(lines);
 }
@@ -134,10 +132,10 @@ void monitor_flush(struct shard *shard) {
         if (other == shard || atomic_load_explicit(&other->monitor->count, memory_order_acquire) == 0)
             continue;
         struct monitor_lines *lines = mem_zalloc(sizeof *lines);
-        lines->message.run = monitor_arrive;
+        lines->message.run = monitor_on_lines;
         buf_put_bytes(&lines->text, buf_bytes(text));
         shard_send(shard, i, &lines->message);
     }
-    monitor_show(shard, buf_bytes(text));
+    monitor_deliver(shard, buf_bytes(text));
     buf_clear(text, MONITOR_KEEP_BYTES);
 }

@@ -1,11 +1,11 @@
-/* monitor.h: MONITOR: clients that are shown every command.
+/* monitor.h: the MONITOR feed.
  *
- * A shard writes down the commands that it routes, as lines, while anybody in the server monitors, and the calls of
- * the scripts that it runs. At the end of a turn, or of a script, the lines go, as one message, to each shard that
- * has monitors, and from there to the clients. So a monitor sees the commands of one connection in their order, a
- * script before its calls, and what different shards do in the order in which the lines arrive.
+ * While any client is monitoring, each shard formats a line for every command it routes and every call from its
+ * scripts. At the end of an event loop iteration or script it sends the lines in one message to each shard that has
+ * monitors. A monitor therefore sees one connection's commands in order, a script before its calls, and the lines of
+ * different shards in arrival order.
  *
- * Owner: whoever acts as the shard. */
+ * Owner: the holder of the shard's baton. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -20,25 +20,24 @@ struct conn;
 struct monitor {
     struct link clients; /* connections of this shard, by monitor_link */
     struct buf lines;    /* not sent yet */
-    atomic_uint count;   /* our connections that MONITOR */
+    atomic_uint count;   /* length of `clients`; any thread may read it */
 };
 
 void monitor_init(struct monitor *monitor);
 void monitor_deinit(struct monitor *monitor);
 
-/* conn_host.on_monitor: the connection begins or ends to be shown commands. */
+/* conn_host.on_monitor: adds or removes a monitor. */
 void monitor_set_enabled(struct conn *conn, bool is_on);
 
-/* Writes the command down, unless it is one that is not shown. Call it while server->metrics->monitor_count is not
- * 0. */
+/* Buffers a line for the command, unless it is an admin command. Call if server->metrics->monitor_count is not 0. */
 void monitor_feed(struct shard *shard, const struct conn *conn, const struct command *command, int argc,
                   const struct bytes *argv);
 
-/* The same for what a script calls. Call monitor_flush when it has ended. */
+/* Like monitor_feed, for a call from a script. Call monitor_flush when the script ends. */
 void monitor_feed_script_call(struct shard *shard, int db, const struct command *command, int argc,
                               const struct bytes *argv);
 
-/* Sends the lines that were written down. */
+/* Sends the buffered lines to all monitors. */
 void monitor_flush(struct shard *shard);
 
 /* Appends the text between quotes, bytes outside ASCII as \xHH. */

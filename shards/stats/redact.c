@@ -1,5 +1,5 @@
-/* redact.c: passwords stand behind AUTH, in HELLO behind the word AUTH, among the rules of ACL SETUSER, and in CONFIG
- * SET behind the directives that are marked as sensitive. */
+/* redact.c: secrets are the arguments of AUTH, HELLO AUTH and ACL SETUSER, and the values of sensitive directives in
+ * CONFIG SET. */
 #include "shards/stats/redact.h"
 
 #include "core/config/config.h"

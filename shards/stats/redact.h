@@ -1,12 +1,10 @@
-/* redact.h: which arguments of a command are secrets, for everything that shows commands to people: MONITOR, the slow
- * log, the server's log. */
+/* redact.h: identifies secret arguments, which MONITOR, the slow log and the server log must hide. Any thread. */
 #pragma once
 
 #include "core/command/command.h"
 
-/* What is shown instead. */
+/* The replacement for a secret argument. */
 #define REDACT_TEXT "(redacted)"
 
-/* The position of the first argument that must not be shown; argc when all may. Those behind it must not be shown
- * either. */
+/* Returns the index from which all arguments must be hidden, or argc if none is secret. */
 int redact_from(const struct command *command, int argc, const struct bytes *argv);

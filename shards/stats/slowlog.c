@@ -1,10 +1,9 @@
-/* slowlog.c: making, keeping and showing entries of the slow log.
+/* slowlog.c: creates, stores and serializes slow log entries.
  *
- * Arguments are cut as Redis cuts them: 32 of them, 128 bytes each, the cut told in words; those that are secrets are
- * never copied.
- *
- * I1  An entry that travels to the coordinator arrives before the reply of its command (the inbox is first in first out
- *     and the reply is sent later), so the connection it names is alive when its address and name are read. */
+ * As in Redis, an entry keeps at most 32 arguments of 128 bytes each and notes what was truncated. Secrets are never
+ * copied.
+ *   I1  An entry reaches the coordinator before its command's reply (the inbox is FIFO and the reply is sent later),
+ *       so the connection is still alive when its address and name are read. */
 #include "shards/stats/slowlog.h"
 
 #include "core/base/mem.h"
@@ -23,7 +22,7 @@ struct slowlog_entry {
     uint64_t id;
     int64_t unix_s;
     uint64_t us;
-    struct reply_to to; /* until the coordinator has it */
+    struct reply_to to; /* valid until the entry is stored */
     int argc;
     struct buf args; /* as bulk strings */
     char *name;
@@ -41,7 +40,7 @@ static void slowlog_free(struct slowlog_entry *entry) {
     mem_free(entry);
 }
 
-static void slowlog_keep(struct slowlog *log, uint64_t count_max) {
+static void slowlog_trim_to(struct slowlog *log, uint64_t count_max) {
     while (log->count > count_max) {
         struct link *oldest = log->entries.prev;
         link_remove(oldest);
@@ -51,7 +50,7 @@ static void slowlog_keep(struct slowlog *log, uint64_t count_max) {
 }
 
 void slowlog_reset(struct slowlog *log) {
-    slowlog_keep(log, 0);
+    slowlog_trim_to(log, 0);
 }
 
 void slowlog_deinit(struct slowlog *log) {
@@ -59,10 +58,10 @@ void slowlog_deinit(struct slowlog *log) {
 }
 
 void slowlog_trim(struct shard *shard) {
-    slowlog_keep(shard->slowlog, (uint64_t)shard->engine.config->slowlog_max_len);
+    slowlog_trim_to(shard->slowlog, (uint64_t)shard->engine.config->slowlog_max_len);
 }
 
-/* ---- making ---- */
+/* ---- recording ---- */
 
 static void slowlog_put_arg(struct resp_out *out, struct bytes arg) {
     if (arg.len <= SLOWLOG_ARG_BYTES_MAX) {
@@ -95,8 +94,8 @@ static void slowlog_copy_args(struct slowlog_entry *entry, const struct request 
     }
 }
 
-/* On the coordinator: notes who sent the command, and keeps the entry. */
-static void slowlog_settle(struct shard *shard, struct slowlog_entry *entry) {
+/* On the coordinator: adds the client's address and name and stores the entry. */
+static void slowlog_store(struct shard *shard, struct slowlog_entry *entry) {
     const struct conn *conn = entry->to.conn;
     if (conn) {
         memcpy(entry->addr, conn->addr, sizeof entry->addr);
@@ -111,8 +110,8 @@ static void slowlog_settle(struct shard *shard, struct slowlog_entry *entry) {
     slowlog_trim(shard);
 }
 
-static void slowlog_arrive(struct shard *shard, struct message *message) {
-    slowlog_settle(shard, CONTAINER_OF(message, struct slowlog_entry, message));
+static void slowlog_on_entry(struct shard *shard, struct message *message) {
+    slowlog_store(shard, CONTAINER_OF(message, struct slowlog_entry, message));
 }
 
 void slowlog_record(struct shard *shard, const struct request *r, uint64_t us) {
@@ -127,14 +126,14 @@ void slowlog_record(struct shard *shard, const struct request *r, uint64_t us) {
     entry->to = r->to;
     slowlog_copy_args(entry, r);
     if (r->to.coordinator == shard->index) {
-        slowlog_settle(shard, entry);
+        slowlog_store(shard, entry);
     } else {
-        entry->message.run = slowlog_arrive; /* I1 */
+        entry->message.run = slowlog_on_entry; /* I1 */
         shard_send(shard, r->to.coordinator, &entry->message);
     }
 }
 
-/* ---- showing ---- */
+/* ---- serialization ---- */
 
 unsigned slowlog_serialize(const struct slowlog *log, unsigned max, struct buf *text,
                            struct slowlog_reply_entry *shown) {

@@ -1,7 +1,8 @@
-/* slowlog.h: the commands that took longest, as SLOWLOG GET shows them.
+/* slowlog.h: the slow log (SLOWLOG).
  *
- * A command is timed where it runs, but who sent it is known where its connection lives; so the entry travels there,
- * and each shard keeps the entries of its own connections. Numbers are unique in the server and grow with time. */
+ * A command is timed on the shard that runs it, but only its connection's shard knows the client. The entry is
+ * therefore sent to that shard and stored there. Ids are unique across shards and increase with time. Owner: the
+ * holder of the shard's baton. */
 #pragma once
 
 #include "core/base/buf.h"
@@ -18,7 +19,7 @@ struct slowlog {
 void slowlog_init(struct slowlog *log);
 void slowlog_deinit(struct slowlog *log);
 
-/* The request ran on this shard and took `us`: makes an entry if that is as long as slowlog-log-slower-than says. */
+/* Adds an entry if the request's duration `us` reaches slowlog-log-slower-than. */
 void slowlog_record(struct shard *shard, const struct request *request, uint64_t us);
 
 /* Drops the oldest entries beyond slowlog-max-len. */
@@ -26,14 +27,14 @@ void slowlog_trim(struct shard *shard);
 
 void slowlog_reset(struct slowlog *log);
 
-/* One entry of SLOWLOG GET, as bytes of a reply that is the same in both protocols. */
+/* Locates one serialized SLOWLOG GET entry in a buffer. The encoding is the same in RESP2 and RESP3. */
 struct slowlog_reply_entry {
     uint64_t id;
     size_t at;
     size_t len;
 };
 
-/* Writes the newest entries, at most `max`, into `text`; their numbers and places into `shown` (room for max). Returns
- * how many. */
+/* Appends up to `max` entries to `text`, newest first, and their ids and positions to `shown` (`max` elements).
+ * Returns the count. */
 unsigned slowlog_serialize(const struct slowlog *log, unsigned max, struct buf *text,
                            struct slowlog_reply_entry *shown);

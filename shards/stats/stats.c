@@ -1,10 +1,10 @@
-/* stats.c: counting, on one shard.
+/* stats.c: updates one shard's counters.
  *
- * The hot path is stats_record: a few additions in the command's own counters and one in its histogram. Everything rare
- * (errors, slow commands) is behind one comparison each.
+ * The hot path is stats_record: a few additions to the command's counters and one to its histogram. Rare cases
+ * (errors, slow commands) cost one comparison each.
  *
- * A command that is cut into parts (MGET over three shards) is one call, not three: the part with number 0 stands for
- * it. Times are added up over the parts, for they are what the command has cost. */
+ * A fanned-out command (MGET over three shards) counts as one call, on part 0. Its duration is the sum over all
+ * parts. */
 #include "shards/stats/stats.h"
 
 #include "core/base/mem.h"
@@ -12,7 +12,7 @@
 #include "shards/stats/latency.h"
 #include "shards/stats/slowlog.h"
 
-enum { STATS_JOURNAL_MAX = 4 * 1024 * 1024 }; /* half a million commands; later ones cannot be taken back */
+enum { STATS_JOURNAL_MAX = 4 * 1024 * 1024 }; /* half a million commands; later ones cannot be rolled back */
 
 void stats_init(struct shard *shard) {
     shard->metrics->commands = mem_zalloc(COMMAND_COUNT * sizeof *shard->metrics->commands);
@@ -42,7 +42,7 @@ void stats_configure(struct shard *shard) {
     }
 }
 
-/* Returns the place of its code. */
+/* Returns the index of the error code in stats.errors. */
 static unsigned stats_count_error(struct stats *stats, struct bytes code) {
     if (code.len > RESP_ERROR_CODE_MAX || code.len == 0)
         code = BYTES_LIT("ERR");
@@ -59,45 +59,45 @@ static unsigned stats_count_error(struct stats *stats, struct bytes code) {
     return i;
 }
 
-/* Returns 1 + the place of the error's code, or 0. */
-ATTR_COLD static unsigned stats_note_failed(struct shard *shard, struct command_stats *command,
-                                            const struct resp_out *reply) {
+/* Returns 1 + the index of the error code, or 0. */
+ATTR_COLD static unsigned stats_count_failed(struct shard *shard, struct command_stats *command,
+                                             const struct resp_out *reply) {
     if (reply->error_code[0]) {
         command->failed++;
         return 1 + stats_count_error(shard->metrics, bytes_cstr(reply->error_code));
     }
-    command->failed += reply->errors; /* a script's reply: it has counted them (script_reply.c) */
+    command->failed += reply->errors; /* script_reply.c has already counted the codes */
     return 0;
 }
 
-ATTR_COLD static void stats_write_down(struct stats *stats, const struct command *command, unsigned error,
-                                       bool is_rejected, uint64_t ticks) {
-    struct stats_journal_entry noted = {command ? command->id : COMMAND_COUNT, (uint8_t)error, is_rejected,
+ATTR_COLD static void stats_journal_append(struct stats *stats, const struct command *command, unsigned error,
+                                           bool is_rejected, uint64_t ticks) {
+    struct stats_journal_entry entry = {command ? command->id : COMMAND_COUNT, (uint8_t)error, is_rejected,
                                         ticks < UINT32_MAX ? (uint32_t)ticks : UINT32_MAX};
     if (stats->journal->len < STATS_JOURNAL_MAX)
-        buf_put(stats->journal, &noted, sizeof noted);
+        buf_put(stats->journal, &entry, sizeof entry);
 }
 
 void stats_rollback(struct shard *shard, struct bytes journal) {
     struct stats *stats = shard->metrics;
     for (size_t at = 0; at < journal.len; at += sizeof(struct stats_journal_entry)) {
-        struct stats_journal_entry noted;
-        memcpy(&noted, journal.ptr + at, sizeof noted);
-        if (noted.error)
-            stats->errors[noted.error - 1].count--;
-        if (noted.command == COMMAND_COUNT)
+        struct stats_journal_entry entry;
+        memcpy(&entry, journal.ptr + at, sizeof entry);
+        if (entry.error)
+            stats->errors[entry.error - 1].count--;
+        if (entry.command == COMMAND_COUNT)
             continue;
-        struct command_stats *command = &shard->metrics->commands[noted.command];
-        if (noted.is_rejected) {
+        struct command_stats *command = &shard->metrics->commands[entry.command];
+        if (entry.is_rejected) {
             command->rejected--;
             continue;
         }
         command->calls--;
         stats->calls--;
-        command->failed -= noted.error != 0;
-        command->ticks -= noted.ticks;
+        command->failed -= entry.error != 0;
+        command->ticks -= entry.ticks;
         if (command->times)
-            histogram_remove(command->times, noted.ticks);
+            histogram_remove(command->times, entry.ticks);
     }
 }
 
@@ -123,7 +123,7 @@ ATTR_LINK_INLINE void stats_record(struct shard *shard, const struct request *r,
         command->calls++;
         shard->metrics->calls++;
         if (UNLIKELY(reply->errors != 0))
-            error = stats_note_failed(shard, command, reply);
+            error = stats_count_failed(shard, command, reply);
     }
     command->ticks += ticks;
     shard->stats.command_ticks += ticks;
@@ -133,28 +133,28 @@ ATTR_LINK_INLINE void stats_record(struct shard *shard, const struct request *r,
         histogram_add(command->times, ticks, 1);
     }
     if (UNLIKELY(shard->metrics->journal != NULL))
-        stats_write_down(shard->metrics, r->command, error, false, ticks);
+        stats_journal_append(shard->metrics, r->command, error, false, ticks);
     if (UNLIKELY(ticks >= shard->metrics->slow_ticks) && is_answered)
         stats_record_slow(shard, r, stats_us(shard, ticks));
 }
 
-/* Returns the place of its code. */
-static unsigned stats_note_error(struct shard *shard, struct bytes error) {
+/* Returns the index of the error code in stats.errors. */
+static unsigned stats_record_error(struct shard *shard, struct bytes error) {
     const char *space = error.len ? memchr(error.ptr, ' ', error.len) : NULL;
     shard->engine.stats.errors++;
     return stats_count_error(shard->metrics, bytes_of(error.ptr, space ? (size_t)(space - error.ptr) : 0));
 }
 
 void stats_record_rejected(struct shard *shard, const struct command *command, struct bytes error) {
-    unsigned place = stats_note_error(shard, error);
+    unsigned index = stats_record_error(shard, error);
     if (command)
         shard->metrics->commands[command->id].rejected++;
     if (UNLIKELY(shard->metrics->journal != NULL))
-        stats_write_down(shard->metrics, command, 1 + place, true, 0);
+        stats_journal_append(shard->metrics, command, 1 + index, true, 0);
 }
 
 void stats_record_failure(struct shard *shard, const struct command *command, struct bytes error) {
-    stats_note_error(shard, error);
+    stats_record_error(shard, error);
     shard->metrics->commands[command->id].calls++;
     shard->metrics->commands[command->id].failed++;
     shard->metrics->calls++;
@@ -175,8 +175,8 @@ void stats_sample_client(struct shard *shard, struct conn *conn) {
     walk->clients++;
 }
 
-/* The figures become valid when the walk has come round. */
-static void stats_end_walk(struct shard *shard) {
+/* Publishes the maximums once the scan has covered all clients. */
+static void stats_end_client_scan(struct shard *shard) {
     struct stats_client_scan *walk = &shard->metrics->walk;
     if (walk->clients < shard->conn_count)
         return;
@@ -185,7 +185,7 @@ static void stats_end_walk(struct shard *shard) {
     *walk = (struct stats_client_scan){0};
 }
 
-static void stats_note_peak(struct server *server) {
+static void stats_update_peak(struct server *server) {
     uint64_t used = atomic_load_explicit(&server->used_bytes, memory_order_relaxed);
     if (used > server->used_peak_bytes)
         server->used_peak_bytes = used;
@@ -200,9 +200,9 @@ void stats_tick(struct shard *shard) {
                                     .net_out_bytes = shard->host.net_out_bytes,
                                     .iterations = shard->stats.iterations,
                                     .iteration_ticks = shard->stats.iteration_ticks};
-    stats_end_walk(shard);
+    stats_end_client_scan(shard);
     if (shard->index == 0)
-        stats_note_peak(shard->server);
+        stats_update_peak(shard->server);
 }
 
 void stats_reset(struct shard *shard) {

@@ -1,8 +1,7 @@
-/* stats.h: what one shard counts about its work, and how INFO reads it.
+/* stats.h: per-shard command and error statistics.
  *
- * Counting happens where things happen, without atomics: each shard has its own counters. Reading goes over
- * shards/request/scatter_gather: every shard copies its counters into an answer. The fields of INFO are rows of
- * stats.def. */
+ * Each shard has its own counters, so updates need no atomics. Readers collect copies with
+ * shards/request/scatter_gather. The INFO fields are defined in stats.def. Owner: the holder of the shard's baton. */
 #pragma once
 
 #include "core/base/histogram.h"
@@ -14,7 +13,7 @@
 struct conn;
 struct shard;
 
-/* Calls of one command on one shard. A command in parts counts as a call where its first part runs. */
+/* Statistics of one command on one shard. A fanned-out command counts as a call where its first part runs. */
 struct command_stats {
     uint64_t calls;
     uint64_t ticks;          /* of shards/runtime/cycles; converted when shown */
@@ -23,19 +22,19 @@ struct command_stats {
     struct histogram *times; /* in ticks; NULL before the first call */
 };
 
-/* Error replies by their code word. */
+/* Count of the error replies with one prefix, such as WRONGTYPE. */
 struct error_stats {
     char code[RESP_ERROR_CODE_MAX + 1];
     uint64_t count;
 };
 
 enum {
-    STATS_ERRORS_MAX = 128, /* codes told apart on a shard; the rest count as the last one */
+    STATS_ERRORS_MAX = 128, /* distinct codes per shard; further ones count as the last */
     STATS_PRECISION = 4,    /* of command_stats.times, in bits */
     STATS_SAMPLES = 16,     /* of rates, one per tick */
 };
 
-/* What a rate is taken from. */
+/* Counter values at one tick, for the instantaneous rates. */
 struct stats_sample {
     int64_t at_ms;
     uint64_t commands;
@@ -45,29 +44,29 @@ struct stats_sample {
     uint64_t iteration_ticks;
 };
 
-/* A walk over the connections that is not finished. */
+/* Partial results of the incremental scan over the clients. */
 struct stats_client_scan {
     uint64_t clients;
     size_t input_max;
     size_t output_max;
 };
 
-/* What was counted for one command. */
+/* The counter updates of one command, for stats_rollback. */
 struct stats_journal_entry {
     uint16_t command;
-    uint8_t error; /* 1 + its place in stats.errors; 0: none */
+    uint8_t error; /* 1 + index in stats.errors; 0: none */
     bool is_rejected;
-    uint32_t ticks; /* at most: longer ones stay among the times */
+    uint32_t ticks; /* saturates; longer durations are not fully rolled back */
 };
 
-/* The counters of a shard that only this module touches. */
+/* A shard's counters. Only this module updates them. */
 struct stats {
     struct error_stats *errors; /* error_count of them, in order of appearance */
     unsigned error_count;
     bool is_timing;         /* latency-tracking */
-    uint64_t slow_ticks;    /* commands that take as long are looked at again */
+    uint64_t slow_ticks;    /* the lower of the slow log and latency monitor thresholds */
     uint64_t calls;         /* of all commands */
-    struct buf *journal;    /* set: gets a struct stats_journal_entry for each command, for stats_rollback */
+    struct buf *journal;    /* if set, receives a struct stats_journal_entry per command */
     uint64_t net_in_before; /* values of the connection host's counters at the last reset */
     uint64_t net_out_before;
     uint64_t reads_before;
@@ -76,7 +75,7 @@ struct stats {
     struct stats_sample samples[STATS_SAMPLES];
     uint64_t sample_count;
     struct stats_client_scan walk;
-    size_t recent_max_input_bytes; /* largest buffers of a client seen lately */
+    size_t recent_max_input_bytes; /* largest client buffers in the last scan */
     size_t recent_max_output_bytes;
     struct command_stats *commands; /* COMMAND_COUNT */
 };
@@ -90,37 +89,35 @@ struct stats_shared {
 void stats_init(struct shard *shard);
 void stats_deinit(struct shard *shard);
 
-/* Takes over what the configuration says: thresholds and whether times are kept. */
+/* Applies the configured thresholds and latency-tracking. */
 void stats_configure(struct shard *shard);
 
-/* One command has run and taken so many ticks. With is_answered false its reply comes later, and whether it was slow is
- * for whoever answers to say. */
+/* Records an executed command. If `is_answered` is false the reply is deferred, and its sender does the slow command
+ * check. */
 void stats_record(struct shard *shard, const struct request *request, const struct resp_out *reply,
                   uint64_t ticks, bool is_answered);
 
-/* A command took so long that it may belong into the slow log or among the latency events. */
+/* Passes a command that took `us` microseconds to the slow log and the latency monitor. */
 void stats_record_slow(struct shard *shard, const struct request *request, uint64_t us);
 
-/* A command was refused before it ran; command is NULL when its name is unknown. */
+/* Records a command rejected before execution. `command` is NULL if its name is unknown. */
 void stats_record_rejected(struct shard *shard, const struct command *command, struct bytes error);
 
-/* What the journal says has not happened: calls, errors and times. The slow log keeps what it has, for it did take so
- * long. */
+/* Undoes the calls, errors and durations in `journal`. Slow log entries stay, because the time was really spent. */
 void stats_rollback(struct shard *shard, struct bytes journal);
 
-/* A command that is carried out by the router failed there. */
+/* Records a call that failed outside a command handler, for example in the router. */
 void stats_record_failure(struct shard *shard, const struct command *command, struct bytes error);
 
-/* A command has been answered later, so many ticks after it began: counts an error reply, and looks whether it was
- * slow. */
+/* Records a command with a deferred reply, `ticks` after it began, including the error count and slow command check. */
 void stats_record_deferred(struct shard *shard, const struct request *request, const struct resp_out *reply,
                            uint64_t ticks);
 
-/* The walk over the connections (shards/server/cron.c) has come to this one. */
+/* Samples one client's buffer sizes; called from the client scan in shards/server/cron.c. */
 void stats_sample_client(struct shard *shard, struct conn *conn);
 
-/* Ten times a second: rates and largest buffers of connections. */
+/* Samples the rates and publishes the largest client buffers. Call at each tick. */
 void stats_tick(struct shard *shard);
 
-/* Sets to zero what CONFIG RESETSTAT sets to zero. */
+/* CONFIG RESETSTAT for one shard. */
 void stats_reset(struct shard *shard);

@@ -98,13 +98,13 @@ def test_aof_can_be_truncated_to_a_timestamp(new_server, set_clock):
         assert server.client()("MSET", "day", day, "other", day) == "OK"
         assert server.terminate() == 0
     data_dir = server.data_dir / "appendonlydir"
-    assert "No later time" in tool("--cut-aof", now + 4 * DAY, data_dir)
+    assert "no later timestamp" in tool("--cut-aof", now + 4 * DAY, data_dir)
     for day in (2, 1, 0):
         assert ".whole" in tool("--cut-aof", now + day * DAY + 3600, data_dir)
-        assert "All is well" in tool("--check-aof", data_dir)
+        assert "No errors found" in tool("--check-aof", data_dir)
         set_clock(day * DAY)
         server.start()
         assert server.client()("MGET", "day", "other") == [b"%d" % day] * 2
         assert server.terminate() == 0
-    assert "begins later" in tool("--cut-aof", now - DAY, data_dir, code=1)
+    assert "begins after that time" in tool("--cut-aof", now - DAY, data_dir, code=1)
     assert "Unix time" in tool("--cut-aof", "yesterday", data_dir, code=2)

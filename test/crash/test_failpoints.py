@@ -161,7 +161,7 @@ def test_appendfsync_always_exits_rather_than_acknowledge_a_lost_write(failpoint
     with pytest.raises(Closed):
         put_rounds(client, 20, 100)
     assert server.wait_for_exit() == 1
-    assert "the server ends here" in server.log()
+    assert "appendfsync always cannot be honored" in server.log()
     for begin in (20, 40):
         server.start()
         client = server.client()

@@ -87,11 +87,11 @@ def test_reload_errors(new_server, aof_server):
     assert client("DEBUG", "RELOAD", "NOFLUSH") == no_file
     assert client("DEBUG", "RELOAD", "nonsense") == "ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options."
     assert client("GET", "k") == b"v"
-    assert aof_server.client()("DEBUG", "RELOAD", "NOSAVE") == "ERR The log would not know of what a snapshot brings: appendonly is yes"
+    assert aof_server.client()("DEBUG", "RELOAD", "NOSAVE") == "ERR Cannot load an RDB file while appendonly is yes"
 
 
 def test_reload_is_rejected_inside_a_transaction(aof_server):
-    inside = "ERR Inside another command no data can be loaded"
+    inside = "ERR Cannot reload data inside a transaction or script"
     lines = (("MULTI",), ("SET", "k", "v"), ("DEBUG", "LOADAOF"), ("DEBUG", "RELOAD", "NOSAVE"), ("EXEC",))
     assert aof_server.client().pipeline(*lines)[-1] == ["OK", inside, inside]
     assert aof_server.client()("GET", "k") == b"v"
@@ -162,7 +162,7 @@ def test_loadaof_after_disabling_and_enabling_the_aof(aof_server):
 def test_loadaof_without_an_aof_is_rejected(new_server):
     client = new_server(shards=2, args=DEBUG).client()
     client("SET", "k", "v")
-    assert client("DEBUG", "LOADAOF") == "ERR There is no log to load: appendonly is no"
+    assert client("DEBUG", "LOADAOF") == "ERR There is no AOF to load: appendonly is no"
     assert client("GET", "k") == b"v"
 
 
@@ -196,7 +196,7 @@ def test_loadaof_while_the_aof_is_disabled(aof_server):
     client = aof_server.client()
     client("SET", "k", "v")
     replies = client.pipeline(("CONFIG", "SET", "appendonly", "no"), ("DEBUG", "LOADAOF"), ("GET", "k"))
-    assert replies == ["OK", "ERR There is no log to load: appendonly is no", b"v"]
+    assert replies == ["OK", "ERR There is no AOF to load: appendonly is no", b"v"]
 
 
 def test_loadaof_under_load_loses_nothing_that_was_acknowledged(aof_server):
@@ -255,7 +255,7 @@ def test_shards_and_locks_are_described(aof_server):
     client("SET", "k", "v")
     shards = client("DEBUG", "SHARDS").decode().splitlines()
     assert len(shards) == aof_server.shards
-    assert all(re.match(rf"shard {i}: (awake|visited), turn \d+, \d+ keys, ", line) for i, line in enumerate(shards))
+    assert all(re.match(rf"shard {i}: (awake|visited), iteration \d+, \d+ keys, ", line) for i, line in enumerate(shards))
     locks = client("DEBUG", "LOCKS").decode().splitlines()
     assert [line for line in locks if line.startswith("shard")] == [f"shard {i}:" for i in range(aof_server.shards)]
 

@@ -142,7 +142,7 @@ def test_a_redis_aof_is_imported(new_server, files, tmp_path, shards):
     tool("--export-aof", data_dir, "--dir", server.data_dir, "--appendonly", "yes", "--shards", shards)
     assert load_aof_in_redis(data_dir) == digest
     tool("--export-aof", data_dir, "--dir", server.data_dir, "--appendonly", "yes", code=1)
-    assert "All is well" in tool("--check-rdb", out) and "All is well" in tool("--check-aof", server.data_dir / "appendonlydir")
+    assert "No errors found" in tool("--check-rdb", out) and "No errors found" in tool("--check-aof", server.data_dir / "appendonlydir")
 
 
 def test_a_single_file_aof_with_a_torn_tail(new_server, files):
@@ -153,7 +153,7 @@ def test_a_single_file_aof_with_a_torn_tail(new_server, files):
     old = server.data_dir / "appendonly.aof"
     text = base.read_bytes() + commands.read_bytes()
     old.write_bytes(text + b"*1\r\n$5\r\nMULTI\r\n*1\r\n$8\r\nFLUSHALL\r\n")
-    assert "cut off" in tool("--check-aof", old, code=1)
+    assert "truncated command" in tool("--check-aof", old, code=1)
     server.start(wait=False, args={"aof-load-truncated": "no"})
     assert server.wait_for_exit() == 1
     assert "aof-load-truncated is no" in server.log_since_start()
@@ -161,7 +161,7 @@ def test_a_single_file_aof_with_a_torn_tail(new_server, files):
     server.start(args={"aof-load-truncated": "yes"})
     assert server.client()("DEBUG", "DIGEST") == files.digest
     tool("--fix-aof", old)
-    assert old.read_bytes() == text and "All is well" in tool("--check-aof", old)
+    assert old.read_bytes() == text and "No errors found" in tool("--check-aof", old)
 
 
 def test_a_snapshot_seeds_a_new_aof(new_server, files):

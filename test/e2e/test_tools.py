@@ -18,7 +18,7 @@ def test_a_corrupt_aof_is_repaired(new_server):
     assert server.wait_for_exit() == 1
     data_dir = server.data_dir / "appendonlydir"
     assert "damaged" in tool("--check-aof", data_dir, code=1)
-    assert "All is well" in tool("--fix-aof", data_dir)
+    assert "No errors found" in tool("--fix-aof", data_dir)
     assert segment.with_name(segment.name + ".damaged").read_bytes() == data
     for shards in (2, 3):
         server.start(shards=shards)
@@ -27,7 +27,7 @@ def test_a_corrupt_aof_is_repaired(new_server):
         assert left == right == other and (shards == 3 or 0 < int(left) < 39)
         assert client("MSET", "left", 100, "right", 100, "other", 100) == "OK"
         assert server.terminate() == 0
-    assert "All is well" in tool("--check-aof", data_dir)
+    assert "No errors found" in tool("--check-aof", data_dir)
 
 
 def test_help_fits_on_one_screen_and_points_to_the_directive_list():

@@ -1,4 +1,4 @@
-/* aof_fixture.h: a server with a log on a simulated disk, for the tests of this folder. */
+/* aof_fixture.h: a server with an AOF on a simulated disk. */
 #pragma once
 
 #include "core/base/mem.h"
@@ -17,8 +17,8 @@
 #include <criterion/criterion.h>
 #include <stdio.h>
 
-/* One server after the other on one simulated disk. */
-struct site {
+/* Runs successive servers on one simulated disk. */
+struct aof_fixture {
     struct io_sim *sim;
     struct io_fs *fs;
     struct config *config;
@@ -27,74 +27,73 @@ struct site {
     bool is_everysec;   /* appendfsync; always otherwise */
 };
 
-/* Servers that were killed. There is no orderly way to free them; kept, so that leak detection still finds their
- * memory. */
+/* Killed servers cannot be freed cleanly. They stay reachable here so that leak detection ignores them. */
 static struct {
     struct server *server;
     struct config *config;
-} graves[1024];
-static size_t grave_count;
+} killed_servers[1024];
+static size_t killed_count;
 
-static inline void site_begin(struct site *site) {
-    *site = (struct site){.sim = io_sim_new(&(struct io_sim_options){.seed = 1})};
-    site->fs = io_sim_fs(site->sim, 0);
+static inline void fixture_begin(struct aof_fixture *fixture) {
+    *fixture = (struct aof_fixture){.sim = io_sim_new(&(struct io_sim_options){.seed = 1})};
+    fixture->fs = io_sim_fs(fixture->sim, 0);
 }
 
-static inline void site_end(struct site *site) {
-    io_sim_free(site->sim);
+static inline void fixture_end(struct aof_fixture *fixture) {
+    io_sim_free(fixture->sim);
 }
 
-static inline bool site_start(struct site *site, int shards) {
+static inline bool fixture_start(struct aof_fixture *fixture, int shards) {
     char why[256] = "";
-    site->config = mem_zalloc(sizeof *site->config);
-    config_init_defaults(site->config);
-    site->config->shards = shards;
-    site->config->appendonly = true;
-    site->config->aof_load_truncated = !site->refuses_tails;
-    site->config->appendfsync = site->is_everysec ? APPENDFSYNC_EVERYSEC : APPENDFSYNC_ALWAYS;
-    site->server = server_new(site->config, "test", why, sizeof why);
-    cr_assert(site->server != NULL, "%s", why);
-    cr_assert_lt(grave_count, COUNT_OF(graves));
-    graves[grave_count].server = site->server;
-    graves[grave_count++].config = site->config;
-    site->server->backend = IO_SIM;
-    site->server->sim = site->sim;
-    site->server->logger = (struct logger){.fd = -1};
+    fixture->config = mem_zalloc(sizeof *fixture->config);
+    config_init_defaults(fixture->config);
+    fixture->config->shards = shards;
+    fixture->config->appendonly = true;
+    fixture->config->aof_load_truncated = !fixture->refuses_tails;
+    fixture->config->appendfsync = fixture->is_everysec ? APPENDFSYNC_EVERYSEC : APPENDFSYNC_ALWAYS;
+    fixture->server = server_new(fixture->config, "test", why, sizeof why);
+    cr_assert(fixture->server != NULL, "%s", why);
+    cr_assert_lt(killed_count, COUNT_OF(killed_servers));
+    killed_servers[killed_count].server = fixture->server;
+    killed_servers[killed_count++].config = fixture->config;
+    fixture->server->backend = IO_SIM;
+    fixture->server->sim = fixture->sim;
+    fixture->server->logger = (struct logger){.fd = -1};
     for (int i = 0; i < shards; i++) {
-        server_set_up_shard(site->server->shards[i]);
-        cr_assert(event_loop_open(site->server->shards[i], why, sizeof why));
+        server_set_up_shard(fixture->server->shards[i]);
+        cr_assert(event_loop_open(fixture->server->shards[i], why, sizeof why));
     }
-    struct recovery *recovery = recovery_new(site->server);
+    struct recovery *recovery = recovery_new(fixture->server);
     bool ok = recovery_run_single_thread(recovery);
     recovery_free(recovery);
     return ok;
 }
 
-/* Everybody writes what he has; time passes. */
-static inline void site_turn(struct site *site) {
+/* Flushes every shard's AOF and advances the clock. */
+static inline void fixture_iterate(struct aof_fixture *fixture) {
     for (int i = 0; i < 40; i++) {
-        for (unsigned k = 0; k < site->server->shard_count; k++)
-            event_loop_run_once(site->server->shards[k], false);
-        io_sim_advance(site->sim, 10000000);
+        for (unsigned k = 0; k < fixture->server->shard_count; k++)
+            event_loop_run_once(fixture->server->shards[k], false);
+        io_sim_advance(fixture->sim, 10000000);
     }
 }
 
-/* Ends it as if it were killed. Tables are freed: leak detection cannot see entries through their tagged words. */
-static inline void site_kill(struct site *site) {
-    for (unsigned k = 0; k < site->server->shard_count; k++) {
-        io_sim_kill(site->server->shards[k]->io, false);
-        engine_deinit(&site->server->shards[k]->engine);
+/* Simulates a kill. Tables are freed, because leak detection cannot follow their tagged pointers. */
+static inline void fixture_kill(struct aof_fixture *fixture) {
+    for (unsigned k = 0; k < fixture->server->shard_count; k++) {
+        io_sim_kill(fixture->server->shards[k]->io, false);
+        engine_deinit(&fixture->server->shards[k]->engine);
     }
 }
 
 /* Runs a command on one key on its owner. */
-static inline void site_run(struct site *site, int db, int argc, const char *const *words) {
+static inline void fixture_run(struct aof_fixture *fixture, int db, int argc, const char *const *words) {
     struct bytes argv[8];
     struct buf reply = {0};
     uint64_t lsn;
     for (int i = 0; i < argc; i++)
         argv[i] = bytes_cstr(words[i]);
-    struct shard *shard = site->server->shards[argc > 1 ? shard_of_key(site->server, argv[1]) : 0];
+    struct shard *shard = fixture->server->shards[argc > 1 ? shard_of_key(fixture->server, argv[1]) : 0];
     struct request r = {
         .command = command_find(argc, argv), .argv = argv, .argc = argc, .db = db, .proto = 2};
     cr_assert(execute_request(shard, &r, &reply, &lsn));
@@ -102,12 +101,12 @@ static inline void site_run(struct site *site, int db, int argc, const char *con
     buf_deinit(&reply);
 }
 
-#define RUN(site, db, ...)                                                                                   \
-    site_run((site), (db), (int)(sizeof((const char *const[]){__VA_ARGS__}) / sizeof(const char *)),         \
-             (const char *const[]){__VA_ARGS__})
+#define RUN(fixture, db, ...)                                                                                \
+    fixture_run((fixture), (db), (int)(sizeof((const char *const[]){__VA_ARGS__}) / sizeof(const char *)),   \
+                (const char *const[]){__VA_ARGS__})
 
-static inline void cr_assert_value(struct site *site, int db, const char *key, const char *wanted) {
-    struct shard *shard = site->server->shards[shard_of_key(site->server, bytes_cstr(key))];
+static inline void cr_assert_value(struct aof_fixture *fixture, int db, const char *key, const char *wanted) {
+    struct shard *shard = fixture->server->shards[shard_of_key(fixture->server, bytes_cstr(key))];
     struct keyspace *ks = engine_find_db(&shard->engine, db);
     const struct entry *e =
         ks ? keyspace_find(ks, bytes_cstr(key), keyspace_hash(ks, bytes_cstr(key))) : NULL;

@@ -1,4 +1,4 @@
-/* aof_cut_test.c: the cut against brute force over small random histories. */
+/* aof_cut_test.c: compares the cut with a brute-force search over small random histories. */
 #include "persist/aof/aof_cut.h"
 
 #include "core/base/rng.h"
@@ -11,7 +11,7 @@ enum event_kind { EVENT_PLAIN, EVENT_PART, EVENT_MARK };
 /* One frame of a segment as the model sees it. */
 struct model_frame {
     enum event_kind kind;
-    unsigned event; /* its place in the serial order; parts of a transaction share it */
+    unsigned event; /* position in the serial order; shared by the parts of a transaction */
     uint64_t epoch;
     struct shard_set participants;
 };
@@ -24,7 +24,7 @@ struct model {
     unsigned valid[SHARDS]; /* frames that survived on the disk */
 };
 
-/* A random serial order of events, dealt to the shards. */
+/* Generates a random serial order of events and distributes it to the shards. */
 static struct model model_new(struct rng *rng) {
     struct model m = {.is_always = rng_below(rng, 2) != 0,
                       .shard_count = 1 + (unsigned)rng_below(rng, SHARDS)};
@@ -56,8 +56,8 @@ static bool model_has(const struct model *m, unsigned k, unsigned kept, unsigned
     return false;
 }
 
-/* Is every part kept by all participants? */
-static bool model_is_whole(const struct model *m, const unsigned *kept) {
+/* True if every kept transaction is complete. */
+static bool model_is_consistent(const struct model *m, const unsigned *kept) {
     for (unsigned k = 0; k < m->shard_count; k++)
         for (unsigned i = 0; i < kept[k]; i++)
             for (unsigned q = 0; q < m->shard_count && m->frames[k][i].kind == EVENT_PART; q++)
@@ -67,7 +67,7 @@ static bool model_is_whole(const struct model *m, const unsigned *kept) {
     return true;
 }
 
-/* Under always: the greatest vector of prefixes that is whole, by trying all. */
+/* Under always: finds the greatest consistent vector of prefixes by exhaustive search. */
 static void model_cut_always(const struct model *m, unsigned *best) {
     unsigned kept[SHARDS] = {0};
     unsigned best_sum = 0;
@@ -76,14 +76,14 @@ static void model_cut_always(const struct model *m, unsigned *best) {
         for (kept[1] = 0; kept[1] <= m->valid[1]; kept[1]++)
             for (kept[2] = 0; kept[2] <= m->valid[2]; kept[2]++) {
                 unsigned sum = kept[0] + kept[1] + kept[2];
-                if (sum > best_sum && model_is_whole(m, kept)) {
+                if (sum > best_sum && model_is_consistent(m, kept)) {
                     best_sum = sum;
                     memcpy(best, kept, sizeof kept);
                 }
             }
 }
 
-/* Under everysec: everything up to the last mark that all have; of one shard everything. */
+/* Under everysec: keeps everything up to the last common marker, or everything if there is one shard. */
 static void model_cut_everysec(const struct model *m, unsigned *best) {
     uint64_t common = UINT64_MAX;
     if (m->shard_count == 1) {
@@ -106,11 +106,12 @@ static void model_cut_everysec(const struct model *m, unsigned *best) {
 }
 
 /* The model's segments as files; *end[k] is where frame n ends. */
-static void model_write(const struct model *m, const struct rig *rig, size_t end[SHARDS][FRAMES_MAX + 1]) {
+static void model_write(const struct model *m, const struct fixture *fixture,
+                        size_t end[SHARDS][FRAMES_MAX + 1]) {
     for (unsigned k = 0; k < m->shard_count; k++) {
         struct buf text = {0};
         char path[8] = {'s', (char)('0' + k), '\0'};
-        rig_put_header(&text, 7 + k, k, m->shard_count);
+        fixture_put_header(&text, 7 + k, k, m->shard_count);
         end[k][0] = text.len;
         for (unsigned i = 0; i < m->count[k]; i++) {
             const struct model_frame *f = &m->frames[k][i];
@@ -127,18 +128,18 @@ static void model_write(const struct model *m, const struct rig *rig, size_t end
                               f->kind == EVENT_PLAIN ? BYTES_LIT("*1\r\n$1\r\nx\r\n") : BYTES_NONE);
             end[k][i + 1] = text.len;
         }
-        rig_write(rig, path, bytes_of(text.ptr, end[k][m->valid[k]]));
+        fixture_write(fixture, path, bytes_of(text.ptr, end[k][m->valid[k]]));
         buf_deinit(&text);
     }
 }
 
-static enum err cut_files(const struct rig *rig, unsigned count, struct aof_cut_tail *tails, unsigned *bad,
-                          char *why, size_t why_size) {
+static enum err cut_files(const struct fixture *fixture, unsigned count, struct aof_cut_tail *tails,
+                          unsigned *bad, char *why, size_t why_size) {
     struct segment_reader readers[SHARDS];
     struct segment_scan scans[SHARDS] = {{0}};
     for (unsigned k = 0; k < count; k++) {
         char path[8] = {'s', (char)('0' + k), '\0'};
-        cr_assert_eq(segment_reader_open(&readers[k], rig->fs, path), ERR_OK);
+        cr_assert_eq(segment_reader_open(&readers[k], fixture->fs, path), ERR_OK);
         cr_assert_eq(segment_scan(&readers[k], &scans[k], why, why_size), ERR_OK, "%s", why);
     }
     enum err e = aof_cut(readers, scans, count, tails, bad, why, why_size);
@@ -151,7 +152,7 @@ static enum err cut_files(const struct rig *rig, unsigned count, struct aof_cut_
 
 Test(aof_cut, is_the_greatest_consistent_cut, .timeout = 120) {
     struct rng rng;
-    struct rig rig = rig_new();
+    struct fixture fixture = fixture_new();
     for (uint64_t seed = 1; seed <= 3000; seed++) {
         struct aof_cut_tail tails[SHARDS];
         size_t end[SHARDS][FRAMES_MAX + 1];
@@ -159,12 +160,12 @@ Test(aof_cut, is_the_greatest_consistent_cut, .timeout = 120) {
         char why[512];
         rng_init(&rng, seed);
         struct model m = model_new(&rng);
-        model_write(&m, &rig, end);
+        model_write(&m, &fixture, end);
         if (m.is_always)
             model_cut_always(&m, best);
         else
             model_cut_everysec(&m, best);
-        cr_assert_eq(cut_files(&rig, m.shard_count, tails, &bad, why, sizeof why), ERR_OK, "seed %zu: %s",
+        cr_assert_eq(cut_files(&fixture, m.shard_count, tails, &bad, why, sizeof why), ERR_OK, "seed %zu: %s",
                      (size_t)seed, why);
         for (unsigned k = 0; k < m.shard_count; k++) {
             cr_assert(tails[k].seq == best[k] && tails[k].end == end[k][best[k]],
@@ -173,35 +174,35 @@ Test(aof_cut, is_the_greatest_consistent_cut, .timeout = 120) {
             aof_cut_tail_deinit(&tails[k]);
         }
     }
-    io_sim_free(rig.sim);
+    io_sim_free(fixture.sim);
 }
 
 /* Two segments of frames given by the test. */
 static enum err cut_two(const struct segment_frame *a, size_t a_count, const struct segment_frame *b,
                         size_t b_count, uint64_t *kept, unsigned *bad, char *why, size_t why_size) {
-    struct rig rig = rig_new();
+    struct fixture fixture = fixture_new();
     const struct segment_frame *frames[2] = {a, b};
     size_t counts[2] = {a_count, b_count};
     struct aof_cut_tail tails[2];
     for (unsigned k = 0; k < 2; k++) {
         struct buf text = {0};
         char path[8] = {'s', (char)('0' + k), '\0'};
-        rig_put_header(&text, 7 + k, k, 2);
+        fixture_put_header(&text, 7 + k, k, 2);
         for (size_t i = 0; i < counts[k]; i++)
             segment_put_frame(&text, 7 + k, &frames[k][i], BYTES_NONE);
-        rig_write(&rig, path, buf_bytes(&text));
+        fixture_write(&fixture, path, buf_bytes(&text));
         buf_deinit(&text);
     }
-    enum err e = cut_files(&rig, 2, tails, bad, why, why_size);
+    enum err e = cut_files(&fixture, 2, tails, bad, why, why_size);
     for (unsigned k = 0; k < 2; k++) {
         kept[k] = tails[k].seq;
         aof_cut_tail_deinit(&tails[k]);
     }
-    io_sim_free(rig.sim);
+    io_sim_free(fixture.sim);
     return e;
 }
 
-Test(aof_cut, frames_of_always_stand_behind_the_mark_until_the_first_other_one) {
+Test(aof_cut, keeps_always_frames_after_the_marker_until_the_policy_changes) {
     static const struct segment_frame a[] = {
         {.kind = SEGMENT_MARKER, .seq = 1, .epoch = 1},
         {.kind = SEGMENT_EFFECTS, .is_always = true, .seq = 2},
@@ -231,7 +232,7 @@ Test(aof_cut, the_last_common_epoch_may_be_older_than_every_last_one) {
     cr_assert(kept[0] == 1 && kept[1] == 1);
 }
 
-Test(aof_cut, a_settled_mark_that_is_missing_is_refused) {
+Test(aof_cut, rejects_a_missing_durable_marker) {
     static const struct segment_frame a[] = {{.kind = SEGMENT_MARKER, .seq = 1, .epoch = 1},
                                              {.kind = SEGMENT_MARKER, .seq = 2, .epoch = 2, .settled = 1}};
     uint64_t kept[2];
@@ -239,10 +240,10 @@ Test(aof_cut, a_settled_mark_that_is_missing_is_refused) {
     char why[512] = "";
     cr_assert_eq(cut_two(a, COUNT_OF(a), NULL, 0, kept, &bad, why, sizeof why), ERR_CORRUPT);
     cr_assert_eq(bad, 1);
-    cr_assert(strstr(why, "mark 1 is missing") != NULL, "%s", why);
+    cr_assert(strstr(why, "marker 1 is missing") != NULL, "%s", why);
 }
 
-Test(aof_cut, acknowledged_frames_that_would_fall_are_refused) {
+Test(aof_cut, refuses_to_drop_acknowledged_frames) {
     static const struct shard_set both = {{3}};
     const struct segment_frame a[] = {
         {.kind = SEGMENT_PART, .is_always = true, .seq = 1, .txn_id = 256, .participants = both},

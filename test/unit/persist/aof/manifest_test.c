@@ -1,4 +1,4 @@
-/* manifest_test.c: the manifest's text, its refusals, and replacing it. */
+/* manifest_test.c: the manifest's format, validation and atomic replacement. */
 #include "persist/aof/manifest.h"
 
 #include "test/unit/persist/aof/segment_fixture.h"
@@ -40,7 +40,7 @@ Test(manifest, reads_back_what_it_printed) {
     manifest_deinit(&m);
 }
 
-Test(manifest, names_may_be_strange) {
+Test(manifest, names_may_contain_special_characters) {
     static const char name[] = " file seq 1 \n\n.aof ";
     struct manifest m = sample();
     struct manifest again;
@@ -73,7 +73,7 @@ Test(manifest, a_base_replaces_the_generations_before_it) {
     buf_deinit(&text);
 }
 
-Test(manifest, any_flipped_bit_and_any_cut_is_refused) {
+Test(manifest, rejects_bit_flips_and_truncation) {
     char text[sizeof golden];
     memcpy(text, golden, sizeof golden);
     size_t len = sizeof golden - 1;
@@ -94,7 +94,7 @@ Test(manifest, any_flipped_bit_and_any_cut_is_refused) {
     }
 }
 
-Test(manifest, lines_out_of_place_and_foreign_ones_are_refused) {
+Test(manifest, rejects_misordered_and_redis_lines) {
     static const struct {
         const char *text, *why;
     } cases[] = {
@@ -117,24 +117,24 @@ Test(manifest, lines_out_of_place_and_foreign_ones_are_refused) {
     }
 }
 
-Test(manifest, what_was_written_survives_a_power_cut_and_a_failure_leaves_the_old_one) {
+Test(manifest, replacement_is_atomic_and_durable) {
     for (uint64_t seed = 1; seed < 50; seed++) {
         struct io_sim *sim = io_sim_new(&(struct io_sim_options){.seed = seed});
         struct io_fs *fs = io_sim_fs(sim, 0);
-        struct manifest_location place = {fs, "d", "a.aof"};
+        struct manifest_location location = {fs, "d", "a.aof"};
         struct manifest m = {0}, got;
         char why[512];
         bool fails = seed % 2 == 0;
         cr_assert_eq(io_fs_mkdir(fs, "d"), ERR_OK);
-        cr_assert_eq(manifest_read(&place, &got, why, sizeof why), ERR_NOTFOUND);
+        cr_assert_eq(manifest_read(&location, &got, why, sizeof why), ERR_NOTFOUND);
         manifest_add(&m, 1, (const uint64_t[]){1});
-        cr_assert_eq(manifest_write(&place, &m), ERR_OK);
+        cr_assert_eq(manifest_write(&location, &m), ERR_OK);
         m.generations[0].segments[0].is_closed = true;
         manifest_add(&m, 1, (const uint64_t[]){2});
         io_sim_faults(sim, 0)->fail_fsyncs = fails;
-        cr_assert_eq(manifest_write(&place, &m), fails ? ERR_IO : ERR_OK);
+        cr_assert_eq(manifest_write(&location, &m), fails ? ERR_IO : ERR_OK);
         io_sim_power_cut(sim, 0);
-        cr_assert_eq(manifest_read(&place, &got, why, sizeof why), ERR_OK, "%s", why);
+        cr_assert_eq(manifest_read(&location, &got, why, sizeof why), ERR_OK, "%s", why);
         cr_assert_eq(got.count, fails ? 1u : 2u);
         manifest_deinit(&got);
         manifest_deinit(&m);

@@ -1,4 +1,4 @@
-/* redis_aof_test.c: commands, transactions and annotations; files that are cut off at every length. */
+/* redis_aof_test.c: commands, transactions and annotations; files truncated at every length. */
 #include "persist/aof/redis_aof.h"
 
 #include "core/base/buf.h"
@@ -17,21 +17,21 @@ static int file_with(struct bytes text) {
     return fd;
 }
 
-/* Reads all, writing the words of each command and a bar behind it. */
+/* Reads the whole file and appends each command's arguments, followed by a bar, to `words`. */
 static enum redis_aof_result read_all(struct bytes text, struct buf *words, uint64_t *valid_out) {
-    struct redis_aof log;
+    struct redis_aof aof;
     enum redis_aof_result found;
     int fd = file_with(text);
-    redis_aof_open(&log, io_fs_real(), fd, 0);
-    while ((found = redis_aof_next(&log)) == REDIS_AOF_COMMAND) {
-        for (int i = 0; i < log.parser.argc; i++) {
-            buf_put_bytes(words, log.parser.argv[i]);
+    redis_aof_open(&aof, io_fs_real(), fd, 0);
+    while ((found = redis_aof_next(&aof)) == REDIS_AOF_COMMAND) {
+        for (int i = 0; i < aof.parser.argc; i++) {
+            buf_put_bytes(words, aof.parser.argv[i]);
             buf_put_char(words, ' ');
         }
         buf_put_char(words, '|');
     }
-    *valid_out = log.valid;
-    redis_aof_close(&log);
+    *valid_out = aof.valid;
+    redis_aof_close(&aof);
     close(fd);
     return found;
 }
@@ -45,7 +45,7 @@ static const char sample[] = "#TS:1628217470\r\n"
                              "*1\r\n$4\r\nEXEC\r\n"
                              "*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n";
 
-Test(redis_log, commands_come_without_the_words_around_transactions) {
+Test(redis_aof, omits_multi_and_exec) {
     struct buf words = {0};
     uint64_t valid;
     cr_expect_eq(read_all(BYTES_LIT(sample), &words, &valid), REDIS_AOF_END);
@@ -54,7 +54,7 @@ Test(redis_log, commands_come_without_the_words_around_transactions) {
     buf_deinit(&words);
 }
 
-Test(redis_log, a_file_cut_anywhere_gives_whole_transactions_only) {
+Test(redis_aof, truncated_file_yields_only_complete_transactions) {
     for (size_t cut = 0; cut < sizeof sample - 1; cut++) {
         struct buf words = {0};
         uint64_t valid;
@@ -74,7 +74,7 @@ Test(redis_log, a_file_cut_anywhere_gives_whole_transactions_only) {
     }
 }
 
-Test(redis_log, what_is_no_command_is_bad) {
+Test(redis_aof, rejects_invalid_resp) {
     static const char *const texts[] = {"SET a b\r\n", "*1\r\n$x\r\n", "*x\r\n", "*0\r\n", "$3\r\nabc\r\n"};
     for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
         struct buf words = {0};
@@ -85,7 +85,7 @@ Test(redis_log, what_is_no_command_is_bad) {
     }
 }
 
-Test(redis_log, commands_and_transactions_larger_than_the_window) {
+Test(redis_aof, commands_and_transactions_larger_than_the_window) {
     struct buf text = {0}, words = {0};
     uint64_t valid;
     size_t big = 700000;

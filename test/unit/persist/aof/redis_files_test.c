@@ -1,17 +1,17 @@
-/* redis_files_test.c: manifests of Redis, and which of the files that it may have left is taken. */
+/* redis_files_test.c: parsing and detection of Redis manifests. */
 #include "persist/aof/redis_files.h"
 
 #include "core/io/io_sim.h"
 
 #include <criterion/criterion.h>
 
-static const struct manifest_location place = {NULL, "dir", "a.aof"};
+static const struct manifest_location location = {NULL, "dir", "a.aof"};
 
 static void expect_paths(const char *text, size_t count, const char *const *paths) {
     struct redis_files files;
     char why[512] = "";
     cr_expect(redis_files_is_manifest(bytes_cstr(text)));
-    cr_assert(redis_files_parse(&place, bytes_cstr(text), &files, why, sizeof why), "%s", why);
+    cr_assert(redis_files_parse(&location, bytes_cstr(text), &files, why, sizeof why), "%s", why);
     cr_assert_eq(files.count, count);
     for (size_t i = 0; i < count; i++)
         cr_expect_str_eq(files.paths[i], paths[i]);
@@ -21,12 +21,12 @@ static void expect_paths(const char *text, size_t count, const char *const *path
 static void expect_refused(const char *text, const char *reason) {
     struct redis_files files;
     char why[512] = "";
-    cr_expect_not(redis_files_parse(&place, bytes_cstr(text), &files, why, sizeof why));
+    cr_expect_not(redis_files_parse(&location, bytes_cstr(text), &files, why, sizeof why));
     cr_expect_not_null(strstr(why, reason), "\"%s\" should tell: %s", why, reason);
     redis_files_deinit(&files);
 }
 
-Test(redis_files, manifests_of_redis) {
+Test(redis_files, parses_redis_manifests) {
     expect_paths(
         "file a.aof.2.base.rdb seq 2 type b\n"
         "file a.aof.1.incr.aof seq 1 type h\n"
@@ -39,7 +39,7 @@ Test(redis_files, manifests_of_redis) {
                  (const char *const[]){"dir/a b.1.incr.aof"});
 }
 
-Test(redis_files, manifests_that_make_no_sense) {
+Test(redis_files, rejects_invalid_manifests) {
     expect_refused("file a seq 1 type i\nfile b seq 1 type i\n", "non-monotonic");
     expect_refused("file a seq 1 type b\nfile b seq 2 type b\n", "duplicate base");
     expect_refused("file a seq 1 type x\n", "Unknown AOF file type");
@@ -51,7 +51,7 @@ Test(redis_files, manifests_that_make_no_sense) {
     expect_refused("# only this\n", "names no files");
 }
 
-Test(redis_files, a_manifest_of_ours_is_none_of_redis) {
+Test(redis_files, tells_basalt_manifests_from_redis_ones) {
     cr_expect_not(redis_files_is_manifest(
         BYTES_LIT("file a.1.0-of-1.seg seq 1 type s shard 0 of 1 id 01\ncheck 00\n")));
     cr_expect_not(

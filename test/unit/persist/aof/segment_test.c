@@ -22,7 +22,7 @@ static bool is_valid(uint64_t segment_id, struct bytes text) {
                           bytes_of(text.ptr + line_bytes, text.len - line_bytes));
 }
 
-/* The bytes of a log written by version 1 of the format. They must never change. */
+/* The bytes of format version 1. They must never change. */
 Test(segment, golden_bytes) {
     struct buf b = {0};
     segment_put_header(&b, &(struct segment_header){.id = id, .generation = 1, .shard = 0, .shard_count = 2});
@@ -93,7 +93,7 @@ Test(segment, a_frame_with_any_bit_flipped_is_not_valid) {
     buf_deinit(&b);
 }
 
-Test(segment, an_unfinished_line_asks_for_more_and_a_wrong_one_does_not) {
+Test(segment, tells_incomplete_lines_from_malformed_ones) {
     struct buf b = {0};
     struct segment_frame f;
     size_t line_bytes;

@@ -1,4 +1,4 @@
-/* info_text_test.c: names of sections and numbers as people read them. */
+/* info_text_test.c: section names and human-readable sizes. */
 #include "shards/admin/info.h"
 
 #include <criterion/criterion.h>
@@ -28,7 +28,7 @@ Test(info_text, bytes_are_shown_as_redis_shows_them) {
     }
 }
 
-Test(info_text, words_name_sections_without_regard_to_case) {
+Test(info_text, section_names_are_case_insensitive) {
     cr_assert_eq(info_sections_named(BYTES_LIT("memory")), 1u << INFO_MEMORY);
     cr_assert_eq(info_sections_named(BYTES_LIT("CPU")), 1u << INFO_CPU);
     cr_assert_eq(info_sections_named(BYTES_LIT("memor")), 0);

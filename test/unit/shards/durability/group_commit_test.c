@@ -1,4 +1,4 @@
-/* When an fsync waits for more writers. Times are in nanoseconds; an fsync takes 1000. */
+/* Tests when an fsync waits for more writers. Times are in nanoseconds; an fsync takes 1000. */
 #include "shards/durability/group_commit.h"
 
 #include <criterion/criterion.h>
@@ -10,9 +10,9 @@ static void write_some(struct group_commit *g, unsigned count) {
         group_commit_count_write(g);
 }
 
-/* An fsync that carries `carried` writes, while `meanwhile` others come, and ends at `now_ns`. */
-static void sync_once(struct group_commit *g, unsigned carried, unsigned meanwhile, int64_t now_ns) {
-    write_some(g, carried);
+/* Simulates an fsync of `batch_count` writes that ends at `now_ns`, during which `meanwhile` more arrive. */
+static void sync_once(struct group_commit *g, unsigned batch_count, unsigned meanwhile, int64_t now_ns) {
+    write_some(g, batch_count);
     group_commit_begin(g);
     write_some(g, meanwhile);
     group_commit_end(g, now_ns, SYNC_NS);
@@ -30,7 +30,7 @@ Test(group_commit, a_single_client_never_waits) {
 Test(group_commit, two_groups_become_one) {
     struct group_commit g = {0};
     sync_once(&g, 8, 8, 0);
-    cr_assert(group_commit_must_wait(&g, 1, true), "those who were set free are not back");
+    cr_assert(group_commit_must_wait(&g, 1, true), "the released clients have not written again");
     write_some(&g, 5);
     cr_assert(group_commit_must_wait(&g, 200, true));
     write_some(&g, 1);
@@ -39,7 +39,7 @@ Test(group_commit, two_groups_become_one) {
     cr_assert_eq(g.expected, 14);
 }
 
-Test(group_commit, waiting_ends_when_nobody_comes_for_a_quarter) {
+Test(group_commit, delay_ends_after_a_quarter_fsync_without_writes) {
     struct group_commit g = {0};
     sync_once(&g, 8, 2, 0);
     cr_assert(group_commit_must_wait(&g, 200, true));
@@ -60,7 +60,7 @@ Test(group_commit, waiting_ends_after_the_time_of_an_fsync) {
     cr_assert_not(group_commit_must_wait(&g, SYNC_NS, true));
 }
 
-Test(group_commit, what_was_in_vain_is_not_tried_again_for_a_while) {
+Test(group_commit, backs_off_after_a_useless_delay) {
     struct group_commit g = {0};
     sync_once(&g, 8, 1, 0);
     cr_assert_not(group_commit_must_wait(&g, SYNC_NS, true));
@@ -72,22 +72,22 @@ Test(group_commit, what_was_in_vain_is_not_tried_again_for_a_while) {
     cr_assert(group_commit_must_wait(&g, GROUP_COMMIT_BACKOFF * SYNC_NS + 1, true));
 }
 
-Test(group_commit, a_log_without_new_writes_does_not_wait) {
+Test(group_commit, no_delay_without_new_writes) {
     struct group_commit g = {0};
     sync_once(&g, 8, 0, 0);
     cr_assert_not(group_commit_must_wait(&g, 1, true));
 }
 
-Test(group_commit, another_reason_ends_the_waiting) {
+Test(group_commit, caller_can_override_the_delay) {
     struct group_commit g = {0};
     sync_once(&g, 8, 1, 0);
     cr_assert(group_commit_must_wait(&g, 1, true));
-    cr_assert(g.is_holding);
+    cr_assert(g.is_delaying);
     cr_assert_not(group_commit_must_wait(&g, 2, false));
-    cr_assert_not(g.is_holding);
+    cr_assert_not(g.is_delaying);
 }
 
-Test(group_commit, a_disk_that_stood_still_once_is_not_a_slow_one) {
+Test(group_commit, one_slow_fsync_barely_changes_the_estimate) {
     struct group_commit g = {0};
     sync_once(&g, 8, 1, 0);
     group_commit_end(&g, 0, 10000 * SYNC_NS);

@@ -6,13 +6,13 @@
 
 enum { SHARDS = 4 };
 
-Test(evict_loop, writes_are_admitted_only_while_some_shard_can_evict) {
-    struct site site;
-    site_begin(&site);
-    cr_assert(site_start(&site, SHARDS));
-    struct server *server = site.server;
-    site_run(&site, 0, 3, (const char *[]){"SET", "b", "1"});
-    site_run(&site, 0, 5, (const char *[]){"SET", "a", "1", "EX", "1000"});
+Test(eviction, writes_are_admitted_only_while_some_shard_can_evict) {
+    struct aof_fixture fixture;
+    fixture_begin(&fixture);
+    cr_assert(fixture_start(&fixture, SHARDS));
+    struct server *server = fixture.server;
+    fixture_run(&fixture, 0, 3, (const char *[]){"SET", "b", "1"});
+    fixture_run(&fixture, 0, 5, (const char *[]){"SET", "a", "1", "EX", "1000"});
     struct config config = *server->shards[0]->engine.config;
     config.maxmemory = 1;
     config.maxmemory_policy = MAXMEMORY_VOLATILE_LRU;
@@ -22,10 +22,10 @@ Test(evict_loop, writes_are_admitted_only_while_some_shard_can_evict) {
     unsigned owner = shard_of_key(server, BYTES_LIT("a"));
     cr_assert(eviction_free_memory(server->shards[(owner + 1) % SHARDS]));
 
-    site_turn(&site);
+    fixture_iterate(&fixture);
     cr_assert_eq(atomic_load(&server->eviction->evictable_shards), 0);
     for (unsigned i = 0; i < SHARDS; i++)
         cr_assert_not(eviction_free_memory(server->shards[i]));
-    site_kill(&site);
-    site_end(&site);
+    fixture_kill(&fixture);
+    fixture_end(&fixture);
 }

@@ -1,9 +1,9 @@
-/* Limits of unsent output: when they are over, and from how many bytes on somebody must look. */
+/* Output buffer limits, and the size from which they are checked. */
 #include "shards/memory/output_limit.h"
 
 #include <criterion/criterion.h>
 
-Test(output_limit, a_hard_limit_is_over_at_its_bytes) {
+Test(output_limit, hard_limit_is_inclusive) {
     struct config_output_limit limit = {.hard_bytes = 100};
     int64_t since = 0;
     cr_assert_not(output_limit_is_over(&limit, 99, 5, &since));
@@ -11,13 +11,13 @@ Test(output_limit, a_hard_limit_is_over_at_its_bytes) {
     cr_assert_eq(since, 0);
 }
 
-Test(output_limit, no_limit_is_never_over) {
+Test(output_limit, zero_means_unlimited) {
     struct config_output_limit limit = {0};
     int64_t since = 0;
     cr_assert_not(output_limit_is_over(&limit, SIZE_MAX, INT64_MAX, &since));
 }
 
-Test(output_limit, a_soft_limit_is_over_when_it_was_exceeded_all_the_time) {
+Test(output_limit, soft_limit_must_be_exceeded_continuously) {
     struct config_output_limit limit = {.soft_bytes = 100, .soft_seconds = 2};
     static const struct {
         int64_t at_ms;
@@ -33,7 +33,7 @@ Test(output_limit, a_soft_limit_is_over_when_it_was_exceeded_all_the_time) {
                      "step %zu", i);
 }
 
-Test(output_limit, the_smallest_limit_is_watched) {
+Test(output_limit, checks_start_at_the_smallest_limit) {
     struct config config;
     config_init_defaults(&config);
     cr_assert_eq(output_limit_check_bytes(&config, false), 8388608 - 1); /* pubsub's soft limit */

@@ -1,4 +1,4 @@
-/* latency_test.c: series of slow moments. */
+/* latency_test.c: time series of latency spikes. */
 #include "shards/admin/latency_graph.h"
 #include "shards/stats/latency.h"
 
@@ -12,7 +12,7 @@ static struct latency_series *series_of(const struct latency_sample *samples, si
     return series;
 }
 
-Test(latency, one_second_keeps_its_worst_moment) {
+Test(latency, keeps_the_maximum_per_second) {
     struct latency_series *s = series_of((struct latency_sample[]){{10, 5}, {10, 9}, {10, 7}, {11, 1}}, 4);
     cr_assert_eq(s->count, 2);
     cr_assert_eq(s->samples[0].ms, 9);
@@ -21,7 +21,7 @@ Test(latency, one_second_keeps_its_worst_moment) {
     free(s);
 }
 
-Test(latency, a_full_series_forgets_the_oldest_but_not_the_worst) {
+Test(latency, full_series_drops_the_oldest_and_keeps_the_maximum) {
     struct latency_series *s = calloc(1, sizeof *s);
     latency_add(s, (struct latency_sample){0, 1000});
     for (int64_t t = 1; t <= LATENCY_SAMPLES; t++)
