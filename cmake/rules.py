@@ -15,6 +15,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import rules_docs
 import rules_structure
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -317,23 +318,10 @@ def rule_dead_headers(tree):
             yield source.path, 1, "is never included"
 
 
-LINK = re.compile(r"\]\((?!https?://|mailto:|#)([^)#\s]+)(?:#[^)\s]*)?\)")
-
-
-def rule_links(tree, root=None):
-    """Relative links in Markdown files resolve."""
-    for source in tree:
-        if source.suffix == ".md":
-            folder = (Path(root or ROOT) / source.path).parent
-            for match in LINK.finditer(source.text):
-                if not (folder / match[1]).exists():
-                    yield source.path, source.line_of(match.start()), f"the link to {match[1]} is broken"
-
-
 RULES = [rule_top_level,
          rule_file_size, rule_function_size, rule_comment_width, rule_prefix, rule_includes, rule_atomics, rule_calls, rule_prefetch,
-         rule_markers, rule_paths, rule_opening, rule_typedefs, rule_dead_headers, rule_links]
-RULES += rules_structure.RULES
+         rule_markers, rule_paths, rule_opening, rule_typedefs, rule_dead_headers]
+RULES += rules_structure.RULES + rules_docs.RULES
 
 
 # ---- rules over compiled objects

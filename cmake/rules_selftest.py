@@ -5,6 +5,7 @@ import tempfile
 from pathlib import Path
 
 import rules
+import rules_docs
 import rules_structure
 from rules import Source
 
@@ -73,8 +74,6 @@ CASES = [
     (rules.rule_opening, "core/ds/a.c", '#include "core/ds/a.h"\n', 1),
     (rules.rule_typedefs, "core/ds/a.h", "typedef struct a {\n    int x;\n} a_t;\n", 1),
     (rules.rule_typedefs, "core/ds/a.h", "typedef int (*a_fn)(uint8_t x);\n", 0),
-    (rules.rule_links, "docs/a.md", "[here](no/such/page.md) and [there](NOWHERE.md#part)\n", 2),
-    (rules.rule_links, "docs/a.md", "[here](../cmake/rules.py), [there](https://example.org/x), [up](#part)\n", 0),
     (rules.rule_dead_headers, "core/ds/a.h", "#pragma once\n", 1),
 ]
 CASES += [(rules.rule_calls, "bench/a.c", f"int f(void) {{ return {name}(x); }}\n", 1) for name in rules.BANNED]
@@ -106,6 +105,20 @@ CASES += [
     (rules_structure.rule_module_cycles, "cycle of 11", chain(numbered(11), True), 1),
     (rules_structure.rule_module_cycles, "cycle of 10", chain(numbered(10), True), 0),
     (rules_structure.rule_module_cycles, "chain of 11", chain(numbered(11), False), 0),
+]
+
+# Documentation
+CASES += [
+    (rules_docs.rule_links, "docs/a.md", "[here](no/such/page.md) and [there](NOWHERE.md#part)\n", 2),
+    (rules_docs.rule_links, "docs/a.md", "# A `part`\n[a](../cmake/rules.py), [b](https://example.org/x), [c](#a-part)\n", 0),
+    (rules_docs.rule_links, "anchors", {"docs/a.md": "[a](../b.md#x) [b](../b.md#y)", "b.md": "# X\n```\n# Y\n```\n"}, 1),
+    (rules_docs.rule_file_names, "docs/a.md", "`test/gone`, [net/gone.c](../net) and gone.h.\n", 3),
+    (rules_docs.rule_file_names, "docs/a.md", "net/*.c, *_gen.c, <lua.h>, dump.rdb, build/test/x, https://a.org/b.md\n", 0),
+    (rules_docs.rule_file_names, "short forms", {"a.md": "net/x/a.c, x/a.c, a.c, net/x/a, net/x/.", "net/x/a.c": ""}, 0),
+    (rules_docs.rule_file_names, "moved file", {"a.md": "net/a.c", "net/x/a.c": ""}, 1),
+    (rules_docs.rule_readmes, "net/x/a.c", "", 2),
+    (rules_docs.rule_readmes, "present", {"net/a.c": "", "net/README.md": "", "net/data/a.txt": ""}, 0),
+    (rules_docs.rule_readmes, "unit tests", {"test/unit/net/a.c": "", "test/README.md": "", "test/unit/README.md": ""}, 0),
 ]
 
 # C source, allow-list, expected number of findings

@@ -1,0 +1,69 @@
+"""Rules for documentation, run by rules.py. Each yields (path, line, message)."""
+
+import posixpath
+import re
+from pathlib import Path, PurePosixPath
+
+ROOT = Path(__file__).resolve().parent.parent
+LINK = re.compile(r"\]\((?!https?://|mailto:)([^)#\s]*)(?:#([^)\s]*))?\)")
+FENCED_CODE = re.compile(r"^```.*?^```", re.MULTILINE | re.DOTALL)
+# A word that may be a path. Wildcards and placeholders are part of it, so that patterns can be skipped.
+WORD = re.compile(r"[\w./*<>{}$:-]+")
+ROOTED_PATH = re.compile(r"(?:core|shards|net|persist|cluster|bench|test|cmake|docs|findings)/[\w./-]*")
+FILE_NAME = re.compile(r"\w[\w./-]*\.(?:c|h|def|py|sh|cmake|md|pml)")
+SOURCE_SUFFIXES = (".c", ".h", ".def", ".py", ".sh", ".cmake", ".pml")
+
+
+def pages(tree):
+    return [source for source in tree if source.suffix == ".md"]
+
+
+def anchors(text):
+    """The anchors that GitHub generates for a page's headings."""
+    headings = re.findall(r"^#+ +(.*)", FENCED_CODE.sub("", text), re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def rule_links(tree):
+    """Relative links in Markdown files resolve, including their anchors."""
+    texts = {page.path: page.text for page in pages(tree)}
+    for page in pages(tree):
+        for match in LINK.finditer(page.text):
+            path, anchor = match.groups()
+            target = posixpath.normpath(PurePosixPath(page.path).parent / path) if path else page.path
+            if target not in texts and not (ROOT / target).exists():
+                yield page.path, page.line_of(match.start()), f"the link to {path} is broken"
+            elif anchor and target in texts and anchor not in anchors(texts[target]):
+                yield page.path, page.line_of(match.start()), f"{target} has no heading #{anchor}"
+
+
+def known_names(tree):
+    """Every file, module (a file without its suffix) and directory, with any number of leading directories removed."""
+    files = [PurePosixPath(source.path) for source in tree]
+    paths = {path for file in files for path in (file, file.with_suffix(""), *file.parents)}
+    return {"/".join(path.parts[start:]) for path in paths for start in range(len(path.parts))}
+
+
+def rule_file_names(tree):
+    """Repository paths and source file names in Markdown files exist. Write an external header as <name.h>."""
+    known = known_names(tree)
+    for page in pages(tree):
+        for number, line in enumerate(page.lines, 1):
+            for word in WORD.findall(LINK.sub("]", line)):
+                name = word.split(":")[0].rstrip("./")
+                is_path = ROOTED_PATH.fullmatch(name) or FILE_NAME.fullmatch(name)
+                if is_path and name not in known and not (ROOT / name).exists():
+                    yield page.path, number, f"{name} is not in the repository"
+
+
+def rule_readmes(tree):
+    """Each directory with source files in or below it has a README. One covers test/unit, which mirrors the source tree."""
+    paths = {source.path for source in tree}
+    directories = {parent for source in tree if source.suffix in SOURCE_SUFFIXES
+                   for parent in PurePosixPath(source.path).parents[:-1]}
+    for directory in sorted(map(str, directories)):
+        if f"{directory}/README.md" not in paths and not directory.startswith("test/unit/"):
+            yield directory, 1, "has no README.md"
+
+
+RULES = [rule_links, rule_file_names, rule_readmes]
