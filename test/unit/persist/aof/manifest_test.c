@@ -100,13 +100,13 @@ Test(manifest, rejects_misordered_and_redis_lines) {
     } cases[] = {
         {"file a.aof.1.base.rdb seq 1 type b\n", "written by Redis"},
         {"file a.aof.1.incr.aof seq 1 type i\n", "written by Redis"},
-        {"file b.aof.1.0-of-1.seg seq 1 type s shard 0 of 1 id 0000000000000001\n", "understood"},
-        {"file a.aof.2.0-of-1.seg seq 2 type s shard 0 of 1 id 0000000000000001\n", "understood"},
-        {"file a.aof.1.1-of-2.seg seq 1 type s shard 1 of 2 id 0000000000000001\n", "understood"},
-        {"file a.aof.1.0-of-300.seg seq 1 type s shard 0 of 300 id 0000000000000001\n", "understood"},
+        {"file b.aof.1.0-of-1.seg seq 1 type s shard 0 of 1 id 0000000000000001\n", "is invalid"},
+        {"file a.aof.2.0-of-1.seg seq 2 type s shard 0 of 1 id 0000000000000001\n", "is invalid"},
+        {"file a.aof.1.1-of-2.seg seq 1 type s shard 1 of 2 id 0000000000000001\n", "is invalid"},
+        {"file a.aof.1.0-of-300.seg seq 1 type s shard 0 of 300 id 0000000000000001\n", "is invalid"},
         {"", "Found an empty AOF manifest"},
         {"check 2d06800538d394c2\n", "checksum"},
-        {"hello\n", "understood"},
+        {"hello\n", "is invalid"},
     };
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
         struct manifest m;
