@@ -75,7 +75,7 @@ bool conn_is_finished(const struct conn *conn) {
 void conn_check_end(struct conn *conn) {
     if (LIKELY(!conn_has_peer_left(conn)) || conn->is_reading || conn->close_asap)
         return;
-    if (conn->waiter)
+    if (conn->blocked_client)
         conn->host->on_abandoned(conn);
     if (conn_is_finished(conn) && conn_is_drained(conn) && !io_stream_has_sent(&conn->stream))
         conn_close(conn, CONN_CLOSED_BY_PEER);

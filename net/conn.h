@@ -208,11 +208,11 @@ struct conn {
     uint64_t barrier;          /* accept no command until order.head reaches this slot */
     /* Commands up to this slot may emit keyspace events; set only if there are subscribers. */
     uint64_t events_until;
-    struct blocked_client *waiter; /* the blocked command, or NULL */
-    bool is_served;                /* it has run; pushes may no longer overtake its reply */
-    struct multi *multi;           /* queued commands and watched keys, or NULL */
-    int multi_count;               /* queued commands */
-    bool is_queueing;              /* between MULTI and EXEC */
+    struct blocked_client *blocked_client; /* the blocked command, or NULL */
+    bool is_served;                        /* it has run; pushes may no longer overtake its reply */
+    struct multi *multi;                   /* queued commands and watched keys, or NULL */
+    int multi_count;                       /* queued commands */
+    bool is_queueing;                      /* between MULTI and EXEC */
     int watch_count;
     size_t multi_bytes;
     size_t watched_bytes; /* memory of the watched keys */
@@ -235,7 +235,7 @@ struct conn {
     uint8_t reply_mode;          /* enum conn_reply_mode */
     const struct acl_user *user; /* maintained by conn_user.h */
     uint32_t acl_user_id;        /* user ID for ACL checks; 0: unrestricted */
-    bool is_listening;           /* may receive pushes while its own command runs */
+    bool can_receive_pushes;     /* may receive pushes while its own command runs */
     bool is_authenticated;
     bool is_provisional;
     bool is_monitor;

@@ -36,7 +36,7 @@ static void conn_put_flags(const struct conn *conn, struct buf *text) {
         buf_put_char(text, 'P');
     if (conn->is_queueing)
         buf_put_char(text, 'x');
-    if (conn->waiter || link_is_linked(&conn->paused_link))
+    if (conn->blocked_client || link_is_linked(&conn->paused_link))
         buf_put_char(text, 'b');
     if (conn->tracking)
         buf_put_char(text, 't');
@@ -64,7 +64,7 @@ static size_t conn_input_bytes(const struct conn *conn) {
     if (conn->query.len)
         return conn->query.len - conn->query_start - conn->parser.at;
     bool is_running = conn->is_reading || !reply_order_is_idle(&conn->order);
-    return is_running && !conn->waiter ? conn->taken_bytes : 0;
+    return is_running && !conn->blocked_client ? conn->taken_bytes : 0;
 }
 
 static const char *conn_text(const char *text) {

@@ -25,7 +25,7 @@ size_t conn_memory(const struct conn *conn) {
 
 void conn_recount(struct conn *conn) {
     struct conn_counted *counted = &conn->counted;
-    bool is_read_ahead = conn->is_blocked && conn->waiter == NULL;
+    bool is_read_ahead = conn->is_blocked && conn->blocked_client == NULL;
     if (!is_read_ahead || conn->query.cap < counted->query_bytes) /* I3 */
         counted->query_bytes = conn->query.cap;
     size_t output_bytes = conn_output_memory(conn);

@@ -188,7 +188,7 @@ static void conn_keep_input(struct conn *conn, struct bytes data) {
 
 /* How much input a connection that takes no commands may buffer (I2). */
 static size_t conn_read_ahead_bytes(const struct conn *conn) {
-    if (conn->waiter)
+    if (conn->blocked_client)
         return conn->host->query_max_bytes;
     return conn->is_postponed || conn_is_behind_barrier(conn) ? CONN_READ_AHEAD_MAX_BYTES : 0;
 }

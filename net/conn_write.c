@@ -49,7 +49,7 @@ static void conn_take_output(struct conn *conn) {
 /* True if output should wait for the rest of a pipeline's replies, to save a send. */
 static bool conn_should_delay_send(struct conn *conn) {
     bool is_waiting = conn->delayed_iterations < OUTPUT_DELAY_ITERATIONS &&
-                      !reply_order_is_idle(&conn->order) && conn->waiter == NULL &&
+                      !reply_order_is_idle(&conn->order) && conn->blocked_client == NULL &&
                       !conn->close_after_reply && conn->waiting.count == 0 &&
                       conn->out.len < CONN_LONG_OUTPUT_BYTES;
     conn->delayed_iterations = is_waiting ? conn->delayed_iterations + 1 : 0;
@@ -82,7 +82,7 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
         conn->close_after_reply = true;
         conn->close_reason = CONN_CLOSED_BY_PEER;
     }
-    if (UNLIKELY(conn->waiter != NULL) && !conn->is_reading)
+    if (UNLIKELY(conn->blocked_client != NULL) && !conn->is_reading)
         conn_apply_backpressure(conn);
     bool is_discarding = io_stream_is_broken(&conn->stream) && !conn->is_reading;
     if (UNLIKELY(is_discarding))
@@ -122,7 +122,7 @@ void conn_push(struct conn *conn, struct bytes text) {
         buf_put_bytes(&conn->host->held, text);
         return;
     }
-    if (reply_order_push(&conn->order, text, conn->waiter != NULL && !conn->is_served, &conn->out))
+    if (reply_order_push(&conn->order, text, conn->blocked_client != NULL && !conn->is_served, &conn->out))
         conn_schedule_flush(conn);
 }
 

@@ -141,10 +141,10 @@ static inline bool bucket_add_displaced(struct bucket *b, uint64_t word, unsigne
     unsigned slot = bucket_free_slot(b);
     if (slot == BUCKET_SLOTS)
         return false;
-    unsigned border = BUCKET_SLOTS - 1 - bucket_displaced(b);
-    if (slot != border) /* move the boundary entry to the free slot */
-        bucket_put(b, slot, bucket_word(b, border), bucket_fragment(b, border));
-    bucket_put(b, border, word, fragment);
+    unsigned boundary = BUCKET_SLOTS - 1 - bucket_displaced(b);
+    if (slot != boundary) /* move the boundary entry to the free slot */
+        bucket_put(b, slot, bucket_word(b, boundary), bucket_fragment(b, boundary));
+    bucket_put(b, boundary, word, fragment);
     bucket_set_displaced(b, bucket_displaced(b) + 1);
     return true;
 }

@@ -75,14 +75,15 @@ bool process_raise_fd_limit(struct config *config, struct buf *notes) {
         return true;
     if (now <= spare)
         return false;
-    int64_t asked = config->maxclients;
+    int64_t configured = config->maxclients;
     config->maxclients = (int64_t)(now - spare);
     buf_printf(
         notes,
         "You requested maxclients of %lld requiring at least %llu max file descriptors. Current maximum open "
         "files is %llu. maxclients has been reduced to %lld to compensate for low ulimit. If you need higher "
         "maxclients increase 'ulimit -n'.",
-        (long long)asked, (unsigned long long)wanted, (unsigned long long)now, (long long)config->maxclients);
+        (long long)configured, (unsigned long long)wanted, (unsigned long long)now,
+        (long long)config->maxclients);
     return true;
 }
 

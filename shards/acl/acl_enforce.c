@@ -150,14 +150,14 @@ static bool acl_enforce_allows_subscriptions(const struct conn *conn) {
 
 /* Rechecks a blocked client's command against the new permissions. */
 static void acl_enforce_recheck_blocked(struct shard *shard, const struct conn *conn) {
-    if (!conn->waiter || !conn->acl_user_id)
+    if (!conn->blocked_client || !conn->acl_user_id)
         return;
-    const struct request *r = &conn->waiter->request;
+    const struct request *r = &conn->blocked_client->request;
     struct acl_request request = {ACL_CONTEXT_TOPLEVEL, r->command, r->argc, r->argv};
     struct buf error;
     buf_init(&error);
     if (!acl_enforce_check(shard, conn, &request, &error))
-        blocking_refuse(shard, conn->waiter, buf_bytes(&error));
+        blocking_refuse(shard, conn->blocked_client, buf_bytes(&error));
     buf_deinit(&error);
 }
 

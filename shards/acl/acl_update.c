@@ -37,9 +37,9 @@ struct acl_update {
     int64_t count; /* the reply; negative: +OK */
 };
 
-static void acl_update_ask(struct shard *shard, const void *question, void *answer) {
-    const struct acl_update *change = question;
-    (void)answer;
+static void acl_update_collect(struct shard *shard, const void *input, void *result) {
+    const struct acl_update *change = input;
+    (void)result;
     if (change->version <= shard->acl->users_version) /* I2 */
         return;
     shard->acl->users_version = change->version;
@@ -47,7 +47,7 @@ static void acl_update_ask(struct shard *shard, const void *question, void *answ
 }
 
 static void acl_update_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
-    const struct acl_update *change = scatter_gather_question(gather);
+    const struct acl_update *change = scatter_gather_input(gather);
     (void)shard;
     if (out && change->count >= 0)
         resp_int(out, change->count);
@@ -55,16 +55,16 @@ static void acl_update_finish(struct shard *shard, struct scatter_gather *gather
         resp_ok(out);
 }
 
-static void acl_update_free(void *question) {
-    struct acl_update *change = question;
+static void acl_update_free(void *input) {
+    struct acl_update *change = input;
     acl_users_free(change->before); /* I1 */
     mem_free(change);
 }
 
 static const struct scatter_gather_ops acl_update_ops = {
-    .ask = acl_update_ask,
+    .collect = acl_update_collect,
     .finish = acl_update_finish,
-    .free_question = acl_update_free,
+    .free_input = acl_update_free,
     .needs_thread = true,
 };
 

@@ -7,9 +7,9 @@
 
 enum { ACL_LOG_DEFAULT = 10 };
 
-static void acl_log_ask(struct shard *shard, const void *question, void *answer) {
-    (void)question;
-    *(struct acl_log_copy *)answer = acl_log_copy(shard->acl_log);
+static void acl_log_collect(struct shard *shard, const void *input, void *result) {
+    (void)input;
+    *(struct acl_log_copy *)result = acl_log_copy(shard->acl_log);
 }
 
 static void acl_log_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
@@ -17,11 +17,11 @@ static void acl_log_finish(struct shard *shard, struct scatter_gather *gather, s
     struct acl_log_copy *copies = mem_alloc(count * sizeof *copies);
     uint64_t longest = (uint64_t)shard->engine.config->acllog_max_len;
     for (unsigned i = 0; i < count; i++) {
-        copies[i] = *(const struct acl_log_copy *)scatter_gather_answer(gather, i);
+        copies[i] = *(const struct acl_log_copy *)scatter_gather_result(gather, i);
         if (copies[i].count > (uint64_t)shard->engine.config->acllog_max_len)
             longest = UINT64_MAX; /* a lowered limit applies only from the next entry on */
     }
-    uint64_t wanted = *(const uint64_t *)scatter_gather_question(gather);
+    uint64_t wanted = *(const uint64_t *)scatter_gather_input(gather);
     acl_log_reply(copies, count, wanted < longest ? wanted : longest, shard->engine.now_ms, out);
     for (unsigned i = 0; i < count; i++)
         acl_log_copy_free(&copies[i]);
@@ -29,15 +29,15 @@ static void acl_log_finish(struct shard *shard, struct scatter_gather *gather, s
 }
 
 static const struct scatter_gather_ops acl_log_ops = {
-    .answer_bytes = sizeof(struct acl_log_copy),
-    .ask = acl_log_ask,
+    .result_bytes = sizeof(struct acl_log_copy),
+    .collect = acl_log_collect,
     .finish = acl_log_finish,
-    .free_question = mem_free,
+    .free_input = mem_free,
 };
 
-static void acl_log_reset_ask(struct shard *shard, const void *question, void *answer) {
-    (void)question;
-    (void)answer;
+static void acl_log_reset_collect(struct shard *shard, const void *input, void *result) {
+    (void)input;
+    (void)result;
     acl_log_reset(shard->acl_log);
 }
 
@@ -47,7 +47,7 @@ static void acl_log_reset_finish(struct shard *shard, struct scatter_gather *gat
     resp_ok(out);
 }
 
-static const struct scatter_gather_ops acl_log_reset_ops = {.ask = acl_log_reset_ask,
+static const struct scatter_gather_ops acl_log_reset_ops = {.collect = acl_log_reset_collect,
                                                             .finish = acl_log_reset_finish};
 
 void cmd_acl_log(struct exec *x) {

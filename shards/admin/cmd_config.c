@@ -50,29 +50,29 @@ struct config_change {
     bool has_password; /* requirepass changed, so an ACL update is also in flight */
 };
 
-static void config_swap_ask(struct shard *shard, const void *question, void *answer) {
-    (void)answer;
-    live_config_install(shard, ((const struct config_change *)question)->after);
+static void config_swap_collect(struct shard *shard, const void *input, void *result) {
+    (void)result;
+    live_config_install(shard, ((const struct config_change *)input)->after);
 }
 
 static void config_swap_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
-    const struct config_change *change = scatter_gather_question(gather);
+    const struct config_change *change = scatter_gather_input(gather);
     if (change && change->has_password)
         acl_update_reply_when_installed(shard, gather);
     else
         resp_ok(out);
 }
 
-static void config_change_free(void *question) {
-    struct config_change *change = question;
+static void config_change_free(void *input) {
+    struct config_change *change = input;
     config_free(change->before);
     mem_free(change);
 }
 
 static const struct scatter_gather_ops config_swap = {
-    .ask = config_swap_ask,
+    .collect = config_swap_collect,
     .finish = config_swap_finish,
-    .free_question = config_change_free,
+    .free_input = config_change_free,
 };
 
 /* CONFIG GET dir returns the absolute path, not the value that was set. */
@@ -125,14 +125,14 @@ static void config_change_master(struct shard *shard, const struct request *r,
 }
 
 /* Applies a change that needs shard 0's own thread. Does nothing on other shards. */
-static void config_thread_ask(struct shard *shard, const void *question, void *answer) {
-    const struct request *r = question;
+static void config_thread_collect(struct shard *shard, const void *input, void *result) {
+    const struct request *r = input;
     if (shard->index == 0)
-        config_change_master(shard, r, answer);
+        config_change_master(shard, r, result);
 }
 
 static void config_thread_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
-    struct config_outcome *outcome = scatter_gather_answer(gather, 0);
+    struct config_outcome *outcome = scatter_gather_result(gather, 0);
     if (outcome->error.len)
         resp_error(out, buf_bytes(&outcome->error));
     else if (outcome->change)
@@ -143,8 +143,8 @@ static void config_thread_finish(struct shard *shard, struct scatter_gather *gat
 }
 
 static const struct scatter_gather_ops config_thread = {
-    .answer_bytes = sizeof(struct config_outcome),
-    .ask = config_thread_ask,
+    .result_bytes = sizeof(struct config_outcome),
+    .collect = config_thread_collect,
     .finish = config_thread_finish,
     .needs_thread = true,
 };
@@ -198,9 +198,9 @@ void cmd_config_set(struct exec *x) {
 
 /* ---- RESETSTAT ---- */
 
-static void config_reset_ask(struct shard *shard, const void *question, void *answer) {
-    (void)question;
-    (void)answer;
+static void config_reset_collect(struct shard *shard, const void *input, void *result) {
+    (void)input;
+    (void)result;
     stats_reset(shard);
     struct server *server = shard->server;
     if (shard == server->shards[0]) { /* shard 0 owns the server-wide counters */
@@ -210,7 +210,8 @@ static void config_reset_ask(struct shard *shard, const void *question, void *an
     }
 }
 
-static const struct scatter_gather_ops config_reset = {.ask = config_reset_ask, .finish = config_swap_finish};
+static const struct scatter_gather_ops config_reset = {.collect = config_reset_collect,
+                                                       .finish = config_swap_finish};
 
 void cmd_config_resetstat(struct exec *x) {
     scatter_gather_start(x, &config_reset, NULL);

@@ -40,16 +40,16 @@ static void debug_finish_ok(struct shard *shard, struct scatter_gather *gather, 
 
 /* ---- SLEEP: blocks every shard, as it blocks all of Redis ---- */
 
-static void debug_sleep_ask(struct shard *shard, const void *question, void *answer) {
+static void debug_sleep_collect(struct shard *shard, const void *input, void *result) {
     (void)shard;
-    (void)answer;
-    struct timespec left = *(const struct timespec *)question;
+    (void)result;
+    struct timespec left = *(const struct timespec *)input;
     while (nanosleep(&left, &left) != 0 && errno == EINTR) {
     }
 }
 
 static const struct scatter_gather_ops debug_sleep_ops = {
-    .ask = debug_sleep_ask, .finish = debug_finish_ok, .needs_thread = true, .free_question = mem_free};
+    .collect = debug_sleep_collect, .finish = debug_finish_ok, .needs_thread = true, .free_input = mem_free};
 
 static void debug_sleep(struct exec *x) {
     char text[DEBUG_TEXT_MAX];
@@ -69,7 +69,7 @@ struct debug_db_digest {
     uint64_t count;
 };
 
-struct debug_digest_answer {
+struct debug_digest_result {
     struct debug_db_digest *dbs;
 };
 
@@ -90,10 +90,10 @@ static void debug_digest_visit(void *ctx, struct entry *e, uint64_t hash) {
     walk->db->count++;
 }
 
-static void debug_digest_ask(struct shard *shard, const void *question, void *answer) {
-    struct debug_digest_answer *a = answer;
+static void debug_digest_collect(struct shard *shard, const void *input, void *result) {
+    struct debug_digest_result *a = result;
     struct engine *engine = &shard->engine;
-    (void)question;
+    (void)input;
     a->dbs = mem_zalloc((size_t)engine->db_count * sizeof *a->dbs);
     for (int db = 0; db < engine->db_count; db++) {
         const struct keyspace *ks = engine_find_db(engine, db);
@@ -112,12 +112,12 @@ static void debug_digest_finish(struct shard *shard, struct scatter_gather *gath
         uint8_t number[4] = {(uint8_t)(db >> 24), (uint8_t)(db >> 16), (uint8_t)(db >> 8), (uint8_t)db};
         uint64_t count = 0;
         for (unsigned s = 0; s < scatter_gather_count(gather); s++)
-            count += ((struct debug_digest_answer *)scatter_gather_answer(gather, s))->dbs[db].count;
+            count += ((struct debug_digest_result *)scatter_gather_result(gather, s))->dbs[db].count;
         if (count == 0)
             continue;
         digest_mix(&sum, bytes_of(number, sizeof number));
         for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
-            const struct debug_digest_answer *a = scatter_gather_answer(gather, s);
+            const struct debug_digest_result *a = scatter_gather_result(gather, s);
             for (int i = 0; i < SHA1_DIGEST_BYTES; i++)
                 sum.of[i] ^= a->dbs[db].keys.of[i];
         }
@@ -125,11 +125,11 @@ static void debug_digest_finish(struct shard *shard, struct scatter_gather *gath
     digest_hex(&sum, hex);
     resp_simple(out, bytes_of(hex, sizeof hex));
     for (unsigned s = 0; s < scatter_gather_count(gather); s++)
-        mem_free(((struct debug_digest_answer *)scatter_gather_answer(gather, s))->dbs);
+        mem_free(((struct debug_digest_result *)scatter_gather_result(gather, s))->dbs);
 }
 
-static const struct scatter_gather_ops debug_digest_ops = {.answer_bytes = sizeof(struct debug_digest_answer),
-                                                           .ask = debug_digest_ask,
+static const struct scatter_gather_ops debug_digest_ops = {.result_bytes = sizeof(struct debug_digest_result),
+                                                           .collect = debug_digest_collect,
                                                            .finish = debug_digest_finish};
 
 static void debug_digest(struct exec *x) {
@@ -171,11 +171,11 @@ static void debug_populate_one(struct shard *shard, const struct debug_populate 
         keyspace_put(ks, hash, e);
 }
 
-static void debug_populate_ask(struct shard *shard, const void *question, void *answer) {
-    const struct debug_populate *p = question;
+static void debug_populate_collect(struct shard *shard, const void *input, void *result) {
+    const struct debug_populate *p = input;
     struct buf key;
     struct buf value;
-    (void)answer;
+    (void)result;
     buf_init(&key);
     buf_init(&value);
     buf_put(&key, p->prefix, p->prefix_len);
@@ -186,7 +186,7 @@ static void debug_populate_ask(struct shard *shard, const void *question, void *
 }
 
 static const struct scatter_gather_ops debug_populate_ops = {
-    .ask = debug_populate_ask, .finish = debug_finish_ok, .free_question = mem_free};
+    .collect = debug_populate_collect, .finish = debug_finish_ok, .free_input = mem_free};
 
 static void debug_populate(struct exec *x) {
     int64_t count;
@@ -292,9 +292,9 @@ struct debug_switch {
     bool is_on;
 };
 
-static void debug_switch_ask(struct shard *shard, const void *question, void *answer) {
-    const struct debug_switch *request = question;
-    (void)answer;
+static void debug_switch_collect(struct shard *shard, const void *input, void *result) {
+    const struct debug_switch *request = input;
+    (void)result;
     if (request->is_cron)
         shard->is_cron_paused = request->is_on;
     else
@@ -302,7 +302,7 @@ static void debug_switch_ask(struct shard *shard, const void *question, void *an
 }
 
 static const struct scatter_gather_ops debug_switch_ops = {
-    .ask = debug_switch_ask, .finish = debug_finish_ok, .free_question = mem_free};
+    .collect = debug_switch_collect, .finish = debug_finish_ok, .free_input = mem_free};
 
 static void debug_switch(struct exec *x, bool is_cron) {
     int64_t wanted;

@@ -12,16 +12,16 @@
 
 /* ---- SHARDS ---- */
 
-struct debug_shard_answer {
-    uint64_t turn, outstanding, waiters, locked_keys, conns, effects_bytes, keys;
+struct debug_shard_result {
+    uint64_t iteration, outstanding, waiters, locked_keys, conns, effects_bytes, keys;
     bool is_awake;
 };
 
-static void debug_shards_ask(struct shard *shard, const void *question, void *answer) {
-    struct debug_shard_answer *a = answer;
-    (void)question;
-    *a = (struct debug_shard_answer){
-        .turn = shard->iteration,
+static void debug_shards_collect(struct shard *shard, const void *input, void *result) {
+    struct debug_shard_result *a = result;
+    (void)input;
+    *a = (struct debug_shard_result){
+        .iteration = shard->iteration,
         .outstanding = shard->outbox.outstanding,
         .waiters = shard->locks.waiters,
         .locked_keys = (unsigned)shard->locks.keys.count,
@@ -41,20 +41,20 @@ static void debug_shards_finish(struct shard *shard, struct scatter_gather *gath
     (void)shard;
     buf_init(&text);
     for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
-        const struct debug_shard_answer *a = scatter_gather_answer(gather, s);
+        const struct debug_shard_result *a = scatter_gather_result(gather, s);
         buf_printf(&text,
                    "shard %u: %s, iteration %" PRIu64 ", %" PRIu64 " keys, %" PRIu64 " clients, %" PRIu64
                    " batches in flight, %" PRIu64 " keys lent, %" PRIu64 " waiters, %" PRIu64
                    " bytes of effects\n",
-                   s, a->is_awake ? "awake" : "visited", a->turn, a->keys, a->conns, a->outstanding,
+                   s, a->is_awake ? "awake" : "visited", a->iteration, a->keys, a->conns, a->outstanding,
                    a->locked_keys, a->waiters, a->effects_bytes);
     }
     resp_verbatim(out, "txt", buf_bytes(&text));
     buf_deinit(&text);
 }
 
-static const struct scatter_gather_ops debug_shards_ops = {.answer_bytes = sizeof(struct debug_shard_answer),
-                                                           .ask = debug_shards_ask,
+static const struct scatter_gather_ops debug_shards_ops = {.result_bytes = sizeof(struct debug_shard_result),
+                                                           .collect = debug_shards_collect,
                                                            .finish = debug_shards_finish};
 
 void cmd_debug_state_shards(struct exec *x) {
@@ -63,13 +63,13 @@ void cmd_debug_state_shards(struct exec *x) {
 
 /* ---- LOCKS ---- */
 
-struct debug_locks_answer {
+struct debug_locks_result {
     struct buf text; /* a line per locked key */
 };
 
-static void debug_locks_ask(struct shard *shard, const void *question, void *answer) {
-    struct debug_locks_answer *a = answer;
-    (void)question;
+static void debug_locks_collect(struct shard *shard, const void *input, void *result) {
+    struct debug_locks_result *a = result;
+    (void)input;
     buf_init(&a->text);
     key_locks_check(&shard->locks);
     key_locks_describe(&shard->locks, shard->engine.now_ms, &a->text);
@@ -80,7 +80,7 @@ static void debug_locks_finish(struct shard *shard, struct scatter_gather *gathe
     (void)shard;
     buf_init(&text);
     for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
-        struct debug_locks_answer *a = scatter_gather_answer(gather, s);
+        struct debug_locks_result *a = scatter_gather_result(gather, s);
         buf_printf(&text, "shard %u:\n", s);
         buf_put_bytes(&text, buf_bytes(&a->text));
         buf_deinit(&a->text);
@@ -89,8 +89,9 @@ static void debug_locks_finish(struct shard *shard, struct scatter_gather *gathe
     buf_deinit(&text);
 }
 
-static const struct scatter_gather_ops debug_locks_ops = {
-    .answer_bytes = sizeof(struct debug_locks_answer), .ask = debug_locks_ask, .finish = debug_locks_finish};
+static const struct scatter_gather_ops debug_locks_ops = {.result_bytes = sizeof(struct debug_locks_result),
+                                                          .collect = debug_locks_collect,
+                                                          .finish = debug_locks_finish};
 
 void cmd_debug_state_locks(struct exec *x) {
     scatter_gather_start(x, &debug_locks_ops, NULL);

@@ -27,16 +27,16 @@ static void info_finish(struct shard *shard, struct scatter_gather *gather, stru
 }
 
 static const struct scatter_gather_ops info_ops = {
-    .answer_bytes = sizeof(struct info_shard),
-    .ask = info_query_shard,
+    .result_bytes = sizeof(struct info_shard),
+    .collect = info_query_shard,
     .finish = info_finish,
-    .free_question = mem_free,
+    .free_input = mem_free,
 };
 
 void cmd_info(struct exec *x) {
     unsigned sections = info_sections_wanted(x->argc, x->argv);
-    struct info_query *question = mem_zalloc(sizeof *question);
-    question->wants_times = (sections & (1u << INFO_LATENCYSTATS)) != 0;
-    question->wants_commands = question->wants_times || (sections & (1u << INFO_COMMANDSTATS)) != 0;
-    scatter_gather_start(x, &info_ops, question);
+    struct info_query *input = mem_zalloc(sizeof *input);
+    input->wants_times = (sections & (1u << INFO_LATENCYSTATS)) != 0;
+    input->wants_commands = input->wants_times || (sections & (1u << INFO_COMMANDSTATS)) != 0;
+    scatter_gather_start(x, &info_ops, input);
 }

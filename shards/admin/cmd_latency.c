@@ -10,9 +10,9 @@
 
 /* ---- the events ---- */
 
-static void latency_ask(struct shard *shard, const void *question, void *answer) {
-    (void)question;
-    struct latency *copy = answer;
+static void latency_collect(struct shard *shard, const void *input, void *result) {
+    (void)input;
+    struct latency *copy = result;
     for (unsigned e = 0; e < LATENCY_EVENT_COUNT; e++) {
         if (!shard->latency->of[e])
             continue;
@@ -23,9 +23,9 @@ static void latency_ask(struct shard *shard, const void *question, void *answer)
 
 /* Merges all results into the first, which is returned, and frees the others. */
 static struct latency *latency_join(const struct scatter_gather *gather) {
-    struct latency *sum = scatter_gather_answer(gather, 0);
+    struct latency *sum = scatter_gather_result(gather, 0);
     for (unsigned s = 1; s < scatter_gather_count(gather); s++) {
-        struct latency *other = scatter_gather_answer(gather, s);
+        struct latency *other = scatter_gather_result(gather, s);
         for (unsigned e = 0; e < LATENCY_EVENT_COUNT; e++) {
             if (!sum->of[e]) {
                 sum->of[e] = other->of[e];
@@ -116,7 +116,7 @@ static void latency_finish(struct shard *shard, struct scatter_gather *gather, s
 }
 
 static const struct scatter_gather_ops latency_ops = {
-    .answer_bytes = sizeof(struct latency), .ask = latency_ask, .finish = latency_finish};
+    .result_bytes = sizeof(struct latency), .collect = latency_collect, .finish = latency_finish};
 
 void cmd_latency_latest(struct exec *x) {
     scatter_gather_start(x, &latency_ops, NULL);
@@ -137,9 +137,9 @@ void cmd_latency_doctor(struct exec *x) {
 /* ---- RESET ---- */
 
 /* Input: a bit mask of events to reset. Output: a bit mask of those that had samples. */
-static void latency_reset_ask(struct shard *shard, const void *question, void *answer) {
-    unsigned wanted = *(const unsigned *)question;
-    unsigned *reset_mask = answer;
+static void latency_reset_collect(struct shard *shard, const void *input, void *result) {
+    unsigned wanted = *(const unsigned *)input;
+    unsigned *reset_mask = result;
     for (unsigned e = 0; e < LATENCY_EVENT_COUNT; e++)
         if ((wanted & (1u << e)) && latency_reset(shard->latency, (enum latency_event)e))
             *reset_mask |= 1u << e;
@@ -149,15 +149,15 @@ static void latency_reset_finish(struct shard *shard, struct scatter_gather *gat
     (void)shard;
     unsigned reset_mask = 0;
     for (unsigned s = 0; s < scatter_gather_count(gather); s++)
-        reset_mask |= *(const unsigned *)scatter_gather_answer(gather, s);
+        reset_mask |= *(const unsigned *)scatter_gather_result(gather, s);
     resp_int(out, __builtin_popcount(reset_mask));
 }
 
 static const struct scatter_gather_ops latency_reset_ops = {
-    .answer_bytes = sizeof(unsigned),
-    .ask = latency_reset_ask,
+    .result_bytes = sizeof(unsigned),
+    .collect = latency_reset_collect,
     .finish = latency_reset_finish,
-    .free_question = mem_free,
+    .free_input = mem_free,
 };
 
 void cmd_latency_reset(struct exec *x) {
@@ -176,13 +176,13 @@ void cmd_latency_reset(struct exec *x) {
 /* Bucket bounds double from 1024 ns. Each is 1/128 higher, to match Redis's histograms with two significant digits. */
 enum { HISTOGRAM_STEPS = 21, HISTOGRAM_FIRST_NS = 1024 };
 
-struct histogram_answer {
+struct histogram_result {
     struct command_stats *commands;
 };
 
-static void latency_histogram_ask(struct shard *shard, const void *question, void *answer) {
-    (void)question;
-    struct histogram_answer *a = answer;
+static void latency_histogram_collect(struct shard *shard, const void *input, void *result) {
+    (void)input;
+    struct histogram_result *a = result;
     a->commands = mem_zalloc(COMMAND_COUNT * sizeof *a->commands);
     for (unsigned c = 0; c < COMMAND_COUNT; c++) {
         if (!shard->metrics->commands[c].times)
@@ -194,7 +194,7 @@ static void latency_histogram_ask(struct shard *shard, const void *question, voi
 
 static void latency_histogram_free(struct scatter_gather *gather) {
     for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
-        struct histogram_answer *a = scatter_gather_answer(gather, s);
+        struct histogram_result *a = scatter_gather_result(gather, s);
         for (unsigned c = 0; c < COMMAND_COUNT; c++)
             mem_free(a->commands[c].times);
         mem_free(a->commands);
@@ -209,7 +209,7 @@ static bool latency_histogram_put(const struct scatter_gather *gather, double ti
     uint64_t calls = 0;
     for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
         const struct command_stats *stats =
-            &((struct histogram_answer *)scatter_gather_answer(gather, s))->commands[c];
+            &((struct histogram_result *)scatter_gather_result(gather, s))->commands[c];
         calls += stats->calls;
         if (stats->times)
             histogram_merge(sum, stats->times);
@@ -269,8 +269,8 @@ static void latency_histogram_finish(struct shard *shard, struct scatter_gather 
 }
 
 static const struct scatter_gather_ops latency_histogram_ops = {
-    .answer_bytes = sizeof(struct histogram_answer),
-    .ask = latency_histogram_ask,
+    .result_bytes = sizeof(struct histogram_result),
+    .collect = latency_histogram_collect,
     .finish = latency_histogram_finish,
 };
 

@@ -136,10 +136,10 @@ static void memory_finish(struct shard *shard, struct scatter_gather *gather, st
 }
 
 static const struct scatter_gather_ops memory_ops = {
-    .answer_bytes = sizeof(struct info_shard),
-    .ask = info_query_shard,
+    .result_bytes = sizeof(struct info_shard),
+    .collect = info_query_shard,
     .finish = memory_finish,
-    .free_question = mem_free,
+    .free_input = mem_free,
 };
 
 void cmd_memory_stats(struct exec *x) {

@@ -12,16 +12,16 @@ enum { SLOWLOG_GET_DEFAULT = 10 };
 
 /* ---- GET ---- */
 
-struct slowlog_answer {
+struct slowlog_result {
     struct buf text;
     struct slowlog_reply_entry *shown;
     unsigned count;
     unsigned next; /* the newest one not written yet */
 };
 
-static void slowlog_get_ask(struct shard *shard, const void *question, void *answer) {
-    struct slowlog_answer *a = answer;
-    uint64_t max = *(const uint64_t *)question;
+static void slowlog_get_collect(struct shard *shard, const void *input, void *result) {
+    struct slowlog_result *a = result;
+    uint64_t max = *(const uint64_t *)input;
     if (max > shard->slowlog->count)
         max = shard->slowlog->count;
     buf_init(&a->text);
@@ -30,10 +30,10 @@ static void slowlog_get_ask(struct shard *shard, const void *question, void *ans
 }
 
 /* The shard with the newest entry that was not written; NULL at the end. */
-static struct slowlog_answer *slowlog_newest(const struct scatter_gather *gather) {
-    struct slowlog_answer *best = NULL;
+static struct slowlog_result *slowlog_newest(const struct scatter_gather *gather) {
+    struct slowlog_result *best = NULL;
     for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
-        struct slowlog_answer *a = scatter_gather_answer(gather, s);
+        struct slowlog_result *a = scatter_gather_result(gather, s);
         if (a->next < a->count && (!best || a->shown[a->next].id > best->shown[best->next].id))
             best = a;
     }
@@ -42,10 +42,10 @@ static struct slowlog_answer *slowlog_newest(const struct scatter_gather *gather
 
 static void slowlog_get_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     (void)shard;
-    uint64_t max = *(const uint64_t *)scatter_gather_question(gather);
+    uint64_t max = *(const uint64_t *)scatter_gather_input(gather);
     size_t mark = resp_defer(out);
     size_t count = 0;
-    struct slowlog_answer *a;
+    struct slowlog_result *a;
     while (count < max && (a = slowlog_newest(gather)) != NULL) {
         const struct slowlog_reply_entry *s = &a->shown[a->next++];
         resp_raw(out, bytes_of(a->text.ptr + s->at, s->len));
@@ -53,17 +53,17 @@ static void slowlog_get_finish(struct shard *shard, struct scatter_gather *gathe
     }
     resp_defer_array(out, mark, count);
     for (unsigned i = 0; i < scatter_gather_count(gather); i++) {
-        a = scatter_gather_answer(gather, i);
+        a = scatter_gather_result(gather, i);
         buf_deinit(&a->text);
         mem_free(a->shown);
     }
 }
 
 static const struct scatter_gather_ops slowlog_get = {
-    .answer_bytes = sizeof(struct slowlog_answer),
-    .ask = slowlog_get_ask,
+    .result_bytes = sizeof(struct slowlog_result),
+    .collect = slowlog_get_collect,
     .finish = slowlog_get_finish,
-    .free_question = mem_free,
+    .free_input = mem_free,
 };
 
 void cmd_slowlog_get(struct exec *x) {
@@ -86,21 +86,21 @@ void cmd_slowlog_get(struct exec *x) {
 
 /* ---- LEN ---- */
 
-static void slowlog_len_ask(struct shard *shard, const void *question, void *answer) {
-    (void)question;
-    *(uint64_t *)answer = shard->slowlog->count;
+static void slowlog_len_collect(struct shard *shard, const void *input, void *result) {
+    (void)input;
+    *(uint64_t *)result = shard->slowlog->count;
 }
 
 static void slowlog_len_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     uint64_t sum = 0;
     uint64_t longest = (uint64_t)shard->engine.config->slowlog_max_len;
     for (unsigned s = 0; s < scatter_gather_count(gather); s++)
-        sum += *(const uint64_t *)scatter_gather_answer(gather, s);
+        sum += *(const uint64_t *)scatter_gather_result(gather, s);
     resp_int(out, (int64_t)(sum > longest ? longest : sum));
 }
 
 static const struct scatter_gather_ops slowlog_len = {
-    .answer_bytes = sizeof(uint64_t), .ask = slowlog_len_ask, .finish = slowlog_len_finish};
+    .result_bytes = sizeof(uint64_t), .collect = slowlog_len_collect, .finish = slowlog_len_finish};
 
 void cmd_slowlog_len(struct exec *x) {
     scatter_gather_start(x, &slowlog_len, NULL);
@@ -108,9 +108,9 @@ void cmd_slowlog_len(struct exec *x) {
 
 /* ---- RESET ---- */
 
-static void slowlog_reset_ask(struct shard *shard, const void *question, void *answer) {
-    (void)question;
-    (void)answer;
+static void slowlog_reset_collect(struct shard *shard, const void *input, void *result) {
+    (void)input;
+    (void)result;
     slowlog_reset(shard->slowlog);
 }
 
@@ -120,7 +120,7 @@ static void slowlog_reset_finish(struct shard *shard, struct scatter_gather *gat
     resp_ok(out);
 }
 
-static const struct scatter_gather_ops slowlog_reset_ops = {.ask = slowlog_reset_ask,
+static const struct scatter_gather_ops slowlog_reset_ops = {.collect = slowlog_reset_collect,
                                                             .finish = slowlog_reset_finish};
 
 void cmd_slowlog_reset(struct exec *x) {

@@ -93,9 +93,9 @@ static int64_t info_cpu_us(const struct shard *shard) {
     return (int64_t)t.tv_sec * 1000000 + t.tv_nsec / 1000;
 }
 
-void info_query_shard(struct shard *shard, const void *question, void *answer) {
-    const struct info_query *q = question;
-    struct info_shard *a = answer;
+void info_query_shard(struct shard *shard, const void *input, void *result) {
+    const struct info_query *q = input;
+    struct info_shard *a = result;
     const struct stats *stats = shard->metrics;
     eviction_publish(shard);
     a->engine = shard->engine.stats;
@@ -271,15 +271,15 @@ static void info_read_process(struct info *info) {
 
 void info_collect(struct shard *shard, const struct scatter_gather *gather, struct info *info) {
     struct server *server = shard->server;
-    const struct info_query *q = scatter_gather_question(gather);
-    *info = (struct info){.server = server, .config = server->config, .answers = gather};
+    const struct info_query *q = scatter_gather_input(gather);
+    *info = (struct info){.server = server, .config = server->config, .results = gather};
     struct info_shard *sum = &info->sum;
     sum->dbs = mem_zalloc((size_t)server->config->databases * sizeof *sum->dbs);
     sum->errors = mem_zalloc(STATS_ERRORS_MAX * sizeof *sum->errors);
     if (q->wants_commands)
         sum->commands = mem_zalloc(COMMAND_COUNT * sizeof *sum->commands);
     for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
-        const struct info_shard *a = scatter_gather_answer(gather, s);
+        const struct info_shard *a = scatter_gather_result(gather, s);
         info_add_counters(sum, a);
         info_add_errors(sum, a);
         if (q->wants_commands)
@@ -313,5 +313,5 @@ static void info_release_shard(struct info_shard *a) {
 void info_release(struct info *info, const struct scatter_gather *gather) {
     info_release_shard(&info->sum);
     for (unsigned s = 0; s < scatter_gather_count(gather); s++)
-        info_release_shard(scatter_gather_answer(gather, s));
+        info_release_shard(scatter_gather_result(gather, s));
 }

@@ -74,7 +74,7 @@ struct info_shard {
 struct info {
     const struct server *server;
     const struct config *config;
-    const struct scatter_gather *answers;
+    const struct scatter_gather *results;
     struct info_shard sum;
     int64_t now_us;
     uint64_t used_bytes;
@@ -93,7 +93,7 @@ struct info_query {
 };
 
 /* Scatter-gather callback: reads a struct info_query and fills a struct info_shard. */
-void info_query_shard(struct shard *shard, const void *question, void *answer);
+void info_query_shard(struct shard *shard, const void *input, void *result);
 
 /* Sums the shards' results and adds process statistics. Free with info_release. On shard 0. */
 void info_collect(struct shard *shard, const struct scatter_gather *gather, struct info *info_out);
@@ -102,7 +102,7 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
 void info_release(struct info *info, const struct scatter_gather *gather);
 
 static inline const struct info_shard *info_of_shard(const struct info *info, unsigned shard) {
-    return scatter_gather_answer(info->answers, shard);
+    return scatter_gather_result(info->results, shard);
 }
 
 /* ---- formatting (info_text.c) ---- */

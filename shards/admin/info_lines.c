@@ -36,11 +36,11 @@ void info_put_loading(const struct info *info, struct buf *text) {
 }
 
 void info_put_shards(const struct info *info, struct buf *text) {
-    for (unsigned s = 0; s < scatter_gather_count(info->answers); s++) {
+    for (unsigned s = 0; s < scatter_gather_count(info->results); s++) {
         const struct info_shard *a = info_of_shard(info, s);
         buf_printf(text,
                    "shard_%u:cpu_usec=%" PRId64 ",clients=%" PRIu64 ",keys=%" PRIu64 ",calls=%" PRIu64
-                   ",turns=%" PRIu64 ",messages=%" PRIu64 ",batches=%" PRIu64 ",hops=%" PRIu64
+                   ",iterations=%" PRIu64 ",messages=%" PRIu64 ",batches=%" PRIu64 ",hops=%" PRIu64
                    ",visits=%" PRIu64 ",wakes=%" PRIu64 ",order_locks=%" PRIu64 ",txns=%" PRIu64
                    ",locked_keys=%" PRIu64 ",waiters=%" PRIu64 "\r\n",
                    s, a->cpu_us, a->clients, a->keys, a->calls, a->shard.iterations, a->shard.messages,

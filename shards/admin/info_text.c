@@ -47,6 +47,12 @@ static const char *info_config_word(struct info *i, enum config_id id) {
     return i->word;
 }
 
+static const char *info_supervisor(const struct info *i) {
+    if (i->server->supervisor == SUPERVISED_SYSTEMD)
+        return "systemd";
+    return i->server->supervisor == SUPERVISED_UPSTART ? "upstart" : "no";
+}
+
 static int64_t info_uptime_s(const struct info *i) {
     return i->now_us / 1000000 - i->server->start_ms / 1000;
 }

@@ -55,7 +55,7 @@ static void make_entries(struct blocked_client *w, const struct exec *x, const s
     w->parts = mem_zalloc(w->part_count * sizeof *w->parts);
     for (unsigned p = 0; p < w->part_count; p++) {
         struct blocked_client_part *part = &w->parts[p];
-        part->waiter = w;
+        part->client = w;
         part->entries = &all[count];
         for (int k = 0; k < how->key_count; k++) {
             struct bytes key = w->argv[how->first_key + k];

@@ -76,11 +76,10 @@ struct wait_queue_entry {
 struct blocked_client_part {
     struct message cancel; /* from the coordinator and back */
     struct message ready;  /* asks the coordinator to retry as a transaction */
-    struct blocked_client *waiter;
+    struct blocked_client *client;
     unsigned owner;
     struct wait_queue_entry *entries;
     unsigned entry_count;
-    bool is_at_owner; /* coordinator only: the owner holds the part */
 
     /* Key owner only. */
     bool is_retry_pending;     /* a retry is already scheduled */

@@ -1,6 +1,6 @@
 /* blocking.c: blocks, retries and unblocks clients on their coordinator.
  *
- *   I1  conn->waiter is set from when this shard learns of the block until it ends. Meanwhile the client is in
+ *   I1  conn->blocked_client is set from when this shard learns of the block until it ends. Meanwhile the client is in
  *       `all`, and either its state is not DONE or its reply is in transit.
  *   I2  It is freed once it is unblocked, all parts are returned and no transaction is running it.
  *   I3  Its reply slot is filled once: by an owner's message, by the transaction that served it, or on unblocking.
@@ -60,8 +60,8 @@ static void free_if_unused(struct blocked_client *w) {
  * SHARDS_MAX: none has. */
 static void detach(struct shard *shard, struct blocked_client *w, unsigned except) {
     struct blocking *blocking = shard->blocking;
-    must(w->request.to.conn->waiter == w); /* I1 */
-    w->request.to.conn->waiter = NULL;
+    must(w->request.to.conn->blocked_client == w); /* I1 */
+    w->request.to.conn->blocked_client = NULL;
     w->request.to.conn->is_served = false;
     blocking->count--;
     blocking->timed_count -= w->is_timed;
@@ -99,7 +99,7 @@ static void write_end(struct shard *shard, const struct blocked_client *w, enum 
 }
 
 /* Unblocks an unserved client with `reply`. */
-static void answer_end(struct shard *shard, struct blocked_client *w, struct bytes reply) {
+static void reply_and_end(struct shard *shard, struct blocked_client *w, struct bytes reply) {
     detach(shard, w, SHARDS_MAX);
     reply_deliver_merged(shard, w->request.to.conn, w->request.to.slot, reply, NULL, 0); /* I3 */
     free_if_unused(w);
@@ -117,7 +117,7 @@ static enum blocked_client_race end_wait(struct shard *shard, struct blocked_cli
         conn_close_after_reply(w->request.to.conn, CONN_CLOSED_BY_PEER);
     else
         write_end(shard, w, why, &text);
-    answer_end(shard, w, buf_bytes(&text));
+    reply_and_end(shard, w, buf_bytes(&text));
     buf_deinit(&text);
     return BLOCKED_CLIENT_RACE_WON;
 }
@@ -131,7 +131,7 @@ void blocking_refuse(struct shard *shard, struct blocked_client *w, struct bytes
     resp_out_init(&out, &text, w->request.proto);
     resp_error(&out, error);
     stats_record_rejected(shard, w->request.command, error);
-    answer_end(shard, w, buf_bytes(&text));
+    reply_and_end(shard, w, buf_bytes(&text));
     buf_deinit(&text);
 }
 
@@ -140,8 +140,8 @@ void blocking_refuse(struct shard *shard, struct blocked_client *w, struct bytes
 static void begin(struct shard *shard, struct blocked_client *w) {
     struct blocking *blocking = shard->blocking;
     struct conn *conn = w->request.to.conn;
-    must(conn->waiter == NULL);
-    conn->waiter = w; /* I1 */
+    must(conn->blocked_client == NULL);
+    conn->blocked_client = w; /* I1 */
     w->parts_out = w->part_count;
     w->is_timed = w->deadline_ms != 0;
     blocking->count++;
@@ -176,7 +176,7 @@ void blocking_on_served(struct shard *shard, struct message *message) {
 }
 
 void blocking_on_part_returned(struct shard *shard, struct message *message) {
-    struct blocked_client *w = CONTAINER_OF(message, struct blocked_client_part, cancel)->waiter;
+    struct blocked_client *w = CONTAINER_OF(message, struct blocked_client_part, cancel)->client;
     (void)shard;
     must(w->parts_out > 0);
     w->parts_out--;
@@ -195,7 +195,7 @@ static void schedule_retry(struct shard *shard, struct blocked_client *w) {
 /* A retry in progress suffices: it sees this key after it became ready, or else the owner would already have its
  * part back. */
 void blocking_on_ready(struct shard *shard, struct message *message) {
-    schedule_retry(shard, CONTAINER_OF(message, struct blocked_client_part, ready)->waiter);
+    schedule_retry(shard, CONTAINER_OF(message, struct blocked_client_part, ready)->client);
 }
 
 void blocking_check_retries(struct shard *shard) {
@@ -256,7 +256,7 @@ enum blocked_client_race blocking_unblock(struct shard *shard, uint64_t conn_id,
 
 void blocking_conn_closing(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
-    struct blocked_client *w = conn->waiter;
+    struct blocked_client *w = conn->blocked_client;
     if (!w)
         return;
     w->is_closing = true;

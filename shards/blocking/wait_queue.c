@@ -76,13 +76,13 @@ void wait_queue__drop_key(struct shard *shard, struct wait_queue_key *key) {
 static void enqueue_entries(struct shard *shard, struct blocked_client_part *part) {
     for (unsigned i = 0; i < part->entry_count; i++) {
         struct wait_queue_entry *entry = &part->entries[i];
-        entry->key = get_key(shard, part->waiter->request.db, entry->name, entry->hash);
+        entry->key = get_key(shard, part->client->request.db, entry->name, entry->hash);
         entry->seen = entry->key->events;
         link_push_back(&entry->key->entries, &entry->link); /* I2 */
         entry->key->count++;
-        entry->key->nokey_count += part->waiter->needs_all_keys;
+        entry->key->nokey_count += part->client->needs_all_keys;
         shard->wait_queue->timed_retry_count +=
-            blocked_client_has_timed_retry(part->waiter, BLOCKED_CLIENT_SINGLE_SHARD);
+            blocked_client_has_timed_retry(part->client, BLOCKED_CLIENT_SINGLE_SHARD);
     }
 }
 
@@ -93,9 +93,9 @@ void wait_queue__dequeue(struct shard *shard, struct blocked_client_part *part) 
             continue;
         link_remove(&entry->link);
         entry->key->count--;
-        entry->key->nokey_count -= part->waiter->needs_all_keys;
+        entry->key->nokey_count -= part->client->needs_all_keys;
         shard->wait_queue->timed_retry_count -=
-            blocked_client_has_timed_retry(part->waiter, BLOCKED_CLIENT_SINGLE_SHARD);
+            blocked_client_has_timed_retry(part->client, BLOCKED_CLIENT_SINGLE_SHARD);
         wait_queue__drop_key(shard, entry->key);
     }
 }
@@ -154,7 +154,7 @@ void wait_queue_note_replaced(struct shard *shard, int db) {
  * (blocking_check_retries). */
 static bool is_time_due(const struct shard *shard, const struct wait_queue_key *key) {
     for (const struct link *node = key->entries.next; node != &key->entries; node = node->next) {
-        const struct blocked_client *w = CONTAINER_OF(node, struct wait_queue_entry, link)->part->waiter;
+        const struct blocked_client *w = CONTAINER_OF(node, struct wait_queue_entry, link)->part->client;
         if (blocked_client_has_timed_retry(w, BLOCKED_CLIENT_SINGLE_SHARD) &&
             w->retry_at_ms <= shard->engine.now_ms)
             return true;
@@ -256,7 +256,7 @@ void wait_queue_check(const struct wait_queue *queue) {
             must(entry->key == key);
             must(entry->hash == key->node.hash);
             count++;
-            nokey += entry->part->waiter->needs_all_keys;
+            nokey += entry->part->client->needs_all_keys;
         }
         must(count == key->count); /* I1 */
         must(nokey == key->nokey_count);

@@ -71,12 +71,12 @@ static bool retry_command(struct shard *shard, struct blocked_client *w, const s
 static void request_txn_retry(struct shard *shard, struct blocked_client_part *part) {
     part->is_retry_pending = true;
     part->ready.run = blocking_on_ready;
-    shard_send(shard, part->waiter->request.to.coordinator, &part->ready);
+    shard_send(shard, part->client->request.to.coordinator, &part->ready);
 }
 
 /* Ends the claim after a retry. A served client leaves its queues. */
 static void end_claim(struct shard *shard, struct blocked_client_part *part, bool is_served) {
-    struct blocked_client *w = part->waiter;
+    struct blocked_client *w = part->client;
     if (is_served) {
         wait_queue__dequeue(shard, part);
         blocked_client_finish(w);
@@ -87,8 +87,8 @@ static void end_claim(struct shard *shard, struct blocked_client_part *part, boo
 }
 
 static void try_to_serve(struct shard *shard, struct blocked_client_part *part, const struct bytes *only) {
-    if (blocked_client_claim(part->waiter)) /* I1 */
-        end_claim(shard, part, !admit(shard, part->waiter) || retry_command(shard, part->waiter, only));
+    if (blocked_client_claim(part->client)) /* I1 */
+        end_claim(shard, part, !admit(shard, part->client) || retry_command(shard, part->client, only));
 }
 
 /* The value under the key, or NULL. */
@@ -125,7 +125,7 @@ static void run_later(struct shard *shard, struct blocked_client_part *part,
 /* Retries the client now if possible. Returns false if the retry is pending instead. */
 static bool wake(struct shard *shard, const struct wait_queue_entry *entry) {
     struct blocked_client_part *part = entry->part;
-    struct blocked_client *w = part->waiter;
+    struct blocked_client *w = part->client;
     if (part->is_retry_pending)
         return false;
     if (w->mode == BLOCKED_CLIENT_TXN) {
@@ -159,7 +159,7 @@ static void serve_key(struct shard *shard, struct wait_queue_key *key) {
     key->is_held = false;
     for (struct link *node = first_entry(key), *next; node != &key->entries; node = next) {
         struct wait_queue_entry *entry = CONTAINER_OF(node, struct wait_queue_entry, link);
-        const struct blocked_client *w = entry->part->waiter;
+        const struct blocked_client *w = entry->part->client;
         next = next_entry(node);
         const struct entry *e = value_of(shard, key);
         if (!e && !shard->wait_queue->holds_locks && key_locks_is_locked(&shard->locks, key->node.hash))
@@ -221,11 +221,11 @@ static void set_reply_lsn(struct shard *shard, struct blocked_client *w) {
         aof_request_commit_notice(shard, w->request.to.coordinator);
 }
 
-static void lock_ready(struct shard *shard, struct lock_waiter *waiter);
+static void lock_ready(struct shard *shard, struct lock_waiter *client);
 
 /* Queues the part on its key locks, behind the transactions that hold them. */
 static void enter_queues(struct shard *shard, struct blocked_client_part *part) {
-    struct request *r = &part->waiter->request;
+    struct request *r = &part->client->request;
     uint64_t few[WAIT_QUEUE_HASHES];
     uint64_t *hashes = few;
     unsigned count = 1;
@@ -267,13 +267,13 @@ void wait_queue_send_replies(struct shard *shard, uint64_t lsn) {
 
 static void return_part(struct shard *shard, struct blocked_client_part *part) {
     part->cancel.run = blocking_on_part_returned;
-    shard_send(shard, part->waiter->request.to.coordinator, &part->cancel);
+    shard_send(shard, part->client->request.to.coordinator, &part->cancel);
 }
 
 /* The locks are granted: retries the command if it is still blocked, then the clients held behind it. */
-static void lock_ready(struct shard *shard, struct lock_waiter *waiter) {
-    struct blocked_client_part *part = CONTAINER_OF(waiter, struct blocked_client_part, locked);
-    struct blocked_client *w = part->waiter;
+static void lock_ready(struct shard *shard, struct lock_waiter *client) {
+    struct blocked_client_part *part = CONTAINER_OF(client, struct blocked_client_part, locked);
+    struct blocked_client *w = part->client;
     struct request r = w->request;
     bool is_claimed = blocked_client_claim(w); /* I1 */
     bool is_refused =
@@ -287,7 +287,7 @@ static void lock_ready(struct shard *shard, struct lock_waiter *waiter) {
     if (wait_queue_is_due(shard->wait_queue))
         wait_queue_serve(shard, r.aof_slot != NULL);
     uint64_t lsn = shard->aof ? aof_end(shard, &r) : 0;
-    key_locks_leave(&shard->locks, waiter);
+    key_locks_leave(&shard->locks, client);
     part->is_queued = false;
     bool is_cancelled = part->is_cancelled;
     wait_queue_send_replies(shard, lsn); /* may free the client, unless the part is cancelled */

@@ -24,7 +24,7 @@ struct kill_filter {
     char text[];
 };
 
-struct kill_answer {
+struct kill_result {
     uint64_t count;
     bool is_self_hit;
 };
@@ -47,9 +47,9 @@ static bool kill_matches(const struct kill_filter *f, const struct conn *conn) {
     return f->age_min_s == 0 || (conn->host->now_ms - conn->created_ms) / 1000 >= f->age_min_s;
 }
 
-static void kill_ask(struct shard *shard, const void *question, void *answer) {
-    const struct kill_filter *f = question;
-    struct kill_answer *a = answer;
+static void kill_collect(struct shard *shard, const void *input, void *result) {
+    const struct kill_filter *f = input;
+    struct kill_result *a = result;
     for (struct link *node = shard->conns.next, *next; node != &shard->conns; node = next) {
         struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
         next = node->next;
@@ -66,11 +66,11 @@ static void kill_ask(struct shard *shard, const void *question, void *answer) {
 }
 
 static void kill_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
-    const struct kill_filter *f = scatter_gather_question(gather);
+    const struct kill_filter *f = scatter_gather_input(gather);
     uint64_t count = 0;
     (void)shard;
     for (unsigned i = 0; i < scatter_gather_count(gather); i++) {
-        const struct kill_answer *a = scatter_gather_answer(gather, i);
+        const struct kill_result *a = scatter_gather_result(gather, i);
         count += a->count;
         if (a->is_self_hit)
             conn_close_after_reply(scatter_gather_request(gather)->to.conn, CONN_CLOSED_BY_KILL);
@@ -84,10 +84,10 @@ static void kill_finish(struct shard *shard, struct scatter_gather *gather, stru
 }
 
 static const struct scatter_gather_ops kill_ops = {
-    .answer_bytes = sizeof(struct kill_answer),
-    .ask = kill_ask,
+    .result_bytes = sizeof(struct kill_result),
+    .collect = kill_collect,
     .finish = kill_finish,
-    .free_question = mem_free,
+    .free_input = mem_free,
     .needs_thread = true,
 };
 
@@ -201,24 +201,24 @@ void cmd_client_kill(struct exec *x) {
 
 /* ---- CLIENT UNBLOCK ---- */
 
-struct unblock_question {
+struct unblock_input {
     uint64_t id;
     bool is_error;
 };
 
-static void unblock_ask(struct shard *shard, const void *question, void *answer) {
-    const struct unblock_question *q = question;
-    enum blocked_client_race *race = answer;
+static void unblock_collect(struct shard *shard, const void *input, void *result) {
+    const struct unblock_input *q = input;
+    enum blocked_client_race *race = result;
     *race = blocking_unblock(shard, q->id, q->is_error);
 }
 
 static void unblock_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out);
 
 static const struct scatter_gather_ops unblock_ops = {
-    .answer_bytes = sizeof(enum blocked_client_race),
-    .ask = unblock_ask,
+    .result_bytes = sizeof(enum blocked_client_race),
+    .collect = unblock_collect,
     .finish = unblock_finish,
-    .free_question = mem_free,
+    .free_input = mem_free,
 };
 
 /* A client whose command is being retried right now may block again, so the request is repeated. */
@@ -226,7 +226,7 @@ static void unblock_finish(struct shard *shard, struct scatter_gather *gather, s
     bool has_won = false;
     bool is_busy = false;
     for (unsigned i = 0; i < scatter_gather_count(gather); i++) {
-        const enum blocked_client_race *race = scatter_gather_answer(gather, i);
+        const enum blocked_client_race *race = scatter_gather_result(gather, i);
         has_won |= *race == BLOCKED_CLIENT_RACE_WON;
         is_busy |= *race == BLOCKED_CLIENT_RACE_BUSY;
     }
@@ -234,8 +234,8 @@ static void unblock_finish(struct shard *shard, struct scatter_gather *gather, s
         resp_int(out, has_won);
         return;
     }
-    struct unblock_question *again = mem_alloc(sizeof *again);
-    *again = *(const struct unblock_question *)scatter_gather_question(gather);
+    struct unblock_input *again = mem_alloc(sizeof *again);
+    *again = *(const struct unblock_input *)scatter_gather_input(gather);
     scatter_gather_again(shard, gather, &unblock_ops, again);
 }
 
@@ -255,7 +255,7 @@ void cmd_client_unblock(struct exec *x) {
         resp_err(x->out, REPLY_ERR_NOT_INT);
         return;
     }
-    struct unblock_question *question = mem_alloc(sizeof *question);
-    *question = (struct unblock_question){(uint64_t)id, is_error};
-    scatter_gather_start(x, &unblock_ops, question);
+    struct unblock_input *input = mem_alloc(sizeof *input);
+    *input = (struct unblock_input){(uint64_t)id, is_error};
+    scatter_gather_start(x, &unblock_ops, input);
 }

@@ -25,7 +25,7 @@ struct list_line {
     const struct buf *text;
 };
 
-struct list_answer {
+struct list_result {
     struct buf text;
     struct buf lines; /* struct list_line */
 };
@@ -39,11 +39,11 @@ static bool list_matches(const struct list_filter *filter, const struct conn *co
     return filter->id_count == 0;
 }
 
-static void list_ask(struct shard *shard, const void *question, void *answer) {
-    struct list_answer *a = answer;
+static void list_collect(struct shard *shard, const void *input, void *result) {
+    struct list_result *a = result;
     for (struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
         const struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
-        if (conn->close_asap || !list_matches(question, conn))
+        if (conn->close_asap || !list_matches(input, conn))
             continue;
         struct list_line line = {.id = conn->id, .at = a->text.len};
         conn_describe(conn, &a->text);
@@ -66,7 +66,7 @@ static void list_finish(struct shard *shard, struct scatter_gather *gather, stru
     buf_init(&all);
     buf_init(&text);
     for (unsigned i = 0; i < scatter_gather_count(gather); i++) {
-        struct list_answer *a = scatter_gather_answer(gather, i);
+        struct list_result *a = scatter_gather_result(gather, i);
         struct list_line *lines = (struct list_line *)(void *)a->lines.ptr;
         for (size_t k = 0; k < a->lines.len / sizeof *lines; k++)
             lines[k].text = &a->text;
@@ -81,16 +81,16 @@ static void list_finish(struct shard *shard, struct scatter_gather *gather, stru
         buf_put(&text, lines[k].text->ptr + lines[k].at, lines[k].len);
     resp_verbatim(out, "txt", buf_bytes(&text));
     for (unsigned i = 0; i < scatter_gather_count(gather); i++)
-        buf_deinit(&((struct list_answer *)scatter_gather_answer(gather, i))->text);
+        buf_deinit(&((struct list_result *)scatter_gather_result(gather, i))->text);
     buf_deinit(&text);
     buf_deinit(&all);
 }
 
 static const struct scatter_gather_ops list_ops = {
-    .answer_bytes = sizeof(struct list_answer),
-    .ask = list_ask,
+    .result_bytes = sizeof(struct list_result),
+    .collect = list_collect,
     .finish = list_finish,
-    .free_question = mem_free,
+    .free_input = mem_free,
     .needs_thread = true,
 };
 

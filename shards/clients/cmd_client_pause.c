@@ -14,9 +14,9 @@ struct pause_request {
     bool is_for_all;
 };
 
-static void pause_ask(struct shard *shard, const void *question, void *answer) {
-    const struct pause_request *request = question;
-    (void)answer;
+static void pause_collect(struct shard *shard, const void *input, void *result) {
+    const struct pause_request *request = input;
+    (void)result;
     if (request->until_ms)
         client_pause_begin(shard, request->until_ms, request->is_for_all);
     else
@@ -37,9 +37,9 @@ static void pause_drain(struct shard *shard, struct scatter_gather *gather, stru
 }
 
 static const struct scatter_gather_ops pause_begin_ops = {
-    .ask = pause_ask, .finish = pause_drain, .free_question = mem_free};
+    .collect = pause_collect, .finish = pause_drain, .free_input = mem_free};
 static const struct scatter_gather_ops pause_end_ops = {
-    .ask = pause_ask, .finish = pause_reply, .free_question = mem_free};
+    .collect = pause_collect, .finish = pause_reply, .free_input = mem_free};
 
 /* Converts the timeout in argv[2] to a deadline. Returns false after replying with an error. */
 static bool pause_parse_deadline(struct exec *x, int64_t *until_ms_out) {
@@ -71,7 +71,8 @@ void cmd_client_pause(struct exec *x) {
         return;
     struct pause_request *request = mem_alloc(sizeof *request);
     *request = (struct pause_request){until_ms, is_for_all};
-    pause_ask(shard, request, NULL); /* pause this shard now, so that the rest of the pipeline waits too */
+    pause_collect(shard, request,
+                  NULL); /* pause this shard now, so that the rest of the pipeline waits too */
     scatter_gather_start(x, &pause_begin_ops, request);
 }
 

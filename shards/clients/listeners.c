@@ -55,7 +55,7 @@ void listeners_report_ready(const struct server *server) {
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Ready to accept connections tcp");
     if (config->unixsocket && config->unixsocket[0])
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Ready to accept connections unix");
-    if (server->has_systemd)
+    if (server->supervisor == SUPERVISED_SYSTEMD)
         process_notify("STATUS=Ready to accept connections\nREADY=1\n");
 }
 

@@ -127,7 +127,7 @@ static void stop_begin(struct shard *shard, struct stop *stop) {
 
 /* Runs once every shard has been between two commands since the request. */
 static void stop_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
-    struct stop *stop = scatter_gather_question(gather);
+    struct stop *stop = scatter_gather_input(gather);
     struct server *server = shard->server;
     bool is_busy = atomic_load(&server->busy_shards) != 0;
     (void)out;
@@ -137,7 +137,7 @@ static void stop_finish(struct shard *shard, struct scatter_gather *gather, stru
 }
 
 static void stop_request(struct shard *shard, unsigned options, int number, struct deferred *caller) {
-    static const struct scatter_gather_ops how = {.finish = stop_finish, .free_question = mem_free};
+    static const struct scatter_gather_ops how = {.finish = stop_finish, .free_input = mem_free};
     struct stop *stop = mem_zalloc(sizeof *stop);
     *stop = (struct stop){.options = options, .number = number, .caller = caller};
     link_push_back(&shard->server->shutdown->stops, &stop->link);
@@ -166,16 +166,16 @@ static void stop_handle_busy(struct shard *shard, struct stop *stop) {
 void shutdown_tick(struct shard *shard) {
     struct server *server = shard->server;
     bool is_busy = atomic_load(&server->busy_shards) != 0;
-    bool is_asked = false;
+    bool is_requested = false;
     for (struct link *node = server->shutdown->stops.next; node != &server->shutdown->stops;
          node = node->next) {
         struct stop *stop = CONTAINER_OF(node, struct stop, link);
-        is_asked |= stop->number != 0;
+        is_requested |= stop->number != 0;
         if (is_busy && stop->caller)
             stop_handle_busy(shard, stop);
     }
     int number = atomic_load(&server->stop_signal);
-    if (UNLIKELY(number != 0) && !is_asked && !is_busy && rdb_save_can_stop(server) &&
+    if (UNLIKELY(number != 0) && !is_requested && !is_busy && rdb_save_can_stop(server) &&
         !atomic_load(&server->is_stopping))
         stop_request(
             shard,

@@ -108,9 +108,9 @@ static void aof_epoch_send(struct shard *shard, enum aof_sync sync) {
             {NULL, on_marker}, epoch, settled, sync, group ? commit_group_member(group, i) : NULL};
         markers[i] = &marker->message;
     }
-    for (unsigned i = 0; i < server->shard_count && INJECTED(LOOSE_MARK); i++)
+    for (unsigned i = 0; i < server->shard_count && INJECTED(UNORDERED_MARKER); i++)
         shard_send(shard, i, markers[i]);
-    if (!INJECTED(LOOSE_MARK))
+    if (!INJECTED(UNORDERED_MARKER))
         delivery_broadcast(shard, markers);
 }
 

@@ -161,7 +161,7 @@ static void tracking_change(struct shard *shard, const struct request *r, int fo
         conn->tracking = w.mode;
         conn->redirect = (uint64_t)w.redirect;
         conn->redirect_shard = (uint16_t)(found >= 0 ? found : 0);
-        conn->is_listening = true;
+        conn->can_receive_pushes = true;
         int at = 3;
         for (const struct bytes *p; is_broadcast && (p = next_prefix(r->argc, r->argv, &at)) != NULL;)
             pubsub_subscribe(shard, conn, CONN_PREFIXES, *p);
@@ -191,9 +191,9 @@ static bool has_word(const struct request *r, const char *word) {
     return false;
 }
 
-static void tracking_ask(struct shard *shard, const void *question, void *answer) {
-    const struct request *r = question;
-    *(bool *)answer = shard_find_conn(shard, redirect_id(r)) != NULL;
+static void tracking_collect(struct shard *shard, const void *input, void *result) {
+    const struct request *r = input;
+    *(bool *)result = shard_find_conn(shard, redirect_id(r)) != NULL;
     if (has_word(r, "bcast"))
         tracking_begin_broadcast(shard);
 }
@@ -201,14 +201,14 @@ static void tracking_ask(struct shard *shard, const void *question, void *answer
 static void tracking_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     int found = REDIRECT_MISSING;
     for (unsigned i = 0; i < scatter_gather_count(gather); i++)
-        if (*(const bool *)scatter_gather_answer(gather, i))
+        if (*(const bool *)scatter_gather_result(gather, i))
             found = (int)i;
     tracking_change(shard, scatter_gather_request(gather), found, out);
     subscriber_index_remove(shard->server->subscribers, CONN_PREFIXES, 0, shard->index);
 }
 
 static const struct scatter_gather_ops tracking_ops = {
-    .answer_bytes = sizeof(bool), .ask = tracking_ask, .finish = tracking_finish};
+    .result_bytes = sizeof(bool), .collect = tracking_collect, .finish = tracking_finish};
 
 void cmd_client_tracking(struct exec *x) {
     struct shard *shard = x->host;

@@ -157,15 +157,15 @@ static enum conn_topic_kind query_kind(const struct request *r) {
     return is_shard ? CONN_SHARD_CHANNELS : CONN_CHANNELS;
 }
 
-struct channels_answer {
+struct channels_result {
     struct buf names; /* as elements of the reply */
     size_t count;
 };
 
 /* Only a topic's home shard reports it. */
-static void channels_ask(struct shard *shard, const void *question, void *answer) {
-    const struct request *r = question;
-    struct channels_answer *a = answer;
+static void channels_collect(struct shard *shard, const void *input, void *result) {
+    const struct request *r = input;
+    struct channels_result *a = result;
     const struct topics *topics = &shard->pubsub->of[query_kind(r)];
     struct resp_out out;
     resp_out_init(&out, &a->names, r->proto);
@@ -182,17 +182,17 @@ static void channels_finish(struct shard *shard, struct scatter_gather *gather, 
     size_t count = 0;
     (void)shard;
     for (unsigned i = 0; i < scatter_gather_count(gather); i++)
-        count += ((const struct channels_answer *)scatter_gather_answer(gather, i))->count;
+        count += ((const struct channels_result *)scatter_gather_result(gather, i))->count;
     resp_array(out, count);
     for (unsigned i = 0; i < scatter_gather_count(gather); i++) {
-        struct channels_answer *a = scatter_gather_answer(gather, i);
+        struct channels_result *a = scatter_gather_result(gather, i);
         resp_raw(out, buf_bytes(&a->names));
         buf_deinit(&a->names);
     }
 }
 
 static const struct scatter_gather_ops channels_ops = {
-    .answer_bytes = sizeof(struct channels_answer), .ask = channels_ask, .finish = channels_finish};
+    .result_bytes = sizeof(struct channels_result), .collect = channels_collect, .finish = channels_finish};
 
 static void reply_channels(struct exec *x) {
     if (x->argc > 3) {
@@ -212,13 +212,13 @@ void cmd_pubsub_shardchannels(struct exec *x) {
     reply_channels(x);
 }
 
-struct numsub_answer {
+struct numsub_result {
     struct buf counts; /* uint32_t for each channel that was named */
 };
 
-static void numsub_ask(struct shard *shard, const void *question, void *answer) {
-    const struct request *r = question;
-    struct numsub_answer *a = answer;
+static void numsub_collect(struct shard *shard, const void *input, void *result) {
+    const struct request *r = input;
+    struct numsub_result *a = result;
     const struct topics *topics = &shard->pubsub->of[query_kind(r)];
     for (int i = 2; i < r->argc; i++) {
         const struct topic *topic =
@@ -235,7 +235,7 @@ static void numsub_finish(struct shard *shard, struct scatter_gather *gather, st
     for (int i = 2; i < r->argc; i++) {
         int64_t sum = 0;
         for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
-            const struct numsub_answer *a = scatter_gather_answer(gather, s);
+            const struct numsub_result *a = scatter_gather_result(gather, s);
             uint32_t count;
             memcpy(&count, a->counts.ptr + (size_t)(i - 2) * sizeof count, sizeof count);
             sum += count;
@@ -244,11 +244,11 @@ static void numsub_finish(struct shard *shard, struct scatter_gather *gather, st
         resp_int(out, sum);
     }
     for (unsigned s = 0; s < scatter_gather_count(gather); s++)
-        buf_deinit(&((struct numsub_answer *)scatter_gather_answer(gather, s))->counts);
+        buf_deinit(&((struct numsub_result *)scatter_gather_result(gather, s))->counts);
 }
 
 static const struct scatter_gather_ops numsub_ops = {
-    .answer_bytes = sizeof(struct numsub_answer), .ask = numsub_ask, .finish = numsub_finish};
+    .result_bytes = sizeof(struct numsub_result), .collect = numsub_collect, .finish = numsub_finish};
 
 void cmd_pubsub_numsub(struct exec *x) {
     scatter_gather_start_with_request(x, &numsub_ops);
@@ -258,21 +258,21 @@ void cmd_pubsub_shardnumsub(struct exec *x) {
     scatter_gather_start_with_request(x, &numsub_ops);
 }
 
-static void numpat_ask(struct shard *shard, const void *question, void *answer) {
-    (void)question;
-    *(uint32_t *)answer = shard->pubsub->home_topics[CONN_PATTERNS];
+static void numpat_collect(struct shard *shard, const void *input, void *result) {
+    (void)input;
+    *(uint32_t *)result = shard->pubsub->home_topics[CONN_PATTERNS];
 }
 
 static void numpat_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     int64_t sum = 0;
     (void)shard;
     for (unsigned i = 0; i < scatter_gather_count(gather); i++)
-        sum += *(const uint32_t *)scatter_gather_answer(gather, i);
+        sum += *(const uint32_t *)scatter_gather_result(gather, i);
     resp_int(out, sum);
 }
 
 static const struct scatter_gather_ops numpat_ops = {
-    .answer_bytes = sizeof(uint32_t), .ask = numpat_ask, .finish = numpat_finish};
+    .result_bytes = sizeof(uint32_t), .collect = numpat_collect, .finish = numpat_finish};
 
 void cmd_pubsub_numpat(struct exec *x) {
     scatter_gather_start(x, &numpat_ops, NULL);

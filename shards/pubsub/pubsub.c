@@ -100,7 +100,7 @@ static void pubsub_note_change(struct shard *shard, struct conn *conn) {
     if (was_subscribed == is_subscribed)
         return;
     conn->client_class = is_subscribed ? CONFIG_CLASS_PUBSUB : CONFIG_CLASS_NORMAL; /* I3 */
-    conn->is_listening = is_subscribed || conn->tracking;
+    conn->can_receive_pushes = is_subscribed || conn->tracking;
     shard->pubsub->clients += is_subscribed ? 1 : UINT32_MAX;
 }
 

@@ -174,7 +174,7 @@ static void tracking_invalidate_readers(struct shard *shard, const struct tracki
             ((conn->tracking & CONN_TRACKING_NOLOOP) && conn->id == c->writer))
             continue;
         if (c->was_blocked && conn->id == c->writer)
-            conn->is_served = conn->waiter != NULL; /* I3 */
+            conn->is_served = conn->blocked_client != NULL; /* I3 */
         tracking_send_invalidation(shard, conn, buf_bytes(&keys));
     }
     buf_deinit(&keys);
@@ -365,7 +365,7 @@ void tracking_stop(struct conn *conn) {
         return;
     conn->tracking = 0;
     conn->redirect = 0;
-    conn->is_listening = conn_is_subscribed(conn);
+    conn->can_receive_pushes = conn_is_subscribed(conn);
     pubsub_unsubscribe_kind(shard, conn, CONN_PREFIXES);
     shard->tracking->clients--;
 }

@@ -82,7 +82,7 @@ static bool reload_is_busy(const struct shard *shard) {
         return true;
     for (const struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
         const struct conn *conn = CONTAINER_OF(node, const struct conn, all_link);
-        unsigned waiting = (conn == caller ? 1u : 0u) + (conn->waiter != NULL ? 1u : 0u);
+        unsigned waiting = (conn == caller ? 1u : 0u) + (conn->blocked_client != NULL ? 1u : 0u);
         if (conn->in_flight > waiting)
             return true;
     }

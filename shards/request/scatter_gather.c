@@ -1,6 +1,6 @@
-/* scatter_gather.c: one message per shard, which carries the question out and the answer back.
+/* scatter_gather.c: one message per shard, which carries the input out and the result back.
  *
- * Answers are on separate cache lines because shards fill them concurrently. No order locks are taken, since no
+ * Results are on separate cache lines because shards fill them concurrently. No order locks are taken, since no
  * order relative to commands is guaranteed.
  *
  *   I1  Only the initiating shard accesses `pending`.
@@ -16,7 +16,7 @@
 
 struct scatter_gather_part {
     struct message message;
-    struct link link; /* on shard->questions */
+    struct link link; /* on shard->gather_parts */
     struct scatter_gather *gather;
     unsigned shard;
 };
@@ -24,21 +24,21 @@ struct scatter_gather_part {
 struct scatter_gather {
     const struct scatter_gather_ops *ops;
     struct deferred *deferred; /* NULL: no command waits, or scatter_gather_again took it */
-    void *question;
+    void *input;
     uint64_t begun; /* in ticks */
     bool is_inline; /* nested in another command: completes synchronously */
     unsigned origin;
     unsigned count;
     unsigned pending;
-    size_t answer_stride;
-    char *answers;
+    size_t result_stride;
+    char *results;
     struct scatter_gather_part parts[];
 };
 
 static void scatter_gather_free(struct scatter_gather *g) {
-    if (g->ops->free_question)
-        g->ops->free_question(g->question);
-    mem_free(g->answers);
+    if (g->ops->free_input)
+        g->ops->free_input(g->input);
+    mem_free(g->results);
     mem_free(g);
 }
 
@@ -58,7 +58,7 @@ static void scatter_gather_finish(struct shard *shard, struct scatter_gather *g)
     scatter_gather_free(g);
 }
 
-static void scatter_gather_on_answer(struct shard *shard, struct message *message) {
+static void scatter_gather_on_result(struct shard *shard, struct message *message) {
     struct scatter_gather *g = CONTAINER_OF(message, struct scatter_gather_part, message)->gather;
     dcheck(g->origin == shard->index);
     must(g->pending > 0);
@@ -66,73 +66,73 @@ static void scatter_gather_on_answer(struct shard *shard, struct message *messag
         scatter_gather_finish(shard, g);
 }
 
-static void scatter_gather_ask(struct shard *shard, struct scatter_gather_part *part) {
+static void scatter_gather_collect(struct shard *shard, struct scatter_gather_part *part) {
     struct scatter_gather *g = part->gather;
-    if (g->ops->ask)
-        g->ops->ask(shard, g->question, scatter_gather_answer(g, part->shard));
-    part->message.run = scatter_gather_on_answer;
+    if (g->ops->collect)
+        g->ops->collect(shard, g->input, scatter_gather_result(g, part->shard));
+    part->message.run = scatter_gather_on_result;
     shard_send(shard, g->origin, &part->message);
 }
 
 void scatter_gather_run_waiting(struct shard *shard) {
     struct link *node;
-    while ((node = link_pop_front(&shard->questions)) != NULL)
-        scatter_gather_ask(shard, CONTAINER_OF(node, struct scatter_gather_part, link));
+    while ((node = link_pop_front(&shard->gather_parts)) != NULL)
+        scatter_gather_collect(shard, CONTAINER_OF(node, struct scatter_gather_part, link));
 }
 
 static void scatter_gather_arrive(struct shard *shard, struct message *message) {
     struct scatter_gather_part *part = CONTAINER_OF(message, struct scatter_gather_part, message);
     dcheck(part->shard == shard->index);
     bool is_thread = pthread_equal(pthread_self(), shard->thread);
-    if (part->gather->ops->needs_thread && (!is_thread || !link_is_empty(&shard->questions))) { /* I3 */
-        link_push_back(&shard->questions, &part->link);
+    if (part->gather->ops->needs_thread && (!is_thread || !link_is_empty(&shard->gather_parts))) { /* I3 */
+        link_push_back(&shard->gather_parts, &part->link);
         atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
     } else {
-        scatter_gather_ask(shard, part);
+        scatter_gather_collect(shard, part);
     }
 }
 
-static bool scatter_gather_is_answered(const void *ctx) {
+static bool scatter_gather_is_complete(const void *ctx) {
     const struct scatter_gather *g = ctx;
     return g->pending == 0; /* I1 */
 }
 
 /* The caller holds all batons. If the shards' own threads are needed, it yields to them with all keys locked
  * (txn_global.h). */
-static void scatter_gather_ask_inline(struct shard *shard, struct scatter_gather *g) {
+static void scatter_gather_collect_inline(struct shard *shard, struct scatter_gather *g) {
     struct server *server = shard->server;
     if (g->ops->needs_thread && g->count > 1) {
         g->origin = server->actor->index;
         for (unsigned i = 0; i < g->count; i++)
             shard_send(server->actor, i, &g->parts[i].message);
-        server->hooks->yield_global(server->actor, scatter_gather_is_answered, g);
-    } else if (g->ops->ask) {
+        server->hooks->yield_global(server->actor, scatter_gather_is_complete, g);
+    } else if (g->ops->collect) {
         for (unsigned i = 0; i < g->count; i++)
-            g->ops->ask(server->shards[i], g->question, scatter_gather_answer(g, i));
+            g->ops->collect(server->shards[i], g->input, scatter_gather_result(g, i));
     }
     scatter_gather_finish(shard, g);
 }
 
 static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
-                                const struct scatter_gather_ops *ops, void *question, uint64_t begun,
+                                const struct scatter_gather_ops *ops, void *input, uint64_t begun,
                                 bool is_inline) {
     unsigned count = shard->server->shard_count;
     struct scatter_gather *g = mem_zalloc(sizeof *g + count * sizeof g->parts[0]);
     g->ops = ops;
     g->deferred = deferred;
-    g->question = question;
+    g->input = input;
     g->begun = begun;
     g->is_inline = is_inline;
     g->origin = shard->index;
     g->count = g->pending = count;
-    g->answer_stride = (ops->answer_bytes + CACHE_LINE_BYTES - 1) / CACHE_LINE_BYTES * CACHE_LINE_BYTES;
-    if (g->answer_stride)
-        g->answers = mem_zalloc_aligned(count * g->answer_stride, CACHE_LINE_BYTES);
+    g->result_stride = (ops->result_bytes + CACHE_LINE_BYTES - 1) / CACHE_LINE_BYTES * CACHE_LINE_BYTES;
+    if (g->result_stride)
+        g->results = mem_zalloc_aligned(count * g->result_stride, CACHE_LINE_BYTES);
     for (unsigned i = 0; i < count; i++)
         g->parts[i] =
             (struct scatter_gather_part){.message.run = scatter_gather_arrive, .gather = g, .shard = i};
     if (UNLIKELY(is_inline)) {
-        scatter_gather_ask_inline(shard, g);
+        scatter_gather_collect_inline(shard, g);
         return;
     }
     for (unsigned i = 0; i < count; i++)
@@ -140,8 +140,8 @@ static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
 }
 
 static void scatter_gather_begin(struct exec *x, const struct scatter_gather_ops *ops,
-                                 struct deferred *deferred, void *question) {
-    scatter_gather_send(x->host, deferred, ops, question, cycles_now(), x->is_nested); /* I2 */
+                                 struct deferred *deferred, void *input) {
+    scatter_gather_send(x->host, deferred, ops, input, cycles_now(), x->is_nested); /* I2 */
     if (!x->is_nested) {
         x->is_gathering = true;
         return;
@@ -151,8 +151,8 @@ static void scatter_gather_begin(struct exec *x, const struct scatter_gather_ops
     deferred_free(deferred);
 }
 
-void scatter_gather_start(struct exec *x, const struct scatter_gather_ops *ops, void *question) {
-    scatter_gather_begin(x, ops, deferred_begin(x), question);
+void scatter_gather_start(struct exec *x, const struct scatter_gather_ops *ops, void *input) {
+    scatter_gather_begin(x, ops, deferred_begin(x), input);
 }
 
 void scatter_gather_start_with_request(struct exec *x, const struct scatter_gather_ops *ops) {
@@ -160,28 +160,28 @@ void scatter_gather_start_with_request(struct exec *x, const struct scatter_gath
     scatter_gather_begin(x, ops, deferred, &deferred->request);
 }
 
-void scatter_gather_start_silent(struct shard *shard, const struct scatter_gather_ops *ops, void *question) {
-    scatter_gather_send(shard, NULL, ops, question, cycles_now(), false);
+void scatter_gather_start_silent(struct shard *shard, const struct scatter_gather_ops *ops, void *input) {
+    scatter_gather_send(shard, NULL, ops, input, cycles_now(), false);
 }
 
 void scatter_gather_again(struct shard *shard, struct scatter_gather *g, const struct scatter_gather_ops *ops,
-                          void *question) {
+                          void *input) {
     struct deferred *deferred = g->deferred;
     g->deferred = NULL;
-    scatter_gather_send(shard, deferred, ops, question, g->begun, g->is_inline);
+    scatter_gather_send(shard, deferred, ops, input, g->begun, g->is_inline);
 }
 
 unsigned scatter_gather_count(const struct scatter_gather *g) {
     return g->count;
 }
 
-void *scatter_gather_answer(const struct scatter_gather *g, unsigned shard) {
+void *scatter_gather_result(const struct scatter_gather *g, unsigned shard) {
     dcheck(shard < g->count);
-    return g->answers ? g->answers + shard * g->answer_stride : NULL;
+    return g->results ? g->results + shard * g->result_stride : NULL;
 }
 
-void *scatter_gather_question(const struct scatter_gather *g) {
-    return g->question;
+void *scatter_gather_input(const struct scatter_gather *g) {
+    return g->input;
 }
 
 const struct request *scatter_gather_request(const struct scatter_gather *g) {

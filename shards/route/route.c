@@ -108,11 +108,11 @@ static void route_execute(struct shard *shard, struct conn *conn, struct request
 
 /* The same, holding push messages to this client until after the reply. */
 static void route_run_local(struct shard *shard, struct conn *conn, struct request *r) {
-    bool is_listening = conn->is_listening;
-    if (UNLIKELY(is_listening))
+    bool can_receive_pushes = conn->can_receive_pushes;
+    if (UNLIKELY(can_receive_pushes))
         conn_hold_pushes(conn);
     route_execute(shard, conn, r);
-    if (UNLIKELY(is_listening))
+    if (UNLIKELY(can_receive_pushes))
         conn_release_pushes(conn);
 }
 
@@ -469,7 +469,7 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
         route_busy_run(shard, conn, &r); /* shard 0 may be the busy one */
         return true;
     }
-    if (UNLIKELY(conn->is_listening))
+    if (UNLIKELY(conn->can_receive_pushes))
         r.flags |= tracking_flag(conn, command);
     route_send(shard, conn, &r, parsed);
     return true;
@@ -477,7 +477,7 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
 
 /* True if route_slow_path would simply forward this connection's simple commands, given route_has_capacity. */
 static bool route_allows_fast_path(const struct shard *shard, const struct conn *conn) {
-    return admission_allows_fast_path(shard, conn) && !conn->is_listening && !aof_is_full(shard) &&
+    return admission_allows_fast_path(shard, conn) && !conn->can_receive_pushes && !aof_is_full(shard) &&
            shard->pause->until_ms == 0 && !busy_is_any(shard->server) && shard->engine.ops.on_event == NULL &&
            atomic_load_explicit(&shard->server->metrics->monitor_count, memory_order_relaxed) == 0;
 }

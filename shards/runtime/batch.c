@@ -20,7 +20,6 @@ void batch_free(struct batch *batch) {
 void batch_reset(struct batch *batch) {
     batch->count = 0;
     batch->commit_member = NULL;
-    batch->is_ordered = false;
     buf_clear(&batch->args, BATCH_KEEP_BYTES);
     buf_clear(&batch->replies, BATCH_KEEP_BYTES);
 }

@@ -43,7 +43,6 @@ struct batch {
     struct batch *next_free;
     unsigned from;
     unsigned to;
-    bool is_ordered;                     /* must be pushed under the order locks (R1) */
     struct commit_member *commit_member; /* set if it holds parts of cross-shard writes and the AOF is on */
     uint32_t count;
     uint32_t cap;

@@ -18,10 +18,10 @@ enum injected {
     INJECTED_EARLY_RELEASE,   /* 5: all order locks are released after the first push */
     INJECTED_NO_PART_WAIT, /* 6: a part is acknowledged when it is durable here, whatever the others have */
     INJECTED_NO_READ_WAIT, /* 7: a read does not wait for what it has seen */
-    INJECTED_LOOSE_MARK,   /* 8: an epoch marker is sent without order locks */
-    INJECTED_TRUST_CACHE,  /* 9: recovery does not write again what a failed fsync may have left out */
-    INJECTED_LAST_FIRST,   /* 10: blocked clients are served in LIFO order */
-    INJECTED_LATE_TICKET,  /* 11: a client joins the wait queues after its lent keys are unlocked */
+    INJECTED_UNORDERED_MARKER, /* 8: an epoch marker is sent without order locks */
+    INJECTED_TRUST_CACHE,      /* 9: recovery does not write again what a failed fsync may have left out */
+    INJECTED_LAST_FIRST,       /* 10: blocked clients are served in LIFO order */
+    INJECTED_LATE_ENQUEUE,     /* 11: a client joins the wait queues after its lent keys are unlocked */
 };
 
 #define INJECTED(bug) (BASALT_INJECTED_BUG == INJECTED_##bug)

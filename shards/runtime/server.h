@@ -30,7 +30,7 @@ struct server {
     const struct hooks *hooks;
     const struct command_names *names; /* borrowed; NULL: nothing was renamed */
     const char *pid_path;              /* PID file; NULL: none */
-    bool has_systemd;                  /* notify systemd of readiness and shutdown */
+    enum supervised_mode supervisor;   /* as detected at startup; never SUPERVISED_AUTO */
     enum io_backend backend;
     struct io_sim *sim; /* the simulated environment, with IO_SIM */
     struct cpu_plan cpus;

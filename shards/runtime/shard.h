@@ -93,7 +93,7 @@ struct shard {
     struct hashtable conns_by_id;
     struct link resume;           /* connections that may take commands again (conn->paused_link) */
     struct link stalled;          /* connections waiting for AOF buffer space (conn->paused_link) */
-    struct link questions;        /* scatter-gather parts that need this thread */
+    struct link gather_parts;     /* scatter-gather parts that need this thread */
     struct link accepted_sockets; /* sockets assigned to this shard, not opened yet */
     struct link waiting_for_keys; /* requests waiting for key locks (lock_wait.h) */
     uint64_t conn_count;

@@ -153,8 +153,8 @@ void busy_loop_inbox(struct shard *shard) {
 /* Keeps issuing and writing epoch markers, so that writes acknowledged by other shards survive recovery. */
 static void serve_aof(struct shard *shard) {
     int64_t now_ns = io_now_ns(shard->io);
-    if (shard->index == 0 && now_ns >= shard->busy_loop->mark_ns) {
-        shard->busy_loop->mark_ns = now_ns + SERVE_MARKER_NS;
+    if (shard->index == 0 && now_ns >= shard->busy_loop->next_marker_ns) {
+        shard->busy_loop->next_marker_ns = now_ns + SERVE_MARKER_NS;
         aof_epoch_tick(shard);
     }
     if (shard->aof)

@@ -33,7 +33,7 @@ struct busy_loop {
     struct message *postponed; /* messages that wait, oldest first */
     struct message *postponed_last;
     bool is_message_drained; /* the script's message has no other request left to run */
-    int64_t mark_ns;         /* when the next epoch marker is due */
+    int64_t next_marker_ns;  /* when the next epoch marker is due */
 };
 
 /* Call when a script on `actor` becomes busy. Returns the calling thread's own shard (the host), or NULL in the

@@ -88,7 +88,7 @@ static int main_serve(struct server *server) {
         fprintf(stderr, "Can't daemonize: %s\n", strerror(errno));
         return 1;
     }
-    server->has_systemd = supervisor == SUPERVISED_SYSTEMD;
+    server->supervisor = supervisor;
     if (supervisor == SUPERVISED_UPSTART)
         process_stop_for_upstart();
     server->pid_path = process_pid_path(config, is_background);

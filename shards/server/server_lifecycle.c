@@ -109,6 +109,7 @@ static struct server *server_alloc(void) {
 
 struct server *server_new(struct config *config, const char *executable, char *why, size_t why_size) {
     struct server *server = server_alloc();
+    server->supervisor = SUPERVISED_NONE;
     if (!cpu_plan_make(&server->cpus, (unsigned)config->shards, config->cpu_list, SHARDS_MAX, why,
                        why_size)) {
         mem_free(server);
@@ -203,7 +204,7 @@ static void server_log_lost_writes(const struct shard *shard) {
 
 void server_end_shard(struct shard *shard) {
     struct server *server = shard->server;
-    if (shard->index == 0 && server->has_systemd)
+    if (shard->index == 0 && server->supervisor == SUPERVISED_SYSTEMD)
         process_notify("STOPPING=1\n");
     if (shard->index == 0)
         listeners_close(server);

@@ -124,7 +124,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
     link_init_head(&shard->conns);
     link_init_head(&shard->resume);
     link_init_head(&shard->stalled);
-    link_init_head(&shard->questions);
+    link_init_head(&shard->gather_parts);
     link_init_head(&shard->accepted_sockets);
     link_init_head(&shard->global_txns->ready);
     link_init_head(&shard->global_txns->retries);

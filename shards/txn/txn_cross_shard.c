@@ -72,9 +72,9 @@ struct txn {
     struct lend **lends;
     struct buf reply;
     struct reply_source *sources;
-    struct blocked_client *waiter; /* the blocked client being retried; NULL on the first run */
-    bool needs_global_txn;         /* retry as a global transaction */
-    struct exec_batch *batch;      /* of EXEC, else NULL; owners read it while they lend */
+    struct blocked_client *retried; /* the blocked client being retried; NULL on the first run */
+    bool needs_global_txn;          /* retry as a global transaction */
+    struct exec_batch *batch;       /* of EXEC, else NULL; owners read it while they lend */
 };
 
 /* ---- coordinator: start ---- */
@@ -105,9 +105,9 @@ static void txn_send(struct shard *shard, struct txn *txn, unsigned owner, unsig
 }
 
 static void txn_start(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
-                      const struct key_list *keys, struct blocked_client *waiter) {
+                      const struct key_list *keys, struct blocked_client *retried) {
     struct txn *txn = mem_zalloc(sizeof *txn);
-    txn->waiter = waiter;
+    txn->retried = retried;
     txn->conn = conn;
     txn->slot = slot;
     txn->id = shard_next_txn_id(shard);
@@ -134,20 +134,20 @@ void txn_begin(struct shard *shard, struct conn *conn, uint64_t slot, const stru
 
 /* Retries a blocked command whose keys have several owners. If another client was faster, it stays blocked. Only on
  * the shard's own thread. */
-static void txn_begin_retry(struct shard *shard, struct blocked_client *waiter) {
-    const struct request *r = &waiter->request;
+static void txn_begin_retry(struct shard *shard, struct blocked_client *retried) {
+    const struct request *r = &retried->request;
     struct key_list keys;
     key_list_init(&keys);
     key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
     must(keys.count != 0);
-    txn_start(shard, r->to.conn, r->to.slot, r, &keys, waiter);
+    txn_start(shard, r->to.conn, r->to.slot, r, &keys, retried);
     key_list_deinit(&keys);
 }
 
 void txn_retry_blocked(struct shard *shard) {
-    struct blocked_client *waiter;
-    while ((waiter = blocking_take_due(shard)) != NULL)
-        txn_begin_retry(shard, waiter);
+    struct blocked_client *retried;
+    while ((retried = blocking_take_due(shard)) != NULL)
+        txn_begin_retry(shard, retried);
 }
 
 /* ---- owner: lending ---- */
@@ -329,8 +329,8 @@ static bool txn_exec(struct shard *shard, struct txn *txn, struct lent_set *set)
     struct resp_out reply;
     resp_out_init(&reply, &txn->reply, txn->request.proto);
     struct exec x = shard_exec(shard, &txn->request, &reply);
-    x.is_block_retry = txn->waiter != NULL;
-    x.block_deadline_ms = txn->waiter ? txn->waiter->deadline_ms : 0;
+    x.is_block_retry = txn->retried != NULL;
+    x.block_deadline_ms = txn->retried ? txn->retried->deadline_ms : 0;
     x.lent = set;
     x.conn = txn->batch ? txn->conn : NULL;
     uint64_t begun = cycles_now();
@@ -343,15 +343,15 @@ static bool txn_exec(struct shard *shard, struct txn *txn, struct lent_set *set)
         return false;
     if (!x.is_waiting)
         stats_record(shard, &txn->request, &reply, cycles_now() - begun, true);
-    else if (txn->waiter)
-        txn->waiter->retry_at_ms = x.block_retry_at_ms;
+    else if (txn->retried)
+        txn->retried->retry_at_ms = x.block_retry_at_ms;
     return !x.is_waiting;
 }
 
 /* The same for a retry, provided that the client is still blocked. */
 static bool txn_exec_retry(struct shard *shard, struct txn *txn, struct lent_set *set,
                            bool *was_claimed_out) {
-    struct blocked_client *w = txn->waiter;
+    struct blocked_client *w = txn->retried;
     *was_claimed_out = blocked_client_claim(w);
     if (!*was_claimed_out)
         return false;
@@ -375,12 +375,12 @@ static bool txn_exec_retry(struct shard *shard, struct txn *txn, struct lent_set
 
 static void txn_run(struct shard *shard, struct txn *txn) {
     struct lent_set set;
-    struct blocked_client *waiter = txn->waiter;
+    struct blocked_client *retried = txn->retried;
     bool was_claimed = false;
     txn_gather(shard, txn, &set);
     txn_set_clock(shard, txn);
-    bool is_answered = waiter ? txn_exec_retry(shard, txn, &set, &was_claimed) : txn_exec(shard, txn, &set);
-    struct blocked_client *newly_blocked = !waiter && !is_answered && !txn->needs_global_txn
+    bool is_answered = retried ? txn_exec_retry(shard, txn, &set, &was_claimed) : txn_exec(shard, txn, &set);
+    struct blocked_client *newly_blocked = !retried && !is_answered && !txn->needs_global_txn
                                                ? wait_queue_take_newly_blocked(shard->wait_queue)
                                                : NULL;
     if (newly_blocked) {
@@ -395,8 +395,8 @@ static void txn_run(struct shard *shard, struct txn *txn) {
     lent_set_deinit(&set);
     if (newly_blocked)
         blocking_begin(shard, newly_blocked); /* may send cancel messages, which must follow the parts */
-    if (waiter)
-        blocking_txn_ran(shard, waiter, was_claimed && is_answered);
+    if (retried)
+        blocking_txn_ran(shard, retried, was_claimed && is_answered);
     if (wants_done)
         return;
     if (UNLIKELY(txn->needs_global_txn)) {
@@ -445,7 +445,7 @@ static void txn_aof_append_part(struct shard *shard, struct lend *lend) {
 
 /* Serves the clients blocked on the returned keys. A newly blocked client is queued before the keys are unlocked. */
 static void txn_serve_blocked(struct shard *shard, struct lend *lend) {
-    if (lend->blocked_part && !INJECTED(LATE_TICKET))
+    if (lend->blocked_part && !INJECTED(LATE_ENQUEUE))
         wait_queue_enqueue(shard, lend->blocked_part);
     for (unsigned i = 0; i < lend->key_count; i++) {
         const struct lent_key *key = &lend->keys[i];
@@ -492,7 +492,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     wait_queue_send_replies(shard, lend->lsn);
     if (!INJECTED(EARLY_UNLOCK))
         key_locks_leave(&shard->locks, &lend->waiter);
-    if (lend->blocked_part && INJECTED(LATE_TICKET)) {
+    if (lend->blocked_part && INJECTED(LATE_ENQUEUE)) {
         key_locks_run_ready(shard, &shard->locks);
         wait_queue_enqueue(shard, lend->blocked_part);
     }

@@ -185,7 +185,7 @@ def test_threads_section_lists_each_shard(server, client):
     shards = [dict(p.split("=") for p in value.split(",")) for value in found.values()]
     assert sum(int(s["keys"]) for s in shards) == 1
     assert sum(int(s["clients"]) for s in shards) >= 1
-    assert all(int(s["turns"]) > 0 and int(s["cpu_usec"]) > 0 for s in shards)
+    assert all(int(s["iterations"]) > 0 and int(s["cpu_usec"]) > 0 for s in shards)
 
 
 def test_replication_section_reports_a_primary_without_replicas(client):

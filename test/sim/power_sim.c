@@ -310,8 +310,8 @@ static void power_answered(struct power_run *run, const struct power_client *c, 
     }
 }
 
-static void power_client_step(struct power_run *run, struct power_client *c, bool may_ask) {
-    if (c->replies_due == 0 && may_ask)
+static void power_client_step(struct power_run *run, struct power_client *c, bool may_send) {
+    if (c->replies_due == 0 && may_send)
         power_request(run, c);
     if (c->to_send.len) {
         ssize_t n = io_sim_write(run->sim, c->fd, buf_bytes(&c->to_send));
@@ -434,15 +434,15 @@ static struct power_digest power_digest(const struct power_run *run) {
 
 /* ---- crash cycles ---- */
 
-/* Runs the clients and the server. Without may_ask, clients only finish their pending requests. */
-static void power_work(struct power_run *run, uint64_t steps, bool may_ask) {
+/* Runs the clients and the server. Without may_send, clients only finish their pending requests. */
+static void power_work(struct power_run *run, uint64_t steps, bool may_send) {
     for (uint64_t i = 0; i < steps; i++) {
         if (run->is_mixed && rng_below(&run->rng, 200) == 0)
             run->server->config->appendfsync = run->server->config->appendfsync == APPENDFSYNC_ALWAYS
                                                    ? APPENDFSYNC_EVERYSEC
                                                    : APPENDFSYNC_ALWAYS;
         if (rng_below(&run->rng, 3)) {
-            power_client_step(run, &run->clients[rng_below(&run->rng, ROLES)], may_ask);
+            power_client_step(run, &run->clients[rng_below(&run->rng, ROLES)], may_send);
             continue;
         }
         struct io *io = io_sim_step(run->sim);

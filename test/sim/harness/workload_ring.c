@@ -22,7 +22,7 @@ static void ring_key(const struct harness *h, char prefix, unsigned n, char name
     harness_key(h, (const char[]){prefix, '\0'}, n, name);
 }
 
-static void ring_ask_all(struct client *c, const char *command, char prefix) {
+static void ring_query_all(struct client *c, const char *command, char prefix) {
     char keys[HARNESS_KEYS][HARNESS_KEY_MAX];
     for (unsigned k = 0; k < HARNESS_KEYS; k++)
         ring_key(c->harness, prefix, k, keys[k]);
@@ -79,8 +79,8 @@ static void ring_request(struct client *c) {
     own->was_known = shared->is_known;
     switch (own->op) {
     case RING_INSPECT:
-        ring_ask_all(c, "EXISTS", 't');
-        ring_ask_all(c, "MGET", 'u');
+        ring_query_all(c, "EXISTS", 't');
+        ring_query_all(c, "MGET", 'u');
         return;
     case RING_MAKE: ring_make(c); return;
     case RING_COPY: ring_copy(c); return;
@@ -89,9 +89,9 @@ static void ring_request(struct client *c) {
         ring_key(c->harness, 't', client_pick(c, HARNESS_KEYS), to);
         client_command(c, "%s %s %s", client_pick(c, 4) ? "RENAME" : "RENAMENX", from, to);
         return;
-    case RING_EXISTS: ring_ask_all(c, "EXISTS", 't'); return;
-    case RING_MGET: ring_ask_all(c, "MGET", 't'); return;
-    case RING_COUNT_COPIES: ring_ask_all(c, "EXISTS", 'u'); return;
+    case RING_EXISTS: ring_query_all(c, "EXISTS", 't'); return;
+    case RING_MGET: ring_query_all(c, "MGET", 't'); return;
+    case RING_COUNT_COPIES: ring_query_all(c, "EXISTS", 'u'); return;
     }
 }
 

@@ -48,7 +48,7 @@ Test(process, a_pid_file_is_written_where_asked_for_or_in_the_background) {
 
 Test(process, the_supervisor_is_detected_from_the_environment) {
     static const struct {
-        enum supervised_mode wish;
+        enum supervised_mode configured;
         bool has_upstart, has_systemd;
         enum supervised_mode found;
     } rows[] = {
@@ -70,7 +70,7 @@ Test(process, the_supervisor_is_detected_from_the_environment) {
             setenv("UPSTART_JOB", "x", 1);
         if (rows[i].has_systemd)
             setenv("NOTIFY_SOCKET", "/nowhere", 1);
-        config.supervised = rows[i].wish;
+        config.supervised = rows[i].configured;
         cr_assert_eq(process_supervisor(&config), rows[i].found, "row %zu", i);
     }
     config_deinit(&config);

@@ -6,7 +6,7 @@
 
 enum { SHARDS = 3, EVENTS_MAX = 14, FRAMES_MAX = EVENTS_MAX + 1 };
 
-enum event_kind { EVENT_PLAIN, EVENT_PART, EVENT_MARK };
+enum event_kind { EVENT_PLAIN, EVENT_PART, EVENT_MARKER };
 
 /* One frame of a segment as the model sees it. */
 struct model_frame {
@@ -32,12 +32,12 @@ static struct model model_new(struct rng *rng) {
     uint64_t epoch = 0;
     for (unsigned i = 0; i < events; i++) {
         struct model_frame f = {.kind = (enum event_kind)rng_below(rng, 3), .event = i};
-        if (f.kind == EVENT_MARK)
+        if (f.kind == EVENT_MARKER)
             f.epoch = ++epoch;
         uint64_t who = 1 + rng_below(rng, (1u << m.shard_count) - 1);
         if (f.kind == EVENT_PLAIN)
             who = (uint64_t)1 << rng_below(rng, m.shard_count);
-        if (f.kind == EVENT_MARK)
+        if (f.kind == EVENT_MARKER)
             who = (1u << m.shard_count) - 1;
         f.participants.words[0] = who;
         for (unsigned k = 0; k < m.shard_count; k++)
@@ -93,14 +93,14 @@ static void model_cut_everysec(const struct model *m, unsigned *best) {
     for (unsigned k = 0; k < m->shard_count; k++) {
         uint64_t last = 0;
         for (unsigned i = 0; i < m->valid[k]; i++)
-            if (m->frames[k][i].kind == EVENT_MARK)
+            if (m->frames[k][i].kind == EVENT_MARKER)
                 last = m->frames[k][i].epoch;
         common = last < common ? last : common;
     }
     for (unsigned k = 0; k < m->shard_count; k++) {
         best[k] = 0;
         for (unsigned i = 0; i < m->valid[k]; i++)
-            if (m->frames[k][i].kind == EVENT_MARK && m->frames[k][i].epoch <= common)
+            if (m->frames[k][i].kind == EVENT_MARKER && m->frames[k][i].epoch <= common)
                 best[k] = i + 1;
     }
 }
@@ -116,7 +116,7 @@ static void model_write(const struct model *m, const struct fixture *fixture,
         for (unsigned i = 0; i < m->count[k]; i++) {
             const struct model_frame *f = &m->frames[k][i];
             struct segment_frame frame = {.kind = SEGMENT_EFFECTS, .seq = i + 1, .is_always = m->is_always};
-            if (f->kind == EVENT_MARK) {
+            if (f->kind == EVENT_MARKER) {
                 frame.kind = SEGMENT_MARKER;
                 frame.epoch = f->epoch;
             } else if (f->kind == EVENT_PART) {

@@ -16,7 +16,7 @@ struct writer_fixture {
     struct io_sim *sim; /* NULL: real files */
     struct io_fs *fs;
     struct io *io;
-    uint64_t told;
+    uint64_t reported;
     unsigned faults;
     unsigned heals;
     int64_t step_ns; /* simulated time per event loop iteration */
@@ -24,8 +24,8 @@ struct writer_fixture {
 
 static void on_progress(struct aof_writer *w) {
     struct writer_fixture *fixture = CONTAINER_OF(w, struct writer_fixture, writer);
-    cr_assert_geq(w->durable, fixture->told);
-    fixture->told = w->durable;
+    cr_assert_geq(w->durable, fixture->reported);
+    fixture->reported = w->durable;
 }
 
 static void on_fault(struct aof_writer *w) {
@@ -114,7 +114,7 @@ Test(aof_writer, on_real_files_every_frame_becomes_durable) {
                 fixture_append(&fixture, sync);
             fixture_iterate(&fixture, sync);
         }
-        for (int i = 0; fixture.told < 1000; i++) {
+        for (int i = 0; fixture.reported < 1000; i++) {
             cr_assert_lt(i, 1000);
             fixture_iterate(&fixture, sync);
         }
@@ -139,17 +139,17 @@ Test(aof_writer, frames_reported_durable_survive_power_loss, .timeout = 120) {
         struct rng rng;
         rng_init(&rng, seed);
         enum aof_sync sync = (enum aof_sync)rng_below(&rng, 3);
-        for (uint64_t turns = rng_below(&rng, 400); turns > 0; turns--) {
+        for (uint64_t steps = rng_below(&rng, 400); steps > 0; steps--) {
             for (uint64_t n = rng_below(&rng, 4); n > 0; n--)
                 fixture_append(fixture, sync);
             fixture_iterate(fixture, sync);
         }
-        uint64_t told = fixture->told, appended = fixture->writer.appended;
+        uint64_t reported = fixture->reported, appended = fixture->writer.appended;
         io_sim_power_cut(fixture->sim, 0);
         io_sim_kill(fixture->io, true);
         uint64_t kept = fixture_last_seq(fixture, "s", &scan);
-        cr_assert(kept >= told && kept <= appended, "seed %zu: %zu of %zu", (size_t)seed, (size_t)kept,
-                  (size_t)told);
+        cr_assert(kept >= reported && kept <= appended, "seed %zu: %zu of %zu", (size_t)seed, (size_t)kept,
+                  (size_t)reported);
         buf_deinit(&fixture->writer.fill);
         buf_deinit(&fixture->writer.flight);
         if (fixture->writer.is_growing)
@@ -171,11 +171,11 @@ Test(aof_writer, enospc_truncates_to_complete_frames_and_recovers) {
     cr_assert_eq(io_fs_size(fixture->fs, fixture->writer.fd, &size), ERR_OK);
     cr_assert_eq(size, fixture->writer.offset, "data follows the last complete frame");
     cr_assert_eq(fixture_last_seq(fixture, "s", &scan), fixture->writer.written);
-    cr_assert_eq(fixture->told, fixture->writer.written);
+    cr_assert_eq(fixture->reported, fixture->writer.written);
     io_sim_faults(fixture->sim, 0)->capacity_bytes = 0;
-    for (int i = 0; i < 500 && fixture->told < 500; i++)
+    for (int i = 0; i < 500 && fixture->reported < 500; i++)
         fixture_iterate(fixture, AOF_SYNC_ALWAYS);
-    cr_assert_eq(fixture->told, 500);
+    cr_assert_eq(fixture->reported, 500);
     cr_assert_eq(fixture->heals, 1);
     cr_assert_eq(fixture_last_seq(fixture, "s", &scan), 500);
     aof_writer_close(&fixture->writer);
@@ -188,9 +188,9 @@ Test(aof_writer, a_failed_write_is_repeated) {
     struct segment_scan scan;
     io_sim_faults(fixture->sim, 0)->fail_writes = 3;
     fixture_append(fixture, AOF_SYNC_EVERYSEC);
-    for (int i = 0; i < 2000 && fixture->told < 1; i++)
+    for (int i = 0; i < 2000 && fixture->reported < 1; i++)
         fixture_iterate(fixture, AOF_SYNC_EVERYSEC);
-    cr_assert_eq(fixture->told, 1);
+    cr_assert_eq(fixture->reported, 1);
     cr_assert(fixture->faults == 3 && fixture->heals == 1);
     cr_assert_eq(fixture_last_seq(fixture, "s", &scan), 1);
     aof_writer_close(&fixture->writer);
@@ -209,7 +209,7 @@ Test(aof_writer, nothing_is_written_or_reported_durable_after_a_failed_fsync) {
             fixture_iterate(fixture, syncs[s]);
         }
         cr_assert(fixture->writer.is_poisoned && fixture->faults == 1 && fixture->heals == 0);
-        cr_assert_eq(fixture->told, 0);
+        cr_assert_eq(fixture->reported, 0);
         cr_assert(aof_writer_is_idle(&fixture->writer));
         aof_writer_close(&fixture->writer);
         io_close(fixture->io);

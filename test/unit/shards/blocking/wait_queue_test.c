@@ -222,7 +222,7 @@ static void check_replies(struct model *t, uint64_t seed) {
         cr_assert(bytes_equal(got, bytes_cstr(c->expected)),
                   "seed %llu, step %llu, client %d: \"%.*s\", not \"%s\"", (unsigned long long)seed,
                   (unsigned long long)t->step, i, (int)got.len, got.ptr, c->expected);
-        cr_assert_eq(c->conn.waiter != NULL, c->is_waiting,
+        cr_assert_eq(c->conn.blocked_client != NULL, c->is_waiting,
                      "shards %u seed %llu step %llu client %d waits %d", t->server->shard_count,
                      (unsigned long long)seed, (unsigned long long)t->step, i, (int)c->is_waiting);
         c->conn.out.len = 0;
