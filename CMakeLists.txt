@@ -1,5 +1,5 @@
-# Basalt's build. The list of layers below is the map of the project: what a layer may include stands in its USES list,
-# and cmake/layers.cmake makes everything else impossible to include. New files are found without editing this one.
+# A layer can include only the layers in its USES list; cmake/layers.cmake enforces this.
+# New source files are found automatically.
 cmake_minimum_required(VERSION 3.25)
 project(basalt VERSION 0.1.0 LANGUAGES C DESCRIPTION "A Redis-compatible in-memory store, one pinned thread per core")
 

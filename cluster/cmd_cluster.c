@@ -1,9 +1,7 @@
-/* cmd_cluster.c: the commands of Redis Cluster, while there is no cluster.
+/* cmd_cluster.c: the Redis Cluster commands. Cluster mode is not implemented.
  *
- * Basalt's shards are not nodes: one process on one port serves all slots, and a client needs to know nothing of
- * them. So a client or tool that asks for a cluster is told, in the words of a Redis that runs without one, that
- * there is none; clients that can do both then go on without. The arity is checked before, so that a mistake is told
- * first, as there. */
+ * They return the error of a standalone Redis, so clients that probe for a cluster fall back to standalone mode.
+ * As in Redis, an arity error takes precedence. */
 #include "core/exec/exec.h"
 
 /* CLUSTER and its subcommands, ASKING, READONLY, READWRITE */

@@ -1,6 +1,6 @@
-# Benchmark programs. bench/<name>/*.c is one program `basalt-<name>`, if one of them has a main(); else it is a library
-# for the other programs. Each bench/micro/*.c is a program of its own, `basalt-micro-<stem>`. A folder with a
-# CMakeLists.txt speaks for itself. Benchmarks may include any header of the tree.
+# Benchmark programs. bench/<name>/*.c builds `basalt-<name>` if it has a main(), and otherwise a library for the other
+# programs. Each bench/micro/*.c builds `basalt-micro-<stem>`. A directory with a CMakeLists.txt defines its own targets.
+# Benchmarks may include any header.
 get_property(layers GLOBAL PROPERTY BASALT_LAYERS)
 
 add_library(bench_common INTERFACE)
@@ -8,9 +8,9 @@ target_include_directories(bench_common INTERFACE ${CMAKE_SOURCE_DIR})
 target_link_libraries(bench_common INTERFACE basalt_flags)
 
 file(GLOB entries CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/bench/*)
-foreach(folder ${entries})
-    cmake_path(GET folder FILENAME name)
-    file(GLOB sources CONFIGURE_DEPENDS ${folder}/*.c)
+foreach(directory ${entries})
+    cmake_path(GET directory FILENAME name)
+    file(GLOB sources CONFIGURE_DEPENDS ${directory}/*.c)
     set(has_main FALSE)
     foreach(source ${sources})
         file(STRINGS ${source} main_line REGEX "^int main\\(" LIMIT_COUNT 1)
@@ -20,8 +20,8 @@ foreach(folder ${entries})
     endforeach()
 
     set(programs "")
-    if(EXISTS ${folder}/CMakeLists.txt)
-        add_subdirectory(${folder})
+    if(EXISTS ${directory}/CMakeLists.txt)
+        add_subdirectory(${directory})
     elseif(name STREQUAL micro)
         foreach(source ${sources})
             cmake_path(GET source STEM stem)

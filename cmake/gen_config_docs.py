@@ -17,7 +17,7 @@ ROOT = Path(__file__).resolve().parent.parent
 ROWS = ROOT / "core/config/config.def"
 ENUMS = ROOT / "core/config/config_enum.def"
 PAGE = ROOT / "docs/guides/CONFIG.md"
-CODE_FOLDERS = ("core", "net", "persist", "cluster", "shards")
+CODE_DIRECTORIES = ("core", "net", "persist", "cluster", "shards")
 
 PREAMBLE = """\
 # Configuration
@@ -164,8 +164,8 @@ def page(groups):
 def fields_in_use():
     """Returns the config fields that the code reads. Within core/config only config_set.c counts."""
     used = set()
-    for folder in CODE_FOLDERS:
-        for path in (ROOT / folder).rglob("*.[ch]"):
+    for directory in CODE_DIRECTORIES:
+        for path in (ROOT / directory).rglob("*.[ch]"):
             if path.is_relative_to(ROOT / "core/config") and path.name != "config_set.c":
                 continue
             used.update(re.findall(r"(?:\bcfg\w*|\bconfig\w*)(?:->|\.)(\w+)", path.read_text()))

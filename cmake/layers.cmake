@@ -1,17 +1,16 @@
 # add_layer(dir USES dirs... [EXCEPT files...])
 #
-# Makes the static library `core_base` out of core/base/*.c, and so on. The library is compiled with one include
-# directory of its own, layers/<target>/include in the build folder, which holds symbolic links to its own folder and to the folders
-# it was granted, and nothing else. So `#include "core/io/io.h"` inside core/resp does not find its file. What a granted
-# header includes in turn must be granted too: a layer's reach is exactly what its line in CMakeLists.txt says.
+# Builds a static library, such as `core_base` from core/base/*.c. Its only include directory, layers/<target>/include
+# in the build directory, holds symbolic links to the layer itself and to its USES, so any other include fails to
+# compile. USES is not transitive: it must also list the layers that are included indirectly.
 #
-# A layer whose folder is still empty becomes an INTERFACE library, so that the layers above it build all the same.
+# A layer without sources becomes an INTERFACE library.
 function(add_layer dir)
     cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "USES;EXCEPT")
     string(REPLACE "/" "_" target ${dir})
     set(root ${CMAKE_BINARY_DIR}/layers/${target}/include)
 
-    # Rebuilt from nothing each time: a grant that was taken back must not linger as an old link.
+    # Recreate the links, so that none remains for a layer removed from USES.
     file(REMOVE_RECURSE ${root})
     foreach(granted ${dir} ${arg_USES})
         cmake_path(GET granted PARENT_PATH parent)

@@ -42,7 +42,7 @@ else()
     target_link_libraries(lib_mimalloc INTERFACE ${MIMALLOC_LIBRARY})
 endif()
 
-# Lua and its cjson are linked statically, because core/script/lua_numbers.c stands between its object files.
+# Lua and its cjson are linked statically, because core/script/lua_numbers.c wraps calls between their object files.
 pkg_check_modules(lua REQUIRED lua5.4)
 find_library(LUA_ARCHIVE liblua5.4.a HINTS ${lua_LIBRARY_DIRS} REQUIRED)
 find_library(CJSON_ARCHIVE liblua5.4-cjson.a HINTS ${lua_LIBRARY_DIRS} REQUIRED)

@@ -19,7 +19,7 @@ import rules_docs
 import rules_structure
 
 ROOT = Path(__file__).resolve().parent.parent
-LAYER_FOLDERS = ("core/", "net/", "persist/", "cluster/", "shards/")
+LAYER_DIRECTORIES = ("core/", "net/", "persist/", "cluster/", "shards/")
 FILE_LINES_NOTE = 500
 FILE_LINES_MAX = 800
 FUNCTION_LINES_MAX = 70
@@ -39,7 +39,7 @@ class Source:
         self.stem = Path(path).stem
         self.is_c = self.suffix in (".c", ".h", ".def")
         # A *_gen.c is a build-time generator and not part of its layer.
-        self.in_layer = path.startswith(LAYER_FOLDERS) and not path.endswith("_gen.c")
+        self.in_layer = path.startswith(LAYER_DIRECTORIES) and not path.endswith("_gen.c")
         self._code = None
 
     @property
@@ -178,8 +178,8 @@ def rule_prefix(tree):
 def allowed_prefixes(path):
     """core/resp/rax_walk.c may export rax_walk_*, rax_* and resp_*."""
     words = Path(path).stem.split("_")
-    folder = Path(path).parent.name
-    prefixes = ["_".join(words[:count]) for count in range(len(words), 0, -1)] + [folder]
+    directory = Path(path).parent.name
+    prefixes = ["_".join(words[:count]) for count in range(len(words), 0, -1)] + [directory]
     return list(dict.fromkeys(prefixes))
 
 
@@ -266,12 +266,12 @@ def rule_markers(tree):
 
 def rule_paths(tree, checkout=None):
     """No machine-specific paths: home directories or the location of this checkout."""
-    places = [r"/(?:home|Users)/[A-Za-z]", r"/(?:root)/"]
+    patterns = [r"/(?:home|Users)/[A-Za-z]", r"/(?:root)/"]
     checkout = Path(checkout or ROOT)
     for place in (checkout, checkout.parent):
         if str(place) not in ("/", "/tmp", "/home", "/usr/src", "/opt", "/srv", "/var/tmp", "/mnt"):
-            places.append(re.escape(str(place)) + "/")
-    pattern = re.compile(r"(?<![\w.])(?:" + "|".join(places) + ")")
+            patterns.append(re.escape(str(place)) + "/")
+    pattern = re.compile(r"(?<![\w.])(?:" + "|".join(patterns) + ")")
     for source in tree:
         for match in pattern.finditer(source.text):
             yield source.path, source.line_of(match.start()), f"{match[0]}... is a machine-specific path"
@@ -331,7 +331,7 @@ def object_files(build):
     """(source path, object file) of each layer's objects in a build directory."""
     for object_file in sorted(Path(build).glob("CMakeFiles/*.dir/**/*.c.o")):
         path = str(object_file.relative_to(build)).split(".dir/", 1)[1][:-2]
-        if path.startswith(LAYER_FOLDERS) and (ROOT / path).exists():
+        if path.startswith(LAYER_DIRECTORIES) and (ROOT / path).exists():
             yield path, object_file
 
 

@@ -98,10 +98,10 @@ def numbered(count):
 
 # Cases of several files: rule, description, {path: text}, expected number of findings
 CASES += [
-    (rules_structure.rule_folder_size, "31 modules", chain(numbered(31), False), 1),
-    (rules_structure.rule_folder_size, "30 and a subfolder", chain(numbered(30) + ["net/sub/a"], False), 0),
-    (rules_structure.rule_folder_cycles, "no module cycle", chain(["net/a/x", "net/b/x", "net/c/x", "net/a/y"], False), 1),
-    (rules_structure.rule_folder_cycles, "layers", chain(["net/a/x", "net/a/y", "net/b/x"], False), 0),
+    (rules_structure.rule_directory_size, "31 modules", chain(numbered(31), False), 1),
+    (rules_structure.rule_directory_size, "30 and a subdirectory", chain(numbered(30) + ["net/sub/a"], False), 0),
+    (rules_structure.rule_directory_cycles, "no module cycle", chain(["net/a/x", "net/b/x", "net/c/x", "net/a/y"], False), 1),
+    (rules_structure.rule_directory_cycles, "layers", chain(["net/a/x", "net/a/y", "net/b/x"], False), 0),
     (rules_structure.rule_module_cycles, "cycle of 11", chain(numbered(11), True), 1),
     (rules_structure.rule_module_cycles, "cycle of 10", chain(numbered(10), True), 0),
     (rules_structure.rule_module_cycles, "chain of 11", chain(numbered(11), False), 0),
@@ -143,10 +143,10 @@ def findings_of_case(rule, path, text):
 
 
 def findings_of_object(text, allowed):
-    with tempfile.TemporaryDirectory() as folder:
-        source = Path(folder) / "a.c"
+    with tempfile.TemporaryDirectory() as directory:
+        source = Path(directory) / "a.c"
         source.write_text(text)
-        compiled = Path(folder) / "a.o"
+        compiled = Path(directory) / "a.o"
         subprocess.run(["gcc", "-std=c11", "-O1", "-fPIC", "-c", "-o", str(compiled), str(source)], check=True)
         return list(rules.check_objects([("core/ds/a.c", compiled)], rules.read_allowed(allowed)))
 

@@ -1,10 +1,10 @@
-"""The rules of rules.py about folders and the include graph. A module is stem.c plus stem.h."""
+"""The rules of rules.py about directories and the include graph. A module is stem.c plus stem.h."""
 
 import re
 from collections import Counter, defaultdict
 from posixpath import basename, dirname, splitext
 
-FOLDER_MODULES_MAX = 30
+DIRECTORY_MODULES_MAX = 30
 CYCLE_MODULES_MAX = 10
 INCLUDE = re.compile(r'^[ \t]*#[ \t]*include[ \t]*"([^"]+)\.h"', re.MULTILINE)
 
@@ -34,20 +34,20 @@ def cycles(graph):
     return sorted(component for component in components if len(component) > 1)
 
 
-def rule_folder_size(tree):
-    """A source folder has at most 30 modules."""
-    for folder, count in Counter(map(dirname, module_graph(tree))).items():
-        if count > FOLDER_MODULES_MAX:
-            yield folder, 1, f"{count} modules; the limit is {FOLDER_MODULES_MAX}: split the folder"
+def rule_directory_size(tree):
+    """A source directory has at most 30 modules."""
+    for directory, count in Counter(map(dirname, module_graph(tree))).items():
+        if count > DIRECTORY_MODULES_MAX:
+            yield directory, 1, f"{count} modules; the limit is {DIRECTORY_MODULES_MAX}: split the directory"
 
 
-def rule_folder_cycles(tree):
-    """Includes between folders form no cycle."""
-    folders = defaultdict(set)
+def rule_directory_cycles(tree):
+    """Includes between directories form no cycle."""
+    directories = defaultdict(set)
     for module, included in module_graph(tree).items():
-        folders[dirname(module)].update(map(dirname, included))
-    for cycle in cycles(folders):
-        yield cycle[0], 1, f"include cycle between the folders {', '.join(cycle)}: move what they share down"
+        directories[dirname(module)].update(map(dirname, included))
+    for cycle in cycles(directories):
+        yield cycle[0], 1, f"include cycle between the directories {', '.join(cycle)}: move what they share down"
 
 
 def rule_module_cycles(tree):
@@ -58,4 +58,4 @@ def rule_module_cycles(tree):
             yield dirname(cycle[0]), 1, f"include cycle of {len(cycle)} modules ({names}); the limit is {CYCLE_MODULES_MAX}"
 
 
-RULES = [rule_folder_size, rule_folder_cycles, rule_module_cycles]
+RULES = [rule_directory_size, rule_directory_cycles, rule_module_cycles]

@@ -8,7 +8,7 @@ cmake/setup.sh build
 cmake --preset release >/dev/null
 cmake --build build/release --target basalt-server
 
-# A configuration file, if one is named, comes first; what stands on the command line after it wins.
+# The configuration file must come first; later options override it.
 config=
 case "${1:-}" in
 '' | -*) ;;

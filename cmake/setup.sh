@@ -3,9 +3,8 @@
 #   build    compiler, CMake and libraries: enough to build and run the server (the default)
 #   test     also what the tests need: clang, Criterion, spin, pytest, stock Redis to compare with, and client libraries
 #   aarch64  the cross compiler and arm64 libraries. Some replace the native ones: use a chroot or a container.
-# Runs apt as root or through sudo, or not at all where nothing is missing. Another distribution needs the packages of
-# the same meaning; the build says by name what it does not find.
-# make is there because gcc runs the parallel half of link-time optimisation with it.
+# Runs apt as root or through sudo. On other distributions, install the equivalent packages.
+# gcc needs make for parallel link-time optimisation.
 set -eu
 
 tools="make cmake ninja-build pkgconf"
@@ -37,22 +36,22 @@ for package in $wanted; do
     [ "$state" = installed ] || missing="$missing $package"
 done
 
-# The Node clients of the end-to-end tests, in their own folder; again when the list of them has changed.
+# Installs the Node clients of the end-to-end tests if they are missing or out of date.
 node_clients() {
     [ "${1:-build}" = test ] || return 0
     cmp -s test/e2e/node/package-lock.json test/e2e/node/node_modules/.installed && return 0
     (cd test/e2e/node && npm ci --no-audit --no-fund --silent && cp package-lock.json node_modules/.installed) ||
-        echo "setup: npm could not install the Node clients; their tests will be left out" >&2
+        echo "setup: npm could not install the Node clients; their tests will be skipped" >&2
 }
 
-# The newest Redis and Valkey, whose files are read in some tests, each in a folder of its own: their packages exclude each
-# other. Only where micromamba is there already.
-other_servers() {
+# Installs the latest Redis and Valkey for the file exchange tests, if micromamba is available. Their packages conflict,
+# so each gets its own directory.
+peer_servers() {
     [ "${1:-build}" = test ] && command -v micromamba >/dev/null 2>&1 || return 0
     for program in redis-server valkey-server; do
-        [ -x "build/others/$program/bin/$program" ] ||
-            micromamba create -y -q -p "build/others/$program" -c conda-forge "$program" >/dev/null 2>&1 ||
-            echo "setup: conda-forge's $program could not be installed; tests beside it will be left out" >&2
+        [ -x "build/peers/$program/bin/$program" ] ||
+            micromamba create -y -q -p "build/peers/$program" -c conda-forge "$program" >/dev/null 2>&1 ||
+            echo "setup: conda-forge's $program could not be installed; its tests will be skipped" >&2
     done
 }
 
@@ -81,7 +80,7 @@ reference_redis() {
 extras() {
     reference_redis "$1"
     node_clients "$1"
-    other_servers "$1"
+    peer_servers "$1"
 }
 
 [ -n "$missing" ] || { extras "${1:-build}"; exit 0; }
@@ -95,8 +94,8 @@ else
     exit 1
 fi
 
-# The tests only call the program redis-server. Debian would also start it as a service, on the port that Basalt is
-# about to use; a policy of "start nothing" stands for as long as the installation takes.
+# The tests need only the redis-server binary. A temporary policy stops Debian from starting it as a service on
+# Basalt's port.
 policy=/usr/sbin/policy-rc.d
 drop_policy() { :; }
 case "$missing" in

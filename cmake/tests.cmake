@@ -79,7 +79,7 @@ if(BASALT_FUZZ)
         cmake_path(GET source STEM stem)
         string(REGEX REPLACE "_fuzz$" "" name ${stem})
         target_link_options(fuzz_${stem} PRIVATE -fsanitize=fuzzer)
-        # New inputs go to the build folder; the committed corpus is only read.
+        # New inputs go to the build directory; the committed corpus is only read.
         file(MAKE_DIRECTORY ${CMAKE_BINARY_DIR}/corpus/${name} ${CMAKE_BINARY_DIR}/crashes)
         set(seeds "")
         if(IS_DIRECTORY ${CMAKE_SOURCE_DIR}/test/fuzz/corpus/${name})
@@ -102,8 +102,8 @@ if(NOT BASALT_SANITIZE MATCHES thread)
     foreach(source ${sources})
         # test/unit/core/ds/dict_test.c belongs to the layer core_ds.
         cmake_path(RELATIVE_PATH source BASE_DIRECTORY ${CMAKE_SOURCE_DIR}/test/unit OUTPUT_VARIABLE path)
-        cmake_path(GET path PARENT_PATH folder)
-        string(REPLACE "/" "_" layer "${folder}")
+        cmake_path(GET path PARENT_PATH directory)
+        string(REPLACE "/" "_" layer "${directory}")
         # Tests of shards/ may create a whole server.
         if(NOT layer IN_LIST layers OR layer MATCHES "^shards_")
             set(layer ${layers})

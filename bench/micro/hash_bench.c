@@ -6,13 +6,13 @@
  * Fields and values are 16 bytes. Small hashes are measured on many of them, so that their memory is cold as it is in
  * a server; "find+" is a search with prefetching, sixteen at a time (value_ops.prefetch). Times
  * are of a single thread, with fields and hashes chosen at random. */
+#include "bench/micro/measure.h"
 #include "core/base/mem.h"
 #include "core/value/hash.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 enum { TEXT_BYTES = 16, TOTAL_FIELDS = 1000000, OPERATIONS = 500000, BATCH = 16 };
 
@@ -23,12 +23,6 @@ struct bench {
     struct hash_limits limits;
     struct rng rng;
 };
-
-static uint64_t now_ns(void) {
-    struct timespec t;
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t); /* excludes other processes */
-    return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
-}
 
 static struct bytes text_of(char buffer[TEXT_BYTES + 1], const char *word, uint64_t n) {
     snprintf(buffer, TEXT_BYTES + 1, "%s:%010" PRIu64, word, n % UINT64_C(10000000000));
@@ -44,18 +38,18 @@ static void put(struct bench *b, struct entry *e, uint64_t field, uint64_t value
 }
 
 static double fill(struct bench *b) {
-    uint64_t begin = now_ns();
+    uint64_t begin = thread_cpu_ns();
     for (size_t field = 0; field < b->fields; field++)
         for (size_t i = 0; i < b->hash_count; i++)
             put(b, b->hashes[i], field, i);
-    return (double)(now_ns() - begin) / (double)(b->fields * b->hash_count);
+    return (double)(thread_cpu_ns() - begin) / (double)(b->fields * b->hash_count);
 }
 
 static double replace(struct bench *b) {
-    uint64_t begin = now_ns();
+    uint64_t begin = thread_cpu_ns();
     for (size_t i = 0; i < OPERATIONS; i++)
         put(b, b->hashes[rng_below(&b->rng, b->hash_count)], rng_below(&b->rng, b->fields), i);
-    return (double)(now_ns() - begin) / OPERATIONS;
+    return (double)(thread_cpu_ns() - begin) / OPERATIONS;
 }
 
 static double find(struct bench *b, bool has_prefetch) {
@@ -69,7 +63,7 @@ static double find(struct bench *b, bool has_prefetch) {
             hashes[i] = b->hashes[rng_below(&b->rng, b->hash_count)];
             fields[i].element = text_of(buffers[i], "field", rng_below(&b->rng, b->fields));
         }
-        uint64_t begin = now_ns();
+        uint64_t begin = thread_cpu_ns();
         for (unsigned stage = 0; has_prefetch && stage < VALUE_PREFETCH_STAGES; stage++)
             for (size_t i = 0; i < BATCH; i++)
                 hash_ops.prefetch(entry_object(hashes[i]), entry_object_encoding(hashes[i]), &fields[i],
@@ -77,7 +71,7 @@ static double find(struct bench *b, bool has_prefetch) {
         for (size_t i = 0; i < BATCH; i++)
             if (!hash_find(hashes[i], fields[i].element, &item))
                 abort();
-        spent += now_ns() - begin;
+        spent += thread_cpu_ns() - begin;
     }
     return (double)spent / OPERATIONS;
 }
@@ -85,13 +79,13 @@ static double find(struct bench *b, bool has_prefetch) {
 static double walk(const struct bench *b) {
     struct hash_item item;
     size_t seen = 0;
-    uint64_t begin = now_ns();
+    uint64_t begin = thread_cpu_ns();
     for (size_t i = 0; i < b->hash_count; i++) {
         struct hash_iter w = hash_iter_begin(b->hashes[i]);
         while (hash_iter_next(&w, &item))
             seen += item.value.len > 0;
     }
-    return (double)(now_ns() - begin) / (double)seen;
+    return (double)(thread_cpu_ns() - begin) / (double)seen;
 }
 
 static void run(size_t fields) {

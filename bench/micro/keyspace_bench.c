@@ -7,6 +7,7 @@
  *
  * Keys are 16 bytes, values 32. "entry" is what the keyspace accounts for entries, "table" for itself, "rss" the
  * growth of the resident set per key since the start. Times are of a single thread with random keys. */
+#include "bench/micro/measure.h"
 #include "core/base/mem.h"
 #include "core/keyspace/keyspace.h"
 
@@ -16,7 +17,6 @@
 #include <string.h>
 #include <sys/wait.h>
 #include <time.h>
-#include <unistd.h>
 
 enum { KEY_BYTES = 16, VALUE_BYTES = 32, BATCH = 16 };
 
@@ -24,18 +24,6 @@ static uint64_t now_ns(void) {
     struct timespec t;
     clock_gettime(CLOCK_MONOTONIC, &t);
     return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
-}
-
-static size_t rss_bytes(void) {
-    FILE *f = fopen("/proc/self/statm", "r");
-    size_t total = 0;
-    size_t resident = 0;
-    if (f) {
-        if (fscanf(f, "%zu %zu", &total, &resident) != 2)
-            resident = 0;
-        fclose(f);
-    }
-    return resident * (size_t)sysconf(_SC_PAGESIZE);
 }
 
 static struct bytes make_key(char key[KEY_BYTES + 1], uint64_t n) {

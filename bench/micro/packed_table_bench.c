@@ -6,6 +6,7 @@
  *
  * Fields are 16 bytes, in the hash 15 with values of 15. "bytes" is what the table accounts for itself, "rss" the
  * growth of the resident set, both per item. Times are CPU time of a single thread, with random fields. */
+#include "bench/micro/measure.h"
 #include "core/base/mem.h"
 #include "core/ds/intset.h"
 #include "core/ds/packed_table.h"
@@ -13,26 +14,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
-#include <unistd.h>
-
-static uint64_t now_ns(void) {
-    struct timespec t;
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
-    return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
-}
-
-static size_t rss_bytes(void) {
-    FILE *f = fopen("/proc/self/statm", "r");
-    size_t total = 0;
-    size_t resident = 0;
-    if (f) {
-        if (fscanf(f, "%zu %zu", &total, &resident) != 2)
-            resident = 0;
-        fclose(f);
-    }
-    return resident * (size_t)sysconf(_SC_PAGESIZE);
-}
 
 /* Formats digits directly: printf would dominate the measurement. */
 static struct bytes make_field(char buffer[16], uint64_t n, bool has_values) {
@@ -57,36 +38,36 @@ static void bench_table(uint64_t count, bool has_values) {
     uint64_t sum = 0;
     struct packed_table *t = packed_table_new(has_values, 1);
     rng_init(&rng, 1);
-    uint64_t started = now_ns();
+    uint64_t started = thread_cpu_ns();
     for (uint64_t i = 0; i < count; i++)
         sum += packed_table_add(t, make_field(buffer, i, has_values), BYTES_LIT("a value of some"), &at);
-    uint64_t added = now_ns();
+    uint64_t added = thread_cpu_ns();
     double bytes = (double)packed_table_bytes(t) / (double)count;
     double grown = (double)(rss_bytes() - rss) / (double)count;
-    uint64_t find_started = now_ns();
+    uint64_t find_started = thread_cpu_ns();
     for (uint64_t i = 0; i < count; i++)
         sum += packed_table_find(t, make_field(buffer, shuffled(i, count), has_values), &at);
-    uint64_t found = now_ns();
+    uint64_t found = thread_cpu_ns();
     for (uint64_t i = 0; i < count; i++)
         sum += packed_table_find(t, make_field(buffer, count + shuffled(i, count), has_values), &at);
-    uint64_t missed = now_ns();
+    uint64_t missed = thread_cpu_ns();
     for (uint64_t i = 0; i < count; i++)
         sum += packed_table_random(t, &rng).slot;
-    uint64_t drawn = now_ns();
+    uint64_t drawn = thread_cpu_ns();
     for (at = PACKED_AT_START; packed_table_next(t, &at);)
         sum += packed_table_get(t, at).field.len;
-    uint64_t walked = now_ns();
+    uint64_t walked = thread_cpu_ns();
     for (uint64_t i = 0; i < count; i++) {
-        uint64_t one = now_ns();
+        uint64_t one = thread_cpu_ns();
         sum +=
             packed_table_add(t, make_field(buffer, count + i, has_values), BYTES_LIT("a value of some"), &at);
-        one = now_ns() - one;
+        one = thread_cpu_ns() - one;
         longest = one > longest ? one : longest;
     }
-    uint64_t remove_started = now_ns();
+    uint64_t remove_started = thread_cpu_ns();
     for (uint64_t i = 0; i < 2 * count; i++)
         sum += packed_table_remove_field(t, make_field(buffer, i, has_values));
-    uint64_t removed = now_ns();
+    uint64_t removed = thread_cpu_ns();
     double n = (double)count;
     printf("%-5s %9" PRIu64 " %8.2f %8.2f %8.0f %8.0f %8.0f %8.0f %8.0f %8.0f %8" PRIu64 "\n",
            has_values ? "hash" : "set", count, bytes, grown, (double)(added - started) / n,
@@ -105,13 +86,13 @@ static void bench_intset(uint64_t count) {
     uint64_t find_ns = 0;
     for (int round = 0; round < ROUNDS; round++) {
         unsigned char *is = intset_new();
-        uint64_t started = now_ns();
+        uint64_t started = thread_cpu_ns();
         for (uint64_t i = 0; i < count; i++)
             is = intset_add(is, (int64_t)shuffled(i, count), &is_added);
-        uint64_t added = now_ns();
+        uint64_t added = thread_cpu_ns();
         for (uint64_t i = 0; i < count; i++)
             sum += intset_find(is, (int64_t)shuffled(i * 7, count), &position);
-        find_ns += now_ns() - added;
+        find_ns += thread_cpu_ns() - added;
         add_ns += added - started;
         intset_free(is);
     }

@@ -6,34 +6,15 @@
  * Elements are 16 bytes; "rss" is the growth of the resident set per element. "queue" is a push at one end and a pop
  * at the other, on a list of that length. Times are CPU time. "rss" of the second fill is what the first one
  * did not leave behind. */
+#include "bench/micro/measure.h"
 #include "core/base/rng.h"
 #include "core/ds/qlist.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
-#include <unistd.h>
 
 enum { ELEMENT_BYTES = 16, PACKED = 100, ROUNDS = 1000000 };
-
-static uint64_t now_ns(void) {
-    struct timespec t;
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
-    return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
-}
-
-static size_t rss_bytes(void) {
-    FILE *f = fopen("/proc/self/statm", "r");
-    size_t total = 0;
-    size_t resident = 0;
-    if (f) {
-        if (fscanf(f, "%zu %zu", &total, &resident) != 2)
-            resident = 0;
-        fclose(f);
-    }
-    return resident * (size_t)sysconf(_SC_PAGESIZE);
-}
 
 static struct bytes make_element(char text[ELEMENT_BYTES + 8], uint64_t n) {
     snprintf(text, ELEMENT_BYTES + 8, "element%09" PRIu64, n % UINT64_C(1000000000));
@@ -41,7 +22,7 @@ static struct bytes make_element(char text[ELEMENT_BYTES + 8], uint64_t n) {
 }
 
 static double per(uint64_t begin, size_t count) {
-    return (double)(now_ns() - begin) / (double)count;
+    return (double)(thread_cpu_ns() - begin) / (double)count;
 }
 
 static void bench_listpack(void) {
@@ -51,7 +32,7 @@ static void bench_listpack(void) {
         elements[i] = make_element(texts[i], i);
     enum { TIMES = 10000 };
     size_t sum = 0;
-    uint64_t begin = now_ns();
+    uint64_t begin = thread_cpu_ns();
     unsigned char *lp = NULL;
     for (size_t t = 0; t < TIMES; t++) {
         listpack_free(lp);
@@ -60,14 +41,14 @@ static void bench_listpack(void) {
             lp = listpack_append(lp, elements[i]);
     }
     double append_ns = per(begin, (size_t)TIMES * PACKED);
-    begin = now_ns();
+    begin = thread_cpu_ns();
     for (size_t t = 0; t < TIMES; t++) {
         char scratch[NUM_INT_TEXT_MAX];
         for (const unsigned char *at = listpack_first(lp); at != NULL; at = listpack_next(lp, at))
             sum += listpack_get(at, scratch).len;
     }
     double walk_ns = per(begin, (size_t)TIMES * PACKED);
-    begin = now_ns();
+    begin = thread_cpu_ns();
     for (size_t t = 0; t < TIMES; t++)
         sum += listpack_find(lp, lp + LISTPACK_HEADER_BYTES, elements[t % PACKED], 0) != NULL;
     double find_ns = per(begin, TIMES);
@@ -83,14 +64,14 @@ static struct qlist *fill(size_t count, enum qlist_end end) {
     size_t rss = rss_bytes();
     uint64_t spent = 0;
     for (size_t i = 0; i < count; i += 1000) {
-        uint64_t begin = now_ns();
+        uint64_t begin = thread_cpu_ns();
         struct bytes element = make_element(text, i);
         for (size_t j = 0; j < 1000; j++) {
             text[ELEMENT_BYTES - 1] = (char)('0' + j % 10);
             if (!qlist_push(q, end, element))
                 abort();
         }
-        spent += now_ns() - begin;
+        spent += thread_cpu_ns() - begin;
     }
     printf("  push at the %s %.1f ns, %.2f bytes per element, rss %.2f\n",
            end == QLIST_HEAD ? "head" : "tail", (double)spent / (double)count,
@@ -101,7 +82,7 @@ static struct qlist *fill(size_t count, enum qlist_end end) {
 static void time_queue(struct qlist *q, enum qlist_end in, const char *name) {
     char text[ELEMENT_BYTES + 8];
     struct bytes element = make_element(text, 7);
-    uint64_t begin = now_ns();
+    uint64_t begin = thread_cpu_ns();
     for (size_t i = 0; i < ROUNDS; i++) {
         if (!qlist_push(q, in, element))
             abort();
@@ -118,14 +99,14 @@ static void time_reads(const struct qlist *q, size_t count) {
     struct qlist_iter it;
     size_t sum = 0;
     enum { LOOKUPS = 100000 };
-    uint64_t begin = now_ns();
+    uint64_t begin = thread_cpu_ns();
     for (size_t i = 0; i < LOOKUPS; i++) {
         qlist_iter_init(&it, q, (size_t)rng_below(&rng, count), false);
         sum += qlist_iter_next(&it, scratch, &value);
         qlist_iter_deinit(&it);
     }
     double index_ns = per(begin, LOOKUPS);
-    begin = now_ns();
+    begin = thread_cpu_ns();
     qlist_iter_init(&it, q, 0, false);
     while (qlist_iter_next(&it, scratch, &value))
         sum += value.len;
@@ -139,7 +120,7 @@ static void time_inserts(struct qlist *q, size_t count) {
     char text[ELEMENT_BYTES + 8];
     struct bytes element = make_element(text, 5);
     enum { INSERTS = 20000 };
-    uint64_t begin = now_ns();
+    uint64_t begin = thread_cpu_ns();
     for (size_t i = 0; i < INSERTS; i++) {
         if (!qlist_insert(q, (size_t)rng_below(&rng, count), element))
             abort();
@@ -156,7 +137,7 @@ static void bench(size_t count) {
     time_queue(q, QLIST_TAIL, "in at the tail");
     time_queue(q, QLIST_HEAD, "in at the head");
     time_inserts(q, count);
-    uint64_t begin = now_ns();
+    uint64_t begin = thread_cpu_ns();
     qlist_free(q);
     printf("  free %.1f ns per element\n", per(begin, count));
 }

@@ -3,22 +3,16 @@
  *   basalt-micro-small_bench
  *
  * Listpacks are measured by qlist_bench. Times are CPU time. */
+#include "bench/micro/measure.h"
 #include "core/base/rng.h"
 #include "core/ds/geohash.h"
 #include "core/ds/hll.h"
 #include "core/ds/intset.h"
 
 #include <stdio.h>
-#include <time.h>
-
-static uint64_t now_ns(void) {
-    struct timespec t;
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
-    return (uint64_t)t.tv_sec * 1000000000u + (uint64_t)t.tv_nsec;
-}
 
 static double per(uint64_t begin, size_t count) {
-    return (double)(now_ns() - begin) / (double)count;
+    return (double)(thread_cpu_ns() - begin) / (double)count;
 }
 
 static void bench_intset(size_t count) {
@@ -27,7 +21,7 @@ static void bench_intset(size_t count) {
     unsigned char *is = NULL;
     size_t found = 0;
     rng_init(&rng, 1);
-    uint64_t begin = now_ns();
+    uint64_t begin = thread_cpu_ns();
     for (int t = 0; t < TIMES; t++) {
         intset_free(is);
         is = intset_new();
@@ -37,7 +31,7 @@ static void bench_intset(size_t count) {
         }
     }
     double add_ns = per(begin, TIMES * count);
-    begin = now_ns();
+    begin = thread_cpu_ns();
     for (int i = 0; i < LOOKUPS; i++) {
         size_t position;
         found += intset_find(is, (int64_t)rng_below(&rng, 1000000), &position);
@@ -52,16 +46,16 @@ static void bench_hll(void) {
     struct buf hll;
     buf_init(&hll);
     hll_put_empty(&hll);
-    uint64_t begin = now_ns();
+    uint64_t begin = thread_cpu_ns();
     for (uint64_t i = 0; i < SPARSE; i++)
         (void)hll_add(&hll, bytes_of(&i, sizeof i), SPARSE_MAX);
     double sparse_ns = per(begin, SPARSE);
-    begin = now_ns();
+    begin = thread_cpu_ns();
     for (uint64_t i = 0; i < DENSE; i++)
         (void)hll_add(&hll, bytes_of(&i, sizeof i), SPARSE_MAX);
     double dense_ns = per(begin, DENSE);
     uint64_t count = 0;
-    begin = now_ns();
+    begin = thread_cpu_ns();
     for (int i = 0; i < COUNTS; i++)
         if (!hll_count(buf_bytes(&hll), &count))
             return;
@@ -76,18 +70,18 @@ static void bench_geohash(void) {
     uint64_t sum = 0;
     rng_init(&rng, 2);
     struct geohash_shape shape = {.radius = 10000};
-    uint64_t begin = now_ns();
+    uint64_t begin = thread_cpu_ns();
     for (int i = 0; i < POINTS; i++)
         sum += geohash_encode((struct geohash_point){rng_unit(&rng) * 360 - 180, rng_unit(&rng) * 170 - 85});
     double encode_ns = per(begin, POINTS);
-    begin = now_ns();
+    begin = thread_cpu_ns();
     for (int i = 0; i < POINTS; i++) {
         double distance;
         struct geohash_point point = geohash_decode(rng_next(&rng) >> 12);
         sum += geohash_is_inside(&shape, point, &distance);
     }
     double inside_ns = per(begin, POINTS);
-    begin = now_ns();
+    begin = thread_cpu_ns();
     for (int i = 0; i < POINTS; i++) {
         struct geohash_range ranges[GEOHASH_CELLS_MAX];
         shape.centre = (struct geohash_point){rng_unit(&rng) * 360 - 180, rng_unit(&rng) * 170 - 85};

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Fails when a sanitizer has written a report into the folder $1, and prints the beginning of each.
+# Fails when a sanitizer has written a report into the directory $1, and prints the beginning of each.
 found=0
 for log in "$1"/*; do
     [ -s "$log" ] || continue

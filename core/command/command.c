@@ -23,11 +23,11 @@
 /* Expand the `keys` column of commands.def into initializers of struct command. */
 #define NO_KEYS .keyspec_count = 0
 #define KEYS__RANGE(first_, last_, step_, flags_)                                                            \
-    { .first = first_, .last = last_, .step = step_, .flags = flags_, .find = KEYFIND_RANGE }
+    {.first = first_, .last = last_, .step = step_, .flags = flags_, .find = KEYFIND_RANGE}
 #define KEYS__COUNTED(numkeys_, first_, step_, flags_)                                                       \
-    { .first = first_, .step = step_, .numkeys = numkeys_, .flags = flags_, .find = KEYFIND_NUMKEYS }
+    {.first = first_, .step = step_, .numkeys = numkeys_, .flags = flags_, .find = KEYFIND_NUMKEYS}
 #define KEYS__WORD(word_, from_, flags_, find_)                                                              \
-    { .first = from_, .step = 1, .flags = flags_, .find = find_, .word = word_ }
+    {.first = from_, .step = 1, .flags = flags_, .find = find_, .word = word_}
 
 #define KEYS(first_, last_, step_, flags_)                                                                   \
     .keyspec_count = 1, .keys = {KEYS__RANGE(first_, last_, step_, flags_)}

@@ -101,9 +101,9 @@ unsigned char *hash__row_change(unsigned char *lp, bool has_ttls, unsigned char 
 unsigned char *hash__row_set_expire(unsigned char *lp, unsigned char *row, int64_t expire_ms) {
     struct hash_item item;
     hash__row_read(lp, row, true, &item);
-    char room[ROW_COPY_BYTES];
+    char scratch[ROW_COPY_BYTES];
     size_t len = item.field.len + item.value.len;
-    char *copy = len <= sizeof(room) ? room : mem_alloc(len);
+    char *copy = len <= sizeof(scratch) ? scratch : mem_alloc(len);
     if (item.field.len > 0)
         memcpy(copy, item.field.ptr, item.field.len);
     if (item.value.len > 0)
@@ -111,7 +111,7 @@ unsigned char *hash__row_set_expire(unsigned char *lp, unsigned char *row, int64
     lp = hash__row_remove(lp, true, row);
     lp = hash__row_add(lp, true, bytes_of(copy, item.field.len),
                        bytes_of(copy + item.field.len, item.value.len), expire_ms);
-    if (copy != room)
+    if (copy != scratch)
         mem_free(copy);
     return lp;
 }

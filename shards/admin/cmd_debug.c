@@ -402,7 +402,7 @@ static void debug_help(struct exec *x) {
         "DIGEST-VALUE <key> [<key> ...]",
         "    Show a digest of the value of each key.",
         "ERROR <text>",
-        "    Answer with an error reply.",
+        "    Return an error reply.",
 #if BASALT_FAILPOINTS
         "FAILPOINT [<point> <action> [<times> [<skip>]]]",
         "    Inject an I/O error; without arguments, list the failpoints.",
@@ -426,7 +426,7 @@ static void debug_help(struct exec *x) {
         "POPULATE <count> [<prefix>] [<size>]",
         "    Create missing keys named <prefix>:<number>, bypassing the AOF and replication.",
         "PROTOCOL <type>",
-        "    Answer with a reply of a type: string, integer, double, bignum, null, array, set, map,",
+        "    Return a reply of this type: string, integer, double, bignum, null, array, set, map,",
         "    attrib, push, verbatim, true, false.",
         "QUICKLIST-PACKED-THRESHOLD <size>",
         "    Store list elements above this size in their own nodes; 0 restores the default.",

@@ -1,4 +1,4 @@
-/* wait_queue_internal.h: the wait queue of one key, private to this folder. */
+/* wait_queue_internal.h: the wait queue of one key, private to this directory. */
 #pragma once
 
 #include "core/base/link.h"

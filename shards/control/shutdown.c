@@ -24,8 +24,8 @@
 #include <signal.h>
 #include <unistd.h>
 
-/* Exits immediately, for a script that can neither finish nor be rolled back. The AOF is left as after a process
- * crash. Any thread. */
+/* Exits immediately, for a script that can neither finish nor be rolled back. Syncs what has been written to the
+ * AOF, but writes nothing more, so the script's partial effects are not persisted. Any thread. */
 _Noreturn static void shutdown_exit_now(struct server *server) {
     logger_log(&server->logger, LOGLEVEL_WARNING, "Aborting a script that has written: exiting immediately");
     if (server->aof->lock >= 0)

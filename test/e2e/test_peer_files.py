@@ -1,7 +1,7 @@
 """RDB and AOF exchange with other Redis versions and Valkey, compared by value and by DEBUG DIGEST-VALUE.
 
 `python3 test/e2e/test_peer_files.py PROGRAM NAME` records the files in fixtures/. The last tests exchange files
-with live servers: those installed by cmake/setup.sh, or BASALT_OTHERS=/path/redis-server:/path/valkey-server (Redis
+with live servers: those installed by cmake/setup.sh, or BASALT_PEERS=/path/redis-server:/path/valkey-server (Redis
 7 or later).
 """
 
@@ -22,10 +22,10 @@ from support.server import Server, tool  # noqa: E402
 
 FIXTURES = Path(__file__).parent / "fixtures"
 DEBUG = {"enable-debug-command": "yes"}
-INSTALLED = Path(__file__).resolve().parents[2] / "build" / "others"
-PROGRAMS = [name for name in os.environ.get("BASALT_OTHERS", "").split(":") if name] or [
+INSTALLED = Path(__file__).resolve().parents[2] / "build" / "peers"
+PROGRAMS = [name for name in os.environ.get("BASALT_PEERS", "").split(":") if name] or [
     str(INSTALLED / name / "bin" / name) for name in ("redis-server", "valkey-server") if (INSTALLED / name / "bin" / name).exists()] or [
-    pytest.param("", marks=pytest.mark.skip(reason="no other servers are installed, and BASALT_OTHERS names none"))]
+    pytest.param("", marks=pytest.mark.skip(reason="no other servers are installed, and BASALT_PEERS names none"))]
 NOT_IN_VALKEY = {"xcfgset", "xnack"}
 
 

@@ -136,7 +136,7 @@ def test_systemd_is_notified_of_startup_and_shutdown(new_server, mode, is_notifi
         environment = server.environment
         server.environment = lambda: {**environment(), "NOTIFY_SOCKET": path}
         server.start()
-        # As in Redis 8.8, INFO names the detected supervisor, not the directive's value.
+        # As in Redis 7.0.15, INFO names the detected supervisor, not the directive's value.
         expected = b"systemd" if is_notified else b"no"
         assert b"process_supervised:%s\r\n" % expected in server.client()("INFO", "server")
         if not is_notified:

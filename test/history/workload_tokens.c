@@ -75,7 +75,7 @@ static void watch_ring(struct tokens *tokens, struct wire *wire) {
         report(tokens, "EXISTS over the ring found tokens", ring.integer, TOKENS);
     struct reply one = wire_read(wire);
     if (one.integer != 1)
-        report(tokens, "EXISTS over the single token's places found", one.integer, 1);
+        report(tokens, "EXISTS over the single token's keys found", one.integer, 1);
     struct reply size = wire_read(wire);
     if (size.integer != TOKENS + 1)
         report(tokens, "DBSIZE", size.integer, TOKENS + 1);

@@ -81,7 +81,7 @@ class Server:
         self.process = None
         self.clients = []
         self.log_path = self.data_dir / "server.log"
-        self.log_mark = 0
+        self.log_offset = 0
 
     def command(self):
         flags = {"port": self.port, "bind": "127.0.0.1", "dir": self.data_dir, "save": "", "appendonly": "no"}
@@ -112,7 +112,7 @@ class Server:
         self.args.update(changes.get("args", {}))
         for _ in range(5):
             self.port = free_port()
-            self.log_mark = self.log_path.stat().st_size if self.log_path.exists() else 0
+            self.log_offset = self.log_path.stat().st_size if self.log_path.exists() else 0
             with open(self.log_path, "ab") as log:
                 self.process = subprocess.Popen(self.command(), cwd=self.data_dir, stdin=subprocess.DEVNULL, stdout=log,
                                                 stderr=subprocess.STDOUT, env=self.environment())
@@ -194,7 +194,7 @@ class Server:
     def log_since_start(self):
         if not self.log_path.exists():
             return ""
-        return self.log_path.read_bytes()[self.log_mark:].decode(errors="replace")
+        return self.log_path.read_bytes()[self.log_offset:].decode(errors="replace")
 
     def error_reports(self):
         """Returns sanitizer reports and failed assertions as text; empty if there are none."""

@@ -6,19 +6,19 @@
 #include <ctype.h>
 #include <stdio.h>
 
-static struct bytes upper(struct bytes name, char *room) {
+static struct bytes upper(struct bytes name, char *scratch) {
     for (size_t i = 0; i < name.len; i++)
-        room[i] = (char)toupper((unsigned char)name.ptr[i]);
-    return bytes_of(room, name.len);
+        scratch[i] = (char)toupper((unsigned char)name.ptr[i]);
+    return bytes_of(scratch, name.len);
 }
 
 Test(command, every_row_is_found_by_its_name_in_any_case) {
-    char room[64];
+    char scratch[64];
     for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
         const struct command *c = command_get((enum command_id)id);
         cr_assert_eq(c->id, id);
         cr_assert_eq(command_find_name(bytes_cstr(c->fullname)), c, "%s", c->fullname);
-        cr_assert_eq(command_find_name(upper(bytes_cstr(c->fullname), room)), c, "%s", c->fullname);
+        cr_assert_eq(command_find_name(upper(bytes_cstr(c->fullname), scratch)), c, "%s", c->fullname);
     }
 }
 

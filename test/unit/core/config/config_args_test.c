@@ -144,8 +144,8 @@ Test(config_args, the_file_is_read_first_and_its_absolute_path_is_stored) {
 }
 
 Test(config_args, a_missing_file_fails_startup) {
-    cr_expect_eq(LOAD(NULL, "/nonexistent-folder/x"), CONFIG_ARGS_ERROR);
-    expect_reason("Fatal error, can't open config file '/nonexistent-folder/x': No such file or directory\n");
+    cr_expect_eq(LOAD(NULL, "/nonexistent-dir/x"), CONFIG_ARGS_ERROR);
+    expect_reason("Fatal error, can't open config file '/nonexistent-dir/x': No such file or directory\n");
 }
 
 Test(config_args, version_and_help_must_be_the_first_argument) {

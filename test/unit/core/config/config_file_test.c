@@ -152,8 +152,8 @@ Test(config_file, a_file_that_includes_itself_is_refused) {
 }
 
 Test(config_file, a_missing_file_is_named) {
-    cr_expect(!config_load_file(&cfg, "/nonexistent-folder/x.conf", &error));
+    cr_expect(!config_load_file(&cfg, "/nonexistent-dir/x.conf", &error));
     cr_expect(
-        bytes_equal(buf_bytes(&error), BYTES_LIT("Fatal error, can't open config file '/nonexistent-folder/"
+        bytes_equal(buf_bytes(&error), BYTES_LIT("Fatal error, can't open config file '/nonexistent-dir/"
                                                  "x.conf': No such file or directory\n")));
 }

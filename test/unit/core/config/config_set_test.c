@@ -233,7 +233,7 @@ Test(config_set, protected_directives_follow_enable_protected_configs) {
     SET(&remote, NULL, "dbfilename", "b");
     cr_expect_str_eq(cfg.dbfilename, "b");
     SET(&remote, FAILED("dbfilename", "dbfilename can't be a path, just a filename"), "dbfilename", "a/b");
-    SET(&remote, FAILED("dir", "No such file or directory"), "dir", "/nonexistent-folder");
+    SET(&remote, FAILED("dir", "No such file or directory"), "dir", "/nonexistent-dir");
 }
 
 Test(config_set, only_passwords_may_contain_nul) {

@@ -20,21 +20,21 @@ static struct rng seeded(void) {
 }
 
 /* Random bytes with long runs of equal bits, where skipping matters. */
-static struct bytes random_string(struct rng *rng, char *room, size_t max) {
+static struct bytes random_string(struct rng *rng, char *scratch, size_t max) {
     size_t len = (size_t)rng_below(rng, max + 1);
     int kind = (int)rng_below(rng, 3);
     for (size_t i = 0; i < len; i++)
-        room[i] = (char)(kind == 0 || rng_below(rng, 30) == 0 ? (int)rng_below(rng, 256)
-                         : kind == 1                          ? 0
-                                                              : 255);
-    return bytes_of(room, len);
+        scratch[i] = (char)(kind == 0 || rng_below(rng, 30) == 0 ? (int)rng_below(rng, 256)
+                            : kind == 1                          ? 0
+                                                                 : 255);
+    return bytes_of(scratch, len);
 }
 
 Test(bitops, count_and_find_match_model) {
     struct rng rng = seeded();
-    char room[80];
+    char scratch[80];
     for (int round = 0; round < 20000; round++) {
-        struct bytes s = random_string(&rng, room, sizeof(room));
+        struct bytes s = random_string(&rng, scratch, sizeof(scratch));
         if (s.len == 0)
             continue;
         uint64_t first = rng_below(&rng, s.len * 8);
@@ -55,23 +55,23 @@ Test(bitops, count_and_find_match_model) {
 
 Test(bitops, bit_fields_match_model) {
     struct rng rng = seeded();
-    char room[24];
+    char scratch[24];
     for (int round = 0; round < 20000; round++) {
-        for (size_t i = 0; i < sizeof(room); i++)
-            room[i] = (char)rng_below(&rng, 256);
+        for (size_t i = 0; i < sizeof(scratch); i++)
+            scratch[i] = (char)rng_below(&rng, 256);
         char before[24];
-        memcpy(before, room, sizeof(room));
+        memcpy(before, scratch, sizeof(scratch));
         unsigned width = 1 + (unsigned)rng_below(&rng, 64);
-        uint64_t at = rng_below(&rng, sizeof(room) * 8 - width + 1);
+        uint64_t at = rng_below(&rng, sizeof(scratch) * 8 - width + 1);
         uint64_t value = rng_next(&rng);
         uint64_t low = width == 64 ? value : value & ((UINT64_C(1) << width) - 1);
-        bitops_set(room, at, width, value);
-        cr_assert_eq(bitops_get(bytes_of(room, sizeof(room)), at, width), low);
-        for (uint64_t i = 0; i < sizeof(room) * 8; i++) {
+        bitops_set(scratch, at, width, value);
+        cr_assert_eq(bitops_get(bytes_of(scratch, sizeof(scratch)), at, width), low);
+        for (uint64_t i = 0; i < sizeof(scratch) * 8; i++) {
             bool inside = i >= at && i < at + width;
             bool want =
                 inside ? low >> (at + width - 1 - i) & 1 : naive_bit(bytes_of(before, sizeof(before)), i);
-            cr_assert_eq(naive_bit(bytes_of(room, sizeof(room)), i), want);
+            cr_assert_eq(naive_bit(bytes_of(scratch, sizeof(scratch)), i), want);
         }
     }
 }

@@ -45,18 +45,18 @@ static void model_remove(struct model *model, struct model_item *item) {
 }
 
 /* A field out of `kinds` possible ones; a few of them are long. */
-static struct bytes make_field(struct rng *rng, char *room, unsigned kinds) {
+static struct bytes make_field(struct rng *rng, char *scratch, unsigned kinds) {
     unsigned kind = (unsigned)rng_below(rng, kinds);
-    size_t len = (size_t)snprintf(room, FIELD_MAX, "f%u", kind);
+    size_t len = (size_t)snprintf(scratch, FIELD_MAX, "f%u", kind);
     size_t extra = kind % 13 == 0 ? 130 : kind % 7;
-    memset(room + len, 'x', extra);
-    return bytes_of(room, kind == 0 ? 0 : len + extra);
+    memset(scratch + len, 'x', extra);
+    return bytes_of(scratch, kind == 0 ? 0 : len + extra);
 }
 
-static struct bytes make_value(struct rng *rng, char *room) {
+static struct bytes make_value(struct rng *rng, char *scratch) {
     size_t len = rng_below(rng, 8) == 0 ? rng_below(rng, VALUE_MAX) : rng_below(rng, 12);
-    memset(room, 'a' + (int)rng_below(rng, 26), len);
-    return bytes_of(room, len);
+    memset(scratch, 'a' + (int)rng_below(rng, 26), len);
+    return bytes_of(scratch, len);
 }
 
 static void expect_same(const struct packed_table *t, struct model *model, bool has_values) {
@@ -207,8 +207,8 @@ static void visit_staying(const struct packed_item *item, void *ctx) {
         visits[number_of(item->field)]++;
 }
 
-static struct bytes numbered(char *room, char kind, unsigned number) {
-    return bytes_of(room, (size_t)snprintf(room, 24, "%c%u", kind, number));
+static struct bytes numbered(char *scratch, char kind, unsigned number) {
+    return bytes_of(scratch, (size_t)snprintf(scratch, 24, "%c%u", kind, number));
 }
 
 static void add(struct packed_table *t, struct bytes field) {
@@ -224,18 +224,18 @@ Test(packed_table, scan_visits_stable_items_across_resizes) {
         unsigned others = change < 0 ? 40000 : 0;
         unsigned steps = 0;
         uint64_t cursor = 0;
-        char room[24];
+        char scratch[24];
         for (unsigned i = 0; i < SCAN_STAYING; i++)
-            add(t, numbered(room, 's', i));
+            add(t, numbered(scratch, 's', i));
         for (unsigned i = 0; i < others; i++)
-            add(t, numbered(room, 'o', i));
+            add(t, numbered(scratch, 'o', i));
         do {
             cursor = packed_table_scan(t, cursor, (struct packed_visitor){visit_staying, visits});
             cr_assert_lt(cursor, UINT64_C(1) << 20, "cursors stay small");
             for (int i = 0; i < 20 && change > 0; i++)
-                add(t, numbered(room, 'o', others++));
+                add(t, numbered(scratch, 'o', others++));
             for (int i = 0; i < 40 && change < 0 && others > 0; i++)
-                must(packed_table_remove_field(t, numbered(room, 'o', --others)));
+                must(packed_table_remove_field(t, numbered(scratch, 'o', --others)));
             cr_assert_lt(++steps, 100000u);
         } while (cursor != 0);
         for (unsigned i = 0; i < SCAN_STAYING; i++)
@@ -250,9 +250,9 @@ Test(packed_table, scan_accepts_any_cursor) {
     struct rng rng = seeded();
     struct packed_table *t = packed_table_new(false, 1);
     unsigned visits[SCAN_STAYING] = {0};
-    char room[24];
+    char scratch[24];
     for (unsigned i = 0; i < 500; i++)
-        add(t, numbered(room, 's', i));
+        add(t, numbered(scratch, 's', i));
     for (int round = 0; round < 2000; round++) {
         uint64_t cursor = rng_next(&rng) >> rng_below(&rng, 64);
         for (int steps = 0; cursor != 0; steps++) {
@@ -271,9 +271,9 @@ Test(packed_table, random_items_are_equally_likely) {
     rng_init(&rng, 42);
     struct packed_table *t = packed_table_new(false, 3);
     unsigned draws[ITEMS] = {0};
-    char room[24];
+    char scratch[24];
     for (unsigned i = 0; i < ITEMS; i++)
-        add(t, numbered(room, 's', i));
+        add(t, numbered(scratch, 's', i));
     for (int i = 0; i < DRAWS; i++) {
         struct bytes field = packed_table_get(t, packed_table_random(t, &rng)).field;
         draws[number_of(field)]++;
@@ -288,10 +288,10 @@ Test(packed_table, random_items_are_equally_likely) {
 Test(packed_table, a_member_of_16_bytes_costs_at_most_25_bytes) {
     enum { ITEMS = 200000 };
     struct packed_table *t = packed_table_new(false, 5);
-    char room[24];
+    char scratch[24];
     for (unsigned i = 0; i < ITEMS; i++) {
-        snprintf(room, sizeof(room), "member:%09u", i);
-        add(t, bytes_of(room, 16));
+        snprintf(scratch, sizeof(scratch), "member:%09u", i);
+        add(t, bytes_of(scratch, 16));
     }
     packed_table_check(t);
     printf("%.2f bytes a member\n", (double)packed_table_bytes(t) / ITEMS);

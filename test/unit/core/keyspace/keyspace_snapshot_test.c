@@ -126,7 +126,7 @@ static void run_snapshot(struct model *m, size_t changes_max) {
     keyspace_snapshot_end(m->ks);
     keyspace_check(m->ks);
     for (size_t i = 0; i < KEYS; i++)
-        cr_assert_eq(m->saved[i], m->at_start[i], "key%zu: told %ld, was %ld", i, m->saved[i],
+        cr_assert_eq(m->saved[i], m->at_start[i], "key%zu: saved %ld, was %ld", i, m->saved[i],
                      m->at_start[i]);
 }
 

@@ -75,7 +75,7 @@ Test(blocked_client, release_reports_a_contended_claim) {
     begin(&m, 3, words);
     struct blocked_client *w = make(&m.x, &m.r, 1, 1, NULL);
     cr_assert(blocked_client_claim(w));
-    cr_assert_not(blocked_client_release(w), "nobody has come");
+    cr_assert_not(blocked_client_release(w), "the claim was not contended");
     cr_assert(blocked_client_claim(w));
     cr_assert_not(blocked_client_claim(w));
     cr_assert_not(blocked_client_claim(w));

@@ -254,7 +254,7 @@ static void run_model(int shards, uint64_t seed) {
     settle(&t);
     for (int i = 0; i < shards; i++) {
         cr_assert_eq(wait_queue_key_count(t.server->shards[i]->wait_queue), 0);
-        cr_assert(link_is_empty(&t.server->shards[i]->blocking->ended), "a waiter was not freed");
+        cr_assert(link_is_empty(&t.server->shards[i]->blocking->ended), "a blocked client was not freed");
         cr_assert_eq(t.server->shards[i]->engine.ops.on_ready, NULL);
     }
     end(&t);

@@ -9,9 +9,9 @@
 
 enum { CONNS = 40, NAMES = 60 };
 
-static struct bytes name_of(unsigned n, char *room) {
-    room[0] = (char)('A' + n);
-    return bytes_of(room, 1);
+static struct bytes name_of(unsigned n, char *scratch) {
+    scratch[0] = (char)('A' + n);
+    return bytes_of(scratch, 1);
 }
 
 static uint64_t hash_of(struct bytes name) {
@@ -31,11 +31,11 @@ Test(topics, both_sides_agree) {
     rng_init(&rng, 3);
     topics_init(&topics, CONN_PATTERNS);
     for (int step = 0; step < 50000; step++) {
-        char room[1];
+        char scratch[1];
         unsigned c = (unsigned)rng_below(&rng, CONNS);
         unsigned n =
             (unsigned)(rng_below(&rng, NAMES) * rng_below(&rng, NAMES) / NAMES); /* some are popular */
-        struct bytes name = name_of(n, room);
+        struct bytes name = name_of(n, scratch);
         if (rng_below(&rng, 2)) {
             struct topic *topic = topics_get(&topics, name, hash_of(name));
             cr_assert_eq(topics_subscribe(&topics, topic, &conns[c]), !listens[c][n]);

@@ -8,9 +8,9 @@
 
 enum { KEYS = 50, READERS = 60 };
 
-static struct bytes name_of(unsigned k, char *room) {
-    memset(room, 'a' + (int)(k % 26), k);
-    return bytes_of(room, k);
+static struct bytes name_of(unsigned k, char *scratch) {
+    memset(scratch, 'a' + (int)(k % 26), k);
+    return bytes_of(scratch, k);
 }
 
 Test(tracking_table, readers_are_unique_and_removed_with_their_key) {
@@ -20,9 +20,9 @@ Test(tracking_table, readers_are_unique_and_removed_with_their_key) {
     rng_init(&rng, 11);
     tracking_table_init(&tracked);
     for (int step = 0; step < 40000; step++) {
-        char room[KEYS];
+        char scratch[KEYS];
         unsigned k = (unsigned)rng_below(&rng, KEYS);
-        struct bytes name = name_of(k, room);
+        struct bytes name = name_of(k, scratch);
         uint64_t hash = keyhash_hash(name, 1);
         if (rng_below(&rng, 50)) {
             unsigned r = (unsigned)rng_below(&rng, READERS);

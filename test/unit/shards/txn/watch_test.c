@@ -92,7 +92,7 @@ Test(watch, a_flush_changes_only_existing_keys) {
     cr_assert(take(&site, &client, 0, BYTES_LIT("absent")));
     cr_assert(take(&site, &client, 1, BYTES_LIT("there")));
     cr_assert_eq(site.shard->watch->keys.count, 0);
-    cr_assert(site.shard->engine.ops.on_changed == NULL, "nobody cares any more");
+    cr_assert(site.shard->engine.ops.on_changed == NULL, "the hook outlived the last WATCH");
     end(&site);
 }
 
