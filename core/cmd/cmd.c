@@ -197,6 +197,10 @@ void cmd_delete(struct key_view *kv) {
 
 /* ---- effects ---- */
 
+bool cmd_effect_is_recorded(const struct key_view *kv) {
+    return (kv->lent ? kv->x->engine : key_engine(kv))->effects_on;
+}
+
 void cmd_effect_set(struct key_view *kv, struct bytes value, int64_t expire_ms) {
     char text[NUM_INT_TEXT_MAX];
     struct bytes argv[5] = {BYTES_LIT("SET"), kv->key, value, BYTES_LIT("PXAT"), BYTES_NONE};
@@ -233,7 +237,7 @@ void cmd_effect_full_value(struct key_view *kv) {
         cmd_effect_set(kv, str_view(kv->entry, scratch), expire_ms);
         return;
     }
-    if (!kv->x->engine->effects_on) { /* only count the change; skip serialization */
+    if (!cmd_effect_is_recorded(kv)) { /* only count the change; skip serialization */
         effect_put(kv, 0, NULL);
         return;
     }
@@ -249,4 +253,9 @@ void cmd_effect_full_value(struct key_view *kv) {
                             BYTES_LIT("REPLACE")};
     effect_put(kv, 6, argv);
     buf_deinit(&dump);
+}
+
+void cmd_effect_store(struct key_view *kv, bool is_reproducible) {
+    if (!is_reproducible || !effect_try_put_command(kv))
+        cmd_effect_full_value(kv);
 }

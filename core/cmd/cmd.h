@@ -97,9 +97,16 @@ void cmd_effect_expire(struct key_view *kv, int64_t expire_ms);
 /* PERSIST key. */
 void cmd_effect_persist(struct key_view *kv);
 
-/* Propagates the key's complete value and TTL: SET for a string, otherwise RESTORE. For values derived from keys
- * that may be in another shard's AOF segment (RENAME, COPY, the STORE commands). */
+/* False if effects on this key are only counted, so that their arguments need not be built. */
+bool cmd_effect_is_recorded(const struct key_view *kv);
+
+/* Propagates the key's complete value and TTL: SET for a string, otherwise RESTORE. */
 void cmd_effect_full_value(struct key_view *kv);
+
+/* Propagates a value computed from other keys (COPY, the STORE commands): as the command where possible (see
+ * effect_try_put_command), otherwise in full. `is_reproducible`: given equal sources, this call has the same result
+ * with any encoding limits, on any machine, and in Redis 7.0. */
+void cmd_effect_store(struct key_view *kv, bool is_reproducible);
 
 /* ---- called by handlers in upper layers ---- */
 

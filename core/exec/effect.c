@@ -26,7 +26,7 @@ static void effect_write_bulk(struct buf *b, struct bytes data) {
     buf_commit(b, at);
 }
 
-static void effect_write(struct buf *b, int argc, const struct bytes *argv) {
+static void effect_write(struct buf *b, struct bytes name, int argc, const struct bytes *argv) {
     char head[NUM_INT_TEXT_MAX + 3];
     size_t n = 0;
     head[n++] = '*';
@@ -34,8 +34,16 @@ static void effect_write(struct buf *b, int argc, const struct bytes *argv) {
     head[n++] = '\r';
     head[n++] = '\n';
     buf_put(b, head, n);
-    for (int i = 0; i < argc; i++)
+    effect_write_bulk(b, name);
+    for (int i = 1; i < argc; i++)
         effect_write_bulk(b, argv[i]);
+}
+
+/* Undoes rename-command where an effect reuses the name that the client sent. */
+static struct bytes effect_name(const struct exec *x, struct bytes name) {
+    if (LIKELY(x->engine->names == NULL) || x->argc == 0 || name.ptr != x->argv[0].ptr)
+        return name;
+    return bytes_of(x->command->fullname, strcspn(x->command->fullname, "|"));
 }
 
 static void effect_select(struct buf *b, int *selected, int db) {
@@ -43,7 +51,7 @@ static void effect_select(struct buf *b, int *selected, int db) {
         return;
     char text[NUM_INT_TEXT_MAX];
     struct bytes argv[2] = {BYTES_LIT("SELECT"), bytes_of(text, num_from_int(text, db))};
-    effect_write(b, 2, argv);
+    effect_write(b, argv[0], 2, argv);
     *selected = db;
 }
 
@@ -63,15 +71,15 @@ void effect_signal_modified(struct key_view *kv) {
         signal_modified(key_engine(kv), kv);
 }
 
-/* Slow path: the effect may have to be encoded, signalled or charged to another shard. */
-ATTR_NOINLINE static void effect_put_slow(struct key_view *kv, int argc, const struct bytes *argv) {
+/* Slow path: the effect may have to be encoded, signalled or charged to another shard. It is replayed in `db`. */
+ATTR_NOINLINE static void effect_put_slow(struct key_view *kv, int db, int argc, const struct bytes *argv) {
     if (kv->lent) {
         struct lent_effects *owner_effects = &kv->x->lent->effects[kv->lent->owner];
         owner_effects->dirty++;
         kv->lent->is_changed |= !kv->is_metadata_only;
         if (kv->x->engine->effects_on) {
-            effect_select(&owner_effects->text, &owner_effects->db, kv->db);
-            effect_write(&owner_effects->text, argc, argv);
+            effect_select(&owner_effects->text, &owner_effects->db, db);
+            effect_write(&owner_effects->text, effect_name(kv->x, argv[0]), argc, argv);
         }
         return;
     }
@@ -79,21 +87,47 @@ ATTR_NOINLINE static void effect_put_slow(struct key_view *kv, int argc, const s
     engine->stats.dirty++;
     signal_modified(engine, kv);
     if (engine->effects_on) {
-        effect_select(&engine->effects, &engine->effects_db, kv->db);
-        effect_write(&engine->effects, argc, argv);
+        effect_select(&engine->effects, &engine->effects_db, db);
+        effect_write(&engine->effects, effect_name(kv->x, argv[0]), argc, argv);
     }
 }
 
 void effect_put(struct key_view *kv, int argc, const struct bytes *argv) {
     struct engine *engine = kv->x->engine;
     if (kv->lent || kv->x->engines || engine->effects_on || engine->ops.on_changed)
-        effect_put_slow(kv, argc, argv);
+        effect_put_slow(kv, kv->db, argc, argv);
     else
         engine->stats.dirty++;
 }
 
 void effect_put_verbatim(struct key_view *kv) {
     effect_put(kv, kv->x->argc, kv->x->argv);
+}
+
+static bool keys_share_shard(const struct exec *x, struct bytes dest) {
+    if (x->lent == NULL && x->engines == NULL)
+        return true;
+    unsigned shards = x->engine->shard_count;
+    unsigned owner = keyhash_owner(keyhash_slot(dest), shards);
+    struct command_keys keys;
+    command_keys_init(&keys);
+    bool is_shared = command_keys_find(x->command, x->argc, x->argv, &keys);
+    for (int i = 0; is_shared && i < keys.count; i++)
+        is_shared = keyhash_owner(keyhash_slot(x->argv[keys.index[i]]), shards) == owner;
+    command_keys_deinit(&keys);
+    return is_shared;
+}
+
+/* A segment is always replayed with the shard count that wrote it, so the keys need not share a slot. Nothing expires
+ * during replay, so a hidden source would reappear there. */
+bool effect_try_put_command(struct key_view *dest) {
+    const struct exec *x = dest->x;
+    const struct engine_ops *ops = &x->engine->ops;
+    if (x->has_hidden_key || !keys_share_shard(x, dest->key) ||
+        (ops->may_replay_differ != NULL && ops->may_replay_differ(ops->ctx)))
+        return false;
+    effect_put_slow(dest, x->db, x->argc, x->argv);
+    return true;
 }
 
 void effect_put_del(struct key_view *kv) {
@@ -112,7 +146,7 @@ void effect_put_global(struct exec *x, int argc, const struct bytes *argv) {
     if (!engine->effects_on)
         return;
     effect_select(&engine->effects, &engine->effects_db, x->db);
-    effect_write(&engine->effects, argc, argv);
+    effect_write(&engine->effects, effect_name(x, argv[0]), argc, argv);
 }
 
 void effect_put_select(struct engine *engine, int db) {

@@ -108,6 +108,8 @@ struct engine_ops {
     void (*on_flushed)(void *ctx, struct exec *x);
     /* RESTORE received a payload with a valid checksum but malformed contents. May be NULL. */
     void (*on_corrupt_payload)(void *ctx, const char *what);
+    /* True if replay may find other values in keys than the running command did. May be NULL. */
+    bool (*may_replay_differ)(void *ctx);
 };
 
 struct engine {
@@ -175,6 +177,13 @@ static inline bool engine_has_garbage(const struct engine *e) {
 /* Does about `effort_max` units of lazy free work (see entry_free_effort). Returns true when none is left. */
 bool engine_free_step(struct engine *e, size_t effort_max);
 
+/* Finishes all lazy free work. For replay, which runs outside the event loop, and where a few bytes of input can
+ * replace a large value. */
+static inline void engine_free_garbage(struct engine *e) {
+    while (UNLIKELY(engine_has_garbage(e)))
+        engine_free_step(e, 1024);
+}
+
 /* Returns the bytes used by all databases and by large values awaiting lazy free. */
 size_t engine_used_bytes(const struct engine *e);
 
@@ -210,6 +219,7 @@ struct exec {
     bool is_gathering;
     /* The handler changed nothing and must be restarted as a global transaction. */
     bool needs_global_txn;
+    bool has_hidden_key;       /* a read treated an expired key as missing without deleting it */
     bool is_waiting;           /* exec_block has blocked the client */
     int64_t block_retry_at_ms; /* with is_waiting, a copy of exec_block.retry_at_ms */
 };
@@ -261,6 +271,11 @@ void effect_signal_modified(struct key_view *kv);
 
 /* Propagates x->argv unchanged; the command must be deterministic. For a split command, that is this shard's part. */
 void effect_put_verbatim(struct key_view *kv);
+
+/* For a deterministic command that has computed `dest` from other keys. Propagates x->argv, as a mutation of `dest`,
+ * if replay will find the same sources in the same AOF segment. Otherwise does nothing and returns false; the caller
+ * must then propagate the result. */
+bool effect_try_put_command(struct key_view *dest) ATTR_MUST_USE;
 
 /* Propagates DEL key. */
 void effect_put_del(struct key_view *kv);

@@ -65,10 +65,12 @@ static void key_expire_now(struct key_view *kv) {
 }
 
 static void key_expire_for_read(struct key_view *kv) {
-    if (kv->lent != NULL || kv->x->is_lazy_expiry_paused)
+    if (kv->lent != NULL || kv->x->is_lazy_expiry_paused) {
         kv->entry = NULL; /* I4 */
-    else
+        kv->x->has_hidden_key = true;
+    } else {
         key_expire_now(kv);
+    }
 }
 
 ATTR_LINK_INLINE bool key_open_quiet(struct exec *x, struct bytes key, struct key_view *kv) {

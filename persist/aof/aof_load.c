@@ -61,6 +61,7 @@ static enum err aof_run(struct aof_loader *l, const struct aof_effect *effect) {
         .first_key_hash = effect->hash,
     };
     exec_run(&x);
+    engine_free_garbage(l->engine);
     if (out.errors == 0)
         return ERR_OK;
     aof_command_report_error(&effect->source, buf_bytes(&l->reply), l->why, l->why_size);

@@ -28,6 +28,7 @@ static bool replay_command(struct replay *r, const struct aof_command *c) {
     struct exec x = {
         .engine = r->engine, .command = command, .argc = c->argc, .argv = c->argv, .out = &out, .db = r->db};
     exec_run(&x);
+    engine_free_garbage(r->engine);
     if (out.errors != 0)
         aof_command_report_error(c, buf_bytes(&r->reply), r->why, r->why_size);
     return out.errors == 0;

@@ -173,6 +173,8 @@ static void debug_populate_one(struct shard *shard, const struct debug_populate 
 
 static void debug_populate_collect(struct shard *shard, const void *input, void *result) {
     const struct debug_populate *p = input;
+    if (shard->engine.effects_on)
+        server_note_unpropagated_write(shard->server);
     struct buf key;
     struct buf value;
     (void)result;

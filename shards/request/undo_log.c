@@ -54,7 +54,10 @@ static bool undo_has(const struct undo *undo, const struct key_ref *ref) {
 static const struct entry *undo_lookup(const struct undo *undo, const struct key_ref *ref) {
     struct exec x = {.engine = undo->x->engine, .lent = undo->x->lent, .db = ref->db};
     struct key_view kv;
-    return key_open_no_effects(&x, ref->name, &kv) ? kv.entry : NULL;
+    if (key_open_no_effects(&x, ref->name, &kv))
+        return kv.entry;
+    /* An expired key must be restored too, because a rollback discards its DEL effect. */
+    return kv.lent ? kv.lent->entry : kv.ks ? keyspace_find(kv.ks, kv.key, kv.hash) : NULL;
 }
 
 static bool undo_save_key(struct undo *undo, const struct key_ref *ref) {

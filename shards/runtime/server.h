@@ -76,6 +76,9 @@ struct server {
     atomic_size_t client_bytes;      /* memory of all clients; only with maxmemory-clients */
     _Alignas(CACHE_LINE_BYTES) atomic_bool is_loading;
     atomic_bool is_stopping;
+    /* A write was left out of the effects (redis.set_repl, DEBUG POPULATE). Set before that write and never cleared,
+     * so the handover of the key orders it before any command that reads the key. */
+    atomic_bool has_unpropagated_writes;
     atomic_int stop_signal;        /* signal of the pending shutdown; 0: none */
     atomic_uint all_batons_wanted; /* global transactions that want or hold all batons */
     struct shard *actor;           /* the shard that holds all batons; read under any baton */
@@ -104,3 +107,9 @@ bool server_cancel_stop_signal(struct server *server);
 
 /* 64 random bits from the kernel, or from the seed in the simulator. Any thread. */
 uint64_t server_random(void);
+
+/* Sets has_unpropagated_writes, writing the shared cache line only once. Any thread. */
+static inline void server_note_unpropagated_write(struct server *server) {
+    if (!atomic_load(&server->has_unpropagated_writes))
+        atomic_store(&server->has_unpropagated_writes, true);
+}

@@ -59,8 +59,11 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
         monitor_feed_script_call(shard, run->db, command, argc, argv);
     struct nested_call call = {command, argc, argv, &run->db, run->proto};
     bool was_logging = shard->engine.effects_on;
-    if (UNLIKELY(run->repl == 0))
+    if (UNLIKELY(run->repl == 0)) {
+        if (shard->engine.effects_on && (command->flags & CMD_WRITE))
+            server_note_unpropagated_write(shard->server);
         shard->engine.effects_on = false;
+    }
     enum nested_result end = nested_run(run->x, &call, reply);
     shard->engine.effects_on = was_logging;
     run->is_due = script_busy_is_due(shard);

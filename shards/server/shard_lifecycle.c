@@ -29,6 +29,7 @@
 #include "shards/stats/slowlog.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/batch_run.h"
+#include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_global.h"
 #include "shards/txn/watch.h"
 
@@ -36,6 +37,11 @@ static void shard_on_db_replaced(void *ctx, int db) {
     wait_queue_note_replaced(ctx, db);
     watch_note_replaced(ctx, db);
     tracking_note_flush(ctx);
+}
+
+static bool shard_may_replay_differ(void *ctx) {
+    const struct shard *shard = ctx;
+    return atomic_load(&shard->server->has_unpropagated_writes) || lock_wait_may_reorder_script(shard);
 }
 
 static void shard_on_corrupt_payload(void *ctx, const char *what) {
@@ -140,6 +146,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .block = wait_queue_block,
         .on_db_replaced = shard_on_db_replaced,
         .on_corrupt_payload = shard_on_corrupt_payload,
+        .may_replay_differ = shard_may_replay_differ,
         .on_flushed = index == 0 ? rdb_save_on_flushed : NULL,
     };
     monitor_init(shard->monitor);

@@ -100,6 +100,9 @@ static void nested_select(const struct exec *outer, const struct nested_call *ca
 
 static struct exec nested_exec(const struct exec *outer, const struct nested_call *call,
                                struct resp_out *out) {
+    /* A rollback discards effects, but restores only the keys of write commands. */
+    bool may_lose_effects =
+        outer->undo != NULL && outer->engine->effects_on && !(call->command->flags & CMD_WRITE);
     return (struct exec){
         .engine = outer->engine,
         .engines = outer->engines,
@@ -109,7 +112,7 @@ static struct exec nested_exec(const struct exec *outer, const struct nested_cal
         .out = out,
         .db = *call->db,
         .is_no_touch = outer->is_no_touch,
-        .is_lazy_expiry_paused = outer->is_lazy_expiry_paused,
+        .is_lazy_expiry_paused = outer->is_lazy_expiry_paused || may_lose_effects,
         .is_nested = true,
         .lent = outer->lent,
         .conn = outer->conn,

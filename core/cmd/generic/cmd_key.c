@@ -1,8 +1,7 @@
 /* cmd_key.c: type-independent key commands: DEL, UNLINK, EXISTS, TOUCH, TYPE, RENAME, RENAMENX, COPY, MOVE.
  *
- * RENAME, COPY and MOVE are never propagated verbatim, because source and destination may be in different AOF
- * segments. They emit the destination's full value and, where it is removed, a DEL of the source, so that each
- * segment replays independently. */
+ * RENAME, COPY and MOVE are propagated verbatim within one shard. Across shards they emit the destination's full
+ * value and, where it is removed, a DEL of the source, so that each AOF segment replays independently. */
 #include "core/cmd/opts.h"
 
 /* Deletes the keys argv[1..] and replies with the number deleted. */
@@ -62,6 +61,15 @@ void cmd_type(struct exec *x) {
 
 /* ---- renaming ---- */
 
+static void effect_move(struct key_view *from, struct key_view *to) {
+    effect_signal_modified(from);
+    if (effect_try_put_command(to))
+        return;
+    effect_put_del(from);
+    --*effect_dirty_counter(from); /* both effects count as one change */
+    cmd_effect_full_value(to);
+}
+
 static void rename_key(struct exec *x, bool is_nx) {
     struct key_view from;
     struct key_view to;
@@ -78,10 +86,8 @@ static void rename_key(struct exec *x, bool is_nx) {
     if (is_same || (is_nx && dest_exists))
         return;
     struct entry *e = key_take(&from);
-    effect_put_del(&from);
-    --*effect_dirty_counter(&from); /* both effects count as one change */
     key_put_as_new(&to, entry_rekey(e, to.key));
-    cmd_effect_full_value(&to);
+    effect_move(&from, &to);
     exec_event(&from, EVENT_GENERIC, "rename_from");
     exec_event(&to, EVENT_GENERIC, "rename_to");
 }
@@ -132,7 +138,7 @@ void cmd_copy(struct exec *x) {
         return;
     }
     key_put_as_new(&to, e);
-    cmd_effect_full_value(&to);
+    cmd_effect_store(&to, true);
     exec_event(&to, EVENT_GENERIC, "copy_to");
     resp_int(x->out, 1);
 }
@@ -153,10 +159,8 @@ void cmd_move(struct exec *x) {
         return;
     }
     struct entry *e = key_take(&from);
-    effect_put_del(&from);
-    --*effect_dirty_counter(&from); /* both effects count as one change */
     key_put(&to, e);
-    cmd_effect_full_value(&to);
+    effect_move(&from, &to);
     exec_event(&from, EVENT_GENERIC, "move_from");
     exec_event(&to, EVENT_GENERIC, "move_to");
     resp_int(x->out, 1);

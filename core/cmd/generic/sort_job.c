@@ -333,7 +333,7 @@ static bool store(struct sort_job *job, struct exec *x, size_t count) {
         return false;
     }
     key_put(&kv, e);
-    cmd_effect_full_value(&kv);
+    cmd_effect_store(&kv, !sort_plan_has_patterns(x->command, x->argc, x->argv));
     *effect_dirty_counter(&kv) += count - 1;
     exec_event(&kv, EVENT_LIST, "sortstore");
     return true;

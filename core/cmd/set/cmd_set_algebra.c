@@ -303,7 +303,7 @@ static void store_result(struct exec *x, struct sink *sink, const char *event) {
     }
     set_compact(&sink->set, &sink->rules);
     key_put(&kv, entry_new_object(kv.key, VALUE_SET, (uint8_t)sink->set.encoding, sink->set.object));
-    cmd_effect_full_value(&kv);
+    cmd_effect_store(&kv, true);
     exec_event(&kv, EVENT_SET, event);
     resp_int(x->out, (int64_t)set_count(sink->set));
 }

@@ -44,7 +44,7 @@ static void reply_copies(struct exec *x, const struct copies *copies) {
 
 /* SREM key member ... as one effect. */
 static void effect_srem(struct key_view *kv, const struct copies *copies) {
-    if (!kv->x->engine->effects_on) { /* only count the change */
+    if (!cmd_effect_is_recorded(kv)) { /* only count the change */
         effect_put(kv, 0, NULL);
         return;
     }

@@ -259,7 +259,7 @@ static struct source *open_sources(struct exec *x, struct bytes **views_out, siz
 }
 
 /* Takes `block` (`len` bytes) and stores it in the destination without a TTL. An empty result deletes the key. */
-static void store_block(struct exec *x, char *block, size_t len) {
+static void store_block(struct exec *x, enum bitops_op op, char *block, size_t len) {
     struct key_view kv;
     bool exists = key_open_write(x, x->argv[2], &kv);
     if (len == 0) {
@@ -277,7 +277,8 @@ static void store_block(struct exec *x, char *block, size_t len) {
         e = entry_new_big(kv.key, block, len, ENTRY_NO_EXPIRE);
     }
     key_put(&kv, e);
-    cmd_effect_full_value(&kv);
+    bool is_in_redis_7 = op == BITOPS_AND || op == BITOPS_OR || op == BITOPS_XOR || op == BITOPS_NOT;
+    cmd_effect_store(&kv, is_in_redis_7);
     exec_event(&kv, EVENT_STRING, "set");
 }
 
@@ -296,7 +297,7 @@ void cmd_bitop(struct exec *x) {
         cmd_reply_no_memory(x);
     } else {
         bitops_combine(op, views, (size_t)x->argc - 3, block, len);
-        store_block(x, block, len);
+        store_block(x, op, block, len);
         resp_int(x->out, (int64_t)len);
     }
     mem_free(sources);

@@ -4,7 +4,7 @@
  * before the key changes.
  *
  * Single-key PFCOUNT caches its estimate in the value. That modifies the string, so the PFCOUNT is propagated.
- * PFMERGE is propagated as the resulting string, because the sources may be in other shards' AOF segments. */
+ * PFMERGE across shards is propagated as the resulting string. */
 #include "core/base/mem.h"
 #include "core/cmd/cmd.h"
 #include "core/ds/hll.h"
@@ -187,7 +187,8 @@ static void merge_store(struct exec *x, const uint8_t *registers, bool is_dense)
     } else {
         hll_drop_cached_count(hll.ptr);
         if (cmd_str_store(&kv, buf_bytes(&hll), cmd_expire_ms(&kv))) {
-            cmd_effect_set_keepttl(&kv, buf_bytes(&hll));
+            if (!effect_try_put_command(&kv))
+                cmd_effect_set_keepttl(&kv, buf_bytes(&hll));
             exec_event(&kv, EVENT_STRING, "pfadd");
             resp_ok(x->out);
         }

@@ -295,7 +295,9 @@ static void store_points(struct exec *x, const struct geo_query *q, const struct
     }
     struct key_view target;
     key_open_write(x, x->argv[q->store_at], &target);
-    cmd_zset_store(&target, &result, q->variant->kind == GEO_SEARCH ? "geosearchstore" : "georadiusstore");
+    /* Not reproducible: distances depend on the math library, and COUNT on the order of the search. */
+    cmd_zset_store(&target, &result, q->variant->kind == GEO_SEARCH ? "geosearchstore" : "georadiusstore",
+                   false);
     *effect_dirty_counter(&target) += count > 0 ? count - 1 : 0;
 }
 

@@ -46,7 +46,7 @@ bool cmd_zset_close(struct key_view *kv, const struct zset *z) {
     return true;
 }
 
-void cmd_zset_store(struct key_view *kv, struct zset *z, const char *event) {
+void cmd_zset_store(struct key_view *kv, struct zset *z, const char *event, bool is_reproducible) {
     struct exec *x = kv->x;
     size_t count = zset_count(z);
     if (count == 0) {
@@ -57,7 +57,7 @@ void cmd_zset_store(struct key_view *kv, struct zset *z, const char *event) {
         return;
     }
     key_put(kv, zset_entry(kv->key, z));
-    cmd_effect_full_value(kv);
+    cmd_effect_store(kv, is_reproducible);
     exec_event(kv, EVENT_ZSET, event);
     resp_int(x->out, (int64_t)count);
 }

@@ -21,6 +21,7 @@ struct zinput {
     struct set set;
     size_t count;
     double weight;
+    size_t position; /* among the arguments */
 };
 
 /* Iterator over one input. */
@@ -113,9 +114,12 @@ static bool input_find(const struct zinput *input, struct bytes name, double *sc
     must(false);
 }
 
+/* A total order: floating-point sums depend on it, and replay must repeat them with any qsort. */
 static int compare_counts(const void *a, const void *b) {
     const struct zinput *left = a;
     const struct zinput *right = b;
+    if (left->count == right->count)
+        return (left->position > right->position) - (left->position < right->position);
     return (left->count > right->count) - (left->count < right->count);
 }
 
@@ -187,9 +191,11 @@ static bool read_arguments(struct exec *x, const struct zalgebra_variant *varian
     }
     a->input_count = (size_t)numkeys;
     a->inputs = mem_alloc(a->input_count * sizeof(*a->inputs));
-    for (size_t i = 0; i < a->input_count; i++)
+    for (size_t i = 0; i < a->input_count; i++) {
         if (!open_input(x, x->argv[variant->numkeys_at + 1 + (int)i], &a->inputs[i]))
             return false;
+        a->inputs[i].position = i;
+    }
     return read_options(x, variant, variant->numkeys_at + 1 + (int)numkeys, a);
 }
 
@@ -326,7 +332,8 @@ static void run(struct exec *x, const struct zalgebra_variant *variant) {
                 struct zset_limits limits = cmd_zset_limits(x);
                 zset_compact(&result.z, &limits);
                 key_open_write(x, x->argv[1], &target);
-                cmd_zset_store(&target, &result.z, variant->store_event);
+                bool is_in_redis_7 = a.aggregate != ZAGGREGATE_COUNT;
+                cmd_zset_store(&target, &result.z, variant->store_event, is_in_redis_7);
             }
         }
     }

@@ -146,6 +146,15 @@ void cmd_zrevrangebylex(struct exec *x) {
     reply_range(x, &(struct zrange_variant){ZRANGE_LEX, true, 1, false});
 }
 
+/* `z` must not be empty. */
+static bool has_one_score(const struct zset *z) {
+    struct zset_iter first;
+    struct zset_iter last;
+    zset_iter_begin(&first, z, 0, false);
+    zset_iter_begin(&last, z, zset_count(z) - 1, false);
+    return zset_iter_next(&first) && zset_iter_next(&last) && first.score == last.score;
+}
+
 /* ZRANGESTORE dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count] */
 void cmd_zrangestore(struct exec *x) {
     struct key_view source;
@@ -160,6 +169,8 @@ void cmd_zrangestore(struct exec *x) {
         return;
     size_t first = 0;
     size_t count = found == CMD_ZSET_OPEN ? limited_ranks(&z, &r, &first) : 0;
+    /* With different scores, the result of BYLEX depends on the encoding. */
+    bool is_reproducible = count > 0 && (r.range.by != CMD_ZSET_BY_LEX || has_one_score(&z));
     struct zset result = zset_new(&limits, count, 0);
     struct zset_iter it;
     bool ok = true;
@@ -175,5 +186,5 @@ void cmd_zrangestore(struct exec *x) {
         return;
     }
     key_open_write(x, x->argv[1], &target);
-    cmd_zset_store(&target, &result, "zrangestore");
+    cmd_zset_store(&target, &result, "zrangestore", is_reproducible);
 }
