@@ -191,6 +191,8 @@ static uint64_t trim_node(struct stream *s, struct stream_node *node, const stru
             lp = stream_node_mark_deleted(lp, &pos);
             flags = lp + offset; /* the flags element keeps its size */
             stream_node_entry(lp, &head, node->first, flags, &entry);
+            if (how->last_deleted_out != NULL)
+                *how->last_deleted_out = entry.id;
             live--;
             s->length--;
         }
@@ -230,11 +232,10 @@ uint64_t stream_trim(struct stream *s, const struct stream_trim *how) {
             node_remove(s, node);
             s->length -= head.live;
             deleted += head.live;
-        } else if (is_whole || !how->is_approx) {
+        } else if (how->refs != STREAM_KEEPREF || !how->is_approx) {
             deleted += trim_node(s, node, how);
         }
-        /* With MAXLEN ACKED, referenced entries in this node do not stop the trimming of later nodes. */
-        if (!is_whole && (how->is_approx || how->refs != STREAM_ACKED || how->by == STREAM_TRIM_MINID))
+        if (!is_whole) /* as in Redis, even if ACKED has kept entries of this node */
             break;
         node = ordset_seek_ge(&s->log, &first, &pos);
         if (node != NULL && stream_id_compare(node->first, first) == 0)

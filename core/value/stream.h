@@ -77,7 +77,9 @@ bool stream_delete(struct stream *s, struct stream_id id);
 struct stream_trim {
     enum { STREAM_TRIM_NONE, STREAM_TRIM_MAXLEN, STREAM_TRIM_MINID } by;
     enum stream_refs refs;
-    bool is_approx;          /* remove whole nodes only */
+    bool is_approx; /* with KEEPREF, remove whole nodes only */
+    /* With ACKED, receives the highest deleted ID, if any. May be NULL. */
+    struct stream_id *last_deleted_out;
     uint64_t limit;          /* maximum entries to remove; 0: no limit */
     uint64_t max_length;     /* STREAM_TRIM_MAXLEN: entries to keep */
     struct stream_id min_id; /* STREAM_TRIM_MINID: lowest ID to keep */

@@ -113,7 +113,9 @@ bool stream_groups_free_step(struct stream *s, size_t effort_max) {
 bool stream_group_deliver(const struct stream *s, struct stream_group *g, struct stream_id id) {
     if (stream_id_compare(id, g->last_id) <= 0)
         return false;
-    if (g->entries_read != STREAM_ENTRIES_READ_UNKNOWN && !stream_has_tombstones_from(s, g->last_id))
+    bool may_have_skipped =
+        stream_id_compare(g->last_id, s->first_id) < 0 || stream_has_tombstones_from(s, g->last_id);
+    if (g->entries_read != STREAM_ENTRIES_READ_UNKNOWN && !may_have_skipped)
         g->entries_read++;
     else if (s->entries_added != 0)
         g->entries_read = stream_count_until(s, id);

@@ -150,6 +150,7 @@ bool stream_idmp_find(struct stream *s, struct bytes producer, struct bytes name
 void stream_idmp_put(struct stream *s, struct bytes producer, struct bytes name, struct stream_id id,
                      int64_t now_ms) {
     struct stream_idmp *idmp = get_idmp(s);
+    sweep(s, now_ms);
     struct stream_producer *p = find_producer(s, producer);
     if (p == NULL)
         p = add_producer(s, producer);
@@ -160,12 +161,13 @@ void stream_idmp_put(struct stream *s, struct bytes producer, struct bytes name,
     idmp->iids_added++;
     while (p->iids.count > idmp->max_size) /* I3 */
         remove_oldest(s, p);
-    sweep(s, now_ms);
 }
 
 void stream_idmp_configure(struct stream *s, int64_t duration_s, uint64_t max_size) {
     size_t effort = SIZE_MAX;
     struct stream_idmp before = *get_idmp(s);
+    if (before.duration_s == duration_s && before.max_size == max_size)
+        return;
     bool is_freed = stream_idmp_free_step(s, &effort);
     must(is_freed);
     struct stream_idmp *idmp = get_idmp(s);

@@ -42,7 +42,7 @@ struct stream_idmp {
     struct stream_producer *swept; /* last producer checked for expired iids, or NULL */
 };
 
-/* Sets both limits and drops all producers. */
+/* Sets both limits. If either changes, drops all producers. */
 void stream_idmp_configure(struct stream *s, int64_t duration_s, uint64_t max_size);
 
 /* Drops the producer's expired iids, then looks up `iid`. If found, sets *id_out and returns true. */

@@ -162,6 +162,15 @@ def test_a_source_that_is_not_in_the_aof_can_be_renamed(new_server, write):
     assert_survives_kill(server)
 
 
+@pytest.mark.parametrize("before, after", [(3, 100), (100, 3)])
+def test_acked_trimming_replays_with_another_node_size(new_server, before, after):
+    server = new_server(args={**AOF, "stream-node-max-entries": before})
+    entries = run(server.client(), *["XADD s 0-* f v"] * 5, "XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >",
+                  "XACK s g 0-2 0-5", "XTRIM s MAXLEN 3 ACKED", "XRANGE s - +")[-1]
+    server.kill()
+    assert server.start(args={**AOF, "stream-node-max-entries": after}).client().do("XRANGE s - +") == entries
+
+
 def test_replay_frees_replaced_values_as_it_goes(new_server):
     server = new_server(args=AOF)
     run(server.client(), ("SADD", "s", *(f"member {i}" for i in range(2000))), *["COPY s t REPLACE"] * 50)

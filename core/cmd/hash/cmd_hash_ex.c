@@ -82,8 +82,8 @@ struct hsetex_request {
 };
 
 static bool hsetex_parse(struct exec *x, struct hsetex_request *r) {
-    static const struct cmd_hash_grammar grammar = {2, OPT_TIMES | OPT_KEEPTTL | HSETEX_CONDITIONS, 2,
-                                                    "ERR invalid number of fields"};
+    static const struct cmd_hash_grammar grammar = {
+        2, OPT_TIMES | OPT_KEEPTTL | OPT_NX | OPT_XX | HSETEX_CONDITIONS, 2, "ERR invalid number of fields"};
     struct cmd_hash_args args;
     if (!cmd_hash_args_parse(x, &grammar, &args))
         return false;
@@ -93,10 +93,12 @@ static bool hsetex_parse(struct exec *x, struct hsetex_request *r) {
     return true;
 }
 
-/* Returns whether FNX or FXX is satisfied. With these options or KEEPTTL, first removes named fields that have
- * expired. */
+/* Returns whether the conditions on the key (Valkey's NX and XX) and on the fields are satisfied. With FNX, FXX or
+ * KEEPTTL, first removes named fields that have expired. */
 static bool hsetex_check_condition(struct key_view *kv, const struct hsetex_request *r, size_t *expired) {
     bool is_met = true;
+    if (r->seen & (kv->entry != NULL ? OPT_NX : OPT_XX))
+        return false;
     if ((r->seen & (HSETEX_CONDITIONS | OPT_KEEPTTL)) == 0)
         return true;
     for (size_t i = 0; i < r->pairs.count; i++) {
@@ -156,7 +158,7 @@ static void hsetex_delete(struct key_view *kv, const struct hsetex_request *r) {
         exec_event(kv, EVENT_GENERIC, "del");
 }
 
-/* HSETEX key [FNX | FXX] [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | KEEPTTL]
+/* HSETEX key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | KEEPTTL]
  *     FIELDS numfields field value [field value ...] */
 void cmd_hsetex(struct exec *x) {
     struct key_view kv;

@@ -41,7 +41,7 @@ bool cmd_stream_is_refs(struct exec *x, int i, enum stream_refs *refs_out);
 
 /* ---- idempotent producers ---- */
 
-enum { CMD_STREAM_IID_BYTES = 20 };
+enum { CMD_STREAM_IID_BYTES = 16 };
 
 /* Computes the idempotent ID (iid) for IDMPAUTO, a digest of the fields and values. The result points into
  * `scratch`. */

@@ -1,8 +1,7 @@
 /* cmd_stream_add.c: XADD, XTRIM, XDEL, XDELEX, XLEN and XSETID.
  *
- * XADD is propagated with the ID it assigned. Approximate trimming depends on the node layout, so it is propagated
- * as an exact MAXLEN of the resulting length. That removes the same entries, because trimming always removes the
- * oldest eligible ones. */
+ * XADD is propagated with the ID it assigned. Approximate and ACKED trimming depend on the node layout, so they are
+ * propagated as an exact trim that does not. */
 #include "core/base/mem.h"
 #include "core/cmd/stream/cmd_stream.h"
 #include "core/value/stream_idmp.h"
@@ -72,15 +71,20 @@ static bool read_limit(struct exec *x, int i, struct add_args *args) {
 /* Parses IDMP or IDMPAUTO at argv[*i] and leaves *i at its last argument. */
 static bool read_idmp(struct exec *x, int *i, struct add_args *args) {
     bool is_auto = bytes_is_word(x->argv[*i], "idmpauto");
-    if (args->producer_at != 0 || *i + (is_auto ? 1 : 2) >= x->argc) {
+    if (args->producer_at != 0)
+        return fail(x, "ERR syntax error, IDMP/IDMPAUTO specified multiple times");
+    if (*i + (is_auto ? 1 : 2) >= x->argc) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return false;
     }
     args->producer_at = ++*i;
     args->iid_at = is_auto ? 0 : ++*i;
-    if (x->argv[args->producer_at].len == 0 || x->argv[*i].len == 0)
-        return fail(x, "ERR the producer and the idempotent ID must not be empty");
-    return true;
+    if (x->argv[args->producer_at].len == 0) {
+        resp_errorf(x->out, "ERR syntax error, %s requires a non-empty producer ID",
+                    is_auto ? "IDMPAUTO" : "IDMP");
+        return false;
+    }
+    return x->argv[*i].len != 0 || fail(x, "ERR syntax error, IDMP requires a non-empty idempotent ID");
 }
 
 /* Validates LIMIT or sets its default, after all options are parsed. */
@@ -138,7 +142,7 @@ static bool read_args(struct exec *x, bool is_add, struct add_args *args) {
     }
     args->id_at = i;
     if (args->producer_at != 0 && args->has_id && !x->engine->is_replaying) /* valid in a Redis AOF */
-        return fail(x, "ERR IDMP and IDMPAUTO can only be used with the ID *");
+        return fail(x, "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
     if (!is_add && args->trim.by == STREAM_TRIM_NONE && args->trim.limit == 0)
         return fail(x, "ERR syntax error, XTRIM must be called with a trimming strategy");
     return resolve_limit(x, args);
@@ -176,37 +180,57 @@ static bool append(struct exec *x, struct stream *s, struct stream_id id, int fi
     return false;
 }
 
-/* Writes the arguments of the equivalent exact trim and returns their number, at most 4. */
-static int format_trim_args(const struct stream *s, const struct stream_trim *trim,
-                            char text[STREAM_ID_TEXT_MAX], struct bytes *words) {
+/* Trims and returns the number of deleted entries. *exact_out deletes the same entries with any node layout, because
+ * trimming always removes the oldest eligible ones. */
+static uint64_t apply_trim(struct stream *s, struct stream_trim trim, struct stream_trim *exact_out) {
+    struct stream_id last = STREAM_ID_MIN;
+    *exact_out = trim;
+    if (trim.by == STREAM_TRIM_NONE)
+        return 0;
+    trim.last_deleted_out = &last;
+    uint64_t trimmed = stream_trim(s, &trim);
+    if (trim.refs == STREAM_ACKED) {
+        bool has_next = stream_id_increment(&last); /* otherwise MAXLEN 0 */
+        *exact_out = (struct stream_trim){
+            .by = has_next ? STREAM_TRIM_MINID : STREAM_TRIM_MAXLEN, .min_id = last, .refs = trim.refs};
+    } else if (trim.is_approx) {
+        *exact_out =
+            (struct stream_trim){.by = STREAM_TRIM_MAXLEN, .max_length = s->length, .refs = trim.refs};
+    }
+    return trimmed;
+}
+
+/* Writes the arguments of an exact trim and returns their number, at most 4. */
+static int format_trim_args(const struct stream_trim *trim, char text[STREAM_ID_TEXT_MAX],
+                            struct bytes *words) {
     int count = 0;
     if (trim->by == STREAM_TRIM_NONE)
         return 0;
-    bool is_minid = trim->by == STREAM_TRIM_MINID && !trim->is_approx;
-    uint64_t length = trim->is_approx ? s->length : trim->max_length;
+    bool is_minid = trim->by == STREAM_TRIM_MINID;
     words[count++] = is_minid ? BYTES_LIT("MINID") : BYTES_LIT("MAXLEN");
     words[count++] = BYTES_LIT("=");
     words[count++] =
-        bytes_of(text, is_minid ? stream_id_text(trim->min_id, text) : num_from_uint(text, length));
+        bytes_of(text, is_minid ? stream_id_text(trim->min_id, text) : num_from_uint(text, trim->max_length));
     if (trim->refs != STREAM_KEEPREF)
         words[count++] = trim->refs == STREAM_DELREF ? BYTES_LIT("DELREF") : BYTES_LIT("ACKED");
     return count;
 }
 
 /* XADD key [trimming] id field value ... */
-static void effect_add(struct key_view *kv, const struct add_args *args, struct stream_id id) {
+static void effect_add(struct key_view *kv, const struct add_args *args, const struct stream_trim *trim,
+                       struct stream_id id) {
     struct exec *x = kv->x;
     struct bytes inline_items[EFFECT_ARGS_INLINE];
     char trim_text[STREAM_ID_TEXT_MAX];
     char id_text[STREAM_ID_TEXT_MAX];
     size_t pairs = (size_t)(x->argc - args->id_at - 1);
-    if (!x->engine->effects_on) {
+    if (!cmd_effect_is_recorded(kv)) {
         effect_put_verbatim(kv); /* only count the change */
         return;
     }
     struct bytes *argv =
         pairs + 7 <= EFFECT_ARGS_INLINE ? inline_items : mem_alloc((pairs + 7) * sizeof(*argv));
-    int argc = 2 + format_trim_args(cmd_stream(kv), &args->trim, trim_text, argv + 2);
+    int argc = 2 + format_trim_args(trim, trim_text, argv + 2);
     argv[0] = BYTES_LIT("XADD");
     argv[1] = kv->key;
     argv[argc++] = bytes_of(id_text, stream_id_text(id, id_text));
@@ -258,7 +282,8 @@ static void add_entry(struct key_view *kv, const struct add_args *args, struct s
             stream_free(s);
         return;
     }
-    uint64_t trimmed = stream_trim(s, &args->trim);
+    struct stream_trim exact;
+    uint64_t trimmed = apply_trim(s, args->trim, &exact);
     char scratch[CMD_STREAM_IID_BYTES];
     struct bytes iid = args->producer_at == 0 ? BYTES_NONE : iid_of(x, args, scratch);
     if (args->producer_at != 0)
@@ -267,7 +292,7 @@ static void add_entry(struct key_view *kv, const struct add_args *args, struct s
         key_put(kv, entry_new_object(kv->key, VALUE_STREAM, STREAM_ENCODING, s));
     else
         cmd_stream_changed(kv);
-    effect_add(kv, args, id);
+    effect_add(kv, args, &exact, id);
     if (args->producer_at != 0)
         cmd_stream_effect_record(kv, x->argv[args->producer_at], iid, id);
     cmd_stream_reply_id(x, id);
@@ -318,7 +343,7 @@ void cmd_xadd(struct exec *x) {
 static void effect_trim(struct key_view *kv, const struct stream_trim *trim) {
     char text[STREAM_ID_TEXT_MAX];
     struct bytes argv[6] = {BYTES_LIT("XTRIM"), kv->key};
-    int count = format_trim_args(cmd_stream(kv), trim, text, argv + 2);
+    int count = format_trim_args(trim, text, argv + 2);
     effect_put(kv, 2 + count, argv);
 }
 
@@ -334,10 +359,11 @@ void cmd_xtrim(struct exec *x) {
     }
     if (!key_check_type(&kv, VALUE_STREAM))
         return;
-    uint64_t trimmed = stream_trim(cmd_stream(&kv), &args.trim);
+    struct stream_trim exact;
+    uint64_t trimmed = apply_trim(cmd_stream(&kv), args.trim, &exact);
     cmd_stream_changed(&kv);
     if (trimmed != 0) {
-        effect_trim(&kv, &args.trim);
+        effect_trim(&kv, &exact);
         *effect_dirty_counter(&kv) += trimmed - 1;
         exec_event(&kv, EVENT_STREAM, "xtrim");
     }
@@ -381,7 +407,7 @@ enum {
 static int64_t delete_one(struct stream *s, struct stream_id id, enum stream_refs refs) {
     if (refs == STREAM_DELREF)
         stream_ack_all_groups(s, id);
-    if (refs == STREAM_ACKED && stream_has(s, id) && stream_is_referenced(s, id))
+    if (refs == STREAM_ACKED && stream_is_referenced(s, id))
         return DELEX_REFERENCED;
     return stream_delete(s, id) ? DELEX_DELETED : DELEX_NONE;
 }

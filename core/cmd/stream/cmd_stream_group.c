@@ -76,6 +76,22 @@ static bool arg_last_id(struct exec *x, const struct key_view *kv, bool is_bound
     return false;
 }
 
+/* A group cannot have read more entries than were ever added. */
+static int64_t clamp_entries_read(const struct stream *s, int64_t entries_read) {
+    return entries_read > 0 && (uint64_t)entries_read > s->entries_added ? (int64_t)s->entries_added
+                                                                         : entries_read;
+}
+
+/* Propagates CREATE or SETID. Redis 7.0 does not clamp ENTRIESREAD, so a clamped value follows explicitly. */
+static void effect_group(struct key_view *kv, const struct stream_group *g, const struct group_args *args) {
+    effect_put_verbatim(kv);
+    if (g->entries_read == args->entries_read)
+        return;
+    uint64_t changes = *effect_dirty_counter(kv);
+    cmd_stream_effect_cursor(kv, g);
+    *effect_dirty_counter(kv) = changes;
+}
+
 /* XGROUP CREATE key group id|$ [MKSTREAM] [ENTRIESREAD entries-read] */
 void cmd_xgroup_create(struct exec *x) {
     struct group_args args;
@@ -95,12 +111,12 @@ void cmd_xgroup_create(struct exec *x) {
     }
     bool is_new = kv.entry == NULL;
     struct stream *s = is_new ? stream_new() : cmd_stream(&kv);
-    stream_add_group(s, x->argv[3], id, args.entries_read);
+    struct stream_group *g = stream_add_group(s, x->argv[3], id, clamp_entries_read(s, args.entries_read));
     if (is_new)
         key_put(&kv, entry_new_object(kv.key, VALUE_STREAM, STREAM_ENCODING, s));
     else
         cmd_stream_changed(&kv);
-    effect_put_verbatim(&kv);
+    effect_group(&kv, g, &args);
     exec_event(&kv, EVENT_STREAM, "xgroup-create");
     resp_ok(x->out);
 }
@@ -122,9 +138,9 @@ void cmd_xgroup_setid(struct exec *x) {
     if (!arg_last_id(x, &kv, true, &id))
         return;
     g->last_id = id;
-    g->entries_read = args.entries_read;
+    g->entries_read = clamp_entries_read(cmd_stream(&kv), args.entries_read);
     cmd_stream_changed(&kv);
-    effect_put_verbatim(&kv);
+    effect_group(&kv, g, &args);
     exec_event(&kv, EVENT_STREAM, "xgroup-setid");
     resp_ok(x->out);
 }

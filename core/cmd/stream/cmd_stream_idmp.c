@@ -2,9 +2,12 @@
  *
  * A message with an idempotent ID (iid) is propagated as a plain XADD followed by an XIDMPRECORD that records the
  * iid. A duplicate message is neither added nor propagated. */
-#include "core/base/sha1.h"
 #include "core/cmd/stream/cmd_stream.h"
 #include "core/value/stream_idmp.h"
+
+#define XXH_INLINE_ALL
+#include <endian.h>
+#include <xxhash.h>
 
 static bool fail(struct exec *x, const char *text) {
     resp_error(x->out, bytes_cstr(text));
@@ -13,16 +16,36 @@ static bool fail(struct exec *x, const char *text) {
 
 /* ---- XADD ---- */
 
+static XXH128_hash_t hash_pair(struct bytes field, struct bytes value) {
+    XXH3_state_t state;
+    uint64_t field_len = htole64(field.len);
+    XXH3_INITSTATE(&state);
+    XXH3_128bits_reset(&state);
+    XXH3_128bits_update(&state, field.ptr, field.len);
+    XXH3_128bits_update(&state, &field_len, sizeof field_len);
+    XXH3_128bits_update(&state, value.ptr, value.len);
+    return XXH3_128bits_digest(&state);
+}
+
+static uint64_t rotate_left(uint64_t word) {
+    return word << 1 | word >> 63;
+}
+
+/* Independent of the order of the pairs. The result equals the iid in a DUMP by Redis 8.8, so that a retry is still
+ * recognized after a migration or failover. */
 struct bytes cmd_stream_content_iid(const struct bytes *pairs, size_t count,
                                     char scratch[CMD_STREAM_IID_BYTES]) {
-    struct sha1 sha;
-    sha1_init(&sha);
-    for (size_t i = 0; i < count; i++) {
-        uint64_t len = pairs[i].len;
-        sha1_feed(&sha, &len, sizeof(len));
-        sha1_feed(&sha, pairs[i].ptr, pairs[i].len);
+    uint64_t sum[2] = {0, 0};
+    uint64_t parity[2] = {0, 0};
+    for (size_t i = 0; i < count; i += 2) {
+        XXH128_hash_t hash = hash_pair(pairs[i], pairs[i + 1]);
+        sum[0] += hash.low64;
+        sum[1] += hash.high64;
+        parity[0] ^= hash.low64;
+        parity[1] ^= hash.high64;
     }
-    sha1_end(&sha, (uint8_t *)scratch);
+    uint64_t iid[2] = {htole64(sum[0] ^ rotate_left(parity[1])), htole64(sum[1] ^ rotate_left(parity[0]))};
+    memcpy(scratch, iid, sizeof iid);
     return bytes_of(scratch, CMD_STREAM_IID_BYTES);
 }
 
@@ -92,6 +115,10 @@ void cmd_xidmprecord(struct exec *x) {
     struct stream_id known;
     if (!cmd_stream_arg_id(x, 4, 0, &id))
         return;
+    if (x->argv[2].len == 0 || x->argv[3].len == 0) {
+        resp_errorf(x->out, "ERR %s ID must be non-empty", x->argv[2].len == 0 ? "producer" : "idempotent");
+        return;
+    }
     if (!key_open_write(x, x->argv[1], &kv)) {
         resp_err(x->out, REPLY_ERR_NO_KEY);
         return;
@@ -99,18 +126,15 @@ void cmd_xidmprecord(struct exec *x) {
     if (!key_check_type(&kv, VALUE_STREAM))
         return;
     struct stream *s = cmd_stream(&kv);
-    if (x->argv[2].len == 0 || x->argv[3].len == 0) {
-        resp_error(x->out, BYTES_LIT("ERR the producer and the idempotent ID must not be empty"));
+    if (!x->engine->is_replaying && !stream_has(s, id)) {
+        resp_error(x->out, BYTES_LIT("ERR No such message in stream"));
     } else if (!x->engine->is_replaying &&
-               stream_idmp_find(s, x->argv[2], x->argv[3], x->engine->now_ms, &known)) {
+               stream_idmp_find(s, x->argv[2], x->argv[3], 0 /* expire nothing */, &known)) {
         if (stream_id_compare(known, id) == 0)
             resp_ok(x->out);
         else
-            resp_error(x->out, BYTES_LIT("ERR the idempotent ID belongs to another entry"));
-        cmd_stream_changed(&kv);
-    } else if (!x->engine->is_replaying && !stream_has(s, id)) {
-        resp_error(x->out, BYTES_LIT("ERR there is no entry with this ID"));
-        cmd_stream_changed(&kv);
+            resp_error(x->out,
+                       BYTES_LIT("ERR IID already exists for this producer with a different stream ID"));
     } else {
         stream_idmp_put(s, x->argv[2], x->argv[3], id, x->engine->now_ms);
         cmd_stream_changed(&kv);

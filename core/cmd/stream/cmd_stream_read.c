@@ -334,37 +334,36 @@ static void reply_claimed(struct exec *x, struct stream_iter *it, int64_t idle_m
     resp_int(x->out, deliveries);
 }
 
-/* Returns the longest-idle pending message if it has been idle for min_idle_ms, otherwise NULL. */
-static const struct stream_delivery *find_claimable(struct stream_group *g, int64_t now_ms,
-                                                    int64_t min_idle_ms) {
-    const struct stream_delivery *due = ordset_first(stream_by_time(g));
-    bool is_due = due != NULL && now_ms - (int64_t)due->delivery_ms >= min_idle_ms;
-    return is_due ? due : NULL;
+/* Returns the longest-idle pending message delivered by `latest_ms`, starting at `from` (NULL: the first), or NULL.
+ * Skips messages whose entry was deleted; as in Redis, they stay in the PEL. */
+static const struct stream_delivery *find_claimable(const struct stream *s, struct stream_group *g,
+                                                    const struct stream_delivery *from, int64_t latest_ms) {
+    struct ordset_iter pos;
+    const struct stream_delivery *due = from == NULL ? ordset_seek_first(stream_by_time(g), &pos)
+                                                     : ordset_seek_ge(stream_by_time(g), from, &pos);
+    for (; due != NULL && (int64_t)due->delivery_ms <= latest_ms; due = ordset_next(&pos))
+        if (stream_has(s, due->id))
+            return due;
+    return NULL;
 }
 
-/* Implements CLAIM: serves idle messages of any consumer, oldest first, and returns their number. Messages whose
- * entry was deleted are removed from the PEL. */
+/* Implements CLAIM: serves idle messages of any consumer, oldest first, and returns their number. */
 static uint64_t serve_claimable(struct key_view *kv, const struct read_args *args, struct stream_group *g,
-                                struct stream_consumer *c, struct read_reply *reply) {
+                                struct stream_consumer *c, const struct stream_delivery *due,
+                                struct read_reply *reply) {
     struct exec *x = kv->x;
     int64_t now_ms = x->engine->now_ms;
     uint64_t count = 0;
     uint64_t last_serial = g->next_serial; /* avoids claiming a message twice in this call */
     struct stream_claims claims;
-    struct stream_ids removed;
-    const struct stream_delivery *due;
     cmd_stream_claims_init(&claims, kv, g, c->name, now_ms);
-    cmd_stream_ids_init(&removed);
-    while ((args->count == 0 || count < args->count) && is_within_limits(x, args, reply) &&
-           (due = find_claimable(g, now_ms, args->min_idle_ms)) != NULL && due->serial < last_serial) {
+    while (due != NULL && due->serial < last_serial && (args->count == 0 || count < args->count) &&
+           is_within_limits(x, args, reply)) {
+        struct stream_delivery claimed = *due;
         struct stream_id id = due->id;
         struct stream_iter it;
         stream_iter_init(&it, cmd_stream(kv), id, id, false);
-        if (!stream_iter_next(&it)) {
-            stream_ack(g, id);
-            cmd_stream_ids_put(&removed, id);
-            continue;
-        }
+        must(stream_iter_next(&it));
         int64_t deliveries = stream_find_pending(g, id)->deliveries;
         reply_claimed(x, &it, now_ms - (int64_t)due->delivery_ms, deliveries);
         deliveries += deliveries < INT64_MAX ? 1 : 0;
@@ -373,10 +372,9 @@ static uint64_t serve_claimable(struct key_view *kv, const struct read_args *arg
         c->active_ms = now_ms;
         reply->entries++;
         count++;
+        due = find_claimable(cmd_stream(kv), g, &claimed, now_ms - args->min_idle_ms);
     }
     cmd_stream_claims_end(&claims);
-    cmd_stream_effect_ids(kv, "XACK", g, &removed);
-    cmd_stream_ids_deinit(&removed);
     return count;
 }
 
@@ -418,21 +416,15 @@ static void serve_claimable_and_new(struct key_view *kv, const struct read_args 
     struct exec *x = kv->x;
     const struct stream *s = cmd_stream(kv);
     bool has_new = s->length > 0 && stream_id_compare(stream_last_entry_id(s), g->last_id) > 0;
-    bool has_claimable = args->has_claim && find_claimable(g, x->engine->now_ms, args->min_idle_ms) != NULL;
-    if (!has_new && !has_claimable)
+    const struct stream_delivery *due =
+        args->has_claim ? find_claimable(s, g, NULL, x->engine->now_ms - args->min_idle_ms) : NULL;
+    if (!has_new && due == NULL)
         return;
-    struct read_reply before = *reply;
-    size_t undo = resp_defer(x->out);
     begin_stream(x, reply, kv->key);
     size_t mark = resp_defer(x->out);
-    uint64_t count = has_claimable ? serve_claimable(kv, args, g, c, reply) : 0;
+    uint64_t count = due != NULL ? serve_claimable(kv, args, g, c, due, reply) : 0;
     if (has_new && (args->count == 0 || count < args->count))
         count += serve_new(kv, args, g, c, args->count == 0 ? 0 : args->count - count, reply);
-    if (count == 0 && is_within_limits(x, args, reply)) { /* all idle messages had been deleted */
-        resp_undo(x->out, undo);
-        *reply = before;
-        return;
-    }
     resp_defer_array(x->out, mark, count);
 }
 
@@ -470,7 +462,7 @@ static int64_t next_claimable_ms(struct exec *x, const struct read_args *args) {
         if (!key_open_no_effects(x, x->argv[args->first_key + i], &kv))
             continue;
         struct stream_group *g = stream_find_group(cmd_stream(&kv), x->argv[args->group_at]);
-        const struct stream_delivery *due = ordset_first(stream_by_time(g));
+        const struct stream_delivery *due = find_claimable(cmd_stream(&kv), g, NULL, now_ms);
         if (due != NULL && (int64_t)due->delivery_ms + args->min_idle_ms < next_ms)
             next_ms = (int64_t)due->delivery_ms + args->min_idle_ms;
     }
