@@ -219,6 +219,7 @@ struct exec {
     bool is_gathering;
     /* The handler changed nothing and must be restarted as a global transaction. */
     bool needs_global_txn;
+    bool is_own_effect;        /* replayed from Basalt's AOF, not from one written by Redis */
     bool has_hidden_key;       /* a read treated an expired key as missing without deleting it */
     bool is_waiting;           /* exec_block has blocked the client */
     int64_t block_retry_at_ms; /* with is_waiting, a copy of exec_block.retry_at_ms */

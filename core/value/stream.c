@@ -235,7 +235,7 @@ uint64_t stream_trim(struct stream *s, const struct stream_trim *how) {
         } else if (how->refs != STREAM_KEEPREF || !how->is_approx) {
             deleted += trim_node(s, node, how);
         }
-        if (!is_whole) /* as in Redis, even if ACKED has kept entries of this node */
+        if (!is_whole && !how->is_exhaustive) /* as in Redis, even if ACKED has kept entries of this node */
             break;
         node = ordset_seek_ge(&s->log, &first, &pos);
         if (node != NULL && stream_id_compare(node->first, first) == 0)

@@ -78,6 +78,8 @@ struct stream_trim {
     enum { STREAM_TRIM_NONE, STREAM_TRIM_MAXLEN, STREAM_TRIM_MINID } by;
     enum stream_refs refs;
     bool is_approx; /* with KEEPREF, remove whole nodes only */
+    /* MAXLEN with ACKED continues in later nodes until the length is reached. AOFs of earlier builds rely on this. */
+    bool is_exhaustive;
     /* With ACKED, receives the highest deleted ID, if any. May be NULL. */
     struct stream_id *last_deleted_out;
     uint64_t limit;          /* maximum entries to remove; 0: no limit */

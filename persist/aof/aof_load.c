@@ -59,6 +59,7 @@ static enum err aof_run(struct aof_loader *l, const struct aof_effect *effect) {
         .out = &out,
         .db = effect->db,
         .first_key_hash = effect->hash,
+        .is_own_effect = true,
     };
     exec_run(&x);
     engine_free_garbage(l->engine);

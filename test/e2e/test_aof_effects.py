@@ -185,3 +185,21 @@ def test_renamed_commands_are_logged_under_their_original_names(new_server):
     run(server.client(), "s a 1", "c a b", "f FLUSH")
     server.kill()
     assert server.start().client().do("SMEMBERS b") == [b"1"]
+
+
+def test_entries_read_replays_unchanged(new_server):
+    server = new_server(args=AOF)
+    groups = run(server.client(), *["XADD s 0-* f v"] * 4, "XGROUP CREATE s g 0-1 ENTRIESREAD 9", "XGROUP CREATE s h 0 ENTRIESREAD 9",
+                 "XREADGROUP GROUP g c STREAMS s >", "XINFO GROUPS s")[-1]
+    server.kill()
+    assert server.start().client().do("XINFO GROUPS s") == groups
+
+
+def test_an_idempotent_id_is_recorded_before_its_entry_is_trimmed(new_server):
+    """Redis 8.8 rejects XIDMPRECORD for a deleted entry."""
+    server = new_server(args=AOF)
+    add = "XADD s IDMP p i MAXLEN 0 * f v"
+    added = server.client().do(add)
+    assert encode("XADD", "s", added, "f", "v") + encode("XIDMPRECORD", "s", "p", "i", added) in aof(server)
+    server.kill()
+    assert run(server.start().client(), add, "XLEN s") == [added, 0]

@@ -137,6 +137,17 @@ def test_an_unsupported_command_in_a_segment_stops_the_start(stopped):
         assert_refused(stopped, path, line, ("--check-aof",))
 
 
+def test_acked_trimming_by_an_earlier_build_continues_in_later_nodes(new_server):
+    server = new_server(args={**AOF, "stream-node-max-entries": 3})
+    placeholder = "RPUSH x MAXLEN = 3 ACKED"
+    server.client().pipeline(*["XADD s 0-* f v"] * 5, "XGROUP CREATE s g 0", "XREADGROUP GROUP g c STREAMS s >", "XACK s g 0-2 0-5",
+                             placeholder)
+    assert server.terminate() == 0
+    (path, data), = ((path, data) for path, data in aof_files(server).items() if commands(placeholder) in data)
+    path.write_bytes(replace_in_segment(data, commands(placeholder), commands("XTRIM s MAXLEN = 3 ACKED")))
+    assert [entry[0] for entry in server.start().client().do("XRANGE s - +")] == [b"0-1", b"0-3", b"0-4"]
+
+
 # ---- RDB encodings (expected values: Redis 8.8.0; opcode 243: Valkey 9.1.0) ----
 
 def string(data):

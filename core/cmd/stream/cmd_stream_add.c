@@ -94,6 +94,7 @@ static bool resolve_limit(struct exec *x, struct add_args *args) {
         return fail(x, "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy");
     if (x->engine->is_replaying) { /* propagated trims are exact */
         trim->limit = 0;
+        trim->is_exhaustive = x->is_own_effect && trim->by == STREAM_TRIM_MAXLEN;
         return true;
     }
     if (args->is_limit_given)
@@ -216,6 +217,13 @@ static int format_trim_args(const struct stream_trim *trim, char text[STREAM_ID_
     return count;
 }
 
+static void effect_trim(struct key_view *kv, const struct stream_trim *trim) {
+    char text[STREAM_ID_TEXT_MAX];
+    struct bytes argv[6] = {BYTES_LIT("XTRIM"), kv->key};
+    int count = format_trim_args(trim, text, argv + 2);
+    effect_put(kv, 2 + count, argv);
+}
+
 /* XADD key [trimming] id field value ... */
 static void effect_add(struct key_view *kv, const struct add_args *args, const struct stream_trim *trim,
                        struct stream_id id) {
@@ -292,9 +300,13 @@ static void add_entry(struct key_view *kv, const struct add_args *args, struct s
         key_put(kv, entry_new_object(kv->key, VALUE_STREAM, STREAM_ENCODING, s));
     else
         cmd_stream_changed(kv);
-    effect_add(kv, args, &exact, id);
+    /* Redis rejects XIDMPRECORD for a deleted entry, so a trim that deletes the new entry must follow it. */
+    bool is_trim_last = args->producer_at != 0 && trimmed != 0 && !stream_has(s, id);
+    effect_add(kv, args, is_trim_last ? &(struct stream_trim){.by = STREAM_TRIM_NONE} : &exact, id);
     if (args->producer_at != 0)
         cmd_stream_effect_record(kv, x->argv[args->producer_at], iid, id);
+    if (is_trim_last)
+        effect_trim(kv, &exact);
     cmd_stream_reply_id(x, id);
     exec_event(kv, EVENT_STREAM, "xadd");
     if (trimmed != 0)
@@ -339,13 +351,6 @@ void cmd_xadd(struct exec *x) {
 }
 
 /* ---- XTRIM ---- */
-
-static void effect_trim(struct key_view *kv, const struct stream_trim *trim) {
-    char text[STREAM_ID_TEXT_MAX];
-    struct bytes argv[6] = {BYTES_LIT("XTRIM"), kv->key};
-    int count = format_trim_args(trim, text, argv + 2);
-    effect_put(kv, 2 + count, argv);
-}
 
 /* XTRIM key MAXLEN|MINID [=|~] threshold [LIMIT count] [KEEPREF|DELREF|ACKED] */
 void cmd_xtrim(struct exec *x) {

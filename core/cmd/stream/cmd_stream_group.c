@@ -76,13 +76,15 @@ static bool arg_last_id(struct exec *x, const struct key_view *kv, bool is_bound
     return false;
 }
 
-/* A group cannot have read more entries than were ever added. */
-static int64_t clamp_entries_read(const struct stream *s, int64_t entries_read) {
+/* A group cannot have read more entries than were ever added. An effect restores the counter as it was. */
+static int64_t clamp_entries_read(const struct exec *x, const struct stream *s, int64_t entries_read) {
+    if (x->is_own_effect)
+        return entries_read;
     return entries_read > 0 && (uint64_t)entries_read > s->entries_added ? (int64_t)s->entries_added
                                                                          : entries_read;
 }
 
-/* Propagates CREATE or SETID. Redis 7.0 does not clamp ENTRIESREAD, so a clamped value follows explicitly. */
+/* Propagates CREATE or SETID. Replay does not clamp ENTRIESREAD, so a clamped value follows explicitly. */
 static void effect_group(struct key_view *kv, const struct stream_group *g, const struct group_args *args) {
     effect_put_verbatim(kv);
     if (g->entries_read == args->entries_read)
@@ -111,7 +113,7 @@ void cmd_xgroup_create(struct exec *x) {
     }
     bool is_new = kv.entry == NULL;
     struct stream *s = is_new ? stream_new() : cmd_stream(&kv);
-    struct stream_group *g = stream_add_group(s, x->argv[3], id, clamp_entries_read(s, args.entries_read));
+    struct stream_group *g = stream_add_group(s, x->argv[3], id, clamp_entries_read(x, s, args.entries_read));
     if (is_new)
         key_put(&kv, entry_new_object(kv.key, VALUE_STREAM, STREAM_ENCODING, s));
     else
@@ -138,7 +140,7 @@ void cmd_xgroup_setid(struct exec *x) {
     if (!arg_last_id(x, &kv, true, &id))
         return;
     g->last_id = id;
-    g->entries_read = clamp_entries_read(cmd_stream(&kv), args.entries_read);
+    g->entries_read = clamp_entries_read(x, cmd_stream(&kv), args.entries_read);
     cmd_stream_changed(&kv);
     effect_group(&kv, g, &args);
     exec_event(&kv, EVENT_STREAM, "xgroup-setid");
