@@ -16,7 +16,6 @@
 #include "shards/durability/aof.h"
 
 #include "core/base/mem.h"
-#include "core/cmd/generic/sort_plan.h"
 #include "shards/durability/aof_internal.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/disk_stall.h"
@@ -277,9 +276,7 @@ static bool collect_key_hashes(struct shard *shard, const struct request *r, uin
     }
     if (r->command->keyspec_count == 0)
         return true;
-    if ((r->command->group == GROUP_SCRIPTING &&
-         !shard->server->hooks->has_declared_keys(shard, r->command, r->argv)) ||
-        sort_plan_has_patterns(r->command, r->argc, r->argv))
+    if (request_has_undeclared_keys(shard, r))
         return false;
     *count_out = request_key_hashes(shard, r, hashes, KEY_HASHES_MAX);
     return *count_out <= KEY_HASHES_MAX;

@@ -88,6 +88,17 @@ bool eviction_has_headroom(struct shard *shard, uint64_t bytes) {
     return (bytes <= limit && eviction_fits(shard, limit - bytes)) || eviction_can_any_evict(shard);
 }
 
+/* True if a DEL of this key would reach the AOF in execution order. Inside a request that has waited, it goes into
+ * the slot reserved on arrival, which is in order only if no later request has run (ADR 10). */
+static bool eviction_is_in_order(const struct shard *shard, uint64_t hash) {
+    if (key_locks_is_empty(&shard->locks))
+        return true;
+    bool is_in_slot = shard->current != NULL && shard->current->aof_slot != NULL;
+    if (shard->holder != NULL && shard->holder->is_barrier)
+        return is_in_slot || shard->aof == NULL;
+    return !is_in_slot && !key_locks_is_locked(&shard->locks, hash);
+}
+
 /* Evicts the best victim over this shard's databases. False when there is none. */
 static bool eviction_one(struct shard *shard) {
     struct engine *engine = &shard->engine;
@@ -109,8 +120,8 @@ static bool eviction_one(struct shard *shard) {
     }
     if (best_db < 0)
         return false;
-    if (!key_locks_is_empty(&shard->locks) && key_locks_is_locked(&shard->locks, best.hash))
-        return true; /* requests are waiting for this key; the next call picks another */
+    if (!eviction_is_in_order(shard, best.hash))
+        return true; /* the next call picks another */
     struct exec x = {.engine = engine, .db = best_db};
     struct key_view kv = {.x = &x, .key = entry_key(best.entry), .hash = best.hash, .db = best_db};
     effect_put_implicit_del(&kv);
@@ -148,6 +159,8 @@ static bool eviction_some(struct shard *shard, uint64_t limit) {
     bool is_timed = shard->engine.config->latency_monitor_threshold > 0;
     int64_t begun_ns = is_timed ? io_fresh_ns(shard->io) : 0;
     uint64_t keys_max = eviction_keys_max(shard->engine.config->maxmemory_eviction_tenacity);
+    if (!key_locks_is_empty(&shard->locks) && keys_max > EVICTION_KEYS)
+        keys_max = EVICTION_KEYS; /* every candidate may be locked */
     bool has_victims = true;
     for (uint64_t i = 0; i < keys_max && has_victims && !eviction_fits(shard, limit); i++)
         has_victims = eviction_one(shard);

@@ -2,8 +2,11 @@
 #include "shards/request/request_keys.h"
 
 #include "core/base/keyhash.h"
+#include "core/cmd/generic/sort_plan.h"
 #include "core/command/command.h"
 #include "shards/request/exec_batch.h"
+#include "shards/runtime/hooks.h"
+#include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
 
 unsigned request_key_hashes(const struct shard *shard, const struct request *r, uint64_t *hashes,
@@ -21,4 +24,23 @@ unsigned request_key_hashes(const struct shard *shard, const struct request *r, 
                 hashes[count] = keyhash_hash(r->argv[keys.index[count]], shard->engine.hash_seed);
     command_keys_deinit(&keys);
     return count;
+}
+
+static bool has_undeclared_keys(struct shard *shard, const struct command *command, int argc,
+                                const struct bytes *argv) {
+    return command->scope == SCOPE_ALL || sort_plan_has_patterns(command, argc, argv) ||
+           (command->group == GROUP_SCRIPTING &&
+            !shard->server->hooks->has_declared_keys(shard, command, argv));
+}
+
+bool request_has_undeclared_keys(struct shard *shard, const struct request *r) {
+    if (r->command->id != COMMAND_EXEC)
+        return has_undeclared_keys(shard, r->command, r->argc, r->argv);
+    const struct exec_batch *batch = exec_batch_of(r->argc, r->argv);
+    for (unsigned i = 0; i < batch->count; i++) {
+        const struct exec_batch_item *item = &batch->items[i];
+        if (has_undeclared_keys(shard, item->command, item->argc, item->argv))
+            return true;
+    }
+    return false;
 }

@@ -1,6 +1,7 @@
 /* request_keys.h: the key hashes of a request, as key locks and the AOF use them. */
 #pragma once
 
+#include <stdbool.h>
 #include <stdint.h>
 
 struct request;
@@ -10,3 +11,7 @@ struct shard;
  * than max. */
 unsigned request_key_hashes(const struct shard *shard, const struct request *request, uint64_t *hashes,
                             unsigned max);
+
+/* True if the request may access keys that request_key_hashes does not list: a whole-keyspace command, SORT with key
+ * patterns, a script that may build key names, or an EXEC with one of these. The caller holds the shard's baton. */
+bool request_has_undeclared_keys(struct shard *shard, const struct request *request);

@@ -29,7 +29,6 @@
 #include "shards/stats/slowlog.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/batch_run.h"
-#include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_global.h"
 #include "shards/txn/watch.h"
 
@@ -41,7 +40,7 @@ static void shard_on_db_replaced(void *ctx, int db) {
 
 static bool shard_may_replay_differ(void *ctx) {
     const struct shard *shard = ctx;
-    return atomic_load(&shard->server->has_unpropagated_writes) || lock_wait_may_reorder_script(shard);
+    return atomic_load(&shard->server->has_unpropagated_writes);
 }
 
 static void shard_on_corrupt_payload(void *ctx, const char *what) {

@@ -1,7 +1,7 @@
 /* execute.c: runs a request on a shard's engine.
  *
  * While no key is locked, which is the normal case, locking costs one comparison. A request for a lent key waits in
- * that key's queue. A SCOPE_ALL command waits as a barrier if any key is lent. */
+ * that key's queue. A request that may access undeclared keys waits as a barrier if any key is locked (ADR 10). */
 #include "shards/txn/execute.h"
 
 #include "core/base/keyhash.h"
@@ -23,8 +23,8 @@
 enum { EXECUTE_HASHES = 64 };
 
 /* Must the request wait for a lent key? */
-static bool execute_must_wait(const struct shard *shard, const struct request *r) {
-    if (r->command->scope == SCOPE_ALL)
+static bool execute_must_wait(struct shard *shard, const struct request *r) {
+    if (request_has_undeclared_keys(shard, r))
         return true;
     bool has_keys = r->command->keyspec_count != 0 && r->command->scope != SCOPE_SUBSCRIBERS;
     if (!has_keys && r->command->id != COMMAND_EXEC)

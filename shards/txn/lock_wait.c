@@ -16,7 +16,7 @@
 #include "shards/stats/stats.h"
 #include "shards/txn/execute.h"
 
-enum { LOCK_WAIT_HASHES = 64, LOCK_WAIT_SCAN_MAX = 64 };
+enum { LOCK_WAIT_HASHES = 64 };
 
 bool lock_wait_may_refuse(const struct shard *shard, const struct request *r) {
     bool is_part = (r->flags & REQUEST_IS_PART) || r->to.fanout != NULL;
@@ -95,7 +95,8 @@ void lock_wait_begin(struct shard *shard, const struct request *request) {
     p->request.aof_slot = aof_reserve_slot(shard, request);
     uint64_t few[LOCK_WAIT_HASHES];
     uint64_t *hashes = few;
-    unsigned count = request_key_hashes(shard, &p->request, few, LOCK_WAIT_HASHES);
+    bool is_barrier = request_has_undeclared_keys(shard, request);
+    unsigned count = is_barrier ? 0 : request_key_hashes(shard, &p->request, few, LOCK_WAIT_HASHES);
     if (count > LOCK_WAIT_HASHES) {
         hashes = mem_alloc(count * sizeof *hashes);
         request_key_hashes(shard, &p->request, hashes, count);
@@ -106,15 +107,4 @@ void lock_wait_begin(struct shard *shard, const struct request *request) {
     if (hashes != few)
         mem_free(hashes);
     link_push_back(&shard->waiting_for_keys, &p->link);
-}
-
-bool lock_wait_may_reorder_script(const struct shard *shard) {
-    unsigned seen = 0;
-    for (struct link *node = shard->waiting_for_keys.next; node != &shard->waiting_for_keys;
-         node = node->next) {
-        const struct command *command = CONTAINER_OF(node, struct deferred, link)->request.command;
-        if (command->group == GROUP_SCRIPTING || command->id == COMMAND_EXEC || ++seen > LOCK_WAIT_SCAN_MAX)
-            return true;
-    }
-    return shard->holder != NULL && shard->undo != NULL;
 }

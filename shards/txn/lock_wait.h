@@ -21,7 +21,3 @@ void lock_wait_refuse(struct shard *shard, const struct request *request, struct
 /* Rejects the requests already waiting for locks when a script becomes busy. The script, or a transaction waiting
  * for it, may hold these locks. */
 void lock_wait_refuse_all(struct shard *shard);
-
-/* True if a script may be waiting for key locks, or is running after such a wait. Its AOF position precedes commands
- * that ran during the wait, although they may have used its undeclared keys. */
-bool lock_wait_may_reorder_script(const struct shard *shard);

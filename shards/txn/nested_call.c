@@ -32,7 +32,7 @@ static bool nested_can_access_key(const struct shard *shard, const struct exec *
         return lent_set_find(outer->lent, key->db, key->name) != NULL;
     if (key->owner != shard->index)
         return false;
-    if (LIKELY(key_locks_is_empty(&shard->locks)))
+    if (LIKELY(key_locks_is_empty(&shard->locks)) || (shard->holder != NULL && shard->holder->is_barrier))
         return true;
     uint64_t hash = keyhash_hash(key->name, shard->engine.hash_seed);
     return !key_locks_is_locked(&shard->locks, hash) ||
