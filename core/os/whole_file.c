@@ -4,6 +4,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <limits.h>
 #include <stdio.h>
 #include <sys/stat.h>
@@ -34,6 +35,17 @@ static bool write_all(int fd, struct bytes text) {
     return fsync(fd) == 0;
 }
 
+/* Makes a rename durable. Modifies `path`. EINVAL means that the file system cannot sync directories. */
+static bool sync_parent(char *path) {
+    int fd = open(dirname(path), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return false;
+    int error = fsync(fd) == 0 ? 0 : errno;
+    close(fd);
+    errno = error;
+    return error == 0 || error == EINVAL;
+}
+
 bool whole_file_replace(const char *path, struct bytes text) {
     char temp_path[PATH_MAX];
     struct stat old;
@@ -54,5 +66,5 @@ bool whole_file_replace(const char *path, struct bytes text) {
         unlink(temp_path);
         errno = why;
     }
-    return is_done;
+    return is_done && sync_parent(temp_path);
 }

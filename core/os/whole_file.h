@@ -6,5 +6,6 @@
 /* Appends the file's contents to `text`. Returns false and sets errno on failure. */
 bool whole_file_read(const char *path, struct buf *text) ATTR_MUST_USE;
 
-/* Replaces the file atomically. On failure returns false, sets errno and keeps the old file. */
+/* Replaces the file atomically and durably. False: errno says why, and the file has the old text or, if only the fsync
+ * of its directory failed, the new one. */
 bool whole_file_replace(const char *path, struct bytes text) ATTR_MUST_USE;
