@@ -104,6 +104,10 @@ static void set_commands(struct acl_selector *selector, bool is_all) {
     patterns_clear(&selector->first_args);
 }
 
+/* Valkey 9.1 writes `alldbs` into the users that it saves. Here, every user may access all databases. */
+static void set_databases(ATTR_UNUSED struct acl_selector *selector, ATTR_UNUSED bool is_all) {
+}
+
 static const struct {
     const char *word;
     void (*set)(struct acl_selector *selector, bool is_all);
@@ -114,6 +118,7 @@ static const struct {
     {"&*", set_channels, true},          {"resetchannels", set_channels, false},
     {"allcommands", set_commands, true}, {"+@all", set_commands, true},
     {"nocommands", set_commands, false}, {"-@all", set_commands, false},
+    {"alldbs", set_databases, true},
 };
 
 /* ---- commands ---- */
