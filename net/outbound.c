@@ -1,0 +1,125 @@
+/* outbound.c: a socket that is still connecting behaves like one whose send buffer is full, so core/io needs no connect
+ * operation: the first send completes, or fails, with the handshake. */
+#include "net/outbound.h"
+
+#include "core/base/mem.h"
+
+#include <errno.h>
+#include <netdb.h>
+#include <netinet/tcp.h>
+#include <stdio.h>
+#include <unistd.h>
+
+struct outbound {
+    struct io_stream stream;
+    struct outbound_set *set;
+    struct link link;
+    void *ctx;
+    bool is_closing;
+    struct buf queued;
+    struct buf sending; /* borrowed by the io until it can send again */
+    struct sockaddr_storage local;
+};
+
+static struct outbound *of_stream(struct io_stream *stream) {
+    return CONTAINER_OF(stream, struct outbound, stream);
+}
+
+static void send_queued(struct io_stream *stream) {
+    struct outbound *conn = of_stream(stream);
+    if (conn->is_closing || conn->queued.len == 0 || !io_stream_can_send(stream))
+        return;
+    buf_deinit(&conn->sending);
+    conn->sending = conn->queued;
+    buf_init(&conn->queued);
+    io_stream_send(conn->set->io, stream, buf_bytes(&conn->sending));
+}
+
+static void on_data(struct io_stream *stream, struct bytes data) {
+    struct outbound *conn = of_stream(stream);
+    if (!conn->is_closing)
+        conn->set->ops->on_data(conn->ctx, data);
+}
+
+static void on_end(struct io_stream *stream, ATTR_UNUSED enum err why) {
+    struct outbound *conn = of_stream(stream);
+    if (!conn->is_closing)
+        conn->set->ops->on_end(conn->ctx);
+}
+
+static void on_closed(struct io_stream *stream) {
+    struct outbound *conn = of_stream(stream);
+    link_remove(&conn->link);
+    buf_deinit(&conn->queued);
+    buf_deinit(&conn->sending);
+    mem_free(conn);
+}
+
+static const struct io_stream_ops stream_ops = {
+    .on_data = on_data, .on_end = on_end, .on_drained = send_queued, .on_closed = on_closed};
+
+static bool parse_address(const char *ip, int port, struct sockaddr_storage *address_out) {
+    struct addrinfo hints = {.ai_flags = AI_NUMERICHOST | AI_NUMERICSERV, .ai_socktype = SOCK_STREAM}, *found;
+    char service[sizeof "-2147483648"];
+    snprintf(service, sizeof service, "%d", port);
+    memset(address_out, 0, sizeof *address_out);
+    if (getaddrinfo(ip, service, &hints, &found) != 0)
+        return false;
+    memcpy(address_out, found->ai_addr, found->ai_addrlen);
+    freeaddrinfo(found);
+    return true;
+}
+
+static bool start_connect(int fd, const char *source_ip, const struct sockaddr_storage *remote,
+                          struct sockaddr_storage *local_out) {
+    socklen_t len = sizeof *local_out;
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+    if (source_ip &&
+        (!parse_address(source_ip, 0, local_out) || bind(fd, (struct sockaddr *)local_out, len) != 0))
+        return false;
+    if (connect(fd, (const struct sockaddr *)remote, len) != 0 && errno != EINPROGRESS)
+        return false;
+    /* Connecting to an unused local port in the ephemeral range can connect the socket to itself. */
+    return getsockname(fd, (struct sockaddr *)local_out, &len) == 0 && memcmp(local_out, remote, len) != 0;
+}
+
+struct outbound *outbound_open(struct outbound_set *set, const char *ip, int port, void *ctx) {
+    struct sockaddr_storage remote, local = {0};
+    if (!parse_address(ip, port, &remote))
+        return NULL;
+    int fd = socket(remote.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd < 0)
+        return NULL;
+    if (!start_connect(fd, set->source_ip, &remote, &local)) {
+        close(fd);
+        return NULL;
+    }
+    struct outbound *conn = mem_alloc(sizeof *conn);
+    *conn = (struct outbound){.set = set, .ctx = ctx, .local = local};
+    if (io_stream_start(set->io, &conn->stream, &stream_ops, fd) != ERR_OK) {
+        mem_free(conn);
+        return NULL;
+    }
+    link_push_back(&set->all, &conn->link);
+    return conn;
+}
+
+void outbound_local_ip(const struct outbound *conn, char *ip_out) {
+    if (getnameinfo((const struct sockaddr *)&conn->local, sizeof conn->local, ip_out, INET6_ADDRSTRLEN, NULL,
+                    0, NI_NUMERICHOST) != 0)
+        ip_out[0] = '\0';
+}
+
+void outbound_write(struct outbound *conn, struct bytes data) {
+    buf_put_bytes(&conn->queued, data);
+}
+
+void outbound_flush(struct outbound_set *set) {
+    for (struct link *node = set->all.next; node != &set->all; node = node->next)
+        send_queued(&CONTAINER_OF(node, struct outbound, link)->stream);
+}
+
+void outbound_close(struct outbound *conn) {
+    conn->is_closing = true;
+    io_stream_close(conn->set->io, &conn->stream);
+}

@@ -1,0 +1,39 @@
+/* outbound.h: a TCP connection that this server opens, with a write buffer. For the io's own thread. */
+#pragma once
+
+#include "core/base/buf.h"
+#include "core/io/io.h"
+
+#include <netinet/in.h>
+
+struct outbound;
+
+struct outbound_ops {
+    /* The view is valid during the call only. */
+    void (*on_data)(void *ctx, struct bytes data);
+    /* The connection failed or the peer closed it. The owner must still call outbound_close. */
+    void (*on_end)(void *ctx);
+};
+
+/* The connections of one owner. */
+struct outbound_set {
+    struct io *io;
+    const struct outbound_ops *ops;
+    const char *source_ip; /* local address to bind; NULL: any */
+    struct link all;       /* includes those that are closing; must be empty before the io is closed */
+};
+
+/* Starts connecting to an IP address without blocking, and gives the connection. NULL on failure. */
+struct outbound *outbound_open(struct outbound_set *set, const char *ip, int port, void *ctx);
+
+/* Writes the local IP address, in at most INET6_ADDRSTRLEN bytes. */
+void outbound_local_ip(const struct outbound *conn, char *ip_out);
+
+/* Copies data into the write buffer, also while connecting. The caller limits how much is outstanding. */
+void outbound_write(struct outbound *conn, struct bytes data);
+
+/* Starts sending what was written to any connection. Call it at most once per event loop iteration. */
+void outbound_flush(struct outbound_set *set);
+
+/* Takes the connection and drops its unsent data. No handler is called afterwards. */
+void outbound_close(struct outbound *conn);
