@@ -67,11 +67,13 @@ add_layer(shards/control      USES ${feature} shards/pubsub shards/memory ${dura
                                    shards/clients core/script)
 add_layer(shards/route        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
                                    shards/txn shards/scripting shards/clients shards/control)
+add_layer(shards/sentinel     USES ${feature} shards/pubsub shards/acl cluster)
 add_layer(shards/admin        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
-                                   shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control)
+                                   shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control
+                                   shards/sentinel)
 add_layer(shards/server       USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
                                    shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control
-                                   shards/route shards/admin persist/tools cluster EXCEPT main.c)
+                                   shards/route shards/sentinel shards/admin persist/tools cluster EXCEPT main.c)
 
 include(cmake/command_index.cmake)
 layer_library(core_base lib_mimalloc)
@@ -88,6 +90,7 @@ if(EXISTS ${CMAKE_SOURCE_DIR}/shards/server/main.c)
     set_target_properties(basalt-server PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR} ENABLE_EXPORTS ON)
     target_include_directories(basalt-server PRIVATE ${CMAKE_BINARY_DIR}/layers/shards_server/include)
     target_link_libraries(basalt-server PRIVATE shards_server basalt_flags)
+    file(CREATE_LINK basalt-server ${CMAKE_BINARY_DIR}/basalt-sentinel SYMBOLIC)
 endif()
 
 if(BASALT_BENCH AND NOT BASALT_FUZZ)

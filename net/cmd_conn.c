@@ -140,7 +140,8 @@ void cmd_hello(struct exec *x) {
     if (h.has_name)
         conn_set_text(&conn->name, h.name);
     conn->proto = x->out->proto = (uint8_t)h.proto;
-    resp_map(x->out, 7);
+    bool is_sentinel = x->engine->config->is_sentinel;
+    resp_map(x->out, is_sentinel ? 6 : 7);
     resp_bulk_cstr(x->out, "server");
     resp_bulk_cstr(x->out, "redis");
     resp_bulk_cstr(x->out, "version");
@@ -150,9 +151,11 @@ void cmd_hello(struct exec *x) {
     resp_bulk_cstr(x->out, "id");
     resp_int(x->out, (int64_t)conn->id);
     resp_bulk_cstr(x->out, "mode");
-    resp_bulk_cstr(x->out, "standalone");
-    resp_bulk_cstr(x->out, "role");
-    resp_bulk_cstr(x->out, "master");
+    resp_bulk_cstr(x->out, is_sentinel ? "sentinel" : "standalone");
+    if (!is_sentinel) {
+        resp_bulk_cstr(x->out, "role");
+        resp_bulk_cstr(x->out, "master");
+    }
     resp_bulk_cstr(x->out, "modules");
     resp_array(x->out, 0);
 }

@@ -31,7 +31,7 @@ struct acl_catalog {
     struct acl_commands expanded[CATEGORY_COUNT];
 };
 
-void acl_catalog_init(struct acl_catalog *catalog);
+void acl_catalog_init(struct acl_catalog *catalog, bool is_sentinel);
 
 /* Returns the command whose bit applies to `row`: its parent for a CMD_INTERNAL row, otherwise the row itself. */
 const struct command *acl_command_of(const struct command *row);

@@ -138,7 +138,9 @@ static const struct command *find_sub(const struct command *container, struct by
 
 const struct command *command_find(int argc, const struct bytes *argv) {
     const struct command *c = find_top(argv[0]);
-    if (c == NULL || argc < 2 || command_sub_next(c, NULL) == NULL)
+    if (UNLIKELY(c == NULL || (c->flags & CMD_ONLY_SENTINEL)))
+        return NULL;
+    if (argc < 2 || command_sub_next(c, NULL) == NULL)
         return c;
     const struct command *sub = find_sub(c, argv[1]);
     return sub == NULL ? c : sub;
@@ -151,6 +153,13 @@ const struct command *command_find_name(struct bytes name) {
     size_t parent_len = (size_t)(bar - name.ptr);
     const struct command *parent = find_top(bytes_of(name.ptr, parent_len));
     return parent == NULL ? NULL : find_sub(parent, bytes_of(bar + 1, name.len - parent_len - 1));
+}
+
+bool command_is_available(const struct command *c, bool is_sentinel) {
+    uint32_t flags = c->parent == COMMAND_NONE ? c->flags : table[c->parent].flags;
+    if (c->id == COMMAND_CLIENT_NO_TOUCH) /* the only subcommand that a Redis 8.8 sentinel lacks */
+        return !is_sentinel;
+    return is_sentinel ? (flags & (CMD_SENTINEL | CMD_ONLY_SENTINEL)) != 0 : !(flags & CMD_ONLY_SENTINEL);
 }
 
 /* ---- keys ---- */
@@ -353,6 +362,7 @@ const char *command_group_name(enum command_group group) {
         [GROUP_SCRIPTING] = "scripting",
         [GROUP_TRANSACTIONS] = "transactions",
         [GROUP_CLUSTER] = "cluster",
+        [GROUP_SENTINEL] = "sentinel",
     };
     return names[group];
 }

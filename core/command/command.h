@@ -119,6 +119,7 @@ enum command_group {
     GROUP_SCRIPTING,
     GROUP_TRANSACTIONS,
     GROUP_CLUSTER,
+    GROUP_SENTINEL,
     GROUP_COUNT
 };
 
@@ -183,6 +184,10 @@ const struct command *command_find(int argc, const struct bytes *argv);
 
 /* Looks up a full name ("get", "config|get"); returns NULL if it is unknown. */
 const struct command *command_find_name(struct bytes name);
+
+/* Whether the command exists in a sentinel, or in a data node. A subcommand follows the flags of its container.
+ * command_find sees the commands of a data node, command_find_name all of them. */
+bool command_is_available(const struct command *c, bool is_sentinel);
 
 /* True if argc satisfies the command's arity. */
 static inline bool command_arity_ok(const struct command *c, int argc) {

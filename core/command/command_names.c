@@ -54,6 +54,15 @@ static void add(struct command_names *names, struct bytes name, const struct com
     memcpy(added->name, name.ptr, name.len);
 }
 
+void command_names_select_sentinel(struct command_names *names) {
+    for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
+        const struct command *c = command_get((enum command_id)id);
+        names->is_hidden[id] = !command_is_available(c, true);
+        if (c->flags & CMD_ONLY_SENTINEL)
+            add(names, bytes_cstr(c->name), c);
+    }
+}
+
 bool command_names_rename(struct command_names *names, struct bytes from, struct bytes to,
                           const char **why_out) {
     const struct command *command = find_top(names, from);
@@ -84,7 +93,7 @@ const struct command *command_names_find_changed(const struct command_names *nam
     if (!top || argc < 2)
         return top;
     for (const struct command *sub = NULL; (sub = command_sub_next(top, sub)) != NULL;)
-        if (bytes_is_word(argv[1], sub->name))
+        if (!names->is_hidden[sub->id] && bytes_is_word(argv[1], sub->name))
             return sub;
     return top;
 }

@@ -32,11 +32,24 @@ static void free_users(struct config *cfg) {
     cfg->user_count = 0;
 }
 
+void config_lines_add(struct config_lines *lines, const struct bytes *words, size_t count) {
+    lines->items = mem_realloc(lines->items, (lines->count + 1) * sizeof *lines->items);
+    lines->items[lines->count++] = config__list_of(words, count);
+}
+
+void config_lines_clear(struct config_lines *lines) {
+    for (size_t i = 0; i < lines->count; i++)
+        config__list_deinit(&lines->items[i]);
+    mem_free(lines->items);
+    *lines = (struct config_lines){0};
+}
+
 void config_deinit(struct config *cfg) {
     for (unsigned id = 0; id < CONFIG_COUNT; id++)
         config__free_field(cfg, (enum config_id)id);
     free_renames(cfg);
     free_users(cfg);
+    config_lines_clear(&cfg->sentinel_lines);
     mem_free(cfg->config_file);
     memset(cfg, 0, sizeof(*cfg));
 }
@@ -87,6 +100,7 @@ void config_copy(const struct config *cfg, struct config *copy_out) {
                                                       config__dup(bytes_cstr(cfg->renames[i].to))};
     config_put_users(copy_out, cfg->users, cfg->user_count);
     copy_out->config_file = cfg->config_file ? config__dup(bytes_cstr(cfg->config_file)) : NULL;
+    copy_out->is_sentinel = cfg->is_sentinel;
     copy_out->save_is_given = cfg->save_is_given;
 }
 

@@ -32,6 +32,18 @@ struct config_list {
     size_t count;
 };
 
+/* The lines of a repeatable directive, each as the list of its arguments. All zero is empty. */
+struct config_lines {
+    struct config_list *items;
+    size_t count;
+};
+
+/* Appends a line with copies of the words. */
+void config_lines_add(struct config_lines *lines, const struct bytes *words, size_t count);
+
+/* Frees all lines and leaves the list empty. */
+void config_lines_clear(struct config_lines *lines);
+
 /* A binary-safe string. */
 struct config_secret {
     char *ptr; /* NULL: empty */
@@ -130,6 +142,9 @@ struct config {
     /* One list per `user NAME RULE...` line: the name, then the ACL rules. */
     struct config_list *users;
     size_t user_count;
+    /* The `sentinel` lines, which cluster/sentinel interprets. config_copy leaves them out. */
+    struct config_lines sentinel_lines;
+    bool is_sentinel; /* started with --sentinel, or under a name that ends in -sentinel */
 
     char *config_file;  /* absolute path of the configuration file, or NULL */
     bool save_is_given; /* a `save` line has replaced the default, so further ones append */
@@ -251,6 +266,9 @@ void config_rewrite(const struct config *cfg, struct bytes old_text, struct buf 
 
 /* Like config_rewrite, but also writes directives that have their default value. */
 void config_rewrite_all(const struct config *cfg, struct bytes old_text, struct buf *text_out);
+
+/* Like config_rewrite, but only for what a sentinel can change: loglevel, the users and sentinel_lines. */
+void config_rewrite_sentinel(const struct config *cfg, struct bytes old_text, struct buf *text_out);
 
 /* ---- directive metadata */
 

@@ -6,7 +6,7 @@
  * the file and standard input. They therefore override the file and share its validation and error reports.
  *
  * An argument starting with `--` begins a directive only where no value is expected, so `--requirepass --secret`
- * sets a password. The exception is `--save`, whose missing value is treated as "". */
+ * sets a password. The exception is `--save`, whose missing value is treated as "". `--sentinel` needs no value. */
 #include "core/config/config_internal.h"
 
 #include "core/base/mem.h"
@@ -30,14 +30,19 @@ static bool is_name_only(const char *word) {
     return is_only;
 }
 
-/* Converts argv[first..] to configuration lines. Sets *wants_input_out if the first or last argument is `-`. */
-static void options_to_lines(int argc, char *const argv[], int first, struct buf *lines_out,
-                             bool *wants_input_out) {
-    *wants_input_out = false;
+struct modes {
+    bool wants_input; /* the first or last argument is `-` */
+    bool is_sentinel;
+};
+
+/* Converts argv[first..] to configuration lines. */
+static struct modes options_to_lines(int argc, char *const argv[], int first, struct buf *lines_out) {
+    const char *suffix = argc > 0 ? strrchr(argv[0], '-') : NULL;
+    struct modes modes = {.is_sentinel = suffix && strcmp(suffix, "-sentinel") == 0};
     bool awaits_value = false;
     for (int i = first; i < argc; i++) {
         if (strcmp(argv[i], "-") == 0 && (i == 1 || i == argc - 1)) {
-            *wants_input_out = true;
+            modes.wants_input = true;
             continue;
         }
         if (awaits_value || !begins_directive(argv[i])) {
@@ -47,13 +52,23 @@ static void options_to_lines(int argc, char *const argv[], int first, struct buf
             continue;
         }
         buf_printf(lines_out, "%s%s ", lines_out->len ? "\n" : "", argv[i] + 2);
-        awaits_value = is_name_only(argv[i]);
+        bool is_sentinel = strcmp(argv[i], "--sentinel") == 0;
+        modes.is_sentinel |= is_sentinel;
+        awaits_value = !is_sentinel && is_name_only(argv[i]);
         bool is_value_missing = i == argc - 1 || begins_directive(argv[i + 1]);
         if (awaits_value && is_value_missing && bytes_is_word(bytes_cstr(argv[i]), "--save")) {
             BUF_PUT_LIT(lines_out, "\"\"");
             awaits_value = false;
         }
     }
+    return modes;
+}
+
+static void set_sentinel_defaults(struct config *cfg) {
+    enum { SENTINEL_PORT = 26379 };
+    cfg->is_sentinel = true;
+    cfg->port = SENTINEL_PORT;
+    cfg->protected_mode = false;
 }
 
 /* Gives an absolute version of `path`, without resolving symbolic links. */
@@ -85,14 +100,16 @@ enum config_args config_load_args(struct config *cfg, int argc, char *const argv
     buf_init(&text);
     buf_init(&lines);
     bool has_file = argc > 1 && argv[1][0] != '-';
-    bool wants_input = false, is_read = true;
-    options_to_lines(argc, argv, has_file ? 2 : 1, &lines, &wants_input);
+    bool is_read = true;
+    struct modes modes = options_to_lines(argc, argv, has_file ? 2 : 1, &lines);
+    if (modes.is_sentinel)
+        set_sentinel_defaults(cfg);
     if (has_file) {
         mem_free(cfg->config_file);
         cfg->config_file = absolute_path(argv[1]);
         is_read = config__read_file(cfg->config_file, &text, error_out);
     }
-    if (is_read && wants_input && !config__read_stream(standard_input, &text)) {
+    if (is_read && modes.wants_input && !config__read_stream(standard_input, &text)) {
         buf_printf(error_out, "Fatal error, can't read the configuration from standard input: %s\n",
                    strerror(errno));
         is_read = false;

@@ -45,6 +45,14 @@ static bool add_rename(struct config *cfg, const struct config__tokens *tokens, 
     return true;
 }
 
+static bool add_sentinel_line(struct config *cfg, const struct config__tokens *tokens, struct buf *why) {
+    if (!cfg->is_sentinel)
+        return reject(why, "sentinel directive while not in sentinel mode");
+    if (tokens->count > 1) /* a bare --sentinel only selects the mode */
+        config_lines_add(&cfg->sentinel_lines, tokens->items + 1, tokens->count - 1);
+    return true;
+}
+
 static void add_user(struct config *cfg, const struct config__tokens *tokens) {
     cfg->users = mem_realloc(cfg->users, (cfg->user_count + 1) * sizeof(*cfg->users));
     cfg->users[cfg->user_count++] = config__list_of(tokens->items + 1, tokens->count - 1);
@@ -83,7 +91,7 @@ static bool apply_non_table_directive(struct parser *parser, const struct config
     if (bytes_is_word(name, "loadmodule") && tokens->count >= 2)
         return reject(why, "this server cannot load modules");
     if (bytes_is_word(name, "sentinel"))
-        return reject(why, "sentinel directive while not in sentinel mode");
+        return add_sentinel_line(parser->cfg, tokens, why);
     if (is_obsolete(name) && tokens->count == 2)
         return true;
     return reject(why, "Bad directive or wrong number of arguments");

@@ -3,6 +3,7 @@
 
 void config_print_help(FILE *out) {
     fputs("Usage: basalt-server [FILE] [-] [--DIRECTIVE VALUE...]...\n"
+          "       basalt-server FILE --sentinel    (or: basalt-sentinel FILE)\n"
           "       basalt-server --help | -h | --help-config | --version | -v\n"
           "\n"
           "FILE is a configuration file in redis.conf format; - reads one from standard\n"

@@ -23,6 +23,7 @@ bool logger_open(struct logger *logger, const struct config *config) {
     logger_set_level(logger, config->loglevel);
     if (config->syslog_enabled)
         logger->system = system_log_open(LOGGER_SYSTEM_SOCKET, config->syslog_ident, config->syslog_facility);
+    logger->is_sentinel = config->is_sentinel;
     logger->fd = STDOUT_FILENO;
     logger->path = config->logfile && config->logfile[0] ? config->logfile : NULL;
     int fd = logger_begin(logger);
@@ -58,7 +59,8 @@ static char logger_level_symbol(enum loglevel level) {
     case LOGLEVEL_DEBUG: return '.';
     case LOGLEVEL_VERBOSE: return '-';
     case LOGLEVEL_NOTICE: return '*';
-    case LOGLEVEL_WARNING: return '#';
+    case LOGLEVEL_WARNING:
+    case LOGLEVEL_NOTHING: return '#';
     }
     return ' ';
 }
@@ -73,8 +75,8 @@ void logger_log(const struct logger *logger, enum loglevel level, const char *fo
     localtime_r(&now.tv_sec, &local);
     char date[32];
     strftime(date, sizeof date, "%d %b %Y %H:%M:%S", &local);
-    int at = snprintf(line, sizeof line, "%d:M %s.%03ld %c ", (int)getpid(), date, now.tv_nsec / 1000000,
-                      logger_level_symbol(level));
+    int at = snprintf(line, sizeof line, "%d:%c %s.%03ld %c ", (int)getpid(), logger->is_sentinel ? 'X' : 'M',
+                      date, now.tv_nsec / 1000000, logger_level_symbol(level));
     va_list args;
     va_start(args, format);
     int more = vsnprintf(line + at, sizeof line - (size_t)at - 1, format, args);

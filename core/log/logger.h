@@ -16,6 +16,7 @@
 struct logger {
     int fd;                    /* used when `path` is NULL; negative: logging is off */
     const char *path;          /* log file, borrowed from the configuration; or NULL */
+    bool is_sentinel;          /* lines show the role X instead of M */
     atomic_int level;          /* enum loglevel */
     struct system_log *system; /* NULL: syslog is off */
 };

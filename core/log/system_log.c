@@ -40,7 +40,8 @@ static int system_log_severity(enum loglevel level) {
     case LOGLEVEL_DEBUG: return 7;
     case LOGLEVEL_VERBOSE: return 6;
     case LOGLEVEL_NOTICE: return 5;
-    case LOGLEVEL_WARNING: return 4;
+    case LOGLEVEL_WARNING:
+    case LOGLEVEL_NOTHING: return 4;
     }
     return 5;
 }

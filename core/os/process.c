@@ -177,8 +177,11 @@ static bool process_put_variable(const struct config *config, const char *name, 
     } else if (bytes_equal(variable, BYTES_LIT("config-file"))) {
         if (config->config_file)
             buf_put_bytes(text, bytes_cstr(config->config_file));
+    } else if (bytes_equal(variable, BYTES_LIT("server-mode"))) {
+        if (config->is_sentinel)
+            BUF_PUT_LIT(text, "[sentinel]");
     } else {
-        return bytes_equal(variable, BYTES_LIT("server-mode")); /* empty in standalone mode */
+        return false;
     }
     return true;
 }

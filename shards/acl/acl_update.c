@@ -111,7 +111,7 @@ static struct acl_user *acl_update_new_default(const struct server *server, cons
 }
 
 void acl_update_init(struct server *server) {
-    acl_catalog_init(&server->acl->catalog);
+    acl_catalog_init(&server->acl->catalog, server->config->is_sentinel);
     struct acl_rules rules = acl_update_rules(server);
     server->acl->users = acl_users_new(NULL);
     acl_users_put_default(server->acl->users, &rules, 0);

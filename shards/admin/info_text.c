@@ -12,6 +12,7 @@
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
 #include "shards/script_store/script_store.h"
+#include "shards/sentinel/sentinel_host.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -51,6 +52,10 @@ static const char *info_supervisor(const struct info *i) {
     if (i->server->supervisor == SUPERVISED_SYSTEMD)
         return "systemd";
     return i->server->supervisor == SUPERVISED_UPSTART ? "upstart" : "no";
+}
+
+static void info_put_sentinel(const struct info *i, struct buf *text) {
+    sentinel_host_put_info(i->server->sentinel, text);
 }
 
 static int64_t info_uptime_s(const struct info *i) {
@@ -192,7 +197,10 @@ static void info_put_field(struct info *info, const struct info_field *f, struct
 }
 
 void info_put_sections(struct info *info, unsigned sections, struct buf *text) {
+    const unsigned of_sentinel =
+        1u << INFO_SERVER | 1u << INFO_CLIENTS | 1u << INFO_STATS | 1u << INFO_CPU | 1u << INFO_SENTINEL;
     bool is_first = true;
+    sections &= info->server->sentinel ? of_sentinel : ~(1u << INFO_SENTINEL);
     for (unsigned s = 0; s < INFO_SECTION_COUNT; s++) {
         if (!(sections & (1u << s)))
             continue;

@@ -44,7 +44,7 @@ void shutdown_while_busy(struct server *server) {
 }
 
 bool shutdown_must_save(const struct server *server, unsigned options) {
-    if (atomic_load(&server->is_loading) || (options & CONFIG_SHUTDOWN_NOSAVE))
+    if (server->config->is_sentinel || atomic_load(&server->is_loading) || (options & CONFIG_SHUTDOWN_NOSAVE))
         return false;
     return (options & CONFIG_SHUTDOWN_SAVE) || server->config->save.count > 0;
 }

@@ -66,6 +66,7 @@ struct server {
     struct config *snapshot;
 
     struct oom_score oom_score;
+    struct sentinel_host *sentinel; /* NULL unless a sentinel is running */
     struct process_title title;
     uint64_t used_peak_bytes; /* highest observed used_bytes */
 

@@ -28,6 +28,7 @@
 #include "shards/runtime/server.h"
 #include "shards/scripting/functions.h"
 #include "shards/scripting/scripting.h"
+#include "shards/sentinel/sentinel_host.h"
 #include "shards/stats/stats.h"
 
 enum {
@@ -104,6 +105,8 @@ static void cron_stalled(struct shard *shard) {
 void cron_run(struct shard *shard) {
     int hz = shard->engine.config->hz > 0 ? shard->engine.config->hz : 10;
     int64_t period_ns = 1000000000 / hz;
+    if (shard->server->sentinel)
+        period_ns = sentinel_host_tick(shard->server->sentinel);
     shard->next_tick_ns = io_now_ns(shard->io) + period_ns;
     bool is_loading = atomic_load_explicit(&shard->server->is_loading, memory_order_acquire);
     cron_remove_keys(shard);

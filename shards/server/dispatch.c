@@ -19,3 +19,16 @@ static exec_handler *const dispatch_table[COMMAND_COUNT] = {
 exec_handler *const *dispatch_handlers(void) {
     return dispatch_table;
 }
+
+static exec_handler *const sentinel_table[COMMAND_COUNT] = {
+#define COMMAND(id, name, handler, ...)                                                                      \
+    [COMMAND_##id] = COMMAND_##id == COMMAND_PUBLISH ? cmd_sentinel : handler,
+#define SUBCOMMAND(parent, id, name, handler, ...) [COMMAND_##parent##_##id] = handler,
+#include "core/command/commands.def"
+#undef COMMAND
+#undef SUBCOMMAND
+};
+
+exec_handler *const *dispatch_sentinel_handlers(void) {
+    return sentinel_table;
+}

@@ -8,6 +8,7 @@
 #include "shards/control/signals.h"
 #include "shards/control/version.h"
 #include "shards/runtime/server.h"
+#include "shards/sentinel/sentinel_host.h"
 #include "shards/server/banner.h"
 #include "shards/server/server_lifecycle.h"
 #include "shards/server/tool.h"
@@ -41,7 +42,9 @@ static bool main_enter_dir(struct config *config) {
 
 /* Gives the names of the configuration's rename-command lines, NULL in *names_out when there are none. */
 static bool main_rename_commands(const struct config *config, struct command_names **names_out) {
-    *names_out = config->rename_count ? command_names_new() : NULL;
+    *names_out = config->rename_count || config->is_sentinel ? command_names_new() : NULL;
+    if (config->is_sentinel)
+        command_names_select_sentinel(*names_out);
     for (size_t i = 0; i < config->rename_count; i++) {
         const struct config_rename *rename = &config->renames[i];
         const char *why;
@@ -138,6 +141,10 @@ static int main_run(struct config *config, int argc, char **argv) {
     struct command_names *names = NULL;
     struct buf notes;
     buf_init(&notes);
+    if (config->is_sentinel && !sentinel_host_configure(config)) {
+        fprintf(stderr, "A sentinel keeps its state in a configuration file: run basalt-sentinel FILE.\n");
+        goto out;
+    }
     if (!main_enter_dir(config) || !main_rename_commands(config, &names))
         goto out;
     if (!process_raise_fd_limit(config, &notes)) {

@@ -36,6 +36,7 @@
 #include "shards/script_store/function_store.h"
 #include "shards/script_store/script_store.h"
 #include "shards/scripting/script_busy.h"
+#include "shards/sentinel/sentinel_host.h"
 #include "shards/server/banner.h"
 #include "shards/server/dispatch.h"
 #include "shards/server/event_loop.h"
@@ -121,7 +122,7 @@ struct server *server_new(struct config *config, const char *executable, char *w
     acl_update_init(server);
     server->shard_count = server->cpus.shard_count;
     server->hash_seed = server_random();
-    server->handlers = dispatch_handlers();
+    server->handlers = config->is_sentinel ? dispatch_sentinel_handlers() : dispatch_handlers();
     server->hooks = server_hooks();
     server->backend = server_backend(config);
     server->start_ms = (int64_t)time(NULL) * 1000;
@@ -213,6 +214,8 @@ void server_end_shard(struct shard *shard) {
         aof_rewrite_end(shard);
     }
     event_loop_close_conns(shard);
+    if (server->sentinel)
+        sentinel_host_stop(shard);
     server_stop_barrier(shard, &server->shards_without_clients);
     event_loop_run_once(shard, false);
     server_stop_barrier(shard, &server->shards_without_messages);
@@ -240,7 +243,8 @@ static void server_abandon_shard(struct shard *shard) {
 static void server_begin_shard(struct shard *shard) {
     struct server *server = shard->server;
     bool is_first = shard->index == 0;
-    bool ok = !is_first || listeners_open(server);
+    bool ok =
+        !is_first || (listeners_open(server) && (!server->config->is_sentinel || sentinel_host_start(shard)));
     if (!ok)
         server_stop(server);
     else if (is_first)
@@ -326,7 +330,7 @@ static unsigned server_create_threads(struct server *server) {
 }
 
 int server_run(struct server *server) {
-    if (recovery_is_needed(server))
+    if (!server->config->is_sentinel && recovery_is_needed(server))
         server_prepare_recovery(server);
     disk_stall_tick(server);
     unsigned thread_count = server_create_threads(server);

@@ -51,7 +51,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     static struct acl_catalog catalog;
     static bool has_catalog;
     if (!has_catalog)
-        acl_catalog_init(&catalog);
+        acl_catalog_init(&catalog, false);
     has_catalog = true;
     struct acl_rules rules = {.catalog = &catalog, .has_all_channels_by_default = size % 2 == 1};
     struct bytes text = bytes_of(data, size);

@@ -9,26 +9,26 @@
 
 /* ---- iterating over the command table ---- */
 
-static bool is_shown(const struct command *c) {
-    return (c->flags & CMD_INTERNAL) == 0;
+static bool is_shown(const struct exec *x, const struct command *c) {
+    return (c->flags & CMD_INTERNAL) == 0 && command_is_available(c, x->engine->config->is_sentinel);
 }
 
-static bool is_top(const struct command *c) {
-    return c->parent == COMMAND_NONE && is_shown(c);
+static bool is_top(const struct exec *x, const struct command *c) {
+    return c->parent == COMMAND_NONE && is_shown(x, c);
 }
 
-static size_t count_top(void) {
+static size_t count_top(const struct exec *x) {
     size_t count = 0;
     for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++)
-        count += is_top(command_get((enum command_id)id)) ? 1 : 0;
+        count += is_top(x, command_get((enum command_id)id)) ? 1 : 0;
     return count;
 }
 
-static size_t count_subs(const struct command *c) {
+static size_t count_subs(const struct exec *x, const struct command *c) {
     size_t count = 0;
     const struct command *sub = NULL;
     while ((sub = command_sub_next(c, sub)) != NULL)
-        count += is_shown(sub) ? 1 : 0;
+        count += is_shown(x, sub) ? 1 : 0;
     return count;
 }
 
@@ -41,6 +41,7 @@ static void reply_command_flags(struct exec *x, uint32_t flags) {
 #undef X
     };
     flags &= (UINT32_C(1) << COMMAND_BIT_COUNT) - 1;
+    flags &= ~(uint32_t)(CMD_SENTINEL | CMD_ONLY_SENTINEL); /* Redis does not show these */
     resp_set(x->out, (size_t)__builtin_popcount(flags));
     for (int bit = 0; bit < COMMAND_BIT_COUNT; bit++) {
         if (flags >> bit & 1)
@@ -173,7 +174,7 @@ static void reply_metadata(struct exec *x, const struct command *c) {
 }
 
 static void reply_info(struct exec *x, const struct command *c) {
-    size_t subs = count_subs(c);
+    size_t subs = count_subs(x, c);
     reply_metadata(x, c);
     if (subs == 0) {
         resp_set(x->out, 0);
@@ -182,7 +183,7 @@ static void reply_info(struct exec *x, const struct command *c) {
     resp_array(x->out, subs);
     const struct command *sub = NULL;
     while ((sub = command_sub_next(c, sub)) != NULL) {
-        if (!is_shown(sub))
+        if (!is_shown(x, sub))
             continue;
         reply_metadata(x, sub);
         resp_set(x->out, 0);
@@ -190,10 +191,10 @@ static void reply_info(struct exec *x, const struct command *c) {
 }
 
 static void reply_all_infos(struct exec *x) {
-    resp_array(x->out, count_top());
+    resp_array(x->out, count_top(x));
     for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
         const struct command *c = command_get((enum command_id)id);
-        if (is_top(c))
+        if (is_top(x, c))
             reply_info(x, c);
     }
 }
@@ -215,7 +216,7 @@ void cmd_command_info(struct exec *x) {
     resp_array(x->out, (size_t)x->argc - 2);
     for (int i = 2; i < x->argc; i++) {
         const struct command *c = command_find_name(x->argv[i]);
-        if (c == NULL || !is_shown(c))
+        if (c == NULL || !is_shown(x, c))
             resp_null(x->out);
         else
             reply_info(x, c);
@@ -224,7 +225,7 @@ void cmd_command_info(struct exec *x) {
 
 /* COMMAND COUNT */
 void cmd_command_count(struct exec *x) {
-    resp_int(x->out, (int64_t)count_top());
+    resp_int(x->out, (int64_t)count_top(x));
 }
 
 /* COMMAND DOCS [name ...] */
@@ -233,14 +234,14 @@ void cmd_command_docs(struct exec *x) {
     size_t count = 0;
     for (int id = COMMAND_NONE + 1; x->argc == 2 && id < COMMAND_COUNT; id++) {
         const struct command *c = command_get((enum command_id)id);
-        if (is_top(c)) {
+        if (is_top(x, c)) {
             cmd_docs_reply(x, c);
             count++;
         }
     }
     for (int i = 2; i < x->argc; i++) {
         const struct command *c = command_find_name(x->argv[i]);
-        if (c != NULL && is_shown(c)) {
+        if (c != NULL && is_shown(x, c)) {
             cmd_docs_reply(x, c);
             count++;
         }
@@ -269,7 +270,7 @@ void cmd_command_list(struct exec *x) {
     size_t count = 0;
     for (int id = COMMAND_NONE + 1; id < COMMAND_COUNT; id++) {
         const struct command *c = command_get((enum command_id)id);
-        bool is_wanted = is_shown(c) && !by_module;
+        bool is_wanted = is_shown(x, c) && !by_module;
         if (by_category)
             is_wanted = is_wanted && has_category(c, x->argv[4]);
         else if (by_pattern)

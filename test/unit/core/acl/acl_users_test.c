@@ -8,7 +8,7 @@ static struct acl_catalog catalog;
 static struct acl_rules rules;
 
 static void setup(void) {
-    acl_catalog_init(&catalog);
+    acl_catalog_init(&catalog, false);
     rules = (struct acl_rules){.catalog = &catalog};
 }
 

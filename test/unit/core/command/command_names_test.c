@@ -21,8 +21,9 @@ Test(command_names, lookup_without_renames_is_unchanged) {
         const struct command *c = command_get((enum command_id)id);
         const struct command *parent =
             c->parent == COMMAND_NONE ? NULL : command_get((enum command_id)c->parent);
-        cr_assert_eq(find(names, parent ? parent->name : c->name, parent ? c->name : NULL), c);
-        cr_assert_eq(find(NULL, parent ? parent->name : c->name, parent ? c->name : NULL), c);
+        const struct command *expected = command_is_available(c, false) ? c : NULL;
+        cr_assert_eq(find(names, parent ? parent->name : c->name, parent ? c->name : NULL), expected);
+        cr_assert_eq(find(NULL, parent ? parent->name : c->name, parent ? c->name : NULL), expected);
     }
     cr_assert_null(find(names, "nosuch", NULL));
     command_names_free(names);

@@ -1,0 +1,124 @@
+/* election.c: at most one sentinel leads a group's failover in a given epoch.
+ *
+ * I1  A sentinel votes at most once per group and epoch.
+ * I2  A vote is durable before it is counted or reported, so I1 holds across restarts.
+ * I3  A leader has the votes of a majority. Two majorities share a voter, so by I1 there is no second leader.
+ *
+ * I3 assumes that the sentinels know each other, which is why an unreachable peer is never forgotten. */
+#include "cluster/sentinel/election.h"
+
+#include "cluster/sentinel/address.h"
+#include "cluster/sentinel/event.h"
+#include "cluster/sentinel/link.h"
+#include "cluster/sentinel/parse.h"
+#include "cluster/sentinel/state_file.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+enum {
+    ANSWER_LIFETIME_PERIODS = 5,
+    CANDIDACY_JITTER_MS =
+        200, /* sentinels that become candidates within one fsync of each other split the vote */
+    RETRY_JITTER_MS = 1000,
+};
+
+void sentinel_election_observe_epoch(struct sentinel_group *group, int64_t epoch) {
+    struct sentinel *s = group->sentinel;
+    if (epoch <= s->current_epoch)
+        return;
+    s->current_epoch = epoch;
+    s->is_dirty = true;
+    sentinel_event(s, group, "+new-epoch", "%" PRId64, epoch);
+}
+
+bool sentinel_election_vote(struct sentinel_group *group, const char *candidate, int64_t epoch) {
+    struct sentinel *s = group->sentinel;
+    struct sentinel_vote previous = group->vote;
+    sentinel_election_observe_epoch(group, epoch);
+    if (epoch <= previous.epoch || epoch < s->current_epoch) /* I1 */
+        return false;
+    group->vote.epoch = epoch;
+    snprintf(group->vote.leader, sizeof group->vote.leader, "%s", candidate);
+    if (!sentinel_save(s)) { /* I2 */
+        group->vote = previous;
+        return false;
+    }
+    group->attempt_at = s->now + (int64_t)rng_below(&s->rng, RETRY_JITTER_MS);
+    sentinel_event(s, group, "+vote-for-leader", "%s %" PRId64, candidate, epoch);
+    return true;
+}
+
+/* The reply is [is down, leader or "*", epoch of that vote]. */
+static void on_answer(struct sentinel_node *peer, struct bytes reply) {
+    struct bytes count, is_down, leader, epoch;
+    struct sentinel_vote vote;
+    if (!peer->asked_at) /* the question was about the previous primary */
+        return;
+    if (!sentinel_parse_resp(&reply, RESP_ARRAY, &count) ||
+        !sentinel_parse_resp(&reply, RESP_INT, &is_down) ||
+        !sentinel_parse_resp(&reply, RESP_BULK, &leader) || !sentinel_parse_resp(&reply, RESP_INT, &epoch))
+        return;
+    peer->answered_at = peer->group->sentinel->now;
+    peer->sees_primary_down = bytes_is_word(is_down, "1");
+    if (!bytes_is_word(leader, "*") && sentinel_parse_id(leader, vote.leader) &&
+        num_parse_int(epoch, &vote.epoch))
+        peer->vote = vote;
+}
+
+void sentinel_election_ask_peers(struct sentinel_group *group) {
+    const struct sentinel *s = group->sentinel;
+    const struct sentinel_address *address = &group->primary->address;
+    bool is_candidate = group->failover.phase != FAILOVER_NONE;
+    char port[NUM_INT_TEXT_MAX], epoch[NUM_INT_TEXT_MAX];
+    if (!group->primary->sdown_at)
+        return;
+    snprintf(port, sizeof port, "%d", address->port);
+    snprintf(epoch, sizeof epoch, "%" PRId64, is_candidate ? group->failover.epoch : s->current_epoch);
+    for (size_t i = 0; i < group->peers.count; i++) {
+        struct sentinel_node *peer = group->peers.items[i];
+        if (s->now - peer->asked_at < s->timing.ask_ms || !sentinel_link_can_send(peer->link))
+            continue;
+        peer->asked_at = s->now;
+        sentinel_link_send(peer->link, peer, on_answer,
+                           SENTINEL_ARGS("SENTINEL", "is-master-down-by-addr",
+                                         sentinel_address_host(s, address), port, epoch,
+                                         is_candidate ? s->id : "*"));
+    }
+}
+
+void sentinel_election_update_odown(struct sentinel_group *group) {
+    struct sentinel *s = group->sentinel;
+    int64_t agreeing = 1;
+    for (size_t i = 0; i < group->peers.count; i++) {
+        struct sentinel_node *peer = group->peers.items[i];
+        if (s->now - peer->answered_at > ANSWER_LIFETIME_PERIODS * s->timing.ask_ms)
+            peer->sees_primary_down = false;
+        agreeing += peer->sees_primary_down;
+    }
+    bool is_down = group->primary->sdown_at && agreeing >= group->quorum;
+    if (is_down && !group->odown_at) {
+        group->odown_at = s->now;
+        group->candidacy_at = s->now + (int64_t)rng_below(&s->rng, CANDIDACY_JITTER_MS);
+        sentinel_event_detail(group->primary, LOGLEVEL_WARNING, "+odown", " #quorum %" PRId64 "/%" PRId64,
+                              agreeing, group->quorum);
+    } else if (!is_down && group->odown_at) {
+        group->odown_at = 0;
+        sentinel_event_warning(group->primary, "-odown");
+    }
+}
+
+int64_t sentinel_election_majority(const struct sentinel_group *group) {
+    return ((int64_t)group->peers.count + 1) / 2 + 1;
+}
+
+static bool is_for_us(const struct sentinel_group *group, const struct sentinel_vote *vote) {
+    return vote->epoch == group->failover.epoch && strcmp(vote->leader, group->sentinel->id) == 0;
+}
+
+bool sentinel_election_is_won(const struct sentinel_group *group) {
+    int64_t votes = is_for_us(group, &group->vote);
+    for (size_t i = 0; i < group->peers.count; i++)
+        votes += is_for_us(group, &group->peers.items[i]->vote);
+    return votes >= sentinel_election_majority(group) && votes >= group->quorum; /* I3 */
+}

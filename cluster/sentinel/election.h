@@ -1,0 +1,23 @@
+/* election.h: agreement between sentinels: ODOWN, epochs and votes. */
+#pragma once
+
+#include "cluster/sentinel/state.h"
+
+/* Raises the current epoch to `epoch`, if that is higher. */
+void sentinel_election_observe_epoch(struct sentinel_group *group, int64_t epoch);
+
+/* Votes for the candidate, unless the epoch is stale, we have voted in it, or the vote cannot be saved. True if the
+ * vote was cast; group->vote is our latest vote either way. */
+bool sentinel_election_vote(struct sentinel_group *group, const char *candidate, int64_t epoch);
+
+/* While the primary is SDOWN, asks the peers that are due for their view of it and, in a failover, for their vote. */
+void sentinel_election_ask_peers(struct sentinel_group *group);
+
+/* Enters or leaves ODOWN according to the peers' recent answers. */
+void sentinel_election_update_odown(struct sentinel_group *group);
+
+/* More than half of all known sentinels, reachable or not, including this one. */
+int64_t sentinel_election_majority(const struct sentinel_group *group);
+
+/* True if both a majority and the quorum voted for us in the epoch of the running failover. */
+bool sentinel_election_is_won(const struct sentinel_group *group);

@@ -1,0 +1,201 @@
+/* failover.c: one step function per phase. Steps read only the current reports and votes, so a lost reply delays them
+ * but cannot strand them.
+ *
+ * The commit point is the INFO reply in which the chosen replica reports that it is a primary. Before it, a timeout
+ * aborts the failover. After it, the new configuration is advertised and a timeout completes the failover. */
+#include "cluster/sentinel/failover.h"
+
+#include "cluster/sentinel/election.h"
+#include "cluster/sentinel/event.h"
+#include "cluster/sentinel/group.h"
+#include "cluster/sentinel/replicas.h"
+#include "cluster/sentinel/scripts.h"
+#include "cluster/sentinel/state_file.h"
+
+static void await_odown(struct sentinel_group *group);
+static void await_votes(struct sentinel_group *group);
+static void select_replica(struct sentinel_group *group);
+static void promote(struct sentinel_group *group);
+static void await_promotion(struct sentinel_group *group);
+static void reconfigure(struct sentinel_group *group);
+
+static const struct {
+    const char *name;
+    const char *event; /* on entry */
+    void (*step)(struct sentinel_group *group);
+} phases[] = {
+    [FAILOVER_NONE] = {"none", NULL, await_odown},
+    [FAILOVER_ELECTION] = {"wait_start", "+try-failover", await_votes},
+    [FAILOVER_SELECT] = {"select_slave", "+failover-state-select-slave", select_replica},
+    [FAILOVER_PROMOTE] = {"send_slaveof_noone", "+failover-state-send-slaveof-noone", promote},
+    [FAILOVER_AWAIT_PROMOTION] = {"wait_promotion", "+failover-state-wait-promotion", await_promotion},
+    [FAILOVER_RECONFIGURE] = {"reconf_slaves", "+failover-state-reconf-slaves", reconfigure},
+};
+
+const char *sentinel_failover_phase_name(enum sentinel_phase phase) {
+    return phases[phase].name;
+}
+
+static void enter(struct sentinel_group *group, enum sentinel_phase phase) {
+    group->failover.phase = phase;
+    group->failover.phase_at = group->sentinel->now;
+    if (phase == FAILOVER_PROMOTE || phase == FAILOVER_AWAIT_PROMOTION)
+        sentinel_event_notice(group->failover.promoted, phases[phase].event);
+    else
+        sentinel_event_warning(group->primary, phases[phase].event);
+}
+
+static int64_t phase_age_ms(const struct sentinel_group *group) {
+    return group->sentinel->now - group->failover.phase_at;
+}
+
+static void abort_after(struct sentinel_group *group, int64_t timeout_ms, const char *event) {
+    if (phase_age_ms(group) <= timeout_ms)
+        return;
+    sentinel_event_warning(group->primary, event);
+    sentinel_group_clear_failover(group);
+}
+
+static void crash_if_asked(const struct sentinel *s, enum sentinel_crash_point point) {
+    if (s->crash_points & point)
+        s->env->crash(s->ctx);
+}
+
+bool sentinel_failover_start(struct sentinel_group *group, bool is_forced) {
+    struct sentinel *s = group->sentinel;
+    struct sentinel_node *node;
+    int64_t epoch;
+    must(group->failover.phase == FAILOVER_NONE);
+    if (!num_add(s->current_epoch, 1, &epoch))
+        return false;
+    sentinel_election_observe_epoch(group, epoch);
+    group->failover =
+        (struct sentinel_failover){.epoch = epoch, .started_at = s->now, .is_forced = is_forced};
+    enter(group, FAILOVER_ELECTION);
+    if (!sentinel_election_vote(group, s->id, epoch)) {
+        sentinel_event_warning(group->primary, "-failover-abort-not-elected");
+        sentinel_group_clear_failover(group);
+        return false;
+    }
+    for (size_t i = 0; (node = sentinel_group_node(group, i)); i++)
+        node->asked_at = node->info_sent_at = 0;
+    return true;
+}
+
+static void await_odown(struct sentinel_group *group) {
+    const struct sentinel *s = group->sentinel;
+    if (group->odown_at && s->now >= group->candidacy_at && !s->save_failed_at &&
+        s->now - group->attempt_at >= 2 * group->failover_timeout_ms)
+        sentinel_failover_start(group, false);
+}
+
+static void await_votes(struct sentinel_group *group) {
+    const struct sentinel *s = group->sentinel;
+    if (!group->failover.is_forced && !sentinel_election_is_won(group)) {
+        abort_after(group, sentinel_min(s->timing.election_timeout_ms, group->failover_timeout_ms),
+                    "-failover-abort-not-elected");
+        return;
+    }
+    sentinel_event_warning(group->primary, "+elected-leader");
+    crash_if_asked(s, CRASH_AFTER_ELECTION);
+    enter(group, FAILOVER_SELECT);
+}
+
+/* Offsets from before the failover may miss the primary's last writes. */
+static bool are_reports_fresh(const struct sentinel_group *group) {
+    for (size_t i = 0; i < group->replicas.count; i++) {
+        const struct sentinel_node *node = group->replicas.items[i];
+        if (!node->sdown_at && node->report.received_at < group->failover.started_at)
+            return false;
+    }
+    return true;
+}
+
+static void select_replica(struct sentinel_group *group) {
+    int64_t wait_ms = group->sentinel->timing.ping_ms;
+    if (!are_reports_fresh(group) && phase_age_ms(group) <= wait_ms)
+        return;
+    group->failover.promoted = sentinel_replicas_select(group);
+    if (!group->failover.promoted) {
+        abort_after(group, wait_ms, "-failover-abort-no-good-slave");
+        return;
+    }
+    sentinel_event_warning(group->failover.promoted, "+selected-slave");
+    enter(group, FAILOVER_PROMOTE);
+}
+
+static void promote(struct sentinel_group *group) {
+    if (sentinel_replica_reconfigure(group->failover.promoted, NULL))
+        enter(group, FAILOVER_AWAIT_PROMOTION);
+    else
+        abort_after(group, group->failover_timeout_ms, "-failover-abort-slave-timeout");
+}
+
+static void await_promotion(struct sentinel_group *group) {
+    struct sentinel_node *promoted = group->failover.promoted, *node;
+    if (!promoted->report.is_primary || promoted->report.received_at < promoted->reconf_at) {
+        abort_after(group, group->failover_timeout_ms, "-failover-abort-slave-timeout");
+        return;
+    }
+    must(group->failover.epoch > group->config_epoch);
+    group->config_epoch = group->failover.epoch;
+    sentinel_event_warning(promoted, "+promoted-slave");
+    enter(group, FAILOVER_RECONFIGURE);
+    sentinel_save(group->sentinel); /* the promotion stands even if this has to be retried */
+    crash_if_asked(group->sentinel, CRASH_AFTER_PROMOTION);
+    sentinel_scripts_add_reconfig(group, "leader", &promoted->address);
+    for (size_t i = 0; (node = sentinel_group_node(group, i)); i++)
+        node->hello_sent_at = 0;
+}
+
+static void set_reconf(struct sentinel_node *node, enum sentinel_reconf reconf, const char *event) {
+    node->reconf = reconf;
+    sentinel_event_notice(node, event);
+}
+
+/* Returns true while the replica counts towards parallel-syncs. */
+static bool track_reconf(struct sentinel_node *node) {
+    const struct sentinel *s = node->group->sentinel;
+    if (node->reconf == RECONF_SENT && sentinel_replica_follows(node, node->group->failover.promoted))
+        set_reconf(node, RECONF_SYNCING, "+slave-reconf-inprog");
+    if (node->reconf == RECONF_SYNCING && node->report.is_link_up)
+        set_reconf(node, RECONF_DONE, "+slave-reconf-done");
+    if (node->reconf == RECONF_SENT && s->now - node->reconf_at > s->timing.reconf_timeout_ms)
+        set_reconf(node, RECONF_DONE, "-slave-reconf-sent-timeout");
+    return !node->sdown_at && (node->reconf == RECONF_SENT || node->reconf == RECONF_SYNCING);
+}
+
+static void reconfigure(struct sentinel_group *group) {
+    struct sentinel_node *promoted = group->failover.promoted;
+    bool is_late = phase_age_ms(group) > group->failover_timeout_ms;
+    bool is_complete = true;
+    int64_t syncing = 0;
+    for (size_t i = 0; i < group->replicas.count; i++)
+        syncing += track_reconf(group->replicas.items[i]);
+    if (is_late)
+        sentinel_event_warning(group->primary, "+failover-end-for-timeout");
+    /* If the new primary is down too, end here, so that the next failover can replace it. */
+    for (size_t i = 0; i < group->replicas.count && !promoted->sdown_at; i++) {
+        struct sentinel_node *node = group->replicas.items[i];
+        if (node == promoted || node->reconf == RECONF_DONE || node->sdown_at)
+            continue;
+        is_complete = false;
+        if (node->reconf == RECONF_NONE && (is_late || syncing < group->parallel_syncs) &&
+            sentinel_replica_reconfigure(node, promoted)) {
+            set_reconf(node, RECONF_SENT, is_late ? "+slave-reconf-sent-be" : "+slave-reconf-sent");
+            syncing++;
+        }
+    }
+    if (is_complete || is_late) {
+        sentinel_event_warning(group->primary, "+failover-end");
+        sentinel_group_switch(group, promoted);
+    }
+}
+
+void sentinel_failover_tick(struct sentinel_group *group) {
+    enum sentinel_phase phase;
+    do {
+        phase = group->failover.phase;
+        phases[phase].step(group);
+    } while (group->failover.phase > phase);
+}

@@ -1,0 +1,44 @@
+/* group.h: the monitored groups and their members. Every change of membership marks the state dirty. */
+#pragma once
+
+#include "cluster/sentinel/state.h"
+
+/* Adds a group from the four arguments name, host, port and quorum. May block on DNS. NULL: *why_out is a static
+ * message. A hostname that does not resolve is accepted only if resolve-hostnames is on and must_resolve is false. */
+struct sentinel_group *sentinel_group_add(struct sentinel *s, const struct bytes *args, bool must_resolve,
+                                          const char **why_out);
+void sentinel_group_remove(struct sentinel_group *group);
+struct sentinel_group *sentinel_group_find(const struct sentinel *s, struct bytes name);
+
+/* Forgets replicas, peers, observations and a running failover. Keeps settings, epochs and our vote. */
+void sentinel_group_reset(struct sentinel_group *group);
+
+/* The primary that belongs to config_epoch: the promoted replica as soon as it has confirmed its role. */
+struct sentinel_node *sentinel_group_current_primary(const struct sentinel_group *group);
+
+/* Makes one of the replicas the primary, and the primary a replica. Ends any failover. Frees no node or link. */
+void sentinel_group_switch(struct sentinel_group *group, struct sentinel_node *replica);
+void sentinel_group_clear_failover(struct sentinel_group *group);
+
+/* Iterates over the primary, the replicas and the peers. NULL past the end. */
+struct sentinel_node *sentinel_group_node(const struct sentinel_group *group, size_t index);
+
+/* Lookups return NULL on a miss, additions at SENTINEL_NODES_MAX. The caller rules out duplicates. */
+struct sentinel_node *sentinel_nodes_find(const struct sentinel_nodes *nodes,
+                                          const struct sentinel_address *address);
+struct sentinel_node *sentinel_group_find_data_node(const struct sentinel_group *group,
+                                                    const struct sentinel_address *address);
+struct sentinel_node *sentinel_group_find_peer(const struct sentinel_group *group, const char *id);
+struct sentinel_node *sentinel_group_add_replica(struct sentinel_group *group,
+                                                 const struct sentinel_address *address);
+struct sentinel_node *sentinel_group_add_peer(struct sentinel_group *group,
+                                              const struct sentinel_address *address, const char *id);
+
+/* Frees a replica or a peer. */
+void sentinel_node_remove(struct sentinel_node *node);
+
+/* True if all of the node's links are established. */
+bool sentinel_node_is_connected(const struct sentinel_node *node);
+
+/* Closes the node's links; the next tick reopens them. */
+void sentinel_node_reconnect(struct sentinel_node *node);

@@ -1,0 +1,119 @@
+/* hello.c: a hello has eight comma-separated fields. The configuration with the highest epoch wins. */
+#include "cluster/sentinel/hello.h"
+
+#include "cluster/sentinel/address.h"
+#include "cluster/sentinel/election.h"
+#include "cluster/sentinel/event.h"
+#include "cluster/sentinel/group.h"
+#include "cluster/sentinel/link.h"
+#include "cluster/sentinel/parse.h"
+#include "cluster/sentinel/scripts.h"
+
+#include <inttypes.h>
+
+enum {
+    PEER_HOST,
+    PEER_PORT,
+    PEER_ID,
+    CURRENT_EPOCH,
+    GROUP_NAME,
+    PRIMARY_HOST,
+    PRIMARY_PORT,
+    PRIMARY_EPOCH,
+    FIELD_COUNT
+};
+
+void sentinel_hello_send(struct sentinel_node *node) {
+    const struct sentinel_group *group = node->group;
+    const struct sentinel *s = group->sentinel;
+    const struct sentinel_address *primary = &sentinel_group_current_primary(group)->address;
+    struct buf text = {0};
+    buf_printf(&text, "%s,%d,%s,%" PRId64 ",%s,%s,%d,%" PRId64,
+               s->announce_ip ? s->announce_ip : node->link->local_ip,
+               s->announce_port ? (int)s->announce_port : s->port, s->id, s->current_epoch, group->name,
+               sentinel_address_host(s, primary), primary->port, group->config_epoch);
+    buf_put_char(&text, '\0');
+    sentinel_link_send(node->link, node, NULL, SENTINEL_ARGS("PUBLISH", SENTINEL_HELLO_CHANNEL, text.ptr));
+    node->hello_sent_at = s->now;
+    buf_deinit(&text);
+}
+
+/* Keeps ids and addresses unique among the peers, so that no sentinel is counted twice. NULL: it cannot be added. */
+static struct sentinel_node *put_peer(struct sentinel_group *group, const struct sentinel_address *address,
+                                      const char *id) {
+    struct sentinel_node *known = sentinel_group_find_peer(group, id);
+    bool is_new = !known;
+    if (!address->ip[0] || (known && sentinel_address_equal(&known->address, address)))
+        return known;
+    if (known) {
+        sentinel_event_detail(group->primary, LOGLEVEL_NOTICE, "+sentinel-address-switch",
+                              " ip %s port %d for %s", address->host, address->port, id);
+        sentinel_node_remove(known);
+    }
+    struct sentinel_node *replaced = sentinel_nodes_find(&group->peers, address);
+    if (replaced) {
+        sentinel_event_notice(replaced, "+sentinel-invalid-addr");
+        sentinel_node_remove(replaced);
+    }
+    struct sentinel_node *peer = sentinel_group_add_peer(group, address, id);
+    if (peer && is_new)
+        sentinel_event_notice(peer, "+sentinel");
+    return peer;
+}
+
+static void adopt_config(const struct sentinel_node *peer, const struct sentinel_address *address,
+                         int64_t epoch) {
+    struct sentinel_group *group = peer->group;
+    struct sentinel_node *primary = sentinel_group_find_data_node(group, address);
+    if (!primary && address->ip[0])
+        primary = sentinel_group_add_replica(group, address);
+    if (!primary) /* the hello is repeated, and its hostname may be resolved by then */
+        return;
+    sentinel_election_observe_epoch(group, epoch);
+    group->config_epoch = epoch;
+    group->sentinel->is_dirty = true;
+    if (primary != group->primary) {
+        sentinel_event_warning(peer, "+config-update-from");
+        sentinel_scripts_add_reconfig(group, "observer", &primary->address);
+        sentinel_group_switch(group, primary);
+    } else if (group->failover.epoch <= epoch) {
+        sentinel_group_clear_failover(group);
+    }
+}
+
+void sentinel_hello_receive(struct sentinel *s, struct bytes text) {
+    struct bytes fields[FIELD_COUNT];
+    struct sentinel_address sender, primary;
+    char id[SENTINEL_ID_CHARS + 1];
+    int64_t current_epoch, config_epoch;
+    for (size_t i = 0; i < FIELD_COUNT; i++)
+        fields[i] = sentinel_parse_field(&text, ',');
+    struct sentinel_group *group = sentinel_group_find(s, fields[GROUP_NAME]);
+    if (text.len || !group || !sentinel_parse_id(fields[PEER_ID], id) || strcmp(id, s->id) == 0 ||
+        !num_parse_int(fields[CURRENT_EPOCH], &current_epoch) ||
+        !num_parse_int(fields[PRIMARY_EPOCH], &config_epoch) ||
+        !sentinel_address_parse(s, fields[PEER_HOST], fields[PEER_PORT], &sender) ||
+        !sentinel_address_parse(s, fields[PRIMARY_HOST], fields[PRIMARY_PORT], &primary))
+        return;
+    struct sentinel_node *peer = put_peer(group, &sender, id);
+    if (!peer)
+        return;
+    peer->hello_at = s->now;
+    sentinel_election_observe_epoch(group, current_epoch);
+    if (config_epoch > group->config_epoch)
+        adopt_config(peer, &primary, config_epoch);
+}
+
+static void on_message(struct sentinel_node *node, struct bytes reply) {
+    struct bytes count, kind, channel, text;
+    if (sentinel_parse_resp(&reply, RESP_ARRAY, &count) && sentinel_parse_resp(&reply, RESP_BULK, &kind) &&
+        sentinel_parse_resp(&reply, RESP_BULK, &channel) && sentinel_parse_resp(&reply, RESP_BULK, &text) &&
+        bytes_is_word(kind, "message"))
+        sentinel_hello_receive(node->group->sentinel, text);
+}
+
+void sentinel_hello_subscribe(struct sentinel_node *node) {
+    node->subscription->subscriber = node;
+    node->subscription->on_message = on_message;
+    sentinel_link_send(node->subscription, node, NULL, SENTINEL_ARGS("SUBSCRIBE", SENTINEL_HELLO_CHANNEL));
+}

@@ -1,0 +1,131 @@
+/* info.c: extracts the replication fields of INFO. Unknown lines and malformed values are skipped. */
+#include "cluster/sentinel/info.h"
+
+#include "cluster/sentinel/address.h"
+#include "cluster/sentinel/event.h"
+#include "cluster/sentinel/group.h"
+#include "cluster/sentinel/parse.h"
+
+struct fields {
+    struct bytes run_id, role, host, port, link_status, link_down_s, priority, offset, announced;
+};
+
+static const struct {
+    const char *prefix;
+    size_t offset;
+} field_table[] = {
+    {"run_id:", offsetof(struct fields, run_id)},
+    {"role:", offsetof(struct fields, role)},
+    {"master_host:", offsetof(struct fields, host)},
+    {"master_port:", offsetof(struct fields, port)},
+    {"master_link_status:", offsetof(struct fields, link_status)},
+    {"master_link_down_since_seconds:", offsetof(struct fields, link_down_s)},
+    {"slave_priority:", offsetof(struct fields, priority)},
+    {"slave_repl_offset:", offsetof(struct fields, offset)},
+    {"replica_announced:", offsetof(struct fields, announced)},
+};
+
+static struct bytes next_line(struct bytes *text) {
+    struct bytes line = sentinel_parse_field(text, '\n');
+    return sentinel_parse_field(&line, '\r');
+}
+
+static struct fields find_fields(struct bytes text) {
+    struct fields fields = {0};
+    while (text.len) {
+        struct bytes line = next_line(&text);
+        for (size_t i = 0; i < COUNT_OF(field_table); i++) {
+            if (sentinel_parse_prefix(&line, field_table[i].prefix)) {
+                memcpy((char *)&fields + field_table[i].offset, &line, sizeof line);
+                break;
+            }
+        }
+    }
+    return fields;
+}
+
+/* Handles a line of the form "slave0:ip=10.0.0.2,port=6379,...". */
+static void discover_replica(struct sentinel_group *group, struct bytes line) {
+    struct bytes host = BYTES_NONE, port = BYTES_NONE;
+    struct sentinel_address address;
+    uint64_t index;
+    if (!sentinel_parse_prefix(&line, "slave") || !num_parse_uint(sentinel_parse_field(&line, ':'), &index))
+        return;
+    while (line.len) {
+        struct bytes field = sentinel_parse_field(&line, ',');
+        if (sentinel_parse_prefix(&field, "ip="))
+            host = field;
+        else if (sentinel_parse_prefix(&field, "port="))
+            port = field;
+    }
+    /* Tools such as redis-cli --rdb appear as replicas with port 0. */
+    if (!sentinel_address_parse(group->sentinel, host, port, &address) || address.port == 0 ||
+        sentinel_group_find_data_node(group, &address))
+        return;
+    if (!address.ip[0]) {
+        group->primary->report.has_unresolved_replica = group->sentinel->resolve_hostnames;
+        return;
+    }
+    const struct sentinel_node *replica = sentinel_group_add_replica(group, &address);
+    if (replica)
+        sentinel_event_notice(replica, "+slave");
+}
+
+static void read_run_id(struct sentinel_node *node, struct bytes run_id) {
+    bool has_changed = node->id[0] && !bytes_equal(bytes_cstr(node->id), run_id);
+    if (!sentinel_parse_id(run_id, node->id) || !has_changed)
+        return;
+    node->rebooted_at = node->group->sentinel->now;
+    sentinel_event_notice(node, "+reboot");
+}
+
+static void read_role(struct sentinel_node *node, bool is_primary) {
+    if (node->report.is_primary == is_primary)
+        return;
+    node->report.is_primary = is_primary;
+    node->report.role_at = node->report.upstream_at = node->group->sentinel->now;
+    bool is_expected = is_primary == (node->role == SENTINEL_PRIMARY);
+    sentinel_event_detail(node, LOGLEVEL_VERBOSE, is_expected ? "+role-change" : "-role-change",
+                          " new reported role is %s", is_primary ? "master" : "slave");
+}
+
+static void read_replica_fields(const struct sentinel *s, struct sentinel_report *report,
+                                const struct fields *fields) {
+    struct sentinel_address upstream;
+    int64_t down_s;
+    if (sentinel_address_parse(s, fields->host, fields->port, &upstream)) {
+        if (!sentinel_address_equal(&upstream, &report->upstream))
+            report->upstream_at = s->now;
+        report->upstream = upstream;
+    }
+    if (sentinel_parse_range(fields->link_down_s, -1, INT64_MAX / 1000, &down_s))
+        report->link_down_ms = down_s * 1000;
+    sentinel_parse_range(fields->priority, 0, INT64_MAX, &report->priority);
+    sentinel_parse_range(fields->offset, 0, INT64_MAX, &report->offset);
+    report->is_announced = !bytes_is_word(fields->announced, "0");
+}
+
+bool sentinel_info_read(struct sentinel_node *node, struct bytes reply) {
+    const struct sentinel *s = node->group->sentinel;
+    struct sentinel_report *report = &node->report;
+    struct bytes text;
+    if (!sentinel_parse_resp(&reply, RESP_BULK, &text))
+        return false;
+    struct fields fields = find_fields(text);
+    bool is_primary = bytes_is_word(fields.role, "master");
+    if (!is_primary && !bytes_is_word(fields.role, "slave"))
+        return false;
+    report->text.len = 0;
+    buf_put_bytes(&report->text, text);
+    report->received_at = s->now;
+    report->is_link_up = bytes_is_word(fields.link_status, "up");
+    report->link_down_ms = 0;
+    report->has_unresolved_replica = false;
+    read_run_id(node, fields.run_id);
+    read_role(node, is_primary);
+    if (!is_primary)
+        read_replica_fields(s, report, &fields);
+    while (node->role == SENTINEL_PRIMARY && text.len)
+        discover_replica(node->group, next_line(&text));
+    return true;
+}

@@ -1,0 +1,123 @@
+/* monitor.c: downtime counts from the first unanswered PING or the disconnect, not from the last reply, so the pause
+ * between two PINGs is never held against a node. */
+#include "cluster/sentinel/monitor.h"
+
+#include "cluster/sentinel/address.h"
+#include "cluster/sentinel/event.h"
+#include "cluster/sentinel/hello.h"
+#include "cluster/sentinel/info.h"
+#include "cluster/sentinel/link.h"
+#include "cluster/sentinel/parse.h"
+#include "cluster/sentinel/replicas.h"
+
+enum { FAST_INFO_MS = 1000, SILENT_HELLO_PERIODS = 3 };
+
+static void on_ping_reply(struct sentinel_node *node, struct bytes reply) {
+    struct sentinel_link *link = node->link;
+    bool is_pong = sentinel_parse_prefix(&reply, "+PONG");
+    link->ping_reply_at = link->sentinel->now;
+    if (is_pong)
+        node->rebooted_at = 0;
+    if (is_pong || sentinel_parse_prefix(&reply, "-LOADING") ||
+        sentinel_parse_prefix(&reply, "-MASTERDOWN")) {
+        link->ping_ok_at = link->ping_reply_at;
+        link->unanswered_at = 0;
+    } else if (sentinel_parse_prefix(&reply, "-BUSY") && node->sdown_at && !node->is_script_kill_sent) {
+        node->is_script_kill_sent = true;
+        sentinel_link_send(link, node, NULL, SENTINEL_ARGS("SCRIPT", "KILL"));
+    }
+}
+
+static void on_info_reply(struct sentinel_node *node, struct bytes reply) {
+    const struct sentinel_group *group = node->group;
+    if (sentinel_info_read(node, reply) && node->role == SENTINEL_REPLICA && !group->sentinel->tilt_at &&
+        group->failover.phase == FAILOVER_NONE)
+        sentinel_replica_repair(node);
+}
+
+static int64_t ping_period_ms(const struct sentinel_group *group) {
+    return sentinel_min(group->sentinel->timing.ping_ms, group->down_after_ms);
+}
+
+static int64_t info_period_ms(const struct sentinel_node *node) {
+    const struct sentinel_group *group = node->group;
+    const struct sentinel_report *report = &node->report;
+    int64_t period_ms = group->sentinel->timing.info_ms;
+    bool is_steady = node->role == SENTINEL_PRIMARY ? report->is_primary && !report->has_unresolved_replica
+                                                    : report->is_link_up && !group->primary->sdown_at &&
+                                                          group->failover.phase == FAILOVER_NONE;
+    return is_steady && report->received_at ? period_ms : sentinel_min(period_ms, FAST_INFO_MS);
+}
+
+/* Replaces a link that is closed or stalled: TCP alone takes minutes to notice a lost peer. True if it was opened. */
+static bool maintain_link(struct sentinel_node *node, struct sentinel_link *link, bool is_stalled) {
+    const struct sentinel *s = link->sentinel;
+    int64_t age_ms = s->now - link->opened_at;
+    if (is_stalled && age_ms > s->timing.link_age_min_ms)
+        sentinel_link_close(link);
+    if (link->socket || age_ms < ping_period_ms(node->group) / 2)
+        return false;
+    sentinel_address_resolve(s, &node->address, false);
+    return sentinel_link_open(link, node);
+}
+
+static void maintain_links(struct sentinel_node *node) {
+    const struct sentinel *s = node->group->sentinel;
+    struct sentinel_link *link = node->link, *subscription = node->subscription;
+    if (maintain_link(node, link,
+                      link->unanswered_at && s->now - link->unanswered_at > node->group->down_after_ms / 2))
+        node->info_sent_at = node->hello_sent_at = 0;
+    if (subscription &&
+        maintain_link(node, subscription,
+                      s->now - subscription->input_at > SILENT_HELLO_PERIODS * s->timing.hello_ms))
+        sentinel_hello_subscribe(node);
+}
+
+void sentinel_monitor_probe(struct sentinel_node *node) {
+    const struct sentinel *s = node->group->sentinel;
+    struct sentinel_link *link = node->link;
+    maintain_links(node);
+    if (!sentinel_link_can_send(link))
+        return;
+    /* INFO goes first, so that the PONG of a restarted node follows the detection of its restart. */
+    if (node->role != SENTINEL_PEER && s->now - node->info_sent_at >= info_period_ms(node)) {
+        node->info_sent_at = s->now;
+        sentinel_link_send(link, node, on_info_reply, SENTINEL_ARGS("INFO"));
+    }
+    if (s->now - link->ping_sent_at >= ping_period_ms(node->group)) {
+        link->ping_sent_at = s->now;
+        if (!link->unanswered_at)
+            link->unanswered_at = s->now;
+        sentinel_link_send(link, node, on_ping_reply, SENTINEL_ARGS("PING"));
+    }
+    if (s->now - node->hello_sent_at >= s->timing.hello_ms)
+        sentinel_hello_send(node);
+}
+
+static bool is_down(const struct sentinel_node *node) {
+    const struct sentinel_group *group = node->group;
+    const struct sentinel *s = group->sentinel;
+    if (node->link->unanswered_at && s->now - node->link->unanswered_at > group->down_after_ms)
+        return true;
+    if (node->role != SENTINEL_PRIMARY)
+        return false;
+    if (group->reboot_down_after_ms && node->rebooted_at &&
+        s->now - node->rebooted_at > group->reboot_down_after_ms)
+        return true;
+    return !node->report.is_primary &&
+           s->now - node->report.role_at > group->down_after_ms + 2 * s->timing.info_ms;
+}
+
+void sentinel_monitor_update_sdown(struct sentinel_node *node) {
+    int64_t now = node->group->sentinel->now;
+    if (is_down(node) == (node->sdown_at != 0))
+        return;
+    if (node->sdown_at) {
+        node->sdown_at = 0;
+        node->up_at = now;
+        node->is_script_kill_sent = false;
+    } else {
+        node->sdown_at = now;
+    }
+    sentinel_event_warning(node, node->sdown_at ? "+sdown" : "-sdown");
+}

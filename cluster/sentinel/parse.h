@@ -1,0 +1,24 @@
+/* parse.h: validates and splits text from peers, clients and the configuration file. */
+#pragma once
+
+#include "cluster/sentinel/state.h"
+
+/* Removes and returns the text before the first separator, or all of it. The separator is dropped. */
+struct bytes sentinel_parse_field(struct bytes *rest, char separator);
+
+/* Removes the prefix if the text starts with it. */
+bool sentinel_parse_prefix(struct bytes *text, const char *prefix);
+
+/* True for 1 to len_max bytes that can stand in a hello, an event and INFO: no comma, space or control character. */
+bool sentinel_is_token(struct bytes text, size_t len_max);
+
+/* These write their result only on success. An id is a token of at most SENTINEL_ID_CHARS. */
+bool sentinel_parse_id(struct bytes text, char *id_out);
+bool sentinel_parse_range(struct bytes text, int64_t min, int64_t max, int64_t *value_out);
+
+/* Removes one RESP2 value of this type from the front of a well-formed reply and returns its content. Of an array,
+ * only the header is removed. False for another type or a null string. */
+bool sentinel_parse_resp(struct bytes *reply, char type, struct bytes *content_out);
+
+/* Gives a NUL-terminated copy, for mem_free. */
+char *sentinel_copy_text(struct bytes text);

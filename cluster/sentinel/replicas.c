@@ -1,0 +1,97 @@
+/* replicas.c: the replies to a reconfiguration are ignored; its result is read from the next INFO. */
+#include "cluster/sentinel/replicas.h"
+
+#include "cluster/sentinel/address.h"
+#include "cluster/sentinel/event.h"
+#include "cluster/sentinel/group.h"
+#include "cluster/sentinel/link.h"
+
+#include <stdio.h>
+
+enum {
+    FRESH_PING_PERIODS = 5,
+    FRESH_INFO_PERIODS = 3,
+    LINK_DOWN_FACTOR =
+        10, /* times down-after: a replica that was cut off for longer has data too old to promote */
+    REPAIR_HELLO_PERIODS = 4, /* time for a newer configuration to reach us before we undo a promotion */
+};
+
+static bool is_eligible(const struct sentinel_node *node) {
+    const struct sentinel_group *group = node->group;
+    const struct sentinel *s = group->sentinel;
+    int64_t down_at = group->primary->sdown_at;
+    int64_t ping_age_max = FRESH_PING_PERIODS * s->timing.ping_ms;
+    int64_t info_age_max = down_at ? ping_age_max : FRESH_INFO_PERIODS * s->timing.info_ms;
+    int64_t link_down_max = LINK_DOWN_FACTOR * group->down_after_ms + (down_at ? s->now - down_at : 0);
+    return !node->sdown_at && sentinel_node_is_connected(node) && node->report.priority != 0 &&
+           s->now - node->link->ping_ok_at <= ping_age_max &&
+           s->now - node->report.received_at <= info_age_max && node->report.link_down_ms <= link_down_max;
+}
+
+static bool is_better(const struct sentinel_node *a, const struct sentinel_node *b) {
+    if (a->report.priority != b->report.priority)
+        return a->report.priority < b->report.priority;
+    if (a->report.offset != b->report.offset)
+        return a->report.offset > b->report.offset;
+    return strcmp(a->id, b->id) < 0;
+}
+
+struct sentinel_node *sentinel_replicas_select(const struct sentinel_group *group) {
+    struct sentinel_node *best = NULL;
+    for (size_t i = 0; i < group->replicas.count; i++) {
+        struct sentinel_node *node = group->replicas.items[i];
+        if (is_eligible(node) && (!best || is_better(node, best)))
+            best = node;
+    }
+    return best;
+}
+
+bool sentinel_replica_follows(const struct sentinel_node *node, const struct sentinel_node *primary) {
+    return !node->report.is_primary && sentinel_address_equal(&node->report.upstream, &primary->address);
+}
+
+bool sentinel_replica_reconfigure(struct sentinel_node *node, const struct sentinel_node *primary) {
+    const struct sentinel *s = node->group->sentinel;
+    struct sentinel_link *link = node->link;
+    const char *host = primary ? sentinel_address_host(s, &primary->address) : "NO";
+    char port[NUM_INT_TEXT_MAX] = "ONE";
+    if (!link->is_established || !sentinel_link_can_send(link))
+        return false;
+    if (primary)
+        snprintf(port, sizeof port, "%d", primary->address.port);
+    sentinel_link_send(link, node, NULL, SENTINEL_ARGS("MULTI"));
+    sentinel_link_send(link, node, NULL, SENTINEL_ARGS("SLAVEOF", host, port));
+    sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CONFIG", "REWRITE"));
+    /* Disconnected clients ask a sentinel for the primary again. */
+    sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CLIENT", "KILL", "TYPE", "normal"));
+    sentinel_link_send(link, node, NULL, SENTINEL_ARGS("CLIENT", "KILL", "TYPE", "pubsub"));
+    sentinel_link_send(link, node, NULL, SENTINEL_ARGS("EXEC"));
+    node->reconf_at = s->now;
+    node->info_sent_at = 0;
+    return true;
+}
+
+static bool is_primary_healthy(const struct sentinel_group *group) {
+    const struct sentinel *s = group->sentinel;
+    const struct sentinel_node *primary = group->primary;
+    return !primary->sdown_at && primary->report.is_primary &&
+           s->now - primary->report.received_at < 2 * s->timing.info_ms;
+}
+
+void sentinel_replica_repair(struct sentinel_node *node) {
+    const struct sentinel_group *group = node->group;
+    const struct sentinel *s = group->sentinel;
+    if (sentinel_replica_follows(node, group->primary) || node->sdown_at || !is_primary_healthy(group))
+        return;
+    /* The primary itself, known under a second address, must not be made its own replica. */
+    if (node->id[0] && strcmp(node->id, group->primary->id) == 0)
+        return;
+    /* A replica of another node may be waiting for its turn in a peer's failover (parallel-syncs). */
+    int64_t wait_ms =
+        node->report.is_primary ? REPAIR_HELLO_PERIODS * s->timing.hello_ms : group->failover_timeout_ms;
+    if (s->now - node->report.upstream_at <= wait_ms || s->now - node->up_at <= wait_ms ||
+        s->now - node->reconf_at < s->timing.info_ms)
+        return;
+    if (sentinel_replica_reconfigure(node, group->primary))
+        sentinel_event_notice(node, node->report.is_primary ? "+convert-to-slave" : "+fix-slave-config");
+}

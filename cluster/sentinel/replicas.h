@@ -1,0 +1,16 @@
+/* replicas.h: chooses the replica to promote, and changes what replicas follow. */
+#pragma once
+
+#include "cluster/sentinel/state.h"
+
+/* The eligible replica with the lowest priority, then the highest offset, then the lowest run id; NULL if none. */
+struct sentinel_node *sentinel_replicas_select(const struct sentinel_group *group);
+
+/* True if the node last reported that it is a replica of `primary`. */
+bool sentinel_replica_follows(const struct sentinel_node *node, const struct sentinel_node *primary);
+
+/* Tells the node to follow `primary`, or to become a primary if that is NULL. False: the link cannot take it now. */
+bool sentinel_replica_reconfigure(struct sentinel_node *node, const struct sentinel_node *primary);
+
+/* Called with a fresh report outside a failover: points a misconfigured replica back at the group's primary. */
+void sentinel_replica_repair(struct sentinel_node *node);

@@ -1,0 +1,101 @@
+/* sentinel.h: the Sentinel protocol as a deterministic state machine.
+ *
+ * A sentinel monitors groups (a primary and its replicas), agrees with its peers that a primary is down, and promotes
+ * a replica. It interoperates with the sentinels of Redis and Valkey. All contact with the outside goes through struct
+ * sentinel_env, so the same seed and inputs give the same outputs.
+ *
+ * Thread: one. No function of sentinel_env may call back into the sentinel, except `save`, which calls
+ * sentinel_export. Arguments are borrowed for the call unless stated otherwise. */
+#pragma once
+
+#include "core/command/command.h"
+#include "core/config/config.h"
+#include "core/resp/resp_write.h"
+
+#define SENTINEL_HELLO_CHANNEL "__sentinel__:hello"
+
+enum {
+    SENTINEL_IP_SIZE = 46,    /* bytes of an IP address as text, with the NUL */
+    SENTINEL_HOST_SIZE = 256, /* the same for a hostname */
+};
+
+struct sentinel;
+struct sentinel_link;
+
+struct sentinel_script_exit {
+    int signal; /* that ended the process, or 0 */
+    int code;   /* exit status, if signal is 0 */
+};
+
+struct sentinel_env {
+    /* Monotonic and not negative. Keeps running while the process is stopped. */
+    int64_t (*now_ms)(void *ctx);
+
+    /* Starts a TCP connection, writes its local address (SENTINEL_IP_SIZE) and gives a handle; NULL on failure. Until
+     * `close`, the host reports input with sentinel_link_receive and failure with sentinel_link_close. */
+    void *(*connect)(void *ctx, struct sentinel_link *link, const char *ip, int port, char *local_ip_out);
+    /* Copies the data. Allowed before the connection is established. */
+    void (*send)(void *ctx, void *socket, struct bytes data);
+    /* Takes the handle. May be called from inside sentinel_link_receive. */
+    void (*close)(void *ctx, void *socket);
+    /* Writes the address of a hostname (SENTINEL_IP_SIZE). If it is not known, or not yet, leaves ip_out unchanged. */
+    void (*resolve)(void *ctx, const char *host, bool may_block, char *ip_out);
+
+    /* Stores the result of sentinel_export atomically. True only once it is durable. */
+    bool (*save)(void *ctx);
+    /* Logs an event and publishes `text` on the channel `type`. */
+    void (*event)(void *ctx, enum loglevel level, const char *type, struct bytes text);
+    void (*set_loglevel)(void *ctx, enum loglevel level);
+    /* Ends the process at once, for SENTINEL SIMULATE-FAILURE. */
+    void (*crash)(void *ctx);
+
+    bool (*is_executable)(void *ctx, const char *path);
+    /* Runs argv[0]; argv ends with NULL. Returns the process id, or a negative errno value. */
+    int (*script_start)(void *ctx, char *const *argv);
+    /* Reaps the process without blocking. False: it is still running. */
+    bool (*script_poll)(void *ctx, int pid, struct sentinel_script_exit *exit_out);
+    void (*script_kill)(void *ctx, int pid);
+};
+
+struct sentinel_options {
+    const struct sentinel_env *env; /* borrowed, like ctx, for the sentinel's lifetime */
+    void *ctx;
+    uint64_t seed;            /* of the sentinel's id and of all jitter */
+    int port;                 /* announced unless announce-port is set */
+    struct bytes requirepass; /* sent to peers unless sentinel-pass is set */
+    enum loglevel loglevel;
+};
+
+/* Gives a sentinel that monitors nothing. sentinel_free closes its links and leaves running scripts alone. */
+struct sentinel *sentinel_new(const struct sentinel_options *options);
+void sentinel_free(struct sentinel *s);
+
+/* Applies the `sentinel` lines of a configuration file, each without that first word, in any order, then saves. Call
+ * it once, before any input. False: the reason is appended to error_out and the sentinel must be freed. */
+bool sentinel_load(struct sentinel *s, const struct config_lines *lines, struct buf *error_out);
+
+/* Appends the persistent state in the form that sentinel_load reads. */
+void sentinel_export(const struct sentinel *s, struct config_lines *lines_out);
+
+/* Runs all timers. Returns the milliseconds until the next call, which vary so that sentinels do not act in step. */
+int sentinel_tick(struct sentinel *s);
+
+/* Handles bytes from a link, split anywhere. Closes the link if they are malformed, unsolicited or too many. */
+void sentinel_link_receive(struct sentinel_link *link, struct bytes data);
+
+/* Closes the link's socket, if it has one. A later tick reconnects. */
+void sentinel_link_close(struct sentinel_link *link);
+
+/* A client's command, with valid arity: PUBLISH, ROLE or a subcommand of SENTINEL other than HELP. */
+struct sentinel_request {
+    enum command_id id;
+    int argc;
+    const struct bytes *argv;
+    struct resp_out *out;
+};
+
+/* Runs the command and writes exactly one reply. */
+void sentinel_command(struct sentinel *s, const struct sentinel_request *request);
+
+/* Appends the lines of INFO's Sentinel section. */
+void sentinel_put_info(const struct sentinel *s, struct buf *text);

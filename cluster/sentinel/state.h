@@ -1,0 +1,220 @@
+/* state.h: the data of a sentinel, private to this folder.
+ *
+ * Fields that end in _at are times on sentinel.now, in milliseconds. That clock starts far above the longest duration,
+ * so 0 means both "never" and "long ago". Fields that end in _ms are durations. Strings are owned; NULL means unset. */
+#pragma once
+
+#include "cluster/sentinel/sentinel.h"
+#include "core/base/rng.h"
+
+#define SENTINEL_DURATION_MAX_MS ((int64_t)1 << 40)
+#define SENTINEL_CLOCK_START     ((int64_t)1 << 50)
+
+enum {
+    SENTINEL_ID_CHARS = 40,
+    SENTINEL_GROUPS_MAX = 1024, /* SENTINEL MONITOR refuses more */
+    SENTINEL_NODES_MAX = 256,   /* replicas, and peers, of one group; further ones are not discovered */
+    SENTINEL_RENAMES_MAX = 16,  /* per group; SENTINEL SET refuses more */
+    SENTINEL_TEXT_MAX = 4096,   /* bytes of a name, password or path */
+    SENTINEL_SCRIPTS_MAX = 256, /* queued scripts; beyond that the oldest waiting one is dropped */
+};
+
+struct sentinel_address {
+    char host[SENTINEL_HOST_SIZE]; /* as it was given: a hostname or an IP address */
+    char ip[SENTINEL_IP_SIZE];     /* empty while the hostname is unresolved */
+    int port;
+};
+
+struct sentinel_node;
+
+/* Handles one complete RESP value. Must not close or release the link that it came from. */
+typedef void sentinel_reply_fn(struct sentinel_node *node, struct bytes reply);
+
+/* An outgoing connection, kept across reconnects. All groups share one link to a given peer. */
+struct sentinel_link {
+    struct sentinel *sentinel;
+    unsigned refcount;
+    void *socket;        /* NULL: closed */
+    bool is_established; /* the socket has delivered a reply that is not an error */
+    char local_ip[SENTINEL_IP_SIZE];
+    struct buf input;                 /* an incomplete reply */
+    struct buf pending;               /* handlers of the commands that await a reply, oldest first */
+    struct sentinel_node *subscriber; /* with on_message, receives what answers no command; else NULL */
+    sentinel_reply_fn *on_message;
+    int64_t opened_at;
+    int64_t input_at;
+    int64_t ping_sent_at;
+    int64_t ping_reply_at;
+    int64_t ping_ok_at;
+    int64_t unanswered_at; /* the first PING or disconnect since ping_ok_at; 0: none */
+};
+
+/* What a data node reported in INFO. */
+struct sentinel_report {
+    struct buf text;
+    int64_t received_at;
+    bool is_primary;
+    int64_t role_at; /* when is_primary last changed */
+    struct sentinel_address upstream;
+    int64_t upstream_at; /* when upstream last changed */
+    bool is_link_up;
+    int64_t link_down_ms;
+    int64_t priority;
+    int64_t offset;
+    bool is_announced;
+    bool has_unresolved_replica;
+};
+
+struct sentinel_vote {
+    char leader[SENTINEL_ID_CHARS + 1]; /* empty: none, or cast before a restart */
+    int64_t epoch;
+};
+
+enum sentinel_role { SENTINEL_PRIMARY, SENTINEL_REPLICA, SENTINEL_PEER };
+
+/* A replica's progress towards the promoted one. */
+enum sentinel_reconf { RECONF_NONE, RECONF_SENT, RECONF_SYNCING, RECONF_DONE };
+
+/* A data node or another sentinel, as a member of one group. */
+struct sentinel_node {
+    struct sentinel_group *group;
+    enum sentinel_role role;
+    struct sentinel_address address;
+    char id[SENTINEL_ID_CHARS + 1];
+    struct sentinel_link *link;
+    int64_t sdown_at; /* 0: not SDOWN */
+    int64_t up_at;    /* when the last SDOWN ended */
+    int64_t hello_sent_at;
+
+    /* Data nodes. */
+    struct sentinel_link *subscription;
+    struct sentinel_report report;
+    int64_t info_sent_at;
+    int64_t rebooted_at; /* 0 once it has answered PONG again */
+    bool is_script_kill_sent;
+    enum sentinel_reconf reconf;
+    int64_t reconf_at; /* when it was last sent SLAVEOF */
+
+    /* Peers. */
+    int64_t hello_at;
+    int64_t asked_at;
+    int64_t answered_at;
+    bool sees_primary_down;
+    struct sentinel_vote vote;
+};
+
+struct sentinel_nodes {
+    struct sentinel_node *items[SENTINEL_NODES_MAX];
+    size_t count;
+};
+
+enum sentinel_phase {
+    FAILOVER_NONE,
+    FAILOVER_ELECTION,
+    FAILOVER_SELECT,
+    FAILOVER_PROMOTE,
+    FAILOVER_AWAIT_PROMOTION,
+    FAILOVER_RECONFIGURE,
+};
+
+struct sentinel_failover {
+    enum sentinel_phase phase;
+    int64_t started_at;
+    int64_t phase_at;
+    int64_t epoch;
+    bool is_forced;                 /* by SENTINEL FAILOVER: needs no election */
+    struct sentinel_node *promoted; /* one of the group's replicas, from FAILOVER_PROMOTE on */
+};
+
+/* A primary, its replicas and the other sentinels that monitor it. */
+struct sentinel_group {
+    struct sentinel *sentinel;
+    char *name;
+    struct sentinel_node *primary;
+    struct sentinel_nodes replicas;
+    struct sentinel_nodes peers;
+    int64_t config_epoch;      /* of the failover that chose the primary; never decreases */
+    struct sentinel_vote vote; /* our latest */
+    int64_t odown_at;          /* 0: not ODOWN */
+    int64_t candidacy_at;      /* odown_at plus jitter */
+    int64_t attempt_at;        /* the last failover that we started or voted for, plus jitter */
+    struct sentinel_failover failover;
+
+    /* SENTINEL SET. */
+    unsigned settings_in_file; /* a bit per row; these are saved even with their default value */
+    int64_t quorum;
+    int64_t down_after_ms;
+    int64_t failover_timeout_ms;
+    int64_t parallel_syncs;
+    int64_t reboot_down_after_ms;
+    char *auth_user;
+    char *auth_pass;
+    char *notification_script;
+    char *reconfig_script;
+    struct config_rename renames[SENTINEL_RENAMES_MAX];
+    size_t rename_count;
+};
+
+/* SENTINEL DEBUG. */
+struct sentinel_timing {
+    int64_t info_ms;
+    int64_t ping_ms;
+    int64_t ask_ms;
+    int64_t hello_ms;
+    int64_t default_down_after_ms;
+    int64_t default_failover_timeout_ms;
+    int64_t tilt_trigger_ms;
+    int64_t tilt_ms;
+    int64_t reconf_timeout_ms;
+    int64_t link_age_min_ms;
+    int64_t election_timeout_ms;
+    int64_t script_timeout_ms;
+    int64_t script_retry_ms;
+};
+
+struct sentinel_script {
+    char **argv; /* ends with NULL */
+    int pid;     /* 0: waiting */
+    int attempts;
+    int64_t start_at; /* when it started, or may start */
+};
+
+enum sentinel_crash_point { CRASH_AFTER_ELECTION = 1, CRASH_AFTER_PROMOTION = 2 };
+
+struct sentinel {
+    const struct sentinel_env *env;
+    void *ctx;
+    struct rng rng;
+    int port;
+    char *requirepass;
+    char id[SENTINEL_ID_CHARS + 1];
+    int64_t current_epoch; /* at least every config and vote epoch */
+    struct sentinel_group *groups[SENTINEL_GROUPS_MAX];
+    size_t group_count;
+
+    int64_t now;
+    int64_t tick_at;
+    int64_t tilt_at; /* 0: not in TILT */
+    int64_t tilt_count;
+    bool is_dirty; /* the persistent state differs from the file */
+    int64_t save_failed_at;
+    unsigned crash_points;
+    struct sentinel_timing timing;
+    struct sentinel_script scripts[SENTINEL_SCRIPTS_MAX];
+    size_t script_count;
+
+    /* SENTINEL CONFIG. settings.h stores booleans and enumerations as int64_t. */
+    unsigned settings_in_file; /* a bit per row; these are saved even with their default value */
+    int64_t resolve_hostnames;
+    int64_t announce_hostnames;
+    int64_t deny_scripts_reconfig;
+    int64_t loglevel;
+    char *announce_ip;
+    int64_t announce_port;
+    char *peer_user;
+    char *peer_pass;
+};
+
+static inline int64_t sentinel_min(int64_t a, int64_t b) {
+    return a < b ? a : b;
+}

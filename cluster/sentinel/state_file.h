@@ -1,0 +1,14 @@
+/* state_file.h: the persistent state, as `sentinel` lines of the configuration file. */
+#pragma once
+
+#include "cluster/sentinel/state.h"
+
+/* Applies the lines. False: error_out names the first bad one and the reason. */
+bool sentinel_import(struct sentinel *s, const struct config_lines *lines, struct buf *error_out);
+
+/* Saves now. False: the state stays dirty and sentinel_save_if_dirty retries. */
+bool sentinel_save(struct sentinel *s);
+void sentinel_save_if_dirty(struct sentinel *s);
+
+/* Saves now and replies +OK, or an error that says the change is in effect but not saved. */
+void sentinel_save_and_reply(struct sentinel *s, struct resp_out *out);

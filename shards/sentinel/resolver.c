@@ -1,0 +1,102 @@
+/* resolver.c: an LRU list of hostnames.
+ *
+ * I1  While an entry is pending, the background thread owns its `result`, and the entry is not freed. `host` is
+ *     constant. background_io orders both hand-overs. */
+#include "shards/sentinel/resolver.h"
+
+#include "cluster/sentinel/sentinel.h"
+#include "core/base/mem.h"
+#include "shards/runtime/background_io.h"
+#include "shards/runtime/shard.h"
+
+#include <netdb.h>
+#include <stdio.h>
+
+enum { ENTRIES_MAX = 4096, PENDING_MAX = 64, REFRESH_NS = 1000000000 };
+
+struct lookup {
+    struct link link;
+    struct background_io task;
+    struct resolver *resolver;
+    bool is_pending;
+    int64_t refresh_at_ns;
+    char host[SENTINEL_HOST_SIZE];
+    char ip[SENTINEL_IP_SIZE];
+    char result[SENTINEL_IP_SIZE];
+};
+
+void resolver_init(struct resolver *resolver, struct shard *shard) {
+    *resolver = (struct resolver){.shard = shard};
+    link_init_head(&resolver->entries);
+}
+
+void resolver_deinit(struct resolver *resolver) {
+    must(resolver->pending == 0); /* I1 */
+    for (struct link *node; (node = link_pop_front(&resolver->entries));)
+        mem_free(CONTAINER_OF(node, struct lookup, link));
+}
+
+/* Prefers IPv4: data nodes with a dual-stack name such as localhost often listen only there. */
+void resolver_find_blocking(const char *host, char *ip_out) {
+    struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found;
+    char ip[SENTINEL_IP_SIZE] = "";
+    if (getaddrinfo(host, NULL, &hints, &found) != 0)
+        return;
+    const struct addrinfo *best = found;
+    while (best && best->ai_family != AF_INET)
+        best = best->ai_next;
+    best = best ? best : found;
+    if (getnameinfo(best->ai_addr, best->ai_addrlen, ip, sizeof ip, NULL, 0, NI_NUMERICHOST) == 0)
+        memcpy(ip_out, ip, sizeof ip);
+    freeaddrinfo(found);
+}
+
+static void lookup_work(struct background_io *task) {
+    struct lookup *entry = CONTAINER_OF(task, struct lookup, task);
+    resolver_find_blocking(entry->host, entry->result);
+}
+
+static void lookup_done(struct shard *shard, struct background_io *task) {
+    struct lookup *entry = CONTAINER_OF(task, struct lookup, task);
+    memcpy(entry->ip, entry->result, sizeof entry->ip);
+    entry->refresh_at_ns = io_now_ns(shard->io) + REFRESH_NS;
+    entry->is_pending = false;
+    entry->resolver->pending--;
+}
+
+/* Returns the host's entry, new if need be, and removes it from the list. */
+static struct lookup *take_entry(struct resolver *resolver, const char *host) {
+    struct lookup *entry, *oldest = NULL;
+    for (struct link *node = resolver->entries.next; node != &resolver->entries; node = node->next) {
+        entry = CONTAINER_OF(node, struct lookup, link);
+        if (strcmp(entry->host, host) == 0) {
+            link_remove(node);
+            return entry;
+        }
+        if (!oldest && !entry->is_pending) /* I1 */
+            oldest = entry;
+    }
+    if (oldest && resolver->count == ENTRIES_MAX) {
+        entry = oldest;
+        link_remove(&entry->link);
+    } else {
+        entry = mem_alloc(sizeof *entry);
+        resolver->count++;
+    }
+    *entry = (struct lookup){.resolver = resolver, .task = {.work = lookup_work, .done = lookup_done}};
+    snprintf(entry->host, sizeof entry->host, "%s", host);
+    return entry;
+}
+
+void resolver_find_cached(struct resolver *resolver, const char *host, char *ip_out) {
+    struct lookup *entry = take_entry(resolver, host);
+    link_push_back(&resolver->entries, &entry->link);
+    if (entry->ip[0])
+        memcpy(ip_out, entry->ip, sizeof entry->ip);
+    if (entry->is_pending || resolver->pending == PENDING_MAX ||
+        io_now_ns(resolver->shard->io) < entry->refresh_at_ns)
+        return;
+    entry->is_pending = true;
+    resolver->pending++;
+    background_io_submit(resolver->shard, &entry->task);
+}

@@ -1,0 +1,205 @@
+/* sentinel_host.c: implements struct sentinel_env with the server's event loop, log, pub/sub and configuration file.
+ *
+ * Saving blocks the event loop: a vote may not be answered before it is durable, and a sentinel whose disk stalls
+ * should enter TILT. */
+#include "shards/sentinel/sentinel_host.h"
+
+#include "cluster/sentinel/sentinel.h"
+#include "core/base/mem.h"
+#include "core/os/whole_file.h"
+#include "net/outbound.h"
+#include "shards/acl/acl_update.h"
+#include "shards/pubsub/pubsub.h"
+#include "shards/runtime/server.h"
+#include "shards/sentinel/resolver.h"
+#include "shards/sentinel/script_process.h"
+
+#include <errno.h>
+#include <time.h>
+#include <unistd.h>
+
+enum { SIMULATED_CRASH_STATUS = 99, NS_PER_MS = 1000000 };
+
+_Static_assert(SENTINEL_IP_SIZE >= INET6_ADDRSTRLEN, "room for outbound_local_ip");
+
+struct sentinel_host {
+    struct server *server;
+    struct sentinel *sentinel;
+    struct outbound_set links;
+    struct resolver resolver;
+    struct buf file; /* the configuration file as last written, in case it is deleted */
+};
+
+/* Unlike the event loop's clock, CLOCK_BOOTTIME advances while the machine is suspended. */
+static int64_t env_now_ms(ATTR_UNUSED void *ctx) {
+    struct timespec now;
+    clock_gettime(CLOCK_BOOTTIME, &now);
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / NS_PER_MS;
+}
+
+static void on_link_data(void *link, struct bytes data) {
+    sentinel_link_receive(link, data);
+}
+
+static void on_link_end(void *link) {
+    sentinel_link_close(link);
+}
+
+static const struct outbound_ops link_ops = {.on_data = on_link_data, .on_end = on_link_end};
+
+static void *env_connect(void *ctx, struct sentinel_link *link, const char *ip, int port,
+                         char *local_ip_out) {
+    struct sentinel_host *host = ctx;
+    struct outbound *conn = outbound_open(&host->links, ip, port, link);
+    if (conn)
+        outbound_local_ip(conn, local_ip_out);
+    return conn;
+}
+
+static void env_send(ATTR_UNUSED void *ctx, void *socket, struct bytes data) {
+    outbound_write(socket, data);
+}
+
+static void env_close(ATTR_UNUSED void *ctx, void *socket) {
+    outbound_close(socket);
+}
+
+static void env_resolve(void *ctx, const char *name, bool may_block, char *ip_out) {
+    struct sentinel_host *host = ctx;
+    if (may_block)
+        resolver_find_blocking(name, ip_out);
+    else
+        resolver_find_cached(&host->resolver, name, ip_out);
+}
+
+/* Replaces host->file with old_text, which may point into it, brought up to date. */
+static void render_file(struct sentinel_host *host, struct bytes old_text) {
+    struct config *config = host->server->config;
+    struct buf text = {0};
+    acl_update_put_config(host->server);
+    sentinel_export(host->sentinel, &config->sentinel_lines);
+    config_rewrite_sentinel(config, old_text, &text);
+    config_lines_clear(&config->sentinel_lines);
+    config_put_users(config, NULL, 0);
+    buf_deinit(&host->file);
+    host->file = text;
+}
+
+static bool env_save(void *ctx) {
+    struct sentinel_host *host = ctx;
+    const char *path = host->server->config->config_file;
+    struct buf old = {0};
+    bool is_read = whole_file_read(path, &old), is_saved = false;
+    if (is_read || errno == ENOENT) {
+        render_file(host, buf_bytes(is_read ? &old : &host->file));
+        is_saved = whole_file_replace(path, buf_bytes(&host->file));
+    }
+    if (!is_saved)
+        logger_log(&host->server->logger, LOGLEVEL_WARNING,
+                   "Cannot save %s: %s. This sentinel does not vote until it can.", path, strerror(errno));
+    buf_deinit(&old);
+    return is_saved;
+}
+
+static void env_event(void *ctx, enum loglevel level, const char *type, struct bytes text) {
+    struct sentinel_host *host = ctx;
+    logger_log(&host->server->logger, level, "%s %.*s", type, (int)text.len, text.ptr);
+    pubsub_deliver(host->server->shards[0], CONN_CHANNELS, bytes_cstr(type), text);
+}
+
+static void env_set_loglevel(void *ctx, enum loglevel level) {
+    struct sentinel_host *host = ctx;
+    host->server->config->loglevel = level;
+    logger_set_level(&host->server->logger, level);
+}
+
+static void env_crash(void *ctx) {
+    struct sentinel_host *host = ctx;
+    logger_log(&host->server->logger, LOGLEVEL_WARNING, "Exiting as requested by SENTINEL SIMULATE-FAILURE");
+    _exit(SIMULATED_CRASH_STATUS);
+}
+
+static const struct sentinel_env env = {
+    .now_ms = env_now_ms,
+    .connect = env_connect,
+    .send = env_send,
+    .close = env_close,
+    .resolve = env_resolve,
+    .save = env_save,
+    .event = env_event,
+    .set_loglevel = env_set_loglevel,
+    .crash = env_crash,
+    .is_executable = script_process_is_executable,
+    .script_start = script_process_start,
+    .script_poll = script_process_poll,
+    .script_kill = script_process_kill,
+};
+
+bool sentinel_host_configure(struct config *config) {
+    config->shards = 1;
+    config->appendonly = false;
+    config->save.count = 0;
+    return config->config_file != NULL;
+}
+
+bool sentinel_host_start(struct shard *shard) {
+    struct server *server = shard->server;
+    struct config *config = server->config;
+    struct sentinel_host *host = server->sentinel = mem_zalloc(sizeof *host);
+    struct config_lines lines = config->sentinel_lines;
+    struct buf error = {0};
+    config->sentinel_lines = (struct config_lines){0};
+    host->server = server;
+    host->links =
+        (struct outbound_set){.io = shard->io, .ops = &link_ops, .source_ip = config->bind_source_addr};
+    link_init_head(&host->links.all);
+    resolver_init(&host->resolver, shard);
+    host->sentinel = sentinel_new(&(struct sentinel_options){
+        .env = &env,
+        .ctx = host,
+        .seed = server_random(),
+        .port = config->port,
+        .requirepass = bytes_of(config->requirepass.ptr, config->requirepass.len),
+        .loglevel = config->loglevel,
+    });
+    bool is_loaded = sentinel_load(host->sentinel, &lines, &error);
+    if (!is_loaded) {
+        logger_log(&server->logger, LOGLEVEL_WARNING, "%s: %.*s", config->config_file, (int)error.len,
+                   error.ptr);
+        sentinel_host_stop(shard); /* a tick would overwrite the file with half of its state */
+    }
+    config_lines_clear(&lines);
+    buf_deinit(&error);
+    return is_loaded;
+}
+
+void sentinel_host_stop(struct shard *shard) {
+    struct sentinel_host *host = shard->server->sentinel;
+    shard->server->sentinel = NULL;
+    sentinel_free(host->sentinel);
+    while (!link_is_empty(&host->links.all) || host->resolver.pending)
+        shard->server->hooks->run_loop_once(shard, true);
+    resolver_deinit(&host->resolver);
+    buf_deinit(&host->file);
+    mem_free(host);
+}
+
+int64_t sentinel_host_tick(struct sentinel_host *host) {
+    int64_t delay_ms = sentinel_tick(host->sentinel);
+    outbound_flush(&host->links);
+    return delay_ms * NS_PER_MS;
+}
+
+void sentinel_host_execute(struct exec *x) {
+    const struct shard *shard = x->host;
+    const struct sentinel_host *host = shard->server->sentinel;
+    if (host)
+        sentinel_command(host->sentinel,
+                         &(struct sentinel_request){x->command->id, x->argc, x->argv, x->out});
+    else
+        resp_errorf(x->out, "ERR The sentinel is shutting down");
+}
+
+void sentinel_host_put_info(const struct sentinel_host *host, struct buf *text) {
+    sentinel_put_info(host->sentinel, text);
+}

@@ -1,0 +1,318 @@
+"""Basalt as a sentinel for stock data nodes. The reference is Redis 8.8.0; docs/guides/SENTINEL.md lists the differences."""
+
+import shutil
+import signal
+import subprocess
+from pathlib import Path
+
+import pytest
+import redis.sentinel
+
+from support.resp import info_dict
+from support.sentinel import PEER, Deployment, fields
+from support.server import ServerDied, program_under_test
+from support.wait import wait_until
+
+NODE = Path(__file__).parent / "node"
+A, B = b"a" * 40, b"b" * 40
+
+
+@pytest.fixture
+def site():
+    deployment = Deployment()
+    yield deployment
+    deployment.stop()
+
+
+def vote(sentinel, epoch, candidate):
+    return sentinel("SENTINEL", "IS-MASTER-DOWN-BY-ADDR", "127.0.0.1", 1, epoch, candidate)[1:]
+
+
+def hello(sentinel, peer, port, group="m", primary=1, epoch=0):
+    text = f"127.0.0.1,{port},{peer.decode()},{epoch},{group},127.0.0.1,{primary},{epoch}"
+    assert sentinel("PUBLISH", "__sentinel__:hello", text) == 1
+
+
+def script(path, body):
+    path.write_text(f"#!/bin/sh\n{body}\n")
+    path.chmod(0o755)
+    return path
+
+
+# ---- failover
+
+
+@pytest.mark.slow
+def test_failover_promotes_by_priority_and_demotes_the_old_primary(site):
+    old, other, best = site.add_data(), site.add_data(), site.add_data("replica-priority 10")
+    site.add_data("replica-priority 0")
+    sentinels = [site.add_sentinel(backend=backend) for backend in ("io_uring", "epoll", "io_uring")]
+    site.wait_for_discovery()
+    events = sentinels[0].client()
+    events("SUBSCRIBE", "+switch-master")
+    old.kill()
+    site.detect_quickly()
+    assert events.read()[2].decode() == f"m 127.0.0.1 {old.port} 127.0.0.1 {best.port}"
+    site.wait_for_primary(best)
+    old.start()
+    for node in (other, old):
+        wait_until(lambda: f"replicaof 127.0.0.1 {best.port}" in node.file.read_text())
+    for sentinel in sentinels:
+        assert sentinel.terminate() == 0
+        assert f"sentinel monitor m 127.0.0.1 {best.port} 2" in sentinel.file.read_text()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("leader, voter", [(None, PEER), (PEER, None)], ids=["basalt-leads", "stock-leads"])
+def test_mixed_quorum(site, leader, voter):
+    """The voter's quorum is unreachable, so it never stands; the leader needs both its opinion and its vote."""
+    old, new = site.add_data(), site.add_data()
+    elected = site.add_sentinel(program=leader)
+    site.add_sentinel(program=voter, quorum=9)
+    site.wait_for_discovery()
+    old.process.send_signal(signal.SIGSTOP)
+    site.detect_quickly()
+    site.wait_for_primary(new)
+    assert "+elected-leader" in elected.log_since_start()
+
+
+@pytest.mark.slow
+def test_failover_with_acl_users_hostnames_and_renamed_commands(site):
+    for _ in range(2):
+        site.add_data("requirepass root", "masterauth root", "user watch on >w &* +@all", "rename-command SLAVEOF follow",
+                      "replica-announce-ip localhost", login=["root"])
+    common = ["sentinel auth-user m watch", "sentinel auth-pass m w", "sentinel rename-command m slaveof follow",
+              "sentinel resolve-hostnames yes", "sentinel announce-hostnames yes", "sentinel announce-ip localhost"]
+    first = site.add_sentinel(*common, "requirepass s", "user peer on >p &* +ping +publish +sentinel|is-master-down-by-addr",
+                              host="localhost", login=["s"], quorum=9)
+    site.add_sentinel(*common, "requirepass s", "sentinel sentinel-user peer", "sentinel sentinel-pass p",
+                      host="localhost", login=["s"])
+    site.wait_for_discovery()
+    assert first.client()("SENTINEL", "MASTERS").code == "NOAUTH"
+    site.data[0].kill()
+    site.detect_quickly()
+    site.wait_for_primary(site.data[1])
+    assert b"user=peer" in first("CLIENT", "LIST")
+    assert first("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "m")[0] == b"localhost"
+    wait_until(lambda: [(p["ip"], p["last-ping-sent"]) for p in first.members("SENTINELS")] == [("localhost", "0")])
+
+
+def test_a_rejected_password_counts_as_disconnected_and_is_retried(site):
+    primary = site.add_data("requirepass old", login=["old"])
+    sentinel = site.add_sentinel("sentinel auth-pass m new", "sentinel down-after-milliseconds m 300")
+    wait_until(lambda: sentinel.master()["flags"] == "s_down,master,disconnected")
+    assert primary("CONFIG", "SET", "requirepass", "new") == "OK"
+    wait_until(lambda: sentinel.master()["flags"] == "master")
+
+
+def test_a_promotion_survives_a_crash_of_the_leader(site):
+    _, new = site.add_data(), site.add_data()
+    sentinel = site.add_sentinel()
+    site.wait_for_discovery()
+    assert sentinel("SENTINEL", "SIMULATE-FAILURE", "crash-after-promotion") == "OK"
+    assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
+    assert sentinel.wait_for_exit() == 99
+    state = sentinel.start().master()
+    assert (state["port"], state["config-epoch"], state["num-slaves"]) == (str(new.port), "1", "1")
+
+
+def test_tilt_suspends_failure_detection(site):
+    sentinel = site.add_sentinel()
+    sentinel("SENTINEL", "DEBUG", "tilt-trigger", 1, "tilt-period", 600000)
+    wait_until(lambda: sentinel.info()["sentinel_tilt"] == "1")
+    sentinel("SENTINEL", "SET", "m", "down-after-milliseconds", 1)
+    age = int(sentinel.master()["last-ping-sent"])
+    wait_until(lambda: int(sentinel.master()["last-ping-sent"]) > age + 300)
+    assert "s_down" not in sentinel.master()["flags"]
+    sentinel("SENTINEL", "DEBUG", "tilt-trigger", 600000, "tilt-period", 1)
+    wait_until(lambda: "s_down" in sentinel.master()["flags"])
+
+
+# ---- clients
+
+
+@pytest.mark.slow
+def test_redis_py_follows_a_failover(site):
+    old, new = site.add_data(), site.add_data()
+    client = redis.sentinel.Sentinel([("127.0.0.1", site.add_sentinel(quorum=1).port)])
+    site.wait_for_discovery()
+    assert client.discover_slaves("m") == [("127.0.0.1", new.port)]
+    primary = client.master_for("m")
+    assert primary.incr("counter") == 1 and primary.wait(1, 0) == 1
+    old.kill()
+    site.detect_quickly()
+    site.wait_for_primary(new)
+    assert primary.incr("counter") == 2
+    assert client.discover_slaves("m") == []
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not shutil.which("node") or not (NODE / "node_modules").exists(), reason="run npm ci in test/e2e/node")
+def test_ioredis_follows_a_failover(site):
+    _, new = site.add_data(), site.add_data()
+    sentinel = site.add_sentinel("sentinel down-after-milliseconds m 2000", quorum=1)
+    site.wait_for_discovery()
+    subprocess.run(["node", "ioredis_sentinel.js", str(sentinel.port)], cwd=NODE, timeout=60, check=True)
+    assert site.data[0].wait_for_exit() == 0
+    assert new("GET", "counter") == b"2"
+
+
+# ---- persistent state
+
+
+@pytest.mark.smoke
+def test_one_vote_per_epoch_even_across_a_crash(site):
+    sentinel = site.add_sentinel()
+    assert vote(sentinel, 5, A) == vote(sentinel, 5, B) == vote(sentinel, 4, B) == [A, 5]
+    sentinel.kill()
+    assert vote(sentinel.start(), 5, B) == [b"*", 5]
+    assert vote(sentinel, 6, B) == [B, 6]
+    assert vote(sentinel, 7, sentinel("SENTINEL", "MYID")) == [b"*", 0]
+
+
+def test_no_vote_while_the_file_cannot_be_written(site):
+    sentinel = site.add_sentinel()
+    sentinel.file.parent.rename(sentinel.data_dir / "away")
+    assert vote(sentinel, 1, A) == [b"*", 0]
+    assert sentinel("SENTINEL", "FLUSHCONFIG").startswith("ERR Failed to save")
+    sentinel.file.parent.mkdir()
+    assert vote(sentinel, 1, B) == [B, 1]
+    assert f"port {sentinel.port}\n" in sentinel.file.read_text()
+
+
+def test_the_file_moves_between_stock_and_basalt(site):
+    sentinel = site.add_sentinel("# a comment", program=PEER)
+    identity = sentinel("SENTINEL", "MYID")
+    hello(sentinel, A, 2, primary=3, epoch=7)
+    for quorum, program in enumerate([program_under_test(), PEER], 3):
+        assert sentinel("SENTINEL", "SET", "m", "quorum", quorum, "auth-pass", "secret") == "OK"
+        sentinel.kill()
+        sentinel.program = program
+        state = sentinel.start().master()
+        names = ("port", "config-epoch", "num-slaves", "num-other-sentinels", "quorum", "failover-timeout")
+        assert [int(state[name]) for name in names] == [3, 7, 1, 1, quorum, 3000]
+        assert sentinel("SENTINEL", "MYID") == identity and "# a comment" in sentinel.file.read_text()
+
+
+def test_saving_keeps_options_next_to_their_comments(site):
+    lines = ["# default", "sentinel parallel-syncs m 1", "# changed", "sentinel down-after-milliseconds m 7000", "# end"]
+    sentinel = site.add_sentinel(*lines, "user default on nopass ~* &* alldbs +@all")  # as Valkey 9.1 saves it
+    assert sentinel("SENTINEL", "SET", "m", "down-after-milliseconds", 8000) == "OK"
+    assert "\n".join(lines).replace("7000", "8000") in sentinel.file.read_text()
+
+
+def test_settings_and_users_survive_a_restart_as_basalt_sentinel(site):
+    sentinel = site.add_sentinel()
+    settings = {"announce-port": "7", "sentinel-pass": 'a "b"\nport 1', "loglevel": "warning"}
+    assert sentinel("ACL", "SETUSER", "reader", "on", ">r", "+sentinel|config") == "OK"
+    assert sentinel("SENTINEL", "CONFIG", "SET", *[word for pair in settings.items() for word in pair]) == "OK"
+    sentinel.client().send("SHUTDOWN", "SAVE")
+    assert sentinel.wait_for_exit() == 0 and not (sentinel.data_dir / "dump.rdb").exists()
+    (sentinel.data_dir / "dump.rdb").write_text("another server's file")
+    sentinel.program, sentinel.flags = str(Path(sentinel.program).with_name("basalt-sentinel")), []
+    sentinel.login = ["reader", "r"]
+    assert fields(sentinel.start()("SENTINEL", "CONFIG", "GET", *settings)) == settings
+    assert sentinel("SENTINEL", "MASTERS").code == "NOPERM"
+
+
+@pytest.mark.parametrize("line, reason", [
+    ("sentinel nonsense 1", "Unknown sentinel directive"),
+    ("sentinel parallel-syncs other 1", "No 'sentinel monitor' line"),
+    ("sentinel monitor n localhost 1 1", "resolve-hostnames yes"),
+    ("sentinel notification-script m missing.sh", "not executable"),
+])
+def test_a_bad_line_stops_the_start_and_leaves_the_file_alone(site, line, reason):
+    with pytest.raises(ServerDied, match=f"(?s)status 1:.*{reason}"):
+        site.add_sentinel(line)
+    assert site.sentinels[0].file.read_text().endswith(line + "\n")
+
+
+# ---- scripts
+
+
+def test_scripts_receive_events_and_address_changes(site, tmp_path):
+    calls = tmp_path / "calls"
+    calls.touch()
+    path = script(tmp_path / "record", f'echo "$#: $*" >> {calls}')
+    sentinel = site.add_sentinel(f"sentinel notification-script m {path}", f"sentinel client-reconfig-script m {path}")
+    hello(sentinel, A, 2, primary=3, epoch=1)
+    expected = {"2: +switch-master m 127.0.0.1 1 127.0.0.1 3", "7: m observer start 127.0.0.1 1 127.0.0.1 3"}
+    wait_until(lambda: expected <= set(calls.read_text().splitlines()))
+    wait_until(lambda: sentinel("SENTINEL", "PENDING-SCRIPTS") == [])
+    assert "denied" in sentinel("SENTINEL", "SET", "m", "notification-script", path)
+
+
+@pytest.mark.parametrize("body", ["exit 1", "sleep 60"])
+def test_a_script_that_fails_or_hangs_is_retried(site, tmp_path, body):
+    path = script(tmp_path / "flaky", f"test -e marker && exit 2; touch marker; {body}")
+    sentinel = site.add_sentinel("sentinel deny-scripts-reconfig no")
+    sentinel("SENTINEL", "DEBUG", "script-max-runtime", 300, "script-retry-delay", 10)
+    assert sentinel("SENTINEL", "SET", "m", "notification-script", path) == "OK"
+    wait_until(lambda: f"-script-error {path} 0 2" in sentinel.log())
+
+
+# ---- commands
+
+
+def test_replies_equal_those_of_a_stock_sentinel(site, resp):
+    site.add_data(), site.add_data()
+    ours, stock = site.add_sentinel().client(resp), site.add_sentinel(program=PEER).client(resp)
+    site.wait_for_discovery()
+    varying = ("last-", "link-pending", "info-refresh", "role-reported-time", "slave-repl-offset")
+    for command in [("SENTINEL", "MASTERS"), ("SENTINEL", "REPLICAS", "m"), ("SENTINEL", "SLAVES", "m"),
+                    ("SENTINEL", "SENTINELS", "m")]:
+        skipped = varying + (("name", "port", "runid") if "SENTINELS" in command else ())
+        replies = [client(*command)[0] for client in (ours, stock)]
+        a, b = [[(key, key.startswith(skipped) or value) for key, value in fields(reply).items()] for reply in replies]
+        assert a == b and type(replies[0]) is type(replies[1])
+    for line in ["CKQUORUM m", "SET m quorum 5", "CKQUORUM m", "SET m quorum 0", "SET m x 1", "DEBUG x 1",
+                 "GET-MASTER-ADDR-BY-NAME m", "GET-MASTER-ADDR-BY-NAME x", "MONITOR m 127.0.0.1 1 1", "MONITOR n localhost 1 1",
+                 "MONITOR n ::1 x 1", "MONITOR n ::1 1 0", "MONITOR n ::1 1 1", "FAILOVER n", "INFO-CACHE n", "REMOVE n",
+                 "IS-MASTER-DOWN-BY-ADDR ::1 1 0 *", "CONFIG GET announce-*", "SIMULATE-FAILURE x", "RESET *"]:
+        assert ours.call_raw("SENTINEL", *line.split()) == stock.call_raw("SENTINEL", *line.split()), line
+    for command in [("ROLE",), ("SENTINEL", "MASTER", "x"), ("PUBLISH", "a", "b"), ("GET", "a"), ("CONFIG", "GET", "dir")]:
+        assert ours.call_raw(*command) == stock.call_raw(*command)
+
+
+def test_a_sentinel_describes_itself(site):
+    client = site.add_sentinel().client()
+    greeting = dict(client("HELLO", 3))
+    assert greeting[b"mode"] == b"sentinel" and b"role" not in greeting
+    text = client("INFO", "everything")
+    assert [line[2:] for line in text.decode().splitlines() if line.startswith("#")] == ["Server", "Clients", "Stats", "CPU", "Sentinel"]
+    assert info_dict(text)["redis_mode"] == "sentinel"
+    assert info_dict(text)["master0"] == "name=m,status=ok,address=127.0.0.1:1,slaves=0,sentinels=1"
+    assert sorted(name.decode() for name, _ in client("COMMAND", "DOCS")) == (
+        "acl auth client command hello info ping psubscribe publish punsubscribe quit role sentinel shutdown subscribe unsubscribe".split())
+    assert "FLUSHCONFIG" in client("SENTINEL", "HELP")
+    assert client("SENTINEL", "INFO-CACHE", "m") == [b"m", [[0, None]]]
+
+
+def test_a_data_node_has_no_sentinel_commands(new_server):
+    client = new_server().client()
+    assert client("SENTINEL", "MASTERS").startswith("ERR unknown command")
+    assert not [name for name in client("COMMAND", "LIST") + client("ACL", "CAT", "admin") if b"sentinel" in name]
+    assert b"# Sentinel" not in client("INFO", "everything")
+
+
+def test_a_refused_change_applies_nothing(site):
+    sentinel = site.add_sentinel()
+    assert sentinel("SENTINEL", "SET", "m", "quorum", 7, "parallel-syncs", 0).startswith("ERR Invalid argument '0'")
+    assert sentinel("SENTINEL", "MONITOR", "a,b", "127.0.0.1", 2, 1).startswith("ERR Invalid master name")
+    assert sentinel.master()["quorum"] == "2" and sentinel("ROLE") == [b"sentinel", [b"m"]]
+
+
+def test_a_peer_is_counted_once_and_shares_its_link_between_groups(site):
+    sentinel = site.add_sentinel("sentinel monitor n 127.0.0.1 4 1")
+
+    def peers():
+        return [(peer["runid"].encode(), peer["port"], peer["link-refcount"]) for peer in sentinel.members("SENTINELS")]
+
+    for peer, port in [(A, "2"), (A, "3"), (B, "3")]:
+        hello(sentinel, peer, port)
+        assert peers() == [(peer, port, "1")]
+    hello(sentinel, B, 3, group="n", primary=4)
+    assert peers() == [(B, "3", "2")]
+    assert sentinel("SENTINEL", "REMOVE", "n") == "OK" and peers() == [(B, "3", "1")]
+    assert sentinel("SENTINEL", "RESET", "m") == 1 and peers() == []
+    assert sentinel("SENTINEL", "CKQUORUM", "m").code == "NOQUORUM"
