@@ -159,6 +159,7 @@ struct conn_counted {
     size_t total_bytes; /* includes the other two */
     size_t query_bytes;
     size_t output_bytes;
+    bool has_input; /* the total includes a query buffer or queued MULTI commands */
 };
 
 struct conn {

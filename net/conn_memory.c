@@ -3,7 +3,7 @@
  * Memory that a client holds counts towards maxmemory; traffic that only passes through must not evict keys.
  *
  *   I1  host->conn_bytes is the sum of counted.total_bytes over the host's connections.
- *   I2  freed memory stops counting at the end of the read or send that freed it.
+ *   I2  freed input and large output buffers stop counting at the end of the read or send that freed them.
  *   I3  input counts at once, except read-ahead under backpressure. That is bounded, and Redis would leave it in the
  *       socket.
  *   I4  output counts once the periodic walk finds it: most replies are gone within an event loop iteration. */
@@ -34,6 +34,7 @@ void conn_recount(struct conn *conn) {
     size_t total_bytes = conn_state_memory(conn) + counted->query_bytes + counted->output_bytes;
     conn->host->conn_bytes = conn->host->conn_bytes - counted->total_bytes + total_bytes; /* I1 */
     counted->total_bytes = total_bytes;
+    counted->has_input = counted->query_bytes != 0 || conn->multi_bytes != 0;
 }
 
 void conn_recount_all(struct conn *conn) {

@@ -243,13 +243,15 @@ static void conn_queue_deferred_input(struct conn *conn) {
 }
 
 /* Handles what happened to the connection while its commands ran. It may be freed afterwards. */
-static void conn_end_reading(struct conn *conn) {
+static inline void conn_end_reading(struct conn *conn) {
     if (UNLIKELY(conn->deferred_input.len))
         conn_queue_deferred_input(conn);
     if (UNLIKELY(conn->parser.args_cap > PARSER_KEEP_ARGS))
         resp_parser_trim(&conn->parser);
-    conn_recount(conn);
-    conn_check_end(conn);
+    if (UNLIKELY(conn->query.cap != 0 || conn->multi_bytes != 0 || conn->counted.has_input))
+        conn_recount(conn);
+    if (UNLIKELY(conn_has_peer_left(conn)))
+        conn_check_end(conn);
     conn_check_gone(conn);
 }
 

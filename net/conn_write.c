@@ -65,6 +65,18 @@ static void conn_discard_output(struct conn *conn) {
     buf_clear(&conn->out, OUTPUT_KEEP_BYTES);
 }
 
+/* The peer has left: schedules the close once all is executed. Returns true if output is being discarded. */
+ATTR_COLD static bool conn_prepare_close(struct conn *conn) {
+    if (!conn->close_after_reply && conn_is_finished(conn)) {
+        conn->close_after_reply = true;
+        conn->close_reason = CONN_CLOSED_BY_PEER;
+    }
+    if (!io_stream_is_broken(&conn->stream) || conn->is_reading)
+        return false;
+    conn_discard_output(conn);
+    return true;
+}
+
 /* Frees a large send buffer that io has finished with. */
 static void conn_free_sent(struct conn *conn) {
     if (!io_stream_is_borrowing(&conn->stream))
@@ -78,15 +90,9 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
     struct conn_host *host = conn->host;
     if (conn->close_asap)
         return false;
-    if (UNLIKELY(!conn->close_after_reply && conn_is_finished(conn))) {
-        conn->close_after_reply = true;
-        conn->close_reason = CONN_CLOSED_BY_PEER;
-    }
+    bool is_discarding = UNLIKELY(conn_has_peer_left(conn)) && conn_prepare_close(conn);
     if (UNLIKELY(conn->blocked_client != NULL) && !conn->is_reading)
         conn_apply_backpressure(conn);
-    bool is_discarding = io_stream_is_broken(&conn->stream) && !conn->is_reading;
-    if (UNLIKELY(is_discarding))
-        conn_discard_output(conn);
     if (UNLIKELY(conn->sending.cap > OUTPUT_FREE_BYTES || conn->counted.total_bytes > OUTPUT_FREE_BYTES))
         conn_free_sent(conn);
     if (UNLIKELY(conn_output_bytes(conn) > host->output_check_bytes || conn->soft_limit_since_ms))

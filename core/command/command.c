@@ -102,15 +102,16 @@ static inline bool is_word_equal(uint64_t own, uint64_t text) {
 }
 
 static inline bool is_named(const struct command *c, struct bytes name, struct command_words words) {
-    struct bytes own = bytes_of(c->name, c->name_len);
+    if (name.len != c->name_len)
+        return false;
+    struct bytes own = bytes_of(c->name, name.len);
     struct command_words own_words = command_words(own);
-    if (name.len != own.len || !is_word_equal(own_words.head, words.head) ||
-        !is_word_equal(own_words.tail, words.tail))
+    if (!is_word_equal(own_words.head, words.head) || !is_word_equal(own_words.tail, words.tail))
         return false;
     return LIKELY(own.len <= COMMAND_WORDS_MAX) || bytes_equal_nocase(own, name);
 }
 
-static const struct command *find_top(struct bytes name) {
+static inline const struct command *find_top(struct bytes name) {
     struct command_words words = command_words(name);
     size_t at = command_hash(words, name.len) & (COMMAND_INDEX_SIZE - 1);
     for (; command_index[at] != COMMAND_NONE; at = (at + 1) & (COMMAND_INDEX_SIZE - 1)) { /* I3 */
