@@ -250,6 +250,7 @@ def stage_soak(_tier, tally):
     for source in sorted(ROOT.glob("test/sim/*.c")):
         call(f"build/dev/test/sim_{source.stem}", "5000")
         tally.add(1, 0)
+    call("build/asan/test/unit_core_rdb_rdb_file_reader_test", env={"BASALT_LONG": "10"})
     pytest(tally, "test/crash", "test/history", "test/compat/test_random.py", "test/e2e/test_dump_restore.py",
            "test/e2e/test_sort.py", "--matrix=1",
            env={**env, "BASALT_LONG": "10", "BASALT_KILLS": "200", "BASALT_CUTS": "25"}, timeout=SOAK_SECONDS_MAX)

@@ -5,6 +5,8 @@
 #include "core/base/mem.h"
 #include "test/unit/core/rdb/rdb_samples.h"
 
+#include <stdlib.h>
+
 enum { ENTRIES = 2500 };
 
 static enum err read_bytes(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
@@ -163,8 +165,9 @@ Test(rdb_file_reader, a_changed_byte_is_noticed) {
     buf_init(&out);
     make_file(&rng, COUNT_OF(digests), &out, digests);
     struct bytes file = buf_bytes(&out);
+    int step = getenv("BASALT_LONG") ? 1 : 8; /* every bit, or one per byte */
     for (size_t at = 0; at < out.len; at++)
-        for (int bit = 0; bit < 8; bit++) {
+        for (int bit = (int)at % step; bit < 8; bit += step) {
             struct rdb_file_reader f;
             out.ptr[at] = (char)(out.ptr[at] ^ 1 << bit);
             enum rdb_item item = read_share(&file, 0, 1, NULL, &f);
