@@ -45,7 +45,7 @@ add_layer(persist/tools USES ${engine} core/cmd persist/rdb persist/aof)
 add_layer(cluster       USES ${engine} core/cmd core/script net persist/rdb persist/aof)
 
 # The layers of shards/, from the bottom up (shards/README.md).
-set(host ${engine} core/acl core/log core/os net)
+set(host ${engine} core/acl core/log core/os net cluster)
 set(feature ${host} core/cmd shards/runtime shards/stats shards/request)
 set(durability persist/rdb persist/aof shards/durability)
 set(script_store core/script shards/script_store)
@@ -58,22 +58,23 @@ add_layer(shards/memory       USES ${feature})
 add_layer(shards/durability   USES ${feature} ${script_store} shards/memory persist/rdb persist/aof)
 add_layer(shards/recovery     USES ${feature} ${script_store} ${durability})
 add_layer(shards/blocking     USES ${feature} ${durability})
+add_layer(shards/replication  USES ${feature} shards/memory ${durability} shards/blocking)
 add_layer(shards/acl          USES ${feature} shards/pubsub shards/memory shards/blocking)
 add_layer(shards/txn          USES ${feature} shards/pubsub shards/memory ${durability} shards/blocking shards/acl)
 add_layer(shards/scripting    USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
                                    shards/txn)
 add_layer(shards/clients      USES ${feature} shards/blocking shards/acl)
 add_layer(shards/control      USES ${feature} shards/pubsub shards/memory ${durability} shards/acl shards/scripting
-                                   shards/clients core/script)
+                                   shards/clients shards/replication core/script)
 add_layer(shards/route        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
                                    shards/txn shards/scripting shards/clients shards/control)
-add_layer(shards/sentinel     USES ${feature} shards/pubsub shards/acl cluster)
+add_layer(shards/sentinel     USES ${feature} shards/pubsub shards/acl)
 add_layer(shards/admin        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
                                    shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control
-                                   shards/sentinel)
+                                   shards/replication shards/sentinel)
 add_layer(shards/server       USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
                                    shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control
-                                   shards/route shards/sentinel shards/admin persist/tools cluster EXCEPT main.c)
+                                   shards/route shards/sentinel shards/admin shards/replication persist/tools EXCEPT main.c)
 
 include(cmake/command_index.cmake)
 layer_library(core_base lib_mimalloc)

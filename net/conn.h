@@ -229,6 +229,8 @@ struct conn {
     struct fieldset *fieldsets; /* fieldsets.h; NULL: none */
     size_t fieldset_bytes;
 
+    struct repl_link *repl_link; /* set by REPLCONF, SYNC and PSYNC; the host frees it */
+
     /* client state */
     uint64_t id;
     int db;

@@ -197,8 +197,12 @@ void cmd_delete(struct key_view *kv) {
 
 /* ---- effects ---- */
 
-bool cmd_effect_is_recorded(const struct key_view *kv) {
+static bool has_aof(const struct key_view *kv) {
     return (kv->lent ? kv->x->engine : key_engine(kv))->effects_on;
+}
+
+bool cmd_effect_is_recorded(const struct key_view *kv) {
+    return has_aof(kv) || kv->x->engine->ops.on_effect != NULL;
 }
 
 void cmd_effect_set(struct key_view *kv, struct bytes value, int64_t expire_ms) {
@@ -237,14 +241,11 @@ void cmd_effect_full_value(struct key_view *kv) {
         cmd_effect_set(kv, str_view(kv->entry, scratch), expire_ms);
         return;
     }
-    if (!cmd_effect_is_recorded(kv)) { /* only count the change; skip serialization */
-        effect_put(kv, 0, NULL);
-        return;
-    }
     struct buf dump;
     char time[NUM_INT_TEXT_MAX];
     buf_init(&dump);
-    rdb_dump(kv->entry, RDB_TARGET_BASALT, true, &dump);
+    if (has_aof(kv)) /* replicas get a payload of their own */
+        rdb_dump(kv->entry, RDB_TARGET_BASALT, true, &dump);
     struct bytes argv[6] = {BYTES_LIT("RESTORE"),
                             kv->key,
                             bytes_of(time, num_from_int(time, expire_ms == ENTRY_NO_EXPIRE ? 0 : expire_ms)),

@@ -9,6 +9,7 @@
 #include "core/exec/key_view.h"
 #include "core/exec/lent.h"
 
+#include "core/base/mem.h"
 #include "core/base/num.h"
 
 static void effect_write_bulk(struct buf *b, struct bytes data) {
@@ -71,8 +72,26 @@ void effect_signal_modified(struct key_view *kv) {
         signal_modified(key_engine(kv), kv);
 }
 
+void effect_put_for_replicas(const struct exec *x, struct effect effect) {
+    const struct engine_ops *ops = &x->engine->ops;
+    if (ops->on_effect == NULL || x->engine->is_replaying || x->is_replicated)
+        return;
+    struct bytes name = effect_name(x, effect.argv[0]);
+    if (LIKELY(name.ptr == effect.argv[0].ptr)) {
+        ops->on_effect(ops->ctx, &effect);
+        return;
+    }
+    struct bytes *argv = mem_alloc((size_t)effect.argc * sizeof *argv);
+    memcpy(argv, effect.argv, (size_t)effect.argc * sizeof *argv);
+    argv[0] = name;
+    effect.argv = argv;
+    ops->on_effect(ops->ctx, &effect);
+    mem_free(argv);
+}
+
 /* Slow path: the effect may have to be encoded, signalled or charged to another shard. It is replayed in `db`. */
 ATTR_NOINLINE static void effect_put_slow(struct key_view *kv, int db, int argc, const struct bytes *argv) {
+    effect_put_for_replicas(kv->x, (struct effect){db, argc, argv, kv->key, kv->entry});
     if (kv->lent) {
         struct lent_effects *owner_effects = &kv->x->lent->effects[kv->lent->owner];
         owner_effects->dirty++;
@@ -94,7 +113,7 @@ ATTR_NOINLINE static void effect_put_slow(struct key_view *kv, int db, int argc,
 
 void effect_put(struct key_view *kv, int argc, const struct bytes *argv) {
     struct engine *engine = kv->x->engine;
-    if (kv->lent || kv->x->engines || engine->effects_on || engine->ops.on_changed)
+    if (kv->lent || kv->x->engines || effect_is_wanted(engine) || engine->ops.on_changed)
         effect_put_slow(kv, kv->db, argc, argv);
     else
         engine->stats.dirty++;
@@ -121,11 +140,15 @@ static bool keys_share_shard(const struct exec *x, struct bytes dest) {
 /* A segment is always replayed with the shard count that wrote it, so the keys need not share a slot. Nothing expires
  * during replay, so a hidden source would reappear there. */
 bool effect_try_put_command(struct key_view *dest) {
-    const struct exec *x = dest->x;
+    struct exec *x = dest->x;
     const struct engine_ops *ops = &x->engine->ops;
-    if (x->has_hidden_key || !keys_share_shard(x, dest->key) ||
-        (ops->may_replay_differ != NULL && ops->may_replay_differ(ops->ctx)))
+    if (x->has_hidden_key || (ops->may_replay_differ != NULL && ops->may_replay_differ(ops->ctx)))
         return false;
+    if (!keys_share_shard(x, dest->key)) { /* replicas have all keys in one stream */
+        effect_put_for_replicas(x, (struct effect){x->db, x->argc, x->argv, dest->key, dest->entry});
+        x->is_replicated = true;
+        return false;
+    }
     effect_put_slow(dest, x->db, x->argc, x->argv);
     return true;
 }
@@ -143,6 +166,8 @@ void effect_put_implicit_del(struct key_view *kv) {
 void effect_put_global(struct exec *x, int argc, const struct bytes *argv) {
     struct engine *engine = x->engine;
     engine->stats.dirty += engine->shard_index == 0;
+    if (engine->shard_index == 0)
+        effect_put_for_replicas(x, (struct effect){.db = x->db, .argc = argc, .argv = argv});
     if (!engine->effects_on)
         return;
     effect_select(&engine->effects, &engine->effects_db, x->db);

@@ -88,6 +88,15 @@ struct exec_block {
     const struct bytes *argv;
 };
 
+/* A command to propagate to replicas. Everything is borrowed. */
+struct effect {
+    int db;
+    int argc;
+    const struct bytes *argv;  /* a RESTORE may lack its payload, which `entry` replaces */
+    struct bytes key;          /* that it changed; empty if it has none */
+    const struct entry *entry; /* the new value; valid only if the command leaves the key in existence */
+};
+
 /* Callbacks from the engine to the shard that hosts it. */
 struct engine_ops {
     void *ctx;
@@ -110,6 +119,9 @@ struct engine_ops {
     void (*on_corrupt_payload)(void *ctx, const char *what);
     /* True if replay may find other values in keys than the running command did. May be NULL. */
     bool (*may_replay_differ)(void *ctx);
+    /* Receives the effects of the commands that this engine runs, in order, whichever shard owns the keys. NULL
+     * without a replication backlog. */
+    void (*on_effect)(void *ctx, const struct effect *effect);
 };
 
 struct engine {
@@ -129,7 +141,7 @@ struct engine {
     struct engine_ops ops;
     struct buf effects;        /* RESP commands to propagate, from this event loop iteration */
     int effects_db;            /* database last SELECTed in `effects`; -1: none */
-    bool effects_on;           /* false if there is neither an AOF nor a replica */
+    bool effects_on;           /* false without an AOF */
     bool is_replaying;         /* loading data: keys do not expire and no effects are written */
     bool is_active_expiry_off; /* DEBUG SET-ACTIVE-EXPIRE 0 */
     bool is_script_denial_off; /* DEBUG SET-DISABLE-DENY-SCRIPTS 1 */
@@ -221,6 +233,7 @@ struct exec {
     bool needs_global_txn;
     bool is_own_effect;        /* replayed from Basalt's AOF, not from one written by Redis */
     bool has_hidden_key;       /* a read treated an expired key as missing without deleting it */
+    bool is_replicated;        /* replicas got the command itself; its further effects are for the AOF only */
     bool is_waiting;           /* exec_block has blocked the client */
     int64_t block_retry_at_ms; /* with is_waiting, a copy of exec_block.retry_at_ms */
 };
@@ -274,8 +287,8 @@ void effect_signal_modified(struct key_view *kv);
 void effect_put_verbatim(struct key_view *kv);
 
 /* For a deterministic command that has computed `dest` from other keys. Propagates x->argv, as a mutation of `dest`,
- * if replay will find the same sources in the same AOF segment. Otherwise does nothing and returns false; the caller
- * must then propagate the result. */
+ * if replay will find the same sources in the same AOF segment. Otherwise returns false; the caller must then
+ * propagate the result. Replicas get x->argv instead of that result even if the keys are on several shards. */
 bool effect_try_put_command(struct key_view *dest) ATTR_MUST_USE;
 
 /* Propagates DEL key. */
@@ -286,6 +299,14 @@ void effect_put_implicit_del(struct key_view *kv);
 
 /* Propagates a keyless command (SWAPDB). Every shard emits its own copy; only shard 0 counts it as a change. */
 void effect_put_global(struct exec *x, int argc, const struct bytes *argv);
+
+/* Propagates a command to replicas only, such as PUBLISH. */
+void effect_put_for_replicas(const struct exec *x, struct effect effect);
+
+/* False if effects are only counted: there is neither an AOF nor a replication backlog. */
+static inline bool effect_is_wanted(const struct engine *engine) {
+    return engine->effects_on || engine->ops.on_effect != NULL;
+}
 
 /* Appends SELECT db to engine->effects unless that database is already selected. */
 void effect_put_select(struct engine *engine, int db);

@@ -12,7 +12,8 @@
 void rdb_file_put_magic(struct rdb_writer *w, unsigned version) {
     char text[16];
     must(version <= 9999);
-    int len = snprintf(text, sizeof text, "REDIS%04u", version);
+    int len =
+        snprintf(text, sizeof text, version == RDB_VERSION_VALKEY ? "VALKEY%03u" : "REDIS%04u", version);
     must(len == RDB_FILE_MAGIC_BYTES);
     rdb_writer_raw(w, text, RDB_FILE_MAGIC_BYTES);
 }
@@ -68,7 +69,7 @@ void rdb_file_put_head(struct rdb_writer *w, const struct rdb_saver *saver, stru
         rdb_writer_time(w, entry_expire_ms(e));
     }
     put_access(w, access);
-    rdb_writer_byte(w, saver->type);
+    rdb_writer_byte(w, rdb_type_out(saver->type));
     rdb_writer_string(w, entry_key(e));
 }
 

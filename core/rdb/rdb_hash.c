@@ -23,13 +23,6 @@ enum { PAIR_BYTES_MIN = 2 };
 
 /* ---- saving ---- */
 
-static enum rdb_type hash_type_of(const struct entry *e, enum rdb_target target) {
-    (void)target;
-    if (hash_listpack(e) != NULL)
-        return hash_has_ttls(e) ? RDB_HASH_LISTPACK_EX : RDB_HASH_LISTPACK;
-    return hash_has_ttls(e) ? RDB_HASH_METADATA : RDB_HASH;
-}
-
 /* The earliest field expiry; 0 if no field has one. */
 static int64_t earliest_of(const struct entry *e) {
     struct hash_iter walk = hash_iter_begin(e);
@@ -39,6 +32,17 @@ static int64_t earliest_of(const struct entry *e) {
         if (item.expire_ms != HASH_NO_EXPIRE && item.expire_ms < earliest)
             earliest = item.expire_ms;
     return earliest == INT64_MAX ? 0 : earliest;
+}
+
+static enum rdb_type hash_type_of(const struct entry *e, enum rdb_target target) {
+    if ((target == RDB_TARGET_REPLICA || target == RDB_TARGET_VALKEY) && hash_has_ttls(e) &&
+        earliest_of(e) == 0)
+        return RDB_HASH;
+    if (target == RDB_TARGET_VALKEY && hash_has_ttls(e))
+        return RDB_HASH_VALKEY;
+    if (hash_listpack(e) != NULL)
+        return hash_has_ttls(e) ? RDB_HASH_LISTPACK_EX : RDB_HASH_LISTPACK;
+    return hash_has_ttls(e) ? RDB_HASH_METADATA : RDB_HASH;
 }
 
 static bool save_listpack(struct rdb_saver *saver, struct rdb_writer *w) {
@@ -76,6 +80,8 @@ static bool hash_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
         }
         rdb_writer_string(w, item.field);
         rdb_writer_string(w, item.value);
+        if (saver->type == RDB_HASH_VALKEY)
+            rdb_writer_time(w, item.expire_ms == HASH_NO_EXPIRE ? -1 : item.expire_ms);
     }
     return false;
 }

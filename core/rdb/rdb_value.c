@@ -67,6 +67,10 @@ unsigned rdb_type_in(unsigned version, unsigned type) {
     return type == VALKEY_FIRST ? RDB_HASH_VALKEY : RDB_TYPE_NONE;
 }
 
+unsigned rdb_type_out(enum rdb_type type) {
+    return type == RDB_HASH_VALKEY ? VALKEY_FIRST : (unsigned)type;
+}
+
 void rdb_saver_begin(struct rdb_saver *saver, const struct entry *e, enum rdb_target target) {
     *saver = (struct rdb_saver){.entry = e, .type = ops_by_value[entry_type(e)]->type_of(e, target)};
 }

@@ -19,6 +19,8 @@
 enum rdb_target {
     RDB_TARGET_PORTABLE, /* Redis 7.0 and later, unless the value uses newer features */
     RDB_TARGET_BASALT,   /* Basalt's own AOF: lossless */
+    RDB_TARGET_REPLICA, /* like PORTABLE, but a hash whose field TTLs are all gone is an ordinary hash again */
+    RDB_TARGET_VALKEY,  /* like REPLICA, with the encoding of Valkey 9 for field TTLs; for files only */
 };
 
 /* Position in a stream: node or group (outer), within a group (middle), within a consumer (inner). */
@@ -61,6 +63,9 @@ unsigned rdb_version_of(enum rdb_type type);
 
 /* Maps a type byte to enum rdb_type; Redis and Valkey assign numbers from 22 differently. */
 unsigned rdb_type_in(unsigned version, unsigned type);
+
+/* The inverse: the byte that is written for a type. */
+unsigned rdb_type_out(enum rdb_type type);
 
 /* Name of the type's container encoding, for log messages. Static string. */
 const char *rdb_container_name(unsigned type);

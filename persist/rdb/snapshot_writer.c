@@ -169,7 +169,7 @@ static bool should_compress(const struct snapshot_writer *w) {
 
 static void end_record(struct snapshot_writer *w, struct snapshot_record *record) {
     unsigned version = rdb_version_of(record->saver.type);
-    if (version > w->version)
+    if (version > w->version && version != RDB_VERSION_VALKEY) /* the user of that target sets the version */
         w->version = version;
     w->incompressible = record->packed != 0 ? 0 : w->incompressible + record->tried;
     record->entry = NULL;

@@ -11,6 +11,7 @@
 #include "shards/control/live_config.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save.h"
+#include "shards/replication/replication.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/script_store.h"
@@ -205,6 +206,7 @@ static void config_reset_collect(struct shard *shard, const void *input, void *r
     struct server *server = shard->server;
     if (shard == server->shards[0]) { /* shard 0 owns the server-wide counters */
         server->save->saves = 0;
+        replication_reset_counters(server);
         server->rewrite->count = 0;
         atomic_store(&server->scripts->evicted, 0);
     }

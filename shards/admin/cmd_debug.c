@@ -173,7 +173,7 @@ static void debug_populate_one(struct shard *shard, const struct debug_populate 
 
 static void debug_populate_collect(struct shard *shard, const void *input, void *result) {
     const struct debug_populate *p = input;
-    if (shard->engine.effects_on)
+    if (effect_is_wanted(&shard->engine))
         server_note_unpropagated_write(shard->server);
     struct buf key;
     struct buf value;

@@ -2,6 +2,7 @@
 #include "core/base/mem.h"
 #include "core/cmd/cmd.h"
 #include "shards/admin/info.h"
+#include "shards/replication/replication.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/shard.h"
 
@@ -38,5 +39,7 @@ void cmd_info(struct exec *x) {
     struct info_query *input = mem_zalloc(sizeof *input);
     input->wants_times = (sections & (1u << INFO_LATENCYSTATS)) != 0;
     input->wants_commands = input->wants_times || (sections & (1u << INFO_COMMANDSTATS)) != 0;
+    if ((sections & (1u << INFO_REPLICATION)) && !x->is_nested)
+        replication_collect(x->host);
     scatter_gather_start(x, &info_ops, input);
 }

@@ -58,14 +58,14 @@ static void memory_stats_put(struct shard *shard, const struct info *info, struc
     struct memory_sums sums = memory_sums(info);
     size_t mark = resp_defer(out);
     size_t count = 0;
-    (void)shard;
+    struct replication_info replication = replication_info(shard->server);
 #define PUT_INT(name, value)                (memory_put_int(out, name, value), count++)
 #define PUT_RATIO(name, part, whole, times) (memory_put_ratio(out, name, part, whole, times), count++)
     PUT_INT("peak.allocated", info->server->used_peak_bytes);
     PUT_INT("total.allocated", info->used_bytes);
     PUT_INT("startup.allocated", info->server->base_bytes);
-    PUT_INT("replication.backlog", 0);
-    PUT_INT("clients.slaves", 0);
+    PUT_INT("replication.backlog", (uint64_t)(replication.backlog_bytes - replication.lagging_bytes));
+    PUT_INT("clients.slaves", (uint64_t)replication.lagging_bytes);
     PUT_INT("clients.normal", info->sum.client_bytes);
     PUT_INT("cluster.links", 0);
     PUT_INT("aof.buffer", 0);

@@ -68,8 +68,7 @@ void cmd_lolwut(struct exec *x) {
 
 static void shutdown_abort(struct exec *x) {
     struct shard *shard = x->host;
-    bool was_requested = server_cancel_stop_signal(shard->server);
-    if (rdb_save_abort_stop(shard) || was_requested)
+    if (shutdown_cancel(shard))
         resp_ok(x->out);
     else
         resp_errorf(x->out, "ERR No shutdown in progress.");

@@ -3,6 +3,7 @@
 
 #include "core/exec/exec.h"
 #include "net/conn.h"
+#include "shards/replication/replication.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/counters.h"
 #include "shards/stats/stats.h"
@@ -134,3 +135,4 @@ void info_put_commandstats(const struct info *info, struct buf *text);
 void info_put_errorstats(const struct info *info, struct buf *text);
 void info_put_latencystats(const struct info *info, struct buf *text);
 void info_put_keyspace(const struct info *info, struct buf *text);
+void info_put_replicas(const struct info *info, struct buf *text);

@@ -67,6 +67,10 @@ void info_put_commandstats(const struct info *info, struct buf *text) {
     }
 }
 
+void info_put_replicas(const struct info *info, struct buf *text) {
+    replication_describe(info->server, text);
+}
+
 void info_put_errorstats(const struct info *info, struct buf *text) {
     for (unsigned e = 0; e < info->sum.error_count; e++)
         buf_printf(text, "errorstat_%s:count=%" PRIu64 "\r\n", info->sum.errors[e].code,

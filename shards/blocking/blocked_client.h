@@ -88,7 +88,8 @@ struct blocked_client_part {
     struct lock_waiter locked; /* waits for all the command's keys, or for `only` if set */
     const struct wait_queue_entry *only;
     struct aof_slot *aof_slot;
-    struct link link; /* in wait_queue.needs_locks */
+    struct repl_chunk *repl_slot; /* the same in the replication log */
+    struct link link;             /* in wait_queue.needs_locks */
 };
 
 struct blocked_client {
@@ -98,7 +99,9 @@ struct blocked_client {
     struct request request; /* its argv points to the copy below */
     struct bytes *argv;
     int64_t deadline_ms;
-    uint64_t epoch; /* WAITAOF: the epoch marker that must be durable; 0: none */
+    uint64_t epoch;      /* WAITAOF: the epoch marker that must be durable; 0: none */
+    uint64_t repl_round; /* WAIT, WAITAOF: the replication round that holds its writes; 0 once merged */
+    int64_t repl_offset; /* then: the offset that replicas must acknowledge */
     enum blocked_client_mode mode;
     uint8_t value_type; /* enum value_type of the keys that can serve it */
     bool is_null_array;

@@ -24,8 +24,8 @@ struct wait_queue {
     struct link needs_locks;              /* parts that must queue on key locks */
     struct blocked_client *newly_blocked; /* created by the running transaction */
     bool is_serving;
-    bool holds_locks;  /* while serving: the ready keys may be used even if locked */
-    bool has_aof_slot; /* while serving: effects go to a reserved AOF slot */
+    bool holds_locks; /* while serving: the ready keys may be used even if locked */
+    bool has_slot;    /* while serving: effects go to a reserved AOF or replication slot */
 
     struct hashtable keys; /* struct wait_queue_key */
 };

@@ -11,6 +11,7 @@
  * Redis checks every blocked client whenever the key changes. Basalt does so for streams, whose readers do not
  * compete; for other types it stops when the key is gone. While any client is blocked, a push costs one extra hash
  * lookup. */
+#include "cluster/replication/repl_log.h"
 #include "core/base/mem.h"
 #include "core/exec/lent.h"
 #include "shards/blocking/blocked_client.h"
@@ -137,7 +138,7 @@ static bool wake(struct shard *shard, const struct wait_queue_entry *entry) {
         return false;
     }
     bool has_all = w->mode == BLOCKED_CLIENT_SINGLE_SHARD && has_free_keys(shard, w, entry->key) &&
-                   (w->is_any_key || !shard->wait_queue->has_aof_slot); /* I4 */
+                   (w->is_any_key || !shard->wait_queue->has_slot); /* I4 */
     if (!has_all && !w->is_any_key) {
         run_later(shard, part, NULL);
         return false;
@@ -182,7 +183,7 @@ static void serve_all(struct shard *shard, bool holds_locks, bool has_aof_slot) 
     must(!queue->is_serving);
     queue->is_serving = true;
     queue->holds_locks = holds_locks;
-    queue->has_aof_slot = has_aof_slot;
+    queue->has_slot = has_aof_slot || repl_log_is_in_slot(shard->repl_log);
     struct link *node;
     while ((node = link_pop_front(&queue->ready)) != NULL) {
         struct wait_queue_key *key = CONTAINER_OF(node, struct wait_queue_key, ready);
@@ -238,6 +239,7 @@ static void enter_queues(struct shard *shard, struct blocked_client_part *part) 
         request_key_hashes(shard, r, hashes, count);
     }
     part->aof_slot = aof_reserve_slot(shard, r);
+    part->repl_slot = repl_log_reserve(shard->repl_log);
     part->is_queued = true;
     part->locked.on_ready = lock_ready;
     key_locks_enter(&shard->locks, &part->locked, hashes, count, shard->engine.now_ms);
@@ -279,6 +281,7 @@ static void lock_ready(struct shard *shard, struct lock_waiter *client) {
     bool is_refused =
         is_claimed && !admit(shard, w); /* before aof_begin: evictions must not go into this slot */
     r.aof_slot = part->aof_slot;
+    struct repl_target outer = repl_log_enter(shard->repl_log, part->repl_slot, REPL_PHASE_AFTER);
     if (shard->aof)
         aof_begin(shard, &r);
     wait_queue__end_retry(shard, part);
@@ -287,6 +290,8 @@ static void lock_ready(struct shard *shard, struct lock_waiter *client) {
     if (wait_queue_is_due(shard->wait_queue))
         wait_queue_serve(shard, r.aof_slot != NULL);
     uint64_t lsn = shard->aof ? aof_end(shard, &r) : 0;
+    repl_log_leave(shard->repl_log, outer);
+    repl_log_close(part->repl_slot);
     key_locks_leave(&shard->locks, client);
     part->is_queued = false;
     bool is_cancelled = part->is_cancelled;

@@ -1,8 +1,8 @@
 /* shutdown.c: the shutdown sequence and its options.
  *
  * A snapshot is saved with SAVE, or if save points are configured and NOSAVE is absent, but never during loading.
- * The AOF is always flushed and fsynced as the shards close it. NOW has no effect, because there are no replicas to
- * wait for. Until the initial AOF is complete a restart would lose the data, so only FORCE shuts down then.
+ * The AOF is always flushed and fsynced as the shards close it. Without NOW, writes first pause until replicas
+ * catch up. Until the initial AOF is complete a restart would lose the data, so only FORCE shuts down then.
  *
  * A shard cannot stop cleanly inside a script, so every shard must first respond between two commands. If a script
  * is busy, the behavior follows Redis: SHUTDOWN is refused, and a signal waits for the script to end, while clients
@@ -13,6 +13,7 @@
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/rdb_save.h"
+#include "shards/replication/replication.h"
 #include "shards/request/busy.h"
 #include "shards/request/deferred.h"
 #include "shards/request/scatter_gather.h"
@@ -125,6 +126,58 @@ static void stop_begin(struct shard *shard, struct stop *stop) {
     }
 }
 
+static void drain_begin(struct shard *shard, struct stop *stop) {
+    struct server *server = shard->server;
+    struct shutdown *shutdown = server->shutdown;
+    bool may_wait = !(stop->options & CONFIG_SHUTDOWN_NOW) && server->config->shutdown_timeout != 0;
+    if (may_wait && shutdown->draining != NULL) {
+        stop_refuse(shard, stop);
+    } else if (may_wait && replication_begin_drain(shard)) {
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "Waiting for replicas before shutting down.");
+        shutdown->draining = mem_alloc(sizeof *stop);
+        *shutdown->draining = *stop;
+        shutdown->drain_deadline_ns =
+            io_fresh_ns(shard->io) + (int64_t)server->config->shutdown_timeout * 1000000000;
+    } else {
+        stop_begin(shard, stop);
+    }
+}
+
+/* Writes stay paused if the server is stopping. A final save pauses them itself. */
+static void drain_end(struct server *server) {
+    mem_free(server->shutdown->draining);
+    server->shutdown->draining = NULL;
+    if (!atomic_load(&server->is_stopping))
+        replication_end_drain(server);
+}
+
+static void drain_tick(struct shard *shard) {
+    struct server *server = shard->server;
+    struct stop *stop = server->shutdown->draining;
+    bool is_drained = replication_is_drained(server);
+    if (!is_drained && io_fresh_ns(shard->io) < server->shutdown->drain_deadline_ns)
+        return;
+    if (!is_drained)
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "Lagging replicas did not catch up within shutdown-timeout.");
+    if (!atomic_load(&server->is_stopping))
+        stop_begin(shard, stop);
+    else if (stop->caller != NULL) /* overtaken by SHUTDOWN NOW */
+        deferred_reply(shard, stop->caller);
+    drain_end(server);
+}
+
+bool shutdown_cancel(struct shard *shard) {
+    struct stop *stop = shard->server->shutdown->draining;
+    bool is_canceled = server_cancel_stop_signal(shard->server) || stop != NULL;
+    if (stop != NULL) {
+        if (stop->caller != NULL)
+            stop_refuse(shard, stop);
+        drain_end(shard->server);
+    }
+    return rdb_save_abort_stop(shard) || is_canceled;
+}
+
 /* Runs once every shard has been between two commands since the request. */
 static void stop_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
     struct stop *stop = scatter_gather_input(gather);
@@ -133,7 +186,7 @@ static void stop_finish(struct shard *shard, struct scatter_gather *gather, stru
     (void)out;
     link_remove(&stop->link);
     if (stop->number ? !is_busy && atomic_load(&server->stop_signal) != 0 : stop->caller != NULL)
-        stop_begin(shard, stop);
+        drain_begin(shard, stop);
 }
 
 static void stop_request(struct shard *shard, unsigned options, int number, struct deferred *caller) {
@@ -166,7 +219,9 @@ static void stop_handle_busy(struct shard *shard, struct stop *stop) {
 void shutdown_tick(struct shard *shard) {
     struct server *server = shard->server;
     bool is_busy = atomic_load(&server->busy_shards) != 0;
-    bool is_requested = false;
+    if (server->shutdown->draining != NULL && !is_busy)
+        drain_tick(shard);
+    bool is_requested = server->shutdown->draining != NULL;
     for (struct link *node = server->shutdown->stops.next; node != &server->shutdown->stops;
          node = node->next) {
         struct stop *stop = CONTAINER_OF(node, struct stop, link);

@@ -21,6 +21,8 @@ struct shutdown {
     atomic_uint on_sigterm; /* the same */
     struct link stops;      /* pending shutdown requests; owned by shard 0 */
     pthread_t signal_thread;
+    struct stop *draining; /* shard 0: the shutdown that waits for replicas, or NULL */
+    int64_t drain_deadline_ns;
 };
 
 /* Parses the options of SHUTDOWN into a bit mask. Returns false on a syntax error. */
@@ -32,7 +34,10 @@ void shutdown_by_signal(struct server *server, int number);
 /* Starts a shutdown for SHUTDOWN. Takes `caller`, which gets an error if the server keeps running. On shard 0. */
 void shutdown_by_command(struct shard *shard, unsigned options, struct deferred *caller);
 
-/* Handles shutdown requests delayed by a busy script. Call periodically on shard 0. */
+/* SHUTDOWN ABORT. Returns false if no shutdown is in progress. On shard 0. */
+bool shutdown_cancel(struct shard *shard);
+
+/* Handles shutdown requests delayed by a busy script or by replicas. Call periodically on shard 0. */
 void shutdown_tick(struct shard *shard);
 
 /* Whether a stop with these options saves a snapshot first. On shard 0. */

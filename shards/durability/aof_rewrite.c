@@ -390,7 +390,7 @@ static void run_begin_snapshot(struct shard *shard, struct aof_rewrite_run *run)
     run->is_rotated = !run->is_aof_enabled;
     run->waiting = server->shard_count;
     run->snapshot.server = server;
-    run->snapshot.is_aof_base = true;
+    run->snapshot.target = RDB_TARGET_BASALT;
     run->snapshot.has_checksum = true;
     run->snapshot.on_snapshot_point = run_on_snapshot_point;
     run->snapshot.on_end = run_on_snapshot_end;

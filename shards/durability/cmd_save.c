@@ -21,12 +21,12 @@ void cmd_bgsave(struct exec *x) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
     } else if (shard->server->rewrite->run == NULL && !rdb_save_can_request(shard->server)) {
         resp_errorf(x->out, "ERR Background save already in progress");
-    } else if (shard->server->rewrite->run == NULL) {
+    } else if (shard->server->rewrite->run == NULL && shard->server->save->sync_snapshot == NULL) {
         rdb_save_request(shard, RDB_SAVE_BACKGROUND, x->is_nested ? NULL : deferred_begin(x), false);
         if (x->is_nested) /* replies cannot be deferred inside EXEC */
             RESP_SIMPLE_LIT(x->out, "Background saving started");
     } else if (may_wait) {
-        if (rdb_save_is_idle(shard->server))
+        if (rdb_save_can_request(shard->server))
             rdb_save_request(shard, RDB_SAVE_BACKGROUND, NULL, false);
         RESP_SIMPLE_LIT(x->out, "Background saving scheduled");
     } else {
@@ -40,7 +40,7 @@ void cmd_bgsave(struct exec *x) {
 void cmd_bgrewriteaof(struct exec *x) {
     struct shard *shard = x->host;
     struct server *server = shard->server;
-    bool is_later = server->rewrite->run == NULL && (server->save->run != NULL || x->is_nested);
+    bool is_later = server->rewrite->run == NULL && (!rdb_save_is_idle(server) || x->is_nested);
     if (is_later) {
         server->rewrite->is_scheduled = true;
         RESP_SIMPLE_LIT(x->out, "Background append only file rewriting scheduled");

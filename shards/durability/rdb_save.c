@@ -88,7 +88,8 @@ bool rdb_save_on_done(struct shard *shard, const struct rdb_save_run *run) {
 /* ---- scheduling ---- */
 
 bool rdb_save_is_idle(const struct server *server) {
-    return server->save->run == NULL && server->save->next.kind == RDB_SAVE_NONE;
+    return server->save->run == NULL && server->save->next.kind == RDB_SAVE_NONE &&
+           server->save->sync_snapshot == NULL;
 }
 
 bool rdb_save_can_request(const struct server *server) {
@@ -99,7 +100,8 @@ bool rdb_save_can_request(const struct server *server) {
 void rdb_save_start_pending(struct shard *shard) {
     struct server *server = shard->server;
     struct rdb_save_request request = server->save->next;
-    if (request.kind == RDB_SAVE_NONE || server->save->run != NULL || server->rewrite->run != NULL)
+    if (request.kind == RDB_SAVE_NONE || server->save->run != NULL || server->rewrite->run != NULL ||
+        server->save->sync_snapshot != NULL)
         return;
     server->save->next = (struct rdb_save_request){0};
     rdb_save_run_start(shard, &request);
@@ -129,7 +131,7 @@ static bool point_is_reached(const struct server *server, const struct config_sa
 /* FLUSHALL does not wait if its save is queued after an AOF rewrite or a foreground save, which may take long. */
 static bool flushall_can_wait(const struct server *server, const struct exec *x) {
     const struct rdb_save *save = server->save;
-    return !x->is_nested && server->rewrite->run == NULL &&
+    return !x->is_nested && server->rewrite->run == NULL && save->sync_snapshot == NULL &&
            (save->run == NULL || save->run->request.kind == RDB_SAVE_BACKGROUND);
 }
 
@@ -220,6 +222,8 @@ bool rdb_save_and_stop(struct shard *shard, struct deferred *caller, bool is_for
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Saving the final RDB snapshot before exiting.");
     if (save->run != NULL)
         snapshot_fail(&save->run->snapshot, ERR_CANCELED);
+    if (save->sync_snapshot != NULL)
+        snapshot_fail(save->sync_snapshot, ERR_CANCELED);
     aof_rewrite_cancel(server);
     rdb_save_refuse(shard, save->next.caller);
     save->next = (struct rdb_save_request){.kind = RDB_SAVE_FINAL, .caller = caller, .is_forced = is_forced};

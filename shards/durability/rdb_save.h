@@ -46,6 +46,8 @@ struct rdb_save {
     uint64_t saved_dirty;         /* the dirty counter as of the last snapshot */
     struct link flushall_waiters; /* struct deferred: FLUSHALLs waiting for the next save */
     atomic_bool is_failing;       /* the last background save failed */
+    /* The snapshot of a full sync, or NULL. Saves and AOF rewrites wait for it. */
+    struct snapshot *sync_snapshot;
 };
 
 void rdb_save_init(struct rdb_save *save, int64_t now_s);

@@ -354,7 +354,7 @@ static void part_begin(struct shard *shard, struct lock_waiter *waiter) {
         .on_written = part_on_written,
         .ctx = part,
         .access = shard->engine.evict,
-        .target = s->is_aof_base ? RDB_TARGET_BASALT : RDB_TARGET_PORTABLE,
+        .target = s->target,
         .is_compressing = shard->engine.config->rdbcompression,
         .has_checksum = s->has_checksum,
     };
@@ -387,7 +387,7 @@ void snapshot_begin(struct shard *shard, struct snapshot *s) {
         .redis_version = server->config->redis_version,
         .created_s = shard->engine.now_ms / 1000,
         .used_bytes = atomic_load_explicit(&server->used_bytes, memory_order_relaxed),
-        .is_aof_base = s->is_aof_base,
+        .is_aof_base = s->target == RDB_TARGET_BASALT,
     };
     s->left = server->shard_count;
     s->parts = mem_zalloc(server->shard_count * sizeof *s->parts);

@@ -57,8 +57,8 @@ struct snapshot_part {
 struct snapshot {
     struct server *server;
     /* Set by the caller. */
-    int fd;           /* an empty file; borrowed */
-    bool is_aof_base; /* use RDB_TARGET_BASALT, which keeps state that portable RDB cannot represent */
+    int fd;                 /* an empty file; borrowed */
+    enum rdb_target target; /* RDB_TARGET_BASALT: the base file of an AOF */
     bool has_checksum;
     /* Optional; called on each shard at the snapshot point, in arrival order. */
     void (*on_snapshot_point)(struct shard *shard, struct snapshot *snapshot);

@@ -38,11 +38,26 @@ bool write_check_aof(struct shard *shard, uint32_t flags, struct buf *error) {
     return false;
 }
 
+bool write_check_has_replicas(const struct shard *shard) {
+    const struct config *config = shard->engine.config;
+    return LIKELY(config->min_replicas_to_write == 0) || config->min_replicas_max_lag == 0 ||
+           atomic_load_explicit(&shard->server->good_replicas, memory_order_relaxed) >=
+               config->min_replicas_to_write;
+}
+
+bool write_check_replicas(const struct shard *shard, uint32_t flags, struct buf *error) {
+    if (!(flags & CMD_WRITE) || write_check_has_replicas(shard))
+        return true;
+    BUF_PUT_LIT(error, "NOREPLICAS Not enough good replicas to write.");
+    return false;
+}
+
 bool write_check(struct shard *shard, uint32_t flags, struct buf *error) {
     if (UNLIKELY(shard->engine.config->maxmemory != 0) && (flags & CMD_DENYOOM) &&
         !eviction_free_memory(shard)) {
         buf_put_bytes(error, reply_err_text(REPLY_ERR_OOM));
         return false;
     }
-    return write_check_rdb(shard, (flags & CMD_WRITE) != 0, error) && write_check_aof(shard, flags, error);
+    return write_check_rdb(shard, (flags & CMD_WRITE) != 0, error) && write_check_aof(shard, flags, error) &&
+           write_check_replicas(shard, flags, error);
 }

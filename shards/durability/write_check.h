@@ -18,3 +18,7 @@ bool write_check_rdb(const struct shard *shard, bool is_concerned, struct buf *e
 
 /* Refuses a write while the AOF is failing or stalled. */
 bool write_check_aof(struct shard *shard, uint32_t flags, struct buf *error);
+
+/* Applies min-replicas-to-write (NOREPLICAS). The second form only tests the condition. */
+bool write_check_replicas(const struct shard *shard, uint32_t flags, struct buf *error);
+bool write_check_has_replicas(const struct shard *shard);

@@ -12,6 +12,7 @@
  *       the last eviction. */
 #include "shards/memory/eviction.h"
 
+#include "cluster/replication/repl_log.h"
 #include "core/exec/key_view.h"
 #include "shards/request/client_pause.h"
 #include "shards/runtime/server.h"
@@ -124,7 +125,12 @@ static bool eviction_one(struct shard *shard) {
         return true; /* the next call picks another */
     struct exec x = {.engine = engine, .db = best_db};
     struct key_view kv = {.x = &x, .key = entry_key(best.entry), .hash = best.hash, .db = best_db};
+    /* Later requests may have written the key already, unless they wait behind a barrier. */
+    struct repl_target outer = shard->repl_log->target;
+    if (shard->holder == NULL || !shard->holder->is_barrier)
+        (void)repl_log_enter_tail(shard->repl_log);
     effect_put_implicit_del(&kv);
+    repl_log_leave(shard->repl_log, outer);
     exec_event(&kv, EVENT_EVICTED, "evicted");
     exec_ready(&kv);
     engine->stats.evicted++;

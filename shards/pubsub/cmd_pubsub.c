@@ -141,11 +141,20 @@ void cmd_sunsubscribe(struct exec *x) {
 
 /* ---- publishing ---- */
 
+/* Once per message, although several shards may deliver it. nested_run does this inside EXEC and scripts. */
+static void propagate_message(const struct exec *x) {
+    const struct shard *shard = x->host;
+    if (!x->is_nested && shard->current->to.part == 0)
+        effect_put_for_replicas(x, (struct effect){.db = x->db, .argc = x->argc, .argv = x->argv});
+}
+
 void cmd_publish(struct exec *x) {
+    propagate_message(x);
     resp_int(x->out, (int64_t)pubsub_deliver(x->host, CONN_CHANNELS, x->argv[1], x->argv[2]));
 }
 
 void cmd_spublish(struct exec *x) {
+    propagate_message(x);
     resp_int(x->out, (int64_t)pubsub_deliver(x->host, CONN_SHARD_CHANNELS, x->argv[1], x->argv[2]));
 }
 

@@ -18,9 +18,10 @@ struct deferred {
     struct buf reply;
     unsigned owner; /* the shard that runs it */
     uint64_t lsn;
-    bool has_entered; /* queued on key locks */
-    bool is_refused;  /* already rejected; stays queued until it gets its locks */
-    struct link link; /* shard->waiting_for_keys, shard->global_txns->retries, or save.flushed */
+    bool has_entered;             /* queued on key locks */
+    struct repl_chunk *repl_slot; /* reserved while it waits for key locks; may be NULL */
+    bool is_refused;              /* already rejected; stays queued until it gets its locks */
+    struct link link;             /* shard->waiting_for_keys, shard->global_txns->retries, or save.flushed */
 };
 
 /* Gives a copy of the request. */

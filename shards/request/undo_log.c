@@ -7,6 +7,7 @@
  * WATCH entries stay dirty after a rollback, which at worst aborts an EXEC unnecessarily. */
 #include "shards/request/undo_log.h"
 
+#include "cluster/replication/repl_log.h"
 #include "core/base/mem.h"
 #include "core/exec/key_view.h"
 #include "core/exec/lent.h"
@@ -32,6 +33,7 @@ void undo_begin(struct undo *undo, struct exec *x, bool may_skip_copy) {
     shard->undo = undo;
     shard->metrics->journal = &undo->stats_journal;
     undo->before = x->engine->stats;
+    undo->repl_savepoint = repl_log_savepoint(shard->repl_log);
     unsigned owners = x->lent ? x->lent->owner_count : 1;
     undo->positions = mem_alloc(owners * sizeof *undo->positions);
     if (!x->lent)
@@ -125,7 +127,8 @@ bool undo_rollback(struct undo *undo) {
     for (unsigned i = undo->count; i-- > 0;)
         undo_key(undo, &undo->keys[i]);
     undo->messages.len = 0; /* including events caused by the rollback */
-    if (!x->lent) {         /* I2 */
+    repl_log_rollback(((struct shard *)x->host)->repl_log, undo->repl_savepoint);
+    if (!x->lent) { /* I2 */
         x->engine->effects.len = undo->positions[0].len;
         x->engine->effects_db = undo->positions[0].db;
         x->engine->stats.dirty = undo->positions[0].dirty;

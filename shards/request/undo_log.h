@@ -31,6 +31,7 @@ struct undo {
     struct undo_position *positions; /* per owner: the end of its effects when the script started */
     struct buf stats_journal;        /* journal of command statistics (stats.h) */
     struct engine_stats before;
+    size_t repl_savepoint;
 };
 
 /* Starts an undo log before the first write and sets x->undo. Borrows `x` until undo_end. */

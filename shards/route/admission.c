@@ -96,7 +96,8 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
     }
     if (UNLIKELY(conn_is_subscribed(conn)) && !admission_subscriber(conn, command, error))
         return NULL;
-    if (UNLIKELY(conn->is_monitor) && (command->flags & (CMD_WRITE | CMD_READONLY | CMD_MAY_REPLICATE))) {
+    if (UNLIKELY(conn->is_monitor || conn->client_class == CONFIG_CLASS_REPLICA) &&
+        (command->flags & (CMD_WRITE | CMD_READONLY | CMD_MAY_REPLICATE))) {
         BUF_PUT_LIT(error, "ERR Replica can't interact with the keyspace");
         return NULL;
     }
@@ -125,9 +126,9 @@ const struct command *admission_check(struct shard *shard, struct conn *conn,
 
 bool admission_allows_fast_path(const struct shard *shard, const struct conn *conn) {
     const struct server *server = shard->server;
-    return !conn->is_queueing && !conn->acl_user_id && !conn_is_subscribed(conn) && !conn->is_monitor &&
-           !atomic_load_explicit(&server->is_loading, memory_order_acquire) &&
+    return !conn->is_queueing && !conn->acl_user_id && conn->client_class == CONFIG_CLASS_NORMAL &&
+           !conn->is_monitor && !atomic_load_explicit(&server->is_loading, memory_order_acquire) &&
            !atomic_load_explicit(&server->save->is_failing, memory_order_relaxed) &&
-           !disk_stall_is_any(server) &&
+           !disk_stall_is_any(server) && write_check_has_replicas(shard) &&
            atomic_load_explicit(&server->aof->fault, memory_order_relaxed) == ERR_OK;
 }

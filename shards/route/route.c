@@ -8,6 +8,7 @@
  * concurrent change by another shard can be ordered after them, since they have all been received. */
 #include "shards/route/route.h"
 
+#include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
 #include "core/cmd/generic/sort_plan.h"
 #include "shards/clients/protocol_abuse.h"
@@ -226,7 +227,9 @@ static void route_all(struct shard *shard, struct conn *conn, struct request *r)
 static void route_publish(struct shard *shard, struct conn *conn, struct request *r) {
     struct shard_set subscribed;
     unsigned count = pubsub_find_shards(shard, r->command, r->argv[1], &subscribed);
-    if (count == 0)
+    if (count == 0 && shard->repl_log->is_on) /* replicas must get it after earlier writes of the pipeline */
+        route_to(shard, conn, shard->index, r);
+    else if (count == 0)
         route_run_local(shard, conn, r);
     else if (count == 1)
         route_to(shard, conn, shard_set_next(&subscribed, 0), r);

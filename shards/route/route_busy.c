@@ -15,8 +15,7 @@ static void route_busy_shutdown(struct shard *shard, struct conn *conn, const st
     if (!shutdown_parse_options(r->argc, r->argv, &options)) {
         route_fail(shard, conn, r->command, "ERR syntax error");
     } else if ((options & SHUTDOWN_ABORT) && shard->index == 0) {
-        bool was_requested = server_cancel_stop_signal(shard->server);
-        if (rdb_save_abort_stop(shard) || was_requested)
+        if (shutdown_cancel(shard))
             route_reply(shard, conn, BYTES_LIT("+OK\r\n"), 0);
         else
             route_fail(shard, conn, r->command, "ERR No shutdown in progress.");

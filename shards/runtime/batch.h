@@ -44,6 +44,9 @@ struct batch {
     unsigned from;
     unsigned to;
     struct commit_member *commit_member; /* set if it holds parts of cross-shard writes and the AOF is on */
+    int64_t sent_ns;                     /* monotonic time before the push; 0 without replication */
+    uint64_t group;                      /* ID of its multicast; 0: it was sent alone */
+    unsigned group_size;                 /* batches in that multicast */
     uint32_t count;
     uint32_t cap;
     uint32_t at; /* index of the item being executed */

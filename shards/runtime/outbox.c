@@ -42,6 +42,7 @@ ATTR_COLD static void outbox_begin_batch(struct shard *shard, unsigned to) {
         batch = batch_new(shard->index);
     }
     batch->to = to;
+    batch->group = 0;
     batch->message.run = outbox->run_batch;
     outbox->to[to] = batch;
     shard_set_add(&outbox->filled, to);
@@ -54,7 +55,10 @@ void outbox_add(struct shard *shard, unsigned to, const struct request *request)
     if (UNLIKELY(request->flags & REQUEST_MAY_BE_LONG))
         shard_set_add(&outbox->to_wake, to);
     shard->stats.hops += to != shard->index;
-    batch_add(outbox->to[to], request);
+    struct batch *batch = outbox->to[to];
+    batch_add(batch, request);
+    outbox->sequence += request->to.part == 0;
+    batch->items[batch->count - 1].to.sequence = outbox->sequence;
 }
 
 void outbox_add_part(struct shard *shard, unsigned to, const struct request *request) {
@@ -73,20 +77,32 @@ static void outbox_attach_commit_group(struct outbox *outbox) {
         outbox->to[to]->commit_member = commit_group_member(group, rank++);
 }
 
+static int64_t outbox_now_ns(const struct shard *shard) {
+    return shard->outbox.is_timestamping ? io_fresh_ns(shard->io) : 0;
+}
+
 /* Gives the filled batch for shard `to` and counts it as sent. */
-static struct message *outbox_take_batch(struct shard *shard, unsigned to) {
+static struct message *outbox_take_batch(struct shard *shard, unsigned to, int64_t now_ns) {
     struct outbox *outbox = &shard->outbox;
     struct batch *batch = outbox->to[to];
     outbox->to[to] = NULL;
     outbox->outstanding++;
+    batch->sent_ns = now_ns;
     shard->stats.batches++;
     return &batch->message;
 }
 
 static void outbox_push_ordered(struct shard *shard, const struct shard_set *set) {
     struct message *messages[SHARDS_MAX];
-    for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX; to = shard_set_next(set, to + 1))
-        messages[to] = outbox_take_batch(shard, to);
+    uint64_t group = shard_next_txn_id(shard);
+    unsigned group_size = shard_set_count(set);
+    int64_t now_ns =
+        outbox_now_ns(shard); /* later than the single batches, which may hold earlier commands */
+    for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX; to = shard_set_next(set, to + 1)) {
+        shard->outbox.to[to]->group = group;
+        shard->outbox.to[to]->group_size = group_size;
+        messages[to] = outbox_take_batch(shard, to, now_ns);
+    }
     shard->stats.order_locks++;
     delivery_multicast(shard, set, messages);
 }
@@ -102,9 +118,11 @@ void outbox_push(struct shard *shard) {
     if (shard->aof && !shard_set_is_empty(&outbox->writing))
         outbox_attach_commit_group(outbox);
     outbox->filled = outbox->ordered = outbox->writing = (struct shard_set){{0}};
+    outbox->sequence = 0;
+    int64_t now_ns = outbox_now_ns(shard);
     for (unsigned to = shard_set_next(&unordered, 0); to < SHARDS_MAX;
          to = shard_set_next(&unordered, to + 1))
-        delivery_send(shard, to, outbox_take_batch(shard, to));
+        delivery_send(shard, to, outbox_take_batch(shard, to, now_ns));
     if (!shard_set_is_empty(&ordered))
         outbox_push_ordered(shard, &ordered);
 }

@@ -26,6 +26,8 @@ struct outbox {
     struct batch *free;         /* spare batches */
     unsigned free_count;
     uint64_t outstanding; /* batches that have not come back */
+    uint32_t sequence;    /* commands added since the last push */
+    bool is_timestamping; /* replication needs batch->sent_ns */
 };
 
 void outbox_init(struct outbox *outbox, unsigned shard_count,

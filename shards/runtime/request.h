@@ -19,6 +19,7 @@ struct reply_to {
     };
     uint16_t part;        /* of the fan-out or transaction */
     uint16_t coordinator; /* shard number */
+    uint32_t sequence;    /* in a batch: routing order within one outbox_push; equal for all parts */
 };
 
 enum request_flag {

@@ -59,6 +59,7 @@ struct server {
     struct listeners *listeners;
     struct protocol_abuse *abuse;
     struct shutdown *shutdown;
+    struct repl_primary *primary;
 
     /* shard 0 writes; other shards have a snapshot through their engine */
     struct config *config;
@@ -80,6 +81,7 @@ struct server {
     /* A write was left out of the effects (redis.set_repl, DEBUG POPULATE). Set before that write and never cleared,
      * so the handover of the key orders it before any command that reads the key. */
     atomic_bool has_unpropagated_writes;
+    atomic_int good_replicas;      /* for min-replicas-to-write; shard 0 writes it when it changes */
     atomic_int stop_signal;        /* signal of the pending shutdown; 0: none */
     atomic_uint all_batons_wanted; /* global transactions that want or hold all batons */
     struct shard *actor;           /* the shard that holds all batons; read under any baton */

@@ -43,6 +43,8 @@ struct shard {
     /* Feature state, opaque here: only code that may include a feature's header can look inside. The pointers are
      * constant. */
     _Alignas(CACHE_LINE_BYTES) struct stats *metrics;
+    struct repl_log *repl_log;
+    struct replication *replication;
     struct slowlog *slowlog;
     struct latency *latency;
     struct monitor *monitor;

@@ -4,6 +4,7 @@
  * errors apply only until the script's first write; after that it must run to completion. */
 #include "shards/scripting/scripting.h"
 
+#include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/durability/write_check.h"
@@ -30,7 +31,8 @@ static bool scripting_refuses(struct shard *shard, const struct script_run *run,
         BUF_PUT_LIT(error, "ERR Script killed by user with SCRIPT KILL...");
         return true;
     }
-    if (!write_check_aof(shard, command->flags, error))
+    if (!write_check_aof(shard, command->flags, error) ||
+        (!run->has_written && !write_check_replicas(shard, command->flags, error)))
         return true;
     if (!shard->scripting->is_full || !(command->flags & CMD_DENYOOM) || (run->flags & SCRIPT_ALLOW_OOM))
         return false;
@@ -59,12 +61,14 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
         monitor_feed_script_call(shard, run->db, command, argc, argv);
     struct nested_call call = {command, argc, argv, &run->db, run->proto};
     bool was_logging = shard->engine.effects_on;
-    if (UNLIKELY(run->repl == 0)) {
-        if (shard->engine.effects_on && (command->flags & CMD_WRITE))
-            server_note_unpropagated_write(shard->server);
+    if (UNLIKELY(run->repl != SCRIPT_REPL_ALL) && effect_is_wanted(&shard->engine) &&
+        (command->flags & CMD_WRITE))
+        server_note_unpropagated_write(shard->server);
+    if (UNLIKELY(run->repl == 0))
         shard->engine.effects_on = false;
-    }
+    shard->repl_log->is_muted = !(run->repl & SCRIPT_REPL_REPLICA);
     enum nested_result end = nested_run(run->x, &call, reply);
+    shard->repl_log->is_muted = false;
     shard->engine.effects_on = was_logging;
     run->is_due = script_busy_is_due(shard);
     if (end == NESTED_DONE && (command->flags & CMD_WRITE))

@@ -22,7 +22,7 @@ exec_handler *const *dispatch_handlers(void) {
 
 static exec_handler *const sentinel_table[COMMAND_COUNT] = {
 #define COMMAND(id, name, handler, ...)                                                                      \
-    [COMMAND_##id] = COMMAND_##id == COMMAND_PUBLISH ? cmd_sentinel : handler,
+    [COMMAND_##id] = COMMAND_##id == COMMAND_PUBLISH || COMMAND_##id == COMMAND_ROLE ? cmd_sentinel : handler,
 #define SUBCOMMAND(parent, id, name, handler, ...) [COMMAND_##parent##_##id] = handler,
 #include "core/command/commands.def"
 #undef COMMAND

@@ -15,6 +15,7 @@
  * inbox and sleeps until the next timer. */
 #include "shards/server/event_loop.h"
 
+#include "cluster/replication/repl_log.h"
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/clients/accept.h"
@@ -22,6 +23,7 @@
 #include "shards/memory/client_eviction.h"
 #include "shards/memory/eviction.h"
 #include "shards/pubsub/tracking.h"
+#include "shards/replication/replication.h"
 #include "shards/request/client_pause.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/cycles.h"
@@ -95,6 +97,8 @@ static int64_t event_loop_wait_ns(const struct shard *shard) {
         at_ns = task_next_ns(shard);
     if (shard->aof && aof_next_ns(shard) < at_ns)
         at_ns = aof_next_ns(shard);
+    if (replication_next_ns(shard) < at_ns)
+        at_ns = replication_next_ns(shard);
     return at_ns - now_ns;
 }
 
@@ -184,7 +188,9 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     shard->ticks = begun;
     shard->host.now_ms = io_wall_ms(shard->io);
     shard_set_clock(shard, io_wall_ms(shard->io) * 1000);
+    int64_t received_ns = shard->repl_log->is_on ? io_fresh_ns(shard->io) : 0;
     shard_run_inbox(shard);
+    repl_log_observe(shard->repl_log, received_ns); /* the timestamp of the local fast path (ADR 50) */
     client_pause_check(shard);
     blocking_tick(shard);
     accept_open_pending(shard);
@@ -209,6 +215,7 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     tracking_flush(shard);
     outbox_notify(shard);
     conn_flush_all(&shard->host, shard->outbox.outstanding != 0);
+    replication_run(shard);
     client_eviction_enforce(shard); /* after the flush, which may close clients and free memory */
     shard->stats.iteration_ticks += cycles_now() - begun;
 }

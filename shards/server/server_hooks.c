@@ -14,6 +14,7 @@
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
+#include "shards/replication/replication.h"
 #include "shards/route/prefetch.h"
 #include "shards/route/route.h"
 #include "shards/runtime/hooks.h"
@@ -38,6 +39,7 @@ static bool server_end_visit(struct shard *shard) {
     eviction_publish_change(shard);
     if (shard->aof)
         aof_write(shard);
+    replication_report_log(shard);
     return aof_needs_flush(shard);
 }
 
@@ -74,6 +76,7 @@ static void server_conn_closing(struct conn *conn) {
 
 static void server_conn_gone(struct conn *conn) {
     multi_free(conn);
+    replication_conn_gone(conn);
     accept_on_closed(conn);
 }
 

@@ -29,6 +29,7 @@
 #include "shards/recovery/loading.h"
 #include "shards/recovery/recovery.h"
 #include "shards/recovery/reload.h"
+#include "shards/replication/replication.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
@@ -161,6 +162,7 @@ void server_free(struct server *server) {
     script_store_deinit(server->scripts);
     function_store_deinit(server->functions);
     mem_free(server->executable);
+    mem_free(server->shutdown->draining);
     recovery_free(server->recovery);
     if (server->aof->lock >= 0)
         close(server->aof->lock);
@@ -212,6 +214,7 @@ void server_end_shard(struct shard *shard) {
     if (shard->index == 0) {
         rdb_save_end(shard);
         aof_rewrite_end(shard);
+        replication_stop(shard);
     }
     event_loop_close_conns(shard);
     if (server->sentinel)

@@ -14,6 +14,7 @@
 #include "shards/memory/memory_reclaim.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
+#include "shards/replication/replication.h"
 #include "shards/request/busy.h"
 #include "shards/request/client_pause.h"
 #include "shards/request/incremental.h"
@@ -149,6 +150,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .on_flushed = index == 0 ? rdb_save_on_flushed : NULL,
     };
     monitor_init(shard->monitor);
+    replication_init(shard);
     link_init_head(&shard->host.with_output);
     return shard;
 }
@@ -173,6 +175,7 @@ void shard_free(struct shard *shard) {
     tracking_deinit(shard->tracking);
     hashtable_deinit(&shard->conns_by_id);
     monitor_deinit(shard->monitor);
+    replication_deinit(shard);
     buf_deinit(&shard->scratch);
     buf_deinit(&shard->pubsub->notify_text);
     while (shard->host.spare_count)

@@ -4,6 +4,7 @@
  * overlap. */
 #include "shards/txn/batch_run.h"
 
+#include "cluster/replication/repl_log.h"
 #include "core/base/mem.h"
 #include "shards/durability/aof.h"
 #include "shards/memory/eviction.h"
@@ -119,6 +120,8 @@ static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at
     if (UNLIKELY(item->is_refused))
         return;
     request.argv = shard->argv;
+    if (UNLIKELY(shard->repl_log->position.group != 0))
+        shard->repl_log->position.sequence = item->to.sequence;
     size_t before = batch->replies.len;
     if (execute_request(shard, &request, &batch->replies, &result->lsn))
         result->reply_bytes = batch->replies.len - before;
@@ -149,6 +152,9 @@ void batch_run(struct shard *shard, struct message *message) {
     uint32_t delivered = 0;
     if (batch->commit_member)
         aof_begin_group(shard, batch->commit_member);
+    repl_log_observe(shard->repl_log, batch->sent_ns);
+    if (batch->group != 0)
+        repl_log_begin_group(shard->repl_log, batch->group, batch->group_size);
     for (uint32_t i = 0; i < batch->count; i++) {
         batch->at = i;
         if (i % BATCH_WINDOW == 0 && batch->count > 1) {
@@ -165,6 +171,7 @@ void batch_run(struct shard *shard, struct message *message) {
     }
     if (batch->commit_member)
         aof_end_group(shard);
+    repl_log_end_group(shard->repl_log);
     if (is_local)
         batch_deliver(shard, batch, delivered, batch->count);
     batch_finish(shard, batch);
@@ -215,7 +222,8 @@ bool batch_handle_while_busy(struct shard *shard, struct message *message, struc
     if (message->run != batch_run)
         return false;
     struct batch *batch = CONTAINER_OF(message, struct batch, message);
-    if (!batch_refuse(shard, batch, 0, error) || batch->commit_member)
+    if (!batch_refuse(shard, batch, 0, error) || batch->commit_member ||
+        (batch->group != 0 && batch->sent_ns != 0))
         return false;
     batch_finish(shard, batch);
     return true;

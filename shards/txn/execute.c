@@ -4,6 +4,7 @@
  * that key's queue. A request that may access undeclared keys waits as a barrier if any key is locked (ADR 10). */
 #include "shards/txn/execute.h"
 
+#include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/durability/aof.h"
@@ -26,6 +27,9 @@ enum { EXECUTE_HASHES = 64 };
 static bool execute_must_wait(struct shard *shard, const struct request *r) {
     if (request_has_undeclared_keys(shard, r))
         return true;
+    if (r->command->scope ==
+        SCOPE_NODE) /* FUNCTION DELETE must not overtake a snapshot or a global transaction */
+        return (r->command->flags & CMD_WRITE) != 0;
     bool has_keys = r->command->keyspec_count != 0 && r->command->scope != SCOPE_SUBSCRIBERS;
     if (!has_keys && r->command->id != COMMAND_EXEC)
         return false;
@@ -62,7 +66,9 @@ bool execute_request_unlocked(struct shard *shard, const struct request *r, stru
     bool is_logged = shard->aof && request_may_write(r);
     if (UNLIKELY(is_logged))
         aof_begin(shard, r);
+    repl_log_next_request(shard->repl_log);
     exec_run(&x);
+    repl_log_next_request(shard->repl_log);
     shard->ticks = cycles_now();
     if (LIKELY(!x.is_waiting && !x.needs_global_txn && !x.is_gathering))
         stats_record(shard, r, &reply, shard->ticks - begun, !x.is_deferred);

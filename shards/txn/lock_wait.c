@@ -1,6 +1,7 @@
 /* lock_wait.c: queues a request on its key locks, and runs or refuses it later. */
 #include "shards/txn/lock_wait.h"
 
+#include "cluster/replication/repl_log.h"
 #include "core/base/buf.h"
 #include "core/base/link.h"
 #include "core/base/mem.h"
@@ -61,12 +62,14 @@ static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
     struct deferred *p = CONTAINER_OF(waiter, struct deferred, waiter);
     link_remove(&p->link);
     if (UNLIKELY(p->is_refused)) {
+        repl_log_close(p->repl_slot);
         if (p->request.aof_slot)
             (void)aof_slot_fill(shard, p->request.aof_slot);
         key_locks_leave(&shard->locks, waiter);
         deferred_free(p);
         return;
     }
+    struct repl_target outer = repl_log_enter(shard->repl_log, p->repl_slot, REPL_PHASE_COMMAND);
     shard->holder = waiter;
     bool is_answered = true;
     if (execute_check_maxmemory(shard, &p->request, &p->reply))
@@ -74,6 +77,8 @@ static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
     else if (p->request.aof_slot)
         (void)aof_slot_fill(shard, p->request.aof_slot);
     shard->holder = NULL;
+    repl_log_leave(shard->repl_log, outer);
+    repl_log_close(p->repl_slot);
     key_locks_leave(&shard->locks, waiter);
     if (is_answered)
         deferred_reply(shard, p);
@@ -93,6 +98,7 @@ void lock_wait_begin(struct shard *shard, const struct request *request) {
     }
     struct deferred *p = deferred_new(shard, request);
     p->request.aof_slot = aof_reserve_slot(shard, request);
+    p->repl_slot = repl_log_reserve(shard->repl_log);
     uint64_t few[LOCK_WAIT_HASHES];
     uint64_t *hashes = few;
     bool is_barrier = request_has_undeclared_keys(shard, request);

@@ -102,7 +102,7 @@ static struct exec nested_exec(const struct exec *outer, const struct nested_cal
                                struct resp_out *out) {
     /* A rollback discards effects, but restores only the keys of write commands. */
     bool may_lose_effects =
-        outer->undo != NULL && outer->engine->effects_on && !(call->command->flags & CMD_WRITE);
+        outer->undo != NULL && effect_is_wanted(outer->engine) && !(call->command->flags & CMD_WRITE);
     return (struct exec){
         .engine = outer->engine,
         .engines = outer->engines,
@@ -206,6 +206,10 @@ enum nested_result nested_run(struct exec *outer, const struct nested_call *call
     const struct request *current = host->current;
     host->current = &request;
     uint64_t begun = cycles_now();
+    if (call->command->scope == SCOPE_SUBSCRIBERS) {
+        struct exec x = nested_exec(outer, call, &out);
+        effect_put_for_replicas(&x, (struct effect){.db = x.db, .argc = x.argc, .argv = x.argv});
+    }
     if (call->command->scope == SCOPE_SUBSCRIBERS && outer->undo != NULL) {
         resp_int(&out, (int64_t)notify_hold_message(outer->undo, call->command, call->argv));
     } else if (call->command->id == COMMAND_SELECT) {

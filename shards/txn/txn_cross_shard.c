@@ -10,6 +10,7 @@
  * Sending copies of the values and writing the results back would copy every large value twice. */
 #include "shards/txn/txn_cross_shard.h"
 
+#include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/exec/key_view.h"
@@ -51,9 +52,10 @@ struct lend {
     size_t bytes;     /* entry sizes when lent; counted in the owner's lent_bytes */
     int64_t clock_ms; /* the owner's, when it lent */
     bool is_write;
-    uint64_t client;           /* connection ID */
-    bool has_changed;          /* a watched key has changed (EXEC) */
-    struct aof_slot *aof_slot; /* AOF slot reserved for its effects; NULL: none */
+    uint64_t client;              /* connection ID */
+    bool has_changed;             /* a watched key has changed (EXEC) */
+    struct aof_slot *aof_slot;    /* AOF slot reserved for its effects; NULL: none */
+    struct repl_chunk *repl_slot; /* that of part 0 also takes the command's effects; may be NULL */
     /* Set on return: the client that is now, or still, blocked on these keys; or NULL. */
     struct blocked_client_part *blocked_part;
     bool wants_done; /* the coordinator holds the reply until it gets `lsn` */
@@ -188,8 +190,10 @@ static void txn_lend_ready(struct shard *shard, struct lock_waiter *waiter) {
         lend->has_changed = !watch_take_all(lend->txn->batch, shard);
     if (shard->aof)
         aof_slot_begin(shard, lend->aof_slot);
+    struct repl_target outer = repl_log_enter(shard->repl_log, lend->repl_slot, REPL_PHASE_BEFORE);
     for (unsigned i = 0; i < lend->key_count; i++)
         txn_take_key(shard, lend, &lend->keys[i]);
+    repl_log_leave(shard->repl_log, outer);
     if (shard->aof)
         aof_slot_end(shard, lend->aof_slot);
     for (unsigned i = 0; i < lend->key_count; i++)
@@ -230,6 +234,7 @@ void txn_lend(struct shard *shard, const struct request *r) {
     lend->client = r->to.conn->id; /* constant */
     if (lend->is_write)
         lend->aof_slot = aof_reserve_txn_slot(shard, r->to.txn->id, &r->to.txn->participants);
+    lend->repl_slot = repl_log_reserve(shard->repl_log);
     lend->keys = mem_zalloc((size_t)r->argc / 2 * sizeof *lend->keys);
     lent_index_init(&lend->index, (unsigned)r->argc / 2);
     size_t name_bytes = 0;
@@ -336,7 +341,9 @@ static bool txn_exec(struct shard *shard, struct txn *txn, struct lent_set *set)
     uint64_t begun = cycles_now();
     const struct request *outer = shard->current;
     shard->current = &txn->request;
+    struct repl_target target = repl_log_enter(shard->repl_log, txn->lends[0]->repl_slot, REPL_PHASE_COMMAND);
     exec_run(&x);
+    repl_log_leave(shard->repl_log, target);
     shard->current = outer;
     txn->needs_global_txn = x.needs_global_txn;
     if (x.needs_global_txn)
@@ -486,7 +493,10 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     bool is_write = lend->is_write;
     if (shard->aof && lend->aof_slot)
         aof_slot_append(lend->aof_slot, buf_bytes(&lend->effects));
+    struct repl_target outer = repl_log_enter(shard->repl_log, lend->repl_slot, REPL_PHASE_AFTER);
     txn_serve_blocked(shard, lend);
+    repl_log_leave(shard->repl_log, outer);
+    repl_log_close(lend->repl_slot);
     if (shard->aof)
         txn_aof_append_part(shard, lend);
     wait_queue_send_replies(shard, lend->lsn);

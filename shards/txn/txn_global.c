@@ -13,6 +13,7 @@
  * Fetching each key by message instead would cost a hop per key and need handlers that can be suspended. */
 #include "shards/txn/txn_global.h"
 
+#include "cluster/replication/repl_log.h"
 #include "core/base/mem.h"
 #include "core/exec/key_view.h"
 #include "shards/blocking/wait_queue.h"
@@ -33,7 +34,8 @@ struct txn_global_part {
     struct message message;
     struct lock_waiter waiter;
     struct txn_global *txn;
-    struct aof_slot *aof_slot; /* I4; NULL: nothing goes to the AOF */
+    struct aof_slot *aof_slot;    /* I4; NULL: nothing goes to the AOF */
+    struct repl_chunk *repl_slot; /* part 0 only: takes the effects on all shards; may be NULL */
     int64_t clock_us;
     uint64_t lsn;
 };
@@ -136,6 +138,8 @@ void txn_global_barrier(struct shard *shard, const struct request *r) {
     const struct txn_global *txn = part->txn;
     if (request_may_write(&txn->request)) /* I4 */
         part->aof_slot = aof_reserve_txn_slot(shard, txn->id, &txn->participants);
+    if (shard->index == 0)
+        part->repl_slot = repl_log_reserve(shard->repl_log);
     part->waiter.on_ready = txn_global_barrier_ready;
     key_locks_enter(&shard->locks, &part->waiter, NULL, 0, shard->engine.now_ms); /* I1 */
     key_locks_run_ready(shard, &shard->locks);
@@ -193,14 +197,18 @@ static void txn_global_release_batons(struct shard *shard) {
 /* Moves the effects so far into the reserved AOF slots. Otherwise a resumed shard would append them after its slot. */
 static void txn_global_put_effects(struct shard *shard) {
     const struct txn_global *txn = shard->global_txns->running;
-    for (unsigned i = 0; i < txn->part_count; i++)
+    for (unsigned i = 0; i < txn->part_count; i++) {
         aof_slot_end(shard->server->shards[i], txn->parts[i].aof_slot);
+        (void)repl_log_enter_tail(shard->server->shards[i]->repl_log);
+    }
 }
 
 static void txn_global_begin_effects(struct shard *shard) {
     const struct txn_global *txn = shard->global_txns->running;
-    for (unsigned i = 0; i < txn->part_count; i++)
+    for (unsigned i = 0; i < txn->part_count; i++) {
         aof_slot_begin(shard->server->shards[i], txn->parts[i].aof_slot);
+        (void)repl_log_enter(shard->server->shards[i]->repl_log, txn->parts[0].repl_slot, REPL_PHASE_COMMAND);
+    }
 }
 
 void txn_global_yield(struct shard *shard, bool (*is_over)(const void *ctx), const void *ctx) {
@@ -258,6 +266,7 @@ static uint64_t txn_global_exec(struct shard *shard, struct txn_global *txn, str
 static void txn_global_finish_part(struct shard *owner, struct txn_global_part *part) {
     if (wait_queue_is_due(owner->wait_queue))
         wait_queue_serve(owner, true);
+    (void)repl_log_enter_tail(owner->repl_log);
     if (part->aof_slot != NULL) {
         aof_slot_end(owner, part->aof_slot);
         part->lsn = aof_slot_fill(owner, part->aof_slot);
@@ -294,6 +303,7 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
         txn_global_finish_part(server->shards[i], &txn->parts[i]);
         sources[i] = (struct reply_source){i, txn->parts[i].lsn};
     }
+    repl_log_close(txn->parts[0].repl_slot);
     for (unsigned i = 0; i < txn->part_count; i++)
         key_locks_run_ready(server->shards[i], &server->shards[i]->locks);
     txn_global_release_batons(shard);

@@ -1,6 +1,7 @@
 /* A script's messages are delivered once when it ends, and never after a rollback. */
 #include "shards/request/undo_log.h"
 
+#include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "shards/pubsub/notify.h"
@@ -16,6 +17,7 @@ struct stage {
     struct shard *shard;
     struct pubsub pubsub;
     struct stats stats;
+    struct repl_log repl_log;
     struct conn conn;
     struct exec x;
     struct undo undo;
@@ -25,6 +27,7 @@ static void stage_begin(struct stage *s) {
     *s = (struct stage){.shard = mem_zalloc_aligned(sizeof *s->shard, CACHE_LINE_BYTES)};
     s->shard->pubsub = &s->pubsub;
     s->shard->metrics = &s->stats;
+    s->shard->repl_log = &s->repl_log;
     pubsub_init(s->shard->pubsub);
     link_init_head(&s->shard->host.with_output);
     s->conn.host = &s->shard->host;

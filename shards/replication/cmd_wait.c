@@ -1,16 +1,31 @@
 /* cmd_wait.c: WAIT and WAITAOF.
  *
- * Both run on the connection's shard once all earlier commands have replied (route.c). If they block, each cron tick
- * checks them. There are no replicas, so waiting for one always times out. WAITAOF requests an epoch marker after
- * all executed commands; once it is durable on every shard, recovery keeps everything before it (aof_epoch.h).
- * Writes are not tracked per connection, so a client that wrote nothing also waits for the next fsync. */
+ * Both run on the connection's shard once its earlier commands are answered (route.c). Writes are not tracked per
+ * connection, so they wait for all writes so far: for a replication round (repl_wait.c), and for an AOF epoch marker
+ * that is durable in every segment (aof_epoch.h). Where they cannot block, they count no replicas. */
 #include "core/cmd/cmd.h"
 #include "shards/blocking/blocked_client.h"
 #include "shards/blocking/blocking.h"
 #include "shards/durability/aof_epoch.h"
+#include "shards/replication/repl_internal.h"
 #include "shards/runtime/server.h"
 
-enum { WAIT_REPLICAS = 0 };
+/* Returns an already validated integer argument of the blocked command. */
+static int64_t int_arg(const struct blocked_client *w, int i) {
+    int64_t number = 0;
+    (void)num_parse_int(w->argv[i], &number);
+    return number;
+}
+
+static int64_t known_count(int64_t count) {
+    return count < 0 ? 0 : count;
+}
+
+/* True if a request for so many replicas can be answered with 0 at once. */
+static bool needs_no_replicas(const struct exec *x, int64_t replicas) {
+    const struct shard *shard = x->host;
+    return replicas <= 0 && !shard->repl_log->is_on;
+}
 
 static void block_for_acks(struct exec *x, const struct blocked_client_ack_ops *ack_ops, int64_t timeout_ms,
                            uint64_t epoch) {
@@ -18,6 +33,7 @@ static void block_for_acks(struct exec *x, const struct blocked_client_ack_ops *
     struct blocked_client *w =
         blocked_client_new_for_acks(shard->current, ack_ops, timeout_ms ? x->engine->now_ms + timeout_ms : 0);
     w->epoch = epoch;
+    repl_wait__begin(shard, w);
     x->is_deferred = x->is_waiting = true;
     blocking_begin(shard, w);
 }
@@ -25,15 +41,11 @@ static void block_for_acks(struct exec *x, const struct blocked_client_ack_ops *
 /* ---- WAIT ---- */
 
 static bool replicas_are_enough(const struct shard *shard, const struct blocked_client *w) {
-    (void)shard;
-    (void)w;
-    return false;
+    return repl_wait__count(shard, w, false) >= int_arg(w, 1);
 }
 
 static void reply_replicas(const struct shard *shard, const struct blocked_client *w, struct resp_out *out) {
-    (void)shard;
-    (void)w;
-    resp_int(out, WAIT_REPLICAS);
+    resp_int(out, known_count(repl_wait__count(shard, w, false)));
 }
 
 /* WAIT numreplicas timeout */
@@ -42,8 +54,8 @@ void cmd_wait(struct exec *x) {
     int64_t replicas, timeout_ms;
     if (!cmd_arg_int(x, 1, &replicas) || !cmd_arg_timeout_ms(x, 2, &timeout_ms))
         return;
-    if (replicas <= WAIT_REPLICAS || x->is_nested)
-        resp_int(x->out, WAIT_REPLICAS);
+    if (needs_no_replicas(x, replicas) || x->is_nested)
+        resp_int(x->out, 0);
     else
         block_for_acks(x, &ack_ops, timeout_ms, 0);
 }
@@ -54,17 +66,10 @@ static void reply_aof_disabled(struct resp_out *out) {
     resp_errorf(out, "ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.");
 }
 
-static void reply_acks(struct resp_out *out, bool is_on_disk) {
+static void reply_acks(struct resp_out *out, bool is_on_disk, int64_t replicas) {
     resp_array(out, 2);
     resp_int(out, is_on_disk);
-    resp_int(out, WAIT_REPLICAS);
-}
-
-/* Returns an already validated integer argument of the blocked command. */
-static int64_t int_arg(const struct blocked_client *w, int i) {
-    int64_t number = 0;
-    (void)num_parse_int(w->argv[i], &number);
-    return number;
+    resp_int(out, replicas);
 }
 
 static bool is_aof_disabled(const struct shard *shard, const struct blocked_client *w) {
@@ -72,15 +77,16 @@ static bool is_aof_disabled(const struct shard *shard, const struct blocked_clie
 }
 
 static bool disk_is_enough(const struct shard *shard, const struct blocked_client *w) {
-    return is_aof_disabled(shard, w) ||
-           (int_arg(w, 1) <= aof_epoch_is_durable(shard->server, w->epoch) && int_arg(w, 2) <= WAIT_REPLICAS);
+    return is_aof_disabled(shard, w) || (int_arg(w, 1) <= aof_epoch_is_durable(shard->server, w->epoch) &&
+                                         int_arg(w, 2) <= repl_wait__count(shard, w, true));
 }
 
 static void reply_disk(const struct shard *shard, const struct blocked_client *w, struct resp_out *out) {
     if (is_aof_disabled(shard, w))
         reply_aof_disabled(out);
     else
-        reply_acks(out, aof_epoch_is_durable(shard->server, w->epoch));
+        reply_acks(out, aof_epoch_is_durable(shard->server, w->epoch),
+                   known_count(repl_wait__count(shard, w, true)));
 }
 
 static bool parse_waitaof(struct exec *x, int64_t *local_out, int64_t *replicas_out,
@@ -111,8 +117,8 @@ void cmd_waitaof(struct exec *x) {
     bool is_on_disk = aof_epoch_is_durable(server, 0);
     if (local != 0 && !has_aof)
         reply_aof_disabled(x->out);
-    else if ((local <= is_on_disk && replicas <= WAIT_REPLICAS) || x->is_nested)
-        reply_acks(x->out, is_on_disk);
+    else if ((local <= is_on_disk && needs_no_replicas(x, replicas)) || x->is_nested)
+        reply_acks(x->out, is_on_disk, 0);
     else
         block_for_acks(x, &ack_ops, timeout_ms, has_aof ? aof_epoch_request(server) : 0);
 }

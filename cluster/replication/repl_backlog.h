@@ -1,0 +1,33 @@
+/* repl_backlog.h: the most recent bytes of the replication stream, stored once for all replicas.
+ *
+ * An offset is the number of stream bytes before a point, like master_repl_offset. Owner: one thread at a time. */
+#pragma once
+
+#include "cluster/replication/repl_peer.h"
+
+/* Initially all zero. */
+struct repl_backlog {
+    struct buf blocks; /* array of pointers to blocks of equal size */
+    int64_t start;     /* offset of the oldest byte kept */
+    int64_t end;
+    int64_t write_end;                   /* end of the last transaction; excludes later PINGs and GETACKs */
+    int64_t level_end[REPL_LEVEL_COUNT]; /* end of the last command that needs each level */
+    int db;                              /* last SELECTed, if has_db */
+    bool has_db;
+};
+
+/* Frees all bytes. The backlog stays usable and continues at `end`. */
+void repl_backlog_clear(struct repl_backlog *backlog);
+
+/* Copies `data` to the end. */
+void repl_backlog_append(struct repl_backlog *backlog, struct bytes data);
+
+/* Appends to `out` up to bytes_max bytes from `offset`, which must be in [start, end]. Returns their number. */
+size_t repl_backlog_read(const struct repl_backlog *backlog, int64_t offset, size_t bytes_max,
+                         struct buf *out);
+
+/* Drops the bytes before `offset`, which must not exceed `end`. */
+void repl_backlog_trim(struct repl_backlog *backlog, int64_t offset);
+
+/* True if a replica of this level understands every command after `offset`. */
+bool repl_backlog_is_compatible(const struct repl_backlog *backlog, int64_t offset, enum repl_level level);

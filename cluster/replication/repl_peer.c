@@ -1,0 +1,85 @@
+/* repl_peer.c: the table of REPLCONF options. */
+#include "cluster/replication/repl_peer.h"
+
+#include "core/base/num.h"
+
+#include <ctype.h>
+
+enum { QUOTE_MAX = 128, VALKEY_FIELD_TTL_MAJOR = 9 };
+
+/* Each setter returns NULL or the text of an error reply. */
+
+static const char *set_port(struct repl_peer *peer, struct bytes value) {
+    int64_t port;
+    if (!num_parse_int(value, &port) || port < 0 || port > UINT16_MAX)
+        return "ERR value is not an integer or out of range";
+    peer->port = (int)port;
+    return NULL;
+}
+
+/* The host appears in INFO and the log, so it must not contain their separators. */
+static const char *set_host(struct repl_peer *peer, struct bytes value) {
+    if (value.len >= sizeof peer->host)
+        return "ERR REPLCONF ip-address provided by replica instance is too long";
+    for (size_t i = 0; i < value.len; i++)
+        if (!isgraph((unsigned char)value.ptr[i]) || value.ptr[i] == ',')
+            return "ERR REPLCONF ip-address must be a host name or an IP address";
+    memcpy(peer->host, value.ptr, value.len);
+    peer->host[value.len] = '\0';
+    return NULL;
+}
+
+static const char *set_capability(struct repl_peer *peer, struct bytes value) {
+    if (bytes_is_word(value, "psync2"))
+        peer->has_psync2 = true;
+    if (bytes_is_word(value, "rdb-channel-repl"))
+        peer->level = REPL_LEVEL_REDIS_8;
+    return NULL;
+}
+
+static const char *set_version(struct repl_peer *peer, struct bytes value) {
+    const char *dot = memchr(value.ptr, '.', value.len);
+    int64_t major;
+    if (dot == NULL || !num_parse_int(bytes_of(value.ptr, (size_t)(dot - value.ptr)), &major))
+        return "ERR REPLCONF version must have the form major.minor.patch";
+    if (major >= VALKEY_FIELD_TTL_MAJOR && peer->level < REPL_LEVEL_VALKEY_9)
+        peer->level = REPL_LEVEL_VALKEY_9;
+    return NULL;
+}
+
+static const char *set_rdb_only(struct repl_peer *peer, struct bytes value) {
+    if (!bytes_is_word(value, "0") && !bytes_is_word(value, "1"))
+        return "ERR value is out of range, value must between 0 and 1";
+    peer->is_rdb_only = value.ptr[0] == '1';
+    return NULL;
+}
+
+bool repl_peer_configure(struct repl_peer *peer, struct bytes option, struct bytes value, struct buf *error) {
+    static const struct {
+        const char *name;
+        const char *(*set)(struct repl_peer *peer, struct bytes value);
+    } options[] = {
+        {"listening-port", set_port}, {"ip-address", set_host},   {"capa", set_capability},
+        {"version", set_version},     {"rdb-only", set_rdb_only},
+    };
+    for (size_t i = 0; i < COUNT_OF(options); i++) {
+        if (!bytes_is_word(option, options[i].name))
+            continue;
+        const char *text = options[i].set(peer, value);
+        if (text != NULL)
+            buf_put_bytes(error, bytes_cstr(text));
+        return text == NULL;
+    }
+    buf_printf(error, "ERR Unrecognized REPLCONF option: %.*s",
+               (int)(option.len < QUOTE_MAX ? option.len : QUOTE_MAX), option.ptr);
+    return false;
+}
+
+const char *repl_peer_limitation(enum repl_level level) {
+    if (level == REPL_LEVEL_REDIS_7)
+        return "this replica cannot receive hash field TTLs or Redis 8 stream features (IDMP, XNACK, DELREF, "
+               "ACKED); stop using them, or use a Redis 8.8 replica";
+    return "this replica cannot receive Redis 8 stream features (IDMP, XNACK, DELREF, ACKED); stop using "
+           "them, "
+           "or use a Redis 8.8 replica";
+}

@@ -1,0 +1,35 @@
+/* repl_peer.h: what a replica announces with REPLCONF, and what it can therefore understand. Thread: any.
+ *
+ * Source: the handshakes of Redis 7.0.15, Redis 8.8.0 and Valkey 9.1.0. Only Valkey sends its version; Redis 8 is
+ * recognized by `capa rdb-channel-repl`. */
+#pragma once
+
+#include "core/base/buf.h"
+
+#include <stdint.h>
+
+/* Each level understands the commands of the lower ones. */
+enum repl_level {
+    REPL_LEVEL_REDIS_7,
+    REPL_LEVEL_VALKEY_9, /* adds hash field TTLs */
+    REPL_LEVEL_REDIS_8,  /* adds the newer stream features */
+    REPL_LEVEL_COUNT,
+};
+
+enum { REPL_PEER_HOST_MAX = 256 };
+
+/* Initially all zero. */
+struct repl_peer {
+    char host[REPL_PEER_HOST_MAX]; /* NUL-terminated */
+    int port;                      /* on which it listens */
+    enum repl_level level;
+    bool has_psync2;  /* expects the replication ID after +CONTINUE */
+    bool is_rdb_only; /* wants a snapshot and no stream */
+};
+
+/* Applies one REPLCONF option other than ACK, FACK and GETACK. On failure appends the error reply's text. */
+bool repl_peer_configure(struct repl_peer *peer, struct bytes option, struct bytes value,
+                         struct buf *error) ATTR_MUST_USE;
+
+/* A sentence for the log that says what a replica of this level cannot receive, and what to do. */
+const char *repl_peer_limitation(enum repl_level level);

@@ -1,0 +1,91 @@
+/* repl_replica.c: replies to PSYNC, keepalives and timeouts.
+ *
+ *   I1  a bare newline is never sent after the RDB file: the replica would count it in its offset.
+ *   I2  a replica is never sent a command above its level. */
+#include "cluster/replication/repl_replica.h"
+
+#include <inttypes.h>
+
+enum { KEEPALIVE_MS = 1000, PIECE_BYTES_MAX = 4 << 20 };
+
+void repl_replica_init(struct repl_replica *replica, const struct repl_peer *peer, bool is_psync,
+                       int64_t now_ms) {
+    *replica = (struct repl_replica){
+        .peer = *peer, .is_psync = is_psync, .ack = {-1, -1}, .alive_ms = now_ms, .keepalive_ms = now_ms};
+    /* Tools such as redis-cli announce no port and apply nothing. */
+    if (peer->is_rdb_only || (!is_psync && peer->port == 0))
+        replica->peer.level = REPL_LEVEL_REDIS_8;
+}
+
+bool repl_replica_continue(struct repl_replica *replica, const struct repl_backlog *backlog, const char *id,
+                           int64_t first_byte, struct buf *out) {
+    must(replica->state == REPL_STATE_WAITING);
+    if (replica->peer.is_rdb_only || first_byte <= backlog->start || first_byte - 1 > backlog->end ||
+        !repl_backlog_is_compatible(backlog, first_byte - 1, replica->peer.level)) /* I2 */
+        return false;
+    replica->state = REPL_STATE_ONLINE;
+    replica->offset = first_byte - 1;
+    if (replica->peer.has_psync2)
+        buf_printf(out, "+CONTINUE %s\r\n", id);
+    else
+        BUF_PUT_LIT(out, "+CONTINUE\r\n");
+    return true;
+}
+
+void repl_replica_begin_snapshot(struct repl_replica *replica, struct repl_backlog *backlog) {
+    must(replica->state == REPL_STATE_WAITING);
+    replica->state = REPL_STATE_SAVING;
+    replica->offset = backlog->end;
+    backlog->has_db = false; /* this replica has not seen the last SELECT */
+}
+
+void repl_replica_begin_transfer(struct repl_replica *replica, const char *id, uint64_t rdb_bytes,
+                                 int64_t now_ms, struct buf *out) {
+    must(replica->state == REPL_STATE_SAVING);
+    replica->state = REPL_STATE_SENDING;
+    replica->alive_ms = now_ms;
+    if (replica->is_psync)
+        buf_printf(out, "+FULLRESYNC %s %" PRId64 "\r\n", id, replica->offset);
+    buf_printf(out, "$%" PRIu64 "\r\n", rdb_bytes);
+}
+
+void repl_replica_end_transfer(struct repl_replica *replica) {
+    must(replica->state == REPL_STATE_SENDING);
+    replica->state = replica->peer.is_rdb_only ? REPL_STATE_CLOSING : REPL_STATE_ONLINE;
+}
+
+/* After -ERR a replica would fall back to SYNC. */
+void repl_replica_refuse(struct repl_replica *replica, const char *reason, struct buf *out) {
+    must(replica->state < REPL_STATE_SENDING);
+    replica->state = REPL_STATE_CLOSING;
+    buf_printf(out, "-NOMASTERLINK Can't SYNC: %s\r\n", reason);
+}
+
+void repl_replica_poll(struct repl_replica *replica, const struct repl_backlog *backlog, int64_t now_ms,
+                       struct buf *out) {
+    if (replica->state == REPL_STATE_ONLINE && replica->offset < backlog->end) {
+        replica->offset += (int64_t)repl_backlog_read(backlog, replica->offset, PIECE_BYTES_MAX, out);
+    } else if (replica->state < REPL_STATE_SENDING &&
+               now_ms - replica->keepalive_ms >= KEEPALIVE_MS) { /* I1 */
+        replica->keepalive_ms = replica->alive_ms = now_ms;
+        buf_put_char(out, '\n');
+    }
+}
+
+bool repl_replica_needs_stream(const struct repl_replica *replica) {
+    return replica->state != REPL_STATE_WAITING && replica->state != REPL_STATE_CLOSING &&
+           !replica->peer.is_rdb_only;
+}
+
+const char *repl_replica_find_fault(const struct repl_replica *replica, const struct repl_backlog *backlog,
+                                    int64_t now_ms, int64_t timeout_ms) {
+    if (repl_replica_needs_stream(replica) &&
+        !repl_backlog_is_compatible(backlog, replica->offset, replica->peer.level))
+        return repl_peer_limitation(replica->peer.level); /* I2 */
+    bool may_be_silent =
+        replica->state < REPL_STATE_SENDING || (replica->state == REPL_STATE_ONLINE && !replica->is_psync);
+    /* Replicas acknowledge once per second, so they get that long on top. */
+    if (!may_be_silent && now_ms - replica->alive_ms > timeout_ms + KEEPALIVE_MS)
+        return "it has not responded within repl-timeout";
+    return NULL;
+}

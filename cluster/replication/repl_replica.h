@@ -1,0 +1,64 @@
+/* repl_replica.h: the primary's state machine for one replica.
+ *
+ *   WAITING -> SAVING -> SENDING -> ONLINE     full sync
+ *   WAITING ----------------------> ONLINE     partial resync
+ *
+ * Functions append what the replica must receive to `out`. Times are milliseconds of a monotonic clock. Owner: the
+ * backlog's. Source: the PSYNC2 exchange of Redis 7.0.15. */
+#pragma once
+
+#include "cluster/replication/repl_backlog.h"
+
+enum repl_state {
+    REPL_STATE_WAITING, /* for a snapshot to start */
+    REPL_STATE_SAVING,  /* its snapshot is being written */
+    REPL_STATE_SENDING,
+    REPL_STATE_ONLINE,
+    REPL_STATE_CLOSING, /* receives nothing more: it was refused, or wanted only the snapshot */
+};
+
+/* Offsets that a replica has acknowledged; -1: none. */
+struct repl_ack {
+    int64_t applied;
+    int64_t fsynced;
+};
+
+struct repl_replica {
+    struct repl_peer peer;
+    enum repl_state state;
+    bool is_psync;  /* false: SYNC, whose clients never acknowledge */
+    int64_t offset; /* of the next stream byte to send; from SAVING on */
+    struct repl_ack ack;
+    int64_t alive_ms;     /* last input, or progress of the transfer */
+    int64_t keepalive_ms; /* last newline sent */
+};
+
+void repl_replica_init(struct repl_replica *replica, const struct repl_peer *peer, bool is_psync,
+                       int64_t now_ms);
+
+/* Tries a partial resync for a replica that has named our replication ID, `id`. `first_byte` is PSYNC's argument, which
+ * counts from 1. Returns false, without a change, if a full sync is needed. */
+bool repl_replica_continue(struct repl_replica *replica, const struct repl_backlog *backlog, const char *id,
+                           int64_t first_byte, struct buf *out);
+
+/* Its snapshot shows the data as of the current end of the backlog. */
+void repl_replica_begin_snapshot(struct repl_replica *replica, struct repl_backlog *backlog);
+
+/* Bracket the bytes of the RDB file, which the caller sends. */
+void repl_replica_begin_transfer(struct repl_replica *replica, const char *id, uint64_t rdb_bytes,
+                                 int64_t now_ms, struct buf *out);
+void repl_replica_end_transfer(struct repl_replica *replica);
+
+/* Refuses the sync before the transfer, in a way that makes a stock replica keep its data and retry. */
+void repl_replica_refuse(struct repl_replica *replica, const char *reason, struct buf *out);
+
+/* Produces the next piece of the stream, or a keepalive before the transfer, or nothing. */
+void repl_replica_poll(struct repl_replica *replica, const struct repl_backlog *backlog, int64_t now_ms,
+                       struct buf *out);
+
+/* True if the backlog must keep the bytes from replica->offset on. */
+bool repl_replica_needs_stream(const struct repl_replica *replica);
+
+/* NULL, or the reason why the link must be closed. Call before repl_replica_poll. */
+const char *repl_replica_find_fault(const struct repl_replica *replica, const struct repl_backlog *backlog,
+                                    int64_t now_ms, int64_t timeout_ms);

@@ -1,0 +1,128 @@
+/* cmd_replication.c: REPLCONF, SYNC, PSYNC and ROLE. */
+#include "core/base/mem.h"
+#include "core/cmd/cmd.h"
+#include "shards/replication/repl_internal.h"
+
+#include <stdio.h>
+
+static struct repl_link *get_link(struct conn *conn) {
+    if (conn->repl_link == NULL) {
+        conn->repl_link = mem_alloc(sizeof *conn->repl_link);
+        *conn->repl_link = (struct repl_link){.conn = conn, .ack = {-1, -1}};
+    }
+    return conn->repl_link;
+}
+
+static void raise_offset(int64_t *offset, struct bytes text) {
+    int64_t value;
+    if (num_parse_int(text, &value) && value > *offset)
+        *offset = value;
+}
+
+/* REPLCONF ACK offset [FACK offset] */
+static void note_ack(const struct exec *x, struct repl_link *link) {
+    raise_offset(&link->ack.applied, x->argv[2]);
+    if (x->argc >= 5 && bytes_is_word(x->argv[3], "fack"))
+        raise_offset(&link->ack.fsynced, x->argv[4]);
+    link->has_new_ack = true;
+}
+
+/* REPLCONF [option value ...] */
+void cmd_replconf(struct exec *x) {
+    if (x->argc % 2 == 0 || x->conn == NULL) {
+        resp_err(x->out, REPLY_ERR_SYNTAX);
+        return;
+    }
+    struct repl_link *link = get_link(x->conn);
+    if (x->argc > 1 && bytes_is_word(x->argv[1], "ack") && link_is_linked(&link->link)) {
+        note_ack(x, link);
+        resp_ok(x->out); /* discarded, like every reply to a replica */
+        return;
+    }
+    struct buf error = {0};
+    for (int i = 1; i < x->argc; i += 2) {
+        if (!repl_peer_configure(&link->peer, x->argv[i], x->argv[i + 1], &error)) {
+            resp_error(x->out, buf_bytes(&error));
+            buf_deinit(&error);
+            return;
+        }
+    }
+    resp_ok(x->out);
+}
+
+/* Takes the host from "host:port" or "[host]:port". */
+static void set_default_host(struct repl_peer *peer, const char *address) {
+    int bracket = address[0] == '[';
+    int length = (int)(strrchr(address, ':') - address) - 2 * bracket;
+    if (peer->host[0] == '\0')
+        snprintf(peer->host, sizeof peer->host, "%.*s", length, address + bracket);
+}
+
+/* Turns the connection into a replica's. From here on it gets no replies, only what its session sends. */
+static void attach(struct exec *x, struct bytes wanted_id, int64_t wanted_byte) {
+    struct shard *shard = x->host;
+    struct conn *conn = x->conn;
+    if (x->is_nested || conn->is_monitor || conn->can_receive_pushes) {
+        resp_errorf(x->out,
+                    "ERR SYNC and PSYNC need a connection without MONITOR, subscriptions or tracking");
+        return;
+    }
+    if (!reply_order_is_idle(&conn->order)) {
+        resp_errorf(x->out, "ERR SYNC and PSYNC are invalid with pending output");
+        return;
+    }
+    struct repl_link *link = get_link(conn);
+    conn->reply_mode = CONN_REPLY_OFF;
+    resp_ok(x->out); /* discarded */
+    if (link_is_linked(&link->link))
+        return;
+    link_push_back(&shard->replication->links, &link->link);
+    set_default_host(&link->peer, conn->addr);
+    conn->client_class = CONFIG_CLASS_REPLICA;
+    conn->is_exempt_from_pause = true;
+
+    struct repl_session *session = mem_alloc(sizeof *session);
+    *session = (struct repl_session){.message.run = repl_primary__attach,
+                                     .home = shard->index,
+                                     .conn_id = conn->id,
+                                     .wanted_byte = wanted_byte};
+    memcpy(session->wanted_id, wanted_id.ptr,
+           wanted_id.len <= RUN_ID_CHARS ? wanted_id.len : RUN_ID_CHARS + 1);
+    repl_replica_init(&session->replica, &link->peer, x->command->id == COMMAND_PSYNC, repl_now_ms(shard));
+    shard_send(shard, 0, &session->message);
+}
+
+/* SYNC */
+void cmd_sync(struct exec *x) {
+    attach(x, BYTES_LIT("?"), -1);
+}
+
+/* PSYNC replicationid offset [FAILOVER] */
+void cmd_psync(struct exec *x) {
+    int64_t first_byte;
+    if (x->argc > 3 && bytes_is_word(x->argv[3], "failover"))
+        resp_errorf(x->out, "ERR PSYNC FAILOVER can't be sent to a master.");
+    else if (cmd_arg_int(x, 2, &first_byte))
+        attach(x, x->argv[1], first_byte);
+}
+
+/* ROLE */
+void cmd_role(struct exec *x) {
+    const struct shard *shard = x->host;
+    const struct repl_primary *primary = shard->server->primary;
+    resp_array(x->out, 3);
+    resp_bulk_cstr(x->out, "master");
+    resp_int(x->out, primary->backlog.end);
+    size_t list = resp_defer(x->out), count = 0;
+    REPL_EACH_SESSION(session, primary) {
+        const struct repl_replica *replica = &session->replica;
+        if (replica->state != REPL_STATE_ONLINE)
+            continue;
+        resp_array(x->out, 3);
+        resp_bulk_cstr(x->out, replica->peer.host);
+        resp_bulk_int(x->out, replica->peer.port);
+        resp_bulk_int(x->out, replica->ack.applied < 0 ? 0 : replica->ack.applied);
+        count++;
+    }
+    resp_defer_array(x->out, list, count);
+}

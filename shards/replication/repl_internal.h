@@ -1,0 +1,159 @@
+/* repl_internal.h: the state and functions that the files of this folder share.
+ *
+ * No structure here is accessed by two shards: each belongs to the holder of one baton, or travels in a message.
+ * Message handlers may run on a visitor's thread, so they record what happened and leave I/O to replication_run. */
+#pragma once
+
+#include "cluster/replication/repl_log.h"
+#include "cluster/replication/repl_replica.h"
+#include "shards/replication/replication.h"
+#include "shards/runtime/background_io.h"
+#include "shards/runtime/server.h"
+
+/* Per shard. */
+struct replication {
+    struct repl_log log;
+    uint64_t sealed_round; /* the last marker seen */
+    bool is_reported;      /* shard 0 knows that the log has records */
+    bool is_full;          /* the log is so long that writes are paused */
+    struct link links;     /* struct repl_link, after SYNC or PSYNC */
+    bool is_subscribed;    /* to acknowledgements, for WAIT */
+    struct buf acks;       /* array of struct repl_ack, one per online replica, while subscribed */
+};
+
+/* A replica on the shard of its connection: conn->repl_link. */
+struct repl_link {
+    struct link link;
+    struct conn *conn;
+    struct repl_peer peer;
+    struct repl_ack ack;
+    uint64_t reported_input_bytes;
+    bool has_new_ack;
+    bool is_sending; /* shard 0 waits until its last output has been handed to the socket */
+    bool must_close;
+};
+
+/* A replica on shard 0. */
+struct repl_session {
+    struct message message; /* brings it there */
+    struct link link;
+    struct repl_replica replica;
+    unsigned home; /* the shard of its connection */
+    uint64_t conn_id;
+    char wanted_id[RUN_ID_CHARS +
+                   2]; /* PSYNC's arguments; a longer ID is truncated and still differs from ours */
+    int64_t wanted_byte;
+    struct buf out;  /* not yet sent to `home` */
+    bool is_sending; /* see struct repl_link */
+    bool is_dropped; /* no longer listed; freed when its read completes */
+    int64_t soft_limit_since_ms;
+
+    struct repl_sync *sync; /* the full sync that it takes part in, or NULL */
+    uint64_t file_offset;
+    bool is_reading; /* the background thread owns the next three */
+    struct background_io read;
+    struct buf read_data;
+    enum err read_result;
+};
+
+/* Per server; shard 0. */
+struct repl_primary {
+    bool is_active; /* the logs are on and there is a backlog */
+    bool is_stopped;
+    struct repl_backlog backlog;
+    struct link sessions;
+    struct replication_counters counters;
+    int64_t last_replica_ms, last_ping_ms;
+
+    /* Rounds are numbered from 1. */
+    struct link rounds; /* started and not yet merged, oldest first */
+    uint64_t started_round, merged_round;
+    uint64_t first_round;  /* the one that turned the logs on */
+    uint64_t wanted_round; /* a shard has records for it */
+    uint64_t urgent_round; /* a client waits for it */
+    uint64_t drain_round;  /* holds the last writes before the pause; 0: not draining */
+    int64_t next_round_ns;
+
+    struct repl_sync *sync;                  /* whose file is being written, or NULL */
+    unsigned sync_count;                     /* including those that are being sent or closed */
+    int64_t sync_after_ms[REPL_LEVEL_COUNT]; /* back-off after a failed full sync */
+
+    struct shard_set subscribers; /* shards with clients in WAIT */
+    bool has_news;                /* for them */
+    int64_t getack_end;           /* offset after the last GETACK */
+};
+
+/* Iterates over the sessions; the body may drop the current one. */
+#define REPL_EACH_SESSION(session, primary)                                                                  \
+    for (struct repl_session *session = repl_session_at(primary, (primary)->sessions.next), *following;      \
+         session != NULL && (following = repl_session_at(primary, session->link.next), true);                \
+         session = following)
+
+static inline struct repl_session *repl_session_at(const struct repl_primary *primary, struct link *node) {
+    return node == &primary->sessions ? NULL : CONTAINER_OF(node, struct repl_session, link);
+}
+
+/* Makes the shard's own thread call replication_run soon. */
+static inline void repl_wake(struct shard *shard) {
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+}
+
+/* Monotonic. */
+static inline int64_t repl_now_ms(const struct shard *shard) {
+    return io_fresh_ns(shard->io) / 1000000;
+}
+
+/* ---- repl_round.c: shard 0, except repl_round__seal ---- */
+
+/* Broadcasts a marker, after which the logs are on if and only if primary->is_active. */
+void repl_round__start(struct shard *shard);
+
+/* A round whose marker the caller broadcasts at once; each shard passes it to repl_round__seal. */
+struct repl_round *repl_round__new(struct shard *shard, void (*on_merged)(struct shard *shard));
+void repl_round__seal(struct shard *shard, struct repl_round *round);
+
+/* ---- repl_primary.c: shard 0 ---- */
+
+/* The handler of repl_session.message. */
+void repl_primary__attach(struct shard *shard, struct message *message);
+
+/* Logs the reason, which may be NULL, closes the connection and takes the session. */
+void repl_primary__drop(struct shard *shard, struct repl_session *session, const char *reason);
+
+/* Drops all replicas, frees the backlog and turns the logs off. */
+void repl_primary__deactivate(struct shard *shard, const char *reason);
+
+void repl_primary__run(struct shard *shard);
+
+/* ---- repl_sync.c: shard 0 ---- */
+
+/* Starts a full sync if a replica waits for one and no other snapshot is running. */
+void repl_sync__start(struct shard *shard);
+
+/* Starts reading the next piece of the RDB file into session->out. */
+void repl_sync__read(struct shard *shard, struct repl_session *session);
+
+/* Frees a dropped session, as soon as no read refers to it. */
+void repl_sync__free_session(struct shard *shard, struct repl_session *session);
+
+/* ---- repl_link.c ---- */
+
+/* On shard 0: takes session->out to the connection, or closes it if the session is dropped. */
+void repl_link__send(struct shard *shard, struct repl_session *session);
+
+/* On any shard's own thread: reports the progress of its replica connections. */
+void repl_link__run(struct shard *shard);
+
+/* ---- repl_wait.c ---- */
+
+/* On shard 0: requests acknowledgements, and passes them to the shards that wait. */
+void repl_wait__publish(struct shard *shard);
+
+/* On a client's shard: makes `client` wait for all writes that have been answered so far. */
+void repl_wait__begin(struct shard *shard, struct blocked_client *client);
+
+/* The number of replicas that have applied, or fsynced, those writes; -1 while their offset is unknown. */
+int64_t repl_wait__count(const struct shard *shard, const struct blocked_client *client, bool needs_fsync);
+
+/* Ends the shard's subscription if no client waits. */
+void repl_wait__run(struct shard *shard);

@@ -1,0 +1,129 @@
+/* repl_link.c: the messages between a replica's session on shard 0 and its connection on any shard.
+ *
+ *   I1  messages name the other side by connection ID, never by pointer, so either side may go away at any time.
+ *   I2  the receiver frees a message. */
+#include "core/base/mem.h"
+#include "shards/replication/repl_internal.h"
+
+/* ---- to the connection ---- */
+
+struct output {
+    struct message message;
+    uint64_t conn_id;
+    struct buf data;
+    bool is_last;    /* close after sending it */
+    bool must_close; /* close at once */
+};
+
+static void on_output(struct shard *shard, struct message *message) {
+    struct output *output = CONTAINER_OF(message, struct output, message);
+    struct conn *conn = shard_find_conn(shard, output->conn_id); /* I1 */
+    if (conn != NULL && output->must_close) {
+        conn->repl_link->must_close = true;
+    } else if (conn != NULL) {
+        conn->repl_link->is_sending = true;
+        conn_push(conn, buf_bytes(&output->data));
+        if (output->is_last)
+            conn_close_after_reply(conn, CONN_CLOSED_BY_QUIT);
+    }
+    buf_deinit(&output->data);
+    mem_free(output);
+    repl_wake(shard);
+}
+
+void repl_link__send(struct shard *shard, struct repl_session *session) {
+    struct output *output = mem_alloc(sizeof *output);
+    *output = (struct output){
+        .message.run = on_output,
+        .conn_id = session->conn_id,
+        .data = session->out,
+        .is_last = session->replica.state == REPL_STATE_CLOSING,
+        .must_close = session->is_dropped,
+    };
+    buf_init(&session->out);
+    session->is_sending = true;
+    shard_send(shard, session->home, &output->message);
+}
+
+/* ---- to the session ---- */
+
+struct progress {
+    struct message message;
+    uint64_t conn_id;
+    struct repl_ack ack;
+    bool has_input; /* an acknowledgement, or the newline that a loading replica sends */
+    bool has_sent;  /* the last output */
+    bool is_closed;
+};
+
+static void apply_progress(struct shard *shard, struct repl_session *session,
+                           const struct progress *progress) {
+    if (progress->is_closed) {
+        logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Connection with replica %s:%d lost.",
+                   session->replica.peer.host, session->replica.peer.port);
+        repl_primary__drop(shard, session, NULL);
+        return;
+    }
+    if (progress->has_sent)
+        session->is_sending = false;
+    if (progress->has_input) {
+        session->replica.ack = progress->ack;
+        session->replica.alive_ms = repl_now_ms(shard);
+        shard->server->primary->has_news = true;
+    }
+    repl_wake(shard);
+}
+
+static void on_progress(struct shard *shard, struct message *message) {
+    struct progress *progress = CONTAINER_OF(message, struct progress, message);
+    REPL_EACH_SESSION(session, shard->server->primary) {
+        if (session->conn_id == progress->conn_id) /* I1 */
+            apply_progress(shard, session, progress);
+    }
+    mem_free(progress);
+}
+
+static void send_progress(const struct repl_link *link, struct progress progress) {
+    struct progress *copy = mem_alloc(sizeof *copy);
+    *copy = progress;
+    copy->message.run = on_progress;
+    copy->conn_id = link->conn->id;
+    copy->ack = link->ack;
+    shard_send(link->conn->host->ctx, 0, &copy->message);
+}
+
+static void report(struct repl_link *link) {
+    const struct conn *conn = link->conn;
+    struct progress progress = {
+        .has_input = link->has_new_ack || conn->net_in_bytes != link->reported_input_bytes,
+        .has_sent = link->is_sending && conn->out.len + conn->waiting.bytes + conn->order.stored_bytes == 0,
+    };
+    link->has_new_ack = false;
+    link->reported_input_bytes = conn->net_in_bytes;
+    link->is_sending &= !progress.has_sent;
+    if (progress.has_input || progress.has_sent)
+        send_progress(link, progress);
+}
+
+void repl_link__run(struct shard *shard) {
+    struct link *links = &shard->replication->links;
+    for (struct link *node = links->next, *next; node != links; node = next) {
+        struct repl_link *link = CONTAINER_OF(node, struct repl_link, link);
+        next = node->next;
+        if (link->must_close)
+            conn_close(link->conn, CONN_CLOSED_BY_KILL);
+        else
+            report(link);
+    }
+}
+
+void replication_conn_gone(struct conn *conn) {
+    struct repl_link *link = conn->repl_link;
+    if (link == NULL)
+        return;
+    if (link_is_linked(&link->link))
+        send_progress(link, (struct progress){.is_closed = true});
+    link_remove(&link->link);
+    mem_free(link);
+    conn->repl_link = NULL;
+}

@@ -1,0 +1,187 @@
+/* repl_primary.c: shard 0's list of replicas: attaching, feeding and dropping them.
+ *
+ *   I1  the backlog holds every byte that a listed replica still needs. The output limit bounds that.
+ *   I2  at most one piece of output per replica is on its way to the socket, and nothing ever waits for it.
+ *   I3  a replication ID names one gapless stream: it changes whenever the logs are turned on. */
+#include "core/base/mem.h"
+#include "shards/durability/aof_state.h"
+#include "shards/memory/output_limit.h"
+#include "shards/replication/repl_internal.h"
+
+#include <strings.h>
+
+static void activate(struct shard *shard) {
+    struct repl_primary *primary = shard->server->primary;
+    primary->is_active = true;
+    server_make_id(shard->server->repl_id); /* I3 */
+    repl_round__start(shard);
+    primary->first_round = primary->started_round;
+}
+
+void repl_primary__deactivate(struct shard *shard, const char *reason) {
+    struct repl_primary *primary = shard->server->primary;
+    REPL_EACH_SESSION(session, primary) {
+        repl_primary__drop(shard, session, reason);
+    }
+    atomic_store(&shard->server->good_replicas, 0);
+    primary->is_active = false;
+    repl_backlog_clear(&primary->backlog);
+    repl_round__start(shard);
+}
+
+void repl_primary__attach(struct shard *shard, struct message *message) {
+    struct repl_session *session = CONTAINER_OF(message, struct repl_session, message);
+    struct server *server = shard->server;
+    struct repl_primary *primary = server->primary;
+    if (primary->is_stopped) {
+        mem_free(session);
+        return;
+    }
+    if (!primary->is_active)
+        activate(shard);
+    primary->last_replica_ms = repl_now_ms(shard);
+    if (link_is_empty(&primary->sessions))
+        primary->last_ping_ms = primary->last_replica_ms;
+    link_push_back(&primary->sessions, &session->link);
+    bool is_partial = strcasecmp(session->wanted_id, server->repl_id) == 0 &&
+                      repl_replica_continue(&session->replica, &primary->backlog, server->repl_id,
+                                            session->wanted_byte, &session->out);
+    primary->counters.partial_syncs += is_partial;
+    primary->counters.full_syncs += !is_partial;
+    primary->counters.partial_sync_errors += !is_partial && session->wanted_id[0] != '?';
+    primary->getack_end = -1;
+    logger_log(&server->logger, LOGLEVEL_NOTICE, "Replica %s:%d asks for synchronization: %s",
+               session->replica.peer.host, session->replica.peer.port,
+               is_partial ? "partial resynchronization accepted" : "a full sync is needed");
+    repl_wake(shard);
+}
+
+void repl_primary__drop(struct shard *shard, struct repl_session *session, const char *reason) {
+    struct repl_primary *primary = shard->server->primary;
+    if (reason != NULL)
+        logger_log(&shard->server->logger, LOGLEVEL_WARNING, "Disconnecting replica %s:%d: %s",
+                   session->replica.peer.host, session->replica.peer.port, reason);
+    link_remove(&session->link);
+    session->is_dropped = true;
+    primary->has_news = true;
+    repl_link__send(shard, session);
+    repl_sync__free_session(shard, session);
+    repl_wake(shard);
+}
+
+/* ---- each event loop iteration ---- */
+
+/* As in Redis, bytes that the backlog keeps anyway do not reach the hard limit. */
+static bool is_over_limit(const struct shard *shard, struct repl_session *session, int64_t now_ms) {
+    const struct config *config = shard->engine.config;
+    struct config_output_limit limit = config->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA];
+    if (!repl_replica_needs_stream(&session->replica))
+        return false;
+    if (limit.hard_bytes != 0 && limit.hard_bytes <= config->repl_backlog_size)
+        limit.hard_bytes = config->repl_backlog_size + 1;
+    size_t unsent_bytes = (size_t)(shard->server->primary->backlog.end - session->replica.offset);
+    return output_limit_is_over(&limit, unsent_bytes, now_ms, &session->soft_limit_since_ms);
+}
+
+static void serve(struct shard *shard, struct repl_session *session, int64_t now_ms) {
+    struct repl_primary *primary = shard->server->primary;
+    int64_t timeout_ms = (int64_t)shard->engine.config->repl_timeout * 1000;
+    const char *fault = repl_replica_find_fault(&session->replica, &primary->backlog, now_ms, timeout_ms);
+    if (fault == NULL && is_over_limit(shard, session, now_ms)) {
+        shard->stats.output_limit_closes++;
+        fault = "its unsent stream exceeds client-output-buffer-limit";
+    }
+    if (fault != NULL) {
+        repl_primary__drop(shard, session, fault);
+        return;
+    }
+    if (session->is_sending) /* I2 */
+        return;
+    repl_replica_poll(&session->replica, &primary->backlog, now_ms, &session->out);
+    primary->counters.output_bytes += session->out.len;
+    if (session->out.len != 0)
+        repl_link__send(shard, session);
+    if (session->replica.state == REPL_STATE_SENDING && !session->is_reading)
+        repl_sync__read(shard, session);
+}
+
+static void trim_backlog(struct repl_primary *primary, const struct config *config) {
+    int64_t keep_from = primary->backlog.end - (int64_t)config->repl_backlog_size;
+    REPL_EACH_SESSION(session, primary) {
+        if (repl_replica_needs_stream(&session->replica) && session->replica.offset < keep_from)
+            keep_from = session->replica.offset; /* I1 */
+    }
+    repl_backlog_trim(&primary->backlog, keep_from);
+}
+
+static void count_good_replicas(struct shard *shard, int64_t now_ms) {
+    int count = 0;
+    REPL_EACH_SESSION(session, shard->server->primary) {
+        count += session->replica.state == REPL_STATE_ONLINE &&
+                 (now_ms - session->replica.alive_ms) / 1000 <= shard->engine.config->min_replicas_max_lag;
+    }
+    if (count != atomic_load_explicit(&shard->server->good_replicas, memory_order_relaxed))
+        atomic_store_explicit(&shard->server->good_replicas, count, memory_order_relaxed);
+}
+
+void repl_primary__run(struct shard *shard) {
+    struct repl_primary *primary = shard->server->primary;
+    const struct config *config = shard->engine.config;
+    int64_t now_ms = repl_now_ms(shard);
+    if (!link_is_empty(&primary->sessions)) {
+        primary->last_replica_ms = now_ms;
+        if ((now_ms - primary->last_ping_ms) / 1000 >= config->repl_ping_replica_period) {
+            primary->last_ping_ms = now_ms;
+            repl_backlog_append(&primary->backlog, BYTES_LIT("*1\r\n$4\r\nping\r\n"));
+        }
+    } else if (config->repl_backlog_ttl != 0 &&
+               (now_ms - primary->last_replica_ms) / 1000 >= config->repl_backlog_ttl) {
+        logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
+                   "Replication backlog freed: no replica within repl-backlog-ttl");
+        repl_primary__deactivate(shard, NULL);
+        return;
+    }
+    REPL_EACH_SESSION(session, primary) {
+        serve(shard, session, now_ms);
+    }
+    trim_backlog(primary, config);
+    count_good_replicas(shard, now_ms);
+    repl_sync__start(shard);
+    if (replication_next_ns(shard) <= io_now_ns(shard->io))
+        repl_round__start(shard);
+}
+
+/* ---- draining ---- */
+
+static bool has_replica_behind(const struct repl_primary *primary, int64_t offset) {
+    REPL_EACH_SESSION(session, primary) {
+        const struct repl_replica *replica = &session->replica;
+        if (replica->state == REPL_STATE_ONLINE && replica->is_psync && replica->ack.applied < offset)
+            return true;
+    }
+    return false;
+}
+
+/* A shard may admit writes until it sees the first marker, and they may arrive after it. The second collects them. */
+bool replication_begin_drain(struct shard *shard) {
+    struct repl_primary *primary = shard->server->primary;
+    must(primary->drain_round == 0);
+    if (!has_replica_behind(primary, INT64_MAX))
+        return false;
+    atomic_fetch_add(&shard->server->aof->full_count, 1);
+    primary->drain_round = primary->started_round + 2;
+    repl_wake(shard);
+    return true;
+}
+
+bool replication_is_drained(const struct server *server) {
+    const struct repl_primary *primary = server->primary;
+    bool is_merged = primary->merged_round >= primary->drain_round;
+    return !has_replica_behind(primary, is_merged ? primary->backlog.write_end : INT64_MAX);
+}
+
+void replication_end_drain(struct server *server) {
+    must(server->primary->drain_round != 0);
+    server->primary->drain_round = 0;
+    atomic_fetch_sub(&server->aof->full_count, 1);
+}

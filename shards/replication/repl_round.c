@@ -1,0 +1,165 @@
+/* repl_round.c: collects one log segment from every shard and merges them.
+ *
+ *   I1  markers are broadcast in the order of their numbers, each at one point of the serial order.
+ *   I2  rounds are merged in that order, although a later one may be complete first.
+ *   I3  between the broadcast and its return a part belongs to its shard; `number` and `is_logging` are constant.
+ *   I4  the logs are turned on and off only at a marker, so all participants of a group log it, or none. */
+#include "cluster/replication/repl_merge.h"
+#include "cluster/replication/repl_rewrite.h"
+#include "core/base/mem.h"
+#include "shards/durability/aof_state.h"
+#include "shards/replication/repl_internal.h"
+#include "shards/runtime/delivery.h"
+
+enum { ROUND_INTERVAL_NS = 1000000, LOG_BYTES_MAX = 64 << 20 };
+
+struct round_part {
+    struct message message;
+    struct repl_round *round;
+    struct shard *shard;
+    struct repl_segment *segment;
+};
+
+struct repl_round {
+    struct link link;
+    uint64_t number;
+    bool is_logging; /* after the marker */
+    unsigned pending;
+    void (*on_merged)(struct shard *shard); /* may be NULL */
+    struct round_part parts[];
+};
+
+/* ---- shard 0: merging ---- */
+
+static void merge_round(struct shard *shard, struct repl_round *round) {
+    struct repl_primary *primary = shard->server->primary;
+    struct repl_segment *segments[SHARDS_MAX] = {0};
+    unsigned count = shard->server->shard_count;
+    for (unsigned i = 0; i < count; i++)
+        segments[i] = round->parts[i].segment;
+    if (primary->is_active && !repl_merge(&primary->backlog, segments, count))
+        repl_primary__deactivate(shard, "the shards' logs are inconsistent; please report this bug");
+    for (unsigned i = 0; i < count; i++)
+        repl_log_free_segment(segments[i]);
+    primary->merged_round = round->number;
+    primary->has_news = true;
+    if (round->on_merged != NULL)
+        round->on_merged(shard);
+    repl_wake(shard);
+}
+
+static void on_segment(struct shard *shard, struct message *message) {
+    struct link *rounds = &shard->server->primary->rounds;
+    CONTAINER_OF(message, struct round_part, message)->round->pending--;
+    while (!link_is_empty(rounds)) {
+        struct repl_round *oldest = CONTAINER_OF(rounds->next, struct repl_round, link);
+        if (oldest->pending != 0) /* I2 */
+            return;
+        link_remove(&oldest->link);
+        merge_round(shard, oldest);
+        mem_free(oldest);
+    }
+}
+
+/* ---- every shard ---- */
+
+static void on_effect(void *ctx, const struct effect *effect) {
+    struct shard *shard = ctx;
+    repl_rewrite(shard->repl_log, effect);
+}
+
+static void return_segment(void *ctx, struct repl_segment *segment) {
+    struct round_part *part = ctx;
+    part->segment = segment;
+    part->message.run = on_segment;
+    shard_send(part->shard, 0, &part->message);
+}
+
+void repl_round__seal(struct shard *shard, struct repl_round *round) {
+    struct replication *local = shard->replication;
+    must(round->number == local->sealed_round + 1); /* I1 */
+    local->sealed_round = round->number;
+    if (local->is_full)
+        atomic_fetch_sub(&shard->server->aof->full_count, 1);
+    local->is_full = local->is_reported = false;
+    local->log.is_on = shard->outbox.is_timestamping = round->is_logging; /* I4 */
+    shard->engine.ops.on_effect = round->is_logging ? on_effect : NULL;
+    repl_log_seal(&local->log, return_segment, &round->parts[shard->index]);
+}
+
+static void on_marker(struct shard *shard, struct message *message) {
+    repl_round__seal(shard, CONTAINER_OF(message, struct round_part, message)->round);
+}
+
+struct log_report {
+    struct message message;
+    uint64_t round;
+};
+
+static void on_log_report(struct shard *shard, struct message *message) {
+    struct log_report *report = CONTAINER_OF(message, struct log_report, message);
+    struct repl_primary *primary = shard->server->primary;
+    if (report->round > primary->wanted_round) {
+        primary->wanted_round = report->round;
+        repl_wake(shard);
+    }
+    mem_free(report);
+}
+
+void replication_report_log(struct shard *shard) {
+    struct replication *local = shard->replication;
+    if (LIKELY(local->log.segment == NULL))
+        return;
+    if (local->log.bytes > LOG_BYTES_MAX && !local->is_full) {
+        local->is_full = true;
+        atomic_fetch_add(&shard->server->aof->full_count, 1);
+    }
+    if (local->is_reported)
+        return;
+    local->is_reported = true;
+    struct log_report *report = mem_alloc(sizeof *report);
+    *report = (struct log_report){.message.run = on_log_report, .round = local->sealed_round + 1};
+    shard_send(shard, 0, &report->message);
+}
+
+/* ---- shard 0: starting ---- */
+
+struct repl_round *repl_round__new(struct shard *shard, void (*on_merged)(struct shard *shard)) {
+    struct server *server = shard->server;
+    struct repl_primary *primary = server->primary;
+    struct repl_round *round = mem_zalloc(sizeof *round + server->shard_count * sizeof round->parts[0]);
+    round->number = ++primary->started_round;
+    round->is_logging = primary->is_active;
+    round->pending = server->shard_count;
+    round->on_merged = on_merged;
+    for (unsigned i = 0; i < server->shard_count; i++)
+        round->parts[i] =
+            (struct round_part){.message.run = on_marker, .round = round, .shard = server->shards[i]};
+    link_push_back(&primary->rounds, &round->link);
+    primary->next_round_ns = io_fresh_ns(shard->io) + ROUND_INTERVAL_NS;
+    return round;
+}
+
+void repl_round__start(struct shard *shard) {
+    struct repl_round *round = repl_round__new(shard, NULL);
+    struct message *markers[SHARDS_MAX];
+    for (unsigned i = 0; i < shard->server->shard_count; i++)
+        markers[i] = &round->parts[i].message;
+    delivery_broadcast(shard, markers);
+}
+
+void replication_collect(struct shard *shard) {
+    dcheck(shard->index == 0);
+    const struct repl_primary *primary = shard->server->primary;
+    if (primary->is_active && primary->drain_round == 0) /* the rounds of a drain must not overlap */
+        repl_round__start(shard);
+}
+
+int64_t replication_next_ns(const struct shard *shard) {
+    const struct repl_primary *primary = shard->server->primary;
+    if (shard->index != 0 || !primary->is_active || !link_is_empty(&primary->rounds))
+        return INT64_MAX;
+    if (primary->urgent_round > primary->started_round || primary->drain_round > primary->started_round)
+        return 0;
+    return primary->wanted_round > primary->started_round ? primary->next_round_ns : INT64_MAX;
+}

@@ -1,0 +1,119 @@
+/* repl_wait.c: brings the replicas' acknowledgements to the clients in WAIT and WAITAOF.
+ *
+ * Writes get their offsets only when they are merged, so a client first waits for a round and then for the offset
+ * of the last write merged by then. Nothing is tracked per write.
+ *
+ *   I1  every write that a shard has answered is in a round up to sealed_round + 1: a marker that preceded the write on
+ *       its owner reached this shard before the reply did. */
+#include "core/base/mem.h"
+#include "shards/blocking/blocked_client.h"
+#include "shards/blocking/blocking.h"
+#include "shards/replication/repl_internal.h"
+
+struct subscription {
+    struct message message;
+    unsigned shard;
+    uint64_t round; /* that a client waits for; 0: unsubscribe */
+};
+
+struct update {
+    struct message message;
+    uint64_t merged_round;
+    int64_t write_end;
+    struct buf acks; /* array of struct repl_ack */
+};
+
+static void on_update(struct shard *shard, struct message *message) {
+    struct update *update = CONTAINER_OF(message, struct update, message);
+    struct link *clients = &shard->blocking->all;
+    for (struct link *node = clients->next; node != clients; node = node->next) {
+        struct blocked_client *client = CONTAINER_OF(node, struct blocked_client, link);
+        if (client->repl_round != 0 && client->repl_round <= update->merged_round) {
+            client->repl_round = 0;
+            client->repl_offset = update->write_end;
+        }
+    }
+    buf_deinit(&shard->replication->acks);
+    shard->replication->acks = update->acks;
+    mem_free(update);
+    blocking_check_acks(shard);
+}
+
+/* ---- shard 0 ---- */
+
+static void on_subscription(struct shard *shard, struct message *message) {
+    struct subscription *subscription = CONTAINER_OF(message, struct subscription, message);
+    struct repl_primary *primary = shard->server->primary;
+    if (subscription->round == 0) {
+        shard_set_remove(&primary->subscribers, subscription->shard);
+    } else {
+        shard_set_add(&primary->subscribers, subscription->shard);
+        if (subscription->round > primary->urgent_round)
+            primary->urgent_round = subscription->round;
+        primary->has_news = true;
+        repl_wake(shard);
+    }
+    mem_free(subscription);
+}
+
+static void send_update(struct shard *shard, unsigned to) {
+    const struct repl_primary *primary = shard->server->primary;
+    struct update *update = mem_alloc(sizeof *update);
+    *update = (struct update){.message.run = on_update,
+                              .merged_round = primary->merged_round,
+                              .write_end = primary->backlog.write_end};
+    REPL_EACH_SESSION(session, primary) {
+        if (session->replica.state == REPL_STATE_ONLINE)
+            buf_put(&update->acks, &session->replica.ack, sizeof session->replica.ack);
+    }
+    shard_send(shard, to, &update->message);
+}
+
+void repl_wait__publish(struct shard *shard) {
+    struct repl_primary *primary = shard->server->primary;
+    const struct shard_set *subscribers = &primary->subscribers;
+    if (LIKELY(shard_set_is_empty(subscribers) && primary->drain_round == 0) || primary->is_stopped)
+        return;
+    if (primary->getack_end < primary->backlog.write_end && !link_is_empty(&primary->sessions)) {
+        repl_backlog_append(&primary->backlog,
+                            BYTES_LIT("*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n"));
+        primary->getack_end = primary->backlog.end;
+    }
+    if (!primary->has_news)
+        return;
+    primary->has_news = false;
+    for (unsigned to = shard_set_next(subscribers, 0); to < SHARDS_MAX;
+         to = shard_set_next(subscribers, to + 1))
+        send_update(shard, to);
+}
+
+/* ---- the client's shard ---- */
+
+static void subscribe(struct shard *shard, uint64_t round) {
+    struct subscription *subscription = mem_alloc(sizeof *subscription);
+    *subscription =
+        (struct subscription){.message.run = on_subscription, .shard = shard->index, .round = round};
+    shard->replication->is_subscribed = round != 0;
+    shard_send(shard, 0, &subscription->message);
+}
+
+void repl_wait__begin(struct shard *shard, struct blocked_client *client) {
+    client->repl_round = shard->replication->sealed_round + 1; /* I1 */
+    subscribe(shard, client->repl_round);
+}
+
+void repl_wait__run(struct shard *shard) {
+    if (UNLIKELY(shard->replication->is_subscribed) && shard->blocking->ack_wait_count == 0)
+        subscribe(shard, 0);
+}
+
+int64_t repl_wait__count(const struct shard *shard, const struct blocked_client *client, bool needs_fsync) {
+    if (client->repl_round != 0)
+        return shard->repl_log->is_on ? -1 : 0;
+    const struct buf *array = &shard->replication->acks;
+    const struct repl_ack *acks = (const struct repl_ack *)(const void *)array->ptr;
+    int64_t count = 0;
+    for (size_t i = 0; i < array->len / sizeof *acks; i++)
+        count += (needs_fsync ? acks[i].fsynced : acks[i].applied) >= client->repl_offset;
+    return count;
+}
