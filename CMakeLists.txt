@@ -42,7 +42,7 @@ set(engine core/base core/ds core/io core/resp core/config core/command core/exe
 add_layer(persist/rdb   USES ${engine} core/cmd)
 add_layer(persist/aof   USES ${engine})
 add_layer(persist/tools USES ${engine} core/cmd persist/rdb persist/aof)
-add_layer(cluster       USES ${engine} core/cmd core/script net persist/rdb persist/aof)
+add_layer(cluster       USES ${engine} core/acl core/cmd core/script net persist/rdb persist/aof)
 
 # The layers of shards/, from the bottom up (shards/README.md).
 set(host ${engine} core/acl core/log core/os net cluster)
@@ -58,7 +58,8 @@ add_layer(shards/memory       USES ${feature})
 add_layer(shards/durability   USES ${feature} ${script_store} shards/memory persist/rdb persist/aof)
 add_layer(shards/recovery     USES ${feature} ${script_store} ${durability})
 add_layer(shards/blocking     USES ${feature} ${durability})
-add_layer(shards/replication  USES ${feature} shards/memory ${durability} shards/blocking)
+add_layer(shards/replication  USES ${feature} ${script_store} shards/memory ${durability} shards/recovery
+                                   shards/blocking)
 add_layer(shards/acl          USES ${feature} shards/pubsub shards/memory shards/blocking)
 add_layer(shards/txn          USES ${feature} shards/pubsub shards/memory ${durability} shards/blocking shards/acl)
 add_layer(shards/scripting    USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl

@@ -154,7 +154,7 @@ void cmd_hello(struct exec *x) {
     resp_bulk_cstr(x->out, is_sentinel ? "sentinel" : "standalone");
     if (!is_sentinel) {
         resp_bulk_cstr(x->out, "role");
-        resp_bulk_cstr(x->out, "master");
+        resp_bulk_cstr(x->out, x->engine->is_replica ? "replica" : "master");
     }
     resp_bulk_cstr(x->out, "modules");
     resp_array(x->out, 0);

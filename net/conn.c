@@ -119,7 +119,7 @@ static const struct io_stream_ops conn_stream_ops = {
     .on_closed = conn_on_closed,
 };
 
-struct conn *conn_open(struct conn_host *host, int fd, uint64_t id) {
+struct conn *conn_new(struct conn_host *host, uint64_t id) {
     struct conn *conn = mem_zalloc(sizeof *conn);
     conn->host = host;
     conn->id = id;
@@ -134,6 +134,11 @@ struct conn *conn_open(struct conn_host *host, int fd, uint64_t id) {
     buf_init(&conn->out);
     buf_init(&conn->sending);
     reply_order_init(&conn->order);
+    return conn;
+}
+
+struct conn *conn_open(struct conn_host *host, int fd, uint64_t id) {
+    struct conn *conn = conn_new(host, id);
     conn_init_addresses(conn, fd);
     if (io_stream_start(host->io, &conn->stream, &conn_stream_ops, fd) != ERR_OK) {
         conn_free(conn);

@@ -242,6 +242,7 @@ struct conn {
     bool is_authenticated;
     bool is_provisional;
     bool is_monitor;
+    bool is_primary; /* runs the replication stream; it has no socket and no user */
     bool is_no_evict;
     bool is_no_touch;
     bool is_unix;
@@ -263,7 +264,10 @@ struct conn {
  * The host must outlive the connection. */
 struct conn *conn_open(struct conn_host *host, int fd, uint64_t id);
 
-/* Frees the connection. Call only from host->on_gone. */
+/* Gives a connection without a socket. The caller routes its commands and takes its output. */
+struct conn *conn_new(struct conn_host *host, uint64_t id);
+
+/* Frees the connection. If it has a socket, call only from host->on_gone. */
 void conn_free(struct conn *conn);
 
 /* Resumes processing `query` after on_command refused a command. May free the connection. */

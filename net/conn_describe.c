@@ -28,6 +28,8 @@ bool conn_class_from_name(struct bytes name, enum config_client_class *class_out
 
 static void conn_put_flags(const struct conn *conn, struct buf *text) {
     size_t before = text->len;
+    if (conn->is_primary)
+        buf_put_char(text, 'M');
     if (conn->is_monitor)
         buf_put_char(text, 'O');
     if (conn->client_class == CONFIG_CLASS_REPLICA)

@@ -123,3 +123,11 @@ void outbound_close(struct outbound *conn) {
     conn->is_closing = true;
     io_stream_close(conn->set->io, &conn->stream);
 }
+
+bool outbound_has_queued(const struct outbound *conn) {
+    return conn->queued.len != 0;
+}
+
+void outbound_set_paused(struct outbound *conn, bool is_paused) {
+    (is_paused ? io_stream_pause : io_stream_resume)(conn->set->io, &conn->stream);
+}

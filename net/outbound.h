@@ -37,3 +37,9 @@ void outbound_flush(struct outbound_set *set);
 
 /* Takes the connection and drops its unsent data. No handler is called afterwards. */
 void outbound_close(struct outbound *conn);
+
+/* True if written data has not been passed to the socket yet. */
+bool outbound_has_queued(const struct outbound *conn);
+
+/* Stops or resumes receiving, like io_stream_pause. */
+void outbound_set_paused(struct outbound *conn, bool is_paused);

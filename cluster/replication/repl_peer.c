@@ -32,7 +32,7 @@ static const char *set_host(struct repl_peer *peer, struct bytes value) {
 static const char *set_capability(struct repl_peer *peer, struct bytes value) {
     if (bytes_is_word(value, "psync2"))
         peer->has_psync2 = true;
-    if (bytes_is_word(value, "rdb-channel-repl"))
+    if (bytes_is_word(value, "rdb-channel-repl") || bytes_is_word(value, "basalt"))
         peer->level = REPL_LEVEL_REDIS_8;
     return NULL;
 }

@@ -1,7 +1,7 @@
 /* repl_peer.h: what a replica announces with REPLCONF, and what it can therefore understand. Thread: any.
  *
  * Source: the handshakes of Redis 7.0.15, Redis 8.8.0 and Valkey 9.1.0. Only Valkey sends its version; Redis 8 is
- * recognized by `capa rdb-channel-repl`. */
+ * recognized by `capa rdb-channel-repl` and Basalt by `capa basalt`. */
 #pragma once
 
 #include "core/base/buf.h"

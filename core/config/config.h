@@ -279,6 +279,9 @@ enum config_id config_find(struct bytes name);
 const char *config_name(enum config_id id);
 unsigned config_flags(enum config_id id);
 
+/* True if `text` has the characters of a hostname or IP address, and 1 to 255 of them. */
+bool config_is_host(struct bytes text);
+
 /* Appends a line for the startup log for each directive that has a non-default value but no effect in Basalt. */
 void config_print_notes(const struct config *cfg, struct buf *lines_out);
 

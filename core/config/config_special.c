@@ -7,6 +7,7 @@
 #include "core/base/mem.h"
 #include "core/base/num.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <math.h>
 
@@ -78,7 +79,13 @@ static bool bind_set(struct config *cfg, void *field, const struct bytes *args, 
 
 const struct config__special config__special_bind = {bind_set, list_print, list_deinit};
 
-/* Replication is not implemented: CONFIG_ONLY_DEFAULT rejects everything except "" and "no one". */
+bool config_is_host(struct bytes text) {
+    for (size_t i = 0; i < text.len; i++)
+        if (!isalnum((unsigned char)text.ptr[i]) && !memchr(".-_:%", text.ptr[i], 5))
+            return false;
+    return text.len != 0 && text.len <= UINT8_MAX;
+}
+
 static bool replicaof_set(struct config *cfg, void *field, const struct bytes *args, size_t count,
                           enum config__source source, struct buf *error_out) {
     (void)cfg;
@@ -91,6 +98,8 @@ static bool replicaof_set(struct config *cfg, void *field, const struct bytes *a
     int64_t port;
     if (count == 2 && (!num_parse_int(args[1], &port) || port < 0 || port > 65535))
         return reject(error_out, "Invalid master port");
+    if (count == 2 && !config_is_host(args[0]))
+        return reject(error_out, "Invalid master host");
     config__list_deinit(field);
     *(struct config_list *)field = config__list_of(args, count);
     return true;

@@ -69,6 +69,18 @@ void engine_drop_db(struct engine *e, int db) {
     notify_db_replaced(e, db);
 }
 
+void engine_replace_dbs(struct engine *e, struct engine *from) {
+    for (int db = 0; db < e->db_count; db++) {
+        engine_drop_db(e, db);
+        if (from->dbs[db] == NULL)
+            continue;
+        keyspace_set_lazyfree(from->dbs[db], &e->lazyfree);
+        engine_set_db(e, db, from->dbs[db]);
+        from->dbs[db] = NULL;
+        notify_db_replaced(e, db);
+    }
+}
+
 void engine_swap_dbs(struct engine *e, int a, int b) {
     struct keyspace *ks = e->dbs[a];
     engine_set_db(e, a, e->dbs[b]);

@@ -143,6 +143,7 @@ struct engine {
     int effects_db;            /* database last SELECTed in `effects`; -1: none */
     bool effects_on;           /* false without an AOF */
     bool is_replaying;         /* loading data: keys do not expire and no effects are written */
+    bool is_replica;           /* expired keys are hidden, and only the primary deletes or evicts */
     bool is_active_expiry_off; /* DEBUG SET-ACTIVE-EXPIRE 0 */
     bool is_script_denial_off; /* DEBUG SET-DISABLE-DENY-SCRIPTS 1 */
     size_t list_element_max;   /* DEBUG QUICKLIST-PACKED-THRESHOLD; 0: none */
@@ -177,6 +178,9 @@ void engine_drop_db(struct engine *e, int db);
 
 /* Takes a detached keyspace and queues it for lazy free. */
 void engine_discard(struct engine *e, struct keyspace *ks);
+
+/* Drops all databases and takes those of `from`, which has the same seed and db_count. Calls on_db_replaced. */
+void engine_replace_dbs(struct engine *e, struct engine *from);
 
 /* Exchanges two databases. Calls on_db_replaced for both. */
 void engine_swap_dbs(struct engine *e, int a, int b);
@@ -219,6 +223,7 @@ struct exec {
     int64_t block_deadline_ms; /* with is_block_retry, the original deadline; otherwise 0 */
     uint64_t first_key_hash;   /* precomputed hash of argv[1], or 0 */
     bool is_block_retry;       /* a blocked command is being retried */
+    bool is_from_primary;      /* the command comes from the replication stream */
     bool is_no_touch;          /* CLIENT NO-TOUCH: reads do not update LRU/LFU data */
     /* Reads hide expired keys instead of deleting them, because requests are queued on key locks or writes are
      * paused. */
@@ -237,6 +242,11 @@ struct exec {
     bool is_waiting;           /* exec_block has blocked the client */
     int64_t block_retry_at_ms; /* with is_waiting, a copy of exec_block.retry_at_ms */
 };
+
+/* True if the command repeats an effect from the AOF or the primary. Nothing has expired for it: deletions follow. */
+static inline bool exec_is_replay(const struct exec *x) {
+    return x->engine->is_replaying || x->is_from_primary;
+}
 
 /* Calls the command's handler and updates the command and error counters. Debug builds check that it wrote exactly
  * one reply. */

@@ -19,7 +19,7 @@ struct expired_fields {
 };
 
 bool field_expiry_reader_may_delete(const struct key_view *kv) {
-    return kv->lent == NULL && !kv->x->is_lazy_expiry_paused;
+    return kv->lent == NULL && !kv->x->is_lazy_expiry_paused && !kv->x->engine->is_replica;
 }
 
 /* Propagates the collected fields as one HDEL. */
@@ -70,7 +70,7 @@ void field_expiry_remove(struct key_view *kv, struct bytes field) {
 }
 
 void field_expiry_purge(struct key_view *kv) {
-    if (kv->x->engine->is_replaying || remove_expired(kv, SIZE_MAX) == 0)
+    if (exec_is_replay(kv->x) || remove_expired(kv, SIZE_MAX) == 0)
         return;
     key_swap(kv, kv->entry);
     exec_event(kv, EVENT_HASH, "hexpired");

@@ -9,8 +9,8 @@
 
 /* True if a field with this expire time has expired. Always false during AOF replay, since the AOF contains the
  * deletions. */
-static inline bool field_expiry_is_past(const struct engine *engine, int64_t expire_ms) {
-    return UNLIKELY(expire_ms != HASH_NO_EXPIRE) && expire_ms <= engine->now_ms && !engine->is_replaying;
+static inline bool field_expiry_is_past(const struct exec *x, int64_t expire_ms) {
+    return UNLIKELY(expire_ms != HASH_NO_EXPIRE) && expire_ms <= x->engine->now_ms && !exec_is_replay(x);
 }
 
 /* True if a read command may delete expired fields of this key. Otherwise it must only hide them, for the same

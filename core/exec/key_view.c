@@ -5,6 +5,7 @@
  *   I3  Handlers never see an expired entry: opening the key deletes it, with DEL effect and event.
  *   I4  A read hides an expired entry instead if the DEL could be out of order in the AOF: when the key is lent, or
  *       when requests queued on key locks have reserved earlier AOF positions (x->is_lazy_expiry_paused).
+ *       On a replica it always does.
  *   I5  With lent_set.only_key set, the handler may open other keys, which appear missing, but never creates one.
  *
  * Always hiding on reads would be simpler, but DBSIZE would then count a key that GET has just reported missing. */
@@ -46,7 +47,7 @@ ATTR_HOT_INLINE void key_init(struct exec *x, int db, struct bytes key, struct k
 }
 
 static bool key_is_expired(const struct key_view *kv) {
-    return kv->entry && entry_is_expired(kv->entry, kv->x->engine->now_ms) && !kv->x->engine->is_replaying;
+    return kv->entry && entry_is_expired(kv->entry, kv->x->engine->now_ms) && !exec_is_replay(kv->x);
 }
 
 bool key_open_no_effects(struct exec *x, struct bytes key, struct key_view *kv) {
@@ -65,7 +66,7 @@ static void key_expire_now(struct key_view *kv) {
 }
 
 static void key_expire_for_read(struct key_view *kv) {
-    if (kv->lent != NULL || kv->x->is_lazy_expiry_paused) {
+    if (kv->lent != NULL || kv->x->is_lazy_expiry_paused || kv->x->engine->is_replica) {
         kv->entry = NULL; /* I4 */
         kv->x->has_hidden_key = true;
     } else {

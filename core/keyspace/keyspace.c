@@ -381,3 +381,7 @@ void keyspace_dump(const struct keyspace *ks) {
             fprintf(stderr, "  %7u segments of %2u buckets, load %.3f\n", segments[size], size,
                     size ? (double)used[size] / ((double)segments[size] * size * BUCKET_SLOTS) : 0.0);
 }
+
+void keyspace_set_lazyfree(struct keyspace *ks, struct lazyfree *lazyfree) {
+    ks->lazyfree = lazyfree;
+}

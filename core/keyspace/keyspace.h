@@ -166,3 +166,6 @@ void keyspace_check(const struct keyspace *ks);
 
 /* Prints the structure of the table to stderr, for debugging. */
 void keyspace_dump(const struct keyspace *ks);
+
+/* Replaces keyspace_options.lazyfree, when the keyspace moves to another engine. */
+void keyspace_set_lazyfree(struct keyspace *ks, struct lazyfree *lazyfree);

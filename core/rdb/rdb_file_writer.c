@@ -34,6 +34,12 @@ void rdb_file_put_info(struct rdb_writer *w, const struct rdb_file_info *info) {
     put_number(w, "redis-bits", 64);
     put_number(w, "ctime", info->created_s);
     put_number(w, "used-mem", (int64_t)info->used_bytes);
+    if (info->repl_id != NULL) {
+        rdb_file_put_aux(w, "repl-id", bytes_cstr(info->repl_id));
+        put_number(w, "repl-offset", info->repl_offset);
+    }
+    if (info->stream_db != 0 || info->repl_id != NULL)
+        put_number(w, "repl-stream-db", info->stream_db);
     put_number(w, "aof-base", info->is_aof_base);
 }
 

@@ -25,6 +25,9 @@ struct rdb_file_info {
     int64_t created_s;         /* unix time */
     uint64_t used_bytes;       /* memory in use */
     bool is_aof_base;          /* the file is the base of an AOF */
+    int stream_db;             /* the database in which a replication stream continues after the file */
+    const char *repl_id;       /* of that stream; NULL: unknown */
+    int64_t repl_offset;
 };
 
 /* LRU or LFU metadata of a key. */

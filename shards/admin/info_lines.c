@@ -67,6 +67,10 @@ void info_put_commandstats(const struct info *info, struct buf *text) {
     }
 }
 
+void info_put_primary(const struct info *info, struct buf *text) {
+    replication_describe_link(info->server, text);
+}
+
 void info_put_replicas(const struct info *info, struct buf *text) {
     replication_describe(info->server, text);
 }

@@ -7,13 +7,13 @@
 #include "shards/blocking/blocked_client.h"
 #include "shards/blocking/blocking.h"
 #include "shards/request/scatter_gather.h"
-#include "shards/runtime/shard.h"
+#include "shards/runtime/server.h"
 
 struct kill_filter {
     uint64_t self; /* the caller's client id */
     bool is_old_form;
     bool is_skipping_self;
-    bool matches_none; /* TYPE master, which matches no client */
+    bool is_primary_only; /* TYPE master */
     bool has_class;
     enum config_client_class client_class;
     uint64_t id;       /* 0: any */
@@ -32,7 +32,9 @@ struct kill_result {
 static bool kill_matches(const struct kill_filter *f, const struct conn *conn) {
     if (conn->close_asap || (conn->close_after_reply && conn_is_drained(conn)))
         return false;
-    if (f->matches_none || (f->is_skipping_self && conn->id == f->self))
+    if (conn->is_primary && (f->has_class || f->user.ptr || conn->close_reason != CONN_OPEN))
+        return false;
+    if ((f->is_primary_only && !conn->is_primary) || (f->is_skipping_self && conn->id == f->self))
         return false;
     if (f->id && f->id != conn->id)
         return false;
@@ -50,6 +52,11 @@ static bool kill_matches(const struct kill_filter *f, const struct conn *conn) {
 static void kill_collect(struct shard *shard, const void *input, void *result) {
     const struct kill_filter *f = input;
     struct kill_result *a = result;
+    if (shard->primary_conn != NULL && kill_matches(f, shard->primary_conn)) {
+        shard->primary_conn->close_reason = CONN_CLOSED_BY_KILL;
+        atomic_store(&shard->server->is_link_up, false);
+        a->count++;
+    }
     for (struct link *node = shard->conns.next, *next; node != &shard->conns; node = next) {
         struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
         next = node->next;
@@ -104,7 +111,7 @@ static bool kill_read_positive(struct exec *x, int i, const char *error, int64_t
 
 static bool kill_read_type(struct exec *x, int i, struct kill_filter *f) {
     if (bytes_is_word(x->argv[i], "master")) {
-        f->matches_none = true;
+        f->is_primary_only = true;
         return true;
     }
     f->has_class = true;

@@ -12,7 +12,7 @@
 
 struct list_filter {
     bool has_class;
-    bool matches_none; /* TYPE master, which matches no client */
+    bool is_primary_only; /* TYPE master */
     enum config_client_class client_class;
     size_t id_count; /* 0: all */
     uint64_t ids[];
@@ -31,7 +31,8 @@ struct list_result {
 };
 
 static bool list_matches(const struct list_filter *filter, const struct conn *conn) {
-    if (filter->matches_none || (filter->has_class && conn->client_class != filter->client_class))
+    if (filter->has_class &&
+        (conn->is_primary != filter->is_primary_only || conn->client_class != filter->client_class))
         return false;
     for (size_t i = 0; i < filter->id_count; i++)
         if (filter->ids[i] == conn->id)
@@ -39,18 +40,21 @@ static bool list_matches(const struct list_filter *filter, const struct conn *co
     return filter->id_count == 0;
 }
 
+static void list_add(const struct list_filter *input, const struct conn *conn, struct list_result *a) {
+    if (conn->close_asap || !list_matches(input, conn))
+        return;
+    struct list_line line = {.id = conn->id, .at = a->text.len};
+    conn_describe(conn, &a->text);
+    buf_put_char(&a->text, '\n');
+    line.len = a->text.len - line.at;
+    buf_put(&a->lines, &line, sizeof line);
+}
+
 static void list_collect(struct shard *shard, const void *input, void *result) {
-    struct list_result *a = result;
-    for (struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
-        const struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
-        if (conn->close_asap || !list_matches(input, conn))
-            continue;
-        struct list_line line = {.id = conn->id, .at = a->text.len};
-        conn_describe(conn, &a->text);
-        buf_put_char(&a->text, '\n');
-        line.len = a->text.len - line.at;
-        buf_put(&a->lines, &line, sizeof line);
-    }
+    for (struct link *node = shard->conns.next; node != &shard->conns; node = node->next)
+        list_add(input, CONTAINER_OF(node, struct conn, all_link), result);
+    if (shard->primary_conn != NULL)
+        list_add(input, shard->primary_conn, result);
 }
 
 static int list_compare(const void *left, const void *right) {
@@ -100,8 +104,8 @@ static bool list_read(struct exec *x, struct list_filter *filter) {
         return true;
     if (x->argc == 4 && bytes_is_word(x->argv[2], "type")) {
         filter->has_class = true;
-        filter->matches_none = bytes_is_word(x->argv[3], "master");
-        if (!filter->matches_none && !conn_class_from_name(x->argv[3], &filter->client_class)) {
+        filter->is_primary_only = bytes_is_word(x->argv[3], "master");
+        if (!filter->is_primary_only && !conn_class_from_name(x->argv[3], &filter->client_class)) {
             resp_errorf(x->out, "ERR Unknown client type '%.*s'", (int)x->argv[3].len, x->argv[3].ptr);
             return false;
         }

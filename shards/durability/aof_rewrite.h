@@ -19,6 +19,7 @@ struct aof_rewrite {
     /* Like is_scheduled, but reported to the client as started: it only waits for a canceled operation to end. */
     bool is_starting;
     bool is_last_ok;
+    bool is_suspended; /* see aof_toggle_suspend */
     /* The AOF was enabled at run time and has no base yet, so no manifest lists its segments. */
     bool is_unlisted;
     /* The last rewrite ran with appendonly no. Nothing was appended since, and DEBUG LOADAOF may load it. */

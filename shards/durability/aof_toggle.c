@@ -57,7 +57,7 @@ static bool aof_toggle_has_lost(const struct server *server) {
 
 void aof_toggle_apply(struct shard *shard) {
     struct server *server = shard->server;
-    bool is_wanted = server->config->appendonly;
+    bool is_wanted = server->config->appendonly && !server->rewrite->is_suspended;
     if (!is_wanted)
         aof_rewrite_cancel_unless_standalone(server);
     if (server->rewrite->run != NULL || atomic_load(&server->aof->closing_count) != 0 ||
@@ -70,7 +70,7 @@ void aof_toggle_apply(struct shard *shard) {
     }
     if (!is_wanted && shard->aof == NULL && atomic_load(&server->aof->fault) != ERR_OK)
         aof_clear_errors(server);
-    if (aof_toggle_is_pending(server) && rdb_save_is_idle(server) &&
+    if (is_wanted && aof_toggle_is_pending(server) && rdb_save_is_idle(server) &&
         (server->rewrite->is_last_ok || can_retry))
         aof_rewrite_start(shard);
 }
@@ -89,4 +89,17 @@ void aof_toggle_tick(struct shard *shard) {
     }
     if (shard->index == 0 && !atomic_load(&shard->server->is_loading))
         aof_toggle_apply(shard);
+}
+
+bool aof_toggle_suspend(struct shard *shard) {
+    struct server *server = shard->server;
+    server->rewrite->is_suspended = true;
+    aof_toggle_apply(shard);
+    return shard->aof == NULL && server->rewrite->run == NULL &&
+           atomic_load(&server->aof->closing_count) == 0;
+}
+
+void aof_toggle_resume(struct shard *shard) {
+    shard->server->rewrite->is_suspended = false;
+    aof_toggle_apply(shard);
 }

@@ -19,3 +19,8 @@ bool aof_toggle_is_pending(const struct server *server);
 
 /* Once a tick, on each shard's thread. */
 void aof_toggle_tick(struct shard *shard);
+
+/* For replacing the data set, on shard 0. Call the first until it returns true: the AOF is then closed, and its files
+ * are kept. The second starts a new AOF if appendonly is yes. */
+bool aof_toggle_suspend(struct shard *shard);
+void aof_toggle_resume(struct shard *shard);

@@ -111,6 +111,7 @@ static void run_begin(struct shard *shard, struct rdb_save_run *run) {
     run->snapshot.server = shard->server;
     run->snapshot.has_checksum = shard->server->config->rdbchecksum;
     run->snapshot.on_end = run_on_end;
+    run->snapshot.is_final = run->request.kind == RDB_SAVE_FINAL;
     snapshot_begin(shard, &run->snapshot);
 }
 

@@ -387,8 +387,11 @@ void snapshot_begin(struct shard *shard, struct snapshot *s) {
         .redis_version = server->config->redis_version,
         .created_s = shard->engine.now_ms / 1000,
         .used_bytes = atomic_load_explicit(&server->used_bytes, memory_order_relaxed),
+        .stream_db = s->stream_db,
         .is_aof_base = s->target == RDB_TARGET_BASALT,
     };
+    if (s->is_final)
+        server->hooks->put_repl_position(server, &info);
     s->left = server->shard_count;
     s->parts = mem_zalloc(server->shard_count * sizeof *s->parts);
     snapshot_frame_init(&s->frame, &info, s->has_checksum);

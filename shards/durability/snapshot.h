@@ -60,6 +60,8 @@ struct snapshot {
     int fd;                 /* an empty file; borrowed */
     enum rdb_target target; /* RDB_TARGET_BASALT: the base file of an AOF */
     bool has_checksum;
+    bool is_final; /* writes are paused, and the server stops afterwards */
+    int stream_db; /* see struct rdb_file_info */
     /* Optional; called on each shard at the snapshot point, in arrival order. */
     void (*on_snapshot_point)(struct shard *shard, struct snapshot *snapshot);
     /* Called on shard 0 when all blocks are written or the snapshot has failed (`fault`). The user then calls

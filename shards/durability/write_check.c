@@ -45,7 +45,17 @@ bool write_check_has_replicas(const struct shard *shard) {
                config->min_replicas_to_write;
 }
 
+bool write_check_is_stale(const struct shard *shard) {
+    return !shard->engine.config->replica_serve_stale_data && atomic_load(&shard->server->is_replica) &&
+           !atomic_load(&shard->server->is_link_up);
+}
+
 bool write_check_replicas(const struct shard *shard, uint32_t flags, struct buf *error) {
+    if ((flags & CMD_WRITE) && UNLIKELY(atomic_load(&shard->server->is_replica))) {
+        if (shard->engine.config->replica_read_only)
+            buf_put_bytes(error, reply_err_text(REPLY_ERR_READONLY));
+        return !shard->engine.config->replica_read_only;
+    }
     if (!(flags & CMD_WRITE) || write_check_has_replicas(shard))
         return true;
     BUF_PUT_LIT(error, "NOREPLICAS Not enough good replicas to write.");

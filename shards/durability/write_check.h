@@ -19,6 +19,9 @@ bool write_check_rdb(const struct shard *shard, bool is_concerned, struct buf *e
 /* Refuses a write while the AOF is failing or stalled. */
 bool write_check_aof(struct shard *shard, uint32_t flags, struct buf *error);
 
-/* Applies min-replicas-to-write (NOREPLICAS). The second form only tests the condition. */
+/* Applies replica-read-only (READONLY) or min-replicas-to-write (NOREPLICAS). The second form tests the latter. */
 bool write_check_replicas(const struct shard *shard, uint32_t flags, struct buf *error);
 bool write_check_has_replicas(const struct shard *shard);
+
+/* True on a replica that must refuse reads too: its link is down and replica-serve-stale-data is no. */
+bool write_check_is_stale(const struct shard *shard);

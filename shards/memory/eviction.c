@@ -142,7 +142,8 @@ static bool eviction_one(struct shard *shard) {
 
 bool eviction_fits(struct shard *shard, uint64_t limit) {
     eviction_publish_bytes(shard);
-    return atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed) <= limit;
+    return atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed) <= limit ||
+           shard->engine.is_replica;
 }
 
 /* Returns the keys that one command may evict: linear up to the default tenacity, 15 % more per step above it,

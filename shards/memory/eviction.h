@@ -53,5 +53,5 @@ void eviction_publish(struct shard *shard);
  * the client's shard would see it first and evict its own keys for all of it. */
 void eviction_publish_change(struct shard *shard);
 
-/* Publishes this shard's usage and returns true if the total is at most `limit` bytes. */
+/* Publishes this shard's usage and returns true if the total is at most `limit` bytes. A replica has no limit. */
 bool eviction_fits(struct shard *shard, uint64_t limit);

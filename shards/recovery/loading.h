@@ -5,6 +5,8 @@
  * wait for each other. These iterations touch no keys, because admission rejects such commands. */
 #pragma once
 
+#include "shards/runtime/server.h"
+
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
@@ -19,6 +21,10 @@ struct loading {
     atomic_uint round;
     uint64_t rdb_keys_loaded; /* this and the next refer to the last RDB file loaded */
     uint64_t rdb_keys_expired;
+    /* The position in a replication stream that a replica found in dbfilename. Shard 0. */
+    char repl_id[RUN_ID_CHARS + 1]; /* empty: none */
+    bool has_repl_offset;
+    int64_t repl_offset, repl_db;
 };
 
 /* Runs one non-blocking event loop iteration. Returns false if the server is stopping and the load must abort. */

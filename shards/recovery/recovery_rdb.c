@@ -41,8 +41,10 @@ static void rdb_fail(struct recovery *r, const char *path, const char *why) {
 void recovery__rdb_open(struct recovery *r, const char *path, unsigned parts, bool is_base) {
     struct recovery_rdb *rdb = mem_zalloc(sizeof *rdb);
     snprintf(rdb->path, sizeof rdb->path, "%s", path);
-    rdb->file =
-        (struct rdb_load_file){.fs = r->location.fs, .fd = -1, .part_count = parts, .keeps_expired = is_base};
+    rdb->file = (struct rdb_load_file){.fs = r->location.fs,
+                                       .fd = -1,
+                                       .part_count = parts,
+                                       .keeps_expired = is_base || r->config->replicaof.count != 0};
     rdb->parts = mem_zalloc(parts * sizeof *rdb->parts);
     for (unsigned k = 0; k < parts; k++)
         rdb->parts[k] = (struct recovery_part){.recovery = r, .index = k};
@@ -90,6 +92,16 @@ static void rdb_log_aux(struct server *server, const struct rdb_file_reader *f) 
                    (double)number / (1024 * 1024));
 }
 
+static void rdb_note_position(struct loading *loading, struct bytes name, struct bytes value) {
+    if (bytes_is_word(name, "repl-id") && value.len == RUN_ID_CHARS)
+        memcpy(loading->repl_id, value.ptr, value.len);
+    else if (bytes_is_word(name, "repl-offset"))
+        loading->has_repl_offset = num_parse_int(value, &loading->repl_offset) && loading->repl_offset >= 0 &&
+                                   loading->repl_offset <= INT64_MAX / 2;
+    else if (bytes_is_word(name, "repl-stream-db") && !num_parse_int(value, &loading->repl_db))
+        loading->repl_db = -1;
+}
+
 static bool rdb_load_library(struct server *server, struct rdb_file_reader *f) {
     struct function_load how = {.is_replacing = true, .is_replay = true};
     struct buf name, error;
@@ -109,6 +121,8 @@ static bool rdb_on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f
     struct server *server = part->recovery->server;
     if (item == RDB_ITEM_FUNCTION)
         return rdb_load_library(server, f);
+    if (item == RDB_ITEM_AUX && !part->recovery->is_aof && part->recovery->config->replicaof.count != 0)
+        rdb_note_position(server->loading, f->name.bytes, f->value.bytes);
     if (item == RDB_ITEM_AUX)
         rdb_log_aux(server, f);
     else if (item == RDB_ITEM_MODULE_AUX)

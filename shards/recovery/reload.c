@@ -29,6 +29,8 @@ static const char *reload_check(const struct exec *x, bool is_snapshot) {
     struct server *server = shard->server;
     bool is_disabling = atomic_load(&server->aof->closing_count) != 0;
     bool has_aof = server->config->appendonly ? aof_rewrite_has_aof(shard) : server->rewrite->is_standalone;
+    if (x->engine->is_replica)
+        return "ERR Cannot reload data on a replica";
     if (x->is_nested)
         return "ERR Cannot reload data inside a transaction or script";
     if (!is_snapshot && (is_disabling || !has_aof))

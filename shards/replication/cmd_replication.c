@@ -1,7 +1,7 @@
 /* cmd_replication.c: REPLCONF, SYNC, PSYNC and ROLE. */
 #include "core/base/mem.h"
 #include "core/cmd/cmd.h"
-#include "shards/replication/repl_internal.h"
+#include "shards/replication/replica_internal.h"
 
 #include <stdio.h>
 
@@ -85,6 +85,7 @@ static void attach(struct exec *x, struct bytes wanted_id, int64_t wanted_byte) 
     *session = (struct repl_session){.message.run = repl_primary__attach,
                                      .home = shard->index,
                                      .conn_id = conn->id,
+                                     .is_failover = x->argc > 3 && bytes_is_word(x->argv[3], "failover"),
                                      .wanted_byte = wanted_byte};
     memcpy(session->wanted_id, wanted_id.ptr,
            wanted_id.len <= RUN_ID_CHARS ? wanted_id.len : RUN_ID_CHARS + 1);
@@ -100,16 +101,34 @@ void cmd_sync(struct exec *x) {
 /* PSYNC replicationid offset [FAILOVER] */
 void cmd_psync(struct exec *x) {
     int64_t first_byte;
-    if (x->argc > 3 && bytes_is_word(x->argv[3], "failover"))
+    if (x->argc > 3 && bytes_is_word(x->argv[3], "failover") && !x->engine->is_replica)
         resp_errorf(x->out, "ERR PSYNC FAILOVER can't be sent to a master.");
     else if (cmd_arg_int(x, 2, &first_byte))
         attach(x, x->argv[1], first_byte);
+}
+
+static void reply_replica_role(const struct server *server, struct resp_out *out) {
+    static const char *const states[] = {
+        [REPLICA_LINK_DOWN] = "connect", [REPLICA_LINK_HANDSHAKE] = "handshake", [REPLICA_LINK_SYNC] = "sync",
+        [REPLICA_LINK_UP] = "connected", [REPLICA_LINK_CLOSING] = "connect",
+    };
+    const struct replica *replica = server->replica;
+    resp_array(out, 5);
+    resp_bulk_cstr(out, "slave");
+    resp_bulk_cstr(out, replica->host);
+    resp_int(out, replica->port);
+    resp_bulk_cstr(out, states[replica->is_obsolete ? REPLICA_LINK_DOWN : replica->state]);
+    resp_int(out, atomic_load(&server->is_link_up) ? server->primary->backlog.end : -1);
 }
 
 /* ROLE */
 void cmd_role(struct exec *x) {
     const struct shard *shard = x->host;
     const struct repl_primary *primary = shard->server->primary;
+    if (atomic_load(&shard->server->is_replica)) {
+        reply_replica_role(shard->server, x->out);
+        return;
+    }
     resp_array(x->out, 3);
     resp_bulk_cstr(x->out, "master");
     resp_int(x->out, primary->backlog.end);

@@ -38,6 +38,14 @@ static void block_for_acks(struct exec *x, const struct blocked_client_ack_ops *
     blocking_begin(shard, w);
 }
 
+static bool refuse_on_replica(struct exec *x, const char *name) {
+    const struct shard *shard = x->host;
+    bool is_replica = atomic_load(&shard->server->is_replica);
+    if (is_replica)
+        resp_errorf(x->out, "ERR %s cannot be used with replica instances. Send it to the primary.", name);
+    return is_replica;
+}
+
 /* ---- WAIT ---- */
 
 static bool replicas_are_enough(const struct shard *shard, const struct blocked_client *w) {
@@ -52,7 +60,8 @@ static void reply_replicas(const struct shard *shard, const struct blocked_clien
 void cmd_wait(struct exec *x) {
     static const struct blocked_client_ack_ops ack_ops = {replicas_are_enough, reply_replicas};
     int64_t replicas, timeout_ms;
-    if (!cmd_arg_int(x, 1, &replicas) || !cmd_arg_timeout_ms(x, 2, &timeout_ms))
+    if (refuse_on_replica(x, "WAIT") || !cmd_arg_int(x, 1, &replicas) ||
+        !cmd_arg_timeout_ms(x, 2, &timeout_ms))
         return;
     if (needs_no_replicas(x, replicas) || x->is_nested)
         resp_int(x->out, 0);
@@ -111,7 +120,7 @@ void cmd_waitaof(struct exec *x) {
     static const struct blocked_client_ack_ops ack_ops = {disk_is_enough, reply_disk};
     struct server *server = ((struct shard *)x->host)->server;
     int64_t local, replicas, timeout_ms;
-    if (!parse_waitaof(x, &local, &replicas, &timeout_ms))
+    if (!parse_waitaof(x, &local, &replicas, &timeout_ms) || refuse_on_replica(x, "WAITAOF"))
         return;
     bool has_aof = x->engine->config->appendonly;
     bool is_on_disk = aof_epoch_is_durable(server, 0);

@@ -19,6 +19,7 @@ struct replication {
     struct link links;     /* struct repl_link, after SYNC or PSYNC */
     bool is_subscribed;    /* to acknowledgements, for WAIT */
     struct buf acks;       /* array of struct repl_ack, one per online replica, while subscribed */
+    struct replica_load_part *load_part; /* waits for replication_load; may be NULL */
 };
 
 /* A replica on the shard of its connection: conn->repl_link. */
@@ -43,6 +44,7 @@ struct repl_session {
     char wanted_id[RUN_ID_CHARS +
                    2]; /* PSYNC's arguments; a longer ID is truncated and still differs from ours */
     int64_t wanted_byte;
+    bool is_failover;
     struct buf out;  /* not yet sent to `home` */
     bool is_sending; /* see struct repl_link */
     bool is_dropped; /* no longer listed; freed when its read completes */
@@ -58,7 +60,11 @@ struct repl_session {
 
 /* Per server; shard 0. */
 struct repl_primary {
-    bool is_active; /* the logs are on and there is a backlog */
+    bool is_active;    /* there is a backlog, and it describes the data */
+    bool is_following; /* the backlog is fed by this server's own primary, and the logs are off */
+    bool is_sync_due;  /* a full sync waits for that primary's commands in flight */
+    char previous_id[RUN_ID_CHARS + 1];
+    int64_t previous_id_end; /* the last PSYNC offset for which that ID is valid; -1: none */
     bool is_stopped;
     struct repl_backlog backlog;
     struct link sessions;
@@ -105,8 +111,9 @@ static inline int64_t repl_now_ms(const struct shard *shard) {
 
 /* ---- repl_round.c: shard 0, except repl_round__seal ---- */
 
-/* Broadcasts a marker, after which the logs are on if and only if primary->is_active. */
+/* Broadcasts a marker, after which the logs are on if the primary is active and not following. */
 void repl_round__start(struct shard *shard);
+void repl_round__start_then(struct shard *shard, void (*on_merged)(struct shard *shard));
 
 /* A round whose marker the caller broadcasts at once; each shard passes it to repl_round__seal. */
 struct repl_round *repl_round__new(struct shard *shard, void (*on_merged)(struct shard *shard));
@@ -119,6 +126,7 @@ void repl_primary__attach(struct shard *shard, struct message *message);
 
 /* Logs the reason, which may be NULL, closes the connection and takes the session. */
 void repl_primary__drop(struct shard *shard, struct repl_session *session, const char *reason);
+void repl_primary__drop_all(struct shard *shard, const char *reason);
 
 /* Drops all replicas, frees the backlog and turns the logs off. */
 void repl_primary__deactivate(struct shard *shard, const char *reason);
@@ -129,6 +137,9 @@ void repl_primary__run(struct shard *shard);
 
 /* Starts a full sync if a replica waits for one and no other snapshot is running. */
 void repl_sync__start(struct shard *shard);
+
+/* True while a replica must not apply commands, because a snapshot for its own replicas is about to start. */
+bool repl_sync__needs_fixed_offset(const struct repl_primary *primary);
 
 /* Starts reading the next piece of the RDB file into session->out. */
 void repl_sync__read(struct shard *shard, struct repl_session *session);
@@ -148,6 +159,9 @@ void repl_link__run(struct shard *shard);
 
 /* On shard 0: requests acknowledgements, and passes them to the shards that wait. */
 void repl_wait__publish(struct shard *shard);
+
+/* Appends GETACK to the stream. */
+void repl_wait__request_acks(struct repl_primary *primary);
 
 /* On a client's shard: makes `client` wait for all writes that have been answered so far. */
 void repl_wait__begin(struct shard *shard, struct blocked_client *client);

@@ -6,23 +6,28 @@
 #include "core/base/mem.h"
 #include "shards/durability/aof_state.h"
 #include "shards/memory/output_limit.h"
-#include "shards/replication/repl_internal.h"
+#include "shards/replication/replica_internal.h"
 
 #include <strings.h>
 
 static void activate(struct shard *shard) {
     struct repl_primary *primary = shard->server->primary;
     primary->is_active = true;
+    primary->previous_id_end = -1;
     server_make_id(shard->server->repl_id); /* I3 */
     repl_round__start(shard);
     primary->first_round = primary->started_round;
 }
 
-void repl_primary__deactivate(struct shard *shard, const char *reason) {
-    struct repl_primary *primary = shard->server->primary;
-    REPL_EACH_SESSION(session, primary) {
+void repl_primary__drop_all(struct shard *shard, const char *reason) {
+    REPL_EACH_SESSION(session, shard->server->primary) {
         repl_primary__drop(shard, session, reason);
     }
+}
+
+void repl_primary__deactivate(struct shard *shard, const char *reason) {
+    struct repl_primary *primary = shard->server->primary;
+    repl_primary__drop_all(shard, reason);
     atomic_store(&shard->server->good_replicas, 0);
     primary->is_active = false;
     repl_backlog_clear(&primary->backlog);
@@ -37,15 +42,19 @@ void repl_primary__attach(struct shard *shard, struct message *message) {
         mem_free(session);
         return;
     }
+    if (!replica_role__admit(shard, session))
+        return;
     if (!primary->is_active)
         activate(shard);
     primary->last_replica_ms = repl_now_ms(shard);
     if (link_is_empty(&primary->sessions))
         primary->last_ping_ms = primary->last_replica_ms;
     link_push_back(&primary->sessions, &session->link);
-    bool is_partial = strcasecmp(session->wanted_id, server->repl_id) == 0 &&
-                      repl_replica_continue(&session->replica, &primary->backlog, server->repl_id,
-                                            session->wanted_byte, &session->out);
+    bool is_known = strcasecmp(session->wanted_id, server->repl_id) == 0 ||
+                    (strcasecmp(session->wanted_id, primary->previous_id) == 0 &&
+                     session->wanted_byte <= primary->previous_id_end);
+    bool is_partial = is_known && repl_replica_continue(&session->replica, &primary->backlog, server->repl_id,
+                                                        session->wanted_byte, &session->out);
     primary->counters.partial_syncs += is_partial;
     primary->counters.full_syncs += !is_partial;
     primary->counters.partial_sync_errors += !is_partial && session->wanted_id[0] != '?';
@@ -128,9 +137,10 @@ void repl_primary__run(struct shard *shard) {
     struct repl_primary *primary = shard->server->primary;
     const struct config *config = shard->engine.config;
     int64_t now_ms = repl_now_ms(shard);
-    if (!link_is_empty(&primary->sessions)) {
+    if (!link_is_empty(&primary->sessions) || primary->is_following) {
         primary->last_replica_ms = now_ms;
-        if ((now_ms - primary->last_ping_ms) / 1000 >= config->repl_ping_replica_period) {
+        if (!primary->is_following &&
+            (now_ms - primary->last_ping_ms) / 1000 >= config->repl_ping_replica_period) {
             primary->last_ping_ms = now_ms;
             repl_backlog_append(&primary->backlog, BYTES_LIT("*1\r\n$4\r\nping\r\n"));
         }

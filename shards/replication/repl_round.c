@@ -129,7 +129,7 @@ struct repl_round *repl_round__new(struct shard *shard, void (*on_merged)(struct
     struct repl_primary *primary = server->primary;
     struct repl_round *round = mem_zalloc(sizeof *round + server->shard_count * sizeof round->parts[0]);
     round->number = ++primary->started_round;
-    round->is_logging = primary->is_active;
+    round->is_logging = primary->is_active && !primary->is_following;
     round->pending = server->shard_count;
     round->on_merged = on_merged;
     for (unsigned i = 0; i < server->shard_count; i++)
@@ -141,7 +141,11 @@ struct repl_round *repl_round__new(struct shard *shard, void (*on_merged)(struct
 }
 
 void repl_round__start(struct shard *shard) {
-    struct repl_round *round = repl_round__new(shard, NULL);
+    repl_round__start_then(shard, NULL);
+}
+
+void repl_round__start_then(struct shard *shard, void (*on_merged)(struct shard *shard)) {
+    struct repl_round *round = repl_round__new(shard, on_merged);
     struct message *markers[SHARDS_MAX];
     for (unsigned i = 0; i < shard->server->shard_count; i++)
         markers[i] = &round->parts[i].message;

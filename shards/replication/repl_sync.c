@@ -11,7 +11,7 @@
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/snapshot.h"
-#include "shards/replication/repl_internal.h"
+#include "shards/replication/replica_internal.h"
 
 #include <fcntl.h>
 #include <stdio.h>
@@ -28,6 +28,7 @@ struct repl_sync {
     enum err result;
     bool is_too_new;     /* the data needs a higher level */
     bool may_use_memory; /* repl-diskless-sync */
+    bool has_offset;     /* its round has been merged */
     unsigned session_count;
 };
 
@@ -197,6 +198,7 @@ static void on_snapshot_end(struct shard *shard, struct snapshot *snapshot) {
 static void on_merged(struct shard *shard) {
     struct repl_primary *primary = shard->server->primary;
     primary->sync->round = NULL;
+    primary->sync->has_offset = true;
     REPL_EACH_SESSION(session, primary) {
         if (session->sync == primary->sync)
             repl_replica_begin_snapshot(&session->replica, &primary->backlog); /* I1 */
@@ -225,6 +227,7 @@ static void begin_sync(struct shard *shard, enum repl_level level) {
     sync->fs = server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
     sync->snapshot.server = server;
     sync->snapshot.fd = -1;
+    sync->snapshot.stream_db = server->primary->backlog.db;
     sync->snapshot.target = level == REPL_LEVEL_VALKEY_9 ? RDB_TARGET_VALKEY : RDB_TARGET_REPLICA;
     sync->snapshot.has_checksum = server->config->rdbchecksum;
     sync->snapshot.on_snapshot_point = on_snapshot_start;
@@ -247,6 +250,7 @@ static void begin_sync(struct shard *shard, enum repl_level level) {
 void repl_sync__start(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_primary *primary = server->primary;
+    primary->is_sync_due = false;
     if (primary->merged_round < primary->first_round /* I2 */ || primary->drain_round != 0 ||
         !rdb_save_is_idle(server) || server->rewrite->run != NULL || atomic_load(&server->is_loading))
         return;
@@ -254,8 +258,14 @@ void repl_sync__start(struct shard *shard) {
         enum repl_level level = session->replica.peer.level;
         if (session->replica.state == REPL_STATE_WAITING &&
             repl_now_ms(shard) >= primary->sync_after_ms[level]) {
-            begin_sync(shard, level);
+            primary->is_sync_due = !replica_apply__is_idle(server->replica);
+            if (!primary->is_sync_due)
+                begin_sync(shard, level);
             return;
         }
     }
+}
+
+bool repl_sync__needs_fixed_offset(const struct repl_primary *primary) {
+    return primary->is_sync_due || (primary->sync != NULL && !primary->sync->has_offset);
 }

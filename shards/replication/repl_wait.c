@@ -69,16 +69,19 @@ static void send_update(struct shard *shard, unsigned to) {
     shard_send(shard, to, &update->message);
 }
 
+void repl_wait__request_acks(struct repl_primary *primary) {
+    repl_backlog_append(&primary->backlog, BYTES_LIT("*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n"));
+    primary->getack_end = primary->backlog.end;
+}
+
 void repl_wait__publish(struct shard *shard) {
     struct repl_primary *primary = shard->server->primary;
     const struct shard_set *subscribers = &primary->subscribers;
     if (LIKELY(shard_set_is_empty(subscribers) && primary->drain_round == 0) || primary->is_stopped)
         return;
-    if (primary->getack_end < primary->backlog.write_end && !link_is_empty(&primary->sessions)) {
-        repl_backlog_append(&primary->backlog,
-                            BYTES_LIT("*3\r\n$8\r\nREPLCONF\r\n$6\r\nGETACK\r\n$1\r\n*\r\n"));
-        primary->getack_end = primary->backlog.end;
-    }
+    if (primary->getack_end < primary->backlog.write_end && !link_is_empty(&primary->sessions) &&
+        !primary->is_following)
+        repl_wait__request_acks(primary);
     if (!primary->has_news)
         return;
     primary->has_news = false;

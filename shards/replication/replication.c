@@ -2,20 +2,40 @@
 #include "shards/replication/replication.h"
 
 #include "core/base/mem.h"
-#include "shards/replication/repl_internal.h"
+#include "shards/replication/replica_internal.h"
 
 #include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+static void init_replica(struct shard *shard) {
+    struct server *server = shard->server;
+    struct replica *replica = server->replica = mem_zalloc_aligned(sizeof *replica, CACHE_LINE_BYTES);
+    link_init_head(&replica->callers);
+    link_init_head(&replica->parked);
+    replica_link__init(shard);
+    if (!shard->engine.is_replica)
+        return;
+    snprintf(replica->host, sizeof replica->host, "%s", server->config->replicaof.items[0]);
+    replica->port = (int)strtol(server->config->replicaof.items[1], NULL, 10);
+    server->primary->is_following = true;
+    atomic_store(&server->is_replica, true);
+}
 
 void replication_init(struct shard *shard) {
     shard->replication = mem_zalloc_aligned(sizeof *shard->replication, CACHE_LINE_BYTES);
     shard->repl_log = &shard->replication->log;
     link_init_head(&shard->replication->links);
+    shard->engine.is_replica =
+        shard->server->config->replicaof.count != 0 && !shard->server->config->is_sentinel;
     if (shard->index != 0)
         return;
     struct repl_primary *primary = mem_zalloc_aligned(sizeof *primary, CACHE_LINE_BYTES);
     link_init_head(&primary->sessions);
     link_init_head(&primary->rounds);
+    primary->previous_id_end = -1;
     shard->server->primary = primary;
+    init_replica(shard);
 }
 
 void replication_deinit(struct shard *shard) {
@@ -26,13 +46,18 @@ void replication_deinit(struct shard *shard) {
         return;
     repl_backlog_clear(&shard->server->primary->backlog);
     mem_free(shard->server->primary);
+    replica_link__deinit(shard->server->replica);
+    mem_free(shard->server->replica);
 }
 
 void replication_run(struct shard *shard) {
     replication_report_log(shard);
     repl_link__run(shard);
     repl_wait__run(shard);
+    if (UNLIKELY(shard->replication->load_part != NULL) && atomic_load(&shard->server->is_stopping))
+        replication_load(shard); /* only returns the part */
     if (shard->index == 0) {
+        replica_role__run(shard);
         repl_wait__publish(shard);
         if (shard->server->primary->is_active)
             repl_primary__run(shard);
@@ -42,7 +67,14 @@ void replication_run(struct shard *shard) {
 
 void replication_stop(struct shard *shard) {
     struct repl_primary *primary = shard->server->primary;
+    struct replica *replica = shard->server->replica;
     primary->is_stopped = true;
+    replica_role__end_failover(shard, "the server is shutting down");
+    replica->is_obsolete = true;
+    repl_wake(shard);
+    while (replica->state != REPLICA_LINK_DOWN || replica->is_holding_writes ||
+           replica->resolver.pending != 0 || !link_is_empty(&replica->sockets.all))
+        shard_run_loop_once(shard, true);
     if (primary->is_active)
         repl_primary__deactivate(shard, NULL);
     outbox_notify(shard);
@@ -52,7 +84,15 @@ void replication_stop(struct shard *shard) {
 
 struct replication_info replication_info(const struct server *server) {
     const struct repl_primary *primary = server->primary;
+    const struct replica *replica = server->replica;
+    static const char *const failover_states[] = {"no-failover", "waiting-for-sync", "failover-in-progress"};
     struct replication_info info = {
+        .failover_state = failover_states[replica->failover],
+        .previous_id =
+            primary->previous_id_end < 0 ? "0000000000000000000000000000000000000000" : primary->previous_id,
+        .previous_id_end = primary->previous_id_end,
+        .is_async_loading = replica->load != NULL && replica_load__is_loading(replica->load) &&
+                            !atomic_load(&server->is_loading),
         .counters = primary->counters,
         .has_backlog = primary->is_active,
         .offset = primary->backlog.end,
@@ -88,4 +128,43 @@ void replication_describe(const struct server *server, struct buf *text) {
                    r->peer.host, r->peer.port, states[r->state], r->ack.applied < 0 ? 0 : r->ack.applied,
                    lag_s);
     }
+}
+
+static void describe_sync(const struct repl_handshake *h, int64_t idle_s, struct buf *text) {
+    int64_t total = h->state == REPL_HANDSHAKE_DONE ? h->read_bytes : h->total_bytes;
+    buf_printf(text, "master_sync_total_bytes:%" PRId64 "\r\n", total);
+    buf_printf(text, "master_sync_read_bytes:%" PRId64 "\r\n", h->read_bytes);
+    buf_printf(text, "master_sync_left_bytes:%" PRId64 "\r\n", total < 0 ? -1 : total - h->read_bytes);
+    buf_printf(text, "master_sync_perc:%.2f\r\n",
+               total > 0 ? 100 * (double)h->read_bytes / (double)total : 0);
+    buf_printf(text, "master_sync_last_io_seconds_ago:%" PRId64 "\r\n", idle_s);
+}
+
+void replication_describe_link(const struct server *server, struct buf *text) {
+    const struct replica *replica = server->replica;
+    const struct config *config = server->config;
+    if (!atomic_load(&server->is_replica))
+        return;
+    bool is_up = atomic_load(&server->is_link_up);
+    int64_t now_ms = repl_now_ms(server->shards[0]), idle_s = (now_ms - replica->last_input_ms) / 1000;
+    int64_t offset = server->primary->backlog.end;
+    buf_printf(text, "master_host:%s\r\nmaster_port:%d\r\n", replica->host, replica->port);
+    buf_printf(text, "master_link_status:%s\r\n", is_up ? "up" : "down");
+    buf_printf(text, "master_last_io_seconds_ago:%" PRId64 "\r\n", is_up ? idle_s : -1);
+    buf_printf(text, "master_sync_in_progress:%d\r\n", replica->state == REPLICA_LINK_SYNC);
+    buf_printf(text, "slave_read_repl_offset:%" PRId64 "\r\n",
+               offset + (is_up ? (int64_t)repl_stream_unapplied_bytes(&replica->stream) : 0));
+    buf_printf(text, "slave_repl_offset:%" PRId64 "\r\n", offset);
+    if (replica->state == REPLICA_LINK_SYNC)
+        describe_sync(&replica->handshake, idle_s, text);
+    if (!is_up) {
+        buf_printf(text, "master_link_down_since_seconds:%" PRId64 "\r\n",
+                   replica->down_since_ms ? (now_ms - replica->down_since_ms) / 1000 : -1);
+        buf_printf(text, "master_link_stopped:%d\r\nmaster_link_error:%s\r\n", replica->is_stopped,
+                   replica->error);
+    }
+    /* Priority 0 keeps sentinels from promoting a replica whose data has diverged. */
+    buf_printf(text, "slave_priority:%d\r\n", replica->is_stopped ? 0 : config->replica_priority);
+    buf_printf(text, "slave_read_only:%d\r\nreplica_announced:%d\r\n", config->replica_read_only,
+               config->replica_announced);
 }

@@ -1,4 +1,4 @@
-/* replication.h: the server as a replication primary (ADR 50); the interface for the layers above.
+/* replication.h: the server as a primary (ADR 50) and as a replica (ADR 51); the interface for the layers above.
  *
  *   every shard   effects -> repl_log --(repl_round.c)--> shard 0: backlog, replicas (repl_primary.c, repl_sync.c)
  *   every shard   replica connections (repl_link.c) <-- output, --> acknowledgements
@@ -10,6 +10,7 @@
 #include <stdint.h>
 
 struct conn;
+struct rdb_file_info;
 struct server;
 struct shard;
 
@@ -31,7 +32,16 @@ void replication_report_log(struct shard *shard);
 /* The connection is about to be freed. The caller holds the baton. */
 void replication_conn_gone(struct conn *conn);
 
+/* Loads the shard's part of a full sync, if one is due. On its own thread, between event loop iterations. */
+void replication_load(struct shard *shard);
+
+/* True if a visitor has delivered replies to the primary's commands, so that the shard's own thread must run. */
+bool replication_has_replies(const struct shard *shard);
+
 /* ---- shard 0 ---- */
+
+/* Routes commands received from the primary. On the shard's own thread, when client input is processed. */
+void replication_apply(struct shard *shard);
 
 /* Starts merging what the shards have logged, so that a scatter-gather started next ends with a current offset. */
 void replication_collect(struct shard *shard);
@@ -42,6 +52,9 @@ bool replication_begin_drain(struct shard *shard);
 /* True when every online replica has acknowledged every write. */
 bool replication_is_drained(const struct server *server);
 
+/* Adds a replica's position to the header of a snapshot that starts now, if it is exact. Writes must be paused. */
+void replication_put_position(const struct server *server, struct rdb_file_info *info);
+
 /* Resumes writes. */
 void replication_end_drain(struct server *server);
 
@@ -50,13 +63,17 @@ void replication_stop(struct shard *shard);
 
 /* Since the start or CONFIG RESETSTAT. */
 struct replication_counters {
-    uint64_t full_syncs, partial_syncs, partial_sync_errors, output_bytes;
+    uint64_t full_syncs, partial_syncs, partial_sync_errors, output_bytes, input_bytes, apply_errors;
 };
 
 struct replication_info {
     struct replication_counters counters;
     unsigned replica_count;
     bool has_backlog;
+    bool is_async_loading;
+    const char *failover_state;
+    const char *previous_id; /* master_replid2; borrowed */
+    int64_t previous_id_end; /* second_repl_offset */
     int64_t offset;
     int64_t first_byte;    /* of the backlog, counted from 1; 0 without one */
     int64_t backlog_bytes; /* includes lagging_bytes */
@@ -68,3 +85,6 @@ void replication_reset_counters(struct server *server);
 
 /* Appends INFO's lines min_slaves_good_slaves and slaveN. */
 void replication_describe(const struct server *server, struct buf *text);
+
+/* On a replica, appends INFO's lines from master_host to replica_announced. */
+void replication_describe_link(const struct server *server, struct buf *text);

@@ -8,6 +8,7 @@
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/write_check.h"
 #include "shards/memory/eviction.h"
+#include "shards/request/exec_batch.h"
 #include "shards/runtime/server.h"
 #include "shards/txn/multi.h"
 
@@ -110,6 +111,22 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
     return command;
 }
 
+/* Applies replica-serve-stale-data. */
+static bool admission_stale(const struct shard *shard, const struct conn *conn, const struct command *command,
+                            struct buf *error) {
+    if (LIKELY(!write_check_is_stale(shard)))
+        return true;
+    uint32_t common_flags = command->flags;
+    const struct exec_batch *queue =
+        conn->is_queueing && command->id == COMMAND_EXEC ? multi_queued(conn) : NULL;
+    for (unsigned i = 0; queue != NULL && i < queue->count; i++)
+        common_flags &= queue->items[i].command->flags;
+    if (common_flags & CMD_STALE)
+        return true;
+    buf_put_bytes(error, reply_err_text(REPLY_ERR_MASTERDOWN));
+    return false;
+}
+
 const struct command *admission_check(struct shard *shard, struct conn *conn,
                                       const struct conn_request *request, struct buf *error) {
     const struct command *command = admission_check_client(shard, conn, request, error);
@@ -121,7 +138,7 @@ const struct command *admission_check(struct shard *shard, struct conn *conn,
     if (UNLIKELY(shard->engine.config->maxmemory != 0) && !(flags & CMD_DENYOOM) &&
         !eviction_is_exempt(shard))
         eviction_enforce(shard); /* eviction notifications precede the reply */
-    return write_check(shard, flags, error) ? command : NULL;
+    return write_check(shard, flags, error) && admission_stale(shard, conn, command, error) ? command : NULL;
 }
 
 bool admission_allows_fast_path(const struct shard *shard, const struct conn *conn) {

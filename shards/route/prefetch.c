@@ -6,8 +6,9 @@
 #include "core/command/command_names.h"
 #include "core/exec/exec.h"
 #include "core/resp/resp_lookahead.h"
+#include "shards/durability/write_check.h"
 #include "shards/runtime/cycles.h"
-#include "shards/runtime/shard.h"
+#include "shards/runtime/server.h"
 
 enum { PREFETCH_FETCH_MIN = 2 /* fewest keys worth prefetching */ };
 
@@ -89,6 +90,13 @@ static struct keyspace *prefetch_fetch(struct shard *shard, int db, const struct
     return ks;
 }
 
+/* Sends the commands that a replica may refuse to the slow path. */
+static void prefetch_restrict_for_replica(const struct shard *shard, struct conn_window *window) {
+    bool is_stale = write_check_is_stale(shard);
+    for (struct conn_request *p = window->requests; p < window->requests + window->count; p++)
+        p->is_simple = p->is_simple && !is_stale && !(p->command->flags & CMD_WRITE);
+}
+
 void prefetch_window(struct conn *conn, struct conn_window *window) {
     struct shard *shard = conn->host->ctx;
     /* The number of commands that run immediately. From the first remote one on, they go into batches, which
@@ -123,6 +131,8 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
     else if (has_elements)
         prefetch_elements(ks, window, local_count);
     keyspace_plan_init(&shard->prefetch->plan);
+    if (UNLIKELY(atomic_load(&shard->server->is_replica)) && !conn->is_primary)
+        prefetch_restrict_for_replica(shard, window);
     window->is_fast_path = false;
     shard->ticks = cycles_now();
 }

@@ -306,7 +306,9 @@ void route_queue(struct shard *shard, struct conn *conn, const struct command *c
 
 /* Writes wait while an AOF buffer is full, and cron resumes them. While a script is busy they are rejected instead. */
 static bool route_must_stall(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
-    if (!command_may_write(parsed->command) || busy_is_any(shard->server))
+    bool may_write = parsed->command->id == COMMAND_EXEC ? route_may_write(shard, conn, parsed)
+                                                         : command_may_write(parsed->command);
+    if (!may_write || busy_is_any(shard->server))
         return false;
     if (!link_is_linked(&conn->paused_link))
         link_push_back(&shard->stalled, &conn->paused_link);
@@ -320,7 +322,9 @@ static bool route_is_barrier(const struct request *r) {
         return true; /* they may close their own connection */
     if (r->command->flags & CMD_ADMIN)
         return r->command->scope == SCOPE_NODE &&
-               (r->command->parent == COMMAND_ACL || r->command->id == COMMAND_CONFIG_SET);
+               (r->command->parent == COMMAND_ACL || r->command->id == COMMAND_CONFIG_SET ||
+                r->command->id == COMMAND_REPLICAOF || r->command->id == COMMAND_SLAVEOF ||
+                r->command->id == COMMAND_FAILOVER);
     if (r->command->keyspec_count == 0 || r->command->keys[0].find != KEYFIND_STREAMS)
         return true;
     for (int i = 1; i < r->argc && !bytes_is_word(r->argv[i], "streams"); i++)
@@ -361,7 +365,7 @@ static bool route_may_overtake_events(struct shard *shard, struct conn *conn,
  * have added. The closer memory is to a limit that eviction cannot keep, the fewer commands may be in flight. */
 static bool route_may_exceed_maxmemory(struct shard *shard, const struct conn *conn,
                                        const struct command *command) {
-    if (LIKELY(shard->engine.config->maxmemory == 0) || shard->server->shard_count == 1 ||
+    if (LIKELY(shard->engine.config->maxmemory == 0) || shard->server->shard_count == 1 || conn->is_primary ||
         command->scope == SCOPE_KEY || multi_should_queue(conn, command))
         return false;
     bool may_grow =
@@ -503,5 +507,29 @@ bool route_command(struct conn *conn, const struct conn_request *parsed) {
     conn->last_command = r.command->fullname;
     conn->commands++;
     route_to(shard, conn, parsed->owner, &r);
+    return true;
+}
+
+bool route_replicated(struct conn *conn, const struct conn_request *parsed) {
+    struct shard *shard = conn->host->ctx;
+    const struct command *command = parsed->command;
+    if (!reply_has_capacity(conn))
+        return false;
+    if (!parsed->is_simple && !reply_order_is_idle(&conn->order) &&
+        route_must_wait(shard, conn, parsed, command)) {
+        conn->barrier = conn->order.next;
+        return false;
+    }
+    conn->last_command = command->fullname;
+    conn->commands++;
+    if (multi_should_queue(conn, command)) {
+        route_queue(shard, conn, command, parsed);
+        return true;
+    }
+    if (UNLIKELY(atomic_load_explicit(&shard->server->metrics->monitor_count, memory_order_relaxed)))
+        multi_monitor(shard, conn, command, parsed->argc, parsed->argv);
+    struct request r = route_request_of(conn, parsed);
+    r.flags |= REQUEST_FROM_PRIMARY;
+    route_send(shard, conn, &r, parsed);
     return true;
 }

@@ -52,3 +52,6 @@ void route_multi(struct shard *shard, struct conn *conn, struct request *request
 
 /* scripting_may_write for everything that this command will run. */
 bool route_may_write(struct shard *shard, const struct conn *conn, const struct conn_request *request);
+
+/* Like route_command for a valid command from this server's primary, which is not subject to admission. */
+bool route_replicated(struct conn *conn, const struct conn_request *parsed);

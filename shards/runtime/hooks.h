@@ -7,9 +7,17 @@
 #include "core/base/bytes.h"
 
 struct command;
+struct conn;
+struct conn_request;
+struct rdb_file_info;
+struct server;
 struct shard;
 
 struct hooks {
+    /* See replication_put_position. */
+    void (*put_repl_position)(const struct server *server, struct rdb_file_info *info);
+    /* See route_replicated. */
+    bool (*route_replicated)(struct conn *conn, const struct conn_request *request);
     /* Runs one event loop iteration, for code that waits while clients are served (loading, shutdown). Only on the
      * shard's own thread. */
     void (*run_loop_once)(struct shard *shard, bool may_sleep);

@@ -23,13 +23,14 @@ struct reply_to {
 };
 
 enum request_flag {
-    REQUEST_NO_TOUCH = 1 << 0,    /* CLIENT NO-TOUCH */
-    REQUEST_IS_PART = 1 << 1,     /* one part of a SCOPE_SPLIT or SCOPE_ALL command */
-    REQUEST_LEND = 1 << 2,        /* argv are keys to lend; see txn_cross_shard.h */
-    REQUEST_MAY_WRITE = 1 << 3,   /* its nested commands may write (EXEC) */
-    REQUEST_TRACK = 1 << 4,       /* track the keys it reads; see tracking.h */
-    REQUEST_MAY_BE_LONG = 1 << 5, /* a script not known to be fast: wake, do not visit */
-    REQUEST_BARRIER = 1 << 7,     /* the barrier of a global transaction; see txn_global.h */
+    REQUEST_NO_TOUCH = 1 << 0,     /* CLIENT NO-TOUCH */
+    REQUEST_IS_PART = 1 << 1,      /* one part of a SCOPE_SPLIT or SCOPE_ALL command */
+    REQUEST_LEND = 1 << 2,         /* argv are keys to lend; see txn_cross_shard.h */
+    REQUEST_MAY_WRITE = 1 << 3,    /* its nested commands may write (EXEC) */
+    REQUEST_TRACK = 1 << 4,        /* track the keys it reads; see tracking.h */
+    REQUEST_MAY_BE_LONG = 1 << 5,  /* a script not known to be fast: wake, do not visit */
+    REQUEST_FROM_PRIMARY = 1 << 6, /* from the replication stream: never refused */
+    REQUEST_BARRIER = 1 << 7,      /* the barrier of a global transaction; see txn_global.h */
 };
 
 struct request {

@@ -60,6 +60,7 @@ struct server {
     struct protocol_abuse *abuse;
     struct shutdown *shutdown;
     struct repl_primary *primary;
+    struct replica *replica;
 
     /* shard 0 writes; other shards have a snapshot through their engine */
     struct config *config;
@@ -78,6 +79,8 @@ struct server {
     atomic_size_t client_bytes;      /* memory of all clients; only with maxmemory-clients */
     _Alignas(CACHE_LINE_BYTES) atomic_bool is_loading;
     atomic_bool is_stopping;
+    atomic_bool is_replica; /* the role that clients see; engine.is_replica follows it */
+    atomic_bool is_link_up; /* to the primary; shard 0 writes both */
     /* A write was left out of the effects (redis.set_repl, DEBUG POPULATE). Set before that write and never cleared,
      * so the handover of the key orders it before any command that reads the key. */
     atomic_bool has_unpropagated_writes;

@@ -93,6 +93,8 @@ struct shard {
     struct conn_host host;
     struct link conns; /* every connection */
     struct hashtable conns_by_id;
+    /* On shard 0 while the link is up: the primary as a client. Not in `conns`; set its close_reason to close it. */
+    struct conn *primary_conn;
     struct link resume;           /* connections that may take commands again (conn->paused_link) */
     struct link stalled;          /* connections waiting for AOF buffer space (conn->paused_link) */
     struct link gather_parts;     /* scatter-gather parts that need this thread */
@@ -140,6 +142,7 @@ static inline struct exec shard_exec(struct shard *shard, const struct request *
         .out = out,
         .db = r->db,
         .is_no_touch = (r->flags & REQUEST_NO_TOUCH) != 0,
+        .is_from_primary = (r->flags & REQUEST_FROM_PRIMARY) != 0,
         .host = shard,
     };
 }

@@ -22,7 +22,7 @@ static void function_refuse(struct exec *x, const struct buf *error) {
 /* ---- changes ---- */
 
 void cmd_function_load(struct exec *x) {
-    struct function_load how = {.is_replay = x->engine->is_replaying};
+    struct function_load how = {.is_replay = exec_is_replay(x)};
     struct bytes text = x->argv[x->argc - 1];
     for (int i = 2; i < x->argc - 1; i++) {
         if (!bytes_is_word(x->argv[i], "replace")) {
@@ -99,7 +99,7 @@ void cmd_function_restore(struct exec *x) {
     enum function_restore how = function_policies[policy].how;
     struct buf error;
     buf_init(&error);
-    if (function_store_restore(function_store_of(x), x->argv[2], how, x->engine->is_replaying, &error)) {
+    if (function_store_restore(function_store_of(x), x->argv[2], how, exec_is_replay(x), &error)) {
         struct bytes again = how == FUNCTION_RESTORE_FLUSH ? BYTES_LIT("FLUSH") : BYTES_LIT("REPLACE");
         effect_put_global(x, 4, (struct bytes[]){x->argv[0], x->argv[1], x->argv[2], again});
         resp_ok(x->out);

@@ -22,10 +22,23 @@
 
 enum { SCRIPTING_MEMORY_MAX = 1024 * 1024 * 1024 };
 
+/* Unlike admission this asks the engine, because a running script cannot wait for a role change to end. */
+static bool scripting_is_read_only(const struct shard *shard) {
+    return shard->engine.is_replica && shard->engine.config->replica_read_only;
+}
+
 static bool scripting_refuses(struct shard *shard, const struct script_run *run,
                               const struct command *command, struct buf *error) {
     if (run->has_written)
         return false;
+    if ((command->flags & CMD_WRITE) && scripting_is_read_only(shard)) {
+        buf_put_bytes(error, reply_err_text(REPLY_ERR_READONLY));
+        return true;
+    }
+    if (!(command->flags & CMD_STALE) && write_check_is_stale(shard)) {
+        BUF_PUT_LIT(error, "ERR Can not execute the command on a stale replica");
+        return true;
+    }
     if (script_busy_is_noticed(&shard->scripting->busy) && (command->flags & CMD_WRITE) &&
         !script_busy_may_write(shard)) {
         BUF_PUT_LIT(error, "ERR Script killed by user with SCRIPT KILL...");
@@ -43,7 +56,8 @@ static bool scripting_refuses(struct shard *shard, const struct script_run *run,
 static bool scripting_call(void *ctx, struct script_run *run, const struct command *command, int argc,
                            const struct bytes *argv, struct buf *reply) {
     struct shard *shard = ctx;
-    if ((command->flags & (CMD_WRITE | CMD_DENYOOM)) || UNLIKELY(shard->current->user != 0)) {
+    if ((command->flags & (CMD_WRITE | CMD_DENYOOM)) ||
+        UNLIKELY(shard->current->user != 0 || shard->engine.is_replica)) {
         struct acl_request acl_request = {ACL_CONTEXT_SCRIPT, command, argc, argv};
         struct buf error;
         buf_init(&error);
@@ -141,6 +155,15 @@ void scripting_tick(struct shard *shard) {
 static bool scripting_admit(struct shard *shard, struct script_run *run) {
     struct resp_out *out = run->x->out;
     shard->scripting->is_full = !eviction_free_memory(shard);
+    if ((run->flags & (SCRIPT_HAS_FLAGS | SCRIPT_NO_WRITES)) == SCRIPT_HAS_FLAGS &&
+        scripting_is_read_only(shard)) {
+        resp_err(out, REPLY_ERR_READONLY);
+        return false;
+    }
+    if (!(run->flags & SCRIPT_ALLOW_STALE) && write_check_is_stale(shard)) {
+        resp_err(out, REPLY_ERR_MASTERDOWN);
+        return false;
+    }
     if (!(run->flags & SCRIPT_HAS_FLAGS))
         return true;
     if (run->flags & SCRIPT_NO_WRITES) {

@@ -10,8 +10,8 @@
 #include "net/outbound.h"
 #include "shards/acl/acl_update.h"
 #include "shards/pubsub/pubsub.h"
+#include "shards/runtime/resolver.h"
 #include "shards/runtime/server.h"
-#include "shards/sentinel/resolver.h"
 #include "shards/sentinel/script_process.h"
 
 #include <errno.h>

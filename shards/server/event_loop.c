@@ -199,6 +199,8 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     txn_retry_blocked(shard);
     txn_global_run_due(shard);
     io_dispatch(shard->io);
+    if (UNLIKELY(shard->primary_conn != NULL))
+        replication_apply(shard);
     monitor_flush(shard);
     event_loop_exchange(shard);
     if (io_now_ns(shard->io) >= shard->next_tick_ns)

@@ -40,12 +40,14 @@ static bool server_end_visit(struct shard *shard) {
     if (shard->aof)
         aof_write(shard);
     replication_report_log(shard);
-    return aof_needs_flush(shard);
+    return aof_needs_flush(shard) || replication_has_replies(shard);
 }
 
 const struct hooks *server_hooks(void) {
     static const struct hooks hooks = {
         .run_loop_once = event_loop_run_once,
+        .route_replicated = route_replicated,
+        .put_repl_position = replication_put_position,
         .end_visit = server_end_visit,
         .on_key_changed = shard_on_changed,
         .has_declared_keys = scripting_is_declared,

@@ -291,6 +291,7 @@ void *server_shard_main(void *context) {
         event_loop_run_once(shard, true);
         if (UNLIKELY(reload_is_requested(server->reload)))
             reload_run(shard);
+        replication_load(shard);
     }
     if (shard->index == 0)
         reload_refuse(shard);

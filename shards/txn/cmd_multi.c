@@ -118,7 +118,7 @@ void cmd_exec(struct exec *x) {
     shard->current = outer;
     if (UNLIKELY(x->out->errors != 0))
         exec_set_failures(x, is_last_denied); /* as in Redis, only the last command's error counts */
-    if (x->conn)
+    if (x->conn && db != x->db) /* otherwise a SELECT pipelined after EXEC may have run already */
         x->conn->db = db;
     exec_batch_free(batch);
 }

@@ -20,6 +20,8 @@
 enum { LOCK_WAIT_HASHES = 64 };
 
 bool lock_wait_may_refuse(const struct shard *shard, const struct request *r) {
+    if (r->flags & REQUEST_FROM_PRIMARY)
+        return false;
     bool is_part = (r->flags & REQUEST_IS_PART) || r->to.fanout != NULL;
     return !(r->flags & (REQUEST_LEND | REQUEST_BARRIER)) &&
            !(is_part && !(r->command->flags & CMD_READONLY)) && r->command->scope != SCOPE_MULTI &&

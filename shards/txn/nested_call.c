@@ -112,6 +112,7 @@ static struct exec nested_exec(const struct exec *outer, const struct nested_cal
         .out = out,
         .db = *call->db,
         .is_no_touch = outer->is_no_touch,
+        .is_from_primary = outer->is_from_primary,
         .is_lazy_expiry_paused = outer->is_lazy_expiry_paused || may_lose_effects,
         .is_nested = true,
         .lent = outer->lent,

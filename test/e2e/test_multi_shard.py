@@ -183,3 +183,10 @@ def test_aof_preserves_the_order_of_a_transaction_that_yields(new_server):
     client.pipeline(("MULTI",), *first, ("CLIENT", "LIST"), *last, ("EXEC",))
     assert server.terminate() == 0
     assert server.start().client()("MGET", *KEYS) == [b"last"] * len(KEYS)
+
+
+def test_exec_does_not_undo_a_select_pipelined_after_it(new_server):
+    """As in Redis 8.8. EXEC waits for keys of other shards, so the SELECT runs first."""
+    client = new_server(shards=4).client()
+    client.pipeline("MULTI", "MSET a 1 b 1 c 1", "EXEC", "SELECT 1")
+    assert client("DBSIZE") == 0

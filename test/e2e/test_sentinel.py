@@ -97,6 +97,24 @@ def test_failover_with_acl_users_hostnames_and_renamed_commands(site):
     wait_until(lambda: [(p["ip"], p["last-ping-sent"]) for p in first.members("SENTINELS")] == [("localhost", "0")])
 
 
+@pytest.mark.parametrize("program", [None, PEER], ids=["basalt", "stock"])
+def test_basalt_data_nodes_fail_over_and_rejoin(site, program):
+    old, other, best = (site.add_data("shards 3", f"replica-priority {priority}", program=None) for priority in (3, 2, 1))
+    site.add_sentinel(program=program, quorum=1)
+    site.wait_for_discovery()
+    assert old.client().pipeline("INCR a", "WAIT 2 0") == [1, 2]
+    old.kill()
+    site.detect_quickly()
+    site.wait_for_primary(best)
+    old.start()
+    for node in (other, old):
+        wait_until(lambda: f"replicaof 127.0.0.1 {best.port}" in node.file.read_text())
+    assert best.client().pipeline("INCR a", "WAIT 2 0") == [2, 2]
+    assert (old("GET", "a"), other("GET", "a")) == (b"2", b"2")
+    assert "replicaof 127" not in best.file.read_text()
+    assert best.terminate() == 0 and best.start().info()["role"] == "master"
+
+
 def test_a_rejected_password_counts_as_disconnected_and_is_retried(site):
     primary = site.add_data("requirepass old", login=["old"])
     sentinel = site.add_sentinel("sentinel auth-pass m new", "sentinel down-after-milliseconds m 300")

@@ -64,10 +64,10 @@ class Deployment:
     def __init__(self):
         self.data, self.sentinels = [], []
 
-    def add_data(self, *lines, login=()):
+    def add_data(self, *lines, login=(), program=PEER):
         """The first call starts the primary, later ones its replicas."""
         upstream = [f"replicaof 127.0.0.1 {self.data[0].port}"] if self.data else []
-        node = Node(['save ""', "repl-diskless-sync-delay 0", *upstream, *lines], PEER, login=login)
+        node = Node(['save ""', "repl-diskless-sync-delay 0", *upstream, *lines], program, login=login)
         self.data.append(node)
         node.start()
         wait_until(lambda: not upstream or node.info()["master_link_status"] == "up")

@@ -183,7 +183,7 @@ void cmd_restore(struct exec *x) {
     if (e == NULL)
         return;
     resp_ok(x->out);
-    if (entry_is_expired(e, x->engine->now_ms) && !x->engine->is_replaying) {
+    if (entry_is_expired(e, x->engine->now_ms) && !exec_is_replay(x)) {
         entry_free(e);
         if (dest_exists)
             cmd_delete(&kv);

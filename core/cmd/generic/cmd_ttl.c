@@ -47,7 +47,7 @@ static bool read_conditions(struct exec *x, uint32_t *seen_out) {
 
 static void set_expire_time(struct key_view *kv, int64_t when_ms) {
     struct engine *engine = kv->x->engine;
-    if (when_ms <= engine->now_ms && !engine->is_replaying) {
+    if (when_ms <= engine->now_ms && !exec_is_replay(kv->x)) {
         cmd_delete(kv);
         return;
     }

@@ -25,7 +25,7 @@ bool cmd_hash_find_one(struct key_view *kv, struct bytes field, enum cmd_hash_ac
                        size_t *expired_out, struct hash_item *item_out) {
     if (kv->entry == NULL || !hash_find(kv->entry, field, item_out))
         return false;
-    if (LIKELY(!field_expiry_is_past(kv->x->engine, item_out->expire_ms)))
+    if (LIKELY(!field_expiry_is_past(kv->x, item_out->expire_ms)))
         return true;
     if (access == CMD_HASH_READ) {
         if (!field_expiry_reader_may_delete(kv))

@@ -179,7 +179,7 @@ void cmd_hsetex(struct exec *x) {
     if (expired > 0)
         exec_event(&kv, EVENT_HASH, "hexpired");
     bool has_ttl = (r.seen & OPT_TIMES) != 0;
-    if (has_ttl && r.expire_ms <= x->engine->now_ms && !x->engine->is_replaying) {
+    if (has_ttl && r.expire_ms <= x->engine->now_ms && !exec_is_replay(x)) {
         hsetex_delete(&kv, &r);
         return;
     }

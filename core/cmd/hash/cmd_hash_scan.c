@@ -25,7 +25,7 @@ static size_t reply_items(struct exec *x, const struct entry *e, unsigned what) 
     struct hash_item item;
     size_t count = 0;
     while (hash_iter_next(&iter, &item)) {
-        if (field_expiry_is_past(x->engine, item.expire_ms))
+        if (field_expiry_is_past(x, item.expire_ms))
             continue;
         reply_item(x->out, &item, what);
         count++;
@@ -75,7 +75,7 @@ void cmd_hvals(struct exec *x) {
 /* ---- HSCAN ---- */
 
 struct hash_scan {
-    const struct engine *engine;
+    const struct exec *x;
     const struct scan_args *args;
     struct resp_out *out;
     size_t found;
@@ -83,7 +83,7 @@ struct hash_scan {
 
 static void scan_item(void *ctx, const struct hash_item *item) {
     struct hash_scan *scan = ctx;
-    if (field_expiry_is_past(scan->engine, item->expire_ms) || !scan_args_match(scan->args, item->field))
+    if (field_expiry_is_past(scan->x, item->expire_ms) || !scan_args_match(scan->args, item->field))
         return;
     reply_item(scan->out, item, scan->args->has_no_values ? HASH_FIELDS : HASH_FIELDS | HASH_VALUES);
     scan->found++;
@@ -106,7 +106,7 @@ void cmd_hscan(struct exec *x) {
     struct resp_out out;
     buf_init(&items);
     resp_out_init(&out, &items, x->out->proto);
-    struct hash_scan scan = {.engine = x->engine, .args = &args, .out = &out};
+    struct hash_scan scan = {.x = x, .args = &args, .out = &out};
     uint64_t next = hash_scan(kv.entry, args.cursor, args.count, (struct hash_visitor){scan_item, &scan});
     scan_args_reply(x, next, args.has_no_values ? scan.found : 2 * scan.found);
     resp_raw(x->out, buf_bytes(&items));
@@ -145,7 +145,7 @@ static bool sample_source_open(struct exec *x, struct sample_source *source) {
     source->hash = source->copy = NULL;
     if (!key_check_type(&source->kv, VALUE_HASH))
         return false;
-    if (exists && UNLIKELY(field_expiry_is_past(x->engine, entry_field_expire_ms(source->kv.entry)))) {
+    if (exists && UNLIKELY(field_expiry_is_past(x, entry_field_expire_ms(source->kv.entry)))) {
         if (field_expiry_reader_may_delete(&source->kv)) {
             key_edit(&source->kv);
             field_expiry_purge(&source->kv);

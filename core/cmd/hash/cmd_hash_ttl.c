@@ -63,7 +63,7 @@ void cmd_hash_ttl_update_begin(struct cmd_hash_ttl_update *update, struct key_vi
     const struct engine *engine = kv->x->engine;
     bool has_ttl = expire_ms != HASH_NO_EXPIRE;
     *update = (struct cmd_hash_ttl_update){.kv = kv, .expire_ms = expire_ms, .condition = condition};
-    update->is_past = has_ttl && expire_ms <= engine->now_ms && !engine->is_replaying;
+    update->is_past = has_ttl && expire_ms <= engine->now_ms && !exec_is_replay(kv->x);
     const char *name = update->is_past ? "HDEL" : has_ttl ? "HPEXPIREAT" : "HPERSIST";
     cmd_hash_effect_begin(&update->effect, kv, name, count + EFFECT_EXTRA_ARGS);
     if (has_ttl)
@@ -181,7 +181,7 @@ static void reply_ttls(struct exec *x, int64_t base_ms, int64_t unit_ms) {
     resp_array(x->out, fields.count);
     for (size_t i = 0; i < fields.count; i++) {
         if (!exists || !hash_find(kv.entry, x->argv[fields.first + (int)i], &item) ||
-            field_expiry_is_past(x->engine, item.expire_ms))
+            field_expiry_is_past(x, item.expire_ms))
             resp_int(x->out, HASH_TTL_NO_FIELD);
         else if (item.expire_ms == HASH_NO_EXPIRE)
             resp_int(x->out, HASH_TTL_NONE);

@@ -92,7 +92,7 @@ static bool resolve_limit(struct exec *x, struct add_args *args) {
     struct stream_trim *trim = &args->trim;
     if (trim->limit != 0 && trim->by == STREAM_TRIM_NONE)
         return fail(x, "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy");
-    if (x->engine->is_replaying) { /* propagated trims are exact */
+    if (exec_is_replay(x)) { /* propagated trims are exact */
         trim->limit = 0;
         trim->is_exhaustive = x->is_own_effect && trim->by == STREAM_TRIM_MAXLEN;
         return true;
@@ -142,7 +142,7 @@ static bool read_args(struct exec *x, bool is_add, struct add_args *args) {
         }
     }
     args->id_at = i;
-    if (args->producer_at != 0 && args->has_id && !x->engine->is_replaying) /* valid in a Redis AOF */
+    if (args->producer_at != 0 && args->has_id && !exec_is_replay(x)) /* valid in a Redis AOF */
         return fail(x, "ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs");
     if (!is_add && args->trim.by == STREAM_TRIM_NONE && args->trim.limit == 0)
         return fail(x, "ERR syntax error, XTRIM must be called with a trimming strategy");
@@ -263,7 +263,7 @@ static bool is_duplicate(struct key_view *kv, const struct add_args *args) {
     struct stream *s = cmd_stream(kv);
     struct stream_id id;
     char scratch[CMD_STREAM_IID_BYTES];
-    if (args->producer_at != 0 && !args->has_id && x->engine->is_replaying) {
+    if (args->producer_at != 0 && !args->has_id && exec_is_replay(x)) {
         /* Redis 8.8 leaves the * only in a duplicate. The original may have aged out of the window by now. */
         resp_null(x->out);
         return true;

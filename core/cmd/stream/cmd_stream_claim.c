@@ -85,7 +85,7 @@ static bool arg_int(struct exec *x, int i, int64_t *value_out, const char *error
 /* Replaces a negative or future delivery time from IDLE or TIME with the current time. */
 static void clamp_delivery_time(struct exec *x, struct claim *c) {
     int64_t now_ms = x->engine->now_ms;
-    bool is_future = c->delivery_ms > now_ms && !x->engine->is_replaying;
+    bool is_future = c->delivery_ms > now_ms && !exec_is_replay(x);
     if (c->delivery_ms < 0 || is_future)
         c->delivery_ms = now_ms;
 }

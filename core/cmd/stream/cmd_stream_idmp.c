@@ -126,9 +126,9 @@ void cmd_xidmprecord(struct exec *x) {
     if (!key_check_type(&kv, VALUE_STREAM))
         return;
     struct stream *s = cmd_stream(&kv);
-    if (!x->engine->is_replaying && !stream_has(s, id)) {
+    if (!exec_is_replay(x) && !stream_has(s, id)) {
         resp_error(x->out, BYTES_LIT("ERR No such message in stream"));
-    } else if (!x->engine->is_replaying &&
+    } else if (!exec_is_replay(x) &&
                stream_idmp_find(s, x->argv[2], x->argv[3], 0 /* expire nothing */, &known)) {
         if (stream_id_compare(known, id) == 0)
             resp_ok(x->out);

@@ -211,7 +211,7 @@ void cmd_getex(struct exec *x) {
     if (!key_check_type(&kv, VALUE_STRING) || !opts_expire(x, &opts, &expire_ms))
         return;
     cmd_reply_str(x, kv.entry);
-    if (expire_ms != ENTRY_NO_EXPIRE && expire_ms <= x->engine->now_ms && !x->engine->is_replaying) {
+    if (expire_ms != ENTRY_NO_EXPIRE && expire_ms <= x->engine->now_ms && !exec_is_replay(x)) {
         cmd_delete(&kv);
     } else if (expire_ms != ENTRY_NO_EXPIRE) {
         cmd_set_expire(&kv, expire_ms);

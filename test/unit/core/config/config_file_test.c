@@ -105,8 +105,7 @@ Test(config_file, an_error_is_reported_with_its_line) {
     expect_error("appenddirname a/b", 1, "appenddirname a/b",
                  "appenddirname can't be a path, just a dirname");
     expect_error("slaveof a b", 1, "slaveof a b", "Invalid master port");
-    expect_error("slaveof a 6379", 1, "slaveof a 6379",
-                 "'replicaof' is not supported by this server; leave it at its default");
+    expect_error("slaveof a/b 6379", 1, "slaveof a/b 6379", "Invalid master host");
     expect_error("cluster-enabled yes", 1, "cluster-enabled yes",
                  "'cluster-enabled' is not supported by this server; leave it at its default");
     expect_error("rename-command a", 1, "rename-command a", bad);

@@ -145,6 +145,7 @@ static const char *other_value(enum config_id id) {
         {CONFIG_bind, "127.0.0.1 -::1"},
         {CONFIG_requirepass, "some \\'text\""},
         {CONFIG_masterauth, "secret"},
+        {CONFIG_replicaof, "host 6379"},
         {CONFIG_unixsocketperm, "640"},
         {CONFIG_oom_score_adj_values, "1 2 3"},
         {CONFIG_shutdown_on_sigint, "nosave now force"},

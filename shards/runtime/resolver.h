@@ -1,8 +1,12 @@
 /* resolver.h: a hostname cache that is filled on the background I/O thread, so that a slow DNS server does not stall
- * the event loop and put the sentinel into TILT. For shard 0's thread. */
+ * the event loop. For shard 0's thread. */
 #pragma once
 
 #include "core/base/link.h"
+
+#include <netinet/in.h>
+
+enum { RESOLVER_HOST_SIZE = 256 };
 
 struct shard;
 
@@ -16,7 +20,7 @@ struct resolver {
 void resolver_init(struct resolver *resolver, struct shard *shard);
 void resolver_deinit(struct resolver *resolver);
 
-/* Both write an IP address (SENTINEL_IP_SIZE) if there is one, and otherwise leave ip_out unchanged. The cached form
+/* Both write an IP address (INET6_ADDRSTRLEN) if there is one, and otherwise leave ip_out unchanged. The cached form
  * returns the last successful result and starts a new lookup if that is missing or old. */
 void resolver_find_cached(struct resolver *resolver, const char *host, char *ip_out);
 void resolver_find_blocking(const char *host, char *ip_out);

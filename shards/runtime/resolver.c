@@ -2,9 +2,8 @@
  *
  * I1  While an entry is pending, the background thread owns its `result`, and the entry is not freed. `host` is
  *     constant. background_io orders both hand-overs. */
-#include "shards/sentinel/resolver.h"
+#include "shards/runtime/resolver.h"
 
-#include "cluster/sentinel/sentinel.h"
 #include "core/base/mem.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/shard.h"
@@ -20,9 +19,9 @@ struct lookup {
     struct resolver *resolver;
     bool is_pending;
     int64_t refresh_at_ns;
-    char host[SENTINEL_HOST_SIZE];
-    char ip[SENTINEL_IP_SIZE];
-    char result[SENTINEL_IP_SIZE];
+    char host[RESOLVER_HOST_SIZE];
+    char ip[INET6_ADDRSTRLEN];
+    char result[INET6_ADDRSTRLEN];
 };
 
 void resolver_init(struct resolver *resolver, struct shard *shard) {
@@ -39,7 +38,7 @@ void resolver_deinit(struct resolver *resolver) {
 /* Prefers IPv4: data nodes with a dual-stack name such as localhost often listen only there. */
 void resolver_find_blocking(const char *host, char *ip_out) {
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found;
-    char ip[SENTINEL_IP_SIZE] = "";
+    char ip[INET6_ADDRSTRLEN] = "";
     if (getaddrinfo(host, NULL, &hints, &found) != 0)
         return;
     const struct addrinfo *best = found;

@@ -1,0 +1,202 @@
+/* repl_handshake.c: one handler per state for the primary's reply lines, and the two framings of the RDB file. */
+#include "cluster/replication/repl_handshake.h"
+
+#include "core/base/num.h"
+#include "core/resp/resp_write.h"
+
+#include <ctype.h>
+#include <stdio.h>
+
+enum { LINE_BYTES_MAX = 4096 };
+
+/* Appends the start of a command with `argc` arguments; the caller writes the others. */
+static struct resp_out begin_command(struct buf *buf, size_t argc, const char *name) {
+    struct resp_out out;
+    resp_out_init(&out, buf, 2);
+    resp_array(&out, argc);
+    resp_bulk_cstr(&out, name);
+    return out;
+}
+
+static void put_option(struct repl_handshake *h, const char *name, const char *value) {
+    struct resp_out out = begin_command(&h->options, 3, "REPLCONF");
+    resp_bulk_cstr(&out, name);
+    resp_bulk_cstr(&out, value);
+    h->option_replies++;
+}
+
+void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_options *options,
+                         struct buf *out) {
+    *h = (struct repl_handshake){.has_auth = options->password.len != 0, .total_bytes = -1};
+    if (h->has_auth) {
+        struct resp_out auth = begin_command(&h->options, options->user ? 3 : 2, "AUTH");
+        if (options->user)
+            resp_bulk_cstr(&auth, options->user);
+        resp_bulk(&auth, options->password);
+    }
+    char port[NUM_INT_TEXT_MAX];
+    snprintf(port, sizeof port, "%d", options->announced_port);
+    put_option(h, "listening-port", port);
+    if (options->announced_ip)
+        put_option(h, "ip-address", options->announced_ip);
+    put_option(h, "version", "9.0.0"); /* without it, Valkey cannot send hash field TTLs */
+    put_option(h, "capa", "eof");
+    put_option(h, "capa", "psync2");
+    put_option(h, "capa", "basalt");
+
+    snprintf(h->id, sizeof h->id, "%s", options->id ? options->id : "?");
+    struct resp_out psync = begin_command(&h->psync, options->is_failover ? 4 : 3, "PSYNC");
+    resp_bulk_cstr(&psync, h->id);
+    resp_bulk_int(&psync, options->id ? options->offset + 1 : -1);
+    if (options->is_failover)
+        resp_bulk_cstr(&psync, "FAILOVER");
+    (void)begin_command(out, 1, "PING");
+}
+
+void repl_handshake_deinit(struct repl_handshake *h) {
+    buf_deinit(&h->options);
+    buf_deinit(&h->psync);
+}
+
+void repl_handshake_put_ack(struct buf *out, int64_t applied, int64_t fsynced) {
+    struct resp_out ack = begin_command(out, fsynced < 0 ? 3 : 5, "REPLCONF");
+    resp_bulk_cstr(&ack, "ACK");
+    resp_bulk_int(&ack, applied);
+    if (fsynced < 0)
+        return;
+    resp_bulk_cstr(&ack, "FACK");
+    resp_bulk_int(&ack, fsynced);
+}
+
+/* ---- replies ---- */
+
+static void skip(struct bytes *text, size_t count) {
+    *text = bytes_of(text->ptr + count, text->len - count);
+}
+
+static bool take_prefix(struct bytes *text, const char *prefix) {
+    size_t len = strlen(prefix);
+    if (text->len < len || memcmp(text->ptr, prefix, len) != 0)
+        return false;
+    skip(text, len);
+    return true;
+}
+
+static bool take_id(struct bytes *text, char *id_out) {
+    if (!take_prefix(text, " ") || text->len < REPL_ID_CHARS)
+        return false;
+    for (size_t i = 0; i < REPL_ID_CHARS; i++)
+        if (!isalnum((unsigned char)text->ptr[i]))
+            return false;
+    memcpy(id_out, text->ptr, REPL_ID_CHARS);
+    skip(text, REPL_ID_CHARS);
+    return true;
+}
+
+/* The upper limit leaves room to count on without overflow. */
+static bool parse_count(struct bytes text, int64_t *count_out) {
+    return num_parse_int(text, count_out) && *count_out >= 0 && *count_out <= INT64_MAX / 2;
+}
+
+static enum repl_event fail(struct repl_handshake *h, const char *what, struct bytes line) {
+    snprintf(h->error, sizeof h->error, "%s: %.*s", what, (int)line.len, line.ptr);
+    return REPL_EVENT_ERROR;
+}
+
+static enum repl_event on_ping(struct repl_handshake *h, struct bytes line, struct buf *out) {
+    if (line.ptr[0] != '+' && !take_prefix(&line, "-NOAUTH") && !take_prefix(&line, "-NOPERM"))
+        return fail(h, "the primary refused PING", line);
+    buf_put_bytes(out, buf_bytes(&h->options));
+    h->state = h->has_auth ? REPL_HANDSHAKE_AUTH : REPL_HANDSHAKE_OPTIONS;
+    return REPL_EVENT_MORE;
+}
+
+static enum repl_event on_auth(struct repl_handshake *h, struct bytes line, ATTR_UNUSED struct buf *out) {
+    if (line.ptr[0] != '+')
+        return fail(h, "authentication failed; check masteruser and masterauth", line);
+    h->state = REPL_HANDSHAKE_OPTIONS;
+    return REPL_EVENT_MORE;
+}
+
+/* A primary may refuse any option. It would also refuse a PSYNC that is pipelined after them. */
+static enum repl_event on_option(struct repl_handshake *h, struct bytes line, struct buf *out) {
+    if (take_prefix(&line, "-NOAUTH "))
+        return fail(h, "the primary needs a password; set masterauth", line);
+    if (--h->option_replies == 0) {
+        buf_put_bytes(out, buf_bytes(&h->psync));
+        h->state = REPL_HANDSHAKE_PSYNC;
+    }
+    return REPL_EVENT_MORE;
+}
+
+static enum repl_event on_psync(struct repl_handshake *h, struct bytes line, ATTR_UNUSED struct buf *out) {
+    struct bytes rest = line;
+    if (take_prefix(&rest, "+FULLRESYNC")) {
+        h->state = REPL_HANDSHAKE_HEADER;
+        if (take_id(&rest, h->id) && take_prefix(&rest, " ") && parse_count(rest, &h->offset))
+            return REPL_EVENT_FULL_SYNC;
+    } else if (h->id[0] != '?' && take_prefix(&rest, "+CONTINUE")) {
+        h->state = REPL_HANDSHAKE_DONE;
+        if (rest.len == 0 || (take_id(&rest, h->id) && rest.len == 0))
+            return REPL_EVENT_CONTINUE;
+    }
+    return fail(h, "unexpected reply to PSYNC", line);
+}
+
+static enum repl_event on_header(struct repl_handshake *h, struct bytes line, ATTR_UNUSED struct buf *out) {
+    struct bytes mark = line, size = line;
+    if (take_prefix(&mark, "$EOF:") && mark.len == sizeof h->mark)
+        memcpy(h->mark, mark.ptr, mark.len);
+    else if (!take_prefix(&size, "$") || !parse_count(size, &h->total_bytes))
+        return fail(h, "expected an RDB file", line);
+    h->state = REPL_HANDSHAKE_PAYLOAD;
+    return REPL_EVENT_MORE;
+}
+
+static enum repl_event read_payload(struct repl_handshake *h, struct bytes *input) {
+    size_t count = 0;
+    bool is_end = h->read_bytes == h->total_bytes;
+    if (h->total_bytes >= 0) {
+        uint64_t left = (uint64_t)(h->total_bytes - h->read_bytes);
+        count = left < input->len ? (size_t)left : input->len;
+    } else if (input->len >= sizeof h->mark) { /* the last bytes may be the start of the mark */
+        const char *mark = memmem(input->ptr, input->len, h->mark, sizeof h->mark);
+        count = mark ? (size_t)(mark - input->ptr) : input->len - sizeof h->mark + 1;
+        is_end = count == 0;
+        if (is_end)
+            skip(input, sizeof h->mark);
+    }
+    if (is_end)
+        h->state = REPL_HANDSHAKE_DONE;
+    if (count == 0)
+        return is_end ? REPL_EVENT_PAYLOAD_END : REPL_EVENT_MORE;
+    h->payload = bytes_of(input->ptr, count);
+    h->read_bytes += (int64_t)count;
+    skip(input, count);
+    return REPL_EVENT_PAYLOAD;
+}
+
+enum repl_event repl_handshake_read(struct repl_handshake *h, struct bytes *input, struct buf *out) {
+    static enum repl_event (*const handlers[])(struct repl_handshake *, struct bytes, struct buf *) = {
+        [REPL_HANDSHAKE_PING] = on_ping,      [REPL_HANDSHAKE_AUTH] = on_auth,
+        [REPL_HANDSHAKE_OPTIONS] = on_option, [REPL_HANDSHAKE_PSYNC] = on_psync,
+        [REPL_HANDSHAKE_HEADER] = on_header,
+    };
+    must(h->state != REPL_HANDSHAKE_DONE);
+    while (h->state != REPL_HANDSHAKE_PAYLOAD) {
+        size_t limit = input->len < LINE_BYTES_MAX ? input->len : LINE_BYTES_MAX;
+        const char *end = limit ? memchr(input->ptr, '\n', limit) : NULL;
+        if (end == NULL)
+            return limit < LINE_BYTES_MAX ? REPL_EVENT_MORE
+                                          : fail(h, "reply too long", bytes_of(input->ptr, limit));
+        struct bytes line = bytes_of(input->ptr, (size_t)(end - input->ptr));
+        skip(input, line.len + 1);
+        line.len -= line.len != 0 && end[-1] == '\r';
+        if (line.len == 0) /* a keepalive */
+            continue;
+        enum repl_event event = handlers[h->state](h, line, out);
+        if (event != REPL_EVENT_MORE)
+            return event;
+    }
+    return read_payload(h, input);
+}

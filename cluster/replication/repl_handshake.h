@@ -1,0 +1,72 @@
+/* repl_handshake.h: a replica's side of a link, from PING to the last byte of the RDB file.
+ *
+ *   PING -> [AUTH] -> OPTIONS -> PSYNC -> HEADER -> PAYLOAD -> DONE     full sync
+ *                                PSYNC ----------------------> DONE     partial resync
+ *
+ * The result does not depend on how the input is split. Owner: one thread at a time. Source: the exchanges of Redis
+ * 7.0.15, Redis 8.8.0 and Valkey 9.1.0. */
+#pragma once
+
+#include "core/base/buf.h"
+
+#include <stdint.h>
+
+enum { REPL_ID_CHARS = 40, REPL_ERROR_SIZE = 320 };
+
+enum repl_handshake_state {
+    REPL_HANDSHAKE_PING,
+    REPL_HANDSHAKE_AUTH,
+    REPL_HANDSHAKE_OPTIONS,
+    REPL_HANDSHAKE_PSYNC,
+    REPL_HANDSHAKE_HEADER,
+    REPL_HANDSHAKE_PAYLOAD,
+    REPL_HANDSHAKE_DONE,
+};
+
+enum repl_event {
+    REPL_EVENT_MORE,        /* more input is needed */
+    REPL_EVENT_CONTINUE,    /* partial resync under `id`; the stream follows */
+    REPL_EVENT_FULL_SYNC,   /* `id` and `offset` describe the RDB file that follows */
+    REPL_EVENT_PAYLOAD,     /* `payload` is its next piece */
+    REPL_EVENT_PAYLOAD_END, /* the stream follows */
+    REPL_EVENT_ERROR,       /* see `error`; close the link */
+};
+
+/* Borrowed for repl_handshake_init only. Any string may be NULL. */
+struct repl_handshake_options {
+    const char *user;
+    struct bytes password; /* empty: no AUTH */
+    const char *announced_ip;
+    int announced_port;
+    const char *id; /* of the history to continue, up to `offset`; NULL: ask for a full sync */
+    int64_t offset;
+    bool is_failover; /* ask the peer to become the primary */
+};
+
+struct repl_handshake {
+    enum repl_handshake_state state;
+    char id[REPL_ID_CHARS + 1];
+    int64_t offset;
+    int64_t total_bytes; /* of the RDB file; -1: unknown, it ends with `mark` */
+    int64_t read_bytes;
+    struct bytes payload; /* a view of the input */
+    char error[REPL_ERROR_SIZE];
+
+    /* Private. */
+    struct buf options, psync; /* requests not sent yet */
+    bool has_auth;
+    int option_replies;
+    char mark[REPL_ID_CHARS];
+};
+
+/* Appends the first request to `out`. */
+void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_options *options,
+                         struct buf *out);
+void repl_handshake_deinit(struct repl_handshake *h);
+
+/* Advances `input` up to the next event and appends requests to `out`. Pass what remains again, followed by new bytes.
+ * Not valid in state DONE or after an error. */
+enum repl_event repl_handshake_read(struct repl_handshake *h, struct bytes *input, struct buf *out);
+
+/* Appends REPLCONF ACK, with FACK unless `fsynced` is negative. */
+void repl_handshake_put_ack(struct buf *out, int64_t applied, int64_t fsynced);

@@ -1,0 +1,156 @@
+/* repl_stream.c: parses the primary's commands and matches them with their replies. */
+#include "cluster/replication/repl_stream.h"
+
+#include "core/resp/resp_parse_fast.h"
+#include "core/resp/resp_read.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+enum { KEEP_BYTES = 1 << 20, NAME_BYTES_MAX = 40, REPLY_BYTES_MAX = 200 };
+
+struct pending_command {
+    size_t bytes;
+    enum repl_command_kind kind;
+};
+
+/* The primary has accepted these commands, so the limits for clients do not apply. */
+static const struct resp_limits limits = {
+    .bulk_max_bytes = UINT32_MAX, .args_max = INT32_MAX, .inline_max_bytes = 64 << 10, .authenticated = true};
+
+void repl_stream_init(struct repl_stream *s) {
+    *s = (struct repl_stream){0};
+    resp_parser_init(&s->parser);
+}
+
+void repl_stream_deinit(struct repl_stream *s) {
+    buf_deinit(&s->input);
+    buf_deinit(&s->pending);
+    resp_parser_deinit(&s->parser);
+}
+
+void repl_stream_feed(struct repl_stream *s, struct bytes data) {
+    if (s->applied > s->input.len / 2) { /* moving the rest more often would take quadratic time */
+        buf_consume(&s->input, s->applied);
+        s->answered -= s->applied;
+        s->routed -= s->applied;
+        s->applied = 0;
+        if (s->input.len == 0)
+            buf_clear(&s->input, KEEP_BYTES);
+    }
+    buf_put_bytes(&s->input, data);
+    s->is_starved = false;
+}
+
+static struct bytes input_from(const struct repl_stream *s, size_t at) {
+    return at == s->input.len ? BYTES_LIT("") : bytes_of(s->input.ptr + at, s->input.len - at);
+}
+
+struct bytes repl_stream_unread(const struct repl_stream *s) {
+    return input_from(s, s->routed);
+}
+
+size_t repl_stream_unapplied_bytes(const struct repl_stream *s) {
+    return s->input.len - s->applied;
+}
+
+void repl_stream_skip(struct repl_stream *s, size_t count) {
+    must(s->applied == s->routed);
+    s->applied = s->answered = s->routed += count;
+}
+
+/* The parser owns the arguments, so such a command is alone in its window. */
+static void parse_large(struct repl_stream *s, struct conn_window *window) {
+    struct bytes rest = repl_stream_unread(s);
+    size_t used = 0;
+    enum resp_status status = RESP_MORE;
+    if (rest.len != 0)
+        status = rest.ptr[0] == '*' ? resp_parse(&s->parser, &limits, rest, &used) : RESP_ERROR;
+    if (status == RESP_MORE)
+        s->is_starved = true;
+    else if (status == RESP_ERROR || s->parser.argc == 0)
+        s->is_corrupt = true;
+    else
+        window->requests[window->count++] =
+            (struct conn_request){.argc = s->parser.argc, .argv = s->parser.argv, .end = s->routed + used};
+}
+
+void repl_stream_parse(struct repl_stream *s, struct conn_window *window) {
+    size_t at = s->routed, used;
+    window->count = window->arg_count = 0;
+    while (at < s->input.len && !resp_parser_is_midway(&s->parser) && window->count < CONN_WINDOW &&
+           window->arg_count + RESP_PARSE_FAST_ARGS_MAX <= CONN_WINDOW_ARGS) {
+        struct bytes *args = &window->args[window->arg_count];
+        int argc = resp_parse_fast(input_from(s, at), args, &used);
+        if (argc == 0)
+            break;
+        at += used;
+        window->arg_count += argc;
+        window->requests[window->count++] = (struct conn_request){.argc = argc, .argv = args, .end = at};
+    }
+    if (window->count == 0)
+        parse_large(s, window);
+}
+
+void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *request,
+                             enum repl_command_kind kind) {
+    struct pending_command command = {request->end - s->routed, kind};
+    buf_put(&s->pending, &command, sizeof command);
+    s->routed = request->end;
+}
+
+static struct bytes take_reply(struct bytes *replies) {
+    struct bytes reply = bytes_of(replies->ptr, resp_reply_skip(*replies));
+    must(reply.len != 0 && reply.len != RESP_REPLY_BROKEN);
+    *replies = bytes_of(replies->ptr + reply.len, replies->len - reply.len);
+    return reply;
+}
+
+/* Returns the error in a reply, or nothing. MISCONF means that the command has run but the AOF lacks it. */
+static struct bytes find_error(struct bytes reply, enum repl_command_kind kind) {
+    if (kind == REPL_COMMAND_EXEC && reply.ptr[0] == '*') {
+        const char *first = (const char *)memchr(reply.ptr, '\n', reply.len) + 1;
+        struct bytes elements = bytes_of(first, reply.len - (size_t)(first - reply.ptr));
+        while (elements.len != 0 && !resp_reply_is_error(reply))
+            reply = take_reply(&elements);
+    }
+    bool has_failed = resp_reply_is_error(reply) && !(reply.len > 8 && memcmp(reply.ptr, "-MISCONF", 8) == 0);
+    return has_failed ? bytes_of(reply.ptr + 1, reply.len - 3) : BYTES_NONE;
+}
+
+static void describe_failure(struct repl_stream *s, struct bytes error, int64_t offset) {
+    struct resp_parser parser;
+    size_t used;
+    resp_parser_init(&parser);
+    enum resp_status status = resp_parse(&parser, &limits, input_from(s, s->answered), &used);
+    must(status == RESP_COMMAND);
+    struct bytes name = parser.argv[0];
+    snprintf(s->error, sizeof s->error, "cannot apply '%.*s' after offset %" PRId64 ": %.*s",
+             (int)(name.len < NAME_BYTES_MAX ? name.len : NAME_BYTES_MAX), name.ptr, offset,
+             (int)(error.len < REPLY_BYTES_MAX ? error.len : REPLY_BYTES_MAX), error.ptr);
+    resp_parser_deinit(&parser);
+}
+
+void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct repl_backlog *backlog) {
+    size_t from = s->applied, taken = 0;
+    while (replies.len != 0 && s->error[0] == '\0') {
+        struct pending_command command;
+        must(taken < s->pending.len);
+        memcpy(&command, s->pending.ptr + taken, sizeof command);
+        taken += sizeof command;
+        struct bytes error = find_error(take_reply(&replies), command.kind);
+        if (error.ptr != NULL) {
+            describe_failure(s, error, backlog->end + (int64_t)(s->applied - from));
+            break;
+        }
+        s->answered += command.bytes;
+        s->is_ack_due |= command.kind == REPL_COMMAND_GETACK;
+        if (command.kind != REPL_COMMAND_QUEUED)
+            s->applied = s->answered;
+    }
+    if (taken == 0)
+        return;
+    buf_consume(&s->pending, taken);
+    repl_backlog_append(backlog, bytes_of(s->input.ptr + from, s->applied - from));
+    backlog->write_end = backlog->end;
+}

@@ -1,0 +1,56 @@
+/* repl_stream.h: a replica's input, and how much of it has been routed and applied.
+ *
+ *   | applied: in the backlog | routed: waits for replies, or for EXEC | unread |
+ *
+ * Commands run in parallel, but their replies come back in order. Bytes reach the backlog, and so count in the offset,
+ * only in whole transactions that have succeeded. Owner: one thread at a time. */
+#pragma once
+
+#include "cluster/replication/repl_backlog.h"
+#include "cluster/replication/repl_handshake.h"
+#include "net/conn.h"
+
+enum repl_command_kind {
+    REPL_COMMAND_PLAIN,
+    REPL_COMMAND_QUEUED, /* MULTI, or a command after it */
+    REPL_COMMAND_EXEC,
+    REPL_COMMAND_GETACK,
+};
+
+struct repl_stream {
+    bool is_starved;             /* no complete command is unread */
+    bool is_corrupt;             /* the unread input is not a RESP array */
+    bool is_ack_due;             /* a GETACK has been reached; the owner clears it */
+    char error[REPL_ERROR_SIZE]; /* not empty: a command has failed, and nothing more is confirmed */
+
+    /* Private. */
+    struct buf input;
+    size_t applied, answered, routed; /* positions in `input`, ascending */
+    struct buf pending;               /* one record per command between `answered` and `routed` */
+    struct resp_parser parser;
+};
+
+void repl_stream_init(struct repl_stream *s);
+void repl_stream_deinit(struct repl_stream *s);
+
+/* Copies received bytes. Invalidates all views of the input. */
+void repl_stream_feed(struct repl_stream *s, struct bytes data);
+
+/* A view of the input that has not been routed. */
+struct bytes repl_stream_unread(const struct repl_stream *s);
+
+/* The number of bytes received and not applied. */
+size_t repl_stream_unapplied_bytes(const struct repl_stream *s);
+
+/* Drops bytes that precede the stream: those of the handshake and the RDB file. */
+void repl_stream_skip(struct repl_stream *s, size_t count);
+
+/* Fills the window with the first unread commands, if any, without consuming them. */
+void repl_stream_parse(struct repl_stream *s, struct conn_window *window);
+
+/* Consumes the window's next command, which will get exactly one reply. */
+void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *request,
+                             enum repl_command_kind kind);
+
+/* Takes the next complete RESP2 replies, and appends what they confirm to the backlog. */
+void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct repl_backlog *backlog);

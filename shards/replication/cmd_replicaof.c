@@ -1,0 +1,130 @@
+/* cmd_replicaof.c: REPLICAOF, SLAVEOF and FAILOVER, on shard 0. */
+#include "core/cmd/cmd.h"
+#include "shards/replication/replica_internal.h"
+#include "shards/request/deferred.h"
+
+#include <strings.h>
+
+struct address {
+    char host[RESOLVER_HOST_SIZE];
+    int port;
+};
+
+/* Parses argv[at] and argv[at + 1] into a zeroed address, or replies with an error. */
+static bool parse_address(struct exec *x, int at, struct address *address) {
+    int64_t port;
+    if (!num_parse_int(x->argv[at + 1], &port) || port < 0 || port > UINT16_MAX) {
+        resp_errorf(x->out, "ERR Invalid master port");
+        return false;
+    }
+    if (!config_is_host(x->argv[at])) {
+        resp_errorf(x->out, "ERR Invalid master host: expected a hostname or an IP address");
+        return false;
+    }
+    memcpy(address->host, x->argv[at].ptr, x->argv[at].len);
+    address->port = (int)port;
+    return true;
+}
+
+/* REPLICAOF host port | NO ONE. Inside EXEC it cannot wait for the new role, but later writes do. */
+void cmd_replicaof(struct exec *x) {
+    struct shard *shard = x->host;
+    struct replica *replica = shard->server->replica;
+    struct address to = {0};
+    bool is_promotion = bytes_is_word(x->argv[1], "no") && bytes_is_word(x->argv[2], "one");
+    if (replica->failover != REPLICA_FAILOVER_NONE || shard->server->primary->is_stopped) {
+        resp_errorf(x->out, "ERR REPLICAOF not allowed while %s.",
+                    replica->failover ? "failing over" : "shutting down");
+        return;
+    }
+    if (!is_promotion && !parse_address(x, 1, &to))
+        return;
+    bool has_failed = replica->is_stopped || replica->stream.error[0] != '\0';
+    if (strcasecmp(to.host, replica->host) == 0 && to.port == replica->port && !has_failed) {
+        resp_raw(x->out,
+                 bytes_cstr(is_promotion ? "+OK\r\n" : "+OK Already connected to specified master\r\n"));
+        return;
+    }
+    replica_role__set(shard, to.host, to.port);
+    if (x->is_nested)
+        resp_ok(x->out);
+    else
+        link_push_back(&replica->callers, &deferred_begin(x)->link);
+}
+
+struct failover_args {
+    struct address to;
+    int64_t timeout_ms;
+    bool is_forced;
+};
+
+static bool parse_failover(struct exec *x, struct failover_args *args) {
+    for (int i = 1; i < x->argc; i++) {
+        if (bytes_is_word(x->argv[i], "timeout") && i + 1 < x->argc && args->timeout_ms == 0) {
+            if (!cmd_arg_int(x, ++i, &args->timeout_ms))
+                return false;
+            if (args->timeout_ms <= 0) {
+                resp_errorf(x->out, "ERR FAILOVER timeout must be greater than 0");
+                return false;
+            }
+        } else if (bytes_is_word(x->argv[i], "to") && i + 2 < x->argc && args->to.host[0] == '\0') {
+            if (!parse_address(x, i + 1, &args->to))
+                return false;
+            i += 2;
+        } else if (bytes_is_word(x->argv[i], "force") && !args->is_forced) {
+            args->is_forced = true;
+        } else {
+            resp_err(x->out, REPLY_ERR_SYNTAX);
+            return false;
+        }
+    }
+    return true;
+}
+
+static const char *find_failover_error(const struct server *server, const struct failover_args *args) {
+    if (server->replica->failover != REPLICA_FAILOVER_NONE)
+        return "already in progress.";
+    if (server->replica->host[0] != '\0' || server->replica->is_holding_writes)
+        return "is not valid when server is a replica.";
+    if (link_is_empty(&server->primary->sessions) || server->primary->is_stopped)
+        return "requires connected replicas.";
+    if (args->is_forced && (args->timeout_ms == 0 || args->to.host[0] == '\0'))
+        return "with force option requires both a timeout and target HOST and IP.";
+    if (args->to.host[0] == '\0')
+        return NULL;
+    REPL_EACH_SESSION(session, server->primary) {
+        const struct repl_replica *target = &session->replica;
+        if (strcasecmp(target->peer.host, args->to.host) == 0 && target->peer.port == args->to.port)
+            return target->state == REPL_STATE_ONLINE ? NULL : "target replica is not online.";
+    }
+    return "target HOST and PORT is not a replica.";
+}
+
+/* FAILOVER [TO host port [FORCE]] [TIMEOUT milliseconds] | ABORT */
+void cmd_failover(struct exec *x) {
+    struct shard *shard = x->host;
+    struct replica *replica = shard->server->replica;
+    struct failover_args args = {0};
+    if (x->argc == 2 && bytes_is_word(x->argv[1], "abort")) {
+        if (replica->failover == REPLICA_FAILOVER_NONE)
+            resp_errorf(x->out, "ERR No failover in progress.");
+        else
+            resp_ok(x->out);
+        replica_role__end_failover(shard, "requested by a client");
+        return;
+    }
+    if (!parse_failover(x, &args))
+        return;
+    const char *error = find_failover_error(shard->server, &args);
+    if (error != NULL) {
+        resp_errorf(x->out, "ERR FAILOVER %s", error);
+        return;
+    }
+    memcpy(replica->host, args.to.host, sizeof replica->host);
+    replica->port = args.to.port;
+    replica->is_failover_forced = args.is_forced;
+    if (args.timeout_ms == 0 || !num_add(repl_now_ms(shard), args.timeout_ms, &replica->failover_deadline_ms))
+        replica->failover_deadline_ms = 0;
+    replica_role__begin_failover(shard);
+    resp_ok(x->out);
+}

@@ -1,0 +1,132 @@
+/* replica_apply.c: runs the primary's commands as the pipeline of one client on shard 0.
+ *
+ * The router spreads them over the shards, and gives them the order and atomicity of any pipeline. The client has its
+ * own conn_host and is in no list of the shard, so no timeout, limit or ACL change can affect it. */
+#include "core/command/command_names.h"
+#include "shards/durability/aof.h"
+#include "shards/durability/aof_state.h"
+#include "shards/replication/replica_internal.h"
+#include "shards/request/client_pause.h"
+#include "shards/request/reply.h"
+
+#include <stdio.h>
+
+enum { ITERATION_COMMANDS_MAX = 1024, REPLIES_KEEP_BYTES = 64 << 10 };
+
+void replica_apply__begin(struct shard *shard) {
+    struct server *server = shard->server;
+    struct replica *replica = server->replica;
+    replica->conn_host =
+        (struct conn_host){.ctx = shard, .query_max_bytes = SIZE_MAX, .now_ms = shard->host.now_ms};
+    link_init_head(&replica->conn_host.with_output);
+    struct conn *conn = conn_new(&replica->conn_host, atomic_fetch_add(&server->next_conn_id, 1) + 1);
+    conn->is_primary = conn->is_authenticated = true;
+    conn->db = server->primary->backlog.db;
+    snprintf(conn->addr, sizeof conn->addr, "%.100s:%d", replica->host, replica->port);
+    replica->conn = shard->primary_conn = conn;
+    replica->is_halted = false;
+}
+
+void replica_apply__end(struct shard *shard) {
+    struct replica *replica = shard->server->replica;
+    shard->host.on_reset(replica->conn); /* discards an incomplete transaction */
+    conn_free(replica->conn);
+    replica->conn = NULL;
+}
+
+bool replica_apply__is_idle(const struct replica *replica) {
+    const struct conn *conn = replica->conn;
+    return conn == NULL || (conn->in_flight == 0 && conn_is_drained(conn));
+}
+
+bool replication_has_replies(const struct shard *shard) {
+    const struct conn *conn = shard->index == 0 ? shard->server->replica->conn : NULL;
+    return conn != NULL && link_is_linked(&conn->output_link);
+}
+
+void replica_apply__collect(struct shard *shard) {
+    struct replica *replica = shard->server->replica;
+    struct repl_backlog *backlog = &shard->server->primary->backlog;
+    struct conn *conn = replica->conn;
+    while (conn->waiting.count != 0) {
+        struct buf block = out_queue_pop(&conn->waiting);
+        repl_stream_confirm(&replica->stream, buf_bytes(&block), backlog);
+        buf_deinit(&block);
+    }
+    repl_stream_confirm(&replica->stream, buf_bytes(&conn->out), backlog);
+    buf_clear(&conn->out, REPLIES_KEEP_BYTES);
+    link_remove(&conn->output_link);
+    backlog->db = conn->db; /* read only while idle */
+    replica->conn_host.now_ms = shard->host.now_ms;
+}
+
+bool replica_apply__can_route(struct shard *shard) {
+    const struct server *server = shard->server;
+    const struct replica *replica = server->replica;
+    return replica->state == REPLICA_LINK_UP && !replica->stream.is_starved && !replica->stream.is_corrupt &&
+           !replica->is_halted && !replica->is_obsolete && reply_has_capacity(replica->conn) &&
+           !repl_sync__needs_fixed_offset(server->primary) && !aof_is_full(shard) &&
+           shard->pause->until_ms == 0 &&
+           (atomic_load(&server->aof->fault) == ERR_OK || server->config->replica_ignore_disk_write_errors);
+}
+
+/* A primary sends only effects. Anything else could block the link, or reconfigure this server. */
+static bool is_supported(const struct command *command, int argc) {
+    if (command == NULL || !command_arity_ok(command, argc) || (command->flags & CMD_BLOCKING))
+        return false;
+    if (command->flags & CMD_WRITE)
+        return true;
+    return command->scope == SCOPE_SUBSCRIBERS || command->id == COMMAND_PFCOUNT ||
+           command->id == COMMAND_PING || command->id == COMMAND_SELECT || command->id == COMMAND_MULTI ||
+           command->id == COMMAND_EXEC;
+}
+
+/* Checked before routing: the commands after a failed SELECT would change another database. */
+static bool selects_missing_db(const struct shard *shard, const struct conn_request *request) {
+    int64_t db;
+    return request->command->id == COMMAND_SELECT &&
+           (!num_parse_int(request->argv[1], &db) || db < 0 || db >= shard->engine.db_count);
+}
+
+static void answer(struct conn *conn, struct bytes reply) {
+    (void)reply_order_fill(&conn->order, reply_order_open(&conn->order, false), reply, 0, &conn->out);
+}
+
+/* Returns false if the command must wait. */
+static bool route_one(struct shard *shard, struct conn_request *request) {
+    struct replica *replica = shard->server->replica;
+    struct conn *conn = replica->conn;
+    enum repl_command_kind kind = REPL_COMMAND_PLAIN;
+    if (request->command == NULL) /* rename-command restricts clients only */
+        request->command = command_names_find(NULL, request->argc, request->argv);
+    if (request->command != NULL && request->command->id == COMMAND_REPLCONF) {
+        kind = REPL_COMMAND_GETACK;
+        answer(conn, BYTES_LIT("+OK\r\n"));
+    } else if (!is_supported(request->command, request->argc)) {
+        replica->is_halted = true;
+        answer(conn, BYTES_LIT("-ERR unknown command, or not supported in a replication stream\r\n"));
+    } else if (selects_missing_db(shard, request)) {
+        replica->is_halted = true;
+        answer(conn, BYTES_LIT("-ERR DB index is out of range; raise `databases`\r\n"));
+    } else if (!shard->server->hooks->route_replicated(conn, request)) {
+        return false;
+    } else if (request->command->id == COMMAND_EXEC) {
+        kind = REPL_COMMAND_EXEC;
+    }
+    repl_stream_note_routed(&replica->stream, request, conn->is_queueing ? REPL_COMMAND_QUEUED : kind);
+    return true;
+}
+
+void replication_apply(struct shard *shard) {
+    struct replica *replica = shard->server->replica;
+    struct conn_window *window = &replica->conn_host.window;
+    for (int count = 0; count < ITERATION_COMMANDS_MAX && replica_apply__can_route(shard);
+         count += window->count) {
+        repl_stream_parse(&replica->stream, window);
+        shard->host.on_prefetch(replica->conn, window);
+        replica->conn->last_ms = shard->host.now_ms;
+        for (int i = 0; i < window->count; i++)
+            if (replica->is_halted || !route_one(shard, &window->requests[i]))
+                return;
+    }
+}

@@ -1,0 +1,120 @@
+/* replica_internal.h: the state of the replica role (ADR 51). All of it belongs to the holder of shard 0's baton.
+ *
+ * Commands only record the wanted role. replica_role__run, on shard 0's own thread, then moves towards it. */
+#pragma once
+
+#include "cluster/replication/repl_stream.h"
+#include "net/outbound.h"
+#include "shards/replication/repl_internal.h"
+#include "shards/runtime/resolver.h"
+
+enum replica_link_state {
+    REPLICA_LINK_DOWN,
+    REPLICA_LINK_HANDSHAKE,
+    REPLICA_LINK_SYNC, /* receiving or loading an RDB file */
+    REPLICA_LINK_UP,
+    REPLICA_LINK_CLOSING, /* the socket is closed; routed commands or a load have not finished */
+};
+
+enum replica_failover { REPLICA_FAILOVER_NONE, REPLICA_FAILOVER_WAITING, REPLICA_FAILOVER_IN_PROGRESS };
+
+/* server->replica. Times are those of repl_now_ms. */
+struct replica {
+    /* The role. */
+    char host[RESOLVER_HOST_SIZE]; /* of the wanted primary or FAILOVER target; empty: none */
+    int port;
+    bool is_changing;       /* a promotion or demotion waits for the shards */
+    bool is_holding_writes; /* until the wanted role is reached */
+    struct link callers;    /* struct deferred: REPLICAOF commands to answer then */
+    struct link parked;     /* struct repl_session: replicas to attach then */
+    enum replica_failover failover;
+    int64_t failover_deadline_ms; /* 0: none */
+    bool is_failover_forced;
+
+    /* The link. */
+    enum replica_link_state state;
+    struct outbound_set sockets;
+    struct outbound *socket; /* NULL in states DOWN and CLOSING */
+    struct resolver resolver;
+    struct repl_handshake handshake;
+    struct repl_stream stream;
+    bool is_obsolete; /* the wanted primary has changed */
+    bool is_input_ended;
+    bool is_stopped;             /* a command has failed: only REPLICAOF reconnects */
+    char error[REPL_ERROR_SIZE]; /* why the link is down; may be empty */
+    int64_t connect_at_ms, last_input_ms, last_ack_ms;
+    int64_t down_since_ms; /* 0: it has never been up */
+    int64_t fsynced_offset, fsyncing_offset;
+    uint64_t fsyncing_epoch;   /* the AOF marker that covers fsyncing_offset; 0: none */
+    struct replica_load *load; /* the full sync in progress, or NULL */
+
+    /* The primary as a client without a socket. */
+    struct conn *conn;
+    struct conn_host conn_host;
+    bool is_halted; /* an unsupported command was reached */
+};
+
+/* ---- replica_role.c ---- */
+
+/* Records the wanted primary, also in the configuration. An empty host means none. */
+void replica_role__set(struct shard *shard, const char *host, int port);
+
+/* Holds writes and starts a FAILOVER to replica->host, or to any replica if that is empty. */
+void replica_role__begin_failover(struct shard *shard);
+
+/* Ends the FAILOVER, if any: as a replica if `failure` is NULL, and otherwise as a primary. */
+void replica_role__end_failover(struct shard *shard, const char *failure);
+
+/* True if a new replica can be attached now. Otherwise takes the session, and parks or refuses it. */
+bool replica_role__admit(struct shard *shard, struct repl_session *session);
+
+/* Makes the current replication ID the previous one, and disconnects the replicas so that they learn the next. */
+void replica_role__retire_id(struct shard *shard);
+
+/* Declares that the data is that of this point in a stream, and starts an empty backlog there. */
+void replica_role__adopt_history(struct server *server, const char *id, int64_t offset, int db);
+
+void replica_role__run(struct shard *shard);
+
+/* ---- replica_link.c ---- */
+
+void replica_link__init(struct shard *shard);
+void replica_link__deinit(struct replica *replica);
+
+/* Advances the link, and opens one if there is none and `may_connect`. */
+void replica_link__run(struct shard *shard, bool may_connect);
+
+/* Records and logs why the link is down. */
+void replica_link__report(struct shard *shard, const char *reason);
+
+/* ---- replica_apply.c ---- */
+
+/* Create and free replica->conn. The second requires replica_apply__is_idle. */
+void replica_apply__begin(struct shard *shard);
+void replica_apply__end(struct shard *shard);
+
+/* Advances the offset over the commands that have been answered. */
+void replica_apply__collect(struct shard *shard);
+
+/* True if replication_apply would make progress. */
+bool replica_apply__can_route(struct shard *shard);
+
+/* True if the data is exactly that of the backlog's end. */
+bool replica_apply__is_idle(const struct replica *replica);
+
+/* ---- replica_load.c ---- */
+
+enum replica_load_result { REPLICA_LOAD_PENDING, REPLICA_LOAD_DONE, REPLICA_LOAD_FAILED };
+
+/* Sets replica->load, for the file that replica->handshake announces. */
+void replica_load__begin(struct shard *shard);
+
+/* Copies the next piece of the file. The caller stops while the load is full. */
+void replica_load__append(struct replica_load *load, struct bytes data);
+bool replica_load__is_full(const struct replica_load *load);
+
+/* Advances the load, or cancels it if the link is closing. Unless it is pending, replica->load is NULL afterwards. */
+enum replica_load_result replica_load__run(struct shard *shard);
+
+/* True once the file has been received. */
+bool replica_load__is_loading(const struct replica_load *load);

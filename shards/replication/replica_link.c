@@ -1,0 +1,296 @@
+/* replica_link.c: the connection to the primary: connecting, the handshake, acknowledgements and timeouts.
+ *
+ *   I1  socket callbacks only buffer, because they also run inside a busy script.
+ *   I2  a link is DOWN only when all its work has finished, so the next PSYNC names exactly the data that is here.
+ *   I3  after a failed command the data matches no offset, since later commands may have run. The history is
+ *       dropped. */
+#include "shards/durability/aof_epoch.h"
+#include "shards/durability/aof_rewrite.h"
+#include "shards/replication/replica_internal.h"
+
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdio.h>
+
+enum { RETRY_MS = 1000, ACK_MS = 1000, READ_AHEAD_BYTES = 4 << 20 };
+
+static void on_data(void *ctx, struct bytes data) {
+    struct shard *shard = ctx;
+    struct replica *replica = shard->server->replica;
+    repl_stream_feed(&replica->stream, data); /* I1 */
+    replica->last_input_ms = repl_now_ms(shard);
+    shard->server->primary->counters.input_bytes += data.len;
+    if (repl_stream_unread(&replica->stream).len >= READ_AHEAD_BYTES)
+        outbound_set_paused(replica->socket, true);
+}
+
+static void on_end(void *ctx) {
+    const struct shard *shard = ctx;
+    shard->server->replica->is_input_ended = true;
+}
+
+void replica_link__init(struct shard *shard) {
+    static const struct outbound_ops ops = {.on_data = on_data, .on_end = on_end};
+    struct replica *replica = shard->server->replica;
+    replica->sockets.ops = &ops;
+    link_init_head(&replica->sockets.all);
+    resolver_init(&replica->resolver, shard);
+    repl_stream_init(&replica->stream);
+}
+
+void replica_link__deinit(struct replica *replica) {
+    resolver_deinit(&replica->resolver);
+    repl_stream_deinit(&replica->stream);
+}
+
+void replica_link__report(struct shard *shard, const char *reason) {
+    struct replica *replica = shard->server->replica;
+    char text[sizeof replica->error] = "";
+    for (size_t i = 0; reason[i] != '\0' && i + 1 < sizeof text; i++)
+        text[i] = isprint((unsigned char)reason[i]) ? reason[i] : '?';
+    if (strcmp(text, replica->error) != 0)
+        logger_log(&shard->server->logger, LOGLEVEL_WARNING, "The link to primary %s:%d is down: %s",
+                   replica->host, replica->port, text);
+    memcpy(replica->error, text, sizeof text);
+    replica_role__end_failover(shard, text);
+}
+
+/* Takes `data`. */
+static void send_data(struct replica *replica, struct buf *data) {
+    if (replica->socket != NULL)
+        outbound_write(replica->socket, buf_bytes(data));
+    buf_deinit(data);
+}
+
+/* ---- opening and closing ---- */
+
+static void open_link(struct shard *shard) {
+    struct server *server = shard->server;
+    struct replica *replica = server->replica;
+    const struct config *config = server->config;
+    char ip[INET6_ADDRSTRLEN] = "";
+    replica->sockets.io = shard->io;
+    replica->sockets.source_ip = config->bind_source_addr;
+    replica->socket = outbound_open(&replica->sockets, replica->host, replica->port, shard);
+    if (replica->socket == NULL) {
+        resolver_find_cached(&replica->resolver, replica->host, ip);
+        if (replica->resolver.pending != 0)
+            return;
+        replica->socket = outbound_open(&replica->sockets, ip, replica->port, shard);
+    }
+    if (replica->socket == NULL) {
+        replica->connect_at_ms = repl_now_ms(shard) + RETRY_MS;
+        replica_link__report(shard, ip[0] ? "cannot connect" : "cannot resolve the hostname");
+        return;
+    }
+    struct buf out = {0};
+    struct repl_handshake_options options = {
+        .user = config->masteruser,
+        .password = bytes_of(config->masterauth.ptr, config->masterauth.len),
+        .announced_ip = config->replica_announce_ip,
+        .announced_port = config->replica_announce_port ? config->replica_announce_port : config->port,
+        .id = server->primary->is_active ? server->repl_id : NULL,
+        .offset = server->primary->backlog.end,
+        .is_failover = replica->failover == REPLICA_FAILOVER_IN_PROGRESS,
+    };
+    repl_handshake_init(&replica->handshake, &options, &out);
+    send_data(replica, &out);
+    replica->state = REPLICA_LINK_HANDSHAKE;
+    replica->is_input_ended = false;
+    replica->last_input_ms = replica->last_ack_ms = repl_now_ms(shard);
+}
+
+/* `reason` may be NULL. */
+static void close_link(struct shard *shard, const char *reason) {
+    struct replica *replica = shard->server->replica;
+    if (replica->socket == NULL)
+        return;
+    if (replica->state == REPLICA_LINK_UP)
+        replica->down_since_ms = repl_now_ms(shard);
+    else
+        replica->connect_at_ms = repl_now_ms(shard) + RETRY_MS;
+    outbound_close(replica->socket);
+    replica->socket = NULL;
+    replica->state = REPLICA_LINK_CLOSING;
+    shard->primary_conn = NULL;
+    atomic_store(&shard->server->is_link_up, false);
+    if (reason != NULL)
+        replica_link__report(shard, reason);
+}
+
+/* I2 */
+static void finish_closing(struct shard *shard) {
+    struct server *server = shard->server;
+    struct replica *replica = server->replica;
+    replica->is_stopped = replica->stream.error[0] != '\0';
+    if (replica->is_stopped) {
+        server->primary->counters.apply_errors++;
+        replica_link__report(shard, replica->stream.error);
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "Replication has stopped. Remove the cause, then repeat REPLICAOF to start a full sync.");
+    }
+    if (replica->is_stopped || replica->stream.is_corrupt) { /* I3 */
+        repl_primary__deactivate(shard, "this server needs a full sync itself");
+        server_make_id(server->repl_id);
+    }
+    if (replica->conn != NULL)
+        replica_apply__end(shard);
+    repl_handshake_deinit(&replica->handshake);
+    repl_stream_deinit(&replica->stream);
+    repl_stream_init(&replica->stream);
+    replica->state = REPLICA_LINK_DOWN;
+}
+
+/* ---- synchronizing ---- */
+
+static void begin_stream(struct shard *shard, const char *how) {
+    struct server *server = shard->server;
+    struct replica *replica = server->replica;
+    replica->state = REPLICA_LINK_UP;
+    replica->error[0] = '\0';
+    replica->stream.is_ack_due = true;
+    replica->fsynced_offset = -1;
+    replica->fsyncing_epoch = 0;
+    replica_apply__begin(shard);
+    atomic_store(&server->is_link_up, true);
+    logger_log(&server->logger, LOGLEVEL_NOTICE, "%s with primary %s:%d succeeded at offset %" PRId64, how,
+               replica->host, replica->port, server->primary->backlog.end);
+}
+
+static void handle_event(struct shard *shard, enum repl_event event) {
+    struct server *server = shard->server;
+    struct replica *replica = server->replica;
+    const struct repl_handshake *h = &replica->handshake;
+    switch (event) {
+    case REPL_EVENT_CONTINUE:
+        replica_role__end_failover(shard, NULL);
+        if (strcmp(h->id, server->repl_id) != 0)
+            replica_role__retire_id(shard);
+        memcpy(server->repl_id, h->id, sizeof h->id);
+        begin_stream(shard, "Partial resynchronization");
+        break;
+    case REPL_EVENT_FULL_SYNC:
+        replica_role__end_failover(shard, NULL);
+        repl_primary__drop_all(shard, "this server needs a full sync itself");
+        replica->state = REPLICA_LINK_SYNC;
+        replica_load__begin(shard);
+        break;
+    case REPL_EVENT_PAYLOAD: replica_load__append(replica->load, h->payload); break;
+    case REPL_EVENT_ERROR: close_link(shard, h->error); break;
+    case REPL_EVENT_MORE: replica->stream.is_starved = true; break;
+    case REPL_EVENT_PAYLOAD_END: break;
+    }
+}
+
+static void read_handshake(struct shard *shard) {
+    struct replica *replica = shard->server->replica;
+    while (replica->socket != NULL && replica->handshake.state != REPL_HANDSHAKE_DONE &&
+           !replica->stream.is_starved && !(replica->load != NULL && replica_load__is_full(replica->load))) {
+        struct bytes input = repl_stream_unread(&replica->stream), rest = input;
+        struct buf out = {0};
+        handle_event(shard, repl_handshake_read(&replica->handshake, &rest, &out));
+        repl_stream_skip(&replica->stream, input.len - rest.len);
+        send_data(replica, &out);
+    }
+}
+
+/* ---- an open link ---- */
+
+/* Returns true if fsynced_offset has advanced. */
+static bool track_fsync(struct server *server, bool may_request) {
+    struct replica *replica = server->replica;
+    if (!server->config->appendonly || !aof_rewrite_is_aof_loadable(server)) {
+        replica->fsyncing_epoch = 0;
+        return false;
+    }
+    bool is_durable = replica->fsyncing_epoch != 0 && aof_epoch_is_durable(server, replica->fsyncing_epoch);
+    if (is_durable) {
+        replica->fsynced_offset = replica->fsyncing_offset;
+        replica->fsyncing_epoch = 0;
+    }
+    if (may_request && replica->fsyncing_epoch == 0 &&
+        replica->fsynced_offset < server->primary->backlog.end) {
+        replica->fsyncing_offset = server->primary->backlog.end;
+        replica->fsyncing_epoch = aof_epoch_request(server);
+    }
+    return is_durable;
+}
+
+static void acknowledge(struct shard *shard, int64_t now_ms) {
+    struct replica *replica = shard->server->replica;
+    struct buf out = {0};
+    bool is_due = replica->stream.is_ack_due || now_ms - replica->last_ack_ms >= ACK_MS;
+    if (outbound_has_queued(replica->socket))
+        return;
+    if (replica->state == REPLICA_LINK_UP && (track_fsync(shard->server, is_due) || is_due))
+        repl_handshake_put_ack(&out, shard->server->primary->backlog.end, replica->fsynced_offset);
+    else if (replica->state == REPLICA_LINK_SYNC && is_due)
+        buf_put_char(&out, '\n');
+    else
+        return;
+    replica->stream.is_ack_due = false;
+    replica->last_ack_ms = now_ms;
+    send_data(replica, &out);
+}
+
+static const char *find_fault(const struct server *server, int64_t now_ms) {
+    const struct replica *replica = server->replica;
+    if (replica->stream.error[0] != '\0')
+        return replica->stream.error;
+    if (replica->stream.is_corrupt)
+        return "protocol error in the replication stream";
+    if (replica->conn != NULL && replica->conn->close_reason != CONN_OPEN)
+        return "closed by CLIENT KILL";
+    if (!replica->stream.is_starved) /* what has arrived is used first */
+        return NULL;
+    if (replica->is_input_ended)
+        return replica->handshake.state == REPL_HANDSHAKE_PING ? "cannot connect" : "connection lost";
+    return (now_ms - replica->last_input_ms) / 1000 > server->config->repl_timeout
+               ? "no data within repl-timeout"
+               : NULL;
+}
+
+static void maintain(struct shard *shard) {
+    struct replica *replica = shard->server->replica;
+    int64_t now_ms = repl_now_ms(shard);
+    const char *fault = find_fault(shard->server, now_ms);
+    if (fault != NULL) {
+        close_link(shard, fault);
+        return;
+    }
+    if (!replica->stream.is_starved)
+        replica->last_input_ms = now_ms; /* the primary is not the one that is late */
+    if (replica->stream.is_starved || repl_stream_unread(&replica->stream).len < READ_AHEAD_BYTES)
+        outbound_set_paused(replica->socket, false);
+    acknowledge(shard, now_ms);
+    if (replica_apply__can_route(shard))
+        repl_wake(shard);
+}
+
+void replica_link__run(struct shard *shard, bool may_connect) {
+    struct replica *replica = shard->server->replica;
+    if (replica->is_obsolete)
+        close_link(shard, NULL);
+    read_handshake(shard);
+    enum replica_load_result result = replica->load ? replica_load__run(shard) : REPLICA_LOAD_PENDING;
+    if (result == REPLICA_LOAD_FAILED)
+        close_link(shard, NULL);
+    else if (result == REPLICA_LOAD_DONE && replica->socket != NULL)
+        begin_stream(shard, "Full sync");
+    if (replica->conn != NULL)
+        replica_apply__collect(shard);
+    if (replica->socket != NULL)
+        maintain(shard);
+    if (replica->state == REPLICA_LINK_CLOSING && replica->load == NULL && replica_apply__is_idle(replica))
+        finish_closing(shard);
+    if (replica->state == REPLICA_LINK_DOWN && replica->is_obsolete) {
+        replica->is_obsolete = replica->is_stopped = false;
+        replica->connect_at_ms = 0;
+        replica->error[0] = '\0';
+    }
+    if (replica->state == REPLICA_LINK_DOWN && may_connect && replica->host[0] != '\0' &&
+        !replica->is_stopped && repl_now_ms(shard) >= replica->connect_at_ms &&
+        !atomic_load(&shard->server->is_loading))
+        open_link(shard);
+    outbound_flush(&replica->sockets);
+}

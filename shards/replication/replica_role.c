@@ -1,0 +1,273 @@
+/* replica_role.c: promotion, demotion and FAILOVER.
+ *
+ *   demotion    the shards stop expiring and evicting -> a round collects the last writes -> a round turns the logs off
+ *   promotion   the link drains -> new ID -> a round turns the logs on -> the shards resume expiring and evicting
+ *   FAILOVER    demotion -> the target catches up -> PSYNC FAILOVER; aborting it is a promotion
+ *
+ *   I1  the backlog has one source at a time: the shards' logs or, while primary->is_following, the link.
+ *   I2  client writes wait from the command until the role is reached, so none falls between the two sources. */
+#include "core/base/mem.h"
+#include "core/rdb/rdb_file_writer.h"
+#include "shards/blocking/blocking.h"
+#include "shards/durability/aof_state.h"
+#include "shards/recovery/loading.h"
+#include "shards/replication/replica_internal.h"
+#include "shards/request/deferred.h"
+#include "shards/request/scatter_gather.h"
+
+#include <stdio.h>
+#include <strings.h>
+
+static void hold_writes(struct shard *shard) {
+    struct replica *replica = shard->server->replica;
+    if (!replica->is_holding_writes)
+        atomic_fetch_add(&shard->server->aof->full_count, 1); /* I2 */
+    replica->is_holding_writes = true;
+    repl_wake(shard);
+}
+
+static void release_writes(struct shard *shard) {
+    struct replica *replica = shard->server->replica;
+    struct link *node;
+    replica->is_holding_writes = false;
+    atomic_fetch_sub(&shard->server->aof->full_count, 1);
+    while ((node = link_pop_front(&replica->callers)) != NULL) {
+        struct deferred *caller = CONTAINER_OF(node, struct deferred, link);
+        BUF_PUT_LIT(&caller->reply, "+OK\r\n");
+        deferred_reply(shard, caller);
+    }
+    while ((node = link_pop_front(&replica->parked)) != NULL)
+        repl_primary__attach(shard, &CONTAINER_OF(node, struct repl_session, link)->message);
+    repl_wake(shard);
+}
+
+static void publish_role(struct server *server) {
+    const struct replica *replica = server->replica;
+    struct buf value = {0}, error = {0};
+    if (replica->host[0] != '\0')
+        buf_printf(&value, "%s %d", replica->host, replica->port);
+    else
+        BUF_PUT_LIT(&value, "no one");
+    bool is_valid = config_put(server->config, CONFIG_replicaof, buf_bytes(&value), &error);
+    must(is_valid);
+    logger_log(&server->logger, LOGLEVEL_NOTICE, "Role changed: replica of %.*s", (int)value.len, value.ptr);
+    buf_deinit(&value);
+    atomic_store(&server->is_replica, replica->host[0] != '\0');
+}
+
+void replica_role__set(struct shard *shard, const char *host, int port) {
+    struct replica *replica = shard->server->replica;
+    hold_writes(shard);
+    snprintf(replica->host, sizeof replica->host, "%s", host);
+    replica->port = port;
+    replica->is_obsolete = true;
+    atomic_store(&shard->server->is_link_up, false);
+    publish_role(shard->server);
+}
+
+void replica_role__retire_id(struct shard *shard) {
+    struct server *server = shard->server;
+    memcpy(server->primary->previous_id, server->repl_id, sizeof server->repl_id);
+    server->primary->previous_id_end = server->primary->is_active ? server->primary->backlog.end + 1 : -1;
+    repl_primary__drop_all(shard, "the replication ID has changed");
+}
+
+void replica_role__adopt_history(struct server *server, const char *id, int64_t offset, int db) {
+    struct repl_primary *primary = server->primary;
+    repl_backlog_clear(&primary->backlog);
+    primary->backlog = (struct repl_backlog){.start = offset, .end = offset, .write_end = offset, .db = db};
+    primary->is_active = true;
+    primary->previous_id_end = -1;
+    memcpy(server->repl_id, id, RUN_ID_CHARS);
+}
+
+void replication_put_position(const struct server *server, struct rdb_file_info *info) {
+    const struct replica *replica = server->replica;
+    const struct repl_primary *primary = server->primary;
+    if (!primary->is_following || !primary->is_active || replica->is_holding_writes ||
+        replica->load != NULL || replica->stream.error[0] != '\0' || !replica_apply__is_idle(replica))
+        return;
+    info->repl_id = server->repl_id;
+    info->repl_offset = primary->backlog.end;
+    info->stream_db = primary->backlog.db;
+}
+
+/* Continues from the position in the RDB file that was loaded at start-up, once. */
+static void adopt_saved_position(struct server *server) {
+    struct loading *saved = server->loading;
+    if (saved->repl_id[0] == '\0' || atomic_load(&server->is_loading))
+        return;
+    if (saved->has_repl_offset && saved->repl_db >= 0 && saved->repl_db < server->config->databases)
+        replica_role__adopt_history(server, saved->repl_id, saved->repl_offset, (int)saved->repl_db);
+    saved->repl_id[0] = '\0';
+}
+
+static void end_change(struct shard *shard) {
+    shard->server->replica->is_changing = false;
+    repl_wake(shard);
+}
+
+/* ---- demotion ---- */
+
+static void demote_shard(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
+    shard->engine.is_replica = true;
+    for (struct link *node = shard->conns.next, *next; node != &shard->conns; node = next) {
+        struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
+        next = node->next;
+        if (conn->blocked_client == NULL)
+            continue;
+        conn_close_after_reply(conn, CONN_CLOSED_BY_KILL);
+        blocking_refuse(shard, conn->blocked_client,
+                        BYTES_LIT("UNBLOCKED force unblock from blocking operation, instance state changed "
+                                  "(master -> replica?)"));
+    }
+}
+
+static void on_last_writes_merged(struct shard *shard) {
+    struct server *server = shard->server;
+    if (server->replica->failover != REPLICA_FAILOVER_NONE && server->primary->is_active) {
+        repl_wait__request_acks(server->primary);
+        repl_wake(shard);
+    }
+    server->primary->is_following = true; /* I1 */
+    repl_round__start_then(shard, end_change);
+}
+
+static void on_demoted(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
+                       ATTR_UNUSED struct resp_out *out) {
+    repl_round__start_then(shard, on_last_writes_merged);
+}
+
+static void demote(struct shard *shard) {
+    static const struct scatter_gather_ops ops = {
+        .collect = demote_shard, .finish = on_demoted, .needs_thread = true};
+    shard->server->replica->is_changing = true;
+    shard->server->replica->down_since_ms = 0;
+    scatter_gather_start_silent(shard, &ops, NULL);
+}
+
+/* ---- promotion ---- */
+
+static void promote_shard(struct shard *shard, ATTR_UNUSED const void *input, ATTR_UNUSED void *result) {
+    shard->engine.is_replica = false;
+}
+
+static void on_promoted(struct shard *shard, ATTR_UNUSED struct scatter_gather *gather,
+                        ATTR_UNUSED struct resp_out *out) {
+    end_change(shard);
+}
+
+static void on_logs_on(struct shard *shard) {
+    static const struct scatter_gather_ops ops = {.collect = promote_shard, .finish = on_promoted};
+    scatter_gather_start_silent(shard, &ops, NULL);
+}
+
+static void promote(struct shard *shard) {
+    struct repl_primary *primary = shard->server->primary;
+    shard->server->replica->is_changing = true;
+    replica_role__retire_id(shard);
+    server_make_id(shard->server->repl_id);
+    primary->is_following = primary->backlog.has_db = false;
+    primary->last_replica_ms = repl_now_ms(shard);
+    repl_round__start_then(shard, on_logs_on);
+    primary->first_round = primary->started_round;
+}
+
+/* ---- FAILOVER ---- */
+
+void replica_role__begin_failover(struct shard *shard) {
+    shard->server->replica->failover = REPLICA_FAILOVER_WAITING;
+    hold_writes(shard);
+}
+
+void replica_role__end_failover(struct shard *shard, const char *failure) {
+    struct server *server = shard->server;
+    if (server->replica->failover == REPLICA_FAILOVER_NONE)
+        return;
+    server->replica->failover = REPLICA_FAILOVER_NONE;
+    if (failure == NULL) {
+        publish_role(server);
+        return;
+    }
+    logger_log(&server->logger, LOGLEVEL_WARNING, "FAILOVER aborted: %s", failure);
+    replica_role__set(shard, "", 0);
+}
+
+static void choose_failover_target(struct shard *shard) {
+    struct replica *replica = shard->server->replica;
+    const struct repl_primary *primary = shard->server->primary;
+    REPL_EACH_SESSION(session, primary) {
+        const struct repl_peer *peer = &session->replica.peer;
+        bool is_wanted = replica->host[0] == '\0' ||
+                         (strcasecmp(peer->host, replica->host) == 0 && peer->port == replica->port);
+        if (is_wanted && session->replica.ack.applied == primary->backlog.end &&
+            config_is_host(bytes_cstr(peer->host))) {
+            snprintf(replica->host, sizeof replica->host, "%s", peer->host);
+            replica->port = peer->port;
+            replica->failover = REPLICA_FAILOVER_IN_PROGRESS;
+            return;
+        }
+    }
+    if (replica->failover_deadline_ms == 0 || repl_now_ms(shard) < replica->failover_deadline_ms)
+        return;
+    if (replica->is_failover_forced)
+        replica->failover = REPLICA_FAILOVER_IN_PROGRESS;
+    else
+        replica_role__end_failover(shard, "no replica caught up before the timeout");
+}
+
+/* ---- new replicas ---- */
+
+static const char *find_refusal(const struct server *server, const struct repl_session *session) {
+    const struct replica *replica = server->replica;
+    if (replica->failover != REPLICA_FAILOVER_NONE)
+        return "NOMASTERLINK Can't SYNC while failing over";
+    if (session->is_failover && replica->host[0] == '\0')
+        return "ERR PSYNC FAILOVER can't be sent to a master.";
+    if (session->is_failover)
+        return strcasecmp(session->wanted_id, server->repl_id)
+                   ? "ERR PSYNC FAILOVER replid must match my replid."
+                   : NULL;
+    if (replica->host[0] != '\0' && !atomic_load(&server->is_link_up))
+        return "NOMASTERLINK Can't SYNC while not connected with my master";
+    return NULL;
+}
+
+bool replica_role__admit(struct shard *shard, struct repl_session *session) {
+    struct replica *replica = shard->server->replica;
+    const char *refusal = find_refusal(shard->server, session);
+    if (refusal != NULL) {
+        buf_printf(&session->out, "-%s\r\n", refusal);
+        session->replica.state = REPL_STATE_CLOSING;
+        repl_link__send(shard, session);
+        mem_free(session);
+        return false;
+    }
+    if (session->is_failover)
+        replica_role__set(shard, "", 0);
+    session->is_failover = false;
+    if (replica->is_holding_writes)
+        link_push_back(&replica->parked, &session->link);
+    return !replica->is_holding_writes;
+}
+
+void replica_role__run(struct shard *shard) {
+    struct replica *replica = shard->server->replica;
+    const struct repl_primary *primary = shard->server->primary;
+    if (LIKELY(!primary->is_following && !replica->is_holding_writes) || replica->is_changing)
+        return;
+    adopt_saved_position(shard->server);
+    if (primary->is_following && replica->failover == REPLICA_FAILOVER_WAITING)
+        choose_failover_target(shard);
+    replica_link__run(shard, primary->is_following && !primary->is_stopped &&
+                                 replica->failover != REPLICA_FAILOVER_WAITING);
+    if (!replica->is_holding_writes || replica->is_obsolete)
+        return;
+    bool must_follow = replica->host[0] != '\0' || replica->failover != REPLICA_FAILOVER_NONE;
+    if (must_follow && !primary->is_following)
+        demote(shard);
+    else if (!must_follow && primary->is_following)
+        promote(shard);
+    else if (replica->failover == REPLICA_FAILOVER_NONE)
+        release_writes(shard);
+}

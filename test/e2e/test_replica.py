@@ -1,0 +1,418 @@
+"""Basalt as a replica. Replies and wire behaviour are those of Redis 7.0.15 and 8.8.0, except that a failed command stops the link."""
+
+import random
+import re
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from support import peer_writes
+from support.fake_primary import REPLID, CuttingProxy, FakePrimary
+from support.replication import DEBUG, FIELD_TTL_WRITES, NEWER_PEERS, PEERS, WRITES, Workload, assert_equal_data, info
+from support.resp import Error, info_dict
+from support.sample_data import commands_of, fill
+from support.server import REDIS
+from support.wait import wait_for_info, wait_until
+
+ARGS = DEBUG | {"repl-diskless-sync-delay": 0, "shutdown-timeout": 0, "repl-ping-replica-period": 3600, "repl-backlog-size": "16mb",
+                "repl-diskless-sync": "no", "hz": 100}
+LIBRARY = "#!lua name=%s\nredis.register_function('f', function() return 7 end)"
+READONLY = "READONLY You can't write against a read only replica."
+
+
+@pytest.fixture
+def node(new_server):
+    """Starts a server, by default Basalt, and returns a connection with the attribute `server`."""
+    def start(program=None, shards=3, backend="io_uring", **args):
+        args = ARGS | {name.replace("_", "-"): value for name, value in args.items()}
+        return connect(new_server(program=program, shards=shards, backend=backend, args=args))
+    return start
+
+
+@pytest.fixture
+def fake():
+    with closing(FakePrimary()) as primary:
+        yield primary
+
+
+def connect(server):
+    client = server.client()
+    client.server = server
+    return client
+
+
+def wait_for_link(replica, status="up"):
+    wait_until(lambda: info_dict(replica("INFO", "replication")).get("master_link_status") == status)
+
+
+def follow(replica, primary):
+    assert replica("REPLICAOF", "127.0.0.1", primary.server.port) == "OK"
+    wait_for_link(replica)
+    return replica
+
+
+def follow_fake(replica, fake):
+    assert replica("REPLICAOF", "127.0.0.1", fake.port) == "OK"
+    fake.accept()
+    fake.send_rdb()
+    fake.apply()
+    return replica
+
+
+def catch_up(primary, *replicas):
+    for replica in replicas:
+        def has_caught_up():
+            state = info_dict(replica("INFO", "replication"))
+            assert state.get("master_link_stopped") != "1", state["master_link_error"]
+            return state["master_link_status"] == "up" and state["slave_repl_offset"] == info(primary, "master_repl_offset")
+        wait_until(has_caught_up)
+
+
+def assert_converges(primary, *replicas, reference=None):
+    for db in range(3):
+        primary("SELECT", db)
+        wait_until(lambda: all(ttl == -1 or ttl > 1000 for ttl in [primary("PTTL", key) for key in primary("KEYS", "*")]))
+    catch_up(primary, *replicas, *filter(None, [reference]))
+    for replica in replicas:
+        assert_equal_data(reference or primary, replica)
+
+
+def writes_for(primary):
+    """The workload's commands that this server knows."""
+    sample = Workload(random.Random(0), [])
+    return [line for line in WRITES + FIELD_TTL_WRITES if not re.search("syntax|unknown", str(primary.do(line.format_map(sample))))]
+
+
+# ---- equal data ----
+
+@pytest.mark.parametrize("peer, setup", [pytest.param(None, "7 io_uring yes", marks=pytest.mark.smoke), (None, "1 epoll no"),
+                                         *[(peer, "4 io_uring no") for peer in PEERS]])
+def test_random_writes_with_links_cut_at_random_bytes(node, peer, setup, seed, long):
+    """A chained replica does its full sync during the writes. Stock primaries do not propagate all consumer group state, so the
+    reference for them is their own replica."""
+    shards, backend, aof = setup.split()
+    primary, replica, chained = node(peer), node(shards=int(shards), backend=backend, appendonly=aof), node(shards=2)
+    writes = writes_for(primary)
+    reference = follow(node(peer), primary) if peer else None
+    writers = [(Workload(random.Random(seed + i), writes), primary.server.client()) for i in range(3)]
+    with closing(CuttingProxy(primary.server.port, random.Random(seed))) as proxy, ThreadPoolExecutor(3) as threads:
+        replica("REPLICAOF", "localhost", proxy.port)
+        wait_for_link(replica)
+        for turn in range(int(3 * long)):
+            proxy.is_cutting = turn % 3 != 0
+            running = threads.map(lambda writer: [writer[0].run_pipeline(writer[1]) for _ in range(12)], writers)
+            if not proxy.is_cutting:
+                chained("REPLICAOF", "NO", "ONE")
+                follow(chained, replica)
+            list(running)
+            assert_converges(primary, replica, chained, reference=reference)
+        assert aof == "no" or primary("WAITAOF", 0, 1, 0) == [0, 1]
+    assert info(primary, "sync_full") == ("2" if peer else "1") and int(info(primary, "sync_partial_ok")) > 2
+    if aof == "yes":
+        replica.server.kill()
+        assert_equal_data(primary, replica.server.start().client())
+
+
+@pytest.mark.parametrize("peer", [None, *PEERS])
+def test_all_encodings_arrive_by_stream_and_by_snapshot(node, peer):
+    primary = node(peer)
+    early, late = follow(node(rename_command=["RPUSH", ""], proto_max_bulk_len="1mb"), primary), node(shards=5, repl_diskless_load="swapdb" if peer else "flushdb")
+    fill(primary, commands_of(primary) & commands_of(late))
+    primary("FUNCTION", "LOAD", LIBRARY % "new")
+    primary("SET", "above the read-ahead limit", random.randbytes(9_000_000))
+    late.pipeline(("FUNCTION", "LOAD", LIBRARY % "old"), "SET old 1")
+    primary.do("CONFIG SET repl-diskless-sync yes")
+    assert_converges(primary, early, follow(late, primary))
+
+
+@pytest.mark.parametrize("peer", NEWER_PEERS)
+def test_the_command_forms_of_newer_primaries(node, peer):
+    primary = node(peer)
+    replica = follow(node(), primary)
+    scenarios = peer_writes.COMMON + (peer_writes.REDIS if "xnack" in commands_of(primary) else peer_writes.VALKEY)
+    peer_writes.run_scenarios(primary, [scenario for scenario in scenarios if "XIDMPRECORD" not in scenario])
+    assert_converges(primary, replica)
+
+
+def test_readers_see_whole_transactions_in_order(node, fake):
+    replica = follow_fake(node(shards=4), fake)
+    fake.apply("MSET a 0 b 0 c 0 d 0")
+    fake.send(*["MULTI", "INCR a", "INCR b", "EXEC", "INCR c", "INCR d"] * 1000)
+    d = 0
+    while d < 1000:
+        a, b, c, d = map(int, replica.do("MGET a b c d"))
+        assert a == b >= c >= d >= a - 1
+
+
+def test_a_chained_replica_continues_in_the_selected_database(node, fake):
+    replica = follow_fake(node(), fake)
+    fake.apply("SELECT 2")
+    chained = [follow(node(program), replica) for program in (None, REDIS)]
+    fake.apply("SET k v")
+    assert_converges(replica, *chained)
+
+
+# ---- faults ----
+
+def test_a_bad_transfer_keeps_the_old_data(node, fake):
+    replica = node(appendonly="yes")
+    replica.pipeline("MSET a new-value b 2 c 3", ("FUNCTION", "LOAD", LIBRARY % "new"), "SAVE")
+    rdb = (replica.server.data_dir / "dump.rdb").read_bytes()
+    replica.pipeline("FLUSHALL", "FUNCTION FLUSH", "SET a old")
+    for data, size, reason in [(rdb[:-20], len(rdb), "connection lost"), (rdb[:-20], None, "cannot load"), (b"", None, "cannot load"),
+                               (rdb.replace(b"new-value", b"bad-value"), None, "checksum"), (rdb + b"x", None, "length")]:
+        replica("REPLICAOF", "127.0.0.1", fake.port)
+        fake.accept()
+        fake.send_rdb(data, size)
+        if size:
+            wait_until(lambda: info_dict(replica("INFO")).get("master_sync_left_bytes") == "20")
+            assert replica("ROLE") == [b"slave", b"127.0.0.1", fake.port, b"sync", -1]
+            fake.hang_up()
+        wait_until(lambda: reason in info(replica, "master_link_error"))
+        wait_until(lambda: replica.do("REPLICAOF NO ONE") == "OK")
+        assert replica.pipeline("GET a", "DBSIZE", "FUNCTION LIST") == [b"old", 1, []]
+    replica.server.kill()
+    assert replica.server.start().client().do("MGET a b") == [b"old", None]
+
+
+@pytest.mark.parametrize("lines, reason", [(["MULTI", "SET a 2", "JSON.SET j $ 1", "EXEC"], "JSON.SET"), (["LPUSH a 1"], "WRONGTYPE"),
+                                           (["MULTI", "SET b 1", "LPUSH a 1", "EXEC"], "WRONGTYPE"), (["SHUTDOWN"], "SHUTDOWN"),
+                                           (["SELECT 99", "SET a 2"], "DB index")])
+def test_a_failed_command_stops_the_link_unacknowledged(node, fake, lines, reason):
+    replica = follow_fake(node(), fake)
+    fake.apply("SET a 1")
+    good = fake.offset
+    fake.send(*lines, "REPLCONF GETACK *")
+    assert all(int(ack[2]) == good for ack in iter(fake.read, None))
+    wait_for_info(replica, "replication", "master_link_stopped", 1)
+    assert reason in info(replica, "master_link_error")
+    wait_until(lambda: reason in replica.server.log())
+    assert (replica.do("GET a"), info(replica, "slave_repl_offset"), info(replica, "slave_priority")) == (b"1", str(good), "0")
+    assert replica("REPLICAOF", "127.0.0.1", fake.port) == "OK"
+    assert fake.accept() == ["?", "-1"]
+
+
+def test_resuming_drops_half_a_transaction_and_keeps_the_database(node, fake):
+    replica = follow_fake(node(), fake)
+    fake.apply("SELECT 1")
+    good = fake.offset
+    fake.send("MULTI", "SELECT 2", "INCR a")
+    wait_for_info(replica, "replication", "slave_read_repl_offset", fake.offset)
+    assert b"flags=Mx" in replica.do("CLIENT LIST TYPE master")
+    assert replica.pipeline("CLIENT KILL TYPE normal", "CLIENT KILL TYPE master")[1] == 1
+    assert fake.accept() == [REPLID, str(good + 1)]
+    fake.offset = good
+    fake.sock.sendall(b"+CONTINUE " + b"b" * 40 + b"\r\n")
+    fake.apply("INCR a")
+    assert (replica.pipeline("SELECT 1", "GET a")[1], info(replica, "master_replid2")) == (b"1", REPLID)
+    fake.sock.sendall(b"not RESP\r\n")
+    list(iter(fake.read, None))
+    assert fake.accept() == ["?", "-1"]
+
+
+def test_flushdb_mode_forgets_the_history_with_the_data(node, fake):
+    replica = follow_fake(node(repl_diskless_load="flushdb", appendonly="yes"), fake)
+    fake.apply("SET a 1")
+    assert fake.accept()[0] == REPLID
+    fake.send_rdb(b"garbage")
+    list(iter(fake.read, None))
+    assert (fake.accept(), replica("DBSIZE")) == (["?", "-1"], 0)
+
+
+def test_a_replica_resumes_after_a_clean_restart(node, fake):
+    replica = follow_fake(node(save="3600 1"), fake)
+    fake.apply("SELECT 2", "SET a 1 PXAT 1")
+    assert replica.server.terminate() == 0
+    replica = connect(replica.server.start(shards=2, args={"replicaof": ["127.0.0.1", fake.port]}))
+    assert fake.accept() == [REPLID, str(fake.offset + 1)]
+    fake.sock.sendall(b"+CONTINUE\r\n")
+    fake.apply("PERSIST a")
+    assert replica.pipeline("SELECT 2", "GET a")[1] == b"1"
+
+
+@pytest.mark.parametrize("mode", ["disabled", "swapdb"])
+def test_reads_and_shutdown_while_loading(node, mode):
+    primary, replica = node(), node(repl_diskless_load=mode, key_load_delay=5000)
+    primary.do("DEBUG POPULATE 30000")
+    replica.pipeline("SET a old", f"REPLICAOF 127.0.0.1 {primary.server.port}")
+    wait_for_info(replica, "persistence", "async_loading" if mode == "swapdb" else "loading", 1)
+    if mode == "swapdb":
+        assert replica.pipeline("GET a", "REPLICAOF NO ONE", "DBSIZE") == [b"old", "OK", 1]
+    else:
+        assert replica.do("GET a").code == "LOADING"
+    assert replica.server.terminate() == 0
+
+
+def test_a_busy_script_delays_the_stream_without_breaking_it(node, fake):
+    replica = follow_fake(node(busy_reply_threshold=10), fake)
+    replica.server.client().send("EVAL", "while true do end", 1, "a")
+    wait_until(lambda: isinstance(replica("PING"), Error))
+    fake.send("INCR a", "INCR b", "INCR c")
+    assert replica.pipeline("PING")[0].code == "BUSY" and replica.do("SCRIPT KILL") == "OK"
+    fake.apply()
+    assert replica.do("MGET a b c") == [b"1"] * 3
+
+
+def test_the_stream_continues_after_an_aof_error(node, fake):
+    replica = follow_fake(node(appendonly="yes", appendfsync="always"), fake)
+    wait_for_info(replica, "persistence", "aof_rewrite_in_progress", 0)
+    if isinstance(replica("DEBUG", "FAILPOINT", "aof_write", "off"), Error):
+        pytest.skip("built without failpoints")
+    assert replica("DEBUG", "FAILPOINT", "aof_write", "enospc") == "OK"
+    fake.send("INCR a", "INCR b")
+    wait_for_info(replica, "persistence", "aof_last_write_status", "err")
+    fake.send("INCR a")
+    replica("DEBUG", "FAILPOINT", "aof_write", "off")
+    fake.apply("INCR b")
+    assert replica.do("MGET a b") == [b"2", b"2"]
+
+
+def test_authentication(node):
+    primary = node(REDIS)
+    primary.pipeline("ACL SETUSER copy on >secret +psync +replconf +ping", "CONFIG SET requirepass other")
+    replica = node(replicaof=["127.0.0.1", primary.server.port])
+    wait_until(lambda: "masterauth" in info(replica, "master_link_error"))
+    replica.pipeline("CONFIG SET masteruser copy masterauth secret", "ACL SETUSER default -set")
+    wait_for_link(replica)
+    primary.do("SET a 1")
+    assert_converges(primary, replica)
+
+
+# ---- what clients see ----
+
+def test_only_the_primary_expires_and_evicts(node, fake):
+    replica = follow_fake(node(maxmemory=1, maxmemory_policy="allkeys-random"), fake)
+    fake.apply("SET a 1 PXAT 1", "HSETEX h PXAT 1 FIELDS 1 f 1", "PFADD p x", "PEXPIREAT p 1")
+    assert replica.pipeline("GET a", "HGET h f", "PFCOUNT p", "KEYS a", "HRANDFIELD h", "DBSIZE") == [None, None, 0, [], None, 3]
+    replica.pipeline("PFCOUNT p a b", "MULTI", "PFCOUNT p", "GET a", "GET b", "EXEC", "WATCH a", "RANDOMKEY", "DEBUG RELOAD")
+    fake.apply("INCR a", "RENAME a b", "PERSIST b", "HINCRBY h f 1", "HPERSIST h FIELDS 1 f")
+    assert replica.pipeline("GET b", "HGET h f", "DBSIZE") == [b"2", b"2", 3]
+    replica.pipeline("CONFIG SET maxmemory 0", "REPLICAOF NO ONE")
+    wait_until(lambda: replica("DBSIZE") == 2)
+
+
+def test_read_only_and_stale_modes_match_redis(node):
+    def script(flags, body):
+        return ("EVAL", ("" if flags is None else f"#!lua flags={flags}\n") + f"return {body}", 1, "a")
+    scripts = [script(flags, body) for flags in (None, "", "no-writes", "no-writes,allow-stale")
+               for body in ("1", "redis.call('get', KEYS[1])", "redis.call('set', KEYS[1], 2)")]
+    probes = ["GET a", "SET a 3", "MSET a 1 b 2", "PING", "PUBLISH c m", "WAIT 0 1", "FUNCTION FLUSH", "MULTI", "DEL a", "EXEC", *scripts]
+
+    def run(client):
+        other = client.server.client()
+        replies = client.pipeline("SET a 1", "REPLICAOF h x", "FAILOVER", "FAILOVER ABORT")
+        for queued, change in [("SET a 2", "SLAVEOF 127.0.0.1 1"), ("GET a", "CONFIG SET replica-serve-stale-data no"),
+                               ("GET a", "CONFIG SET replica-serve-stale-data yes replica-read-only no")]:
+            replies += other.pipeline("MULTI", queued) + client.pipeline(change, *probes, "REPLICAOF 127.0.0.1 1") + [other("EXEC")]
+        return [reply.code if isinstance(reply, Error) else reply for reply in replies]
+    assert run(node()) == run(node(REDIS))
+
+
+def test_demotion_reaches_blocked_watching_and_tracking_clients(node, fake):
+    replica = node()
+    blocked, watching, tracking = replica.server.client(), replica.server.client(), replica.server.client(resp=3)
+    watching.pipeline("SET a 1", "WATCH a")
+    tracking.pipeline("CLIENT TRACKING ON", "GET a", "HELLO")
+    blocked.send("BLPOP", "x", "y", 0)
+    wait_for_info(replica, "clients", "blocked_clients", 1)
+    follow_fake(replica, fake)
+    assert blocked.reply().code == "UNBLOCKED" and blocked.is_closed()
+    assert watching.pipeline("MULTI", "GET a", "EXEC")[2] is None
+    assert tracking.read() == [b"invalidate", None]
+    assert tracking("HELLO").as_dict()[b"role"] == b"replica"
+    watching.send("XREAD", "BLOCK", 0, "STREAMS", "s", "$")
+    wait_for_info(replica, "clients", "blocked_clients", 1)
+    replica.pipeline("CONFIG SET notify-keyspace-events Et", "PSUBSCRIBE *")
+    fake.apply("XADD s 1 f v", "PUBLISH c m")
+    assert watching.reply() == [[b"s", [[b"1-0", [b"f", b"v"]]]]]
+    assert [replica.read()[3] for _ in range(2)] == [b"s", b"m"]
+
+
+# ---- role changes ----
+
+def count_until_read_only(server):
+    """Returns the number of acknowledged transactions."""
+    client, count = server.client(), 0
+    while not isinstance(reply := client.pipeline("MULTI", "INCR a", "INCR b", "EXEC")[3], Error):
+        count += 1
+    assert reply.code == "EXECABORT"
+    return count
+
+
+@pytest.mark.parametrize("peer", [None, *PEERS])
+def test_failover_under_load_loses_nothing_and_needs_no_full_sync(node, peer, long):
+    primary = node(peer)
+    replica, total = follow(node(shards=4), primary), 0
+    for _ in range(int(2 * long)):
+        with ThreadPoolExecutor(3) as threads:
+            counts = threads.map(count_until_read_only, [primary.server] * 3)
+            wait_until(lambda: int(replica.do("GET a") or 0) > total + 20)
+            assert primary("FAILOVER", "TO", "127.0.0.1", replica.server.port) == "OK"
+            total += sum(counts)
+        primary, replica = replica, primary
+        assert primary.do("MGET a b") == [b"%d" % total] * 2
+        assert_converges(primary, replica)
+    assert int(info(primary, "sync_full")) + int(info(replica, "sync_full")) == 1
+
+
+def test_random_role_changes_under_load_converge(node, seed, long):
+    """Clients write to all three servers, so some histories fork and need a full sync. The AOF must follow."""
+    rng = random.Random(seed)
+    nodes = [node(shards=shards, appendonly="yes", repl_diskless_load=mode)
+             for shards, mode in [(1, "flushdb"), (3, "swapdb"), (4, "disabled")]]
+    # Demotion closes blocked clients, and PFCOUNT updates the cache inside its value on a replica too.
+    writes = [line for line in WRITES + FIELD_TTL_WRITES if not line.endswith("0.002") and "PFCOUNT" not in line]
+    writers = [(Workload(random.Random(seed + i), writes), client.server.client()) for i, client in enumerate(nodes)]
+    with ThreadPoolExecutor(3) as threads:
+        for _ in range(int(4 * long)):
+            running = threads.map(lambda writer: [writer[0].run_pipeline(writer[1]) for _ in range(8)], writers)
+            primary, *replicas = rng.sample(nodes, 3)
+            assert primary.do("REPLICAOF NO ONE") == "OK"
+            for replica in replicas:
+                assert replica("REPLICAOF", "127.0.0.1", primary.server.port).startswith("OK")
+            list(running)
+            assert_converges(primary, *replicas)
+    assert primary.do("WAITAOF 0 2 0")[1] == 2
+    for replica in replicas:
+        replica.server.kill()
+        assert_equal_data(primary, replica.server.start().client())
+
+
+def test_an_aborted_failover_resumes_writes(node):
+    primary = node()
+    replica = follow(node(), primary)
+    replica.do("CLIENT PAUSE 100000 WRITE")
+    assert primary.pipeline("INCR a", "FAILOVER") == [1, "OK"]
+    assert info(primary, "master_failover_state") == "waiting-for-sync"
+    assert primary.pipeline("FAILOVER ABORT", "INCR a") == ["OK", 2]
+    replica.do("CLIENT UNPAUSE")
+    assert_converges(primary, replica)
+    replica.do("CLIENT PAUSE 100000 WRITE")
+    assert primary.pipeline("FAILOVER TIMEOUT 10", "INCR a") == ["OK", 3]
+    assert info(primary, "sync_full") == "1"
+
+
+@pytest.mark.parametrize("shards", [1, 4])
+def test_promotion_inside_exec_with_commands_in_flight(node, fake, shards):
+    replica = follow_fake(node(shards=shards), fake)
+    chained = follow(node(), replica)
+    fake.send("SELECT 1", *["INCR a", "INCR b", "COPY a c REPLACE"] * 1000)
+    assert replica.pipeline("MULTI", ("SLAVEOF", "NO", "ONE"), "CLIENT KILL TYPE pubsub", "EXEC", "INCR a")[3:] == [["OK", 0], 1]
+    assert_converges(replica, chained)
+    assert (info(replica, "master_replid2"), info(replica, "sync_full")) == (REPLID, "1")
+
+
+@pytest.mark.parametrize("peer", PEERS)
+def test_the_commands_of_the_migration_guide(node, peer):
+    old, new = node(peer), node()
+    old.do("SET a 0")
+    guide = (Path(__file__).parents[2] / "docs/guides/LIVE_MIGRATION.md").read_text()
+    blocks = re.findall(r"```sh\n(.*?)```", guide, re.S)
+    for block, (primary, replica) in zip(blocks, [(old, new), (new, old), (old, new)], strict=True):
+        script = re.sub("6379|6380", lambda port: str((old if port[0] == "6379" else new).server.port), block)
+        subprocess.run(["sh", "-ec", script], check=True, timeout=30)
+        assert isinstance(primary.do("INCR a"), int) and replica.do("INCR a") == READONLY
+        assert_converges(primary, replica)
