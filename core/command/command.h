@@ -71,7 +71,7 @@ enum command_flag {
     COMMAND_FLAGS(X)
 #undef X
         CMD_INTERNAL = 1 << COMMAND_BIT_COUNT,    /* routing-only row, hidden from COMMAND (DEBUG OBJECT) */
-    CMD_MAY_WRITE = 1 << (COMMAND_BIT_COUNT + 1), /* nested commands may write to the AOF */
+    CMD_MAY_WRITE = 1 << (COMMAND_BIT_COUNT + 1), /* not CMD_WRITE, but may append to the AOF */
 };
 
 /* Key specification flags, with the names that COMMAND GETKEYSANDFLAGS prints. */

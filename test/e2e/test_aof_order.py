@@ -58,3 +58,14 @@ def test_eviction_by_a_script_that_has_waited(new_server, key, tenacity):
     client.pipeline("SETRANGE {a}large 45000000 x", ("EVAL", f"return redis.call('DEL', {key})", 1, "{a}large"),
                     "SET source 2 EX 1000", "DBSIZE" if tenacity == 100 else "PING")
     assert_survives_kill(server, "GET source")
+
+
+def test_pfcount_that_waits_for_a_lock_keeps_its_place(new_server):
+    """PFCOUNT caches its result inside the value, and Redis 8.8 propagates that like a write."""
+    server = new_server(shards=4, args={"appendonly": "yes"})
+    client, keys = server.client(), [f"hll{i}" for i in range(20)]
+    for key in keys:
+        client.pipeline(f"PFMERGE {key} a b c", f"PFCOUNT {key}", f"PFADD {key} x")
+    before = client("MGET", *keys)
+    server.kill()
+    assert server.start().client()("MGET", *keys) == before
