@@ -184,7 +184,7 @@ def test_no_command_crashes_the_server_from_a_script(server, count):
     """A script has no connection, so a handler that needs one must declare that in the command table."""
     client = server.client()
     for words in command_words():
-        if words[0] in ("shutdown", "failover"):
+        if words[0] in ("shutdown", "failover", "sentinel"):  # the last exists only in Sentinel mode
             continue
         args = ", ".join(f"'{word}'" for word in words + ["1"] * count)
         reply = client("EVAL", f"return redis.pcall({args})", 0)

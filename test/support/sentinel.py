@@ -7,7 +7,7 @@ import os
 import subprocess
 
 from support.resp import Client, Error, Map, info_dict
-from support.server import REDIS, Server, ServerDied, free_port, is_redis
+from support.server import REDIS, Server, ServerDied, can_listen_on, free_port, is_redis
 from support.wait import wait_until
 
 PEER = os.environ.get("BASALT_PEER", REDIS)
@@ -34,6 +34,7 @@ class Node(Server):
         return [self.program, str(self.file), *self.flags] + ([] if is_redis(self.program) else ["--io-backend", self.backend])
 
     def start(self):
+        wait_until(lambda: can_listen_on(self.port))
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(self.command(), cwd=self.data_dir, stdin=subprocess.DEVNULL, stdout=log,
                                             stderr=subprocess.STDOUT, env=self.environment())

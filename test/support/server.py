@@ -9,6 +9,7 @@ import random
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import tempfile
 import time
@@ -52,7 +53,6 @@ def free_port():
 
     Each pytest-xdist worker has its own set of ports. All are below Linux's ephemeral range, in which a client that connects
     before the server listens can end up connected to itself."""
-    import socket
     worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:])
     while True:
         port = random.randrange(20000 + worker % 8, 32768, 8)
@@ -62,6 +62,15 @@ def free_port():
                 return port
             except OSError:
                 continue
+
+
+def can_listen_on(port):
+    """False while a listener holds the port. io_uring releases a killed server's listener only after the process has gone."""
+    try:
+        socket.create_server(("127.0.0.1", port)).close()
+    except OSError:
+        return False
+    return True
 
 
 class Server:
