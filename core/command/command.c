@@ -127,7 +127,7 @@ const struct command *command_sub_next(const struct command *container, const st
     return at < COMMAND_COUNT && table[at].parent == container->id ? &table[at] : NULL; /* I2 */
 }
 
-static const struct command *find_sub(const struct command *container, struct bytes name) {
+ATTR_NOINLINE static const struct command *find_sub(const struct command *container, struct bytes name) {
     struct command_words words = command_words(name);
     const struct command *sub = NULL;
     while ((sub = command_sub_next(container, sub)) != NULL) {

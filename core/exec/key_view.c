@@ -46,7 +46,7 @@ ATTR_HOT_INLINE void key_init(struct exec *x, int db, struct bytes key, struct k
         exec_part_record_key(x->part, kv->entry, x->engine->now_ms);
 }
 
-static bool key_is_expired(const struct key_view *kv) {
+static inline bool key_is_expired(const struct key_view *kv) {
     return kv->entry && entry_is_expired(kv->entry, kv->x->engine->now_ms) && !exec_is_replay(kv->x);
 }
 

@@ -207,7 +207,7 @@ bool io_stream_is_broken(const struct io_stream *stream) {
     return (stream->flags & IO_STREAM_BROKEN) != 0;
 }
 
-void io_stream_send(struct io *io, struct io_stream *stream, struct bytes data) {
+ATTR_LINK_INLINE void io_stream_send(struct io *io, struct io_stream *stream, struct bytes data) {
     dcheck(stream->backend == io);
     must(data.len > 0);
     must(io_stream_can_send(stream));

@@ -36,7 +36,7 @@ void io_reaped__deinit(struct io_reaped *r) {
     mem_free(r->events);
 }
 
-static struct io_reaped_event *push(struct io_reaped *r, enum io_reaped_kind kind, void *object) {
+static inline struct io_reaped_event *push(struct io_reaped *r, enum io_reaped_kind kind, void *object) {
     if (r->count == r->cap) {
         r->cap = r->cap ? r->cap * 2 : 64;
         r->events = mem_realloc(r->events, r->cap * sizeof *r->events);
@@ -46,7 +46,7 @@ static struct io_reaped_event *push(struct io_reaped *r, enum io_reaped_kind kin
     return event;
 }
 
-void io_reaped__data(struct io_reaped *r, struct io_stream *stream, size_t len) {
+ATTR_LINK_INLINE void io_reaped__data(struct io_reaped *r, struct io_stream *stream, size_t len) {
     dcheck(len > 0 && len <= r->arena_bytes - r->arena_used);
     push(r, REAPED_DATA, stream)->data = bytes_of(r->arena + r->arena_used, len);
     r->arena_used += len;

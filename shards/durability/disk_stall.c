@@ -93,6 +93,6 @@ void disk_stall_monitor(struct server *server) {
     pthread_mutex_unlock(&server->start_mutex);
 }
 
-bool disk_stall_is_any(const struct server *server) {
+ATTR_LINK_INLINE bool disk_stall_is_any(const struct server *server) {
     return disk_stall_is_active(server->aof_stall) || disk_stall_is_active(server->rdb_stall);
 }

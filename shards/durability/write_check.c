@@ -38,7 +38,7 @@ bool write_check_aof(struct shard *shard, uint32_t flags, struct buf *error) {
     return false;
 }
 
-bool write_check_has_replicas(const struct shard *shard) {
+ATTR_LINK_INLINE bool write_check_has_replicas(const struct shard *shard) {
     const struct config *config = shard->engine.config;
     return LIKELY(config->min_replicas_to_write == 0) || config->min_replicas_max_lag == 0 ||
            atomic_load_explicit(&shard->server->good_replicas, memory_order_relaxed) >=

@@ -141,7 +141,7 @@ const struct command *admission_check(struct shard *shard, struct conn *conn,
     return write_check(shard, flags, error) && admission_stale(shard, conn, command, error) ? command : NULL;
 }
 
-bool admission_allows_fast_path(const struct shard *shard, const struct conn *conn) {
+ATTR_LINK_INLINE bool admission_allows_fast_path(const struct shard *shard, const struct conn *conn) {
     const struct server *server = shard->server;
     return !conn->is_queueing && !conn->acl_user_id && conn->client_class == CONFIG_CLASS_NORMAL &&
            !conn->is_monitor && !atomic_load_explicit(&server->is_loading, memory_order_acquire) &&
