@@ -229,7 +229,7 @@ def test_silent_replicas_are_pinged_and_time_out(primary):
     client.pipeline("CONFIG SET rdbcompression no repl-ping-replica-period 1", "SETRANGE big 30000000 x")
     _stuck_in_transfer = RawReplica(primary, wait=False)
     online.until("ping")
-    wait_until(lambda: "send_bulk" in info(client, "slave1"))
+    wait_until(lambda: b"state=send_bulk" in client("INFO", "replication"))
     client("CONFIG", "SET", "repl-timeout", 1)
     wait_until(lambda: client("CLIENT", "LIST", "TYPE", "replica") == b"")
     assert primary.log().count("within repl-timeout") == 2
