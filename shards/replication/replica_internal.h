@@ -41,6 +41,7 @@ struct replica {
     bool is_obsolete; /* the wanted primary has changed */
     bool is_input_ended;
     bool is_stopped;             /* a command has failed: only REPLICAOF reconnects */
+    bool has_diverged;           /* from a failed command until a full sync or a promotion */
     char error[REPL_ERROR_SIZE]; /* why the link is down; may be empty */
     int64_t connect_at_ms, last_input_ms, last_ack_ms;
     int64_t down_since_ms; /* 0: it has never been up */

@@ -124,6 +124,7 @@ static void finish_closing(struct shard *shard) {
     struct replica *replica = server->replica;
     replica->is_stopped = replica->stream.error[0] != '\0';
     if (replica->is_stopped) {
+        replica->has_diverged = true;
         server->primary->counters.apply_errors++;
         replica_link__report(shard, replica->stream.error);
         logger_log(&server->logger, LOGLEVEL_WARNING,

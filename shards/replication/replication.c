@@ -164,7 +164,7 @@ void replication_describe_link(const struct server *server, struct buf *text) {
                    replica->error);
     }
     /* Priority 0 keeps sentinels from promoting a replica whose data has diverged. */
-    buf_printf(text, "slave_priority:%d\r\n", replica->is_stopped ? 0 : config->replica_priority);
+    buf_printf(text, "slave_priority:%d\r\n", replica->has_diverged ? 0 : config->replica_priority);
     buf_printf(text, "slave_read_only:%d\r\nreplica_announced:%d\r\n", config->replica_read_only,
                config->replica_announced);
 }

@@ -193,6 +193,10 @@ def test_a_failed_command_stops_the_link_unacknowledged(node, fake, lines, reaso
     assert (replica.do("GET a"), info(replica, "slave_repl_offset"), info(replica, "slave_priority")) == (b"1", str(good), "0")
     assert replica("REPLICAOF", "127.0.0.1", fake.port) == "OK"
     assert fake.accept() == ["?", "-1"]
+    assert info(replica, "slave_priority") == "0"
+    fake.send_rdb()
+    fake.apply()
+    assert info(replica, "slave_priority") == "100"
 
 
 def test_resuming_drops_half_a_transaction_and_keeps_the_database(node, fake):
