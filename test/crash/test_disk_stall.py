@@ -4,8 +4,9 @@ The replies and status fields are those that Redis 8.8 uses for a failed write.
 """
 
 import pytest
-from test_failpoints import program, persistence_info, wait_until
+from test_failpoints import persistence_info, wait_until
 
+from support.failpoints import failpoint_program
 from support.resp import Error
 
 AOF = ({"appendonly": "yes"}, "AOF", "aof_last_write_status", "aof_pending_io_ms")
@@ -19,7 +20,7 @@ CASES = {
 
 
 def start_hanging(new_server, point, args, **layout):
-    server = new_server(program=program(), args={**args, "enable-debug-command": "yes"}, **layout)
+    server = new_server(program=failpoint_program(), args={**args, "enable-debug-command": "yes"}, **layout)
     client = server.client()
     assert client("SET", "key", 1) == "OK"
     assert client("DEBUG", "FAILPOINT", point, "hang") == "OK"
@@ -50,7 +51,7 @@ def test_a_stall_is_reported_and_ends_with_the_operation(new_server, point, shar
 @pytest.mark.parametrize("shards", [1, 4])
 def test_a_shard_blocked_in_an_aof_write_is_reported(new_server, shards):
     args = {"appendonly": "yes", "enable-debug-command": "yes", "visiting": "no", "disk-stall-timeout": 1000}
-    server = new_server(program=program(), shards=shards, args=args)
+    server = new_server(program=failpoint_program(), shards=shards, args=args)
     writer, *others = [server.client() for _ in range(2 * shards)]
     assert all(client("PING") == "PONG" for client in others)
     assert writer("DEBUG", "FAILPOINT", "aof_write", "hang") == "OK"

@@ -12,20 +12,12 @@ from pathlib import Path
 
 import pytest
 
+from support.failpoints import failpoint_program
 from support.resp import Closed, Error, info_dict
-from support.server import ROOT
 
 CONFIGURATIONS = list(itertools.product((2, 7, 1), ("io_uring", "epoll")))
 EXIT_STATUS = 86
 AOF_ARGS = {"appendonly": "yes", "appendfsync": "always", "enable-debug-command": "yes"}
-
-
-def program():
-    named = os.environ.get("BASALT_FAILPOINT_SERVER")
-    for path in [Path(named)] if named else [ROOT / "build" / preset / "basalt-server" for preset in ("dev", "asan")]:
-        if path.exists():
-            return path
-    pytest.skip("no server with failpoints: build the preset dev")
 
 
 @pytest.fixture
@@ -35,7 +27,7 @@ def failpoint_server(new_server, request):
     usual_shards, backend = CONFIGURATIONS[variant % len(CONFIGURATIONS)]
 
     def make(shards=usual_shards, **args):
-        server = new_server(program=program(), shards=shards, backend=backend,
+        server = new_server(program=failpoint_program(), shards=shards, backend=backend,
                             args={**AOF_ARGS, **{name.replace("_", "-"): args[name] for name in args}})
         if isinstance(server.client()("DEBUG", "FAILPOINT"), Error):
             pytest.skip(f"{server.program} was built without failpoints")

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from support import peer_writes
+from support.failpoints import failpoint_program
 from support.fake_primary import REPLID, CuttingProxy, FakePrimary
 from support.replication import DEBUG, FIELD_TTL_WRITES, NEWER_PEERS, PEERS, WRITES, Workload, assert_equal_data, info
 from support.resp import Error, info_dict
@@ -261,10 +262,8 @@ def test_a_busy_script_delays_the_stream_without_breaking_it(node, fake):
 
 
 def test_the_stream_continues_after_an_aof_error(node, fake):
-    replica = follow_fake(node(appendonly="yes", appendfsync="always"), fake)
+    replica = follow_fake(node(failpoint_program(), appendonly="yes", appendfsync="always"), fake)
     wait_for_info(replica, "persistence", "aof_rewrite_in_progress", 0)
-    if isinstance(replica("DEBUG", "FAILPOINT", "aof_write", "off"), Error):
-        pytest.skip("built without failpoints")
     assert replica("DEBUG", "FAILPOINT", "aof_write", "enospc") == "OK"
     fake.send("INCR a", "INCR b")
     wait_for_info(replica, "persistence", "aof_last_write_status", "err")
