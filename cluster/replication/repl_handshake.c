@@ -99,7 +99,9 @@ static bool parse_count(struct bytes text, int64_t *count_out) {
 }
 
 static enum repl_event fail(struct repl_handshake *h, const char *what, struct bytes line) {
-    snprintf(h->error, sizeof h->error, "%s: %.*s", what, (int)line.len, line.ptr);
+    if (snprintf(h->error, sizeof h->error, "%s: %.*s", what, (int)line.len, line.ptr) >=
+        (int)sizeof h->error)
+        memcpy(h->error + sizeof h->error - sizeof "...", "...", sizeof "...");
     return REPL_EVENT_ERROR;
 }
 
