@@ -44,13 +44,15 @@ node_clients() {
         echo "setup: npm could not install the Node clients; their tests will be skipped" >&2
 }
 
-# Installs the latest Redis and Valkey for the file exchange tests, if micromamba is available. Their packages conflict,
-# so each gets its own directory.
+# Installs Redis and Valkey for the file exchange and replication tests, if micromamba is available. Their packages
+# conflict, so each gets its own directory.
 peer_servers() {
     [ "${1:-build}" = test ] && command -v micromamba >/dev/null 2>&1 || return 0
-    for program in redis-server valkey-server; do
-        [ -x "build/peers/$program/bin/$program" ] ||
-            micromamba create -y -q -p "build/peers/$program" -c conda-forge "$program" >/dev/null 2>&1 ||
+    for package in redis-server=8.8.0 valkey-server=9.1.0; do
+        program=${package%=*}
+        "build/peers/$program/bin/$program" --version 2>/dev/null | grep -qF " v=${package#*=} " && continue
+        rm -rf "build/peers/$program"
+        micromamba create -y -q -p "$PWD/build/peers/$program" -c conda-forge "$package" >/dev/null 2>&1 ||
             echo "setup: conda-forge's $program could not be installed; its tests will be skipped" >&2
     done
 }

@@ -5,7 +5,6 @@ with live servers: those installed by cmake/setup.sh, or BASALT_PEERS=/path/redi
 7 or later).
 """
 
-import os
 import shutil
 import sys
 import time
@@ -18,13 +17,11 @@ if __name__ == "__main__":
 
 from support.sample_data import commands_of, describe, fill  # noqa: E402
 from support.resp import encode, info_dict  # noqa: E402
-from support.server import Server, tool  # noqa: E402
+from support.server import NEWER_PEERS, Server, tool  # noqa: E402
 
 FIXTURES = Path(__file__).parent / "fixtures"
 DEBUG = {"enable-debug-command": "yes"}
-INSTALLED = Path(__file__).resolve().parents[2] / "build" / "peers"
-PROGRAMS = [name for name in os.environ.get("BASALT_PEERS", "").split(":") if name] or [
-    str(INSTALLED / name / "bin" / name) for name in ("redis-server", "valkey-server") if (INSTALLED / name / "bin" / name).exists()] or [
+PROGRAMS = NEWER_PEERS or [
     pytest.param("", marks=pytest.mark.skip(reason="no other servers are installed, and BASALT_PEERS names none"))]
 NOT_IN_VALKEY = {"xcfgset", "xnack"}
 

@@ -1,15 +1,11 @@
 """Stock replicas, a minimal replica that exposes the stream, and a random workload."""
 
-import os
-
 from support.resp import Error, info_dict
 from support.sample_data import describe
-from support.server import REDIS
+from support.server import NEWER_PEERS, REDIS
 from support.wait import wait_until
 
 DEBUG = {"enable-debug-command": "yes"}
-# BASALT_PEERS lists further servers to use as replicas, separated by colons.
-NEWER_PEERS = [path for path in os.environ.get("BASALT_PEERS", "").split(":") if path]
 PEERS = [REDIS, *NEWER_PEERS]
 
 

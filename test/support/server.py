@@ -20,6 +20,9 @@ from support.resp import Client, Closed, Error
 ROOT = Path(__file__).resolve().parent.parent.parent
 # The comparison peer is Redis 7.0; cmake/setup.sh unpacks it into build/ where the system has another version.
 REDIS = shutil.which(str(ROOT / "build/redis-7.0/usr/bin/redis-server")) or shutil.which("redis-server") or "/usr/bin/redis-server"
+# Redis 8.8 and Valkey 9.1: those that BASALT_PEERS lists, separated by colons, or else those that cmake/setup.sh could install.
+NEWER_PEERS = [path for path in os.environ.get("BASALT_PEERS", "").split(":") if path] or [
+    str(path) for name in ("redis-server", "valkey-server") if (path := ROOT / "build/peers" / name / "bin" / name).exists()]
 
 START_SECONDS_MAX = 30
 STOP_SECONDS_MAX = 20
