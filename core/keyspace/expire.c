@@ -61,7 +61,7 @@ static bool visit_fields(struct keyspace *ks, struct expire_visit *v, struct dir
         is_empty = v->job->expire_fields(v->job->ctx, e, hash);
         v->examined += EXPIRE_POLL_INTERVAL;
     }
-    ks->bytes += entry_bytes(e) - bytes;
+    keyspace__add_bytes(ks, e, entry_bytes(e) - bytes);
     if (entry_field_expire_ms(e) == ENTRY_NO_EXPIRE) {
         ks->subexpiring--;
         segment_replace(&handle->segment, segment_pos_of_slot(&handle->segment, slot), e);

@@ -34,6 +34,10 @@ struct keyspace *keyspace_new(const struct keyspace_options *options) {
     ks->env.hash = options->hash ? options->hash : keyhash_hash;
     ks->env.seed = options->hash_seed;
     ks->lazyfree = options->lazyfree;
+    if (options->has_slot_index)
+        ks->slot_index = slot_index_new();
+    if (options->has_slot_bytes)
+        ks->slot_bytes = mem_zalloc(KEYHASH_SLOT_COUNT * sizeof *ks->slot_bytes);
     directory_init(&ks->directory, &ks->env);
     return ks;
 }
@@ -45,6 +49,7 @@ void keyspace_free(struct keyspace *ks) {
     while (!keyspace_clear_step(ks, SIZE_MAX))
         ;
     directory_deinit(&ks->directory, &ks->env);
+    mem_free(ks->slot_bytes);
     mem_free(ks);
 }
 
@@ -116,7 +121,9 @@ static void keyspace_insert(struct keyspace *ks, struct directory_handle *handle
     ks->count++;
     ks->expiring += entry_has_expire(e);
     ks->subexpiring += has_field_expiry(e);
-    ks->bytes += entry_bytes(e);
+    keyspace__add_bytes(ks, e, entry_bytes(e));
+    if (UNLIKELY(ks->slot_index != NULL))
+        slot_index_add(ks->slot_index, keyhash_slot(entry_key(e)), slot_index_prefix(hash));
 }
 
 void keyspace_reserve(struct keyspace *ks, size_t count) {
@@ -148,7 +155,7 @@ bool keyspace_put(struct keyspace *ks, uint64_t hash, struct entry *e) {
         old = bucket_word_entry(segment_pos_word(&handle.segment, pos));
         must(old != e);
         keyspace__before_change(ks, old);
-        ks->bytes += entry_bytes(e) - entry_bytes(old);
+        keyspace__add_bytes(ks, e, entry_bytes(e) - entry_bytes(old));
         ks->expiring += (size_t)entry_has_expire(e) - (size_t)entry_has_expire(old);
         ks->subexpiring += (size_t)has_field_expiry(e) - (size_t)has_field_expiry(old);
         segment_replace(&handle.segment, pos, e);
@@ -168,7 +175,10 @@ struct entry *keyspace__remove(struct keyspace *ks, struct directory_handle *han
     ks->count--;
     ks->expiring -= entry_has_expire(e);
     ks->subexpiring -= has_field_expiry(e);
-    ks->bytes -= entry_bytes(e);
+    keyspace__add_bytes(ks, e, -entry_bytes(e));
+    if (UNLIKELY(ks->slot_index != NULL))
+        slot_index_remove(ks->slot_index, keyhash_slot(entry_key(e)),
+                          slot_index_prefix(keyspace_hash(ks, entry_key(e))));
     return e;
 }
 
@@ -229,7 +239,7 @@ static void keyspace_edit_update(struct keyspace *ks, const struct keyspace_edit
     int64_t expire_ms = entry_expire_ms(now);
     int64_t field_expire_ms = entry_field_expire_ms(now);
     if (now != edit->before)
-        ks->bytes += mem_good_size(entry_size(now)) - mem_good_size(edit->size);
+        keyspace__add_bytes(ks, now, mem_good_size(entry_size(now)) - mem_good_size(edit->size));
     struct directory_handle handle = directory_open(&ks->directory, edit->hash);
     struct segment_pos pos = segment_locate(&handle.segment, edit->hash, BYTES_NONE, edit->before);
     must(pos.found);
@@ -245,7 +255,7 @@ static void keyspace_edit_update(struct keyspace *ks, const struct keyspace_edit
 ATTR_NOINLINE static void keyspace_edit_recount(struct keyspace *ks, struct keyspace_edit *edit,
                                                 struct entry *now) {
     size_t external_bytes = entry_external_bytes(now);
-    ks->bytes += external_bytes - edit->external_bytes;
+    keyspace__add_bytes(ks, now, external_bytes - edit->external_bytes);
     edit->external_bytes = external_bytes;
     edit->is_bare = entry_is_bare(now);
     if (LIKELY(now == edit->before && entry_expire_ms(now) == edit->expire_ms &&
@@ -282,7 +292,8 @@ size_t keyspace_bytes(const struct keyspace *ks) {
 }
 
 size_t keyspace_table_bytes(const struct keyspace *ks) {
-    return sizeof(*ks) + ks->directory.bytes + bucket_pool_spare_bytes(&ks->env.pool);
+    return sizeof(*ks) + ks->directory.bytes + bucket_pool_spare_bytes(&ks->env.pool) +
+           (ks->slot_index ? ks->slot_index->bytes : 0);
 }
 
 /* Frees a removed entry, leaving the rest of a large one for the next step. Returns the effort spent. */
@@ -294,6 +305,9 @@ static size_t keyspace_free_entry(struct keyspace *ks, struct entry *e, size_t e
 }
 
 bool keyspace_clear_step(struct keyspace *ks, size_t count_max) {
+    if (ks->slot_index && !slot_index_free_step(ks->slot_index, count_max))
+        return false;
+    ks->slot_index = NULL;
     size_t freed = 0;
     if (ks->partly_freed) {
         if (!entry_free_step(ks->partly_freed, count_max))

@@ -31,6 +31,8 @@ struct keyspace_options {
     uint64_t (*hash)(struct bytes key, uint64_t seed);
     /* Receives deleted entries and must outlive the keyspace. If NULL, they are freed immediately. */
     struct lazyfree *lazyfree;
+    bool has_slot_index; /* enables keyspace_slots.h */
+    bool has_slot_bytes; /* enables keyspace_slot_bytes */
 };
 
 /* Creates an empty keyspace (a few hundred bytes). */
@@ -158,7 +160,8 @@ struct keyspace_visitor {
 uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t count,
                        struct keyspace_visitor visitor);
 
-/* Removes and frees about `count_max` entries; true when the table is empty and small again. */
+/* Removes and frees about `count_max` entries; true when the table is empty and small again. A keyspace
+ * with a slot index can only be cleared further or freed afterwards. */
 bool keyspace_clear_step(struct keyspace *ks, size_t count_max);
 
 /* Asserts all invariants. O(n). */

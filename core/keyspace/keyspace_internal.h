@@ -5,6 +5,7 @@
 #include "core/keyspace/keyspace.h"
 #include "core/keyspace/keyspace_snapshot.h"
 #include "core/keyspace/prefetch_cache.h"
+#include "core/keyspace/slot_index.h"
 
 struct keyspace {
     struct directory directory;
@@ -13,6 +14,8 @@ struct keyspace {
     size_t expiring;
     size_t subexpiring;
     size_t bytes;
+    struct slot_index *slot_index;            /* NULL without has_slot_index */
+    size_t *slot_bytes;                       /* `bytes` by slot; NULL without has_slot_bytes */
     struct lazyfree *lazyfree;                /* not owned; may be NULL */
     struct entry *partly_freed;               /* large entry partly freed by keyspace_clear_step */
     uint64_t clear_hash;                      /* cursor of keyspace_clear_step */
@@ -21,6 +24,13 @@ struct keyspace {
     uint8_t snapshot_bit;                     /* the bit value of entries that need no saving */
     struct prefetch_cache prefetched;
 };
+
+/* Accounts for a change in the size of `e`; a decrease wraps around. */
+static inline void keyspace__add_bytes(struct keyspace *ks, const struct entry *e, size_t delta) {
+    ks->bytes += delta;
+    if (UNLIKELY(ks->slot_bytes != NULL))
+        ks->slot_bytes[keyhash_slot(entry_key(e))] += delta;
+}
 
 /* Passes the entry to the active snapshot unless it is already saved. */
 void keyspace__save(struct keyspace *ks, struct entry *e);

@@ -441,6 +441,22 @@ void segment_each_at_home(const struct segment *s, uint32_t home, const struct s
     }
 }
 
+void segment_each_candidate(const struct segment *s, uint32_t subhash,
+                            void (*visit)(void *ctx, struct entry *e), void *ctx) {
+    uint32_t home = segment_home(subhash, s->bucket_count);
+    const struct bucket *h = &s->buckets[home];
+    for (uint32_t d = 0; d <= probe_count(h, s->bucket_count); d++) {
+        const struct bucket *b = &s->buckets[bucket_after(home, d, s->bucket_count)];
+        for (unsigned match = bucket_match(b, (uint8_t)subhash); match != 0; match &= match - 1) {
+            const struct entry *e = bucket_candidate(b, match & -match, subhash);
+            if (e)
+                visit(ctx, (struct entry *)(uintptr_t)e);
+        }
+    }
+    for (uint32_t i = 0; bucket_probe_len(h) == BUCKET_PROBE_STASH && i < stash_count(s); i++)
+        visit(ctx, s->info->stash->entries[i]);
+}
+
 size_t segment_bytes(const struct segment *s) {
     size_t bytes = segment_is_empty(s) ? 0 : mem_good_size((size_t)s->bucket_count * sizeof(struct bucket));
     return bytes + (s->info->stash ? mem_usable(s->info->stash) : 0);

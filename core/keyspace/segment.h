@@ -168,6 +168,10 @@ void segment_prefetch(const struct segment *s, bool expiring_only);
 void segment_each_at_home(const struct segment *s, uint32_t home, const struct segment_env *env,
                           void (*visit)(void *ctx, struct entry *e, uint64_t hash), void *ctx);
 
+/* Calls `visit` once for each entry that may have this subhash. Does not read the entries. */
+void segment_each_candidate(const struct segment *s, uint32_t subhash,
+                            void (*visit)(void *ctx, struct entry *e), void *ctx);
+
 /* Bytes of buckets and stash. */
 size_t segment_bytes(const struct segment *s);
 

@@ -1,0 +1,134 @@
+/* keyspace_slots.c: finds the entries of a slot through the hash prefixes in the slot index.
+ *
+ * A scan takes the lowest remaining prefixes of a chunk, prefetches their buckets and entries, and looks them up. Keys
+ * of any slot may share a prefix, so each candidate is verified. */
+#include "core/keyspace/keyspace_slots.h"
+
+#include "core/base/buf.h"
+#include "core/keyspace/keyspace_internal.h"
+
+enum { SLOT_BATCH_MAX = 32, SLOT_POSITION_SHIFT = KEYSPACE_POSITION_BITS - 32 };
+
+/* Distinct prefixes, ascending. */
+struct slot_batch {
+    size_t count;
+    uint32_t prefixes[SLOT_BATCH_MAX + 1];
+};
+
+struct slot_search {
+    const struct keyspace *ks;
+    unsigned slot;
+    struct keyspace_visitor visitor;
+    uint64_t hash; /* the wanted prefix and subhash */
+    uint32_t depth;
+};
+
+size_t keyspace_slot_count(const struct keyspace *ks, unsigned slot) {
+    const struct slot_keys *keys = ks ? ks->slot_index->slots[slot] : NULL;
+    return keys ? keys->count : 0;
+}
+
+size_t keyspace_slot_bytes(const struct keyspace *ks, unsigned slot) {
+    return ks && ks->slot_bytes ? ks->slot_bytes[slot] : 0;
+}
+
+/* Selects the chunk's `count_max` lowest prefixes that are at least `from`. */
+static void batch_select(struct slot_batch *batch, const struct slot_chunk *chunk, uint32_t from,
+                         size_t count_max) {
+    batch->count = 0;
+    for (uint32_t i = 0; i < chunk->count; i++) {
+        uint32_t prefix = chunk->prefixes[i];
+        if (prefix < from)
+            continue;
+        size_t at = batch->count;
+        while (at > 0 && batch->prefixes[at - 1] > prefix)
+            at--;
+        if (at > 0 && batch->prefixes[at - 1] == prefix)
+            continue;
+        memmove(&batch->prefixes[at + 1], &batch->prefixes[at], (batch->count - at) * sizeof prefix);
+        batch->prefixes[at] = prefix;
+        batch->count += batch->count < count_max;
+    }
+}
+
+static void search_prefetch(void *ctx, struct entry *e) {
+    (void)ctx;
+    prefetch_line(e);
+}
+
+static void search_verify(void *ctx, struct entry *e) {
+    const struct slot_search *search = ctx;
+    uint64_t hash = keyspace_hash(search->ks, entry_key(e));
+    if (slot_index_prefix(hash) == slot_index_prefix(search->hash) &&
+        segment_subhash(hash, search->depth) == segment_subhash(search->hash, search->depth) &&
+        keyhash_slot(entry_key(e)) == search->slot)
+        search->visitor.visit(search->visitor.ctx, e, hash);
+}
+
+/* Visits the candidates for a prefix. In a segment deeper than 16 bits, it spans several subhashes. */
+static void search_prefix(struct slot_search *search, uint32_t prefix,
+                          void (*visit)(void *, struct entry *)) {
+    search->hash = (uint64_t)prefix << 32;
+    struct segment s = directory_open(&search->ks->directory, search->hash).segment;
+    search->depth = s.depth;
+    do {
+        segment_each_candidate(&s, segment_subhash(search->hash, s.depth), visit, search);
+        search->hash += UINT64_C(1) << (64 - SEGMENT_SUBHASH_BITS - s.depth);
+    } while (slot_index_prefix(search->hash) == prefix);
+}
+
+uint64_t keyspace_slot_scan(const struct keyspace *ks, unsigned slot, uint64_t position, size_t count,
+                            struct keyspace_visitor visitor) {
+    if (keyspace_slot_count(ks, slot) == 0)
+        return KEYSPACE_POSITION_END;
+    struct slot_search search = {.ks = ks, .slot = slot, .visitor = visitor};
+    uint64_t next = position >> SLOT_POSITION_SHIFT;
+    while (next <= UINT32_MAX && count > 0) {
+        uint32_t from = (uint32_t)next;
+        size_t wanted = count < SLOT_BATCH_MAX ? count : SLOT_BATCH_MAX;
+        struct slot_batch batch;
+        batch_select(&batch, slot_index_chunk(ks->slot_index->slots[slot], from, &next), from, wanted);
+        if (batch.count == wanted)
+            next = (uint64_t)batch.prefixes[wanted - 1] + 1;
+        for (size_t i = 0; i < batch.count; i++)
+            keyspace_prefetch(ks, (uint64_t)batch.prefixes[i] << 32);
+        for (size_t i = 0; i < batch.count; i++)
+            search_prefix(&search, batch.prefixes[i], search_prefetch);
+        for (size_t i = 0; i < batch.count; i++)
+            search_prefix(&search, batch.prefixes[i], search_verify);
+        count -= batch.count;
+    }
+    return next << SLOT_POSITION_SHIFT;
+}
+
+struct slot_found {
+    struct entry *entry;
+    uint64_t hash;
+};
+
+static void drop_collect(void *ctx, struct entry *e, uint64_t hash) {
+    struct slot_found found = {e, hash};
+    buf_put(ctx, (const char *)&found, sizeof found);
+}
+
+void keyspace_slot_list(struct keyspace *ks, unsigned slot, size_t count, struct keyspace_visitor visitor) {
+    if (keyspace_slot_count(ks, slot) == 0)
+        return;
+    uint64_t position = (uint64_t)slot_index_lower_bound(ks->slot_index->slots[slot]) << SLOT_POSITION_SHIFT;
+    (void)keyspace_slot_scan(ks, slot, position, count, visitor);
+}
+
+bool keyspace_slot_drop(struct keyspace *ks, unsigned slot, size_t count, struct keyspace_visitor visitor) {
+    struct buf list;
+    buf_init(&list);
+    keyspace_slot_list(ks, slot, count, (struct keyspace_visitor){drop_collect, &list});
+    for (size_t at = 0; at < list.len; at += sizeof(struct slot_found)) {
+        struct slot_found found;
+        memcpy(&found, list.ptr + at, sizeof found);
+        if (visitor.visit)
+            visitor.visit(visitor.ctx, found.entry, found.hash);
+        keyspace_delete(ks, entry_key(found.entry), found.hash);
+    }
+    buf_deinit(&list);
+    return keyspace_slot_count(ks, slot) == 0;
+}

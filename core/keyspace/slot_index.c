@@ -1,0 +1,156 @@
+/* slot_index.c: linear hashing (Litwin, 1980) of each slot's prefixes.
+ *
+ * Hash tags can put any number of keys in one slot, so a slot grows and shrinks by one chunk at a time. Chunks are
+ * addressed by the bit-reversed prefix, which gives each a contiguous range, and scans the order of keyspace_scan.
+ *
+ * I1  With n chunks and 2^b the least power of two >= n, a prefix is in chunk c = reverse(prefix) mod 2^b, or in
+ *     c - 2^(b-1) if c >= n.
+ * I2  `chunks` has room for 2^b chunks. */
+#include "core/keyspace/slot_index.h"
+
+#include "core/base/mem.h"
+
+enum {
+    SLOT_SPLIT_ABOVE = 96, /* mean prefixes per chunk */
+    SLOT_MERGE_BELOW = 32,
+    SLOT_CHUNK_STEP = 16, /* prefixes by which a chunk's capacity changes */
+};
+
+static uint32_t reverse_bits(uint32_t v) {
+    v = (v >> 1 & 0x55555555) | (v & 0x55555555) << 1;
+    v = (v >> 2 & 0x33333333) | (v & 0x33333333) << 2;
+    v = (v >> 4 & 0x0f0f0f0f) | (v & 0x0f0f0f0f) << 4;
+    return __builtin_bswap32(v);
+}
+
+/* 2^b of I1. */
+static uint32_t chunk_span(uint32_t chunk_count) {
+    return 1u << (31 - __builtin_clz(2 * chunk_count - 1));
+}
+
+static uint32_t chunk_number(const struct slot_keys *keys, uint32_t prefix) {
+    uint32_t span = chunk_span(keys->chunk_count);
+    uint32_t number = reverse_bits(prefix) & (span - 1);
+    return number < keys->chunk_count ? number : number - span / 2; /* I1 */
+}
+
+/* Reallocates a block of the index; a size of 0 stands for no block. */
+static void *index_resize(struct slot_index *index, void *block, size_t old_size, size_t size) {
+    index->bytes += (size ? mem_good_size(size) : 0) - (old_size ? mem_good_size(old_size) : 0);
+    void *moved = size ? mem_alloc(size) : NULL;
+    if (moved && block)
+        memcpy(moved, block, size < old_size ? size : old_size);
+    mem_free(block);
+    return moved;
+}
+
+static void chunk_resize(struct slot_index *index, struct slot_chunk *chunk, uint32_t cap) {
+    chunk->prefixes =
+        index_resize(index, chunk->prefixes, chunk->cap * sizeof(uint32_t), cap * sizeof(uint32_t));
+    chunk->cap = cap;
+}
+
+static void keys_put(struct slot_index *index, struct slot_keys *keys, uint32_t prefix) {
+    struct slot_chunk *chunk = &keys->chunks[chunk_number(keys, prefix)];
+    if (chunk->count == chunk->cap)
+        chunk_resize(index, chunk, chunk->cap + SLOT_CHUNK_STEP);
+    chunk->prefixes[chunk->count++] = prefix;
+}
+
+static size_t keys_size(uint32_t chunk_count) {
+    return sizeof(struct slot_keys) + chunk_span(chunk_count) * sizeof(struct slot_chunk); /* I2 */
+}
+
+/* Adds or removes the last chunk, and redistributes the one chunk that this affects. */
+static void keys_resize(struct slot_index *index, unsigned slot, uint32_t chunk_count) {
+    struct slot_keys *keys = index->slots[slot];
+    uint32_t old_count = keys->chunk_count;
+    bool is_split = chunk_count > old_count;
+    uint32_t affected = is_split ? old_count - chunk_span(chunk_count) / 2 : chunk_count;
+    struct slot_chunk old = keys->chunks[affected];
+    keys->chunks[affected] = (struct slot_chunk){0};
+    if (keys_size(chunk_count) != keys_size(old_count))
+        keys = index->slots[slot] = index_resize(index, keys, keys_size(old_count), keys_size(chunk_count));
+    if (is_split)
+        keys->chunks[old_count] = (struct slot_chunk){0};
+    keys->chunk_count = chunk_count;
+    for (uint32_t i = 0; i < old.count; i++)
+        keys_put(index, keys, old.prefixes[i]);
+    chunk_resize(index, &old, 0);
+}
+
+/* Deleting in scan order leaves the remaining chunks full, however low the mean is. Those are not merged. */
+static bool keys_should_merge(const struct slot_keys *keys) {
+    uint32_t last = keys->chunk_count - 1;
+    if (last == 0 || keys->count >= (size_t)keys->chunk_count * SLOT_MERGE_BELOW)
+        return false;
+    return keys->chunks[last].count + keys->chunks[last - chunk_span(last + 1) / 2].count <= SLOT_SPLIT_ABOVE;
+}
+
+struct slot_index *slot_index_new(void) {
+    struct slot_index *index = mem_zalloc(sizeof *index);
+    index->bytes = sizeof *index;
+    return index;
+}
+
+bool slot_index_free_step(struct slot_index *index, size_t chunk_count_max) {
+    for (; index->freed_slots < KEYHASH_SLOT_COUNT; index->freed_slots++) {
+        struct slot_keys *keys = index->slots[index->freed_slots];
+        while (keys && keys->chunk_count > 0) {
+            if (chunk_count_max-- == 0)
+                return false;
+            mem_free(keys->chunks[--keys->chunk_count].prefixes);
+        }
+        mem_free(keys);
+    }
+    mem_free(index);
+    return true;
+}
+
+void slot_index_add(struct slot_index *index, unsigned slot, uint32_t prefix) {
+    struct slot_keys *keys = index->slots[slot];
+    if (UNLIKELY(!keys)) {
+        keys = index->slots[slot] = index_resize(index, NULL, 0, keys_size(1));
+        *keys = (struct slot_keys){.chunk_count = 1};
+        keys->chunks[0] = (struct slot_chunk){0};
+    }
+    keys_put(index, keys, prefix);
+    if (prefix < keys->lower_bound)
+        keys->lower_bound = prefix;
+    if (++keys->count > (size_t)keys->chunk_count * SLOT_SPLIT_ABOVE)
+        keys_resize(index, slot, keys->chunk_count + 1);
+}
+
+void slot_index_remove(struct slot_index *index, unsigned slot, uint32_t prefix) {
+    struct slot_keys *keys = index->slots[slot];
+    struct slot_chunk *chunk = &keys->chunks[chunk_number(keys, prefix)];
+    uint32_t at = 0;
+    while (at < chunk->count && chunk->prefixes[at] != prefix)
+        at++;
+    must(at < chunk->count);
+    chunk->prefixes[at] = chunk->prefixes[--chunk->count];
+    if (chunk->count == 0)
+        chunk_resize(index, chunk, 0);
+    else if (chunk->count + 2 * SLOT_CHUNK_STEP <= chunk->cap)
+        chunk_resize(index, chunk, chunk->cap - SLOT_CHUNK_STEP);
+    if (--keys->count == 0) {
+        index->slots[slot] = index_resize(index, keys, keys_size(keys->chunk_count), 0);
+    } else if (keys_should_merge(keys)) {
+        keys_resize(index, slot, keys->chunk_count - 1);
+    }
+}
+
+const struct slot_chunk *slot_index_chunk(const struct slot_keys *keys, uint32_t prefix, uint64_t *end_out) {
+    uint32_t number = chunk_number(keys, prefix);
+    uint32_t span = chunk_span(keys->chunk_count);
+    bool is_split = (number | span / 2) < keys->chunk_count;
+    *end_out = (uint64_t)(prefix | UINT32_MAX / (is_split ? span : span / 2)) + 1;
+    return &keys->chunks[number];
+}
+
+uint32_t slot_index_lower_bound(struct slot_keys *keys) {
+    uint64_t end;
+    while (slot_index_chunk(keys, keys->lower_bound, &end)->count == 0)
+        keys->lower_bound = (uint32_t)end;
+    return keys->lower_bound;
+}

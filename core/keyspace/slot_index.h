@@ -1,0 +1,48 @@
+/* slot_index.h: for each hash slot, the multiset of its keys' hash prefixes. Private to core/keyspace.
+ *
+ * A prefix is the top 32 bits of a hash, enough to find the key in the table. The index holds no entry pointers, so it
+ * changes only when a key is created or deleted. It takes about 5 bytes per key. */
+#pragma once
+
+#include "core/base/keyhash.h"
+
+/* The prefixes in one aligned range, unordered. */
+struct slot_chunk {
+    uint32_t *prefixes;
+    uint32_t count;
+    uint32_t cap;
+};
+
+/* The keys of one slot. */
+struct slot_keys {
+    size_t count;
+    uint32_t chunk_count;
+    uint32_t lower_bound; /* no prefix is less */
+    struct slot_chunk chunks[];
+};
+
+struct slot_index {
+    size_t bytes;                                /* of the index itself */
+    unsigned freed_slots;                        /* cursor of slot_index_free_step */
+    struct slot_keys *slots[KEYHASH_SLOT_COUNT]; /* NULL: no keys */
+};
+
+static inline uint32_t slot_index_prefix(uint64_t hash) {
+    return (uint32_t)(hash >> 32);
+}
+
+struct slot_index *slot_index_new(void);
+
+/* Frees up to `chunk_count_max` chunks. Returns true when it has freed the index. No other call may follow. */
+bool slot_index_free_step(struct slot_index *index, size_t chunk_count_max);
+
+void slot_index_add(struct slot_index *index, unsigned slot, uint32_t prefix);
+
+/* Removes one occurrence, which must exist. */
+void slot_index_remove(struct slot_index *index, unsigned slot, uint32_t prefix);
+
+/* Borrows the chunk whose range contains `prefix`, and outputs the exclusive end of that range. */
+const struct slot_chunk *slot_index_chunk(const struct slot_keys *keys, uint32_t prefix, uint64_t *end_out);
+
+/* Advances lower_bound past empty chunks and returns it. */
+uint32_t slot_index_lower_bound(struct slot_keys *keys);
