@@ -59,6 +59,7 @@ struct shard {
     struct aof_status *aof_status;
     struct wait_queue *wait_queue;
     struct blocking *blocking;
+    struct slots *slots; /* NULL unless cluster-enabled */
     struct acl_log *acl_log;
     struct acl_shard *acl;
     struct watch *watch;

@@ -25,6 +25,7 @@
 #include "shards/scripting/functions.h"
 #include "shards/scripting/scripting.h"
 #include "shards/server/busy_loop.h"
+#include "shards/slots/slots.h"
 #include "shards/stats/latency.h"
 #include "shards/stats/monitor.h"
 #include "shards/stats/slowlog.h"
@@ -140,6 +141,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
     task_init(&shard->tasks);
     wait_queue_init(shard->wait_queue);
     blocking_init(shard->blocking);
+    slots_init(shard);
     shard->engine.ops = (struct engine_ops){
         .ctx = shard,
         .defer = incremental_start,
@@ -168,6 +170,7 @@ void shard_free(struct shard *shard) {
     wait_queue_deinit(shard->wait_queue);
     watch_deinit(shard->watch);
     blocking_deinit(shard->blocking);
+    slots_deinit(shard);
     scripting_deinit(shard);
     functions_deinit(shard);
     pending_replies_deinit(shard->pending_replies, shard->server->shard_count);

@@ -1,0 +1,43 @@
+/* cluster_view.h: what a node must know about the cluster to serve or redirect a command.
+ *
+ * Its creator fills in the fields. Once installed (shards/slots/slots.h) a view is immutable, and any thread may read
+ * it. Nodes are referred to by their index in `nodes`. */
+#pragma once
+
+#include "core/base/keyhash.h"
+
+enum {
+    CLUSTER_VIEW_MYSELF = 0,
+    CLUSTER_VIEW_NONE = UINT16_MAX,
+    CLUSTER_VIEW_ID_CHARS = 40,
+    CLUSTER_VIEW_IP_BYTES = 46,
+    CLUSTER_VIEW_HOSTNAME_BYTES = 256,
+};
+
+/* Strings are NUL-terminated, and empty if unknown. */
+struct cluster_view_node {
+    char id[CLUSTER_VIEW_ID_CHARS + 1];
+    char ip[CLUSTER_VIEW_IP_BYTES];
+    char hostname[CLUSTER_VIEW_HOSTNAME_BYTES];
+    uint16_t port; /* for clients */
+};
+
+struct cluster_view {
+    bool is_ok;       /* cluster_state */
+    uint16_t primary; /* the node that this one replicates; CLUSTER_VIEW_NONE on a primary */
+    /* By slot: a node, or CLUSTER_VIEW_NONE. */
+    uint16_t owner[KEYHASH_SLOT_COUNT];
+    uint16_t migrating_to[KEYHASH_SLOT_COUNT];
+    uint16_t importing_from[KEYHASH_SLOT_COUNT];
+    unsigned node_count;
+    struct cluster_view_node nodes[];
+};
+
+/* Gives the view of a primary in a cluster that is down, with no slot assigned and `node_count` (1 to 65535) zeroed
+ * nodes. Free it with mem_free. */
+struct cluster_view *cluster_view_new(unsigned node_count);
+
+/* True if the slot belongs to this node or to its primary. */
+static inline bool cluster_view_holds(const struct cluster_view *view, unsigned slot) {
+    return view->owner[slot] == (view->primary == CLUSTER_VIEW_NONE ? CLUSTER_VIEW_MYSELF : view->primary);
+}

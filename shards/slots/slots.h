@@ -1,0 +1,33 @@
+/* slots.h: each shard's current cluster view, and its replacement. The caller holds the shard's baton. */
+#pragma once
+
+#include "cluster/view/cluster_view.h"
+#include "shards/runtime/shard.h"
+
+struct slots_update;
+
+/* shard->slots; NULL unless cluster-enabled. */
+struct slots {
+    struct slots_update *update; /* owns `view` */
+    const struct cluster_view *view;
+    uint64_t last_sequence; /* shard 0: of the latest update started */
+};
+
+/* In cluster mode, starts with a view in which no slot is served. */
+void slots_init(struct shard *shard);
+void slots_deinit(struct shard *shard);
+
+/* Borrows the shard's view until the running command or message returns. Cluster mode only. */
+static inline const struct cluster_view *slots_view(const struct shard *shard) {
+    return shard->slots->view;
+}
+
+/* On shard 0: takes `view` and installs it on all shards. Later calls `done` (may be NULL) on shard 0, possibly during
+ * a visit; from then on no command runs under an older view. Calls may overlap: the latest view wins. Installation
+ * waits for a running global transaction, which therefore must not wait for `done`. */
+void slots_install(struct shard *shard, struct cluster_view *view,
+                   void (*done)(struct shard *shard, void *ctx), void *ctx);
+
+/* The same, complete on return. The caller holds all batons (a SCOPE_NODE handler with exec.is_nested), or the shards
+ * have not started. */
+void slots_install_now(struct server *server, struct cluster_view *view);
