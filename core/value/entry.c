@@ -110,9 +110,9 @@ struct entry *entry_new_int(struct bytes key, int64_t value, int64_t expire_ms) 
     return e;
 }
 
-struct entry *entry_new_big(struct bytes key, char *block, size_t len, int64_t expire_ms) {
+struct entry *entry_new_big(struct bytes key, struct blob *blob, size_t len, int64_t expire_ms) {
     struct entry *e = entry__make(key, ENTRY_BIG, 0, expire_ms);
-    entry__put_big(e, (struct entry_big){block, len, mem_usable(block)});
+    entry__adopt_blob(e, blob, len);
     return e;
 }
 
@@ -126,11 +126,11 @@ struct entry *entry_new_str(struct bytes key, struct bytes value, int64_t expire
             memcpy(entry__inline_ptr(e), value.ptr, value.len);
         return e;
     }
-    char *block = mem_try_alloc(value.len);
-    if (!block)
+    struct blob *blob = blob_try_new(value.len);
+    if (!blob)
         return NULL;
-    memcpy(block, value.ptr, value.len);
-    return entry_new_big(key, block, value.len, expire_ms);
+    memcpy(blob->data, value.ptr, value.len);
+    return entry_new_big(key, blob, value.len, expire_ms);
 }
 
 static void entry_put_object(struct entry *e, uint8_t encoding, void *object) {
@@ -163,7 +163,7 @@ void entry_free(struct entry *e) {
     if (!e)
         return;
     if (entry_payload(e) == ENTRY_BIG)
-        mem_free(entry__big(e).ptr);
+        entry__release_blob(e);
     else if (entry_payload(e) == ENTRY_OBJECT)
         value_ops(entry_type(e))->free(entry_object(e), entry_object_encoding(e));
     mem_free(e);
@@ -193,12 +193,10 @@ struct entry *entry_dup(const struct entry *e, struct bytes key) {
     struct entry_big big = {NULL, 0, 0};
     if (payload == ENTRY_BIG) {
         big = entry__big(e);
-        char *block = mem_try_alloc(big.len);
-        if (!block)
+        big.blob = blob_try_new(big.len);
+        if (!big.blob)
             return NULL;
-        memcpy(block, big.ptr, big.len);
-        big.ptr = block;
-        big.cap = mem_usable(block);
+        memcpy(big.blob->data, entry__big(e).blob->data, big.len);
     }
 
     struct entry *copy = entry__make(key, payload, inline_len, entry_expire_ms(e));
@@ -211,7 +209,7 @@ struct entry *entry_dup(const struct entry *e, struct bytes key) {
         memcpy(entry__inline_ptr(copy), from.ptr + from.len, inline_len);
         break;
     }
-    case ENTRY_BIG: entry__put_big(copy, big); break;
+    case ENTRY_BIG: entry__adopt_blob(copy, big.blob, big.len); break;
     case ENTRY_OBJECT: {
         uint8_t encoding = entry_object_encoding(e);
         entry_put_object(copy, encoding, value_ops(entry_type(e))->dup(entry_object(e), encoding));
@@ -239,7 +237,7 @@ struct entry *entry_rekey(struct entry *e, struct bytes key) {
 size_t entry_external_bytes(const struct entry *e) {
     if (entry_payload(e) == ENTRY_OBJECT)
         return value_ops(entry_type(e))->bytes(entry_object(e), entry_object_encoding(e));
-    return UNLIKELY(entry_payload(e) == ENTRY_BIG) ? entry__big(e).cap : 0;
+    return UNLIKELY(entry_payload(e) == ENTRY_BIG) ? sizeof(struct blob) + entry__big(e).cap : 0;
 }
 
 size_t entry_bytes(const struct entry *e) {
@@ -285,7 +283,7 @@ void entry_check(const struct entry *e) {
     if (s.payload == ENTRY_BIG) {
         struct entry_big big = entry__big(e);
         must(big.len <= big.cap);
-        must(big.cap == mem_usable(big.ptr));
+        must(big.cap == blob_capacity(big.blob));
     }
     if (s.payload == ENTRY_OBJECT) {
         must(entry_object(e) != NULL);

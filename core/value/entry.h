@@ -21,6 +21,7 @@
  * keyspace_edit_end. Only the owning thread may use an entry. */
 #pragma once
 
+#include "core/base/blob.h"
 #include "core/value/value.h"
 
 enum {
@@ -59,9 +60,9 @@ struct entry {
     unsigned char parts[];
 };
 
-/* A separately allocated string. */
+/* A separately allocated string. Replies may share the blob, which is then copied before a write. */
 struct entry_big {
-    char *ptr;
+    struct blob *blob;
     size_t len;
     size_t cap;
 };
@@ -75,9 +76,9 @@ struct entry *entry_new_str(struct bytes key, struct bytes value, int64_t expire
 /* Creates a string entry that holds an integer. Never NULL. */
 struct entry *entry_new_int(struct bytes key, int64_t value, int64_t expire_ms);
 
-/* Creates a string entry without copying the value: takes ownership of `block`, a mem_alloc block holding `len` bytes.
+/* Creates a string entry without copying the value: takes a reference to `blob`, which holds `len` bytes.
  * Does not try the integer encoding. */
-struct entry *entry_new_big(struct bytes key, char *block, size_t len, int64_t expire_ms);
+struct entry *entry_new_big(struct bytes key, struct blob *blob, size_t len, int64_t expire_ms);
 
 /* Creates an entry that takes ownership of `object`. `type` is not VALUE_STRING and `encoding` is below 16. */
 struct entry *entry_new_object(struct bytes key, enum value_type type, uint8_t encoding, void *object);

@@ -33,6 +33,17 @@ static inline void entry__put_big(struct entry *e, struct entry_big big) {
     memcpy(e->parts + entry_payload_offset(e), &big, sizeof(big));
 }
 
+/* Takes a reference to a blob of `len` bytes and makes it the payload. */
+static inline void entry__adopt_blob(struct entry *e, struct blob *blob, size_t len) {
+    blob_set_stored(blob, true);
+    entry__put_big(e, (struct entry_big){blob, len, blob_capacity(blob)});
+}
+
+static inline void entry__release_blob(struct entry *e) {
+    blob_set_stored(entry__big(e).blob, false);
+    blob_release(entry__big(e).blob);
+}
+
 /* Allocates a string entry with its header, expiry and key; the caller writes the payload. `inline_len` applies only to
  * ENTRY_INLINE. */
 struct entry *entry__make(struct bytes key, enum entry_payload payload, size_t inline_len, int64_t expire_ms);

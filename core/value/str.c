@@ -6,11 +6,11 @@
  * I1  A separate block doubles up to 1 MiB and then grows by 1 MiB, to amortise appends. The first write to an empty
  *     value allocates the exact size.
  * I2  Allocation comes before any modification, so a failure changes nothing.
- * I3  After any mutation other than str_replace and str_set_int, OBJECT ENCODING reports raw. */
+ * I3  After any mutation other than str_replace and str_set_int, OBJECT ENCODING reports raw.
+ * I4  A shared blob is never written: it is replaced or copied first. */
 #include "core/value/str.h"
 
 #include "core/base/copy.h"
-#include "core/base/mem.h"
 #include "core/value/entry_internal.h"
 
 #define STR_GROW_AHEAD_MAX ((size_t)1 << 20)
@@ -25,7 +25,11 @@ struct bytes str_view(const struct entry *e, char scratch[NUM_INT_TEXT_MAX]) {
         return bytes_of(scratch, num_from_int(scratch, entry__int(e)));
     must(payload == ENTRY_BIG);
     struct entry_big big = entry__big(e);
-    return bytes_of(big.ptr, big.len);
+    return bytes_of(big.blob->data, big.len);
+}
+
+struct blob *str_blob(const struct entry *e) {
+    return entry_payload(e) == ENTRY_BIG ? entry__big(e).blob : NULL;
 }
 
 size_t str_len(const struct entry *e) {
@@ -46,7 +50,7 @@ bool str_int(const struct entry *e, int64_t *out) {
 static void str_drop_block(struct entry *e) {
     must(entry_payload(e) != ENTRY_OBJECT);
     if (entry_payload(e) == ENTRY_BIG)
-        mem_free(entry__big(e).ptr);
+        entry__release_blob(e);
 }
 
 struct entry *str_set_int(struct entry *e, int64_t value) {
@@ -58,22 +62,27 @@ struct entry *str_set_int(struct entry *e, int64_t value) {
     return e;
 }
 
+struct entry *str_replace_blob(struct entry *e, struct blob *blob, size_t len) {
+    str_drop_block(e);
+    e = entry__relayout(e, ENTRY_BIG, 0, entry_expire_ms(e));
+    entry__adopt_blob(e, blob, len);
+    return e;
+}
+
 /* Replaces by a value that is too long to be inline. */
 static struct entry *str_replace_big(struct entry *e, struct bytes value) {
     struct entry_big big = {NULL, 0, 0};
     if (entry_payload(e) == ENTRY_BIG)
         big = entry__big(e);
     bool fits = big.cap >= value.len && big.cap / 2 <= value.len;
-    if (!fits) {
-        char *block = mem_try_alloc(value.len); /* I2 */
-        if (!block)
+    if (!fits || blob_is_shared(big.blob)) {         /* I4 */
+        struct blob *blob = blob_try_new(value.len); /* I2 */
+        if (!blob)
             return NULL;
-        str_drop_block(e);
-        big.ptr = block;
-        big.cap = mem_usable(block);
-        e = entry__relayout(e, ENTRY_BIG, 0, entry_expire_ms(e));
+        e = str_replace_blob(e, blob, value.len);
+        big = entry__big(e);
     }
-    copy_cold(big.ptr, value.ptr, value.len);
+    copy_cold(big.blob->data, value.ptr, value.len);
     big.len = value.len;
     entry__put_big(e, big);
     return e;
@@ -104,15 +113,12 @@ static size_t str_grow_ahead(size_t len) {
 static struct entry *str_move_out(struct entry *e, size_t len) {
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes text = str_view(e, scratch);
-    char *block = mem_try_alloc(text.len > 0 ? str_grow_ahead(len) : len);
-    if (!block)
+    struct blob *blob = blob_try_new(text.len > 0 ? str_grow_ahead(len) : len);
+    if (!blob)
         return NULL;
     if (text.len > 0)
-        memcpy(block, text.ptr, text.len);
-    struct entry_big big = {block, text.len, mem_usable(block)};
-    e = entry__relayout(e, ENTRY_BIG, 0, entry_expire_ms(e));
-    entry__put_big(e, big);
-    return e;
+        memcpy(blob->data, text.ptr, text.len);
+    return str_replace_blob(e, blob, text.len);
 }
 
 /* Converts the value to raw bytes and zero-pads it to `len`. May move e. Returns NULL, changing nothing, when out of
@@ -141,14 +147,13 @@ static struct entry *str_grow(struct entry *e, size_t len) {
             return NULL;
     }
     struct entry_big big = entry__big(e);
-    if (big.cap < len) {
-        char *block = mem_try_realloc(big.ptr, str_grow_ahead(len)); /* I2 */
-        if (!block)
+    if (big.cap < len || blob_is_shared(big.blob)) {                                              /* I4 */
+        big.blob = blob_try_resize(big.blob, big.len, big.cap < len ? str_grow_ahead(len) : len); /* I2 */
+        if (!big.blob)
             return NULL;
-        big.ptr = block;
-        big.cap = mem_usable(block);
+        big.cap = blob_capacity(big.blob);
     }
-    memset(big.ptr + big.len, 0, len - big.len);
+    memset(big.blob->data + big.len, 0, len - big.len);
     big.len = len;
     entry__put_big(e, big);
     return e;
@@ -156,7 +161,7 @@ static struct entry *str_grow(struct entry *e, size_t len) {
 
 /* The writable bytes of an entry returned by str_grow. */
 static char *str_text(struct entry *e) {
-    return entry_payload(e) == ENTRY_BIG ? entry__big(e).ptr : entry__inline_ptr(e);
+    return entry_payload(e) == ENTRY_BIG ? entry__big(e).blob->data : entry__inline_ptr(e);
 }
 
 struct entry *str_append(struct entry *e, struct bytes tail) {

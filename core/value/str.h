@@ -11,6 +11,9 @@
 /* The value, valid until the entry changes. An integer is formatted into `scratch`. */
 struct bytes str_view(const struct entry *e, char scratch[NUM_INT_TEXT_MAX]);
 
+/* Borrows the blob that holds the value; NULL if the value is inside the entry. */
+struct blob *str_blob(const struct entry *e);
+
 /* Length of the value in bytes. */
 size_t str_len(const struct entry *e);
 
@@ -19,6 +22,9 @@ bool str_int(const struct entry *e, int64_t *out);
 
 /* Replaces the value, encoding it as entry_new_str does. `value` must not point into e. */
 struct entry *str_replace(struct entry *e, struct bytes value) ATTR_MUST_USE;
+
+/* Replaces the value with the first `len` bytes of a blob, taking a reference. Never NULL. */
+struct entry *str_replace_blob(struct entry *e, struct blob *blob, size_t len) ATTR_MUST_USE;
 
 /* Replaces the value with an integer. Never NULL; in place if it already was an integer. */
 struct entry *str_set_int(struct entry *e, int64_t value) ATTR_MUST_USE;

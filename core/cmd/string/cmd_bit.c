@@ -259,20 +259,20 @@ static struct source *open_sources(struct exec *x, struct bytes **views_out, siz
 }
 
 /* Takes `block` (`len` bytes) and stores it in the destination without a TTL. An empty result deletes the key. */
-static void store_block(struct exec *x, enum bitops_op op, char *block, size_t len) {
+static void store_block(struct exec *x, enum bitops_op op, struct blob *block, size_t len) {
     struct key_view kv;
     bool exists = key_open_write(x, x->argv[2], &kv);
     if (len == 0) {
         if (exists)
             cmd_delete(&kv);
-        mem_free(block);
+        blob_release(block);
         return;
     }
     struct entry *e;
     if (len <= ENTRY_INLINE_MAX) {
         /* Appending forces the raw encoding even if the bytes look like an integer. */
-        e = str_append(entry_new_str(kv.key, BYTES_NONE, ENTRY_NO_EXPIRE), bytes_of(block, len));
-        mem_free(block);
+        e = str_append(entry_new_str(kv.key, BYTES_NONE, ENTRY_NO_EXPIRE), bytes_of(block->data, len));
+        blob_release(block);
     } else {
         e = entry_new_big(kv.key, block, len, ENTRY_NO_EXPIRE);
     }
@@ -292,11 +292,11 @@ void cmd_bitop(struct exec *x) {
     struct source *sources = open_sources(x, &views, &len);
     if (sources == NULL)
         return;
-    char *block = mem_try_alloc(len == 0 ? 1 : len);
+    struct blob *block = blob_try_new(len == 0 ? 1 : len);
     if (block == NULL) {
         cmd_reply_no_memory(x);
     } else {
-        bitops_combine(op, views, (size_t)x->argc - 3, block, len);
+        bitops_combine(op, views, (size_t)x->argc - 3, block->data, len);
         store_block(x, op, block, len);
         resp_int(x->out, (int64_t)len);
     }

@@ -120,11 +120,11 @@ Test(entry, overwriting_with_the_same_size_keeps_the_block) {
 }
 
 Test(entry, adopts_a_block_without_copying) {
-    char *block = mem_alloc(5000);
-    filled(block, 5000, 'z');
+    struct blob *block = blob_try_new(5000);
+    filled(block->data, 5000, 'z');
     struct entry *e = entry_new_big(BYTES_LIT("k"), block, 5000, ENTRY_NO_EXPIRE);
     char scratch[NUM_INT_TEXT_MAX];
-    cr_assert_eq(str_view(e, scratch).ptr, block);
+    cr_assert_eq(str_view(e, scratch).ptr, block->data);
     cr_assert_eq(entry_free_effort(e), 2);
     cr_assert_geq(entry_bytes(e), 5000);
     entry_free(e);

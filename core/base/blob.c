@@ -1,0 +1,81 @@
+/* blob.c: allocates and releases blobs, and keeps lists of them. */
+#include "core/base/blob.h"
+
+#include "core/base/mem.h"
+
+static struct blob *blob_init(struct blob *blob) {
+    atomic_init(&blob->refs, 1);
+    atomic_init(&blob->is_stored, false);
+    return blob;
+}
+
+struct blob *blob_try_new(size_t bytes) {
+    struct blob *blob = mem_try_alloc(sizeof *blob + bytes);
+    return blob ? blob_init(blob) : NULL;
+}
+
+struct blob *blob_new_copy(struct bytes data) {
+    struct blob *blob = blob_init(mem_alloc(sizeof *blob + data.len));
+    memcpy(blob->data, data.ptr, data.len);
+    return blob;
+}
+
+struct blob *blob_try_resize(struct blob *blob, size_t keep_bytes, size_t bytes) {
+    dcheck(keep_bytes <= bytes);
+    if (!blob_is_shared(blob))
+        return mem_try_realloc(blob, sizeof *blob + bytes);
+    struct blob *copy = blob_try_new(bytes);
+    if (!copy)
+        return NULL;
+    memcpy(copy->data, blob->data, keep_bytes);
+    blob_set_stored(copy, atomic_exchange_explicit(&blob->is_stored, false, memory_order_relaxed));
+    blob_release(blob);
+    return copy;
+}
+
+size_t blob_capacity(const struct blob *blob) {
+    return mem_usable(blob) - sizeof *blob;
+}
+
+void blob_release(struct blob *blob) {
+    if (blob &&
+        (!blob_is_shared(blob) || atomic_fetch_sub_explicit(&blob->refs, 1, memory_order_acq_rel) == 1))
+        mem_free(blob);
+}
+
+size_t blob_charged_bytes(const struct blob *blob) {
+    if (atomic_load_explicit(&blob->is_stored, memory_order_relaxed))
+        return 0;
+    return mem_usable(blob) / atomic_load_explicit(&blob->refs, memory_order_relaxed);
+}
+
+/* ---- lists ---- */
+
+void blob_list_deinit(struct blob_list *list) {
+    if (LIKELY(list->count == 0))
+        return;
+    for (size_t i = 0; i < list->count; i++)
+        blob_release(list->items[i]);
+    mem_free(list->items);
+    *list = (struct blob_list){0};
+}
+
+void blob_list_add(struct blob_list *list, struct blob *blob) {
+    if ((list->count & (list->count - 1)) == 0) /* the capacity is the next power of two */
+        list->items = mem_realloc(list->items, (list->count ? 2 * list->count : 1) * sizeof(struct blob *));
+    list->items[list->count++] = blob;
+}
+
+struct blob *blob_list_find(const struct blob_list *list, const char *data) {
+    for (size_t i = 0; list && i < list->count; i++)
+        if (list->items[i]->data == data)
+            return list->items[i];
+    return NULL;
+}
+
+struct bytes blob_list_keep(struct blob_list *list, const struct blob_list *from, struct bytes data) {
+    struct blob *blob = blob_list_find(from, data.ptr);
+    blob = blob ? blob_retain(blob) : blob_new_copy(data);
+    blob_list_add(list, blob);
+    return bytes_of(blob->data, data.len);
+}

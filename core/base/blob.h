@@ -1,0 +1,73 @@
+/* blob.h: a reference-counted block of bytes, so that a long string is stored, sent and passed between shards without
+ * copying (ADR 74).
+ *
+ * Invariant: the data is written only by the holder of the only reference, and a new reference is made only from an
+ * existing one. Releasing synchronizes with blob_is_shared, so a writer never overlaps an earlier reader.
+ * Thread: any holder of a reference. */
+#pragma once
+
+#include "core/base/bytes.h"
+
+#include <stdatomic.h>
+
+enum { BLOB_SHARE_MIN_BYTES = 16 << 10 }; /* shorter strings are cheaper to copy */
+
+struct blob {
+    atomic_uint refs;
+    atomic_bool
+        is_stored; /* an entry holds a reference and accounts for the memory; publishes no other data */
+    _Alignas(8) char data[];
+};
+
+/* Gives a blob of at least `bytes` uninitialised bytes with one reference, or NULL when out of memory. */
+struct blob *blob_try_new(size_t bytes) ATTR_MUST_USE;
+
+/* Gives a blob with a copy of `data`. Aborts when out of memory. */
+struct blob *blob_new_copy(struct bytes data) ATTR_MUST_USE;
+
+/* Exchanges the caller's reference for the only reference to a blob of at least `bytes` that starts with the same
+ * `keep_bytes`. Returns NULL, changing nothing, when out of memory. */
+struct blob *blob_try_resize(struct blob *blob, size_t keep_bytes, size_t bytes) ATTR_MUST_USE;
+
+/* Usable bytes of `data`. */
+size_t blob_capacity(const struct blob *blob);
+
+/* Adds a reference and returns the blob. */
+static inline struct blob *blob_retain(struct blob *blob) {
+    atomic_fetch_add_explicit(&blob->refs, 1, memory_order_relaxed);
+    return blob;
+}
+
+/* Drops a reference; the last one frees the blob. NULL is allowed. */
+void blob_release(struct blob *blob);
+
+/* False if the caller holds the only reference and may therefore write. */
+static inline bool blob_is_shared(const struct blob *blob) {
+    return atomic_load_explicit(&blob->refs, memory_order_acquire) != 1;
+}
+
+static inline void blob_set_stored(struct blob *blob, bool is_stored) {
+    atomic_store_explicit(&blob->is_stored, is_stored, memory_order_relaxed);
+}
+
+/* The memory to charge to one reference: an equal share, or nothing while an entry accounts for it. */
+size_t blob_charged_bytes(const struct blob *blob);
+
+/* References to the blobs that hold the long arguments of some commands. All zero is empty. */
+struct blob_list {
+    struct blob **items;
+    size_t count;
+};
+
+/* Releases all references; the list is empty afterwards. */
+void blob_list_deinit(struct blob_list *list);
+
+/* Takes a reference. */
+void blob_list_add(struct blob_list *list, struct blob *blob);
+
+/* Borrows the blob whose data starts at `data`, or returns NULL. `list` may be NULL. Linear, which costs less than
+ * receiving the blobs did. */
+struct blob *blob_list_find(const struct blob_list *list, const char *data);
+
+/* Keeps `data` alive in `list`: shares its blob if `from` (may be NULL) has it, else copies it. Returns the view. */
+struct bytes blob_list_keep(struct blob_list *list, const struct blob_list *from, struct bytes data);
