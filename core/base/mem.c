@@ -1,8 +1,14 @@
-/* mem.c: implements mem.h with mimalloc. No other file depends on the allocator.
+/* mem.c: implements mem.h with the current heap (heap.h) or, without one, mimalloc. No other file includes mimalloc.
  *
- * Sanitizer builds use the libc allocator so that ASan and LeakSanitizer see every block. Fault injection counters are
- * thread-local, so test threads do not affect each other. */
+ * Sanitizer builds replace mimalloc by the libc allocator. TSan builds keep the heaps, and so check who uses them. ASan
+ * builds bypass them, so that every block has red zones, a quarantine and a leak report; there, defragmentation moves
+ * every block, which exposes any pointer that it fails to update.
+ *
+ * Fault injection counters are thread-local, so test threads do not affect each other. */
 #include "core/base/mem.h"
+
+#include "core/base/heap.h"
+#include "core/base/page_heap.h"
 
 #include <malloc.h>
 #include <stdio.h>
@@ -20,9 +26,60 @@
 #define MEM_LIBC 0
 #endif
 
+#if !MEM_LIBC || defined(__SANITIZE_THREAD__)
+#define MEM_HEAPS 1
+#elif defined(__has_feature)
+#define MEM_HEAPS __has_feature(thread_sanitizer)
+#else
+#define MEM_HEAPS 0
+#endif
+
 #if !MEM_LIBC
 #include <mimalloc.h>
 #endif
+
+enum {
+    MEM_ALIGNMENT = 16,
+    MEM_COARSE_MIN = 256, /* between these sizes, mem_alloc uses only 8 classes per doubling */
+    MEM_COARSE_MAX = 4096,
+    MEM_COARSE_STEP_BITS = 3,
+    MEM_DEFRAG_BYTES_PER_EFFORT = 256,
+};
+
+static _Thread_local struct heap *mem_heap __attribute__((tls_model("initial-exec")));
+
+struct heap *mem_use_heap(struct heap *heap) {
+    struct heap *previous = mem_heap;
+    mem_heap = heap;
+    return previous;
+}
+
+void mem_leave_heap(const struct heap *heap) {
+    if (mem_heap == heap)
+        mem_heap = NULL;
+}
+
+static inline bool mem_has_heap(void) {
+    return MEM_HEAPS && LIKELY(mem_heap != NULL);
+}
+
+static inline bool mem_is_in_heap(const void *block) {
+    return MEM_HEAPS && LIKELY(page_heap_contains(block));
+}
+
+size_t mem_good_size(size_t bytes) {
+    size_t step = MEM_ALIGNMENT;
+    if (MEM_HEAPS && bytes > MEM_COARSE_MIN) {
+        if (bytes > MEM_COARSE_MAX)
+            return bytes <= PTRDIFF_MAX ? size_class_round(bytes) : bytes;
+        step = (size_t)1 << (size_class_log2(bytes - 1) - MEM_COARSE_STEP_BITS);
+    }
+    return ((bytes - (bytes != 0)) | (step - 1)) + 1;
+}
+
+size_t mem_tight_size(size_t bytes) {
+    return size_class_round(bytes);
+}
 
 static _Thread_local uint64_t mem_fail_countdown;
 
@@ -57,6 +114,8 @@ ATTR_NORETURN ATTR_COLD static void mem_exhausted(size_t bytes) {
 }
 
 static void *mem_raw_alloc(size_t bytes) {
+    if (mem_has_heap())
+        return heap_alloc(mem_heap, mem_good_size(bytes));
 #if MEM_LIBC
     return malloc(bytes ? bytes : 1);
 #else
@@ -64,7 +123,25 @@ static void *mem_raw_alloc(size_t bytes) {
 #endif
 }
 
+static void *mem_heap_realloc(void *block, size_t bytes) {
+    size_t usable = page_heap_span_of(block)->block_bytes;
+    /* Large blocks are sized by pages. This keeps the cost of growing one in small steps linear. */
+    size_t slack = usable > SIZE_CLASS_BYTES_MAX ? usable >> SIZE_CLASS_STEP_BITS : 0;
+    if (bytes <= usable && mem_good_size(bytes) + slack >= usable)
+        return block;
+    void *moved = mem_raw_alloc(bytes > usable && bytes < usable + slack ? usable + slack : bytes);
+    if (moved) {
+        memcpy(moved, block, bytes < usable ? bytes : usable);
+        heap_free(mem_heap, block);
+    }
+    return moved;
+}
+
 static void *mem_raw_realloc(void *block, size_t bytes) {
+    if (!block)
+        return mem_raw_alloc(bytes);
+    if (mem_is_in_heap(block))
+        return mem_heap_realloc(block, bytes);
 #if MEM_LIBC
     return realloc(block, bytes ? bytes : 1);
 #else
@@ -79,7 +156,18 @@ void *mem_alloc(size_t bytes) {
     return block;
 }
 
+void *mem_alloc_tight(size_t bytes) {
+    if (!mem_has_heap())
+        return mem_alloc(mem_tight_size(bytes));
+    void *block = mem_should_abort() ? NULL : heap_alloc(mem_heap, bytes);
+    if (UNLIKELY(!block))
+        mem_exhausted(bytes);
+    return block;
+}
+
 void *mem_zalloc(size_t bytes) {
+    if (mem_has_heap())
+        return memset(mem_alloc(bytes), 0, bytes);
 #if MEM_LIBC
     void *block = mem_should_abort() ? NULL : calloc(1, bytes ? bytes : 1);
 #else
@@ -97,19 +185,24 @@ void *mem_realloc(void *block, size_t bytes) {
     return moved;
 }
 
-void *mem_zalloc_aligned(size_t bytes, size_t alignment) {
+void *mem_try_alloc_aligned(size_t bytes, size_t alignment) {
 #if MEM_LIBC
     void *block = NULL;
-    if (mem_should_abort() || posix_memalign(&block, alignment, bytes) != 0)
-        block = NULL;
-    if (block)
-        memset(block, 0, bytes);
+    return posix_memalign(&block, alignment, bytes) == 0 ? block : NULL;
 #else
-    void *block = mem_should_abort() ? NULL : mi_zalloc_aligned(bytes, alignment);
+    mi_collect(false); /* unmaps this thread's regions that other threads have freed */
+    return mi_malloc_aligned(bytes, alignment);
 #endif
+}
+
+void *mem_zalloc_aligned(size_t bytes, size_t alignment) {
+    must(alignment <= PAGE_HEAP_PAGE_BYTES);
+    if (mem_has_heap())
+        return mem_zalloc(((bytes - (bytes != 0)) | (alignment - 1)) + 1);
+    void *block = mem_should_abort() ? NULL : mem_try_alloc_aligned(bytes, alignment);
     if (UNLIKELY(!block))
         mem_exhausted(bytes);
-    return block;
+    return memset(block, 0, bytes);
 }
 
 void *mem_try_alloc(size_t bytes) {
@@ -121,6 +214,10 @@ void *mem_try_realloc(void *block, size_t bytes) {
 }
 
 void mem_free(void *block) {
+    if (mem_is_in_heap(block)) {
+        heap_free(mem_heap, block);
+        return;
+    }
 #if MEM_LIBC
     free(block);
 #else
@@ -129,6 +226,8 @@ void mem_free(void *block) {
 }
 
 size_t mem_usable(const void *block) {
+    if (mem_is_in_heap(block))
+        return page_heap_span_of(block)->block_bytes;
 #if MEM_LIBC
     /* glibc's parameter is not const, but the block is only read. */
     union {
@@ -141,15 +240,45 @@ size_t mem_usable(const void *block) {
 #endif
 }
 
-size_t mem_good_size(size_t bytes) {
-#if MEM_LIBC
-    return (bytes + 15u) & ~(size_t)15u;
-#else
-    return mi_good_size(bytes);
-#endif
+bool mem_is_foreign(const void *block) {
+    return mem_has_heap() && mem_is_in_heap(block) && heap_is_foreign(mem_heap, block);
+}
+
+static bool mem_should_move(enum mem_defrag_mode mode, const void *block) {
+    if (!MEM_HEAPS)
+        return mem_usable(block) <= SIZE_CLASS_BYTES_MAX;
+    if (!mem_has_heap() || !mem_is_in_heap(block))
+        return false;
+    switch (mode) {
+    case MEM_DEFRAG_SPARSE: return heap_should_move(mem_heap, block);
+    case MEM_DEFRAG_FOREIGN: return heap_is_foreign(mem_heap, block);
+    case MEM_DEFRAG_ALL: break;
+    }
+    return true;
+}
+
+void *mem_defrag(struct mem_defrag *defrag, void *block) {
+    defrag->effort_left--;
+    if (!block)
+        return NULL;
+    size_t bytes = mem_usable(block);
+    void *moved = NULL;
+    if (mem_should_move(defrag->mode, block))
+        moved = MEM_HEAPS ? heap_alloc(mem_heap, bytes) : mem_raw_alloc(bytes);
+    if (!moved) {
+        defrag->misses++;
+        return block;
+    }
+    memcpy(moved, block, bytes);
+    mem_free(block);
+    defrag->hits++;
+    defrag->effort_left -= (int64_t)(bytes / MEM_DEFRAG_BYTES_PER_EFFORT);
+    return moved;
 }
 
 void mem_purge(void) {
+    if (mem_has_heap())
+        heap_purge(mem_heap);
 #if MEM_LIBC
     malloc_trim(0);
 #else

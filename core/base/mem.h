@@ -1,4 +1,6 @@
-/* mem.h: the allocator interface (mimalloc). All heap memory comes from here.
+/* mem.h: the allocator interface. All dynamic memory comes from here.
+ *
+ * A thread that runs a shard allocates from that shard's heap (heap.h); other threads use mimalloc directly.
  *
  * mem_alloc and its variants never return NULL: when memory runs out they abort with a message, as Redis does.
  * Allocations whose size a client controls (a large value, a bitmap) use mem_try_*, and the caller turns NULL into an
@@ -13,8 +15,22 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct heap;
+
+/* Makes this thread allocate from `heap`, or from mimalloc if it is NULL, and returns the previous choice. No other
+ * thread may use the heap meanwhile. */
+struct heap *mem_use_heap(struct heap *heap);
+
+/* Switches this thread to mimalloc if it is using `heap`. */
+void mem_leave_heap(const struct heap *heap);
+
 /* Allocates at least `bytes` bytes; aborts when out of memory. */
 void *mem_alloc(size_t bytes) ATTR_MUST_USE;
+
+/* Like mem_alloc, for numerous blocks that rarely grow: allocates mem_tight_size(bytes) bytes, which is at most 7 bytes
+ * or 1/32 more than `bytes` > 0. The block is 8-byte aligned, or 16-byte aligned if `bytes` is a multiple of 16. */
+void *mem_alloc_tight(size_t bytes) ATTR_MUST_USE;
+size_t mem_tight_size(size_t bytes);
 
 /* Like mem_alloc, but zero-filled. */
 void *mem_zalloc(size_t bytes) ATTR_MUST_USE;
@@ -22,12 +38,15 @@ void *mem_zalloc(size_t bytes) ATTR_MUST_USE;
 /* Resizes `block` (may be NULL) and returns its new address; aborts when out of memory. */
 void *mem_realloc(void *block, size_t bytes) ATTR_MUST_USE;
 
-/* Like mem_zalloc, with a power-of-two alignment. Free with mem_free. */
+/* Like mem_zalloc, with a power-of-two alignment up to 4096. Free with mem_free. */
 void *mem_zalloc_aligned(size_t bytes, size_t alignment) ATTR_MUST_USE;
 
 /* As mem_alloc and mem_realloc, but NULL when there is no memory (mem_try_realloc then leaves `block` as it was). */
 void *mem_try_alloc(size_t bytes) ATTR_MUST_USE;
 void *mem_try_realloc(void *block, size_t bytes) ATTR_MUST_USE;
+
+/* Allocates from mimalloc, never from a heap, with any power-of-two alignment. NULL when there is no memory. */
+void *mem_try_alloc_aligned(size_t bytes, size_t alignment) ATTR_MUST_USE;
 
 /* Frees `block`; NULL is allowed. */
 void mem_free(void *block);
@@ -35,10 +54,32 @@ void mem_free(void *block);
 /* Usable size of the block in bytes: the requested size rounded up to its size class. */
 size_t mem_usable(const void *block);
 
-/* What mem_usable would be for a block of `bytes`, without allocating. */
+/* The size of a heap block from mem_alloc(bytes): up to 15 bytes or 1/8 more, and 1/32 above 4 KiB. To use all of it
+ * on any thread, request this size. */
 size_t mem_good_size(size_t bytes);
 
-/* Returns unused pages to the system; slow, for MEMORY PURGE. */
+/* True if `block` shares a slab of another shard's heap with other blocks. Copy it rather than keep it for long. */
+bool mem_is_foreign(const void *block);
+
+enum mem_defrag_mode {
+    MEM_DEFRAG_SPARSE,  /* move blocks out of sparse slabs */
+    MEM_DEFRAG_FOREIGN, /* move blocks out of the slabs of other heaps */
+    MEM_DEFRAG_ALL,     /* move every heap block; for tests */
+};
+
+/* The budget and results of a defragmentation step. */
+struct mem_defrag {
+    enum mem_defrag_mode mode;
+    int64_t effort_left; /* one unit per block examined and per 256 bytes copied; a step ends soon after 0 */
+    uint64_t hits;       /* blocks moved */
+    uint64_t misses;     /* blocks left in place */
+};
+
+/* Moves `block` (may be NULL) to a new block of the current heap if the mode calls for it, and returns its address.
+ * The contents and mem_usable stay the same. The caller updates every pointer to it. */
+void *mem_defrag(struct mem_defrag *defrag, void *block) ATTR_MUST_USE;
+
+/* Returns the unused pages of mimalloc and the current heap to the system; slow, for MEMORY PURGE. */
 void mem_purge(void);
 
 /* Name and version for INFO's mem_allocator, e.g. "mimalloc-2.0.9". Writes at most `size` bytes with a NUL. */

@@ -208,7 +208,7 @@ void packed_node_check(const struct packed_node *n, bool has_values) {
     size_t front = PACKED_NODE_HEADER + n->count * (1 + packed_node_width(n));
     must(front + n->used <= packed_node_bytes(n)); /* I2 */
     must(mem_usable(n) >= packed_node_bytes(n));
-    must(mem_usable(n) < packed_node_bytes(n) + 16 || n->size16 > PACKED_NODE_NARROW16);
+    must(mem_good_size(packed_node_bytes(n)) == packed_node_bytes(n) || n->size16 > PACKED_NODE_NARROW16);
     size_t total = 0;
     for (size_t slot = 0; slot < n->count; slot++) {
         size_t offset = packed_node_offset(n, slot);

@@ -130,6 +130,7 @@ struct engine {
     int db_end;                /* dbs[db_end..] are all NULL */
     struct keyspace **dropped; /* flushed keyspaces awaiting lazy free */
     size_t dropped_count;
+    struct heap *heap;                /* its shard's heap, borrowed; may be NULL */
     struct lazyfree lazyfree;         /* large values awaiting lazy free */
     struct engine_snapshot *snapshot; /* the snapshot in progress, or NULL */
     uint64_t hash_seed;               /* the same in every shard of a server */

@@ -11,6 +11,7 @@
  * Always hiding on reads would be simpler, but DBSIZE would then count a key that GET has just reported missing. */
 #include "core/exec/key_view.h"
 
+#include "core/base/mem.h"
 #include "core/exec/lent.h"
 
 /* Returns true if the view is complete, false if the key must still be looked up in the keyspace. */
@@ -28,6 +29,13 @@ ATTR_NOINLINE static bool key_init_lent(struct lent_set *set, struct key_view *k
     return true;
 }
 
+/* In a global transaction: returns the key's engine, and allocates from its heap from now on. */
+ATTR_NOINLINE static struct engine *key_enter_owner(const struct key_view *kv) {
+    struct engine *engine = key_engine(kv);
+    mem_use_heap(engine->heap);
+    return engine;
+}
+
 ATTR_HOT_INLINE void key_init(struct exec *x, int db, struct bytes key, struct key_view *kv) {
     kv->x = x;
     kv->key = key;
@@ -36,7 +44,10 @@ ATTR_HOT_INLINE void key_init(struct exec *x, int db, struct bytes key, struct k
     kv->is_metadata_only = false;
     if (UNLIKELY(x->lent != NULL) && key_init_lent(x->lent, kv))
         return;
-    kv->ks = engine_find_db(key_engine(kv), db);
+    struct engine *engine = x->engine;
+    if (UNLIKELY(x->engines != NULL))
+        engine = key_enter_owner(kv);
+    kv->ks = engine_find_db(engine, db);
     if (LIKELY(x->first_key_hash != 0 && x->argc > 1 && key.ptr == x->argv[1].ptr))
         kv->hash = x->first_key_hash;
     else

@@ -4,7 +4,8 @@
  *        0      9  tags       low 8 bits of each slot's fragment; 0 if empty
  *        9      1  control    bits 0..3 probe length, bits 4..7 number of displaced entries
  *       10     54  words      nine 48-bit words, little endian; 0 if empty:
- *                             bits 0..43 address / 16, bits 44..46 high bits of the fragment, bit 47 expiring
+ *                             bits 0..43 address / ENTRY_ALIGNMENT, bits 44..46 high bits of the fragment,
+ *                             bit 47 expiring
  *
  * The fragment is the low 11 bits of an entry's subhash (segment.h). A lookup dereferences an entry only if they all
  * match; about 1 lookup in 200 has a false positive. A displaced entry overflowed from its home bucket; displaced
@@ -43,12 +44,13 @@ _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__, "words are read as lit
 /* An entry's word: its address and whether it or one of its fields expires. bucket_put adds the fragment. */
 static inline uint64_t bucket_word_of(const struct entry *e) {
     uintptr_t address = (uintptr_t)e;
-    must((address & ~(uintptr_t)(BUCKET_WORD_ENTRY << 4)) == 0);
-    return (uint64_t)address >> 4 | (entry_due_ms(e) != ENTRY_NO_EXPIRE ? BUCKET_WORD_EXPIRING : 0);
+    must((address & ~(uintptr_t)(BUCKET_WORD_ENTRY * ENTRY_ALIGNMENT)) == 0);
+    return (uint64_t)address / ENTRY_ALIGNMENT |
+           (entry_due_ms(e) != ENTRY_NO_EXPIRE ? BUCKET_WORD_EXPIRING : 0);
 }
 
 static inline struct entry *bucket_word_entry(uint64_t word) {
-    return (struct entry *)(uintptr_t)((word & BUCKET_WORD_ENTRY) << 4);
+    return (struct entry *)(uintptr_t)((word & BUCKET_WORD_ENTRY) * ENTRY_ALIGNMENT);
 }
 
 static inline bool bucket_word_expiring(uint64_t word) {

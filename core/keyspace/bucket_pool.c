@@ -18,7 +18,7 @@ static void *aligned_alloc_lines(size_t bytes) {
     void *block = mem_alloc(bytes);
     if (LIKELY(((uintptr_t)block & (CACHE_LINE_BYTES - 1)) == 0))
         return block;
-    /* mimalloc aligns these sizes already; this is the fallback for other allocators. */
+    /* Heaps and mimalloc align these sizes already; this is the fallback for other allocators. */
     mem_free(block);
     return mem_zalloc_aligned(bytes, CACHE_LINE_BYTES);
 }

@@ -239,7 +239,7 @@ static void keyspace_edit_update(struct keyspace *ks, const struct keyspace_edit
     int64_t expire_ms = entry_expire_ms(now);
     int64_t field_expire_ms = entry_field_expire_ms(now);
     if (now != edit->before)
-        keyspace__add_bytes(ks, now, mem_good_size(entry_size(now)) - mem_good_size(edit->size));
+        keyspace__add_bytes(ks, now, entry_block_bytes(entry_size(now)) - entry_block_bytes(edit->size));
     struct directory_handle handle = directory_open(&ks->directory, edit->hash);
     struct segment_pos pos = segment_locate(&handle.segment, edit->hash, BYTES_NONE, edit->before);
     must(pos.found);

@@ -3,7 +3,7 @@
  * A separate table node, key, value object and expiry record add 60 to 100 bytes to a 48-byte payload. An entry stores
  * everything in one block with an 8-byte header; flags say which optional parts are present (entry.h).
  *
- * I1  The block has mem_good_size(entry_size(e)) bytes, so its size follows from the header and a change within the
+ * I1  The block has entry_block_bytes(entry_size(e)) bytes, so its size follows from the header and a change within the
  *     size class needs no allocation.
  * I2  The wide part is present exactly if the key or inline value overflows its header field. A length that fits is
  *     always stored in the header.
@@ -40,8 +40,15 @@ static size_t shape_key_offset(const struct entry_shape *s) {
 }
 
 static size_t shape_size(const struct entry_shape *s) {
-    size_t size = shape_key_offset(s) + s->key_len + s->inline_len;
-    return size < ENTRY_ALIGNMENT ? ENTRY_ALIGNMENT : size; /* smaller blocks are less aligned */
+    return shape_key_offset(s) + s->key_len + s->inline_len;
+}
+
+static size_t entry_aligned_size(size_t size) {
+    return (size + ENTRY_ALIGNMENT - 1) & ~(size_t)(ENTRY_ALIGNMENT - 1);
+}
+
+size_t entry_block_bytes(size_t size) {
+    return mem_tight_size(entry_aligned_size(size));
 }
 
 static struct entry_shape shape_of(const struct entry *e) {
@@ -53,7 +60,7 @@ static struct entry_shape shape_of(const struct entry *e) {
 
 /* Allocates the full size class for a shape (I1). */
 static struct entry *shape_alloc(const struct entry_shape *s) {
-    return mem_alloc(mem_good_size(shape_size(s)));
+    return mem_alloc_tight(entry_aligned_size(shape_size(s)));
 }
 
 /* Writes lengths, flags and expiry. The caller sets meta and the RAW flag. */
@@ -94,7 +101,7 @@ struct entry *entry__relayout(struct entry *e, enum entry_payload payload, size_
         kept += was.inline_len < now.inline_len ? was.inline_len : now.inline_len;
 
     struct entry *moved = e;
-    if (mem_good_size(shape_size(&now)) != mem_good_size(shape_size(&was))) /* I1 */
+    if (entry_block_bytes(shape_size(&now)) != entry_block_bytes(shape_size(&was))) /* I1 */
         moved = shape_alloc(&now);
     memmove((char *)moved + shape_key_offset(&now), (char *)e + shape_key_offset(&was), kept);
     moved->meta = e->meta;
@@ -241,7 +248,7 @@ size_t entry_external_bytes(const struct entry *e) {
 }
 
 size_t entry_bytes(const struct entry *e) {
-    return mem_good_size(entry_size(e)) + entry_external_bytes(e); /* I1 */
+    return entry_block_bytes(entry_size(e)) + entry_external_bytes(e); /* I1 */
 }
 
 const char *entry_encoding_name(const struct entry *e) {

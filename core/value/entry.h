@@ -16,7 +16,7 @@
  *                  key
  *                  [value]  payload INLINE
  *
- * An entry is a 16-byte aligned block of mem_good_size(entry_size) bytes. Mutating functions that return an entry may
+ * An entry is a block of entry_block_bytes(entry_size) bytes. Mutating functions that return an entry may
  * have moved it, which invalidates the old pointer. Wrap changes to an entry in a keyspace in keyspace_edit_begin and
  * keyspace_edit_end. Only the owning thread may use an entry. */
 #pragma once
@@ -25,14 +25,21 @@
 #include "core/value/value.h"
 
 enum {
-    ENTRY_INLINE_MAX = 1024, /* longest value stored inside the entry */
+    ENTRY_INLINE_MAX = 4096, /* longest value stored inside the entry */
     ENTRY_EMBSTR_MAX = 44,   /* longest string that OBJECT ENCODING calls embstr */
     ENTRY_LRU_BITS = 24,     /* width of the eviction field */
-    ENTRY_ALIGNMENT = 16,    /* every entry's address is a multiple of it */
     ENTRY_HEADER_BYTES = 8,  /* fixed part */
     ENTRY_KEY_WIDE = 0xffff, /* key_len: see the wide part */
     ENTRY_VALUE_WIDE = 0xff, /* val_len: see the wide part */
 };
+
+/* Every entry's address is a multiple of this. A table slot has 44 bits for the quotient (bucket.h); user addresses
+ * have 47 bits on x86-64 and up to 48 elsewhere. */
+#ifdef __x86_64__
+enum { ENTRY_ALIGNMENT = 8 };
+#else
+enum { ENTRY_ALIGNMENT = 16 };
+#endif
 
 #define ENTRY_NO_EXPIRE INT64_C(-1)
 
@@ -186,15 +193,18 @@ static inline size_t entry__inline_len(const struct entry *e) {
     return wide;
 }
 
-/* Bytes used by the entry itself, from the header through the inline value. Its block has mem_good_size of this, and
+/* Bytes used by the entry itself, from the header through the inline value. Its block has entry_block_bytes, and
  * keeps that size while the entry keeps its address. */
 static inline size_t entry_size(const struct entry *e) {
     struct bytes key = entry_key(e);
     size_t size = (size_t)(key.ptr - (const char *)e) + key.len;
     if (entry_payload(e) == ENTRY_INLINE)
         size += entry__inline_len(e);
-    return size < ENTRY_ALIGNMENT ? ENTRY_ALIGNMENT : size;
+    return size;
 }
+
+/* The size of the block that holds an entry with this entry_size. */
+size_t entry_block_bytes(size_t size);
 
 /* Bytes allocated outside the entry, for a long string or an object. */
 size_t entry_external_bytes(const struct entry *e);

@@ -3,7 +3,8 @@
  * A shard's thread holds its baton while awake and releases it before sleeping. A sender that has pushed to a
  * sleeping shard takes the baton (one compare-and-swap), processes that shard's inbox and releases the baton. This
  * is a *visit*; it is much cheaper than waking the thread. In all contracts, "the owner's thread" means the baton
- * holder.
+ * holder. The shard's heap goes with the baton: the owner uses it from taking the baton, a visitor selects it with
+ * mem_use_heap, and releasing the baton ends its use.
  *
  * The protocol, where "empty" tests the inbox:
  *
@@ -17,6 +18,7 @@
 #pragma once
 
 #include "core/base/attr.h"
+#include "core/base/mem.h"
 #include "shards/runtime/yield.h"
 
 #include <stdatomic.h>
@@ -26,10 +28,12 @@ enum baton_state { BATON_OWNER, BATON_FREE, BATON_VISITOR };
 
 struct baton {
     _Alignas(CACHE_LINE_BYTES) atomic_int state;
+    struct heap *heap; /* may be NULL; constant while the shard runs */
 };
 
 static inline void baton_init(struct baton *baton) {
     atomic_init(&baton->state, BATON_OWNER);
+    baton->heap = NULL;
 }
 
 /* A full fence. ThreadSanitizer does not model fences, so its builds use a read-modify-write, which gives the same
@@ -52,12 +56,16 @@ static inline bool baton_is_free(struct baton *baton) {
 /* Takes the baton. Returns false if another thread holds it. Any thread. */
 static inline bool baton_try_take(struct baton *baton, enum baton_state as) {
     int expected = BATON_FREE;
-    return atomic_compare_exchange_strong_explicit(&baton->state, &expected, (int)as, memory_order_seq_cst,
-                                                   memory_order_relaxed);
+    bool is_taken = atomic_compare_exchange_strong_explicit(&baton->state, &expected, (int)as,
+                                                            memory_order_seq_cst, memory_order_relaxed);
+    if (is_taken && as == BATON_OWNER)
+        mem_use_heap(baton->heap);
+    return is_taken;
 }
 
 /* Releases the baton and fences, so the caller's next loads are ordered after the release. */
 static inline void baton_release(struct baton *baton) {
+    mem_leave_heap(baton->heap);
     atomic_store_explicit(&baton->state, BATON_FREE, memory_order_release);
     baton_fence(baton);
     YIELD_POINT();

@@ -57,6 +57,7 @@ struct shard {
     struct memory_reclaim *reclaim;
     struct client_eviction *client_eviction;
     struct aof_status *aof_status;
+    struct memory_trim *trim;
     struct wait_queue *wait_queue;
     struct blocking *blocking;
     struct slots *slots; /* NULL unless cluster-enabled */
@@ -114,6 +115,11 @@ struct shard {
     bool is_trimming_off;      /* DEBUG REPLYBUFFER RESIZING 0: quiet clients keep their buffers */
     bool is_stopping;
 };
+
+/* Gives a shard that is not running yet a heap, which it borrows. Without one it allocates from mimalloc. */
+static inline void shard_set_heap(struct shard *shard, struct heap *heap) {
+    shard->engine.heap = shard->baton.heap = heap;
+}
 
 /* The shard that owns a slot. */
 unsigned shard_of_slot(const struct server *server, unsigned slot);

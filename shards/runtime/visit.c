@@ -5,6 +5,7 @@
  * (socket output, fsync) sets wants_owner, and the visitor wakes that thread once, after releasing the baton. */
 #include "shards/runtime/visit.h"
 
+#include "core/base/heap.h"
 #include "shards/runtime/inbox.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
@@ -29,9 +30,12 @@ void visit_finish(struct shard *shard, struct shard *target) {
 
 static void visit_act(struct shard *shard, struct shard *target) {
     shard->stats.visits++;
+    struct heap *outer = mem_use_heap(target->engine.heap);
     shard_set_clock(target, shard->engine.now_us);
     shard_run_inbox(target);
+    heap_collect(target->engine.heap);
     visit_finish(shard, target);
+    mem_use_heap(outer);
 }
 
 void visit_wake(struct shard *shard, struct shard *target) {

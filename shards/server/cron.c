@@ -21,6 +21,7 @@
 #include "shards/memory/active_expire.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"
+#include "shards/memory/memory_trim.h"
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/busy.h"
@@ -123,6 +124,7 @@ void cron_run(struct shard *shard) {
     wait_queue_check_retries(shard);
     blocking_check_retries(shard);
     blocking_check_acks(shard);
+    memory_trim_tick(shard);
     stats_tick(shard);
     atomic_store_explicit(&shard->published_dirty, shard->engine.stats.dirty, memory_order_relaxed);
     atomic_store_explicit(&shard->aof_status->file_bytes, aof_sizes(shard).file_bytes, memory_order_relaxed);

@@ -16,6 +16,7 @@
 #include "shards/server/event_loop.h"
 
 #include "cluster/replication/repl_log.h"
+#include "core/base/heap.h"
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/clients/accept.h"
@@ -210,6 +211,7 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     if (wake_coalescing_is_due(&shard->coalesce, io_now_ns(shard->io)))
         event_loop_plan_coalescing(shard);
     event_loop_serve_blocked(shard);
+    heap_collect(shard->engine.heap);
     task_run(shard);
     if (shard->aof)
         aof_flush(shard);

@@ -8,6 +8,7 @@
  * or woken after its event loop is closed. */
 #include "shards/server/server_lifecycle.h"
 
+#include "core/base/heap.h"
 #include "core/base/mem.h"
 #include "core/io/io_worker.h"
 #include "core/log/logger.h"
@@ -83,6 +84,7 @@ struct server_block {
     struct listeners listeners;
     struct protocol_abuse abuse;
     struct shutdown shutdown;
+    struct heap *heaps[SHARDS_MAX]; /* freed last: any object may have blocks of any heap */
 };
 
 static struct server *server_alloc(void) {
@@ -172,6 +174,8 @@ void server_free(struct server *server) {
     pthread_mutex_destroy(&server->start_mutex);
     pthread_mutex_destroy(&server->scripting->busy_mutex);
     pthread_cond_destroy(&server->start_changed);
+    for (unsigned i = 0; i < server->shard_count; i++)
+        heap_delete(CONTAINER_OF(server, struct server_block, server)->heaps[i]);
     mem_free(server);
 }
 
@@ -272,6 +276,7 @@ void *server_shard_main(void *context) {
     if (!cpu_pin(cpu))
         logger_log(&server->logger, LOGLEVEL_WARNING, "Shard %u could not be pinned to CPU %d: %s",
                    shard->index, cpu, strerror(errno));
+    mem_use_heap(shard->engine.heap);
     server_set_up_shard(shard);
     bool is_open = event_loop_open(shard, why, sizeof why);
     if (!is_open)
@@ -334,9 +339,12 @@ static unsigned server_create_threads(struct server *server) {
 }
 
 int server_run(struct server *server) {
+    struct heap **heaps = CONTAINER_OF(server, struct server_block, server)->heaps;
     if (!server->config->is_sentinel && recovery_is_needed(server))
         server_prepare_recovery(server);
     disk_stall_tick(server);
+    for (unsigned i = 0; i < server->shard_count; i++)
+        shard_set_heap(server->shards[i], heaps[i] = heap_new());
     unsigned thread_count = server_create_threads(server);
     bool ok = server_wait_started(server);
     if (ok)

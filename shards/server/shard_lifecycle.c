@@ -12,6 +12,7 @@
 #include "shards/memory/client_eviction.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"
+#include "shards/memory/memory_trim.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
@@ -67,6 +68,7 @@ struct shard_block {
     struct memory_reclaim reclaim;
     struct client_eviction client_eviction;
     struct aof_status aof_status;
+    struct memory_trim trim;
     struct wait_queue wait_queue;
     struct blocking blocking;
     struct acl_log acl_log;
@@ -95,6 +97,7 @@ static struct shard *shard_alloc(void) {
     shard->reclaim = &block->reclaim;
     shard->client_eviction = &block->client_eviction;
     shard->aof_status = &block->aof_status;
+    shard->trim = &block->trim;
     shard->wait_queue = &block->wait_queue;
     shard->blocking = &block->blocking;
     shard->acl_log = &block->acl_log;

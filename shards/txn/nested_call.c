@@ -227,6 +227,8 @@ enum nested_result nested_run(struct exec *outer, const struct nested_call *call
         x.host = host;
         exec_run(&x);
     }
+    if (UNLIKELY(outer->engines != NULL))
+        mem_use_heap(shard->engine.heap); /* opening a key has selected its owner's heap */
     stats_record(shard, &request, &out, cycles_now() - begun, true);
     if (UNLIKELY(request.flags & REQUEST_TRACK) && tracking_is_read(call->command))
         nested_track(outer, &request);

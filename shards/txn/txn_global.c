@@ -182,6 +182,7 @@ static void txn_global_take_batons(struct shard *shard) {
 /* Releases the other batons, and schedules notifications for the work that those shards have received meanwhile. */
 static void txn_global_release_batons(struct shard *shard) {
     struct server *server = shard->server;
+    mem_use_heap(shard->engine.heap);
     for (unsigned i = 0; i < server->shard_count; i++) {
         struct shard *other = server->shards[i];
         if (other == shard)
@@ -264,6 +265,7 @@ static uint64_t txn_global_exec(struct shard *shard, struct txn_global *txn, str
 
 /* Finishes one shard's part: serves its blocked clients, fills its AOF slot and releases its barrier. */
 static void txn_global_finish_part(struct shard *owner, struct txn_global_part *part) {
+    mem_use_heap(owner->engine.heap);
     if (wait_queue_is_due(owner->wait_queue))
         wait_queue_serve(owner, true);
     (void)repl_log_enter_tail(owner->repl_log);
@@ -304,8 +306,10 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
         sources[i] = (struct reply_source){i, txn->parts[i].lsn};
     }
     repl_log_close(txn->parts[0].repl_slot);
-    for (unsigned i = 0; i < txn->part_count; i++)
+    for (unsigned i = 0; i < txn->part_count; i++) {
+        mem_use_heap(server->shards[i]->engine.heap);
         key_locks_run_ready(server->shards[i], &server->shards[i]->locks);
+    }
     txn_global_release_batons(shard);
     reply_deliver_merged(shard, txn->conn, txn->slot, buf_bytes(&reply), sources, txn->part_count);
     mem_free(sources);

@@ -24,7 +24,7 @@ static void expect_str(const struct entry *e, struct bytes key, struct bytes val
 }
 
 static const size_t key_lengths[] = {0, 1, 16, 254, 255, 256, 1000, 65534, 65535, 65536, 100000};
-static const size_t value_lengths[] = {0, 1, 20, 44, 45, 254, 255, 256, 1023, 1024, 1025, 5000, 100000};
+static const size_t value_lengths[] = {0, 1, 20, 44, 45, 254, 255, 256, 4095, 4096, 4097, 5000, 100000};
 
 Test(entry, holds_keys_and_values_of_any_length) {
     char *key_buf = mem_alloc(100000);
@@ -214,11 +214,11 @@ Test(entry, random_string_edits_match_model) {
 }
 
 Test(entry, allocation_failure_leaves_entry_unchanged) {
-    char room[4000];
+    char room[8000];
     filled(room, sizeof(room), 'x');
     struct bytes large = bytes_of(room, sizeof(room));
     for (size_t start = 0; start < 3; start++) {
-        static const size_t lengths[] = {1, 300, 2000};
+        static const size_t lengths[] = {1, 300, 5000};
         struct bytes was = start ? bytes_of(room, lengths[start]) : BYTES_LIT("7");
         struct entry *e = entry_new_str(BYTES_LIT("k"), was, 5);
         size_t bytes = entry_bytes(e);

@@ -1,0 +1,301 @@
+/* heap.c: slabs of equal blocks, and frees from other threads.
+ *
+ * A slab is a short span (page_heap.h), so that it becomes empty soon. Each class allocates from the first of its
+ * slabs with room. A full slab that loses a block goes to the front: it is the fullest one, and sparse slabs sink to
+ * the back, where they drain. Blocks above the largest class are spans of their own and never need to move.
+ *
+ *   I1  A class lists exactly its slabs that are not full, and free_blocks is their total room.
+ *   I2  Only the last slab of a list may be empty.
+ *   I3  If a slab's free list is empty, its first `used` blocks are the allocated ones. The rest are not touched.
+ *   I4  Other threads write only remote_frees and the blocks that they push on it. Such a block counts as allocated
+ *       until the heap's user takes the whole stack, so its span stays valid and there is no ABA problem. */
+#include "core/base/heap.h"
+
+#include "core/base/mem.h"
+#include "core/base/page_heap.h"
+
+#include <string.h>
+
+enum {
+    SLAB_PAGES_MIN = 3,
+    SLAB_WASTE_DIVISOR = 64,      /* at most this fraction of a slab is too short for a block */
+    SLAB_KEPT_BLOCK_BYTES = 4096, /* classes up to this size keep their only slab when it is empty */
+    RETAINED_BYTES_DEFAULT = 1 << 20,
+};
+
+struct heap_class {
+    struct link slabs;
+    size_t free_blocks;
+    uint32_t slab_count; /* in the list */
+    uint32_t slab_pages; /* 0 until the first slab */
+};
+
+struct heap {
+    struct page_heap pages;
+    size_t capacity_bytes; /* of all blocks in used spans, allocated or not */
+    size_t releasable_pages;
+    _Alignas(CACHE_LINE_BYTES) struct heap_class classes[SIZE_CLASS_COUNT];
+    _Alignas(CACHE_LINE_BYTES) _Atomic(void *) remote_frees;
+};
+
+struct heap *heap_new(void) {
+    struct heap *heap = mem_zalloc_aligned(sizeof *heap, CACHE_LINE_BYTES);
+    page_heap_init(&heap->pages);
+    heap_set_retained_max(heap, RETAINED_BYTES_DEFAULT);
+    for (size_t i = 0; i < SIZE_CLASS_COUNT; i++)
+        link_init_head(&heap->classes[i].slabs);
+    return heap;
+}
+
+void heap_delete(struct heap *heap) {
+    if (!heap)
+        return;
+    heap_purge(heap);
+    if (heap->pages.used_pages == 0)
+        mem_free(heap);
+}
+
+static inline struct heap *heap_of(const void *block) {
+    return CONTAINER_OF(page_heap_region_of(block)->owner, struct heap, pages);
+}
+
+static inline void *block_next(const void *block) {
+    void *next;
+    memcpy(&next, block, sizeof next);
+    return next;
+}
+
+static inline struct page_span *slab_of(struct link *node) {
+    return CONTAINER_OF(node, struct page_span, link);
+}
+
+static inline unsigned slab_used(const struct page_span *slab) {
+    return atomic_load_explicit(&slab->used, memory_order_relaxed);
+}
+
+static inline void slab_set_used(struct page_span *slab, unsigned used) {
+    atomic_store_explicit(&slab->used, used, memory_order_relaxed);
+}
+
+/* ---- allocating ---- */
+
+static uint32_t slab_pages_for(size_t block_bytes) {
+    size_t bytes = (size_t)SLAB_PAGES_MIN * PAGE_HEAP_PAGE_BYTES;
+    while (bytes % block_bytes > bytes / SLAB_WASTE_DIVISOR)
+        bytes += PAGE_HEAP_PAGE_BYTES;
+    must(bytes / PAGE_HEAP_PAGE_BYTES <= PAGE_HEAP_INDEXED_PAGES);
+    return (uint32_t)(bytes / PAGE_HEAP_PAGE_BYTES);
+}
+
+static struct page_span *span_alloc(struct heap *heap, struct heap_class *c, size_t page_count,
+                                    size_t block_bytes) {
+    struct page_span *span = page_heap_alloc(&heap->pages, page_count);
+    if (!span)
+        return NULL;
+    span->size_class = c;
+    span->free_list = NULL;
+    span->block_bytes = block_bytes;
+    span->capacity = (unsigned)(page_count * PAGE_HEAP_PAGE_BYTES / block_bytes);
+    slab_set_used(span, 0);
+    heap->capacity_bytes += span->capacity * block_bytes;
+    return span;
+}
+
+/* Allocates from the first slab of the class. */
+static inline void *class_pop(struct heap_class *c) {
+    struct page_span *slab = slab_of(c->slabs.next);
+    unsigned used = slab_used(slab);
+    void *block = slab->free_list;
+    if (block)
+        slab->free_list = block_next(block);
+    else
+        block = page_heap_span_start(slab) + used * slab->block_bytes; /* I3 */
+    slab_set_used(slab, used + 1);
+    c->free_blocks--;
+    if (used + 1 == slab->capacity) { /* I1 */
+        link_remove(&slab->link);
+        c->slab_count--;
+    }
+    return block;
+}
+
+ATTR_NOINLINE static void *heap_alloc_slab(struct heap *heap, struct heap_class *c, size_t bytes) {
+    heap_collect(heap);
+    if (c->free_blocks == 0) {
+        size_t block_bytes = size_class_round(bytes);
+        if (c->slab_pages == 0)
+            c->slab_pages = slab_pages_for(block_bytes);
+        struct page_span *slab = span_alloc(heap, c, c->slab_pages, block_bytes);
+        if (!slab)
+            return NULL;
+        link_push_front(&c->slabs, &slab->link);
+        c->slab_count = 1;
+        c->free_blocks = slab->capacity;
+    }
+    return class_pop(c);
+}
+
+ATTR_NOINLINE static void *heap_alloc_large(struct heap *heap, size_t bytes) {
+    heap_collect(heap);
+    size_t page_count = (bytes - 1) / PAGE_HEAP_PAGE_BYTES + 1;
+    struct page_span *span = span_alloc(heap, NULL, page_count, page_count * PAGE_HEAP_PAGE_BYTES);
+    if (!span)
+        return NULL;
+    slab_set_used(span, 1);
+    return page_heap_span_start(span);
+}
+
+void *heap_alloc(struct heap *heap, size_t bytes) {
+    if (UNLIKELY(bytes > SIZE_CLASS_BYTES_MAX))
+        return heap_alloc_large(heap, bytes);
+    struct heap_class *c = &heap->classes[size_class_of(bytes)];
+    return LIKELY(c->free_blocks != 0) ? class_pop(c) : heap_alloc_slab(heap, c, bytes);
+}
+
+/* ---- freeing ---- */
+
+ATTR_NOINLINE static void span_free(struct heap *heap, struct page_span *span) {
+    if (span->size_class) {
+        link_remove(&span->link);
+        span->size_class->slab_count--;
+        span->size_class->free_blocks -= span->capacity;
+    }
+    heap->capacity_bytes -= span->capacity * span->block_bytes;
+    page_heap_free(&heap->pages, span);
+}
+
+ATTR_HOT_INLINE void heap_free_local(struct heap *heap, void *block) {
+    struct page_span *slab = page_heap_span_of(block);
+    struct heap_class *c = slab->size_class;
+    unsigned used = slab_used(slab);
+    dcheck(slab->state == PAGE_SPAN_USED);
+    dcheck(block != slab->free_list);
+    if (used == slab->capacity) {
+        if (UNLIKELY(!c)) {
+            span_free(heap, slab);
+            return;
+        }
+        link_push_front(&c->slabs, &slab->link); /* I1 */
+        c->slab_count++;
+    }
+    memcpy(block, &slab->free_list, sizeof slab->free_list);
+    slab->free_list = block;
+    slab_set_used(slab, used - 1);
+    c->free_blocks++;
+    if (UNLIKELY(used == 1) && (c->slab_count > 1 || slab->block_bytes > SLAB_KEPT_BLOCK_BYTES)) /* I2 */
+        span_free(heap, slab);
+}
+
+/* I4 */
+ATTR_NOINLINE static void heap_free_remote(struct heap *heap, void *block) {
+    void *top = atomic_load_explicit(&heap->remote_frees, memory_order_relaxed);
+    do
+        memcpy(block, &top, sizeof top);
+    while (!atomic_compare_exchange_weak_explicit(&heap->remote_frees, &top, block, memory_order_release,
+                                                  memory_order_relaxed));
+}
+
+void heap_free(struct heap *current, void *block) {
+    struct heap *heap = heap_of(block);
+    if (LIKELY(heap == current))
+        heap_free_local(heap, block);
+    else
+        heap_free_remote(heap, block);
+}
+
+void heap_collect(struct heap *heap) {
+    if (!heap || LIKELY(atomic_load_explicit(&heap->remote_frees, memory_order_relaxed) == NULL))
+        return;
+    void *block = atomic_exchange_explicit(&heap->remote_frees, NULL, memory_order_acquire);
+    while (block) {
+        void *next = block_next(block);
+        heap_free_local(heap, block);
+        block = next;
+    }
+}
+
+/* ---- defragmentation ---- */
+
+bool heap_is_foreign(const struct heap *heap, const void *block) {
+    return heap_of(block) != heap && page_heap_span_of(block)->capacity > 1;
+}
+
+bool heap_should_move(const struct heap *heap, const void *block) {
+    const struct page_span *slab = page_heap_span_of(block);
+    size_t room = slab->capacity - slab_used(slab);
+    if (heap_of(block) != heap)
+        return room * 8 > slab->capacity;
+    const struct heap_class *c = slab->size_class;
+    if (room == 0 || c->slabs.next == &slab->link || c->free_blocks < slab->capacity)
+        return false;
+    return room * c->slab_count * 4 >= c->free_blocks * 3; /* not much fuller than the average of the list */
+}
+
+/* ---- returning memory ---- */
+
+void heap_set_retained_max(struct heap *heap, size_t bytes) {
+    heap->pages.dirty_pages_max = bytes / PAGE_HEAP_PAGE_BYTES;
+}
+
+void heap_age(struct heap *heap) {
+    heap_collect(heap);
+    for (struct heap_class *c = heap->classes; c < heap->classes + SIZE_CLASS_COUNT; c++)
+        if (c->slab_count != 0 && slab_used(slab_of(c->slabs.prev)) == 0) /* I2 */
+            span_free(heap, slab_of(c->slabs.prev));
+    heap->releasable_pages = heap->pages.idle_pages;
+    heap->pages.idle_pages = heap->pages.dirty_pages;
+}
+
+void heap_release_idle(struct heap *heap, size_t bytes_max) {
+    size_t page_count = bytes_max / PAGE_HEAP_PAGE_BYTES;
+    if (page_count > heap->releasable_pages)
+        page_count = heap->releasable_pages;
+    heap->releasable_pages -= page_count;
+    page_heap_release(&heap->pages, page_count);
+}
+
+void heap_purge(struct heap *heap) {
+    heap_age(heap);
+    heap->releasable_pages = 0;
+    page_heap_release(&heap->pages, SIZE_MAX);
+}
+
+/* ---- inspection ---- */
+
+struct heap_stats heap_stats(const struct heap *heap) {
+    struct heap_stats stats = {.allocated = heap->capacity_bytes,
+                               .active = heap->pages.used_pages * PAGE_HEAP_PAGE_BYTES};
+    stats.resident =
+        stats.active + heap->pages.dirty_pages * PAGE_HEAP_PAGE_BYTES + heap->pages.metadata_bytes;
+    for (const struct heap_class *c = heap->classes; c < heap->classes + SIZE_CLASS_COUNT; c++) {
+        if (c->slab_count == 0)
+            continue;
+        const struct page_span *slab = slab_of(c->slabs.next);
+        stats.allocated -= c->free_blocks * slab->block_bytes;
+        if (c->slab_count > 1)
+            stats.reclaimable += c->free_blocks / slab->capacity * c->slab_pages * PAGE_HEAP_PAGE_BYTES;
+    }
+    return stats;
+}
+
+void heap_check(const struct heap *heap) {
+    page_heap_check(&heap->pages);
+    for (const struct heap_class *c = heap->classes; c < heap->classes + SIZE_CLASS_COUNT; c++) {
+        size_t free_blocks = 0;
+        size_t slab_count = 0;
+        for (struct link *node = c->slabs.next; node != &c->slabs; node = node->next, slab_count++) {
+            const struct page_span *slab = slab_of(node);
+            size_t room = slab->capacity - slab_used(slab);
+            must(slab->size_class == c);
+            must(room > 0);                                       /* I1 */
+            must(slab_used(slab) > 0 || node->next == &c->slabs); /* I2 */
+            free_blocks += room;
+            for (const void *block = slab->free_list; block; block = block_next(block), room--) {
+                must(room > 0);
+                must(page_heap_span_of(block) == slab);
+            }
+        }
+        must(free_blocks == c->free_blocks); /* I1 */
+        must(slab_count == c->slab_count);
+    }
+}

@@ -1,0 +1,66 @@
+/* heap.h: the memory of one shard: slabs with fine size classes (size_class.h), in regions from mimalloc.
+ *
+ * Unlike a mimalloc heap, it is not tied to a thread, and it can tell which blocks are worth moving (ADR 70). Most code
+ * reaches it through mem.h, after mem_use_heap.
+ *
+ * Thread: one user at a time, which for a shard is the holder of its baton, unless a function says otherwise. */
+#pragma once
+
+#include "core/base/attr.h"
+
+#include <stdbool.h>
+
+struct heap;
+
+/* In bytes. */
+struct heap_stats {
+    size_t allocated;   /* blocks in use, including those awaiting heap_collect */
+    size_t active;      /* pages that hold such blocks */
+    size_t resident;    /* active pages, free pages not yet returned to the operating system, and metadata */
+    size_t reclaimable; /* active pages that moving blocks could free */
+};
+
+/* Creates an empty heap. */
+struct heap *heap_new(void);
+
+/* Frees a heap, which may be NULL. If blocks are still allocated, they stay valid and the heap is never freed. */
+void heap_delete(struct heap *heap);
+
+/* ---- blocks ---- */
+
+/* Returns a block of size_class_round(bytes) bytes, or NULL when there is no memory. `bytes` is not 0. The address is
+ * a multiple of 8 and of any power of two up to 4096 that divides `bytes`. */
+void *heap_alloc(struct heap *heap, size_t bytes) ATTR_MUST_USE;
+
+/* Frees a block of any heap. `current` is the heap that the caller is using, or NULL. Any thread; lock-free. */
+void heap_free(struct heap *current, void *block);
+
+/* True if `block` is in a slab of another heap. */
+bool heap_is_foreign(const struct heap *heap, const void *block);
+
+/* True if reallocating `block`, a block of any heap, in `heap` helps to empty a sparse slab. */
+bool heap_should_move(const struct heap *heap, const void *block);
+
+/* ---- maintenance ---- */
+
+/* Reclaims the blocks that were freed by users of other heaps. One load if there are none. `heap` may be NULL. */
+void heap_collect(struct heap *heap);
+
+/* Limits the free pages that stay resident for reuse. The excess goes back to the operating system whenever pages are
+ * freed. */
+void heap_set_retained_max(struct heap *heap, size_t bytes);
+
+/* Returns up to `bytes_max` of the free pages that were not needed between the last two calls of heap_age. */
+void heap_release_idle(struct heap *heap, size_t bytes_max);
+
+/* Ends an observation period for heap_release_idle. */
+void heap_age(struct heap *heap);
+
+/* Returns all free pages to the operating system. */
+void heap_purge(struct heap *heap);
+
+/* O(size classes). */
+struct heap_stats heap_stats(const struct heap *heap);
+
+/* Asserts all invariants. O(spans + free blocks). */
+void heap_check(const struct heap *heap);

@@ -1,0 +1,78 @@
+/* heap_test.c: size classes, slabs, frees from other heaps and the return of pages. */
+#include "core/base/heap.h"
+
+#include "core/base/rng.h"
+#include "core/base/size_class.h"
+
+#include <criterion/criterion.h>
+#include <string.h>
+#include <sys/mman.h>
+
+Test(heap, classes_are_consecutive_and_waste_at_most_a_thirty_second) {
+    unsigned index = 0;
+    for (size_t bytes = 1; bytes <= SIZE_CLASS_BYTES_MAX; bytes++) {
+        size_t waste = size_class_round(bytes) - bytes;
+        must(waste < 8 || waste <= bytes / 32);
+        must(size_class_of(bytes) == index);
+        index += waste == 0;
+    }
+    cr_assert_eq(index, SIZE_CLASS_COUNT);
+}
+
+Test(heap, random_blocks_keep_their_contents_and_everything_is_returned) {
+    enum { SLOTS = 2000, STEPS = 40000 };
+    unsigned char *blocks[SLOTS] = {0};
+    size_t sizes[SLOTS];
+    size_t allocated = 0;
+    struct heap *heap = heap_new();
+    struct rng rng;
+    rng_init(&rng, 1);
+    for (size_t step = 0; step < STEPS + SLOTS; step++) {
+        size_t i = step < STEPS ? rng_below(&rng, SLOTS) : step - STEPS;
+        if (blocks[i]) {
+            must(blocks[i][0] == (i & 255) && blocks[i][sizes[i] - 1] == (i & 255));
+            heap_free(step % 3 ? heap : NULL, blocks[i]);
+            allocated -= sizes[i];
+        }
+        if (step < STEPS) {
+            size_t bytes =
+                step % 9000 ? 1 + rng_below(&rng, 8u << rng_below(&rng, 18)) : (24 << 20) + step * 2000;
+            blocks[i] = heap_alloc(heap, bytes);
+            allocated += sizes[i] = size_class_round(bytes);
+            blocks[i][0] = blocks[i][sizes[i] - 1] = (unsigned char)i;
+        }
+        if (step % 500 == 0) {
+            heap_age(heap);
+            heap_check(heap);
+            cr_assert_eq(heap_stats(heap).allocated, allocated);
+        }
+    }
+    heap_purge(heap);
+    cr_assert_eq(heap_stats(heap).resident, 0);
+    cr_assert_null(heap_alloc(heap, SIZE_MAX));
+    heap_delete(heap);
+}
+
+static bool is_resident(const char *address) {
+    unsigned char flags;
+    must(mincore((void *)((uintptr_t)address & ~(uintptr_t)0xffff), 1, &flags) == 0);
+    return flags & 1;
+}
+
+Test(heap, free_pages_are_released_after_a_period_without_use) {
+    enum { BYTES = 512 << 10 };
+    struct heap *heap = heap_new();
+    void *other = heap_alloc(heap, 8);
+    char *block = NULL;
+    for (int period = 0; period < 4; period++) {
+        if (period < 3) {
+            block = memset(heap_alloc(heap, BYTES), 1, BYTES);
+            heap_free(heap, block);
+        }
+        heap_age(heap);
+        heap_release_idle(heap, SIZE_MAX);
+        cr_assert_eq(is_resident(block + BYTES / 2), period < 3);
+    }
+    heap_free(heap, other);
+    heap_delete(heap);
+}
