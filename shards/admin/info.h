@@ -135,5 +135,6 @@ void info_put_commandstats(const struct info *info, struct buf *text);
 void info_put_errorstats(const struct info *info, struct buf *text);
 void info_put_latencystats(const struct info *info, struct buf *text);
 void info_put_keyspace(const struct info *info, struct buf *text);
+void info_put_shutdown(const struct info *info, struct buf *text);
 void info_put_primary(const struct info *info, struct buf *text);
 void info_put_replicas(const struct info *info, struct buf *text);

@@ -1,5 +1,6 @@
 /* info_lines.c: the sections of INFO that have a line for each command, error, shard or database. */
 #include "shards/admin/info.h"
+#include "shards/control/shutdown.h"
 #include "shards/recovery/loading.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
@@ -65,6 +66,10 @@ void info_put_commandstats(const struct info *info, struct buf *text) {
                    command_get((enum command_id)c)->fullname, stats->calls, us,
                    stats->calls ? us / (double)stats->calls : 0, stats->rejected, stats->failed);
     }
+}
+
+void info_put_shutdown(const struct info *info, struct buf *text) {
+    shutdown_describe(info->server, text);
 }
 
 void info_put_primary(const struct info *info, struct buf *text) {

@@ -2,6 +2,7 @@
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "shards/admin/info.h"
+#include "shards/control/shutdown.h"
 #include "shards/control/version.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"

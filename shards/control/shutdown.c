@@ -22,6 +22,7 @@
 #include "shards/scripting/script_busy.h"
 #include "shards/stats/stats.h"
 
+#include <inttypes.h>
 #include <signal.h>
 #include <unistd.h>
 
@@ -87,7 +88,8 @@ bool shutdown_parse_options(int argc, const struct bytes *argv, unsigned *option
 
 /* A shutdown request that waits for every shard to respond. */
 struct stop {
-    struct link link; /* server->shutdown->stops */
+    struct link link;  /* server->shutdown->stops */
+    struct stop *next; /* in server->shutdown->draining */
     unsigned options;
     int number;              /* signal number; 0 for SHUTDOWN */
     struct deferred *caller; /* gets the error on failure; NULL for a signal or after the reply */
@@ -126,16 +128,23 @@ static void stop_begin(struct shard *shard, struct stop *stop) {
     }
 }
 
+static void drain_join(struct shutdown *shutdown, const struct stop *stop) {
+    struct stop **last = &shutdown->draining;
+    while (*last != NULL)
+        last = &(*last)->next;
+    *last = mem_alloc(sizeof *stop);
+    **last = *stop;
+}
+
 static void drain_begin(struct shard *shard, struct stop *stop) {
     struct server *server = shard->server;
     struct shutdown *shutdown = server->shutdown;
     bool may_wait = !(stop->options & CONFIG_SHUTDOWN_NOW) && server->config->shutdown_timeout != 0;
     if (may_wait && shutdown->draining != NULL) {
-        stop_refuse(shard, stop);
+        drain_join(shutdown, stop);
     } else if (may_wait && replication_begin_drain(shard)) {
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Waiting for replicas before shutting down.");
-        shutdown->draining = mem_alloc(sizeof *stop);
-        *shutdown->draining = *stop;
+        drain_join(shutdown, stop);
         shutdown->drain_deadline_ns =
             io_fresh_ns(shard->io) + (int64_t)server->config->shutdown_timeout * 1000000000;
     } else {
@@ -145,34 +154,50 @@ static void drain_begin(struct shard *shard, struct stop *stop) {
 
 /* Writes stay paused if the server is stopping. A final save pauses them itself. */
 static void drain_end(struct server *server) {
-    mem_free(server->shutdown->draining);
-    server->shutdown->draining = NULL;
+    for (struct stop *stop; (stop = server->shutdown->draining) != NULL; mem_free(stop))
+        server->shutdown->draining = stop->next;
     if (!atomic_load(&server->is_stopping))
         replication_end_drain(server);
 }
 
 static void drain_tick(struct shard *shard) {
     struct server *server = shard->server;
-    struct stop *stop = server->shutdown->draining;
     bool is_drained = replication_is_drained(server);
     if (!is_drained && io_fresh_ns(shard->io) < server->shutdown->drain_deadline_ns)
         return;
     if (!is_drained)
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Lagging replicas did not catch up within shutdown-timeout.");
-    if (!atomic_load(&server->is_stopping))
-        stop_begin(shard, stop);
-    else if (stop->caller != NULL) /* overtaken by SHUTDOWN NOW */
-        deferred_reply(shard, stop->caller);
+    for (struct stop *stop = server->shutdown->draining; stop != NULL; stop = stop->next) {
+        if (!atomic_load(&server->is_stopping))
+            stop_begin(shard, stop);
+        else if (stop->caller != NULL) /* overtaken by another request */
+            deferred_reply(shard, stop->caller);
+    }
     drain_end(server);
+}
+
+unsigned shutdown_count_callers(const struct shutdown *shutdown) {
+    unsigned count = 0;
+    for (const struct stop *stop = shutdown->draining; stop != NULL; stop = stop->next)
+        count += stop->caller != NULL;
+    return count;
+}
+
+void shutdown_describe(const struct server *server, struct buf *text) {
+    if (server->shutdown->draining == NULL)
+        return;
+    int64_t left_ms = (server->shutdown->drain_deadline_ns - io_fresh_ns(server->shards[0]->io)) / 1000000;
+    buf_printf(text, "shutdown_in_milliseconds:%" PRId64 "\r\n", left_ms < 0 ? 0 : left_ms);
 }
 
 bool shutdown_cancel(struct shard *shard) {
     struct stop *stop = shard->server->shutdown->draining;
     bool is_canceled = server_cancel_stop_signal(shard->server) || stop != NULL;
     if (stop != NULL) {
-        if (stop->caller != NULL)
-            stop_refuse(shard, stop);
+        for (; stop != NULL; stop = stop->next)
+            if (stop->caller != NULL)
+                stop_refuse(shard, stop);
         drain_end(shard->server);
     }
     return rdb_save_abort_stop(shard) || is_canceled;

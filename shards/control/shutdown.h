@@ -21,7 +21,7 @@ struct shutdown {
     atomic_uint on_sigterm; /* the same */
     struct link stops;      /* pending shutdown requests; owned by shard 0 */
     pthread_t signal_thread;
-    struct stop *draining; /* shard 0: the shutdown that waits for replicas, or NULL */
+    struct stop *draining; /* shard 0: the requests that wait for replicas, oldest first, or NULL */
     int64_t drain_deadline_ns;
 };
 
@@ -33,6 +33,10 @@ void shutdown_by_signal(struct server *server, int number);
 
 /* Starts a shutdown for SHUTDOWN. Takes `caller`, which gets an error if the server keeps running. On shard 0. */
 void shutdown_by_command(struct shard *shard, unsigned options, struct deferred *caller);
+
+/* For INFO, on shard 0: the number of clients whose SHUTDOWN waits for replicas, and a line with the time left. */
+unsigned shutdown_count_callers(const struct shutdown *shutdown);
+void shutdown_describe(const struct server *server, struct buf *text);
 
 /* SHUTDOWN ABORT. Returns false if no shutdown is in progress. On shard 0. */
 bool shutdown_cancel(struct shard *shard);
