@@ -180,7 +180,12 @@ static bool scripting_admit(struct shard *shard, struct script_run *run) {
                              "'maxmemory'"));
         return false;
     }
-    return true;
+    struct buf error = {0};
+    bool may_write = write_check(shard, CMD_WRITE, &error);
+    if (!may_write)
+        resp_error(out, buf_bytes(&error));
+    buf_deinit(&error);
+    return may_write;
 }
 
 /* True if all keys share a hash tag. Keys that the script builds are then assumed to have it too. */
