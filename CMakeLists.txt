@@ -58,12 +58,12 @@ add_layer(shards/memory       USES ${feature})
 add_layer(shards/durability   USES ${feature} ${script_store} shards/memory persist/rdb persist/aof)
 add_layer(shards/recovery     USES ${feature} ${script_store} ${durability})
 add_layer(shards/blocking     USES ${feature} ${durability})
-add_layer(shards/replication  USES ${feature} ${script_store} shards/memory ${durability} shards/recovery
-                                   shards/blocking)
 add_layer(shards/acl          USES ${feature} shards/pubsub shards/memory shards/blocking)
 add_layer(shards/slots        USES ${feature} shards/pubsub shards/blocking)
 list(APPEND feature shards/slots)
 add_layer(shards/txn          USES ${feature} shards/pubsub shards/memory ${durability} shards/blocking shards/acl)
+add_layer(shards/replication  USES ${feature} ${script_store} shards/memory ${durability} shards/recovery
+                                   shards/blocking shards/txn)
 add_layer(shards/scripting    USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
                                    shards/txn)
 add_layer(shards/clients      USES ${feature} shards/blocking shards/acl)

@@ -3,6 +3,7 @@
 #include "net/outbound.h"
 
 #include "core/base/mem.h"
+#include "core/io/io_sim.h"
 
 #include <errno.h>
 #include <netdb.h>
@@ -83,17 +84,24 @@ static bool start_connect(int fd, const char *source_ip, const struct sockaddr_s
     return getsockname(fd, (struct sockaddr *)local_out, &len) == 0 && memcmp(local_out, remote, len) != 0;
 }
 
-struct outbound *outbound_open(struct outbound_set *set, const char *ip, int port, void *ctx) {
-    struct sockaddr_storage remote, local = {0};
+/* Returns a connecting socket, or -1. */
+static int open_socket(const char *source_ip, const char *ip, int port, struct sockaddr_storage *local_out) {
+    struct sockaddr_storage remote;
     if (!parse_address(ip, port, &remote))
-        return NULL;
+        return -1;
     int fd = socket(remote.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd >= 0 && !start_connect(fd, source_ip, &remote, local_out)) {
+        close(fd);
+        return -1;
+    }
+    return fd;
+}
+
+struct outbound *outbound_open(struct outbound_set *set, const char *ip, int port, void *ctx) {
+    struct sockaddr_storage local = {0};
+    int fd = set->sim ? io_sim_connect(set->sim, port) : open_socket(set->source_ip, ip, port, &local);
     if (fd < 0)
         return NULL;
-    if (!start_connect(fd, set->source_ip, &remote, &local)) {
-        close(fd);
-        return NULL;
-    }
     struct outbound *conn = mem_alloc(sizeof *conn);
     *conn = (struct outbound){.set = set, .ctx = ctx, .local = local};
     if (io_stream_start(set->io, &conn->stream, &stream_ops, fd) != ERR_OK) {

@@ -4,6 +4,7 @@
 #include "core/resp/resp_parse_fast.h"
 #include "core/resp/resp_read.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -128,6 +129,8 @@ static void describe_failure(struct repl_stream *s, struct bytes error, int64_t 
     snprintf(s->error, sizeof s->error, "cannot apply '%.*s' after offset %" PRId64 ": %.*s",
              (int)(name.len < NAME_BYTES_MAX ? name.len : NAME_BYTES_MAX), name.ptr, offset,
              (int)(error.len < REPLY_BYTES_MAX ? error.len : REPLY_BYTES_MAX), error.ptr);
+    for (char *c = s->error; *c != '\0'; c++)
+        *c = isprint((unsigned char)*c) ? *c : '?';
     resp_parser_deinit(&parser);
 }
 
@@ -141,7 +144,9 @@ void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct rep
         struct bytes error = find_error(take_reply(&replies), command.kind);
         if (error.ptr != NULL) {
             describe_failure(s, error, backlog->end + (int64_t)(s->applied - from));
-            break;
+            if (command.kind == REPL_COMMAND_FATAL || s->may_skip == NULL || !s->may_skip(s->ctx, s->error))
+                break;
+            s->error[0] = '\0';
         }
         s->answered += command.bytes;
         s->is_ack_due |= command.kind == REPL_COMMAND_GETACK;

@@ -15,6 +15,7 @@ enum repl_command_kind {
     REPL_COMMAND_QUEUED, /* MULTI, or a command after it */
     REPL_COMMAND_EXEC,
     REPL_COMMAND_GETACK,
+    REPL_COMMAND_FATAL, /* its reply is an error that must not be skipped */
 };
 
 struct repl_stream {
@@ -22,6 +23,9 @@ struct repl_stream {
     bool is_corrupt;             /* the unread input is not a RESP array */
     bool is_ack_due;             /* a GETACK has been reached; the owner clears it */
     char error[REPL_ERROR_SIZE]; /* not empty: a command has failed, and nothing more is confirmed */
+    /* Optional. Gets the description of a failed command; true confirms it all the same. */
+    bool (*may_skip)(void *ctx, const char *failure);
+    void *ctx;
 
     /* Private. */
     struct buf input;

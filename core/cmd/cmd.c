@@ -178,7 +178,7 @@ bool cmd_str_swap(struct key_view *kv, struct entry *updated) {
 }
 
 bool cmd_str_fits(struct exec *x, uint64_t offset, uint64_t len) {
-    uint64_t max = x->engine->config->proto_max_bulk_len;
+    uint64_t max = exec_string_bytes_max(x);
     if (LIKELY(offset <= max && len <= max - offset))
         return true;
     resp_err(x->out, REPLY_ERR_STR_TOO_BIG);

@@ -199,10 +199,11 @@ static inline bool command_may_write(const struct command *c) {
     return (c->flags & (CMD_WRITE | CMD_MAY_WRITE)) != 0;
 }
 
-/* True for SCOPE_CONN commands that need a scatter-gather over all shards (CLIENT LIST, PUBSUB). */
+/* True for SCOPE_CONN commands that read the state of all shards (CLIENT LIST, PUBSUB, WAIT). */
 static inline bool command_queries_all_shards(const struct command *c) {
     bool is_about_clients = (c->flags & CMD_ADMIN) || c->id == COMMAND_CLIENT_TRACKING;
-    return c->scope == SCOPE_CONN && (is_about_clients || c->parent == COMMAND_PUBSUB);
+    return c->scope == SCOPE_CONN && (is_about_clients || c->parent == COMMAND_PUBSUB ||
+                                      c->id == COMMAND_WAIT || c->id == COMMAND_WAITAOF);
 }
 
 /* Positions of the keys in argv. */

@@ -18,6 +18,7 @@ void engine_init(struct engine *e, const struct config *config, uint64_t hash_se
     buf_init(&e->effects);
     e->effects_db = -1;
     rng_init(&e->rng, hash_seed ^ (0x9e3779b97f4a7c15u * (shard_index + 1)));
+    e->replay_string_bytes_max = UINT32_MAX;
 }
 
 void engine_deinit(struct engine *e) {

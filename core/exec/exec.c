@@ -50,3 +50,8 @@ ATTR_LINK_INLINE void exec_run(struct exec *x) {
     engine->stats.commands++;
     engine->stats.errors += x->out->errors - errors_before;
 }
+
+uint64_t exec_string_bytes_max(const struct exec *x) {
+    uint64_t max = x->engine->config->proto_max_bulk_len, replay_max = x->engine->replay_string_bytes_max;
+    return exec_is_replay(x) && replay_max > max ? replay_max : max;
+}

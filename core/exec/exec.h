@@ -144,10 +144,12 @@ struct engine {
     int effects_db;            /* database last SELECTed in `effects`; -1: none */
     bool effects_on;           /* false without an AOF */
     bool is_replaying;         /* loading data: keys do not expire and no effects are written */
-    bool is_replica;           /* expired keys are hidden, and only the primary deletes or evicts */
+    bool is_replica;           /* expired keys are hidden, and the primary deletes its own */
     bool is_active_expiry_off; /* DEBUG SET-ACTIVE-EXPIRE 0 */
     bool is_script_denial_off; /* DEBUG SET-DISABLE-DENY-SCRIPTS 1 */
     size_t list_element_max;   /* DEBUG QUICKLIST-PACKED-THRESHOLD; 0: none */
+    /* Replayed commands may grow a string to this size, even if proto-max-bulk-len is lower. */
+    uint64_t replay_string_bytes_max;
     /* DEBUG SET-SKIP-CHECKSUM-VALIDATION 1: RESTORE accepts payloads with a bad checksum. */
     bool is_checksum_skipped;
     struct evict_rules evict; /* eviction policy and LRU/LFU clock; set by engine_set_clock */
@@ -248,6 +250,9 @@ struct exec {
 static inline bool exec_is_replay(const struct exec *x) {
     return x->engine->is_replaying || x->is_from_primary;
 }
+
+/* The size to which the command may grow a string. A replayed one has passed another server's or an earlier limit. */
+uint64_t exec_string_bytes_max(const struct exec *x);
 
 /* Calls the command's handler and updates the command and error counters. Debug builds check that it wrote exactly
  * one reply. */

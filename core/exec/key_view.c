@@ -147,9 +147,20 @@ static void key_verify(const struct entry *e) {
 #endif
 }
 
+/* The primary does not know what clients write to a replica, so the replica's active expiry must delete that. */
+static inline void key_note_writer(const struct exec *x, struct entry *e) {
+    if (LIKELY(!x->engine->is_replica))
+        return;
+    if (exec_is_replay(x))
+        e->flags &= (uint8_t)~ENTRY_FLAG_LOCAL;
+    else if (x->command != NULL && (x->command->flags & CMD_WRITE))
+        e->flags |= ENTRY_FLAG_LOCAL;
+}
+
 void key_put(struct key_view *kv, struct entry *e) {
     dcheck(e != NULL && (kv->x->lent == NULL || kv->x->lent->only_key == NULL || kv->hash != 0)); /* I5 */
     key_verify(e);
+    key_note_writer(kv->x, e);
     bool is_new = kv->entry == NULL;
     bool is_object =
         entry_payload(e) == ENTRY_OBJECT || (kv->entry && entry_payload(kv->entry) == ENTRY_OBJECT);
@@ -180,6 +191,7 @@ void key_put_as_new(struct key_view *kv, struct entry *e) {
 void key_swap(struct key_view *kv, struct entry *updated) {
     dcheck(updated != NULL && kv->entry != NULL);
     key_verify(updated);
+    key_note_writer(kv->x, updated);
     if (kv->lent) { /* I2 */
         kv->lent->entry = updated;
     } else {

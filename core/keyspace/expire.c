@@ -83,7 +83,7 @@ static bool visit_entry(struct keyspace *ks, struct expire_visit *v, struct dire
         return false;
     }
     uint64_t hash = keyspace_hash(ks, entry_key(e));
-    if (v->job->may_remove && !v->job->may_remove(v->job->ctx, hash)) {
+    if (v->job->may_remove && !v->job->may_remove(v->job->ctx, e, hash)) {
         lower(earliest_ms, due_ms);
         return false;
     }

@@ -21,7 +21,7 @@ struct expire_job {
      * modify the keyspace. */
     bool (*expire_fields)(void *ctx, struct entry *e, uint64_t hash);
     /* Optional. Called first; false defers the entry to a later step. */
-    bool (*may_remove)(void *ctx, uint64_t hash);
+    bool (*may_remove)(void *ctx, const struct entry *e, uint64_t hash);
     /* Optional time budget, polled every few dozen entries; true ends the step. */
     bool (*is_over)(void *ctx);
     void *ctx;

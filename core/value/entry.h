@@ -56,6 +56,7 @@ enum {
     ENTRY_FLAG_WIDE = 0x08,     /* the wide part is present */
     ENTRY_FLAG_RAW = 0x10,      /* modified in place, so OBJECT ENCODING reports raw */
     ENTRY_FLAG_SNAPSHOT = 0x20, /* snapshot generation bit; see keyspace_snapshot.h */
+    ENTRY_FLAG_LOCAL = 0x80,    /* last written by a client of a writable replica; see key_view.c */
 };
 
 /* Use the accessors below. The layout is public only so that they can be inlined. */

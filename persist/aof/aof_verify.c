@@ -20,6 +20,7 @@ void aof_verify_init(struct aof_verifier *v, exec_handler *const *handlers) {
     engine_set_clock(&v->engine, 1000000);
     v->engine.effects_on = false;
     v->engine.is_replaying = true;
+    v->engine.replay_string_bytes_max = VERIFY_STRING_BYTES_MAX;
     buf_init(&v->reply);
 }
 

@@ -40,29 +40,35 @@ static bool cycle_expire_fields(void *ctx, struct entry *e, uint64_t hash) {
 }
 
 /* A locked key must not expire: the DEL would follow the reserved AOF slots of the waiting requests and undo their
- * writes on replay. */
-static bool cycle_may_expire(void *ctx, uint64_t hash) {
+ * writes on replay. A replica expires only what its own clients have written. */
+static bool cycle_may_expire(void *ctx, const struct entry *e, uint64_t hash) {
     const struct cycle *t = ctx;
-    return !key_locks_is_locked(&t->shard->locks, hash);
+    return (!t->shard->engine.is_replica || (e->flags & ENTRY_FLAG_LOCAL)) &&
+           !key_locks_is_locked(&t->shard->locks, hash);
 }
 
 bool active_expire_cycle(struct shard *shard, int64_t begun_ns, int64_t deadline_ns) {
     struct cycle t = {.shard = shard, .x = {.engine = &shard->engine}, .deadline_ns = deadline_ns};
+    bool is_replica = shard->engine.is_replica;
+    if (is_replica && shard->engine.config->replica_read_only)
+        return false;
+    size_t removed = 0;
     for (t.db = 0; t.db < shard->engine.db_count; t.db++) {
         struct keyspace *ks = engine_find_db(&shard->engine, t.db);
         if (!ks || expire_next_ms(ks) > shard->engine.now_ms)
             continue;
-        struct expire_job job = {.now_ms = shard->engine.now_ms,
-                                 .on_expired = cycle_on_expired,
-                                 .expire_fields = cycle_expire_fields,
-                                 .may_remove = key_locks_is_empty(&shard->locks) ? NULL : cycle_may_expire,
-                                 .is_over = cycle_is_over,
-                                 .ctx = &t};
-        expire_step(ks, &job);
+        struct expire_job job = {
+            .now_ms = shard->engine.now_ms,
+            .on_expired = cycle_on_expired,
+            .expire_fields = cycle_expire_fields,
+            .may_remove = key_locks_is_empty(&shard->locks) && !is_replica ? NULL : cycle_may_expire,
+            .is_over = cycle_is_over,
+            .ctx = &t};
+        removed += expire_step(ks, &job);
     }
     int64_t end_ns = io_fresh_ns(shard->io);
     latency_record(shard, LATENCY_EXPIRE_CYCLE, (uint64_t)(end_ns - begun_ns) / 1000000);
     shard->stats.expiry_ns += (uint64_t)(end_ns - begun_ns);
     shard->stats.expiry_overruns += t.is_over;
-    return t.is_over;
+    return t.is_over && (!is_replica || removed != 0); /* the primary's expired keys stay due */
 }

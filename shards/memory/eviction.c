@@ -143,7 +143,7 @@ static bool eviction_one(struct shard *shard) {
 bool eviction_fits(struct shard *shard, uint64_t limit) {
     eviction_publish_bytes(shard);
     return atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed) <= limit ||
-           shard->engine.is_replica;
+           (shard->engine.is_replica && shard->engine.config->replica_ignore_maxmemory);
 }
 
 /* Returns the keys that one command may evict: linear up to the default tenacity, 15 % more per step above it,

@@ -2,7 +2,8 @@
  *
  * Both run on the connection's shard once its earlier commands are answered (route.c). Writes are not tracked per
  * connection, so they wait for all writes so far: for a replication round (repl_wait.c), and for an AOF epoch marker
- * that is durable in every segment (aof_epoch.h). Where they cannot block, they count no replicas. */
+ * that is durable in every segment (aof_epoch.h). Inside EXEC or a script they cannot block; they make it a global
+ * transaction and count the replicas that are up to date. */
 #include "core/cmd/cmd.h"
 #include "shards/blocking/blocked_client.h"
 #include "shards/blocking/blocking.h"
@@ -25,6 +26,12 @@ static int64_t known_count(int64_t count) {
 static bool needs_no_replicas(const struct exec *x, int64_t replicas) {
     const struct shard *shard = x->host;
     return replicas <= 0 && !shard->repl_log->is_on;
+}
+
+static int64_t count_without_blocking(const struct exec *x, bool needs_fsync) {
+    const struct shard *shard = x->host;
+    bool has_all_batons = x->engines != NULL || shard->server->shard_count == 1;
+    return has_all_batons ? repl_wait__count_now(shard->server, needs_fsync) : 0;
 }
 
 static void block_for_acks(struct exec *x, const struct blocked_client_ack_ops *ack_ops, int64_t timeout_ms,
@@ -64,7 +71,7 @@ void cmd_wait(struct exec *x) {
         !cmd_arg_timeout_ms(x, 2, &timeout_ms))
         return;
     if (needs_no_replicas(x, replicas) || x->is_nested)
-        resp_int(x->out, 0);
+        resp_int(x->out, count_without_blocking(x, false));
     else
         block_for_acks(x, &ack_ops, timeout_ms, 0);
 }
@@ -127,7 +134,7 @@ void cmd_waitaof(struct exec *x) {
     if (local != 0 && !has_aof)
         reply_aof_disabled(x->out);
     else if ((local <= is_on_disk && needs_no_replicas(x, replicas)) || x->is_nested)
-        reply_acks(x->out, is_on_disk, 0);
+        reply_acks(x->out, is_on_disk, count_without_blocking(x, true));
     else
         block_for_acks(x, &ack_ops, timeout_ms, has_aof ? aof_epoch_request(server) : 0);
 }

@@ -13,12 +13,13 @@
 /* Per shard. */
 struct replication {
     struct repl_log log;
-    uint64_t sealed_round; /* the last marker seen */
-    bool is_reported;      /* shard 0 knows that the log has records */
-    bool is_full;          /* the log is so long that writes are paused */
-    struct link links;     /* struct repl_link, after SYNC or PSYNC */
-    bool is_subscribed;    /* to acknowledgements, for WAIT */
-    struct buf acks;       /* array of struct repl_ack, one per online replica, while subscribed */
+    uint64_t sealed_round;  /* the last marker seen */
+    uint64_t written_round; /* no command that ran here has effects in a later round */
+    bool is_reported;       /* shard 0 knows that the log has records */
+    bool is_full;           /* the log is so long that writes are paused */
+    struct link links;      /* struct repl_link, after SYNC or PSYNC */
+    bool is_subscribed;     /* to acknowledgements, for WAIT */
+    struct buf acks;        /* array of struct repl_ack, one per online replica, while subscribed */
     struct replica_load_part *load_part; /* waits for replication_load; may be NULL */
 };
 
@@ -119,6 +120,10 @@ void repl_round__start_then(struct shard *shard, void (*on_merged)(struct shard 
 struct repl_round *repl_round__new(struct shard *shard, void (*on_merged)(struct shard *shard));
 void repl_round__seal(struct shard *shard, struct repl_round *round);
 
+/* On any shard: holds back every client command that could add to the stream, PUBLISH included. Calls nest. */
+void repl_round__pause_writes(struct server *server);
+void repl_round__resume_writes(struct server *server);
+
 /* ---- repl_primary.c: shard 0 ---- */
 
 /* The handler of repl_session.message. */
@@ -168,6 +173,9 @@ void repl_wait__begin(struct shard *shard, struct blocked_client *client);
 
 /* The number of replicas that have applied, or fsynced, those writes; -1 while their offset is unknown. */
 int64_t repl_wait__count(const struct shard *shard, const struct blocked_client *client, bool needs_fsync);
+
+/* The same for all writes so far, without waiting. The caller holds every baton. */
+int64_t repl_wait__count_now(const struct server *server, bool needs_fsync);
 
 /* Ends the shard's subscription if no client waits. */
 void repl_wait__run(struct shard *shard);

@@ -4,7 +4,6 @@
  *   I2  at most one piece of output per replica is on its way to the socket, and nothing ever waits for it.
  *   I3  a replication ID names one gapless stream: it changes whenever the logs are turned on. */
 #include "core/base/mem.h"
-#include "shards/durability/aof_state.h"
 #include "shards/memory/output_limit.h"
 #include "shards/replication/replica_internal.h"
 
@@ -178,7 +177,7 @@ bool replication_begin_drain(struct shard *shard) {
     must(primary->drain_round == 0);
     if (!has_replica_behind(primary, INT64_MAX))
         return false;
-    atomic_fetch_add(&shard->server->aof->full_count, 1);
+    repl_round__pause_writes(shard->server);
     primary->drain_round = primary->started_round + 2;
     repl_wake(shard);
     return true;
@@ -193,5 +192,5 @@ bool replication_is_drained(const struct server *server) {
 void replication_end_drain(struct server *server) {
     must(server->primary->drain_round != 0);
     server->primary->drain_round = 0;
-    atomic_fetch_sub(&server->aof->full_count, 1);
+    repl_round__resume_writes(server);
 }

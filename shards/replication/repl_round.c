@@ -63,8 +63,19 @@ static void on_segment(struct shard *shard, struct message *message) {
 
 /* ---- every shard ---- */
 
+void repl_round__pause_writes(struct server *server) {
+    atomic_fetch_add(&server->aof->repl_pause_count, 1);
+    atomic_fetch_add(&server->aof->full_count, 1);
+}
+
+void repl_round__resume_writes(struct server *server) {
+    atomic_fetch_sub(&server->aof->full_count, 1);
+    atomic_fetch_sub(&server->aof->repl_pause_count, 1);
+}
+
 static void on_effect(void *ctx, const struct effect *effect) {
     struct shard *shard = ctx;
+    shard->replication->written_round = shard->replication->sealed_round + 1;
     repl_rewrite(shard->repl_log, effect);
 }
 
@@ -80,7 +91,7 @@ void repl_round__seal(struct shard *shard, struct repl_round *round) {
     must(round->number == local->sealed_round + 1); /* I1 */
     local->sealed_round = round->number;
     if (local->is_full)
-        atomic_fetch_sub(&shard->server->aof->full_count, 1);
+        repl_round__resume_writes(shard->server);
     local->is_full = local->is_reported = false;
     local->log.is_on = shard->outbox.is_timestamping = round->is_logging; /* I4 */
     shard->engine.ops.on_effect = round->is_logging ? on_effect : NULL;
@@ -112,7 +123,7 @@ void replication_report_log(struct shard *shard) {
         return;
     if (local->log.bytes > LOG_BYTES_MAX && !local->is_full) {
         local->is_full = true;
-        atomic_fetch_add(&shard->server->aof->full_count, 1);
+        repl_round__pause_writes(shard->server);
     }
     if (local->is_reported)
         return;

@@ -120,3 +120,17 @@ int64_t repl_wait__count(const struct shard *shard, const struct blocked_client 
         count += (needs_fsync ? acks[i].fsynced : acks[i].applied) >= client->repl_offset;
     return count;
 }
+
+int64_t repl_wait__count_now(const struct server *server, bool needs_fsync) {
+    const struct repl_primary *primary = server->primary;
+    int64_t count = 0;
+    for (unsigned i = 0; i < server->shard_count; i++)
+        if (server->shards[i]->replication->written_round > primary->merged_round)
+            return 0;
+    REPL_EACH_SESSION(session, primary) {
+        const struct repl_ack *ack = &session->replica.ack;
+        count += session->replica.state == REPL_STATE_ONLINE &&
+                 (needs_fsync ? ack->fsynced : ack->applied) >= primary->backlog.write_end;
+    }
+    return count;
+}

@@ -5,13 +5,31 @@
 #include "core/command/command_names.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_state.h"
+#include "shards/memory/eviction.h"
 #include "shards/replication/replica_internal.h"
 #include "shards/request/client_pause.h"
 #include "shards/request/reply.h"
+#include "shards/txn/multi.h"
 
 #include <stdio.h>
 
 enum { ITERATION_COMMANDS_MAX = 1024, REPLIES_KEEP_BYTES = 64 << 10 };
+
+static bool can_evict(const struct config *config) {
+    return !config->replica_ignore_maxmemory && config->maxmemory != 0;
+}
+
+/* A replica that evicts or is writable is meant to hold other data than its primary, so failures are expected. */
+static bool may_skip_failure(void *ctx, const char *failure) {
+    const struct shard *shard = ctx;
+    const struct config *config = shard->engine.config;
+    if (config->propagation_error_behavior != PROPAGATION_ERROR_IGNORE && config->replica_read_only &&
+        !can_evict(config))
+        return false;
+    shard->server->primary->counters.apply_errors++;
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING, "Skipping a command from the primary: %s", failure);
+    return true;
+}
 
 void replica_apply__begin(struct shard *shard) {
     struct server *server = shard->server;
@@ -25,6 +43,8 @@ void replica_apply__begin(struct shard *shard) {
     snprintf(conn->addr, sizeof conn->addr, "%.100s:%d", replica->host, replica->port);
     replica->conn = shard->primary_conn = conn;
     replica->is_halted = false;
+    replica->stream.may_skip = may_skip_failure;
+    replica->stream.ctx = shard;
 }
 
 void replica_apply__end(struct shard *shard) {
@@ -103,7 +123,8 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
         kind = REPL_COMMAND_GETACK;
         answer(conn, BYTES_LIT("+OK\r\n"));
     } else if (!is_supported(request->command, request->argc)) {
-        replica->is_halted = true;
+        replica->is_halted = shard->engine.config->propagation_error_behavior != PROPAGATION_ERROR_IGNORE;
+        multi_mark_aborted(conn);
         answer(conn, BYTES_LIT("-ERR unknown command, or not supported in a replication stream\r\n"));
     } else if (selects_missing_db(shard, request)) {
         replica->is_halted = true;
@@ -113,7 +134,9 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     } else if (request->command->id == COMMAND_EXEC) {
         kind = REPL_COMMAND_EXEC;
     }
-    repl_stream_note_routed(&replica->stream, request, conn->is_queueing ? REPL_COMMAND_QUEUED : kind);
+    if (conn->is_queueing)
+        kind = REPL_COMMAND_QUEUED;
+    repl_stream_note_routed(&replica->stream, request, replica->is_halted ? REPL_COMMAND_FATAL : kind);
     return true;
 }
 
@@ -122,6 +145,8 @@ void replication_apply(struct shard *shard) {
     struct conn_window *window = &replica->conn_host.window;
     for (int count = 0; count < ITERATION_COMMANDS_MAX && replica_apply__can_route(shard);
          count += window->count) {
+        if (can_evict(shard->engine.config))
+            eviction_enforce(shard);
         repl_stream_parse(&replica->stream, window);
         shard->host.on_prefetch(replica->conn, window);
         replica->conn->last_ms = shard->host.now_ms;

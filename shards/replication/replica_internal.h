@@ -29,6 +29,7 @@ struct replica {
     struct link parked;     /* struct repl_session: replicas to attach then */
     enum replica_failover failover;
     int64_t failover_deadline_ms; /* 0: none */
+    int64_t failover_offset;      /* that the target must reach before the demotion; -1: not known yet */
     bool is_failover_forced;
 
     /* The link. */

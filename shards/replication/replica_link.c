@@ -11,6 +11,7 @@
 #include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <unistd.h>
 
 enum { RETRY_MS = 1000, ACK_MS = 1000, READ_AHEAD_BYTES = 4 << 20 };
 
@@ -70,6 +71,7 @@ static void open_link(struct shard *shard) {
     const struct config *config = server->config;
     char ip[INET6_ADDRSTRLEN] = "";
     replica->sockets.io = shard->io;
+    replica->sockets.sim = server->sim;
     replica->sockets.source_ip = config->bind_source_addr;
     replica->socket = outbound_open(&replica->sockets, replica->host, replica->port, shard);
     if (replica->socket == NULL) {
@@ -118,6 +120,14 @@ static void close_link(struct shard *shard, const char *reason) {
         replica_link__report(shard, reason);
 }
 
+static void exit_if_configured(struct server *server) {
+    if (server->config->propagation_error_behavior != PROPAGATION_ERROR_PANIC &&
+        server->config->propagation_error_behavior != PROPAGATION_ERROR_PANIC_ON_REPLICAS)
+        return;
+    logger_log(&server->logger, LOGLEVEL_WARNING, "Exiting, as propagation-error-behavior requires.");
+    _exit(1);
+}
+
 /* I2 */
 static void finish_closing(struct shard *shard) {
     struct server *server = shard->server;
@@ -127,6 +137,7 @@ static void finish_closing(struct shard *shard) {
         replica->has_diverged = true;
         server->primary->counters.apply_errors++;
         replica_link__report(shard, replica->stream.error);
+        exit_if_configured(server);
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "Replication has stopped. Remove the cause, then repeat REPLICAOF to start a full sync.");
     }

@@ -2,7 +2,9 @@
  *
  *   demotion    the shards stop expiring and evicting -> a round collects the last writes -> a round turns the logs off
  *   promotion   the link drains -> new ID -> a round turns the logs on -> the shards resume expiring and evicting
- *   FAILOVER    demotion -> the target catches up -> PSYNC FAILOVER; aborting it is a promotion
+ *   FAILOVER    the target gets the writes so far -> demotion -> it gets the rest, such as expiry -> PSYNC FAILOVER
+ *
+ * A FAILOVER that is aborted in its first step, the one that can take long, leaves no trace. Later that is a promotion.
  *
  *   I1  the backlog has one source at a time: the shards' logs or, while primary->is_following, the link.
  *   I2  client writes wait from the command until the role is reached, so none falls between the two sources. */
@@ -21,7 +23,7 @@
 static void hold_writes(struct shard *shard) {
     struct replica *replica = shard->server->replica;
     if (!replica->is_holding_writes)
-        atomic_fetch_add(&shard->server->aof->full_count, 1); /* I2 */
+        repl_round__pause_writes(shard->server); /* I2 */
     replica->is_holding_writes = true;
     repl_wake(shard);
 }
@@ -30,7 +32,7 @@ static void release_writes(struct shard *shard) {
     struct replica *replica = shard->server->replica;
     struct link *node;
     replica->is_holding_writes = false;
-    atomic_fetch_sub(&shard->server->aof->full_count, 1);
+    repl_round__resume_writes(shard->server);
     while ((node = link_pop_front(&replica->callers)) != NULL) {
         struct deferred *caller = CONTAINER_OF(node, struct deferred, link);
         BUF_PUT_LIT(&caller->reply, "+OK\r\n");
@@ -179,6 +181,7 @@ static void promote(struct shard *shard) {
 
 void replica_role__begin_failover(struct shard *shard) {
     shard->server->replica->failover = REPLICA_FAILOVER_WAITING;
+    shard->server->replica->failover_offset = -1;
     hold_writes(shard);
 }
 
@@ -187,35 +190,60 @@ void replica_role__end_failover(struct shard *shard, const char *failure) {
     if (server->replica->failover == REPLICA_FAILOVER_NONE)
         return;
     server->replica->failover = REPLICA_FAILOVER_NONE;
-    if (failure == NULL) {
-        publish_role(server);
+    if (failure == NULL)
         return;
-    }
     logger_log(&server->logger, LOGLEVEL_WARNING, "FAILOVER aborted: %s", failure);
     replica_role__set(shard, "", 0);
 }
 
-static void choose_failover_target(struct shard *shard) {
-    struct replica *replica = shard->server->replica;
-    const struct repl_primary *primary = shard->server->primary;
-    REPL_EACH_SESSION(session, primary) {
+static const struct repl_peer *find_failover_target(const struct server *server, int64_t offset) {
+    const struct replica *replica = server->replica;
+    REPL_EACH_SESSION(session, server->primary) {
         const struct repl_peer *peer = &session->replica.peer;
         bool is_wanted = replica->host[0] == '\0' ||
                          (strcasecmp(peer->host, replica->host) == 0 && peer->port == replica->port);
-        if (is_wanted && session->replica.ack.applied == primary->backlog.end &&
-            config_is_host(bytes_cstr(peer->host))) {
-            snprintf(replica->host, sizeof replica->host, "%s", peer->host);
-            replica->port = peer->port;
-            replica->failover = REPLICA_FAILOVER_IN_PROGRESS;
-            return;
-        }
+        if (is_wanted && session->replica.ack.applied >= offset && config_is_host(bytes_cstr(peer->host)))
+            return peer;
     }
-    if (replica->failover_deadline_ms == 0 || repl_now_ms(shard) < replica->failover_deadline_ms)
-        return;
-    if (replica->is_failover_forced)
-        replica->failover = REPLICA_FAILOVER_IN_PROGRESS;
-    else
+    return NULL;
+}
+
+static void on_failover_writes_merged(struct shard *shard) {
+    struct server *server = shard->server;
+    server->replica->failover_offset = server->primary->backlog.end;
+    if (server->primary->is_active)
+        repl_wait__request_acks(server->primary);
+    end_change(shard);
+}
+
+/* Returns false while the FAILOVER waits for its target. */
+static bool advance_failover(struct shard *shard) {
+    struct replica *replica = shard->server->replica;
+    const struct repl_primary *primary = shard->server->primary;
+    if (replica->failover_offset < 0) {
+        replica->is_changing = true;
+        repl_round__start_then(shard, on_failover_writes_merged);
+        return false;
+    }
+    const struct repl_peer *target = find_failover_target(
+        shard->server, primary->is_following ? primary->backlog.end : replica->failover_offset);
+    if (target == NULL &&
+        (replica->failover_deadline_ms == 0 || repl_now_ms(shard) < replica->failover_deadline_ms))
+        return false;
+    if (target == NULL && !replica->is_failover_forced) {
         replica_role__end_failover(shard, "no replica caught up before the timeout");
+    } else if (primary->is_following) {
+        if (target != NULL) {
+            snprintf(replica->host, sizeof replica->host, "%s", target->host);
+            replica->port = target->port;
+        } else {
+            logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+                       "FAILOVER forced: the target has not caught up");
+        }
+        replica->failover = REPLICA_FAILOVER_IN_PROGRESS;
+        publish_role(shard->server);
+    }
+    return true;
 }
 
 /* ---- new replicas ---- */
@@ -259,8 +287,8 @@ void replica_role__run(struct shard *shard) {
     if (LIKELY(!primary->is_following && !replica->is_holding_writes) || replica->is_changing)
         return;
     adopt_saved_position(shard->server);
-    if (primary->is_following && replica->failover == REPLICA_FAILOVER_WAITING)
-        choose_failover_target(shard);
+    if (replica->failover == REPLICA_FAILOVER_WAITING && !advance_failover(shard))
+        return;
     replica_link__run(shard, primary->is_following && !primary->is_stopped &&
                                  replica->failover != REPLICA_FAILOVER_WAITING);
     if (!replica->is_holding_writes || replica->is_obsolete)

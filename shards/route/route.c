@@ -13,6 +13,7 @@
 #include "core/cmd/generic/sort_plan.h"
 #include "shards/clients/protocol_abuse.h"
 #include "shards/durability/aof.h"
+#include "shards/durability/aof_state.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"
 #include "shards/pubsub/pubsub.h"
@@ -308,6 +309,8 @@ void route_queue(struct shard *shard, struct conn *conn, const struct command *c
 static bool route_must_stall(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
     bool may_write = parsed->command->id == COMMAND_EXEC ? route_may_write(shard, conn, parsed)
                                                          : command_may_write(parsed->command);
+    if (!may_write && atomic_load(&shard->server->aof->repl_pause_count) != 0)
+        may_write = (parsed->command->flags & CMD_MAY_REPLICATE) != 0;
     if (!may_write || busy_is_any(shard->server))
         return false;
     if (!link_is_linked(&conn->paused_link))

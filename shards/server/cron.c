@@ -43,7 +43,7 @@ enum {
 
 void cron_remove_keys(struct shard *shard) {
     shard->next_removal_ns = shard->next_tick_ns;
-    if (shard->is_cron_paused || shard->engine.is_replica || shard->pause->until_ms != 0 ||
+    if (shard->is_cron_paused || shard->pause->until_ms != 0 ||
         atomic_load_explicit(&shard->server->is_loading, memory_order_acquire))
         return;
     int64_t begun_ns = io_fresh_ns(shard->io);

@@ -94,7 +94,8 @@ bool execute_check_maxmemory(struct shard *shard, const struct request *r, struc
     bool has_waited = r->to.coordinator != shard->index || shard->running || shard->holder;
     if (has_waited && r->command->id == COMMAND_EXEC && request_may_write(r))
         (void)eviction_free_memory(shard); /* only admission can refuse a transaction */
-    if (!(r->command->flags & CMD_DENYOOM) || !has_waited || eviction_free_memory(shard) || r->to.fanout)
+    if (!(r->command->flags & CMD_DENYOOM) || !has_waited || eviction_free_memory(shard) || r->to.fanout ||
+        (r->flags & REQUEST_FROM_PRIMARY))
         return true;
     struct resp_out reply;
     resp_out_init(&reply, out, r->proto);

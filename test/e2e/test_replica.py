@@ -1,7 +1,9 @@
 """Basalt as a replica. Replies and wire behaviour are those of Redis 7.0.15 and 8.8.0, except that a failed command stops the link."""
 
+import os
 import random
 import re
+import signal
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -200,6 +202,28 @@ def test_a_failed_command_stops_the_link_unacknowledged(node, fake, lines, reaso
     assert info(replica, "slave_priority") == "100"
 
 
+def test_propagation_error_behavior(node, fake):
+    """With `ignore`, Redis 8.8 loses the whole transaction for an unknown command, and one command for a run-time error."""
+    replica = follow_fake(node(propagation_error_behavior="ignore"), fake)
+    fake.apply("SET a 1", "JSON.SET j $ 1", "MULTI", "INCR a", "NOSUCH", "EXEC", "MULTI", "LPUSH a 1", "INCR b", "EXEC")
+    assert (replica.do("MGET a b"), info(replica, "unexpected_error_replies")) == ([b"1", b"1"], "4")
+    assert "JSON.SET" in replica.server.log()
+    fake.send("SELECT 99", "INCR a")
+    wait_until(lambda: info_dict(replica("INFO")).get("master_link_stopped") == "1")
+    assert replica.pipeline("GET a", "CONFIG SET propagation-error-behavior panic-on-replicas") == [b"1", "OK"]
+    follow_fake(replica, fake)
+    fake.send("RENAME missing b")
+    assert replica.server.wait_for_exit() == 1 and "RENAME" in replica.server.log()
+
+
+def test_the_stream_and_its_aof_are_exempt_from_proto_max_bulk_len(node, fake):
+    replica = follow_fake(node(proto_max_bulk_len="1mb", appendonly="yes"), fake)
+    wait_until(lambda: "FACK" in fake.read())
+    fake.apply("SETRANGE a 2000000 x", "APPEND a y", "SETBIT b 16000000 1", "BITFIELD b SET u8 #2000001 1")
+    replica.server.kill()
+    assert replica.server.start().client().pipeline("STRLEN a", "STRLEN b") == [2000002] * 2
+
+
 def test_resuming_drops_half_a_transaction_and_keeps_the_database(node, fake):
     replica = follow_fake(node(), fake)
     fake.apply("SELECT 1")
@@ -297,6 +321,32 @@ def test_only_the_primary_expires_and_evicts(node, fake):
     wait_until(lambda: replica("DBSIZE") == 2)
 
 
+def test_a_writable_replica_expires_only_what_its_clients_wrote(node, fake):
+    replica = follow_fake(node(replica_read_only="no"), fake)
+    replica.pipeline("SET {a}taken 1 EX 1000", "SET b 1", "SADD c 1")
+    fake.apply("SET {a}theirs 1 PXAT 1", "PEXPIREAT {a}taken 1")
+    replica.pipeline("SET a 1 PX 1", "PEXPIRE b 1", "HSETEX h PX 1 FIELDS 1 f 1", "MULTI", "PEXPIRE c 1", "RENAME c d", "EXEC")
+    wait_until(lambda: replica("DBSIZE") <= 2)
+    fake.apply("PERSIST {a}theirs", "PERSIST {a}taken")
+    assert replica.do("MGET {a}theirs {a}taken") == [b"1", b"1"]
+
+
+def test_a_local_key_of_another_type_does_not_stop_the_link(node, fake):
+    replica = follow_fake(node(replica_read_only="no"), fake)
+    replica.do("SADD a 1")
+    fake.apply("INCR a")
+    assert info(replica, "unexpected_error_replies") == "1"
+
+
+def test_a_replica_that_observes_maxmemory_evicts_and_refuses_nothing(node, fake):
+    replica = follow_fake(node(replica_ignore_maxmemory="no", maxmemory=1), fake)
+    fake.apply(*[f"SET {key} 1" for key in range(20)], "MULTI", "MSET a 1 b 1", "COPY a c", "EXEC")
+    assert replica.pipeline("DBSIZE", "CONFIG SET maxmemory-policy allkeys-random") == [23, "OK"]
+    wait_until(lambda: replica("DBSIZE") == 0)
+    fake.apply("RENAME a b")
+    assert (info(replica, "evicted_keys"), info(replica, "unexpected_error_replies")) == ("23", "1")
+
+
 def test_read_only_and_stale_modes_match_redis(node):
     def script(flags, body):
         return ("EVAL", ("" if flags is None else f"#!lua flags={flags}\n") + f"return {body}", 1, "a")
@@ -356,6 +406,7 @@ def test_failover_under_load_loses_nothing_and_needs_no_full_sync(node, peer, lo
             assert primary("FAILOVER", "TO", "127.0.0.1", replica.server.port) == "OK"
             total += sum(counts)
         primary, replica = replica, primary
+        wait_for_link(replica)
         assert primary.do("MGET a b") == [b"%d" % total] * 2
         assert_converges(primary, replica)
     assert int(info(primary, "sync_full")) + int(info(replica, "sync_full")) == 1
@@ -384,18 +435,37 @@ def test_random_role_changes_under_load_converge(node, seed, long):
         assert_equal_data(primary, replica.server.start().client())
 
 
-def test_an_aborted_failover_resumes_writes(node):
+def test_a_forced_failover_steps_down_before_the_target_answers(node):
     primary = node()
     replica = follow(node(), primary)
+    catch_up(primary, replica)
+    wait_until(lambda: primary("ROLE")[2])
+    replica.server.process.send_signal(signal.SIGSTOP)
+    os.waitpid(replica.server.process.pid, os.WUNTRACED)
+    assert primary("FAILOVER", "TO", "127.0.0.1", replica.server.port, "TIMEOUT", 1, "FORCE") == "OK"
+    wait_for_info(primary, "replication", "master_failover_state", "failover-in-progress")
+    assert primary("ROLE")[0] == b"slave"
+    replica.server.process.send_signal(signal.SIGCONT)
+    wait_for_link(primary)
+
+
+def test_an_aborted_failover_resumes_writes_and_keeps_replicas_and_blocked_clients(node):
+    primary = node()
+    replica, blocked, publisher = follow(node(), primary), primary.server.client(), primary.server.client()
+    blocked.send("BLPOP", "list", 0)
+    wait_for_info(primary, "clients", "blocked_clients", 1)
+    replid = info(primary, "master_replid")
     replica.do("CLIENT PAUSE 100000 WRITE")
     assert primary.pipeline("INCR a", "FAILOVER") == [1, "OK"]
     assert info(primary, "master_failover_state") == "waiting-for-sync"
-    assert primary.pipeline("FAILOVER ABORT", "INCR a") == ["OK", 2]
+    publisher.send("PUBLISH", "channel", "held")
+    assert publisher.is_silent()
+    assert primary.pipeline("FAILOVER ABORT", "INCR a") == ["OK", 2] and publisher.reply() == 0
     replica.do("CLIENT UNPAUSE")
     assert_converges(primary, replica)
     replica.do("CLIENT PAUSE 100000 WRITE")
-    assert primary.pipeline("FAILOVER TIMEOUT 10", "INCR a") == ["OK", 3]
-    assert info(primary, "sync_full") == "1"
+    assert primary.pipeline("INCR a", "FAILOVER TIMEOUT 10", "RPUSH list x") == [3, "OK", 1]
+    assert (info(primary, "master_replid"), blocked.reply()) == (replid, [b"list", b"x"])
 
 
 @pytest.mark.parametrize("shards", [1, 4])

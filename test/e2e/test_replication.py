@@ -305,6 +305,18 @@ def test_wait_counts_only_replicas_that_have_the_write(primary):
     assert client.pipeline("WAIT 0 0", "SET b 1", "WAIT 0 0") == [1, "OK", 0]
 
 
+def test_wait_in_a_transaction_or_script_counts_without_blocking(primary):
+    client, raw = primary.client(), RawReplica(primary)
+    probes = ["MULTI", "WAIT 2 0", "WAITAOF 0 2 0", "EXEC", ("EVAL", "return redis.call('wait', 2, 0)", 1, "a")]
+    for key in "abcd":
+        assert client.pipeline(f"SET {key} 1", *probes)[-2:] == [[0, [0, 0]], 0]
+        raw.until(f"SET {key} 1")
+        raw.ack()
+        assert client.pipeline("WAIT 1 0", *probes)[-2:] == [[1, [0, 0]], 1]
+    raw.ack("FACK", raw.offset)
+    assert client.pipeline("WAITAOF 0 1 0", *probes)[-2] == [1, [0, 1]]
+
+
 def test_the_offset_in_info_includes_acknowledged_writes(primary):
     client, raw = primary.client(), RawReplica(primary)
     for i in range(50):
@@ -317,7 +329,7 @@ def test_the_offset_in_info_includes_acknowledged_writes(primary):
 def test_min_replicas_refuses_writes(primary):
     client = primary.client()
     client("CONFIG", "SET", "min-replicas-to-write", 1)
-    for line in ["SET a 1", "MSET a 1 b 2", """EVAL "return redis.call('set', 'a', 1)" 1 a"""]:
+    for line in ["SET a 1", "MSET a 1 b 2", """EVAL "return redis.call('set', 'a', 1)" 1 a""", r'EVAL "#!lua\nreturn 1" 0']:
         assert client.do(line).startswith("NOREPLICAS Not enough good replicas to write.")
     assert client("GET", "a") is None
     _silent = RawReplica(primary)
@@ -335,10 +347,15 @@ def test_shutdown_pauses_writes_and_waits_for_replicas(primary, ending):
     raw.until("SET a 1")
     raw.until(GETACK)
     if ending != "timeout":
+        second = primary.client()
+        second.send("SHUTDOWN")
+        wait_for_info(admin, "clients", "blocked_clients", 2)
+        assert 0 < int(info(admin, "shutdown_in_milliseconds")) <= 600000
         writer.send("SET", "a", 2)
         assert writer.is_silent(0.25) and admin("GET", "a") == b"1"
     if ending == "abort":
         assert admin("SHUTDOWN", "ABORT") == "OK" and "Errors trying to SHUTDOWN" in client.reply() and writer.reply() == "OK"
+        assert "Errors trying to SHUTDOWN" in second.reply()
     if ending == "ack":
         raw.ack()
     elif ending != "timeout":

@@ -16,7 +16,7 @@ bool cmd_bit_offset(struct exec *x, int i, unsigned width, uint64_t *offset_out)
     if (is_counted)
         text = bytes_of(text.ptr + 1, text.len - 1);
     bool ok = num_parse_int(text, &offset) && (!is_counted || num_mul(offset, width, &offset)) && offset >= 0;
-    if (!ok || (uint64_t)offset / 8 >= x->engine->config->proto_max_bulk_len) {
+    if (!ok || (uint64_t)offset / 8 >= exec_string_bytes_max(x)) {
         resp_err(x->out, REPLY_ERR_BIT_OFFSET);
         return false;
     }
