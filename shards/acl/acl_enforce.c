@@ -157,7 +157,7 @@ static void acl_enforce_recheck_blocked(struct shard *shard, const struct conn *
     struct buf error;
     buf_init(&error);
     if (!acl_enforce_check(shard, conn, &request, &error))
-        blocking_refuse(shard, conn->blocked_client, buf_bytes(&error));
+        blocking_refuse(shard, conn->blocked_client, buf_bytes(&error), true);
     buf_deinit(&error);
 }
 

@@ -122,7 +122,7 @@ static enum blocked_client_race end_wait(struct shard *shard, struct blocked_cli
     return BLOCKED_CLIENT_RACE_WON;
 }
 
-void blocking_refuse(struct shard *shard, struct blocked_client *w, struct bytes error) {
+void blocking_refuse(struct shard *shard, struct blocked_client *w, struct bytes error, bool is_rejected) {
     if (blocked_client_try_end(w) != BLOCKED_CLIENT_RACE_WON)
         return;
     struct buf text;
@@ -130,7 +130,7 @@ void blocking_refuse(struct shard *shard, struct blocked_client *w, struct bytes
     buf_init(&text);
     resp_out_init(&out, &text, w->request.proto);
     resp_error(&out, error);
-    stats_record_rejected(shard, w->request.command, error);
+    (is_rejected ? stats_record_rejected : stats_record_failure)(shard, w->request.command, error);
     reply_and_end(shard, w, buf_bytes(&text));
     buf_deinit(&text);
 }

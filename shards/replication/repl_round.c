@@ -119,7 +119,7 @@ static void on_log_report(struct shard *shard, struct message *message) {
 
 void replication_report_log(struct shard *shard) {
     struct replication *local = shard->replication;
-    if (LIKELY(local->log.segment == NULL))
+    if (LIKELY(local->log.segment == NULL && local->written_round <= local->sealed_round))
         return;
     if (local->log.bytes > LOG_BYTES_MAX && !local->is_full) {
         local->is_full = true;

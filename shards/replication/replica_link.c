@@ -158,6 +158,7 @@ static void finish_closing(struct shard *shard) {
 static void begin_stream(struct shard *shard, const char *how) {
     struct server *server = shard->server;
     struct replica *replica = server->replica;
+    replica->loaded_offset = replica->state == REPLICA_LINK_SYNC ? server->primary->backlog.end : -1;
     replica->state = REPLICA_LINK_UP;
     replica->error[0] = '\0';
     replica->stream.is_ack_due = true;
@@ -215,6 +216,9 @@ static bool track_fsync(struct server *server, bool may_request) {
         replica->fsyncing_epoch = 0;
         return false;
     }
+    int64_t before = replica->fsynced_offset;
+    if (before < replica->loaded_offset)
+        replica->fsynced_offset = replica->loaded_offset;
     bool is_durable = replica->fsyncing_epoch != 0 && aof_epoch_is_durable(server, replica->fsyncing_epoch);
     if (is_durable) {
         replica->fsynced_offset = replica->fsyncing_offset;
@@ -225,7 +229,7 @@ static bool track_fsync(struct server *server, bool may_request) {
         replica->fsyncing_offset = server->primary->backlog.end;
         replica->fsyncing_epoch = aof_epoch_request(server);
     }
-    return is_durable;
+    return replica->fsynced_offset != before;
 }
 
 static void acknowledge(struct shard *shard, int64_t now_ms) {

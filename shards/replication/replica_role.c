@@ -122,7 +122,8 @@ static void demote_shard(struct shard *shard, ATTR_UNUSED const void *input, ATT
         conn_close_after_reply(conn, CONN_CLOSED_BY_KILL);
         blocking_refuse(shard, conn->blocked_client,
                         BYTES_LIT("UNBLOCKED force unblock from blocking operation, instance state changed "
-                                  "(master -> replica?)"));
+                                  "(master -> replica?)"),
+                        false);
     }
 }
 

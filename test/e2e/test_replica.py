@@ -297,6 +297,15 @@ def test_the_stream_continues_after_an_aof_error(node, fake):
     assert replica.do("MGET a b") == [b"2", b"2"]
 
 
+def test_the_rewrite_after_a_full_sync_counts_for_waitaof_under_appendfsync_no(node):
+    primary, replica = node(), node(appendonly="yes", appendfsync="no")
+    primary.do("SET a 1")
+    follow(replica, primary)
+    assert primary.do("WAITAOF 0 1 0") == [0, 1]
+    replica.server.kill()
+    assert replica.server.start().client().do("GET a") == b"1"
+
+
 def test_authentication(node):
     primary = node(REDIS)
     primary.pipeline("ACL SETUSER copy on >secret +psync +replconf +ping", "CONFIG SET requirepass other")
@@ -373,6 +382,7 @@ def test_demotion_reaches_blocked_watching_and_tracking_clients(node, fake):
     wait_for_info(replica, "clients", "blocked_clients", 1)
     follow_fake(replica, fake)
     assert blocked.reply().code == "UNBLOCKED" and blocked.is_closed()
+    assert "rejected_calls=0,failed_calls=1" in info_dict(replica("INFO", "commandstats"))["cmdstat_blpop"]
     assert watching.pipeline("MULTI", "GET a", "EXEC")[2] is None
     assert tracking.read() == [b"invalidate", None]
     assert tracking("HELLO").as_dict()[b"role"] == b"replica"
