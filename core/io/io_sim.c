@@ -321,8 +321,9 @@ static void sim_wake(struct io *io) {
     sim_io_of(io)->is_awake = true;
 }
 
+/* As on a real machine, two readings differ. The order of the replication stream depends on that (ADR 50). */
 static int64_t sim_fresh_ns(const struct io *io) {
-    return sim_io_of(io)->sim->now_ns;
+    return sim_io_of(io)->sim->now_ns++;
 }
 
 /* ---- listeners, streams, files ---- */

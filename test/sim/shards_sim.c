@@ -1,11 +1,17 @@
 /* shards_sim.c: runs a mix of workloads against the real shards under a seeded scheduler, without persistence.
+ * Some runs add a replica with its own shard count.
  *
  * At the end nothing may be in flight or locked, memory accounting must balance, and the server must shut down
  * cleanly, sometimes under load. See seeds.h for usage. */
 #include "test/sim/harness/harness.h"
 #include "test/sim/harness/seeds.h"
 
-enum { SHARDS_STEPS_MAX = 6000000, SHARDS_SETTLE_STEPS = 200000, SHARDS_QUIET_STEPS = 2000 };
+enum {
+    SHARDS_STEPS_MAX = 6000000,
+    SHARDS_SETTLE_STEPS = 200000,
+    SHARDS_QUIET_STEPS = 2000,
+    SHARDS_REPLICA_ONE_IN = 5
+};
 
 static void add_workloads(struct harness *h) {
     unsigned count = 0;
@@ -29,8 +35,17 @@ static void add_workloads(struct harness *h) {
         harness_add_workload(h, harness_workloads[0], 40);
 }
 
+static void add_replica(struct harness *h) {
+    struct node_options options = {.shards = 1 + (unsigned)rng_below(&h->rng, 4), .is_replica = true};
+    options.is_visiting_on = rng_below(&h->rng, 4) != 0;
+    harness_add_replica(h, &options);
+    harness_add_workload(h, &workload_replica, 15);
+}
+
 /* Runs until the server is quiescent. */
 static void shards_quiesce(struct harness *h) {
+    if (h->replica.is_up)
+        harness_finish_replica(h);
     unsigned quiet = 0; /* consecutive idle steps; disconnected clients may still have data in transit */
     for (unsigned i = 0; i < SHARDS_SETTLE_STEPS && quiet < SHARDS_QUIET_STEPS && !h->has_failed; i++) {
         harness_step_server(h);
@@ -44,7 +59,9 @@ static void shards_quiesce(struct harness *h) {
 
 static void shards_stop(struct harness *h) {
     node_request_stop(&h->node);
-    h->node.is_up = false;
+    if (h->replica.is_up)
+        node_request_stop(&h->replica);
+    h->node.is_up = h->replica.is_up = false;
     for (unsigned i = 0; harness_step_server(h); i++) {
         if (i == SHARDS_STEPS_MAX) {
             harness_fail(h, "the server does not stop");
@@ -64,6 +81,8 @@ static bool shards_one(uint64_t seed) {
     };
     must(harness_open(&h, seed, &options));
     add_workloads(&h);
+    if (seed % SHARDS_REPLICA_ONE_IN == 0 && !options.is_order_relaxed)
+        add_replica(&h);
     h.disconnect_one_in = rng_below(&rng, 3) == 0 ? 3 + (unsigned)rng_below(&rng, 30) : 0;
     bool is_cut_short = rng_below(&rng, 6) == 0;
     uint64_t steps = is_cut_short ? rng_below(&rng, 20000) : SHARDS_STEPS_MAX;
@@ -80,6 +99,8 @@ static bool shards_one(uint64_t seed) {
     if (h.has_failed)
         return false; /* a failed run cannot be freed cleanly */
     node_close(&h.node);
+    if (h.replica.server != NULL)
+        node_close(&h.replica);
     harness_close(&h);
     return true;
 }

@@ -115,7 +115,8 @@ void client_drop(struct client *c) {
 }
 
 static void client_connect(struct client *c) {
-    c->fd = io_sim_connect(c->harness->sim, NODE_PORT);
+    bool is_on_replica = c->workload->first_replica_role != 0 && c->role >= c->workload->first_replica_role;
+    c->fd = io_sim_connect(c->harness->sim, is_on_replica ? NODE_REPLICA_PORT : NODE_PORT);
     if (c->fd < 0 || !c->workload->on_connect)
         return;
     c->is_in_setup = true;

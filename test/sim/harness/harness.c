@@ -4,12 +4,14 @@
 #include "core/base/mem.h"
 #include "core/value/str.h"
 #include "shards/recovery/recovery_internal.h"
+#include "shards/replication/replica_internal.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 static const uint64_t HARNESS_ALONE_NS_MAX = 50000;
+enum { HARNESS_CATCH_UP_STEPS = 200000 };
 
 void harness_fail(struct harness *h, const char *what, ...) {
     char text[1024];
@@ -96,6 +98,8 @@ void harness_add_workload(struct harness *h, const struct workload *workload, un
 static bool harness_step_sched(struct harness *h) {
     bool is_running = sched_step(&h->sched);
     const char *problem = h->node.is_up ? node_find_lost_wakeup(&h->node) : NULL;
+    if (!problem && h->replica.is_up)
+        problem = node_find_lost_wakeup(&h->replica);
     if (problem)
         harness_fail(h, "%s", problem);
     return is_running;
@@ -195,10 +199,10 @@ static void harness_add_entry(void *ctx, struct entry *e, uint64_t hash) {
         s->sum += harness_hash(harness_hash(s->db + 1, entry_key(e)), str_view(e, scratch));
 }
 
-uint64_t harness_digest(const struct harness *h) {
+static uint64_t harness_digest_of(const struct server *server) {
     struct harness_sum s = {0};
-    for (unsigned i = 0; i < h->node.server->shard_count; i++) {
-        struct engine *engine = &h->node.server->shards[i]->engine;
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        struct engine *engine = &server->shards[i]->engine;
         for (int db = 0; db < engine->db_count; db++) {
             struct keyspace *ks = engine_find_db(engine, db);
             s.db = (uint64_t)db;
@@ -207,6 +211,37 @@ uint64_t harness_digest(const struct harness *h) {
         }
     }
     return s.sum;
+}
+
+uint64_t harness_digest(const struct harness *h) {
+    return harness_digest_of(h->node.server);
+}
+
+/* Both servers start with the same empty history, because loading a full sync needs real threads and files. */
+void harness_add_replica(struct harness *h, const struct node_options *options) {
+    static const char id[] = "0123456789012345678901234567890123456789";
+    struct repl_primary *primary = h->node.server->primary;
+    must(options->is_replica && node_open(&h->replica, h->sim, &h->sched, options));
+    replica_role__adopt_history(h->node.server, id, 0, 0);
+    replica_role__adopt_history(h->replica.server, id, 0, 0);
+    primary->last_replica_ms = repl_now_ms(h->node.server->shards[0]);
+    primary->urgent_round = 1; /* turns the logs on */
+    while (primary->merged_round == 0)
+        harness_step_server(h);
+}
+
+void harness_finish_replica(struct harness *h) {
+    for (unsigned i = 0; i < HARNESS_CATCH_UP_STEPS && !h->has_failed; i++) {
+        harness_step_server(h);
+        if (!node_is_quiet(&h->node) || !node_is_quiet(&h->replica) ||
+            repl_wait__count_now(h->node.server, false) == 0 ||
+            harness_digest(h) != harness_digest_of(h->replica.server))
+            continue;
+        h->replica.is_up = false;
+        node_request_stop(&h->replica);
+        return;
+    }
+    harness_fail(h, "the replica does not reach the primary's data");
 }
 
 void harness_close(struct harness *h) {

@@ -18,8 +18,9 @@ struct workload {
     size_t shared_bytes; /* size of the zero-initialized shared state */
     size_t client_bytes; /* size of the zero-initialized client->own */
     unsigned clients_min, clients_max;
-    bool allows_relaxed; /* valid with pipeline-order relaxed */
-    bool may_disconnect; /* clients may disconnect during an operation */
+    unsigned first_replica_role; /* clients from this role on connect to the replica; 0: none */
+    bool allows_relaxed;         /* valid with pipeline-order relaxed */
+    bool may_disconnect;         /* clients may disconnect during an operation */
     /* Initializes the shared state. May be NULL. */
     void (*begin)(struct harness *harness, void *shared);
     /* Queues setup commands for a new connection; their replies are not checked. May be NULL. */
@@ -70,6 +71,7 @@ struct harness {
     struct io_sim *sim;
     struct sched sched;
     struct node node;
+    struct node replica; /* only after harness_add_replica */
     struct node_options options;
     const struct workload *workloads[HARNESS_CLIENTS_MAX];
     void *shared[HARNESS_CLIENTS_MAX];
@@ -91,7 +93,7 @@ struct harness {
 
 /* NULL-terminated. */
 extern const struct workload *const harness_workloads[];
-extern const struct workload workload_registers, workload_causal;
+extern const struct workload workload_registers, workload_causal, workload_replica;
 
 /* ---- running (harness.c) ---- */
 
@@ -106,6 +108,12 @@ void harness_add_workload(struct harness *harness, const struct workload *worklo
 
 /* Creates the simulator and the server; returns false if the server cannot start. */
 bool harness_open(struct harness *harness, uint64_t seed, const struct node_options *options);
+
+/* Starts a second server that replicates the first, which must still be empty. */
+void harness_add_replica(struct harness *harness, const struct node_options *options);
+
+/* Waits until the replica has caught up, compares the data, and requests its shutdown. The clients must be done. */
+void harness_finish_replica(struct harness *harness);
 
 /* Steps a random client or the server. */
 void harness_step(struct harness *harness);

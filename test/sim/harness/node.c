@@ -42,6 +42,13 @@ static void node_configure(struct config *config, const struct node_options *opt
     config->appendonly = options->has_aof;
     config->appendfsync = options->appendfsync;
     config->auto_aof_rewrite_percentage = 0;
+    config->repl_backlog_size = INT32_MAX;
+    if (options->is_replica) {
+        struct buf address = {0}, error = {0};
+        buf_printf(&address, "127.0.0.1 %d", NODE_PORT);
+        must(config_put(config, CONFIG_replicaof, buf_bytes(&address), &error));
+        buf_deinit(&address);
+    }
     if (!options->is_ticking_fast)
         return;
     config->hz = 500;
@@ -54,7 +61,8 @@ static void node_listen(struct node *node) {
     struct listener *listener = &server->listeners->items[server->listeners->count++];
     *listener = (struct listener){.ctx = server->shards[0]};
     listener->io.on_accept = accept_on_connection;
-    listener->io.fd = node->listen_fd = io_sim_listen(node->sim, NODE_PORT);
+    listener->io.fd = node->listen_fd =
+        io_sim_listen(node->sim, node->config.replicaof.count ? NODE_REPLICA_PORT : NODE_PORT);
     must(io_listener_start(server->shards[0]->io, &listener->io) == ERR_OK);
 }
 

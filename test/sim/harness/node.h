@@ -5,12 +5,13 @@
 #include "shards/runtime/server.h"
 #include "test/sim/harness/sched.h"
 
-enum { NODE_PORT = 7000 };
+enum { NODE_PORT = 7000, NODE_REPLICA_PORT };
 
 struct node_options {
     unsigned shards;
     bool is_visiting_on;
     bool is_order_relaxed;
+    bool is_replica; /* of the server on NODE_PORT */
     bool has_aof;
     enum appendfsync appendfsync;
     bool is_ticking_fast; /* hz 500 and continuous AOF rewrites */
