@@ -71,7 +71,8 @@ static void order_begin(struct order *order) {
         for (int b = 1; b < order->count; b++) {
             if (a < b && order->txns[a].conn == order->txns[b].conn)
                 order_add(order, a, b, EDGE_PROGRAM);
-            else if (order->txns[a].replied_ns < order->txns[b].sent_ns)
+            else if (order->txns[a].replied_ns < order->txns[b].sent_ns &&
+                     (order->txns[a].is_on_replica || !order->txns[b].is_on_replica))
                 order_add(order, a, b, EDGE_TIME);
         }
         for (int r = 0; r < order->txns[a].reads; r++)

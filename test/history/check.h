@@ -18,7 +18,8 @@ struct access {
 };
 
 struct txn {
-    int conn; /* 1-based; 0 is the recovered state (recovery_check.h) */
+    int conn;           /* 1-based; 0 is the recovered state (recovery_check.h) */
+    bool is_on_replica; /* may miss writes that were answered before it, unless another such read saw them */
     int64_t sent_ns, replied_ns;
     int reads, writes;
     struct access read[CHECK_READS_MAX];

@@ -1,6 +1,6 @@
 /* main.c: runs workloads against a server and checks the histories for consistency.
  *   history --self-test
- *   history --port 6379 [--load registers] [--seconds 5] [--threads 8] [--seed 1] [--crash]
+ *   history --port 6379 [--load registers] [--seconds 5] [--threads 8] [--seed 1] [--crash | --replica-port 6380]
  *
  * Without --load, all workloads share the time. With --crash, the workload runs until the server dies and the
  * recovered state is checked too (crash.h).
@@ -17,7 +17,7 @@ static const double FOREVER_S = 1e6;
 
 static int usage(void) {
     fputs("usage: history --self-test | --port N [--load NAME] [--seconds S] [--threads N] [--seed N] "
-          "[--crash]\n",
+          "[--crash | --replica-port N, for registers*]\n",
           stderr);
     for (int i = 0; i < workload_count; i++)
         fprintf(stderr, "  %-16s %s\n", workload_table[i].name, workload_table[i].property);
@@ -34,10 +34,15 @@ static bool run_one(const struct workload *workload, const struct workload_optio
 
 int main(int argc, char **argv) {
     static const struct option names[] = {
-        {"self-test", no_argument, NULL, 'T'},     {"port", required_argument, NULL, 'p'},
-        {"load", required_argument, NULL, 'l'},    {"seconds", required_argument, NULL, 's'},
-        {"threads", required_argument, NULL, 't'}, {"seed", required_argument, NULL, 'r'},
-        {"crash", no_argument, NULL, 'c'},         {NULL, 0, NULL, 0},
+        {"self-test", no_argument, NULL, 'T'},
+        {"port", required_argument, NULL, 'p'},
+        {"load", required_argument, NULL, 'l'},
+        {"seconds", required_argument, NULL, 's'},
+        {"threads", required_argument, NULL, 't'},
+        {"seed", required_argument, NULL, 'r'},
+        {"crash", no_argument, NULL, 'c'},
+        {"replica-port", required_argument, NULL, 'R'},
+        {NULL, 0, NULL, 0},
     };
     struct workload_options options = {.threads = 8, .seconds = 5, .seed = 1};
     const char *only = NULL;
@@ -45,6 +50,7 @@ int main(int argc, char **argv) {
         switch (c) {
         case 'T': return selftest_run(stdout) ? 0 : 1;
         case 'p': options.port = (int)strtol(optarg, NULL, 10); break;
+        case 'R': options.replica_port = (int)strtol(optarg, NULL, 10); break;
         case 'l': only = optarg; break;
         case 's': options.seconds = strtod(optarg, NULL); break;
         case 't': options.threads = (int)strtol(optarg, NULL, 10); break;
@@ -57,6 +63,8 @@ int main(int argc, char **argv) {
         }
     }
     if (options.port <= 0 || options.threads < 2 || (options.has_crash && !only))
+        return usage();
+    if (options.replica_port && (options.has_crash || !only || strstr(only, "registers") != only))
         return usage();
     bool is_valid = true, is_known = false;
     if (!only)

@@ -1,7 +1,7 @@
 /* selftest.c: small valid and invalid histories that the checker must classify correctly.
  *
  * Each line is a transaction: connection, send time, reply time, reads (key=value), written keys. A value is the
- * number of the line that wrote it; 0 means absent. */
+ * number of the line that wrote it; 0 means absent. Connections 8 and 9 are to a replica. */
 #include "test/history/selftest.h"
 
 #include "test/history/check.h"
@@ -47,6 +47,9 @@ static const struct known histories[] = {
     {"two updates in turn", true, {"1 0 100 a=0 a", "2 0 100 a=1 a"}},
     {"write skew", false, {"1 0 100 a=0 b", "2 0 100 b=0 a"}},
     {"a connection does not see its own write", false, {"1 0 10 - a", "1 0 20 a=0 -"}},
+    {"a replica lags", true, {"1 0 10 - a", "2 20 30 - b", "8 40 50 a=1,b=0 -"}},
+    {"a replica skips a write", false, {"1 0 10 - a", "2 20 30 - b", "8 40 50 a=0,b=2 -"}},
+    {"a replica goes back", false, {"1 0 10 - a", "8 20 30 a=1 -", "9 40 50 a=0 -"}},
     {"a read goes back", false, {"1 0 100 - a", "2 10 20 a=1 -", "2 30 40 a=0 -"}},
     {"opposite orders of two multi-key writes on two keys",
      false,
@@ -70,6 +73,7 @@ static struct txn parse_line(const char *line, int number) {
     long long sent, replied;
     if (sscanf(line, "%d %lld %lld %63s %63s", &txn.conn, &sent, &replied, reads, writes) != 5)
         abort();
+    txn.is_on_replica = txn.conn >= 8;
     txn.sent_ns = sent;
     txn.replied_ns = replied;
     txn.reads = parse_reads(reads, txn.read);

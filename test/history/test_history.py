@@ -4,6 +4,9 @@ import subprocess
 
 import pytest
 
+from support.server import REDIS
+from support.wait import wait_for_info
+
 LOADS = ("registers", "registers-calls", "registers-multi", "lists-multi", "lists-script", "bank", "bank-flushed", "causal", "counters",
          "ring", "exclusive", "whole", "queues", "queue-order")
 INJECTED = {1: "no order locks", 2: "order locks not checked", 3: "keys unlocked too early", 4: "local commands overtake",
@@ -12,9 +15,9 @@ INJECTED = {1: "no order locks", 2: "order locks not checked", 3: "keys unlocked
 BLOCKING_BUGS = (10, 11)  # the subset that affects blocked clients
 
 
-def run_load(program, server, load, seconds, seed, threads=8):
+def run_load(program, server, load, seconds, seed, threads=8, more=()):
     return subprocess.run([str(program), "--port", str(server.port), "--load", load, "--seconds", str(seconds),
-                           "--seed", str(seed), "--threads", str(threads)], text=True, capture_output=True, check=False)
+                           "--seed", str(seed), "--threads", str(threads), *more], text=True, capture_output=True, check=False)
 
 
 def test_checker_self_test(history_program):
@@ -36,6 +39,16 @@ def test_keys_that_expire_together_are_seen_together(history_program, server, lo
     result = run_load(history_program, server, "expiring", 1.2 * long, seed)
     print(result.stdout, result.stderr)
     assert result.returncode == 0, f"seed {seed}: {result.stdout}{result.stderr}"
+
+
+@pytest.mark.parametrize("programs", [(None, None), (None, REDIS), (REDIS, None)], ids=["3-to-7-shards", "to-redis", "from-redis"])
+def test_a_replica_shows_a_growing_prefix(history_program, new_server, programs, long, seed):
+    primary = new_server(program=programs[0], shards=3, args={"repl-diskless-sync": "no"})
+    replica = new_server(program=programs[1], shards=7, args={"replicaof": ["127.0.0.1", primary.port]})
+    wait_for_info(replica.client(), "replication", "master_link_status", "up")
+    for load in ("registers", "registers-calls", "registers-multi"):
+        result = run_load(history_program, primary, load, 0.3 * long, seed, more=["--replica-port", str(replica.port)])
+        assert result.returncode == 0, f"{load}, seed {seed}: {result.stdout}{result.stderr}"
 
 
 def test_checker_accepts_redis(history_program, redis_oracle, seed):

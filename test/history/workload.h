@@ -8,6 +8,7 @@
 
 struct workload_options {
     int port;
+    int replica_port; /* where some threads of a registers workload read; 0: none */
     int threads;
     double seconds;
     uint64_t seed;

@@ -8,6 +8,7 @@
 #include "test/history/rounds.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 enum { PIPELINE_MAX = 12 };
 
@@ -131,8 +132,31 @@ static int observe(struct rounds *round, struct wire *wire, int key, FILE *why) 
     return read_value(wire);
 }
 
+/* Reads all keys, starting when the first write of the round has arrived. */
+static void read_replica(const struct rounds *round, struct wire *wire, struct txn *txns, int total) {
+    char line[512] = "MGET";
+    for (int key = 0; key < round->keys; key++)
+        snprintf(line + strlen(line), sizeof line - strlen(line), " e%ld:%d", round->number, key);
+    bool has_data = false;
+    for (struct txn *txn = txns; txn < txns + total; txn += has_data) {
+        txn->reads = round->keys;
+        txn->sent_ns = wire_now_ns();
+        wire_add(wire, "%s", line);
+        wire_send(wire);
+        read_txn(wire, txn, WRAP_NONE);
+        for (int key = 0; key < round->keys; key++) {
+            txn->read[key].key = key;
+            has_data |= txn->read[key].value != 0;
+        }
+    }
+}
+
 static void run_part(struct rounds *round, struct wire *wire, int first, int total, uint64_t *random) {
     const struct registers *registers = round->context;
+    if (round->txns[first].is_on_replica) {
+        read_replica(round, wire, round->txns + first, total);
+        return;
+    }
     for (int done = 0; done < total;) {
         int wanted = 1 + (int)workload_below(random, (unsigned)registers->pipeline_max);
         int count = wanted < total - done ? wanted : total - done;
