@@ -1,5 +1,7 @@
 /* replica_fuzz.c: arbitrary bytes from a primary. The RDB file and the applied stream must not depend on how the bytes
- * are split. A command's first letter selects its fate: M opens a transaction, E ends it, and F fails. */
+ * are split. A command's first letter selects its fate: M opens a transaction, E ends it, and F fails, which
+ * is skipped for FS. Its arguments also go to the primary's REPLCONF parser. */
+#include "cluster/replication/repl_peer.h"
 #include "cluster/replication/repl_stream.h"
 
 struct rig {
@@ -20,11 +22,26 @@ static void step_handshake(struct rig *rig) {
     rig->stream.is_corrupt = event == REPL_EVENT_ERROR;
 }
 
+static bool may_skip(ATTR_UNUSED void *ctx, const char *failure) {
+    return strstr(failure, "'FS") != NULL;
+}
+
+/* The announced host is printed in INFO, so it must not be able to add a line. */
+static void configure_peer(const struct conn_request *request) {
+    struct repl_peer peer = {0};
+    struct buf error = {0};
+    for (int i = 1; i + 1 < request->argc; i += 2)
+        must(repl_peer_configure(&peer, request->argv[i], request->argv[i + 1], &error) || error.len != 0);
+    must(strlen(peer.host) < sizeof peer.host && strpbrk(peer.host, "\r\n") == NULL);
+    buf_deinit(&error);
+}
+
 static void step_stream(struct rig *rig) {
     struct conn_window window;
     repl_stream_parse(&rig->stream, &window);
     for (int i = 0; i < window.count; i++) {
         struct bytes name = window.requests[i].argv[0];
+        configure_peer(&window.requests[i]);
         int letter = name.len ? name.ptr[0] : 0;
         rig->is_queueing = letter == 'M' || (rig->is_queueing && letter != 'E');
         repl_stream_note_routed(&rig->stream, &window.requests[i],
@@ -37,6 +54,7 @@ static struct buf run(const uint8_t *data, size_t size, size_t piece) {
     struct rig rig = {0};
     repl_handshake_init(&rig.handshake, &(struct repl_handshake_options){.id = "id"}, &rig.requests);
     repl_stream_init(&rig.stream);
+    rig.stream.may_skip = may_skip;
     for (size_t at = 0; at < size; at += piece) {
         repl_stream_feed(&rig.stream, bytes_of(data + at, size - at < piece ? size - at : piece));
         while (!rig.stream.is_starved && !rig.stream.is_corrupt)

@@ -2,8 +2,12 @@
  *
  * Each writer sends the values "@writer:0", "@writer:1", ... to random keys, over several connections, in pipelines
  * with cross-shard and global transactions. A replica must see each writer's values without a gap or a swap. The server
- * is stopped in the middle of all this. */
+ * is stopped in the middle of all this.
+ *
+ * The hostname cache of replicas and sentinels is read here too, while the background thread fills it. */
 #include "core/base/rng.h"
+#include "shards/runtime/background_io.h"
+#include "shards/runtime/resolver.h"
 #include "test/stress/embedded.h"
 
 #include <signal.h>
@@ -133,6 +137,46 @@ static bool is_ordered(const char *socket, const char *shards, const char *appen
     return !atomic_load(&run.is_wrong);
 }
 
+/* Belongs to shard 0 from the post of `message` until is_answered. */
+struct lookups {
+    struct message message;
+    struct resolver resolver;
+    unsigned found, wrong;
+    bool is_done;
+    atomic_bool is_answered;
+};
+
+/* A numeric name resolves to itself without a DNS server. */
+static void look_up_hosts(ATTR_UNUSED struct shard *shard, struct message *message) {
+    enum { HOSTS = 200 }; /* more than may be pending at once */
+    struct lookups *lookups = CONTAINER_OF(message, struct lookups, message);
+    for (unsigned i = lookups->found; i < HOSTS; i++) {
+        char host[INET6_ADDRSTRLEN], ip[INET6_ADDRSTRLEN] = "";
+        snprintf(host, sizeof host, "127.0.0.%u", i);
+        resolver_find_cached(&lookups->resolver, host, ip);
+        lookups->found += ip[0] != '\0' && i == lookups->found;
+        lookups->wrong += ip[0] != '\0' && strcmp(ip, host) != 0;
+    }
+    lookups->is_done = lookups->found == HOSTS && lookups->resolver.pending == 0;
+    atomic_store(&lookups->is_answered, true);
+}
+
+static bool resolves_hosts(const char *socket) {
+    struct run run = {.server = {.socket = socket, .backend = "auto"}};
+    struct lookups lookups = {.message.run = look_up_hosts};
+    embedded_start(&run.server, "1", "no");
+    fclose(open_conn(&run));
+    resolver_init(&lookups.resolver, run.server.server->shards[0]);
+    while (!lookups.is_done) {
+        must(background_io_post(run.server.server, &lookups.message));
+        while (!atomic_exchange(&lookups.is_answered, false))
+            stress_pause();
+    }
+    embedded_stop(&run.server);
+    resolver_deinit(&lookups.resolver);
+    return lookups.wrong == 0;
+}
+
 int main(void) {
     struct stress_tally tally = {0};
     char dir[] = "/tmp/replication-stress-XXXXXX";
@@ -141,6 +185,7 @@ int main(void) {
     embedded_enter(dir, socket, sizeof socket);
     stress_expect(&tally, "five shards", is_ordered(socket, "5", "no"), true);
     stress_expect(&tally, "three shards with an AOF", is_ordered(socket, "3", "yes"), true);
+    stress_expect(&tally, "hostname cache", resolves_hosts(socket), true);
     embedded_leave(dir);
     return stress_end(&tally);
 }
