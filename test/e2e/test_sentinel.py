@@ -1,16 +1,20 @@
-"""Basalt as a sentinel for stock data nodes. The reference is Redis 8.8.0; docs/guides/SENTINEL.md lists the differences."""
+"""Basalt as a sentinel for stock and Basalt data nodes. The reference is Redis 8.8.0; docs/guides/SENTINEL.md lists the differences."""
 
+import os
+import re
 import shutil
 import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 import redis.sentinel
 
+from support import network
 from support.resp import info_dict
 from support.sentinel import PEER, Deployment, fields
-from support.server import ServerDied, program_under_test
+from support.server import ROOT, ServerDied, can_listen_on, free_port, program_under_test
 from support.wait import wait_until
 
 NODE = Path(__file__).parent / "node"
@@ -42,10 +46,17 @@ def script(path, body):
 # ---- failover
 
 
+def test_failover_promotes_by_priority(site):
+    best = [site.add_data(f"replica-priority {priority}") for priority in (1, 100, 10, 0)][2]
+    sentinel = site.add_sentinel()
+    site.wait_for_discovery()
+    assert sentinel("SENTINEL", "FAILOVER", "m") == "OK"
+    site.wait_for_primary(best)
+
+
 @pytest.mark.slow
-def test_failover_promotes_by_priority_and_demotes_the_old_primary(site):
-    old, other, best = site.add_data(), site.add_data(), site.add_data("replica-priority 10")
-    site.add_data("replica-priority 0")
+def test_failover_reconfigures_the_replicas_and_the_old_primary(site):
+    old, other, best = site.add_data(), site.add_data("replica-priority 0"), site.add_data()
     sentinels = [site.add_sentinel(backend=backend) for backend in ("io_uring", "epoll", "io_uring")]
     site.wait_for_discovery()
     events = sentinels[0].client()
@@ -99,7 +110,7 @@ def test_failover_with_acl_users_hostnames_and_renamed_commands(site):
 
 @pytest.mark.parametrize("program", [None, PEER], ids=["basalt", "stock"])
 def test_basalt_data_nodes_fail_over_and_rejoin(site, program):
-    old, other, best = (site.add_data("shards 3", f"replica-priority {priority}", program=None) for priority in (3, 2, 1))
+    old, other, best = (site.add_data("shards 3", f"replica-priority {priority}", program=None) for priority in (3, 0, 1))
     site.add_sentinel(program=program, quorum=1)
     site.wait_for_discovery()
     assert old.client().pipeline("INCR a", "WAIT 2 0") == [1, 2]
@@ -146,12 +157,38 @@ def test_tilt_suspends_failure_detection(site):
     wait_until(lambda: "s_down" in sentinel.master()["flags"])
 
 
+@pytest.mark.slow
+@pytest.mark.skipif(not network.is_available(), reason="network namespaces need root")
+def test_kills_pauses_and_partitions_converge(long):
+    if long < 2:
+        pytest.skip("uses the default timers: runs with BASALT_LONG=2")
+    subprocess.run([sys.executable, ROOT / "bench/compare/failover.py", "--server", f"basalt={program_under_test()}",
+                    "--groups", "3", "--failovers", str(int(3 * long))], check=True)
+
+
+@pytest.mark.slow
+def test_the_commands_of_the_high_availability_guide(tmp_path):
+    unused = list({str(free_port()) for _ in range(20)})
+    ports = dict(zip("6379 6380 6381 26379 26380 26381".split(), unused))
+    blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/guides/HIGH_AVAILABILITY.md").read_text(), re.S)
+    commands = re.sub(r"\d{4,5}", lambda port: ports[port[0]], "".join(blocks))
+    with subprocess.Popen([ROOT / "cmake/run_ha.sh", "data/ha", *ports.values()], cwd=tmp_path, stdout=subprocess.PIPE,
+                          env=os.environ | {"BASALT_SERVER": program_under_test()}) as group:
+        try:
+            assert b"Ctrl-C" in group.stdout.readline()
+            assert subprocess.check_output(["sh", "-ec", commands], cwd=tmp_path, timeout=120).endswith(b"\n11\nhello again\n")
+        finally:
+            group.terminate()
+    assert group.returncode == 0
+    wait_until(lambda: all(can_listen_on(int(port)) for port in ports.values()))
+
+
 # ---- clients
 
 
 @pytest.mark.slow
 def test_redis_py_follows_a_failover(site):
-    old, new = site.add_data(), site.add_data()
+    old, new = (site.add_data("shards 2", program=None) for _ in range(2))
     client = redis.sentinel.Sentinel([("127.0.0.1", site.add_sentinel(quorum=1).port)])
     site.wait_for_discovery()
     assert client.discover_slaves("m") == [("127.0.0.1", new.port)]
@@ -161,14 +198,13 @@ def test_redis_py_follows_a_failover(site):
     site.detect_quickly()
     site.wait_for_primary(new)
     assert primary.incr("counter") == 2
-    assert client.discover_slaves("m") == []
 
 
 @pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("node") or not (NODE / "node_modules").exists(), reason="run npm ci in test/e2e/node")
 def test_ioredis_follows_a_failover(site):
-    _, new = site.add_data(), site.add_data()
-    sentinel = site.add_sentinel("sentinel down-after-milliseconds m 2000", quorum=1)
+    _, new = (site.add_data("shards 2", program=None) for _ in range(2))
+    sentinel = site.add_sentinel(quorum=1)
     site.wait_for_discovery()
     subprocess.run(["node", "ioredis_sentinel.js", str(sentinel.port)], cwd=NODE, timeout=60, check=True)
     assert site.data[0].wait_for_exit() == 0

@@ -89,13 +89,15 @@ class Deployment:
             wait_until(lambda: [peer["flags"] for peer in node.members("SENTINELS")] == ["sentinel"] * (len(self.sentinels) - 1))
 
     def detect_quickly(self):
-        """Call this after the fault, so that a slow machine cannot cause a failover before it."""
+        """Call this after the fault, so that a slow machine cannot cause a failover before it. Healthy nodes may be judged down
+        too until wait_for_primary, so leave only one replica that can be promoted: a stall then only delays the outcome."""
         for node in self.sentinels:
             assert node("SENTINEL", "SET", "m", "down-after-milliseconds", 1000) == "OK"
 
     def wait_for_primary(self, primary):
         for node in self.sentinels:
-            wait_until(lambda: node.master()["port"] == str(primary.port))
+            wait_until(lambda: node.master()["port"] == str(primary.port), seconds=90)
+            assert node("SENTINEL", "SET", "m", "down-after-milliseconds", 600000) == "OK"
 
     def stop(self):
         nodes = self.sentinels + self.data

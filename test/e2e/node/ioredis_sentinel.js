@@ -13,6 +13,7 @@ require("./program")("ioredis_sentinel", async (port) => {
   const before = redis.stream.remotePort;
   net.connect(before, "127.0.0.1").on("error", () => {}).write("SHUTDOWN NOSAVE NOW\r\n");
   await new Promise((resolve) => redis.once("close", resolve));
+  net.connect(port, "127.0.0.1").end("SENTINEL SET m down-after-milliseconds 1000\r\n");
   assert.equal(await redis.incr("counter"), 2);
   assert.notEqual(redis.stream.remotePort, before);
 });
