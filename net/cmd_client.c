@@ -65,7 +65,9 @@ static void client_switch(struct exec *x, bool *is_on) {
 }
 
 void cmd_client_no_evict(struct exec *x) {
-    client_switch(x, &x->conn->is_no_evict);
+    bool is_on = x->conn->is_no_evict;
+    client_switch(x, &is_on);
+    x->conn->is_no_evict = is_on;
 }
 
 void cmd_client_no_touch(struct exec *x) {

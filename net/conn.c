@@ -155,6 +155,7 @@ void conn_free(struct conn *conn) {
     link_remove(&conn->all_link);
     resp_parser_deinit(&conn->parser);
     buf_deinit(&conn->query);
+    large_args_free(conn->large_args);
     buf_deinit(&conn->deferred_input);
     buf_deinit(&conn->out);
     buf_deinit(&conn->sending);

@@ -14,6 +14,7 @@
 #include "core/ds/hashtable.h"
 #include "core/io/io.h"
 #include "core/resp/resp_parse.h"
+#include "net/large_args.h"
 #include "net/out_queue.h"
 #include "net/reply_order.h"
 
@@ -89,6 +90,8 @@ struct conn_host {
     /* Updates the maxmemory-clients accounting after a read or send; NULL if disabled. Returns true if the limit is
      * exceeded and clients will be evicted at the end of the iteration. */
     bool (*on_memory_change)(struct conn *conn);
+    /* The blobs of the arguments being routed or run, or NULL. Whoever sets it restores the previous value. */
+    const struct blob_list *arg_blobs;
     const struct conn *holding; /* the connection whose pushes are buffered in `held`, or NULL */
     struct buf held;
     struct buf spares[CONN_SPARES_MAX]; /* cache-warm output buffers freed by early sends */
@@ -181,7 +184,9 @@ struct conn {
     bool is_postponed;    /* is_blocked because of CLIENT PAUSE; set by the host, cleared by conn_resume */
     bool is_input_ended;  /* FIN or a socket error: no more bytes will arrive */
     uint32_t read_period; /* host->period at the last read */
-    struct buf deferred_input; /* input received while is_reading */
+    struct buf deferred_input;     /* input received while is_reading */
+    struct large_args *large_args; /* of the first command in `query`; NULL: none */
+    uint8_t short_reads;           /* receives left that stay short, because a large argument may follow */
 
     /* output */
     struct reply_order order;
@@ -195,7 +200,9 @@ struct conn {
     bool close_after_reply;
     bool close_asap;
     uint8_t close_reason; /* enum conn_close_reason */
-    uint8_t client_class; /* enum config_client_class: selects the output limits */
+    _Atomic uint8_t
+        client_class; /* enum config_client_class: selects the output limits; any shard reads it */
+    atomic_size_t undelivered_bytes; /* of large replies on their way here; any shard adds to it */
     int64_t soft_limit_since_ms;
     size_t last_unsent_bytes; /* stream.unsent_bytes at the last idle check */
     size_t eviction_bytes;    /* size last counted for maxmemory-clients */
@@ -242,8 +249,8 @@ struct conn {
     bool is_authenticated;
     bool is_provisional;
     bool is_monitor;
-    bool is_primary; /* runs the replication stream; it has no socket and no user */
-    bool is_no_evict;
+    bool is_primary;         /* runs the replication stream; it has no socket and no user */
+    atomic_bool is_no_evict; /* any shard reads it */
     bool is_no_touch;
     bool is_unix;
     bool is_exempt_from_pause;
@@ -280,7 +287,7 @@ void conn_queue_output(struct conn *conn);
 
 /* Schedules a flush at the end of the iteration, unless the connection is closing. Call after appending to `out`. */
 static inline void conn_schedule_flush(struct conn *conn) {
-    if (UNLIKELY(conn->out.len >= CONN_OUTPUT_BLOCK_BYTES))
+    if (UNLIKELY(buf_size(&conn->out) >= CONN_OUTPUT_BLOCK_BYTES))
         conn_queue_output(conn);
     if (!conn->close_asap && !link_is_linked(&conn->output_link))
         link_push_back(&conn->host->with_output, &conn->output_link);
@@ -289,6 +296,9 @@ static inline void conn_schedule_flush(struct conn *conn) {
 /* Queues a copy of a RESP-encoded push message. It follows the replies to earlier requests, except that of a blocked
  * command. Any holder of the shard's baton may call it. */
 void conn_push(struct conn *conn, struct bytes text);
+
+/* The same for a message that may reference blobs. */
+void conn_push_span(struct conn *conn, struct buf_span message);
 
 /* Between these calls pushes are buffered, so that the running command's reply comes first. One connection per host
  * at a time. */
@@ -335,7 +345,12 @@ static inline bool conn_is_behind_barrier(const struct conn *conn) {
 /* Drops `count` in_flight references. May free the connection. */
 void conn_release(struct conn *conn, uint32_t count);
 
-/* Bytes of memory that the connection occupies: struct, input, output. */
+/* Bytes received for the large arguments of an incomplete or waiting command. */
+static inline size_t conn_large_arg_bytes(const struct conn *conn) {
+    return conn->large_args ? conn->large_args->bytes : 0;
+}
+
+/* Bytes of memory that the connection occupies or keeps alive: struct, input, output. */
 size_t conn_memory(const struct conn *conn);
 
 /* Updates host->conn_bytes after the connection's memory has changed. Growth of the output is left out. */
@@ -346,7 +361,13 @@ void conn_recount_all(struct conn *conn);
 
 /* Output not yet taken by the socket, for client-output-buffer-limit. */
 static inline size_t conn_output_bytes(const struct conn *conn) {
-    return conn->waiting.bytes + conn->out.len + conn->stream.unsent_bytes + conn->order.stored_bytes;
+    return conn->waiting.bytes + buf_size(&conn->out) + conn->stream.unsent_bytes + conn->order.stored_bytes;
+}
+
+/* Takes `bytes`, usually 0, off undelivered_bytes. */
+static inline void conn_note_delivered(struct conn *conn, size_t bytes) {
+    if (UNLIKELY(bytes != 0))
+        atomic_fetch_sub_explicit(&conn->undelivered_bytes, bytes, memory_order_relaxed);
 }
 
 /* True when no reply is outstanding, queued or partly sent. */

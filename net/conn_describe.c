@@ -64,7 +64,7 @@ static void conn_put_flags(const struct conn *conn, struct buf *text) {
  * command has been copied and does not count. */
 static size_t conn_input_bytes(const struct conn *conn) {
     if (conn->query.len)
-        return conn->query.len - conn->query_start - conn->parser.at;
+        return conn->query.len - conn->query_start - conn->parser.at + conn_large_arg_bytes(conn);
     bool is_running = conn->is_reading || !reply_order_is_idle(&conn->order);
     return is_running && !conn->blocked_client ? conn->taken_bytes : 0;
 }

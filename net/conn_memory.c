@@ -6,12 +6,24 @@
  *   I2  freed input and large output buffers stop counting at the end of the read or send that freed them.
  *   I3  input counts at once, except read-ahead under backpressure. That is bounded, and Redis would leave it in the
  *       socket.
- *   I4  output counts once the periodic walk finds it: most replies are gone within an event loop iteration. */
+ *   I4  output counts once the periodic walk finds it: most replies are gone within an event loop iteration.
+ *   I5  a referenced blob counts once: for its entry, or else in equal shares for the replies that keep it alive. */
 #include "net/conn.h"
 
+static size_t conn_input_memory(const struct conn *conn) {
+    return conn->query.cap + conn_large_arg_bytes(conn);
+}
+
+/* Counts references like copies. */
 static size_t conn_output_memory(const struct conn *conn) {
-    return conn->waiting.bytes + conn->out.cap + conn->sending.cap +
-           conn->order.cap * sizeof(struct reply_slot) + conn->order.stored_bytes + conn->stream.unsent_bytes;
+    return conn_output_bytes(conn) + (conn->out.cap - conn->out.len) + conn->sending.cap +
+           conn->order.cap * sizeof(struct reply_slot);
+}
+
+/* I5. Linear in the number of references. */
+static size_t conn_output_charge(const struct conn *conn) {
+    return out_queue_charged_bytes(&conn->waiting) + conn->out.cap + buf_charged_bytes(&conn->out) +
+           conn->sending.cap + reply_order_charged_bytes(&conn->order) + conn->stream.unsent_bytes;
 }
 
 static size_t conn_state_memory(const struct conn *conn) {
@@ -20,14 +32,14 @@ static size_t conn_state_memory(const struct conn *conn) {
 }
 
 size_t conn_memory(const struct conn *conn) {
-    return conn_state_memory(conn) + conn->query.cap + conn_output_memory(conn);
+    return conn_state_memory(conn) + conn_input_memory(conn) + conn_output_memory(conn);
 }
 
 void conn_recount(struct conn *conn) {
     struct conn_counted *counted = &conn->counted;
     bool is_read_ahead = conn->is_blocked && conn->blocked_client == NULL;
-    if (!is_read_ahead || conn->query.cap < counted->query_bytes) /* I3 */
-        counted->query_bytes = conn->query.cap;
+    if (!is_read_ahead || conn_input_memory(conn) < counted->query_bytes) /* I3 */
+        counted->query_bytes = conn_input_memory(conn);
     size_t output_bytes = conn_output_memory(conn);
     if (output_bytes < counted->output_bytes) /* I4 */
         counted->output_bytes = output_bytes;
@@ -38,6 +50,6 @@ void conn_recount(struct conn *conn) {
 }
 
 void conn_recount_all(struct conn *conn) {
-    conn->counted.output_bytes = conn_output_memory(conn);
+    conn->counted.output_bytes = conn_output_charge(conn);
     conn_recount(conn);
 }

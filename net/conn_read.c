@@ -3,7 +3,8 @@
  * Input is parsed in the receive buffer. Only the unprocessed remainder is copied to conn->query, and parsing
  * continues there until it is empty. Complete commands are parsed a window at a time (struct conn_window),
  * prefetched and then run, so that the cache misses of a pipeline overlap.
- *   I1  If query is not empty, it holds all unparsed input, in order.
+ *   I1  If query is not empty, it holds all unparsed input, in order, except for the large arguments of its
+ *       first command (large_args.h).
  *   I2  While is_blocked, nothing is parsed and new input is appended to query. The socket is paused, except that a
  *       client in BLPOP or CLIENT PAUSE is read up to a limit, to detect a disconnect.
  *   I3  A long script may poll for other clients. Events on its own connection are deferred until the outer read
@@ -12,12 +13,20 @@
 
 #include "core/resp/resp_parse_fast.h"
 
-enum { QUERY_KEEP_BYTES = 32 * 1024, PARSER_KEEP_ARGS = 4096 };
+enum {
+    QUERY_KEEP_BYTES = 32 * 1024,
+    PARSER_KEEP_ARGS = 4096,
+    SHORT_READ_BYTES =
+        4096,         /* enough to see the header of a large argument before most of its data is received */
+    SHORT_READS = 16, /* after each large argument */
+};
 
 _Static_assert((int)RESP_PARSE_FAST_ARGS_MAX <= (int)CONN_WINDOW_ARGC_MAX,
                "a window has room for the next command");
 
 static void conn_close_over_query_limit(struct conn *conn) {
+    if (conn->close_asap)
+        return;
     if (conn->host->on_client_error)
         conn->host->on_client_error(conn, CONN_ERROR_QUERY_LIMIT, "");
     conn_close(conn, CONN_CLOSED_BY_LIMIT);
@@ -28,7 +37,7 @@ static bool conn_is_over_query_limit(const struct conn *conn) {
     size_t limit = conn->host->query_max_bytes;
     if (!conn->is_authenticated && limit > CONN_UNAUTH_QUERY_MAX_BYTES)
         limit = CONN_UNAUTH_QUERY_MAX_BYTES;
-    return conn->query.len > limit;
+    return conn->query.len + conn_large_arg_bytes(conn) > limit;
 }
 
 static void conn_read_protocol_error(struct conn *conn) {
@@ -43,7 +52,7 @@ static void conn_read_protocol_error(struct conn *conn) {
     buf_init(&text);
     buf_printf(&text, "-ERR %s\r\n", conn->parser.error);
     uint64_t slot = reply_order_open(&conn->order, false);
-    if (reply_order_fill(&conn->order, slot, buf_bytes(&text), 0, &conn->out))
+    if (reply_order_fill(&conn->order, slot, buf_span_all(&text), 0, &conn->out))
         conn_schedule_flush(conn);
     buf_deinit(&text);
     conn_close_after_reply(conn, CONN_CLOSED_BY_PROTOCOL);
@@ -61,8 +70,11 @@ static enum resp_status conn_parse_slow(struct conn *conn, struct bytes data, st
     r->argv = p->argv;
     if (data.ptr[0] != '*' || p->argc > CONN_WINDOW_ARGC_MAX)
         return status;
-    for (int i = 0; i < p->argc; i++)
+    for (int i = 0; i < p->argc; i++) {
         args[i] = p->argv[i];
+        if (args[i].len >= LARGE_ARGS_MIN_BYTES)
+            conn->short_reads = SHORT_READS;
+    }
     r->argv = args;
     return status;
 }
@@ -100,7 +112,7 @@ static enum resp_status conn_read_window(struct conn *conn, struct bytes data, s
 }
 
 /* Routes the window's commands. Returns the offset past the last one accepted; `at` if all were. */
-static size_t conn_run_window(struct conn *conn, size_t from, size_t at) {
+ATTR_HOT_INLINE size_t conn_run_window(struct conn *conn, size_t from, size_t at) {
     struct conn_window *w = &conn->host->window;
     if (w->count == 0)
         return at;
@@ -119,13 +131,32 @@ static size_t conn_run_window(struct conn *conn, size_t from, size_t at) {
     return at;
 }
 
+/* The same if the first command has large arguments. */
+ATTR_NOINLINE static size_t conn_run_large_window(struct conn *conn, size_t from, size_t at) {
+    struct conn_host *host = conn->host;
+    struct conn_window *w = &host->window;
+    if (w->count == 0)
+        return at;
+    large_args_resolve(conn->large_args, w->requests[0].argv == w->args ? w->args : conn->parser.argv);
+    const struct blob_list *outer = host->arg_blobs;
+    host->arg_blobs = &conn->large_args->blobs;
+    at = conn_run_window(conn, from, at);
+    host->arg_blobs = outer;
+    if (at != from) {
+        large_args_free(conn->large_args);
+        conn->large_args = NULL;
+    }
+    return at;
+}
+
 /* Parses and routes commands from the front of data; returns how many bytes are used up. */
 static size_t conn_read_commands(struct conn *conn, struct bytes data) {
     size_t at = 0;
     while (at < data.len && !conn->is_blocked) {
         size_t from = at;
         enum resp_status status = conn_read_window(conn, data, &at);
-        at = conn_run_window(conn, from, at);
+        at = LIKELY(!conn->large_args) ? conn_run_window(conn, from, at)
+                                       : conn_run_large_window(conn, from, at);
         if (conn->close_asap || conn->close_after_reply)
             return data.len;
         if (conn->is_blocked)
@@ -152,11 +183,53 @@ static void conn_consume_query(struct conn *conn, size_t used) {
     buf_deinit(&old);
 }
 
+/* Buffers input. A large argument that is being received takes its part first. */
+static void conn_keep_input(struct conn *conn, struct bytes data) {
+    struct large_args *args = conn->large_args;
+    if (UNLIKELY(args != NULL) && args->missing_bytes != 0) {
+        if (!large_args_feed(args, &data) || conn_is_over_query_limit(conn))
+            conn_close_over_query_limit(conn);
+        else if (args->missing_bytes == 0)
+            BUF_PUT_LIT(&conn->query, "$0\r\n\r\n");
+    }
+    buf_put_bytes(&conn->query, data);
+}
+
+static bool conn_is_at_large_arg(const struct conn *conn) {
+    return resp_parser_pending_bytes(&conn->parser) >= LARGE_ARGS_MIN_BYTES && !conn->close_asap &&
+           !conn->close_after_reply;
+}
+
+/* Moves the pending argument of the incomplete `command` to a blob. Returns the length of the text before it. */
+static size_t conn_begin_large_arg(struct conn *conn, struct bytes command) {
+    struct resp_pending_arg arg = resp_parser_unread_arg(&conn->parser, command);
+    large_args_begin(&conn->large_args, arg);
+    conn->short_reads = SHORT_READS;
+    struct bytes received = bytes_of(command.ptr + arg.data_at, command.len - arg.data_at);
+    if (!large_args_feed(conn->large_args, &received))
+        conn_close_over_query_limit(conn);
+    return arg.header_at;
+}
+
+/* Lets the kernel write a large argument straight to its blob. A client that has sent one is likely to send more. */
+ATTR_NOINLINE static void conn_plan_receive(struct conn *conn) {
+    size_t bytes = SHORT_READ_BYTES;
+    if (conn->is_blocked || conn->close_asap || conn->deferred_input.len != 0)
+        return;
+    char *to = conn->large_args ? large_args_room(conn->large_args, &bytes) : NULL;
+    if (to == NULL)
+        conn->short_reads--;
+    io_stream_plan_receive(&conn->stream, to, bytes);
+}
+
 static void conn_read_query(struct conn *conn) {
     size_t used = conn->query_start;
     if (used < conn->query.len)
         used += conn_read_commands(conn, bytes_of(conn->query.ptr + used, conn->query.len - used));
     conn->query_start = 0;
+    if (UNLIKELY(conn_is_at_large_arg(conn)))
+        conn->query.len =
+            used + conn_begin_large_arg(conn, bytes_of(conn->query.ptr + used, conn->query.len - used));
     if (used == conn->query.len)
         buf_clear(&conn->query, QUERY_KEEP_BYTES);
     else if (conn->is_blocked && used < conn->query.len / 2)
@@ -177,15 +250,6 @@ static bool conn_defer_for_eviction(struct conn *conn) {
     return true;
 }
 
-/* Buffers input. Once half of a large value has arrived, reserves its exact size instead of the next power of two. */
-static void conn_keep_input(struct conn *conn, struct bytes data) {
-    size_t len = conn->query.len + data.len;
-    size_t need = conn->parser.need_bytes;
-    if (len > conn->query.cap && need > len && need / 2 <= len)
-        buf_reserve(&conn->query, need);
-    buf_put_bytes(&conn->query, data);
-}
-
 /* How much input a connection that takes no commands may buffer (I2). */
 static size_t conn_read_ahead_bytes(const struct conn *conn) {
     if (conn->blocked_client)
@@ -194,7 +258,8 @@ static size_t conn_read_ahead_bytes(const struct conn *conn) {
 }
 
 void conn_apply_backpressure(struct conn *conn) {
-    if (conn->is_blocked && conn->query.len - conn->query_start >= conn_read_ahead_bytes(conn))
+    if (conn->is_blocked &&
+        conn->query.len - conn->query_start + conn_large_arg_bytes(conn) >= conn_read_ahead_bytes(conn))
         io_stream_pause(conn->host->io, &conn->stream);
     else
         io_stream_resume(conn->host->io, &conn->stream);
@@ -212,8 +277,10 @@ static void conn_take_data(struct conn *conn, struct bytes data) {
     }
     if (conn->query.len == 0 && !conn->is_blocked) {
         size_t used = conn_read_commands(conn, data);
-        if (used < data.len)
-            conn_keep_input(conn, bytes_of(data.ptr + used, data.len - used)); /* I1 */
+        struct bytes rest = bytes_of(data.ptr + used, data.len - used);
+        if (rest.len != 0) /* I1 */
+            buf_put(&conn->query, rest.ptr,
+                    conn_is_at_large_arg(conn) ? conn_begin_large_arg(conn, rest) : rest.len);
     } else {
         conn_keep_input(conn, data);
         if (!conn->is_blocked && conn->query.len >= conn->parser.need_bytes) {
@@ -235,7 +302,7 @@ static void conn_take_data(struct conn *conn, struct bytes data) {
 /* I3. The input runs in a later iteration, after the inbox messages that preceded it. */
 static void conn_queue_deferred_input(struct conn *conn) {
     if (!conn->close_asap && !conn->close_after_reply) {
-        buf_put_bytes(&conn->query, buf_bytes(&conn->deferred_input));
+        conn_keep_input(conn, buf_bytes(&conn->deferred_input));
         buf_deinit(&conn->deferred_input);
         conn->is_blocked = true;
         conn->host->on_deferred(conn);
@@ -269,6 +336,8 @@ void conn_read_data(struct io_stream *stream, struct bytes data) {
         return;
     }
     conn_take_data(conn, data);
+    if (UNLIKELY(conn->short_reads != 0))
+        conn_plan_receive(conn);
     conn_end_reading(conn);
 }
 

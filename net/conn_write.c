@@ -1,8 +1,11 @@
 /* conn_write.c: sends replies, with one queued send per connection and iteration.
  *
  * `out` collects replies. At the flush it is swapped with `sending`, which io borrows until the next io_poll
- * returns. A large `out` moves to the `waiting` queue, whose blocks are sent first. During a short send the
- * connection leaves the flush list until on_drained.
+ * returns. During a short send the connection leaves the flush list until on_drained.
+ *
+ * An `out` that is large or references blobs moves to the `waiting` queue, which is sent first, synchronously and in
+ * place. When the socket is full, a copy of the next few bytes goes through `sending`, so that io reports when there
+ * is room again. io therefore never holds a blob, and never copies a large remainder.
  *
  * Output limits are checked before each send. Without a limit, output grows while the client does not read: pausing
  * its input would deadlock a client that writes a whole pipeline before reading. */
@@ -15,6 +18,9 @@ enum {
     OUTPUT_SPARE_BYTES = 256 * 1024, /* largest spare buffer; their total is at most twice this */
     OUTPUT_FREE_BYTES = 64 * 1024,   /* larger send buffers are freed in the next iteration */
     OUTPUT_DELAY_ITERATIONS = 4,     /* maximum delay for outstanding cross-shard replies */
+    OUTPUT_PIECES_MAX = 256,         /* per send from the queue */
+    OUTPUT_SEND_BYTES_MAX = 4 << 20,
+    OUTPUT_RETRY_BYTES = 4096, /* copied to `sending` when the socket is full */
 };
 
 /* Asks the host to enforce the output limits. */
@@ -29,6 +35,35 @@ void conn_queue_output(struct conn *conn) {
     out_queue_push(&conn->waiting, &conn->out);
 }
 
+static void conn_count_send(struct conn *conn, size_t bytes) {
+    conn->last_ms = conn->host->now_ms;
+    conn->host->writes++;
+    conn->host->net_out_bytes += bytes;
+    conn->net_out_bytes += bytes;
+}
+
+/* Sends from the queue. Returns false if the socket took less than it was offered. */
+ATTR_NOINLINE static bool conn_send_queue(struct conn *conn) {
+    struct iovec pieces[OUTPUT_PIECES_MAX];
+    size_t count = COUNT_OF(pieces);
+    size_t offered = out_queue_peek(&conn->waiting, pieces, &count, OUTPUT_SEND_BYTES_MAX);
+    size_t sent = io_stream_sendv_now(conn->host->io, &conn->stream, pieces, count);
+    out_queue_consume(&conn->waiting, sent);
+    conn_count_send(conn, sent);
+    conn_recount(conn);
+    if (conn->host->on_memory_change != NULL)
+        conn->host->on_memory_change(conn);
+    return sent == offered;
+}
+
+/* A reply was dropped over a limit. Waits one iteration, in which client eviction may close and count the client. */
+ATTR_COLD static bool conn_close_at_gap(struct conn *conn) {
+    if (conn->close_after_reply)
+        conn_close(conn, CONN_CLOSED_BY_LIMIT);
+    conn->close_after_reply = true;
+    return !conn->close_asap;
+}
+
 static bool conn_is_output_empty(const struct conn *conn) {
     return conn->waiting.count == 0 && conn->out.len == 0;
 }
@@ -36,8 +71,12 @@ static bool conn_is_output_empty(const struct conn *conn) {
 /* Moves what is to be sent next to `sending`. */
 static void conn_take_output(struct conn *conn) {
     if (UNLIKELY(conn->waiting.count)) {
-        buf_deinit(&conn->sending);
-        conn->sending = out_queue_pop(&conn->waiting);
+        struct iovec piece;
+        size_t count = 1;
+        size_t bytes = out_queue_peek(&conn->waiting, &piece, &count, OUTPUT_RETRY_BYTES);
+        buf_clear(&conn->sending, OUTPUT_KEEP_BYTES);
+        buf_put(&conn->sending, piece.iov_base, bytes);
+        out_queue_consume(&conn->waiting, bytes);
         return;
     }
     struct buf spare = conn->sending;
@@ -58,10 +97,7 @@ static bool conn_should_delay_send(struct conn *conn) {
 
 /* The socket is broken: the remaining commands run, but nobody can receive their replies. */
 static void conn_discard_output(struct conn *conn) {
-    while (conn->waiting.count) {
-        struct buf block = out_queue_pop(&conn->waiting);
-        buf_deinit(&block);
-    }
+    out_queue_deinit(&conn->waiting);
     buf_clear(&conn->out, OUTPUT_KEEP_BYTES);
 }
 
@@ -71,7 +107,7 @@ ATTR_COLD static bool conn_prepare_close(struct conn *conn) {
         conn->close_after_reply = true;
         conn->close_reason = CONN_CLOSED_BY_PEER;
     }
-    if (!io_stream_is_broken(&conn->stream) || conn->is_reading)
+    if (!io_stream_is_broken(&conn->stream))
         return false;
     conn_discard_output(conn);
     return true;
@@ -90,8 +126,10 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
     struct conn_host *host = conn->host;
     if (conn->close_asap)
         return false;
+    if (UNLIKELY(conn->is_reading)) /* a long script is running, and may be writing to `out` */
+        return true;
     bool is_discarding = UNLIKELY(conn_has_peer_left(conn)) && conn_prepare_close(conn);
-    if (UNLIKELY(conn->blocked_client != NULL) && !conn->is_reading)
+    if (UNLIKELY(conn->blocked_client != NULL))
         conn_apply_backpressure(conn);
     if (UNLIKELY(conn->sending.cap > OUTPUT_FREE_BYTES || conn->counted.total_bytes > OUTPUT_FREE_BYTES))
         conn_free_sent(conn);
@@ -101,6 +139,10 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
         host->on_memory_change(conn);
     if (conn->close_asap)
         return false;
+    if (UNLIKELY(conn->out.refs != NULL))
+        conn_queue_output(conn);
+    if (UNLIKELY(conn->waiting.has_gap))
+        return conn_close_at_gap(conn);
     if (!is_discarding && !io_stream_can_send(&conn->stream))
         return io_stream_has_sent(
             &conn->stream); /* a long script already flushed; otherwise on_drained reschedules */
@@ -111,24 +153,27 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
     }
     if (may_wait && conn_should_delay_send(conn))
         return true;
+    if (UNLIKELY(conn->waiting.count) && conn_send_queue(conn))
+        return conn->close_after_reply || conn->soft_limit_since_ms || !conn_is_output_empty(conn);
     conn_take_output(conn);
-    conn->last_ms = host->now_ms;
-    host->writes++;
-    host->net_out_bytes += conn->sending.len;
-    conn->net_out_bytes += conn->sending.len;
+    conn_count_send(conn, conn->sending.len);
     io_stream_send(host->io, &conn->stream, buf_bytes(&conn->sending));
     return conn->close_after_reply || conn->soft_limit_since_ms || !conn_is_output_empty(conn) ||
            conn->sending.cap > OUTPUT_FREE_BYTES;
 }
 
 void conn_push(struct conn *conn, struct bytes text) {
+    conn_push_span(conn, buf_span_plain(text));
+}
+
+void conn_push_span(struct conn *conn, struct buf_span message) {
     if (conn->close_asap || conn->close_after_reply)
         return;
     if (UNLIKELY(conn->host->holding == conn)) {
-        buf_put_bytes(&conn->host->held, text);
+        buf_put_span(&conn->host->held, message);
         return;
     }
-    if (reply_order_push(&conn->order, text, conn->blocked_client != NULL && !conn->is_served, &conn->out))
+    if (reply_order_push(&conn->order, message, conn->blocked_client != NULL && !conn->is_served, &conn->out))
         conn_schedule_flush(conn);
 }
 
@@ -142,7 +187,7 @@ void conn_release_pushes(struct conn *conn) {
     host->holding = NULL;
     if (LIKELY(host->held.len == 0))
         return;
-    conn_push(conn, buf_bytes(&host->held));
+    conn_push_span(conn, buf_span_all(&host->held));
     buf_clear(&host->held, OUTPUT_KEEP_BYTES);
 }
 
@@ -166,13 +211,11 @@ void conn_flush_all(struct conn_host *host, bool may_wait) {
 static void conn_send_early(struct conn *conn) {
     struct conn_host *host = conn->host;
     if (conn->close_asap || conn->close_after_reply || conn->is_input_ended || !conn->is_authenticated ||
-        conn->waiting.count || conn_output_bytes(conn) > host->output_check_bytes ||
+        conn->waiting.count || conn->out.refs || conn_output_bytes(conn) > host->output_check_bytes ||
         !io_stream_can_send(&conn->stream))
         return; /* leave it to conn_flush, which checks the limits */
     size_t sent = io_stream_send_now(host->io, &conn->stream, buf_bytes(&conn->out));
-    host->writes++;
-    host->net_out_bytes += sent;
-    conn->net_out_bytes += sent;
+    conn_count_send(conn, sent);
     if (sent < conn->out.len) {
         buf_consume(&conn->out, sent);
         return;

@@ -24,17 +24,83 @@ void out_queue_push(struct out_queue *queue, struct buf *block) {
         queue->head = 0;
     }
     queue->ring[(queue->head + queue->count++) & (queue->cap - 1)] = *block;
-    queue->bytes += block->len;
+    queue->bytes += buf_size(block);
+    queue->has_gap |= buf_span_has_gap(buf_span_all(block));
     buf_init(block);
+}
+
+static struct buf take_first(struct out_queue *queue) {
+    struct buf block = queue->ring[queue->head];
+    queue->head = (queue->head + 1) & (queue->cap - 1);
+    queue->count--;
+    queue->sent = (struct out_cursor){0};
+    if (queue->count == 0)
+        out_queue_deinit(queue);
+    return block;
 }
 
 struct buf out_queue_pop(struct out_queue *queue) {
     must(queue->count > 0);
-    struct buf block = queue->ring[queue->head];
-    queue->head = (queue->head + 1) & (queue->cap - 1);
-    queue->count--;
-    queue->bytes -= block.len;
-    if (queue->count == 0)
-        out_queue_deinit(queue);
-    return block;
+    queue->bytes -= buf_size(&queue->ring[queue->head]);
+    return take_first(queue);
+}
+
+/* Returns the contiguous bytes at the cursor, at most `bytes_max`, and advances it. */
+static struct bytes next_piece(const struct buf *block, struct out_cursor *at, size_t bytes_max) {
+    const struct buf_ref *ref =
+        block->refs && at->ref < block->refs->count ? &block->refs->items[at->ref] : NULL;
+    bool is_in_ref = ref != NULL && ref->at == at->text;
+    struct bytes piece = is_in_ref ? bytes_of(ref->data.ptr + at->ref_bytes, ref->data.len - at->ref_bytes)
+                                   : bytes_of(block->ptr + at->text, (ref ? ref->at : block->len) - at->text);
+    if (piece.len > bytes_max)
+        piece.len = bytes_max;
+    if (!is_in_ref)
+        at->text += piece.len;
+    else if ((at->ref_bytes += piece.len) == ref->data.len)
+        *at = (struct out_cursor){at->text, at->ref + 1, 0};
+    return piece;
+}
+
+size_t out_queue_peek(const struct out_queue *queue, struct iovec *pieces, size_t *count, size_t bytes_max) {
+    must(!queue->has_gap);
+    struct out_cursor at = queue->sent;
+    size_t count_max = *count;
+    size_t bytes = 0;
+    *count = 0;
+    for (uint32_t i = 0; i < queue->count && *count < count_max && bytes < bytes_max;) {
+        const struct buf *block = &queue->ring[(queue->head + i) & (queue->cap - 1)];
+        struct bytes piece = next_piece(block, &at, bytes_max - bytes);
+        pieces[(*count)++] = (struct iovec){(void *)(uintptr_t)piece.ptr, piece.len};
+        bytes += piece.len;
+        if (at.text == block->len) {
+            at = (struct out_cursor){0};
+            i++;
+        }
+    }
+    return bytes;
+}
+
+void out_queue_consume(struct out_queue *queue, size_t bytes) {
+    queue->bytes -= bytes;
+    while (bytes != 0) {
+        struct buf *block = &queue->ring[queue->head];
+        size_t ref = queue->sent.ref;
+        bytes -= next_piece(block, &queue->sent, bytes).len;
+        if (queue->sent.ref != ref) {
+            blob_release(block->refs->items[ref].blob);
+            block->refs->items[ref].blob = NULL;
+        } else if (queue->sent.text == block->len) {
+            struct buf sent = take_first(queue);
+            buf_deinit(&sent);
+        }
+    }
+}
+
+size_t out_queue_charged_bytes(const struct out_queue *queue) {
+    size_t bytes = 0;
+    for (uint32_t i = 0; i < queue->count; i++) {
+        const struct buf *block = &queue->ring[(queue->head + i) & (queue->cap - 1)];
+        bytes += block->len + buf_charged_bytes(block);
+    }
+    return bytes;
 }

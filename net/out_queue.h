@@ -1,18 +1,29 @@
 /* out_queue.h: a connection's FIFO of output blocks; all zero is empty.
  *
- * Using blocks avoids reallocating one ever-growing buffer for a client that does not read. */
+ * Using blocks avoids reallocating one ever-growing buffer for a client that does not read. Blocks may
+ * reference blobs, each of which is released as soon as it is sent. */
 #pragma once
 
-#include "core/base/buf.h"
+#include "core/base/buf_ref.h"
 
 #include <stdint.h>
+#include <sys/uio.h>
+
+/* A position in a block. */
+struct out_cursor {
+    size_t text;      /* offset in the text */
+    size_t ref;       /* index of the next reference */
+    size_t ref_bytes; /* offset in that reference */
+};
 
 struct out_queue {
     struct buf *ring; /* `cap` entries, a power of two */
     uint32_t cap;
     uint32_t head;
     uint32_t count;
-    size_t bytes; /* total of all blocks */
+    size_t bytes;           /* not yet sent */
+    struct out_cursor sent; /* in the first block */
+    bool has_gap;           /* see buf_ref.h; nothing may be sent any more */
 };
 
 void out_queue_deinit(struct out_queue *queue);
@@ -20,5 +31,14 @@ void out_queue_deinit(struct out_queue *queue);
 /* Takes the block's contents; *block is empty then. */
 void out_queue_push(struct out_queue *queue, struct buf *block);
 
-/* Removes the first block; the caller owns it. The queue must not be empty. */
+/* Removes the first block; the caller owns it. It must exist and be wholly unsent. */
 struct buf out_queue_pop(struct out_queue *queue);
+
+/* Describes up to `bytes_max` unsent bytes in up to *count pieces. Updates *count and returns the bytes. */
+size_t out_queue_peek(const struct out_queue *queue, struct iovec *pieces, size_t *count, size_t bytes_max);
+
+/* Drops `bytes` from the front. */
+void out_queue_consume(struct out_queue *queue, size_t bytes);
+
+/* Memory of the text, plus buf_charged_bytes. */
+size_t out_queue_charged_bytes(const struct out_queue *queue);

@@ -52,10 +52,11 @@ void reply_order_grow(struct reply_order *ro) {
 }
 
 /* Appends to the slot's text. */
-static void reply_slot_store(struct reply_slot *slot, struct bytes text) {
+static void reply_slot_store(struct reply_slot *slot, struct buf_span span) {
+    struct bytes text = span.text;
     if (text.len == 0)
         return;
-    if (LIKELY(text.len + slot->small_len <= REPLY_SLOT_SMALL)) { /* I4 */
+    if (LIKELY(text.len + slot->small_len <= REPLY_SLOT_SMALL && span.source == NULL)) { /* I4 */
         memcpy(slot->small + slot->small_len, text.ptr, text.len);
         slot->small_len = (uint8_t)(slot->small_len + text.len);
         return;
@@ -65,7 +66,7 @@ static void reply_slot_store(struct reply_slot *slot, struct bytes text) {
     if (slot->small_len != REPLY_SLOT_IN_LARGE)
         buf_put(slot->large, slot->small, slot->small_len);
     slot->small_len = REPLY_SLOT_IN_LARGE;
-    buf_put_bytes(slot->large, text);
+    buf_put_span(slot->large, span);
 }
 
 /* Moves the slot's text to `out`; returns its length. */
@@ -76,8 +77,8 @@ static size_t reply_slot_move(struct reply_slot *slot, struct buf *out) {
         memcpy(buf_room(out, REPLY_SLOT_SMALL), slot->small, REPLY_SLOT_SMALL);
         buf_commit(out, len);
     } else {
-        len = slot->large->len;
-        buf_put_bytes(out, buf_bytes(slot->large));
+        len = buf_size(slot->large);
+        buf_put_span(out, buf_span_all(slot->large));
         buf_clear(slot->large, REPLY_ORDER_KEEP_BYTES);
     }
     slot->small_len = 0;
@@ -100,22 +101,22 @@ bool reply_order_release(struct reply_order *ro, struct buf *out) {
     return grew;
 }
 
-bool reply_order_fill(struct reply_order *ro, uint64_t number, struct bytes reply, uint32_t commits,
+bool reply_order_fill(struct reply_order *ro, uint64_t number, struct buf_span reply, uint32_t commits,
                       struct buf *out) {
     struct reply_slot *slot = reply_order_slot(ro, number);
     must(!slot->is_filled);
     slot->is_filled = true;
     slot->pending_commits = commits;
     if (slot->is_muted)
-        reply.len = 0;
+        reply = buf_span_plain(BYTES_NONE);
     if (number == ro->head && commits == 0) {
-        buf_put_bytes(out, reply);
+        buf_put_span(out, reply);
         ro->head++;
         bool grew = reply_order_release(ro, out);
-        return grew || reply.len != 0;
+        return grew || reply.text.len != 0;
     }
     reply_slot_store(slot, reply);
-    ro->stored_bytes += reply.len;
+    ro->stored_bytes += buf_span_size(reply);
     return false;
 }
 
@@ -132,11 +133,14 @@ void reply_order_replace(struct reply_order *ro, uint64_t number, size_t reply_b
     if (slot->is_muted)
         return;
     slot->is_muted = true;
-    if (slot->small_len == REPLY_SLOT_IN_LARGE) /* pushed messages before the reply stay (I5) */
-        slot->large->len -= reply_bytes;
-    else
+    if (slot->small_len == REPLY_SLOT_IN_LARGE) { /* pushed messages before the reply stay (I5) */
+        size_t at = slot->large->len - reply_bytes;
+        reply_bytes = buf_span_size(buf_span_from(slot->large, at));
+        buf_truncate(slot->large, at);
+    } else {
         slot->small_len = (uint8_t)(slot->small_len - reply_bytes);
-    reply_slot_store(slot, error);
+    }
+    reply_slot_store(slot, buf_span_plain(error));
     ro->stored_bytes = ro->stored_bytes - reply_bytes + error.len;
 }
 
@@ -146,10 +150,10 @@ static struct reply_slot *reply_order_pushed(struct reply_order *ro) {
     return last && last->is_pushed ? last : NULL;
 }
 
-bool reply_order_push(struct reply_order *ro, struct bytes text, bool before_last, struct buf *out) {
+bool reply_order_push(struct reply_order *ro, struct buf_span message, bool before_last, struct buf *out) {
     if (reply_order_is_idle(ro) || (before_last && ro->next - ro->head == 1)) {
-        buf_put_bytes(out, text);
-        return text.len != 0;
+        buf_put_span(out, message);
+        return message.text.len != 0;
     }
     struct reply_slot *slot = before_last ? reply_order_slot(ro, ro->next - 1) : reply_order_pushed(ro);
     if (!slot) {
@@ -157,8 +161,8 @@ bool reply_order_push(struct reply_order *ro, struct bytes text, bool before_las
         slot->is_pushed = slot->is_filled = true;
     }
     dcheck(slot->is_pushed != before_last);
-    reply_slot_store(slot, text);
-    ro->stored_bytes += text.len;
+    reply_slot_store(slot, message);
+    ro->stored_bytes += buf_span_size(message);
     return false;
 }
 
@@ -171,7 +175,16 @@ bool reply_order_mark_blocked(struct reply_order *ro, uint64_t number, struct bu
     buf_init(&text);
     ro->stored_bytes -= reply_slot_move(pushed, &text);
     ro->next--;
-    bool grew = reply_order_push(ro, buf_bytes(&text), true, out);
+    bool grew = reply_order_push(ro, buf_span_all(&text), true, out);
     buf_deinit(&text);
     return grew;
+}
+
+size_t reply_order_charged_bytes(const struct reply_order *ro) {
+    size_t bytes = ro->cap * sizeof *ro->ring;
+    for (uint64_t n = ro->head; n < ro->next; n++) {
+        const struct buf *large = ro->ring[n & (ro->cap - 1)].large;
+        bytes += large ? large->len + buf_charged_bytes(large) : 0;
+    }
+    return bytes;
 }

@@ -12,7 +12,7 @@
  * data is RESP-encoded. */
 #pragma once
 
-#include "core/base/buf.h"
+#include "core/base/buf_ref.h"
 
 enum { REPLY_SLOT_SMALL = 48, REPLY_SLOT_IN_LARGE = 255 };
 
@@ -74,7 +74,7 @@ bool reply_order_release(struct reply_order *ro, struct buf *out);
 
 /* Copies the reply into slot `number`, held for `commits` calls of reply_order_commit, and moves ready replies to
  * `out`. Returns true if `out` grew. Fill each slot exactly once. */
-bool reply_order_fill(struct reply_order *ro, uint64_t number, struct bytes reply, uint32_t commits,
+bool reply_order_fill(struct reply_order *ro, uint64_t number, struct buf_span reply, uint32_t commits,
                       struct buf *out);
 
 /* Like reply_order_fill with no pending commits, for consecutive replies. Call reply_order_release after the batch. */
@@ -84,7 +84,7 @@ static inline void reply_order_fill_batched(struct reply_order *ro, uint64_t num
     if (head->is_filled || head->small_len != 0)
         reply_order_release(ro, out);
     if (number != ro->head || ro->ring[number & (ro->cap - 1)].is_muted) {
-        reply_order_fill(ro, number, reply, 0, out);
+        reply_order_fill(ro, number, buf_span_plain(reply), 0, out);
         return;
     }
     buf_put_bytes(out, reply);
@@ -94,14 +94,17 @@ static inline void reply_order_fill_batched(struct reply_order *ro, uint64_t num
 /* Reports one AOF commit for slot `number`. Returns true if `out` grew. */
 bool reply_order_commit(struct reply_order *ro, uint64_t number, struct buf *out);
 
-/* Replaces the reply of a held slot, which was filled with `reply_bytes` bytes, by a copy of `error`. Only the first
+/* Replaces the reply of a held slot, which was filled with `reply_bytes` of text, by a copy of `error`. Only the first
  * call for a slot has an effect. */
 void reply_order_replace(struct reply_order *ro, uint64_t number, size_t reply_bytes, struct bytes error);
 
 /* Copies a push message. before_last: the last command is blocked, so the push precedes its reply. Returns true if
  * `out` grew. */
-bool reply_order_push(struct reply_order *ro, struct bytes text, bool before_last, struct buf *out);
+bool reply_order_push(struct reply_order *ro, struct buf_span message, bool before_last, struct buf *out);
 
 /* The last routed command, in slot `number`, has blocked: moves later pushes ahead of its reply. Returns true if
  * `out` grew. */
 bool reply_order_mark_blocked(struct reply_order *ro, uint64_t number, struct buf *out);
+
+/* Memory of the ring and the stored text, plus buf_charged_bytes. */
+size_t reply_order_charged_bytes(const struct reply_order *ro);

@@ -47,6 +47,8 @@ CASES = {
     "GET 32 B, pipeline 16": Case(32, 100000, "-c 50 --ratio 0:1 --pipeline 16"),
     "GET 64 KiB": Case(65536, 2000, "-c 50 --ratio 0:1"),
     "GET 1 MiB": Case(1048576, 200, "-c 10 --ratio 0:1"),
+    "SET 64 KiB": Case(65536, 2000, "-c 50 --ratio 1:0"),
+    "SET 1 MiB": Case(1048576, 200, "-c 10 --ratio 1:0"),
     "Memory, 32 B values": Case(32, 300000),
     "Memory, 1,000 B values": Case(1000, 100000),
 }

@@ -4,6 +4,7 @@
  * appending n bytes costs O(n) in all and a big reply does not waste half its block. */
 #include "core/base/buf.h"
 
+#include "core/base/buf_ref.h"
 #include "core/base/mem.h"
 
 #include <stdio.h>
@@ -11,6 +12,7 @@
 enum { BUF_FIRST_BYTES = 64, BUF_DOUBLE_MAX_BYTES = 1 << 20 };
 
 void buf_deinit(struct buf *b) {
+    buf_truncate(b, 0);
     mem_free(b->ptr);
     buf_init(b);
 }
@@ -59,14 +61,14 @@ void buf_printf(struct buf *b, const char *format, ...) {
 }
 
 void buf_consume(struct buf *b, size_t count) {
-    must(count <= b->len);
+    must(count <= b->len && b->refs == NULL);
     b->len -= count;
     if (b->len && count)
         memmove(b->ptr, b->ptr + count, b->len);
 }
 
 void buf_clear(struct buf *b, size_t keep_bytes) {
-    b->len = 0;
+    buf_truncate(b, 0);
     if (b->cap > keep_bytes)
         buf_deinit(b);
 }

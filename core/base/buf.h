@@ -1,7 +1,7 @@
 /* buf.h: a growable byte buffer, used to build replies, effects, AOF frames and text.
  *
  * The buffer owns its memory. Growing may reallocate it, so an append invalidates pointers into it. Aborts when out of
- * memory. Not thread-safe. */
+ * memory. Not thread-safe. Buffers with replies to clients may also reference blobs; see buf_ref.h. */
 #pragma once
 
 #include "core/base/bytes.h"
@@ -9,13 +9,14 @@
 #include <stdarg.h>
 
 struct buf {
-    char *ptr;  /* NULL until the first append */
-    size_t len; /* bytes in use */
-    size_t cap; /* bytes allocated */
+    char *ptr;             /* NULL until the first append */
+    size_t len;            /* bytes in use */
+    size_t cap;            /* bytes allocated */
+    struct buf_refs *refs; /* NULL: none */
 };
 
 static inline void buf_init(struct buf *b) {
-    *b = (struct buf){NULL, 0, 0};
+    *b = (struct buf){0};
 }
 
 /* Frees the block; the buffer is empty and usable afterwards. */
@@ -68,6 +69,8 @@ void buf_consume(struct buf *b, size_t count);
 /* Empties the buffer. Frees its memory only if the capacity exceeds `keep_bytes`. */
 void buf_clear(struct buf *b, size_t keep_bytes);
 
+/* The contents of a buffer without references. */
 static inline struct bytes buf_bytes(const struct buf *b) {
+    dcheck(b->refs == NULL);
     return (struct bytes){b->ptr, b->len};
 }

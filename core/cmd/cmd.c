@@ -4,6 +4,7 @@
  * because they have already been checked. */
 #include "core/cmd/cmd.h"
 
+#include "core/base/mem.h"
 #include "core/rdb/rdb_dump.h"
 
 #include <limits.h>
@@ -83,9 +84,17 @@ bool cmd_arg_timeout_ms(struct exec *x, int i, int64_t *timeout_ms_out) {
     return true;
 }
 
+/* A small part is copied: referencing it would make the next write copy the whole value. */
+void cmd_reply_substr(struct exec *x, const struct entry *e, struct bytes part) {
+    if (UNLIKELY(part.len >= BLOB_SHARE_MIN_BYTES) && x->out->client != NULL && part.len >= str_len(e) / 2)
+        resp_bulk_ref(x->out, str_blob(e), part);
+    else
+        resp_bulk(x->out, part);
+}
+
 void cmd_reply_str(struct exec *x, const struct entry *e) {
     char scratch[NUM_INT_TEXT_MAX];
-    resp_bulk(x->out, str_view(e, scratch));
+    cmd_reply_substr(x, e, str_view(e, scratch));
 }
 
 void cmd_reply_arity(struct exec *x) {
@@ -143,8 +152,23 @@ bool cmd_open_no_touch(struct exec *x, struct bytes key, struct key_view *kv_out
     return exists;
 }
 
+/* Stores a value without copying if it is an argument in a blob of its own. */
+ATTR_NOINLINE static bool str_try_adopt(struct key_view *kv, struct bytes value, int64_t expire_ms) {
+    const struct engine_ops *ops = &kv->x->engine->ops;
+    struct blob *blob = ops->find_arg_blob ? ops->find_arg_blob(ops->ctx, value) : NULL;
+    if (blob == NULL || mem_is_foreign(blob)) /* it would pin a slab of another shard */
+        return false;
+    if (kv->entry != NULL && entry_type(kv->entry) == VALUE_STRING)
+        key_swap(kv, entry_set_expire(str_replace_blob(kv->entry, blob_retain(blob), value.len), expire_ms));
+    else
+        key_put(kv, entry_new_big(kv->key, blob_retain(blob), value.len, expire_ms));
+    return true;
+}
+
 ATTR_LINK_INLINE bool cmd_str_try_store(struct key_view *kv, struct bytes value, int64_t expire_ms) {
     struct entry *e;
+    if (UNLIKELY(value.len >= BLOB_SHARE_MIN_BYTES) && str_try_adopt(kv, value, expire_ms))
+        return true;
     if (kv->entry != NULL && entry_type(kv->entry) == VALUE_STRING) {
         e = str_replace(kv->entry, value);
         if (UNLIKELY(e == NULL))

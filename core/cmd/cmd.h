@@ -39,6 +39,9 @@ bool cmd_check_sample_count(struct exec *x, int64_t count) ATTR_MUST_USE;
 /* Replies with the entry's string value as a bulk string. */
 void cmd_reply_str(struct exec *x, const struct entry *e);
 
+/* Replies with `part`, a range of str_view(e). */
+void cmd_reply_substr(struct exec *x, const struct entry *e, struct bytes part);
+
 /* Replies "wrong number of arguments for 'name' command", for constraints that the arity cannot express. */
 void cmd_reply_arity(struct exec *x);
 

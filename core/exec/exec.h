@@ -117,6 +117,8 @@ struct engine_ops {
     void (*on_flushed)(void *ctx, struct exec *x);
     /* RESTORE received a payload with a valid checksum but malformed contents. May be NULL. */
     void (*on_corrupt_payload)(void *ctx, const char *what);
+    /* Borrows the blob whose data is this argument of the running command, or returns NULL. May be NULL. */
+    struct blob *(*find_arg_blob)(void *ctx, struct bytes arg);
     /* True if replay may find other values in keys than the running command did. May be NULL. */
     bool (*may_replay_differ)(void *ctx);
     /* Receives the effects of the commands that this engine runs, in order, whichever shard owns the keys. NULL

@@ -187,6 +187,14 @@ void io_stream_resume(struct io *io, struct io_stream *stream) {
     io->ops->stream_resume(io, stream);
 }
 
+void io_stream_plan_receive(struct io_stream *stream, char *to, size_t bytes) {
+    dcheck(bytes != 0);
+    if (stream->undelivered != 0) /* that data comes first */
+        return;
+    stream->recv_to = to;
+    stream->recv_bytes = (uint32_t)(bytes < IO_TRANSFER_BYTES_MAX ? bytes : IO_TRANSFER_BYTES_MAX);
+}
+
 static bool stream_is_free(const struct io_stream *stream) {
     return !(stream->flags & (IO_STREAM_BUSY | IO_STREAM_BROKEN | IO_STREAM_CLOSING));
 }
@@ -223,6 +231,16 @@ size_t io_stream_send_now(struct io *io, struct io_stream *stream, struct bytes 
     size_t len = data.len < IO_TRANSFER_BYTES_MAX ? data.len : IO_TRANSFER_BYTES_MAX;
     io->syscalls++;
     ssize_t sent = send(stream->fd, data.ptr, len, MSG_DONTWAIT | MSG_NOSIGNAL);
+    return sent > 0 ? (size_t)sent : 0;
+}
+
+size_t io_stream_sendv_now(struct io *io, struct io_stream *stream, struct iovec *pieces, size_t count) {
+    must(io_stream_can_send(stream));
+    if (!io->ops->has_sockets)
+        return 0;
+    struct msghdr message = {.msg_iov = pieces, .msg_iovlen = count};
+    io->syscalls++;
+    ssize_t sent = sendmsg(stream->fd, &message, MSG_DONTWAIT | MSG_NOSIGNAL);
     return sent > 0 ? (size_t)sent : 0;
 }
 

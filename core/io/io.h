@@ -26,6 +26,7 @@
 #include "core/base/link.h"
 
 #include <sys/types.h>
+#include <sys/uio.h>
 
 struct io;
 struct io_sim;
@@ -132,6 +133,9 @@ struct io_stream {
     struct bytes sending;    /* data of that send */
     char *rest;              /* remainder of a short send; its last unsent_bytes are pending */
     size_t rest_bytes;
+    char *recv_to;        /* see io_stream_plan_receive */
+    uint32_t recv_bytes;  /* 0: no plan */
+    uint32_t undelivered; /* receives that were reaped and not yet dispatched (io_reaped.h) */
     struct io *backend;
     struct link link; /* the backend's list */
 };
@@ -145,6 +149,11 @@ enum err io_stream_start(struct io *io, struct io_stream *stream, const struct i
  * paused stream does not detect a disconnect. Idempotent. */
 void io_stream_pause(struct io *io, struct io_stream *stream);
 void io_stream_resume(struct io *io, struct io_stream *stream);
+
+/* Asks that the next receive takes at most `bytes` (not 0) and, unless `to` is NULL, stores them there. A receive that
+ * is already under way ignores this, so on_data must check where its data is. Call only at the end of the stream's
+ * on_data. Borrows `to` until the next on_data or on_closed. */
+void io_stream_plan_receive(struct io_stream *stream, char *to, size_t bytes);
 
 /* True if io_stream_send is allowed: the stream is usable, has no send in flight and has not sent in this iteration. */
 bool io_stream_can_send(const struct io_stream *stream);
@@ -167,6 +176,9 @@ void io_stream_send(struct io *io, struct io_stream *stream, struct bytes data);
  * Requires io_stream_can_send. Returns the bytes sent; the caller sends the remainder with io_stream_send. Returns 0
  * in the simulator and on an error, which the next io_stream_send reports. */
 size_t io_stream_send_now(struct io *io, struct io_stream *stream, struct bytes data);
+
+/* io_stream_send_now for `count` pieces, at most IOV_MAX. */
+size_t io_stream_sendv_now(struct io *io, struct io_stream *stream, struct iovec *pieces, size_t count);
 
 /* Closes the socket. A send queued earlier in this iteration is attempted once, without blocking. on_closed follows
  * in a later dispatch. */

@@ -181,7 +181,9 @@ static void receive(struct epoll *e, struct io_stream *stream) {
     if (space < RECV_BYTES_MIN)
         return;
     e->base.syscalls++;
-    ssize_t n = recv(stream->fd, to, space < RECV_BYTES ? space : RECV_BYTES, MSG_DONTWAIT);
+    space = space < RECV_BYTES ? space : RECV_BYTES;
+    to = io_reaped__follow_plan(stream, to, &space);
+    ssize_t n = recv(stream->fd, to, space, MSG_DONTWAIT);
     if (n > 0) {
         io_reaped__data(&e->reaped, stream, (size_t)n);
     } else if (n == 0) {

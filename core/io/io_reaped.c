@@ -47,6 +47,13 @@ static inline struct io_reaped_event *push(struct io_reaped *r, enum io_reaped_k
 }
 
 ATTR_LINK_INLINE void io_reaped__data(struct io_reaped *r, struct io_stream *stream, size_t len) {
+    bool is_in_place = stream->recv_bytes != 0 && stream->recv_to != NULL;
+    stream->recv_bytes = 0;
+    stream->undelivered++;
+    if (UNLIKELY(is_in_place)) {
+        push(r, REAPED_DATA, stream)->data = bytes_of(stream->recv_to, len);
+        return;
+    }
     dcheck(len > 0 && len <= r->arena_bytes - r->arena_used);
     push(r, REAPED_DATA, stream)->data = bytes_of(r->arena + r->arena_used, len);
     r->arena_used += len;
@@ -108,6 +115,7 @@ static void dispatch_stream(struct io_reaped_event event) {
     if (stream->flags & IO_STREAM_ENDED)
         return;
     if (event.kind == REAPED_DATA) {
+        stream->undelivered--;
         stream->ops->on_data(stream, event.data);
         return;
     }

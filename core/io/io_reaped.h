@@ -36,7 +36,16 @@ static inline char *io_reaped__free_space(const struct io_reaped *r, size_t *byt
     return r->arena + r->arena_used;
 }
 
-/* Queues the first `len` bytes of the free space as data for the stream. */
+/* Applies io_stream_plan_receive to a receive of *bytes into the free space `to`. Returns where to receive. */
+static inline char *io_reaped__follow_plan(const struct io_stream *stream, char *to, size_t *bytes) {
+    if (LIKELY(stream->recv_bytes == 0))
+        return to;
+    if (stream->recv_to || stream->recv_bytes < *bytes)
+        *bytes = stream->recv_bytes;
+    return stream->recv_to ? stream->recv_to : to;
+}
+
+/* Queues the first `len` bytes received there as data for the stream. */
 void io_reaped__data(struct io_reaped *r, struct io_stream *stream, size_t len);
 
 /* The stream ended: in an orderly way if why is ERR_CLOSED and is_broken is not set. */

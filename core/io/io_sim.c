@@ -231,6 +231,7 @@ static void poll_receive(struct sim_io *s, struct io_stream *stream) {
     char *to = io_reaped__free_space(&s->reaped, &space);
     if (!wants_bytes(stream) || space == 0)
         return;
+    to = io_reaped__follow_plan(stream, to, &space);
     ssize_t n = io_sim_net__read(s->sim, end_of(s, stream), to, space < READ_BYTES ? space : READ_BYTES);
     if (n > 0)
         io_reaped__data(&s->reaped, stream, (size_t)n);

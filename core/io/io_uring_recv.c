@@ -14,6 +14,8 @@
  *       io_uring_enter (deferred task work). Once all data is consumed, the owner can therefore rewind it, so
  *       receives reuse a few cached pages instead of cycling through 16 MiB.
  *
+ * A planned receive (io_stream_plan_receive) is a single-shot request; the multishot one is cancelled first.
+ *
  * A request ends on -ENOBUFS or completion queue overflow. It is re-armed when its last completion is handled, and
  * submitted after the recycled buffers are published. */
 #include <liburing.h>
@@ -144,7 +146,12 @@ void io_uring_recv__arm(struct uring *u, struct io_stream *stream) {
     stream->flags |= IO_STREAM_RECV_ARMED; /* I3 */
     uint64_t id = io_uring_ring__user_data(u, URING_RECV, stream->backend_slot);
     struct io_uring_sqe *sqe = io_uring_ring__sqe(u, IORING_OP_RECV, stream->fd, id);
-    sqe->ioprio = IORING_RECV_MULTISHOT;
+    sqe->len = stream->recv_bytes;
+    if (stream->recv_bytes != 0 && stream->recv_to != NULL) {
+        sqe->addr = (uint64_t)(uintptr_t)stream->recv_to;
+        return;
+    }
+    sqe->ioprio = stream->recv_bytes == 0 ? IORING_RECV_MULTISHOT : IORING_RECVSEND_POLL_FIRST;
     sqe->flags = IOSQE_BUFFER_SELECT;
     sqe->buf_group = BUF_GROUP;
 }
@@ -163,7 +170,9 @@ static void deliver(struct io_stream *stream, int result, struct bytes data) {
     if (stream->flags & (IO_STREAM_ENDED | IO_STREAM_CLOSING))
         return;
     if (result > 0) {
-        stream->ops->on_data(stream, data);
+        stream->recv_bytes = 0;
+        stream->ops->on_data(stream,
+                             LIKELY(data.ptr != NULL) ? data : bytes_of(stream->recv_to, (size_t)result));
         return;
     }
     switch (-result) {
@@ -253,4 +262,6 @@ void io_uring_recv__complete(struct uring *u, const struct io_uring_cqe *cqe) {
         io_uring_send__check_closed(u, stream);
     else if (!(cqe->flags & IORING_CQE_F_MORE))
         io_uring_recv__arm(u, stream);
+    else if (UNLIKELY(stream->recv_bytes != 0))
+        io_uring_recv__cancel(u, stream);
 }

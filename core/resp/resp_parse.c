@@ -77,6 +77,17 @@ size_t resp_parser_memory(const struct resp_parser *p) {
     return (p->argv ? mem_usable(p->argv) : 0) + (p->scratch ? mem_usable(p->scratch) : 0);
 }
 
+struct resp_pending_arg resp_parser_unread_arg(struct resp_parser *p, struct bytes data) {
+    must(p->bulk_bytes >= 0);
+    struct resp_pending_arg arg = {p->args_done, p->at - 3, p->at, (size_t)p->bulk_bytes};
+    while (data.ptr[arg.header_at] != '$')
+        arg.header_at--;
+    p->at = p->scanned = arg.header_at;
+    p->need_bytes = p->at + 1;
+    p->bulk_bytes = -1;
+    return arg;
+}
+
 /* ---- Outcomes ---- */
 
 ATTR_COLD static enum resp_status parser_fail(struct resp_parser *p, const char *error) {

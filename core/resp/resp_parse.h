@@ -38,8 +38,8 @@ struct resp_parser {
     struct bytes *argv; /* views into the data of that call, or into `scratch`; valid until the next call */
     const char *error;  /* after RESP_ERROR: the message to send after "-ERR "; otherwise NULL */
     bool is_silent;     /* after RESP_ERROR: close without a reply, as Redis does */
-    /* After RESP_MORE: the input length needed to make progress. The client controls it, so never allocate more than
-     * the bytes received + 32 KiB because of it. */
+    /* After RESP_MORE: the input length needed to make progress. The client controls it, so allocate only in
+     * proportion to the bytes received. */
     size_t need_bytes;
 
     /* Private state of a partial command. Offsets are relative to the start of the input. */
@@ -66,6 +66,23 @@ void resp_parser_trim(struct resp_parser *p);
 static inline bool resp_parser_is_midway(const struct resp_parser *p) {
     return p->at != 0 || p->scanned != 0;
 }
+
+/* After RESP_MORE: the declared length of the argument whose header has been read, or -1. */
+static inline int64_t resp_parser_pending_bytes(const struct resp_parser *p) {
+    return p->bulk_bytes;
+}
+
+/* The position of that argument. */
+struct resp_pending_arg {
+    size_t index;     /* in argv */
+    size_t header_at; /* offsets in the input */
+    size_t data_at;
+    size_t len;
+};
+
+/* Steps back to before the header of the pending argument, so that the caller can replace the input from there on.
+ * `data` is the input of the last call. */
+struct resp_pending_arg resp_parser_unread_arg(struct resp_parser *p, struct bytes data);
 
 /* Bytes of heap memory that the parser holds. */
 size_t resp_parser_memory(const struct resp_parser *p);

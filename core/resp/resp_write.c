@@ -61,6 +61,23 @@ void resp_err(struct resp_out *o, enum reply_err e) {
 
 /* ---- Strings and numbers ---- */
 
+ATTR_NOINLINE bool resp__grow(struct resp_out *o, size_t more) {
+    size_t end = o->buf->len + more - RESP_HEADER_MAX;
+    if (o->client != NULL && end > o->begin + BLOB_SHARE_MIN_BYTES &&
+        end - o->begin >= o->client->limit_bytes(o->client)) {
+        o->dropped_bytes += more;
+        return false;
+    }
+    buf_grow(o->buf, more);
+    return true;
+}
+
+void resp_bulk_ref(struct resp_out *o, struct blob *blob, struct bytes data) {
+    resp__header(o, RESP_BULK, (int64_t)data.len);
+    buf_put_ref(o->buf, blob, data);
+    BUF_PUT_LIT(o->buf, "\r\n");
+}
+
 char *resp_bulk_room(struct resp_out *o, size_t len) {
     buf_room(o->buf, RESP_HEADER_MAX + len + 2);
     resp__header(o, RESP_BULK, (int64_t)len);
@@ -113,7 +130,7 @@ void resp_bignum(struct resp_out *o, struct bytes digits) {
 static void insert_header(struct resp_out *o, size_t mark, enum resp_type type, size_t count) {
     char header[RESP_HEADER_MAX];
     struct buf *b = o->buf;
-    must(mark <= b->len);
+    must(mark <= b->len && (b->refs == NULL || b->refs->items[b->refs->count - 1].at < mark));
     header[0] = (char)type;
     size_t len = 1 + num_from_uint(header + 1, count);
     header[len++] = '\r';

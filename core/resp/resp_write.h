@@ -7,7 +7,7 @@
  * The buffer is borrowed and arguments are copied. No function fails. Thread: the one executing the command. */
 #pragma once
 
-#include "core/base/buf.h"
+#include "core/base/buf_ref.h"
 #include "core/base/num.h"
 #include "core/resp/reply_err.h"
 #include "core/resp/resp.h"
@@ -17,10 +17,20 @@ enum {
     RESP_HEADER_MAX = 24,     /* bytes of a type byte, a 64-bit number and CR LF */
 };
 
+/* The connection that a reply is for. Only such replies may reference blobs, and only they are limited. */
+struct resp_client {
+    /* Returns the output size at which the connection is closed, or SIZE_MAX. Called when the buffer must grow. */
+    size_t (*limit_bytes)(const struct resp_client *client);
+};
+
 struct resp_out {
     struct buf *buf;
-    uint64_t errors; /* error replies written since resp_out_init */
-    uint8_t proto;   /* 2 or 3 */
+    const struct resp_client *client; /* NULL: the server itself reads the reply, which must be plain text */
+    size_t
+        dropped_bytes; /* of bulk strings over the client's limit; exec_run then replaces the reply by a gap */
+    size_t begin;      /* with `client`: offset of the outermost reply */
+    uint64_t errors;   /* error replies written since resp_out_init */
+    uint8_t proto;     /* 2 or 3 */
 
     /* Code of the last error, such as "WRONGTYPE"; initially empty. */
     char error_code[RESP_ERROR_CODE_MAX + 1];
@@ -28,6 +38,8 @@ struct resp_out {
 
 static inline void resp_out_init(struct resp_out *o, struct buf *buf, uint8_t proto) {
     o->buf = buf;
+    o->client = NULL;
+    o->dropped_bytes = 0;
     o->errors = 0;
     o->proto = proto;
     o->error_code[0] = '\0';
@@ -48,6 +60,9 @@ static inline size_t resp__number(char *text, int64_t n) {
     }
     return num_from_int(text, n);
 }
+
+/* Grows the buffer by `more` bytes, or counts them as dropped and returns false. */
+bool resp__grow(struct resp_out *o, size_t more);
 
 /* Appends a type byte, a number, CR LF. */
 static inline void resp__header(struct resp_out *o, enum resp_type type, int64_t n) {
@@ -73,7 +88,10 @@ void resp_simple(struct resp_out *o, struct bytes text);
 
 static inline void resp_bulk(struct resp_out *o, struct bytes data) {
     struct buf *b = o->buf;
-    char *text = buf_room(b, RESP_HEADER_MAX + data.len + 2);
+    size_t need = RESP_HEADER_MAX + data.len + 2;
+    if (UNLIKELY(b->cap - b->len < need) && !resp__grow(o, need))
+        return;
+    char *text = b->ptr + b->len;
     text[0] = RESP_BULK;
     size_t at = 1 + resp__number(text + 1, (int64_t)data.len);
     text[at++] = '\r';
@@ -85,6 +103,10 @@ static inline void resp_bulk(struct resp_out *o, struct bytes data) {
     text[at++] = '\n';
     buf_commit(b, at);
 }
+
+/* A bulk string that references `data`, which lies inside `blob`. Only for output to connections, and not inside an
+ * aggregate with a deferred length. */
+void resp_bulk_ref(struct resp_out *o, struct blob *blob, struct bytes data);
 
 static inline void resp_bulk_cstr(struct resp_out *o, const char *text) {
     resp_bulk(o, bytes_cstr(text));
@@ -189,7 +211,7 @@ void resp_defer_set(struct resp_out *o, size_t mark, size_t count);
 /* Discards everything written since `mark`. Errors stay counted. */
 static inline void resp_undo(struct resp_out *o, size_t mark) {
     must(mark <= o->buf->len);
-    o->buf->len = mark;
+    buf_truncate(o->buf, mark);
 }
 
 /* ---- Errors ---- */

@@ -216,6 +216,8 @@ static void write_big_number(struct reply_writer *writer) {
     size_t len;
     const char *digits = lua_tolstring(writer->L, -1, &len);
     resp_bignum(writer->out, bytes_of(digits, len));
+    if (writer->out->dropped_bytes != 0)
+        return;
     char *line = writer->out->buf->ptr + writer->out->buf->len - 2 -
                  len; /* the reply ends with them in either protocol */
     for (size_t i = 0; i < len; i++)
@@ -330,7 +332,8 @@ static void write_value(struct reply_writer *writer) {
     struct resp_out *out = writer->out;
     size_t len;
     const char *text;
-    writer->is_too_large = writer->is_too_large || out->buf->len - writer->begin > writer->bytes_max;
+    writer->is_too_large =
+        writer->is_too_large || out->buf->len - writer->begin + out->dropped_bytes > writer->bytes_max;
     if (writer->depth == REPLY_DEPTH_MAX || !lua_checkstack(L, REPLY_STACK)) {
         write_error(writer, BYTES_LIT("ERR reached lua stack limit"), false);
         lua_pop(L, 1);

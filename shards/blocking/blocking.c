@@ -101,7 +101,8 @@ static void write_end(struct shard *shard, const struct blocked_client *w, enum 
 /* Unblocks an unserved client with `reply`. */
 static void reply_and_end(struct shard *shard, struct blocked_client *w, struct bytes reply) {
     detach(shard, w, SHARDS_MAX);
-    reply_deliver_merged(shard, w->request.to.conn, w->request.to.slot, reply, NULL, 0); /* I3 */
+    reply_deliver_merged(shard, w->request.to.conn, w->request.to.slot, buf_span_plain(reply), NULL,
+                         0); /* I3 */
     free_if_unused(w);
 }
 
@@ -171,7 +172,7 @@ void blocking_on_served(struct shard *shard, struct message *message) {
     struct blocked_client *w = CONTAINER_OF(message, struct blocked_client, served);
     const struct reply_source source = {w->served_by, w->lsn};
     detach(shard, w, w->served_by);
-    reply_deliver_merged(shard, w->request.to.conn, w->request.to.slot, buf_bytes(&w->reply), &source, 1);
+    reply_deliver_merged(shard, w->request.to.conn, w->request.to.slot, buf_span_all(&w->reply), &source, 1);
     free_if_unused(w);
 }
 

@@ -4,6 +4,7 @@
 #include "shards/memory/output_limit.h"
 
 #include "net/conn_describe.h"
+#include "shards/memory/client_eviction.h"
 #include "shards/runtime/server.h"
 
 bool output_limit_is_over(const struct config_output_limit *limit, size_t bytes, int64_t now_ms,
@@ -54,4 +55,32 @@ void output_limit_check(struct conn *conn) {
     buf_deinit(&line);
     shard->stats.output_limit_closes++;
     conn_close(conn, CONN_CLOSED_BY_LIMIT);
+}
+
+/* The output size at which the hard limit or maxmemory-clients closes the connection, or SIZE_MAX. */
+static size_t output_limit_hard_bytes(const struct shard *shard, const struct conn *conn) {
+    if (conn == NULL || conn->is_primary)
+        return SIZE_MAX;
+    uint64_t hard_bytes = shard->engine.config->client_output_buffer_limit.of[conn->client_class].hard_bytes;
+    size_t bytes = hard_bytes ? (size_t)hard_bytes : SIZE_MAX;
+    size_t clients_bytes = conn->is_no_evict ? 0 : shard->client_eviction->limit_bytes;
+    return clients_bytes != 0 && clients_bytes < bytes ? clients_bytes : bytes;
+}
+
+size_t output_limit_of_current(const struct resp_client *client) {
+    const struct shard *shard = CONTAINER_OF(client, const struct shard, reply_client);
+    return output_limit_hard_bytes(shard, shard->current->to.conn);
+}
+
+size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, struct buf *reply,
+                                size_t begin) {
+    size_t bytes = reply->len == begin ? 0 : buf_span_size(buf_span_from(reply, begin));
+    if (LIKELY(bytes < BLOB_SHARE_MIN_BYTES))
+        return 0;
+    size_t total = bytes + atomic_fetch_add_explicit(&conn->undelivered_bytes, bytes, memory_order_relaxed);
+    if (conn->host == &shard->host) /* not conn_output_bytes: during a visit the stream is another thread's */
+        total += conn->waiting.bytes + buf_size(&conn->out) + conn->order.stored_bytes;
+    if (total > OUTPUT_LIMIT_EXEMPT_BYTES && total >= output_limit_hard_bytes(shard, conn))
+        buf_replace_with_gap(reply, begin, 0);
+    return bytes;
 }

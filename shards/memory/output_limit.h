@@ -1,10 +1,12 @@
 /* output_limit.h: enforces client-output-buffer-limit and a small fixed limit for unauthenticated clients. */
 #pragma once
 
+#include "core/base/buf_ref.h"
 #include "core/config/config.h"
 
 struct shard;
 struct conn;
+struct resp_client;
 
 enum {
     OUTPUT_LIMIT_UNAUTH_BYTES = 17 * 1024, /* as in Redis */
@@ -20,3 +22,14 @@ size_t output_limit_check_bytes(const struct config *config, bool requires_auth)
 
 /* conn_host.on_output_check: closes the connection and logs it if it is over its limit. On the connection's thread. */
 void output_limit_check(struct conn *conn);
+
+/* Counts the complete reply at offset `begin` in conn->undelivered_bytes if it has at least BLOB_SHARE_MIN_BYTES, and
+ * replaces it by a gap (buf_ref.h) if that exceeds the hard limit or maxmemory-clients. Pass the result to
+ * conn_note_delivered on delivery. `shard` has run the request and need not be the connection's.
+ *
+ * Invariant: the counter is the total of these results for undelivered replies. It publishes no other data. */
+size_t output_limit_count_reply(const struct shard *shard, struct conn *conn, struct buf *reply,
+                                size_t begin);
+
+/* resp_client.limit_bytes of shard->reply_client. */
+size_t output_limit_of_current(const struct resp_client *client);

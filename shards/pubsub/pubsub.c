@@ -10,7 +10,8 @@
  * between two outbox pushes, so what it routed earlier arrives before its acknowledgement, and nothing later is
  * skipped.
  *
- * A message is encoded once, because RESP2 and RESP3 differ only in its first byte. */
+ * A message is encoded once, because RESP2 and RESP3 differ only in its first byte. Subscribers share a long
+ * payload as a blob. */
 #include "shards/pubsub/pubsub.h"
 
 #include "core/base/keyhash.h"
@@ -189,13 +190,24 @@ uint64_t pubsub_count(const struct shard *shard, enum conn_topic_kind kind, stru
     return count;
 }
 
-/* Copies the encoded message to each subscriber, setting the first byte for its RESP version. */
-static void pubsub_copy(const struct topic *topic, struct buf *text) {
+/* Completes the message in `out` and moves it to each subscriber, setting the first byte for its RESP version. */
+static void pubsub_send(struct shard *shard, const struct topic *topic, struct resp_out *out,
+                        struct bytes message) {
+    struct buf *text = out->buf;
+    if (LIKELY(message.len < BLOB_SHARE_MIN_BYTES)) {
+        resp_bulk(out, message);
+    } else {
+        struct blob *blob = shard_find_arg_blob(shard, message);
+        blob = blob ? blob_retain(blob) : blob_new_copy(message);
+        resp_bulk_ref(out, blob, bytes_of(blob->data, message.len));
+        blob_release(blob);
+    }
     for (uint32_t i = 0; i < topic->count; i++) {
         struct conn *conn = topic->subscribers[i].conn;
         text->ptr[0] = (char)(conn->proto >= 3 ? RESP_PUSH : RESP_ARRAY);
-        conn_push(conn, buf_bytes(text));
+        conn_push_span(conn, buf_span_all(text));
     }
+    buf_clear(text, PUBSUB_KEEP_BYTES);
 }
 
 static void pubsub_match(struct shard *shard, struct bytes channel, struct bytes message,
@@ -207,13 +219,11 @@ static void pubsub_match(struct shard *shard, struct bytes channel, struct bytes
         const struct topic *pattern = CONTAINER_OF(node, const struct topic, link);
         if (pattern->count == 0 || !glob_match(topic_name(pattern), channel, GLOB_CASE))
             continue;
-        buf_clear(out->buf, PUBSUB_KEEP_BYTES);
         resp_push(out, 4);
         resp_bulk_cstr(out, "pmessage");
         resp_bulk(out, topic_name(pattern));
         resp_bulk(out, channel);
-        resp_bulk(out, message);
-        pubsub_copy(pattern, out->buf);
+        pubsub_send(shard, pattern, out, message);
         *receivers += pattern->count;
     }
 }
@@ -227,12 +237,10 @@ uint64_t pubsub_deliver(struct shard *shard, enum conn_topic_kind kind, struct b
     struct resp_out out;
     resp_out_init(&out, &pubsub->text, 3);
     if (topic && topic->count) {
-        buf_clear(&pubsub->text, PUBSUB_KEEP_BYTES);
         resp_push(&out, 3);
         resp_bulk_cstr(&out, kind == CONN_SHARD_CHANNELS ? "smessage" : "message");
         resp_bulk(&out, channel);
-        resp_bulk(&out, message);
-        pubsub_copy(topic, &pubsub->text);
+        pubsub_send(shard, topic, &out, message);
         receivers = topic->count;
     }
     if (kind == CONN_CHANNELS)

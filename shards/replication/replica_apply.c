@@ -109,7 +109,8 @@ static bool selects_missing_db(const struct shard *shard, const struct conn_requ
 }
 
 static void answer(struct conn *conn, struct bytes reply) {
-    (void)reply_order_fill(&conn->order, reply_order_open(&conn->order, false), reply, 0, &conn->out);
+    (void)reply_order_fill(&conn->order, reply_order_open(&conn->order, false), buf_span_plain(reply), 0,
+                           &conn->out);
 }
 
 /* Returns false if the command must wait. */

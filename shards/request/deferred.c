@@ -9,19 +9,22 @@ struct deferred *deferred_new(struct shard *shard, const struct request *request
     struct deferred *p = mem_zalloc(sizeof *p);
     p->request = *request;
     p->owner = shard->index;
-    p->request.argv = p->argv = request_copy_args(request->argc, request->argv);
+    p->request.argv = p->argv =
+        request_share_args(request->argc, request->argv, shard->host.arg_blobs, &p->blobs);
     return p;
 }
 
 void deferred_free(struct deferred *p) {
     buf_deinit(&p->reply);
+    blob_list_deinit(&p->blobs);
     mem_free(p->argv);
     mem_free(p);
 }
 
 static void deferred_deliver(struct shard *shard, struct message *message) {
     struct deferred *p = CONTAINER_OF(message, struct deferred, message);
-    reply_deliver(shard, &p->request.to, buf_bytes(&p->reply), p->owner, p->lsn);
+    conn_note_delivered(p->request.to.conn, p->undelivered_bytes);
+    reply_deliver(shard, &p->request.to, buf_span_all(&p->reply), p->owner, p->lsn);
     deferred_free(p);
 }
 

@@ -15,8 +15,10 @@ struct deferred {
     struct lock_waiter waiter;
     struct request request; /* its argv points to the copy below */
     struct bytes *argv;
+    struct blob_list blobs; /* of its long arguments */
     struct buf reply;
-    unsigned owner; /* the shard that runs it */
+    size_t undelivered_bytes; /* its part of conn->undelivered_bytes */
+    unsigned owner;           /* the shard that runs it */
     uint64_t lsn;
     bool has_entered;             /* queued on key locks */
     struct repl_chunk *repl_slot; /* reserved while it waits for key locks; may be NULL */

@@ -17,17 +17,21 @@ void exec_batch_free(struct exec_batch *batch) {
         mem_free((void *)(uintptr_t)batch->watched.items[i].name.ptr);
     key_list_deinit(&batch->watched);
     key_list_deinit(&batch->keys);
+    blob_list_deinit(&batch->blobs);
     mem_free(batch->items);
     mem_free(batch);
 }
 
 void exec_batch_add(struct exec_batch *batch, const struct command *command, int argc,
-                    const struct bytes *argv) {
+                    const struct bytes *argv, const struct blob_list *blobs) {
     if (batch->count == batch->cap) {
         batch->cap = batch->cap ? batch->cap * 2 : 8;
         batch->items = mem_realloc(batch->items, batch->cap * sizeof *batch->items);
     }
-    struct bytes *copy = request_copy_args(argc, argv);
+    size_t first_blob = batch->blobs.count;
+    struct bytes *copy = request_share_args(argc, argv, blobs, &batch->blobs);
+    for (size_t i = first_blob; i < batch->blobs.count; i++)
+        batch->bytes += blob_capacity(batch->blobs.items[i]);
     batch->items[batch->count++] = (struct exec_batch_item){command, argc, copy};
     batch->bytes += mem_usable(copy);
     batch->flags |= command->flags;

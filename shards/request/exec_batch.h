@@ -7,6 +7,7 @@
  * `keys` holds the keys of all commands and of WATCH, with databases that account for queued SELECTs. */
 #pragma once
 
+#include "core/base/blob.h"
 #include "shards/request/key_list.h"
 
 struct conn;
@@ -16,15 +17,16 @@ struct shard;
 struct exec_batch_item {
     const struct command *command;
     int argc;
-    struct bytes *argv; /* one allocation, including the argument bytes */
+    struct bytes *argv; /* one allocation, including the short arguments */
 };
 
 struct exec_batch {
     struct exec_batch_item *items;
     unsigned count;
     unsigned cap;
-    size_t bytes;   /* memory of the arguments */
-    uint32_t flags; /* enum command_flag of all commands together */
+    struct blob_list blobs; /* of the long arguments */
+    size_t bytes;           /* memory of the arguments */
+    uint32_t flags;         /* enum command_flag of all commands together */
 
     /* Set at EXEC. */
     int db; /* selected when it begins */
@@ -37,9 +39,9 @@ struct exec_batch {
 struct exec_batch *exec_batch_new(void);
 void exec_batch_free(struct exec_batch *batch);
 
-/* Copies the arguments. */
+/* Copies the arguments, or shares those in `blobs` (may be NULL). */
 void exec_batch_add(struct exec_batch *batch, const struct command *command, int argc,
-                    const struct bytes *argv);
+                    const struct bytes *argv, const struct blob_list *blobs);
 
 /* Returns the batch that the arguments of an EXEC request point to. */
 struct exec_batch *exec_batch_of(int argc, const struct bytes *argv);

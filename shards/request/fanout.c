@@ -110,17 +110,18 @@ void fanout_multicast(struct shard *shard, struct conn *conn, uint64_t slot, con
         fanout_send(shard, f, part, request);
 }
 
-void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct bytes reply, unsigned from,
-                    uint64_t lsn) {
+void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct buf_span reply,
+                    unsigned from, uint64_t lsn) {
     must(part < f->part_count && f->pending > 0);
     dcheck(f->parts[part].shard == from);
     f->parts[part].lsn = lsn;
-    f->parts[part].text = reply;
-    if (--f->pending != 0) {
-        buf_put_bytes(&f->parts[part].reply, reply);
-        f->parts[part].text = buf_bytes(&f->parts[part].reply);
-        return;
+    f->parts[part].text = reply.text;
+    if (--f->pending != 0 || reply.source != NULL) {
+        buf_put_span(&f->parts[part].reply, reply);
+        f->parts[part].text = buf_span_all(&f->parts[part].reply).text;
     }
+    if (f->pending != 0)
+        return;
     struct reply_source sources[SHARDS_MAX];
     for (unsigned i = 0; i < f->part_count; i++)
         sources[i] = (struct reply_source){f->parts[i].shard, f->parts[i].lsn};
@@ -128,6 +129,7 @@ void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     resp_out_init(&out, &shard->scratch, f->proto);
     fanout_merge(f, &out, &shard->engine.rng);
-    reply_deliver_merged(shard, f->conn, f->slot, buf_bytes(&shard->scratch), sources, f->part_count);
+    reply_deliver_merged(shard, f->conn, f->slot, buf_span_all(&shard->scratch), sources, f->part_count);
+    buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     fanout_free(f);
 }

@@ -7,7 +7,7 @@
  * Owners may read txn_id and participants, which are constant. All other fields belong to the coordinator. */
 #pragma once
 
-#include "core/base/buf.h"
+#include "core/base/buf_ref.h"
 #include "core/base/shard_set.h"
 #include "shards/request/fanout_clock.h"
 #include "shards/runtime/request.h"
@@ -15,7 +15,7 @@
 struct shard;
 
 struct fanout_part {
-    struct buf reply;  /* copy of the reply, unless it arrived last */
+    struct buf reply;  /* copy of the reply, unless it arrived last and is plain text */
     struct bytes text; /* the reply, with the trailer of fanout_clock.h until it is merged */
     struct fanout_clock clock;
     unsigned shard;
@@ -47,5 +47,5 @@ void fanout_multicast(struct shard *shard, struct conn *conn, uint64_t slot, con
                       const struct shard_set *shards);
 
 /* Records the reply of one part. The last one sends the merged reply and frees the fan-out. Coordinator only. */
-void fanout_collect(struct shard *shard, struct fanout *fanout, unsigned part, struct bytes reply,
+void fanout_collect(struct shard *shard, struct fanout *fanout, unsigned part, struct buf_span reply,
                     unsigned from, uint64_t lsn);

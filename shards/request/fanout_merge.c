@@ -57,6 +57,17 @@ static void merge_concat(const struct fanout *f, int64_t now_ms, struct resp_out
         merge_elements(&f->parts[i], now_ms, out);
 }
 
+/* The text length of the element at the front of `rest`. A referenced string has only its header and CR LF there. */
+static size_t merge_element_len(const struct fanout_part *part, struct bytes rest) {
+    if (UNLIKELY(part->reply.refs != NULL) && rest.ptr[0] == RESP_BULK) {
+        size_t header;
+        if (merge_number(rest, &header) > 0 &&
+            buf_span_size(buf_span_in(&part->reply, bytes_of(rest.ptr + header, 1))) > 1)
+            return header + 2;
+    }
+    return resp_reply_skip(rest);
+}
+
 /* One element per key: the n-th element of the command is the next one of the part that holds the n-th key. */
 static void merge_keys(struct fanout *f, int64_t now_ms, struct resp_out *out) {
     for (unsigned i = 0; i < f->part_count; i++)
@@ -66,12 +77,12 @@ static void merge_keys(struct fanout *f, int64_t now_ms, struct resp_out *out) {
         struct fanout_part *part = &f->parts[f->key_part[k]];
         struct bytes rest =
             bytes_of(part->text.ptr + part->merged_bytes, part->text.len - part->merged_bytes);
-        size_t len = resp_reply_skip(rest);
+        size_t len = merge_element_len(part, rest);
         must(len != 0 && len != RESP_REPLY_BROKEN);
         if (UNLIKELY(fanout_clock_is_expired(&part->clock, part->merged_keys, now_ms)))
             resp_null(out);
         else
-            resp_raw(out, bytes_of(rest.ptr, len));
+            buf_put_span(out->buf, buf_span_in(&part->reply, bytes_of(rest.ptr, len)));
         part->merged_bytes += len;
         part->merged_keys++;
     }
@@ -115,7 +126,23 @@ static int64_t merge_split(struct fanout *f) {
     return now_ms;
 }
 
+/* If a part was dropped over the client's limit, so is the whole reply. */
+static bool merge_gaps(const struct fanout *f, struct resp_out *out) {
+    bool has_gap = false;
+    size_t bytes = 0;
+    for (unsigned i = 0; i < f->part_count; i++) {
+        struct buf_span reply = buf_span_in(&f->parts[i].reply, f->parts[i].text);
+        has_gap |= UNLIKELY(reply.source != NULL) && buf_span_has_gap(reply);
+        bytes += buf_span_size(reply);
+    }
+    if (has_gap)
+        buf_replace_with_gap(out->buf, out->buf->len, bytes);
+    return has_gap;
+}
+
 void fanout_merge(struct fanout *f, struct resp_out *out, struct rng *rng) {
+    if (merge_gaps(f, out))
+        return;
     int64_t now_ms = merge_split(f);
     for (unsigned i = 0; i < f->part_count; i++) {
         if (resp_reply_is_error(f->parts[i].text)) {

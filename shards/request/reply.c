@@ -42,23 +42,23 @@ void reply_group_end(const struct reply_group *group) {
     conn_release(conn, group->count);
 }
 
-void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t slot, struct bytes reply,
+void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t slot, struct buf_span reply,
                           const struct reply_source *sources, unsigned source_count) {
     uint32_t pending = 0;
     for (unsigned i = 0; i < source_count; i++) {
         if (sources[i].lsn &&
             pending_replies_must_hold(shard->pending_replies, sources[i].from, sources[i].lsn)) {
             pending_replies_add(shard->pending_replies, sources[i].from,
-                                &(struct pending_reply){sources[i].lsn, conn, slot, reply.len});
+                                &(struct pending_reply){sources[i].lsn, conn, slot, reply.text.len});
             pending++;
         }
     }
-    struct reply_group group = {.conn = conn, .count = 1, .largest = reply.len};
+    struct reply_group group = {.conn = conn, .count = 1, .largest = buf_span_size(reply)};
     reply_order_fill(&conn->order, slot, reply, pending, &conn->out);
     reply_group_end(&group);
 }
 
-void reply_deliver(struct shard *shard, const struct reply_to *to, struct bytes reply, unsigned from,
+void reply_deliver(struct shard *shard, const struct reply_to *to, struct buf_span reply, unsigned from,
                    uint64_t lsn) {
     dcheck(to->coordinator == shard->index);
     if (to->fanout) {

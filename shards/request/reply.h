@@ -14,7 +14,7 @@ enum {
 struct shard;
 
 /* Delivers a reply from shard `from` that depends on the given LSN of its AOF (0: none). Copies the bytes. */
-void reply_deliver(struct shard *shard, const struct reply_to *to, struct bytes reply, unsigned from,
+void reply_deliver(struct shard *shard, const struct reply_to *to, struct buf_span reply, unsigned from,
                    uint64_t lsn);
 
 /* Consecutive replies to one connection, none of which waits for the AOF. */
@@ -49,5 +49,5 @@ struct reply_source {
 };
 
 /* Like reply_deliver, for a reply that depends on the AOFs of several shards. */
-void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t slot, struct bytes reply,
+void reply_deliver_merged(struct shard *shard, struct conn *conn, uint64_t slot, struct buf_span reply,
                           const struct reply_source *sources, unsigned source_count);

@@ -16,6 +16,7 @@
 #include "shards/durability/aof_state.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"
+#include "shards/memory/output_limit.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/busy.h"
@@ -53,7 +54,16 @@ static uint64_t route_open_slot(struct conn *conn) {
 void route_reply(struct shard *shard, struct conn *conn, struct bytes reply, uint64_t lsn) {
     struct reply_source source = {shard->index, lsn};
     uint64_t slot = route_open_slot(conn);
-    reply_deliver_merged(shard, conn, slot, reply, &source, 1);
+    reply_deliver_merged(shard, conn, slot, buf_span_plain(reply), &source, 1);
+}
+
+/* Like route_reply, for the reply in shard->scratch, which must not keep blobs alive afterwards. */
+static void route_reply_scratch(struct shard *shard, struct conn *conn, uint64_t lsn) {
+    struct reply_source source = {shard->index, lsn};
+    uint64_t slot = route_open_slot(conn);
+    conn_note_delivered(conn, output_limit_count_reply(shard, conn, &shard->scratch, 0));
+    reply_deliver_merged(shard, conn, slot, buf_span_all(&shard->scratch), &source, 1);
+    buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
 }
 
 /* The SUBSCRIBE family replies with push messages, which CLIENT REPLY does not suppress. */
@@ -74,7 +84,7 @@ static void route_execute(struct shard *shard, struct conn *conn, struct request
     bool is_answered = execute_request(shard, r, out, &lsn);
     if (UNLIKELY(conn->reply_mode != CONN_REPLY_ON) &&
         is_direct) { /* that was CLIENT REPLY OFF or SKIP itself */
-        out->len = before;
+        buf_truncate(out, before);
         if (conn->reply_mode == CONN_REPLY_SKIP_NEXT)
             conn->reply_mode = CONN_REPLY_SKIP;
         return;
@@ -91,21 +101,21 @@ static void route_execute(struct shard *shard, struct conn *conn, struct request
         return;
     }
     if (UNLIKELY(conn->reply_mode != CONN_REPLY_ON) && route_is_push(r->command)) {
-        conn_push(conn, buf_bytes(out));
+        conn_push_span(conn, buf_span_all(out));
         (void)route_is_muted(conn);
         return;
     }
     if (!is_direct) {
-        route_reply(shard, conn, buf_bytes(out), lsn);
+        route_reply_scratch(shard, conn, lsn);
         if (conn->reply_mode == CONN_REPLY_SKIP_NEXT)
             conn->reply_mode = CONN_REPLY_SKIP;
         return;
     }
     /* The reply must wait for the AOF: move it from the output buffer to a slot. */
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
-    buf_put(&shard->scratch, out->ptr + before, out->len - before);
-    out->len = before;
-    route_reply(shard, conn, buf_bytes(&shard->scratch), lsn);
+    buf_put_span(&shard->scratch, buf_span_from(out, before));
+    buf_truncate(out, before);
+    route_reply_scratch(shard, conn, lsn);
 }
 
 /* The same, holding push messages to this client until after the reply. */

@@ -14,11 +14,13 @@ void batch_free(struct batch *batch) {
     mem_free(batch->results);
     buf_deinit(&batch->args);
     buf_deinit(&batch->replies);
+    blob_list_deinit(&batch->blobs);
     mem_free(batch);
 }
 
 void batch_reset(struct batch *batch) {
     batch->count = 0;
+    batch->has_large_replies = false;
     batch->commit_member = NULL;
     buf_clear(&batch->args, BATCH_KEEP_BYTES);
     buf_clear(&batch->replies, BATCH_KEEP_BYTES);
@@ -31,10 +33,31 @@ static char *batch_put_u32(char *to, size_t value) {
     return to + sizeof word;
 }
 
-static void batch_put_args(struct batch *batch, const struct request *r) {
+ATTR_NOINLINE static void batch_put_long_args(struct batch *batch, int argc, const struct bytes *argv,
+                                              const struct blob_list *blobs) {
+    char word[sizeof(uint32_t)];
+    batch_put_u32(word, (size_t)argc);
+    buf_put(&batch->args, word, sizeof word);
+    for (int i = 0; i < argc; i++) {
+        batch_put_u32(word, argv[i].len);
+        buf_put(&batch->args, word, sizeof word);
+        if (argv[i].len < BLOB_SHARE_MIN_BYTES) {
+            buf_put_bytes(&batch->args, argv[i]);
+            continue;
+        }
+        const char *data = blob_list_keep(&batch->blobs, blobs, argv[i]).ptr;
+        buf_put(&batch->args, &data, sizeof data);
+    }
+}
+
+static void batch_put_args(struct batch *batch, const struct request *r, const struct blob_list *blobs) {
     size_t need = sizeof(uint32_t);
     for (int i = 0; i < r->argc; i++)
         need += sizeof(uint32_t) + r->argv[i].len;
+    if (UNLIKELY(need >= BLOB_SHARE_MIN_BYTES)) {
+        batch_put_long_args(batch, r->argc, r->argv, blobs);
+        return;
+    }
     char *to = batch_put_u32(buf_room(&batch->args, need), (size_t)r->argc);
     for (int i = 0; i < r->argc; i++)
         to = bytes_copy_short(batch_put_u32(to, r->argv[i].len), r->argv[i]);
@@ -47,7 +70,7 @@ ATTR_COLD static void batch_grow(struct batch *batch) {
     batch->results = mem_realloc(batch->results, batch->cap * sizeof *batch->results);
 }
 
-ATTR_LINK_INLINE void batch_add(struct batch *batch, const struct request *r) {
+ATTR_LINK_INLINE void batch_add(struct batch *batch, const struct request *r, const struct blob_list *blobs) {
     if (UNLIKELY(batch->count == batch->cap))
         batch_grow(batch);
     struct batch_item *item = &batch->items[batch->count++];
@@ -65,5 +88,5 @@ ATTR_LINK_INLINE void batch_add(struct batch *batch, const struct request *r) {
         .proto = r->proto,
         .flags = r->flags,
     };
-    batch_put_args(batch, r);
+    batch_put_args(batch, r, blobs);
 }

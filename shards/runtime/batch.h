@@ -3,7 +3,7 @@
  * One object makes the round trip. The sender (coordinator) writes requests and arguments into it, the key owner
  * runs them in order and appends the replies, and the sender delivers them and reuses the batch. Arguments are
  * copied: nearly all are short, so one sequential copy is cheaper than keeping the read buffer alive while another
- * core fetches scattered cache lines from it (ADR 3).
+ * core fetches scattered cache lines from it (ADR 3). Long arguments and replies travel as blobs (ADR 74).
  *
  * A request that must wait for a lent key leaves the batch and replies separately (deferred.h), so a batch always
  * returns at once. */
@@ -52,15 +52,17 @@ struct batch {
     uint32_t at; /* index of the item being executed */
     struct batch_item *items;
     struct batch_result *results;
-    struct buf args; /* per item: u32 argc, then a u32 length and the bytes of each argument */
+    struct buf args; /* per item: u32 argc, then a u32 length and the bytes or address of each argument */
+    struct blob_list blobs; /* of the arguments of at least BLOB_SHARE_MIN_BYTES, until they have run */
+    bool has_large_replies; /* they count in conn->undelivered_bytes, and may reference blobs */
     struct buf replies;
 };
 
 struct batch *batch_new(unsigned from);
 void batch_free(struct batch *batch);
 
-/* Copies the request into the batch. */
-void batch_add(struct batch *batch, const struct request *request);
+/* Copies the request into the batch, sharing the arguments that are in `blobs` (may be NULL). */
+void batch_add(struct batch *batch, const struct request *request, const struct blob_list *blobs);
 
 /* Empties a returned batch for reuse. */
 void batch_reset(struct batch *batch);

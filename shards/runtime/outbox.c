@@ -56,7 +56,7 @@ void outbox_add(struct shard *shard, unsigned to, const struct request *request)
         shard_set_add(&outbox->to_wake, to);
     shard->stats.hops += to != shard->index;
     struct batch *batch = outbox->to[to];
-    batch_add(batch, request);
+    batch_add(batch, request, shard->host.arg_blobs);
     outbox->sequence += request->to.part == 0;
     batch->items[batch->count - 1].to.sequence = outbox->sequence;
 }

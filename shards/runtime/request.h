@@ -1,6 +1,7 @@
 /* request.h: a command in flight and the address of its reply. */
 #pragma once
 
+#include "core/base/blob.h"
 #include "core/command/command.h"
 
 struct conn;
@@ -48,6 +49,10 @@ struct request {
 
 /* Copies arguments that are to outlive their buffer. Gives one block, to be freed with mem_free. */
 struct bytes *request_copy_args(int argc, const struct bytes *argv);
+
+/* Like request_copy_args, but long arguments are kept in `to` as by blob_list_keep, unless `to` is NULL. */
+struct bytes *request_share_args(int argc, const struct bytes *argv, const struct blob_list *from,
+                                 struct blob_list *to);
 
 /* True if the request can append effects to the AOF. */
 static inline bool request_may_write(const struct request *r) {

@@ -92,3 +92,8 @@ void shard_observe_changes(struct shard *shard, bool *is_registered, bool is_wan
 void shard_run_loop_once(struct shard *shard, bool may_sleep) {
     shard->server->hooks->run_loop_once(shard, may_sleep);
 }
+
+struct blob *shard_find_arg_blob(void *ctx, struct bytes arg) {
+    const struct shard *shard = ctx;
+    return blob_list_find(shard->host.arg_blobs, arg.ptr);
+}

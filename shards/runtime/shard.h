@@ -78,12 +78,13 @@ struct shard {
     struct key_locks locks;
     /* The key locks of the running command, if it had to wait for them; else NULL. */
     const struct lock_waiter *holder;
-    struct undo *undo;             /* undo log of the running script, or NULL */
-    const struct request *current; /* the request that is running, for handlers that answer later */
-    bool is_retry;                 /* `current` was blocked and is running again */
-    int change_observers;          /* see shard_observe_changes */
-    struct buf scratch;            /* replies that go through a slot */
-    struct bytes *argv;            /* decoded arguments of a batch item */
+    struct undo *undo;               /* undo log of the running script, or NULL */
+    const struct request *current;   /* the request that is running, for handlers that answer later */
+    bool is_retry;                   /* `current` was blocked and is running again */
+    int change_observers;            /* see shard_observe_changes */
+    struct resp_client reply_client; /* the connection of `current` */
+    struct buf scratch;              /* replies that go through a slot */
+    struct bytes *argv;              /* decoded arguments of a batch item */
     int argv_cap;
     struct shard_stats stats;
     uint64_t txn_count; /* transactions coordinated so far; source of their IDs */
@@ -153,6 +154,17 @@ static inline struct exec shard_exec(struct shard *shard, const struct request *
         .host = shard,
     };
 }
+
+/* Starts the reply to a request that is about to become `current`. The buffer must be passed on as a buf_span. */
+static inline void shard_reply_init(const struct shard *shard, const struct request *r, struct resp_out *out,
+                                    struct buf *buf) {
+    resp_out_init(out, buf, r->proto);
+    out->client = r->flags & REQUEST_FROM_PRIMARY ? NULL : &shard->reply_client;
+    out->begin = buf->len;
+}
+
+/* engine_ops.find_arg_blob */
+struct blob *shard_find_arg_blob(void *ctx, struct bytes arg);
 
 /* Takes a message and sends it to shard `to`, which may be the sender, outside the global command order (replies,
  * lent keys). The target is visited or woken at the end of the iteration. */

@@ -13,6 +13,7 @@
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"
 #include "shards/memory/memory_trim.h"
+#include "shards/memory/output_limit.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
@@ -145,8 +146,10 @@ struct shard *shard_new(struct server *server, unsigned index) {
     wait_queue_init(shard->wait_queue);
     blocking_init(shard->blocking);
     slots_init(shard);
+    shard->reply_client.limit_bytes = output_limit_of_current;
     shard->engine.ops = (struct engine_ops){
         .ctx = shard,
+        .find_arg_blob = shard_find_arg_blob,
         .defer = incremental_start,
         .block = wait_queue_block,
         .on_db_replaced = shard_on_db_replaced,

@@ -170,7 +170,8 @@ void stats_sample_client(struct shard *shard, struct conn *conn) {
     struct stats_client_scan *walk = &shard->metrics->walk;
     size_t output = conn_output_bytes(conn);
     conn_recount_all(conn);
-    walk->input_max = conn->query.cap > walk->input_max ? conn->query.cap : walk->input_max;
+    size_t input = conn->query.cap + conn_large_arg_bytes(conn);
+    walk->input_max = input > walk->input_max ? input : walk->input_max;
     walk->output_max = output > walk->output_max ? output : walk->output_max;
     walk->clients++;
 }

@@ -8,6 +8,7 @@
 #include "core/base/mem.h"
 #include "shards/durability/aof.h"
 #include "shards/memory/eviction.h"
+#include "shards/memory/output_limit.h"
 #include "shards/request/pending_replies.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/batch.h"
@@ -42,6 +43,10 @@ static const char *batch_get_args(struct shard *shard, const char *at, int *argc
         uint32_t len;
         at = batch_get_u32(at, &len);
         shard->argv[i] = bytes_of(at, len);
+        if (UNLIKELY(len >= BLOB_SHARE_MIN_BYTES)) {
+            memcpy(&shard->argv[i].ptr, at, sizeof(const char *));
+            len = sizeof(const char *);
+        }
         at += len;
     }
     return at;
@@ -54,9 +59,39 @@ static bool batch_can_group(const struct shard *shard, const struct batch *batch
            !pending_replies_must_hold(shard->pending_replies, batch->to, result->lsn);
 }
 
+/* Limits the reply at offset `begin` if it is large, and spares it further copies unless it has to be merged. */
+ATTR_NOINLINE static void batch_note_large_reply(const struct shard *shard, struct batch *batch,
+                                                 const struct batch_item *item, size_t begin) {
+    size_t bytes = output_limit_count_reply(shard, item->to.conn, &batch->replies, begin);
+    batch->has_large_replies = true;
+    if (bytes != 0 && bytes == batch->replies.len - begin && item->to.fanout == NULL &&
+        !(item->flags & REQUEST_FROM_PRIMARY))
+        buf_move_to_blob(&batch->replies, begin);
+}
+
+ATTR_NOINLINE static void batch_deliver_large(struct shard *shard, const struct batch *batch, uint32_t from,
+                                              uint32_t end) {
+    const char *text = batch->replies.ptr;
+    for (uint32_t i = from; i < end; i++) {
+        const struct batch_item *item = &batch->items[i];
+        const struct batch_result *result = &batch->results[i];
+        if (result->reply_bytes == BATCH_DEFERRED)
+            continue;
+        struct buf_span reply = buf_span_in(&batch->replies, bytes_of(text, result->reply_bytes));
+        text += result->reply_bytes;
+        size_t bytes = buf_span_size(reply);
+        conn_note_delivered(item->to.conn, bytes < BLOB_SHARE_MIN_BYTES ? 0 : bytes);
+        reply_deliver(shard, &item->to, reply, batch->to, result->lsn);
+    }
+}
+
 /* Delivers the replies of items [from, end) from batch->replies. Consecutive replies to one connection are grouped,
  * so per-connection work is done once. */
 static void batch_deliver(struct shard *shard, const struct batch *batch, uint32_t from, uint32_t end) {
+    if (UNLIKELY(batch->has_large_replies)) {
+        batch_deliver_large(shard, batch, from, end);
+        return;
+    }
     const char *reply = batch->replies.ptr;
     struct reply_group group = {0};
     for (uint32_t i = from; i < end; i++) {
@@ -71,7 +106,7 @@ static void batch_deliver(struct shard *shard, const struct batch *batch, uint32
             }
             reply_group_put(&group, item->to.slot, text);
         } else if (result->reply_bytes != BATCH_DEFERRED) {
-            reply_deliver(shard, &item->to, text, batch->to, result->lsn);
+            reply_deliver(shard, &item->to, buf_span_plain(text), batch->to, result->lsn);
         }
     }
     reply_group_end(&group);
@@ -123,8 +158,11 @@ static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at
     if (UNLIKELY(shard->repl_log->position.group != 0))
         shard->repl_log->position.sequence = item->to.sequence;
     size_t before = batch->replies.len;
-    if (execute_request(shard, &request, &batch->replies, &result->lsn))
-        result->reply_bytes = batch->replies.len - before;
+    if (!execute_request(shard, &request, &batch->replies, &result->lsn))
+        return;
+    if (UNLIKELY(batch->replies.len - before >= BLOB_SHARE_MIN_BYTES || batch->replies.refs != NULL))
+        batch_note_large_reply(shard, batch, item, before);
+    result->reply_bytes = batch->replies.len - before;
 }
 
 static void batch_recycle(struct shard *shard, struct batch *batch) {
@@ -134,6 +172,7 @@ static void batch_recycle(struct shard *shard, struct batch *batch) {
 
 /* Returns a finished batch to its sender. */
 static void batch_finish(struct shard *shard, struct batch *batch) {
+    blob_list_deinit(&batch->blobs);
     if (batch->from == shard->index) {
         batch_recycle(shard, batch);
         return;
@@ -150,6 +189,8 @@ void batch_run(struct shard *shard, struct message *message) {
     bool is_local = batch->from == shard->index;
     const char *args = batch->args.ptr;
     uint32_t delivered = 0;
+    const struct blob_list *outer_blobs = shard->host.arg_blobs;
+    shard->host.arg_blobs = &batch->blobs;
     if (batch->commit_member)
         aof_begin_group(shard, batch->commit_member);
     repl_log_observe(shard->repl_log, batch->sent_ns);
@@ -164,11 +205,12 @@ void batch_run(struct shard *shard, struct message *message) {
         bool may_be_long = batch->items[i].flags & REQUEST_MAY_BE_LONG; /* deliver earlier replies first */
         if (is_local && (batch->replies.len >= BATCH_DELIVER_BYTES || UNLIKELY(may_be_long))) {
             batch_deliver(shard, batch, delivered, i);
-            batch->replies.len = 0;
+            buf_truncate(&batch->replies, 0);
             delivered = i;
         }
         batch_run_item(shard, batch, i, &args);
     }
+    shard->host.arg_blobs = outer_blobs;
     if (batch->commit_member)
         aof_end_group(shard);
     repl_log_end_group(shard->repl_log);

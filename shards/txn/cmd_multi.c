@@ -99,6 +99,8 @@ void cmd_exec(struct exec *x) {
     const struct request *outer = shard->current;
     struct request request = *outer;
     shard->current = &request;
+    const struct blob_list *outer_blobs = shard->host.arg_blobs;
+    shard->host.arg_blobs = &batch->blobs;
     resp_array(x->out, batch->count);
     for (unsigned i = 0; i < batch->count; i++) {
         const struct exec_batch_item *item = &batch->items[i];
@@ -115,6 +117,7 @@ void cmd_exec(struct exec *x) {
         if (x->conn)
             exec_note_tracking(x->conn, call.command, &request);
     }
+    shard->host.arg_blobs = outer_blobs;
     shard->current = outer;
     if (UNLIKELY(x->out->errors != 0))
         exec_set_failures(x, is_last_denied); /* as in Redis, only the last command's error counts */

@@ -53,7 +53,7 @@ bool execute_request_unlocked(struct shard *shard, const struct request *r, stru
                               uint64_t *lsn_out) {
     struct resp_out reply;
     struct exec_part part = {0};
-    resp_out_init(&reply, out, r->proto);
+    shard_reply_init(shard, r, &reply, out);
     struct exec x = shard_exec(shard, r, &reply);
     x.first_key_hash = r->hash;
     x.is_lazy_expiry_paused = !key_locks_is_empty(&shard->locks) || shard->pause->until_ms != 0;

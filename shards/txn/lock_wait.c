@@ -8,6 +8,7 @@
 #include "core/command/command.h"
 #include "core/exec/exec.h"
 #include "shards/durability/aof.h"
+#include "shards/memory/output_limit.h"
 #include "shards/request/busy.h"
 #include "shards/request/deferred.h"
 #include "shards/request/fanout_clock.h"
@@ -73,15 +74,19 @@ static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
     }
     struct repl_target outer = repl_log_enter(shard->repl_log, p->repl_slot, REPL_PHASE_COMMAND);
     shard->holder = waiter;
+    const struct blob_list *outer_blobs = shard->host.arg_blobs;
+    shard->host.arg_blobs = &p->blobs;
     bool is_answered = true;
     if (execute_check_maxmemory(shard, &p->request, &p->reply))
         is_answered = execute_request_unlocked(shard, &p->request, &p->reply, &p->lsn);
     else if (p->request.aof_slot)
         (void)aof_slot_fill(shard, p->request.aof_slot);
+    shard->host.arg_blobs = outer_blobs;
     shard->holder = NULL;
     repl_log_leave(shard->repl_log, outer);
     repl_log_close(p->repl_slot);
     key_locks_leave(&shard->locks, waiter);
+    p->undelivered_bytes = output_limit_count_reply(shard, p->request.to.conn, &p->reply, 0);
     if (is_answered)
         deferred_reply(shard, p);
     else

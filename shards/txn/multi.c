@@ -66,7 +66,7 @@ bool multi_should_queue(const struct conn *conn, const struct command *command) 
 void multi_queue(struct conn *conn, const struct command *command, int argc, const struct bytes *argv) {
     if (conn->multi->is_aborted) /* EXEC will abort anyway */
         return;
-    exec_batch_add(conn->multi->queue, command, argc, argv);
+    exec_batch_add(conn->multi->queue, command, argc, argv, conn->host->arg_blobs);
     multi_sync_conn(conn);
 }
 

@@ -196,6 +196,10 @@ enum nested_result nested_run(struct exec *outer, const struct nested_call *call
         return NESTED_NEEDS_GLOBAL;
     struct resp_out out;
     resp_out_init(&out, reply, call->proto);
+    if (reply == outer->out->buf && outer->out->client != NULL) { /* part of the reply to EXEC */
+        out.client = outer->out->client;
+        out.begin = outer->out->begin;
+    }
     struct request request = *shard->current;
     request.command = call->command;
     request.argc = call->argc;

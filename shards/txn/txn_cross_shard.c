@@ -22,6 +22,7 @@
 #include "shards/durability/snapshot.h"
 #include "shards/durability/write_check.h"
 #include "shards/memory/eviction.h"
+#include "shards/memory/output_limit.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/pubsub/tracking_table.h"
 #include "shards/request/exec_batch.h"
@@ -67,12 +68,14 @@ struct txn {
     uint64_t slot;
     struct request request; /* its argv points to the copy below */
     struct bytes *argv;
+    struct blob_list blobs; /* of its long arguments */
     uint64_t id;
     struct shard_set participants;
     unsigned lend_count;
     unsigned pending;
     struct lend **lends;
     struct buf reply;
+    size_t undelivered_bytes; /* its part of conn->undelivered_bytes */
     struct reply_source *sources;
     struct blocked_client *retried; /* the blocked client being retried; NULL on the first run */
     bool needs_global_txn;          /* retry as a global transaction */
@@ -114,7 +117,8 @@ static void txn_start(struct shard *shard, struct conn *conn, uint64_t slot, con
     txn->slot = slot;
     txn->id = shard_next_txn_id(shard);
     txn->request = *request;
-    txn->request.argv = txn->argv = request_copy_args(request->argc, request->argv);
+    txn->request.argv = txn->argv =
+        request_share_args(request->argc, request->argv, shard->host.arg_blobs, &txn->blobs);
     txn->request.to = (struct reply_to){.conn = conn, .slot = slot, .coordinator = (uint16_t)shard->index};
     if (request->command->id == COMMAND_EXEC)
         txn->batch = exec_batch_of(request->argc, request->argv);
@@ -297,6 +301,7 @@ static void txn_return_keys(struct shard *shard, struct txn *txn, struct lent_se
 
 static void txn_free(struct txn *txn) {
     buf_deinit(&txn->reply);
+    blob_list_deinit(&txn->blobs);
     mem_free(txn->argv);
     mem_free(txn->lends);
     mem_free(txn->sources);
@@ -332,7 +337,7 @@ static void txn_attach_parts(struct txn *txn, struct blocked_client *w, bool is_
 /* Runs the handler. Returns false if there is no reply yet, because it blocked or needs a global transaction. */
 static bool txn_exec(struct shard *shard, struct txn *txn, struct lent_set *set) {
     struct resp_out reply;
-    resp_out_init(&reply, &txn->reply, txn->request.proto);
+    shard_reply_init(shard, &txn->request, &reply, &txn->reply);
     struct exec x = shard_exec(shard, &txn->request, &reply);
     x.is_block_retry = txn->retried != NULL;
     x.block_deadline_ms = txn->retried ? txn->retried->deadline_ms : 0;
@@ -342,7 +347,10 @@ static bool txn_exec(struct shard *shard, struct txn *txn, struct lent_set *set)
     const struct request *outer = shard->current;
     shard->current = &txn->request;
     struct repl_target target = repl_log_enter(shard->repl_log, txn->lends[0]->repl_slot, REPL_PHASE_COMMAND);
+    const struct blob_list *outer_blobs = shard->host.arg_blobs;
+    shard->host.arg_blobs = &txn->blobs;
     exec_run(&x);
+    shard->host.arg_blobs = outer_blobs;
     repl_log_leave(shard->repl_log, target);
     shard->current = outer;
     txn->needs_global_txn = x.needs_global_txn;
@@ -395,6 +403,7 @@ static void txn_run(struct shard *shard, struct txn *txn) {
             (struct reply_to){.conn = txn->conn, .slot = txn->slot, .coordinator = (uint16_t)shard->index};
         txn_attach_parts(txn, newly_blocked, true);
     }
+    txn->undelivered_bytes = output_limit_count_reply(shard, txn->conn, &txn->reply, 0);
     bool wants_done = is_answered && aof_holds_replies(shard);
     txn->pending = txn->lend_count; /* with wants_done: owners yet to report their LSN */
     txn->sources = mem_zalloc(txn->lend_count * sizeof *txn->sources);
@@ -411,7 +420,8 @@ static void txn_run(struct shard *shard, struct txn *txn) {
             (struct reply_to){.conn = txn->conn, .slot = txn->slot, .coordinator = (uint16_t)shard->index};
         txn_global_retry(shard, &txn->request);
     } else if (is_answered) {
-        reply_deliver_merged(shard, txn->conn, txn->slot, buf_bytes(&txn->reply), NULL, 0);
+        conn_note_delivered(txn->conn, txn->undelivered_bytes);
+        reply_deliver_merged(shard, txn->conn, txn->slot, buf_span_all(&txn->reply), NULL, 0);
     }
     txn_free(txn);
 }
@@ -527,6 +537,8 @@ static void txn_done_arrive(struct shard *shard, struct message *message) {
     txn_lend_free(lend);
     if (--txn->pending != 0)
         return;
-    reply_deliver_merged(shard, txn->conn, txn->slot, buf_bytes(&txn->reply), txn->sources, txn->lend_count);
+    conn_note_delivered(txn->conn, txn->undelivered_bytes);
+    reply_deliver_merged(shard, txn->conn, txn->slot, buf_span_all(&txn->reply), txn->sources,
+                         txn->lend_count);
     txn_free(txn);
 }

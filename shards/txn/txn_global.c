@@ -18,6 +18,7 @@
 #include "core/exec/key_view.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/durability/aof.h"
+#include "shards/memory/output_limit.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/deferred.h"
 #include "shards/request/reply.h"
@@ -242,7 +243,7 @@ static uint64_t txn_global_exec(struct shard *shard, struct txn_global *txn, str
     for (unsigned i = 0; i < server->shard_count; i++)
         engines[i] = &server->shards[i]->engine;
     struct resp_out reply;
-    resp_out_init(&reply, text, txn->request.proto);
+    shard_reply_init(shard, &txn->request, &reply, text);
     struct exec x = shard_exec(shard, &txn->request, &reply);
     x.engines = engines;
     x.is_lazy_expiry_paused = !request_may_write(&txn->request);
@@ -311,7 +312,8 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
         key_locks_run_ready(server->shards[i], &server->shards[i]->locks);
     }
     txn_global_release_batons(shard);
-    reply_deliver_merged(shard, txn->conn, txn->slot, buf_bytes(&reply), sources, txn->part_count);
+    conn_note_delivered(txn->conn, output_limit_count_reply(shard, txn->conn, &reply, 0));
+    reply_deliver_merged(shard, txn->conn, txn->slot, buf_span_all(&reply), sources, txn->part_count);
     mem_free(sources);
     buf_deinit(&reply);
     txn_global_free(txn);

@@ -162,7 +162,7 @@ def flood(server, client):
     """Opens clients that request large replies and never read them, to fill memory with output buffers."""
     non_reading = [server.client() for _ in range(4)]
     for c in non_reading:
-        c.send_raw(b"GET big\r\n" * 60)
+        c.send_raw(b"LINDEX big 0\r\n" * 60)
     deadline = time.monotonic() + 30
     while int(info_dict(client("INFO", "memory"))["mem_clients_normal"]) < 20_000_000:
         assert time.monotonic() < deadline
@@ -172,7 +172,7 @@ def flood(server, client):
 
 def test_output_buffers_cause_key_eviction(server, client):
     fill(client, "k", 200)
-    client("SETRANGE", "big", 1_000_000, "x")
+    client("RPUSH", "big", "x" * 1_000_000)
     client("CONFIG", "SET", "maxmemory-policy", "allkeys-random")
     limit_near_usage(client, 5_000_000)
     non_reading = flood(server, client)
@@ -185,7 +185,7 @@ def test_output_buffers_cause_key_eviction(server, client):
 
 
 def test_disconnect_releases_client_memory_immediately(server, client):
-    client("SETRANGE", "big", 1_000_000, "x")
+    client("RPUSH", "big", "x" * 1_000_000)
     before = used_memory(client)
     non_reading = flood(server, client)
     client("DEBUG", "PAUSE-CRON", 1)  # prevents a periodic recount

@@ -121,8 +121,9 @@ static void reply_receive(struct reply_run *run, struct test_message *e) {
     } else {
         memset(run->depends_on[e->number % OUTSTANDING], 0, sizeof run->depends_on[0]);
         memcpy(run->depends_on[e->number % OUTSTANDING], e->sources, e->owner_count * sizeof e->sources[0]);
-        reply_deliver_merged(run->shard, run->conn, e->slot, bytes_of(&e->number, sizeof e->number),
-                             e->sources, e->owner_count);
+        reply_deliver_merged(run->shard, run->conn, e->slot,
+                             buf_span_plain(bytes_of(&e->number, sizeof e->number)), e->sources,
+                             e->owner_count);
     }
     mem_free(e);
     reply_check(run);

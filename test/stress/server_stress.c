@@ -9,7 +9,7 @@
 #include <string.h>
 #include <time.h>
 
-enum { CLIENTS = 6, RUN_MS = STRESS_IS_TSAN ? 1500 : 1000, PIPELINE_MAX = 40 };
+enum { CLIENTS = 6, RUN_MS = STRESS_IS_TSAN ? 1500 : 1000, PIPELINE_MAX = 40, LARGE_BYTES = 40000 };
 
 struct run {
     struct embedded embedded;
@@ -73,9 +73,26 @@ static void client_admin_command(struct client *c) {
     }
 }
 
+/* Replies on other threads reference these values while their owner changes and frees them. */
+static void client_large_command(struct client *c) {
+    unsigned a = client_pick(c, 3), b = client_pick(c, 3);
+    switch (client_pick(c, 8)) {
+    case 0:
+        buf_printf(&c->out, "*3\r\n$3\r\nSET\r\n$4\r\nbig%u\r\n$%d\r\n%*s", a, LARGE_BYTES, LARGE_BYTES - 1,
+                   "");
+        client_command(c, "x");
+        return;
+    case 1:
+    case 2: client_command(c, "SETRANGE big%u %u x", a, client_pick(c, LARGE_BYTES)); return;
+    case 3: client_command(c, "RENAME big%u big%u", a, b); return;
+    case 4: client_command(c, "MGET big%u k1 big%u", a, b); return;
+    default: client_command(c, "GET big%u", a);
+    }
+}
+
 static void client_random_command(struct client *c) {
     unsigned a = client_pick(c, 30), b = client_pick(c, 30), n = client_pick(c, 100000);
-    switch (client_pick(c, 12)) {
+    switch (client_pick(c, 13)) {
     case 0: client_command(c, "GET k%u", a); return;
     case 1: client_command(c, "SET k%u %u", a, n); return;
     case 2: client_command(c, "SET k%u %u PX %u", a, n, 1 + n % 20); return;
@@ -87,6 +104,7 @@ static void client_random_command(struct client *c) {
     case 8: client_command(c, "MGET k%u k%u k%u", a, b, n % 30); return;
     case 9: client_command(c, "BITOP OR k%u k%u k%u", a, b, n % 30); return;
     case 10: client_command(c, "MSET r1 %u r2 %u r3 %u r4 %u", n, n, n, n); return;
+    case 11: client_large_command(c); return;
     default:
         if (client_pick(c, 10) == 0)
             client_admin_command(c);

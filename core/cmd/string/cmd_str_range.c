@@ -93,5 +93,5 @@ void cmd_getrange(struct exec *x) {
     if (is_backwards || start > end)
         resp_bulk(x->out, BYTES_NONE);
     else
-        resp_bulk(x->out, bytes_of(value.ptr + start, (size_t)(end - start + 1)));
+        cmd_reply_substr(x, kv.entry, bytes_of(value.ptr + start, (size_t)(end - start + 1)));
 }

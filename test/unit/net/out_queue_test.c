@@ -46,3 +46,31 @@ Test(out_queue, an_empty_queue_has_no_memory) {
     buf_deinit(&block);
     out_queue_deinit(&queue);
 }
+
+Test(out_queue, references_are_sent_in_place_and_released) {
+    struct blob *blob = blob_new_copy(BYTES_LIT("0123456789"));
+    for (size_t step = 1; step < 40; step++) {
+        struct out_queue queue = {0};
+        struct buf block = {0}, sent = {0};
+        for (size_t i = 0; i < 4; i++) {
+            buf_put_ref(&block, blob, bytes_of(blob->data + i, 5));
+            BUF_PUT_LIT(&block, "ab");
+            if (i % 2)
+                out_queue_push(&queue, &block);
+        }
+        while (queue.count != 0) {
+            struct iovec pieces[3];
+            size_t count = COUNT_OF(pieces);
+            size_t bytes = out_queue_peek(&queue, pieces, &count, step);
+            cr_assert(sent.len != 0 || pieces[0].iov_base == blob->data);
+            for (size_t i = 0; i < count; i++)
+                buf_put(&sent, pieces[i].iov_base, pieces[i].iov_len);
+            out_queue_consume(&queue, bytes);
+            cr_assert_eq(queue.bytes + sent.len, 28);
+            cr_assert_eq(blob_is_shared(blob), sent.len < 26);
+        }
+        cr_assert(bytes_equal(buf_bytes(&sent), BYTES_LIT("01234ab12345ab23456ab34567ab")));
+        buf_deinit(&sent);
+    }
+    blob_release(blob);
+}

@@ -65,7 +65,7 @@ Test(reply_order, replies_are_released_in_request_order) {
             if (!slot->is_filled) {
                 slot->is_filled = true;
                 slot->commits = rng_below(&rng, 4) == 0 ? (uint32_t)rng_below(&rng, 3) : 0;
-                grew = reply_order_fill(&ro, n, model_text(n, scratch), slot->commits, &out);
+                grew = reply_order_fill(&ro, n, buf_span_plain(model_text(n, scratch)), slot->commits, &out);
             } else if (slot->commits > 0) {
                 slot->commits--;
                 grew = reply_order_commit(&ro, n, &out);
@@ -95,7 +95,7 @@ Test(reply_order, trimming_preserves_slot_numbers) {
     buf_init(&out);
     for (uint64_t n = 0; n < 100; n++) {
         cr_assert_eq(reply_order_open(&ro, false), n);
-        cr_assert(reply_order_fill(&ro, n, BYTES_LIT("x"), 0, &out));
+        cr_assert(reply_order_fill(&ro, n, buf_span_plain(BYTES_LIT("x")), 0, &out));
         reply_order_trim(&ro);
         cr_assert_null(ro.ring);
     }
@@ -115,20 +115,20 @@ Test(reply_order, pushes_follow_earlier_replies) {
     struct buf out;
     reply_order_init(&ro);
     buf_init(&out);
-    cr_expect(reply_order_push(&ro, BYTES_LIT("a"), false, &out));
+    cr_expect(reply_order_push(&ro, buf_span_plain(BYTES_LIT("a")), false, &out));
     expect_out(&out, "a");
     uint64_t first = reply_order_open(&ro, false);
     uint64_t muted = reply_order_open(&ro, true);
-    cr_expect(!reply_order_push(&ro, BYTES_LIT("b"), false, &out));
-    cr_expect(!reply_order_push(&ro, BYTES_LIT("c"), false, &out));
+    cr_expect(!reply_order_push(&ro, buf_span_plain(BYTES_LIT("b")), false, &out));
+    cr_expect(!reply_order_push(&ro, buf_span_plain(BYTES_LIT("c")), false, &out));
     cr_expect_eq(reply_order_outstanding(&ro), 3); /* both in one slot */
     uint64_t last = reply_order_open(&ro, false);
-    cr_expect(!reply_order_push(&ro, BYTES_LIT("d"), false, &out));
-    reply_order_fill(&ro, muted, BYTES_LIT("never seen"), 0, &out);
+    cr_expect(!reply_order_push(&ro, buf_span_plain(BYTES_LIT("d")), false, &out));
+    reply_order_fill(&ro, muted, buf_span_plain(BYTES_LIT("never seen")), 0, &out);
     expect_out(&out, "");
-    cr_expect(reply_order_fill(&ro, first, BYTES_LIT("1"), 0, &out));
+    cr_expect(reply_order_fill(&ro, first, buf_span_plain(BYTES_LIT("1")), 0, &out));
     expect_out(&out, "1bc");
-    cr_expect(reply_order_fill(&ro, last, BYTES_LIT("3"), 0, &out));
+    cr_expect(reply_order_fill(&ro, last, buf_span_plain(BYTES_LIT("3")), 0, &out));
     expect_out(&out, "3d");
     cr_expect(reply_order_is_idle(&ro));
     cr_expect_eq(ro.stored_bytes, 0);
@@ -143,16 +143,16 @@ Test(reply_order, pushes_overtake_a_blocked_command) {
     buf_init(&out);
     uint64_t older = reply_order_open(&ro, false);
     uint64_t waits = reply_order_open(&ro, false);
-    reply_order_push(&ro, BYTES_LIT("a"), false, &out);
+    reply_order_push(&ro, buf_span_plain(BYTES_LIT("a")), false, &out);
     cr_expect(!reply_order_mark_blocked(&ro, waits, &out));
     cr_expect_eq(reply_order_outstanding(&ro), 2);
-    cr_expect(!reply_order_push(&ro, BYTES_LIT("b"), true, &out));
+    cr_expect(!reply_order_push(&ro, buf_span_plain(BYTES_LIT("b")), true, &out));
     expect_out(&out, "");
-    cr_expect(reply_order_fill(&ro, older, BYTES_LIT("1"), 0, &out));
+    cr_expect(reply_order_fill(&ro, older, buf_span_plain(BYTES_LIT("1")), 0, &out));
     expect_out(&out, "1ab");
-    cr_expect(reply_order_push(&ro, BYTES_LIT("c"), true, &out));
+    cr_expect(reply_order_push(&ro, buf_span_plain(BYTES_LIT("c")), true, &out));
     expect_out(&out, "c");
-    cr_expect(reply_order_fill(&ro, waits, BYTES_LIT("2"), 0, &out));
+    cr_expect(reply_order_fill(&ro, waits, buf_span_plain(BYTES_LIT("2")), 0, &out));
     expect_out(&out, "2");
     cr_expect_eq(ro.stored_bytes, 0);
     buf_deinit(&out);

@@ -1,0 +1,207 @@
+"""Large values are shared instead of copied, and output limits act while a reply is built.
+
+The memory bounds follow Redis 8.8.0 on the same input, as growth of the peak resident set over the server with its data."""
+
+import contextlib
+import functools
+import random
+import re
+from pathlib import Path
+
+import pytest
+
+from support.resp import encode, info_dict
+from support.server import program_under_test
+from support.wait import wait_until
+
+MB = 1 << 20
+KEYS = ("b", "c", "d", "a")  # one in each quarter of the slots
+
+
+@pytest.fixture(params=[(1, "io_uring"), (4, "epoll"), (16, "io_uring")], ids=lambda pair: f"{pair[0]}-{pair[1]}")
+def fresh(request, new_server):
+    """A server without free memory from earlier tests."""
+    return new_server(shards=request.param[0], backend=request.param[1])
+
+
+@functools.cache
+def has_sanitizer():
+    return re.search(rb"__[at]san_init", Path(program_under_test()).read_bytes()) is not None
+
+
+def status_bytes(server, field):
+    return int(re.search(rf"{field}:\s*(\d+)", Path(f"/proc/{server.process.pid}/status").read_text())[1]) * 1024
+
+
+@contextlib.contextmanager
+def growth_below(server, limit):
+    before = status_bytes(server, "VmRSS")
+    yield
+    assert status_bytes(server, "VmHWM") - before < limit or has_sanitizer()
+
+
+def info(client, field):
+    return int(info_dict(client("INFO"))[field])
+
+
+def client_field(control, number, field):
+    return int(re.search(rf" {field}=(\d+)", control("CLIENT", "LIST", "ID", number).decode())[1])
+
+
+def each_key(*command, count):
+    return b"".join(encode(command[0], KEYS[i % 4], *command[1:]) for i in range(count))
+
+
+def expect_disconnect(server, control, requests):
+    client = server.client()
+    number = client("CLIENT", "ID")
+    client.pipeline(*[("EXISTS", key) for key in KEYS * 30])  # so that the server expects small replies
+    client.send_raw(requests)
+    wait_until(lambda: control("CLIENT", "LIST", "ID", number) == b"")
+
+
+def test_unread_strings_take_no_memory(fresh):
+    control = fresh.client()
+    control("CONFIG", "SET", "client-output-buffer-limit", "normal 16mb 0 0")
+    for key in KEYS:
+        control("SETRANGE", key, MB, "x")
+    gets = each_key("GET", count=600)
+    with growth_below(fresh, 10 * MB):
+        for requests in (gets, encode("MGET", *KEYS * 75), b"MULTI\r\n" + gets + b"EXEC\r\n"):
+            expect_disconnect(fresh, control, requests)
+    assert info(control, "client_output_buffer_limit_disconnections") == 3
+
+
+def test_maxmemory_clients_bounds_the_replies_of_all_shards(fresh):
+    control = fresh.client()
+    for key in KEYS:
+        control("RPUSH", key, *["x" * 1000] * 1000)
+    control("CONFIG", "SET", "maxmemory-clients", "16mb")
+    with growth_below(fresh, 48 * MB):
+        expect_disconnect(fresh, control, each_key("LRANGE", 0, -1, count=600))
+    assert info(control, "evicted_clients") == 1
+
+
+def test_a_reply_stops_growing_at_the_hard_limit(fresh):
+    control = fresh.client()
+    control("CONFIG", "SET", "client-output-buffer-limit", "normal 1mb 0 0")
+    for key in KEYS:
+        control("SET", key, "x" * 15000)
+    control("SADD", "set", "x" * 200_000)
+    with growth_below(fresh, 48 * MB):
+        for requests in (
+            encode("SRANDMEMBER", "set", -1000),
+            encode("MGET", *KEYS * 3000),
+            encode("SUNION", "set", "other") * 1000,
+            b"MULTI\r\n" + b"SMEMBERS set\r\n" * 1000 + b"SET done 1\r\nEXEC\r\n",
+            encode("EVAL", "local t, s = {}, string.rep('1', 2e5) for i = 1, 1000 do t[i] = {big_number = s} end return t", 0),
+        ):
+            expect_disconnect(fresh, control, requests)
+    assert control("GET", "done") == b"1"
+
+
+def test_readers_of_one_value_evict_nothing(fresh):
+    control = fresh.client()
+    control.pipeline(*[("SET", i, "x" * 1000) for i in range(3000)])
+    control("SETRANGE", "big", 12 * MB, "x")
+    control("CONFIG", "SET", "maxmemory", "128mb", "maxmemory-policy", "allkeys-lru", "hz", 100)
+    with growth_below(fresh, 8 * MB):
+        for _ in range(25):
+            fresh.client().send("GET", "big")
+        wait_until(lambda: info(control, "keyspace_hits") == 25)
+        wait_until(lambda: info(control, "client_recent_max_output_buffer") > MB)
+    assert control("SET", "one", "more") == "OK"
+    assert control("DBSIZE") == 3002
+    assert info(control, "mem_clients_normal") < 4 * MB
+    control("DEL", "big")  # now the readers keep it alive
+    wait_until(lambda: 11 * MB < info(control, "mem_clients_normal") < 20 * MB)
+
+
+@pytest.mark.parametrize("command", [b"%s", b"MULTI\r\n%sEXEC\r\n"], ids=("plain", "multi"))
+def test_a_value_exists_once_from_set_to_get(fresh, command):
+    client = fresh.client()
+    value = random.randbytes(MB + 1) * 48
+    with growth_below(fresh, 48 * MB + 16 * MB):
+        client.send_raw(command % encode("SET", "a", value) + b"GET a\r\n")
+        while not isinstance(reply := client.read(), bytes):
+            pass
+    assert reply == value
+
+
+def test_subscribers_share_a_message(fresh):
+    subscribers = [fresh.client(resp=2 + i % 2) for i in range(16)]
+    for i, subscriber in enumerate(subscribers):
+        subscriber.send(*(("SUBSCRIBE", "news") if i % 3 else ("PSUBSCRIBE", "n*")))
+        subscriber.read()
+    message = random.randbytes(6 * MB)
+    with growth_below(fresh, 20 * MB):
+        assert fresh.client()("PUBLISH", "news", message) == 16
+        assert all(subscriber.read()[-1] == message for subscriber in subscribers[:4])
+
+
+def test_a_length_header_reserves_nothing(fresh):
+    control = fresh.client()
+    clients = [fresh.client() for _ in range(20)]
+    numbers = [client("CLIENT", "ID") for client in clients]
+    before = status_bytes(fresh, "VmSize"), info(control, "used_memory")
+    for client, number in zip(clients, numbers):
+        client.send_raw(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$500000000\r\n" + b"x" * 100)
+        wait_until(lambda: client_field(control, number, "qbuf") == 100)
+    assert status_bytes(fresh, "VmSize") - before[0] < 2000 * MB
+    assert info(control, "used_memory") - before[1] < MB
+
+
+def test_large_arguments_count_together_towards_the_query_limit(server):
+    client = server.client()
+    client("CONFIG", "SET", "client-query-buffer-limit", "1mb")
+    with contextlib.suppress(ConnectionError):
+        client.send("RPUSH", "list", *["x" * 400_000] * 3)
+    assert client.is_closed()
+    assert server.client()("EXISTS", "list") == 0
+
+
+def random_step(rng, model):
+    """Returns a command and its reply, and applies it to the model."""
+    key, other = rng.sample(KEYS, 2)
+    old, value = model[key], rng.randbytes(rng.choice((5, 16383, 16384, 32767, 32768, 70_000, 300_000)))
+    command, reply, changes = rng.choice((
+        (("GET", key), old, {}),
+        (("GETRANGE", key, 2, -2), old[2:-1], {}),
+        (("MGET", key, "none", other, key), [old, None, model[other], old], {}),
+        (("ECHO", value), value, {}),
+        (("EXISTS", value, *KEYS * 10), 40, {}),
+        (("EVAL", "return redis.call('GETSET', KEYS[1], ARGV[1])", 2, key, other, value), old, {key: value}),
+        (("SET", key, value, "GET", "EX", 1000), old, {key: value}),
+        (("MSET", key, value, other, old), "OK", {key: value, other: old}),
+        (("MSETEX", 2, key, value, other, old), 1, {key: value, other: old}),
+        (("SETRANGE", key, 0, value[:3]), len(old), {key: value[:3] + old[3:]}),
+        (("APPEND", key, "tail"), len(old) + 4, {key: old + b"tail"}),
+        (("COPY", key, other, "REPLACE"), 1, {other: old}),
+    ))  # fmt: skip
+    model.update(changes)
+    return command, reply
+
+
+@pytest.mark.parametrize("appendonly", ("no", "yes"))
+def test_unread_replies_keep_the_value_they_saw(fresh, appendonly, seed, long):
+    """Requests are split at random, often next to the ends of an argument, and read only after all are sent."""
+    rng, client = random.Random(seed), fresh.client()
+    client("CONFIG", "SET", "appendonly", appendonly)
+    model = dict.fromkeys(KEYS, b"start")
+    steps = [(("SET", key, "start"), "OK") for key in KEYS]
+    for _ in range(int(40 * long)):
+        group = [random_step(rng, model) for _ in range(4)]
+        if rng.random() < 0.3:
+            group = [(("MULTI",), "OK"), *[(command, "QUEUED") for command, _ in group], (("EXEC",), [reply for _, reply in group])]
+        steps += group
+    control = fresh.client()
+    for command, _ in steps:
+        request = encode(*command)
+        cut = rng.choice((rng.randrange(40), -rng.randrange(4), rng.randrange(len(request))))
+        client.send_raw(request[:cut])
+        if rng.random() < 0.5:
+            control("DBSIZE")  # lets the server read the first part alone
+        client.send_raw(request[cut:])
+    for i, (command, reply) in enumerate(steps):
+        is_equal = client.read() == reply
+        assert is_equal, (i, command[0])
