@@ -1,8 +1,8 @@
 /* keyhash.c: CRC16 and XXH3.
  *
  * A bytewise CRC is a chain of dependent table loads of about five cycles each. Slicing-by-4 uses four independent
- * loads and is about three times faster on short keys, for 2 KiB of tables. A single-shard server never computes a
- * slot.
+ * loads and is about three times faster on short keys, for 2 KiB of tables. A standalone server with one shard
+ * never computes a slot.
  *
  * With PCLMULQDQ, 8 bytes are processed at a time. The state is added to the top of the word W, and the next state is W
  * * X^16 mod P, by Barrett reduction: the quotient is the high half of W * floor(X^80 / P), and the remainder is the

@@ -13,11 +13,6 @@ enum { KEYHASH_SLOT_COUNT = 16384 };
 /* The slot of a key, 0 .. 16383. */
 uint16_t keyhash_slot(struct bytes key) ATTR_PURE;
 
-/* The shard that owns `slot`. Each shard owns a contiguous range of slots. */
-static inline unsigned keyhash_owner(unsigned slot, unsigned shard_count) {
-    return slot * shard_count / KEYHASH_SLOT_COUNT;
-}
-
 /* CRC16 of plain bytes. */
 uint16_t keyhash_crc16(const char *ptr, size_t len) ATTR_PURE;
 

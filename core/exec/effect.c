@@ -126,18 +126,17 @@ void effect_put_verbatim(struct key_view *kv) {
 static bool keys_share_shard(const struct exec *x, struct bytes dest) {
     if (x->lent == NULL && x->engines == NULL)
         return true;
-    unsigned shards = x->engine->shard_count;
-    unsigned owner = keyhash_owner(keyhash_slot(dest), shards);
+    unsigned owner = placement_owner(&x->engine->placement, dest);
     struct command_keys keys;
     command_keys_init(&keys);
     bool is_shared = command_keys_find(x->command, x->argc, x->argv, &keys);
     for (int i = 0; is_shared && i < keys.count; i++)
-        is_shared = keyhash_owner(keyhash_slot(x->argv[keys.index[i]]), shards) == owner;
+        is_shared = placement_owner(&x->engine->placement, x->argv[keys.index[i]]) == owner;
     command_keys_deinit(&keys);
     return is_shared;
 }
 
-/* A segment is always replayed with the shard count that wrote it, so the keys need not share a slot. Nothing expires
+/* A segment is always replayed with the placement that wrote it, so the keys need not share a slot. Nothing expires
  * during replay, so a hidden source would reappear there. */
 bool effect_try_put_command(struct key_view *dest) {
     struct exec *x = dest->x;

@@ -5,6 +5,10 @@
 #include "core/base/mem.h"
 #include "core/exec/engine_snapshot.h"
 
+struct placement engine_placement(const struct config *config, unsigned shard_count) {
+    return placement_of(config->cluster_enabled ? PLACEMENT_STRIPED : PLACEMENT_RANGES, shard_count);
+}
+
 void engine_init(struct engine *e, const struct config *config, uint64_t hash_seed, unsigned shard_index,
                  unsigned shard_count, exec_handler *const *handlers) {
     *e = (struct engine){0};
@@ -14,6 +18,7 @@ void engine_init(struct engine *e, const struct config *config, uint64_t hash_se
     e->config = config;
     e->shard_index = shard_index;
     e->shard_count = shard_count;
+    e->placement = engine_placement(config, shard_count);
     e->handlers = handlers;
     buf_init(&e->effects);
     e->effects_db = -1;

@@ -11,6 +11,7 @@
 #pragma once
 
 #include "core/base/buf.h"
+#include "core/base/placement.h"
 #include "core/base/rng.h"
 #include "core/command/command_names.h"
 #include "core/config/config.h"
@@ -157,11 +158,15 @@ struct engine {
     struct evict_rules evict; /* eviction policy and LRU/LFU clock; set by engine_set_clock */
     unsigned shard_index;
     unsigned shard_count;
+    struct placement placement;        /* engine_placement, unless recovery has replaced it */
     exec_handler *const *handlers;     /* indexed by enum command_id */
     const struct command_names *names; /* rename-command mapping; NULL if nothing is renamed */
     /* The server-wide function libraries, for the FUNCTION handlers. Borrowed. */
     struct function_store *functions;
 };
+
+/* The placement of a server with this configuration. */
+struct placement engine_placement(const struct config *config, unsigned shard_count);
 
 /* Initializes an empty engine. Borrows `config` and `handlers` (COMMAND_COUNT entries). */
 void engine_init(struct engine *e, const struct config *config, uint64_t hash_seed, unsigned shard_index,

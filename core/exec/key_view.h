@@ -41,7 +41,7 @@ static inline struct engine *key_engine(const struct key_view *kv) {
     const struct exec *x = kv->x;
     if (LIKELY(x->engines == NULL))
         return x->engine;
-    return x->engines[keyhash_owner(keyhash_slot(kv->key), x->engine->shard_count)];
+    return x->engines[placement_owner(&x->engine->placement, kv->key)];
 }
 
 /* Opens a key for reading, counts a hit or miss and updates LRU/LFU data. Like all key_open functions, it always

@@ -161,13 +161,14 @@ static bool files_is_taken(const struct manifest_location *location, const struc
 }
 
 enum err aof_files_create(const struct manifest_location *location, struct manifest *manifest,
-                          unsigned shard_count, char *why, size_t why_size) {
+                          struct placement placement, char *why, size_t why_size) {
+    unsigned shard_count = placement.shard_count;
     uint64_t ids[SHARDS_MAX];
     if (getrandom(ids, shard_count * sizeof *ids, 0) != (ssize_t)(shard_count * sizeof *ids)) {
         snprintf(why, why_size, "getrandom failed");
         return ERR_IO;
     }
-    const struct manifest_generation *g = manifest_add(manifest, shard_count, ids);
+    const struct manifest_generation *g = manifest_add(manifest, placement, ids);
     enum err e = ERR_OK;
     for (unsigned k = 0; k < shard_count && e == ERR_OK; k++) {
         if (files_is_taken(location, g, k)) {
@@ -186,8 +187,8 @@ enum err aof_files_create(const struct manifest_location *location, struct manif
 }
 
 enum err aof_files_add(const struct manifest_location *location, struct manifest *manifest,
-                       unsigned shard_count, char *why, size_t why_size) {
-    enum err e = aof_files_create(location, manifest, shard_count, why, why_size);
+                       struct placement placement, char *why, size_t why_size) {
+    enum err e = aof_files_create(location, manifest, placement, why, why_size);
     if (e != ERR_OK)
         return e;
     e = manifest_write(location, manifest);

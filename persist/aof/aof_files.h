@@ -25,13 +25,13 @@ void aof_files_base_paths(const struct manifest_location *location, uint64_t num
                           char *temporary_out);
 enum err aof_files_publish_base(const struct manifest_location *location, uint64_t number) ATTR_MUST_USE;
 
-/* Adds a generation for `shard_count` shards: creates its empty segments, then writes the manifest. */
+/* Adds a generation: creates its empty segments, then writes the manifest. */
 enum err aof_files_add(const struct manifest_location *location, struct manifest *manifest,
-                       unsigned shard_count, char *why, size_t why_size) ATTR_MUST_USE;
+                       struct placement placement, char *why, size_t why_size) ATTR_MUST_USE;
 
 /* Like aof_files_add, but changes the manifest only in memory. */
 enum err aof_files_create(const struct manifest_location *location, struct manifest *manifest,
-                          unsigned shard_count, char *why, size_t why_size) ATTR_MUST_USE;
+                          struct placement placement, char *why, size_t why_size) ATTR_MUST_USE;
 
 /* Removes the files of all generations before `first`. The manifest must no longer list them. */
 void aof_files_remove_old(const struct manifest_location *location, uint64_t first);

@@ -3,7 +3,7 @@
  * One line per segment, and a last line with a checksum over the ones before:
  *
  *   file appendonly.aof.1.base.rdb seq 1 type b end BYTES sum CRC64      only after a rewrite
- *   file appendonly.aof.1.0-of-2.seg seq 1 type s shard 0 of 2 id 92c1... [end BYTES frames COUNT]
+ *   file appendonly.aof.1.0-of-2.seg seq 1 type s shard 0 of 2 id 92c1... [end BYTES frames COUNT] [placement NAME]
  *   file appendonly.aof.1.1-of-2.seg seq 1 type s shard 1 of 2 id 01f4...
  *   check 5b0c...
  *
@@ -35,12 +35,14 @@ uint64_t manifest_next_number(const struct manifest *m) {
     return m->base.number != 0 ? m->base.number : 1;
 }
 
-struct manifest_generation *manifest_add(struct manifest *m, unsigned shard_count, const uint64_t *ids) {
+struct manifest_generation *manifest_add(struct manifest *m, struct placement placement,
+                                         const uint64_t *ids) {
+    unsigned shard_count = placement.shard_count;
     uint64_t number = manifest_next_number(m);
     must(shard_count >= 1 && shard_count <= SHARDS_MAX);
     m->generations = mem_realloc(m->generations, (m->count + 1) * sizeof *m->generations);
     struct manifest_generation *g = &m->generations[m->count++];
-    *g = (struct manifest_generation){.number = number, .shard_count = shard_count};
+    *g = (struct manifest_generation){.number = number, .shard_count = shard_count, .placement = placement};
     g->segments = mem_zalloc(shard_count * sizeof *g->segments);
     for (unsigned k = 0; k < shard_count; k++)
         g->segments[k].id = ids[k];
@@ -100,13 +102,16 @@ static void manifest_put_file_name(struct buf *to, const char *name, uint64_t nu
 }
 
 static void manifest_put_line(struct buf *to, const char *name, uint64_t number, unsigned shard,
-                              unsigned shard_count, const struct manifest_segment *s) {
+                              struct placement placement, const struct manifest_segment *s) {
+    unsigned shard_count = placement.shard_count;
     BUF_PUT_LIT(to, "file ");
     manifest_put_file_name(to, name, number, shard, shard_count);
     buf_printf(to, " seq %" PRIu64 " type s shard %u of %u id %016" PRIx64, number, shard, shard_count,
                s->id);
     if (s->is_closed)
         buf_printf(to, " end %" PRIu64 " frames %" PRIu64, s->end_bytes, s->end_frames);
+    if (placement.kind != PLACEMENT_RANGES)
+        buf_printf(to, " placement %s", placement_name(placement.kind));
     buf_put_char(to, '\n');
 }
 
@@ -121,7 +126,7 @@ void manifest_print(const struct manifest *m, const char *name, struct buf *to) 
     for (size_t i = 0; i < m->count; i++) {
         const struct manifest_generation *g = &m->generations[i];
         for (unsigned k = 0; k < g->shard_count; k++)
-            manifest_put_line(&text, name, g->number, k, g->shard_count, &g->segments[k]);
+            manifest_put_line(&text, name, g->number, k, g->placement, &g->segments[k]);
     }
     manifest_put_check(&text);
     buf_put_bytes(to, buf_bytes(&text));
@@ -133,6 +138,7 @@ struct manifest_line {
     uint64_t number;
     unsigned shard;
     unsigned shard_count;
+    struct placement placement;
     struct manifest_segment segment;
 };
 
@@ -179,6 +185,15 @@ static bool manifest_read_base(struct bytes line, const char *name, struct manif
     return is_same;
 }
 
+/* An unknown name reads as the default, and the line then fails to print back. */
+static enum placement_kind manifest_read_placement(const char *text) {
+    const char *last_word = strrchr(text, ' ') + 1;
+    for (enum placement_kind kind = 0; kind < PLACEMENT_KIND_COUNT; kind++)
+        if (strcmp(last_word, placement_name(kind)) == 0)
+            return kind;
+    return PLACEMENT_RANGES;
+}
+
 static bool manifest_read_line(struct bytes line, const char *name, struct manifest_line *l) {
     char text[512];
     if (!manifest_cut_line(line, name, text, sizeof text))
@@ -191,9 +206,10 @@ static bool manifest_read_line(struct bytes line, const char *name, struct manif
     if (fields != 4 && fields != 6)
         return false;
     l->segment.is_closed = fields == 6;
+    l->placement = placement_of(manifest_read_placement(text), l->shard_count);
     struct buf again;
     buf_init(&again);
-    manifest_put_line(&again, name, l->number, l->shard, l->shard_count, &l->segment);
+    manifest_put_line(&again, name, l->number, l->shard, l->placement, &l->segment);
     bool is_same = manifest_is_same(&again, line);
     buf_deinit(&again);
     return is_same && l->shard_count >= 1 && l->shard_count <= SHARDS_MAX && l->shard < l->shard_count;
@@ -209,10 +225,10 @@ static bool manifest_take_line(struct manifest *m, const struct manifest_line *l
             for (unsigned k = 0; k < m->generations[m->count - 1].shard_count; k++)
                 if (!m->generations[m->count - 1].segments[k].is_closed)
                     return false;
-        manifest_add(m, l->shard_count, ids);
+        manifest_add(m, l->placement, ids);
     }
     struct manifest_generation *g = &m->generations[m->count - 1];
-    if (l->number != g->number || l->shard_count != g->shard_count || l->shard != *next)
+    if (l->number != g->number || !placement_equal(l->placement, g->placement) || l->shard != *next)
         return false;
     g->segments[l->shard] = l->segment;
     *next = (*next + 1) % g->shard_count;

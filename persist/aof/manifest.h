@@ -1,6 +1,6 @@
 /* manifest.h: the manifest, which lists the files of the AOF (docs/internals/FORMATS.md, "Manifest").
  *
- * A generation is a set of segments, one per shard. Starting with a different shard count begins a new generation;
+ * A generation is a set of segments, one per shard. Starting with a different placement begins a new generation;
  * older ones are closed and are replayed first. An AOF rewrite also begins a generation, then replaces the older
  * ones with a base: an RDB file of the data set at the start of that generation. Only files listed in the manifest
  * are loaded.
@@ -10,6 +10,7 @@
 
 #include "core/base/buf.h"
 #include "core/base/err.h"
+#include "core/base/placement.h"
 #include "core/base/shard_set.h"
 #include "core/io/io.h"
 
@@ -25,6 +26,7 @@ struct manifest_segment {
 struct manifest_generation {
     uint64_t number; /* consecutive; starts at 1 if there is no base */
     unsigned shard_count;
+    struct placement placement;        /* of the keys in the segments */
     struct manifest_segment *segments; /* shard_count elements */
 };
 
@@ -47,8 +49,8 @@ struct manifest_location {
     const char *name; /* appendfilename: the prefix of all file names */
 };
 
-/* Adds a generation with the given `shard_count` segment ids. The result is valid until `m` changes. */
-struct manifest_generation *manifest_add(struct manifest *m, unsigned shard_count, const uint64_t *ids);
+/* Adds a generation with one given segment id per shard. The result is valid until `m` changes. */
+struct manifest_generation *manifest_add(struct manifest *m, struct placement placement, const uint64_t *ids);
 void manifest_deinit(struct manifest *m);
 
 /* Returns a deep copy; free it with manifest_deinit. */

@@ -58,7 +58,7 @@ struct move_walk {
 
 static void move_visit(void *ctx, struct entry *e, uint64_t hash) {
     struct move_walk *walk = ctx;
-    unsigned to = keyhash_owner(keyhash_slot(entry_key(e)), walk->move->to_count);
+    unsigned to = placement_owner(&walk->move->to[0]->placement, entry_key(e));
     struct move_item item = {e, hash, walk->db};
     move_add(&walk->move->lists[(size_t)walk->thread * walk->move->to_count + to], &item);
 }

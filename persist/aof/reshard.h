@@ -1,4 +1,4 @@
-/* reshard.h: moves all keys from one set of engines to a set with a different shard count.
+/* reshard.h: moves all keys from one set of engines to a set with a different placement.
  *
  * There are two steps, and the caller puts a barrier between them. In each, thread t handles the engines whose index
  * is t modulo the thread count. The source engines end up empty. */

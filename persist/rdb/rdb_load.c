@@ -108,8 +108,7 @@ static enum err load_put(struct loader *l, struct entry *e) {
 }
 
 static bool load_owns_key(const struct loader *l) {
-    unsigned count = l->engine->shard_count;
-    return count == 1 || keyhash_slot(l->f.key.bytes) * count / KEYHASH_SLOT_COUNT == l->engine->shard_index;
+    return placement_owner(&l->engine->placement, l->f.key.bytes) == l->engine->shard_index;
 }
 
 static enum err load_entry(struct loader *l) {

@@ -363,7 +363,7 @@ static void run_prepare(struct background_io *bg_io) {
         return;
     run->number = manifest_next_number(&run->manifest);
     run->fault =
-        aof_files_create(&run->location, &run->manifest, run->server->shard_count, run->why, sizeof run->why);
+        aof_files_create(&run->location, &run->manifest, run->server->placement, run->why, sizeof run->why);
     if (run->fault == ERR_OK)
         run->fault = run_open_segments(run);
     if (run->fault == ERR_OK && !run->is_initial)

@@ -7,15 +7,15 @@
  * files are imported (recovery_redis.c). For each generation:
  *   scan      All threads read and verify the segments.
  *   cut       Thread 0 decides how much of each to keep (persist/aof/aof_cut.h).
- *   reshard   All move the keys loaded so far to engines for the generation's shard count (4 steps).
+ *   reshard   All move the keys loaded so far to engines for the generation's placement (4 steps).
  *   replay    All execute the effects.
  *   truncate  All truncate and fsync the files. This is last, so that a failed replay leaves them unchanged.
  *
- * Finally the keys are moved to the server's shards, a new generation is added if the shard count has changed, and
+ * Finally the keys are moved to the server's shards, a new generation is added if the placement has changed, and
  * every shard opens its segment and appends a marker.
  *   I1  has_failed affects the sequence of steps only at barriers, so all threads agree on it.
  *   I2  Truncation is durable before data commands are served, so a dropped frame cannot reappear among newer ones.
- *   I3  A generation is replayed with its original shard count, because FLUSHALL or SWAPDB in a segment applies only
+ *   I3  A generation is replayed with its original placement, because FLUSHALL or SWAPDB in a segment applies only
  *       to that shard's keys.
  *
  * Explicit steps, rather than one function with barriers, let the simulator run all shards on one thread. */
@@ -181,7 +181,7 @@ static void recovery_prepare_aof(struct recovery *r) {
     if (e == ERR_OK && r->is_read_only)
         e = ERR_NOTFOUND;
     if (e == ERR_OK)
-        e = aof_files_add(&r->location, &r->manifest, r->threads, why, sizeof why);
+        e = aof_files_add(&r->location, &r->manifest, r->server->placement, why, sizeof why);
     if (e != ERR_OK)
         recovery__fail(r, r->location.dir, why[0] ? why : err_text(e));
     else
@@ -206,32 +206,34 @@ static void recovery_prepare(struct recovery *r) {
 
 /* ---- engines ---- */
 
-static struct engine *recovery_engine(struct recovery *r, unsigned k, unsigned count) {
+static struct engine *recovery_engine(struct recovery *r, unsigned k, struct placement placement) {
     struct server *server = r->server;
-    if (count == server->shard_count)
+    if (placement_equal(placement, server->placement))
         return &server->shards[k]->engine;
     struct engine *e = mem_zalloc(sizeof *e);
-    engine_init(e, r->config, server->hash_seed, k, count, server->handlers);
+    engine_init(e, r->config, server->hash_seed, k, placement.shard_count, server->handlers);
+    e->placement = placement;
     engine_set_clock(e, server->shards[0]->engine.now_us);
     e->functions = server->functions;
     return e;
 }
 
-/* Moves the current engines to `previous` and sets up engines for `count` shards. */
-static void recovery_begin_reshard(struct recovery *r, unsigned count) {
+/* Moves the current engines to `previous` and sets up engines for `placement`. */
+static void recovery_begin_reshard(struct recovery *r, struct placement placement) {
+    unsigned count = placement.shard_count;
     r->previous = r->engines;
     r->previous_count = r->engine_count;
     r->engines = mem_alloc(count * sizeof(struct engine *));
     r->engine_count = count;
     for (unsigned k = 0; k < count; k++)
-        r->engines[k] = recovery_engine(r, k, count);
+        r->engines[k] = recovery_engine(r, k, placement);
     if (r->previous)
         r->reshard = reshard_new(r->previous, r->previous_count, r->engines, count, r->threads);
 }
 
 static void recovery_drop_engines(struct recovery *r, struct engine **engines, unsigned count) {
     for (unsigned k = 0; engines && k < count; k++) {
-        if (count == r->server->shard_count)
+        if (placement_equal(engines[k]->placement, r->server->placement))
             continue; /* the shards' own */
         engine_deinit(engines[k]);
         mem_free(engines[k]);
@@ -239,11 +241,11 @@ static void recovery_drop_engines(struct recovery *r, struct engine **engines, u
     mem_free(engines);
 }
 
-/* The shard count needed next: the generation's or, after the last one, the server's. */
-static unsigned recovery_engines_wanted(const struct recovery *r) {
-    if (r->initial_engine_count)
-        return r->initial_engine_count;
-    return r->generations_done < r->manifest.count ? r->generation->shard_count : r->threads;
+/* The placement needed next: the generation's or, after the last one, the server's. */
+static struct placement recovery_engines_wanted(const struct recovery *r) {
+    if (r->initial_engine_count && !r->generation)
+        return engine_placement(r->config, r->initial_engine_count);
+    return r->generations_done < r->manifest.count ? r->generation->placement : r->server->placement;
 }
 
 static void recovery_drop_previous(struct recovery *r) {
@@ -294,7 +296,7 @@ static void recovery_replay(struct recovery *r, unsigned k) {
 
 /* ---- opening the AOF ---- */
 
-/* Closes the last generation in the manifest and adds one for the current shard count. */
+/* Closes the last generation in the manifest and adds one for the current placement. */
 static void recovery_add_generation(struct recovery *r) {
     char why[RECOVERY_WHY_MAX] = "";
     for (unsigned k = 0; k < r->generation->shard_count; k++) {
@@ -304,10 +306,12 @@ static void recovery_add_generation(struct recovery *r) {
         m->end_frames = r->segments[k].tail.seq;
     }
     logger_log(&r->server->logger, LOGLEVEL_NOTICE,
-               "The AOF was written by %u shards, now there are %u: starting a new generation",
-               r->segment_count, r->threads);
+               "The AOF was written by %u shards, now there are %u: starting a new generation (placement %s, "
+               "was %s)",
+               r->segment_count, r->threads, placement_name(r->server->placement.kind),
+               placement_name(r->generation->placement.kind));
     r->generation = NULL; /* the manifest's array is reallocated */
-    if (aof_files_add(&r->location, &r->manifest, r->threads, why, sizeof why) != ERR_OK) {
+    if (aof_files_add(&r->location, &r->manifest, r->server->placement, why, sizeof why) != ERR_OK) {
         recovery__fail(r, r->location.dir, why);
         return;
     }
@@ -470,7 +474,7 @@ static void recovery_run_step(struct recovery *r, struct shard *shard) {
         recovery_abort(r, shard);
 }
 
-/* Chooses the next step once the engines have the right shard count. */
+/* Chooses the next step once the engines have the right placement. */
 static enum recovery_step recovery_after_reshard(const struct recovery *r) {
     if (r->rdb)
         return STEP_RDB_LOAD;
@@ -482,11 +486,11 @@ static enum recovery_step recovery_after_reshard(const struct recovery *r) {
         return STEP_FINISH;
     if (r->redis)
         return STEP_REDIS_BEGIN;
-    return r->generation->shard_count != r->threads ? STEP_ADD_GENERATION : STEP_OPEN;
+    return placement_equal(r->generation->placement, r->server->placement) ? STEP_OPEN : STEP_ADD_GENERATION;
 }
 
 static bool recovery_must_reshard(const struct recovery *r) {
-    return !r->engines || r->engine_count != recovery_engines_wanted(r);
+    return !r->engines || !placement_equal(r->engines[0]->placement, recovery_engines_wanted(r));
 }
 
 /* True if a shutdown was requested. Only shard 0 checks, so that all threads agree. */

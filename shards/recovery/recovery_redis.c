@@ -295,7 +295,7 @@ void recovery__redis_commit(struct recovery *r) {
         e = redis_create_backup_dir(r, dir);
     r->manifest.base = (struct manifest_base){redis->number, redis->file.bytes, redis->file.crc};
     if (e == ERR_OK)
-        e = aof_files_add(&r->location, &r->manifest, r->threads, why, sizeof why); /* I1 */
+        e = aof_files_add(&r->location, &r->manifest, r->server->placement, why, sizeof why); /* I1 */
     if (e == ERR_OK) {
         redis->is_writing = false;
         e = aof_files_publish_base(&r->location, redis->number);

@@ -21,6 +21,7 @@ struct server {
     /* Constant after start-up. */
     struct shard **shards;
     unsigned shard_count;
+    struct placement placement;
     uint64_t hash_seed;
     char run_id[RUN_ID_CHARS + 1];
     char repl_id[RUN_ID_CHARS + 1]; /* replication ID; shard 0 only */

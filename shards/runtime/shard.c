@@ -74,11 +74,11 @@ uint64_t shard_next_txn_id(struct shard *shard) {
 }
 
 unsigned shard_of_slot(const struct server *server, unsigned slot) {
-    return keyhash_owner(slot, server->shard_count);
+    return placement_slot_owner(&server->placement, slot);
 }
 
 unsigned shard_of_key(const struct server *server, struct bytes key) {
-    return server->shard_count == 1 ? 0 : shard_of_slot(server, keyhash_slot(key));
+    return placement_owner(&server->placement, key);
 }
 
 void shard_observe_changes(struct shard *shard, bool *is_registered, bool is_wanted) {

@@ -124,6 +124,7 @@ struct server *server_new(struct config *config, const char *executable, char *w
     server->snapshot = config_clone(config);
     acl_update_init(server);
     server->shard_count = server->cpus.shard_count;
+    server->placement = engine_placement(config, server->shard_count);
     server->hash_seed = server_random();
     server->handlers = config->is_sentinel ? dispatch_sentinel_handlers() : dispatch_handlers();
     server->hooks = server_hooks();

@@ -11,12 +11,13 @@ static const char golden[] =
 
 static struct manifest sample(void) {
     struct manifest m = {0};
-    struct manifest_generation *g = manifest_add(&m, 2, (const uint64_t[]){0xff, 0x7d6600111370d9bb});
+    struct manifest_generation *g =
+        manifest_add(&m, placement_of(PLACEMENT_RANGES, 2), (const uint64_t[]){0xff, 0x7d6600111370d9bb});
     g->segments[0].is_closed = g->segments[1].is_closed = true;
     g->segments[0].end_bytes = 100;
     g->segments[0].end_frames = 3;
     g->segments[1].end_bytes = 61;
-    manifest_add(&m, 1, (const uint64_t[]){1});
+    manifest_add(&m, placement_of(PLACEMENT_RANGES, 1), (const uint64_t[]){1});
     return m;
 }
 
@@ -127,10 +128,10 @@ Test(manifest, replacement_is_atomic_and_durable) {
         bool fails = seed % 2 == 0;
         cr_assert_eq(io_fs_mkdir(fs, "d"), ERR_OK);
         cr_assert_eq(manifest_read(&location, &got, why, sizeof why), ERR_NOTFOUND);
-        manifest_add(&m, 1, (const uint64_t[]){1});
+        manifest_add(&m, placement_of(PLACEMENT_RANGES, 1), (const uint64_t[]){1});
         cr_assert_eq(manifest_write(&location, &m), ERR_OK);
         m.generations[0].segments[0].is_closed = true;
-        manifest_add(&m, 1, (const uint64_t[]){2});
+        manifest_add(&m, placement_of(PLACEMENT_RANGES, 1), (const uint64_t[]){2});
         io_sim_faults(sim, 0)->fail_fsyncs = fails;
         cr_assert_eq(manifest_write(&location, &m), fails ? ERR_IO : ERR_OK);
         io_sim_power_cut(sim, 0);

@@ -241,7 +241,7 @@ Test(recovery, rejects_effects_that_cannot_be_replayed) {
         struct manifest m = {0};
         fixture_begin(&fixture);
         cr_assert_eq(io_fs_mkdir(fixture.fs, "appendonlydir"), ERR_OK);
-        manifest_add(&m, 1, (const uint64_t[]){5});
+        manifest_add(&m, placement_of(PLACEMENT_RANGES, 1), (const uint64_t[]){5});
         cr_assert_eq(
             manifest_write(&(struct manifest_location){fixture.fs, "appendonlydir", "appendonly.aof"}, &m),
             ERR_OK);
