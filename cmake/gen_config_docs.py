@@ -119,6 +119,7 @@ class Row:
 
 
 SPECIAL_VALUES = {
+    "cluster-slot-stats-enabled": "yes, no, cpu, net, mem",
     "bind": "addresses",
     "replicaof": "host and port, or `no one`",
     "unixsocketperm": "octal, 0 to 777",

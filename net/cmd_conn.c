@@ -37,7 +37,7 @@ void cmd_select(struct exec *x) {
         return;
     }
     if (db < 0 || db >= x->engine->db_count) {
-        resp_err(x->out, REPLY_ERR_DB_INDEX);
+        resp_err(x->out, x->engine->config->cluster_enabled ? REPLY_ERR_CLUSTER_SELECT : REPLY_ERR_DB_INDEX);
         return;
     }
     x->conn->db = (int)db;
@@ -54,7 +54,7 @@ void cmd_reset(struct exec *x) {
     conn->db = 0;
     conn->proto = x->out->proto = 2;
     conn->reply_mode = CONN_REPLY_ON;
-    conn->is_no_touch = conn->is_no_evict = false;
+    conn->is_no_touch = conn->is_no_evict = conn->is_readonly = false;
     conn_user_begin(conn);
     conn_leave_monitor(conn);
     (void)fieldsets_drop_all(conn);
@@ -151,7 +151,7 @@ void cmd_hello(struct exec *x) {
     resp_bulk_cstr(x->out, "id");
     resp_int(x->out, (int64_t)conn->id);
     resp_bulk_cstr(x->out, "mode");
-    resp_bulk_cstr(x->out, is_sentinel ? "sentinel" : "standalone");
+    resp_bulk_cstr(x->out, config_mode_name(x->engine->config, conn->is_shard_port));
     if (!is_sentinel) {
         resp_bulk_cstr(x->out, "role");
         resp_bulk_cstr(x->out, x->engine->is_replica ? "replica" : "master");

@@ -32,6 +32,7 @@ struct conn_request {
     const struct command *command; /* NULL: unknown */
     uint64_t hash;                 /* of the first key, if has_hash */
     unsigned owner;                /* shard of the first key, if has_hash */
+    uint16_t slot;                 /* of the first key, if has_hash; only in cluster mode */
     bool has_hash;
     bool is_simple; /* valid arity, one key, never blocks */
 };
@@ -252,6 +253,9 @@ struct conn {
     bool is_primary;         /* runs the replication stream; it has no socket and no user */
     atomic_bool is_no_evict; /* any shard reads it */
     bool is_no_touch;
+    bool is_asking;     /* ASKING applies to the next command or transaction */
+    bool is_readonly;   /* READONLY, in cluster mode */
+    bool is_shard_port; /* accepted on the port of its shard; constant */
     bool is_unix;
     bool is_exempt_from_pause;
     int64_t created_ms;

@@ -52,6 +52,8 @@ static void conn_put_flags(const struct conn *conn, struct buf *text) {
         buf_put_char(text, 'A');
     if (conn->is_unix)
         buf_put_char(text, 'U');
+    if (conn->is_readonly)
+        buf_put_char(text, 'r');
     if (conn->is_no_evict)
         buf_put_char(text, 'e');
     if (conn->is_no_touch)

@@ -118,6 +118,13 @@ enum config_shutdown {
     CONFIG_SHUTDOWN_FORCE = 8,
 };
 
+/* Bits of cluster_slot_stats_enabled. */
+enum config_slot_stats {
+    CONFIG_SLOT_STATS_CPU = 1,
+    CONFIG_SLOT_STATS_NET = 2,
+    CONFIG_SLOT_STATS_MEM = 4,
+};
+
 /* rename-command FROM TO; an empty `to` removes the command. */
 struct config_rename {
     char *from;
@@ -290,3 +297,10 @@ void config_print_help(FILE *out);
 
 /* The text of --help-config: every directive that has an effect. */
 void config_print_directives(FILE *out);
+
+/* The mode that HELLO and INFO report. */
+static inline const char *config_mode_name(const struct config *cfg, bool is_shard_port) {
+    if (cfg->is_sentinel)
+        return "sentinel";
+    return cfg->cluster_enabled || is_shard_port ? "cluster" : "standalone";
+}

@@ -94,6 +94,7 @@ struct config__row {
 extern const struct config__row config__rows[CONFIG_COUNT];
 
 extern const struct config__special config__special_bind;
+extern const struct config__special config__special_cluster_slot_stats_enabled;
 extern const struct config__special config__special_unixsocketperm;
 extern const struct config__special config__special_oom_score_adj_values;
 extern const struct config__special config__special_shutdown_on_sigint;

@@ -196,6 +196,64 @@ static void oom_values_print(const void *field, struct buf *out) {
 
 const struct config__special config__special_oom_score_adj_values = {oom_values_set, oom_values_print, NULL};
 
+/* ---- sets of flags: words[0] names the empty set, and a word for several bits precedes those for its parts */
+
+/* Returns the union of the named bits, or -1 if there is no argument or an unknown one. */
+static int flags_parse(const struct config__enum_value *words, size_t word_count, const struct bytes *args,
+                       size_t count) {
+    int bits = count ? 0 : -1;
+    for (size_t i = 0; i < count; i++) {
+        size_t w = 0;
+        while (w < word_count && !bytes_is_word(args[i], words[w].text))
+            w++;
+        if (w == word_count)
+            return -1;
+        bits |= words[w].value;
+    }
+    return bits;
+}
+
+static void flags_print(const struct config__enum_value *words, size_t word_count, unsigned bits,
+                        struct buf *out) {
+    if (bits == 0)
+        buf_printf(out, "%s", words[0].text);
+    for (size_t w = 1; w < word_count; w++) {
+        if ((unsigned)words[w].value & ~bits)
+            continue;
+        bits &= ~(unsigned)words[w].value;
+        buf_printf(out, "%s%s", words[w].text, bits ? " " : "");
+    }
+}
+
+/* ---- cluster-slot-stats-enabled */
+
+static const struct config__enum_value slot_stats_words[] = {
+    {"no", 0},
+    {"yes", CONFIG_SLOT_STATS_CPU | CONFIG_SLOT_STATS_NET | CONFIG_SLOT_STATS_MEM},
+    {"cpu", CONFIG_SLOT_STATS_CPU},
+    {"net", CONFIG_SLOT_STATS_NET},
+    {"mem", CONFIG_SLOT_STATS_MEM},
+};
+
+static bool slot_stats_set(struct config *cfg, void *field, const struct bytes *args, size_t count,
+                           enum config__source source, struct buf *error_out) {
+    int bits = flags_parse(slot_stats_words, COUNT_OF(slot_stats_words), args, count);
+    if (bits < 0)
+        return reject(error_out, "argument(s) must be one of the following: no, yes, cpu, net, mem");
+    if (source == CONFIG__COMMAND &&
+        ((unsigned)bits & ~cfg->cluster_slot_stats_enabled & CONFIG_SLOT_STATS_MEM))
+        return reject(error_out, "memory tracking cannot be enabled at runtime");
+    *(unsigned *)field = (unsigned)bits;
+    return true;
+}
+
+static void slot_stats_print(const void *field, struct buf *out) {
+    flags_print(slot_stats_words, COUNT_OF(slot_stats_words), *(const unsigned *)field, out);
+}
+
+const struct config__special config__special_cluster_slot_stats_enabled = {slot_stats_set, slot_stats_print,
+                                                                           NULL};
+
 /* ---- shutdown-on-sigint, shutdown-on-sigterm */
 
 static const struct config__enum_value shutdown_words[] = {
@@ -210,35 +268,18 @@ static bool shutdown_set(struct config *cfg, void *field, const struct bytes *ar
                          enum config__source source, struct buf *error_out) {
     (void)cfg;
     (void)source;
-    unsigned bits = 0;
-    bool are_known = count != 0;
-    for (size_t i = 0; i < count && are_known; i++) {
-        are_known = false;
-        for (size_t w = 0; w < COUNT_OF(shutdown_words); w++)
-            if (bytes_is_word(args[i], shutdown_words[w].text)) {
-                bits |= (unsigned)shutdown_words[w].value;
-                are_known = true;
-            }
-    }
-    if (!are_known)
+    int bits = flags_parse(shutdown_words, COUNT_OF(shutdown_words), args, count);
+    if (bits < 0)
         return reject(error_out,
                       "argument(s) must be one of the following: default, save, nosave, now, force");
     if ((bits & CONFIG_SHUTDOWN_SAVE) && (bits & CONFIG_SHUTDOWN_NOSAVE))
         return reject(error_out, "shutdown options SAVE and NOSAVE can't be used simultaneously");
-    *(unsigned *)field = bits;
+    *(unsigned *)field = (unsigned)bits;
     return true;
 }
 
 static void shutdown_print(const void *field, struct buf *out) {
-    unsigned bits = *(const unsigned *)field;
-    if (bits == 0)
-        BUF_PUT_LIT(out, "default");
-    const char *space = "";
-    for (size_t w = 1; w < COUNT_OF(shutdown_words); w++)
-        if (bits & (unsigned)shutdown_words[w].value) {
-            buf_printf(out, "%s%s", space, shutdown_words[w].text);
-            space = " ";
-        }
+    flags_print(shutdown_words, COUNT_OF(shutdown_words), *(const unsigned *)field, out);
 }
 
 const struct config__special config__special_shutdown_on_sigint = {shutdown_set, shutdown_print, NULL};

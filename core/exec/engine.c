@@ -49,10 +49,14 @@ static void engine_set_db(struct engine *e, int db, struct keyspace *ks) {
 struct keyspace *engine_get_db(struct engine *e, int db) {
     must(db >= 0 && db < e->db_count);
     if (UNLIKELY(!e->dbs[db]))
-        engine_set_db(e, db,
-                      keyspace_new(&(struct keyspace_options){.hash_seed = e->hash_seed,
-                                                              .lazyfree = &e->lazyfree,
-                                                              .has_slot_index = e->config->cluster_enabled}));
+        engine_set_db(
+            e, db,
+            keyspace_new(&(struct keyspace_options){
+                .hash_seed = e->hash_seed,
+                .lazyfree = &e->lazyfree,
+                .has_slot_index = e->config->cluster_enabled,
+                .has_slot_bytes = e->config->cluster_enabled &&
+                                  (e->config->cluster_slot_stats_enabled & CONFIG_SLOT_STATS_MEM)}));
     return e->dbs[db];
 }
 

@@ -116,6 +116,8 @@ struct engine_ops {
     void (*on_db_replaced)(void *ctx, int db);
     /* FLUSHALL has emptied this shard. The callback may take over the reply by setting x->is_deferred. May be NULL. */
     void (*on_flushed)(void *ctx, struct exec *x);
+    /* True if the running SCAN or flush covers this shard only, and not the whole server. May be NULL. */
+    bool (*is_shard_only)(void *ctx);
     /* RESTORE received a payload with a valid checksum but malformed contents. May be NULL. */
     void (*on_corrupt_payload)(void *ctx, const char *what);
     /* Borrows the blob whose data is this argument of the running command, or returns NULL. May be NULL. */
@@ -260,6 +262,10 @@ static inline bool exec_is_replay(const struct exec *x) {
 
 /* The size to which the command may grow a string. A replayed one has passed another server's or an earlier limit. */
 uint64_t exec_string_bytes_max(const struct exec *x);
+
+static inline bool exec_is_shard_only(const struct exec *x) {
+    return x->engine->ops.is_shard_only != NULL && x->engine->ops.is_shard_only(x->engine->ops.ctx);
+}
 
 /* Calls the command's handler and updates the command and error counters. Debug builds check that it wrote exactly
  * one reply. */

@@ -15,6 +15,7 @@
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/script_store.h"
+#include "shards/slots/slot_stats.h"
 #include "shards/stats/stats.h"
 
 #include <errno.h>
@@ -203,6 +204,7 @@ static void config_reset_collect(struct shard *shard, const void *input, void *r
     (void)input;
     (void)result;
     stats_reset(shard);
+    slot_stats_reset(shard);
     struct server *server = shard->server;
     if (shard == server->shards[0]) { /* shard 0 owns the server-wide counters */
         server->save->saves = 0;

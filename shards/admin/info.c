@@ -13,10 +13,12 @@
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/client_pause.h"
+#include "shards/request/port_request.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/functions.h"
 #include "shards/scripting/scripting.h"
+#include "shards/slots/shard_ports.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/watch.h"
 
@@ -273,6 +275,10 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
     struct server *server = shard->server;
     const struct info_query *q = scatter_gather_input(gather);
     *info = (struct info){.server = server, .config = server->config, .results = gather};
+    const struct request *r = scatter_gather_request(gather);
+    info->is_shard_port = port_request_is(r);
+    info->port =
+        info->is_shard_port ? shard_ports_port(server->config, r->to.coordinator) : server->config->port;
     struct info_shard *sum = &info->sum;
     sum->dbs = mem_zalloc((size_t)server->config->databases * sizeof *sum->dbs);
     sum->errors = mem_zalloc(STATS_ERRORS_MAX * sizeof *sum->errors);
@@ -280,6 +286,8 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
         sum->commands = mem_zalloc(COMMAND_COUNT * sizeof *sum->commands);
     for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
         const struct info_shard *a = scatter_gather_result(gather, s);
+        if (r->command->id == COMMAND_INFO && !port_request_covers(r, s))
+            continue;
         info_add_counters(sum, a);
         info_add_errors(sum, a);
         if (q->wants_commands)

@@ -77,6 +77,8 @@ struct info {
     const struct config *config;
     const struct scatter_gather *results;
     struct info_shard sum;
+    bool is_shard_port; /* the client's; then `sum` covers only the port's shard */
+    int port;
     int64_t now_us;
     uint64_t used_bytes;
     uint64_t rss_bytes;

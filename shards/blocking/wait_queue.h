@@ -71,6 +71,9 @@ void wait_queue_serve_standalone(struct shard *shard, bool holds_locks);
 /* Handles a part's `cancel`: removes its entries and returns it to the coordinator. */
 void wait_queue_on_cancel(struct shard *shard, struct message *message);
 
+/* Unblocks, with MOVED or CLUSTERDOWN, the clients whose slot the shard's cluster view no longer serves. */
+void wait_queue_redirect(struct shard *shard);
+
 /* ---- transactions over lent keys ---- */
 
 /* Queues the part's entries. Call it in the same step in which the keys that were found empty return. If they are

@@ -25,21 +25,32 @@
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
+#include "shards/slots/slot_check.h"
+#include "shards/slots/slot_stats.h"
 #include "shards/stats/stats.h"
 
 enum { WAIT_QUEUE_HASHES = 64 };
 
-/* Repeats the write checks. Returns false with the error in w->reply. */
+/* Makes `error`, which it takes, the reply of a claimed client. */
+static void refuse(struct shard *shard, struct blocked_client *w, struct buf *error) {
+    struct resp_out reply;
+    resp_out_init(&reply, &w->reply, w->request.proto);
+    resp_error(&reply, buf_bytes(error));
+    stats_record_rejected(shard, w->request.command, buf_bytes(error));
+    buf_deinit(error);
+}
+
+/* Repeats the slot and write checks. Returns false with the error in w->reply. */
 static bool admit(struct shard *shard, struct blocked_client *w) {
+    struct resp_out reply;
+    resp_out_init(&reply, &w->reply, w->request.proto);
+    if (!slot_check_allows(shard, &w->request, &reply))
+        return false;
     struct buf error;
     buf_init(&error);
     if (write_check(shard, w->request.command->flags, &error))
         return true;
-    struct resp_out reply;
-    resp_out_init(&reply, &w->reply, w->request.proto);
-    resp_error(&reply, buf_bytes(&error));
-    stats_record_rejected(shard, w->request.command, buf_bytes(&error));
-    buf_deinit(&error);
+    refuse(shard, w, &error);
     return false;
 }
 
@@ -61,8 +72,10 @@ static bool retry_command(struct shard *shard, struct blocked_client *w, const s
     shard->is_retry = true;
     exec_run(&x);
     shard->is_retry = false;
+    uint64_t ticks = cycles_now() - begun;
+    slot_stats_record(shard, r, (struct slot_counters){.ticks = ticks, .out_bytes = w->reply.len});
     if (!x.is_waiting)
-        stats_record(shard, r, &reply, cycles_now() - begun, true);
+        stats_record(shard, r, &reply, ticks, true);
     else
         w->retry_at_ms = x.block_retry_at_ms;
     shard->current = outer;
@@ -319,4 +332,34 @@ void wait_queue_on_cancel(struct shard *shard, struct message *message) {
     else
         return_part(shard, part);
     wait_queue_serve_standalone(shard, false);
+}
+
+/* ---- cluster mode ---- */
+
+/* A client with a pending retry is checked when that runs. */
+static void redirect_if_not_served(struct shard *shard, struct blocked_client_part *part) {
+    struct blocked_client *w = part->client;
+    struct buf error;
+    buf_init(&error);
+    if (part->is_retry_pending || slot_check_is_served(shard, &w->request, 0, &error) ||
+        !blocked_client_claim(w)) {
+        buf_deinit(&error);
+        return;
+    }
+    refuse(shard, w, &error);
+    blocked_client_finish(w);
+    link_push_back(&shard->wait_queue->served, &w->served_link);
+}
+
+/* Dequeuing frees keys, so it follows the walk. All keys of a client share a slot, so it has one part. */
+void wait_queue_redirect(struct shard *shard) {
+    struct wait_queue *queue = shard->wait_queue;
+    for (struct hashtable_node *n = hashtable_first(&queue->keys); n; n = hashtable_next(&queue->keys, n)) {
+        struct link *entries = &CONTAINER_OF(n, struct wait_queue_key, node)->entries;
+        for (struct link *node = entries->next; node != entries; node = node->next)
+            redirect_if_not_served(shard, CONTAINER_OF(node, struct wait_queue_entry, link)->part);
+    }
+    for (struct link *node = queue->served.next; node != &queue->served; node = node->next)
+        wait_queue__dequeue(shard, CONTAINER_OF(node, struct blocked_client, served_link)->parts);
+    wait_queue_send_replies(shard, 0);
 }

@@ -19,6 +19,7 @@ struct pending_conn {
     struct message message;
     struct link link;
     int fd;
+    bool is_shard_port;
     uint64_t id; /* client id; assigned at accept so that ids follow arrival order */
 };
 
@@ -49,7 +50,7 @@ static bool accept_is_protected(const struct server *server, int fd) {
     return false;
 }
 
-static void accept_open(struct shard *shard, int fd, uint64_t id) {
+static void accept_open(struct shard *shard, int fd, uint64_t id, bool is_shard_port) {
     struct server *server = shard->server;
     listener_tune(fd, shard->engine.config->tcp_keepalive);
     struct conn *conn = conn_open(&shard->host, fd, id);
@@ -58,6 +59,7 @@ static void accept_open(struct shard *shard, int fd, uint64_t id) {
         atomic_fetch_sub(&shard->load, 1);
         return;
     }
+    conn->is_shard_port = is_shard_port;
     conn_user_begin(conn);
     link_push_back(&shard->conns, &conn->all_link);
     conn->id_node.hash = id;
@@ -90,7 +92,7 @@ void accept_open_pending(struct shard *shard) {
             atomic_fetch_sub(&shard->server->conn_count, 1);
             atomic_fetch_sub(&shard->load, 1);
         } else {
-            accept_open(shard, pending_conn->fd, pending_conn->id);
+            accept_open(shard, pending_conn->fd, pending_conn->id, pending_conn->is_shard_port);
         }
         mem_free(pending_conn);
     }
@@ -109,8 +111,8 @@ static struct shard *accept_choose(struct server *server) {
     return best;
 }
 
-void accept_on_connection(struct io_listener *listener, int fd) {
-    struct shard *self = ((struct listener *)(void *)listener)->ctx;
+/* `port_shard` is the shard on whose port the connection arrived, or NULL. */
+static void accept_assign(struct shard *self, int fd, struct shard *port_shard) {
     struct server *server = self->server;
     if (atomic_fetch_add(&server->conn_count, 1) >= (unsigned)server->config->maxclients) {
         atomic_fetch_sub(&server->conn_count, 1);
@@ -127,18 +129,29 @@ void accept_on_connection(struct io_listener *listener, int fd) {
             "and set 'protected-mode no'.\r\n");
         return;
     }
-    struct shard *target = accept_choose(server);
+    struct shard *target = port_shard ? port_shard : accept_choose(server);
     atomic_fetch_add(&target->load, 1);
     uint64_t id = atomic_fetch_add_explicit(&server->next_conn_id, 1, memory_order_relaxed) + 1;
     if (target == self) {
-        accept_open(self, fd, id);
+        accept_open(self, fd, id, port_shard != NULL);
         return;
     }
     struct pending_conn *pending_conn = mem_zalloc(sizeof *pending_conn);
     pending_conn->message.run = accept_on_handoff;
     pending_conn->fd = fd;
     pending_conn->id = id;
+    pending_conn->is_shard_port = port_shard != NULL;
     shard_send(self, target->index, &pending_conn->message);
+}
+
+void accept_on_connection(struct io_listener *io, int fd) {
+    const struct listener *listener = CONTAINER_OF(io, struct listener, io);
+    accept_assign(listener->ctx, fd, NULL);
+}
+
+void accept_on_shard_port(struct io_listener *io, int fd) {
+    const struct shard_listener *port = CONTAINER_OF(io, struct shard_listener, listener.io);
+    accept_assign(port->listener.ctx, fd, port->shard);
 }
 
 void accept_on_closed(struct conn *conn) {

@@ -11,6 +11,15 @@ struct shard;
 /* io_listener.on_accept: takes `fd`. On shard 0. */
 void accept_on_connection(struct io_listener *listener, int fd);
 
+/* A listening socket of a shard port. */
+struct shard_listener {
+    struct listener listener;
+    struct shard *shard; /* gets all its connections */
+};
+
+/* The same for a struct shard_listener. */
+void accept_on_shard_port(struct io_listener *listener, int fd);
+
 /* Opens the connections assigned to this shard. On its own thread, once per event loop iteration. */
 void accept_open_pending(struct shard *shard);
 

@@ -2,6 +2,7 @@
 #include "shards/clients/listeners.h"
 
 #include "core/base/err.h"
+#include "core/base/mem.h"
 #include "core/io/io.h"
 #include "core/log/logger.h"
 #include "core/os/process.h"
@@ -9,12 +10,15 @@
 #include "shards/clients/accept.h"
 #include "shards/clients/protocol_abuse.h"
 #include "shards/runtime/server.h"
+#include "shards/slots/shard_ports.h"
 
 #include <unistd.h>
 
-static bool listeners_open_one(struct server *server, const char *address, int port) {
+/* `shard` is that of a shard port, else NULL. */
+static bool listeners_open_one(struct server *server, const char *address, int port, struct shard *shard) {
     char why[256] = "";
-    struct listener *listener = &server->listeners->items[server->listeners->count];
+    struct listeners *all = server->listeners;
+    struct listener *listener = shard ? &all->ports[all->port_count].listener : &all->items[all->count];
     enum err e =
         port ? listener_open_tcp(listener, address, port, server->config->tcp_backlog, why, sizeof why)
              : listener_open_unix(listener, address, server->config->unixsocketperm,
@@ -30,11 +34,36 @@ static bool listeners_open_one(struct server *server, const char *address, int p
         return false;
     }
     listener->ctx = server->shards[0];
-    listener->io.on_accept = accept_on_connection;
+    listener->io.on_accept = shard ? accept_on_shard_port : accept_on_connection;
     listener->io.on_accept_error = protocol_abuse_accept_failed;
     if (io_listener_start(server->shards[0]->io, &listener->io) != ERR_OK)
         return false;
-    server->listeners->count++;
+    if (shard)
+        all->ports[all->port_count++].shard = shard;
+    else
+        all->count++;
+    return true;
+}
+
+static bool listeners_open_shard_ports(struct server *server) {
+    const struct config *config = server->config;
+    if ((!config->port && !config->shard_port_base) ||
+        shard_ports_port(config, server->shard_count - 1) > UINT16_MAX) {
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "shard-ports needs %u consecutive ports up to 65535: set shard-port-base.",
+                   server->shard_count);
+        return false;
+    }
+    if (!server->listeners->ports)
+        server->listeners->ports =
+            mem_zalloc((size_t)server->shard_count * LISTENERS_MAX * sizeof(struct shard_listener));
+    for (unsigned k = 0; k < server->shard_count; k++)
+        for (size_t i = 0; i < config->bind.count && i < LISTENERS_MAX; i++)
+            if (!listeners_open_one(server, config->bind.items[i], shard_ports_port(config, k),
+                                    server->shards[k]))
+                return false;
+    logger_log(&server->logger, LOGLEVEL_NOTICE, "Shard ports: %d-%d", shard_ports_port(config, 0),
+               shard_ports_port(config, server->shard_count - 1));
     return true;
 }
 
@@ -43,10 +72,11 @@ bool listeners_open(struct server *server) {
     bool ok = true;
     for (size_t i = 0; config->port && i < config->bind.count && server->listeners->count < LISTENERS_MAX;
          i++)
-        ok = listeners_open_one(server, config->bind.items[i], config->port) && ok;
+        ok = listeners_open_one(server, config->bind.items[i], config->port, NULL) && ok;
     if (config->unixsocket && config->unixsocket[0] && server->listeners->count < LISTENERS_MAX)
-        ok = listeners_open_one(server, config->unixsocket, 0) && ok;
-    return ok && (!config->port || server->listeners->count != 0);
+        ok = listeners_open_one(server, config->unixsocket, 0, NULL) && ok;
+    return ok && (!config->port || server->listeners->count != 0) &&
+           (!config->shard_ports || listeners_open_shard_ports(server));
 }
 
 void listeners_report_ready(const struct server *server) {
@@ -60,6 +90,11 @@ void listeners_report_ready(const struct server *server) {
 }
 
 void listeners_close(struct server *server) {
+    while (server->listeners->port_count > 0) {
+        struct listener *listener = &server->listeners->ports[--server->listeners->port_count].listener;
+        io_listener_stop(server->shards[0]->io, &listener->io);
+        listener_close(listener);
+    }
     for (unsigned i = 0; i < server->listeners->count; i++) {
         io_listener_stop(server->shards[0]->io, &server->listeners->items[i].io);
         listener_close(&server->listeners->items[i]);

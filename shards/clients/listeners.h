@@ -11,6 +11,8 @@ struct server;
 struct listeners {
     struct listener items[LISTENERS_MAX];
     unsigned count;
+    struct shard_listener *ports; /* room for every shard and address; NULL without shard-ports */
+    unsigned port_count;
 };
 
 /* Opens the configured sockets. Returns false, and logs the reason, if one cannot be opened. */

@@ -17,6 +17,7 @@
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/runtime/server.h"
+#include "shards/slots/slot_stats.h"
 #include "shards/stats/slowlog.h"
 #include "shards/stats/stats.h"
 
@@ -42,6 +43,7 @@ void live_config_install(struct shard *shard, const struct config *config) {
         .query_max_bytes = (size_t)config->client_query_buffer_limit,
     };
     stats_configure(shard);
+    slot_stats_configure(shard);
     notify_configure(shard);
     client_eviction_configure(shard);
     eviction_publish_change(shard);

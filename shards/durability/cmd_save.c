@@ -4,6 +4,7 @@
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/request/deferred.h"
+#include "shards/request/port_request.h"
 #include "shards/runtime/server.h"
 
 void cmd_save(struct exec *x) {
@@ -14,14 +15,23 @@ void cmd_save(struct exec *x) {
         rdb_save_request(shard, RDB_SAVE_FOREGROUND, deferred_begin(x), false);
 }
 
+/* A shard port joins the work that the same command has started on another one. */
+static void reply_in_progress(struct exec *x, const char *started, const char *what) {
+    if (port_request_take_repeat(x))
+        resp_simple(x->out, bytes_cstr(started));
+    else
+        resp_errorf(x->out, "ERR Background %s already in progress", what);
+}
+
 void cmd_bgsave(struct exec *x) {
     struct shard *shard = x->host;
     bool may_wait = x->argc == 2 && bytes_is_word(x->argv[1], "schedule");
     if (x->argc > 1 && !may_wait) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
     } else if (shard->server->rewrite->run == NULL && !rdb_save_can_request(shard->server)) {
-        resp_errorf(x->out, "ERR Background save already in progress");
+        reply_in_progress(x, "Background saving started", "save");
     } else if (shard->server->rewrite->run == NULL && shard->server->save->sync_snapshot == NULL) {
+        port_request_note_done(x);
         rdb_save_request(shard, RDB_SAVE_BACKGROUND, x->is_nested ? NULL : deferred_begin(x), false);
         if (x->is_nested) /* replies cannot be deferred inside EXEC */
             RESP_SIMPLE_LIT(x->out, "Background saving started");
@@ -45,8 +55,9 @@ void cmd_bgrewriteaof(struct exec *x) {
         server->rewrite->is_scheduled = true;
         RESP_SIMPLE_LIT(x->out, "Background append only file rewriting scheduled");
     } else if (aof_rewrite_request(shard)) {
+        port_request_note_done(x);
         RESP_SIMPLE_LIT(x->out, "Background append only file rewriting started");
     } else {
-        resp_errorf(x->out, "ERR Background append only file rewriting already in progress");
+        reply_in_progress(x, "Background append only file rewriting started", "append only file rewriting");
     }
 }

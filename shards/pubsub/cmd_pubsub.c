@@ -7,8 +7,10 @@
 #include "core/ds/glob.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/topics.h"
+#include "shards/request/port_request.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
+#include "shards/slots/slot_check.h"
 
 /* ---- subscribing ---- */
 
@@ -58,7 +60,13 @@ static void unpin_all(struct shard *shard, const struct request *r) {
 }
 
 static void subscribe_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
-    subscribe_all(shard, scatter_gather_request(gather), out);
+    struct buf error;
+    buf_init(&error);
+    if (slot_check_is_served(shard, scatter_gather_request(gather), 0, &error)) /* the slot may have moved */
+        subscribe_all(shard, scatter_gather_request(gather), out);
+    else
+        resp_error(out, buf_bytes(&error));
+    buf_deinit(&error);
     unpin_all(shard, scatter_gather_request(gather));
 }
 
@@ -171,7 +179,11 @@ struct channels_result {
     size_t count;
 };
 
-/* Only a topic's home shard reports it. */
+/* One shard reports a topic: its home or, for a shard port, the port's shard if it has subscribers there. */
+static bool is_reported(const struct shard *shard, const struct request *r, const struct topic *topic) {
+    return port_request_covers(r, shard->index) && (port_request_is(r) ? topic->count : topic->shards) != 0;
+}
+
 static void channels_collect(struct shard *shard, const void *input, void *result) {
     const struct request *r = input;
     struct channels_result *a = result;
@@ -180,7 +192,8 @@ static void channels_collect(struct shard *shard, const void *input, void *resul
     resp_out_init(&out, &a->names, r->proto);
     for (const struct link *node = topics->all.next; node != &topics->all; node = node->next) {
         const struct topic *topic = CONTAINER_OF(node, const struct topic, link);
-        if (topic->shards == 0 || (r->argc == 3 && !glob_match(r->argv[2], topic_name(topic), GLOB_CASE)))
+        if (!is_reported(shard, r, topic) ||
+            (r->argc == 3 && !glob_match(r->argv[2], topic_name(topic), GLOB_CASE)))
             continue;
         resp_bulk(&out, topic_name(topic));
         a->count++;
@@ -232,7 +245,7 @@ static void numsub_collect(struct shard *shard, const void *input, void *result)
     for (int i = 2; i < r->argc; i++) {
         const struct topic *topic =
             topics_find(topics, r->argv[i], keyhash_hash(r->argv[i], shard->engine.hash_seed));
-        uint32_t count = topic ? topic->count : 0;
+        uint32_t count = topic && port_request_covers(r, shard->index) ? topic->count : 0;
         buf_put(&a->counts, &count, sizeof count);
     }
 }
@@ -268,8 +281,9 @@ void cmd_pubsub_shardnumsub(struct exec *x) {
 }
 
 static void numpat_collect(struct shard *shard, const void *input, void *result) {
-    (void)input;
-    *(uint32_t *)result = shard->pubsub->home_topics[CONN_PATTERNS];
+    const struct link *all = &shard->pubsub->of[CONN_PATTERNS].all;
+    for (const struct link *node = all->next; node != all; node = node->next)
+        *(uint32_t *)result += is_reported(shard, input, CONTAINER_OF(node, const struct topic, link));
 }
 
 static void numpat_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
@@ -284,7 +298,7 @@ static const struct scatter_gather_ops numpat_ops = {
     .result_bytes = sizeof(uint32_t), .collect = numpat_collect, .finish = numpat_finish};
 
 void cmd_pubsub_numpat(struct exec *x) {
-    scatter_gather_start(x, &numpat_ops, NULL);
+    scatter_gather_start_with_request(x, &numpat_ops);
 }
 
 void cmd_pubsub_help(struct exec *x) {

@@ -53,10 +53,13 @@ static void notify_channels(struct buf *text, unsigned wanted, int db, struct by
 
 static void notify_deliver(struct shard *shard, struct bytes by_key, struct bytes by_event, struct bytes key,
                            const char *name) {
+    shard->pubsub->skips_ports =
+        shard->engine.config->shard_ports && shard_of_key(shard->server, key) != shard->index;
     if (by_key.len)
         pubsub_deliver(shard, CONN_CHANNELS, by_key, bytes_cstr(name));
     if (by_event.len)
         pubsub_deliver(shard, CONN_CHANNELS, by_event, key);
+    shard->pubsub->skips_ports = false;
 }
 
 static void notify_arrive(struct shard *shard, struct message *message) {

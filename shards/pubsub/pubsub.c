@@ -21,6 +21,7 @@
 #include "shards/pubsub/subscriber_index.h"
 #include "shards/pubsub/topics.h"
 #include "shards/runtime/server.h"
+#include "shards/slots/slot_stats.h"
 
 enum { PUBSUB_KEEP_BYTES = 64 * 1024 };
 
@@ -166,6 +167,32 @@ void pubsub_unsubscribe_all(struct conn *conn) {
     topics_free_subscriptions(conn);
 }
 
+/* May free the topic. */
+static void pubsub_drop_last_subscriber(struct shard *shard, const struct topic *topic) {
+    struct conn *conn = topic->subscribers[topic->count - 1].conn;
+    struct resp_out out;
+    resp_out_init(&out, &shard->pubsub->text, conn->proto);
+    resp_push(&out, 3);
+    resp_bulk_cstr(&out, "sunsubscribe");
+    resp_bulk(&out, topic_name(topic));
+    resp_int(&out, conn->subscribed[CONN_SHARD_CHANNELS] - 1);
+    conn_push(conn, buf_bytes(out.buf));
+    buf_clear(out.buf, PUBSUB_KEEP_BYTES);
+    pubsub_unsubscribe(shard, conn, CONN_SHARD_CHANNELS, topic_name(topic));
+}
+
+void pubsub_drop_foreign_channels(struct shard *shard) {
+    const struct link *all = &shard->pubsub->of[CONN_SHARD_CHANNELS].all;
+    for (const struct link *node = all->next, *next; node != all; node = next) {
+        const struct topic *topic = CONTAINER_OF(node, const struct topic, link);
+        next = node->next;
+        if (cluster_view_holds(slots_view(shard), keyhash_slot(topic_name(topic))))
+            continue;
+        for (uint32_t left = topic->count; left > 0; left--)
+            pubsub_drop_last_subscriber(shard, topic);
+    }
+}
+
 /* ---- messages ---- */
 
 unsigned pubsub_find_shards(const struct shard *shard, const struct command *command, struct bytes channel,
@@ -204,6 +231,8 @@ static void pubsub_send(struct shard *shard, const struct topic *topic, struct r
     }
     for (uint32_t i = 0; i < topic->count; i++) {
         struct conn *conn = topic->subscribers[i].conn;
+        if (UNLIKELY(shard->pubsub->skips_ports) && conn->is_shard_port)
+            continue;
         text->ptr[0] = (char)(conn->proto >= 3 ? RESP_PUSH : RESP_ARRAY);
         conn_push_span(conn, buf_span_all(text));
     }
@@ -242,6 +271,12 @@ uint64_t pubsub_deliver(struct shard *shard, enum conn_topic_kind kind, struct b
         resp_bulk(&out, channel);
         pubsub_send(shard, topic, &out, message);
         receivers = topic->count;
+        if (kind == CONN_SHARD_CHANNELS && slot_stats_is_on(shard)) {
+            uint64_t bytes =
+                slot_stats_command_bytes(3, (struct bytes[]){BYTES_LIT("smessage"), channel, message});
+            slot_stats_add(shard, keyhash_slot(channel),
+                           (struct slot_counters){.out_bytes = receivers * bytes});
+        }
     }
     if (kind == CONN_CHANNELS)
         pubsub_match(shard, channel, message, &out, &receivers);

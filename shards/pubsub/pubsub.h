@@ -22,8 +22,9 @@ struct pubsub {
     struct topics of[CONN_TOPIC_KINDS];
     uint32_t home_topics[CONN_TOPIC_KINDS]; /* subscribed topics whose home is this shard */
     uint32_t clients;                       /* local connections with subscriptions */
-    struct buf text;                        /* scratch: the encoded message */
-    struct buf notify_text;                 /* scratch: the channel names of a keyspace event */
+    bool skips_ports;       /* while delivering an event about another shard's key: not to shard ports */
+    struct buf text;        /* scratch: the encoded message */
+    struct buf notify_text; /* scratch: the channel names of a keyspace event */
 };
 
 void pubsub_init(struct pubsub *pubsub);
@@ -46,6 +47,9 @@ void pubsub_unsubscribe_kind(struct shard *shard, struct conn *conn, enum conn_t
 
 /* Unsubscribes from everything and frees the connection's lists. */
 void pubsub_unsubscribe_all(struct conn *conn);
+
+/* Ends the subscriptions to shard channels whose slot the cluster view no longer holds, and notifies the clients. */
+void pubsub_drop_foreign_channels(struct shard *shard);
 
 /* The kind of channel that PUBLISH or SPUBLISH addresses. */
 static inline enum conn_topic_kind pubsub_kind(const struct command *command) {

@@ -28,6 +28,10 @@ static bool parse_address(struct exec *x, int at, struct address *address) {
 
 /* REPLICAOF host port | NO ONE. Inside EXEC it cannot wait for the new role, but later writes do. */
 void cmd_replicaof(struct exec *x) {
+    if (x->engine->config->cluster_enabled) {
+        resp_errorf(x->out, "ERR REPLICAOF not allowed in cluster mode.");
+        return;
+    }
     struct shard *shard = x->host;
     struct replica *replica = shard->server->replica;
     struct address to = {0};
@@ -102,6 +106,11 @@ static const char *find_failover_error(const struct server *server, const struct
 
 /* FAILOVER [TO host port [FORCE]] [TIMEOUT milliseconds] | ABORT */
 void cmd_failover(struct exec *x) {
+    if (x->engine->config->cluster_enabled) {
+        resp_errorf(x->out,
+                    "ERR FAILOVER not allowed in cluster mode. Use CLUSTER FAILOVER command instead.");
+        return;
+    }
     struct shard *shard = x->host;
     struct replica *replica = shard->server->replica;
     struct failover_args args = {0};

@@ -10,6 +10,7 @@
 #include "shards/durability/aof_state.h"
 #include "shards/replication/repl_internal.h"
 #include "shards/runtime/delivery.h"
+#include "shards/slots/slot_stats.h"
 
 enum { ROUND_INTERVAL_NS = 1000000, LOG_BYTES_MAX = 64 << 20 };
 
@@ -77,6 +78,11 @@ static void on_effect(void *ctx, const struct effect *effect) {
     struct shard *shard = ctx;
     shard->replication->written_round = shard->replication->sealed_round + 1;
     repl_rewrite(shard->repl_log, effect);
+    if (slot_stats_is_on(shard) && effect->key.ptr != NULL) {
+        uint64_t copies = (uint64_t)atomic_load_explicit(&shard->server->good_replicas, memory_order_relaxed);
+        uint64_t bytes = copies * slot_stats_command_bytes(effect->argc, effect->argv);
+        slot_stats_add(shard, keyhash_slot(effect->key), (struct slot_counters){.out_bytes = bytes});
+    }
 }
 
 static void return_segment(void *ctx, struct repl_segment *segment) {

@@ -127,24 +127,22 @@ static bool admission_stale(const struct shard *shard, const struct conn *conn, 
     return false;
 }
 
-const struct command *admission_check(struct shard *shard, struct conn *conn,
-                                      const struct conn_request *request, struct buf *error) {
-    const struct command *command = admission_check_client(shard, conn, request, error);
-    if (UNLIKELY(!command))
-        return NULL;
+bool admission_check_server(struct shard *shard, struct conn *conn, const struct command *command,
+                            struct buf *error) {
     if (UNLIKELY(command->id == COMMAND_PING) && !write_check_rdb(shard, true, error))
-        return NULL;
+        return false;
     uint32_t flags = multi_flags(conn, command);
     if (UNLIKELY(shard->engine.config->maxmemory != 0) && !(flags & CMD_DENYOOM) &&
         !eviction_is_exempt(shard))
         eviction_enforce(shard); /* eviction notifications precede the reply */
-    return write_check(shard, flags, error) && admission_stale(shard, conn, command, error) ? command : NULL;
+    return write_check(shard, flags, error) && admission_stale(shard, conn, command, error);
 }
 
 ATTR_LINK_INLINE bool admission_allows_fast_path(const struct shard *shard, const struct conn *conn) {
     const struct server *server = shard->server;
-    return !conn->is_queueing && !conn->acl_user_id && conn->client_class == CONFIG_CLASS_NORMAL &&
-           !conn->is_monitor && !atomic_load_explicit(&server->is_loading, memory_order_acquire) &&
+    return !conn->is_queueing && !conn->is_asking && !conn->acl_user_id &&
+           conn->client_class == CONFIG_CLASS_NORMAL && !conn->is_monitor &&
+           !atomic_load_explicit(&server->is_loading, memory_order_acquire) &&
            !atomic_load_explicit(&server->save->is_failing, memory_order_relaxed) &&
            !disk_stall_is_any(server) && write_check_has_replicas(shard) &&
            atomic_load_explicit(&server->aof->fault, memory_order_relaxed) == ERR_OK;

@@ -6,14 +6,14 @@
 
 struct shard;
 
-/* The request's command, if it is known, has the right number of arguments and may run now; else NULL, and the error
+/* The request's command, if it is known, has the right number of arguments and is permitted; else NULL, and the error
  * reply is in `error` (the whole line, without CR LF). */
-const struct command *admission_check(struct shard *shard, struct conn *conn,
-                                      const struct conn_request *request, struct buf *error);
-
-/* True if admission_check would accept any simple request (net/conn.h) of this client, apart from maxmemory. */
-bool admission_allows_fast_path(const struct shard *shard, const struct conn *conn);
-
-/* Like admission_check, without the maxmemory, RDB and AOF checks. */
 const struct command *admission_check_client(struct shard *shard, struct conn *conn,
                                              const struct conn_request *request, struct buf *error);
+
+/* True if both checks would accept any simple request (net/conn.h) of this client, apart from maxmemory. */
+bool admission_allows_fast_path(const struct shard *shard, const struct conn *conn);
+
+/* The checks that follow: maxmemory, RDB, AOF and replication state. False after appending the error. */
+bool admission_check_server(struct shard *shard, struct conn *conn, const struct command *command,
+                            struct buf *error);

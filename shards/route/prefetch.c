@@ -97,6 +97,21 @@ static void prefetch_restrict_for_replica(const struct shard *shard, struct conn
         p->is_simple = p->is_simple && !is_stale && !(p->command->flags & CMD_WRITE);
 }
 
+/* Sends the commands that a shard port redirects to the slow path. */
+static void prefetch_restrict_for_port(const struct shard *shard, struct conn_window *window) {
+    for (struct conn_request *p = window->requests; p < window->requests + window->count; p++)
+        p->is_simple = p->is_simple && p->owner == shard->index;
+}
+
+static void prefetch_place(const struct shard *shard, struct conn_request *p) {
+    if (LIKELY(!shard->slots)) {
+        p->owner = shard_of_key(shard->server, p->argv[1]);
+        return;
+    }
+    p->slot = keyhash_slot(p->argv[1]);
+    p->owner = shard_of_slot(shard->server, p->slot);
+}
+
 void prefetch_window(struct conn *conn, struct conn_window *window) {
     struct shard *shard = conn->host->ctx;
     /* The number of commands that run immediately. From the first remote one on, they go into batches, which
@@ -119,7 +134,7 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
             has_elements |= prefetch_element_at(p->command) != 0;
         }
         p->hash = keyhash_hash(p->argv[1], shard->engine.hash_seed);
-        p->owner = shard_of_key(shard->server, p->argv[1]);
+        prefetch_place(shard, p);
         if (i < local_count && p->owner != shard->index)
             local_count = i;
         if (i < local_count)
@@ -133,6 +148,8 @@ void prefetch_window(struct conn *conn, struct conn_window *window) {
     keyspace_plan_init(&shard->prefetch->plan);
     if (UNLIKELY(atomic_load(&shard->server->is_replica)) && !conn->is_primary)
         prefetch_restrict_for_replica(shard, window);
+    if (UNLIKELY(conn->is_shard_port))
+        prefetch_restrict_for_port(shard, window);
     window->is_fast_path = false;
     shard->ticks = cycles_now();
 }

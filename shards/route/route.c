@@ -25,12 +25,14 @@
 #include "shards/request/himport.h"
 #include "shards/request/key_list.h"
 #include "shards/request/pending_replies.h"
+#include "shards/request/port_request.h"
 #include "shards/request/reply.h"
 #include "shards/route/admission.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/script_busy.h"
 #include "shards/scripting/scripting.h"
+#include "shards/slots/slot_check.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/execute.h"
 #include "shards/txn/multi.h"
@@ -216,8 +218,15 @@ void route_keys(struct shard *shard, struct conn *conn, struct request *r) {
 }
 
 static void route_all(struct shard *shard, struct conn *conn, struct request *r) {
-    if (shard->server->shard_count == 1) {
-        route_to(shard, conn, 0, r);
+    if (shard->server->shard_count == 1 || (conn->is_shard_port && port_request_is_local(r->command))) {
+        route_to(shard, conn, shard->index, r);
+        return;
+    }
+    unsigned slot;
+    if ((r->command->id == COMMAND_CLUSTER_COUNTKEYSINSLOT ||
+         r->command->id == COMMAND_CLUSTER_GETKEYSINSLOT) &&
+        slots_parse(r->argv[2], &slot)) {
+        route_to(shard, conn, shard_of_slot(shard->server, slot), r);
         return;
     }
     if (r->command->merge == MERGE_CURSOR) {
@@ -290,6 +299,16 @@ void route_fail(struct shard *shard, struct conn *conn, const struct command *co
     route_reply_error(shard, conn, text);
 }
 
+/* Takes `error`. */
+static void route_reply_rejected(struct shard *shard, struct conn *conn, const struct command *command,
+                                 struct buf *error) {
+    multi_mark_aborted(conn);
+    buf_put_char(error, '\0');
+    stats_record_rejected(shard, command, bytes_cstr(error->ptr));
+    route_reply_error(shard, conn, error->ptr);
+    buf_deinit(error);
+}
+
 void route_reject(struct shard *shard, struct conn *conn, const struct command *command, struct buf *error) {
     if (command && command->id == COMMAND_EXEC) {
         (void)multi_discard(conn);
@@ -302,11 +321,7 @@ void route_reject(struct shard *shard, struct conn *conn, const struct command *
         buf_deinit(error);
         *error = text;
     }
-    multi_mark_aborted(conn);
-    buf_put_char(error, '\0');
-    stats_record_rejected(shard, command, bytes_cstr(error->ptr));
-    route_reply_error(shard, conn, error->ptr);
-    buf_deinit(error);
+    route_reply_rejected(shard, conn, command, error);
 }
 
 void route_queue(struct shard *shard, struct conn *conn, const struct command *command,
@@ -436,6 +451,34 @@ static inline struct request route_request_of(const struct conn *conn, const str
     };
 }
 
+/* Returns false after replying with a redirection. That of EXEC discards the transaction, but is no EXECABORT. */
+static bool route_admit_slot(struct shard *shard, struct conn *conn, struct request *r) {
+    bool is_exec = conn->is_queueing && r->command->id == COMMAND_EXEC;
+    struct buf error;
+    buf_init(&error);
+    if (slot_check_admit(shard, conn, r, is_exec ? multi_queued(conn) : NULL, &error))
+        return true;
+    if (is_exec)
+        (void)multi_discard(conn);
+    route_reply_rejected(shard, conn, r->command, &error);
+    return false;
+}
+
+/* Returns false after rejecting the command. */
+static bool route_admit(struct shard *shard, struct conn *conn, const struct conn_request *parsed,
+                        struct request *r) {
+    struct buf error;
+    buf_init(&error);
+    if (admission_check_client(shard, conn, parsed, &error)) {
+        if (UNLIKELY(shard->slots || conn->is_shard_port) && !route_admit_slot(shard, conn, r))
+            return false;
+        if (admission_check_server(shard, conn, r->command, &error))
+            return true;
+    }
+    route_reject(shard, conn, r->command, &error);
+    return false;
+}
+
 /* The slow path, for any command in any state. Add each new condition to route_allows_fast_path too. */
 ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn,
                                           const struct conn_request *parsed) {
@@ -449,11 +492,10 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
         return true;
     struct buf error;
     buf_init(&error);
-    const struct command *command = admission_check(shard, conn, parsed, &error);
-    if (UNLIKELY(!command)) {
-        route_reject(shard, conn, parsed->command, &error);
+    const struct command *command = parsed->command;
+    struct request r = route_request_of(conn, parsed);
+    if (UNLIKELY(!route_admit(shard, conn, parsed, &r)))
         return true;
-    }
     /* After admission: when the disk has stalled, writes get MISCONF instead of waiting. */
     if (UNLIKELY(aof_is_full(shard)) && route_must_stall(shard, conn, parsed))
         return false;
@@ -474,7 +516,6 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
         return false;
     }
     conn->commands++;
-    struct request r = route_request_of(conn, parsed);
     if (UNLIKELY(is_busy) && script_busy_refuses(shard, &r, &error)) {
         route_reject(shard, conn, command, &error);
         return true;
@@ -492,6 +533,14 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
     if (UNLIKELY(conn->can_receive_pushes))
         r.flags |= tracking_flag(conn, command);
     route_send(shard, conn, &r, parsed);
+    return true;
+}
+
+/* ASKING lasts for one command, or for the transaction that this command opens. */
+static bool route_after_asking(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
+    if (!route_slow_path(shard, conn, parsed))
+        return false;
+    conn->is_asking = conn->is_queueing || (parsed->command && parsed->command->id == COMMAND_ASKING);
     return true;
 }
 
@@ -514,9 +563,12 @@ bool route_command(struct conn *conn, const struct conn_request *parsed) {
     struct conn_window *window = &conn->host->window;
     window->is_fast_path = parsed->is_simple && (window->is_fast_path || route_allows_fast_path(shard, conn));
     if (!window->is_fast_path || UNLIKELY(!route_has_capacity(shard, conn)))
-        return route_slow_path(shard, conn, parsed);
+        return UNLIKELY(conn->is_asking) ? route_after_asking(shard, conn, parsed)
+                                         : route_slow_path(shard, conn, parsed);
     struct request r = route_request_of(conn, parsed);
     r.hash = parsed->hash;
+    if (UNLIKELY(shard->slots != NULL))
+        r.slot_check = parsed->slot | (conn->is_readonly ? REQUEST_SLOT_READONLY : REQUEST_SLOT_PLAIN);
     conn->last_command = r.command->fullname;
     conn->commands++;
     route_to(shard, conn, parsed->owner, &r);

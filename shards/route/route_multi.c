@@ -78,7 +78,8 @@ static enum exec_batch_mode exec_plan(struct exec_batch *batch, struct shard *sh
         return EXEC_MODE_SINGLE_SHARD;
     if (mode != EXEC_MODE_GLOBAL && has_one_owner && *owner_out == shard->index)
         return EXEC_MODE_SINGLE_SHARD; /* the connection and the keys are local */
-    return mode == EXEC_MODE_GLOBAL ? EXEC_MODE_GLOBAL : EXEC_MODE_LENT;
+    /* In cluster mode keys stay on their owner, where slots are checked and counted. */
+    return mode == EXEC_MODE_GLOBAL || shard->slots ? EXEC_MODE_GLOBAL : EXEC_MODE_LENT;
 }
 
 /* True if the batch reads or changes connection state. Later commands must then wait for EXEC. */

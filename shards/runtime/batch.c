@@ -87,6 +87,7 @@ ATTR_LINK_INLINE void batch_add(struct batch *batch, const struct request *r, co
         .command = r->command->id,
         .proto = r->proto,
         .flags = r->flags,
+        .slot_check = r->slot_check,
     };
     batch_put_args(batch, r, blobs);
 }

@@ -24,6 +24,7 @@ struct batch_item {
     int32_t db;
     uint32_t user;
     uint16_t command;
+    uint16_t slot_check;
     uint8_t proto;
     uint8_t flags;
     bool is_refused; /* already rejected; must not run */

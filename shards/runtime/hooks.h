@@ -26,6 +26,8 @@ struct hooks {
     bool (*end_visit)(struct shard *shard);
     /* Installed as engine_ops.on_changed while the shard has observers (shard_observe_changes). */
     void (*on_key_changed)(void *shard, int db, struct bytes key, uint64_t hash);
+    /* The shard has a new cluster view: redirects its blocked clients and shard channel subscribers. */
+    void (*on_view_changed)(struct shard *shard);
     /* True if this script call accesses only the keys that its arguments name. */
     bool (*has_declared_keys)(struct shard *shard, const struct command *command, const struct bytes *argv);
     /* Inside a global transaction: lets the other shards process messages until `is_over` returns true. */

@@ -34,6 +34,14 @@ enum request_flag {
     REQUEST_BARRIER = 1 << 7,      /* the barrier of a global transaction; see txn_global.h */
 };
 
+/* The top bits of request.slot_check; the others are the hash slot. */
+enum request_slot_mode {
+    REQUEST_SLOT_PLAIN = 1 << 14,
+    REQUEST_SLOT_ASKING = 2 << 14,
+    REQUEST_SLOT_READONLY = 3 << 14,
+    REQUEST_SLOT_MODES = 3 << 14,
+};
+
 struct request {
     const struct command *command;
     const struct bytes *argv;
@@ -41,11 +49,16 @@ struct request {
     int db;
     uint64_t hash; /* of the first key; 0 when there is none */
     uint8_t proto;
-    uint8_t flags; /* enum request_flag */
-    uint32_t user; /* conn->acl_user_id, for nested commands (acl_enforce.h) */
+    uint8_t flags;       /* enum request_flag */
+    uint16_t slot_check; /* in cluster mode: its slot and enum request_slot_mode; 0: never redirected */
+    uint32_t user;       /* conn->acl_user_id, for nested commands (acl_enforce.h) */
     struct reply_to to;
     struct aof_slot *aof_slot; /* AOF slot reserved for its effects; NULL: none */
 };
+
+static inline unsigned request_slot(const struct request *r) {
+    return r->slot_check & ~(unsigned)REQUEST_SLOT_MODES;
+}
 
 /* Copies arguments that are to outlive their buffer. Gives one block, to be freed with mem_free. */
 struct bytes *request_copy_args(int argc, const struct bytes *argv);

@@ -58,6 +58,7 @@ struct server {
     struct acl_shared *acl;
     struct script_busy_shared *scripting;
     struct listeners *listeners;
+    struct port_history *port_history;
     struct protocol_abuse *abuse;
     struct shutdown *shutdown;
     struct repl_primary *primary;

@@ -6,6 +6,7 @@
 #include "core/ds/glob.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/script/script_flags.h"
+#include "shards/request/port_request.h"
 #include "shards/runtime/shard.h"
 #include "shards/script_store/function_store.h"
 #include "shards/scripting/script_busy.h"
@@ -21,6 +22,16 @@ static void function_refuse(struct exec *x, const struct buf *error) {
 
 /* ---- changes ---- */
 
+/* After an attempt: true if it failed as the copy of a command that another shard port has run. */
+static bool function_is_repeat(const struct exec *x, bool is_done, struct buf *error) {
+    if (is_done)
+        port_request_note_done(x);
+    bool is_repeat = !is_done && port_request_take_repeat(x);
+    if (is_repeat && error)
+        error->len = 0;
+    return is_repeat;
+}
+
 void cmd_function_load(struct exec *x) {
     struct function_load how = {.is_replay = exec_is_replay(x)};
     struct bytes text = x->argv[x->argc - 1];
@@ -34,7 +45,13 @@ void cmd_function_load(struct exec *x) {
     struct buf name, error;
     buf_init(&name);
     buf_init(&error);
-    if (function_store_load(function_store_of(x), text, how, &name, &error)) {
+    bool is_done = function_store_load(function_store_of(x), text, how, &name, &error);
+    if (function_is_repeat(x, is_done, &error)) {
+        how.is_replacing = true;
+        name.len = 0;
+        is_done = function_store_load(function_store_of(x), text, how, &name, &error);
+    }
+    if (is_done) {
         effect_put_global(x, 4, (struct bytes[]){x->argv[0], x->argv[1], BYTES_LIT("REPLACE"), text});
         resp_bulk(x->out, buf_bytes(&name));
     } else {
@@ -45,12 +62,13 @@ void cmd_function_load(struct exec *x) {
 }
 
 void cmd_function_delete(struct exec *x) {
-    if (!function_store_delete(function_store_of(x), x->argv[2])) {
+    bool is_done = function_store_delete(function_store_of(x), x->argv[2]);
+    if (is_done)
+        effect_put_global(x, x->argc, x->argv);
+    if (function_is_repeat(x, is_done, NULL) || is_done)
+        resp_ok(x->out);
+    else
         resp_error(x->out, BYTES_LIT("ERR Library not found"));
-        return;
-    }
-    effect_put_global(x, x->argc, x->argv);
-    resp_ok(x->out);
 }
 
 static void function_reply_arity(struct exec *x) {
@@ -99,7 +117,11 @@ void cmd_function_restore(struct exec *x) {
     enum function_restore how = function_policies[policy].how;
     struct buf error;
     buf_init(&error);
-    if (function_store_restore(function_store_of(x), x->argv[2], how, exec_is_replay(x), &error)) {
+    bool is_done = function_store_restore(function_store_of(x), x->argv[2], how, exec_is_replay(x), &error);
+    if (how == FUNCTION_RESTORE_APPEND && function_is_repeat(x, is_done, &error))
+        is_done =
+            function_store_restore(function_store_of(x), x->argv[2], FUNCTION_RESTORE_REPLACE, false, &error);
+    if (is_done) {
         struct bytes again = how == FUNCTION_RESTORE_FLUSH ? BYTES_LIT("FLUSH") : BYTES_LIT("REPLACE");
         effect_put_global(x, 4, (struct bytes[]){x->argv[0], x->argv[1], x->argv[2], again});
         resp_ok(x->out);

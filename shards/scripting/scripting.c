@@ -53,16 +53,26 @@ static bool scripting_refuses(struct shard *shard, const struct script_run *run,
     return true;
 }
 
+static bool scripting_serves_slot(const struct script_run *run, const struct acl_request *call,
+                                  struct buf *error) {
+    const struct shard *shard = run->x->host;
+    if (LIKELY(!shard->slots) || run->x->is_from_primary)
+        return true;
+    struct request r = {.command = call->command, .argc = call->argc, .argv = call->argv};
+    return slot_check_script_call(run->x, &shard->scripting->slots, &r, error);
+}
+
 static bool scripting_call(void *ctx, struct script_run *run, const struct command *command, int argc,
                            const struct bytes *argv, struct buf *reply) {
     struct shard *shard = ctx;
     if ((command->flags & (CMD_WRITE | CMD_DENYOOM)) ||
-        UNLIKELY(shard->current->user != 0 || shard->engine.is_replica)) {
+        UNLIKELY(shard->current->user != 0 || shard->engine.is_replica || shard->slots)) {
         struct acl_request acl_request = {ACL_CONTEXT_SCRIPT, command, argc, argv};
         struct buf error;
         buf_init(&error);
         if (UNLIKELY(!acl_enforce_check_nested(shard, shard->current, &acl_request, &error) ||
-                     scripting_refuses(shard, run, command, &error))) {
+                     scripting_refuses(shard, run, command, &error) ||
+                     !scripting_serves_slot(run, &acl_request, &error))) {
             struct resp_out out;
             resp_out_init(&out, reply, run->proto);
             resp_error(&out, buf_bytes(&error));
@@ -151,6 +161,26 @@ void scripting_tick(struct shard *shard) {
     scripting->vm = NULL;
 }
 
+/* Applies the script's flags in cluster mode. False: the error was written. */
+static bool scripting_admit_in_cluster(struct shard *shard, const struct script_run *run) {
+    const struct request *r = shard->current;
+    shard->scripting->slots = (struct slot_check_script){
+        .slot = r->slot_check ? (int)request_slot(r) : -1,
+        .allows_cross_slot = !(run->flags & SCRIPT_HAS_FLAGS) || (run->flags & SCRIPT_ALLOW_CROSS_SLOT),
+    };
+    bool is_write = (run->flags & (SCRIPT_HAS_FLAGS | SCRIPT_NO_WRITES)) == SCRIPT_HAS_FLAGS;
+    const struct shard *owner = shard->server->shards[shard_of_slot(shard->server, request_slot(r))];
+    struct buf error;
+    buf_init(&error);
+    if (run->flags & SCRIPT_NO_CLUSTER)
+        BUF_PUT_LIT(&error, "ERR Can not run script on cluster, 'no-cluster' flag is set.");
+    else if (!is_write || slot_check_is_served(owner, r, CMD_WRITE, &error))
+        return true;
+    resp_error(run->x->out, buf_bytes(&error));
+    buf_deinit(&error);
+    return false;
+}
+
 /* The checks that Redis makes before a script runs, which read its flags. False: the error was written. */
 static bool scripting_admit(struct shard *shard, struct script_run *run) {
     struct resp_out *out = run->x->out;
@@ -221,7 +251,7 @@ bool scripting_read_keys(struct exec *x, struct scripting_call *call_out, struct
 }
 
 bool scripting_run(struct shard *shard, struct script_run *run, const struct scripting_call *call) {
-    if (!scripting_admit(shard, run))
+    if ((shard->slots && !scripting_admit_in_cluster(shard, run)) || !scripting_admit(shard, run))
         return true;
     struct exec *x = run->x;
     struct undo undo;

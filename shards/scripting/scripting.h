@@ -7,6 +7,7 @@
 
 #include "shards/scripting/script_busy.h"
 #include "shards/scripting/script_cache.h"
+#include "shards/slots/slot_check.h"
 
 struct shard;
 
@@ -14,8 +15,9 @@ struct scripting {
     struct script_vm *vm; /* created on first use */
     struct script_cache cache;
     struct script_busy busy;
-    unsigned flushes; /* last seen value of store->flushes */
-    bool is_full;     /* memory was beyond maxmemory when the running script began */
+    struct slot_check_script slots; /* of the running script, in cluster mode */
+    unsigned flushes;               /* last seen value of store->flushes */
+    bool is_full;                   /* memory was beyond maxmemory when the running script began */
 };
 
 /* Returns the shard's scripting state, creating the VM if needed. */

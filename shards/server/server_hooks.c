@@ -5,6 +5,7 @@
 #include "core/ds/hashtable.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/blocking/blocking.h"
+#include "shards/blocking/wait_queue.h"
 #include "shards/clients/accept.h"
 #include "shards/clients/protocol_abuse.h"
 #include "shards/control/live_config.h"
@@ -35,6 +36,11 @@ static void shard_on_changed(void *ctx, int db, struct bytes key, uint64_t hash)
         tracking_note_changed(shard, key, hash);
 }
 
+static void server_on_view_changed(struct shard *shard) {
+    wait_queue_redirect(shard);
+    pubsub_drop_foreign_channels(shard);
+}
+
 static bool server_end_visit(struct shard *shard) {
     eviction_publish_change(shard);
     if (shard->aof)
@@ -50,6 +56,7 @@ const struct hooks *server_hooks(void) {
         .put_repl_position = replication_put_position,
         .end_visit = server_end_visit,
         .on_key_changed = shard_on_changed,
+        .on_view_changed = server_on_view_changed,
         .has_declared_keys = scripting_is_declared,
         .yield_global = txn_global_yield,
         .busy_loop = {busy_loop_begin, busy_loop_poll, busy_loop_end, busy_loop_inbox},

@@ -31,6 +31,7 @@
 #include "shards/recovery/recovery.h"
 #include "shards/recovery/reload.h"
 #include "shards/replication/replication.h"
+#include "shards/request/port_request.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
@@ -44,6 +45,7 @@
 #include "shards/server/event_loop.h"
 #include "shards/server/server_hooks.h"
 #include "shards/server/shard_lifecycle.h"
+#include "shards/slots/slots.h"
 #include "shards/stats/stats.h"
 
 #include <errno.h>
@@ -82,6 +84,7 @@ struct server_block {
     struct acl_shared acl;
     struct script_busy_shared scripting;
     struct listeners listeners;
+    struct port_history port_history;
     struct protocol_abuse abuse;
     struct shutdown shutdown;
     struct heap *heaps[SHARDS_MAX]; /* freed last: any object may have blocks of any heap */
@@ -106,12 +109,18 @@ static struct server *server_alloc(void) {
     server->acl = &block->acl;
     server->scripting = &block->scripting;
     server->listeners = &block->listeners;
+    server->port_history = &block->port_history;
     server->abuse = &block->abuse;
     server->shutdown = &block->shutdown;
     return server;
 }
 
 struct server *server_new(struct config *config, const char *executable, char *why, size_t why_size) {
+    const char *conflict = slots_prepare_config(config);
+    if (conflict) {
+        snprintf(why, why_size, "%s", conflict);
+        return NULL;
+    }
     struct server *server = server_alloc();
     server->supervisor = SUPERVISED_NONE;
     if (!cpu_plan_make(&server->cpus, (unsigned)config->shards, config->cpu_list, SHARDS_MAX, why,
@@ -165,6 +174,7 @@ void server_free(struct server *server) {
     script_store_deinit(server->scripts);
     function_store_deinit(server->functions);
     mem_free(server->executable);
+    mem_free(server->listeners->ports);
     mem_free(server->shutdown->draining);
     recovery_free(server->recovery);
     if (server->aof->lock >= 0)

@@ -21,6 +21,7 @@
 #include "shards/request/client_pause.h"
 #include "shards/request/incremental.h"
 #include "shards/request/pending_replies.h"
+#include "shards/request/port_request.h"
 #include "shards/route/prefetch.h"
 #include "shards/runtime/inbox.h"
 #include "shards/runtime/server.h"
@@ -45,6 +46,11 @@ static void shard_on_db_replaced(void *ctx, int db) {
 static bool shard_may_replay_differ(void *ctx) {
     const struct shard *shard = ctx;
     return atomic_load(&shard->server->has_unpropagated_writes);
+}
+
+static bool shard_is_shard_only(void *ctx) {
+    const struct shard *shard = ctx;
+    return shard->server->shard_count > 1 && port_request_is_running(shard);
 }
 
 static void shard_on_corrupt_payload(void *ctx, const char *what) {
@@ -153,6 +159,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .defer = incremental_start,
         .block = wait_queue_block,
         .on_db_replaced = shard_on_db_replaced,
+        .is_shard_only = shard_is_shard_only,
         .on_corrupt_payload = shard_on_corrupt_payload,
         .may_replay_differ = shard_may_replay_differ,
         .on_flushed = index == 0 ? rdb_save_on_flushed : NULL,

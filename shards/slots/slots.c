@@ -7,8 +7,11 @@
  *       accesses `pending`. */
 #include "shards/slots/slots.h"
 
+#include "cluster/view/redirect.h"
 #include "core/base/mem.h"
+#include "core/base/num.h"
 #include "shards/runtime/server.h"
+#include "shards/slots/slot_stats.h"
 
 struct slots_part {
     struct message message;
@@ -18,6 +21,7 @@ struct slots_part {
 
 struct slots_update {
     struct cluster_view *view;
+    uint64_t stable[KEYHASH_SLOT_COUNT / 64];
     uint64_t sequence;
     atomic_uint refs;
     unsigned pending;
@@ -26,12 +30,32 @@ struct slots_update {
     struct slots_part parts[];
 };
 
+const char *slots_prepare_config(struct config *config) {
+    if (config->shard_ports && (config->cluster_enabled || config->is_sentinel))
+        return "shard-ports works only on a standalone server: set it to no";
+    if (!config->cluster_enabled)
+        return NULL;
+    config->databases = 1;
+    return config->replicaof.count ? "replicaof directive not allowed in cluster mode: use CLUSTER REPLICATE"
+                                   : NULL;
+}
+
+bool slots_parse(struct bytes text, unsigned *slot_out) {
+    int64_t slot;
+    bool is_slot = num_parse_int(text, &slot) && slot >= 0 && slot < KEYHASH_SLOT_COUNT;
+    *slot_out = is_slot ? (unsigned)slot : 0;
+    return is_slot;
+}
+
 static struct slots_update *update_new(struct slots *first, struct cluster_view *view, unsigned part_count) {
     struct slots_update *update = mem_zalloc(sizeof *update + part_count * sizeof update->parts[0]);
     update->view = view;
     update->sequence = ++first->last_sequence;
     update->pending = part_count;
     atomic_init(&update->refs, 1);
+    for (unsigned slot = 0; view->is_ok && slot < KEYHASH_SLOT_COUNT; slot++)
+        if (view->owner[slot] == CLUSTER_VIEW_MYSELF && !redirect_is_open(view, slot))
+            update->stable[slot / 64] |= UINT64_C(1) << slot % 64;
     return update;
 }
 
@@ -48,12 +72,14 @@ void slots_init(struct shard *shard) {
     struct slots *slots = shard->slots = mem_zalloc(sizeof *slots);
     slots->update = update_new(slots, cluster_view_new(1), 0);
     slots->view = slots->update->view;
+    slots->stable = slots->update->stable;
 }
 
 void slots_deinit(struct shard *shard) {
     if (!shard->slots)
         return;
     update_release(shard->slots->update);
+    mem_free(shard->slots->counters);
     mem_free(shard->slots);
 }
 
@@ -65,7 +91,12 @@ static void slots_apply(struct shard *shard, struct slots_update *update) {
     atomic_fetch_add(&update->refs, 1);
     slots->update = update;
     slots->view = update->view;
+    slots->stable = update->stable;
+    for (unsigned slot = 0; slots->counters && slot < KEYHASH_SLOT_COUNT; slot++)
+        if (old->view->owner[slot] == CLUSTER_VIEW_MYSELF && update->view->owner[slot] != CLUSTER_VIEW_MYSELF)
+            slots->counters[slot] = (struct slot_counters){0};
     update_release(old);
+    shard->server->hooks->on_view_changed(shard);
 }
 
 static void slots_on_applied(struct shard *shard, struct message *message) {

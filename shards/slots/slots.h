@@ -10,8 +10,16 @@ struct slots_update;
 struct slots {
     struct slots_update *update; /* owns `view` */
     const struct cluster_view *view;
-    uint64_t last_sequence; /* shard 0: of the latest update started */
+    const uint64_t *stable;         /* bitmap of the slots in which `view` lets every command run */
+    struct slot_counters *counters; /* by slot; NULL while slot statistics are off */
+    uint64_t last_sequence;         /* shard 0: of the latest update started */
 };
+
+/* At start-up: adapts the configuration to cluster mode. Returns why it is contradictory, or NULL. */
+const char *slots_prepare_config(struct config *config);
+
+/* Parses a slot number; false if it is none. */
+bool slots_parse(struct bytes text, unsigned *slot_out);
 
 /* In cluster mode, starts with a view in which no slot is served. */
 void slots_init(struct shard *shard);

@@ -147,6 +147,7 @@ static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at
         .hash = item->hash,
         .proto = item->proto,
         .flags = item->flags,
+        .slot_check = item->slot_check,
         .user = item->user,
         .to = item->to,
     };

@@ -15,11 +15,15 @@
 #include "shards/request/fanout_clock.h"
 #include "shards/request/request_keys.h"
 #include "shards/runtime/cycles.h"
+#include "shards/runtime/server.h"
 #include "shards/runtime/shard.h"
+#include "shards/slots/slot_check.h"
+#include "shards/slots/slot_stats.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_cross_shard.h"
 #include "shards/txn/txn_global.h"
+#include "shards/txn/watch.h"
 
 enum { EXECUTE_HASHES = 64 };
 
@@ -49,8 +53,7 @@ static struct conn *execute_conn(const struct shard *shard, const struct request
     return r->command->scope == SCOPE_CONN || UNLIKELY(is_exec) ? r->to.conn : NULL;
 }
 
-bool execute_request_unlocked(struct shard *shard, const struct request *r, struct buf *out,
-                              uint64_t *lsn_out) {
+static bool execute_now(struct shard *shard, const struct request *r, struct buf *out, uint64_t *lsn_out) {
     struct resp_out reply;
     struct exec_part part = {0};
     shard_reply_init(shard, r, &reply, out);
@@ -88,6 +91,50 @@ bool execute_request_unlocked(struct shard *shard, const struct request *r, stru
     if (UNLIKELY(r->flags & REQUEST_IS_PART) && !x.is_deferred)
         fanout_clock_append(&part, shard->engine.now_ms, out);
     return !x.is_deferred && !x.needs_global_txn;
+}
+
+bool execute_check_slot(struct shard *shard, const struct request *r, struct resp_out *reply) {
+    if (slot_check_allows(shard, r, reply))
+        return true;
+    if (r->command->id != COMMAND_EXEC)
+        return false;
+    struct exec_batch *batch = exec_batch_of(r->argc, r->argv);
+    for (unsigned i = 0; i < batch->watched.count; i++) {
+        const struct key_ref *key = &batch->watched.items[i];
+        (void)watch_take(shard->server->shards[key->owner], batch->watcher, key->db, key->name,
+                         keyhash_hash(key->name, shard->engine.hash_seed));
+    }
+    exec_batch_free(batch);
+    return false;
+}
+
+/* execute_now with the slot check and slot statistics. */
+ATTR_NOINLINE static bool execute_in_slot(struct shard *shard, const struct request *r, struct buf *out,
+                                          uint64_t *lsn_out) {
+    struct resp_out reply;
+    resp_out_init(&reply, out, r->proto);
+    if (!execute_check_slot(shard, r, &reply)) {
+        if (r->aof_slot)
+            (void)aof_slot_fill(shard, r->aof_slot);
+        /* After ASK the client writes to the other node, so the deletion of the key here must survive a crash. */
+        *lsn_out = shard->aof ? aof_read_all_lsn(shard) : 0;
+        if (*lsn_out)
+            aof_request_commit_notice(shard, r->to.coordinator);
+        return true;
+    }
+    uint64_t begun = shard->ticks;
+    uint64_t in_bytes = slot_stats_request_bytes(shard, r);
+    size_t before = out->len;
+    bool is_answered = execute_now(shard, r, out, lsn_out);
+    slot_stats_record(shard, r, (struct slot_counters){shard->ticks - begun, in_bytes, out->len - before});
+    return is_answered;
+}
+
+ATTR_LINK_INLINE bool execute_request_unlocked(struct shard *shard, const struct request *r, struct buf *out,
+                                               uint64_t *lsn_out) {
+    if (UNLIKELY(slot_check_is_needed(shard, r)))
+        return execute_in_slot(shard, r, out, lsn_out);
+    return execute_now(shard, r, out, lsn_out);
 }
 
 bool execute_check_maxmemory(struct shard *shard, const struct request *r, struct buf *out) {

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "core/base/buf.h"
+#include "core/resp/resp_write.h"
 #include "shards/runtime/request.h"
 
 struct shard;
@@ -18,3 +19,6 @@ bool execute_request_unlocked(struct shard *shard, const struct request *request
 /* Checks maxmemory again for a request that waited in the inbox or for a key lock after its admission. False: it is
  * refused, and the error is appended to `out`. One part of a multi-shard command is never refused. */
 bool execute_check_maxmemory(struct shard *shard, const struct request *request, struct buf *out);
+
+/* slot_check_allows, which also discards the transaction of a redirected EXEC. */
+bool execute_check_slot(struct shard *shard, const struct request *request, struct resp_out *reply);

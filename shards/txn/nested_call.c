@@ -21,6 +21,7 @@
 #include "shards/request/fanout_merge.h"
 #include "shards/request/himport.h"
 #include "shards/request/key_list.h"
+#include "shards/request/port_request.h"
 #include "shards/request/undo_log.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
@@ -91,7 +92,7 @@ static void nested_select(const struct exec *outer, const struct nested_call *ca
         return;
     }
     if (db < 0 || db >= outer->engine->db_count) {
-        resp_err(out, REPLY_ERR_DB_INDEX);
+        resp_err(out, outer->engine->config->cluster_enabled ? REPLY_ERR_CLUSTER_SELECT : REPLY_ERR_DB_INDEX);
         return;
     }
     *call->db = (int)db;
@@ -223,6 +224,7 @@ enum nested_result nested_run(struct exec *outer, const struct nested_call *call
     } else if (himport_is_set(call->command)) {
         nested_import(outer, call, &out);
     } else if (outer->engines != NULL &&
+               !(port_request_is(&request) && port_request_is_local(call->command)) &&
                (call->command->scope == SCOPE_ALL || call->command->scope == SCOPE_SUBSCRIBERS)) {
         nested_run_all(outer, call, &out);
     } else {

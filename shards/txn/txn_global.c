@@ -25,7 +25,9 @@
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/visit.h"
+#include "shards/slots/slot_stats.h"
 #include "shards/stats/stats.h"
+#include "shards/txn/execute.h"
 
 #include <sched.h>
 
@@ -239,11 +241,14 @@ static void txn_global_set_clock(struct shard *shard, const struct txn_global *t
 /* Runs the handler and returns its duration in ticks. */
 static uint64_t txn_global_exec(struct shard *shard, struct txn_global *txn, struct buf *text) {
     struct server *server = shard->server;
+    struct resp_out reply;
+    shard_reply_init(shard, &txn->request, &reply, text);
+    if (!execute_check_slot(shard, &txn->request, &reply))
+        return 0;
+    uint64_t in_bytes = slot_stats_request_bytes(shard, &txn->request);
     struct engine **engines = mem_alloc(server->shard_count * sizeof(struct engine *));
     for (unsigned i = 0; i < server->shard_count; i++)
         engines[i] = &server->shards[i]->engine;
-    struct resp_out reply;
-    shard_reply_init(shard, &txn->request, &reply, text);
     struct exec x = shard_exec(shard, &txn->request, &reply);
     x.engines = engines;
     x.is_lazy_expiry_paused = !request_may_write(&txn->request);
@@ -257,6 +262,7 @@ static uint64_t txn_global_exec(struct shard *shard, struct txn_global *txn, str
     exec_run(&x);
     uint64_t ticks = cycles_now() - begun;
     stats_record(shard, &txn->request, &reply, ticks, true);
+    slot_stats_record(shard, &txn->request, (struct slot_counters){ticks, in_bytes, text->len});
     for (unsigned i = 0; i < server->shard_count; i++)
         server->shards[i]->tracking->changed_by = 0;
     shard->current = outer;

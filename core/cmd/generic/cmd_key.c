@@ -145,6 +145,10 @@ void cmd_copy(struct exec *x) {
 
 /* MOVE key db */
 void cmd_move(struct exec *x) {
+    if (x->engine->config->cluster_enabled) {
+        resp_errorf(x->out, "ERR MOVE is not allowed in cluster mode");
+        return;
+    }
     struct key_view from;
     struct key_view to;
     int db;

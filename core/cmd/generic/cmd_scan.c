@@ -79,7 +79,8 @@ static uint64_t scan_step(struct exec *x, struct scan *scan, uint64_t position, 
         if (position < KEYSPACE_POSITION_END)
             return position * ENGINE_CURSOR_SHARDS + engine->shard_index;
     }
-    return engine->shard_index + 1 < engine->shard_count ? engine->shard_index + 1 : 0;
+    return engine->shard_index + 1 < engine->shard_count && !exec_is_shard_only(x) ? engine->shard_index + 1
+                                                                                   : 0;
 }
 
 /* SCAN cursor [MATCH pattern] [COUNT count] [TYPE type] */

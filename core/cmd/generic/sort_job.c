@@ -172,6 +172,9 @@ bool sort_job_begin(struct sort_job *job, struct exec *x) {
     *job = (struct sort_job){0};
     if (!sort_plan_parse(&job->plan, x->command, x->argc, x->argv, x->out))
         return false;
+    if (x->engine->config->cluster_enabled && !exec_is_replay(x) &&
+        !sort_plan_check_slots(&job->plan, x->argv, x->out))
+        return false;
     if (key_open_read(x, x->argv[1], &kv)) {
         if (!sort_elements_is_sortable(entry_type(kv.entry))) {
             resp_err(x->out, REPLY_ERR_WRONGTYPE);

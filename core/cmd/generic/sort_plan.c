@@ -3,6 +3,7 @@
  * Parsing is a single left-to-right pass, so that the first error is reported, as in Redis. */
 #include "core/cmd/generic/sort_plan.h"
 
+#include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/base/num.h"
 
@@ -113,11 +114,32 @@ bool sort_plan_has_patterns(const struct command *command, int argc, const struc
     return has_keys;
 }
 
-bool sort_pattern_is_tagged(const struct sort_pattern *p) {
+/* True if `prefix` contains a complete hash tag, so that all keys of the pattern map to one slot. */
+static bool sort_pattern_is_tagged(const struct sort_pattern *p) {
     const char *open = find_byte(p->prefix, '{');
     if (open == NULL)
         return false;
     struct bytes rest = bytes_of(open + 1, (size_t)(p->prefix.ptr + p->prefix.len - open - 1));
     const char *close = find_byte(rest, '}');
     return close != NULL && close != rest.ptr;
+}
+
+static bool pattern_is_in_slot(struct bytes text, unsigned slot) {
+    struct sort_pattern p = sort_pattern_of(text);
+    return p.kind == SORT_ELEMENT ||
+           ((p.kind == SORT_NOTHING || sort_pattern_is_tagged(&p)) && keyhash_slot(text) == slot);
+}
+
+bool sort_plan_check_slots(const struct sort_plan *plan, const struct bytes *argv, struct resp_out *out) {
+    unsigned slot = keyhash_slot(argv[1]);
+    const char *denied = plan->by_at != 0 && !pattern_is_in_slot(argv[plan->by_at], slot) ? "BY" : NULL;
+    for (int i = 0; i < plan->get_count && !denied; i++)
+        if (!pattern_is_in_slot(argv[plan->gets[i]], slot))
+            denied = "GET";
+    if (denied)
+        resp_errorf(out,
+                    "ERR %s option of SORT denied in Cluster mode when keys formed by the pattern may be in "
+                    "different slots.",
+                    denied);
+    return !denied;
 }

@@ -45,5 +45,5 @@ static inline bool sort_pattern_has_keys(const struct sort_pattern *p) {
 /* True if the call is a SORT or SORT_RO whose patterns refer to other keys, which are known only at run time. */
 bool sort_plan_has_patterns(const struct command *command, int argc, const struct bytes *argv);
 
-/* True if `prefix` contains a complete hash tag, so that all keys of the pattern map to one slot. */
-bool sort_pattern_is_tagged(const struct sort_pattern *p);
+/* For cluster mode: returns false after writing the error if a pattern may name a key outside the slot of argv[1]. */
+bool sort_plan_check_slots(const struct sort_plan *plan, const struct bytes *argv, struct resp_out *out);

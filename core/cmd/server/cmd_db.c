@@ -21,10 +21,39 @@ static bool flush_args_ok(struct exec *x) {
     return false;
 }
 
+struct flush_report {
+    const struct exec *x;
+    int db;
+};
+
+static void report_deleted(void *ctx, struct entry *e, uint64_t hash) {
+    const struct flush_report *report = ctx;
+    const struct engine_ops *ops = &report->x->engine->ops;
+    struct bytes argv[2] = {BYTES_LIT("UNLINK"), entry_key(e)};
+    effect_put_for_replicas(report->x,
+                            (struct effect){.db = report->db, .argc = 2, .argv = argv, .key = argv[1]});
+    if (ops->on_changed != NULL)
+        ops->on_changed(ops->ctx, report->db, argv[1], hash);
+}
+
+/* The AOF can record the flush of one shard, but replicas and tracking clients must be told each key. */
+static void report_shard_flush(struct exec *x, int first, int last) {
+    const struct engine_ops *ops = &x->engine->ops;
+    for (int db = first; db <= last && (ops->on_effect != NULL || ops->on_changed != NULL); db++) {
+        const struct keyspace *ks = engine_find_db(x->engine, db);
+        struct flush_report report = {x, db};
+        if (ks != NULL)
+            keyspace_scan(ks, 0, SIZE_MAX, (struct keyspace_visitor){report_deleted, &report});
+    }
+    x->is_replicated = true;
+}
+
 /* Empties databases first..last. The dirty counter grows by the number of keys removed. */
 static void flush(struct exec *x, int first, int last, struct bytes word) {
     struct engine *engine = x->engine;
     uint64_t changes = engine->stats.dirty;
+    if (exec_is_shard_only(x))
+        report_shard_flush(x, first, last);
     for (int db = first; db <= last; db++) {
         const struct keyspace *ks = engine_find_db(engine, db);
         changes += ks == NULL ? 0 : keyspace_count(ks);
@@ -64,6 +93,10 @@ static bool read_index(struct exec *x, int i, const char *text, int64_t *index_o
 
 /* SWAPDB index1 index2 */
 void cmd_swapdb(struct exec *x) {
+    if (x->engine->config->cluster_enabled) {
+        resp_errorf(x->out, "ERR SWAPDB is not allowed in cluster mode");
+        return;
+    }
     int64_t a;
     int64_t b;
     if (!read_index(x, 1, "invalid first DB index", &a) || !read_index(x, 2, "invalid second DB index", &b) ||

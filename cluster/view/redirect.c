@@ -1,0 +1,64 @@
+/* redirect.c: the redirection rules.
+ *
+ * During a migration a key is served by the source for as long as it exists there, and otherwise by the target. A
+ * command whose keys are divided between the two must be retried. */
+#include "cluster/view/redirect.h"
+
+#include "core/resp/reply_err.h"
+
+static enum redirect decide_while_down(const struct config *config, const struct redirect_query *q) {
+    if (!(q->is_channel ? config->cluster_allow_pubsubshard_when_down
+                        : config->cluster_allow_reads_when_down))
+        return REDIRECT_DOWN;
+    return q->is_write ? REDIRECT_DOWN_WRITE : REDIRECT_NONE;
+}
+
+enum redirect redirect_decide(const struct cluster_view *view, const struct config *config,
+                              const struct redirect_query *q) {
+    unsigned owner = view->owner[q->slot];
+    if (owner == CLUSTER_VIEW_NONE)
+        return REDIRECT_UNASSIGNED;
+    if (q->is_cross_slot)
+        return REDIRECT_CROSSSLOT;
+    enum redirect down = view->is_ok ? REDIRECT_NONE : decide_while_down(config, q);
+    if (down != REDIRECT_NONE)
+        return down;
+    bool is_migrating = owner == CLUSTER_VIEW_MYSELF && view->migrating_to[q->slot] != CLUSTER_VIEW_NONE;
+    bool is_importing = view->importing_from[q->slot] != CLUSTER_VIEW_NONE;
+    if (q->is_migrate && (is_migrating || is_importing))
+        return REDIRECT_NONE;
+    if (is_migrating && q->has_missing_key)
+        return q->has_existing_key ? REDIRECT_TRYAGAIN : REDIRECT_ASK;
+    if (is_importing && q->is_asking)
+        return q->has_several_keys && q->has_missing_key ? REDIRECT_TRYAGAIN : REDIRECT_NONE;
+    bool is_replica_read = owner == view->primary && (q->is_readonly || q->is_channel) && !q->is_write;
+    return owner == CLUSTER_VIEW_MYSELF || is_replica_read ? REDIRECT_NONE : REDIRECT_MOVED;
+}
+
+static const char *endpoint_of(const struct cluster_view_node *node, const struct config *config) {
+    switch (config->cluster_preferred_endpoint_type) {
+    case CLUSTER_ENDPOINT_IP: return node->ip;
+    case CLUSTER_ENDPOINT_HOSTNAME: return node->hostname[0] ? node->hostname : "?";
+    case CLUSTER_ENDPOINT_UNKNOWN: break;
+    }
+    return "";
+}
+
+void redirect_put_error(const struct cluster_view *view, const struct config *config, enum redirect redirect,
+                        unsigned slot, struct buf *error) {
+    static const enum reply_err texts[] = {
+        [REDIRECT_TRYAGAIN] = REPLY_ERR_TRYAGAIN,
+        [REDIRECT_CROSSSLOT] = REPLY_ERR_CROSSSLOT,
+        [REDIRECT_UNASSIGNED] = REPLY_ERR_CLUSTERDOWN_SLOT,
+        [REDIRECT_DOWN] = REPLY_ERR_CLUSTERDOWN,
+        [REDIRECT_DOWN_WRITE] = REPLY_ERR_CLUSTERDOWN_READS,
+    };
+    must(redirect != REDIRECT_NONE);
+    bool is_ask = redirect == REDIRECT_ASK;
+    if (!is_ask && redirect != REDIRECT_MOVED) {
+        buf_put_bytes(error, reply_err_text(texts[redirect]));
+        return;
+    }
+    const struct cluster_view_node *to = &view->nodes[is_ask ? view->migrating_to[slot] : view->owner[slot]];
+    buf_printf(error, "%s %u %s:%u", is_ask ? "ASK" : "MOVED", slot, endpoint_of(to, config), to->port);
+}

@@ -1,0 +1,45 @@
+/* redirect.h: decides whether a node serves a command, following the Redis Cluster specification ("Redirection and
+ * resharding") and the order of Redis 8.8's checks. Pure functions. */
+#pragma once
+
+#include "cluster/view/cluster_view.h"
+#include "core/base/buf.h"
+#include "core/config/config.h"
+
+enum redirect {
+    REDIRECT_NONE, /* serve it */
+    REDIRECT_MOVED,
+    REDIRECT_ASK,
+    REDIRECT_TRYAGAIN,
+    REDIRECT_CROSSSLOT,
+    REDIRECT_UNASSIGNED,
+    REDIRECT_DOWN,
+    REDIRECT_DOWN_WRITE, /* the cluster is down, and only reads are allowed */
+};
+
+/* A command or transaction with at least one key or shard channel. */
+struct redirect_query {
+    unsigned slot; /* of the first key */
+    bool is_cross_slot;
+    bool is_write;
+    bool is_channel;
+    bool is_migrate;  /* MIGRATE */
+    bool is_asking;   /* it follows ASKING */
+    bool is_readonly; /* the client has sent READONLY */
+    /* These matter only in an open slot. With all false, the result is what every state of the keys has in common. */
+    bool has_several_keys;
+    bool has_existing_key;
+    bool has_missing_key;
+};
+
+/* True if the slot is being migrated or imported key by key. */
+static inline bool redirect_is_open(const struct cluster_view *view, unsigned slot) {
+    return view->migrating_to[slot] != CLUSTER_VIEW_NONE || view->importing_from[slot] != CLUSTER_VIEW_NONE;
+}
+
+enum redirect redirect_decide(const struct cluster_view *view, const struct config *config,
+                              const struct redirect_query *query);
+
+/* Appends the error text, without '-' and CR LF, for a decision other than REDIRECT_NONE. */
+void redirect_put_error(const struct cluster_view *view, const struct config *config, enum redirect redirect,
+                        unsigned slot, struct buf *error);

@@ -1,0 +1,18 @@
+/* shard_ports.h: presents the shards of a standalone server as the nodes of a cluster (ADR 62). The caller holds the
+ * shard's baton. */
+#pragma once
+
+#include "shards/runtime/shard.h"
+
+/* The TCP port of a shard. It may exceed 65535. */
+static inline int shard_ports_port(const struct config *config, unsigned index) {
+    return (config->shard_port_base ? config->shard_port_base : config->port + 1) + (int)index;
+}
+
+/* Appends the error that sends the client to the port of `slot`. */
+void shard_ports_put_moved(const struct shard *shard, const struct conn *conn, unsigned slot,
+                           struct buf *error);
+
+/* The reply to a CLUSTER subcommand without cluster-enabled. A shard port supports INFO, MYID, NODES, SHARDS and SLOTS;
+ * everything else is an error. */
+void shard_ports_describe(struct exec *x);
