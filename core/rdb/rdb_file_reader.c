@@ -8,7 +8,6 @@
  *   I2  expire_ms and access apply to the next record only. */
 #include "core/rdb/rdb_file_reader.h"
 
-#include "core/base/mem.h"
 #include "core/rdb/rdb_skip.h"
 
 #include <ctype.h>
@@ -18,9 +17,8 @@
 enum {
     VERSION_WITH_CHECKSUM = 5,
     NAME_BYTES_MAX = 100,
-    KEY_SHOWN_BYTES_MAX = 64 << 10, /* longest key that is reread for an error message */
-    OPCODES_FROM = 200,             /* lower numbers are value types */
-    MODULE_VERSION_BITS = 10,       /* low bits of a module ID */
+    OPCODES_FROM = 200,       /* lower numbers are value types */
+    MODULE_VERSION_BITS = 10, /* low bits of a module ID */
     MODULE_LETTER_BITS = 6,
 };
 
@@ -71,36 +69,37 @@ static size_t module_name(uint64_t number, char name[RDB_MODULE_NAME_MAX]) {
     return RDB_MODULE_NAME_MAX;
 }
 
-/* Appends the last key, reread from the file because the window may have moved. */
-static void file_put_key(struct rdb_file_reader *f, struct buf *text) {
-    struct rdb_reader r;
-    struct rdb_string key;
-    size_t got = 0;
-    char *head = mem_alloc(KEY_SHOWN_BYTES_MAX);
-    enum err e = f->window.source.read(f->window.source.ctx, head, KEY_SHOWN_BYTES_MAX, f->key_at, &got);
-    rdb_reader_init(&r, bytes_of(head, e == ERR_OK ? got : 0));
-    rdb_reader_string(&r, &key);
-    if (rdb_reader_has_failed(&r))
-        BUF_PUT_LIT(text, "a long key");
-    else {
-        BUF_PUT_LIT(text, "key '");
-        rdb_file_put_name(text, key.bytes);
-        buf_put_char(text, '\'');
-    }
-    rdb_string_deinit(&key);
-    mem_free(head);
+/* Decodes the last key again, after the window may have moved. The position is then at its value. */
+static void file_reread_key(struct rdb_file_reader *f) {
+    rdb_window_seek(&f->window, f->key_at);
+    rdb_string_deinit(&f->key);
+    rdb_reader_string(&f->window.reader, &f->key);
+}
+
+static void describe_value(struct bytes key, uint64_t db, uint64_t key_at, const char *what, char *why_out) {
+    struct buf name = {0};
+    rdb_file_put_name(&name, key);
+    snprintf(why_out, RDB_FILE_WHY_MAX,
+             "the value of key '%.*s' in database %" PRIu64 " %s (at offset %" PRIu64 ")", (int)name.len,
+             name.len ? name.ptr : "", db, what, key_at);
+    buf_deinit(&name);
+}
+
+static const char *failure_text(enum rdb_loaded result) {
+    return result == RDB_LOAD_NO_MEMORY ? "does not fit in memory" : "is truncated or corrupt";
+}
+
+void rdb_file_describe_failure(struct bytes key, uint64_t db, uint64_t key_at, enum rdb_loaded result,
+                               char *why_out) {
+    describe_value(key, db, key_at, failure_text(result), why_out);
 }
 
 /* Reports that the last value is unsupported or corrupt. */
 static enum rdb_item file_refuse_value(struct rdb_file_reader *f, const char *what) {
-    struct buf text;
-    buf_init(&text);
-    BUF_PUT_LIT(&text, "the value of ");
-    file_put_key(f, &text);
-    buf_printf(&text, " in database %" PRIu64 " %s", f->db, what);
-    buf_put_char(&text, '\0');
-    (void)file_refuse(f, f->key_at, text.ptr);
-    buf_deinit(&text);
+    if (f->window.fault != ERR_OK)
+        return file_refuse(f, f->key_at, what);
+    file_reread_key(f);
+    describe_value(f->key.bytes, f->db, f->key_at, what, f->why);
     return RDB_ITEM_BAD;
 }
 
@@ -121,7 +120,10 @@ static bool file_buffer_fields(struct rdb_file_reader *f, const char *layout) {
     struct rdb_window *w = &f->window;
     uint64_t from = rdb_window_tell(w);
     rdb_skip(w, layout);
-    return !rdb_reader_has_failed(&w->reader) && rdb_window_load_range(w, from, rdb_window_tell(w));
+    if (rdb_reader_has_failed(&w->reader))
+        return false;
+    rdb_window_seek(w, from);
+    return true;
 }
 
 static bool file_read_magic(struct rdb_file_reader *f) {
@@ -167,8 +169,8 @@ static enum rdb_item file_read_module(struct rdb_file_reader *f, uint64_t at) {
     rdb_window_ensure(w);
     size_t len = module_name(rdb_reader_length(&w->reader), f->name.scratch);
     f->name.bytes = bytes_of(f->name.scratch, len);
-    if (!rdb_reader_has_failed(&w->reader) && rdb_window_load_range(w, from, rdb_window_tell(w)))
-        rdb_skip(w, rdb_layout_of(RDB_MODULE));
+    rdb_window_seek(w, from);
+    rdb_skip(w, rdb_layout_of(RDB_MODULE));
     return rdb_reader_has_failed(&w->reader) ? file_refuse(f, at, "module data is truncated or corrupt")
                                              : RDB_ITEM_MODULE_AUX;
 }
@@ -176,7 +178,7 @@ static enum rdb_item file_read_module(struct rdb_file_reader *f, uint64_t at) {
 static enum rdb_item file_read_end(struct rdb_file_reader *f, uint64_t at) {
     f->checksum_offset = at + 1;
     rdb_window_update_checksum(&f->window);
-    f->checksum_computed = f->window.sum.crc;
+    f->checksum_computed = f->window.crc;
     if (f->version >= VERSION_WITH_CHECKSUM)
         f->checksum_stored = rdb_reader_u64(&f->window.reader);
     f->end = rdb_window_tell(&f->window);
@@ -187,10 +189,13 @@ static enum rdb_item file_read_end(struct rdb_file_reader *f, uint64_t at) {
 static enum rdb_item file_read_key(struct rdb_file_reader *f, unsigned type, uint64_t at) {
     f->type = rdb_type_in(f->version, type);
     f->key_at = rdb_window_tell(&f->window);
-    bool is_complete = file_buffer_fields(f, "s");
-    if (is_complete)
-        rdb_reader_string(&f->window.reader, &f->key);
-    if (!is_complete || rdb_reader_has_failed(&f->window.reader))
+    rdb_reader_string(&f->window.reader, &f->key);
+    if (UNLIKELY(rdb_reader_has_failed(&f->window.reader))) { /* it may extend beyond the window */
+        rdb_window_seek(&f->window, f->key_at);
+        if (file_buffer_fields(f, "s"))
+            file_reread_key(f);
+    }
+    if (rdb_reader_has_failed(&f->window.reader))
         return file_refuse(f, at, "a key is truncated or corrupt");
     f->layout = rdb_layout_of(f->type);
     if (f->layout != NULL)
@@ -274,8 +279,8 @@ enum rdb_item rdb_file_next(struct rdb_file_reader *f) {
     f->expire_ms = ENTRY_NO_EXPIRE; /* I2 */
     f->access = (struct rdb_access){RDB_ACCESS_NONE, 0};
     for (;;) {
+        uint64_t at = w->keep = rdb_window_tell(w);
         rdb_window_ensure(w);
-        uint64_t at = rdb_window_tell(w);
         unsigned opcode = rdb_reader_byte(&w->reader);
         if (rdb_reader_has_failed(&w->reader))
             return file_refuse(f, at, "unexpected end of file");
@@ -301,11 +306,7 @@ static struct entry *file_load_buffered(struct rdb_file_reader *f, const struct 
     rdb_skip(w, f->layout);
     if (rdb_reader_has_failed(&w->reader))
         return NULL;
-    *result_out = RDB_LOAD_NO_MEMORY;
-    if (!rdb_window_load_range(w, f->key_at, rdb_window_tell(w)))
-        return NULL;
-    rdb_string_deinit(&f->key);
-    rdb_reader_string(&w->reader, &f->key);
+    file_reread_key(f);
     return file_try_load(f, rules, result_out);
 }
 
@@ -317,17 +318,36 @@ struct entry *rdb_file_load(struct rdb_file_reader *f, const struct rdb_rules *r
         file_refuse_module(f);
         return NULL;
     }
-    const unsigned char *body = f->window.reader.at;
+    uint64_t body = rdb_window_tell(&f->window);
     struct entry *e = file_try_load(f, rules, result_out);
     if (*result_out == RDB_LOAD_CORRUPT) {
-        rdb_window_rewind(&f->window, body);
+        rdb_window_seek(&f->window, body);
         e = file_load_buffered(f, rules, result_out);
     }
     if (*result_out == RDB_LOADED || *result_out == RDB_LOAD_EMPTY)
         f->layout = NULL;
-    else if (*result_out == RDB_LOAD_NO_MEMORY)
-        (void)file_refuse_value(f, "does not fit in memory");
     else
-        (void)file_refuse_value(f, "is truncated or corrupt");
+        (void)file_refuse_value(f, failure_text(*result_out));
     return e;
+}
+
+bool rdb_file_take_value(struct rdb_file_reader *f, struct bytes *value_out) {
+    struct rdb_window *w = &f->window;
+    must(f->layout != NULL);
+    if (f->type == RDB_MODULE) {
+        file_refuse_module(f);
+        return false;
+    }
+    uint64_t body = rdb_window_tell(w), buffered_end = body + rdb_reader_left(&w->reader);
+    if (!file_skip_value(f)) {
+        (void)file_refuse_value(f, failure_text(RDB_LOAD_CORRUPT));
+        return false;
+    }
+    uint64_t end = rdb_window_tell(w);
+    if (end + RDB_WINDOW_ENSURE_BYTES > buffered_end) { /* the window may have moved */
+        file_reread_key(f);
+        rdb_window_seek(w, end);
+    }
+    *value_out = bytes_of(w->reader.at - (end - body), (size_t)(end - body));
+    return true;
 }

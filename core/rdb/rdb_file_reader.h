@@ -6,8 +6,8 @@
  *             entry = rdb_file_load(&f, &rules, &result);
  *     rdb_file_close(&f);
  *
- * Accepts Redis and Valkey files of any version; an unknown type or opcode is an error. Skipped values need no
- * memory, so several threads can each load their own keys from one file.
+ * Accepts Redis and Valkey files of any version; an unknown type or opcode is an error. One record at a time is
+ * buffered.
  *
  * Strings are valid until the next call. Thread: the owner's. */
 #pragma once
@@ -35,17 +35,17 @@ struct rdb_file_reader {
     int64_t expire_ms; /* unix time, or ENTRY_NO_EXPIRE */
     struct rdb_access access;
     struct rdb_string key;
+    uint64_t key_at; /* offset of the key */
     struct rdb_string name;
     struct rdb_string value;
     uint64_t checksum_offset;   /* at the end: offset of the checksum */
     uint64_t end;               /* at the end: offset after the checksum */
     uint64_t checksum_stored;   /* at the end: the stored checksum; 0: none */
-    uint64_t checksum_computed; /* at the end: the checksum computed over the window's range */
+    uint64_t checksum_computed; /* at the end: the checksum computed */
     char why[RDB_FILE_WHY_MAX];
 
     /* Private. */
     const char *layout; /* layout of the pending value; NULL: none */
-    uint64_t key_at;    /* offset of the last key */
 };
 
 /* Reads nothing yet. */
@@ -58,6 +58,13 @@ enum rdb_item rdb_file_next(struct rdb_file_reader *f);
  * old Redis versions) means skip the key; any other failure sets `why`. */
 struct entry *rdb_file_load(struct rdb_file_reader *f, const struct rdb_rules *rules,
                             enum rdb_loaded *result_out);
+
+/* Instead of rdb_file_load: borrows the encoded value, for rdb_load_value. A failure sets `why`. */
+bool rdb_file_take_value(struct rdb_file_reader *f, struct bytes *value_out) ATTR_MUST_USE;
+
+/* Writes the message, of at most RDB_FILE_WHY_MAX bytes, for a value that rdb_load_value has rejected. */
+void rdb_file_describe_failure(struct bytes key, uint64_t db, uint64_t key_at, enum rdb_loaded result,
+                               char *why_out);
 
 /* True if the stored checksum is absent or equals the computed one. */
 static inline bool rdb_file_is_checksum_valid(uint64_t checksum_stored, uint64_t checksum_computed) {

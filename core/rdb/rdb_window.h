@@ -1,7 +1,8 @@
 /* rdb_window.h: a sliding read buffer over an RDB file, which computes the CRC64 as it advances.
  *
- * Call rdb_window_ensure before decoding a small field with `reader`. The buffer grows only in rdb_window_load_range,
- * and never beyond the file size. Views are valid until the next call. Thread: the owner's. */
+ * Call rdb_window_ensure before decoding a small field with `reader`. The source is read once, in order, so it
+ * may be a socket. The buffer grows to hold everything from `keep` on. Views are valid until the next call.
+ * Thread: the owner's. */
 #pragma once
 
 #include "core/base/err.h"
@@ -13,18 +14,12 @@ struct rdb_source {
     void *ctx;
 };
 
-/* The byte range to checksum. Readers can split a file and merge results with crc64_combine. */
-struct rdb_checksum {
-    uint64_t from;
-    uint64_t to;
-    uint64_t crc; /* of [from, to) as far as it was read */
-};
-
 struct rdb_window {
     struct rdb_reader reader; /* from the position to the window's end */
     struct rdb_source source;
-    struct rdb_checksum sum;
-    enum err fault; /* I/O error of the source */
+    uint64_t keep;  /* offset of the oldest byte that the owner still needs; at most the position */
+    uint64_t crc;   /* see rdb_window_update_checksum */
+    enum err fault; /* I/O error of the source, or ERR_NOMEM */
     bool is_last;   /* the window reaches end of file */
 
     /* Private. */
@@ -34,7 +29,7 @@ struct rdb_window {
     uint64_t checksummed; /* file offset up to which the checksum is computed */
 };
 
-/* Starts at offset 0. The checksum covers the whole file unless the caller narrows its range. */
+/* Starts at offset 0. */
 void rdb_window_init(struct rdb_window *w, struct rdb_source source);
 void rdb_window_deinit(struct rdb_window *w);
 
@@ -57,12 +52,11 @@ static inline void rdb_window_ensure(struct rdb_window *w) {
 /* Skips `bytes` bytes; fails the reader if the file is shorter. */
 void rdb_window_skip(struct rdb_window *w, uint64_t bytes);
 
-/* Rewinds to `offset` and buffers [offset, end), a range already skipped. Returns false on allocation or I/O
- * failure. */
-bool rdb_window_load_range(struct rdb_window *w, uint64_t offset, uint64_t end) ATTR_MUST_USE;
-
-/* Rewinds to a position inside the window and clears the reader's error. */
-void rdb_window_rewind(struct rdb_window *w, const unsigned char *at);
+/* Moves to an offset that has been reached before and is not below `keep`. Clears the reader's error. */
+static inline void rdb_window_seek(struct rdb_window *w, uint64_t offset) {
+    w->reader.at = w->block + (offset - w->offset);
+    w->reader.has_failed = false;
+}
 
 /* Updates the checksum up to the current position. */
 void rdb_window_update_checksum(struct rdb_window *w);

@@ -1,49 +1,53 @@
-/* rdb_load.h: loads an RDB file into several engines in parallel.
+/* rdb_load.h: loads one RDB file or stream into several engines in parallel.
  *
- * Each engine loads one part: it reads the whole file, skips the keys of other shards and checksums one byte range.
- * The threads share nothing until rdb_load_is_checksum_valid combines the results. Skipping a value costs a tenth of
- * loading it.
- *
- * Thread: the caller has exclusive use of the engine. */
+ * Thread 0, the reader, reads the input once, in order. It decodes the records of its own engines and passes the
+ * others, still encoded, to their threads in batches. Engine k belongs to thread k % thread_count. */
 #pragma once
 
 #include "core/exec/exec.h"
-#include "core/io/io.h"
 #include "core/rdb/rdb_file_reader.h"
 
-struct rdb_load_file {
-    struct io_fs *fs;
-    int fd;
-    uint64_t size;
-    unsigned part_count; /* = engine->shard_count of each engine */
-    bool keeps_expired;  /* for an AOF base: later commands assume that these keys exist */
-};
+struct rdb_loader;
 
-struct rdb_load_ops {
+struct rdb_load_options {
+    struct rdb_source source;      /* called by the reader */
+    struct engine *const *engines; /* borrowed; each is accessed only by its thread, inside rdb_load_run */
+    unsigned engine_count;
+    unsigned thread_count;
+    uint64_t trusted_bytes; /* tables are presized for no more keys than an input of this size could hold */
+    bool keeps_expired; /* later commands assume that these keys exist; implied by the AUX field repl-id */
+
     void *ctx;
-    /* Called with the offset before each read. An error stops the load. */
-    enum err (*on_chunk)(void *ctx, uint64_t offset);
-    /* Called in part 0 for each item that is not a key. To reject the file, fill f->why and return false. */
+    /* Lets a thread do other work between batches. With `may_sleep` it may block until `wake`, which any thread calls.
+     * Returns false to cancel the load. Both NULL: threads block on a condition variable. */
+    bool (*poll)(void *ctx, unsigned thread, bool may_sleep);
+    void (*wake)(void *ctx, unsigned thread);
+    /* Called by the reader for each item that is not a key. To reject the file, fill f->why and return false. */
     bool (*on_item)(void *ctx, enum rdb_item item, struct rdb_file_reader *f);
-    /* Optional; called in any part for a key that is skipped because its value is empty. */
+    /* Optional; called by any thread for a key that is skipped because its value is empty. */
     void (*on_empty)(void *ctx, struct bytes key);
 };
 
-/* The result of loading one part. */
-struct rdb_load_part {
+struct rdb_load_result {
+    enum err error; /* ERR_CORRUPT or ERR_CANCELED: the engines must be discarded */
+    char why[RDB_FILE_WHY_MAX];
+    unsigned version;
     uint64_t keys;
-    uint64_t expired;         /* keys skipped as expired */
-    uint64_t empty;           /* keys skipped as empty */
-    uint64_t checksum_offset; /* the stored checksum occupies [checksum_offset, end) */
-    uint64_t end;
-    uint64_t sum; /* CRC64 of this part's byte range */
+    uint64_t expired; /* keys skipped as expired */
+    uint64_t empty;   /* keys skipped as empty */
+    uint64_t end;     /* offset after the checksum */
     uint64_t checksum_stored;
+    bool is_checksum_valid; /* or absent */
 };
 
-/* Loads part engine->shard_index. Returns ERR_CORRUPT with `why`, or ERR_CANCELED from on_chunk. After a failure the
- * engine must be discarded. */
-enum err rdb_load(const struct rdb_load_file *file, struct engine *engine, const struct rdb_load_ops *ops,
-                  struct rdb_load_part *part_out, char *why, size_t why_size) ATTR_MUST_USE;
+/* Gives a loader; copies `options`. */
+struct rdb_loader *rdb_load_new(const struct rdb_load_options *options);
 
-/* True if the combined checksums of all file->part_count parts match the stored one. */
-bool rdb_load_is_checksum_valid(const struct rdb_load_file *file, const struct rdb_load_part *parts);
+/* Takes the loader, which may be NULL. No thread may be in rdb_load_run. */
+void rdb_load_free(struct rdb_loader *loader);
+
+/* Does one thread's share. Every thread calls it once, concurrently. */
+void rdb_load_run(struct rdb_loader *loader, unsigned thread);
+
+/* Valid once all those calls have returned, until rdb_load_free. */
+const struct rdb_load_result *rdb_load_result(const struct rdb_loader *loader);

@@ -155,7 +155,7 @@ static void recovery_prepare_generations(struct recovery *r) {
         return;
     }
     r->initial_engine_count = r->generation->shard_count;
-    recovery__rdb_open(r, path, r->initial_engine_count, true);
+    recovery__rdb_open(r, path, true);
     recovery__rdb_expect(r, base->bytes, base->crc);
 }
 
@@ -200,7 +200,7 @@ static void recovery_prepare(struct recovery *r) {
         recovery_prepare_aof(r);
     else {
         r->initial_engine_count = r->threads;
-        recovery__rdb_open(r, r->server->config->dbfilename, r->threads, false);
+        recovery__rdb_open(r, r->server->config->dbfilename, false);
     }
 }
 
@@ -460,8 +460,8 @@ static void recovery_run_step(struct recovery *r, struct shard *shard) {
     bool is_per_segment = r->step == STEP_SCAN || r->step == STEP_TRUNCATE || r->step == STEP_REPLAY;
     for (unsigned k = thread; is_per_segment && k < r->generation->shard_count; k += r->threads)
         recovery_step_segment(r, k);
-    for (unsigned k = thread; r->step == STEP_RDB_LOAD && k < r->engine_count; k += r->threads)
-        recovery__rdb_load(r, k);
+    if (r->step == STEP_RDB_LOAD)
+        recovery__rdb_load(r, thread);
     if (r->step == STEP_REDIS_WRITE)
         recovery__redis_write(r, thread);
     if (r->step == STEP_RESHARD_TAKE && r->reshard)
@@ -548,6 +548,8 @@ static void recovery_barrier(struct recovery *r, struct shard *shard) {
  * any later change. */
 static void recovery_advance(struct recovery *r) {
     r->step = recovery_next(r);
+    if (r->step == STEP_RDB_LOAD)
+        recovery__rdb_begin(r);
     if (r->step == STEP_OPEN)
         r->sync = aof_epoch_policy(r->server->config);
 }
@@ -564,6 +566,7 @@ bool recovery_run(struct recovery *r, struct shard *shard) {
 }
 
 bool recovery_run_single_thread(struct recovery *r) {
+    r->is_single_thread = true;
     while (r->step != STEP_DONE) {
         for (unsigned i = 0; i < r->threads; i++)
             recovery_run_step(r, r->server->shards[i]);

@@ -61,6 +61,7 @@ struct recovery {
     pthread_barrier_t barrier;
     atomic_bool has_failed; /* I1 */
     bool is_serving;
+    bool is_single_thread;         /* one thread runs every shard's steps in turn */
     bool is_read_only;             /* no file may change */
     bool is_aof;                   /* loading the AOF rather than dbfilename */
     const char *what;              /* subject of error messages */
@@ -104,17 +105,18 @@ void recovery__path(const struct recovery *r, unsigned k, char *path);
 
 /* ---- recovery_rdb.c: loading an RDB file ---- */
 
-/* Opens the file for loading into `parts` engines; copies `path`. `is_base`: AOF commands follow it. */
-void recovery__rdb_open(struct recovery *r, const char *path, unsigned parts, bool is_base);
+/* Opens the file for loading; copies `path`. `is_base`: AOF commands follow it. */
+void recovery__rdb_open(struct recovery *r, const char *path, bool is_base);
 
 /* The file must have this size and checksum. */
 void recovery__rdb_expect(struct recovery *r, uint64_t bytes, uint64_t crc);
 void recovery__rdb_close(struct recovery *r);
 
-/* Loads the keys of engine k. */
-void recovery__rdb_load(struct recovery *r, unsigned k);
+/* Thread 0 prepares the load into r->engines; then every thread does its share. */
+void recovery__rdb_begin(struct recovery *r);
+void recovery__rdb_load(struct recovery *r, unsigned thread);
 
-/* Verifies the checksum after all parts have been loaded. */
+/* Checks the result and the checksum after all threads have finished. */
 void recovery__rdb_verify(struct recovery *r);
 
 /* ---- recovery_redis.c: importing Redis files ---- */

@@ -13,22 +13,17 @@
 #include <stdio.h>
 #include <time.h>
 
-enum { EMPTY_LOGGED_MAX = 10 }; /* empty keys logged per part */
-
-/* The load state of one engine. */
-struct recovery_part {
-    struct recovery *recovery;
-    unsigned index;
-    struct rdb_load_part done;
-    unsigned empty_logged;
-};
+enum { EMPTY_LOGGED_MAX = 10 }; /* empty keys logged */
 
 struct recovery_rdb {
     char path[MANIFEST_PATH_MAX];
     bool has_expectation; /* the manifest records size and checksum */
     uint64_t expected_bytes, expected_crc;
-    struct rdb_load_file file;
-    struct recovery_part *parts;
+    int fd;
+    uint64_t size;
+    bool is_base;
+    struct rdb_loader *loader;
+    atomic_uint empty_logged;
 };
 
 /* Uses Redis's wording, which start scripts match. */
@@ -38,24 +33,19 @@ static void rdb_fail(struct recovery *r, const char *path, const char *why) {
                    "Fatal error loading the DB. Terminating server after rdb file reading failure.");
 }
 
-void recovery__rdb_open(struct recovery *r, const char *path, unsigned parts, bool is_base) {
+void recovery__rdb_open(struct recovery *r, const char *path, bool is_base) {
     struct recovery_rdb *rdb = mem_zalloc(sizeof *rdb);
     snprintf(rdb->path, sizeof rdb->path, "%s", path);
-    rdb->file = (struct rdb_load_file){.fs = r->location.fs,
-                                       .fd = -1,
-                                       .part_count = parts,
-                                       .keeps_expired = is_base || r->config->replicaof.count != 0};
-    rdb->parts = mem_zalloc(parts * sizeof *rdb->parts);
-    for (unsigned k = 0; k < parts; k++)
-        rdb->parts[k] = (struct recovery_part){.recovery = r, .index = k};
+    rdb->fd = -1;
+    rdb->is_base = is_base;
     r->rdb = rdb;
-    enum err e = io_fs_open(r->location.fs, path, O_RDONLY, 0, &rdb->file.fd);
+    enum err e = io_fs_open(r->location.fs, path, O_RDONLY, 0, &rdb->fd);
     if (e == ERR_OK)
-        e = io_fs_size(r->location.fs, rdb->file.fd, &rdb->file.size);
+        e = io_fs_size(r->location.fs, rdb->fd, &rdb->size);
     if (e != ERR_OK)
         rdb_fail(r, path, err_text(e)); /* I2 */
     else
-        atomic_fetch_add(&r->server->loading->total_bytes, rdb->file.size);
+        atomic_fetch_add(&r->server->loading->total_bytes, rdb->size);
 }
 
 void recovery__rdb_expect(struct recovery *r, uint64_t bytes, uint64_t crc) {
@@ -68,9 +58,9 @@ void recovery__rdb_close(struct recovery *r) {
     struct recovery_rdb *rdb = r->rdb;
     if (!rdb)
         return;
-    if (rdb->file.fd >= 0)
-        io_fs_close(rdb->file.fs, rdb->file.fd);
-    mem_free(rdb->parts);
+    if (rdb->fd >= 0)
+        io_fs_close(r->location.fs, rdb->fd);
+    rdb_load_free(rdb->loader);
     mem_free(rdb);
     r->rdb = NULL;
 }
@@ -117,11 +107,11 @@ static bool rdb_load_library(struct server *server, struct rdb_file_reader *f) {
 }
 
 static bool rdb_on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
-    struct recovery_part *part = ctx;
-    struct server *server = part->recovery->server;
+    struct recovery *r = ctx;
+    struct server *server = r->server;
     if (item == RDB_ITEM_FUNCTION)
         return rdb_load_library(server, f);
-    if (item == RDB_ITEM_AUX && !part->recovery->is_aof && part->recovery->config->replicaof.count != 0)
+    if (item == RDB_ITEM_AUX && !r->is_aof && r->config->replicaof.count != 0)
         rdb_note_position(server->loading, f->name.bytes, f->value.bytes);
     if (item == RDB_ITEM_AUX)
         rdb_log_aux(server, f);
@@ -134,13 +124,13 @@ static bool rdb_on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f
 }
 
 static void rdb_on_empty(void *ctx, struct bytes key) {
-    struct recovery_part *part = ctx;
+    struct recovery *r = ctx;
     struct buf name;
-    if (part->empty_logged++ >= EMPTY_LOGGED_MAX)
+    if (atomic_fetch_add(&r->rdb->empty_logged, 1) >= EMPTY_LOGGED_MAX)
         return;
     buf_init(&name);
     rdb_file_put_name(&name, key);
-    logger_log(&part->recovery->server->logger, LOGLEVEL_WARNING,
+    logger_log(&r->server->logger, LOGLEVEL_WARNING,
                "The RDB file has a value without elements: skipping empty key: %.*s", (int)name.len,
                name.len ? name.ptr : "");
     buf_deinit(&name);
@@ -148,20 +138,41 @@ static void rdb_on_empty(void *ctx, struct bytes key) {
 
 /* ---- load ---- */
 
-static enum err rdb_on_chunk(void *ctx, uint64_t offset) {
-    struct recovery_part *part = ctx;
-    if (part->index == 0) /* all parts advance at about the same rate */
-        atomic_store_explicit(&part->recovery->server->loading->loaded_bytes, offset, memory_order_relaxed);
-    return recovery__yield(part->recovery, part->index);
+static enum err rdb_read(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
+    const struct recovery *r = ctx;
+    atomic_store_explicit(&r->server->loading->loaded_bytes, offset, memory_order_relaxed);
+    return io_fs_read(r->location.fs, r->rdb->fd, to, len, offset, read_out);
 }
 
-void recovery__rdb_load(struct recovery *r, unsigned k) {
-    struct recovery_part *part = &r->rdb->parts[k];
-    struct rdb_load_ops ops = {part, rdb_on_chunk, rdb_on_item, rdb_on_empty};
-    char why[RECOVERY_WHY_MAX] = "";
-    enum err e = rdb_load(&r->rdb->file, r->engines[k], &ops, &part->done, why, sizeof why);
-    if (e != ERR_OK && !atomic_load(&r->has_failed)) /* log only once */
-        rdb_fail(r, r->rdb->path, why[0] ? why : err_text(e));
+static bool rdb_poll(void *ctx, unsigned thread, bool may_sleep) {
+    const struct recovery *r = ctx;
+    shard_run_loop_once(r->server->shards[thread], may_sleep);
+    return !atomic_load(&r->server->is_stopping);
+}
+
+static void rdb_wake(void *ctx, unsigned thread) {
+    const struct recovery *r = ctx;
+    io_wake(r->server->shards[thread]->io);
+}
+
+void recovery__rdb_begin(struct recovery *r) {
+    r->rdb->loader = rdb_load_new(&(struct rdb_load_options){
+        .source = {rdb_read, r},
+        .engines = r->engines,
+        .engine_count = r->engine_count,
+        .thread_count = r->is_single_thread ? 1 : r->threads,
+        .trusted_bytes = r->rdb->size,
+        .keeps_expired = r->rdb->is_base || r->config->replicaof.count != 0,
+        .ctx = r,
+        .poll = r->is_serving ? rdb_poll : NULL,
+        .wake = r->is_serving ? rdb_wake : NULL,
+        .on_item = rdb_on_item,
+        .on_empty = rdb_on_empty,
+    });
+}
+
+void recovery__rdb_load(struct recovery *r, unsigned thread) {
+    rdb_load_run(r->rdb->loader, thread);
 }
 
 /* ---- verify ---- */
@@ -169,22 +180,18 @@ void recovery__rdb_load(struct recovery *r, unsigned k) {
 void recovery__rdb_verify(struct recovery *r) {
     struct recovery_rdb *rdb = r->rdb;
     struct server *server = r->server;
-    struct rdb_load_part sum = {0};
-    struct rdb_load_part *parts = mem_alloc(rdb->file.part_count * sizeof *parts);
-    for (unsigned k = 0; k < rdb->file.part_count; k++) {
-        parts[k] = rdb->parts[k].done;
-        sum.keys += parts[k].keys;
-        sum.expired += parts[k].expired;
-        sum.empty += parts[k].empty;
+    const struct rdb_load_result *result = rdb_load_result(rdb->loader);
+    if (result->error != ERR_OK) {
+        rdb_fail(r, rdb->path, result->why);
+        return;
     }
-    bool is_valid = rdb_load_is_checksum_valid(&rdb->file, parts) || !server->config->rdbchecksum;
+    bool is_valid = result->is_checksum_valid || !server->config->rdbchecksum;
     if (rdb->has_expectation)
-        is_valid &= rdb->file.size == rdb->expected_bytes && parts[0].checksum_stored == rdb->expected_crc;
-    r->rdb_end = parts[0].end;
-    if (parts[0].checksum_stored == 0)
+        is_valid &= rdb->size == rdb->expected_bytes && result->checksum_stored == rdb->expected_crc;
+    r->rdb_end = result->end;
+    if (result->checksum_stored == 0)
         logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "RDB file was saved with checksum disabled: no check performed.");
-    mem_free(parts);
     if (!is_valid) {
         rdb_fail(r, rdb->path, "CRC error: the checksum is wrong; the file is damaged or was replaced");
         return;
@@ -193,7 +200,7 @@ void recovery__rdb_verify(struct recovery *r) {
     logger_log(&server->logger, LOGLEVEL_NOTICE,
                "Done loading RDB, keys loaded: %" PRIu64 ", keys expired: %" PRIu64
                ", empty keys skipped: %" PRIu64 ".",
-               sum.keys, sum.expired, sum.empty);
-    server->loading->rdb_keys_loaded = sum.keys;
-    server->loading->rdb_keys_expired = sum.expired;
+               result->keys, result->expired, result->empty);
+    server->loading->rdb_keys_loaded = result->keys;
+    server->loading->rdb_keys_expired = result->expired;
 }

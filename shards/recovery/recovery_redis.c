@@ -97,8 +97,7 @@ void recovery__redis_find(struct recovery *r) {
                redis->files.paths[0]);
     r->initial_engine_count = redis->has_commands ? 1 : r->threads;
     if (has_rdb)
-        recovery__rdb_open(r, redis->files.paths[0], r->initial_engine_count,
-                           redis->files.kind != REDIS_FILES_SNAPSHOT);
+        recovery__rdb_open(r, redis->files.paths[0], redis->files.kind != REDIS_FILES_SNAPSHOT);
 }
 
 void recovery__redis_close(struct recovery *r) {

@@ -119,5 +119,5 @@ bool replica_load__is_full(const struct replica_load *load);
 /* Advances the load, or cancels it if the link is closing. Unless it is pending, replica->load is NULL afterwards. */
 enum replica_load_result replica_load__run(struct shard *shard);
 
-/* True once the file has been received. */
+/* True while the shards are decoding the file. */
 bool replica_load__is_loading(const struct replica_load *load);

@@ -1,11 +1,14 @@
-/* replica_load.c: a replica's full sync: store the file, load it beside the old data, verify it, swap.
+/* replica_load.c: a replica's full sync: load the RDB file beside the old data, verify it, swap.
+ *
+ * The file is first stored in `dir` or, with repl-diskless-load, loaded as it arrives. In that case the reader on shard
+ * 0 runs the event loop until the link has appended more.
  *
  *   I1  nothing visible changes before the whole file has been loaded and its checksum verified, unless
  *       repl-diskless-load is flushdb.
  *   I2  the swap is one point of the serial order: a broadcast that waits for all key locks.
  *   I3  the AOF is closed before the swap and recreated after it, so new effects never follow old data.
- *   I4  while `pending` is not 0, the background thread owns `file`, `writing` and `io_result`, or each shard owns its
- *       part and may read `file`, `config`, `step` and `is_accepted`. Messages order the hand-overs. */
+ *   I4  while `pending` is not 0, the background thread owns `fd`, `file_bytes`, `writing` and `io_result`, or each
+ *       shard owns its part and may read `loader`, `config`, `step` and `is_accepted`. Messages order this. */
 #include "core/base/mem.h"
 #include "core/rdb/rdb_dump.h"
 #include "core/rdb/rdb_writer.h"
@@ -19,21 +22,17 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <sys/mman.h>
 
-enum { BUFFER_BYTES_MAX = 8 << 20, PROGRESS_MS = 5000, FREE_EFFORT = 16384 };
+enum { BUFFER_BYTES_MAX = 2 << 20, TRUSTED_STREAM_BYTES = 64 << 20, PROGRESS_MS = 5000, FREE_EFFORT = 16384 };
 
-enum load_step { STEP_RECEIVE, STEP_FLUSH, STEP_LOAD, STEP_SWAP, STEP_CLOSE };
+enum load_step { STEP_COUNT_KEYS, STEP_RECEIVE, STEP_FLUSH, STEP_LOAD, STEP_SWAP, STEP_CLOSE };
 
 struct replica_load_part {
     struct message message;
     struct lock_waiter waiter;
     struct replica_load *load;
-    struct shard *shard;
     struct engine engine; /* the new data */
-    struct rdb_load_part loaded;
-    enum err result;
-    char why[REPL_ERROR_SIZE];
+    bool has_keys;        /* the old data is not empty */
 };
 
 struct replica_load {
@@ -48,7 +47,12 @@ struct replica_load {
     struct background_io io;
     enum err io_result;
     struct buf received, writing;
-    struct rdb_load_file file;
+    size_t taken_bytes; /* of `writing`, by the reader of a diskless load */
+    bool is_diskless;
+    int fd;
+    uint64_t file_bytes;
+    struct rdb_loader *loader;
+    struct engine *engines[SHARDS_MAX];
     struct function_store functions;
     int64_t stream_db;
     struct replica_load_part *parts;
@@ -68,27 +72,23 @@ static void open_file(struct background_io *io) {
     char path[sizeof "temp-load-.rdb" + RUN_ID_CHARS];
     snprintf(path, sizeof path, "temp-load-%s.rdb", load->server->run_id);
     int fd;
-    load->io_result = io_fs_open(load->file.fs, path, O_RDWR | O_CREAT | O_EXCL, 0600, &fd);
+    load->io_result = io_fs_open(io_fs_real(), path, O_RDWR | O_CREAT | O_EXCL, 0600, &fd);
     if (load->io_result == ERR_OK) {
-        load->file.fd = fd;
-        load->io_result = io_fs_unlink(load->file.fs, path);
-    } else if (load->config->repl_diskless_load != REPL_DISKLESS_LOAD_DISABLED &&
-               (load->file.fd = memfd_create(path, MFD_CLOEXEC)) >= 0) {
-        load->io_result = ERR_OK;
+        load->fd = fd;
+        load->io_result = io_fs_unlink(io_fs_real(), path);
     }
 }
 
 static void write_file(struct background_io *io) {
     struct replica_load *load = CONTAINER_OF(io, struct replica_load, io);
-    load->io_result = io_fs_write(load->file.fs, load->file.fd, buf_bytes(&load->writing), load->file.size);
-    load->file.size += load->writing.len;
-    load->writing.len = 0;
+    load->io_result = io_fs_write(io_fs_real(), load->fd, buf_bytes(&load->writing), load->file_bytes);
+    load->file_bytes += load->writing.len;
 }
 
 static void close_file(struct background_io *io) {
     struct replica_load *load = CONTAINER_OF(io, struct replica_load, io);
-    if (load->file.fd >= 0)
-        (void)io_fs_close(load->file.fs, load->file.fd);
+    if (load->fd >= 0)
+        (void)io_fs_close(io_fs_real(), load->fd);
 }
 
 static void on_io_done(struct shard *shard, struct background_io *io) {
@@ -117,19 +117,54 @@ static void return_part(struct shard *shard, struct replica_load_part *part) {
     repl_wake(shard);
 }
 
-static enum err on_chunk(void *ctx, uint64_t offset) {
-    struct replica_load_part *part = ctx;
-    struct server *server = part->shard->server;
-    if (atomic_load(&server->is_stopping) || atomic_load(&part->load->is_canceled))
-        return ERR_CANCELED;
-    if (part->shard->index == 0)
-        atomic_store(&server->loading->loaded_bytes, offset);
-    return loading_process_events(part->shard) ? ERR_OK : ERR_CANCELED;
+static bool poll_shard(void *ctx, unsigned index, bool may_sleep) {
+    struct replica_load *load = ctx;
+    if (atomic_load(&load->server->is_stopping) || atomic_load(&load->is_canceled))
+        return false;
+    shard_run_loop_once(load->server->shards[index], may_sleep);
+    return true;
+}
+
+static void wake_shard(void *ctx, unsigned index) {
+    const struct replica_load *load = ctx;
+    io_wake(load->server->shards[index]->io);
+}
+
+/* Moves what has been received to `writing`, which makes room for the link. */
+static void swap_buffers(struct replica_load *load) {
+    struct buf spare = load->writing;
+    load->writing = load->received;
+    load->received = spare;
+    load->received.len = load->taken_bytes = 0;
+    repl_wake(load->server->shards[0]);
+}
+
+/* Called on shard 0 only. */
+static enum err read_input(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
+    struct replica_load *load = ctx;
+    atomic_store(&load->server->loading->loaded_bytes, offset);
+    if (!load->is_diskless)
+        return io_fs_read(io_fs_real(), load->fd, to, len, offset, read_out);
+    for (*read_out = 0; *read_out < len;) {
+        size_t left = load->writing.len - load->taken_bytes;
+        size_t count = left < len - *read_out ? left : len - *read_out;
+        if (count != 0)
+            memcpy((char *)to + *read_out, load->writing.ptr + load->taken_bytes, count);
+        else if (load->received.len != 0)
+            swap_buffers(load);
+        else if (load->server->replica->handshake.state == REPL_HANDSHAKE_DONE)
+            break;
+        else if (!poll_shard(load, 0, true))
+            return ERR_CANCELED;
+        *read_out += count;
+        load->taken_bytes += count;
+    }
+    return ERR_OK;
 }
 
 /* Called on shard 0 only. */
 static bool on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
-    struct replica_load *load = ((struct replica_load_part *)ctx)->load;
+    struct replica_load *load = ctx;
     struct function_load how = {.is_replacing = true, .is_replay = true};
     struct buf name = {0}, error = {0};
     bool is_valid = true;
@@ -156,15 +191,13 @@ void replication_load(struct shard *shard) {
     if (LIKELY(part == NULL))
         return;
     const struct server *server = shard->server;
-    struct rdb_load_ops ops = {.ctx = part, .on_chunk = on_chunk, .on_item = on_item};
     shard->replication->load_part = NULL;
-    while (!engine_free_step(&shard->engine, FREE_EFFORT) && on_chunk(part, 0) == ERR_OK)
+    while (!engine_free_step(&shard->engine, FREE_EFFORT) && poll_shard(part->load, shard->index, false))
         continue;
     engine_init(&part->engine, part->load->config, server->hash_seed, shard->index, server->shard_count,
                 server->handlers);
     engine_set_clock(&part->engine, shard->engine.now_us);
-    part->result =
-        rdb_load(&part->load->file, &part->engine, &ops, &part->loaded, part->why, sizeof part->why);
+    rdb_load_run(part->load->loader, shard->index);
     return_part(shard, part);
 }
 
@@ -189,13 +222,17 @@ static void swap_functions(struct replica_load *load) {
 
 static void swap_part(struct shard *shard, struct lock_waiter *waiter) {
     struct replica_load_part *part = CONTAINER_OF(waiter, struct replica_load_part, waiter);
+    for (int db = 0; part->load->step == STEP_COUNT_KEYS && db < shard->engine.db_count; db++)
+        part->has_keys |= shard->engine.dbs[db] != NULL && keyspace_count(shard->engine.dbs[db]) != 0;
     for (int db = 0; part->load->step == STEP_FLUSH && db < shard->engine.db_count; db++)
         engine_drop_db(&shard->engine, db);
     if (part->load->is_accepted) {
         engine_replace_dbs(&shard->engine, &part->engine);
-        shard->engine.stats.dirty += part->loaded.keys + 1; /* for the save points */
-        if (shard->index == 0)
+        if (shard->index == 0) {
+            shard->engine.stats.dirty +=
+                rdb_load_result(part->load->loader)->keys + 1; /* for the save points */
             swap_functions(part->load);
+        }
     }
     if (part->load->step == STEP_SWAP)
         engine_deinit(&part->engine);
@@ -218,7 +255,6 @@ static void broadcast(struct shard *shard, struct replica_load *load, enum load_
     load->pending = load->server->shard_count;
     for (unsigned i = 0; i < load->pending; i++) {
         load->parts[i].load = load;
-        load->parts[i].shard = load->server->shards[i];
         load->parts[i].message.run = step == STEP_LOAD ? on_load : on_swap;
         messages[i] = &load->parts[i].message;
     }
@@ -231,10 +267,20 @@ void replica_load__begin(struct shard *shard) {
     load->server = server;
     load->config = config_clone(server->config);
     load->parts = mem_zalloc(server->shard_count * sizeof *load->parts);
-    load->file = (struct rdb_load_file){
-        .fs = io_fs_real(), .fd = -1, .part_count = server->shard_count, .keeps_expired = true};
+    load->fd = -1;
     function_store_init(&load->functions, load->config->redis_version);
-    submit(shard, load, STEP_RECEIVE, open_file);
+    if (load->config->repl_diskless_load == REPL_DISKLESS_LOAD_ON_EMPTY_DB)
+        broadcast(shard, load, STEP_COUNT_KEYS);
+}
+
+static void begin_receiving(struct shard *shard, struct replica_load *load) {
+    load->is_diskless = load->config->repl_diskless_load != REPL_DISKLESS_LOAD_DISABLED;
+    for (unsigned i = 0; i < load->server->shard_count; i++)
+        load->is_diskless &= !load->parts[i].has_keys;
+    load->step = STEP_RECEIVE;
+    if (!load->is_diskless)
+        submit(shard, load, STEP_RECEIVE, open_file);
+    repl_wake(shard);
 }
 
 void replica_load__append(struct replica_load *load, struct bytes data) {
@@ -265,7 +311,23 @@ static void begin_loading(struct shard *shard, struct replica_load *load) {
         repl_primary__deactivate(shard, NULL);
         server->primary->backlog = (struct repl_backlog){0}; /* sentinels prefer the highest offset */
     }
-    atomic_store(&server->loading->total_bytes, load->file.size);
+    for (unsigned i = 0; i < server->shard_count; i++)
+        load->engines[i] = &load->parts[i].engine;
+    load->loader = rdb_load_new(&(struct rdb_load_options){
+        .source = {read_input, load},
+        .engines = load->engines,
+        .engine_count = server->shard_count,
+        .thread_count = server->shard_count,
+        .trusted_bytes = load->is_diskless ? TRUSTED_STREAM_BYTES : load->file_bytes,
+        .keeps_expired = true,
+        .ctx = load,
+        .poll = poll_shard,
+        .wake = wake_shard,
+        .on_item = on_item,
+    });
+    int64_t announced_bytes = server->replica->handshake.total_bytes;
+    atomic_store(&server->loading->total_bytes,
+                 announced_bytes < 0 ? load->file_bytes : (uint64_t)announced_bytes);
     atomic_store(&server->loading->loaded_bytes, 0);
     server->loading->started_ms = io_wall_ms(shard->io);
     load->is_refusing_clients = load->config->repl_diskless_load != REPL_DISKLESS_LOAD_SWAPDB;
@@ -280,10 +342,10 @@ static void after_write(struct shard *shard, struct replica_load *load) {
         fail(shard, load, "cannot write a temporary file in dir", err_text(load->io_result));
     if (atomic_load(&load->is_canceled)) {
         end_loading(shard, load);
+    } else if (load->is_diskless && load->received.len != 0) {
+        begin_loading(shard, load);
     } else if (load->received.len != 0) {
-        struct buf spare = load->writing;
-        load->writing = load->received;
-        load->received = spare;
+        swap_buffers(load);
         submit(shard, load, STEP_RECEIVE, write_file);
     } else if (server->replica->handshake.state == REPL_HANDSHAKE_DONE) {
         begin_loading(shard, load);
@@ -291,25 +353,20 @@ static void after_write(struct shard *shard, struct replica_load *load) {
 }
 
 static void verify(struct shard *shard, struct replica_load *load) {
-    struct rdb_load_part loaded[SHARDS_MAX] = {0};
-    for (unsigned i = 0; i < load->file.part_count; i++) {
-        const struct replica_load_part *part = &load->parts[i];
-        loaded[i] = part->loaded;
-        if (part->result != ERR_OK) {
-            fail(shard, load, "cannot load the RDB file", part->why[0] ? part->why : err_text(part->result));
-            return;
-        }
-    }
-    if (loaded[0].end != load->file.size || !rdb_load_is_checksum_valid(&load->file, loaded))
+    const struct rdb_load_result *result = rdb_load_result(load->loader);
+    const struct repl_handshake *h = &load->server->replica->handshake;
+    if (result->error != ERR_OK)
+        fail(shard, load, "cannot load the RDB file", result->why);
+    else if (h->state != REPL_HANDSHAKE_DONE || result->end != (uint64_t)h->read_bytes ||
+             !result->is_checksum_valid)
         fail(shard, load, "the RDB file is corrupt", "wrong checksum or length");
 }
 
 static void adopt_history(struct server *server, const struct replica_load *load) {
     const struct repl_handshake *h = &server->replica->handshake;
     replica_role__adopt_history(server, h->id, h->offset, load->stream_db < 0 ? 0 : (int)load->stream_db);
-    server->loading->rdb_keys_loaded = server->loading->rdb_keys_expired = 0;
-    for (unsigned i = 0; i < server->shard_count; i++)
-        server->loading->rdb_keys_loaded += load->parts[i].loaded.keys;
+    server->loading->rdb_keys_loaded = rdb_load_result(load->loader)->keys;
+    server->loading->rdb_keys_expired = 0;
 }
 
 static void after_load(struct shard *shard, struct replica_load *load) {
@@ -326,6 +383,7 @@ static enum replica_load_result finish(struct replica_load *load) {
     bool is_accepted = load->is_accepted;
     load->server->replica->load = NULL;
     function_store_deinit(&load->functions);
+    rdb_load_free(load->loader);
     config_free(load->config);
     buf_deinit(&load->received);
     buf_deinit(&load->writing);
@@ -340,7 +398,7 @@ enum replica_load_result replica_load__run(struct shard *shard) {
     if (server->replica->state == REPLICA_LINK_CLOSING)
         atomic_store(&load->is_canceled, true);
     if (repl_now_ms(shard) >= load->progress_at_ms) {
-        uint64_t loaded = load->step == STEP_RECEIVE ? 0 : atomic_load(&server->loading->loaded_bytes);
+        uint64_t loaded = load->loader == NULL ? 0 : atomic_load(&server->loading->loaded_bytes);
         load->progress_at_ms = repl_now_ms(shard) + PROGRESS_MS;
         logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "Full sync: %" PRId64 " bytes received, %" PRIu64 " loaded",
@@ -349,6 +407,7 @@ enum replica_load_result replica_load__run(struct shard *shard) {
     if (load->pending != 0) /* I4 */
         return REPLICA_LOAD_PENDING;
     switch (load->step) {
+    case STEP_COUNT_KEYS: begin_receiving(shard, load); break;
     case STEP_RECEIVE: after_write(shard, load); break;
     case STEP_FLUSH: broadcast(shard, load, STEP_LOAD); break;
     case STEP_LOAD: after_load(shard, load); break;

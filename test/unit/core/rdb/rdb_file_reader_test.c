@@ -109,31 +109,6 @@ Test(rdb_file_reader, parallel_readers_load_their_keys) {
     buf_deinit(&out);
 }
 
-Test(rdb_file_reader, readers_share_the_checksum) {
-    static struct digest digests[ENTRIES];
-    struct rng rng;
-    struct buf out;
-    rng_init(&rng, 6);
-    buf_init(&out);
-    make_file(&rng, ENTRIES, &out, digests);
-    struct bytes file = buf_bytes(&out);
-    uint64_t cut = out.len / 3, crc = 0, found = 0;
-    for (int part = 0; part < 2; part++) {
-        struct rdb_file_reader f;
-        enum rdb_item item;
-        rdb_file_open(&f, source_of(&file));
-        f.window.sum.from = part ? cut : 0;
-        f.window.sum.to = part ? UINT64_MAX : cut;
-        while ((item = rdb_file_next(&f)) != RDB_ITEM_END)
-            cr_assert_neq(item, RDB_ITEM_BAD, "%s", f.why);
-        crc = part ? crc64_combine(crc, f.checksum_computed, f.checksum_offset - cut) : f.checksum_computed;
-        found = f.checksum_stored;
-        rdb_file_close(&f);
-    }
-    cr_expect_eq(crc, found);
-    buf_deinit(&out);
-}
-
 Test(rdb_file_reader, a_truncated_file_is_rejected) {
     struct digest digests[12];
     struct rng rng;
