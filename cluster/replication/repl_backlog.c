@@ -80,5 +80,5 @@ bool repl_backlog_is_compatible(const struct repl_backlog *backlog, int64_t offs
     for (unsigned higher = level + 1; higher < REPL_LEVEL_COUNT; higher++)
         if (backlog->level_end[higher] > offset)
             return false;
-    return true;
+    return backlog->excluded_end[level] <= offset;
 }

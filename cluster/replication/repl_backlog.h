@@ -12,7 +12,8 @@ struct repl_backlog {
     int64_t end;
     int64_t write_end;                   /* end of the last transaction; excludes later PINGs and GETACKs */
     int64_t level_end[REPL_LEVEL_COUNT]; /* end of the last command that needs each level */
-    int db;                              /* last SELECTed, if has_db */
+    int64_t excluded_end[REPL_LEVEL_COUNT]; /* end of the last relayed command that each level lacks */
+    int db;                                 /* last SELECTed, if has_db */
     bool has_db;
 };
 

@@ -40,6 +40,8 @@ void repl_handshake_init(struct repl_handshake *h, const struct repl_handshake_o
     if (options->announced_ip)
         put_option(h, "ip-address", options->announced_ip);
     put_option(h, "version", "9.0.0"); /* without it, Valkey cannot send hash field TTLs */
+    if (options->is_uncompressed)
+        put_option(h, "rdb-no-compress", "1");
     put_option(h, "capa", "eof");
     put_option(h, "capa", "psync2");
     put_option(h, "capa", "basalt");

@@ -40,7 +40,8 @@ struct repl_handshake_options {
     int announced_port;
     const char *id; /* of the history to continue, up to `offset`; NULL: ask for a full sync */
     int64_t offset;
-    bool is_failover; /* ask the peer to become the primary */
+    bool is_uncompressed; /* ask for an RDB file without LZF */
+    bool is_failover;     /* ask the peer to become the primary */
 };
 
 struct repl_handshake {

@@ -2,10 +2,11 @@
 #include "cluster/replication/repl_peer.h"
 
 #include "core/base/num.h"
+#include "core/rdb/rdb_format.h"
 
 #include <ctype.h>
 
-enum { QUOTE_MAX = 128, VALKEY_FIELD_TTL_MAJOR = 9 };
+enum { QUOTE_MAX = 128, VALKEY_FIELD_TTL_MAJOR = 9, RDB_VERSION_REDIS_8_8 = 14 };
 
 /* Each setter returns NULL or the text of an error reply. */
 
@@ -32,8 +33,12 @@ static const char *set_host(struct repl_peer *peer, struct bytes value) {
 static const char *set_capability(struct repl_peer *peer, struct bytes value) {
     if (bytes_is_word(value, "psync2"))
         peer->has_psync2 = true;
-    if (bytes_is_word(value, "rdb-channel-repl") || bytes_is_word(value, "basalt"))
+    if (bytes_is_word(value, "rdb-channel-repl"))
         peer->level = REPL_LEVEL_REDIS_8;
+    if (bytes_is_word(value, "basalt"))
+        peer->level = REPL_LEVEL_BASALT;
+    if (bytes_is_word(value, "eof"))
+        peer->has_eof = true;
     return NULL;
 }
 
@@ -47,10 +52,30 @@ static const char *set_version(struct repl_peer *peer, struct bytes value) {
     return NULL;
 }
 
-static const char *set_rdb_only(struct repl_peer *peer, struct bytes value) {
+static const char *set_flag(bool *flag, struct bytes value) {
     if (!bytes_is_word(value, "0") && !bytes_is_word(value, "1"))
         return "ERR value is out of range, value must between 0 and 1";
-    peer->is_rdb_only = value.ptr[0] == '1';
+    *flag = value.ptr[0] == '1';
+    return NULL;
+}
+
+static const char *set_rdb_only(struct repl_peer *peer, struct bytes value) {
+    return set_flag(&peer->is_rdb_only, value);
+}
+
+static const char *set_no_compress(struct repl_peer *peer, struct bytes value) {
+    return set_flag(&peer->is_uncompressed, value);
+}
+
+/* The checksum is cheap, so it is sent anyway. */
+static const char *set_no_checksum(ATTR_UNUSED struct repl_peer *peer, struct bytes value) {
+    return set_flag(&(bool){false}, value);
+}
+
+static const char *set_filter(struct repl_peer *peer, struct bytes value) {
+    if (value.len != 0 && !bytes_is_word(value, "functions"))
+        return "ERR Unsupported rdb-filter-only option";
+    peer->filter = value.len != 0 ? REPL_FILTER_FUNCTIONS : REPL_FILTER_EMPTY;
     return NULL;
 }
 
@@ -59,8 +84,14 @@ bool repl_peer_configure(struct repl_peer *peer, struct bytes option, struct byt
         const char *name;
         const char *(*set)(struct repl_peer *peer, struct bytes value);
     } options[] = {
-        {"listening-port", set_port}, {"ip-address", set_host},   {"capa", set_capability},
-        {"version", set_version},     {"rdb-only", set_rdb_only},
+        {"listening-port", set_port},
+        {"ip-address", set_host},
+        {"capa", set_capability},
+        {"version", set_version},
+        {"rdb-only", set_rdb_only},
+        {"rdb-no-compress", set_no_compress},
+        {"rdb-no-checksum", set_no_checksum},
+        {"rdb-filter-only", set_filter},
     };
     for (size_t i = 0; i < COUNT_OF(options); i++) {
         if (!bytes_is_word(option, options[i].name))
@@ -75,11 +106,33 @@ bool repl_peer_configure(struct repl_peer *peer, struct bytes option, struct byt
     return false;
 }
 
+static const struct {
+    unsigned rdb_version;
+    const char *limitation;
+} levels[REPL_LEVEL_COUNT] = {
+    [REPL_LEVEL_REDIS_7] =
+        {RDB_VERSION_COMMON,
+         "this replica cannot receive hash field TTLs, Redis 8 stream features (IDMP, XNACK, DELREF, ACKED) "
+         "or newer relayed commands; stop using them, or use a Redis 8.8 replica"},
+    [REPL_LEVEL_VALKEY_9] =
+        {RDB_VERSION_VALKEY,
+         "this replica cannot receive Redis 8 stream features (IDMP, XNACK, DELREF, ACKED) or relayed Redis "
+         "8 commands; stop using them, or use a Redis 8.8 replica"},
+    [REPL_LEVEL_REDIS_8_0] = {RDB_VERSION_FIELD_TTL,
+                              "Redis 8.0 cannot receive IDMP, XNACK, DELREF, ACKED or newer relayed "
+                              "commands; if this replica is newer, set repl-redis8-version"},
+    [REPL_LEVEL_REDIS_8_2] = {RDB_VERSION_FIELD_TTL,
+                              "Redis 8.2 cannot receive IDMP, XNACK or newer relayed commands; if this "
+                              "replica is 8.8, set repl-redis8-version"},
+    [REPL_LEVEL_REDIS_8] = {RDB_VERSION_REDIS_8_8,
+                            "this replica cannot receive a relayed command that Redis 8.8 lacks"},
+    [REPL_LEVEL_BASALT] = {RDB_VERSION_REDIS_8_8, "this replica cannot receive the data; upgrade it"},
+};
+
+unsigned repl_peer_rdb_version(enum repl_level level) {
+    return levels[level].rdb_version;
+}
+
 const char *repl_peer_limitation(enum repl_level level) {
-    if (level == REPL_LEVEL_REDIS_7)
-        return "this replica cannot receive hash field TTLs or Redis 8 stream features (IDMP, XNACK, DELREF, "
-               "ACKED); stop using them, or use a Redis 8.8 replica";
-    return "this replica cannot receive Redis 8 stream features (IDMP, XNACK, DELREF, ACKED); stop using "
-           "them, "
-           "or use a Redis 8.8 replica";
+    return levels[level].limitation;
 }

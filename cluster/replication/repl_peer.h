@@ -8,11 +8,14 @@
 
 #include <stdint.h>
 
-/* Each level understands the commands of the lower ones. */
+/* Each level understands the commands that Basalt produces for the lower ones. */
 enum repl_level {
     REPL_LEVEL_REDIS_7,
-    REPL_LEVEL_VALKEY_9, /* adds hash field TTLs */
-    REPL_LEVEL_REDIS_8,  /* adds the newer stream features */
+    REPL_LEVEL_VALKEY_9,  /* adds hash field TTLs */
+    REPL_LEVEL_REDIS_8_0, /* the same commands, with another RDB format */
+    REPL_LEVEL_REDIS_8_2, /* adds XDELEX, XACKDEL, DELREF and ACKED */
+    REPL_LEVEL_REDIS_8,   /* 8.8: adds IDMP and XNACK */
+    REPL_LEVEL_BASALT,    /* also reads what only Valkey sends */
     REPL_LEVEL_COUNT,
 };
 
@@ -23,13 +26,23 @@ struct repl_peer {
     char host[REPL_PEER_HOST_MAX]; /* NUL-terminated */
     int port;                      /* on which it listens */
     enum repl_level level;
-    bool has_psync2;  /* expects the replication ID after +CONTINUE */
-    bool is_rdb_only; /* wants a snapshot and no stream */
+    bool has_psync2;      /* expects the replication ID after +CONTINUE */
+    bool is_rdb_only;     /* wants a snapshot and no stream */
+    bool has_eof;         /* accepts an RDB file of unknown length */
+    bool is_uncompressed; /* prefers a file without LZF */
+    enum {
+        REPL_FILTER_NONE,
+        REPL_FILTER_FUNCTIONS,
+        REPL_FILTER_EMPTY
+    } filter; /* other than NONE: wants no keys */
 };
 
 /* Applies one REPLCONF option other than ACK, FACK and GETACK. On failure appends the error reply's text. */
 bool repl_peer_configure(struct repl_peer *peer, struct bytes option, struct bytes value,
                          struct buf *error) ATTR_MUST_USE;
+
+/* The newest RDB version that a replica of this level reads. */
+unsigned repl_peer_rdb_version(enum repl_level level);
 
 /* A sentence for the log that says what a replica of this level cannot receive, and what to do. */
 const char *repl_peer_limitation(enum repl_level level);

@@ -10,11 +10,15 @@ enum { KEEPALIVE_MS = 1000, PIECE_BYTES_MAX = 4 << 20 };
 
 void repl_replica_init(struct repl_replica *replica, const struct repl_peer *peer, bool is_psync,
                        int64_t now_ms) {
-    *replica = (struct repl_replica){
-        .peer = *peer, .is_psync = is_psync, .ack = {-1, -1}, .alive_ms = now_ms, .keepalive_ms = now_ms};
-    /* Tools such as redis-cli announce no port and apply nothing. */
-    if (peer->is_rdb_only || (!is_psync && peer->port == 0))
-        replica->peer.level = REPL_LEVEL_REDIS_8;
+    *replica = (struct repl_replica){.peer = *peer,
+                                     .is_psync = is_psync,
+                                     .ack = {-1, -1},
+                                     .attached_ms = now_ms,
+                                     .alive_ms = now_ms,
+                                     .keepalive_ms = now_ms};
+    replica->is_tool = replica->peer.is_rdb_only || (!is_psync && peer->port == 0);
+    if (replica->is_tool)
+        replica->peer.level = REPL_LEVEL_BASALT;
 }
 
 bool repl_replica_continue(struct repl_replica *replica, const struct repl_backlog *backlog, const char *id,
@@ -39,19 +43,36 @@ void repl_replica_begin_snapshot(struct repl_replica *replica, struct repl_backl
     backlog->has_db = false; /* this replica has not seen the last SELECT */
 }
 
-void repl_replica_begin_transfer(struct repl_replica *replica, const char *id, uint64_t rdb_bytes,
-                                 int64_t now_ms, struct buf *out) {
+static void begin_sending(struct repl_replica *replica, const char *id, int64_t now_ms, struct buf *out) {
     must(replica->state == REPL_STATE_SAVING);
     replica->state = REPL_STATE_SENDING;
     replica->alive_ms = now_ms;
     if (replica->is_psync)
         buf_printf(out, "+FULLRESYNC %s %" PRId64 "\r\n", id, replica->offset);
+}
+
+void repl_replica_begin_transfer(struct repl_replica *replica, const char *id, uint64_t rdb_bytes,
+                                 int64_t now_ms, struct buf *out) {
+    begin_sending(replica, id, now_ms, out);
     buf_printf(out, "$%" PRIu64 "\r\n", rdb_bytes);
 }
 
 void repl_replica_end_transfer(struct repl_replica *replica) {
     must(replica->state == REPL_STATE_SENDING);
     replica->state = replica->peer.is_rdb_only ? REPL_STATE_CLOSING : REPL_STATE_ONLINE;
+}
+
+void repl_replica_begin_eof_transfer(struct repl_replica *replica, const char *id, const char *mark,
+                                     int64_t now_ms, struct buf *out) {
+    begin_sending(replica, id, now_ms, out);
+    buf_printf(out, "$EOF:%s\r\n", mark);
+}
+
+/* A stock replica recognizes the mark only at the end of what it has received. */
+void repl_replica_end_eof_transfer(struct repl_replica *replica, const char *mark, struct buf *out) {
+    repl_replica_end_transfer(replica);
+    replica->is_awaiting_ack = true;
+    buf_put_bytes(out, bytes_cstr(mark));
 }
 
 /* After -ERR a replica would fall back to SYNC. */
@@ -63,7 +84,7 @@ void repl_replica_refuse(struct repl_replica *replica, const char *reason, struc
 
 void repl_replica_poll(struct repl_replica *replica, const struct repl_backlog *backlog, int64_t now_ms,
                        struct buf *out) {
-    if (replica->state == REPL_STATE_ONLINE && replica->offset < backlog->end) {
+    if (replica->state == REPL_STATE_ONLINE && !replica->is_awaiting_ack && replica->offset < backlog->end) {
         replica->offset += (int64_t)repl_backlog_read(backlog, replica->offset, PIECE_BYTES_MAX, out);
     } else if (replica->state < REPL_STATE_SENDING &&
                now_ms - replica->keepalive_ms >= KEEPALIVE_MS) { /* I1 */

@@ -26,7 +26,10 @@ struct repl_ack {
 struct repl_replica {
     struct repl_peer peer;
     enum repl_state state;
-    bool is_psync;  /* false: SYNC, whose clients never acknowledge */
+    bool is_psync;        /* false: SYNC, whose clients never acknowledge */
+    bool is_tool;         /* such as redis-cli: announces no port and applies nothing */
+    bool is_awaiting_ack; /* the stream is held back until the owner has seen an ACK and clears this */
+    int64_t attached_ms;
     int64_t offset; /* of the next stream byte to send; from SAVING on */
     struct repl_ack ack;
     int64_t alive_ms;     /* last input, or progress of the transfer */
@@ -48,6 +51,11 @@ void repl_replica_begin_snapshot(struct repl_replica *replica, struct repl_backl
 void repl_replica_begin_transfer(struct repl_replica *replica, const char *id, uint64_t rdb_bytes,
                                  int64_t now_ms, struct buf *out);
 void repl_replica_end_transfer(struct repl_replica *replica);
+
+/* The same for a file of unknown length. `mark` is a string of 40 random characters. */
+void repl_replica_begin_eof_transfer(struct repl_replica *replica, const char *id, const char *mark,
+                                     int64_t now_ms, struct buf *out);
+void repl_replica_end_eof_transfer(struct repl_replica *replica, const char *mark, struct buf *out);
 
 /* Refuses the sync before the transfer, in a way that makes a stock replica keep its data and retry. */
 void repl_replica_refuse(struct repl_replica *replica, const char *reason, struct buf *out);

@@ -16,6 +16,10 @@ static void need_field_ttls(struct repl_log *log, const struct effect *effect) {
     put_unchanged(log, effect, REPL_LEVEL_VALKEY_9);
 }
 
+static void need_redis_8_2(struct repl_log *log, const struct effect *effect) {
+    put_unchanged(log, effect, REPL_LEVEL_REDIS_8_2);
+}
+
 static void need_redis_8(struct repl_log *log, const struct effect *effect) {
     put_unchanged(log, effect, REPL_LEVEL_REDIS_8);
 }
@@ -25,7 +29,7 @@ static void check_trim(struct repl_log *log, const struct effect *effect) {
     const struct bytes *argv = effect->argv;
     bool is_new = effect->argc > 5 && (bytes_is_word(argv[2], "maxlen") || bytes_is_word(argv[2], "minid")) &&
                   (bytes_is_word(argv[5], "delref") || bytes_is_word(argv[5], "acked"));
-    put_unchanged(log, effect, is_new ? REPL_LEVEL_REDIS_8 : REPL_LEVEL_REDIS_7);
+    put_unchanged(log, effect, is_new ? REPL_LEVEL_REDIS_8_2 : REPL_LEVEL_REDIS_7);
 }
 
 /* Basalt always frees in the background. A Redis 8.8 replica that loses its link during a synchronous flush also
@@ -131,8 +135,8 @@ void repl_rewrite(struct repl_log *log, const struct effect *effect) {
     } rules[] = {
         RULE("xadd", check_trim),           RULE("xtrim", check_trim),
         RULE("xnack", need_redis_8),        RULE("hsetex", rewrite_hsetex),
-        RULE("lmovem", put_value),          RULE("xdelex", need_redis_8),
-        RULE("restore", put_value),         RULE("xackdel", need_redis_8),
+        RULE("lmovem", put_value),          RULE("xdelex", need_redis_8_2),
+        RULE("restore", put_value),         RULE("xackdel", need_redis_8_2),
         RULE("xcfgset", need_redis_8),      RULE("flushdb", rewrite_flush),
         RULE("flushall", rewrite_flush),    RULE("function", rewrite_function),
         RULE("hpersist", rewrite_hpersist), RULE("hpexpireat", need_field_ttls),

@@ -1,6 +1,7 @@
 /* repl_stream.c: parses the primary's commands and matches them with their replies. */
 #include "cluster/replication/repl_stream.h"
 
+#include "cluster/replication/repl_relay.h"
 #include "core/resp/resp_parse_fast.h"
 #include "core/resp/resp_read.h"
 
@@ -13,6 +14,7 @@ enum { KEEP_BYTES = 1 << 20, NAME_BYTES_MAX = 40, REPLY_BYTES_MAX = 200 };
 struct pending_command {
     size_t bytes;
     enum repl_command_kind kind;
+    unsigned excluded_levels;
 };
 
 /* The primary has accepted these commands, so the limits for clients do not apply. */
@@ -95,7 +97,9 @@ void repl_stream_parse(struct repl_stream *s, struct conn_window *window) {
 
 void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *request,
                              enum repl_command_kind kind) {
-    struct pending_command command = {request->end - s->routed, kind};
+    struct pending_command command = {request->end - s->routed, kind, 0};
+    if (request->command != NULL && command_arity_ok(request->command, request->argc))
+        command.excluded_levels = repl_relay_excluded_levels(request->command, request->argc, request->argv);
     buf_put(&s->pending, &command, sizeof command);
     s->routed = request->end;
 }
@@ -150,8 +154,13 @@ void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct rep
         }
         s->answered += command.bytes;
         s->is_ack_due |= command.kind == REPL_COMMAND_GETACK;
-        if (command.kind != REPL_COMMAND_QUEUED)
-            s->applied = s->answered;
+        s->excluded_levels |= command.excluded_levels;
+        if (command.kind == REPL_COMMAND_QUEUED)
+            continue;
+        s->applied = s->answered;
+        for (unsigned level = 0; s->excluded_levels != 0; level++, s->excluded_levels >>= 1)
+            if (s->excluded_levels & 1)
+                backlog->excluded_end[level] = backlog->end + (int64_t)(s->applied - from);
     }
     if (taken == 0)
         return;

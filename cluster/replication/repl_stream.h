@@ -31,6 +31,7 @@ struct repl_stream {
     struct buf input;
     size_t applied, answered, routed; /* positions in `input`, ascending */
     struct buf pending;               /* one record per command between `answered` and `routed` */
+    unsigned excluded_levels;         /* of the commands between `applied` and `answered` (repl_relay.h) */
     struct resp_parser parser;
 };
 

@@ -14,6 +14,8 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -169,6 +171,11 @@ void io_listener_stop(struct io *io, struct io_listener *listener) {
 enum err io_stream_start(struct io *io, struct io_stream *stream, const struct io_stream_ops *ops, int fd) {
     *stream = (struct io_stream){.ops = ops, .fd = fd, .backend = io};
     return io->ops->stream_start(io, stream);
+}
+
+void io_stream_enable_nagle(struct io *io, const struct io_stream *stream) {
+    if (strcmp(io_backend_name(io), "sim") != 0)
+        (void)setsockopt(stream->fd, IPPROTO_TCP, TCP_NODELAY, &(int){0}, sizeof(int));
 }
 
 void io_stream_pause(struct io *io, struct io_stream *stream) {

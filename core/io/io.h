@@ -155,6 +155,9 @@ void io_stream_resume(struct io *io, struct io_stream *stream);
  * on_data. Borrows `to` until the next on_data or on_closed. */
 void io_stream_plan_receive(struct io_stream *stream, char *to, size_t bytes);
 
+/* Turns Nagle's algorithm on. Does nothing unless the stream is a real TCP socket. */
+void io_stream_enable_nagle(struct io *io, const struct io_stream *stream);
+
 /* True if io_stream_send is allowed: the stream is usable, has no send in flight and has not sent in this iteration. */
 bool io_stream_can_send(const struct io_stream *stream);
 

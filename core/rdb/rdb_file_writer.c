@@ -36,7 +36,8 @@ void rdb_file_put_info(struct rdb_writer *w, const struct rdb_file_info *info) {
     put_number(w, "used-mem", (int64_t)info->used_bytes);
     if (info->repl_id != NULL) {
         rdb_file_put_aux(w, "repl-id", bytes_cstr(info->repl_id));
-        put_number(w, "repl-offset", info->repl_offset);
+        if (info->repl_offset >= 0)
+            put_number(w, "repl-offset", info->repl_offset);
     }
     if (info->stream_db != 0 || info->repl_id != NULL)
         put_number(w, "repl-stream-db", info->stream_db);

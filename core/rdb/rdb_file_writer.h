@@ -27,7 +27,7 @@ struct rdb_file_info {
     bool is_aof_base;          /* the file is the base of an AOF */
     int stream_db;             /* the database in which a replication stream continues after the file */
     const char *repl_id;       /* of that stream; NULL: unknown */
-    int64_t repl_offset;
+    int64_t repl_offset;       /* -1: the caller writes this field later */
 };
 
 /* LRU or LFU metadata of a key. */

@@ -14,41 +14,43 @@ void snapshot_frame_init(struct snapshot_frame *frame, const struct rdb_file_inf
 
 void snapshot_frame_deinit(struct snapshot_frame *frame) {
     buf_deinit(&frame->info);
+    buf_deinit(&frame->late_info);
 }
 
-static enum err write_header(struct snapshot_frame *frame, struct io_fs *fs, int fd) {
-    struct buf text;
+void snapshot_frame_put_header(struct snapshot_frame *frame, struct buf *out) {
     struct rdb_writer w;
-    buf_init(&text);
-    rdb_writer_init(&w, &text, false);
+    size_t start = out->len;
+    rdb_writer_init(&w, out, false);
     rdb_file_put_magic(&w, frame->version);
-    buf_put_bytes(&text, buf_bytes(&frame->info));
-    frame->sum ^= snapshot_sum_of_block(crc64_feed(0, text.ptr, text.len), text.len);
-    enum err e = io_fs_write(fs, fd, buf_bytes(&text), 0);
-    buf_deinit(&text);
-    return e;
+    buf_put_bytes(out, buf_bytes(&frame->info));
+    frame->sum ^= snapshot_sum_of_block(crc64_feed(0, out->ptr + start, out->len - start), out->len - start);
 }
 
-static enum err write_end(struct snapshot_frame *frame, struct io_fs *fs, int fd) {
-    struct buf text;
+void snapshot_frame_put_trailer(struct snapshot_frame *frame, struct buf *out) {
     struct rdb_writer w;
-    buf_init(&text);
-    rdb_writer_init(&w, &text, false);
+    size_t start = out->len;
+    uint64_t crc = snapshot_sum_to_crc(frame->sum, frame->end);
+    if (frame->late_info.len != 0)
+        crc = crc64_feed(crc, frame->late_info.ptr, frame->late_info.len);
+    buf_put_bytes(out, buf_bytes(&frame->late_info));
+    rdb_writer_init(&w, out, false);
     if (frame->has_checksum)
-        rdb_file_put_end(&w, snapshot_sum_to_crc(frame->sum, frame->end));
+        rdb_file_put_end(&w, crc);
     else
         rdb_file_put_end_no_checksum(&w);
-    memcpy(&frame->crc, text.ptr + text.len - sizeof frame->crc, sizeof frame->crc);
-    frame->bytes = frame->end + text.len;
-    enum err e = io_fs_write(fs, fd, buf_bytes(&text), frame->end);
-    buf_deinit(&text);
-    return e;
+    memcpy(&frame->crc, out->ptr + out->len - sizeof frame->crc, sizeof frame->crc);
+    frame->bytes = frame->end + out->len - start;
 }
 
 enum err snapshot_frame_write(struct snapshot_frame *frame, struct io_fs *fs, int fd) {
-    enum err e = write_header(frame, fs, fd);
+    struct buf text = {0};
+    snapshot_frame_put_header(frame, &text);
+    enum err e = io_fs_write(fs, fd, buf_bytes(&text), 0);
+    text.len = 0;
+    snapshot_frame_put_trailer(frame, &text);
     if (e == ERR_OK)
-        e = write_end(frame, fs, fd);
+        e = io_fs_write(fs, fd, buf_bytes(&text), frame->end);
+    buf_deinit(&text);
     if (e == ERR_OK)
         e = io_fs_fsync(fs, fd);
     return e;

@@ -9,10 +9,11 @@
 #include "core/rdb/rdb_file_writer.h"
 
 struct snapshot_frame {
-    struct buf info;  /* AUX fields, from rdb_file_put_info */
-    unsigned version; /* RDB version */
-    uint64_t sum;     /* XOR of snapshot_sum_of_block over all blocks */
-    uint64_t end;     /* end offset of the last block */
+    struct buf info;      /* AUX fields, from rdb_file_put_info */
+    struct buf late_info; /* AUX fields that are known only after the start; they precede the checksum */
+    unsigned version;     /* RDB version */
+    uint64_t sum;         /* XOR of snapshot_sum_of_block over all blocks */
+    uint64_t end;         /* end offset of the last block */
     bool has_checksum;
 
     /* Set by snapshot_frame_write. */
@@ -23,6 +24,10 @@ struct snapshot_frame {
 /* Sets frame->end to the offset of the first block. */
 void snapshot_frame_init(struct snapshot_frame *frame, const struct rdb_file_info *info, bool has_checksum);
 void snapshot_frame_deinit(struct snapshot_frame *frame);
+
+/* For a stream, instead of snapshot_frame_write: append the header, then the trailer. Call each once. */
+void snapshot_frame_put_header(struct snapshot_frame *frame, struct buf *out);
+void snapshot_frame_put_trailer(struct snapshot_frame *frame, struct buf *out);
 
 /* Writes header and trailer and fsyncs the file. Blocks. */
 enum err snapshot_frame_write(struct snapshot_frame *frame, struct io_fs *fs, int fd) ATTR_MUST_USE;

@@ -46,6 +46,7 @@ struct snapshot_block {
     struct buf data;
     uint64_t crc;
     uint64_t offset; /* or NO_OFFSET */
+    bool is_scan_chunk;
 };
 
 #define NO_OFFSET UINT64_MAX
@@ -122,6 +123,8 @@ static void fill_seal(struct snapshot_writer *w, struct snapshot_buffer *fill, u
     block->data = fill->buf;
     block->crc = fill->crc;
     block->offset = offset;
+    block->is_scan_chunk = fill == &w->scan.fill && offset != NO_OFFSET;
+    w->scan_chunks += block->is_scan_chunk;
     fill->buf = empty;
     fill_reset(fill);
     w->buffered_bytes += block->data.len;
@@ -151,6 +154,9 @@ static void begin_record(struct snapshot_writer *w, struct snapshot_buffer *fill
     fill->db = record->db;
     rdb_saver_begin(&record->saver, record->entry, w->options.target);
     rdb_file_put_head(&rdb, &record->saver, record->access);
+    unsigned version = rdb_version_of(record->saver.type);
+    if (version > w->version && version != RDB_VERSION_VALKEY) /* the user of that target sets the version */
+        w->version = version;
 }
 
 static bool step_record(struct snapshot_buffer *fill, struct snapshot_record *record) {
@@ -168,9 +174,6 @@ static bool should_compress(const struct snapshot_writer *w) {
 }
 
 static void end_record(struct snapshot_writer *w, struct snapshot_record *record) {
-    unsigned version = rdb_version_of(record->saver.type);
-    if (version > w->version && version != RDB_VERSION_VALKEY) /* the user of that target sets the version */
-        w->version = version;
     w->incompressible = record->packed != 0 ? 0 : w->incompressible + record->tried;
     record->entry = NULL;
     w->keys++;
@@ -303,6 +306,7 @@ static void on_block_written(struct io_file_op *op, enum err result, size_t writ
     (void)written;
     w->in_flight--;
     w->buffered_bytes -= block->data.len;
+    w->scan_chunks -= block->is_scan_chunk;
     if (result != ERR_OK && w->fault == ERR_OK)
         w->fault = result;
     buf_clear(&block->data, 2 * BLOCK_BYTES);
@@ -342,7 +346,7 @@ static void sync_if_due(struct snapshot_writer *w, struct io *io, int fd) {
 }
 
 void snapshot_writer_submit(struct snapshot_writer *w, struct io *io, int fd) {
-    while (w->in_flight < IN_FLIGHT_MAX && !link_is_empty(&w->ready)) {
+    while ((w->in_flight < IN_FLIGHT_MAX || w->options.send != NULL) && !link_is_empty(&w->ready)) {
         struct snapshot_block *block = CONTAINER_OF(link_pop_front(&w->ready), struct snapshot_block, link);
         if (block->offset == NO_OFFSET)
             block->offset = w->options.reserve(w->options.ctx, block->data.len);
@@ -357,6 +361,10 @@ void snapshot_writer_submit(struct snapshot_writer *w, struct io *io, int fd) {
             .on_done = on_block_written,
         };
         w->in_flight++;
+        if (w->options.send != NULL) {
+            w->options.send(w->options.ctx, &block->op);
+            continue;
+        }
         w->unsynced_bytes += block->data.len;
         io_file_submit(io, &block->op);
     }

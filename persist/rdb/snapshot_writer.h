@@ -22,6 +22,8 @@ struct snapshot_writer_options {
     uint64_t (*reserve)(void *ctx, uint64_t bytes);
     /* Called on the shard's own thread when a write or fsync completes; `fault` may be set. */
     void (*on_written)(void *ctx);
+    /* Optional; replaces the file. Borrows a write until it calls op->on_done, which it may do in offset order. */
+    void (*send)(void *ctx, struct io_file_op *op);
     void *ctx;
     struct evict_rules access; /* eviction policy and clock at the snapshot point */
     enum rdb_target target;
@@ -69,6 +71,7 @@ struct snapshot_writer {
     size_t unsynced_bytes;        /* submitted since the last fsync */
     struct io_file_op sync;
     bool is_syncing;
+    unsigned scan_chunks; /* unwritten blocks of the scan's large records */
     unsigned spare_count;
 
     uint64_t keys;           /* saved so far */
@@ -108,6 +111,11 @@ void snapshot_writer_drop(struct snapshot_writer *w);
 /* True if all complete blocks have been written. */
 static inline bool snapshot_writer_is_idle(const struct snapshot_writer *w) {
     return w->in_flight == 0 && link_is_empty(&w->ready);
+}
+
+/* True if the scan must go on whatever is buffered, because those blocks may be waiting for its reserved range. */
+static inline bool snapshot_writer_must_continue(const struct snapshot_writer *w) {
+    return w->scan.record.entry != NULL && w->scan.record.stage == RECORD_WRITING && w->scan_chunks == 0;
 }
 
 /* Bytes in memory. */

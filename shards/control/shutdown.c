@@ -2,7 +2,8 @@
  *
  * A snapshot is saved with SAVE, or if save points are configured and NOSAVE is absent, but never during loading.
  * The AOF is always flushed and fsynced as the shards close it. Without NOW, writes first pause until replicas
- * catch up. Until the initial AOF is complete a restart would lose the data, so only FORCE shuts down then.
+ * catch up. Until the initial AOF is complete a restart would lose the data, so only FORCE shuts down then. If a full
+ * sync is the reason for that AOF, the shutdown waits for it instead of failing.
  *
  * A shard cannot stop cleanly inside a script, so every shard must first respond between two commands. If a script
  * is busy, the behavior follows Redis: SHUTDOWN is refused, and a signal waits for the script to end, while clients
@@ -12,6 +13,7 @@
 #include "core/base/mem.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/aof_state.h"
+#include "shards/durability/aof_toggle.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/replication/replication.h"
 #include "shards/request/busy.h"
@@ -91,6 +93,7 @@ struct stop {
     struct link link;  /* server->shutdown->stops */
     struct stop *next; /* in server->shutdown->draining */
     unsigned options;
+    bool has_paused_writes;  /* it has begun to drain the replicas */
     int number;              /* signal number; 0 for SHUTDOWN */
     struct deferred *caller; /* gets the error on failure; NULL for a signal or after the reply */
 };
@@ -136,17 +139,26 @@ static void drain_join(struct shutdown *shutdown, const struct stop *stop) {
     **last = *stop;
 }
 
+static bool must_wait_for_aof(const struct server *server, const struct stop *stop) {
+    return !(stop->options & CONFIG_SHUTDOWN_FORCE) && !atomic_load(&server->is_loading) &&
+           !atomic_load(&server->is_stopping) && aof_toggle_is_replacing(server);
+}
+
 static void drain_begin(struct shard *shard, struct stop *stop) {
     struct server *server = shard->server;
     struct shutdown *shutdown = server->shutdown;
     bool may_wait = !(stop->options & CONFIG_SHUTDOWN_NOW) && server->config->shutdown_timeout != 0;
-    if (may_wait && shutdown->draining != NULL) {
+    if (may_wait && shutdown->draining != NULL && shutdown->draining->has_paused_writes) {
         drain_join(shutdown, stop);
-    } else if (may_wait && replication_begin_drain(shard)) {
+    } else if (may_wait && shutdown->draining == NULL && replication_begin_drain(shard)) {
+        stop->has_paused_writes = true;
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Waiting for replicas before shutting down.");
         drain_join(shutdown, stop);
         shutdown->drain_deadline_ns =
             io_fresh_ns(shard->io) + (int64_t)server->config->shutdown_timeout * 1000000000;
+    } else if (must_wait_for_aof(server, stop)) {
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "Waiting for the AOF rewrite before shutting down.");
+        drain_join(shutdown, stop);
     } else {
         stop_begin(shard, stop);
     }
@@ -154,15 +166,18 @@ static void drain_begin(struct shard *shard, struct stop *stop) {
 
 /* Writes stay paused if the server is stopping. A final save pauses them itself. */
 static void drain_end(struct server *server) {
+    bool has_paused_writes = server->shutdown->draining->has_paused_writes;
     for (struct stop *stop; (stop = server->shutdown->draining) != NULL; mem_free(stop))
         server->shutdown->draining = stop->next;
-    if (!atomic_load(&server->is_stopping))
+    if (has_paused_writes && !atomic_load(&server->is_stopping))
         replication_end_drain(server);
 }
 
 static void drain_tick(struct shard *shard) {
     struct server *server = shard->server;
-    bool is_drained = replication_is_drained(server);
+    if (must_wait_for_aof(server, server->shutdown->draining))
+        return;
+    bool is_drained = !server->shutdown->draining->has_paused_writes || replication_is_drained(server);
     if (!is_drained && io_fresh_ns(shard->io) < server->shutdown->drain_deadline_ns)
         return;
     if (!is_drained)

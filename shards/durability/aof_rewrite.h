@@ -20,6 +20,7 @@ struct aof_rewrite {
     bool is_starting;
     bool is_last_ok;
     bool is_suspended; /* see aof_toggle_suspend */
+    bool is_replacing; /* from then until the new AOF is complete */
     /* The AOF was enabled at run time and has no base yet, so no manifest lists its segments. */
     bool is_unlisted;
     /* The last rewrite ran with appendonly no. Nothing was appended since, and DEBUG LOADAOF may load it. */

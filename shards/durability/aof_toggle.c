@@ -58,6 +58,8 @@ static bool aof_toggle_has_lost(const struct server *server) {
 void aof_toggle_apply(struct shard *shard) {
     struct server *server = shard->server;
     bool is_wanted = server->config->appendonly && !server->rewrite->is_suspended;
+    if (!server->rewrite->is_suspended)
+        server->rewrite->is_replacing = aof_toggle_is_replacing(server);
     if (!is_wanted)
         aof_rewrite_cancel_unless_standalone(server);
     if (server->rewrite->run != NULL || atomic_load(&server->aof->closing_count) != 0 ||
@@ -93,7 +95,7 @@ void aof_toggle_tick(struct shard *shard) {
 
 bool aof_toggle_suspend(struct shard *shard) {
     struct server *server = shard->server;
-    server->rewrite->is_suspended = true;
+    server->rewrite->is_suspended = server->rewrite->is_replacing = true;
     aof_toggle_apply(shard);
     return shard->aof == NULL && server->rewrite->run == NULL &&
            atomic_load(&server->aof->closing_count) == 0;
@@ -102,4 +104,9 @@ bool aof_toggle_suspend(struct shard *shard) {
 void aof_toggle_resume(struct shard *shard) {
     shard->server->rewrite->is_suspended = false;
     aof_toggle_apply(shard);
+}
+
+bool aof_toggle_is_replacing(const struct server *server) {
+    return server->rewrite->is_replacing && server->config->appendonly && server->rewrite->is_last_ok &&
+           !aof_rewrite_is_aof_loadable(server);
 }

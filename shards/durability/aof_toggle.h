@@ -24,3 +24,6 @@ void aof_toggle_tick(struct shard *shard);
  * are kept. The second starts a new AOF if appendonly is yes. */
 bool aof_toggle_suspend(struct shard *shard);
 void aof_toggle_resume(struct shard *shard);
+
+/* True while that new AOF is being written and has not failed. */
+bool aof_toggle_is_replacing(const struct server *server);

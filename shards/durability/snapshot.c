@@ -72,6 +72,11 @@ static void part_check_memory(struct snapshot_part *part) {
     size_t bytes = snapshot_writer_memory(&part->writer);
     if (bytes > part->peak_bytes)
         part->peak_bytes = bytes;
+    if (part->snapshot->send_block != NULL) { /* writes never wait for the reader of a pipe */
+        if (bytes > part->snapshot->part_bytes_max)
+            snapshot_fail(part->snapshot, ERR_LIMIT);
+        return;
+    }
     bool is_throttling =
         bytes > (part->is_throttling ? SNAPSHOT_EARLY_BYTES_MAX / 2 : SNAPSHOT_EARLY_BYTES_MAX);
     if (LIKELY(is_throttling == part->is_throttling))
@@ -195,12 +200,15 @@ static bool part_save_large_keys(struct snapshot_part *part) {
 
 /* ---- the scan ---- */
 
+static bool may_scan(const struct snapshot_writer *w) {
+    return snapshot_writer_memory(w) < SCAN_BACKLOG_BYTES_MAX || snapshot_writer_must_continue(w);
+}
+
 static bool part_must_yield(struct snapshot_part *part) {
     if (++part->entries_since_clock < CLOCK_CHECK_ENTRIES)
         return false;
     part->entries_since_clock = 0;
-    return io_fresh_ns(part->shard->io) >= part->deadline_ns ||
-           snapshot_writer_memory(&part->writer) >= SCAN_BACKLOG_BYTES_MAX;
+    return io_fresh_ns(part->shard->io) >= part->deadline_ns || !may_scan(&part->writer);
 }
 
 static enum keyspace_snapshot_action part_visit(void *ctx, int db, struct entry *e) {
@@ -240,17 +248,21 @@ static void part_abort(struct snapshot_part *part) {
 static bool part_run_slice(struct snapshot_part *part) {
     struct snapshot *s = part->snapshot;
     struct snapshot_writer *w = &part->writer;
+    if (s->send_block != NULL)
+        part_check_memory(part);
     if (has_failed(s))
         part_abort(part);
     if (!part_save_large_keys(part))
         return true;
-    if (!part->is_scan_done && snapshot_writer_memory(w) < SCAN_BACKLOG_BYTES_MAX)
+    if (!part->is_scan_done && may_scan(w))
         part_scan(part);
+    if (s->version_max != 0 && w->version > s->version_max)
+        snapshot_fail(s, ERR_UNSUPPORTED);
     if (!has_failed(s))
         snapshot_writer_submit(w, part->shard->io, s->fd);
     atomic_fetch_add_explicit(&s->keys_done, w->keys - part->reported_keys, memory_order_relaxed);
     part->reported_keys = w->keys;
-    if (!part->is_scan_done && snapshot_writer_memory(w) < SCAN_BACKLOG_BYTES_MAX)
+    if (!part->is_scan_done && may_scan(w))
         return true;
     part->is_asleep = w->in_flight > 0; /* I2 */
     return !part->is_asleep && !part->is_scan_done;
@@ -327,6 +339,11 @@ static uint64_t part_reserve(void *ctx, uint64_t bytes) {
     return atomic_fetch_add_explicit(&part->snapshot->end, bytes, memory_order_relaxed);
 }
 
+static void part_send(void *ctx, struct io_file_op *op) {
+    struct snapshot_part *part = ctx;
+    part->snapshot->send_block(part->shard, part->snapshot, op);
+}
+
 /* Writes RESIZEDB hints. Any shard's block may come first, so each extrapolates the total from its own key count. */
 static void part_put_resizedb(struct snapshot_part *part) {
     uint64_t shards = part->shard->server->shard_count;
@@ -352,10 +369,11 @@ static void part_begin(struct shard *shard, struct lock_waiter *waiter) {
     struct snapshot_writer_options options = {
         .reserve = part_reserve,
         .on_written = part_on_written,
+        .send = s->send_block ? part_send : NULL,
         .ctx = part,
         .access = shard->engine.evict,
         .target = s->target,
-        .is_compressing = shard->engine.config->rdbcompression,
+        .is_compressing = shard->engine.config->rdbcompression && !s->is_uncompressed,
         .has_checksum = s->has_checksum,
     };
     key_locks_leave(&shard->locks, waiter);
@@ -391,7 +409,7 @@ void snapshot_begin(struct shard *shard, struct snapshot *s) {
         .is_aof_base = s->target == RDB_TARGET_BASALT,
     };
     if (s->is_final)
-        server->hooks->put_repl_position(server, &info);
+        server->hooks->put_repl_position(shard, s, &info);
     s->left = server->shard_count;
     s->parts = mem_zalloc(server->shard_count * sizeof *s->parts);
     snapshot_frame_init(&s->frame, &info, s->has_checksum);

@@ -59,14 +59,20 @@ struct snapshot {
     /* Set by the caller. */
     int fd;                 /* an empty file; borrowed */
     enum rdb_target target; /* RDB_TARGET_BASALT: the base file of an AOF */
+    unsigned version_max;   /* a value that needs a newer RDB version fails with ERR_UNSUPPORTED; 0: any */
     bool has_checksum;
-    bool is_final; /* writes are paused, and the server stops afterwards */
-    int stream_db; /* see struct rdb_file_info */
+    bool is_uncompressed; /* overrides rdbcompression */
+    bool is_final;        /* writes are paused, and the server stops afterwards */
+    int stream_db;        /* see struct rdb_file_info */
     /* Optional; called on each shard at the snapshot point, in arrival order. */
     void (*on_snapshot_point)(struct shard *shard, struct snapshot *snapshot);
     /* Called on shard 0 when all blocks are written or the snapshot has failed (`fault`). The user then calls
      * snapshot_frame_write, on success, and snapshot_frame_deinit. */
     void (*on_end)(struct shard *shard, struct snapshot *snapshot);
+
+    /* Set by snapshot_pipe_begin; NULL and 0 for a file. */
+    void (*send_block)(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op);
+    size_t part_bytes_max;
 
     struct snapshot_part *parts; /* one per shard */
     unsigned left;               /* shards that have not finished; owned by shard 0 */

@@ -21,7 +21,7 @@ struct loading {
     atomic_uint round;
     uint64_t rdb_keys_loaded; /* this and the next refer to the last RDB file loaded */
     uint64_t rdb_keys_expired;
-    /* The position in a replication stream that a replica found in dbfilename. Shard 0. */
+    /* The position in a replication stream that was found in dbfilename. Shard 0. */
     char repl_id[RUN_ID_CHARS + 1]; /* empty: none */
     bool has_repl_offset;
     int64_t repl_offset, repl_db;

@@ -25,6 +25,7 @@
 #include "core/io/io_sim.h"
 #include "persist/aof/aof_files.h"
 #include "persist/aof/aof_load.h"
+#include "persist/aof/aof_repl_state.h"
 #include "persist/aof/manifest.h"
 #include "persist/aof/reshard.h"
 #include "shards/durability/aof.h"
@@ -33,6 +34,7 @@
 #include "shards/durability/aof_state.h"
 #include "shards/recovery/loading.h"
 #include "shards/recovery/recovery_internal.h"
+#include "shards/recovery/reload.h"
 #include "shards/runtime/server.h"
 
 #include <fcntl.h>
@@ -60,6 +62,7 @@ void recovery_free(struct recovery *r) {
     must(!r->segments && !r->engines);
     recovery__rdb_close(r);
     manifest_deinit(&r->manifest);
+    buf_deinit(&r->repl_state);
     config_free(r->config);
     pthread_barrier_destroy(&r->barrier);
     mem_free(r);
@@ -78,6 +81,7 @@ bool recovery_is_needed(const struct server *server) {
 
 void recovery_set_serving(struct recovery *r) {
     r->is_serving = true;
+    r->is_startup = r->server->reload->deferred == NULL;
 }
 
 void recovery_set_read_only(struct recovery *r) {
@@ -379,6 +383,9 @@ static void recovery_finish(struct recovery *r) {
             if (server->shards[i]->engine.dbs[db])
                 keys += keyspace_count(server->shards[i]->engine.dbs[db]);
     double seconds = (double)(io_fresh_ns(server->shards[0]->io) - r->begun_ns) / 1e9;
+    if (r->is_startup)
+        server->hooks->restore_replication(server->shards[0], buf_bytes(&r->repl_state));
+    buf_deinit(&r->repl_state);
     atomic_store(&server->is_loading, false);
     logger_log(&server->logger, LOGLEVEL_NOTICE,
                "DB loaded from %s: %.3f seconds (%" PRIu64 " keys, %" PRIu64 " effects, %.1f MB)",
@@ -547,6 +554,8 @@ static void recovery_barrier(struct recovery *r, struct shard *shard) {
 /* On shard 0. CONFIG SET works during loading, so the policy is read once for all shards; the next marker applies
  * any later change. */
 static void recovery_advance(struct recovery *r) {
+    if (r->is_startup && r->step == STEP_TRUNCATE && r->generations_done + 1 == r->manifest.count)
+        aof_repl_state_take(&r->location, &r->repl_state);
     r->step = recovery_next(r);
     if (r->step == STEP_RDB_LOAD)
         recovery__rdb_begin(r);

@@ -61,6 +61,8 @@ struct recovery {
     pthread_barrier_t barrier;
     atomic_bool has_failed; /* I1 */
     bool is_serving;
+    bool is_startup;               /* neither a reload nor a tool */
+    struct buf repl_state;         /* from aof_repl_state.h */
     bool is_single_thread;         /* one thread runs every shard's steps in turn */
     bool is_read_only;             /* no file may change */
     bool is_aof;                   /* loading the AOF rather than dbfilename */

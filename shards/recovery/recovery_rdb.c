@@ -111,7 +111,7 @@ static bool rdb_on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f
     struct server *server = r->server;
     if (item == RDB_ITEM_FUNCTION)
         return rdb_load_library(server, f);
-    if (item == RDB_ITEM_AUX && !r->is_aof && r->config->replicaof.count != 0)
+    if (item == RDB_ITEM_AUX && !r->is_aof)
         rdb_note_position(server->loading, f->name.bytes, f->value.bytes);
     if (item == RDB_ITEM_AUX)
         rdb_log_aux(server, f);

@@ -80,6 +80,8 @@ static void attach(struct exec *x, struct bytes wanted_id, int64_t wanted_byte) 
     set_default_host(&link->peer, conn->addr);
     conn->client_class = CONFIG_CLASS_REPLICA;
     conn->is_exempt_from_pause = true;
+    if (x->engine->config->repl_disable_tcp_nodelay)
+        io_stream_enable_nagle(shard->io, &conn->stream);
 
     struct repl_session *session = mem_alloc(sizeof *session);
     *session = (struct repl_session){.message.run = repl_primary__attach,

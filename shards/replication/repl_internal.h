@@ -81,9 +81,16 @@ struct repl_primary {
     uint64_t drain_round;  /* holds the last writes before the pause; 0: not draining */
     int64_t next_round_ns;
 
-    struct repl_sync *sync;                  /* whose file is being written, or NULL */
+    struct repl_sync *sync;                  /* whose snapshot is running, or NULL */
     unsigned sync_count;                     /* including those that are being sent or closed */
     int64_t sync_after_ms[REPL_LEVEL_COUNT]; /* back-off after a failed full sync */
+    bool prefers_file[REPL_LEVEL_COUNT];     /* a streamed sync has failed, so the next one uses a file */
+    bool has_followed_old_redis;             /* the last full sync came from Redis 7.4 to 8.6 */
+
+    /* Shutting down. */
+    struct repl_round *final_round; /* marks the final save; constant while the shards read it */
+    int64_t final_offset;           /* of that round, or INT64_MAX */
+    bool may_save_state;            /* the backlog and the logs describe the AOF */
 
     struct shard_set subscribers; /* shards with clients in WAIT */
     bool has_news;                /* for them */
@@ -124,6 +131,14 @@ void repl_round__seal(struct shard *shard, struct repl_round *round);
 void repl_round__pause_writes(struct server *server);
 void repl_round__resume_writes(struct server *server);
 
+/* Merges what is left in the logs, after all threads have ended. False if that is not possible. */
+bool repl_round__merge_rest(struct server *server);
+
+/* ---- repl_restart.c: shard 0 ---- */
+
+/* The offset beyond which nothing is sent, so that no replica gets ahead of the final RDB file; or INT64_MAX. */
+int64_t repl_restart__stream_limit(struct server *server);
+
 /* ---- repl_primary.c: shard 0 ---- */
 
 /* The handler of repl_session.message. */
@@ -146,7 +161,10 @@ void repl_sync__start(struct shard *shard);
 /* True while a replica must not apply commands, because a snapshot for its own replicas is about to start. */
 bool repl_sync__needs_fixed_offset(const struct repl_primary *primary);
 
-/* Starts reading the next piece of the RDB file into session->out. */
+/* Passes a streamed snapshot, if there is one, to its sessions. */
+void repl_sync__stream(struct shard *shard);
+
+/* Unless the snapshot is streamed, starts reading the next piece of its file into session->out. */
 void repl_sync__read(struct shard *shard, struct repl_session *session);
 
 /* Frees a dropped session, as soon as no read refers to it. */

@@ -3,7 +3,7 @@
  *   I1  messages name the other side by connection ID, never by pointer, so either side may go away at any time.
  *   I2  the receiver frees a message. */
 #include "core/base/mem.h"
-#include "shards/replication/repl_internal.h"
+#include "shards/replication/replica_internal.h"
 
 /* ---- to the connection ---- */
 
@@ -52,7 +52,8 @@ struct progress {
     uint64_t conn_id;
     struct repl_ack ack;
     bool has_input; /* an acknowledgement, or the newline that a loading replica sends */
-    bool has_sent;  /* the last output */
+    bool has_ack;
+    bool has_sent; /* the last output */
     bool is_closed;
 };
 
@@ -61,11 +62,17 @@ static void apply_progress(struct shard *shard, struct repl_session *session,
     if (progress->is_closed) {
         logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Connection with replica %s:%d lost.",
                    session->replica.peer.host, session->replica.peer.port);
+        if (session->replica.peer.level == REPL_LEVEL_REDIS_8 &&
+            session->replica.state >= REPL_STATE_SENDING && session->replica.ack.applied < 0)
+            logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+                       "It had not finished its sync. If it is Redis 8.0 to 8.6, set repl-redis8-version.");
         repl_primary__drop(shard, session, NULL);
         return;
     }
     if (progress->has_sent)
         session->is_sending = false;
+    if (progress->has_ack)
+        session->replica.is_awaiting_ack = false;
     if (progress->has_input) {
         session->replica.ack = progress->ack;
         session->replica.alive_ms = repl_now_ms(shard);
@@ -78,6 +85,13 @@ static void on_progress(struct shard *shard, struct message *message) {
     struct progress *progress = CONTAINER_OF(message, struct progress, message);
     REPL_EACH_SESSION(session, shard->server->primary) {
         if (session->conn_id == progress->conn_id) /* I1 */
+            apply_progress(shard, session, progress);
+    }
+    struct link *parked = &shard->server->replica->parked;
+    for (struct link *node = parked->next, *next; progress->is_closed && node != parked; node = next) {
+        struct repl_session *session = CONTAINER_OF(node, struct repl_session, link);
+        next = node->next;
+        if (session->conn_id == progress->conn_id)
             apply_progress(shard, session, progress);
     }
     mem_free(progress);
@@ -96,6 +110,7 @@ static void report(struct repl_link *link) {
     const struct conn *conn = link->conn;
     struct progress progress = {
         .has_input = link->has_new_ack || conn->net_in_bytes != link->reported_input_bytes,
+        .has_ack = link->has_new_ack,
         .has_sent = link->is_sending && conn->out.len + conn->waiting.bytes + conn->order.stored_bytes == 0,
     };
     link->has_new_ack = false;

@@ -33,6 +33,18 @@ void repl_primary__deactivate(struct shard *shard, const char *reason) {
     repl_round__start(shard);
 }
 
+/* All versions of Redis 8 send the same handshake. */
+static enum repl_level redis_8_level(const struct server *server) {
+    switch (server->config->repl_redis8_version) {
+    case REPL_REDIS8_AUTO:
+        return server->primary->has_followed_old_redis ? REPL_LEVEL_REDIS_8_0 : REPL_LEVEL_REDIS_8;
+    case REPL_REDIS8_0: return REPL_LEVEL_REDIS_8_0;
+    case REPL_REDIS8_2: return REPL_LEVEL_REDIS_8_2;
+    case REPL_REDIS8_8: break;
+    }
+    return REPL_LEVEL_REDIS_8;
+}
+
 void repl_primary__attach(struct shard *shard, struct message *message) {
     struct repl_session *session = CONTAINER_OF(message, struct repl_session, message);
     struct server *server = shard->server;
@@ -49,6 +61,8 @@ void repl_primary__attach(struct shard *shard, struct message *message) {
     if (link_is_empty(&primary->sessions))
         primary->last_ping_ms = primary->last_replica_ms;
     link_push_back(&primary->sessions, &session->link);
+    if (session->replica.peer.level == REPL_LEVEL_REDIS_8)
+        session->replica.peer.level = redis_8_level(server);
     bool is_known = strcasecmp(session->wanted_id, server->repl_id) == 0 ||
                     (strcasecmp(session->wanted_id, primary->previous_id) == 0 &&
                      session->wanted_byte <= primary->previous_id_end);
@@ -105,7 +119,10 @@ static void serve(struct shard *shard, struct repl_session *session, int64_t now
     }
     if (session->is_sending) /* I2 */
         return;
-    repl_replica_poll(&session->replica, &primary->backlog, now_ms, &session->out);
+    struct repl_backlog visible = primary->backlog;
+    if (visible.end > repl_restart__stream_limit(shard->server))
+        visible.end = primary->final_offset;
+    repl_replica_poll(&session->replica, &visible, now_ms, &session->out);
     primary->counters.output_bytes += session->out.len;
     if (session->out.len != 0)
         repl_link__send(shard, session);

@@ -62,6 +62,25 @@ static void on_segment(struct shard *shard, struct message *message) {
     }
 }
 
+static void keep_segment(void *ctx, struct repl_segment *segment) {
+    *(struct repl_segment **)ctx = segment;
+}
+
+bool repl_round__merge_rest(struct server *server) {
+    struct repl_segment *segments[SHARDS_MAX] = {0};
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        const struct repl_segment *open = server->shards[i]->repl_log->segment;
+        if (open != NULL && open->open_slots != 0)
+            return false;
+    }
+    for (unsigned i = 0; i < server->shard_count; i++)
+        repl_log_seal(server->shards[i]->repl_log, keep_segment, &segments[i]);
+    bool is_merged = repl_merge(&server->primary->backlog, segments, server->shard_count);
+    for (unsigned i = 0; i < server->shard_count; i++)
+        repl_log_free_segment(segments[i]);
+    return is_merged;
+}
+
 /* ---- every shard ---- */
 
 void repl_round__pause_writes(struct server *server) {
@@ -125,7 +144,8 @@ static void on_log_report(struct shard *shard, struct message *message) {
 
 void replication_report_log(struct shard *shard) {
     struct replication *local = shard->replication;
-    if (LIKELY(local->log.segment == NULL && local->written_round <= local->sealed_round))
+    if (LIKELY(local->log.segment == NULL && local->written_round <= local->sealed_round) ||
+        atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
         return;
     if (local->log.bytes > LOG_BYTES_MAX && !local->is_full) {
         local->is_full = true;
@@ -146,6 +166,7 @@ struct repl_round *repl_round__new(struct shard *shard, void (*on_merged)(struct
     struct repl_primary *primary = server->primary;
     struct repl_round *round = mem_zalloc(sizeof *round + server->shard_count * sizeof round->parts[0]);
     round->number = ++primary->started_round;
+    primary->may_save_state = false;
     round->is_logging = primary->is_active && !primary->is_following;
     round->pending = server->shard_count;
     round->on_merged = on_merged;

@@ -1,7 +1,8 @@
-/* repl_sync.c: full syncs: open a temporary file, write a snapshot, send it, close it.
+/* repl_sync.c: full syncs: stream a snapshot, or write it to a temporary file and send that.
  *
- * One snapshot serves all replicas of one level that are waiting when it starts. The file is unlinked at once, so a
- * crash leaves nothing behind and dbfilename is never touched.
+ * One snapshot serves all replicas of one kind that are waiting when it starts; a stream runs at the pace of the
+ * slowest. A file is unlinked at once, so a crash leaves nothing behind and dbfilename is never touched. It is also
+ * used after a stream has failed: it does not depend on the replicas' speed, and a refusal comes before the transfer.
  *
  *   I1  the snapshot's start is the marker of a round, so the stream continues exactly where the file ends.
  *   I2  it starts after first_round is merged. Batches sent before that may lack a timestamp.
@@ -10,25 +11,26 @@
 #include "core/io/io_sim.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save.h"
-#include "shards/durability/snapshot.h"
+#include "shards/durability/snapshot_pipe.h"
 #include "shards/replication/replica_internal.h"
+#include "shards/script_store/function_store.h"
 
 #include <fcntl.h>
 #include <stdio.h>
-#include <sys/mman.h>
 
-enum { READ_BYTES = 1 << 20, RETRY_MS = 5000 };
+enum { READ_BYTES = 1 << 20, STREAM_BYTES = 256 << 10, RETRY_MS = 5000 };
 
 struct repl_sync {
-    struct snapshot snapshot;
+    struct snapshot_pipe pipe; /* a file uses only its `snapshot` */
     struct background_io io;
     struct io_fs *fs;
     struct repl_round *round; /* NULL once merged */
     enum repl_level level;
     enum err result;
-    bool is_too_new;     /* the data needs a higher level */
-    bool may_use_memory; /* repl-diskless-sync */
-    bool has_offset;     /* its round has been merged */
+    bool is_for_tools;
+    bool may_stream, is_streaming;
+    char mark[RUN_ID_CHARS + 1]; /* ends the stream */
+    bool has_offset;             /* its round has been merged */
     unsigned session_count;
 };
 
@@ -38,43 +40,38 @@ static void open_file(struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
     char path[sizeof "temp-sync-.rdb" + RUN_ID_CHARS];
     int fd;
-    snprintf(path, sizeof path, "temp-sync-%s.rdb", sync->snapshot.server->run_id);
+    snprintf(path, sizeof path, "temp-sync-%s.rdb", sync->pipe.snapshot.server->run_id);
     sync->result = io_fs_open(sync->fs, path, O_RDWR | O_CREAT | O_EXCL, 0600, &fd);
     if (sync->result == ERR_OK) {
-        sync->snapshot.fd = fd;
+        sync->pipe.snapshot.fd = fd;
         sync->result = io_fs_unlink(sync->fs, path);
-    } else if (sync->may_use_memory && (sync->snapshot.fd = memfd_create(path, MFD_CLOEXEC)) >= 0) {
-        logger_log(&sync->snapshot.server->logger, LOGLEVEL_WARNING,
-                   "Cannot create a temporary file (%s): the snapshot for the full sync is kept in memory",
-                   err_text(sync->result));
-        sync->result = ERR_OK;
     }
 }
 
 static void finish_file(struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
     if (sync->result == ERR_OK)
-        sync->result = snapshot_frame_write(&sync->snapshot.frame, sync->fs, sync->snapshot.fd);
+        sync->result = snapshot_frame_write(&sync->pipe.snapshot.frame, sync->fs, sync->pipe.snapshot.fd);
 }
 
 static void read_file(struct background_io *io) {
     struct repl_session *session = CONTAINER_OF(io, struct repl_session, read);
     const struct repl_sync *sync = session->sync;
-    session->read_result = io_fs_read(sync->fs, sync->snapshot.fd, session->read_data.ptr, READ_BYTES,
+    session->read_result = io_fs_read(sync->fs, sync->pipe.snapshot.fd, session->read_data.ptr, READ_BYTES,
                                       session->file_offset, &session->read_data.len);
 }
 
 static void close_file(struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
-    if (sync->snapshot.fd >= 0)
-        (void)io_fs_close(sync->fs, sync->snapshot.fd);
+    if (sync->pipe.snapshot.fd >= 0)
+        (void)io_fs_close(sync->fs, sync->pipe.snapshot.fd);
 }
 
 /* ---- releasing ---- */
 
 static void on_closed(struct shard *shard, struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
-    snapshot_frame_deinit(&sync->snapshot.frame);
+    snapshot_frame_deinit(&sync->pipe.snapshot.frame);
     mem_free(sync);
     shard->server->primary->sync_count--;
 }
@@ -83,7 +80,7 @@ static void close_if_unused(struct shard *shard, struct repl_sync *sync) {
     if (sync->session_count != 0)
         return;
     if (sync == shard->server->primary->sync) { /* I3 */
-        snapshot_fail(&sync->snapshot, ERR_CANCELED);
+        snapshot_fail(&sync->pipe.snapshot, ERR_CANCELED);
         return;
     }
     sync->io = (struct background_io){.work = close_file, .done = on_closed};
@@ -109,6 +106,13 @@ void repl_sync__free_session(struct shard *shard, struct repl_session *session) 
 
 /* ---- sending ---- */
 
+static void end_transfer(struct shard *shard, struct repl_session *session) {
+    leave_sync(shard, session);
+    shard->server->primary->getack_end = -1;
+    logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Synchronization with replica %s:%d succeeded",
+               session->replica.peer.host, session->replica.peer.port);
+}
+
 static void on_read(struct shard *shard, struct background_io *io) {
     struct repl_session *session = CONTAINER_OF(io, struct repl_session, read);
     session->is_reading = false;
@@ -125,17 +129,16 @@ static void on_read(struct shard *shard, struct background_io *io) {
     buf_init(&session->read_data);
     session->file_offset += session->out.len;
     session->replica.alive_ms = repl_now_ms(shard);
-    if (session->file_offset == session->sync->snapshot.frame.bytes) {
+    if (session->file_offset == session->sync->pipe.snapshot.frame.bytes) {
         repl_replica_end_transfer(&session->replica);
-        leave_sync(shard, session);
-        shard->server->primary->getack_end = -1;
-        logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Synchronization with replica %s:%d succeeded",
-                   session->replica.peer.host, session->replica.peer.port);
+        end_transfer(shard, session);
     }
     repl_wake(shard);
 }
 
 void repl_sync__read(struct shard *shard, struct repl_session *session) {
+    if (session->sync->is_streaming)
+        return;
     session->is_reading = true;
     buf_reserve(&session->read_data, READ_BYTES);
     session->read = (struct background_io){.work = read_file, .done = on_read};
@@ -144,40 +147,50 @@ void repl_sync__read(struct shard *shard, struct repl_session *session) {
 
 /* ---- writing ---- */
 
-/* Appends a NUL-terminated reason if the file cannot be sent. */
-static void find_refusal(const struct repl_sync *sync, struct buf *reason) {
-    if (sync->result != ERR_OK)
-        buf_printf(reason, "the snapshot could not be written to the primary's directory: %s",
-                   err_text(sync->result));
-    else if (sync->is_too_new)
-        buf_printf(reason, "%s", repl_peer_limitation(sync->level));
-    if (reason->len != 0)
-        buf_put_char(reason, '\0');
+static void refuse(struct shard *shard, struct repl_sync *sync, struct repl_session *session) {
+    struct repl_replica *replica = &session->replica;
+    char text[REPL_ERROR_SIZE];
+    const char *reason = text;
+    if (sync->result == ERR_UNSUPPORTED)
+        reason = repl_peer_limitation(sync->level);
+    else if (sync->result == ERR_CANCELED)
+        reason = "the snapshot was canceled";
+    else if (sync->is_streaming)
+        reason = "keys change faster than the snapshot is read (client-output-buffer-limit); the next "
+                 "attempt uses a file";
+    else
+        snprintf(text, sizeof text, "the snapshot could not be written to the primary's directory: %s",
+                 err_text(sync->result));
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING, "Full sync of replica %s:%d refused: %s",
+               replica->peer.host, replica->peer.port, reason);
+    if (sync->is_streaming) {
+        repl_primary__drop(shard, session, NULL);
+        return;
+    }
+    repl_replica_refuse(replica, reason, &session->out);
+    leave_sync(shard, session);
+    shard->server->primary->sync_after_ms[sync->level] = repl_now_ms(shard) + RETRY_MS;
 }
 
 static void on_finished(struct shard *shard, struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
     struct server *server = shard->server;
     struct repl_primary *primary = server->primary;
-    struct buf refusal = {0};
     must(sync->round == NULL); /* every shard returns its segment before it starts to save */
-    find_refusal(sync, &refusal);
     REPL_EACH_SESSION(session, primary) {
-        struct repl_replica *replica = &session->replica;
         if (session->sync != sync)
             continue;
-        if (refusal.len == 0) {
-            repl_replica_begin_transfer(replica, server->repl_id, sync->snapshot.frame.bytes,
+        if (sync->result != ERR_OK) {
+            refuse(shard, sync, session);
+        } else if (sync->is_streaming) {
+            repl_replica_end_eof_transfer(&session->replica, sync->mark, &session->out);
+            end_transfer(shard, session);
+        } else {
+            repl_replica_begin_transfer(&session->replica, server->repl_id, sync->pipe.snapshot.frame.bytes,
                                         repl_now_ms(shard), &session->out);
-            continue;
         }
-        logger_log(&server->logger, LOGLEVEL_WARNING, "Full sync of replica %s:%d refused: %s",
-                   replica->peer.host, replica->peer.port, refusal.ptr);
-        repl_replica_refuse(replica, refusal.ptr, &session->out);
-        leave_sync(shard, session);
-        primary->sync_after_ms[sync->level] = repl_now_ms(shard) + RETRY_MS;
     }
-    buf_deinit(&refusal);
+    primary->prefers_file[sync->level] = sync->result == ERR_UNSUPPORTED || sync->result == ERR_LIMIT;
     primary->sync = NULL;
     server->save->sync_snapshot = NULL;
     close_if_unused(shard, sync);
@@ -185,12 +198,49 @@ static void on_finished(struct shard *shard, struct background_io *io) {
     repl_wake(shard);
 }
 
+/* True if every session has room for more. One that has room is not late, so it must not time out. */
+static bool has_room(struct shard *shard, const struct repl_sync *sync) {
+    bool is_any_full = false;
+    REPL_EACH_SESSION(session, shard->server->primary) {
+        if (session->sync == sync && session->out.len >= STREAM_BYTES)
+            is_any_full = true;
+        else if (session->sync == sync)
+            session->replica.alive_ms = repl_now_ms(shard);
+    }
+    return !is_any_full;
+}
+
+void repl_sync__stream(struct shard *shard) {
+    struct repl_sync *sync = shard->server->primary->sync;
+    if (LIKELY(sync == NULL) || !sync->is_streaming || !sync->has_offset)
+        return;
+    struct buf piece = {0};
+    while ((has_room(shard, sync) || sync->pipe.snapshot.left == 0 ||
+            atomic_load(&sync->pipe.snapshot.fault) != ERR_OK) &&
+           snapshot_pipe_read(shard, &sync->pipe, &piece)) {
+        REPL_EACH_SESSION(session, shard->server->primary) {
+            if (session->sync == sync)
+                buf_put_bytes(&session->out, buf_bytes(&piece));
+        }
+        piece.len = 0;
+    }
+    buf_deinit(&piece);
+    sync->result = (enum err)atomic_load(&sync->pipe.snapshot.fault);
+    if (sync->pipe.snapshot.left == 0)
+        on_finished(shard, &sync->io);
+}
+
+/* A replica gets the newest version of its level, so that an older server which was mistaken for it rejects the file
+ * instead of skipping commands later. A tool gets the oldest version that can hold the data. */
 static void on_snapshot_end(struct shard *shard, struct snapshot *snapshot) {
-    struct repl_sync *sync = CONTAINER_OF(snapshot, struct repl_sync, snapshot);
+    struct repl_sync *sync = CONTAINER_OF(snapshot, struct repl_sync, pipe.snapshot);
+    if (sync->is_streaming) {
+        repl_wake(shard);
+        return;
+    }
     sync->result = (enum err)atomic_load(&snapshot->fault);
-    sync->is_too_new = sync->level != REPL_LEVEL_REDIS_8 && snapshot->frame.version > RDB_VERSION_COMMON;
-    if (snapshot->target == RDB_TARGET_VALKEY)
-        snapshot->frame.version = RDB_VERSION_VALKEY;
+    if (!sync->is_for_tools)
+        snapshot->frame.version = repl_peer_rdb_version(sync->level);
     sync->io = (struct background_io){.work = finish_file, .done = on_finished};
     background_io_submit(shard, &sync->io);
 }
@@ -200,49 +250,122 @@ static void on_merged(struct shard *shard) {
     primary->sync->round = NULL;
     primary->sync->has_offset = true;
     REPL_EACH_SESSION(session, primary) {
-        if (session->sync == primary->sync)
-            repl_replica_begin_snapshot(&session->replica, &primary->backlog); /* I1 */
+        if (session->sync != primary->sync)
+            continue;
+        repl_replica_begin_snapshot(&session->replica, &primary->backlog); /* I1 */
+        if (session->sync->is_streaming)
+            repl_replica_begin_eof_transfer(&session->replica, shard->server->repl_id, session->sync->mark,
+                                            repl_now_ms(shard), &session->out);
     }
 }
 
 static void on_snapshot_start(struct shard *shard, struct snapshot *snapshot) {
-    repl_round__seal(shard, CONTAINER_OF(snapshot, struct repl_sync, snapshot)->round);
+    repl_round__seal(shard, CONTAINER_OF(snapshot, struct repl_sync, pipe.snapshot)->round);
+}
+
+static void begin_streaming(struct shard *shard, struct repl_sync *sync) {
+    sync->is_streaming = true;
+    server_make_id(sync->mark);
+    sync->round = repl_round__new(shard, on_merged);
+    snapshot_pipe_begin(
+        shard, &sync->pipe, repl_peer_rdb_version(sync->level),
+        shard->server->config->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes);
 }
 
 static void on_opened(struct shard *shard, struct background_io *io) {
     struct repl_sync *sync = CONTAINER_OF(io, struct repl_sync, io);
-    if (sync->result != ERR_OK) {
+    if (sync->result == ERR_OK) {
+        sync->round = repl_round__new(shard, on_merged);
+        snapshot_begin(shard, &sync->pipe.snapshot);
+    } else if (sync->may_stream) {
+        begin_streaming(shard, sync);
+    } else {
         on_finished(shard, io);
-        return;
     }
-    sync->round = repl_round__new(shard, on_merged);
-    snapshot_begin(shard, &sync->snapshot);
 }
 
-static void begin_sync(struct shard *shard, enum repl_level level) {
+/* ---- starting ---- */
+
+static bool can_join(const struct repl_replica *replica, const struct repl_replica *first) {
+    return replica->state == REPL_STATE_WAITING && replica->peer.level == first->peer.level &&
+           replica->peer.has_eof == first->peer.has_eof && replica->is_tool == first->is_tool;
+}
+
+static bool should_stream(const struct server *server, const struct repl_replica *replica) {
+    return server->config->repl_diskless_sync && replica->peer.has_eof && !replica->is_tool &&
+           !server->primary->prefers_file[replica->peer.level];
+}
+
+static bool is_due(struct shard *shard, const struct repl_replica *first) {
+    const struct server *server = shard->server;
+    int count = 0, enough = server->config->repl_diskless_sync_max_replicas;
+    if (first->state != REPL_STATE_WAITING ||
+        repl_now_ms(shard) < server->primary->sync_after_ms[first->peer.level])
+        return false;
+    REPL_EACH_SESSION(session, server->primary) {
+        count += can_join(&session->replica, first);
+    }
+    return !should_stream(server, first) || (enough != 0 && count >= enough) ||
+           (repl_now_ms(shard) - first->attached_ms) / 1000 >= server->config->repl_diskless_sync_delay;
+}
+
+/* A file without keys, as for redis-cli --functions-rdb and --replica, needs no snapshot. */
+static void send_filtered(struct shard *shard, struct repl_session *session) {
+    struct server *server = shard->server;
+    struct rdb_file_info info = {.redis_version = server->config->redis_version,
+                                 .created_s = shard->engine.now_ms / 1000};
+    struct snapshot_frame frame;
+    struct rdb_writer w;
+    struct buf file = {0};
+    snapshot_frame_init(&frame, &info, true);
+    rdb_writer_init(&w, &frame.late_info, false);
+    if (session->replica.peer.filter == REPL_FILTER_FUNCTIONS)
+        function_store_save(server->functions, &w);
+    snapshot_frame_put_header(&frame, &file);
+    snapshot_frame_put_trailer(&frame, &file);
+    repl_replica_begin_snapshot(&session->replica, &server->primary->backlog);
+    repl_replica_begin_transfer(&session->replica, server->repl_id, file.len, repl_now_ms(shard),
+                                &session->out);
+    buf_put_bytes(&session->out, buf_bytes(&file));
+    repl_replica_end_transfer(&session->replica);
+    snapshot_frame_deinit(&frame);
+    buf_deinit(&file);
+    repl_wake(shard);
+}
+
+static void begin_sync(struct shard *shard, const struct repl_replica *first) {
     struct server *server = shard->server;
     struct repl_sync *sync = mem_zalloc(sizeof *sync);
-    sync->level = level;
-    sync->may_use_memory = server->config->repl_diskless_sync && server->sim == NULL;
+    enum repl_level level = sync->level = first->peer.level;
+    sync->is_for_tools = first->is_tool;
+    sync->may_stream = server->config->repl_diskless_sync && first->peer.has_eof;
     sync->fs = server->sim ? io_sim_fs(server->sim, 0) : io_fs_real();
-    sync->snapshot.server = server;
-    sync->snapshot.fd = -1;
-    sync->snapshot.stream_db = server->primary->backlog.db;
-    sync->snapshot.target = level == REPL_LEVEL_VALKEY_9 ? RDB_TARGET_VALKEY : RDB_TARGET_REPLICA;
-    sync->snapshot.has_checksum = server->config->rdbchecksum;
-    sync->snapshot.on_snapshot_point = on_snapshot_start;
-    sync->snapshot.on_end = on_snapshot_end;
+    sync->pipe.snapshot.server = server;
+    sync->pipe.snapshot.fd = -1;
+    sync->pipe.snapshot.stream_db = server->primary->backlog.db;
+    sync->pipe.snapshot.target = level == REPL_LEVEL_VALKEY_9 ? RDB_TARGET_VALKEY : RDB_TARGET_REPLICA;
+    sync->pipe.snapshot.version_max =
+        level == REPL_LEVEL_VALKEY_9 ? RDB_VERSION_COMMON : repl_peer_rdb_version(level);
+    sync->pipe.snapshot.is_uncompressed = should_stream(server, first);
+    sync->pipe.snapshot.has_checksum = server->config->rdbchecksum;
+    sync->pipe.snapshot.on_snapshot_point = on_snapshot_start;
+    sync->pipe.snapshot.on_end = on_snapshot_end;
     REPL_EACH_SESSION(session, server->primary) {
-        if (session->replica.state == REPL_STATE_WAITING && session->replica.peer.level == level) {
+        if (can_join(&session->replica, first)) {
+            sync->pipe.snapshot.is_uncompressed &= session->replica.peer.is_uncompressed;
             session->sync = sync;
             sync->session_count++;
         }
     }
     server->primary->sync = sync;
     server->primary->sync_count++;
-    server->save->sync_snapshot = &sync->snapshot;
+    server->save->sync_snapshot = &sync->pipe.snapshot;
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Starting a snapshot for the full sync of %u replica(s)",
                sync->session_count);
+    if (should_stream(server, first)) {
+        begin_streaming(shard, sync);
+        return;
+    }
     sync->io = (struct background_io){.work = open_file, .done = on_opened};
     background_io_submit(shard, &sync->io);
 }
@@ -251,16 +374,20 @@ void repl_sync__start(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_primary *primary = server->primary;
     primary->is_sync_due = false;
-    if (primary->merged_round < primary->first_round /* I2 */ || primary->drain_round != 0 ||
-        !rdb_save_is_idle(server) || server->rewrite->run != NULL || atomic_load(&server->is_loading))
+    if (primary->merged_round < primary->first_round) /* I2 */
         return;
     REPL_EACH_SESSION(session, primary) {
-        enum repl_level level = session->replica.peer.level;
-        if (session->replica.state == REPL_STATE_WAITING &&
-            repl_now_ms(shard) >= primary->sync_after_ms[level]) {
+        if (session->replica.state == REPL_STATE_WAITING && session->replica.peer.filter != REPL_FILTER_NONE)
+            send_filtered(shard, session);
+    }
+    if (primary->drain_round != 0 || !rdb_save_is_idle(server) || server->rewrite->run != NULL ||
+        atomic_load(&server->is_loading))
+        return;
+    REPL_EACH_SESSION(session, primary) {
+        if (is_due(shard, &session->replica)) {
             primary->is_sync_due = !replica_apply__is_idle(server->replica);
             if (!primary->is_sync_due)
-                begin_sync(shard, level);
+                begin_sync(shard, &session->replica);
             return;
         }
     }

@@ -50,6 +50,7 @@ struct replica {
     int64_t loaded_offset;     /* of this link's full sync, which the AOF rewrite after it fsyncs; -1: none */
     uint64_t fsyncing_epoch;   /* the AOF marker that covers fsyncing_offset; 0: none */
     struct replica_load *load; /* the full sync in progress, or NULL */
+    size_t buffered_peak_bytes; /* of replica_link__buffered_bytes */
 
     /* The primary as a client without a socket. */
     struct conn *conn;
@@ -86,6 +87,9 @@ void replica_link__deinit(struct replica *replica);
 
 /* Advances the link, and opens one if there is none and `may_connect`. */
 void replica_link__run(struct shard *shard, bool may_connect);
+
+/* Bytes of the stream that wait for a full sync to be loaded. */
+size_t replica_link__buffered_bytes(const struct replica *replica);
 
 /* Records and logs why the link is down. */
 void replica_link__report(struct shard *shard, const char *reason);

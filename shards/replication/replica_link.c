@@ -15,13 +15,32 @@
 
 enum { RETRY_MS = 1000, ACK_MS = 1000, READ_AHEAD_BYTES = 4 << 20 };
 
+/* True from the last byte of the RDB file until it is loaded. */
+static bool is_buffering(const struct replica *replica) {
+    return replica->state == REPLICA_LINK_SYNC && replica->handshake.state == REPL_HANDSHAKE_DONE;
+}
+
+size_t replica_link__buffered_bytes(const struct replica *replica) {
+    return is_buffering(replica) ? repl_stream_unread(&replica->stream).len : 0;
+}
+
+static bool is_input_full(const struct server *server) {
+    uint64_t limit =
+        is_buffering(server->replica) ? server->config->replica_full_sync_buffer_limit : READ_AHEAD_BYTES;
+    if (limit == 0)
+        limit = server->config->client_output_buffer_limit.of[CONFIG_CLASS_REPLICA].hard_bytes;
+    return limit != 0 && repl_stream_unread(&server->replica->stream).len >= limit;
+}
+
 static void on_data(void *ctx, struct bytes data) {
     struct shard *shard = ctx;
     struct replica *replica = shard->server->replica;
     repl_stream_feed(&replica->stream, data); /* I1 */
     replica->last_input_ms = repl_now_ms(shard);
     shard->server->primary->counters.input_bytes += data.len;
-    if (repl_stream_unread(&replica->stream).len >= READ_AHEAD_BYTES)
+    if (replica_link__buffered_bytes(replica) > replica->buffered_peak_bytes)
+        replica->buffered_peak_bytes = replica_link__buffered_bytes(replica);
+    if (is_input_full(shard->server))
         outbound_set_paused(replica->socket, true);
 }
 
@@ -93,6 +112,8 @@ static void open_link(struct shard *shard) {
         .announced_port = config->replica_announce_port ? config->replica_announce_port : config->port,
         .id = server->primary->is_active ? server->repl_id : NULL,
         .offset = server->primary->backlog.end,
+        .is_uncompressed = config->repl_diskless_load == REPL_DISKLESS_LOAD_SWAPDB ||
+                           config->repl_diskless_load == REPL_DISKLESS_LOAD_FLUSHDB,
         .is_failover = replica->failover == REPLICA_FAILOVER_IN_PROGRESS,
     };
     repl_handshake_init(&replica->handshake, &options, &out);
@@ -191,7 +212,7 @@ static void handle_event(struct shard *shard, enum repl_event event) {
     case REPL_EVENT_PAYLOAD: replica_load__append(replica->load, h->payload); break;
     case REPL_EVENT_ERROR: close_link(shard, h->error); break;
     case REPL_EVENT_MORE: replica->stream.is_starved = true; break;
-    case REPL_EVENT_PAYLOAD_END: break;
+    case REPL_EVENT_PAYLOAD_END: replica->stream.is_ack_due = true; break;
     }
 }
 
@@ -240,6 +261,8 @@ static void acknowledge(struct shard *shard, int64_t now_ms) {
         return;
     if (replica->state == REPLICA_LINK_UP && (track_fsync(shard->server, is_due) || is_due))
         repl_handshake_put_ack(&out, shard->server->primary->backlog.end, replica->fsynced_offset);
+    else if (is_buffering(replica) && replica->handshake.total_bytes < 0 && is_due)
+        repl_handshake_put_ack(&out, -1, -1); /* confirms nothing, but makes the primary start the stream */
     else if (replica->state == REPLICA_LINK_SYNC && is_due)
         buf_put_char(&out, '\n');
     else
@@ -276,7 +299,7 @@ static void maintain(struct shard *shard) {
     }
     if (!replica->stream.is_starved)
         replica->last_input_ms = now_ms; /* the primary is not the one that is late */
-    if (replica->stream.is_starved || repl_stream_unread(&replica->stream).len < READ_AHEAD_BYTES)
+    if (replica->stream.is_starved || !is_input_full(shard->server))
         outbound_set_paused(replica->socket, false);
     acknowledge(shard, now_ms);
     if (replica_apply__can_route(shard))

@@ -9,10 +9,8 @@
  *   I1  the backlog has one source at a time: the shards' logs or, while primary->is_following, the link.
  *   I2  client writes wait from the command until the role is reached, so none falls between the two sources. */
 #include "core/base/mem.h"
-#include "core/rdb/rdb_file_writer.h"
 #include "shards/blocking/blocking.h"
 #include "shards/durability/aof_state.h"
-#include "shards/recovery/loading.h"
 #include "shards/replication/replica_internal.h"
 #include "shards/request/deferred.h"
 #include "shards/request/scatter_gather.h"
@@ -82,27 +80,6 @@ void replica_role__adopt_history(struct server *server, const char *id, int64_t 
     primary->is_active = true;
     primary->previous_id_end = -1;
     memcpy(server->repl_id, id, RUN_ID_CHARS);
-}
-
-void replication_put_position(const struct server *server, struct rdb_file_info *info) {
-    const struct replica *replica = server->replica;
-    const struct repl_primary *primary = server->primary;
-    if (!primary->is_following || !primary->is_active || replica->is_holding_writes ||
-        replica->load != NULL || replica->stream.error[0] != '\0' || !replica_apply__is_idle(replica))
-        return;
-    info->repl_id = server->repl_id;
-    info->repl_offset = primary->backlog.end;
-    info->stream_db = primary->backlog.db;
-}
-
-/* Continues from the position in the RDB file that was loaded at start-up, once. */
-static void adopt_saved_position(struct server *server) {
-    struct loading *saved = server->loading;
-    if (saved->repl_id[0] == '\0' || atomic_load(&server->is_loading))
-        return;
-    if (saved->has_repl_offset && saved->repl_db >= 0 && saved->repl_db < server->config->databases)
-        replica_role__adopt_history(server, saved->repl_id, saved->repl_offset, (int)saved->repl_db);
-    saved->repl_id[0] = '\0';
 }
 
 static void end_change(struct shard *shard) {
@@ -287,7 +264,6 @@ void replica_role__run(struct shard *shard) {
     const struct repl_primary *primary = shard->server->primary;
     if (LIKELY(!primary->is_following && !replica->is_holding_writes) || replica->is_changing)
         return;
-    adopt_saved_position(shard->server);
     if (replica->failover == REPLICA_FAILOVER_WAITING && !advance_failover(shard))
         return;
     replica_link__run(shard, primary->is_following && !primary->is_stopped &&

@@ -2,6 +2,7 @@
 #include "shards/replication/replication.h"
 
 #include "core/base/mem.h"
+#include "shards/durability/aof_rewrite.h"
 #include "shards/replication/replica_internal.h"
 
 #include <inttypes.h>
@@ -34,6 +35,7 @@ void replication_init(struct shard *shard) {
     link_init_head(&primary->sessions);
     link_init_head(&primary->rounds);
     primary->previous_id_end = -1;
+    primary->final_offset = INT64_MAX;
     shard->server->primary = primary;
     init_replica(shard);
 }
@@ -58,6 +60,7 @@ void replication_run(struct shard *shard) {
         replication_load(shard); /* only returns the part */
     if (shard->index == 0) {
         replica_role__run(shard);
+        repl_sync__stream(shard);
         repl_wait__publish(shard);
         if (shard->server->primary->is_active)
             repl_primary__run(shard);
@@ -75,11 +78,12 @@ void replication_stop(struct shard *shard) {
     while (replica->state != REPLICA_LINK_DOWN || replica->is_holding_writes ||
            replica->resolver.pending != 0 || !link_is_empty(&replica->sockets.all))
         shard_run_loop_once(shard, true);
-    if (primary->is_active)
-        repl_primary__deactivate(shard, NULL);
+    repl_primary__drop_all(shard, NULL);
     outbox_notify(shard);
     while (!link_is_empty(&primary->rounds) || primary->sync_count != 0)
         shard_run_loop_once(shard, true);
+    primary->may_save_state = primary->is_active && aof_rewrite_is_aof_loadable(shard->server);
+    primary->is_active = false; /* no more rounds; the logs stay on for replication_save_state */
 }
 
 struct replication_info replication_info(const struct server *server) {
@@ -155,6 +159,8 @@ void replication_describe_link(const struct server *server, struct buf *text) {
     buf_printf(text, "slave_read_repl_offset:%" PRId64 "\r\n",
                offset + (is_up ? (int64_t)repl_stream_unapplied_bytes(&replica->stream) : 0));
     buf_printf(text, "slave_repl_offset:%" PRId64 "\r\n", offset);
+    buf_printf(text, "replica_full_sync_buffer_size:%zu\r\nreplica_full_sync_buffer_peak:%zu\r\n",
+               replica_link__buffered_bytes(replica), replica->buffered_peak_bytes);
     if (replica->state == REPLICA_LINK_SYNC)
         describe_sync(&replica->handshake, idle_s, text);
     if (!is_up) {

@@ -13,6 +13,7 @@ struct conn;
 struct rdb_file_info;
 struct server;
 struct shard;
+struct snapshot;
 
 /* ---- every shard ---- */
 
@@ -52,8 +53,15 @@ bool replication_begin_drain(struct shard *shard);
 /* True when every online replica has acknowledged every write. */
 bool replication_is_drained(const struct server *server);
 
-/* Adds a replica's position to the header of a snapshot that starts now, if it is exact. Writes must be paused. */
-void replication_put_position(const struct server *server, struct rdb_file_info *info);
+/* Makes the final snapshot, which starts now, record its position in the stream. Writes must be paused. */
+void replication_put_position(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info);
+
+/* Saves the position and the backlog beside the AOF. On the main thread, after all others have ended. */
+void replication_save_state(struct server *server);
+
+/* Continues from that `state`, which may be empty, or from the position in the loaded RDB file. On shard 0's own
+ * thread at start-up, while the server is still loading; runs the event loop. */
+void replication_restore(struct shard *shard, struct bytes state);
 
 /* Resumes writes. */
 void replication_end_drain(struct server *server);

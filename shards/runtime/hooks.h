@@ -12,10 +12,13 @@ struct conn_request;
 struct rdb_file_info;
 struct server;
 struct shard;
+struct snapshot;
 
 struct hooks {
     /* See replication_put_position. */
-    void (*put_repl_position)(const struct server *server, struct rdb_file_info *info);
+    void (*put_repl_position)(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info);
+    /* See replication_restore. */
+    void (*restore_replication)(struct shard *shard, struct bytes state);
     /* See route_replicated. */
     bool (*route_replicated)(struct conn *conn, const struct conn_request *request);
     /* Runs one event loop iteration, for code that waits while clients are served (loading, shutdown). Only on the

@@ -54,6 +54,7 @@ const struct hooks *server_hooks(void) {
         .run_loop_once = event_loop_run_once,
         .route_replicated = route_replicated,
         .put_repl_position = replication_put_position,
+        .restore_replication = replication_restore,
         .end_visit = server_end_visit,
         .on_key_changed = shard_on_changed,
         .on_view_changed = server_on_view_changed,

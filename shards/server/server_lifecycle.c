@@ -240,8 +240,10 @@ void server_end_shard(struct shard *shard) {
     bool is_lost = atomic_load(&server->aof->is_lost);
     if (shard->aof && aof_close(shard, server->aof->epoch + 1) != ERR_OK)
         is_lost = true;
-    if (is_lost)
+    if (is_lost) {
+        atomic_store(&server->aof->is_lost, true);
         server_log_lost_writes(shard);
+    }
     pthread_mutex_lock(&server->start_mutex);
     shard->is_open = false;
     pthread_cond_broadcast(&server->start_changed);
@@ -373,5 +375,6 @@ int server_run(struct server *server) {
         pthread_join(server->shards[i]->thread, NULL);
     io_worker_free(server->background_worker);
     server->background_worker = NULL;
+    replication_save_state(server);
     return server->failed || server->has_failed ? 1 : 0;
 }

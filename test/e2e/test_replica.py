@@ -13,8 +13,8 @@ import pytest
 
 from support import peer_writes
 from support.failpoints import failpoint_program
-from support.fake_primary import REPLID, CuttingProxy, FakePrimary
-from support.replication import DEBUG, FIELD_TTL_WRITES, NEWER_PEERS, PEERS, WRITES, Workload, assert_equal_data, info
+from support.fake_primary import EMPTY_RDB, REPLID, CuttingProxy, FakePrimary
+from support.replication import DEBUG, FIELD_TTL_WRITES, NEWER_PEERS, PEERS, WRITES, RawReplica, Workload, assert_equal_data, info
 from support.resp import Error, info_dict
 from support.sample_data import commands_of, fill
 from support.server import REDIS
@@ -160,8 +160,9 @@ def test_a_chained_replica_continues_in_the_selected_database(node, fake):
 
 # ---- faults ----
 
-def test_a_bad_transfer_keeps_the_old_data(node, fake):
-    replica = node(appendonly="yes")
+@pytest.mark.parametrize("mode", ["disabled", "swapdb"])
+def test_a_bad_transfer_keeps_the_old_data(node, fake, mode):
+    replica = node(repl_diskless_load=mode, appendonly="yes")
     replica.pipeline("MSET a new-value b 2 c 3", ("FUNCTION", "LOAD", LIBRARY % "new"), "SAVE")
     rdb = (replica.server.data_dir / "dump.rdb").read_bytes()
     replica.pipeline("FLUSHALL", "FUNCTION FLUSH", "SET a old")
@@ -251,8 +252,9 @@ def test_flushdb_mode_forgets_the_history_with_the_data(node, fake):
     assert (fake.accept(), replica("DBSIZE")) == (["?", "-1"], 0)
 
 
-def test_a_replica_resumes_after_a_clean_restart(node, fake):
-    replica = follow_fake(node(save="3600 1"), fake)
+@pytest.mark.parametrize("persistence", [{"save": "3600 1"}, {"appendonly": "yes"}])
+def test_a_replica_resumes_after_a_clean_restart(node, fake, persistence):
+    replica = follow_fake(node(**persistence), fake)
     fake.apply("SELECT 2", "SET a 1 PXAT 1")
     assert replica.server.terminate() == 0
     replica = connect(replica.server.start(shards=2, args={"replicaof": ["127.0.0.1", fake.port]}))
@@ -260,6 +262,58 @@ def test_a_replica_resumes_after_a_clean_restart(node, fake):
     fake.sock.sendall(b"+CONTINUE\r\n")
     fake.apply("PERSIST a")
     assert replica.pipeline("SELECT 2", "GET a")[1] == b"1"
+
+
+def test_shutdown_waits_for_the_aof_rewrite_after_a_full_sync(node):
+    primary = node()
+    primary.do("SET a 1")
+    replica = follow(node(appendonly="yes", rdb_key_save_delay=100000000), primary)
+    replica.server.process.terminate()
+    wait_until(lambda: "Waiting for the AOF rewrite" in replica.server.log())
+    replica.send("CONFIG", "SET", "rdb-key-save-delay", 0)
+    assert replica.server.wait_for_exit() == 0
+    assert replica.server.start().client().do("GET a") == b"1"
+
+
+@pytest.mark.parametrize("mode, has_keys, field", [("on-empty-db", False, "loading"), ("swapdb", True, "async_loading"),
+                                                   ("on-empty-db", True, None)])
+def test_a_diskless_load_starts_before_the_transfer_ends_and_needs_no_file(node, fake, tmp_path, mode, has_keys, field):
+    replica = node(repl_diskless_load=mode, enable_protected_configs="yes")
+    replica.pipeline(("CONFIG", "SET", "dir", str(tmp_path)), "SET a 1" if has_keys else "PING")
+    tmp_path.rmdir()
+    replica("REPLICAOF", "127.0.0.1", fake.port)
+    fake.accept()
+    fake.send_rdb(EMPTY_RDB[:-1], len(EMPTY_RDB))
+    if field is None:
+        wait_until(lambda: "cannot write a temporary file" in info(replica, "master_link_error"))
+        return
+    wait_for_info(replica, "persistence", field, 1)
+    fake.sock.sendall(EMPTY_RDB[-1:])
+    fake.apply()
+    assert replica("DBSIZE") == 0
+
+
+@pytest.mark.parametrize("peer", [None, REDIS])
+def test_a_loading_replica_buffers_the_stream_up_to_its_limit(node, peer):
+    primary, replica = node(peer, repl_diskless_sync="yes"), node(key_load_delay=2000, replica_full_sync_buffer_limit="10mb")
+    primary.do("DEBUG POPULATE 100000")
+    replica("REPLICAOF", "127.0.0.1", primary.server.port)
+    wait_for_info(replica, "persistence", "loading", 1)
+    primary.pipeline(*[("SET", "k", "x" * 1_000_000)] * 24)
+    wait_until(lambda: int(info(replica, "replica_full_sync_buffer_size")) >= 10 << 20)
+    assert all(int(info(replica, "replica_full_sync_buffer_peak")) < 20 << 20 for _ in range(30))
+    assert primary("WAIT", 1, 1) == 0
+
+
+@pytest.mark.parametrize("line, capable", [
+    ("SET a 1 IFEQ 2", "valkey redis"), ("MSETEX 1 a 1", "valkey redis"), ("DELEX a", "redis"), ("DELIFEQ a 1", "valkey"),
+    ("HPEXPIREAT h 1 FIELDS 1 f GT", "redis"), ("XADD s MINID = 0-1 ACKED 1-1 f v", "redis"), ("XADD s 1-1 acked v", "old valkey redis")])
+def test_a_chained_replica_is_dropped_before_a_command_that_it_lacks(node, fake, line, capable):
+    replica = follow_fake(node(shards=1), fake)
+    brands = {"old": (), "valkey": ("version", "9.1.0"), "redis": ("capa", "rdb-channel-repl"), "basalt": ("capa", "basalt")}
+    chained = {name: RawReplica(replica.server, REPLID, fake.offset + 1, options) for name, options in brands.items()}
+    fake.apply("MULTI", line, "EXEC")
+    assert [name for name, raw in chained.items() if raw.file.readline()] == [*capable.split(), "basalt"]
 
 
 @pytest.mark.parametrize("mode", ["disabled", "swapdb"])

@@ -185,7 +185,7 @@ def test_a_replica_that_cannot_hold_field_ttls_is_refused_and_keeps_its_data(pri
 def test_the_rdb_version_depends_on_the_replica_and_the_data(primary):
     client = primary.client()
     client.do("HSETEX h EX 5000 FIELDS 1 f v")
-    assert RawReplica(primary, options=REDIS_8).rdb.startswith(b"REDIS0012")
+    assert RawReplica(primary, options=REDIS_8).rdb.startswith(b"REDIS0014")
     assert RawReplica(primary, options=VALKEY_9).rdb.startswith(b"VALKEY080")
     client.do("HPERSIST h FIELDS 1 f")
     assert RawReplica(primary).rdb.startswith(b"REDIS0010")
@@ -265,7 +265,7 @@ def test_without_a_writable_directory_only_a_diskless_sync_works(new_server, tmp
     assert server.client()("CONFIG", "SET", "dir", str(tmp_path)) == "OK"
     tmp_path.rmdir()
     server.client()("SET", "in memory", 1)
-    assert b"in memory" in RawReplica(server).rdb
+    assert b"in memory" in RawReplica(server, options=("capa", "eof", "rdb-only", 1)).rdb
     server.client()("CONFIG", "SET", "repl-diskless-sync", "no")
     assert "could not be written" in RawReplica(server).reply
 

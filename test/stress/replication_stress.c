@@ -13,6 +13,7 @@
 #include <signal.h>
 
 enum { WRITERS = 3, CONNECTIONS = 3, REPLICAS = 2, SYNCS = 12, VALUES_PER_SYNC = 600, LINE_BYTES = 256 };
+enum { MARK_BYTES = 40 };
 
 struct run {
     struct embedded server;
@@ -92,13 +93,28 @@ static void *run_writer(void *ctx) {
     return NULL;
 }
 
-static bool follow_stream(FILE *conn) {
+/* `header` is the line before the file. */
+static bool skip_rdb(FILE *conn, const char *header) {
+    char last[MARK_BYTES] = "";
+    for (long rdb_bytes = strtol(header + 1, NULL, 10); rdb_bytes > 0; rdb_bytes--)
+        (void)fgetc(conn);
+    while (header[1] == 'E' && memcmp(last, header + strlen("$EOF:"), MARK_BYTES) != 0) {
+        memmove(last, last + 1, MARK_BYTES - 1);
+        if (fread(&last[MARK_BYTES - 1], 1, 1, conn) != 1)
+            return false;
+    }
+    return send_text(conn, BYTES_LIT("REPLCONF ACK 0\r\n"));
+}
+
+static bool follow_stream(FILE *conn, bool is_diskless) {
     char line[LINE_BYTES];
     unsigned expected[WRITERS] = {0}, writer, value;
-    if (!send_text(conn, BYTES_LIT("PSYNC ? -1\r\n")) || !read_until(conn, "$", line))
+    struct bytes setup = BYTES_LIT("CONFIG SET repl-diskless-sync-delay 0\r\nREPLCONF capa eof\r\nPING\r\n");
+    if (is_diskless && !(send_text(conn, setup) && read_until(conn, "+PONG", line)))
         return false;
-    for (long rdb_bytes = strtol(line + 1, NULL, 10); rdb_bytes > 0; rdb_bytes--)
-        (void)fgetc(conn);
+    if (!send_text(conn, BYTES_LIT("PSYNC ? -1\r\n")) || !read_until(conn, "$", line) ||
+        !skip_rdb(conn, line))
+        return false;
     for (unsigned i = 0; i < VALUES_PER_SYNC; i++) {
         if (!read_until(conn, "@", line) || sscanf(line, "@%u:%u", &writer, &value) != 2 ||
             (expected[writer] != 0 && value != expected[writer]))
@@ -114,8 +130,9 @@ static void *run_replica(void *ctx) {
     struct run *run = ctx;
     FILE *conn;
     while ((conn = open_conn(run)) != NULL) {
-        bool leaves_at_once = atomic_fetch_add(&run->syncs, 1) % 4 == 3;
-        bool ok = leaves_at_once ? send_text(conn, BYTES_LIT("SYNC\r\n")) : follow_stream(conn);
+        unsigned kind = atomic_fetch_add(&run->syncs, 1) % 4;
+        bool leaves_at_once = kind == 3;
+        bool ok = leaves_at_once ? send_text(conn, BYTES_LIT("SYNC\r\n")) : follow_stream(conn, kind != 0);
         if (!ok && !atomic_load(&run->is_stopping))
             atomic_store(&run->is_wrong, true);
         fclose(conn);

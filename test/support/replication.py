@@ -48,7 +48,18 @@ class RawReplica:
         if self.reply.startswith("+FULLRESYNC"):
             _, self.replid, offset = self.reply.split()
             self.offset = int(offset)
-            self.rdb = self.file.read(int(self.file.readline()[1:]))
+            header = self.file.readline().strip()
+            self.is_streamed = header.startswith(b"$EOF:")
+            self.rdb = self._read_to_mark(header[5:]) if self.is_streamed else self.file.read(int(header[1:]))
+
+    def _read_to_mark(self, mark):
+        """None if the transfer is cut short."""
+        data = bytearray()
+        while not data.endswith(mark):
+            if not (piece := self.file.read1(1 << 20)):
+                return None
+            data += piece
+        return bytes(data[:-len(mark)])
 
     def _length(self, prefix):
         line = self.file.readline()

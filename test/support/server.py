@@ -98,7 +98,7 @@ class Server:
     def command(self):
         flags = {"port": self.port, "bind": "127.0.0.1", "dir": self.data_dir, "save": "", "appendonly": "no"}
         if not is_redis(self.program):
-            flags.update({"shards": self.shards, "io-backend": self.backend})
+            flags.update({"shards": self.shards, "io-backend": self.backend, "repl-diskless-sync-delay": 0})
         if self.unix_path:
             flags["unixsocket"] = self.unix_path
         flags.update(self.args)

@@ -1,0 +1,103 @@
+#!/usr/bin/python3
+"""Measures a primary and a replica of each server, one CPU each: a full sync, and CPU time per SET.
+
+    bench/replication/replication.py --server 'Redis 8.8=/path/to/redis-server' --server basalt
+
+A full sync lasts from REPLICAOF until a new replica's link is up; the primary is idle. Memory growth is the peak RSS of the
+primary's main process above its RSS before the first sync, so it omits Redis's forked child. The SETs (50 connections,
+pipeline 16) go to a second pair; their generator shares the replica's CPU. Rounds alternate between the servers."""
+
+import collections
+import contextlib
+import pathlib
+import statistics
+import sys
+import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+
+from lib import launch, load, report  # noqa: E402
+
+GROWTH = "Primary's memory growth, %"
+
+
+@contextlib.contextmanager
+def start(name, program, cpu, *options):
+    with launch.Server(name, program, cpus=[cpu], options=["--repl-diskless-sync-delay", "0", *options]) as server:
+        server.wait_ready()
+        yield server
+
+
+def catch_up(primary, replica):
+    """Returns the primary's peak RSS meanwhile."""
+    offset, peak, deadline = int(primary.info("replication")["master_repl_offset"]), 0, time.monotonic() + 600
+    while time.monotonic() < deadline:
+        state, peak = replica.info("replication"), max(peak, primary.rss_bytes())
+        if state["master_link_status"] == "up" and int(state["slave_repl_offset"]) >= offset:
+            return peak
+        time.sleep(0.02)
+    raise SystemExit(f"the replica did not catch up:\n{replica.log()[-2000:]}")
+
+
+def full_sync(primary, program, mode):
+    """Returns the seconds and the primary's peak RSS."""
+    with start(primary.name, program, 1, "--repl-diskless-load", mode) as replica:
+        started = time.monotonic()
+        replica.call("REPLICAOF", "127.0.0.1", primary.port)
+        peak = catch_up(primary, replica)
+        seconds = time.monotonic() - started
+        assert replica.call("DBSIZE") == primary.call("DBSIZE")
+        return seconds, peak
+
+
+def measure_syncs(programs, options, results):
+    with contextlib.ExitStack() as stack:
+        primaries = {name: stack.enter_context(start(name, program, 0)) for name, program in programs.items()}
+        for primary in primaries.values():
+            load.fill(primary, cpus=[1], keys=options.keys, data_bytes=options.value_bytes)
+        before = {name: primary.rss_bytes() for name, primary in primaries.items()}
+        for mode in ["disabled", "swapdb"] * options.rounds:
+            for name, primary in primaries.items():
+                seconds, peak = full_sync(primary, programs[name], mode)
+                results[f"Full sync, repl-diskless-load {mode}, s"][name].append(seconds)
+                results[GROWTH][name].append(100 * (peak / before[name] - 1))
+
+
+def measure_sets(name, program, options, results):
+    with start(name, program, 0) as primary, start(name, program, 1) as replica:
+        shape = {"cpus": [1], "keys": options.set_keys, "key_bytes": 16, "data_bytes": options.value_bytes}
+        replica.call("REPLICAOF", "127.0.0.1", primary.port)
+        catch_up(primary, replica)
+        load.fill(primary, **shape)
+        catch_up(primary, replica)
+        before = primary.cpu_seconds(), replica.cpu_seconds()
+        load.run(primary, requests=options.sets, connections=50, pipeline=16, commands=[("SET __key__ __data__", 1)], **shape)
+        catch_up(primary, replica)
+        for role, server, seconds in zip(("primary", "replica"), (primary, replica), before):
+            results[f"CPU per SET on the {role}, µs"][name].append((server.cpu_seconds() - seconds) / options.sets * 1e6)
+        assert primary.info("stats")["sync_full"] == "1"
+
+
+def main():
+    parser = launch.argument_parser(__doc__)
+    parser.add_argument("--keys", type=int, default=5000000, help="in the full sync; 0 skips it")
+    parser.add_argument("--sets", type=int, default=1000000)
+    parser.add_argument("--set-keys", type=int, default=100000)
+    parser.add_argument("--value-bytes", type=int, default=32)
+    parser.add_argument("--rounds", type=int, default=3)
+    options = parser.parse_args()
+    programs = launch.parse(options.server)
+    results = collections.defaultdict(lambda: collections.defaultdict(list))
+    if options.keys:
+        measure_syncs(programs, options, results)
+    for name, program in list(programs.items()) * options.rounds:
+        measure_sets(name, program, options, results)
+    rows = []
+    for label, samples in sorted(results.items()):
+        values = [(max if label == GROWTH else statistics.median)(samples[name]) for name in programs]
+        rows.append([label, *(f"{value:.2f}" for value in values), "" if label == GROWTH else f"{values[-1] / values[0]:.2f}"])
+    report.publish_table("replication", ["measurement", *programs, "last / first"], rows, programs, options)
+
+
+if __name__ == "__main__":
+    main()

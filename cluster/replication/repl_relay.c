@@ -1,0 +1,104 @@
+/* repl_relay.c: the write commands, options and payloads that are newer than Redis 7.0. */
+#include "cluster/replication/repl_relay.h"
+
+#include "core/base/num.h"
+#include "core/rdb/rdb_format.h"
+
+/* Sets of excluded levels. */
+enum {
+    VALKEY = 1 << REPL_LEVEL_VALKEY_9,
+    NEEDS_FIELD_TTLS = VALKEY - 1,
+    NEEDS_8_0 = (1 << REPL_LEVEL_REDIS_8_0) - 1,
+    NEEDS_8_2 = (1 << REPL_LEVEL_REDIS_8_2) - 1,
+    NEEDS_8_8 = (1 << REPL_LEVEL_REDIS_8) - 1,
+    NEEDS_BASALT = (1 << REPL_LEVEL_BASALT) - 1,
+};
+
+enum { DUMP_FOOTER_BYTES = 10, RDB_VERSION_SHARED_WITH_VALKEY = 11 };
+
+static unsigned check_words(const struct bytes *args, int count) {
+    static const struct {
+        const char *word;
+        unsigned excluded;
+    } words[] = {
+        {"ifeq", NEEDS_8_8 & ~VALKEY},
+        {"ifne", NEEDS_8_8},
+        {"ifdeq", NEEDS_8_8},
+        {"ifdne", NEEDS_8_8},
+        {"idmp", NEEDS_8_8},
+        {"idmpauto", NEEDS_8_8},
+        {"keepref", NEEDS_8_2},
+        {"delref", NEEDS_8_2},
+        {"acked", NEEDS_8_2},
+        {"diff", NEEDS_8_2},
+        {"diff1", NEEDS_8_2},
+        {"andor", NEEDS_8_2},
+        {"one", NEEDS_8_2},
+    };
+    unsigned excluded = 0;
+    for (int i = 0; i < count; i++)
+        for (size_t w = 0; w < COUNT_OF(words); w++)
+            excluded |= bytes_is_word(args[i], words[w].word) ? words[w].excluded : 0;
+    return excluded;
+}
+
+/* The options end at the entry's ID, which a primary sends as ms-seq. The threshold of MINID looks the same. */
+static unsigned check_xadd(int argc, const struct bytes *argv) {
+    int end = 2;
+    while (end < argc && (memchr(argv[end].ptr, '-', argv[end].len) == NULL ||
+                          bytes_is_word(argv[end - 1], "minid") || bytes_is_word(argv[end - 1], "=")))
+        end++;
+    return check_words(argv + 2, end - 2);
+}
+
+static unsigned check_aggregate(int argc, const struct bytes *argv) {
+    for (int i = 4; i + 1 < argc; i++)
+        if (bytes_is_word(argv[i], "aggregate") && bytes_is_word(argv[i + 1], "count"))
+            return NEEDS_8_8;
+    return 0;
+}
+
+/* Only Redis 8.8 is known to accept options after FIELDS count field ... */
+static unsigned check_fields(int argc, const struct bytes *argv, int args_per_field) {
+    int64_t count;
+    for (int i = 2; i + 1 < argc; i++)
+        if (bytes_is_word(argv[i], "fields") && num_parse_int(argv[i + 1], &count) && count >= 0 &&
+            count < argc)
+            return i + 2 + count * args_per_field == argc ? NEEDS_FIELD_TTLS : NEEDS_8_8;
+    return NEEDS_8_8;
+}
+
+static unsigned check_payload(struct bytes dump) {
+    unsigned version =
+        dump.len < DUMP_FOOTER_BYTES ? 0 : (unsigned char)dump.ptr[dump.len - DUMP_FOOTER_BYTES];
+    if (version >= RDB_VERSION_VALKEY)
+        return NEEDS_BASALT & ~VALKEY;
+    if (version > RDB_VERSION_SHARED_WITH_VALKEY)
+        return version > RDB_VERSION_FIELD_TTL ? NEEDS_8_8 : NEEDS_8_0;
+    return version > RDB_VERSION_COMMON ? 1 << REPL_LEVEL_REDIS_7 : 0;
+}
+
+unsigned repl_relay_excluded_levels(const struct command *command, int argc, const struct bytes *argv) {
+    switch ((int)command->id) {
+    case COMMAND_SET:
+        return argc == 5 && bytes_is_word(argv[3], "pxat") ? 0 : check_words(argv + 3, argc - 3);
+    case COMMAND_BITOP: return check_words(argv + 1, 1);
+    case COMMAND_XTRIM: return check_words(argv + 2, argc - 2);
+    case COMMAND_XADD: return check_xadd(argc, argv);
+    case COMMAND_ZUNIONSTORE:
+    case COMMAND_ZINTERSTORE: return check_aggregate(argc, argv);
+    case COMMAND_RESTORE:
+    case COMMAND_RESTORE_ASKING: return check_payload(argv[3]);
+    case COMMAND_FUNCTION_RESTORE: return check_payload(argv[2]);
+    case COMMAND_HSETEX: return check_fields(argc, argv, 2);
+    case COMMAND_HPEXPIREAT:
+    case COMMAND_HPERSIST:
+    case COMMAND_HGETDEL: return check_fields(argc, argv, 1);
+    case COMMAND_XDELEX:
+    case COMMAND_XACKDEL: return NEEDS_8_2;
+    case COMMAND_MSETEX: return NEEDS_8_8 & ~VALKEY;
+    case COMMAND_DELIFEQ: return NEEDS_BASALT & ~VALKEY;
+    case COMMAND_LMOVEM: return NEEDS_BASALT;
+    default: return strcmp(command->since, "7.1") > 0 ? NEEDS_8_8 : 0;
+    }
+}

@@ -1,0 +1,142 @@
+/* repl_restart.c: carries the position in the stream across a clean restart.
+ *
+ * Without an AOF the position is in the final RDB file. With one it is saved beside it, together with the backlog.
+ *
+ *   I1  a position is saved only if it describes the saved data exactly.
+ *   I2  a restarted primary takes a new ID, because the old one may have continued elsewhere.
+ *   I3  its logs are on before any key can change or expire. */
+#include "persist/aof/aof_repl_state.h"
+#include "shards/durability/aof_state.h"
+#include "shards/durability/rdb_save.h"
+#include "shards/durability/rdb_save_run.h"
+#include "shards/recovery/loading.h"
+#include "shards/replication/replica_internal.h"
+
+#include <inttypes.h>
+
+/* Saved with the AOF, and followed by the backlog's bytes. */
+struct saved_state {
+    int64_t format; /* sizeof(struct saved_state) */
+    char id[RUN_ID_CHARS];
+    int64_t start;
+    int64_t db;
+    int64_t level_end[REPL_LEVEL_COUNT], excluded_end[REPL_LEVEL_COUNT];
+};
+
+/* ---- the final RDB file ---- */
+
+static void put_field(struct snapshot_frame *frame, const char *name, int64_t value) {
+    char text[NUM_INT_TEXT_MAX];
+    struct rdb_writer w;
+    rdb_writer_init(&w, &frame->late_info, false);
+    rdb_file_put_aux(&w, name, bytes_of(text, num_from_int(text, value)));
+}
+
+static void on_final_marker(struct shard *shard, struct snapshot *snapshot) {
+    repl_round__seal(shard, snapshot->server->primary->final_round);
+}
+
+/* Every shard returns its segment before it starts to save, so the save is still running. */
+static void on_final_round_merged(struct shard *shard) {
+    struct repl_primary *primary = shard->server->primary;
+    if (!primary->is_active)
+        return;
+    primary->final_offset = primary->backlog.end;
+    struct snapshot_frame *frame = &shard->server->save->run->snapshot.frame;
+    put_field(frame, "repl-offset", primary->backlog.end);
+    put_field(frame, "repl-stream-db", primary->backlog.db);
+}
+
+void replication_put_position(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info) {
+    const struct server *server = shard->server;
+    const struct replica *replica = server->replica;
+    struct repl_primary *primary = server->primary;
+    if (!primary->is_active || replica->is_holding_writes || replica->load != NULL ||
+        replica->stream.error[0] != '\0' || !replica_apply__is_idle(replica)) /* I1 */
+        return;
+    info->repl_id = server->repl_id;
+    info->stream_db = primary->backlog.db;
+    info->repl_offset = primary->is_following ? primary->backlog.end : -1; /* -1: the trailer has it */
+    if (primary->is_following)
+        return;
+    primary->final_round = repl_round__new(shard, on_final_round_merged);
+    snapshot->on_snapshot_point = on_final_marker;
+}
+
+int64_t repl_restart__stream_limit(struct server *server) {
+    if (rdb_save_can_stop(server) &&
+        !atomic_load(&server->is_stopping)) /* no final save, or it was aborted */
+        server->primary->final_offset = INT64_MAX;
+    return server->primary->final_offset;
+}
+
+/* ---- the AOF ---- */
+
+void replication_save_state(struct server *server) {
+    struct repl_primary *primary = server->primary;
+    struct repl_backlog *backlog = &primary->backlog;
+    const struct config *config = server->config;
+    if (!primary->may_save_state || atomic_load(&server->aof->is_lost) ||
+        atomic_load(&server->has_unpropagated_writes) || !repl_round__merge_rest(server)) /* I1 */
+        return;
+    repl_backlog_trim(backlog, backlog->end - (int64_t)config->repl_backlog_size);
+    struct saved_state state = {.format = sizeof state, .start = backlog->start, .db = backlog->db};
+    memcpy(state.id, server->repl_id, sizeof state.id);
+    memcpy(state.level_end, backlog->level_end, sizeof state.level_end);
+    memcpy(state.excluded_end, backlog->excluded_end, sizeof state.excluded_end);
+    struct buf data = {0};
+    buf_put(&data, &state, sizeof state);
+    (void)repl_backlog_read(backlog, backlog->start, SIZE_MAX, &data);
+    struct manifest_location location = {io_fs_real(), config->appenddirname, config->appendfilename};
+    enum err e = aof_repl_state_write(&location, buf_bytes(&data));
+    if (e != ERR_OK)
+        logger_log(&server->logger, LOGLEVEL_WARNING,
+                   "Cannot save the replication offset (%s): a full sync will follow the restart",
+                   err_text(e));
+    buf_deinit(&data);
+}
+
+/* ---- starting ---- */
+
+static bool adopt(struct server *server, const char *id, int64_t offset, int64_t db) {
+    if (id[0] == '\0' || offset < 0 || offset > INT64_MAX / 2 || db < 0 || db >= server->config->databases)
+        return false;
+    replica_role__adopt_history(server, id, offset, (int)db);
+    return true;
+}
+
+static bool adopt_state(struct server *server, struct bytes data) {
+    struct repl_backlog *backlog = &server->primary->backlog;
+    struct saved_state state;
+    if (data.len < sizeof state)
+        return false;
+    memcpy(&state, data.ptr, sizeof state);
+    if (state.format != sizeof state || !adopt(server, state.id, state.start, state.db))
+        return false;
+    repl_backlog_append(backlog, bytes_of(data.ptr + sizeof state, data.len - sizeof state));
+    backlog->write_end = backlog->end;
+    memcpy(backlog->level_end, state.level_end, sizeof state.level_end);
+    memcpy(backlog->excluded_end, state.excluded_end, sizeof state.excluded_end);
+    return true;
+}
+
+void replication_restore(struct shard *shard, struct bytes state) {
+    struct server *server = shard->server;
+    struct repl_primary *primary = server->primary;
+    const struct loading *saved = server->loading;
+    if (!adopt_state(server, state) &&
+        !(saved->has_repl_offset && adopt(server, saved->repl_id, saved->repl_offset, saved->repl_db)))
+        return;
+    logger_log(&server->logger, LOGLEVEL_NOTICE, "Replication continues from offset %" PRId64,
+               primary->backlog.end);
+    if (primary->is_following)
+        return;
+    replica_role__retire_id(shard); /* I2 */
+    server_make_id(server->repl_id);
+    primary->last_replica_ms = repl_now_ms(shard);
+    repl_round__start(shard);
+    primary->first_round = primary->started_round;
+    outbox_notify(shard);
+    while (primary->merged_round < primary->first_round) /* I3 */
+        shard_run_loop_once(shard, true);
+}
