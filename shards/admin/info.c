@@ -12,6 +12,7 @@
 #include "shards/memory/eviction.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
+#include "shards/replication/replication.h"
 #include "shards/request/client_pause.h"
 #include "shards/request/port_request.h"
 #include "shards/request/scatter_gather.h"
@@ -108,7 +109,7 @@ void info_query_shard(struct shard *shard, const void *input, void *result) {
     a->reads = shard->host.reads - stats->reads_before;
     a->writes = shard->host.writes - stats->writes_before;
     a->protocol_errors = shard->host.protocol_errors - stats->protocol_errors_before;
-    a->clients = shard->conn_count;
+    a->clients = shard->conn_count - replication_count_links(shard) + (shard->primary_conn != NULL);
     a->watching_clients = shard->watch->watching_clients;
     a->watched_keys = shard->watch->keys.count;
     a->pubsub_clients = shard->pubsub->clients;

@@ -132,6 +132,14 @@ void repl_link__run(struct shard *shard) {
     }
 }
 
+unsigned replication_count_links(const struct shard *shard) {
+    const struct link *links = &shard->replication->links;
+    unsigned count = 0;
+    for (const struct link *node = links->next; node != links; node = node->next)
+        count++;
+    return count;
+}
+
 void replication_conn_gone(struct conn *conn) {
     struct repl_link *link = conn->repl_link;
     if (link == NULL)

@@ -30,6 +30,9 @@ int64_t replication_next_ns(const struct shard *shard);
 /* Tells shard 0 if the log has new records. The caller holds the baton. */
 void replication_report_log(struct shard *shard);
 
+/* The number of replicas among the shard's connections. The caller holds the baton. */
+unsigned replication_count_links(const struct shard *shard);
+
 /* The connection is about to be freed. The caller holds the baton. */
 void replication_conn_gone(struct conn *conn);
 

@@ -350,6 +350,7 @@ def test_shutdown_pauses_writes_and_waits_for_replicas(primary, ending):
         second = primary.client()
         second.send("SHUTDOWN")
         wait_for_info(admin, "clients", "blocked_clients", 2)
+        wait_for_info(admin, "clients", "connected_clients", 4)  # without the replica
         assert 0 < int(info(admin, "shutdown_in_milliseconds")) <= 600000
         writer.send("SET", "a", 2)
         assert writer.is_silent(0.25) and admin("GET", "a") == b"1"
