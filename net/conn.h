@@ -207,6 +207,7 @@ struct conn {
     int64_t soft_limit_since_ms;
     size_t last_unsent_bytes; /* stream.unsent_bytes at the last idle check */
     size_t eviction_bytes;    /* size last counted for maxmemory-clients */
+    uint64_t reclaim_command; /* number of the last command that waited for key eviction */
     struct conn_counted counted;
 
     /* routing; maintained by shards/ */

@@ -11,10 +11,10 @@ except ImportError:
 COLORS = {"basalt": "#1f6091", "redis": "#d9776f", "valkey": "#e3bd6b", "ceiling": "#8a8f98"}
 
 
-def save(figure, name):
+def save(figure, name, path=None):
     # A fixed salt and no date: equal results give an identical file.
     with matplotlib.rc_context({"svg.hashsalt": name}):
-        figure.savefig(report.DIRECTORY / f"{name}.svg", metadata={"Date": None})
+        figure.savefig(path or report.DIRECTORY / f"{name}.svg", metadata={"Date": None})
 
 
 def relative_bars(name, title, values, units):
@@ -37,6 +37,24 @@ def relative_bars(name, title, values, units):
     axes.legend(loc="lower left", bbox_to_anchor=(0, 1), ncol=len(servers), frameon=False)
     figure.suptitle(title, fontweight="bold")
     save(figure, name)
+
+
+def bar_panels(name, title, values, path=None):
+    """Draws one panel per case, with a bar for each values[case][label]."""
+    columns = min(len(values), 4)
+    rows = -(-len(values) // columns)
+    figure = Figure(figsize=(11, 0.5 + 2 * rows), layout="constrained")
+    panels = list(figure.subplots(rows, columns, sharey=True, squeeze=False).flat)
+    for axes, (case, row) in zip(panels, values.items()):
+        colors = [COLORS.get(label.split()[0].lower(), COLORS["ceiling"]) for label in row]
+        axes.bar_label(axes.barh(list(row), list(row.values()), color=colors), fmt="%.3f", padding=3, fontsize=8)
+        axes.set(title=case, xticks=[], xmargin=0.25)
+        axes.spines[["top", "right", "bottom"]].set_visible(False)
+    for axes in panels[len(values) :]:
+        axes.set_visible(False)
+    panels[0].invert_yaxis()
+    figure.suptitle(title, fontweight="bold")
+    save(figure, name, path)
 
 
 def lines(name, title, x_label, y_label, series):

@@ -22,6 +22,7 @@ void engine_init(struct engine *e, const struct config *config, uint64_t hash_se
     e->handlers = handlers;
     buf_init(&e->effects);
     e->effects_db = -1;
+    e->evict.model = mem_zalloc(sizeof *e->evict.model);
     rng_init(&e->rng, hash_seed ^ (0x9e3779b97f4a7c15u * (shard_index + 1)));
     e->replay_string_bytes_max = UINT32_MAX;
 }
@@ -37,6 +38,7 @@ void engine_deinit(struct engine *e) {
     mem_free(e->dropped);
     lazyfree_deinit(&e->lazyfree);
     buf_deinit(&e->effects);
+    hit_model_free(e->evict.model);
     *e = (struct engine){0};
 }
 
@@ -135,6 +137,7 @@ static enum evict_policy engine_evict_policy(enum maxmemory_policy policy) {
         [MAXMEMORY_ALLKEYS_RANDOM] = EVICT_ALLKEYS_RANDOM,   [MAXMEMORY_VOLATILE_LRU] = EVICT_VOLATILE_LRU,
         [MAXMEMORY_VOLATILE_LFU] = EVICT_VOLATILE_LFU,       [MAXMEMORY_VOLATILE_LRM] = EVICT_VOLATILE_LRM,
         [MAXMEMORY_VOLATILE_RANDOM] = EVICT_VOLATILE_RANDOM, [MAXMEMORY_VOLATILE_TTL] = EVICT_VOLATILE_TTL,
+        [MAXMEMORY_ALLKEYS_AUTO] = EVICT_ALLKEYS_AUTO,
     };
     return map[policy];
 }
@@ -149,5 +152,7 @@ void engine_set_clock(struct engine *e, int64_t wall_us) {
         .lfu_log_factor = (uint32_t)config->lfu_log_factor,
         .lfu_decay_min = (uint32_t)config->lfu_decay_time,
         .now_ms = e->now_ms,
+        .model = e->evict.model,
+        .model_clock = e->evict.model_clock,
     };
 }

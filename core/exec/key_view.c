@@ -164,7 +164,10 @@ void key_put(struct key_view *kv, struct entry *e) {
     bool is_new = kv->entry == NULL;
     bool is_object =
         entry_payload(e) == ENTRY_OBJECT || (kv->entry && entry_payload(kv->entry) == ENTRY_OBJECT);
-    entry_set_lru(e, evict_initial_lru(&kv->x->engine->evict));
+    if (is_new)
+        evict_touch_new(e, kv->hash, &kv->x->engine->evict);
+    else /* opening the key has recorded this access */
+        entry_set_lru(e, entry_lru(kv->entry));
     if (kv->lent) { /* I2 */
         lazyfree_put(&kv->x->engine->lazyfree, kv->lent->entry);
         kv->lent->entry = e;

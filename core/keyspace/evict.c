@@ -1,28 +1,16 @@
-/* evict.c: approximate LRU and LFU by sampling, with a candidate pool.
+/* evict.c: access state and scores.
  *
- * An exact LRU list would cost 16 bytes per key and two neighbour writes per access. The best of five random keys is
- * usually among the oldest fifth, and keeping the best candidates across evictions gets close to the exact order.
- *
- * In a large table each sample costs two cache misses. So about 40 keys, the contents of five random buckets, are
- * prefetched together and serve the next eight evictions.
- *
- * I1  The pool is sorted by ascending score and has no duplicate hashes.
- * I2  A candidate may have been deleted, moved or accessed since it was sampled. It is looked up and rescored before
- *     eviction, and discarded if its score fell.
- *
- * The highest score is evicted first: idle seconds for LRU and LRM, 255 - counter for LFU, the earliest expiry for TTL.
- * If two keys have the same hash, either may be evicted. Random policies do not use the pool. */
+ * Scores that depend on time use the absolute time of the access or expiry. They do not change as time passes, so a
+ * score that was stored or published earlier can be compared with a new one. */
 #include "core/keyspace/evict.h"
-
-#include "core/keyspace/keyspace_internal.h"
 
 #define EVICT_CLOCK_MASK  0xffffffu
 #define EVICT_MINUTE_MASK 0xffffu
+#define EVICT_TIME_END    (UINT64_C(1) << 63) /* a time t has the score EVICT_TIME_END - t */
 
 enum {
-    EVICT_TRIES_MAX = 8,         /* sampling rounds before falling back to a random key */
-    EVICT_BY_BUCKETS_MIN = 1024, /* sample whole buckets if this many keys are eligible */
-    EVICT_BY_BUCKETS_SHARE = 16, /* and they are at least 1/16 of all keys */
+    EVICT_SKEW_SECONDS = 2, /* a lent key may have been stamped by a shard whose clock is ahead */
+    EVICT_NEAR_DIVISOR = 8,
 };
 
 static const char *const policy_names[EVICT_POLICY_COUNT] = {
@@ -31,6 +19,7 @@ static const char *const policy_names[EVICT_POLICY_COUNT] = {
     [EVICT_ALLKEYS_RANDOM] = "allkeys-random",   [EVICT_VOLATILE_LRU] = "volatile-lru",
     [EVICT_VOLATILE_LFU] = "volatile-lfu",       [EVICT_VOLATILE_LRM] = "volatile-lrm",
     [EVICT_VOLATILE_RANDOM] = "volatile-random", [EVICT_VOLATILE_TTL] = "volatile-ttl",
+    [EVICT_ALLKEYS_AUTO] = "allkeys-auto",
 };
 
 const char *evict_policy_name(enum evict_policy policy) {
@@ -67,7 +56,18 @@ uint32_t evict_from_frequency(uint8_t frequency, int64_t now_ms) {
 uint32_t evict_initial_lru(const struct evict_rules *rules) {
     if (evict_policy_is_lfu(rules->policy))
         return evict_from_frequency(EVICT_LFU_START, rules->now_ms);
+    if (rules->policy == EVICT_ALLKEYS_AUTO)
+        return hit_model_initial(rules->model_clock);
     return clock_seconds(rules->now_ms);
+}
+
+void evict_touch_new(struct entry *e, uint64_t hash, const struct evict_rules *rules) {
+    if (rules->policy != EVICT_ALLKEYS_AUTO) {
+        entry_set_lru(e, evict_initial_lru(rules));
+        return;
+    }
+    rules->model->created_bytes += entry_bytes(e);
+    entry_set_lru(e, hit_model_create(rules->model, hash, rules->model_clock));
 }
 
 int64_t evict_idle_ms(const struct entry *e, int64_t now_ms) {
@@ -76,6 +76,8 @@ int64_t evict_idle_ms(const struct entry *e, int64_t now_ms) {
 
 uint8_t evict_frequency(const struct entry *e, const struct evict_rules *rules) {
     uint32_t lru = entry_lru(e);
+    if (rules->policy == EVICT_ALLKEYS_AUTO)
+        return (uint8_t)hit_model_uses(lru);
     uint32_t counter = lru & 0xff;
     if (rules->lfu_decay_min == 0)
         return (uint8_t)counter;
@@ -93,12 +95,16 @@ static uint8_t lfu_increment(uint8_t counter, const struct evict_rules *rules, s
 }
 
 ATTR_NOINLINE static void touch_frequency(struct entry *e, const struct evict_rules *rules, struct rng *rng) {
+    if (rules->policy == EVICT_ALLKEYS_AUTO) {
+        entry_set_lru(e, hit_model_touch(rules->model, entry_lru(e), rules->model_clock));
+        return;
+    }
     uint8_t counter = lfu_increment(evict_frequency(e, rules), rules, rng);
     entry_set_lru(e, evict_from_frequency(counter, rules->now_ms));
 }
 
 static inline void touch(struct entry *e, const struct evict_rules *rules, struct rng *rng) {
-    if (evict_policy_is_lfu(rules->policy)) {
+    if (evict_policy_has_frequency(rules->policy)) {
         touch_frequency(e, rules, rng);
         return;
     }
@@ -116,113 +122,32 @@ void evict_touch_write(struct entry *e, const struct evict_rules *rules, struct 
     touch(e, rules, rng);
 }
 
-static uint64_t score_of(const struct entry *e, const struct evict_rules *rules) {
+static bool is_by_idle_time(enum evict_policy policy) {
+    return policy == EVICT_ALLKEYS_LRU || policy == EVICT_VOLATILE_LRU || evict_policy_is_lrm(policy);
+}
+
+ATTR_LINK_INLINE uint64_t evict_score(const struct entry *e, const struct evict_rules *rules) {
+    if (is_by_idle_time(rules->policy)) {
+        uint64_t latest = (uint64_t)rules->now_ms / 1000 + EVICT_SKEW_SECONDS;
+        return EVICT_TIME_END - latest + ((latest - entry_lru(e)) & EVICT_CLOCK_MASK);
+    }
+    if (rules->policy == EVICT_ALLKEYS_AUTO)
+        return 1 + (uint64_t)hit_model_score(rules->model, entry_lru(e), rules->model_clock);
     if (rules->policy == EVICT_VOLATILE_TTL)
-        return UINT64_MAX - (uint64_t)entry_expire_ms(e);
-    if (evict_policy_is_lfu(rules->policy))
-        return UINT8_MAX - (uint64_t)evict_frequency(e, rules);
-    return (uint64_t)evict_idle_ms(e, rules->now_ms) / 1000;
+        return EVICT_TIME_END - (uint64_t)entry_expire_ms(e);
+    return evict_policy_is_lfu(rules->policy) ? 1 + UINT8_MAX - (uint64_t)evict_frequency(e, rules) : 1;
 }
 
-static void pool_remove(struct evict_pool *pool, uint32_t at) {
-    memmove(&pool->best[at], &pool->best[at + 1], (pool->count - at - 1) * sizeof(pool->best[0]));
-    pool->count--;
-}
-
-/* Inserts a candidate, replacing the worst one if the pool is full. */
-static void pool_add(struct evict_pool *pool, uint64_t hash, uint64_t score) {
-    for (uint32_t i = 0; i < pool->count; i++) {
-        if (pool->best[i].hash == hash) {
-            pool_remove(pool, i); /* I1 */
-            break;
-        }
+uint64_t evict_score_near(uint64_t score, const struct evict_rules *rules) {
+    uint64_t distance = 0;
+    if (is_by_idle_time(rules->policy)) {
+        uint64_t now = EVICT_TIME_END - (uint64_t)rules->now_ms / 1000;
+        distance = score > now ? score - now : 0;
+    } else if (rules->policy == EVICT_VOLATILE_TTL) {
+        uint64_t now = EVICT_TIME_END - (uint64_t)rules->now_ms;
+        distance = score < now ? now - score : 0;
+    } else if (rules->policy == EVICT_ALLKEYS_AUTO) {
+        distance = score;
     }
-    uint32_t at = pool->count;
-    while (at > 0 && pool->best[at - 1].score > score)
-        at--;
-    if (pool->count == EVICT_POOL_MAX) {
-        if (at == 0)
-            return;
-        pool_remove(pool, 0);
-        at--;
-    }
-    memmove(&pool->best[at + 1], &pool->best[at], (pool->count - at) * sizeof(pool->best[0]));
-    pool->best[at] = (struct evict_candidate){hash, score};
-    pool->count++;
-}
-
-static struct entry *sample_one(const struct keyspace *ks, const struct evict_rules *rules, struct rng *rng) {
-    return evict_policy_is_volatile(rules->policy) ? keyspace_random_expiring(ks, rng)
-                                                   : keyspace_random(ks, rng);
-}
-
-static struct evict_victim victim_of(const struct keyspace *ks, struct entry *e,
-                                     const struct evict_rules *rules) {
-    if (!e)
-        return (struct evict_victim){NULL, 0, 0};
-    return (struct evict_victim){e, keyspace_hash(ks, entry_key(e)), score_of(e, rules)};
-}
-
-/* Samples maxmemory-samples keys into the pool, unless an earlier batch already covers them. */
-static void pool_fill(const struct keyspace *ks, struct evict_pool *pool, const struct evict_rules *rules,
-                      struct rng *rng) {
-    bool is_volatile = evict_policy_is_volatile(rules->policy);
-    size_t eligible = is_volatile ? ks->expiring : ks->count;
-    bool is_by_buckets = eligible >= EVICT_BY_BUCKETS_MIN && eligible >= ks->count / EVICT_BY_BUCKETS_SHARE;
-    if (pool->count == 0)
-        pool->sampled = 0;
-    while (pool->sampled < rules->samples) {
-        uint32_t before = pool->sampled;
-        struct entry *entries[KEYSPACE_SAMPLE_MAX];
-        unsigned count = is_by_buckets ? keyspace__sample(ks, rng, is_volatile, entries) : 0;
-        if (count == 0)
-            entries[count++] = sample_one(ks, rules, rng);
-        for (unsigned i = 0; i < count; i++) {
-            if (is_volatile && !entry_has_expire(entries[i])) /* has only field TTLs */
-                continue;
-            pool->sampled++;
-            uint64_t score = score_of(entries[i], rules);
-            if (pool->count < EVICT_POOL_MAX || score > pool->best[0].score)
-                pool_add(pool, keyspace_hash(ks, entry_key(entries[i])), score);
-        }
-        is_by_buckets = is_by_buckets && pool->sampled > before; /* guarantees progress */
-    }
-}
-
-/* Pops candidates until one is still valid (I2). */
-static struct evict_victim pool_take(const struct keyspace *ks, struct evict_pool *pool,
-                                     const struct evict_rules *rules) {
-    while (pool->count > 0) {
-        struct evict_candidate best = pool->best[--pool->count];
-        pool->sampled = pool->sampled > rules->samples ? pool->sampled - rules->samples : 0;
-        struct entry *e = keyspace__find_hash(ks, best.hash);
-        if (!e || (evict_policy_is_volatile(rules->policy) && !entry_has_expire(e)))
-            continue;
-        uint64_t score = score_of(e, rules);
-        if (score >= best.score) /* I2 */
-            return (struct evict_victim){e, best.hash, score};
-    }
-    return (struct evict_victim){NULL, 0, 0};
-}
-
-struct evict_victim evict_pick(struct keyspace *ks, struct evict_pool *pool, const struct evict_rules *rules,
-                               struct rng *rng) {
-    enum evict_policy policy = rules->policy;
-    size_t eligible = evict_policy_is_volatile(policy) ? keyspace_expiring_count(ks) : keyspace_count(ks);
-    if (policy == EVICT_NOEVICTION || eligible == 0)
-        return (struct evict_victim){NULL, 0, 0};
-    if (policy == EVICT_ALLKEYS_RANDOM || policy == EVICT_VOLATILE_RANDOM)
-        return victim_of(ks, sample_one(ks, rules, rng), rules);
-
-    if (pool->policy != policy) {
-        pool->count = 0;
-        pool->policy = policy;
-    }
-    for (uint32_t round = 0; round < EVICT_TRIES_MAX; round++) {
-        pool_fill(ks, pool, rules, rng);
-        struct evict_victim victim = pool_take(ks, pool, rules);
-        if (victim.entry)
-            return victim;
-    }
-    return victim_of(ks, sample_one(ks, rules, rng), rules);
+    return score > distance / EVICT_NEAR_DIVISOR ? score - distance / EVICT_NEAR_DIVISOR : 0;
 }

@@ -1,15 +1,16 @@
-/* evict.h: maxmemory policies: per-entry LRU/LFU state and victim selection.
+/* evict.h: maxmemory policies: per-entry access state and eviction scores.
  *
  * Meaning of entry_lru under a policy:
  *   *-lru           seconds of the last access, modulo 2^24 (half a year)
  *   *-lrm           the same for the last modification
  *   *-lfu           bits 8..23: minutes of the last decay, modulo 2^16; bits 0..7: a logarithmic access counter
+ *   allkeys-auto    see hit_model.h
  *   others          seconds of the last access, so that OBJECT IDLETIME works
  *
- * As in Redis, victims are chosen by sampling random keys and keeping the best candidates in a small pool, which
- * approximates true LRU without per-key links. The pool stores hashes, not pointers. Thread: the owning shard. */
+ * Thread: the owning shard. */
 #pragma once
 
+#include "core/keyspace/hit_model.h"
 #include "core/keyspace/keyspace.h"
 
 enum evict_policy {
@@ -23,11 +24,11 @@ enum evict_policy {
     EVICT_VOLATILE_LRM,
     EVICT_VOLATILE_RANDOM,
     EVICT_VOLATILE_TTL,
+    EVICT_ALLKEYS_AUTO,
     EVICT_POLICY_COUNT,
 };
 
 enum {
-    EVICT_POOL_MAX = 16,
     EVICT_LFU_START = 5, /* counter of a new entry, so that it is not the first victim */
 };
 
@@ -38,6 +39,8 @@ struct evict_rules {
     uint32_t lfu_log_factor; /* lfu-log-factor */
     uint32_t lfu_decay_min;  /* lfu-decay-time: minutes per point lost; 0 = never */
     int64_t now_ms;
+    struct hit_model *model; /* borrowed; for allkeys-auto */
+    uint32_t model_clock;
 };
 
 /* Converts to and from maxmemory-policy names. Parsing returns false for an unknown name. */
@@ -46,6 +49,11 @@ bool evict_policy_parse(struct bytes word, enum evict_policy *policy_out);
 
 static inline bool evict_policy_is_lfu(enum evict_policy p) {
     return p == EVICT_ALLKEYS_LFU || p == EVICT_VOLATILE_LFU;
+}
+
+/* True if entries record a frequency and no idle time. */
+static inline bool evict_policy_has_frequency(enum evict_policy p) {
+    return evict_policy_is_lfu(p) || p == EVICT_ALLKEYS_AUTO;
 }
 
 static inline bool evict_policy_is_lrm(enum evict_policy p) {
@@ -57,42 +65,33 @@ static inline bool evict_policy_is_volatile(enum evict_policy p) {
     return p >= EVICT_VOLATILE_LRU && p <= EVICT_VOLATILE_TTL;
 }
 
-/* The LRU/LFU bits for a new entry. */
+/* The access state of an entry without history. */
 uint32_t evict_initial_lru(const struct evict_rules *rules);
+
+/* Sets the access state of a key that a command has created. */
+void evict_touch_new(struct entry *e, uint64_t hash, const struct evict_rules *rules);
 
 /* Records a read or write access. */
 void evict_touch_read(struct entry *e, const struct evict_rules *rules, struct rng *rng);
 void evict_touch_write(struct entry *e, const struct evict_rules *rules, struct rng *rng);
 
-/* OBJECT IDLETIME: milliseconds since the last access, at one-second resolution. Not valid under LFU. */
+/* OBJECT IDLETIME: milliseconds since the last access, at one-second resolution. See evict_policy_has_frequency. */
 int64_t evict_idle_ms(const struct entry *e, int64_t now_ms);
 
-/* OBJECT FREQ: the counter after decay. Under LFU only. */
+/* OBJECT FREQ: the LFU counter after decay, or the uses under allkeys-auto. */
 uint8_t evict_frequency(const struct entry *e, const struct evict_rules *rules);
 
 /* The bits for an entry loaded with a known idle time or frequency (RESTORE IDLETIME, FREQ; RDB). */
 uint32_t evict_from_idle(int64_t idle_ms, int64_t now_ms);
 uint32_t evict_from_frequency(uint8_t frequency, int64_t now_ms);
 
-/* A candidate in the eviction pool. There is one pool per keyspace; a zeroed pool is empty. */
-struct evict_candidate {
-    uint64_t hash;
-    uint64_t score; /* higher is evicted first */
-};
+/* True if the policy, which is not noeviction, may evict this entry. */
+static inline bool evict_is_eligible(const struct entry *e, const struct evict_rules *rules) {
+    return !evict_policy_is_volatile(rules->policy) || entry_has_expire(e);
+}
 
-struct evict_pool {
-    struct evict_candidate best[EVICT_POOL_MAX]; /* ascending by score */
-    uint32_t count;
-    uint32_t sampled;         /* keys already sampled for upcoming evictions */
-    enum evict_policy policy; /* policy used for the scores */
-};
+/* The score of an eligible entry; the highest is evicted first. Comparable between shards; never 0 or UINT64_MAX. */
+uint64_t evict_score(const struct entry *e, const struct evict_rules *rules);
 
-struct evict_victim {
-    struct entry *entry; /* NULL if no key is eligible */
-    uint64_t hash;
-    uint64_t score; /* comparable between tables under one policy */
-};
-
-/* Selects the entry to evict. The caller removes it. */
-struct evict_victim evict_pick(struct keyspace *ks, struct evict_pool *pool, const struct evict_rules *rules,
-                               struct rng *rng);
+/* The lowest score that is nearly as good as `score`: within an eighth of its idle time, TTL or wait per hit. */
+uint64_t evict_score_near(uint64_t score, const struct evict_rules *rules);

@@ -46,7 +46,7 @@ void live_config_install(struct shard *shard, const struct config *config) {
     slot_stats_configure(shard);
     notify_configure(shard);
     client_eviction_configure(shard);
-    eviction_publish_change(shard);
+    eviction_configure(shard);
     tracking_enforce_limit(shard);
     slowlog_trim(shard);
 }

@@ -1,5 +1,6 @@
 /* client_eviction.c: tracks client memory usage and finds the largest client.
- *   I1  server->client_bytes is the sum of conn->eviction_bytes over all connections.
+ *   I1  server->client_bytes plus all shards' unpublished_bytes is the sum of conn->eviction_bytes over all
+ *       connections. Together the shards leave at most 1/CLIENT_EVICTION_SLACK_DIVISOR of the limit unpublished.
  *   I2  largest_bytes is an upper bound on the usage of each evictable connection of the shard. A scan makes it
  *       exact before an eviction.
  *
@@ -9,6 +10,8 @@
 #include "core/base/mem.h"
 #include "net/conn_describe.h"
 #include "shards/runtime/server.h"
+
+enum { CLIENT_EVICTION_SLACK_DIVISOR = 128 };
 
 struct client_eviction_call {
     struct message message;
@@ -21,7 +24,8 @@ static size_t client_eviction_bytes(const struct config *config) {
 }
 
 static bool client_eviction_is_over(const struct shard *shard) {
-    return atomic_load_explicit(&shard->server->client_bytes, memory_order_relaxed) >
+    return atomic_load_explicit(&shard->server->client_bytes, memory_order_relaxed) +
+               shard->client_eviction->unpublished_bytes >
            shard->client_eviction->limit_bytes;
 }
 
@@ -29,10 +33,18 @@ static bool client_eviction_may_close(const struct conn *conn) {
     return !conn->is_no_evict && !conn->close_asap && conn->client_class != CONFIG_CLASS_REPLICA;
 }
 
+static void client_eviction_publish(struct shard *shard) {
+    atomic_fetch_add_explicit(&shard->server->client_bytes, shard->client_eviction->unpublished_bytes,
+                              memory_order_relaxed); /* I1 */
+    shard->client_eviction->unpublished_bytes = 0;
+}
+
 static void client_eviction_set(struct conn *conn, size_t bytes) {
     struct shard *shard = conn->host->ctx;
-    atomic_fetch_add_explicit(&shard->server->client_bytes, bytes - conn->eviction_bytes,
-                              memory_order_relaxed); /* I1 */
+    struct client_eviction *state = shard->client_eviction;
+    state->unpublished_bytes += bytes - conn->eviction_bytes;
+    if (state->unpublished_bytes + state->slack_bytes > 2 * state->slack_bytes)
+        client_eviction_publish(shard);
     conn->eviction_bytes = bytes;
     if (bytes > atomic_load_explicit(&shard->client_eviction->largest_bytes, memory_order_relaxed))
         atomic_store_explicit(&shard->client_eviction->largest_bytes, bytes, memory_order_relaxed); /* I2 */
@@ -62,12 +74,15 @@ void client_eviction_configure(struct shard *shard) {
     shard->client_eviction->limit_bytes = client_eviction_bytes(shard->engine.config);
     if (shard->client_eviction->limit_bytes == before)
         return;
+    shard->client_eviction->slack_bytes =
+        shard->client_eviction->limit_bytes / CLIENT_EVICTION_SLACK_DIVISOR / shard->server->shard_count;
     bool is_on = shard->client_eviction->limit_bytes != 0;
     shard->host.on_memory_change = is_on ? client_eviction_update_usage : NULL;
     for (struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
         struct conn *conn = CONTAINER_OF(node, struct conn, all_link);
         client_eviction_set(conn, is_on && !conn->close_asap ? conn_memory(conn) : 0);
     }
+    client_eviction_publish(shard);
     shard->client_eviction->is_exceeded = is_on;
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
@@ -98,6 +113,7 @@ static void client_eviction_close(struct shard *shard, struct conn *conn) {
 
 static void client_eviction_on_request(struct shard *shard, struct message *message) {
     mem_free(CONTAINER_OF(message, struct client_eviction_call, message));
+    client_eviction_publish(shard); /* both shards must see the same total */
     shard->client_eviction->is_exceeded = true;
     atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
 }
@@ -126,6 +142,7 @@ void client_eviction_enforce(struct shard *shard) {
         struct conn *largest = client_eviction_find(shard);
         unsigned chosen = client_eviction_choose(shard->server, shard->index);
         if (chosen != shard->index) {
+            client_eviction_publish(shard);
             struct client_eviction_call *call = mem_zalloc(sizeof *call);
             call->message.run = client_eviction_on_request;
             shard_send(shard, chosen, &call->message);

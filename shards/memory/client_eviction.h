@@ -18,6 +18,8 @@ struct conn;
 struct client_eviction {
     atomic_size_t largest_bytes; /* see client_eviction.c */
     size_t limit_bytes;          /* of maxmemory-clients; 0: none */
+    size_t unpublished_bytes;    /* change of usage, modulo SIZE_MAX + 1 */
+    size_t slack_bytes;          /* a larger change is published */
     bool is_exceeded;            /* client_eviction_enforce must check the total */
 };
 

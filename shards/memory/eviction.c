@@ -1,65 +1,62 @@
-/* eviction.c: evicts keys based on accounted memory.
+/* eviction.c: publishes memory usage and decides when to evict.
  *
- * The total is an atomic to which each shard adds its change since it last published, so reading it is one load.
- * Over the limit, a shard that receives a write evicts its own keys until the total fits or its budget
- * (maxmemory-eviction-tenacity) is spent. The command then runs if any shard can still evict. Otherwise it is
- * refused, regardless of where its keys and connection are.
+ * The total is an atomic to which each shard adds its change once that exceeds its slack. A command only reads it.
  *
- * A shard with busy clients is the first to see the growth that they cause on other shards, and would evict all its
- * own keys to compensate. A shard below an equal share therefore leaves a small excess to the others.
+ *   total > maxmemory           a reclaim run starts; writes are admitted if any shard can evict
+ *   total > maxmemory + margin  coordinators hold new writes back. Writes that are already in flight cannot wait, so
+ *                               their owner evicts its own keys for them, whatever their scores.
+ *
+ * After the limit is lowered, the margin counts from the lowest total since then, so writes go on while it shrinks.
+ *
  *   I1  evictable_shards counts the shards whose is_evictable is set. It changes only when a shard gains its first
  *       or loses its last evictable key, and after used_bytes: a thread that reads 0 also sees the memory freed by
- *       the last eviction. */
+ *       the last eviction.
+ *   I2  used_bytes is base_bytes plus the published_bytes of all shards. */
 #include "shards/memory/eviction.h"
 
-#include "cluster/replication/repl_log.h"
-#include "core/exec/key_view.h"
+#include "shards/memory/eviction_model.h"
+#include "shards/memory/eviction_victim.h"
+#include "shards/memory/memory_reclaim.h"
 #include "shards/request/client_pause.h"
 #include "shards/runtime/server.h"
-#include "shards/stats/latency.h"
 
 enum {
-    EVICTION_KEYS = 64,     /* budget per command at the default tenacity */
-    EVICTION_KEYS_MIN = 16, /* budget at tenacity 0 */
-    EVICT_TENACITY_DEFAULT = 10,
-    EVICT_TENACITY_FULL = 100,
-    EVICTION_LAZYFREE_EFFORT = 1024, /* lazy free effort that counts as one key */
-    EVICTION_GROWTH_BYTES = 64 * 1024,
-    EVICTION_UNUSED_DIVISOR =
-        4, /* an exempt shard tolerates an excess of its unused share divided by this, */
-    EVICTION_EXCESS_DIVISOR = 64, /* but at most maxmemory divided by this */
+    EVICTION_SLACK_DIVISOR = 1024, /* the slack of all shards together is maxmemory divided by this */
+    EVICTION_SLACK_BYTES_MIN = 512,
+    EVICTION_SLACK_BYTES_MAX = 1 << 20,
+    EVICTION_MARGIN_DIVISOR = 32,
+    EVICTION_MARGIN_BYTES_MIN = 128 * 1024,
 };
 
 static uint64_t eviction_used_bytes(const struct shard *shard) {
-    return engine_used_bytes(&shard->engine) + shard->eviction->lent_bytes + shard->host.conn_bytes;
+    return engine_used_bytes(&shard->engine) + shard->eviction->lent_bytes + shard->host.conn_bytes +
+           hit_model_bytes(shard->engine.evict.model);
 }
 
-/* True when eviction_one would find something to free. */
-static bool eviction_has_victims(const struct shard *shard) {
-    const struct engine *engine = &shard->engine;
-    if (engine->config->maxmemory == 0 || engine->evict.policy == EVICT_NOEVICTION)
-        return false;
-    bool is_volatile = evict_policy_is_volatile(engine->evict.policy);
-    for (int db = 0; db < engine->db_end; db++) {
-        const struct keyspace *ks = engine->dbs[db];
-        if (ks && (is_volatile ? keyspace_expiring_count(ks) : keyspace_count(ks)) != 0)
-            return true;
-    }
-    return engine->lazyfree.count != 0;
+static bool eviction_has_limit(const struct shard *shard) {
+    return shard->engine.config->maxmemory != 0 &&
+           !(shard->engine.is_replica && shard->engine.config->replica_ignore_maxmemory);
 }
+
+/* ---- publishing ---- */
 
 static void eviction_publish_bytes(struct shard *shard) {
-    uint64_t now = eviction_used_bytes(shard);
-    if (now == shard->eviction->published_bytes)
+    struct eviction *eviction = shard->eviction;
+    uint64_t change = eviction_used_bytes(shard) - eviction->published_bytes;
+    if (change == 0)
         return;
-    atomic_fetch_add_explicit(&shard->server->used_bytes, now - shard->eviction->published_bytes,
-                              memory_order_relaxed);
-    shard->eviction->published_bytes = now;
+    atomic_fetch_add_explicit(&shard->server->used_bytes, change, memory_order_relaxed); /* I2 */
+    eviction->published_bytes += change;
+    if ((int64_t)change > 0)
+        evict_pool_advance(&eviction->pool, &shard->engine.evict, 1);
+    YIELD_POINT();
 }
 
-void eviction_publish(struct shard *shard) {
+ATTR_NOINLINE void eviction_publish(struct shard *shard) {
     eviction_publish_bytes(shard);
-    if (eviction_has_victims(shard) == shard->eviction->is_evictable)
+    eviction_model_update(shard);
+    eviction_victim_offer(shard);
+    if (eviction_victim_exists(shard) == shard->eviction->is_evictable)
         return;
     shard->eviction->is_evictable = !shard->eviction->is_evictable; /* I1 */
     if (shard->eviction->is_evictable)
@@ -68,157 +65,140 @@ void eviction_publish(struct shard *shard) {
         atomic_fetch_sub_explicit(&shard->server->eviction->evictable_shards, 1, memory_order_release);
 }
 
-void eviction_publish_change(struct shard *shard) {
-    if (LIKELY(shard->engine.config->maxmemory == 0))
-        return;
-    uint64_t now = eviction_used_bytes(shard);
-    if (now < shard->eviction->published_bytes ||
-        now > shard->eviction->published_bytes + EVICTION_GROWTH_BYTES ||
-        eviction_has_victims(shard) != shard->eviction->is_evictable)
+uint64_t eviction_total_bytes(struct shard *shard) {
+    struct eviction *eviction = shard->eviction;
+    uint64_t change = eviction_used_bytes(shard) - eviction->published_bytes; /* modulo 2^64 */
+    if (UNLIKELY(change + eviction->slack_bytes > 2 * eviction->slack_bytes)) {
         eviction_publish(shard);
+        change = 0;
+    }
+    uint64_t total = atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed) + change;
+    if (UNLIKELY(total < eviction->inherited_bytes))
+        eviction->inherited_bytes = total;
+    return total;
 }
 
-/* True when some shard, this one included, can free memory by eviction. */
-static bool eviction_can_any_evict(struct shard *shard) {
+void eviction_publish_change(struct shard *shard) {
+    uint64_t total = eviction_total_bytes(shard);
+    if (LIKELY(!eviction_has_limit(shard)))
+        return;
+    /* Where writes are refused, all shards must agree: a DEL admits the next write, whichever shard runs it. */
+    bool is_exact = !eviction_is_possible(shard) &&
+                    total + shard->eviction->slack_bytes > shard->engine.config->maxmemory;
+    if (is_exact || eviction_victim_is_offer_stale(shard))
+        eviction_publish(shard);
+    else
+        eviction_model_update(shard);
+}
+
+void eviction_configure(struct shard *shard) {
+    struct eviction *eviction = shard->eviction;
+    uint64_t limit = shard->engine.config->maxmemory;
+    uint64_t slack = limit / EVICTION_SLACK_DIVISOR / shard->server->shard_count;
+    if (limit == 0 || slack > EVICTION_SLACK_BYTES_MAX)
+        slack = EVICTION_SLACK_BYTES_MAX;
+    eviction->slack_bytes = slack > EVICTION_SLACK_BYTES_MIN ? slack : EVICTION_SLACK_BYTES_MIN;
+    eviction_model_configure(shard);
     eviction_publish(shard);
+    if (limit != eviction->limit_bytes)
+        eviction->inherited_bytes = eviction_total_bytes(shard);
+    eviction->limit_bytes = limit;
+}
+
+void eviction_tick(struct shard *shard) {
+    evict_pool_advance(&shard->eviction->pool, &shard->engine.evict, EVICT_POOL_MAX);
+    eviction_model_size_ghosts(shard, false);
+    eviction_publish(shard);
+    if (!eviction_is_allowed(shard) || !eviction_is_possible(shard))
+        shard->eviction->inherited_bytes = eviction_total_bytes(shard);
+    memory_reclaim_tick(shard);
+    if (!shard->is_cron_paused)
+        eviction_enforce(shard);
+}
+
+/* ---- enforcing ---- */
+
+bool eviction_fits(struct shard *shard, uint64_t bytes) {
+    return !eviction_has_limit(shard) ||
+           eviction_total_bytes(shard) + bytes <= shard->engine.config->maxmemory;
+}
+
+static uint64_t eviction_margin_bytes(const struct shard *shard) {
+    uint64_t margin = shard->engine.config->maxmemory / EVICTION_MARGIN_DIVISOR;
+    return margin > EVICTION_MARGIN_BYTES_MIN ? margin : EVICTION_MARGIN_BYTES_MIN;
+}
+
+/* The bytes above both the limit and the inherited total. */
+static uint64_t eviction_excess_bytes(struct shard *shard) {
+    uint64_t total = eviction_total_bytes(shard), accepted = shard->engine.config->maxmemory;
+    if (accepted < shard->eviction->inherited_bytes)
+        accepted = shard->eviction->inherited_bytes;
+    return total > accepted && eviction_has_limit(shard) ? total - accepted : 0;
+}
+
+bool eviction_is_behind(struct shard *shard) {
+    return eviction_excess_bytes(shard) > eviction_margin_bytes(shard);
+}
+
+bool eviction_is_possible(const struct shard *shard) {
     return atomic_load_explicit(&shard->server->eviction->evictable_shards, memory_order_acquire) != 0;
 }
 
+bool eviction_is_allowed(const struct shard *shard) {
+    return eviction_has_limit(shard) && shard->pause->until_ms == 0 &&
+           !atomic_load_explicit(&shard->server->is_loading, memory_order_acquire) &&
+           !atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed);
+}
+
 bool eviction_has_headroom(struct shard *shard, uint64_t bytes) {
-    uint64_t limit = shard->engine.config->maxmemory;
-    return (bytes <= limit && eviction_fits(shard, limit - bytes)) || eviction_can_any_evict(shard);
+    return eviction_fits(shard, bytes) || (eviction_is_possible(shard) && !eviction_is_behind(shard));
 }
 
-/* True if a DEL of this key would reach the AOF in execution order. Inside a request that has waited, it goes into
- * the slot reserved on arrival, which is in order only if no later request has run (ADR 10). */
-static bool eviction_is_in_order(const struct shard *shard, uint64_t hash) {
-    if (key_locks_is_empty(&shard->locks))
-        return true;
-    bool is_in_slot = shard->current != NULL && shard->current->aof_slot != NULL;
-    if (shard->holder != NULL && shard->holder->is_barrier)
-        return is_in_slot || shard->aof == NULL;
-    return !is_in_slot && !key_locks_is_locked(&shard->locks, hash);
+/* True if the other shards could not make enough room even by evicting everything. */
+static bool eviction_must_be_local(const struct shard *shard) {
+    const struct server *server = shard->server;
+    return server->base_bytes + eviction_used_bytes(shard) > shard->engine.config->maxmemory ||
+           atomic_load_explicit(&server->eviction->evictable_shards, memory_order_relaxed) ==
+               (unsigned)shard->eviction->is_evictable;
 }
 
-/* Evicts the best victim over this shard's databases. False when there is none. */
-static bool eviction_one(struct shard *shard) {
-    struct engine *engine = &shard->engine;
-    if (engine->lazyfree.count != 0) { /* finish pending lazy frees first */
-        lazyfree_step(&engine->lazyfree, EVICTION_LAZYFREE_EFFORT);
-        return true;
-    }
-    struct evict_victim best = {0};
-    int best_db = -1;
-    for (int db = 0; db < engine->db_end; db++) {
-        struct keyspace *ks = engine_find_db(engine, db);
-        if (!ks || keyspace_count(ks) == 0)
-            continue;
-        struct evict_victim v = evict_pick(ks, &shard->eviction->pools[db], &engine->evict, &engine->rng);
-        if (v.entry && (best_db < 0 || v.score > best.score)) {
-            best = v;
-            best_db = db;
-        }
-    }
-    if (best_db < 0)
-        return false;
-    if (!eviction_is_in_order(shard, best.hash))
-        return true; /* the next call picks another */
-    struct exec x = {.engine = engine, .db = best_db};
-    struct key_view kv = {.x = &x, .key = entry_key(best.entry), .hash = best.hash, .db = best_db};
-    /* Later requests may have written the key already, unless they wait behind a barrier. */
-    struct repl_target outer = shard->repl_log->target;
-    if (shard->holder == NULL || !shard->holder->is_barrier)
-        (void)repl_log_enter_tail(shard->repl_log);
-    effect_put_implicit_del(&kv);
-    repl_log_leave(shard->repl_log, outer);
-    exec_event(&kv, EVENT_EVICTED, "evicted");
-    exec_ready(&kv);
-    engine->stats.evicted++;
-    struct entry *taken = keyspace_take(engine->dbs[best_db], kv.key, best.hash);
-    must(taken == best.entry);
-    lazyfree_put(&engine->lazyfree, taken);
-    return true;
-}
-
-bool eviction_fits(struct shard *shard, uint64_t limit) {
-    eviction_publish_bytes(shard);
-    return atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed) <= limit ||
-           (shard->engine.is_replica && shard->engine.config->replica_ignore_maxmemory);
-}
-
-/* Returns the keys that one command may evict: linear up to the default tenacity, 15 % more per step above it,
- * unlimited at 100. */
-static uint64_t eviction_keys_max(int tenacity) {
-    if (tenacity >= EVICT_TENACITY_FULL)
-        return UINT64_MAX;
-    if (tenacity <= EVICT_TENACITY_DEFAULT) {
-        uint64_t keys = (uint64_t)(EVICTION_KEYS * tenacity / EVICT_TENACITY_DEFAULT);
-        return keys > EVICTION_KEYS_MIN ? keys : EVICTION_KEYS_MIN;
-    }
-    uint64_t keys = EVICTION_KEYS;
-    for (int i = EVICT_TENACITY_DEFAULT; i < tenacity; i++)
-        keys += keys * 15 / 100;
-    return keys;
-}
-
-/* Evicts until the total fits or the budget is spent. Returns false if it ran out of candidates. */
-static bool eviction_some(struct shard *shard, uint64_t limit) {
-    bool is_timed = shard->engine.config->latency_monitor_threshold > 0;
-    int64_t begun_ns = is_timed ? io_fresh_ns(shard->io) : 0;
-    uint64_t keys_max = eviction_keys_max(shard->engine.config->maxmemory_eviction_tenacity);
-    if (!key_locks_is_empty(&shard->locks) && keys_max > EVICTION_KEYS)
-        keys_max = EVICTION_KEYS; /* every candidate may be locked */
-    bool has_victims = true;
-    for (uint64_t i = 0; i < keys_max && has_victims && !eviction_fits(shard, limit); i++)
-        has_victims = eviction_one(shard);
-    if (is_timed)
-        latency_record(shard, LATENCY_EVICTION_CYCLE,
-                       (uint64_t)(io_fresh_ns(shard->io) - begun_ns) / 1000000);
-    return has_victims;
-}
-
-bool eviction_is_exempt(struct shard *shard) {
-    uint64_t limit = shard->engine.config->maxmemory;
-    uint64_t share = limit / shard->server->shard_count;
-    eviction_publish(shard);
-    if (shard->eviction->published_bytes >= share)
-        return false;
-    uint64_t excess = (share - shard->eviction->published_bytes) / EVICTION_UNUSED_DIVISOR;
-    uint64_t excess_max = limit / EVICTION_EXCESS_DIVISOR;
-    return eviction_fits(shard, limit + (excess < excess_max ? excess : excess_max));
-}
-
-bool eviction_free_memory(struct shard *shard) {
-    uint64_t limit = shard->engine.config->maxmemory;
-    if (LIKELY(limit == 0) || eviction_fits(shard, limit))
-        return true;
-    if (shard->engine.evict.policy == EVICT_NOEVICTION)
-        return false;
-    if (!eviction_is_exempt(shard))
-        (void)eviction_some(shard, limit);
-    return eviction_can_any_evict(shard) || eviction_fits(shard, limit);
-}
-
-static bool eviction_may_remove(const struct shard *shard) {
-    return shard->engine.config->maxmemory != 0 && shard->engine.evict.policy != EVICT_NOEVICTION &&
-           shard->pause->until_ms == 0 &&
-           !atomic_load_explicit(&shard->server->is_loading, memory_order_acquire);
+/* Undoes this shard's growth since its reclaim run started, as far as the total exceeds twice the margin. The largest
+ * write is left to the run, and so are large victims: one large key must not cost a shard all its keys, or be lost
+ * while other shards hold colder ones. */
+static void eviction_limit_growth(struct shard *shard) {
+    struct eviction_growth *growth = &shard->eviction->growth;
+    uint64_t used = eviction_used_bytes(shard), margin = eviction_margin_bytes(shard);
+    if (used > growth->last_bytes + growth->largest_step_bytes)
+        growth->largest_step_bytes = used - growth->last_bytes;
+    uint64_t step = growth->largest_step_bytes;
+    while (used > growth->start_bytes + step && eviction_excess_bytes(shard) > 2 * margin + step &&
+           eviction_victim_evict(shard, 0, eviction_must_be_local(shard) ? UINT64_MAX : margin + step) != 0)
+        used = eviction_used_bytes(shard);
+    growth->last_bytes = used;
 }
 
 void eviction_enforce(struct shard *shard) {
-    uint64_t limit = shard->engine.config->maxmemory;
-    if (eviction_may_remove(shard) && !eviction_fits(shard, limit))
-        (void)eviction_some(shard, limit);
+    if (eviction_fits(shard, 0) || !eviction_is_allowed(shard))
+        return;
+    if (memory_reclaim_start(shard))
+        return;
+    eviction_limit_growth(shard);
 }
 
-bool eviction_is_stuck(struct shard *shard) {
-    uint64_t limit = shard->engine.config->maxmemory;
-    return eviction_may_remove(shard) && !eviction_fits(shard, limit) && !eviction_is_exempt(shard) &&
-           !eviction_some(shard, limit) && eviction_can_any_evict(shard) && !eviction_fits(shard, limit);
+bool eviction_free_memory(struct shard *shard) {
+    if (LIKELY(eviction_fits(shard, 0)))
+        return true;
+    eviction_enforce(shard);
+    eviction_publish_change(shard);
+    return eviction_is_possible(shard) || eviction_fits(shard, 0); /* in this order: I1 */
 }
 
-bool eviction_step(struct shard *shard) {
-    uint64_t limit = shard->engine.config->maxmemory;
-    return eviction_may_remove(shard) && !eviction_fits(shard, limit) &&
-           shard->eviction->published_bytes > limit / shard->server->shard_count && eviction_one(shard);
+bool eviction_needs_locked_keys(struct shard *shard) {
+    if (LIKELY(eviction_fits(shard, 0)) || !eviction_is_allowed(shard) || !eviction_must_be_local(shard) ||
+        shard->engine.evict.policy == EVICT_NOEVICTION)
+        return false;
+    if (!link_is_empty(&shard->locks.barrier_queue) && !eviction_is_behind(shard))
+        return false; /* the barrier hides better victims only briefly */
+    eviction_publish(shard);
+    return atomic_load_explicit(&shard->eviction->offer.score, memory_order_relaxed) == 0;
 }

@@ -1,57 +1,87 @@
-/* eviction.h: key eviction for maxmemory.
+/* eviction.h: enforces maxmemory for the whole server (ADR 72).
  *
- * Every shard publishes its accounted memory. The sum, not RSS, is compared with maxmemory, so the limit is
- * server-wide however uneven the shards are. A shard evicts only its own keys, by maxmemory-policy, until the sum
- * fits or its per-command budget is spent. The caller holds the shard's baton. */
+ * Every shard publishes its accounted memory and the score of its best victim. The sum, not RSS, is compared with
+ * maxmemory. A shard that finds it exceeded starts a reclaim run (memory_reclaim.h), which evicts wherever the best
+ * victims are. The caller holds the shard's baton. */
 #pragma once
 
+#include "core/keyspace/evict_pool.h"
+
 #include <stdatomic.h>
-#include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
 
 struct shard;
 
-/* A shard's eviction state; owned by the holder of its baton. */
+/* What a shard could evict. Its baton holder writes, and any thread reads. Both fields are hints that may be stale or
+ * disagree; the shard checks the actual score before it evicts. */
+struct eviction_offer {
+    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t score; /* of its best victim; 0: none */
+    atomic_uint_fast64_t keys;                             /* eligible keys */
+};
+
+/* A shard's eviction state; apart from the offer, owned by the holder of its baton. */
 struct eviction {
-    struct evict_pool *pools; /* one per database */
+    struct eviction_offer offer;
     uint64_t published_bytes; /* our part of server->used_bytes */
+    uint64_t slack_bytes;     /* a change up to this size need not be published */
     uint64_t lent_bytes;      /* of our entries that are lent to a transaction */
+    uint64_t limit_bytes;     /* maxmemory at the last eviction_configure */
+    uint64_t inherited_bytes; /* lowest total since the limit changed or eviction was impossible */
     bool is_evictable;        /* counted in server->eviction->evictable_shards */
+    unsigned best_shard;      /* the last result of eviction_victim_choose */
+    struct eviction_growth {  /* our usage since our last reclaim run started */
+        uint64_t start_bytes, last_bytes, largest_step_bytes;
+    } growth;
+    uint64_t evicted_bytes;               /* since we last advanced the model clock */
+    uint32_t exposed_clock, ranked_clock; /* see eviction_model.c */
+    struct evict_pool pool;
 };
 
 /* Per server; any thread. */
 struct eviction_shared {
-    atomic_uint evictable_shards; /* shards that can free memory by eviction (eviction.c) */
+    _Alignas(CACHE_LINE_BYTES) atomic_uint evictable_shards; /* shards that can free memory (eviction.c) */
+    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t model_clock; /* this and the rest: eviction_model.c */
+    _Alignas(CACHE_LINE_BYTES) atomic_bool is_merging;
+    uint32_t merged_clock;
+    struct hit_counts counts;
 };
 
-/* True when a command that needs memory may run; evicts keys of this shard if that helps. */
-bool eviction_free_memory(struct shard *shard);
+/* Applies the shard's new configuration. */
+void eviction_configure(struct shard *shard);
 
-/* True when `bytes` more fit below maxmemory, which must be set, or some shard can evict. Evicts nothing. */
-bool eviction_has_headroom(struct shard *shard, uint64_t bytes);
+/* Refreshes what the shard publishes, and enforces the limit without traffic. Call at each tick. */
+void eviction_tick(struct shard *shard);
 
-/* Evicts if memory is over the limit without a write, as after lowering maxmemory or when output buffers grow.
- * Called before reads and at each tick. Does nothing during CLIENT PAUSE or loading. */
-void eviction_enforce(struct shard *shard);
-
-/* Background eviction: evicts one key if memory is over the limit and this shard uses more than an equal share.
- * Returns false if there was nothing to do. */
-bool eviction_step(struct shard *shard);
-
-/* True if this shard may leave eviction to the others: it uses less than an equal share, and the excess is small. */
-bool eviction_is_exempt(struct shard *shard);
-
-/* Evicts like eviction_enforce unless exempt. Returns true if memory is still over the limit and only other shards
- * can evict. */
-bool eviction_is_stuck(struct shard *shard);
-
-/* Publishes this shard's accounted bytes and whether it can evict. Call once per event loop iteration. */
+/* Publishes this shard's exact usage and its best victim. */
 void eviction_publish(struct shard *shard);
 
-/* Like eviction_publish, after work for another shard, if maxmemory is set. Small growth is not published; otherwise
- * the client's shard would see it first and evict its own keys for all of it. */
+/* The same if the change matters to other shards. Call after a batch, a visit and an event loop iteration. */
 void eviction_publish_change(struct shard *shard);
 
-/* Publishes this shard's usage and returns true if the total is at most `limit` bytes. A replica has no limit. */
-bool eviction_fits(struct shard *shard, uint64_t limit);
+/* The server's accounted bytes. Exact for this shard; each other shard's part may be off by its slack. */
+uint64_t eviction_total_bytes(struct shard *shard);
+
+/* The remaining functions may be called whether or not maxmemory is set. */
+
+/* True if the total plus `bytes` is within maxmemory, or no limit applies. */
+bool eviction_fits(struct shard *shard, uint64_t bytes);
+
+/* True if the total is so far above maxmemory that writes must wait for eviction. */
+bool eviction_is_behind(struct shard *shard);
+
+/* True if some shard can free memory, as last published. */
+bool eviction_is_possible(const struct shard *shard);
+
+/* False while this shard must keep its keys: without a limit, during CLIENT PAUSE, loading and shutdown. */
+bool eviction_is_allowed(const struct shard *shard);
+
+/* True when `bytes` more fit, or eviction is possible and keeps up. Evicts nothing. */
+bool eviction_has_headroom(struct shard *shard, uint64_t bytes);
+
+/* Starts eviction if memory is over the limit. Other shards do their part later. */
+void eviction_enforce(struct shard *shard);
+
+/* Like eviction_enforce. Returns true if a command that needs memory may run. */
+bool eviction_free_memory(struct shard *shard);
+
+/* True if only the eviction of this shard's locked keys can keep the limit; see eviction_victim_evict_held. */
+bool eviction_needs_locked_keys(struct shard *shard);

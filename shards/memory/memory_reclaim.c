@@ -1,20 +1,28 @@
-/* memory_reclaim.c: sends eviction requests to all other shards and resumes the waiting clients.
+/* memory_reclaim.c: moves a run between shards and resumes the waiting clients.
  *
- * A shard's eviction notifications precede its response in the same inbox, so the client receives them first. If a
- * response is late (a script, a slow command), the command runs anyway and that shard evicts later. */
+ *   I1  A shard has at most one run under way, so at most one message per shard is in flight. A run goes only to
+ *       shards that offer a victim.
+ *   I2  Runs carry no amount. Each reads the total before every eviction, so concurrent runs do not add up.
+ *   I3  Clients wait only in the states RUNNING and UNFINISHED, and every run's end resumes them.
+ *
+ * Redis evicts down to maxmemory before each command. Here most commands do not wait for other shards. Those that could
+ * tell the difference wait for one run: INFO, DBSIZE and the like, and the commands of clients that receive
+ * notifications, which precede the returning run in the same inbox. */
 #include "shards/memory/memory_reclaim.h"
 
-#include "core/base/mem.h"
 #include "shards/memory/eviction.h"
 #include "shards/request/busy.h"
 #include "shards/runtime/server.h"
+#include "shards/stats/latency.h"
 
-enum { MEMORY_RECLAIM_TICKS_MAX = 2 };
-
-struct memory_reclaim_call {
-    struct message message;
-    unsigned from;
-    bool has_evicted;
+enum {
+    RECLAIM_KEYS_MIN = 16,      /* budget at tenacity 0 */
+    RECLAIM_KEYS_PER_STEP = 24, /* up to the default tenacity */
+    RECLAIM_TENACITY_DEFAULT = 10,
+    RECLAIM_TENACITY_FULL = 100,
+    RECLAIM_ROOM_DIVISOR = 1024, /* a run frees this fraction of maxmemory in advance */
+    RECLAIM_ROOM_BYTES_MAX = 256 * 1024,
+    RECLAIM_WAIT_MS = 1000,
 };
 
 void memory_reclaim_init(struct memory_reclaim *reclaim) {
@@ -22,49 +30,128 @@ void memory_reclaim_init(struct memory_reclaim *reclaim) {
     link_init_head(&reclaim->waiting);
 }
 
-static void memory_reclaim_on_response(struct shard *shard, struct message *message) {
-    struct memory_reclaim_call *call = CONTAINER_OF(message, struct memory_reclaim_call, message);
-    struct memory_reclaim *reclaim = shard->reclaim;
-    reclaim->has_evicted |= call->has_evicted;
-    mem_free(call);
-    if (--reclaim->outstanding != 0)
-        return;
-    reclaim->is_backing_off |=
-        !reclaim->has_evicted && !eviction_fits(shard, shard->engine.config->maxmemory);
-    link_move_all(&shard->resume, &reclaim->waiting);
+/* Linear up to the default tenacity, 15 % more per step above it, unlimited at 100. */
+static int64_t reclaim_budget_keys(int tenacity) {
+    if (tenacity >= RECLAIM_TENACITY_FULL)
+        return INT64_MAX;
+    int64_t keys = RECLAIM_KEYS_MIN;
+    for (int i = 0; i < tenacity; i++)
+        keys += i < RECLAIM_TENACITY_DEFAULT ? RECLAIM_KEYS_PER_STEP : keys * 15 / 100;
+    return keys;
 }
 
-static void memory_reclaim_on_request(struct shard *shard, struct message *message) {
-    struct memory_reclaim_call *call = CONTAINER_OF(message, struct memory_reclaim_call, message);
-    uint64_t evicted = shard->engine.stats.evicted;
-    eviction_enforce(shard);
-    eviction_publish(shard);
-    call->has_evicted = shard->engine.stats.evicted != evicted;
-    call->message.run = memory_reclaim_on_response;
-    shard_send(shard, call->from, &call->message);
+static bool reclaim_is_over(struct shard *shard, const struct memory_reclaim_run *run) {
+    uint64_t room = shard->engine.config->maxmemory / RECLAIM_ROOM_DIVISOR;
+    return run->budget_keys <= 0 || !eviction_is_allowed(shard) ||
+           eviction_fits(shard, room < RECLAIM_ROOM_BYTES_MAX ? room : RECLAIM_ROOM_BYTES_MAX); /* I2 */
 }
 
-static void memory_reclaim_ask(struct shard *shard) {
-    struct memory_reclaim *reclaim = shard->reclaim;
-    reclaim->has_evicted = false;
-    reclaim->ticks = 0;
-    for (unsigned to = 0; to < shard->server->shard_count; to++) {
-        if (to == shard->index)
-            continue;
-        struct memory_reclaim_call *call = mem_zalloc(sizeof *call);
-        *call = (struct memory_reclaim_call){.message.run = memory_reclaim_on_request, .from = shard->index};
-        reclaim->outstanding++;
-        shard_send(shard, to, &call->message);
+/* Evicts on the chosen shard. */
+static void reclaim_evict(struct shard *shard, struct memory_reclaim_run *run) {
+    bool is_timed = shard->engine.config->latency_monitor_threshold > 0;
+    int64_t begun_ns = is_timed ? io_fresh_ns(shard->io) : 0;
+    for (uint64_t i = 0; i < run->choice.keys_max && !reclaim_is_over(shard, run); i++) {
+        unsigned work = eviction_victim_evict(shard, run->choice.score_min, UINT64_MAX);
+        run->budget_keys -= work != 0 ? work : 1;
+        if (work == 0)
+            break;
     }
+    eviction_publish(shard);
+    if (is_timed)
+        latency_record(shard, LATENCY_EVICTION_CYCLE,
+                       (uint64_t)(io_fresh_ns(shard->io) - begun_ns) / 1000000);
 }
 
-bool memory_reclaim_must_wait(struct shard *shard, struct conn *conn) {
+static void reclaim_on_return(struct shard *shard, struct message *message) {
     struct memory_reclaim *reclaim = shard->reclaim;
-    if (shard->server->shard_count == 1 || reclaim->is_backing_off || busy_is_any(shard->server) ||
-        !eviction_is_stuck(shard))
+    must(message == &reclaim->run.message);
+    if (eviction_fits(shard, 0) || !eviction_is_allowed(shard)) {
+        reclaim->state = RECLAIM_IDLE;
+    } else if (reclaim->run.budget_keys <= 0) {
+        reclaim->state = RECLAIM_UNFINISHED;
+        atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+    } else {
+        reclaim->state = reclaim->run.choice.keys_max == 0 ? RECLAIM_STUCK : RECLAIM_IDLE;
+    }
+    link_move_all(&shard->resume, &reclaim->waiting); /* I3 */
+}
+
+/* Evicts for as long as this shard is chosen, then passes the run on. */
+static void reclaim_advance(struct shard *shard, struct memory_reclaim_run *run) {
+    while (!reclaim_is_over(shard, run)) {
+        run->choice = eviction_victim_choose(shard);
+        if (run->choice.keys_max == 0)
+            break;
+        if (run->choice.shard != shard->index) {
+            shard_send(shard, run->choice.shard, &run->message);
+            return;
+        }
+        reclaim_evict(shard, run);
+    }
+    run->message.run = reclaim_on_return;
+    if (run->origin == shard->index)
+        reclaim_on_return(shard, &run->message);
+    else
+        shard_send(shard, run->origin, &run->message);
+}
+
+static void reclaim_on_arrival(struct shard *shard, struct message *message) {
+    struct memory_reclaim_run *run = CONTAINER_OF(message, struct memory_reclaim_run, message);
+    reclaim_evict(shard, run);
+    reclaim_advance(shard, run);
+}
+
+static void reclaim_begin(struct shard *shard) {
+    struct memory_reclaim *reclaim = shard->reclaim;
+    reclaim->state = RECLAIM_RUNNING;
+    reclaim->started_ms = shard->engine.now_ms;
+    reclaim->run = (struct memory_reclaim_run){
+        .message.run = reclaim_on_arrival,
+        .origin = shard->index,
+        .budget_keys = reclaim_budget_keys(shard->engine.config->maxmemory_eviction_tenacity),
+    };
+    eviction_publish(shard);
+    reclaim_advance(shard, &reclaim->run);
+    uint64_t used = shard->eviction->published_bytes;
+    shard->eviction->growth = (struct eviction_growth){.start_bytes = used, .last_bytes = used};
+}
+
+bool memory_reclaim_start(struct shard *shard) {
+    const struct memory_reclaim *reclaim = shard->reclaim;
+    bool may_start = reclaim->state == RECLAIM_IDLE || (reclaim->state == RECLAIM_STUCK &&
+                                                        reclaim->started_ms != shard->engine.now_ms); /* I1 */
+    if (!may_start || !(eviction_is_possible(shard) || eviction_victim_exists(shard)))
         return false;
-    if (reclaim->outstanding == 0)
-        memory_reclaim_ask(shard);
+    reclaim_begin(shard);
+    return true;
+}
+
+void memory_reclaim_continue(struct shard *shard) {
+    if (UNLIKELY(shard->reclaim->state == RECLAIM_UNFINISHED))
+        reclaim_begin(shard);
+}
+
+static bool reclaim_is_active(const struct memory_reclaim *reclaim) {
+    return reclaim->state == RECLAIM_RUNNING || reclaim->state == RECLAIM_UNFINISHED;
+}
+
+bool memory_reclaim_allows_fast_path(struct shard *shard) {
+    return reclaim_is_active(shard->reclaim) ? eviction_has_headroom(shard, 0) : eviction_fits(shard, 0);
+}
+
+bool memory_reclaim_must_wait(struct shard *shard, struct conn *conn, const struct command *command,
+                              bool may_grow) {
+    struct memory_reclaim *reclaim = shard->reclaim;
+    if (eviction_fits(shard, 0) || !eviction_is_allowed(shard) || busy_is_any(shard->server))
+        return false;
+    (void)memory_reclaim_start(shard);
+    bool is_observer =
+        conn->can_receive_pushes || command->scope == SCOPE_NODE || command->scope == SCOPE_ALL;
+    bool is_first_wait = conn->reclaim_command != conn->commands + 1;
+    if (!reclaim_is_active(reclaim) ||
+        !((is_observer && is_first_wait) || (may_grow && eviction_is_behind(shard))))
+        return false;
+    conn->reclaim_command = conn->commands + 1;
     link_remove(&conn->paused_link);
     link_push_back(&reclaim->waiting, &conn->paused_link);
     return true;
@@ -72,7 +159,9 @@ bool memory_reclaim_must_wait(struct shard *shard, struct conn *conn) {
 
 void memory_reclaim_tick(struct shard *shard) {
     struct memory_reclaim *reclaim = shard->reclaim;
-    reclaim->is_backing_off = reclaim->outstanding != 0 && ++reclaim->ticks >= MEMORY_RECLAIM_TICKS_MAX;
-    if (reclaim->is_backing_off)
-        link_move_all(&shard->resume, &reclaim->waiting);
+    uint64_t waited_ms = (uint64_t)(shard->engine.now_ms - reclaim->started_ms);
+    if (reclaim->state != RECLAIM_RUNNING || (waited_ms < RECLAIM_WAIT_MS && !busy_is_any(shard->server)))
+        return;
+    reclaim->state = RECLAIM_LATE;
+    link_move_all(&shard->resume, &reclaim->waiting); /* I3 */
 }

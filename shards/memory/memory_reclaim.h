@@ -1,31 +1,55 @@
-/* memory_reclaim.h: makes other shards evict before a command runs.
+/* memory_reclaim.h: reclaim runs, and the clients that wait for them.
  *
- * Redis evicts down to maxmemory before each command, so a client receives the resulting notifications before the
- * reply. Here a shard evicts only its own keys (eviction.h). If it has none left and the server is still over the
- * limit, it asks the other shards, and the client's next command waits for their responses for at most two ticks.
- *
- * Owner: the holder of the shard's baton. */
+ * A run is a message that moves to whichever shard offers the best victim and evicts there, until memory is a little
+ * below maxmemory or its budget (maxmemory-eviction-tenacity) is spent. Then it returns to the shard that started it.
+ * The caller holds the shard's baton. */
 #pragma once
 
 #include "core/base/link.h"
+#include "shards/memory/eviction_victim.h"
+#include "shards/runtime/message.h"
 
-#include <stdint.h>
-
-struct shard;
+struct command;
 struct conn;
 
+enum memory_reclaim_state {
+    RECLAIM_IDLE,
+    RECLAIM_RUNNING,
+    RECLAIM_LATE,       /* running, but held up by a slow command or script; nobody waits for it */
+    RECLAIM_UNFINISHED, /* the budget ran out; the event loop starts the next run */
+    RECLAIM_STUCK,      /* all victims were locked; the next run starts a millisecond later at the earliest */
+};
+
+/* Owned by the shard that it was last sent to. */
+struct memory_reclaim_run {
+    _Alignas(CACHE_LINE_BYTES) struct message message;
+    unsigned origin;
+    int64_t budget_keys;
+    struct eviction_choice choice;
+};
+
 struct memory_reclaim {
-    struct link waiting;  /* connections, by paused_link */
-    unsigned outstanding; /* responses not yet received */
-    unsigned ticks;       /* since the requests were sent */
-    bool has_evicted;     /* some shard evicted a key */
-    bool is_backing_off;  /* the last round failed or timed out; do not ask before the next tick */
+    struct memory_reclaim_run run;
+    enum memory_reclaim_state state;
+    int64_t started_ms;
+    struct link waiting; /* connections, by paused_link */
 };
 
 void memory_reclaim_init(struct memory_reclaim *reclaim);
 
-/* Returns true if the connection's next command must wait. The connection is resumed automatically. */
-bool memory_reclaim_must_wait(struct shard *shard, struct conn *conn);
+/* Starts a run and does this shard's part of it. False if one is under way already or nothing can be evicted. */
+bool memory_reclaim_start(struct shard *shard);
+
+/* Follows up on an unfinished run. Call once per event loop iteration. */
+void memory_reclaim_continue(struct shard *shard);
+
+/* True if simple commands need neither memory_reclaim_must_wait nor eviction_free_memory. */
+bool memory_reclaim_allows_fast_path(struct shard *shard);
+
+/* Starts a run if memory is over the limit. Returns true if the connection's next command must wait for it; the
+ * connection is resumed automatically. */
+bool memory_reclaim_must_wait(struct shard *shard, struct conn *conn, const struct command *command,
+                              bool may_grow);
 
 /* Times out the wait. Call at each tick. */
 void memory_reclaim_tick(struct shard *shard);

@@ -7,7 +7,6 @@
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/durability/write_check.h"
-#include "shards/memory/eviction.h"
 #include "shards/request/exec_batch.h"
 #include "shards/runtime/server.h"
 #include "shards/txn/multi.h"
@@ -132,9 +131,6 @@ bool admission_check_server(struct shard *shard, struct conn *conn, const struct
     if (UNLIKELY(command->id == COMMAND_PING) && !write_check_rdb(shard, true, error))
         return false;
     uint32_t flags = multi_flags(conn, command);
-    if (UNLIKELY(shard->engine.config->maxmemory != 0) && !(flags & CMD_DENYOOM) &&
-        !eviction_is_exempt(shard))
-        eviction_enforce(shard); /* eviction notifications precede the reply */
     return write_check(shard, flags, error) && admission_stale(shard, conn, command, error);
 }
 

@@ -389,6 +389,10 @@ static bool route_may_overtake_events(struct shard *shard, struct conn *conn,
             scripting_scope(shard, command, parsed->argc, parsed->argv, NULL) != SCRIPTING_DECLARED);
 }
 
+static bool route_may_grow(const struct command *command) {
+    return (command->flags & CMD_DENYOOM) || command->id == COMMAND_EXEC || command->group == GROUP_SCRIPTING;
+}
+
 /* Owners cannot refuse their part of a multi-key command or transaction, so admission must see what earlier commands
  * have added. The closer memory is to a limit that eviction cannot keep, the fewer commands may be in flight. */
 static bool route_may_exceed_maxmemory(struct shard *shard, const struct conn *conn,
@@ -396,9 +400,8 @@ static bool route_may_exceed_maxmemory(struct shard *shard, const struct conn *c
     if (LIKELY(shard->engine.config->maxmemory == 0) || shard->server->shard_count == 1 || conn->is_primary ||
         command->scope == SCOPE_KEY || multi_should_queue(conn, command))
         return false;
-    bool may_grow =
-        (command->flags & CMD_DENYOOM) || command->id == COMMAND_EXEC || command->group == GROUP_SCRIPTING;
-    return may_grow && !eviction_has_headroom(shard, (uint64_t)conn->in_flight * ROUTE_GROWTH_ESTIMATE_BYTES);
+    return route_may_grow(command) &&
+           !eviction_has_headroom(shard, (uint64_t)conn->in_flight * ROUTE_GROWTH_ESTIMATE_BYTES);
 }
 
 /* Must the command wait until all older ones of its connection have been answered? */
@@ -486,7 +489,8 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
         return false;
     if (UNLIKELY(conn->waiting.count) && route_must_yield(shard, conn))
         return false;
-    if (UNLIKELY(shard->engine.config->maxmemory != 0) && memory_reclaim_must_wait(shard, conn))
+    if (UNLIKELY(shard->engine.config->maxmemory != 0) && parsed->command &&
+        memory_reclaim_must_wait(shard, conn, parsed->command, route_may_grow(parsed->command)))
         return false;
     if (UNLIKELY(!parsed->command) && protocol_abuse_is_http(conn, parsed->argv[0]))
         return true;
@@ -553,9 +557,8 @@ static bool route_allows_fast_path(const struct shard *shard, const struct conn 
 
 /* The limits that must be checked per command: reply slots, output and memory. */
 static bool route_has_capacity(struct shard *shard, const struct conn *conn) {
-    uint64_t limit = shard->engine.config->maxmemory;
     return reply_has_capacity(conn) && conn->waiting.count == 0 &&
-           (limit == 0 || eviction_fits(shard, limit));
+           (shard->engine.config->maxmemory == 0 || memory_reclaim_allows_fast_path(shard));
 }
 
 bool route_command(struct conn *conn, const struct conn_request *parsed) {

@@ -43,6 +43,10 @@ bool key_locks_is_held_by(const struct key_locks *locks, uint64_t hash, const st
     return lock && CONTAINER_OF(lock->queue.next, const struct lock_entry, link)->waiter == waiter;
 }
 
+uint64_t key_locks_hash(const struct lock_entry *entry) {
+    return entry->lock->node.hash;
+}
+
 /* Returns false if the waiter is already in this queue. */
 static bool key_locks_enqueue(struct key_locks *locks, struct lock_waiter *waiter, struct lock_entry *entry,
                               uint64_t hash) {

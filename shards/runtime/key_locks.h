@@ -62,6 +62,9 @@ bool key_locks_is_locked(const struct key_locks *locks, uint64_t hash);
 /* True if the waiter heads the queue of this key. */
 bool key_locks_is_held_by(const struct key_locks *locks, uint64_t hash, const struct lock_waiter *waiter);
 
+/* The hash of the key whose queue the entry is in. */
+uint64_t key_locks_hash(const struct lock_entry *entry);
+
 /* Joins the queue of each key, ignoring duplicate hashes; count 0 makes a barrier. Borrows `waiter` until
  * key_locks_leave. on_ready is called only from a later key_locks_run_ready. */
 void key_locks_enter(struct key_locks *locks, struct lock_waiter *waiter, const uint64_t *hashes,

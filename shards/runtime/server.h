@@ -76,9 +76,9 @@ struct server {
 
     /* Any thread. */
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t next_conn_id;
-    atomic_uint conn_count;          /* for maxclients */
-    atomic_uint_fast64_t used_bytes; /* sum of what the shards last published */
-    atomic_size_t client_bytes;      /* memory of all clients; only with maxmemory-clients */
+    atomic_uint conn_count;                                     /* for maxclients */
+    _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t used_bytes; /* sum of what the shards last published */
+    atomic_size_t client_bytes; /* memory of all clients; only with maxmemory-clients */
     _Alignas(CACHE_LINE_BYTES) atomic_bool is_loading;
     atomic_bool is_stopping;
     atomic_bool is_replica; /* the role that clients see; engine.is_replica follows it */

@@ -2,7 +2,7 @@
  *
  * Active expiration runs in slices. While expired keys remain, the next slice does not wait for a tick but is timed
  * to use a quarter of the CPU; otherwise a cache could gain keys faster than it loses them. A database with nothing
- * due costs one comparison. Time left in a slice goes to eviction, in case maxmemory was lowered.
+ * due costs one comparison.
  *
  * Each tick checks only part of the client list, so ten thousand connections cause no latency spike. A client is
  * checked about once a second for its timeout and for unused buffers. */
@@ -20,7 +20,6 @@
 #include "shards/durability/rdb_save.h"
 #include "shards/memory/active_expire.h"
 #include "shards/memory/eviction.h"
-#include "shards/memory/memory_reclaim.h"
 #include "shards/memory/memory_trim.h"
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/tracking.h"
@@ -35,8 +34,7 @@
 enum {
     CRON_SLICE_NS = 500 * 1000, /* times active-expire-effort */
     CRON_PAUSE_NS = 3 * CRON_SLICE_NS,
-    CRON_EVICTIONS_MAX = 1024, /* eviction attempts per slice */
-    CRON_CLIENTS_MIN = 50,     /* per tick; more if needed to check all in a second */
+    CRON_CLIENTS_MIN = 50, /* per tick; more if needed to check all in a second */
     CRON_CLIENTS_MAX = 1000,
     CRON_QUIET_MS = 2000, /* idle time before a client's buffers are freed */
 };
@@ -49,8 +47,6 @@ void cron_remove_keys(struct shard *shard) {
     int64_t begun_ns = io_fresh_ns(shard->io);
     int64_t deadline_ns = begun_ns + (int64_t)CRON_SLICE_NS * shard->engine.config->active_expire_effort;
     bool is_behind = !shard->engine.is_active_expiry_off && active_expire_cycle(shard, begun_ns, deadline_ns);
-    for (unsigned count = 1; !is_behind && eviction_step(shard); count++)
-        is_behind = count == CRON_EVICTIONS_MAX || io_fresh_ns(shard->io) >= deadline_ns;
     int64_t again_ns = io_fresh_ns(shard->io) + CRON_PAUSE_NS;
     if (is_behind && again_ns < shard->next_tick_ns)
         shard->next_removal_ns = again_ns;
@@ -113,12 +109,11 @@ void cron_run(struct shard *shard) {
     cron_remove_keys(shard);
     if (!shard->is_cron_paused) {
         cron_clients(shard, hz);
-        eviction_enforce(shard);
         tracking_enforce_limit(shard);
     }
     cron_stalled(shard);
     aof_fail_held_replies(shard);
-    memory_reclaim_tick(shard);
+    eviction_tick(shard);
     scripting_tick(shard);
     functions_tick(shard);
     wait_queue_check_retries(shard);

@@ -23,6 +23,7 @@
 #include "shards/durability/aof.h"
 #include "shards/memory/client_eviction.h"
 #include "shards/memory/eviction.h"
+#include "shards/memory/memory_reclaim.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
 #include "shards/request/client_pause.h"
@@ -210,12 +211,13 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
         cron_remove_keys(shard);
     if (wake_coalescing_is_due(&shard->coalesce, io_now_ns(shard->io)))
         event_loop_plan_coalescing(shard);
+    memory_reclaim_continue(shard);
     event_loop_serve_blocked(shard);
     heap_collect(shard->engine.heap);
     task_run(shard);
     if (shard->aof)
         aof_flush(shard);
-    eviction_publish(shard);
+    eviction_publish_change(shard);
     tracking_flush(shard);
     outbox_notify(shard);
     conn_flush_all(&shard->host, shard->outbox.outstanding != 0);

@@ -137,7 +137,6 @@ struct shard *shard_new(struct server *server, unsigned index) {
     stats_init(shard);
     slowlog_init(shard->slowlog);
     acl_log_init(shard->acl_log);
-    shard->eviction->pools = mem_zalloc((size_t)server->config->databases * sizeof *shard->eviction->pools);
     link_init_head(&shard->conns);
     link_init_head(&shard->resume);
     link_init_head(&shard->stalled);
@@ -202,7 +201,6 @@ void shard_free(struct shard *shard) {
     slowlog_deinit(shard->slowlog);
     acl_log_deinit(shard->acl_log);
     latency_deinit(shard->latency);
-    mem_free(shard->eviction->pools);
     inbox_free(shard->inbox);
     mem_free(shard);
 }

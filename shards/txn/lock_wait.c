@@ -9,6 +9,8 @@
 #include "core/exec/exec.h"
 #include "shards/durability/aof.h"
 #include "shards/memory/output_limit.h"
+#include "shards/memory/eviction.h"
+#include "shards/memory/eviction_victim.h"
 #include "shards/request/busy.h"
 #include "shards/request/deferred.h"
 #include "shards/request/fanout_clock.h"
@@ -60,6 +62,18 @@ void lock_wait_refuse_all(struct shard *shard) {
 
 /* ---- waiting for keys ---- */
 
+void lock_wait_evict(struct shard *shard, const struct lock_waiter *waiter, struct aof_slot *aof_slot,
+                     struct repl_chunk *repl_slot) {
+    if (waiter->is_barrier || (shard->aof != NULL) != (aof_slot != NULL) ||
+        !eviction_needs_locked_keys(shard))
+        return;
+    aof_slot_begin(shard, aof_slot);
+    struct repl_target outer = repl_log_enter(shard->repl_log, repl_slot, REPL_PHASE_BEFORE);
+    eviction_victim_evict_held(shard, waiter);
+    repl_log_leave(shard->repl_log, outer);
+    aof_slot_end(shard, aof_slot);
+}
+
 /* All locks are granted: runs the request, unlocks and replies. */
 static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
     struct deferred *p = CONTAINER_OF(waiter, struct deferred, waiter);
@@ -72,6 +86,8 @@ static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
         deferred_free(p);
         return;
     }
+    if (request_may_write(&p->request))
+        lock_wait_evict(shard, waiter, p->request.aof_slot, p->repl_slot);
     struct repl_target outer = repl_log_enter(shard->repl_log, p->repl_slot, REPL_PHASE_COMMAND);
     shard->holder = waiter;
     const struct blob_list *outer_blobs = shard->host.arg_blobs;

@@ -33,6 +33,7 @@
 #include "shards/runtime/outbox.h"
 #include "shards/runtime/shard.h"
 #include "shards/stats/stats.h"
+#include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_global.h"
 #include "shards/txn/watch.h"
 
@@ -190,6 +191,8 @@ static void txn_take_key(struct shard *shard, const struct lend *lend, struct le
 
 static void txn_lend_ready(struct shard *shard, struct lock_waiter *waiter) {
     struct lend *lend = CONTAINER_OF(waiter, struct lend, waiter);
+    if (lend->is_write)
+        lock_wait_evict(shard, waiter, lend->aof_slot, lend->repl_slot);
     if (UNLIKELY(lend->txn->batch != NULL))
         lend->has_changed = !watch_take_all(lend->txn->batch, shard);
     if (shard->aof)
@@ -524,8 +527,8 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     } else {
         txn_lend_free(lend);
     }
-    if (is_write && engine->config->maxmemory != 0 && !eviction_is_exempt(shard))
-        eviction_enforce(shard); /* admission has evicted on the coordinator only */
+    if (is_write)
+        eviction_enforce(shard); /* admission has not seen this growth */
     key_locks_run_ready(shard, &shard->locks);
 }
 

@@ -137,7 +137,7 @@ void cmd_dump_set_access(const struct engine *engine, struct entry *e, int64_t i
     if (evict_policy_is_lfu(engine->evict.policy)) {
         if (frequency >= 0)
             entry_set_lru(e, evict_from_frequency((uint8_t)frequency, engine->now_ms));
-    } else if (idle_seconds >= 0) {
+    } else if (idle_seconds >= 0 && !evict_policy_has_frequency(engine->evict.policy)) {
         int64_t idle_ms;
         if (!num_mul(idle_seconds, 1000, &idle_ms))
             idle_ms = INT64_MAX;

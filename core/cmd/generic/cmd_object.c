@@ -30,7 +30,7 @@ void cmd_object_freq(struct exec *x) {
     struct key_view kv;
     if (!open_or_null(x, &kv))
         return;
-    if (evict_policy_is_lfu(x->engine->evict.policy))
+    if (evict_policy_has_frequency(x->engine->evict.policy))
         resp_int(x->out, evict_frequency(kv.entry, &x->engine->evict));
     else
         resp_error(x->out,
@@ -44,7 +44,7 @@ void cmd_object_idletime(struct exec *x) {
     struct key_view kv;
     if (!open_or_null(x, &kv))
         return;
-    if (!evict_policy_is_lfu(x->engine->evict.policy))
+    if (!evict_policy_has_frequency(x->engine->evict.policy))
         resp_int(x->out, evict_idle_ms(kv.entry, x->engine->now_ms) / 1000);
     else
         resp_error(x->out,
@@ -58,7 +58,7 @@ static int64_t reference_count(const struct exec *x, const struct entry *e) {
     enum { SHARED_INTS = 10000 };
     enum evict_policy policy = x->engine->evict.policy;
     bool tracks_access =
-        policy == EVICT_ALLKEYS_LRU || policy == EVICT_VOLATILE_LRU || evict_policy_is_lfu(policy);
+        policy == EVICT_ALLKEYS_LRU || policy == EVICT_VOLATILE_LRU || evict_policy_has_frequency(policy);
     int64_t value;
     bool is_small_int = entry_type(e) == VALUE_STRING && entry_payload(e) == ENTRY_INT &&
                         str_int(e, &value) && value >= 0 && value < SHARED_INTS;
@@ -159,8 +159,9 @@ void cmd_debug_object(struct exec *x) {
     }
     struct buf text;
     buf_init(&text);
-    int64_t idle_seconds =
-        evict_policy_is_lfu(x->engine->evict.policy) ? 0 : evict_idle_ms(kv.entry, x->engine->now_ms) / 1000;
+    int64_t idle_seconds = evict_policy_has_frequency(x->engine->evict.policy)
+                               ? 0
+                               : evict_idle_ms(kv.entry, x->engine->now_ms) / 1000;
     buf_printf(&text,
                "Value at:%p refcount:%lld encoding:%s serializedlength:%zu lru:%u lru_seconds_idle:%lld",
                (const void *)kv.entry, (long long)reference_count(x, kv.entry), entry_encoding_name(kv.entry),

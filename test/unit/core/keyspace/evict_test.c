@@ -1,5 +1,5 @@
 /* Tests the LRU/LFU bits and the accuracy of victim selection. */
-#include "core/keyspace/evict.h"
+#include "core/keyspace/evict_pool.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
@@ -7,7 +7,7 @@
 #include <string.h>
 
 static struct evict_rules rules_of(enum evict_policy policy, int64_t now_ms) {
-    return (struct evict_rules){policy, 5, 10, 1, now_ms};
+    return (struct evict_rules){policy, 5, 10, 1, now_ms, NULL, 0};
 }
 
 static struct bytes key_of(char text[24], size_t id) {
@@ -26,6 +26,15 @@ static struct entry *put(struct keyspace *ks, size_t id, int64_t expire_ms) {
     struct entry *e = entry_new_int(key, 1, expire_ms);
     keyspace_put(ks, keyspace_hash(ks, key), e);
     return e;
+}
+
+static struct evict_victim evict_pick(struct keyspace *ks, struct evict_pool *pool,
+                                      const struct evict_rules *rules, struct rng *rng) {
+    struct evict_source source = {.dbs = &ks, .db_count = 1, .rules = rules, .rng = rng};
+    struct evict_victim victim = evict_pool_peek(pool, &source);
+    if (victim.entry != NULL)
+        evict_pool_pop(pool, rules);
+    return victim;
 }
 
 Test(evict, policy_names_round_trip) {
@@ -187,6 +196,7 @@ Test(evict, candidate_accessed_after_sampling_is_not_evicted) {
         evict_touch_read(keyspace_find(ks, key, keyspace_hash(ks, key)), &rules, &rng);
     }
     cr_assert_eq(id_of(evict_pick(ks, &pool, &rules, &rng).entry), 9);
-    cr_assert_null(evict_pick(ks, &pool, &(struct evict_rules){.policy = EVICT_NOEVICTION}, &rng).entry);
+    cr_assert_null(
+        evict_pick(ks, &pool, &(struct evict_rules){.policy = EVICT_NOEVICTION, .samples = 5}, &rng).entry);
     keyspace_free(ks);
 }

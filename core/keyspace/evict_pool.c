@@ -1,0 +1,180 @@
+/* evict_pool.c: sampling and the candidate pool.
+ *
+ * An exact LRU list would cost 16 bytes per key and two neighbour writes per access. The best of five random keys is
+ * usually among the oldest fifth, and keeping the best candidates across evictions gets close to the exact order.
+ *
+ * In a large table each sample costs two cache misses. So a batch of about 40 keys, the contents of five random
+ * buckets, is prefetched together and serves the next eight evictions. Databases contribute to a batch in proportion to
+ * their keys, so keys with equal scores have equal chances.
+ *
+ * I1  The pool is sorted by ascending score. Among equal scores, the earliest sample is evicted first.
+ * I2  A candidate may have been deleted, moved, locked or accessed since it was sampled, or sampled twice. It is looked
+ *     up and rescored before eviction, and discarded if its score fell.
+ *
+ * If two keys have the same hash, either may be evicted. */
+#include "core/keyspace/evict_pool.h"
+
+#include "core/keyspace/keyspace_internal.h"
+
+enum {
+    POOL_TRIES_MAX = 8,         /* sampling rounds before giving up on finding an unlocked key */
+    POOL_BATCH = 32,            /* keys per batch, unless it consists of whole buckets */
+    POOL_BY_BUCKETS_MIN = 64,   /* sample whole buckets if this many keys are eligible */
+    POOL_BY_BUCKETS_SHARE = 16, /* and they are at least 1/16 of all keys */
+    POOL_AUTO_FACTOR = 2,       /* allkeys-auto often wants to evict from a small group of keys */
+};
+
+struct sample {
+    struct entry *entry;
+    int db;
+};
+
+static size_t eligible_in(const struct evict_source *source, int db) {
+    const struct keyspace *ks = source->dbs[db];
+    if (ks == NULL || source->rules->policy == EVICT_NOEVICTION)
+        return 0;
+    return evict_policy_is_volatile(source->rules->policy) ? ks->expiring : ks->count;
+}
+
+size_t evict_pool_eligible(const struct evict_source *source) {
+    size_t sum = 0;
+    for (int db = 0; db < source->db_count; db++)
+        sum += eligible_in(source, db);
+    return sum;
+}
+
+/* Samples between `least` and `most` eligible keys of a database that has some. */
+static unsigned sample_db(const struct evict_source *source, int db, unsigned least, unsigned most,
+                          struct sample *samples_out) {
+    const struct keyspace *ks = source->dbs[db];
+    bool is_volatile = evict_policy_is_volatile(source->rules->policy);
+    size_t eligible = eligible_in(source, db);
+    bool is_by_buckets = eligible >= POOL_BY_BUCKETS_MIN && eligible >= ks->count / POOL_BY_BUCKETS_SHARE;
+    unsigned count = 0;
+    while (count < least) {
+        struct entry *entries[KEYSPACE_SAMPLE_MAX];
+        unsigned before = count;
+        unsigned found = is_by_buckets ? keyspace__sample(ks, source->rng, is_volatile, entries) : 0;
+        for (unsigned i = 0; i < found && count < most; i++)
+            if (!is_volatile || entry_has_expire(entries[i])) /* it may have only field TTLs */
+                samples_out[count++] = (struct sample){entries[i], db};
+        if (count == before)
+            samples_out[count++] = (struct sample){is_volatile ? keyspace_random_expiring(ks, source->rng)
+                                                               : keyspace_random(ks, source->rng),
+                                                   db};
+    }
+    return count;
+}
+
+/* Samples at least one of the `eligible` keys, which must not be 0. */
+static unsigned sample_batch(const struct evict_source *source, size_t eligible,
+                             struct sample samples_out[KEYSPACE_SAMPLE_MAX]) {
+    uint64_t position = rng_below(source->rng, eligible); /* rounds the quotas randomly */
+    unsigned count = 0;
+    for (int db = 0; db < source->db_count; db++) {
+        size_t keys = eligible_in(source, db);
+        if (keys == eligible)
+            return sample_db(source, db, POOL_BATCH / 2, KEYSPACE_SAMPLE_MAX, samples_out);
+        position += keys * POOL_BATCH;
+        unsigned quota = (unsigned)(position / eligible) - count;
+        if (quota != 0)
+            count += sample_db(source, db, quota, quota, samples_out + count);
+    }
+    for (unsigned i = 1; i < count; i++) { /* order decides ties, so shuffle */
+        struct sample *other = &samples_out[rng_below(source->rng, i + 1)], moved = *other;
+        *other = samples_out[i];
+        samples_out[i] = moved;
+    }
+    return count;
+}
+
+static bool is_locked(const struct evict_source *source, uint64_t hash) {
+    return source->is_locked != NULL && source->is_locked(source->ctx, hash);
+}
+
+/* Inserts a candidate (I1). In a full pool it replaces the worst one. */
+static void pool_add(struct evict_pool *pool, struct evict_candidate candidate) {
+    uint32_t at = 0;
+    if (pool->count == EVICT_POOL_MAX) {
+        for (; at + 1 < EVICT_POOL_MAX && pool->best[at + 1].score < candidate.score; at++)
+            pool->best[at] = pool->best[at + 1];
+    } else {
+        for (at = pool->count++; at > 0 && pool->best[at - 1].score >= candidate.score; at--)
+            pool->best[at] = pool->best[at - 1];
+    }
+    pool->best[at] = candidate;
+}
+
+static uint64_t samples_per_eviction(const struct evict_rules *rules) {
+    return (uint64_t)rules->samples * (rules->policy == EVICT_ALLKEYS_AUTO ? POOL_AUTO_FACTOR : 1);
+}
+
+/* Returns false if no key is eligible. */
+static bool pool_add_batch(struct evict_pool *pool, const struct evict_source *source) {
+    size_t eligible = evict_pool_eligible(source);
+    if (eligible == 0)
+        return false;
+    struct sample samples[KEYSPACE_SAMPLE_MAX];
+    unsigned count = sample_batch(source, eligible, samples);
+    pool->sampled += count;
+    for (unsigned i = 0; i < count; i++) {
+        uint64_t score = evict_score(samples[i].entry, source->rules);
+        if (pool->count == EVICT_POOL_MAX && score <= pool->best[0].score)
+            continue;
+        uint64_t hash = keyspace_hash(source->dbs[samples[i].db], entry_key(samples[i].entry));
+        if (!is_locked(source, hash))
+            pool_add(pool, (struct evict_candidate){hash, score, samples[i].db});
+    }
+    return true;
+}
+
+struct evict_victim evict_pool_find(const struct evict_source *source, int db, uint64_t hash) {
+    struct entry *e = source->dbs[db] != NULL ? keyspace__find_hash(source->dbs[db], hash) : NULL;
+    if (e == NULL || !evict_is_eligible(e, source->rules))
+        return (struct evict_victim){0};
+    return (struct evict_victim){e, hash, evict_score(e, source->rules), db};
+}
+
+struct evict_victim evict_pool_peek(struct evict_pool *pool, const struct evict_source *source) {
+    if (pool->policy != source->rules->policy)
+        *pool = (struct evict_pool){.policy = source->rules->policy};
+    for (unsigned tries = 0; tries < POOL_TRIES_MAX;) {
+        if (pool->count == 0) {
+            pool->sampled = 0;
+            tries++;
+        }
+        while (pool->sampled < samples_per_eviction(source->rules))
+            if (!pool_add_batch(pool, source))
+                return (struct evict_victim){0};
+        if (pool->count == 0)
+            continue;
+        const struct evict_candidate *best = &pool->best[pool->count - 1];
+        struct evict_victim victim = evict_pool_find(source, best->db, best->hash);
+        if (victim.score >= best->score && !is_locked(source, best->hash)) /* I2 */
+            return victim;
+        evict_pool_pop(pool, source->rules);
+    }
+    return (struct evict_victim){0};
+}
+
+void evict_pool_advance(struct evict_pool *pool, const struct evict_rules *rules, unsigned evictions) {
+    uint64_t used = evictions * samples_per_eviction(rules);
+    pool->sampled = pool->sampled > used ? pool->sampled - used : 0;
+}
+
+void evict_pool_pop(struct evict_pool *pool, const struct evict_rules *rules) {
+    dcheck(pool->count != 0);
+    pool->count--;
+    evict_pool_advance(pool, rules, 1);
+}
+
+void evict_pool_expose(const struct evict_source *source, uint32_t ticks) {
+    const struct evict_rules *rules = source->rules;
+    struct sample samples[KEYSPACE_SAMPLE_MAX];
+    size_t eligible = evict_pool_eligible(source);
+    unsigned count = eligible != 0 ? sample_batch(source, eligible, samples) : 0;
+    for (unsigned i = 0; i < count; i++)
+        hit_model_expose(rules->model, entry_lru(samples[i].entry), rules->model_clock,
+                         (double)eligible * ticks / count);
+    hit_model_expose_ghosts(rules->model, rules->model_clock, ticks, source->rng);
+}

@@ -1,0 +1,58 @@
+/* evict_pool.h: finds the next key to evict among all databases of a shard.
+ *
+ * As in Redis, it samples random keys and keeps the best candidates in a small pool. The pool stores hashes, so entries
+ * may move or disappear between calls. Thread: the owning shard. */
+#pragma once
+
+#include "core/keyspace/evict.h"
+
+enum { EVICT_POOL_MAX = 16 };
+
+/* The keys to choose from. All pointers are borrowed for one call. */
+struct evict_source {
+    struct keyspace *const *dbs; /* an element may be NULL */
+    int db_count;
+    const struct evict_rules *rules;
+    struct rng *rng;
+    bool (*is_locked)(const void *ctx, uint64_t hash); /* keys to skip; may be NULL */
+    const void *ctx;
+};
+
+struct evict_candidate {
+    uint64_t hash;
+    uint64_t score;
+    int db;
+};
+
+/* A zeroed pool is empty. */
+struct evict_pool {
+    struct evict_candidate best[EVICT_POOL_MAX]; /* ascending by score */
+    uint32_t count;
+    uint64_t sampled;         /* keys already sampled for upcoming evictions */
+    enum evict_policy policy; /* policy used for the scores */
+};
+
+struct evict_victim {
+    struct entry *entry; /* NULL if none was found; then the score is 0 */
+    uint64_t hash;
+    uint64_t score; /* evict_score */
+    int db;
+};
+
+/* The number of keys that the policy may evict, including locked ones. */
+size_t evict_pool_eligible(const struct evict_source *source);
+
+/* Returns the best candidate, which stays in the pool. Samples first if that is due. */
+struct evict_victim evict_pool_peek(struct evict_pool *pool, const struct evict_source *source);
+
+/* Returns the key with this hash if it is eligible, even if it is locked. */
+struct evict_victim evict_pool_find(const struct evict_source *source, int db, uint64_t hash);
+
+/* Drops the candidate that evict_pool_peek has just returned. The caller removes the key. */
+void evict_pool_pop(struct evict_pool *pool, const struct evict_rules *rules);
+
+/* Makes as much sampling due as `evictions` would, so that a pool that is only peeked at learns of new keys. */
+void evict_pool_advance(struct evict_pool *pool, const struct evict_rules *rules, unsigned evictions);
+
+/* For allkeys-auto: samples keys and ghosts, and adds their exposure during the last `ticks` to rules->model. */
+void evict_pool_expose(const struct evict_source *source, uint32_t ticks);

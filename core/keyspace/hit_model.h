@@ -1,0 +1,83 @@
+/* hit_model.h: the statistics behind maxmemory-policy allkeys-auto (ADR 73).
+ *
+ * Keys are grouped by their number of uses and by their age. The model measures how often the keys of each group are
+ * hit, and scores a key by the expected wait per hit. The idea is from Beckmann, Chen and Cidon, "LHD: Improving Cache
+ * Hit Rate by Maximizing Hit Density" (NSDI 2018).
+ *
+ * Terms
+ *   clock     logical time in ticks; HIT_MODEL_TICKS_PER_FILL pass while new keys replace the whole cache once
+ *   age       ticks since a key's last access
+ *   state     the 24 bits of entry_lru: uses in bits 20..22, the clock at the last access in bits 0..19
+ *   ghost     the state and a fingerprint of an evicted key; it reveals the hits that a larger cache would have had
+ *   exposure  the number of keys in a group times the ticks that they spent there
+ *
+ * A zeroed model is valid and scores all keys equally. Thread: the owning shard. */
+#pragma once
+
+#include "core/base/rng.h"
+
+#include <stddef.h>
+
+enum {
+    HIT_MODEL_TICKS_PER_FILL = 256,
+    HIT_MODEL_CLOCK_BITS = 20,
+    HIT_MODEL_USES = 8,
+    HIT_MODEL_AGES = 28, /* two ranges per power of two */
+};
+
+struct hit_counts {
+    double hits[HIT_MODEL_USES][HIT_MODEL_AGES];
+    double exposure[HIT_MODEL_USES][HIT_MODEL_AGES];
+};
+
+struct hit_model {
+    uint32_t *ghosts; /* direct-mapped by hash; 0: empty */
+    uint32_t ghost_count;
+    uint64_t created_bytes;   /* of new keys; the caller resets it and advances the clock */
+    struct hit_counts counts; /* since the last hit_model_merge */
+    uint32_t scores[HIT_MODEL_USES][HIT_MODEL_AGES];
+};
+
+/* Frees a model from mem_zalloc, and its ghosts; NULL is allowed. */
+void hit_model_free(struct hit_model *model);
+
+/* The state of a key without history. */
+static inline uint32_t hit_model_initial(uint32_t clock) {
+    return clock & ((1u << HIT_MODEL_CLOCK_BITS) - 1);
+}
+
+static inline uint32_t hit_model_uses(uint32_t state) {
+    return (state >> HIT_MODEL_CLOCK_BITS) % HIT_MODEL_USES;
+}
+
+/* Records a hit and returns the key's new state. */
+uint32_t hit_model_touch(struct hit_model *model, uint32_t state, uint32_t clock);
+
+/* Returns the state of a new key. If it has a ghost, that is a hit, and its history continues. */
+uint32_t hit_model_create(struct hit_model *model, uint64_t hash, uint32_t clock);
+
+/* Proportional to the expected wait per hit. Comparable between models that were ranked with the same counts. */
+uint32_t hit_model_score(const struct hit_model *model, uint32_t state, uint32_t clock);
+
+/* Adds the exposure that one sampled key stands for. */
+void hit_model_expose(struct hit_model *model, uint32_t state, uint32_t clock, double exposure);
+
+/* Samples the ghosts and adds their exposure during the last `ticks`. */
+void hit_model_expose_ghosts(struct hit_model *model, uint32_t clock, uint32_t ticks, struct rng *rng);
+
+/* Remembers an evicted key, if there is a ghost table. */
+void hit_model_add_ghost(struct hit_model *model, uint64_t hash, uint32_t state);
+
+/* Replaces the ghost table with an empty one if its size is far from right for `keys` that use `bytes`. No keys: frees
+ * the table. */
+void hit_model_size_ghosts(struct hit_model *model, size_t keys, size_t bytes);
+
+static inline size_t hit_model_bytes(const struct hit_model *model) {
+    return model->ghost_count * sizeof *model->ghosts;
+}
+
+/* Decays `total` by `ticks`, then moves the model's counts into it. */
+void hit_model_merge(struct hit_model *model, struct hit_counts *total, uint32_t ticks);
+
+/* Recomputes the scores from `total`. */
+void hit_model_rank(struct hit_model *model, const struct hit_counts *total);

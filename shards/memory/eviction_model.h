@@ -1,0 +1,20 @@
+/* eviction_model.h: gives all shards one clock and one set of statistics for allkeys-auto (core/keyspace/hit_model.h).
+ * The caller holds the shard's baton. */
+#pragma once
+
+#include <stdbool.h>
+
+struct evict_victim;
+struct shard;
+
+/* Gives the model its initial scores, if the policy needs them. */
+void eviction_model_configure(struct shard *shard);
+
+/* Advances the clock and, when due, samples keys and recomputes the scores. Does nothing under other policies. */
+void eviction_model_update(struct shard *shard);
+
+/* Fits the ghost table to the shard's keys and policy. There is none until `may_create`. */
+void eviction_model_size_ghosts(struct shard *shard, bool may_create);
+
+/* Call under allkeys-auto before the victim is removed. */
+void eviction_model_note_evicted(struct shard *shard, const struct evict_victim *victim);

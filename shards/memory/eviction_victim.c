@@ -1,0 +1,164 @@
+/* eviction_victim.c: makes the shards' victims those that one cache would choose.
+ *
+ * The highest offer wins. Ties are common: LRU counts seconds, and all keys tie under the random policies. Among tied
+ * shards the choice is random, weighted by their keys, so that each key has the same chance. */
+#include "shards/memory/eviction_victim.h"
+
+#include "cluster/replication/repl_log.h"
+#include "core/exec/key_view.h"
+#include "shards/memory/eviction.h"
+#include "shards/memory/eviction_model.h"
+#include "shards/runtime/server.h"
+
+#define VICTIM_LAZY_FREE_SCORE UINT64_MAX
+
+enum {
+    VICTIM_OFFERS_MAX = 16,  /* offers compared per choice */
+    VICTIM_TIE_DIVISOR = 64, /* one choice takes at most this fraction of an average tied shard */
+    VICTIM_LAZY_FREE_EFFORT = 256,
+    VICTIM_LAZY_FREE_KEYS = 16, /* the work that this effort counts as */
+};
+
+/* A DEL must reach the AOF in execution order. Inside a request that has waited, it goes into the slot reserved on
+ * arrival, which is in order only if no later request has run (ADR 10). */
+static bool victim_is_locked(const void *ctx, uint64_t hash) {
+    const struct shard *shard = ctx;
+    bool is_in_slot = shard->current != NULL && shard->current->aof_slot != NULL;
+    if (shard->holder != NULL && shard->holder->is_barrier)
+        return !is_in_slot && shard->aof != NULL;
+    return is_in_slot || key_locks_is_locked(&shard->locks, hash);
+}
+
+struct evict_source eviction_victim_source(struct shard *shard) {
+    struct engine *engine = &shard->engine;
+    return (struct evict_source){
+        .dbs = engine->dbs,
+        .db_count = engine->db_end,
+        .rules = &engine->evict,
+        .rng = &engine->rng,
+        .is_locked = key_locks_is_empty(&shard->locks) ? NULL : victim_is_locked,
+        .ctx = shard,
+    };
+}
+
+static bool victim_has_lazy_free(const struct shard *shard) {
+    return shard->engine.lazyfree.count != 0 || shard->engine.dropped_count != 0;
+}
+
+bool eviction_victim_exists(struct shard *shard) {
+    if (shard->engine.config->maxmemory == 0)
+        return false;
+    struct evict_source source = eviction_victim_source(shard);
+    enum evict_policy policy = source.rules->policy;
+    return victim_has_lazy_free(shard) || evict_pool_eligible(&source) != 0 ||
+           (shard->eviction->lent_bytes != 0 && policy != EVICT_NOEVICTION &&
+            !evict_policy_is_volatile(policy));
+}
+
+void eviction_victim_offer(struct shard *shard) {
+    struct evict_source source = eviction_victim_source(shard);
+    struct eviction *eviction = shard->eviction;
+    uint64_t score = 0;
+    if (eviction_is_allowed(shard))
+        score = victim_has_lazy_free(shard) ? VICTIM_LAZY_FREE_SCORE
+                                            : evict_pool_peek(&eviction->pool, &source).score;
+    atomic_store_explicit(&eviction->offer.keys, evict_pool_eligible(&source), memory_order_relaxed);
+    atomic_store_explicit(&eviction->offer.score, score, memory_order_relaxed);
+}
+
+bool eviction_victim_is_offer_stale(struct shard *shard) {
+    uint64_t score = atomic_load_explicit(&shard->eviction->offer.score, memory_order_relaxed);
+    bool exists = eviction_victim_exists(shard);
+    return exists != shard->eviction->is_evictable || exists != (score != 0) ||
+           victim_has_lazy_free(shard) != (score == VICTIM_LAZY_FREE_SCORE);
+}
+
+struct victim_ranking {
+    unsigned shard;
+    uint64_t best, second; /* scores */
+    uint64_t tied_shards, tied_keys;
+};
+
+static void victim_rank(struct shard *shard, unsigned other, struct victim_ranking *ranking) {
+    const struct eviction_offer *offer = &shard->server->shards[other]->eviction->offer;
+    uint64_t score = atomic_load_explicit(&offer->score, memory_order_relaxed);
+    uint64_t keys = atomic_load_explicit(&offer->keys, memory_order_relaxed) + 1;
+    if (score > ranking->best) {
+        *ranking = (struct victim_ranking){other, score, ranking->best, 1, keys};
+        return;
+    }
+    if (score > ranking->second)
+        ranking->second = score;
+    if (score == 0 || score < ranking->best)
+        return;
+    ranking->tied_shards++;
+    ranking->tied_keys += keys;
+    if (rng_below(&shard->engine.rng, ranking->tied_keys) < keys)
+        ranking->shard = other;
+}
+
+/* With many shards, compares the previous winner with a random range of the others. */
+struct eviction_choice eviction_victim_choose(struct shard *shard) {
+    unsigned count = shard->server->shard_count, previous = shard->eviction->best_shard;
+    unsigned first = (unsigned)rng_below(&shard->engine.rng, count);
+    struct victim_ranking ranking = {0};
+    victim_rank(shard, previous, &ranking);
+    for (unsigned i = 0; i < count && (i < VICTIM_OFFERS_MAX || ranking.second == 0); i++)
+        if ((first + i) % count != previous)
+            victim_rank(shard, (first + i) % count, &ranking);
+    if (ranking.best == 0)
+        return (struct eviction_choice){0};
+    shard->eviction->best_shard = ranking.shard;
+    return (struct eviction_choice){
+        .shard = ranking.shard,
+        .keys_max = ranking.tied_keys / ranking.tied_shards / VICTIM_TIE_DIVISOR + 1,
+        .score_min = evict_score_near(ranking.second, &shard->engine.evict),
+    };
+}
+
+static void victim_remove(struct shard *shard, const struct evict_victim *victim) {
+    struct engine *engine = &shard->engine;
+    struct exec x = {.engine = engine, .db = victim->db};
+    struct key_view kv = {.x = &x, .key = entry_key(victim->entry), .hash = victim->hash, .db = victim->db};
+    effect_put_implicit_del(&kv);
+    exec_event(&kv, EVENT_EVICTED, "evicted");
+    exec_ready(&kv);
+    engine->stats.evicted++;
+    if (engine->evict.policy == EVICT_ALLKEYS_AUTO)
+        eviction_model_note_evicted(shard, victim);
+    struct entry *taken = keyspace_take(engine->dbs[victim->db], kv.key, victim->hash);
+    must(taken == victim->entry);
+    lazyfree_put(&engine->lazyfree, taken);
+}
+
+unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t bytes_max) {
+    if (victim_has_lazy_free(shard)) {
+        (void)engine_free_step(&shard->engine, VICTIM_LAZY_FREE_EFFORT);
+        return VICTIM_LAZY_FREE_KEYS;
+    }
+    struct evict_source source = eviction_victim_source(shard);
+    struct evict_victim victim = evict_pool_peek(&shard->eviction->pool, &source);
+    if (victim.entry == NULL || victim.score < score_min ||
+        (bytes_max != UINT64_MAX && entry_bytes(victim.entry) > bytes_max))
+        return 0;
+    evict_pool_pop(&shard->eviction->pool, source.rules);
+    /* Later requests may have written the key already, unless they wait behind a barrier. */
+    struct repl_target outer = shard->repl_log->target;
+    if (shard->holder == NULL || !shard->holder->is_barrier)
+        (void)repl_log_enter_tail(shard->repl_log);
+    victim_remove(shard, &victim);
+    repl_log_leave(shard->repl_log, outer);
+    return 1;
+}
+
+void eviction_victim_evict_held(struct shard *shard, const struct lock_waiter *waiter) {
+    struct evict_source source = eviction_victim_source(shard);
+    for (unsigned i = 0; i < waiter->entry_count; i++) {
+        for (int db = 0; db < source.db_count && !eviction_fits(shard, 0) && !victim_has_lazy_free(shard);
+             db++) {
+            struct evict_victim victim = evict_pool_find(&source, db, key_locks_hash(&waiter->entries[i]));
+            if (victim.entry != NULL)
+                victim_remove(shard, &victim);
+        }
+    }
+}

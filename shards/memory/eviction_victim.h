@@ -1,0 +1,37 @@
+/* eviction_victim.h: offers, chooses and removes the keys to evict. The caller holds the shard's baton. */
+#pragma once
+
+#include "core/keyspace/evict_pool.h"
+
+struct lock_waiter;
+struct shard;
+
+/* Where to evict next, and when to choose again. */
+struct eviction_choice {
+    unsigned shard;
+    uint64_t keys_max;  /* 0: no shard offers anything */
+    uint64_t score_min; /* below this, another shard has a better victim */
+};
+
+/* The keys that the shard may evict now. */
+struct evict_source eviction_victim_source(struct shard *shard);
+
+/* True if the shard can free memory, now or once its keys are unlocked. */
+bool eviction_victim_exists(struct shard *shard);
+
+/* Updates the shard's offer. Memory that is waiting for lazy free has the highest score, under every policy. */
+void eviction_victim_offer(struct shard *shard);
+
+/* True if the offer is wrong about whether there is a victim, or memory waiting for lazy free. */
+bool eviction_victim_is_offer_stale(struct shard *shard);
+
+/* Compares the shards' offers. Reads a bounded number of them, unless fewer than two of those have a victim. */
+struct eviction_choice eviction_victim_choose(struct shard *shard);
+
+/* Does a step of lazy free, or else evicts the shard's best victim if its score and size are within the bounds. Returns
+ * the work done, in keys; 0 if none. */
+unsigned eviction_victim_evict(struct shard *shard, uint64_t score_min, uint64_t bytes_max);
+
+/* Evicts the keys of a waiter that has just become ready, until memory fits. The caller directs the effects to the
+ * waiter's positions in the AOF and the replication log. */
+void eviction_victim_evict_held(struct shard *shard, const struct lock_waiter *waiter);
