@@ -89,9 +89,11 @@ uint64_t bucket_pool_owner(const struct bucket_pool *pool, uint32_t bucket_count
 struct bucket *bucket_pool_take(struct bucket_pool *pool, uint32_t bucket_count, uint64_t owner,
                                 uint32_t *block_out) {
     size_t bytes = block_bytes(bucket_count);
-    *block_out = 0;
-    if (bucket_count < BUCKET_POOL_BLOCK_MIN)
+    if (bucket_count < BUCKET_POOL_BLOCK_MIN || pool->separate_count < BUCKET_POOL_SEPARATE_MAX) {
+        pool->separate_count += bucket_count >= BUCKET_POOL_BLOCK_MIN;
+        *block_out = BUCKET_POOL_SEPARATE;
         return memset(aligned_alloc_lines(bytes), 0, bytes);
+    }
 
     struct bucket_pool_class *c = &pool->classes[class_index(bucket_count)];
     uint32_t per_page = blocks_per_page(bucket_count);
@@ -106,7 +108,8 @@ struct bucket *bucket_pool_take(struct bucket_pool *pool, uint32_t bucket_count,
 
 void bucket_pool_put(struct bucket_pool *pool, uint32_t bucket_count, struct bucket *buckets,
                      uint32_t block) {
-    if (bucket_count < BUCKET_POOL_BLOCK_MIN) {
+    if (block == BUCKET_POOL_SEPARATE) {
+        pool->separate_count -= bucket_count >= BUCKET_POOL_BLOCK_MIN;
         mem_free(buckets);
         return;
     }

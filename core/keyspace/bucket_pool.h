@@ -8,6 +8,9 @@
 
 enum {
     BUCKET_POOL_BLOCK_MIN = 32, /* in buckets; smaller arrays come from mem_alloc */
+    BUCKET_POOL_SEPARATE_MAX =
+        32, /* so do this many larger ones, because a small table would not fill its pages */
+    BUCKET_POOL_SEPARATE = INT32_MAX, /* the block number of an array from mem_alloc */
     BUCKET_POOL_BLOCK_STEP = 4,
     BUCKET_POOL_CLASSES = 9, /* 32, 36, 40 .. 64 */
     BUCKET_POOL_PAGE_BYTES = 65536,
@@ -28,7 +31,8 @@ struct bucket_pool_class {
 
 struct bucket_pool {
     struct bucket_pool_class classes[BUCKET_POOL_CLASSES];
-    size_t spare_bytes; /* cached, because every command reads it under maxmemory */
+    uint32_t separate_count; /* see BUCKET_POOL_SEPARATE_MAX */
+    size_t spare_bytes;      /* cached, because every command reads it under maxmemory */
     /* Called when a block was moved; must not call the pool. */
     void (*moved)(void *ctx, uint64_t owner, struct bucket *buckets, uint32_t block);
     void *ctx;
@@ -38,14 +42,14 @@ struct bucket_pool {
 void bucket_pool_init(struct bucket_pool *pool, void (*moved)(void *, uint64_t, struct bucket *, uint32_t),
                       void *ctx);
 
-/* Frees all pages. Blocks below BUCKET_POOL_BLOCK_MIN must have been freed already. */
+/* Frees all pages. Separate blocks must have been freed already. */
 void bucket_pool_deinit(struct bucket_pool *pool);
 
 /* Allocates `bucket_count` zeroed buckets (a size from segment.c). *block_out identifies them to bucket_pool_put. */
 struct bucket *bucket_pool_take(struct bucket_pool *pool, uint32_t bucket_count, uint64_t owner,
                                 uint32_t *block_out);
 
-/* Frees a block, possibly moving another. Pooled blocks are identified by `block`, smaller ones by `buckets`. */
+/* Frees a block, possibly moving another. Pooled blocks are identified by `block`, separate ones by `buckets`. */
 void bucket_pool_put(struct bucket_pool *pool, uint32_t bucket_count, struct bucket *buckets, uint32_t block);
 
 /* Bytes in pages that no block uses. */

@@ -471,7 +471,7 @@ static uint32_t check_entry(const struct segment *s, const struct segment_env *e
 }
 
 void segment_check(const struct segment *s, const struct segment_env *env) {
-    if (s->bucket_count >= BUCKET_POOL_BLOCK_MIN) {
+    if (s->bucket_count >= BUCKET_POOL_BLOCK_MIN && s->info->block != BUCKET_POOL_SEPARATE) {
         must(s->buckets == bucket_pool_at(&env->pool, s->bucket_count, s->info->block));
         must(s->first_hash == bucket_pool_owner(&env->pool, s->bucket_count, s->info->block));
     }

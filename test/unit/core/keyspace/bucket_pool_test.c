@@ -44,7 +44,7 @@ Test(bucket_pool, moves_the_last_block_into_each_hole) {
         o = &owners[rng_below(&rng, OWNERS)];
         for (uint32_t b = 0; o->buckets && b < o->bucket_count; b++)
             cr_assert_eq(bucket_probe_len(&o->buckets[b]), (unsigned)(o - owners + b) % 15);
-        if (o->buckets && o->bucket_count >= BUCKET_POOL_BLOCK_MIN) {
+        if (o->buckets && o->block != BUCKET_POOL_SEPARATE) {
             cr_assert_eq(bucket_pool_at(&pool, o->bucket_count, o->block), o->buckets);
             cr_assert_eq(bucket_pool_owner(&pool, o->bucket_count, o->block), (uint64_t)(o - owners));
         }
@@ -55,5 +55,15 @@ Test(bucket_pool, moves_the_last_block_into_each_hole) {
         owners[at].buckets = NULL;
     }
     cr_assert_eq(bucket_pool_spare_bytes(&pool), 0);
+    bucket_pool_deinit(&pool);
+}
+
+Test(bucket_pool, a_small_table_takes_no_page) {
+    struct bucket_pool pool;
+    uint32_t block;
+    bucket_pool_init(&pool, NULL, NULL);
+    struct bucket *buckets = bucket_pool_take(&pool, 64, 0, &block);
+    cr_assert_eq(bucket_pool_spare_bytes(&pool), 0);
+    bucket_pool_put(&pool, 64, buckets, block);
     bucket_pool_deinit(&pool);
 }
