@@ -109,12 +109,17 @@ def test_eviction_of_small_keys_keeps_up_with_large_writes(server):
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
 @pytest.mark.parametrize("is_lent", [False, True])
 def test_a_key_that_a_pipeline_keeps_locked_is_evicted(server, new_server, appendonly, is_lent):
-    client = new_server(shards=server.shards, backend=server.backend, args={"appendonly": appendonly}).client()
+    server = new_server(shards=server.shards, backend=server.backend, args={"appendonly": appendonly})
+    client = server.client()
     client("SET", "b", 1)
     limit(client, "allkeys-lru", 2 * MB)
     grow = ("EVAL", "return redis.call('RPUSH', KEYS[1], string.rep('x', 100000))", 1 + is_lent, "a", "b")
     lengths = client.pipeline(("LMOVE", "a", "{b}", "LEFT", "LEFT"), *[grow] * 100)[1:]
     assert 10 < max(lengths) < 30
+    if appendonly == "yes":
+        length = client.pipeline("CONFIG SET maxmemory 0", "RPUSH a x")[1]
+        server.kill()
+        assert server.start().client()("LLEN", "a") == length
 
 
 def test_overwriting_a_key_keeps_its_frequency(server):

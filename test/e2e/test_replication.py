@@ -115,6 +115,8 @@ def test_evicted_keys_are_deleted_on_the_replica(primary, new_server):
     client("CONFIG", "SET", "maxmemory-policy", "allkeys-random", "maxmemory", int(info(client, "used_memory")) + 1_000_000)
     for i in range(150):
         client.pipeline(("MSET", f"a{i}", "x" * 9000, f"b{i}", "x" * 9000), ("RENAME", f"a{i}", f"c{i}"))
+    grow = "return redis.call('RPUSH', KEYS[1], string.rep('x', 70000))"  # evicted while locked
+    client.pipeline(*[("EVAL", grow, 2, "a", "b"), ("EVAL", grow, 1, "a")] * 25)
     client("CONFIG", "SET", "maxmemory", 0)
     wait_for_replicas(client)
     assert int(info(client, "evicted_keys")) > 0

@@ -17,6 +17,10 @@ static void add_workloads(struct harness *h) {
     unsigned count = 0;
     while (harness_workloads[count])
         count++;
+    if (h->seed % 10 == 9) {
+        harness_add_workload(h, &workload_cache, 40);
+        return;
+    }
     if (rng_below(&h->rng, 4) == 0) { /* emphasize message ordering */
         harness_add_workload(h, &workload_causal, 60);
         harness_add_workload(h, &workload_registers, 60);

@@ -10,6 +10,7 @@
 #include <time.h>
 
 enum { CLIENTS = 6, RUN_MS = STRESS_IS_TSAN ? 1500 : 1000, PIPELINE_MAX = 40, LARGE_BYTES = 40000 };
+enum { CACHE_ROUNDS = 100 };
 
 struct run {
     struct embedded embedded;
@@ -229,6 +230,43 @@ static bool run_and_restart(const char *socket, const char *backend, const char 
     return ok && !atomic_load(&run.has_failed);
 }
 
+static void *cache_client_main(void *ctx) {
+    struct client *c = ctx;
+    rng_init(&c->rng, c->index);
+    while (!client_connect(c))
+        stress_pause();
+    client_command(c, "CONFIG SET maxmemory-policy allkeys-auto maxmemory-clients 2mb maxmemory %llu",
+                   (unsigned long long)c->run->embedded.server->base_bytes + (2 << 20));
+    for (unsigned i = 0; i < CACHE_ROUNDS; i++) {
+        for (unsigned k = 0; k < 8; k++)
+            client_command(c, "SETRANGE k%u 10000 x", client_pick(c, 1000));
+        client_command(c, "COPY k%u {tag}%u REPLACE", client_pick(c, 1000), i);
+        if (!client_exchange(c))
+            atomic_store(&c->run->has_failed, true);
+        buf_clear(&c->out, SIZE_MAX);
+    }
+    close(c->fd);
+    buf_deinit(&c->in);
+    buf_deinit(&c->out);
+    return NULL;
+}
+
+/* Eviction across shards: offers, reclaim runs and the shared statistics of allkeys-auto. */
+static bool run_cache(const char *socket) {
+    struct run run = {.embedded = {.socket = socket, .backend = "epoll"}};
+    struct client clients[CLIENTS];
+    struct stress_threads threads = {0};
+    embedded_start(&run.embedded, "4", "no");
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        clients[i] = (struct client){.run = &run, .index = i};
+        stress_start(&threads, cache_client_main, &clients[i]);
+    }
+    stress_join(&threads);
+    uint64_t bytes = atomic_load(&run.embedded.server->used_bytes) - run.embedded.server->base_bytes;
+    embedded_stop(&run.embedded);
+    return bytes < 4 << 20 && !atomic_load(&run.has_failed);
+}
+
 int main(void) {
     struct stress_tally tally = {0};
     char dir[] = "/tmp/server-stress-XXXXXX";
@@ -236,6 +274,7 @@ int main(void) {
     embedded_enter(dir, socket, sizeof socket);
     stress_expect(&tally, "three shards, then two", run_and_restart(socket, "auto", "3", "2"), true);
     stress_expect(&tally, "two shards, then four", run_and_restart(socket, "epoll", "2", "4"), true);
+    stress_expect(&tally, "a full cache", run_cache(socket), true);
     embedded_leave(dir);
     return stress_end(&tally);
 }

@@ -93,7 +93,7 @@ struct harness {
 
 /* NULL-terminated. */
 extern const struct workload *const harness_workloads[];
-extern const struct workload workload_registers, workload_causal, workload_replica;
+extern const struct workload workload_registers, workload_causal, workload_replica, workload_cache;
 
 /* ---- running (harness.c) ---- */
 

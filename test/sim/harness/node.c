@@ -6,6 +6,7 @@
 #include "shards/clients/accept.h"
 #include "shards/clients/listeners.h"
 #include "shards/memory/eviction.h"
+#include "shards/memory/memory_reclaim.h"
 #include "shards/recovery/recovery.h"
 #include "shards/runtime/inbox.h"
 #include "shards/server/event_loop.h"
@@ -127,8 +128,13 @@ const char *node_find_lost_wakeup(const struct node *node) {
 }
 
 bool node_is_quiet(const struct node *node) {
+    uint64_t limit = node->server->config->maxmemory;
+    if (limit != 0 && atomic_load(&node->server->used_bytes) > limit)
+        return false;
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         const struct shard *shard = node->server->shards[i];
+        if (shard->reclaim->state != RECLAIM_IDLE && shard->reclaim->state != RECLAIM_STUCK)
+            return false;
         if (!inbox_is_empty(shard->inbox) || shard->outbox.outstanding || shard->locks.waiters ||
             !shard_set_is_empty(&shard->outbox.to_notify) || atomic_load(&shard->order.is_held))
             return false;
@@ -152,7 +158,20 @@ static void node_check_owner(void *ctx, struct entry *e, uint64_t hash) {
     must(shard_of_key(place->node->server, entry_key(e)) == place->shard);
 }
 
+/* The invariants of shards/memory/eviction.c. */
+static void node_check_eviction(const struct server *server) {
+    uint64_t bytes = server->base_bytes;
+    unsigned evictable = 0;
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        bytes += server->shards[i]->eviction->published_bytes;
+        evictable += server->shards[i]->eviction->is_evictable;
+    }
+    must(bytes == atomic_load(&server->used_bytes));
+    must(evictable == atomic_load(&server->eviction->evictable_shards));
+}
+
 void node_check(const struct node *node) {
+    node_check_eviction(node->server);
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         struct shard *shard = node->server->shards[i];
         must(shard->locks.keys.count == 0);

@@ -30,7 +30,7 @@ struct node {
 bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
                const struct node_options *options);
 
-/* True if no message or command is in flight or waiting for a key lock. */
+/* True if no message or command is in flight or waiting for a key lock, and memory is within maxmemory. */
 bool node_is_quiet(const struct node *node);
 
 /* Detects pending work while all shards sleep. Returns a static description, or NULL. */

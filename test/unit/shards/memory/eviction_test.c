@@ -29,3 +29,49 @@ Test(eviction, writes_are_admitted_only_while_some_shard_can_evict) {
     fixture_kill(&fixture);
     fixture_end(&fixture);
 }
+
+static void set_limit(struct server *server, struct config *config_out, uint64_t bytes) {
+    *config_out = *server->shards[0]->engine.config;
+    config_out->maxmemory = bytes;
+    config_out->maxmemory_policy = MAXMEMORY_VOLATILE_LRU;
+    for (unsigned i = 0; i < SHARDS; i++)
+        live_config_install(server->shards[i], config_out);
+}
+
+Test(eviction, small_changes_do_not_write_the_shared_total) {
+    struct aof_fixture fixture;
+    struct config config;
+    fixture_begin(&fixture);
+    cr_assert(fixture_start(&fixture, SHARDS));
+    set_limit(fixture.server, &config, 1 << 30);
+    struct shard *shard = fixture.server->shards[0];
+    uint64_t before = atomic_load(&fixture.server->used_bytes);
+    shard->eviction->lent_bytes = 100000;
+    eviction_publish_change(shard);
+    cr_assert(eviction_free_memory(shard));
+    cr_assert_eq(eviction_total_bytes(shard), before + 100000);
+    cr_assert_eq(atomic_load(&fixture.server->used_bytes), before);
+    shard->eviction->lent_bytes = 300000;
+    eviction_publish_change(shard);
+    cr_assert_eq(atomic_load(&fixture.server->used_bytes), before + 300000);
+    fixture_kill(&fixture);
+    fixture_end(&fixture);
+}
+
+Test(eviction, no_messages_are_sent_when_nothing_can_be_evicted) {
+    struct aof_fixture fixture;
+    struct config config;
+    fixture_begin(&fixture);
+    cr_assert(fixture_start(&fixture, SHARDS));
+    fixture_run(&fixture, 0, 3, (const char *[]){"SET", "b", "1"});
+    fixture_iterate(&fixture);
+    set_limit(fixture.server, &config, 1);
+    for (unsigned i = 0; i < SHARDS; i++) {
+        struct shard *shard = fixture.server->shards[i];
+        cr_assert_not(eviction_free_memory(shard));
+        eviction_tick(shard);
+        cr_assert(shard_set_is_empty(&shard->outbox.to_notify));
+    }
+    fixture_kill(&fixture);
+    fixture_end(&fixture);
+}
