@@ -30,9 +30,14 @@ class Case(NamedTuple):
     value_bytes: int
     keys: int
     timed: str = ""
+    values: str = ""  # arguments that replace the fixed value size
+    maxmemory: str = ""  # with allkeys-lru; GET may miss
 
     def data_args(self):
-        return f"-d {self.value_bytes} --key-minimum 1 --key-maximum {self.keys}"
+        return f"{self.values or f'-d {self.value_bytes}'} --key-minimum 1 --key-maximum {self.keys}"
+
+    def server_options(self):
+        return ["--maxmemory", self.maxmemory, "--maxmemory-policy", "allkeys-lru"] if self.maxmemory else []
 
     def fill_args(self):
         return f"{self.data_args()} {FILL} --pipeline 64"
@@ -45,6 +50,10 @@ CASES = {
     "SET:GET 1:10, 32 B, no pipeline": Case(32, 100000, "-c 50 --ratio 1:10"),
     "SET 32 B, pipeline 16": Case(32, 100000, "-c 50 --ratio 1:0 --pipeline 16"),
     "GET 32 B, pipeline 16": Case(32, 100000, "-c 50 --ratio 0:1 --pipeline 16"),
+    "SET:GET 1:10, 5M keys, 100 B, pipeline 16": Case(100, 5000000, "-c 50 --ratio 1:10 --pipeline 16"),
+    "Full LRU cache, 1:1, 100-2,000 B, pipeline 16": Case(
+        0, 1000000, "-c 50 --ratio 1:1 --pipeline 16 --randomize", "--data-size-range 100-2000 --expiry-range 600-3600", "256mb"
+    ),
     "GET 64 KiB": Case(65536, 2000, "-c 50 --ratio 0:1"),
     "GET 1 MiB": Case(1048576, 200, "-c 10 --ratio 0:1"),
     "SET 64 KiB": Case(65536, 2000, "-c 50 --ratio 1:0"),
@@ -54,15 +63,15 @@ CASES = {
 }
 
 
-def memtier(server, args):
-    """Runs memtier_benchmark once and returns the totals of its JSON report. Exits on an error reply or a miss."""
+def memtier(server, args, may_miss=False):
+    """Runs memtier_benchmark once and returns the totals of its JSON report. Exits on an error reply or unexpected miss."""
     with tempfile.NamedTemporaryFile("r") as output:
         argv = [*COMMON.format(port=server.port).split(), *args.split(), "--json-out-file", output.name]
         done = subprocess.run(argv, capture_output=True, text=True, check=False)
         if done.returncode != 0 or "error response" in done.stderr:
             raise SystemExit(f"{done.stderr[-1000:]}\n{' '.join(argv)}")
         totals = json.load(output)["ALL STATS"]["Totals"]
-    if totals["Misses/sec"]:
+    if totals["Misses/sec"] and not may_miss:
         raise SystemExit(f"{server.name}: GET missed keys that were written\n{' '.join(argv)}")
     return totals
 
@@ -78,7 +87,7 @@ def fill(server, case):
 def timed_run(server, case, seconds):
     """Throughput is derived from the request count: the Ops/sec of memtier_benchmark 2.3.0 is unreliable in short runs."""
     before = server.cpu_seconds()
-    totals = memtier(server, case.timed_args(seconds))
+    totals = memtier(server, case.timed_args(seconds), may_miss=bool(case.maxmemory))
     return {"server_cpu_us": (server.cpu_seconds() - before) * 1e6 / totals["Count"], "ops_per_s": totals["Count"] / seconds,
             "p99_us": totals["Percentile Latencies"]["p99.00"] * 1e3}  # fmt: skip
 
@@ -86,7 +95,8 @@ def timed_run(server, case, seconds):
 def measure_cpu(case, programs, options):
     """Returns one dict per round, from server name to results."""
     with contextlib.ExitStack() as running:
-        servers = [running.enter_context(launch.Server(name, program, cpus=[0])) for name, program in programs.items()]
+        servers = [running.enter_context(launch.Server(name, program, cpus=[0], options=case.server_options()))
+                   for name, program in programs.items()]  # fmt: skip
         for server in servers:
             fill(server, case)
         return [{server.name: timed_run(server, case, options.seconds) for server in servers} for _ in range(options.rounds)]
@@ -122,7 +132,7 @@ def table(medians, names):
 def command_lines(seconds):
     lines = [f'M="{COMMON.format(port=6379)}"']
     for title, case in CASES.items():
-        lines += [f"# {title}", f"$M {case.fill_args()}"]
+        lines += [" ".join([f"# {title}", *case.server_options()]), f"$M {case.fill_args()}"]
         if case.timed:
             lines.append(f"$M {case.timed_args(seconds)}")
     return lines
