@@ -147,7 +147,7 @@ bool memory_reclaim_must_wait(struct shard *shard, struct conn *conn, const stru
     (void)memory_reclaim_start(shard);
     bool is_observer =
         conn->can_receive_pushes || command->scope == SCOPE_NODE || command->scope == SCOPE_ALL;
-    bool is_first_wait = conn->reclaim_command != conn->commands + 1;
+    bool is_first_wait = reclaim->state == RECLAIM_RUNNING && conn->reclaim_command != conn->commands + 1;
     if (!reclaim_is_active(reclaim) ||
         !((is_observer && is_first_wait) || (may_grow && eviction_is_behind(shard))))
         return false;

@@ -46,9 +46,9 @@ def test_immutable_basalt_directives_accept_their_current_value(new_server):
 def test_tenacity_limits_evictions_per_command(new_server):
     server = new_server(shards=1, args={"maxmemory-policy": "allkeys-random", "enable-debug-command": "yes"})
     client = server.client()
+    client("DEBUG", "PAUSE-CRON", 1)
     evicted_by_one = {}
     for tenacity in (0, 10, 15, 100):
-        client("FLUSHALL")
         client("CONFIG", "SET", "maxmemory", "0")
         client("DEBUG", "POPULATE", 3000, "k", 1000)
         client("CONFIG", "SET", "maxmemory-eviction-tenacity", tenacity)
@@ -56,8 +56,8 @@ def test_tenacity_limits_evictions_per_command(new_server):
         client("CONFIG", "SET", "maxmemory", stat(client, "used_memory") - 2_000_000)
         evicted_by_one[tenacity] = stat(client, "evicted_keys") - before  # this INFO triggers the eviction
     assert evicted_by_one[0] == 16
-    assert evicted_by_one[10] == 64
-    assert 64 * 1.15**5 - 5 <= evicted_by_one[15] <= 64 * 1.15**5
+    assert evicted_by_one[10] == 256
+    assert 256 * 1.15**5 - 5 <= evicted_by_one[15] <= 256 * 1.15**5
     assert 1500 < evicted_by_one[100] < 2500
 
 
