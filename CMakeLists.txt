@@ -66,18 +66,20 @@ add_layer(shards/replication  USES ${feature} ${script_store} shards/memory ${du
                                    shards/blocking shards/txn)
 add_layer(shards/scripting    USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
                                    shards/txn)
+add_layer(shards/migration    USES ${feature} ${script_store} shards/memory ${durability} shards/replication shards/txn)
 add_layer(shards/clients      USES ${feature} shards/blocking shards/acl)
 add_layer(shards/control      USES ${feature} shards/pubsub shards/memory ${durability} shards/acl shards/scripting
                                    shards/clients shards/replication core/script)
 add_layer(shards/route        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
-                                   shards/txn shards/scripting shards/clients shards/control)
+                                   shards/txn shards/scripting shards/clients shards/control shards/migration)
 add_layer(shards/sentinel     USES ${feature} shards/pubsub shards/acl)
 add_layer(shards/admin        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
                                    shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control
-                                   shards/replication shards/sentinel)
+                                   shards/replication shards/migration shards/sentinel)
 add_layer(shards/server       USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
                                    shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control
-                                   shards/route shards/sentinel shards/admin shards/replication persist/tools EXCEPT main.c)
+                                   shards/route shards/sentinel shards/admin shards/replication persist/tools
+                                   shards/migration EXCEPT main.c)
 
 include(cmake/command_index.cmake)
 layer_library(core_base lib_mimalloc)

@@ -238,7 +238,8 @@ struct conn {
     struct fieldset *fieldsets; /* fieldsets.h; NULL: none */
     size_t fieldset_bytes;
 
-    struct repl_link *repl_link; /* set by REPLCONF, SYNC and PSYNC; the host frees it */
+    struct repl_link *repl_link;     /* set by REPLCONF, SYNC and PSYNC; the host frees it */
+    struct migrate_job *migrate_job; /* the MIGRATE in progress, or NULL; maintained by shards/ */
 
     /* client state */
     uint64_t id;

@@ -46,6 +46,9 @@
     .keyspec_count = 3,                                                                                      \
     .keys = {KEYS__RANGE(first1, last1, step1, flags1), KEYS__WORD(word2, from2, flags2, KEYFIND_OPTION),    \
              KEYS__WORD(word3, from3, flags3, KEYFIND_OPTION)}
+#define MIGRATE_KEYS(flags_)                                                                                 \
+    .keyspec_count = 2,                                                                                      \
+    .keys = {KEYS__RANGE(3, 3, 1, flags_), KEYS__WORD("KEYS", -2, flags_ | KEY_INCOMPLETE, KEYFIND_MIGRATE)}
 #define STREAMS(word_, from_, flags_)                                                                        \
     .keyspec_count = 1, .keys = {KEYS__WORD(word_, from_, flags_, KEYFIND_STREAMS)}
 
@@ -256,6 +259,15 @@ static bool find_streams(const struct command_keyspec *spec, int argc, const str
     return false;
 }
 
+/* Options start at argument 6. A password may be the word KEYS. */
+static bool find_migrate(int argc, const struct bytes *argv, struct key_range *range) {
+    int i = 6;
+    while (i < argc && !bytes_is_word(argv[i], "keys"))
+        i += bytes_is_word(argv[i], "auth") ? 2 : bytes_is_word(argv[i], "auth2") ? 3 : 1;
+    *range = i < argc ? (struct key_range){i + 1, argc - 1, 1} : (struct key_range){3, 3, 1};
+    return i >= argc || argv[3].len == 0;
+}
+
 /* Returns false if the arguments do not match the specification. */
 static bool spec_find(const struct command_keyspec *spec, int argc, const struct bytes *argv,
                       struct key_range *range_out) {
@@ -264,6 +276,7 @@ static bool spec_find(const struct command_keyspec *spec, int argc, const struct
     case KEYFIND_RANGE: return find_range(spec, argc, range_out);
     case KEYFIND_NUMKEYS: return find_numkeys(spec, argc, argv, range_out);
     case KEYFIND_OPTION: find_option(spec, argc, argv, range_out); return true;
+    case KEYFIND_MIGRATE: return find_migrate(argc, argv, range_out);
     case KEYFIND_STREAMS: return find_streams(spec, argc, argv, range_out);
     }
     return false;
@@ -330,6 +343,10 @@ bool command_keys_find(const struct command *c, int argc, const struct bytes *ar
         uint16_t flags = spec->flags;
         if (UNLIKELY(flags & KEY_VARIABLE_FLAGS))
             flags = exact_flags(c, argc, argv, flags);
+        if (UNLIKELY(spec->find == KEYFIND_MIGRATE)) {
+            keys->count = 0;
+            flags = c->keys[0].flags;
+        }
         if (UNLIKELY(spec->find == KEYFIND_OPTION)) {
             if (range.first > option.first) {
                 option = range;

@@ -129,6 +129,7 @@ enum command_keyfind {
     KEYFIND_NUMKEYS, /* argv[numkeys] keys, at `first`, first + step, ... */
     KEYFIND_OPTION,  /* one key after the last `word`; of several such specs, the last match wins */
     KEYFIND_STREAMS, /* the first half of the arguments after the first `word` */
+    KEYFIND_MIGRATE, /* all arguments after `word`; they replace the keys of earlier specs */
 };
 
 /* One key specification. */

@@ -20,7 +20,7 @@ enum rdb_target {
     RDB_TARGET_PORTABLE, /* Redis 7.0 and later, unless the value uses newer features */
     RDB_TARGET_BASALT,   /* Basalt's own AOF: lossless */
     RDB_TARGET_REPLICA, /* like PORTABLE, but a hash whose field TTLs are all gone is an ordinary hash again */
-    RDB_TARGET_VALKEY,  /* like REPLICA, with the encoding of Valkey 9 for field TTLs; for files only */
+    RDB_TARGET_VALKEY,  /* like REPLICA, with the encoding of Valkey 9 for field TTLs; not for rdb_dump */
 };
 
 /* Position in a stream: node or group (outer), within a group (middle), within a consumer (inner). */

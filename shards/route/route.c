@@ -17,6 +17,7 @@
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"
 #include "shards/memory/output_limit.h"
+#include "shards/migration/migration.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/busy.h"
@@ -482,6 +483,17 @@ static bool route_admit(struct shard *shard, struct conn *conn, const struct con
     return false;
 }
 
+/* MIGRATE waits until its keys have been sent, and other writes until the keys that they may change have moved. */
+static bool route_waits_for_migration(struct shard *shard, struct conn *conn,
+                                      const struct conn_request *parsed) {
+    bool is_migrate = parsed->command->id == COMMAND_MIGRATE;
+    if (LIKELY(!is_migrate && shard->migration->pauses.len == 0) || multi_should_queue(conn, parsed->command))
+        return false;
+    if (is_migrate)
+        return migration_postpone_migrate(shard, conn, parsed);
+    return route_may_write(shard, conn, parsed) && migration_postpone_write(shard, conn, parsed);
+}
+
 /* The slow path, for any command in any state. Add each new condition to route_allows_fast_path too. */
 ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn,
                                           const struct conn_request *parsed) {
@@ -515,7 +527,8 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
         return false;
     }
     bool is_busy = busy_is_any(shard->server);
-    if (UNLIKELY(is_busy) && busy_is_caller(shard->server, conn)) {
+    if ((UNLIKELY(is_busy) && busy_is_caller(shard->server, conn)) ||
+        route_waits_for_migration(shard, conn, parsed)) {
         buf_deinit(&error);
         return false;
     }
@@ -540,18 +553,21 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
     return true;
 }
 
-/* ASKING lasts for one command, or for the transaction that this command opens. */
-static bool route_after_asking(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
+/* A MIGRATE job lasts for one command. So does ASKING, or for the transaction that this command opens. */
+static bool route_with_state(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
     if (!route_slow_path(shard, conn, parsed))
         return false;
-    conn->is_asking = conn->is_queueing || (parsed->command && parsed->command->id == COMMAND_ASKING);
+    if (conn->migrate_job != NULL)
+        migration_note_routed(conn);
+    conn->is_asking &= conn->is_queueing || (parsed->command && parsed->command->id == COMMAND_ASKING);
     return true;
 }
 
 /* True if route_slow_path would simply forward this connection's simple commands, given route_has_capacity. */
 static bool route_allows_fast_path(const struct shard *shard, const struct conn *conn) {
     return admission_allows_fast_path(shard, conn) && !conn->can_receive_pushes && !aof_is_full(shard) &&
-           shard->pause->until_ms == 0 && !busy_is_any(shard->server) && shard->engine.ops.on_event == NULL &&
+           shard->pause->until_ms == 0 && shard->migration->pauses.len == 0 && !busy_is_any(shard->server) &&
+           shard->engine.ops.on_event == NULL &&
            atomic_load_explicit(&shard->server->metrics->monitor_count, memory_order_relaxed) == 0;
 }
 
@@ -566,8 +582,8 @@ bool route_command(struct conn *conn, const struct conn_request *parsed) {
     struct conn_window *window = &conn->host->window;
     window->is_fast_path = parsed->is_simple && (window->is_fast_path || route_allows_fast_path(shard, conn));
     if (!window->is_fast_path || UNLIKELY(!route_has_capacity(shard, conn)))
-        return UNLIKELY(conn->is_asking) ? route_after_asking(shard, conn, parsed)
-                                         : route_slow_path(shard, conn, parsed);
+        return UNLIKELY(conn->is_asking || conn->migrate_job) ? route_with_state(shard, conn, parsed)
+                                                              : route_slow_path(shard, conn, parsed);
     struct request r = route_request_of(conn, parsed);
     r.hash = parsed->hash;
     if (UNLIKELY(shard->slots != NULL))

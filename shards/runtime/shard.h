@@ -67,6 +67,7 @@ struct shard {
     struct txn_global_queue *global_txns;
     struct scripting *scripting;
     struct functions *functions;
+    struct migration *migration;
     struct prefetch *prefetch;
     struct busy_loop *busy_loop;
 

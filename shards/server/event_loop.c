@@ -24,6 +24,7 @@
 #include "shards/memory/client_eviction.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"
+#include "shards/migration/migration.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
 #include "shards/request/client_pause.h"
@@ -221,6 +222,7 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     tracking_flush(shard);
     outbox_notify(shard);
     conn_flush_all(&shard->host, shard->outbox.outstanding != 0);
+    migration_run(shard);
     replication_run(shard);
     client_eviction_enforce(shard); /* after the flush, which may close clients and free memory */
     shard->stats.iteration_ticks += cycles_now() - begun;

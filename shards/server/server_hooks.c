@@ -13,6 +13,7 @@
 #include "shards/memory/client_eviction.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
+#include "shards/migration/migration.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
@@ -34,6 +35,7 @@ static void shard_on_changed(void *ctx, int db, struct bytes key, uint64_t hash)
         watch_note_changed(shard, db, key, hash);
     if (tracking_is_on(shard->tracking))
         tracking_note_changed(shard, key, hash);
+    migration_note_changed(shard, db, key, hash);
 }
 
 static void server_on_view_changed(struct shard *shard) {
@@ -87,6 +89,7 @@ static void server_conn_closing(struct conn *conn) {
 static void server_conn_gone(struct conn *conn) {
     multi_free(conn);
     replication_conn_gone(conn);
+    migration_conn_gone(conn);
     accept_on_closed(conn);
 }
 

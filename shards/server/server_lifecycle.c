@@ -25,6 +25,7 @@
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/memory/eviction.h"
+#include "shards/migration/migration.h"
 #include "shards/pubsub/subscriber_index.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/recovery/loading.h"
@@ -236,6 +237,8 @@ void server_end_shard(struct shard *shard) {
         sentinel_host_stop(shard);
     server_stop_barrier(shard, &server->shards_without_clients);
     event_loop_run_once(shard, false);
+    if (shard->index == 0)
+        migration_stop_jobs(shard);
     server_stop_barrier(shard, &server->shards_without_messages);
     bool is_lost = atomic_load(&server->aof->is_lost);
     if (shard->aof && aof_close(shard, server->aof->epoch + 1) != ERR_OK)

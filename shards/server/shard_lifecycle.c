@@ -14,6 +14,7 @@
 #include "shards/memory/memory_reclaim.h"
 #include "shards/memory/memory_trim.h"
 #include "shards/memory/output_limit.h"
+#include "shards/migration/migration.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
@@ -150,6 +151,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
     task_init(&shard->tasks);
     wait_queue_init(shard->wait_queue);
     blocking_init(shard->blocking);
+    migration_init(shard);
     slots_init(shard);
     shard->reply_client.limit_bytes = output_limit_of_current;
     shard->engine.ops = (struct engine_ops){
@@ -182,6 +184,7 @@ void shard_free(struct shard *shard) {
     wait_queue_deinit(shard->wait_queue);
     watch_deinit(shard->watch);
     blocking_deinit(shard->blocking);
+    migration_deinit(shard);
     slots_deinit(shard);
     scripting_deinit(shard);
     functions_deinit(shard);

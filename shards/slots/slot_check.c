@@ -67,7 +67,7 @@ static struct check check_of(const struct command *command, uint32_t flags, unsi
         .slot = slot_check % KEYHASH_SLOT_COUNT,
         .is_write = (flags & CMD_WRITE) != 0,
         .is_channel = (command->flags & CMD_PUBSUB) != 0,
-        .is_migrate = strcmp(command->name, "migrate") == 0,
+        .is_migrate = command->id == COMMAND_MIGRATE,
         .is_asking = mode == REQUEST_SLOT_ASKING || (command->flags & CMD_ASKING),
         .is_readonly = mode == REQUEST_SLOT_READONLY,
     };

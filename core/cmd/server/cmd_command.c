@@ -155,6 +155,7 @@ static void reply_keyspec(struct exec *x, const struct command_keyspec *spec) {
         reply_named_int(x, "keystep", spec->step);
         break;
     case KEYFIND_OPTION: reply_range(x, 0, 1, 0); break;
+    case KEYFIND_MIGRATE: reply_range(x, -1, 1, 0); break;
     case KEYFIND_STREAMS: reply_range(x, -1, 1, 2); break;
     }
 }

@@ -114,6 +114,8 @@ static struct argument read_argument(struct reader *r) {
             skip_group(r);
         } else {
             a.token = read_word(r);
+            if (bytes_equal(a.token, BYTES_LIT("''")))
+                a.token.len = 0;
             a.type = BYTES_LIT("pure-token");
         }
     }
@@ -164,7 +166,7 @@ static void reply_argument(struct exec *x, const struct argument *a) {
         resp_int(x->out, a->key_spec);
         pairs++;
     }
-    if (a->token.len != 0) {
+    if (a->token.ptr != NULL) {
         reply_pair(x, "token", a->token);
         pairs++;
     }

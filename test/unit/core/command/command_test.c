@@ -55,7 +55,7 @@ Test(command, rows_are_consistent) {
         cr_assert(strlen(c->summary) > 0 && strlen(c->since) >= 5 && strlen(c->complexity) > 0, "%s",
                   c->fullname);
         for (int k = 0; k < c->keyspec_count; k++) {
-            cr_assert_gt(c->keys[k].first, 0, "%s", c->fullname);
+            cr_assert(c->keys[k].first > 0 || c->keys[k].find == KEYFIND_MIGRATE, "%s", c->fullname);
             cr_assert_gt(c->keys[k].step, 0, "%s", c->fullname);
             cr_assert_neq(c->keys[k].flags & (KEY_RO | KEY_RW | KEY_OW | KEY_RM | KEY_NOT_KEY), 0, "%s",
                           c->fullname);

@@ -1,0 +1,206 @@
+/* key_transfer.c: pipelines one RESTORE per key and matches the replies.
+ *
+ * Payloads have the lowest possible RDB version, which every peer accepts, except for hashes with field TTLs. Redis and
+ * Valkey have no common format for those, so one that is refused in Redis's format is sent again in Valkey's. */
+#include "cluster/migration/key_transfer.h"
+
+#include "core/base/keyhash.h"
+#include "core/base/mem.h"
+#include "core/resp/resp_write.h"
+
+enum { DEFAULT_TIMEOUT_MS = 1000, PIECE_BYTES = 256 << 10, REPLY_BYTES_MAX = 64 << 10 };
+
+static void parse_address(const struct bytes *argv, struct key_transfer_options *options) {
+    int64_t port;
+    if (argv[1].len != 0 && argv[1].len < sizeof options->host)
+        memcpy(options->host, argv[1].ptr, argv[1].len);
+    if (num_parse_int(argv[2], &port) && port > 0 && port <= UINT16_MAX)
+        options->port = (int)port;
+}
+
+struct bytes key_transfer_parse(int argc, const struct bytes *argv,
+                                struct key_transfer_options *options_out) {
+    struct key_transfer_options *o = options_out;
+    *o = (struct key_transfer_options){.keys = &argv[3], .key_count = 1};
+    for (int i = 6; i < argc; i++) {
+        int auth_count = bytes_is_word(argv[i], "auth") ? 1 : bytes_is_word(argv[i], "auth2") ? 2 : 0;
+        if (bytes_is_word(argv[i], "copy")) {
+            o->is_copy = true;
+        } else if (bytes_is_word(argv[i], "replace")) {
+            o->is_replace = true;
+        } else if (auth_count != 0 && i + auth_count < argc) {
+            o->auth = &argv[i + 1];
+            i += o->auth_count = auth_count;
+        } else if (!bytes_is_word(argv[i], "keys")) {
+            return reply_err_text(REPLY_ERR_SYNTAX);
+        } else if (argv[3].len != 0) {
+            return BYTES_LIT(
+                "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string");
+        } else {
+            o->keys = &argv[i + 1];
+            o->key_count = argc - i - 1;
+            break;
+        }
+    }
+    if (!num_parse_int(argv[4], &o->db) || !num_parse_int(argv[5], &o->timeout_ms))
+        return reply_err_text(REPLY_ERR_NOT_INT);
+    if (o->timeout_ms <= 0)
+        o->timeout_ms = DEFAULT_TIMEOUT_MS;
+    parse_address(argv, o);
+    return BYTES_NONE;
+}
+
+void key_transfer_init(struct key_transfer *t, const struct key_transfer_options *options,
+                       uint64_t hash_seed) {
+    *t = (struct key_transfer){.options = *options, .format = RDB_TARGET_REPLICA};
+    t->keys = mem_zalloc(((size_t)options->key_count + 1) * sizeof *t->keys);
+    for (int i = 0; i < options->key_count; i++) {
+        struct transfer_key *key = &t->keys[t->key_count];
+        key->name = options->keys[i];
+        key->node.hash = keyhash_hash(key->name, hash_seed);
+        if (key_transfer_find(t, key->name, key->node.hash) != NULL)
+            continue;
+        hashtable_add(&t->index, &key->node);
+        t->key_count++;
+    }
+}
+
+void key_transfer_deinit(struct key_transfer *t) {
+    for (size_t i = 0; i < t->key_count; i++)
+        buf_deinit(&t->keys[i].payload);
+    hashtable_deinit(&t->index);
+    mem_free(t->keys);
+    buf_deinit(&t->error);
+    buf_deinit(&t->input);
+}
+
+struct transfer_key *key_transfer_find(const struct key_transfer *t, struct bytes name, uint64_t hash) {
+    for (struct hashtable_node *n = hashtable_find(&t->index, hash); n; n = hashtable_find_next(n)) {
+        struct transfer_key *key = CONTAINER_OF(n, struct transfer_key, node);
+        if (bytes_equal(key->name, name))
+            return key;
+    }
+    return NULL;
+}
+
+size_t key_transfer_count(const struct key_transfer *t, enum transfer_key_state state) {
+    size_t count = 0;
+    for (size_t i = 0; i < t->key_count; i++)
+        count += t->keys[i].state == state;
+    return count;
+}
+
+/* ---- output ---- */
+
+static size_t next_serialized(const struct key_transfer *t, size_t from) {
+    while (from < t->key_count && t->keys[from].state != TRANSFER_KEY_SERIALIZED)
+        from++;
+    return from;
+}
+
+void key_transfer_begin(struct key_transfer *t, bool needs_select, struct buf *out) {
+    struct resp_out resp = {.buf = out, .proto = 2};
+    t->sent = t->answered = next_serialized(t, 0);
+    t->sent_bytes = t->input.len = 0;
+    t->has_input = false;
+    t->setup_replies = (t->options.auth_count != 0) + needs_select;
+    if (t->options.auth_count != 0) {
+        resp_array(&resp, 1 + (size_t)t->options.auth_count);
+        resp_bulk_cstr(&resp, "AUTH");
+        for (int i = 0; i < t->options.auth_count; i++)
+            resp_bulk(&resp, t->options.auth[i]);
+    }
+    if (needs_select) {
+        resp_array(&resp, 2);
+        resp_bulk_cstr(&resp, "SELECT");
+        resp_bulk_int(&resp, t->options.db);
+    }
+}
+
+static int64_t ttl_of(const struct transfer_key *key, int64_t now_ms) {
+    if (key->expire_ms == ENTRY_NO_EXPIRE)
+        return 0;
+    return key->expire_ms > now_ms ? key->expire_ms - now_ms : 1;
+}
+
+void key_transfer_poll(struct key_transfer *t, int64_t now_ms, struct buf *out) {
+    struct resp_out resp = {.buf = out, .proto = 2};
+    while (!t->is_failed && t->setup_replies == 0 && t->sent < t->key_count && out->len < PIECE_BYTES) {
+        const struct transfer_key *key = &t->keys[t->sent];
+        if (t->sent_bytes == 0) {
+            resp_array(&resp, t->options.is_replace ? 5 : 4);
+            resp_bulk_cstr(&resp, t->is_asking ? "RESTORE-ASKING" : "RESTORE");
+            resp_bulk(&resp, key->name);
+            resp_bulk_int(&resp, ttl_of(key, now_ms));
+            buf_printf(out, "$%zu\r\n", key->payload.len);
+        }
+        size_t left = key->payload.len - t->sent_bytes, bytes = left < PIECE_BYTES ? left : PIECE_BYTES;
+        buf_put(out, key->payload.ptr + t->sent_bytes, bytes);
+        t->sent_bytes += bytes;
+        if (bytes < left)
+            return;
+        BUF_PUT_LIT(out, "\r\n");
+        if (t->options.is_replace)
+            resp_bulk_cstr(&resp, "REPLACE");
+        t->sent_bytes = 0;
+        t->sent = next_serialized(t, t->sent + 1);
+    }
+}
+
+/* ---- input ---- */
+
+void key_transfer_fail(struct key_transfer *t) {
+    bool is_writing = t->setup_replies == 0 && t->sent < t->key_count;
+    t->is_failed = true;
+    if (t->error.len == 0)
+        buf_printf(&t->error, "IOERR error or timeout %s to target instance",
+                   is_writing ? "writing" : "reading");
+}
+
+static void note_error(struct key_transfer *t, struct bytes line) {
+    if (t->error.len == 0 && line.len > 2 && line.ptr[0] == '-')
+        buf_printf(&t->error, "ERR Target instance replied with error: %.*s", (int)line.len - 3,
+                   line.ptr + 1);
+}
+
+/* Only +OK counts as success, so keys are never deleted on the reply of something that is not a Redis server. */
+static void on_line(struct key_transfer *t, struct bytes line) {
+    bool is_ok = bytes_equal(line, BYTES_LIT("+OK\r\n")), is_error = line.len > 2 && line.ptr[0] == '-';
+    if (is_ok && t->setup_replies != 0) {
+        t->setup_replies--;
+        return;
+    }
+    if (t->answered == t->sent || !(is_ok || is_error)) {
+        note_error(t, line);
+        key_transfer_fail(t);
+        return;
+    }
+    struct transfer_key *key = &t->keys[t->answered];
+    bool has_other_format = key->has_field_ttls && t->format != RDB_TARGET_VALKEY;
+    key->state = is_ok              ? TRANSFER_KEY_ACCEPTED
+                 : has_other_format ? TRANSFER_KEY_WANTED
+                                    : TRANSFER_KEY_REFUSED;
+    if (key->state == TRANSFER_KEY_REFUSED)
+        note_error(t, line);
+    buf_deinit(&key->payload);
+    t->answered = next_serialized(t, t->answered + 1);
+}
+
+void key_transfer_feed(struct key_transfer *t, struct bytes data) {
+    size_t at = 0;
+    const char *end;
+    t->has_input = true;
+    buf_put_bytes(&t->input, data);
+    while (!t->is_failed && at < t->input.len && (end = memchr(t->input.ptr + at, '\n', t->input.len - at))) {
+        struct bytes line = bytes_of(t->input.ptr + at, (size_t)(end + 1 - t->input.ptr) - at);
+        on_line(t, line);
+        at += line.len;
+    }
+    buf_consume(&t->input, at);
+    if (t->input.len > REPLY_BYTES_MAX)
+        key_transfer_fail(t);
+}
+
+bool key_transfer_is_done(const struct key_transfer *t) {
+    return t->is_failed || t->answered == t->key_count;
+}

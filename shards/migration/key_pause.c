@@ -1,0 +1,99 @@
+/* key_pause.c: each shard's list of pauses.
+ *
+ *   I1  a shard acknowledges a pause from its inbox, after it has pushed the commands that it admitted earlier. A
+ *       message that shard 0 sends after the last acknowledgement therefore arrives behind them. */
+#include "shards/migration/key_pause.h"
+
+#include "core/base/keyhash.h"
+#include "shards/migration/migration.h"
+#include "shards/request/exec_batch.h"
+#include "shards/request/scatter_gather.h"
+#include "shards/runtime/server.h"
+#include "shards/txn/multi.h"
+
+static struct key_pause **pauses_of(const struct shard *shard, size_t *count_out) {
+    *count_out = shard->migration->pauses.len / sizeof(struct key_pause *);
+    return (void *)shard->migration->pauses.ptr;
+}
+
+static void apply(struct shard *shard, const void *input, ATTR_UNUSED void *result) {
+    const struct key_pause *pause = input;
+    struct migration *local = shard->migration;
+    size_t count;
+    struct key_pause **pauses = pauses_of(shard, &count);
+    for (size_t i = 0; i < count; i++)
+        if (pauses[i] == pause)
+            pauses[i] = pauses[--count];
+    local->pauses.len = count * sizeof pause;
+    if (pause->is_on) {
+        buf_put(&local->pauses, &pause, sizeof pause);
+    } else if (!link_is_empty(&local->paused)) {
+        link_move_all(&shard->resume, &local->paused);
+        migration__wake(shard);
+    }
+    shard_observe_changes(shard, &local->is_observing, local->pauses.len != 0);
+}
+
+static void on_applied(struct shard *shard, struct scatter_gather *gather, ATTR_UNUSED struct resp_out *out) {
+    struct key_pause *pause = scatter_gather_input(gather);
+    pause->is_changing = false;
+    migration__wake(shard);
+}
+
+void key_pause_set(struct shard *shard, struct key_pause *pause, bool is_on) {
+    static const struct scatter_gather_ops ops = {.collect = apply, .finish = on_applied};
+    must(!pause->is_changing);
+    pause->is_on = is_on;
+    pause->is_changing = true;
+    scatter_gather_start_silent(shard, &ops, pause); /* I1 */
+}
+
+static bool is_key_paused(const struct shard *shard, struct bytes key) {
+    uint64_t hash = keyhash_hash(key, shard->engine.hash_seed);
+    size_t count;
+    struct key_pause **pauses = pauses_of(shard, &count);
+    for (size_t i = 0; i < count; i++)
+        if (pauses[i]->has_key(pauses[i], key, hash))
+            return true;
+    return false;
+}
+
+static bool is_command_paused(struct shard *shard, const struct command *command, int argc,
+                              const struct bytes *argv) {
+    if (!command_may_write(command))
+        return false;
+    if (command->scope == SCOPE_ALL ||
+        (command->group == GROUP_SCRIPTING && !shard->server->hooks->has_declared_keys(shard, command, argv)))
+        return true;
+    struct command_keys keys;
+    bool is_paused = false;
+    command_keys_init(&keys);
+    if (command_keys_find(command, argc, argv, &keys))
+        for (int i = 0; i < keys.count && !is_paused; i++)
+            is_paused = is_key_paused(shard, argv[keys.index[i]]);
+    command_keys_deinit(&keys);
+    return is_paused;
+}
+
+bool migration_postpone_write(struct shard *shard, struct conn *conn, const struct conn_request *request) {
+    const struct exec_batch *queue =
+        conn->is_queueing && request->command->id == COMMAND_EXEC ? multi_queued(conn) : NULL;
+    bool is_paused =
+        queue == NULL && is_command_paused(shard, request->command, request->argc, request->argv);
+    for (unsigned i = 0; queue != NULL && i < queue->count && !is_paused; i++)
+        is_paused =
+            is_command_paused(shard, queue->items[i].command, queue->items[i].argc, queue->items[i].argv);
+    if (is_paused) {
+        link_remove(&conn->paused_link);
+        link_push_back(&shard->migration->paused, &conn->paused_link);
+    }
+    return is_paused;
+}
+
+void migration_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash) {
+    size_t count;
+    struct key_pause **pauses = pauses_of(shard, &count);
+    for (size_t i = 0; i < count; i++)
+        if (pauses[i]->on_changed != NULL)
+            pauses[i]->on_changed(pauses[i], shard, db, key, hash);
+}

@@ -1,0 +1,31 @@
+/* key_pause.h: postpones the writes that may change a set of keys.
+ *
+ * As with CLIENT PAUSE, such a command stays in its connection's input and is admitted again later. Unlike a command
+ * that waits for a key lock, it delays neither the AOF nor any other client, however long the pause lasts. Commands
+ * with undeclared keys are always postponed. On shard 0, by the holder of its baton. */
+#pragma once
+
+#include "shards/runtime/shard.h"
+
+struct key_pause {
+    /* Called by all shards concurrently, so the set must be constant. */
+    bool (*has_key)(const struct key_pause *pause, struct bytes key, uint64_t hash);
+    /* Called on a key's owner for every change during the pause. May be NULL. */
+    void (*on_changed)(struct key_pause *pause, const struct shard *shard, int db, struct bytes key,
+                       uint64_t hash);
+    bool is_on;
+    bool is_changing; /* some shard has not seen `is_on` yet */
+};
+
+/* Starts or ends the pause, which must not be changing. It is borrowed while is_on or is_changing. */
+void key_pause_set(struct shard *shard, struct key_pause *pause, bool is_on);
+
+/* Makes the shard's own thread call migration_run soon. */
+static inline void migration__wake(struct shard *shard) {
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+}
+
+/* Monotonic. On the shard's own thread. */
+static inline int64_t migration__now_ms(const struct shard *shard) {
+    return io_now_ns(shard->io) / 1000000;
+}

@@ -1,0 +1,118 @@
+/* migrate_dump.c: serializes the keys of a MIGRATE on their owners, in time slices.
+ *
+ * The keys are locked meanwhile, so their entries are neither lent nor changed. No lock is held during network I/O. */
+#include "core/base/crc64.h"
+#include "core/base/mem.h"
+#include "shards/migration/migrate_internal.h"
+
+#include <endian.h>
+
+enum { STEP_BYTES = 64 << 10 };
+
+struct dump {
+    struct message message;
+    struct lock_waiter waiter;
+    struct task task;
+    struct migrate_job *job;
+    struct buf keys;   /* array of struct transfer_key *; the last is in progress */
+    struct buf hashes; /* array of uint64_t */
+    struct rdb_saver saver;
+    uint64_t crc;
+};
+
+static void on_dumped(struct shard *shard, struct message *message) {
+    struct dump *dump = CONTAINER_OF(message, struct dump, message);
+    dump->job->pending_dumps--;
+    buf_deinit(&dump->keys);
+    buf_deinit(&dump->hashes);
+    mem_free(dump);
+    migration__wake(shard);
+}
+
+/* Returns false if there is no such key. */
+static bool begin_key(struct shard *shard, struct dump *dump, struct transfer_key *key) {
+    const struct keyspace *ks = engine_find_db(&shard->engine, dump->job->db);
+    const struct entry *e = ks == NULL ? NULL : keyspace_find(ks, key->name, key->node.hash);
+    key->state = TRANSFER_KEY_MISSING;
+    if (e == NULL || entry_is_expired(e, shard->engine.now_ms))
+        return false;
+    key->state = TRANSFER_KEY_SERIALIZED;
+    key->expire_ms = entry_expire_ms(e);
+    key->has_field_ttls = entry_type(e) == VALUE_HASH && hash_has_ttls(e);
+    key->is_modified = false;
+    dump->crc = 0;
+    rdb_saver_begin(&dump->saver, e, dump->job->transfer.format);
+    buf_put_char(&key->payload, (char)rdb_type_out(dump->saver.type));
+    return true;
+}
+
+static uint16_t version_of(enum rdb_type type) {
+    unsigned needed = type == RDB_HASH_VALKEY ? RDB_VERSION_VALKEY : rdb_version_of(type);
+    return (uint16_t)(needed > RDB_VERSION_COMMON ? needed : RDB_VERSION_COMMON);
+}
+
+/* Returns true when the payload (rdb_dump.h) is complete. */
+static bool step_key(struct shard *shard, struct dump *dump, struct transfer_key *key) {
+    struct rdb_writer w;
+    size_t from = key->payload.len;
+    if (from == 0 && !begin_key(shard, dump, key))
+        return true;
+    rdb_writer_init(&w, &key->payload, shard->engine.config->rdbcompression);
+    bool is_complete = rdb_saver_step(&dump->saver, &w, STEP_BYTES);
+    if (is_complete)
+        rdb_writer_raw(&w, &(uint16_t){htole16(version_of(dump->saver.type))}, sizeof(uint16_t));
+    dump->crc = crc64_feed(dump->crc, key->payload.ptr + from, key->payload.len - from);
+    if (is_complete)
+        rdb_writer_u64(&w, dump->crc);
+    return is_complete;
+}
+
+static bool step(struct shard *shard, struct task *task, int64_t deadline_ns) {
+    struct dump *dump = CONTAINER_OF(task, struct dump, task);
+    while (dump->keys.len != 0) {
+        struct transfer_key *key;
+        memcpy(&key, dump->keys.ptr + dump->keys.len - sizeof key, sizeof key);
+        if (step_key(shard, dump, key))
+            dump->keys.len -= sizeof key;
+        if (io_fresh_ns(shard->io) >= deadline_ns)
+            return true;
+    }
+    key_locks_leave(&shard->locks, &dump->waiter);
+    dump->message.run = on_dumped;
+    shard_send(shard, 0, &dump->message);
+    key_locks_run_ready(shard, &shard->locks);
+    return false;
+}
+
+static void on_locked(struct shard *shard, struct lock_waiter *waiter) {
+    task_add(shard, &CONTAINER_OF(waiter, struct dump, waiter)->task);
+    migration__wake(shard);
+}
+
+static void on_arrival(struct shard *shard, struct message *message) {
+    struct dump *dump = CONTAINER_OF(message, struct dump, message);
+    key_locks_enter(&shard->locks, &dump->waiter, (const void *)dump->hashes.ptr,
+                    (unsigned)(dump->hashes.len / sizeof(uint64_t)), shard->engine.now_ms);
+    key_locks_run_ready(shard, &shard->locks);
+}
+
+void migrate_dump__start(struct shard *shard, struct migrate_job *job) {
+    struct dump *dumps[SHARDS_MAX] = {0};
+    for (size_t i = 0; i < job->transfer.key_count; i++) {
+        struct transfer_key *key = &job->transfer.keys[i];
+        struct dump **dump = &dumps[shard_of_key(shard->server, key->name)];
+        if (key->state != TRANSFER_KEY_WANTED)
+            continue;
+        if (*dump == NULL) {
+            *dump = mem_alloc(sizeof **dump);
+            **dump = (struct dump){
+                .message.run = on_arrival, .waiter.on_ready = on_locked, .task.step = step, .job = job};
+            job->pending_dumps++;
+        }
+        buf_put(&(*dump)->keys, &key, sizeof key);
+        buf_put(&(*dump)->hashes, &key->node.hash, sizeof key->node.hash);
+    }
+    for (unsigned i = 0; i < shard->server->shard_count; i++)
+        if (dumps[i] != NULL)
+            shard_send(shard, i, &dumps[i]->message);
+}

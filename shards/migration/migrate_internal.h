@@ -1,0 +1,82 @@
+/* migrate_internal.h: the state of MIGRATE commands.
+ *
+ *   client's shard   postpones the command and sends a job to shard 0                         cmd_migrate.c
+ *   shard 0          pauses writes to the keys                                                migrate_queue.c
+ *   owners           serialize the values                                                     migrate_dump.c
+ *   shard 0          sends them and returns the job                                           migrate_queue.c
+ *   client's shard   routes the command, whose handler deletes the accepted keys and replies  cmd_migrate.c
+ *   shard 0          ends the pause and frees the job                                         migrate_queue.c
+ *
+ *   I1  `transfer` belongs to the current step, and messages order the steps. The exception is a key's is_modified,
+ *       which belongs to the shard that holds the key. */
+#pragma once
+
+#include "cluster/migration/key_transfer.h"
+#include "net/outbound.h"
+#include "shards/migration/key_pause.h"
+#include "shards/migration/migration.h"
+#include "shards/runtime/resolver.h"
+#include "shards/runtime/server.h"
+
+enum migrate_step {
+    MIGRATE_QUEUED,
+    MIGRATE_PAUSING,
+    MIGRATE_CONNECTING, /* once the values are serialized */
+    MIGRATE_SENDING,
+    MIGRATE_DELETING,
+    MIGRATE_RESUMING,
+};
+
+struct migrate_job {
+    struct message message;
+    struct key_transfer transfer; /* I1 */
+
+    /* Constant. */
+    struct bytes *argv;
+    unsigned home; /* the client's shard */
+    int db;
+
+    /* The client's shard. */
+    struct link home_link;
+    struct conn *conn; /* NULL: the command has ended, or the client is gone */
+    bool is_sent;      /* shard 0 has returned the job */
+    bool is_routed;
+
+    /* Shard 0. */
+    struct link link;
+    enum migrate_step step;
+    struct key_pause pause;
+    unsigned pending_dumps;
+    struct migrate_socket *socket;
+    int64_t progress_ms;
+};
+
+/* Shard 0. */
+struct migrate_queue {
+    struct link jobs; /* oldest first */
+    struct link idle; /* struct migrate_socket, least recently used first */
+    unsigned idle_count;
+    struct outbound_set sockets;
+    struct resolver resolver;
+};
+
+/* ---- cmd_migrate.c: the client's shard ---- */
+
+/* The handler of job->message after the exchange with the target. */
+void cmd_migrate__on_sent(struct shard *shard, struct message *message);
+
+/* Sends back the jobs whose command has ended. */
+void cmd_migrate__run(struct shard *shard);
+
+/* ---- shard 0 ---- */
+
+struct migrate_queue *migrate_queue__new(struct shard *shard);
+void migrate_queue__free(struct migrate_queue *queue);
+void migrate_queue__run(struct shard *shard);
+
+/* Handlers of job->message: a new job, and one whose command has ended. */
+void migrate_queue__add(struct shard *shard, struct message *message);
+void migrate_queue__end(struct shard *shard, struct message *message);
+
+/* Has the owners serialize the WANTED keys. They are done when pending_dumps is 0. */
+void migrate_dump__start(struct shard *shard, struct migrate_job *job);

@@ -1,0 +1,282 @@
+/* migrate_queue.c: runs the MIGRATE jobs on shard 0 and keeps their connections for reuse.
+ *
+ * Jobs run concurrently, each on its own connection. One that shares a key with an older job waits for it. */
+#include "core/base/mem.h"
+#include "shards/migration/migrate_internal.h"
+
+enum { IDLE_SOCKETS_MAX = 64, IDLE_MS_MAX = 10000 }; /* as in Redis */
+
+struct migrate_socket {
+    struct link link; /* while idle */
+    struct outbound *outbound;
+    struct migrate_job *job; /* NULL while idle */
+    char host[KEY_TRANSFER_HOST_SIZE];
+    int port;
+    int64_t db;
+    int64_t idle_since_ms;
+    bool is_reused, is_broken, has_new_input;
+};
+
+/* ---- connections ---- */
+
+static void on_data(void *ctx, struct bytes data) {
+    struct migrate_socket *socket = ctx;
+    socket->has_new_input = true;
+    if (socket->job != NULL)
+        key_transfer_feed(&socket->job->transfer, data);
+    else
+        socket->is_broken = true;
+}
+
+static void on_end(void *ctx) {
+    struct migrate_socket *socket = ctx;
+    socket->is_broken = true;
+}
+
+static void close_socket(struct migrate_queue *queue, struct migrate_socket *socket) {
+    queue->idle_count -= link_is_linked(&socket->link);
+    link_remove(&socket->link);
+    outbound_close(socket->outbound);
+    mem_free(socket);
+}
+
+static void close_idle_sockets(struct shard *shard, struct migrate_queue *queue) {
+    for (struct link *node = queue->idle.next, *next; node != &queue->idle; node = next) {
+        struct migrate_socket *socket = CONTAINER_OF(node, struct migrate_socket, link);
+        next = node->next;
+        if (socket->is_broken || queue->idle_count > IDLE_SOCKETS_MAX ||
+            atomic_load(&shard->server->is_stopping) ||
+            migration__now_ms(shard) - socket->idle_since_ms > IDLE_MS_MAX)
+            close_socket(queue, socket);
+    }
+}
+
+/* Gives an idle or new connection; NULL on failure, or while the hostname is being resolved. */
+static struct migrate_socket *take_socket(struct migrate_queue *queue,
+                                          const struct key_transfer_options *to) {
+    struct migrate_socket *socket;
+    for (struct link *node = queue->idle.prev; node != &queue->idle; node = node->prev) {
+        socket = CONTAINER_OF(node, struct migrate_socket, link);
+        if (socket->port == to->port && strcmp(socket->host, to->host) == 0) {
+            link_remove(node);
+            queue->idle_count--;
+            socket->is_reused = true;
+            return socket;
+        }
+    }
+    socket = mem_zalloc(sizeof *socket);
+    memcpy(socket->host, to->host, sizeof socket->host);
+    socket->port = to->port;
+    socket->outbound = outbound_open(&queue->sockets, to->host, to->port, socket);
+    if (socket->outbound == NULL) {
+        char ip[INET6_ADDRSTRLEN] = "";
+        resolver_find_cached(&queue->resolver, to->host, ip);
+        socket->outbound = outbound_open(&queue->sockets, ip, to->port, socket);
+    }
+    if (socket->outbound != NULL)
+        return socket;
+    mem_free(socket);
+    return NULL;
+}
+
+static void release_socket(struct shard *shard, struct migrate_job *job) {
+    struct migrate_queue *queue = shard->migration->queue;
+    struct migrate_socket *socket = job->socket;
+    job->socket = NULL;
+    if (socket->is_broken || job->transfer.is_failed) {
+        close_socket(queue, socket);
+        return;
+    }
+    socket->job = NULL;
+    socket->db = job->transfer.options.db;
+    socket->idle_since_ms = migration__now_ms(shard);
+    link_push_back(&queue->idle, &socket->link);
+    queue->idle_count++;
+}
+
+/* ---- the pause ---- */
+
+static bool has_key(const struct key_pause *pause, struct bytes key, uint64_t hash) {
+    return key_transfer_find(&CONTAINER_OF(pause, const struct migrate_job, pause)->transfer, key, hash) !=
+           NULL;
+}
+
+/* Two kinds of write were admitted before the pause and may run during it: a blocked command such as BLMOVE, and a
+ * script that is retried as a global transaction. Fields that expire need no action: the target has their TTLs. */
+static void on_changed(struct key_pause *pause, const struct shard *shard, int db, struct bytes name,
+                       uint64_t hash) {
+    struct migrate_job *job = CONTAINER_OF(pause, struct migrate_job, pause);
+    struct transfer_key *key = db == job->db ? key_transfer_find(&job->transfer, name, hash) : NULL;
+    if (key == NULL)
+        return;
+    const struct keyspace *ks = engine_find_db(&shard->engine, db);
+    const struct entry *e = ks == NULL ? NULL : keyspace_find(ks, name, hash);
+    if (e == NULL || entry_type(e) != VALUE_HASH || !key->has_field_ttls || shard->server->actor != NULL)
+        key->is_modified = true;
+}
+
+static bool shares_key_with_older(const struct migrate_queue *queue, const struct migrate_job *job) {
+    const struct key_transfer *t = &job->transfer;
+    for (struct link *node = job->link.prev; node != &queue->jobs; node = node->prev)
+        for (size_t i = 0; i < t->key_count; i++)
+            if (has_key(&CONTAINER_OF(node, struct migrate_job, link)->pause, t->keys[i].name,
+                        t->keys[i].node.hash))
+                return true;
+    return false;
+}
+
+/* ---- steps; each returns the next ---- */
+
+static bool is_timed_out(const struct shard *shard, const struct migrate_job *job) {
+    return migration__now_ms(shard) - job->progress_ms > job->transfer.options.timeout_ms ||
+           atomic_load(&shard->server->is_stopping);
+}
+
+static void send_output(struct shard *shard, struct migrate_job *job, struct buf *out) {
+    if (out->len != 0) {
+        outbound_write(job->socket->outbound, buf_bytes(out));
+        job->progress_ms = migration__now_ms(shard);
+        migration__wake(shard);
+    }
+    buf_deinit(out);
+}
+
+static enum migrate_step return_job(struct shard *shard, struct migrate_job *job) {
+    job->message.run = cmd_migrate__on_sent;
+    shard_send(shard, job->home, &job->message);
+    return MIGRATE_DELETING;
+}
+
+static enum migrate_step connect_job(struct shard *shard, struct migrate_job *job) {
+    struct migrate_queue *queue = shard->migration->queue;
+    struct key_transfer *t = &job->transfer;
+    if (key_transfer_count(t, TRANSFER_KEY_SERIALIZED) == 0)
+        return return_job(shard, job);
+    struct migrate_socket *socket = job->socket = take_socket(queue, &t->options);
+    if (socket == NULL && queue->resolver.pending != 0 && !is_timed_out(shard, job))
+        return MIGRATE_CONNECTING;
+    if (socket == NULL) {
+        key_transfer_fail(t);
+        return return_job(shard, job);
+    }
+    struct buf out = {0};
+    socket->job = job;
+    key_transfer_begin(t, !socket->is_reused || socket->db != t->options.db, &out);
+    send_output(shard, job, &out);
+    return MIGRATE_SENDING;
+}
+
+static enum migrate_step exchange(struct shard *shard, struct migrate_job *job) {
+    struct key_transfer *t = &job->transfer;
+    struct migrate_socket *socket = job->socket;
+    struct buf out = {0};
+    if (socket->is_broken && socket->is_reused &&
+        !t->has_input) { /* the target had closed the idle connection */
+        release_socket(shard, job);
+        return MIGRATE_CONNECTING;
+    }
+    if (socket->has_new_input)
+        job->progress_ms = migration__now_ms(shard);
+    socket->has_new_input = false;
+    if (!outbound_has_queued(socket->outbound))
+        key_transfer_poll(t, shard->engine.now_ms, &out);
+    send_output(shard, job, &out);
+    if (!key_transfer_is_done(t) && (socket->is_broken || is_timed_out(shard, job)))
+        key_transfer_fail(t);
+    if (!key_transfer_is_done(t))
+        return MIGRATE_SENDING;
+    release_socket(shard, job);
+    if (t->is_failed || key_transfer_count(t, TRANSFER_KEY_WANTED) == 0)
+        return return_job(shard, job);
+    t->format = RDB_TARGET_VALKEY;
+    migrate_dump__start(shard, job);
+    return MIGRATE_CONNECTING;
+}
+
+static void run_job(struct shard *shard, struct migrate_job *job) {
+    enum migrate_step before = job->step;
+    if (job->pause.is_changing || job->pending_dumps != 0) {
+        job->progress_ms = migration__now_ms(shard);
+        return;
+    }
+    switch (job->step) {
+    case MIGRATE_QUEUED:
+        if (shares_key_with_older(shard->migration->queue, job))
+            return;
+        key_pause_set(shard, &job->pause, true);
+        job->step = MIGRATE_PAUSING;
+        return;
+    case MIGRATE_PAUSING:
+        migrate_dump__start(shard, job);
+        job->progress_ms = migration__now_ms(shard);
+        job->step = MIGRATE_CONNECTING;
+        break;
+    case MIGRATE_CONNECTING: job->step = connect_job(shard, job); break;
+    case MIGRATE_SENDING: job->step = exchange(shard, job); break;
+    case MIGRATE_DELETING: break;
+    case MIGRATE_RESUMING:
+        link_remove(&job->link);
+        key_transfer_deinit(&job->transfer);
+        mem_free(job->argv);
+        mem_free(job);
+        return;
+    }
+    if (job->step != before)
+        migration__wake(shard);
+}
+
+/* ---- the queue ---- */
+
+void migrate_queue__add(struct shard *shard, struct message *message) {
+    struct migrate_job *job = CONTAINER_OF(message, struct migrate_job, message);
+    job->pause = (struct key_pause){.has_key = has_key, .on_changed = on_changed};
+    link_push_back(&shard->migration->queue->jobs, &job->link);
+    migration__wake(shard);
+}
+
+void migrate_queue__end(struct shard *shard, struct message *message) {
+    struct migrate_job *job = CONTAINER_OF(message, struct migrate_job, message);
+    job->step = MIGRATE_RESUMING;
+    key_pause_set(shard, &job->pause, false);
+}
+
+void migrate_queue__run(struct shard *shard) {
+    struct migrate_queue *queue = shard->migration->queue;
+    if (LIKELY(link_is_empty(&queue->jobs) && queue->idle_count == 0))
+        return;
+    queue->sockets.io = shard->io;
+    queue->sockets.source_ip = shard->server->config->bind_source_addr;
+    outbound_flush(&queue->sockets);
+    close_idle_sockets(shard, queue);
+    for (struct link *node = queue->jobs.next, *next; node != &queue->jobs; node = next) {
+        next = node->next;
+        run_job(shard, CONTAINER_OF(node, struct migrate_job, link));
+    }
+}
+
+struct migrate_queue *migrate_queue__new(struct shard *shard) {
+    static const struct outbound_ops ops = {on_data, on_end};
+    struct migrate_queue *queue = mem_zalloc(sizeof *queue);
+    link_init_head(&queue->jobs);
+    link_init_head(&queue->idle);
+    link_init_head(&queue->sockets.all);
+    queue->sockets.ops = &ops;
+    resolver_init(&queue->resolver, shard);
+    return queue;
+}
+
+void migrate_queue__free(struct migrate_queue *queue) {
+    resolver_deinit(&queue->resolver);
+    mem_free(queue);
+}
+
+void migration_stop_jobs(struct shard *shard) {
+    const struct migrate_queue *queue = shard->migration->queue;
+    while (!link_is_empty(&queue->jobs) || !link_is_empty(&queue->sockets.all) ||
+           queue->resolver.pending != 0)
+        shard_run_loop_once(shard, true);
+}
+
+unsigned migration_cached_sockets(const struct server *server) {
+    return server->shards[0]->migration->queue->idle_count;
+}

@@ -1,0 +1,26 @@
+/* migration.c: life cycle and the event loop's entry point. */
+#include "shards/migration/migration.h"
+
+#include "core/base/mem.h"
+#include "shards/migration/migrate_internal.h"
+
+void migration_init(struct shard *shard) {
+    struct migration *local = shard->migration = mem_zalloc_aligned(sizeof *local, CACHE_LINE_BYTES);
+    link_init_head(&local->paused);
+    link_init_head(&local->jobs);
+    if (shard->index == 0)
+        local->queue = migrate_queue__new(shard);
+}
+
+void migration_deinit(struct shard *shard) {
+    if (shard->index == 0)
+        migrate_queue__free(shard->migration->queue);
+    buf_deinit(&shard->migration->pauses);
+    mem_free(shard->migration);
+}
+
+void migration_run(struct shard *shard) {
+    cmd_migrate__run(shard);
+    if (shard->index == 0)
+        migrate_queue__run(shard);
+}
