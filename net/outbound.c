@@ -97,13 +97,10 @@ static int open_socket(const char *source_ip, const char *ip, int port, struct s
     return fd;
 }
 
-struct outbound *outbound_open(struct outbound_set *set, const char *ip, int port, void *ctx) {
-    struct sockaddr_storage local = {0};
-    int fd = set->sim ? io_sim_connect(set->sim, port) : open_socket(set->source_ip, ip, port, &local);
-    if (fd < 0)
-        return NULL;
+static struct outbound *start_stream(struct outbound_set *set, int fd, const struct sockaddr_storage *local,
+                                     void *ctx) {
     struct outbound *conn = mem_alloc(sizeof *conn);
-    *conn = (struct outbound){.set = set, .ctx = ctx, .local = local};
+    *conn = (struct outbound){.set = set, .ctx = ctx, .local = *local};
     if (io_stream_start(set->io, &conn->stream, &stream_ops, fd) != ERR_OK) {
         mem_free(conn);
         return NULL;
@@ -112,10 +109,39 @@ struct outbound *outbound_open(struct outbound_set *set, const char *ip, int por
     return conn;
 }
 
-void outbound_local_ip(const struct outbound *conn, char *ip_out) {
-    if (getnameinfo((const struct sockaddr *)&conn->local, sizeof conn->local, ip_out, INET6_ADDRSTRLEN, NULL,
-                    0, NI_NUMERICHOST) != 0)
+struct outbound *outbound_open(struct outbound_set *set, const char *ip, int port, void *ctx) {
+    struct sockaddr_storage local = {0};
+    int fd = set->sim ? io_sim_connect(set->sim, port) : open_socket(set->source_ip, ip, port, &local);
+    return fd < 0 ? NULL : start_stream(set, fd, &local, ctx);
+}
+
+static void format_ip(const struct sockaddr_storage *address, char *ip_out) {
+    if (getnameinfo((const struct sockaddr *)address, sizeof *address, ip_out, INET6_ADDRSTRLEN, NULL, 0,
+                    NI_NUMERICHOST) != 0)
         ip_out[0] = '\0';
+}
+
+struct outbound *outbound_adopt(struct outbound_set *set, int fd, char *peer_ip_out) {
+    struct sockaddr_storage local, peer;
+    if (getsockname(fd, (struct sockaddr *)&local, &(socklen_t){sizeof local}) != 0 ||
+        getpeername(fd, (struct sockaddr *)&peer, &(socklen_t){sizeof peer}) != 0) {
+        close(fd);
+        return NULL;
+    }
+    format_ip(&peer, peer_ip_out);
+    return start_stream(set, fd, &local, NULL);
+}
+
+void outbound_set_ctx(struct outbound *conn, void *ctx) {
+    conn->ctx = ctx;
+}
+
+void outbound_local_ip(const struct outbound *conn, char *ip_out) {
+    format_ip(&conn->local, ip_out);
+}
+
+size_t outbound_unsent_bytes(const struct outbound *conn) {
+    return conn->queued.len + conn->stream.unsent_bytes;
 }
 
 void outbound_write(struct outbound *conn, struct bytes data) {

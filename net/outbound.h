@@ -27,6 +27,14 @@ struct outbound_set {
 /* Starts connecting to an IP address without blocking, and gives the connection. NULL on failure. */
 struct outbound *outbound_open(struct outbound_set *set, const char *ip, int port, void *ctx);
 
+/* Takes an accepted socket of a protocol between equals, writes the peer's IP address (INET6_ADDRSTRLEN) and gives the
+ * connection; NULL on failure. Call outbound_set_ctx before the next poll. */
+struct outbound *outbound_adopt(struct outbound_set *set, int fd, char *peer_ip_out);
+void outbound_set_ctx(struct outbound *conn, void *ctx);
+
+/* The number of written bytes that wait for room in the socket. */
+size_t outbound_unsent_bytes(const struct outbound *conn);
+
 /* Writes the local IP address, in at most INET6_ADDRSTRLEN bytes. */
 void outbound_local_ip(const struct outbound *conn, char *ip_out);
 

@@ -180,6 +180,8 @@ static void put_row(struct rewrite *rewrite, const struct config *cfg, enum conf
     bool is_absent = row->kind == CONFIG__STRING ? !row->text : (row->flags & CONFIG_SENSITIVE) != 0;
     if (is_default && is_absent)
         return; /* an omitted line already means the empty string */
+    if (id == CONFIG_replicaof && cfg->cluster_enabled)
+        return; /* the role is in nodes.conf */
     text->len = 0;
     buf_printf(text, "%s ", row->name);
     put_value(cfg, id, text);

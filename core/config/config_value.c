@@ -85,12 +85,29 @@ static bool check_hostname(const char *text, struct buf *error_out) {
            reject(error_out, "Hostnames may only contain alphanumeric characters, hyphens or dots");
 }
 
+static bool check_announced_ip(const char *text, struct buf *error_out) {
+    if (strlen(text) >= 46)
+        return reject(error_out, "Hostnames for cluster-announce-ip must be less than 46 characters");
+    return (strchr(text, ':') && config_is_host(bytes_cstr(text))) || check_hostname(text, error_out);
+}
+
+static bool check_nodename(const char *text, struct buf *error_out) {
+    for (const char *at = text; *at; at++)
+        if ((uint8_t)*at <= ' ' || strchr(",=\"'\\", *at))
+            return reject(error_out, "Announced human node name contained invalid character");
+    return strlen(text) < 256 || reject(error_out, "Node names must be less than 256 characters");
+}
+
 static bool check_string(enum config_id id, const char *text, enum config__source source,
                          struct buf *error_out) {
     if (id == CONFIG_dbfilename || id == CONFIG_appendfilename || id == CONFIG_appenddirname)
         return check_file_name(id, text, error_out);
     if (id == CONFIG_dir && source != CONFIG__RESTORE)
         return check_directory(text, error_out);
+    if (id == CONFIG_cluster_announce_ip)
+        return check_announced_ip(text, error_out);
+    if (id == CONFIG_cluster_announce_human_nodename)
+        return check_nodename(text, error_out);
     if (id == CONFIG_cluster_announce_hostname)
         return check_hostname(text, error_out);
     if (id == CONFIG_proc_title_template && !check_title(text))

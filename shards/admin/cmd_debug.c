@@ -9,6 +9,7 @@
 #include "core/value/digest.h"
 #include "core/value/entry_digest.h"
 #include "shards/admin/cmd_debug_state.h"
+#include "shards/gossip/gossip_host.h"
 #include "shards/recovery/reload.h"
 #include "shards/request/deferred.h"
 #include "shards/request/scatter_gather.h"
@@ -397,12 +398,16 @@ static void debug_help(struct exec *x) {
         "    Crash by a failed assertion.",
         "CHANGE-REPL-ID",
         "    Generate a new replication ID.",
+        "CLUSTERLINK KILL <TO|FROM|ALL> <node-id|ALL>",
+        "    Close cluster bus connections.",
         "CONFIG-REWRITE-FORCE-ALL",
         "    Write every directive into the configuration file, including those with default values.",
         "DIGEST",
         "    Show a digest of all data.",
         "DIGEST-VALUE <key> [<key> ...]",
         "    Show a digest of the value of each key.",
+        "DROP-CLUSTER-PACKET-FILTER <type>",
+        "    Ignore cluster bus packets of this type; -1: none, -2: all.",
         "ERROR <text>",
         "    Return an error reply.",
 #if BASALT_FAILPOINTS
@@ -463,8 +468,10 @@ static const struct {
 } debug_subcommands[] = {
     {"assert", 2, 2, debug_assert},
     {"change-repl-id", 2, 2, debug_change_repl_id},
+    {"clusterlink", 5, 5, gossip_host_debug},
     {"config-rewrite-force-all", 2, 2, cmd_config_rewrite_all},
     {"digest", 2, 2, debug_digest},
+    {"drop-cluster-packet-filter", 3, 3, gossip_host_debug},
     {"error", 3, 3, debug_error},
 #if BASALT_FAILPOINTS
     {"failpoint", 2, 6, cmd_debug_state_failpoint},

@@ -11,6 +11,7 @@
 #include "shards/control/crash_report.h"
 #include "shards/control/shutdown.h"
 #include "shards/durability/aof_toggle.h"
+#include "shards/gossip/gossip_host.h"
 #include "shards/memory/client_eviction.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
@@ -49,6 +50,8 @@ void live_config_install(struct shard *shard, const struct config *config) {
     eviction_configure(shard);
     tracking_enforce_limit(shard);
     slowlog_trim(shard);
+    if (shard->index == 0 && shard->server->gossip)
+        gossip_host_configure(shard->server, config);
 }
 
 /* ---- directives with side effects ---- */

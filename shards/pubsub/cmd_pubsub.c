@@ -152,7 +152,11 @@ void cmd_sunsubscribe(struct exec *x) {
 /* Once per message, although several shards may deliver it. nested_run does this inside EXEC and scripts. */
 static void propagate_message(const struct exec *x) {
     const struct shard *shard = x->host;
-    if (!x->is_nested && shard->current->to.part == 0)
+    if (x->is_nested)
+        return;
+    if (shard->server->gossip && shard->current->to.coordinator == shard->index)
+        shard->server->hooks->publish_to_cluster(shard->server, x->command, x->argv[1], x->argv[2]);
+    else if (!shard->server->gossip && shard->current->to.part == 0)
         effect_put_for_replicas(x, (struct effect){.db = x->db, .argc = x->argc, .argv = x->argv});
 }
 

@@ -9,7 +9,7 @@
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/undo_log.h"
 #include "shards/runtime/message.h"
-#include "shards/runtime/shard.h"
+#include "shards/runtime/server.h"
 
 enum { NOTIFY_KEEP_BYTES = 4096 };
 
@@ -126,13 +126,16 @@ static void notify_hold_event(struct undo *undo, int db, struct bytes key, const
 }
 
 void notify_release_held(const struct undo *undo) {
+    const struct shard *shard = undo->x->host;
     for (size_t at = 0; at < undo->messages.len;) {
         struct held_message m;
         memcpy(&m, undo->messages.ptr + at, sizeof m);
         struct bytes first = bytes_of(undo->messages.ptr + at + sizeof m, m.first_len);
+        struct bytes text = bytes_of(first.ptr + first.len, m.text_len);
+        if (m.command && shard->server->gossip)
+            shard->server->hooks->publish_to_cluster(shard->server, m.command, first, text);
         if (m.command)
-            pubsub_deliver(undo->x->host, pubsub_kind(m.command), first,
-                           bytes_of(first.ptr + first.len, m.text_len));
+            pubsub_deliver(undo->x->host, pubsub_kind(m.command), first, text);
         else
             notify_publish(undo->x->host, m.db, first, m.event);
         at += sizeof m + m.first_len + m.text_len;

@@ -25,6 +25,7 @@ struct replica {
     int port;
     bool is_changing;       /* a promotion or demotion waits for the shards */
     bool is_holding_writes; /* until the wanted role is reached */
+    bool is_paused;         /* see replication_set_role */
     struct link callers;    /* struct deferred: REPLICAOF commands to answer then */
     struct link parked;     /* struct repl_session: replicas to attach then */
     enum replica_failover failover;

@@ -160,7 +160,8 @@ static void finish_closing(struct shard *shard) {
         replica_link__report(shard, replica->stream.error);
         exit_if_configured(server);
         logger_log(&server->logger, LOGLEVEL_WARNING,
-                   "Replication has stopped. Remove the cause, then repeat REPLICAOF to start a full sync.");
+                   "Replication has stopped. Remove the cause, then repeat %s to start a full sync.",
+                   server->gossip ? "CLUSTER REPLICATE" : "REPLICAOF");
     }
     if (replica->is_stopped || replica->stream.is_corrupt) { /* I3 */
         repl_primary__deactivate(shard, "this server needs a full sync itself");

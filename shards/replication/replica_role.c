@@ -270,11 +270,12 @@ void replica_role__run(struct shard *shard) {
                                  replica->failover != REPLICA_FAILOVER_WAITING);
     if (!replica->is_holding_writes || replica->is_obsolete)
         return;
-    bool must_follow = replica->host[0] != '\0' || replica->failover != REPLICA_FAILOVER_NONE;
+    bool must_follow =
+        replica->host[0] != '\0' || replica->is_paused || replica->failover != REPLICA_FAILOVER_NONE;
     if (must_follow && !primary->is_following)
         demote(shard);
     else if (!must_follow && primary->is_following)
         promote(shard);
-    else if (replica->failover == REPLICA_FAILOVER_NONE)
+    else if (replica->failover == REPLICA_FAILOVER_NONE && !replica->is_paused)
         release_writes(shard);
 }

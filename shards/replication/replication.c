@@ -72,6 +72,7 @@ void replication_stop(struct shard *shard) {
     struct repl_primary *primary = shard->server->primary;
     struct replica *replica = shard->server->replica;
     primary->is_stopped = true;
+    replica->is_paused = false;
     replica_role__end_failover(shard, "the server is shutting down");
     replica->is_obsolete = true;
     repl_wake(shard);

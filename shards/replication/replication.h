@@ -72,6 +72,19 @@ void replication_end_drain(struct server *server);
 /* Disconnects the replicas and runs the event loop until no work is outstanding. On shard 0's own thread. */
 void replication_stop(struct shard *shard);
 
+/* Cluster mode: starts following a primary, or none if `host` is empty and `port` is 0. With `is_paused` a primary
+ * holds writes and stops its stream until the next call. */
+void replication_set_role(struct shard *shard, const char *host, int port, bool is_paused);
+
+struct replication_progress {
+    bool has_role;    /* the one that was last set */
+    bool is_complete; /* a replica's data is that of `offset` */
+    int64_t offset;
+    int64_t link_idle_ms; /* -1: the link to the primary is not up */
+};
+
+struct replication_progress replication_progress(const struct shard *shard);
+
 /* Since the start or CONFIG RESETSTAT. */
 struct replication_counters {
     uint64_t full_syncs, partial_syncs, partial_sync_errors, output_bytes, input_bytes, apply_errors;

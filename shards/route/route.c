@@ -248,6 +248,10 @@ static void route_all(struct shard *shard, struct conn *conn, struct request *r)
 static void route_publish(struct shard *shard, struct conn *conn, struct request *r) {
     struct shard_set subscribed;
     unsigned count = pubsub_find_shards(shard, r->command, r->argv[1], &subscribed);
+    if (shard->server->gossip && !shard_set_has(&subscribed, shard->index)) {
+        shard_set_add(&subscribed, shard->index); /* the coordinator forwards it, in the client's order */
+        count++;
+    }
     if (count == 0 && shard->repl_log->is_on) /* replicas must get it after earlier writes of the pipeline */
         route_to(shard, conn, shard->index, r);
     else if (count == 0)

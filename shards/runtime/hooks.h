@@ -21,6 +21,9 @@ struct hooks {
     void (*restore_replication)(struct shard *shard, struct bytes state);
     /* See route_replicated. */
     bool (*route_replicated)(struct conn *conn, const struct conn_request *request);
+    /* See gossip_host_publish. */
+    void (*publish_to_cluster)(struct server *server, const struct command *command, struct bytes channel,
+                               struct bytes payload);
     /* Runs one event loop iteration, for code that waits while clients are served (loading, shutdown). Only on the
      * shard's own thread. */
     void (*run_loop_once)(struct shard *shard, bool may_sleep);

@@ -63,6 +63,7 @@ struct server {
     struct shutdown *shutdown;
     struct repl_primary *primary;
     struct replica *replica;
+    struct gossip_host *gossip; /* NULL unless cluster-enabled */
 
     /* shard 0 writes; other shards have a snapshot through their engine */
     struct config *config;

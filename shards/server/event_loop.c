@@ -21,6 +21,7 @@
 #include "shards/blocking/wait_queue.h"
 #include "shards/clients/accept.h"
 #include "shards/durability/aof.h"
+#include "shards/gossip/gossip_host.h"
 #include "shards/memory/client_eviction.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"
@@ -213,6 +214,8 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     if (wake_coalescing_is_due(&shard->coalesce, io_now_ns(shard->io)))
         event_loop_plan_coalescing(shard);
     memory_reclaim_continue(shard);
+    if (shard->index == 0 && shard->server->gossip)
+        gossip_host_run(shard);
     event_loop_serve_blocked(shard);
     heap_collect(shard->engine.heap);
     task_run(shard);

@@ -7,6 +7,7 @@
 #include "shards/control/crash_report.h"
 #include "shards/control/signals.h"
 #include "shards/control/version.h"
+#include "shards/gossip/gossip_host.h"
 #include "shards/runtime/server.h"
 #include "shards/sentinel/sentinel_host.h"
 #include "shards/server/banner.h"
@@ -135,10 +136,20 @@ static void main_log_notes(const struct logger *logger, const struct config *con
     }
 }
 
+static bool main_open_cluster(struct config *config, struct gossip_host **gossip_out) {
+    struct buf error = {0};
+    *gossip_out = gossip_host_open(config, &error);
+    if (!*gossip_out)
+        fprintf(stderr, "basalt-server: %.*s\n", (int)error.len, error.ptr);
+    buf_deinit(&error);
+    return *gossip_out != NULL;
+}
+
 static int main_run(struct config *config, int argc, char **argv) {
     char why[512] = "";
     int code = 1;
     struct command_names *names = NULL;
+    struct gossip_host *gossip = NULL;
     struct buf notes;
     buf_init(&notes);
     if (config->is_sentinel && !sentinel_host_configure(config)) {
@@ -151,12 +162,16 @@ static int main_run(struct config *config, int argc, char **argv) {
         fprintf(stderr, "The open file limit is too low to accept clients: increase 'ulimit -n'.\n");
         goto out;
     }
+    if (config->cluster_enabled && !main_open_cluster(config, &gossip))
+        goto out;
     struct server *server = server_new(config, argv[0], why, sizeof why);
     if (!server) {
+        gossip_host_close(gossip);
         fprintf(stderr, "basalt-server: %s\n", why);
         goto out;
     }
     server->names = names;
+    server->gossip = gossip;
     if (config->set_proc_title) {
         process_title_init(&server->title, argc, argv);
         (void)process_title_show(&server->title, config);
@@ -169,6 +184,7 @@ static int main_run(struct config *config, int argc, char **argv) {
         fprintf(stderr, "Can't open the log file '%s': %s\n", config->logfile, strerror(errno));
     }
     process_title_deinit(&server->title);
+    gossip_host_close(gossip);
     server_free(server);
 out:
     buf_deinit(&notes);

@@ -10,6 +10,7 @@
 #include "shards/clients/protocol_abuse.h"
 #include "shards/control/live_config.h"
 #include "shards/durability/aof.h"
+#include "shards/gossip/gossip_host.h"
 #include "shards/memory/client_eviction.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
@@ -53,6 +54,7 @@ static bool server_end_visit(struct shard *shard) {
 
 const struct hooks *server_hooks(void) {
     static const struct hooks hooks = {
+        .publish_to_cluster = gossip_host_publish,
         .run_loop_once = event_loop_run_once,
         .route_replicated = route_replicated,
         .put_repl_position = replication_put_position,

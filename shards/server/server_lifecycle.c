@@ -24,6 +24,7 @@
 #include "shards/durability/aof_state.h"
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
+#include "shards/gossip/gossip_host.h"
 #include "shards/memory/eviction.h"
 #include "shards/migration/migration.h"
 #include "shards/pubsub/subscriber_index.h"
@@ -228,6 +229,8 @@ void server_end_shard(struct shard *shard) {
     if (shard->index == 0)
         listeners_close(server);
     if (shard->index == 0) {
+        if (server->gossip)
+            gossip_host_stop(shard);
         rdb_save_end(shard);
         aof_rewrite_end(shard);
         replication_stop(shard);
@@ -266,8 +269,9 @@ static void server_abandon_shard(struct shard *shard) {
 static void server_begin_shard(struct shard *shard) {
     struct server *server = shard->server;
     bool is_first = shard->index == 0;
-    bool ok =
-        !is_first || (listeners_open(server) && (!server->config->is_sentinel || sentinel_host_start(shard)));
+    bool ok = !is_first ||
+              (listeners_open(server) && (!server->config->is_sentinel || sentinel_host_start(shard)) &&
+               (!server->gossip || gossip_host_start(shard)));
     if (!ok)
         server_stop(server);
     else if (is_first)
@@ -276,8 +280,11 @@ static void server_begin_shard(struct shard *shard) {
     if (!is_first)
         return;
     bool is_stopped = atomic_load(&server->is_stopping);
-    if (ok && is_loaded && !is_stopped)
+    if (ok && is_loaded && !is_stopped) {
+        if (server->gossip)
+            gossip_host_join(shard);
         listeners_report_ready(server);
+    }
     if (ok && (is_loaded || is_stopped))
         return;
     server->has_failed = true;

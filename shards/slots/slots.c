@@ -33,11 +33,9 @@ struct slots_update {
 const char *slots_prepare_config(struct config *config) {
     if (config->shard_ports && (config->cluster_enabled || config->is_sentinel))
         return "shard-ports works only on a standalone server: set it to no";
-    if (!config->cluster_enabled)
-        return NULL;
-    config->databases = 1;
-    return config->replicaof.count ? "replicaof directive not allowed in cluster mode: use CLUSTER REPLICATE"
-                                   : NULL;
+    if (config->cluster_enabled)
+        config->databases = 1;
+    return NULL;
 }
 
 bool slots_parse(struct bytes text, unsigned *slot_out) {

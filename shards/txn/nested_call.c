@@ -212,7 +212,11 @@ enum nested_result nested_run(struct exec *outer, const struct nested_call *call
     const struct request *current = host->current;
     host->current = &request;
     uint64_t begun = cycles_now();
-    if (call->command->scope == SCOPE_SUBSCRIBERS) {
+    if (call->command->scope == SCOPE_SUBSCRIBERS && shard->server->gossip) {
+        if (outer->undo == NULL) /* otherwise notify_release_held does it */
+            shard->server->hooks->publish_to_cluster(shard->server, call->command, call->argv[1],
+                                                     call->argv[2]);
+    } else if (call->command->scope == SCOPE_SUBSCRIBERS) {
         struct exec x = nested_exec(outer, call, &out);
         effect_put_for_replicas(&x, (struct effect){.db = x.db, .argc = x.argc, .argv = x.argv});
     }

@@ -1,0 +1,131 @@
+/* bus.h: the wire format of the cluster bus, version 1, as Redis 7.0 to 8.8 and Valkey 9.1 send it. Pure functions;
+ * bus.c has the layout. */
+#pragma once
+
+#include "cluster/view/slot_set.h"
+#include "core/base/buf.h"
+
+enum {
+    BUS_ID_CHARS = 40, /* of a node ID, a shard ID and the internal secret */
+    BUS_ID_SIZE = BUS_ID_CHARS + 1,
+    BUS_IP_SIZE = 46,
+    BUS_NAME_CHARS_MAX = 255,
+    BUS_PORT_OFFSET = 10000, /* the default bus port, relative to the client port */
+    BUS_PREFIX_BYTES = 14,   /* enough for bus_check_prefix */
+    BUS_HEADER_BYTES = 2256,
+    BUS_CONTROL_BYTES_MAX = 4 << 20, /* of a packet without its payload */
+    BUS_PAYLOAD_BYTES_MAX = 1 << 30, /* channel and message together */
+};
+
+enum bus_type {
+    BUS_PING,
+    BUS_PONG,
+    BUS_MEET,
+    BUS_FAIL,
+    BUS_PUBLISH,
+    BUS_VOTE_REQUEST,
+    BUS_VOTE,
+    BUS_UPDATE,
+    BUS_MANUAL_START,
+    BUS_MODULE,
+    BUS_PUBLISH_SHARD,
+    BUS_TYPE_COUNT,
+};
+
+enum bus_node_flag {
+    NODE_PRIMARY = 1,
+    NODE_REPLICA = 2,
+    NODE_PFAIL = 4, /* one node gets no answer from it */
+    NODE_FAIL = 8,  /* a majority of the primaries gets none */
+    NODE_MYSELF = 16,
+    NODE_HANDSHAKE = 32, /* its ID is a placeholder until it answers */
+    NODE_NO_ADDRESS = 64,
+    NODE_MEET = 128,           /* greet it with MEET instead of PING */
+    NODE_WANTS_REPLICAS = 256, /* a target for replica migration */
+    NODE_NO_FAILOVER = 512,
+    NODE_VALKEY = 2048, /* a capability of Valkey 8 and later; never stored or sent */
+    NODE_FAILING = NODE_PFAIL | NODE_FAIL,
+};
+
+enum bus_option {
+    BUS_PAUSED = 1,         /* the sender accepts no writes, and its offset is final */
+    BUS_FORCE_VOTE = 2,     /* vote although the primary is up */
+    BUS_HAS_EXTENSIONS = 4, /* the sender understands them; there may be none */
+};
+
+enum bus_extension_type {
+    BUS_EXT_HOSTNAME,
+    BUS_EXT_NODENAME,
+    BUS_EXT_FORGOTTEN,
+    BUS_EXT_SHARD_ID,
+    BUS_EXT_SECRET,
+    BUS_EXT_OTHER,
+};
+
+struct bus_address {
+    char ip[BUS_IP_SIZE]; /* empty: unknown */
+    uint16_t port, tls_port, bus_port;
+};
+
+/* What a heartbeat (PING, PONG or MEET) says about a third node. */
+struct bus_entry {
+    char id[BUS_ID_SIZE];
+    struct bus_address address;
+    uint16_t flags;
+    uint32_t ping_s, pong_s; /* Unix time */
+};
+
+struct bus_extension {
+    enum bus_extension_type type;
+    struct bytes text; /* a name, an ID or the secret */
+    uint64_t ttl_s;    /* BUS_EXT_FORGOTTEN */
+};
+
+/* A configuration: these slots belong to one primary as of this epoch. */
+struct bus_claim {
+    uint64_t epoch;
+    struct slot_set slots;
+};
+
+struct bus_packet {
+    uint16_t type; /* enum bus_type, or an unknown one */
+    uint16_t flags;
+    uint8_t options;
+    bool is_cluster_down;
+    char sender[BUS_ID_SIZE];
+    char primary[BUS_ID_SIZE]; /* empty: the sender is a primary */
+    struct bus_address address;
+    uint64_t current_epoch;
+    int64_t offset;
+    struct bus_claim claim; /* a replica sends its primary's */
+
+    uint16_t entry_count, extension_count; /* heartbeats */
+    struct bytes entries, extensions;      /* encoded */
+    char subject[BUS_ID_SIZE];             /* FAIL, UPDATE */
+    struct bus_claim update;               /* UPDATE */
+    struct bytes channel, message;         /* PUBLISH, PUBLISH_SHARD */
+};
+
+static inline bool bus_is_heartbeat(unsigned type) {
+    return type <= BUS_MEET;
+}
+
+/* True for text that is safe in nodes.conf and in replies. A name or address may be empty. */
+bool bus_is_ip(struct bytes text);
+bool bus_is_id(struct bytes text);
+bool bus_is_name(struct bytes text);
+
+/* Reads a packet's length from its first BUS_PREFIX_BYTES. Returns NULL, or a static text that says what is wrong. */
+const char *bus_check_prefix(const char *prefix, size_t *packet_bytes_out);
+
+/* Validates and decodes a whole packet with a valid prefix. The result borrows `data`. Returns as above. */
+const char *bus_decode(struct bytes data, struct bus_packet *packet_out);
+
+/* Remove one item from the front. False at the end or, which bus_decode rules out, if it is malformed. */
+bool bus_next_entry(struct bytes *entries, struct bus_entry *entry_out);
+bool bus_next_extension(struct bytes *extensions, struct bus_extension *extension_out);
+
+/* Append the encoded form. */
+void bus_encode(struct buf *out, const struct bus_packet *packet);
+void bus_encode_entry(struct buf *out, const struct bus_entry *entry);
+void bus_encode_extension(struct buf *out, struct bus_extension extension);

@@ -1,0 +1,179 @@
+/* entry.c: the life cycle, the order of work in a tick and a flush, and the exchange with the data plane. */
+#include "cluster/gossip/failover.h"
+#include "cluster/gossip/health.h"
+#include "cluster/gossip/heartbeat.h"
+#include "cluster/gossip/link.h"
+#include "cluster/gossip/node.h"
+#include "core/base/mem.h"
+
+#include <stdio.h>
+
+enum { TICK_MS = 100, MANUAL_FAILOVER_TICK_MS = 10 };
+
+struct gossip *gossip_new(const struct gossip_options *options) {
+    struct gossip *g = mem_zalloc(sizeof *g);
+    g->env = options->env;
+    g->ctx = options->ctx;
+    g->now_ms = options->now_ms;
+    g->bus_port = options->bus_port;
+    g->dropped_type = -1;
+    memcpy(g->secret, options->secret, BUS_ID_CHARS);
+    rng_init(&g->rng, options->seed);
+    g->hash_seed = rng_next(&g->rng);
+    link_init_head(&g->pending_links);
+    link_init_head(&g->anonymous_links);
+    g->myself = gossip_node_add(g, NULL, NODE_MYSELF | NODE_PRIMARY);
+    return g;
+}
+
+void gossip_disconnect(struct gossip *g) {
+    GOSSIP_EACH_NODE(node, g) {
+        gossip_link_close(node->outbound);
+        gossip_link_close(node->inbound);
+    }
+    gossip_link_close_anonymous(g, INT64_MAX);
+    gossip_link_flush_all(g);
+}
+
+void gossip_free(struct gossip *g) {
+    gossip_disconnect(g);
+    GOSSIP_EACH_NODE(node, g) {
+        gossip_node_free(node);
+    }
+    hashtable_deinit(&g->by_id);
+    buf_deinit(&g->bans);
+    mem_free(g->nodes);
+    mem_free(g);
+}
+
+static struct bytes optional_text(const char *text) {
+    return bytes_cstr(text ? text : "");
+}
+
+static void configure_myself(struct gossip *g, const struct config *config) {
+    struct gossip_node *me = g->myself;
+    struct bus_address address = me->address;
+    struct bytes ip = optional_text(config->cluster_announce_ip);
+    uint64_t version = g->version;
+    if (ip.len != 0 || g->settings.announces_ip)
+        snprintf(address.ip, sizeof address.ip, "%s", ip.ptr);
+    g->settings.announces_ip = ip.len != 0;
+    address.port = (uint16_t)(config->cluster_announce_port ? config->cluster_announce_port : config->port);
+    address.tls_port = (uint16_t)config->cluster_announce_tls_port;
+    address.bus_port =
+        config->cluster_announce_bus_port ? (uint16_t)config->cluster_announce_bus_port : g->bus_port;
+    gossip_node_set_address(g, me, &address);
+    gossip_node_set_name(g, &me->hostname, optional_text(config->cluster_announce_hostname));
+    gossip_node_set_name(g, &me->nodename, optional_text(config->cluster_announce_human_nodename));
+    gossip_node_set_flags(g, me, NODE_NO_FAILOVER,
+                          config->cluster_replica_no_failover ? NODE_NO_FAILOVER : 0);
+    if (g->version != version)
+        gossip_heartbeat_broadcast(g);
+}
+
+void gossip_configure(struct gossip *g, const struct config *config) {
+    struct gossip_settings *s = &g->settings;
+    int64_t factor = config->cluster_replica_validity_factor;
+    g->version += s->requires_coverage != config->cluster_require_full_coverage;
+    s->timeout_ms = gossip_clamp(config->cluster_node_timeout, 0, INT32_MAX); /* products cannot overflow */
+    s->ping_interval_ms = config->cluster_ping_interval ? config->cluster_ping_interval : s->timeout_ms / 2;
+    s->data_age_max_ms =
+        factor ? (int64_t)config->repl_ping_replica_period * 1000 + s->timeout_ms * (factor + 1) : 0;
+    s->migration_barrier = (unsigned)config->cluster_migration_barrier;
+    s->allows_migration = config->cluster_allow_replica_migration;
+    s->requires_coverage = config->cluster_require_full_coverage;
+    s->send_bytes_max = config->cluster_link_sendbuf_limit;
+    s->endpoint = config->cluster_preferred_endpoint_type;
+    configure_myself(g, config);
+}
+
+void gossip_set_clock(struct gossip *g, int64_t now_ms, int64_t wall_ms) {
+    g->now_ms = now_ms;
+    g->wall_offset_ms = wall_ms - now_ms;
+}
+
+void gossip_tick(struct gossip *g) {
+    gossip_expire_bans(g);
+    gossip_health_tick(g);
+    gossip_failover_migrate(g);
+    if (!g->is_up)
+        gossip_health_evaluate(g);
+    if (g->manual.replica && g->manual.has_offset)
+        gossip_heartbeat_ping(g, g->manual.replica);
+}
+
+int gossip_tick_ms(const struct gossip *g) {
+    return g->manual.deadline_ms != 0 ? MANUAL_FAILOVER_TICK_MS : TICK_MS;
+}
+
+static void update_role(struct gossip *g) {
+    const struct gossip_node *primary = g->myself->primary;
+    struct gossip_role role = {
+        .serial = g->role.serial + 1, .is_replica = primary != NULL, .is_paused = g->manual.replica != NULL};
+    if (primary)
+        role.primary = primary->address;
+    if (role.is_replica != g->role.is_replica || role.is_paused != g->role.is_paused ||
+        !gossip_address_equal(&role.primary, &g->role.primary)) {
+        g->role = role;
+        g->version++;
+    }
+}
+
+void gossip_flush(struct gossip *g) {
+    gossip_failover_run(g);
+    update_role(g);
+    if (g->evaluated_version != g->version)
+        gossip_health_evaluate(g);
+    gossip_link_flush_all(g);
+}
+
+void gossip_report(struct gossip *g, const struct gossip_progress *progress) {
+    update_role(g);
+    if (progress->role_serial != g->role.serial)
+        return;
+    if (!g->role.is_replica || !progress->is_complete)
+        g->replicated_ms = 0;
+    else if (progress->link_idle_ms >= 0)
+        g->replicated_ms = g->now_ms - progress->link_idle_ms;
+    g->myself->offset = g->role.is_replica && g->replicated_ms == 0 ? 0 : progress->offset;
+    if (g->role.is_paused)
+        g->manual.has_offset = true;
+}
+
+void gossip_publish(struct gossip *g, const struct gossip_message *message) {
+    struct bus_packet packet;
+    const struct gossip_node *primary = gossip_primary_of(g->myself);
+    if (message->channel.len + message->payload.len > BUS_PAYLOAD_BYTES_MAX) {
+        gossip_log(g, LOGLEVEL_WARNING,
+                   "A published message exceeds 1 GiB and reaches only this node's subscribers");
+        return;
+    }
+    gossip_packet_init(g, message->is_sharded ? BUS_PUBLISH_SHARD : BUS_PUBLISH, &packet);
+    packet.channel = message->channel;
+    packet.message = message->payload;
+    if (!message->is_sharded) {
+        gossip_link_broadcast(g, &packet);
+        return;
+    }
+    gossip_link_send(primary->outbound, &packet);
+    GOSSIP_EACH_REPLICA(node, primary) {
+        gossip_link_send(node->outbound, &packet);
+    }
+}
+
+uint64_t gossip_version(const struct gossip *g) {
+    return g->version;
+}
+
+struct gossip_role gossip_role(const struct gossip *g) {
+    return g->role;
+}
+
+void gossip_take_lost_slots(struct gossip *g, struct slot_set *slots_out) {
+    *slots_out = g->lost;
+    g->lost = (struct slot_set){0};
+}
+
+const char *gossip_secret(const struct gossip *g) {
+    return g->secret;
+}

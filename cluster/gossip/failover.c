@@ -1,0 +1,232 @@
+/* failover.c: a replica replaces its primary with the votes of a majority of the primaries that have slots.
+ *
+ *   I1  a voter votes once per epoch, and last_vote_epoch is durable before the vote leaves (gossip.h). Two majorities
+ *       intersect, so an epoch has at most one winner.
+ *   I2  a vote is refused to a replica whose claim is outdated, so the winner takes no slots from a newer owner.
+ *
+ * The delays only make it likely that the replica with the most data asks first, and alone. */
+#include "cluster/gossip/failover.h"
+
+#include "cluster/gossip/heartbeat.h"
+#include "cluster/gossip/link.h"
+#include "cluster/gossip/node.h"
+#include "cluster/gossip/ownership.h"
+
+#include <inttypes.h>
+
+enum {
+    ELECTION_DELAY_MS = 500, /* for FAIL to reach the voters; as much again is random */
+    RANK_DELAY_MS = 1000,
+    ELECTION_MS_MIN = 2000,
+    MANUAL_MS = 5000, /* the primary pauses twice as long, to outlast the replica's attempt */
+    ORPHAN_MS = 5000,
+};
+
+/* ---- the voter ---- */
+
+static const char *find_refusal(struct gossip *g, const struct gossip_node *candidate,
+                                const struct bus_packet *p) {
+    const struct gossip_node *primary = candidate->primary;
+    bool is_manual = p->options & BUS_FORCE_VOTE;
+    if (p->current_epoch < g->current_epoch)
+        return "its epoch is outdated";
+    if (g->last_vote_epoch >= g->current_epoch) /* I1 */
+        return "already voted in this epoch";
+    if (!primary)
+        return "it is not a replica of a known primary";
+    if (!is_manual && !(primary->flags & NODE_FAIL))
+        return "its primary is up";
+    if (!is_manual && primary->voted_ms && g->now_ms - primary->voted_ms < 2 * g->settings.timeout_ms)
+        return "recently voted to replace its primary";
+    return gossip_ownership_refute(g, candidate, &p->claim) ? "its slots have a newer owner" : NULL; /* I2 */
+}
+
+static void on_vote_request(struct gossip *g, struct gossip_node *candidate, const struct bus_packet *p) {
+    const char *refusal = find_refusal(g, candidate, p);
+    gossip_log(g, LOGLEVEL_NOTICE, "Vote for %s in epoch %" PRIu64 " %s%s", candidate->id, p->current_epoch,
+               refusal ? "refused: " : "granted", refusal ? refusal : "");
+    if (refusal)
+        return;
+    struct bus_packet vote;
+    gossip_raise_epoch(g, &g->last_vote_epoch, g->current_epoch);
+    candidate->primary->voted_ms = g->now_ms;
+    gossip_packet_init(g, BUS_VOTE, &vote);
+    gossip_link_send(candidate->outbound, &vote);
+}
+
+/* ---- the candidate ---- */
+
+static void promote(struct gossip *g, uint64_t epoch) {
+    struct gossip_node *me = g->myself, *old = me->primary;
+    gossip_log(g, LOGLEVEL_NOTICE, "Replacing the primary %s in epoch %" PRIu64, old->id, epoch);
+    gossip_node_make_primary(g, me);
+    gossip_slots_assign(g, gossip_node_slots(old), me);
+    gossip_raise_epoch(g, &me->config_epoch, epoch);
+    g->replicated_ms = 0;
+    g->manual = (struct gossip_manual_failover){0};
+    g->election = (struct gossip_election){0};
+    gossip_heartbeat_broadcast(g);
+}
+
+/* Delays the election for each sibling that has turned out to have more data. */
+static void update_rank(struct gossip *g) {
+    unsigned rank = 0;
+    GOSSIP_EACH_REPLICA(node, g->myself->primary) {
+        rank += !(node->flags & NODE_NO_FAILOVER) && node->offset > g->myself->offset;
+    }
+    for (; g->election.rank < rank; g->election.rank++)
+        g->election.start_ms += RANK_DELAY_MS;
+}
+
+static void schedule_election(struct gossip *g) {
+    g->election = (struct gossip_election){.start_ms = g->now_ms};
+    if (g->manual.is_ready)
+        return;
+    g->election.start_ms += ELECTION_DELAY_MS + (int64_t)rng_below(&g->rng, ELECTION_DELAY_MS);
+    GOSSIP_EACH_REPLICA(node, g->myself->primary) {
+        gossip_heartbeat_send(node->outbound, BUS_PONG); /* with our offset */
+    }
+}
+
+static void request_votes(struct gossip *g) {
+    struct bus_packet packet;
+    g->election.epoch = ++g->current_epoch;
+    g->version++;
+    gossip_log(g, LOGLEVEL_NOTICE, "Requesting votes in epoch %" PRIu64 " (rank %u, offset %" PRId64 ")",
+               g->election.epoch, g->election.rank, g->myself->offset);
+    gossip_packet_init(g, BUS_VOTE_REQUEST, &packet);
+    if (g->manual.is_ready)
+        packet.options |= BUS_FORCE_VOTE;
+    gossip_link_broadcast(g, &packet);
+}
+
+static bool is_candidate(struct gossip *g) {
+    const struct gossip_node *primary = g->myself->primary;
+    int64_t age_max_ms = g->settings.data_age_max_ms;
+    if (!primary || primary->slot_count == 0 || g->is_restarting)
+        return false;
+    if (g->manual.is_ready)
+        return true;
+    if (!(primary->flags & NODE_FAIL) || (g->myself->flags & NODE_NO_FAILOVER))
+        return false;
+    if (age_max_ms == 0 || (g->replicated_ms != 0 && g->now_ms - g->replicated_ms <= age_max_ms))
+        return true;
+    if (!g->election.is_refusal_logged)
+        gossip_log(g, LOGLEVEL_WARNING,
+                   "Not replacing the failed primary: the data is incomplete or older than "
+                   "cluster-replica-validity-factor allows. CLUSTER FAILOVER FORCE overrides this.");
+    g->election.is_refusal_logged = true;
+    return false;
+}
+
+static void run_election(struct gossip *g) {
+    struct gossip_election *e = &g->election;
+    int64_t duration_ms = gossip_clamp(2 * g->settings.timeout_ms, ELECTION_MS_MIN, INT64_MAX);
+    if (e->start_ms == 0 || g->now_ms - e->start_ms > 2 * duration_ms)
+        schedule_election(g);
+    if (e->epoch == 0 && !g->manual.is_ready)
+        update_rank(g);
+    if (g->now_ms < e->start_ms || g->now_ms - e->start_ms > duration_ms)
+        return;
+    if (e->epoch == 0)
+        request_votes(g);
+    else if (e->votes >= gossip_quorum(g))
+        promote(g, e->epoch);
+}
+
+static void on_vote(struct gossip *g, struct gossip_node *voter, uint64_t epoch) {
+    if (epoch == g->election.epoch && voter->slot_count != 0 && voter->vote_epoch != epoch) {
+        voter->vote_epoch = epoch;
+        g->election.votes++;
+    }
+}
+
+/* ---- manual failover ---- */
+
+void gossip_failover_start(struct gossip *g, enum gossip_failover_mode mode) {
+    g->manual = (struct gossip_manual_failover){.deadline_ms = g->now_ms + MANUAL_MS,
+                                                .is_ready = mode == FAILOVER_FORCE};
+    g->election = (struct gossip_election){0};
+    if (mode == FAILOVER_TAKEOVER) {
+        promote(g, ++g->current_epoch);
+    } else if (mode == FAILOVER_COORDINATED) {
+        struct bus_packet packet;
+        gossip_packet_init(g, BUS_MANUAL_START, &packet);
+        gossip_link_send(g->myself->primary->outbound, &packet);
+    }
+}
+
+void gossip_failover_on_packet(struct gossip *g, struct gossip_node *sender,
+                               const struct bus_packet *packet) {
+    struct gossip_node *me = g->myself;
+    if (g->manual.deadline_ms != 0 && sender == me->primary && (packet->options & BUS_PAUSED)) {
+        g->manual.has_offset = true;
+        g->manual.offset = packet->offset;
+    }
+    if (packet->type == BUS_VOTE_REQUEST && me->slot_count != 0) {
+        on_vote_request(g, sender, packet);
+    } else if (packet->type == BUS_VOTE) {
+        on_vote(g, sender, packet->current_epoch);
+    } else if (packet->type == BUS_MANUAL_START && sender->primary == me && !gossip_is_replica(me)) {
+        gossip_log(g, LOGLEVEL_NOTICE, "Pausing writes for a manual failover to %s", sender->id);
+        g->manual =
+            (struct gossip_manual_failover){.deadline_ms = g->now_ms + 2 * MANUAL_MS, .replica = sender};
+    }
+}
+
+void gossip_failover_run(struct gossip *g) {
+    struct gossip_manual_failover *manual = &g->manual;
+    if (manual->deadline_ms != 0 && g->now_ms > manual->deadline_ms) {
+        gossip_log(g, LOGLEVEL_WARNING, "Manual failover timed out.");
+        *manual = (struct gossip_manual_failover){0};
+    }
+    if (!manual->is_ready && manual->has_offset && g->replicated_ms != 0 &&
+        g->myself->offset == manual->offset) {
+        manual->is_ready = true;
+        g->election = (struct gossip_election){0};
+    }
+    if (is_candidate(g))
+        run_election(g);
+}
+
+/* ---- replica migration ---- */
+
+static unsigned count_working_replicas(const struct gossip_node *primary) {
+    unsigned count = 0;
+    GOSSIP_EACH_REPLICA(node, primary) {
+        count += !(node->flags & NODE_FAILING);
+    }
+    return count;
+}
+
+/* Every replica computes the same spare: the smallest ID among the replicas of the best-covered primaries. */
+static bool is_spare(const struct gossip *g, unsigned our_count) {
+    GOSSIP_EACH_NODE(node, g) {
+        if (!node->primary || ((node->flags | node->primary->flags) & NODE_FAILING))
+            continue;
+        unsigned count = count_working_replicas(node->primary);
+        if (count > our_count || (count == our_count && strcmp(node->id, g->myself->id) < 0))
+            return false;
+    }
+    return true;
+}
+
+void gossip_failover_migrate(struct gossip *g) {
+    const struct gossip_node *primary = g->myself->primary;
+    unsigned count = primary && !(primary->flags & NODE_FAILING) ? count_working_replicas(primary) : 0;
+    bool may_leave =
+        g->settings.allows_migration && g->is_up && count >= 2 && count > g->settings.migration_barrier;
+    struct gossip_node *target = NULL;
+    GOSSIP_EACH_NODE(node, g) {
+        if (!may_leave || node->slot_count == 0 ||
+            (node->flags & (NODE_WANTS_REPLICAS | NODE_FAIL)) != NODE_WANTS_REPLICAS ||
+            count_working_replicas(node) != 0)
+            node->orphaned_ms = 0;
+        else if (node->orphaned_ms == 0)
+            node->orphaned_ms = g->now_ms;
+        else if (g->now_ms - node->orphaned_ms > ORPHAN_MS)
+            target = node;
+    }
+    if (target && is_spare(g, count))
+        gossip_ownership_follow(g, target, "it has no working replica");
+}

@@ -1,0 +1,150 @@
+/* gossip.h: membership, failure detection, slot ownership and failover of Redis Cluster, as a deterministic state
+ * machine. It interoperates with nodes of Redis and Valkey.
+ *
+ * The host repeats these steps:
+ *   1. gossip_set_clock, then any inputs: bytes from links, commands, gossip_tick.
+ *   2. gossip_flush, which passes the output to gossip_env.
+ *   3. If gossip_version has changed, it makes gossip_export durable. Only then may that output reach the network, and
+ *      gossip_role and gossip_view take effect.
+ *
+ * Thread: one at a time. gossip_env must not call back. Arguments are borrowed for the call unless stated otherwise. */
+#pragma once
+
+#include "cluster/gossip/bus.h"
+#include "cluster/view/cluster_view.h"
+#include "core/command/command.h"
+#include "core/config/config.h"
+#include "core/resp/resp_write.h"
+
+struct gossip;
+struct gossip_link;
+
+/* A message of PUBLISH or SPUBLISH. */
+struct gossip_message {
+    bool is_sharded;
+    struct bytes channel, payload;
+};
+
+struct gossip_env {
+    /* Only gossip_tick, gossip_flush and gossip_disconnect call the socket functions. */
+
+    /* Starts connecting to the bus port and gives a handle; NULL on failure. `ip` may be a hostname. Until `close`, the
+     * host reports input with gossip_link_receive and failure with gossip_link_close. */
+    void *(*connect)(void *ctx, struct gossip_link *link, const struct bus_address *to);
+    /* Copies the data, which may be empty, and returns how many bytes the socket has still to send. */
+    size_t (*send)(void *ctx, void *socket, struct bytes data);
+    /* Takes the handle. */
+    void (*close)(void *ctx, void *socket);
+
+    /* Passes another node's message to the local subscribers. Only gossip_link_receive calls it. */
+    void (*deliver)(void *ctx, const struct gossip_message *message);
+    void (*log)(void *ctx, enum loglevel level, const char *text);
+};
+
+struct gossip_options {
+    const struct gossip_env *env; /* borrowed, like ctx, for the lifetime */
+    void *ctx;
+    uint64_t seed;      /* of IDs and all random choices */
+    const char *secret; /* BUS_ID_CHARS unpredictable hex digits */
+    uint16_t bus_port;  /* where the host listens */
+    int64_t now_ms;     /* both clocks start here, at the Unix time */
+};
+
+/* Gives a primary without slots that knows no other node. Call gossip_load, if there is a file, and then
+ * gossip_configure.  */
+struct gossip *gossip_new(const struct gossip_options *options);
+void gossip_free(struct gossip *g);
+
+/* Closes all links at once, as gossip_free does. */
+void gossip_disconnect(struct gossip *g);
+
+/* Reads a nodes.conf of Basalt, Redis or Valkey. False: the reason is appended, and `g` must be freed. */
+bool gossip_load(struct gossip *g, struct bytes text, struct buf *error_out);
+
+/* ---- inputs ---- */
+
+/* Copies the directives that it uses. */
+void gossip_configure(struct gossip *g, const struct config *config);
+
+/* now_ms is monotonic and drives the timers. wall_ms is the Unix time, for packets and replies. */
+void gossip_set_clock(struct gossip *g, int64_t now_ms, int64_t wall_ms);
+
+/* Runs all timers. Call it every gossip_tick_ms, which any input may change. */
+void gossip_tick(struct gossip *g);
+int gossip_tick_ms(const struct gossip *g);
+
+/* Takes an accepted socket and returns its link. */
+struct gossip_link *gossip_link_accept(struct gossip *g, void *socket, const char *peer_ip,
+                                       const char *local_ip);
+
+/* Handles bytes from a link, split anywhere. A malformed packet is logged and closes the link. */
+void gossip_link_receive(struct gossip_link *link, struct bytes data);
+
+/* Ignores further input; gossip_flush closes the socket and frees the link. Accepts NULL and closed links. */
+void gossip_link_close(struct gossip_link *link);
+
+/* Sends a message to all other nodes, or to those of this node's shard. */
+void gossip_publish(struct gossip *g, const struct gossip_message *message);
+
+/* The state of the data, which the host reports about once per tick. */
+struct gossip_progress {
+    uint64_t role_serial; /* of the role that the host has reached; a report for an earlier role is ignored */
+    int64_t offset;       /* in the replication stream */
+    bool is_complete; /* a replica's data is that of `offset`: it has neither diverged nor begun to load */
+    int64_t link_idle_ms; /* since a replica last received data; -1: the link is down */
+};
+
+void gossip_report(struct gossip *g, const struct gossip_progress *progress);
+
+/* Ends an atomic import: takes the slots under a new epoch and tells all nodes. False on a replica. */
+bool gossip_claim_slots(struct gossip *g, const struct slot_set *slots);
+
+/* At start-up: a primary takes the unassigned slots that it has keys in. Those of other nodes count as lost,
+ * unless they are being imported. */
+void gossip_adopt_keys(struct gossip *g, const struct slot_set *with_keys);
+
+/* A subcommand of CLUSTER with valid arity. */
+struct gossip_request {
+    enum command_id id;
+    int argc;
+    const struct bytes *argv;
+    struct resp_out *out;
+    bool has_keys;           /* SETSLOT: in that slot; REPLICATE, RESET, FLUSHSLOTS: in any */
+    struct bytes extra_info; /* INFO: lines to append */
+};
+
+/* Runs the command and writes exactly one reply. */
+void gossip_command(struct gossip *g, const struct gossip_request *request);
+
+/* DEBUG CLUSTERLINK KILL and DEBUG DROP-CLUSTER-PACKET-FILTER, with valid arity. */
+void gossip_debug(struct gossip *g, const struct gossip_request *request);
+
+/* ---- outputs ---- */
+
+/* Acts on the inputs so far, passes queued packets to the sockets and closes the links that have ended. */
+void gossip_flush(struct gossip *g);
+
+/* Increases whenever the file, the role or the view may have changed. */
+uint64_t gossip_version(const struct gossip *g);
+
+/* Appends the text of nodes.conf. */
+void gossip_export(const struct gossip *g, struct buf *text);
+
+/* The replication role that the host must take. */
+struct gossip_role {
+    uint64_t serial; /* increases with every change */
+    bool is_replica;
+    bool is_paused;             /* a primary must hold writes and stop its stream, for a manual failover */
+    struct bus_address primary; /* a replica's; the IP address may be unknown */
+};
+
+struct gossip_role gossip_role(const struct gossip *g);
+
+/* Gives the view for redirections. */
+struct cluster_view *gossip_view(const struct gossip *g);
+
+/* Moves out the slots whose keys the host must delete, after it has applied the role and the view. */
+void gossip_take_lost_slots(struct gossip *g, struct slot_set *slots_out);
+
+/* The password of internal connections: the smallest secret of all nodes. Borrowed until the next input. */
+const char *gossip_secret(const struct gossip *g);

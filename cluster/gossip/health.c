@@ -1,0 +1,157 @@
+/* health.c: a node is suspected (PFAIL) after a node timeout without an answer, and has failed (FAIL) once a majority
+ * of the voters has said so within two timeouts. Only FAIL allows an election. */
+#include "cluster/gossip/health.h"
+
+#include "cluster/gossip/heartbeat.h"
+#include "cluster/gossip/link.h"
+#include "cluster/gossip/node.h"
+
+enum {
+    RANDOM_PING_PERIOD_MS = 1000,
+    RANDOM_PING_SAMPLES = 5,
+    HANDSHAKE_MS_MIN = 1000,
+    CLOCK_SKEW_MS_MAX = 500,
+    RESTART_MS = 2000,
+    REJOIN_MS_MIN = 500,
+    REJOIN_MS_MAX = 5000,
+};
+
+unsigned gossip_health_count_reports(const struct gossip *g, const struct gossip_node *node) {
+    const struct gossip_failure_report *reports = (const void *)node->reports.ptr;
+    unsigned count = 0;
+    for (size_t i = 0; i < node->reports.len / sizeof *reports; i++)
+        count += reports[i].reporter->slot_count != 0 &&
+                 g->now_ms - reports[i].at_ms <= 2 * g->settings.timeout_ms;
+    return count;
+}
+
+void gossip_health_mark_failed(struct gossip *g, struct gossip_node *node,
+                               const struct gossip_node *reporter) {
+    if (!node || (node->flags & (NODE_FAIL | NODE_MYSELF)))
+        return;
+    gossip_log(g, LOGLEVEL_NOTICE, "Node %s (%.*s) has failed, according to %s", node->id,
+               (int)node->nodename.len, node->nodename.len ? node->nodename.ptr : "",
+               reporter == g->myself ? "a majority" : reporter->id);
+    gossip_node_set_flags(g, node, NODE_FAILING, NODE_FAIL);
+    node->failed_ms = g->now_ms;
+}
+
+static void check_quorum(struct gossip *g, struct gossip_node *node) {
+    if (!(node->flags & NODE_PFAIL) ||
+        gossip_health_count_reports(g, node) + (g->myself->slot_count != 0) < gossip_quorum(g))
+        return;
+    struct bus_packet packet;
+    gossip_health_mark_failed(g, node, g->myself);
+    gossip_packet_init(g, BUS_FAIL, &packet);
+    memcpy(packet.subject, node->id, BUS_ID_CHARS);
+    gossip_link_broadcast(g, &packet);
+}
+
+/* A primary with slots stays failed for a while, so that an election in progress can finish. */
+void gossip_health_on_pong(struct gossip *g, struct gossip_node *node) {
+    node->pong_ms = g->now_ms;
+    node->ping_ms = 0;
+    if (node->flags & NODE_FAIL) {
+        if (node->slot_count != 0 && g->now_ms - node->failed_ms <= 2 * g->settings.timeout_ms)
+            return;
+        gossip_log(g, LOGLEVEL_NOTICE, "Node %s is reachable again", node->id);
+    }
+    gossip_node_set_flags(g, node, NODE_FAILING, 0);
+}
+
+void gossip_health_on_entry(struct gossip *g, const struct gossip_node *sender, struct gossip_node *node,
+                            const struct bus_entry *entry) {
+    gossip_node_report(g, node, sender, sender->slot_count != 0 && (entry->flags & NODE_FAILING));
+    if (entry->flags & NODE_FAILING) {
+        check_quorum(g, node);
+    } else if (node->flags & NODE_FAILING) {
+        if (!(entry->flags & NODE_NO_ADDRESS) && entry->address.ip[0])
+            gossip_node_set_address(g, node, &entry->address);
+    } else if (node->ping_ms == 0 && gossip_health_count_reports(g, node) == 0) {
+        /* Another node's recent PONG saves us a PING. Without this, traffic grows with the square of the size. */
+        int64_t pong_ms = (int64_t)entry->pong_s * 1000 - g->wall_offset_ms;
+        if (pong_ms > node->pong_ms && pong_ms <= g->now_ms + CLOCK_SKEW_MS_MAX)
+            node->pong_ms = pong_ms;
+    }
+}
+
+static void ping_random_node(struct gossip *g) {
+    struct gossip_node *oldest = NULL;
+    g->random_ping_ms = g->now_ms;
+    for (int i = 0; i < RANDOM_PING_SAMPLES; i++) {
+        struct gossip_node *node = g->nodes[rng_below(&g->rng, g->node_count)];
+        if (node->outbound && node->ping_ms == 0 && (!oldest || node->pong_ms < oldest->pong_ms))
+            oldest = node;
+    }
+    if (oldest)
+        gossip_heartbeat_ping(g, oldest);
+}
+
+static void monitor(struct gossip *g, struct gossip_node *node) {
+    int64_t timeout_ms = g->settings.timeout_ms;
+    if (!node->outbound) {
+        if (!(node->flags & NODE_NO_ADDRESS))
+            gossip_link_connect(g, node);
+        gossip_heartbeat_ping(g, node);
+    } else if (node->ping_ms == 0 && g->now_ms - node->pong_ms > g->settings.ping_interval_ms) {
+        gossip_heartbeat_ping(g, node);
+    }
+    if (node->ping_ms == 0 || (node->flags & NODE_HANDSHAKE))
+        return;
+    /* The link may be broken although the node is not. If the node is sending, the PING may just be queued behind
+     * messages, so it gets longer. */
+    int64_t waited_ms = g->now_ms - node->ping_ms;
+    int64_t silent_ms = gossip_clamp(g->now_ms - node->input_ms, 0, waited_ms);
+    int64_t age_ms = node->outbound ? g->now_ms - node->outbound->created_ms : 0;
+    if ((silent_ms > timeout_ms / 2 && age_ms > timeout_ms) ||
+        (waited_ms > 4 * timeout_ms && age_ms > 4 * timeout_ms))
+        gossip_link_close(node->outbound);
+    if (silent_ms > timeout_ms && !(node->flags & NODE_FAILING)) {
+        gossip_log(g, LOGLEVEL_VERBOSE, "Node %s does not answer", node->id);
+        gossip_node_set_flags(g, node, NODE_PFAIL, NODE_PFAIL);
+        check_quorum(g, node);
+    }
+}
+
+void gossip_health_tick(struct gossip *g) {
+    int64_t handshake_ms = gossip_clamp(g->settings.timeout_ms, HANDSHAKE_MS_MIN, INT64_MAX);
+    unsigned all_flags = 0;
+    if (g->is_restarting)
+        g->down_until_ms = g->now_ms + RESTART_MS;
+    g->is_restarting = false;
+    GOSSIP_EACH_NODE(node, g) {
+        if ((node->flags & NODE_HANDSHAKE) && g->now_ms - node->created_ms > handshake_ms) {
+            gossip_log(g, LOGLEVEL_NOTICE, "The cluster handshake with %s:%d timed out", node->address.ip,
+                       node->address.bus_port);
+            gossip_node_remove(g, node);
+        } else if (node != g->myself) {
+            monitor(g, node);
+            all_flags |= node->flags;
+        }
+    }
+    g->has_suspects = (all_flags & NODE_PFAIL) != 0;
+    if (g->now_ms - g->random_ping_ms >= RANDOM_PING_PERIOD_MS)
+        ping_random_node(g);
+    gossip_link_close_anonymous(g, g->now_ms - 2 * handshake_ms);
+}
+
+void gossip_health_evaluate(struct gossip *g) {
+    unsigned covered = 0, reachable = 0;
+    GOSSIP_EACH_NODE(node, g) {
+        covered += node->flags & NODE_FAIL ? 0 : node->slot_count;
+        reachable += node->slot_count != 0 && !(node->flags & NODE_FAILING);
+    }
+    bool has_majority = reachable >= gossip_quorum(g);
+    if (!has_majority && g->size != 0)
+        g->down_until_ms = g->now_ms + gossip_clamp(g->settings.timeout_ms, REJOIN_MS_MIN, REJOIN_MS_MAX);
+    bool is_up = has_majority && !g->is_restarting &&
+                 (covered == KEYHASH_SLOT_COUNT || !g->settings.requires_coverage) &&
+                 (g->is_up || gossip_is_replica(g->myself) || g->now_ms >= g->down_until_ms);
+    if (is_up != g->is_up) {
+        gossip_log(g, is_up ? LOGLEVEL_NOTICE : LOGLEVEL_WARNING, "Cluster state changed: %s",
+                   is_up ? "ok" : "fail");
+        g->is_up = is_up;
+        g->version++;
+    }
+    g->evaluated_version = g->version;
+}

@@ -1,0 +1,137 @@
+/* link.c: sending and closing only mark a link as pending, so commands can do both on a thread without sockets. */
+#include "cluster/gossip/link.h"
+
+#include "cluster/gossip/node.h"
+#include "core/base/mem.h"
+
+#include <stdio.h>
+
+/* An inbound link carries only PONGs, so its limit applies even without cluster-link-sendbuf-limit. */
+enum { INBOUND_SEND_BYTES_MAX = 8 << 20, ANONYMOUS_LINKS_MAX = 2048 };
+
+static struct gossip_link *new_link(struct gossip *g) {
+    struct gossip_link *link = mem_alloc(sizeof *link);
+    *link = (struct gossip_link){.gossip = g, .created_ms = g->now_ms, .input_ms = g->now_ms};
+    g->link_count++;
+    return link;
+}
+
+static void mark_pending(struct gossip_link *link) {
+    if (!link_is_linked(&link->pending))
+        link_push_back(&link->gossip->pending_links, &link->pending);
+}
+
+void gossip_link_connect(struct gossip *g, struct gossip_node *node) {
+    struct gossip_link *link = node->outbound = new_link(g);
+    link->node = node;
+    link->socket = g->env->connect(g->ctx, link, &node->address);
+    if (!link->socket)
+        gossip_link_close(link);
+}
+
+struct gossip_link *gossip_link_accept(struct gossip *g, void *socket, const char *peer_ip,
+                                       const char *local_ip) {
+    struct gossip_link *link = new_link(g);
+    link->is_inbound = true;
+    link->socket = socket;
+    snprintf(link->peer_ip, sizeof link->peer_ip, "%s", peer_ip);
+    snprintf(link->local_ip, sizeof link->local_ip, "%s", local_ip);
+    link_push_back(&g->anonymous_links, &link->anonymous);
+    if (g->link_count > 2 * g->node_count + ANONYMOUS_LINKS_MAX)
+        gossip_link_close(CONTAINER_OF(g->anonymous_links.next, struct gossip_link, anonymous));
+    return link;
+}
+
+void gossip_link_identify(struct gossip_link *link, struct gossip_node *node) {
+    gossip_link_close(node->inbound);
+    link_remove(&link->anonymous);
+    link->node = node;
+    node->inbound = link;
+}
+
+void gossip_link_close(struct gossip_link *link) {
+    if (!link)
+        return;
+    if (link->node)
+        *(link->is_inbound ? &link->node->inbound : &link->node->outbound) = NULL;
+    link->node = NULL;
+    link->is_closed = true;
+    link_remove(&link->anonymous);
+    mark_pending(link);
+}
+
+void gossip_link_close_anonymous(struct gossip *g, int64_t before_ms) {
+    for (struct link *at = g->anonymous_links.next; at != &g->anonymous_links;) {
+        struct gossip_link *link = CONTAINER_OF(at, struct gossip_link, anonymous);
+        at = at->next;
+        if (link->input_ms < before_ms)
+            gossip_link_close(link);
+    }
+}
+
+void gossip_packet_init(const struct gossip *g, enum bus_type type, struct bus_packet *packet_out) {
+    const struct gossip_node *me = g->myself, *primary = gossip_primary_of(me);
+    *packet_out = (struct bus_packet){
+        .type = (uint16_t)type,
+        .flags = (uint16_t)me->flags,
+        .options =
+            (uint8_t)(BUS_HAS_EXTENSIONS | (g->manual.replica && g->manual.has_offset ? BUS_PAUSED : 0)),
+        .is_cluster_down = !g->is_up,
+        .address = me->address,
+        .current_epoch = g->current_epoch,
+        .offset = me->offset,
+        .claim = {primary->config_epoch, *gossip_node_slots(primary)},
+    };
+    memcpy(packet_out->sender, me->id, BUS_ID_CHARS);
+    if (me->primary)
+        memcpy(packet_out->primary, primary->id, BUS_ID_CHARS);
+    if (!g->settings.announces_ip)
+        packet_out->address.ip[0] = '\0';
+}
+
+void gossip_link_send(struct gossip_link *link, const struct bus_packet *packet) {
+    if (!link || link->is_closed)
+        return;
+    bus_encode(&link->out, packet);
+    link->gossip->sent[packet->type]++;
+    mark_pending(link);
+}
+
+void gossip_link_broadcast(struct gossip *g, const struct bus_packet *packet) {
+    GOSSIP_EACH_NODE(node, g) {
+        if (!(node->flags & NODE_HANDSHAKE))
+            gossip_link_send(node->outbound, packet);
+    }
+}
+
+/* The limit applies to what earlier flushes have left, so a burst that the socket accepts does not exceed it. */
+static void flush_link(struct gossip *g, struct gossip_link *link) {
+    uint64_t limit = link->is_inbound ? INBOUND_SEND_BYTES_MAX : g->settings.send_bytes_max;
+    link->unsent_bytes = g->env->send(g->ctx, link->socket, buf_bytes(&link->out));
+    if (limit != 0 && link->unsent_bytes > link->out.len && link->unsent_bytes - link->out.len > limit) {
+        gossip_log(g, LOGLEVEL_WARNING, "Closing the cluster link with %s: %zu unsent bytes exceed the limit",
+                   link->node ? link->node->id : link->peer_ip, link->unsent_bytes);
+        g->overflow_count++;
+        gossip_link_close(link);
+    }
+    buf_deinit(&link->out);
+}
+
+void gossip_link_flush_all(struct gossip *g) {
+    for (struct link *at = g->pending_links.next; at != &g->pending_links;) {
+        struct gossip_link *link = CONTAINER_OF(at, struct gossip_link, pending);
+        at = at->next;
+        if (!link->is_closed)
+            flush_link(g, link);
+        if (link->is_closed || link->unsent_bytes == 0)
+            link_remove(&link->pending);
+        if (!link->is_closed)
+            continue;
+        if (link->socket)
+            g->env->close(g->ctx, link->socket);
+        buf_deinit(&link->in);
+        buf_deinit(&link->out);
+        mem_free(link);
+        g->link_count--;
+    }
+}

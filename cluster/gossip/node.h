@@ -1,0 +1,58 @@
+/* node.h: the node table, the slot table and the log. Every change increases gossip.version. */
+#pragma once
+
+#include "cluster/gossip/state.h"
+
+void gossip_log(const struct gossip *g, enum loglevel level, const char *format, ...) ATTR_PRINTF(3, 4);
+
+/* Writes BUS_ID_SIZE bytes. */
+void gossip_random_id(struct gossip *g, char *id_out);
+
+/* Finds nodes in a handshake too, by their placeholder. */
+struct gossip_node *gossip_node_find(const struct gossip *g, struct bytes id);
+
+/* `id` has BUS_ID_CHARS and is not in use; NULL means a random one. Adding returns NULL at GOSSIP_NODES_MAX. */
+struct gossip_node *gossip_node_add(struct gossip *g, const char *id, unsigned flags);
+void gossip_node_rename(struct gossip *g, struct gossip_node *node, const char *id);
+
+/* Frees the node and clears all references to it. gossip_node_free only frees. */
+void gossip_node_remove(struct gossip *g, struct gossip_node *node);
+void gossip_node_free(struct gossip_node *node);
+
+/* Starts a handshake, unless one with this address is in progress. False at GOSSIP_NODES_MAX. */
+bool gossip_node_meet(struct gossip *g, const struct bus_address *address, unsigned flags);
+
+/* Replaces the flags in `mask` with those of `flags`. */
+void gossip_node_set_flags(struct gossip *g, struct gossip_node *node, unsigned mask, unsigned flags);
+void gossip_node_set_name(struct gossip *g, struct buf *name, struct bytes text);
+
+/* Reconnects if the address differs. */
+void gossip_node_set_address(struct gossip *g, struct gossip_node *node, const struct bus_address *address);
+bool gossip_address_equal(const struct bus_address *a, const struct bus_address *b);
+
+void gossip_node_make_primary(struct gossip *g, struct gossip_node *node);
+
+/* Unassigns its slots. `primary` is NULL if unknown. */
+void gossip_node_make_replica(struct gossip *g, struct gossip_node *node, struct gossip_node *primary);
+
+/* Returns whether the two replicate the same data, or did before a failover. */
+bool gossip_node_shares_shard(const struct gossip_node *a, const struct gossip_node *b);
+
+/* Records that `reporter` can or cannot reach the node. */
+void gossip_node_report(struct gossip *g, struct gossip_node *node, const struct gossip_node *reporter,
+                        bool is_failing);
+
+/* Never NULL. */
+const struct slot_set *gossip_node_slots(const struct gossip_node *node);
+
+/* `owner` is a primary, or NULL to unassign. `slots` may be a node's own set. */
+void gossip_slot_assign(struct gossip *g, unsigned slot, struct gossip_node *owner);
+void gossip_slots_assign(struct gossip *g, const struct slot_set *slots, struct gossip_node *owner);
+
+/* Sets where a slot is migrating to and importing from; either may be NULL. */
+void gossip_slot_open(struct gossip *g, unsigned slot, struct gossip_node *to, struct gossip_node *from);
+
+/* Keeps gossip from adding this ID for a while, and tells the other nodes to forget it. */
+void gossip_ban(struct gossip *g, const char *id, uint64_t ttl_s);
+bool gossip_is_banned(const struct gossip *g, struct bytes id);
+void gossip_expire_bans(struct gossip *g);

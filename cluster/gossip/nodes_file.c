@@ -1,0 +1,276 @@
+/* nodes_file.c: one line per node, then the epochs, as in Redis:
+ *
+ *   ID IP:PORT@BUS[,HOSTNAME[,KEY=VALUE...]] FLAGS PRIMARY|- PING PONG EPOCH connected|disconnected [SLOTS...]
+ *   vars currentEpoch N lastVoteEpoch N
+ *
+ * SLOTS are `5`, `0-5460`, `[5->-ID]` (migrating) or `[5-<-ID]` (importing). Lines refer to later ones, so the first
+ * pass only creates the nodes. The last line is required: a truncated file could make the node vote twice. */
+#include "cluster/gossip/nodes_file.h"
+
+#include "cluster/gossip/node.h"
+
+#include <inttypes.h>
+
+static const struct {
+    unsigned flag;
+    const char *name;
+} flag_names[] = {
+    {NODE_MYSELF, "myself"},
+    {NODE_PRIMARY, "master"},
+    {NODE_REPLICA, "slave"},
+    {NODE_PFAIL, "fail?"},
+    {NODE_FAIL, "fail"},
+    {NODE_HANDSHAKE, "handshake"},
+    {NODE_NO_ADDRESS, "noaddr"},
+    {NODE_NO_FAILOVER, "nofailover"},
+    {0, "noflags"},
+};
+
+/* ---- writing ---- */
+
+static void put_slots(const struct gossip *g, const struct gossip_node *node, struct buf *text) {
+    GOSSIP_EACH_SLOT(slot, gossip_node_slots(node)) {
+        unsigned last = slot_set_range_last(node->slots, slot);
+        buf_printf(text, " %u", slot);
+        if (last != slot)
+            buf_printf(text, "-%u", last);
+        slot = last;
+    }
+    if (node != g->myself)
+        return;
+    GOSSIP_EACH_SLOT(slot, &g->open) {
+        if (g->migrating[slot])
+            buf_printf(text, " [%u->-%s]", slot, g->migrating[slot]->id);
+        else
+            buf_printf(text, " [%u-<-%s]", slot, g->importing[slot]->id);
+    }
+}
+
+void gossip_put_node(const struct gossip *g, const struct gossip_node *node, bool is_file, struct buf *text) {
+    char separator = ' ';
+    buf_printf(text, "%s %s:%d@%d%s", node->id, node->address.ip, node->address.port, node->address.bus_port,
+               is_file || node->hostname.len != 0 ? "," : "");
+    buf_put_bytes(text, buf_bytes(&node->hostname));
+    if (is_file)
+        buf_printf(text, ",tls-port=%d,shard-id=%s", node->address.tls_port, node->shard_id);
+    if (is_file && node->nodename.len != 0)
+        buf_printf(text, ",nodename=%.*s", (int)node->nodename.len, node->nodename.ptr);
+    for (size_t i = 0; i < COUNT_OF(flag_names); i++) {
+        if (node->flags & flag_names[i].flag) {
+            buf_printf(text, "%c%s", separator, flag_names[i].name);
+            separator = ',';
+        }
+    }
+    buf_printf(text, " %s %" PRId64 " %" PRId64 " %" PRIu64 " %s", node->primary ? node->primary->id : "-",
+               gossip_wall_ms(g, node->ping_ms), gossip_wall_ms(g, node->pong_ms),
+               gossip_primary_of(node)->config_epoch,
+               node->outbound || node == g->myself ? "connected" : "disconnected");
+    put_slots(g, node, text);
+}
+
+void gossip_export(const struct gossip *g, struct buf *text) {
+    GOSSIP_EACH_NODE(node, g) {
+        if (node->flags & NODE_HANDSHAKE)
+            continue;
+        gossip_put_node(g, node, true, text);
+        buf_put_char(text, '\n');
+    }
+    buf_printf(text, "vars currentEpoch %" PRIu64 " lastVoteEpoch %" PRIu64 "\n", g->current_epoch,
+               g->last_vote_epoch);
+}
+
+/* ---- reading ---- */
+
+struct loader {
+    struct gossip *gossip;
+    bool has_myself, has_epochs;
+};
+
+/* Removes and returns the text before the separator, or all of it. */
+static struct bytes take_field(struct bytes *rest, char separator) {
+    const char *end = memchr(rest->ptr, separator, rest->len);
+    struct bytes field = bytes_of(rest->ptr, end ? (size_t)(end - rest->ptr) : rest->len);
+    size_t used = field.len + (end != NULL);
+    *rest = bytes_of(rest->ptr + used, rest->len - used);
+    return field;
+}
+
+static bool parse_below(struct bytes text, unsigned bound, uint16_t *value_out) {
+    uint64_t value = 0;
+    bool is_valid = num_parse_uint(text, &value) && value < bound;
+    *value_out = (uint16_t)value;
+    return is_valid;
+}
+
+static bool parse_port(struct bytes text, uint16_t *port_out) {
+    return parse_below(text, UINT16_MAX + 1, port_out);
+}
+
+static bool parse_flags(struct bytes text, unsigned *flags_out) {
+    *flags_out = 0;
+    do {
+        struct bytes name = take_field(&text, ',');
+        size_t i = 0;
+        while (!bytes_is_word(name, flag_names[i].name))
+            if (++i == COUNT_OF(flag_names))
+                return false;
+        *flags_out |= flag_names[i].flag;
+    } while (text.len != 0);
+    return !(*flags_out & NODE_HANDSHAKE) && (~*flags_out & (NODE_PRIMARY | NODE_REPLICA));
+}
+
+/* Unknown keys belong to other servers and are dropped. */
+static bool parse_attribute(struct gossip *g, struct gossip_node *node, struct bytes value) {
+    struct bytes key = take_field(&value, '=');
+    if (bytes_is_word(key, "tls-port"))
+        return parse_port(value, &node->address.tls_port);
+    if (bytes_is_word(key, "tcp-port")) {
+        node->address.tls_port = node->address.port;
+        return parse_port(value, &node->address.port);
+    }
+    if (bytes_is_word(key, "nodename") && bus_is_name(value))
+        gossip_node_set_name(g, &node->nodename, value);
+    if (bytes_is_word(key, "shard-id")) {
+        if (!bus_is_id(value))
+            return false;
+        memcpy(node->shard_id, value.ptr, value.len);
+    }
+    return true;
+}
+
+static bool parse_address(struct gossip *g, struct gossip_node *node, struct bytes text) {
+    struct bytes bus_port = take_field(&text, ','), hostname = take_field(&text, ',');
+    struct bytes endpoint = take_field(&bus_port, '@');
+    const char *colon = memrchr(endpoint.ptr, ':', endpoint.len);
+    size_t ip_len = colon ? (size_t)(colon - endpoint.ptr) : 0;
+    if (!colon || !bus_is_ip(bytes_of(endpoint.ptr, ip_len)) || !bus_is_name(hostname))
+        return false;
+    memcpy(node->address.ip, endpoint.ptr, ip_len);
+    gossip_node_set_name(g, &node->hostname, hostname);
+    bool is_valid = parse_port(bytes_of(colon + 1, endpoint.len - ip_len - 1), &node->address.port);
+    node->address.bus_port = (uint16_t)(node->address.port + BUS_PORT_OFFSET);
+    while (is_valid && text.len != 0)
+        is_valid = parse_attribute(g, node, take_field(&text, ','));
+    return is_valid && (bus_port.len == 0 || parse_port(bus_port, &node->address.bus_port));
+}
+
+static const char *load_epochs(struct loader *l, struct bytes line) {
+    bool has_current = false, has_vote = false;
+    while (line.len != 0) {
+        struct bytes name = take_field(&line, ' '), value = take_field(&line, ' ');
+        if (bytes_is_word(name, "currentEpoch"))
+            has_current = num_parse_uint(value, &l->gossip->current_epoch);
+        else if (bytes_is_word(name, "lastVoteEpoch"))
+            has_vote = num_parse_uint(value, &l->gossip->last_vote_epoch);
+    }
+    l->has_epochs = has_current && has_vote;
+    return l->has_epochs ? NULL : "invalid epochs";
+}
+
+static const char *load_node(struct loader *l, struct bytes line) {
+    struct gossip *g = l->gossip;
+    struct bytes id = take_field(&line, ' ');
+    if (bytes_is_word(id, "vars"))
+        return load_epochs(l, line);
+    struct bytes address = take_field(&line, ' ');
+    unsigned flags;
+    if (!bus_is_id(id) || gossip_node_find(g, id))
+        return "invalid or repeated node ID";
+    if (!parse_flags(take_field(&line, ' '), &flags) ||
+        ((flags & NODE_MYSELF) && (l->has_myself || (flags & NODE_FAILING))))
+        return "invalid flags";
+    struct gossip_node *node = flags & NODE_MYSELF ? g->myself : gossip_node_add(g, id.ptr, 0);
+    if (!node)
+        return "too many nodes";
+    gossip_node_rename(g, node, id.ptr);
+    l->has_myself |= node == g->myself;
+    node->flags = flags & NODE_REPLICA ? flags : flags | NODE_PRIMARY;
+    node->failed_ms = g->now_ms;
+    return parse_address(g, node, address) ? NULL : "invalid address";
+}
+
+static bool load_open_slot(struct gossip *g, struct bytes text) {
+    uint16_t slot;
+    take_field(&text, '[');
+    if (!parse_below(take_field(&text, '-'), KEYHASH_SLOT_COUNT, &slot))
+        return false;
+    struct bytes arrow = take_field(&text, '-');
+    struct gossip_node *peer = gossip_node_find(g, take_field(&text, ']'));
+    bool is_migrating = bytes_is_word(arrow, ">");
+    if (!gossip_is_replica(g->myself)) /* Valkey's replicas also list them */
+        gossip_slot_open(g, slot, is_migrating ? peer : NULL, is_migrating ? NULL : peer);
+    return peer && text.len == 0 && (is_migrating || bytes_is_word(arrow, "<"));
+}
+
+static bool load_slots(struct gossip *g, struct gossip_node *node, struct bytes text) {
+    uint16_t first, last;
+    if (text.len != 0 && text.ptr[0] == '[')
+        return node == g->myself && load_open_slot(g, text);
+    struct bytes rest = text, start = take_field(&rest, '-');
+    if (gossip_is_replica(node) || !parse_below(start, KEYHASH_SLOT_COUNT, &first) ||
+        !parse_below(start.len == text.len ? start : rest, KEYHASH_SLOT_COUNT, &last))
+        return false;
+    for (unsigned slot = first; slot <= last; slot++) {
+        if (g->owners[slot])
+            return false;
+        gossip_slot_assign(g, slot, node);
+    }
+    return first <= last;
+}
+
+static const char *load_relations(struct loader *l, struct bytes line) {
+    enum { ID, ADDRESS, FLAGS, PRIMARY, PING, PONG, EPOCH, LINK, FIELD_COUNT };
+    struct gossip *g = l->gossip;
+    struct bytes fields[FIELD_COUNT];
+    int64_t unused;
+    for (size_t i = 0; i < FIELD_COUNT; i++)
+        fields[i] = take_field(&line, ' ');
+    struct gossip_node *node = gossip_node_find(g, fields[ID]),
+                       *primary = gossip_node_find(g, fields[PRIMARY]);
+    if (!node) /* the epochs */
+        return NULL;
+    if (primary ? primary == node || !gossip_is_replica(node)
+                : !bytes_is_word(fields[PRIMARY], "-") || (node == g->myself && gossip_is_replica(node)))
+        return "invalid primary";
+    if (!num_parse_int(fields[PING], &unused) || !num_parse_int(fields[PONG], &unused) ||
+        !num_parse_uint(fields[EPOCH], &node->config_epoch))
+        return "invalid number";
+    if (!bytes_is_word(fields[LINK], "connected") && !bytes_is_word(fields[LINK], "disconnected"))
+        return "invalid link state";
+    gossip_raise_epoch(g, &g->current_epoch, node->config_epoch);
+    if (primary)
+        gossip_node_make_replica(g, node, primary);
+    if (primary && node != g->myself)
+        node->config_epoch = 0; /* the line has its primary's */
+    while (line.len != 0)
+        if (!load_slots(g, node, take_field(&line, ' ')))
+            return "invalid or repeated slots";
+    return NULL;
+}
+
+static bool load_lines(struct loader *l, struct bytes text,
+                       const char *(*load)(struct loader *, struct bytes), struct buf *error_out) {
+    for (size_t number = 1; text.len != 0; number++) {
+        struct bytes line = take_field(&text, '\n');
+        const char *error = line.len != 0 ? load(l, line) : NULL;
+        if (error) {
+            buf_printf(error_out, "line %zu: %s", number, error);
+            return false;
+        }
+    }
+    return true;
+}
+
+bool gossip_load(struct gossip *g, struct bytes text, struct buf *error_out) {
+    struct loader l = {.gossip = g};
+    if (text.len == 0) /* Redis creates an empty file to lock it */
+        return true;
+    if (!load_lines(&l, text, load_node, error_out))
+        return false;
+    if (!l.has_myself || !l.has_epochs || text.ptr[text.len - 1] != '\n') {
+        buf_printf(error_out, "%s", l.has_myself ? "the end is missing" : "no node has the flag myself");
+        return false;
+    }
+    g->is_restarting = g->node_count > 1;
+    return load_lines(&l, text, load_relations, error_out);
+}

@@ -1,0 +1,174 @@
+/* ownership.c: a slot belongs to the claimant with the highest config epoch. Elections produce unique epochs. Epochs
+ * taken without one may collide; then the node with the smaller ID takes another. So all nodes that can communicate
+ * converge to the same owners. */
+#include "cluster/gossip/ownership.h"
+
+#include "cluster/gossip/heartbeat.h"
+#include "cluster/gossip/link.h"
+#include "cluster/gossip/node.h"
+
+#include <inttypes.h>
+
+void gossip_ownership_follow(struct gossip *g, struct gossip_node *primary, const char *reason) {
+    struct gossip_node *me = g->myself;
+    gossip_log(g, LOGLEVEL_NOTICE, "Becoming a replica of %s: %s", primary->id, reason);
+    if (!gossip_node_shares_shard(me, primary))
+        g->replicated_ms = me->offset = 0; /* our data must not win an election there */
+    GOSSIP_EACH_SLOT(slot, &g->open) {
+        gossip_slot_open(g, slot, NULL, NULL);
+    }
+    gossip_node_make_replica(g, me, primary);
+    g->lost = (struct slot_set){0};
+    g->manual = (struct gossip_manual_failover){0};
+    g->election = (struct gossip_election){0};
+    g->role.serial++; /* also for the same primary, to restart replication that has stopped */
+    g->version++;
+    gossip_heartbeat_broadcast(g);
+}
+
+bool gossip_ownership_bump_epoch(struct gossip *g) {
+    if (g->myself->config_epoch != 0 && g->myself->config_epoch == g->current_epoch)
+        return false;
+    g->myself->config_epoch = ++g->current_epoch;
+    g->version++;
+    return true;
+}
+
+/* Writes the claimed slots that we do not attribute to the node. */
+static void find_new_slots(const struct gossip_node *node, const struct bus_claim *claim,
+                           struct slot_set *slots_out) {
+    const struct slot_set *known = gossip_node_slots(node);
+    for (size_t i = 0; i < COUNT_OF(known->words); i++)
+        slots_out->words[i] = claim->slots.words[i] & ~known->words[i];
+}
+
+/* A slot that its owner stops claiming stays assigned, which keeps the cluster up until the next owner's claim arrives.
+ * That claim then wins even if the old owner's epoch has grown in the meantime. */
+static void note_disowned(struct gossip *g, const struct gossip_node *owner, const struct bus_claim *claim) {
+    const struct slot_set *known = gossip_node_slots(owner);
+    for (size_t i = 0; i < COUNT_OF(known->words); i++)
+        g->disowned.words[i] =
+            (g->disowned.words[i] & ~known->words[i]) | (known->words[i] & ~claim->slots.words[i]);
+}
+
+static bool yields_to(const struct gossip *g, unsigned slot, uint64_t epoch) {
+    const struct gossip_node *owner = g->owners[slot];
+    if (owner == g->myself && g->importing[slot])
+        return false;
+    return !owner || owner->config_epoch < epoch || slot_set_has(&g->disowned, slot);
+}
+
+static void apply_claim(struct gossip *g, struct gossip_node *owner, const struct bus_claim *claim) {
+    const struct gossip_node *ours = gossip_primary_of(g->myself);
+    unsigned count_before = ours->slot_count;
+    struct slot_set slots;
+    gossip_node_make_primary(g, owner);
+    gossip_raise_epoch(g, &owner->config_epoch, claim->epoch);
+    gossip_raise_epoch(g, &g->current_epoch, claim->epoch);
+    note_disowned(g, owner, claim);
+    find_new_slots(owner, claim, &slots);
+    GOSSIP_EACH_SLOT(slot, &slots) {
+        if (!yields_to(g, slot, claim->epoch))
+            continue;
+        if (g->owners[slot] == g->myself)
+            slot_set_add(&g->lost, slot);
+        gossip_slot_assign(g, slot, owner);
+    }
+    if (count_before != 0 && ours->slot_count == 0 &&
+        (g->settings.allows_migration || owner->slot_count == count_before ||
+         gossip_node_shares_shard(ours, owner)))
+        gossip_ownership_follow(g, owner, "it has taken over the last slot of this shard");
+}
+
+void gossip_ownership_on_update(struct gossip *g, struct gossip_node *owner, const struct bus_claim *claim) {
+    if (owner && !(owner->flags & (NODE_MYSELF | NODE_HANDSHAKE)) && claim->epoch > owner->config_epoch)
+        apply_claim(g, owner, claim);
+}
+
+static void send_update(struct gossip *g, const struct gossip_node *to, const struct gossip_node *owner) {
+    struct bus_packet packet;
+    gossip_packet_init(g, BUS_UPDATE, &packet);
+    memcpy(packet.subject, owner->id, BUS_ID_CHARS);
+    packet.update.epoch = owner->config_epoch;
+    for (size_t i = 0; i < COUNT_OF(owner->slots->words); i++)
+        packet.update.slots.words[i] = owner->slots->words[i] & ~g->disowned.words[i];
+    gossip_link_send(to->outbound, &packet);
+}
+
+bool gossip_ownership_refute(struct gossip *g, const struct gossip_node *sender,
+                             const struct bus_claim *claim) {
+    const struct gossip_node *claimant = gossip_primary_of(sender);
+    struct slot_set slots = claim->slots;
+    if (claimant->config_epoch <= claim->epoch)
+        find_new_slots(claimant, claim, &slots);
+    GOSSIP_EACH_SLOT(slot, &slots) {
+        const struct gossip_node *owner = g->owners[slot];
+        if (owner && owner->config_epoch > claim->epoch && !slot_set_has(&g->disowned, slot)) {
+            send_update(g, sender, owner);
+            return true;
+        }
+    }
+    return false;
+}
+
+static void on_primary(struct gossip *g, struct gossip_node *sender, const struct bus_claim *claim) {
+    struct gossip_node *me = g->myself;
+    if (sender->primary && slot_set_next(&claim->slots, 0) == KEYHASH_SLOT_COUNT)
+        gossip_random_id(g, sender->shard_id); /* it was reset, not promoted */
+    apply_claim(g, sender, claim);
+    if (gossip_is_replica(me) || claim->epoch != me->config_epoch || strcmp(me->id, sender->id) > 0)
+        return;
+    me->config_epoch = ++g->current_epoch;
+    g->version++;
+    gossip_log(g, LOGLEVEL_VERBOSE, "Node %s had the same config epoch; ours is now %" PRIu64, sender->id,
+               me->config_epoch);
+}
+
+static void on_replica(struct gossip *g, struct gossip_node *sender, const struct bus_packet *packet) {
+    struct gossip_node *primary = gossip_node_find(g, bytes_cstr(packet->primary));
+    if (primary && (primary->flags & NODE_HANDSHAKE))
+        primary = NULL;
+    /* A replaced primary may reach us before its successor does. Its header has the successor's claim. */
+    if (sender->slot_count != 0)
+        gossip_ownership_on_update(g, primary, &packet->claim);
+    gossip_node_make_replica(g, sender, primary);
+}
+
+void gossip_ownership_on_heartbeat(struct gossip *g, struct gossip_node *sender,
+                                   const struct bus_packet *packet) {
+    /* A packet can be overtaken on the other link or by an UPDATE, and would then undo a promotion. */
+    if (packet->current_epoch < sender->seen_epoch || packet->current_epoch < sender->config_epoch)
+        return;
+    sender->seen_epoch = packet->current_epoch;
+    if (packet->primary[0])
+        on_replica(g, sender, packet);
+    else
+        on_primary(g, sender, &packet->claim);
+    gossip_ownership_refute(g, sender, &packet->claim);
+    struct gossip_node *top = g->myself->primary ? g->myself->primary->primary : NULL;
+    if (top && (top->flags & NODE_PRIMARY))
+        gossip_ownership_follow(g, top, "our primary has become its replica");
+}
+
+bool gossip_claim_slots(struct gossip *g, const struct slot_set *slots) {
+    if (gossip_is_replica(g->myself))
+        return false;
+    gossip_slots_assign(g, slots, g->myself);
+    gossip_ownership_bump_epoch(g);
+    gossip_heartbeat_broadcast(g);
+    return true;
+}
+
+void gossip_adopt_keys(struct gossip *g, const struct slot_set *with_keys) {
+    if (gossip_is_replica(g->myself))
+        return;
+    GOSSIP_EACH_SLOT(slot, with_keys) {
+        if (g->owners[slot] == g->myself || g->importing[slot])
+            continue;
+        if (g->owners[slot])
+            slot_set_add(&g->lost, slot);
+        else
+            gossip_slot_assign(g, slot, g->myself);
+        g->version++;
+    }
+}

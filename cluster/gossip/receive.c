@@ -1,0 +1,179 @@
+/* receive.c: splits input into packets, identifies the sender and dispatches. An unknown node gets a PONG and, after
+ * MEET, a handshake; nothing else that it says is believed. */
+#include "cluster/gossip/failover.h"
+#include "cluster/gossip/health.h"
+#include "cluster/gossip/heartbeat.h"
+#include "cluster/gossip/link.h"
+#include "cluster/gossip/node.h"
+#include "cluster/gossip/ownership.h"
+
+enum { DROP_ALL_TYPES = -2 };
+
+/* Returns the sender, or NULL if it is unknown or this node itself. May close the link. */
+static struct gossip_node *identify_sender(struct gossip *g, struct gossip_link *link,
+                                           const struct bus_packet *p) {
+    struct gossip_node *expected = link->node, *sender = gossip_node_find(g, bytes_cstr(p->sender));
+    bool is_peer = sender && !(sender->flags & (NODE_MYSELF | NODE_HANDSHAKE));
+    if (!expected) {
+        if (is_peer)
+            gossip_link_identify(link, sender);
+    } else if ((expected->flags & NODE_HANDSHAKE) && !sender) {
+        gossip_node_rename(g, expected, p->sender);
+        expected->flags = p->primary[0] ? NODE_REPLICA : NODE_PRIMARY;
+        gossip_log(g, LOGLEVEL_NOTICE, "Met node %s at %s:%d", p->sender, expected->address.ip,
+                   p->address.port);
+    } else if (expected->flags & NODE_HANDSHAKE) {
+        if (is_peer && (sender->flags & (NODE_FAILING | NODE_NO_ADDRESS)))
+            gossip_node_set_address(g, sender, &expected->address);
+        gossip_node_remove(g, expected);
+    } else if (expected != sender) {
+        gossip_log(g, LOGLEVEL_NOTICE, "Node %s now has the address of %s", p->sender, expected->id);
+        if (!link->is_inbound)
+            gossip_node_set_address(g, expected, &(struct bus_address){0});
+        gossip_link_close(link);
+    }
+    return link->node;
+}
+
+/* PING or MEET on an inbound link shows both the sender's address and ours. */
+static void learn_addresses(struct gossip *g, const struct gossip_link *link, const struct bus_packet *p) {
+    struct bus_address ours = g->myself->address, theirs = p->address;
+    if (!g->settings.announces_ip && (p->type == BUS_MEET || !ours.ip[0])) {
+        memcpy(ours.ip, link->local_ip, sizeof ours.ip);
+        gossip_node_set_address(g, g->myself, &ours);
+    }
+    if (!theirs.ip[0])
+        memcpy(theirs.ip, link->peer_ip, sizeof theirs.ip);
+    if (link->node)
+        gossip_node_set_address(g, link->node, &theirs);
+    else if (p->type == BUS_MEET)
+        gossip_node_meet(g, &theirs, 0);
+}
+
+static void on_entries(struct gossip *g, const struct gossip_node *sender, struct bytes entries) {
+    for (struct bus_entry entry; bus_next_entry(&entries, &entry);) {
+        struct bytes id = bytes_of(entry.id, BUS_ID_CHARS);
+        struct gossip_node *node = gossip_node_find(g, id);
+        if (node) {
+            if (node != g->myself && node != sender)
+                gossip_health_on_entry(g, sender, node, &entry);
+        } else if (!(entry.flags & (NODE_NO_ADDRESS | NODE_HANDSHAKE)) && !gossip_is_banned(g, id)) {
+            node = gossip_node_add(g, entry.id,
+                                   (entry.flags & NODE_REPLICA ? NODE_REPLICA : NODE_PRIMARY) |
+                                       (entry.flags & NODE_FAIL));
+            if (node)
+                gossip_node_set_address(g, node, &entry.address);
+        }
+    }
+}
+
+static void on_forgotten(struct gossip *g, const struct gossip_node *sender, struct bus_extension extension) {
+    struct gossip_node *node = gossip_node_find(g, extension.text);
+    if (!node || node == sender || node == g->myself || node == g->myself->primary)
+        return;
+    gossip_ban(g, node->id, extension.ttl_s);
+    gossip_node_remove(g, node);
+}
+
+/* A replica has its primary's shard ID, whatever it says: those of a Redis 7.0 primary each invent one. */
+static void on_shard_id(struct gossip *g, struct gossip_node *sender, struct bytes id) {
+    if (sender->primary || bytes_equal(id, bytes_cstr(sender->shard_id)))
+        return;
+    memcpy(sender->shard_id, id.ptr, id.len);
+    GOSSIP_EACH_REPLICA(node, sender) {
+        memcpy(node->shard_id, id.ptr, id.len);
+    }
+    g->version++;
+}
+
+static void on_extensions(struct gossip *g, struct gossip_node *sender, struct bytes extensions) {
+    struct bytes hostname = BYTES_NONE, nodename = BYTES_NONE;
+    for (struct bus_extension e; bus_next_extension(&extensions, &e);) {
+        switch (e.type) {
+        case BUS_EXT_HOSTNAME: hostname = e.text; break;
+        case BUS_EXT_NODENAME: nodename = e.text; break;
+        case BUS_EXT_FORGOTTEN: on_forgotten(g, sender, e); break;
+        case BUS_EXT_SHARD_ID: on_shard_id(g, sender, e.text); break;
+        case BUS_EXT_SECRET:
+            if (memcmp(e.text.ptr, g->secret, BUS_ID_CHARS) < 0)
+                memcpy(g->secret, e.text.ptr, BUS_ID_CHARS);
+            break;
+        case BUS_EXT_OTHER: break;
+        }
+    }
+    gossip_node_set_name(g, &sender->hostname, hostname);
+    gossip_node_set_name(g, &sender->nodename, nodename);
+}
+
+static void on_peer_packet(struct gossip *g, struct gossip_node *sender, const struct bus_packet *p) {
+    sender->input_ms = g->now_ms;
+    sender->offset = p->offset;
+    gossip_raise_epoch(g, &g->current_epoch, p->current_epoch);
+    if (bus_is_heartbeat(p->type)) {
+        sender->has_extensions = p->options & BUS_HAS_EXTENSIONS;
+        sender->is_valkey = p->flags & NODE_VALKEY;
+        gossip_node_set_flags(g, sender, NODE_NO_FAILOVER, p->flags);
+        on_entries(g, sender, p->entries);
+        gossip_ownership_on_heartbeat(g, sender, p);
+        on_extensions(g, sender, p->extensions);
+    } else if (p->type == BUS_FAIL) {
+        gossip_health_mark_failed(g, gossip_node_find(g, bytes_cstr(p->subject)), sender);
+    } else if (p->type == BUS_UPDATE) {
+        gossip_ownership_on_update(g, gossip_node_find(g, bytes_cstr(p->subject)), &p->update);
+    } else if (p->type == BUS_PUBLISH || p->type == BUS_PUBLISH_SHARD) {
+        g->env->deliver(g->ctx,
+                        &(struct gossip_message){p->type == BUS_PUBLISH_SHARD, p->channel, p->message});
+    }
+    gossip_failover_on_packet(g, sender, p);
+}
+
+static void on_packet(struct gossip *g, struct gossip_link *link, const struct bus_packet *p) {
+    if (p->type >= BUS_TYPE_COUNT || p->type == g->dropped_type || g->dropped_type == DROP_ALL_TYPES)
+        return;
+    g->received[p->type]++;
+    struct gossip_node *sender = identify_sender(g, link, p);
+    if (sender)
+        on_peer_packet(g, sender, p);
+    if (sender && !link->is_inbound && p->type == BUS_PONG)
+        gossip_health_on_pong(g, sender);
+    if (link->is_inbound && (p->type == BUS_PING || p->type == BUS_MEET)) {
+        learn_addresses(g, link, p);
+        gossip_heartbeat_send(link, BUS_PONG);
+    }
+}
+
+/* Handles the first packet and returns its length; 0 if it is incomplete or malformed. */
+static size_t read_packet(struct gossip_link *link, struct bytes data) {
+    struct bus_packet packet;
+    size_t len;
+    if (link->is_closed || data.len < BUS_PREFIX_BYTES)
+        return 0;
+    const char *error = bus_check_prefix(data.ptr, &len);
+    if (!error && !link->node && len > BUS_CONTROL_BYTES_MAX)
+        error = "too long for an unknown node";
+    if (!error && data.len < len)
+        return 0;
+    if (!error && !(error = bus_decode(bytes_of(data.ptr, len), &packet))) {
+        on_packet(link->gossip, link, &packet);
+        return len;
+    }
+    gossip_log(link->gossip, LOGLEVEL_WARNING,
+               "Closing the cluster link with %s after a malformed packet: %s",
+               link->is_inbound ? link->peer_ip : link->node->address.ip, error);
+    gossip_link_close(link);
+    return 0;
+}
+
+void gossip_link_receive(struct gossip_link *link, struct bytes data) {
+    size_t used = 0;
+    if (link->is_closed || data.len == 0)
+        return;
+    link->input_ms = link->gossip->now_ms;
+    buf_put_bytes(&link->in, data);
+    for (size_t len; (len = read_packet(link, bytes_of(link->in.ptr + used, link->in.len - used))) != 0;)
+        used += len;
+    if (used == link->in.len)
+        buf_deinit(&link->in);
+    else if (used != 0)
+        buf_consume(&link->in, used);
+}

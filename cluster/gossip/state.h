@@ -1,0 +1,181 @@
+/* state.h: the data structures of the cluster state machine. Times are those of gossip.now_ms; 0 means never.
+ *
+ *   I1  owners[s] == n exactly if n->slots contains s. Only primaries own slots.
+ *   I2  n->primary == p exactly if n is on p->replicas. Then n has NODE_REPLICA; p may briefly have it too.
+ *   I3  only gossip_flush frees a link, so a handler may close the link that it is reading. */
+#pragma once
+
+#include "cluster/gossip/gossip.h"
+#include "core/base/keyhash.h"
+#include "core/base/link.h"
+#include "core/base/rng.h"
+#include "core/ds/hashtable.h"
+
+enum { GOSSIP_NODES_MAX = 16384, GOSSIP_BAN_S = 60 };
+
+struct gossip_link {
+    struct gossip *gossip;
+    struct gossip_node *node; /* NULL: closed, or inbound from an unknown node */
+    void *socket;
+    struct link pending;   /* on gossip.pending_links */
+    struct link anonymous; /* on gossip.anonymous_links */
+    bool is_inbound, is_closed;
+    int64_t created_ms, input_ms;
+    struct buf in, out;
+    size_t unsent_bytes;
+    char peer_ip[BUS_IP_SIZE], local_ip[BUS_IP_SIZE]; /* inbound only */
+};
+
+/* A primary's statement that it cannot reach a node. */
+struct gossip_failure_report {
+    const struct gossip_node *reporter;
+    int64_t at_ms;
+};
+
+struct gossip_node {
+    unsigned flags; /* enum bus_node_flag */
+    unsigned slot_count;
+    struct gossip_link *outbound; /* carries everything that we send, except answers to heartbeats */
+    int64_t ping_ms;              /* of the oldest unanswered PING */
+    int64_t pong_ms, input_ms, failed_ms, created_ms;
+    struct gossip_link *inbound;
+
+    struct hashtable_node by_id;
+    char id[BUS_ID_SIZE], shard_id[BUS_ID_SIZE];
+    struct bus_address address;
+    bool has_extensions, is_valkey;
+    struct buf hostname, nodename;
+    unsigned index; /* in gossip.nodes */
+
+    struct gossip_node *primary; /* NULL also for a replica whose primary is unknown */
+    struct link replicas, sibling;
+    struct slot_set *slots; /* NULL until it has owned one */
+    uint64_t config_epoch;
+    uint64_t seen_epoch; /* the highest current epoch that it has sent */
+    int64_t offset;
+
+    struct buf reports;  /* array of struct gossip_failure_report */
+    uint64_t vote_epoch; /* of our last election that it voted in */
+    int64_t voted_ms;    /* when we last voted to replace it */
+    int64_t orphaned_ms; /* since when it has had no working replica */
+    uint64_t heartbeat;  /* the last one that had an entry for it */
+};
+
+/* A forgotten node, which gossip must not add again. */
+struct gossip_ban {
+    char id[BUS_ID_SIZE];
+    int64_t until_ms;
+};
+
+struct gossip_election {
+    int64_t start_ms; /* when votes are requested */
+    uint64_t epoch;   /* 0 until then */
+    unsigned rank, votes;
+    bool is_refusal_logged;
+};
+
+struct gossip_manual_failover {
+    int64_t deadline_ms;         /* 0: there is none */
+    struct gossip_node *replica; /* on the primary: the one that asked */
+    bool has_offset;             /* the primary has paused */
+    int64_t offset;              /* on the replica: where it paused */
+    bool is_ready;               /* on the replica: it may request votes */
+};
+
+/* The cluster-* directives. */
+struct gossip_settings {
+    int64_t timeout_ms, ping_interval_ms;
+    int64_t data_age_max_ms; /* 0: no limit */
+    unsigned migration_barrier;
+    bool allows_migration, requires_coverage, announces_ip;
+    uint64_t send_bytes_max; /* 0: no limit */
+    enum cluster_endpoint endpoint;
+};
+
+struct gossip {
+    const struct gossip_env *env;
+    void *ctx;
+    struct gossip_settings settings;
+    struct rng rng;
+    uint64_t hash_seed;
+    uint16_t bus_port;
+    char secret[BUS_ID_SIZE];
+    int64_t now_ms, wall_offset_ms;
+    uint64_t version, evaluated_version;
+
+    struct gossip_node *myself, **nodes;
+    unsigned node_count;
+    struct hashtable by_id;
+    struct buf bans; /* array of struct gossip_ban */
+    uint64_t current_epoch, last_vote_epoch;
+
+    struct link pending_links;   /* closed, or with output */
+    struct link anonymous_links; /* inbound, without a node */
+    unsigned link_count;
+    uint64_t heartbeat_count;
+    int64_t random_ping_ms;
+    int64_t dropped_type; /* DEBUG DROP-CLUSTER-PACKET-FILTER; -1: none, -2: all */
+    uint64_t sent[BUS_TYPE_COUNT], received[BUS_TYPE_COUNT], overflow_count;
+
+    bool is_up;            /* cluster_state */
+    bool is_restarting;    /* from loading a file with other nodes until the first tick */
+    bool has_suspects;     /* false: no node has NODE_PFAIL */
+    unsigned size;         /* primaries with slots; they are the voters */
+    int64_t down_until_ms; /* a primary waits until then to learn whether it was replaced */
+    int64_t replicated_ms; /* when a replica's data was last known to be current */
+    struct gossip_role role;
+    struct gossip_election election;
+    struct gossip_manual_failover manual;
+
+    struct slot_set disowned; /* the owner no longer claims them */
+    struct slot_set lost;     /* see gossip_take_lost_slots */
+    struct slot_set open;     /* in `migrating` or `importing` */
+    struct gossip_node *owners[KEYHASH_SLOT_COUNT];
+    struct gossip_node *migrating[KEYHASH_SLOT_COUNT], *importing[KEYHASH_SLOT_COUNT];
+};
+
+/* Iterates over all nodes, including this one. The body may remove the current node. */
+#define GOSSIP_EACH_NODE(node, g)                                                                            \
+    for (struct gossip_node **node##_at = (g)->nodes + (g)->node_count, *node;                               \
+         node##_at != (g)->nodes && (node = *--node##_at, true);)
+
+#define GOSSIP_EACH_REPLICA(node, of)                                                                        \
+    for (struct gossip_node *node = gossip_replica_after(of, &(of)->replicas); node;                         \
+         node = gossip_replica_after(of, &node->sibling))
+
+#define GOSSIP_EACH_SLOT(slot, set)                                                                          \
+    for (unsigned slot = slot_set_next(set, 0); slot < KEYHASH_SLOT_COUNT;                                   \
+         slot = slot_set_next(set, slot + 1))
+
+static inline struct gossip_node *gossip_replica_after(const struct gossip_node *of, const struct link *at) {
+    return at->next == &of->replicas ? NULL : CONTAINER_OF(at->next, struct gossip_node, sibling);
+}
+
+/* The node whose slots and epoch this one advertises. */
+static inline const struct gossip_node *gossip_primary_of(const struct gossip_node *node) {
+    return node->primary ? node->primary : node;
+}
+
+static inline bool gossip_is_replica(const struct gossip_node *node) {
+    return (node->flags & NODE_REPLICA) != 0;
+}
+
+static inline unsigned gossip_quorum(const struct gossip *g) {
+    return g->size / 2 + 1;
+}
+
+static inline int64_t gossip_wall_ms(const struct gossip *g, int64_t at_ms) {
+    return at_ms ? at_ms + g->wall_offset_ms : 0;
+}
+
+static inline int64_t gossip_clamp(int64_t value, int64_t min, int64_t max) {
+    return value < min ? min : value > max ? max : value;
+}
+
+/* Raises a persistent epoch to at least `value`. */
+static inline void gossip_raise_epoch(struct gossip *g, uint64_t *epoch, uint64_t value) {
+    if (value > *epoch) {
+        *epoch = value;
+        g->version++;
+    }
+}

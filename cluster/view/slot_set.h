@@ -1,0 +1,45 @@
+/* slot_set.h: a set of hash slots. A zeroed set is empty. */
+#pragma once
+
+#include "core/base/keyhash.h"
+
+struct slot_set {
+    uint64_t words[KEYHASH_SLOT_COUNT / 64];
+};
+
+static inline bool slot_set_has(const struct slot_set *set, unsigned slot) {
+    return set->words[slot / 64] >> slot % 64 & 1;
+}
+
+static inline void slot_set_add(struct slot_set *set, unsigned slot) {
+    set->words[slot / 64] |= UINT64_C(1) << slot % 64;
+}
+
+static inline void slot_set_remove(struct slot_set *set, unsigned slot) {
+    set->words[slot / 64] &= ~(UINT64_C(1) << slot % 64);
+}
+
+static inline void slot_set_add_all(struct slot_set *set, const struct slot_set *more) {
+    for (size_t i = 0; i < COUNT_OF(set->words); i++)
+        set->words[i] |= more->words[i];
+}
+
+/* The first slot from `from` on whose bit differs from those of `skipped`, which is 0 or UINT64_MAX. */
+static inline unsigned slot_set__skip(const struct slot_set *set, unsigned from, uint64_t skipped) {
+    for (; from < KEYHASH_SLOT_COUNT; from = (from | 63) + 1) {
+        uint64_t bits = (set->words[from / 64] ^ skipped) >> from % 64;
+        if (bits != 0)
+            return from + (unsigned)__builtin_ctzll(bits);
+    }
+    return KEYHASH_SLOT_COUNT;
+}
+
+/* The first member that is at least `from`; KEYHASH_SLOT_COUNT if there is none. */
+static inline unsigned slot_set_next(const struct slot_set *set, unsigned from) {
+    return slot_set__skip(set, from, 0);
+}
+
+/* The last of the consecutive members that start at the member `first`. */
+static inline unsigned slot_set_range_last(const struct slot_set *set, unsigned first) {
+    return slot_set__skip(set, first, UINT64_MAX) - 1;
+}

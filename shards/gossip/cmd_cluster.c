@@ -1,0 +1,214 @@
+/* cmd_cluster.c: passes CLUSTER subcommands to the state machine, and holds their replies (I3 of gossip_internal.h).
+ * Queries run on the client's shard. Changes run on shard 0, after the shards have said whether they have keys. */
+#include "core/base/mem.h"
+#include "core/cmd/cmd.h"
+#include "core/keyspace/keyspace_slots.h"
+#include "shards/gossip/gossip_internal.h"
+#include "shards/request/deferred.h"
+#include "shards/request/scatter_gather.h"
+#include "shards/runtime/cycles.h"
+#include "shards/slots/shard_ports.h"
+#include "shards/slots/slots.h"
+#include "shards/stats/stats.h"
+
+/* A command whose reply is written but not yet sent. */
+struct gossip_call {
+    struct message message;
+    struct link link;
+    struct deferred *deferred;
+    uint64_t version;
+};
+
+/* Returns NULL after an error reply. */
+static struct gossip_host *host_of(struct exec *x) {
+    const struct shard *shard = x->host;
+    if (!shard->server->gossip)
+        resp_errorf(x->out, "ERR This instance has cluster support disabled");
+    return shard->server->gossip;
+}
+
+static struct gossip_request request_of(const struct exec *x) {
+    return (struct gossip_request){.id = x->command->id, .argc = x->argc, .argv = x->argv, .out = x->out};
+}
+
+/* ---- held replies ---- */
+
+static void on_released(struct shard *shard, struct message *message) {
+    struct gossip_call *call = CONTAINER_OF(message, struct gossip_call, message);
+    deferred_reply(shard, call->deferred);
+    mem_free(call);
+}
+
+/* Under the mutex. */
+static bool is_applied(const struct gossip_host *host) {
+    return gossip_version(host->gossip) <= host->applied_version;
+}
+
+static void hold_reply(struct gossip_host *host, struct deferred *deferred) {
+    struct gossip_call *call = mem_alloc(sizeof *call);
+    *call = (struct gossip_call){
+        .message.run = on_released, .deferred = deferred, .version = gossip_version(host->gossip)};
+    link_push_back(&host->waiting, &call->link);
+}
+
+void cmd_cluster__release(struct shard *shard, uint64_t version) {
+    struct gossip_host *host = shard->server->gossip;
+    struct link due;
+    link_init_head(&due);
+    gossip_host__lock(host);
+    host->applied_version = version;
+    while (!link_is_empty(&host->waiting) &&
+           CONTAINER_OF(host->waiting.next, struct gossip_call, link)->version <= version)
+        link_push_back(&due, link_pop_front(&host->waiting));
+    gossip_host__unlock(host);
+    for (struct link *at; (at = link_pop_front(&due));) {
+        struct gossip_call *call = CONTAINER_OF(at, struct gossip_call, link);
+        shard_send(shard, call->deferred->owner, &call->message);
+    }
+}
+
+/* ---- queries ---- */
+
+void cmd_cluster_query(struct exec *x) {
+    const struct shard *shard = x->host;
+    struct gossip_host *host = shard->server->gossip;
+    struct gossip_request request = request_of(x);
+    size_t start = resp_defer(x->out);
+    if (!host) {
+        shard_ports_describe(x);
+        return;
+    }
+    gossip_command(gossip_host__lock(host), &request);
+    if (!is_applied(host) && !x->is_nested) {
+        struct deferred *deferred = deferred_begin(x);
+        buf_put(&deferred->reply, x->out->buf->ptr + start, x->out->buf->len - start);
+        resp_undo(x->out, start);
+        hold_reply(host, deferred);
+    }
+    gossip_host__unlock(host);
+}
+
+/* ---- changes ---- */
+
+/* See gossip_request.has_keys. */
+static bool has_keys(struct shard *shard, const struct command *command, const struct bytes *argv) {
+    const struct keyspace *keys = engine_find_db(&shard->engine, 0);
+    uint64_t slot;
+    if (command->id != COMMAND_CLUSTER_SETSLOT)
+        return keys && keyspace_count(keys) != 0;
+    return num_parse_uint(argv[2], &slot) && slot < KEYHASH_SLOT_COUNT &&
+           keyspace_slot_count(keys, (unsigned)slot) != 0;
+}
+
+/* Under the mutex. */
+static void run_change(struct gossip_host *host, const struct gossip_request *request) {
+    if (host->state == GOSSIP_BUS_STOPPED)
+        resp_errorf(request->out, "ERR The server is shutting down");
+    else
+        gossip_command(host->gossip, request);
+    gossip_host__wake(host);
+}
+
+static void check_keys(struct shard *shard, const void *input, void *result) {
+    const struct deferred *deferred = input;
+    *(bool *)result = has_keys(shard, deferred->request.command, deferred->argv);
+}
+
+static void on_keys_checked(struct shard *shard, struct scatter_gather *gather,
+                            ATTR_UNUSED struct resp_out *unused) {
+    struct gossip_host *host = shard->server->gossip;
+    struct deferred *deferred = scatter_gather_input(gather);
+    const struct request *r = &deferred->request;
+    struct resp_out out;
+    struct gossip_request request = {.id = r->command->id, .argc = r->argc, .argv = r->argv, .out = &out};
+    uint64_t begun = cycles_now();
+    resp_out_init(&out, &deferred->reply, r->proto);
+    for (unsigned i = 0; i < scatter_gather_count(gather); i++)
+        request.has_keys |= *(const bool *)scatter_gather_result(gather, i);
+    gossip_host__lock(host);
+    run_change(host, &request);
+    bool is_held = !is_applied(host);
+    if (is_held)
+        hold_reply(host, deferred);
+    gossip_host__unlock(host);
+    stats_record_deferred(shard, r, &out, cycles_now() - begun);
+    if (!is_held)
+        deferred_reply(shard, deferred);
+}
+
+/* Inside EXEC or a script, which holds all batons and cannot defer. A new role takes effect only afterwards. */
+static void change_now(struct exec *x, struct gossip_host *host) {
+    struct gossip_request request = request_of(x);
+    struct cluster_view *view = NULL;
+    for (unsigned i = 0; i < host->server->shard_count; i++)
+        request.has_keys |= has_keys(host->server->shards[i], x->command, x->argv);
+    gossip_host__lock(host);
+    run_change(host, &request);
+    for (uint64_t version = gossip_version(host->gossip);
+         host->saved_version < version && host->state != GOSSIP_BUS_STOPPED;)
+        pthread_cond_wait(&host->changed, &host->mutex);
+    if (host->saved.role.serial == host->role_serial) {
+        view = host->saved.view;
+        host->saved.view = NULL;
+    }
+    gossip_host__unlock(host);
+    if (view)
+        slots_install_now(host->server, view);
+}
+
+void cmd_cluster_change(struct exec *x) {
+    static const struct scatter_gather_ops ops = {
+        .result_bytes = sizeof(bool), .collect = check_keys, .finish = on_keys_checked};
+    struct gossip_host *host = host_of(x);
+    if (host && x->is_nested) {
+        change_now(x, host);
+    } else if (host) {
+        scatter_gather_start_silent(x->host, &ops, deferred_begin(x));
+        x->is_gathering = true;
+    }
+}
+
+void gossip_host_debug(struct exec *x) {
+    struct gossip_host *host = host_of(x);
+    struct gossip_request request = request_of(x);
+    if (!host)
+        return;
+    gossip_debug(gossip_host__lock(host), &request);
+    gossip_host__unlock(host);
+    gossip_host__wake(host);
+}
+
+void cmd_cluster_help(struct exec *x) {
+    static const char *const lines[] = {
+        "INFO | NODES | SHARDS | SLOTS | LINKS",
+        "    Describe the cluster's state, its nodes, their slots, or this node's bus connections.",
+        "MYID | MYSHARDID",
+        "    Return the ID of this node or of its shard.",
+        "REPLICAS <node-id> | COUNT-FAILURE-REPORTS <node-id>",
+        "    List a primary's replicas, or count the primaries that cannot reach a node.",
+        "KEYSLOT <key> | COUNTKEYSINSLOT <slot> | GETKEYSINSLOT <slot> <count>",
+        "    Return a key's slot, or count or list the keys in a slot.",
+        "SLOT-STATS SLOTSRANGE <first> <last> | SLOT-STATS ORDERBY <metric> [LIMIT <count>] [ASC|DESC]",
+        "    Return usage statistics by slot.",
+        "MEET <ip> <port> [<bus-port>] | FORGET <node-id>",
+        "    Add a node to the cluster, or remove one.",
+        "RESET [SOFT|HARD]",
+        "    Forget all nodes and slots. HARD also replaces the ID and clears the epochs.",
+        "REPLICATE <node-id>",
+        "    Become a replica of that primary.",
+        "FAILOVER [FORCE|TAKEOVER]",
+        "    Replace the primary. FORCE does not wait for it; TAKEOVER also skips the election.",
+        "ADDSLOTS <slot> ... | ADDSLOTSRANGE <first> <last> ...",
+        "    Take unassigned slots.",
+        "DELSLOTS <slot> ... | DELSLOTSRANGE <first> <last> ... | FLUSHSLOTS",
+        "    Unassign slots in this node's view. FLUSHSLOTS unassigns all of its own.",
+        "SETSLOT <slot> (IMPORTING <node-id> | MIGRATING <node-id> | NODE <node-id> | STABLE)",
+        "    Start, finish or cancel moving a slot key by key.",
+        "BUMPEPOCH | SET-CONFIG-EPOCH <epoch>",
+        "    Take the highest config epoch, or set that of a new node.",
+        "SAVECONFIG",
+        "    Write the cluster configuration file.",
+    };
+    if (host_of(x))
+        cmd_reply_help(x, "CLUSTER", lines, COUNT_OF(lines));
+}

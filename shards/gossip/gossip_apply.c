@@ -1,0 +1,101 @@
+/* gossip_apply.c: shard 0 applies one saved version at a time.
+ *
+ *   to primary   role, then view: writes are held until the promotion is complete, and never see READONLY
+ *   to replica   view, then role: writes that a manual failover has held are redirected when they resume
+ *   finally      the keys of lost slots are deleted, and waiting CLUSTER commands are answered */
+#include "shards/gossip/gossip_internal.h"
+#include "shards/replication/replication.h"
+#include "shards/slots/slots.h"
+
+enum { NAME_KEEP_MS = 10000, STALL_MS_MIN = 1000 };
+
+static void on_installed(struct shard *shard, void *ctx) {
+    struct gossip_host *host = ctx;
+    host->busy_count--;
+    atomic_store(&shard->wants_owner, true);
+}
+
+static void install(struct shard *shard, struct cluster_view *view) {
+    shard->server->gossip->busy_count++;
+    slots_install(shard, view, on_installed, shard->server->gossip);
+}
+
+static void set_role(struct shard *shard, struct gossip_host *host) {
+    const struct gossip_role *role = &host->applying.role;
+    if (role->serial != host->role_serial)
+        replication_set_role(shard, gossip_role_host(role), role->primary.port, role->is_paused);
+    host->role_serial = role->serial;
+}
+
+static void begin_update(struct shard *shard, struct gossip_host *host) {
+    if (!host->applying.role.is_replica)
+        set_role(shard, host);
+    if (host->applying.view)
+        install(shard, host->applying.view);
+    else
+        atomic_store(&shard->wants_owner, true);
+    host->applying.view = NULL;
+}
+
+/* Returns false while the role is changing. */
+static bool finish_update(struct shard *shard, struct gossip_host *host) {
+    set_role(shard, host);
+    if (!replication_progress(shard).has_role)
+        return false;
+    cmd_cluster__release(shard, host->applying.version);
+    host->applying.version = 0;
+    atomic_store(&host->has_news, true);
+    return true;
+}
+
+/* A bus thread that waits for the disk is silent, and would not notice that this node has been replaced. So the node
+ * stops serving, as it would in a partition. The version being saved brings the next view. */
+static void check_stall(struct shard *shard, struct gossip_host *host) {
+    const struct cluster_view *view = slots_view(shard);
+    int64_t since_ms = atomic_load(&host->saving_ms);
+    int64_t stall_ms = since_ms ? gossip_host__now_ms(host) - since_ms : 0;
+    if (stall_ms <= STALL_MS_MIN || stall_ms <= shard->engine.config->cluster_node_timeout || !view->is_ok)
+        return;
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+               "Saving %s is taking longer than cluster-node-timeout; this node is down until it completes",
+               host->path.ptr);
+    struct cluster_view *copy = cluster_view_new(view->node_count);
+    memcpy(copy, view, sizeof *view + view->node_count * sizeof view->nodes[0]);
+    copy->is_ok = false;
+    install(shard, copy);
+}
+
+static void resolve_names(struct gossip_host *host) {
+    struct gossip_name *names = (void *)host->names.ptr;
+    size_t kept = 0;
+    for (size_t i = 0; i < host->names.len / sizeof *names; i++) {
+        resolver_find_cached(&host->resolver, names[i].host, names[i].ip);
+        if (gossip_host__now_ms(host) - names[i].wanted_ms < NAME_KEEP_MS)
+            names[kept++] = names[i];
+    }
+    host->names.len = kept * sizeof *names;
+}
+
+void gossip_host_run(struct shard *shard) {
+    struct gossip_host *host = shard->server->gossip;
+    if (host->is_stopped || host->busy_count != 0 ||
+        (host->applying.version != 0 && !finish_update(shard, host)))
+        return;
+    /* A replica must know that it has synchronized even if the primary dies before the next tick. */
+    bool is_link_up = atomic_load(&shard->server->is_link_up);
+    if (LIKELY(!atomic_load(&host->has_news) && is_link_up == host->was_link_up)) {
+        check_stall(shard, host);
+        return;
+    }
+    atomic_store(&host->has_news, false);
+    host->was_link_up = is_link_up;
+    struct replication_progress now = replication_progress(shard);
+    gossip_report(gossip_host__lock(host), &(struct gossip_progress){host->role_serial, now.offset,
+                                                                     now.is_complete, now.link_idle_ms});
+    resolve_names(host);
+    host->applying = host->saved;
+    host->saved = (struct gossip_update){0};
+    gossip_host__unlock(host);
+    if (host->applying.version != 0)
+        begin_update(shard, host);
+}

@@ -1,0 +1,253 @@
+/* gossip_host.c: start-up, shutdown and the calls that only need the mutex. */
+#include "core/base/mem.h"
+#include "core/io/io_worker.h"
+#include "core/keyspace/keyspace_slots.h"
+#include "core/os/whole_file.h"
+#include "shards/gossip/gossip_internal.h"
+#include "shards/request/scatter_gather.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/file.h>
+#include <time.h>
+#include <unistd.h>
+
+static int64_t read_clock_ms(clockid_t clock) {
+    struct timespec now;
+    clock_gettime(clock, &now);
+    return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+}
+
+int64_t gossip_host__now_ms(const struct gossip_host *host) {
+    return read_clock_ms(CLOCK_BOOTTIME) + host->clock_offset_ms;
+}
+
+struct gossip *gossip_host__lock(struct gossip_host *host) {
+    pthread_mutex_lock(&host->mutex);
+    gossip_set_clock(host->gossip, gossip_host__now_ms(host), read_clock_ms(CLOCK_REALTIME));
+    return host->gossip;
+}
+
+void gossip_host__unlock(struct gossip_host *host) {
+    pthread_mutex_unlock(&host->mutex);
+}
+
+void gossip_host__wake(struct gossip_host *host) {
+    pthread_mutex_lock(&host->queue_mutex);
+    if (host->sleeping_io)
+        io_wake(host->sleeping_io);
+    host->sleeping_io = NULL;
+    pthread_mutex_unlock(&host->queue_mutex);
+}
+
+/* ---- nodes.conf ---- */
+
+static bool check_config(const struct gossip_host *host, const struct config *config, struct buf *error_out) {
+    const char *error = NULL;
+    if (config->is_sentinel || config->port == 0)
+        error = "cluster-enabled needs a TCP port and cannot be used by a sentinel";
+    else if (config->replicaof.count != 0)
+        error = "replicaof directive not allowed in cluster mode: use CLUSTER REPLICATE";
+    else if (host->bus_port > UINT16_MAX)
+        error = "The cluster bus port, port + 10000, exceeds 65535; lower port or set cluster-port";
+    else if (!config->cluster_config_file || !config->cluster_config_file[0])
+        error = "cluster-config-file can't be empty";
+    if (error)
+        buf_printf(error_out, "%s", error);
+    return !error;
+}
+
+/* Saving replaces the file, so the lock is on another one. */
+static bool lock_file(struct gossip_host *host, const struct config *config, struct buf *error_out) {
+    struct buf lock_path = {0};
+    if (config->cluster_config_file[0] != '/')
+        buf_printf(&host->path, "%s/", config->dir);
+    buf_printf(&host->path, "%s%c", config->cluster_config_file, '\0');
+    buf_printf(&lock_path, "%s.lock%c", host->path.ptr, '\0');
+    host->lock_fd = open(lock_path.ptr, O_WRONLY | O_CREAT | O_CLOEXEC, 0644);
+    bool is_locked = host->lock_fd >= 0 && flock(host->lock_fd, LOCK_EX | LOCK_NB) == 0;
+    if (!is_locked && errno == EWOULDBLOCK)
+        buf_printf(error_out, "%s is used by another node; give each node its own cluster-config-file",
+                   host->path.ptr);
+    else if (!is_locked)
+        buf_printf(error_out, "Cannot lock %s: %s", lock_path.ptr, strerror(errno));
+    buf_deinit(&lock_path);
+    return is_locked;
+}
+
+static bool load_file(struct gossip_host *host, struct buf *error_out) {
+    struct buf text = {0}, reason = {0};
+    bool is_read = whole_file_read(host->path.ptr, &text) || errno == ENOENT;
+    bool is_loaded = is_read && gossip_load(host->gossip, buf_bytes(&text), &reason);
+    if (!is_read)
+        buf_printf(error_out, "Cannot read %s: %s", host->path.ptr, strerror(errno));
+    else if (!is_loaded)
+        buf_printf(error_out,
+                   "%s is damaged (%.*s). Repair it, or delete it and add this node to the cluster again.",
+                   host->path.ptr, (int)reason.len, reason.ptr);
+    buf_deinit(&text);
+    buf_deinit(&reason);
+    return is_loaded;
+}
+
+/* A replica must load its data as one: it keeps expired keys and resumes from the saved offset. */
+static bool restore_role(struct gossip_host *host, struct config *config, struct buf *error_out) {
+    char value[2 * BUS_IP_SIZE];
+    gossip_configure(host->gossip, config);
+    gossip_flush(host->gossip);
+    struct gossip_role role = gossip_role(host->gossip);
+    snprintf(value, sizeof value, "%s %d", gossip_role_host(&role), role.primary.port);
+    return !role.is_replica || config_put(config, CONFIG_replicaof, bytes_cstr(value), error_out);
+}
+
+struct gossip_host *gossip_host_open(struct config *config, struct buf *error_out) {
+    struct gossip_host *host = mem_zalloc(sizeof *host);
+    char secret[RUN_ID_CHARS + 1];
+    server_make_id(secret);
+    pthread_mutex_init(&host->mutex, NULL);
+    pthread_mutex_init(&host->queue_mutex, NULL);
+    pthread_cond_init(&host->changed, NULL);
+    link_init_head(&host->waiting);
+    host->lock_fd = -1;
+    host->bus_port = config->cluster_port ? config->cluster_port : config->port + BUS_PORT_OFFSET;
+    host->clock_offset_ms = read_clock_ms(CLOCK_REALTIME) - read_clock_ms(CLOCK_BOOTTIME);
+    host->gossip = gossip_new(&(struct gossip_options){
+        .env = &gossip_bus__env,
+        .ctx = host,
+        .seed = server_random(),
+        .secret = secret,
+        .bus_port = (uint16_t)host->bus_port,
+        .now_ms = gossip_host__now_ms(host),
+    });
+    if (check_config(host, config, error_out) && lock_file(host, config, error_out) &&
+        load_file(host, error_out) && restore_role(host, config, error_out))
+        return host;
+    gossip_host_close(host);
+    return NULL;
+}
+
+void gossip_host_close(struct gossip_host *host) {
+    if (!host)
+        return;
+    gossip_free(host->gossip);
+    if (host->lock_fd >= 0)
+        close(host->lock_fd);
+    mem_free(host->saved.view);
+    buf_deinit(&host->path);
+    buf_deinit(&host->names);
+    buf_deinit(&host->published);
+    buf_deinit(&host->forwarding);
+    pthread_mutex_destroy(&host->mutex);
+    pthread_mutex_destroy(&host->queue_mutex);
+    pthread_cond_destroy(&host->changed);
+    mem_free(host);
+}
+
+/* ---- the bus thread ---- */
+
+static bool open_listeners(struct gossip_host *host) {
+    const struct config *config = host->server->config;
+    for (size_t i = 0; i < config->bind.count && host->listener_count < LISTENERS_MAX; i++) {
+        const char *address = config->bind.items[i];
+        char why[256] = "";
+        enum err e = listener_open_tcp(&host->listeners[host->listener_count], address, host->bus_port,
+                                       config->tcp_backlog, why, sizeof why);
+        host->listener_count += e == ERR_OK;
+        if (e != ERR_OK && (e != ERR_NOTFOUND || address[0] != '-')) {
+            logger_log(&host->server->logger, LOGLEVEL_WARNING, "Cannot listen on the cluster bus port: %s",
+                       why);
+            return false;
+        }
+    }
+    return true;
+}
+
+bool gossip_host_start(struct shard *shard) {
+    struct gossip_host *host = shard->server->gossip;
+    host->server = shard->server;
+    resolver_init(&host->resolver, shard);
+    if (!open_listeners(host))
+        return false;
+    host->worker = io_worker_new("basalt-bus", gossip_bus__main, host);
+    if (!host->worker) {
+        logger_log(&shard->server->logger, LOGLEVEL_WARNING, "Cannot create the cluster bus thread: %s",
+                   strerror(errno));
+        return false;
+    }
+    io_worker_submit(host->worker, &host->task);
+    gossip_host__lock(host);
+    while (host->state != GOSSIP_BUS_STOPPED && host->saved_version == 0)
+        pthread_cond_wait(&host->changed, &host->mutex);
+    bool is_running = host->state != GOSSIP_BUS_STOPPED;
+    gossip_host__unlock(host);
+    return is_running;
+}
+
+static void list_used_slots(struct shard *shard, ATTR_UNUSED const void *input, void *result) {
+    for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
+        if (keyspace_slot_count(engine_find_db(&shard->engine, 0), slot) != 0)
+            slot_set_add(result, slot);
+}
+
+static void on_used_slots(struct shard *shard, struct scatter_gather *gather,
+                          ATTR_UNUSED struct resp_out *out) {
+    struct gossip_host *host = shard->server->gossip;
+    struct slot_set used = {0};
+    for (unsigned i = 0; i < scatter_gather_count(gather); i++)
+        slot_set_add_all(&used, scatter_gather_result(gather, i));
+    gossip_adopt_keys(gossip_host__lock(host), &used);
+    if (host->state == GOSSIP_BUS_LOADING)
+        host->state = GOSSIP_BUS_JOINED;
+    gossip_host__unlock(host);
+    gossip_host__wake(host);
+    host->busy_count--;
+}
+
+void gossip_host_join(struct shard *shard) {
+    static const struct scatter_gather_ops ops = {
+        .result_bytes = sizeof(struct slot_set), .collect = list_used_slots, .finish = on_used_slots};
+    shard->server->gossip->busy_count++;
+    scatter_gather_start_silent(shard, &ops, NULL);
+}
+
+void gossip_host_stop(struct shard *shard) {
+    struct gossip_host *host = shard->server->gossip;
+    gossip_host__lock(host);
+    host->state = GOSSIP_BUS_STOPPED;
+    gossip_host__unlock(host);
+    gossip_host__wake(host);
+    io_worker_free(host->worker);
+    host->is_stopped = true;
+    for (unsigned i = 0; i < host->listener_count; i++)
+        listener_close(&host->listeners[i]);
+    cmd_cluster__release(shard, UINT64_MAX);
+    outbox_notify(shard);
+    while (host->busy_count != 0 || host->resolver.pending != 0)
+        shard_run_loop_once(shard, true);
+    if (host->server)
+        resolver_deinit(&host->resolver);
+}
+
+/* ---- calls from the shards ---- */
+
+void gossip_host_configure(struct server *server, const struct config *config) {
+    struct gossip_host *host = server->gossip;
+    gossip_configure(gossip_host__lock(host), config);
+    snprintf(host->source_ip, sizeof host->source_ip, "%s",
+             config->bind_source_addr ? config->bind_source_addr : "");
+    gossip_host__unlock(host);
+    gossip_host__wake(host);
+}
+
+void gossip_host_secret(struct server *server, char *secret_out) {
+    memcpy(secret_out, gossip_secret(gossip_host__lock(server->gossip)), BUS_ID_SIZE);
+    gossip_host__unlock(server->gossip);
+}
+
+bool gossip_host_claim_slots(struct server *server, const struct slot_set *slots) {
+    bool is_claimed = gossip_claim_slots(gossip_host__lock(server->gossip), slots);
+    gossip_host__unlock(server->gossip);
+    gossip_host__wake(server->gossip);
+    return is_claimed;
+}

@@ -1,0 +1,309 @@
+"""Cluster membership, failover and Pub/Sub over the bus. Behaviour and error texts are those of Redis 8.8; the tests that take
+`program` also run against it. test/sim/cluster_sim.c covers partitions and the slower timers."""
+
+import os
+import signal
+import socket
+import struct
+import subprocess
+import threading
+from pathlib import Path
+
+import pytest
+
+from support.cluster import Node, create_cluster, meet, wait_for_agreement
+from support.resp import Error
+from support.server import NEWER_PEERS, REDIS, Server, ServerDied, free_port
+from support.wait import wait_until
+
+PEERS = [REDIS, *NEWER_PEERS]
+BASALT_AND_REDIS_8 = [None, *(path for path in NEWER_PEERS if Path(path).name == "redis-server")]
+KEY = "bar"  # in slot 5061, which the first of up to three primaries owns
+
+
+def set_everywhere(nodes, name, value):
+    for node in nodes:
+        assert node("CONFIG", "SET", name, value) == "OK"
+
+
+def write_replicated(primary, value):
+    wait_until(lambda: primary("SET", KEY, value) == "OK")
+    assert primary("WAIT", 1, 0) >= 1
+
+
+def test_redis_cli_creates_a_cluster_that_survives_a_restart(new_server):
+    nodes = [Node(new_server, backend=backend) for backend in ("io_uring", "epoll", "io_uring")]
+    done = subprocess.run(["redis-cli", "--cluster", "create", *(node.address for node in nodes), "--cluster-yes"],
+                          capture_output=True, text=True, timeout=60, check=False)
+    assert "All 16384 slots covered" in done.stdout, done.stdout + done.stderr
+    before = {key: (n.epoch, n.slots) for key, n in nodes[0].nodes().items()}
+    assert nodes[0].server.terminate() == 0
+    nodes[0].bus_port = nodes[0].server.args["cluster-port"] = free_port()
+    nodes[0].start()
+    assert {key: (n.epoch, n.slots) for key, n in nodes[0].nodes().items()} == before
+    wait_until(lambda: nodes[1].nodes()[nodes[0].id].address == f"{nodes[0].address}@{nodes[0].bus_port}")
+
+
+@pytest.mark.parametrize("program", BASALT_AND_REDIS_8)
+def test_replies_of_a_single_node(new_server, program):
+    node = Node(new_server, program=program, args={"cluster-announce-ip": "10.1.2.3", "cluster-announce-port": 7, "cluster-announce-hostname": "h"})
+    me = node.id.encode()
+    for line, reply in [
+        ("CLUSTER ADDSLOTS 1 1", "ERR Slot 1 specified multiple times"),
+        ("CLUSTER ADDSLOTS 1 16384", "ERR Invalid or out of range slot"),
+        ("CLUSTER ADDSLOTSRANGE 5 3", "ERR start slot number 5 is greater than end slot number 3"),
+        ("CLUSTER ADDSLOTSRANGE 1 2 3", "ERR wrong number of arguments for 'cluster|addslotsrange' command"),
+        ("CLUSTER ADDSLOTSRANGE 1 70 16383 16383", "OK"),
+        ("CLUSTER ADDSLOTS 0 1", "ERR Slot 1 is already busy"),
+        ("CLUSTER DELSLOTS 0", "ERR Slot 0 is already unassigned"),
+        ("CLUSTER DELSLOTSRANGE 64 70", "OK"),
+        ("CLUSTER SET-CONFIG-EPOCH -1", "ERR Invalid config epoch specified: -1"),
+        ("CLUSTER BUMPEPOCH", "BUMPED 1"),
+        ("CLUSTER BUMPEPOCH", "STILL 1"),
+        ("CLUSTER SET-CONFIG-EPOCH 4", "ERR Node config epoch is already non-zero"),
+        ("CLUSTER NODES", b"%s 10.1.2.3:7@%d,h myself,master - 0 0 1 connected 1-63 16383\n" % (me, node.bus_port)),
+        ("CLUSTER SHARDS", [[b"slots", [1, 63, 16383, 16383], b"nodes", [[
+            b"id", me, b"port", 7, b"ip", b"10.1.2.3", b"endpoint", b"10.1.2.3", b"hostname", b"h", b"role", b"master",
+            b"replication-offset", 0, b"health", b"online"]]]]),
+        ("CLUSTER DELSLOTS 16383", "OK"),
+        ("CLUSTER SLOTS", [[1, 63, [b"10.1.2.3", 7, me, [b"hostname", b"h"]]]]),
+        ("CONFIG SET cluster-preferred-endpoint-type hostname", "OK"),
+        ("CLUSTER SLOTS", [[1, 63, [b"h", 7, me, [b"ip", b"10.1.2.3"]]]]),
+        ("CONFIG SET cluster-preferred-endpoint-type unknown-endpoint", "OK"),
+        ("CLUSTER SLOTS", [[1, 63, [None, 7, me, [b"ip", b"10.1.2.3", b"hostname", b"h"]]]]),
+        ("CLUSTER SETSLOT 0 MIGRATING x", "ERR I'm not the owner of hash slot 0"),
+        ("CLUSTER SETSLOT 1 IMPORTING x", "ERR I'm already the owner of hash slot 1"),
+        ("CLUSTER SETSLOT 1 MIGRATING x", "ERR I don't know about node x"),
+        ("CLUSTER SETSLOT 1 NODE x", "ERR Unknown node x"),
+        ("CLUSTER SETSLOT 1 NODE", "ERR Invalid CLUSTER SETSLOT action or number of arguments. Try CLUSTER HELP"),
+        ("CLUSTER MEET a 1", "ERR Invalid node address specified: a:1"),
+        ("CLUSTER MEET ::1 60000", "ERR Invalid node address specified: ::1:60000"),
+        ("CLUSTER MEET ::1 1 x", "ERR Invalid bus port specified: x"),
+        (f"CLUSTER FORGET {node.id}", "ERR I tried hard but I can't forget myself..."),
+        (f"CLUSTER REPLICATE {node.id}", "ERR Can't replicate myself"),
+        (f"CLUSTER REPLICAS {node.id}", []),
+        (f"CLUSTER COUNT-FAILURE-REPORTS {node.id}", 0),
+        ("CLUSTER SLAVES x", "ERR Unknown node x"),
+        ("CLUSTER FAILOVER", "ERR You should send CLUSTER FAILOVER to a replica"),
+        ("CLUSTER RESET x", "ERR syntax error"),
+        ("CLUSTER LINKS", []),
+        ("CLUSTER SAVECONFIG", "OK"),
+        ("CLUSTER FLUSHSLOTS", "OK"),
+        ("CLUSTER SLOTS", []),
+        ("CLUSTER RESET", "OK"),
+        ("CLUSTER MYID", me),
+        ("CLUSTER RESET HARD", "OK"),
+    ]:
+        assert node.client.do(line) == reply, line
+    assert node("CLUSTER", "MYID") != me and node.info("cluster_current_epoch") == "0"
+
+
+def test_a_change_is_saved_and_in_effect_when_it_is_answered(new_server):
+    node = Node(new_server)
+    saved = node.server.data_dir / "nodes.conf"
+    assert node.client.pipeline(("CLUSTER", "ADDSLOTSRANGE", 0, 16383), ("SET", KEY, 1)) == ["OK", "OK"]
+    assert " 0-16383\n" in saved.read_text()
+    assert node("CLUSTER", "RESET") == "ERR CLUSTER RESET can't be called with master nodes containing keys"
+    *_, results, after = node.client.pipeline(("MULTI",), ("CLUSTER", "FLUSHSLOTS"), ("CLUSTER", "DELSLOTS", 0), ("EXEC",), ("GET", KEY))
+    assert results == ["ERR DB must be empty to perform CLUSTER FLUSHSLOTS.", "OK"] and after.code == "CLUSTERDOWN"
+    assert " 1-16383\n" in saved.read_text()
+    assert node("CONFIG", "SET", "cluster-require-full-coverage", "no") == "OK"
+    wait_until(lambda: node.info("cluster_state") == "ok")
+    assert node("GET", KEY) == b"1"
+
+
+def test_setslot_moves_a_slot_once_it_is_empty(new_server):
+    a, b = nodes = create_cluster(new_server, 2)
+    assert a("SET", KEY, 1) == a("CLUSTER", "SETSLOT", 5061, "MIGRATING", b.id) == b("CLUSTER", "SETSLOT", 5061, "IMPORTING", a.id) == "OK"
+    assert f"[5061-<-{a.id}]" in (b.server.data_dir / "nodes.conf").read_text()
+    assert "I still hold keys" in a("CLUSTER", "SETSLOT", 5061, "NODE", b.id)
+    assert a("DEL", KEY) == 1
+    assert b("CLUSTER", "SETSLOT", 5061, "NODE", b.id) == a("CLUSTER", "SETSLOT", 5061, "NODE", b.id) == "OK"
+    wait_for_agreement(nodes)
+    assert a.nodes()[a.id].slots == ["0-5060", "5062-8191"] and b.nodes()[b.id].slots == ["5061", "8192-16383"]
+
+
+def test_forget_spreads_and_a_reset_replica_is_empty(new_server):
+    a, b, replica = create_cluster(new_server, 2, 1)
+    write_replicated(a, 1)
+    wait_until(lambda: a("CLUSTER", "MYSHARDID") == replica("CLUSTER", "MYSHARDID") and len(b("CLUSTER", "SLOTS")[0]) == 4)
+    assert sorted(len(shard[3]) for shard in b("CLUSTER", "SHARDS")) == [1, 2]
+    assert a("CLUSTER", "FORGET", replica.id) == "OK"
+    wait_until(lambda: replica.id not in b.nodes())
+    assert b("CLUSTER", "FORGET", replica.id) == replica("CLUSTER", "RESET") == "OK"
+    assert replica.is_primary() and list(replica.nodes()) == [replica.id]
+    wait_until(lambda: replica("DBSIZE") == 0)
+
+
+def test_announced_names_spread_and_are_resolved(new_server):
+    a, b = create_cluster(new_server, 2)
+    assert a("CONFIG", "SET", "cluster-announce-hostname", "a.example", "cluster-announce-ip", "localhost") == "OK"
+    wait_until(lambda: b.nodes()[a.id].address == f"localhost:{a.port}@{a.bus_port},a.example")
+    assert b("DEBUG", "CLUSTERLINK", "KILL", "ALL", "ALL") == "OK"
+    wait_until(lambda: [link[1] for link in b("CLUSTER", "LINKS")] == [b"to", b"from"])
+
+
+# ---- failover ----
+
+def test_a_replica_replaces_a_dead_primary_which_then_follows_it(new_server):
+    a, b, c, replica = nodes = create_cluster(new_server, 3, 1, args={"cluster-replica-validity-factor": 1000})
+    write_replicated(a, 1)
+    wait_until(lambda: len(b("CLUSTER", "SLOTS")[0]) == 4)
+    a.server.kill()
+    set_everywhere([b, c, replica], "cluster-node-timeout", 500)
+    wait_until(replica.is_primary)
+    set_everywhere([b, c, replica], "cluster-node-timeout", 5000)
+    assert f"lastVoteEpoch {replica.info('cluster_my_epoch')}\n" in (b.server.data_dir / "nodes.conf").read_text()
+    a.start()
+    wait_until(lambda: a.follows(replica))
+    wait_for_agreement(nodes)
+    assert replica("GET", KEY) == b"1" and a("GET", KEY) == f"MOVED 5061 {replica.address}"
+    a.server.kill()
+    a.start()
+    assert not a.is_primary()
+
+
+def fail_over_under_load(primary, replica):
+    """CLUSTER FAILOVER redirects a writing client and loses none of its acknowledged writes."""
+    client, keys, replies = primary.server.client(), [KEY, "b", "f", "j"], []
+    before = sum(int(primary("GET", key) or 0) for key in keys)
+
+    def write():
+        while not (replies and isinstance(replies[-1], Error)):
+            replies.extend(client.pipeline(*[("INCR", key) for key in keys * 5]))
+
+    writer = threading.Thread(target=write, daemon=True)
+    writer.start()
+    wait_until(lambda: replies)
+    assert replica("CLUSTER", "FAILOVER") == "OK"
+    wait_until(lambda: primary.follows(replica) and not writer.is_alive())
+    assert {reply.code for reply in replies if isinstance(reply, Error)} == {"MOVED"}
+    assert sum(int(replica("GET", key)) for key in keys) == before + sum(isinstance(reply, int) for reply in replies)
+
+
+def test_manual_failover_in_all_three_modes(new_server):
+    a, b, c, replica = nodes = create_cluster(new_server, 3, 1, shards=3)
+    fail_over_under_load(a, replica)
+    wait_for_agreement(nodes)
+    assert replica("DEBUG", "DROP-CLUSTER-PACKET-FILTER", 8) == a("CLUSTER", "FAILOVER", "FORCE") == "OK"
+    wait_until(lambda: replica.follows(a))
+    b.server.kill()
+    c.server.kill()
+    assert replica("CLUSTER", "FAILOVER", "TAKEOVER") == "OK" and replica.is_primary()
+    wait_until(lambda: a.follows(replica))
+
+
+def test_a_node_answers_heartbeats_while_its_shard_is_busy(new_server):
+    a, b = create_cluster(new_server, 2, shards=1)
+    a.client.send("DEBUG", "SLEEP", 1000)
+    before = int(b.info("cluster_stats_messages_pong_received"))
+    wait_until(lambda: int(b.info("cluster_stats_messages_pong_received")) >= before + 4)
+    assert a.client.is_silent()
+    a.server.kill()
+
+
+def test_a_node_stops_serving_while_it_cannot_save(new_server):
+    (node,) = create_cluster(new_server, 1, args={"cluster-node-timeout": 100})
+    temporary = node.server.data_dir / f"nodes.conf.{node.server.process.pid}.tmp"
+    os.mkfifo(temporary)  # opening it blocks until there is a reader, and then fsync fails
+    node.server.client().send("CLUSTER", "SAVECONFIG")
+    wait_until(lambda: node("SET", KEY, 1) == "CLUSTERDOWN The cluster is down")
+    temporary.read_bytes()
+    assert node.server.wait_for_exit() == 1 and "Cannot save" in node.server.log()
+
+
+# ---- Pub/Sub ----
+
+def test_messages_reach_other_nodes_once_and_in_order(new_server):
+    a, b, replica = nodes = create_cluster(new_server, 2, 1)
+    subscribers = [node.server.client() for node in nodes for _ in range(2)]
+    for client in subscribers:
+        client("SUBSCRIBE", "c")
+    subscribers[-1]("SSUBSCRIBE", KEY)
+    a.client.pipeline(*[("PUBLISH", "c", i) for i in range(600)])
+    a.client.pipeline(("MULTI",), ("PUBLISH", "c", 600), ("EXEC",))
+    a("EVAL", "redis.call('PUBLISH', 'c', 601) return redis.call('DBSIZE')", 0)
+    a("SPUBLISH", KEY, "x" * 5_000_000)
+    for client in subscribers:
+        assert [int(client.reply()[2]) for _ in range(602)] == list(range(602))
+    assert subscribers[-1].reply() == [b"smessage", KEY.encode(), b"x" * 5_000_000]
+    assert a.info("cluster_stats_messages_publishshard_sent") == "1"
+
+
+def test_a_link_over_the_send_buffer_limit_is_closed(new_server):
+    a, b = create_cluster(new_server, 2, args={"cluster-link-sendbuf-limit": "1mb"})
+    b.server.process.send_signal(signal.SIGSTOP)
+    wait_until(lambda: a("PUBLISH", "c", "x" * 1_000_000) == 0 and a.info("total_cluster_links_buffer_limit_exceeded") != "0")
+    b.server.kill()
+
+
+# ---- bad input ----
+
+def packet(kind=0, count=0, sender=b"a" * 40):
+    return struct.pack(">4sIHHHH24x40s", b"RCmb", 2256, 1, 7000, kind, count, sender).ljust(2256, b"\0")
+
+
+def test_a_malformed_packet_closes_only_its_link(new_server):
+    node = Node(new_server)
+    with socket.create_connection(("127.0.0.1", node.bus_port), timeout=30) as good:
+        for data, reason in [(b"*1\r\n$4\r\nPING\r\n", "wrong signature"), (packet(count=1), "truncated body"), (packet(sender=b"a"), "invalid node ID")]:
+            with socket.create_connection(("127.0.0.1", node.bus_port), timeout=30) as bad:
+                bad.sendall(data)
+                assert bad.recv(1) == b""
+            assert f"malformed packet: {reason}" in node.server.log()
+        good.sendall(packet(kind=77) + packet())
+        assert good.makefile("rb").read(2256)[40:80] == node.id.encode()
+    assert list(node.nodes()) == [node.id]
+
+
+def test_a_locked_or_damaged_file_stops_the_start(new_server):
+    (node,) = create_cluster(new_server, 1)
+    with pytest.raises(ServerDied, match="is used by another node"):
+        Server(args=node.server.args, data_dir=node.server.data_dir).start()
+    node.server.kill()
+    path = node.server.data_dir / "nodes.conf"
+    good = path.read_text()
+    for text, reason in [(good[:-1], "the end is missing"), (good.replace("myself,", ""), "no node has the flag myself"),
+                         (good.replace("0-16383", "0-9 9"), "line 1: invalid or repeated slots")]:
+        path.write_text(text)
+        with pytest.raises(ServerDied, match=f"is damaged .{reason}"):
+            node.start()
+        assert path.read_text() == text
+
+
+# ---- mixed clusters ----
+
+@pytest.mark.parametrize("peer", PEERS)
+def test_a_peer_and_basalt_read_each_others_file(new_server, peer):
+    node, other = Node(new_server, program=peer), Node(new_server)
+    meet([node, other])
+    assert node("CLUSTER", "ADDSLOTS", 1, 2, 9) == node("CLUSTER", "SETSLOT", 9, "MIGRATING", other.id) == node("CLUSTER", "SAVECONFIG") == "OK"
+    for program in (other.server.program, peer):
+        node.server.kill()
+        node.server.program = program
+        node.start()
+        assert node.nodes()[node.id].slots == ["1-2", "9", f"[9->-{other.id}]"]
+
+
+@pytest.mark.parametrize("peer", PEERS)
+def test_a_peer_and_basalt_elect_each_other(new_server, peer, long):
+    """Without the first primary, a majority needs the votes of both kinds of node."""
+    stock, voter, ours, basalt = nodes = create_cluster(new_server, [peer, peer, None], 1, args={"cluster-node-timeout": 3000})
+    assert voter.nodes()[ours.id].address == f"{ours.address}@{ours.bus_port}"
+    for sender, receiver in ((ours, voter), (voter, ours)):
+        subscriber = receiver.server.client()
+        subscriber("SUBSCRIBE", "c")
+        sender("PUBLISH", "c", "hello")
+        assert subscriber.reply() == [b"message", b"c", b"hello"]
+    for primary, replica in ((stock, basalt), (basalt, stock)):
+        write_replicated(primary, 0)
+        fail_over_under_load(primary, replica)
+        wait_for_agreement(nodes)
+    for primary, replica in ((stock, basalt), (basalt, stock)) if long > 1 else ():
+        write_replicated(primary, replica.id)
+        wait_until(lambda: len(voter("CLUSTER", "SLOTS")[0]) == 4)
+        primary.server.kill()
+        wait_until(lambda: replica("GET", KEY) == replica.id.encode(), 60)
+        primary.start()
+        wait_until(lambda: primary.follows(replica))
+        wait_for_agreement(nodes)
