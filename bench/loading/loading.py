@@ -5,8 +5,10 @@
     bench/loading/loading.py --keys 5000000 --shards 1 --shards 2 --write
 
 The files are in the page cache: this measures the reader, not the disk. A server is ready when PING returns PONG, INFO
-reports loading:0, and DBSIZE is the number of keys written."""
+reports loading:0, and DBSIZE is the number of keys written. CPU time is that of the whole process until then. Shards beyond the
+number of CPUs share them."""
 
+import os
 import pathlib
 import shutil
 import statistics
@@ -43,15 +45,16 @@ def start_seconds(name, program, directory, source, settings):
         keys = server.call("DBSIZE")
         if keys != settings["keys"]:
             raise SystemExit(f"{name} loaded {keys} keys instead of {settings['keys']}")
-        return seconds
+        return seconds, server.cpu_seconds()
 
 
 def measure(name, program, source, settings):
-    """Returns the median startup time in seconds and populate()'s result."""
+    """Returns the median startup time and CPU time in seconds, and populate()'s result."""
     directory = tempfile.mkdtemp(prefix=f"bench-loading-{name}-")
     try:
         saved = populate(name, program, directory, source, settings)
-        return statistics.median(start_seconds(name, program, directory, source, settings) for _ in range(ROUNDS)), saved
+        starts = [start_seconds(name, program, directory, source, settings) for _ in range(ROUNDS)]
+        return *map(statistics.median, zip(*starts)), saved
     finally:
         shutil.rmtree(directory, ignore_errors=True)
 
@@ -61,20 +64,21 @@ def main():
     parser.add_argument("--keys", type=int, default=1000000)
     parser.add_argument("--value-bytes", type=int, default=32)
     parser.add_argument("--shards", type=int, action="append", help="Basalt's shard count; may be repeated (default 1)")
+    parser.add_argument("--format", action="append", choices=["aof", "rdb"], help="default: both")
     options = parser.parse_args()
     rows = []
     programs = launch.parse(options.server)
     for name, program in programs.items():
         for shards in (options.shards or [1]) if program.is_basalt else [1]:
-            placement = {"cpus": list(range(shards)), "shards": shards}
+            placement = {"cpus": list(range(min(shards, os.cpu_count()))), "shards": shards}
             settings = {"keys": options.keys, "value_bytes": options.value_bytes, "placement": placement}
             label = f"{name}, {shards} shard{'s' if shards > 1 else ''}" if program.is_basalt else name
-            for source in ("aof", "rdb"):
-                seconds, saved = measure(name, program, source, settings)
+            for source in options.format or ("aof", "rdb"):
+                seconds, cpu, saved = measure(name, program, source, settings)
                 written = "" if saved is None else f"{saved:.2f}"
-                rows.append([label, source, f"{seconds:.2f}", f"{options.keys / seconds / 1e6:.2f}", written])
+                rows.append([label, source, f"{seconds:.2f}", f"{cpu:.2f}", f"{options.keys / seconds / 1e6:.2f}", written])
                 print(f"{label:20} {source}: {seconds:.2f} s  saved in {written or '-'} s", flush=True)
-    header = ["server", "format", "load, s", "million keys/s", "SAVE, s"]
+    header = ["server", "format", "load, s", "CPU, s", "million keys/s", "SAVE, s"]
     report.publish_table("loading", header, rows, programs, options)
 
 
