@@ -73,7 +73,8 @@ struct worker {
 
     /* The reader only. */
     uint64_t presize_budget; /* keys */
-    bool keeps_expired;
+    bool has_repl_id;        /* expired keys are loaded, so that replicas get their deletion */
+    uint64_t kept_expired;
 };
 
 struct rdb_loader *rdb_load_new(const struct rdb_load_options *options) {
@@ -317,9 +318,11 @@ static bool read_entry(struct worker *w, struct rdb_file_reader *f) {
         w->presize_budget -= keys;
         w->loader->db_keys[f->db] = keys + 1;
     }
-    if (f->expire_ms != ENTRY_NO_EXPIRE && f->expire_ms < own->now_ms && !w->keeps_expired) {
+    if (f->expire_ms != ENTRY_NO_EXPIRE && f->expire_ms < own->now_ms && !w->options->keeps_expired) {
         w->expired++;
-        return true;
+        if (!w->has_repl_id)
+            return true;
+        w->kept_expired++;
     }
     struct record record = {
         .offset = f->key_at,
@@ -343,7 +346,7 @@ static bool read_entry(struct worker *w, struct rdb_file_reader *f) {
 static bool read_item(struct worker *w, struct rdb_file_reader *f, enum rdb_item item) {
     if (item == RDB_ITEM_ENTRY)
         return read_entry(w, f);
-    w->keeps_expired |= item == RDB_ITEM_AUX && bytes_is_word(f->name.bytes, "repl-id");
+    w->has_repl_id |= item == RDB_ITEM_AUX && bytes_is_word(f->name.bytes, "repl-id");
     return (item != RDB_ITEM_BAD && w->options->on_item(w->options->ctx, item, f)) || fail_reader(w, f);
 }
 
@@ -359,7 +362,6 @@ static void read_input(struct worker *w) {
     enum rdb_item item;
     l->db_keys = mem_zalloc((size_t)w->options->engines[0]->db_count * sizeof *l->db_keys);
     w->presize_budget = w->options->trusted_bytes / RECORD_BYTES_MIN;
-    w->keeps_expired = w->options->keeps_expired;
     rdb_file_open(&f, (struct rdb_source){read_source, w});
     do
         item = rdb_file_next(&f);
@@ -390,7 +392,7 @@ void rdb_load_run(struct rdb_loader *l, unsigned thread) {
         load_batches(&w);
     (void)insert_group(&w);
     pthread_mutex_lock(&l->mutex);
-    l->result.keys += w.keys;
+    l->result.keys += w.keys - w.kept_expired;
     l->result.expired += w.expired;
     l->result.empty += w.empty;
     pthread_mutex_unlock(&l->mutex);

@@ -15,7 +15,7 @@ struct rdb_load_options {
     unsigned engine_count;
     unsigned thread_count;
     uint64_t trusted_bytes; /* tables are presized for no more keys than an input of this size could hold */
-    bool keeps_expired; /* later commands assume that these keys exist; implied by the AUX field repl-id */
+    bool keeps_expired;     /* later commands assume that these keys exist */
 
     void *ctx;
     /* Lets a thread do other work between batches. With `may_sleep` it may block until `wake`, which any thread calls.
@@ -33,7 +33,7 @@ struct rdb_load_result {
     char why[RDB_FILE_WHY_MAX];
     unsigned version;
     uint64_t keys;
-    uint64_t expired; /* keys skipped as expired */
+    uint64_t expired; /* not in `keys`; skipped, or left to active expiry if the file has a replication ID */
     uint64_t empty;   /* keys skipped as empty */
     uint64_t end;     /* offset after the checksum */
     uint64_t checksum_stored;

@@ -73,7 +73,8 @@ static void apply_progress(struct shard *shard, struct repl_session *session,
         session->is_sending = false;
     if (progress->has_ack)
         session->replica.is_awaiting_ack = false;
-    if (progress->has_input) {
+    /* During a transfer only reading counts, or a stuck replica could keep the snapshot open for ever. */
+    if (progress->has_input && session->replica.state != REPL_STATE_SENDING) {
         session->replica.ack = progress->ack;
         session->replica.alive_ms = repl_now_ms(shard);
         shard->server->primary->has_news = true;

@@ -1,5 +1,6 @@
 """Streamed full syncs and restarts of a primary. The wire behaviour is that of Redis 7.0.15 and 8.8.0."""
 
+import contextlib
 import random
 import subprocess
 
@@ -7,7 +8,7 @@ import pytest
 
 from support.replication import DEBUG, RawReplica, assert_equal_data, info, start_replica, wait_for_replicas
 from support.server import REDIS
-from support.wait import wait_for_info, wait_until
+from support.wait import wait_until
 
 ARGS = DEBUG | {"shutdown-timeout": 0, "repl-ping-replica-period": 3600, "rdbcompression": "no"}
 EOF = ("capa", "eof")
@@ -76,7 +77,12 @@ def test_a_stuck_snapshot_ends_with_its_replica(primary, ending):
         assert primary.terminate() == 0
         return
     stuck.close() if ending == "leave" else client.do("CONFIG SET repl-timeout 1")
-    wait_for_info(client, "persistence", "rdb_bgsave_in_progress", 0)
+
+    def has_ended():
+        with contextlib.suppress(OSError):
+            stuck.client.sock.send(b"\n")  # a keepalive does not replace reading
+        return info(client, "rdb_bgsave_in_progress") == "0"
+    wait_until(has_ended)
 
 
 def test_a_value_that_is_too_new_is_never_streamed(primary):

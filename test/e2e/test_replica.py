@@ -513,6 +513,13 @@ def test_a_forced_failover_steps_down_before_the_target_answers(node):
     wait_for_link(primary)
 
 
+def test_a_replica_that_leaves_during_a_promotion_is_not_listed(node, fake):
+    replica = follow_fake(node(shards=8, repl_timeout=1000), fake)
+    replica.server.client().send_raw(f"PSYNC {REPLID} {fake.offset + 1} FAILOVER\r\nQUIT\r\n".encode())
+    wait_until(lambda: replica.do("SET a 1") == "OK")
+    wait_for_info(replica, "replication", "connected_slaves", 0)
+
+
 def test_an_aborted_failover_resumes_writes_and_keeps_replicas_and_blocked_clients(node):
     primary = node()
     replica, blocked, publisher = follow(node(), primary), primary.server.client(), primary.server.client()
