@@ -54,7 +54,8 @@ void cmd_reset(struct exec *x) {
     conn->db = 0;
     conn->proto = x->out->proto = 2;
     conn->reply_mode = CONN_REPLY_ON;
-    conn->is_no_touch = conn->is_no_evict = conn->is_readonly = false;
+    conn->is_no_touch = conn->is_readonly = false;
+    conn->is_no_evict = false;
     conn_user_begin(conn);
     conn_leave_monitor(conn);
     (void)fieldsets_drop_all(conn);
