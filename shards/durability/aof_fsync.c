@@ -169,7 +169,7 @@ void aof_open(struct shard *shard, const struct aof_options *options) {
     aof_writer_open(&aof->writer, &writer);
     commit_queue_init(&aof->commits);
     aof->notify_lsn = mem_zalloc(shard->server->shard_count * sizeof *aof->notify_lsn);
-    aof->covered_ns = io_now_ns(shard->io);
+    aof->covered_ns = io_fresh_ns(shard->io);
     atomic_store(&shard->aof_status->appended_epoch, options->epoch);
     atomic_store(&shard->aof_status->durable_epoch, options->epoch);
     shard->aof = aof;
