@@ -603,3 +603,53 @@ void ordset_dump(const struct ordset *set) {
     if (set->root != NULL)
         dump_below(set, set->root, set->height - 1u);
 }
+
+/* ---- defragmentation ---- */
+
+/* A cursor is a path: the index in the leaf, and above it the index at each inner level. */
+enum { CURSOR_LEAF_BITS = 8, CURSOR_INNER_BITS = 5 };
+
+_Static_assert(ORDSET_NODE_ITEMS <= 1 << CURSOR_INNER_BITS, "a child index fits");
+
+struct defrag_walk {
+    const struct ordset *set;
+    struct mem_defrag *defrag;
+    bool (*visit)(void *ctx, void *item);
+    void *ctx;
+};
+
+/* Continues in a subtree at *path, which is 0 again once it returns true. Every call makes progress. */
+static bool node_defrag(const struct defrag_walk *w, struct ordset_node **ref, size_t level, uint64_t *path) {
+    struct ordset_node *node = *ref;
+    size_t shift = level == 0 ? 0 : CURSOR_LEAF_BITS + (level - 1) * CURSOR_INNER_BITS;
+    must(shift < 64 - CURSOR_INNER_BITS);
+    uint64_t first = *path >> shift;
+    uint64_t below = *path - (first << shift);
+    for (uint64_t i = first; i < node->count && (level > 0 || w->visit); i++) {
+        bool is_done = i == first || w->defrag->effort_left > 0;
+        if (is_done && level == 0) {
+            is_done = w->visit(w->ctx, leaf_item(w->set, node, i));
+        } else if (is_done) {
+            struct ordset_node **child = &inner_children(node)[i];
+            is_done = node_defrag(w, child, level - 1, &below);
+            memcpy(inner_key(w->set, node, i), node_key(w->set, *child, level - 1),
+                   w->set->type->key_bytes); /* I2 */
+        }
+        if (!is_done) {
+            *path = i << shift | below;
+            return false;
+        }
+    }
+    *path = 0;
+    *ref = mem_defrag(w->defrag, node);
+    return true;
+}
+
+bool ordset_defrag(struct ordset *set, uint64_t *cursor, struct mem_defrag *defrag,
+                   bool (*visit)(void *ctx, void *item), void *ctx) {
+    struct defrag_walk w = {set, defrag, visit, ctx};
+    if (*cursor != UINT64_MAX && set->root != NULL && !node_defrag(&w, &set->root, set->height - 1u, cursor))
+        return false;
+    *cursor = UINT64_MAX;
+    return true;
+}

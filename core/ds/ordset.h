@@ -12,6 +12,7 @@
 #pragma once
 
 #include "core/base/attr.h"
+#include "core/base/mem.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -38,7 +39,7 @@ struct ordset_type {
 
 struct ordset_node;
 
-/* All fields except `count` are private. */
+/* All fields except `count` and `bytes` are private. */
 struct ordset {
     const struct ordset_type *type; /* borrowed, constant */
     struct ordset_node *root;       /* NULL while empty */
@@ -100,6 +101,12 @@ bool ordset_remove(struct ordset *set, const void *wanted, void *item_out);
 
 /* Removes the greatest item, the cheapest one to remove; false when the set is empty. */
 bool ordset_pop_last(struct ordset *set, void *item_out);
+
+/* Passes blocks to mem_defrag until its effort is spent; true when done. Start with *cursor = 0; any value is safe.
+ * `visit` (may be NULL) gets each item and may move the object that its key points to. If it returns false, the next
+ * call resumes at that item. */
+bool ordset_defrag(struct ordset *set, uint64_t *cursor, struct mem_defrag *defrag,
+                   bool (*visit)(void *ctx, void *item), void *ctx);
 
 /* ---- inspection ---- */
 

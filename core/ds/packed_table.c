@@ -295,6 +295,27 @@ struct packed_table *packed_table_dup(const struct packed_table *t) {
     return copy;
 }
 
+bool packed_table_defrag(struct packed_table *t, uint64_t *cursor, struct mem_defrag *defrag) {
+    for (; *cursor < t->node_count; ++*cursor) {
+        if (defrag->effort_left <= 0)
+            return false;
+        if (*cursor % CHUNK == 0)
+            t->chunks[*cursor / CHUNK] = mem_defrag(defrag, t->chunks[*cursor / CHUNK]);
+        struct packed_node *n = mem_defrag(defrag, *node_ref(t, *cursor));
+        *node_ref(t, *cursor) = n;
+        for (size_t slot = 0; t->long_count != 0 && slot < packed_node_count(n); slot++) {
+            unsigned char *record = (unsigned char *)n + (packed_node_record(n, slot) - (unsigned char *)n);
+            if (!packed_record_is_long(record))
+                continue;
+            char *block = mem_defrag(defrag, packed_record_block(record));
+            memcpy(record + 1, &block, sizeof(block));
+        }
+    }
+    t->chunks = mem_defrag(defrag, t->chunks);
+    t->chunk_mins = mem_defrag(defrag, t->chunk_mins);
+    return true;
+}
+
 /* ---- size ---- */
 
 size_t packed_table_count(const struct packed_table *t) {

@@ -14,6 +14,7 @@
 #pragma once
 
 #include "core/base/bytes.h"
+#include "core/base/mem.h"
 #include "core/base/rng.h"
 
 enum {
@@ -118,6 +119,10 @@ bool packed_table_next(const struct packed_table *t, struct packed_at *at);
 /* One SCAN step: visits one node (about a dozen items, possibly none) and returns the next cursor, 0 at the end. Start
  * with 0; any cursor is safe. An item present throughout the scan is visited at least once. */
 uint64_t packed_table_scan(const struct packed_table *t, uint64_t cursor, struct packed_visitor visitor);
+
+/* Passes blocks to mem_defrag until its effort is spent; true when done. Start with *cursor = 0; any value is safe.
+ * The caller may move the table itself. */
+bool packed_table_defrag(struct packed_table *t, uint64_t *cursor, struct mem_defrag *defrag);
 
 /* ---- expiry ---- */
 

@@ -113,6 +113,24 @@ static struct qlist_pos make_room(struct qlist *q, struct qlist_pos at) {
     return (struct qlist_pos){span->next, span->next->first + (at.slot - middle)};
 }
 
+/* The cursor is an element index. */
+bool qlist_defrag(struct qlist *q, uint64_t *cursor, struct mem_defrag *defrag) {
+    if (*cursor >= q->count)
+        return true;
+    size_t offset;
+    struct qlist_pos at = qlist__find(q, *cursor, &offset);
+    for (*cursor -= offset; at.span != NULL && defrag->effort_left > 0; at = qlist__next(at)) {
+        if (at.slot == at.span->first) {
+            at.span = mem_defrag(defrag, at.span);
+            span_link(q, at.span, at.span->prev, at.span->next);
+        }
+        struct qlist_node *node = qlist__node(at);
+        node->block = mem_defrag(defrag, node->block);
+        *cursor += node->count;
+    }
+    return at.span == NULL;
+}
+
 struct qlist_pos qlist__add_node(struct qlist *q, struct qlist_pos at, struct qlist_node node) {
     if (at.span == NULL) {
         if (q->tail == NULL)

@@ -7,6 +7,7 @@
  * indexing is O(nodes / 128 + elements per node), and an edit in the middle adds O(node bytes). Not thread-safe. */
 #pragma once
 
+#include "core/base/mem.h"
 #include "core/ds/qlist_node.h"
 
 struct qlist;
@@ -103,6 +104,10 @@ struct qlist_raw_node {
 struct qlist_raw_node qlist_raw_node(const struct qlist *q, size_t number);
 
 /* ---- validation and debugging ---- */
+
+/* Passes blocks to mem_defrag until its effort is spent; true when done. Start with *cursor = 0; any value is safe.
+ * The caller may move the list itself. */
+bool qlist_defrag(struct qlist *q, uint64_t *cursor, struct mem_defrag *defrag);
 
 /* Asserts all invariants. */
 void qlist_check(const struct qlist *q);

@@ -7,6 +7,7 @@
  * probes. */
 #pragma once
 
+#include "core/base/mem.h"
 #include "core/ds/zset_member.h"
 
 enum {
@@ -131,6 +132,13 @@ void rank_tree_remove_range(struct rank_tree *t, size_t from, size_t count,
 /* Frees about `elements_max` members and their nodes. Returns true when done; until then no other operation is
  * allowed. */
 bool rank_tree_free_step(struct rank_tree *t, size_t elements_max);
+
+/* Passes to mem_defrag the members from `rank` (in range) to the end of their leaf, or until the effort is spent, and
+ * the nodes that start there. Returns the next rank. `from` is already freed when it is reported. */
+size_t rank_tree_defrag_leaf(struct rank_tree *t, size_t rank, struct mem_defrag *defrag,
+                             void (*on_moved)(void *ctx, const struct zset_member *from,
+                                              struct zset_member *to),
+                             void *ctx);
 
 /* Asserts all invariants. */
 void rank_tree_check(const struct rank_tree *t);

@@ -328,12 +328,39 @@ void zset_dict_add(struct zset_dict *dict, struct zset_member *e, uint64_t hash)
     dict->count++;
 }
 
-void zset_dict_remove(struct zset_dict *dict, const struct zset_member *e, uint64_t hash) {
-    struct zset_dict_segment *s = *directory_at(dict, hash);
+/* The slot of a member that is present. */
+static unsigned segment_locate(const struct zset_dict_segment *s, const struct zset_member *e,
+                               uint64_t hash) {
     uint64_t word = zset_member_word(e, segment_tag(hash, s->depth));
     unsigned at = segment_home(s, zset_member_word_tag(word));
     for (unsigned steps = 0; s->words[at] != word; steps++, at = segment_next(s, at))
         must(steps < s->cap);
+    return at;
+}
+
+void zset_dict_replace(struct zset_dict *dict, const struct zset_member *from, struct zset_member *to) {
+    uint64_t hash = zset_dict_hash(dict, zset_member_name(to));
+    struct zset_dict_segment *s = *directory_at(dict, hash);
+    s->words[segment_locate(s, from, hash)] = zset_member_word(to, segment_tag(hash, s->depth));
+}
+
+/* The cursor is a directory index. */
+bool zset_dict_defrag(struct zset_dict *dict, uint64_t *cursor, struct mem_defrag *defrag) {
+    while (*cursor < dict->directory_len) {
+        if (defrag->effort_left <= 0)
+            return false;
+        struct zset_dict_segment *s = mem_defrag(defrag, dict->directory[*cursor]);
+        size_t len = (size_t)1 << (dict->depth - s->depth); /* I4 */
+        for (*cursor &= ~(len - 1); len > 0; len--)
+            dict->directory[(*cursor)++] = s;
+    }
+    dict->directory = mem_defrag(defrag, dict->directory);
+    return true;
+}
+
+void zset_dict_remove(struct zset_dict *dict, const struct zset_member *e, uint64_t hash) {
+    struct zset_dict_segment *s = *directory_at(dict, hash);
+    unsigned at = segment_locate(s, e, hash);
     for (;;) { /* backward-shift deletion (I1) */
         unsigned next = segment_next(s, at);
         uint64_t moved = s->words[next];

@@ -88,6 +88,16 @@ void zset_index_remove_range(struct zset_index *r, size_t from, size_t count) {
     rank_tree_remove_range(&r->tree, from, count, free_member, r);
 }
 
+static void on_member_moved(void *ctx, const struct zset_member *from, struct zset_member *to) {
+    zset_dict_replace(ctx, from, to);
+}
+
+bool zset_index_defrag(struct zset_index *r, uint64_t cursor[2], struct mem_defrag *defrag) {
+    while (cursor[0] < r->tree.count && defrag->effort_left > 0)
+        cursor[0] = rank_tree_defrag_leaf(&r->tree, cursor[0], defrag, on_member_moved, &r->index);
+    return cursor[0] >= r->tree.count && zset_dict_defrag(&r->index, &cursor[1], defrag);
+}
+
 void zset_index_check(const struct zset_index *r) {
     rank_tree_check(&r->tree);
     zset_dict_check(&r->index);

@@ -5,6 +5,7 @@
  * are never NaN. Not thread-safe. */
 #pragma once
 
+#include "core/base/mem.h"
 #include "core/ds/rank_tree.h"
 #include "core/ds/zset_dict.h"
 
@@ -50,6 +51,10 @@ void zset_index_remove(struct zset_index *r, struct zset_member *e);
 
 /* Removes and frees ranks from .. from + count - 1. */
 void zset_index_remove_range(struct zset_index *r, size_t from, size_t count);
+
+/* Passes blocks to mem_defrag until its effort is spent; true when done. Start with a zero cursor; any value is safe.
+ * The caller may move the index itself. */
+bool zset_index_defrag(struct zset_index *r, uint64_t cursor[2], struct mem_defrag *defrag);
 
 /* Asserts all invariants. */
 void zset_index_check(const struct zset_index *r);

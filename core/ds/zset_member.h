@@ -5,8 +5,8 @@
  *        8      1  length of the name; 255: the length is in the next 8 bytes
  *        9         the name
  *
- * Members sort by score, then bytewise by name; -0 equals 0. A member never moves, because both the rank tree and the
- * dict point to it. They keep a tag in the upper 16 bits of the pointer. */
+ * Members sort by score, then bytewise by name; -0 equals 0. Both the rank tree and the dict point to a member, and
+ * keep a tag in the upper 16 bits of the pointer. */
 #pragma once
 
 #include "core/base/mem.h"

@@ -299,8 +299,12 @@ size_t keyspace_table_bytes(const struct keyspace *ks) {
 /* Frees a removed entry, leaving the rest of a large one for the next step. Returns the effort spent. */
 static size_t keyspace_free_entry(struct keyspace *ks, struct entry *e, size_t effort_max) {
     size_t effort = entry_free_effort(e);
-    if (!entry_free_step(e, effort_max))
+    size_t bytes = entry_bytes(e);
+    if (!entry_free_step(e, effort_max)) {
         ks->partly_freed = e;
+        ks->partly_freed_bytes = bytes;
+        ks->bytes += bytes;
+    }
     return effort < effort_max ? effort : effort_max;
 }
 
@@ -313,6 +317,7 @@ bool keyspace_clear_step(struct keyspace *ks, size_t count_max) {
         if (!entry_free_step(ks->partly_freed, count_max))
             return false;
         ks->partly_freed = NULL;
+        ks->bytes -= ks->partly_freed_bytes;
         freed = 1;
     }
     while (ks->count > 0 && freed < count_max) {

@@ -18,6 +18,7 @@ struct keyspace {
     size_t *slot_bytes;                       /* `bytes` by slot; NULL without has_slot_bytes */
     struct lazyfree *lazyfree;                /* not owned; may be NULL */
     struct entry *partly_freed;               /* large entry partly freed by keyspace_clear_step */
+    size_t partly_freed_bytes;                /* its size, which stays in `bytes` until it is gone */
     uint64_t clear_hash;                      /* cursor of keyspace_clear_step */
     uint64_t expire_hash;                     /* cursor of active expiry */
     const struct keyspace_snapshot *snapshot; /* active snapshot, or NULL */

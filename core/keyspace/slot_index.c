@@ -154,3 +154,21 @@ uint32_t slot_index_lower_bound(struct slot_keys *keys) {
         keys->lower_bound = (uint32_t)end;
     return keys->lower_bound;
 }
+
+/* The cursor holds the slot in its upper half and the chunk in its lower half. */
+bool slot_index_defrag(struct slot_index *index, uint64_t *cursor, struct mem_defrag *defrag) {
+    while (*cursor >> 32 < KEYHASH_SLOT_COUNT) {
+        if (defrag->effort_left <= 0)
+            return false;
+        struct slot_keys **keys = &index->slots[*cursor >> 32];
+        uint32_t chunk = (uint32_t)*cursor;
+        if (*keys && chunk < (*keys)->chunk_count) {
+            (*keys)->chunks[chunk].prefixes = mem_defrag(defrag, (*keys)->chunks[chunk].prefixes);
+        } else {
+            *keys = mem_defrag(defrag, *keys);
+            *cursor |= UINT32_MAX;
+        }
+        ++*cursor;
+    }
+    return true;
+}

@@ -5,6 +5,7 @@
 #pragma once
 
 #include "core/base/keyhash.h"
+#include "core/base/mem.h"
 
 /* The prefixes in one aligned range, unordered. */
 struct slot_chunk {
@@ -46,3 +47,7 @@ const struct slot_chunk *slot_index_chunk(const struct slot_keys *keys, uint32_t
 
 /* Advances lower_bound past empty chunks and returns it. */
 uint32_t slot_index_lower_bound(struct slot_keys *keys);
+
+/* Passes blocks to mem_defrag until its effort is spent; true when done. Start with *cursor = 0; any value is safe.
+ * Invalidates borrowed chunks. */
+bool slot_index_defrag(struct slot_index *index, uint64_t *cursor, struct mem_defrag *defrag);

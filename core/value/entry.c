@@ -279,6 +279,24 @@ struct entry *entry_set_expire(struct entry *e, int64_t expire_ms) {
     return e;
 }
 
+bool entry_defrag(struct entry **e, struct value_cursor *cursor, struct mem_defrag *defrag) {
+    if (entry_payload(*e) == ENTRY_OBJECT) {
+        void *object = entry_object(*e);
+        uint8_t encoding = entry_object_encoding(*e);
+        bool is_done = value_ops(entry_type(*e))->defrag(&object, encoding, cursor, defrag);
+        entry_put_object(*e, encoding, object);
+        if (!is_done)
+            return false;
+    } else if (entry_payload(*e) == ENTRY_BIG) {
+        struct entry_big big = entry__big(*e);
+        if (!blob_is_shared(big.blob))
+            big.blob = mem_defrag(defrag, big.blob);
+        entry__put_big(*e, big);
+    }
+    *e = mem_defrag(defrag, *e);
+    return true;
+}
+
 void entry_check(const struct entry *e) {
     struct entry_shape s = shape_of(e);
     must(((uintptr_t)e & (ENTRY_ALIGNMENT - 1)) == 0);

@@ -382,6 +382,14 @@ static void hash_object_check(const void *object, uint8_t encoding) {
     must(has_ttls || packed_table_expiring(object) == 0); /* I1 */
 }
 
+static bool hash_object_defrag(void **object, uint8_t encoding, struct value_cursor *cursor,
+                               struct mem_defrag *defrag) {
+    if (hash__is_table(encoding) && !packed_table_defrag(*object, cursor->at, defrag))
+        return false;
+    *object = mem_defrag(defrag, *object);
+    return true;
+}
+
 const struct value_ops hash_ops = {
     .free = hash_object_free,
     .free_step = hash_object_free_step,
@@ -389,6 +397,7 @@ const struct value_ops hash_ops = {
     .free_effort = hash_object_free_effort,
     .due_ms = hash_object_due_ms,
     .prefetch = hash_object_prefetch,
+    .defrag = hash_object_defrag,
     .dup = hash_object_dup,
     .encoding_name = hash_object_encoding_name,
     .digest = hash_object_digest,

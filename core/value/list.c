@@ -279,11 +279,20 @@ static void ops_check(const void *object, uint8_t encoding) {
     list_check(&l);
 }
 
+static bool ops_defrag(void **object, uint8_t encoding, struct value_cursor *cursor,
+                       struct mem_defrag *defrag) {
+    if (encoding != LIST_LISTPACK && !qlist_defrag(*object, cursor->at, defrag))
+        return false;
+    *object = mem_defrag(defrag, *object);
+    return true;
+}
+
 const struct value_ops list_ops = {
     .free = ops_free,
     .free_step = ops_free_step,
     .bytes = ops_bytes,
     .free_effort = ops_free_effort,
+    .defrag = ops_defrag,
     .dup = ops_dup,
     .encoding_name = ops_encoding_name,
     .digest = ops_digest,

@@ -373,12 +373,21 @@ static void op_check(const void *object, uint8_t encoding) {
     set_check(as_set(object, encoding));
 }
 
+static bool op_defrag(void **object, uint8_t encoding, struct value_cursor *cursor,
+                      struct mem_defrag *defrag) {
+    if (encoding == SET_TABLE && !packed_table_defrag(*object, cursor->at, defrag))
+        return false;
+    *object = mem_defrag(defrag, *object);
+    return true;
+}
+
 const struct value_ops set_ops = {
     .free = op_free,
     .free_step = op_free_step,
     .bytes = op_bytes,
     .free_effort = op_free_effort,
     .prefetch = op_prefetch,
+    .defrag = op_defrag,
     .dup = op_dup,
     .encoding_name = op_encoding_name,
     .digest = op_digest,

@@ -99,6 +99,7 @@ const struct value_ops stream_value_ops = {
     .free_step = stream_free_step,
     .bytes = ops_bytes,
     .free_effort = ops_free_effort,
+    .defrag = stream_defrag,
     .dup = ops_dup,
     .encoding_name = ops_encoding_name,
     .digest = ops_digest,

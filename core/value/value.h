@@ -10,6 +10,7 @@
 #include "core/base/bytes.h"
 
 struct digest;
+struct mem_defrag;
 
 /* Encodings are numbers below 16. This bit marks those with field TTLs; see value_ops.due_ms. */
 enum { VALUE_ENCODING_TTL = 8 };
@@ -20,6 +21,13 @@ enum { VALUE_PREFETCH_STAGES = 3 };
 struct value_search {
     struct bytes element;
     uint64_t hash; /* set by stage 0 if the encoding needs it */
+};
+
+enum { VALUE_CURSOR_POSITIONS = 8 };
+
+/* Progress of value_ops.defrag; initially zero. It holds no pointers, so any cursor is safe for any object. */
+struct value_cursor {
+    uint64_t at[VALUE_CURSOR_POSITIONS];
 };
 
 #define VALUE_NEVER_DUE INT64_C(-1)
@@ -55,6 +63,10 @@ struct value_ops {
     /* Optional. Prefetches for an element lookup. Called with stages 0 .. VALUE_PREFETCH_STAGES - 1, with other work in
      * between. */
     void (*prefetch)(const void *object, uint8_t encoding, struct value_search *search, unsigned stage);
+
+    /* Passes the object's blocks to mem_defrag until its effort is spent, and updates *object. Returns true when done.
+     * The object may change between calls; some blocks may then be missed. */
+    bool (*defrag)(void **object, uint8_t encoding, struct value_cursor *cursor, struct mem_defrag *defrag);
 
     /* Returns a deep copy with the same encoding. */
     void *(*dup)(const void *object, uint8_t encoding);

@@ -422,12 +422,21 @@ static void ops_check(const void *object, uint8_t encoding) {
     zset_check(&z);
 }
 
+static bool ops_defrag(void **object, uint8_t encoding, struct value_cursor *cursor,
+                       struct mem_defrag *defrag) {
+    if (encoding != ZSET_LISTPACK && !zset_index_defrag(*object, cursor->at, defrag))
+        return false;
+    *object = mem_defrag(defrag, *object);
+    return true;
+}
+
 const struct value_ops zset_ops = {
     .free = ops_free,
     .free_step = ops_free_step,
     .bytes = ops_bytes,
     .free_effort = ops_free_effort,
     .prefetch = ops_prefetch,
+    .defrag = ops_defrag,
     .dup = ops_dup,
     .encoding_name = ops_encoding_name,
     .digest = ops_digest,

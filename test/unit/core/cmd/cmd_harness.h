@@ -36,7 +36,9 @@
 #define HARNESS_SCOPE_SUBSCRIBERS __attribute__((weak))
 #define HARNESS_SCOPE_NODE        __attribute__((weak))
 #define HARNESS_SCOPE_MULTI       __attribute__((weak))
-/* The script and DEBUG RELOAD handlers are in upper layers too, despite their scope. */
+/* These handlers are in upper layers too, despite their scope. */
+#pragma weak cmd_cluster_countkeysinslot
+#pragma weak cmd_cluster_getkeysinslot
 #pragma weak cmd_debug_reload
 #pragma weak cmd_eval
 #pragma weak cmd_eval_ro

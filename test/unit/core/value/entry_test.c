@@ -137,7 +137,7 @@ struct model {
 };
 
 static struct entry *random_change(struct entry *e, struct model *model, struct rng *rng) {
-    char room[3000];
+    char room[9000];
     size_t len = rng_below(rng, 4) ? rng_below(rng, 60) : rng_below(rng, sizeof(room));
     filled(room, len, (char)('a' + rng_below(rng, 26)));
     switch (rng_below(rng, 6)) {
@@ -157,7 +157,7 @@ static struct entry *random_change(struct entry *e, struct model *model, struct 
         model->len += len;
         return str_append(e, bytes_of(room, len));
     case 3: {
-        size_t offset = rng_below(rng, 1500);
+        size_t offset = rng_below(rng, 6000);
         if (len > 0) {
             if (offset > model->len)
                 memset(model->text + model->len, 0, offset - model->len);
@@ -168,7 +168,7 @@ static struct entry *random_change(struct entry *e, struct model *model, struct 
         return str_set_range(e, offset, bytes_of(room, len));
     }
     case 4: {
-        size_t min_len = rng_below(rng, 1500);
+        size_t min_len = rng_below(rng, 6000);
         size_t now;
         char *text = str_mutable(&e, min_len, &now);
         if (min_len > model->len) {

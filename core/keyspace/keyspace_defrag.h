@@ -1,0 +1,31 @@
+/* keyspace_defrag.h: an incremental pass that offers every block of a keyspace to mem_defrag.
+ *
+ * The state holds no pointer into the keyspace, which may change or be replaced between steps. Moving is not a change:
+ * it has no effect on LRU data, accounting or WATCH. Thread: the owning shard. */
+#pragma once
+
+#include "core/base/buf.h"
+#include "core/base/mem.h"
+#include "core/keyspace/keyspace.h"
+
+/* Initially zero, except for the callback. */
+struct keyspace_defrag {
+    /* True if something holds pointers into the key with this hash, so that it must be skipped. May be NULL. */
+    bool (*is_pinned)(void *ctx, uint64_t hash);
+    void *ctx;
+    uint64_t key_hits;   /* keys of which a block was moved; the caller may reset it */
+    uint64_t key_misses; /* the other keys examined */
+
+    uint64_t position;
+    struct buf hashes;          /* of the keys scanned and not finished */
+    struct value_cursor cursor; /* in the last of these */
+    bool has_moved;             /* a block of that key */
+    uint64_t index_cursor;
+};
+
+/* Continues the pass until the effort is spent. Returns true, after a reset, when it is complete. Invalidates all
+ * entry pointers except those of pinned keys. Does nothing while the keyspace has a snapshot. */
+bool keyspace_defrag_step(struct keyspace *ks, struct keyspace_defrag *pass, struct mem_defrag *defrag);
+
+/* Returns to the start and frees the state's memory. */
+void keyspace_defrag_reset(struct keyspace_defrag *pass);
