@@ -14,6 +14,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
 
 #if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__) || defined(BASALT_LIBC_MALLOC)
 #define MEM_LIBC 1
@@ -299,13 +301,12 @@ void mem_allocator_name(char *text, size_t size) {
 #endif
 }
 
-void mem_process_info(size_t *rss_bytes_out, size_t *rss_peak_bytes_out, size_t *committed_bytes_out) {
-    *rss_bytes_out = *rss_peak_bytes_out = *committed_bytes_out = 0;
-#if !MEM_LIBC
-    size_t elapsed, user, sys, faults, peak_commit;
-    mi_process_info(&elapsed, &user, &sys, rss_bytes_out, rss_peak_bytes_out, committed_bytes_out,
-                    &peak_commit, &faults);
-#endif
+void mem_discard(void *from, size_t bytes) {
+    uintptr_t mask = (uintptr_t)sysconf(_SC_PAGESIZE) - 1;
+    uintptr_t begin = ((uintptr_t)from + mask) & ~mask;
+    uintptr_t end = ((uintptr_t)from + bytes) & ~mask;
+    if (begin < end)
+        (void)madvise((void *)begin, end - begin, MADV_DONTNEED); /* on failure they just stay resident */
 }
 
 void mem_report(void (*put)(const char *text, void *ctx), void *ctx) {

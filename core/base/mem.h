@@ -82,11 +82,11 @@ void *mem_defrag(struct mem_defrag *defrag, void *block) ATTR_MUST_USE;
 /* Returns the unused pages of mimalloc and the current heap to the system; slow, for MEMORY PURGE. */
 void mem_purge(void);
 
+/* Returns the whole system pages in a range to the system. The range stays usable, with undefined contents. */
+void mem_discard(void *from, size_t bytes);
+
 /* Name and version for INFO's mem_allocator, e.g. "mimalloc-2.0.9". Writes at most `size` bytes with a NUL. */
 void mem_allocator_name(char *text, size_t size);
-
-/* Resident set size and its peak, in bytes, as the allocator sees the process. */
-void mem_process_info(size_t *rss_bytes_out, size_t *rss_peak_bytes_out, size_t *committed_bytes_out);
 
 /* Passes the allocator's statistics to `put` as a series of C strings, for MEMORY MALLOC-STATS. */
 void mem_report(void (*put)(const char *text, void *ctx), void *ctx);

@@ -13,7 +13,6 @@
 
 #include "core/base/mem.h"
 
-#include <sys/mman.h>
 #include <unistd.h>
 
 enum {
@@ -175,14 +174,9 @@ static struct page_span *region_new(struct page_heap *heap, size_t page_count) {
     return span_new(region, HEADER_PAGES, PAGE_HEAP_REGION_PAGES);
 }
 
-/* Drops the contents of the whole system pages in a range. If that fails, they just stay resident. */
-static void region_discard(const struct page_heap *heap, struct page_region *region, size_t first_page,
-                           size_t end_page) {
-    size_t mask = heap->system_page_bytes - 1;
-    size_t from = (first_page * PAGE_HEAP_PAGE_BYTES + mask) & ~mask;
-    size_t to = end_page * PAGE_HEAP_PAGE_BYTES & ~mask;
-    if (from < to)
-        (void)madvise((char *)region + from, to - from, MADV_DONTNEED);
+static void region_discard(struct page_region *region, size_t first_page, size_t end_page) {
+    mem_discard((char *)region + first_page * PAGE_HEAP_PAGE_BYTES,
+                (end_page - first_page) * PAGE_HEAP_PAGE_BYTES);
 }
 
 /* Frees the region of which `span` is the only span. */
@@ -191,7 +185,7 @@ static void region_free(struct page_heap *heap, const struct page_span *span) {
     heap->metadata_bytes -= offsetof(struct page_region, spans) + region->span_count * sizeof *span;
     link_remove(&region->link);
     region_mark(region, false);
-    region_discard(heap, region, 0, span_end(span));
+    region_discard(region, 0, span_end(span));
     mem_free(region);
 }
 
@@ -242,7 +236,7 @@ static void span_release(struct page_heap *heap, struct page_span *span) {
         region_free(heap, span); /* I3 */
         return;
     }
-    region_discard(heap, page_heap_region_of(span), from > span->first_page ? from : span->first_page,
+    region_discard(page_heap_region_of(span), from > span->first_page ? from : span->first_page,
                    to < span_end(span) ? to : span_end(span));
     bin_add(heap, span, PAGE_SPAN_CLEAN);
 }

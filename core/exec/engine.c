@@ -67,9 +67,14 @@ static void notify_db_replaced(struct engine *e, int db) {
         e->ops.on_db_replaced(e->ops.ctx, db);
 }
 
+static size_t db_bytes(const struct keyspace *ks) {
+    return keyspace_bytes(ks) + keyspace_table_bytes(ks);
+}
+
 void engine_discard(struct engine *e, struct keyspace *ks) {
     e->dropped = mem_realloc(e->dropped, (e->dropped_count + 1) * sizeof *e->dropped);
     e->dropped[e->dropped_count++] = ks;
+    e->dropped_bytes += db_bytes(ks);
 }
 
 void engine_drop_db(struct engine *e, int db) {
@@ -112,7 +117,9 @@ bool engine_free_step(struct engine *e, size_t effort_max) {
         return true;
     struct keyspace *last = e->dropped[e->dropped_count - 1];
     size_t keys = keyspace_count(last);
+    e->dropped_bytes -= db_bytes(last);
     bool is_clear = keyspace_clear_step(last, effort_max);
+    e->dropped_bytes += is_clear ? 0 : db_bytes(last);
     e->stats.lazyfreed += keys - keyspace_count(last);
     if (is_clear) {
         keyspace_free(last);
@@ -122,10 +129,10 @@ bool engine_free_step(struct engine *e, size_t effort_max) {
 }
 
 size_t engine_used_bytes(const struct engine *e) {
-    size_t sum = e->lazyfree.bytes;
+    size_t sum = e->lazyfree.bytes + e->dropped_bytes;
     for (int db = 0; db < e->db_end; db++)
         if (e->dbs[db])
-            sum += keyspace_bytes(e->dbs[db]) + keyspace_table_bytes(e->dbs[db]);
+            sum += db_bytes(e->dbs[db]);
     return sum;
 }
 

@@ -134,6 +134,7 @@ struct engine {
     int db_count;
     int db_end;                /* dbs[db_end..] are all NULL */
     struct keyspace **dropped; /* flushed keyspaces awaiting lazy free */
+    size_t dropped_bytes;      /* memory that they still hold */
     size_t dropped_count;
     struct heap *heap;                /* its shard's heap, borrowed; may be NULL */
     struct lazyfree lazyfree;         /* large values awaiting lazy free */

@@ -148,6 +148,11 @@ unsigned io_poll_many(struct io *io, int64_t timeout_ns, unsigned count) {
     return events + reap_files(io);
 }
 
+void io_trim(struct io *io) {
+    if (io->ops->trim)
+        io->ops->trim(io);
+}
+
 void io_dispatch(struct io *io) {
     if (io->pool)
         io_pool_dispatch(io->pool);

@@ -35,7 +35,8 @@ enum io_backend { IO_AUTO, IO_URING, IO_EPOLL, IO_SIM };
 
 struct io_options {
     enum io_backend backend;
-    struct io_sim *sim; /* the simulator for IO_SIM, else NULL; borrowed */
+    struct io_sim *sim;       /* the simulator for IO_SIM, else NULL; borrowed */
+    size_t recv_memory_bytes; /* limit for all receive buffers, at least 256 KiB; 0: the backend's default */
 
     /* io_uring only; 0 selects the default. Tests use small values to reach the overflow paths. */
     unsigned ring_entries;   /* submission queue size; the completion queue is 8 times larger */
@@ -51,6 +52,9 @@ struct io_options {
  * io_wake works immediately. Errors, explained in options->why: ERR_UNSUPPORTED if the requested backend is
  * unavailable (IO_AUTO falls back instead), ERR_LIMIT if the file I/O threads cannot be created. */
 enum err io_open(const struct io_options *options, struct io **io_out) ATTR_MUST_USE;
+
+/* Returns the pages of the receive buffers to the operating system, unless they hold data. */
+void io_trim(struct io *io);
 
 /* Frees the io. All streams and listeners must be closed and all file operations complete. */
 void io_close(struct io *io);

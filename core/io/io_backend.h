@@ -14,6 +14,7 @@ struct io_ops {
     unsigned (*poll)(struct io *io, int64_t timeout_ns);
     unsigned (*poll_many)(struct io *io, int64_t timeout_ns, unsigned count); /* may be NULL */
     void (*dispatch)(struct io *io);
+    void (*trim)(struct io *io); /* may be NULL */
     void (*wake)(struct io *io);
     int64_t (*fresh_ns)(const struct io *io);
     enum err (*listener_start)(struct io *io, struct io_listener *listener);

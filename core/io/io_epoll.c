@@ -377,12 +377,19 @@ static void epoll_close(struct io *io) {
     mem_free(e);
 }
 
+static void epoll_trim(struct io *io) {
+    struct io_reaped *r = &epoll_of(io)->reaped;
+    if (r->arena_used == 0 && r->depth == 0)
+        mem_discard(r->arena, r->arena_bytes);
+}
+
 static const struct io_ops epoll_ops = {
     .name = "epoll",
     .has_sockets = true,
     .close = epoll_close,
     .poll = epoll_poll,
     .dispatch = epoll_dispatch,
+    .trim = epoll_trim,
     .wake = epoll_wake,
     .fresh_ns = epoll_fresh_ns,
     .listener_start = epoll_listener_start,
@@ -400,7 +407,8 @@ enum err io_epoll__open(const struct io_options *options, struct io **io_out) {
     link_init_head(&e->sends);
     link_init_head(&e->closes);
     link_init_head(&e->listeners);
-    io_reaped__init(&e->reaped, ARENA_BYTES);
+    size_t limit = options->recv_memory_bytes;
+    io_reaped__init(&e->reaped, limit != 0 && limit < ARENA_BYTES ? limit : ARENA_BYTES);
     e->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     e->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (e->epoll_fd < 0 || e->wake_fd < 0 ||

@@ -188,6 +188,10 @@ static void uring_close(struct io *io) {
     uring_free(u);
 }
 
+static void uring_trim(struct io *io) {
+    io_uring_recv__trim(uring_of(io));
+}
+
 static const struct io_ops uring_ops = {
     .name = "io_uring",
     .has_sockets = true,
@@ -195,6 +199,7 @@ static const struct io_ops uring_ops = {
     .poll = uring_poll,
     .poll_many = uring_poll_many,
     .dispatch = uring_dispatch,
+    .trim = uring_trim,
     .wake = uring_wake,
     .fresh_ns = uring_fresh_ns,
     .listener_start = uring_listener_start,

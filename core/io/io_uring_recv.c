@@ -12,7 +12,7 @@
  *   I4  A buffer is not recycled while a handler reads it, even if a nested dispatch handles its final completion.
  *   I5  In incremental mode the kernel keeps its write position in the ring entry and accesses it only during
  *       io_uring_enter (deferred task work). Once all data is consumed, the owner can therefore rewind it, so
- *       receives reuse a few cached pages instead of cycling through 16 MiB.
+ *       receives reuse a few cached pages instead of cycling through all buffers.
  *
  * A planned receive (io_stream_plan_receive) is a single-shot request; the multishot one is cancelled first.
  *
@@ -30,7 +30,7 @@
 #define PBUF_RING_INC  2U        /* registration flag: consume buffers incrementally */
 #define CQE_F_BUF_MORE (1U << 4) /* completion flag: the kernel keeps using the buffer */
 
-#define INCREMENTAL_COUNT 16
+#define INCREMENTAL_COUNT 8
 #define INCREMENTAL_BYTES (1U << 20)
 #define WHOLE_COUNT       256
 #define WHOLE_BYTES       (64U << 10)
@@ -78,6 +78,12 @@ void io_uring_recv__publish(struct uring *u) {
     u->buf_unpublished = 0;
 }
 
+/* The kernel writes to the buffers only during io_uring_enter (I5). */
+void io_uring_recv__trim(struct uring *u) {
+    if (is_all_read(u) && !io_uring_cq_has_overflow(u->ring))
+        mem_discard(u->buf_memory, (size_t)u->buf_count * u->buf_bytes);
+}
+
 /* Registers a ring of `count` entries; leaves nothing behind if the kernel refuses. */
 static bool register_ring(struct uring *u, unsigned count, unsigned flags) {
     u->bufs = mem_zalloc_aligned(count * sizeof(struct io_uring_buf), BUF_ALIGNMENT);
@@ -117,6 +123,9 @@ enum err io_uring_recv__init(struct uring *u, const struct io_options *options) 
     }
     u->buf_bytes = options->recv_buf_bytes ? options->recv_buf_bytes
                                            : (u->buf_incremental ? INCREMENTAL_BYTES : WHOLE_BYTES);
+    while (options->recv_memory_bytes != 0 && u->buf_bytes > BUF_ALIGNMENT &&
+           (size_t)u->buf_count * u->buf_bytes > options->recv_memory_bytes)
+        u->buf_bytes /= 2;
     size_t bytes = (size_t)u->buf_count * u->buf_bytes;
     void *memory = mmap(NULL, bytes, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     must(memory != MAP_FAILED);

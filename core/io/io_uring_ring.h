@@ -116,6 +116,9 @@ void io_uring_recv__lookahead(struct uring *u, unsigned head, unsigned count);
 /* Makes the buffers that were given back visible to the kernel. */
 void io_uring_recv__publish(struct uring *u);
 
+/* See io_trim. */
+void io_uring_recv__trim(struct uring *u);
+
 /* Starts receiving unless the stream is already armed, paused, ended or closing. */
 void io_uring_recv__arm(struct uring *u, struct io_stream *stream);
 

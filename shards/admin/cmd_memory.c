@@ -17,7 +17,7 @@ struct memory_sums {
 
 static struct memory_sums memory_sums(const struct info *info) {
     uint64_t base = info->server->base_bytes;
-    uint64_t overhead = base + info->sum.table_bytes + info->sum.client_bytes;
+    uint64_t overhead = info_overhead(info);
     return (struct memory_sums){
         .overhead = overhead,
         .dataset = info->used_bytes > overhead ? info->used_bytes - overhead : 0,
@@ -68,7 +68,7 @@ static void memory_stats_put(struct shard *shard, const struct info *info, struc
     PUT_INT("clients.slaves", (uint64_t)replication.lagging_bytes);
     PUT_INT("clients.normal", info->sum.client_bytes);
     PUT_INT("cluster.links", 0);
-    PUT_INT("aof.buffer", 0);
+    PUT_INT("aof.buffer", info->sum.aof_buffered_bytes);
     PUT_INT("lua.caches", atomic_load(&info->server->scripts->bytes));
     PUT_INT("functions.caches", atomic_load(&info->server->functions->bytes));
     count += memory_put_dbs(info, out);
@@ -79,12 +79,19 @@ static void memory_stats_put(struct shard *shard, const struct info *info, struc
     PUT_INT("dataset.bytes", sums.dataset);
     PUT_RATIO("dataset.percentage", sums.dataset, sums.since_start, 100);
     PUT_RATIO("peak.percentage", info->used_bytes, info->server->used_peak_bytes, 100);
-    PUT_INT("allocator.active", info->committed_bytes);
-    PUT_INT("allocator.resident", info->rss_bytes);
+    const struct heap_stats *heap = &info->sum.heap;
+    PUT_INT("allocator.allocated", heap->allocated);
+    PUT_INT("allocator.active", heap->active);
+    PUT_INT("allocator.resident", heap->resident);
+    PUT_INT("allocator.muzzy", 0);
+    PUT_RATIO("allocator-fragmentation.ratio", heap->allocated + heap->reclaimable, heap->allocated, 1);
+    PUT_INT("allocator-fragmentation.bytes", heap->reclaimable);
+    PUT_RATIO("allocator-rss.ratio", heap->resident, heap->active, 1);
+    PUT_INT("allocator-rss.bytes", heap->resident - heap->active);
+    PUT_RATIO("rss-overhead.ratio", info->rss_bytes, heap->resident, 1);
+    PUT_INT("rss-overhead.bytes", info->rss_bytes - heap->resident); /* this and the last may be negative */
     PUT_RATIO("fragmentation", info->rss_bytes, info->used_bytes, 1);
-    resp_bulk_cstr(out, "fragmentation.bytes");
-    resp_int(out, (int64_t)info->rss_bytes - (int64_t)info->used_bytes);
-    count++;
+    PUT_INT("fragmentation.bytes", info->rss_bytes - info->used_bytes);
 #undef PUT_INT
 #undef PUT_RATIO
     resp_defer_map(out, mark, count);
@@ -107,13 +114,13 @@ static void memory_doctor_put(struct shard *shard, const struct info *info, stru
     } else {
         if (info->server->used_peak_bytes > info->used_bytes / 2 * 3)
             BUF_PUT_LIT(&text,
-                        "* Peak: memory was in use in the past that is free now. The allocator keeps some of "
-                        "it; MEMORY PURGE gives it back.\n");
+                        "* Peak: memory was in use in the past that is free now. Partly used pages stay "
+                        "resident unless activedefrag is on.\n");
         if (info->rss_bytes > info->used_bytes / 10 * 14 &&
             info->rss_bytes - info->used_bytes > (uint64_t)DOCTOR_SMALL_BYTES * info->server->shard_count)
             BUF_PUT_LIT(&text,
                         "* Fragmentation: the process holds over 1.4 times the memory that is accounted for. "
-                        "MEMORY PURGE may help; values that change their size often cause it.\n");
+                        "If allocator_frag_bytes is high, set activedefrag to yes.\n");
         if (info->sum.clients && info->sum.client_bytes / info->sum.clients > DOCTOR_CLIENT_BYTES)
             BUF_PUT_LIT(&text,
                         "* Clients: their buffers hold more than 200 kB each on average. Look for slow "

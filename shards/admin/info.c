@@ -9,6 +9,7 @@
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/durability/aof.h"
+#include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
@@ -57,6 +58,16 @@ static void info_read_dbs(struct shard *shard, struct info_shard *a) {
     }
     for (size_t i = 0; i < engine->dropped_count; i++)
         a->dropped_keys += keyspace_count(engine->dropped[i]);
+}
+
+static void info_read_memory(struct shard *shard, struct info_shard *a) {
+    heap_collect(shard->engine.heap);
+    if (shard->engine.heap)
+        a->heap = heap_stats(shard->engine.heap);
+    a->lazyfree_bytes = shard->engine.lazyfree.bytes + shard->engine.dropped_bytes;
+    a->dropped_keys += shard->engine.lazyfree.count;
+    a->defrag_percent = shard->defrag->cpu_percent;
+    a->defrag_running_ms = a->defrag_percent ? shard->engine.now_ms - shard->defrag->pass_begun_ms : 0;
 }
 
 /* Computes rates between the oldest and the newest sample. */
@@ -135,6 +146,7 @@ void info_query_shard(struct shard *shard, const void *input, void *result) {
     a->aof_buffered_bytes = aof.buffered_bytes;
     a->aof_pending_fsyncs = aof.is_syncing;
     info_read_rates(stats, &a->rates);
+    info_read_memory(shard, a);
     info_read_dbs(shard, a);
     a->error_count = stats->error_count;
     a->errors = mem_zalloc(STATS_ERRORS_MAX * sizeof *a->errors);
@@ -210,6 +222,23 @@ static void info_add_counters(struct info_shard *sum, const struct info_shard *a
         sum->output_max_bytes = a->output_max_bytes;
 }
 
+static void info_add_memory(struct info_shard *sum, const struct info_shard *a) {
+    sum->heap.allocated += a->heap.allocated;
+    sum->heap.active += a->heap.active;
+    sum->heap.resident += a->heap.resident;
+    sum->heap.reclaimable += a->heap.reclaimable;
+    sum->lazyfree_bytes += a->lazyfree_bytes;
+    sum->shard.defrag_hits += a->shard.defrag_hits;
+    sum->shard.defrag_misses += a->shard.defrag_misses;
+    sum->shard.defrag_key_hits += a->shard.defrag_key_hits;
+    sum->shard.defrag_key_misses += a->shard.defrag_key_misses;
+    sum->shard.defrag_ns += a->shard.defrag_ns;
+    if (a->defrag_percent > sum->defrag_percent)
+        sum->defrag_percent = a->defrag_percent;
+    if (a->defrag_running_ms > sum->defrag_running_ms)
+        sum->defrag_running_ms = a->defrag_running_ms;
+}
+
 static void info_add_errors(struct info_shard *sum, const struct info_shard *a) {
     for (unsigned e = 0; e < a->error_count; e++) {
         unsigned i = 0;
@@ -257,17 +286,12 @@ static int64_t info_us(struct timeval t) {
 static void info_read_process(struct info *info) {
     struct rusage self = {0};
     struct rusage children = {0};
-    size_t rss;
-    size_t peak;
-    size_t committed;
     getrusage(RUSAGE_SELF, &self);
     getrusage(RUSAGE_CHILDREN, &children);
     info->cpu_user_us = info_us(self.ru_utime);
     info->cpu_sys_us = info_us(self.ru_stime);
     info->cpu_user_children_us = info_us(children.ru_utime);
     info->cpu_sys_children_us = info_us(children.ru_stime);
-    mem_process_info(&rss, &peak, &committed);
-    info->committed_bytes = committed;
     info->rss_bytes = info_rss_bytes();
     info->system_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
 }
@@ -290,6 +314,7 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
         if (r->command->id == COMMAND_INFO && !port_request_covers(r, s))
             continue;
         info_add_counters(sum, a);
+        info_add_memory(sum, a);
         info_add_errors(sum, a);
         if (q->wants_commands)
             info_add_commands(sum, a);
@@ -306,6 +331,8 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
     clock_gettime(CLOCK_REALTIME, &now);
     info->now_us = (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000;
     info->used_bytes = atomic_load_explicit(&server->used_bytes, memory_order_relaxed);
+    info->uncounted_bytes = sum->aof_buffered_bytes + (uint64_t)replication_info(server).lagging_bytes;
+    info->used_bytes += info->uncounted_bytes;
     if (info->used_bytes > server->used_peak_bytes)
         server->used_peak_bytes = info->used_bytes;
     info_read_process(info);

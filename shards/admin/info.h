@@ -1,6 +1,7 @@
 /* info.h: collects the data for INFO and MEMORY STATS from all shards. The result is not an atomic snapshot. */
 #pragma once
 
+#include "core/base/heap.h"
 #include "core/exec/exec.h"
 #include "net/conn.h"
 #include "shards/migration/migration.h"
@@ -56,11 +57,15 @@ struct info_shard {
     uint64_t entry_bytes;
     uint64_t table_bytes;
     uint64_t client_bytes;
-    uint64_t script_bytes;   /* Lua VM for EVAL */
-    uint64_t function_bytes; /* Lua VM for FCALL */
+    uint64_t lazyfree_bytes;
+    struct heap_stats heap;
+    unsigned defrag_percent;   /* in a sum, the maximum */
+    int64_t defrag_running_ms; /* likewise */
+    uint64_t script_bytes;     /* Lua VM for EVAL */
+    uint64_t function_bytes;   /* Lua VM for FCALL */
     uint64_t input_max_bytes;
     uint64_t output_max_bytes;
-    uint64_t dropped_keys; /* of flushed databases, still to be freed */
+    uint64_t dropped_keys; /* deleted or flushed, and still to be freed */
     uint64_t locked_keys;
     uint64_t waiters;
     uint64_t aof_bytes;
@@ -84,7 +89,7 @@ struct info {
     uint64_t used_bytes;
     uint64_t rss_bytes;
     uint64_t system_bytes;
-    uint64_t committed_bytes;
+    uint64_t uncounted_bytes; /* the part of used_bytes that does not count towards maxmemory */
     int64_t cpu_user_us, cpu_sys_us;
     int64_t cpu_user_children_us, cpu_sys_children_us;
     char word[256]; /* scratch space for a text field */
@@ -104,6 +109,15 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
 
 /* Frees the arrays of the per-shard results and of the sum. */
 void info_release(struct info *info, const struct scatter_gather *gather);
+
+/* The part of used_bytes that is not keys and values. */
+static inline uint64_t info_overhead(const struct info *info) {
+    return info->used_bytes > info->sum.entry_bytes ? info->used_bytes - info->sum.entry_bytes : 0;
+}
+
+static inline double info_ratio(uint64_t part, uint64_t whole) {
+    return whole ? (double)part / (double)whole : 0;
+}
 
 static inline const struct info_shard *info_of_shard(const struct info *info, unsigned shard) {
     return scatter_gather_result(info->results, shard);

@@ -71,10 +71,6 @@ static double info_percent(uint64_t part, uint64_t whole) {
     return whole ? (double)part * 100 / (double)whole : 0;
 }
 
-static uint64_t info_overhead(const struct info *i) {
-    return i->server->base_bytes + i->sum.table_bytes + i->sum.client_bytes;
-}
-
 static uint64_t info_aof_bytes(const struct info *i) {
     return i->config->appendonly ? i->server->rewrite->closed_bytes + i->sum.aof_bytes : 0;
 }

@@ -16,7 +16,7 @@
 
 /* A power loss drops the writes after the last marker that is durable on all shards. That window is 1 s between
  * fsyncs, 0.1 s between markers, plus MARKER_LAG_MAX_NS if a shard stalls. The total must stay below 2 s. */
-enum { BACKLOG_BYTES_MAX = 64 << 20, MARKER_LAG_MAX_NS = 800 * 1000 * 1000 };
+enum { MARKER_LAG_MAX_NS = 800 * 1000 * 1000 };
 
 /* ---- durability ---- */
 
@@ -225,8 +225,8 @@ void aof_flush(struct shard *shard) {
     flush_writer(aof);
     if (UNLIKELY(aof->rotation != NULL))
         aof__check_rotation(aof);
-    bool is_full =
-        aof->is_marker_overdue || aof_writer_buffered(&aof->writer) + aof->queued_bytes > BACKLOG_BYTES_MAX;
+    bool is_full = aof->is_marker_overdue || aof_writer_buffered(&aof->writer) + aof->queued_bytes >
+                                                 aof->shard->server->write_buffer_bytes;
     if (is_full == aof->is_full)
         return;
     aof->is_full = is_full;

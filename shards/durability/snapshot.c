@@ -77,8 +77,7 @@ static void part_check_memory(struct snapshot_part *part) {
             snapshot_fail(part->snapshot, ERR_LIMIT);
         return;
     }
-    bool is_throttling =
-        bytes > (part->is_throttling ? SNAPSHOT_EARLY_BYTES_MAX / 2 : SNAPSHOT_EARLY_BYTES_MAX);
+    bool is_throttling = bytes > part->shard->server->write_buffer_bytes / (part->is_throttling ? 2 : 1);
     if (LIKELY(is_throttling == part->is_throttling))
         return;
     part->is_throttling = is_throttling;

@@ -9,7 +9,7 @@
  * (key_locks.h) and the value is saved in slices; only commands on that key wait.
  *
  * Memory: one or two blocks per shard, plus entries that change faster than the disk accepts them. Above
- * SNAPSHOT_EARLY_BYTES_MAX on any shard, all writes wait.
+ * server.write_buffer_bytes on any shard, all writes wait.
  *
  * One snapshot runs at a time, for rdb_save.h or aof_rewrite.h. It begins and ends on shard 0. */
 #pragma once
@@ -27,8 +27,6 @@
 struct server;
 struct shard;
 struct snapshot;
-
-enum { SNAPSHOT_EARLY_BYTES_MAX = 64 << 20 };
 
 /* A shard's part. */
 struct snapshot_part {

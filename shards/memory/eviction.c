@@ -30,7 +30,7 @@ enum {
 
 static uint64_t eviction_used_bytes(const struct shard *shard) {
     return engine_used_bytes(&shard->engine) + shard->eviction->lent_bytes + shard->host.conn_bytes +
-           hit_model_bytes(shard->engine.evict.model);
+           shard->sampled_bytes + hit_model_bytes(shard->engine.evict.model);
 }
 
 static bool eviction_has_limit(const struct shard *shard) {

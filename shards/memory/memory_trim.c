@@ -1,8 +1,10 @@
-/* memory_trim.c: the budget for free memory.
+/* memory_trim.c: the budgets for free pages and spare buffers.
  *
  * Releasing a page and faulting it in again costs more than copying it, so a heap keeps free pages for reuse. They are
  * limited in time, to two periods without use, and in amount. Each shard gets an equal part of a budget for the
- * process, which shrinks as used_memory approaches maxmemory, plus a fraction of what it has allocated. */
+ * process, which shrinks as used_memory approaches maxmemory, plus a fraction of what it has allocated.
+ *
+ * Spare buffers are simply freed once per period: allocating them again is cheap. */
 #include "shards/memory/memory_trim.h"
 
 #include "core/base/heap.h"
@@ -15,6 +17,13 @@ enum {
     RETAINED_PROCESS_BYTES_MIN = 1 << 20,
     RETAINED_HEADROOM_DIVISOR = 8,
     RETAINED_ACTIVE_DIVISOR = 48,
+    RECEIVE_PROCESS_BYTES = 64 << 20,
+    RECEIVE_MAXMEMORY_DIVISOR = 64,
+    RECEIVE_BYTES_MIN = 256 << 10,
+    RECEIVE_IDLE_BYTES = 64 << 10, /* per period */
+    BATCHES_PROCESS_BYTES = 32 << 20,
+    BATCHES_MAXMEMORY_DIVISOR = 256,
+    BATCHES_BYTES_MIN = 4 << 10,
 };
 
 static uint64_t trim_process_budget(const struct shard *shard) {
@@ -25,12 +34,47 @@ static uint64_t trim_process_budget(const struct shard *shard) {
     return limit == 0 || bytes > RETAINED_PROCESS_BYTES_MAX ? RETAINED_PROCESS_BYTES_MAX : bytes;
 }
 
+/* `bytes`, or a fraction of maxmemory if that is less. */
+static size_t trim_scale(const struct shard *shard, size_t bytes, unsigned divisor) {
+    uint64_t limit = shard->engine.config->maxmemory;
+    return limit != 0 && limit / divisor < bytes ? limit / divisor : bytes;
+}
+
+size_t memory_trim_receive_bytes(const struct shard *shard) {
+    return server_budget_share(shard->server,
+                               trim_scale(shard, RECEIVE_PROCESS_BYTES, RECEIVE_MAXMEMORY_DIVISOR),
+                               RECEIVE_BYTES_MIN);
+}
+
+static void trim_buffers(struct shard *shard) {
+    struct memory_trim *trim = shard->trim;
+    struct conn_host *host = &shard->host;
+    outbox_trim(&shard->outbox);
+    while (host->spare_count != 0)
+        buf_deinit(&host->spares[--host->spare_count]);
+    host->spare_bytes = 0;
+    buf_deinit(&shard->scratch);
+    mem_free(shard->argv);
+    shard->argv = NULL;
+    shard->argv_cap = 0;
+    if (host->net_in_bytes - trim->period_net_in_bytes < RECEIVE_IDLE_BYTES &&
+        host->net_in_bytes - trim->trimmed_net_in_bytes >= RECEIVE_IDLE_BYTES) {
+        io_trim(shard->io);
+        trim->trimmed_net_in_bytes = host->net_in_bytes;
+    }
+    trim->period_net_in_bytes = host->net_in_bytes;
+}
+
 void memory_trim_tick(struct shard *shard) {
     struct heap *heap = shard->engine.heap;
+    shard->outbox.free_bytes_max = server_budget_share(
+        shard->server, trim_scale(shard, BATCHES_PROCESS_BYTES, BATCHES_MAXMEMORY_DIVISOR),
+        BATCHES_BYTES_MIN);
     if (!heap)
         return;
     if (io_now_ns(shard->io) >= shard->trim->period_end_ns) {
         shard->trim->period_end_ns = io_now_ns(shard->io) + TRIM_PERIOD_NS;
+        trim_buffers(shard);
         heap_age(heap);
     }
     heap_set_retained_max(heap, trim_process_budget(shard) / shard->server->shard_count +

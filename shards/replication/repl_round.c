@@ -12,7 +12,7 @@
 #include "shards/runtime/delivery.h"
 #include "shards/slots/slot_stats.h"
 
-enum { ROUND_INTERVAL_NS = 1000000, LOG_BYTES_MAX = 64 << 20 };
+enum { ROUND_INTERVAL_NS = 1000000 };
 
 struct round_part {
     struct message message;
@@ -147,7 +147,7 @@ void replication_report_log(struct shard *shard) {
     if (LIKELY(local->log.segment == NULL && local->written_round <= local->sealed_round) ||
         atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed))
         return;
-    if (local->log.bytes > LOG_BYTES_MAX && !local->is_full) {
+    if (local->log.bytes > shard->server->write_buffer_bytes && !local->is_full) {
         local->is_full = true;
         repl_round__pause_writes(shard->server);
     }

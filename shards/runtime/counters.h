@@ -12,6 +12,11 @@ struct shard_stats {
     uint64_t coalesced_wakes; /* sleeps for several events (wake_coalescing.h) */
     uint64_t expiry_ns;       /* spent in active expiry */
     uint64_t expiry_overruns; /* expiry slices that ran out of time */
+    uint64_t defrag_hits;     /* blocks moved */
+    uint64_t defrag_misses;
+    uint64_t defrag_key_hits;
+    uint64_t defrag_key_misses;
+    uint64_t defrag_ns;
     uint64_t iterations;
     uint64_t iteration_ticks; /* cycles.h ticks in the event loop, excluding sleep */
     uint64_t command_ticks;   /* of these, in commands */

@@ -11,7 +11,10 @@
 #include "shards/runtime/server.h"
 #include "shards/runtime/visit.h"
 
-enum { OUTBOX_FREE_MAX = 64 };
+static size_t outbox_batch_bytes(const struct batch *batch) {
+    return sizeof *batch + batch->cap * (sizeof *batch->items + sizeof *batch->results) + batch->args.cap +
+           batch->replies.cap;
+}
 
 void outbox_init(struct outbox *outbox, unsigned shard_count,
                  void (*run_batch)(struct shard *shard, struct message *message)) {
@@ -23,12 +26,17 @@ void outbox_deinit(struct outbox *outbox, unsigned shard_count) {
     for (unsigned i = 0; i < shard_count; i++)
         if (outbox->to[i])
             batch_free(outbox->to[i]);
+    outbox_trim(outbox);
+    mem_free(outbox->to);
+}
+
+void outbox_trim(struct outbox *outbox) {
     while (outbox->free) {
         struct batch *batch = outbox->free;
         outbox->free = batch->next_free;
         batch_free(batch);
     }
-    mem_free(outbox->to);
+    outbox->free_bytes = 0;
 }
 
 /* Starts this iteration's batch for shard `to`. */
@@ -37,7 +45,7 @@ ATTR_COLD static void outbox_begin_batch(struct shard *shard, unsigned to) {
     struct batch *batch = outbox->free;
     if (batch) {
         outbox->free = batch->next_free;
-        outbox->free_count--;
+        outbox->free_bytes -= outbox_batch_bytes(batch);
     } else {
         batch = batch_new(shard->index);
     }
@@ -158,11 +166,12 @@ void outbox_wake(struct shard *shard) {
 void outbox_recycle(struct outbox *outbox, struct batch *batch) {
     must(outbox->outstanding > 0);
     outbox->outstanding--;
-    if (outbox->free_count >= OUTBOX_FREE_MAX) {
+    size_t bytes = outbox_batch_bytes(batch);
+    if (outbox->free_bytes + bytes > outbox->free_bytes_max) {
         batch_free(batch);
         return;
     }
     batch->next_free = outbox->free;
     outbox->free = batch;
-    outbox->free_count++;
+    outbox->free_bytes += bytes;
 }

@@ -24,10 +24,11 @@ struct outbox {
     struct shard_set notifying; /* destinations left in the current outbox_notify round */
     struct shard_set to_wake;   /* wake these instead of visiting: the work may be slow */
     struct batch *free;         /* spare batches */
-    unsigned free_count;
-    uint64_t outstanding; /* batches that have not come back */
-    uint32_t sequence;    /* commands added since the last push */
-    bool is_timestamping; /* replication needs batch->sent_ns */
+    size_t free_bytes;          /* their memory */
+    size_t free_bytes_max;      /* set by memory_trim.h */
+    uint64_t outstanding;       /* batches that have not come back */
+    uint32_t sequence;          /* commands added since the last push */
+    bool is_timestamping;       /* replication needs batch->sent_ns */
 };
 
 void outbox_init(struct outbox *outbox, unsigned shard_count,
@@ -54,6 +55,9 @@ void outbox_notify(struct shard *shard);
 /* Wakes all destinations without visiting, including those left by an interrupted outbox_notify. For use inside a
  * long command. */
 void outbox_wake(struct shard *shard);
+
+/* Frees the spare batches. */
+void outbox_trim(struct outbox *outbox);
 
 /* Takes a returned, empty batch and keeps it for reuse or frees it. */
 void outbox_recycle(struct outbox *outbox, struct batch *batch);

@@ -22,6 +22,7 @@ struct server {
     struct shard **shards;
     unsigned shard_count;
     struct placement placement;
+    size_t write_buffer_bytes; /* per shard: pending AOF, replication or snapshot data at which writes wait */
     uint64_t hash_seed;
     char run_id[RUN_ID_CHARS + 1];
     char repl_id[RUN_ID_CHARS + 1]; /* replication ID; shard 0 only */
@@ -48,6 +49,7 @@ struct server {
     struct subscriber_index *subscribers;
     struct tracking_shared *tracking;
     struct eviction_shared *eviction;
+    struct defrag_shared *defrag;
     struct aof_shared *aof;
     struct disk_stall *aof_stall;
     struct disk_stall *rdb_stall;
@@ -121,4 +123,11 @@ uint64_t server_random(void);
 static inline void server_note_unpropagated_write(struct server *server) {
     if (!atomic_load(&server->has_unpropagated_writes))
         atomic_store(&server->has_unpropagated_writes, true);
+}
+
+/* One shard's equal part of a budget for the whole process, but at least `bytes_min`. */
+static inline size_t server_budget_share(const struct server *server, size_t process_bytes,
+                                         size_t bytes_min) {
+    size_t bytes = process_bytes / server->shard_count;
+    return bytes > bytes_min ? bytes : bytes_min;
 }

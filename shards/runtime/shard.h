@@ -58,6 +58,7 @@ struct shard {
     struct client_eviction *client_eviction;
     struct aof_status *aof_status;
     struct memory_trim *trim;
+    struct defrag *defrag;
     struct wait_queue *wait_queue;
     struct blocking *blocking;
     struct slots *slots; /* NULL unless cluster-enabled */
@@ -91,6 +92,7 @@ struct shard {
     uint64_t txn_count; /* transactions coordinated so far; source of their IDs */
     struct aof *aof;    /* NULL: appendonly no */
     struct task_queue tasks;
+    uint64_t sampled_bytes; /* the part of its used_memory that is measured once per tick (cron.c) */
 
     /* The shard's own thread only. */
     pthread_t thread;

@@ -19,13 +19,17 @@
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/memory/active_expire.h"
+#include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_trim.h"
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/tracking.h"
+#include "shards/replication/replication.h"
 #include "shards/request/busy.h"
 #include "shards/request/client_pause.h"
 #include "shards/runtime/server.h"
+#include "shards/script_store/function_store.h"
+#include "shards/script_store/script_store.h"
 #include "shards/scripting/functions.h"
 #include "shards/scripting/scripting.h"
 #include "shards/sentinel/sentinel_host.h"
@@ -99,6 +103,18 @@ static void cron_stalled(struct shard *shard) {
         link_push_back(&shard->resume, node);
 }
 
+/* Measures the slowly changing parts of used_memory. As in Redis, what the backlog holds beyond its size for lagging
+ * replicas does not count: evictions would add to it. */
+static void cron_sample_memory(struct shard *shard) {
+    const struct server *server = shard->server;
+    shard->sampled_bytes = shard->tracking->table.bytes + shard->outbox.free_bytes;
+    if (shard->index != 0)
+        return;
+    struct replication_info replication = replication_info(server);
+    shard->sampled_bytes += (uint64_t)(replication.backlog_bytes - replication.lagging_bytes) +
+                            atomic_load(&server->scripts->bytes) + atomic_load(&server->functions->bytes);
+}
+
 void cron_run(struct shard *shard) {
     int hz = shard->engine.config->hz > 0 ? shard->engine.config->hz : 10;
     int64_t period_ns = 1000000000 / hz;
@@ -120,6 +136,8 @@ void cron_run(struct shard *shard) {
     blocking_check_retries(shard);
     blocking_check_acks(shard);
     memory_trim_tick(shard);
+    defrag_tick(shard);
+    cron_sample_memory(shard);
     stats_tick(shard);
     atomic_store_explicit(&shard->published_dirty, shard->engine.stats.dirty, memory_order_relaxed);
     atomic_store_explicit(&shard->aof_status->file_bytes, aof_sizes(shard).file_bytes, memory_order_relaxed);

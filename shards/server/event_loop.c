@@ -25,6 +25,7 @@
 #include "shards/memory/client_eviction.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"
+#include "shards/memory/memory_trim.h"
 #include "shards/migration/migration.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
@@ -50,8 +51,11 @@ enum {
 };
 
 bool event_loop_open(struct shard *shard, char *why, size_t why_size) {
-    struct io_options options = {
-        .backend = shard->server->backend, .sim = shard->server->sim, .why = why, .why_size = why_size};
+    struct io_options options = {.backend = shard->server->backend,
+                                 .sim = shard->server->sim,
+                                 .recv_memory_bytes = memory_trim_receive_bytes(shard),
+                                 .why = why,
+                                 .why_size = why_size};
     enum err e = io_open(&options, &shard->io);
     if (e != ERR_OK) {
         if (why[0] == '\0')

@@ -25,6 +25,7 @@
 #include "shards/durability/disk_stall.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/gossip/gossip_host.h"
+#include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"
 #include "shards/migration/migration.h"
 #include "shards/pubsub/subscriber_index.h"
@@ -58,6 +59,9 @@
 #include <time.h>
 #include <unistd.h>
 
+/* The minimum stays above twice the backlog that a snapshot's own scan may build up (snapshot.c). */
+enum { WRITE_BUFFER_PROCESS_BYTES = 64 << 20, WRITE_BUFFER_BYTES_MIN = 6 << 20 };
+
 static enum io_backend server_backend(const struct config *config) {
     switch (config->io_backend) {
     case IO_BACKEND_URING: return IO_URING;
@@ -76,6 +80,7 @@ struct server_block {
     struct subscriber_index subscribers;
     struct tracking_shared tracking;
     struct eviction_shared eviction;
+    struct defrag_shared defrag;
     struct aof_shared aof;
     struct disk_stall aof_stall;
     struct disk_stall rdb_stall;
@@ -101,6 +106,7 @@ static struct server *server_alloc(void) {
     server->subscribers = &block->subscribers;
     server->tracking = &block->tracking;
     server->eviction = &block->eviction;
+    server->defrag = &block->defrag;
     server->aof = &block->aof;
     server->aof_stall = &block->aof_stall;
     server->rdb_stall = &block->rdb_stall;
@@ -136,6 +142,8 @@ struct server *server_new(struct config *config, const char *executable, char *w
     acl_update_init(server);
     server->shard_count = server->cpus.shard_count;
     server->placement = engine_placement(config, server->shard_count);
+    server->write_buffer_bytes =
+        server_budget_share(server, WRITE_BUFFER_PROCESS_BYTES, WRITE_BUFFER_BYTES_MIN);
     server->hash_seed = server_random();
     server->handlers = config->is_sentinel ? dispatch_sentinel_handlers() : dispatch_handlers();
     server->hooks = server_hooks();

@@ -10,6 +10,7 @@
 #include "shards/durability/aof_state.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/memory/client_eviction.h"
+#include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"
 #include "shards/memory/memory_trim.h"
@@ -77,6 +78,7 @@ struct shard_block {
     struct client_eviction client_eviction;
     struct aof_status aof_status;
     struct memory_trim trim;
+    struct defrag defrag;
     struct wait_queue wait_queue;
     struct blocking blocking;
     struct acl_log acl_log;
@@ -106,6 +108,7 @@ static struct shard *shard_alloc(void) {
     shard->client_eviction = &block->client_eviction;
     shard->aof_status = &block->aof_status;
     shard->trim = &block->trim;
+    shard->defrag = &block->defrag;
     shard->wait_queue = &block->wait_queue;
     shard->blocking = &block->blocking;
     shard->acl_log = &block->acl_log;
@@ -180,6 +183,7 @@ void shard_free(struct shard *shard) {
     must(link_is_empty(&shard->conns));
     engine_deinit(&shard->engine);
     outbox_deinit(&shard->outbox, shard->server->shard_count);
+    defrag_deinit(shard->defrag);
     key_locks_deinit(&shard->locks);
     wait_queue_deinit(shard->wait_queue);
     watch_deinit(shard->watch);

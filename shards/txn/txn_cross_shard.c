@@ -21,6 +21,7 @@
 #include "shards/durability/aof.h"
 #include "shards/durability/snapshot.h"
 #include "shards/durability/write_check.h"
+#include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/tracking.h"
@@ -491,6 +492,8 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     shard->tracking->changed_by = lend->client;
     for (unsigned i = 0; i < lend->key_count; i++) {
         struct lent_key *key = &lend->keys[i];
+        if (key->entry && lend->is_write && lend->coordinator != shard->index)
+            key->entry = defrag_adopt(shard, key->entry);
         if (key->entry)
             keyspace_put(engine_get_db(engine, key->db), key->hash, key->entry); /* I3 */
         if (UNLIKELY(key->is_read)) /* track first: a spurious invalidation is safe */

@@ -2,6 +2,7 @@
 
 from support.resp import Error
 from support.server import Server
+from support.wait import wait_for_info
 
 
 class Pool:
@@ -43,6 +44,7 @@ def reset_server(server):
         client("CLIENT", "UNPAUSE")
         client("FLUSHALL")
         client("FUNCTION", "FLUSH")
+        wait_for_info(client, "memory", "lazyfree_pending_objects", 0)
         changed = {name: value for name, value in config_of(client).items() if server.defaults.get(name) != value}
         for name in changed:
             client("CONFIG", "SET", name, server.defaults[name])

@@ -1,9 +1,12 @@
 /* cmd_db.c: DBSIZE, FLUSHDB, FLUSHALL, SWAPDB, and per-engine DEBUG switches. Each runs on every shard.
  *
- * A flush detaches the keyspace in O(1). The entries are always freed lazily, with ASYNC or SYNC. */
+ * A flush detaches the keyspace in O(1). Unless it is ASYNC, a small database is then freed at once. The rest is
+ * freed lazily, and counts as used memory until then. */
 #include "core/cmd/cmd.h"
 
 #include <limits.h>
+
+enum { FLUSH_SYNC_STEPS = 16, FLUSH_STEP_EFFORT = 1024 }; /* about a millisecond */
 
 /* DBSIZE */
 void cmd_dbsize(struct exec *x) {
@@ -61,6 +64,10 @@ static void flush(struct exec *x, int first, int last, struct bytes word) {
     }
     effect_put_global(x, 1, &word);
     engine->stats.dirty = changes;
+    if (x->argc == 2 && bytes_is_word(x->argv[1], "async"))
+        return;
+    for (int step = 0; step < FLUSH_SYNC_STEPS && engine->dropped_count != 0; step++)
+        (void)engine_free_step(engine, FLUSH_STEP_EFFORT);
 }
 
 /* FLUSHDB [ASYNC | SYNC] */

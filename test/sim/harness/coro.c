@@ -43,6 +43,7 @@ struct coro {
     void (*body)(void *ctx);
     void *ctx;
     bool is_done;
+    struct heap *heap; /* its choice of mem_use_heap, which is thread-local */
     /* ASan: saved fake stacks and the bounds of the main stack. */
     void *fake;
     void *main_fake;
@@ -122,9 +123,11 @@ void coro_free(struct coro *coro) {
 void coro_resume(struct coro *coro) {
     must(coro_running == NULL && !coro->is_done);
     coro_running = coro;
+    struct heap *outer = mem_use_heap(coro->heap);
     CORO_LEAVE(&coro->main_fake, coro->stack + CORO_GUARD_BYTES, CORO_STACK_BYTES - CORO_GUARD_BYTES);
     must(coro_find_swap()(&coro->main, &coro->context) == 0);
     CORO_ARRIVE(coro->main_fake, NULL, NULL);
+    coro->heap = mem_use_heap(outer);
 }
 
 void coro_yield(void) {

@@ -1,10 +1,12 @@
 /* node.c: the equivalent of server_run, with scheduler tasks instead of threads. */
 #include "test/sim/harness/node.h"
 
+#include "core/base/heap.h"
 #include "core/base/mem.h"
 #include "core/io/io_sim_internal.h"
 #include "shards/clients/accept.h"
 #include "shards/clients/listeners.h"
+#include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_reclaim.h"
 #include "shards/recovery/recovery.h"
@@ -27,9 +29,18 @@ struct crashed_server {
 
 static struct crashed_server *crashed_servers;
 
+/* Simulated servers share these heaps, because a crashed server never frees its blocks. */
+static struct heap *node_heap(unsigned shard) {
+    static struct heap *heaps[SHARDS_MAX];
+    if (!heaps[shard])
+        heaps[shard] = heap_new();
+    return heaps[shard];
+}
+
 /* A shard's main loop, entered after recovery. */
 static void node_task(void *ctx) {
     struct shard *shard = ctx;
+    mem_use_heap(shard->engine.heap);
     while (!atomic_load(&shard->server->is_stopping))
         event_loop_run_once(shard, true);
     server_end_shard(shard);
@@ -53,6 +64,7 @@ static void node_configure(struct config *config, const struct node_options *opt
     if (!options->is_ticking_fast)
         return;
     config->hz = 500;
+    config->activedefrag = true;
     config->auto_aof_rewrite_percentage = 1; /* rewrite the AOF continuously */
     config->auto_aof_rewrite_min_size = 1;
 }
@@ -71,6 +83,8 @@ static void node_open_shards(struct node *node) {
     char why[256] = "";
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         struct shard *shard = node->server->shards[i];
+        shard_set_heap(shard, node_heap(i));
+        shard->defrag->mode = MEM_DEFRAG_ALL;
         server_set_up_shard(shard);
         must(event_loop_open(shard, why, sizeof why));
         shard->is_open = true;

@@ -169,7 +169,7 @@ Test(cmd_db, large_keys_command_is_deferred_and_misses_no_stable_key) {
 Test(cmd_db, a_dropped_database_is_freed_in_steps) {
     struct harness h;
     harness_init(&h);
-    static const struct step steps[] = {{"SET a v", "+OK"}, {"FLUSHALL", "+OK"}, {"SET a w", "+OK"}};
+    static const struct step steps[] = {{"SET a v", "+OK"}, {"FLUSHALL ASYNC", "+OK"}, {"SET a w", "+OK"}};
     harness_steps(&h, steps, COUNT_OF(steps));
     cr_assert_eq(h.engine.dropped_count, 1);
     int rounds = 0;

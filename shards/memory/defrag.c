@@ -1,0 +1,150 @@
+/* defrag.c: when to defragment, and how fast.
+ *
+ * The active-defrag-* directives work as in Redis, on the bytes that moving blocks can free. In addition, a pass runs
+ * at full effort while fragmentation keeps the heaps above maxmemory: the default thresholds alone would let a full
+ * cache exceed its limit by 100 MB or more.
+ *
+ * Blocks that are not part of a key cannot move. A pass that moved almost nothing therefore delays the next one. */
+#include "shards/memory/defrag.h"
+
+#include "shards/runtime/server.h"
+
+enum {
+    DEFRAG_SLICE_NS = 500 * 1000,
+    DEFRAG_SLICE_STEPS_MAX = 1024,
+    DEFRAG_PAUSE_NS_MAX = 100 * 1000 * 1000,
+    DEFRAG_STEP_EFFORT_MAX = 256,  /* between two clock reads */
+    DEFRAG_MAXMEMORY_DIVISOR = 40, /* this fraction of maxmemory is tolerated above it */
+    DEFRAG_FUTILE_MISSES_PER_HIT = 200,
+    DEFRAG_FUTILE_DELAY_FACTOR = 20, /* times the CPU time of the pass */
+    DEFRAG_ADOPT_BLOCKS_MAX = 8,
+};
+
+static void defrag_publish(struct shard *shard) {
+    struct defrag_shared *total = shard->server->defrag;
+    struct heap_stats was = shard->defrag->published;
+    struct heap_stats now = shard->defrag->published = heap_stats(shard->engine.heap);
+    atomic_fetch_add_explicit(&total->allocated, now.allocated - was.allocated, memory_order_relaxed);
+    atomic_fetch_add_explicit(&total->resident, now.resident - was.resident, memory_order_relaxed);
+    atomic_fetch_add_explicit(&total->reclaimable, now.reclaimable - was.reclaimable, memory_order_relaxed);
+}
+
+/* The percentage of CPU time that the current fragmentation calls for, or 0. */
+static int defrag_wanted_percent(const struct shard *shard) {
+    const struct config *config = shard->engine.config;
+    const struct defrag_shared *total = shard->server->defrag;
+    uint64_t bytes = atomic_load_explicit(&total->reclaimable, memory_order_relaxed);
+    uint64_t tolerated = config->maxmemory / DEFRAG_MAXMEMORY_DIVISOR;
+    bool is_over_limit =
+        config->maxmemory != 0 && bytes > tolerated &&
+        atomic_load_explicit(&total->resident, memory_order_relaxed) > config->maxmemory + tolerated;
+    if (is_over_limit || shard->defrag->mode == MEM_DEFRAG_ALL)
+        return config->active_defrag_cycle_max;
+    int64_t percent =
+        (int64_t)(bytes * 100 / (atomic_load_explicit(&total->allocated, memory_order_relaxed) + 1));
+    int lower = config->active_defrag_threshold_lower;
+    int upper = config->active_defrag_threshold_upper;
+    if (bytes < config->active_defrag_ignore_bytes || percent < lower)
+        return 0;
+    if (percent >= upper)
+        return config->active_defrag_cycle_max;
+    return config->active_defrag_cycle_min +
+           (config->active_defrag_cycle_max - config->active_defrag_cycle_min) * ((int)percent - lower) /
+               (upper - lower);
+}
+
+static bool defrag_is_pinned(void *ctx, uint64_t hash) {
+    const struct shard *shard = ctx;
+    return !key_locks_is_empty(&shard->locks) && key_locks_is_locked(&shard->locks, hash);
+}
+
+/* Snapshots and loaders keep pointers to entries between their slices. */
+static bool defrag_is_paused(const struct shard *shard) {
+    return shard->engine.snapshot != NULL ||
+           atomic_load_explicit(&shard->server->is_loading, memory_order_acquire);
+}
+
+static void defrag_step(struct shard *shard) {
+    struct defrag *d = shard->defrag;
+    int64_t effort = shard->engine.config->active_defrag_max_scan_fields;
+    struct mem_defrag step = {
+        .mode = d->mode, .effort_left = effort < DEFRAG_STEP_EFFORT_MAX ? effort : DEFRAG_STEP_EFFORT_MAX};
+    struct keyspace *ks = engine_find_db(&shard->engine, d->db);
+    if (!ks || keyspace_defrag_step(ks, &d->pass, &step)) {
+        keyspace_defrag_reset(&d->pass);
+        d->db++;
+    }
+    d->pass_hits += step.hits;
+    d->pass_misses += step.misses;
+    shard->stats.defrag_hits += step.hits;
+    shard->stats.defrag_misses += step.misses;
+    shard->stats.defrag_key_hits += d->pass.key_hits;
+    shard->stats.defrag_key_misses += d->pass.key_misses;
+    d->pass.key_hits = d->pass.key_misses = 0;
+}
+
+static void defrag_end_pass(struct defrag *d, int64_t now_ns) {
+    bool is_futile = d->pass_hits <= d->pass_misses / DEFRAG_FUTILE_MISSES_PER_HIT;
+    d->next_pass_ns = now_ns + (is_futile ? d->pass_ns * DEFRAG_FUTILE_DELAY_FACTOR : 0);
+    d->cpu_percent = 0;
+    keyspace_defrag_reset(&d->pass);
+}
+
+/* task.step. A slice is longer than those of other tasks, to limit the wake-ups of an idle shard. */
+static bool defrag_slice(struct shard *shard, struct task *task, int64_t deadline_ns) {
+    struct defrag *d = shard->defrag;
+    bool is_on = shard->engine.config->activedefrag;
+    bool is_paused = defrag_is_paused(shard);
+    int64_t begun_ns = io_fresh_ns(shard->io);
+    int64_t now_ns = begun_ns;
+    (void)deadline_ns;
+    for (int steps = 0; is_on && !is_paused && steps < DEFRAG_SLICE_STEPS_MAX; steps++) {
+        if (d->db >= shard->engine.db_end || now_ns - begun_ns >= DEFRAG_SLICE_NS)
+            break;
+        defrag_step(shard);
+        now_ns = io_fresh_ns(shard->io);
+    }
+    d->pass_ns += now_ns - begun_ns;
+    shard->stats.defrag_ns += (uint64_t)(now_ns - begun_ns);
+    if (!is_on || d->db >= shard->engine.db_end) {
+        defrag_end_pass(d, now_ns);
+        return false;
+    }
+    int64_t pause_ns = (int64_t)DEFRAG_SLICE_NS * (100 - d->cpu_percent) / d->cpu_percent;
+    task_add_delayed(shard, task, now_ns + (is_paused ? DEFRAG_PAUSE_NS_MAX : pause_ns));
+    return false;
+}
+
+void defrag_tick(struct shard *shard) {
+    struct defrag *d = shard->defrag;
+    if (!shard->engine.config->activedefrag || !shard->engine.heap)
+        return;
+    defrag_publish(shard);
+    int percent = defrag_wanted_percent(shard);
+    if (percent == 0 || io_now_ns(shard->io) < d->next_pass_ns)
+        return;
+    if (d->cpu_percent == 0) {
+        *d = (struct defrag){.task.step = defrag_slice,
+                             .pass = {.is_pinned = defrag_is_pinned, .ctx = shard},
+                             .mode = d->mode,
+                             .published = d->published,
+                             .pass_begun_ms = shard->engine.now_ms};
+        task_add(shard, &d->task);
+    }
+    /* Most slabs become empty only near the end of a pass, so it slows down only if the directive is lowered. */
+    if ((unsigned)percent > d->cpu_percent ||
+        d->cpu_percent > (unsigned)shard->engine.config->active_defrag_cycle_max)
+        d->cpu_percent = (unsigned)percent;
+}
+
+void defrag_deinit(struct defrag *defrag) {
+    keyspace_defrag_reset(&defrag->pass);
+}
+
+struct entry *defrag_adopt(struct shard *shard, struct entry *e) {
+    struct mem_defrag step = {.mode = MEM_DEFRAG_FOREIGN, .effort_left = DEFRAG_STEP_EFFORT_MAX};
+    struct value_cursor cursor = {0};
+    if (shard->engine.snapshot == NULL && entry_free_effort(e) <= DEFRAG_ADOPT_BLOCKS_MAX)
+        (void)entry_defrag(&e, &cursor, &step);
+    return e;
+}

@@ -1,0 +1,166 @@
+"""Resident memory follows used_memory: under maxmemory, after deletions, and with activedefrag.
+
+The cases come from production reports, scaled down. Redis 8.8.0 stays within 1.12 of maxmemory, returns deleted data to
+the operating system, and compacts sparse data to about 1.1 times its size. RSS is growth over the idle server."""
+
+import pytest
+
+from support.resp import Error, info_dict
+from support.wait import wait_for_info, wait_until
+
+MB = 1 << 20
+EAGER_DEFRAG = ("activedefrag", "yes", "active-defrag-ignore-bytes", 1, "active-defrag-threshold-lower", 3,
+                "active-defrag-cycle-min", 50, "active-defrag-cycle-max", 50)
+
+
+class Node:
+    """A fresh server, and its memory relative to when it was idle."""
+
+    def __init__(self, new_server, shards, **args):
+        args = {name.replace("_", "-"): value for name, value in args.items()}
+        self.server = server = new_server(shards=shards, args={"enable-debug-command": "yes", **args})
+        self.client = server.client()
+        if info_dict(self.client("INFO", "memory"))["mem_allocator"] == "libc":
+            pytest.skip("sanitizers have their own allocator")
+        self.slack = MB + server.shards * MB // 4  # stacks, buffers and code that the first commands touch
+        self.idle = {name: self.info(name) for name in ("used_memory", "used_memory_rss")}
+
+    def info(self, name):
+        return int(info_dict(self.client("INFO", "memory", "stats"))[name])
+
+    def growth(self, name="used_memory_rss"):
+        return self.info(name) - self.idle[name]
+
+    def run(self, commands):
+        commands = list(commands)
+        for at in range(0, len(commands), 100):
+            assert not [reply for reply in self.client.pipeline(*commands[at:at + 100]) if isinstance(reply, Error)]
+
+    def fill(self, count, size, prefix="k"):
+        value = b"v" * size
+        self.run(("SET", f"{prefix}{i}", value) for i in range(count))
+
+    def populate(self, count, size):
+        assert self.client("DEBUG", "POPULATE", count, "k", size) == "OK"
+
+    def wait_for_rss(self, limit):
+        wait_until(lambda: self.growth() <= limit + self.slack)
+
+
+@pytest.fixture(params=[1, 4, 16])
+def start(request, new_server):
+    return lambda **args: Node(new_server, request.param, **args)
+
+
+WRITES = {
+    "visiting": lambda key, value: ("SET", key, value),
+    "lent keys": lambda key, value: ("EVAL", "return redis.call('SET', KEYS[1], ARGV[1])", 2, key, "b", value),
+    "global transaction": lambda key, value: ("EVAL", "return redis.call('SET', ARGV[1], ARGV[2])", 0, key, value),
+}
+
+
+def test_writers_that_take_turns_stay_within_maxmemory(start):
+    node = start(maxmemory=20 * MB, maxmemory_policy="allkeys-lru")
+    for turn, client in enumerate([node.server.client() for _ in range(4)]):
+        for i in range(1500):
+            assert client("SET", f"{turn}:{i}", b"v" * 16384) == "OK"
+        assert node.growth() <= 1.12 * 20 * MB + node.slack
+
+
+@pytest.mark.parametrize("kind", WRITES)
+def test_a_write_reuses_the_free_blocks_of_the_owner(new_server, kind):
+    node = Node(new_server, 4)
+    node.fill(1200, 3000, "{a}")
+    for client in [node.server.client() for _ in range(4)]:
+        node.client("DEL", *(f"{{a}}{i}" for i in range(0, 1200, 2)))
+        assert node.info("allocator_frag_bytes") > MB
+        for i in range(0, 1200, 2):
+            assert not isinstance(client(*WRITES[kind](f"{{a}}{i}", b"v" * 3000)), Error)
+        assert node.info("allocator_frag_bytes") < MB / 2
+
+
+def test_deleted_data_returns_to_the_operating_system(start):
+    """Flushed, deleted and lazily freed data, and the buffers that it passed through."""
+    node = start()
+    node.fill(300, 65536)
+    node.run(("GET", f"k{i}") for i in range(300))
+    node.client("SELECT", 1)
+    node.fill(5000, 3000)
+    node.run(("RPUSH", "list", b"v" * 5000) for _ in range(3000))
+    assert node.growth() > 45 * MB
+    node.client("DEL", "list", *(f"k{i}" for i in range(5000)))
+    node.client("FLUSHALL", "ASYNC")
+    node.wait_for_rss(0)
+
+
+def test_activedefrag_compacts_sparse_strings(start):
+    node = start()
+    node.populate(30000, 3000)
+    node.client("DEL", *(f"k:{i}" for i in range(30000) if i % 10))
+    node.client("MEMORY", "PURGE")
+    live = 3000 * 3000
+    assert 3 * live < node.growth() < 4.2 * live + node.slack
+    node.client("CONFIG", "SET", *EAGER_DEFRAG)
+    wait_until(lambda: node.info("allocator_frag_bytes") < live / 20)
+    node.client("MEMORY", "PURGE")
+    node.wait_for_rss(1.1 * live)
+
+
+def test_activedefrag_keeps_maxmemory_below_its_thresholds(new_server):
+    node = Node(new_server, 4, maxmemory=20 * MB, maxmemory_policy="allkeys-random", activedefrag="yes")
+    node.populate(40000, 480)
+    node.fill(2000, 10000)
+    node.wait_for_rss(1.08 * 20 * MB)
+
+
+def test_activedefrag_compacts_large_values_of_all_types(new_server):
+    node = Node(new_server, 4)
+    node.client("CONFIG", "SET", "list-max-listpack-size", 2, "stream-node-max-entries", 2)
+    script = """for i = 1, 3000 do for _, tag in ipairs({'{a}keep', '{a}drop'}) do
+        local v = i .. string.rep('v', 300)
+        redis.call('HSET', tag .. 'h', i, v) redis.call('SADD', tag .. 's', v) redis.call('ZADD', tag .. 'z', i, v)
+        redis.call('RPUSH', tag .. 'l', v) redis.call('XADD', tag .. 'x', i, 'f', v)
+    end end"""
+    assert node.client("EVAL", script, 0) is None
+    node.client("DEL", *(f"{{a}}drop{kind}" for kind in "hszlx"))
+    wait_for_info(node.client, "memory", "lazyfree_pending_objects", 0)
+    digest = node.client("DEBUG", "DIGEST")
+    assert node.info("allocator_frag_bytes") > 4 * MB
+    node.client("CONFIG", "SET", *EAGER_DEFRAG)
+    wait_until(lambda: node.info("allocator_frag_bytes") < MB / 2)
+    assert node.client("DEBUG", "DIGEST") == digest
+    assert node.info("active_defrag_key_hits") >= 5
+
+
+def test_used_memory_matches_the_payload_and_rss_for_every_size(start):
+    node = start()
+    for size in (257, 1000, 4097, 17000, 65536, 131073, MB + 1, 33 * MB):
+        count = max(1, min(16 * MB // size, 20000))
+        node.populate(count, size)
+        node.client("MEMORY", "PURGE")
+        assert count * size <= node.info("used_memory_dataset") <= count * (1.04 * size + 32)
+        assert node.growth() == pytest.approx(node.growth("used_memory"), abs=0.025 * count * size + node.slack)
+        node.client("FLUSHALL")
+        wait_for_info(node.client, "memory", "lazyfree_pending_bytes", 0)
+
+
+def test_flushed_data_counts_until_it_is_freed_but_causes_no_oom(start):
+    node = start()
+    node.populate(60000, 200)
+    replies = node.client.pipeline(("MULTI",), ("FLUSHALL", "ASYNC"), ("INFO", "memory"), ("EXEC",))
+    info = info_dict(replies[-1][1])
+    assert int(info["used_memory"]) > int(info["lazyfree_pending_bytes"]) > 12e6
+    wait_for_info(node.client, "memory", "lazyfree_pending_bytes", 0)
+    node.populate(60000, 200)
+    node.client("CONFIG", "SET", "maxmemory", node.idle["used_memory"] + 2 * MB)
+    assert node.client("SET", "a", 1).code == "OOM"
+    assert node.client("FLUSHALL", "ASYNC") == "OK"
+    assert node.client("SET", "a", 1) == "OK"
+
+
+def test_the_replication_backlog_counts(start):
+    node = start(repl_backlog_size=4 * MB, repl_diskless_sync_delay=0)
+    node.server.client().send("PSYNC", "?", -1)
+    wait_until(lambda: "online" in info_dict(node.client("INFO", "replication")).get("slave0", ""))
+    node.run([("SET", "k", b"v" * 10000)] * 500)
+    wait_until(lambda: node.growth("used_memory") - node.info("mem_clients_normal") > 3.9 * MB)
