@@ -3,6 +3,7 @@
 
     bench/memory/memory.py                     5 million string keys of 16 B with values of 32 B, in ten steps
     bench/memory/memory.py --grid              a table over key and value sizes, 1 million keys each
+    bench/memory/memory.py --sizes             strings with a TTL from 256 B to 4 MiB, and 32 B without
     bench/memory/memory.py --types             bytes per element of the other types, half a million each
     bench/memory/memory.py --keys 1000000 --value-bytes 100 --server redis --server basalt --write
 
@@ -11,6 +12,7 @@ count can hide. Peak is the highest RSS during the fill."""
 
 import pathlib
 import sys
+import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 
@@ -19,6 +21,9 @@ from lib import chart, host, launch, load, report  # noqa: E402
 STEPS = 10
 GRID_KEY_BYTES = [16, 40]
 GRID_VALUE_BYTES = [8, 32, 64, 200, 1000]
+# Round sizes, and sizes just above a size class.
+SIZES = [256, 473, 1000, 2009, 4097, 10000, 16384, 65536, 131072, 1 << 20, 4 << 20]
+SIZES_TOTAL_BYTES = 256 << 20
 COMMANDS = {"string": "SET __key__ __data__", "string with expiry": "SET __key__ __data__ EX 1000000"}
 
 
@@ -115,6 +120,29 @@ def grid(programs, options):
     return ["key, value", *(f"{name}, B per key" for name in programs)], rows
 
 
+def size_bytes(name, program, value_bytes, command, options):
+    """Bytes per key, once the server has had time to release its buffers."""
+    keys = min(SIZES_TOTAL_BYTES // value_bytes, 1000000)
+    with launch.Server(name, program, cpus=[0], shards=options.shards) as server:
+        server.wait_ready()
+        empty = server.rss_bytes()
+        load.run(server, cpus=[1], requests=keys, keys=keys, key_dist="sequential", key_bytes=options.key_bytes, key_prefix="k",
+                 data_bytes=value_bytes, connections=1, pipeline=max(1, min(256, 65536 // value_bytes)), commands=[(command, 1)])  # fmt: skip
+        time.sleep(2)
+        return (server.rss_bytes() - empty) / server.call("DBSIZE")
+
+
+def sizes(programs, options):
+    rows = []
+    for value_bytes, kind in [(32, "string"), *((size, "string with expiry") for size in SIZES)]:
+        payload = options.key_bytes + value_bytes
+        results = [size_bytes(name, program, value_bytes, COMMANDS[kind], options) for name, program in programs.items()]
+        target = payload + 20 if kind == "string" else 1.07 * payload + 32
+        rows.append([f"{value_bytes:,} B" + ", no TTL" * (kind == "string"), *(f"{n / payload:.3f}" for n in (*results, target))])
+        print("  ".join(rows[-1]), flush=True)
+    return ["RSS per byte of key and value", *programs, "target"], rows
+
+
 def main():
     parser = launch.argument_parser(__doc__)
     parser.add_argument("--keys", type=int, default=5000000)
@@ -123,10 +151,13 @@ def main():
     parser.add_argument("--shards", type=int, default=1)
     parser.add_argument("--grid", action="store_true")
     parser.add_argument("--types", action="store_true")
+    parser.add_argument("--sizes", action="store_true")
     options = parser.parse_args()
     programs = launch.parse(options.server)
     if options.grid:
         report.publish_table("memory_grid", *grid(programs, options), programs, options)
+    elif options.sizes:
+        report.publish_table("memory_sizes", *sizes(programs, options), programs, options)
     elif options.types:
         report.publish_table("memory_types", *types(programs, options), programs, options)
     else:
