@@ -10,6 +10,7 @@ the growth of the resident set per key. The ratio is the last server divided by 
 import contextlib
 import json
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -129,9 +130,9 @@ def table(medians, names):
     return report.table(["Server CPU per operation, or memory", *names, f"{last} / best peer"], rows)
 
 
-def command_lines(seconds):
+def command_lines(cases, seconds):
     lines = [f'M="{COMMON.format(port=6379)}"']
-    for title, case in CASES.items():
+    for title, case in cases.items():
         lines += [" ".join([f"# {title}", *case.server_options()]), f"$M {case.fill_args()}"]
         if case.timed:
             lines.append(f"$M {case.timed_args(seconds)}")
@@ -142,18 +143,20 @@ def main():
     parser = launch.argument_parser(__doc__)
     parser.add_argument("--seconds", type=int, default=1, help="duration of each run")
     parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--only", default="", help="run only the cases whose title matches this regular expression")
     options = parser.parse_args()
+    cases = {title: case for title, case in CASES.items() if re.search(options.only, title)}
     programs = launch.parse(options.server)
     if len(programs) < 2:
         parser.error("give at least two servers")
     if not shutil.which("memtier_benchmark"):
         parser.error("memtier_benchmark is not on PATH")
     rounds, medians = {}, {}
-    for title, case in CASES.items():
+    for title, case in cases.items():
         print(f"# {title}", file=sys.stderr)
         rounds[title] = (measure_cpu if case.timed else measure_memory)(case, programs, options)
         medians[title] = {name: load.medians([row[name] for row in rounds[title]]) for name in programs}
-    client, commands = host.output("memtier_benchmark", "--version").splitlines()[0], command_lines(options.seconds)
+    client, commands = host.output("memtier_benchmark", "--version").splitlines()[0], command_lines(cases, options.seconds)
     text = "\n".join([table(medians, list(programs)), "", "```sh", f"# {client}", *commands, "```"])
     report.publish("memtier", text, {"client": client, "commands": commands, "rounds": rounds}, programs, options.write)
     if options.write:

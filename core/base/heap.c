@@ -115,6 +115,8 @@ static inline void *class_pop(struct heap_class *c) {
     if (used + 1 == slab->capacity) { /* I1 */
         link_remove(&slab->link);
         c->slab_count--;
+        if (c->slab_count != 0) /* in a full cache, most slabs have one free block, and it is cold */
+            prefetch_line(slab_of(c->slabs.next)->free_list);
     }
     return block;
 }
@@ -201,6 +203,11 @@ void heap_free(struct heap *current, void *block) {
         heap_free_local(heap, block);
     else
         heap_free_remote(heap, block);
+}
+
+void heap_prefetch_free(const void *block) {
+    if (page_heap_contains(block))
+        prefetch_line(page_heap_span_of(block));
 }
 
 void heap_collect(struct heap *heap) {

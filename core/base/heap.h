@@ -35,6 +35,9 @@ void *heap_alloc(struct heap *heap, size_t bytes) ATTR_MUST_USE;
 /* Frees a block of any heap. `current` is the heap that the caller is using, or NULL. Any thread; lock-free. */
 void heap_free(struct heap *current, void *block);
 
+/* Prefetches what freeing an allocated block will access, if it came from a heap. Any thread. */
+void heap_prefetch_free(const void *block);
+
 /* True if `block` is in a slab of another heap. */
 bool heap_is_foreign(const struct heap *heap, const void *block);
 

@@ -4,11 +4,15 @@
  * and page walks of several lookups only if their prefetches are issued close together, so the addresses are computed
  * first, in separate loops.
  *
+ * Short entries are prefetched whole, assuming the average size.
  * Prefetching all long values at once would thrash the cache, so each lookup prefetches the value four lookups
  * ahead. */
 #include "core/keyspace/keyspace_internal.h"
 
-enum { VALUES_AHEAD = 4 };
+enum {
+    VALUES_AHEAD = 4,
+    HEAD_BYTES = 40, /* a typical header, expiry and key */
+};
 
 /* Where the search for a hash begins. */
 struct start {
@@ -49,13 +53,25 @@ static inline void prefetch_value(const struct prefetch_cache *f, unsigned i) {
         prefetch_lines((const char *)e + CACHE_LINE_BYTES, entry_size(e) - CACHE_LINE_BYTES);
 }
 
+/* Prefetches the first `bytes` of an entry, which is not aligned to a cache line. The number of steps does not depend on
+ * the address, so the branch is predictable. */
+static inline void prefetch_entry(const struct entry *e, size_t bytes) {
+    if (e == NULL) /* prefetching NULL would cost a page walk */
+        return;
+    for (size_t at = 0; at < bytes; at += CACHE_LINE_BYTES)
+        prefetch_line((const char *)e + at);
+    prefetch_line((const char *)e + bytes - 1);
+}
+
 void keyspace_prefetch_batch(struct keyspace *ks, const struct keyspace_plan *plan) {
     struct start starts[KEYSPACE_PLAN_MAX];
     struct prefetch_cache *f = &ks->prefetched;
     unsigned count = plan->count;
     f->next = 0;
     f->count = count;
-    f->long_values = ks->bytes / KEYSPACE_LONG_VALUE_BYTES >= ks->count ? plan->values : 0;
+    bool has_long_values = ks->bytes / KEYSPACE_LONG_VALUE_BYTES >= ks->count;
+    size_t ahead_bytes = has_long_values ? HEAD_BYTES : ks->bytes / ks->count;
+    f->long_values = has_long_values ? plan->values : 0;
     for (unsigned i = 0; i < count; i++) {
         f->hashes[i] = plan->hashes[i];
         starts[i] = start_of(ks, plan->hashes[i]);
@@ -63,14 +79,13 @@ void keyspace_prefetch_batch(struct keyspace *ks, const struct keyspace_plan *pl
     for (unsigned i = 0; i < count; i++)
         prefetch_line(&starts[i].buckets[starts[i].home]);
     uint32_t displaced = probe_home_buckets(f, starts);
-    for (unsigned i = 0; i < count; i++) /* prefetching NULL would cost a page walk */
-        prefetch_line(f->entries[i] ? (const void *)f->entries[i] : f);
+    for (unsigned i = 0; i < count; i++)
+        prefetch_entry(f->entries[i], ahead_bytes);
     for (; displaced != 0; displaced &= displaced - 1) {
         unsigned i = (unsigned)__builtin_ctz(displaced);
         const struct start *s = &starts[i];
         f->entries[i] = segment_displaced_candidate(s->buckets, s->bucket_count, s->home, s->subhash);
-        if (f->entries[i] != NULL)
-            prefetch_line(f->entries[i]);
+        prefetch_entry(f->entries[i], ahead_bytes);
     }
     for (unsigned i = 0; f->long_values != 0 && i < VALUES_AHEAD; i++)
         prefetch_value(f, i);

@@ -20,8 +20,8 @@ enum {
     RECLAIM_KEYS_PER_STEP = 24, /* up to the default tenacity */
     RECLAIM_TENACITY_DEFAULT = 10,
     RECLAIM_TENACITY_FULL = 100,
-    RECLAIM_ROOM_DIVISOR = 1024, /* a run frees this fraction of maxmemory in advance */
-    RECLAIM_ROOM_BYTES_MAX = 256 * 1024,
+    RECLAIM_ROOM_DIVISOR = 1024,              /* a run frees this fraction of maxmemory in advance */
+    RECLAIM_ROOM_BYTES_PER_SHARD = 32 * 1024, /* at most, so that freed blocks are reused while cached */
     RECLAIM_WAIT_MS = 1000,
 };
 
@@ -42,8 +42,9 @@ static int64_t reclaim_budget_keys(int tenacity) {
 
 static bool reclaim_is_over(struct shard *shard, const struct memory_reclaim_run *run) {
     uint64_t room = shard->engine.config->maxmemory / RECLAIM_ROOM_DIVISOR;
+    uint64_t room_max = (uint64_t)RECLAIM_ROOM_BYTES_PER_SHARD * shard->server->shard_count;
     return run->budget_keys <= 0 || !eviction_is_allowed(shard) ||
-           eviction_fits(shard, room < RECLAIM_ROOM_BYTES_MAX ? room : RECLAIM_ROOM_BYTES_MAX); /* I2 */
+           eviction_fits(shard, room < room_max ? room : room_max); /* I2 */
 }
 
 /* Evicts on the chosen shard. */
