@@ -14,11 +14,12 @@
 #include <string.h>
 
 enum {
-    AGE_UNIT = 4,        /* ticks in the first age range */
-    BURST_TICKS = 2,     /* accesses closer than this count as one use */
-    SKEW_TICKS = 1024,   /* a lent key may have been stamped by a shard whose clock is ahead */
-    MEMORY_TICKS = 1024, /* time constant of the decay */
-    PRIOR_HITS = 1,      /* weight of the prior */
+    AGE_UNIT = 4,             /* ticks in the first age range */
+    BURST_TICKS = 2,          /* accesses closer than this count as one use */
+    SKEW_TICKS = 1024,        /* a lent key may have been stamped by a shard whose clock is ahead */
+    MEMORY_TICKS = 1024,      /* time constant of the decay */
+    PRIOR_HITS = 1,           /* weight of the prior */
+    PRIOR_FLOOR_DIVISOR = 32, /* this fraction of the prior always remains: without hits, old keys go first */
     SCORE_PER_TICK = 16,
     GHOST_CLOCK_BITS = 14,
     GHOST_STATE_BITS = 17,
@@ -161,13 +162,26 @@ static double best_wait(struct outlook first, const struct outlook *later, unsig
     return best.ticks / best.hit;
 }
 
+/* Hits per tick in each age range. Where a range falls short of its prior, the next prior is lowered alike. Otherwise
+ * the oldest keys would always seem to be approaching a better age, and never be evicted. */
+static void estimate_rates(const struct hit_counts *total, unsigned uses, double rates_out[HIT_MODEL_AGES]) {
+    double scale = 1;
+    for (unsigned at = 0; at < HIT_MODEL_AGES; at++) {
+        double prior = (1 + 2 * uses) / (10 * range_begin(at + 1));
+        double rate =
+            (total->hits[uses][at] + PRIOR_HITS) / (total->exposure[uses][at] + PRIOR_HITS / (prior * scale));
+        rates_out[at] = rate > prior / PRIOR_FLOOR_DIVISOR ? rate : prior / PRIOR_FLOOR_DIVISOR;
+        scale = rates_out[at] < prior ? rates_out[at] / prior : 1;
+    }
+}
+
 void hit_model_rank(struct hit_model *model, const struct hit_counts *total) {
     for (unsigned uses = 0; uses < HIT_MODEL_USES; uses++) {
         struct outlook ranges[HIT_MODEL_AGES];
+        double rates[HIT_MODEL_AGES];
+        estimate_rates(total, uses, rates);
         for (unsigned at = HIT_MODEL_AGES; at-- > 0;) {
-            double prior_wait = 10 * range_begin(at + 1) / (1 + 2 * uses);
-            double rate =
-                (total->hits[uses][at] + PRIOR_HITS) / (total->exposure[uses][at] + PRIOR_HITS * prior_wait);
+            double rate = rates[at];
             double width = range_begin(at + 1) - range_begin(at);
             ranges[at] = outlook_of(rate, width);
             double score = SCORE_PER_TICK *

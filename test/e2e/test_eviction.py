@@ -149,3 +149,11 @@ def test_auto_keeps_the_working_set_during_scans(server):
     assert misses(client, hot) < 20
     assert client("OBJECT", "FREQ", hot[0]) >= 0
     assert isinstance(client("OBJECT", "IDLETIME", hot[0]), Error)
+
+
+def test_auto_evicts_old_keys_first_when_nothing_is_read(server):
+    client = server.client()
+    limit(client, "allkeys-auto", 8 * MB)
+    fill(client, "old", KEYS)
+    fill(client, "{tenant}", KEYS // 3)
+    assert kept(client, "{tenant}", KEYS // 3) > KEYS // 3 * 0.9

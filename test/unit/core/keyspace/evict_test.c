@@ -200,3 +200,34 @@ Test(evict, candidate_accessed_after_sampling_is_not_evicted) {
         evict_pick(ks, &pool, &(struct evict_rules){.policy = EVICT_NOEVICTION, .samples = 5}, &rng).entry);
     keyspace_free(ks);
 }
+
+/* Ranks a model that has watched unused keys of all ages up to 1,000 ticks, with `hits` hits at the age of 900. */
+static void learn(struct hit_model *model, unsigned hits) {
+    struct hit_counts total = {0};
+    for (uint32_t age = 0; age < 1000; age++)
+        hit_model_expose(model, hit_model_initial(0), age, 10000);
+    for (unsigned i = 0; i < hits; i++)
+        (void)hit_model_touch(model, hit_model_initial(0), 900);
+    hit_model_merge(model, &total, 0);
+    hit_model_rank(model, &total);
+}
+
+Test(evict, auto_evicts_old_keys_first_unless_hits_come_late) {
+    struct hit_model model = {0};
+    learn(&model, 0);
+    cr_assert_gt(hit_model_score(&model, 0, 600), hit_model_score(&model, 0, 50));
+    learn(&model, 9000);
+    cr_assert_lt(hit_model_score(&model, 0, 600), hit_model_score(&model, 0, 50));
+}
+
+Test(evict, auto_continues_the_history_of_an_evicted_key_across_clock_wraparound) {
+    struct hit_model model = {0};
+    uint32_t clock = UINT32_MAX - 20;
+    hit_model_size_ghosts(&model, 100, 100000);
+    uint32_t state = hit_model_touch(&model, hit_model_initial(clock), clock + 10);
+    hit_model_add_ghost(&model, 0x12345678, state);
+    cr_assert_eq(hit_model_uses(hit_model_create(&model, 0x87654321, clock + 100)), 0);
+    cr_assert_eq(hit_model_uses(hit_model_create(&model, 0x12345678, clock + 100)), 2);
+    hit_model_size_ghosts(&model, 0, 0);
+    cr_assert_null(model.ghosts);
+}
