@@ -73,7 +73,7 @@ static bool retry_command(struct shard *shard, struct blocked_client *w, const s
     exec_run(&x);
     shard->is_retry = false;
     uint64_t ticks = cycles_now() - begun;
-    slot_stats_record(shard, r, (struct slot_counters){.ticks = ticks, .out_bytes = w->reply.len});
+    slot_stats_record(shard, r, (struct slot_counters){.ticks = ticks, .out_bytes = buf_size(&w->reply)});
     if (!x.is_waiting)
         stats_record(shard, r, &reply, ticks, true);
     else

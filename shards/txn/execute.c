@@ -124,9 +124,10 @@ ATTR_NOINLINE static bool execute_in_slot(struct shard *shard, const struct requ
     }
     uint64_t begun = shard->ticks;
     uint64_t in_bytes = slot_stats_request_bytes(shard, r);
-    size_t before = out->len;
+    size_t before = buf_size(out);
     bool is_answered = execute_now(shard, r, out, lsn_out);
-    slot_stats_record(shard, r, (struct slot_counters){shard->ticks - begun, in_bytes, out->len - before});
+    slot_stats_record(shard, r,
+                      (struct slot_counters){shard->ticks - begun, in_bytes, buf_size(out) - before});
     return is_answered;
 }
 

@@ -262,7 +262,7 @@ static uint64_t txn_global_exec(struct shard *shard, struct txn_global *txn, str
     exec_run(&x);
     uint64_t ticks = cycles_now() - begun;
     stats_record(shard, &txn->request, &reply, ticks, true);
-    slot_stats_record(shard, &txn->request, (struct slot_counters){ticks, in_bytes, text->len});
+    slot_stats_record(shard, &txn->request, (struct slot_counters){ticks, in_bytes, buf_size(text)});
     for (unsigned i = 0; i < server->shard_count; i++)
         server->shards[i]->tracking->changed_by = 0;
     shard->current = outer;

@@ -1,5 +1,5 @@
 /* shards_sim.c: runs a mix of workloads against the real shards under a seeded scheduler, without persistence.
- * Some runs add a replica with its own shard count.
+ * Some runs add a replica with its own shard count, and some are in cluster mode.
  *
  * At the end nothing may be in flight or locked, memory accounting must balance, and the server must shut down
  * cleanly, sometimes under load. See seeds.h for usage. */
@@ -10,10 +10,15 @@ enum {
     SHARDS_STEPS_MAX = 6000000,
     SHARDS_SETTLE_STEPS = 200000,
     SHARDS_QUIET_STEPS = 2000,
+    SHARDS_CLUSTER_ONE_IN = 10,
     SHARDS_REPLICA_ONE_IN = 5
 };
 
 static void add_workloads(struct harness *h) {
+    if (h->options.is_cluster) {
+        harness_add_workload(h, &workload_slots, 60);
+        return;
+    }
     unsigned count = 0;
     while (harness_workloads[count])
         count++;
@@ -81,6 +86,7 @@ static bool shards_one(uint64_t seed) {
     struct node_options options = {
         .shards = 1 + (unsigned)rng_below(&rng, 5),
         .is_visiting_on = rng_below(&rng, 4) != 0,
+        .is_cluster = seed % SHARDS_CLUSTER_ONE_IN == 1,
         .is_order_relaxed = rng_below(&rng, 6) == 0,
     };
     must(harness_open(&h, seed, &options));

@@ -93,7 +93,8 @@ struct harness {
 
 /* NULL-terminated. */
 extern const struct workload *const harness_workloads[];
-extern const struct workload workload_registers, workload_causal, workload_replica, workload_cache;
+extern const struct workload workload_registers, workload_causal, workload_replica, workload_cache,
+    workload_slots;
 
 /* ---- running (harness.c) ---- */
 

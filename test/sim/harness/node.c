@@ -41,6 +41,8 @@ static struct heap *node_heap(unsigned shard) {
 static void node_task(void *ctx) {
     struct shard *shard = ctx;
     mem_use_heap(shard->engine.heap);
+    if (shard->slots) /* workload_slots has a scatter-gather that needs the own thread inside EXEC */
+        shard->thread = pthread_self();
     while (!atomic_load(&shard->server->is_stopping))
         event_loop_run_once(shard, true);
     server_end_shard(shard);
@@ -51,6 +53,7 @@ static void node_configure(struct config *config, const struct node_options *opt
     config->shards = (int)options->shards;
     config->visiting = options->is_visiting_on;
     config->pipeline_order = options->is_order_relaxed ? PIPELINE_ORDER_RELAXED : PIPELINE_ORDER_STRICT;
+    config->cluster_enabled = options->is_cluster;
     config->appendonly = options->has_aof;
     config->appendfsync = options->appendfsync;
     config->auto_aof_rewrite_percentage = 0;

@@ -12,6 +12,7 @@ struct node_options {
     bool is_visiting_on;
     bool is_order_relaxed;
     bool is_replica; /* of the server on NODE_PORT */
+    bool is_cluster; /* cluster-enabled, without a bus: the workload installs the views */
     bool has_aof;
     enum appendfsync appendfsync;
     bool is_ticking_fast; /* hz 500 and continuous AOF rewrites */

@@ -1,5 +1,6 @@
 /* Tests Redis Cluster key slots: CRC16 against a bitwise reference, and hash tags. */
 #include "core/base/keyhash.h"
+#include "core/base/placement.h"
 
 #include <criterion/criterion.h>
 
@@ -41,4 +42,16 @@ Test(keyhash, hash_tags) {
     cr_expect_eq(slot_of("a{b{c}}"), slot_of("b{c"), "from the first brace to the next that closes");
     cr_expect_eq(slot_of("{}following"), slow_crc16("{}following", 11) % KEYHASH_SLOT_COUNT, "an empty tag");
     cr_expect_eq(slot_of("{following"), slow_crc16("{following", 10) % KEYHASH_SLOT_COUNT, "no end");
+}
+
+Test(keyhash, placements_match_the_formulas_of_the_aof_format) {
+    unsigned wrong = 0;
+    for (unsigned count = 1; count <= 256; count++) {
+        struct placement ranges = placement_of(PLACEMENT_RANGES, count);
+        struct placement striped = placement_of(PLACEMENT_STRIPED, count);
+        for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
+            wrong += placement_slot_owner(&ranges, slot) != slot * count / KEYHASH_SLOT_COUNT ||
+                     placement_slot_owner(&striped, slot) != slot % count;
+    }
+    cr_assert_eq(wrong, 0);
 }

@@ -155,6 +155,7 @@ static const char *other_value(enum config_id id) {
         {CONFIG_save, "1 2 3 4"},
         {CONFIG_latency_tracking_info_percentiles, "1.5 100"},
         {CONFIG_notify_keyspace_events, "g$KE"},
+        {CONFIG_cluster_slot_stats_enabled, "cpu net"},
     };
     for (size_t i = 0; i < COUNT_OF(table); i++)
         if (table[i].id == id)

@@ -1,7 +1,10 @@
 /* The keyspace against a reference model: an array with one record per possible key. */
+#include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "core/keyspace/expire.h"
 #include "core/keyspace/keyspace.h"
+#include "core/keyspace/keyspace_internal.h"
+#include "core/keyspace/keyspace_slots.h"
 #include "core/value/str.h"
 
 #include <criterion/criterion.h>
@@ -449,4 +452,91 @@ Test(keyspace, presized_keyspace_behaves_normally) {
             keyspace_check(ks);
             keyspace_free(ks);
         }
+}
+
+/* ---- the slot index ---- */
+
+enum { SLOT_KEYS = 3000, SLOT_A = 15495 /* of {a} */ };
+
+struct slot_model {
+    struct keyspace *ks;
+    bool present[SLOT_KEYS];
+    uint8_t visits[SLOT_KEYS];
+    size_t visited_bytes;
+};
+
+static uint64_t hash_with_equal_prefixes(struct bytes key, uint64_t seed) {
+    return keyhash_hash(key, seed) & UINT64_C(0xfff00000ffffffff);
+}
+
+/* Beyond a depth of 16, which otherwise takes 30 million keys, a prefix no longer determines the subhash. */
+static void split_first_segment(struct keyspace *ks, unsigned depth) {
+    for (unsigned i = 0; i < depth; i++) {
+        struct directory_handle handle = directory_open(&ks->directory, 0);
+        cr_assert(directory_split(&ks->directory, &handle, &ks->env));
+    }
+}
+
+static uint64_t hash_in_a_narrow_range(struct bytes key, uint64_t seed) {
+    uint64_t hash = keyhash_hash(key, seed);
+    return hash >> (hash % 24);
+}
+
+/* Even IDs are in slot SLOT_A, odd ones in another. */
+static void slot_toggle(struct slot_model *m, size_t id) {
+    char text[KEY_TEXT_MAX];
+    struct bytes key = bytes_of(text, (size_t)snprintf(text, sizeof text, "{%c}:%zu", "ab"[id % 2], id));
+    uint64_t hash = keyspace_hash(m->ks, key);
+    if (m->present[id])
+        cr_assert(keyspace_delete(m->ks, key, hash));
+    else
+        cr_assert_not(keyspace_put(m->ks, hash, entry_for(key, (int64_t)id, ENTRY_NO_EXPIRE)));
+    m->present[id] = !m->present[id];
+}
+
+static void slot_visit(void *ctx, struct entry *e, uint64_t hash) {
+    struct slot_model *m = ctx;
+    cr_assert_eq(hash, keyspace_hash(m->ks, entry_key(e)));
+    m->visits[id_of(e)]++;
+    m->visited_bytes += entry_bytes(e);
+}
+
+/* Scans while the keys from ID `stable` on are all added or all removed. */
+static void slot_scan_while_toggling(struct slot_model *m, size_t stable) {
+    size_t next = stable;
+    memset(m->visits, 0, sizeof m->visits);
+    for (uint64_t at = 0; at < KEYSPACE_POSITION_END || next < SLOT_KEYS;) {
+        at = keyspace_slot_scan(m->ks, SLOT_A, at, 3, (struct keyspace_visitor){slot_visit, m});
+        for (int i = 0; i < 20 && next < SLOT_KEYS; i++)
+            slot_toggle(m, next++);
+    }
+    for (size_t id = 0; id < stable; id++)
+        cr_assert_eq(m->visits[id], id % 2 == 0, "key %zu", id);
+}
+
+Test(keyspace, a_slot_is_counted_scanned_and_dropped_without_touching_others) {
+    uint64_t (*const hashes[])(struct bytes, uint64_t) = {NULL, hash_with_equal_prefixes,
+                                                          hash_in_a_narrow_range};
+    for (size_t h = 0; h < COUNT_OF(hashes); h++) {
+        struct keyspace_options options = {.hash = hashes[h], .has_slot_index = true, .has_slot_bytes = true};
+        struct slot_model m = {.ks = keyspace_new(&options)};
+        if (hashes[h] == hash_in_a_narrow_range)
+            split_first_segment(m.ks, 20);
+        for (size_t id = 0; id < 200; id++)
+            slot_toggle(&m, id);
+        for (int round = 0; round < 3; round++) {
+            slot_scan_while_toggling(&m, 200);
+            cr_assert_eq(keyspace_slot_count(m.ks, SLOT_A), round == 1 ? 100 : SLOT_KEYS / 2);
+        }
+        size_t bytes = keyspace_slot_bytes(m.ks, SLOT_A);
+        m.visited_bytes = 0;
+        for (int steps = 1; !keyspace_slot_drop(m.ks, SLOT_A, 50, (struct keyspace_visitor){slot_visit, &m});
+             steps++)
+            cr_assert_lt(steps, SLOT_KEYS / 2 / 50);
+        cr_assert_eq(m.visited_bytes, bytes);
+        cr_assert_eq(keyspace_slot_bytes(m.ks, SLOT_A), 0);
+        cr_assert_eq(keyspace_count(m.ks), SLOT_KEYS / 2);
+        keyspace_check(m.ks);
+        keyspace_free(m.ks);
+    }
 }
