@@ -24,7 +24,7 @@ struct slot_search {
 };
 
 size_t keyspace_slot_count(const struct keyspace *ks, unsigned slot) {
-    const struct slot_keys *keys = ks ? ks->slot_index->slots[slot] : NULL;
+    const struct slot_keys *keys = ks ? slot_index_keys(ks->slot_index, slot) : NULL;
     return keys ? keys->count : 0;
 }
 
@@ -87,7 +87,8 @@ uint64_t keyspace_slot_scan(const struct keyspace *ks, unsigned slot, uint64_t p
         uint32_t from = (uint32_t)next;
         size_t wanted = count < SLOT_BATCH_MAX ? count : SLOT_BATCH_MAX;
         struct slot_batch batch;
-        batch_select(&batch, slot_index_chunk(ks->slot_index->slots[slot], from, &next), from, wanted);
+        batch_select(&batch, slot_index_chunk(slot_index_keys(ks->slot_index, slot), from, &next), from,
+                     wanted);
         if (batch.count == wanted)
             next = (uint64_t)batch.prefixes[wanted - 1] + 1;
         for (size_t i = 0; i < batch.count; i++)
@@ -114,7 +115,8 @@ static void drop_collect(void *ctx, struct entry *e, uint64_t hash) {
 void keyspace_slot_list(struct keyspace *ks, unsigned slot, size_t count, struct keyspace_visitor visitor) {
     if (keyspace_slot_count(ks, slot) == 0)
         return;
-    uint64_t position = (uint64_t)slot_index_lower_bound(ks->slot_index->slots[slot]) << SLOT_POSITION_SHIFT;
+    uint64_t position = (uint64_t)slot_index_lower_bound(slot_index_keys(ks->slot_index, slot))
+                        << SLOT_POSITION_SHIFT;
     (void)keyspace_slot_scan(ks, slot, position, count, visitor);
 }
 

@@ -3,12 +3,18 @@
  * Hash tags can put any number of keys in one slot, so a slot grows and shrinks by one chunk at a time. Chunks are
  * addressed by the bit-reversed prefix, which gives each a contiguous range, and scans the order of keyspace_scan.
  *
+ * A change follows three pointers that are rarely cached, so changes are applied in batches, whose misses overlap.
+ *
  * I1  With n chunks and 2^b the least power of two >= n, a prefix is in chunk c = reverse(prefix) mod 2^b, or in
  *     c - 2^(b-1) if c >= n.
  * I2  `chunks` has room for 2^b chunks. */
 #include "core/keyspace/slot_index.h"
 
 #include "core/base/mem.h"
+
+#include <wchar.h>
+
+_Static_assert(sizeof(wchar_t) == sizeof(uint32_t), "wmemchr searches the prefixes");
 
 enum {
     SLOT_SPLIT_ABOVE = 96, /* mean prefixes per chunk */
@@ -107,7 +113,7 @@ bool slot_index_free_step(struct slot_index *index, size_t chunk_count_max) {
     return true;
 }
 
-void slot_index_add(struct slot_index *index, unsigned slot, uint32_t prefix) {
+static void apply_add(struct slot_index *index, unsigned slot, uint32_t prefix) {
     struct slot_keys *keys = index->slots[slot];
     if (UNLIKELY(!keys)) {
         keys = index->slots[slot] = index_resize(index, NULL, 0, keys_size(1));
@@ -121,14 +127,12 @@ void slot_index_add(struct slot_index *index, unsigned slot, uint32_t prefix) {
         keys_resize(index, slot, keys->chunk_count + 1);
 }
 
-void slot_index_remove(struct slot_index *index, unsigned slot, uint32_t prefix) {
+static void apply_remove(struct slot_index *index, unsigned slot, uint32_t prefix) {
     struct slot_keys *keys = index->slots[slot];
     struct slot_chunk *chunk = &keys->chunks[chunk_number(keys, prefix)];
-    uint32_t at = 0;
-    while (at < chunk->count && chunk->prefixes[at] != prefix)
-        at++;
-    must(at < chunk->count);
-    chunk->prefixes[at] = chunk->prefixes[--chunk->count];
+    uint32_t *found = (uint32_t *)wmemchr((wchar_t *)chunk->prefixes, (wchar_t)prefix, chunk->count);
+    must(found != NULL);
+    *found = chunk->prefixes[--chunk->count];
     if (chunk->count == 0)
         chunk_resize(index, chunk, 0);
     else if (chunk->count + 2 * SLOT_CHUNK_STEP <= chunk->cap)
@@ -138,6 +142,46 @@ void slot_index_remove(struct slot_index *index, unsigned slot, uint32_t prefix)
     } else if (keys_should_merge(keys)) {
         keys_resize(index, slot, keys->chunk_count - 1);
     }
+}
+
+static void prefetch_chunk(const struct slot_keys *keys, const struct slot_change *change) {
+    const struct slot_chunk *chunk = keys ? &keys->chunks[chunk_number(keys, change->prefix)] : NULL;
+    if (!chunk || chunk->count == 0)
+        return;
+    prefetch_line(chunk->prefixes + chunk->count);
+    if (!change->is_added)
+        prefetch_lines(chunk->prefixes, chunk->count * sizeof(uint32_t));
+}
+
+static void apply_pending(struct slot_index *index) {
+    const struct slot_change *end = index->pending + index->pending_count;
+    for (const struct slot_change *c = index->pending; c < end; c++)
+        if (index->slots[c->slot])
+            prefetch_line(index->slots[c->slot]);
+    for (const struct slot_change *c = index->pending; c < end; c++)
+        prefetch_chunk(index->slots[c->slot], c);
+    for (const struct slot_change *c = index->pending; c < end; c++)
+        (c->is_added ? apply_add : apply_remove)(index, c->slot, c->prefix);
+    index->pending_count = 0;
+}
+
+static void queue_change(struct slot_index *index, struct slot_change change) {
+    index->pending[index->pending_count++] = change;
+    if (index->pending_count == SLOT_INDEX_PENDING_MAX)
+        apply_pending(index);
+}
+
+void slot_index_add(struct slot_index *index, unsigned slot, uint32_t prefix) {
+    queue_change(index, (struct slot_change){prefix, (uint16_t)slot, true});
+}
+
+void slot_index_remove(struct slot_index *index, unsigned slot, uint32_t prefix) {
+    queue_change(index, (struct slot_change){prefix, (uint16_t)slot, false});
+}
+
+struct slot_keys *slot_index_keys(struct slot_index *index, unsigned slot) {
+    apply_pending(index);
+    return index->slots[slot];
 }
 
 const struct slot_chunk *slot_index_chunk(const struct slot_keys *keys, uint32_t prefix, uint64_t *end_out) {

@@ -22,10 +22,20 @@ struct slot_keys {
     struct slot_chunk chunks[];
 };
 
+enum { SLOT_INDEX_PENDING_MAX = 32 };
+
+struct slot_change {
+    uint32_t prefix;
+    uint16_t slot;
+    bool is_added;
+};
+
 struct slot_index {
-    size_t bytes;                                /* of the index itself */
-    unsigned freed_slots;                        /* cursor of slot_index_free_step */
-    struct slot_keys *slots[KEYHASH_SLOT_COUNT]; /* NULL: no keys */
+    size_t bytes;         /* of the index itself */
+    unsigned freed_slots; /* cursor of slot_index_free_step */
+    unsigned pending_count;
+    struct slot_change pending[SLOT_INDEX_PENDING_MAX]; /* not yet applied to `slots` */
+    struct slot_keys *slots[KEYHASH_SLOT_COUNT];        /* NULL: no keys */
 };
 
 static inline uint32_t slot_index_prefix(uint64_t hash) {
@@ -41,6 +51,9 @@ void slot_index_add(struct slot_index *index, unsigned slot, uint32_t prefix);
 
 /* Removes one occurrence, which must exist. */
 void slot_index_remove(struct slot_index *index, unsigned slot, uint32_t prefix);
+
+/* Borrows the keys of a slot until the next change; NULL if there are none. */
+struct slot_keys *slot_index_keys(struct slot_index *index, unsigned slot);
 
 /* Borrows the chunk whose range contains `prefix`, and outputs the exclusive end of that range. */
 const struct slot_chunk *slot_index_chunk(const struct slot_keys *keys, uint32_t prefix, uint64_t *end_out);
