@@ -68,8 +68,8 @@ static void prefetch_command(const struct shard *shard, struct conn_request *p) 
     const struct command *c = command_names_find(shard->engine.names, p->argc, p->argv);
     p->command = c;
     p->has_hash = c && c->keyspec_count != 0 && c->keys[0].first == 1 && p->argc >= 2;
-    p->is_simple = p->has_hash && c->scope == SCOPE_KEY && command_arity_ok(c, p->argc) &&
-                   !(c->flags & (CMD_BLOCKING | CMD_ADMIN));
+    p->is_simple = p->has_hash && (c->scope == SCOPE_KEY || (c->scope == SCOPE_SPLIT && p->argc == 2)) &&
+                   command_arity_ok(c, p->argc) && !(c->flags & (CMD_BLOCKING | CMD_ADMIN));
 }
 
 /* True if `p` repeats the previous command. The name alone decides, since argv[1] is a key and not a subcommand. */

@@ -424,7 +424,12 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
                        const struct conn_request *parsed) {
     switch ((enum command_scope)r->command->scope) {
     case SCOPE_KEY: route_key(shard, conn, r, parsed); break;
-    case SCOPE_SPLIT: route_keys(shard, conn, r); break;
+    case SCOPE_SPLIT:
+        if (r->slot_check != 0) /* all keys are in the slot of the first */
+            route_key(shard, conn, r, parsed);
+        else
+            route_keys(shard, conn, r);
+        break;
     case SCOPE_LEND:
         if (UNLIKELY(r->command->group == GROUP_SCRIPTING) && shard->server->shard_count > 1)
             route_script(shard, conn, r);
