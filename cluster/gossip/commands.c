@@ -341,6 +341,8 @@ static void kill_links(struct gossip *g, const struct gossip_request *r) {
 void gossip_debug(struct gossip *g, const struct gossip_request *r) {
     if (bytes_is_word(r->argv[1], "clusterlink"))
         kill_links(g, r);
+    else if (bytes_is_word(r->argv[1], "internal_secret"))
+        resp_int(r->out, keyhash_crc16(g->secret, BUS_ID_CHARS));
     else if (!REFUSES(r, !num_parse_int(r->argv[2], &g->dropped_type),
                       "value is not an integer or out of range"))
         resp_ok(r->out);

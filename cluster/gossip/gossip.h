@@ -116,8 +116,11 @@ struct gossip_request {
 /* Runs the command and writes exactly one reply. */
 void gossip_command(struct gossip *g, const struct gossip_request *request);
 
-/* DEBUG CLUSTERLINK KILL and DEBUG DROP-CLUSTER-PACKET-FILTER, with valid arity. */
+/* DEBUG CLUSTERLINK, DROP-CLUSTER-PACKET-FILTER and INTERNAL_SECRET, with valid arity. */
 void gossip_debug(struct gossip *g, const struct gossip_request *request);
+
+/* CONFIG RESETSTAT. */
+void gossip_reset_counters(struct gossip *g);
 
 /* ---- outputs ---- */
 

@@ -29,8 +29,9 @@ void gossip_health_mark_failed(struct gossip *g, struct gossip_node *node,
                                const struct gossip_node *reporter) {
     if (!node || (node->flags & (NODE_FAIL | NODE_MYSELF)))
         return;
-    gossip_log(g, LOGLEVEL_NOTICE, "Node %s (%.*s) has failed, according to %s", node->id,
-               (int)node->nodename.len, node->nodename.len ? node->nodename.ptr : "",
+    gossip_log(g, LOGLEVEL_NOTICE, "Node %s%s%.*s has failed, according to %s", node->id,
+               node->nodename.len ? " named " : "", (int)node->nodename.len,
+               node->nodename.len ? node->nodename.ptr : "",
                reporter == g->myself ? "a majority" : reporter->id);
     gossip_node_set_flags(g, node, NODE_FAILING, NODE_FAIL);
     node->failed_ms = g->now_ms;

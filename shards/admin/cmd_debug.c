@@ -416,6 +416,8 @@ static void debug_help(struct exec *x) {
 #endif
         "LISTPACK <key>",
         "    Print the elements of a value that is a listpack, on the server's standard error.",
+        "INTERNAL_SECRET",
+        "    Return a checksum of the cluster's internal secret.",
         "LOADAOF",
         "    Fsync the AOF, discard all data and load the AOF.",
         "LOCKS",
@@ -477,6 +479,7 @@ static const struct {
     {"failpoint", 2, 6, cmd_debug_state_failpoint},
 #endif
     {"help", 2, 2, debug_help},
+    {"internal_secret", 2, 2, gossip_host_debug},
     {"loadaof", 2, 2, reload_begin},
     {"locks", 2, 2, cmd_debug_state_locks},
     {"log", 3, 3, debug_log},

@@ -35,7 +35,9 @@ void gossip_host_stop(struct shard *shard);
 
 /* ---- any thread ---- */
 
+/* CONFIG SET and CONFIG RESETSTAT. */
 void gossip_host_configure(struct server *server, const struct config *config);
+void gossip_host_reset_counters(struct server *server);
 
 /* Copies a message of PUBLISH or SPUBLISH for the other nodes. */
 void gossip_host_publish(struct server *server, const struct command *command, struct bytes channel,
@@ -47,5 +49,5 @@ void gossip_host_secret(struct server *server, char *secret_out);
 /* Takes the slots under a new epoch; a view follows once that is durable. False if this node is a replica. */
 bool gossip_host_claim_slots(struct server *server, const struct slot_set *slots);
 
-/* DEBUG CLUSTERLINK and DEBUG DROP-CLUSTER-PACKET-FILTER. */
+/* DEBUG CLUSTERLINK, DROP-CLUSTER-PACKET-FILTER and INTERNAL_SECRET. */
 void gossip_host_debug(struct exec *x);

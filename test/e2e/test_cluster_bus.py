@@ -18,6 +18,7 @@ from support.wait import wait_until
 
 PEERS = [REDIS, *NEWER_PEERS]
 BASALT_AND_REDIS_8 = [None, *(path for path in NEWER_PEERS if Path(path).name == "redis-server")]
+VOTE, MANUAL_START = 6, 8  # packet types
 KEY = "bar"  # in slot 5061, which the first of up to three primaries owns
 
 
@@ -185,12 +186,23 @@ def test_manual_failover_in_all_three_modes(new_server):
     a, b, c, replica = nodes = create_cluster(new_server, 3, 1, shards=3)
     fail_over_under_load(a, replica)
     wait_for_agreement(nodes)
-    assert replica("DEBUG", "DROP-CLUSTER-PACKET-FILTER", 8) == a("CLUSTER", "FAILOVER", "FORCE") == "OK"
+    assert replica("DEBUG", "DROP-CLUSTER-PACKET-FILTER", MANUAL_START) == a("CLUSTER", "FAILOVER", "FORCE") == "OK"
     wait_until(lambda: replica.follows(a))
     b.server.kill()
     c.server.kill()
     assert replica("CLUSTER", "FAILOVER", "TAKEOVER") == "OK" and replica.is_primary()
     wait_until(lambda: a.follows(replica))
+
+
+def test_writes_resume_when_a_manual_failover_times_out(new_server, long):
+    if long <= 1:
+        pytest.skip("the pause lasts 10 s")
+    primary, replica = create_cluster(new_server, 1, 1)
+    assert replica("DEBUG", "DROP-CLUSTER-PACKET-FILTER", VOTE) == replica("CLUSTER", "FAILOVER") == "OK"
+    wait_until(lambda: "granted" in primary.server.log())
+    assert primary("GET", KEY) is None
+    write_replicated(primary, 1)
+    assert "Manual failover timed out" in primary.server.log() and replica.follows(primary)
 
 
 def test_a_node_answers_heartbeats_while_its_shard_is_busy(new_server):
@@ -283,6 +295,14 @@ def test_a_peer_and_basalt_read_each_others_file(new_server, peer):
         node.server.program = program
         node.start()
         assert node.nodes()[node.id].slots == ["1-2", "9", f"[9->-{other.id}]"]
+
+
+@pytest.mark.parametrize("program", BASALT_AND_REDIS_8)
+def test_nodes_agree_on_the_internal_secret(new_server, program):
+    a, b = nodes = [Node(new_server), Node(new_server, program=program)]
+    meet(nodes)
+    wait_until(lambda: int(a("DEBUG", "INTERNAL_SECRET")) == int(b("DEBUG", "INTERNAL_SECRET")))
+    assert b"meet_sent" in b("CLUSTER", "INFO") and b("CONFIG", "RESETSTAT") == "OK" and b"meet_sent" not in b("CLUSTER", "INFO")
 
 
 @pytest.mark.parametrize("peer", PEERS)

@@ -135,7 +135,9 @@ static const char *other_value(enum config_id id) {
     case CONFIG__ENUM:
         return row->words[0].value == (int)row->number ? row->words[1].text : row->words[0].text;
     case CONFIG__STRING:
-        return id == CONFIG_dir ? "/" : id == CONFIG_cluster_announce_hostname ? "h-1" : "some \\'text\"";
+        return id == CONFIG_dir                               ? "/"
+               : strstr(config_name(id), "cluster-announce-") ? "h-1"
+                                                              : "some \\'text\"";
     case CONFIG__SPECIAL: break;
     }
     static const struct {
