@@ -22,8 +22,10 @@ static void install(struct shard *shard, struct cluster_view *view) {
 
 static void set_role(struct shard *shard, struct gossip_host *host) {
     const struct gossip_role *role = &host->applying.role;
-    if (role->serial != host->role_serial)
-        replication_set_role(shard, gossip_role_host(role), role->primary.port, role->is_paused);
+    if (role->serial == host->role_serial)
+        return;
+    host->was_link_up = false;
+    replication_set_role(shard, gossip_role_host(role), role->primary.port, role->is_paused);
     host->role_serial = role->serial;
 }
 
@@ -78,18 +80,19 @@ static void resolve_names(struct gossip_host *host) {
 
 void gossip_host_run(struct shard *shard) {
     struct gossip_host *host = shard->server->gossip;
+    host->was_link_up |= atomic_load(&shard->server->is_link_up);
     if (host->is_stopped || host->busy_count != 0 ||
         (host->applying.version != 0 && !finish_update(shard, host)))
         return;
-    /* A replica must know that it has synchronized even if the primary dies before the next tick. */
-    bool is_link_up = atomic_load(&shard->server->is_link_up);
-    if (LIKELY(!atomic_load(&host->has_news) && is_link_up == host->was_link_up)) {
+    if (LIKELY(!atomic_load(&host->has_news))) {
         check_stall(shard, host);
         return;
     }
     atomic_store(&host->has_news, false);
-    host->was_link_up = is_link_up;
     struct replication_progress now = replication_progress(shard);
+    if (host->was_link_up && now.link_idle_ms < 0) /* the primary may have died right after the first sync */
+        now.link_idle_ms = 0;
+    host->was_link_up = false;
     gossip_report(gossip_host__lock(host), &(struct gossip_progress){host->role_serial, now.offset,
                                                                      now.is_complete, now.link_idle_ms});
     resolve_names(host);

@@ -133,7 +133,8 @@ static void save(struct gossip_host *host) {
     write_file(host, buf_bytes(&text));
     buf_deinit(&text);
     gossip_host__lock(host);
-    slot_set_add_all(&update.lost, &host->saved.lost);
+    if (!update.role.is_replica) /* a replica's keys are its primary's to delete */
+        slot_set_add_all(&update.lost, &host->saved.lost);
     mem_free(host->saved.view);
     host->saved = update;
     host->saved_version = update.version;

@@ -69,7 +69,7 @@ struct gossip_host {
     struct gossip_update applying;
     uint64_t role_serial; /* of the role that replication was last given */
     unsigned busy_count;  /* view installations and key counts in flight */
-    bool was_link_up;     /* at the last report */
+    bool was_link_up;     /* at any time since the last report, in this role */
     bool is_stopped;
     struct resolver resolver;
 };

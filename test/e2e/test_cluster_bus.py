@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from support.cluster import Node, create_cluster, meet, wait_for_agreement
+from support.cluster import Node, create_cluster, meet, replicate, wait_for_agreement
 from support.resp import Error
 from support.server import NEWER_PEERS, REDIS, Server, ServerDied, free_port
 from support.wait import wait_until
@@ -97,6 +97,8 @@ def test_replies_of_a_single_node(new_server, program):
     ]:
         assert node.client.do(line) == reply, line
     assert node("CLUSTER", "MYID") != me and node.info("cluster_current_epoch") == "0"
+    for name in "count-failure-reports info links myid myshardid nodes replicas shards slaves slots".split():
+        assert node("COMMAND", "INFO", f"cluster|{name}")[0][2][-2:] == ["loading", "stale"]
 
 
 def test_a_change_is_saved_and_in_effect_when_it_is_answered(new_server):
@@ -147,9 +149,13 @@ def test_announced_names_spread_and_are_resolved(new_server):
 # ---- failover ----
 
 def test_a_replica_replaces_a_dead_primary_which_then_follows_it(new_server):
-    a, b, c, replica = nodes = create_cluster(new_server, 3, 1, args={"cluster-replica-validity-factor": 1000})
-    write_replicated(a, 1)
-    wait_until(lambda: len(b("CLUSTER", "SLOTS")[0]) == 4)
+    """The primary dies as soon as the replica has synchronized, usually within one tick of the bus."""
+    a, b, c = create_cluster(new_server, 3)
+    replica = Node(new_server, args={"cluster-replica-validity-factor": 1000})
+    meet(nodes := [a, b, c, replica])
+    wait_for_agreement(nodes)
+    assert a("SET", KEY, 1) == "OK"
+    replicate(replica, a)
     a.server.kill()
     set_everywhere([b, c, replica], "cluster-node-timeout", 500)
     wait_until(replica.is_primary)
@@ -308,7 +314,7 @@ def test_nodes_agree_on_the_internal_secret(new_server, program):
 @pytest.mark.parametrize("peer", PEERS)
 def test_a_peer_and_basalt_elect_each_other(new_server, peer, long):
     """Without the first primary, a majority needs the votes of both kinds of node."""
-    stock, voter, ours, basalt = nodes = create_cluster(new_server, [peer, peer, None], 1, args={"cluster-node-timeout": 3000})
+    stock, voter, ours, basalt = nodes = create_cluster(new_server, [peer, peer, None], 1, args={"cluster-node-timeout": 5000})
     assert voter.nodes()[ours.id].address == f"{ours.address}@{ours.bus_port}"
     for sender, receiver in ((ours, voter), (voter, ours)):
         subscriber = receiver.server.client()
@@ -321,7 +327,6 @@ def test_a_peer_and_basalt_elect_each_other(new_server, peer, long):
         wait_for_agreement(nodes)
     for primary, replica in ((stock, basalt), (basalt, stock)) if long > 1 else ():
         write_replicated(primary, replica.id)
-        wait_until(lambda: len(voter("CLUSTER", "SLOTS")[0]) == 4)
         primary.server.kill()
         wait_until(lambda: replica("GET", KEY) == replica.id.encode(), 60)
         primary.start()

@@ -179,6 +179,11 @@ Test(config_rewrite, every_directive_round_trips_through_the_file) {
     }
     cr_expect_geq(changed, CONFIG_COUNT - 10);
     config_rewrite(&cfg, BYTES_NONE, &out);
+    cr_expect_null(memmem(out.ptr, out.len, "replicaof", strlen("replicaof")),
+                   "a cluster node's role is in nodes.conf");
+    cfg.cluster_enabled = false;
+    out.len = 0;
+    config_rewrite(&cfg, BYTES_NONE, &out);
     struct config read;
     config_init_defaults(&read);
     cr_assert(config_load_text(&read, buf_bytes(&out), &error), "%.*s", (int)error.len, error.ptr);
