@@ -161,12 +161,6 @@ void gossip_publish(struct gossip *g, const struct gossip_message *message) {
     }
 }
 
-void gossip_reset_counters(struct gossip *g) {
-    memset(g->sent, 0, sizeof g->sent);
-    memset(g->received, 0, sizeof g->received);
-    g->overflow_count = 0;
-}
-
 uint64_t gossip_version(const struct gossip *g) {
     return g->version;
 }

@@ -119,9 +119,6 @@ void gossip_command(struct gossip *g, const struct gossip_request *request);
 /* DEBUG CLUSTERLINK, DROP-CLUSTER-PACKET-FILTER and INTERNAL_SECRET, with valid arity. */
 void gossip_debug(struct gossip *g, const struct gossip_request *request);
 
-/* CONFIG RESETSTAT. */
-void gossip_reset_counters(struct gossip *g);
-
 /* ---- outputs ---- */
 
 /* Acts on the inputs so far, passes queued packets to the sockets and closes the links that have ended. */

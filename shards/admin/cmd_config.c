@@ -11,7 +11,6 @@
 #include "shards/control/live_config.h"
 #include "shards/durability/aof_rewrite.h"
 #include "shards/durability/rdb_save.h"
-#include "shards/gossip/gossip_host.h"
 #include "shards/replication/replication.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
@@ -210,8 +209,6 @@ static void config_reset_collect(struct shard *shard, const void *input, void *r
     if (shard == server->shards[0]) { /* shard 0 owns the server-wide counters */
         server->save->saves = 0;
         replication_reset_counters(server);
-        if (server->gossip)
-            gossip_host_reset_counters(server);
         server->rewrite->count = 0;
         atomic_store(&server->scripts->evicted, 0);
     }

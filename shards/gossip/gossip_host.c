@@ -240,11 +240,6 @@ void gossip_host_configure(struct server *server, const struct config *config) {
     gossip_host__wake(host);
 }
 
-void gossip_host_reset_counters(struct server *server) {
-    gossip_reset_counters(gossip_host__lock(server->gossip));
-    gossip_host__unlock(server->gossip);
-}
-
 void gossip_host_secret(struct server *server, char *secret_out) {
     memcpy(secret_out, gossip_secret(gossip_host__lock(server->gossip)), BUS_ID_SIZE);
     gossip_host__unlock(server->gossip);

@@ -35,9 +35,7 @@ void gossip_host_stop(struct shard *shard);
 
 /* ---- any thread ---- */
 
-/* CONFIG SET and CONFIG RESETSTAT. */
 void gossip_host_configure(struct server *server, const struct config *config);
-void gossip_host_reset_counters(struct server *server);
 
 /* Copies a message of PUBLISH or SPUBLISH for the other nodes. */
 void gossip_host_publish(struct server *server, const struct command *command, struct bytes channel,

@@ -308,7 +308,6 @@ def test_nodes_agree_on_the_internal_secret(new_server, program):
     a, b = nodes = [Node(new_server), Node(new_server, program=program)]
     meet(nodes)
     wait_until(lambda: int(a("DEBUG", "INTERNAL_SECRET")) == int(b("DEBUG", "INTERNAL_SECRET")))
-    assert b"meet_sent" in b("CLUSTER", "INFO") and b("CONFIG", "RESETSTAT") == "OK" and b"meet_sent" not in b("CLUSTER", "INFO")
 
 
 @pytest.mark.parametrize("peer", PEERS)
