@@ -170,7 +170,7 @@ def run_group(name, program, faults, options):
             group.deploy()
             for fault in faults:
                 results.append((name, fault, *group.fail_over(fault)))
-                print(*results[-1], file=sys.stderr)
+                sys.stderr.write(f"{name}, {fault}: {results[-1][2]:.2f} s\n")
         finally:
             for host, port in list(group.processes):
                 group.kill(host, port)

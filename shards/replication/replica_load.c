@@ -330,7 +330,9 @@ static void begin_loading(struct shard *shard, struct replica_load *load) {
                  announced_bytes < 0 ? load->file_bytes : (uint64_t)announced_bytes);
     atomic_store(&server->loading->loaded_bytes, 0);
     server->loading->started_ms = io_wall_ms(shard->io);
-    load->is_refusing_clients = load->config->repl_diskless_load != REPL_DISKLESS_LOAD_SWAPDB;
+    /* The old data is worth serving only if it is an earlier state of the new. */
+    load->is_refusing_clients = load->config->repl_diskless_load != REPL_DISKLESS_LOAD_SWAPDB ||
+                                strcmp(server->replica->handshake.id, server->repl_id) != 0;
     atomic_store(&server->is_loading, load->is_refusing_clients);
     load->progress_at_ms = 0;
     broadcast(shard, load, must_flush ? STEP_FLUSH : STEP_LOAD);

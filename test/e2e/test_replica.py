@@ -275,7 +275,7 @@ def test_shutdown_waits_for_the_aof_rewrite_after_a_full_sync(node):
     assert replica.server.start().client().do("GET a") == b"1"
 
 
-@pytest.mark.parametrize("mode, has_keys, field", [("on-empty-db", False, "loading"), ("swapdb", True, "async_loading"),
+@pytest.mark.parametrize("mode, has_keys, field", [("on-empty-db", False, "loading"), ("swapdb", True, "loading"),
                                                    ("on-empty-db", True, None)])
 def test_a_diskless_load_starts_before_the_transfer_ends_and_needs_no_file(node, fake, tmp_path, mode, has_keys, field):
     replica = node(repl_diskless_load=mode, enable_protected_configs="yes")
@@ -317,10 +317,14 @@ def test_a_chained_replica_is_dropped_before_a_command_that_it_lacks(node, fake,
 
 
 @pytest.mark.parametrize("mode", ["disabled", "swapdb"])
-def test_reads_and_shutdown_while_loading(node, mode):
+def test_reads_and_shutdown_while_loading(node, fake, mode):
+    """As in Redis, swapdb serves the old data only if the replication ID stays the same."""
     primary, replica = node(), node(repl_diskless_load=mode, key_load_delay=5000)
-    primary.do("DEBUG POPULATE 30000")
-    replica.pipeline("SET a old", f"REPLICAOF 127.0.0.1 {primary.server.port}")
+    primary.pipeline("DEBUG POPULATE 30000", "SAVE")
+    follow_fake(replica, fake)
+    fake.apply("SET a old")
+    fake.accept()
+    fake.send_rdb((primary.server.data_dir / "dump.rdb").read_bytes())
     wait_for_info(replica, "persistence", "async_loading" if mode == "swapdb" else "loading", 1)
     if mode == "swapdb":
         assert replica.pipeline("GET a", "REPLICAOF NO ONE", "DBSIZE") == [b"old", "OK", 1]
