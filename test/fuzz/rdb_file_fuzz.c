@@ -27,8 +27,15 @@ static bool read_file(struct bytes file, unsigned wanted, uint64_t *end_out) {
     enum rdb_item item;
     rdb_file_open(&f, (struct rdb_source){read_bytes, &file});
     while ((item = rdb_file_next(&f)) != RDB_ITEM_END && item != RDB_ITEM_BAD) {
-        if (item != RDB_ITEM_ENTRY || !(wanted >> (i++ % 8) & 1))
+        if (item != RDB_ITEM_ENTRY || wanted == 0)
             continue;
+        if (!(wanted >> (i++ % 8) & 1)) {
+            struct bytes value;
+            if (!rdb_file_take_value(&f, &value))
+                break;
+            must(memcmp(value.ptr, file.ptr + rdb_window_tell(&f.window) - value.len, value.len) == 0);
+            continue;
+        }
         enum rdb_loaded result;
         struct entry *e = rdb_file_load(&f, &rules, &result);
         if (e != NULL)

@@ -3,6 +3,7 @@
  * is skipped for FS. Its arguments also go to the primary's REPLCONF parser. */
 #include "cluster/replication/repl_peer.h"
 #include "cluster/replication/repl_stream.h"
+#include "core/command/command_names.h"
 
 struct rig {
     struct repl_handshake handshake;
@@ -42,6 +43,8 @@ static void step_stream(struct rig *rig) {
     for (int i = 0; i < window.count; i++) {
         struct bytes name = window.requests[i].argv[0];
         configure_peer(&window.requests[i]);
+        window.requests[i].command =
+            command_names_find(NULL, window.requests[i].argc, window.requests[i].argv);
         int letter = name.len ? name.ptr[0] : 0;
         rig->is_queueing = letter == 'M' || (rig->is_queueing && letter != 'E');
         repl_stream_note_routed(&rig->stream, &window.requests[i],
