@@ -197,7 +197,7 @@ INCLUDERS = [
     (r"systemd/.*", r"core/os/process\.c"),
     (r"(.*/)?lzf\.h", r"core/ds/compress\.c"),
     (r"(lua|lauxlib|lualib|luaconf|lua-cjson)\.h", r"core/script/.*"),
-    (r"stdatomic\.h", r"shards/.*|core/io/.*|core/base/blob\.[ch]|net/conn\.h|core/log/logger\.[ch]|core/base/(page_)?heap\.[ch]|core/base/mem\.c"),
+    (r"stdatomic\.h", r"shards/.*|core/io/.*|core/base/blob\.[ch]|core/ds/cow\.c|net/conn\.h|core/log/logger\.[ch]|core/base/(page_)?heap\.[ch]|core/base/mem\.c"),
     (r"pthread\.h|threads\.h|sys/socket\.h|sys/epoll\.h|netinet/.*|arpa/.*",
      r"core/(io|log|os)/.*|net/.*|persist/.*|cluster/.*|shards/.*"),
 ]
@@ -222,8 +222,8 @@ def rule_includes(tree):
 
 
 def rule_atomics(tree):
-    """Atomics belong to shards, core/io, blobs, struct conn, the log level and core/base/mem.c."""
-    where = re.compile(r"shards/.*|core/io/.*|core/base/blob\.[ch]|net/conn\.h|core/log/logger\.[ch]|core/base/(page_)?heap\.[ch]|core/base/mem\.c")
+    """Atomics belong to shards, core/io, blobs, cow.c, struct conn, the log level and core/base/mem.c."""
+    where = re.compile(r"shards/.*|core/io/.*|core/base/blob\.[ch]|core/ds/cow\.c|net/conn\.h|core/log/logger\.[ch]|core/base/(page_)?heap\.[ch]|core/base/mem\.c")
     for source in tree:
         if source.is_c and source.in_layer and not where.fullmatch(source.path):
             for match in ATOMIC.finditer(source.code):

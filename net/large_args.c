@@ -29,8 +29,7 @@ static bool grow(struct large_args *args, size_t received_bytes) {
         bytes = (bytes + LARGE_ARGS_GROWTH - 1) / LARGE_ARGS_GROWTH;
     if (args->partial != NULL && blob_capacity(args->partial) >= bytes)
         return true;
-    struct blob *grown =
-        args->partial ? blob_try_resize(args->partial, args->partial_bytes, bytes) : blob_try_new(bytes);
+    struct blob *grown = args->partial ? blob_try_resize(args->partial, bytes) : blob_try_new(bytes);
     if (grown != NULL)
         args->partial = grown;
     return grown != NULL;

@@ -6,6 +6,7 @@
 static struct blob *blob_init(struct blob *blob) {
     atomic_init(&blob->refs, 1);
     atomic_init(&blob->is_stored, false);
+    blob->cow = NULL;
     return blob;
 }
 
@@ -20,17 +21,9 @@ struct blob *blob_new_copy(struct bytes data) {
     return blob;
 }
 
-struct blob *blob_try_resize(struct blob *blob, size_t keep_bytes, size_t bytes) {
-    dcheck(keep_bytes <= bytes);
-    if (!blob_is_shared(blob))
-        return mem_try_realloc(blob, sizeof *blob + bytes);
-    struct blob *copy = blob_try_new(bytes);
-    if (!copy)
-        return NULL;
-    memcpy(copy->data, blob->data, keep_bytes);
-    blob_set_stored(copy, atomic_exchange_explicit(&blob->is_stored, false, memory_order_relaxed));
-    blob_release(blob);
-    return copy;
+struct blob *blob_try_resize(struct blob *blob, size_t bytes) {
+    dcheck(!blob_is_shared(blob));
+    return mem_try_realloc(blob, sizeof *blob + bytes);
 }
 
 size_t blob_capacity(const struct blob *blob) {

@@ -15,8 +15,9 @@ enum { BLOB_SHARE_MIN_BYTES = 16 << 10 }; /* shorter strings are cheaper to copy
 struct blob {
     atomic_uint refs;
     atomic_bool
-        is_stored; /* an entry holds a reference and accounts for the memory; publishes no other data */
-    _Alignas(8) char data[];
+        is_stored;   /* an entry holds a reference and accounts for the memory; publishes no other data */
+    struct cow *cow; /* for that entry only: its copy-on-write slot */
+    char data[];
 };
 
 /* Gives a blob of at least `bytes` uninitialised bytes with one reference, or NULL when out of memory. */
@@ -25,9 +26,8 @@ struct blob *blob_try_new(size_t bytes) ATTR_MUST_USE;
 /* Gives a blob with a copy of `data`. Aborts when out of memory. */
 struct blob *blob_new_copy(struct bytes data) ATTR_MUST_USE;
 
-/* Exchanges the caller's reference for the only reference to a blob of at least `bytes` that starts with the same
- * `keep_bytes`. Returns NULL, changing nothing, when out of memory. */
-struct blob *blob_try_resize(struct blob *blob, size_t keep_bytes, size_t bytes) ATTR_MUST_USE;
+/* Reallocates a blob that is not shared. Returns NULL, changing nothing, when out of memory. */
+struct blob *blob_try_resize(struct blob *blob, size_t bytes) ATTR_MUST_USE;
 
 /* Usable bytes of `data`. */
 size_t blob_capacity(const struct blob *blob);

@@ -58,6 +58,20 @@ static struct ordset_node **inner_children(const struct ordset_node *node) {
     return (struct ordset_node **)(void *)((unsigned char *)node->data + node->keys_bytes);
 }
 
+static bool is_frozen(const struct ordset *set) {
+    return set->cow != NULL && UNLIKELY(*set->cow != NULL);
+}
+
+static void preserve(const struct ordset *set, const struct ordset_node *node) {
+    if (is_frozen(set))
+        cow_preserve(set->cow, node);
+}
+
+static void preserve_path(const struct ordset *set, const struct ordset_iter *path) {
+    for (size_t level = 0; is_frozen(set) && level < set->height; level++)
+        cow_preserve(set->cow, path->nodes[level]);
+}
+
 static struct ordset_node *leaf_new(struct ordset *set, size_t cap) {
     struct ordset_node *leaf = mem_alloc(sizeof(*leaf) + cap * set->type->item_bytes);
     leaf->count = 0;
@@ -80,6 +94,7 @@ static struct ordset_node *inner_new(struct ordset *set) {
 
 static void node_free(struct ordset *set, struct ordset_node *node) {
     *set->bytes -= mem_usable(node); /* I4 */
+    preserve(set, node);
     mem_free(node);
 }
 
@@ -386,6 +401,7 @@ void *ordset_add(struct ordset *set, const void *wanted, const void *item) {
     }
     size_t rank = descend(set, wanted, &path, &is_equal);
     must(!is_equal);
+    preserve_path(set, &path);
     struct ordset_node *leaf = path.nodes[0];
     if (leaf->count == set->leaf_max)
         return add_split(set, &path, rank, item);
@@ -420,6 +436,7 @@ static bool try_merge(struct ordset *set, struct ordset_node *parent, size_t at,
     struct ordset_node *right = children[at + 1];
     if (left->count + right->count > MERGE_UP_TO)
         return false;
+    preserve(set, left);
     if (level == 0) {
         if (left->cap < left->count + right->count)
             left = children[at] = leaf_grow(set, left, set->leaf_max);
@@ -474,6 +491,7 @@ static void remove_at(struct ordset *set, struct ordset_iter *path, size_t at, v
     unsigned char *item = leaf_item(set, leaf, at);
     if (item_out != NULL)
         memcpy(item_out, item, set->type->item_bytes);
+    preserve_path(set, path);
     leaf->count--;
     set->count--;
     memmove(item, item + set->type->item_bytes, (leaf->count - at) * set->type->item_bytes);
@@ -530,6 +548,7 @@ void ordset_clear(struct ordset *set) {
 bool ordset_clear_step(struct ordset *set, size_t leaves_max) {
     struct ordset_iter path;
     for (size_t i = 0; i < leaves_max && ordset_seek_last(set, &path) != NULL; i++) {
+        preserve_path(set, &path);
         set->count -= path.nodes[0]->count;
         path.nodes[0]->count = 0;
         shrink(set, &path);
@@ -539,6 +558,49 @@ bool ordset_clear_step(struct ordset *set, size_t leaves_max) {
 
 size_t ordset_nodes(const struct ordset *set) {
     return set->count == 0 ? 0 : set->count / (ORDSET_NODE_ITEMS / 2) + set->height;
+}
+
+/* ---- snapshots ---- */
+
+void ordset_preserve_item(struct ordset *set, const void *wanted) {
+    struct ordset_iter path;
+    if (is_frozen(set) && ordset_seek_le(set, wanted, &path) != NULL)
+        preserve(set, path.nodes[0]);
+}
+
+/* Descends to the first item below the reader's position at `level`. */
+static void reader_descend(struct ordset_reader *reader, size_t level) {
+    for (; level > 0; level--) {
+        reader->nodes[level - 1] =
+            inner_children(cow_read(reader->cow, reader->nodes[level]))[reader->at[level]];
+        reader->at[level - 1] = 0;
+    }
+}
+
+void ordset_reader_begin(struct ordset_reader *reader, const struct ordset *set, const struct cow *cow) {
+    *reader = (struct ordset_reader){.cow = cow, .item_bytes = set->type->item_bytes, .height = set->height};
+    if (set->root == NULL)
+        return;
+    reader->nodes[set->height - 1] = set->root;
+    reader_descend(reader, set->height - 1u);
+}
+
+const void *ordset_reader_item(const struct ordset_reader *reader) {
+    if (reader->height == 0)
+        return NULL;
+    const struct ordset_node *leaf = cow_read(reader->cow, reader->nodes[0]);
+    return leaf->data + (size_t)reader->at[0] * reader->item_bytes;
+}
+
+void ordset_reader_next(struct ordset_reader *reader) {
+    for (size_t level = 0; level < reader->height; level++) {
+        const struct ordset_node *node = cow_read(reader->cow, reader->nodes[level]);
+        if (++reader->at[level] < node->count) {
+            reader_descend(reader, level);
+            return;
+        }
+    }
+    reader->height = 0;
 }
 
 /* ---- inspection ---- */

@@ -13,6 +13,7 @@
 
 #include "core/base/attr.h"
 #include "core/base/mem.h"
+#include "core/ds/cow.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -45,6 +46,7 @@ struct ordset {
     struct ordset_node *root;       /* NULL while empty */
     size_t count;
     size_t *bytes;     /* borrowed memory counter */
+    struct cow **cow;  /* borrowed slot, or NULL; see ordset_use_cow */
     uint16_t leaf_max; /* items per full leaf, rounded up to fill the size class */
     uint8_t height;    /* levels; 0 while empty */
 };
@@ -107,6 +109,31 @@ bool ordset_pop_last(struct ordset *set, void *item_out);
  * call resumes at that item. */
 bool ordset_defrag(struct ordset *set, uint64_t *cursor, struct mem_defrag *defrag,
                    bool (*visit)(void *ctx, void *item), void *ctx);
+
+/* ---- snapshots ---- */
+
+/* Makes the set preserve its nodes through `slot`. Its owner preserves the block that contains the struct ordset. */
+static inline void ordset_use_cow(struct ordset *set, struct cow **slot) {
+    set->cow = slot;
+}
+
+/* Call before modifying the item with this key in place. */
+void ordset_preserve_item(struct ordset *set, const void *wanted);
+
+/* Reads a set in ascending order: as it was frozen or, if `cow` is NULL, as it is. */
+struct ordset_reader {
+    const struct cow *cow;
+    const struct ordset_node *nodes[ORDSET_HEIGHT_MAX];
+    uint16_t at[ORDSET_HEIGHT_MAX];
+    uint16_t item_bytes;
+    uint8_t height; /* 0 at the end */
+};
+
+void ordset_reader_begin(struct ordset_reader *reader, const struct ordset *set, const struct cow *cow);
+
+/* The current item, valid until cow_unlock; NULL at the end. */
+const void *ordset_reader_item(const struct ordset_reader *reader);
+void ordset_reader_next(struct ordset_reader *reader);
 
 /* ---- inspection ---- */
 

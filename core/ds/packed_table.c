@@ -59,6 +59,7 @@ struct packed_table {
     size_t max_fill;
     size_t max_fill_since; /* I3 */
     size_t max_fill_start; /* node count when max_fill_since was reset */
+    struct cow *cow;
     bool has_values;
 };
 
@@ -80,6 +81,7 @@ static uint8_t hash_tag(uint64_t hash) {
 /* Stores a node and adds it to the accounting. */
 static void node_put(struct packed_table *t, size_t index, struct packed_node *n) {
     size_t count = packed_node_count(n);
+    cow_note_new(&t->cow, n);
     *node_ref(t, index) = n;
     t->bytes += packed_node_bytes(n); /* I2 */
     t->max_fill = count > t->max_fill ? count : t->max_fill;
@@ -89,6 +91,8 @@ static void node_put(struct packed_table *t, size_t index, struct packed_node *n
 /* Returns a node and subtracts it from the accounting. Call node_put after modifying it. */
 static struct packed_node *node_take(struct packed_table *t, size_t index) {
     struct packed_node *n = *node_ref(t, index);
+    cow_preserve(&t->cow, t->chunks[index / CHUNK]);
+    cow_preserve(&t->cow, n);
     t->bytes -= packed_node_bytes(n);
     return n;
 }
@@ -102,6 +106,7 @@ static void *counted_alloc(struct packed_table *t, size_t bytes) {
 static void *counted_realloc(struct packed_table *t, void *block, size_t bytes) {
     if (block != NULL)
         t->bytes -= mem_usable(block);
+    cow_preserve(&t->cow, block);
     block = mem_realloc(block, bytes);
     t->bytes += mem_usable(block);
     return block;
@@ -109,7 +114,7 @@ static void *counted_realloc(struct packed_table *t, void *block, size_t bytes) 
 
 static void counted_free(struct packed_table *t, void *block) {
     t->bytes -= mem_usable(block);
-    mem_free(block);
+    cow_free(&t->cow, block);
 }
 
 static void directory_set_cap(struct packed_table *t, size_t cap) {
@@ -123,6 +128,7 @@ static void directory_set_cap(struct packed_table *t, size_t cap) {
 static void directory_push(struct packed_table *t) {
     size_t index = t->node_count;
     if (index % CHUNK == 0) {
+        cow_preserve(&t->cow, t->chunks);
         if (t->chunk_count == t->chunk_cap)
             directory_set_cap(t, t->chunk_cap == 0 ? 1 : t->chunk_cap * 2);
         size_t cap = index == 0 ? FIRST_CHUNK_START : CHUNK;
@@ -134,9 +140,11 @@ static void directory_push(struct packed_table *t) {
         t->chunk_count++;
     } else if (index == t->first_cap && index < CHUNK) {
         t->first_cap *= 2;
+        cow_preserve(&t->cow, t->chunks);
         t->chunks[0] = counted_realloc(t, t->chunks[0], t->first_cap * sizeof(struct packed_node *));
     }
     t->node_count++;
+    cow_preserve(&t->cow, t->chunks[index / CHUNK]);
     *node_ref(t, index) = NULL;
 }
 
@@ -243,6 +251,8 @@ static size_t free_long_items(const struct packed_table *t, struct packed_node *
 }
 
 bool packed_table_free_step(struct packed_table *t, size_t effort_max) {
+    if (cow_abandon(&t->cow))
+        return true;
     for (size_t effort = 0; t->node_count > 0; effort++) {
         if (effort >= effort_max)
             return false;
@@ -280,6 +290,7 @@ static void dup_long_items(const struct packed_table *t, struct packed_node *n) 
 struct packed_table *packed_table_dup(const struct packed_table *t) {
     struct packed_table *copy = mem_alloc(sizeof *copy);
     *copy = *t;
+    copy->cow = NULL;
     copy->chunks = mem_alloc(t->chunk_cap * sizeof *t->chunks);
     for (size_t c = 0; c < t->chunk_count; c++)
         copy->chunks[c] = mem_alloc((c == 0 ? t->first_cap : CHUNK) * sizeof(struct packed_node *));
@@ -362,6 +373,7 @@ static bool draft_make(struct packed_table *t, const struct packed_item *item, s
         char *block = mem_try_alloc(PACKED_LONG_HEADER + field_len + value_len);
         if (block == NULL)
             return false;
+        cow_note_new(&t->cow, block);
         t->long_count++;
         t->bytes += mem_usable(block);
         *at++ = PACKED_HEAD_LONG;
@@ -474,7 +486,7 @@ bool packed_table_set_value(struct packed_table *t, struct packed_at *at, struct
     struct packed_item item = packed_table_get(t, *at);
     struct draft draft;
     must(t->has_values);
-    if (overwrite(&item, value))
+    if (LIKELY(t->cow == NULL) && overwrite(&item, value))
         return true;
     item.value = value;
     if (!draft_make(t, &item, &draft))
@@ -568,6 +580,33 @@ uint64_t packed_table_scan(const struct packed_table *t, uint64_t cursor, struct
     bool is_split = index >= half || index + half < t->node_count;
     uint64_t bits = is_split ? t->mask : t->mask >> 1; /* hash bits that select this node */
     return reversed(reversed((cursor & bits) | ~bits) + 1);
+}
+
+/* ---- snapshots ---- */
+
+struct cow **packed_table_cow(struct packed_table *t) {
+    return &t->cow;
+}
+
+bool packed_reader_next(struct packed_reader *reader, struct packed_item *item_out) {
+    const struct packed_table *t = reader->table;
+    struct packed_at *at = reader->at;
+    while (at->slot >= packed_node_count(reader->node)) {
+        if (at->node == t->node_count)
+            return false;
+        if (reader->node == NULL) {
+            struct packed_node **const *chunks = cow_read(reader->cow, t->chunks);
+            struct packed_node *const *chunk = cow_read(reader->cow, chunks[at->node / CHUNK]);
+            reader->node = cow_read(reader->cow, chunk[at->node % CHUNK]);
+        }
+        if (at->slot >= packed_node_count(reader->node)) {
+            *at = (struct packed_at){at->node + 1, 0};
+            reader->node = NULL;
+        }
+    }
+    /* A long item's block is never changed while the table is frozen, and cow_free leaves it in place. */
+    *item_out = packed_record_item(packed_node_record(reader->node, at->slot++), t->has_values);
+    return true;
 }
 
 /* ---- expiry ---- */

@@ -16,6 +16,7 @@
 #include "core/base/bytes.h"
 #include "core/base/mem.h"
 #include "core/base/rng.h"
+#include "core/ds/cow.h"
 
 enum {
     PACKED_INLINE_MAX = 120, /* longest field + value that is stored inside a node */
@@ -123,6 +124,22 @@ uint64_t packed_table_scan(const struct packed_table *t, uint64_t cursor, struct
 /* Passes blocks to mem_defrag until its effort is spent; true when done. Start with *cursor = 0; any value is safe.
  * The caller may move the table itself. */
 bool packed_table_defrag(struct packed_table *t, uint64_t *cursor, struct mem_defrag *defrag);
+
+/* ---- snapshots ---- */
+
+/* The table's slot (cow.h). */
+struct cow **packed_table_cow(struct packed_table *t);
+
+/* Reads a table as it was frozen, in the order of packed_table_next. Make a new reader after each cow_lock. */
+struct packed_reader {
+    const struct packed_table *table; /* a copy of the table's own block from that time */
+    const struct cow *cow;
+    struct packed_at *at;           /* the next item; initially zero */
+    const struct packed_node *node; /* private; initially NULL */
+};
+
+/* Reads one item and advances; false at the end. */
+bool packed_reader_next(struct packed_reader *reader, struct packed_item *item_out);
 
 /* ---- expiry ---- */
 

@@ -8,7 +8,7 @@
  *   qlist -> span <-> span <-> span          span: [ free | node node node ... | free ]
  *
  *   I1  No span or node is empty. An empty list has no spans.
- *   I2  span->elements, q->count, q->nodes and q->bytes are exact totals.
+ *   I2  span->elements, q->count, q->nodes and q->memory.bytes are exact totals.
  *   I3  Compressed nodes are at least limits.depth nodes from both ends, and there are none at depth 0. The first and
  *       last node are therefore never compressed.
  *   I4  An element longer than limits.element_max has its own plain node; all others are in packed nodes.
@@ -26,7 +26,7 @@ struct qlist *qlist_new(const struct qlist_limits *limits) {
     q->limits = *limits;
     if (limits->element_max == 0)
         q->limits.element_max = limits->bytes_max;
-    q->bytes = mem_usable(q);
+    q->memory.bytes = mem_usable(q);
     return q;
 }
 
@@ -39,7 +39,11 @@ size_t qlist_nodes(const struct qlist *q) {
 }
 
 size_t qlist_bytes(const struct qlist *q) {
-    return q->bytes;
+    return q->memory.bytes;
+}
+
+struct cow **qlist_cow(struct qlist *q) {
+    return &q->memory.cow;
 }
 
 /* ---- spans ---- */
@@ -47,12 +51,13 @@ size_t qlist_bytes(const struct qlist *q) {
 static struct qlist_span *span_new(struct qlist *q, uint32_t capacity) {
     struct qlist_span *span = mem_alloc(sizeof *span + capacity * sizeof span->nodes[0]);
     *span = (struct qlist_span){.capacity = capacity};
-    q->bytes += mem_usable(span);
+    q->memory.bytes += mem_usable(span);
     return span;
 }
 
 static void span_link(struct qlist *q, struct qlist_span *span, struct qlist_span *prev,
                       struct qlist_span *next) {
+    cow_preserve(&q->memory.cow, prev);
     span->prev = prev;
     span->next = next;
     *(prev ? &prev->next : &q->head) = span;
@@ -60,18 +65,19 @@ static void span_link(struct qlist *q, struct qlist_span *span, struct qlist_spa
 }
 
 static void span_free(struct qlist *q, struct qlist_span *span) {
+    cow_preserve(&q->memory.cow, span->prev);
     *(span->prev ? &span->prev->next : &q->head) = span->next;
     *(span->next ? &span->next->prev : &q->tail) = span->prev;
-    q->bytes -= mem_usable(span);
+    q->memory.bytes -= mem_usable(span);
     mem_free(span);
 }
 
 /* Doubles the span's capacity and returns its new address. */
 static struct qlist_span *span_grow(struct qlist *q, struct qlist_span *span) {
-    q->bytes -= mem_usable(span);
+    q->memory.bytes -= mem_usable(span);
     uint32_t capacity = 2 * span->capacity;
     span = mem_realloc(span, sizeof *span + capacity * sizeof span->nodes[0]);
-    q->bytes += mem_usable(span);
+    q->memory.bytes += mem_usable(span);
     span->capacity = capacity;
     span_link(q, span, span->prev, span->next);
     return span;
@@ -137,6 +143,7 @@ struct qlist_pos qlist__add_node(struct qlist *q, struct qlist_pos at, struct ql
             span_link(q, span_new(q, QLIST_SPAN_MIN), NULL, NULL);
         at = (struct qlist_pos){q->tail, q->tail->first + q->tail->used};
     }
+    cow_preserve(&q->memory.cow, at.span);
     at = make_room(q, at);
     struct qlist_span *span = at.span;
     uint32_t before = at.slot - span->first;
@@ -158,7 +165,7 @@ struct qlist_pos qlist__add_node(struct qlist *q, struct qlist_pos at, struct ql
 struct qlist_pos qlist__drop_node(struct qlist *q, struct qlist_pos at) {
     struct qlist_span *span = at.span;
     qlist__count(q, at, 0, qlist__node(at)->count);
-    qlist_node_free(qlist__node(at), &q->bytes);
+    qlist_node_free(qlist__edit(q, at), &q->memory);
     q->nodes--;
     struct qlist_pos next = qlist__next(at);
     if (--span->used == 0) { /* I1 */
@@ -208,7 +215,7 @@ static bool is_near_end(struct qlist_pos at, size_t distance) {
 
 void qlist__compress_interior(struct qlist *q, struct qlist_pos at) {
     if (q->limits.depth > 0 && !is_near_end(at, q->limits.depth))
-        qlist_node_compress(qlist__node(at), &q->bytes);
+        qlist_node_compress(qlist__edit(q, at), &q->memory);
 }
 
 void qlist__apply_compress_depth(struct qlist *q) {
@@ -216,14 +223,14 @@ void qlist__apply_compress_depth(struct qlist *q) {
         return;
     struct qlist_pos head = qlist__first(q), tail = qlist__last(q);
     for (size_t i = 0; i < q->limits.depth && i < q->nodes; i++) { /* I3 */
-        qlist_node_decompress(qlist__node(head), &q->bytes);
-        qlist_node_decompress(qlist__node(tail), &q->bytes);
+        qlist_node_decompress(qlist__edit(q, head), &q->memory);
+        qlist_node_decompress(qlist__edit(q, tail), &q->memory);
         head = qlist__next(head);
         tail = qlist__prev(tail);
     }
     if (q->nodes > 2 * q->limits.depth) {
-        qlist_node_compress(qlist__node(head), &q->bytes);
-        qlist_node_compress(qlist__node(tail), &q->bytes);
+        qlist_node_compress(qlist__edit(q, head), &q->memory);
+        qlist_node_compress(qlist__edit(q, tail), &q->memory);
     }
 }
 
@@ -232,21 +239,21 @@ void qlist__apply_compress_depth(struct qlist *q) {
 bool qlist__node_for(struct qlist *q, struct bytes value, enum qlist_end end, size_t capacity,
                      struct qlist_node *node_out) {
     if (UNLIKELY(value.len > q->limits.element_max)) /* I4 */
-        return qlist_node_new_plain(value, &q->bytes, node_out);
-    *node_out = qlist_node_new(value, end, capacity, &q->bytes);
+        return qlist_node_new_plain(value, &q->memory, node_out);
+    *node_out = qlist_node_new(value, end, capacity, &q->memory);
     return true;
 }
 
 /* Initial capacity of a new end node, proportional to the size of the list. */
 static size_t new_node_capacity(const struct qlist *q) {
-    size_t capacity = q->bytes / 8;
+    size_t capacity = q->memory.bytes / 8;
     return capacity < q->limits.bytes_max ? capacity : q->limits.bytes_max;
 }
 
 bool qlist_push(struct qlist *q, enum qlist_end end, struct bytes value) {
     struct qlist_pos at = end == QLIST_HEAD ? qlist__first(q) : qlist__last(q);
     if (LIKELY(at.span != NULL && qlist_node_allows(qlist__node(at), &q->limits, value.len))) {
-        qlist_node_push(qlist__node(at), end, value, q->limits.bytes_max, &q->bytes);
+        qlist_node_push(qlist__edit(q, at), end, value, q->limits.bytes_max, &q->memory);
         qlist__count(q, at, 1, 0);
         return true;
     }
@@ -271,7 +278,7 @@ void qlist_pop(struct qlist *q, enum qlist_end end) {
     struct qlist_pos at = end == QLIST_HEAD ? qlist__first(q) : qlist__last(q);
     must(at.span != NULL);
     if (LIKELY(qlist__node(at)->count > 1)) {
-        qlist_node_pop(qlist__node(at), end, &q->bytes);
+        qlist_node_pop(qlist__edit(q, at), end, &q->memory);
         qlist__count(q, at, 0, 1);
         return;
     }
@@ -284,7 +291,7 @@ void qlist_append_listpack(struct qlist *q, unsigned char *lp) {
         listpack_free(lp);
         return;
     }
-    qlist__add_node(q, (struct qlist_pos){NULL, 0}, qlist_node_of(lp, &q->bytes));
+    qlist__add_node(q, (struct qlist_pos){NULL, 0}, qlist_node_of(lp, &q->memory));
     qlist__apply_compress_depth(q);
 }
 
@@ -296,7 +303,12 @@ const unsigned char *qlist_only_listpack(const struct qlist *q) {
 
 unsigned char *qlist_into_listpack(struct qlist *q) {
     must(qlist_only_listpack(q) != NULL);
-    unsigned char *lp = qlist_node_take(qlist__node(qlist__first(q)), &q->bytes);
+    if (cow_is_frozen(&q->memory.cow)) {
+        unsigned char *copy = listpack_dup(qlist_only_listpack(q));
+        qlist_free(q);
+        return copy;
+    }
+    unsigned char *lp = qlist_node_take(qlist__edit(q, qlist__first(q)), &q->memory);
     mem_free(q->head);
     mem_free(q);
     return lp;
@@ -305,6 +317,8 @@ unsigned char *qlist_into_listpack(struct qlist *q) {
 /* ---- lifetime ---- */
 
 bool qlist_free_step(struct qlist *q, size_t effort_max) {
+    if (cow_abandon(&q->memory.cow))
+        return true;
     for (size_t freed = 0; q->head != NULL; freed++) {
         if (freed >= effort_max)
             return false;
@@ -327,7 +341,7 @@ struct qlist *qlist_dup(const struct qlist *q) {
         span->used = s->used;
         span->elements = s->elements;
         for (uint32_t i = s->first; i < s->first + s->used; i++)
-            span->nodes[i] = qlist_node_dup(&s->nodes[i], &copy->bytes);
+            span->nodes[i] = qlist_node_dup(&s->nodes[i], &copy->memory);
         span_link(copy, span, copy->tail, NULL);
     }
     copy->count = q->count;
@@ -365,13 +379,13 @@ void qlist_check(const struct qlist *q) {
         bytes += mem_usable(s) + node_blocks(s);
     }
     must(q->tail == prev);
-    must(count == q->count && nodes == q->nodes && bytes == q->bytes); /* I2 */
+    must(count == q->count && nodes == q->nodes && bytes == q->memory.bytes); /* I2 */
 }
 
 void qlist_dump(const struct qlist *q) {
     static const char *const kinds[] = {
         [QLIST_PACKED] = "packed", [QLIST_PLAIN] = "plain", [QLIST_LZF] = "lzf"};
-    fprintf(stderr, "qlist: %zu elements, %zu nodes, %zu bytes\n", q->count, q->nodes, q->bytes);
+    fprintf(stderr, "qlist: %zu elements, %zu nodes, %zu bytes\n", q->count, q->nodes, q->memory.bytes);
     for (const struct qlist_span *s = q->head; s != NULL; s = s->next) {
         fprintf(stderr, "  span of %u, nodes from %u, %zu elements\n", s->capacity, s->first, s->elements);
         for (uint32_t i = s->first; i < s->first + s->used; i++)

@@ -103,6 +103,19 @@ struct qlist_raw_node {
 /* The node with this number (0 .. nodes - 1). O(nodes / 128). */
 struct qlist_raw_node qlist_raw_node(const struct qlist *q, size_t number);
 
+/* The list's slot (cow.h). */
+struct cow **qlist_cow(struct qlist *q);
+
+/* A position among the nodes; initially zero. */
+struct qlist_reader {
+    const struct qlist_span *span;
+    uint32_t done; /* nodes read from it */
+};
+
+/* Returns the next node, which must exist. With `cow`, `q` is a copy of the list's own block from when it was frozen. */
+struct qlist_raw_node qlist_reader_next(struct qlist_reader *reader, const struct qlist *q,
+                                        const struct cow *cow);
+
 /* ---- validation and debugging ---- */
 
 /* Passes blocks to mem_defrag until its effort is spent; true when done. Start with *cursor = 0; any value is safe.

@@ -11,17 +11,17 @@
 
 /* Splits a packed node before element `offset` (0 < offset < count). Returns the position of the second half. */
 static struct qlist_pos split_node(struct qlist *q, struct qlist_pos at, size_t offset) {
-    struct qlist_node *node = qlist__node(at);
+    struct qlist_node *node = qlist__edit(q, at);
     size_t count = node->count;
-    unsigned char *left = qlist_node_take(node, &q->bytes);
+    unsigned char *left = qlist_node_take(node, &q->memory);
     unsigned char *right = listpack_remove_range(listpack_dup(left), 0, offset);
     left = listpack_shrink(listpack_remove_range(left, (int64_t)offset, count - offset));
-    qlist_node_put(node, left, &q->bytes);
+    qlist_node_put(node, left, &q->memory);
     qlist__count(q, at, 0, count - offset);
     struct qlist_pos next = qlist__next(at);
     if (next.span != at.span) /* stay in this span, after its last node */
         next = (struct qlist_pos){at.span, at.slot + 1};
-    return qlist__add_node(q, next, qlist_node_of(listpack_shrink(right), &q->bytes));
+    return qlist__add_node(q, next, qlist_node_of(listpack_shrink(right), &q->memory));
 }
 
 /* The insertion position after `at`. */
@@ -33,7 +33,7 @@ static struct qlist_pos after(struct qlist_pos at) {
 static void insert_node(struct qlist *q, struct qlist_pos at, size_t offset, struct qlist_node node) {
     size_t count = qlist__node(at)->count;
     if (offset > 0 && offset < count) {
-        qlist_node_decompress(qlist__node(at), &q->bytes);
+        qlist_node_decompress(qlist__edit(q, at), &q->memory);
         at = split_node(q, at, offset);
         offset = 0;
     }
@@ -42,14 +42,14 @@ static void insert_node(struct qlist *q, struct qlist_pos at, size_t offset, str
 
 /* Inserts an element into a packed node that has room for it. */
 static void insert_packed(struct qlist *q, struct qlist_pos at, size_t offset, struct bytes value) {
-    struct qlist_node *node = qlist__node(at);
+    struct qlist_node *node = qlist__edit(q, at);
     if (offset == 0 || offset == node->count) {
-        qlist_node_push(node, offset == 0 ? QLIST_HEAD : QLIST_TAIL, value, q->limits.bytes_max, &q->bytes);
+        qlist_node_push(node, offset == 0 ? QLIST_HEAD : QLIST_TAIL, value, q->limits.bytes_max, &q->memory);
     } else {
-        unsigned char *lp = qlist_node_take(node, &q->bytes);
+        unsigned char *lp = qlist_node_take(node, &q->memory);
         unsigned char *pos = listpack_at(lp, (int64_t)offset);
         lp = listpack_insert(lp, &pos, value);
-        qlist_node_put(node, lp, &q->bytes);
+        qlist_node_put(node, lp, &q->memory);
     }
     qlist__count(q, at, 1, 0);
 }
@@ -57,8 +57,8 @@ static void insert_packed(struct qlist *q, struct qlist_pos at, size_t offset, s
 /* Inserts a short element before element `offset` of the node at `at`, or after its last. */
 static void insert_short(struct qlist *q, struct qlist_pos at, size_t offset, struct bytes value) {
     for (;;) {
-        struct qlist_node *node = qlist__node(at);
-        qlist_node_decompress(node, &q->bytes);
+        struct qlist_node *node = qlist__edit(q, at);
+        qlist_node_decompress(node, &q->memory);
         if (qlist_node_allows(node, &q->limits, value.len)) {
             insert_packed(q, at, offset, value);
             break;
@@ -68,7 +68,7 @@ static void insert_short(struct qlist *q, struct qlist_pos at, size_t offset, st
             if (neighbour.span != NULL && qlist_node_allows(qlist__node(neighbour), &q->limits, value.len)) {
                 insert_packed(q, neighbour, offset == 0 ? qlist__node(neighbour)->count : 0, value);
             } else {
-                struct qlist_node fresh = qlist_node_new(value, QLIST_TAIL, 0, &q->bytes);
+                struct qlist_node fresh = qlist_node_new(value, QLIST_TAIL, 0, &q->memory);
                 qlist__add_node(q, offset == 0 ? at : after(at), fresh);
             }
             break;
@@ -106,7 +106,7 @@ bool qlist_insert(struct qlist *q, size_t index, struct bytes value) {
     struct qlist_pos at = qlist__find(q, index, &offset);
     if (UNLIKELY(value.len > q->limits.element_max)) {
         struct qlist_node node;
-        if (!qlist_node_new_plain(value, &q->bytes, &node))
+        if (!qlist_node_new_plain(value, &q->memory, &node))
             return false;
         insert_node(q, at, offset, node);
     } else {
@@ -121,8 +121,8 @@ static bool replace_node(struct qlist *q, struct qlist_pos at, struct bytes valu
     struct qlist_node node;
     if (!qlist__node_for(q, value, QLIST_TAIL, 0, &node))
         return false;
-    qlist_node_free(qlist__node(at), &q->bytes);
-    *qlist__node(at) = node;
+    qlist_node_free(qlist__edit(q, at), &q->memory);
+    *qlist__edit(q, at) = node;
     return true;
 }
 
@@ -130,7 +130,7 @@ bool qlist_replace(struct qlist *q, size_t index, struct bytes value) {
     must(index < q->count);
     size_t offset;
     struct qlist_pos at = qlist__find(q, index, &offset);
-    struct qlist_node *node = qlist__node(at);
+    struct qlist_node *node = qlist__edit(q, at);
     if (node->count == 1) {
         if (!replace_node(q, at, value))
             return false;
@@ -138,9 +138,9 @@ bool qlist_replace(struct qlist *q, size_t index, struct bytes value) {
         return true;
     }
     if (value.len <= q->limits.element_max) {
-        qlist_node_decompress(node, &q->bytes);
+        qlist_node_decompress(node, &q->memory);
         char scratch[NUM_INT_TEXT_MAX];
-        unsigned char *lp = qlist_node_take(node, &q->bytes);
+        unsigned char *lp = qlist_node_take(node, &q->memory);
         unsigned char *pos = listpack_at(lp, (int64_t)offset);
         size_t old = listpack_get(pos, scratch).len;
         bool fits =
@@ -148,7 +148,7 @@ bool qlist_replace(struct qlist *q, size_t index, struct bytes value) {
             listpack_bytes(lp) + (value.len - old) + LISTPACK_ELEMENT_OVERHEAD_MAX <= q->limits.bytes_max;
         if (fits)
             lp = listpack_replace(lp, &pos, value);
-        qlist_node_put(node, lp, &q->bytes);
+        qlist_node_put(node, lp, &q->memory);
         if (fits) {
             recompress_around(q, index);
             return true;
@@ -167,7 +167,7 @@ void qlist_remove(struct qlist *q, size_t index, size_t count) {
     size_t offset;
     struct qlist_pos at = qlist__find(q, index, &offset);
     while (count > 0) {
-        struct qlist_node *node = qlist__node(at);
+        struct qlist_node *node = qlist__edit(q, at);
         if (offset == 0 && count >= node->count) {
             count -= node->count;
             at = qlist__drop_node(q, at);
@@ -175,13 +175,13 @@ void qlist_remove(struct qlist *q, size_t index, size_t count) {
         }
         size_t here = node->count - offset < count ? node->count - offset : count;
         bool was_compressed = node->kind == QLIST_LZF;
-        qlist_node_decompress(node, &q->bytes);
-        unsigned char *lp = qlist_node_take(node, &q->bytes);
+        qlist_node_decompress(node, &q->memory);
+        unsigned char *lp = qlist_node_take(node, &q->memory);
         lp = listpack_remove_range(lp, (int64_t)offset, here);
-        qlist_node_put(node, lp, &q->bytes);
+        qlist_node_put(node, lp, &q->memory);
         qlist__count(q, at, 0, here);
         if (was_compressed)
-            qlist_node_compress(node, &q->bytes);
+            qlist_node_compress(node, &q->memory);
         count -= here;
         offset = 0;
         at = qlist__next(at);
@@ -228,14 +228,14 @@ static size_t count_equal(const struct qlist_node *node, struct bytes value, siz
 /* Removes `count` elements that equal `value` from a packed or compressed node, which has more elements. */
 static void remove_in_node(struct qlist *q, struct qlist_pos at, enum qlist_end end, struct bytes value,
                            size_t count) {
-    struct qlist_node *node = qlist__node(at);
+    struct qlist_node *node = qlist__edit(q, at);
     bool was_compressed = node->kind == QLIST_LZF;
-    qlist_node_decompress(node, &q->bytes);
-    unsigned char *lp = qlist_node_take(node, &q->bytes);
-    qlist_node_put(node, remove_equal(lp, end, value, count), &q->bytes);
+    qlist_node_decompress(node, &q->memory);
+    unsigned char *lp = qlist_node_take(node, &q->memory);
+    qlist_node_put(node, remove_equal(lp, end, value, count), &q->memory);
     qlist__count(q, at, 0, count);
     if (was_compressed)
-        qlist_node_compress(node, &q->bytes);
+        qlist_node_compress(node, &q->memory);
 }
 
 size_t qlist_remove_equal(struct qlist *q, enum qlist_end end, struct bytes value, size_t limit) {

@@ -24,7 +24,7 @@ struct qlist {
     struct qlist_span *tail;
     size_t count;
     size_t nodes;
-    size_t bytes; /* total allocated */
+    struct qlist_memory memory;
     struct qlist_limits limits;
 };
 
@@ -34,7 +34,13 @@ struct qlist_pos {
     uint32_t slot; /* index into span->nodes */
 };
 
-static inline struct qlist_node *qlist__node(struct qlist_pos at) {
+static inline const struct qlist_node *qlist__node(struct qlist_pos at) {
+    return &at.span->nodes[at.slot];
+}
+
+/* A node that is about to change. */
+static inline struct qlist_node *qlist__edit(struct qlist *q, struct qlist_pos at) {
+    cow_preserve(&q->memory.cow, at.span);
     return &at.span->nodes[at.slot];
 }
 

@@ -111,12 +111,7 @@ bool qlist_iter_next_is(struct qlist_iter *it, struct bytes value, bool *is_equa
     return true;
 }
 
-struct qlist_raw_node qlist_raw_node(const struct qlist *q, size_t number) {
-    dcheck(number < q->nodes);
-    const struct qlist_span *span = q->head;
-    for (; number >= span->used; span = span->next)
-        number -= span->used;
-    const struct qlist_node *node = &span->nodes[span->first + number];
+static struct qlist_raw_node raw_node_of(const struct qlist_node *node) {
     switch ((enum qlist_kind)node->kind) {
     case QLIST_PACKED: {
         const unsigned char *lp = qlist_node_packed(node);
@@ -131,4 +126,22 @@ struct qlist_raw_node qlist_raw_node(const struct qlist *q, size_t number) {
     }
     }
     must(false);
+}
+
+struct qlist_raw_node qlist_raw_node(const struct qlist *q, size_t number) {
+    dcheck(number < q->nodes);
+    const struct qlist_span *span = q->head;
+    for (; number >= span->used; span = span->next)
+        number -= span->used;
+    return raw_node_of(&span->nodes[span->first + number]);
+}
+
+struct qlist_raw_node qlist_reader_next(struct qlist_reader *reader, const struct qlist *q,
+                                        const struct cow *cow) {
+    const struct qlist_span *span = cow_read(cow, reader->span ? reader->span : q->head);
+    struct qlist_node node = span->nodes[span->first + reader->done++];
+    if (reader->done == span->used)
+        *reader = (struct qlist_reader){span->next, 0};
+    node.block = (unsigned char *)(uintptr_t)cow_read(cow, node.block);
+    return raw_node_of(&node);
 }

@@ -29,14 +29,20 @@ enum {
     NODE_SPARE_PART = 4, /* I2: a quarter */
 };
 
-struct qlist_node qlist_node_of(unsigned char *lp, size_t *used) {
+static void count_block(struct qlist_memory *memory, const unsigned char *block) {
+    memory->bytes += mem_usable(block);
+    cow_note_new(&memory->cow, block);
+}
+
+struct qlist_node qlist_node_of(unsigned char *lp, struct qlist_memory *memory) {
     size_t count = listpack_count(lp);
     must(count > 0 && count <= UINT32_MAX);
-    *used += mem_usable(lp);
+    count_block(memory, lp);
     return (struct qlist_node){.block = lp, .count = (uint32_t)count, .kind = QLIST_PACKED};
 }
 
-struct qlist_node qlist_node_new(struct bytes value, enum qlist_end end, size_t capacity, size_t *used) {
+struct qlist_node qlist_node_new(struct bytes value, enum qlist_end end, size_t capacity,
+                                 struct qlist_memory *memory) {
     size_t need = LISTPACK_EMPTY_BYTES + value.len + LISTPACK_ELEMENT_OVERHEAD_MAX;
     unsigned char *lp = listpack_new(capacity > need ? capacity : need);
     struct qlist_node node = {.block = lp, .kind = QLIST_PACKED};
@@ -45,12 +51,12 @@ struct qlist_node qlist_node_new(struct bytes value, enum qlist_end end, size_t 
         memmove(lp + gap, lp, LISTPACK_EMPTY_BYTES);
         node.gap = gap & 0x3fffffff;
     }
-    *used += mem_usable(lp);
-    qlist_node_push(&node, end, value, 0, used);
+    count_block(memory, lp);
+    qlist_node_push(&node, end, value, 0, memory);
     return node;
 }
 
-bool qlist_node_new_plain(struct bytes value, size_t *used, struct qlist_node *node_out) {
+bool qlist_node_new_plain(struct bytes value, struct qlist_memory *memory, struct qlist_node *node_out) {
     *node_out =
         (struct qlist_node){.block = mem_try_alloc(PLAIN_HEAD + value.len), .count = 1, .kind = QLIST_PLAIN};
     if (node_out->block == NULL)
@@ -58,13 +64,13 @@ bool qlist_node_new_plain(struct bytes value, size_t *used, struct qlist_node *n
     uint64_t len = value.len;
     memcpy(node_out->block, &len, sizeof len);
     memcpy(node_out->block + PLAIN_HEAD, value.ptr, value.len);
-    *used += mem_usable(node_out->block);
+    count_block(memory, node_out->block);
     return true;
 }
 
-void qlist_node_free(struct qlist_node *node, size_t *used) {
-    *used -= mem_usable(node->block);
-    mem_free(node->block);
+void qlist_node_free(struct qlist_node *node, struct qlist_memory *memory) {
+    memory->bytes -= mem_usable(node->block);
+    cow_free(&memory->cow, node->block);
     node->block = NULL;
 }
 
@@ -102,11 +108,11 @@ static size_t content_bytes(const struct qlist_node *node) {
     must(false);
 }
 
-struct qlist_node qlist_node_dup(const struct qlist_node *node, size_t *used) {
+struct qlist_node qlist_node_dup(const struct qlist_node *node, struct qlist_memory *memory) {
     size_t bytes = content_bytes(node);
     struct qlist_node copy = {.block = mem_alloc(bytes), .count = node->count, .kind = node->kind};
     memcpy(copy.block, node->block + node->gap, bytes);
-    *used += mem_usable(copy.block);
+    count_block(memory, copy.block);
     return copy;
 }
 
@@ -119,14 +125,15 @@ bool qlist_node_allows(const struct qlist_node *node, const struct qlist_limits 
 /* ---- push and pop ---- */
 
 /* Puts the listpack into a new block of at least `capacity` bytes, with all free space at `end`. */
-static void move_block(struct qlist_node *node, enum qlist_end end, size_t capacity, size_t *used) {
+static void move_block(struct qlist_node *node, enum qlist_end end, size_t capacity,
+                       struct qlist_memory *memory) {
     const unsigned char *lp = qlist_node_packed(node);
     size_t bytes = listpack_bytes(lp);
     unsigned char *block = mem_alloc(capacity);
     size_t gap = end == QLIST_HEAD ? mem_usable(block) - bytes : 0;
     memcpy(block + gap, lp, bytes);
-    qlist_node_free(node, used);
-    *used += mem_usable(block);
+    qlist_node_free(node, memory);
+    count_block(memory, block);
     node->block = block;
     node->gap = gap & 0x3fffffff;
 }
@@ -142,7 +149,7 @@ static void move_inside(struct qlist_node *node, enum qlist_end end, size_t usab
 
 /* Makes room for an element of `len` bytes at `end`, which has too little. */
 static void make_room(struct qlist_node *node, enum qlist_end end, size_t len, size_t block_max,
-                      size_t *used) {
+                      struct qlist_memory *memory) {
     size_t usable = mem_usable(node->block);
     size_t bytes = listpack_bytes(qlist_node_packed(node));
     size_t need = bytes + len + LISTPACK_ELEMENT_OVERHEAD_MAX;
@@ -153,11 +160,12 @@ static void make_room(struct qlist_node *node, enum qlist_end end, size_t len, s
     size_t wanted = usable + usable / 2;
     if (wanted > block_max)
         wanted = block_max;
-    move_block(node, end, wanted > need ? wanted : need, used);
+    move_block(node, end, wanted > need ? wanted : need, memory);
 }
 
 void qlist_node_push(struct qlist_node *node, enum qlist_end end, struct bytes value, size_t block_max,
-                     size_t *used) {
+                     struct qlist_memory *memory) {
+    cow_preserve(&memory->cow, node->block);
     for (;;) {
         unsigned char *lp = qlist_node_packed(node);
         if (end == QLIST_HEAD) {
@@ -171,13 +179,14 @@ void qlist_node_push(struct qlist_node *node, enum qlist_end end, struct bytes v
             if (LIKELY(listpack_extend_back(lp, rest, value)))
                 break;
         }
-        make_room(node, end, value.len, block_max, used); /* I2 */
+        make_room(node, end, value.len, block_max, memory); /* I2 */
     }
     node->count++;
 }
 
-void qlist_node_pop(struct qlist_node *node, enum qlist_end end, size_t *used) {
+void qlist_node_pop(struct qlist_node *node, enum qlist_end end, struct qlist_memory *memory) {
     unsigned char *lp = qlist_node_packed(node);
+    cow_preserve(&memory->cow, node->block);
     if (end == QLIST_HEAD)
         node->gap = (uint32_t)(listpack_cut_front(lp) - node->block) & 0x3fffffff;
     else
@@ -186,27 +195,28 @@ void qlist_node_pop(struct qlist_node *node, enum qlist_end end, size_t *used) {
     size_t usable = mem_usable(node->block);
     size_t bytes = listpack_bytes(qlist_node_packed(node));
     if (UNLIKELY(usable > NODE_SMALL && bytes < usable / NODE_SPARE_PART))
-        move_block(node, end, 2 * bytes, used); /* I3 */
+        move_block(node, end, 2 * bytes, memory); /* I3 */
 }
 
 /* ---- editing and compression ---- */
 
-unsigned char *qlist_node_take(struct qlist_node *node, size_t *used) {
+unsigned char *qlist_node_take(struct qlist_node *node, struct qlist_memory *memory) {
     size_t usable = mem_usable(node->block);
+    cow_preserve(&memory->cow, node->block);
     if (node->gap != 0)
         move_inside(node, QLIST_TAIL, usable);
-    *used -= usable;
+    memory->bytes -= usable;
     unsigned char *lp = qlist_node_packed(node);
     node->block = NULL;
     return lp;
 }
 
-void qlist_node_put(struct qlist_node *node, unsigned char *lp, size_t *used) {
+void qlist_node_put(struct qlist_node *node, unsigned char *lp, struct qlist_memory *memory) {
     dcheck(node->block == NULL);
-    *node = qlist_node_of(lp, used);
+    *node = qlist_node_of(lp, memory);
 }
 
-void qlist_node_compress(struct qlist_node *node, size_t *used) {
+void qlist_node_compress(struct qlist_node *node, struct qlist_memory *memory) {
     if (node->kind != QLIST_PACKED)
         return;
     const unsigned char *lp = qlist_node_packed(node);
@@ -221,11 +231,11 @@ void qlist_node_compress(struct qlist_node *node, size_t *used) {
         return;
     }
     memcpy(block, &head, sizeof head);
-    qlist_node_free(node, used);
+    qlist_node_free(node, memory);
     node->block = mem_realloc(block, LZF_HEAD + head.packed);
     node->kind = QLIST_LZF;
     node->gap = 0;
-    *used += mem_usable(node->block);
+    count_block(memory, node->block);
 }
 
 unsigned char *qlist_node_decompressed_copy(const struct qlist_node *node) {
@@ -236,12 +246,12 @@ unsigned char *qlist_node_decompressed_copy(const struct qlist_node *node) {
     return lp;
 }
 
-void qlist_node_decompress(struct qlist_node *node, size_t *used) {
+void qlist_node_decompress(struct qlist_node *node, struct qlist_memory *memory) {
     if (node->kind != QLIST_LZF)
         return;
     unsigned char *lp = qlist_node_decompressed_copy(node);
-    qlist_node_free(node, used);
-    *node = qlist_node_of(lp, used);
+    qlist_node_free(node, memory);
+    *node = qlist_node_of(lp, memory);
 }
 
 void qlist_node_check(const struct qlist_node *node) {

@@ -6,9 +6,10 @@
  *   PLAIN    one element too long for a listpack: 8-byte length, then the bytes
  *   LZF      a compressed listpack: 4-byte original size, 4-byte compressed size, then the data
  *
- * Functions that allocate or free update *used, the list's total of allocated bytes. */
+ * Functions that allocate, change or free a block update the list's struct qlist_memory. */
 #pragma once
 
+#include "core/ds/cow.h"
 #include "core/ds/listpack.h"
 
 enum qlist_kind { QLIST_PACKED, QLIST_PLAIN, QLIST_LZF };
@@ -23,6 +24,11 @@ struct qlist_limits {
     size_t element_max; /* a longer element gets a plain node; 0: bytes_max */
 };
 
+struct qlist_memory {
+    size_t bytes;    /* total allocated */
+    struct cow *cow; /* covers the blocks and the spans, except for their `prev` and `elements` */
+};
+
 struct qlist_node {
     unsigned char *block;
     uint32_t count; /* elements */
@@ -31,18 +37,20 @@ struct qlist_node {
 };
 
 /* Creates a packed node that takes ownership of a non-empty listpack. */
-struct qlist_node qlist_node_of(unsigned char *lp, size_t *used);
+struct qlist_node qlist_node_of(unsigned char *lp, struct qlist_memory *memory);
 
 /* Creates a packed node with one element and at least `capacity` bytes, with the free space at `end`. */
-struct qlist_node qlist_node_new(struct bytes value, enum qlist_end end, size_t capacity, size_t *used);
+struct qlist_node qlist_node_new(struct bytes value, enum qlist_end end, size_t capacity,
+                                 struct qlist_memory *memory);
 
 /* Creates a plain node. Returns false when out of memory. */
-bool qlist_node_new_plain(struct bytes value, size_t *used, struct qlist_node *node_out) ATTR_MUST_USE;
+bool qlist_node_new_plain(struct bytes value, struct qlist_memory *memory,
+                          struct qlist_node *node_out) ATTR_MUST_USE;
 
-void qlist_node_free(struct qlist_node *node, size_t *used);
+void qlist_node_free(struct qlist_node *node, struct qlist_memory *memory);
 
 /* Returns a copy, which the caller owns. */
-struct qlist_node qlist_node_dup(const struct qlist_node *node, size_t *used);
+struct qlist_node qlist_node_dup(const struct qlist_node *node, struct qlist_memory *memory);
 
 /* True if the node is packed and another element of `len` bytes stays within the limits. */
 bool qlist_node_allows(const struct qlist_node *node, const struct qlist_limits *limits, size_t len);
@@ -50,8 +58,8 @@ bool qlist_node_allows(const struct qlist_node *node, const struct qlist_limits 
 /* Push and pop on a packed node, usually without moving other elements. Pop must not empty the node. The block grows
  * past `block_max` bytes only if the element needs it. */
 void qlist_node_push(struct qlist_node *node, enum qlist_end end, struct bytes value, size_t block_max,
-                     size_t *used);
-void qlist_node_pop(struct qlist_node *node, enum qlist_end end, size_t *used);
+                     struct qlist_memory *memory);
+void qlist_node_pop(struct qlist_node *node, enum qlist_end end, struct qlist_memory *memory);
 
 /* The listpack of a packed node. */
 static inline unsigned char *qlist_node_packed(const struct qlist_node *node) {
@@ -67,14 +75,14 @@ struct bytes qlist_node_lzf(const struct qlist_node *node, size_t *bytes_out);
 
 /* For editing with listpack_*: take detaches the listpack as an ordinary block, and put reattaches the result, which
  * must not be empty. */
-unsigned char *qlist_node_take(struct qlist_node *node, size_t *used);
-void qlist_node_put(struct qlist_node *node, unsigned char *lp, size_t *used);
+unsigned char *qlist_node_take(struct qlist_node *node, struct qlist_memory *memory);
+void qlist_node_put(struct qlist_node *node, unsigned char *lp, struct qlist_memory *memory);
 
 /* Compresses a packed node if that saves space. Ignores other kinds. */
-void qlist_node_compress(struct qlist_node *node, size_t *used);
+void qlist_node_compress(struct qlist_node *node, struct qlist_memory *memory);
 
 /* Decompresses an LZF node. Ignores other kinds. */
-void qlist_node_decompress(struct qlist_node *node, size_t *used);
+void qlist_node_decompress(struct qlist_node *node, struct qlist_memory *memory);
 
 /* Returns a decompressed copy of an LZF node's listpack, which the caller frees. */
 unsigned char *qlist_node_decompressed_copy(const struct qlist_node *node);

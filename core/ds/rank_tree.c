@@ -211,3 +211,17 @@ struct rank_cursor rank_tree_at(const struct rank_tree *t, size_t rank) {
     rank_tree__descend_rank(t, rank, &path);
     return (struct rank_cursor){path.leaf, path.at};
 }
+
+const struct zset_member *rank_cursor_read_back(struct rank_cursor *c, const struct cow *cow) {
+    while (c->leaf != NULL) {
+        const struct rank_leaf *leaf = cow_read(cow, c->leaf);
+        if (c->at < leaf->count) {
+            unsigned i = leaf->count - ++c->at;
+            if (i >= RANK_PREFETCH_DISTANCE)
+                prefetch_line(zset_member_of_word(leaf->words[i - RANK_PREFETCH_DISTANCE]));
+            return cow_read(cow, zset_member_of_word(leaf->words[i]));
+        }
+        *c = (struct rank_cursor){leaf->prev, 0};
+    }
+    return NULL;
+}

@@ -8,6 +8,7 @@
 #pragma once
 
 #include "core/base/mem.h"
+#include "core/ds/cow.h"
 #include "core/ds/zset_member.h"
 
 enum {
@@ -50,8 +51,9 @@ struct rank_tree {
     struct rank_leaf *first;
     struct rank_leaf *last;
     size_t count;
-    size_t bytes;   /* of leaves and nodes */
-    unsigned depth; /* levels of nodes above the leaves */
+    size_t bytes;    /* of leaves and nodes */
+    unsigned depth;  /* levels of nodes above the leaves */
+    struct cow *cow; /* covers the members, and the words, count and `prev` of the leaves */
 };
 
 struct rank_cursor {
@@ -113,6 +115,10 @@ static inline void rank_cursor_prev(struct rank_cursor *c) {
         c->at = c->leaf == NULL ? 0 : c->leaf->count - 1u;
     }
 }
+
+/* Reads a frozen tree backwards. Returns the next member, or NULL at the end. Start with {last leaf, 0}; `at` counts
+ * from the end of the leaf here. */
+const struct zset_member *rank_cursor_read_back(struct rank_cursor *c, const struct cow *cow);
 
 /* ---- modifying ---- */
 

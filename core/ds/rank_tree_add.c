@@ -89,6 +89,8 @@ static unsigned split_point(unsigned count, unsigned at, bool is_leftmost, bool 
 /* Moves the words from `from` onward to a new leaf after it. */
 static struct rank_leaf *leaf_split(struct rank_tree *t, struct rank_leaf *leaf, unsigned from) {
     struct rank_leaf *right = rank_tree__leaf_new(t);
+    cow_note_new(&t->cow, right);
+    cow_preserve(&t->cow, leaf->next);
     right->count = (uint16_t)(leaf->count - from);
     memcpy(right->words, leaf->words + from, right->count * sizeof(right->words[0]));
     right->base = leaf->base;
@@ -190,6 +192,7 @@ static void insert_child(struct rank_tree *t, struct rank_path *path, unsigned l
 static void add_at(struct rank_tree *t, struct rank_path *path, struct zset_member *e) {
     struct rank_leaf *leaf = path->leaf;
     unsigned at = path->at;
+    cow_preserve(&t->cow, leaf);
     t->count++;
     for (unsigned level = 0; level < t->depth; level++)
         path->steps[level].node->sizes[path->steps[level].at]++;
@@ -245,7 +248,9 @@ void rank_tree_rescore(struct rank_tree *t, struct zset_member *e, double score)
     rank_tree__descend_both(t, probes, paths);
     rank_tree__find_element(&paths[0], e);
     rank_tree__find_probe(&paths[1], &probes[1]);
+    cow_preserve(&t->cow, e);
     if (paths[0].leaf == paths[1].leaf) {
+        cow_preserve(&t->cow, paths[0].leaf);
         move_within(t, &paths[0], paths[1].at, score);
         return;
     }

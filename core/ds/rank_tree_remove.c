@@ -14,6 +14,7 @@ enum {
 };
 
 static void leaf_free(struct rank_tree *t, struct rank_leaf *leaf) {
+    cow_preserve(&t->cow, leaf->next);
     if (leaf->prev != NULL) /* I5 */
         leaf->prev->next = leaf->next;
     else
@@ -23,7 +24,7 @@ static void leaf_free(struct rank_tree *t, struct rank_leaf *leaf) {
     else
         t->last = leaf->prev;
     t->bytes -= mem_good_size(sizeof(*leaf));
-    mem_free(leaf);
+    cow_free(&t->cow, leaf);
 }
 
 static void node_free(struct rank_tree *t, struct rank_node *node) {
@@ -44,6 +45,7 @@ static void node_remove(struct rank_node *node, unsigned at) {
 static void join_leaves(struct rank_tree *t, struct rank_node *node, unsigned right) {
     struct rank_leaf *to = node->children[right - 1];
     struct rank_leaf *from = node->children[right];
+    cow_preserve(&t->cow, to);
     memcpy(to->words + to->count, from->words, from->count * sizeof(to->words[0]));
     to->count = (uint16_t)(to->count + from->count);
     node->sizes[right - 1] += node->sizes[right];
@@ -132,6 +134,7 @@ static void remove_leaf(struct rank_tree *t, struct rank_path *path) {
 bool rank_tree__remove_at(struct rank_tree *t, struct rank_path *path, unsigned count) {
     struct rank_leaf *leaf = path->leaf;
     must(path->at + count <= leaf->count);
+    cow_preserve(&t->cow, leaf);
     memmove(leaf->words + path->at, leaf->words + path->at + count,
             (leaf->count - path->at - count) * sizeof(leaf->words[0]));
     leaf->count = (uint16_t)(leaf->count - count);

@@ -21,6 +21,8 @@ void zset_index_free(struct zset_index *r) {
 }
 
 bool zset_index_free_step(struct zset_index *r, size_t effort_max) {
+    if (cow_abandon(&r->tree.cow))
+        return true;
     if (!rank_tree_free_step(&r->tree, effort_max))
         return false;
     if (r->index.directory != NULL && !zset_dict_free_step(&r->index, effort_max))
@@ -49,6 +51,7 @@ struct zset_member *zset_index_find(const struct zset_index *r, struct bytes nam
 /* Inserts a member with a new name, taking ownership. */
 static void insert_member(struct zset_index *r, struct zset_member *e) {
     struct bytes name = zset_member_name(e);
+    cow_note_new(&r->tree.cow, e);
     zset_dict_add(&r->index, e, zset_dict_hash(&r->index, name));
     rank_tree_add(&r->tree, e);
     r->element_bytes += zset_member_block_bytes(name.len); /* I2 */
@@ -76,7 +79,7 @@ static void free_member(void *ctx, struct zset_member *e) {
     struct bytes name = zset_member_name(e);
     zset_dict_remove(&r->index, e, zset_dict_hash(&r->index, name));
     r->element_bytes -= zset_member_block_bytes(name.len);
-    mem_free(e);
+    cow_free(&r->tree.cow, e);
 }
 
 void zset_index_remove(struct zset_index *r, struct zset_member *e) {

@@ -68,18 +68,6 @@ bool engine_snapshot_step(struct engine_snapshot *snapshot) {
     return true;
 }
 
-int engine_snapshot_db(const struct engine_snapshot *snapshot, const struct keyspace *ks) {
-    unsigned i = snapshot->at;
-    while (i < snapshot->source_count && snapshot->sources[i].ks != ks)
-        i++;
-    must(i < snapshot->source_count);
-    return snapshot->sources[i].db;
-}
-
-void engine_snapshot_mark_saved(struct engine_snapshot *snapshot, struct entry *e) {
-    keyspace_snapshot_mark_saved(snapshot->sources[snapshot->at].ks, e);
-}
-
 void engine_snapshot_cancel(struct engine_snapshot *snapshot) {
     snapshot->is_cancelled = true;
 }

@@ -11,7 +11,7 @@
 #include "core/keyspace/keyspace_snapshot.h"
 
 struct engine_snapshot_ops {
-    /* Called just before an unsaved entry is modified or removed. Must save it before returning. */
+    /* Called just before an unsaved entry is modified or removed. Must save or freeze it before returning. */
     void (*save)(void *ctx, int db, struct entry *e);
     /* Called when the scan reaches an unsaved entry. */
     enum keyspace_snapshot_action (*visit)(void *ctx, int db, struct entry *e);
@@ -43,12 +43,6 @@ void engine_snapshot_begin(struct engine_snapshot *snapshot, struct engine *engi
 
 /* Scans at most a few hundred entries. Returns true when the snapshot is complete and has freed its state. */
 bool engine_snapshot_step(struct engine_snapshot *snapshot);
-
-/* Returns the database index that `ks` had when the snapshot began. `ks` must not be fully scanned yet. */
-int engine_snapshot_db(const struct engine_snapshot *snapshot, const struct keyspace *ks);
-
-/* Marks an entry as saved after `visit` deferred it. */
-void engine_snapshot_mark_saved(struct engine_snapshot *snapshot, struct entry *e);
 
 /* Suppresses all further callbacks. The caller must still call engine_snapshot_step until it returns true. */
 void engine_snapshot_cancel(struct engine_snapshot *snapshot);

@@ -34,10 +34,6 @@ bool keyspace_snapshot_is_pending(const struct keyspace *ks, const struct entry 
     return entry_snapshot_bit(e) != ks->snapshot_bit;
 }
 
-void keyspace_snapshot_mark_saved(struct keyspace *ks, struct entry *e) {
-    entry_set_snapshot_bit(e, ks->snapshot_bit);
-}
-
 /* Visits the unsaved entries in slots [from, to). Returns false if the visitor ended the step. */
 static bool visit_slots(const struct keyspace *ks, const struct segment *s, uint32_t from, uint32_t to,
                         struct keyspace_snapshot_cursor *at, struct keyspace_snapshot_visitor visitor) {
@@ -49,8 +45,6 @@ static bool visit_slots(const struct keyspace *ks, const struct segment *s, uint
             continue;
         enum keyspace_snapshot_action action = visitor.visit(visitor.ctx, bucket_word_entry(word));
         at->first = i;
-        if (action == KEYSPACE_SNAPSHOT_LATER)
-            return false;
         entry_set_snapshot_bit(bucket_word_entry(word), ks->snapshot_bit);
         if (action == KEYSPACE_SNAPSHOT_PAUSE)
             return false;

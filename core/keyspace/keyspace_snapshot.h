@@ -21,7 +21,6 @@ void keyspace_snapshot_begin(struct keyspace *ks, const struct keyspace_snapshot
 enum keyspace_snapshot_action {
     KEYSPACE_SNAPSHOT_SAVED, /* saved; continue */
     KEYSPACE_SNAPSHOT_PAUSE, /* saved; end this step */
-    KEYSPACE_SNAPSHOT_LATER, /* not saved; end this step and revisit the entry if still unsaved */
 };
 
 struct keyspace_snapshot_visitor {
@@ -41,9 +40,6 @@ bool keyspace_snapshot_step(struct keyspace *ks, struct keyspace_snapshot_cursor
 
 /* True if the entry belongs to the snapshot and is not saved yet. */
 bool keyspace_snapshot_is_pending(const struct keyspace *ks, const struct entry *e);
-
-/* Marks an entry as saved after the visitor deferred it with KEYSPACE_SNAPSHOT_LATER. */
-void keyspace_snapshot_mark_saved(struct keyspace *ks, struct entry *e);
 
 /* Ends a snapshot whose scan is complete. */
 void keyspace_snapshot_end(struct keyspace *ks);

@@ -36,7 +36,7 @@ static int64_t earliest_of(const struct entry *e) {
 
 static enum rdb_type hash_type_of(const struct entry *e, enum rdb_target target) {
     if ((target == RDB_TARGET_REPLICA || target == RDB_TARGET_VALKEY) && hash_has_ttls(e) &&
-        earliest_of(e) == 0)
+        entry_field_expire_ms(e) == ENTRY_NO_EXPIRE)
         return RDB_HASH;
     if (target == RDB_TARGET_VALKEY && hash_has_ttls(e))
         return RDB_HASH_VALKEY;
@@ -57,11 +57,23 @@ static void begin_walk(struct rdb_saver *saver, struct rdb_writer *w) {
     struct rdb_hash_cursor *at = &saver->at.hash;
     at->walk = hash_iter_begin(saver->entry);
     if (saver->type == RDB_HASH_METADATA) {
-        at->earliest_ms = earliest_of(saver->entry);
+        /* Any lower bound will do, and spares a large hash one pass. */
+        int64_t earliest_ms = saver->cow ? entry_field_expire_ms(saver->entry) : earliest_of(saver->entry);
+        at->earliest_ms = earliest_ms == ENTRY_NO_EXPIRE ? 0 : earliest_ms;
         rdb_writer_time(w, at->earliest_ms);
     }
     rdb_writer_length(w, hash_count(saver->entry));
     saver->is_begun = true;
+}
+
+static bool next_of_table(struct packed_reader *reader, struct hash_item *item_out) {
+    struct packed_item item;
+    if (!packed_reader_next(reader, &item))
+        return false;
+    item_out->field = item.field;
+    item_out->value = item.value;
+    item_out->expire_ms = item.expire_ms == PACKED_NO_EXPIRE ? HASH_NO_EXPIRE : item.expire_ms;
+    return true;
 }
 
 static bool hash_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
@@ -70,9 +82,12 @@ static bool hash_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
     size_t before = w->out->len;
     if (!saver->is_begun)
         begin_walk(saver, w);
+    bool is_table = hash_listpack(saver->entry) == NULL;
+    struct packed_reader reader = {
+        .table = entry_object(saver->entry), .cow = saver->cow, .at = &saver->at.hash.table};
     while (w->out->len - before < bytes_max) {
         struct hash_item item;
-        if (!hash_iter_next(&saver->at.hash.walk, &item))
+        if (!(is_table ? next_of_table(&reader, &item) : hash_iter_next(&saver->at.hash.walk, &item)))
             return true;
         if (saver->type == RDB_HASH_METADATA) {
             bool has_time = item.expire_ms != HASH_NO_EXPIRE;
@@ -216,4 +231,5 @@ static struct entry *hash_load(struct rdb_reader *r, enum rdb_type type, const s
     return entry_set_expire(e, how->expire_ms);
 }
 
-const struct rdb_type_ops rdb_hash_ops = {hash_type_of, hash_save_step, hash_load};
+const struct rdb_type_ops rdb_hash_ops = {
+    .type_of = hash_type_of, .save_step = hash_save_step, .load = hash_load};

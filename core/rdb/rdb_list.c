@@ -34,11 +34,14 @@ static bool list_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
     if (!saver->is_begun)
         rdb_writer_length(w, pieces);
     saver->is_begun = true;
-    while (saver->at.piece < pieces && w->out->len - before < bytes_max) {
-        struct qlist_raw_node piece = list_raw_node(&list, saver->at.piece++);
+    while (saver->at.list.done < pieces && w->out->len - before < bytes_max) {
+        struct qlist_raw_node piece = list.encoding == LIST_QUICKLIST
+                                          ? qlist_reader_next(&saver->at.list.reader, list.object, saver->cow)
+                                          : list_raw_node(&list, 0);
+        saver->at.list.done++;
         write_piece(w, &piece);
     }
-    return saver->at.piece == pieces;
+    return saver->at.list.done == pieces;
 }
 
 /* ---- loading ---- */
@@ -113,4 +116,5 @@ static struct entry *list_load(struct rdb_reader *r, enum rdb_type type, const s
     return entry_set_expire(list_entry(&list, how->key), how->expire_ms);
 }
 
-const struct rdb_type_ops rdb_list_ops = {list_type_of, list_save_step, list_load};
+const struct rdb_type_ops rdb_list_ops = {
+    .type_of = list_type_of, .save_step = list_save_step, .load = list_load};

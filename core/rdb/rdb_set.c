@@ -39,11 +39,16 @@ static bool set_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t 
     if (!saver->is_begun)
         rdb_writer_length(w, set_count(set));
     saver->is_begun = true;
+    struct packed_reader reader = {.table = set.object, .cow = saver->cow, .at = &saver->at.set.at};
     while (w->out->len - before < bytes_max) {
         struct set_member member;
-        if (!set_next(set, &saver->at.set, &member))
+        struct packed_item item;
+        if (set.encoding == SET_TABLE && packed_reader_next(&reader, &item))
+            rdb_writer_string(w, item.field);
+        else if (set.encoding != SET_TABLE && set_next(set, &saver->at.set, &member))
+            write_member(w, &member);
+        else
             return true;
-        write_member(w, &member);
     }
     return false;
 }
@@ -141,4 +146,5 @@ static struct entry *set_load(struct rdb_reader *r, enum rdb_type type, const st
     return entry_set_expire(e, how->expire_ms);
 }
 
-const struct rdb_type_ops rdb_set_ops = {set_type_of, set_save_step, set_load};
+const struct rdb_type_ops rdb_set_ops = {
+    .type_of = set_type_of, .save_step = set_save_step, .load = set_load};

@@ -15,7 +15,7 @@ static enum rdb_type str_type_of(const struct entry *e, enum rdb_target target) 
 static bool str_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes text = str_view(saver->entry, scratch);
-    if (text.len <= bytes_max) {
+    if (text.len <= bytes_max && saver->cow == NULL) {
         rdb_writer_string(w, text);
         return true;
     }
@@ -23,10 +23,12 @@ static bool str_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t 
         rdb_writer_length(w, text.len);
     saver->is_begun = true;
     size_t left = text.len - saver->at.bytes;
-    size_t now = left < bytes_max ? left : bytes_max;
-    rdb_writer_raw(w, text.ptr + saver->at.bytes, now);
-    saver->at.bytes += now;
-    return now == left;
+    struct bytes piece = saver->cow
+                             ? str_frozen_page(saver->entry, saver->cow, saver->at.bytes)
+                             : bytes_of(text.ptr + saver->at.bytes, left < bytes_max ? left : bytes_max);
+    rdb_writer_raw(w, piece.ptr, piece.len);
+    saver->at.bytes += piece.len;
+    return piece.len == left;
 }
 
 static struct entry *str_load(struct rdb_reader *r, enum rdb_type type, const struct rdb_load *how,
@@ -41,4 +43,5 @@ static struct entry *str_load(struct rdb_reader *r, enum rdb_type type, const st
     return e;
 }
 
-const struct rdb_type_ops rdb_str_ops = {str_type_of, str_save_step, str_load};
+const struct rdb_type_ops rdb_str_ops = {
+    .type_of = str_type_of, .save_step = str_save_step, .load = str_load};

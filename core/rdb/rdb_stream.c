@@ -60,11 +60,12 @@ static void write_id(struct rdb_writer *w, struct stream_id id) {
     rdb_writer_length(w, id.seq);
 }
 
-static void write_node(struct rdb_writer *w, const struct stream_node *node) {
+static void write_node(struct rdb_writer *w, const struct stream_node *node, const struct cow *cow) {
+    const unsigned char *lp = cow_read(cow, node->lp);
     unsigned char raw[ID_BYTES];
     id_raw(node->first, raw);
     rdb_writer_string(w, bytes_of(raw, sizeof raw));
-    rdb_writer_string(w, bytes_of(node->lp, listpack_bytes(node->lp)));
+    rdb_writer_string(w, bytes_of(lp, listpack_bytes(lp)));
 }
 
 static void write_counts(struct rdb_writer *w, const struct stream *s) {
@@ -77,7 +78,7 @@ static void write_counts(struct rdb_writer *w, const struct stream *s) {
 }
 
 static void write_group_head(struct rdb_writer *w, const struct stream_group *g) {
-    rdb_writer_string(w, g->name);
+    rdb_writer_string(w, bytes_of(g->name_text, g->name.len)); /* `g` may be a copy */
     write_id(w, g->last_id);
     rdb_writer_length(w, (uint64_t)g->entries_read);
     rdb_writer_length(w, g->pel.count);
@@ -90,7 +91,7 @@ static void write_pending(struct rdb_writer *w, const struct stream_pending *p) 
 }
 
 static void write_consumer_head(struct rdb_writer *w, const struct stream_consumer *c, enum rdb_type type) {
-    rdb_writer_string(w, c->name);
+    rdb_writer_string(w, bytes_of(c->name_text, c->name.len));
     rdb_writer_time(w, c->seen_ms);
     if (type >= RDB_STREAM_LISTPACKS_3)
         rdb_writer_time(w, c->active_ms);
@@ -109,16 +110,22 @@ enum stage {
     STAGE_END
 };
 
+static const struct stream_group *current_group(const struct rdb_stream_cursor *at) {
+    return cow_read(at->outer.cow, stream_group_at(ordset_reader_item(&at->outer)));
+}
+
 static void begin_groups(struct rdb_stream_cursor *at, const struct stream *s, struct rdb_writer *w) {
     write_counts(w, s);
-    at->outer_item = ordset_seek_first(&s->groups, &at->outer);
+    ordset_reader_begin(&at->outer, &s->groups, at->outer.cow);
     at->stage = STAGE_GROUPS;
 }
 
-/* `idmp` may be NULL. */
-static void write_producers(struct rdb_writer *w, const struct stream_idmp *idmp) {
+static void write_producers(const struct entry *e, enum rdb_type type, struct rdb_writer *w) {
     static const struct stream_idmp none = {.duration_s = STREAM_IDMP_DURATION_S,
                                             .max_size = STREAM_IDMP_MAX_SIZE};
+    if (type < RDB_STREAM_LISTPACKS_4)
+        return;
+    const struct stream_idmp *idmp = stream_of(e)->idmp;
     struct ordset_iter place;
     bool is_empty = idmp == NULL;
     if (is_empty)
@@ -141,72 +148,72 @@ static void write_producers(struct rdb_writer *w, const struct stream_idmp *idmp
     rdb_writer_length(w, idmp->duplicates);
 }
 
-static void begin_group(struct rdb_stream_cursor *at, struct rdb_saver *saver, struct rdb_writer *w) {
-    if (at->outer_item == NULL) {
-        if (saver->type >= RDB_STREAM_LISTPACKS_4)
-            write_producers(w, stream_of(saver->entry)->idmp);
+static void begin_group(struct rdb_stream_cursor *at, struct rdb_writer *w) {
+    if (ordset_reader_item(&at->outer) == NULL) {
         at->stage = STAGE_END;
         return;
     }
-    const struct stream_group *g = stream_group_at(at->outer_item);
+    const struct stream_group *g = current_group(at);
     write_group_head(w, g);
-    at->middle_item = ordset_seek_first(&g->pel, &at->middle);
+    ordset_reader_begin(&at->middle, &g->pel, at->outer.cow);
     at->stage = STAGE_PENDING;
 }
 
 static void put_pending(struct rdb_stream_cursor *at, struct rdb_writer *w) {
-    const struct stream_group *g = stream_group_at(at->outer_item);
-    const struct stream_pending *p = at->middle_item;
+    const struct stream_group *g = current_group(at);
+    const struct stream_pending *p = ordset_reader_item(&at->middle);
     if (p != NULL) {
         write_pending(w, p);
-        at->middle_item = ordset_next(&at->middle);
+        ordset_reader_next(&at->middle);
         return;
     }
     rdb_writer_length(w, g->consumers.count);
-    at->middle_item = ordset_seek_first(&g->consumers, &at->middle);
+    ordset_reader_begin(&at->middle, &g->consumers, at->outer.cow);
     at->stage = STAGE_CONSUMERS;
 }
 
 /* All consumers of the group have been written. */
 static void begin_released(struct rdb_stream_cursor *at, struct rdb_saver *saver, struct rdb_writer *w) {
-    const struct stream_group *g = stream_group_at(at->outer_item);
+    const struct stream_group *g = current_group(at);
     if (saver->type == RDB_STREAM_LISTPACKS_5)
         rdb_writer_length(w, g->released_count);
-    at->middle_item = g->released_count > 0 ? ordset_seek_first(&g->pel, &at->middle) : NULL;
+    if (g->released_count > 0) /* otherwise the reader stays at its end */
+        ordset_reader_begin(&at->middle, &g->pel, saver->cow);
     at->stage = STAGE_RELEASED;
 }
 
 static void put_released(struct rdb_stream_cursor *at, struct rdb_writer *w) {
-    const struct stream_pending *p = at->middle_item;
+    const struct stream_pending *p = ordset_reader_item(&at->middle);
     if (p == NULL) {
-        at->outer_item = ordset_next(&at->outer);
+        ordset_reader_next(&at->outer);
         at->stage = STAGE_GROUPS;
         return;
     }
     if (p->consumer == NULL)
         write_raw_id(w, p->id);
-    at->middle_item = ordset_next(&at->middle);
+    ordset_reader_next(&at->middle);
 }
 
 static void begin_consumer(struct rdb_stream_cursor *at, struct rdb_saver *saver, struct rdb_writer *w) {
-    if (at->middle_item == NULL) {
+    if (ordset_reader_item(&at->middle) == NULL) {
         begin_released(at, saver, w);
         return;
     }
-    const struct stream_consumer *c = stream_consumer_at(at->middle_item);
+    const struct stream_consumer *c =
+        cow_read(saver->cow, stream_consumer_at(ordset_reader_item(&at->middle)));
     write_consumer_head(w, c, saver->type);
-    at->inner_item = ordset_seek_first(&c->pel, &at->inner);
+    ordset_reader_begin(&at->inner, &c->pel, at->outer.cow);
     at->stage = STAGE_OF_CONSUMER;
 }
 
 static void put_of_consumer(struct rdb_stream_cursor *at, struct rdb_writer *w) {
-    if (at->inner_item == NULL) {
-        at->middle_item = ordset_next(&at->middle);
+    if (ordset_reader_item(&at->inner) == NULL) {
+        ordset_reader_next(&at->middle);
         at->stage = STAGE_CONSUMERS;
         return;
     }
-    write_raw_id(w, *(const struct stream_id *)at->inner_item);
-    at->inner_item = ordset_next(&at->inner);
+    write_raw_id(w, *(const struct stream_id *)ordset_reader_item(&at->inner));
+    ordset_reader_next(&at->inner);
 }
 
 /* Writes one piece. */
@@ -216,18 +223,18 @@ static void advance(struct rdb_saver *saver, struct rdb_writer *w) {
     switch ((enum stage)at->stage) {
     case STAGE_BEGIN:
         rdb_writer_length(w, s->log.count);
-        at->outer_item = ordset_seek_first(&s->log, &at->outer);
+        ordset_reader_begin(&at->outer, &s->log, saver->cow);
         at->stage = STAGE_NODES;
         return;
     case STAGE_NODES:
-        if (at->outer_item == NULL) {
+        if (ordset_reader_item(&at->outer) == NULL) {
             begin_groups(at, s, w);
             return;
         }
-        write_node(w, at->outer_item);
-        at->outer_item = ordset_next(&at->outer);
+        write_node(w, ordset_reader_item(&at->outer), saver->cow);
+        ordset_reader_next(&at->outer);
         return;
-    case STAGE_GROUPS: begin_group(at, saver, w); return;
+    case STAGE_GROUPS: begin_group(at, w); return;
     case STAGE_PENDING: put_pending(at, w); return;
     case STAGE_CONSUMERS: begin_consumer(at, saver, w); return;
     case STAGE_OF_CONSUMER: put_of_consumer(at, w); return;
@@ -238,7 +245,9 @@ static void advance(struct rdb_saver *saver, struct rdb_writer *w) {
 
 static bool stream_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
     size_t before = w->out->len;
-    while (saver->at.stream.stage != STAGE_END && w->out->len - before < bytes_max)
+    /* Count the pieces too: looking for released messages may write nothing. */
+    for (size_t pieces = 0; saver->at.stream.stage != STAGE_END && w->out->len - before + pieces < bytes_max;
+         pieces++)
         advance(saver, w);
     return saver->at.stream.stage == STAGE_END;
 }
@@ -500,4 +509,7 @@ static struct entry *stream_load(struct rdb_reader *r, enum rdb_type type, const
     return entry_set_expire(entry_new_object(how->key, VALUE_STREAM, STREAM_ENCODING, s), how->expire_ms);
 }
 
-const struct rdb_type_ops rdb_stream_ops = {stream_type_of, stream_save_step, stream_load};
+const struct rdb_type_ops rdb_stream_ops = {.type_of = stream_type_of,
+                                            .save_step = stream_save_step,
+                                            .save_tail = write_producers,
+                                            .load = stream_load};

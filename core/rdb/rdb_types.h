@@ -10,6 +10,9 @@ struct rdb_type_ops {
     /* As rdb_saver_step. */
     bool (*save_step)(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max);
 
+    /* Writes the end of the body, after the last save_step. It never sees a frozen value. May be NULL. */
+    void (*save_tail)(const struct entry *e, enum rdb_type type, struct rdb_writer *w);
+
     /* Decodes a body of any RDB type of this data type. Failure is a failed reader or a changed *result_out;
      * the caller then frees the result, which may be NULL. */
     struct entry *(*load)(struct rdb_reader *r, enum rdb_type type, const struct rdb_load *how,

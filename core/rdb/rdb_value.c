@@ -72,11 +72,46 @@ unsigned rdb_type_out(enum rdb_type type) {
 }
 
 void rdb_saver_begin(struct rdb_saver *saver, const struct entry *e, enum rdb_target target) {
-    *saver = (struct rdb_saver){.entry = e, .type = ops_by_value[entry_type(e)]->type_of(e, target)};
+    memset(saver, 0, sizeof *saver); /* every member of the union */
+    saver->entry = e;
+    saver->type = ops_by_value[entry_type(e)]->type_of(e, target);
+}
+
+bool rdb_freeze(struct rdb_frozen *frozen, const struct entry *e, enum rdb_target target) {
+    const struct rdb_type_ops *ops = ops_by_value[entry_type(e)];
+    if (!frozen_entry_begin(&frozen->value, e))
+        return false;
+    struct rdb_writer w;
+    frozen->type = ops->type_of(e, target);
+    buf_init(&frozen->tail);
+    rdb_writer_init(&w, &frozen->tail, false);
+    if (ops->save_tail != NULL)
+        ops->save_tail(e, frozen->type, &w);
+    return true;
+}
+
+void rdb_saver_begin_frozen(struct rdb_saver *saver, const struct rdb_frozen *frozen) {
+    memset(saver, 0, sizeof *saver);
+    saver->entry = frozen->value.entry;
+    saver->cow = frozen->value.cow;
+    saver->tail = buf_bytes(&frozen->tail);
+    saver->type = frozen->type;
 }
 
 bool rdb_saver_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max) {
-    return ops_by_value[entry_type(saver->entry)]->save_step(saver, w, bytes_max);
+    const struct rdb_type_ops *ops = ops_by_value[entry_type(saver->entry)];
+    if (LIKELY(saver->cow == NULL)) {
+        bool is_complete = ops->save_step(saver, w, bytes_max);
+        if (is_complete && ops->save_tail != NULL)
+            ops->save_tail(saver->entry, saver->type, w);
+        return is_complete;
+    }
+    cow_lock(saver->cow);
+    bool is_complete = ops->save_step(saver, w, bytes_max);
+    cow_unlock(saver->cow);
+    if (is_complete)
+        buf_put_bytes(w->out, saver->tail);
+    return is_complete;
 }
 
 struct entry *rdb_load_value(struct rdb_reader *r, unsigned type, const struct rdb_load *how,

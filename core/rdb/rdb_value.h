@@ -1,14 +1,14 @@
 /* rdb_value.h: serializes and deserializes values of every type.
  *
  * Saving is incremental, so a large value neither fills a buffer nor blocks a shard. The value must not change
- * between steps. A saver owns nothing and can be abandoned at any time.
+ * between steps, unless it is frozen. A saver owns nothing and can be abandoned at any time.
  *
  * Loading accepts untrusted bytes and yields a valid value or an error. Thread: the value's owner. */
 #pragma once
 
 #include "core/rdb/rdb_reader.h"
 #include "core/rdb/rdb_writer.h"
-#include "core/value/entry.h"
+#include "core/value/frozen_entry.h"
 #include "core/value/hash.h"
 #include "core/value/list.h"
 #include "core/value/set.h"
@@ -26,34 +26,41 @@ enum rdb_target {
 /* Position in a stream: node or group (outer), within a group (middle), within a consumer (inner). */
 struct rdb_stream_cursor {
     uint8_t stage;
-    const void *outer_item;
-    const void *middle_item;
-    const void *inner_item;
-    struct ordset_iter outer;
-    struct ordset_iter middle;
-    struct ordset_iter inner;
+    struct ordset_reader outer;
+    struct ordset_reader middle;
+    struct ordset_reader inner;
 };
 
 struct rdb_hash_cursor {
-    struct hash_iter walk;
+    struct hash_iter walk; /* in a listpack */
+    struct packed_at table;
     int64_t earliest_ms;
 };
 
-struct rdb_zset_cursor {
-    struct zset zset;
-    struct zset_iter walk; /* points to `zset`, so a saver that has begun may not move */
+struct rdb_list_cursor {
+    size_t done; /* nodes */
+    struct qlist_reader reader;
+};
+
+/* A value to be saved as it is now, however it changes meanwhile. */
+struct rdb_frozen {
+    struct frozen_entry value;
+    enum rdb_type type;
+    struct buf tail; /* the end of the body, if copy-on-write does not cover it */
 };
 
 struct rdb_saver {
     const struct entry *entry; /* borrowed */
+    struct cow *cow;           /* of a frozen value, else NULL */
+    struct bytes tail;         /* of a frozen value */
     enum rdb_type type;
     bool is_begun; /* the header has been written */
     union {
         size_t bytes; /* string: bytes written */
-        size_t piece; /* list: next node */
+        struct rdb_list_cursor list;
         struct set_iter set;
         struct rdb_hash_cursor hash;
-        struct rdb_zset_cursor zset;
+        struct rank_cursor zset;
         struct rdb_stream_cursor stream;
     } at;
 };
@@ -75,6 +82,12 @@ const char *rdb_layout_of(unsigned type);
 
 /* Starts saving the entry's value, which it borrows. The caller writes saver->type before the body. */
 void rdb_saver_begin(struct rdb_saver *saver, const struct entry *e, enum rdb_target target);
+
+/* Freezes the entry as frozen_entry_begin does. Afterwards the caller frees both `value` and `tail`. */
+bool rdb_freeze(struct rdb_frozen *frozen, const struct entry *e, enum rdb_target target) ATTR_MUST_USE;
+
+/* Like rdb_saver_begin. Every saver of the same frozen value writes the same bytes. */
+void rdb_saver_begin_frozen(struct rdb_saver *saver, const struct rdb_frozen *frozen);
 
 /* Appends about `bytes_max` more bytes; true when the body is complete. Strings longer than that are not compressed. */
 bool rdb_saver_step(struct rdb_saver *saver, struct rdb_writer *w, size_t bytes_max);

@@ -23,11 +23,9 @@ static enum rdb_type zset_type_of(const struct entry *e, enum rdb_target target)
 }
 
 static void begin_walk(struct rdb_saver *saver, struct rdb_writer *w) {
-    struct rdb_zset_cursor *at = &saver->at.zset;
-    at->zset = zset_of(saver->entry);
-    size_t count = zset_count(&at->zset);
-    rdb_writer_length(w, count);
-    zset_iter_begin(&at->walk, &at->zset, count - 1, true);
+    const struct zset_index *index = entry_object(saver->entry);
+    rdb_writer_length(w, zset_index_count(index));
+    saver->at.zset = (struct rank_cursor){index->tree.last, 0};
     saver->is_begun = true;
 }
 
@@ -41,10 +39,11 @@ static bool zset_save_step(struct rdb_saver *saver, struct rdb_writer *w, size_t
     if (!saver->is_begun)
         begin_walk(saver, w);
     while (w->out->len - before < bytes_max) {
-        if (!zset_iter_next(&saver->at.zset.walk))
+        const struct zset_member *member = rank_cursor_read_back(&saver->at.zset, saver->cow);
+        if (member == NULL)
             return true;
-        rdb_writer_string(w, saver->at.zset.walk.name);
-        rdb_writer_double(w, saver->at.zset.walk.score);
+        rdb_writer_string(w, zset_member_name(member));
+        rdb_writer_double(w, member->score);
     }
     return false;
 }
@@ -144,4 +143,5 @@ static struct entry *zset_load(struct rdb_reader *r, enum rdb_type type, const s
     return entry_set_expire(zset_entry(how->key, &zset), how->expire_ms);
 }
 
-const struct rdb_type_ops rdb_zset_ops = {zset_type_of, zset_save_step, zset_load};
+const struct rdb_type_ops rdb_zset_ops = {
+    .type_of = zset_type_of, .save_step = zset_save_step, .load = zset_load};

@@ -1,6 +1,7 @@
 /* entry_internal.h: access to an entry's payload. Private to core/value. */
 #pragma once
 
+#include "core/ds/cow.h"
 #include "core/value/entry.h"
 
 /* Where the inline value begins: right after the key. */
@@ -40,8 +41,17 @@ static inline void entry__adopt_blob(struct entry *e, struct blob *blob, size_t 
 }
 
 static inline void entry__release_blob(struct entry *e) {
-    blob_set_stored(entry__big(e).blob, false);
-    blob_release(entry__big(e).blob);
+    struct blob *blob = entry__big(e).blob;
+    blob_set_stored(blob, false);
+    if (!cow_abandon(&blob->cow))
+        blob_release(blob);
+}
+
+/* The copy-on-write slot of the value, or NULL if it cannot be frozen. */
+static inline struct cow **entry__cow(const struct entry *e) {
+    if (entry_payload(e) == ENTRY_OBJECT)
+        return value_ops(entry_type(e))->cow(entry_object(e), entry_object_encoding(e));
+    return entry_payload(e) == ENTRY_BIG ? &entry__big(e).blob->cow : NULL;
 }
 
 /* Allocates a string entry with its header, expiry and key; the caller writes the payload. `inline_len` applies only to

@@ -390,6 +390,10 @@ static bool hash_object_defrag(void **object, uint8_t encoding, struct value_cur
     return true;
 }
 
+static struct cow **hash_object_cow(void *object, uint8_t encoding) {
+    return hash__is_table(encoding) ? packed_table_cow(object) : NULL;
+}
+
 const struct value_ops hash_ops = {
     .free = hash_object_free,
     .free_step = hash_object_free_step,
@@ -399,6 +403,7 @@ const struct value_ops hash_ops = {
     .prefetch = hash_object_prefetch,
     .defrag = hash_object_defrag,
     .dup = hash_object_dup,
+    .cow = hash_object_cow,
     .encoding_name = hash_object_encoding_name,
     .digest = hash_object_digest,
     .check = hash_object_check,

@@ -287,6 +287,10 @@ static bool ops_defrag(void **object, uint8_t encoding, struct value_cursor *cur
     return true;
 }
 
+static struct cow **ops_cow(void *object, uint8_t encoding) {
+    return encoding == LIST_QUICKLIST ? qlist_cow(object) : NULL;
+}
+
 const struct value_ops list_ops = {
     .free = ops_free,
     .free_step = ops_free_step,
@@ -294,6 +298,7 @@ const struct value_ops list_ops = {
     .free_effort = ops_free_effort,
     .defrag = ops_defrag,
     .dup = ops_dup,
+    .cow = ops_cow,
     .encoding_name = ops_encoding_name,
     .digest = ops_digest,
     .check = ops_check,

@@ -381,6 +381,10 @@ static bool op_defrag(void **object, uint8_t encoding, struct value_cursor *curs
     return true;
 }
 
+static struct cow **op_cow(void *object, uint8_t encoding) {
+    return encoding == SET_TABLE ? packed_table_cow(object) : NULL;
+}
+
 const struct value_ops set_ops = {
     .free = op_free,
     .free_step = op_free_step,
@@ -389,6 +393,7 @@ const struct value_ops set_ops = {
     .prefetch = op_prefetch,
     .defrag = op_defrag,
     .dup = op_dup,
+    .cow = op_cow,
     .encoding_name = op_encoding_name,
     .digest = op_digest,
     .check = op_check,

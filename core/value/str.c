@@ -7,13 +7,15 @@
  *     value allocates the exact size.
  * I2  Allocation comes before any modification, so a failure changes nothing.
  * I3  After any mutation other than str_replace and str_set_int, OBJECT ENCODING reports raw.
- * I4  A shared blob is never written: it is replaced or copied first. */
+ * I4  A shared blob is never written: it is replaced or copied first.
+ * I5  A frozen blob (frozen_entry.h) is preserved in pages, and is never reallocated or shortened. */
 #include "core/value/str.h"
 
 #include "core/base/copy.h"
 #include "core/value/entry_internal.h"
 
 #define STR_GROW_AHEAD_MAX ((size_t)1 << 20)
+#define STR_PAGE_BYTES     ((size_t)4096)
 
 struct bytes str_view(const struct entry *e, char scratch[NUM_INT_TEXT_MAX]) {
     enum entry_payload payload = entry_payload(e);
@@ -75,8 +77,8 @@ static struct entry *str_replace_big(struct entry *e, struct bytes value) {
     if (entry_payload(e) == ENTRY_BIG)
         big = entry__big(e);
     bool fits = big.cap >= value.len && big.cap / 2 <= value.len;
-    if (!fits || blob_is_shared(big.blob)) {         /* I4 */
-        struct blob *blob = blob_try_new(value.len); /* I2 */
+    if (!fits || blob_is_shared(big.blob) || cow_is_frozen(&big.blob->cow)) { /* I4 */
+        struct blob *blob = blob_try_new(value.len);                          /* I2 */
         if (!blob)
             return NULL;
         e = str_replace_blob(e, blob, value.len);
@@ -113,7 +115,7 @@ static size_t str_grow_ahead(size_t len) {
 static struct entry *str_move_out(struct entry *e, size_t len) {
     char scratch[NUM_INT_TEXT_MAX];
     struct bytes text = str_view(e, scratch);
-    struct blob *blob = blob_try_new(text.len > 0 ? str_grow_ahead(len) : len);
+    struct blob *blob = blob_try_new(text.len > 0 && len > text.len ? str_grow_ahead(len) : len);
     if (!blob)
         return NULL;
     if (text.len > 0)
@@ -141,14 +143,16 @@ static struct entry *str_grow(struct entry *e, size_t len) {
         return e;
     }
 
-    if (entry_payload(e) != ENTRY_BIG) {
+    struct blob *blob = str_blob(e);
+    if (!blob || blob_is_shared(blob) ||
+        (entry__big(e).cap < len && cow_is_frozen(&blob->cow))) { /* I4, I5 */
         e = str_move_out(e, len);
         if (!e)
             return NULL;
     }
     struct entry_big big = entry__big(e);
-    if (big.cap < len || blob_is_shared(big.blob)) {                                              /* I4 */
-        big.blob = blob_try_resize(big.blob, big.len, big.cap < len ? str_grow_ahead(len) : len); /* I2 */
+    if (big.cap < len) {
+        big.blob = blob_try_resize(big.blob, str_grow_ahead(len)); /* I2 */
         if (!big.blob)
             return NULL;
         big.cap = blob_capacity(big.blob);
@@ -178,12 +182,14 @@ struct entry *str_set_range(struct entry *e, size_t offset, struct bytes patch) 
     size_t len = str_len(e);
     size_t end = offset + patch.len;
     e = str_grow(e, end > len ? end : len);
-    if (e)
-        memcpy(str_text(e) + offset, patch.ptr, patch.len);
+    if (!e)
+        return NULL;
+    str_prepare_write(e, offset, patch.len);
+    memcpy(str_text(e) + offset, patch.ptr, patch.len);
     return e;
 }
 
-char *str_mutable(struct entry **e, size_t min_len, size_t *len_out) {
+char *str_extend(struct entry **e, size_t min_len, size_t *len_out) {
     size_t len = str_len(*e);
     *len_out = len;
     if (min_len > len)
@@ -194,4 +200,27 @@ char *str_mutable(struct entry **e, size_t min_len, size_t *len_out) {
     *e = grown;
     *len_out = len;
     return str_text(grown);
+}
+
+char *str_mutable(struct entry **e, size_t min_len, size_t *len_out) {
+    char *text = str_extend(e, min_len, len_out);
+    if (text)
+        str_prepare_write(*e, 0, *len_out);
+    return text;
+}
+
+static size_t str_page_bytes(struct entry_big big, size_t at) {
+    return big.len - at < STR_PAGE_BYTES ? big.len - at : STR_PAGE_BYTES;
+}
+
+void str_prepare_write(struct entry *e, size_t offset, size_t len) {
+    struct blob *blob = str_blob(e);
+    for (size_t at = offset - offset % STR_PAGE_BYTES; blob && blob->cow && at < offset + len;
+         at += STR_PAGE_BYTES)
+        cow_preserve_bytes(&blob->cow, blob->data + at, str_page_bytes(entry__big(e), at)); /* I5 */
+}
+
+struct bytes str_frozen_page(const struct entry *e, const struct cow *cow, size_t at) {
+    dcheck(at % STR_PAGE_BYTES == 0);
+    return bytes_of(cow_read(cow, entry__big(e).blob->data + at), str_page_bytes(entry__big(e), at));
 }

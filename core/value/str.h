@@ -39,3 +39,10 @@ struct entry *str_set_range(struct entry *e, size_t offset, struct bytes patch) 
 /* Returns the value as writable bytes, zero-padded to at least `min_len`, for bit operations. Updates *e and sets
  * *len_out to the length. When out of memory, returns NULL and leaves the entry unchanged. */
 char *str_mutable(struct entry **e, size_t min_len, size_t *len_out);
+
+/* Like str_mutable, for a few writes to a long value. Call str_prepare_write for each range before writing it. */
+char *str_extend(struct entry **e, size_t min_len, size_t *len_out);
+void str_prepare_write(struct entry *e, size_t offset, size_t len);
+
+/* The next few KiB of a frozen string (frozen_entry.h). `at` is 0 or the end of the previous page. */
+struct bytes str_frozen_page(const struct entry *e, const struct cow *cow, size_t at);

@@ -29,14 +29,25 @@ struct stream *stream_new(void) {
     struct stream *s = mem_zalloc(sizeof(*s));
     s->bytes = mem_usable(s); /* I4 */
     ordset_init(&s->log, &node_type, &s->bytes);
+    ordset_use_cow(&s->log, &s->cow);
     stream_groups_init(s);
     return s;
 }
 
 /* ---- nodes ---- */
 
+/* Prepares a node for a change and returns the usable size of its listpack. Call node_put afterwards. */
+static size_t node_edit(struct stream *s, const struct stream_node *node) {
+    if (UNLIKELY(s->cow != NULL)) {
+        ordset_preserve_item(&s->log, &node->first);
+        cow_preserve(&s->cow, node->lp);
+    }
+    return mem_usable(node->lp);
+}
+
 /* Stores a node's new listpack. `before` is the usable size of the old one. */
 static void node_put(struct stream *s, struct stream_node *node, unsigned char *lp, size_t before) {
+    cow_note_new(&s->cow, lp);
     node->lp = lp;
     s->bytes += mem_usable(lp) - before; /* I4 */
 }
@@ -44,12 +55,13 @@ static void node_put(struct stream *s, struct stream_node *node, unsigned char *
 static void node_remove(struct stream *s, const struct stream_node *node) {
     struct stream_id first = node->first;
     s->bytes -= mem_usable(node->lp); /* I4 */
-    listpack_free(node->lp);
+    cow_free(&s->cow, node->lp);
     ordset_remove(&s->log, &first, NULL);
 }
 
 void stream_put_node(struct stream *s, struct stream_id first, unsigned char *lp, uint64_t live) {
     struct stream_node node = {first, lp};
+    cow_note_new(&s->cow, lp);
     ordset_add(&s->log, &node, &node);
     s->bytes += mem_usable(lp); /* I4 */
     s->length += live;          /* I1 */
@@ -103,13 +115,13 @@ enum stream_append stream_append(struct stream *s, struct stream_id id, const st
     struct stream_node *node = ordset_last(&s->log);
     if (node == NULL || !node_has_room(node->lp, bytes, limits)) {
         if (node != NULL) {
-            size_t before = mem_usable(node->lp);
+            size_t before = node_edit(s, node);
             node_put(s, node, listpack_shrink(node->lp), before);
         }
         stream_put_node(s, id, stream_node_new(pairs, pair_count), 0);
         node = ordset_last(&s->log);
     }
-    size_t before = mem_usable(node->lp);
+    size_t before = node_edit(s, node);
     node_put(s, node, stream_node_append(node->lp, node->first, id, pairs, pair_count), before);
     s->length++; /* I1 */
     s->entries_added++;
@@ -132,7 +144,7 @@ bool stream_delete(struct stream *s, struct stream_id id) {
     if (head.live == 1) {
         node_remove(s, node); /* I1 */
     } else {
-        size_t before = mem_usable(node->lp);
+        size_t before = node_edit(s, node);
         unsigned char *flags = (unsigned char *)it.flags;
         unsigned char *lp = stream_node_mark_deleted(node->lp, &flags);
         node_put(s, node, stream_node_set_counts(lp, head.live - 1, head.deleted + 1), before);
@@ -175,7 +187,7 @@ static struct stream_id node_last_id(const struct stream_node *node) {
 /* Marks the node's trimmed entries as deleted and returns how many. Removes the node if no live entry remains. */
 static uint64_t trim_node(struct stream *s, struct stream_node *node, const struct stream_trim *how) {
     struct stream_node_head head;
-    size_t before = mem_usable(node->lp);
+    size_t before = node_edit(s, node);
     unsigned char *lp = node->lp;
     stream_node_head(lp, &head);
     size_t live = head.live;

@@ -32,6 +32,7 @@ _Static_assert(offsetof(struct stream_consumer, name) == 0, "the name is the ord
 
 void stream_groups_init(struct stream *s) {
     ordset_init(&s->groups, &named_type, &s->bytes);
+    ordset_use_cow(&s->groups, &s->cow);
 }
 
 struct stream_group *stream_group_at(const void *item) {
@@ -48,7 +49,11 @@ struct stream_consumer *stream_consumer_at(const void *item) {
 
 struct stream_group *stream_find_group(const struct stream *s, struct bytes name) {
     void *item = ordset_find(&s->groups, &name);
-    return item == NULL ? NULL : stream_group_at(item);
+    if (item == NULL)
+        return NULL;
+    struct stream_group *g = stream_group_at(item);
+    cow_preserve(g->cow, g);
+    return g;
 }
 
 struct stream_group *stream_add_group(struct stream *s, struct bytes name, struct stream_id last_id,
@@ -63,6 +68,9 @@ struct stream_group *stream_add_group(struct stream *s, struct bytes name, struc
     ordset_init(&g->pel, &pending_type, &s->bytes);
     ordset_init(&g->consumers, &named_type, &s->bytes);
     ordset_init(&g->by_time, &delivery_type, &s->bytes);
+    g->cow = &s->cow;
+    ordset_use_cow(&g->pel, g->cow);
+    ordset_use_cow(&g->consumers, g->cow);
     ordset_add(&s->groups, &g->name, &g);
     return g;
 }
@@ -72,6 +80,7 @@ static bool group_free_step(struct stream *s, struct stream_group *g, size_t *ef
     struct stream_consumer *c;
     while (g->consumers.count > 0) {
         c = stream_consumer_at(ordset_last(&g->consumers));
+        cow_preserve(g->cow, c);
         while (*effort > 0 && !ordset_clear_step(&c->pel, 1))
             --*effort;
         if (c->pel.count > 0 || *effort == 0)
@@ -139,7 +148,9 @@ int64_t stream_group_lag(const struct stream *s, const struct stream_group *g) {
 
 struct stream_consumer *stream_find_consumer(const struct stream_group *g, struct bytes name) {
     void *item = ordset_find(&g->consumers, &name);
-    return item == NULL ? NULL : stream_consumer_at(item);
+    struct stream_consumer *c = item == NULL ? NULL : stream_consumer_at(item);
+    cow_preserve(g->cow, c);
+    return c;
 }
 
 struct stream_consumer *stream_add_consumer(struct stream *s, struct stream_group *g, struct bytes name,
@@ -152,6 +163,7 @@ struct stream_consumer *stream_add_consumer(struct stream *s, struct stream_grou
     c->seen_ms = now_ms;
     c->active_ms = STREAM_NEVER_ACTIVE;
     ordset_init(&c->pel, &id_type, &s->bytes);
+    ordset_use_cow(&c->pel, g->cow);
     ordset_add(&g->consumers, &c->name, &c);
     return c;
 }
@@ -182,6 +194,7 @@ static struct stream_delivery delivery_of(const struct stream_pending *p) {
 
 /* Removes the message from every index except the group's PEL. */
 static void detach(struct stream_group *g, const struct stream_pending *p) {
+    cow_preserve(g->cow, p->consumer);
     if (p->consumer != NULL)
         ordset_remove(&p->consumer->pel, &p->id, NULL); /* I1 */
     else
@@ -197,6 +210,8 @@ void stream_set_pending(struct stream_group *g, struct stream_id id, struct stre
     struct stream_pending now = {id, delivery_ms, deliveries, c, g->next_serial++};
     struct stream_pending *p = g->pel.count == 0 ? NULL : ordset_find(&g->pel, &id);
     bool has_id = p != NULL && p->consumer == c && c != NULL;
+    if (p != NULL)
+        ordset_preserve_item(&g->pel, &id);
     if (p == NULL) {
         ordset_add(&g->pel, &now, &now);
     } else if (has_id && !g->has_by_time) {
@@ -218,6 +233,7 @@ void stream_set_pending(struct stream_group *g, struct stream_id id, struct stre
 
 bool stream_ack(struct stream_group *g, struct stream_id id) {
     struct stream_pending p;
+    cow_preserve(g->cow, g);
     if (!ordset_remove(&g->pel, &id, &p))
         return false;
     detach(g, &p);

@@ -7,7 +7,8 @@
  * XREADGROUP CLAIM needs pending messages by delivery time, with released ones first in release order. That index is
  * built on first use and maintained afterwards.
  *
- * Any change to a PEL invalidates pointers to its messages. Groups and consumers never move. Times are Unix
+ * Any change to a PEL invalidates pointers to its messages. Groups and consumers never move. Change their fields only
+ * through pointers from the find and add functions, which preserve them for a snapshot. Times are Unix
  * milliseconds. Not thread-safe. */
 #pragma once
 
@@ -54,6 +55,7 @@ struct stream_group {
     bool has_by_time;
     uint64_t next_serial;
     size_t released_count;
+    struct cow **cow; /* the stream's slot */
     char name_text[];
 };
 

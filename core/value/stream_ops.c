@@ -15,6 +15,8 @@ static bool stream_free_step(void *object, uint8_t encoding, size_t effort_max) 
     struct stream *s = object;
     struct stream_node node;
     (void)encoding;
+    if (cow_abandon(&s->cow))
+        return true;
     for (size_t i = 0; i < effort_max && ordset_pop_last(&s->log, &node); i++)
         listpack_free(node.lp);
     if (s->log.count > 0 || !stream_groups_free_step(s, effort_max) || !stream_idmp_free_step(s, &effort_max))
@@ -94,6 +96,11 @@ static void ops_check(const void *object, uint8_t encoding) {
     stream_check(object);
 }
 
+static struct cow **ops_cow(void *object, uint8_t encoding) {
+    (void)encoding;
+    return &((struct stream *)object)->cow;
+}
+
 const struct value_ops stream_value_ops = {
     .free = ops_free,
     .free_step = stream_free_step,
@@ -101,6 +108,7 @@ const struct value_ops stream_value_ops = {
     .free_effort = ops_free_effort,
     .defrag = stream_defrag,
     .dup = ops_dup,
+    .cow = ops_cow,
     .encoding_name = ops_encoding_name,
     .digest = ops_digest,
     .check = ops_check,

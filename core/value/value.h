@@ -9,6 +9,7 @@
 
 #include "core/base/bytes.h"
 
+struct cow;
 struct digest;
 struct mem_defrag;
 
@@ -70,6 +71,9 @@ struct value_ops {
 
     /* Returns a deep copy with the same encoding. */
     void *(*dup)(const void *object, uint8_t encoding);
+
+    /* The object's copy-on-write slot (core/ds/cow.h); NULL for an encoding that is a single block. */
+    struct cow **(*cow)(void *object, uint8_t encoding);
 
     /* The name reported by OBJECT ENCODING. */
     const char *(*encoding_name)(const void *object, uint8_t encoding);

@@ -430,6 +430,10 @@ static bool ops_defrag(void **object, uint8_t encoding, struct value_cursor *cur
     return true;
 }
 
+static struct cow **ops_cow(void *object, uint8_t encoding) {
+    return encoding == ZSET_INDEX ? &((struct zset_index *)object)->tree.cow : NULL;
+}
+
 const struct value_ops zset_ops = {
     .free = ops_free,
     .free_step = ops_free_step,
@@ -438,6 +442,7 @@ const struct value_ops zset_ops = {
     .prefetch = ops_prefetch,
     .defrag = ops_defrag,
     .dup = ops_dup,
+    .cow = ops_cow,
     .encoding_name = ops_encoding_name,
     .digest = ops_digest,
     .check = ops_check,

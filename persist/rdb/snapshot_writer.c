@@ -4,8 +4,7 @@
  * be buffered whole in one block or have a known length before it is written. The encoded length is not known in
  * advance, so a large value is serialized twice: once to measure it, and once to write it in chunks to a reserved
  * range.
- *   I1  Both passes produce the same bytes: the access metadata and step size are fixed per record, and a command
- *       that changes the value completes the record first.
+ *   I1  Both passes produce the same bytes: the value is frozen, and the access metadata and step size are fixed.
  *   I2  A block being filled holds complete records, except for the stream's current one, which the checksum does
  *       not cover yet.
  *
@@ -32,6 +31,9 @@ enum {
     SUM_BYTES = 16 * 1024,      /* minimum bytes per checksum update */
     UNCOMPRESSED_BYTES_MAX =
         8 << 20, /* below this backlog, entries that a client waits for are saved uncompressed */
+    FREEZE_OBJECT_BYTES = 64 << 10, /* smaller values take at most about 100 microseconds to serialize */
+    FREEZE_STRING_BYTES = 256 << 10,
+    FREE_EFFORT = 512, /* allocations per step */
     IN_FLIGHT_MAX = 4,
     SYNC_EVERY_BYTES = 32 << 20,
     SPARE_MAX = 4,
@@ -47,6 +49,12 @@ struct snapshot_block {
     uint64_t crc;
     uint64_t offset; /* or NO_OFFSET */
     bool is_scan_chunk;
+};
+
+struct snapshot_frozen {
+    struct link link;
+    struct rdb_frozen rdb;
+    int db;
 };
 
 #define NO_OFFSET UINT64_MAX
@@ -70,8 +78,9 @@ static void fill_reset(struct snapshot_buffer *fill) {
 void snapshot_writer_init(struct snapshot_writer *w, const struct snapshot_writer_options *options) {
     *w = (struct snapshot_writer){.options = *options, .version = RDB_VERSION_COMMON};
     fill_reset(&w->scan.fill);
-    fill_reset(&w->urgent.fill);
     fill_reset(&w->early);
+    link_init_head(&w->frozen);
+    link_init_head(&w->garbage);
     link_init_head(&w->ready);
     link_init_head(&w->spare);
 }
@@ -88,10 +97,11 @@ static void free_blocks(struct link *list) {
 
 void snapshot_writer_deinit(struct snapshot_writer *w) {
     must(w->in_flight == 0);
-    free_blocks(&w->ready);
+    snapshot_writer_drop(w);
+    while (snapshot_writer_has_frozen(w))
+        snapshot_writer_step(w);
     free_blocks(&w->spare);
     buf_deinit(&w->scan.fill.buf);
-    buf_deinit(&w->urgent.fill.buf);
     buf_deinit(&w->early.buf);
 }
 
@@ -152,7 +162,10 @@ static void begin_record(struct snapshot_writer *w, struct snapshot_buffer *fill
     if (fill->db != record->db)
         rdb_file_put_db(&rdb, record->db);
     fill->db = record->db;
-    rdb_saver_begin(&record->saver, record->entry, w->options.target);
+    if (record->frozen != NULL)
+        rdb_saver_begin_frozen(&record->saver, record->frozen);
+    else
+        rdb_saver_begin(&record->saver, record->entry, w->options.target);
     rdb_file_put_head(&rdb, &record->saver, record->access);
     unsigned version = rdb_version_of(record->saver.type);
     if (version > w->version && version != RDB_VERSION_VALKEY) /* the user of that target sets the version */
@@ -187,28 +200,32 @@ void snapshot_writer_put_resizedb(struct snapshot_writer *w, int db, uint64_t ke
     w->scan.fill.db = db;
 }
 
-void snapshot_writer_begin(struct snapshot_stream *stream, struct snapshot_writer *w, int db,
-                           const struct entry *e) {
-    struct snapshot_record *record = &stream->record;
-    must(record->entry == NULL);
+static void open_record(struct snapshot_writer *w, struct snapshot_record *record, int db,
+                        const struct entry *e) {
     record->entry = e;
+    record->frozen = NULL;
     record->db = db;
-    record->stage = RECORD_BUFFERING;
     record->is_compressing = should_compress(w);
     record->tried = record->packed = 0;
     record->access = access_of(&w->options.access, e);
-    record->begin = stream->fill.buf.len;
-    begin_record(w, &stream->fill, record);
 }
+
+/* Ends a record that is wholly in the block. */
+static void end_buffered_record(struct snapshot_writer *w, struct snapshot_buffer *fill,
+                                struct snapshot_record *record) {
+    end_record(w, record);
+    fill_sum(w, fill, fill->buf.len, SUM_BYTES);
+    if (fill->buf.len >= BLOCK_BYTES)
+        fill_seal(w, fill, NO_OFFSET);
+}
+
+/* ---- frozen entries ---- */
 
 /* Serializes into the current block; switches to two passes if the record grows too large. */
 static bool try_step(struct snapshot_writer *w, struct snapshot_buffer *fill,
                      struct snapshot_record *record) {
     if (step_record(fill, record)) {
-        end_record(w, record);
-        fill_sum(w, fill, fill->buf.len, SUM_BYTES);
-        if (fill->buf.len >= BLOCK_BYTES)
-            fill_seal(w, fill, NO_OFFSET);
+        end_buffered_record(w, fill, record);
         return true;
     }
     if (fill->buf.len - record->begin <= RECORD_BYTES_MAX)
@@ -254,7 +271,7 @@ static bool write_step(struct snapshot_writer *w, struct snapshot_buffer *fill,
     return true;
 }
 
-bool snapshot_writer_step(struct snapshot_stream *stream, struct snapshot_writer *w) {
+static bool stream_step(struct snapshot_stream *stream, struct snapshot_writer *w) {
     switch (stream->record.stage) {
     case RECORD_BUFFERING: return try_step(w, &stream->fill, &stream->record);
     case RECORD_MEASURING: return measure_step(w, &stream->fill, &stream->record);
@@ -263,38 +280,74 @@ bool snapshot_writer_step(struct snapshot_stream *stream, struct snapshot_writer
     return true;
 }
 
-/* Completes the stream's record and returns true if it is for entry `e`. */
-static bool complete(struct snapshot_stream *stream, struct snapshot_writer *w, const struct entry *e) {
-    if (stream->record.entry != e)
-        return false;
-    while (!snapshot_writer_step(stream, w)) {
+static void retire_first_frozen(struct snapshot_writer *w) {
+    struct snapshot_frozen *frozen = CONTAINER_OF(link_pop_front(&w->frozen), struct snapshot_frozen, link);
+    buf_deinit(&frozen->rdb.tail);
+    w->cow_bytes += frozen_entry_finish(&frozen->rdb.value);
+    link_push_back(&w->garbage, &frozen->link);
+}
+
+void snapshot_writer_step(struct snapshot_writer *w) {
+    if (!link_is_empty(&w->garbage)) {
+        struct snapshot_frozen *done = CONTAINER_OF(w->garbage.next, struct snapshot_frozen, link);
+        if (frozen_entry_free_step(&done->rdb.value, FREE_EFFORT)) {
+            link_remove(&done->link);
+            mem_free(done);
+        }
+        return;
     }
+    struct snapshot_record *record = &w->scan.record;
+    if (record->entry == NULL) {
+        const struct snapshot_frozen *next = CONTAINER_OF(w->frozen.next, struct snapshot_frozen, link);
+        open_record(w, record, next->db, next->rdb.value.entry);
+        record->frozen = &next->rdb;
+        record->stage = RECORD_BUFFERING;
+        record->begin = w->scan.fill.buf.len;
+        begin_record(w, &w->scan.fill, record);
+    }
+    if (stream_step(&w->scan, w))
+        retire_first_frozen(w);
+}
+
+static bool try_freeze(struct snapshot_writer *w, int db, const struct entry *e) {
+    struct rdb_frozen rdb;
+    size_t bytes_min = entry_type(e) == VALUE_STRING ? FREEZE_STRING_BYTES : FREEZE_OBJECT_BYTES;
+    if (LIKELY(entry_external_bytes(e) < bytes_min) || !rdb_freeze(&rdb, e, w->options.target))
+        return false;
+    struct snapshot_frozen *frozen = mem_alloc(sizeof *frozen);
+    *frozen = (struct snapshot_frozen){.rdb = rdb, .db = db};
+    link_push_back(&w->frozen, &frozen->link);
     return true;
 }
 
-void snapshot_writer_save(struct snapshot_writer *w, int db, const struct entry *e) {
-    if (complete(&w->scan, w, e) || complete(&w->urgent, w, e))
+/* ---- entries ---- */
+
+static void put_entry(struct snapshot_writer *w, struct snapshot_buffer *fill, int db,
+                      const struct entry *e) {
+    if (try_freeze(w, db, e))
         return;
-    struct snapshot_buffer *fill = &w->early;
-    struct snapshot_record record = {
-        .entry = e,
-        .db = db,
-        .access = access_of(&w->options.access, e),
-        .is_compressing = w->buffered_bytes > UNCOMPRESSED_BYTES_MAX && should_compress(w),
-    };
+    struct snapshot_record record;
+    open_record(w, &record, db, e);
+    if (fill == &w->early && w->buffered_bytes <= UNCOMPRESSED_BYTES_MAX)
+        record.is_compressing = false;
     begin_record(w, fill, &record);
     while (!step_record(fill, &record)) {
     }
-    end_record(w, &record);
-    fill_sum(w, fill, fill->buf.len, SUM_BYTES);
-    if (fill->buf.len >= BLOCK_BYTES)
-        fill_seal(w, fill, NO_OFFSET);
+    end_buffered_record(w, fill, &record);
+}
+
+void snapshot_writer_save(struct snapshot_writer *w, int db, const struct entry *e) {
+    put_entry(w, &w->early, db, e);
+}
+
+void snapshot_writer_scan(struct snapshot_writer *w, int db, const struct entry *e) {
+    must(w->scan.record.entry == NULL);
+    put_entry(w, &w->scan.fill, db, e);
 }
 
 void snapshot_writer_finish(struct snapshot_writer *w) {
-    must(w->scan.record.entry == NULL && w->urgent.record.entry == NULL);
+    must(!snapshot_writer_has_frozen(w));
     fill_seal(w, &w->scan.fill, NO_OFFSET);
-    fill_seal(w, &w->urgent.fill, NO_OFFSET);
     fill_seal(w, &w->early, NO_OFFSET);
 }
 
@@ -375,9 +428,10 @@ void snapshot_writer_drop(struct snapshot_writer *w) {
     for (struct link *node = w->ready.next; node != &w->ready; node = node->next)
         w->buffered_bytes -= CONTAINER_OF(node, struct snapshot_block, link)->data.len;
     free_blocks(&w->ready);
-    w->scan.record.entry = w->urgent.record.entry = NULL;
-    w->scan.fill.buf.len = w->urgent.fill.buf.len = w->early.buf.len = 0;
+    w->scan.record.entry = NULL;
+    while (!link_is_empty(&w->frozen))
+        retire_first_frozen(w);
+    w->scan.fill.buf.len = w->early.buf.len = 0;
     fill_reset(&w->scan.fill);
-    fill_reset(&w->urgent.fill);
     fill_reset(&w->early);
 }

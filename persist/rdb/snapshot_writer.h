@@ -3,9 +3,8 @@
  * Several writers fill one file in parallel (core/rdb/rdb_file_writer.h). Each block starts with SELECTDB and
  * reserves its file range when it is complete. Block checksums combine into the file checksum in any order.
  *
- * An entry is saved either incrementally, so that a large value does not stall the shard, or all at once when it is
- * about to change. There are two incremental streams, so that an entry a client is waiting for can overtake the
- * keyspace scan.
+ * A small entry is serialized at once. A large one is frozen (core/value/frozen_entry.h) and serialized in steps. In
+ * both cases the caller may change or free the entry immediately.
  *
  * No call blocks on I/O: complete blocks stay in memory until snapshot_writer_submit writes them. Thread: the holder
  * of the shard's baton; snapshot_writer_submit only on the shard's own thread. */
@@ -39,9 +38,10 @@ struct snapshot_buffer {
     uint64_t crc;
 };
 
-/* The entry that a stream is serializing. */
+/* An entry that is being serialized. */
 struct snapshot_record {
-    const struct entry *entry; /* NULL: none */
+    const struct entry *entry;       /* NULL: none */
+    const struct rdb_frozen *frozen; /* that `entry` belongs to, or NULL */
     int db;
     enum { RECORD_BUFFERING, RECORD_MEASURING, RECORD_WRITING } stage;
     bool is_compressing;
@@ -53,7 +53,7 @@ struct snapshot_record {
     uint64_t next;  /* RECORD_WRITING: file offset of the next chunk */
 };
 
-/* Serializes entries incrementally, one at a time. */
+/* The scan's block, and the frozen entry that is being serialized into it. */
 struct snapshot_stream {
     struct snapshot_buffer fill;
     struct snapshot_record record;
@@ -62,7 +62,9 @@ struct snapshot_stream {
 struct snapshot_writer {
     struct snapshot_writer_options options;
     struct snapshot_stream scan;
-    struct snapshot_stream urgent;
+    struct link frozen;           /* entries to be serialized, starting with that of `scan` */
+    struct link garbage;          /* frozen entries to be freed */
+    size_t cow_bytes;             /* total memory that copy-on-write has needed */
     struct snapshot_buffer early; /* entries saved because they are about to change */
     struct link ready;            /* complete blocks not yet submitted */
     struct link spare;            /* empty blocks for reuse */
@@ -89,15 +91,24 @@ void snapshot_writer_deinit(struct snapshot_writer *w);
 /* Writes a RESIZEDB hint; the counts cover all writers. Call before the first entry. */
 void snapshot_writer_put_resizedb(struct snapshot_writer *w, int db, uint64_t keys, uint64_t expiring);
 
-/* Saves a whole entry that is about to change. If a stream is serializing it, completes that record. */
+/* Saves an entry that is about to change. */
 void snapshot_writer_save(struct snapshot_writer *w, int db, const struct entry *e);
 
-/* Starts an entry on an idle stream. Call snapshot_writer_step until it returns true; a step takes tens of
- * microseconds for any value size. Until then the entry must not change or move, unless snapshot_writer_save is
- * called first. */
-void snapshot_writer_begin(struct snapshot_stream *stream, struct snapshot_writer *w, int db,
-                           const struct entry *e);
-bool snapshot_writer_step(struct snapshot_stream *stream, struct snapshot_writer *w);
+/* Saves an entry that the scan has reached. Requires !snapshot_writer_has_frozen. */
+void snapshot_writer_scan(struct snapshot_writer *w, int db, const struct entry *e);
+
+/* True while snapshot_writer_step has work. */
+static inline bool snapshot_writer_has_frozen(const struct snapshot_writer *w) {
+    return !link_is_empty(&w->frozen) || !link_is_empty(&w->garbage);
+}
+
+/* True if frozen entries are waiting behind the current one. */
+static inline bool snapshot_writer_is_behind(const struct snapshot_writer *w) {
+    return w->frozen.next != w->frozen.prev;
+}
+
+/* Serializes or frees a part of a frozen entry, in tens of microseconds. */
+void snapshot_writer_step(struct snapshot_writer *w);
 
 /* Seals the partly filled blocks after the last entry. */
 void snapshot_writer_finish(struct snapshot_writer *w);
@@ -118,9 +129,9 @@ static inline bool snapshot_writer_must_continue(const struct snapshot_writer *w
     return w->scan.record.entry != NULL && w->scan.record.stage == RECORD_WRITING && w->scan_chunks == 0;
 }
 
-/* Bytes in memory. */
+/* Serialized bytes in memory. */
 static inline size_t snapshot_writer_memory(const struct snapshot_writer *w) {
-    return w->buffered_bytes + w->scan.fill.buf.len + w->urgent.fill.buf.len + w->early.buf.len;
+    return w->buffered_bytes + w->scan.fill.buf.len + w->early.buf.len;
 }
 
 /* Order-independent checksums. `crc` is the CRC64 of one block and `end` its end offset. XOR the results for blocks

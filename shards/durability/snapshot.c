@@ -7,14 +7,11 @@
  *
  * Pacing. An idle shard runs slices back to back. If it has run commands since the last slice, the scan pauses for
  * BUSY_PAUSE_SLICES slice lengths, and the shard may sleep. Saving entries that are about to change is not paced:
- * that work is proportional to the writes. */
+ * that work is proportional to the writes. Nor is the scan while frozen values queue up, because they hold memory. */
 #include "shards/durability/snapshot.h"
 
-#include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "shards/durability/aof_state.h"
-#include "shards/request/exec_batch.h"
-#include "shards/request/key_list.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
@@ -22,7 +19,7 @@
 enum {
     BUSY_PAUSE_SLICES = 9,            /* the scan gets a tenth of a busy shard's time */
     CLOCK_CHECK_ENTRIES = 16,         /* entries between clock reads */
-    LARGE_BYTES = 256 << 10,          /* from this size, a value about to change is saved in slices */
+    CLOCK_CHECK_BYTES = 2048,         /* of a value count as one more entry */
     SCAN_BACKLOG_BYTES_MAX = 2 << 20, /* the scan waits for the disk at this backlog */
     DELAY_POLL_NS = 10000000,         /* how often a delayed scan checks for cancellation */
 };
@@ -32,10 +29,6 @@ enum {
 void snapshot_fail(struct snapshot *s, enum err why) {
     int none = ERR_OK;
     atomic_compare_exchange_strong(&s->fault, &none, (int)why);
-}
-
-static struct snapshot_part *part_of(struct shard *shard) {
-    return CONTAINER_OF(shard->engine.snapshot, struct snapshot_part, scan);
 }
 
 static bool has_failed(const struct snapshot *s) {
@@ -94,15 +87,7 @@ static void part_save(void *ctx, int db, struct entry *e) {
     part_check_memory(part);
 }
 
-/* ---- large values about to change ---- */
-
-struct snapshot_large_key {
-    struct link link;
-    struct lock_waiter waiter;
-    struct keyspace *ks;
-    struct entry *entry; /* stays valid while its key is locked */
-    int db;
-};
+/* ---- the scan ---- */
 
 /* Reschedules the task if it is waiting for I/O. */
 static void part_wake(struct snapshot_part *part) {
@@ -111,93 +96,6 @@ static void part_wake(struct snapshot_part *part) {
     part->is_asleep = false;
     task_add(part->shard, &part->task);
 }
-
-static void large_key_on_locked(struct shard *shard, struct lock_waiter *waiter) {
-    struct snapshot_part *part = part_of(shard);
-    link_push_back(&part->large_keys, &CONTAINER_OF(waiter, struct snapshot_large_key, waiter)->link);
-    part_wake(part);
-    if (part->is_paused) {
-        link_remove(&part->task.link); /* from the delayed list or, if already due, the run queue */
-        part->is_paused = false;
-        task_add(shard, &part->task);
-    }
-}
-
-void snapshot_protect_key(struct shard *shard, int db, struct bytes key, uint64_t hash) {
-    bool has_db = db >= 0 && db < shard->engine.db_count; /* COPY may name an invalid database */
-    struct keyspace *ks = has_db ? engine_find_db(&shard->engine, db) : NULL;
-    struct entry *e = ks == NULL ? NULL : keyspace_find(ks, key, hash);
-    if (LIKELY(e == NULL || !keyspace_snapshot_is_pending(ks, e) || entry_bytes(e) < LARGE_BYTES) ||
-        key_locks_is_locked(&shard->locks, hash))
-        return;
-    struct snapshot_large_key *large_key = mem_zalloc(sizeof *large_key);
-    large_key->ks = ks;
-    large_key->entry = e;
-    large_key->db = engine_snapshot_db(shard->engine.snapshot, ks);
-    large_key->waiter.on_ready = large_key_on_locked;
-    key_locks_enter(&shard->locks, &large_key->waiter, &hash, 1, shard->engine.now_ms);
-    key_locks_run_ready(shard, &shard->locks);
-}
-
-static void protect_list(struct shard *shard, const struct key_list *keys) {
-    for (unsigned i = 0; i < keys->count; i++) {
-        const struct key_ref *key = &keys->items[i];
-        snapshot_protect_key(shard, key->db, key->name, keyhash_hash(key->name, shard->engine.hash_seed));
-    }
-}
-
-void snapshot_protect(struct shard *shard, const struct request *r) {
-    struct key_list keys;
-    if (r->command->id == COMMAND_EXEC) {
-        const struct exec_batch *batch = exec_batch_of(r->argc, r->argv);
-        if (batch->flags & CMD_WRITE)
-            protect_list(shard, &batch->keys);
-        return;
-    }
-    if (!(r->command->flags & CMD_WRITE) || r->command->keyspec_count == 0)
-        return;
-    key_list_init(&keys);
-    key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
-    protect_list(shard, &keys);
-    key_list_deinit(&keys);
-}
-
-/* Unlocks the key after its value was saved or the snapshot was aborted. */
-static void large_key_unlock(struct snapshot_part *part, struct snapshot_large_key *large_key) {
-    link_remove(&large_key->link);
-    key_locks_leave(&part->shard->locks, &large_key->waiter);
-    mem_free(large_key);
-    key_locks_run_ready(part->shard, &part->shard->locks);
-}
-
-/* Returns true once the value is saved. The scan may already be serializing it. */
-static bool large_key_step(struct snapshot_part *part, struct snapshot_large_key *large_key) {
-    struct snapshot_writer *w = &part->writer;
-    struct snapshot_stream *stream = w->scan.record.entry == large_key->entry ? &w->scan : &w->urgent;
-    if (!keyspace_snapshot_is_pending(large_key->ks, large_key->entry))
-        return true;
-    if (stream->record.entry == NULL)
-        snapshot_writer_begin(stream, w, large_key->db, large_key->entry);
-    if (!snapshot_writer_step(stream, w))
-        return false;
-    keyspace_snapshot_mark_saved(large_key->ks, large_key->entry);
-    return true;
-}
-
-/* Returns false if the slice ended with work left. */
-static bool part_save_large_keys(struct snapshot_part *part) {
-    while (!link_is_empty(&part->large_keys)) {
-        struct snapshot_large_key *large_key =
-            CONTAINER_OF(part->large_keys.next, struct snapshot_large_key, link);
-        if (large_key_step(part, large_key))
-            large_key_unlock(part, large_key);
-        else if (io_fresh_ns(part->shard->io) >= part->deadline_ns)
-            return false;
-    }
-    return true;
-}
-
-/* ---- the scan ---- */
 
 static bool may_scan(const struct snapshot_writer *w) {
     return snapshot_writer_memory(w) < SCAN_BACKLOG_BYTES_MAX || snapshot_writer_must_continue(w);
@@ -213,9 +111,10 @@ static bool part_must_yield(struct snapshot_part *part) {
 static enum keyspace_snapshot_action part_visit(void *ctx, int db, struct entry *e) {
     struct snapshot_part *part = ctx;
     struct snapshot_writer *w = &part->writer;
-    snapshot_writer_begin(&w->scan, w, db, e);
-    if (!snapshot_writer_step(&w->scan, w))
-        return KEYSPACE_SNAPSHOT_LATER;
+    snapshot_writer_scan(w, db, e);
+    if (snapshot_writer_has_frozen(w))
+        return KEYSPACE_SNAPSHOT_PAUSE;
+    part->entries_since_clock += (unsigned)(entry_external_bytes(e) / CLOCK_CHECK_BYTES);
     return part_must_yield(part) ? KEYSPACE_SNAPSHOT_PAUSE : KEYSPACE_SNAPSHOT_SAVED;
 }
 
@@ -223,11 +122,10 @@ static enum keyspace_snapshot_action part_visit(void *ctx, int db, struct entry 
 static void part_scan(struct snapshot_part *part) {
     struct snapshot_writer *w = &part->writer;
     do {
-        const struct entry *large = w->scan.record.entry;
-        if (large == NULL)
+        if (snapshot_writer_has_frozen(w))
+            snapshot_writer_step(w);
+        else
             part->is_scan_done = engine_snapshot_step(&part->scan);
-        else if (snapshot_writer_step(&w->scan, w))
-            engine_snapshot_mark_saved(&part->scan, (struct entry *)(uintptr_t)large);
         part->entries_since_clock = CLOCK_CHECK_ENTRIES;
     } while (!part->is_scan_done && !part_must_yield(part));
     if (part->is_scan_done)
@@ -239,8 +137,6 @@ static void part_abort(struct snapshot_part *part) {
         engine_snapshot_cancel(&part->scan);
     snapshot_writer_drop(&part->writer);
     part_check_memory(part);
-    while (!link_is_empty(&part->large_keys))
-        large_key_unlock(part, CONTAINER_OF(part->large_keys.next, struct snapshot_large_key, link));
 }
 
 /* Returns true if more work is ready. */
@@ -251,8 +147,6 @@ static bool part_run_slice(struct snapshot_part *part) {
         part_check_memory(part);
     if (has_failed(s))
         part_abort(part);
-    if (!part_save_large_keys(part))
-        return true;
     if (!part->is_scan_done && may_scan(w))
         part_scan(part);
     if (s->version_max != 0 && w->version > s->version_max)
@@ -270,7 +164,8 @@ static bool part_run_slice(struct snapshot_part *part) {
 static void part_end(struct snapshot_part *part) {
     struct shard *shard = part->shard;
     part_check_memory(part);
-    atomic_fetch_add_explicit(&part->snapshot->peak_bytes, part->peak_bytes, memory_order_relaxed);
+    atomic_fetch_add_explicit(&part->snapshot->peak_bytes, part->peak_bytes + part->writer.cow_bytes,
+                              memory_order_relaxed);
     part->message.run = part_on_done;
     shard_send(shard, 0, &part->message);
 }
@@ -291,11 +186,9 @@ static void part_delay(struct snapshot_part *part, uint64_t keys) {
 
 /* Returns the start time of the next slice. The scan pauses if the shard has run commands since the last one. */
 static int64_t part_next_ns(const struct snapshot_part *part, int64_t now_ns) {
-    if (!link_is_empty(&part->large_keys))
-        return now_ns;
     if (part_is_delayed(part, now_ns))
         return now_ns + DELAY_POLL_NS;
-    if (part->shard->engine.stats.commands == part->commands)
+    if (part->shard->engine.stats.commands == part->commands || snapshot_writer_is_behind(&part->writer))
         return now_ns;
     return part->slice_end_ns + (int64_t)TASK_SLICE_NS * BUSY_PAUSE_SLICES;
 }
@@ -304,11 +197,9 @@ static bool part_step(struct shard *shard, struct task *task, int64_t deadline_n
     struct snapshot_part *part = CONTAINER_OF(task, struct snapshot_part, task);
     int64_t now_ns = deadline_ns - TASK_SLICE_NS, next_ns = part_next_ns(part, now_ns);
     if (next_ns > now_ns) {
-        part->is_paused = true;
         task_add_delayed(shard, task, next_ns);
         return false;
     }
-    part->is_paused = false;
     part->deadline_ns = deadline_ns;
     uint64_t keys = part->reported_keys;
     bool is_more = part_run_slice(part);
@@ -376,7 +267,6 @@ static void part_begin(struct shard *shard, struct lock_waiter *waiter) {
         .has_checksum = s->has_checksum,
     };
     key_locks_leave(&shard->locks, waiter);
-    link_init_head(&part->large_keys);
     snapshot_writer_init(&part->writer, &options);
     engine_snapshot_begin(&part->scan, &shard->engine, &ops);
     if (shard->index == 0)

@@ -5,8 +5,8 @@
  * the entries to the file (persist/rdb/snapshot_writer.h). An entry that is about to change is saved first. The file
  * therefore holds what a single-threaded server would have held at that point.
  *
- * Saving a large value at once would stall the shard. When a command is about to change one, its key is locked
- * (key_locks.h) and the value is saved in slices; only commands on that key wait.
+ * A large value is frozen instead and saved in slices, while commands keep changing it (ADR 75). The parts that they
+ * change are kept until then.
  *
  * Memory: one or two blocks per shard, plus entries that change faster than the disk accepts them. Above
  * server.write_buffer_bytes on any shard, all writes wait.
@@ -19,7 +19,6 @@
 #include "persist/rdb/snapshot_writer.h"
 #include "shards/runtime/key_locks.h"
 #include "shards/runtime/message.h"
-#include "shards/runtime/request.h"
 #include "shards/runtime/task.h"
 
 #include <stdatomic.h>
@@ -45,10 +44,8 @@ struct snapshot_part {
     uint64_t dirty;               /* engine_stats.dirty at the snapshot point */
     size_t peak_bytes;            /* peak memory of the writer */
     unsigned entries_since_clock; /* entries since the clock was last read */
-    struct link large_keys;       /* struct snapshot_large_key: large values that a write is waiting for */
     bool is_scan_done;            /* all entries have been serialized */
     bool is_asleep;               /* the task waits for a write to complete */
-    bool is_paused;               /* the task waits for a timer (task_add_delayed) */
     bool is_throttling;           /* counted in server->aof->full_count */
 };
 
@@ -87,10 +84,3 @@ void snapshot_begin(struct shard *shard, struct snapshot *snapshot);
 
 /* Aborts the snapshot with error `why`; on_end still runs. Any thread. */
 void snapshot_fail(struct snapshot *snapshot, enum err why);
-
-/* Locks those keys of a write whose values are large and not saved yet. Call while shard->engine.snapshot is set,
- * before checking the request's key locks. */
-void snapshot_protect(struct shard *shard, const struct request *request);
-
-/* The same for one key. */
-void snapshot_protect_key(struct shard *shard, int db, struct bytes key, uint64_t hash);

@@ -8,7 +8,6 @@
 #include "core/base/keyhash.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/durability/aof.h"
-#include "shards/durability/snapshot.h"
 #include "shards/memory/eviction.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/client_pause.h"
@@ -161,8 +160,6 @@ bool execute_request(struct shard *shard, const struct request *r, struct buf *o
             txn_global_barrier(shard, r);
         return false;
     }
-    if (UNLIKELY(shard->engine.snapshot != NULL))
-        snapshot_protect(shard, r);
     if (UNLIKELY(!key_locks_is_empty(&shard->locks)) && execute_must_wait(shard, r)) {
         lock_wait_begin(shard, r);
         return false;

@@ -19,7 +19,6 @@
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/durability/aof.h"
-#include "shards/durability/snapshot.h"
 #include "shards/durability/write_check.h"
 #include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"
@@ -258,8 +257,6 @@ void txn_lend(struct shard *shard, const struct request *r) {
         txn_lend_add(shard, lend, db, r->argv[i + 1], hashes[hash_count - 1], &name_at);
         if (UNLIKELY(r->flags & REQUEST_TRACK) && tracking_is_read(r->command))
             tracking_note_key(shard, tracking_reader(r), r->argv[i + 1], hashes[hash_count - 1]);
-        if (UNLIKELY(shard->engine.snapshot != NULL))
-            snapshot_protect_key(shard, db, r->argv[i + 1], hashes[hash_count - 1]);
     }
     lent_index_deinit(&lend->index);
     lend->waiter.on_ready = txn_lend_ready;

@@ -33,7 +33,7 @@ char *cmd_bit_open(struct key_view *kv, struct bytes key, struct exec *x, uint64
         return NULL;
     struct entry *e = exists ? kv->entry : entry_new_str(key, BYTES_NONE, ENTRY_NO_EXPIRE);
     size_t old_len = str_len(e);
-    char *bits = str_mutable(&e, need, &len);
+    char *bits = str_extend(&e, need, &len);
     if (bits == NULL) {
         if (!exists)
             entry_free(e);
@@ -67,6 +67,7 @@ void cmd_setbit(struct exec *x) {
         return;
     uint64_t old = bitops_get(bytes_of(bits, (size_t)(offset / 8) + 1), offset, 1);
     if (grew || old != (uint64_t)bit) {
+        str_prepare_write(kv.entry, (size_t)(offset / 8), 1);
         bitops_set(bits, offset, 1, (uint64_t)bit);
         effect_put_verbatim(&kv);
         exec_event(&kv, EVENT_STRING, "setbit");

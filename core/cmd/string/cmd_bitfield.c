@@ -101,8 +101,8 @@ static bool apply_overflow(const struct field_op *op, wide_int sum, uint64_t *bi
 }
 
 /* Runs one SET or INCRBY and writes its result. Returns true if the field changed. */
-static bool run_write(struct exec *x, const struct field_op *op, char *bits, size_t len) {
-    uint64_t old_bits = bitops_get(bytes_of(bits, len), op->offset, op->width);
+static bool run_write(struct exec *x, const struct field_op *op, struct entry *e, char *bits) {
+    uint64_t old_bits = bitops_get(bytes_of(bits, str_len(e)), op->offset, op->width);
     int64_t old = field_value(op, old_bits);
     uint64_t new_bits;
     wide_int operand = op->operand;
@@ -114,20 +114,22 @@ static bool run_write(struct exec *x, const struct field_op *op, char *bits, siz
     }
     if (op->width < 64)
         new_bits &= (UINT64_C(1) << op->width) - 1;
+    str_prepare_write(e, (size_t)(op->offset / 8), (size_t)(op->offset % 8 + op->width + 7) / 8);
     bitops_set(bits, op->offset, op->width, new_bits);
     resp_int(x->out, op->verb == FIELD_SET ? old : field_value(op, new_bits));
     return new_bits != old_bits;
 }
 
 /* Runs all operations on bits[0..len) and returns the number that changed a field. */
-static uint64_t run_all(struct exec *x, char *bits, size_t len) {
+static uint64_t run_all(struct exec *x, struct entry *e, char *bits) {
+    size_t len = str_len(e);
     struct field_op op = {.overflow = OVERFLOW_WRAP};
     bool is_end;
     uint64_t changes = 0;
     for (int i = 2; read_op(x, &i, &op, &is_end) && !is_end;) {
         if (op.verb == FIELD_GET) {
             resp_int(x->out, field_value(&op, bitops_get(bytes_of(bits, len), op.offset, op.width)));
-        } else if (run_write(x, &op, bits, len)) {
+        } else if (run_write(x, &op, e, bits)) {
             changes++;
         }
     }
@@ -182,7 +184,7 @@ static void bitfield(struct exec *x, bool is_ro) {
     if (bits == NULL)
         return;
     resp_array(x->out, count);
-    uint64_t changes = run_all(x, bits, str_len(kv.entry));
+    uint64_t changes = run_all(x, kv.entry, bits);
     if (changes > 0 || grew) {
         effect_put_verbatim(&kv);
         *effect_dirty_counter(&kv) += changes > 0 ? changes - 1 : 0;

@@ -17,7 +17,6 @@ struct model {
     int64_t now[DBS][KEYS];
     int64_t at_start[DBS][KEYS];
     int64_t reported[DBS][KEYS];
-    struct entry *deferred; /* deferred by the last visit */
 };
 
 static struct bytes key_of(char *text, size_t id) {
@@ -32,8 +31,6 @@ static void record(struct model *m, int db, const struct entry *e) {
     cr_assert(num_parse_int(str_view(e, scratch), &value));
     cr_assert_eq(m->reported[db][id], ABSENT, "k%ld of database %d was reported twice", id, db);
     m->reported[db][id] = value;
-    if (e == m->deferred)
-        m->deferred = NULL;
 }
 
 static void on_save(void *ctx, int db, struct entry *e) {
@@ -42,12 +39,8 @@ static void on_save(void *ctx, int db, struct entry *e) {
 
 static enum keyspace_snapshot_action on_visit(void *ctx, int db, struct entry *e) {
     struct model *m = ctx;
-    if (rng_below(&m->rng, 100) == 0) {
-        m->deferred = e;
-        return KEYSPACE_SNAPSHOT_LATER;
-    }
     record(m, db, e);
-    return KEYSPACE_SNAPSHOT_SAVED;
+    return rng_below(&m->rng, 100) == 0 ? KEYSPACE_SNAPSHOT_PAUSE : KEYSPACE_SNAPSHOT_SAVED;
 }
 
 static void flush_db(int64_t *keys) {
@@ -90,7 +83,6 @@ static void run_snapshot(struct model *m, bool is_cancelled) {
     memcpy(m->at_start, m->now, sizeof m->now);
     for (int db = 0; db < DBS; db++)
         flush_db(m->reported[db]);
-    m->deferred = NULL;
     struct engine_snapshot_ops ops = {on_save, on_visit, m};
     engine_snapshot_begin(&m->snapshot, &m->engine, &ops);
     if (is_cancelled)
@@ -98,11 +90,6 @@ static void run_snapshot(struct model *m, bool is_cancelled) {
     do {
         for (size_t i = rng_below(&m->rng, 300); i > 0; i--)
             change(m);
-        if (m->deferred != NULL && rng_below(&m->rng, 2)) {
-            struct entry *e = m->deferred;
-            record(m, engine_snapshot_db(&m->snapshot, m->snapshot.sources[m->snapshot.at].ks), e);
-            engine_snapshot_mark_saved(&m->snapshot, e);
-        }
     } while (!engine_snapshot_step(&m->snapshot));
     cr_assert_null(m->engine.snapshot);
     for (int db = 0; db < DBS && !is_cancelled; db++)

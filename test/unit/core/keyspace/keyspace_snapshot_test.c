@@ -55,8 +55,6 @@ static void on_save(void *ctx, struct keyspace *ks, struct entry *e) {
 
 static enum keyspace_snapshot_action on_visit(void *ctx, struct entry *e) {
     struct model *m = ctx;
-    if (rng_below(&m->rng, 200) == 0)
-        return KEYSPACE_SNAPSHOT_LATER;
     record_saved(m, e);
     return rng_below(&m->rng, 50) == 0 ? KEYSPACE_SNAPSHOT_PAUSE : KEYSPACE_SNAPSHOT_SAVED;
 }

@@ -64,18 +64,21 @@ static void save(struct fixture *fixture, size_t i) {
     fixture->is_saved[i] = true;
 }
 
-/* Saves one entry incrementally while others, or the same one, are saved at once. */
-static void scan(struct fixture *fixture, size_t i) {
-    struct snapshot_writer *w = &fixture->writers[i % 2];
-    struct snapshot_stream *stream = rng_below(&fixture->rng, 4) ? &w->scan : &w->urgent;
-    snapshot_writer_begin(stream, w, (int)(i % 3), fixture->entries[i]);
-    while (!fixture->is_saved[i] && !snapshot_writer_step(stream, w)) {
+/* Completes the frozen entries while others are saved early. */
+static void drain(struct fixture *fixture, struct snapshot_writer *w) {
+    while (snapshot_writer_has_frozen(w)) {
+        snapshot_writer_step(w);
         if (rng_below(&fixture->rng, 5) == 0)
             save(fixture, rng_below(&fixture->rng, ENTRIES));
         if (rng_below(&fixture->rng, 20) == 0)
             iterate(fixture);
     }
+}
+
+static void scan(struct fixture *fixture, size_t i) {
     fixture->is_saved[i] = true;
+    drain(fixture, &fixture->writers[i % 2]);
+    snapshot_writer_scan(&fixture->writers[i % 2], (int)(i % 3), fixture->entries[i]);
 }
 
 static enum err read_file(void *ctx, void *to, size_t len, uint64_t offset, size_t *read_out) {
@@ -142,6 +145,7 @@ Test(snapshot_writer, writers_share_a_file) {
             scan(&fixture, i);
     for (int i = 0; i < 2; i++) {
         struct snapshot_writer *w = &fixture.writers[i];
+        drain(&fixture, w);
         snapshot_writer_finish(w);
         while (!snapshot_writer_is_idle(w))
             iterate(&fixture);
@@ -171,9 +175,7 @@ static size_t bytes_written(struct snapshot_writer *w, struct rng *rng, bool is_
     size_t before = snapshot_writer_memory(w);
     for (int i = 0; i < 400; i++) {
         struct entry *e = make_text(rng, is_random);
-        snapshot_writer_begin(&w->scan, w, 0, e);
-        while (!snapshot_writer_step(&w->scan, w)) {
-        }
+        snapshot_writer_scan(w, 0, e);
         entry_free(e);
     }
     return snapshot_writer_memory(w) - before;

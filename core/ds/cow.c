@@ -1,0 +1,169 @@
+/* cow.c: a table from the address of a block to its contents at the time of freezing.
+ *
+ *   I1  The first record for an address stays. If the allocator reuses the address, the reader still finds the old
+ *       block, and the new one is not copied.
+ *   I2  The lock guards all other fields until is_finished is set. Afterwards the writer reads only that flag.
+ *   I3  The slot and the reader each hold one reference.
+ *
+ * The lock is contended only if the key has been lent or renamed to another shard. */
+#include "core/ds/cow.h"
+
+#include "core/ds/hashtable.h"
+
+#include <sched.h>
+#include <stdatomic.h>
+#include <string.h>
+
+struct cow_record {
+    struct hashtable_node node;
+    struct cow_record *older;
+    void *contents; /* owned; NULL for a new block */
+};
+
+struct cow {
+    atomic_bool is_locked;
+    atomic_uint refs;
+    bool is_finished;
+    bool is_abandoned;
+    size_t bytes;
+    struct cow_record *newest;
+    struct hashtable records;
+};
+
+/* A bijection, so equal hashes mean equal addresses. */
+static uint64_t hash_of(const void *block) {
+    uint64_t hash = (uint64_t)(uintptr_t)block * UINT64_C(0x9e3779b97f4a7c15);
+    return hash ^ hash >> 32;
+}
+
+void cow_lock(struct cow *cow) {
+    while (atomic_exchange_explicit(&cow->is_locked, true, memory_order_acquire))
+        sched_yield();
+}
+
+void cow_unlock(struct cow *cow) {
+    atomic_store_explicit(&cow->is_locked, false, memory_order_release);
+}
+
+static void release(struct cow *cow) {
+    if (atomic_fetch_sub_explicit(&cow->refs, 1, memory_order_acq_rel) == 1)
+        mem_free(cow);
+}
+
+/* ---- the writer ---- */
+
+/* Returns the locked state, or NULL if the structure is not frozen any more. */
+static struct cow *lock_slot(struct cow **slot) {
+    struct cow *cow = *slot;
+    if (cow == NULL)
+        return NULL;
+    cow_lock(cow);
+    if (!cow->is_finished)
+        return cow;
+    cow_unlock(cow);
+    release(cow);
+    *slot = NULL;
+    return NULL;
+}
+
+/* The same, but also returns NULL if the address has a record (I1). */
+static struct cow *lock_if_unrecorded(struct cow **slot, const void *block) {
+    struct cow *cow = lock_slot(slot);
+    if (cow == NULL || hashtable_find(&cow->records, hash_of(block)) == NULL)
+        return cow;
+    cow_unlock(cow);
+    return NULL;
+}
+
+static void record_and_unlock(struct cow *cow, const void *block, void *contents) {
+    struct cow_record *record = mem_alloc(sizeof *record);
+    *record = (struct cow_record){.node.hash = hash_of(block), .older = cow->newest, .contents = contents};
+    hashtable_add(&cow->records, &record->node);
+    cow->newest = record;
+    cow->bytes += sizeof *record + (contents ? mem_usable(contents) : 0);
+    cow_unlock(cow);
+}
+
+void cow_preserve_bytes(struct cow **slot, const void *start, size_t bytes) {
+    struct cow *cow = lock_if_unrecorded(slot, start);
+    if (cow != NULL)
+        record_and_unlock(cow, start, memcpy(mem_alloc(bytes), start, bytes));
+}
+
+ATTR_NOINLINE void cow__preserve(struct cow **slot, const void *block) {
+    if (block != NULL)
+        cow_preserve_bytes(slot, block, mem_usable(block));
+}
+
+ATTR_NOINLINE void cow__note_new(struct cow **slot, const void *block) {
+    struct cow *cow = lock_if_unrecorded(slot, block);
+    if (cow != NULL)
+        record_and_unlock(cow, block, NULL);
+}
+
+ATTR_NOINLINE void cow__free(struct cow **slot, void *block) {
+    struct cow *cow = lock_if_unrecorded(slot, block);
+    if (cow != NULL)
+        record_and_unlock(cow, block, block);
+    else
+        mem_free(block);
+}
+
+bool cow_is_frozen(struct cow **slot) {
+    struct cow *cow = lock_slot(slot);
+    if (cow != NULL)
+        cow_unlock(cow);
+    return cow != NULL;
+}
+
+bool cow_abandon(struct cow **slot) {
+    struct cow *cow = lock_slot(slot);
+    if (cow == NULL)
+        return false;
+    *slot = NULL;
+    cow->is_abandoned = true;
+    cow_unlock(cow);
+    release(cow);
+    return true;
+}
+
+/* ---- the reader ---- */
+
+struct cow *cow_begin(struct cow **slot) {
+    must(*slot == NULL);
+    struct cow *cow = mem_zalloc(sizeof *cow);
+    atomic_init(&cow->refs, 2); /* I3 */
+    *slot = cow;
+    return cow;
+}
+
+const void *cow_read(const struct cow *cow, const void *block) {
+    struct hashtable_node *node = cow && cow->newest ? hashtable_find(&cow->records, hash_of(block)) : NULL;
+    if (node == NULL)
+        return block;
+    const void *contents = CONTAINER_OF(node, struct cow_record, node)->contents;
+    must(contents != NULL || block == NULL);
+    return contents;
+}
+
+bool cow_finish(struct cow *cow, size_t *bytes_out) {
+    cow_lock(cow);
+    cow->is_finished = true; /* I2 */
+    cow_unlock(cow);
+    hashtable_deinit(&cow->records);
+    *bytes_out = cow->bytes;
+    return cow->is_abandoned;
+}
+
+bool cow_free_step(struct cow *cow, size_t effort_max) {
+    for (; cow->newest != NULL; effort_max--) {
+        if (effort_max == 0)
+            return false;
+        struct cow_record *record = cow->newest;
+        cow->newest = record->older;
+        mem_free(record->contents);
+        mem_free(record);
+    }
+    release(cow);
+    return true;
+}

@@ -1,0 +1,41 @@
+/* frozen_entry.c: if the original is freed while it is frozen, the shallow copy becomes the owner of its value. */
+#include "core/value/frozen_entry.h"
+
+#include "core/value/entry_internal.h"
+
+static void *copy_block(const void *block, size_t bytes) {
+    return memcpy(mem_alloc(bytes), block, bytes);
+}
+
+bool frozen_entry_begin(struct frozen_entry *frozen, const struct entry *e) {
+    struct cow **slot = entry__cow(e);
+    if (slot == NULL || cow_is_frozen(slot))
+        return false;
+    *frozen = (struct frozen_entry){.entry = copy_block(e, entry_size(e)), .cow = cow_begin(slot)};
+    if (entry_payload(e) == ENTRY_OBJECT) {
+        frozen->object = entry_object(e);
+        entry_set_object(frozen->entry, entry_object_encoding(e),
+                         copy_block(frozen->object, mem_usable(frozen->object)));
+    }
+    return true;
+}
+
+size_t frozen_entry_finish(struct frozen_entry *frozen) {
+    if (frozen->object != NULL) {
+        mem_free(entry_object(frozen->entry));
+        entry_set_object(frozen->entry, entry_object_encoding(frozen->entry), frozen->object);
+    }
+    size_t bytes;
+    if (cow_finish(frozen->cow, &bytes))
+        return bytes + entry_external_bytes(frozen->entry);
+    mem_free(frozen->entry);
+    frozen->entry = NULL;
+    return bytes;
+}
+
+bool frozen_entry_free_step(struct frozen_entry *frozen, size_t effort_max) {
+    if (frozen->entry != NULL && !entry_free_step(frozen->entry, effort_max))
+        return false;
+    frozen->entry = NULL;
+    return cow_free_step(frozen->cow, effort_max);
+}

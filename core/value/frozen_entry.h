@@ -1,0 +1,25 @@
+/* frozen_entry.h: a large value as it was at one moment, while commands keep changing it (core/ds/cow.h).
+ *
+ * Freezing takes constant time. Afterwards the original may be modified, renamed, passed to another thread or freed.
+ * Thread: one at a time. */
+#pragma once
+
+#include "core/ds/cow.h"
+#include "core/value/entry.h"
+
+struct frozen_entry {
+    /* A shallow copy, with a copy of the object's own block: the key, expiry, encoding and counts can be read as usual,
+     * the elements only through `cow`. */
+    struct entry *entry;
+    struct cow *cow;
+    void *object; /* the original; NULL for a string */
+};
+
+/* Returns false, doing nothing, if the value is inline, a single listpack or intset, or frozen already. */
+bool frozen_entry_begin(struct frozen_entry *frozen, const struct entry *e) ATTR_MUST_USE;
+
+/* Ends reading. Returns the memory that was kept only for it, in bytes. */
+size_t frozen_entry_finish(struct frozen_entry *frozen);
+
+/* After frozen_entry_finish: frees about `effort_max` allocations. Returns true when done. */
+bool frozen_entry_free_step(struct frozen_entry *frozen, size_t effort_max);
