@@ -112,7 +112,7 @@ struct qlist_reader {
     uint32_t done; /* nodes read from it */
 };
 
-/* Returns the next node, which must exist. With `cow`, `q` is a copy of the list's own block from when it was frozen. */
+/* Returns the next node, which must exist. With `cow`, `q` is a copy of the list's own block as it was frozen. */
 struct qlist_raw_node qlist_reader_next(struct qlist_reader *reader, const struct qlist *q,
                                         const struct cow *cow);
 

@@ -33,6 +33,8 @@ enum {
         8 << 20, /* below this backlog, entries that a client waits for are saved uncompressed */
     FREEZE_OBJECT_BYTES = 64 << 10, /* smaller values take at most about 100 microseconds to serialize */
     FREEZE_STRING_BYTES = 256 << 10,
+    /* A string that changes is usually replaced. Copying it keeps the old value within the limit on buffered bytes. */
+    FREEZE_CHANGING_STRING_BYTES = 2 << 20,
     FREE_EFFORT = 512, /* allocations per step */
     IN_FLIGHT_MAX = 4,
     SYNC_EVERY_BYTES = 32 << 20,
@@ -309,9 +311,10 @@ void snapshot_writer_step(struct snapshot_writer *w) {
         retire_first_frozen(w);
 }
 
-static bool try_freeze(struct snapshot_writer *w, int db, const struct entry *e) {
+static bool try_freeze(struct snapshot_writer *w, int db, const struct entry *e, bool is_changing) {
     struct rdb_frozen rdb;
-    size_t bytes_min = entry_type(e) == VALUE_STRING ? FREEZE_STRING_BYTES : FREEZE_OBJECT_BYTES;
+    size_t string_bytes_min = is_changing ? FREEZE_CHANGING_STRING_BYTES : FREEZE_STRING_BYTES;
+    size_t bytes_min = entry_type(e) == VALUE_STRING ? string_bytes_min : FREEZE_OBJECT_BYTES;
     if (LIKELY(entry_external_bytes(e) < bytes_min) || !rdb_freeze(&rdb, e, w->options.target))
         return false;
     struct snapshot_frozen *frozen = mem_alloc(sizeof *frozen);
@@ -324,7 +327,7 @@ static bool try_freeze(struct snapshot_writer *w, int db, const struct entry *e)
 
 static void put_entry(struct snapshot_writer *w, struct snapshot_buffer *fill, int db,
                       const struct entry *e) {
-    if (try_freeze(w, db, e))
+    if (try_freeze(w, db, e, fill == &w->early))
         return;
     struct snapshot_record record;
     open_record(w, &record, db, e);

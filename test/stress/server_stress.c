@@ -91,9 +91,32 @@ static void client_large_command(struct client *c) {
     }
 }
 
+/* Transactions change and free these values on other threads while a snapshot reads them. */
+static void client_snapshot_command(struct client *c) {
+    unsigned a = client_pick(c, 3), b = client_pick(c, 3), n = client_pick(c, 300);
+    switch (client_pick(c, 32)) {
+    case 0: client_command(c, "BGSAVE"); return;
+    case 1: client_command(c, "RENAME %c%u %c%u", "lhz"[n % 3], a, "lhz"[n % 3], b); return;
+    case 2:
+        client_command(c,
+                       "EVAL \"if redis.call('LLEN', KEYS[1]) < 60 then for i = 1, 80 do local s = "
+                       "string.rep('x', 999) .. i "
+                       "redis.call('RPUSH', KEYS[1], s) redis.call('HSET', KEYS[2], i, s) "
+                       "redis.call('ZADD', KEYS[3], i, s) end end\" 3 l%u h%u z%u",
+                       a, a, a);
+        return;
+    default:
+        client_command(c, "MULTI");
+        client_command(c, "LMOVE l%u l%u LEFT RIGHT", a, b);
+        client_command(c, "HINCRBY h%u n%u 1", a, n);
+        client_command(c, "ZINCRBY z%u 7 %u", b, n);
+        client_command(c, "EXEC");
+    }
+}
+
 static void client_random_command(struct client *c) {
     unsigned a = client_pick(c, 30), b = client_pick(c, 30), n = client_pick(c, 100000);
-    switch (client_pick(c, 13)) {
+    switch (client_pick(c, 14)) {
     case 0: client_command(c, "GET k%u", a); return;
     case 1: client_command(c, "SET k%u %u", a, n); return;
     case 2: client_command(c, "SET k%u %u PX %u", a, n, 1 + n % 20); return;
@@ -105,6 +128,7 @@ static void client_random_command(struct client *c) {
     case 8: client_command(c, "MGET k%u k%u k%u", a, b, n % 30); return;
     case 9: client_command(c, "BITOP OR k%u k%u k%u", a, b, n % 30); return;
     case 10: client_command(c, "MSET r1 %u r2 %u r3 %u r4 %u", n, n, n, n); return;
+    case 12: client_snapshot_command(c); return;
     case 11: client_large_command(c); return;
     default:
         if (client_pick(c, 10) == 0)

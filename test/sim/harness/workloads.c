@@ -2,18 +2,10 @@
 #include "test/sim/harness/harness.h"
 
 extern const struct workload workload_ring, workload_lock, workload_databases, workload_expiry,
-    workload_overwrite, workload_private, workload_history, workload_noise;
+    workload_overwrite, workload_private, workload_history, workload_noise, workload_large;
 
 const struct workload *const harness_workloads[] = {
-    &workload_registers,
-    &workload_causal,
-    &workload_ring,
-    &workload_lock,
-    &workload_databases,
-    &workload_expiry,
-    &workload_overwrite,
-    &workload_private,
-    &workload_history,
-    &workload_noise,
-    NULL,
+    &workload_registers, &workload_causal, &workload_ring,      &workload_lock,
+    &workload_databases, &workload_expiry, &workload_overwrite, &workload_private,
+    &workload_history,   &workload_noise,  &workload_large,     NULL,
 };
