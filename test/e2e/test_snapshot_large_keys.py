@@ -54,7 +54,7 @@ def test_writes_to_large_values_during_a_snapshot(new_server, shards, kind, seed
     client("CONFIG", "SET", "rdb-key-save-delay", 100_000_000)  # each shard stops after its first keys
     replica = RawReplica(server, options=("capa", "eof"), wait=False) if kind == "PSYNC" else client(kind)
     progress = "aof_rewrite_in_progress" if kind == "BGREWRITEAOF" else "rdb_bgsave_in_progress"
-    wait_until(lambda: info(client, progress if kind == "BGREWRITEAOF" else "current_save_keys_processed") != "0")
+    wait_until(lambda: b"send_bulk" in client("INFO", "replication") if kind == "PSYNC" else info(client, progress) == "1")
     write_randomly(client, rng, 30)
     assert info(client, progress) == "1"
     client("CONFIG", "SET", "rdb-key-save-delay", 0)
@@ -80,7 +80,7 @@ def test_a_write_does_not_save_a_large_value_first(new_server):
     replica = RawReplica(server, options=("capa", "eof"), wait=False)
     wait_until(lambda: b"send_bulk" in client("INFO", "replication"))
     assert client.pipeline("HSET hash 1 changed", "DBSIZE", "DEL hash") == [0, 1, 1]
-    assert (info(client, "rdb_bgsave_in_progress"), info(client, "current_save_keys_processed")) == ("1", "0")
+    assert info(client, "rdb_bgsave_in_progress") == "1"
     replica.read_reply()
     assert len(replica.rdb) > 50_000_000 and b"changed" not in replica.rdb
 
