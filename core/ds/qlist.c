@@ -130,7 +130,7 @@ bool qlist_defrag(struct qlist *q, uint64_t *cursor, struct mem_defrag *defrag) 
             at.span = mem_defrag(defrag, at.span);
             span_link(q, at.span, at.span->prev, at.span->next);
         }
-        struct qlist_node *node = qlist__node(at);
+        struct qlist_node *node = qlist__edit(q, at);
         node->block = mem_defrag(defrag, node->block);
         *cursor += node->count;
     }

@@ -53,8 +53,8 @@ static inline void prefetch_value(const struct prefetch_cache *f, unsigned i) {
         prefetch_lines((const char *)e + CACHE_LINE_BYTES, entry_size(e) - CACHE_LINE_BYTES);
 }
 
-/* Prefetches the first `bytes` of an entry, which is not aligned to a cache line. The number of steps does not depend on
- * the address, so the branch is predictable. */
+/* Prefetches the first `bytes` of an entry, which is not aligned to a cache line. The number of steps does not
+ * depend on the address, so the branch is predictable. */
 static inline void prefetch_entry(const struct entry *e, size_t bytes) {
     if (e == NULL) /* prefetching NULL would cost a page walk */
         return;

@@ -280,6 +280,9 @@ struct entry *entry_set_expire(struct entry *e, int64_t expire_ms) {
 }
 
 bool entry_defrag(struct entry **e, struct value_cursor *cursor, struct mem_defrag *defrag) {
+    struct cow **cow = entry__cow(*e);
+    if (cow != NULL && cow_is_frozen(cow)) /* possibly by the snapshot of another shard, before a RENAME */
+        return true;
     if (entry_payload(*e) == ENTRY_OBJECT) {
         void *object = entry_object(*e);
         uint8_t encoding = entry_object_encoding(*e);

@@ -255,7 +255,8 @@ static inline uint8_t entry_object_encoding(const struct entry *e) {
 /* Replaces the object with another of the same type. Does not free the old one or move the entry. */
 void entry_set_object(struct entry *e, uint8_t encoding, void *object);
 
-/* Like value_ops.defrag, for the entry and its value; updates *e. A string that a reply references stays in place. */
+/* Like value_ops.defrag, for the entry and its value; updates *e. A frozen value and a string that a reply references
+ * stay in place. */
 bool entry_defrag(struct entry **e, struct value_cursor *cursor, struct mem_defrag *defrag);
 
 /* Asserts all invariants. */

@@ -118,16 +118,20 @@ static bool has_few_sets(const struct stream *s) {
     return count <= REFERENCES_MAX;
 }
 
-/* Points all sets to the stream's byte counter. */
+/* Points all sets to the stream's byte counter and copy-on-write slot. */
 static void rebind_sets(struct stream *s) {
     struct ordset_iter iter;
     struct ordset_iter inner;
     s->log.bytes = s->groups.bytes = &s->bytes;
+    s->log.cow = s->groups.cow = &s->cow;
     for (void *item = ordset_seek_first(&s->groups, &iter); item; item = ordset_next(&iter)) {
         struct stream_group *g = stream_group_at(item);
         g->pel.bytes = g->by_time.bytes = g->consumers.bytes = &s->bytes;
-        for (void *c = ordset_seek_first(&g->consumers, &inner); c; c = ordset_next(&inner))
+        g->cow = g->pel.cow = g->consumers.cow = &s->cow;
+        for (void *c = ordset_seek_first(&g->consumers, &inner); c; c = ordset_next(&inner)) {
             stream_consumer_at(c)->pel.bytes = &s->bytes;
+            stream_consumer_at(c)->pel.cow = &s->cow;
+        }
     }
     if (!s->idmp)
         return;

@@ -2,6 +2,7 @@
 #include "test/unit/core/cmd/cmd_harness.h"
 
 #include "core/base/keyhash.h"
+#include "core/keyspace/keyspace_defrag.h"
 #include "core/rdb/rdb_value.h"
 
 /* In a command, # is a random number below the size, ? one below 4, @ a counter and ~ a text of random length. */
@@ -105,10 +106,25 @@ static void expect_unchanged(struct run *r, const struct rdb_frozen *frozen, con
         entry_check(find(r));
 }
 
+static bool is_never_pinned(ATTR_UNUSED void *ctx, ATTR_UNUSED uint64_t hash) {
+    return false;
+}
+
+/* Moves every block that may move. */
+static void defragment(struct run *r) {
+    struct keyspace_defrag pass = {.is_pinned = is_never_pinned};
+    struct mem_defrag step = {.mode = MEM_DEFRAG_ALL, .effort_left = INT64_MAX};
+    while (!keyspace_defrag_step(r->h.engine.dbs[0], &pass, &step))
+        continue;
+    keyspace_defrag_reset(&pass);
+}
+
 static void run_round(struct run *r, const struct kind *kind, unsigned mask) {
     struct rdb_frozen frozen;
+    defragment(r);
     cr_assert(rdb_freeze(&frozen, find(r), RDB_TARGET_BASALT), "%s", kind->fill[0]);
     struct buf wanted = save(r, &frozen, kind, 0);
+    defragment(r);
     expect_unchanged(r, &frozen, kind, mask, buf_bytes(&wanted));
     if (pick(r, 2)) {
         engine_set_clock(&r->h.engine, r->h.engine.now_us + 100000000);
