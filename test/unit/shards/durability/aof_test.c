@@ -1,8 +1,11 @@
 /* aof_test.c: LSNs, reserved slots and backpressure of a shard's AOF. */
 #include "shards/durability/aof.h"
 
+#include "core/base/crc64.h"
+#include "core/base/rng.h"
 #include "persist/aof/segment_reader.h"
 #include "shards/durability/aof_internal.h"
+#include "shards/durability/snapshot_pipe.h"
 #include "test/unit/shards/aof_fixture.h"
 
 /* Runs a command on shard 0 and returns the LSN that its reply waits for. */
@@ -166,6 +169,41 @@ Test(aof, is_full_while_too_much_waits_for_the_disk) {
         fixture_iterate(&fixture);
     cr_assert_not(aof_is_full(fixture.server->shards[0]));
     buf_deinit(&big);
+    fixture_kill(&fixture);
+    fixture_end(&fixture);
+}
+
+static void ignore_end(ATTR_UNUSED struct shard *shard, ATTR_UNUSED struct snapshot *snapshot) {
+}
+
+Test(snapshot_pipe, yields_one_valid_file_under_any_schedule) {
+    enum { SHARDS = 3, STEPS_MAX = 100000, LARGE_BYTES = 1500000 };
+    static const char *const keys[] = {"a", "b", "c", "d", "e"};
+    struct aof_fixture fixture;
+    struct rng rng;
+    rng_init(&rng, 1);
+    fixture_begin(&fixture);
+    cr_assert(fixture_start(&fixture, SHARDS));
+    struct shard **shards = fixture.server->shards;
+    for (size_t i = 0; i < COUNT_OF(keys); i++)
+        RUN(&fixture, 0, "SETRANGE", keys[i], "1499999", "x");
+    for (int round = 0; round < 8; round++) {
+        struct snapshot_pipe pipe = {
+            .snapshot = {.server = fixture.server, .has_checksum = true, .on_end = ignore_end}};
+        struct buf file = {0};
+        snapshot_pipe_begin(shards[0], &pipe, RDB_VERSION_COMMON, 0);
+        for (int step = 0; step < STEPS_MAX && !pipe.is_complete; step++) {
+            event_loop_run_once(shards[rng_below(&rng, SHARDS)], false);
+            io_sim_advance(fixture.sim, 100000);
+            if (rng_below(&rng, 4) == 0)
+                (void)snapshot_pipe_read(shards[0], &pipe, &file);
+        }
+        cr_assert(pipe.is_complete);
+        cr_assert_eq(file.len / LARGE_BYTES, COUNT_OF(keys));
+        cr_assert_eq(crc64_feed(0, file.ptr, file.len - sizeof(uint64_t)), pipe.snapshot.frame.crc);
+        snapshot_frame_deinit(&pipe.snapshot.frame);
+        buf_deinit(&file);
+    }
     fixture_kill(&fixture);
     fixture_end(&fixture);
 }
