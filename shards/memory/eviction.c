@@ -47,7 +47,8 @@ static void eviction_publish_bytes(struct shard *shard) {
         return;
     atomic_fetch_add_explicit(&shard->server->used_bytes, change, memory_order_relaxed); /* I2 */
     eviction->published_bytes += change;
-    if ((int64_t)change > 0)
+    /* Evictions sample for themselves. More samples than configured would leave new keys less room under LFU. */
+    if ((int64_t)change > 0 && shard->engine.stats.evicted == eviction->evicted_at_tick)
         evict_pool_advance(&eviction->pool, &shard->engine.evict, 1);
     YIELD_POINT();
 }
@@ -107,6 +108,7 @@ void eviction_configure(struct shard *shard) {
 
 void eviction_tick(struct shard *shard) {
     evict_pool_advance(&shard->eviction->pool, &shard->engine.evict, EVICT_POOL_MAX);
+    shard->eviction->evicted_at_tick = shard->engine.stats.evicted;
     eviction_model_size_ghosts(shard, false);
     eviction_publish(shard);
     if (!eviction_is_allowed(shard) || !eviction_is_possible(shard))

@@ -25,6 +25,7 @@ struct eviction {
     uint64_t slack_bytes;     /* a change up to this size need not be published */
     uint64_t lent_bytes;      /* of our entries that are lent to a transaction */
     uint64_t limit_bytes;     /* maxmemory at the last eviction_configure */
+    uint64_t evicted_at_tick; /* engine.stats.evicted at the last tick */
     uint64_t inherited_bytes; /* lowest total since the limit changed or eviction was impossible */
     bool is_evictable;        /* counted in server->eviction->evictable_shards */
     unsigned best_shard;      /* the last result of eviction_victim_choose */
