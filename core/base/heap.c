@@ -235,7 +235,8 @@ bool heap_should_move(const struct heap *heap, const void *block) {
     const struct heap_class *c = slab->size_class;
     if (room == 0 || c->slabs.next == &slab->link || c->free_blocks < slab->capacity)
         return false;
-    return room * c->slab_count * 4 >= c->free_blocks * 3; /* not much fuller than the average of the list */
+    return room * c->slab_count * 16 >=
+           c->free_blocks * 15; /* not much fuller than the average of the list */
 }
 
 /* ---- returning memory ---- */

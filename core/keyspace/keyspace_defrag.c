@@ -1,22 +1,48 @@
-/* keyspace_defrag.c: scans a few keys at a time, and finds each again by its hash for as many steps as it needs.
+/* keyspace_defrag.c: scans one segment at a time, so that the cache misses of its entries overlap.
+ *
+ * Keys of a single block are moved during the scan. The others are found again by hash, for as many steps as they need.
  *
  * The table itself is not moved: bucket_pool.h keeps it compact. */
 #include "core/keyspace/keyspace_defrag.h"
 
 #include "core/keyspace/keyspace_internal.h"
 
-enum { DEFRAG_SCAN_KEYS = 16 };
+static bool defrag_is_pinned(const struct keyspace_defrag *pass, uint64_t hash) {
+    return pass->is_pinned && pass->is_pinned(pass->ctx, hash);
+}
 
-static void defrag_collect(void *ctx, struct entry *e, uint64_t hash) {
-    (void)e;
-    buf_put(ctx, &hash, sizeof hash);
+static void defrag_segment(struct keyspace *ks, struct keyspace_defrag *pass, struct mem_defrag *defrag) {
+    uint64_t first_hash = pass->position << (64 - KEYSPACE_POSITION_BITS);
+    struct directory_handle handle = directory_open(&ks->directory, first_hash);
+    struct segment *s = &handle.segment;
+    segment_prefetch(s, false);
+    for (uint32_t i = 0; i < segment_slot_count(s); i++) {
+        struct entry *before = bucket_word_entry(segment_slot_word(s, i));
+        if (!before)
+            continue;
+        uint64_t hash = keyspace_hash(ks, entry_key(before));
+        if (entry_payload(before) == ENTRY_BIG || entry_payload(before) == ENTRY_OBJECT) {
+            buf_put(&pass->hashes, &hash, sizeof hash);
+            continue;
+        }
+        struct entry *e = defrag_is_pinned(pass, hash) ? before : mem_defrag(defrag, before);
+        pass->key_hits += e != before;
+        pass->key_misses += e == before;
+        if (e != before) {
+            segment_replace(s, segment_pos_of_slot(s, i), e);
+            prefetch_cache_invalidate(&ks->prefetched, before);
+        }
+    }
+    uint64_t next_hash = directory_next_hash(&handle, first_hash);
+    pass->position = next_hash == 0 ? KEYSPACE_POSITION_END : keyspace_position(next_hash);
+    defrag->effort_left--;
 }
 
 /* Returns true when the key is finished. */
 static bool defrag_key(struct keyspace *ks, struct keyspace_defrag *pass, uint64_t hash,
                        struct mem_defrag *defrag) {
     struct entry *before = keyspace__find_hash(ks, hash);
-    if (!before || (pass->is_pinned && pass->is_pinned(pass->ctx, hash)))
+    if (!before || defrag_is_pinned(pass, hash))
         return true;
     struct entry *e = before;
     uint64_t hits = defrag->hits;
@@ -45,9 +71,7 @@ bool keyspace_defrag_step(struct keyspace *ks, struct keyspace_defrag *pass, str
             pass->has_moved = false;
             pass->cursor = (struct value_cursor){0};
         } else if (pass->position != KEYSPACE_POSITION_END) {
-            pass->position = keyspace_scan(ks, pass->position, DEFRAG_SCAN_KEYS,
-                                           (struct keyspace_visitor){defrag_collect, &pass->hashes});
-            defrag->effort_left -= DEFRAG_SCAN_KEYS;
+            defrag_segment(ks, pass, defrag);
         } else if (!ks->slot_index || slot_index_defrag(ks->slot_index, &pass->index_cursor, defrag)) {
             keyspace_defrag_reset(pass);
             return true;
