@@ -146,6 +146,13 @@ const void *cow_read(const struct cow *cow, const void *block) {
     return contents;
 }
 
+size_t cow_kept_bytes(struct cow *cow, size_t structure_bytes) {
+    cow_lock(cow);
+    size_t bytes = cow->bytes + (cow->is_abandoned ? structure_bytes : 0);
+    cow_unlock(cow);
+    return bytes;
+}
+
 bool cow_finish(struct cow *cow, size_t *bytes_out) {
     cow_lock(cow);
     cow->is_finished = true; /* I2 */

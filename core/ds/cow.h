@@ -61,6 +61,9 @@ void cow_unlock(struct cow *cow);
 /* The contents that `block` had, valid until cow_unlock. Returns `block` if either argument is NULL. */
 const void *cow_read(const struct cow *cow, const void *block);
 
+/* The memory kept for the reader so far: the copies, plus `structure_bytes` if it was abandoned. */
+size_t cow_kept_bytes(struct cow *cow, size_t structure_bytes);
+
 /* Ends reading. Returns true if the structure was abandoned, so that the caller must free it. *bytes_out is the
  * memory of the copies. */
 bool cow_finish(struct cow *cow, size_t *bytes_out);

@@ -56,6 +56,7 @@ struct snapshot_block {
 struct snapshot_frozen {
     struct link link;
     struct rdb_frozen rdb;
+    size_t bytes; /* of the value when it was frozen */
     int db;
 };
 
@@ -318,9 +319,18 @@ static bool try_freeze(struct snapshot_writer *w, int db, const struct entry *e,
     if (LIKELY(entry_external_bytes(e) < bytes_min) || !rdb_freeze(&rdb, e, w->options.target))
         return false;
     struct snapshot_frozen *frozen = mem_alloc(sizeof *frozen);
-    *frozen = (struct snapshot_frozen){.rdb = rdb, .db = db};
+    *frozen = (struct snapshot_frozen){.rdb = rdb, .bytes = entry_external_bytes(e), .db = db};
     link_push_back(&w->frozen, &frozen->link);
     return true;
+}
+
+size_t snapshot_writer_frozen_bytes(const struct snapshot_writer *w) {
+    size_t bytes = 0;
+    for (const struct link *node = w->frozen.next; node != &w->frozen; node = node->next) {
+        const struct snapshot_frozen *frozen = CONTAINER_OF(node, const struct snapshot_frozen, link);
+        bytes += cow_kept_bytes(frozen->rdb.value.cow, frozen->bytes);
+    }
+    return bytes;
 }
 
 /* ---- entries ---- */

@@ -129,6 +129,9 @@ static inline bool snapshot_writer_must_continue(const struct snapshot_writer *w
     return w->scan.record.entry != NULL && w->scan.record.stage == RECORD_WRITING && w->scan_chunks == 0;
 }
 
+/* Memory that only the frozen entries keep. Takes time proportional to their number. */
+size_t snapshot_writer_frozen_bytes(const struct snapshot_writer *w);
+
 /* Serialized bytes in memory. */
 static inline size_t snapshot_writer_memory(const struct snapshot_writer *w) {
     return w->buffered_bytes + w->scan.fill.buf.len + w->early.buf.len;

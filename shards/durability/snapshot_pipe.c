@@ -83,3 +83,13 @@ bool snapshot_pipe_read(struct shard *shard, struct snapshot_pipe *pipe, struct 
     pipe->position += out->len - before;
     return out->len != before;
 }
+
+void snapshot_pipe_tick(struct shard *shard) {
+    if (shard->engine.snapshot == NULL)
+        return;
+    const struct snapshot_part *part = CONTAINER_OF(shard->engine.snapshot, struct snapshot_part, scan);
+    if (part->snapshot->send_block != NULL &&
+        snapshot_writer_memory(&part->writer) + snapshot_writer_frozen_bytes(&part->writer) >
+            part->snapshot->part_bytes_max)
+        snapshot_fail(part->snapshot, ERR_LIMIT);
+}
