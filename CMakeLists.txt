@@ -68,7 +68,7 @@ add_layer(shards/scripting    USES ${feature} ${script_store} shards/pubsub shar
                                    shards/txn)
 add_layer(shards/migration    USES ${feature} ${script_store} shards/memory ${durability} shards/replication shards/txn)
 add_layer(shards/clients      USES ${feature} shards/blocking shards/acl)
-add_layer(shards/gossip       USES ${feature} shards/pubsub shards/replication)
+add_layer(shards/gossip       USES ${feature} shards/pubsub shards/replication shards/migration)
 list(APPEND feature shards/gossip)
 add_layer(shards/control      USES ${feature} shards/pubsub shards/memory ${durability} shards/acl shards/scripting
                                    shards/clients shards/replication core/script)

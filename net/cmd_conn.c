@@ -65,6 +65,15 @@ void cmd_reset(struct exec *x) {
     RESP_SIMPLE_LIT(x->out, "RESET");
 }
 
+static void auth_internal(struct exec *x) {
+    if (x->conn->host->is_cluster_secret == NULL)
+        resp_errorf(x->out, "ERR Cannot authenticate as an internal connection on non-cluster instances");
+    else if (conn_user_login_internal(x->conn, x->argv[2]))
+        resp_ok(x->out);
+    else
+        resp_errorf(x->out, "WRONGPASS invalid internal password");
+}
+
 void cmd_auth(struct exec *x) {
     if (x->argc > 3) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
@@ -77,7 +86,9 @@ void cmd_auth(struct exec *x) {
         return;
     }
     struct bytes user = x->argc == 3 ? x->argv[1] : BYTES_LIT("default");
-    if (conn_user_login(x->conn, x->argv[0], user, x->argv[x->argc - 1]))
+    if (bytes_equal(user, BYTES_LIT("internal connection")))
+        auth_internal(x);
+    else if (conn_user_login(x->conn, x->argv[0], user, x->argv[x->argc - 1]))
         resp_ok(x->out);
     else
         resp_err(x->out, REPLY_ERR_WRONGPASS);

@@ -81,6 +81,8 @@ struct conn_host {
     void (*on_reset)(struct conn *conn);
     /* The connection has begun or ended MONITOR; may be NULL. */
     void (*on_monitor)(struct conn *conn, bool is_on);
+    /* True if this is the secret that the nodes of the cluster share. Set in cluster mode. */
+    bool (*is_cluster_secret)(const struct conn *conn, struct bytes password);
     /* Authentication as `user` failed. May be NULL. */
     void (*on_auth_failure)(struct conn *conn, struct bytes command_name, struct bytes user);
     /* The connection is about to be closed for this error. May be NULL. */
@@ -251,6 +253,8 @@ struct conn {
     bool can_receive_pushes;     /* may receive pushes while its own command runs */
     bool is_authenticated;
     bool is_provisional;
+    bool is_internal;      /* another cluster node; no ACL applies */
+    char peer_node_id[41]; /* from its CLUSTER SYNCSLOTS CONF NODE-ID */
     bool is_monitor;
     bool is_primary;         /* runs the replication stream; it has no socket and no user */
     atomic_bool is_no_evict; /* any shard reads it */

@@ -7,7 +7,7 @@
 static void conn_user_set(struct conn *conn, const struct acl_user *user, bool is_authenticated) {
     conn->user = user;
     conn->is_authenticated = is_authenticated;
-    conn->acl_user_id = is_authenticated && user->is_unlimited ? 0 : user->id;
+    conn->acl_user_id = is_authenticated && (user->is_unlimited || conn->is_internal) ? 0 : user->id;
 }
 
 bool conn_user_is_open(const struct acl_users *users) {
@@ -17,7 +17,7 @@ bool conn_user_is_open(const struct acl_users *users) {
 
 void conn_user_begin(struct conn *conn) {
     const struct acl_users *users = conn->host->users;
-    conn->is_provisional = false;
+    conn->is_provisional = conn->is_internal = false;
     conn_user_set(conn, acl_users_default(users), conn_user_is_open(users));
 }
 
@@ -28,8 +28,17 @@ bool conn_user_login(struct conn *conn, struct bytes command_name, struct bytes 
             conn->host->on_auth_failure(conn, command_name, name);
         return false;
     }
-    conn->is_provisional = false;
+    conn->is_provisional = conn->is_internal = false;
     conn_user_set(conn, user, true);
+    return true;
+}
+
+bool conn_user_login_internal(struct conn *conn, struct bytes secret) {
+    if (!conn->host->is_cluster_secret(conn, secret))
+        return false;
+    conn->is_provisional = false;
+    conn->is_internal = true;
+    conn_user_set(conn, acl_users_default(conn->host->users), true);
     return true;
 }
 
@@ -37,7 +46,7 @@ bool conn_user_rebind(struct conn *conn, const struct acl_users *users) {
     const struct acl_user *user = acl_users_find(users, acl_user_name(conn->user));
     bool was_authenticated = conn->is_authenticated && !conn->is_provisional;
     if (!user || user->id != conn->user->id) {
-        conn->is_provisional = false;
+        conn->is_provisional = conn->is_internal = false;
         conn_user_set(conn, acl_users_default(users), false);
         return false;
     }

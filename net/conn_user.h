@@ -20,3 +20,6 @@ bool conn_user_rebind(struct conn *conn, const struct acl_users *users) ATTR_MUS
 
 /* True if the default user is enabled and nopass. */
 bool conn_user_is_open(const struct acl_users *users);
+
+/* Authenticates another node by the cluster's secret, in cluster mode. On failure nothing changes. */
+bool conn_user_login_internal(struct conn *conn, struct bytes secret) ATTR_MUST_USE;

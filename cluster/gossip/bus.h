@@ -2,8 +2,8 @@
  * bus.c has the layout. */
 #pragma once
 
-#include "cluster/view/slot_set.h"
 #include "core/base/buf.h"
+#include "core/base/slot_set.h"
 
 enum {
     BUS_ID_CHARS = 40, /* of a node ID, a shard ID and the internal secret */

@@ -94,7 +94,7 @@ static void run_reset(struct gossip *g, const struct gossip_request *r) {
         gossip_random_id(g, me->shard_id);
     gossip_node_make_primary(g, me);
     gossip_slots_assign(g, gossip_node_slots(me), NULL);
-    GOSSIP_EACH_SLOT(slot, &g->open) {
+    SLOT_SET_EACH(slot, &g->open) {
         gossip_slot_open(g, slot, NULL, NULL);
     }
     GOSSIP_EACH_NODE(node, g) {
@@ -169,7 +169,7 @@ static void run_edit_slots(struct gossip *g, const struct gossip_request *r) {
     if (!arg_slots(g, r, is_range ? 2 : 1, is_adding, &slots) ||
         REFUSES(r, is_adding && g->myself->primary, "Slots can only be added to a master"))
         return;
-    GOSSIP_EACH_SLOT(slot, &slots) {
+    SLOT_SET_EACH(slot, &slots) {
         gossip_slot_open(g, slot, g->migrating[slot], NULL);
         gossip_slot_assign(g, slot, is_adding ? g->myself : NULL);
     }

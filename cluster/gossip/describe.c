@@ -135,7 +135,7 @@ static void put_shard(const struct gossip *g, struct gossip_node *const *nodes, 
     resp_map(out, 2);
     resp_bulk_cstr(out, "slots");
     size_t bounds = resp_defer(out), bound_count = 0;
-    GOSSIP_EACH_SLOT(slot, gossip_node_slots(nodes[0])) {
+    SLOT_SET_EACH(slot, gossip_node_slots(nodes[0])) {
         resp_int(out, slot);
         slot = slot_set_range_last(nodes[0]->slots, slot);
         resp_int(out, slot);
@@ -222,7 +222,7 @@ struct cluster_view *gossip_view(const struct gossip *g) {
     for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
         if (g->owners[slot])
             view->owner[slot] = (uint16_t)g->owners[slot]->index;
-    GOSSIP_EACH_SLOT(slot, &g->open) {
+    SLOT_SET_EACH(slot, &g->open) {
         if (g->migrating[slot])
             view->migrating_to[slot] = (uint16_t)g->migrating[slot]->index;
         if (g->importing[slot])

@@ -72,7 +72,7 @@ void gossip_node_free(struct gossip_node *node) {
 
 void gossip_node_remove(struct gossip *g, struct gossip_node *node) {
     gossip_node_make_replica(g, node, NULL);
-    GOSSIP_EACH_SLOT(slot, &g->open) {
+    SLOT_SET_EACH(slot, &g->open) {
         gossip_slot_open(g, slot, g->migrating[slot] == node ? NULL : g->migrating[slot],
                          g->importing[slot] == node ? NULL : g->importing[slot]);
     }
@@ -217,7 +217,7 @@ void gossip_slot_assign(struct gossip *g, unsigned slot, struct gossip_node *own
 }
 
 void gossip_slots_assign(struct gossip *g, const struct slot_set *slots, struct gossip_node *owner) {
-    GOSSIP_EACH_SLOT(slot, slots) {
+    SLOT_SET_EACH(slot, slots) {
         gossip_slot_assign(g, slot, owner);
     }
 }

@@ -29,7 +29,7 @@ static const struct {
 /* ---- writing ---- */
 
 static void put_slots(const struct gossip *g, const struct gossip_node *node, struct buf *text) {
-    GOSSIP_EACH_SLOT(slot, gossip_node_slots(node)) {
+    SLOT_SET_EACH(slot, gossip_node_slots(node)) {
         unsigned last = slot_set_range_last(node->slots, slot);
         buf_printf(text, " %u", slot);
         if (last != slot)
@@ -38,7 +38,7 @@ static void put_slots(const struct gossip *g, const struct gossip_node *node, st
     }
     if (node != g->myself)
         return;
-    GOSSIP_EACH_SLOT(slot, &g->open) {
+    SLOT_SET_EACH(slot, &g->open) {
         if (g->migrating[slot])
             buf_printf(text, " [%u->-%s]", slot, g->migrating[slot]->id);
         else

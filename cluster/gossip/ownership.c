@@ -14,7 +14,7 @@ void gossip_ownership_follow(struct gossip *g, struct gossip_node *primary, cons
     gossip_log(g, LOGLEVEL_NOTICE, "Becoming a replica of %s: %s", primary->id, reason);
     if (!gossip_node_shares_shard(me, primary))
         g->replicated_ms = me->offset = 0; /* our data must not win an election there */
-    GOSSIP_EACH_SLOT(slot, &g->open) {
+    SLOT_SET_EACH(slot, &g->open) {
         gossip_slot_open(g, slot, NULL, NULL);
     }
     gossip_node_make_replica(g, me, primary);
@@ -67,7 +67,7 @@ static void apply_claim(struct gossip *g, struct gossip_node *owner, const struc
     gossip_raise_epoch(g, &g->current_epoch, claim->epoch);
     note_disowned(g, owner, claim);
     find_new_slots(owner, claim, &slots);
-    GOSSIP_EACH_SLOT(slot, &slots) {
+    SLOT_SET_EACH(slot, &slots) {
         if (!yields_to(g, slot, claim->epoch))
             continue;
         if (g->owners[slot] == g->myself)
@@ -101,7 +101,7 @@ bool gossip_ownership_refute(struct gossip *g, const struct gossip_node *sender,
     struct slot_set slots = claim->slots;
     if (claimant->config_epoch <= claim->epoch)
         find_new_slots(claimant, claim, &slots);
-    GOSSIP_EACH_SLOT(slot, &slots) {
+    SLOT_SET_EACH(slot, &slots) {
         const struct gossip_node *owner = g->owners[slot];
         if (owner && owner->config_epoch > claim->epoch && !slot_set_has(&g->disowned, slot)) {
             send_update(g, sender, owner);
@@ -162,7 +162,7 @@ bool gossip_claim_slots(struct gossip *g, const struct slot_set *slots) {
 void gossip_adopt_keys(struct gossip *g, const struct slot_set *with_keys) {
     if (gossip_is_replica(g->myself))
         return;
-    GOSSIP_EACH_SLOT(slot, with_keys) {
+    SLOT_SET_EACH(slot, with_keys) {
         if (g->owners[slot] == g->myself || g->importing[slot])
             continue;
         if (g->owners[slot])

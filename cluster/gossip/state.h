@@ -143,10 +143,6 @@ struct gossip {
     for (struct gossip_node *node = gossip_replica_after(of, &(of)->replicas); node;                         \
          node = gossip_replica_after(of, &node->sibling))
 
-#define GOSSIP_EACH_SLOT(slot, set)                                                                          \
-    for (unsigned slot = slot_set_next(set, 0); slot < KEYHASH_SLOT_COUNT;                                   \
-         slot = slot_set_next(set, slot + 1))
-
 static inline struct gossip_node *gossip_replica_after(const struct gossip_node *of, const struct link *at) {
     return at->next == &of->replicas ? NULL : CONTAINER_OF(at->next, struct gossip_node, sibling);
 }

@@ -104,6 +104,12 @@ void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *r
     s->routed = request->end;
 }
 
+size_t repl_stream_drop(struct repl_stream *s, const struct conn_request *request) {
+    size_t bytes = request->end - s->routed;
+    repl_stream_skip(s, bytes);
+    return bytes;
+}
+
 static struct bytes take_reply(struct bytes *replies) {
     struct bytes reply = bytes_of(replies->ptr, resp_reply_skip(*replies));
     must(reply.len != 0 && reply.len != RESP_REPLY_BROKEN);

@@ -57,5 +57,8 @@ void repl_stream_parse(struct repl_stream *s, struct conn_window *window);
 void repl_stream_note_routed(struct repl_stream *s, const struct conn_request *request,
                              enum repl_command_kind kind);
 
+/* Consumes that command without awaiting a reply, and returns its size. No routed command may be pending. */
+size_t repl_stream_drop(struct repl_stream *s, const struct conn_request *request);
+
 /* Takes the next complete RESP2 replies, and appends what they confirm to the backlog. */
 void repl_stream_confirm(struct repl_stream *s, struct bytes replies, struct repl_backlog *backlog);

@@ -81,6 +81,7 @@ static const struct {
     {"sort", BIT(SET) | BIT(SORTEDSET) | BIT(LIST) | BIT(DANGEROUS)},
     {"sort_ro", BIT(SET) | BIT(SORTEDSET) | BIT(LIST) | BIT(DANGEROUS)},
     {"swapdb", BIT(KEYSPACE) | BIT(DANGEROUS)},
+    {"trimslots", BIT(KEYSPACE) | BIT(DANGEROUS)},
     {"wait", BIT(CONNECTION)},
     {"waitaof", BIT(CONNECTION)},
 };

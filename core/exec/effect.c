@@ -74,7 +74,7 @@ void effect_signal_modified(struct key_view *kv) {
 
 void effect_put_for_replicas(const struct exec *x, struct effect effect) {
     const struct engine_ops *ops = &x->engine->ops;
-    if (ops->on_effect == NULL || exec_is_replay(x) || x->is_replicated)
+    if (ops->on_effect == NULL || x->engine->is_replaying || x->is_replicated)
         return;
     struct bytes name = effect_name(x, effect.argv[0]);
     if (LIKELY(name.ptr == effect.argv[0].ptr)) {

@@ -28,6 +28,7 @@ void engine_init(struct engine *e, const struct config *config, uint64_t hash_se
 }
 
 void engine_deinit(struct engine *e) {
+    mem_free(e->hidden_slots);
     if (e->snapshot != NULL)
         engine_snapshot_abort(e->snapshot);
     for (int db = 0; db < e->db_count; db++)

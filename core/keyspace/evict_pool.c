@@ -13,6 +13,7 @@
  *
  * If two keys have the same hash, either may be evicted. */
 #include "core/keyspace/evict_pool.h"
+#include "core/base/slot_set.h"
 
 #include "core/base/heap.h"
 #include "core/keyspace/keyspace_internal.h"
@@ -93,6 +94,11 @@ static bool is_locked(const struct evict_source *source, uint64_t hash) {
     return source->is_locked != NULL && source->is_locked(source->ctx, hash);
 }
 
+static bool is_in_skipped_slot(const struct evict_source *source, const struct entry *e) {
+    return source->skipped_slots != NULL && e != NULL &&
+           slot_set_has(source->skipped_slots, keyhash_slot(entry_key(e)));
+}
+
 /* Inserts a candidate (I1). In a full pool it replaces the worst one. */
 static void pool_add(struct evict_pool *pool, struct evict_candidate candidate) {
     uint32_t at = 0;
@@ -124,7 +130,7 @@ static bool pool_add_batch(struct evict_pool *pool, const struct evict_source *s
             continue;
         heap_prefetch_free(samples[i].entry);
         uint64_t hash = keyspace_hash(source->dbs[samples[i].db], entry_key(samples[i].entry));
-        if (!is_locked(source, hash))
+        if (!is_locked(source, hash) && !is_in_skipped_slot(source, samples[i].entry))
             pool_add(pool, (struct evict_candidate){hash, score, samples[i].db});
     }
     return true;
@@ -152,7 +158,8 @@ struct evict_victim evict_pool_peek(struct evict_pool *pool, const struct evict_
             continue;
         const struct evict_candidate *best = &pool->best[pool->count - 1];
         struct evict_victim victim = evict_pool_find(source, best->db, best->hash);
-        if (victim.score >= best->score && !is_locked(source, best->hash)) /* I2 */
+        if (victim.score >= best->score && !is_locked(source, best->hash) &&
+            !is_in_skipped_slot(source, victim.entry)) /* I2 */
             return victim;
         evict_pool_pop(pool, source->rules);
     }

@@ -16,6 +16,7 @@ struct evict_source {
     struct rng *rng;
     bool (*is_locked)(const void *ctx, uint64_t hash); /* keys to skip; may be NULL */
     const void *ctx;
+    const struct slot_set *skipped_slots; /* may be NULL */
 };
 
 struct evict_candidate {

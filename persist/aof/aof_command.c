@@ -1,7 +1,7 @@
 /* aof_command.c: replay rules and error messages for AOF commands.
  *
- * A command is ignored only if it is known to change no data. A missing write flag does not prove that: FCALL and
- * Valkey's CLUSTER FLUSHSLOT have none in the command table.
+ * A command is ignored only if it is known to change no data. A missing write flag does not prove that: FCALL has
+ * none in the command table.
  *
  * Messages show the name and the first argument (key or subcommand), so that values stay out of the server log. */
 #include "persist/aof/aof_command.h"

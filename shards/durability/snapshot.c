@@ -11,6 +11,7 @@
 #include "shards/durability/snapshot.h"
 
 #include "core/base/mem.h"
+#include "core/base/slot_set.h"
 #include "shards/durability/aof_state.h"
 #include "shards/runtime/delivery.h"
 #include "shards/runtime/server.h"
@@ -81,8 +82,14 @@ static void part_check_memory(struct snapshot_part *part) {
         atomic_fetch_sub_explicit(full, 1, memory_order_relaxed);
 }
 
+static bool part_wants(const struct snapshot_part *part, const struct entry *e) {
+    return part->snapshot->slots == NULL || slot_set_has(part->snapshot->slots, keyhash_slot(entry_key(e)));
+}
+
 static void part_save(void *ctx, int db, struct entry *e) {
     struct snapshot_part *part = ctx;
+    if (!part_wants(part, e))
+        return;
     snapshot_writer_save(&part->writer, db, e);
     part_check_memory(part);
 }
@@ -111,6 +118,8 @@ static bool part_must_yield(struct snapshot_part *part) {
 static enum keyspace_snapshot_action part_visit(void *ctx, int db, struct entry *e) {
     struct snapshot_part *part = ctx;
     struct snapshot_writer *w = &part->writer;
+    if (!part_wants(part, e))
+        return KEYSPACE_SNAPSHOT_SAVED;
     snapshot_writer_scan(w, db, e);
     if (snapshot_writer_has_frozen(w))
         return KEYSPACE_SNAPSHOT_PAUSE;

@@ -55,6 +55,7 @@ struct snapshot {
     int fd;                 /* an empty file; borrowed */
     enum rdb_target target; /* RDB_TARGET_BASALT: the base file of an AOF */
     unsigned version_max;   /* a value that needs a newer RDB version fails with ERR_UNSUPPORTED; 0: any */
+    const struct slot_set *slots; /* whose keys are saved; borrowed. NULL: all */
     bool has_checksum;
     bool is_uncompressed; /* overrides rdbcompression */
     bool is_final;        /* writes are paused, and the server stops afterwards */

@@ -2,8 +2,9 @@
  * Queries run on the client's shard. Changes run on shard 0, after the shards have said whether they have keys. */
 #include "core/base/mem.h"
 #include "core/cmd/cmd.h"
-#include "core/keyspace/keyspace_slots.h"
+#include "core/exec/hidden_slots.h"
 #include "shards/gossip/gossip_internal.h"
+#include "shards/migration/migration.h"
 #include "shards/request/deferred.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/cycles.h"
@@ -78,7 +79,12 @@ void cmd_cluster_query(struct exec *x) {
         shard_ports_describe(x);
         return;
     }
+    struct buf extra_info = {0};
+    if (request.id == COMMAND_CLUSTER_INFO)
+        migration_describe(host->server, &extra_info);
+    request.extra_info = buf_bytes(&extra_info);
     gossip_command(gossip_host__lock(host), &request);
+    buf_deinit(&extra_info);
     if (!is_applied(host) && !x->is_nested) {
         struct deferred *deferred = deferred_begin(x);
         buf_put(&deferred->reply, x->out->buf->ptr + start, x->out->buf->len - start);
@@ -92,18 +98,27 @@ void cmd_cluster_query(struct exec *x) {
 
 /* See gossip_request.has_keys. */
 static bool has_keys(struct shard *shard, const struct command *command, const struct bytes *argv) {
-    const struct keyspace *keys = engine_find_db(&shard->engine, 0);
     uint64_t slot;
     if (command->id != COMMAND_CLUSTER_SETSLOT)
-        return keys && keyspace_count(keys) != 0;
+        return hidden_slots_visible_keys(&shard->engine, 0) != 0;
     return num_parse_uint(argv[2], &slot) && slot < KEYHASH_SLOT_COUNT &&
-           keyspace_slot_count(keys, (unsigned)slot) != 0;
+           hidden_slots_visible_in_slot(&shard->engine, (unsigned)slot) != 0;
+}
+
+static bool changes_moving_slot(const struct server *server, const struct gossip_request *request) {
+    uint64_t slot;
+    return request->id == COMMAND_CLUSTER_SETSLOT && num_parse_uint(request->argv[2], &slot) &&
+           slot < KEYHASH_SLOT_COUNT && migration_is_moving(server->shards[0], (unsigned)slot);
 }
 
 /* Under the mutex. */
 static void run_change(struct gossip_host *host, const struct gossip_request *request) {
     if (host->state == GOSSIP_BUS_STOPPED)
         resp_errorf(request->out, "ERR The server is shutting down");
+    else if (changes_moving_slot(host->server, request))
+        resp_errorf(
+            request->out,
+            "ERR The slot is in an active atomic slot migration; end it first with CLUSTER MIGRATION CANCEL");
     else
         gossip_command(host->gossip, request);
     gossip_host__wake(host);
@@ -204,6 +219,8 @@ void cmd_cluster_help(struct exec *x) {
         "    Unassign slots in this node's view. FLUSHSLOTS unassigns all of its own.",
         "SETSLOT <slot> (IMPORTING <node-id> | MIGRATING <node-id> | NODE <node-id> | STABLE)",
         "    Start, finish or cancel moving a slot key by key.",
+        "MIGRATION IMPORT <first> <last> ... | MIGRATION (STATUS | CANCEL) (ID <task-id> | ALL)",
+        "    Move slots to this node atomically, or report on or cancel such a task.",
         "BUMPEPOCH | SET-CONFIG-EPOCH <epoch>",
         "    Take the highest config epoch, or set that of a new node.",
         "SAVECONFIG",

@@ -4,6 +4,7 @@
  *   to replica   view, then role: writes that a manual failover has held are redirected when they resume
  *   finally      the keys of lost slots are deleted, and waiting CLUSTER commands are answered */
 #include "shards/gossip/gossip_internal.h"
+#include "shards/migration/migration.h"
 #include "shards/replication/replication.h"
 #include "shards/slots/slots.h"
 
@@ -44,6 +45,7 @@ static bool finish_update(struct shard *shard, struct gossip_host *host) {
     set_role(shard, host);
     if (!replication_progress(shard).has_role)
         return false;
+    migration_trim(shard, &host->applying.lost);
     cmd_cluster__release(shard, host->applying.version);
     host->applying.version = 0;
     atomic_store(&host->has_news, true);

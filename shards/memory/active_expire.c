@@ -1,5 +1,6 @@
 /* active_expire.c: deletes expired keys and hash fields in the background, skipping locked keys. */
 #include "shards/memory/active_expire.h"
+#include "core/exec/hidden_slots.h"
 
 #include "core/exec/exec.h"
 #include "core/exec/field_expiry.h"
@@ -44,7 +45,7 @@ static bool cycle_expire_fields(void *ctx, struct entry *e, uint64_t hash) {
 static bool cycle_may_expire(void *ctx, const struct entry *e, uint64_t hash) {
     const struct cycle *t = ctx;
     return (!t->shard->engine.is_replica || (e->flags & ENTRY_FLAG_LOCAL)) &&
-           !key_locks_is_locked(&t->shard->locks, hash);
+           !key_locks_is_locked(&t->shard->locks, hash) && !hidden_slots_has_entry(&t->shard->engine, e);
 }
 
 bool active_expire_cycle(struct shard *shard, int64_t begun_ns, int64_t deadline_ns) {
@@ -57,13 +58,15 @@ bool active_expire_cycle(struct shard *shard, int64_t begun_ns, int64_t deadline
         struct keyspace *ks = engine_find_db(&shard->engine, t.db);
         if (!ks || expire_next_ms(ks) > shard->engine.now_ms)
             continue;
-        struct expire_job job = {
-            .now_ms = shard->engine.now_ms,
-            .on_expired = cycle_on_expired,
-            .expire_fields = cycle_expire_fields,
-            .may_remove = key_locks_is_empty(&shard->locks) && !is_replica ? NULL : cycle_may_expire,
-            .is_over = cycle_is_over,
-            .ctx = &t};
+        struct expire_job job = {.now_ms = shard->engine.now_ms,
+                                 .on_expired = cycle_on_expired,
+                                 .expire_fields = cycle_expire_fields,
+                                 .may_remove = !shard->engine.hidden_slots &&
+                                                       key_locks_is_empty(&shard->locks) && !is_replica
+                                                   ? NULL
+                                                   : cycle_may_expire,
+                                 .is_over = cycle_is_over,
+                                 .ctx = &t};
         removed += expire_step(ks, &job);
     }
     int64_t end_ns = io_fresh_ns(shard->io);

@@ -3,6 +3,7 @@
  * The highest offer wins. Ties are common: LRU counts seconds, and all keys tie under the random policies. Among tied
  * shards the choice is random, weighted by their keys, so that each key has the same chance. */
 #include "shards/memory/eviction_victim.h"
+#include "core/exec/hidden_slots.h"
 
 #include "cluster/replication/repl_log.h"
 #include "core/exec/key_view.h"
@@ -38,6 +39,7 @@ struct evict_source eviction_victim_source(struct shard *shard) {
         .rng = &engine->rng,
         .is_locked = key_locks_is_empty(&shard->locks) ? NULL : victim_is_locked,
         .ctx = shard,
+        .skipped_slots = engine->hidden_slots ? &engine->hidden_slots->importing : NULL,
     };
 }
 
@@ -157,7 +159,7 @@ void eviction_victim_evict_held(struct shard *shard, const struct lock_waiter *w
         for (int db = 0; db < source.db_count && !eviction_fits(shard, 0) && !victim_has_lazy_free(shard);
              db++) {
             struct evict_victim victim = evict_pool_find(&source, db, key_locks_hash(&waiter->entries[i]));
-            if (victim.entry != NULL)
+            if (victim.entry != NULL && !hidden_slots_has_entry(&shard->engine, victim.entry))
                 victim_remove(shard, &victim);
         }
     }

@@ -3,30 +3,71 @@
  * The command is admitted again before it deletes anything, so it respects a CLIENT PAUSE or a failover that began
  * during the transfer.
  *
- *   I1  conn->migrate_job is constant while the command is in flight, so the handler may read it on any shard. */
+ *   I1  conn->migrate_job changes only while no command is in flight, so the handler may read it on any shard. */
 #include "core/base/mem.h"
 #include "core/cmd/cmd.h"
 #include "shards/migration/migrate_internal.h"
+#include "shards/request/exec_batch.h"
+#include "shards/txn/multi.h"
+
+enum { EXEC_COMMANDS_MAX = 1024 };
 
 static void detach(struct conn *conn) {
     conn->migrate_job->conn = NULL;
     conn->migrate_job = NULL;
 }
 
-static void start_job(struct shard *shard, struct conn *conn, const struct conn_request *request) {
+/* Appends a job after `last`, which may be NULL, and returns the new last one. */
+static struct migrate_job *add_job(struct shard *shard, struct conn *conn, struct migrate_job *last, int argc,
+                                   const struct bytes *argv) {
     struct key_transfer_options options;
-    struct bytes *argv = request_copy_args(request->argc, request->argv);
-    if (key_transfer_parse(request->argc, argv, &options).ptr != NULL) { /* the handler reports it */
-        mem_free(argv);
-        return;
+    struct bytes *copy = request_copy_args(argc, argv);
+    if (key_transfer_parse(argc, copy, &options).ptr != NULL) { /* the handler reports it */
+        mem_free(copy);
+        return last;
     }
-    struct migrate_job *job = conn->migrate_job = mem_alloc(sizeof *job);
+    struct migrate_job *job = mem_alloc(sizeof *job);
     *job = (struct migrate_job){
-        .message.run = migrate_queue__add, .argv = argv, .home = shard->index, .db = conn->db, .conn = conn};
+        .argv = copy,
+        .home = shard->index,
+        .db = conn->db,
+        .first = last ? last->first : job,
+        .previous = last,
+        .queued_argv = conn->is_queueing ? argv : NULL,
+    };
     key_transfer_init(&job->transfer, &options, shard->engine.hash_seed);
     job->transfer.is_asking = shard->engine.config->cluster_enabled;
+    if (last != NULL)
+        last->next = job;
+    return job;
+}
+
+static void start_job(struct shard *shard, struct conn *conn, const struct conn_request *request) {
+    const struct exec_batch *queue = conn->is_queueing ? multi_queued(conn) : NULL;
+    struct migrate_job *last = queue ? NULL : add_job(shard, conn, NULL, request->argc, request->argv);
+    for (unsigned i = 0; queue != NULL && i < queue->count; i++)
+        if (queue->items[i].command->id == COMMAND_MIGRATE)
+            last = add_job(shard, conn, last, queue->items[i].argc, queue->items[i].argv);
+    if (last == NULL)
+        return;
+    struct migrate_job *job = conn->migrate_job = last->first;
+    job->conn = conn;
+    job->message.run = migrate_queue__add;
     link_push_back(&shard->migration->jobs, &job->home_link);
     shard_send(shard, 0, &job->message);
+}
+
+/* The keys can be sent ahead only if the transaction is certain to run, and changes nothing else. */
+bool migration_is_migrate_exec(const struct conn *conn) {
+    const struct exec_batch *queue = multi_queued(conn);
+    if (!(queue->flags & CMD_WRITE) || queue->count > EXEC_COMMANDS_MAX)
+        return false;
+    for (unsigned i = 0; i < queue->count; i++) {
+        const struct command *command = queue->items[i].command;
+        if (command->id != COMMAND_MIGRATE && (command_may_write(command) || command->id == COMMAND_SELECT))
+            return false;
+    }
+    return conn->watch_count == 0 && !multi_is_aborted(conn);
 }
 
 bool migration_postpone_migrate(struct shard *shard, struct conn *conn, const struct conn_request *request) {
@@ -34,8 +75,6 @@ bool migration_postpone_migrate(struct shard *shard, struct conn *conn, const st
         conn->barrier = conn->order.next;
         return true;
     }
-    if (conn->migrate_job != NULL && conn->migrate_job->is_routed)
-        detach(conn);
     if (conn->migrate_job == NULL)
         start_job(shard, conn, request);
     return conn->migrate_job != NULL && !conn->migrate_job->is_sent;
@@ -49,11 +88,12 @@ void cmd_migrate__on_sent(struct shard *shard, struct message *message) {
     migration__wake(shard);
 }
 
-void migration_note_routed(struct conn *conn) {
-    if (conn->migrate_job->is_routed) { /* a later command has passed the barrier */
+void migration_forget_finished(struct conn *conn) {
+    if (conn->migrate_job != NULL && conn->migrate_job->is_routed && !conn_is_behind_barrier(conn))
         detach(conn);
-        return;
-    }
+}
+
+void migration_note_routed(struct conn *conn) {
     conn->migrate_job->is_routed = true;
     conn->barrier = conn->order.next; /* I1 */
 }
@@ -68,14 +108,23 @@ void cmd_migrate__run(struct shard *shard) {
     for (struct link *node = jobs->next, *next; node != jobs; node = next) {
         struct migrate_job *job = CONTAINER_OF(node, struct migrate_job, home_link);
         next = node->next;
-        if (job->conn != NULL && job->is_routed && !conn_is_behind_barrier(job->conn))
-            detach(job->conn);
+        if (job->conn != NULL)
+            migration_forget_finished(job->conn);
         if (job->conn != NULL || !job->is_sent)
             continue;
         link_remove(node);
         job->message.run = migrate_queue__end;
         shard_send(shard, 0, &job->message);
     }
+}
+
+/* NULL if the keys have not been sent. */
+static const struct key_transfer *find_transfer(const struct exec *x) {
+    const struct shard *shard = x->host;
+    const struct migrate_job *job = exec_is_replay(x) ? NULL : shard->current->to.conn->migrate_job; /* I1 */
+    while (job != NULL && x->is_nested && job->queued_argv != x->argv)
+        job = job->next;
+    return job == NULL ? NULL : &job->transfer;
 }
 
 /* Returns false if it kept a key that differs from what the target has received. */
@@ -97,15 +146,14 @@ static bool delete_accepted(struct exec *x, const struct key_transfer *transfer)
 void cmd_migrate(struct exec *x) {
     struct key_transfer_options options;
     struct bytes error = key_transfer_parse(x->argc, x->argv, &options);
-    if (error.ptr == NULL && (x->is_nested || exec_is_replay(x)))
-        error = BYTES_LIT("ERR MIGRATE waits for another server and cannot run in a transaction or script; "
-                          "send it on its own, with KEYS for several keys");
+    const struct key_transfer *transfer = find_transfer(x);
+    if (error.ptr == NULL && transfer == NULL)
+        error = BYTES_LIT("ERR MIGRATE cannot run in a script, or in a transaction with WATCH, SELECT, other "
+                          "writes or over 1024 commands; send it on its own");
     if (error.ptr != NULL) {
         resp_error(x->out, error);
         return;
     }
-    const struct shard *shard = x->host;
-    const struct key_transfer *transfer = &shard->current->to.conn->migrate_job->transfer; /* I1 */
     bool is_complete = options.is_copy || delete_accepted(x, transfer);
     if (transfer->error.len != 0)
         resp_error(x->out, buf_bytes(&transfer->error));

@@ -35,6 +35,9 @@ struct migrate_job {
     struct bytes *argv;
     unsigned home; /* the client's shard */
     int db;
+    /* The jobs of one EXEC run in turn before it is routed. The first stands for all of them on the client's shard. */
+    struct migrate_job *first, *previous, *next;
+    const struct bytes *queued_argv; /* identifies the command in that EXEC; else NULL */
 
     /* The client's shard. */
     struct link home_link;

@@ -117,12 +117,25 @@ static void on_changed(struct key_pause *pause, const struct shard *shard, int d
 
 static bool shares_key_with_older(const struct migrate_queue *queue, const struct migrate_job *job) {
     const struct key_transfer *t = &job->transfer;
-    for (struct link *node = job->link.prev; node != &queue->jobs; node = node->prev)
+    for (struct link *node = job->first->link.prev; node != &queue->jobs; node = node->prev)
         for (size_t i = 0; i < t->key_count; i++)
             if (has_key(&CONTAINER_OF(node, struct migrate_job, link)->pause, t->keys[i].name,
                         t->keys[i].node.hash))
                 return true;
     return false;
+}
+
+/* In EXEC, a key that an earlier command moves no longer exists for this one. */
+static void skip_moved_keys(struct migrate_job *job) {
+    for (const struct migrate_job *earlier = job->previous; earlier != NULL; earlier = earlier->previous) {
+        for (size_t i = 0; i < job->transfer.key_count && !earlier->transfer.options.is_copy; i++) {
+            struct transfer_key *key = &job->transfer.keys[i];
+            const struct transfer_key *moved =
+                key_transfer_find(&earlier->transfer, key->name, key->node.hash);
+            if (moved != NULL && moved->state == TRANSFER_KEY_ACCEPTED)
+                key->state = TRANSFER_KEY_MISSING;
+        }
+    }
 }
 
 /* ---- steps; each returns the next ---- */
@@ -142,8 +155,10 @@ static void send_output(struct shard *shard, struct migrate_job *job, struct buf
 }
 
 static enum migrate_step return_job(struct shard *shard, struct migrate_job *job) {
-    job->message.run = cmd_migrate__on_sent;
-    shard_send(shard, job->home, &job->message);
+    if (job->next == NULL) {
+        job->first->message.run = cmd_migrate__on_sent;
+        shard_send(shard, job->home, &job->first->message);
+    }
     return MIGRATE_DELETING;
 }
 
@@ -201,8 +216,10 @@ static void run_job(struct shard *shard, struct migrate_job *job) {
     }
     switch (job->step) {
     case MIGRATE_QUEUED:
-        if (shares_key_with_older(shard->migration->queue, job))
+        if ((job->previous != NULL && job->previous->step != MIGRATE_DELETING) ||
+            shares_key_with_older(shard->migration->queue, job))
             return;
+        skip_moved_keys(job);
         key_pause_set(shard, &job->pause, true);
         job->step = MIGRATE_PAUSING;
         return;
@@ -228,16 +245,18 @@ static void run_job(struct shard *shard, struct migrate_job *job) {
 /* ---- the queue ---- */
 
 void migrate_queue__add(struct shard *shard, struct message *message) {
-    struct migrate_job *job = CONTAINER_OF(message, struct migrate_job, message);
-    job->pause = (struct key_pause){.has_key = has_key, .on_changed = on_changed};
-    link_push_back(&shard->migration->queue->jobs, &job->link);
+    for (struct migrate_job *job = CONTAINER_OF(message, struct migrate_job, message); job; job = job->next) {
+        job->pause = (struct key_pause){.has_key = has_key, .on_changed = on_changed};
+        link_push_back(&shard->migration->queue->jobs, &job->link);
+    }
     migration__wake(shard);
 }
 
 void migrate_queue__end(struct shard *shard, struct message *message) {
-    struct migrate_job *job = CONTAINER_OF(message, struct migrate_job, message);
-    job->step = MIGRATE_RESUMING;
-    key_pause_set(shard, &job->pause, false);
+    for (struct migrate_job *job = CONTAINER_OF(message, struct migrate_job, message); job; job = job->next) {
+        job->step = MIGRATE_RESUMING;
+        key_pause_set(shard, &job->pause, false);
+    }
 }
 
 void migrate_queue__run(struct shard *shard) {

@@ -3,18 +3,26 @@
 
 #include "core/base/mem.h"
 #include "shards/migration/migrate_internal.h"
+#include "shards/migration/slot_internal.h"
 
 void migration_init(struct shard *shard) {
     struct migration *local = shard->migration = mem_zalloc_aligned(sizeof *local, CACHE_LINE_BYTES);
     link_init_head(&local->paused);
     link_init_head(&local->jobs);
+    link_init_head(&local->outputs);
     if (shard->index == 0)
         local->queue = migrate_queue__new(shard);
+    if (shard->index == 0 && shard->engine.config->cluster_enabled) {
+        local->tasks = mem_zalloc(sizeof *local->tasks);
+        link_init_head(&local->tasks->replies);
+    }
 }
 
 void migration_deinit(struct shard *shard) {
     if (shard->index == 0)
         migrate_queue__free(shard->migration->queue);
+    if (shard->migration->tasks != NULL)
+        slot_tasks__free(shard->migration->tasks);
     buf_deinit(&shard->migration->pauses);
     mem_free(shard->migration);
 }
@@ -23,4 +31,7 @@ void migration_run(struct shard *shard) {
     cmd_migrate__run(shard);
     if (shard->index == 0)
         migrate_queue__run(shard);
+    slot_exporter__run_outputs(shard);
+    if (shard->migration->tasks != NULL)
+        slot_tasks__run(shard);
 }

@@ -2,20 +2,24 @@
 #pragma once
 
 #include "core/base/buf.h"
-#include "core/base/link.h"
+#include "shards/runtime/task.h"
 
 struct conn;
 struct conn_request;
 struct server;
 struct shard;
+struct slot_set;
 
 /* Per shard; owned by the holder of its baton. */
 struct migration {
-    struct buf pauses;           /* array of struct key_pause *; the router's fast path needs it empty */
-    struct link paused;          /* connections that wait for one of them, by paused_link */
-    bool is_observing;           /* see shard_observe_changes */
-    struct link jobs;            /* struct migrate_job of this shard's clients */
+    struct buf pauses;   /* array of struct key_pause *; the router's fast path needs it empty */
+    struct link paused;  /* connections that wait for one of them, by paused_link */
+    bool is_observing;   /* see shard_observe_changes */
+    struct link jobs;    /* struct migrate_job of this shard's clients */
+    struct link outputs; /* for the destination of a slot migration (slot_exporter.c) */
+    struct task trim;
     struct migrate_queue *queue; /* shard 0 only */
+    struct slot_tasks *tasks;    /* shard 0 in cluster mode, else NULL */
 };
 
 /* Create and free shard->migration. No thread is running. */
@@ -36,8 +40,14 @@ unsigned migration_cached_sockets(const struct server *server);
 /* True if an admitted write is postponed, because it may change keys that are being moved. */
 bool migration_postpone_write(struct shard *shard, struct conn *conn, const struct conn_request *request);
 
-/* True if an admitted MIGRATE is postponed until its keys have been sent. */
+/* True if the open transaction consists of MIGRATE commands and reads. */
+bool migration_is_migrate_exec(const struct conn *conn);
+
+/* True if an admitted MIGRATE, or such an EXEC, is postponed until its keys have been sent. */
 bool migration_postpone_migrate(struct shard *shard, struct conn *conn, const struct conn_request *request);
+
+/* Before each command of a connection that has a migrate_job: clears it if its command has ended. */
+void migration_forget_finished(struct conn *conn);
 
 /* A connection that has a migrate_job has consumed a command, whether it was routed or rejected. */
 void migration_note_routed(struct conn *conn);
@@ -48,3 +58,29 @@ void migration_conn_gone(struct conn *conn);
 
 /* For hooks.on_key_changed. */
 void migration_note_changed(struct shard *shard, int db, struct bytes key, uint64_t hash);
+
+/* The shard has a new cluster view. */
+void migration_note_view(struct shard *shard);
+
+/* A database has been flushed or replaced: cancels the slot migration. */
+void migration_note_flush(struct shard *shard);
+
+/* ---- atomic slot migration ---- */
+
+/* If the shard has `tasks`: routes imported commands. On its own thread, when client input is processed. */
+void migration_apply(struct shard *shard);
+
+/* True if a visitor has delivered replies to them, so that the shard's own thread must run. */
+bool migration_has_replies(const struct shard *shard);
+
+/* Ends the current task and runs the event loop until it is gone. On shard 0's thread, before replication_stop. */
+void migration_stop_tasks(struct shard *shard);
+
+/* On shard 0 in cluster mode: hides the keys of lost slots from later commands, and deletes them in the background. */
+void migration_trim(struct shard *shard, const struct slot_set *slots);
+
+/* On shard 0 in cluster mode: true if the slot is part of the current task. */
+bool migration_is_moving(const struct shard *shard, unsigned slot);
+
+/* Appends the lines for CLUSTER INFO. Any thread, in cluster mode. */
+void migration_describe(const struct server *server, struct buf *text);

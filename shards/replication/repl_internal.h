@@ -72,6 +72,9 @@ struct repl_primary {
     struct replication_counters counters;
     int64_t last_replica_ms, last_ping_ms;
 
+    bool has_tap;       /* repl_tap.h */
+    int64_t tap_offset; /* of its next stream byte; INT64_MAX before its snapshot point */
+
     /* Rounds are numbered from 1. */
     struct link rounds; /* started and not yet merged, oldest first */
     uint64_t started_round, merged_round;
@@ -148,12 +151,18 @@ void repl_primary__attach(struct shard *shard, struct message *message);
 void repl_primary__drop(struct shard *shard, struct repl_session *session, const char *reason);
 void repl_primary__drop_all(struct shard *shard, const char *reason);
 
+/* Turns the logs on, under a new replication ID. */
+void repl_primary__activate(struct shard *shard);
+
 /* Drops all replicas, frees the backlog and turns the logs off. */
 void repl_primary__deactivate(struct shard *shard, const char *reason);
 
 void repl_primary__run(struct shard *shard);
 
 /* ---- repl_sync.c: shard 0 ---- */
+
+/* True if a snapshot may start now at the marker of a round. */
+bool repl_sync__can_start(const struct server *server);
 
 /* Starts a full sync if a replica waits for one and no other snapshot is running. */
 void repl_sync__start(struct shard *shard);

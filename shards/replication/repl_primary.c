@@ -9,7 +9,7 @@
 
 #include <strings.h>
 
-static void activate(struct shard *shard) {
+void repl_primary__activate(struct shard *shard) {
     struct repl_primary *primary = shard->server->primary;
     primary->is_active = true;
     primary->previous_id_end = -1;
@@ -56,7 +56,7 @@ void repl_primary__attach(struct shard *shard, struct message *message) {
     if (!replica_role__admit(shard, session))
         return;
     if (!primary->is_active)
-        activate(shard);
+        repl_primary__activate(shard);
     primary->last_replica_ms = repl_now_ms(shard);
     if (link_is_empty(&primary->sessions))
         primary->last_ping_ms = primary->last_replica_ms;
@@ -136,6 +136,8 @@ static void trim_backlog(struct repl_primary *primary, const struct config *conf
         if (repl_replica_needs_stream(&session->replica) && session->replica.offset < keep_from)
             keep_from = session->replica.offset; /* I1 */
     }
+    if (primary->has_tap && primary->tap_offset < keep_from)
+        keep_from = primary->tap_offset;
     repl_backlog_trim(&primary->backlog, keep_from);
 }
 
@@ -160,7 +162,7 @@ void repl_primary__run(struct shard *shard) {
             primary->last_ping_ms = now_ms;
             repl_backlog_append(&primary->backlog, BYTES_LIT("*1\r\n$4\r\nping\r\n"));
         }
-    } else if (config->repl_backlog_ttl != 0 &&
+    } else if (config->repl_backlog_ttl != 0 && !primary->has_tap &&
                (now_ms - primary->last_replica_ms) / 1000 >= config->repl_backlog_ttl) {
         logger_log(&shard->server->logger, LOGLEVEL_NOTICE,
                    "Replication backlog freed: no replica within repl-backlog-ttl");

@@ -370,6 +370,12 @@ static void begin_sync(struct shard *shard, const struct repl_replica *first) {
     background_io_submit(shard, &sync->io);
 }
 
+bool repl_sync__can_start(const struct server *server) {
+    const struct repl_primary *primary = server->primary;
+    return primary->merged_round >= primary->first_round /* I2 */ && primary->drain_round == 0 &&
+           rdb_save_is_idle(server) && server->rewrite->run == NULL && !atomic_load(&server->is_loading);
+}
+
 void repl_sync__start(struct shard *shard) {
     struct server *server = shard->server;
     struct repl_primary *primary = server->primary;
@@ -380,8 +386,7 @@ void repl_sync__start(struct shard *shard) {
         if (session->replica.state == REPL_STATE_WAITING && session->replica.peer.filter != REPL_FILTER_NONE)
             send_filtered(shard, session);
     }
-    if (primary->drain_round != 0 || !rdb_save_is_idle(server) || server->rewrite->run != NULL ||
-        atomic_load(&server->is_loading))
+    if (!repl_sync__can_start(server))
         return;
     REPL_EACH_SESSION(session, primary) {
         if (is_due(shard, &session->replica)) {

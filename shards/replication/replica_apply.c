@@ -98,7 +98,7 @@ static bool is_supported(const struct command *command, int argc) {
         return true;
     return command->scope == SCOPE_SUBSCRIBERS || command->id == COMMAND_PFCOUNT ||
            command->id == COMMAND_PING || command->id == COMMAND_SELECT || command->id == COMMAND_MULTI ||
-           command->id == COMMAND_EXEC;
+           command->id == COMMAND_EXEC || command->id == COMMAND_CLUSTER_SYNCSLOTS;
 }
 
 /* Checked before routing: the commands after a failed SELECT would change another database. */
@@ -123,6 +123,8 @@ static bool route_one(struct shard *shard, struct conn_request *request) {
     if (request->command != NULL && request->command->id == COMMAND_REPLCONF) {
         kind = REPL_COMMAND_GETACK;
         answer(conn, BYTES_LIT("+OK\r\n"));
+    } else if (request->command != NULL && request->command->id == COMMAND_CLUSTER_SETSLOT) {
+        answer(conn, BYTES_LIT("+OK\r\n")); /* from Valkey; as in Redis, a replica tracks no open slots */
     } else if (!is_supported(request->command, request->argc)) {
         replica->is_halted = shard->engine.config->propagation_error_behavior != PROPAGATION_ERROR_IGNORE;
         multi_mark_aborted(conn);

@@ -1,6 +1,7 @@
 /* admission.c: the checks before a command, in Redis's order: existence, arity, ACL, memory, persistence errors.
  * Once admitted, a part of the command on another shard cannot fail for these reasons. */
 #include "shards/route/admission.h"
+#include "cluster/migration/slot_task.h"
 
 #include "shards/acl/acl_enforce.h"
 #include "shards/durability/aof_state.h"
@@ -93,6 +94,13 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
         struct acl_request acl_request = {context, command, request->argc, request->argv};
         if (!acl_enforce_check(shard, conn, &acl_request, error))
             return NULL;
+    }
+    if (UNLIKELY(command->id == COMMAND_CLUSTER_SYNCSLOTS) && shard->slots && !conn->is_internal) {
+        if (bytes_is_word(request->argv[2], "establish"))
+            BUF_PUT_LIT(error, SLOT_TASK_VALKEY_ERROR);
+        else
+            BUF_PUT_LIT(error, "ERR CLUSTER SYNCSLOTS subcommands are only allowed for internal clients");
+        return NULL;
     }
     if (UNLIKELY(conn_is_subscribed(conn)) && !admission_subscriber(conn, command, error))
         return NULL;

@@ -436,7 +436,11 @@ static void route_send(struct shard *shard, struct conn *conn, struct request *r
         else
             route_keys(shard, conn, r);
         break;
-    case SCOPE_ALL: route_all(shard, conn, r); break;
+    case SCOPE_ALL:
+        route_all(shard, conn, r);
+        if (r->command->id == COMMAND_TRIMSLOTS || r->command->id == COMMAND_CLUSTER_FLUSHSLOT)
+            conn->barrier = conn->order.next; /* they delete incrementally */
+        break;
     case SCOPE_CONN: route_run_local(shard, conn, r); break;
     case SCOPE_SUBSCRIBERS: route_publish(shard, conn, r); break;
     case SCOPE_NODE:
@@ -495,7 +499,9 @@ static bool route_admit(struct shard *shard, struct conn *conn, const struct con
 /* MIGRATE waits until its keys have been sent, and other writes until the keys that they may change have moved. */
 static bool route_waits_for_migration(struct shard *shard, struct conn *conn,
                                       const struct conn_request *parsed) {
-    bool is_migrate = parsed->command->id == COMMAND_MIGRATE;
+    bool is_migrate =
+        parsed->command->id == COMMAND_MIGRATE ||
+        (parsed->command->id == COMMAND_EXEC && conn->is_queueing && migration_is_migrate_exec(conn));
     if (LIKELY(!is_migrate && shard->migration->pauses.len == 0) || multi_should_queue(conn, parsed->command))
         return false;
     if (is_migrate)
@@ -564,6 +570,7 @@ ATTR_NOINLINE static bool route_slow_path(struct shard *shard, struct conn *conn
 
 /* A MIGRATE job lasts for one command. So does ASKING, or for the transaction that this command opens. */
 static bool route_with_state(struct shard *shard, struct conn *conn, const struct conn_request *parsed) {
+    migration_forget_finished(conn);
     if (!route_slow_path(shard, conn, parsed))
         return false;
     if (conn->migrate_job != NULL)

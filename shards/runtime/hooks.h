@@ -12,6 +12,7 @@ struct conn_request;
 struct rdb_file_info;
 struct server;
 struct shard;
+struct slot_set;
 struct snapshot;
 
 struct hooks {
@@ -19,6 +20,9 @@ struct hooks {
     void (*put_repl_position)(struct shard *shard, struct snapshot *snapshot, struct rdb_file_info *info);
     /* See replication_restore. */
     void (*restore_replication)(struct shard *shard, struct bytes state);
+    /* See gossip_host_secret and gossip_host_claim_slots. */
+    void (*get_cluster_secret)(struct server *server, char *secret_out);
+    bool (*claim_slots)(struct server *server, const struct slot_set *slots);
     /* See route_replicated. */
     bool (*route_replicated)(struct conn *conn, const struct conn_request *request);
     /* See gossip_host_publish. */

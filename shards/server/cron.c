@@ -59,9 +59,9 @@ void cron_remove_keys(struct shard *shard) {
 
 static bool cron_client_is_idle(const struct shard *shard, const struct conn *conn) {
     int64_t limit_ms = (int64_t)shard->engine.config->timeout * 1000;
-    return limit_ms != 0 && !conn->is_monitor && conn->client_class == CONFIG_CLASS_NORMAL &&
-           !conn->is_blocked && conn->in_flight == 0 && !link_is_linked(&conn->output_link) &&
-           shard->host.now_ms - conn->last_ms > limit_ms;
+    return limit_ms != 0 && !conn->is_monitor && !conn->is_internal &&
+           conn->client_class == CONFIG_CLASS_NORMAL && !conn->is_blocked && conn->in_flight == 0 &&
+           !link_is_linked(&conn->output_link) && shard->host.now_ms - conn->last_ms > limit_ms;
 }
 
 static void cron_client(struct shard *shard, struct conn *conn) {

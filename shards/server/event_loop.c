@@ -209,6 +209,8 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     io_dispatch(shard->io);
     if (UNLIKELY(shard->primary_conn != NULL))
         replication_apply(shard);
+    if (shard->migration->tasks != NULL)
+        migration_apply(shard);
     monitor_flush(shard);
     event_loop_exchange(shard);
     if (io_now_ns(shard->io) >= shard->next_tick_ns)

@@ -40,6 +40,7 @@ static void shard_on_changed(void *ctx, int db, struct bytes key, uint64_t hash)
 }
 
 static void server_on_view_changed(struct shard *shard) {
+    migration_note_view(shard);
     wait_queue_redirect(shard);
     pubsub_drop_foreign_channels(shard);
 }
@@ -49,13 +50,15 @@ static bool server_end_visit(struct shard *shard) {
     if (shard->aof)
         aof_write(shard);
     replication_report_log(shard);
-    return aof_needs_flush(shard) || replication_has_replies(shard);
+    return aof_needs_flush(shard) || replication_has_replies(shard) || migration_has_replies(shard);
 }
 
 const struct hooks *server_hooks(void) {
     static const struct hooks hooks = {
         .publish_to_cluster = gossip_host_publish,
         .run_loop_once = event_loop_run_once,
+        .get_cluster_secret = gossip_host_secret,
+        .claim_slots = gossip_host_claim_slots,
         .route_replicated = route_replicated,
         .put_repl_position = replication_put_position,
         .restore_replication = replication_restore,
@@ -95,6 +98,13 @@ static void server_conn_gone(struct conn *conn) {
     accept_on_closed(conn);
 }
 
+static bool server_is_cluster_secret(const struct conn *conn, struct bytes password) {
+    const struct shard *shard = conn->host->ctx;
+    char secret[RUN_ID_CHARS + 1];
+    gossip_host_secret(shard->server, secret);
+    return bytes_equal_secret(bytes_of(secret, RUN_ID_CHARS), password);
+}
+
 void server_set_up_shard(struct shard *shard) {
     shard->host.ctx = shard;
     shard->host.index = shard->index;
@@ -107,6 +117,7 @@ void server_set_up_shard(struct shard *shard) {
     shard->host.on_abandoned = blocking_conn_closing;
     shard->host.on_reset = server_conn_reset;
     shard->host.on_monitor = monitor_set_enabled;
+    shard->host.is_cluster_secret = shard->slots ? server_is_cluster_secret : NULL;
     shard->host.on_auth_failure = acl_enforce_on_auth_failure;
     shard->host.on_client_error = protocol_abuse_report;
     shard->host.on_output_check = output_limit_check;

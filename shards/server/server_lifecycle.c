@@ -239,6 +239,7 @@ void server_end_shard(struct shard *shard) {
     if (shard->index == 0) {
         if (server->gossip)
             gossip_host_stop(shard);
+        migration_stop_tasks(shard);
         rdb_save_end(shard);
         aof_rewrite_end(shard);
         replication_stop(shard);

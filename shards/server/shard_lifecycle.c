@@ -43,6 +43,7 @@ static void shard_on_db_replaced(void *ctx, int db) {
     wait_queue_note_replaced(ctx, db);
     watch_note_replaced(ctx, db);
     tracking_note_flush(ctx);
+    migration_note_flush(ctx);
 }
 
 static bool shard_may_replay_differ(void *ctx) {

@@ -1,5 +1,6 @@
 /* cmd_slots.c: ASKING, READONLY, READWRITE, and the CLUSTER subcommands about keys. */
 #include "core/cmd/cmd.h"
+#include "core/exec/hidden_slots.h"
 #include "core/keyspace/keyspace_slots.h"
 #include "shards/request/port_request.h"
 #include "shards/slots/slots.h"
@@ -46,7 +47,7 @@ void cmd_cluster_countkeysinslot(struct exec *x) {
     if (slot < 0 || slot >= KEYHASH_SLOT_COUNT)
         resp_errorf(x->out, "ERR Invalid slot");
     else
-        resp_int(x->out, (int64_t)keyspace_slot_count(engine_find_db(x->engine, 0), (unsigned)slot));
+        resp_int(x->out, (int64_t)hidden_slots_visible_in_slot(x->engine, (unsigned)slot));
 }
 
 struct key_listing {
@@ -74,7 +75,7 @@ void cmd_cluster_getkeysinslot(struct exec *x) {
         return;
     }
     struct keyspace *ks = engine_find_db(x->engine, 0);
-    size_t count = keyspace_slot_count(ks, (unsigned)slot);
+    size_t count = hidden_slots_visible_in_slot(x->engine, (unsigned)slot);
     struct key_listing listing = {x->out, count < (uint64_t)wanted ? count : (size_t)wanted};
     resp_array(x->out, listing.left);
     if (listing.left > 0)

@@ -70,6 +70,10 @@ void multi_queue(struct conn *conn, const struct command *command, int argc, con
     multi_sync_conn(conn);
 }
 
+bool multi_is_aborted(const struct conn *conn) {
+    return conn->is_queueing && conn->multi->is_aborted;
+}
+
 void multi_mark_aborted(struct conn *conn) {
     if (UNLIKELY(conn->is_queueing))
         conn->multi->is_aborted = true;

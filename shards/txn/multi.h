@@ -21,6 +21,7 @@ void multi_queue(struct conn *conn, const struct command *command, int argc, con
 
 /* Records a rejected command. If MULTI is open, EXEC will fail with EXECABORT. */
 void multi_mark_aborted(struct conn *conn);
+bool multi_is_aborted(const struct conn *conn);
 
 /* Flags (enum command_flag) of everything that this command will run: its own, and for EXEC those of the queue. */
 uint32_t multi_flags(const struct conn *conn, const struct command *command);

@@ -74,6 +74,8 @@ def test_options_and_errors(new_server, program):
     assert info(client, "migrate_cached_sockets") == "1"
     assert client.pipeline("INCR c", f"MIGRATE localhost {target.port} c 2 30000 AUTH KEYS", "INCR c") == [4, "OK", 1]
     assert other("GET", "c") == b"4"
+    move_b, move_c = (migrate(target, "AUTH", "KEYS", "KEYS", key, db=3) for key in "bc")
+    assert client.pipeline("MULTI", "GET b", move_b, move_c, move_b, "GET b", "EXEC")[-1] == [b"2", "OK", "OK", "NOKEY", None]
 
 
 def test_a_refused_key_stays_and_nothing_reaches_another_database(new_server):
@@ -81,7 +83,9 @@ def test_a_refused_key_stays_and_nothing_reaches_another_database(new_server):
     client.pipeline("HSETEX h EX 5000 FIELDS 1 a 1", "SET k v")
     assert "DUMP payload version" in client(*migrate(target, "KEYS", "h"))
     assert "out of range" in client(*migrate(target, "KEYS", "k", db=99))
-    assert "cannot run in a transaction" in client.pipeline("MULTI", migrate(target, "KEYS", "k"), "EXEC")[2][0]
+    assert "cannot run" in client.pipeline("MULTI", "SET k w", migrate(target, "KEYS", "k"), "EXEC")[3][1]
+    assert "cannot run" in client("EVAL", "return redis.call(unpack(ARGV))", 0, *migrate(target, "KEYS", "k"))
+    assert client.pipeline("MULTI", migrate(target, "KEYS", "k"), "UNKNOWN", "EXEC")[3].code == "EXECABORT"
     assert (client("DBSIZE"), target.client()("DBSIZE")) == (2, 0)
 
 

@@ -144,11 +144,11 @@ def fill_producers(run, profile):
 
 # ---- reading back ----
 
-def describe(client, without_digest=()):
+def describe(client, without_digest=(), databases=16):
     """Maps (database, key) to value, expiry time and digest. Digests of fractional numbers changed in Redis 7.2;
     `without_digest` lists further key substrings whose digests are not comparable."""
     found = {}
-    for db in range(16):
+    for db in range(databases):
         client("SELECT", db)
         keys = sorted(client("KEYS", "*"))
         for key, digest in zip(keys, client("DEBUG", "DIGEST-VALUE", *keys) if keys else ()):

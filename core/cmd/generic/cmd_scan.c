@@ -12,6 +12,7 @@
 #include "core/base/mem.h"
 #include "core/cmd/scan_args.h"
 #include "core/ds/glob.h"
+#include "core/exec/hidden_slots.h"
 
 enum {
     SCAN_MATCH = OPT_OWN,
@@ -57,6 +58,8 @@ static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
     if (scan->pattern.ptr != NULL && !glob_match(scan->pattern, key, GLOB_CASE))
         return;
     if (scan->type.ptr != NULL && !bytes_is_word(scan->type, value_type_name(entry_type(e))))
+        return;
+    if (hidden_slots_has_entry(scan->engine, e))
         return;
     if (entry_is_expired(e, scan->engine->now_ms)) {
         if (scan->expired != NULL)
@@ -198,6 +201,10 @@ void cmd_randomkey(struct exec *x) {
     buf_init(&expired);
     for (int i = 0; ks != NULL && i < SCAN_RANDOM_TRIES; i++) {
         e = keyspace_random(ks, &x->engine->rng);
+        if (e != NULL && hidden_slots_has_entry(x->engine, e)) {
+            e = NULL;
+            continue;
+        }
         if (e == NULL || !entry_is_expired(e, x->engine->now_ms))
             break;
         scan_record_expired(&expired, entry_key(e));
@@ -207,7 +214,7 @@ void cmd_randomkey(struct exec *x) {
     buf_deinit(&expired);
     if (x->part != NULL) {
         resp_array(x->out, 2);
-        resp_int(x->out, e == NULL ? 0 : (int64_t)keyspace_count(ks));
+        resp_int(x->out, e == NULL ? 0 : (int64_t)hidden_slots_visible_keys(x->engine, x->db));
     }
     if (e == NULL)
         resp_null(x->out);

@@ -3,6 +3,7 @@
  * A flush detaches the keyspace in O(1). Unless it is ASYNC, a small database is then freed at once. The rest is
  * freed lazily, and counts as used memory until then. */
 #include "core/cmd/cmd.h"
+#include "core/exec/hidden_slots.h"
 
 #include <limits.h>
 
@@ -10,8 +11,7 @@ enum { FLUSH_SYNC_STEPS = 16, FLUSH_STEP_EFFORT = 1024 }; /* about a millisecond
 
 /* DBSIZE */
 void cmd_dbsize(struct exec *x) {
-    const struct keyspace *ks = engine_find_db(x->engine, x->db);
-    resp_int(x->out, ks == NULL ? 0 : (int64_t)keyspace_count(ks));
+    resp_int(x->out, (int64_t)hidden_slots_visible_keys(x->engine, x->db));
 }
 
 /* Accepts an optional ASYNC or SYNC. Returns false after replying with an error. */

@@ -51,8 +51,8 @@
 #include "core/command/commands.def"
 #undef COMMAND
 #undef SUBCOMMAND
-__attribute__((weak)) exec_handler cmd_debug_reload, cmd_migrate, cmd_eval, cmd_eval_ro, cmd_evalsha,
-    cmd_evalsha_ro, cmd_fcall, cmd_fcall_ro;
+__attribute__((weak)) exec_handler cmd_debug_reload, cmd_migrate, cmd_trimslots, cmd_cluster_flushslot,
+    cmd_eval, cmd_eval_ro, cmd_evalsha, cmd_evalsha_ro, cmd_fcall, cmd_fcall_ro;
 #define COMMAND(id, name, handler, ...)            [COMMAND_##id] = handler,
 #define SUBCOMMAND(parent, id, name, handler, ...) [COMMAND_##parent##_##id] = handler,
 #endif

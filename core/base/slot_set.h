@@ -43,3 +43,7 @@ static inline unsigned slot_set_next(const struct slot_set *set, unsigned from) 
 static inline unsigned slot_set_range_last(const struct slot_set *set, unsigned first) {
     return slot_set__skip(set, first, UINT64_MAX) - 1;
 }
+
+/* Iterates in ascending order; the body may remove the current slot. */
+#define SLOT_SET_EACH(slot, set) \
+    for (unsigned slot = slot_set_next(set, 0); slot < KEYHASH_SLOT_COUNT; slot = slot_set_next(set, slot + 1))

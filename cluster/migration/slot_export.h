@@ -1,0 +1,23 @@
+/* slot_export.h: turns this server's own snapshot and replication stream into what the source of an atomic slot
+ * migration sends (slot_import.h). Both inputs may be cut at any byte. Owner: one thread at a time. */
+#pragma once
+
+#include "cluster/replication/repl_stream.h"
+#include "core/base/slot_set.h"
+
+/* Initially all zero. */
+struct slot_export_snapshot {
+    struct buf input; /* the caller appends an RDB file, and frees the buffer */
+
+    /* Private. */
+    bool has_magic;
+    size_t wanted_bytes; /* an incomplete record is parsed again when `input` has this size */
+};
+
+/* Consumes complete records and appends them as SET, RESTORE and FUNCTION LOAD commands. With `is_complete` the input
+ * holds the end of the file, and SNAPSHOT-EOF follows them. */
+void slot_export_convert(struct slot_export_snapshot *snapshot, bool is_complete, struct buf *out);
+
+/* Consumes the complete commands of `stream` and appends the writes to `slots`. MULTI and EXEC are left out, since the
+ * destination serves nothing before the end of the stream. */
+void slot_export_filter(struct repl_stream *stream, const struct slot_set *slots, struct buf *out);

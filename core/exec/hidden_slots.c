@@ -1,0 +1,118 @@
+/* hidden_slots.c: deletes the keys of slots.
+ *
+ * One DEL per key, unlike Redis's single TRIMSLOTS, is understood by every replica and stays correct if a snapshot is
+ * taken in the middle of the trim. */
+#include "core/exec/hidden_slots.h"
+
+#include "core/base/mem.h"
+#include "core/exec/key_view.h"
+#include "core/keyspace/keyspace_slots.h"
+
+enum { TRIM_STEP_KEYS = 64 };
+
+static struct hidden_slots *hidden_of(struct engine *engine) {
+    if (engine->hidden_slots == NULL)
+        engine->hidden_slots = mem_zalloc(sizeof *engine->hidden_slots);
+    return engine->hidden_slots;
+}
+
+static void free_if_empty(struct engine *engine) {
+    if (slot_set_next(&engine->hidden_slots->importing, 0) < KEYHASH_SLOT_COUNT ||
+        slot_set_next(&engine->hidden_slots->trimming, 0) < KEYHASH_SLOT_COUNT)
+        return;
+    mem_free(engine->hidden_slots);
+    engine->hidden_slots = NULL;
+}
+
+size_t hidden_slots_visible_keys(const struct engine *engine, int db) {
+    const struct keyspace *ks = engine_find_db(engine, db);
+    size_t count = ks == NULL ? 0 : keyspace_count(ks);
+    for (unsigned slot = 0; engine->hidden_slots != NULL && slot < KEYHASH_SLOT_COUNT; slot++)
+        if (hidden_slots_has(engine, slot))
+            count -= keyspace_slot_count(ks, slot);
+    return count;
+}
+
+size_t hidden_slots_visible_in_slot(const struct engine *engine, unsigned slot) {
+    return hidden_slots_has(engine, slot) ? 0 : keyspace_slot_count(engine_find_db(engine, 0), slot);
+}
+
+void hidden_slots_set_importing(struct engine *engine, const struct slot_set *slots) {
+    hidden_of(engine)->importing = *slots;
+    free_if_empty(engine);
+}
+
+void hidden_slots_begin_trim(struct engine *engine, const struct slot_set *slots) {
+    SLOT_SET_EACH(slot, slots) {
+        if (keyspace_slot_count(engine_find_db(engine, 0), slot) == 0)
+            continue;
+        slot_set_add(&hidden_of(engine)->trimming, slot);
+        engine->hidden_slots->next_trimmed = 0;
+    }
+}
+
+static void propagate_deletion(void *ctx, struct entry *e, uint64_t hash) {
+    struct exec *x = ctx;
+    effect_put_del(&(struct key_view){.x = x, .key = entry_key(e), .hash = hash, .db = x->db});
+}
+
+/* Returns true if the slot is now empty. */
+static bool delete_some(struct engine *engine, unsigned slot) {
+    struct exec x = {.engine = engine};
+    return keyspace_slot_drop(engine_find_db(engine, 0), slot, TRIM_STEP_KEYS,
+                              (struct keyspace_visitor){propagate_deletion, &x});
+}
+
+bool hidden_slots_trim_step(struct engine *engine) {
+    struct hidden_slots *hidden = engine->hidden_slots;
+    if (hidden == NULL)
+        return true;
+    unsigned slot = hidden->next_trimmed = slot_set_next(&hidden->trimming, hidden->next_trimmed);
+    if (slot == KEYHASH_SLOT_COUNT) {
+        free_if_empty(engine);
+        return true;
+    }
+    if (delete_some(engine, slot))
+        slot_set_remove(&hidden->trimming, slot);
+    return false;
+}
+
+void hidden_slots_finish_trim(struct engine *engine, unsigned slot) {
+    while (engine->hidden_slots != NULL && slot_set_has(&engine->hidden_slots->trimming, slot))
+        if (delete_some(engine, slot))
+            slot_set_remove(&engine->hidden_slots->trimming, slot);
+}
+
+static void collect_entry(void *ctx, struct entry *e, ATTR_UNUSED uint64_t hash) {
+    buf_put(ctx, &e, sizeof e);
+}
+
+static void trim_by_scan(struct exec *x, const struct slot_set *slots) {
+    struct keyspace *ks = engine_find_db(x->engine, x->db);
+    struct buf found = {0};
+    for (uint64_t position = 0; ks != NULL && position < KEYSPACE_POSITION_END; found.len = 0) {
+        position =
+            keyspace_scan(ks, position, TRIM_STEP_KEYS, (struct keyspace_visitor){collect_entry, &found});
+        struct entry **entries = (void *)found.ptr;
+        for (size_t i = 0; i < found.len / sizeof *entries; i++) {
+            struct bytes key = entry_key(entries[i]);
+            if (!slot_set_has(slots, keyhash_slot(key)))
+                continue;
+            propagate_deletion(x, entries[i], keyspace_hash(ks, key));
+            keyspace_delete(ks, key, keyspace_hash(ks, key));
+        }
+    }
+    buf_deinit(&found);
+}
+
+void hidden_slots_trim_now(struct engine *engine, const struct slot_set *slots) {
+    if (!engine->config->cluster_enabled) {
+        for (int db = 0; db < engine->db_end; db++)
+            trim_by_scan(&(struct exec){.engine = engine, .db = db}, slots);
+        return;
+    }
+    SLOT_SET_EACH(slot, slots) {
+        while (!delete_some(engine, slot)) {
+        }
+    }
+}

@@ -1,0 +1,47 @@
+/* hidden_slots.h: slots whose keys are stored but not served, because they are being imported or trimmed (deleted).
+ *
+ * DBSIZE, KEYS, SCAN and RANDOMKEY leave these keys out. Imported keys also neither expire nor are evicted, since the
+ * source may still send changes to them. Cluster mode only, unless noted. Thread: the one that runs the shard. */
+#pragma once
+
+#include "core/base/slot_set.h"
+#include "core/exec/exec.h"
+
+/* engine->hidden_slots; NULL while both sets are empty. */
+struct hidden_slots {
+    struct slot_set importing, trimming;
+    unsigned next_trimmed; /* no lower slot is in `trimming` */
+};
+
+static inline bool hidden_slots_has(const struct engine *engine, unsigned slot) {
+    const struct hidden_slots *hidden = engine->hidden_slots;
+    return hidden != NULL &&
+           (slot_set_has(&hidden->importing, slot) || slot_set_has(&hidden->trimming, slot));
+}
+
+static inline bool hidden_slots_has_entry(const struct engine *engine, const struct entry *e) {
+    return UNLIKELY(engine->hidden_slots != NULL) && hidden_slots_has(engine, keyhash_slot(entry_key(e)));
+}
+
+/* The number of keys of database `db` that are not hidden, in any mode. */
+size_t hidden_slots_visible_keys(const struct engine *engine, int db);
+
+/* The same for one slot of database 0. */
+size_t hidden_slots_visible_in_slot(const struct engine *engine, unsigned slot);
+
+/* Replaces the set of slots that are being imported. */
+void hidden_slots_set_importing(struct engine *engine, const struct slot_set *slots);
+
+/* Hides the slots until hidden_slots_trim_step has emptied them. */
+void hidden_slots_begin_trim(struct engine *engine, const struct slot_set *slots);
+
+/* The next functions propagate each deletion as a DEL, so no key of these slots may be locked. */
+
+/* Deletes a few dozen keys. Returns true when nothing is left to trim. */
+bool hidden_slots_trim_step(struct engine *engine);
+
+/* Completes the trim of one slot, if it is pending, before the slot is served again. */
+void hidden_slots_finish_trim(struct engine *engine, unsigned slot);
+
+/* Deletes the keys of these slots at once, in any mode. Outside cluster mode it scans all databases. */
+void hidden_slots_trim_now(struct engine *engine, const struct slot_set *slots);

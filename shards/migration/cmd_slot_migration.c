@@ -1,0 +1,212 @@
+/* cmd_slot_migration.c: CLUSTER MIGRATION for operators, and CLUSTER SYNCSLOTS from other nodes. On shard 0. */
+#include "core/cmd/cmd.h"
+#include "shards/migration/slot_internal.h"
+#include "shards/request/deferred.h"
+
+/* Returns NULL after an error reply. */
+static struct slot_tasks *tasks_of(struct exec *x) {
+    const struct shard *shard = x->host;
+    if (shard->migration->tasks == NULL)
+        resp_err(x->out, REPLY_ERR_CLUSTER_OFF);
+    else if (atomic_load(&shard->server->is_stopping))
+        resp_errorf(x->out, "ERR The server is shutting down");
+    else
+        return shard->migration->tasks;
+    return NULL;
+}
+
+/* Fills in the slots from argv[first..] and their owner, which it returns. CLUSTER_VIEW_NONE: an error was replied. */
+static unsigned read_slots(struct exec *x, int first, struct slot_task *task) {
+    const struct cluster_view *view = slots_view(x->host);
+    char error[SLOT_TASK_ERROR_SIZE];
+    unsigned owner = CLUSTER_VIEW_NONE;
+    if (x->argc <= first || (x->argc - first) % 2 != 0)
+        cmd_reply_arity(x);
+    else if (!slot_task_parse_ranges(x->argc - first, x->argv + first, &task->slots, error) ||
+             (owner = slot_task_find_owner(&task->slots, view, error)) == CLUSTER_VIEW_NONE)
+        resp_errorf(x->out, "ERR %s", error);
+    else
+        memcpy(task->source, view->nodes[owner].id, sizeof task->source);
+    return owner;
+}
+
+/* ---- CLUSTER MIGRATION ---- */
+
+static void start_import(struct exec *x, struct slot_tasks *tasks) {
+    struct slot_task task = {.is_import = true};
+    unsigned owner = read_slots(x, 3, &task);
+    if (owner == CLUSTER_VIEW_MYSELF)
+        resp_errorf(x->out, "ERR this node is already the owner of the slot range");
+    if (owner == CLUSTER_VIEW_MYSELF || owner == CLUSTER_VIEW_NONE)
+        return;
+    if (tasks->current != NULL && tasks->current->state == SLOT_TASK_FAILED)
+        (void)slot_tasks__cancel(x->host, "new import requested");
+    if (tasks->current != NULL) {
+        resp_errorf(x->out, "ERR another ASM task is already in progress");
+        return;
+    }
+    server_make_id(task.id);
+    memcpy(task.dest, slots_view(x->host)->nodes[CLUSTER_VIEW_MYSELF].id, sizeof task.dest);
+    resp_bulk_cstr(x->out, slot_tasks__add(x->host, &task)->id);
+}
+
+static bool is_selected(const struct exec *x, const struct slot_task *task) {
+    return task != NULL && (x->argc == 4 || bytes_equal(x->argv[4], bytes_cstr(task->id)));
+}
+
+static void reply_status(struct exec *x, const struct slot_tasks *tasks) {
+    const struct slot_task *archive = (const void *)tasks->archive.ptr;
+    size_t archived = tasks->archive.len / sizeof *archive, mark = resp_defer(x->out), count = 0;
+    for (size_t i = 0; i <= archived; i++) {
+        const struct slot_task *task = i == 0 ? tasks->current : &archive[archived - i];
+        if (is_selected(x, task)) {
+            slot_task_put_status(task, x->out);
+            count++;
+        }
+    }
+    resp_defer_array(x->out, mark, count);
+}
+
+static void run_migration(struct exec *x, struct slot_tasks *tasks) {
+    bool is_cancel = bytes_is_word(x->argv[2], "cancel");
+    int argc = bytes_is_word(x->argv[3], "all") ? 4 : bytes_is_word(x->argv[3], "id") ? 5 : 0;
+    if (bytes_is_word(x->argv[2], "import"))
+        start_import(x, tasks);
+    else if (argc == 0 || !(is_cancel || bytes_is_word(x->argv[2], "status")))
+        resp_errorf(x->out, "ERR unknown argument");
+    else if (x->argc != argc)
+        cmd_reply_arity(x);
+    else if (is_cancel)
+        resp_int(x->out, is_selected(x, tasks->current) && slot_tasks__cancel(x->host, "user request"));
+    else
+        reply_status(x, tasks);
+}
+
+/* CLUSTER MIGRATION IMPORT first last [first last ...] | (CANCEL | STATUS) (ID id | ALL)
+ *
+ * A client that is told of the end of an attempt can start the next task, because the reply waits for the cleanup. */
+void cmd_cluster_migration(struct exec *x) {
+    struct slot_tasks *tasks = tasks_of(x);
+    size_t mark = resp_defer(x->out);
+    if (tasks == NULL)
+        return;
+    run_migration(x, tasks);
+    if (x->is_nested || !(tasks->importer || tasks->exporter) || !slot_task_has_ended(tasks->current))
+        return;
+    struct deferred *deferred = deferred_begin(x);
+    buf_put(&deferred->reply, x->out->buf->ptr + mark, x->out->buf->len - mark);
+    resp_undo(x->out, mark);
+    link_push_back(&tasks->replies, &deferred->link);
+}
+
+/* CLUSTER MIGRATESLOTS, GETSLOTMIGRATIONS and CANCELSLOTMIGRATIONS */
+void cmd_cluster_valkey_migration(struct exec *x) {
+    resp_errorf(x->out, SLOT_TASK_VALKEY_ERROR);
+}
+
+/* ---- CLUSTER SYNCSLOTS from a destination ---- */
+
+static const struct request *request_of(const struct exec *x) {
+    return ((const struct shard *)x->host)->current;
+}
+
+/* The command is a pipeline barrier, so the connection's shard does not access its peer_node_id meanwhile. */
+static void on_conf(struct exec *x, ATTR_UNUSED struct slot_tasks *tasks) {
+    for (int i = 3; i + 1 < x->argc; i += 2) {
+        if (bytes_is_word(x->argv[i], "node-id") &&
+            !slot_task_parse_id(x->argv[i + 1], request_of(x)->to.conn->peer_node_id)) {
+            resp_errorf(x->out, "ERR Invalid node id");
+            return;
+        }
+    }
+    resp_ok(x->out);
+}
+
+static void on_sync(struct exec *x, struct slot_tasks *tasks) {
+    struct slot_task task = {.state = SLOT_TASK_WAIT_RDBCHANNEL};
+    unsigned owner = read_slots(x, 4, &task);
+    if (owner == CLUSTER_VIEW_NONE)
+        return;
+    if (!slot_task_parse_id(x->argv[3], task.id) ||
+        !slot_task_parse_id(bytes_cstr(request_of(x)->to.conn->peer_node_id), task.dest)) {
+        resp_errorf(x->out, "ERR Invalid task id, or no SYNCSLOTS CONF NODE-ID");
+    } else if (owner != CLUSTER_VIEW_MYSELF) {
+        resp_errorf(x->out, "ERR This node is not the owner of the slots");
+    } else if (tasks->exporter != NULL) {
+        if (strcmp(task.dest, tasks->current->dest) == 0 && !slot_task_is_committed(tasks->current))
+            slot_task_fail(tasks->current, "the destination has started again");
+        resp_errorf(x->out, "NOTREADY Another slot migration is in progress");
+    } else if (tasks->current !=
+               NULL) { /* NOTREADY would leave two nodes that import from each other waiting */
+        resp_errorf(x->out, "ERR another ASM task is already in progress");
+    } else {
+        tasks->exporter = slot_exporter__new(slot_tasks__add(x->host, &task), request_of(x));
+        RESP_SIMPLE_LIT(x->out, "RDBCHANNELSYNCSLOTS");
+    }
+}
+
+static void on_rdbchannel(struct exec *x, struct slot_tasks *tasks) {
+    if (tasks->exporter == NULL || tasks->current->state != SLOT_TASK_WAIT_RDBCHANNEL ||
+        !bytes_equal(x->argv[3], bytes_cstr(tasks->current->id))) {
+        resp_errorf(x->out, "ERR No slot migration task waits for this channel");
+        return;
+    }
+    slot_exporter__attach(tasks->exporter, request_of(x));
+    RESP_SIMPLE_LIT(x->out, "SLOTSSNAPSHOT");
+}
+
+/* It has no reply, because the connection carries the stream. */
+static void on_ack(struct exec *x, struct slot_tasks *tasks) {
+    int64_t offset;
+    if (tasks->exporter != NULL && num_parse_int(x->argv[4], &offset))
+        slot_exporter__acknowledge(tasks->exporter, request_of(x), offset);
+    deferred_reply(x->host, deferred_begin(x));
+}
+
+/* ---- CLUSTER SYNCSLOTS from this node's primary ---- */
+
+/* Redis sends CONF ASM-TASK text. Valkey sends ESTABLISH SOURCE id NAME job SLOTSRANGE first last ..., and later
+ * FINISH STATE SUCCESS|FAILED .... The other subcommands do not concern a replica. */
+static void follow_primary(struct exec *x, const struct slot_tasks *tasks) {
+    struct slot_task task = {.is_import = true};
+    bool is_known = false;
+    if (x->argc == 5 && bytes_is_word(x->argv[3], "asm-task")) {
+        is_known = slot_task_parse_announcement(x->argv[4], &task);
+    } else if (x->argc > 9 && bytes_is_word(x->argv[2], "establish")) {
+        is_known = slot_task_parse_ranges(x->argc - 8, x->argv + 8, &task.slots, task.last_error);
+    } else if (x->argc > 4 && bytes_is_word(x->argv[2], "finish") && tasks->primary_task != NULL) {
+        is_known = true;
+        task.slots = tasks->primary_task->slots;
+        task.state = bytes_is_word(x->argv[4], "success") ? SLOT_TASK_COMPLETED : SLOT_TASK_FAILED;
+    }
+    if (is_known)
+        slot_tasks__follow(x->host, &task);
+}
+
+/* Admission lets only internal connections through. */
+void cmd_cluster_syncslots(struct exec *x) {
+    static const struct {
+        const char *name;
+        int argc_min;
+        void (*run)(struct exec *x, struct slot_tasks *tasks);
+    } subcommands[] = {
+        {"conf", 5, on_conf}, {"sync", 6, on_sync}, {"rdbchannel", 4, on_rdbchannel}, {"ack", 5, on_ack}};
+    struct shard *shard = x->host;
+    if (x->is_from_primary) {
+        if (shard->migration->tasks != NULL && slots_view(shard)->primary != CLUSTER_VIEW_NONE)
+            follow_primary(x, shard->migration->tasks);
+        resp_ok(x->out);
+        return;
+    }
+    struct slot_tasks *tasks = tasks_of(x);
+    if (tasks == NULL)
+        return;
+    migration__wake(shard);
+    for (size_t i = 0; i < COUNT_OF(subcommands) && !x->is_nested; i++) {
+        if (bytes_is_word(x->argv[2], subcommands[i].name) && x->argc >= subcommands[i].argc_min) {
+            subcommands[i].run(x, tasks);
+            return;
+        }
+    }
+    resp_err(x->out, REPLY_ERR_SYNTAX);
+}

@@ -1,0 +1,245 @@
+/* slot_exporter.c: sends the snapshot and the later writes to the destination, and pauses writes for the hand-over.
+ *
+ *   I1  the destination's connections stay on their shards. An output message names one by ID, waits there until its
+ *       data has been passed to the socket or the connection is gone, and returns.
+ *   I2  after STREAM-EOF the destination may claim the slots whatever happens to the connections. Only the claim or
+ *       the pause timeout ends the pause. */
+#include "cluster/migration/slot_export.h"
+#include "core/base/mem.h"
+#include "shards/migration/slot_internal.h"
+#include "shards/replication/repl_tap.h"
+
+/* A script that was admitted before the pause may be retried as a global transaction. Each round lets it advance one
+ * step: its first run, the retry by its coordinator, and its second run. */
+enum { HANDOFF_ROUNDS = 3, PROBE_MS = 100, KEEPALIVE_MS = 1000 };
+
+struct export_channel {
+    uint64_t conn_id; /* 0: not connected yet */
+    unsigned home;
+    unsigned pending; /* output messages */
+    int64_t sent_ms;
+    bool is_closed;
+};
+
+struct output {
+    struct message message;
+    struct link link;
+    struct export_channel *channel; /* only its first two fields may be read on `home` */
+    struct buf data;
+    bool is_closed; /* a request, then the result */
+};
+
+struct slot_exporter {
+    struct slot_task *task;
+    struct export_channel main, snapshot;
+    struct repl_tap *tap;
+    struct slot_export_snapshot converter;
+    struct repl_stream stream;
+    int64_t sent_bytes, acked_bytes; /* on the main channel; -1: no acknowledgement yet */
+    bool has_new_ack;
+    int64_t state_ms; /* when the current wait began */
+    int64_t ack_ms;
+    struct key_pause pause;
+    unsigned handoff_steps;
+};
+
+/* ---- output (I1) ---- */
+
+static void on_returned(struct shard *shard, struct message *message) {
+    struct output *output = CONTAINER_OF(message, struct output, message);
+    output->channel->pending--;
+    output->channel->is_closed |= output->is_closed;
+    buf_deinit(&output->data);
+    mem_free(output);
+    migration__wake(shard);
+}
+
+static void on_output(struct shard *shard, struct message *message) {
+    struct output *output = CONTAINER_OF(message, struct output, message);
+    struct conn *conn = shard_find_conn(shard, output->channel->conn_id);
+    if (conn != NULL && output->data.len != 0)
+        conn_push(conn, buf_bytes(&output->data));
+    link_push_back(&shard->migration->outputs, &output->link);
+    migration__wake(shard);
+}
+
+void slot_exporter__run_outputs(struct shard *shard) {
+    struct link *outputs = &shard->migration->outputs;
+    for (struct link *node = outputs->prev, *older; node != outputs; node = older) {
+        struct output *output = CONTAINER_OF(node, struct output, link);
+        struct conn *conn = shard_find_conn(shard, output->channel->conn_id);
+        older = node->prev;
+        if (conn != NULL && output->is_closed)
+            conn_close(conn, CONN_CLOSED_BY_KILL);
+        else if (conn != NULL && conn->out.len + conn->waiting.bytes + conn->order.stored_bytes != 0)
+            continue;
+        output->is_closed |= conn == NULL;
+        output->message.run = on_returned;
+        link_remove(node);
+        shard_send(shard, 0, &output->message);
+    }
+}
+
+/* Takes the data. An empty message only checks that the connection exists, or closes it. */
+static void send_output(struct shard *shard, struct export_channel *channel, struct buf data) {
+    struct output *output = mem_alloc(sizeof *output);
+    *output = (struct output){
+        .message.run = on_output, .channel = channel, .data = data, .is_closed = channel->is_closed};
+    channel->pending++;
+    channel->sent_ms = migration__now_ms(shard);
+    shard_send(shard, channel->home, &output->message);
+}
+
+/* Returns true once no message refers to the channel. */
+static bool close_channel(struct shard *shard, struct export_channel *channel) {
+    if (channel->conn_id != 0 && !channel->is_closed) {
+        channel->is_closed = true;
+        send_output(shard, channel, (struct buf){0});
+    }
+    return channel->pending == 0;
+}
+
+/* ---- the destination's requests ---- */
+
+static bool has_key(const struct key_pause *pause, struct bytes key, ATTR_UNUSED uint64_t hash) {
+    return slot_set_has(&CONTAINER_OF(pause, const struct slot_exporter, pause)->task->slots,
+                        keyhash_slot(key));
+}
+
+static struct export_channel channel_of(const struct request *request) {
+    return (struct export_channel){.conn_id = request->to.conn->id, .home = request->to.coordinator};
+}
+
+struct slot_exporter *slot_exporter__new(struct slot_task *task, const struct request *request) {
+    struct slot_exporter *exporter = mem_alloc(sizeof *exporter);
+    *exporter = (struct slot_exporter){.task = task,
+                                       .main = channel_of(request),
+                                       .acked_bytes = -1,
+                                       .pause.has_key = has_key,
+                                       .has_new_ack = true};
+    repl_stream_init(&exporter->stream);
+    return exporter;
+}
+
+void slot_exporter__attach(struct slot_exporter *exporter, const struct request *request) {
+    exporter->snapshot = channel_of(request);
+    exporter->task->state = SLOT_TASK_SEND_BULK_AND_STREAM;
+}
+
+void slot_exporter__acknowledge(struct slot_exporter *exporter, const struct request *request,
+                                int64_t offset) {
+    if (request->to.conn->id != exporter->main.conn_id || offset < exporter->acked_bytes)
+        return;
+    exporter->acked_bytes = offset;
+    exporter->has_new_ack = true;
+}
+
+/* ---- sending ---- */
+
+static void set_state(struct shard *shard, struct slot_exporter *exporter, enum slot_task_state state) {
+    exporter->task->state = state;
+    exporter->state_ms = migration__now_ms(shard);
+}
+
+static void send_snapshot(struct shard *shard, struct slot_exporter *exporter) {
+    struct buf out = {0};
+    bool is_complete = repl_tap_read_snapshot(shard, exporter->tap, &exporter->converter.input);
+    slot_export_convert(&exporter->converter, is_complete, &out);
+    exporter->ack_ms = migration__now_ms(shard); /* the destination is not late */
+    if (out.len == 0 && exporter->ack_ms - exporter->snapshot.sent_ms >= KEEPALIVE_MS)
+        BUF_PUT_LIT(&out, "*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n");
+    if (out.len != 0)
+        send_output(shard, &exporter->snapshot, out);
+    else
+        buf_deinit(&out);
+    if (is_complete)
+        set_state(shard, exporter, SLOT_TASK_SEND_STREAM);
+}
+
+/* Alternates between passing the pause through every inbox and merging the logs. Returns true when no write to the
+ * slots is left outside the stream. */
+static bool advance_handoff(struct shard *shard, struct slot_exporter *exporter) {
+    if (exporter->pause.is_changing || !repl_tap_is_collected(shard, exporter->tap))
+        return false;
+    if (exporter->handoff_steps == 2 * HANDOFF_ROUNDS)
+        return true;
+    if (exporter->handoff_steps++ % 2 == 0)
+        key_pause_set(shard, &exporter->pause, true);
+    else
+        repl_tap_collect(shard, exporter->tap);
+    return false;
+}
+
+static void send_stream(struct shard *shard, struct slot_exporter *exporter) {
+    struct slot_task *task = exporter->task;
+    struct buf piece = {0}, out = {0};
+    bool is_current = exporter->tap != NULL && repl_tap_read_stream(shard, &piece);
+    repl_stream_feed(&exporter->stream, buf_bytes(&piece));
+    buf_deinit(&piece);
+    slot_export_filter(&exporter->stream, &task->slots, &out);
+    exporter->sent_bytes += (int64_t)out.len;
+    if (task->state == SLOT_TASK_SEND_STREAM && is_current && exporter->acked_bytes >= 0 &&
+        exporter->sent_bytes - exporter->acked_bytes <=
+            (int64_t)shard->engine.config->cluster_slot_migration_handoff_max_lag_bytes)
+        set_state(shard, exporter, SLOT_TASK_HANDOFF);
+    if (task->state == SLOT_TASK_HANDOFF && advance_handoff(shard, exporter) && is_current) {
+        slot_task_put_command(&out, "STREAM-EOF", 0);
+        task->state = SLOT_TASK_STREAM_EOF;
+    }
+    if (out.len != 0 || migration__now_ms(shard) - exporter->main.sent_ms >= PROBE_MS)
+        send_output(shard, &exporter->main, out);
+}
+
+/* ---- the attempt ---- */
+
+static const char *find_fault(const struct shard *shard, const struct slot_exporter *exporter) {
+    const struct config *config = shard->engine.config;
+    enum slot_task_state state = exporter->task->state;
+    int64_t now_ms = migration__now_ms(shard), waited_ms = now_ms - exporter->state_ms;
+    if (state >= SLOT_TASK_HANDOFF && waited_ms > config->cluster_slot_migration_write_pause_timeout)
+        return "the destination did not claim the slots within cluster-slot-migration-write-pause-timeout";
+    if (state == SLOT_TASK_STREAM_EOF) /* I2 */
+        return NULL;
+    if (exporter->main.is_closed || (exporter->snapshot.is_closed && state == SLOT_TASK_SEND_BULK_AND_STREAM))
+        return "the destination closed the connection";
+    if ((now_ms - exporter->ack_ms) / 1000 > config->repl_timeout)
+        return "no progress within repl-timeout";
+    if (state == SLOT_TASK_SEND_STREAM &&
+        waited_ms > config->cluster_slot_migration_sync_buffer_drain_timeout)
+        return "the destination did not catch up within cluster-slot-migration-sync-buffer-drain-timeout";
+    return exporter->tap == NULL ? NULL : repl_tap_find_fault(shard, exporter->tap);
+}
+
+static bool try_end(struct shard *shard, struct slot_exporter *exporter) {
+    bool is_closed = close_channel(shard, &exporter->main);
+    is_closed &= close_channel(shard, &exporter->snapshot);
+    if (exporter->pause.is_on && !exporter->pause.is_changing) {
+        exporter->task->write_pause_ms = migration__now_ms(shard) - exporter->state_ms;
+        key_pause_set(shard, &exporter->pause, false); /* reaches each shard after the new view */
+    }
+    if (!is_closed || exporter->pause.is_changing || exporter->tap != NULL)
+        return false;
+    buf_deinit(&exporter->converter.input);
+    repl_stream_deinit(&exporter->stream);
+    mem_free(exporter);
+    return true;
+}
+
+bool slot_exporter__run(struct shard *shard, struct slot_exporter *exporter) {
+    struct slot_task *task = exporter->task;
+    if (exporter->has_new_ack)
+        exporter->ack_ms = migration__now_ms(shard);
+    exporter->has_new_ack = false;
+    if (task->state == SLOT_TASK_SEND_BULK_AND_STREAM && exporter->tap == NULL)
+        exporter->tap = repl_tap_open(shard, &task->slots);
+    const char *fault = find_fault(shard, exporter);
+    if (fault != NULL)
+        slot_task_fail(task, "%s", fault);
+    if (task->state == SLOT_TASK_SEND_BULK_AND_STREAM && exporter->snapshot.pending == 0)
+        send_snapshot(shard, exporter);
+    if (task->state < SLOT_TASK_STREAM_EOF && exporter->main.pending == 0)
+        send_stream(shard, exporter);
+    if (task->state >= SLOT_TASK_STREAM_EOF && exporter->tap != NULL && repl_tap_close(shard, exporter->tap))
+        exporter->tap = NULL;
+    return slot_task_has_ended(task) && try_end(shard, exporter);
+}

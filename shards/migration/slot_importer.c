@@ -1,0 +1,216 @@
+/* slot_importer.c: connects to the source and runs its commands, as a replica does (ADR 51).
+ *
+ * They are ordinary writes for this node's AOF and replicas. Their replies follow the AOF write, so the slots are
+ * claimed only when a restart would find the keys.
+ *
+ *   I1  the slots are empty and hidden on all shards before the first command is routed.
+ *   I2  after a failure they are trimmed once no command is in flight, but never after a claim. */
+#include "cluster/migration/slot_import.h"
+#include "core/base/mem.h"
+#include "net/outbound.h"
+#include "shards/durability/aof.h"
+#include "shards/memory/eviction.h"
+#include "shards/migration/slot_internal.h"
+#include "shards/request/client_pause.h"
+#include "shards/request/reply.h"
+
+#include <stdio.h>
+
+enum {
+    ITERATION_COMMANDS_MAX = 1024,
+    SNAPSHOT_BUFFER_BYTES = 256 << 10,
+    STREAM_BUFFER_BYTES = 256 << 20,
+    REPLIES_KEEP_BYTES = 64 << 10
+};
+
+struct import_socket {
+    struct slot_import *import;
+    struct slot_import_channel *channel;
+    struct outbound *outbound; /* NULL before the first output, and at the end */
+    bool is_paused;
+};
+
+struct slot_importer {
+    struct slot_import import;
+    struct cluster_view_node source;
+    struct outbound_set set;
+    struct import_socket sockets[SLOT_IMPORT_CHANNELS];
+    struct conn_host conn_host;
+    struct conn *conn;
+    bool is_prepared; /* I1 */
+    bool has_claimed;
+};
+
+/* ---- sockets ---- */
+
+static void on_data(void *ctx, struct bytes data) {
+    struct import_socket *socket = ctx;
+    repl_stream_feed(&socket->channel->input, data);
+    socket->import->has_progress = true;
+}
+
+static void on_end(void *ctx) {
+    struct import_socket *socket = ctx;
+    socket->channel->is_closed = true;
+}
+
+static void run_socket(struct slot_importer *importer, struct import_socket *socket, size_t buffer_bytes) {
+    struct slot_import_channel *channel = socket->channel;
+    if (socket->outbound == NULL && channel->output.len != 0) {
+        socket->outbound = outbound_open(&importer->set, importer->source.ip, importer->source.port, socket);
+        channel->is_closed = socket->outbound == NULL;
+    }
+    if (socket->outbound != NULL && !channel->is_closed) {
+        bool is_full = !channel->input.is_starved && repl_stream_unread(&channel->input).len > buffer_bytes;
+        if (is_full != socket->is_paused)
+            outbound_set_paused(socket->outbound, is_full);
+        socket->is_paused = is_full;
+        outbound_write(socket->outbound, buf_bytes(&channel->output));
+    }
+    channel->output.len = 0;
+}
+
+/* ---- commands ---- */
+
+static bool are_writes_paused(const struct shard *shard) {
+    return aof_is_full(shard) || shard->pause->until_ms != 0 || shard->engine.is_replica;
+}
+
+static struct repl_stream *routable_input(struct shard *shard, struct slot_importer *importer) {
+    bool can_route = reply_has_capacity(importer->conn) && !are_writes_paused(shard);
+    return can_route ? slot_import_input(&importer->import) : NULL;
+}
+
+/* Returns false if the rest of the window must wait. */
+static bool route_one(struct shard *shard, struct slot_importer *importer, struct conn_request *request) {
+    if (request->command == NULL) /* rename-command restricts clients only */
+        request->command = command_names_find(NULL, request->argc, request->argv);
+    bool must_run = slot_import_must_run(&importer->import, request);
+    if (must_run && !shard->server->hooks->route_replicated(importer->conn, request))
+        return false;
+    slot_import_consume(&importer->import, request);
+    return true;
+}
+
+/* Imported keys cannot be evicted, so an import that does not fit ends at repl-timeout at the latest. */
+static bool has_memory(struct shard *shard, struct slot_importer *importer) {
+    if (eviction_free_memory(shard))
+        return !eviction_is_behind(shard);
+    importer->import.is_permanent = true;
+    slot_task_fail(importer->import.task, "the slots do not fit into maxmemory");
+    return false;
+}
+
+void migration_apply(struct shard *shard) {
+    struct slot_importer *importer = shard->migration->tasks->importer;
+    if (LIKELY(importer == NULL))
+        return;
+    struct conn_window *window = &importer->conn_host.window;
+    struct repl_stream *input;
+    for (int count = 0; count < ITERATION_COMMANDS_MAX && (input = routable_input(shard, importer)) &&
+                        has_memory(shard, importer);
+         count += window->count) {
+        repl_stream_parse(input, window);
+        shard->host.on_prefetch(importer->conn, window);
+        for (int i = 0; i < window->count; i++)
+            if (slot_import_input(&importer->import) != input ||
+                !route_one(shard, importer, &window->requests[i]))
+                return;
+    }
+}
+
+bool migration_has_replies(const struct shard *shard) {
+    const struct slot_tasks *tasks = shard->migration->tasks;
+    return tasks != NULL && tasks->importer != NULL && link_is_linked(&tasks->importer->conn->output_link);
+}
+
+/* Returns true if no command is in flight. */
+static bool collect_replies(struct slot_importer *importer) {
+    struct conn *conn = importer->conn;
+    while (conn->waiting.count != 0) {
+        struct buf block = out_queue_pop(&conn->waiting);
+        slot_import_check_replies(&importer->import, buf_bytes(&block));
+        buf_deinit(&block);
+    }
+    slot_import_check_replies(&importer->import, buf_bytes(&conn->out));
+    buf_clear(&conn->out, REPLIES_KEEP_BYTES);
+    link_remove(&conn->output_link);
+    return conn->in_flight == 0 && conn_is_drained(conn);
+}
+
+/* ---- the attempt ---- */
+
+struct slot_importer *slot_importer__new(struct shard *shard, struct slot_task *task,
+                                         const struct cluster_view_node *source) {
+    static const struct outbound_ops ops = {on_data, on_end};
+    struct slot_importer *importer = mem_zalloc(sizeof *importer);
+    char secret[SLOT_IMPORT_SECRET_CHARS + 1];
+    shard->server->hooks->get_cluster_secret(shard->server, secret);
+    slot_import_init(&importer->import, task, secret, migration__now_ms(shard));
+    importer->source = *source;
+    importer->set = (struct outbound_set){.io = shard->io, .ops = &ops};
+    link_init_head(&importer->set.all);
+    for (int i = 0; i < SLOT_IMPORT_CHANNELS; i++)
+        importer->sockets[i] =
+            (struct import_socket){.import = &importer->import, .channel = &importer->import.channels[i]};
+    importer->conn_host =
+        (struct conn_host){.ctx = shard, .query_max_bytes = SIZE_MAX, .now_ms = shard->host.now_ms};
+    link_init_head(&importer->conn_host.with_output);
+    struct conn *conn = importer->conn =
+        conn_new(&importer->conn_host, atomic_fetch_add(&shard->server->next_conn_id, 1) + 1);
+    conn->is_primary = conn->is_authenticated = true;
+    snprintf(conn->addr, sizeof conn->addr, "%s:%d", source->ip, source->port);
+    slot_trim__update(shard, &task->slots, &task->slots);
+    return importer;
+}
+
+static void claim(struct shard *shard, struct slot_importer *importer) {
+    struct slot_task *task = importer->import.task;
+    slot_import_finish(&importer->import, shard->engine.config, io_fresh_ns(shard->io) / 1000000);
+    if (task->state != SLOT_TASK_TAKEOVER)
+        return;
+    slot_trim__update(shard, NULL, NULL);
+    importer->has_claimed = shard->server->hooks->claim_slots(shard->server, &task->slots);
+    if (!importer->has_claimed)
+        slot_task_fail(task, "this node has become a replica");
+}
+
+static bool try_end(struct shard *shard, struct slot_importer *importer, bool is_idle) {
+    for (int i = 0; i < SLOT_IMPORT_CHANNELS; i++) {
+        if (importer->sockets[i].outbound != NULL)
+            outbound_close(importer->sockets[i].outbound);
+        importer->sockets[i].outbound = NULL;
+    }
+    if (!is_idle || !link_is_empty(&importer->set.all))
+        return false;
+    if (!importer->has_claimed) /* I2 */
+        slot_trim__update(shard, NULL, &importer->import.task->slots);
+    if (importer->has_claimed || importer->import.is_permanent)
+        shard->migration->tasks->retry_at_ms = 0;
+    conn_free(importer->conn);
+    slot_import_deinit(&importer->import);
+    mem_free(importer);
+    return true;
+}
+
+bool slot_importer__run(struct shard *shard, struct slot_importer *importer) {
+    const struct slot_tasks *tasks = shard->migration->tasks;
+    struct slot_import *import = &importer->import;
+    bool is_idle = collect_replies(importer);
+    if (import->has_everything && is_idle && import->task->state < SLOT_TASK_TAKEOVER &&
+        !are_writes_paused(shard))
+        claim(shard, importer);
+    import->has_progress |= !importer->is_prepared;
+    importer->is_prepared |= tasks->pending_updates == 0 && !tasks->is_trimming;
+    if (importer->is_prepared)
+        slot_import_poll(import, shard->engine.config, migration__now_ms(shard));
+    if (slot_task_has_ended(import->task))
+        return try_end(shard, importer, is_idle);
+    importer->set.source_ip = shard->server->config->bind_source_addr;
+    run_socket(importer, &importer->sockets[SLOT_IMPORT_MAIN], STREAM_BUFFER_BYTES);
+    run_socket(importer, &importer->sockets[SLOT_IMPORT_SNAPSHOT], SNAPSHOT_BUFFER_BYTES);
+    outbound_flush(&importer->set);
+    if (routable_input(shard, importer) != NULL && !eviction_is_behind(shard))
+        migration__wake(shard);
+    return false;
+}

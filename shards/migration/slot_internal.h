@@ -1,0 +1,73 @@
+/* slot_internal.h: the state of atomic slot migrations. It belongs to the holder of shard 0's baton. Command and
+ * message handlers only record what has happened; the functions named `run` act on it, on the shard's own thread. */
+#pragma once
+
+#include "cluster/migration/slot_task.h"
+#include "shards/migration/key_pause.h"
+#include "shards/migration/migration.h"
+#include "shards/runtime/server.h"
+#include "shards/slots/slots.h"
+
+struct slot_tasks {
+    /* Set from its creation until its last attempt has been cleaned up. At most one of the next two is then set. */
+    struct slot_task *current;
+    struct slot_importer *importer;
+    struct slot_exporter *exporter;
+    int64_t retry_at_ms; /* of an import between attempts; 0: it ends with this attempt */
+    struct buf archive;  /* array of struct slot_task, oldest first */
+    bool has_new_view;
+    struct link replies;     /* struct deferred, held until the attempt has been cleaned up */
+    atomic_bool has_current; /* the atomics are for CLUSTER INFO, on any shard */
+
+    struct buf announcements; /* commands for the replicas, not yet in the stream */
+    int64_t announced_ms;
+    struct slot_task *primary_task; /* on a replica: the last that its primary has announced, or NULL */
+
+    /* slot_trim.c */
+    struct slot_set importing; /* as last sent to the shards */
+    unsigned pending_updates;
+    atomic_bool is_trimming; /* on some shard, at the last update */
+    int64_t updated_ms;
+    atomic_uint trims_started;
+};
+
+/* ---- slot_tasks.c ---- */
+
+/* Copies the task, and makes it the current one. There must be none. */
+struct slot_task *slot_tasks__add(struct shard *shard, const struct slot_task *task);
+
+/* Returns false if there is no task, or it is too late. */
+bool slot_tasks__cancel(struct shard *shard, const char *reason);
+
+/* On a replica: copies the description of its primary's task. */
+void slot_tasks__follow(struct shard *shard, const struct slot_task *task);
+
+void slot_tasks__run(struct shard *shard);
+void slot_tasks__free(struct slot_tasks *tasks);
+
+/* ---- one attempt; `run` returns true, and takes its object, when the task has ended and nothing is in flight ---- */
+
+struct slot_importer *slot_importer__new(struct shard *shard, struct slot_task *task,
+                                         const struct cluster_view_node *source);
+bool slot_importer__run(struct shard *shard, struct slot_importer *importer);
+
+/* The exporter's connections are those of the requests: SYNCSLOTS SYNC, RDBCHANNEL and ACK. */
+struct slot_exporter *slot_exporter__new(struct slot_task *task, const struct request *request);
+void slot_exporter__attach(struct slot_exporter *exporter, const struct request *request);
+void slot_exporter__acknowledge(struct slot_exporter *exporter, const struct request *request,
+                                int64_t offset);
+bool slot_exporter__run(struct shard *shard, struct slot_exporter *exporter);
+
+/* On every shard's own thread: reports on the exporter's output to this shard's connections. */
+void slot_exporter__run_outputs(struct shard *shard);
+
+/* ---- slot_trim.c ---- */
+
+/* True if commands may use the slot on this node. */
+static inline bool slot_trim__is_in_use(const struct cluster_view *view, unsigned slot) {
+    return cluster_view_holds(view, slot) || view->importing_from[slot] != CLUSTER_VIEW_NONE;
+}
+
+/* Replaces the set of hidden, imported slots, and starts trimming others. NULL is the empty set. */
+void slot_trim__update(struct shard *shard, const struct slot_set *importing, const struct slot_set *trimmed);
+void slot_trim__run(struct shard *shard);

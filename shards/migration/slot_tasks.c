@@ -1,0 +1,220 @@
+/* slot_tasks.c: the life cycle of the one task that a node runs at a time.
+ *
+ * Both sides learn of success from the cluster view. As in Redis, the destination repeats a failed attempt under the
+ * same ID until the task is canceled, and tasks do not survive a restart. */
+#include "core/base/mem.h"
+#include "shards/migration/slot_internal.h"
+#include "shards/replication/repl_tap.h"
+#include "shards/request/deferred.h"
+
+#include <stdio.h>
+
+/* A running import is announced repeatedly, for replicas that have synced since its start. */
+enum { RETRY_MS = 1000, ANNOUNCE_MS = 1000, ANNOUNCEMENTS_BYTES_MAX = 1 << 20 };
+
+static void report(struct shard *shard, const struct slot_task *task) {
+    struct buf *announcements = &shard->migration->tasks->announcements;
+    bool has_failed = slot_task_has_ended(task) && task->state != SLOT_TASK_COMPLETED;
+    logger_log(&shard->server->logger, has_failed ? LOGLEVEL_WARNING : LOGLEVEL_NOTICE,
+               "Slot migration %s %s %s: %s%s%s", task->id, task->is_import ? "from" : "to",
+               task->is_import ? task->source : task->dest,
+               slot_task_has_ended(task) ? slot_task_state_name(task->state) : "started",
+               has_failed ? ": " : "", has_failed ? task->last_error : "");
+    if (announcements->len > ANNOUNCEMENTS_BYTES_MAX)
+        announcements->len = 0;
+    slot_task_put_announcement(task, announcements);
+}
+
+struct slot_task *slot_tasks__add(struct shard *shard, const struct slot_task *task) {
+    struct slot_tasks *tasks = shard->migration->tasks;
+    struct slot_task *added = tasks->current = mem_alloc(sizeof *added);
+    *added = *task;
+    tasks->has_current = true;
+    added->create_ms = added->start_ms = shard->engine.now_ms;
+    added->end_ms = -1;
+    const struct slot_task *last =
+        tasks->archive.len == 0 ? NULL
+                                : (const void *)(tasks->archive.ptr + tasks->archive.len - sizeof *last);
+    if (last != NULL && strcmp(last->id, task->id) == 0) {
+        added->retries = last->retries + 1;
+        tasks->archive.len -= sizeof *last;
+    }
+    tasks->retry_at_ms = task->is_import ? 1 : 0; /* at once */
+    if (!task->is_import)
+        report(shard, added);
+    migration__wake(shard);
+    return added;
+}
+
+static void archive(struct shard *shard, struct slot_tasks *tasks) {
+    size_t bytes_max =
+        (size_t)shard->engine.config->cluster_slot_migration_max_archived_tasks * sizeof *tasks->current;
+    tasks->current->end_ms = shard->engine.now_ms;
+    buf_put(&tasks->archive, tasks->current, sizeof *tasks->current);
+    if (tasks->archive.len > bytes_max)
+        buf_consume(&tasks->archive, tasks->archive.len - bytes_max);
+    mem_free(tasks->current);
+    tasks->current = NULL;
+    tasks->has_current = false;
+}
+
+bool slot_tasks__cancel(struct shard *shard, const char *reason) {
+    struct slot_tasks *tasks = shard->migration->tasks;
+    struct slot_task *task = tasks->current;
+    if (task == NULL || slot_task_is_committed(task) ||
+        (slot_task_has_ended(task) && tasks->retry_at_ms == 0))
+        return false;
+    task->state = SLOT_TASK_CANCELED;
+    snprintf(task->last_error, sizeof task->last_error, "Cancelled due to %s", reason);
+    tasks->retry_at_ms = 0;
+    if (tasks->importer == NULL && tasks->exporter == NULL)
+        archive(shard, tasks);
+    migration__wake(shard);
+    return true;
+}
+
+/* ---- on a replica ---- */
+
+void slot_tasks__follow(struct shard *shard, const struct slot_task *task) {
+    struct slot_tasks *tasks = shard->migration->tasks;
+    if (tasks->primary_task == NULL)
+        tasks->primary_task = mem_alloc(sizeof *task);
+    *tasks->primary_task = *task;
+    slot_trim__update(shard, task->is_import && !slot_task_has_ended(task) ? &task->slots : NULL, NULL);
+}
+
+/* A promoted replica deletes what its primary had half imported or half trimmed. */
+static void stop_following(struct shard *shard, struct slot_tasks *tasks, bool is_promoted) {
+    struct slot_task *task = tasks->primary_task;
+    bool may_be_ours = task->is_import && task->state == SLOT_TASK_COMPLETED;
+    slot_trim__update(shard, NULL, is_promoted && !may_be_ours ? &task->slots : NULL);
+    if (is_promoted && !slot_task_has_ended(task) && task->id[0] != '\0') {
+        slot_task_fail(task, "failover");
+        report(shard, task);
+    }
+    mem_free(task);
+    tasks->primary_task = NULL;
+}
+
+void migration_note_flush(struct shard *shard) {
+    struct slot_tasks *tasks = shard->migration->tasks;
+    if (tasks == NULL)
+        return;
+    (void)slot_tasks__cancel(shard, "flush");
+    if (tasks->primary_task != NULL)
+        stop_following(shard, tasks, false);
+}
+
+/* ---- each event loop iteration ---- */
+
+static void check_view(struct shard *shard, struct slot_tasks *tasks) {
+    const struct cluster_view *view = slots_view(shard);
+    struct slot_task *task = tasks->current;
+    char error[SLOT_TASK_ERROR_SIZE];
+    if (tasks->primary_task != NULL && view->primary == CLUSTER_VIEW_NONE)
+        stop_following(shard, tasks, true);
+    if (task == NULL || slot_task_has_ended(task))
+        return;
+    unsigned owner = slot_task_find_owner(&task->slots, view, error);
+    bool has_moved = slot_task_is_committed(task);
+    SLOT_SET_EACH(slot, &task->slots) {
+        has_moved &= view->owner[slot] != CLUSTER_VIEW_NONE &&
+                     strcmp(view->nodes[view->owner[slot]].id, task->dest) == 0;
+    }
+    if (has_moved) {
+        task->state = SLOT_TASK_COMPLETED;
+        tasks->retry_at_ms = 0;
+    } else if (view->primary != CLUSTER_VIEW_NONE) {
+        slot_task_fail(task, "this node has become a replica");
+    } else if (!slot_task_is_committed(task) &&
+               (owner == CLUSTER_VIEW_NONE || strcmp(view->nodes[owner].id, task->source) != 0)) {
+        slot_task_fail(task, "the slots have changed their owner or state");
+    }
+}
+
+/* After a failover of the source, the next attempt uses its successor. */
+static void start_import(struct shard *shard, struct slot_tasks *tasks) {
+    const struct cluster_view *view = slots_view(shard);
+    struct slot_task *task = tasks->current;
+    char error[SLOT_TASK_ERROR_SIZE];
+    unsigned owner = slot_task_find_owner(&task->slots, view, error);
+    if (owner == CLUSTER_VIEW_NONE || owner == CLUSTER_VIEW_MYSELF) {
+        (void)slot_tasks__cancel(shard, "a change of the slots' owner or state, or of this node's role");
+        return;
+    }
+    memcpy(task->source, view->nodes[owner].id, sizeof task->source);
+    task->retries += task->state == SLOT_TASK_FAILED;
+    task->start_ms = shard->engine.now_ms;
+    tasks->importer = slot_importer__new(shard, task, &view->nodes[owner]);
+    tasks->announced_ms = migration__now_ms(shard);
+    report(shard, task);
+}
+
+static void run_task(struct shard *shard, struct slot_tasks *tasks) {
+    int64_t now_ms = migration__now_ms(shard);
+    if (tasks->importer == NULL && tasks->exporter == NULL) {
+        if (now_ms >= tasks->retry_at_ms)
+            start_import(shard, tasks);
+    } else if (tasks->importer ? slot_importer__run(shard, tasks->importer)
+                               : slot_exporter__run(shard, tasks->exporter)) {
+        tasks->importer = NULL;
+        tasks->exporter = NULL;
+        report(shard, tasks->current);
+        for (struct link *node; (node = link_pop_front(&tasks->replies)) != NULL;)
+            deferred_reply(shard, CONTAINER_OF(node, struct deferred, link));
+        if (tasks->retry_at_ms != 0)
+            tasks->retry_at_ms = now_ms + RETRY_MS;
+        else
+            archive(shard, tasks);
+    } else if (tasks->current->state < SLOT_TASK_TAKEOVER && tasks->announcements.len == 0 &&
+               now_ms - tasks->announced_ms >= ANNOUNCE_MS) {
+        tasks->announced_ms = now_ms;
+        slot_task_put_announcement(tasks->current, &tasks->announcements);
+    }
+}
+
+void slot_tasks__run(struct shard *shard) {
+    struct slot_tasks *tasks = shard->migration->tasks;
+    if (UNLIKELY(tasks->has_new_view))
+        check_view(shard, tasks);
+    tasks->has_new_view = false;
+    if (UNLIKELY(tasks->current != NULL))
+        run_task(shard, tasks);
+    if (UNLIKELY(tasks->announcements.len != 0) && repl_tap_announce(shard, buf_bytes(&tasks->announcements)))
+        buf_deinit(&tasks->announcements);
+    slot_trim__run(shard);
+}
+
+/* ---- for the layers above ---- */
+
+void migration_stop_tasks(struct shard *shard) {
+    struct slot_tasks *tasks = shard->migration->tasks;
+    if (tasks == NULL)
+        return;
+    if (tasks->current != NULL)
+        slot_task_fail(tasks->current, "the server is shutting down");
+    (void)slot_tasks__cancel(shard, "shutdown");
+    while (tasks->current != NULL || tasks->pending_updates != 0)
+        shard_run_loop_once(shard, true);
+}
+
+void slot_tasks__free(struct slot_tasks *tasks) {
+    buf_deinit(&tasks->archive);
+    buf_deinit(&tasks->announcements);
+    mem_free(tasks->primary_task);
+    mem_free(tasks);
+}
+
+bool migration_is_moving(const struct shard *shard, unsigned slot) {
+    const struct slot_task *task = shard->migration->tasks->current;
+    return task != NULL && slot_set_has(&task->slots, slot);
+}
+
+void migration_describe(const struct server *server, struct buf *text) {
+    const struct slot_tasks *tasks = server->shards[0]->migration->tasks;
+    unsigned running = tasks->is_trimming, started = tasks->trims_started;
+    buf_printf(text, "cluster_slot_migration_active_tasks:%d\r\n", (int)tasks->has_current);
+    buf_printf(text, "cluster_slot_migration_active_trim_running:%u\r\n", running);
+    buf_printf(text, "cluster_slot_migration_stats_active_trim_started:%u\r\n", started);
+    buf_printf(text, "cluster_slot_migration_stats_active_trim_completed:%u\r\n", started - running);
+}

@@ -1,0 +1,108 @@
+/* slot_trim.c: passes the hidden slots (core/exec/hidden_slots.h) to all shards, and trims in the background.
+ *
+ *   I1  a background trim never covers a slot that the shard's view lets commands use. */
+#include "core/base/mem.h"
+#include "core/exec/hidden_slots.h"
+#include "shards/durability/aof.h"
+#include "shards/migration/slot_internal.h"
+#include "shards/request/client_pause.h"
+#include "shards/request/scatter_gather.h"
+
+enum { RETRY_NS = 1000000, POLL_MS = 50 };
+
+struct update {
+    struct slot_set importing, trimmed;
+};
+
+/* ---- every shard ---- */
+
+static bool trim_step(struct shard *shard, struct task *task, int64_t deadline_ns) {
+    if (atomic_load(&shard->server->is_stopping)) /* the next start completes it */
+        return false;
+    if (!key_locks_is_empty(&shard->locks) || aof_is_full(shard) || shard->pause->until_ms != 0) {
+        task_add_delayed(shard, task, deadline_ns + RETRY_NS);
+        return false;
+    }
+    while (!hidden_slots_trim_step(&shard->engine))
+        if (io_fresh_ns(shard->io) >= deadline_ns)
+            return true;
+    return false;
+}
+
+static void apply(struct shard *shard, const void *input, void *result) {
+    struct update update = *(const struct update *)input;
+    struct task *task = &shard->migration->trim;
+    SLOT_SET_EACH(slot, &update.trimmed) {
+        if (slot_trim__is_in_use(slots_view(shard), slot)) /* I1 */
+            slot_set_remove(&update.trimmed, slot);
+    }
+    hidden_slots_set_importing(&shard->engine, &update.importing);
+    hidden_slots_begin_trim(&shard->engine, &update.trimmed);
+    const struct hidden_slots *hidden = shard->engine.hidden_slots;
+    bool is_trimming = *(bool *)result =
+        hidden != NULL && slot_set_next(&hidden->trimming, 0) < KEYHASH_SLOT_COUNT;
+    if (is_trimming && !link_is_linked(&task->link)) {
+        task->step = trim_step;
+        task_add(shard, task);
+        migration__wake(shard);
+    }
+}
+
+void migration_note_view(struct shard *shard) {
+    for (unsigned slot = 0; shard->engine.hidden_slots != NULL && slot < KEYHASH_SLOT_COUNT; slot++)
+        if (slot_trim__is_in_use(slots_view(shard), slot)) /* I1 */
+            hidden_slots_finish_trim(&shard->engine, slot);
+    if (shard->index == 0) {
+        shard->migration->tasks->has_new_view = true;
+        migration__wake(shard);
+    }
+}
+
+/* ---- shard 0 ---- */
+
+static void on_applied(struct shard *shard, struct scatter_gather *gather, ATTR_UNUSED struct resp_out *out) {
+    struct slot_tasks *tasks = shard->migration->tasks;
+    bool is_trimming = false;
+    for (unsigned i = 0; i < scatter_gather_count(gather); i++)
+        is_trimming |= *(const bool *)scatter_gather_result(gather, i);
+    tasks->trims_started += is_trimming && !tasks->is_trimming;
+    tasks->is_trimming = is_trimming;
+    tasks->pending_updates--;
+    migration__wake(shard);
+}
+
+void slot_trim__update(struct shard *shard, const struct slot_set *importing,
+                       const struct slot_set *trimmed) {
+    static const struct scatter_gather_ops ops = {
+        .result_bytes = sizeof(bool), .collect = apply, .finish = on_applied, .free_input = mem_free};
+    struct slot_tasks *tasks = shard->migration->tasks;
+    if (atomic_load(&shard->server->is_stopping))
+        return;
+    struct update *update = mem_zalloc(sizeof *update);
+    if (importing != NULL)
+        update->importing = *importing;
+    if (trimmed != NULL)
+        update->trimmed = *trimmed;
+    tasks->importing = update->importing;
+    tasks->pending_updates++;
+    scatter_gather_start_silent(shard, &ops, update);
+}
+
+void migration_trim(struct shard *shard, const struct slot_set *slots) {
+    struct slot_tasks *tasks = shard->migration->tasks;
+    struct slot_set trimmed = *slots;
+    SLOT_SET_EACH(slot, &tasks->importing) { /* the import has trimmed them already */
+        slot_set_remove(&trimmed, slot);
+    }
+    if (slot_set_next(&trimmed, 0) < KEYHASH_SLOT_COUNT)
+        slot_trim__update(shard, &tasks->importing, &trimmed);
+}
+
+void slot_trim__run(struct shard *shard) {
+    struct slot_tasks *tasks = shard->migration->tasks;
+    if (LIKELY(!tasks->is_trimming) || tasks->pending_updates != 0 ||
+        migration__now_ms(shard) - tasks->updated_ms < POLL_MS)
+        return;
+    tasks->updated_ms = migration__now_ms(shard);
+    slot_trim__update(shard, &tasks->importing, NULL);
+}

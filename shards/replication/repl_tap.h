@@ -1,0 +1,33 @@
+/* repl_tap.h: a snapshot of some slots and the replication stream that follows it, for a reader on shard 0.
+ *
+ * It is a full sync without a connection. There is at most one, on a primary. Thread: shard 0's own. */
+#pragma once
+
+#include "core/base/buf.h"
+
+struct repl_tap;
+struct shard;
+struct slot_set;
+
+/* Gives a tap. Its snapshot starts when no other is running. Borrows `slots`. */
+struct repl_tap *repl_tap_open(struct shard *shard, const struct slot_set *slots);
+
+/* Takes the tap if it returns true. Otherwise its snapshot is still stopping: call again in each iteration. */
+bool repl_tap_close(struct shard *shard, struct repl_tap *tap);
+
+/* NULL, or the reason why the tap cannot be read any more. Call it before reading. */
+const char *repl_tap_find_fault(const struct shard *shard, const struct repl_tap *tap);
+
+/* Appends the next piece of the RDB file, if one is ready. Returns true if that was its end. */
+bool repl_tap_read_snapshot(struct shard *shard, struct repl_tap *tap, struct buf *out);
+
+/* Appends the next piece of the stream, which covers all slots. Returns true if no merged bytes are left. */
+bool repl_tap_read_stream(struct shard *shard, struct buf *out);
+
+/* Starts merging the effects of all commands that have reached a shard, and tells when they are in the stream. */
+void repl_tap_collect(struct shard *shard, struct repl_tap *tap);
+bool repl_tap_is_collected(const struct shard *shard, const struct repl_tap *tap);
+
+/* Appends a command without effect on the data to the stream, if all replicas are Basalt or Redis 8.8. Returns false if
+ * it must be repeated later, because writes are paused. */
+bool repl_tap_announce(struct shard *shard, struct bytes command);

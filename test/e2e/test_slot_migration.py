@@ -1,0 +1,243 @@
+"""Atomic slot migration (CLUSTER MIGRATION). The protocol and the replies are those of Redis 8.8.0."""
+
+import contextlib
+import socket
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from support.cluster import create_cluster, wait_for_agreement
+from support.replication import NEWER_PEERS, info
+from support.resp import Error, info_dict
+from support.sample_data import describe, fill, pairs
+from support.wait import wait_until
+
+REDIS_8 = [peer for peer in NEWER_PEERS if peer.endswith("redis-server")][:1]
+VALKEY = [peer for peer in NEWER_PEERS if peer.endswith("valkey-server")][:1]
+# The first of two nodes owns slots 0-8191. {b} is slot 3300, {f} is 3168 and {c}, which stays, is 7365.
+SLOTS = (0, 3200, 3300, 7000)
+KEYS = [f"{{{tag}}}{i}" for tag in "bf" for i in range(150)]
+LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return 7 end)"
+
+
+def status(node):
+    tasks = node("CLUSTER", "MIGRATION", "STATUS", "ALL")
+    return {name.decode(): value.decode() if isinstance(value, bytes) else value for name, value in pairs(tasks[0] if tasks else []).items()}
+
+
+def start(node):
+    assert isinstance(reply := node("CLUSTER", "MIGRATION", "IMPORT", *SLOTS), bytes), reply
+    return reply.decode()
+
+
+def wait_for_state(node, state):
+    wait_until(lambda: status(node).get("state") == state)
+
+
+def stored_keys(node):
+    """Includes hidden keys."""
+    return int(info_dict(node("INFO", "keyspace")).get("db0", "keys=0").split(",")[0][5:])
+
+
+class Gate:
+    """A proxy before a node's client port. It holds each connection's data from `marker` on, until opened."""
+
+    def __init__(self, node, marker):
+        self.node, self.marker, self.reached, self.opened = node, marker.encode(), threading.Event(), threading.Event()
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.port = self.listener.getsockname()[1]
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        with contextlib.suppress(OSError), self.listener:
+            while True:
+                ends = self.listener.accept()[0], socket.socket()
+                ends[1].connect_ex(("127.0.0.1", self.node.port))
+                for pair in (ends, ends[::-1]):
+                    threading.Thread(target=self.copy, args=pair, daemon=True).start()
+
+    def copy(self, source, sink):
+        tail = b""
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 16):
+                if (at := (tail + data).find(self.marker)) >= 0:
+                    passed = max(0, at - len(tail))
+                    sink.sendall(data[:passed])
+                    data = data[passed:]
+                    self.reached.set()
+                    self.opened.wait()
+                sink.sendall(data)
+                tail = (tail + data)[-len(self.marker):]
+        with contextlib.suppress(OSError):
+            sink.shutdown(socket.SHUT_RDWR)
+
+
+@pytest.fixture
+def start_until():
+    """Writes KEYS, starts their migration, and returns its Gate once the marker has been reached."""
+    gates = []
+
+    def run(source, dest, marker):
+        gates.append(gate := Gate(source, marker))
+        assert set(source.client.pipeline(*[("SET", key, 1) for key in KEYS])) == {"OK"}
+        source("CONFIG", "SET", "cluster-announce-port", gate.port)
+        wait_until(lambda: f":{gate.port}@" in dest.nodes()[source.id].address)
+        start(dest)
+        wait_until(gate.reached.is_set)
+        return gate
+
+    yield run
+    for gate in gates:
+        gate.opened.set()
+        gate.listener.shutdown(socket.SHUT_RDWR)
+
+
+def increment(nodes, key, done):
+    """Follows redirections, and checks that no acknowledged write is lost or repeated."""
+    clients, count = [node.server.client() for node in nodes], 0
+    while not done.is_set():
+        for reply in clients[0].pipeline(("INCR", key), ("EVAL", "return redis.call('incr', KEYS[1])", 1, key)):
+            count += not isinstance(reply, Error)
+            assert reply == count or reply.code == "MOVED"
+        clients.reverse()
+
+
+@pytest.mark.parametrize("peer", [pytest.param(None, marks=pytest.mark.smoke), *REDIS_8])
+def test_slots_move_there_and_back_under_load(new_server, peer):
+    nodes = a, b, replica_a, replica_b = create_cluster(new_server, [None, peer], [peer, None], shards=3, args={"appendonly": "yes"})
+    samples = new_server(args={"enable-debug-command": "yes"}).client()
+    fill(samples)
+    samples("RPUSH", "large", *[b"%d" % i * 100 for i in range(8000)])
+    for key in samples("KEYS", "*"):
+        assert a("RESTORE", b"{b}" + key, max(0, samples("PEXPIRETIME", key)), samples("DUMP", key), "ABSTTL") == "OK"
+    a.client.pipeline(("FUNCTION", "LOAD", LIBRARY), "SET {c} stays")
+    before, counters, done = describe(a.client, databases=1), ["{b}n", "{f}n", "{c}n"], threading.Event()
+    with ThreadPoolExecutor() as threads:
+        writers = [threads.submit(increment, [a, b], key, done) for key in counters]
+        try:
+            for source, dest in (a, b), (b, a):
+                task = start(dest)
+                for node in dest, source:
+                    wait_until(lambda: (status(node).get("id"), status(node).get("state")) == (task, "completed"))
+                    assert status(node).items() >= {"slots": "0-3200 3300-7000", "source": source.id, "dest": dest.id}.items()
+        finally:
+            done.set()
+    assert [writer.result() for writer in writers]
+    assert b("FCALL", "f", 0) == 7
+    a.client.pipeline(*[("DEL", key) for key in counters])
+    wait_until(lambda: [stored_keys(node) for node in nodes] == [a("DBSIZE"), 0] * 2)
+    assert [info(node, "unexpected_error_replies") for node in nodes] == ["0"] * 4
+    assert [info(node, "sync_full") for node in (a, b)] == ["1", "1"]
+    assert describe(a.client, databases=1) == before
+
+
+def test_half_imported_keys_are_hidden_kept_and_cleaned_up(new_server, start_until):
+    source, dest, _, replica = create_cluster(new_server, 2, 2)
+    gate = start_until(source, dest, "SNAPSHOT-EOF")
+    for node in dest, replica:
+        wait_until(lambda: stored_keys(node) == len(KEYS))
+        assert node.client.pipeline("DBSIZE", "KEYS *", "RANDOMKEY", "CLUSTER COUNTKEYSINSLOT 3300") == [0, [], None, 0]
+        assert node("GET", KEYS[0]).code == "MOVED"
+    assert "atomic slot migration" in dest("CLUSTER", "SETSLOT", 3300, "IMPORTING", source.id)
+    assert "already in progress" in dest("CLUSTER", "MIGRATION", "IMPORT", 8000, 8000)
+    assert (status(dest)["state"], dest.info("cluster_slot_migration_active_tasks")) == ("accumulate-buffer", "1")
+    assert dest("CLUSTER", "MIGRATION", "CANCEL", "ID", "other") == 0
+    for end in (dest, "CLUSTER MIGRATION CANCEL ALL"), (dest, "FLUSHALL"), (replica, "CLUSTER FAILOVER TAKEOVER"):
+        end[0].client.do(end[1])
+        wait_for_state(dest, "canceled")
+        wait_until(lambda: stored_keys(dest) == stored_keys(replica) == 0)
+        if end[0] is dest:
+            start(dest)
+            wait_until(lambda: stored_keys(replica) == len(KEYS))
+    gate.opened.set()
+    assert source("DBSIZE") == len(KEYS)
+
+
+def test_imported_keys_neither_expire_nor_are_evicted(new_server, start_until):
+    source, dest = create_cluster(new_server, 2)
+    source.client.pipeline("DEBUG SET-ACTIVE-EXPIRE 0", "SET {b}expired v PX 1")
+    gate = start_until(source, dest, "SNAPSHOT-EOF")
+    wait_until(lambda: stored_keys(dest) == len(KEYS) + 1)
+    dest.client.pipeline("SET a v", "SET d v PX 1", "SET e v PX 1")
+    wait_until(lambda: int(info(dest, "expired_keys")) >= 2)
+    dest("CONFIG", "SET", "maxmemory-policy", "allkeys-random", "maxmemory", 1)
+    wait_until(lambda: dest("DBSIZE") == 0)
+    assert stored_keys(dest) == len(KEYS) + 1
+    dest("CONFIG", "SET", "maxmemory-policy", "noeviction")
+    gate.opened.set()
+    wait_until(lambda: "maxmemory" in status(dest)["last_error"] and stored_keys(dest) == 0)
+
+
+def test_the_hand_over_pauses_only_its_slots_and_a_late_destination_does_not_claim_them(new_server, start_until):
+    source, dest = create_cluster(new_server, 2, args={"cluster-slot-migration-write-pause-timeout": 600000})
+    gate, writer = start_until(source, dest, "STREAM-EOF"), source.server.client()
+    writer.send("INCR", KEYS[0])
+    assert source.client.pipeline("SET {c} v", ("GET", KEYS[0]), "CLUSTER MIGRATION CANCEL ALL") == ["OK", b"1", 0]
+    assert writer.is_silent()
+    for node in source, dest:
+        node("CONFIG", "SET", "cluster-slot-migration-write-pause-timeout", 0)
+    assert writer.reply() == 2
+    source("CONFIG", "SET", "cluster-slot-migration-write-pause-timeout", 600000)
+    gate.opened.set()
+    wait_until(lambda: status(dest)["last_error"])
+    dest("CONFIG", "SET", "cluster-slot-migration-write-pause-timeout", 600000)
+    wait_for_state(dest, "completed")
+    assert dest("GET", KEYS[0]) == b"2"
+
+
+STEPS = ["NODE-ID", "+SLOTSSNAPSHOT", KEYS[70] + "\r", "SNAPSHOT-EOF", "ACK", "STREAM-EOF", None]
+
+
+@pytest.mark.parametrize("victim", ["source", "dest"])
+@pytest.mark.parametrize("step", STEPS)
+def test_killing_either_side_loses_nothing(new_server, start_until, step, victim, long):
+    """The last step is the completed hand-over."""
+    if long < 2 and step not in ("SNAPSHOT-EOF", "STREAM-EOF"):
+        pytest.skip("runs in the long tier")
+    source, dest = create_cluster(new_server, 2, args={"appendonly": "yes", "cluster-allow-reads-when-down": "yes"})
+    gate, node = start_until(source, dest, step or "STREAM-EOF"), source if victim == "source" else dest
+    if step is None:
+        gate.opened.set()
+        wait_for_state(dest, "completed")
+    node.server.kill()
+    gate.opened.set()
+    node.start()
+    if victim == "dest" and step is not None:
+        source("CONFIG", "SET", "cluster-slot-migration-write-pause-timeout", 0)
+        wait_until(lambda: stored_keys(dest) == 0 and source.info("cluster_slot_migration_active_tasks") == "0")
+        source("CONFIG", "SET", "cluster-slot-migration-write-pause-timeout", 10000)
+        start(dest)
+    wait_until(lambda: (stored_keys(source), dest("DBSIZE")) == (0, len(KEYS)))
+    assert set(dest.client.pipeline(*[("GET", key) for key in KEYS])) == {b"1"}
+    assert source("GET", KEYS[0]).code == "MOVED"
+
+
+def test_errors_authentication_and_shutdown(new_server, start_until):
+    source, dest = create_cluster(new_server, 2)
+    for line, error in {
+        "CLUSTER MIGRATION IMPORT 1 2": "already the owner", "CLUSTER MIGRATION IMPORT 9000": "wrong number",
+        "CLUSTER MIGRATION IMPORT 9000 8999": "greater than end", "CLUSTER MIGRATION IMPORT 9000 16384": "out of range slot",
+        "CLUSTER MIGRATION IMPORT 9000 9005 9003 9009": "9003 specified multiple", "CLUSTER MIGRATION IMPORT 1 9000": "different source",
+        "CLUSTER MIGRATION STATUS x": "unknown argument", "CLUSTER SYNCSLOTS ACK x 1": "internal clients",
+        'AUTH "internal connection" ""': "WRONGPASS", "TRIMSLOTS RANGES 1 1 2": "served by this node",
+        "TRIMSLOTS RANGES 2 1 2": "number of ranges", "CLUSTER FLUSHSLOT 1": "only from a Valkey primary",
+        "CLUSTER MIGRATESLOTS SLOTSRANGE 1 2 NODE x": "Valkey's", "CLUSTER GETSLOTMIGRATIONS": "Valkey's",
+        "CLUSTER CANCELSLOTMIGRATIONS": "Valkey's", "CLUSTER SYNCSLOTS ESTABLISH SOURCE x": "Valkey's",
+    }.items():
+        assert error in source.client.do(line), line
+    source("CONFIG", "SET", "requirepass", "unknown to the destination", "rdb-key-save-delay", 10**6)
+    start_until(source, dest, "+SLOTSSNAPSHOT")
+    assert (source.server.terminate(), dest.server.terminate()) == (0, 0)
+
+
+@pytest.mark.parametrize("peer", VALKEY)
+def test_a_replica_follows_the_migrations_of_valkey(new_server, peer):
+    nodes = a, b, replica_a, replica_b = create_cluster(new_server, [peer, peer], 2)
+    a.client.pipeline(*[("SET", key, 1) for key in KEYS])
+    assert a("CLUSTER", "SETSLOT", 5, "MIGRATING", b.id) == a("CLUSTER", "SETSLOT", 5, "STABLE") == "OK"
+    assert a("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", *SLOTS, "NODE", b.id) == "OK"
+    wait_until(lambda: (replica_a("DBSIZE"), replica_b("DBSIZE")) == (0, len(KEYS)))
+    wait_for_agreement(nodes)
+    assert b.client.pipeline("CLUSTER FLUSHSLOT 3300", "SET {b} new", "WAIT 1 25000") == ["OK", "OK", 1]
+    assert replica_b("DBSIZE") == len(KEYS) // 2 + 1
