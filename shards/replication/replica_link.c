@@ -206,7 +206,10 @@ static void handle_event(struct shard *shard, enum repl_event event) {
         break;
     case REPL_EVENT_FULL_SYNC:
         replica_role__end_failover(shard, NULL);
-        repl_primary__drop_all(shard, "this server needs a full sync itself");
+        REPL_EACH_SESSION(session, server->primary) { /* online replicas stay until the data is replaced */
+            if (session->replica.state != REPL_STATE_ONLINE)
+                repl_primary__drop(shard, session, "this server needs a full sync itself");
+        }
         replica->state = REPLICA_LINK_SYNC;
         replica_load__begin(shard);
         break;

@@ -379,8 +379,10 @@ static void after_load(struct shard *shard, struct replica_load *load) {
     load->is_accepted = !atomic_load(&load->is_canceled);
     if (load->is_accepted && !aof_toggle_suspend(shard)) /* I3 */
         return;
-    if (load->is_accepted)
+    if (load->is_accepted) {
+        repl_primary__drop_all(shard, "a full sync has replaced this server's data");
         adopt_history(shard->server, load);
+    }
     broadcast(shard, load, STEP_SWAP);
 }
 

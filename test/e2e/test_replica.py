@@ -150,6 +150,19 @@ def test_readers_see_whole_transactions_in_order(node, fake):
         assert a == b >= c >= d >= a - 1
 
 
+def test_a_chained_replica_stays_attached_until_a_full_sync_replaces_the_data(node, fake):
+    replica = follow_fake(node(), fake)
+    chained = follow(node(), replica)
+    fake.apply("SET a 1")
+    catch_up(replica, chained)
+    fake.accept()
+    fake.send_rdb(EMPTY_RDB[:-1], len(EMPTY_RDB))
+    wait_for_info(replica, "replication", "master_sync_in_progress", 1)
+    assert info(replica, "connected_slaves") == "1"
+    fake.sock.sendall(EMPTY_RDB[-1:])
+    wait_until(lambda: chained("DBSIZE") == 0)
+
+
 def test_a_chained_replica_continues_in_the_selected_database(node, fake):
     replica = follow_fake(node(), fake)
     fake.apply("SELECT 2")
