@@ -167,6 +167,8 @@ static bool config_is_denied_while_loading(const struct exec *x) {
         return false;
     for (int i = 2; i + 1 < x->argc; i += 2) {
         enum config_id id = config_find(x->argv[i]);
+        if (id == CONFIG_appendonly && replication_info(shard->server).is_syncing)
+            continue; /* the AOF is recreated after a full sync anyway */
         if (id != CONFIG_COUNT && (config_flags(id) & CONFIG_AFTER_LOADING))
             return true;
     }

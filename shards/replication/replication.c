@@ -96,6 +96,7 @@ struct replication_info replication_info(const struct server *server) {
         .previous_id =
             primary->previous_id_end < 0 ? "0000000000000000000000000000000000000000" : primary->previous_id,
         .previous_id_end = primary->previous_id_end,
+        .is_syncing = replica->load != NULL,
         .is_async_loading = replica->load != NULL && replica_load__is_loading(replica->load) &&
                             !atomic_load(&server->is_loading),
         .counters = primary->counters,

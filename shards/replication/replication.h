@@ -94,6 +94,7 @@ struct replication_info {
     struct replication_counters counters;
     unsigned replica_count;
     bool has_backlog;
+    bool is_syncing; /* a full sync from the primary is being received or loaded */
     bool is_async_loading;
     const char *failover_state;
     const char *previous_id; /* master_replid2; borrowed */

@@ -377,6 +377,27 @@ def test_the_rewrite_after_a_full_sync_counts_for_waitaof_under_appendfsync_no(n
     assert replica.server.start().client().do("GET a") == b"1"
 
 
+@pytest.mark.parametrize("mode", ["on-empty-db", "flushdb"])
+@pytest.mark.parametrize("before, after", [("no", "yes"), ("yes", "no")])
+def test_appendonly_can_change_while_a_full_sync_loads(node, fake, mode, before, after):
+    replica = node(repl_diskless_load=mode, appendonly=before)
+    replica.pipeline("SET a 1", "SAVE", "DEL a", f"REPLICAOF 127.0.0.1 {fake.port}")
+    file = replica.server.data_dir / "dump.rdb"
+    rdb = file.read_bytes()
+    file.unlink()
+    fake.accept()
+    fake.send_rdb(rdb[:-1], len(rdb))
+    wait_for_info(replica, "persistence", "loading", 1)
+    assert replica("CONFIG", "SET", "appendonly", after) == "OK"
+    fake.sock.sendall(rdb[-1:])
+    fake.apply("INCR a")
+    assert info(replica, "aof_enabled") == str(int(after == "yes"))
+    if after == "yes":
+        wait_until(lambda: fake.read()[3:] == ["FACK", str(fake.offset)])
+        replica.server.kill()
+        assert replica.server.start(args={"appendonly": "yes"}).client().do("GET a") == b"2"
+
+
 def test_authentication(node):
     primary = node(REDIS)
     primary.pipeline("ACL SETUSER copy on >secret +psync +replconf +ping", "CONFIG SET requirepass other")
