@@ -118,12 +118,13 @@ static void run_begin(struct shard *shard, struct rdb_save_run *run) {
 /* ---- start ---- */
 
 static void run_continue(struct shard *shard, struct rdb_save_run *run) {
+    bool is_open = run->fault == ERR_OK;
+    if (is_open)
+        run_begin(shard, run); /* first, so that the client's next write follows the snapshot point */
     if (run->request.kind == RDB_SAVE_BACKGROUND)
         run_reply(shard, run, NULL, "Background saving started");
-    if (run->fault != ERR_OK)
+    if (!is_open)
         run_complete(shard, run);
-    else
-        run_begin(shard, run);
 }
 
 static void on_fence_ack(struct shard *shard, struct message *message) {

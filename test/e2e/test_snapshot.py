@@ -12,6 +12,7 @@ import pytest
 from support.resp import Error, info_dict
 from support.rounds import Writer, check_rounds
 from support.server import redis_server
+from support.wait import wait_until
 
 sys.path.append(str(Path(__file__).parent.parent / "compat"))
 from random_types import TypesGenerator  # noqa: E402
@@ -266,3 +267,12 @@ def test_saving_inside_a_transaction_replies_immediately(pair, rdb_reader):
     assert client("EXEC") == ["OK", "Background saving started", "OK"]
     wait_for_save(client)
     assert rdb_reader.read(dump(pair))("MGET", "a", "b") == [b"1", b"2"]
+
+
+@pytest.mark.parametrize("command", ["SAVE", "BGSAVE"])
+def test_a_snapshot_excludes_the_writes_pipelined_after_it(new_server, command):
+    server = new_server(shards=3)
+    server.client().pipeline("MSET a 1 b 1 c 1", command, "DEL a b c")
+    wait_until((server.data_dir / "dump.rdb").exists)
+    server.kill()
+    assert server.start().client()("DBSIZE") == 3
