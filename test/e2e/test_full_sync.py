@@ -54,13 +54,14 @@ def test_large_values_are_streamed_while_keys_change_and_the_replica_pauses(prim
     assert copy.start().client()("DEBUG", "DIGEST") == digest
 
 
-@pytest.mark.parametrize("count", [600, 60], ids=["serialized", "frozen"])
-def test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file(primary, count):
+@pytest.mark.parametrize("command", ["SET", "RPUSH"], ids=["serialized", "frozen"])
+def test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file(primary, command):
     client = primary.client()
-    client.pipeline(f"DEBUG POPULATE {count} key {60_000_000 // count}", ("CONFIG", "SET", "client-output-buffer-limit", "replica 1mb 0 0"))
+    client.pipeline(*[(command, f"key:{i}", "x" * 100_000) for i in range(600)],
+                    ("CONFIG", "SET", "client-output-buffer-limit", "replica 1mb 0 0"))
     stuck = RawReplica(primary, options=EOF, wait=False)
     wait_until(lambda: b"send_bulk" in client("INFO", "replication"))
-    assert client.pipeline(*[("SET", f"key:{i}", 1) for i in range(count)]) == ["OK"] * count
+    assert client.pipeline(*[("SET", f"key:{i}", 1) for i in range(600)]) == ["OK"] * 600
     wait_until(lambda: "keys change faster" in primary.log())
     stuck.read_reply()
     assert stuck.rdb is None
