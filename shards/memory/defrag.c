@@ -2,9 +2,11 @@
  *
  * The active-defrag-* directives work as in Redis, on the bytes that moving blocks can free. In addition, a pass runs
  * at full effort while fragmentation keeps the heaps above maxmemory: the default thresholds alone would let a full
- * cache exceed its limit by 100 MB or more.
+ * cache exceed its limit by 100 MB or more. If writes outpace even that, maxmemory takes precedence over
+ * active-defrag-cycle-max; slices stay as short, with almost no pause between them.
  *
- * Blocks that are not part of a key cannot move. A pass that moved almost nothing therefore delays the next one. */
+ * Blocks that are not part of a key cannot move. A pass that moved almost nothing therefore delays the next one,
+ * unless fragmentation grows again. */
 #include "shards/memory/defrag.h"
 
 #include "shards/runtime/server.h"
@@ -15,6 +17,9 @@ enum {
     DEFRAG_PAUSE_NS_MAX = 100 * 1000 * 1000,
     DEFRAG_STEP_EFFORT_MAX = 256,  /* between two clock reads */
     DEFRAG_MAXMEMORY_DIVISOR = 40, /* this fraction of maxmemory is tolerated above it */
+    DEFRAG_URGENT_DIVISOR = 25,    /* fragmentation above this fraction of maxmemory is urgent */
+    DEFRAG_URGENT_PERCENT = 99,
+    DEFRAG_GROWTH_DIVISOR = 16,
     DEFRAG_FUTILE_MISSES_PER_HIT = 200,
     DEFRAG_FUTILE_DELAY_FACTOR = 20, /* times the CPU time of the pass */
     DEFRAG_ADOPT_BLOCKS_MAX = 8,
@@ -38,6 +43,8 @@ static int defrag_wanted_percent(const struct shard *shard) {
     bool is_over_limit =
         config->maxmemory != 0 && bytes > tolerated &&
         atomic_load_explicit(&total->resident, memory_order_relaxed) > config->maxmemory + tolerated;
+    if (is_over_limit && bytes > config->maxmemory / DEFRAG_URGENT_DIVISOR)
+        return DEFRAG_URGENT_PERCENT;
     if (is_over_limit || shard->defrag->mode == MEM_DEFRAG_ALL)
         return config->active_defrag_cycle_max;
     int64_t percent =
@@ -121,17 +128,22 @@ void defrag_tick(struct shard *shard) {
         return;
     defrag_publish(shard);
     int percent = defrag_wanted_percent(shard);
-    if (percent == 0 || io_now_ns(shard->io) < d->next_pass_ns)
+    size_t bytes = atomic_load_explicit(&shard->server->defrag->reclaimable, memory_order_relaxed);
+    if (bytes < d->reclaimable_min)
+        d->reclaimable_min = bytes;
+    bool has_grown = bytes > d->reclaimable_min + d->reclaimable_min / DEFRAG_GROWTH_DIVISOR;
+    if (percent == 0 || (io_now_ns(shard->io) < d->next_pass_ns && !has_grown))
         return;
     if (d->cpu_percent == 0) {
         *d = (struct defrag){.task.step = defrag_slice,
                              .pass = {.is_pinned = defrag_is_pinned, .ctx = shard},
                              .mode = d->mode,
                              .published = d->published,
+                             .reclaimable_min = bytes,
                              .pass_begun_ms = shard->engine.now_ms};
         task_add(shard, &d->task);
     }
-    /* Most slabs become empty only near the end of a pass, so it slows down only if the directive is lowered. */
+    /* Most slabs become empty only near the end of a pass, so it slows down only from above cycle-max. */
     if ((unsigned)percent > d->cpu_percent ||
         d->cpu_percent > (unsigned)shard->engine.config->active_defrag_cycle_max)
         d->cpu_percent = (unsigned)percent;

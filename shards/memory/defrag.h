@@ -23,6 +23,7 @@ struct defrag {
     int64_t pass_ns;       /* time spent in this pass's slices */
     int64_t pass_begun_ms; /* Unix time */
     int64_t next_pass_ns;
+    size_t reclaimable_min; /* the lowest total since the last pass began */
 };
 
 /* Per server; any thread. Invariant: each field is the sum of that field of every shard's `published`. A shard adds
