@@ -146,5 +146,12 @@ struct cluster_view *gossip_view(const struct gossip *g);
 /* Moves out the slots whose keys the host must delete, after it has applied the role and the view. */
 void gossip_take_lost_slots(struct gossip *g, struct slot_set *slots_out);
 
+struct gossip_link_stats {
+    size_t count; /* open links */
+    size_t bytes; /* memory of those with known nodes, including unsent output */
+};
+
+struct gossip_link_stats gossip_link_stats(const struct gossip *g);
+
 /* The password of internal connections: the smallest secret of all nodes. Borrowed until the next input. */
 const char *gossip_secret(const struct gossip *g);

@@ -135,3 +135,15 @@ void gossip_link_flush_all(struct gossip *g) {
         g->link_count--;
     }
 }
+
+static size_t link_bytes(const struct gossip_link *link) {
+    return link ? sizeof *link + link->in.cap + link->out.cap + link->unsent_bytes : 0;
+}
+
+struct gossip_link_stats gossip_link_stats(const struct gossip *g) {
+    struct gossip_link_stats stats = {.count = g->link_count};
+    GOSSIP_EACH_NODE(node, g) {
+        stats.bytes += link_bytes(node->inbound) + link_bytes(node->outbound);
+    }
+    return stats;
+}

@@ -2,6 +2,7 @@
 #include "core/base/mem.h"
 #include "core/cmd/cmd.h"
 #include "shards/admin/info.h"
+#include "shards/gossip/gossip_host.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
@@ -67,7 +68,7 @@ static void memory_stats_put(struct shard *shard, const struct info *info, struc
     PUT_INT("replication.backlog", (uint64_t)(replication.backlog_bytes - replication.lagging_bytes));
     PUT_INT("clients.slaves", (uint64_t)replication.lagging_bytes);
     PUT_INT("clients.normal", info->sum.client_bytes);
-    PUT_INT("cluster.links", 0);
+    PUT_INT("cluster.links", gossip_host_link_stats(shard->server).bytes);
     PUT_INT("aof.buffer", info->sum.aof_buffered_bytes);
     PUT_INT("lua.caches", atomic_load(&info->server->scripts->bytes));
     PUT_INT("functions.caches", atomic_load(&info->server->functions->bytes));

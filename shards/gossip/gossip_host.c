@@ -240,6 +240,14 @@ void gossip_host_configure(struct server *server, const struct config *config) {
     gossip_host__wake(host);
 }
 
+struct gossip_link_stats gossip_host_link_stats(const struct server *server) {
+    if (server->gossip == NULL)
+        return (struct gossip_link_stats){0};
+    struct gossip_link_stats stats = gossip_link_stats(gossip_host__lock(server->gossip));
+    gossip_host__unlock(server->gossip);
+    return stats;
+}
+
 void gossip_host_secret(struct server *server, char *secret_out) {
     memcpy(secret_out, gossip_secret(gossip_host__lock(server->gossip)), BUS_ID_SIZE);
     gossip_host__unlock(server->gossip);

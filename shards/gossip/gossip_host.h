@@ -2,6 +2,7 @@
  * shards (ADR 60). Except for gossip_host_open and gossip_host_debug, the functions require server->gossip. */
 #pragma once
 
+#include "cluster/gossip/gossip.h"
 #include "core/base/buf.h"
 
 struct command;
@@ -40,6 +41,9 @@ void gossip_host_configure(struct server *server, const struct config *config);
 /* Copies a message of PUBLISH or SPUBLISH for the other nodes. */
 void gossip_host_publish(struct server *server, const struct command *command, struct bytes channel,
                          struct bytes payload);
+
+/* For INFO. Also works without server->gossip, and is zero then. */
+struct gossip_link_stats gossip_host_link_stats(const struct server *server);
 
 /* Writes the password of internal connections: 40 characters and a NUL. */
 void gossip_host_secret(struct server *server, char *secret_out);

@@ -65,7 +65,7 @@ static void apply_progress(struct shard *shard, struct repl_session *session,
         if (session->replica.peer.level == REPL_LEVEL_REDIS_8 &&
             session->replica.state >= REPL_STATE_SENDING && session->replica.ack.applied < 0)
             logger_log(&shard->server->logger, LOGLEVEL_WARNING,
-                       "It had not finished its sync. If it is Redis 8.0 to 8.6, set repl-redis8-version.");
+                       "It had acknowledged nothing. If it is Redis 8.0 to 8.6, set repl-redis8-version.");
         repl_primary__drop(shard, session, NULL);
         return;
     }

@@ -331,3 +331,10 @@ def test_a_peer_and_basalt_elect_each_other(new_server, peer, long):
         primary.start()
         wait_until(lambda: primary.follows(replica))
         wait_for_agreement(nodes)
+
+
+def test_info_counts_the_links(new_server):
+    """Redis 8.8 reports two links per other node."""
+    node, _ = create_cluster(new_server, 2)
+    wait_until(lambda: b"cluster_connections:2\r" in node("INFO"))
+    assert b"mem_cluster_links:0" not in node("INFO")

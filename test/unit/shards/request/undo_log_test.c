@@ -25,6 +25,7 @@ struct stage {
 
 static void stage_begin(struct stage *s) {
     *s = (struct stage){.shard = mem_zalloc_aligned(sizeof *s->shard, CACHE_LINE_BYTES)};
+    s->shard->server = mem_zalloc_aligned(sizeof *s->shard->server, CACHE_LINE_BYTES);
     s->shard->pubsub = &s->pubsub;
     s->shard->metrics = &s->stats;
     s->shard->repl_log = &s->repl_log;
@@ -48,6 +49,7 @@ static void stage_end(struct stage *s) {
     topics_free_subscriptions(&s->conn);
     buf_deinit(&s->conn.out);
     pubsub_deinit(s->shard->pubsub);
+    mem_free(s->shard->server);
     mem_free(s->shard);
 }
 
