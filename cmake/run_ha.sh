@@ -10,25 +10,8 @@ case $# in
 esac
 root=$(dirname "$0")/..
 directory=$(realpath -m "${1:-$root/data/ha}")
-server=$(realpath -m "${BASALT_SERVER:-$root/build/release/basalt-server}")
-[ -n "${BASALT_SERVER:-}" ] ||
-    (cd "$root" && cmake/setup.sh build && cmake --preset release >/dev/null && cmake --build build/release --target basalt-server)
+. "$root/cmake/local_nodes.sh"
 
-# start PORT MODE LINE...: the lines are used only for a new node, because failovers rewrite its file.
-start() {
-    mkdir -p "$directory/$1"
-    cd "$directory/$1"
-    [ -f node.conf ] || printf '%s\n' "port $1" "bind 127.0.0.1" "pidfile pid" "${@:3}" >node.conf
-    : >log
-    "$server" "$PWD/node.conf" ${2:+"$2"} >>log 2>&1 &
-    until grep -q 'Ready to accept' log; do
-        kill -0 $! 2>/dev/null || { cat log >&2; exit 1; }
-        sleep 0.05
-    done
-}
-
-trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT
-trap 'exit 0' INT TERM
 data=("shards 2" "appendonly yes" "repl-diskless-sync-delay 0" "shutdown-on-sigterm force")
 start "${ports[0]}" "" "${data[@]}"
 for port in "${ports[@]:1:2}"; do

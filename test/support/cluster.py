@@ -57,6 +57,7 @@ def meet(nodes):
         for other in nodes[:i]:
             assert node("CLUSTER", "MEET", "127.0.0.1", other.port, other.bus_port) == "OK"
     wait_until(lambda: all(set(node.nodes()) == {other.id for other in nodes} for node in nodes))
+    wait_until(lambda: all(b"disconnected" not in node("CLUSTER", "NODES") for node in nodes))  # a vote needs the voter's own link
 
 
 def wait_for_agreement(nodes):
