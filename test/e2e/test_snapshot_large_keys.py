@@ -52,7 +52,7 @@ def test_writes_to_large_values_during_a_snapshot(new_server, shards, kind, seed
     client("DEBUG", "POPULATE", 2000 * shards)
     wanted = state(client)
     client("CONFIG", "SET", "rdb-key-save-delay", 100_000_000)  # each shard stops after its first keys
-    replica = RawReplica(server, options=("capa", "eof"), wait=False) if kind == "PSYNC" else client(kind)
+    replica = RawReplica(server, options=("capa", "eof", "capa", "rdb-channel-repl"), wait=False) if kind == "PSYNC" else client(kind)
     progress = "aof_rewrite_in_progress" if kind == "BGREWRITEAOF" else "rdb_bgsave_in_progress"
     wait_until(lambda: b"send_bulk" in client("INFO", "replication") if kind == "PSYNC" else info(client, progress) == "1")
     write_randomly(client, rng, 30)
