@@ -79,7 +79,7 @@ def test_a_write_does_not_save_a_large_value_first(new_server):
     client("EVAL", "for i = 1, 1000 do redis.call('HSET', KEYS[1], i, string.rep('x', 50000)) end", 1, "hash")
     replica = RawReplica(server, options=("capa", "eof"), wait=False)
     wait_until(lambda: b"send_bulk" in client("INFO", "replication"))
-    assert client.pipeline("HSET hash 1 changed", "DBSIZE", "DEL hash") == [0, 1, 1]
+    assert client.pipeline("HSET hash 1 changed", "DBSIZE", "HDEL hash 2") == [0, 1, 1]
     assert info(client, "rdb_bgsave_in_progress") == "1"
     replica.read_reply()
     assert len(replica.rdb) > 50_000_000 and b"changed" not in replica.rdb
