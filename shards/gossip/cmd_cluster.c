@@ -151,7 +151,7 @@ static void on_keys_checked(struct shard *shard, struct scatter_gather *gather,
         deferred_reply(shard, deferred);
 }
 
-/* Inside EXEC or a script, which holds all batons and cannot defer. A new role takes effect only afterwards. */
+/* In a global transaction, which holds all batons and cannot defer. A new role takes effect only afterwards. */
 static void change_now(struct exec *x, struct gossip_host *host) {
     struct gossip_request request = request_of(x);
     struct cluster_view *view = NULL;
@@ -162,7 +162,8 @@ static void change_now(struct exec *x, struct gossip_host *host) {
     for (uint64_t version = gossip_version(host->gossip);
          host->saved_version < version && host->state != GOSSIP_BUS_STOPPED;)
         pthread_cond_wait(&host->changed, &host->mutex);
-    if (host->saved.role.serial == host->role_serial) {
+    if (host->saved.role.serial == host->role_serial ||
+        (request.id == COMMAND_CLUSTER_SETSLOT && host->saved.role.is_replica)) {
         view = host->saved.view;
         host->saved.view = NULL;
     }
@@ -171,12 +172,24 @@ static void change_now(struct exec *x, struct gossip_host *host) {
         slots_install_now(host->server, view);
 }
 
+/* A slot that is not MIGRATING accepts new keys, so no write may run between the check for keys and the new view. */
+static bool gives_away_writable_slot(const struct exec *x) {
+    const struct cluster_view *view = slots_view(x->host);
+    unsigned slot;
+    return x->command->id == COMMAND_CLUSTER_SETSLOT && x->argc == 5 && bytes_is_word(x->argv[3], "node") &&
+           slots_parse(x->argv[2], &slot) && view->owner[slot] == CLUSTER_VIEW_MYSELF &&
+           view->migrating_to[slot] == CLUSTER_VIEW_NONE &&
+           !bytes_equal(x->argv[4], bytes_cstr(view->nodes[CLUSTER_VIEW_MYSELF].id));
+}
+
 void cmd_cluster_change(struct exec *x) {
     static const struct scatter_gather_ops ops = {
         .result_bytes = sizeof(bool), .collect = check_keys, .finish = on_keys_checked};
     struct gossip_host *host = host_of(x);
     if (host && x->is_nested) {
         change_now(x, host);
+    } else if (host && gives_away_writable_slot(x)) {
+        x->needs_global_txn = true;
     } else if (host) {
         scatter_gather_start_silent(x->host, &ops, deferred_begin(x));
         x->is_gathering = true;

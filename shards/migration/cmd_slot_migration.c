@@ -171,7 +171,7 @@ static void follow_primary(struct exec *x, const struct slot_tasks *tasks) {
     struct slot_task task = {.is_import = true};
     bool is_known = false;
     if (x->argc == 5 && bytes_is_word(x->argv[3], "asm-task")) {
-        is_known = slot_task_parse_announcement(x->argv[4], &task);
+        migration_follow_task(x->host, x->argv[4]);
     } else if (x->argc > 9 && bytes_is_word(x->argv[2], "establish")) {
         is_known = slot_task_parse_ranges(x->argc - 8, x->argv + 8, &task.slots, task.last_error);
     } else if (x->argc > 4 && bytes_is_word(x->argv[2], "finish") && tasks->primary_task != NULL) {

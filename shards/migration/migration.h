@@ -79,6 +79,10 @@ void migration_stop_tasks(struct shard *shard);
 /* On shard 0 in cluster mode: hides the keys of lost slots from later commands, and deletes them in the background. */
 void migration_trim(struct shard *shard, const struct slot_set *slots);
 
+/* On shard 0 of a replica: hides the keys that its primary is importing. Borrows `text`, the argument of SYNCSLOTS CONF
+ * ASM-TASK or the RDB field cluster-asm-task. Does nothing if it is invalid, or outside cluster mode. */
+void migration_follow_task(struct shard *shard, struct bytes text);
+
 /* On shard 0 in cluster mode: true if the slot is part of the current task. */
 bool migration_is_moving(const struct shard *shard, unsigned slot);
 

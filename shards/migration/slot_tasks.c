@@ -83,6 +83,13 @@ void slot_tasks__follow(struct shard *shard, const struct slot_task *task) {
     slot_trim__update(shard, task->is_import && !slot_task_has_ended(task) ? &task->slots : NULL, NULL);
 }
 
+void migration_follow_task(struct shard *shard, struct bytes text) {
+    struct slot_tasks *tasks = shard->migration->tasks;
+    struct slot_task task;
+    if (tasks != NULL && slot_task_parse_announcement(text, &task))
+        slot_tasks__follow(shard, &task);
+}
+
 /* A promoted replica deletes what its primary had half imported or half trimmed. */
 static void stop_following(struct shard *shard, struct slot_tasks *tasks, bool is_promoted) {
     struct slot_task *task = tasks->primary_task;

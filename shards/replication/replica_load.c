@@ -55,6 +55,7 @@ struct replica_load {
     struct engine *engines[SHARDS_MAX];
     struct function_store functions;
     int64_t stream_db;
+    struct buf slot_task; /* the slot migration that the primary is running, if any */
     struct replica_load_part *parts;
 };
 
@@ -174,6 +175,9 @@ static bool on_item(void *ctx, enum rdb_item item, struct rdb_file_reader *f) {
         is_valid =
             num_parse_int(f->value.bytes, &load->stream_db) && load->stream_db < load->config->databases;
         BUF_PUT_LIT(&error, "the primary uses more databases than are configured (databases)");
+    } else if (item == RDB_ITEM_AUX && bytes_is_word(f->name.bytes, "cluster-asm-task")) {
+        load->slot_task.len = 0;
+        buf_put_bytes(&load->slot_task, f->value.bytes);
     } else if (item == RDB_ITEM_MODULE_AUX) {
         logger_log(&load->server->logger, LOGLEVEL_WARNING,
                    "Full sync: skipping the metadata of module '%.*s'", (int)f->name.bytes.len,
@@ -296,6 +300,8 @@ bool replica_load__is_loading(const struct replica_load *load) {
 }
 
 static void end_loading(struct shard *shard, struct replica_load *load) {
+    if (load->is_accepted && load->slot_task.len != 0)
+        shard->server->hooks->follow_slot_task(shard, buf_bytes(&load->slot_task));
     if (load->is_refusing_clients)
         atomic_store(&shard->server->is_loading, false);
     submit(shard, load, STEP_CLOSE, close_file);
@@ -394,6 +400,7 @@ static enum replica_load_result finish(struct replica_load *load) {
     config_free(load->config);
     buf_deinit(&load->received);
     buf_deinit(&load->writing);
+    buf_deinit(&load->slot_task);
     mem_free(load->parts);
     mem_free(load);
     return is_accepted ? REPLICA_LOAD_DONE : REPLICA_LOAD_FAILED;

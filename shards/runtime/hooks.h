@@ -23,6 +23,8 @@ struct hooks {
     /* See gossip_host_secret and gossip_host_claim_slots. */
     void (*get_cluster_secret)(struct server *server, char *secret_out);
     bool (*claim_slots)(struct server *server, const struct slot_set *slots);
+    /* See migration_follow_task. */
+    void (*follow_slot_task)(struct shard *shard, struct bytes text);
     /* See route_replicated. */
     bool (*route_replicated)(struct conn *conn, const struct conn_request *request);
     /* See gossip_host_publish. */

@@ -58,6 +58,7 @@ const struct hooks *server_hooks(void) {
         .publish_to_cluster = gossip_host_publish,
         .run_loop_once = event_loop_run_once,
         .get_cluster_secret = gossip_host_secret,
+        .follow_slot_task = migration_follow_task,
         .claim_slots = gossip_host_claim_slots,
         .route_replicated = route_replicated,
         .put_repl_position = replication_put_position,

@@ -1,13 +1,14 @@
 """Atomic slot migration (CLUSTER MIGRATION). The protocol and the replies are those of Redis 8.8.0."""
 
 import contextlib
+import os
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support.cluster import create_cluster, wait_for_agreement
+from support.cluster import Node, create_cluster, meet, replicate, wait_for_agreement
 from support.replication import NEWER_PEERS, info
 from support.resp import Error, info_dict
 from support.sample_data import describe, fill, pairs
@@ -152,6 +153,46 @@ def test_half_imported_keys_are_hidden_kept_and_cleaned_up(new_server, start_unt
             wait_until(lambda: stored_keys(replica) == len(KEYS))
     gate.opened.set()
     assert source("DBSIZE") == len(KEYS)
+
+
+@pytest.mark.parametrize("peer", [None, *REDIS_8])
+def test_a_replica_that_syncs_during_an_import_hides_and_deletes_its_keys(new_server, start_until, peer):
+    """Redis 8.8.0 names the task only in the RDB field cluster-asm-task."""
+    source, dest = create_cluster(new_server, [None, peer])
+    meet([source, dest, replica := Node(new_server)])
+    start_until(source, dest, "SNAPSHOT-EOF")
+    wait_until(lambda: stored_keys(dest) == len(KEYS))
+    replicate(replica, dest)
+    wait_until(lambda: (stored_keys(replica), replica("DBSIZE")) == (len(KEYS), 0))
+    dest.server.kill()
+    assert replica("CLUSTER", "FAILOVER", "TAKEOVER") == "OK"
+    wait_until(lambda: stored_keys(replica) == 0)
+
+
+@pytest.mark.parametrize("peer", [None, *REDIS_8])
+def test_a_collection_above_the_protocol_limits_moves(new_server, peer):
+    limits = {"proto-max-bulk-len": "1mb", "client-query-buffer-limit": "1mb", "appendonly": "yes"}
+    source, dest, _, replica = create_cluster(new_server, [None, peer], 2, args=limits)
+    items = [os.urandom(30000) for _ in range(100)]
+    for item in items:
+        source("RPUSH", "{b}", item)
+    start(dest)
+    wait_for_state(dest, "completed")
+    wait_until(lambda: replica("DBSIZE") == 1)
+    dest.server.terminate()
+    dest.start()
+    wait_until(lambda: dest("LRANGE", "{b}", 0, -1) == items)
+
+
+def test_setslot_node_leaves_no_concurrent_write_behind(new_server):
+    """As in Redis, either the write is redirected or the slot is refused as not empty."""
+    source, dest = create_cluster(new_server, 2)
+    writer = source.server.client()
+    for key, slot in [(key, slot) for key in range(60) if (slot := source("CLUSTER", "KEYSLOT", key)) < 8192]:
+        source.client.send("CLUSTER", "SETSLOT", slot, "NODE", dest.id)
+        for _ in range(key % 4):
+            writer("DBSIZE")
+        assert [writer("SET", key, 1), source.client.reply()].count("OK") == 1
 
 
 def test_imported_keys_neither_expire_nor_are_evicted(new_server, start_until):
