@@ -8,7 +8,21 @@
 #include "core/rdb/rdb_file_writer.h"
 #include "core/rdb/rdb_skip.h"
 
+#include <stdio.h>
+
 enum { PAYLOAD_FRAME_BYTES = 11 }; /* type and footer */
+
+void slot_export_put_counts(const size_t *key_counts, struct buf *out) {
+    for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++) {
+        if (key_counts[slot] == 0)
+            continue;
+        char text[2 * NUM_INT_TEXT_MAX];
+        snprintf(text, sizeof text, "%u:%zu:0", slot, key_counts[slot]);
+        struct resp_out resp = slot_task_put_command(out, "CONF", 2);
+        resp_bulk_cstr(&resp, "SLOT-INFO");
+        resp_bulk_cstr(&resp, text);
+    }
+}
 
 /* Each of these reads one item. If it is incomplete, the reader fails and the caller discards the output. */
 

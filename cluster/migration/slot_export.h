@@ -14,6 +14,10 @@ struct slot_export_snapshot {
     size_t wanted_bytes; /* an incomplete record is parsed again when `input` has this size */
 };
 
+/* Appends a SYNCSLOTS CONF SLOT-INFO for each slot that has keys, so that the destination can presize its tables.
+ * `key_counts` is indexed by slot. The number of keys with a TTL is given as 0. */
+void slot_export_put_counts(const size_t *key_counts, struct buf *out);
+
 /* Consumes complete records and appends them as SET, RESTORE and FUNCTION LOAD commands. With `is_complete` the input
  * holds the end of the file, and SNAPSHOT-EOF follows them. */
 void slot_export_convert(struct slot_export_snapshot *snapshot, bool is_complete, struct buf *out);

@@ -214,3 +214,8 @@ bool slot_task_parse_announcement(struct bytes text, struct slot_task *task_out)
            slot_task_parse_id(fields[SOURCE], task_out->source) &&
            slot_task_parse_id(fields[DEST], task_out->dest);
 }
+
+bool slot_task_parse_count(struct bytes text, uint64_t *slot_out, uint64_t *keys_out) {
+    return num_parse_uint(take_field(&text, ':'), slot_out) && *slot_out < KEYHASH_SLOT_COUNT &&
+           num_parse_uint(take_field(&text, ':'), keys_out);
+}

@@ -82,3 +82,6 @@ size_t slot_task_put_ranges(const struct slot_set *slots, struct resp_out *out);
 
 /* The node that owns all these slots, if this node is a primary and none of them is open; else CLUSTER_VIEW_NONE. */
 unsigned slot_task_find_owner(const struct slot_set *slots, const struct cluster_view *view, char *error_out);
+
+/* Parses the argument of SYNCSLOTS CONF SLOT-INFO, "slot:keys:keys with a TTL". Returns false if it is invalid. */
+bool slot_task_parse_count(struct bytes text, uint64_t *slot_out, uint64_t *keys_out);

@@ -3,11 +3,14 @@
  *   I1  the destination's connections stay on their shards. An output message names one by ID, waits there until its
  *       data has been passed to the socket or the connection is gone, and returns.
  *   I2  after STREAM-EOF the destination may claim the slots whatever happens to the connections. Only the claim or
- *       the pause timeout ends the pause. */
+ *       the pause timeout ends the pause.
+ *   I3  each shard writes the `key_counts` of its own slots, while the count is pending on the snapshot channel. */
 #include "cluster/migration/slot_export.h"
 #include "core/base/mem.h"
+#include "core/exec/hidden_slots.h"
 #include "shards/migration/slot_internal.h"
 #include "shards/replication/repl_tap.h"
+#include "shards/request/scatter_gather.h"
 
 /* A script that was admitted before the pause may be retried as a global transaction. Each round lets it advance one
  * step: its first run, the retry by its coordinator, and its second run. */
@@ -33,6 +36,7 @@ struct slot_exporter {
     struct slot_task *task;
     struct export_channel main, snapshot;
     struct repl_tap *tap;
+    size_t *key_counts; /* by slot; NULL once sent */
     struct slot_export_snapshot converter;
     struct repl_stream stream;
     int64_t sent_bytes, acked_bytes; /* on the main channel; -1: no acknowledgement yet */
@@ -141,8 +145,34 @@ static void set_state(struct shard *shard, struct slot_exporter *exporter, enum 
     exporter->state_ms = migration__now_ms(shard);
 }
 
+static void count_keys(struct shard *shard, const void *input, ATTR_UNUSED void *result) {
+    const struct slot_exporter *exporter = input;
+    SLOT_SET_EACH(slot, &exporter->task->slots) {
+        if (shard_of_slot(shard->server, slot) == shard->index) /* I3 */
+            exporter->key_counts[slot] = hidden_slots_visible_in_slot(&shard->engine, slot);
+    }
+}
+
+static void on_counted(struct shard *shard, struct scatter_gather *gather, ATTR_UNUSED struct resp_out *out) {
+    struct slot_exporter *exporter = scatter_gather_input(gather);
+    exporter->snapshot.pending--;
+    migration__wake(shard);
+}
+
+static void begin_snapshot(struct shard *shard, struct slot_exporter *exporter) {
+    static const struct scatter_gather_ops ops = {.collect = count_keys, .finish = on_counted};
+    exporter->tap = repl_tap_open(shard, &exporter->task->slots);
+    exporter->key_counts = mem_zalloc(KEYHASH_SLOT_COUNT * sizeof *exporter->key_counts);
+    exporter->snapshot.pending++;
+    scatter_gather_start_silent(shard, &ops, exporter);
+}
+
 static void send_snapshot(struct shard *shard, struct slot_exporter *exporter) {
     struct buf out = {0};
+    if (exporter->key_counts != NULL)
+        slot_export_put_counts(exporter->key_counts, &out);
+    mem_free(exporter->key_counts);
+    exporter->key_counts = NULL;
     bool is_complete = repl_tap_read_snapshot(shard, exporter->tap, &exporter->converter.input);
     slot_export_convert(&exporter->converter, is_complete, &out);
     exporter->ack_ms = migration__now_ms(shard); /* the destination is not late */
@@ -221,6 +251,7 @@ static bool try_end(struct shard *shard, struct slot_exporter *exporter) {
         return false;
     buf_deinit(&exporter->converter.input);
     repl_stream_deinit(&exporter->stream);
+    mem_free(exporter->key_counts);
     mem_free(exporter);
     return true;
 }
@@ -231,7 +262,7 @@ bool slot_exporter__run(struct shard *shard, struct slot_exporter *exporter) {
         exporter->ack_ms = migration__now_ms(shard);
     exporter->has_new_ack = false;
     if (task->state == SLOT_TASK_SEND_BULK_AND_STREAM && exporter->tap == NULL)
-        exporter->tap = repl_tap_open(shard, &task->slots);
+        begin_snapshot(shard, exporter);
     const char *fault = find_fault(shard, exporter);
     if (fault != NULL)
         slot_task_fail(task, "%s", fault);

@@ -4,7 +4,8 @@
  * claimed only when a restart would find the keys.
  *
  *   I1  the slots are empty and hidden on all shards before the first command is routed.
- *   I2  after a failure they are trimmed once no command is in flight, but never after a claim. */
+ *   I2  after a failure they are trimmed once no command is in flight, but never after a claim.
+ *   I3  while `is_presizing`, all shards read `expected_keys` and no command is consumed. */
 #include "cluster/migration/slot_import.h"
 #include "core/base/mem.h"
 #include "net/outbound.h"
@@ -13,11 +14,14 @@
 #include "shards/migration/slot_internal.h"
 #include "shards/request/client_pause.h"
 #include "shards/request/reply.h"
+#include "shards/request/scatter_gather.h"
 
 #include <stdio.h>
 
 enum {
     ITERATION_COMMANDS_MAX = 1024,
+    PRESIZE_KEYS_MAX = 2 << 20, /* per shard; limits the delay, and the effect of a wrong count */
+    PRESIZE_KEY_BYTES = 64,     /* of maxmemory, per key */
     SNAPSHOT_BUFFER_BYTES = 256 << 10,
     STREAM_BUFFER_BYTES = 256 << 20,
     REPLIES_KEEP_BYTES = 64 << 10
@@ -39,6 +43,8 @@ struct slot_importer {
     struct conn *conn;
     bool is_prepared; /* I1 */
     bool has_claimed;
+    bool is_presizing, has_presized;
+    uint64_t expected_keys[SHARDS_MAX];
 };
 
 /* ---- sockets ---- */
@@ -70,6 +76,39 @@ static void run_socket(struct slot_importer *importer, struct import_socket *soc
     channel->output.len = 0;
 }
 
+/* ---- presizing empty shards for the key counts that precede the first write ---- */
+
+static void note_count(const struct shard *shard, struct slot_importer *importer,
+                       const struct conn_request *request) {
+    uint64_t slot, keys;
+    if (request->argc == 5 && bytes_is_word(request->argv[3], "slot-info") &&
+        slot_task_parse_count(request->argv[4], &slot, &keys))
+        importer->expected_keys[shard_of_slot(shard->server, (unsigned)slot)] += keys;
+}
+
+static void presize(struct shard *shard, const void *input, ATTR_UNUSED void *result) {
+    const struct slot_importer *importer = input;
+    uint64_t keys = importer->expected_keys[shard->index], limit_bytes = shard->engine.config->maxmemory;
+    keys = keys < PRESIZE_KEYS_MAX ? keys : PRESIZE_KEYS_MAX;
+    if (keys != 0 &&
+        (limit_bytes == 0 || keys * PRESIZE_KEY_BYTES <= limit_bytes / shard->server->shard_count))
+        keyspace_reserve(engine_get_db(&shard->engine, 0), keys);
+}
+
+static void on_presized(struct shard *shard, struct scatter_gather *gather,
+                        ATTR_UNUSED struct resp_out *out) {
+    struct slot_importer *importer = scatter_gather_input(gather);
+    importer->is_presizing = false;
+    importer->has_presized = true;
+    migration__wake(shard);
+}
+
+static void begin_presizing(struct shard *shard, struct slot_importer *importer) {
+    static const struct scatter_gather_ops ops = {.collect = presize, .finish = on_presized};
+    importer->is_presizing = true; /* I3 */
+    scatter_gather_start_silent(shard, &ops, importer);
+}
+
 /* ---- commands ---- */
 
 static bool are_writes_paused(const struct shard *shard) {
@@ -77,7 +116,8 @@ static bool are_writes_paused(const struct shard *shard) {
 }
 
 static struct repl_stream *routable_input(struct shard *shard, struct slot_importer *importer) {
-    bool can_route = reply_has_capacity(importer->conn) && !are_writes_paused(shard);
+    bool can_route =
+        !importer->is_presizing && reply_has_capacity(importer->conn) && !are_writes_paused(shard);
     return can_route ? slot_import_input(&importer->import) : NULL;
 }
 
@@ -86,6 +126,12 @@ static bool route_one(struct shard *shard, struct slot_importer *importer, struc
     if (request->command == NULL) /* rename-command restricts clients only */
         request->command = command_names_find(NULL, request->argc, request->argv);
     bool must_run = slot_import_must_run(&importer->import, request);
+    if (!must_run) {
+        note_count(shard, importer, request);
+    } else if (!importer->has_presized) {
+        begin_presizing(shard, importer);
+        return false;
+    }
     if (must_run && !shard->server->hooks->route_replicated(importer->conn, request))
         return false;
     slot_import_consume(&importer->import, request);
@@ -181,7 +227,7 @@ static bool try_end(struct shard *shard, struct slot_importer *importer, bool is
             outbound_close(importer->sockets[i].outbound);
         importer->sockets[i].outbound = NULL;
     }
-    if (!is_idle || !link_is_empty(&importer->set.all))
+    if (!is_idle || importer->is_presizing || !link_is_empty(&importer->set.all))
         return false;
     if (!importer->has_claimed) /* I2 */
         slot_trim__update(shard, NULL, &importer->import.task->slots);

@@ -184,6 +184,16 @@ def test_a_collection_above_the_protocol_limits_moves(new_server, peer):
     wait_until(lambda: dest("LRANGE", "{b}", 0, -1) == items)
 
 
+def test_an_empty_destination_presizes_its_table(new_server, start_until):
+    source, dest = create_cluster(new_server, 2)
+    source.client.pipeline("DEBUG POPULATE 50000 {b}", ("FUNCTION", "LOAD", LIBRARY))  # the library is the first write
+    gate = start_until(source, dest, "$3\r\nSET\r\n")
+    wait_until(lambda: pairs(dest("MEMORY", "STATS"))[b"tables.bytes"] > 50000 * 7)
+    assert stored_keys(dest) == 0
+    gate.opened.set()
+    wait_until(lambda: dest("DBSIZE") == 50000 + len(KEYS))
+
+
 def test_setslot_node_leaves_no_concurrent_write_behind(new_server):
     """As in Redis, either the write is redirected or the slot is refused as not empty."""
     source, dest = create_cluster(new_server, 2)
