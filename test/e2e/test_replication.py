@@ -184,6 +184,15 @@ def test_a_replica_that_cannot_hold_field_ttls_is_refused_and_keeps_its_data(pri
     assert replica("HGET", "h", "f") == b"v" and info(replica, "unexpected_error_replies") == "0"
 
 
+def test_rotating_a_list_sends_only_the_moved_elements(primary):
+    client = primary.client()
+    client.do("RPUSH c 8 9 6 7")
+    raw = RawReplica(primary)
+    client.pipeline("LMOVEM c c LEFT RIGHT COUNT 2 OBO", "LMOVEM c c RIGHT LEFT COUNT 9 BULK")
+    assert [line for line in raw.writes(client) if line != "SELECT 0"] == [
+        "MULTI", "RPUSH c 8 9", "LPOP c 2", "EXEC", "MULTI", "LPUSH c 9 8 7 6", "RPOP c 4", "EXEC"]
+
+
 def test_the_rdb_version_depends_on_the_replica_and_the_data(primary):
     client = primary.client()
     client.do("HSETEX h EX 5000 FIELDS 1 f v")

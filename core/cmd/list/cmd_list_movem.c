@@ -86,6 +86,12 @@ static void batch_reply(struct exec *x, const struct batch *b, enum list_end to)
         resp_bulk(x->out, b->values[to == LIST_TAIL ? i : b->count - 1 - i]);
 }
 
+static void batch_effect_push(struct key_view *kv, struct batch *b, enum list_end to) {
+    b->argv[0] = to == LIST_HEAD ? BYTES_LIT("LPUSH") : BYTES_LIT("RPUSH");
+    b->argv[1] = kv->key;
+    effect_put(kv, (int)b->count + 2, b->argv);
+}
+
 /* Rotates the list by `count` elements; source and destination are the same key. */
 static void movem_rotate(struct key_view *kv, const struct movem *args, size_t count) {
     struct exec *x = kv->x;
@@ -108,17 +114,9 @@ static void movem_rotate(struct key_view *kv, const struct movem *args, size_t c
         exec_event(kv, EVENT_LIST, args->to == LIST_HEAD ? "lpush" : "rpush");
     }
     batch_reply(x, &b, args->to);
-    char text[NUM_INT_TEXT_MAX];
-    struct bytes argv[8] = {BYTES_LIT("LMOVEM"),
-                            kv->key,
-                            kv->key,
-                            x->argv[3],
-                            x->argv[4],
-                            BYTES_LIT("COUNT"),
-                            bytes_of(text, num_from_uint(text, count)),
-                            args->is_one_by_one ? BYTES_LIT("OBO") : BYTES_LIT("BULK")};
-    effect_put(kv, 8, argv);
-    *effect_dirty_counter(kv) += count - 1;
+    batch_effect_push(kv, &b, args->to);
+    cmd_list_effect_pop(kv, args->from, count);
+    --*effect_dirty_counter(kv);
     exec_event(kv, EVENT_LIST, args->from == LIST_HEAD ? "lpop" : "rpop");
     batch_deinit(&b);
 }
@@ -149,9 +147,7 @@ static bool movem_try(struct exec *x, const struct movem *args) {
     batch_init(&b, &l, args, count);
     if (cmd_list_push(&destination, args->to, b.values, count)) {
         batch_reply(x, &b, args->to);
-        b.argv[0] = args->to == LIST_HEAD ? BYTES_LIT("LPUSH") : BYTES_LIT("RPUSH");
-        b.argv[1] = destination.key;
-        effect_put(&destination, (int)count + 2, b.argv);
+        batch_effect_push(&destination, &b, args->to);
         cmd_list_pop(&source, args->from, count);
         cmd_list_effect_pop(&source, args->from, count);
         --*effect_dirty_counter(&source); /* one change per element, as for LMOVE */
