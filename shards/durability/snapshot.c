@@ -22,6 +22,8 @@ enum {
     CLOCK_CHECK_ENTRIES = 16,         /* entries between clock reads */
     CLOCK_CHECK_BYTES = 2048,         /* of a value count as one more entry */
     SCAN_BACKLOG_BYTES_MAX = 2 << 20, /* the scan waits for the disk at this backlog */
+    SCAN_BYTES = 8 << 20,             /* more than one shard's scan buffers by itself */
+    EXCESS_STEP_BYTES = 1 << 20,      /* keeps updates of the shared total rare */
     DELAY_POLL_NS = 10000000,         /* how often a delayed scan checks for cancellation */
 };
 
@@ -61,14 +63,26 @@ static void part_on_done(struct shard *shard, struct message *message) {
 
 /* ---- entries about to change ---- */
 
+/* The shards share one limit, because all changed keys may be on one of them. */
+static void part_check_pipe_limit(struct snapshot_part *part, size_t bytes) {
+    struct snapshot *s = part->snapshot;
+    size_t excess = bytes > SCAN_BYTES ? (bytes - SCAN_BYTES) / EXCESS_STEP_BYTES * EXCESS_STEP_BYTES : 0;
+    size_t change = excess - part->excess_bytes; /* wraps around for a decrease */
+    if (LIKELY(change == 0))
+        return;
+    part->excess_bytes = excess;
+    size_t total = atomic_fetch_add_explicit(&s->excess_bytes, change, memory_order_relaxed) + change;
+    if (total > s->excess_bytes_max)
+        snapshot_fail(s, ERR_LIMIT);
+}
+
 /* Pauses all writes, like a full AOF, while entries change faster than the disk accepts them. */
 static void part_check_memory(struct snapshot_part *part) {
     size_t bytes = snapshot_writer_memory(&part->writer);
     if (bytes > part->peak_bytes)
         part->peak_bytes = bytes;
     if (part->snapshot->send_block != NULL) { /* writes never wait for the reader of a pipe */
-        if (bytes > part->snapshot->part_bytes_max)
-            snapshot_fail(part->snapshot, ERR_LIMIT);
+        part_check_pipe_limit(part, bytes + part->frozen_bytes);
         return;
     }
     bool is_throttling = bytes > part->shard->server->write_buffer_bytes / (part->is_throttling ? 2 : 1);
@@ -80,6 +94,16 @@ static void part_check_memory(struct snapshot_part *part) {
         atomic_fetch_add_explicit(full, 1, memory_order_relaxed);
     else
         atomic_fetch_sub_explicit(full, 1, memory_order_relaxed);
+}
+
+void snapshot_tick(struct shard *shard) {
+    if (shard->engine.snapshot == NULL)
+        return;
+    struct snapshot_part *part = CONTAINER_OF(shard->engine.snapshot, struct snapshot_part, scan);
+    if (part->snapshot->send_block == NULL)
+        return;
+    part->frozen_bytes = snapshot_writer_frozen_bytes(&part->writer);
+    part_check_memory(part);
 }
 
 static bool part_wants(const struct snapshot_part *part, const struct entry *e) {
@@ -137,8 +161,10 @@ static void part_scan(struct snapshot_part *part) {
             part->is_scan_done = engine_snapshot_step(&part->scan);
         part->entries_since_clock = CLOCK_CHECK_ENTRIES;
     } while (!part->is_scan_done && !part_must_yield(part));
-    if (part->is_scan_done)
+    if (part->is_scan_done) {
         snapshot_writer_finish(w);
+        part->frozen_bytes = 0;
+    }
 }
 
 static void part_abort(struct snapshot_part *part) {

@@ -43,6 +43,8 @@ struct snapshot_part {
     uint64_t reported_keys;       /* already added to snapshot->keys_done */
     uint64_t dirty;               /* engine_stats.dirty at the snapshot point */
     size_t peak_bytes;            /* peak memory of the writer */
+    size_t frozen_bytes;          /* of a pipe: kept by copy-on-write at the last tick */
+    size_t excess_bytes;          /* of a pipe: memory beyond what the scan needs, rounded down */
     unsigned entries_since_clock; /* entries since the clock was last read */
     bool is_scan_done;            /* all entries have been serialized */
     bool is_asleep;               /* the task waits for a write to complete */
@@ -68,7 +70,8 @@ struct snapshot {
 
     /* Set by snapshot_pipe_begin; NULL and 0 for a file. */
     void (*send_block)(struct shard *shard, struct snapshot *snapshot, struct io_file_op *op);
-    size_t part_bytes_max;
+    size_t excess_bytes_max;
+    atomic_size_t excess_bytes; /* the sum of the parts' excess_bytes */
 
     struct snapshot_part *parts; /* one per shard */
     unsigned left;               /* shards that have not finished; owned by shard 0 */
@@ -85,3 +88,6 @@ void snapshot_begin(struct shard *shard, struct snapshot *snapshot);
 
 /* Aborts the snapshot with error `why`; on_end still runs. Any thread. */
 void snapshot_fail(struct snapshot *snapshot, enum err why);
+
+/* Applies a pipe's limit to copy-on-write, which grows while the scan waits. Once a tick, on every shard. */
+void snapshot_tick(struct shard *shard);

@@ -9,8 +9,6 @@
 #include "core/base/mem.h"
 #include "shards/runtime/server.h"
 
-enum { SCAN_BYTES = 8 << 20 }; /* more than one shard's scan buffers by itself */
-
 struct pipe_block {
     struct message message;
     struct link link;
@@ -58,8 +56,7 @@ void snapshot_pipe_begin(struct shard *shard, struct snapshot_pipe *pipe, unsign
                          size_t bytes_max) {
     link_init_head(&pipe->blocks);
     pipe->snapshot.send_block = send_block;
-    pipe->snapshot.part_bytes_max =
-        bytes_max ? SCAN_BYTES + bytes_max / shard->server->shard_count : SIZE_MAX;
+    pipe->snapshot.excess_bytes_max = bytes_max ? bytes_max : SIZE_MAX;
     snapshot_begin(shard, &pipe->snapshot);
     pipe->snapshot.frame.version = version;
 }
@@ -82,14 +79,4 @@ bool snapshot_pipe_read(struct shard *shard, struct snapshot_pipe *pipe, struct 
     }
     pipe->position += out->len - before;
     return out->len != before;
-}
-
-void snapshot_pipe_tick(struct shard *shard) {
-    if (shard->engine.snapshot == NULL)
-        return;
-    const struct snapshot_part *part = CONTAINER_OF(shard->engine.snapshot, struct snapshot_part, scan);
-    if (part->snapshot->send_block != NULL &&
-        snapshot_writer_memory(&part->writer) + snapshot_writer_frozen_bytes(&part->writer) >
-            part->snapshot->part_bytes_max)
-        snapshot_fail(part->snapshot, ERR_LIMIT);
 }

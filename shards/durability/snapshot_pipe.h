@@ -22,6 +22,3 @@ void snapshot_pipe_begin(struct shard *shard, struct snapshot_pipe *pipe, unsign
 /* Appends the next piece of the RDB file; a record may span pieces. Returns false if none is ready; shard 0's event
  * loop runs again when one may be. After a failure it appends nothing, but must be called until on_end has run. */
 bool snapshot_pipe_read(struct shard *shard, struct snapshot_pipe *pipe, struct buf *out);
-
-/* Applies the limit to copy-on-write, which grows while the scan waits. Once a tick, on every shard. */
-void snapshot_pipe_tick(struct shard *shard);

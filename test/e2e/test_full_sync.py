@@ -68,6 +68,18 @@ def test_a_stuck_replica_never_holds_up_writes_and_the_next_sync_uses_a_file(pri
     assert [RawReplica(primary, options=EOF).is_streamed for _ in range(2)] == [False, True]
 
 
+@pytest.mark.parametrize("tags, limit, fits", [("a", "48mb", True), ("abcd", "24mb", False)])
+def test_the_shards_share_one_limit_for_changed_keys(new_server, tags, limit, fits):
+    server = new_server(shards=8, args=ARGS | {"client-output-buffer-limit": f"replica {limit} 0 0"})
+    client, keys = server.client(), [f"{{{tag}}}{i}" for tag in tags for i in range(600 if fits else 450)]
+    client.pipeline(*[("SETRANGE", key, 60_000, "x") for key in keys])
+    raw = RawReplica(server, options=EOF, wait=False)
+    wait_until(lambda: b"send_bulk" in client("INFO", "replication"))
+    client("DEL", *keys)
+    raw.read_reply()
+    assert (raw.rdb is not None) == fits
+
+
 @pytest.mark.parametrize("ending", ["leave", "timeout", "shutdown"])
 def test_a_stuck_snapshot_ends_with_its_replica(primary, ending):
     client = primary.client()
