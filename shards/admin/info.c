@@ -157,6 +157,16 @@ void info_query_shard(struct shard *shard, const void *input, void *result) {
 
 /* ---- on shard 0 ---- */
 
+static void info_add_global_stops(struct info_shard *sum, const struct info_shard *a) {
+    for (int cause = 0; cause < GLOBAL_STOP_CAUSES; cause++) {
+        const struct global_stop_stats *stops = &a->shard.global_stops[cause];
+        sum->shard.global_stops[cause].count += stops->count;
+        sum->shard.global_stops[cause].ticks += stops->ticks;
+        sum->all_global_stops.count += stops->count;
+        sum->all_global_stops.ticks += stops->ticks;
+    }
+}
+
 static void info_add_counters(struct info_shard *sum, const struct info_shard *a) {
     sum->engine.commands += a->engine.commands;
     sum->engine.hits += a->engine.hits;
@@ -314,6 +324,7 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
         if (r->command->id == COMMAND_INFO && !port_request_covers(r, s))
             continue;
         info_add_counters(sum, a);
+        info_add_global_stops(sum, a);
         info_add_memory(sum, a);
         info_add_errors(sum, a);
         if (q->wants_commands)

@@ -34,6 +34,7 @@ struct info_rates {
 struct info_shard {
     struct engine_stats engine;
     struct shard_stats shard;
+    struct global_stop_stats all_global_stops; /* of all causes; only in a sum */
     struct info_rates rates;
     uint64_t calls;
     uint64_t net_in_bytes;

@@ -3,6 +3,20 @@
 
 #include <stdint.h>
 
+/* What needed a global transaction (txn_global.h). */
+enum global_stop_cause {
+    GLOBAL_STOP_SCRIPT,
+    GLOBAL_STOP_MULTI,
+    GLOBAL_STOP_SORT,
+    GLOBAL_STOP_ADMIN,
+    GLOBAL_STOP_CAUSES,
+};
+
+struct global_stop_stats {
+    uint64_t count;
+    uint64_t ticks; /* cycles.h ticks from sending the barriers until the shards are resumed */
+};
+
 struct shard_stats {
     uint64_t messages;        /* taken from the inbox */
     uint64_t batches;         /* sent */
@@ -22,7 +36,7 @@ struct shard_stats {
     uint64_t command_ticks;   /* of these, in commands */
     uint64_t order_locks;
     uint64_t txns;
-    uint64_t global_txns; /* the global ones among `txns` (txn_global.h) */
+    struct global_stop_stats global_stops[GLOBAL_STOP_CAUSES]; /* the global ones among `txns` */
     uint64_t connections;
     uint64_t rejected_connections;
     uint64_t evicted_clients;     /* closed for maxmemory-clients */

@@ -50,6 +50,7 @@ struct txn_global {
     struct request request; /* its argv points to the copy below */
     struct bytes *argv;
     uint64_t id;
+    uint64_t begun_ticks;
     struct shard_set participants;
     unsigned coordinator;
     unsigned part_count;
@@ -71,7 +72,7 @@ void txn_global_begin(struct shard *shard, struct conn *conn, uint64_t slot, con
     txn->request.argv = txn->argv = request_copy_args(request->argc, request->argv);
     txn->request.to = (struct reply_to){.conn = conn, .slot = slot, .coordinator = (uint16_t)shard->index};
     shard->stats.txns++;
-    shard->stats.global_txns++;
+    txn->begun_ticks = cycles_now();
     for (unsigned i = 0; i < txn->part_count; i++)
         shard_set_add(&txn->participants, i);
     for (unsigned i = 0; i < txn->part_count; i++) {
@@ -289,6 +290,19 @@ static void txn_global_finish_part(struct shard *owner, struct txn_global_part *
     key_locks_leave(&owner->locks, &part->waiter); /* I1 */
 }
 
+static void txn_global_count(struct shard *shard, const struct txn_global *txn) {
+    const struct command *command = txn->request.command;
+    enum global_stop_cause cause = GLOBAL_STOP_ADMIN;
+    if (command->id == COMMAND_EXEC)
+        cause = GLOBAL_STOP_MULTI;
+    else if (command->group == GROUP_SCRIPTING)
+        cause = GLOBAL_STOP_SCRIPT;
+    else if (command->id == COMMAND_SORT || command->id == COMMAND_SORT_RO)
+        cause = GLOBAL_STOP_SORT;
+    shard->stats.global_stops[cause].count++;
+    shard->stats.global_stops[cause].ticks += cycles_now() - txn->begun_ticks;
+}
+
 static void txn_global_free(struct txn_global *txn) {
     mem_free(txn->argv);
     mem_free(txn->parts);
@@ -318,6 +332,7 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
         key_locks_run_ready(server->shards[i], &server->shards[i]->locks);
     }
     txn_global_release_batons(shard);
+    txn_global_count(shard, txn);
     conn_note_delivered(txn->conn, output_limit_count_reply(shard, txn->conn, &reply, 0));
     reply_deliver_merged(shard, txn->conn, txn->slot, buf_span_all(&reply), sources, txn->part_count);
     mem_free(sources);

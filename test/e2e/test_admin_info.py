@@ -252,3 +252,19 @@ def test_database_stats_follow_swapdb(new_server):
     client("SWAPDB", 0, 15)
     client("CONFIG", "SET", "maxmemory", "20mb")
     assert client("SET", "k", "v").startswith("OOM")
+
+
+def test_global_stops_are_counted_by_cause(new_server):
+    client = new_server(shards=4).client()
+    client("SORT", "list", "BY", "weight:*")
+    for _ in range(2):
+        client.pipeline(("MULTI",), ("DBSIZE",), ("EXEC",))
+    for _ in range(3):
+        client("EVAL", "for i = 1, 20 do redis.call('GET', 'key:' .. i) end", 0)
+    stats = {name: int(value) for name, value in info(client, "stats")["Stats"].items() if "global_stops" in name}
+    causes = ("sort", "multi", "script", "admin")
+    assert [stats[f"global_stops_{cause}"] for cause in causes] == [1, 2, 3, 0]
+    assert stats["global_stops"] == 6
+    assert stats["global_stops_usec"] >= sum(stats[f"global_stops_{cause}_usec"] for cause in causes) > 0
+    client("CONFIG", "RESETSTAT")
+    assert info(client, "stats")["Stats"]["global_stops"] == "0"
