@@ -32,10 +32,18 @@ void aof_verify_deinit(struct aof_verifier *v) {
 
 static bool is_syntax_error(struct bytes reply) {
     static const char *const prefixes[] = {
-        "-ERR syntax error",      "-ERR wrong number of arguments",
-        "-ERR unknown ",          "-ERR Unsupported option",
-        "-ERR Invalid stream ID", "-ERR DUMP payload",
-        "-ERR Bad data format",   "-ERR value is not",
+        "-ERR syntax error",
+        "-ERR wrong number of arguments",
+        "-ERR unknown ",
+        "-ERR Unsupported option",
+        "-ERR Invalid stream ID",
+        "-ERR DUMP payload",
+        "-ERR Bad data format",
+        "-ERR value is not",
+        "-ERR missing ranges",
+        "-ERR invalid number of ranges",
+        "-ERR Invalid or out of range slot",
+        "-ERR start slot number",
     };
     for (size_t i = 0; i < COUNT_OF(prefixes); i++)
         if (reply.len >= strlen(prefixes[i]) && memcmp(reply.ptr, prefixes[i], strlen(prefixes[i])) == 0)

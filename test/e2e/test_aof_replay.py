@@ -92,7 +92,8 @@ def assert_refused(server, path, line, offline_tools=(), remedy="BGREWRITEAOF"):
 
 
 @pytest.mark.parametrize("line", ["NEWCOMMAND k v", "SET k v NEWOPTION", "SET k", "HSETEX h FIELDS 1 a 1 NEWOPTION", "FCALL f 0",
-                                  "EVAL return 0", "XGROUP NEWSUBCOMMAND s g", "CLUSTER FLUSHSLOT 16384", "RESTORE k 0 text"])
+                                  "EVAL return 0", "XGROUP NEWSUBCOMMAND s g", "CLUSTER FLUSHSLOT 16384", "RESTORE k 0 text",
+                                  "TRIMSLOTS RANGES 2 1 2", "TRIMSLOTS RANGES 1 2 1", "TRIMSLOTS SLOTS 1 1 2"])
 def test_an_unsupported_command_stops_the_start(new_server, line):
     server = new_server(start=False, args=AOF)
     path = server.data_dir / "appendonly.aof"
