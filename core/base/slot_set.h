@@ -45,5 +45,6 @@ static inline unsigned slot_set_range_last(const struct slot_set *set, unsigned 
 }
 
 /* Iterates in ascending order; the body may remove the current slot. */
-#define SLOT_SET_EACH(slot, set) \
-    for (unsigned slot = slot_set_next(set, 0); slot < KEYHASH_SLOT_COUNT; slot = slot_set_next(set, slot + 1))
+#define SLOT_SET_EACH(slot, set)                                                                             \
+    for (unsigned slot = slot_set_next(set, 0); slot < KEYHASH_SLOT_COUNT;                                   \
+         slot = slot_set_next(set, slot + 1))

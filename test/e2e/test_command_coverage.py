@@ -1,7 +1,7 @@
 """Checks that every command in the command table is used by an end-to-end test.
 
 Usage is detected statically, from the first words of lines in test/compat/scripts and from the leading string
-constants of Python calls and tuples.
+constants of Python calls and tuples, and from dictionary keys.
 """
 
 import ast
@@ -42,6 +42,8 @@ def words_of_python(path):
             yield command_at(constant_words(node.args))
         elif isinstance(node, (ast.Tuple, ast.List)):
             yield command_at(constant_words(node.elts))
+        elif isinstance(node, ast.Dict):
+            yield from (command_at(constant_words([key])) for key in node.keys)
 
 
 def words_of_script(path):

@@ -126,6 +126,8 @@ static const char *other_value(enum config_id id) {
     case CONFIG__INT64:
     case CONFIG__MEMORY: {
         static char text[24];
+        if (row->min == row->max)
+            return NULL;
         uint64_t value = row->number == row->max ? row->min : row->number + 1;
         snprintf(text, sizeof(text), "%llu", (unsigned long long)value);
         if ((int64_t)value < 0)
