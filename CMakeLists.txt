@@ -36,7 +36,7 @@ add_layer(core/cmd      USES core/base core/ds core/value core/command core/keys
 add_layer(core/script   USES core/base core/ds core/value core/command core/keyspace core/resp core/config core/exec
                              core/rdb core/cmd)
 add_layer(net           USES core/base core/ds core/io core/resp core/config core/command core/acl core/exec core/value
-                             core/keyspace)
+                             core/keyspace core/log)
 
 set(engine core/base core/ds core/io core/resp core/config core/command core/exec core/value core/keyspace core/rdb)
 add_layer(persist/rdb   USES ${engine} core/cmd)
@@ -88,6 +88,7 @@ layer_library(core_base lib_mimalloc)
 layer_library(core_base lib_crypto)
 layer_library(core_ds lib_lzf)
 layer_library(core_io lib_uring)
+layer_library(core_io lib_ssl)
 layer_library(core_script lib_lua)
 layer_library(shards_runtime lib_ck)
 layer_library(core_os lib_systemd)

@@ -214,6 +214,7 @@ def stage_asan(tier, tally):
     env = {"BASALT_SERVER": built_server("asan"),
            "ASAN_OPTIONS": f"log_path={logs}/asan:detect_stack_use_after_return=1",
            "UBSAN_OPTIONS": f"log_path={logs}/ubsan:print_stacktrace=1",
+           "BASALT_TLS": "7",  # about half of the cases
            "BASALT_STOP": "gentle"}
     try:
         pytest(tally, "-m", "smoke", "test/e2e", f"--matrix={tier.asan_matrix}", env=env)

@@ -14,6 +14,7 @@ pkg_lib(uring liburing>=2.3)
 pkg_lib(ck ck)
 pkg_lib(lzf liblzf)
 pkg_lib(crypto libcrypto)
+pkg_lib(ssl openssl>=3.0)
 pkg_lib(systemd libsystemd)
 
 # liburing 2.4 renamed io_uring_buf_reg.pad to flags. The result is not cached, so that it follows a library upgrade.

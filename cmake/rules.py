@@ -193,7 +193,7 @@ INCLUDERS = [
     (r"ck_\w+\.h", r"shards/runtime/inbox\.c"),
     (r"shards/runtime/order_lock\.h", r"shards/runtime/(shard\.h|delivery\.c)"),
     (r"mimalloc.*\.h", r"core/base/mem\.c"),
-    (r"openssl/.*", r"core/base/sha\d+\.[ch]"),
+    (r"openssl/.*", r"core/base/sha\d+\.[ch]|core/io/io_tls\.c|net/tls_context\.c"),
     (r"systemd/.*", r"core/os/process\.c"),
     (r"(.*/)?lzf\.h", r"core/ds/compress\.c"),
     (r"(lua|lauxlib|lualib|luaconf|lua-cjson)\.h", r"core/script/.*"),

@@ -13,6 +13,7 @@
 #include "net/conn_name.h"
 #include "net/conn_read.h"
 #include "net/fieldsets.h"
+#include "net/tls_context.h"
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
@@ -86,6 +87,7 @@ void conn_check_end(struct conn *conn) {
 static void conn_on_end(struct io_stream *stream, enum err why) {
     struct conn *conn = CONTAINER_OF(stream, struct conn, stream);
     (void)why;
+    tls_context_report(conn->host->tls, stream, conn->addr);
     conn->is_input_ended = true;
     conn_check_end(conn);
 }
@@ -104,6 +106,12 @@ static void conn_on_closed(struct io_stream *stream) {
     conn_check_gone(conn);
 }
 
+static void conn_on_secured(struct io_stream *stream) {
+    struct conn *conn = CONTAINER_OF(stream, struct conn, stream);
+    if (conn->host->on_secured)
+        conn->host->on_secured(conn);
+}
+
 static void conn_on_lookahead(struct io_stream *stream, struct bytes data) {
     const struct conn *conn = CONTAINER_OF(stream, struct conn, stream);
     prefetch_line(conn->out.ptr ? (const void *)conn->out.ptr : conn);
@@ -117,6 +125,7 @@ static const struct io_stream_ops conn_stream_ops = {
     .on_end = conn_on_end,
     .on_drained = conn_on_drained,
     .on_closed = conn_on_closed,
+    .on_secured = conn_on_secured,
 };
 
 struct conn *conn_new(struct conn_host *host, uint64_t id) {
@@ -145,6 +154,11 @@ struct conn *conn_open(struct conn_host *host, int fd, uint64_t id) {
         return NULL;
     }
     return conn;
+}
+
+void conn_secure(struct conn *conn) {
+    conn->is_tls = true;
+    tls_context_secure(conn->host->tls, conn->host->io, &conn->stream, TLS_ROLE_ACCEPT_CLIENT);
 }
 
 void conn_free(struct conn *conn) {

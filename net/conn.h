@@ -23,6 +23,7 @@ struct entry;
 struct fieldset;
 struct subscriptions;
 struct blocked_client;
+struct tls_context;
 
 /* A parsed command. argv is borrowed from the input. on_prefetch fills in the fields from `command` on. */
 struct conn_request {
@@ -61,6 +62,7 @@ struct conn_host {
     void *ctx;
     unsigned index; /* shard index */
     struct io *io;
+    struct tls_context *tls;
     struct conn_window window; /* commands of the connection being read */
     /* Prefetch hint: this input will be parsed soon. May be NULL. */
     void (*on_lookahead)(const struct conn *conn, struct bytes data);
@@ -85,6 +87,8 @@ struct conn_host {
     bool (*is_cluster_secret)(const struct conn *conn, struct bytes password);
     /* Authentication as `user` failed. May be NULL. */
     void (*on_auth_failure)(struct conn *conn, struct bytes command_name, struct bytes user);
+    /* The TLS handshake is complete, and no command has run yet. May be NULL. */
+    void (*on_secured)(struct conn *conn);
     /* The connection is about to be closed for this error. May be NULL. */
     void (*on_client_error)(struct conn *conn, enum conn_error what, const char *detail);
     /* Enforces client-output-buffer-limit. Called while output exceeds output_check_bytes or the soft limit timer
@@ -263,6 +267,7 @@ struct conn {
     bool is_readonly;   /* READONLY, in cluster mode */
     bool is_shard_port; /* accepted on the port of its shard; constant */
     bool is_unix;
+    bool is_tls; /* constant */
     bool is_exempt_from_pause;
     int64_t created_ms;
     int64_t last_ms; /* last interaction */
@@ -280,6 +285,9 @@ struct conn {
 /* Creates a connection for an accepted socket and starts reading. Takes fd; on failure closes it and returns NULL.
  * The host must outlive the connection. */
 struct conn *conn_open(struct conn_host *host, int fd, uint64_t id);
+
+/* Starts TLS. Call immediately after conn_open. */
+void conn_secure(struct conn *conn);
 
 /* Gives a connection without a socket. The caller routes its commands and takes its output. */
 struct conn *conn_new(struct conn_host *host, uint64_t id);

@@ -28,7 +28,8 @@ static size_t conn_output_charge(const struct conn *conn) {
 
 static size_t conn_state_memory(const struct conn *conn) {
     return sizeof *conn + resp_parser_memory(&conn->parser) + conn->multi_bytes + conn->watched_bytes +
-           conn->subscribed_bytes + conn->fieldset_bytes;
+           conn->subscribed_bytes + conn->fieldset_bytes +
+           (conn->stream.tls ? io_stream_tls_bytes(&conn->stream) : 0);
 }
 
 size_t conn_memory(const struct conn *conn) {

@@ -33,6 +33,15 @@ bool conn_user_login(struct conn *conn, struct bytes command_name, struct bytes 
     return true;
 }
 
+bool conn_user_login_certified(struct conn *conn, struct bytes name) {
+    const struct acl_user *user = acl_users_find(conn->host->users, name);
+    if (!user || !user->is_on)
+        return false;
+    conn->is_provisional = false;
+    conn_user_set(conn, user, true);
+    return true;
+}
+
 bool conn_user_login_internal(struct conn *conn, struct bytes secret) {
     if (!conn->host->is_cluster_secret(conn, secret))
         return false;

@@ -42,7 +42,7 @@ static void conn_count_send(struct conn *conn, size_t bytes) {
     conn->net_out_bytes += bytes;
 }
 
-/* Sends from the queue. Returns false if the socket took less than it was offered. */
+/* Sends from the queue. Returns false if the socket is full and a send must be queued to learn when it has room. */
 ATTR_NOINLINE static bool conn_send_queue(struct conn *conn) {
     struct iovec pieces[OUTPUT_PIECES_MAX];
     size_t count = COUNT_OF(pieces);
@@ -53,7 +53,7 @@ ATTR_NOINLINE static bool conn_send_queue(struct conn *conn) {
     conn_recount(conn);
     if (conn->host->on_memory_change != NULL)
         conn->host->on_memory_change(conn);
-    return sent == offered;
+    return sent == offered || !io_stream_can_send(&conn->stream);
 }
 
 /* A reply was dropped over a limit. Waits one iteration, in which client eviction may close and count the client. */

@@ -4,12 +4,13 @@
 #include "core/base/err.h"
 #include "core/io/io.h"
 
-enum { LISTENERS_MAX = 32 };
+enum { LISTENERS_MAX = 33 }; /* two ports on 16 addresses, and a UNIX socket */
 
 struct listener {
     struct io_listener io; /* first field */
     bool is_unix;
-    void *ctx; /* for the accept handler */
+    bool is_tls; /* for the accept handler */
+    void *ctx;   /* for the accept handler */
 };
 
 /* Listens on an IP address, "*", "::*" or "localhost"; other names are not resolved. On failure writes the reason to

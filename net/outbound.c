@@ -4,6 +4,7 @@
 
 #include "core/base/mem.h"
 #include "core/io/io_sim.h"
+#include "net/tls_context.h"
 
 #include <errno.h>
 #include <netdb.h>
@@ -20,6 +21,8 @@ struct outbound {
     struct buf queued;
     struct buf sending; /* borrowed by the io until it can send again */
     struct sockaddr_storage local;
+    struct tls_context *tls;                       /* NULL: plain text */
+    char peer[INET6_ADDRSTRLEN + sizeof ":65535"]; /* with TLS, for the log */
 };
 
 static struct outbound *of_stream(struct io_stream *stream) {
@@ -44,6 +47,7 @@ static void on_data(struct io_stream *stream, struct bytes data) {
 
 static void on_end(struct io_stream *stream, ATTR_UNUSED enum err why) {
     struct outbound *conn = of_stream(stream);
+    tls_context_report(conn->tls, stream, conn->peer);
     if (!conn->is_closing)
         conn->set->ops->on_end(conn->ctx);
 }
@@ -109,10 +113,20 @@ static struct outbound *start_stream(struct outbound_set *set, int fd, const str
     return conn;
 }
 
+/* Starts TLS if the set uses it. Accepts NULL. */
+static struct outbound *secure(struct outbound *conn, enum tls_role role, const char *ip, int port) {
+    if (!conn || !conn->set->tls)
+        return conn;
+    conn->tls = conn->set->tls;
+    snprintf(conn->peer, sizeof conn->peer, port ? "%s:%d" : "%s", ip, port);
+    tls_context_secure(conn->tls, conn->set->io, &conn->stream, role);
+    return conn;
+}
+
 struct outbound *outbound_open(struct outbound_set *set, const char *ip, int port, void *ctx) {
     struct sockaddr_storage local = {0};
     int fd = set->sim ? io_sim_connect(set->sim, port) : open_socket(set->source_ip, ip, port, &local);
-    return fd < 0 ? NULL : start_stream(set, fd, &local, ctx);
+    return fd < 0 ? NULL : secure(start_stream(set, fd, &local, ctx), TLS_ROLE_CONNECT, ip, port);
 }
 
 static void format_ip(const struct sockaddr_storage *address, char *ip_out) {
@@ -129,7 +143,7 @@ struct outbound *outbound_adopt(struct outbound_set *set, int fd, char *peer_ip_
         return NULL;
     }
     format_ip(&peer, peer_ip_out);
-    return start_stream(set, fd, &local, NULL);
+    return secure(start_stream(set, fd, &local, NULL), TLS_ROLE_ACCEPT_NODE, peer_ip_out, 0);
 }
 
 void outbound_set_ctx(struct outbound *conn, void *ctx) {

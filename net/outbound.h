@@ -7,6 +7,7 @@
 #include <netinet/in.h>
 
 struct outbound;
+struct tls_context;
 
 struct outbound_ops {
     /* The view is valid during the call only. */
@@ -20,8 +21,9 @@ struct outbound_set {
     struct io *io;
     struct io_sim *sim; /* the network of a simulated io, where only the port matters; otherwise NULL */
     const struct outbound_ops *ops;
-    const char *source_ip; /* local address to bind; NULL: any */
-    struct link all;       /* includes those that are closing; must be empty before the io is closed */
+    const char *source_ip;   /* local address to bind; NULL: any */
+    struct tls_context *tls; /* of new connections; NULL: plain text */
+    struct link all;         /* includes those that are closing; must be empty before the io is closed */
 };
 
 /* Starts connecting to an IP address without blocking, and gives the connection. NULL on failure. */

@@ -59,7 +59,8 @@ static void run_meet(struct gossip *g, const struct gossip_request *r) {
     if (REFUSES(r, r->argc == 5 && !num_parse_int(r->argv[4], &bus_port), "Invalid bus port specified: %.*s",
                 SHOWN(r->argv[4])))
         return;
-    struct bus_address address = {.port = (uint16_t)port, .bus_port = (uint16_t)bus_port};
+    struct bus_address address =
+        gossip_wire_address(g, (struct bus_address){.port = (uint16_t)port, .bus_port = (uint16_t)bus_port});
     bool is_valid = normalize_ip(r->argv[2], address.ip) && port > 0 && port <= UINT16_MAX && bus_port > 0 &&
                     bus_port <= UINT16_MAX;
     if (!REFUSES(r, !is_valid, "Invalid node address specified: %.*s:%" PRId64, SHOWN(r->argv[2]), port) &&
@@ -281,7 +282,7 @@ static void run_replicas(struct gossip *g, const struct gossip_request *r) {
     size_t lines = resp_defer(r->out), count = 0;
     GOSSIP_EACH_REPLICA(node, primary) {
         struct buf line = {0};
-        gossip_put_node(g, node, false, &line);
+        gossip_put_node(g, node, r->is_tls ? GOSSIP_LINE_TLS : GOSSIP_LINE_PLAIN, &line);
         resp_bulk(r->out, buf_bytes(&line));
         buf_deinit(&line);
         count++;

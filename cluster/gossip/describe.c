@@ -61,7 +61,7 @@ void gossip_describe_info(struct gossip *g, const struct gossip_request *r) {
 void gossip_describe_nodes(struct gossip *g, const struct gossip_request *r) {
     struct buf text = {0};
     GOSSIP_EACH_NODE(node, g) {
-        gossip_put_node(g, node, false, &text);
+        gossip_put_node(g, node, r->is_tls ? GOSSIP_LINE_TLS : GOSSIP_LINE_PLAIN, &text);
         buf_put_char(&text, '\n');
     }
     resp_verbatim(r->out, "txt", buf_bytes(&text));
@@ -70,7 +70,9 @@ void gossip_describe_nodes(struct gossip *g, const struct gossip_request *r) {
 
 /* ---- SLOTS ---- */
 
-static void put_range_node(const struct gossip *g, const struct gossip_node *node, struct resp_out *out) {
+static void put_range_node(const struct gossip *g, const struct gossip_node *node,
+                           const struct gossip_request *r) {
+    struct resp_out *out = r->out;
     bool adds_ip = g->settings.endpoint != CLUSTER_ENDPOINT_IP;
     bool adds_hostname = g->settings.endpoint != CLUSTER_ENDPOINT_HOSTNAME && node->hostname.len != 0;
     resp_array(out, 4);
@@ -78,7 +80,7 @@ static void put_range_node(const struct gossip *g, const struct gossip_node *nod
         resp_null(out);
     else
         resp_bulk(out, endpoint_of(g, node));
-    resp_int(out, node->address.port);
+    resp_int(out, gossip_client_port(node, r->is_tls));
     resp_bulk_cstr(out, node->id);
     resp_map(out, (size_t)adds_ip + adds_hostname);
     if (adds_ip)
@@ -97,11 +99,11 @@ void gossip_describe_slots(struct gossip *g, const struct gossip_request *r) {
         resp_int(r->out, slot);
         slot = slot_set_range_last(owner->slots, slot);
         resp_int(r->out, slot);
-        put_range_node(g, owner, r->out);
+        put_range_node(g, owner, r);
         GOSSIP_EACH_REPLICA(node, owner) {
             if ((node->flags & NODE_FAIL) || node->offset == 0)
                 continue;
-            put_range_node(g, node, r->out);
+            put_range_node(g, node, r);
             item_count++;
         }
         resp_defer_array(r->out, items, item_count);
@@ -218,6 +220,7 @@ struct cluster_view *gossip_view(const struct gossip *g) {
         memcpy(copy->ip, node->address.ip, sizeof copy->ip);
         bytes_copy_short(copy->hostname, node->hostname.len ? buf_bytes(&node->hostname) : BYTES_LIT(""));
         copy->port = node->address.port;
+        copy->tls_port = node->address.tls_port;
     }
     for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
         if (g->owners[slot])

@@ -16,6 +16,7 @@ struct gossip *gossip_new(const struct gossip_options *options) {
     g->ctx = options->ctx;
     g->now_ms = options->now_ms;
     g->bus_port = options->bus_port;
+    g->settings.is_tls = options->is_tls;
     g->dropped_type = -1;
     memcpy(g->secret, options->secret, BUS_ID_CHARS);
     rng_init(&g->rng, options->seed);
@@ -59,7 +60,8 @@ static void configure_myself(struct gossip *g, const struct config *config) {
         snprintf(address.ip, sizeof address.ip, "%s", ip.ptr);
     g->settings.announces_ip = ip.len != 0;
     address.port = (uint16_t)(config->cluster_announce_port ? config->cluster_announce_port : config->port);
-    address.tls_port = (uint16_t)config->cluster_announce_tls_port;
+    address.tls_port =
+        (uint16_t)(config->cluster_announce_tls_port ? config->cluster_announce_tls_port : config->tls_port);
     address.bus_port =
         config->cluster_announce_bus_port ? (uint16_t)config->cluster_announce_bus_port : g->bus_port;
     gossip_node_set_address(g, me, &address);
@@ -83,6 +85,8 @@ void gossip_configure(struct gossip *g, const struct config *config) {
     s->allows_migration = config->cluster_allow_replica_migration;
     s->requires_coverage = config->cluster_require_full_coverage;
     s->send_bytes_max = config->cluster_link_sendbuf_limit;
+    s->is_tls = config->tls_cluster;
+    s->replicates_with_tls = config->tls_replication;
     s->endpoint = config->cluster_preferred_endpoint_type;
     configure_myself(g, config);
 }
@@ -112,8 +116,9 @@ static void update_role(struct gossip *g) {
         .serial = g->role.serial + 1, .is_replica = primary != NULL, .is_paused = g->manual.replica != NULL};
     if (primary)
         role.primary = primary->address;
-    if (role.is_replica != g->role.is_replica || role.is_paused != g->role.is_paused ||
-        !gossip_address_equal(&role.primary, &g->role.primary)) {
+    role.port = g->settings.replicates_with_tls ? role.primary.tls_port : role.primary.port;
+    if (role.is_replica != g->role.is_replica || role.port != g->role.port ||
+        role.is_paused != g->role.is_paused || !gossip_address_equal(&role.primary, &g->role.primary)) {
         g->role = role;
         g->version++;
     }

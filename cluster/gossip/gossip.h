@@ -47,6 +47,7 @@ struct gossip_options {
     uint64_t seed;      /* of IDs and all random choices */
     const char *secret; /* BUS_ID_CHARS unpredictable hex digits */
     uint16_t bus_port;  /* where the host listens */
+    bool is_tls;        /* tls-cluster, until gossip_configure */
     int64_t now_ms;     /* both clocks start here, at the Unix time */
 };
 
@@ -110,6 +111,7 @@ struct gossip_request {
     const struct bytes *argv;
     struct resp_out *out;
     bool has_keys;           /* SETSLOT: in that slot; REPLICATE, RESET, FLUSHSLOTS: in any */
+    bool is_tls;             /* the client uses TLS, and is shown the TLS ports */
     struct bytes extra_info; /* INFO: lines to append */
 };
 
@@ -136,6 +138,7 @@ struct gossip_role {
     bool is_replica;
     bool is_paused;             /* a primary must hold writes and stop its stream, for a manual failover */
     struct bus_address primary; /* a replica's; the IP address may be unknown */
+    uint16_t port;              /* the one of `primary` that tls-replication selects */
 };
 
 struct gossip_role gossip_role(const struct gossip *g);

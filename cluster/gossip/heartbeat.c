@@ -20,7 +20,7 @@ static void add_entry(struct draft *d, struct gossip_node *node) {
         node->heartbeat == g->heartbeat_count)
         return;
     struct bus_entry entry = {
-        .address = node->address,
+        .address = gossip_wire_address(g, node->address),
         .flags = (uint16_t)node->flags,
         .ping_s = (uint32_t)(gossip_wall_ms(g, node->ping_ms) / 1000),
         .pong_s = (uint32_t)(gossip_wall_ms(g, node->pong_ms) / 1000),

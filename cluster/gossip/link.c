@@ -77,7 +77,7 @@ void gossip_packet_init(const struct gossip *g, enum bus_type type, struct bus_p
         .options =
             (uint8_t)(BUS_HAS_EXTENSIONS | (g->manual.replica && g->manual.has_offset ? BUS_PAUSED : 0)),
         .is_cluster_down = !g->is_up,
-        .address = me->address,
+        .address = gossip_wire_address(g, me->address),
         .current_epoch = g->current_epoch,
         .offset = me->offset,
         .claim = {primary->config_epoch, *gossip_node_slots(primary)},

@@ -56,3 +56,17 @@ void gossip_slot_open(struct gossip *g, unsigned slot, struct gossip_node *to, s
 void gossip_ban(struct gossip *g, const char *id, uint64_t ttl_s);
 bool gossip_is_banned(const struct gossip *g, struct bytes id);
 void gossip_expire_bans(struct gossip *g);
+
+/* Converts between a node's address and that in a packet, in either direction. With tls-cluster, packets have the two
+ * client ports the other way round. */
+static inline struct bus_address gossip_wire_address(const struct gossip *g, struct bus_address address) {
+    struct bus_address swapped = address;
+    swapped.port = address.tls_port;
+    swapped.tls_port = address.port;
+    return g->settings.is_tls ? swapped : address;
+}
+
+/* The port that a client is sent to. */
+static inline uint16_t gossip_client_port(const struct gossip_node *node, bool is_tls) {
+    return cluster_view_client_port(node->address.port, node->address.tls_port, is_tls);
+}

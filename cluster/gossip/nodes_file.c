@@ -46,9 +46,12 @@ static void put_slots(const struct gossip *g, const struct gossip_node *node, st
     }
 }
 
-void gossip_put_node(const struct gossip *g, const struct gossip_node *node, bool is_file, struct buf *text) {
+void gossip_put_node(const struct gossip *g, const struct gossip_node *node, enum gossip_line kind,
+                     struct buf *text) {
+    bool is_file = kind == GOSSIP_LINE_FILE;
+    int port = is_file ? node->address.port : gossip_client_port(node, kind == GOSSIP_LINE_TLS);
     char separator = ' ';
-    buf_printf(text, "%s %s:%d@%d%s", node->id, node->address.ip, node->address.port, node->address.bus_port,
+    buf_printf(text, "%s %s:%d@%d%s", node->id, node->address.ip, port, node->address.bus_port,
                is_file || node->hostname.len != 0 ? "," : "");
     buf_put_bytes(text, buf_bytes(&node->hostname));
     if (is_file)
@@ -72,7 +75,7 @@ void gossip_export(const struct gossip *g, struct buf *text) {
     GOSSIP_EACH_NODE(node, g) {
         if (node->flags & NODE_HANDSHAKE)
             continue;
-        gossip_put_node(g, node, true, text);
+        gossip_put_node(g, node, GOSSIP_LINE_FILE, text);
         buf_put_char(text, '\n');
     }
     buf_printf(text, "vars currentEpoch %" PRIu64 " lastVoteEpoch %" PRIu64 "\n", g->current_epoch,
@@ -149,6 +152,8 @@ static bool parse_address(struct gossip *g, struct gossip_node *node, struct byt
     gossip_node_set_name(g, &node->hostname, hostname);
     bool is_valid = parse_port(bytes_of(colon + 1, endpoint.len - ip_len - 1), &node->address.port);
     node->address.bus_port = (uint16_t)(node->address.port + BUS_PORT_OFFSET);
+    if (text.len == 0 || !memmem(text.ptr, text.len, "-port=", strlen("-port="))) /* a file of Redis 7.0 */
+        node->address = gossip_wire_address(g, node->address);
     while (is_valid && text.len != 0)
         is_valid = parse_attribute(g, node, take_field(&text, ','));
     return is_valid && (bus_port.len == 0 || parse_port(bus_port, &node->address.bus_port));

@@ -54,6 +54,7 @@ static void on_entries(struct gossip *g, const struct gossip_node *sender, struc
     for (struct bus_entry entry; bus_next_entry(&entries, &entry);) {
         struct bytes id = bytes_of(entry.id, BUS_ID_CHARS);
         struct gossip_node *node = gossip_node_find(g, id);
+        entry.address = gossip_wire_address(g, entry.address);
         if (node) {
             if (node != g->myself && node != sender)
                 gossip_health_on_entry(g, sender, node, &entry);
@@ -154,6 +155,7 @@ static size_t read_packet(struct gossip_link *link, struct bytes data) {
     if (!error && data.len < len)
         return 0;
     if (!error && !(error = bus_decode(bytes_of(data.ptr, len), &packet))) {
+        packet.address = gossip_wire_address(link->gossip, packet.address);
         on_packet(link->gossip, link, &packet);
         return len;
     }

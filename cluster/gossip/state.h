@@ -88,6 +88,7 @@ struct gossip_settings {
     int64_t data_age_max_ms; /* 0: no limit */
     unsigned migration_barrier;
     bool allows_migration, requires_coverage, announces_ip;
+    bool is_tls, replicates_with_tls;
     uint64_t send_bytes_max; /* 0: no limit */
     enum cluster_endpoint endpoint;
 };

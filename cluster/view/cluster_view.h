@@ -19,8 +19,13 @@ struct cluster_view_node {
     char id[CLUSTER_VIEW_ID_CHARS + 1];
     char ip[CLUSTER_VIEW_IP_BYTES];
     char hostname[CLUSTER_VIEW_HOSTNAME_BYTES];
-    uint16_t port; /* for clients */
+    uint16_t port, tls_port; /* for clients; 0: none */
 };
+
+/* Chooses a node's port for a client: the one of the client's own kind, if the node has it. */
+static inline uint16_t cluster_view_client_port(uint16_t port, uint16_t tls_port, bool is_tls) {
+    return (is_tls && tls_port != 0) || port == 0 ? tls_port : port;
+}
 
 struct cluster_view {
     bool is_ok;       /* cluster_state */

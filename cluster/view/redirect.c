@@ -45,7 +45,7 @@ static const char *endpoint_of(const struct cluster_view_node *node, const struc
 }
 
 void redirect_put_error(const struct cluster_view *view, const struct config *config, enum redirect redirect,
-                        unsigned slot, struct buf *error) {
+                        const struct redirect_query *q, struct buf *error) {
     static const enum reply_err texts[] = {
         [REDIRECT_TRYAGAIN] = REPLY_ERR_TRYAGAIN,
         [REDIRECT_CROSSSLOT] = REPLY_ERR_CROSSSLOT,
@@ -59,6 +59,8 @@ void redirect_put_error(const struct cluster_view *view, const struct config *co
         buf_put_bytes(error, reply_err_text(texts[redirect]));
         return;
     }
+    unsigned slot = q->slot;
     const struct cluster_view_node *to = &view->nodes[is_ask ? view->migrating_to[slot] : view->owner[slot]];
-    buf_printf(error, "%s %u %s:%u", is_ask ? "ASK" : "MOVED", slot, endpoint_of(to, config), to->port);
+    buf_printf(error, "%s %u %s:%u", is_ask ? "ASK" : "MOVED", slot, endpoint_of(to, config),
+               cluster_view_client_port(to->port, to->tls_port, q->is_tls));
 }

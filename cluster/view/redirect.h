@@ -26,6 +26,7 @@ struct redirect_query {
     bool is_migrate;  /* MIGRATE */
     bool is_asking;   /* it follows ASKING */
     bool is_readonly; /* the client has sent READONLY */
+    bool is_tls;      /* the client uses TLS */
     /* These matter only in an open slot. With all false, the result is what every state of the keys has in common. */
     bool has_several_keys;
     bool has_existing_key;
@@ -42,4 +43,4 @@ enum redirect redirect_decide(const struct cluster_view *view, const struct conf
 
 /* Appends the error text, without '-' and CR LF, for a decision other than REDIRECT_NONE. */
 void redirect_put_error(const struct cluster_view *view, const struct config *config, enum redirect redirect,
-                        unsigned slot, struct buf *error);
+                        const struct redirect_query *query, struct buf *error);

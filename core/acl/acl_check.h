@@ -11,7 +11,8 @@ enum acl_verdict {
     ACL_DENIED_COMMAND,
     ACL_DENIED_KEY,
     ACL_DENIED_CHANNEL,
-    ACL_DENIED_LOGIN, /* failed authentication; never returned by acl_check */
+    ACL_DENIED_LOGIN,       /* failed authentication; never returned by acl_check */
+    ACL_DENIED_CERTIFICATE, /* it names no usable user; never returned by acl_check */
     ACL_VERDICT_COUNT
 };
 

@@ -179,6 +179,8 @@ enum config_flag {
     CONFIG_OWN = 1 << 6,           /* Basalt-specific */
     CONFIG_HIDDEN = 1 << 7,        /* for tests: CONFIG GET matches it by exact name only */
     CONFIG_AFTER_LOADING = 1 << 8, /* CONFIG SET rejects it while the dataset is loading */
+    CONFIG_TLS = 1 << 9,           /* a change reloads the certificates */
+    CONFIG_REAPPLIED = 1 << 10,    /* names a file: CONFIG SET applies it even if the value is the same */
 };
 
 /* A bitmap of directives. */
@@ -303,4 +305,14 @@ static inline const char *config_mode_name(const struct config *cfg, bool is_sha
     if (cfg->is_sentinel)
         return "sentinel";
     return cfg->cluster_enabled || is_shard_port ? "cluster" : "standalone";
+}
+
+/* The port that INFO and the log show. 0: the server has no TCP port. */
+static inline int config_main_port(const struct config *cfg) {
+    return cfg->port ? cfg->port : cfg->tls_port;
+}
+
+/* The port at which this server's primary, replicas and sentinels reach it. */
+static inline int config_replication_port(const struct config *cfg) {
+    return cfg->tls_replication && cfg->tls_port ? cfg->tls_port : cfg->port;
 }

@@ -2,7 +2,7 @@
  *
  *   1. Check that every name exists and may be set.
  *   2. Write the fields, saving each old value as a string.
- *   3. Call the apply hook for each directive whose value changed.
+ *   3. Call the apply hook for each directive whose value changed, or that is CONFIG_REAPPLIED.
  *
  * A failure in pass 2 or 3 restores the old values and calls the hook again where it has already run.
  *
@@ -101,7 +101,8 @@ static bool write_and_apply(struct config *cfg, const struct config_pair *pairs,
     for (size_t i = 0; i < count; i++) {
         enum config_id id = settings[i].id;
         *failed_out = i;
-        if (config_ids_has(changed_out, id) || has_value(cfg, id, buf_bytes(&settings[i].old_text)))
+        bool is_same = has_value(cfg, id, buf_bytes(&settings[i].old_text));
+        if (config_ids_has(changed_out, id) || (is_same && !(config__rows[id].flags & CONFIG_REAPPLIED)))
             continue;
         changed_out->words[id / 64] |= (uint64_t)1 << (id % 64);
         if (!apply || !apply->apply)

@@ -10,6 +10,7 @@
 
 #include "core/base/mem.h"
 #include "core/io/io_pool.h"
+#include "core/io/io_tls.h"
 #include "core/io/io_worker.h"
 
 #include <errno.h>
@@ -39,6 +40,7 @@ void io__set_why(const struct io_options *options, const char *format, ...) {
 void io__init(struct io *io, const struct io_ops *ops) {
     io->ops = ops;
     io->pool = NULL;
+    io->tls = NULL;
     io->iteration = 1;
     io->syscalls = 0;
     io->now_ns = io->wall_ms = io->wall_read_ns = io->wall_read_ms = 0;
@@ -77,6 +79,8 @@ enum err io_open(const struct io_options *options, struct io **io_out) {
 void io_close(struct io *io) {
     if (io->pool)
         io_pool_free(io->pool);
+    if (io->tls)
+        io_tls__free(io->tls);
     io->ops->close(io);
 }
 
@@ -130,13 +134,14 @@ uint64_t io_syscalls(const struct io *io) {
 
 /* ---- event loop ---- */
 
-static unsigned reap_files(struct io *io) {
-    return io->pool ? io_pool_reap(io->pool) : 0;
+/* Counts the events that the backend does not know of. */
+static unsigned reap_others(struct io *io) {
+    return (io->pool ? io_pool_reap(io->pool) : 0) + (io->tls && io_tls__is_due(io->tls));
 }
 
 unsigned io_poll(struct io *io, int64_t timeout_ns) {
-    unsigned events = io->ops->poll(io, reap_files(io) ? 0 : timeout_ns);
-    return events + reap_files(io);
+    unsigned events = io->ops->poll(io, reap_others(io) ? 0 : timeout_ns);
+    return events + reap_others(io);
 }
 
 bool io_can_poll_many(const struct io *io) {
@@ -144,8 +149,8 @@ bool io_can_poll_many(const struct io *io) {
 }
 
 unsigned io_poll_many(struct io *io, int64_t timeout_ns, unsigned count) {
-    unsigned events = io->ops->poll_many(io, reap_files(io) ? 0 : timeout_ns, count);
-    return events + reap_files(io);
+    unsigned events = io->ops->poll_many(io, reap_others(io) ? 0 : timeout_ns, count);
+    return events + reap_others(io);
 }
 
 void io_trim(struct io *io) {
@@ -157,6 +162,8 @@ void io_dispatch(struct io *io) {
     if (io->pool)
         io_pool_dispatch(io->pool);
     io->ops->dispatch(io);
+    if (io->tls)
+        io_tls__dispatch(io);
 }
 
 void io_wake(struct io *io) {
@@ -201,14 +208,14 @@ void io_stream_resume(struct io *io, struct io_stream *stream) {
 
 void io_stream_plan_receive(struct io_stream *stream, char *to, size_t bytes) {
     dcheck(bytes != 0);
-    if (stream->undelivered != 0) /* that data comes first */
+    if (stream->undelivered != 0 || stream->tls) /* other data comes first, or needs decrypting */
         return;
     stream->recv_to = to;
     stream->recv_bytes = (uint32_t)(bytes < IO_TRANSFER_BYTES_MAX ? bytes : IO_TRANSFER_BYTES_MAX);
 }
 
 static bool stream_is_free(const struct io_stream *stream) {
-    return !(stream->flags & (IO_STREAM_BUSY | IO_STREAM_BROKEN | IO_STREAM_CLOSING));
+    return !(stream->flags & (IO_STREAM_BUSY | IO_STREAM_BROKEN | IO_STREAM_CLOSING | IO_STREAM_HANDSHAKING));
 }
 
 bool io_stream_can_send(const struct io_stream *stream) {
@@ -227,17 +234,25 @@ bool io_stream_is_broken(const struct io_stream *stream) {
     return (stream->flags & IO_STREAM_BROKEN) != 0;
 }
 
-ATTR_LINK_INLINE void io_stream_send(struct io *io, struct io_stream *stream, struct bytes data) {
-    dcheck(stream->backend == io);
-    must(data.len > 0);
-    must(io_stream_can_send(stream));
+ATTR_LINK_INLINE void io__queue_send(struct io_stream *stream, struct bytes data) {
+    struct io *io = stream->backend;
     stream->sent_iteration = io->iteration;
     stream->sending = data;
     io->ops->stream_send(io, stream);
 }
 
-size_t io_stream_send_now(struct io *io, struct io_stream *stream, struct bytes data) {
+ATTR_LINK_INLINE void io_stream_send(struct io *io, struct io_stream *stream, struct bytes data) {
+    must(stream->backend == io);
+    must(data.len > 0);
     must(io_stream_can_send(stream));
+    if (stream->tls)
+        io_tls__send(stream, data);
+    else
+        io__queue_send(stream, data);
+}
+
+size_t io__send_now(struct io_stream *stream, struct bytes data) {
+    struct io *io = stream->backend;
     if (!io->ops->has_sockets)
         return 0;
     size_t len = data.len < IO_TRANSFER_BYTES_MAX ? data.len : IO_TRANSFER_BYTES_MAX;
@@ -246,8 +261,18 @@ size_t io_stream_send_now(struct io *io, struct io_stream *stream, struct bytes 
     return sent > 0 ? (size_t)sent : 0;
 }
 
+size_t io_stream_send_now(struct io *io, struct io_stream *stream, struct bytes data) {
+    must(stream->backend == io);
+    must(io_stream_can_send(stream));
+    if (stream->tls)
+        return io_tls__send_now(stream, &(struct iovec){(void *)(uintptr_t)data.ptr, data.len}, 1);
+    return io__send_now(stream, data);
+}
+
 size_t io_stream_sendv_now(struct io *io, struct io_stream *stream, struct iovec *pieces, size_t count) {
     must(io_stream_can_send(stream));
+    if (stream->tls)
+        return io_tls__send_now(stream, pieces, count);
     if (!io->ops->has_sockets)
         return 0;
     struct msghdr message = {.msg_iov = pieces, .msg_iovlen = count};
@@ -260,6 +285,8 @@ void io_stream_close(struct io *io, struct io_stream *stream) {
     dcheck(stream->backend == io);
     if (stream->flags & IO_STREAM_CLOSING)
         return;
+    if (stream->tls)
+        io_tls__close(stream);
     stream->flags |= IO_STREAM_CLOSING;
     io->ops->stream_close(io, stream);
 }

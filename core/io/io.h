@@ -28,8 +28,10 @@
 #include <sys/types.h>
 #include <sys/uio.h>
 
+struct buf;
 struct io;
 struct io_sim;
+struct ssl_st;
 
 enum io_backend { IO_AUTO, IO_URING, IO_EPOLL, IO_SIM };
 
@@ -124,6 +126,8 @@ struct io_stream_ops {
     void (*on_drained)(struct io_stream *stream);
     /* After io_stream_close: nothing in the backend refers to the stream any more; it may be freed. */
     void (*on_closed)(struct io_stream *stream);
+    /* The TLS handshake is complete; precedes on_data. May be NULL. */
+    void (*on_secured)(struct io_stream *stream);
 };
 
 /* Embedded in its connection. All fields except ops belong to the backend. */
@@ -141,7 +145,8 @@ struct io_stream {
     uint32_t recv_bytes;  /* 0: no plan */
     uint32_t undelivered; /* receives that were reaped and not yet dispatched (io_reaped.h) */
     struct io *backend;
-    struct link link; /* the backend's list */
+    struct io_tls_stream *tls; /* NULL: plain text, or closed; the owner may test it */
+    struct link link;          /* the backend's list */
 };
 
 /* Takes fd and begins receiving. The stream must stay at its address until on_closed. After a failure fd is closed and
@@ -181,7 +186,8 @@ void io_stream_send(struct io *io, struct io_stream *stream, struct bytes data);
 
 /* Sends immediately without blocking, so that a large output buffer can be reused while it is in the CPU cache.
  * Requires io_stream_can_send. Returns the bytes sent; the caller sends the remainder with io_stream_send. Returns 0
- * in the simulator and on an error, which the next io_stream_send reports. */
+ * in the simulator and on an error, which the next io_stream_send reports. With TLS it may also use up the
+ * iteration's send, so check io_stream_can_send again. */
 size_t io_stream_send_now(struct io *io, struct io_stream *stream, struct bytes data);
 
 /* io_stream_send_now for `count` pieces, at most IOV_MAX. */
@@ -190,6 +196,27 @@ size_t io_stream_sendv_now(struct io *io, struct io_stream *stream, struct iovec
 /* Closes the socket. A send queued earlier in this iteration is attempted once, without blocking. on_closed follows
  * in a later dispatch. */
 void io_stream_close(struct io *io, struct io_stream *stream);
+
+/* ---- TLS ---- */
+
+/* Runs TLS on a stream that was started since the last dispatch; the owner goes on using it with plain text. Takes
+ * `ssl`, an OpenSSL connection in accept or connect state; NULL makes the stream fail. Sending is possible after the
+ * handshake, which on_drained reports. The handshake advances only among the first `steps_max` handshake steps of a
+ * dispatch, and has no time limit. A TLS failure breaks the stream and calls on_end. Lookahead and planned receives
+ * are not available. */
+void io_stream_secure(struct io *io, struct io_stream *stream, struct ssl_st *ssl, unsigned steps_max);
+
+/* True while the handshake waits for the peer. */
+bool io_stream_awaits_handshake(const struct io_stream *stream);
+
+/* A string constant that says why TLS failed, or NULL. */
+const char *io_stream_tls_error(const struct io_stream *stream);
+
+/* Appends the common name in the peer's verified certificate, as UTF-8. False if there is none. From on_secured on. */
+bool io_stream_peer_name(const struct io_stream *stream, struct buf *name);
+
+/* The memory that TLS uses for the stream, apart from unsent_bytes; OpenSSL's part is an estimate. Requires `tls`. */
+size_t io_stream_tls_bytes(const struct io_stream *stream);
 
 /* ---- files ---- */
 

@@ -31,6 +31,7 @@ struct io_ops {
 struct io {
     const struct io_ops *ops;
     struct io_pool *pool; /* NULL if the backend has file_submit */
+    struct io_tls *tls;   /* NULL until the first TLS stream */
     uint64_t iteration;   /* starts at 1; incremented by each poll */
     uint64_t syscalls;
     int64_t now_ns;                   /* monotonic clock of the last poll */
@@ -42,11 +43,12 @@ struct io {
 
 /* Bits of io_stream.flags. The first group means the same everywhere. */
 enum {
-    IO_STREAM_BUSY = 1 << 0,    /* the remainder of a short send is pending */
-    IO_STREAM_PAUSED = 1 << 1,  /* by io_stream_pause */
-    IO_STREAM_ENDED = 1 << 2,   /* on_end was called */
-    IO_STREAM_BROKEN = 1 << 3,  /* the socket failed: nothing can be sent */
-    IO_STREAM_CLOSING = 1 << 4, /* by io_stream_close; only on_closed may be called */
+    IO_STREAM_BUSY = 1 << 0,        /* the remainder of a short send is pending */
+    IO_STREAM_PAUSED = 1 << 1,      /* by io_stream_pause */
+    IO_STREAM_ENDED = 1 << 2,       /* on_end was called */
+    IO_STREAM_BROKEN = 1 << 3,      /* the socket failed: nothing can be sent */
+    IO_STREAM_CLOSING = 1 << 4,     /* by io_stream_close; only on_closed may be called */
+    IO_STREAM_HANDSHAKING = 1 << 5, /* TLS: the owner cannot send yet */
 
     /* io_uring: operations in flight. */
     IO_STREAM_RECV_ARMED = 1 << 8,
@@ -88,6 +90,10 @@ int64_t io__monotonic_ns(void);
 
 /* Gets the CPU affinity of the process, regardless of the calling thread's pinning. Returns false on failure. */
 bool io__process_cpus(cpu_set_t *cpus_out);
+
+/* io_stream_send and io_stream_send_now for the bytes on the wire. */
+void io__queue_send(struct io_stream *stream, struct bytes data);
+size_t io__send_now(struct io_stream *stream, struct bytes data);
 
 /* After a short send of `sent` bytes, copies the remainder of stream->sending and marks the stream busy. */
 void io__keep_rest(struct io_stream *stream, size_t sent);

@@ -163,14 +163,15 @@ static bool process_put_variable(const struct config *config, const char *name, 
     if (bytes_equal(variable, BYTES_LIT("title"))) {
         buf_put_bytes(text, bytes_cstr(name));
     } else if (bytes_equal(variable, BYTES_LIT("listen-addr"))) {
-        if (config->port || !has_unix)
-            buf_printf(text, "%s:%d", config->bind.count ? config->bind.items[0] : "*", config->port);
+        if (config_main_port(config) || !has_unix)
+            buf_printf(text, "%s:%d", config->bind.count ? config->bind.items[0] : "*",
+                       config_main_port(config));
         else
             buf_put_bytes(text, bytes_cstr(config->unixsocket));
     } else if (bytes_equal(variable, BYTES_LIT("port"))) {
         buf_printf(text, "%d", config->port);
     } else if (bytes_equal(variable, BYTES_LIT("tls-port"))) {
-        buf_put_char(text, '0');
+        buf_printf(text, "%d", config->tls_port);
     } else if (bytes_equal(variable, BYTES_LIT("unixsocket"))) {
         if (has_unix)
             buf_put_bytes(text, bytes_cstr(config->unixsocket));

@@ -133,6 +133,19 @@ void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct by
     acl_log_record(conn->host->ctx, conn, &denial);
 }
 
+void acl_enforce_on_secured(struct conn *conn) {
+    struct shard *shard = conn->host->ctx;
+    struct buf name = {0};
+    if (shard->engine.config->tls_auth_clients_user == TLS_USER_CN &&
+        io_stream_peer_name(&conn->stream, &name) && !conn_user_login_certified(conn, buf_bytes(&name)))
+        acl_log_record(shard, conn,
+                       &(struct acl_denial){.reason = ACL_DENIED_CERTIFICATE,
+                                            .context = ACL_CONTEXT_TOPLEVEL,
+                                            .object = BYTES_LIT(""),
+                                            .user = buf_bytes(&name)});
+    buf_deinit(&name);
+}
+
 /* ---- installing a user table ---- */
 
 /* True if the user is allowed all of the connection's subscriptions. */

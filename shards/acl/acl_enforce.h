@@ -55,6 +55,9 @@ bool acl_enforce_is_allowed(const struct shard *shard, const struct request *out
 /* conn_host.on_auth_failure: records a failed AUTH or HELLO in ACL LOG. */
 void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct bytes user);
 
+/* conn_host.on_secured: applies tls-auth-clients-user. */
+void acl_enforce_on_secured(struct conn *conn);
+
 /* Switches the shard to `users`, borrowed until the next call. Closes connections whose user was deleted or lost
  * access to a subscribed channel; connection `caller_id` gets its reply first. Blocked clients that lost a needed
  * permission get NOPERM. On the shard's own thread. */

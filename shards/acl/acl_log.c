@@ -151,6 +151,7 @@ static void acl_log_count(struct shard *shard, enum acl_verdict reason) {
     case ACL_DENIED_KEY: shard->stats.denied_keys++; break;
     case ACL_DENIED_CHANNEL: shard->stats.denied_channels++; break;
     case ACL_DENIED_LOGIN: shard->stats.denied_logins++; break;
+    case ACL_DENIED_CERTIFICATE: shard->stats.denied_certificates++; break;
     case ACL_ALLOWED:
     case ACL_VERDICT_COUNT: break;
     }
@@ -236,10 +237,9 @@ static size_t acl_log_merge(struct acl_log_entry **entries, size_t count) {
 
 static void acl_log_reply_entry(const struct acl_log_entry *e, int64_t now_ms, struct resp_out *out) {
     static const char *const reasons[ACL_VERDICT_COUNT] = {
-        [ACL_DENIED_COMMAND] = "command",
-        [ACL_DENIED_KEY] = "key",
-        [ACL_DENIED_CHANNEL] = "channel",
-        [ACL_DENIED_LOGIN] = "auth",
+        [ACL_DENIED_COMMAND] = "command",      [ACL_DENIED_KEY] = "key",
+        [ACL_DENIED_CHANNEL] = "channel",      [ACL_DENIED_LOGIN] = "auth",
+        [ACL_DENIED_CERTIFICATE] = "tls-cert",
     };
     resp_map(out, 10);
     resp_bulk_cstr(out, "count");

@@ -114,8 +114,9 @@ static void config_change_master(struct shard *shard, const struct request *r,
         pairs[i] = (struct config_pair){r->argv[2 + 2 * i], r->argv[3 + 2 * i]};
     struct config_apply apply = {
         .owner = server, .apply = live_config_apply, .caller_is_local = conn && conn_is_local(conn)};
-    if (config_set(server->config, pairs, count, &apply, &changed, &outcome->error) &&
-        !config_ids_is_empty(&changed)) {
+    bool is_set = config_set(server->config, pairs, count, &apply, &changed, &outcome->error);
+    live_config_finish(server, is_set);
+    if (is_set && !config_ids_is_empty(&changed)) {
         if (config_ids_has(&changed, CONFIG_dir))
             config_resolve_dir(server->config);
         outcome->change = mem_alloc(sizeof *outcome->change);

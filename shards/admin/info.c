@@ -185,6 +185,7 @@ static void info_add_counters(struct info_shard *sum, const struct info_shard *a
     sum->shard.denied_logins += a->shard.denied_logins;
     sum->shard.denied_commands += a->shard.denied_commands;
     sum->shard.denied_keys += a->shard.denied_keys;
+    sum->shard.denied_certificates += a->shard.denied_certificates;
     sum->shard.denied_channels += a->shard.denied_channels;
     sum->rates.commands += a->rates.commands;
     sum->rates.net_in_bytes += a->rates.net_in_bytes;
@@ -312,8 +313,8 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
     *info = (struct info){.server = server, .config = server->config, .results = gather};
     const struct request *r = scatter_gather_request(gather);
     info->is_shard_port = port_request_is(r);
-    info->port =
-        info->is_shard_port ? shard_ports_port(server->config, r->to.coordinator) : server->config->port;
+    info->port = info->is_shard_port ? shard_ports_port(server->config, r->to.coordinator)
+                                     : config_main_port(server->config);
     struct info_shard *sum = &info->sum;
     sum->dbs = mem_zalloc((size_t)server->config->databases * sizeof *sum->dbs);
     sum->errors = mem_zalloc(STATS_ERRORS_MAX * sizeof *sum->errors);

@@ -7,17 +7,23 @@
 
 #include <inttypes.h>
 
+static void info_put_listener(const struct config *config, unsigned n, const char *name, int port,
+                              struct buf *text) {
+    buf_printf(text, "listener%u:name=%s", n, name);
+    for (size_t i = 0; i < config->bind.count; i++)
+        buf_printf(text, ",bind=%s", config->bind.items[i]);
+    buf_printf(text, ",port=%d\r\n", port);
+}
+
 void info_put_listeners(const struct info *info, struct buf *text) {
     const struct config *config = info->config;
     unsigned n = 0;
-    if (config->port) {
-        buf_printf(text, "listener%u:name=tcp", n++);
-        for (size_t i = 0; i < config->bind.count; i++)
-            buf_printf(text, ",bind=%s", config->bind.items[i]);
-        buf_printf(text, ",port=%d\r\n", config->port);
-    }
+    if (config->port)
+        info_put_listener(config, n++, "tcp", config->port, text);
     if (config->unixsocket && config->unixsocket[0])
-        buf_printf(text, "listener%u:name=unix,bind=%s\r\n", n, config->unixsocket);
+        buf_printf(text, "listener%u:name=unix,bind=%s\r\n", n++, config->unixsocket);
+    if (config->tls_port)
+        info_put_listener(config, n, "tls", config->tls_port, text);
 }
 
 void info_put_loading(const struct info *info, struct buf *text) {

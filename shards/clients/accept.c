@@ -15,17 +15,30 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#define PROTECTED_MODE_ERROR                                                                                 \
+    "-DENIED Basalt is running in protected mode because protected mode is enabled and no "                  \
+    "password is set for the default user. Connections are accepted from the loopback "                      \
+    "interface only. Set a password with 'requirepass', or bind to the interfaces you trust "                \
+    "and set 'protected-mode no'.\r\n"
+
+struct accepted_socket {
+    int fd;
+    bool is_shard_port;
+    bool is_tls;
+    bool is_denied; /* by protected mode; a TLS client is told after its handshake */
+    uint64_t id;    /* client id; assigned at accept so that ids follow arrival order */
+};
+
 struct pending_conn {
     struct message message;
     struct link link;
-    int fd;
-    bool is_shard_port;
-    uint64_t id; /* client id; assigned at accept so that ids follow arrival order */
+    struct accepted_socket socket;
 };
 
-static void accept_refuse(struct server *server, int fd, const char *text) {
+/* A TLS client gets no text: it could not read it. */
+static void accept_refuse(struct server *server, int fd, bool is_tls, const char *text) {
     server->shards[0]->stats.rejected_connections++;
-    ssize_t written = write(fd, text, strlen(text));
+    ssize_t written = is_tls ? 0 : write(fd, text, strlen(text));
     (void)written;
     close(fd);
 }
@@ -50,19 +63,26 @@ static bool accept_is_protected(const struct server *server, int fd) {
     return false;
 }
 
-static void accept_open(struct shard *shard, int fd, uint64_t id, bool is_shard_port) {
+static void accept_open(struct shard *shard, struct accepted_socket socket) {
     struct server *server = shard->server;
-    listener_tune(fd, shard->engine.config->tcp_keepalive);
-    struct conn *conn = conn_open(&shard->host, fd, id);
+    listener_tune(socket.fd, shard->engine.config->tcp_keepalive);
+    struct conn *conn = conn_open(&shard->host, socket.fd, socket.id);
     if (!conn) {
         atomic_fetch_sub(&server->conn_count, 1);
         atomic_fetch_sub(&shard->load, 1);
         return;
     }
-    conn->is_shard_port = is_shard_port;
+    conn->is_shard_port = socket.is_shard_port;
+    if (socket.is_tls)
+        conn_secure(conn);
+    if (socket.is_denied) {
+        shard->stats.rejected_connections++;
+        BUF_PUT_LIT(&conn->out, PROTECTED_MODE_ERROR);
+        conn_close_after_reply(conn, CONN_CLOSED_BY_LIMIT);
+    }
     conn_user_begin(conn);
     link_push_back(&shard->conns, &conn->all_link);
-    conn->id_node.hash = id;
+    conn->id_node.hash = socket.id;
     hashtable_add(&shard->conns_by_id, &conn->id_node);
     shard->conn_count++;
     shard->stats.connections++;
@@ -88,11 +108,11 @@ void accept_open_pending(struct shard *shard) {
     while ((node = link_pop_front(&shard->accepted_sockets)) != NULL) {
         struct pending_conn *pending_conn = CONTAINER_OF(node, struct pending_conn, link);
         if (atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed)) {
-            close(pending_conn->fd);
+            close(pending_conn->socket.fd);
             atomic_fetch_sub(&shard->server->conn_count, 1);
             atomic_fetch_sub(&shard->load, 1);
         } else {
-            accept_open(shard, pending_conn->fd, pending_conn->id, pending_conn->is_shard_port);
+            accept_open(shard, pending_conn->socket);
         }
         mem_free(pending_conn);
     }
@@ -112,46 +132,43 @@ static struct shard *accept_choose(struct server *server) {
 }
 
 /* `port_shard` is the shard on whose port the connection arrived, or NULL. */
-static void accept_assign(struct shard *self, int fd, struct shard *port_shard) {
+static void accept_assign(const struct listener *listener, int fd, struct shard *port_shard) {
+    struct shard *self = listener->ctx;
+    struct accepted_socket socket = {
+        .fd = fd, .is_shard_port = port_shard != NULL, .is_tls = listener->is_tls};
     struct server *server = self->server;
     if (atomic_fetch_add(&server->conn_count, 1) >= (unsigned)server->config->maxclients) {
         atomic_fetch_sub(&server->conn_count, 1);
-        accept_refuse(server, fd, "-ERR max number of clients reached\r\n");
+        accept_refuse(server, fd, socket.is_tls, "-ERR max number of clients reached\r\n");
         return;
     }
-    if (accept_is_protected(server, fd)) {
+    socket.is_denied = accept_is_protected(server, fd);
+    if (socket.is_denied && !socket.is_tls) {
         atomic_fetch_sub(&server->conn_count, 1);
-        accept_refuse(
-            server, fd,
-            "-DENIED Basalt is running in protected mode because protected mode is enabled and no "
-            "password is set for the default user. Connections are accepted from the loopback "
-            "interface only. Set a password with 'requirepass', or bind to the interfaces you trust "
-            "and set 'protected-mode no'.\r\n");
+        accept_refuse(server, fd, false, PROTECTED_MODE_ERROR);
         return;
     }
     struct shard *target = port_shard ? port_shard : accept_choose(server);
     atomic_fetch_add(&target->load, 1);
-    uint64_t id = atomic_fetch_add_explicit(&server->next_conn_id, 1, memory_order_relaxed) + 1;
+    socket.id = atomic_fetch_add_explicit(&server->next_conn_id, 1, memory_order_relaxed) + 1;
     if (target == self) {
-        accept_open(self, fd, id, port_shard != NULL);
+        accept_open(self, socket);
         return;
     }
     struct pending_conn *pending_conn = mem_zalloc(sizeof *pending_conn);
     pending_conn->message.run = accept_on_handoff;
-    pending_conn->fd = fd;
-    pending_conn->id = id;
-    pending_conn->is_shard_port = port_shard != NULL;
+    pending_conn->socket = socket;
     shard_send(self, target->index, &pending_conn->message);
 }
 
 void accept_on_connection(struct io_listener *io, int fd) {
     const struct listener *listener = CONTAINER_OF(io, struct listener, io);
-    accept_assign(listener->ctx, fd, NULL);
+    accept_assign(listener, fd, NULL);
 }
 
 void accept_on_shard_port(struct io_listener *io, int fd) {
     const struct shard_listener *port = CONTAINER_OF(io, struct shard_listener, listener.io);
-    accept_assign(port->listener.ctx, fd, port->shard);
+    accept_assign(&port->listener, fd, port->shard);
 }
 
 void accept_on_closed(struct conn *conn) {

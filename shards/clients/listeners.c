@@ -15,7 +15,8 @@
 #include <unistd.h>
 
 /* `shard` is that of a shard port, else NULL. */
-static bool listeners_open_one(struct server *server, const char *address, int port, struct shard *shard) {
+static bool listeners_open_one(struct server *server, const char *address, int port, bool is_tls,
+                               struct shard *shard) {
     char why[256] = "";
     struct listeners *all = server->listeners;
     struct listener *listener = shard ? &all->ports[all->port_count].listener : &all->items[all->count];
@@ -33,6 +34,7 @@ static bool listeners_open_one(struct server *server, const char *address, int p
                        port);
         return false;
     }
+    listener->is_tls = is_tls;
     listener->ctx = server->shards[0];
     listener->io.on_accept = shard ? accept_on_shard_port : accept_on_connection;
     listener->io.on_accept_error = protocol_abuse_accept_failed;
@@ -47,7 +49,7 @@ static bool listeners_open_one(struct server *server, const char *address, int p
 
 static bool listeners_open_shard_ports(struct server *server) {
     const struct config *config = server->config;
-    if ((!config->port && !config->shard_port_base) ||
+    if ((!shard_ports_main_port(config) && !config->shard_port_base) ||
         shard_ports_port(config, server->shard_count - 1) > UINT16_MAX) {
         logger_log(&server->logger, LOGLEVEL_WARNING,
                    "shard-ports needs %u consecutive ports up to 65535: set shard-port-base.",
@@ -60,22 +62,29 @@ static bool listeners_open_shard_ports(struct server *server) {
     for (unsigned k = 0; k < server->shard_count; k++)
         for (size_t i = 0; i < config->bind.count && i < LISTENERS_MAX; i++)
             if (!listeners_open_one(server, config->bind.items[i], shard_ports_port(config, k),
-                                    server->shards[k]))
+                                    shard_ports_is_tls(config), server->shards[k]))
                 return false;
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Shard ports: %d-%d", shard_ports_port(config, 0),
                shard_ports_port(config, server->shard_count - 1));
     return true;
 }
 
-bool listeners_open(struct server *server) {
+/* Listens on all addresses, unless `port` is 0. */
+static bool listeners_open_port(struct server *server, int port, bool is_tls) {
     const struct config *config = server->config;
     bool ok = true;
-    for (size_t i = 0; config->port && i < config->bind.count && server->listeners->count < LISTENERS_MAX;
-         i++)
-        ok = listeners_open_one(server, config->bind.items[i], config->port, NULL) && ok;
+    for (size_t i = 0; port && i < config->bind.count && server->listeners->count < LISTENERS_MAX; i++)
+        ok = listeners_open_one(server, config->bind.items[i], port, is_tls, NULL) && ok;
+    return ok;
+}
+
+bool listeners_open(struct server *server) {
+    const struct config *config = server->config;
+    bool ok = listeners_open_port(server, config->port, false) &&
+              listeners_open_port(server, config->tls_port, true);
     if (config->unixsocket && config->unixsocket[0] && server->listeners->count < LISTENERS_MAX)
-        ok = listeners_open_one(server, config->unixsocket, 0, NULL) && ok;
-    return ok && (!config->port || server->listeners->count != 0) &&
+        ok = listeners_open_one(server, config->unixsocket, 0, false, NULL) && ok;
+    return ok && (!config_main_port(config) || server->listeners->count != 0) &&
            (!config->shard_ports || listeners_open_shard_ports(server));
 }
 
@@ -85,6 +94,8 @@ void listeners_report_ready(const struct server *server) {
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Ready to accept connections tcp");
     if (config->unixsocket && config->unixsocket[0])
         logger_log(&server->logger, LOGLEVEL_NOTICE, "Ready to accept connections unix");
+    if (config->tls_port)
+        logger_log(&server->logger, LOGLEVEL_NOTICE, "Ready to accept connections tls");
     if (server->supervisor == SUPERVISED_SYSTEMD)
         process_notify("STATUS=Ready to accept connections\nREADY=1\n");
 }

@@ -1,4 +1,4 @@
-/* listeners.h: the server's listening sockets (port, bind, unixsocket). Only on shard 0's own thread. */
+/* listeners.h: the server's listening sockets (port, tls-port, bind, unixsocket). Only on shard 0's own thread. */
 #pragma once
 
 #include "net/listener.h"

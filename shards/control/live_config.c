@@ -6,6 +6,7 @@
 
 #include "core/base/mem.h"
 #include "net/conn_user.h"
+#include "net/tls_context.h"
 #include "shards/acl/acl_update.h"
 #include "shards/clients/listeners.h"
 #include "shards/control/crash_report.h"
@@ -121,6 +122,10 @@ static bool apply_port(struct server *server, const struct config *config, struc
     return false;
 }
 
+static bool apply_tls_cluster(struct server *server, const struct config *config, struct buf *error_out) {
+    return !config->shard_ports || apply_port(server, config, error_out);
+}
+
 static bool apply_bind(struct server *server, const struct config *config, struct buf *error_out) {
     (void)config;
     if (listeners_reopen(server))
@@ -181,12 +186,17 @@ static const struct {
     {CONFIG_shutdown_on_sigterm, apply_shutdown},
     {CONFIG_proc_title_template, apply_title},
     {CONFIG_port, apply_port},
+    {CONFIG_tls_port, apply_port},
+    {CONFIG_tls_cluster, apply_tls_cluster},
     {CONFIG_bind, apply_bind},
     {CONFIG_requirepass, apply_requirepass},
     {CONFIG_appendonly, apply_appendonly},
 };
 
 bool live_config_apply(void *server, const struct config *config, enum config_id id, struct buf *error_out) {
+    if ((config_flags(id) & CONFIG_TLS) &&
+        !tls_context_prepare(((struct server *)server)->tls, config, error_out))
+        return false;
     for (size_t i = 0; i < COUNT_OF(settings_table); i++)
         if (settings_table[i].id == id)
             return settings_table[i].apply(server, config, error_out);
@@ -194,5 +204,9 @@ bool live_config_apply(void *server, const struct config *config, enum config_id
 }
 
 bool live_config_needs_thread(enum config_id id) {
-    return id == CONFIG_port || id == CONFIG_bind;
+    return id == CONFIG_port || id == CONFIG_bind || id == CONFIG_tls_port || id == CONFIG_tls_cluster;
+}
+
+void live_config_finish(struct server *server, bool is_accepted) {
+    tls_context_finish(server->tls, is_accepted);
 }

@@ -18,3 +18,6 @@ bool live_config_needs_thread(enum config_id id);
 /* config_apply.apply: performs the side effects of a changed directive. Returns false and fills `error_out` on
  * failure. On shard 0. */
 bool live_config_apply(void *server, const struct config *config, enum config_id id, struct buf *error_out);
+
+/* Ends a series of live_config_apply calls: puts what they prepared into use, or drops it. On shard 0. */
+void live_config_finish(struct server *server, bool is_accepted);

@@ -33,6 +33,7 @@ static const char *find_ip(struct gossip_host *host, const char *name) {
 static void *env_connect(void *ctx, struct gossip_link *link, const struct bus_address *to) {
     struct gossip_host *host = ctx;
     host->sockets.source_ip = host->source_ip[0] ? host->source_ip : NULL;
+    host->sockets.tls = host->is_tls ? host->server->tls : NULL;
     return outbound_open(&host->sockets, find_ip(host, to->ip), to->bus_port, link);
 }
 
@@ -71,6 +72,7 @@ static void on_accept(struct io_listener *listener, int fd) {
     struct gossip_host *host = CONTAINER_OF(listener, struct listener, io)->ctx;
     char peer_ip[INET6_ADDRSTRLEN], local_ip[INET6_ADDRSTRLEN];
     listener_tune(fd, KEEPALIVE_S);
+    host->sockets.tls = host->is_tls ? host->server->tls : NULL;
     struct outbound *conn = outbound_adopt(&host->sockets, fd, peer_ip);
     if (!conn)
         return;

@@ -45,8 +45,11 @@ void gossip_host__wake(struct gossip_host *host) {
 
 static bool check_config(const struct gossip_host *host, const struct config *config, struct buf *error_out) {
     const char *error = NULL;
-    if (config->is_sentinel || config->port == 0)
+    if (config->is_sentinel || (config->port == 0 && config->tls_port == 0))
         error = "cluster-enabled needs a TCP port and cannot be used by a sentinel";
+    else if (!config->cluster_port && (config->tls_cluster ? config->tls_port : config->port) == 0)
+        error =
+            "The cluster bus port follows port, or tls-port with tls-cluster yes; set that or cluster-port";
     else if (config->replicaof.count != 0)
         error = "replicaof directive not allowed in cluster mode: use CLUSTER REPLICATE";
     else if (host->bus_port > UINT16_MAX)
@@ -97,7 +100,7 @@ static bool restore_role(struct gossip_host *host, struct config *config, struct
     gossip_configure(host->gossip, config);
     gossip_flush(host->gossip);
     struct gossip_role role = gossip_role(host->gossip);
-    snprintf(value, sizeof value, "%s %d", gossip_role_host(&role), role.primary.port);
+    snprintf(value, sizeof value, "%s %d", gossip_role_host(&role), role.port);
     return !role.is_replica || config_put(config, CONFIG_replicaof, bytes_cstr(value), error_out);
 }
 
@@ -110,7 +113,9 @@ struct gossip_host *gossip_host_open(struct config *config, struct buf *error_ou
     pthread_cond_init(&host->changed, NULL);
     link_init_head(&host->waiting);
     host->lock_fd = -1;
-    host->bus_port = config->cluster_port ? config->cluster_port : config->port + BUS_PORT_OFFSET;
+    host->is_tls = config->tls_cluster;
+    int client_port = host->is_tls ? config->tls_port : config->port;
+    host->bus_port = config->cluster_port ? config->cluster_port : client_port + BUS_PORT_OFFSET;
     host->clock_offset_ms = read_clock_ms(CLOCK_REALTIME) - read_clock_ms(CLOCK_BOOTTIME);
     host->gossip = gossip_new(&(struct gossip_options){
         .env = &gossip_bus__env,
@@ -118,6 +123,7 @@ struct gossip_host *gossip_host_open(struct config *config, struct buf *error_ou
         .seed = server_random(),
         .secret = secret,
         .bus_port = (uint16_t)host->bus_port,
+        .is_tls = host->is_tls,
         .now_ms = gossip_host__now_ms(host),
     });
     if (check_config(host, config, error_out) && lock_file(host, config, error_out) &&
@@ -234,6 +240,7 @@ void gossip_host_stop(struct shard *shard) {
 void gossip_host_configure(struct server *server, const struct config *config) {
     struct gossip_host *host = server->gossip;
     gossip_configure(gossip_host__lock(host), config);
+    host->is_tls = config->tls_cluster;
     snprintf(host->source_ip, sizeof host->source_ip, "%s",
              config->bind_source_addr ? config->bind_source_addr : "");
     gossip_host__unlock(host);

@@ -46,6 +46,7 @@ struct gossip_host {
     struct link waiting;        /* struct gossip_call, by version */
     struct buf names;           /* array of struct gossip_name */
     char source_ip[BUS_IP_SIZE];
+    bool is_tls; /* tls-cluster */
 
     pthread_mutex_t queue_mutex;
     struct io *sleeping_io; /* the bus thread's, if nobody has woken it since it last took `published` */

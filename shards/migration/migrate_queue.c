@@ -264,6 +264,7 @@ void migrate_queue__run(struct shard *shard) {
     if (LIKELY(link_is_empty(&queue->jobs) && queue->idle_count == 0))
         return;
     queue->sockets.io = shard->io;
+    queue->sockets.tls = shard->server->config->tls_cluster ? shard->server->tls : NULL;
     queue->sockets.source_ip = shard->server->config->bind_source_addr;
     outbound_flush(&queue->sockets);
     close_idle_sockets(shard, queue);

@@ -37,6 +37,7 @@ struct import_socket {
 struct slot_importer {
     struct slot_import import;
     struct cluster_view_node source;
+    int source_port;
     struct outbound_set set;
     struct import_socket sockets[SLOT_IMPORT_CHANNELS];
     struct conn_host conn_host;
@@ -63,7 +64,7 @@ static void on_end(void *ctx) {
 static void run_socket(struct slot_importer *importer, struct import_socket *socket, size_t buffer_bytes) {
     struct slot_import_channel *channel = socket->channel;
     if (socket->outbound == NULL && channel->output.len != 0) {
-        socket->outbound = outbound_open(&importer->set, importer->source.ip, importer->source.port, socket);
+        socket->outbound = outbound_open(&importer->set, importer->source.ip, importer->source_port, socket);
         channel->is_closed = socket->outbound == NULL;
     }
     if (socket->outbound != NULL && !channel->is_closed) {
@@ -194,7 +195,10 @@ struct slot_importer *slot_importer__new(struct shard *shard, struct slot_task *
     shard->server->hooks->get_cluster_secret(shard->server, secret);
     slot_import_init(&importer->import, task, secret, migration__now_ms(shard));
     importer->source = *source;
-    importer->set = (struct outbound_set){.io = shard->io, .ops = &ops};
+    bool is_tls = shard->server->config->tls_replication;
+    importer->source_port = is_tls ? source->tls_port : source->port;
+    importer->set =
+        (struct outbound_set){.io = shard->io, .ops = &ops, .tls = is_tls ? shard->server->tls : NULL};
     link_init_head(&importer->set.all);
     for (int i = 0; i < SLOT_IMPORT_CHANNELS; i++)
         importer->sockets[i] =
@@ -205,7 +209,7 @@ struct slot_importer *slot_importer__new(struct shard *shard, struct slot_task *
     struct conn *conn = importer->conn =
         conn_new(&importer->conn_host, atomic_fetch_add(&shard->server->next_conn_id, 1) + 1);
     conn->is_primary = conn->is_authenticated = true;
-    snprintf(conn->addr, sizeof conn->addr, "%s:%d", source->ip, source->port);
+    snprintf(conn->addr, sizeof conn->addr, "%s:%d", source->ip, importer->source_port);
     slot_trim__update(shard, &task->slots, &task->slots);
     return importer;
 }

@@ -90,6 +90,7 @@ static void open_link(struct shard *shard) {
     const struct config *config = server->config;
     char ip[INET6_ADDRSTRLEN] = "";
     replica->sockets.io = shard->io;
+    replica->sockets.tls = config->tls_replication ? server->tls : NULL;
     replica->sockets.sim = server->sim;
     replica->sockets.source_ip = config->bind_source_addr;
     replica->socket = outbound_open(&replica->sockets, replica->host, replica->port, shard);
@@ -109,7 +110,8 @@ static void open_link(struct shard *shard) {
         .user = config->masteruser,
         .password = bytes_of(config->masterauth.ptr, config->masterauth.len),
         .announced_ip = config->replica_announce_ip,
-        .announced_port = config->replica_announce_port ? config->replica_announce_port : config->port,
+        .announced_port =
+            config->replica_announce_port ? config->replica_announce_port : config_replication_port(config),
         .id = server->primary->is_active ? server->repl_id : NULL,
         .offset = server->primary->backlog.end,
         .is_uncompressed = config->repl_diskless_load == REPL_DISKLESS_LOAD_SWAPDB ||

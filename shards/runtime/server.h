@@ -60,6 +60,7 @@ struct server {
     struct acl_shared *acl;
     struct script_busy_shared *scripting;
     struct listeners *listeners;
+    struct tls_context *tls;
     struct port_history *port_history;
     struct protocol_abuse *abuse;
     struct shutdown *shutdown;

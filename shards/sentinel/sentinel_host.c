@@ -152,13 +152,14 @@ bool sentinel_host_start(struct shard *shard) {
     host->server = server;
     host->links =
         (struct outbound_set){.io = shard->io, .ops = &link_ops, .source_ip = config->bind_source_addr};
+    host->links.tls = config->tls_replication ? server->tls : NULL;
     link_init_head(&host->links.all);
     resolver_init(&host->resolver, shard);
     host->sentinel = sentinel_new(&(struct sentinel_options){
         .env = &env,
         .ctx = host,
         .seed = server_random(),
-        .port = config->port,
+        .port = config_replication_port(config),
         .requirepass = bytes_of(config->requirepass.ptr, config->requirepass.len),
         .loglevel = config->loglevel,
     });

@@ -16,23 +16,24 @@ static bool banner_is_wanted(const struct server *server) {
 void banner_log_start(const struct server *server) {
     const struct config *config = server->config;
     logger_log(&server->logger, LOGLEVEL_NOTICE, "Basalt %s starting, %u shards, port=%d, pid=%d",
-               BASALT_VERSION, server->shard_count, config->port, (int)getpid());
+               BASALT_VERSION, server->shard_count, config_main_port(config), (int)getpid());
 }
 
 static void banner_draw(const struct server *server) {
     const struct config *config = server->config;
     char text[512];
-    int len = snprintf(text, sizeof text,
-                       "\n"
-                       "      __    __\n"
-                       "   __/  \\__/  \\     Basalt %s, %d bit\n"
-                       "  /  \\__/  \\__/|    %u shards, %s\n"
-                       "  \\__/  \\__/ | |\n"
-                       "  |  |__|  |_|_|    Port: %d\n"
-                       "  |__|  |__|        PID: %d\n"
-                       "\n",
-                       BASALT_VERSION, (int)sizeof(void *) * 8, server->shard_count,
-                       config->is_sentinel ? "sentinel" : "standalone", config->port, (int)getpid());
+    int len =
+        snprintf(text, sizeof text,
+                 "\n"
+                 "      __    __\n"
+                 "   __/  \\__/  \\     Basalt %s, %d bit\n"
+                 "  /  \\__/  \\__/|    %u shards, %s\n"
+                 "  \\__/  \\__/ | |\n"
+                 "  |  |__|  |_|_|    Port: %d\n"
+                 "  |__|  |__|        PID: %d\n"
+                 "\n",
+                 BASALT_VERSION, (int)sizeof(void *) * 8, server->shard_count,
+                 config->is_sentinel ? "sentinel" : "standalone", config_main_port(config), (int)getpid());
     logger_put(&server->logger, bytes_of(text, (size_t)len));
 }
 

@@ -71,6 +71,12 @@ static void cron_client(struct shard *shard, struct conn *conn) {
         conn->last_unsent_bytes = conn->stream.unsent_bytes;
         conn->last_ms = shard->host.now_ms;
     }
+    if (io_stream_awaits_handshake(&conn->stream) &&
+        shard->host.now_ms - conn->created_ms > (int64_t)shard->engine.config->tls_handshake_timeout * 1000) {
+        logger_log(&shard->server->logger, LOGLEVEL_VERBOSE, "TLS handshake with %s timed out", conn->addr);
+        conn_close(conn, CONN_CLOSED_BY_TIMEOUT);
+        return;
+    }
     if (cron_client_is_idle(shard, conn)) {
         logger_log(&shard->server->logger, LOGLEVEL_VERBOSE, "Closing idle client");
         conn_close(conn, CONN_CLOSED_BY_TIMEOUT);

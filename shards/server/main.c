@@ -3,6 +3,7 @@
 #include "core/io/failpoint.h"
 #include "core/os/process.h"
 #include "core/os/syscall_probe.h"
+#include "net/tls_context.h"
 #include "shards/acl/acl_update.h"
 #include "shards/control/crash_report.h"
 #include "shards/control/signals.h"
@@ -99,7 +100,7 @@ static int main_serve(struct server *server) {
     if (server->pid_path)
         process_write_pid(server->pid_path, &server->logger);
     banner_log_start(server);
-    if (!config->port && !(config->unixsocket && config->unixsocket[0])) {
+    if (!config_main_port(config) && !(config->unixsocket && config->unixsocket[0])) {
         logger_log(&server->logger, LOGLEVEL_WARNING, "Configured to not listen anywhere, exiting.");
         return 1;
     }
@@ -145,6 +146,17 @@ static bool main_open_cluster(struct config *config, struct gossip_host **gossip
     return *gossip_out != NULL;
 }
 
+static bool main_load_tls(struct server *server) {
+    struct buf error = {0};
+    bool is_loaded = tls_context_prepare(server->tls, server->config, &error);
+    tls_context_finish(server->tls, is_loaded);
+    if (!is_loaded)
+        logger_log(&server->logger, LOGLEVEL_WARNING, "Failed to configure TLS: %.*s", (int)error.len,
+                   error.ptr);
+    buf_deinit(&error);
+    return is_loaded;
+}
+
 static int main_run(struct config *config, int argc, char **argv) {
     char why[512] = "";
     int code = 1;
@@ -178,7 +190,7 @@ static int main_run(struct config *config, int argc, char **argv) {
     }
     if (logger_open(&server->logger, config)) {
         main_log_notes(&server->logger, config, &notes);
-        code = acl_update_load(server) ? main_serve(server) : 1;
+        code = acl_update_load(server) && main_load_tls(server) ? main_serve(server) : 1;
         logger_close(&server->logger);
     } else {
         fprintf(stderr, "Can't open the log file '%s': %s\n", config->logfile, strerror(errno));

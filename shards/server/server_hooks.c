@@ -119,6 +119,8 @@ void server_set_up_shard(struct shard *shard) {
     shard->host.on_reset = server_conn_reset;
     shard->host.on_monitor = monitor_set_enabled;
     shard->host.is_cluster_secret = shard->slots ? server_is_cluster_secret : NULL;
+    shard->host.tls = shard->server->tls;
+    shard->host.on_secured = acl_enforce_on_secured;
     shard->host.on_auth_failure = acl_enforce_on_auth_failure;
     shard->host.on_client_error = protocol_abuse_report;
     shard->host.on_output_check = output_limit_check;

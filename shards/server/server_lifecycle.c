@@ -14,6 +14,7 @@
 #include "core/log/logger.h"
 #include "core/os/cpu.h"
 #include "core/os/process.h"
+#include "net/tls_context.h"
 #include "shards/acl/acl_enforce.h"
 #include "shards/acl/acl_update.h"
 #include "shards/clients/listeners.h"
@@ -137,6 +138,7 @@ struct server *server_new(struct config *config, const char *executable, char *w
         return NULL;
     }
     server->config = config;
+    server->tls = tls_context_new(&server->logger);
     server->aof->lock = -1;
     server->snapshot = config_clone(config);
     acl_update_init(server);
@@ -184,6 +186,7 @@ void server_free(struct server *server) {
     script_store_deinit(server->scripts);
     function_store_deinit(server->functions);
     mem_free(server->executable);
+    tls_context_free(server->tls);
     mem_free(server->listeners->ports);
     mem_free(server->shutdown->draining);
     recovery_free(server->recovery);

@@ -121,7 +121,7 @@ static void reply_shards(const struct topology *t, struct resp_out *out) {
         resp_array(out, 1);
         resp_map(out, 7);
         put_text(out, "id", bytes_cstr(node.id));
-        put_int(out, "port", node.port);
+        put_int(out, shard_ports_is_tls(t->config) ? "tls-port" : "port", node.port);
         put_text(out, "ip", t->host);
         put_text(out, "endpoint", t->host);
         put_text(out, "role", BYTES_LIT("master"));

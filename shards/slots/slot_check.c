@@ -76,8 +76,8 @@ static struct check check_of(const struct command *command, uint32_t flags, unsi
 
 static bool check_passes(const struct shard *shard, const struct check *check, struct buf *error) {
     enum redirect redirect = redirect_decide(slots_view(shard), shard->engine.config, &check->query);
-    if (redirect != REDIRECT_NONE)
-        redirect_put_error(slots_view(shard), shard->engine.config, redirect, check->query.slot, error);
+    if (redirect != REDIRECT_NONE && error)
+        redirect_put_error(slots_view(shard), shard->engine.config, redirect, &check->query, error);
     return redirect == REDIRECT_NONE;
 }
 
@@ -109,6 +109,7 @@ bool slot_check_admit(const struct shard *shard, const struct conn *conn, struct
         return admit_on_port(shard, conn, r, error);
     unsigned mode = mode_of(shard, conn);
     struct check check = check_of(r->command, queued ? queued->flags : 0, mode);
+    check.query.is_tls = conn->is_tls;
     check_add_keys(&check, r, queued);
     if (!check.has_key)
         return true;
@@ -117,6 +118,10 @@ bool slot_check_admit(const struct shard *shard, const struct conn *conn, struct
 }
 
 /* ---- where the command runs ---- */
+
+static bool is_from_tls_client(const struct request *r) {
+    return r->to.conn != NULL && r->to.conn->is_tls; /* constant */
+}
 
 static bool check_or_reply(struct shard *shard, const struct check *check, const struct command *command,
                            struct resp_out *out) {
@@ -135,6 +140,7 @@ bool slot_check_allows(struct shard *shard, const struct request *r, struct resp
         return true;
     const struct exec_batch *queued = r->command->id == COMMAND_EXEC ? exec_batch_of(r->argc, r->argv) : NULL;
     struct check check = check_of(r->command, queued ? queued->flags : 0, r->slot_check);
+    check.query.is_tls = is_from_tls_client(r);
     struct shard *owner = shard->server->shards[shard_of_slot(shard->server, request_slot(r))];
     check.engine = redirect_is_open(slots_view(owner), request_slot(r)) ? &owner->engine : NULL;
     if (check.engine || queued)
@@ -145,6 +151,7 @@ bool slot_check_allows(struct shard *shard, const struct request *r, struct resp
 bool slot_check_is_served(const struct shard *shard, const struct request *r, uint32_t flags,
                           struct buf *error) {
     struct check check = check_of(r->command, flags, r->slot_check);
+    check.query.is_tls = error && is_from_tls_client(r);
     return r->slot_check == 0 || check_passes(shard, &check, error);
 }
 

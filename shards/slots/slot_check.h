@@ -26,7 +26,7 @@ static inline bool slot_check_is_needed(const struct shard *shard, const struct 
 bool slot_check_allows(struct shard *shard, const struct request *r, struct resp_out *out);
 
 /* Checks the request against this shard's view, whichever keys exist. `flags` (enum command_flag) are added to those of
- * the command. Returns false after appending the error. */
+ * the command. Returns false after appending the error. With `error` NULL, the request's connection may be gone. */
 bool slot_check_is_served(const struct shard *shard, const struct request *r, uint32_t flags,
                           struct buf *error);
 

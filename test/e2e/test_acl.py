@@ -131,7 +131,7 @@ def test_acl_log_merges_all_shards(acl_clients):
     after = stats(admin)
     assert {name: after[name] - before[name] for name in after} == {
         "acl_access_denied_auth": 1, "acl_access_denied_cmd": 2 * SHARDS, "acl_access_denied_key": 2 * SHARDS,
-        "acl_access_denied_channel": 0}
+        "acl_access_denied_channel": 0, "acl_access_denied_tls_cert": 0}
     assert admin("CONFIG", "SET", "acllog-max-len", "1") == "OK"
     assert len(admin("ACL", "LOG")) == len(log)  # until a new entry is added
     assert admin("ACL", "LOG", "RESET") == "OK"

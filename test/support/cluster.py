@@ -29,7 +29,7 @@ class Node:
         """Also restarts a stopped node, on a new client port."""
         wait_until(lambda: can_listen_on(self.bus_port))
         self.client = self.server.start().client()
-        self.port = self.server.port
+        self.port = self.server.tls_port or self.server.port
         self.address = f"127.0.0.1:{self.port}"
         self.id = self("CLUSTER", "MYID").decode()
 

@@ -1,8 +1,12 @@
 """Servers that several tests share, one for each combination of shards and backend."""
 
+import os
+
 from support.resp import Error
 from support.server import Server
 from support.wait import wait_for_info
+
+TLS_SHARDS = os.environ.get("BASALT_TLS", "").split(",")
 
 
 class Pool:
@@ -18,7 +22,8 @@ class Pool:
             server.stop()
             server = None
         if server is None:
-            server = Server(shards=shards, backend=backend, args={"enable-debug-command": "yes"}, unix=True)
+            server = Server(shards=shards, backend=backend, args={"enable-debug-command": "yes"}, unix=True,
+                            tls=str(shards) in TLS_SHARDS)
             server.start()
             self.servers[key] = server
             with server.client() as client:

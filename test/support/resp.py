@@ -192,9 +192,9 @@ def _argument(text, i):
 
 
 class Client:
-    """One connection. Calls time out rather than hang a test."""
+    """One connection. Calls time out rather than hang a test. `tls` is an SSLContext."""
 
-    def __init__(self, port=None, path=None, host="127.0.0.1", resp=2, timeout=30.0):
+    def __init__(self, port=None, path=None, host="127.0.0.1", resp=2, timeout=30.0, tls=None):
         if path:
             self.sock = socket.socket(socket.AF_UNIX)
             self.sock.settimeout(timeout)
@@ -202,6 +202,8 @@ class Client:
         else:
             self.sock = socket.create_connection((host, port), timeout=timeout)
             self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls:
+            self.sock = tls.wrap_socket(self.sock, server_hostname="localhost")
         self.timeout = timeout
         self.buffer = bytearray()
         self.pushes = []

@@ -74,9 +74,9 @@ class Deployment:
         wait_until(lambda: not upstream or node.info()["master_link_status"] == "up")
         return node
 
-    def add_sentinel(self, *lines, quorum=2, host="127.0.0.1", **options):
+    def add_sentinel(self, *lines, quorum=2, host="127.0.0.1", port=None, **options):
         """Without data nodes, the sentinel monitors port 1, where nothing listens."""
-        monitor = f"sentinel monitor m {host} {self.data[0].port if self.data else 1} {quorum}"
+        monitor = f"sentinel monitor m {host} {port or (self.data[0].port if self.data else 1)} {quorum}"
         node = Node([monitor, "sentinel failover-timeout m 3000", *lines], flags=["--sentinel"], **options)
         self.sentinels.append(node)
         assert node.start()("SENTINEL", "DEBUG", *FAST) == "OK"

@@ -15,6 +15,7 @@ import tempfile
 import time
 from pathlib import Path
 
+from support import tls as certificates
 from support.resp import Client, Closed, Error
 
 ROOT = Path(__file__).resolve().parent.parent.parent
@@ -77,9 +78,11 @@ def can_listen_on(port):
 
 
 class Server:
-    """One server process and its data directory (`data_dir`). `args` maps option names, without dashes, to values."""
+    """One server process and its data directory (`data_dir`). `args` maps option names, without dashes, to values.
 
-    def __init__(self, program=None, shards=1, backend="io_uring", args=None, data_dir=None, unix=False):
+    With `tls`, it also listens on `tls_port`, which client() then uses."""
+
+    def __init__(self, program=None, shards=1, backend="io_uring", args=None, data_dir=None, unix=False, tls=False):
         self.program = str(Path(program).absolute()) if program else program_under_test()
         if not self.program:
             raise RuntimeError("no server: build it or set BASALT_SERVER")
@@ -89,7 +92,8 @@ class Server:
         self.owns_data_dir = data_dir is None
         self.data_dir = Path(data_dir or tempfile.mkdtemp(prefix="basalt-test-"))
         self.unix_path = str(self.data_dir / "sock") if unix else None
-        self.port = None
+        self.has_tls = tls
+        self.port = self.tls_port = None
         self.process = None
         self.clients = []
         self.log_path = self.data_dir / "server.log"
@@ -101,6 +105,8 @@ class Server:
             flags.update({"shards": self.shards, "io-backend": self.backend, "repl-diskless-sync-delay": 0})
         if self.unix_path:
             flags["unixsocket"] = self.unix_path
+        if self.has_tls:
+            flags.update(certificates.server_args() | {"tls-port": self.tls_port})
         flags.update(self.args)
         command = [self.program]
         for name, value in flags.items():
@@ -124,6 +130,7 @@ class Server:
         self.args.update(changes.get("args", {}))
         for _ in range(5):
             self.port = free_port()
+            self.tls_port = free_port() if self.has_tls else None
             self.log_offset = self.log_path.stat().st_size if self.log_path.exists() else 0
             with open(self.log_path, "ab") as log:
                 self.process = subprocess.Popen(self.command(), cwd=self.data_dir, stdin=subprocess.DEVNULL, stdout=log,
@@ -157,7 +164,8 @@ class Server:
 
     def client(self, resp=2, timeout=30.0, unix=False):
         """A new connection, closed with the server."""
-        client = Client(self.port, path=self.unix_path if unix else None, resp=resp, timeout=timeout)
+        tls = certificates.context() if self.has_tls and not unix else None
+        client = Client(self.tls_port or self.port, path=self.unix_path if unix else None, resp=resp, timeout=timeout, tls=tls)
         self.clients.append(client)
         return client
 

@@ -97,8 +97,9 @@ Test(config_set, errors_match_redis) {
                 "argument(s) must be one of the following: default, save, nosave, now, force")},
         {"shutdown-on-sigterm", "save nosave",
          FAILED("shutdown-on-sigterm", "shutdown options SAVE and NOSAVE can't be used simultaneously")},
-        {"tls-port", "1",
-         FAILED("tls-port", "'tls-port' is not supported by this server; leave it at its default")},
+        {"cluster-compatibility-sample-ratio", "1",
+         FAILED("cluster-compatibility-sample-ratio", "'cluster-compatibility-sample-ratio' is not supported "
+                                                      "by this server; leave it at its default")},
     };
     for (size_t i = 0; i < COUNT_OF(table); i++)
         SET(NULL, table[i].error, table[i].name, table[i].value);

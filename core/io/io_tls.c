@@ -1,0 +1,476 @@
+/* io_tls.c: TLS between a stream's owner and the backend (ADR 93).
+ *
+ * io_stream_secure puts this file's handlers in place of the owner's. OpenSSL never sees the socket: its BIO reads
+ * from the bytes that the backend has received and appends to `out`. It is never told of the end of the input either,
+ * so replies can still be sent after a half-close.
+ *
+ * A handshake step costs as much as hundreds of commands. Its input is therefore stored, and each dispatch runs a few
+ * steps, in arrival order, after the established streams.
+ *
+ *   I1  The owner's on_data is the last use of a stream in any call, because it may dispatch again and free the
+ *       stream. on_end and on_drained that follow from it are postponed through the `due` list.
+ *   I2  The owner's data is passed to the socket or the backend in the call that encrypts it, so unsent_bytes and the
+ *       stream's flags mean the same as without TLS. Only TLS's own messages wait in `out`.
+ *   I3  Ciphertext that the backend borrows belongs to the io until a later poll has returned. An idle stream has no
+ *       buffers.
+ *   I4  The thread's OpenSSL error queue is empty between calls; SSL_get_error depends on that. */
+#include "core/io/io_tls.h"
+
+#include "core/base/buf.h"
+#include "core/base/mem.h"
+
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+
+enum {
+    RECORD_BYTES = 16 << 10,    /* the most plaintext in a record */
+    RECORD_OVERHEAD_BYTES = 32, /* of the AEAD ciphers; for sizing buffers */
+    SEND_NOW_BYTES = 128 << 10, /* plaintext per synchronous send; it stays in the CPU cache */
+    HANDSHAKE_INPUT_BYTES =
+        64 << 10, /* with more stored input, a handshake step does not wait for its turn */
+    OWN_OUTPUT_BYTES_MAX = 256 << 10, /* of TLS's own messages to a peer that does not read */
+    PLAINTEXT_KEEP_BYTES = 128 << 10,
+    /* What OpenSSL allocates, which it does not report. */
+    SESSION_BYTES = 20 << 10,
+    HANDSHAKE_BYTES = 44 << 10,
+};
+
+/* Per io. */
+struct io_tls {
+    struct link handshakes; /* streams with stored input */
+    struct link due;        /* streams with unsent `out` or a postponed call */
+    struct buf lent;        /* array of struct lent_block, oldest first (I3) */
+    struct buf plaintext;   /* taken out while on_data reads it */
+};
+
+struct lent_block {
+    void *block;
+    uint64_t iteration;
+};
+
+struct io_tls_stream {
+    struct io_stream *stream;
+    const struct io_stream_ops *owner;
+    SSL *ssl;
+    BIO_METHOD *method;
+    struct link handshake_link;
+    struct link due_link;
+    struct bytes unread; /* what the BIO reads */
+    struct buf stored;   /* input for the next handshake step */
+    struct buf out;
+    unsigned steps_max;
+    const char *error;
+    enum err end;      /* why the input has ended; ERR_OK: it has not */
+    bool has_ended;    /* the owner's on_end was called */
+    bool owes_drained; /* the owner may be waiting to send */
+    bool has_partial_record;
+};
+
+/* ---- the BIO ---- */
+
+static int bio_read(BIO *bio, char *to, size_t bytes, size_t *read_out) {
+    struct io_tls_stream *t = BIO_get_data(bio);
+    *read_out = bytes < t->unread.len ? bytes : t->unread.len;
+    if (*read_out == 0) {
+        BIO_set_retry_read(bio);
+        return 0;
+    }
+    BIO_clear_retry_flags(bio);
+    memcpy(to, t->unread.ptr, *read_out);
+    t->unread = bytes_of(t->unread.ptr + *read_out, t->unread.len - *read_out);
+    return 1;
+}
+
+static int bio_write(BIO *bio, const char *data, size_t bytes, size_t *written_out) {
+    struct io_tls_stream *t = BIO_get_data(bio);
+    buf_put(&t->out, data, bytes);
+    *written_out = bytes;
+    return 1;
+}
+
+static long bio_control(ATTR_UNUSED BIO *bio, int command, ATTR_UNUSED long number, ATTR_UNUSED void *ptr) {
+    return command == BIO_CTRL_FLUSH;
+}
+
+static bool attach_bio(struct io_tls_stream *t) {
+    t->method = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "stream");
+    if (!t->method)
+        return false;
+    BIO_meth_set_read_ex(t->method, bio_read);
+    BIO_meth_set_write_ex(t->method, bio_write);
+    BIO_meth_set_ctrl(t->method, bio_control);
+    BIO *bio = BIO_new(t->method);
+    if (!bio)
+        return false;
+    BIO_set_data(bio, t);
+    BIO_set_init(bio, 1);
+    SSL_set_bio(t->ssl, bio, bio);
+    return true;
+}
+
+/* ---- sending ---- */
+
+static void mark_due(struct io_tls_stream *t) {
+    if (!link_is_linked(&t->due_link))
+        link_push_back(&t->stream->backend->tls->due, &t->due_link);
+}
+
+static bool is_socket_free(const struct io_stream *stream) {
+    return !(stream->flags & (IO_STREAM_BUSY | IO_STREAM_BROKEN | IO_STREAM_CLOSING)) &&
+           !io_stream_is_borrowing(stream);
+}
+
+/* Queues `out`, from offset `sent` on, as this iteration's send. */
+static void queue_output(struct io_tls_stream *t, size_t sent) {
+    struct io *io = t->stream->backend;
+    struct lent_block lent = {t->out.ptr, io->iteration};
+    buf_put(&io->tls->lent, &lent, sizeof lent); /* I3 */
+    io__queue_send(t->stream, bytes_of(t->out.ptr + sent, t->out.len - sent));
+    buf_init(&t->out);
+}
+
+/* Sends `out` and queues what the socket does not take. Returns true if it took everything. */
+static bool send_output(struct io_tls_stream *t) {
+    size_t sent = io__send_now(t->stream, buf_bytes(&t->out));
+    if (sent < t->out.len) {
+        queue_output(t, sent);
+        return false;
+    }
+    buf_deinit(&t->out);
+    return true;
+}
+
+/* Sends TLS's own messages. That may use up the iteration's send, so the owner is told when it can send again. */
+static void send_own_output(struct io_tls_stream *t) {
+    if (t->out.len == 0 || (is_socket_free(t->stream) && send_output(t)))
+        return;
+    t->owes_drained = true;
+    mark_due(t);
+}
+
+static void send_last_output(struct io_tls_stream *t) {
+    if (t->out.len != 0 && is_socket_free(t->stream))
+        (void)io__send_now(t->stream, buf_bytes(&t->out));
+    buf_deinit(&t->out);
+}
+
+/* A string constant that describes the first queued error. */
+static const char *take_error(const struct io_tls_stream *t) {
+    unsigned long code = ERR_peek_error();
+    const char *text = ERR_reason_error_string(code);
+    if (t->ssl && SSL_get_verify_result(t->ssl) != X509_V_OK)
+        text = X509_verify_cert_error_string(SSL_get_verify_result(t->ssl));
+    else if (ERR_GET_LIB(code) == ERR_LIB_SSL && ERR_GET_REASON(code) == SSL_R_WRONG_VERSION_NUMBER)
+        text = "the peer does not use TLS";
+    ERR_clear_error(); /* I4 */
+    return text ? text : "protocol error";
+}
+
+/* Ends the stream in both directions, after trying to send the alert. */
+static void fail(struct io_tls_stream *t, const char *error) {
+    send_last_output(t);
+    t->error = error;
+    t->end = ERR_CORRUPT;
+    t->owes_drained = true;
+    t->stream->flags |= IO_STREAM_BROKEN;
+    mark_due(t);
+}
+
+static bool encrypt(struct io_tls_stream *t, struct bytes data) {
+    size_t written;
+    if (SSL_write_ex(t->ssl, data.ptr, data.len, &written))
+        return true;
+    fail(t, take_error(t));
+    return false;
+}
+
+static void reserve_output(struct io_tls_stream *t, size_t bytes) {
+    buf_reserve(&t->out, t->out.len + bytes + (bytes / RECORD_BYTES + 1) * RECORD_OVERHEAD_BYTES);
+}
+
+void io_tls__send(struct io_stream *stream, struct bytes data) {
+    reserve_output(stream->tls, data.len);
+    if (encrypt(stream->tls, data))
+        queue_output(stream->tls, 0); /* I2 */
+}
+
+/* A position in a list of pieces. */
+struct gather {
+    const struct iovec *piece;
+    size_t offset;
+};
+
+/* Takes the next `bytes`, which must exist. Copies them to `space` unless they are in one piece. */
+static struct bytes gather_take(struct gather *from, size_t bytes, char *space) {
+    for (size_t taken = 0; taken < bytes;) {
+        if (from->offset == from->piece->iov_len) {
+            *from = (struct gather){from->piece + 1, 0};
+            continue;
+        }
+        const char *at = (const char *)from->piece->iov_base + from->offset;
+        size_t left = from->piece->iov_len - from->offset;
+        size_t len = left < bytes - taken ? left : bytes - taken;
+        from->offset += len;
+        if (len == bytes)
+            return bytes_of(at, len);
+        memcpy(space + taken, at, len);
+        taken += len;
+    }
+    return bytes_of(space, bytes);
+}
+
+size_t io_tls__send_now(struct io_stream *stream, const struct iovec *pieces, size_t count) {
+    struct io_tls_stream *t = stream->tls;
+    struct gather from = {pieces, 0};
+    char space[RECORD_BYTES];
+    size_t total = 0, taken = 0;
+    for (size_t i = 0; i < count; i++)
+        total += pieces[i].iov_len;
+    while (taken < total) {
+        size_t end = total - taken < SEND_NOW_BYTES + RECORD_BYTES ? total : taken + SEND_NOW_BYTES;
+        reserve_output(t, end - taken);
+        for (size_t len; taken < end; taken += len) {
+            len = end - taken < RECORD_BYTES ? end - taken : RECORD_BYTES;
+            if (!encrypt(t, gather_take(&from, len, space)))
+                return taken;
+        }
+        if (!send_output(t)) /* I2 */
+            break;
+    }
+    return taken;
+}
+
+/* ---- receiving ---- */
+
+/* Appends the plaintext of all complete records in t->unread. */
+static void decrypt(struct io_tls_stream *t, struct buf *plaintext) {
+    while (t->unread.len != 0) {
+        size_t len = 0;
+        int is_read = SSL_read_ex(t->ssl, buf_room(plaintext, RECORD_BYTES), RECORD_BYTES, &len);
+        buf_commit(plaintext, len);
+        int status = is_read ? SSL_ERROR_NONE : SSL_get_error(t->ssl, 0);
+        t->has_partial_record = status == SSL_ERROR_WANT_READ;
+        if (status == SSL_ERROR_ZERO_RETURN) { /* close_notify; sending still works */
+            t->end = ERR_CLOSED;
+            mark_due(t);
+            break;
+        }
+        if (!is_read && status != SSL_ERROR_WANT_READ) {
+            fail(t, take_error(t));
+            break;
+        }
+    }
+    t->unread = BYTES_NONE;
+    if (t->out.len > OWN_OUTPUT_BYTES_MAX)
+        fail(t, "the peer does not read");
+    send_own_output(t);
+}
+
+/* Decrypts t->unread for the owner. */
+static void deliver(struct io_tls_stream *t) {
+    struct io_tls *all = t->stream->backend->tls;
+    struct buf plaintext = all->plaintext;
+    buf_init(&all->plaintext);
+    buf_reserve(&plaintext, t->unread.len + 2 * RECORD_BYTES);
+    decrypt(t, &plaintext);
+    buf_deinit(&t->stored);
+    if (plaintext.len != 0)
+        t->owner->on_data(t->stream, buf_bytes(&plaintext)); /* I1 */
+    buf_clear(&plaintext, PLAINTEXT_KEEP_BYTES);
+    buf_deinit(&all->plaintext);
+    all->plaintext = plaintext;
+}
+
+static void step_handshake(struct io_tls_stream *t) {
+    struct io_stream *stream = t->stream;
+    link_remove(&t->handshake_link);
+    t->unread = buf_bytes(&t->stored);
+    int status = SSL_get_error(t->ssl, SSL_do_handshake(t->ssl));
+    if (status != SSL_ERROR_NONE && status != SSL_ERROR_WANT_READ)
+        fail(t, take_error(t));
+    ERR_clear_error(); /* I4 */
+    send_own_output(t);
+    if (t->end != ERR_OK || status == SSL_ERROR_NONE)
+        mark_due(t);
+    if (status != SSL_ERROR_NONE) {
+        buf_deinit(&t->stored);
+        return;
+    }
+    stream->flags &= ~(uint32_t)IO_STREAM_HANDSHAKING;
+    t->owes_drained = true;
+    if (t->owner->on_secured)
+        t->owner->on_secured(stream);
+    if (!(stream->flags & IO_STREAM_CLOSING))
+        deliver(t);
+}
+
+static void queue_handshake(struct io_tls_stream *t) {
+    if (!link_is_linked(&t->handshake_link))
+        link_push_back(&t->stream->backend->tls->handshakes, &t->handshake_link);
+}
+
+/* ---- the backend's events ---- */
+
+static void on_data(struct io_stream *stream, struct bytes data) {
+    struct io_tls_stream *t = stream->tls;
+    if (UNLIKELY(t->end != ERR_OK))
+        return;
+    if (LIKELY(!(stream->flags & IO_STREAM_HANDSHAKING))) {
+        t->unread = data;
+        deliver(t);
+        return;
+    }
+    buf_put_bytes(&t->stored, data);
+    if (t->stored.len > HANDSHAKE_INPUT_BYTES)
+        step_handshake(t);
+    else
+        queue_handshake(t);
+}
+
+static void on_end(struct io_stream *stream, enum err why) {
+    struct io_tls_stream *t = stream->tls;
+    if (t->end == ERR_OK)
+        t->end = why;
+    if (t->ssl && SSL_in_before(t->ssl)) /* a client that gave up before its turn costs no signature */
+        link_remove(&t->handshake_link);
+    t->owes_drained |= t->has_ended;
+    mark_due(t);
+}
+
+static void on_drained(struct io_stream *stream) {
+    stream->tls->owes_drained = true;
+    mark_due(stream->tls);
+}
+
+static void on_closed(struct io_stream *stream) {
+    struct io_tls_stream *t = stream->tls;
+    stream->ops = t->owner;
+    stream->tls = NULL;
+    SSL_free(t->ssl);
+    BIO_meth_free(t->method);
+    buf_deinit(&t->stored);
+    buf_deinit(&t->out);
+    mem_free(t);
+    stream->ops->on_closed(stream);
+}
+
+/* ---- the event loop ---- */
+
+static void run_due(struct io_tls_stream *t) {
+    struct io_stream *stream = t->stream;
+    if (!(stream->flags & (IO_STREAM_BUSY | IO_STREAM_BROKEN)))
+        send_own_output(t);
+    if (t->end != ERR_OK && !t->has_ended && !link_is_linked(&t->handshake_link)) {
+        t->has_ended = true;
+        if (stream->flags & IO_STREAM_HANDSHAKING)
+            stream->flags |= IO_STREAM_BROKEN;
+        t->owner->on_end(stream, t->end);
+    }
+    if (!t->owes_drained || (stream->flags & IO_STREAM_CLOSING))
+        return;
+    if (io_stream_can_send(stream) || io_stream_is_broken(stream)) {
+        t->owes_drained = false;
+        t->owner->on_drained(stream);
+    } else if (io_stream_has_sent(stream)) {
+        mark_due(t);
+    }
+}
+
+static void free_lent(struct io_tls *all, uint64_t before_iteration) {
+    const struct lent_block *lent = (const void *)all->lent.ptr;
+    size_t count = 0;
+    while (count < all->lent.len / sizeof *lent && lent[count].iteration < before_iteration)
+        mem_free(lent[count++].block);
+    if (count != 0)
+        buf_consume(&all->lent, count * sizeof *lent);
+}
+
+bool io_tls__is_due(const struct io_tls *all) {
+    return !link_is_empty(&all->handshakes) || !link_is_empty(&all->due);
+}
+
+void io_tls__dispatch(struct io *io) {
+    struct io_tls *all = io->tls;
+    free_lent(all, io->iteration);
+    for (unsigned steps = 0; !link_is_empty(&all->handshakes); steps++) {
+        struct io_tls_stream *t = CONTAINER_OF(all->handshakes.next, struct io_tls_stream, handshake_link);
+        if (steps >= t->steps_max)
+            break;
+        step_handshake(t);
+    }
+    struct link due;
+    link_init_head(&due);
+    link_move_all(&due, &all->due);
+    for (struct link *node; (node = link_pop_front(&due)) != NULL;)
+        run_due(CONTAINER_OF(node, struct io_tls_stream, due_link));
+}
+
+void io_tls__free(struct io_tls *all) {
+    must(!io_tls__is_due(all));
+    free_lent(all, UINT64_MAX);
+    buf_deinit(&all->lent);
+    buf_deinit(&all->plaintext);
+    mem_free(all);
+}
+
+void io_tls__close(struct io_stream *stream) {
+    struct io_tls_stream *t = stream->tls;
+    link_remove(&t->handshake_link);
+    link_remove(&t->due_link);
+    if (t->error || (stream->flags & IO_STREAM_HANDSHAKING))
+        return;
+    (void)SSL_shutdown(t->ssl); /* also keeps the session resumable */
+    ERR_clear_error();          /* I4 */
+    send_last_output(t);
+}
+
+/* ---- io.h ---- */
+
+void io_stream_secure(struct io *io, struct io_stream *stream, struct ssl_st *ssl, unsigned steps_max) {
+    static const struct io_stream_ops ops = {
+        .on_data = on_data, .on_end = on_end, .on_drained = on_drained, .on_closed = on_closed};
+    if (!io->tls) {
+        io->tls = mem_zalloc(sizeof *io->tls);
+        link_init_head(&io->tls->handshakes);
+        link_init_head(&io->tls->due);
+    }
+    struct io_tls_stream *t = mem_alloc(sizeof *t);
+    *t = (struct io_tls_stream){.stream = stream, .owner = stream->ops, .ssl = ssl, .steps_max = steps_max};
+    stream->tls = t;
+    stream->ops = &ops;
+    stream->flags |= IO_STREAM_HANDSHAKING;
+    if (!ssl || !attach_bio(t))
+        fail(t, take_error(t));
+    else if (!SSL_is_server(ssl))
+        queue_handshake(t);
+}
+
+bool io_stream_awaits_handshake(const struct io_stream *stream) {
+    return (stream->flags & IO_STREAM_HANDSHAKING) && stream->tls &&
+           !link_is_linked(&stream->tls->handshake_link);
+}
+
+const char *io_stream_tls_error(const struct io_stream *stream) {
+    return stream->tls ? stream->tls->error : NULL;
+}
+
+bool io_stream_peer_name(const struct io_stream *stream, struct buf *name) {
+    const X509 *certificate = SSL_get0_peer_certificate(stream->tls->ssl);
+    const X509_NAME *subject = certificate ? X509_get_subject_name(certificate) : NULL;
+    int at = subject ? X509_NAME_get_index_by_NID(subject, NID_commonName, -1) : -1;
+    if (at < 0)
+        return false;
+    unsigned char *text = NULL;
+    int len = ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
+    if (len > 0)
+        buf_put(name, text, (size_t)len);
+    OPENSSL_free(text);
+    ERR_clear_error(); /* I4 */
+    return len > 0;
+}
+
+size_t io_stream_tls_bytes(const struct io_stream *stream) {
+    const struct io_tls_stream *t = stream->tls;
+    size_t bytes = sizeof *t + t->stored.cap + t->out.cap + (t->has_partial_record ? RECORD_BYTES : 0);
+    return bytes + (stream->flags & IO_STREAM_HANDSHAKING ? HANDSHAKE_BYTES : SESSION_BYTES);
+}

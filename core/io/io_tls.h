@@ -1,0 +1,19 @@
+/* io_tls.h: the calls from io.c to the TLS layer. Private to this directory. */
+#pragma once
+
+#include "core/io/io_backend.h"
+
+/* True if io_tls__dispatch has work that no socket event will announce, so the next poll must not sleep. */
+bool io_tls__is_due(const struct io_tls *all);
+
+/* After the backend's dispatch: frees sent ciphertext, makes the postponed calls and advances handshakes. */
+void io_tls__dispatch(struct io *io);
+
+void io_tls__free(struct io_tls *all);
+
+/* io_stream_send and io_stream_sendv_now for a TLS stream. */
+void io_tls__send(struct io_stream *stream, struct bytes data);
+size_t io_tls__send_now(struct io_stream *stream, const struct iovec *pieces, size_t count);
+
+/* Sends close_notify if the socket takes it at once. Call before the stream is marked as closing. */
+void io_tls__close(struct io_stream *stream);

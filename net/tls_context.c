@@ -1,0 +1,283 @@
+/* tls_context.c: builds OpenSSL contexts from the tls-* directives.
+ *
+ * All threads use the same SSL_CTX, so a session can be resumed on any shard. Each connection holds a reference to the
+ * one that it was made from.
+ *   I1  `current` is used only under the mutex, which is taken once per connection.
+ *   I2  A resumed session skips the certificate check. Each role therefore has its own session ID context: a session
+ *       of a client without a certificate must not be accepted on the cluster bus. */
+#include "net/tls_context.h"
+
+#include "core/base/mem.h"
+#include "core/log/logger.h"
+
+#include <errno.h>
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/ssl.h>
+#include <pthread.h>
+#include <unistd.h>
+
+enum { WARNING_PAUSE_MS = 10000 };
+
+struct tls_settings {
+    SSL_CTX *accept; /* NULL: none are loaded */
+    SSL_CTX *connect;
+    int client_verify_mode;
+    unsigned steps_max;
+};
+
+struct tls_context {
+    const struct logger *logger;
+    struct tls_settings prepared;
+    pthread_mutex_t mutex; /* guards the rest */
+    struct tls_settings current;
+    int64_t warned_ms;
+};
+
+/* A certificate with its key, and the directives that name them. */
+struct identity {
+    const char *cert_name, *cert_file;
+    const char *key_name, *key_file;
+    char *passphrase;
+};
+
+/* ---- loading ---- */
+
+static bool is_set(const char *text) {
+    return text && text[0];
+}
+
+/* Describes the first queued error, which is the most specific. Returns false. */
+static bool refuse(const char *directive, const char *value, struct buf *error_out) {
+    unsigned long code = ERR_peek_error();
+    const char *reason =
+        ERR_SYSTEM_ERROR(code) ? strerror(ERR_GET_REASON(code)) : ERR_reason_error_string(code);
+    if (ERR_GET_LIB(code) == ERR_LIB_PEM && ERR_GET_REASON(code) == PEM_R_NO_START_LINE)
+        reason = "no PEM data of the expected kind";
+    buf_printf(error_out, "cannot use %s '%s': %s", directive, value, reason ? reason : "invalid contents");
+    return false;
+}
+
+/* Replaces OpenSSL's default, which would ask on the terminal. */
+static int give_passphrase(char *to, int size, ATTR_UNUSED int is_writing, void *passphrase) {
+    size_t len = passphrase ? strlen(passphrase) : 0;
+    if (len == 0 || len > (size_t)size)
+        return -1;
+    memcpy(to, passphrase, len);
+    return (int)len;
+}
+
+static bool load_identity(SSL_CTX *ctx, const struct identity *id, struct buf *error_out) {
+    if (!is_set(id->cert_file) || !is_set(id->key_file)) {
+        buf_printf(error_out, "%s is not set", is_set(id->cert_file) ? id->key_name : id->cert_name);
+        return false;
+    }
+    SSL_CTX_set_default_passwd_cb(ctx, give_passphrase);
+    if (SSL_CTX_use_certificate_chain_file(ctx, id->cert_file) != 1)
+        return refuse(id->cert_name, id->cert_file, error_out);
+    BIO *file = BIO_new_file(id->key_file, "r");
+    if (!file)
+        return refuse(id->key_name, id->key_file, error_out);
+    EVP_PKEY *key = PEM_read_bio_PrivateKey(file, NULL, give_passphrase, id->passphrase);
+    bool is_loaded = key && SSL_CTX_use_PrivateKey(ctx, key) == 1 && SSL_CTX_check_private_key(ctx) == 1;
+    if (!key)
+        buf_printf(error_out, "cannot use %s '%s': it has no PEM private key, or %s-pass is wrong",
+                   id->key_name, id->key_file, id->key_name);
+    else if (!is_loaded)
+        buf_printf(error_out, "cannot use %s '%s': it is not the key of the certificate '%s'", id->key_name,
+                   id->key_file, id->cert_file);
+    EVP_PKEY_free(key);
+    BIO_free(file);
+    return is_loaded;
+}
+
+static bool load_authorities(SSL_CTX *ctx, const struct config *config, struct buf *error_out) {
+    const char *file = config->tls_ca_cert_file, *dir = config->tls_ca_cert_dir;
+    if (!is_set(file) && !is_set(dir) &&
+        (config->tls_auth_clients != TLS_AUTH_CLIENTS_NO || config->tls_cluster || config->tls_replication)) {
+        BUF_PUT_LIT(
+            error_out,
+            "tls-auth-clients, tls-replication and tls-cluster need tls-ca-cert-file or tls-ca-cert-dir");
+        return false;
+    }
+    if (is_set(file) && SSL_CTX_load_verify_file(ctx, file) != 1)
+        return refuse("tls-ca-cert-file", file, error_out);
+    if (is_set(dir) && access(dir, X_OK) != 0) { /* OpenSSL opens it only during a handshake */
+        buf_printf(error_out, "cannot use tls-ca-cert-dir '%s': %s", dir, strerror(errno));
+        return false;
+    }
+    return !is_set(dir) || SSL_CTX_load_verify_dir(ctx, dir) == 1 ||
+           refuse("tls-ca-cert-dir", dir, error_out);
+}
+
+static bool load_dh_params(SSL_CTX *ctx, const char *path, struct buf *error_out) {
+    if (!is_set(path))
+        return SSL_CTX_set_dh_auto(ctx, 1) == 1;
+    BIO *file = BIO_new_file(path, "r");
+    EVP_PKEY *params = file ? PEM_read_bio_Parameters(file, NULL) : NULL;
+    BIO_free(file);
+    if (params && EVP_PKEY_is_a(params, "DH") && SSL_CTX_set0_tmp_dh_pkey(ctx, params) == 1)
+        return true;
+    EVP_PKEY_free(params);
+    return refuse("tls-dh-params-file", path, error_out);
+}
+
+static bool set_protocols(SSL_CTX *ctx, const char *list, struct buf *error_out) {
+    static const struct {
+        const char *name;
+        uint64_t option;
+    } versions[] = {{"tlsv1", SSL_OP_NO_TLSv1},
+                    {"tlsv1.1", SSL_OP_NO_TLSv1_1},
+                    {"tlsv1.2", SSL_OP_NO_TLSv1_2},
+                    {"tlsv1.3", SSL_OP_NO_TLSv1_3}};
+    uint64_t disabled = SSL_OP_NO_SSL_MASK;
+    const char *at = is_set(list) ? list : "TLSv1.2 TLSv1.3";
+    do {
+        struct bytes word = bytes_of(at, strcspn(at, " "));
+        size_t i = 0;
+        while (i < COUNT_OF(versions) && !bytes_is_word(word, versions[i].name))
+            i++;
+        if (i == COUNT_OF(versions)) {
+            buf_printf(error_out, "cannot use tls-protocols '%s': choose from TLSv1 TLSv1.1 TLSv1.2 TLSv1.3",
+                       list);
+            return false;
+        }
+        disabled &= ~versions[i].option;
+        at += word.len + strspn(at + word.len, " ");
+    } while (*at);
+    SSL_CTX_set_options(ctx, disabled);
+    return true;
+}
+
+static bool set_ciphers(SSL_CTX *ctx, const struct config *config, struct buf *error_out) {
+    if (config->tls_prefer_server_ciphers)
+        SSL_CTX_set_options(ctx, SSL_OP_CIPHER_SERVER_PREFERENCE);
+    if (is_set(config->tls_ciphers) && SSL_CTX_set_cipher_list(ctx, config->tls_ciphers) != 1)
+        return refuse("tls-ciphers", config->tls_ciphers, error_out);
+    if (is_set(config->tls_ciphersuites) && SSL_CTX_set_ciphersuites(ctx, config->tls_ciphersuites) != 1)
+        return refuse("tls-ciphersuites", config->tls_ciphersuites, error_out);
+    return true;
+}
+
+static void set_session_caching(SSL_CTX *ctx, const struct config *config) {
+    bool is_on = config->tls_session_caching;
+    SSL_CTX_set_session_cache_mode(ctx, is_on ? SSL_SESS_CACHE_SERVER : SSL_SESS_CACHE_OFF);
+    SSL_CTX_sess_set_cache_size(ctx, config->tls_session_cache_size);
+    SSL_CTX_set_timeout(ctx, config->tls_session_cache_timeout);
+    SSL_CTX_set_num_tickets(ctx, is_on); /* for each ticket, OpenSSL parses the client's certificate again */
+    if (!is_on)
+        SSL_CTX_set_options(ctx, SSL_OP_NO_TICKET);
+}
+
+/* Writes a context that the caller must free, also after a failure. */
+static bool load_context(const struct config *config, const struct identity *id, SSL_CTX **ctx_out,
+                         struct buf *error_out) {
+    SSL_CTX *ctx = *ctx_out = SSL_CTX_new(TLS_method());
+    if (!ctx)
+        return refuse("OpenSSL", OpenSSL_version(OPENSSL_VERSION_STRING), error_out);
+    SSL_CTX_set_options(ctx, SSL_OP_NO_COMPRESSION | SSL_OP_NO_RENEGOTIATION);
+    SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS);
+    set_session_caching(ctx, config);
+    if (!set_protocols(ctx, config->tls_protocols, error_out) || !set_ciphers(ctx, config, error_out) ||
+        !load_identity(ctx, id, error_out) || !load_authorities(ctx, config, error_out))
+        return false;
+    /* Completes the chain from the CA certificates now; otherwise OpenSSL would do it in every handshake. */
+    STACK_OF(X509) *chain = NULL;
+    if (SSL_CTX_get0_chain_certs(ctx, &chain) == 1 && !chain)
+        (void)SSL_CTX_build_cert_chain(ctx, SSL_BUILD_CHAIN_FLAG_IGNORE_ERROR | SSL_BUILD_CHAIN_FLAG_NO_ROOT);
+    ERR_clear_error();
+    return load_dh_params(ctx, config->tls_dh_params_file, error_out);
+}
+
+static bool load_settings(const struct config *config, struct tls_settings *settings, struct buf *error_out) {
+    static const int verify_modes[] = {
+        [TLS_AUTH_CLIENTS_NO] = SSL_VERIFY_NONE,
+        [TLS_AUTH_CLIENTS_YES] = SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
+        [TLS_AUTH_CLIENTS_OPTIONAL] = SSL_VERIFY_PEER,
+    };
+    const struct identity server = {"tls-cert-file", config->tls_cert_file, "tls-key-file",
+                                    config->tls_key_file, config->tls_key_file_pass};
+    const struct identity client = {"tls-client-cert-file", config->tls_client_cert_file,
+                                    "tls-client-key-file", config->tls_client_key_file,
+                                    config->tls_client_key_file_pass};
+    settings->client_verify_mode = verify_modes[config->tls_auth_clients];
+    settings->steps_max = (unsigned)config->max_new_tls_connections_per_cycle;
+    return load_context(config, &server, &settings->accept, error_out) &&
+           (!is_set(client.cert_file) || load_context(config, &client, &settings->connect, error_out));
+}
+
+static void clear_settings(struct tls_settings *settings) {
+    SSL_CTX_free(settings->accept);
+    SSL_CTX_free(settings->connect);
+    *settings = (struct tls_settings){0};
+}
+
+/* ---- the context ---- */
+
+struct tls_context *tls_context_new(const struct logger *logger) {
+    struct tls_context *context = mem_zalloc(sizeof *context);
+    context->logger = logger;
+    pthread_mutex_init(&context->mutex, NULL);
+    return context;
+}
+
+void tls_context_free(struct tls_context *context) {
+    clear_settings(&context->prepared);
+    clear_settings(&context->current);
+    pthread_mutex_destroy(&context->mutex);
+    mem_free(context);
+}
+
+bool tls_context_prepare(struct tls_context *context, const struct config *config, struct buf *error_out) {
+    if (context->prepared.accept || !(config->tls_port || config->tls_replication || config->tls_cluster))
+        return true;
+    bool is_loaded = load_settings(config, &context->prepared, error_out);
+    ERR_clear_error();
+    if (!is_loaded)
+        clear_settings(&context->prepared);
+    return is_loaded;
+}
+
+void tls_context_finish(struct tls_context *context, bool is_accepted) {
+    if (is_accepted && context->prepared.accept) {
+        pthread_mutex_lock(&context->mutex);
+        struct tls_settings replaced = context->current;
+        context->current = context->prepared;
+        pthread_mutex_unlock(&context->mutex);
+        context->prepared = replaced;
+    }
+    clear_settings(&context->prepared);
+}
+
+void tls_context_secure(struct tls_context *context, struct io *io, struct io_stream *stream,
+                        enum tls_role role) {
+    pthread_mutex_lock(&context->mutex);
+    struct tls_settings settings = context->current; /* I1 */
+    SSL_CTX *ctx = role == TLS_ROLE_CONNECT && settings.connect ? settings.connect : settings.accept;
+    if (ctx)
+        SSL_CTX_up_ref(ctx);
+    pthread_mutex_unlock(&context->mutex);
+    SSL *ssl = SSL_new(ctx);
+    SSL_CTX_free(ctx);
+    if (ssl) {
+        int required = SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT;
+        SSL_set_verify(ssl, role == TLS_ROLE_ACCEPT_CLIENT ? settings.client_verify_mode : required, NULL);
+        SSL_set_session_id_context(ssl, &(unsigned char){(unsigned char)role}, 1); /* I2 */
+        (role == TLS_ROLE_CONNECT ? SSL_set_connect_state : SSL_set_accept_state)(ssl);
+    }
+    io_stream_secure(io, stream, ssl, settings.steps_max);
+}
+
+void tls_context_report(struct tls_context *context, const struct io_stream *stream, const char *peer) {
+    const char *error = io_stream_tls_error(stream);
+    if (!error)
+        return;
+    int64_t now_ms = io_now_ns(stream->backend) / 1000000;
+    pthread_mutex_lock(&context->mutex);
+    bool is_warning = context->warned_ms == 0 || now_ms - context->warned_ms >= WARNING_PAUSE_MS;
+    if (is_warning)
+        context->warned_ms = now_ms;
+    pthread_mutex_unlock(&context->mutex);
+    logger_log(context->logger, is_warning ? LOGLEVEL_WARNING : LOGLEVEL_VERBOSE,
+               "TLS connection with %s failed: %s", peer, error);
+}

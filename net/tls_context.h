@@ -1,0 +1,39 @@
+/* tls_context.h: a server's certificates and TLS settings, which all its threads share.
+ *
+ * They are replaced in two steps, so that a CONFIG SET that fails changes nothing. Existing connections keep the
+ * settings that they started with. One thread at a time may prepare; the other functions are for any thread. */
+#pragma once
+
+#include "core/base/buf.h"
+#include "core/config/config.h"
+#include "core/io/io.h"
+
+struct logger;
+struct tls_context;
+
+enum tls_role {
+    TLS_ROLE_ACCEPT_CLIENT, /* tls-auth-clients decides whether the peer needs a certificate */
+    TLS_ROLE_ACCEPT_NODE,   /* the cluster bus: the peer always needs one */
+    TLS_ROLE_CONNECT,       /* the peer's certificate must be trusted; as in Redis, its name is not checked */
+};
+
+/* Gives a context without certificates. Borrows the logger for its lifetime. */
+struct tls_context *tls_context_new(const struct logger *logger);
+void tls_context_free(struct tls_context *context);
+
+/* Reads the files, unless `config` does not use TLS or settings are already prepared. On failure appends a reason that
+ * names the directive and the file. */
+bool tls_context_prepare(struct tls_context *context, const struct config *config,
+                         struct buf *error_out) ATTR_MUST_USE;
+
+/* Makes new connections use the prepared settings, if there are any, or drops them. Replacing the settings invalidates
+ * the sessions that clients could resume. */
+void tls_context_finish(struct tls_context *context, bool is_accepted);
+
+/* Starts TLS on a stream that was just started (io_stream_secure). On the stream's thread. */
+void tls_context_secure(struct tls_context *context, struct io *io, struct io_stream *stream,
+                        enum tls_role role);
+
+/* Logs why TLS failed, if it ended the stream. Call from on_end. One failure in ten seconds is a warning; the others
+ * are logged as verbose. */
+void tls_context_report(struct tls_context *context, const struct io_stream *stream, const char *peer);
