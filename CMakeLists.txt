@@ -6,6 +6,7 @@ project(basalt VERSION 0.1.0 LANGUAGES C DESCRIPTION "A Redis-compatible in-memo
 option(BASALT_WERROR "Treat compiler warnings as errors" OFF)
 option(BASALT_TESTS "Build the unit, stress and simulation tests" ON)
 option(BASALT_BENCH "Build the benchmark programs" ON)
+option(BASALT_MODEL "Instrument the layers for basalt-model, the only program that then links: bench/model" OFF)
 option(BASALT_FUZZ "Build the libFuzzer targets instead of the other tests (needs clang)" OFF)
 set(BASALT_INJECTED_BUG 0 CACHE STRING "A deliberate bug for checking the checkers: shards/runtime/injected_bugs.h")
 option(BASALT_HOSTILE "Verify a value whenever it was changed" OFF)

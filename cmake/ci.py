@@ -258,6 +258,8 @@ def stage_soak(_tier, tally):
            env={**env, "BASALT_LONG": "10", "BASALT_KILLS": "200", "BASALT_CUTS": "25"}, timeout=SOAK_SECONDS_MAX)
     for way in range(1, 6):  # the other shard counts and backends
         pytest(tally, "test/crash/test_failpoints.py", env={**env, "BASALT_FAILPOINT_VARIANT": str(way)})
+    build("model", target="basalt-model")
+    call(PYTHON, "bench/model/model.py", "table", "--shards", "4")
     call(PYTHON, "test/history/long_run.py", "--minutes", "20", env=env)
     tally.add(1, 0)
 

@@ -1,0 +1,166 @@
+/* clients.c: each client draws keys from one group: all keys, or those of one shard. */
+#include "bench/model/clients.h"
+
+#include "bench/load/reply.h"
+#include "bench/load/template.h"
+#include "bench/model/costs.h"
+#include "bench/model/kernel.h"
+#include "bench/model/machine.h"
+#include "shards/runtime/server.h"
+#include "shards/slots/shard_ports.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+enum { KEY_BYTES = 16, FILL_PIPELINE = 32 };
+
+enum phase { PHASE_FILL, PHASE_WARM_UP, PHASE_MEASURE };
+
+struct key_group {
+    struct buf numbers; /* of uint32_t */
+    size_t count;
+    size_t filled;
+};
+
+struct client {
+    struct peer peer;
+    struct key_group *keys;
+    struct reply_state reply;
+    uint64_t awaited; /* replies */
+    bool is_filling;
+};
+
+static struct {
+    const struct settings *settings;
+    void (*on_mark)(const struct clients_progress *progress);
+    struct rng rng;
+    struct key_format format;
+    struct template fill, workload;
+    struct key_group groups[MACHINE_CORES_MAX];
+    enum phase phase;
+    uint64_t filled;
+    uint64_t replies; /* to the workload, in this phase */
+
+    struct peer replica;
+    struct buf snapshot; /* what the replica has received, until the stream starts */
+    bool is_replica_online;
+    struct reply_state stream;
+    struct reply_counts replicated;
+} run;
+
+static uint64_t next_key(void *owner) {
+    struct client *client = owner;
+    size_t index = client->is_filling ? client->keys->filled++ : rng_below(&run.rng, client->keys->count);
+    return ((const uint32_t *)(const void *)client->keys->numbers.ptr)[index];
+}
+
+static void send_request(struct client *client, int64_t now) {
+    struct template_source source = {next_key, client, &run.rng};
+    struct buf *request = &client->peer.request;
+    uint64_t unfilled = client->keys->count - client->keys->filled;
+    client->is_filling = unfilled != 0;
+    const struct template *template = client->is_filling ? &run.fill : &run.workload;
+    uint64_t count = unfilled == 0              ? run.settings->pipeline
+                     : unfilled < FILL_PIPELINE ? unfilled
+                                                : FILL_PIPELINE;
+    for (uint64_t i = 0; i < count; i++)
+        request->len += template_render(template, buf_room(request, template->bytes_max), &source);
+    client->awaited = count * template->reply_count;
+    kernel_deliver(&client->peer,
+                   now + DELAY_ROUND_TRIP * 9 / 10 + (int64_t)rng_below(&run.rng, DELAY_ROUND_TRIP / 5));
+}
+
+static void advance_phase(int64_t now) {
+    const struct settings *s = run.settings;
+    struct clients_progress progress = {now, run.replies / run.workload.reply_count, run.replicated.replies};
+    const bool is_done[] = {
+        [PHASE_FILL] = run.filled == s->keys && (run.is_replica_online || !s->has_replica),
+        [PHASE_WARM_UP] = progress.operations >= s->operations / 2,
+        [PHASE_MEASURE] = progress.operations >= s->operations,
+    };
+    if (!is_done[run.phase])
+        return;
+    if (run.phase != PHASE_FILL)
+        run.on_mark(&progress);
+    if (run.phase == PHASE_MEASURE)
+        machine_stop();
+    machine.is_tracing = true;
+    run.replies = 0;
+    run.phase++;
+}
+
+static void on_replies(struct peer *peer, struct bytes data, int64_t now) {
+    struct client *client = CONTAINER_OF(peer, struct client, peer);
+    struct reply_counts counts = {0};
+    reply_feed(&client->reply, data.ptr, data.len, &counts);
+    if (counts.errors != 0) {
+        fprintf(stderr, "basalt-model: error reply: %.*s\n", (int)counts.first_error_len, counts.first_error);
+        exit(1);
+    }
+    must(counts.replies <= client->awaited);
+    client->awaited -= counts.replies;
+    *(client->is_filling ? &run.filled : &run.replies) += counts.replies;
+    advance_phase(now);
+    if (client->awaited == 0)
+        send_request(client, now);
+}
+
+/* Skips "+FULLRESYNC ...\r\n$LENGTH\r\n" and the snapshot, then counts commands. */
+static void on_replica_data(struct peer *peer, struct bytes data, int64_t now) {
+    (void)peer, (void)now;
+    if (!run.is_replica_online) {
+        buf_put_bytes(&run.snapshot, data);
+        const char *end = run.snapshot.ptr + run.snapshot.len;
+        const char *header = memchr(run.snapshot.ptr, '$', run.snapshot.len);
+        const char *newline = header ? memchr(header, '\n', (size_t)(end - header)) : NULL;
+        size_t skipped = newline ? 1 + strtoul(header + 1, NULL, 10) : 0;
+        if (newline == NULL || (size_t)(end - newline) < skipped)
+            return;
+        run.is_replica_online = true;
+        data = bytes_of(newline + skipped, (size_t)(end - newline) - skipped);
+    }
+    reply_feed(&run.stream, data.ptr, data.len, &run.replicated);
+}
+
+static void make_key_groups(const struct server *server, bool is_by_shard) {
+    char key[KEY_BYTES];
+    for (uint32_t number = 0; number < run.settings->keys; number++) {
+        key_format_write(&run.format, key, number);
+        struct key_group *group =
+            &run.groups[is_by_shard ? shard_of_key(server, bytes_of(key, sizeof key)) : 0];
+        buf_put(&group->numbers, &number, sizeof number);
+        group->count++;
+    }
+}
+
+void clients_start(const struct settings *s, const struct server *server,
+                   void (*on_mark)(const struct clients_progress *progress)) {
+    struct options load = {.key_prefix = "key:",
+                           .key_bytes = KEY_BYTES,
+                           .keys = s->keys,
+                           .data_bytes_min = s->value_bytes,
+                           .data_bytes_max = s->value_bytes};
+    bool is_by_shard = s->has_shard_ports || s->has_affinity;
+    run.settings = s;
+    run.on_mark = on_mark;
+    rng_init(&run.rng, s->seed);
+    key_format_init(&run.format, &load);
+    template_init(&run.fill, "SET __key__ __data__", &load, &run.format);
+    template_init(&run.workload, s->command, &load, &run.format);
+    make_key_groups(server, is_by_shard);
+    for (uint64_t i = 0; i < s->shards * s->connections; i++) {
+        struct client *client = mem_zalloc(sizeof *client);
+        unsigned shard = (unsigned)(i / s->connections);
+        client->peer.on_data = on_replies;
+        client->keys = &run.groups[is_by_shard ? shard : 0];
+        kernel_connect(&client->peer,
+                       s->has_shard_ports ? shard_ports_port(server->config, shard) : server->config->port);
+        send_request(client, 0);
+    }
+    if (!s->has_replica)
+        return;
+    run.replica.on_data = on_replica_data;
+    kernel_connect(&run.replica, server->config->port);
+    buf_printf(&run.replica.request, "PSYNC ? -1\r\n");
+    kernel_deliver(&run.replica, 0);
+}

@@ -1,0 +1,20 @@
+/* clients.h: closed-loop clients, which take no time on the modelled cores, and the phases of a run.
+ *
+ * The clients write every key once, with tracing off. They then send the workload: half of `operations` to warm up,
+ * and `operations` to measure. An error reply ends the program. */
+#pragma once
+
+#include "bench/model/settings.h"
+
+struct server;
+
+struct clients_progress {
+    int64_t now; /* picoseconds */
+    uint64_t operations;
+    uint64_t replicated; /* commands that the replica has received */
+};
+
+/* Connects the clients. `on_mark` is called at the start and at the end of the measurement, with the machine
+ * suspended; the machine then stops. Borrows its arguments for the rest of the program. */
+void clients_start(const struct settings *settings, const struct server *server,
+                   void (*on_mark)(const struct clients_progress *progress));

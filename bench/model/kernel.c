@@ -1,0 +1,302 @@
+/* kernel.c: an io backend that works like io_uring: a poll submits the queued sends, sleeps if nothing has arrived, and
+ * then receives. A poll with nothing to do makes no system call. A descriptor is an index into `peers` or a port. */
+#include "bench/model/kernel.h"
+
+#include "bench/model/cache.h"
+#include "bench/model/costs.h"
+#include "core/base/mem.h"
+#include "core/io/io_fs_ops.h"
+#include "core/io/io_reaped.h"
+#include "core/io/io_sim.h"
+#include "net/listener.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#define NEVER INT64_MAX
+
+enum {
+    PEER_FD_BASE = 1 << 24,
+    LISTENER_FD_BASE = 1 << 23,
+    PEERS_MAX = 1 << 16,
+    ARENA_BYTES = 8 << 20,
+    START_NS = 1000000000,
+};
+
+static const int64_t WALL_START_MS = 1700000000000;
+
+struct kernel_io {
+    struct io base;
+    struct core *core;
+    struct io_reaped reaped;
+    struct link streams;
+    struct buf sends;     /* of struct io_stream *, in the order of submission */
+    struct link file_ops; /* they complete together, at files_done */
+    int64_t files_done;
+    int64_t next_arrival; /* no stream has data before this time */
+    bool is_woken;
+};
+
+static struct {
+    struct peer *peers[PEERS_MAX];
+    unsigned peer_count;
+    unsigned io_count;
+    uint64_t send_count;
+    const struct io_fs_ops *disk;
+    struct io_fs_ops charged_disk;
+    struct io_fs *fs;
+} kernel;
+
+static struct kernel_io *kernel_of(const struct io *io) {
+    return CONTAINER_OF(io, struct kernel_io, base);
+}
+
+static struct peer *peer_of(const struct io_stream *stream) {
+    return kernel.peers[stream->fd - PEER_FD_BASE];
+}
+
+static int64_t earlier(int64_t a, int64_t b) {
+    return a < b ? a : b;
+}
+
+/* ---- the client's side ---- */
+
+void kernel_connect(struct peer *peer, int port) {
+    must(kernel.peer_count < PEERS_MAX);
+    peer->port = port;
+    peer->arrives = NEVER;
+    kernel.peers[kernel.peer_count++] = peer;
+}
+
+void kernel_deliver(struct peer *peer, int64_t arrives) {
+    peer->arrives = arrives;
+    if (peer->stream == NULL)
+        return;
+    struct kernel_io *k = kernel_of(peer->stream->backend);
+    k->next_arrival = earlier(k->next_arrival, arrives);
+    machine_wake(k->core, arrives);
+}
+
+uint64_t kernel_send_count(void) {
+    return kernel.send_count;
+}
+
+/* ---- polling ---- */
+
+static void submit_sends(struct kernel_io *k) {
+    for (size_t at = 0; at < k->sends.len; at += sizeof(struct io_stream *)) {
+        struct io_stream *stream;
+        memcpy(&stream, k->sends.ptr + at, sizeof stream);
+        if (machine.traced)
+            cache_range(k->core, CACHE_READ, stream->sending.ptr, stream->sending.len,
+                        __builtin_return_address(0));
+        machine_spend(k->core, SPENT_KERNEL, COST_SEND + COST_SEND_BYTE * (int64_t)stream->sending.len);
+        machine_sync(k->core, 0);
+        kernel.send_count++;
+        struct suspension suspension = machine_suspend();
+        peer_of(stream)->on_data(peer_of(stream), stream->sending, k->core->now);
+        machine_resume(suspension);
+    }
+    k->sends.len = 0;
+}
+
+static void receive(struct kernel_io *k, struct io_stream *stream) {
+    struct peer *peer = peer_of(stream);
+    size_t len;
+    char *to = io_reaped__free_space(&k->reaped, &len);
+    if (len == 0)
+        return;
+    to = io_reaped__follow_plan(stream, to, &len);
+    len = len < peer->request.len ? len : peer->request.len;
+    memcpy(to, peer->request.ptr, len);
+    buf_consume(&peer->request, len);
+    if (peer->request.len == 0)
+        peer->arrives = NEVER;
+    io_reaped__data(&k->reaped, stream, len);
+    machine_spend(k->core, SPENT_KERNEL, COST_RECEIVE + COST_RECEIVE_BYTE * (int64_t)len);
+}
+
+static void reap(struct kernel_io *k) {
+    int64_t now = k->core->now;
+    struct suspension suspension = machine_suspend();
+    for (struct link *node; k->files_done <= now && (node = link_pop_front(&k->file_ops)) != NULL;)
+        io_reaped__file(&k->reaped, CONTAINER_OF(node, struct io_file_op, link));
+    if (link_is_empty(&k->file_ops))
+        k->files_done = NEVER;
+    k->next_arrival = NEVER;
+    for (struct link *node = k->streams.next; node != &k->streams; node = node->next) {
+        struct io_stream *stream = CONTAINER_OF(node, struct io_stream, link);
+        if (stream->flags & IO_STREAM_PAUSED)
+            continue;
+        if (peer_of(stream)->arrives <= now)
+            receive(k, stream);
+        k->next_arrival = earlier(k->next_arrival, peer_of(stream)->arrives);
+    }
+    machine_resume(suspension);
+}
+
+static int64_t next_event(const struct kernel_io *k) {
+    return k->is_woken || io_reaped__waiting(&k->reaped) ? 0 : earlier(k->next_arrival, k->files_done);
+}
+
+static void update_clock(struct kernel_io *k, int64_t now) {
+    k->base.now_ns = START_NS + now / NS;
+    k->base.wall_ms = WALL_START_MS + now / (1000 * US);
+}
+
+static unsigned kernel_poll(struct io *io, int64_t timeout_ns) {
+    struct kernel_io *k = kernel_of(io);
+    struct core *core = k->core;
+    io->iteration++;
+    machine_spend(core, SPENT_WORK, 2 * COST_CLOCK);
+    machine_sync(core, machine.transfer);
+    if (timeout_ns != 0 || k->sends.len != 0 || next_event(k) <= core->now) {
+        io->syscalls++;
+        machine_spend(core, SPENT_KERNEL, COST_ENTER);
+        submit_sends(k);
+        machine_sync(core, 0);
+        if (timeout_ns != 0 && next_event(k) > core->now) {
+            machine_sleep(core, earlier(next_event(k), timeout_ns < 0 ? NEVER : core->now + timeout_ns * NS));
+            machine_spend(core, SPENT_KERNEL, COST_WOKEN);
+            machine_sync(core, 0);
+        }
+        k->is_woken = false;
+        reap(k);
+    }
+    update_clock(k, core->now);
+    return io_reaped__waiting(&k->reaped);
+}
+
+static void kernel_dispatch(struct io *io) {
+    io_reaped__dispatch(&kernel_of(io)->reaped);
+}
+
+static void kernel_wake(struct io *io) {
+    struct kernel_io *k = kernel_of(io);
+    struct core *waker = machine.running;
+    if (waker)
+        machine_sync(waker, 0);
+    bool is_first = k->core->is_asleep && !k->is_woken;
+    k->is_woken = true;
+    if (!waker)
+        return;
+    machine_spend(waker, SPENT_KERNEL, is_first ? COST_WAKE : COST_WAKE_AWAKE);
+    machine_wake(k->core, waker->now);
+}
+
+static int64_t kernel_fresh_ns(const struct io *io) {
+    if (!machine.running)
+        return io->now_ns;
+    machine_spend(machine.running, SPENT_WORK, 2 * COST_CLOCK);
+    machine_sync(machine.running, 0); /* a later reading on any core is not smaller */
+    return START_NS + machine.running->now / NS;
+}
+
+/* ---- listeners and streams ---- */
+
+enum err __wrap_listener_open_tcp(struct listener *listener, const char *address, int port, int backlog,
+                                  char *why, size_t why_size) {
+    (void)address, (void)backlog, (void)why, (void)why_size;
+    *listener = (struct listener){.io.fd = LISTENER_FD_BASE + port};
+    return ERR_OK;
+}
+
+static enum err kernel_listener_start(struct io *io, struct io_listener *listener) {
+    for (unsigned i = 0; i < kernel.peer_count; i++) {
+        struct peer *peer = kernel.peers[i];
+        if (peer->is_accepted || LISTENER_FD_BASE + peer->port != listener->fd)
+            continue;
+        peer->is_accepted = true;
+        io_reaped__accepted(&kernel_of(io)->reaped, listener, PEER_FD_BASE + (int)i);
+    }
+    return ERR_OK;
+}
+
+static void kernel_stream_resume(struct io *io, struct io_stream *stream) {
+    kernel_of(io)->next_arrival = earlier(kernel_of(io)->next_arrival, peer_of(stream)->arrives);
+}
+
+static enum err kernel_stream_start(struct io *io, struct io_stream *stream) {
+    peer_of(stream)->stream = stream;
+    link_push_back(&kernel_of(io)->streams, &stream->link);
+    kernel_stream_resume(io, stream);
+    return ERR_OK;
+}
+
+static void kernel_stream_pause(struct io *io, struct io_stream *stream) {
+    (void)io, (void)stream; /* reap looks at the flag */
+}
+
+static void kernel_stream_send(struct io *io, struct io_stream *stream) {
+    struct suspension suspension = machine_suspend();
+    buf_put(&kernel_of(io)->sends, &stream, sizeof stream);
+    machine_resume(suspension);
+}
+
+static void kernel_stream_close(struct io *io, struct io_stream *stream) {
+    (void)io, (void)stream;
+    fputs("basalt-model: the server closed a connection; add `-- --loglevel verbose` to see why\n", stderr);
+    exit(1);
+}
+
+/* ---- files ---- */
+
+static enum err charged_write(struct io_fs *fs, int fd, struct bytes data, uint64_t offset) {
+    struct suspension suspension = machine_suspend();
+    enum err e = kernel.disk->write(fs, fd, data, offset);
+    machine_resume(suspension);
+    if (machine.running && data.len > sizeof(uint64_t)) /* a word is a store to a mapped file (io_map.h) */
+        machine_spend(machine.running, SPENT_KERNEL, COST_WRITE + COST_WRITE_BYTE * (int64_t)data.len);
+    return e;
+}
+
+static void kernel_file_submit(struct io *io, struct io_file_op *op) {
+    struct kernel_io *k = kernel_of(io);
+    struct suspension suspension = machine_suspend();
+    if (op->kind != IO_FILE_FSYNC) {
+        op->result = kernel.disk->write(kernel.fs, op->fd, op->data, op->offset);
+        op->done_bytes = op->data.len;
+    }
+    machine_resume(suspension);
+    machine_spend(k->core, SPENT_KERNEL, COST_WAKE);
+    link_push_back(&k->file_ops, &op->link);
+    k->files_done = k->core->now + DELAY_FILE_OP;
+}
+
+void kernel_init(struct io_sim *sim) {
+    kernel.fs = io_sim_fs(sim, 0);
+    kernel.disk = kernel.fs->ops;
+    kernel.charged_disk = *kernel.disk;
+    kernel.charged_disk.write = charged_write;
+    kernel.fs->ops = &kernel.charged_disk;
+}
+
+/* The server never stops in a run, so nothing is closed. */
+static const struct io_ops kernel_ops = {
+    .name = "sim",
+    .poll = kernel_poll,
+    .dispatch = kernel_dispatch,
+    .wake = kernel_wake,
+    .fresh_ns = kernel_fresh_ns,
+    .listener_start = kernel_listener_start,
+    .stream_start = kernel_stream_start,
+    .stream_pause = kernel_stream_pause,
+    .stream_resume = kernel_stream_resume,
+    .stream_send = kernel_stream_send,
+    .stream_close = kernel_stream_close,
+    .file_submit = kernel_file_submit,
+};
+
+enum err __wrap_io_sim__open(const struct io_options *options, struct io **io_out) {
+    (void)options;
+    struct kernel_io *k = mem_zalloc_aligned(sizeof *k, CACHE_LINE_BYTES);
+    io__init(&k->base, &kernel_ops);
+    k->core = &machine.cores[kernel.io_count++];
+    k->next_arrival = k->files_done = NEVER;
+    link_init_head(&k->streams);
+    link_init_head(&k->file_ops);
+    io_reaped__init(&k->reaped, ARENA_BYTES);
+    update_clock(k, 0);
+    *io_out = &k->base;
+    return ERR_OK;
+}

@@ -1,0 +1,175 @@
+/* main.c: basalt-model runs the real shards on modelled cores and reports their throughput (README.md). */
+#include "bench/model/cache.h"
+#include "bench/model/clients.h"
+#include "bench/model/costs.h"
+#include "bench/model/kernel.h"
+#include "bench/model/profile.h"
+#include "core/base/heap.h"
+#include "core/io/io_sim.h"
+#include "shards/clients/listeners.h"
+#include "shards/recovery/recovery.h"
+#include "shards/runtime/server.h"
+#include "shards/server/event_loop.h"
+#include "shards/server/server_hooks.h"
+#include "shards/server/server_lifecycle.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+/* Estimates for sizing a full cache. */
+enum { KEY_OVERHEAD_BYTES = 34, CONNECTION_BYTES = 8 << 10, SHARD_BYTES = 128 << 10 };
+
+/* Sums over all cores. */
+struct totals {
+    struct clients_progress progress;
+    int64_t spent[SPENT_COUNT];
+    uint64_t transfers, sends, messages, visits, wakes, evicted;
+};
+
+static struct server *server;
+static struct totals marks[2];
+static unsigned mark_count;
+
+ATTR_NORETURN static void fail(struct bytes why) {
+    fprintf(stderr, "basalt-model: %.*s\n", (int)why.len, why.ptr);
+    exit(1);
+}
+
+/* ---- the server ---- */
+
+/* Applies a server command line without its program name. */
+static void apply_args(struct config *config, int argc, char **argv) {
+    struct buf error = {0};
+    if (argc > 1 && config_load_args(config, argc, argv, stdin, &error) != CONFIG_ARGS_RUN)
+        fail(buf_bytes(&error));
+}
+
+static void configure(struct config *config, const struct settings *s) {
+    uint64_t cache_bytes = s->keys / 2 * (s->value_bytes + KEY_OVERHEAD_BYTES) +
+                           s->shards * (SHARD_BYTES + s->connections * CONNECTION_BYTES);
+    struct buf line = {0};
+    buf_printf(&line, "-- --shards %u --bind 127.0.0.1 --maxclients 100000 --loglevel warning",
+               (unsigned)s->shards);
+    if (s->has_shard_ports)
+        buf_printf(&line, " --shard-ports yes");
+    if (s->is_cache_full)
+        buf_printf(&line, " --maxmemory-policy allkeys-lru --maxmemory %llu",
+                   (unsigned long long)cache_bytes);
+    if (s->has_aof)
+        buf_printf(&line, " --appendonly yes --appendfsync everysec --auto-aof-rewrite-percentage 0");
+    if (s->has_replica)
+        buf_printf(&line, " --repl-diskless-sync no");
+    if (s->is_unordered)
+        buf_printf(&line, " --pipeline-order relaxed");
+    buf_put_char(&line, '\0');
+    char *argv[32], *rest = line.ptr;
+    int argc = 0;
+    while ((argv[argc] = strsep(&rest, " ")) != NULL)
+        argc++;
+    config_init_defaults(config);
+    apply_args(config, argc, argv);
+    apply_args(config, s->server_argc, s->server_argv);
+}
+
+static void run_shard(void *ctx) {
+    struct shard *shard = ctx;
+    mem_use_heap(shard->engine.heap);
+    for (;;)
+        event_loop_run_once(shard, true);
+}
+
+/* Does what server_run and the shards' threads do before they serve. */
+static void open_server(struct config *config) {
+    char why[256] = "";
+    server = server_new(config, "basalt-model", why, sizeof why);
+    if (server == NULL || !logger_open(&server->logger, config))
+        fail(bytes_cstr(why));
+    server->logger.fd = STDERR_FILENO;
+    server->backend = IO_SIM;
+    server->sim = io_sim_new(&(struct io_sim_options){0});
+    server->ticks_per_us = 1000;
+    kernel_init(server->sim);
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        struct shard *shard = server->shards[i];
+        shard->thread = (pthread_t)(uintptr_t)machine_add(run_shard, shard);
+        shard_set_heap(shard, heap_new());
+        server_set_up_shard(shard);
+        must(event_loop_open(shard, why, sizeof why));
+        shard->is_open = true;
+    }
+    if (config->appendonly) {
+        server->recovery = recovery_new(server);
+        must(recovery_run_single_thread(server->recovery));
+    }
+}
+
+/* ---- the report ---- */
+
+static void on_mark(const struct clients_progress *progress) {
+    struct totals *t = &marks[mark_count++];
+    *t = (struct totals){.progress = *progress, .sends = kernel_send_count()};
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        const struct shard *shard = server->shards[i];
+        for (int on = 0; on < SPENT_COUNT; on++)
+            t->spent[on] += machine.cores[i].spent[on];
+        t->transfers += machine.cores[i].transfers;
+        t->messages += shard->stats.messages;
+        t->visits += shard->stats.visits;
+        t->wakes += shard->stats.wakes;
+        t->evicted += shard->engine.stats.evicted;
+    }
+    if (mark_count == 1)
+        profile_clear();
+}
+
+#define CHANGE(field) ((double)(marks[1].field - marks[0].field))
+
+static void report(const struct settings *s) {
+    double operations = (double)marks[1].progress.operations;
+    double us = CHANGE(progress.now) / (double)US;
+    double percent = 100 / CHANGE(progress.now) / (double)s->shards;
+    double busy = 0;
+    for (int on = 0; on < SPENT_COUNT; on++)
+        busy += CHANGE(spent[on]);
+    const struct {
+        const char *name;
+        double value;
+    } figures[] = {
+        {"million_ops_per_s", operations / us},
+        {"cpu_us_per_op", busy / (double)US / operations},
+        {"work_percent", CHANGE(spent[SPENT_WORK]) * percent},
+        {"transfer_percent", CHANGE(spent[SPENT_TRANSFER]) * percent},
+        {"spin_percent", CHANGE(spent[SPENT_SPIN]) * percent},
+        {"kernel_percent", CHANGE(spent[SPENT_KERNEL]) * percent},
+        {"sleep_percent", busy * percent < 100 ? 100 - busy * percent : 0},
+        {"transfers_per_op", CHANGE(transfers) / operations},
+        {"messages_per_op", CHANGE(messages) / operations},
+        {"sends_per_op", CHANGE(sends) / operations},
+        {"visits_per_op", CHANGE(visits) / operations},
+        {"wakes_per_op", CHANGE(wakes) / operations},
+        {"evictions_per_op", CHANGE(evicted) / operations},
+        {"replicated_per_op", CHANGE(progress.replicated) / operations},
+        {"duration_ms", us / 1000},
+    };
+    printf(s->is_json ? "{\"modelled\": true, \"shards\": %u" : "modelled: shards=%u", (unsigned)s->shards);
+    for (size_t i = 0; i < COUNT_OF(figures); i++)
+        printf(s->is_json ? ", \"%s\": %.4g" : " %s=%.3g", figures[i].name, figures[i].value);
+    puts(s->is_json ? "}" : "");
+    profile_print((unsigned)s->profile, marks[1].progress.operations);
+}
+
+int main(int argc, char **argv) {
+    static struct config config;
+    static struct settings settings;
+    settings_read(&settings, argc, argv);
+    configure(&config, &settings);
+    machine.transfer = (int64_t)settings.transfer_ns * NS;
+    cache_init();
+    open_server(&config);
+    clients_start(&settings, server, on_mark);
+    must(listeners_open(server));
+    machine_run();
+    report(&settings);
+    return 0;
+}

@@ -1,0 +1,101 @@
+#!/usr/bin/python3
+"""Runs basalt-model (README.md). Every figure that it prints for the model is modelled, not timed.
+
+    bench/model/model.py table [--only REGEX] [--shards N ...] [--seeds N] [--write NAME]
+    bench/model/model.py calibrate [--write NAME]
+
+`table` prints the throughput of each workload by shard count, the median over the seeds. `calibrate` compares the
+model's CPU time per operation with that of the real server on one and two cores; it needs the release build."""
+
+import argparse
+import json
+import pathlib
+import re
+import subprocess
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
+
+from lib import host, launch, load, report  # noqa: E402
+
+CURVE = [1, 2, 4, 8, 16, 32, 64, 128, 192]
+POINTS = [1, 16, 64]
+WORKLOADS = {  # SET of random keys; 8 connections per shard, pipeline 16 and 75 ns unless stated
+    "8 connections": ("", CURVE),
+    "8 connections, unordered": ("--unordered", [1, 16, 64, 192]),
+    "8 connections, 50 ns": ("--transfer-ns 50", POINTS),
+    "8 connections, 250 ns": ("--transfer-ns 250", POINTS),
+    "8 connections, no pipeline": ("--pipeline 1 --operations 30000", POINTS),
+    "64 connections": ("--connections 64", POINTS),
+    "64 connections, shard ports": ("--connections 64 --shard-ports", POINTS),
+    "64 connections, full cache": ("--connections 64 --full-cache --keys 1000000", POINTS),
+    "64 connections, AOF everysec": ("--connections 64 --aof", POINTS),
+    "64 connections, a replica": ("--connections 64 --replica", POINTS),
+}
+CALIBRATION_CONNECTIONS = 50
+
+
+def run(program, arguments):
+    argv = [program, "--json", *arguments.split()]
+    done = subprocess.run(argv, stdout=subprocess.PIPE, text=True, check=False)
+    if done.returncode != 0:
+        raise SystemExit(f"{' '.join(argv)} failed")
+    result = json.loads(done.stdout)
+    if "--replica" in arguments:  # a rate that the stream does not keep up with cannot last
+        result["million_ops_per_s"] *= min(1, result["replicated_per_op"])
+    return result
+
+
+def table(options):
+    results = {}
+    for title, (arguments, shard_counts) in WORKLOADS.items():
+        for shards in (options.shards or shard_counts) if re.search(options.only, title) else []:
+            runs = [run(options.model, f"{arguments} --shards {shards} --seed {seed + 1}") for seed in range(options.seeds)]
+            results.setdefault(title, {})[shards] = load.medians(runs)
+            print(f"# {title}, {shards} shards: {[r['million_ops_per_s'] for r in runs]}", file=sys.stderr, flush=True)
+    columns = sorted({shards for row in results.values() for shards in row})
+    rows = [
+        [title] + [report.number(row[shards]["million_ops_per_s"]) if shards in row else "" for shards in columns]
+        for title, row in results.items()
+    ]
+    text = report.table(["Modelled, million SET/s, by shards", *map(str, columns)], rows)
+    arguments = {title: WORKLOADS[title][0] for title in results}
+    return text, {"modelled": True, "seeds": options.seeds, "arguments": arguments, "results": results}
+
+
+def timed_cpu_us(shards, pipeline):
+    """With two shards on a two-core machine, the load generator has to share a core."""
+    settings = {"cpus": [min(shards, int(host.describe()["cores"]) - 1)], "keys": 100000, "data_bytes": 32}
+    with launch.Server("basalt", launch.parse(["basalt"])["basalt"], cpus=list(range(shards)), shards=shards) as server:
+        server.wait_ready()
+        load.fill(server, **settings)
+        settings |= {"commands": [("SET __key__ __data__", 1)], "connections": CALIBRATION_CONNECTIONS, "pipeline": pipeline}
+        return load.medians([load.run(server, seconds=1, warmup=0.2, **settings) for _ in range(3)])["server_cpu_us"]
+
+
+def calibrate(options):
+    rows = []
+    for shards, pipeline in [(1, 16), (1, 1), (2, 16), (2, 1)]:
+        arguments = f"--shards {shards} --connections {CALIBRATION_CONNECTIONS // shards} --pipeline {pipeline}"
+        modelled = run(options.model, f"{arguments} --operations {pipeline * 5000}")["cpu_us_per_op"]
+        timed = timed_cpu_us(shards, pipeline)
+        rows.append([f"{shards} x pipeline {pipeline}", f"{modelled:.3f}", f"{timed:.3f}", f"{modelled / timed:.2f}"])
+    header = ["CPU µs per SET, by shards", "Modelled", "Timed", "Ratio"]
+    return report.table(header, rows), {"header": header, "rows": rows}
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("action", choices=["table", "calibrate"])
+    parser.add_argument("--model", default=str(host.ROOT / "build" / "model" / "basalt-model"), help="the program")
+    parser.add_argument("--only", default="", help="run only the workloads whose title matches")
+    parser.add_argument("--shards", type=int, action="append", help="instead of each workload's own counts")
+    parser.add_argument("--seeds", type=int, default=1)
+    parser.add_argument("--write", metavar="NAME", help="save the results as docs/perf/NAME.json")
+    options = parser.parse_args()
+    text, data = (table if options.action == "table" else calibrate)(options)
+    report.publish(options.write, text, data, {}, options.write is not None)
+
+
+if __name__ == "__main__":
+    main()
