@@ -1,16 +1,20 @@
 #!/usr/bin/python3
-"""Measures a primary and a replica of each server, one CPU each: a full sync, and CPU time per SET.
+"""Measures a primary and a replica of each server, one CPU each: a full sync, CPU time per SET, and the delay of the stream.
 
     bench/replication/replication.py --server 'Redis 8.8=/path/to/redis-server' --server basalt
 
 A full sync lasts from REPLICAOF until a new replica's link is up; the primary is idle. Memory growth is the peak RSS of the
 primary's main process above its RSS before the first sync, so it omits Redis's forked child. The SETs (50 connections,
-pipeline 16) go to a second pair; their generator shares the replica's CPU. Rounds alternate between the servers."""
+pipeline 16) go to a second pair; their generator shares the replica's CPU. The delay from a write's reply to its
+arrival at a replica is the time in which a crash loses it. Rounds alternate between the servers."""
 
 import collections
 import contextlib
 import pathlib
+import random
+import socket
 import statistics
+import struct
 import sys
 import time
 
@@ -19,6 +23,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1]))
 from lib import launch, load, report  # noqa: E402
 
 GROWTH = "Primary's memory growth, %"
+SO_TIMESTAMPNS = 35
 
 
 @contextlib.contextmanager
@@ -78,6 +83,34 @@ def measure_sets(name, program, options, results):
         assert primary.info("stats")["sync_full"] == "1"
 
 
+def receive(sock):
+    """Returns the data and the kernel's time of its arrival, in microseconds."""
+    data, messages, _, _ = sock.recvmsg(65536, 64)
+    seconds, nanoseconds = struct.unpack("qq", messages[0][2]) if messages else (0, 0)
+    return data, seconds * 1e6 + nanoseconds / 1e3
+
+
+def measure_delay(name, program, results):
+    with start(name, program, 0, "--repl-diskless-sync", "no", "--shutdown-timeout", "0") as primary:
+        client, replica = (socket.create_connection(("127.0.0.1", primary.port)) for _ in range(2))
+        with client, replica:
+            for sock in (client, replica):
+                sock.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
+            replica.sendall(b"SYNC\r\n")
+            while b"REDIS" not in receive(replica)[0]:
+                pass
+            for label, pause, burst in ("single writes", 0.003, 1), ("continuous writes", 0, 40):
+                for i in range(300):
+                    for j in range(random.randint(1, burst)):
+                        key = b"<%d:%d:%d>" % (burst, i, j)
+                        client.sendall(b"SET %s v\r\n" % key)
+                        replied = receive(client)[1]
+                    while key not in (piece := receive(replica))[0]:
+                        pass
+                    results[f"Stream after the reply, {label}, µs"][name].append(piece[1] - replied)
+                    time.sleep(pause)
+
+
 def main():
     parser = launch.argument_parser(__doc__)
     parser.add_argument("--keys", type=int, default=5000000, help="in the full sync; 0 skips it")
@@ -92,10 +125,11 @@ def main():
         measure_syncs(programs, options, results)
     for name, program in list(programs.items()) * options.rounds:
         measure_sets(name, program, options, results)
+        measure_delay(name, program, results)
     rows = []
     for label, samples in sorted(results.items()):
         values = [(max if label == GROWTH else statistics.median)(samples[name]) for name in programs]
-        rows.append([label, *(f"{value:.2f}" for value in values), "" if label == GROWTH else f"{values[-1] / values[0]:.2f}"])
+        rows.append([label, *(f"{value:.2f}" for value in values), "" if label == GROWTH or values[0] <= 0 else f"{values[-1] / values[0]:.2f}"])
     report.publish_table("replication", ["measurement", *programs, "last / first"], rows, programs, options)
 
 

@@ -98,10 +98,14 @@ bool repl_replica_needs_stream(const struct repl_replica *replica) {
            !replica->peer.is_rdb_only;
 }
 
+bool repl_replica_can_follow(const struct repl_replica *replica, const struct repl_backlog *backlog) {
+    return !repl_replica_needs_stream(replica) ||
+           repl_backlog_is_compatible(backlog, replica->offset, replica->peer.level);
+}
+
 const char *repl_replica_find_fault(const struct repl_replica *replica, const struct repl_backlog *backlog,
                                     int64_t now_ms, int64_t timeout_ms) {
-    if (repl_replica_needs_stream(replica) &&
-        !repl_backlog_is_compatible(backlog, replica->offset, replica->peer.level))
+    if (!repl_replica_can_follow(replica, backlog))
         return repl_peer_limitation(replica->peer.level); /* I2 */
     bool may_be_silent =
         replica->state < REPL_STATE_SENDING || (replica->state == REPL_STATE_ONLINE && !replica->is_psync);

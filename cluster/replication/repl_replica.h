@@ -67,6 +67,9 @@ void repl_replica_poll(struct repl_replica *replica, const struct repl_backlog *
 /* True if the backlog must keep the bytes from replica->offset on. */
 bool repl_replica_needs_stream(const struct repl_replica *replica);
 
+/* False if its unsent stream has a command above its level. */
+bool repl_replica_can_follow(const struct repl_replica *replica, const struct repl_backlog *backlog);
+
 /* NULL, or the reason why the link must be closed. Call before repl_replica_poll. */
 const char *repl_replica_find_fault(const struct repl_replica *replica, const struct repl_backlog *backlog,
                                     int64_t now_ms, int64_t timeout_ms);

@@ -46,9 +46,10 @@ struct repl_session {
                    2]; /* PSYNC's arguments; a longer ID is truncated and still differs from ours */
     int64_t wanted_byte;
     bool is_failover;
-    struct buf out;  /* not yet sent to `home` */
-    bool is_sending; /* see struct repl_link */
-    bool is_dropped; /* no longer listed; freed when its read completes */
+    bool is_level_assumed; /* some Redis 8, taken for 8.0 */
+    struct buf out;        /* not yet sent to `home` */
+    bool is_sending;       /* see struct repl_link */
+    bool is_dropped;       /* no longer listed; freed when its read completes */
     int64_t soft_limit_since_ms;
 
     struct repl_sync *sync; /* the full sync that it takes part in, or NULL */
@@ -89,6 +90,7 @@ struct repl_primary {
     int64_t sync_after_ms[REPL_LEVEL_COUNT]; /* back-off after a failed full sync */
     bool prefers_file[REPL_LEVEL_COUNT];     /* a streamed sync has failed, so the next one uses a file */
     bool has_followed_old_redis;             /* the last full sync came from Redis 7.4 to 8.6 */
+    int64_t redis_8_0_end; /* offset at which Redis 8.0 was found to be too old for the data, or INT64_MAX */
 
     /* Shutting down. */
     struct repl_round *final_round; /* marks the final save; constant while the shards read it */
@@ -151,6 +153,9 @@ void repl_primary__attach(struct shard *shard, struct message *message);
 void repl_primary__drop(struct shard *shard, struct repl_session *session, const char *reason);
 void repl_primary__drop_all(struct shard *shard, const char *reason);
 
+/* Drops a session with is_level_assumed. The others follow, and all return as Redis 8.8. */
+void repl_primary__require_redis_8_8(struct shard *shard, struct repl_session *session);
+
 /* Turns the logs on, under a new replication ID. */
 void repl_primary__activate(struct shard *shard);
 
@@ -175,6 +180,9 @@ void repl_sync__stream(struct shard *shard);
 
 /* Unless the snapshot is streamed, starts reading the next piece of its file into session->out. */
 void repl_sync__read(struct shard *shard, struct repl_session *session);
+
+/* The replica has closed its connection. Delays the next full sync if it may have rejected this one. */
+void repl_sync__note_closed(struct shard *shard, const struct repl_session *session);
 
 /* Frees a dropped session, as soon as no read refers to it. */
 void repl_sync__free_session(struct shard *shard, struct repl_session *session);

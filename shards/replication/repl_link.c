@@ -62,10 +62,7 @@ static void apply_progress(struct shard *shard, struct repl_session *session,
     if (progress->is_closed) {
         logger_log(&shard->server->logger, LOGLEVEL_NOTICE, "Connection with replica %s:%d lost.",
                    session->replica.peer.host, session->replica.peer.port);
-        if (session->replica.peer.level == REPL_LEVEL_REDIS_8 &&
-            session->replica.state >= REPL_STATE_SENDING && session->replica.ack.applied < 0)
-            logger_log(&shard->server->logger, LOGLEVEL_WARNING,
-                       "It had acknowledged nothing. If it is Redis 8.0 to 8.6, set repl-redis8-version.");
+        repl_sync__note_closed(shard, session);
         repl_primary__drop(shard, session, NULL);
         return;
     }

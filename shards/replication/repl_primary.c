@@ -2,7 +2,8 @@
  *
  *   I1  the backlog holds every byte that a listed replica still needs. The output limit bounds that.
  *   I2  at most one piece of output per replica is on its way to the socket, and nothing ever waits for it.
- *   I3  a replication ID names one gapless stream: it changes whenever the logs are turned on. */
+ *   I3  a replication ID names one gapless stream: it changes whenever the logs are turned on.
+ *   I4  a replica that is only assumed to be Redis 8.0 gets nothing beyond redis_8_0_end. */
 #include "core/base/mem.h"
 #include "shards/memory/output_limit.h"
 #include "shards/replication/replica_internal.h"
@@ -33,16 +34,36 @@ void repl_primary__deactivate(struct shard *shard, const char *reason) {
     repl_round__start(shard);
 }
 
-/* All versions of Redis 8 send the same handshake. */
-static enum repl_level redis_8_level(const struct server *server) {
+/* All versions of Redis 8 send the same handshake. Unless more is known, a replica is taken for 8.0 until the data
+ * needs more. From then on it must show that it is 8.8 by loading that RDB version. Returns false if it has yet to. */
+static bool choose_redis_8_level(const struct server *server, struct repl_session *session) {
+    const struct repl_primary *primary = server->primary;
+    enum repl_level *level = &session->replica.peer.level;
     switch (server->config->repl_redis8_version) {
-    case REPL_REDIS8_AUTO:
-        return server->primary->has_followed_old_redis ? REPL_LEVEL_REDIS_8_0 : REPL_LEVEL_REDIS_8;
-    case REPL_REDIS8_0: return REPL_LEVEL_REDIS_8_0;
-    case REPL_REDIS8_2: return REPL_LEVEL_REDIS_8_2;
-    case REPL_REDIS8_8: break;
+    case REPL_REDIS8_0: *level = REPL_LEVEL_REDIS_8_0; return true;
+    case REPL_REDIS8_2: *level = REPL_LEVEL_REDIS_8_2; return true;
+    case REPL_REDIS8_8: return true;
+    case REPL_REDIS8_AUTO: break;
     }
-    return REPL_LEVEL_REDIS_8;
+    if (!primary->has_followed_old_redis) {
+        if (server->config->cluster_enabled) /* only 8.8 is told about slot migrations */
+            return true;
+        if (primary->redis_8_0_end != INT64_MAX)
+            return session->wanted_byte > primary->redis_8_0_end + 1; /* I4 */
+        session->is_level_assumed = true;
+    }
+    *level = REPL_LEVEL_REDIS_8_0;
+    return true;
+}
+
+void repl_primary__require_redis_8_8(struct shard *shard, struct repl_session *session) {
+    struct repl_primary *primary = shard->server->primary;
+    if (primary->redis_8_0_end == INT64_MAX)
+        primary->redis_8_0_end = primary->backlog.end;
+    repl_primary__drop(
+        shard, session,
+        "the data now needs more than Redis 8.0, so a full sync will check that it is 8.8; set "
+        "repl-redis8-version to avoid this");
 }
 
 void repl_primary__attach(struct shard *shard, struct message *message) {
@@ -61,13 +82,14 @@ void repl_primary__attach(struct shard *shard, struct message *message) {
     if (link_is_empty(&primary->sessions))
         primary->last_ping_ms = primary->last_replica_ms;
     link_push_back(&primary->sessions, &session->link);
-    if (session->replica.peer.level == REPL_LEVEL_REDIS_8)
-        session->replica.peer.level = redis_8_level(server);
+    bool may_continue =
+        session->replica.peer.level != REPL_LEVEL_REDIS_8 || choose_redis_8_level(server, session);
     bool is_known = strcasecmp(session->wanted_id, server->repl_id) == 0 ||
                     (strcasecmp(session->wanted_id, primary->previous_id) == 0 &&
                      session->wanted_byte <= primary->previous_id_end);
-    bool is_partial = is_known && repl_replica_continue(&session->replica, &primary->backlog, server->repl_id,
-                                                        session->wanted_byte, &session->out);
+    bool is_partial = is_known && may_continue &&
+                      repl_replica_continue(&session->replica, &primary->backlog, server->repl_id,
+                                            session->wanted_byte, &session->out);
     primary->counters.partial_syncs += is_partial;
     primary->counters.full_syncs += !is_partial;
     primary->counters.partial_sync_errors += !is_partial && session->wanted_id[0] != '?';
@@ -108,6 +130,11 @@ static bool is_over_limit(const struct shard *shard, struct repl_session *sessio
 static void serve(struct shard *shard, struct repl_session *session, int64_t now_ms) {
     struct repl_primary *primary = shard->server->primary;
     int64_t timeout_ms = (int64_t)shard->engine.config->repl_timeout * 1000;
+    if (session->is_level_assumed && (primary->redis_8_0_end != INT64_MAX || /* I4 */
+                                      !repl_replica_can_follow(&session->replica, &primary->backlog))) {
+        repl_primary__require_redis_8_8(shard, session);
+        return;
+    }
     const char *fault = repl_replica_find_fault(&session->replica, &primary->backlog, now_ms, timeout_ms);
     if (fault == NULL && is_over_limit(shard, session, now_ms)) {
         shard->stats.output_limit_closes++;

@@ -12,7 +12,8 @@
 #include "shards/runtime/delivery.h"
 #include "shards/slots/slot_stats.h"
 
-enum { ROUND_INTERVAL_NS = 1000000 };
+/* The minimum time between rounds bounds what a crash loses. It grows with the cost of a round: 1 ms at 64 shards. */
+enum { ROUND_INTERVAL_NS = 200000, ROUND_INTERVAL_PER_SHARD_NS = 12500 };
 
 struct round_part {
     struct message message;
@@ -174,7 +175,8 @@ struct repl_round *repl_round__new(struct shard *shard, void (*on_merged)(struct
         round->parts[i] =
             (struct round_part){.message.run = on_marker, .round = round, .shard = server->shards[i]};
     link_push_back(&primary->rounds, &round->link);
-    primary->next_round_ns = io_fresh_ns(shard->io) + ROUND_INTERVAL_NS;
+    primary->next_round_ns = io_fresh_ns(shard->io) + ROUND_INTERVAL_NS +
+                             (int64_t)server->shard_count * ROUND_INTERVAL_PER_SHARD_NS;
     return round;
 }
 

@@ -90,7 +90,8 @@ bool replica_apply__can_route(struct shard *shard) {
            (atomic_load(&server->aof->fault) == ERR_OK || server->config->replica_ignore_disk_write_errors);
 }
 
-/* A primary sends only effects. Anything else could block the link, or reconfigure this server. */
+/* A primary sends only effects and, before Redis 7, changes to its script cache. Anything else could block
+ * the link, or reconfigure this server. */
 static bool is_supported(const struct command *command, int argc) {
     if (command == NULL || !command_arity_ok(command, argc) || (command->flags & CMD_BLOCKING))
         return false;
@@ -98,7 +99,8 @@ static bool is_supported(const struct command *command, int argc) {
         return true;
     return command->scope == SCOPE_SUBSCRIBERS || command->id == COMMAND_PFCOUNT ||
            command->id == COMMAND_PING || command->id == COMMAND_SELECT || command->id == COMMAND_MULTI ||
-           command->id == COMMAND_EXEC || command->id == COMMAND_CLUSTER_SYNCSLOTS;
+           command->id == COMMAND_EXEC || command->id == COMMAND_CLUSTER_SYNCSLOTS ||
+           command->id == COMMAND_SCRIPT_LOAD || command->id == COMMAND_SCRIPT_FLUSH;
 }
 
 /* Checked before routing: the commands after a failed SELECT would change another database. */

@@ -70,9 +70,26 @@ static bool admission_subscriber(const struct conn *conn, const struct command *
     return false;
 }
 
+/* A replica gets no replies, because they would corrupt its stream. As in Redis, one that expects any is closed. */
+static bool admission_replica(struct shard *shard, struct conn *conn, const struct command *command,
+                              struct buf *error) {
+    if (command &&
+        (command->id == COMMAND_REPLCONF || command->id == COMMAND_SYNC || command->id == COMMAND_PSYNC))
+        return true;
+    logger_log(&shard->server->logger, LOGLEVEL_WARNING,
+               "Disconnecting replica %s: it sent '%s' on its replication link", conn->addr,
+               command ? command->fullname : "an unknown command");
+    conn_close_after_reply(conn, CONN_CLOSED_BY_PROTOCOL);
+    BUF_PUT_LIT(error, "ERR Not allowed on a replication link");
+    return false;
+}
+
 const struct command *admission_check_client(struct shard *shard, struct conn *conn,
                                              const struct conn_request *request, struct buf *error) {
     const struct command *command = request->command;
+    if (UNLIKELY(conn->client_class == CONFIG_CLASS_REPLICA) &&
+        !admission_replica(shard, conn, command, error))
+        return NULL;
     if (UNLIKELY(!command)) {
         conn->last_command = "NULL";
         admission_unknown(request, error); /* also before AUTH, as in Redis */
@@ -104,8 +121,7 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
     }
     if (UNLIKELY(conn_is_subscribed(conn)) && !admission_subscriber(conn, command, error))
         return NULL;
-    if (UNLIKELY(conn->is_monitor || conn->client_class == CONFIG_CLASS_REPLICA) &&
-        (command->flags & (CMD_WRITE | CMD_READONLY | CMD_MAY_REPLICATE))) {
+    if (UNLIKELY(conn->is_monitor) && (command->flags & (CMD_WRITE | CMD_READONLY | CMD_MAY_REPLICATE))) {
         BUF_PUT_LIT(error, "ERR Replica can't interact with the keyspace");
         return NULL;
     }

@@ -115,6 +115,36 @@ def test_an_older_redis_8_is_dropped_before_a_command_that_it_would_skip(primary
     wait_until(lambda: "set repl-redis8-version" in primary.log())
 
 
+def test_redis_8_is_taken_for_8_0_until_a_command_needs_more(primary):
+    """Redis 8.6 has the handshake of 8.8.0, but rejects RDB version 14 and skips commands that it lacks."""
+    client, raw = primary.client(), RawReplica(primary, options=REDIS_8)
+    assert raw.rdb.startswith(b"REDIS0012")
+    client.do("XADD s 1 f v")
+    raw.writes(client)
+    client.do("XTRIM s MAXLEN 0 DELREF")
+    assert raw.file.read() == b""
+    raw = RawReplica(primary, raw.replid, raw.offset + 1, REDIS_8)
+    assert raw.rdb.startswith(b"REDIS0014")
+    client.do("XCFGSET s IDMP-DURATION 7")
+    assert raw.writes(client)[-1].startswith("XCFGSET")
+    assert RawReplica(primary, raw.replid, raw.offset + 1, REDIS_8).reply.startswith("+CONTINUE")
+
+
+@pytest.mark.parametrize("options", [REDIS_8, REDIS_8 + EOF], ids=["file", "streamed"])
+def test_redis_8_is_taken_for_8_8_once_a_value_needs_it(primary, options):
+    primary.client().do("XADD s IDMP p i * f v")
+    assert b"REDIS0014" not in RawReplica(primary, options=options, wait=False).file.read()
+    assert RawReplica(primary, options=options).rdb.startswith(b"REDIS0014")
+
+
+def test_a_replica_that_rejects_the_rdb_version_cannot_cause_snapshots_in_a_loop(primary):
+    """Redis 8.6 closes the link and asks again at once."""
+    primary.client().do("CONFIG SET repl-redis8-version 8.8")
+    RawReplica(primary, options=REDIS_8).close()
+    wait_until(lambda: "set repl-redis8-version" in primary.log())
+    assert RawReplica(primary, options=REDIS_8, wait=False).file.readline() == b"\n"
+
+
 def test_redis_cli_fetches_only_the_functions(primary, new_server):
     primary.client().pipeline("SET a 1", ("FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('f', function() return 7 end)"))
     copy = new_server(start=False, program=REDIS)

@@ -1,5 +1,6 @@
 """Basalt as a replica. Replies and wire behaviour are those of Redis 7.0.15 and 8.8.0, except that a failed command stops the link."""
 
+import hashlib
 import os
 import random
 import re
@@ -216,6 +217,15 @@ def test_a_failed_command_stops_the_link_unacknowledged(node, fake, lines, reaso
     assert info(replica, "slave_priority") == "100"
 
 
+def test_changes_to_the_script_cache_are_applied(node, fake):
+    """Redis 6.2 propagates SCRIPT LOAD and SCRIPT FLUSH."""
+    replica, sha = follow_fake(node(), fake), hashlib.sha1(b"return(7)").hexdigest()
+    fake.apply("MULTI", "SCRIPT LOAD return(7)", "SET a 1", "EXEC")
+    assert replica("EVALSHA", sha, 1, "a") == 7
+    fake.apply("SCRIPT FLUSH")
+    assert replica("SCRIPT", "EXISTS", sha) == [0]
+
+
 def test_propagation_error_behavior(node, fake):
     """With `ignore`, Redis 8.8 loses the whole transaction for an unknown command, and one command for a run-time error."""
     replica = follow_fake(node(propagation_error_behavior="ignore"), fake)
@@ -322,7 +332,7 @@ def test_a_loading_replica_buffers_the_stream_up_to_its_limit(node, peer):
     ("SET a 1 IFEQ 2", "valkey redis"), ("MSETEX 1 a 1", "valkey redis"), ("DELEX a", "redis"), ("DELIFEQ a 1", "valkey"),
     ("HPEXPIREAT h 1 FIELDS 1 f GT", "redis"), ("XADD s MINID = 0-1 ACKED 1-1 f v", "redis"), ("XADD s 1-1 acked v", "old valkey redis")])
 def test_a_chained_replica_is_dropped_before_a_command_that_it_lacks(node, fake, line, capable):
-    replica = follow_fake(node(shards=1), fake)
+    replica = follow_fake(node(shards=1, repl_redis8_version="8.8"), fake)
     brands = {"old": (), "valkey": ("version", "9.1.0"), "redis": ("capa", "rdb-channel-repl"), "basalt": ("capa", "basalt")}
     chained = {name: RawReplica(replica.server, REPLID, fake.offset + 1, options) for name, options in brands.items()}
     fake.apply("MULTI", line, "EXEC")

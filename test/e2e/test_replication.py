@@ -67,6 +67,7 @@ def test_random_writes_with_broken_links_give_equal_data(new_server, setup, peer
 
 @pytest.mark.parametrize("peer", PEERS)
 def test_all_encodings_and_functions_arrive_by_stream_and_by_snapshot(primary, new_server, peer):
+    primary.client().do("CONFIG SET repl-redis8-version 8.8")
     client, early = primary.client(), start_replica(new_server, primary, peer)
     wait_for_replicas(client)
     fill(client, commands_of(early) & commands_of(client))
@@ -85,6 +86,7 @@ def test_all_encodings_and_functions_arrive_by_stream_and_by_snapshot(primary, n
 
 @pytest.mark.parametrize("peer", NEWER_PEERS)
 def test_newer_commands_reach_newer_replicas(primary, new_server, peer):
+    primary.client().do("CONFIG SET repl-redis8-version 8.8")
     client, replica = primary.client(), start_replica(new_server, primary, peer)
     wait_for_replicas(client)
     scenarios = peer_writes.COMMON + (peer_writes.REDIS if "xnack" in commands_of(replica) else [])
@@ -196,7 +198,7 @@ def test_rotating_a_list_sends_only_the_moved_elements(primary):
 def test_the_rdb_version_depends_on_the_replica_and_the_data(primary):
     client = primary.client()
     client.do("HSETEX h EX 5000 FIELDS 1 f v")
-    assert RawReplica(primary, options=REDIS_8).rdb.startswith(b"REDIS0014")
+    assert RawReplica(primary, options=REDIS_8).rdb.startswith(b"REDIS0012")
     assert RawReplica(primary, options=VALKEY_9).rdb.startswith(b"VALKEY080")
     client.do("HPERSIST h FIELDS 1 f")
     assert RawReplica(primary).rdb.startswith(b"REDIS0010")
@@ -291,10 +293,17 @@ def test_bad_handshakes_get_errors(primary):
 
 
 def test_commands_from_a_replica_do_not_corrupt_its_stream(primary):
+    """Redis 7.0.15 and 8.8.0 disconnect a replica whose command has a reply."""
     client, raw = primary.client(), RawReplica(primary)
-    raw.client.send_raw(b"PING\r\nSET a 1\r\nnonsense\r\nSYNC\r\n\nREPLCONF ACK 0\r\n")
+    raw.client.send_raw(b"SYNC\r\n\nREPLCONF ACK 0\r\n")
     wait_for_replicas(client)
     assert set(raw.writes(client)) <= {GETACK, "SELECT 0"}
+    for line in ("PING", "SET a 1", "nonsense", "CLIENT REPLY ON", "RESET", "SUBSCRIBE c", "MONITOR"):
+        raw = RawReplica(primary)
+        raw.client.send(*line.split())
+        assert raw.file.read() == b""
+    wait_for_info(client, "replication", "connected_slaves", 1)
+    assert client("DBSIZE") == 0 and "it sent 'ping' on its replication link" in primary.log()
 
 
 # ---- acknowledgements ----
