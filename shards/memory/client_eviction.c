@@ -30,7 +30,8 @@ static bool client_eviction_is_over(const struct shard *shard) {
 }
 
 static bool client_eviction_may_close(const struct conn *conn) {
-    return !conn->is_no_evict && !conn->close_asap && conn->client_class != CONFIG_CLASS_REPLICA;
+    return !conn->is_no_evict && !conn->is_internal && !conn->close_asap &&
+           conn->client_class != CONFIG_CLASS_REPLICA;
 }
 
 static void client_eviction_publish(struct shard *shard) {

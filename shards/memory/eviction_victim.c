@@ -47,12 +47,19 @@ static bool victim_has_lazy_free(const struct shard *shard) {
     return shard->engine.lazyfree.count != 0 || shard->engine.dropped_count != 0;
 }
 
+/* Keys that are being imported count as eligible but are never evicted, so only sampling shows if there are others. */
+static bool victim_has_key(struct shard *shard, const struct evict_source *source) {
+    if (UNLIKELY(source->skipped_slots != NULL) && source->is_locked == NULL)
+        return evict_pool_peek(&shard->eviction->pool, source).entry != NULL;
+    return evict_pool_eligible(source) != 0;
+}
+
 bool eviction_victim_exists(struct shard *shard) {
     if (shard->engine.config->maxmemory == 0)
         return false;
     struct evict_source source = eviction_victim_source(shard);
     enum evict_policy policy = source.rules->policy;
-    return victim_has_lazy_free(shard) || evict_pool_eligible(&source) != 0 ||
+    return victim_has_lazy_free(shard) || victim_has_key(shard, &source) ||
            (shard->eviction->lent_bytes != 0 && policy != EVICT_NOEVICTION &&
             !evict_policy_is_volatile(policy));
 }

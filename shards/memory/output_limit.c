@@ -38,8 +38,9 @@ void output_limit_check(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     const struct config *config = shard->engine.config;
     size_t bytes = conn_output_bytes(conn);
-    /* A replica's unsent stream is in the backlog, where repl_primary.c applies the limit. */
-    if (bytes <= OUTPUT_LIMIT_EXEMPT_BYTES ||
+    /* A replica's unsent stream is in the backlog, where repl_primary.c applies the limit. So is that of a slot
+     * migration, whose internal connections get one piece at a time. */
+    if (bytes <= OUTPUT_LIMIT_EXEMPT_BYTES || conn->is_internal ||
         (conn->client_class == CONFIG_CLASS_REPLICA && conn->reply_mode == CONN_REPLY_OFF))
         bytes = 0;
     bool is_over_unauth_limit = !conn->is_authenticated && bytes > OUTPUT_LIMIT_UNAUTH_BYTES;

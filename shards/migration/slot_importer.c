@@ -139,12 +139,13 @@ static bool route_one(struct shard *shard, struct slot_importer *importer, struc
     return true;
 }
 
-/* Imported keys cannot be evicted, so an import that does not fit ends at repl-timeout at the latest. */
+/* Imported keys cannot be evicted, so an import fails when it has displaced all the others. */
 static bool has_memory(struct shard *shard, struct slot_importer *importer) {
     if (eviction_free_memory(shard))
         return !eviction_is_behind(shard);
     importer->import.is_permanent = true;
-    slot_task_fail(importer->import.task, "the slots do not fit into maxmemory");
+    slot_task_fail(importer->import.task,
+                   "the slots do not fit into maxmemory; import fewer slots, or raise the limit");
     return false;
 }
 

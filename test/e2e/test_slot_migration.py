@@ -220,6 +220,33 @@ def test_imported_keys_neither_expire_nor_are_evicted(new_server, start_until):
     wait_until(lambda: "maxmemory" in status(dest)["last_error"] and stored_keys(dest) == 0)
 
 
+@pytest.mark.parametrize("policy", ["allkeys-lru", "volatile-lru"])
+def test_a_full_cache_makes_room_for_an_import_unless_it_cannot_fit(new_server, policy):
+    source, dest = create_cluster(new_server, 2, args={"maxmemory-policy": policy, "repl-timeout": 3600})
+    for node, tag, count in (source, "b", 250), (source, "c", 1500), (dest, "a", 500):
+        node.client.pipeline(*[("SET", f"{{{tag}}}{i}", "x" * 10000, "EX", 3600) for i in range(count)])
+    dest("CONFIG", "SET", "maxmemory", info_dict(dest("INFO", "memory"))["used_memory"])
+    start(dest)
+    wait_for_state(dest, "completed")
+    assert dest("CLUSTER", "COUNTKEYSINSLOT", 3300) > 100 and int(info(dest, "evicted_keys")) > 100
+    dest("CLUSTER", "MIGRATION", "IMPORT", 7365, 7365)
+    wait_until(lambda: "maxmemory" in status(dest)["last_error"])
+    wait_until(lambda: dest("SET", "a", 1) == "OK")
+    assert source("DBSIZE") == 1500
+
+
+@pytest.mark.parametrize("limit", [("client-output-buffer-limit", "normal 1mb 0 0"), ("maxmemory-clients", "1mb")], ids=lambda pair: pair[0])
+def test_limits_for_clients_do_not_end_a_migration(new_server, limit):
+    """As in Redis 8.8.0."""
+    source, dest = create_cluster(new_server, 2)
+    for i in range(20):
+        source("SETRANGE", "{b}", i << 20, os.urandom(1 << 20))
+    source.client.pipeline("CLIENT NO-EVICT ON", ("CONFIG", "SET", *limit))
+    start(dest)
+    wait_until(lambda: status(dest)["state"] in ("completed", "failed"))
+    assert (status(dest)["last_error"], dest("STRLEN", "{b}")) == ("", 20 << 20)
+
+
 def test_the_hand_over_pauses_only_its_slots_and_a_late_destination_does_not_claim_them(new_server, start_until):
     source, dest = create_cluster(new_server, 2, args={"cluster-slot-migration-write-pause-timeout": 600000})
     gate, writer = start_until(source, dest, "STREAM-EOF"), source.server.client()
