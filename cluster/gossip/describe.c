@@ -190,7 +190,7 @@ static bool put_link(const struct gossip_link *link, struct resp_out *out) {
     resp_map(out, 6);
     put_pair(out, "direction", bytes_cstr(link->is_inbound ? "from" : "to"));
     put_pair(out, "node", bytes_cstr(link->node->id));
-    put_int_pair(out, "create-time", gossip_wall_ms(link->gossip, link->created_ms));
+    put_int_pair(out, "create-time", link->created_wall_ms);
     put_pair(out, "events", bytes_cstr(link->unsent_bytes != 0 ? "rw" : "r"));
     put_int_pair(out, "send-buffer-allocated", (int64_t)(link->unsent_bytes + link->out.cap));
     put_int_pair(out, "send-buffer-used", (int64_t)(link->unsent_bytes + link->out.len));

@@ -12,6 +12,7 @@ enum { INBOUND_SEND_BYTES_MAX = 8 << 20, ANONYMOUS_LINKS_MAX = 2048 };
 static struct gossip_link *new_link(struct gossip *g) {
     struct gossip_link *link = mem_alloc(sizeof *link);
     *link = (struct gossip_link){.gossip = g, .created_ms = g->now_ms, .input_ms = g->now_ms};
+    link->created_wall_ms = gossip_wall_ms(g, g->now_ms);
     g->link_count++;
     return link;
 }

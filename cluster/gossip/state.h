@@ -21,6 +21,7 @@ struct gossip_link {
     struct link anonymous; /* on gossip.anonymous_links */
     bool is_inbound, is_closed;
     int64_t created_ms, input_ms;
+    int64_t created_wall_ms; /* converted once, because the offset between the clocks varies */
     struct buf in, out;
     size_t unsent_bytes;
     char peer_ip[BUS_IP_SIZE], local_ip[BUS_IP_SIZE]; /* inbound only */

@@ -250,8 +250,12 @@ void gossip_host_configure(struct server *server, const struct config *config) {
 struct gossip_link_stats gossip_host_link_stats(const struct server *server) {
     if (server->gossip == NULL)
         return (struct gossip_link_stats){0};
-    struct gossip_link_stats stats = gossip_link_stats(gossip_host__lock(server->gossip));
-    gossip_host__unlock(server->gossip);
+    struct gossip_host *host = server->gossip;
+    struct gossip_link_stats stats = gossip_link_stats(gossip_host__lock(host));
+    pthread_mutex_lock(&host->queue_mutex);
+    stats.bytes += host->published.cap + host->forwarding.cap;
+    pthread_mutex_unlock(&host->queue_mutex);
+    gossip_host__unlock(host);
     return stats;
 }
 

@@ -62,7 +62,7 @@ struct gossip_host {
     struct listener listeners[LISTENERS_MAX];
     unsigned listener_count;
     struct buf deliveries[SHARDS_MAX]; /* messages received in this iteration */
-    struct buf forwarding;             /* taken from `published` */
+    struct buf forwarding;             /* taken from `published`; changed under `mutex` */
     size_t forwarded_bytes;
     int64_t warned_ms;
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from support.cluster import Node, create_cluster, meet, replicate, wait_for_agreement
-from support.resp import Error
+from support.resp import Error, info_dict
 from support.server import NEWER_PEERS, REDIS, Server, ServerDied, free_port
 from support.wait import wait_until
 
@@ -338,3 +338,20 @@ def test_info_counts_the_links(new_server):
     node, _ = create_cluster(new_server, 2)
     wait_until(lambda: b"cluster_connections:2\r" in node("INFO"))
     assert b"mem_cluster_links:0" not in node("INFO")
+
+
+def test_a_link_keeps_its_creation_time(new_server):
+    """Redis's own tests identify a link by it."""
+    node, _ = create_cluster(new_server, 2)
+    wait_until(lambda: len(node("CLUSTER", "LINKS")) == 2)
+    assert len({tuple(link[5] for link in node("CLUSTER", "LINKS")) for _ in range(300)}) == 1
+
+
+def test_info_counts_messages_that_wait_for_the_bus(new_server):
+    (node,) = create_cluster(new_server, 1, args={"cluster-node-timeout": 100})
+    os.mkfifo(node.server.data_dir / f"nodes.conf.{node.server.process.pid}.tmp")  # blocks the bus thread
+    node.server.client().send("CLUSTER", "SAVECONFIG")
+    wait_until(lambda: node("SET", KEY, 1) == "CLUSTERDOWN The cluster is down")
+    node("PUBLISH", "c", "x" * 100_000)
+    assert int(info_dict(node("INFO", "memory"))["mem_cluster_links"]) > 100_000
+    node.server.kill()

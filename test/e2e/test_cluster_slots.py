@@ -39,6 +39,7 @@ def check_stable_slots(node, other):
     moved = f"MOVED {SLOT_A} {other.address}"
     expect(node, ("SET b 1", "OK"), ("GET a", moved), ("MGET a {a}2", moved), ("MGET b c", CROSSSLOT), ("WATCH a", moved),
            ("BLPOP a 0", moved), ("MEMORY USAGE a", moved), ("SPUBLISH a x", moved), ("SSUBSCRIBE b c", CROSSSLOT),
+           ("SUNSUBSCRIBE a", [b"sunsubscribe", b"a", 0]),
            ("ASKING", "OK"), ("GET a", moved), ("DEBUG OBJECT a", "ERR no such key"),
            ("MULTI", "OK"), ("GET a", moved), ("EXEC", "EXECABORT"),
            ("MULTI", "OK"), ("GET b", "QUEUED"), ("GET c", "QUEUED"), ("EXEC", CROSSSLOT), ("EXEC", "ERR EXEC without MULTI"),
