@@ -98,6 +98,10 @@ def test_libraries_through_a_reshard_and_a_failover(new_server):
         wait_for_increments(target)
         assert [node("CLUSTER", "SETSLOT", SLOT_B, "NODE", target.id) for node in (target, replica)] == ["OK"] * 2
         wait_for_increments(target)
+        wait_for_agreement(nodes)
+        replica("CLUSTER", "MIGRATION", "IMPORT", SLOT_B, SLOT_B)
+        wait_until(lambda: b"completed" in replica("CLUSTER", "MIGRATION", "STATUS", "ALL")[0])
+        wait_for_increments(replica)
 
 
 @pytest.mark.parametrize("topology", ["shard ports", "cluster"])

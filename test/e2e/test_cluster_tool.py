@@ -8,7 +8,7 @@ from support.cluster import Node, create_cluster, wait_for_agreement
 from support.replication import PEERS
 from support.wait import wait_until
 
-TOOLS = [peer.replace("-server", "-cli") for peer in PEERS]
+TOOLS = [peer.removesuffix("-server") + "-cli" for peer in PEERS]
 SLOT, KEYS = 3300, [f"{{b}}{i}" for i in range(25)]
 
 
