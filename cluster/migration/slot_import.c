@@ -100,7 +100,8 @@ static bool advance_handshake(struct slot_import *import, int64_t now_ms) {
     } else if (starts_with(line, "-NOTREADY")) {
         import->send_at_ms = now_ms + NOT_READY_MS;
     } else if (line.len != 0) { /* an empty line is a keepalive */
-        slot_task_fail(import->task, "the source, which must be Basalt or Redis 8.4 or later, replied: %.*s",
+        slot_task_fail(import->task, "the source%s replied: %.*s",
+                       step->put == put_sync ? "" : ", which must be Basalt or Redis 8.4 or later,",
                        quoted_length(line), line.ptr);
     }
     return true;

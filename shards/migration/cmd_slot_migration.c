@@ -132,6 +132,8 @@ static void on_sync(struct exec *x, struct slot_tasks *tasks) {
         resp_errorf(x->out, "ERR Invalid task id, or no SYNCSLOTS CONF NODE-ID");
     } else if (owner != CLUSTER_VIEW_MYSELF) {
         resp_errorf(x->out, "ERR This node is not the owner of the slots");
+    } else if (!slot_tasks__knows_dest(x->host, &task)) {
+        resp_errorf(x->out, "ERR Unknown destination node; add it with CLUSTER MEET");
     } else if (tasks->exporter != NULL) {
         if (strcmp(task.dest, tasks->current->dest) == 0 && !slot_task_is_committed(tasks->current))
             slot_task_fail(tasks->current, "the destination has started again");

@@ -36,6 +36,9 @@ struct slot_tasks {
 /* Copies the task, and makes it the current one. There must be none. */
 struct slot_task *slot_tasks__add(struct shard *shard, const struct slot_task *task);
 
+/* A source ignores the claim of a destination that it does not know, and both would then serve the slots. */
+bool slot_tasks__knows_dest(const struct shard *shard, const struct slot_task *task);
+
 /* Returns false if there is no task, or it is too late. */
 bool slot_tasks__cancel(struct shard *shard, const char *reason);
 

@@ -58,6 +58,14 @@ static void archive(struct shard *shard, struct slot_tasks *tasks) {
     tasks->has_current = false;
 }
 
+bool slot_tasks__knows_dest(const struct shard *shard, const struct slot_task *task) {
+    const struct cluster_view *view = slots_view(shard);
+    for (unsigned i = 0; i < view->node_count; i++)
+        if (strcmp(view->nodes[i].id, task->dest) == 0)
+            return true;
+    return false;
+}
+
 bool slot_tasks__cancel(struct shard *shard, const char *reason) {
     struct slot_tasks *tasks = shard->migration->tasks;
     struct slot_task *task = tasks->current;
@@ -136,6 +144,8 @@ static void check_view(struct shard *shard, struct slot_tasks *tasks) {
     } else if (!slot_task_is_committed(task) &&
                (owner == CLUSTER_VIEW_NONE || strcmp(view->nodes[owner].id, task->source) != 0)) {
         slot_task_fail(task, "the slots have changed their owner or state");
+    } else if (!slot_task_is_committed(task) && !slot_tasks__knows_dest(shard, task)) {
+        slot_task_fail(task, "the destination has been removed from the cluster");
     }
 }
 

@@ -291,6 +291,26 @@ def test_killing_either_side_loses_nothing(new_server, start_until, step, victim
     assert source("GET", KEYS[0]).code == "MOVED"
 
 
+def test_an_import_continues_from_the_successor_of_its_source(new_server, start_until):
+    source, dest, replica = create_cluster(new_server, 2, 1)
+    start_until(source, dest, "SNAPSHOT-EOF")
+    assert source.client.pipeline(("DEL", KEYS[0]), "WAIT 1 0") == [1, 1]
+    source.server.kill()
+    assert replica("CLUSTER", "FAILOVER", "TAKEOVER") == "OK"
+    wait_until(lambda: (stored_keys(replica), dest("DBSIZE")) == (0, len(KEYS) - 1))
+    assert (status(dest)["state"], status(dest)["source"]) == ("completed", replica.id)
+
+
+def test_a_source_does_not_hand_slots_to_a_node_that_it_has_forgotten(new_server, start_until):
+    """It would ignore that node's claim, and both would serve the slots."""
+    source, dest = create_cluster(new_server, 2)
+    gate = start_until(source, dest, "SNAPSHOT-EOF")
+    assert source("CLUSTER", "FORGET", dest.id) == "OK"
+    gate.opened.set()
+    wait_until(lambda: status(dest)["state"] == "completed" or "Unknown destination" in status(dest)["last_error"])
+    assert (source("DBSIZE"), dest("DBSIZE")) == (len(KEYS), 0)
+
+
 def test_errors_authentication_and_shutdown(new_server, start_until):
     source, dest = create_cluster(new_server, 2)
     for line, error in {
