@@ -58,9 +58,11 @@ def cpu(program, options):
     for pipeline, requests in ((1, options.keys // 15), (16, options.keys // 2)):
         cases |= {f"{command[:3]}, pipeline {pipeline}": (command, {"requests": requests, "pipeline": pipeline}) for command in (GET, SET)}
     cases["DEL, pipeline 16"] = (DEL, each_key)
-    with start(program) as standalone, start(program, last_slot=16383) as node:
-        rounds = [{name: [cpu_ns(server, command, keys=options.keys, **settings) for server in (standalone, node)]
-                   for name, (command, settings) in cases.items()} for _ in range(options.rounds)]
+    rounds = []
+    for _ in range(options.rounds):  # new processes, so that no memory layout biases all rounds
+        with start(program) as standalone, start(program, last_slot=16383) as node:
+            rounds.append({name: [cpu_ns(server, command, keys=options.keys, **settings) for server in (standalone, node)]
+                           for name, (command, settings) in cases.items()})
     for name in cases:
         yield row(f"cluster mode: CPU ns per {name}", *map(statistics.median, zip(*(results[name] for results in rounds))))
 

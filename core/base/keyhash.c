@@ -23,35 +23,45 @@ static const uint16_t crc_tables[4][256] = {
 };
 
 #ifdef __x86_64__
-__attribute__((target("pclmul"))) static inline uint64_t crc_add_word(uint64_t crc, uint64_t word) {
+#define ATTR_PCLMUL __attribute__((target("pclmul")))
+
+/* The state is in the low 16 bits of a register, whose other bits are ignored. */
+ATTR_PCLMUL static inline __m128i crc_add_word(__m128i crc, uint64_t word) {
     const __m128i factors = _mm_set_epi64x(CRC_POLYNOMIAL, CRC_INVERSE);
-    word ^= crc << 48;
-    __m128i product = _mm_clmulepi64_si128(_mm_cvtsi64_si128((long long)word), factors, 0x00);
-    __m128i quotient = _mm_xor_si128(_mm_srli_si128(product, 8), _mm_cvtsi64_si128((long long)word));
-    return (uint64_t)_mm_cvtsi128_si64(_mm_clmulepi64_si128(quotient, factors, 0x10)) & 0xffff;
+    __m128i sum = _mm_xor_si128(_mm_cvtsi64_si128((long long)word), _mm_slli_epi64(crc, 48));
+    __m128i quotient = _mm_xor_si128(_mm_srli_si128(_mm_clmulepi64_si128(sum, factors, 0x00), 8), sum);
+    return _mm_clmulepi64_si128(quotient, factors, 0x10);
 }
 
-/* Requires len >= 8. */
-__attribute__((target("pclmul"))) static uint16_t crc_by_words(const char *ptr, size_t len) {
+static inline bool word_has_brace(uint64_t word) {
+    return _mm_movemask_epi8(_mm_cmpeq_epi8(_mm_cvtsi64_si128((long long)word), _mm_set1_epi8('{'))) != 0;
+}
+
+static inline uint64_t word_at(const char *ptr) {
     uint64_t word;
-    uint64_t crc = 0;
-    size_t odd = len % sizeof word;
-    if (odd) {
-        memcpy(&word, ptr, sizeof word);
-        crc = crc_add_word(0, __builtin_bswap64(word) >> (64 - 8 * odd));
+    memcpy(&word, ptr, sizeof word);
+    return __builtin_bswap64(word);
+}
+
+/* Requires len >= 8. With `stops_at_brace`, returns -1 if there is a '{'. */
+ATTR_PCLMUL static inline int crc_by_words(const char *ptr, size_t len, bool stops_at_brace) {
+    size_t excess = -len % 8; /* bytes of the first word that belong to the second */
+    uint64_t word = word_at(ptr) >> 8 * excess;
+    __m128i crc = _mm_setzero_si128();
+    for (const char *at = ptr + 8 - excess;; word = word_at(at), at += 8) {
+        if (stops_at_brace && UNLIKELY(word_has_brace(word)))
+            return -1;
+        crc = crc_add_word(crc, word);
+        if (at == ptr + len)
+            return _mm_cvtsi128_si32(crc) & 0xffff;
     }
-    for (const char *end = ptr + len, *at = ptr + odd; at < end; at += sizeof word) {
-        memcpy(&word, at, sizeof word);
-        crc = crc_add_word(crc, __builtin_bswap64(word));
-    }
-    return (uint16_t)crc;
 }
 #endif
 
 uint16_t keyhash_crc16(const char *ptr, size_t len) {
 #ifdef __x86_64__
-    if (LIKELY(len >= 8) && __builtin_cpu_supports("pclmul"))
-        return crc_by_words(ptr, len);
+    if (len >= 8 && __builtin_cpu_supports("pclmul"))
+        return (uint16_t)crc_by_words(ptr, len, false);
 #endif
     const unsigned char *p = (const unsigned char *)ptr;
     uint16_t crc = 0;
@@ -63,37 +73,29 @@ uint16_t keyhash_crc16(const char *ptr, size_t len) {
     return crc;
 }
 
-/* True if the key contains '{'. Keys of 16 bytes or more use inline SSE2, with an overlapping load for the tail. */
-static bool keyhash_has_brace(struct bytes key) {
-#ifdef __SSE2__
-    if (LIKELY(key.len >= sizeof(__m128i))) {
-        const __m128i brace = _mm_set1_epi8('{');
-        const char *last = key.ptr + key.len - sizeof(__m128i);
-        __m128i found = _mm_cmpeq_epi8(_mm_loadu_si128((const __m128i *)(const void *)last), brace);
-        for (const char *at = key.ptr; at < last; at += sizeof(__m128i))
-            found = _mm_or_si128(found,
-                                 _mm_cmpeq_epi8(_mm_loadu_si128((const __m128i *)(const void *)at), brace));
-        return _mm_movemask_epi8(found) != 0;
-    }
-#endif
-    return key.len != 0 && memchr(key.ptr, '{', key.len) != NULL;
+/* Hashes the hash tag if there is a non-empty one, else the whole key. */
+ATTR_NOINLINE static uint16_t slot_of_any_key(struct bytes key) {
+    const char *open = key.len == 0 ? NULL : memchr(key.ptr, '{', key.len);
+    const char *close = open ? memchr(open, '}', (size_t)(key.ptr + key.len - open)) : NULL;
+    if (close && close != open + 1)
+        key = bytes_of(open + 1, (size_t)(close - open - 1));
+    return keyhash_crc16(key.ptr, key.len) % KEYHASH_SLOT_COUNT;
 }
 
-/* The part of the key that decides its slot: the hash tag if there is a non-empty one. */
-static struct bytes keyhash_tag(struct bytes key) {
-    if (LIKELY(!keyhash_has_brace(key)))
-        return key;
-    const char *open = memchr(key.ptr, '{', key.len);
-    const char *inside = open + 1;
-    const char *close = memchr(inside, '}', (size_t)(key.ptr + key.len - inside));
-    if (!close || close == inside)
-        return key;
-    return bytes_of(inside, (size_t)(close - inside));
+#ifdef __x86_64__
+/* Most keys have no tag, and are read only once. */
+ATTR_PCLMUL static uint16_t slot_by_words(struct bytes key) {
+    int crc = crc_by_words(key.ptr, key.len, true);
+    return crc < 0 ? slot_of_any_key(key) : (uint16_t)(crc % KEYHASH_SLOT_COUNT);
 }
+#endif
 
 uint16_t keyhash_slot(struct bytes key) {
-    struct bytes tag = keyhash_tag(key);
-    return keyhash_crc16(tag.ptr, tag.len) & (KEYHASH_SLOT_COUNT - 1);
+#ifdef __x86_64__
+    if (LIKELY(key.len >= 8) && __builtin_cpu_supports("pclmul"))
+        return slot_by_words(key);
+#endif
+    return slot_of_any_key(key);
 }
 
 uint64_t keyhash_hash(struct bytes key, uint64_t seed) {
