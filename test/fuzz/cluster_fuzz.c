@@ -50,8 +50,12 @@ static struct gossip *load(struct bytes file, uint64_t seed) {
     static const struct gossip_env env = {env_connect, env_send, env_close, env_deliver, env_log};
     static const struct config config = {
         .port = 1, .cluster_node_timeout = 1000, .cluster_allow_replica_migration = true};
-    struct gossip *g = gossip_new(
-        &(struct gossip_options){&env, NULL, seed, "8888888888888888888888888888888888888888", 2, START_MS});
+    struct gossip *g =
+        gossip_new(&(struct gossip_options){.env = &env,
+                                            .seed = seed,
+                                            .secret = "8888888888888888888888888888888888888888",
+                                            .bus_port = 2,
+                                            .now_ms = START_MS});
     struct buf error = {0};
     if (gossip_load(g, file, &error)) {
         gossip_configure(g, &config);

@@ -218,8 +218,12 @@ static void start(struct host *h) {
         return;
     snprintf(secret, sizeof secret, "%040" PRIx64, rng_next(&w->rng));
     w->config.port = (int)h->index + 1;
-    h->g = gossip_new(
-        &(struct gossip_options){&env, h, rng_next(&w->rng), secret, (uint16_t)w->config.port, w->now_ms});
+    h->g = gossip_new(&(struct gossip_options){.env = &env,
+                                               .ctx = h,
+                                               .seed = rng_next(&w->rng),
+                                               .secret = secret,
+                                               .bus_port = (uint16_t)w->config.port,
+                                               .now_ms = w->now_ms});
     expect(w, gossip_load(h->g, buf_bytes(&h->disk), &error), "the saved file to load");
     gossip_configure(h->g, &w->config);
     h->ticked_ms = w->now_ms - pick(w, 100);
