@@ -191,7 +191,7 @@ def has_prefix(name, prefixes):
 INCLUDERS = [
     (r"liburing(/.*)?\.h|linux/io_uring\.h", r"core/io/io_uring\w*\.[ch]"),
     (r"ck_\w+\.h", r"shards/runtime/inbox\.c"),
-    (r"shards/runtime/order_lock\.h", r"shards/runtime/(shard\.h|delivery\.c)"),
+    (r"shards/runtime/stamp\.h", r"shards/runtime/.*"),
     (r"mimalloc.*\.h", r"core/base/mem\.c"),
     (r"openssl/.*", r"core/base/sha\d+\.[ch]|core/io/io_tls\.c|net/tls_context\.c"),
     (r"systemd/.*", r"core/os/process\.c"),

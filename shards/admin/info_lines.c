@@ -48,10 +48,10 @@ void info_put_shards(const struct info *info, struct buf *text) {
         buf_printf(text,
                    "shard_%u:cpu_usec=%" PRId64 ",clients=%" PRIu64 ",keys=%" PRIu64 ",calls=%" PRIu64
                    ",iterations=%" PRIu64 ",messages=%" PRIu64 ",batches=%" PRIu64 ",hops=%" PRIu64
-                   ",visits=%" PRIu64 ",wakes=%" PRIu64 ",order_locks=%" PRIu64 ",txns=%" PRIu64
+                   ",visits=%" PRIu64 ",wakes=%" PRIu64 ",multicasts=%" PRIu64 ",txns=%" PRIu64
                    ",locked_keys=%" PRIu64 ",waiters=%" PRIu64 "\r\n",
                    s, a->cpu_us, a->clients, a->keys, a->calls, a->shard.iterations, a->shard.messages,
-                   a->shard.batches, a->shard.hops, a->shard.visits, a->shard.wakes, a->shard.order_locks,
+                   a->shard.batches, a->shard.hops, a->shard.visits, a->shard.wakes, a->shard.multicasts,
                    a->shard.txns, a->locked_keys, a->waiters);
     }
 }

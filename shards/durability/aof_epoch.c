@@ -105,7 +105,7 @@ static void aof_epoch_send(struct shard *shard, enum aof_sync sync) {
     for (unsigned i = 0; i < server->shard_count; i++) {
         struct aof_epoch_marker *marker = mem_zalloc(sizeof *marker);
         *marker = (struct aof_epoch_marker){
-            {NULL, on_marker}, epoch, settled, sync, group ? commit_group_member(group, i) : NULL};
+            {.run = on_marker}, epoch, settled, sync, group ? commit_group_member(group, i) : NULL};
         markers[i] = &marker->message;
     }
     for (unsigned i = 0; i < server->shard_count && INJECTED(UNORDERED_MARKER); i++)

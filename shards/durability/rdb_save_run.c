@@ -149,7 +149,7 @@ static void run_opened(struct shard *shard, struct background_io *bg_io) {
     run->fences = shard->server->shard_count;
     for (unsigned i = 0; i < shard->server->shard_count; i++) {
         struct rdb_save_fence *fence = mem_zalloc(sizeof *fence);
-        *fence = (struct rdb_save_fence){{NULL, on_fence}, run};
+        *fence = (struct rdb_save_fence){{.run = on_fence}, run};
         shard_send(shard, i, &fence->message);
     }
 }

@@ -17,7 +17,6 @@
 #include "shards/recovery/recovery.h"
 #include "shards/request/deferred.h"
 #include "shards/request/fanout_clock.h"
-#include "shards/runtime/inbox.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/function_store.h"
 
@@ -80,7 +79,8 @@ void reload_begin_snapshot(struct exec *x) {
 /* True if any request is in flight, other than the reload command and those of blocked clients. */
 static bool reload_is_busy(const struct shard *shard) {
     const struct conn *caller = shard->server->reload->deferred->request.to.conn; /* compared only */
-    if (!key_locks_is_empty(&shard->locks) || shard->outbox.outstanding != 0 || !inbox_is_empty(shard->inbox))
+    if (!key_locks_is_empty(&shard->locks) || shard->outbox.outstanding != 0 ||
+        !sequencer_is_empty(&shard->sequencer))
         return true;
     for (const struct link *node = shard->conns.next; node != &shard->conns; node = node->next) {
         const struct conn *conn = CONTAINER_OF(node, const struct conn, all_link);

@@ -1,6 +1,6 @@
 /* scatter_gather.c: one message per shard, which carries the input out and the result back.
  *
- * Results are on separate cache lines because shards fill them concurrently. No order locks are taken, since no
+ * Results are on separate cache lines because shards fill them concurrently. The parts are no multicast, since no
  * order relative to commands is guaranteed.
  *
  *   I1  Only the initiating shard accesses `pending`.

@@ -131,7 +131,7 @@ static void route_run_local(struct shard *shard, struct conn *conn, struct reque
         conn_release_pushes(conn);
 }
 
-/* Records a destination of the connection in this iteration. A second destination makes the batches ordered (R1). */
+/* Records a destination of the connection in this iteration. A second destination makes the batches a multicast. */
 static void route_note_destination(struct shard *shard, struct conn *conn, unsigned owner) {
     if (conn->routed_iteration != shard->iteration) {
         conn->routed_iteration = shard->iteration;

@@ -1,7 +1,6 @@
 /* background_io.c: runs file operations on one worker thread, created at start-up.
  *
- * The worker is not a shard. Like any sender it waits for the order lock (R2 in order_lock.h), but it cannot visit,
- * so it always wakes shard 0. */
+ * The worker is not a shard. It cannot visit, so it always wakes shard 0. */
 #include "shards/runtime/background_io.h"
 
 #include "core/io/io_worker.h"

@@ -20,6 +20,6 @@ void baton_pause(unsigned spins) {
 }
 
 void baton_reacquire(struct baton *baton) {
-    for (unsigned spins = 0; !baton_try_take(baton, BATON_OWNER); spins++)
+    for (unsigned spins = 0; !baton_poll(baton, BATON_OWNER); spins++)
         baton_pause(spins);
 }

@@ -6,7 +6,7 @@
  * holder. The shard's heap goes with the baton: the owner uses it from taking the baton, a visitor selects it with
  * mem_use_heap, and releasing the baton ends its use.
  *
- * The protocol, where "empty" tests the inbox:
+ * The protocol, where "empty" means that there is no message to run (sequencer_release_baton):
  *
  *   - The owner sleeps: release; full fence; if not empty and try_take, stay awake; else sleep in the kernel.
  *   - The owner wakes: take, waiting for any visitor to finish.
@@ -61,6 +61,12 @@ static inline bool baton_try_take(struct baton *baton, enum baton_state as) {
     if (is_taken && as == BATON_OWNER)
         mem_use_heap(baton->heap);
     return is_taken;
+}
+
+/* baton_try_take for a spin loop: writes the cache line only if the baton looks free. */
+static inline bool baton_poll(struct baton *baton, enum baton_state as) {
+    return atomic_load_explicit(&baton->state, memory_order_relaxed) == BATON_FREE &&
+           baton_try_take(baton, as);
 }
 
 /* Releases the baton and fences, so the caller's next loads are ordered after the release. */

@@ -34,7 +34,7 @@ struct shard_stats {
     uint64_t iterations;
     uint64_t iteration_ticks; /* cycles.h ticks in the event loop, excluding sleep */
     uint64_t command_ticks;   /* of these, in commands */
-    uint64_t order_locks;
+    uint64_t multicasts;      /* of batches */
     uint64_t txns;
     struct global_stop_stats global_stops[GLOBAL_STOP_CAUSES]; /* the global ones among `txns` */
     uint64_t connections;

@@ -1,45 +1,71 @@
-/* delivery.c: ordered delivery with one order lock per inbox.
+/* delivery.c: the sending side of ordered delivery (steps P1 and P2 of test/model/inbox.pml).
  *
- * A multicast pushes while it holds the locks of all its destinations, taken in ascending order (R1). Single senders
- * and the receiver only wait until the lock is free (R2). order_lock.h shows the interleavings that this forbids. */
+ * A single message only reads the stamp clock, so a workload without multicasts writes no line that all shards share.
+ * It does need the clock. Suppose a connection sends a to shard 1 and then b to shard 2, while multicast X is open at
+ * both. X closes before shard 1 looks, but after shard 2 has run b. In order of arrival a would follow X, which follows
+ * b. The number of a puts it before X. */
 #include "shards/runtime/delivery.h"
 
 #include "core/base/shard_set.h"
 #include "core/io/io.h"
-#include "shards/runtime/inbox.h"
 #include "shards/runtime/injected_bugs.h"
-#include "shards/runtime/order_lock.h"
 #include "shards/runtime/server.h"
 
-static void delivery_wait(struct shard *shard) {
-    if (!INJECTED(NO_LOCK_WAIT))
-        order_lock_wait(&shard->order); /* R2 */
+static void push(struct shard *from, unsigned to, struct message *message) {
+    YIELD_POINT();
+    inbox_push(from->server->shards[to]->inbox, message);
+    YIELD_POINT();
+    shard_set_add(&from->outbox.to_notify, to);
 }
 
 void delivery_send(struct shard *from, unsigned to, struct message *message) {
-    delivery_wait(from->server->shards[to]);
-    shard_send(from, to, message);
+    message->stamp = NULL;
+    message->number = INJECTED(STALE_NUMBER) ? STAMP_READY : stamp_clock_read(&from->server->stamp_clock);
+    push(from, to, message);
 }
 
-static void delivery_unlock(struct shard *shard, const struct shard_set *set) {
-    for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX && !INJECTED(NO_ORDER_LOCK);
-         to = shard_set_next(set, to + 1))
-        order_lock_release(&shard->server->shards[to]->order);
+void delivery_reply(struct shard *from, unsigned to, struct message *message) {
+    uint64_t seen = from->sequencer.highest;
+    message->number = seen > from->last_stamp ? seen : from->last_stamp;
+    push(from, to, message);
+}
+
+void delivery_post(struct shard *to, struct message *message) {
+    message->stamp = NULL;
+    message->number = stamp_clock_read(&to->server->stamp_clock);
+    inbox_push(to->inbox, message);
+    io_wake(to->io);
+}
+
+static void multicast(struct shard *from, const struct shard_set *set, struct message *const *messages,
+                      enum stamp_release release) {
+    unsigned count = shard_set_count(set);
+    struct stamp *stamp = count > 1 && !INJECTED(NO_STAMP) ? stamp_new(count, release) : NULL;
+    for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX; to = shard_set_next(set, to + 1)) {
+        messages[to]->stamp = stamp;
+        messages[to]->number = STAMP_OPEN;
+        if (stamp)
+            push(from, to, messages[to]);
+        else
+            delivery_send(from, to, messages[to]);
+        INJECTED_PAUSE();
+    }
+    if (stamp)
+        from->last_stamp = stamp_close(stamp, &from->server->stamp_clock);
 }
 
 void delivery_multicast(struct shard *from, const struct shard_set *set, struct message *const *messages) {
-    for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX && !INJECTED(NO_ORDER_LOCK);
-         to = shard_set_next(set, to + 1))
-        order_lock_take(&from->server->shards[to]->order); /* R1 */
-    YIELD_POINT();
-    for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX; to = shard_set_next(set, to + 1)) {
-        shard_send(from, to, messages[to]);
-        INJECTED_PAUSE();
-        if (INJECTED(EARLY_RELEASE) && to == shard_set_next(set, 0))
-            delivery_unlock(from, set);
-    }
-    if (!INJECTED(EARLY_RELEASE))
-        delivery_unlock(from, set);
+    multicast(from, set, messages, STAMP_RELEASE_ON_RECEIPT);
+}
+
+void delivery_multicast_requests(struct shard *from, const struct shard_set *set,
+                                 struct message *const *messages) {
+    multicast(from, set, messages, STAMP_RELEASE_ON_RETURN);
+}
+
+void delivery_end_request(struct message *message) {
+    if (message->stamp)
+        stamp_release(message->stamp);
 }
 
 void delivery_broadcast(struct shard *from, struct message *const *messages) {
@@ -47,16 +73,4 @@ void delivery_broadcast(struct shard *from, struct message *const *messages) {
     for (unsigned i = 0; i < from->server->shard_count; i++)
         shard_set_add(&all, i);
     delivery_multicast(from, &all, messages);
-}
-
-void delivery_post(struct shard *to, struct message *message) {
-    delivery_wait(to);
-    inbox_push(to->inbox, message);
-    io_wake(to->io);
-}
-
-struct message *delivery_receive(struct shard *shard) {
-    delivery_wait(shard);
-    YIELD_POINT();
-    return inbox_take(shard->inbox);
 }

@@ -33,8 +33,6 @@ void __tsan_release(void *address);
 
 struct inbox {
     _Alignas(CACHE_LINE_BYTES) struct ck_stack stack;
-    struct message *requeued; /* older than every message on the stack */
-    char pad[CACHE_LINE_BYTES - sizeof(struct ck_stack) - sizeof(struct message *)];
 };
 
 _Static_assert(offsetof(struct message, next) == 0, "a message is linked through its first field");
@@ -52,29 +50,13 @@ void inbox_free(struct inbox *inbox) {
 
 void inbox_push(struct inbox *inbox, struct message *message) {
     INBOX_RELEASE(message);
+    ck_pr_fence_release(); /* libck's own fence orders earlier stores, but not loads */
     ck_stack_push_upmc(&inbox->stack, (struct ck_stack_entry *)(void *)message);
-    ck_pr_fence_memory();
-}
-
-void inbox_requeue(struct inbox *inbox, struct message *oldest) {
-    must(inbox->requeued == NULL);
-    ck_pr_store_ptr(&inbox->requeued, oldest);
-}
-
-static struct message *inbox_take_requeued(struct inbox *inbox) {
-    struct message *oldest = inbox->requeued;
-    struct message *last = oldest;
-    ck_pr_store_ptr(&inbox->requeued, NULL);
-    while (last->next)
-        last = last->next;
-    last->next = inbox_take(inbox);
-    return oldest;
+    ck_pr_fence_atomic_load();
 }
 
 struct message *inbox_take(struct inbox *inbox) {
-    if (UNLIKELY(inbox->requeued != NULL))
-        return inbox_take_requeued(inbox);
-    if (CK_STACK_ISEMPTY(&inbox->stack))
+    if (inbox_is_empty(inbox))
         return NULL;
     struct message *newest = (struct message *)(void *)ck_stack_batch_pop_upmc(&inbox->stack);
     struct message *oldest = NULL;
@@ -88,10 +70,6 @@ struct message *inbox_take(struct inbox *inbox) {
     return oldest;
 }
 
-bool inbox_has_requeued(const struct inbox *inbox) {
-    return inbox->requeued != NULL;
-}
-
 bool inbox_is_empty(const struct inbox *inbox) {
-    return ck_pr_load_ptr(&inbox->stack.head) == NULL && LIKELY(ck_pr_load_ptr(&inbox->requeued) == NULL);
+    return ck_pr_load_ptr(&inbox->stack.head) == NULL;
 }

@@ -1,8 +1,8 @@
 /* injected_bugs.h: deliberate bugs, used to test the checkers.
  *
- * A build with -DBASALT_INJECTED_BUG=n leaves one rule of the message order or of the AOF out; the simulator or the
- * history checker must then report an anomaly (test/history, test/sim). Every real build has 0, and the compiler
- * removes all of it. */
+ * A build with -DBASALT_INJECTED_BUG=n, or a simulator run with --inject n, leaves one rule of the message order or of
+ * the AOF out, and the checker must then report an anomaly (test/history, test/sim). Every real build has 0, and the
+ * compiler removes all of it. */
 #pragma once
 
 #ifndef BASALT_INJECTED_BUG
@@ -11,20 +11,33 @@
 
 enum injected {
     INJECTED_NOTHING,
-    INJECTED_NO_ORDER_LOCK,   /* 1: a multicast takes no locks (R1) */
-    INJECTED_NO_LOCK_WAIT,    /* 2: single pushes and receivers ignore the lock (R2) */
-    INJECTED_EARLY_UNLOCK,    /* 3: lent keys are unlocked when they are lent */
-    INJECTED_LOCAL_OVERTAKES, /* 4: local commands overtake those routed to other shards */
-    INJECTED_EARLY_RELEASE,   /* 5: all order locks are released after the first push */
+    INJECTED_NO_STAMP,          /* 1: the parts of a multicast are sent as single messages */
+    INJECTED_READY_BEFORE_PUSH, /* 2: a stamp can be numbered before all parts are pushed */
+    INJECTED_EARLY_UNLOCK,      /* 3: lent keys are unlocked when they are lent */
+    INJECTED_LOCAL_OVERTAKES,   /* 4: local commands overtake those routed to other shards */
+    INJECTED_STALE_NUMBER,      /* 5: a single message does not read the stamp clock */
     INJECTED_NO_PART_WAIT, /* 6: a part is acknowledged when it is durable here, whatever the others have */
     INJECTED_NO_READ_WAIT, /* 7: a read does not wait for what it has seen */
-    INJECTED_UNORDERED_MARKER, /* 8: an epoch marker is sent without order locks */
+    INJECTED_UNORDERED_MARKER, /* 8: an epoch marker is not a multicast */
     INJECTED_TRUST_CACHE,      /* 9: recovery does not write again what a failed fsync may have left out */
     INJECTED_LAST_FIRST,       /* 10: blocked clients are served in LIFO order */
     INJECTED_LATE_ENQUEUE,     /* 11: a client joins the wait queues after its lent keys are unlocked */
+    INJECTED_READY_IS_OPEN,    /* 12: a receiver does not number a ready stamp */
+    INJECTED_RENUMBER,         /* 13: a stamp's number is overwritten by a slower thread */
+    INJECTED_EARLY_REUSE,      /* 14: a stamp is freed while parts point to it */
+    INJECTED_NO_SECOND_TAKE,   /* 15: the inbox is not read again after the horizon is fixed */
+    INJECTED_NO_SECOND_READ,   /* 16: open stamps are not read again */
+    INJECTED_PAST_HORIZON,     /* 17: messages above the horizon run */
+    INJECTED_NO_CLOCK_RECHECK, /* 18: a stamp that closes while the baton is released wakes nobody */
 };
 
+#ifdef BASALT_INJECT_AT_RUN_TIME
+/* Defined by the simulator. */
+enum injected injected_bugs_current(void);
+#define INJECTED(bug) (injected_bugs_current() == INJECTED_##bug)
+#else
 #define INJECTED(bug) (BASALT_INJECTED_BUG == INJECTED_##bug)
+#endif
 
 #if BASALT_INJECTED_BUG
 #include <sched.h>

@@ -7,7 +7,7 @@
  *
  * A lock is identified by the key's 64-bit hash, regardless of the database. A collision only causes extra waiting.
  *
- * There is no deadlock: transactions enter in the same order on every shard (order_lock.h), so each waits only for
+ * There is no deadlock: transactions enter in the same order on every shard (delivery.h), so each waits only for
  * older ones. The caller holds the shard's baton. */
 #pragma once
 

@@ -8,8 +8,12 @@
 #include "core/base/attr.h"
 
 struct shard;
+struct stamp;
 
 struct message {
     struct message *next; /* first field: the inbox links through it */
     void (*run)(struct shard *shard, struct message *message);
+    /* Its place in the global order (sequencer.h); sending sets these. */
+    struct stamp *stamp; /* of the multicast that it is part of, or NULL */
+    uint64_t number;     /* STAMP_OPEN: a part whose stamp has not been read */
 };

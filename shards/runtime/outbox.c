@@ -1,7 +1,4 @@
-/* outbox.c: sends an iteration's batches and notifies their destinations.
- *
- * Unordered batches go first, so the order locks are held only for the ordered pushes. An unordered push waits while
- * the destination's lock is held (R2). */
+/* outbox.c: sends an iteration's batches and notifies their destinations. */
 #include "shards/runtime/outbox.h"
 
 #include "core/base/mem.h"
@@ -111,8 +108,8 @@ static void outbox_push_ordered(struct shard *shard, const struct shard_set *set
         shard->outbox.to[to]->group_size = group_size;
         messages[to] = outbox_take_batch(shard, to, now_ns);
     }
-    shard->stats.order_locks++;
-    delivery_multicast(shard, set, messages);
+    shard->stats.multicasts++;
+    delivery_multicast_requests(shard, set, messages);
 }
 
 void outbox_push(struct shard *shard) {
@@ -166,6 +163,7 @@ void outbox_wake(struct shard *shard) {
 void outbox_recycle(struct outbox *outbox, struct batch *batch) {
     must(outbox->outstanding > 0);
     outbox->outstanding--;
+    delivery_end_request(&batch->message);
     size_t bytes = outbox_batch_bytes(batch);
     if (outbox->free_bytes + bytes > outbox->free_bytes_max) {
         batch_free(batch);

@@ -1,8 +1,8 @@
 /* outbox.h: the batches that a shard sends at the end of an event loop iteration.
  *
  * Routing appends each command to the batch of its destination. outbox_push first sends the batches that need no
- * ordering, then, under the order locks, those of connections and commands with several destinations (R1 in
- * order_lock.h). outbox_notify then visits or wakes the destinations that are asleep.
+ * multicast, then, as one multicast, those of connections and commands with several destinations (delivery.h).
+ * outbox_notify then visits or wakes the destinations that are asleep.
  *
  * Only the shard's own thread routes; a visitor never does. */
 #pragma once
@@ -18,7 +18,7 @@ struct outbox {
     void (*run_batch)(struct shard *shard, struct message *message);
     struct batch **to;          /* per shard: the batch being filled, or NULL */
     struct shard_set filled;    /* shards with a batch */
-    struct shard_set ordered;   /* of these, the ones whose batch needs the order locks */
+    struct shard_set ordered;   /* of these, the ones whose batch is part of the multicast */
     struct shard_set writing;   /* of these, the ones that get a part of a cross-shard write */
     struct shard_set to_notify; /* destinations not notified yet */
     struct shard_set notifying; /* destinations left in the current outbox_notify round */

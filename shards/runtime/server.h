@@ -12,6 +12,7 @@
 #include "core/os/process.h"
 #include "shards/runtime/hooks.h"
 #include "shards/runtime/shard.h"
+#include "shards/runtime/stamp.h"
 
 #include <stdatomic.h>
 
@@ -79,6 +80,7 @@ struct server {
     uint64_t used_peak_bytes; /* highest observed used_bytes */
 
     /* Any thread. */
+    struct stamp_clock stamp_clock;
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t next_conn_id;
     atomic_uint conn_count;                                     /* for maxclients */
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t used_bytes; /* sum of what the shards last published */

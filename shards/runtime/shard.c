@@ -1,14 +1,10 @@
-/* shard.c: key ownership, the clock and inbox processing.
- *
- * Messages run in push order, once the order lock is free (R2), so a multicast has reached all its destinations by
- * then. */
+/* shard.c: key ownership, the clock and inbox processing. */
 #include "shards/runtime/shard.h"
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/delivery.h"
-#include "shards/runtime/inbox.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 
@@ -33,10 +29,7 @@ void shard_advance_clock(struct shard *shard, int64_t begun_us, uint64_t ticks) 
 }
 
 void shard_send(struct shard *from, unsigned to, struct message *message) {
-    YIELD_POINT();
-    inbox_push(from->server->shards[to]->inbox, message);
-    YIELD_POINT();
-    shard_set_add(&from->outbox.to_notify, to);
+    delivery_send(from, to, message);
 }
 
 static void shard_run_messages(struct shard *shard, struct message *oldest) {
@@ -60,12 +53,12 @@ bool shard_run_inbox(struct shard *shard) {
     dcheck(baton_is_held(&shard->baton));
     bool has_run = false;
     do {
-        struct message *oldest = delivery_receive(shard);
+        struct message *oldest = sequencer_take(&shard->sequencer);
         if (!oldest)
             return has_run;
         has_run = true;
         shard_run_messages(shard, oldest);
-    } while (UNLIKELY(inbox_has_requeued(shard->inbox)));
+    } while (UNLIKELY(shard->sequencer.requeued != NULL));
     return true;
 }
 

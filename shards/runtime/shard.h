@@ -13,9 +13,9 @@
 #include "shards/runtime/baton.h"
 #include "shards/runtime/counters.h"
 #include "shards/runtime/key_locks.h"
-#include "shards/runtime/order_lock.h"
 #include "shards/runtime/outbox.h"
 #include "shards/runtime/request.h"
+#include "shards/runtime/sequencer.h"
 #include "shards/runtime/task.h"
 #include "shards/runtime/wake_coalescing.h"
 
@@ -27,18 +27,17 @@ struct aof;
 struct undo;
 
 struct shard {
-    /* Any thread. */
-    struct order_lock order;
-    struct baton baton;
+    /* Any thread. Every sender reads the first cache line, so nothing in it changes while the shard runs. */
     struct inbox *inbox;
-    atomic_uint load;                     /* connection count, for load balancing */
-    atomic_bool wants_owner;              /* a visitor left work for the shard's own thread */
-    atomic_bool is_waking;                /* its thread was woken for slow work: do not visit */
-    atomic_uint_fast64_t published_dirty; /* engine.stats.dirty as of the last tick */
     unsigned index;
     struct server *server;
     struct io *io; /* io_wake only */
     bool is_open;  /* io may be woken; under server->start_mutex */
+    struct baton baton;
+    atomic_uint load;                     /* connection count, for load balancing */
+    atomic_bool wants_owner;              /* a visitor left work for the shard's own thread */
+    atomic_bool is_waking;                /* its thread was woken for slow work: do not visit */
+    atomic_uint_fast64_t published_dirty; /* engine.stats.dirty as of the last tick */
 
     /* Feature state, opaque here: only code that may include a feature's header can look inside. The pointers are
      * constant. */
@@ -75,6 +74,8 @@ struct shard {
     /* Baton holder only. */
     _Alignas(CACHE_LINE_BYTES) struct message *running; /* the inbox message being processed */
     struct message *taken;                              /* from the inbox, not run yet */
+    struct sequencer sequencer;
+    uint64_t last_stamp; /* the number of its latest multicast */
     struct engine engine;
     struct outbox outbox;
     struct key_locks locks;
@@ -169,11 +170,11 @@ static inline void shard_reply_init(const struct shard *shard, const struct requ
 /* engine_ops.find_arg_blob */
 struct blob *shard_find_arg_blob(void *ctx, struct bytes arg);
 
-/* Takes a message and sends it to shard `to`, which may be the sender, outside the global command order (replies,
- * lent keys). The target is visited or woken at the end of the iteration. */
+/* Takes a message and sends it to shard `to`, which may be the sender, in the order of delivery.h. The target is
+ * visited or woken at the end of the iteration. */
 void shard_send(struct shard *from, unsigned to, struct message *message);
 
-/* Takes and runs the whole inbox; the caller holds the baton. Returns whether there was anything. */
+/* Runs the messages that the sequencer gives; the caller holds the baton. Returns whether there was anything. */
 bool shard_run_inbox(struct shard *shard);
 
 /* Returns a new transaction ID, unique within the server. */

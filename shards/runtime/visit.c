@@ -1,17 +1,21 @@
 /* visit.c: processes a sleeping shard's inbox instead of waking its thread (protocol: baton.h).
  *
- * A visitor runs messages exactly as the owner would, including rule R2. It takes over the notifications for any
+ * A visitor runs messages exactly as the owner would. It takes over the notifications for any
  * messages they send and handles them in a loop, so visits never nest. Work that needs the target's own thread
- * (socket output, fsync) sets wants_owner, and the visitor wakes that thread once, after releasing the baton. */
+ * (socket output, fsync) sets wants_owner, and the visitor wakes that thread once, after releasing the baton.
+ *
+ * A target whose inbox keeps refilling is woken after a few rounds, so that the visitor's own clients are served. */
 #include "shards/runtime/visit.h"
 
 #include "core/base/heap.h"
-#include "shards/runtime/inbox.h"
 #include "shards/runtime/server.h"
 #include "shards/runtime/yield.h"
 
+enum { VISIT_ROUNDS_MAX = 4 };
+
 void visit_wake_owner(struct shard *shard, struct shard *target) {
-    if (!atomic_exchange_explicit(&target->wants_owner, false, memory_order_acq_rel))
+    if (!atomic_load_explicit(&target->wants_owner, memory_order_relaxed) ||
+        !atomic_exchange_explicit(&target->wants_owner, false, memory_order_acq_rel))
         return;
     shard->stats.wakes++;
     io_wake(target->io);
@@ -57,7 +61,9 @@ void visit_wake_ack(struct shard *shard) {
 }
 
 void visit(struct shard *shard, struct shard *target) {
-    while (baton_is_free(&target->baton)) {
+    for (unsigned round = 0; round < VISIT_ROUNDS_MAX; round++) {
+        if (!baton_is_free(&target->baton))
+            return;
         YIELD_POINT();
         if (UNLIKELY(atomic_load_explicit(&target->is_waking, memory_order_relaxed)))
             return; /* the woken thread will run it; see visit_wake_ack */
@@ -69,9 +75,10 @@ void visit(struct shard *shard, struct shard *target) {
         if (!baton_try_take(&target->baton, BATON_VISITOR))
             return; /* the holder rechecks the inbox after releasing the baton */
         visit_act(shard, target);
-        baton_release(&target->baton);
+        bool has_work = sequencer_release_baton(&target->sequencer, &target->baton);
         visit_wake_owner(shard, target);
-        if (inbox_is_empty(target->inbox))
+        if (!has_work)
             return;
     }
+    visit_wake(shard, target);
 }

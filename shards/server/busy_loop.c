@@ -16,8 +16,6 @@
 #include "shards/request/reply.h"
 #include "shards/route/admission.h"
 #include "shards/route/route.h"
-#include "shards/runtime/delivery.h"
-#include "shards/runtime/inbox.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/script_busy.h"
 #include "shards/stats/stats.h"
@@ -128,7 +126,7 @@ static void serve_messages(struct shard *shard, struct message *message, struct 
 
 static void serve_inbox(struct shard *shard) {
     struct message *taken = shard->taken;
-    struct message *fresh = delivery_receive(shard);
+    struct message *fresh = sequencer_take(&shard->sequencer);
     shard->taken = NULL;
     if (!taken && !fresh && !shard->running)
         return;
@@ -234,7 +232,7 @@ static void handoff_grant(struct shard *shard, struct shard *actor) {
     int requested = HANDOFF_REQUESTED;
     if (!atomic_compare_exchange_strong_explicit(handoff, &requested, HANDOFF_GRANTED, memory_order_acq_rel,
                                                  memory_order_relaxed)) {
-        if (!actor->busy_loop->is_on || !inbox_is_empty(actor->inbox)) {
+        if (!actor->busy_loop->is_on || sequencer_has_work(&actor->sequencer)) {
             shard->stats.wakes++;
             io_wake(actor->io);
         }
@@ -245,7 +243,7 @@ static void handoff_grant(struct shard *shard, struct shard *actor) {
 }
 
 void busy_loop_take_baton(struct shard *shard) {
-    for (unsigned spins = 0; !baton_try_take(&shard->baton, BATON_OWNER); spins++) {
+    for (unsigned spins = 0; !baton_poll(&shard->baton, BATON_OWNER); spins++) {
         if (UNLIKELY(atomic_load_explicit(&shard->busy_loop->handoff, memory_order_acquire) !=
                      HANDOFF_CLOSED))
             handoff_request(shard);
@@ -279,7 +277,7 @@ static void serve_end(struct shard *shard) {
     while (loop->is_on && (node = link_pop_front(&loop->held)) != NULL)
         link_push_back(&shard->host.with_output, node);
     if (loop->postponed)
-        inbox_requeue(shard->inbox, loop->postponed);
+        sequencer_requeue(&shard->sequencer, loop->postponed);
     loop->is_on = false;
     loop->postponed = loop->postponed_last = NULL;
 }

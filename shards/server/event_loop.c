@@ -7,7 +7,7 @@
  *   5. Run cron and incremental tasks, within a budget.
  *   6. Flush the AOF and send the replies.
  *
- * Step 2 must precede step 3: a command may run immediately only after every message that was in the inbox when its
+ * Step 2 must precede step 3: a command may run immediately only after every message that had been sent when its
  * bytes were reaped.
  *
  * An idle shard with outstanding replies spins briefly, because they usually arrive within a microsecond and a
@@ -32,8 +32,8 @@
 #include "shards/request/client_pause.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/cycles.h"
-#include "shards/runtime/inbox.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/spin.h"
 #include "shards/runtime/visit.h"
 #include "shards/runtime/yield.h"
 #include "shards/server/busy_loop.h"
@@ -70,7 +70,7 @@ bool event_loop_open(struct shard *shard, char *why, size_t why_size) {
 }
 
 static bool event_loop_is_busy(const struct shard *shard) {
-    return !link_is_empty(&shard->resume) || !inbox_is_empty(shard->inbox) || task_is_due(shard) ||
+    return !link_is_empty(&shard->resume) || sequencer_has_work(&shard->sequencer) || task_is_due(shard) ||
            !link_is_empty(&shard->global_txns->ready) || !link_is_empty(&shard->global_txns->retries) ||
            atomic_load_explicit(&shard->wants_owner, memory_order_relaxed);
 }
@@ -78,7 +78,7 @@ static bool event_loop_is_busy(const struct shard *shard) {
 /* Returns true if a message arrived. */
 static bool event_loop_spin(const struct shard *shard) {
     for (int i = 0; i < EVENT_LOOP_SPINS; i++) {
-        if (!inbox_is_empty(shard->inbox))
+        if (sequencer_has_work(&shard->sequencer))
             return true;
         spin_pause();
         YIELD_POINT();
@@ -137,8 +137,8 @@ static void event_loop_poll(struct shard *shard, bool may_sleep) {
     bool may_coalesce =
         shard->coalesce.events != 0 && shard->outbox.outstanding == 0 && wait_ns >= WAKE_COALESCING_NS;
     shard->stats.coalesced_wakes += may_coalesce;
-    baton_release(&shard->baton);
-    if (!inbox_is_empty(shard->inbox) && baton_try_take(&shard->baton, BATON_OWNER)) {
+    if (sequencer_release_baton(&shard->sequencer, &shard->baton) &&
+        baton_try_take(&shard->baton, BATON_OWNER)) {
         io_poll(shard->io, 0);
         return;
     }
@@ -169,7 +169,7 @@ static void event_loop_exchange(struct shard *shard) {
     for (int round = 0; round < EVENT_LOOP_LOCAL_ROUNDS; round++) {
         outbox_push(shard);
         outbox_notify(shard);
-        if (inbox_is_empty(shard->inbox))
+        if (!sequencer_has_work(&shard->sequencer))
             return;
         shard_run_inbox(shard);
     }
@@ -189,7 +189,8 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     txn_global_safepoint(shard);
     event_loop_poll(shard, may_sleep);
     visit_wake_ack(shard);
-    atomic_store_explicit(&shard->wants_owner, false, memory_order_relaxed);
+    if (UNLIKELY(atomic_load_explicit(&shard->wants_owner, memory_order_relaxed)))
+        atomic_store_explicit(&shard->wants_owner, false, memory_order_relaxed);
     uint64_t begun = cycles_now();
     shard->iteration++;
     shard->stats.iterations++;

@@ -161,6 +161,7 @@ struct server *server_new(struct config *config, const char *executable, char *w
     atomic_init(&server->shutdown->on_sigint, config->shutdown_on_sigint);
     atomic_init(&server->shutdown->on_sigterm, config->shutdown_on_sigterm);
     link_init_head(&server->shutdown->stops);
+    stamp_clock_init(&server->stamp_clock);
     atomic_init(&server->is_visiting_on, config->visiting);
     atomic_init(&server->is_order_strict, config->pipeline_order == PIPELINE_ORDER_STRICT);
     pthread_mutex_init(&server->start_mutex, NULL);

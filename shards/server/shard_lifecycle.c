@@ -128,6 +128,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
     shard->index = index;
     shard->server = server;
     shard->inbox = inbox_new();
+    sequencer_init(&shard->sequencer, shard->inbox, &server->stamp_clock);
     baton_init(&shard->baton);
     engine_init(&shard->engine, server->snapshot, server->hash_seed, index, server->shard_count,
                 server->handlers);

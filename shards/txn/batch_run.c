@@ -12,6 +12,7 @@
 #include "shards/request/pending_replies.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/batch.h"
+#include "shards/runtime/delivery.h"
 #include "shards/runtime/shard.h"
 #include "shards/txn/execute.h"
 #include "shards/txn/lock_wait.h"
@@ -180,7 +181,7 @@ static void batch_finish(struct shard *shard, struct batch *batch) {
     }
     eviction_publish_change(shard); /* must be visible to the client's next command */
     batch->message.run = batch_return;
-    shard_send(shard, batch->from, &batch->message);
+    delivery_reply(shard, batch->from, &batch->message);
 }
 
 /* A local batch delivers replies as it goes, so that large replies are not buffered twice. */

@@ -24,6 +24,7 @@
 #include "shards/request/reply.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
+#include "shards/runtime/spin.h"
 #include "shards/runtime/visit.h"
 #include "shards/slots/slot_stats.h"
 #include "shards/stats/stats.h"

@@ -9,7 +9,7 @@ from support.wait import wait_for_info
 
 LOADS = ("registers", "registers-calls", "registers-multi", "lists-multi", "lists-script", "bank", "bank-flushed", "causal", "counters",
          "ring", "exclusive", "whole", "queues", "queue-order")
-INJECTED = {1: "no order locks", 2: "order locks not checked", 3: "keys unlocked too early", 4: "local commands overtake",
+INJECTED = {1: "no stamps", 2: "stamps numbered too early", 3: "keys unlocked too early", 4: "local commands overtake",
            10: "blocked clients served LIFO", 11: "blocked clients are queued too late"}
 
 BLOCKING_BUGS = (10, 11)  # the subset that affects blocked clients

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Explores inbox.pml: the unmodified model must pass, and every injected bug must be found.
 # Prints one line per run and, last, "N passed, M failed".  Needs spin and a C compiler.
-# `run.sh long` also verifies alternative designs of the protocol.
+# `run.sh long` also explores more pipelines.
 set -eu
 
 here=$(cd "$(dirname "$0")" && pwd)
@@ -18,9 +18,11 @@ explore() {
     mkdir "$dir"
     cp "$here/inbox.pml" "$dir"
     verdict=fail
+    level=-O0 # a bug is found early, so compiling takes longer than searching
+    [ "$expect" = found ] || level=-O1
     detail=
-    if (cd "$dir" && spin -a "$@" inbox.pml && "${CC:-cc}" -w -O1 -DSAFETY -DCOLLAPSE -o pan pan.c) >"$dir/build" 2>&1; then
-        (cd "$dir" && ./pan -E -m100000 -w25) >"$dir/out" 2>&1 || true
+    if (cd "$dir" && spin -a "$@" inbox.pml && "${CC:-cc}" -w "$level" -DMEMLIM="${MODEL_MEGABYTES:-4000}" -DSAFETY -DCOLLAPSE -o pan pan.c) >"$dir/build" 2>&1; then
+        (cd "$dir" && ./pan -E -m100000 -w24) >"$dir/out" 2>&1 || true
         detail=$(awk '/errors: /{e=$NF} /states, stored/{s=$1} /elapsed/{t=$4} END{print "errors " e ", " s " states, " t " s"}' "$dir/out")
         if [ "$expect" = holds ] && grep -q 'errors: 0' "$dir/out" && ! grep -q 'Search not completed' "$dir/out" &&
             ! grep -Eq 'max search depth too small|out of memory' "$dir/out"; then
@@ -46,26 +48,51 @@ start() {
     fi
 }
 
-start baseline holds -DPLAIN
-# One set of pipelines only; the full search has 74 million states, and held on 23 December 2026.
-start WAKES holds -DWAKES -DM0=1 -DM1=2 -DM2=2 -DM3=1 -DM4=3 -DM5=0
-for bug in NO_ORDER_LOCK LOCKS_ONE_BY_ONE PUSH_NO_WAIT EARLY_UNLOCK LOCAL_OVERTAKES REAP_LATE TAKE_NO_WAIT TAKE_WAITS_LATE \
-    TAKE_STOPS_AT_GAP BATON_NO_RECHECK SLEEP_NO_RECHECK NO_OWNER_WAKE NO_HANDOVER BATON_NO_CAS NO_CLEAR_WAKING; do
-    start "$bug" found "-D$bug"
-done
+# The shards that commands 0 to 5 access, one digit each: 1 and 2 are one shard, 3 is both, 0 is no command.
+commands() {
+    echo "$1" | sed 's/\(.\)\(.\)\(.\)\(.\)\(.\)\(.\)/-DM0=\1 -DM1=\2 -DM2=\3 -DM3=\4 -DM4=\5 -DM5=\6/'
+}
+
+while read -r name expect shards flags; do
+    [ "$expect" = holds ] || flags="$flags -D$name"
+    start "$name" "$expect" $(commands "$shards") $flags
+done <<END
+pipelines holds 122130
+multicasts holds 300030
+reuse holds 100033
+sleeps holds 200030 -DSLEEPS
+wakes holds 000032 -DSLEEPS -DWAKES
+NUMBER_BEFORE_PUSH found 300030
+READY_BEFORE_PUSH found 300030
+READY_IS_OPEN found 300030
+DRAW_NO_CAS found 300030
+NO_SECOND_TAKE found 300030
+NO_SECOND_READ found 300030
+PAST_HORIZON found 300033
+STALE_NUMBER found 122130
+LOCAL_OVERTAKES found 211200
+REAP_LATE found 122130
+NO_SENDER_REFERENCE found 100033
+NO_RECEIVER_REFERENCE found 100033
+NO_CLOCK_RECHECK found 200030 -DSLEEPS
+NO_STAMP_RECHECK found 200030 -DSLEEPS
+CLOCK_READ_LATE found 200030 -DSLEEPS
+NO_INBOX_RECHECK found 200030 -DSLEEPS
+VISITOR_NO_RECHECK found 200030 -DSLEEPS
+SLEEPER_NO_RECHECK found 200030 -DSLEEPS
+NO_OWNER_WAKE found 200030 -DSLEEPS
+BATON_NO_CAS found 200030 -DSLEEPS
+NO_CLEAR_WAKING found 000032 -DSLEEPS
+END
 
 if [ "${1:-}" = long ]; then
-    for variant in VISIT_WAITS HAND_OVER UNLOCK_EACH; do
-        start "$variant" holds "-D$variant"
+    for shards in 211230 121212 122112 212112 301212 302112 301230; do
+        start "pipelines_$shards" holds $(commands $shards)
     done
+    start two_multicasts_asleep holds $(commands 300030) -DSLEEPS
+    start two_senders_wake holds $(commands 200030) -DSLEEPS -DWAKES
 fi
 
-if [ -n "${MODEL_FULL:-}" ]; then
-    # Every combination; command 4 never touches shard 1 alone, by symmetry.
-    for a in 1 2 3; do for b in 1 2 3; do for c in 1 2 3; do for d in 1 2 3; do for e in 1 3; do for f in 1 2 3; do
-        start "all_$a$b$c$d$e$f" holds -DM0=$a -DM1=$b -DM2=$c -DM3=$d -DM4=$e -DM5=$f
-    done; done; done; done; done; done
-fi
 wait
 
 passed=$(cat "$work"/*.verdict | grep -c pass || true)

@@ -159,8 +159,8 @@ static void power_step_shard(struct power_run *run, const struct io *io) {
         io_wake(shard->io);
         return;
     }
-    baton_release(&shard->baton);
-    if (!inbox_is_empty(shard->inbox) && baton_try_take(&shard->baton, BATON_OWNER))
+    if (sequencer_release_baton(&shard->sequencer, &shard->baton) &&
+        baton_try_take(&shard->baton, BATON_OWNER))
         io_wake(shard->io);
 }
 

@@ -14,6 +14,15 @@ enum {
     SHARDS_REPLICA_ONE_IN = 5
 };
 
+/* MULTI, scripts, blocking commands and Pub/Sub. Their checks do not allow for crashes. */
+static void add_transaction_workloads(struct harness *h) {
+    harness_add_workload(h, &workload_counters, 30);
+    if (rng_below(&h->rng, 3) == 0)
+        harness_add_workload(h, &workload_queues, 20);
+    if (rng_below(&h->rng, 3) == 0)
+        harness_add_workload(h, &workload_channels, 10);
+}
+
 static void add_workloads(struct harness *h) {
     if (h->options.is_cluster) {
         harness_add_workload(h, &workload_slots, 60);
@@ -24,6 +33,10 @@ static void add_workloads(struct harness *h) {
         count++;
     if (h->seed % 10 == 9) {
         harness_add_workload(h, &workload_cache, 40);
+        return;
+    }
+    if (rng_below(&h->rng, 3) == 0 && !h->options.is_order_relaxed) {
+        add_transaction_workloads(h);
         return;
     }
     if (rng_below(&h->rng, 4) == 0) { /* emphasize message ordering */

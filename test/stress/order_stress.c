@@ -1,6 +1,6 @@
-/* order_stress.c: inboxes, order locks and batons with real threads.
+/* order_stress.c: ordered delivery and batons with real threads.
  *
- * Owners drain their inboxes and sleep. Senders push to one inbox, or to several under the order locks, and run
+ * Owners drain their inboxes and sleep. Senders push to one inbox, or multicast to several, and run
  * sleeping shards themselves. Checks:
  *   - Every message runs.
  *   - Only one thread runs a shard at a time.
@@ -10,16 +10,15 @@
  * Negative controls disable one rule at a time. */
 #include "core/base/mem.h"
 #include "core/base/rng.h"
-#include "shards/runtime/baton.h"
-#include "shards/runtime/inbox.h"
-#include "shards/runtime/order_lock.h"
+#include "shards/runtime/delivery.h"
+#include "shards/runtime/server.h"
 #include "test/stress/stress.h"
 
 #include <semaphore.h>
 
 enum { SHARDS = 3, SENDERS = 3, FLUSHES = STRESS_IS_TSAN ? 30000 : 150000, FLUSHES_BROKEN = 300 };
 
-enum order_rule { RULE_NONE, RULE_LOCK, RULE_WAIT, RULE_RECHECK, RULE_CAS };
+enum order_rule { RULE_NONE, RULE_MULTICAST, RULE_RECHECK, RULE_CAS };
 
 struct order_message {
     struct message message;
@@ -30,9 +29,7 @@ struct order_message {
 };
 
 struct order_shard {
-    struct order_lock order;
-    struct baton baton;
-    struct inbox *inbox;
+    struct shard shard; /* only its inbox, sequencer and baton are used */
     sem_t wake;
     unsigned entered; /* non-atomic, so that TSan checks the baton */
     atomic_uint inside;
@@ -43,6 +40,9 @@ struct order_shard {
 };
 
 struct order_run {
+    struct server server;
+    struct shard *shard_of[SHARDS];
+    struct shard senders[SENDERS];
     enum order_rule broken;
     unsigned flushes; /* per sender */
     struct order_shard shards[SHARDS];
@@ -78,19 +78,18 @@ static void order_drain(struct order_run *run, struct order_shard *s) {
     if (atomic_fetch_add(&s->inside, 1) != 0)
         order_fail(run, "two holders of a baton");
     s->entered++;
-    if (run->broken != RULE_WAIT)
-        order_lock_wait(&s->order);
-    for (struct message *message = inbox_take(s->inbox), *next; message; message = next) {
+    for (struct message *message = sequencer_take(&s->shard.sequencer), *next; message; message = next) {
         next = message->next;
         order_run_one(run, s, (struct order_message *)(void *)message);
     }
     atomic_fetch_sub(&s->inside, 1);
 }
 
-static void order_release_baton(struct order_run *run, struct order_shard *s) {
+/* Returns true if work remains. */
+static bool order_release_baton(struct order_run *run, struct order_shard *s) {
     if (run->broken == RULE_RECHECK)
         stress_pause(); /* widen the race window */
-    baton_release(&s->baton);
+    return sequencer_release_baton(&s->shard.sequencer, &s->shard.baton) && run->broken != RULE_RECHECK;
 }
 
 static void *order_owner_main(void *ctx) {
@@ -99,12 +98,10 @@ static void *order_owner_main(void *ctx) {
     struct order_shard *s = &run->shards[actor->index];
     while (!atomic_load(&run->is_done)) {
         order_drain(run, s);
-        order_release_baton(run, s);
-        if (run->broken != RULE_RECHECK && !inbox_is_empty(s->inbox) &&
-            baton_try_take(&s->baton, BATON_OWNER))
+        if (order_release_baton(run, s) && baton_try_take(&s->shard.baton, BATON_OWNER))
             continue;
         sem_wait(&s->wake);
-        baton_reacquire(&s->baton);
+        baton_reacquire(&s->shard.baton);
     }
     order_drain(run, s);
     return NULL;
@@ -112,49 +109,43 @@ static void *order_owner_main(void *ctx) {
 
 static bool order_take_for_visit(struct order_run *run, struct order_shard *s) {
     if (run->broken != RULE_CAS)
-        return baton_try_take(&s->baton, BATON_VISITOR);
-    if (atomic_load(&s->baton.state) != BATON_FREE)
+        return baton_try_take(&s->shard.baton, BATON_VISITOR);
+    if (atomic_load(&s->shard.baton.state) != BATON_FREE)
         return false;
     stress_pause();
-    atomic_store(&s->baton.state, BATON_VISITOR);
+    atomic_store(&s->shard.baton.state, BATON_VISITOR);
     return true;
 }
 
 static void order_visit(struct order_run *run, struct order_shard *s) {
-    while (baton_is_free(&s->baton)) {
+    while (baton_is_free(&s->shard.baton)) {
         if (!order_take_for_visit(run, s))
             return;
         order_drain(run, s);
-        order_release_baton(run, s);
-        if (run->broken == RULE_RECHECK || inbox_is_empty(s->inbox))
+        if (!order_release_baton(run, s))
             return;
     }
 }
 
-static void order_push(struct order_run *run, struct order_shard *s, const struct order_message *like) {
-    struct order_message *m = mem_alloc(sizeof *m);
-    *m = *like;
-    inbox_push(s->inbox, &m->message);
-    atomic_fetch_add_explicit(&run->sent, 1, memory_order_relaxed);
-}
-
-static void order_flush(struct order_run *run, struct rng *rng, struct order_message *m, unsigned set) {
-    bool is_locked = m->destinations > 1 && run->broken != RULE_LOCK;
-    for (unsigned i = 0; i < SHARDS && is_locked; i++)
-        if (set >> i & 1)
-            order_lock_take(&run->shards[i].order);
+static void order_flush(struct order_run *run, const struct order_message *like, unsigned bits) {
+    struct shard *from = &run->senders[like->sender];
+    struct message *messages[SHARDS];
+    struct shard_set set = {{0}};
     for (unsigned i = 0; i < SHARDS; i++) {
-        if (!(set >> i & 1))
+        if (!(bits >> i & 1))
             continue;
-        if (m->destinations == 1 && run->broken != RULE_WAIT)
-            order_lock_wait(&run->shards[i].order);
-        order_push(run, &run->shards[i], m);
-        if ((run->broken == RULE_LOCK || run->broken == RULE_WAIT) && rng_below(rng, 8) == 0)
+        struct order_message *m = mem_alloc(sizeof *m);
+        *m = *like;
+        messages[i] = &m->message;
+        shard_set_add(&set, i);
+        atomic_fetch_add_explicit(&run->sent, 1, memory_order_relaxed);
+        if (run->broken == RULE_MULTICAST) {
+            delivery_send(from, i, messages[i]);
             stress_pause();
+        }
     }
-    for (unsigned i = 0; i < SHARDS && is_locked; i++)
-        if (set >> i & 1)
-            order_lock_release(&run->shards[i].order);
+    if (run->broken != RULE_MULTICAST)
+        delivery_multicast(from, &set, messages);
 }
 
 static void *order_send(void *ctx) {
@@ -162,6 +153,7 @@ static void *order_send(void *ctx) {
     struct order_run *run = actor->run;
     struct rng rng;
     rng_init(&rng, actor->index + 1);
+    run->senders[actor->index].server = &run->server;
     for (unsigned n = 1; n <= run->flushes; n++) {
         struct order_message m = {.sender = actor->index, .number = n};
         unsigned set = 1 + (unsigned)rng_below(&rng, (1 << SHARDS) - 1);
@@ -171,7 +163,7 @@ static void *order_send(void *ctx) {
                 unsigned full = atomic_load_explicit(&run->shards[s].full[i], memory_order_acquire);
                 m.needed[i] = full > m.needed[i] ? full : m.needed[i];
             }
-        order_flush(run, &rng, &m, set);
+        order_flush(run, &m, set);
         for (unsigned i = 0; i < SHARDS; i++)
             if (set >> i & 1)
                 order_visit(run, &run->shards[i]);
@@ -219,23 +211,32 @@ static void order_wait_asleep(struct order_run *run) {
         do {
             stress_pause();
             sem_getvalue(&s->wake, &value);
-        } while (value > 0 || atomic_load(&s->baton.state) != BATON_FREE);
+        } while (value > 0 || atomic_load(&s->shard.baton.state) != BATON_FREE);
     }
-    for (unsigned i = 0; i < SHARDS; i++)
-        if (!inbox_is_empty(run->shards[i].inbox) && atomic_load(&run->shards[i].baton.state) == BATON_FREE)
-            order_fail(run, "all sleep, and an inbox holds a message");
+    for (unsigned i = 0; i < SHARDS; i++) {
+        struct shard *shard = &run->shards[i].shard;
+        if (!baton_try_take(&shard->baton, BATON_VISITOR))
+            continue;
+        if (!sequencer_is_empty(&shard->sequencer))
+            order_fail(run, "all sleep, and a shard has a message");
+        baton_release(&shard->baton);
+    }
 }
 
 static bool order_holds(unsigned broken) {
     struct order_run *run = mem_zalloc_aligned(sizeof *run, CACHE_LINE_BYTES);
     struct order_actor owners[SHARDS], senders[SENDERS];
     struct stress_threads own = {0}, send = {0};
+    run->server.shards = run->shard_of;
+    stamp_clock_init(&run->server.stamp_clock);
     run->broken = broken;
     run->flushes = broken ? FLUSHES_BROKEN : FLUSHES;
     for (unsigned i = 0; i < SHARDS; i++) {
         struct order_shard *s = &run->shards[i];
-        baton_init(&s->baton);
-        s->inbox = inbox_new();
+        baton_init(&s->shard.baton);
+        run->shard_of[i] = &s->shard;
+        s->shard.inbox = inbox_new();
+        sequencer_init(&s->shard.sequencer, s->shard.inbox, &run->server.stamp_clock);
         s->log = mem_alloc((size_t)SENDERS * run->flushes * sizeof *s->log);
         sem_init(&s->wake, 0, 0);
         owners[i] = (struct order_actor){run, i};
@@ -257,7 +258,7 @@ static bool order_holds(unsigned broken) {
         for (unsigned k = 0; k < run->shards[i].log_count; k++)
             mem_free(run->shards[i].log[k]);
         mem_free(run->shards[i].log);
-        inbox_free(run->shards[i].inbox);
+        inbox_free(run->shards[i].shard.inbox);
         sem_destroy(&run->shards[i].wake);
     }
     mem_free(run);
@@ -267,8 +268,7 @@ static bool order_holds(unsigned broken) {
 int main(void) {
     struct stress_tally tally = {0};
     stress_expect(&tally, "all rules", order_holds(RULE_NONE), true);
-    stress_expect_broken(&tally, "without order locks", order_holds, RULE_LOCK);
-    stress_expect_broken(&tally, "without waiting for order locks", order_holds, RULE_WAIT);
+    stress_expect_broken(&tally, "without stamps", order_holds, RULE_MULTICAST);
     stress_expect_broken(&tally, "without rechecking the inbox", order_holds, RULE_RECHECK);
     stress_expect_broken(&tally, "without compare-and-swap of the baton", order_holds, RULE_CAS);
     return stress_end(&tally);

@@ -77,7 +77,9 @@ struct bytes client_element(struct client *c, struct bytes reply, unsigned n) {
 }
 
 static void client_end_operation(struct client *c) {
-    if (!c->steps_to_monitor)
+    if (c->workload->may_receive_pushes)
+        buf_consume(&c->received, c->parsed);
+    else if (!c->steps_to_monitor)
         buf_clear(&c->received, 0);
     c->due = c->got = 0;
     c->parsed = 0;
@@ -197,6 +199,8 @@ void client_step(struct client *c) {
         if (h->disconnect_one_in && c->workload->may_disconnect && client_pick(c, h->disconnect_one_in) == 0)
             c->steps_to_disconnect = 1 + client_pick(c, CLIENT_LEAVE_STEPS);
         c->workload->request(c);
+        if (c->received.len)
+            client_parse(c);
     }
     client_send(c);
     if (!client_read(c)) {
@@ -205,7 +209,7 @@ void client_step(struct client *c) {
         client_drop(c);
         return;
     }
-    if (c->due == 0 && c->received.len)
+    if (c->due == 0 && c->received.len && !c->workload->may_receive_pushes)
         harness_fail(c->harness, "%s: unsolicited reply: %.*s", c->workload->name, 80, c->received.ptr);
     if (c->due && c->got == c->due) {
         if (c->is_in_setup)
@@ -216,7 +220,7 @@ void client_step(struct client *c) {
             c->workload->on_indeterminate(c);
         if (c->steps_to_monitor)
             buf_consume(&c->received, c->parsed); /* the remainder is MONITOR output */
-        else if (c->received.len != c->parsed)
+        else if (c->received.len != c->parsed && !c->workload->may_receive_pushes)
             harness_fail(c->harness, "%s: extra reply: %.*s", c->workload->name, 80,
                          c->received.ptr + c->parsed);
         client_end_operation(c);

@@ -21,6 +21,7 @@ struct workload {
     unsigned first_replica_role; /* clients from this role on connect to the replica; 0: none */
     bool allows_relaxed;         /* valid with pipeline-order relaxed */
     bool may_disconnect;         /* clients may disconnect during an operation */
+    bool may_receive_pushes;     /* what follows an operation's replies is kept for the next one */
     /* Initializes the shared state. May be NULL. */
     void (*begin)(struct harness *harness, void *shared);
     /* Queues setup commands for a new connection; their replies are not checked. May be NULL. */
@@ -94,7 +95,7 @@ struct harness {
 /* NULL-terminated. */
 extern const struct workload *const harness_workloads[];
 extern const struct workload workload_registers, workload_causal, workload_replica, workload_cache,
-    workload_slots;
+    workload_slots, workload_counters, workload_queues, workload_channels;
 
 /* ---- running (harness.c) ---- */
 

@@ -104,6 +104,7 @@ bool node_open(struct node *node, struct io_sim *sim, struct sched *sched,
     must(node->server != NULL);
     node->server->backend = IO_SIM;
     node->server->sim = sim;
+    node->server->ticks_per_us = 1e9; /* real durations must not influence a run */
     node->server->logger.fd = getenv("SIM_LOG") ? STDERR_FILENO : -1;
     node_open_shards(node);
     if (options->has_aof) {
@@ -132,13 +133,13 @@ const char *node_find_lost_wakeup(const struct node *node) {
         return NULL;
     for (unsigned i = 0; i < node->server->shard_count; i++) {
         const struct shard *shard = node->server->shards[i];
-        if (!inbox_is_empty(shard->inbox))
+        if (!sequencer_is_empty(&shard->sequencer))
             return "all shards sleep, and one has messages";
         if (!link_is_empty(&shard->host.with_output))
             return "all shards sleep, and one has replies to send";
         if (!link_is_empty(&shard->resume) || atomic_load(&shard->wants_owner))
             return "all shards sleep, and one has work for its thread";
-        if (!shard_set_is_empty(&shard->outbox.filled) || atomic_load(&shard->order.is_held))
+        if (!shard_set_is_empty(&shard->outbox.filled))
             return "all shards sleep in the middle of a flush";
     }
     return NULL;
@@ -152,8 +153,8 @@ bool node_is_quiet(const struct node *node) {
         const struct shard *shard = node->server->shards[i];
         if (shard->reclaim->state != RECLAIM_IDLE && shard->reclaim->state != RECLAIM_STUCK)
             return false;
-        if (!inbox_is_empty(shard->inbox) || shard->outbox.outstanding || shard->locks.waiters ||
-            !shard_set_is_empty(&shard->outbox.to_notify) || atomic_load(&shard->order.is_held))
+        if (!sequencer_is_empty(&shard->sequencer) || shard->outbox.outstanding || shard->locks.waiters ||
+            !shard_set_is_empty(&shard->outbox.to_notify))
             return false;
         for (const struct link *l = shard->conns.next; l != &shard->conns; l = l->next) {
             const struct conn *conn = CONTAINER_OF(l, struct conn, all_link);
@@ -195,7 +196,6 @@ void node_check(const struct node *node) {
         must(shard->eviction->lent_bytes == 0);
         must(shard->conn_count != 0 || shard->host.conn_bytes == 0);
         must(shard_set_is_empty(&shard->outbox.filled) && shard_set_is_empty(&shard->outbox.to_notify));
-        must(!atomic_load(&shard->order.is_held));
         key_locks_check(&shard->locks);
         for (int db = 0; db < shard->engine.db_count; db++) {
             const struct keyspace *ks = engine_find_db(&shard->engine, db);

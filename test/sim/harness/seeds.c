@@ -2,6 +2,7 @@
 #include "test/sim/harness/seeds.h"
 
 #include "core/base/attr.h"
+#include "shards/runtime/injected_bugs.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,6 +18,12 @@ struct seeds_progress {
     uint64_t seed;   /* current seed */
     uint64_t failed; /* failures in this child */
 };
+
+static enum injected seeds_injected;
+
+enum injected injected_bugs_current(void) {
+    return seeds_injected;
+}
 
 static void seeds_child(struct seeds_progress *progress, uint64_t end, const struct seeds_options *options) {
     while (progress->seed < end) {
@@ -44,9 +51,12 @@ static int seeds_end(uint64_t ran, uint64_t failed, bool must_fail) {
 }
 
 int seeds_main(int argc, char **argv, const struct seeds_options *options) {
-    bool must_fail = argc > 1 && strcmp(argv[1], "--must-fail") == 0;
-    argc -= must_fail;
-    argv += must_fail;
+    bool must_fail = argc > 2 && strcmp(argv[1], "--inject") == 0;
+    if (must_fail) {
+        seeds_injected = (enum injected)strtoul(argv[2], NULL, 10);
+        argc -= 2;
+        argv += 2;
+    }
     uint64_t seeds = argc > 1 ? strtoull(argv[1], NULL, 10) : options->count;
     uint64_t first = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
     uint64_t failed = 0;

@@ -12,7 +12,7 @@ struct seeds_options {
     bool leaks;         /* skip leak checking */
 };
 
-/* Usage: PROGRAM [--must-fail] [SEEDS [FIRST]]. Calls `one` per seed and prints each seed that fails, aborts or
+/* Usage: PROGRAM [--inject BUG] [SEEDS [FIRST]]. Calls `one` per seed and prints each seed that fails, aborts or
  * times out, then "N passed, M failed". Returns the exit status. A single seed runs in this process, for debugging.
- * With --must-fail (for injected bugs), the first failure ends the run and counts as a pass. */
+ * With --inject (shards/runtime/injected_bugs.h), the first failure ends the run and counts as a pass. */
 int seeds_main(int argc, char **argv, const struct seeds_options *options);

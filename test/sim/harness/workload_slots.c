@@ -2,7 +2,7 @@
  *
  * From the completion of the update that gives them away, no counter may change. No increment that was answered with
  * MOVED may count. */
-#include "shards/runtime/inbox.h"
+#include "shards/runtime/delivery.h"
 #include "shards/slots/slots.h"
 #include "test/sim/harness/harness.h"
 
@@ -55,8 +55,7 @@ static void slots_request(struct client *c) {
         handover->harness = c->harness;
         handover->is_updating = true;
         handover->message.run = handover_start;
-        inbox_push(first->inbox, &handover->message);
-        io_wake(first->io);
+        delivery_post(first, &handover->message);
     }
     char key[HARNESS_KEY_MAX];
     harness_key(c->harness, "n", client_pick(c, HARNESS_KEYS), key);

@@ -1,0 +1,50 @@
+/* stamp.c: a stamp goes from open to ready to numbered (steps P2, P3 and P5 of test/model/inbox.pml).
+ *
+ *   I1  The clock is incremented for a stamp only after it has been seen ready. Several threads may do so; the first
+ *       compare-and-swap wins, and the other numbers stay unused.
+ *   I2  A thread accesses a stamp only while it holds a reference. A late compare-and-swap could otherwise give an old
+ *       number to the next multicast at the same address. */
+#include "shards/runtime/stamp.h"
+
+#include "core/base/mem.h"
+#include "shards/runtime/injected_bugs.h"
+#include "shards/runtime/yield.h"
+
+struct stamp *stamp_new(unsigned part_count, enum stamp_release release) {
+    struct stamp *stamp = mem_zalloc_aligned(sizeof *stamp, CACHE_LINE_BYTES);
+    atomic_init(&stamp->number, INJECTED(READY_BEFORE_PUSH) ? STAMP_READY : STAMP_OPEN);
+    stamp->release = release;
+    atomic_init(&stamp->refs, INJECTED(EARLY_REUSE) ? 1 : part_count + 1);
+    return stamp;
+}
+
+/* I1 */
+static uint64_t stamp_draw(struct stamp *stamp, struct stamp_clock *clock) {
+    YIELD_POINT();
+    uint64_t number = atomic_fetch_add(&clock->last, 1) + 1;
+    YIELD_POINT();
+    uint64_t found = STAMP_READY;
+    if (INJECTED(RENUMBER))
+        atomic_store(&stamp->number, found);
+    return atomic_compare_exchange_strong(&stamp->number, &found, number) ? number : found;
+}
+
+uint64_t stamp_close(struct stamp *stamp, struct stamp_clock *clock) {
+    if (!INJECTED(READY_BEFORE_PUSH))
+        atomic_store(&stamp->number, STAMP_READY);
+    uint64_t number = stamp_draw(stamp, clock);
+    stamp_release(stamp); /* I2 */
+    return number;
+}
+
+uint64_t stamp_read(struct stamp *stamp, struct stamp_clock *clock) {
+    uint64_t number = atomic_load(&stamp->number);
+    if (LIKELY(number != STAMP_READY))
+        return number;
+    return INJECTED(READY_IS_OPEN) ? STAMP_OPEN : stamp_draw(stamp, clock);
+}
+
+void stamp_release(struct stamp *stamp) {
+    if (atomic_fetch_sub(&stamp->refs, 1) == 1)
+        mem_free(stamp);
+}
