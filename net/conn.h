@@ -202,7 +202,8 @@ struct conn {
     struct buf sending;            /* passed to io; reusable after the next io_poll */
     uint32_t reply_bytes_estimate; /* estimated size of the next cross-shard reply */
     uint32_t in_flight;            /* references held by commands and messages */
-    uint8_t delayed_iterations;    /* iterations that output has waited for later replies */
+    uint64_t delay_until_slot;     /* output waits for the replies before this slot; 0: it is not waiting */
+    int64_t delay_deadline_ns;     /* but no longer than this */
     bool is_socket_gone;
     bool close_after_reply;
     bool close_asap;

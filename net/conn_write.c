@@ -17,7 +17,7 @@ enum {
     OUTPUT_KEEP_BYTES = 16 * 1024,
     OUTPUT_SPARE_BYTES = 256 * 1024, /* largest spare buffer; their total is at most twice this */
     OUTPUT_FREE_BYTES = 64 * 1024,   /* larger send buffers are freed in the next iteration */
-    OUTPUT_DELAY_ITERATIONS = 4,     /* maximum delay for outstanding cross-shard replies */
+    OUTPUT_DELAY_NS = 1000 * 1000,   /* maximum delay for outstanding cross-shard replies */
     OUTPUT_PIECES_MAX = 256,         /* per send from the queue */
     OUTPUT_SEND_BYTES_MAX = 4 << 20,
     OUTPUT_RETRY_BYTES = 4096, /* copied to `sending` when the socket is full */
@@ -85,14 +85,18 @@ static void conn_take_output(struct conn *conn) {
     buf_clear(&conn->out, OUTPUT_KEEP_BYTES);
 }
 
-/* True if output should wait for the rest of a pipeline's replies, to save a send. */
+/* True if output should wait for the rest of a pipeline's replies, to save a send. It does not wait for commands that
+ * arrive later, so a client that sends continuously is not held up. */
 static bool conn_should_delay_send(struct conn *conn) {
-    bool is_waiting = conn->delayed_iterations < OUTPUT_DELAY_ITERATIONS &&
-                      !reply_order_is_idle(&conn->order) && conn->blocked_client == NULL &&
-                      !conn->close_after_reply && conn->waiting.count == 0 &&
-                      conn->out.len < CONN_LONG_OUTPUT_BYTES;
-    conn->delayed_iterations = is_waiting ? conn->delayed_iterations + 1 : 0;
-    return is_waiting;
+    if (reply_order_is_idle(&conn->order) || conn->blocked_client != NULL || conn->close_after_reply ||
+        conn->waiting.count != 0 || conn->out.len >= CONN_LONG_OUTPUT_BYTES)
+        return false;
+    int64_t now_ns = io_now_ns(conn->host->io);
+    if (conn->delay_until_slot == 0) {
+        conn->delay_until_slot = conn->order.next;
+        conn->delay_deadline_ns = now_ns + OUTPUT_DELAY_NS;
+    }
+    return conn->order.head < conn->delay_until_slot && now_ns < conn->delay_deadline_ns;
 }
 
 /* The socket is broken: the remaining commands run, but nobody can receive their replies. */
@@ -153,6 +157,7 @@ static bool conn_flush(struct conn *conn, bool may_wait) {
     }
     if (may_wait && conn_should_delay_send(conn))
         return true;
+    conn->delay_until_slot = 0;
     if (UNLIKELY(conn->waiting.count) && conn_send_queue(conn))
         return conn->close_after_reply || conn->soft_limit_since_ms || !conn_is_output_empty(conn);
     conn_take_output(conn);

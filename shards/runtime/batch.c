@@ -4,7 +4,7 @@
 #include "core/base/mem.h"
 
 struct batch *batch_new(unsigned from) {
-    struct batch *batch = mem_zalloc(sizeof *batch);
+    struct batch *batch = mem_zalloc_aligned(sizeof *batch, CACHE_LINE_BYTES);
     batch->from = from;
     return batch;
 }
@@ -20,7 +20,7 @@ void batch_free(struct batch *batch) {
 
 void batch_reset(struct batch *batch) {
     batch->count = 0;
-    batch->has_large_replies = false;
+    batch->is_prefetched = batch->has_large_replies = false;
     batch->commit_member = NULL;
     buf_clear(&batch->args, BATCH_KEEP_BYTES);
     buf_clear(&batch->replies, BATCH_KEEP_BYTES);

@@ -55,6 +55,7 @@ struct batch {
     struct batch_result *results;
     struct buf args; /* per item: u32 argc, then a u32 length and the bytes or address of each argument */
     struct blob_list blobs; /* of the arguments of at least BLOB_SHARE_MIN_BYTES, until they have run */
+    bool is_prefetched;     /* together with an earlier message (batch_prefetch.h) */
     bool has_large_replies; /* they count in conn->undelivered_bytes, and may reference blobs */
     struct buf replies;
 };

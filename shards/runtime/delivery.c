@@ -12,8 +12,10 @@
 #include "shards/runtime/server.h"
 
 static void push(struct shard *from, unsigned to, struct message *message) {
+    struct shard *target = from->server->shards[to];
+    prefetch_line(&target->baton); /* for outbox_notify */
     YIELD_POINT();
-    inbox_push(from->server->shards[to]->inbox, message);
+    inbox_push(target->inbox, message);
     YIELD_POINT();
     shard_set_add(&from->outbox.to_notify, to);
 }
@@ -41,7 +43,10 @@ static void multicast(struct shard *from, const struct shard_set *set, struct me
                       enum stamp_release release) {
     unsigned count = shard_set_count(set);
     struct stamp *stamp = count > 1 && !INJECTED(NO_STAMP) ? stamp_new(count, release) : NULL;
-    for (unsigned to = shard_set_next(set, 0); to < SHARDS_MAX; to = shard_set_next(set, to + 1)) {
+    for (unsigned to = shard_set_next(set, 0), next; to < SHARDS_MAX; to = next) {
+        next = shard_set_next(set, to + 1);
+        if (next < SHARDS_MAX)
+            inbox_prefetch(from->server->shards[next]->inbox);
         messages[to]->stamp = stamp;
         messages[to]->number = STAMP_OPEN;
         if (stamp)

@@ -9,6 +9,8 @@
 #include "shards/runtime/inbox.h"
 
 #include "core/base/mem.h"
+#include "shards/runtime/prefetch_write.h"
+#include "shards/runtime/spin.h"
 
 #include <ck_pr.h>
 #include <ck_stack.h>
@@ -31,6 +33,8 @@ void __tsan_release(void *address);
 #define INBOX_ACQUIRE(address) ((void)(address))
 #endif
 
+enum { INBOX_BACKOFF_MIN = 4, INBOX_BACKOFF_MAX = 256 }; /* pauses */
+
 struct inbox {
     _Alignas(CACHE_LINE_BYTES) struct ck_stack stack;
 };
@@ -48,10 +52,34 @@ void inbox_free(struct inbox *inbox) {
     mem_free(inbox);
 }
 
+void inbox_prefetch(const struct inbox *inbox) {
+    prefetch_write(inbox);
+}
+
+static bool inbox_try_push(struct inbox *inbox, struct message *message) {
+    return ck_stack_trypush_upmc(&inbox->stack, (struct ck_stack_entry *)(void *)message);
+}
+
+/* Every failed attempt takes the cache line away from a producer that would have succeeded, so producers that collide
+ * wait for a random time, which doubles. The message's address seeds the generator. */
+ATTR_COLD static void inbox_retry_push(struct inbox *inbox, struct message *message) {
+    uint64_t random = (uintptr_t)message;
+    unsigned limit = INBOX_BACKOFF_MIN;
+    do {
+        random = random * UINT64_C(6364136223846793005) + 1;
+        for (unsigned pauses = (unsigned)(random >> 40) % limit; pauses > 0; pauses--)
+            spin_pause();
+        limit = limit < INBOX_BACKOFF_MAX ? limit * 2 : limit;
+        inbox_prefetch(inbox);
+    } while (!inbox_try_push(inbox, message));
+}
+
 void inbox_push(struct inbox *inbox, struct message *message) {
     INBOX_RELEASE(message);
     ck_pr_fence_release(); /* libck's own fence orders earlier stores, but not loads */
-    ck_stack_push_upmc(&inbox->stack, (struct ck_stack_entry *)(void *)message);
+    inbox_prefetch(inbox);
+    if (UNLIKELY(!inbox_try_push(inbox, message)))
+        inbox_retry_push(inbox, message);
     ck_pr_fence_atomic_load();
 }
 

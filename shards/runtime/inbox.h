@@ -17,6 +17,9 @@ void inbox_free(struct inbox *inbox);
  * are ordered after it. */
 void inbox_push(struct inbox *inbox, struct message *message);
 
+/* Starts to fetch the cache line that a push writes. */
+void inbox_prefetch(const struct inbox *inbox);
+
 /* Gives everything that was pushed, oldest first, linked by `next`; NULL when empty. Wait-free. */
 struct message *inbox_take(struct inbox *inbox);
 

@@ -231,7 +231,7 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     eviction_publish_change(shard);
     tracking_flush(shard);
     outbox_notify(shard);
-    conn_flush_all(&shard->host, shard->outbox.outstanding != 0);
+    conn_flush_all(&shard->host, shard->outbox.outstanding != 0 && !shard->has_spun_for_replies);
     migration_run(shard);
     replication_run(shard);
     client_eviction_enforce(shard); /* after the flush, which may close clients and free memory */

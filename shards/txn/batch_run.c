@@ -1,7 +1,4 @@
-/* batch_run.c: runs a batch on the key owner and delivers its replies on the sender.
- *
- * The owner prefetches the keys of upcoming items, as for local commands (prefetch.h), so their cache misses
- * overlap. */
+/* batch_run.c: runs a batch on the key owner and delivers its replies on the sender. */
 #include "shards/txn/batch_run.h"
 
 #include "cluster/replication/repl_log.h"
@@ -13,17 +10,12 @@
 #include "shards/request/reply.h"
 #include "shards/runtime/batch.h"
 #include "shards/runtime/delivery.h"
-#include "shards/runtime/shard.h"
+#include "shards/runtime/server.h"
+#include "shards/txn/batch_prefetch.h"
 #include "shards/txn/execute.h"
 #include "shards/txn/lock_wait.h"
 
-enum {
-    BATCH_WINDOW = KEYSPACE_PLAN_MAX, /* items prefetched together */
-    BATCH_FETCH_BYTES = 1024,         /* argument bytes prefetched per window */
-    BATCH_DELIVER_BYTES = 16 * 1024,  /* a local batch delivers after this many reply bytes */
-};
-
-static void batch_return(struct shard *shard, struct message *message);
+enum { BATCH_DELIVER_BYTES = 16 * 1024 }; /* a local batch delivers after this many reply bytes */
 
 static const char *batch_get_u32(const char *at, uint32_t *value_out) {
     memcpy(value_out, at, sizeof *value_out);
@@ -113,31 +105,6 @@ static void batch_deliver(struct shard *shard, const struct batch *batch, uint32
     reply_group_end(&group);
 }
 
-/* Prefetches a window of items and their arguments, which are in the sender's cache. */
-static void batch_prefetch_items(const struct batch *batch, uint32_t from, const char *args) {
-    uint32_t left = batch->count - from;
-    prefetch_lines(&batch->items[from], (left < BATCH_WINDOW ? left : BATCH_WINDOW) * sizeof *batch->items);
-    size_t args_left = (size_t)(batch->args.ptr + batch->args.len - args);
-    prefetch_lines(args, args_left < BATCH_FETCH_BYTES ? args_left : BATCH_FETCH_BYTES);
-}
-
-/* Prefetches the keys of a window; they are nearly always in one database. A write is assumed to touch as much of
- * the old value as it supplies, estimated from the batch's average argument size. */
-static void batch_prefetch_keys(const struct shard *shard, const struct batch *batch, uint32_t from) {
-    const struct batch_item *items = &batch->items[from];
-    struct keyspace *ks = engine_find_db(&shard->engine, items[0].db);
-    if (ks == NULL)
-        return;
-    bool has_long_values = batch->args.len / KEYSPACE_LONG_VALUE_BYTES >= batch->count;
-    struct keyspace_plan plan;
-    keyspace_plan_init(&plan);
-    for (uint32_t i = 0; i < batch->count - from && i < BATCH_WINDOW; i++)
-        if (items[i].hash != 0 && items[i].db == items[0].db)
-            keyspace_plan_add(&plan, items[i].hash,
-                              has_long_values || !(command_get(items[i].command)->flags & CMD_WRITE));
-    keyspace_prefetch_batch(ks, &plan);
-}
-
 /* Runs item `at`, advances *args past its arguments, and appends its reply to batch->replies. */
 static void batch_run_item(struct shard *shard, struct batch *batch, uint32_t at, const char **args) {
     const struct batch_item *item = &batch->items[at];
@@ -180,15 +147,25 @@ static void batch_finish(struct shard *shard, struct batch *batch) {
         return;
     }
     eviction_publish_change(shard); /* must be visible to the client's next command */
-    batch->message.run = batch_return;
+    batch->message.run = batch_run_return;
     delivery_reply(shard, batch->from, &batch->message);
+}
+
+static struct batch *batch_arrive(struct shard *shard, struct message *message) {
+    struct batch *batch = CONTAINER_OF(message, struct batch, message);
+    if (!batch->is_prefetched)
+        batch_prefetch_arrivals(shard, batch);
+    batch->is_prefetched = false;
+    return batch;
 }
 
 /* A local batch delivers replies as it goes, so that large replies are not buffered twice. */
 void batch_run(struct shard *shard, struct message *message) {
-    struct batch *batch = CONTAINER_OF(message, struct batch, message);
+    struct batch *batch = batch_arrive(shard, message);
     dcheck(batch->to == shard->index);
     bool is_local = batch->from == shard->index;
+    if (!is_local)
+        inbox_prefetch(shard->server->shards[batch->from]->inbox);
     const char *args = batch->args.ptr;
     uint32_t delivered = 0;
     const struct blob_list *outer_blobs = shard->host.arg_blobs;
@@ -200,10 +177,8 @@ void batch_run(struct shard *shard, struct message *message) {
         repl_log_begin_group(shard->repl_log, batch->group, batch->group_size);
     for (uint32_t i = 0; i < batch->count; i++) {
         batch->at = i;
-        if (i % BATCH_WINDOW == 0 && batch->count > 1) {
-            batch_prefetch_items(batch, i, args);
-            batch_prefetch_keys(shard, batch, i);
-        }
+        if (i % BATCH_PREFETCH_ITEMS == 0 && i != 0)
+            batch_prefetch_window(shard, batch, i, args);
         bool may_be_long = batch->items[i].flags & REQUEST_MAY_BE_LONG; /* deliver earlier replies first */
         if (is_local && (batch->replies.len >= BATCH_DELIVER_BYTES || UNLIKELY(may_be_long))) {
             batch_deliver(shard, batch, delivered, i);
@@ -221,12 +196,14 @@ void batch_run(struct shard *shard, struct message *message) {
     batch_finish(shard, batch);
 }
 
-/* On the sender: delivers the replies and recycles the batch. */
-static void batch_return(struct shard *shard, struct message *message) {
-    struct batch *batch = CONTAINER_OF(message, struct batch, message);
+static void batch_end(struct shard *shard, struct batch *batch) {
     dcheck(batch->from == shard->index);
     batch_deliver(shard, batch, 0, batch->count);
     batch_recycle(shard, batch);
+}
+
+void batch_run_return(struct shard *shard, struct message *message) {
+    batch_end(shard, batch_arrive(shard, message));
 }
 
 /* Rejects the items from `first` on, where allowed. Returns true if none is left to run. */
@@ -259,8 +236,8 @@ bool batch_reject_remaining(struct shard *shard, struct message *message, struct
 }
 
 bool batch_handle_while_busy(struct shard *shard, struct message *message, struct bytes error) {
-    if (message->run == batch_return) {
-        batch_return(shard, message);
+    if (message->run == batch_run_return) {
+        batch_end(shard, CONTAINER_OF(message, struct batch, message));
         return true;
     }
     if (message->run != batch_run)

@@ -9,6 +9,9 @@ struct shard;
 /* The message handler of a batch. Runs its requests in order and returns it to the sender. */
 void batch_run(struct shard *shard, struct message *message);
 
+/* The handler of a batch that is back at its sender: delivers the replies and recycles it. */
+void batch_run_return(struct shard *shard, struct message *message);
+
 /* Handles a message while a script is busy. For a returning batch, delivers the replies. For an incoming batch,
  * rejects with `error` the requests that allow it (lock_wait_may_refuse). Returns true if it took the message, false
  * if the message must still be run later. */
