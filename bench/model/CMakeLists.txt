@@ -4,6 +4,7 @@ file(GLOB sources CONFIGURE_DEPENDS *.c)
 add_library(bench_model OBJECT ${sources})
 target_include_directories(bench_model PRIVATE ${CMAKE_SOURCE_DIR})
 target_link_libraries(bench_model PRIVATE basalt_flags)
+target_compile_definitions(bench_model PRIVATE BASALT_INJECT_AT_RUN_TIME=1)
 if(NOT BASALT_MODEL)
     return()
 endif()
@@ -16,6 +17,9 @@ endif()
 set(instrumented ${layers})
 list(REMOVE_ITEM instrumented core_io)
 foreach(layer ${instrumented})
+    if(layer MATCHES "^shards_") # for --unordered
+        target_compile_definitions(${layer} PRIVATE BASALT_INJECT_AT_RUN_TIME=1)
+    endif()
     target_compile_options(${layer} PRIVATE -g1 -fsanitize=thread -U__SANITIZE_THREAD__ -Wno-tsan -DCK_USE_CC_BUILTINS=1
                            --param=tsan-instrument-func-entry-exit=0 --param=tsan-distinguish-volatile=1
                            "SHELL:-include ${CMAKE_CURRENT_SOURCE_DIR}/instrument.h")

@@ -8,6 +8,7 @@
 #include "core/io/io_sim.h"
 #include "shards/clients/listeners.h"
 #include "shards/recovery/recovery.h"
+#include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/server/event_loop.h"
 #include "shards/server/server_hooks.h"
@@ -28,6 +29,11 @@ struct totals {
 };
 
 static struct server *server;
+static enum injected injected;
+
+enum injected injected_bugs_current(void) {
+    return injected;
+}
 static struct totals marks[2];
 static unsigned mark_count;
 
@@ -60,8 +66,6 @@ static void configure(struct config *config, const struct settings *s) {
         buf_printf(&line, " --appendonly yes --appendfsync everysec --auto-aof-rewrite-percentage 0");
     if (s->has_replica)
         buf_printf(&line, " --repl-diskless-sync no");
-    if (s->is_unordered)
-        buf_printf(&line, " --pipeline-order relaxed");
     buf_put_char(&line, '\0');
     char *argv[32], *rest = line.ptr;
     int argc = 0;
@@ -163,6 +167,7 @@ int main(int argc, char **argv) {
     static struct config config;
     static struct settings settings;
     settings_read(&settings, argc, argv);
+    injected = settings.is_unordered ? INJECTED_NO_STAMP : INJECTED_NOTHING;
     configure(&config, &settings);
     machine.transfer = (int64_t)settings.transfer_ns * NS;
     cache_init();

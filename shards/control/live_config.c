@@ -71,12 +71,6 @@ static bool apply_visiting(struct server *server, const struct config *config, s
     return true;
 }
 
-static bool apply_pipeline_order(struct server *server, const struct config *config, struct buf *error_out) {
-    (void)error_out;
-    atomic_store(&server->is_order_strict, config->pipeline_order == PIPELINE_ORDER_STRICT);
-    return true;
-}
-
 /* Raises RLIMIT_NOFILE if necessary. */
 static bool apply_maxclients(struct server *server, const struct config *config, struct buf *error_out) {
     (void)server;
@@ -176,7 +170,6 @@ static const struct {
 } settings_table[] = {
     {CONFIG_loglevel, apply_loglevel},
     {CONFIG_visiting, apply_visiting},
-    {CONFIG_pipeline_order, apply_pipeline_order},
     {CONFIG_maxclients, apply_maxclients},
     {CONFIG_dir, apply_dir},
     {CONFIG_crash_log_enabled, apply_crash_log},

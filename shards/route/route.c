@@ -140,8 +140,6 @@ static void route_note_destination(struct shard *shard, struct conn *conn, unsig
     }
     if (conn->routed_first == (int)owner)
         return;
-    if (!atomic_load_explicit(&shard->server->is_order_strict, memory_order_relaxed))
-        return;
     if (conn->routed_first >= 0)
         outbox_order(&shard->outbox, (unsigned)conn->routed_first);
     outbox_order(&shard->outbox, owner);

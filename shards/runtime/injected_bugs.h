@@ -32,7 +32,7 @@ enum injected {
 };
 
 #ifdef BASALT_INJECT_AT_RUN_TIME
-/* Defined by the simulator. */
+/* Defined by the simulator, and by the benchmark that models many cores. */
 enum injected injected_bugs_current(void);
 #define INJECTED(bug) (injected_bugs_current() == INJECTED_##bug)
 #else

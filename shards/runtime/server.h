@@ -97,7 +97,6 @@ struct server {
     atomic_uint all_batons_wanted; /* global transactions that want or hold all batons */
     struct shard *actor;           /* the shard that holds all batons; read under any baton */
     atomic_bool is_visiting_on;
-    atomic_bool is_order_strict;
     pthread_mutex_t start_mutex; /* guards the next three: start-up only */
     pthread_cond_t start_changed;
     unsigned started;                   /* shards whose io is open */

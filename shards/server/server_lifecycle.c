@@ -163,7 +163,6 @@ struct server *server_new(struct config *config, const char *executable, char *w
     link_init_head(&server->shutdown->stops);
     stamp_clock_init(&server->stamp_clock);
     atomic_init(&server->is_visiting_on, config->visiting);
-    atomic_init(&server->is_order_strict, config->pipeline_order == PIPELINE_ORDER_STRICT);
     pthread_mutex_init(&server->start_mutex, NULL);
     pthread_mutex_init(&server->scripting->busy_mutex, NULL);
     pthread_cond_init(&server->start_changed, NULL);

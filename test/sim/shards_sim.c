@@ -35,7 +35,7 @@ static void add_workloads(struct harness *h) {
         harness_add_workload(h, &workload_cache, 40);
         return;
     }
-    if (rng_below(&h->rng, 3) == 0 && !h->options.is_order_relaxed) {
+    if (rng_below(&h->rng, 3) == 0) {
         add_transaction_workloads(h);
         return;
     }
@@ -50,7 +50,7 @@ static void add_workloads(struct harness *h) {
         bool is_duplicate = false;
         for (unsigned k = 0; k < h->workload_count; k++)
             is_duplicate = is_duplicate || h->workloads[k] == workload;
-        if (!is_duplicate && (workload->allows_relaxed || !h->options.is_order_relaxed))
+        if (!is_duplicate)
             harness_add_workload(h, workload, 10 + (unsigned)rng_below(&h->rng, 60));
     }
     if (h->workload_count == 0)
@@ -100,11 +100,10 @@ static bool shards_one(uint64_t seed) {
         .shards = 1 + (unsigned)rng_below(&rng, 5),
         .is_visiting_on = rng_below(&rng, 4) != 0,
         .is_cluster = seed % SHARDS_CLUSTER_ONE_IN == 1,
-        .is_order_relaxed = rng_below(&rng, 6) == 0,
     };
     must(harness_open(&h, seed, &options));
     add_workloads(&h);
-    if (seed % SHARDS_REPLICA_ONE_IN == 0 && !options.is_order_relaxed)
+    if (seed % SHARDS_REPLICA_ONE_IN == 0)
         add_replica(&h);
     h.disconnect_one_in = rng_below(&rng, 3) == 0 ? 3 + (unsigned)rng_below(&rng, 30) : 0;
     bool is_cut_short = rng_below(&rng, 6) == 0;

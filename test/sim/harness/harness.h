@@ -19,7 +19,6 @@ struct workload {
     size_t client_bytes; /* size of the zero-initialized client->own */
     unsigned clients_min, clients_max;
     unsigned first_replica_role; /* clients from this role on connect to the replica; 0: none */
-    bool allows_relaxed;         /* valid with pipeline-order relaxed */
     bool may_disconnect;         /* clients may disconnect during an operation */
     bool may_receive_pushes;     /* what follows an operation's replies is kept for the next one */
     /* Initializes the shared state. May be NULL. */

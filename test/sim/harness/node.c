@@ -52,7 +52,6 @@ static void node_configure(struct config *config, const struct node_options *opt
     config_init_defaults(config);
     config->shards = (int)options->shards;
     config->visiting = options->is_visiting_on;
-    config->pipeline_order = options->is_order_relaxed ? PIPELINE_ORDER_RELAXED : PIPELINE_ORDER_STRICT;
     config->cluster_enabled = options->is_cluster;
     config->appendonly = options->has_aof;
     config->appendfsync = options->appendfsync;

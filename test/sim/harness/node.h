@@ -10,7 +10,6 @@ enum { NODE_PORT = 7000, NODE_REPLICA_PORT };
 struct node_options {
     unsigned shards;
     bool is_visiting_on;
-    bool is_order_relaxed;
     bool is_replica; /* of the server on NODE_PORT */
     bool is_cluster; /* cluster-enabled, without a bus: the workload installs the views */
     bool has_aof;

@@ -48,7 +48,6 @@ const struct workload workload_cache = {
     .name = "cache",
     .clients_min = 1,
     .clients_max = 4,
-    .allows_relaxed = true,
     .may_disconnect = true,
     .on_connect = cache_configure,
     .request = cache_request,

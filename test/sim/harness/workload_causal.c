@@ -1,8 +1,6 @@
 /* workload_causal.c: one pipeline writes an increasing number to keys 0, 1, 2 ... on different shards. Once any client
  * sees a number in a key, all earlier keys must have at least that number. Readers use reverse-order pipelines, MGET
- * or GET.
- *
- * With pipeline-order relaxed, only per-key order and acknowledged writes are checked. */
+ * or GET. */
 #include "test/sim/harness/harness.h"
 
 enum causal_op { CAUSAL_WRITE, CAUSAL_PIPELINE, CAUSAL_MGET, CAUSAL_SINGLE };
@@ -62,7 +60,7 @@ static void causal_request(struct client *c) {
 /* True if `value` implies nothing about earlier keys. With disk faults, part of a pipeline may have been rejected. */
 static bool causal_is_loose(const struct client *c, int64_t value) {
     const struct cause *shared = c->shared;
-    return c->harness->options.is_order_relaxed || c->harness->is_disk_broken || value <= shared->loose;
+    return c->harness->is_disk_broken || value <= shared->loose;
 }
 
 /* Key `key` has at least `value`. */
@@ -129,8 +127,7 @@ static void causal_crashed(struct harness *h, void *shared) {
         if (value > cause->next || (value < cause->observed[k] && !harness_may_lose(h)))
             harness_fail(h, "key %u has %lld after recovery, it was known to have %lld", k, (long long)value,
                          (long long)cause->observed[k]);
-        if (value < before && harness_keeps_prefix(h) && before > cause->loose &&
-            !h->options.is_order_relaxed && !h->is_disk_broken)
+        if (value < before && harness_keeps_prefix(h) && before > cause->loose && !h->is_disk_broken)
             harness_fail(h, "after recovery an effect without its cause: %lld %lld", (long long)value,
                          (long long)before);
         before = value;
@@ -146,7 +143,6 @@ const struct workload workload_causal = {
     .client_bytes = sizeof(struct causal_client),
     .clients_min = 2,
     .clients_max = 4,
-    .allows_relaxed = true,
     .request = causal_request,
     .check = causal_check,
     .on_indeterminate = causal_lost,

@@ -80,7 +80,6 @@ const struct workload workload_databases = {
     .client_bytes = sizeof(struct databases_client),
     .clients_min = 2,
     .clients_max = 5,
-    .allows_relaxed = true,
     .may_disconnect = true,
     .on_connect = databases_connect,
     .request = databases_request,

@@ -153,7 +153,6 @@ const struct workload workload_history = {
     .client_bytes = sizeof(struct history_client),
     .clients_min = 3,
     .clients_max = 6,
-    .allows_relaxed = true,
     .request = history_request,
     .check = history_check,
     .on_indeterminate = history_lost,

@@ -103,7 +103,6 @@ const struct workload workload_lock = {
     .client_bytes = sizeof(struct lock_client),
     .clients_min = 2,
     .clients_max = 4,
-    .allows_relaxed = true,
     .request = lock_request,
     .check = lock_check,
     .on_indeterminate = lock_lost,

@@ -98,7 +98,6 @@ const struct workload workload_noise = {
     .client_bytes = sizeof(struct noise_client),
     .clients_min = 1,
     .clients_max = 3,
-    .allows_relaxed = true,
     .may_disconnect = true,
     .request = noise_request,
     .check = noise_check,

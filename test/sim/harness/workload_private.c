@@ -396,7 +396,6 @@ const struct workload workload_private = {
     .client_bytes = sizeof(struct private_client),
     .clients_min = 1,
     .clients_max = 3,
-    .allows_relaxed = true,
     .may_disconnect = true,
     .on_connect = private_connect,
     .request = private_request,

@@ -139,7 +139,6 @@ const struct workload workload_registers = {
     .client_bytes = sizeof(struct registers_client),
     .clients_min = 2,
     .clients_max = 5,
-    .allows_relaxed = true,
     .may_disconnect = true,
     .begin = registers_begin,
     .request = registers_request,

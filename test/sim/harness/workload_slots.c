@@ -84,7 +84,6 @@ const struct workload workload_slots = {
     .shared_bytes = sizeof(struct handover),
     .clients_min = 3,
     .clients_max = 6,
-    .allows_relaxed = true,
     .may_disconnect = true,
     .request = slots_request,
     .check = slots_check,
