@@ -35,10 +35,8 @@ uint64_t histogram_bucket_end(unsigned precision, unsigned bucket) {
 
 void histogram_merge(struct histogram *h, const struct histogram *other) {
     must(h->precision == other->precision);
-    for (unsigned i = 0; i < histogram_bucket_count(h->precision); i++) {
-        uint64_t sum = (uint64_t)h->counts[i] + other->counts[i];
-        h->counts[i] = sum > UINT32_MAX ? UINT32_MAX : (uint32_t)sum;
-    }
+    for (unsigned i = 0; i < histogram_bucket_count(h->precision); i++)
+        h->counts[i] += other->counts[i];
 }
 
 uint64_t histogram_count(const struct histogram *h) {

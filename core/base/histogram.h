@@ -10,10 +10,10 @@ enum { HISTOGRAM_OCTAVES = 40 }; /* values from 2^(precision + 40) up count in t
 
 struct histogram {
     unsigned precision; /* in bits */
-    uint32_t counts[];  /* histogram_bucket_count entries; each saturates */
+    uint64_t counts[];  /* histogram_bucket_count entries */
 };
 
-/* Both give a histogram, to be freed with mem_free. It takes 164 << precision bytes. */
+/* Both give a histogram, to be freed with mem_free. It takes 328 << precision bytes. */
 struct histogram *histogram_new(unsigned precision);
 struct histogram *histogram_clone(const struct histogram *h);
 
@@ -36,14 +36,12 @@ uint64_t histogram_bucket_end(unsigned precision, unsigned bucket);
 
 /* Records `value` `count` times. */
 static inline void histogram_add(struct histogram *h, uint64_t value, uint32_t count) {
-    uint32_t *slot = &h->counts[histogram_bucket(h->precision, value)];
-    if (__builtin_add_overflow(*slot, count, slot))
-        *slot = UINT32_MAX;
+    h->counts[histogram_bucket(h->precision, value)] += count;
 }
 
 /* Removes one occurrence of `value`. */
 static inline void histogram_remove(struct histogram *h, uint64_t value) {
-    uint32_t *slot = &h->counts[histogram_bucket(h->precision, value)];
+    uint64_t *slot = &h->counts[histogram_bucket(h->precision, value)];
     *slot -= *slot != 0;
 }
 

@@ -79,18 +79,17 @@ Test(histogram, merging_is_as_adding_everything_to_one) {
     }
     histogram_merge(parts[0], parts[1]);
     cr_assert_eq(
-        memcmp(parts[0]->counts, parts[2]->counts, histogram_bucket_count(PRECISION) * sizeof(uint32_t)), 0);
+        memcmp(parts[0]->counts, parts[2]->counts, histogram_bucket_count(PRECISION) * sizeof(uint64_t)), 0);
     for (int i = 0; i < 3; i++)
         mem_free(parts[i]);
 }
 
-Test(histogram, counts_stick_at_their_largest_value) {
+Test(histogram, counts_grow_beyond_32_bits) {
     struct histogram *h = histogram_new(PRECISION);
-    h->counts[3] = UINT32_MAX;
+    histogram_add(h, 3, UINT32_MAX);
     histogram_add(h, 3, 1);
-    cr_assert_eq(h->counts[3], UINT32_MAX);
     histogram_merge(h, h);
-    cr_assert_eq(h->counts[3], UINT32_MAX);
+    cr_assert_eq(histogram_count(h), UINT64_C(1) << 33);
     mem_free(h);
 }
 
