@@ -1,7 +1,10 @@
 # A layer can include only the layers in its USES list; cmake/layers.cmake enforces this.
 # New source files are found automatically.
 cmake_minimum_required(VERSION 3.25)
-project(basalt VERSION 0.1.0 LANGUAGES C DESCRIPTION "A Redis-compatible in-memory store, one pinned thread per core")
+file(READ shards/control/version.h version_header)
+string(REGEX MATCH "[0-9]+\\.[0-9]+\\.[0-9]+" version "${version_header}")
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS shards/control/version.h)
+project(basalt VERSION ${version} LANGUAGES C DESCRIPTION "A Redis-compatible in-memory store, one pinned thread per core")
 
 option(BASALT_WERROR "Treat compiler warnings as errors" OFF)
 option(BASALT_TESTS "Build the unit, stress and simulation tests" ON)
@@ -18,6 +21,7 @@ set(BASALT_SANITIZE "" CACHE STRING "Value for -fsanitize=, for example address,
 include(cmake/flags.cmake)
 include(cmake/libs.cmake)
 include(cmake/layers.cmake)
+include(cmake/embed.cmake)
 
 add_layer(core/base     USES)
 add_layer(core/ds       USES core/base)
@@ -79,10 +83,11 @@ add_layer(shards/sentinel     USES ${feature} shards/pubsub shards/acl)
 add_layer(shards/admin        USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
                                    shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control
                                    shards/replication shards/migration shards/sentinel)
+add_layer(shards/metrics      USES ${feature} shards/control shards/replication shards/migration shards/admin)
 add_layer(shards/server       USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/recovery
                                    shards/blocking shards/acl shards/txn shards/scripting shards/clients shards/control
                                    shards/route shards/sentinel shards/admin shards/replication persist/tools
-                                   shards/migration EXCEPT main.c)
+                                   shards/migration shards/metrics EXCEPT main.c)
 
 include(cmake/command_index.cmake)
 layer_library(core_base lib_mimalloc)
@@ -93,6 +98,9 @@ layer_library(core_io lib_ssl)
 layer_library(core_script lib_lua)
 layer_library(shards_runtime lib_ck)
 layer_library(core_os lib_systemd)
+layer_library(shards_metrics lib_microhttpd)
+set(page ${CMAKE_SOURCE_DIR}/shards/metrics/status)
+embed_files(shards_metrics status_page.inc ${page}.html ${page}.css ${page}.js ${CHART_JS})
 
 if(EXISTS ${CMAKE_SOURCE_DIR}/shards/server/main.c)
     add_executable(basalt-server shards/server/main.c)
@@ -111,3 +119,4 @@ if(BASALT_TESTS OR BASALT_FUZZ)
     include(cmake/tests.cmake)
 endif()
 include(cmake/tools.cmake)
+include(cmake/package/package.cmake)

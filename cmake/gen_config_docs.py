@@ -141,14 +141,20 @@ def read_groups():
     enums = words_by_enum()
     text = re.sub(r"/\*.*?\*/", "", ROWS.read_text(), flags=re.DOTALL)
     text = re.sub(r"^#.*$", "", text, flags=re.MULTILINE)
-    groups = []
+    groups, differences = [], {}
     for kind, body in re.findall(r"^ROW_(\w+)\(((?:\"(?:\\.|[^\"\\])*\"|[^\"()]|\([^()]*\))*)\)", text, re.MULTILINE):
+        if kind == "DIFFERENCE":
+            field, how = split_arguments(body)
+            differences[field] = unquote(how)
+            continue
         if kind == "GROUP":
             groups.append((unquote(body), []))
             continue
         row = Row(kind, split_arguments(body), enums)
         if kind == "SPECIAL":
             row.values = SPECIAL_VALUES[row.name]
+        if row.field in differences:
+            row.help += f" **Unlike in Redis:** {differences[row.field]}"
         groups[-1][1].append(row)
     return groups
 

@@ -16,6 +16,10 @@ pkg_lib(lzf liblzf)
 pkg_lib(crypto libcrypto)
 pkg_lib(ssl openssl>=3.0)
 pkg_lib(systemd libsystemd)
+pkg_lib(microhttpd libmicrohttpd>=0.9.71)
+
+# The status page's chart library, version 3 or 4, is built into the server. Elsewhere, pass -DCHART_JS=.../chart.min.js.
+find_file(CHART_JS chart.min.js PATHS /usr/share/javascript/chart.js REQUIRED NO_CMAKE_FIND_ROOT_PATH)
 
 # liburing 2.4 renamed io_uring_buf_reg.pad to flags. The result is not cached, so that it follows a library upgrade.
 include(CheckStructHasMember)

@@ -1,8 +1,9 @@
 #!/usr/bin/python3
-"""Checks that the README's two commands work on bare Debian systems and that the server cross-compiles for aarch64.
+"""Checks that the README's two commands and the package work on bare Debian systems, and that the server cross-compiles.
 
 Each system is a minimal root made by debootstrap, with a checkout of HEAD in /src (uncommitted changes are not tested).
-Commands run in private mount and PID namespaces, so no mount or process outlives them. Needs root, git and debootstrap.
+Commands run in private mount and PID namespaces, so no mount or process outlives them. Needs root, git and debootstrap;
+the package targets also need systemd-nspawn (systemd-container).
 """
 
 import argparse
@@ -65,11 +66,14 @@ def mirror():
 
 def prepare(root, suite):
     """Creates the root unless it exists, gives it the host's network settings and checks out HEAD."""
-    if not root.exists():
-        partial = root.with_suffix(".partial")
-        shutil.rmtree(partial, ignore_errors=True)
+    bare, partial = root.parent / f"{suite}.bare", root.parent / "partial"
+    shutil.rmtree(partial, ignore_errors=True)
+    if not bare.exists():
         no_fsync = ["eatmydata"] if shutil.which("eatmydata") else []
         output(*NAMESPACES, *no_fsync, "debootstrap", "--variant=minbase", suite, partial, mirror())
+        partial.rename(bare)
+    if not root.exists():
+        output("cp", "-a", bare, partial)
         partial.rename(root)
     (root / "etc/dpkg/dpkg.cfg.d/unsafe-io").write_text("force-unsafe-io\n")
     (root / "etc/apt/apt.conf.d/99host").write_text(output("apt-config", "dump", "--no-empty", *HOST_APT_OPTIONS))
@@ -125,17 +129,38 @@ def check_status(root, command):
             raise TargetFailed(f"{command} exited with status {process.returncode}")
 
 
+def check_package(root, suite):
+    """Builds two revisions of the package in the root, and tests them in a new one: first bare, then under systemd."""
+    check_status(root, "rm -f build/release/*.deb && cmake/package.sh && cmake/package/check.sh lint && "
+                       "cmake/package.sh -D CPACK_DEBIAN_PACKAGE_RELEASE=2")
+    machine = root.with_suffix(".installed")
+    shutil.rmtree(machine, ignore_errors=True)
+    prepare(machine, suite)
+    for package in root.glob("src/build/release/*.deb"):
+        shutil.copy(package, machine)
+    check_status(machine, "cmake/package/check.sh bare")
+    subprocess.run(["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--private-network", "--console=pipe",
+                    "--directory", machine, "--boot", "systemd.unit=basalt-check.service"],
+                   stdin=subprocess.DEVNULL, timeout=BUILD_SECONDS_MAX, check=False)
+    log = (machine / "check.log").read_text()
+    print(log, flush=True)
+    if not log.endswith("passed\n"):
+        raise TargetFailed("the package does not work under systemd")
+
+
 # Naming the backend turns a fallback to epoll into a failure. QEMU does not emulate io_uring.
 RUN = "cmake/run.sh --io-backend io_uring"
 CROSS_COMPILE = ("cmake/setup.sh aarch64 && cmake --preset aarch64 && cmake --build build/aarch64 --target basalt-server && "
                  "mkdir data && qemu-aarch64 build/aarch64/basalt-server --dir data")
 
-# target: root, Debian suite, check, command. The test targets come last, because they install more packages.
+# target: root, Debian suite, check, its argument. The test targets come last, because they install more packages.
 TARGETS = {
     "debian12": ("debian12", "bookworm", check_server, RUN),
     "debian13": ("debian13", "trixie", check_server, RUN),
     "testing": ("testing", "testing", check_server, RUN),
     "aarch64": ("aarch64", "trixie", check_server, CROSS_COMPILE),
+    "debian12-package": ("debian12", "bookworm", check_package, "bookworm"),
+    "debian13-package": ("debian13", "trixie", check_package, "trixie"),
     "debian12-test": ("debian12", "bookworm", check_status, "cmake/test.sh {test_args}"),
     "debian13-test": ("debian13", "trixie", check_status, "cmake/test.sh {test_args}"),
 }
@@ -168,7 +193,7 @@ def main():
         roots.mkdir(mode=0o700, parents=True, exist_ok=True)
         results = {target: run_target(target, roots, arguments.test_args) for target in TARGETS if target in arguments.targets}
     for target, result in results.items():
-        print(f"{target:14} {result}")
+        print(f"{target:17} {result}")
     return 0 if set(results.values()) == {"ok"} else 1
 
 

@@ -194,6 +194,7 @@ INCLUDERS = [
     (r"shards/runtime/stamp\.h", r"shards/runtime/.*"),
     (r"mimalloc.*\.h", r"core/base/mem\.c"),
     (r"openssl/.*", r"core/base/sha\d+\.[ch]|core/io/io_tls\.c|net/tls_context\.c"),
+    (r"microhttpd\.h", r"shards/metrics/metrics_http\.c"),
     (r"systemd/.*", r"core/os/process\.c"),
     (r"(.*/)?lzf\.h", r"core/ds/compress\.c"),
     (r"(lua|lauxlib|lualib|luaconf|lua-cjson)\.h", r"core/script/.*"),

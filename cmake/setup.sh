@@ -1,15 +1,17 @@
 #!/bin/sh
-# Installs what Basalt needs on Debian 12 or later, and only what is missing. Usage: cmake/setup.sh [build|test|aarch64]
+# Installs what Basalt needs on Debian 12 or later, and only what is missing. Usage: cmake/setup.sh [build|package|test|long|aarch64]
 #   build    compiler, CMake and libraries: enough to build and run the server (the default)
+#   package  also what cmake/package.sh needs
 #   test     also what the tests need: clang, Criterion, spin, pytest, stock Redis to compare with, and client libraries
+#   long     only the large tools that the long tier adds to those: Prometheus, redis_exporter, Chromium and systemd
 #   aarch64  the cross compiler and arm64 libraries. Some replace the native ones: use a chroot or a container.
 # Runs apt as root or through sudo. On other distributions, install the equivalent packages.
 # gcc needs make for parallel link-time optimisation.
 set -eu
 
-tools="make cmake ninja-build pkgconf"
+tools="make cmake ninja-build pkgconf libjs-chart.js"
 libraries="libc6-dev liburing-dev libmimalloc-dev libck-dev libxxhash-dev liblua5.4-dev lua-cjson-dev liblzf-dev
-           libssl-dev libsystemd-dev"
+           libssl-dev libsystemd-dev libmicrohttpd-dev"
 build="gcc $tools $libraries"
 test="git clang clang-format-19 clang-tidy libclang-rt-dev llvm libcriterion-dev libfuse3-dev spin binutils
       python3 python3-pytest python3-pytest-xdist redis-server redis-tools procps e2fsprogs iproute2 openssl
@@ -17,12 +19,14 @@ test="git clang clang-format-19 clang-tidy libclang-rt-dev llvm libcriterion-dev
 
 case "${1:-build}" in
 build) wanted=$build ;;
+package) wanted="$build dpkg-dev file" ;;
+long) wanted="prometheus prometheus-redis-exporter chromium systemd" ;;
 test)
     wanted="$build $test"
     command -v npm >/dev/null 2>&1 || wanted="$wanted nodejs npm"
     ;;
 aarch64) wanted="gcc-aarch64-linux-gnu qemu-user $tools $(printf '%s:arm64 ' $libraries)" ;;
-*) echo "usage: $0 [build|test|aarch64]" >&2; exit 2 ;;
+*) echo "usage: $0 [build|package|test|long|aarch64]" >&2; exit 2 ;;
 esac
 
 if ! command -v apt-get >/dev/null 2>&1; then
@@ -96,12 +100,12 @@ else
     exit 1
 fi
 
-# The tests need only the redis-server binary. A temporary policy stops Debian from starting it as a service on
-# Basalt's port.
+# The tests need only the programs. A temporary policy stops Debian from starting them as services, Redis on Basalt's
+# port.
 policy=/usr/sbin/policy-rc.d
 drop_policy() { :; }
 case "$missing" in
-*redis-server*)
+*redis-server* | *prometheus*)
     if [ ! -e $policy ]; then
         printf '#!/bin/sh\nexit 101\n' | $root tee $policy >/dev/null
         $root chmod 755 $policy
@@ -116,11 +120,9 @@ echo "setup: installing$missing"
 $root apt-get update -qq
 $root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $missing >/dev/null
 
-case "$missing" in
-*redis-server*)
-    if [ -d /run/systemd/system ]; then
-        $root systemctl disable --quiet redis-server || true
-    fi
-    ;;
-esac
+for package in $missing; do
+    case $package in
+    redis-server | prometheus*) [ ! -d /run/systemd/system ] || $root systemctl disable --quiet "$package" || true ;;
+    esac
+done
 extras "${1:-build}"

@@ -5,4 +5,5 @@ set -eu
 cd "$(dirname "$0")/.."
 
 cmake/setup.sh test
+[ "${1:-}" != long ] || cmake/setup.sh long
 exec /usr/bin/python3 cmake/ci.py "$@"

@@ -36,23 +36,27 @@ static void put_counters(struct buf *text, const uint64_t *counts, const char *d
     buf_printf(text, "cluster_stats_messages_%s:%" PRIu64 "\r\n", direction, total);
 }
 
-void gossip_describe_info(struct gossip *g, const struct gossip_request *r) {
+void gossip_put_info(const struct gossip *g, struct buf *text) {
     unsigned ok = 0, suspected = 0, failed = 0;
-    struct buf text = {0};
     GOSSIP_EACH_NODE(node, g) {
         *(node->flags & NODE_FAIL    ? &failed
           : node->flags & NODE_PFAIL ? &suspected
                                      : &ok) += node->slot_count;
     }
-    buf_printf(&text, "cluster_state:%s\r\n", g->is_up ? "ok" : "fail");
-    buf_printf(&text, "cluster_slots_assigned:%u\r\ncluster_slots_ok:%u\r\n", ok + suspected + failed, ok);
-    buf_printf(&text, "cluster_slots_pfail:%u\r\ncluster_slots_fail:%u\r\n", suspected, failed);
-    buf_printf(&text, "cluster_known_nodes:%u\r\ncluster_size:%u\r\n", g->node_count, g->size);
-    buf_printf(&text, "cluster_current_epoch:%" PRIu64 "\r\n", g->current_epoch);
-    buf_printf(&text, "cluster_my_epoch:%" PRIu64 "\r\n", gossip_primary_of(g->myself)->config_epoch);
-    put_counters(&text, g->sent, "sent");
-    put_counters(&text, g->received, "received");
-    buf_printf(&text, "total_cluster_links_buffer_limit_exceeded:%" PRIu64 "\r\n", g->overflow_count);
+    buf_printf(text, "cluster_state:%s\r\n", g->is_up ? "ok" : "fail");
+    buf_printf(text, "cluster_slots_assigned:%u\r\ncluster_slots_ok:%u\r\n", ok + suspected + failed, ok);
+    buf_printf(text, "cluster_slots_pfail:%u\r\ncluster_slots_fail:%u\r\n", suspected, failed);
+    buf_printf(text, "cluster_known_nodes:%u\r\ncluster_size:%u\r\n", g->node_count, g->size);
+    buf_printf(text, "cluster_current_epoch:%" PRIu64 "\r\n", g->current_epoch);
+    buf_printf(text, "cluster_my_epoch:%" PRIu64 "\r\n", gossip_primary_of(g->myself)->config_epoch);
+    put_counters(text, g->sent, "sent");
+    put_counters(text, g->received, "received");
+    buf_printf(text, "total_cluster_links_buffer_limit_exceeded:%" PRIu64 "\r\n", g->overflow_count);
+}
+
+void gossip_describe_info(struct gossip *g, const struct gossip_request *r) {
+    struct buf text = {0};
+    gossip_put_info(g, &text);
     buf_put_bytes(&text, r->extra_info);
     resp_verbatim(r->out, "txt", buf_bytes(&text));
     buf_deinit(&text);

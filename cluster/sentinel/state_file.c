@@ -8,6 +8,7 @@
 #include "cluster/sentinel/group.h"
 #include "cluster/sentinel/parse.h"
 #include "cluster/sentinel/settings.h"
+#include "core/base/mem.h"
 
 enum { SAVE_RETRY_MS = 1000, LINE_WORDS_MAX = 5 };
 enum pass { PASS_GLOBAL, PASS_MONITOR, PASS_GROUP, PASS_COUNT };
@@ -144,19 +145,22 @@ static const char *read_line(struct sentinel *s, const struct config_list *list,
 }
 
 bool sentinel_import(struct sentinel *s, const struct config_lines *lines, struct buf *error_out) {
+    bool *is_bad = mem_zalloc((lines->count + 1) * sizeof *is_bad), is_valid = true;
     for (enum pass pass = PASS_GLOBAL; pass < PASS_COUNT; pass++) {
         for (size_t i = 0; i < lines->count; i++) {
             const struct config_list *list = &lines->items[i];
-            const char *why = read_line(s, list, pass);
+            const char *why = is_bad[i] ? NULL : read_line(s, list, pass);
             if (!why)
                 continue;
             /* Values are left out: they may be passwords. */
-            buf_printf(error_out, "Bad line 'sentinel %s %s...': %s", list->count ? list->items[0] : "",
-                       pass == PASS_GLOBAL ? "" : list->items[1], why);
-            return false;
+            buf_printf(error_out, "%sBad line 'sentinel %s %s...': %s", is_valid ? "" : "\n",
+                       list->count ? list->items[0] : "", pass == PASS_GLOBAL ? "" : list->items[1], why);
+            is_bad[i] = true;
+            is_valid = false;
         }
     }
-    return true;
+    mem_free(is_bad);
+    return is_valid;
 }
 
 /* ---- writing ---- */

@@ -3,7 +3,7 @@
 
 #include "cluster/sentinel/state.h"
 
-/* Applies the lines. False: error_out names the first bad one and the reason. */
+/* Applies the lines. False: error_out has a line for each bad one, with the reason. */
 bool sentinel_import(struct sentinel *s, const struct config_lines *lines, struct buf *error_out);
 
 /* Saves now. False: the state stays dirty and sentinel_save_if_dirty retries. */

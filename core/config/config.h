@@ -225,6 +225,23 @@ enum config_args config_load_args(struct config *cfg, int argc, char *const argv
 bool config_load_file(struct config *cfg, const char *path, struct buf *error_out);
 bool config_load_text(struct config *cfg, struct bytes text, struct buf *error_out);
 
+enum config_finding {
+    CONFIG_FINDING_ERROR,
+    CONFIG_FINDING_IGNORED,
+    CONFIG_FINDING_DIFFERENT, /* works otherwise than in Redis */
+    CONFIG_FINDING_KINDS
+};
+
+struct config_checker {
+    /* `place` is FILE:LINE, or the name of another source. `text` starts with the directive and omits secrets. */
+    void (*report)(void *context, enum config_finding kind, const char *place, struct bytes text);
+    void *context;
+};
+
+/* Like config_load_args, but skips wrong lines, and reports every finding. */
+void config_check_args(struct config *cfg, int argc, char *const argv[], FILE *standard_input,
+                       const struct config_checker *checker);
+
 /* ---- CONFIG GET */
 
 typedef void config_get_fn(void *context, struct bytes name, struct bytes value);

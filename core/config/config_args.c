@@ -88,6 +88,24 @@ static char *absolute_path(const char *path) {
     return copy;
 }
 
+void config_check_args(struct config *cfg, int argc, char *const argv[], FILE *standard_input,
+                       const struct config_checker *checker) {
+    struct buf text = {0}, lines = {0};
+    bool has_file = argc > 1 && argv[1][0] != '-';
+    struct modes modes = options_to_lines(argc, argv, has_file ? 2 : 1, &lines);
+    if (modes.is_sentinel)
+        set_sentinel_defaults(cfg);
+    if (has_file)
+        config__check_file(cfg, argv[1], checker);
+    if (modes.wants_input && !config__read_stream(standard_input, &text))
+        checker->report(checker->context, CONFIG_FINDING_ERROR, "standard input",
+                        bytes_cstr(strerror(errno)));
+    config__check_text(cfg, "standard input", buf_bytes(&text), checker);
+    config__check_text(cfg, "options", buf_bytes(&lines), checker);
+    buf_deinit(&text);
+    buf_deinit(&lines);
+}
+
 enum config_args config_load_args(struct config *cfg, int argc, char *const argv[], FILE *standard_input,
                                   struct buf *error_out) {
     if (argc >= 2 && is_either(argv[1], "-v", "--version"))

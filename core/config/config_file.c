@@ -1,7 +1,8 @@
 /* config_file.c: parses configuration text from a file, standard input or the converted command line.
  *
  * Lines are independent, except that `include` reads another file in place and `save` lines accumulate. Parsing
- * stops at the first error and reports its line, so the server never starts with a partial configuration.
+ * stops at the first error and reports its line, so the server never starts with a partial configuration. With a
+ * checker it reports the line and continues.
  *
  *   I1  Includes nest at most INCLUDE_DEPTH_MAX deep, so a cycle is reported instead of overflowing the stack. */
 #include "core/config/config_internal.h"
@@ -18,6 +19,9 @@ struct parser {
     struct config *cfg;
     struct buf *error_out;
     int depth;
+    bool is_too_deep; /* no further include is followed: a cycle with several would take exponential time */
+    const struct config_checker *checker; /* NULL: stop at the first error */
+    const char *source;                   /* name of the text being read, for the checker */
 };
 
 static bool read_text(struct parser *parser, struct bytes text);
@@ -59,7 +63,8 @@ static void add_user(struct config *cfg, const struct config__tokens *tokens) {
 }
 
 static bool include(struct parser *parser, struct bytes path_text, struct buf *why) {
-    if (parser->depth == INCLUDE_DEPTH_MAX)
+    parser->is_too_deep |= parser->depth == INCLUDE_DEPTH_MAX;
+    if (parser->is_too_deep)
         return reject(why, "include directives are nested too deeply"); /* I1 */
     char *path = config__dup(path_text);
     bool is_read = true;
@@ -129,6 +134,43 @@ static void report(struct buf *out, unsigned line_number, struct bytes line, str
     buf_put_char(out, '\n');
 }
 
+/* Appends what an operator should know about a valid line. CONFIG_FINDING_KINDS: nothing. */
+static enum config_finding describe_directive(struct bytes name, struct buf *text) {
+    static const char *const differences[CONFIG_COUNT] = {
+#define ROW_DIFFERENCE(id, how) [CONFIG_##id] = how,
+#include "core/config/config.def"
+    };
+    enum config_id id = config_find(name);
+    if (id == CONFIG_COUNT) {
+        reject(text, "Obsolete.");
+        return is_obsolete(name) ? CONFIG_FINDING_IGNORED : CONFIG_FINDING_KINDS;
+    }
+    if (config__rows[id].flags & CONFIG_ACCEPTED) {
+        reject(text, config__rows[id].help);
+        return CONFIG_FINDING_IGNORED;
+    }
+    reject(text, differences[id] ? differences[id] : "");
+    return differences[id] ? CONFIG_FINDING_DIFFERENT : CONFIG_FINDING_KINDS;
+}
+
+static void check_line(const struct parser *parser, unsigned number, struct bytes line, struct bytes why) {
+    struct buf place = {0}, text = {0};
+    struct config__tokens tokens;
+    enum config_finding kind = CONFIG_FINDING_ERROR;
+    if (config__tokens_split_quoted(line, &tokens) && tokens.count > 0) {
+        buf_printf(&text, "%.*s: ", (int)tokens.items[0].len, tokens.items[0].ptr);
+        if (why.len == 0)
+            kind = describe_directive(tokens.items[0], &text);
+    }
+    buf_put_bytes(&text, why);
+    buf_printf(&place, "%s:%u%c", parser->source, number, '\0');
+    if (kind != CONFIG_FINDING_KINDS && text.len)
+        parser->checker->report(parser->checker->context, kind, place.ptr, buf_bytes(&text));
+    config__tokens_deinit(&tokens);
+    buf_deinit(&place);
+    buf_deinit(&text);
+}
+
 static bool read_text(struct parser *parser, struct bytes text) {
     struct buf why;
     buf_init(&why);
@@ -142,8 +184,13 @@ static bool read_text(struct parser *parser, struct bytes text) {
         if (line.len == 0 || line.ptr[0] == '#')
             continue;
         is_done = apply_line(parser, line, &why);
-        if (!is_done && why.len)
+        if (parser->checker) {
+            check_line(parser, number + 1, line, buf_bytes(&why));
+            why.len = 0;
+            is_done = true;
+        } else if (!is_done && why.len) {
             report(parser->error_out, number + 1, line, buf_bytes(&why));
+        }
     }
     buf_deinit(&why);
     return is_done;
@@ -173,20 +220,40 @@ static bool read_file(struct parser *parser, const char *path) {
     buf_init(&text);
     bool is_read = config__read_file(path, &text, parser->error_out);
     if (is_read) {
-        parser->depth++;
-        is_read = read_text(parser, buf_bytes(&text));
-        parser->depth--;
+        struct parser inner = *parser;
+        inner.depth++;
+        inner.source = path;
+        is_read = read_text(&inner, buf_bytes(&text));
+        parser->is_too_deep |= inner.is_too_deep;
+    } else if (parser->checker) {
+        parser->checker->report(parser->checker->context, CONFIG_FINDING_ERROR, path,
+                                config__trim(buf_bytes(parser->error_out)));
+        parser->error_out->len = 0;
     }
     buf_deinit(&text);
     return is_read;
 }
 
 bool config_load_text(struct config *cfg, struct bytes text, struct buf *error_out) {
-    struct parser parser = {cfg, error_out, 0};
+    struct parser parser = {.cfg = cfg, .error_out = error_out};
     return read_text(&parser, text);
 }
 
 bool config_load_file(struct config *cfg, const char *path, struct buf *error_out) {
-    struct parser parser = {cfg, error_out, 0};
+    struct parser parser = {.cfg = cfg, .error_out = error_out};
     return read_file(&parser, path);
+}
+
+void config__check_file(struct config *cfg, const char *path, const struct config_checker *checker) {
+    struct buf error = {0};
+    (void)read_file(&(struct parser){.cfg = cfg, .error_out = &error, .checker = checker}, path);
+    buf_deinit(&error);
+}
+
+void config__check_text(struct config *cfg, const char *source, struct bytes text,
+                        const struct config_checker *checker) {
+    struct buf error = {0};
+    (void)read_text(&(struct parser){.cfg = cfg, .error_out = &error, .checker = checker, .source = source},
+                    text);
+    buf_deinit(&error);
 }

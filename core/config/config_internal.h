@@ -43,6 +43,11 @@ bool config__read_stream(FILE *stream, struct buf *text_out);
 /* Appends the file's contents. On failure returns false and appends a line to error_out. */
 bool config__read_file(const char *path, struct buf *text_out, struct buf *error_out);
 
+/* Load a file, or text that `source` names, for config_check_args. */
+void config__check_file(struct config *cfg, const char *path, const struct config_checker *checker);
+void config__check_text(struct config *cfg, const char *source, struct bytes text,
+                        const struct config_checker *checker);
+
 /* ---- rows */
 
 enum config__kind {

@@ -19,7 +19,7 @@
 
 extern char **environ;
 
-enum { PROCESS_SPARE_FILES_MIN = 32 };
+enum { PROCESS_SPARE_FILES_MIN = 32, PROCESS_METRICS_FILES = 68 };
 
 bool process_daemonize(const char *log_path) {
     pid_t child = fork();
@@ -48,7 +48,8 @@ bool process_daemonize(const char *log_path) {
 /* File descriptors reserved for other uses than clients: as many as in Redis, plus some per shard. */
 static rlim_t process_spare_files(const struct config *config) {
     long shards = config->shards ? config->shards : sysconf(_SC_NPROCESSORS_ONLN);
-    return PROCESS_SPARE_FILES_MIN + (shards > 8 ? 4 * (rlim_t)shards : 0);
+    return PROCESS_SPARE_FILES_MIN + (shards > 8 ? 4 * (rlim_t)shards : 0) +
+           (config->metrics_port ? PROCESS_METRICS_FILES : 0);
 }
 
 /* Raises the limit as far as it goes; returns what it is now, at most `wanted`. */

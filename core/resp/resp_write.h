@@ -28,7 +28,7 @@ struct resp_out {
     const struct resp_client *client; /* NULL: the server itself reads the reply, which must be plain text */
     size_t
         dropped_bytes; /* of bulk strings over the client's limit; exec_run then replaces the reply by a gap */
-    size_t begin;      /* with `client`: offset of the outermost reply */
+    size_t begin;      /* offset of the reply; with `client`, of the outermost one */
     uint64_t errors;   /* error replies written since resp_out_init */
     uint8_t proto;     /* 2 or 3 */
 
@@ -40,6 +40,7 @@ static inline void resp_out_init(struct resp_out *o, struct buf *buf, uint8_t pr
     o->buf = buf;
     o->client = NULL;
     o->dropped_bytes = 0;
+    o->begin = buf->len;
     o->errors = 0;
     o->proto = proto;
     o->error_code[0] = '\0';

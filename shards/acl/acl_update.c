@@ -221,32 +221,32 @@ static bool acl_update_load_line(struct server *server, const struct config_list
     return true;
 }
 
-static bool acl_update_load_lines(struct server *server) {
+static bool acl_update_load_lines(struct server *server, struct buf *errors_out) {
     const struct config *config = server->config;
     bool is_done = true;
-    struct buf error;
-    buf_init(&error);
-    for (size_t i = 0; i < config->user_count && is_done; i++) {
-        is_done = acl_update_load_line(server, &config->users[i], config->users, i, &error);
-        if (!is_done)
-            logger_log(&server->logger, LOGLEVEL_WARNING, "Error in the declaration of user '%s': %.*s",
-                       config->users[i].items[0], (int)error.len, error.ptr);
+    for (size_t i = 0; i < config->user_count; i++) {
+        struct buf error = {0};
+        if (!acl_update_load_line(server, &config->users[i], config->users, i, &error)) {
+            buf_printf(errors_out, "Error in the declaration of user '%s': %.*s\n", config->users[i].items[0],
+                       (int)error.len, error.ptr);
+            is_done = false;
+        }
+        buf_deinit(&error);
     }
-    buf_deinit(&error);
     return is_done;
 }
 
-bool acl_update_load(struct server *server) {
+bool acl_update_load(struct server *server, struct buf *errors_out) {
     const struct config *config = server->config;
     if (!acl_update_has_file(server)) {
-        bool is_done = acl_update_load_lines(server);
+        bool is_done = acl_update_load_lines(server, errors_out);
         config_put_users(server->config, NULL, 0); /* server->acl->users is authoritative from now on */
         return is_done;
     }
     if (config->user_count) {
-        logger_log(
-            &server->logger, LOGLEVEL_WARNING,
-            "Users are declared in the configuration and in the aclfile. Declare them in one of the two.");
+        BUF_PUT_LIT(
+            errors_out,
+            "Users are declared in the configuration and in the aclfile. Declare them in one of the two.\n");
         return false;
     }
     struct buf errors;
@@ -256,8 +256,7 @@ bool acl_update_load(struct server *server) {
         acl_users_free(server->acl->users);
         server->acl->users = users;
     } else {
-        logger_log(&server->logger, LOGLEVEL_WARNING, "Aborting startup because of ACL errors: %.*s",
-                   (int)errors.len, errors.ptr);
+        buf_printf(errors_out, "Aborting startup because of ACL errors: %.*s\n", (int)errors.len, errors.ptr);
     }
     buf_deinit(&errors);
     return users != NULL;

@@ -21,8 +21,9 @@ struct acl_shard {
 void acl_update_init(struct server *server);
 void acl_update_deinit(struct server *server);
 
-/* Loads the users from the configuration or aclfile, before the shards start. Returns false after logging an error. */
-bool acl_update_load(struct server *server) ATTR_MUST_USE;
+/* Loads the users from the configuration or aclfile, before the shards start. On failure appends a line for each
+ * error. */
+bool acl_update_load(struct server *server, struct buf *errors_out) ATTR_MUST_USE;
 
 /* True if an aclfile is configured. */
 bool acl_update_has_file(const struct server *server);

@@ -21,6 +21,7 @@
 #include "shards/scripting/functions.h"
 #include "shards/scripting/scripting.h"
 #include "shards/slots/shard_ports.h"
+#include "shards/stats/hotkeys.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/watch.h"
 
@@ -141,6 +142,7 @@ void info_query_shard(struct shard *shard, const void *input, void *result) {
     a->locked_keys = shard->locks.keys.count;
     a->waiters = shard->locks.waiters;
     a->cpu_us = info_cpu_us(shard);
+    a->hotkeys_ticks = stats->hotkeys ? stats->hotkeys->overhead_ticks : 0;
     struct aof_sizes aof = aof_sizes(shard);
     a->aof_bytes = aof.file_bytes;
     a->aof_buffered_bytes = aof.buffered_bytes;
@@ -312,7 +314,7 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
     const struct info_query *q = scatter_gather_input(gather);
     *info = (struct info){.server = server, .config = server->config, .results = gather};
     const struct request *r = scatter_gather_request(gather);
-    info->is_shard_port = port_request_is(r);
+    info->is_shard_port = r && port_request_is(r);
     info->port = info->is_shard_port ? shard_ports_port(server->config, r->to.coordinator)
                                      : config_main_port(server->config);
     struct info_shard *sum = &info->sum;
@@ -322,7 +324,7 @@ void info_collect(struct shard *shard, const struct scatter_gather *gather, stru
         sum->commands = mem_zalloc(COMMAND_COUNT * sizeof *sum->commands);
     for (unsigned s = 0; s < scatter_gather_count(gather); s++) {
         const struct info_shard *a = scatter_gather_result(gather, s);
-        if (r->command->id == COMMAND_INFO && !port_request_covers(r, s))
+        if (r && r->command->id == COMMAND_INFO && !port_request_covers(r, s))
             continue;
         info_add_counters(sum, a);
         info_add_global_stops(sum, a);

@@ -73,6 +73,7 @@ struct info_shard {
     uint64_t aof_buffered_bytes;
     uint64_t aof_pending_fsyncs;
     int64_t cpu_us;
+    uint64_t hotkeys_ticks; /* spent on tracking; not summed */
     struct error_stats *errors;
     unsigned error_count;
     struct info_db *dbs; /* config.databases */
@@ -152,6 +153,7 @@ void info_put_shards(const struct info *info, struct buf *text);
 void info_put_commandstats(const struct info *info, struct buf *text);
 void info_put_errorstats(const struct info *info, struct buf *text);
 void info_put_latencystats(const struct info *info, struct buf *text);
+void info_put_hotkeys(const struct info *info, struct buf *text);
 void info_put_keyspace(const struct info *info, struct buf *text);
 void info_put_shutdown(const struct info *info, struct buf *text);
 void info_put_primary(const struct info *info, struct buf *text);

@@ -4,6 +4,7 @@
 #include "shards/recovery/loading.h"
 #include "shards/request/scatter_gather.h"
 #include "shards/runtime/server.h"
+#include "shards/stats/hotkeys.h"
 
 #include <inttypes.h>
 
@@ -72,6 +73,17 @@ void info_put_commandstats(const struct info *info, struct buf *text) {
                    command_get((enum command_id)c)->fullname, stats->calls, us,
                    stats->calls ? us / (double)stats->calls : 0, stats->rejected, stats->failed);
     }
+}
+
+void info_put_hotkeys(const struct info *info, struct buf *text) {
+    const struct hotkeys *hotkeys = info->server->shards[0]->metrics->hotkeys;
+    if (!hotkeys || hotkeys->session.state == HOTKEYS_NONE)
+        return;
+    uint64_t ticks = 0;
+    for (unsigned s = 0; s < scatter_gather_count(info->results); s++)
+        ticks += info_of_shard(info, s)->hotkeys_ticks;
+    buf_printf(text, "hotkeys-tracking-active:%d\r\nhotkeys-cmd-cpu-time:%.0f\r\n",
+               hotkeys_is_tracking(hotkeys), info_ticks_us(info, ticks) / 1000);
 }
 
 void info_put_shutdown(const struct info *info, struct buf *text) {

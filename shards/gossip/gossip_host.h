@@ -45,6 +45,9 @@ void gossip_host_publish(struct server *server, const struct command *command, s
 /* For INFO. Also works without server->gossip, and is zero then. */
 struct gossip_link_stats gossip_host_link_stats(const struct server *server);
 
+/* Appends the lines of CLUSTER INFO, without those about slot migration. */
+void gossip_host_put_info(struct server *server, struct buf *text);
+
 /* Writes the password of internal connections: 40 characters and a NUL. */
 void gossip_host_secret(struct server *server, char *secret_out);
 

@@ -22,6 +22,7 @@
 #include "shards/pubsub/topics.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slot_stats.h"
+#include "shards/stats/stats.h"
 
 enum { PUBSUB_KEEP_BYTES = 64 * 1024 };
 
@@ -273,7 +274,7 @@ uint64_t pubsub_deliver(struct shard *shard, enum conn_topic_kind kind, struct b
         receivers = topic->count;
         if (kind == CONN_SHARD_CHANNELS && slot_stats_is_on(shard)) {
             uint64_t bytes =
-                slot_stats_command_bytes(3, (struct bytes[]){BYTES_LIT("smessage"), channel, message});
+                stats_command_bytes(3, (struct bytes[]){BYTES_LIT("smessage"), channel, message});
             slot_stats_add(shard, keyhash_slot(channel),
                            (struct slot_counters){.out_bytes = receivers * bytes});
         }

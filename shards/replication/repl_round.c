@@ -11,6 +11,7 @@
 #include "shards/replication/repl_internal.h"
 #include "shards/runtime/delivery.h"
 #include "shards/slots/slot_stats.h"
+#include "shards/stats/stats.h"
 
 /* The minimum time between rounds bounds what a crash loses. It grows with the cost of a round: 1 ms at 64 shards. */
 enum { ROUND_INTERVAL_NS = 200000, ROUND_INTERVAL_PER_SHARD_NS = 12500 };
@@ -100,7 +101,7 @@ static void on_effect(void *ctx, const struct effect *effect) {
     repl_rewrite(shard->repl_log, effect);
     if (slot_stats_is_on(shard) && effect->key.ptr != NULL) {
         uint64_t copies = (uint64_t)atomic_load_explicit(&shard->server->good_replicas, memory_order_relaxed);
-        uint64_t bytes = copies * slot_stats_command_bytes(effect->argc, effect->argv);
+        uint64_t bytes = copies * stats_command_bytes(effect->argc, effect->argv);
         slot_stats_add(shard, keyhash_slot(effect->key), (struct slot_counters){.out_bytes = bytes});
     }
 }

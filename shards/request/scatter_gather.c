@@ -185,6 +185,5 @@ void *scatter_gather_input(const struct scatter_gather *g) {
 }
 
 const struct request *scatter_gather_request(const struct scatter_gather *g) {
-    must(g->deferred != NULL);
-    return &g->deferred->request;
+    return g->deferred ? &g->deferred->request : NULL;
 }

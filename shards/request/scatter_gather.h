@@ -61,5 +61,5 @@ void *scatter_gather_input(const struct scatter_gather *gather);
 /* Runs the parts that need the shard's own thread. Called once per event loop iteration. */
 void scatter_gather_run_waiting(struct shard *shard);
 
-/* Inside finish: returns the waiting request. Not valid after scatter_gather_start_silent. */
+/* Inside finish: returns the waiting request; NULL after scatter_gather_start_silent. */
 const struct request *scatter_gather_request(const struct scatter_gather *gather);

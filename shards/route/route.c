@@ -356,7 +356,8 @@ static bool route_is_barrier(const struct request *r) {
                (r->command->parent == COMMAND_ACL || r->command->parent == COMMAND_CLUSTER ||
                 r->command->id == COMMAND_CONFIG_SET || r->command->id == COMMAND_REPLICAOF ||
                 r->command->id == COMMAND_SLAVEOF || r->command->id == COMMAND_FAILOVER ||
-                r->command->id == COMMAND_SAVE || r->command->id == COMMAND_BGSAVE);
+                r->command->id == COMMAND_SAVE || r->command->id == COMMAND_BGSAVE ||
+                r->command->parent == COMMAND_HOTKEYS);
     if (r->command->keyspec_count == 0 || r->command->keys[0].find != KEYFIND_STREAMS)
         return true;
     for (int i = 1; i < r->argc && !bytes_is_word(r->argv[i], "streams"); i++)

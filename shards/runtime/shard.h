@@ -164,7 +164,6 @@ static inline void shard_reply_init(const struct shard *shard, const struct requ
                                     struct buf *buf) {
     resp_out_init(out, buf, r->proto);
     out->client = r->flags & REQUEST_FROM_PRIMARY ? NULL : &shard->reply_client;
-    out->begin = buf->len;
 }
 
 /* engine_ops.find_arg_blob */

@@ -142,6 +142,29 @@ bool sentinel_host_configure(struct config *config) {
     return config->config_file != NULL;
 }
 
+static bool skip_save(ATTR_UNUSED void *ctx) {
+    return true;
+}
+
+static void skip_event(ATTR_UNUSED void *ctx, ATTR_UNUSED enum loglevel level, ATTR_UNUSED const char *type,
+                       ATTR_UNUSED struct bytes text) {
+}
+
+static void resolve_now(ATTR_UNUSED void *ctx, const char *name, ATTR_UNUSED bool may_block, char *ip_out) {
+    resolver_find_blocking(name, ip_out);
+}
+
+void sentinel_host_check(const struct config *config, struct buf *errors_out) {
+    struct sentinel_env dry_run = env;
+    dry_run.resolve = resolve_now;
+    dry_run.save = skip_save;
+    dry_run.event = skip_event;
+    struct sentinel *sentinel = sentinel_new(&(struct sentinel_options){.env = &dry_run});
+    if (!sentinel_load(sentinel, &config->sentinel_lines, errors_out))
+        buf_put_char(errors_out, '\n');
+    sentinel_free(sentinel);
+}
+
 bool sentinel_host_start(struct shard *shard) {
     struct server *server = shard->server;
     struct config *config = server->config;

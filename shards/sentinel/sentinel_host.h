@@ -11,6 +11,9 @@ struct shard;
 /* Before the server is created: selects one shard and turns persistence off. False: there is no configuration file. */
 bool sentinel_host_configure(struct config *config);
 
+/* Appends a line for each `sentinel` line that a start would refuse. Resolves hostnames, but writes no file. */
+void sentinel_host_check(const struct config *config, struct buf *errors_out);
+
 /* Loads the state and sets server->sentinel. Call it before any client is served. False: the reason was logged. */
 bool sentinel_host_start(struct shard *shard);
 

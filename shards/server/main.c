@@ -123,11 +123,7 @@ static int main_serve(struct server *server) {
     return code;
 }
 
-/* Logs each line of `notes`, and each configured directive that has no effect. */
-static void main_log_notes(const struct logger *logger, const struct config *config, struct buf *notes) {
-    if (notes->len)
-        buf_put_char(notes, '\n');
-    config_print_notes(config, notes);
+static void main_log_lines(const struct logger *logger, const struct buf *notes) {
     if (notes->len == 0)
         return;
     for (const char *at = notes->ptr, *end = at + notes->len; at < end;) {
@@ -189,8 +185,12 @@ static int main_run(struct config *config, int argc, char **argv) {
         (void)process_title_show(&server->title, config);
     }
     if (logger_open(&server->logger, config)) {
-        main_log_notes(&server->logger, config, &notes);
-        code = acl_update_load(server) && main_load_tls(server) ? main_serve(server) : 1;
+        if (notes.len)
+            buf_put_char(&notes, '\n');
+        config_print_notes(config, &notes);
+        bool has_users = acl_update_load(server, &notes);
+        main_log_lines(&server->logger, &notes);
+        code = has_users && main_load_tls(server) ? main_serve(server) : 1;
         logger_close(&server->logger);
     } else {
         fprintf(stderr, "Can't open the log file '%s': %s\n", config->logfile, strerror(errno));

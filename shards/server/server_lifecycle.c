@@ -28,6 +28,7 @@
 #include "shards/gossip/gossip_host.h"
 #include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"
+#include "shards/metrics/metrics_http.h"
 #include "shards/migration/migration.h"
 #include "shards/pubsub/subscriber_index.h"
 #include "shards/pubsub/tracking.h"
@@ -95,6 +96,7 @@ struct server_block {
     struct port_history port_history;
     struct protocol_abuse abuse;
     struct shutdown shutdown;
+    struct metrics_http *http;      /* NULL without metrics-port */
     struct heap *heaps[SHARDS_MAX]; /* freed last: any object may have blocks of any heap */
 };
 
@@ -240,6 +242,7 @@ void server_end_shard(struct shard *shard) {
     if (shard->index == 0)
         listeners_close(server);
     if (shard->index == 0) {
+        metrics_http_stop(CONTAINER_OF(server, struct server_block, server)->http, shard);
         if (server->gossip)
             gossip_host_stop(shard);
         migration_stop_tasks(shard);
@@ -373,6 +376,14 @@ static unsigned server_create_threads(struct server *server) {
     return count;
 }
 
+/* While the shards wait for may_serve. A failure counts like that of a shard. */
+static bool server_start_metrics(struct server *server) {
+    struct server_block *block = CONTAINER_OF(server, struct server_block, server);
+    if (server->config->metrics_port && !(block->http = metrics_http_start(server)))
+        server->failed++;
+    return server->failed == 0;
+}
+
 int server_run(struct server *server) {
     struct heap **heaps = CONTAINER_OF(server, struct server_block, server)->heaps;
     if (!server->config->is_sentinel && recovery_is_needed(server))
@@ -381,7 +392,7 @@ int server_run(struct server *server) {
     for (unsigned i = 0; i < server->shard_count; i++)
         shard_set_heap(server->shards[i], heaps[i] = heap_new());
     unsigned thread_count = server_create_threads(server);
-    bool ok = server_wait_started(server);
+    bool ok = server_wait_started(server) && server_start_metrics(server);
     if (ok)
         logger_log(&server->logger, LOGLEVEL_NOTICE, "%u shards, multiplexing by %s", server->shard_count,
                    io_backend_name(server->shards[0]->io));

@@ -23,6 +23,8 @@ static const struct {
     int (*run)(int argc, char **argv);
     const char *help;
 } tools[] = {
+    {"--check-config", "FILE [OPTIONS]", 3, tool_check_config,
+     "list wrong, ignored and different directives"},
     {"--check-rdb", "FILE", 3, tool_check_rdb, "verify an RDB file"},
     {"--check-aof", "FILE|DIR", 3, run_check_aof, "verify an AOF file or directory"},
     {"--fix-aof", "FILE|DIR", 3, run_fix_aof, "truncate a corrupt AOF; keeps NAME.damaged"},
@@ -49,5 +51,5 @@ bool tool_run(int argc, char **argv, int *code_out) {
 void tool_print_help(FILE *out) {
     fputs("\nOffline tools (first argument; see man basalt-server):\n", out);
     for (size_t i = 0; i < COUNT_OF(tools); i++)
-        fprintf(out, "  %-12s %-14s  %s\n", tools[i].name, tools[i].arguments, tools[i].help);
+        fprintf(out, "  %-14s %-14s %s\n", tools[i].name, tools[i].arguments, tools[i].help);
 }

@@ -15,5 +15,6 @@ void tool_print_help(FILE *out);
 
 /* ---- the tools, in files of their own; argv[0] is the program, argv[1] the tool's name ---- */
 
+int tool_check_config(int argc, char **argv);
 int tool_export_rdb(int argc, char **argv);
 int tool_export_aof(int argc, char **argv);

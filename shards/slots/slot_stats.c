@@ -3,6 +3,7 @@
 
 #include "core/base/mem.h"
 #include "shards/request/exec_batch.h"
+#include "shards/stats/stats.h"
 
 void slot_stats_configure(struct shard *shard) {
     struct slots *slots = shard->slots;
@@ -19,30 +20,15 @@ void slot_stats_reset(struct shard *shard) {
         memset(shard->slots->counters, 0, KEYHASH_SLOT_COUNT * sizeof(struct slot_counters));
 }
 
-/* The size of a line such as "$12\r\n". */
-static uint64_t header_bytes(size_t number) {
-    uint64_t bytes = sizeof "$0\r\n" - 1;
-    while ((number /= 10) != 0)
-        bytes++;
-    return bytes;
-}
-
-uint64_t slot_stats_command_bytes(int argc, const struct bytes *argv) {
-    uint64_t bytes = header_bytes((size_t)argc);
-    for (int i = 0; i < argc; i++)
-        bytes += header_bytes(argv[i].len) + argv[i].len + 2;
-    return bytes;
-}
-
 uint64_t slot_stats_request_bytes(const struct shard *shard, const struct request *r) {
     if (!slot_stats_is_on(shard))
         return 0;
     if (r->command->id != COMMAND_EXEC)
-        return slot_stats_command_bytes(r->argc, r->argv);
+        return stats_command_bytes(r->argc, r->argv);
     const struct exec_batch *batch = exec_batch_of(r->argc, r->argv);
     uint64_t bytes = sizeof "*1\r\n$5\r\nMULTI\r\n*1\r\n$4\r\nEXEC\r\n" - 1;
     for (unsigned i = 0; i < batch->count; i++)
-        bytes += slot_stats_command_bytes(batch->items[i].argc, batch->items[i].argv);
+        bytes += stats_command_bytes(batch->items[i].argc, batch->items[i].argv);
     return bytes;
 }
 

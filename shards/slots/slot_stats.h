@@ -20,9 +20,6 @@ void slot_stats_configure(struct shard *shard);
 /* CONFIG RESETSTAT. */
 void slot_stats_reset(struct shard *shard);
 
-/* The size of a command in RESP. */
-uint64_t slot_stats_command_bytes(int argc, const struct bytes *argv);
-
 /* The request's size in RESP, for EXEC that of the whole transaction; 0 while statistics are off. */
 uint64_t slot_stats_request_bytes(const struct shard *shard, const struct request *r);
 

@@ -9,6 +9,7 @@
 
 #include "core/base/mem.h"
 #include "shards/runtime/server.h"
+#include "shards/stats/hotkeys.h"
 #include "shards/stats/latency.h"
 #include "shards/stats/slowlog.h"
 
@@ -25,6 +26,7 @@ void stats_deinit(struct shard *shard) {
         mem_free(shard->metrics->commands[i].times);
     mem_free(shard->metrics->commands);
     mem_free(shard->metrics->errors);
+    hotkeys_free(shard->metrics->hotkeys);
 }
 
 void stats_configure(struct shard *shard) {
@@ -40,6 +42,7 @@ void stats_configure(struct shard *shard) {
         if (ticks < stats->slow_ticks)
             stats->slow_ticks = ticks;
     }
+    stats->inspect_ticks = hotkeys_is_tracking(stats->hotkeys) ? 0 : stats->slow_ticks;
 }
 
 /* Returns the index of the error code in stats.errors. */
@@ -115,8 +118,33 @@ void stats_record_slow(struct shard *shard, const struct request *r, uint64_t us
     slowlog_record(shard, r, us);
 }
 
-ATTR_LINK_INLINE void stats_record(struct shard *shard, const struct request *r, const struct resp_out *reply,
-                                   uint64_t ticks, bool is_answered) {
+/* The size of a line such as "$12\r\n". */
+static uint64_t header_bytes(size_t number) {
+    uint64_t bytes = sizeof "$0\r\n" - 1;
+    while ((number /= 10) != 0)
+        bytes++;
+    return bytes;
+}
+
+uint64_t stats_command_bytes(int argc, const struct bytes *argv) {
+    uint64_t bytes = header_bytes((size_t)argc);
+    for (int i = 0; i < argc; i++)
+        bytes += header_bytes(argv[i].len) + argv[i].len + 2;
+    return bytes;
+}
+
+/* Passes a command to the slow log and to HOTKEYS, if they want it. HOTKEYS ignores it if `reply` is NULL. */
+ATTR_COLD static void stats_inspect(struct shard *shard, const struct request *r, const struct buf *reply,
+                                    size_t reply_at, uint64_t ticks, bool is_answered) {
+    if (ticks >= shard->metrics->slow_ticks && is_answered)
+        stats_record_slow(shard, r, stats_us(shard, ticks));
+    if (reply && hotkeys_is_tracking(shard->metrics->hotkeys))
+        hotkeys_record(shard, r, ticks,
+                       reply_at < reply->len ? buf_span_size(buf_span_from(reply, reply_at)) : 0);
+}
+
+ATTR_HOT_INLINE void stats_count(struct shard *shard, const struct request *r, const struct resp_out *reply,
+                                 uint64_t ticks) {
     struct command_stats *command = &shard->metrics->commands[r->command->id];
     unsigned error = 0;
     if (stats_is_first_part(r)) {
@@ -134,8 +162,20 @@ ATTR_LINK_INLINE void stats_record(struct shard *shard, const struct request *r,
     }
     if (UNLIKELY(shard->metrics->journal != NULL))
         stats_journal_append(shard->metrics, r->command, error, false, ticks);
-    if (UNLIKELY(ticks >= shard->metrics->slow_ticks) && is_answered)
-        stats_record_slow(shard, r, stats_us(shard, ticks));
+}
+
+ATTR_LINK_INLINE void stats_record(struct shard *shard, const struct request *r, const struct resp_out *reply,
+                                   uint64_t ticks, bool is_answered) {
+    stats_count(shard, r, reply, ticks);
+    if (UNLIKELY(ticks >= shard->metrics->inspect_ticks))
+        stats_inspect(shard, r, reply->buf, reply->begin, ticks, is_answered);
+}
+
+void stats_record_nested(struct shard *shard, const struct request *r, const struct resp_out *reply,
+                         uint64_t ticks, size_t reply_at, bool is_in_script) {
+    stats_count(shard, r, reply, ticks);
+    if (UNLIKELY(ticks >= shard->metrics->inspect_ticks))
+        stats_inspect(shard, r, is_in_script ? NULL : reply->buf, reply_at, ticks, true);
 }
 
 /* Returns the index of the error code in stats.errors. */
@@ -202,6 +242,8 @@ void stats_tick(struct shard *shard) {
                                     .iterations = shard->stats.iterations,
                                     .iteration_ticks = shard->stats.iteration_ticks};
     stats_end_client_scan(shard);
+    if (hotkeys_expire(shard))
+        stats_configure(shard);
     if (shard->index == 0)
         stats_update_peak(shard->server);
 }

@@ -65,6 +65,7 @@ struct stats {
     unsigned error_count;
     bool is_timing;         /* latency-tracking */
     uint64_t slow_ticks;    /* the lower of the slow log and latency monitor thresholds */
+    uint64_t inspect_ticks; /* duration from which a command is slow or tracked; 0 during HOTKEYS */
     uint64_t calls;         /* of all commands */
     struct buf *journal;    /* if set, receives a struct stats_journal_entry per command */
     uint64_t net_in_before; /* values of the connection host's counters at the last reset */
@@ -78,6 +79,7 @@ struct stats {
     size_t recent_max_input_bytes; /* largest client buffers in the last scan */
     size_t recent_max_output_bytes;
     struct command_stats *commands; /* COMMAND_COUNT */
+    struct hotkeys *hotkeys;
 };
 
 /* Per server; any thread. */
@@ -89,13 +91,21 @@ struct stats_shared {
 void stats_init(struct shard *shard);
 void stats_deinit(struct shard *shard);
 
-/* Applies the configured thresholds and latency-tracking. */
+/* Applies the configured thresholds, latency-tracking and the state of HOTKEYS. */
 void stats_configure(struct shard *shard);
 
 /* Records an executed command. If `is_answered` is false the reply is deferred, and its sender does the slow command
  * check. */
 void stats_record(struct shard *shard, const struct request *request, const struct resp_out *reply,
                   uint64_t ticks, bool is_answered);
+
+/* Records a command of a script or of EXEC, whose reply starts at offset `reply_at`. HOTKEYS charges the work of a
+ * script to the script's declared keys instead. */
+void stats_record_nested(struct shard *shard, const struct request *request, const struct resp_out *reply,
+                         uint64_t ticks, size_t reply_at, bool is_in_script);
+
+/* The size of a command in RESP. */
+uint64_t stats_command_bytes(int argc, const struct bytes *argv);
 
 /* Passes a command that took `us` microseconds to the slow log and the latency monitor. */
 void stats_record_slow(struct shard *shard, const struct request *request, uint64_t us);

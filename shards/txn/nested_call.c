@@ -197,6 +197,7 @@ enum nested_result nested_run(struct exec *outer, const struct nested_call *call
         return NESTED_NEEDS_GLOBAL;
     struct resp_out out;
     resp_out_init(&out, reply, call->proto);
+    size_t reply_at = reply->len;
     if (reply == outer->out->buf && outer->out->client != NULL) { /* part of the reply to EXEC */
         out.client = outer->out->client;
         out.begin = outer->out->begin;
@@ -239,7 +240,8 @@ enum nested_result nested_run(struct exec *outer, const struct nested_call *call
     }
     if (UNLIKELY(outer->engines != NULL))
         mem_use_heap(shard->engine.heap); /* opening a key has selected its owner's heap */
-    stats_record(shard, &request, &out, cycles_now() - begun, true);
+    stats_record_nested(shard, &request, &out, cycles_now() - begun, reply_at,
+                        outer->command->id != COMMAND_EXEC);
     if (UNLIKELY(request.flags & REQUEST_TRACK) && tracking_is_read(call->command))
         nested_track(outer, &request);
     host->current = current;

@@ -7,8 +7,8 @@ import pytest
 
 from support.resp import Error, Map, Verbatim
 
-DEFAULT = ["Server", "Clients", "Memory", "Persistence", "Threads", "Stats", "Replication", "CPU", "Errorstats", "Cluster",
-           "Keyspace"]
+DEFAULT = ["Server", "Clients", "Memory", "Persistence", "Threads", "Stats", "Replication", "CPU", "Hotkeys", "Errorstats",
+           "Cluster", "Keyspace"]
 
 
 def sections(text):

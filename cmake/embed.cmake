@@ -1,0 +1,17 @@
+# embed_files(target output files...): lets the target include `output`, which defines one array of bytes per file.
+# status.html becomes `status_html`. CMake runs again when a file changes.
+function(embed_files target output)
+    set(text "")
+    foreach(file ${ARGN})
+        cmake_path(GET file FILENAME name)
+        string(MAKE_C_IDENTIFIER ${name} name)
+        file(READ ${file} digits HEX)
+        string(REGEX REPLACE "(................................)" "\\1\n" digits "${digits}")
+        string(REGEX REPLACE "([0-9a-f][0-9a-f])" "0x\\1," digits "${digits}")
+        string(APPEND text "static const unsigned char ${name}[] = {\n${digits}};\n")
+    endforeach()
+    set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${ARGN})
+    set(directory ${CMAKE_BINARY_DIR}/embedded/${target})
+    file(GENERATE OUTPUT ${directory}/${output} CONTENT "${text}")
+    target_include_directories(${target} PRIVATE ${directory})
+endfunction()

@@ -1,0 +1,93 @@
+#!/bin/sh
+# Tests the package. It installs and removes packages: only cmake/portability.py runs it, inside a disposable root.
+#   lint     in the root that built the package
+#   bare     in a new root that has two revisions of the package in /
+#   booted   in the same root, as a service of systemd
+set -eux
+export DEBIAN_FRONTEND=noninteractive
+
+add() { apt-get install -y -qq --no-install-recommends "$@" >/dev/null; }
+reply_is() { expected=$1 && shift && [ "$(redis-cli "$@")" = "$expected" ]; }
+info() { redis-cli info | sed -n "s/^$1:\(.*\)\r/\1/p"; }
+
+lint() {
+    add lintian
+    lintian --allow-root --fail-on error build/release/basalt_*.deb
+}
+
+# The declared dependencies are enough, and installing needs no running systemd.
+bare() {
+    apt-get update -qq
+    add /basalt_*-1_*.deb
+    version=$(dpkg-query -W -f '${Version}' basalt)
+    basalt-server --version | grep -F " v=${version%-1} "
+    runuser -u basalt -- basalt-server --check-config /etc/basalt/basalt.conf
+    runuser -u basalt -- basalt-sentinel --check-config /etc/basalt/sentinel.conf
+    dpkg --purge basalt
+    [ ! -e /etc/basalt ]
+    add systemd init-system-helpers redis-tools logrotate man-db
+    cat >/etc/systemd/system/basalt-check.service <<END
+[Unit]
+SuccessAction=poweroff
+FailureAction=poweroff
+[Service]
+Type=oneshot
+ExecStart=/src/cmake/package/check.sh booted
+StandardOutput=append:/check.log
+END
+}
+
+serves() {
+    pid=$(systemctl show --value -p MainPID basalt-server)
+    [ "$(stat -c %U "/proc/$pid")" = basalt ]
+    grep '^Seccomp:.2' "/proc/$pid/status"
+    [ "$(info multiplexing_api)" = io_uring ]
+    [ "$(nproc)" = 1 ] || grep -h '^Cpus_allowed_list:.[0-9]*$' "/proc/$pid"/task/*/status # pinned shards
+    reply_is kept get greeting
+}
+
+booted() {
+    dpkg -i /basalt_*-1_*.deb
+    [ -z "$(systemd-analyze verify basalt-server.service basalt-sentinel.service 2>&1 | tee -a /dev/stderr)" ]
+    systemd-analyze security basalt-server.service | tail -n 1
+    systemctl is-enabled basalt-server
+    [ "$(systemctl is-active basalt-sentinel)" = inactive ]
+    reply_is OK set greeting kept
+    serves
+    reply_is OK config set maxmemory 100mb
+    reply_is OK config rewrite
+    logrotate --force /etc/logrotate.d/basalt
+    reply_is OK save
+    [ -s /var/log/basalt/basalt-server.log ]
+    [ -s /var/log/basalt/basalt-server.log.1 ]
+    systemctl start basalt-sentinel
+    reply_is OK -p 26379 sentinel monitor cache 127.0.0.1 6379 1
+
+    printf 'metrics-port 9121\nappendonly yes\n' >>/etc/basalt/basalt.conf
+    reply_is OK set unsaved kept
+    before=$(info run_id)
+    dpkg -i /basalt_*-2_*.deb
+    [ "$(info run_id)" != "$before" ]
+    serves
+    reply_is kept get unsaved
+    [ "$(info maxmemory)" = 104857600 ]
+    redis-cli -p 26379 sentinel get-master-addr-by-name cache | grep 6379
+    bash -c 'exec 3<>/dev/tcp/127.0.0.1/9121 && printf "GET /metrics HTTP/1.0\r\n\r\n" >&3 && grep "^basalt_ready 1" <&3'
+
+    dpkg --remove basalt
+    [ "$(systemctl is-active basalt-server basalt-sentinel | uniq)" = inactive ]
+    dpkg -i /basalt_*-2_*.deb
+    serves
+    dpkg --purge basalt
+    [ ! -e /etc/basalt ]
+    [ ! -e /var/log/basalt ]
+    dpkg -i /basalt_*-2_*.deb
+    serves
+    set +x
+    echo passed
+}
+
+case "${1:-}" in
+lint | bare | booted) "$1" ;;
+*) exit 2 ;;
+esac

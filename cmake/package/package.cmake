@@ -1,0 +1,58 @@
+# `cmake --install` installs the component `program`. The Debian package adds `service`, with the files outside the prefix.
+include(GNUInstallDirs)
+set(from ${CMAKE_CURRENT_LIST_DIR})
+set(generated ${CMAKE_BINARY_DIR}/package)
+set(BASALT_MAINTAINER "Basalt developers <basalt@example.org>" CACHE STRING "Maintainer of the Debian package")
+
+# install_gzipped(file name directory component...)
+function(install_gzipped file name directory)
+    install(CODE "execute_process(COMMAND gzip -9nc \"${file}\" OUTPUT_FILE \"${generated}/${name}.gz\" COMMAND_ERROR_IS_FATAL ANY)"
+            COMPONENT ${ARGN})
+    install(FILES ${generated}/${name}.gz DESTINATION ${directory} COMPONENT ${ARGN})
+endfunction()
+
+install(TARGETS basalt-server COMPONENT program)
+install(FILES ${CMAKE_BINARY_DIR}/basalt-sentinel TYPE BIN COMPONENT program)
+install(DIRECTORY docs/guides TYPE DOC COMPONENT program)
+install(FILES ${from}/basalt.conf ${from}/sentinel.conf ${from}/alerts.yml
+        DESTINATION ${CMAKE_INSTALL_DOCDIR}/examples COMPONENT program)
+install_gzipped(${CMAKE_SOURCE_DIR}/CHANGELOG.md changelog ${CMAKE_INSTALL_DOCDIR} program)
+foreach(page basalt-server.1 basalt-sentinel.1)
+    install_gzipped(${CMAKE_SOURCE_DIR}/docs/${page} ${page} ${CMAKE_INSTALL_MANDIR}/man1 program)
+endforeach()
+
+function(install_unit role config description)
+    configure_file(${from}/service.in ${generated}/basalt-${role}.service @ONLY)
+    install(FILES ${generated}/basalt-${role}.service DESTINATION lib/systemd/system COMPONENT program)
+    install(FILES ${from}/${config} DESTINATION /etc/basalt COMPONENT service EXCLUDE_FROM_ALL)
+endfunction()
+install_unit(server basalt.conf "Basalt in-memory data store")
+install_unit(sentinel sentinel.conf "Basalt Sentinel")
+install(FILES ${from}/logrotate DESTINATION /etc/logrotate.d RENAME basalt COMPONENT service EXCLUDE_FROM_ALL)
+
+string(TIMESTAMP date "%a, %d %b %Y 00:00:00 +0000" UTC)
+file(READ LICENSE license)
+configure_file(${from}/changelog.in ${generated}/changelog.Debian @ONLY)
+configure_file(${from}/copyright.in ${generated}/copyright @ONLY)
+install_gzipped(${generated}/changelog.Debian changelog.Debian ${CMAKE_INSTALL_DOCDIR} service EXCLUDE_FROM_ALL)
+install(FILES ${generated}/copyright TYPE DOC COMPONENT service EXCLUDE_FROM_ALL)
+
+set(CPACK_GENERATOR DEB)
+set(CPACK_DEB_COMPONENT_INSTALL ON)
+set(CPACK_COMPONENTS_GROUPING ALL_COMPONENTS_IN_ONE)
+set(CPACK_COMPONENTS_ALL program service)
+set(CPACK_STRIP_FILES ON)
+set(CPACK_PACKAGE_CONTACT ${BASALT_MAINTAINER})
+set(CPACK_PACKAGE_DESCRIPTION_SUMMARY "Redis-compatible in-memory data store with one thread per core")
+set(CPACK_PACKAGE_DESCRIPTION "Basalt divides its keys among one thread per core and keeps multi-key commands,
+transactions and scripts atomic. It works with Redis clients, and replicates
+and clusters with Redis and Valkey. The package includes the sentinel.")
+set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)
+set(CPACK_DEBIAN_PACKAGE_RELEASE 1)
+set(CPACK_DEBIAN_PACKAGE_SECTION database)
+set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
+set(CPACK_DEBIAN_PACKAGE_DEPENDS adduser)
+set(CPACK_DEBIAN_PACKAGE_SUGGESTS "redis-tools, logrotate")
+set(CPACK_DEBIAN_PACKAGE_CONTROL_EXTRA ${from}/postinst ${from}/prerm ${from}/postrm ${from}/conffiles)
+set(CPACK_DEBIAN_PACKAGE_CONTROL_STRICT_PERMISSION ON)
+include(CPack)

@@ -1,0 +1,13 @@
+/* metrics_http.h: the read-only HTTP server on metrics-port: /metrics, /healthz, /readyz and the status page. */
+#pragma once
+
+struct metrics_http;
+struct server;
+struct shard;
+
+/* Listens and gives a server with its own thread. NULL: the reason is logged. On the main thread, whose affinity and
+ * signal mask that thread inherits, once shard 0's event loop is open. */
+struct metrics_http *metrics_http_start(struct server *server);
+
+/* Takes the server, which may be NULL. On shard 0's own thread, while the other shards still process messages. */
+void metrics_http_stop(struct metrics_http *http, struct shard *shard);

@@ -1,0 +1,184 @@
+/* metrics_source.c: posts a message to shard 0, which runs INFO's scatter-gather and hands the report back.
+ *
+ *   I1  At most one request is outstanding, so requests cannot pile up in the inbox of a stalled shard.
+ *   I2  `message` and `query` belong to the shards while is_pending is set, and to the fetching thread otherwise. The
+ *       mutex guards is_pending, is_closed and `report`, and is never held while waiting for a shard. */
+#include "shards/metrics/metrics_source.h"
+
+#include "core/base/mem.h"
+#include "shards/admin/info.h"
+#include "shards/control/shutdown.h"
+#include "shards/gossip/gossip_host.h"
+#include "shards/runtime/delivery.h"
+#include "shards/runtime/server.h"
+#include "shards/slots/slots.h"
+
+#include <inttypes.h>
+#include <time.h>
+
+enum { FETCH_TIMEOUT_S = 3 };
+
+struct metrics_source {
+    struct message message;
+    struct server *server;
+    struct info_query query;
+    pthread_mutex_t mutex;
+    pthread_cond_t changed;
+    bool is_pending;
+    bool is_closed;
+    struct metrics_report *report;
+};
+
+void metrics_report_free(struct metrics_report *report) {
+    if (!report)
+        return;
+    for (unsigned c = 0; report->commands && c < COMMAND_COUNT; c++)
+        mem_free(report->commands[c].times);
+    mem_free(report->commands);
+    mem_free(report->errors);
+    buf_deinit(&report->lines);
+    mem_free(report);
+}
+
+/* ---- on shard 0 ---- */
+
+/* A synchronized replica stays ready when its primary fails, if it may serve stale data: otherwise one failure would
+ * take all replicas out of service. */
+static const char *why_not_ready(const struct shard *shard) {
+    const struct server *server = shard->server;
+    if (atomic_load(&server->is_stopping) || server->shutdown->draining)
+        return "shutting down";
+    if (atomic_load(&server->is_loading))
+        return "loading";
+    if (!atomic_load(&server->is_replica))
+        return NULL;
+    if (replication_info(server).is_syncing || !replication_progress(shard).is_complete)
+        return "syncing";
+    return atomic_load(&server->is_link_up) || server->config->replica_serve_stale_data
+               ? NULL
+               : "the link to the primary is down";
+}
+
+static void put_slot_owners(const struct cluster_view *view, struct buf *lines) {
+    unsigned *slots = mem_zalloc(view->node_count * sizeof *slots);
+    for (unsigned slot = 0; slot < KEYHASH_SLOT_COUNT; slot++)
+        if (view->owner[slot] != CLUSTER_VIEW_NONE)
+            slots[view->owner[slot]]++;
+    for (unsigned n = 0; n < view->node_count; n++)
+        if (slots[n])
+            buf_printf(lines, "slot_owner%u:node=%s:%u,myself=%d,slots=%u\r\n", n, view->nodes[n].ip,
+                       view->nodes[n].port, n == CLUSTER_VIEW_MYSELF, slots[n]);
+    mem_free(slots);
+}
+
+static void fill_report(struct shard *shard, struct info *info, struct metrics_report *report) {
+    const unsigned copied = 1u << INFO_COMMANDSTATS | 1u << INFO_ERRORSTATS | 1u << INFO_LATENCYSTATS;
+    struct server *server = shard->server;
+    struct buf *lines = &report->lines;
+    info_put_sections(info, INFO_SECTIONS_ALL & ~copied, lines);
+    buf_printf(lines, "up:1\r\nready:%d\r\nstart_time:%" PRId64 "\r\n", !report->not_ready,
+               server->start_ms / 1000);
+    if (atomic_load(&server->is_replica))
+        BUF_PUT_LIT(lines, "is_replica:1\r\n");
+    if (info->sum.dbs[0].keys == 0 && !server->sentinel)
+        BUF_PUT_LIT(lines, "db0:keys=0,expires=0\r\n");
+    if (server->gossip) {
+        gossip_host_put_info(server, lines);
+        put_slot_owners(slots_view(shard), lines);
+    }
+    report->commands = info->sum.commands;
+    report->errors = info->sum.errors;
+    report->error_count = info->sum.error_count;
+    report->ticks_per_s = server->ticks_per_us * 1e6;
+    info->sum.commands = NULL;
+    info->sum.errors = NULL;
+}
+
+static void finish_report(struct shard *shard, struct scatter_gather *gather,
+                          ATTR_UNUSED struct resp_out *out) {
+    struct metrics_source *source = CONTAINER_OF(scatter_gather_input(gather), struct metrics_source, query);
+    struct metrics_report *report = mem_zalloc(sizeof *report);
+    report->not_ready = why_not_ready(shard);
+    if (source->query.wants_commands) {
+        struct info info;
+        info_collect(shard, gather, &info);
+        fill_report(shard, &info, report);
+        info_release(&info, gather);
+    }
+    pthread_mutex_lock(&source->mutex);
+    source->report = report;
+    source->is_pending = false; /* I2 */
+    pthread_cond_signal(&source->changed);
+    pthread_mutex_unlock(&source->mutex);
+}
+
+static void start_report(struct shard *shard, struct message *message) {
+    static const struct scatter_gather_ops full = {
+        .result_bytes = sizeof(struct info_shard), .collect = info_query_shard, .finish = finish_report};
+    static const struct scatter_gather_ops readiness = {.finish = finish_report};
+    struct metrics_source *source = CONTAINER_OF(message, struct metrics_source, message);
+    scatter_gather_start_silent(shard, source->query.wants_commands ? &full : &readiness, &source->query);
+}
+
+/* ---- on other threads ---- */
+
+struct metrics_source *metrics_source_new(struct server *server) {
+    struct metrics_source *source = mem_zalloc(sizeof *source);
+    source->message.run = start_report;
+    source->server = server;
+    must(pthread_mutex_init(&source->mutex, NULL) == 0);
+    pthread_condattr_t attributes;
+    must(pthread_condattr_init(&attributes) == 0);
+    must(pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC) == 0);
+    must(pthread_cond_init(&source->changed, &attributes) == 0);
+    pthread_condattr_destroy(&attributes);
+    return source;
+}
+
+struct metrics_report *metrics_source_fetch(struct metrics_source *source, bool is_full) {
+    pthread_mutex_lock(&source->mutex);
+    bool may_post = !source->is_pending && !source->is_closed; /* I1 */
+    struct metrics_report *late = source->report;
+    source->report = NULL;
+    source->is_pending |= may_post;
+    pthread_mutex_unlock(&source->mutex);
+    metrics_report_free(late);
+    if (!may_post)
+        return NULL;
+    source->query = (struct info_query){.wants_commands = is_full, .wants_times = is_full};
+    delivery_post(source->server->shards[0], &source->message);
+
+    struct timespec deadline;
+    clock_gettime(CLOCK_MONOTONIC, &deadline);
+    deadline.tv_sec += FETCH_TIMEOUT_S;
+    pthread_mutex_lock(&source->mutex);
+    for (int error = 0; source->is_pending && !source->is_closed && error == 0;)
+        error = pthread_cond_timedwait(&source->changed, &source->mutex, &deadline);
+    struct metrics_report *report = source->report;
+    source->report = NULL;
+    pthread_mutex_unlock(&source->mutex);
+    return report;
+}
+
+void metrics_source_close(struct metrics_source *source) {
+    pthread_mutex_lock(&source->mutex);
+    source->is_closed = true;
+    pthread_cond_signal(&source->changed);
+    pthread_mutex_unlock(&source->mutex);
+}
+
+static bool is_pending(struct metrics_source *source) {
+    pthread_mutex_lock(&source->mutex);
+    bool answer = source->is_pending;
+    pthread_mutex_unlock(&source->mutex);
+    return answer;
+}
+
+void metrics_source_free(struct metrics_source *source, struct shard *shard) {
+    while (is_pending(source))
+        shard_run_loop_once(shard, true);
+    metrics_report_free(source->report);
+    pthread_cond_destroy(&source->changed);
+    pthread_mutex_destroy(&source->mutex);
+    mem_free(source);
+}

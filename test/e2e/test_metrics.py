@@ -1,0 +1,158 @@
+"""metrics-port: /metrics, /healthz and /readyz. test_monitoring_tools.py adds Prometheus and a browser."""
+
+import contextlib
+import http.client
+import socket
+import threading
+
+import pytest
+
+from support.cluster import Node
+from support.matrix import BACKENDS
+from support.metrics import get, metrics_text, scrape, start_with_metrics
+from support.resp import info_dict
+from support.server import ServerDied, free_port
+from support.wait import wait_until
+
+
+def wait_for_readiness(server, status, text):
+    wait_until(lambda: get(server, "/readyz") == (status, text + "\n"))
+
+
+def values(samples, prefix):
+    return [value for series, value in samples.items() if series.startswith(prefix)]
+
+
+@pytest.mark.smoke
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_the_series_agree_with_the_commands_sent(new_server, backend):
+    server = start_with_metrics(new_server, {"maxmemory": "100mb"}, shards=16, backend=backend)
+    client = server.client()
+    assert scrape(server)['redis_db_keys{db="db0"}'] == 0
+    for i in range(50):
+        client("SET", i, "v", "EX", 1000)
+    for i in range(40, 70):
+        client("GET", i)
+    client("LPUSH", 1, "x")
+    client("SORT", "list", "BY", "weight*")
+    found = scrape(server)
+    assert found['redis_commands_total{cmd="set"}'] == found['redis_db_keys_expiring{db="db0"}'] == 50
+    assert (found["redis_keyspace_hits_total"], found["redis_memory_max_bytes"]) == (10, 100 << 20)
+    assert found['redis_commands_failed_calls_total{cmd="lpush"}'] == found['redis_errors_total{err="WRONGTYPE"}'] == 1
+    assert found["redis_aof_last_write_status"] == found["basalt_ready"] == found["basalt_global_stops_total"] == 1
+    assert len(keys := values(found, "basalt_shard_keys{")) == 16 and sum(keys) == 50
+    assert sum(values(found, "basalt_shard_commands_total{")) == found["redis_commands_processed_total"]
+    buckets = values(found, 'basalt_command_duration_seconds_bucket{cmd="get"')
+    assert buckets == sorted(buckets) and buckets[-1] == found['basalt_command_duration_seconds_count{cmd="get"}'] == 30
+    assert 0 < found["basalt_eventloop_duration_sum_seconds_total"] <= int(info_dict(client("INFO"))["eventloop_duration_sum"]) / 1e6
+
+
+def test_a_slow_command_is_in_the_right_bucket(new_server):
+    server = start_with_metrics(new_server, {"enable-debug-command": "yes"})
+    server.client()("DEBUG", "SLEEP", 0.05)
+    found = scrape(server)
+    assert found['basalt_command_duration_seconds_bucket{cmd="debug",le="0.025"}'] == 0
+    assert found['basalt_command_duration_seconds_sum{cmd="debug"}'] > 0.04
+
+
+def test_no_key_value_or_secret_is_shown(new_server):
+    server = start_with_metrics(new_server, {"requirepass": "secret1", "masterauth": "secret2"})
+    client = server.client()
+    for command in (("AUTH", "secret1"), ("SET", "secret3", "secret4"), ("CLIENT", "SETNAME", "secret5"), ("secret6",),
+                    ("EVAL", "return {err = redis.call('GET', KEYS[1]) .. '\" x'}", 1, "secret3")):
+        client(*command)
+    assert "secret" not in metrics_text(server)
+    assert scrape(server)['redis_errors_total{err="other"}'] == 1
+
+
+def test_the_port_is_read_only_and_on_loopback(new_server):
+    server = start_with_metrics(new_server)
+    assert get(server, "/healthz") == (200, "ok\n")
+    assert get(server, "/healthz", method="HEAD") == (200, "")
+    assert [get(server, "/metrics", method=method)[0] for method in ("POST", "PUT", "DELETE")] == [405] * 3
+    assert get(server, "/dump.rdb")[0] == 404
+    assert [get(server, path)[0] for path in ("/", "/status.js", "/status.css", "/chart.js")] == [200] * 4
+    with pytest.raises(ConnectionRefusedError):
+        get(server, "/healthz", host="127.0.0.2")
+    other = start_with_metrics(new_server, {"metrics-bind": "127.0.0.2"})
+    assert get(other, "/healthz", host="127.0.0.2")[0] == 200
+    with socket.create_connection(("127.0.0.1", server.args["metrics-port"])) as idle:
+        idle.sendall(b"GET /metr")
+        wait_for_readiness(server, 200, "ready")
+
+
+def test_a_port_in_use_stops_the_start(new_server):
+    with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(ServerDied, match="status 1(.|\n)*Cannot listen for metrics"):
+        new_server(shards=2, args={"metrics-port": taken.getsockname()[1]})
+
+
+def test_not_ready_while_loading(new_server):
+    server = start_with_metrics(new_server, {"enable-debug-command": "yes"}, shards=2)
+    assert server.client()("DEBUG", "POPULATE", 50000) == server.client()("SAVE") == "OK"
+    server.kill()
+    server.start(wait=False, args={"key-load-delay": 2000, "metrics-port": free_port()})
+    wait_until(lambda: "Serving metrics" in server.log_since_start())
+    wait_for_readiness(server, 503, "loading")
+    assert get(server, "/healthz")[0] == 200 and scrape(server)["redis_loading_dump_file"] == 1
+    server.kill()
+
+
+def test_a_replica_is_ready_once_it_has_synced(new_server):
+    primary = start_with_metrics(new_server, {"repl-diskless-sync-delay": 1000}, shards=2)
+    replica = start_with_metrics(new_server, {"replicaof": ["127.0.0.1", primary.port]}, shards=2)
+    wait_for_readiness(replica, 503, "syncing")
+    primary.client()("CONFIG", "SET", "repl-diskless-sync-delay", 0)
+    wait_for_readiness(replica, 200, "ready")
+    link = f'redis_master_link_up{{master_host="127.0.0.1",master_port="{primary.port}"}}'
+    wait_until(lambda: scrape(replica)[link] == 1)
+    wait_until(lambda: f'redis_connected_slave_lag_seconds{{slave_ip="127.0.0.1",slave_port="{replica.port}",slave_state="online"}}' in scrape(primary))
+    primary.kill()
+    wait_until(lambda: scrape(replica)[link] == 0)
+    wait_for_readiness(replica, 200, "ready")
+    replica.client()("CONFIG", "SET", "replica-serve-stale-data", "no")
+    wait_for_readiness(replica, 503, "the link to the primary is down")
+
+
+def test_cluster_slots(new_server):
+    node = Node(new_server, {"metrics-port": free_port()})
+    node("CLUSTER", "ADDSLOTSRANGE", 0, 99)
+    found = scrape(node.server)
+    assert (found["redis_cluster_state"], found["redis_cluster_slots_ok"]) == (0, 100)
+    assert values(found, "basalt_cluster_node_slots{") == [100]
+
+
+def test_a_sentinel(new_server, tmp_path):
+    primary, path = new_server(), tmp_path / "sentinel.conf"
+    path.write_text(f"sentinel monitor cache 127.0.0.1 {primary.port} 1\n")
+    sentinel = new_server(start=False, args={"metrics-port": free_port()})
+    sentinel.command = lambda: [sentinel.program, str(path), "--sentinel", *type(sentinel).command(sentinel)[1:]]
+    assert values(scrape(sentinel.start()), 'redis_sentinel_master_status{master_name="cache"') == [1]
+    wait_for_readiness(sentinel, 200, "ready")
+
+
+@pytest.mark.slow
+def test_a_stalled_shard_is_not_ready_but_healthy(new_server):
+    server = start_with_metrics(new_server, {"enable-debug-command": "yes"}, shards=2)
+    server.client().send("DEBUG", "SLEEP", 1000)
+    wait_for_readiness(server, 503, "a shard is not responding")
+    assert (get(server, "/metrics")[0], get(server, "/healthz")[0]) == (503, 200)
+    server.kill()
+
+
+@pytest.mark.smoke
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_shutdown_during_scrapes(new_server, backend):
+    server, replies = start_with_metrics(new_server, shards=7, backend=backend), []
+
+    def poll():
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            while True:
+                replies.append(get(server, "/metrics")[0])
+
+    threads = [threading.Thread(target=poll) for _ in range(3)]
+    for thread in threads:
+        thread.start()
+    wait_until(lambda: len(replies) > 10)
+    assert server.terminate() == 0
+    for thread in threads:
+        thread.join()

@@ -1,0 +1,82 @@
+"""--check-config and the files under cmake/package. cmake/portability.py tests the package itself."""
+
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from support.metrics import scrape
+from support.resp import info_dict
+from support.restricted import restrict, systemd_group
+from support.server import ROOT, free_port, program_under_test, tool
+
+PACKAGE = ROOT / "cmake/package"
+
+
+@pytest.mark.smoke
+def test_check_config_lists_everything_at_once(tmp_path):
+    main, included = tmp_path / "main.conf", tmp_path / "included.conf"
+    included.write_text("# comment\nhz many\n")
+    main.write_text(f"port 70000\nio-threads 4\nmaxmemory 1gb\ninclude {included}\nno-such-directive 1\nrequirepass secret more\ntimeout 5\n"
+                    "include missing.conf\nrename-command nosuch x\nuser a on +nosuch\nuser b on +@nosuch\ncpu-list x\n"
+                    "tls-port 6380\ntls-cert-file missing.crt\ntls-key-file missing.key\ntls-auth-clients no\n")
+    lines = tool("--check-config", main, "--databases", 0, code=1).splitlines()
+    expected = [f"{main}:1: error: port", f"{main}:2: ignored: io-threads", f"{main}:3: different: maxmemory", f"{included}:2: error: hz",
+                f"{main}:5: error: no-such-directive", f"{main}:6: error: requirepass", "missing.conf: error", "options:1: error: databases",
+                "rename-command nosuch", "cpu-list", "user 'a'", "user 'b'", "missing.crt", "11 wrong, 1 ignored, 1 different"]
+    assert len(lines) == len(expected) and all(part in line for part, line in zip(expected, lines)), lines
+    assert "secret" not in "".join(lines)
+
+
+def test_check_config_ends_an_include_cycle(tmp_path):
+    path = tmp_path / "cycle.conf"
+    path.write_text(f"include {path}\n" * 8)
+    assert "nested too deeply" in tool("--check-config", path, code=1)
+
+
+def test_check_config_of_a_sentinel_changes_nothing(tmp_path):
+    path, text = tmp_path / "sentinel.conf", "sentinel resolve-hostnames yes\nsentinel monitor cache localhost 6379 2\n"
+    path.write_text(text)
+    assert tool("--check-config", path, "--sentinel").startswith("0 wrong")
+    assert path.read_text() == text
+    path.write_text(text + "sentinel down-after-milliseconds other 5\nsentinel nosuch 1\n")
+    assert "\n2 wrong" in tool("--check-config", path, "--sentinel", code=1)
+
+
+@pytest.mark.parametrize("name, options", [("basalt.conf", []), ("sentinel.conf", ["--sentinel"])])
+def test_the_packaged_examples_are_valid(tmp_path, name, options):
+    """Every commented example is enabled, except those that need files or CPUs, or contradict another."""
+    text = re.sub(r"^# (?!tls-|aclfile|cpu-list|cluster-enabled)(?=[a-z-]+ .*[^.:]$)", "", (PACKAGE / name).read_text(), flags=re.MULTILINE)
+    assert text.count("\nrequirepass") == 1
+    (tmp_path / name).write_text(text.replace("/var/lib/basalt", str(tmp_path)))
+    assert "0 wrong, 0 ignored" in tool("--check-config", tmp_path / name, *options)
+
+
+def test_one_version_number(new_server):
+    version = info_dict(new_server().client()("INFO", "server"))["basalt_version"]
+    assert f" v={version} " in tool("--version")
+    assert f'set(CPACK_PACKAGE_VERSION "{version}")' in (Path(program_under_test()).parent / "CPackConfig.cmake").read_text()
+
+
+def test_cmake_install(tmp_path):
+    subprocess.run(["cmake", "--install", Path(program_under_test()).parent, "--prefix", tmp_path], check=True)
+    assert (tmp_path / "bin/basalt-sentinel").resolve() == tmp_path / "bin/basalt-server"
+    for path in ("share/man/man1/basalt-server.1.gz", "share/doc/basalt/examples/basalt.conf", "lib/systemd/system/basalt-sentinel.service"):
+        assert (tmp_path / path).stat().st_size > 0
+    assert "v=" in subprocess.check_output([tmp_path / "bin/basalt-server", "--version"], text=True)
+
+
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd: cmake/setup.sh long")
+def test_the_units_filter_allows_pinning_and_io_uring(new_server):
+    allowed = set()
+    for is_denied, names in re.findall(r"^SystemCallFilter=(~?)(.*)", (PACKAGE / "service.in").read_text(), re.MULTILINE):
+        calls = {call for name in names.split() for call in (systemd_group(name) if name[0] == "@" else [name])}
+        allowed = allowed - calls if is_denied else allowed | calls
+    server = new_server(start=False, shards=0, args={"appendonly": "yes", "metrics-port": free_port()})
+    client = restrict(server, allow=sorted(allowed)).start().client()
+    assert client("SET", "a", 1) == client("SAVE") == "OK" and scrape(server)["basalt_ready"] == 1
+    assert info_dict(client("INFO", "server"))["multiplexing_api"] == "io_uring"
+    assert "filter denies" not in server.log() and "could not be pinned" not in server.log()
+    assert server.terminate() == 0
