@@ -22,18 +22,17 @@ void banner_log_start(const struct server *server) {
 static void banner_draw(const struct server *server) {
     const struct config *config = server->config;
     char text[512];
-    int len =
-        snprintf(text, sizeof text,
-                 "\n"
-                 "      __    __\n"
-                 "   __/  \\__/  \\     Basalt %s, %d bit\n"
-                 "  /  \\__/  \\__/|    %u shards, %s\n"
-                 "  \\__/  \\__/ | |\n"
-                 "  |  |__|  |_|_|    Port: %d\n"
-                 "  |__|  |__|        PID: %d\n"
-                 "\n",
-                 BASALT_VERSION, (int)sizeof(void *) * 8, server->shard_count,
-                 config->is_sentinel ? "sentinel" : "standalone", config_main_port(config), (int)getpid());
+    int len = snprintf(text, sizeof text,
+                       "\n"
+                       "      __    __\n"
+                       "   __/  \\__/  \\     Basalt %s, %d bit\n"
+                       "  /  \\__/  \\__/|    %u shards, %s\n"
+                       "  \\__/  \\__/ | |\n"
+                       "  |  |__|  |_|_|    Port: %d\n"
+                       "  |__|  |__|        PID: %d\n"
+                       "\n",
+                       BASALT_VERSION, (int)sizeof(void *) * 8, server->shard_count,
+                       config_mode_name(config, false), config_main_port(config), (int)getpid());
     logger_put(&server->logger, bytes_of(text, (size_t)len));
 }
 
