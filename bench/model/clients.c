@@ -37,6 +37,7 @@ static struct {
     struct key_format format;
     struct template fill, workload;
     struct key_group groups[MACHINE_CORES_MAX];
+    struct client *clients;
     enum phase phase;
     uint64_t filled;
     uint64_t replies; /* to the workload, in this phase */
@@ -74,7 +75,7 @@ static void advance_phase(int64_t now) {
     const struct settings *s = run.settings;
     struct clients_progress progress = {now, run.replies / run.workload.reply_count, run.replicated.replies};
     const bool is_done[] = {
-        [PHASE_FILL] = run.filled == s->keys && (run.is_replica_online || !s->has_replica),
+        [PHASE_FILL] = run.filled == s->keys,
         [PHASE_WARM_UP] = progress.operations >= s->operations / 2,
         [PHASE_MEASURE] = progress.operations >= s->operations,
     };
@@ -105,9 +106,14 @@ static void on_replies(struct peer *peer, struct bytes data, int64_t now) {
         send_request(client, now);
 }
 
+static void start_requests(int64_t now) {
+    for (uint64_t i = 0; i < run.settings->shards * run.settings->connections; i++)
+        send_request(&run.clients[i], now);
+}
+
 /* Skips "+FULLRESYNC ...\r\n$LENGTH\r\n" and the snapshot, then counts commands. */
 static void on_replica_data(struct peer *peer, struct bytes data, int64_t now) {
-    (void)peer, (void)now;
+    (void)peer;
     if (!run.is_replica_online) {
         buf_put_bytes(&run.snapshot, data);
         const char *end = run.snapshot.ptr + run.snapshot.len;
@@ -117,6 +123,7 @@ static void on_replica_data(struct peer *peer, struct bytes data, int64_t now) {
         if (newline == NULL || (size_t)(end - newline) < skipped)
             return;
         run.is_replica_online = true;
+        start_requests(now);
         data = bytes_of(newline + skipped, (size_t)(end - newline) - skipped);
     }
     reply_feed(&run.stream, data.ptr, data.len, &run.replicated);
@@ -148,17 +155,19 @@ void clients_start(const struct settings *s, const struct server *server,
     template_init(&run.fill, "SET __key__ __data__", &load, &run.format);
     template_init(&run.workload, s->command, &load, &run.format);
     make_key_groups(server, is_by_shard);
+    run.clients = mem_zalloc(s->shards * s->connections * sizeof *run.clients);
     for (uint64_t i = 0; i < s->shards * s->connections; i++) {
-        struct client *client = mem_zalloc(sizeof *client);
+        struct client *client = &run.clients[i];
         unsigned shard = (unsigned)(i / s->connections);
         client->peer.on_data = on_replies;
         client->keys = &run.groups[is_by_shard ? shard : 0];
         kernel_connect(&client->peer,
                        s->has_shard_ports ? shard_ports_port(server->config, shard) : server->config->port);
-        send_request(client, 0);
     }
-    if (!s->has_replica)
+    if (!s->has_replica) {
+        start_requests(0);
         return;
+    }
     run.replica.on_data = on_replica_data;
     kernel_connect(&run.replica, server->config->port);
     buf_printf(&run.replica.request, "PSYNC ? -1\r\n");

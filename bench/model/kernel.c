@@ -81,23 +81,50 @@ uint64_t kernel_send_count(void) {
     return kernel.send_count;
 }
 
-/* ---- polling ---- */
+/* ---- sending and polling ---- */
+
+static void transmit(struct core *core, const struct io_stream *stream, const struct iovec *pieces,
+                     size_t count) {
+    machine_spend(core, SPENT_KERNEL, COST_SEND);
+    kernel.send_count++;
+    for (const struct iovec *piece = pieces; piece < pieces + count; piece++) {
+        if (machine.traced)
+            cache_range(core, CACHE_READ, piece->iov_base, piece->iov_len, __builtin_return_address(0));
+        machine_spend(core, SPENT_KERNEL, COST_SEND_BYTE * (int64_t)piece->iov_len);
+        machine_sync(core, 0);
+        struct suspension suspension = machine_suspend();
+        peer_of(stream)->on_data(peer_of(stream), bytes_of(piece->iov_base, piece->iov_len), core->now);
+        machine_resume(suspension);
+    }
+}
+
+static struct iovec piece_of(struct bytes data) {
+    return (struct iovec){(void *)(uintptr_t)data.ptr, data.len};
+}
 
 static void submit_sends(struct kernel_io *k) {
     for (size_t at = 0; at < k->sends.len; at += sizeof(struct io_stream *)) {
         struct io_stream *stream;
         memcpy(&stream, k->sends.ptr + at, sizeof stream);
-        if (machine.traced)
-            cache_range(k->core, CACHE_READ, stream->sending.ptr, stream->sending.len,
-                        __builtin_return_address(0));
-        machine_spend(k->core, SPENT_KERNEL, COST_SEND + COST_SEND_BYTE * (int64_t)stream->sending.len);
-        machine_sync(k->core, 0);
-        kernel.send_count++;
-        struct suspension suspension = machine_suspend();
-        peer_of(stream)->on_data(peer_of(stream), stream->sending, k->core->now);
-        machine_resume(suspension);
+        struct iovec piece = piece_of(stream->sending);
+        transmit(k->core, stream, &piece, 1);
     }
     k->sends.len = 0;
+}
+
+size_t __wrap_io_stream_sendv_now(struct io *io, struct io_stream *stream, struct iovec *pieces,
+                                  size_t count) {
+    size_t bytes = 0;
+    machine_spend(kernel_of(io)->core, SPENT_KERNEL, COST_ENTER);
+    transmit(kernel_of(io)->core, stream, pieces, count);
+    for (size_t i = 0; i < count; i++)
+        bytes += pieces[i].iov_len;
+    return bytes;
+}
+
+size_t __wrap_io_stream_send_now(struct io *io, struct io_stream *stream, struct bytes data) {
+    struct iovec piece = piece_of(data);
+    return __wrap_io_stream_sendv_now(io, stream, &piece, 1);
 }
 
 static void receive(struct kernel_io *k, struct io_stream *stream) {

@@ -30,7 +30,7 @@ WORKLOADS = {  # SET of random keys; 8 connections per shard, pipeline 16 and 75
     "64 connections, shard ports": ("--connections 64 --shard-ports", POINTS),
     "64 connections, full cache": ("--connections 64 --full-cache --keys 1000000", POINTS),
     "64 connections, AOF everysec": ("--connections 64 --aof", POINTS),
-    "64 connections, a replica": ("--connections 64 --replica", POINTS),
+    "64 connections, a replica": ("--connections 64 --replica --operations 700000", POINTS),
 }
 CALIBRATION_CONNECTIONS = 50
 
