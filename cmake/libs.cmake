@@ -47,13 +47,15 @@ else()
     target_link_libraries(lib_mimalloc INTERFACE ${MIMALLOC_LIBRARY})
 endif()
 
-# Lua and its cjson are linked statically, because core/script/lua_numbers.c wraps calls between their object files.
+# Lua and its cjson are linked statically, because core/script wraps calls between their object files (lua_internals.h).
 pkg_check_modules(lua REQUIRED lua5.4)
 find_library(LUA_ARCHIVE liblua5.4.a HINTS ${lua_LIBRARY_DIRS} REQUIRED)
 find_library(CJSON_ARCHIVE liblua5.4-cjson.a HINTS ${lua_LIBRARY_DIRS} REQUIRED)
 add_library(lib_lua INTERFACE)
 target_include_directories(lib_lua SYSTEM INTERFACE ${lua_INCLUDE_DIRS})
 target_link_libraries(lib_lua INTERFACE ${CJSON_ARCHIVE} ${LUA_ARCHIVE} m)
-target_link_options(lib_lua INTERFACE
-    -Wl,--wrap=luaO_str2num,--wrap=luaO_tostring,--wrap=luaL_tolstring,--wrap=lua_pushinteger
-    -Wl,--wrap=luaL_checkinteger,--wrap=luaL_optinteger,--wrap=luaS_hash)
+foreach(symbol luaO_str2num luaO_tostring lua_pushinteger lua_next luaL_checkinteger luaL_optinteger luaS_hash
+               luaT_trybinTM luaT_trybinassocTM luaT_callorderTM luaT_callorderiTM luaT_callTMres luaT_gettm
+               luaO_pushvfstring)
+    target_link_options(lib_lua INTERFACE -Wl,--wrap=${symbol},--undefined=__wrap_${symbol})
+endforeach()

@@ -21,17 +21,6 @@ void lib_reserve_stack(lua_State *L, int slots, const char *why) {
         luaL_error(L, "stack overflow (%s)", why);
 }
 
-lua_Integer lib_check_integer(lua_State *L, int index) {
-    const double limit = 9223372036854775808.0; /* 2^63 */
-    double number = luaL_checknumber(L, index);
-    return number >= -limit && number < limit ? (lua_Integer)number
-                                              : (lua_Integer)INT64_MIN; /* as x86-64 converts */
-}
-
-lua_Integer lib_opt_integer(lua_State *L, int index, lua_Integer absent) {
-    return lua_isnoneornil(L, index) ? absent : lib_check_integer(L, index);
-}
-
 void lib_push_float(lua_State *L, uint64_t bits, bool is_double) {
     if (is_double) {
         double number;

@@ -28,10 +28,6 @@ bool lib_try_reserve_stack(lua_State *L, int slots);
 /* The same, or raises "stack overflow (<why>)". */
 void lib_reserve_stack(lua_State *L, int slots, const char *why);
 
-/* Returns a numeric argument truncated towards zero; INT64_MIN if out of range. Raises for other types. */
-lua_Integer lib_check_integer(lua_State *L, int index);
-lua_Integer lib_opt_integer(lua_State *L, int index, lua_Integer absent);
-
 /* Pushes the IEEE 754 double in `bits`, or the float in its low half. */
 void lib_push_float(lua_State *L, uint64_t bits, bool is_double);
 

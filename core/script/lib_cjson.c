@@ -11,6 +11,7 @@
 #include "core/base/attr.h"
 #include "core/base/bytes.h"
 #include "core/script/lib.h"
+#include "core/script/lib_cjson_arrays.h"
 
 #include <limits.h>
 #include <lua-cjson.h>
@@ -59,6 +60,8 @@ struct measure {
     lua_State *L;
     size_t bytes;
     size_t bytes_max;
+    size_t control_run_max; /* see lib_cjson_arrays_encode */
+    bool has_marked_arrays;
     bool is_too_deep; /* stop measuring: the library will reject the value */
 };
 
@@ -75,8 +78,12 @@ static void measure_string(struct measure *m, int index) {
     if (len > (m->bytes_max - m->bytes) / GROWTH) /* I1 */
         cjson_fail_for_memory(m->L);
     size_t escapes = 0;
-    for (size_t i = 0; i < len; i++)
+    for (size_t i = 0, run = 0; i < len; i++) {
         escapes += text[i] < ' ' || text[i] == '"' || text[i] == '/' || text[i] == '\\' || text[i] == 0x7f;
+        run = text[i] == 1 ? run + 1 : 0;
+        if (run > m->control_run_max)
+            m->control_run_max = run;
+    }
     measure_add(m, len + escapes * (GROWTH - 1) + 2);
 }
 
@@ -105,6 +112,7 @@ static void measure_table(struct measure *m, int depth) {
     lua_Number count = 0;
     lua_Number last = 0;
     measure_add(m, 2);
+    m->has_marked_arrays |= lib_cjson_arrays_is_marked(L, -1);
     lua_pushnil(L);
     while (lua_next(L, -2)) {
         if (lua_type(L, -2) == LUA_TSTRING) {
@@ -137,19 +145,30 @@ static void measure_value(struct measure *m, int depth) {
     }
 }
 
+static struct measure measure_argument(lua_State *L) {
+    struct measure measure = {.L = L, .bytes_max = (size_t)lua_tonumber(L, lua_upvalueindex(CJSON_LIMIT))};
+    measure_value(&measure, 0);
+    return measure;
+}
+
+static int cjson_encode_unmarked(lua_State *L) {
+    cjson_need_memory(L, 2 * measure_argument(L).bytes); /* the library's copy counts */
+    return cjson_call_library(L);
+}
+
 static int cjson_encode(lua_State *L) {
-    if (lua_gettop(L) == 1) {
-        struct measure measure = {.L = L,
-                                  .bytes_max = (size_t)lua_tonumber(L, lua_upvalueindex(CJSON_LIMIT))};
-        measure_value(&measure, 0);
-        cjson_need_memory(L, 2 * measure.bytes); /* the library's copy counts */
-    }
+    if (lua_gettop(L) != 1)
+        return cjson_call_library(L);
+    struct measure measure = measure_argument(L);
+    if (measure.has_marked_arrays && !measure.is_too_deep)
+        return lib_cjson_arrays_encode(L, cjson_encode_unmarked, measure.control_run_max);
+    cjson_need_memory(L, 2 * measure.bytes);
     return cjson_call_library(L);
 }
 
 /* ---- decode ---- */
 
-static int cjson_decode(lua_State *L) {
+static int cjson_decode_unmarked(lua_State *L) {
     if (lua_gettop(L) == 1 && lua_isstring(L, 1)) {
         size_t len;
         const char *text = lua_tolstring(L, 1, &len);
@@ -161,7 +180,31 @@ static int cjson_decode(lua_State *L) {
     return cjson_call_library(L);
 }
 
+/* CJSON_OWN is the function decode_array_with_array_mt. */
+static int cjson_decode(lua_State *L) {
+    cjson_decode_unmarked(L); /* raises the errors, with their positions in the original text */
+    lua_getupvalue(L, lua_upvalueindex(CJSON_OWN), 1);
+    if (!lua_toboolean(L, -1)) {
+        lua_pop(L, 1);
+        return 1;
+    }
+    lua_settop(L, 1);
+    return lib_cjson_arrays_decode(L, cjson_decode_unmarked);
+}
+
 /* ---- settings ---- */
+
+/* decode_array_with_array_mt: the setting is the upvalue. */
+static int cjson_set_array_marking(lua_State *L) {
+    static const char *const words[] = {"off", "on", NULL};
+    luaL_argcheck(L, lua_gettop(L) <= 1, 2, "found too many arguments");
+    if (!lua_isnoneornil(L, 1)) {
+        lua_pushboolean(L, lua_isboolean(L, 1) ? lua_toboolean(L, 1) : luaL_checkoption(L, 1, NULL, words));
+        lua_replace(L, lua_upvalueindex(1));
+    }
+    lua_pushvalue(L, lua_upvalueindex(1));
+    return 1;
+}
 
 static int cjson_set_depth(lua_State *L) {
     if (lua_isnumber(L, 1) && lua_tonumber(L, 1) > CJSON_DEPTH_MAX) {
@@ -207,7 +250,10 @@ int lib_cjson_open_limited(lua_State *L, size_t text_max_bytes) {
     lua_call(L, 1, 0);
     lua_getfield(L, -1, "encode_sparse_array");
     cjson_guard(L, "encode", cjson_encode, text_max_bytes);
-    lua_pushnil(L);
+    lua_pushboolean(L, false);
+    lua_pushcclosure(L, cjson_set_array_marking, 1);
+    lua_pushvalue(L, -1);
+    lua_setfield(L, -3, "decode_array_with_array_mt");
     cjson_guard(L, "decode", cjson_decode, text_max_bytes);
     lua_pushnil(L);
     cjson_guard(L, "encode_max_depth", cjson_set_depth, text_max_bytes);

@@ -339,12 +339,12 @@ static int unpack_some(lua_State *L, lua_Integer limit, lua_Integer offset) {
 }
 
 static int cmsgpack_unpack_one(lua_State *L) {
-    return unpack_some(L, 1, lib_opt_integer(L, 2, 0));
+    return unpack_some(L, 1, luaL_optinteger(L, 2, 0));
 }
 
 static int cmsgpack_unpack_limit(lua_State *L) {
-    lua_Integer limit = lib_check_integer(L, 2);
-    return unpack_some(L, limit, lib_opt_integer(L, 3, 0));
+    lua_Integer limit = luaL_checkinteger(L, 2);
+    return unpack_some(L, limit, luaL_optinteger(L, 3, 0));
 }
 
 int lib_cmsgpack_open(lua_State *L) {

@@ -212,7 +212,7 @@ static int struct_unpack(lua_State *L) {
     const char *format = luaL_checkstring(L, 1);
     size_t len;
     const char *data = luaL_checklstring(L, 2, &len);
-    lua_Integer first = lib_opt_integer(L, 3, 1);
+    lua_Integer first = luaL_optinteger(L, 3, 1);
     luaL_argcheck(L, first != 0, 3, "offset must be 1 or greater");
     size_t position = (size_t)first - 1; /* the caller checks the bounds */
     int count = 0;

@@ -1,14 +1,13 @@
-/* lua_compat51.c: Lua 5.1 versions of base, coroutine, string, table and math functions.
+/* lua_compat51.c: Lua 5.1 versions of base, coroutine and table functions.
  *
- * List functions use raw access and ignore metamethods, as in 5.1. Only source text is compiled (mode "t").
- * string.format adapts the format and calls Lua's own: 5.4 lacks %u and accepts any value for %s and %q. */
+ * List functions use raw access and ignore metamethods, and positions are C ints, as in 5.1. */
 #include "core/script/lua_compat51.h"
 
-#include "core/script/lua_escapes.h"
+#include "core/base/attr.h"
 #include "core/script/lua_readonly.h"
+#include "core/script/lua_translate.h"
 
 #include <lauxlib.h>
-#include <math.h>
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
@@ -42,47 +41,72 @@ static int compat_loaded(lua_State *L, int status) {
     return 2;
 }
 
-int lua_compat51_compile(lua_State *L, struct bytes text, const char *name) {
-    struct buf translated;
-    buf_init(&translated);
-    if (lua_escapes_translate(text, &translated))
-        text = buf_bytes(&translated);
-    int status = luaL_loadbufferx(L, text.ptr, text.len, name, "t");
-    buf_deinit(&translated);
-    return status;
-}
-
 static int base_loadstring(lua_State *L) {
     size_t len;
     const char *text = luaL_checklstring(L, 1, &len);
     const char *name = luaL_optstring(L, 2, text);
-    return compat_loaded(L, lua_compat51_compile(L, bytes_of(text, len), name));
+    return compat_loaded(L, lua_translate_compile(L, bytes_of(text, len), name));
 }
 
-enum { LOAD_PIECE = 3 }; /* stack index that anchors the chunk being parsed */
-
-static const char *load_read(lua_State *L, void *ctx, size_t *len) {
-    (void)ctx;
-    luaL_checkstack(L, 2, "too many nested functions");
-    lua_pushvalue(L, 1);
-    lua_call(L, 0, 1);
-    if (lua_isnil(L, -1)) {
-        lua_pop(L, 1);
-        *len = 0;
-        return NULL;
+/* Arguments: the reader of `load`. Returns all its pieces as one string. */
+static int load_read(lua_State *L) {
+    luaL_Buffer b;
+    luaL_buffinit(L, &b);
+    for (lua_Integer round = 1;; round++) {
+        lua_pushvalue(L, 1);
+        lua_call(L, 0, 1);
+        if (!lua_isnil(L, -1) && !lua_isstring(L, -1)) {
+            luaL_where(L, 2);
+            lua_pushliteral(L, "reader function must return a string");
+            lua_concat(L, 2);
+            return lua_error(L);
+        }
+        if (lua_isnil(L, -1) || (lua_type(L, -1) == LUA_TSTRING && lua_rawlen(L, -1) == 0))
+            break;
+        luaL_addvalue(&b);
+        compat_poll_hook(L, round);
     }
-    if (!lua_isstring(L, -1))
-        luaL_error(L, "reader function must return a string");
-    lua_replace(L, LOAD_PIECE);
-    return lua_tolstring(L, LOAD_PIECE, len);
+    lua_pop(L, 1);
+    luaL_pushresult(&b);
+    return 1;
 }
 
-/* Chunks go to the parser unchanged, without translation of escapes. */
 static int base_load(lua_State *L) {
-    luaL_checktype(L, 1, LUA_TFUNCTION);
     const char *name = luaL_optstring(L, 2, "=(load)");
-    lua_settop(L, LOAD_PIECE);
-    return compat_loaded(L, lua_load(L, load_read, NULL, name, "t"));
+    luaL_checktype(L, 1, LUA_TFUNCTION);
+    lua_pushcfunction(L, load_read);
+    lua_pushvalue(L, 1);
+    int status = lua_pcall(L, 1, 1, 0);
+    if (status == LUA_OK)
+        status = lua_translate_compile(L, bytes_of(lua_tostring(L, -1), lua_rawlen(L, -1)), name);
+    return compat_loaded(L, status);
+}
+
+/* A __tostring metamethod may return any type. */
+static int base_tostring(lua_State *L) {
+    luaL_checkany(L, 1);
+    if (luaL_callmeta(L, 1, "__tostring"))
+        return 1;
+    if (lua_type(L, 1) == LUA_TNUMBER) {
+        lua_settop(L, 1);
+        lua_tostring(L, 1);
+    } else if (lua_istable(L, 1)) {
+        lua_pushfstring(L, "table: %p", lua_topointer(L, 1));
+    } else {
+        luaL_tolstring(L, 1, NULL);
+    }
+    return 1;
+}
+
+static int base_select(lua_State *L) {
+    int count = lua_gettop(L) - 1;
+    if (lua_type(L, 1) == LUA_TSTRING && *lua_tostring(L, 1) == '#') {
+        lua_pushinteger(L, count);
+        return 1;
+    }
+    int first = (int)luaL_checkinteger(L, 1);
+    luaL_argcheck(L, first != 0 && first >= -count, 1, "index out of range");
+    return first < 0 ? -first : first > count ? 0 : count - first + 1;
 }
 
 static int base_assert(lua_State *L) {
@@ -122,16 +146,19 @@ static int base_ipairs(lua_State *L) {
 /* Bases other than ten follow strtoul: a sign and "0x" are accepted. */
 static int base_tonumber(lua_State *L) {
     enum { BASE_MIN = 2, BASE_MAX = 36, BASE_USUAL = 10 };
-    lua_Integer base = luaL_optinteger(L, 2, BASE_USUAL);
-    luaL_checkany(L, 1);
+    int base = (int)luaL_optinteger(L, 2, BASE_USUAL);
     if (base == BASE_USUAL) {
-        lua_settop(L, 1);
-        return compat_original(L);
+        luaL_checkany(L, 1);
+        int is_number;
+        lua_pushnumber(L, lua_tonumberx(L, 1, &is_number));
+        if (!is_number)
+            lua_pushnil(L);
+        return 1;
     }
     const char *text = luaL_checkstring(L, 1);
     luaL_argcheck(L, base >= BASE_MIN && base <= BASE_MAX, 2, "base out of range");
     char *end;
-    unsigned long number = strtoul(text, &end, (int)base);
+    unsigned long number = strtoul(text, &end, base);
     if (end != text && end[strspn(end, " \f\n\r\t\v")] == '\0')
         lua_pushnumber(L, (lua_Number)number);
     else
@@ -150,42 +177,20 @@ static int coroutine_running(lua_State *L) {
     return 1;
 }
 
-/* ---- string ---- */
-
-static int string_format(lua_State *L) {
-    size_t len;
-    const char *format = luaL_checklstring(L, 1, &len);
-    int arg = 1;
-    int last = lua_gettop(L);
-    luaL_Buffer b;
-    luaL_buffinitsize(L, &b, len);
-    luaL_addlstring(&b, format, len);
-    char *copy = luaL_buffaddr(&b);
-    for (size_t i = 0; i < len; i++) {
-        if (copy[i] != '%' || ++i >= len || copy[i] == '%')
-            continue;
-        while (i < len && copy[i] && strchr("-+ #0123456789.", copy[i]))
-            i++;
-        if (i >= len)
-            break;
-        arg++;
-        if (copy[i] == 'u')
-            copy[i] = 'd';
-        else if ((copy[i] == 's' || copy[i] == 'q') && arg <= last)
-            luaL_checkstring(L, arg);
-    }
-    luaL_pushresult(&b);
-    lua_replace(L, 1);
+/* For coroutine.create and coroutine.wrap. */
+static int coroutine_new(lua_State *L) {
+    luaL_argcheck(L, lua_isfunction(L, 1) && !lua_iscfunction(L, 1), 1, "Lua function expected");
     return compat_original(L);
 }
 
-/* string.rep without the separator argument of later versions. */
-static int string_rep(lua_State *L) {
-    size_t len;
-    luaL_checklstring(L, 1, &len);
-    luaL_checkinteger(L, 2);
-    lua_settop(L, len == 0 ? 1 : 2);
-    return len == 0 ? 1 : compat_original(L);
+static int coroutine_resume(lua_State *L) {
+    lua_State *coroutine = lua_tothread(L, 1);
+    lua_Debug frame;
+    if (!coroutine || lua_status(coroutine) != LUA_OK || !lua_getstack(coroutine, 0, &frame))
+        return compat_original(L);
+    lua_pushboolean(L, false);
+    lua_pushfstring(L, "cannot resume %s coroutine", coroutine == L ? "running" : "normal");
+    return 2;
 }
 
 /* ---- table ---- */
@@ -202,7 +207,7 @@ static int table_insert(lua_State *L) {
     lua_Integer end = (lua_Integer)lua_rawlen(L, 1) + 1;
     lua_Integer at = end;
     if (lua_gettop(L) == 3) {
-        at = luaL_checkinteger(L, 2);
+        at = (int)luaL_checkinteger(L, 2);
         end = at > end ? at : end;
     } else if (lua_gettop(L) != 2) {
         return luaL_error(L, "wrong number of arguments to 'insert'");
@@ -219,7 +224,7 @@ static int table_insert(lua_State *L) {
 static int table_remove(lua_State *L) {
     table_check(L);
     lua_Integer end = (lua_Integer)lua_rawlen(L, 1);
-    lua_Integer at = luaL_optinteger(L, 2, end);
+    lua_Integer at = (int)luaL_optinteger(L, 2, end);
     if (at < 1 || at > end)
         return 0;
     lua_rawgeti(L, 1, at);
@@ -235,10 +240,10 @@ static int table_remove(lua_State *L) {
 
 static int table_concat(lua_State *L) {
     size_t between_len;
-    luaL_checktype(L, 1, LUA_TTABLE);
     const char *between = luaL_optlstring(L, 2, "", &between_len);
-    lua_Integer first = luaL_optinteger(L, 3, 1);
-    lua_Integer last = lua_isnoneornil(L, 4) ? (lua_Integer)lua_rawlen(L, 1) : luaL_checkinteger(L, 4);
+    luaL_checktype(L, 1, LUA_TTABLE);
+    lua_Integer first = (int)luaL_optinteger(L, 3, 1);
+    lua_Integer last = lua_isnoneornil(L, 4) ? (lua_Integer)lua_rawlen(L, 1) : (int)luaL_checkinteger(L, 4);
     luaL_Buffer b;
     luaL_buffinit(L, &b);
     for (lua_Integer i = first; i <= last; i++) {
@@ -247,9 +252,8 @@ static int table_concat(lua_State *L) {
             return luaL_error(L, "invalid value (%s) at index %d in table for 'concat'",
                               lua_typename(L, type), (int)i);
         luaL_addvalue(&b);
-        if (i == last) /* which may be the last integer */
-            break;
-        luaL_addlstring(&b, between, between_len);
+        if (i != last)
+            luaL_addlstring(&b, between, between_len);
     }
     luaL_pushresult(&b);
     return 1;
@@ -258,6 +262,8 @@ static int table_concat(lua_State *L) {
 /* Lua's own, over a copy where the table has a metatable. */
 static int table_sort(lua_State *L) {
     luaL_checktype(L, 1, LUA_TTABLE);
+    if (!lua_isnoneornil(L, 2))
+        luaL_checktype(L, 2, LUA_TFUNCTION);
     lua_settop(L, 2);
     if (!lua_getmetatable(L, 1))
         return compat_original(L);
@@ -345,46 +351,6 @@ static int table_foreachi(lua_State *L) {
     return 0;
 }
 
-/* ---- math ---- */
-
-#define COMPAT_MATH(name, f)                                                                                 \
-    static int math_##name(lua_State *L) {                                                                   \
-        lua_pushnumber(L, f(luaL_checknumber(L, 1)));                                                        \
-        return 1;                                                                                            \
-    }
-COMPAT_MATH(cosh, cosh)
-COMPAT_MATH(sinh, sinh)
-COMPAT_MATH(tanh, tanh)
-COMPAT_MATH(log10, log10)
-#undef COMPAT_MATH
-
-static int math_atan2(lua_State *L) {
-    lua_pushnumber(L, atan2(luaL_checknumber(L, 1), luaL_checknumber(L, 2)));
-    return 1;
-}
-
-static int math_mod(lua_State *L) {
-    lua_pushnumber(L, fmod(luaL_checknumber(L, 1), luaL_checknumber(L, 2)));
-    return 1;
-}
-
-static int math_pow(lua_State *L) {
-    lua_pushnumber(L, pow(luaL_checknumber(L, 1), luaL_checknumber(L, 2)));
-    return 1;
-}
-
-static int math_frexp(lua_State *L) {
-    int exponent;
-    lua_pushnumber(L, frexp(luaL_checknumber(L, 1), &exponent));
-    lua_pushinteger(L, exponent);
-    return 2;
-}
-
-static int math_ldexp(lua_State *L) {
-    lua_pushnumber(L, ldexp(luaL_checknumber(L, 1), (int)luaL_checkinteger(L, 2)));
-    return 1;
-}
-
 /* ---- putting it together ---- */
 
 static const struct {
@@ -398,11 +364,14 @@ static const struct {
     {NULL, "ipairs", base_ipairs, NULL},
     {NULL, "load", base_load, NULL},
     {NULL, "loadstring", base_loadstring, NULL},
-    {NULL, "tonumber", base_tonumber, "tonumber"},
+    {NULL, "tonumber", base_tonumber, NULL},
+    {NULL, "tostring", base_tostring, NULL},
+    {NULL, "select", base_select, NULL},
     {NULL, "gcinfo", base_gcinfo, NULL},
+    {"coroutine", "create", coroutine_new, "create"},
+    {"coroutine", "wrap", coroutine_new, "wrap"},
+    {"coroutine", "resume", coroutine_resume, "resume"},
     {"coroutine", "running", coroutine_running, NULL},
-    {"string", "format", string_format, "format"},
-    {"string", "rep", string_rep, "rep"},
     {"table", "insert", table_insert, NULL},
     {"table", "remove", table_remove, NULL},
     {"table", "concat", table_concat, NULL},
@@ -412,15 +381,6 @@ static const struct {
     {"table", "maxn", table_maxn, NULL},
     {"table", "foreach", table_foreach, NULL},
     {"table", "foreachi", table_foreachi, NULL},
-    {"math", "cosh", math_cosh, NULL},
-    {"math", "sinh", math_sinh, NULL},
-    {"math", "tanh", math_tanh, NULL},
-    {"math", "log10", math_log10, NULL},
-    {"math", "mod", math_mod, NULL},
-    {"math", "atan2", math_atan2, NULL},
-    {"math", "pow", math_pow, NULL},
-    {"math", "frexp", math_frexp, NULL},
-    {"math", "ldexp", math_ldexp, NULL},
 };
 
 void lua_compat51_open(lua_State *L) {

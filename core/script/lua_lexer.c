@@ -1,5 +1,5 @@
-/* lua_lexer.c: splits source into names, numbers, strings and symbols. Invalid Lua is tokenized too; the
- * compiler reports it. */
+/* lua_lexer.c: splits source into names, numbers, strings and symbols. Invalid Lua is tokenized too;
+ * lua_source.c reports it. */
 #include "core/script/lua_lexer.h"
 
 static bool is_letter(char c) {
@@ -10,38 +10,60 @@ static bool is_digit(char c) {
     return c >= '0' && c <= '9';
 }
 
-/* Length of "[[...]]" or "[=[...]=]" at the front, 0 if it is none. *skip_out: length of its opening. */
-static size_t long_bracket(struct bytes text, size_t *skip_out) {
-    size_t level = 1;
-    while (level < text.len && text.ptr[level] == '=')
-        level++;
-    if (text.len < 2 || text.ptr[0] != '[' || level == text.len || text.ptr[level] != '[')
+size_t lua_lexer_long_opening(struct bytes text) {
+    if (text.len < 2 || text.ptr[0] != '[')
         return 0;
-    *skip_out = level + 1;
-    for (size_t at = level + 1; at + level < text.len; at++) {
-        if (text.ptr[at] != ']' || text.ptr[at + level] != ']')
-            continue;
-        size_t same = 1;
-        while (same < level && text.ptr[at + same] == '=')
-            same++;
-        if (same == level)
-            return at + level + 1;
+    size_t at = 1;
+    while (at < text.len && text.ptr[at] == '=')
+        at++;
+    return at < text.len && text.ptr[at] == '[' ? at + 1 : 0;
+}
+
+size_t lua_lexer_long_end(struct bytes text, size_t opening_len) {
+    size_t closing_len = 0; /* of the bracket and the equals signs that were just read */
+    for (size_t at = opening_len; at < text.len; at++) {
+        if (text.ptr[at] == ']' && closing_len + 1 == opening_len)
+            return at + 1;
+        closing_len = text.ptr[at] == ']' ? 1 : text.ptr[at] == '=' && closing_len != 0 ? closing_len + 1 : 0;
     }
-    return text.len;
+    return 0;
+}
+
+/* Length of the long string at the front, or of the whole text if that is unfinished. */
+static size_t long_length(struct bytes text, size_t opening_len) {
+    size_t end = lua_lexer_long_end(text, opening_len);
+    return end ? end : text.len;
 }
 
 size_t lua_lexer_skip(struct bytes text) {
-    size_t skip;
-    if (strchr(" \t\r\n\f\v", text.ptr[0]))
+    if (text.ptr[0] == ' ' || (text.ptr[0] >= '\t' && text.ptr[0] <= '\r'))
         return 1;
     if (text.len < 2 || memcmp(text.ptr, "--", 2) != 0)
         return 0;
     struct bytes rest = bytes_of(text.ptr + 2, text.len - 2);
-    size_t comment = long_bracket(rest, &skip);
-    if (comment)
-        return 2 + comment;
-    const char *end = memchr(text.ptr, '\n', text.len);
-    return end ? (size_t)(end - text.ptr) : text.len;
+    size_t opening_len = lua_lexer_long_opening(rest);
+    if (opening_len != 0)
+        return 2 + long_length(rest, opening_len);
+    size_t len = 2;
+    while (len < text.len && text.ptr[len] != '\n' && text.ptr[len] != '\r')
+        len++;
+    return len;
+}
+
+static size_t word_end(struct bytes text, size_t at) {
+    while (at < text.len && (is_letter(text.ptr[at]) || is_digit(text.ptr[at])))
+        at++;
+    return at;
+}
+
+static size_t numeral_length(struct bytes text) {
+    size_t at = 0;
+    while (at < text.len && (is_digit(text.ptr[at]) || text.ptr[at] == '.'))
+        at++;
+    if (at + 1 < text.len && (text.ptr[at] | ' ') == 'e' &&
+        (text.ptr[at + 1] == '+' || text.ptr[at + 1] == '-'))
+        at += 2;
+    return word_end(text, at);
 }
 
 static size_t string_length(struct bytes text) {
@@ -62,27 +84,19 @@ static size_t symbol_length(struct bytes text) {
 }
 
 size_t lua_lexer_read(struct bytes text, struct lua_token *token) {
-    size_t len = 0;
-    size_t skip = 1;
     char first = text.ptr[0];
-    if (is_letter(first) || is_digit(first)) {
-        token->kind = is_digit(first) ? TOKEN_NUMBER : TOKEN_NAME;
-        while (len < text.len && (is_letter(text.ptr[len]) || is_digit(text.ptr[len])))
-            len++;
-        token->text = bytes_of(text.ptr, len);
+    size_t opening_len = first == '"' || first == '\'' ? 1 : lua_lexer_long_opening(text);
+    if (opening_len != 0) {
+        size_t len = opening_len == 1 ? string_length(text) : long_length(text, opening_len);
+        size_t inner_len = len > 2 * opening_len ? len - 2 * opening_len : 0;
+        *token = (struct lua_token){bytes_of(text.ptr + opening_len, inner_len), TOKEN_STRING};
         return len;
     }
-    token->kind = TOKEN_STRING;
-    if (first == '"' || first == '\'')
-        len = string_length(text);
+    if (is_letter(first))
+        *token = (struct lua_token){bytes_of(text.ptr, word_end(text, 0)), TOKEN_NAME};
+    else if (is_digit(first) || (first == '.' && text.len > 1 && is_digit(text.ptr[1])))
+        *token = (struct lua_token){bytes_of(text.ptr, numeral_length(text)), TOKEN_NUMBER};
     else
-        len = long_bracket(text, &skip);
-    if (len >= 2 * skip) {
-        token->text = bytes_of(text.ptr + skip, len - 2 * skip);
-        return len;
-    }
-    token->kind = TOKEN_SYMBOL;
-    len = symbol_length(text);
-    token->text = bytes_of(text.ptr, len);
-    return len;
+        *token = (struct lua_token){bytes_of(text.ptr, symbol_length(text)), TOKEN_SYMBOL};
+    return token->text.len;
 }

@@ -1,7 +1,9 @@
-/* lua_messages.h: rewrites Lua 5.4 error messages to the 5.1 wording that Redis clients see. */
+/* lua_messages.h: gives the run-time errors of Lua 5.4 the wording of 5.1, which Redis clients see.
+ *
+ * A link-time wrapper (cmake/libs.cmake) changes each message while Lua formats it, in every lua_State. */
 #pragma once
 
 #include <lua.h>
 
-/* If the top of the stack is a known message, replaces it. May raise a memory error. */
-void lua_messages_reword(lua_State *L);
+/* Aborts the process if the wrapper does not work with the linked Lua. */
+void lua_messages_check(lua_State *L);

@@ -1,97 +1,94 @@
-/* lua_numbers.c: link-time wrappers around functions of Lua 5.4.
+/* lua_numbers.c: link-time wrappers that keep integers out of Lua 5.4.
  *
- *   luaO_str2num        numerals, tonumber and string coercion yield floats
+ *   luaO_str2num        numerals, tonumber and string coercion yield floats, and follow strtod
  *   lua_pushinteger     library results are floats
+ *   lua_next            table keys, which 5.4 stores as integers, are floats
  *   luaO_tostring       numbers are formatted with "%.14g"
- *   luaL_tolstring      likewise for tostring() and "%s"
  *   luaL_checkinteger,  fractional arguments are truncated instead of rejected
  *   luaL_optinteger
  *   luaS_hash           the hash seed is constant
  *
- * Only the # operator still yields integers. They are small and print like floats.
- *
- * A Lua value is 8 bytes plus a type tag: 3 for an integer, 19 for a float, plus 64 if collectable.
- * lua_numbers_check verifies these assumptions against the linked library. */
+ * The remaining source of integers, the # operator, is rewritten by lua_translate.c. */
 #include "core/script/lua_numbers.h"
 
 #include "core/base/attr.h"
+#include "core/base/num.h"
+#include "core/script/lua_internals.h"
 
 #include <lauxlib.h>
+#include <math.h>
 #include <stdbool.h>
-#include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
-enum { NUMBERS_INTEGER = 3, NUMBERS_FLOAT = 19, NUMBERS_COLLECTABLE = 64, NUMBERS_TEXT_MAX = 32 };
+enum { NUMBERS_TEXT_MAX = 32, NUMBERS_EXACT_DIGITS = 15 };
 
-struct lua_value {
-    union {
-        lua_Integer integer;
-        lua_Number number;
-        void *object;
-    } as;
-    uint8_t type;
-};
+LUA_WRAP(luaS_hash, unsigned, lua_numbers_seed, const char *, size_t, unsigned);
+LUA_WRAP(luaO_str2num, size_t, lua_numbers_read, const char *, struct lua_value *);
+LUA_WRAP(luaO_tostring, void, lua_numbers_text, lua_State *, struct lua_value *);
+LUA_WRAP(lua_pushinteger, void, lua_numbers_push, lua_State *, lua_Integer);
+LUA_WRAP(lua_next, int, lua_numbers_next, lua_State *, int);
+LUA_WRAP(luaL_checkinteger, lua_Integer, lua_numbers_check_argument, lua_State *, int);
+LUA_WRAP(luaL_optinteger, lua_Integer, lua_numbers_optional, lua_State *, int, lua_Integer);
 
-/* Header of every collectable object. */
-struct lua_object_head {
-    void *next;
-    uint8_t type;
-};
-
-/* Declared as the library's internal headers do. */
-struct lua_object_head *luaS_newlstr(lua_State *L, const char *text, size_t len);
-size_t numbers_real_read(const char *text, struct lua_value *value) __asm__("__real_luaO_str2num");
-const char *numbers_real_show(lua_State *L, int index, size_t *len) __asm__("__real_luaL_tolstring");
-
-unsigned lua_numbers_seed(const char *text, size_t len, unsigned seed) __asm__("__wrap_luaS_hash");
-size_t lua_numbers_read(const char *text, struct lua_value *value) __asm__("__wrap_luaO_str2num");
-void lua_numbers_text(lua_State *L, struct lua_value *value) __asm__("__wrap_luaO_tostring");
-void lua_numbers_push(lua_State *L, lua_Integer number) __asm__("__wrap_lua_pushinteger");
-const char *lua_numbers_show(lua_State *L, int index, size_t *len) __asm__("__wrap_luaL_tolstring");
-lua_Integer lua_numbers_check_argument(lua_State *L, int index) __asm__("__wrap_luaL_checkinteger");
-lua_Integer lua_numbers_optional(lua_State *L, int index,
-                                 lua_Integer otherwise) __asm__("__wrap_luaL_optinteger");
-
+/* Returns the size of `text` with its NUL, or 0 if it is not a number. */
 ATTR_USED size_t lua_numbers_read(const char *text, struct lua_value *value) {
-    size_t len = numbers_real_read(text, value);
-    if (len != 0 && value->type == NUMBERS_INTEGER) {
-        /* Hexadecimal ones wrap around 64 bits; without a sign they were meant to be positive. */
-        bool is_wrapped = value->as.integer < 0 && strchr(text, '-') == NULL;
-        value->as.number =
-            is_wrapped ? (lua_Number)(uint64_t)value->as.integer : (lua_Number)value->as.integer;
-        value->type = NUMBERS_FLOAT;
+    size_t len = 0;
+    int64_t digits = 0;
+    while (len < NUMBERS_EXACT_DIGITS && text[len] >= '0' && text[len] <= '9')
+        digits = digits * 10 + (text[len++] - '0');
+    lua_Number number = (lua_Number)digits;
+    if (len == 0 || text[len] != '\0') {
+        char *end;
+        number = strtod(text, &end);
+        len = (size_t)(end - text) + strspn(end, " \f\n\r\t\v");
+        if (end == text || text[len] != '\0')
+            return 0;
     }
-    return len;
+    value->as.number = number;
+    value->tag = TAG_FLOAT;
+    return len + 1;
 }
 
 ATTR_USED void lua_numbers_push(lua_State *L, lua_Integer number) {
     lua_pushnumber(L, (lua_Number)number);
 }
 
+/* Uses one stack slot more than lua_next, out of the five that Lua keeps in reserve. */
+ATTR_USED int lua_numbers_next(lua_State *L, int index) {
+    int is_integral = 0;
+    lua_Integer key = lua_type(L, -1) == LUA_TNUMBER ? lua_tointegerx(L, -1, &is_integral) : 0;
+    if (is_integral) {
+        lua_pop(L, 1);
+        lua_numbers_push_real(L, key);
+    }
+    if (!lua_numbers_next_real(L, index))
+        return 0;
+    if (lua_isinteger(L, -2)) {
+        lua_pushnumber(L, lua_tonumber(L, -2));
+        lua_replace(L, -3);
+    }
+    return 1;
+}
+
 ATTR_USED void lua_numbers_text(lua_State *L, struct lua_value *value) {
     char text[NUMBERS_TEXT_MAX];
-    double number = value->type == NUMBERS_INTEGER ? (double)value->as.integer : value->as.number;
-    int len = snprintf(text, sizeof text, "%.14g", number);
-    struct lua_object_head *made = luaS_newlstr(L, text, (size_t)len);
+    double number = value->tag == TAG_INTEGER ? (double)value->as.integer : value->as.number;
+    bool is_plain = fabs(number) < 1e14 && number != 0 && number == (double)(int64_t)number;
+    size_t len =
+        is_plain ? num_from_int(text, (int64_t)number) : (size_t)snprintf(text, sizeof text, "%.14g", number);
+    struct lua_string_head *made = luaS_newlstr(L, text, len);
     value->as.object = made;
-    value->type = (uint8_t)(made->type | NUMBERS_COLLECTABLE);
+    value->tag = (uint8_t)(made->tag | TAG_COLLECTABLE);
 }
 
-ATTR_USED const char *lua_numbers_show(lua_State *L, int index, size_t *len) {
-    if (lua_type(L, index) != LUA_TNUMBER)
-        return numbers_real_show(L, index, len);
-    lua_pushvalue(L, index);
-    return lua_tolstring(L, -1, len);
-}
-
-/* Truncates; out-of-range values give the x86-64 result, as in Lua 5.1. */
-static lua_Integer numbers_truncate(lua_Number number) {
+lua_Integer lua_numbers_truncate(lua_Number number) {
     return number >= -0x1p63 && number < 0x1p63 ? (lua_Integer)number : INT64_MIN;
 }
 
 ATTR_USED lua_Integer lua_numbers_check_argument(lua_State *L, int index) {
-    return numbers_truncate(luaL_checknumber(L, index));
+    return lua_numbers_truncate(luaL_checknumber(L, index));
 }
 
 ATTR_USED lua_Integer lua_numbers_optional(lua_State *L, int index, lua_Integer otherwise) {

@@ -9,3 +9,6 @@
 
 /* Aborts the process if the wrappers do not work with the linked Lua. */
 void lua_numbers_check(lua_State *L);
+
+/* Truncates towards zero. NaN and values out of range give INT64_MIN, as in Redis on x86-64. */
+lua_Integer lua_numbers_truncate(lua_Number number);

@@ -469,11 +469,11 @@ static int string_gsub(lua_State *L) {
     struct search s;
     search_open(&s, L);
     bool is_anchored = search_is_anchored(&s);
+    lua_Integer max = luaL_optinteger(L, 4, s.text_end - s.text + 1);
     int type = lua_type(L, 3);
     luaL_argcheck(L,
                   type == LUA_TNUMBER || type == LUA_TSTRING || type == LUA_TTABLE || type == LUA_TFUNCTION,
                   3, "string/function/table expected");
-    lua_Integer max = luaL_optinteger(L, 4, s.text_end - s.text + 1);
     lua_Integer count = 0;
     const char *at = s.text;
     luaL_Buffer b;

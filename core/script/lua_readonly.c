@@ -1,6 +1,6 @@
 /* lua_readonly.c: read-only views implemented as proxy tables.
  *
- *   view  = {}, with the metatable {__index = real, __newindex = raise, __len = length of real, [mark] = real}
+ *   view  = {}, with the metatable {__index = real, __newindex = raise, [mark] = real}
  *   I1  registry[views] maps each real table to its view, so cycles (_G._G) terminate and equality holds.
  *   I2  No function available to scripts returns `real`. `pairs` and `next` are replaced, as __pairs would expose it.
  *
@@ -59,14 +59,6 @@ static int readonly_refuse(lua_State *L) {
     return luaL_error(L, readonly_refusal);
 }
 
-static int readonly_length(lua_State *L) {
-    if (lua_readonly_unwrap(L, 1))
-        lua_pushinteger(L, (lua_Integer)lua_rawlen(L, -1));
-    else
-        lua_pushinteger(L, 0);
-    return 1;
-}
-
 /* Pushes the view of the table at the top, which stays; makes it if there is none. True: it is new. */
 static bool readonly_view(lua_State *L) {
     lua_rawgetp(L, LUA_REGISTRYINDEX, &readonly_views); /* real views */
@@ -85,8 +77,6 @@ static bool readonly_view(lua_State *L) {
     lua_rawsetp(L, -2, &readonly_mark);
     lua_pushcfunction(L, readonly_refuse);
     lua_setfield(L, -2, "__newindex");
-    lua_pushcfunction(L, readonly_length);
-    lua_setfield(L, -2, "__len");
     lua_setmetatable(L, -2);
     lua_pushvalue(L, -3);
     lua_pushvalue(L, -2);

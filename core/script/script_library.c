@@ -7,9 +7,8 @@
 
 #include "core/base/mem.h"
 #include "core/resp/resp_parse.h"
-#include "core/script/lua_compat51.h"
-#include "core/script/lua_messages.h"
 #include "core/script/lua_readonly.h"
+#include "core/script/lua_translate.h"
 #include "core/script/script_flags.h"
 #include "core/script/script_lua.h"
 
@@ -309,7 +308,6 @@ static void library_put_failure(lua_State *L, const struct script_run *run, stru
         buf_put_bytes(error, bytes_cstr(why ? why : "ERR unknown error"));
         lua_pop(L, 1);
     } else {
-        lua_messages_reword(L);
         const char *why = lua_tostring(L, -1);
         buf_printf(error, "ERR %s", why ? why : "unknown error");
     }
@@ -323,10 +321,9 @@ bool script_library_run(struct script_vm *vm, struct script_run *run, struct byt
     *library_out = (struct script_library){0};
     library_show_globals(L, true);
     vm->is_limited = true;
-    bool is_fine = lua_compat51_compile(L, code, "@user_function") == 0;
+    bool is_fine = lua_translate_compile(L, code, "@user_function") == 0;
     vm->is_limited = false;
     if (!is_fine) {
-        lua_messages_reword(L);
         buf_printf(error, "Error compiling function: %s", lua_tostring(L, -1));
         lua_pop(L, 1);
     } else {

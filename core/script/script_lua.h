@@ -13,6 +13,7 @@
 
 /* Libraries besides Lua's own: X(global name, opener). */
 #define SCRIPT_LIBS(X)                                                                                       \
+    X("math", lua_math_open)                                                                                 \
     X("cjson", lib_cjson_open)                                                                               \
     X("cmsgpack", lib_cmsgpack_open)                                                                         \
     X("struct", lib_struct_open)                                                                             \
@@ -30,7 +31,7 @@ struct script_vm {
     bool is_limited; /* true while a script's own code runs: only then may an allocation fail */
     int globals;     /* the real table of globals; scripts have a view of it */
     int on_error;    /* registry reference of the message handler */
-    uint64_t random; /* state of math.random */
+    uint64_t random; /* for a host without a state of math.random */
 
     /* arguments and reply of the command that the script calls */
     struct bytes *argv;

@@ -13,14 +13,14 @@
 #include <stdlib.h>
 
 enum {
-    NUMBER_TEXT_MAX = 32, /* %.17g needs 24 */
+    NUMBER_TEXT_MAX = NUM_DOUBLE_SHORT_MAX,
     REPLY_KEEP_BYTES = 64 * 1024,
     NUMBERS_KEEP_BYTES = 4096,
     LOG_WARNING_LEVEL = 3,
 };
 
-/* Larger whole numbers have more than 17 digits: "%.17g" writes them with an exponent. */
-static const double PLAIN_NUMBER_MAX = 1e17;
+/* Whole numbers up to this size are written as integers, as in Redis 8.8. */
+static const double PLAIN_NUMBER_MAX = 0x1p62;
 
 int script_lua_fail(lua_State *L, const char *text) {
     lua_pushliteral(L, "ERR ");
@@ -54,10 +54,11 @@ static int refuse_command(lua_State *L, const struct command *command, const cha
 }
 
 static size_t number_text(char *text, double number) {
-    if (number > -PLAIN_NUMBER_MAX && number < PLAIN_NUMBER_MAX && number == (double)(int64_t)number &&
-        !(number == 0 && signbit(number)))
+    if (fabs(number) <= PLAIN_NUMBER_MAX && number == (double)(int64_t)number)
         return num_from_int(text, (int64_t)number);
-    return (size_t)snprintf(text, NUMBER_TEXT_MAX, "%.17g", number);
+    if (isnan(number))
+        return (size_t)snprintf(text, NUMBER_TEXT_MAX, "%g", number); /* keeps the sign */
+    return num_from_double(text, number);
 }
 
 /* Fills vm->argv with views of the arguments on the stack. Returns NULL or an error message. */

@@ -18,6 +18,7 @@
  * Attributes are skipped. Tables with an empty hash part, as most arrays have, skip the lookup of the special
  * fields (lua_readonly_hash_part). */
 #include "core/base/num.h"
+#include "core/script/lua_numbers.h"
 #include "core/script/lua_readonly.h"
 #include "core/script/script_lua.h"
 
@@ -320,12 +321,6 @@ static void write_array(struct reply_writer *writer) {
     resp_defer_array(writer->out, mark, count);
 }
 
-static int64_t truncate_number(double number) {
-    if (number >= -0x1p63 && number < 0x1p63)
-        return (int64_t)number;
-    return INT64_MIN; /* the x86-64 result, as in Redis */
-}
-
 /* Writes the value at the top and pops it. */
 static void write_value(struct reply_writer *writer) {
     lua_State *L = writer->L;
@@ -344,7 +339,7 @@ static void write_value(struct reply_writer *writer) {
         text = lua_tolstring(L, -1, &len);
         resp_bulk(out, bytes_of(text, len));
         break;
-    case LUA_TNUMBER: resp_int(out, truncate_number(lua_tonumber(L, -1))); break;
+    case LUA_TNUMBER: resp_int(out, lua_numbers_truncate(lua_tonumber(L, -1))); break;
     case LUA_TBOOLEAN:
         if (writer->is_resp3)
             resp_bool(out, lua_toboolean(L, -1));

@@ -12,18 +12,18 @@
  *   string.find ...  can be interrupted (lua_patterns.h)
  *   unpack           limits the number of results
  *   collectgarbage   ignores changes to GC settings
- *   math.random      gives the same sequence per seed on every machine
+ *   math             works on doubles only (lua_math.h)
  *
  * Every shared table and metatable is read-only. Reading an undefined global raises an error. */
 #include "core/script/lua_compat51.h"
-#include "core/script/lua_messages.h"
+#include "core/script/lua_math.h"
 #include "core/script/lua_patterns.h"
 #include "core/script/lua_readonly.h"
+#include "core/script/lua_strings.h"
 #include "core/script/script_lua.h"
 
 #include <limits.h>
 #include <lualib.h>
-#include <math.h>
 #include <time.h>
 
 /* ---- functions of ours ---- */
@@ -34,13 +34,9 @@ static int base_pcall(lua_State *L) {
     int status = lua_pcall(L, lua_gettop(L) - 1, LUA_MULTRET, 0);
     if (status != 0 && lua_istable(L, -1)) {
         lua_getfield(L, -1, "err");
-        if (lua_isstring(L, -1))
+        if (lua_isstring(L, -1)) /* otherwise it is a further result, as in Redis */
             lua_replace(L, -2);
-        else
-            lua_pop(L, 1);
     }
-    if (status != 0)
-        lua_messages_reword(L);
     lua_pushboolean(L, status == 0);
     lua_insert(L, 1);
     return lua_gettop(L);
@@ -51,6 +47,10 @@ static int base_handle(lua_State *L) {
     struct script_vm *vm = script_lua_vm(L);
     if (vm->run && vm->run->stop != SCRIPT_RUNNING)
         return 1;
+    if (!lua_isfunction(L, lua_upvalueindex(1))) {
+        lua_pushliteral(L, "error in error handling");
+        return 1;
+    }
     lua_settop(L, 1);
     lua_pushvalue(L, lua_upvalueindex(1));
     lua_insert(L, 1);
@@ -102,45 +102,6 @@ static int base_collectgarbage(lua_State *L) {
     }
 }
 
-/* ---- math.random: the generator of lrand48, 48 bits of state and the upper 31 of them as result ---- */
-
-static const uint64_t RANDOM_FACTOR = 0x5DEECE66D;
-static const uint64_t RANDOM_ADDEND = 0xB;
-static const uint64_t RANDOM_MASK = (1ULL << 48) - 1;
-static const uint64_t RANDOM_LOW = 0x330E; /* the lower 16 bits after seeding */
-
-static double random_unit(struct script_vm *vm) {
-    vm->random = (vm->random * RANDOM_FACTOR + RANDOM_ADDEND) & RANDOM_MASK;
-    return (double)((vm->random >> 17) % INT32_MAX) / INT32_MAX;
-}
-
-static int math_random(lua_State *L) {
-    double unit = random_unit(script_lua_vm(L));
-    switch (lua_gettop(L)) {
-    case 0: lua_pushnumber(L, unit); return 1;
-    case 1: {
-        int last = (int)luaL_checkinteger(L, 1);
-        luaL_argcheck(L, last >= 1, 1, "interval is empty");
-        lua_pushnumber(L, floor(unit * last) + 1);
-        return 1;
-    }
-    case 2: {
-        int first = (int)luaL_checkinteger(L, 1);
-        int last = (int)luaL_checkinteger(L, 2);
-        luaL_argcheck(L, first <= last, 2, "interval is empty");
-        lua_pushnumber(L, floor(unit * ((double)last - first + 1)) + first);
-        return 1;
-    }
-    default: return luaL_error(L, "wrong number of arguments");
-    }
-}
-
-static int math_randomseed(lua_State *L) {
-    uint32_t seed = (uint32_t)luaL_checkinteger(L, 1);
-    script_lua_vm(L)->random = (uint64_t)seed << 16 | RANDOM_LOW;
-    return 0;
-}
-
 static int os_clock(lua_State *L) {
     lua_pushnumber(L, (lua_Number)clock() / CLOCKS_PER_SEC);
     return 1;
@@ -154,25 +115,18 @@ static const struct {
     lua_CFunction open;
     const char *names;
 } open_libraries[] = {
-    {"", luaopen_base, " rawequal select tonumber tostring type "},
+    {"", luaopen_base, " rawequal type "},
     {LUA_TABLIBNAME, luaopen_table, " sort "},
-    {LUA_STRLIBNAME, luaopen_string, " byte char dump format len lower rep reverse sub upper "},
-    {LUA_MATHLIBNAME, luaopen_math,
-     " abs acos asin atan ceil cos deg exp floor fmod huge log max min modf pi rad sin sqrt tan "},
+    {LUA_STRLIBNAME, luaopen_string, " byte dump len lower reverse sub upper "},
     {LUA_COLIBNAME, luaopen_coroutine, " create resume running status wrap yield "},
 };
 
-static const struct {
-    const char *library; /* NULL: a global of its own */
-    const char *name;
-    lua_CFunction function;
-} open_functions[] = {
-    {NULL, "pcall", base_pcall},
-    {NULL, "xpcall", base_xpcall},
-    {NULL, "unpack", base_unpack},
-    {NULL, "collectgarbage", base_collectgarbage},
-    {LUA_MATHLIBNAME, "random", math_random},
-    {LUA_MATHLIBNAME, "randomseed", math_randomseed},
+static const luaL_Reg open_functions[] = {
+    {"pcall", base_pcall},
+    {"xpcall", base_xpcall},
+    {"unpack", base_unpack},
+    {"collectgarbage", base_collectgarbage},
+    {NULL, NULL},
 };
 
 static int absent_global(lua_State *L) {
@@ -197,7 +151,8 @@ static void open_copy(lua_State *L, int from, const char *names) {
 static void open_lua(lua_State *L) {
     int globals = lua_gettop(L);
     for (size_t i = 0; i < COUNT_OF(open_libraries); i++) {
-        luaL_requiref(L, open_libraries[i].name, open_libraries[i].open, false);
+        lua_pushcfunction(L, open_libraries[i].open);
+        lua_call(L, 0, 1);
         if (open_libraries[i].name[0])
             lua_newtable(L);
         else
@@ -215,40 +170,32 @@ static void open_replacements(lua_State *L) {
     lua_compat51_open(L);
     lua_getfield(L, globals, LUA_STRLIBNAME);
     lua_patterns_open(L);
+    lua_strings_open(L);
     lua_pop(L, 1);
     for (unsigned i = 0; i < lua_readonly_function_count; i++) {
         lua_pushcfunction(L, lua_readonly_functions[i].function);
         lua_setfield(L, globals, lua_readonly_functions[i].name);
     }
-    for (size_t i = 0; i < COUNT_OF(open_functions); i++) {
-        if (open_functions[i].library)
-            lua_getfield(L, globals, open_functions[i].library);
-        else
-            lua_pushvalue(L, globals);
-        lua_pushcfunction(L, open_functions[i].function);
-        lua_setfield(L, -2, open_functions[i].name);
-        lua_pop(L, 1);
-    }
+    luaL_setfuncs(L, open_functions, 0);
     lua_newtable(L);
     lua_pushcfunction(L, os_clock);
     lua_setfield(L, -2, "clock");
     lua_setfield(L, globals, "os");
 }
 
-/* Points string methods at the sandbox's `string` table and keeps Lua's arithmetic metamethods. */
+/* Gives strings a metatable with the sandbox's `string` table and without arithmetic (lua_operators.h). */
 static void open_strings(lua_State *L) {
     int globals = lua_gettop(L);
     lua_pushliteral(L, "");
-    bool has_one = lua_getmetatable(L, -1);
-    must(has_one);
+    lua_createtable(L, 0, 1);
     lua_getfield(L, globals, LUA_STRLIBNAME);
     lua_setfield(L, -2, "__index");
+    lua_setmetatable(L, -2);
     lua_settop(L, globals);
 }
 
 void script_lua_open(struct script_vm *vm, const char *version) {
     lua_State *L = vm->L;
-    vm->random = 0x1234ABCDULL << 16 | RANDOM_LOW;
     lua_newtable(L);
     int globals = lua_gettop(L);
     open_lua(L);

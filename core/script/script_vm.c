@@ -10,10 +10,12 @@
 #include "core/script/script_vm.h"
 
 #include "core/base/mem.h"
-#include "core/script/lua_compat51.h"
+#include "core/script/lua_math.h"
 #include "core/script/lua_messages.h"
 #include "core/script/lua_numbers.h"
+#include "core/script/lua_operators.h"
 #include "core/script/lua_readonly.h"
+#include "core/script/lua_translate.h"
 #include "core/script/script_lua.h"
 
 enum { VM_REPLY_KEEP_BYTES = 64 * 1024, VM_ERROR_QUOTE_MAX = 100 };
@@ -70,7 +72,6 @@ static int vm_on_error(lua_State *L) {
     while (has_location && *at.what == 'C')
         has_location = lua_getstack(L, ++level, &at) && lua_getinfo(L, "Sl", &at);
     if (!lua_istable(L, 1)) {
-        lua_messages_reword(L);
         lua_getglobal(L, "tostring");
         lua_pushvalue(L, 1);
         lua_call(L, 1, 1);
@@ -95,12 +96,18 @@ struct script_vm *script_vm_new(const struct script_host *host, const char *vers
                                 size_t memory_max_bytes) {
     struct script_vm *vm = mem_zalloc(sizeof *vm);
     vm->host = *host;
+    vm->random = lua_math_random_state(0);
+    if (!host->random)
+        vm->host.random = &vm->random;
     vm->max_bytes = memory_max_bytes;
     vm->L = lua_newstate(vm_allocate, vm);
     must(vm->L);
     lua_atpanic(vm->L, vm_panic);
     lua_readonly_check(vm->L);
     lua_numbers_check(vm->L);
+    lua_operators_check(vm->L);
+    lua_messages_check(vm->L);
+    lua_translate_open(vm->L);
     lua_newtable(vm->L);
     vm->no_fields = lua_readonly_hash_part(vm->L, -1);
     lua_pop(vm->L, 1);
@@ -121,6 +128,10 @@ void script_vm_free(struct script_vm *vm) {
     mem_free(vm);
 }
 
+uint64_t script_vm_random_state(unsigned stream) {
+    return lua_math_random_state(stream);
+}
+
 size_t script_vm_used_bytes(const struct script_vm *vm) {
     return vm->used_bytes;
 }
@@ -128,12 +139,11 @@ size_t script_vm_used_bytes(const struct script_vm *vm) {
 int script_vm_compile(struct script_vm *vm, struct bytes text, struct buf *error) {
     lua_State *L = vm->L;
     vm->is_limited = true;
-    int status = lua_compat51_compile(L, text, "@user_script");
+    int status = lua_translate_compile(L, text, "@user_script");
     vm->is_limited = false;
     if (status == 0)
         return luaL_ref(L, LUA_REGISTRYINDEX);
     size_t len;
-    lua_messages_reword(L);
     const char *why = lua_tolstring(L, -1, &len);
     buf_put(error, why, len);
     lua_pop(L, 1);
@@ -219,10 +229,6 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
 
     lua_rawgeti(L, LUA_REGISTRYINDEX, vm->on_error);
     lua_rawgeti(L, LUA_REGISTRYINDEX, function);
-    if (!run->is_function) { /* an earlier run may have assigned to _ENV */
-        lua_pushglobaltable(L);
-        lua_setupvalue(L, -2, 1);
-    }
     vm_push_list(L, key_count, keys);
     if (!run->is_function)
         vm_set_global(vm, "KEYS");

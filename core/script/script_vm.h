@@ -57,6 +57,7 @@ struct script_run {
 
 struct script_host {
     void *ctx;
+    uint64_t *random; /* state of math.random, which may outlive the VM; NULL: the VM has its own */
     /* Runs a command whose name, arity and script permission were checked. Appends exactly one reply in
      * run->proto and updates run->db. Returns false, having done nothing, if it needs another shard; the run
      * then aborts with SCRIPT_NEEDS_RETRY. */
@@ -79,6 +80,9 @@ struct script_host {
  * heap ("not enough memory") and, separately, the size of a reply. */
 struct script_vm *script_vm_new(const struct script_host *host, const char *version, size_t memory_max_bytes);
 void script_vm_free(struct script_vm *vm);
+
+/* An initial value for script_host.random. The sequences of streams 0 to 255 do not overlap. */
+uint64_t script_vm_random_state(unsigned stream);
 
 /* Compiles source from which the shebang was removed. Returns a function handle, or 0 after appending Lua's
  * message to `error`. */

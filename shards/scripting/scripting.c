@@ -124,8 +124,11 @@ static void scripting_refused(void *ctx, const struct command *command, struct b
 }
 
 struct script_vm *scripting_new_vm(struct shard *shard) {
+    if (shard->scripting->random == 0)
+        shard->scripting->random = script_vm_random_state(shard->index);
     struct script_host host = {
         .ctx = shard,
+        .random = &shard->scripting->random,
         .call = scripting_call,
         .may_call = scripting_may_call,
         .log = scripting_log,

@@ -122,13 +122,6 @@ def test_a_script_modifies_a_large_value_then_accesses_another_shard(server):
         assert client("EVAL", text, 1, "big", i) == 202 + i
 
 
-def test_script_state_is_reset_between_calls(server):
-    """The compiled function is cached, but its assignments are not."""
-    client = server.client()
-    for key in ("a", "b"):
-        assert client("EVAL", "local key = KEYS[1] _ENV = {} KEYS = nil return key", 1, key) == key.encode()
-
-
 def test_script_show(server):
     client = server.client()
     text = "return 'shown'"

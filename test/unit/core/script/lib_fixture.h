@@ -66,7 +66,7 @@ static inline lua_State *lib_fixture_open(struct lib_memory *memory) {
                 {"struct", lib_struct_open},
                 {"bit", lib_bit_open}};
     lua_State *L = lua_newstate(lib_fixture_allocate, memory);
-    lua_numbers_check(L); /* and so the linker takes lua_numbers.c, which the library is linked against */
+    lua_numbers_check(L);
     luaL_openlibs(L);
     for (size_t i = 0; i < COUNT_OF(libs); i++) {
         cr_assert_eq(libs[i].open(L), 1);

@@ -45,7 +45,7 @@ Test(script_sandbox, scripts_share_no_state) {
     FIXTURE(fixture);
     expect_reply(&fixture, "KEYS.x = 1 ARGV.x = 1 return 1", ":1\r\n");
     expect_reply(&fixture, "return {KEYS.x == nil, ARGV.x == nil}", "*2\r\n:1\r\n:1\r\n");
-    expect_reply(&fixture, "_ENV = {x = 5} return x", ":5\r\n");
+    expect_contains(&fixture, "_ENV = {x = 5} return x", "readonly table");
     expect_contains(&fixture, "return x", "nonexistent global variable");
     script_fixture_close(&fixture);
 }
@@ -63,10 +63,10 @@ Test(script_sandbox, garbage_collector_settings_are_ignored) {
 
 Test(script_sandbox, only_source_text_is_compiled) {
     FIXTURE(fixture);
-    expect_contains(&fixture, "\33", "attempt to load a binary chunk");
-    expect_contains(&fixture, "return select(2, loadstring('\\27'))", "attempt to load a binary chunk");
+    expect_contains(&fixture, "\33", "unexpected symbol near 'char(27)'");
+    expect_contains(&fixture, "return select(2, loadstring('\\27'))", "unexpected symbol near 'char(27)'");
     expect_contains(&fixture, "return select(2, load(('\\27'):gmatch('.')))",
-                    "attempt to load a binary chunk");
+                    "unexpected symbol near 'char(27)'");
     script_fixture_close(&fixture);
 }
 
@@ -74,7 +74,7 @@ Test(script_sandbox, result_counts_and_format_widths_are_limited) {
     FIXTURE(fixture);
     expect_reply(&fixture, "return select('#', unpack({}, 1, 7999))", ":7999\r\n");
     expect_contains(&fixture, "return unpack({}, 1, 8000)", "too many results to unpack");
-    expect_contains(&fixture, "return string.format('%100d', 1)", "invalid conversion");
+    expect_contains(&fixture, "return string.format('%100d', 1)", "width or precision too long");
     script_fixture_close(&fixture);
 }
 
@@ -111,7 +111,6 @@ Test(script_sandbox, script_kill_interrupts_lua_and_library_code) {
         WORK "table.sort({1, 2, 3}, work)",
         WORK "string.gsub('x', 'x', work)",
         WORK "tostring(setmetatable({}, {__tostring = work}))",
-        WORK "local x <close> = setmetatable({}, {__close = work}) work()",
         "return ('a'):rep(500000):find('%d')",
         "return ('(' .. ('a'):rep(500000) .. ')'):match('%b()')",
         "return ('a'):rep(500000):gsub('%d', '')",

@@ -1,0 +1,51 @@
+/* lua_internals.h: the private layouts and functions of Lua 5.4 that the link-time wrappers use.
+ *
+ * Debian does not install Lua's private headers, so they are declared here. They are the same from 5.4.0 to 5.4.8.
+ * lua_numbers_check and lua_operators_check verify them against the linked library. */
+#pragma once
+
+#include <lua.h>
+
+#include <stdint.h>
+
+/* A value's tag is its LUA_T* type in the low four bits, plus a variant, plus TAG_COLLECTABLE. */
+enum { TAG_TYPE_MASK = 15, TAG_INTEGER = 3, TAG_FLOAT = 19, TAG_FALSE = 1, TAG_COLLECTABLE = 64 };
+
+/* A value or a stack slot. Set the fields one by one: a stack slot keeps other data in the padding. */
+struct lua_value {
+    union {
+        lua_Integer integer;
+        lua_Number number;
+        void *object;
+    } as;
+    uint8_t tag;
+};
+
+struct lua_string_head {
+    void *next;
+    uint8_t tag;
+    uint8_t gc_marks;
+    uint8_t reserved_word; /* 0: an ordinary name */
+};
+
+/* Metamethods. The arithmetic ones are in the order of LUA_OPADD and its successors. */
+enum lua_event { EVENT_LEN = 4, EVENT_EQ = 5, EVENT_ADD = 6, EVENT_UNM = 18, EVENT_LT = 20, EVENT_LE = 21 };
+
+struct lua_string_head *luaS_newlstr(lua_State *L, const char *text, size_t len);
+const char *luaO_pushfstring(lua_State *L, const char *format, ...);
+int luaO_rawarith(lua_State *L, int operation, const struct lua_value *a, const struct lua_value *b,
+                  struct lua_value *result);
+/* Converts an integer or a string; returns 0 for a float. */
+int luaV_tonumber_(const struct lua_value *value, lua_Number *number_out);
+/* Without a state: raw equality. */
+int luaV_equalobj(lua_State *L, const struct lua_value *a, const struct lua_value *b);
+/* The value's metamethod, or a nil value. */
+const struct lua_value *luaT_gettmbyobj(lua_State *L, const struct lua_value *value, enum lua_event event);
+_Noreturn void luaG_typeerror(lua_State *L, const struct lua_value *value, const char *operation);
+_Noreturn void luaG_ordererror(lua_State *L, const struct lua_value *a, const struct lua_value *b);
+
+/* Declares the wrapper `name` of a library function, and `name_real`, which is the function itself. The function must
+ * also be listed in cmake/libs.cmake. */
+#define LUA_WRAP(symbol, result, name, ...)                                                                  \
+    result name##_real(__VA_ARGS__) __asm__("__real_" #symbol);                                              \
+    result name(__VA_ARGS__) __asm__("__wrap_" #symbol)

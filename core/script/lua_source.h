@@ -1,0 +1,49 @@
+/* lua_source.h: a Lua 5.1 source text that is being translated: its current token, its first error, and the edits that
+ * turn it into Lua 5.4. Private to lua_translate.c. */
+#pragma once
+
+#include "core/base/buf.h"
+#include "core/script/lua_lexer.h"
+
+struct lua_source {
+    struct bytes text;
+    struct lua_token token; /* TOKEN_END at the end of the text, and after an error */
+    size_t token_begin;     /* offsets in `text` */
+    size_t token_end;
+    size_t previous_end;
+    int line; /* of the token's end */
+    int previous_line;
+    struct buf error; /* "LINE: message"; empty while there is none */
+    struct buf edits;
+    struct buf edit_texts;
+};
+
+/* Borrows `text` until lua_source_deinit, and reads the first token. */
+void lua_source_init(struct lua_source *s, struct bytes text);
+void lua_source_deinit(struct lua_source *s);
+
+void lua_source_next(struct lua_source *s);
+
+/* True if the current token is this keyword or symbol. */
+bool lua_source_is(const struct lua_source *s, const char *word);
+
+/* True if the current token is a name and not a keyword. */
+bool lua_source_is_name(const struct lua_source *s);
+
+/* True if the token after the current one is this symbol. */
+bool lua_source_is_followed_by(const struct lua_source *s, const char *symbol);
+
+/* Records an error, unless there is one, and ends the text. lua_source_fail_near adds the current token. */
+void lua_source_fail(struct lua_source *s, const char *format, ...) ATTR_PRINTF(2, 3);
+void lua_source_fail_near(struct lua_source *s, const char *format, ...) ATTR_PRINTF(2, 3);
+
+/* Replaces `removed_bytes` at offset `at`. Edits at one offset apply in the order they were made. Too many edits are an
+ * error. */
+void lua_source_edit(struct lua_source *s, size_t at, size_t removed_bytes, const char *format, ...)
+    ATTR_PRINTF(4, 5);
+
+/* Inserts `text` in front of all edits that were made at that offset. */
+void lua_source_prefix(struct lua_source *s, size_t at, const char *text);
+
+/* Appends the edited text. */
+void lua_source_write(struct lua_source *s, struct buf *out);

@@ -1,0 +1,587 @@
+/* lua_translate.c: parses the grammar of Lua 5.1 (manual, section 8) and rewrites what means something else in 5.4.
+ *
+ *   5.1 source                 5.4 source                      why
+ *   a % b                      _ENVmod(a, b, "local 'a'", nil)  5.4 computes it with fmod
+ *   #t                         (#t+0)                          the length would be an integer
+ *   function(...) ... arg      local arg = _ENVpack(...)       5.4 has no implicit `arg`
+ *   _ENV, as a variable        _ENV_                           the name is special in 5.4
+ *   (f)(), as a statement      ;(f)()                          the previous statement may now end with ")"
+ *
+ *   I1  A script cannot name the helpers: its variables that start with _ENV get a trailing underscore.
+ *   I2  Only valid 5.1 reaches the compiler, so a script can neither use 5.4's integer operators nor close the function
+ *       that encloses it.
+ *
+ * After an error the source yields only TOKEN_END, which ends every loop here. */
+#include "core/script/lua_translate.h"
+
+#include "core/script/lua_internals.h"
+#include "core/script/lua_operators.h"
+#include "core/script/lua_source.h"
+
+#include <lauxlib.h>
+
+enum { SYNTAX_DEPTH_MAX = 195, LOCALS_MAX = 200, UNARY_PRIORITY = 8, ORIGIN_NAME_MAX = 200 };
+
+struct function_state {
+    struct function_state *outer;
+    size_t first_local;
+    int line; /* 0: the main chunk */
+    int loop_depth;
+    bool is_vararg;
+    bool uses_varargs;
+    bool uses_arg;
+};
+
+struct local {
+    struct bytes name;
+    bool is_in_scope;
+    struct function_state *arg_of; /* set for an implicit `arg` */
+};
+
+struct parser {
+    struct lua_source source;
+    struct function_state *function;
+    struct buf locals; /* of struct local, innermost last */
+    int depth;
+    bool needs_helpers;
+};
+
+/* What an expression is, for assignments and for error messages. */
+struct operand {
+    enum { OPERAND_VALUE, OPERAND_VARIABLE, OPERAND_CALL } form;
+    const char *kind; /* "local", "upvalue", "global", "field" or NULL */
+    struct bytes name;
+};
+
+static struct operand parse_subexpression(struct parser *p, int priority_min);
+static void parse_statements(struct parser *p);
+
+/* ---- tokens ---- */
+
+static bool is(const struct parser *p, const char *word) {
+    return lua_source_is(&p->source, word);
+}
+
+static void next(struct parser *p) {
+    lua_source_next(&p->source);
+}
+
+static bool skip(struct parser *p, const char *word) {
+    bool is_there = is(p, word);
+    if (is_there)
+        next(p);
+    return is_there;
+}
+
+static void expect(struct parser *p, const char *word) {
+    if (!skip(p, word))
+        lua_source_fail_near(&p->source, "'%s' expected", word);
+}
+
+static void expect_closing(struct parser *p, const char *word, const char *opening, int line) {
+    if (line != p->source.line && !is(p, word))
+        lua_source_fail_near(&p->source, "'%s' expected (to close '%s' at line %d)", word, opening, line);
+    expect(p, word);
+}
+
+static struct bytes expect_name(struct parser *p) {
+    if (!lua_source_is_name(&p->source))
+        lua_source_fail_near(&p->source, "'<name>' expected");
+    struct bytes name = p->source.token.text;
+    next(p);
+    return name;
+}
+
+static bool enter(struct parser *p) {
+    if (++p->depth > SYNTAX_DEPTH_MAX)
+        lua_source_fail(&p->source, "chunk has too many syntax levels");
+    return p->source.error.len == 0;
+}
+
+/* ---- variables ---- */
+
+static size_t local_count(const struct parser *p) {
+    return p->locals.len / sizeof(struct local);
+}
+
+static struct local *local_at(const struct parser *p, size_t index) {
+    return (struct local *)(void *)p->locals.ptr + index;
+}
+
+static void local_add(struct parser *p, struct bytes name, struct function_state *arg_of) {
+    if (local_count(p) - p->function->first_local >= LOCALS_MAX && p->function->line == 0)
+        lua_source_fail(&p->source, "main function has more than %d local variables", LOCALS_MAX);
+    else if (local_count(p) - p->function->first_local >= LOCALS_MAX)
+        lua_source_fail(&p->source, "function at line %d has more than %d local variables", p->function->line,
+                        LOCALS_MAX);
+    buf_put(&p->locals, &(struct local){.name = name, .arg_of = arg_of}, sizeof(struct local));
+}
+
+/* The scope of the locals from index `first` on begins here. */
+static void locals_begin(struct parser *p, size_t first) {
+    for (size_t i = first; i < local_count(p); i++)
+        local_at(p, i)->is_in_scope = true;
+}
+
+static void locals_end(struct parser *p, size_t first) {
+    p->locals.len = first * sizeof(struct local);
+}
+
+static struct bytes expect_variable_name(struct parser *p) {
+    struct bytes name = p->source.token.text;
+    if (p->source.token.kind == TOKEN_NAME && name.len >= 4 && memcmp(name.ptr, "_ENV", 4) == 0)
+        lua_source_edit(&p->source, p->source.token_end, 0, "_"); /* I1 */
+    return expect_name(p);
+}
+
+static void parse_new_local(struct parser *p) {
+    local_add(p, expect_variable_name(p), NULL);
+}
+
+static struct operand parse_variable(struct parser *p) {
+    struct bytes name = expect_variable_name(p);
+    for (size_t i = local_count(p); i-- > 0;) {
+        const struct local *local = local_at(p, i);
+        if (!local->is_in_scope || !bytes_equal(local->name, name))
+            continue;
+        if (local->arg_of)
+            local->arg_of->uses_arg = true;
+        return (struct operand){OPERAND_VARIABLE, i >= p->function->first_local ? "local" : "upvalue", name};
+    }
+    return (struct operand){OPERAND_VARIABLE, "global", name};
+}
+
+/* ---- expressions ---- */
+
+static struct operand parse_expression(struct parser *p) {
+    return parse_subexpression(p, 0);
+}
+
+static void parse_expressions(struct parser *p) {
+    do
+        parse_expression(p);
+    while (skip(p, ","));
+}
+
+static void parse_table(struct parser *p) {
+    int line = p->source.line;
+    expect(p, "{");
+    while (!is(p, "}")) {
+        if (skip(p, "[")) {
+            parse_expression(p);
+            expect(p, "]");
+            expect(p, "=");
+        } else if (lua_source_is_name(&p->source) && lua_source_is_followed_by(&p->source, "=")) {
+            next(p);
+            next(p);
+        }
+        parse_expression(p);
+        if (!skip(p, ",") && !skip(p, ";"))
+            break;
+    }
+    expect_closing(p, "}", "{", line);
+}
+
+static void parse_function(struct parser *p, bool is_method, int line) {
+    struct function_state function = {.outer = p->function, .first_local = local_count(p), .line = line};
+    p->function = &function;
+    expect(p, "(");
+    if (is_method)
+        local_add(p, BYTES_LIT("self"), NULL);
+    for (bool has_more = !is(p, ")"); has_more; has_more = !function.is_vararg && skip(p, ",")) {
+        if ((function.is_vararg = skip(p, "...")))
+            local_add(p, BYTES_LIT("arg"), &function);
+        else if (lua_source_is_name(&p->source))
+            parse_new_local(p);
+        else
+            lua_source_fail_near(&p->source, "<name> or '...' expected");
+    }
+    locals_begin(p, function.first_local);
+    expect(p, ")");
+    size_t body_at = p->source.previous_end;
+    parse_statements(p);
+    expect_closing(p, "end", "function", line);
+    if (function.uses_arg) {
+        lua_source_prefix(&p->source, body_at,
+                          function.uses_varargs ? "local arg;" : "local arg=_ENVpack(...);");
+        p->needs_helpers = true;
+    }
+    locals_end(p, function.first_local);
+    p->function = function.outer;
+}
+
+static bool is_at_arguments(const struct parser *p) {
+    return is(p, "(") || is(p, "{") || p->source.token.kind == TOKEN_STRING;
+}
+
+static void parse_arguments(struct parser *p) {
+    int line = p->source.line;
+    if (!is_at_arguments(p)) {
+        lua_source_fail_near(&p->source, "function arguments expected");
+    } else if (is(p, "{")) {
+        parse_table(p);
+    } else if (!is(p, "(")) {
+        next(p);
+    } else {
+        if (line != p->source.previous_line)
+            lua_source_fail_near(&p->source, "ambiguous syntax (function call x new statement)");
+        next(p);
+        if (!is(p, ")"))
+            parse_expressions(p);
+        expect_closing(p, ")", "(", line);
+    }
+}
+
+/* The part after "[". Lua names the field only if the index is a string constant. */
+static struct operand parse_index(struct parser *p) {
+    bool is_constant = p->source.token.kind == TOKEN_STRING && lua_source_is_followed_by(&p->source, "]");
+    struct operand field = {OPERAND_VARIABLE, "field", is_constant ? p->source.token.text : BYTES_LIT("?")};
+    parse_expression(p);
+    expect(p, "]");
+    return field;
+}
+
+static struct operand parse_prefix_expression(struct parser *p) {
+    struct operand operand = {0};
+    int line = p->source.line;
+    if (skip(p, "(")) {
+        operand = parse_expression(p);
+        operand.form = OPERAND_VALUE;
+        expect_closing(p, ")", "(", line);
+    } else if (lua_source_is_name(&p->source)) {
+        operand = parse_variable(p);
+    } else {
+        lua_source_fail_near(&p->source, "unexpected symbol");
+    }
+    for (;;) {
+        if (skip(p, ".")) {
+            operand = (struct operand){OPERAND_VARIABLE, "field", expect_name(p)};
+        } else if (skip(p, "[")) {
+            operand = parse_index(p);
+        } else if (is(p, ":") || is_at_arguments(p)) {
+            if (skip(p, ":"))
+                expect_name(p);
+            parse_arguments(p);
+            operand = (struct operand){.form = OPERAND_CALL};
+        } else {
+            return operand;
+        }
+    }
+}
+
+static struct operand parse_simple_expression(struct parser *p) {
+    enum token_kind kind = p->source.token.kind;
+    if (is(p, "...")) {
+        if (!p->function->is_vararg)
+            lua_source_fail_near(&p->source, "cannot use '...' outside a vararg function");
+        p->function->uses_varargs = true;
+        next(p);
+    } else if (kind == TOKEN_NUMBER || kind == TOKEN_STRING || is(p, "nil") || is(p, "true") ||
+               is(p, "false")) {
+        next(p);
+    } else if (is(p, "{")) {
+        parse_table(p);
+    } else if (skip(p, "function")) {
+        parse_function(p, false, p->source.line);
+    } else {
+        return parse_prefix_expression(p);
+    }
+    return (struct operand){0};
+}
+
+/* Adds an argument that tells lua_operators_modulo what an operand is. */
+static void add_origin(struct parser *p, struct operand operand) {
+    struct bytes name = operand.name;
+    for (size_t i = 0; i < name.len; i++)
+        if (name.len > ORIGIN_NAME_MAX || name.ptr[i] < ' ' || name.ptr[i] == '"' || name.ptr[i] == '\\')
+            name = BYTES_LIT("?");
+    if (operand.kind)
+        lua_source_edit(&p->source, p->source.previous_end, 0, ",\"%s '%.*s'\"", operand.kind, (int)name.len,
+                        name.len ? name.ptr : "");
+    else
+        lua_source_edit(&p->source, p->source.previous_end, 0, ",nil");
+}
+
+static const struct binary_operator {
+    const char *word;
+    int left_priority;
+    int right_priority;
+} binary_operators[] = {
+    {"or", 1, 1}, {"and", 2, 2}, {"<", 3, 3},  {">", 3, 3},  {"<=", 3, 3},
+    {">=", 3, 3}, {"~=", 3, 3},  {"==", 3, 3}, {"..", 5, 4}, {"+", 6, 6},
+    {"-", 6, 6},  {"*", 7, 7},   {"/", 7, 7},  {"%", 7, 7},  {"^", 10, 9},
+};
+
+static const struct binary_operator *binary_operator_find(const struct parser *p, int priority_min) {
+    for (size_t i = 0; i < COUNT_OF(binary_operators); i++)
+        if (is(p, binary_operators[i].word))
+            return binary_operators[i].left_priority > priority_min ? &binary_operators[i] : NULL;
+    return NULL;
+}
+
+static struct operand parse_subexpression(struct parser *p, int priority_min) {
+    struct lua_source *s = &p->source;
+    struct operand left = {0};
+    size_t begin = s->token_begin;
+    if (!enter(p))
+        return left;
+    if (skip(p, "#")) {
+        parse_subexpression(p, UNARY_PRIORITY);
+        lua_source_prefix(s, begin, "(");
+        lua_source_edit(s, s->previous_end, 0, "+0)");
+    } else if (skip(p, "not") || skip(p, "-")) {
+        parse_subexpression(p, UNARY_PRIORITY);
+    } else {
+        left = parse_simple_expression(p);
+    }
+    for (const struct binary_operator *op; (op = binary_operator_find(p, priority_min)) != NULL;) {
+        size_t operator_at = s->token_begin;
+        next(p);
+        struct operand right = parse_subexpression(p, op->right_priority);
+        if (op->word[0] == '%') {
+            lua_source_prefix(s, begin, " _ENVmod(");
+            lua_source_edit(s, operator_at, 1, ",");
+            add_origin(p, left);
+            add_origin(p, right);
+            lua_source_edit(s, s->previous_end, 0, ")");
+            p->needs_helpers = true;
+        }
+        left = (struct operand){0};
+    }
+    p->depth--;
+    return left;
+}
+
+/* ---- statements; each function starts after its keyword, which was on `line` ---- */
+
+static bool is_at_block_end(const struct parser *p) {
+    return p->source.token.kind == TOKEN_END || is(p, "end") || is(p, "else") || is(p, "elseif") ||
+           is(p, "until");
+}
+
+static void parse_block(struct parser *p) {
+    size_t first = local_count(p);
+    parse_statements(p);
+    locals_end(p, first);
+}
+
+static void parse_loop_body(struct parser *p, const char *keyword, int line) {
+    expect(p, "do");
+    p->function->loop_depth++;
+    parse_block(p);
+    p->function->loop_depth--;
+    expect_closing(p, "end", keyword, line);
+}
+
+static void parse_if(struct parser *p, int line) {
+    do {
+        parse_expression(p);
+        expect(p, "then");
+        parse_block(p);
+    } while (skip(p, "elseif"));
+    if (skip(p, "else"))
+        parse_block(p);
+    expect_closing(p, "end", "if", line);
+}
+
+static void parse_while(struct parser *p, int line) {
+    parse_expression(p);
+    parse_loop_body(p, "while", line);
+}
+
+static void parse_do(struct parser *p, int line) {
+    parse_block(p);
+    expect_closing(p, "end", "do", line);
+}
+
+static void parse_for(struct parser *p, int line) {
+    size_t first = local_count(p);
+    parse_new_local(p);
+    if (skip(p, "=")) {
+        parse_expression(p);
+        expect(p, ",");
+        parse_expression(p);
+        if (skip(p, ","))
+            parse_expression(p);
+    } else {
+        if (!is(p, ",") && !is(p, "in"))
+            lua_source_fail_near(&p->source, "'=' or 'in' expected");
+        while (skip(p, ","))
+            parse_new_local(p);
+        expect(p, "in");
+        parse_expressions(p);
+    }
+    locals_begin(p, first);
+    parse_loop_body(p, "for", line);
+    locals_end(p, first);
+}
+
+static void parse_repeat(struct parser *p, int line) {
+    size_t first = local_count(p);
+    p->function->loop_depth++;
+    parse_statements(p);
+    p->function->loop_depth--;
+    expect_closing(p, "until", "repeat", line);
+    parse_expression(p);
+    locals_end(p, first);
+}
+
+static void parse_named_function(struct parser *p, int line) {
+    parse_variable(p);
+    while (skip(p, "."))
+        expect_name(p);
+    bool is_method = skip(p, ":");
+    if (is_method)
+        expect_name(p);
+    parse_function(p, is_method, line);
+}
+
+static void parse_local(struct parser *p, ATTR_UNUSED int line) {
+    size_t first = local_count(p);
+    if (skip(p, "function")) {
+        parse_new_local(p);
+        locals_begin(p, first);
+        parse_function(p, false, p->source.line);
+        return;
+    }
+    do
+        parse_new_local(p);
+    while (skip(p, ","));
+    if (skip(p, "="))
+        parse_expressions(p);
+    locals_begin(p, first);
+}
+
+static void parse_return(struct parser *p, ATTR_UNUSED int line) {
+    if (!is_at_block_end(p) && !is(p, ";"))
+        parse_expressions(p);
+}
+
+static void parse_break(struct parser *p, ATTR_UNUSED int line) {
+    if (p->function->loop_depth == 0)
+        lua_source_fail_near(&p->source, "no loop to break");
+}
+
+static void parse_call_or_assignment(struct parser *p) {
+    if (is(p, "("))
+        lua_source_edit(&p->source, p->source.token_begin, 0, ";");
+    struct operand target = parse_prefix_expression(p);
+    if (target.form == OPERAND_CALL)
+        return;
+    while (target.form == OPERAND_VARIABLE && skip(p, ","))
+        target = parse_prefix_expression(p);
+    if (target.form != OPERAND_VARIABLE)
+        lua_source_fail_near(&p->source, "syntax error");
+    expect(p, "=");
+    parse_expressions(p);
+}
+
+/* Returns true for a statement that must be the last of its block. */
+static bool parse_statement(struct parser *p) {
+    static const struct {
+        const char *keyword;
+        void (*parse)(struct parser *p, int line);
+        bool is_last;
+    } statements[] = {
+        {"local", parse_local, false},
+        {"if", parse_if, false},
+        {"for", parse_for, false},
+        {"while", parse_while, false},
+        {"do", parse_do, false},
+        {"repeat", parse_repeat, false},
+        {"return", parse_return, true},
+        {"break", parse_break, true},
+        {"function", parse_named_function, false},
+    };
+    int line = p->source.line;
+    for (size_t i = 0; i < COUNT_OF(statements); i++) {
+        if (skip(p, statements[i].keyword)) {
+            statements[i].parse(p, line);
+            return statements[i].is_last;
+        }
+    }
+    parse_call_or_assignment(p);
+    return false;
+}
+
+static void parse_statements(struct parser *p) {
+    if (!enter(p))
+        return;
+    for (bool is_last = false; !is_last && !is_at_block_end(p); skip(p, ";"))
+        is_last = parse_statement(p);
+    p->depth--;
+}
+
+/* ---- compiling ---- */
+
+/* The implicit `arg` of a vararg function. */
+static int pack_arguments(lua_State *L) {
+    int count = lua_gettop(L);
+    lua_createtable(L, count, 1);
+    lua_insert(L, 1);
+    for (int i = count; i >= 1; i--)
+        lua_rawseti(L, 1, i);
+    lua_pushinteger(L, count);
+    lua_setfield(L, 1, "n");
+    return 1;
+}
+
+static int compile_translation(lua_State *L, struct parser *p, const char *name) {
+    struct buf text;
+    buf_init(&text);
+    if (p->needs_helpers) /* mentioning _ENV makes it the first upvalue */
+        BUF_PUT_LIT(&text, "local _ENVmod,_ENVpack=... return function(...) do local _=_ENV end ");
+    lua_source_write(&p->source, &text);
+    if (p->needs_helpers)
+        BUF_PUT_LIT(&text, "\nend");
+    int status = luaL_loadbufferx(L, text.ptr, text.len, name, "t");
+    buf_deinit(&text);
+    if (status != LUA_OK || !p->needs_helpers)
+        return status;
+    lua_pushcfunction(L, lua_operators_modulo);
+    lua_pushcfunction(L, pack_arguments);
+    return lua_pcall(L, 2, 1, 0);
+}
+
+/* Arguments: an empty chunk that has the script's name, and the parser's error. */
+static int make_message(lua_State *L) {
+    const struct buf *error = lua_touserdata(L, 2);
+    lua_Debug chunk;
+    lua_pushvalue(L, 1);
+    lua_getinfo(L, ">S", &chunk);
+    lua_pushfstring(L, "%s:", chunk.short_src);
+    lua_pushlstring(L, error->ptr, error->len);
+    lua_concat(L, 2);
+    return 1;
+}
+
+static int push_syntax_error(lua_State *L, struct buf *error, const char *name) {
+    int status = luaL_loadbufferx(L, "", 0, name, "t");
+    if (status != LUA_OK)
+        return status;
+    lua_pushcfunction(L, make_message);
+    lua_insert(L, -2);
+    lua_pushlightuserdata(L, error);
+    status = lua_pcall(L, 2, 1, 0);
+    return status == LUA_OK ? LUA_ERRSYNTAX : status;
+}
+
+int lua_translate_compile(lua_State *L, struct bytes text, const char *name) {
+    struct function_state chunk = {.is_vararg = true};
+    struct parser p = {.function = &chunk};
+    lua_source_init(&p.source, text);
+    parse_statements(&p);
+    if (p.source.token.kind != TOKEN_END) /* I2 */
+        lua_source_fail_near(&p.source, "'<eof>' expected");
+    int status =
+        p.source.error.len ? push_syntax_error(L, &p.source.error, name) : compile_translation(L, &p, name);
+    buf_deinit(&p.locals);
+    lua_source_deinit(&p.source);
+    return status;
+}
+
+void lua_translate_open(lua_State *L) {
+    struct lua_string_head *word = luaS_newlstr(L, "goto", strlen("goto"));
+    must(word->reserved_word != 0);
+    word->reserved_word = 0;
+}

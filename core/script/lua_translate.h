@@ -1,0 +1,13 @@
+/* lua_translate.h: compiles Lua 5.1 source with the compiler of Lua 5.4. Thread: the owner of the lua_State. */
+#pragma once
+
+#include "core/base/bytes.h"
+
+#include <lua.h>
+
+/* Prepares a new state: `goto` becomes an ordinary name. */
+void lua_translate_open(lua_State *L);
+
+/* Pushes the function, whose first upvalue is its table of globals, or a message in the words of Lua 5.1. Returns a Lua
+ * status and never raises. `name` is the chunk name. Precompiled chunks are refused. */
+int lua_translate_compile(lua_State *L, struct bytes text, const char *name);
