@@ -27,6 +27,7 @@ struct script_vm {
     struct script_library *loading;
     const void *no_fields; /* address of an empty hash part */
     size_t used_bytes;
+    size_t trimmed_bytes; /* the lowest used_bytes that script_vm_trim has seen since it last collected */
     size_t max_bytes;
     bool is_limited; /* true while a script's own code runs: only then may an allocation fail */
     int globals;     /* the real table of globals; scripts have a view of it */

@@ -18,7 +18,7 @@
 #include "core/script/lua_translate.h"
 #include "core/script/script_lua.h"
 
-enum { VM_REPLY_KEEP_BYTES = 64 * 1024, VM_ERROR_QUOTE_MAX = 100 };
+enum { VM_REPLY_KEEP_BYTES = 64 * 1024, VM_GARBAGE_KEEP_BYTES = 128 * 1024, VM_ERROR_QUOTE_MAX = 100 };
 
 static void *vm_allocate(void *ctx, void *block, size_t old_bytes, size_t bytes) {
     struct script_vm *vm = ctx;
@@ -255,4 +255,22 @@ void script_vm_run(struct script_vm *vm, struct script_run *run, int function, i
     if (UNLIKELY(run->stop != SCRIPT_RUNNING))
         lua_sethook(L, vm_hook, LUA_MASKCOUNT, SCRIPT_HOOK_INSTRUCTIONS);
     vm->run = NULL;
+}
+
+/* A collection takes time proportional to the heap, so it waits until that has doubled. */
+void script_vm_trim(struct script_vm *vm) {
+    if (!vm)
+        return;
+    must(!vm->run);
+    buf_clear(&vm->reply, VM_REPLY_KEEP_BYTES);
+    if (vm->used_bytes < vm->trimmed_bytes)
+        vm->trimmed_bytes = vm->used_bytes;
+    if (vm->used_bytes <= 2 * vm->trimmed_bytes + VM_GARBAGE_KEEP_BYTES)
+        return;
+    lua_pushnil(vm->L);
+    vm_set_global(vm, "KEYS");
+    lua_pushnil(vm->L);
+    vm_set_global(vm, "ARGV");
+    lua_gc(vm->L, LUA_GCCOLLECT);
+    vm->trimmed_bytes = vm->used_bytes;
 }

@@ -96,5 +96,9 @@ void script_vm_drop(struct script_vm *vm, int function);
 void script_vm_run(struct script_vm *vm, struct script_run *run, int function, int key_count,
                    const struct bytes *keys, int arg_count, const struct bytes *args);
 
+/* Frees large leftovers of finished runs, which Lua would collect only when a later run allocates as much again. Call
+ * periodically, between runs. `vm` may be NULL. */
+void script_vm_trim(struct script_vm *vm);
+
 /* Size of the Lua heap in bytes. */
 size_t script_vm_used_bytes(const struct script_vm *vm);

@@ -131,6 +131,7 @@ bool functions_need_global_txn(struct shard *shard, struct bytes name) {
 
 void functions_tick(struct shard *shard) {
     struct functions *f = shard->functions;
+    script_vm_trim(f->vm);
     uint64_t drops = atomic_load_explicit(&shard->server->functions->drops, memory_order_acquire);
     if (LIKELY(drops == f->drops))
         return;

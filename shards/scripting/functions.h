@@ -42,5 +42,5 @@ uint32_t functions_flags(struct shard *shard, struct bytes name);
 /* True if the function is known to need a global transaction. */
 bool functions_need_global_txn(struct shard *shard, struct bytes name);
 
-/* Frees dropped libraries, and the VM with the last one. Must not be called while a function runs. */
+/* Frees garbage and dropped libraries, and the VM with the last one. Must not be called while a function runs. */
 void functions_tick(struct shard *shard);

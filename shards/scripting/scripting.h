@@ -25,7 +25,7 @@ struct scripting {
 struct scripting *scripting_of(struct shard *shard);
 void scripting_deinit(struct shard *shard);
 
-/* Frees the VM and its memory after a SCRIPT FLUSH. Must not be called while a script runs. */
+/* Frees the VM's garbage, and the VM itself after a SCRIPT FLUSH. Must not be called while a script runs. */
 void scripting_tick(struct shard *shard);
 
 /* Gives a new VM whose redis.call runs on this shard. */

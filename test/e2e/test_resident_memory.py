@@ -93,6 +93,18 @@ def test_deleted_data_returns_to_the_operating_system(start):
     node.wait_for_rss(0)
 
 
+@pytest.mark.parametrize("kind", ["EVAL", "FCALL"])
+def test_script_garbage_returns_to_the_operating_system(start, kind):
+    """Redis has one interpreter. Here each shard would keep the arguments, replies and garbage of its last script."""
+    node = start()
+    body = "redis.call('SET', KEYS[1], ARGV[1]) return #redis.call('GETDEL', KEYS[1])"
+    node.client("FUNCTION", "LOAD", f"#!lua name=lib\nredis.register_function('f', function(KEYS, ARGV) {body} end)")
+    for key in "abcd":
+        assert node.client(kind, body if kind == "EVAL" else "f", 1, key, bytes(4 * MB)) == 4 * MB
+    wait_until(lambda: node.info("allocator_allocated") < 2 * MB)
+    node.wait_for_rss(MB)
+
+
 def test_activedefrag_compacts_sparse_strings(start):
     node = start()
     node.populate(30000, 3000)
