@@ -117,7 +117,7 @@ class Server:
 
     def wait_ready(self, timeout=120.0):
         """Seconds from start to the first PONG of a loaded server."""
-        deadline = self.started + timeout
+        deadline = time.monotonic() + timeout
         while time.monotonic() < deadline:
             if self.process.poll() is not None:
                 raise SystemExit(f"{self.name} exited with {self.process.returncode}:\n{self.log()[-2000:]}")

@@ -154,6 +154,16 @@ void *heap_alloc(struct heap *heap, size_t bytes) {
     return LIKELY(c->free_blocks != 0) ? class_pop(c) : heap_alloc_slab(heap, c, bytes);
 }
 
+bool heap_grow(struct heap *current, void *block, size_t bytes) {
+    struct page_span *span = page_heap_span_of(block);
+    size_t page_count = (bytes - 1) / PAGE_HEAP_PAGE_BYTES + 1;
+    if (span->size_class || heap_of(block) != current || !page_heap_grow(&current->pages, span, page_count))
+        return false;
+    current->capacity_bytes += page_count * PAGE_HEAP_PAGE_BYTES - span->block_bytes;
+    span->block_bytes = page_count * PAGE_HEAP_PAGE_BYTES;
+    return true;
+}
+
 /* ---- freeing ---- */
 
 ATTR_NOINLINE static void span_free(struct heap *heap, struct page_span *span) {

@@ -32,6 +32,10 @@ void heap_delete(struct heap *heap);
  * a multiple of 8 and of any power of two up to 4096 that divides `bytes`. */
 void *heap_alloc(struct heap *heap, size_t bytes) ATTR_MUST_USE;
 
+/* Enlarges a block of any heap in place to size_class_round(bytes), which is more than it has. False, changing nothing,
+ * unless it is a large block of `current` with free pages after it. `current` is as for heap_free. */
+bool heap_grow(struct heap *current, void *block, size_t bytes);
+
 /* Frees a block of any heap. `current` is the heap that the caller is using, or NULL. Any thread; lock-free. */
 void heap_free(struct heap *current, void *block);
 

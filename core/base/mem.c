@@ -131,6 +131,8 @@ static void *mem_heap_realloc(void *block, size_t bytes) {
     size_t slack = usable > SIZE_CLASS_BYTES_MAX ? usable >> SIZE_CLASS_STEP_BITS : 0;
     if (bytes <= usable && mem_good_size(bytes) + slack >= usable)
         return block;
+    if (bytes > usable && heap_grow(mem_heap, block, bytes))
+        return block;
     void *moved = mem_raw_alloc(bytes > usable && bytes < usable + slack ? usable + slack : bytes);
     if (moved) {
         memcpy(moved, block, bytes < usable ? bytes : usable);

@@ -18,7 +18,8 @@
 enum {
     HEADER_PAGES = sizeof(struct page_region) / PAGE_HEAP_PAGE_BYTES + 1,
     HUGE_PAGES = PAGE_HEAP_REGION_PAGES / 2, /* spans of this length or more get their own region */
-    RELEASE_PAGES_MIN = 64,                  /* per system call, if the span has that many */
+    SPAN_PAGES_MAX = 1 << 30,
+    RELEASE_PAGES_MIN = 64, /* per system call, if the span has that many */
     BIN_PROBES_MAX = 8,
 };
 
@@ -68,6 +69,19 @@ static struct page_span *span_new(struct page_region *region, uint32_t first_pag
     *span = (struct page_span){.state = PAGE_SPAN_USED};
     span_set_range(span, first_page, end_page);
     return span;
+}
+
+static void span_delete(struct page_span *span) {
+    struct page_region *region = page_heap_region_of(span);
+    span->next_spare = region->spares;
+    region->spares = span;
+}
+
+/* I2 */
+static void span_index_leading_pages(const struct page_span *span) {
+    uint16_t *index = &page_heap_region_of(span)->span_of_page[span->first_page];
+    for (size_t i = 1; i < span->page_count && i < PAGE_HEAP_INDEXED_PAGES; i++)
+        index[i] = index[0];
 }
 
 /* ---- bins ---- */
@@ -142,8 +156,7 @@ static void span_coalesce(struct page_heap *heap, struct page_span *span, enum p
         bin_remove(heap, other);
         uint32_t first_page = i == 0 ? other->first_page : span->first_page;
         span_set_range(span, first_page, first_page + span->page_count + other->page_count);
-        other->next_spare = region->spares;
-        region->spares = other;
+        span_delete(other);
     }
 }
 
@@ -155,13 +168,19 @@ static void region_mark(const struct page_region *region, bool is_region) {
     atomic_store_explicit(&page_heap_is_region[index], is_region, memory_order_relaxed); /* I4 */
 }
 
+/* The size of a region for a span. It is a power of two, so that a huge span has address space to grow into. */
+static size_t region_bytes_for(size_t page_count) {
+    size_t bytes = PAGE_HEAP_REGION_BYTES;
+    while (bytes / PAGE_HEAP_PAGE_BYTES < HEADER_PAGES + page_count)
+        bytes *= 2;
+    return bytes;
+}
+
 /* Adds a region with room for at least `page_count` pages. Returns its only span, or NULL. */
 static struct page_span *region_new(struct page_heap *heap, size_t page_count) {
-    if (page_count > UINT32_MAX - HEADER_PAGES)
+    if (page_count > SPAN_PAGES_MAX)
         return NULL;
-    size_t bytes = (HEADER_PAGES + page_count) * PAGE_HEAP_PAGE_BYTES;
-    struct page_region *region = mem_try_alloc_aligned(
-        bytes > PAGE_HEAP_REGION_BYTES ? bytes : PAGE_HEAP_REGION_BYTES, PAGE_HEAP_REGION_BYTES);
+    struct page_region *region = mem_try_alloc_aligned(region_bytes_for(page_count), PAGE_HEAP_REGION_BYTES);
     if (!region)
         return NULL;
     region->owner = heap;
@@ -206,11 +225,29 @@ struct page_span *page_heap_alloc(struct page_heap *heap, size_t page_count) {
         span_take(heap, span, page_count);
     else
         span->page_count = (uint32_t)page_count; /* I1 */
-    uint16_t *index = &page_heap_region_of(span)->span_of_page[span->first_page];
-    for (size_t i = 1; i < page_count && i < PAGE_HEAP_INDEXED_PAGES; i++)
-        index[i] = index[0]; /* I2 */
+    span_index_leading_pages(span);
     heap->used_pages += page_count;
     return span;
+}
+
+bool page_heap_grow(struct page_heap *heap, struct page_span *span, size_t page_count) {
+    must(page_count > span->page_count);
+    size_t added = page_count - span->page_count;
+    if (span->page_count >= HUGE_PAGES) {
+        if (page_count > SPAN_PAGES_MAX || region_bytes_for(page_count) != region_bytes_for(span->page_count))
+            return false;
+        span->page_count = (uint32_t)page_count;
+    } else {
+        struct page_span *next = span_at(page_heap_region_of(span), span_end(span));
+        if (page_count >= HUGE_PAGES || !next || next->state == PAGE_SPAN_USED || next->page_count < added)
+            return false;
+        span_take(heap, next, added);
+        span_set_range(span, span->first_page, span_end(next));
+        span_index_leading_pages(span);
+        span_delete(next);
+    }
+    heap->used_pages += added;
+    return true;
 }
 
 void page_heap_free(struct page_heap *heap, struct page_span *span) {

@@ -97,6 +97,9 @@ void page_heap_init(struct page_heap *heap);
 /* Returns a used span of `page_count` > 0 pages, or NULL when there is no memory. */
 struct page_span *page_heap_alloc(struct page_heap *heap, size_t page_count);
 
+/* Lengthens a used span to `page_count` pages. False, changing nothing, if the pages after it are not available. */
+bool page_heap_grow(struct page_heap *heap, struct page_span *span, size_t page_count);
+
 /* Frees a used span, which must not be linked. */
 void page_heap_free(struct page_heap *heap, struct page_span *span);
 

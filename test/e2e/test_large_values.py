@@ -72,6 +72,18 @@ def test_unread_strings_take_no_memory(fresh):
     assert info(control, "client_output_buffer_limit_disconnections") == 3
 
 
+def test_pipelined_reads_of_distinct_values_take_no_memory(fresh):
+    """The client sends all requests before it reads a reply."""
+    control, reader = fresh.client(), fresh.client()
+    for i in range(48):
+        control("SETRANGE", i, MB, i)
+    with growth_below(fresh, 10 * MB):
+        reader.send_raw(b"".join(encode("GET", i) for i in range(48)))
+        wait_until(lambda: info(control, "keyspace_hits") > 0)
+        for i in range(48):
+            assert reader.read() == bytes(MB) + b"%d" % i
+
+
 def test_maxmemory_clients_bounds_the_replies_of_all_shards(fresh):
     control = fresh.client()
     for key in KEYS:
@@ -126,6 +138,15 @@ def test_a_value_exists_once_from_set_to_get(fresh, command):
         while not isinstance(reply := client.read(), bytes):
             pass
     assert reply == value
+
+
+def test_appending_to_a_large_string_does_not_copy_it(fresh):
+    client = fresh.client()
+    client("SETRANGE", "a", 33 * MB, "x")
+    with growth_below(fresh, 16 * MB):
+        for _ in range(8):
+            client("APPEND", "a", b"y" * MB)
+    assert client("GETRANGE", "a", 33 * MB - 1, 33 * MB + 1) == b"\0xy"
 
 
 def test_subscribers_share_a_message(fresh):

@@ -41,6 +41,12 @@ Test(heap, random_blocks_keep_their_contents_and_everything_is_returned) {
             allocated += sizes[i] = size_class_round(bytes);
             blocks[i][0] = blocks[i][sizes[i] - 1] = (unsigned char)i;
         }
+        size_t grown = step < STEPS ? sizes[i] + 1 + rng_below(&rng, sizes[i]) : 0;
+        if (grown != 0 && heap_grow(heap, blocks[i], grown)) {
+            allocated += size_class_round(grown) - sizes[i];
+            sizes[i] = size_class_round(grown);
+            blocks[i][sizes[i] - 1] = (unsigned char)i;
+        }
         if (step % 500 == 0) {
             heap_age(heap);
             heap_check(heap);
@@ -51,6 +57,27 @@ Test(heap, random_blocks_keep_their_contents_and_everything_is_returned) {
     cr_assert_eq(heap_stats(heap).resident, 0);
     cr_assert_null(heap_alloc(heap, SIZE_MAX));
     heap_delete(heap);
+}
+
+Test(heap, a_growing_block_moves_only_when_its_size_has_doubled) {
+    struct heap *heap = heap_new(), *other = heap_new();
+    void *block = heap_alloc(heap, 1 << 20);
+    cr_assert_not(heap_grow(other, block, 2 << 20));
+    cr_assert_not(heap_grow(heap, block, SIZE_MAX));
+    unsigned moves = 0;
+    for (size_t bytes = 2 << 20; bytes <= 200 << 20; bytes += 1 << 20) {
+        if (!heap_grow(heap, block, bytes)) {
+            heap_free(heap, block);
+            block = heap_alloc(heap, bytes);
+            moves++;
+        }
+        heap_check(heap);
+        cr_assert_eq(heap_stats(heap).allocated, bytes);
+    }
+    cr_assert_eq(moves, 3); /* near 32, 64 and 128 MiB */
+    heap_free(heap, block);
+    heap_delete(heap);
+    heap_delete(other);
 }
 
 static bool is_resident(const char *address) {
