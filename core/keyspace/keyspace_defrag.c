@@ -59,7 +59,7 @@ static bool defrag_key(struct keyspace *ks, struct keyspace_defrag *pass, uint64
 }
 
 bool keyspace_defrag_step(struct keyspace *ks, struct keyspace_defrag *pass, struct mem_defrag *defrag) {
-    while (defrag->effort_left > 0 && ks->snapshot == NULL) {
+    while (defrag->effort_left > 0) {
         if (pass->hashes.len != 0) {
             uint64_t hash;
             memcpy(&hash, pass->hashes.ptr + pass->hashes.len - sizeof hash, sizeof hash);

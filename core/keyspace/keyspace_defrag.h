@@ -24,7 +24,7 @@ struct keyspace_defrag {
 };
 
 /* Continues the pass until the effort is spent. Returns true, after a reset, when it is complete. Invalidates all
- * entry pointers except those of pinned keys. Does nothing while the keyspace has a snapshot. */
+ * entry pointers except those of pinned keys. A snapshot may be in progress. */
 bool keyspace_defrag_step(struct keyspace *ks, struct keyspace_defrag *pass, struct mem_defrag *defrag);
 
 /* Returns to the start and frees the state's memory. */

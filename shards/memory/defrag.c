@@ -65,10 +65,9 @@ static bool defrag_is_pinned(void *ctx, uint64_t hash) {
     return !key_locks_is_empty(&shard->locks) && key_locks_is_locked(&shard->locks, hash);
 }
 
-/* Snapshots and loaders keep pointers to entries between their slices. */
+/* Loaders keep pointers to entries between their slices. Snapshots point only to frozen values, which do not move. */
 static bool defrag_is_paused(const struct shard *shard) {
-    return shard->engine.snapshot != NULL ||
-           atomic_load_explicit(&shard->server->is_loading, memory_order_acquire);
+    return atomic_load_explicit(&shard->server->is_loading, memory_order_acquire);
 }
 
 static void defrag_step(struct shard *shard) {
@@ -153,10 +152,10 @@ void defrag_deinit(struct defrag *defrag) {
     keyspace_defrag_reset(&defrag->pass);
 }
 
-struct entry *defrag_adopt(struct shard *shard, struct entry *e) {
+struct entry *defrag_adopt(struct entry *e) {
     struct mem_defrag step = {.mode = MEM_DEFRAG_FOREIGN, .effort_left = DEFRAG_STEP_EFFORT_MAX};
     struct value_cursor cursor = {0};
-    if (shard->engine.snapshot == NULL && entry_free_effort(e) <= DEFRAG_ADOPT_BLOCKS_MAX)
+    if (entry_free_effort(e) <= DEFRAG_ADOPT_BLOCKS_MAX)
         (void)entry_defrag(&e, &cursor, &step);
     return e;
 }

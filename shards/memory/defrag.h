@@ -41,4 +41,4 @@ void defrag_deinit(struct defrag *defrag);
 
 /* Takes an entry that was changed on another shard, and returns it with its blocks in this shard's heap. O(1): a value
  * of many blocks is left to the next pass. The caller holds the baton. */
-struct entry *defrag_adopt(struct shard *shard, struct entry *e) ATTR_MUST_USE;
+struct entry *defrag_adopt(struct entry *e) ATTR_MUST_USE;

@@ -490,7 +490,7 @@ static void txn_return_arrive(struct shard *shard, struct message *message) {
     for (unsigned i = 0; i < lend->key_count; i++) {
         struct lent_key *key = &lend->keys[i];
         if (key->entry && lend->is_write && lend->coordinator != shard->index)
-            key->entry = defrag_adopt(shard, key->entry);
+            key->entry = defrag_adopt(key->entry);
         if (key->entry)
             keyspace_put(engine_get_db(engine, key->db), key->hash, key->entry); /* I3 */
         if (UNLIKELY(key->is_read)) /* track first: a spurious invalidation is safe */

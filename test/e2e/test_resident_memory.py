@@ -118,6 +118,23 @@ def test_activedefrag_compacts_sparse_strings(start):
     node.wait_for_rss(1.1 * live)
 
 
+def test_activedefrag_runs_during_a_snapshot(start):
+    """Redis pauses it while it has a child process. A cache that saves often would then outgrow maxmemory."""
+    node = start(rdb_key_save_delay=100_000_000)  # each shard stops after its first keys
+    node.populate(30000, 500)
+    node.client("DEL", *(f"k:{i}" for i in range(0, 30000, 2)))
+    digest = node.client("DEBUG", "DIGEST")
+    node.client("BGSAVE")
+    before = node.info("allocator_frag_bytes")
+    node.client("CONFIG", "SET", *EAGER_DEFRAG)
+    wait_until(lambda: node.info("allocator_frag_bytes") < before / 2)
+    assert info_dict(node.client("INFO", "persistence"))["rdb_bgsave_in_progress"] == "1"
+    node.client("CONFIG", "SET", "rdb-key-save-delay", 0)
+    wait_for_info(node.client, "persistence", "rdb_bgsave_in_progress", 0)
+    node.server.kill()
+    assert node.server.start().client()("DEBUG", "DIGEST") == digest
+
+
 def test_activedefrag_keeps_maxmemory_below_its_thresholds(new_server):
     node = Node(new_server, 4, maxmemory=20 * MB, maxmemory_policy="allkeys-random", activedefrag="yes")
     node.populate(40000, 480)
