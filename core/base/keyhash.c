@@ -73,12 +73,15 @@ uint16_t keyhash_crc16(const char *ptr, size_t len) {
     return crc;
 }
 
-/* Hashes the hash tag if there is a non-empty one, else the whole key. */
-ATTR_NOINLINE static uint16_t slot_of_any_key(struct bytes key) {
+/* The hash tag if there is a non-empty one, else the whole key. */
+static struct bytes hashed_part(struct bytes key) {
     const char *open = key.len == 0 ? NULL : memchr(key.ptr, '{', key.len);
     const char *close = open ? memchr(open, '}', (size_t)(key.ptr + key.len - open)) : NULL;
-    if (close && close != open + 1)
-        key = bytes_of(open + 1, (size_t)(close - open - 1));
+    return close && close != open + 1 ? bytes_of(open + 1, (size_t)(close - open - 1)) : key;
+}
+
+ATTR_NOINLINE static uint16_t slot_of_any_key(struct bytes key) {
+    key = hashed_part(key);
     return keyhash_crc16(key.ptr, key.len) % KEYHASH_SLOT_COUNT;
 }
 
@@ -89,6 +92,10 @@ ATTR_PCLMUL static uint16_t slot_by_words(struct bytes key) {
     return crc < 0 ? slot_of_any_key(key) : (uint16_t)(crc % KEYHASH_SLOT_COUNT);
 }
 #endif
+
+bool keyhash_has_tag(struct bytes key) {
+    return hashed_part(key).len != key.len;
+}
 
 uint16_t keyhash_slot(struct bytes key) {
 #ifdef __x86_64__

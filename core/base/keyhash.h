@@ -13,6 +13,8 @@ enum { KEYHASH_SLOT_COUNT = 16384 };
 /* The slot of a key, 0 .. 16383. */
 uint16_t keyhash_slot(struct bytes key) ATTR_PURE;
 
+bool keyhash_has_tag(struct bytes key) ATTR_PURE;
+
 /* CRC16 of plain bytes. */
 uint16_t keyhash_crc16(const char *ptr, size_t len) ATTR_PURE;
 

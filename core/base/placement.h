@@ -10,23 +10,34 @@ enum placement_kind {
     PLACEMENT_KIND_COUNT
 };
 
+enum { PLACEMENT_PREFIXES_BYTES_MAX = 255 };
+
 struct placement {
     enum placement_kind kind;
     unsigned shard_count;
     /* slot * step, modulo 2^32, is the slot's position among the shards as a fraction. This expresses both kinds
      * without a branch or a division (Lemire, Kaser and Kurz, "Faster Remainder by Direct Computation", 2019). */
     uint32_t step;
+    /* Patterns separated by spaces (ADR 87); usually empty. A key without a hash tag is placed as if its prefix that
+     * matches the first possible pattern were its tag. `*` matches up to the first occurrence of the next character. */
+    char prefixes[PLACEMENT_PREFIXES_BYTES_MAX + 1];
 };
 
 /* With one shard all kinds are the same map, and the result is of PLACEMENT_RANGES. */
 static inline struct placement placement_of(enum placement_kind kind, unsigned shard_count) {
     if (kind == PLACEMENT_STRIPED && shard_count > 1)
-        return (struct placement){kind, shard_count, UINT32_MAX / shard_count + 1};
-    return (struct placement){PLACEMENT_RANGES, shard_count, UINT32_MAX / KEYHASH_SLOT_COUNT + 1};
+        return (struct placement){kind, shard_count, UINT32_MAX / shard_count + 1, ""};
+    return (struct placement){PLACEMENT_RANGES, shard_count, UINT32_MAX / KEYHASH_SLOT_COUNT + 1, ""};
 }
 
+/* Returns NULL if `prefixes` is a valid list of patterns, otherwise a static text that says what is wrong. */
+const char *placement_check_prefixes(const char *prefixes);
+
+/* Copies a valid list of patterns. Does nothing with one shard. */
+void placement_set_prefixes(struct placement *p, const char *prefixes);
+
 static inline bool placement_equal(struct placement a, struct placement b) {
-    return a.kind == b.kind && a.shard_count == b.shard_count;
+    return a.kind == b.kind && a.shard_count == b.shard_count && strcmp(a.prefixes, b.prefixes) == 0;
 }
 
 /* The name in the manifest and in the log. */
@@ -39,6 +50,14 @@ static inline unsigned placement_slot_owner(const struct placement *p, unsigned 
     return (unsigned)((uint64_t)(slot * p->step) * p->shard_count >> 32);
 }
 
+/* The prefix by which the key is placed; the whole key if it has a hash tag or matches no pattern. */
+struct bytes placement_find_prefix(const struct placement *p, struct bytes key) ATTR_PURE;
+
+/* The slot by which the key is placed. Without prefixes it is keyhash_slot. */
+static inline unsigned placement_slot(const struct placement *p, struct bytes key) {
+    return keyhash_slot(UNLIKELY(p->prefixes[0] != '\0') ? placement_find_prefix(p, key) : key);
+}
+
 static inline unsigned placement_owner(const struct placement *p, struct bytes key) {
-    return p->shard_count == 1 ? 0 : placement_slot_owner(p, keyhash_slot(key));
+    return p->shard_count == 1 ? 0 : placement_slot_owner(p, placement_slot(p, key));
 }

@@ -6,7 +6,11 @@
 #include "core/exec/engine_snapshot.h"
 
 struct placement engine_placement(const struct config *config, unsigned shard_count) {
-    return placement_of(config->cluster_enabled ? PLACEMENT_STRIPED : PLACEMENT_RANGES, shard_count);
+    struct placement placement =
+        placement_of(config->cluster_enabled ? PLACEMENT_STRIPED : PLACEMENT_RANGES, shard_count);
+    if (config->key_placement_prefixes != NULL)
+        placement_set_prefixes(&placement, config->key_placement_prefixes);
+    return placement;
 }
 
 void engine_init(struct engine *e, const struct config *config, uint64_t hash_seed, unsigned shard_index,

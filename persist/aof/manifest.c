@@ -3,7 +3,8 @@
  * One line per segment, and a last line with a checksum over the ones before:
  *
  *   file appendonly.aof.1.base.rdb seq 1 type b end BYTES sum CRC64      only after a rewrite
- *   file appendonly.aof.1.0-of-2.seg seq 1 type s shard 0 of 2 id 92c1... [end BYTES frames COUNT] [placement NAME]
+ *   file appendonly.aof.1.0-of-2.seg seq 1 type s shard 0 of 2 id 92c1... [end BYTES frames COUNT]
+ *       [placement NAME] [prefixes PATTERN ...]                          on the same line
  *   file appendonly.aof.1.1-of-2.seg seq 1 type s shard 1 of 2 id 01f4...
  *   check 5b0c...
  *
@@ -112,6 +113,8 @@ static void manifest_put_line(struct buf *to, const char *name, uint64_t number,
         buf_printf(to, " end %" PRIu64 " frames %" PRIu64, s->end_bytes, s->end_frames);
     if (placement.kind != PLACEMENT_RANGES)
         buf_printf(to, " placement %s", placement_name(placement.kind));
+    if (placement.prefixes[0] != '\0')
+        buf_printf(to, " prefixes %s", placement.prefixes);
     buf_put_char(to, '\n');
 }
 
@@ -185,13 +188,22 @@ static bool manifest_read_base(struct bytes line, const char *name, struct manif
     return is_same;
 }
 
-/* An unknown name reads as the default, and the line then fails to print back. */
-static enum placement_kind manifest_read_placement(const char *text) {
+/* Anything invalid reads as the default, and the line then fails to print back. Overwrites `text`. */
+static struct placement manifest_read_placement(char *text, unsigned shard_count) {
+    static const char keyword[] = " prefixes ";
+    char *prefixes = strstr(text, keyword);
+    if (prefixes != NULL) {
+        *prefixes = '\0';
+        prefixes += sizeof keyword - 1;
+    }
     const char *last_word = strrchr(text, ' ') + 1;
+    struct placement placement = placement_of(PLACEMENT_RANGES, shard_count);
     for (enum placement_kind kind = 0; kind < PLACEMENT_KIND_COUNT; kind++)
         if (strcmp(last_word, placement_name(kind)) == 0)
-            return kind;
-    return PLACEMENT_RANGES;
+            placement = placement_of(kind, shard_count);
+    if (prefixes != NULL && placement_check_prefixes(prefixes) == NULL)
+        placement_set_prefixes(&placement, prefixes);
+    return placement;
 }
 
 static bool manifest_read_line(struct bytes line, const char *name, struct manifest_line *l) {
@@ -206,7 +218,7 @@ static bool manifest_read_line(struct bytes line, const char *name, struct manif
     if (fields != 4 && fields != 6)
         return false;
     l->segment.is_closed = fields == 6;
-    l->placement = placement_of(manifest_read_placement(text), l->shard_count);
+    l->placement = manifest_read_placement(text, l->shard_count);
     struct buf again;
     buf_init(&again);
     manifest_put_line(&again, name, l->number, l->shard, l->placement, &l->segment);
