@@ -56,7 +56,10 @@ void repl_log_put(struct repl_log *log, int db, enum repl_level level, int argc,
     if (log->is_muted || (log->target.is_slot && slot == NULL))
         return;
     struct buf *records = slot ? &slot->records : &get_tail(log)->records; /* I3 */
-    struct repl_record record = {.position = slot ? slot->position : log->position, .db = db, .level = level};
+    struct repl_record record = {.position = slot ? slot->position : log->position,
+                                 .db = db,
+                                 .level = (uint16_t)level,
+                                 .step = log->step};
     if (slot == NULL)
         record.position.phase = REPL_PHASE_COMMAND;
     size_t start = records->len;

@@ -30,7 +30,8 @@ struct repl_record {
     struct repl_position position;
     size_t bytes; /* of the command; 0: the record only shows that this shard is in the group */
     int db;
-    enum repl_level level; /* that a replica needs */
+    uint16_t level; /* enum repl_level that a replica needs */
+    uint16_t step;  /* see repl_log.step */
 };
 
 struct repl_chunk {
@@ -59,6 +60,8 @@ struct repl_log {
     bool is_muted; /* redis.set_repl excludes replicas */
     struct repl_position position;
     uint32_t local_sequence;
+    /* Orders the commands of one request that run on several shards at once. Normally 0. */
+    uint16_t step;
     struct repl_target target;
     struct repl_segment *segment; /* NULL: nothing has happened since the last seal */
     struct repl_chunk *tail;      /* NULL: the next record starts a chunk */

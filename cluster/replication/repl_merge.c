@@ -132,7 +132,8 @@ static void schedule(struct merge *m, struct cursor *c, uint64_t group) {
     if (c->command == NULL)
         return;
     if (group != 0 && position->group == group)
-        heap_push(&m->by_sequence, c, (int64_t)position->sequence << 8 | position->phase);
+        heap_push(&m->by_sequence, c,
+                  (int64_t)position->sequence << 24 | position->phase << 16 | c->record.step);
     else
         heap_push(&m->by_time, c, position->time_ns);
 }

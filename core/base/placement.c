@@ -4,7 +4,8 @@
 
 const char *placement_check_prefixes(const char *prefixes) {
     if (strlen(prefixes) > PLACEMENT_PREFIXES_BYTES_MAX)
-        return "key-placement-prefixes is longer than 255 bytes: use * to cover several prefixes with one pattern";
+        return "key-placement-prefixes is longer than 255 bytes: use * to cover several prefixes with one "
+               "pattern";
     for (const char *at = prefixes; *at != '\0'; at++) {
         if (*at < ' ' || *at > '~')
             return "key-placement-prefixes may contain only printable ASCII characters";

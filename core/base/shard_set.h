@@ -17,6 +17,11 @@ static inline void shard_set_add(struct shard_set *set, unsigned shard) {
     set->words[shard / 64] |= (uint64_t)1 << (shard % 64);
 }
 
+static inline void shard_set_add_all(struct shard_set *set, const struct shard_set *more) {
+    for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
+        set->words[w] |= more->words[w];
+}
+
 static inline void shard_set_remove(struct shard_set *set, unsigned shard) {
     set->words[shard / 64] &= ~((uint64_t)1 << (shard % 64));
 }

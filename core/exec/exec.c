@@ -42,11 +42,11 @@ ATTR_LINK_INLINE void exec_run(struct exec *x) {
     exec_handler *handler = engine->handlers[x->command->id];
     must(handler != NULL);
     handler(x);
-    if (UNLIKELY(x->out->dropped_bytes != 0) && !x->is_deferred && !x->needs_global_txn)
+    if (UNLIKELY(x->out->dropped_bytes != 0) && !x->is_deferred && !x->needs_retry)
         buf_replace_with_gap(buf, before, x->out->dropped_bytes);
-    dcheck((x->is_deferred || x->needs_global_txn) == (buf->len == before));
+    dcheck((x->is_deferred || x->needs_retry) == (buf->len == before));
 #ifndef NDEBUG
-    if (!x->is_deferred && !x->needs_global_txn && x->argc > 0 && !x->conn && !buf->refs)
+    if (!x->is_deferred && !x->needs_retry && x->argc > 0 && !x->conn && !buf->refs)
         dcheck(resp_reply_skip(bytes_of(buf->ptr + before, buf->len - before)) == buf->len - before);
 #endif
     engine->stats.commands++;

@@ -232,7 +232,7 @@ struct exec {
     struct lent_set *lent;  /* if non-NULL, keys are looked up here instead of in `engine` */
     /* In a global transaction, the engines of all shards by shard index; otherwise NULL. */
     struct engine *const *engines;
-    /* Undo log of a script that may have to be rolled back and restarted; otherwise NULL. */
+    /* Undo log of a script or EXEC that may have to be rolled back and restarted; otherwise NULL. */
     struct undo *undo;
     int64_t block_deadline_ms; /* with is_block_retry, the original deadline; otherwise 0 */
     uint64_t first_key_hash;   /* precomputed hash of argv[1], or 0 */
@@ -248,8 +248,8 @@ struct exec {
     bool is_deferred; /* no reply yet: the client is blocked, or an upper layer replies later */
     /* Deferred to a scatter-gather over all shards; the call is counted in the statistics when that completes. */
     bool is_gathering;
-    /* The handler changed nothing and must be restarted as a global transaction. */
-    bool needs_global_txn;
+    /* The handler changed nothing and must be restarted with access to more shards. */
+    bool needs_retry;
     bool is_own_effect;        /* replayed from Basalt's AOF, not from one written by Redis */
     bool has_hidden_key;       /* a read treated an expired key as missing without deleting it */
     bool is_replicated;        /* replicas got the command itself; its further effects are for the AOF only */

@@ -182,6 +182,8 @@ static void eviction_limit_growth(struct shard *shard) {
 void eviction_enforce(struct shard *shard) {
     if (eviction_fits(shard, 0) || !eviction_is_allowed(shard))
         return;
+    if (shard->undo != NULL) /* a rollback would discard the effects */
+        return;
     if (memory_reclaim_start(shard))
         return;
     eviction_limit_growth(shard);

@@ -6,6 +6,7 @@
 #include "core/base/mem.h"
 #include "core/base/shard_set.h"
 #include "net/conn.h"
+#include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/request/undo_log.h"
 #include "shards/runtime/message.h"
@@ -111,12 +112,11 @@ struct held_message {
     size_t text_len;
 };
 
-uint64_t notify_hold_message(struct undo *undo, const struct command *command, const struct bytes *argv) {
+void notify_hold_message(struct undo *undo, const struct command *command, const struct bytes *argv) {
     struct held_message m = {.command = command, .first_len = argv[1].len, .text_len = argv[2].len};
     buf_put(&undo->messages, &m, sizeof m);
     buf_put_bytes(&undo->messages, argv[1]);
     buf_put_bytes(&undo->messages, argv[2]);
-    return pubsub_count(undo->x->host, pubsub_kind(command), argv[1]);
 }
 
 static void notify_hold_event(struct undo *undo, int db, struct bytes key, const char *name) {
@@ -135,7 +135,7 @@ void notify_release_held(const struct undo *undo) {
         if (m.command && shard->server->gossip)
             shard->server->hooks->publish_to_cluster(shard->server, m.command, first, text);
         if (m.command)
-            pubsub_deliver(undo->x->host, pubsub_kind(m.command), first, text);
+            publish_txn_send(undo->x, m.command, first, text);
         else
             notify_publish(undo->x->host, m.db, first, m.event);
         at += sizeof m + m.first_len + m.text_len;

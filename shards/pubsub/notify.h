@@ -22,8 +22,8 @@ void notify_publish(struct shard *shard, int db, struct bytes key, const char *n
 /* Applies notify-keyspace-events to the shard. */
 void notify_configure(struct shard *shard);
 
-/* Holds a script's PUBLISH or SPUBLISH in the undo log. Returns the number of local subscribers it will reach. */
-uint64_t notify_hold_message(struct undo *undo, const struct command *command, const struct bytes *argv);
+/* Holds a PUBLISH or SPUBLISH in the undo log. */
+void notify_hold_message(struct undo *undo, const struct command *command, const struct bytes *argv);
 
 /* Delivers the messages and events that were held and not rolled back. Call it before undo_end. */
 void notify_release_held(const struct undo *undo);

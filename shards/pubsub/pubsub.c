@@ -37,7 +37,7 @@ struct topic_update {
 };
 
 void pubsub_init(struct pubsub *pubsub) {
-    *pubsub = (struct pubsub){0};
+    *pubsub = (struct pubsub){.mutex = PTHREAD_MUTEX_INITIALIZER};
     for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
         topics_init(&pubsub->of[kind], (enum conn_topic_kind)kind);
 }
@@ -63,9 +63,11 @@ static void pubsub_count_shard(struct pubsub *pubsub, enum conn_topic_kind kind,
 static void pubsub_on_topic_update(struct shard *shard, struct message *message) {
     struct topic_update *c = CONTAINER_OF(message, struct topic_update, message);
     struct topics *topics = &shard->pubsub->of[c->kind];
+    pthread_mutex_lock(&shard->pubsub->mutex);
     struct topic *topic = topics_get(topics, bytes_of(c->name, c->name_len), c->hash);
     pubsub_count_shard(shard->pubsub, c->kind, topic, c->is_added);
     topics_release(topics, topic);
+    pthread_mutex_unlock(&shard->pubsub->mutex);
     mem_free(c);
 }
 
@@ -108,8 +110,10 @@ static void pubsub_note_change(struct shard *shard, struct conn *conn) {
 }
 
 bool pubsub_pin(struct shard *shard, enum conn_topic_kind kind, struct bytes name) {
+    pthread_mutex_lock(&shard->pubsub->mutex);
     struct topic *topic =
         topics_get(&shard->pubsub->of[kind], name, keyhash_hash(name, shard->engine.hash_seed));
+    pthread_mutex_unlock(&shard->pubsub->mutex);
     if (topic->pins++ == 0 && topic->count == 0)
         pubsub_set_registered(shard, kind, topic, true); /* I1 */
     return topic->is_announced;
@@ -121,7 +125,9 @@ static void pubsub_release_if_unused(struct shard *shard, enum conn_topic_kind k
         return;
     topic->is_announced = false; /* I4 */
     pubsub_set_registered(shard, kind, topic, false);
+    pthread_mutex_lock(&shard->pubsub->mutex);
     topics_release(&shard->pubsub->of[kind], topic);
+    pthread_mutex_unlock(&shard->pubsub->mutex);
 }
 
 void pubsub_unpin(struct shard *shard, enum conn_topic_kind kind, struct bytes name) {
@@ -136,8 +142,11 @@ void pubsub_unpin(struct shard *shard, enum conn_topic_kind kind, struct bytes n
 void pubsub_subscribe(struct shard *shard, struct conn *conn, enum conn_topic_kind kind, struct bytes name) {
     struct topics *topics = &shard->pubsub->of[kind];
     uint64_t hash = keyhash_hash(name, shard->engine.hash_seed);
+    pthread_mutex_lock(&shard->pubsub->mutex);
     struct topic *topic = topics_get(topics, name, hash);
-    if (!topics_subscribe(topics, topic, conn))
+    bool is_added = topics_subscribe(topics, topic, conn);
+    pthread_mutex_unlock(&shard->pubsub->mutex);
+    if (!is_added)
         return;
     if (topic->count == 1 && topic->pins == 0)
         pubsub_set_registered(shard, kind, topic, true);
@@ -149,7 +158,10 @@ void pubsub_unsubscribe(struct shard *shard, struct conn *conn, enum conn_topic_
     struct topics *topics = &shard->pubsub->of[kind];
     uint64_t hash = keyhash_hash(name, shard->engine.hash_seed);
     struct topic *topic = topics_find(topics, name, hash);
-    if (!topic || !topics_unsubscribe(topics, topic, conn))
+    pthread_mutex_lock(&shard->pubsub->mutex);
+    bool is_removed = topic && topics_unsubscribe(topics, topic, conn);
+    pthread_mutex_unlock(&shard->pubsub->mutex);
+    if (!is_removed)
         return;
     pubsub_note_change(shard, conn);
     pubsub_release_if_unused(shard, kind, topic);
@@ -202,9 +214,8 @@ unsigned pubsub_find_shards(const struct shard *shard, const struct command *com
     return subscriber_index_find(shard->server->subscribers, pubsub_kind(command), hash, shards_out);
 }
 
-uint64_t pubsub_count(const struct shard *shard, enum conn_topic_kind kind, struct bytes channel) {
-    const struct pubsub *pubsub = shard->pubsub;
-    uint64_t hash = keyhash_hash(channel, shard->engine.hash_seed);
+static uint64_t pubsub_count_locked(const struct pubsub *pubsub, enum conn_topic_kind kind,
+                                    struct bytes channel, uint64_t hash) {
     const struct topic *topic = topics_find(&pubsub->of[kind], channel, hash);
     uint64_t count = topic ? topic->count : 0;
     const struct topics *patterns = &pubsub->of[CONN_PATTERNS];
@@ -215,6 +226,14 @@ uint64_t pubsub_count(const struct shard *shard, enum conn_topic_kind kind, stru
         if (pattern->count && glob_match(topic_name(pattern), channel, GLOB_CASE))
             count += pattern->count;
     }
+    return count;
+}
+
+uint64_t pubsub_count(const struct shard *shard, enum conn_topic_kind kind, struct bytes channel) {
+    uint64_t hash = keyhash_hash(channel, shard->server->hash_seed);
+    pthread_mutex_lock(&shard->pubsub->mutex);
+    uint64_t count = pubsub_count_locked(shard->pubsub, kind, channel, hash);
+    pthread_mutex_unlock(&shard->pubsub->mutex);
     return count;
 }
 

@@ -16,9 +16,13 @@
 #include "core/command/command.h"
 #include "shards/pubsub/topics.h"
 
+#include <pthread.h>
+
 struct shard;
 
 struct pubsub {
+    /* Held to change the channels or patterns, and by other threads to count their subscribers. */
+    pthread_mutex_t mutex;
     struct topics of[CONN_TOPIC_KINDS];
     uint32_t home_topics[CONN_TOPIC_KINDS]; /* subscribed topics whose home is this shard */
     uint32_t clients;                       /* local connections with subscriptions */
@@ -60,7 +64,7 @@ static inline enum conn_topic_kind pubsub_kind(const struct command *command) {
 unsigned pubsub_find_shards(const struct shard *shard, const struct command *command, struct bytes channel,
                             struct shard_set *shards_out);
 
-/* Returns the number of local subscribers that a message would reach. */
+/* Returns the number of the shard's subscribers that a message would reach. Any thread. */
 uint64_t pubsub_count(const struct shard *shard, enum conn_topic_kind kind, struct bytes channel);
 
 /* Copies the message to the local subscribers and returns their number. `kind` is CONN_CHANNELS, which includes

@@ -315,8 +315,9 @@ static void recovery_add_generation(struct recovery *r) {
                r->segment_count, r->threads, placement_name(r->server->placement.kind),
                placement_name(r->generation->placement.kind));
     if (strcmp(r->server->placement.prefixes, r->generation->placement.prefixes) != 0)
-        logger_log(&r->server->logger, LOGLEVEL_NOTICE, "Keys are now placed by the prefixes '%s' instead of '%s'",
-                   r->server->placement.prefixes, r->generation->placement.prefixes);
+        logger_log(&r->server->logger, LOGLEVEL_NOTICE,
+                   "Keys are now placed by the prefixes '%s' instead of '%s'", r->server->placement.prefixes,
+                   r->generation->placement.prefixes);
     r->generation = NULL; /* the manifest's array is reallocated */
     if (aof_files_add(&r->location, &r->manifest, r->server->placement, why, sizeof why) != ERR_OK) {
         recovery__fail(r, r->location.dir, why);

@@ -20,10 +20,12 @@ struct deferred {
     size_t undelivered_bytes; /* its part of conn->undelivered_bytes */
     unsigned owner;           /* the shard that runs it */
     uint64_t lsn;
-    bool has_entered;             /* queued on key locks */
+    /* Called when it gets its key locks, before `conditions` is checked. May be NULL. */
+    void (*on_locked)(struct shard *shard, struct deferred *deferred);
+    unsigned conditions;          /* that it waits for besides its key locks (lock_wait.h) */
     struct repl_chunk *repl_slot; /* reserved while it waits for key locks; may be NULL */
     bool is_refused;              /* already rejected; stays queued until it gets its locks */
-    struct link link;             /* shard->waiting_for_keys, shard->global_txns->retries, or save.flushed */
+    struct link link;             /* shard->waiting_for_keys or save.flushed */
 };
 
 /* Gives a copy of the request. */

@@ -4,6 +4,7 @@
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
 #include "shards/request/key_list.h"
+#include "shards/runtime/key_locks.h"
 #include "shards/runtime/request.h"
 
 struct exec_batch *exec_batch_new(void) {
@@ -32,9 +33,10 @@ void exec_batch_add(struct exec_batch *batch, const struct command *command, int
     struct bytes *copy = request_share_args(argc, argv, blobs, &batch->blobs);
     for (size_t i = first_blob; i < batch->blobs.count; i++)
         batch->bytes += blob_capacity(batch->blobs.items[i]);
-    batch->items[batch->count++] = (struct exec_batch_item){command, argc, copy};
+    batch->items[batch->count++] = (struct exec_batch_item){.command = command, .argc = argc, .argv = copy};
     batch->bytes += mem_usable(copy);
     batch->flags |= command->flags;
+    batch->publishes |= command->scope == SCOPE_SUBSCRIBERS;
 }
 
 struct exec_batch *exec_batch_of(int argc, const struct bytes *argv) {
@@ -48,5 +50,7 @@ unsigned exec_batch_key_hashes(const struct exec_batch *batch, uint64_t seed, ui
                                unsigned max) {
     for (unsigned i = 0; i < batch->keys.count && i < max; i++)
         hashes[i] = keyhash_hash(batch->keys.items[i].name, seed);
-    return batch->keys.count;
+    if (batch->publishes && batch->keys.count < max)
+        hashes[batch->keys.count] = KEY_LOCKS_SUBSCRIBERS;
+    return batch->keys.count + batch->publishes;
 }

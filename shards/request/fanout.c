@@ -11,8 +11,8 @@
 #include "shards/runtime/server.h"
 
 /* One allocation: the fan-out, `part_max` parts, and a part index for each of `key_count` keys. */
-static struct fanout *fanout_new(struct shard *shard, struct conn *conn, uint64_t slot,
-                                 const struct request *request, unsigned part_max, int key_count) {
+struct fanout *fanout_new(struct shard *shard, struct conn *conn, uint64_t slot,
+                          const struct request *request, unsigned part_max, int key_count) {
     struct fanout *f =
         mem_alloc(sizeof *f + part_max * sizeof *f->parts + (size_t)key_count * sizeof *f->key_part);
     *f = (struct fanout){
@@ -28,7 +28,7 @@ static struct fanout *fanout_new(struct shard *shard, struct conn *conn, uint64_
     return f;
 }
 
-static unsigned fanout_add_part(struct fanout *f, unsigned owner) {
+unsigned fanout_add_part(struct fanout *f, unsigned owner) {
     unsigned part = f->part_count++;
     f->parts[part] = (struct fanout_part){.shard = owner};
     f->pending++;
@@ -42,7 +42,7 @@ static void fanout_free(struct fanout *f) {
     mem_free(f);
 }
 
-static void fanout_send(struct shard *shard, struct fanout *f, unsigned part, const struct request *request) {
+void fanout_send(struct shard *shard, struct fanout *f, unsigned part, const struct request *request) {
     struct request r = *request;
     unsigned owner = f->parts[part].shard;
     r.flags |= REQUEST_IS_PART;
@@ -128,7 +128,10 @@ void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct
     struct resp_out out;
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     resp_out_init(&out, &shard->scratch, f->proto);
-    fanout_merge(f, &out, &shard->engine.rng);
+    if (UNLIKELY(f->merge != NULL))
+        f->merge(f, &out);
+    else
+        fanout_merge(f, &out, &shard->engine.rng);
     reply_deliver_merged(shard, f->conn, f->slot, buf_span_all(&shard->scratch), sources, f->part_count);
     buf_clear(&shard->scratch, REPLY_SCRATCH_KEEP_BYTES);
     fanout_free(f);

@@ -12,6 +12,7 @@
 #include "shards/request/fanout_clock.h"
 #include "shards/runtime/request.h"
 
+struct resp_out;
 struct shard;
 
 struct fanout_part {
@@ -36,6 +37,9 @@ struct fanout {
     int key_count;
     struct fanout_part *parts;
     uint16_t *key_part; /* MERGE_KEYS: which part holds the n-th key */
+    /* If not NULL, writes the reply instead of fanout_merge. */
+    void (*merge)(struct fanout *fanout, struct resp_out *out);
+    void *ctx;
 };
 
 /* Routes a SCOPE_SPLIT command whose keys (argv positions in `keys`) have several owners. Takes the slot. */
@@ -45,6 +49,12 @@ void fanout_split(struct shard *shard, struct conn *conn, uint64_t slot, const s
 /* Routes a command to every shard of the set, with all its arguments. Takes the slot. */
 void fanout_multicast(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
                       const struct shard_set *shards);
+
+/* For other kinds of fan-out: allocate it, which takes the slot, add its parts, then send each, in order. */
+struct fanout *fanout_new(struct shard *shard, struct conn *conn, uint64_t slot,
+                          const struct request *request, unsigned part_max, int key_count);
+unsigned fanout_add_part(struct fanout *fanout, unsigned owner);
+void fanout_send(struct shard *shard, struct fanout *fanout, unsigned part, const struct request *request);
 
 /* Records the reply of one part. The last one sends the merged reply and frees the fan-out. Coordinator only. */
 void fanout_collect(struct shard *shard, struct fanout *fanout, unsigned part, struct buf_span reply,

@@ -126,8 +126,7 @@ static int64_t merge_split(struct fanout *f) {
     return now_ms;
 }
 
-/* If a part was dropped over the client's limit, so is the whole reply. */
-static bool merge_gaps(const struct fanout *f, struct resp_out *out) {
+bool fanout_merge_gaps(const struct fanout *f, struct resp_out *out) {
     bool has_gap = false;
     size_t bytes = 0;
     for (unsigned i = 0; i < f->part_count; i++) {
@@ -141,7 +140,7 @@ static bool merge_gaps(const struct fanout *f, struct resp_out *out) {
 }
 
 void fanout_merge(struct fanout *f, struct resp_out *out, struct rng *rng) {
-    if (merge_gaps(f, out))
+    if (fanout_merge_gaps(f, out))
         return;
     int64_t now_ms = merge_split(f);
     for (unsigned i = 0; i < f->part_count; i++) {

@@ -8,3 +8,6 @@
 /* Appends the merged reply to `out`, treating keys that have expired by the latest part's clock as missing. If any
  * part failed, the reply is the error of the first such part. */
 void fanout_merge(struct fanout *fanout, struct resp_out *out, struct rng *rng);
+
+/* If a part was dropped over the client's limit, drops the whole reply and returns true. */
+bool fanout_merge_gaps(const struct fanout *f, struct resp_out *out);

@@ -13,6 +13,10 @@ unsigned request_key_hashes(const struct shard *shard, const struct request *r, 
                             unsigned max) {
     if (r->command->scope == SCOPE_ALL)
         return 0;
+    if (r->command->scope == SCOPE_SUBSCRIBERS) {
+        hashes[0] = KEY_LOCKS_SUBSCRIBERS;
+        return 1;
+    }
     if (r->command->id == COMMAND_EXEC)
         return exec_batch_key_hashes(exec_batch_of(r->argc, r->argv), shard->engine.hash_seed, hashes, max);
     struct command_keys keys;

@@ -7,8 +7,8 @@
 struct request;
 struct shard;
 
-/* Collects the hashes of all keys of the request into `hashes` (at most max); returns their number, which may be more
- * than max. */
+/* Collects the hashes of all keys of the request into `hashes` (at most max, which is not 0); returns their number,
+ * which may be more than max. A request that publishes has KEY_LOCKS_SUBSCRIBERS among them. */
 unsigned request_key_hashes(const struct shard *shard, const struct request *request, uint64_t *hashes,
                             unsigned max);
 

@@ -1,6 +1,6 @@
 /* undo_log.c: saved values and effect buffer positions.
  *
- *   I1  keys[] holds each key once, with its value before the script's first write to it (NULL: it did not exist).
+ *   I1  `keys` holds each key once, with its value before the script's first write to it (none: it did not exist).
  *   I2  The script only appends to the effects, so a rollback truncates them. Earlier effects may be flushed
  *       meanwhile (undo_shift_effects).
  *
@@ -9,15 +9,28 @@
 
 #include "cluster/replication/repl_log.h"
 #include "core/base/mem.h"
+#include "core/cmd/generic/cmd_dump.h"
 #include "core/exec/key_view.h"
 #include "core/exec/lent.h"
+#include "shards/request/escalations.h"
 #include "shards/runtime/shard.h"
+#include "shards/stats/monitor.h"
 #include "shards/stats/stats.h"
 
+enum {
+    UNDO_LARGE_BYTES = 64 * 1024, /* from this size on, copying or rebuilding a value is worth avoiding */
+    /* Rebuilding a value takes about 10 ns per byte. An escalation this long keeps that near 0.1 % of the time. */
+    UNDO_BYTES_PER_TTL_MS = 100,
+};
+
 struct undo_key {
-    struct bytes name; /* owned */
+    struct hashtable_node node;
     int db;
-    struct entry *before;
+    size_t value_bytes;
+    struct entry *copy;
+    struct rdb_frozen frozen; /* instead of the copy, if frozen.value.entry is not NULL */
+    size_t name_bytes;
+    char name[];
 };
 
 struct undo_position {
@@ -26,9 +39,12 @@ struct undo_position {
     uint64_t dirty;
 };
 
-void undo_begin(struct undo *undo, struct exec *x, bool may_skip_copy) {
-    *undo = (struct undo){.x = x, .may_skip_copy = may_skip_copy};
+void undo_begin(struct undo *undo, struct exec *x, uint64_t subject) {
     struct shard *shard = x->host;
+    *undo = (struct undo){.x = x,
+                          .subject = subject,
+                          .reply_bytes = x->out->buf->len,
+                          .monitor_bytes = shard->monitor->lines.len};
     x->undo = undo;
     shard->undo = undo;
     shard->metrics->journal = &undo->stats_journal;
@@ -45,60 +61,92 @@ void undo_begin(struct undo *undo, struct exec *x, bool may_skip_copy) {
     }
 }
 
-static bool undo_has(const struct undo *undo, const struct key_ref *ref) {
-    for (unsigned i = 0; i < undo->count; i++)
-        if (undo->keys[i].db == ref->db && bytes_equal(undo->keys[i].name, ref->name))
+static struct bytes undo_name(const struct undo_key *key) {
+    return bytes_of(key->name, key->name_bytes);
+}
+
+static bool undo_has(const struct undo *undo, const struct key_ref *ref, uint64_t hash) {
+    for (struct hashtable_node *n = hashtable_find(&undo->keys, hash); n; n = hashtable_find_next(n)) {
+        const struct undo_key *key = CONTAINER_OF(n, struct undo_key, node);
+        if (key->db == ref->db && bytes_equal(undo_name(key), ref->name))
             return true;
+    }
     return false;
 }
 
-/* Returns the current entry, or NULL. */
-static const struct entry *undo_lookup(const struct undo *undo, const struct key_ref *ref) {
-    struct exec x = {.engine = undo->x->engine, .lent = undo->x->lent, .db = ref->db};
-    struct key_view kv;
-    if (key_open_no_effects(&x, ref->name, &kv))
-        return kv.entry;
-    /* An expired key must be restored too, because a rollback discards its DEL effect. */
-    return kv.lent ? kv.lent->entry : kv.ks ? keyspace_find(kv.ks, kv.key, kv.hash) : NULL;
+/* Freezes or copies the view's entry. */
+static bool undo_save_value(struct undo *undo, struct undo_key *key, struct key_view *kv) {
+    key->value_bytes = entry_bytes(kv->entry);
+    bool is_large = key->value_bytes >= UNDO_LARGE_BYTES;
+    if (is_large && escalations_has(undo->x->host, undo->subject, kv->key))
+        return false;
+    if (key->value_bytes >= UNDO_FREEZE_BYTES_MIN) {
+        key_edit(kv); /* a snapshot that needs the value must freeze it first */
+        if (rdb_freeze(&key->frozen, kv->entry, RDB_TARGET_BASALT))
+            return true;
+        if (is_large && frozen_entry_is_frozen(kv->entry))
+            return false;
+    }
+    undo->bytes += key->value_bytes;
+    key->copy = entry_dup(kv->entry, kv->key);
+    return key->copy != NULL;
 }
 
 static bool undo_save_key(struct undo *undo, const struct key_ref *ref) {
-    if (undo->is_irreversible || undo_has(undo, ref))
+    struct exec x = {.engine = undo->x->engine, .lent = undo->x->lent, .db = ref->db};
+    struct key_view kv;
+    /* An expired key must be restored too, because a rollback discards its DEL effect. */
+    if (!key_open_no_effects(&x, ref->name, &kv))
+        kv.entry = kv.lent ? kv.lent->entry : kv.ks ? keyspace_find(kv.ks, kv.key, kv.hash) : NULL;
+    if (undo_has(undo, ref, kv.hash))
         return true; /* I1 */
-    const struct entry *e = undo_lookup(undo, ref);
-    size_t bytes = sizeof(struct undo_key) + ref->name.len + (e ? entry_bytes(e) : 0);
-    if (undo->bytes + bytes > UNDO_BYTES_MAX) {
-        undo->is_irreversible = undo->may_skip_copy;
-        return undo->may_skip_copy;
+    struct undo_key *key = mem_alloc(sizeof *key + ref->name.len);
+    *key = (struct undo_key){.node.hash = kv.hash, .db = ref->db, .name_bytes = ref->name.len};
+    if (ref->name.len != 0)
+        memcpy(key->name, ref->name.ptr, ref->name.len);
+    undo->bytes += sizeof *key + ref->name.len;
+    if (undo->bytes > UNDO_BYTES_MAX || (kv.entry != NULL && !undo_save_value(undo, key, &kv))) {
+        mem_free(key);
+        return false;
     }
-    if (undo->count == undo->cap) {
-        undo->cap = undo->cap ? undo->cap * 2 : 8;
-        undo->keys = mem_realloc(undo->keys, undo->cap * sizeof *undo->keys);
-    }
-    char *name = mem_alloc(ref->name.len + 1);
-    memcpy(name, ref->name.ptr, ref->name.len);
-    undo->bytes += bytes;
-    undo->keys[undo->count++] = (struct undo_key){
-        .name = bytes_of(name, ref->name.len), .db = ref->db, .before = e ? entry_dup(e, ref->name) : NULL};
+    hashtable_add(&undo->keys, &key->node);
     return true;
 }
 
 bool undo_save_keys(struct undo *undo, const struct key_list *keys) {
-    for (unsigned i = 0; i < keys->count; i++)
-        if (!undo_save_key(undo, &keys->items[i]))
-            return false;
-    return true;
+    for (unsigned i = 0; i < keys->count && !undo->has_refused; i++)
+        undo->has_refused = !undo_save_key(undo, &keys->items[i]);
+    return !undo->has_refused;
 }
 
-static void undo_key(struct undo *undo, struct undo_key *key) {
+static void undo_discard_frozen(const struct undo *undo, struct undo_key *key) {
+    if (key->frozen.value.entry == NULL)
+        return;
+    frozen_entry_discard(&key->frozen.value, &undo->x->engine->lazyfree);
+    buf_deinit(&key->frozen.tail);
+    key->frozen.value.entry = NULL;
+}
+
+/* Returns a result for undo_rollback. */
+static int64_t undo_restore_key(const struct undo *undo, struct undo_key *key) {
     struct exec x = {.engine = undo->x->engine, .lent = undo->x->lent, .db = key->db};
+    if (key->frozen.value.entry != NULL) {
+        struct rdb_rules rules = cmd_dump_rules(x.engine);
+        key->copy = rdb_copy_frozen(&key->frozen, &rules);
+        undo_discard_frozen(undo, key);
+    }
+    int64_t ttl_ms =
+        key->value_bytes < UNDO_LARGE_BYTES ? 0 : (int64_t)(key->value_bytes / UNDO_BYTES_PER_TTL_MS);
+    if (ttl_ms != 0 && shard_set_is_empty(&undo->missed_subscribers))
+        escalations_put(undo->x->host, undo->subject, undo_name(key), ttl_ms);
     struct key_view kv;
-    bool exists = key_open_write(&x, key->name, &kv);
-    if (key->before)
-        key_put(&kv, key->before);
+    bool exists = key_open_write(&x, undo_name(key), &kv);
+    if (key->copy)
+        key_put(&kv, key->copy);
     else if (exists)
         key_delete(&kv);
-    key->before = NULL;
+    key->copy = NULL;
+    return ttl_ms;
 }
 
 void undo_shift_effects(struct undo *undo, size_t bytes) {
@@ -119,27 +167,36 @@ static void undo_counts(const struct undo *undo) {
     stats->misses = undo->before.misses;
 }
 
-bool undo_rollback(struct undo *undo) {
+/* Discards the reply, and the lines for MONITOR, which shows the retry instead. */
+static void undo_output(const struct undo *undo) {
+    struct shard *shard = undo->x->host;
+    struct resp_out *out = undo->x->out;
+    resp_undo(out, undo->reply_bytes);
+    out->errors = out->dropped_bytes = 0;
+    shard->monitor->lines.len = undo->monitor_bytes;
+}
+
+int64_t undo_rollback(struct undo *undo) {
     struct exec *x = undo->x;
-    if (undo->is_irreversible)
-        return false;
+    int64_t ttl_ms = 0;
     undo_counts(undo);
-    for (unsigned i = undo->count; i-- > 0;)
-        undo_key(undo, &undo->keys[i]);
+    undo_output(undo);
+    for (struct hashtable_node *n = hashtable_first(&undo->keys); n; n = hashtable_next(&undo->keys, n))
+        ttl_ms += undo_restore_key(undo, CONTAINER_OF(n, struct undo_key, node));
     undo->messages.len = 0; /* including events caused by the rollback */
     repl_log_rollback(((struct shard *)x->host)->repl_log, undo->repl_savepoint);
     if (!x->lent) { /* I2 */
         x->engine->effects.len = undo->positions[0].len;
         x->engine->effects_db = undo->positions[0].db;
         x->engine->stats.dirty = undo->positions[0].dirty;
-        return true;
+        return ttl_ms;
     }
     for (unsigned i = 0; i < x->lent->owner_count; i++) {
         x->lent->effects[i].text.len = undo->positions[i].len;
         x->lent->effects[i].db = undo->positions[i].db;
         x->lent->effects[i].dirty = undo->positions[i].dirty;
     }
-    return true;
+    return ttl_ms;
 }
 
 void undo_end(struct undo *undo) {
@@ -148,11 +205,14 @@ void undo_end(struct undo *undo) {
     shard->metrics->journal = NULL;
     buf_deinit(&undo->stats_journal);
     buf_deinit(&undo->messages);
-    for (unsigned i = 0; i < undo->count; i++) {
-        mem_free((void *)(uintptr_t)undo->keys[i].name.ptr);
-        entry_free(undo->keys[i].before);
+    for (struct hashtable_node *n = hashtable_first(&undo->keys), *next; n; n = next) {
+        struct undo_key *key = CONTAINER_OF(n, struct undo_key, node);
+        next = hashtable_next(&undo->keys, n);
+        undo_discard_frozen(undo, key);
+        entry_free(key->copy);
+        mem_free(key);
     }
-    mem_free(undo->keys);
+    hashtable_deinit(&undo->keys);
     mem_free(undo->positions);
     undo->x->undo = NULL;
 }

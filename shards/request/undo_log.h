@@ -1,50 +1,53 @@
-/* undo_log.h: rolls back a script's writes so that it can be retried as a global transaction.
+/* undo_log.h: rolls back a script, or an EXEC with scripts, so that it can be retried with more shards (ADR 85).
  *
- * A script that accesses an undeclared key of another shard is aborted and retried (txn_global.h), and its earlier
- * writes must be undone. So each value is copied here before the script first writes to it. Only multi-shard servers
- * need this.
+ * Each value is saved before the first write to it. A small one is copied. A large one is frozen
+ * (core/value/frozen_entry.h), which costs nothing per element. Rolling that back takes time proportional to its size,
+ * so the same script then gives up before it changes the value, for long enough to make this cost negligible.
  *
- * The copies are limited to UNDO_BYTES_MAX. A script that would exceed the limit is aborted and retried at that
- * point, unless all its declared keys share a hash tag. Then the keys it builds are assumed to have that tag too,
- * and it continues without copies. If the assumption is wrong, it cannot be rolled back and fails with an error.
- *
- * The undo log lives on the stack of the thread that runs the script. */
+ * Only multi-shard servers need this. The undo log lives on the stack of the thread that runs the script. */
 #pragma once
 
+#include "core/base/shard_set.h"
+#include "core/ds/hashtable.h"
 #include "core/exec/exec.h"
 #include "shards/request/key_list.h"
 
-enum { UNDO_BYTES_MAX = 64 * 1024 };
-
-struct undo_key;
+enum {
+    UNDO_FREEZE_BYTES_MIN = 4096, /* smaller values are copied */
+    UNDO_BYTES_MAX = 64 << 20,    /* of all copies */
+};
 
 struct undo {
     struct exec *x;
-    struct undo_key *keys; /* in the order in which they were first written */
-    unsigned count;
-    unsigned cap;
+    uint64_t subject;      /* identifies the scripts in escalations.h */
+    struct hashtable keys; /* the saved values */
     size_t bytes;
-    bool may_skip_copy;   /* large values may be changed without a copy */
-    bool is_irreversible; /* a value was changed without a copy */
-    /* Pub/Sub messages and keyspace events, in order. They cannot be undone, so they are held until the script ends. */
+    bool has_refused; /* undo_save_keys has returned false */
+    /* Shards whose subscribers a message could not reach. If there are any, the result must be discarded. */
+    struct shard_set missed_subscribers;
+    /* Pub/Sub messages and keyspace events, in order. They cannot be undone, so they are held until the end. */
     struct buf messages;
-    struct undo_position *positions; /* per owner: the end of its effects when the script started */
+    struct undo_position *positions; /* per owner: the end of its effects at the start */
     struct buf stats_journal;        /* journal of command statistics (stats.h) */
     struct engine_stats before;
     size_t repl_savepoint;
+    size_t reply_bytes; /* this and the next: lengths at the start */
+    size_t monitor_bytes;
 };
 
-/* Starts an undo log before the first write and sets x->undo. Borrows `x` until undo_end. */
-void undo_begin(struct undo *undo, struct exec *x, bool may_skip_copy);
+/* Starts an undo log before the first write or reply, and sets x->undo. Borrows `x` until undo_end. */
+void undo_begin(struct undo *undo, struct exec *x, uint64_t subject);
 
-/* Saves the values of keys that are about to be written. Returns false if the script must be aborted instead. */
+/* Saves the values of keys that are about to be written. Returns false if the command must run in a global transaction
+ * instead: the copies exceed UNDO_BYTES_MAX, a snapshot has frozen the value, or it was rolled back recently. */
 bool undo_save_keys(struct undo *undo, const struct key_list *keys) ATTR_MUST_USE;
 
 /* Records that `bytes` were removed from the front of the shard's effects buffer. */
 void undo_shift_effects(struct undo *undo, size_t bytes);
 
-/* Undoes all writes. Returns false, and changes nothing, if a value was not saved. */
-bool undo_rollback(struct undo *undo) ATTR_MUST_USE;
+/* Undoes all writes, and discards the reply, effects, held messages and statistics. Call undo_end next. Returns for how
+ * many milliseconds such a rollback should be avoided; 0 if it was cheap. */
+int64_t undo_rollback(struct undo *undo);
 
-/* Frees the copies; x->undo is NULL again. */
+/* Frees the saved values; x->undo is NULL again. */
 void undo_end(struct undo *undo);

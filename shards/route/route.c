@@ -22,6 +22,7 @@
 #include "shards/pubsub/tracking.h"
 #include "shards/request/busy.h"
 #include "shards/request/client_pause.h"
+#include "shards/request/escalations.h"
 #include "shards/request/fanout.h"
 #include "shards/request/himport.h"
 #include "shards/request/key_list.h"
@@ -39,6 +40,8 @@
 #include "shards/txn/multi.h"
 #include "shards/txn/txn_cross_shard.h"
 #include "shards/txn/txn_global.h"
+#include "shards/txn/txn_publishing.h"
+#include "shards/txn/txn_retry.h"
 
 /* CLIENT REPLY OFF and SKIP: is the reply of the command that takes a slot now dropped? */
 static bool route_is_muted(struct conn *conn) {
@@ -166,6 +169,12 @@ uint64_t route_open_ordered_slot(struct shard *shard, struct conn *conn) {
 /* Routes keys with several owners, as a fan-out or a transaction. */
 static void route_cross_shard(struct shard *shard, struct conn *conn, struct request *r,
                               const struct command_keys *keys) {
+    struct bytes first_key = r->argv[keys->index[0]];
+    if (txn_retry_may_try_first_key(shard, r->command, first_key)) {
+        r->flags |= REQUEST_FIRST_KEY;
+        route_to(shard, conn, shard_of_key(shard->server, first_key), r);
+        return;
+    }
     uint64_t slot = route_open_ordered_slot(shard, conn);
     if (r->command->merge != MERGE_NONE) {
         fanout_split(shard, conn, slot, r, keys);
@@ -178,18 +187,31 @@ static void route_cross_shard(struct shard *shard, struct conn *conn, struct req
     key_list_deinit(&key_list);
 }
 
-/* Routes a script on a multi-shard server. */
+/* Routes a script on a multi-shard server, to the shards that its recent calls have needed. */
 static void route_script(struct shard *shard, struct conn *conn, struct request *r) {
-    bool may_be_long;
-    enum scripting_scope scope = scripting_scope(shard, r->command, r->argc, r->argv, &may_be_long);
-    if (may_be_long)
+    struct scripting_plan plan = scripting_plan(shard, r->command, r->argc, r->argv);
+    if (plan.may_be_long)
         r->flags |= REQUEST_MAY_BE_LONG;
-    if (scope == SCRIPTING_GLOBAL)
-        txn_global_begin(shard, conn, route_open_ordered_slot(shard, conn), r);
-    else
+    if (plan.retry_subject == 0) {
         route_keys(shard, conn, r);
-    if (scope == SCRIPTING_MAY_RETRY)
-        conn->barrier = conn->order.next; /* required by txn_global_retry */
+        return;
+    }
+    if (escalations_has(shard, plan.retry_subject, plan.first_key)) {
+        txn_global_begin(shard, conn, route_open_ordered_slot(shard, conn), r);
+        return;
+    }
+    struct key_list keys;
+    struct txn_publishing how = {.request = r, .keys = &keys};
+    escalations_get_subscribers(shard, plan.retry_subject, plan.first_key, &how.subscribers);
+    if (shard_set_is_empty(&how.subscribers)) {
+        route_keys(shard, conn, r);
+    } else {
+        key_list_init(&keys);
+        key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
+        txn_publishing_begin(shard, conn, route_open_ordered_slot(shard, conn), &how);
+        key_list_deinit(&keys);
+    }
+    conn->barrier = conn->order.next; /* required by txn_retry.h */
 }
 
 void route_keys(struct shard *shard, struct conn *conn, struct request *r) {
@@ -391,7 +413,7 @@ static bool route_may_overtake_events(struct shard *shard, struct conn *conn,
     return UNLIKELY(conn->order.head < conn->events_until) &&
            (multi_flags(conn, command) & CMD_MAY_REPLICATE) &&
            (command->group != GROUP_SCRIPTING ||
-            scripting_scope(shard, command, parsed->argc, parsed->argv, NULL) != SCRIPTING_DECLARED);
+            scripting_plan(shard, command, parsed->argc, parsed->argv).retry_subject != 0);
 }
 
 static bool route_may_grow(const struct command *command) {

@@ -44,7 +44,7 @@ void route_busy_run(struct shard *shard, struct conn *conn, struct request *r) {
     const struct request *outer = shard->current;
     shard->current = r;
     exec_run(&x);
-    must(!x.is_deferred && !x.needs_global_txn);
+    must(!x.is_deferred && !x.needs_retry);
     shard->current = outer; /* I2 of busy_loop.c */
     route_reply(shard, conn, buf_bytes(&text), 0);
     buf_deinit(&text);

@@ -1,13 +1,13 @@
 /* route_multi.c: routes WATCH and EXEC, and decides where a MULTI transaction runs.
  *
- * From the scopes of the queued commands it picks the cheapest mode that can access everything: one shard, lent
- * keys, or a global transaction. */
+ * From the scopes of the queued commands it picks the cheapest mode that can access everything. */
 #include "shards/route/route.h"
 
 #include "core/base/num.h"
 #include "core/base/shard_set.h"
 #include "core/cmd/generic/sort_plan.h"
 #include "shards/pubsub/pubsub.h"
+#include "shards/request/escalations.h"
 #include "shards/request/exec_batch.h"
 #include "shards/request/himport.h"
 #include "shards/request/key_list.h"
@@ -16,95 +16,136 @@
 #include "shards/txn/multi.h"
 #include "shards/txn/txn_cross_shard.h"
 #include "shards/txn/txn_global.h"
+#include "shards/txn/txn_one_phase.h"
+#include "shards/txn/txn_publishing.h"
 
 /* In order of increasing cost. */
-enum exec_batch_mode {
+enum exec_mode {
     EXEC_MODE_SINGLE_SHARD, /* on the owner of all keys */
-    /* On the coordinator with lent keys: there are several owners, connection commands or local subscribers. */
-    EXEC_MODE_LENT,
-    EXEC_MODE_GLOBAL, /* contains a whole-keyspace or server command */
+    EXEC_MODE_ONE_PHASE,    /* each command on its own shard */
+    EXEC_MODE_LENT,         /* on the coordinator */
+    EXEC_MODE_PUBLISHING,   /* like SINGLE_SHARD or LENT, with subscribers on other shards */
+    EXEC_MODE_GLOBAL,
 };
 
-/* The executing shard delivers PUBLISH, so subscribers on other shards need a global transaction. */
-static enum exec_batch_mode exec_publish_mode(const struct shard *shard, const struct exec_batch_item *item) {
-    struct shard_set subscribed;
-    unsigned count = pubsub_find_shards(shard, item->command, item->argv[1], &subscribed);
-    if (count == 0)
-        return EXEC_MODE_SINGLE_SHARD;
-    return count == 1 && shard_set_has(&subscribed, shard->index) ? EXEC_MODE_LENT : EXEC_MODE_GLOBAL;
-}
+/* What the queued commands need. */
+struct exec_needs {
+    struct shard_set owners;
+    struct shard_set subscribers;
+    bool all_shards;
+    bool own_thread;     /* a script is not known to be fast */
+    bool conn;           /* they read or change connection state, so later commands must wait for EXEC */
+    bool subscriptions;  /* they change the connection's */
+    bool several_owners; /* within one command */
+};
 
-static enum exec_batch_mode exec_item_mode(struct shard *shard, const struct exec_batch_item *item) {
-    if (scripting_scope(shard, item->command, item->argc, item->argv, NULL) != SCRIPTING_DECLARED)
-        return EXEC_MODE_GLOBAL; /* a script cannot be retried in the middle of EXEC */
-    if (himport_is_set(item->command))
-        return EXEC_MODE_LENT;
+static void exec_add_scope(struct exec_needs *needs, const struct shard *shard,
+                           const struct exec_batch_item *item) {
+    struct shard_set subscribers;
     switch ((enum command_scope)item->command->scope) {
     case SCOPE_KEY:
     case SCOPE_SPLIT:
     case SCOPE_LEND:
-        return sort_plan_has_patterns(item->command, item->argc, item->argv) ? EXEC_MODE_GLOBAL
-                                                                             : EXEC_MODE_SINGLE_SHARD;
-    case SCOPE_CONN: return command_queries_all_shards(item->command) ? EXEC_MODE_GLOBAL : EXEC_MODE_LENT;
-    case SCOPE_SUBSCRIBERS: return exec_publish_mode(shard, item);
+        needs->all_shards |= sort_plan_has_patterns(item->command, item->argc, item->argv);
+        needs->conn |= himport_is_set(item->command);
+        break;
+    case SCOPE_CONN:
+        needs->all_shards |= command_queries_all_shards(item->command);
+        needs->conn = true;
+        needs->subscriptions |= item->command->group == GROUP_PUBSUB;
+        break;
+    case SCOPE_SUBSCRIBERS:
+        (void)pubsub_find_shards(shard, item->command, item->argv[1], &subscribers);
+        shard_set_add_all(&needs->subscribers, &subscribers);
+        break;
     case SCOPE_ALL:
     case SCOPE_NODE:
-    case SCOPE_MULTI: break;
+    case SCOPE_MULTI: needs->all_shards = true; break;
     }
-    return EXEC_MODE_GLOBAL;
 }
 
-/* Fills batch->keys and chooses the mode. *owner_out applies to EXEC_MODE_SINGLE_SHARD. */
-static enum exec_batch_mode exec_plan(struct exec_batch *batch, struct shard *shard, unsigned *owner_out) {
-    const struct server *server = shard->server;
-    enum exec_batch_mode mode = EXEC_MODE_SINGLE_SHARD;
-    int64_t db = batch->db;
+/* Also fills batch->keys and batch->retry_subject. */
+static struct exec_needs exec_find_needs(struct shard *shard, struct exec_batch *batch) {
+    struct exec_needs needs = {0};
+    int64_t db = batch->db, selected;
     for (unsigned i = 0; i < batch->count; i++) {
         const struct exec_batch_item *item = &batch->items[i];
-        enum exec_batch_mode own = exec_item_mode(shard, item);
-        mode = own > mode ? own : mode;
-        int64_t selected;
+        exec_add_scope(&needs, shard, item);
+        struct scripting_plan plan = scripting_plan(shard, item->command, item->argc, item->argv);
+        needs.own_thread |= plan.may_be_long;
+        if (plan.retry_subject > batch->retry_subject)
+            batch->retry_subject = plan.retry_subject;
         if (item->command->id == COMMAND_SELECT && num_parse_int(item->argv[1], &selected) && selected >= 0 &&
             selected < shard->engine.db_count)
             db = selected;
-        key_list_add_command(&batch->keys, server, item->command, item->argc, item->argv, (int)db);
+        unsigned first = batch->keys.count;
+        key_list_add_command(&batch->keys, shard->server, item->command, item->argc, item->argv, (int)db);
+        for (unsigned k = first + 1; k < batch->keys.count; k++)
+            needs.several_owners |= batch->keys.items[k].owner != batch->keys.items[first].owner;
     }
     for (unsigned i = 0; i < batch->watched.count; i++)
-        key_list_add(&batch->keys, server, batch->watched.items[i].name, batch->watched.items[i].db);
-    bool has_one_owner = key_list_has_one_owner(&batch->keys, owner_out);
-    if (batch->keys.count == 0)
-        *owner_out = shard->index;
-    if (server->shard_count == 1 || (has_one_owner && mode == EXEC_MODE_SINGLE_SHARD))
-        return EXEC_MODE_SINGLE_SHARD;
-    if (mode != EXEC_MODE_GLOBAL && has_one_owner && *owner_out == shard->index)
-        return EXEC_MODE_SINGLE_SHARD; /* the connection and the keys are local */
-    /* In cluster mode keys stay on their owner, where slots are checked and counted. */
-    return mode == EXEC_MODE_GLOBAL || shard->slots ? EXEC_MODE_GLOBAL : EXEC_MODE_LENT;
+        key_list_add(&batch->keys, shard->server, batch->watched.items[i].name, batch->watched.items[i].db);
+    for (unsigned k = 0; k < batch->keys.count; k++)
+        shard_set_add(&needs.owners, batch->keys.items[k].owner);
+    if (batch->retry_subject != 0) {
+        batch->retry_subject ^= 2; /* an escalation of the transaction does not apply to the script alone */
+        needs.all_shards |= escalations_has(shard, batch->retry_subject, exec_batch_first_key(batch));
+        escalations_get_subscribers(shard, batch->retry_subject, exec_batch_first_key(batch),
+                                    &needs.subscribers);
+    }
+    return needs;
 }
 
-/* True if the batch reads or changes connection state. Later commands must then wait for EXEC. */
-static bool multi_uses_conn(const struct exec_batch *batch) {
-    for (unsigned i = 0; i < batch->count; i++)
-        if (batch->items[i].command->scope == SCOPE_CONN || himport_is_set(batch->items[i].command))
-            return true;
-    return false;
+/* `owner` is that of the first key, or the coordinator. */
+static enum exec_mode exec_plan(const struct shard *shard, const struct exec_batch *batch,
+                                const struct exec_needs *needs, unsigned owner) {
+    bool fits_owner = shard_set_count(&needs->owners) <= 1 && (!needs->conn || owner == shard->index);
+    bool has_other_subscribers =
+        shard_set_count(&needs->subscribers) > shard_set_has(&needs->subscribers, owner);
+    bool may_retry = batch->retry_subject != 0;
+    if (shard->server->shard_count == 1)
+        return EXEC_MODE_SINGLE_SHARD;
+    /* A rollback restores neither the connection's state nor the watches on other shards. */
+    if (needs->all_shards || (may_retry && (needs->conn || (batch->watcher && !fits_owner))))
+        return EXEC_MODE_GLOBAL;
+    if (fits_owner && !has_other_subscribers)
+        return EXEC_MODE_SINGLE_SHARD;
+    if (fits_owner && (shard->slots || needs->subscriptions))
+        return EXEC_MODE_PUBLISHING;
+    /* In cluster mode keys stay on their owner, where slots are checked and counted. With lent keys, messages are
+     * delivered after the transaction, when its own subscriptions would have changed. */
+    if (shard->slots || (needs->subscriptions && batch->publishes))
+        return EXEC_MODE_GLOBAL;
+    if (!batch->watcher && !needs->conn && !needs->several_owners && !may_retry)
+        return EXEC_MODE_ONE_PHASE;
+    return shard_set_is_empty(&needs->subscribers) ? EXEC_MODE_LENT : EXEC_MODE_PUBLISHING;
 }
 
 static void multi_send(struct shard *shard, struct conn *conn, struct request *r, struct exec_batch *batch) {
-    unsigned owner;
-    enum exec_batch_mode mode = exec_plan(batch, shard, &owner);
+    struct exec_needs needs = exec_find_needs(shard, batch);
+    unsigned owner = batch->keys.count != 0 ? batch->keys.items[0].owner : shard->index;
+    enum exec_mode mode = exec_plan(shard, batch, &needs, owner);
+    bool is_barrier = needs.conn || (batch->retry_subject != 0 && mode != EXEC_MODE_GLOBAL);
     struct bytes argv[2] = {r->argv[0], bytes_of(&batch, sizeof batch)};
-    bool uses_conn = multi_uses_conn(batch); /* routing may free the batch */
     r->argv = argv;
     r->argc = 2;
     if (batch->flags & (CMD_WRITE | CMD_MAY_WRITE | CMD_MAY_REPLICATE))
         r->flags |= REQUEST_MAY_WRITE;
-    switch (mode) {
+    if (needs.own_thread)
+        r->flags |= REQUEST_MAY_BE_LONG;
+    uint64_t slot = mode == EXEC_MODE_SINGLE_SHARD ? 0 : route_open_ordered_slot(shard, conn);
+    struct txn_publishing how = {r, &batch->keys, needs.subscribers, needs.conn};
+    switch (mode) { /* routing may free the batch */
     case EXEC_MODE_SINGLE_SHARD: route_to(shard, conn, owner, r); break;
-    case EXEC_MODE_LENT: txn_begin(shard, conn, route_open_ordered_slot(shard, conn), r, &batch->keys); break;
-    case EXEC_MODE_GLOBAL: txn_global_begin(shard, conn, route_open_ordered_slot(shard, conn), r); break;
+    case EXEC_MODE_ONE_PHASE:
+        shard_set_add_all(&needs.owners, &needs.subscribers);
+        txn_one_phase_begin(shard, conn, slot, r, &needs.owners);
+        break;
+    case EXEC_MODE_LENT: txn_begin(shard, conn, slot, r, &batch->keys); break;
+    case EXEC_MODE_PUBLISHING: txn_publishing_begin(shard, conn, slot, &how); break;
+    case EXEC_MODE_GLOBAL: txn_global_begin(shard, conn, slot, r); break;
     }
-    if (uses_conn)
+    if (is_barrier)
         conn->barrier = conn->order.next;
 }
 

@@ -25,8 +25,8 @@ struct batch_item {
     uint32_t user;
     uint16_t command;
     uint16_t slot_check;
+    uint16_t flags;
     uint8_t proto;
-    uint8_t flags;
     bool is_refused; /* already rejected; must not run */
 };
 

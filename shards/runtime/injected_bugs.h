@@ -18,17 +18,19 @@ enum injected {
     INJECTED_STALE_NUMBER,      /* 5: a single message does not read the stamp clock */
     INJECTED_NO_PART_WAIT, /* 6: a part is acknowledged when it is durable here, whatever the others have */
     INJECTED_NO_READ_WAIT, /* 7: a read does not wait for what it has seen */
-    INJECTED_UNORDERED_MARKER, /* 8: an epoch marker is not a multicast */
-    INJECTED_TRUST_CACHE,      /* 9: recovery does not write again what a failed fsync may have left out */
-    INJECTED_LAST_FIRST,       /* 10: blocked clients are served in LIFO order */
-    INJECTED_LATE_ENQUEUE,     /* 11: a client joins the wait queues after its lent keys are unlocked */
-    INJECTED_READY_IS_OPEN,    /* 12: a receiver does not number a ready stamp */
-    INJECTED_RENUMBER,         /* 13: a stamp's number is overwritten by a slower thread */
-    INJECTED_EARLY_REUSE,      /* 14: a stamp is freed while parts point to it */
-    INJECTED_NO_SECOND_TAKE,   /* 15: the inbox is not read again after the horizon is fixed */
-    INJECTED_NO_SECOND_READ,   /* 16: open stamps are not read again */
-    INJECTED_PAST_HORIZON,     /* 17: messages above the horizon run */
-    INJECTED_NO_CLOCK_RECHECK, /* 18: a stamp that closes while the baton is released wakes nobody */
+    INJECTED_UNORDERED_MARKER,   /* 8: an epoch marker is not a multicast */
+    INJECTED_TRUST_CACHE,        /* 9: recovery does not write again what a failed fsync may have left out */
+    INJECTED_LAST_FIRST,         /* 10: blocked clients are served in LIFO order */
+    INJECTED_LATE_ENQUEUE,       /* 11: a client joins the wait queues after its lent keys are unlocked */
+    INJECTED_READY_IS_OPEN,      /* 12: a receiver does not number a ready stamp */
+    INJECTED_RENUMBER,           /* 13: a stamp's number is overwritten by a slower thread */
+    INJECTED_EARLY_REUSE,        /* 14: a stamp is freed while parts point to it */
+    INJECTED_NO_SECOND_TAKE,     /* 15: the inbox is not read again after the horizon is fixed */
+    INJECTED_NO_SECOND_READ,     /* 16: open stamps are not read again */
+    INJECTED_PAST_HORIZON,       /* 17: messages above the horizon run */
+    INJECTED_NO_CLOCK_RECHECK,   /* 18: a stamp that closes while the baton is released wakes nobody */
+    INJECTED_NO_SUBSCRIBER_LOCK, /* 19: later messages overtake those of a transaction */
+    INJECTED_NO_SHARED_CLOCK,    /* 20: each part of a one-phase EXEC uses its own shard's time */
 };
 
 #ifdef BASALT_INJECT_AT_RUN_TIME

@@ -22,6 +22,9 @@ struct shard;
 struct key_lock;
 struct lock_waiter;
 
+/* The hash of a pseudo-key that orders the messages to this shard's subscribers. */
+#define KEY_LOCKS_SUBSCRIBERS UINT64_C(0x7375627363726962)
+
 /* A waiter's entry in the queue of one key. */
 struct lock_entry {
     struct link link;

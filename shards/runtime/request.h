@@ -7,6 +7,7 @@
 struct conn;
 struct fanout;
 struct aof_slot;
+struct publish_txn;
 struct txn;
 
 /* The address of a reply. Only the coordinator may dereference the pointers, except to read constant fields
@@ -31,7 +32,9 @@ enum request_flag {
     REQUEST_TRACK = 1 << 4,        /* track the keys it reads; see tracking.h */
     REQUEST_MAY_BE_LONG = 1 << 5,  /* a script not known to be fast: wake, do not visit */
     REQUEST_FROM_PRIMARY = 1 << 6, /* from the replication stream: never refused */
-    REQUEST_BARRIER = 1 << 7,      /* the barrier of a global transaction; see txn_global.h */
+    REQUEST_CALLBACK = 1 << 7,     /* not a command; see callback.h */
+    REQUEST_FIRST_KEY = 1 << 8,    /* a blocking pop that tries its first key only; see txn_retry.h */
+    REQUEST_SHARES_CLOCK = 1 << 9, /* a part of EXEC that reports its time; see txn_one_phase.h */
 };
 
 /* The top bits of request.slot_check; the others are the hash slot. */
@@ -49,11 +52,12 @@ struct request {
     int db;
     uint64_t hash; /* of the first key; 0 when there is none */
     uint8_t proto;
-    uint8_t flags;       /* enum request_flag */
+    uint16_t flags;      /* enum request_flag */
     uint16_t slot_check; /* in cluster mode: its slot and enum request_slot_mode; 0: never redirected */
     uint32_t user;       /* conn->acl_user_id, for nested commands (acl_enforce.h) */
     struct reply_to to;
-    struct aof_slot *aof_slot; /* AOF slot reserved for its effects; NULL: none */
+    struct aof_slot *aof_slot;   /* AOF slot reserved for its effects; NULL: none */
+    struct publish_txn *publish; /* the subscribers that its nested commands can reach; may be NULL */
 };
 
 static inline unsigned request_slot(const struct request *r) {

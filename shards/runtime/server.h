@@ -47,6 +47,7 @@ struct server {
     struct stats_shared *metrics;
     struct script_store *scripts;
     struct function_store *functions;
+    struct escalations *escalations;
     struct subscriber_index *subscribers;
     struct tracking_shared *tracking;
     struct eviction_shared *eviction;

@@ -81,13 +81,15 @@ struct shard {
     struct key_locks locks;
     /* The key locks of the running command, if it had to wait for them; else NULL. */
     const struct lock_waiter *holder;
-    struct undo *undo;               /* undo log of the running script, or NULL */
-    const struct request *current;   /* the request that is running, for handlers that answer later */
-    bool is_retry;                   /* `current` was blocked and is running again */
-    int change_observers;            /* see shard_observe_changes */
-    struct resp_client reply_client; /* the connection of `current` */
-    struct buf scratch;              /* replies that go through a slot */
-    struct bytes *argv;              /* decoded arguments of a batch item */
+    struct undo *undo;                  /* undo log of the running script or EXEC, or NULL */
+    struct shard_set retry_subscribers; /* between a rollback and txn_retry: what the retry needs */
+    struct link retries;                /* requests to start again (txn_retry.h) */
+    const struct request *current;      /* the request that is running, for handlers that answer later */
+    bool is_retry;                      /* `current` was blocked and is running again */
+    int change_observers;               /* see shard_observe_changes */
+    struct resp_client reply_client;    /* the connection of `current` */
+    struct buf scratch;                 /* replies that go through a slot */
+    struct bytes *argv;                 /* decoded arguments of a batch item */
     int argv_cap;
     struct shard_stats stats;
     uint64_t txn_count; /* transactions coordinated so far; source of their IDs */

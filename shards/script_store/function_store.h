@@ -22,7 +22,7 @@ struct function_library {
     struct bytes text;              /* full source */
     size_t skip;                    /* length of the shebang line */
     struct script_library compiled; /* its function metadata; the VM references are not valid */
-    atomic_bool *needs_global_txn;  /* per function: it has needed a global transaction */
+    atomic_bool *is_reported;       /* per function: the log says that it needs a global transaction */
     atomic_uint refs;               /* the store's, and one for each shard that keeps it */
     atomic_bool is_dropped;         /* removed from the store */
     struct link link;               /* in store->libraries, in load order */

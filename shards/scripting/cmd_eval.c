@@ -22,8 +22,8 @@ static void eval_run(struct exec *x, const struct script_entry *entry, struct sc
     call->vm = ((struct shard *)x->host)->scripting->vm;
     call->function = entry->function;
     call->text = entry->text;
-    if (!scripting_run(x->host, &run, call))
-        atomic_store_explicit(&entry->text->needs_global_txn, true, memory_order_relaxed);
+    call->is_reported = &entry->text->is_reported;
+    scripting_run(x->host, &run, call);
 }
 
 static void eval_text(struct exec *x, bool is_read_only) {

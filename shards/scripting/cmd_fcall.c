@@ -19,8 +19,8 @@ static void fcall_run(struct exec *x, bool is_read_only) {
     };
     call.vm = found.vm;
     call.function = found.function->function;
-    if (!scripting_run(x->host, &run, &call))
-        atomic_store_explicit(found.needs_global_txn, true, memory_order_relaxed);
+    call.is_reported = found.is_reported;
+    scripting_run(x->host, &run, &call);
 }
 
 void cmd_fcall(struct exec *x) {

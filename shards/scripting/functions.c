@@ -112,7 +112,7 @@ bool functions_find(struct shard *shard, struct bytes name, struct functions_fou
     *found_out = (struct functions_found){
         .vm = shard->functions->vm,
         .function = &cached->compiled.functions[function],
-        .needs_global_txn = &cached->library->needs_global_txn[function],
+        .is_reported = &cached->library->is_reported[function],
     };
     return true;
 }
@@ -121,12 +121,6 @@ uint32_t functions_flags(struct shard *shard, struct bytes name) {
     int function;
     const struct cached_library *cached = functions_lookup(shard, name, &function);
     return cached ? cached->library->compiled.functions[function].flags : 0;
-}
-
-bool functions_need_global_txn(struct shard *shard, struct bytes name) {
-    int function;
-    const struct cached_library *cached = functions_lookup(shard, name, &function);
-    return cached && atomic_load_explicit(&cached->library->needs_global_txn[function], memory_order_relaxed);
 }
 
 void functions_tick(struct shard *shard) {

@@ -25,7 +25,7 @@ struct functions {
 struct functions_found {
     struct script_vm *vm;
     const struct script_function *function; /* in `vm` */
-    atomic_bool *needs_global_txn;          /* shared by all shards; the caller sets it */
+    atomic_bool *is_reported;               /* shared by all shards; see scripting_call */
 };
 
 void functions_init(struct functions *f);
@@ -38,9 +38,6 @@ bool functions_find(struct shard *shard, struct bytes name, struct functions_fou
 
 /* Returns the function's flags (enum script_flag), or 0 if it does not exist. */
 uint32_t functions_flags(struct shard *shard, struct bytes name);
-
-/* True if the function is known to need a global transaction. */
-bool functions_need_global_txn(struct shard *shard, struct bytes name);
 
 /* Frees garbage and dropped libraries, and the VM with the last one. Must not be called while a function runs. */
 void functions_tick(struct shard *shard);

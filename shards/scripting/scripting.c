@@ -9,8 +9,7 @@
 #include "shards/acl/acl_enforce.h"
 #include "shards/durability/write_check.h"
 #include "shards/memory/eviction.h"
-#include "shards/pubsub/notify.h"
-#include "shards/request/undo_log.h"
+#include "shards/request/escalations.h"
 #include "shards/runtime/server.h"
 #include "shards/script_store/script_store.h"
 #include "shards/scripting/functions.h"
@@ -19,6 +18,7 @@
 #include "shards/stats/monitor.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/nested_call.h"
+#include "shards/txn/txn_retry.h"
 
 enum { SCRIPTING_MEMORY_MAX = 1024 * 1024 * 1024 };
 
@@ -115,8 +115,11 @@ static void scripting_log(void *ctx, int level, struct bytes text) {
     logger_log(&shard->server->logger, levels[level], "%.*s", (int)text.len, text.ptr);
 }
 
+/* A script that has missed subscribers continues only to show which others it needs, and not for long. */
 static bool scripting_must_stop(void *ctx, struct script_run *run) {
-    return script_busy_must_stop(ctx, run);
+    const struct undo *undo = run->x->undo;
+    return (undo != NULL && !shard_set_is_empty(&undo->missed_subscribers)) ||
+           script_busy_must_stop(ctx, run);
 }
 
 static void scripting_refused(void *ctx, const struct command *command, struct bytes error) {
@@ -222,16 +225,6 @@ static bool scripting_admit(struct shard *shard, struct script_run *run) {
     return may_write;
 }
 
-/* True if all keys share a hash tag. Keys that the script builds are then assumed to have it too. */
-static bool scripting_has_tag(const struct scripting_call *call) {
-    for (int i = 0; i < call->key_count; i++) {
-        const char *open = call->keys[i].len ? memchr(call->keys[i].ptr, '{', call->keys[i].len) : NULL;
-        if (!open || keyhash_slot(call->keys[i]) != keyhash_slot(call->keys[0]))
-            return false;
-    }
-    return call->key_count != 0;
-}
-
 bool scripting_read_keys(struct exec *x, struct scripting_call *call_out, struct bytes not_a_number) {
     enum { KEYS_AT = 3 };
     int64_t count;
@@ -254,37 +247,54 @@ bool scripting_read_keys(struct exec *x, struct scripting_call *call_out, struct
     return true;
 }
 
-bool scripting_run(struct shard *shard, struct script_run *run, const struct scripting_call *call) {
+/* `name` is the SHA-1 of a script or the name of a function. */
+static uint64_t scripting_subject(const struct shard *shard, struct bytes name) {
+    return keyhash_hash(name, shard->engine.hash_seed) | 1;
+}
+
+/* Logs once per script why it stops all shards. */
+static void scripting_report(struct shard *shard, const struct script_run *run,
+                             const struct scripting_call *call) {
+    if (atomic_load_explicit(call->is_reported, memory_order_relaxed) || !escalations_may_log(shard))
+        return;
+    atomic_store_explicit(call->is_reported, true, memory_order_relaxed);
+    bool has_slots = shard->slots != NULL || shard->engine.config->shard_ports;
+    logger_log(
+        &shard->server->logger, LOGLEVEL_NOTICE,
+        "%s %.*s stops all shards while it runs, because it needs more than the shards of its declared keys. "
+        "Declare all its keys%s",
+        run->is_function ? "Function" : "Script", (int)run->name.len, run->name.ptr,
+        has_slots ? " or give them one hash tag."
+                  : ", give them one hash tag, or set key-placement-prefixes (for BullMQ: bull:*:).");
+}
+
+void scripting_run(struct shard *shard, struct script_run *run, const struct scripting_call *call) {
     if ((shard->slots && !scripting_admit_in_cluster(shard, run)) || !scripting_admit(shard, run))
-        return true;
+        return;
     struct exec *x = run->x;
     struct undo undo;
     bool has_undo = shard->server->shard_count > 1 && !(call->text && call->text->is_declared) &&
                     !x->engines && !x->is_nested;
-    size_t shown_before = shard->monitor->lines.len;
     if (has_undo)
-        undo_begin(&undo, x, scripting_has_tag(call));
+        undo_begin(&undo, x, scripting_subject(shard, run->name));
     script_vm_run(call->vm, run, call->function, call->key_count, call->keys, call->arg_count, call->args);
     bool was_quick = !script_busy_is_noticed(&shard->scripting->busy);
     if (UNLIKELY(!was_quick))
         script_busy_end(shard);
     if (call->text)
         script_text_note_run(call->text, was_quick);
-    if (run->stop == SCRIPT_NEEDS_RETRY) {
-        x->needs_global_txn = has_undo && undo_rollback(&undo);
-        if (x->needs_global_txn)
-            shard->monitor->lines.len = shown_before; /* MONITOR shows the retry instead */
-        else
-            resp_error(x->out,
-                       BYTES_LIT("ERR Script attempted to access a key that it did not declare, after it had "
-                                 "changed large values"));
-    }
+    bool needs_global = run->stop == SCRIPT_NEEDS_RETRY;
+    if (needs_global && x->undo != NULL && !x->undo->has_refused)
+        scripting_report(shard, run, call);
     if (has_undo) {
-        notify_release_held(&undo);
-        undo_end(&undo);
+        txn_retry_end_attempt(&undo, call->key_count ? call->keys[0] : BYTES_NONE, needs_global);
+    } else if (x->undo != NULL) { /* that of EXEC */
+        x->needs_retry = needs_global;
+    } else {
+        if (needs_global) /* script_keys.h was wrong */
+            resp_error(x->out, BYTES_LIT("ERR Script attempted to access a key that it did not declare"));
+        monitor_flush(shard);
     }
-    monitor_flush(shard);
-    return run->stop != SCRIPT_NEEDS_RETRY;
 }
 
 /* ---- routing ---- */
@@ -305,26 +315,23 @@ static const struct script_text *scripting_find(struct shard *shard, const struc
     return entry ? entry->text : NULL;
 }
 
-enum scripting_scope scripting_scope(struct shard *shard, const struct command *command, int argc,
-                                     const struct bytes *argv, bool *may_be_long_out) {
-    if (may_be_long_out)
-        *may_be_long_out = false;
-    if (command->group != GROUP_SCRIPTING || command->scope != SCOPE_LEND ||
-        shard->server->shard_count == 1 || argc < 3)
-        return SCRIPTING_DECLARED;
-    if (command->id == COMMAND_FCALL || command->id == COMMAND_FCALL_RO)
-        return functions_need_global_txn(shard, argv[1]) ? SCRIPTING_GLOBAL : SCRIPTING_MAY_RETRY;
+struct scripting_plan scripting_plan(struct shard *shard, const struct command *command, int argc,
+                                     const struct bytes *argv) {
+    struct scripting_plan plan = {0};
     int64_t keys;
-    if (!num_parse_int(argv[2], &keys) || keys < 0 || keys > argc - 3)
-        return SCRIPTING_DECLARED; /* invalid numkeys: fails without running */
-    const struct script_text *text = scripting_find(shard, command, argv);
-    if (!text) /* fails, unless it is loaded before it runs */
-        return SCRIPTING_MAY_RETRY;
-    if (may_be_long_out)
-        *may_be_long_out = !script_text_is_quick(text);
-    if (atomic_load_explicit(&text->needs_global_txn, memory_order_relaxed))
-        return SCRIPTING_GLOBAL;
-    return text->is_declared ? SCRIPTING_DECLARED : SCRIPTING_MAY_RETRY;
+    if (command->group != GROUP_SCRIPTING || command->scope != SCOPE_LEND ||
+        shard->server->shard_count == 1 || argc < 3 || !num_parse_int(argv[2], &keys) || keys < 0 ||
+        keys > argc - 3)
+        return plan; /* with an invalid numkeys it fails without running */
+    plan.first_key = keys != 0 ? argv[3] : BYTES_NONE;
+    bool is_function = command->id == COMMAND_FCALL || command->id == COMMAND_FCALL_RO;
+    const struct script_text *text = is_function ? NULL : scripting_find(shard, command, argv);
+    plan.may_be_long = text != NULL && !script_text_is_quick(text);
+    if (text == NULL) /* an unknown script fails, unless it is loaded before it runs */
+        plan.retry_subject = scripting_subject(shard, argv[1]);
+    else if (!text->is_declared)
+        plan.retry_subject = scripting_subject(shard, bytes_of(text->sha, SHA1_HEX_BYTES));
+    return plan;
 }
 
 bool scripting_is_declared(struct shard *shard, const struct command *command, const struct bytes *argv) {

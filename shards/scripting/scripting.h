@@ -1,8 +1,8 @@
 /* scripting.h: runs scripts on a shard: its Lua VM, its script cache and redis.call.
  *
  * The VM is created on first use. The EVAL commands are ordinary handlers (cmd_eval.c), routed to the owner of the
- * declared keys or run on lent keys. A script that needs an inaccessible key is rolled back and retried as a global
- * transaction. The caller holds the shard's baton. */
+ * declared keys or run on lent keys. A script that needs an inaccessible key is rolled back and retried
+ * (txn_retry.h). The caller holds the shard's baton. */
 #pragma once
 
 #include "shards/scripting/script_busy.h"
@@ -39,6 +39,7 @@ struct scripting_call {
     int arg_count;
     const struct bytes *args;
     struct script_text *text; /* NULL: a function */
+    atomic_bool *is_reported; /* set when the log says that it needs a global transaction */
 };
 
 /* Parses `<command> <name> <numkeys> key ... arg ...`. Returns false after writing an error if numkeys is invalid;
@@ -46,22 +47,19 @@ struct scripting_call {
 bool scripting_read_keys(struct exec *x, struct scripting_call *call_out,
                          struct bytes not_a_number) ATTR_MUST_USE;
 
-/* Runs a script or function after the same checks as Redis. Either writes exactly one reply or sets
- * x->needs_global_txn. Returns false if the script needed a global transaction, whether or not it could be rolled
- * back. */
-bool scripting_run(struct shard *shard, struct script_run *run, const struct scripting_call *call);
+/* Runs a script or function after the same checks as Redis. Either writes exactly one reply or sets x->needs_retry. */
+void scripting_run(struct shard *shard, struct script_run *run, const struct scripting_call *call);
 
-/* How a script call must be routed. */
-enum scripting_scope {
-    SCRIPTING_DECLARED, /* uses only declared keys, or is not a script */
-    /* may be retried globally: later commands must wait for it */
-    SCRIPTING_MAY_RETRY,
-    SCRIPTING_GLOBAL, /* known to need a global transaction */
+/* What routing needs to know about a command. All zero if it is not a script, or if there is only one shard. */
+struct scripting_plan {
+    uint64_t
+        retry_subject; /* for escalations.h if it may need a retry, which later commands must wait for; else 0 */
+    struct bytes first_key; /* empty if it declares none */
+    bool may_be_long;       /* it is not known to be fast */
 };
 
-/* Classifies a call. *may_be_long_out (may be NULL) is set if the script is not known to be fast. */
-enum scripting_scope scripting_scope(struct shard *shard, const struct command *command, int argc,
-                                     const struct bytes *argv, bool *may_be_long_out);
+struct scripting_plan scripting_plan(struct shard *shard, const struct command *command, int argc,
+                                     const struct bytes *argv);
 
 /* True if the command is known to use only the keys that its arguments name. */
 bool scripting_is_declared(struct shard *shard, const struct command *command, const struct bytes *argv);

@@ -41,6 +41,7 @@
 #include "shards/stats/monitor.h"
 #include "shards/txn/txn_cross_shard.h"
 #include "shards/txn/txn_global.h"
+#include "shards/txn/txn_retry.h"
 
 #include <stdio.h>
 
@@ -71,7 +72,7 @@ bool event_loop_open(struct shard *shard, char *why, size_t why_size) {
 
 static bool event_loop_is_busy(const struct shard *shard) {
     return !link_is_empty(&shard->resume) || sequencer_has_work(&shard->sequencer) || task_is_due(shard) ||
-           !link_is_empty(&shard->global_txns->ready) || !link_is_empty(&shard->global_txns->retries) ||
+           !link_is_empty(&shard->global_txns->ready) || !link_is_empty(&shard->retries) ||
            atomic_load_explicit(&shard->wants_owner, memory_order_relaxed);
 }
 
@@ -206,6 +207,7 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     scatter_gather_run_waiting(shard);
     event_loop_resume(shard);
     txn_retry_blocked(shard);
+    txn_retry_start_due(shard);
     txn_global_run_due(shard);
     io_dispatch(shard->io);
     if (UNLIKELY(shard->primary_conn != NULL))

@@ -36,6 +36,7 @@
 #include "shards/recovery/recovery.h"
 #include "shards/recovery/reload.h"
 #include "shards/replication/replication.h"
+#include "shards/request/escalations.h"
 #include "shards/request/port_request.h"
 #include "shards/runtime/background_io.h"
 #include "shards/runtime/cycles.h"
@@ -78,6 +79,7 @@ struct server_block {
     struct server server;
     struct stats_shared metrics;
     struct script_store scripts;
+    struct escalations escalations;
     struct function_store functions;
     struct subscriber_index subscribers;
     struct tracking_shared tracking;
@@ -105,6 +107,7 @@ static struct server *server_alloc(void) {
     struct server *server = &block->server;
     server->metrics = &block->metrics;
     server->scripts = &block->scripts;
+    server->escalations = &block->escalations;
     server->functions = &block->functions;
     server->subscribers = &block->subscribers;
     server->tracking = &block->tracking;

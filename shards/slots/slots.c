@@ -35,7 +35,8 @@ const char *slots_prepare_config(struct config *config) {
         return "shard-ports works only on a standalone server: set it to no";
     const char *prefixes = config->key_placement_prefixes ? config->key_placement_prefixes : "";
     if (prefixes[0] != '\0' && (config->cluster_enabled || config->shard_ports))
-        return "key-placement-prefixes cannot be used with cluster-enabled or shard-ports, whose clients place keys "
+        return "key-placement-prefixes cannot be used with cluster-enabled or shard-ports, whose clients "
+               "place keys "
                "by hash slot: remove it and use hash tags";
     if (config->cluster_enabled)
         config->databases = 1;

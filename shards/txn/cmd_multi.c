@@ -2,15 +2,18 @@
  *
  * MULTI, DISCARD and UNWATCH run on the connection's shard, and WATCH on the owners of its keys. EXEC runs its
  * commands atomically wherever all their keys are accessible (route_multi.c). */
+#include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
 #include "core/exec/key_view.h"
 #include "shards/acl/acl_enforce.h"
+#include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/exec_batch.h"
 #include "shards/runtime/server.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/multi.h"
 #include "shards/txn/nested_call.h"
+#include "shards/txn/txn_retry.h"
 #include "shards/txn/watch.h"
 
 /* MULTI */
@@ -81,47 +84,92 @@ static bool exec_is_allowed(struct exec *x, const struct nested_call *call) {
 static void exec_note_tracking(struct conn *conn, const struct command *command, struct request *request) {
     if (command->id != COMMAND_CLIENT_CACHING && command->id != COMMAND_CLIENT_TRACKING)
         return;
-    request->flags &= (uint8_t)~REQUEST_TRACK;
+    request->flags &= (uint16_t)~REQUEST_TRACK;
     request->flags |= tracking_flag_in_exec(conn);
 }
 
-/* EXEC. Frees the batch. */
-void cmd_exec(struct exec *x) {
+/* Delivers a message that another part of the transaction accounts for. */
+static void exec_deliver_copy(struct exec *x, const struct exec_batch_item *item) {
     struct shard *shard = x->host;
-    struct exec_batch *batch = exec_batch_of(x->argc, x->argv);
-    if (!exec_is_clean(x, batch)) {
-        resp_null_array(x->out);
-        exec_batch_free(batch);
-        return;
-    }
+    struct acl_request acl_request = {ACL_CONTEXT_EXEC, item->command, item->argc, item->argv};
+    uint64_t receivers = 0;
+    if (acl_enforce_is_allowed(shard, shard->current, &acl_request))
+        receivers = pubsub_deliver(shard, pubsub_kind(item->command), item->argv[1], item->argv[2]);
+    resp_int(x->out, (int64_t)receivers);
+}
+
+/* Returns false if a command needs a global transaction. */
+static bool exec_run_items(struct exec *x, struct exec_batch *batch) {
+    struct shard *shard = x->host;
     int db = x->db;
     bool is_last_denied = false;
+    enum nested_result end = NESTED_DONE;
     const struct request *outer = shard->current;
     struct request request = *outer;
     shard->current = &request;
     const struct blob_list *outer_blobs = shard->host.arg_blobs;
     shard->host.arg_blobs = &batch->blobs;
     resp_array(x->out, batch->count);
-    for (unsigned i = 0; i < batch->count; i++) {
-        const struct exec_batch_item *item = &batch->items[i];
+    for (unsigned i = 0; i < batch->count && end == NESTED_DONE; i++) {
+        struct exec_batch_item *item = &batch->items[i];
         struct nested_call call = {.command = item->command,
                                    .argc = item->argc,
                                    .argv = item->argv,
                                    .db = &db,
                                    .proto = x->conn ? x->conn->proto : x->out->proto};
-        is_last_denied = UNLIKELY(shard->current->user) && !exec_is_allowed(x, &call);
-        if (is_last_denied)
-            continue;
-        enum nested_result end = nested_run(x, &call, x->out->buf);
-        must(end == NESTED_DONE); /* guaranteed by exec_plan in route_multi.c */
-        if (x->conn)
+        size_t before = x->out->buf->len;
+        shard->repl_log->step = item->position < UINT16_MAX ? (uint16_t)item->position : UINT16_MAX;
+        is_last_denied = UNLIKELY(request.user) && !item->is_copy && !exec_is_allowed(x, &call);
+        if (item->is_copy)
+            exec_deliver_copy(x, item);
+        else if (!is_last_denied)
+            end = nested_run(x, &call, x->out->buf);
+        item->reply_bytes = x->out->buf->len - before;
+        if (x->conn && !is_last_denied)
             exec_note_tracking(x->conn, call.command, &request);
     }
+    shard->repl_log->step = 0;
     shard->host.arg_blobs = outer_blobs;
     shard->current = outer;
     if (UNLIKELY(x->out->errors != 0))
         exec_set_failures(x, is_last_denied); /* as in Redis, only the last command's error counts */
     if (x->conn && db != x->db) /* otherwise a SELECT pipelined after EXEC may have run already */
         x->conn->db = db;
-    exec_batch_free(batch);
+    return end == NESTED_DONE;
+}
+
+/* For a transaction with a script that may need other shards. All its watched keys are on this one. */
+static void exec_attempt(struct exec *x, struct exec_batch *batch) {
+    struct undo undo;
+    undo_begin(&undo, x, batch->retry_subject);
+    bool needs_global = !exec_run_items(x, batch);
+    txn_retry_end_attempt(&undo, exec_batch_first_key(batch), needs_global);
+    for (unsigned i = 0; x->needs_retry && i < batch->watched.count; i++) {
+        const struct key_ref *key = &batch->watched.items[i];
+        watch_add(x->host, batch->watcher, key->db, key->name, keyhash_hash(key->name, x->engine->hash_seed));
+    }
+}
+
+/* The agreed time of a one-phase transaction may be earlier than the shard's, which is restored afterwards. */
+static void exec_run_at(struct exec *x, struct exec_batch *batch) {
+    int64_t own_us = x->engine->now_us;
+    engine_set_clock(x->engine, batch->clock_us);
+    must(exec_run_items(x, batch));
+    if (own_us > batch->clock_us)
+        engine_set_clock(x->engine, own_us);
+}
+
+/* EXEC. Frees the batch, unless it is a part or is retried. */
+void cmd_exec(struct exec *x) {
+    struct exec_batch *batch = exec_batch_of(x->argc, x->argv);
+    if (!exec_is_clean(x, batch))
+        resp_null_array(x->out);
+    else if (batch->retry_subject != 0 && x->engines == NULL)
+        exec_attempt(x, batch);
+    else if (batch->clock_us != 0)
+        exec_run_at(x, batch);
+    else
+        must(exec_run_items(x, batch)); /* guaranteed by exec_plan in route_multi.c */
+    if (x->part == NULL && !x->needs_retry)
+        exec_batch_free(batch);
 }

@@ -6,10 +6,12 @@
 
 #include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
+#include "core/exec/lent.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/durability/aof.h"
 #include "shards/memory/eviction.h"
 #include "shards/pubsub/tracking.h"
+#include "shards/request/callback.h"
 #include "shards/request/client_pause.h"
 #include "shards/request/fanout_clock.h"
 #include "shards/request/request_keys.h"
@@ -21,7 +23,8 @@
 #include "shards/stats/stats.h"
 #include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_cross_shard.h"
-#include "shards/txn/txn_global.h"
+#include "shards/txn/txn_one_phase.h"
+#include "shards/txn/txn_retry.h"
 #include "shards/txn/watch.h"
 
 enum { EXECUTE_HASHES = 64 };
@@ -33,7 +36,7 @@ static bool execute_must_wait(struct shard *shard, const struct request *r) {
     if (r->command->scope ==
         SCOPE_NODE) /* FUNCTION DELETE must not overtake a snapshot or a global transaction */
         return (r->command->flags & CMD_WRITE) != 0;
-    bool has_keys = r->command->keyspec_count != 0 && r->command->scope != SCOPE_SUBSCRIBERS;
+    bool has_keys = r->command->keyspec_count != 0 || r->command->scope == SCOPE_SUBSCRIBERS;
     if (!has_keys && r->command->id != COMMAND_EXEC)
         return false;
     uint64_t hashes[EXECUTE_HASHES];
@@ -46,10 +49,23 @@ static bool execute_must_wait(struct shard *shard, const struct request *r) {
     return false;
 }
 
-/* Returns the connection for commands that use it, including EXEC on the connection's shard; else NULL. */
+/* Returns the connection for commands that use it, including a whole EXEC on the connection's shard; else NULL. */
 static struct conn *execute_conn(const struct shard *shard, const struct request *r) {
-    bool is_exec = r->command->id == COMMAND_EXEC && r->to.coordinator == shard->index;
+    bool is_exec =
+        r->command->id == COMMAND_EXEC && r->to.coordinator == shard->index && !(r->flags & REQUEST_IS_PART);
     return r->command->scope == SCOPE_CONN || UNLIKELY(is_exec) ? r->to.conn : NULL;
+}
+
+/* Runs the handler as if all keys but the first were missing. */
+ATTR_NOINLINE static void execute_on_first_key(struct exec *x) {
+    struct command_keys keys;
+    command_keys_init(&keys);
+    must(command_keys_find(x->command, x->argc, x->argv, &keys));
+    struct lent_set first = {.only_key = &x->argv[keys.index[0]]};
+    x->lent = &first;
+    exec_run(x);
+    x->lent = NULL;
+    command_keys_deinit(&keys);
 }
 
 static bool execute_now(struct shard *shard, const struct request *r, struct buf *out, uint64_t *lsn_out) {
@@ -69,13 +85,16 @@ static bool execute_now(struct shard *shard, const struct request *r, struct buf
     if (UNLIKELY(is_logged))
         aof_begin(shard, r);
     repl_log_next_request(shard->repl_log);
-    exec_run(&x);
+    if (UNLIKELY(r->flags & REQUEST_FIRST_KEY))
+        execute_on_first_key(&x);
+    else
+        exec_run(&x);
     repl_log_next_request(shard->repl_log);
     shard->ticks = cycles_now();
-    if (LIKELY(!x.is_waiting && !x.needs_global_txn && !x.is_gathering))
+    if (LIKELY(!x.is_waiting && !x.needs_retry && !x.is_gathering))
         stats_record(shard, r, &reply, shard->ticks - begun, !x.is_deferred);
-    if (UNLIKELY(x.needs_global_txn))
-        txn_global_retry(shard, r);
+    if (UNLIKELY(x.needs_retry))
+        txn_retry(shard, r);
     bool has_woken = wait_queue_is_due(shard->wait_queue);
     if (UNLIKELY(has_woken)) {
         shard_advance_clock(shard, begun_us, shard->ticks - begun);
@@ -89,7 +108,7 @@ static bool execute_now(struct shard *shard, const struct request *r, struct buf
     shard->current = outer;
     if (UNLIKELY(r->flags & REQUEST_IS_PART) && !x.is_deferred)
         fanout_clock_append(&part, shard->engine.now_ms, out);
-    return !x.is_deferred && !x.needs_global_txn;
+    return !x.is_deferred && !x.needs_retry;
 }
 
 bool execute_check_slot(struct shard *shard, const struct request *r, struct resp_out *reply) {
@@ -151,15 +170,23 @@ bool execute_check_maxmemory(struct shard *shard, const struct request *r, struc
     return false;
 }
 
+/* Handles a step of a cross-shard transaction. Returns true if it is to be run like any other request. */
+ATTR_NOINLINE static bool execute_txn_step(struct shard *shard, const struct request *r) {
+    if (r->flags & REQUEST_SHARES_CLOCK)
+        return txn_one_phase_admit(shard, r,
+                                   !key_locks_is_empty(&shard->locks) && execute_must_wait(shard, r));
+    if (r->flags & REQUEST_LEND)
+        txn_lend(shard, r);
+    else
+        callback_run(shard, r);
+    return false;
+}
+
 bool execute_request(struct shard *shard, const struct request *r, struct buf *out, uint64_t *lsn_out) {
     *lsn_out = 0;
-    if (UNLIKELY(r->flags & (REQUEST_LEND | REQUEST_BARRIER))) {
-        if (r->flags & REQUEST_LEND)
-            txn_lend(shard, r);
-        else
-            txn_global_barrier(shard, r);
+    if (UNLIKELY(r->flags & (REQUEST_LEND | REQUEST_CALLBACK | REQUEST_SHARES_CLOCK)) &&
+        !execute_txn_step(shard, r))
         return false;
-    }
     if (UNLIKELY(!key_locks_is_empty(&shard->locks)) && execute_must_wait(shard, r)) {
         lock_wait_begin(shard, r);
         return false;

@@ -11,6 +11,7 @@
 #include "shards/memory/eviction.h"
 #include "shards/memory/eviction_victim.h"
 #include "shards/memory/output_limit.h"
+#include "shards/pubsub/publish_txn.h"
 #include "shards/request/busy.h"
 #include "shards/request/deferred.h"
 #include "shards/request/fanout_clock.h"
@@ -26,7 +27,7 @@ bool lock_wait_may_refuse(const struct shard *shard, const struct request *r) {
     if (r->flags & REQUEST_FROM_PRIMARY)
         return false;
     bool is_part = (r->flags & REQUEST_IS_PART) || r->to.fanout != NULL;
-    return !(r->flags & (REQUEST_LEND | REQUEST_BARRIER)) &&
+    return !(r->flags & (REQUEST_LEND | REQUEST_CALLBACK)) &&
            !(is_part && !(r->command->flags & CMD_READONLY)) && r->command->scope != SCOPE_MULTI &&
            !busy_is_caller(shard->server, r->to.conn);
 }
@@ -74,11 +75,12 @@ void lock_wait_evict(struct shard *shard, const struct lock_waiter *waiter, stru
     aof_slot_end(shard, aof_slot);
 }
 
-/* All locks are granted: runs the request, unlocks and replies. */
-static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
-    struct deferred *p = CONTAINER_OF(waiter, struct deferred, waiter);
+/* Runs the request, unlocks and replies. */
+static void lock_wait_run(struct shard *shard, struct deferred *p) {
+    struct lock_waiter *waiter = &p->waiter;
     link_remove(&p->link);
     if (UNLIKELY(p->is_refused)) {
+        publish_txn_end(shard, p->request.publish);
         repl_log_close(p->repl_slot);
         if (p->request.aof_slot)
             (void)aof_slot_fill(shard, p->request.aof_slot);
@@ -99,6 +101,7 @@ static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
         (void)aof_slot_fill(shard, p->request.aof_slot);
     shard->host.arg_blobs = outer_blobs;
     shard->holder = NULL;
+    publish_txn_end(shard, p->request.publish);
     repl_log_leave(shard->repl_log, outer);
     repl_log_close(p->repl_slot);
     key_locks_leave(&shard->locks, waiter);
@@ -107,6 +110,46 @@ static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
         deferred_reply(shard, p);
     else
         deferred_free(p); /* the handler made its own deferred copy */
+}
+
+static void lock_wait_ready(struct shard *shard, struct lock_waiter *waiter) {
+    struct deferred *p = CONTAINER_OF(waiter, struct deferred, waiter);
+    if (p->on_locked != NULL)
+        p->on_locked(shard, p);
+    if (p->conditions == 0)
+        lock_wait_run(shard, p);
+}
+
+void lock_wait_meet_condition(struct shard *shard, struct deferred *p) {
+    must(p->conditions > 0);
+    if (--p->conditions != 0 || !p->waiter.is_running)
+        return;
+    lock_wait_run(shard, p);
+    key_locks_run_ready(shard, &shard->locks);
+}
+
+static void lock_wait_queue(struct shard *shard, struct deferred *p) {
+    p->owner = shard->index;
+    p->request.aof_slot = aof_reserve_slot(shard, &p->request);
+    p->repl_slot = repl_log_reserve(shard->repl_log);
+    uint64_t few[LOCK_WAIT_HASHES];
+    uint64_t *hashes = few;
+    bool is_barrier = request_has_undeclared_keys(shard, &p->request);
+    unsigned count = is_barrier ? 0 : request_key_hashes(shard, &p->request, few, LOCK_WAIT_HASHES);
+    if (count > LOCK_WAIT_HASHES) {
+        hashes = mem_alloc(count * sizeof *hashes);
+        request_key_hashes(shard, &p->request, hashes, count);
+    }
+    p->waiter.on_ready = lock_wait_ready;
+    key_locks_enter(&shard->locks, &p->waiter, hashes, count, shard->engine.now_ms);
+    if (hashes != few)
+        mem_free(hashes);
+    link_push_back(&shard->waiting_for_keys, &p->link);
+}
+
+void lock_wait_enter(struct shard *shard, struct deferred *p) {
+    lock_wait_queue(shard, p);
+    key_locks_run_ready(shard, &shard->locks);
 }
 
 void lock_wait_begin(struct shard *shard, const struct request *request) {
@@ -119,21 +162,5 @@ void lock_wait_begin(struct shard *shard, const struct request *request) {
         buf_deinit(&error);
         return;
     }
-    struct deferred *p = deferred_new(shard, request);
-    p->request.aof_slot = aof_reserve_slot(shard, request);
-    p->repl_slot = repl_log_reserve(shard->repl_log);
-    uint64_t few[LOCK_WAIT_HASHES];
-    uint64_t *hashes = few;
-    bool is_barrier = request_has_undeclared_keys(shard, request);
-    unsigned count = is_barrier ? 0 : request_key_hashes(shard, &p->request, few, LOCK_WAIT_HASHES);
-    if (count > LOCK_WAIT_HASHES) {
-        hashes = mem_alloc(count * sizeof *hashes);
-        request_key_hashes(shard, &p->request, hashes, count);
-    }
-    p->waiter.on_ready = lock_wait_ready;
-    p->has_entered = true;
-    key_locks_enter(&shard->locks, &p->waiter, hashes, count, shard->engine.now_ms);
-    if (hashes != few)
-        mem_free(hashes);
-    link_push_back(&shard->waiting_for_keys, &p->link);
+    lock_wait_queue(shard, deferred_new(shard, request));
 }

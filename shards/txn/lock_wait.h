@@ -3,6 +3,7 @@
 
 #include "core/base/bytes.h"
 
+struct deferred;
 struct request;
 struct aof_slot;
 struct lock_waiter;
@@ -12,6 +13,13 @@ struct shard;
 /* Copies the request, and runs it and replies once its keys are unlocked. While a script is busy, rejects it instead
  * if lock_wait_may_refuse. */
 void lock_wait_begin(struct shard *shard, const struct request *request);
+
+/* Like lock_wait_begin, but takes a copy that the caller has made, and never rejects it at once. The keys need
+ * not be locked. With deferred->conditions, the request keeps its locks until these are met. */
+void lock_wait_enter(struct shard *shard, struct deferred *deferred);
+
+/* Reports that one of deferred->conditions is met, also before lock_wait_enter. Only from a message handler. */
+void lock_wait_meet_condition(struct shard *shard, struct deferred *deferred);
 
 /* True if the owner may reject this request with -BUSY. These must wait instead: parts of multi-shard commands other
  * than read-only fan-outs; WATCH and EXEC, for which the coordinator has already changed state; and commands from

@@ -14,7 +14,7 @@
 #include "core/cmd/generic/sort_plan.h"
 #include "core/exec/lent.h"
 #include "shards/pubsub/notify.h"
-#include "shards/pubsub/pubsub.h"
+#include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/fanout.h"
 #include "shards/request/fanout_clock.h"
@@ -51,20 +51,12 @@ static bool nested_can_access_keys(const struct shard *shard, const struct exec 
     bool is_accessible = true;
     for (unsigned i = 0; i < keys.count && is_accessible; i++)
         is_accessible = nested_can_access_key(shard, outer, &keys.items[i]);
-    if (is_accessible && outer->undo != NULL && (call->command->flags & CMD_WRITE))
+    /* PFCOUNT writes too. A script's own calls save its keys. */
+    if (is_accessible && outer->undo != NULL && command_may_write(call->command) &&
+        call->command->group != GROUP_SCRIPTING)
         is_accessible = undo_save_keys(outer->undo, &keys);
     key_list_deinit(&keys);
     return is_accessible;
-}
-
-/* EXEC was checked when it was routed (route_multi.c). Clients that subscribed on other shards since then miss the
- * message. */
-static bool nested_can_publish(const struct shard *shard, const struct exec *outer,
-                               const struct nested_call *call) {
-    struct shard_set subscribed;
-    unsigned count = pubsub_find_shards(shard, call->command, call->argv[1], &subscribed);
-    return count == 0 || (count == 1 && shard_set_has(&subscribed, shard->index)) ||
-           outer->command->id == COMMAND_EXEC;
 }
 
 static bool nested_can_run(const struct shard *shard, const struct exec *outer,
@@ -76,7 +68,7 @@ static bool nested_can_run(const struct shard *shard, const struct exec *outer,
     case SCOPE_SPLIT:
     case SCOPE_LEND: return nested_can_access_keys(shard, outer, call);
     case SCOPE_CONN: return !command_queries_all_shards(call->command);
-    case SCOPE_SUBSCRIBERS: return nested_can_publish(shard, outer, call);
+    case SCOPE_SUBSCRIBERS: return true;
     case SCOPE_ALL:
     case SCOPE_NODE:
     case SCOPE_MULTI: break;
@@ -117,6 +109,7 @@ static struct exec nested_exec(const struct exec *outer, const struct nested_cal
         .is_lazy_expiry_paused = outer->is_lazy_expiry_paused || may_lose_effects,
         .is_nested = true,
         .lent = outer->lent,
+        .undo = outer->undo,
         .conn = outer->conn,
         .host = outer->host,
     };
@@ -156,6 +149,28 @@ static void nested_run_all(const struct exec *outer, const struct nested_call *c
     for (unsigned i = 0; i < count; i++)
         buf_deinit(&f.parts[i].reply);
     mem_free(f.parts);
+}
+
+/* Subscribers that are out of reach cause a retry. Without an undo log this is a command of EXEC, which was routed to
+ * all that had subscribed by then (route_multi.c). */
+static void nested_publish(const struct exec *outer, const struct nested_call *call, struct resp_out *out) {
+    struct shard *shard = outer->host;
+    struct exec x = nested_exec(outer, call, out);
+    struct shard_set later_subscribers = {{0}};
+    if (!shard->server->gossip)
+        effect_put_for_replicas(&x, (struct effect){.db = x.db, .argc = x.argc, .argv = x.argv});
+    else if (outer->undo == NULL) /* otherwise notify_release_held does it */
+        shard->server->hooks->publish_to_cluster(shard->server, x.command, x.argv[1], x.argv[2]);
+    if (outer->engines != NULL) {
+        nested_run_all(outer, call, out);
+    } else if (outer->undo != NULL) {
+        resp_int(out,
+                 (int64_t)publish_txn_count(outer, x.command, x.argv[1], &outer->undo->missed_subscribers));
+        notify_hold_message(outer->undo, x.command, x.argv);
+    } else {
+        resp_int(out, (int64_t)publish_txn_count(outer, x.command, x.argv[1], &later_subscribers));
+        publish_txn_send(outer, x.command, x.argv[1], x.argv[2]);
+    }
 }
 
 /* HIMPORT SET. Its transaction runs on the connection's shard, which holds the fieldsets. */
@@ -207,36 +222,29 @@ enum nested_result nested_run(struct exec *outer, const struct nested_call *call
     request.argc = call->argc;
     request.argv = call->argv;
     request.db = *call->db;
-    request.flags &= (uint8_t)~REQUEST_IS_PART;
+    request.flags &= (uint16_t)~REQUEST_IS_PART;
     bool is_node = call->command->scope == SCOPE_NODE && outer->engines != NULL;
     struct shard *host = is_node ? shard->server->shards[0] : shard;
     const struct request *current = host->current;
     host->current = &request;
     uint64_t begun = cycles_now();
-    if (call->command->scope == SCOPE_SUBSCRIBERS && shard->server->gossip) {
-        if (outer->undo == NULL) /* otherwise notify_release_held does it */
-            shard->server->hooks->publish_to_cluster(shard->server, call->command, call->argv[1],
-                                                     call->argv[2]);
-    } else if (call->command->scope == SCOPE_SUBSCRIBERS) {
-        struct exec x = nested_exec(outer, call, &out);
-        effect_put_for_replicas(&x, (struct effect){.db = x.db, .argc = x.argc, .argv = x.argv});
-    }
-    if (call->command->scope == SCOPE_SUBSCRIBERS && outer->undo != NULL) {
-        resp_int(&out, (int64_t)notify_hold_message(outer->undo, call->command, call->argv));
+    bool needs_retry = false;
+    if (call->command->scope == SCOPE_SUBSCRIBERS) {
+        nested_publish(outer, call, &out);
     } else if (call->command->id == COMMAND_SELECT) {
         nested_select(outer, call, &out);
         outer->engine->stats.errors += out.errors; /* as exec_run does */
     } else if (himport_is_set(call->command)) {
         nested_import(outer, call, &out);
-    } else if (outer->engines != NULL &&
-               !(port_request_is(&request) && port_request_is_local(call->command)) &&
-               (call->command->scope == SCOPE_ALL || call->command->scope == SCOPE_SUBSCRIBERS)) {
+    } else if (outer->engines != NULL && call->command->scope == SCOPE_ALL &&
+               !(port_request_is(&request) && port_request_is_local(call->command))) {
         nested_run_all(outer, call, &out);
     } else {
         struct exec x = nested_exec(outer, call, &out);
         x.engine = is_node ? outer->engines[0] : outer->engine;
         x.host = host;
         exec_run(&x);
+        needs_retry = x.needs_retry;
     }
     if (UNLIKELY(outer->engines != NULL))
         mem_use_heap(shard->engine.heap); /* opening a key has selected its owner's heap */
@@ -245,5 +253,5 @@ enum nested_result nested_run(struct exec *outer, const struct nested_call *call
     if (UNLIKELY(request.flags & REQUEST_TRACK) && tracking_is_read(call->command))
         nested_track(outer, &request);
     host->current = current;
-    return NESTED_DONE;
+    return needs_retry ? NESTED_NEEDS_GLOBAL : NESTED_DONE;
 }

@@ -9,8 +9,8 @@
 
 enum nested_result {
     NESTED_DONE, /* exactly one reply was appended */
-    /* Nothing was done, because a key or shard is not accessible here. Abort the outer command and retry it as a
-     * global transaction. */
+    /* No reply was appended, because a key or shard is not accessible here. Roll back the outer command and retry it
+     * as a global transaction. */
     NESTED_NEEDS_GLOBAL,
 };
 

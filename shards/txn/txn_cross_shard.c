@@ -23,6 +23,7 @@
 #include "shards/memory/defrag.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
+#include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/pubsub/tracking_table.h"
 #include "shards/request/exec_batch.h"
@@ -34,7 +35,7 @@
 #include "shards/runtime/shard.h"
 #include "shards/stats/stats.h"
 #include "shards/txn/lock_wait.h"
-#include "shards/txn/txn_global.h"
+#include "shards/txn/txn_retry.h"
 #include "shards/txn/watch.h"
 
 /* One owner's part of a transaction. */
@@ -73,13 +74,13 @@ struct txn {
     uint64_t id;
     struct shard_set participants;
     unsigned lend_count;
-    unsigned pending;
+    unsigned pending; /* lends yet to arrive; the subscribers' locks count as one more */
     struct lend **lends;
     struct buf reply;
     size_t undelivered_bytes; /* its part of conn->undelivered_bytes */
     struct reply_source *sources;
     struct blocked_client *retried; /* the blocked client being retried; NULL on the first run */
-    bool needs_global_txn;          /* retry as a global transaction */
+    bool needs_retry;               /* with more shards (txn_retry.h) */
     struct exec_batch *batch;       /* of EXEC, else NULL; owners read it while they lend */
 };
 
@@ -110,6 +111,8 @@ static void txn_send(struct shard *shard, struct txn *txn, unsigned owner, unsig
     mem_free(argv);
 }
 
+static void txn_on_locked(struct shard *shard, void *ctx);
+
 static void txn_start(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
                       const struct key_list *keys, struct blocked_client *retried) {
     struct txn *txn = mem_zalloc(sizeof *txn);
@@ -132,6 +135,9 @@ static void txn_start(struct shard *shard, struct conn *conn, uint64_t slot, con
     for (unsigned owner = shard_set_next(&txn->participants, 0); owner < SHARDS_MAX;
          owner = shard_set_next(&txn->participants, owner + 1))
         txn_send(shard, txn, owner, part++, keys);
+    if (request->publish != NULL)
+        txn->pending += publish_txn_lock(
+            shard, request->publish, (struct publish_txn_runner){shard->index, false, txn_on_locked, txn});
 }
 
 void txn_begin(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
@@ -335,7 +341,7 @@ static void txn_attach_parts(struct txn *txn, struct blocked_client *w, bool is_
     }
 }
 
-/* Runs the handler. Returns false if there is no reply yet, because it blocked or needs a global transaction. */
+/* Runs the handler. Returns false if there is no reply yet, because it blocked or needs a retry. */
 static bool txn_exec(struct shard *shard, struct txn *txn, struct lent_set *set) {
     struct resp_out reply;
     shard_reply_init(shard, &txn->request, &reply, &txn->reply);
@@ -354,8 +360,8 @@ static bool txn_exec(struct shard *shard, struct txn *txn, struct lent_set *set)
     shard->host.arg_blobs = outer_blobs;
     repl_log_leave(shard->repl_log, target);
     shard->current = outer;
-    txn->needs_global_txn = x.needs_global_txn;
-    if (x.needs_global_txn)
+    txn->needs_retry = x.needs_retry;
+    if (x.needs_retry)
         return false;
     if (!x.is_waiting)
         stats_record(shard, &txn->request, &reply, cycles_now() - begun, true);
@@ -396,7 +402,7 @@ static void txn_run(struct shard *shard, struct txn *txn) {
     txn_gather(shard, txn, &set);
     txn_set_clock(shard, txn);
     bool is_answered = retried ? txn_exec_retry(shard, txn, &set, &was_claimed) : txn_exec(shard, txn, &set);
-    struct blocked_client *newly_blocked = !retried && !is_answered && !txn->needs_global_txn
+    struct blocked_client *newly_blocked = !retried && !is_answered && !txn->needs_retry
                                                ? wait_queue_take_newly_blocked(shard->wait_queue)
                                                : NULL;
     if (newly_blocked) {
@@ -404,6 +410,7 @@ static void txn_run(struct shard *shard, struct txn *txn) {
             (struct reply_to){.conn = txn->conn, .slot = txn->slot, .coordinator = (uint16_t)shard->index};
         txn_attach_parts(txn, newly_blocked, true);
     }
+    publish_txn_end(shard, txn->request.publish);
     txn->undelivered_bytes = output_limit_count_reply(shard, txn->conn, &txn->reply, 0);
     bool wants_done = is_answered && aof_holds_replies(shard);
     txn->pending = txn->lend_count; /* with wants_done: owners yet to report their LSN */
@@ -416,15 +423,21 @@ static void txn_run(struct shard *shard, struct txn *txn) {
         blocking_txn_ran(shard, retried, was_claimed && is_answered);
     if (wants_done)
         return;
-    if (UNLIKELY(txn->needs_global_txn)) {
+    if (UNLIKELY(txn->needs_retry)) {
         txn->request.to =
             (struct reply_to){.conn = txn->conn, .slot = txn->slot, .coordinator = (uint16_t)shard->index};
-        txn_global_retry(shard, &txn->request);
+        txn_retry(shard, &txn->request);
     } else if (is_answered) {
         conn_note_delivered(txn->conn, txn->undelivered_bytes);
         reply_deliver_merged(shard, txn->conn, txn->slot, buf_span_all(&txn->reply), NULL, 0);
     }
     txn_free(txn);
+}
+
+static void txn_on_locked(struct shard *shard, void *ctx) {
+    struct txn *txn = ctx;
+    if (--txn->pending == 0)
+        txn_run(shard, txn);
 }
 
 static void txn_lend_arrive(struct shard *shard, struct message *message) {
@@ -434,8 +447,7 @@ static void txn_lend_arrive(struct shard *shard, struct message *message) {
     if (UNLIKELY(lend->has_changed))
         txn->batch->has_changed = true;
     txn->lends[lend->part] = lend;
-    if (--txn->pending == 0)
-        txn_run(shard, txn);
+    txn_on_locked(shard, txn);
 }
 
 /* ---- owner: return ---- */

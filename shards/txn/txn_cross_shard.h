@@ -16,7 +16,7 @@
 struct key_list;
 struct shard;
 
-/* Routes a SCOPE_LEND command, or EXEC, whose keys have several owners. Takes the slot. */
+/* Routes a SCOPE_LEND command, or EXEC, whose keys have several owners. Takes the slot and request->publish. */
 void txn_begin(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
                const struct key_list *keys);
 

@@ -20,7 +20,7 @@
 #include "shards/durability/aof.h"
 #include "shards/memory/output_limit.h"
 #include "shards/pubsub/tracking.h"
-#include "shards/request/deferred.h"
+#include "shards/request/callback.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
@@ -35,6 +35,7 @@
 enum { TXN_GLOBAL_SPINS = 2000 };
 
 struct txn_global_part {
+    struct callback arrival;
     struct message message;
     struct lock_waiter waiter;
     struct txn_global *txn;
@@ -61,6 +62,8 @@ struct txn_global {
 
 /* ---- start ---- */
 
+static void txn_global_barrier(struct shard *shard, struct callback *arrival);
+
 void txn_global_begin(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request) {
     struct txn_global *txn = mem_zalloc(sizeof *txn);
     txn->conn = conn;
@@ -77,44 +80,9 @@ void txn_global_begin(struct shard *shard, struct conn *conn, uint64_t slot, con
     for (unsigned i = 0; i < txn->part_count; i++)
         shard_set_add(&txn->participants, i);
     for (unsigned i = 0; i < txn->part_count; i++) {
-        struct txn_global_part *part = &txn->parts[i];
-        struct bytes arg = bytes_of(&part, sizeof part);
-        struct request r = txn->request;
-        part->txn = txn;
-        r.argv = &arg;
-        r.argc = 1;
-        r.hash = 0;
-        r.flags |= REQUEST_BARRIER;
-        r.to = (struct reply_to){
-            .conn = conn, .slot = slot, .part = (uint16_t)i, .coordinator = (uint16_t)shard->index};
-        outbox_add_part(shard, i, &r);
-    }
-}
-
-/* On the coordinator. This may be a visit, so routing is left to the shard's own thread. */
-static void txn_global_on_retry(struct shard *shard, struct message *message) {
-    struct deferred *deferred = CONTAINER_OF(message, struct deferred, message);
-    link_push_back(&shard->global_txns->retries, &deferred->link);
-    atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
-}
-
-void txn_global_retry(struct shard *shard, const struct request *request) {
-    struct deferred *deferred = deferred_new(shard, request);
-    deferred->request.aof_slot = NULL;
-    deferred->request.flags &= (uint8_t)~(REQUEST_LEND | REQUEST_IS_PART);
-    deferred->message.run = txn_global_on_retry;
-    shard_send(shard, request->to.coordinator, &deferred->message);
-}
-
-static void txn_global_begin_retries(struct shard *shard) {
-    struct link *node;
-    while (UNLIKELY((node = link_pop_front(&shard->global_txns->retries)) != NULL)) {
-        struct deferred *deferred = CONTAINER_OF(node, struct deferred, link);
-        const struct reply_to *to = &deferred->request.to;
-        to->conn->routed_iteration = shard->iteration;
-        to->conn->routed_first = -1;
-        txn_global_begin(shard, to->conn, to->slot, &deferred->request);
-        deferred_free(deferred);
+        txn->parts[i] = (struct txn_global_part){.arrival.run = txn_global_barrier, .txn = txn};
+        callback_send(shard, i, &txn->parts[i].arrival, i,
+                      request_may_write(request) ? REQUEST_MAY_WRITE : 0);
     }
 }
 
@@ -136,10 +104,8 @@ static void txn_global_barrier_ready(struct shard *shard, struct lock_waiter *wa
     shard_send(shard, part->txn->coordinator, &part->message);
 }
 
-void txn_global_barrier(struct shard *shard, const struct request *r) {
-    struct txn_global_part *part;
-    must(r->argc == 1 && r->argv[0].len == sizeof part);
-    memcpy(&part, r->argv[0].ptr, sizeof part);
+static void txn_global_barrier(struct shard *shard, struct callback *arrival) {
+    struct txn_global_part *part = CONTAINER_OF(arrival, struct txn_global_part, arrival);
     const struct txn_global *txn = part->txn;
     if (request_may_write(&txn->request)) /* I4 */
         part->aof_slot = aof_reserve_txn_slot(shard, txn->id, &txn->participants);
@@ -184,7 +150,7 @@ static void txn_global_take_batons(struct shard *shard) {
     server->actor = shard;
 }
 
-/* Releases the other batons, and schedules notifications for the work that those shards have received meanwhile. */
+/* Releases the other batons. Shards that have work are woken instead of visited, so that they do it in parallel. */
 static void txn_global_release_batons(struct shard *shard) {
     struct server *server = shard->server;
     mem_use_heap(shard->engine.heap);
@@ -193,9 +159,10 @@ static void txn_global_release_batons(struct shard *shard) {
         if (other == shard)
             continue;
         visit_finish(shard, other);
-        baton_release(&other->baton);
+        bool has_work = sequencer_release_baton(&other->sequencer, &other->baton);
         visit_wake_owner(shard, other);
-        shard_set_add(&shard->outbox.to_notify, i);
+        if (has_work)
+            visit_wake(shard, other);
     }
     atomic_fetch_sub_explicit(&server->all_batons_wanted, 1, memory_order_seq_cst);
 }
@@ -291,6 +258,21 @@ static void txn_global_finish_part(struct shard *owner, struct txn_global_part *
     key_locks_leave(&owner->locks, &part->waiter); /* I1 */
 }
 
+static void txn_global_on_resume(struct shard *shard, struct message *message) {
+    mem_free(message);
+    key_locks_run_ready(shard, &shard->locks);
+}
+
+/* Tells a shard to run the requests that have queued behind the barrier. Until then they keep their locks. */
+static void txn_global_resume(struct shard *shard, struct shard *owner) {
+    if (key_locks_is_empty(&owner->locks))
+        return;
+    mem_use_heap(owner->engine.heap);
+    struct message *message = mem_zalloc(sizeof *message);
+    message->run = txn_global_on_resume;
+    shard_send(shard, owner->index, message);
+}
+
 static void txn_global_count(struct shard *shard, const struct txn_global *txn) {
     const struct command *command = txn->request.command;
     enum global_stop_cause cause = GLOBAL_STOP_ADMIN;
@@ -328,10 +310,8 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
         sources[i] = (struct reply_source){i, txn->parts[i].lsn};
     }
     repl_log_close(txn->parts[0].repl_slot);
-    for (unsigned i = 0; i < txn->part_count; i++) {
-        mem_use_heap(server->shards[i]->engine.heap);
-        key_locks_run_ready(server->shards[i], &server->shards[i]->locks);
-    }
+    for (unsigned i = 0; i < txn->part_count; i++)
+        txn_global_resume(shard, server->shards[i]);
     txn_global_release_batons(shard);
     txn_global_count(shard, txn);
     conn_note_delivered(txn->conn, output_limit_count_reply(shard, txn->conn, &reply, 0));
@@ -343,7 +323,6 @@ static void txn_global_run(struct shard *shard, struct txn_global *txn) {
 
 void txn_global_run_due(struct shard *shard) {
     struct link *node;
-    txn_global_begin_retries(shard);
     while (UNLIKELY((node = link_pop_front(&shard->global_txns->ready)) != NULL))
         txn_global_run(shard, CONTAINER_OF(node, struct txn_global, due));
 }

@@ -8,7 +8,8 @@
  *   2. It waits until all older work has finished. Then no key is lent, and only newer commands wait.
  *   3. It takes all batons (baton.h). A shard that is awake releases its baton at a safepoint between iterations.
  *   4. It runs the handler with exec.engines set, so each key is looked up on its owner.
- *   5. It appends each shard's effects to that shard's AOF, and releases the barriers and batons.
+ *   5. It appends each shard's effects to that shard's AOF, and releases the barriers and batons. Each shard runs
+ *      the commands that have waited on its own thread.
  *
  * There is no deadlock: barriers have the same order everywhere, so only one command at a time reaches step 3, and
  * at a safepoint a shard holds nothing else that another could wait for.
@@ -28,21 +29,12 @@ struct shard;
 struct txn_global_queue {
     struct link ready;          /* transactions whose barriers are all granted */
     struct txn_global *running; /* the one that runs; NULL: none */
-    struct link retries;        /* requests to retry as global transactions */
 };
 
 /* Starts a global transaction on the coordinator; the reply goes to `slot`. Copies the request. */
 void txn_global_begin(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request);
 
-/* Sends a copy of a request that set exec.needs_global_txn back to its coordinator, to be run as a global
- * transaction. Its connection must not have routed any later command. */
-void txn_global_retry(struct shard *shard, const struct request *request);
-
-/* Handles a REQUEST_BARRIER request. */
-void txn_global_barrier(struct shard *shard, const struct request *request);
-
-/* Starts retries and runs the ready transactions. Called once per event loop iteration. Only on the shard's own
- * thread. */
+/* Runs the ready transactions. Called once per event loop iteration. Only on the shard's own thread. */
 void txn_global_run_due(struct shard *shard);
 
 /* Releases the baton for as long as a global transaction wants it. Call it between iterations. */

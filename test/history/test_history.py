@@ -8,7 +8,7 @@ from support.server import REDIS
 from support.wait import wait_for_info
 
 LOADS = ("registers", "registers-calls", "registers-multi", "lists-multi", "lists-script", "bank", "bank-flushed", "causal", "counters",
-         "ring", "exclusive", "whole", "queues", "queue-order")
+         "ring", "exclusive", "whole", "queues", "queue-order", "messages")
 INJECTED = {1: "no stamps", 2: "stamps numbered too early", 3: "keys unlocked too early", 4: "local commands overtake",
            10: "blocked clients served LIFO", 11: "blocked clients are queued too late"}
 

@@ -7,6 +7,7 @@
 #include "test/history/workload_counters.h"
 #include "test/history/workload_jobs.h"
 #include "test/history/workload_lists.h"
+#include "test/history/workload_messages.h"
 #include "test/history/workload_queues.h"
 #include "test/history/workload_registers.h"
 #include "test/history/workload_tokens.h"
@@ -31,6 +32,7 @@ const struct workload workload_table[] = {
     {"queues", "blocking pops deliver each element once and lose no wake-up", workload_queues},
     {"queue-order", "blocked clients are served in FIFO order", workload_queue_order},
     {"jobs", "pushes, moves and pops never lose or duplicate a job", workload_jobs},
+    {"messages", "PUBLISH in MULTI and scripts is ordered like their writes", workload_messages},
     {"exclusive", "exactly one concurrent MSETNX succeeds, atomically", workload_exclusive},
 };
 const int workload_count = sizeof workload_table / sizeof workload_table[0];

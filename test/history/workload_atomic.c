@@ -3,8 +3,8 @@
  * Writers use MSET, DEL, FLUSHALL, FLUSHDB and SWAPDB. MGET, EXISTS, KEYS and DBSIZE must see either no keys or all
  * keys with one value.
  *
- * The expiring variant uses MSETEX with a TTL of a few milliseconds. It omits DBSIZE which, as in Redis, counts
- * expired keys until they are deleted. */
+ * The expiring variant uses MSETEX or MULTI with a TTL of a few milliseconds. It omits DBSIZE which, as in Redis,
+ * counts expired keys until they are deleted. */
 #include "test/history/workload_atomic.h"
 
 #include "test/history/crash.h"
@@ -60,8 +60,25 @@ static void add_change(struct group *group, struct wire *wire, uint64_t *random)
         wire_add(wire, "SWAPDB 0 1");
 }
 
+/* Runs `command key tail` for each key in one transaction, and leaves the reply to EXEC to be read. */
+static void send_multi(struct wire *wire, const char *command, const char *tail) {
+    wire_add(wire, "MULTI");
+    for (int i = 0; i < GROUP_KEYS; i++)
+        wire_add(wire, "%s w:%d%s", command, i, tail);
+    wire_add(wire, "EXEC");
+    wire_send(wire);
+    for (int i = 0; i <= GROUP_KEYS; i++)
+        wire_read(wire);
+}
+
 static void change(struct group *group, struct wire *wire, uint64_t *random) {
     int count = 1 + (int)workload_below(random, 4);
+    if (group->is_expiring && count == 1) {
+        send_multi(wire, "SET", " 0 PX 2");
+        for (int i = 0; i <= GROUP_KEYS; i++)
+            wire_read(wire);
+        return;
+    }
     for (int i = 0; i < count; i++)
         add_change(group, wire, random);
     wire_send(wire);
@@ -88,9 +105,9 @@ static void check_values(struct group *group, struct wire *wire) {
         found++;
     }
     if (found != 0 && found != GROUP_KEYS)
-        report(group, "MGET saw only some keys", found);
+        report(group, "MGET or MULTI saw only some keys", found);
     if (is_mixed)
-        report(group, "MGET saw several values", found);
+        report(group, "MGET or MULTI saw several values", found);
 }
 
 static void check_count(struct group *group, struct wire *wire, const char *text) {
@@ -122,6 +139,10 @@ static void observe(struct group *group, struct wire *wire, unsigned database) {
         wire_read(wire);
     else
         check_count(group, wire, "DBSIZE");
+    if (group->is_expiring) {
+        send_multi(wire, "GET", "");
+        check_values(group, wire);
+    }
     atomic_fetch_add(&group->commands, 6);
 }
 

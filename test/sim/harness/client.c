@@ -87,6 +87,7 @@ static void client_end_operation(struct client *c) {
 }
 
 static void client_forget(struct client *c) {
+    c->parsed = c->received.len; /* drops a partial message too */
     c->steps_to_disconnect = c->steps_to_monitor = 0;
     buf_clear(&c->to_send, 0);
     client_end_operation(c);
@@ -133,9 +134,20 @@ static void client_send(struct client *c) {
         buf_consume(&c->to_send, (size_t)n);
 }
 
+/* If the `len` bytes after the replies so far are a message for on_message, passes them on and removes them. */
+static bool client_take_message(struct client *c, size_t len) {
+    char *text = c->received.ptr + c->parsed;
+    if (!c->workload->on_message || !memmem(text, len < 18 ? len : 18, "message\r\n", 9))
+        return false;
+    c->workload->on_message(c, bytes_of(text, len));
+    c->received.len -= len;
+    memmove(text, text + len, c->received.len - c->parsed);
+    return true;
+}
+
 /* Records the boundaries of complete replies. */
 static void client_parse(struct client *c) {
-    while (c->got < c->due) {
+    while (c->got < c->due || (c->workload->on_message && c->parsed < c->received.len)) {
         size_t len = resp_reply_skip(bytes_of(c->received.ptr + c->parsed, c->received.len - c->parsed));
         if (len == RESP_REPLY_BROKEN) {
             harness_fail(c->harness, "%s: not a reply: %.*s", c->workload->name, 80,
@@ -143,6 +155,10 @@ static void client_parse(struct client *c) {
             return;
         }
         if (len == 0)
+            return;
+        if (client_take_message(c, len))
+            continue;
+        if (c->got == c->due)
             return;
         if (c->got == c->ends_cap) {
             c->ends_cap = c->ends_cap ? c->ends_cap * 2 : 16;

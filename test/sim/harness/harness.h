@@ -29,6 +29,8 @@ struct workload {
     void (*request)(struct client *client);
     /* Checks the replies once all have arrived. */
     void (*check)(struct client *client);
+    /* Receives each Pub/Sub message, which then does not count as a reply. Needs may_receive_pushes. May be NULL. */
+    void (*on_message)(struct client *client, struct bytes message);
     /* The operation's outcome is unknown: the connection ended, or a command got MISCONF (client->is_refused). May
      * be NULL. */
     void (*on_indeterminate)(struct client *client);

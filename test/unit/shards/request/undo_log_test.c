@@ -7,6 +7,7 @@
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/runtime/server.h"
+#include "shards/stats/monitor.h"
 #include "shards/stats/stats.h"
 
 #include <criterion/criterion.h>
@@ -19,6 +20,10 @@ struct stage {
     struct stats stats;
     struct repl_log repl_log;
     struct conn conn;
+    struct monitor monitor;
+    struct request request;
+    struct buf reply;
+    struct resp_out out;
     struct exec x;
     struct undo undo;
 };
@@ -29,15 +34,18 @@ static void stage_begin(struct stage *s) {
     s->shard->pubsub = &s->pubsub;
     s->shard->metrics = &s->stats;
     s->shard->repl_log = &s->repl_log;
+    s->shard->monitor = &s->monitor;
+    s->shard->current = &s->request;
+    resp_out_init(&s->out, &s->reply, 2);
     pubsub_init(s->shard->pubsub);
     link_init_head(&s->shard->host.with_output);
     s->conn.host = &s->shard->host;
     s->conn.proto = 2;
     struct topics *channels = &s->shard->pubsub->of[CONN_CHANNELS];
     topics_subscribe(channels, topics_get(channels, publish[1], keyhash_hash(publish[1], 0)), &s->conn);
-    s->x = (struct exec){.engine = &s->shard->engine, .host = s->shard};
-    undo_begin(&s->undo, &s->x, false);
-    cr_expect_eq(notify_hold_message(&s->undo, command_get(COMMAND_PUBLISH), publish), 1);
+    s->x = (struct exec){.engine = &s->shard->engine, .out = &s->out, .host = s->shard};
+    undo_begin(&s->undo, &s->x, 1);
+    notify_hold_message(&s->undo, command_get(COMMAND_PUBLISH), publish);
     cr_expect_eq(s->conn.out.len, 0);
 }
 
@@ -66,7 +74,7 @@ Test(undo, a_message_is_sent_when_the_script_has_ended) {
 Test(undo, a_rolled_back_message_is_never_sent) {
     struct stage s;
     stage_begin(&s);
-    cr_expect(undo_rollback(&s.undo));
+    cr_expect_eq(undo_rollback(&s.undo), 0);
     notify_release_held(&s.undo);
     undo_end(&s.undo);
     cr_expect_eq(s.conn.out.len, 0);

@@ -1,0 +1,49 @@
+/* publish_txn.h: PUBLISH from a script or EXEC on one shard, the *runner*, to subscribers on others (ADR 84).
+ *
+ * Each shard with subscribers takes part in the transaction by locking KEY_LOCKS_SUBSCRIBERS, which later messages wait
+ * for. Its keys stay available.
+ *
+ *   lock     the coordinator asks these shards, in the ordered multicast that carries the request
+ *   run      when all have granted it, the runner runs the request and collects its messages
+ *   deliver  each shard delivers the messages and unlocks
+ *
+ * A runner that owns the keys serves its own subscribers directly, under the request's locks. The object is in
+ * request.publish. It belongs to the coordinator until publish_txn_lock, and then to the runner. */
+#pragma once
+
+#include "core/base/shard_set.h"
+#include "core/exec/exec.h"
+
+struct publish_txn;
+struct shard;
+
+/* Gives an object for the subscribers of these shards. */
+struct publish_txn *publish_txn_new(const struct shard_set *shards);
+
+/* Adds the object's shards to `shards`. `txn` may be NULL. */
+void publish_txn_get_shards(const struct publish_txn *txn, struct shard_set *shards);
+
+struct publish_txn_runner {
+    unsigned shard;
+    bool owns_keys;
+    void (*on_locked)(struct shard *shard, void *ctx); /* called on the runner */
+    void *ctx;
+};
+
+/* Requests the locks, directly after the request was added to the outbox. Returns false if none is needed; on_locked is
+ * not called then. Only on the coordinator's own thread. */
+bool publish_txn_lock(struct shard *shard, struct publish_txn *txn, struct publish_txn_runner runner);
+
+/* Takes the object, which may be NULL, and has its messages delivered. Call it before sending the reply. */
+void publish_txn_end(struct shard *shard, struct publish_txn *txn);
+
+/* ---- while the request runs, with or without an object; `x` is the script or EXEC ---- */
+
+/* Returns the number of subscribers that a PUBLISH or SPUBLISH will reach. Adds the shards that may have others to
+ * `missed`. */
+uint64_t publish_txn_count(const struct exec *x, const struct command *command, struct bytes channel,
+                           struct shard_set *missed);
+
+/* Delivers the message, now or at publish_txn_end. */
+void publish_txn_send(const struct exec *x, const struct command *command, struct bytes channel,
+                      struct bytes payload);

@@ -1,0 +1,24 @@
+/* txn_one_phase.h: an EXEC over several shards, sent as a fan-out like MSET (ADR 86).
+ *
+ * EXEC has no rollback. So if nothing is watched and each command needs only one shard, no shard depends on the result
+ * of another. Each owner runs its commands at the transaction's position in the serial order, and no key moves or stays
+ * locked. A PUBLISH runs on each shard that may have subscribers.
+ *
+ * All parts must appear to run at one time. Each reports its shard's clock. A part whose result depends on the exact
+ * time keeps its keys locked until all have reported, and then runs at the latest of those times. */
+#pragma once
+
+#include "core/base/shard_set.h"
+#include "shards/runtime/request.h"
+
+struct conn;
+struct shard;
+
+/* Sends the parts of an EXEC request. `shards` has the owners of its keys and the shards of its subscribers. Takes the
+ * slot and the request's exec_batch. Only on the coordinator's own thread. */
+void txn_one_phase_begin(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request,
+                         const struct shard_set *shards);
+
+/* For a REQUEST_SHARES_CLOCK part that has just arrived. Returns true if the caller must run it now. Otherwise it was
+ * copied and replies by itself. */
+bool txn_one_phase_admit(struct shard *shard, const struct request *request, bool has_locked_keys);

@@ -1,0 +1,121 @@
+/* txn_retry.c: rolls back a failed attempt and starts the next.
+ *
+ * The attempts end: each has more subscribers than the one before, or is of a kind that cannot fail. */
+#include "shards/txn/txn_retry.h"
+
+#include "core/base/mem.h"
+#include "shards/pubsub/notify.h"
+#include "shards/pubsub/publish_txn.h"
+#include "shards/request/deferred.h"
+#include "shards/request/escalations.h"
+#include "shards/request/exec_batch.h"
+#include "shards/runtime/shard.h"
+#include "shards/stats/monitor.h"
+#include "shards/txn/txn_cross_shard.h"
+#include "shards/txn/txn_global.h"
+#include "shards/txn/txn_publishing.h"
+
+/* A miss costs three messages. A queue with a backlog is never empty, so it is tried again soon. */
+enum { FIRST_KEY_TTL_MS = 100 };
+
+struct retry {
+    struct message message;
+    struct link link; /* in shard->retries */
+    struct deferred *deferred;
+    struct shard_set subscribers; /* empty: no message has missed any */
+};
+
+/* ---- where the attempt ran ---- */
+
+static void roll_back_for_global(struct undo *undo, struct bytes key) {
+    undo->missed_subscribers = (struct shard_set){{0}};
+    (void)undo_rollback(undo);
+    if (!undo->has_refused)
+        escalations_put(undo->x->host, undo->subject, key, ESCALATIONS_TTL_MS);
+}
+
+static void roll_back_for_subscribers(struct undo *undo, struct bytes key) {
+    struct shard *shard = undo->x->host;
+    int64_t ttl_ms = undo_rollback(undo);
+    shard->retry_subscribers = undo->missed_subscribers;
+    publish_txn_get_shards(shard->current->publish, &shard->retry_subscribers);
+    escalations_put_subscribers(shard, undo->subject, key, &undo->missed_subscribers, ESCALATIONS_TTL_MS);
+    if (ttl_ms != 0) /* calls with other first keys may change the same large value */
+        escalations_put_subscribers(shard, undo->subject, BYTES_NONE, &shard->retry_subscribers, ttl_ms);
+}
+
+void txn_retry_end_attempt(struct undo *undo, struct bytes key, bool needs_global) {
+    struct shard *shard = undo->x->host;
+    undo->x->needs_retry = needs_global || !shard_set_is_empty(&undo->missed_subscribers);
+    if (needs_global)
+        roll_back_for_global(undo, key);
+    else if (undo->x->needs_retry)
+        roll_back_for_subscribers(undo, key);
+    else
+        notify_release_held(undo);
+    undo_end(undo);
+    monitor_flush(shard);
+}
+
+/* On the coordinator. This may be a visit, so routing is left to the shard's own thread. */
+static void on_retry(struct shard *shard, struct message *message) {
+    link_push_back(&shard->retries, &CONTAINER_OF(message, struct retry, message)->link);
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+}
+
+void txn_retry(struct shard *shard, const struct request *request) {
+    struct retry *retry = mem_alloc(sizeof *retry);
+    *retry = (struct retry){.message.run = on_retry,
+                            .deferred = deferred_new(shard, request),
+                            .subscribers = shard->retry_subscribers};
+    shard->retry_subscribers = (struct shard_set){{0}};
+    retry->deferred->request.aof_slot = NULL;
+    retry->deferred->request.publish = NULL;
+    shard_send(shard, request->to.coordinator, &retry->message);
+}
+
+/* ---- on the coordinator ---- */
+
+bool txn_retry_may_try_first_key(const struct shard *shard, const struct command *command, struct bytes key) {
+    switch (command->id) {
+    case COMMAND_BLPOP:
+    case COMMAND_BRPOP:
+    case COMMAND_BLMPOP:
+    case COMMAND_BZPOPMIN:
+    case COMMAND_BZPOPMAX:
+    case COMMAND_BZMPOP: return !escalations_has(shard, command->id, key);
+    default: return false;
+    }
+}
+
+static void start(struct shard *shard, struct request *r, const struct shard_set *subscribers) {
+    struct conn *conn = r->to.conn;
+    conn->routed_iteration = shard->iteration;
+    conn->routed_first = -1;
+    struct key_list keys;
+    key_list_init(&keys);
+    key_list_add_command(&keys, shard->server, r->command, r->argc, r->argv, r->db);
+    if (r->flags & REQUEST_FIRST_KEY) {
+        r->flags &= (uint16_t)~REQUEST_FIRST_KEY;
+        escalations_put(shard, r->command->id, keys.items[0].name, FIRST_KEY_TTL_MS);
+        txn_begin(shard, conn, r->to.slot, r, &keys);
+    } else if (shard_set_is_empty(subscribers)) {
+        txn_global_begin(shard, conn, r->to.slot, r);
+    } else {
+        struct txn_publishing how = {.request = r, .keys = &keys, .subscribers = *subscribers};
+        if (r->command->id == COMMAND_EXEC)
+            how.keys = &exec_batch_of(r->argc, r->argv)->keys;
+        txn_publishing_begin(shard, conn, r->to.slot, &how);
+    }
+    key_list_deinit(&keys);
+}
+
+void txn_retry_start_due(struct shard *shard) {
+    struct link *node;
+    while (UNLIKELY((node = link_pop_front(&shard->retries)) != NULL)) {
+        struct retry *retry = CONTAINER_OF(node, struct retry, link);
+        start(shard, &retry->deferred->request, &retry->subscribers);
+        deferred_free(retry->deferred);
+        mem_free(retry);
+    }
+}

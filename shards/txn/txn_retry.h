@@ -1,0 +1,30 @@
+/* txn_retry.h: runs a request where it is likely to succeed, and starts it again if it needs more shards (ADR 85).
+ *
+ *   first attempt                                 fails if                     retry
+ *   a script, or an EXEC with one, on its keys    it uses another shard's key  global transaction
+ *                                                 it misses subscribers        the same, with those (publish_txn.h)
+ *   a blocking pop on its first key's owner       that key is empty            with all keys lent
+ *
+ * A failed attempt changes nothing. Its connection must not route a later command until the request has a reply. The
+ * caller holds the shard's baton. */
+#pragma once
+
+#include "shards/request/undo_log.h"
+#include "shards/runtime/request.h"
+
+struct conn;
+struct shard;
+
+/* Ends an attempt that has an undo log. If it `needs_global` or has missed subscribers, rolls it back, sets
+ * undo->x->needs_retry and records the escalation for `key`, its first. Otherwise delivers its messages. */
+void txn_retry_end_attempt(struct undo *undo, struct bytes key, bool needs_global);
+
+/* Sends a copy of the running request, which has set exec.needs_retry, back to its coordinator. */
+void txn_retry(struct shard *shard, const struct request *request);
+
+/* Starts the requests that have come back. Once per event loop iteration, on the shard's own thread. */
+void txn_retry_start_due(struct shard *shard);
+
+/* True if this command, whose keys have several owners, should be sent to the owner of its first key, `key`, with
+ * REQUEST_FIRST_KEY. */
+bool txn_retry_may_try_first_key(const struct shard *shard, const struct command *command, struct bytes key);

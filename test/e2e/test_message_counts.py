@@ -1,0 +1,101 @@
+"""Everyday commands involve only the shards that they need: messages per operation at 64 shards (docs/PERF.md).
+
+Run with -s to see the counts."""
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from support.counts import counting
+from support.server import Server
+
+NODE = Path(__file__).parent / "node"
+REPEATS = 200
+UNDECLARED = "redis.call('incr', KEYS[1]) return redis.call('incr', ARGV[1])"
+PUBLISHING = "redis.call('incr', KEYS[1] .. ':n') return redis.call('publish', 'news', 'x')"
+
+
+@pytest.fixture(scope="module")
+def many_shards():
+    with Server(shards=64, backend="epoll", args={"key-placement-prefixes": "bull:*:"}) as server:
+        yield server
+
+
+@pytest.fixture
+def client(many_shards):
+    client = many_shards.client()
+    client("FLUSHALL")
+    yield client
+    many_shards.close_clients()
+
+
+@pytest.fixture
+def subscribers(many_shards, client):
+    """Two pattern subscribers on other shards; one matches."""
+    for pattern in ("new*", "other:*"):
+        many_shards.client()("PSUBSCRIBE", pattern)
+
+
+def check_count(client, label, messages_max, commands, expected):
+    """Repeats a pipeline whose last reply must satisfy `expected`."""
+    with counting(client) as counted:
+        for _ in range(REPEATS):
+            assert expected(client.pipeline(*commands)[-1])
+    print(f"{label}: {counted.messages / REPEATS:.1f} messages")
+    assert counted.global_stops == 0
+    assert round(counted.messages / REPEATS) <= messages_max
+
+
+def multi(*commands):
+    return ["MULTI", *commands, "EXEC"]
+
+
+def test_multi_with_set_and_publish(client, subscribers):
+    check_count(client, "MULTI SET PUBLISH", 6, multi("SET k v", "PUBLISH news x"), lambda reply: reply == ["OK", 1])
+
+
+def test_watched_multi_with_set_and_publish(client, subscribers):
+    check_count(client, "WATCH, MULTI SET PUBLISH", 16, ["WATCH k", *multi("SET k v", "PUBLISH news x")],
+                lambda reply: reply == ["OK", 1])
+
+
+def test_script_that_publishes(client, subscribers):
+    check_count(client, "script with PUBLISH", 16, [("EVAL", PUBLISHING, 1, "{q}")], lambda reply: reply == 1)
+
+
+def test_multi_with_sadd_and_lpush(client):
+    check_count(client, "MULTI SADD LPUSH", 5, multi("SADD queues default", "LPUSH queue:default job"),
+                lambda reply: reply[1] > 0)
+
+
+def test_tagged_script_after_the_same_script_stopped_all_shards(client):
+    with counting(client) as counted:
+        client("EVAL", UNDECLARED, 1, "a", "b")
+    assert counted.global_stops == 1
+    check_count(client, "tagged script", 4, [("EVAL", UNDECLARED, 1, "{q}a", "{q}b")], lambda reply: reply > 0)
+
+
+def test_function_on_a_large_value(client):
+    client("FUNCTION", "LOAD", "REPLACE",
+           "#!lua name=lib\nredis.register_function('push', function(keys) return redis.call('rpush', keys[1], 'x') end)")
+    client("RPUSH", "large", *["x" * 1000] * 1000)
+    check_count(client, "function on 1 MB", 4, ["FCALL push 1 large"], lambda reply: reply > 1000)
+    check_count(client, "MULTI FCALL", 4, multi("FCALL push 1 large"), lambda reply: reply[0] > 1000)
+
+
+def test_blocking_pop_with_work_in_its_first_queue(client):
+    client("LPUSH", "critical", *range(REPEATS))
+    check_count(client, "BRPOP of three", 2, ["BRPOP critical default low 0"], lambda reply: reply[0] == b"critical")
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not shutil.which("node") or not (NODE / "node_modules").exists(), reason="node or its packages are missing")
+@pytest.mark.parametrize("queue", ["{tagged}", "prefixed"])
+def test_bullmq_job(many_shards, client, queue):
+    with counting(client) as counted:
+        subprocess.run(["node", "bullmq_jobs.js", str(many_shards.port), queue, str(REPEATS)], cwd=NODE, timeout=60, check=True)
+    print(f"BullMQ {queue}: {counted.messages / REPEATS:.1f} messages")
+    assert counted.global_stops == 0
+    assert counted.messages <= 20 * REPEATS

@@ -1,0 +1,162 @@
+"""A script that needs more shards than expected is rolled back and retried. Nothing of the first attempt may remain."""
+
+import itertools
+import random
+
+import pytest
+
+from support.counts import global_stops
+from support.resp import encode, info_dict
+from support.wait import wait_for_info, wait_until
+
+pytestmark = pytest.mark.smoke
+
+# Runs the commands in ARGV, each preceded by its length. Then reads keys of all shards, if the last argument is 1.
+RUN = """local at = 1
+while at < #ARGV do
+    redis.pcall(unpack(ARGV, at + 1, at + ARGV[at]))
+    at = at + ARGV[at] + 1
+end
+for i = 1, 30 * ARGV[#ARGV] do redis.call('get', 'other:' .. i) end"""
+
+FAR = 4102444800000
+SIZE = 4000
+FILL = {
+    "string": [("SETRANGE", "K", 100_000, "x")],
+    "list": [("RPUSH", "K", *(f"{i:030}" for i in range(SIZE)))],
+    "set": [("SADD", "K", *(f"{i:030}" for i in range(SIZE)))],
+    "hash": [("HSET", "K", *(word for i in range(SIZE) for word in (f"{i:030}", i)))],
+    "zset": [("ZADD", "K", *(word for i in range(SIZE) for word in (i, f"{i:030}")))],
+    "stream": [*(("XADD", "K", f"{i + 1}-0", "f", f"{i:030}") for i in range(SIZE)), ("XGROUP", "CREATE", "K", "g", 0),
+               ("XREADGROUP", "GROUP", "g", "c", "COUNT", 500, "STREAMS", "K", ">")],
+}
+# N is a random number and M a random member. Applying most of these twice gives another result.
+CHANGES = {
+    "string": ["APPEND K abc", "SETRANGE K N hello", "BITFIELD K INCRBY u8 N 3"],
+    "list": ["LPUSH K M", "RPOP K 300", "LSET K N new", "LINSERT K BEFORE M new", "LREM K 1 M", "LTRIM K 200 -2"],
+    "set": ["SADD K N", "SREM K M", "SMOVE K K:2 M"],
+    "hash": ["HINCRBY K M 5", "HSET K N v", "HDEL K M", f"HPEXPIREAT K {FAR} FIELDS 1 M"],
+    "zset": ["ZINCRBY K N M", "ZPOPMIN K 200", "ZREMRANGEBYRANK K 10 400", "ZADD K N N"],
+    "stream": ["XADD K 9999-* f v", "XTRIM K MAXLEN N", "XDEL K N-0", "XACK K g N-0", "XREADGROUP GROUP g d COUNT 7 STREAMS K >"],
+}
+GENERIC = [f"PEXPIREAT K {FAR}", "RENAME K K:2", "DEL K", "COPY K K:2", "SET K small"]
+
+
+def describe(client, key):
+    state = [client("DEBUG", "DIGEST-VALUE", key, key + ":2"), client("PEXPIRETIME", key)]
+    if client("TYPE", key) == "stream":
+        state += [client("XPENDING", key, "g"), client("XINFO", "GROUPS", key)]
+    return state
+
+
+def random_commands(rng, kind):
+    lines = rng.choices(CHANGES[kind], k=6) + rng.sample(GENERIC, rng.randrange(2))
+    words = {"N": lambda: rng.randrange(1, SIZE), "M": lambda: f"{rng.randrange(SIZE):030}", "N-0": lambda: f"{rng.randrange(999)}-0"}
+    return [[words[word]() if word in words else word for word in line.split()] for line in lines]
+
+
+def with_key(command, key):
+    return [key + word[1:] if word in ("K", "K:2") else word for word in command]
+
+
+@pytest.mark.parametrize("kind", FILL)
+def test_changes_to_a_large_value_are_applied_once(new_server, kind, seed, long):
+    """The script's result is compared with that of plain commands, in memory and after replaying the AOF."""
+    rng = random.Random(seed)
+    server = new_server(shards=4, args={"appendonly": "yes", "enable-debug-command": "yes"})
+    client = server.client()
+    client.pipeline(*(with_key(command, "original") for command in FILL[kind]))
+    keys = [f"{{{i}}}" for i in range(int(6 * long))]
+    for i, key in enumerate(keys):
+        commands = random_commands(rng, kind)
+        client.pipeline(("COPY", "original", key), ("COPY", "original", key + "plain"))
+        client.pipeline(*(with_key(command, key + "plain") for command in commands))
+        stops, escalates = global_stops(client), int(i % 3 != 0)
+        declared = [key, key + ":2", "lent"] if i % 2 else [key]
+        arguments = [word for command in commands for word in (len(command), *with_key(command, key))]
+        assert client("EVAL", RUN, len(declared), *declared, *arguments, escalates) is None
+        assert global_stops(client) == stops + escalates
+        assert describe(client, key) == describe(client, key + "plain"), commands
+    server.kill()
+    client = server.start().client()
+    assert [describe(client, key) for key in keys] == [describe(client, key + "plain") for key in keys]
+
+
+def test_a_snapshot_keeps_the_value_from_before_the_script(new_server):
+    server = new_server(shards=4, args={"enable-debug-command": "yes"})
+    client = server.client()
+    client("RPUSH", "{q}", *["x" * 1000] * 500)
+    client("MSET", *[word for i in range(200) for word in (f"{{q}}{i}", i)])
+    client("CONFIG", "SET", "rdb-key-save-delay", 100_000)
+    client("BGSAVE")
+    for escalates in (0, 1, 0):
+        client("EVAL", RUN, 1, "{q}", 3, "LPOP", "{q}", 100, escalates)
+    assert client("LLEN", "{q}") == 200
+    client("CONFIG", "SET", "rdb-key-save-delay", 0)
+    wait_for_info(client, "persistence", "rdb_bgsave_in_progress", 0)
+    server.kill()
+    assert server.start().client()("LLEN", "{q}") == 500
+
+
+def test_an_escalation_applies_to_one_slot_and_expires(new_server):
+    client = new_server(shards=4).client()
+
+    def stops_all_shards(key, escalates):
+        before = global_stops(client)
+        client("EVAL", RUN, 1, key, 2, "INCR", key, escalates)
+        return global_stops(client) != before
+
+    assert stops_all_shards("a", 1)
+    assert not stops_all_shards("b", 0)
+    wait_until(lambda: not stops_all_shards("a", 0))
+
+
+@pytest.mark.parametrize("keys, is_watched", itertools.product(["{t}a {t}b", "a b"], [False, True]))
+def test_a_transaction_is_retried_as_a_whole(server, keys, is_watched):
+    client = server.client()
+    first, second = keys.split()
+    client("CONFIG", "RESETSTAT")
+    if is_watched:
+        client("WATCH", first)
+    script = RUN + f" return {is_watched:d}"
+    replies = client.pipeline("MULTI", ("INCR", first), ("LPUSH", first, "x"), ("EVAL", script, 1, second, 2, "INCR", second, 1),
+                              ("INCR", first), "EXEC", ("INCR", first))
+    assert replies[-2][0] == 1 and replies[-2][1].startswith("WRONGTYPE") and replies[-2][2:] == [is_watched, 2]
+    assert replies[-1] == 3 and client("GET", second) == b"1"
+    info = info_dict(client("INFO", "everything"))
+    assert info["cmdstat_incr"].startswith("calls=4,") and info["cmdstat_exec"].startswith("calls=1,")
+    assert (info["total_error_replies"], info["total_watched_keys"]) == ("1", "0")
+
+
+def test_the_count_that_pfcount_caches_is_rolled_back(new_server):
+    """Otherwise the retry finds it, propagates nothing, and the AOF and replicas keep other bytes."""
+    server = new_server(shards=4, args={"appendonly": "yes"})
+    client = server.client()
+    client("PFADD", "hll", "a")
+    client("EVAL", RUN, 1, "hll", 2, "PFCOUNT", "hll", 1)
+    value = client("GET", "hll")
+    server.kill()
+    assert server.start().client()("GET", "hll") == value
+
+
+def test_no_eviction_is_lost_with_the_effects_of_a_failed_attempt(new_server):
+    server = new_server(shards=4, args={"appendonly": "yes", "maxmemory-policy": "allkeys-random"})
+    client = server.client()
+    client.pipeline(*[("SET", f"{{t}}{i}", "x" * 4000) for i in range(500)])
+    client("CONFIG", "SET", "maxmemory", int(info_dict(client("INFO", "memory"))["used_memory"]) + 300_000)
+    client.pipeline("MULTI", "SETRANGE {t}large 1000000 x", ("EVAL", RUN, 1, "{t}", 1), "EXEC")
+    client("CONFIG", "SET", "maxmemory", 0)
+    count = client("DBSIZE")
+    server.kill()
+    assert server.start().client()("DBSIZE") == count
+
+
+def test_a_global_transaction_replies_before_other_shards_run_their_backlog(new_server):
+    server = new_server(shards=2, args={"busy-reply-threshold": 0})
+    client = server.client()
+    is_on_first = ",clients=1," in info_dict(client("INFO", "threads"))["shard_0"]
+    key = "a" if is_on_first else "b"  # slots 15495 and 3300: of the other shard
+    client.send_raw(b"".join(encode(*command) for command in (
+        ["MULTI"], ["DBSIZE"], ["EXEC"], ["EVAL", "while true do end", 1, key])))
+    assert [client.reply() for _ in range(3)][-1] == [0]
+    server.kill()
