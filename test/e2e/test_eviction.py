@@ -66,11 +66,13 @@ def test_old_keys_of_one_tag_and_database_make_room_everywhere(server):
 
 
 @pytest.mark.parametrize("db, prefix", [(0, "{tenant}"), (3, "new")])
-def test_random_eviction_gives_every_key_the_same_chance(server, db, prefix):
+def test_random_eviction_gives_every_key_a_similar_chance(server, db, prefix):
+    """One keyspace keeps 1 - 1/e = 0.63 of the new keys, and four shards 0.71 (ADR 72). Evicting only on the tag's shard
+    would keep 0.25, and only on the others all."""
     client = full_cache(server, "allkeys-random")
     client("SELECT", db)
     fill(client, prefix, KEYS)
-    assert 0.53 < kept(client, prefix, KEYS) / KEYS < 0.72  # 1 - 1/e = 0.63
+    assert 0.53 < kept(client, prefix, KEYS) / KEYS < 0.8
 
 
 def test_a_large_new_key_is_kept(server):
