@@ -1,7 +1,7 @@
 // Polls /metrics every second and shows the last two minutes. Rates are differences between two polls.
 'use strict';
 
-const POLL_MS = 1000, TIMEOUT_MS = 5000, POINTS = 120, SLOTS = 16384;
+const POLL_MS = 1000, TIMEOUT_MS = 5000, HISTORY_S = 120, SLOTS = 16384;
 const COLORS = ['#2f74d0', '#e08a1e', '#c62828'];
 
 // One response of /metrics.
@@ -95,22 +95,25 @@ const CHARTS = {
 };
 
 function createChart(id, {lines, format, max, isBars, unit = 1}) {
-  const ages = Array.from({length: POINTS + 1}, (_, i) => i === POINTS ? 'now' : `−${(POINTS - i) * POLL_MS / 1000} s`);
+  const age = seconds => seconds < 0 ? `−${Math.round(-seconds)} s` : 'now';
   const datasets = lines.map((label, i) =>
-    ({label, data: ages.map(() => null), borderColor: COLORS[i], backgroundColor: COLORS[i], borderWidth: isBars ? 0 : 1.5, pointRadius: 0}));
+    ({label, data: [], borderColor: COLORS[i], backgroundColor: COLORS[i], borderWidth: isBars ? 0 : 1.5, pointRadius: 0}));
   return new Chart(document.querySelector(`#${id} canvas`), {
     type: isBars ? 'bar' : 'line',
-    data: {labels: ages, datasets},
+    data: {datasets},
     options: {
       animation: false,
       maintainAspectRatio: false,
       interaction: {mode: 'index', intersect: false},
       plugins: {
         legend: {position: 'bottom', labels: {boxWidth: 10, boxHeight: 10}},
-        tooltip: {callbacks: {label: item => `${item.dataset.label}: ${format(item.raw === null ? null : item.raw * unit)}`}},
+        tooltip: {callbacks: {
+          title: ([item]) => isBars ? `shard ${item.label}` : age(item.parsed.x),
+          label: item => `${item.dataset.label}: ${format(item.parsed.y === null ? null : item.parsed.y * unit)}`,
+        }},
       },
       scales: {
-        x: {grid: {display: false}, ticks: {maxRotation: 0, ...isBars ? {} : {autoSkip: false, callback: i => i % 30 ? null : ages[i]}}},
+        x: {grid: {display: false}, ...isBars ? {} : {type: 'linear', min: -HISTORY_S, max: 0, ticks: {stepSize: 30, callback: age}}},
         y: {min: 0, max, ticks: {maxTicksLimit: 5, callback: value => format(value * unit)}},
       },
     },
@@ -122,7 +125,10 @@ function updateChart(id, interval) {
   document.querySelector(`#${id} p`).textContent = headline;
   if (isBars) chart.data.labels = values[0].map((_, shard) => shard);
   chart.data.datasets.forEach((dataset, i) => {
-    dataset.data = isBars ? values[i] : [...dataset.data.slice(1), values[i] === null ? null : values[i] / unit];
+    dataset.data = isBars ? values[i] : [
+      ...dataset.data.map(({x, y}) => ({x: x - interval.seconds, y})).filter(({x}) => x >= -HISTORY_S),
+      {x: 0, y: values[i] === null ? null : values[i] / unit},
+    ];
   });
   chart.update();
 }
@@ -200,7 +206,7 @@ async function scrape() {
 
 async function poll(before) {
   const now = await scrape();
-  setTimeout(poll, POLL_MS, now);
+  setTimeout(poll, POLL_MS, now ?? before);
   if (!now) return;
   showServer(now);
   for (const id in TABLES) updateTable(id, now);

@@ -15,7 +15,8 @@
 
 struct embedded {
     const char *socket;
-    const char *backend; /* ignored under TSan, which needs epoll */
+    const char *backend;     /* ignored under TSan, which needs epoll */
+    const char *more_config; /* lines of directives, or NULL */
     struct config config;
     struct server *server;
     pthread_t thread;
@@ -43,6 +44,7 @@ static inline void embedded_start(struct embedded *h, const char *shards, const 
     struct buf error = {0};
     config_init_defaults(&h->config);
     must(config_load_args(&h->config, COUNT_OF(argv), argv, stdin, &error) == CONFIG_ARGS_RUN);
+    must(!h->more_config || config_load_text(&h->config, bytes_cstr(h->more_config), &error));
     buf_deinit(&error);
     h->server = server_new(&h->config, "server", why, sizeof why);
     must(h->server != NULL);
