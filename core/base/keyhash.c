@@ -89,7 +89,7 @@ ATTR_NOINLINE static uint16_t slot_of_any_key(struct bytes key) {
 /* Most keys have no tag, and are read only once. */
 ATTR_PCLMUL static uint16_t slot_by_words(struct bytes key) {
     int crc = crc_by_words(key.ptr, key.len, true);
-    return crc < 0 ? slot_of_any_key(key) : (uint16_t)(crc % KEYHASH_SLOT_COUNT);
+    return (uint16_t)(crc < 0 ? slot_of_any_key(key) : crc % KEYHASH_SLOT_COUNT);
 }
 #endif
 
