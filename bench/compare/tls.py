@@ -3,9 +3,10 @@
 
     bench/compare/tls.py --server 'Redis 8.8=PATH' --server basalt --write
 
-The method is that of memtier.py. Connections use mutual TLS 1.3 with RSA-2048 certificates, which the script generates.
-For the latencies, 50 established connections send 20,000 requests a second. New connections come from a process at idle
-priority on memtier's CPU; each makes a full handshake, sends PING and closes. Needs memtier_benchmark with TLS."""
+The method is that of memtier.py, with TLS 1.3, P-256 key exchange and RSA-2048 certificates, which the script generates. Needs memtier_benchmark
+with TLS. For the latencies, 50 established connections take turns to send a GET, at most 2,000 a second. Other processes on
+the same CPU open 200 connections a second, each with a full handshake and a PING; as root, the measured client preempts them.
+memtier_benchmark is not used there, because its percentiles include the time in which it opens its own connections."""
 
 import contextlib
 import multiprocessing
@@ -30,9 +31,9 @@ WORKLOADS = {
     "the same at pipeline 16 (µs)": f"{SMALL} --ratio 1:10 --pipeline 16",
     "CPU per GET of 64 KiB (µs)": f"{LARGE} --ratio 0:1",
 }
-STEADY = f"{SMALL} --ratio 1:10 --rate-limiting 400"
-HANDSHAKES_PER_S = 200
-CONNECTIONS = 300
+HANDSHAKES_PER_S, CONNECTORS = 200, 4
+CONNECTIONS = 200
+REQUEST_PERIOD_S = 0.0005
 
 
 def make_certificates():
@@ -42,10 +43,12 @@ def make_certificates():
         subprocess.run(line.split(), check=True, capture_output=True)
 
 
-def client_context():
+def client_context(is_mutual):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE  # saves time on the client's CPU
-    context.load_cert_chain("tls.crt", "tls.key")
+    context.set_ecdh_curve("prime256v1")  # otherwise each server's openssl.cnf decides
+    if is_mutual:
+        context.load_cert_chain("tls.crt", "tls.key")
     return context
 
 
@@ -58,62 +61,77 @@ def connect(context, port):
     return sock
 
 
-def keep_connecting(port, count):
-    os.sched_setaffinity(0, [1])
-    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
-    context, begun = client_context(), time.monotonic()
+def set_priority(priority):
+    """Selects a real-time priority for this process, if that is permitted; 0 is normal scheduling."""
+    with contextlib.suppress(PermissionError):
+        os.sched_setscheduler(0, os.SCHED_RR if priority else os.SCHED_OTHER, os.sched_param(priority))
+
+
+def keep_connecting(port, context, begun, counts, index):
+    set_priority(1)
     while True:
-        time.sleep(max(0.0, begun + count.value / HANDSHAKES_PER_S - time.monotonic()))
+        time.sleep(max(0.0, begun + (counts[index] * CONNECTORS + index) / HANDSHAKES_PER_S - time.monotonic()))
         connect(context, port).close()
-        count.value += 1
-
-
-def run(server, args, seconds):
-    secured = types.SimpleNamespace(name=server.name, port=server.tls_port)
-    return memtier.memtier(secured, f"{args} -c 50 --test-time {seconds} --tls --cert tls.crt --key tls.key --cacert ca.crt")
+        counts[index] += 1
 
 
 def cpu_per_operation(server, args, seconds):
     """Subtracts the cost of opening the connections, measured by a run with one request each."""
-    start = server.cpu_seconds()
     secured = types.SimpleNamespace(name=server.name, port=server.tls_port)
-    memtier.memtier(secured, f"{args} -c 50 -n 1 --tls --cert tls.crt --key tls.key --cacert ca.crt")
+    args += " -c 50 --tls --cacert ca.crt"
+    before = server.cpu_seconds()
+    memtier.memtier(secured, f"{args} -n 1")
     middle = server.cpu_seconds()
-    count = run(server, args, seconds)["Count"]
-    return (server.cpu_seconds() - middle - (middle - start)) * 1e6 / count
+    count = memtier.memtier(secured, f"{args} --test-time {seconds}")["Count"]
+    return (server.cpu_seconds() - middle - (middle - before)) * 1e6 / count
 
 
-def latency(server, seconds):
-    quiet = run(server, STEADY, seconds)["Percentile Latencies"]["p99.00"]
-    count = multiprocessing.get_context("fork").RawValue("q", 0)
-    connector = multiprocessing.get_context("fork").Process(target=keep_connecting, args=(server.tls_port, count))
-    begun = time.monotonic()
-    connector.start()
+def p99_us(sockets, seconds):
+    end, samples = time.monotonic() + seconds, []
+    set_priority(2)
+    while (sent := time.monotonic()) < end:
+        sock = sockets[len(samples) % len(sockets)]
+        sock.sendall(b"GET memtier-1\r\n")
+        assert sock.recv(100).startswith(b"$32")
+        samples.append(time.monotonic() - sent)
+        time.sleep(max(0.0, REQUEST_PERIOD_S - samples[-1]))
+    set_priority(0)
+    return sorted(samples)[len(samples) * 99 // 100] * 1e6
+
+
+def latency_during_handshakes(server, is_mutual, seconds):
+    fork, context = multiprocessing.get_context("fork"), client_context(is_mutual)
+    counts, begun = fork.RawArray("q", CONNECTORS), time.monotonic()
+    connectors = [fork.Process(target=keep_connecting, args=(server.tls_port, context, begun, counts, i)) for i in range(CONNECTORS)]
+    for connector in connectors:
+        connector.start()
     try:
-        busy = run(server, STEADY, seconds)["Percentile Latencies"]["p99.00"]
-        rate = count.value / (time.monotonic() - begun)
+        kind = "mutual handshakes" if is_mutual else "handshakes"
+        return {f"p99 during {kind} (µs)": p99_us(server.established, seconds),
+                f"{kind} per second in that run": sum(counts) / (time.monotonic() - begun)}  # fmt: skip
     finally:
-        connector.kill()
-        connector.join()
-    return {"p99 without new connections (µs)": quiet * 1e3, "p99 during handshakes (µs)": busy * 1e3, "handshakes per second in that run": rate}
+        for connector in connectors:
+            connector.kill()
+            connector.join()
 
 
 def connection_costs(server):
     """Call it first: later connections would reuse freed memory."""
-    context = client_context()
-    connect(context, server.tls_port).close()
-    cpu, memory = server.cpu_seconds(), server.rss_bytes()
+    costs = {}
     with contextlib.ExitStack() as sockets:
-        for _ in range(CONNECTIONS):
-            sockets.enter_context(connect(context, server.tls_port))
-        return {"CPU per full handshake (µs)": (server.cpu_seconds() - cpu) * 1e6 / CONNECTIONS,
-                "resident memory per connection (KiB)": (server.rss_bytes() - memory) / 1024 / CONNECTIONS}  # fmt: skip
+        for kind, context in (("handshake", client_context(False)), ("mutual handshake", client_context(True))):
+            connect(context, server.tls_port).close()
+            cpu, memory = server.cpu_seconds(), server.rss_bytes()
+            for _ in range(CONNECTIONS):
+                sockets.enter_context(connect(context, server.tls_port))
+            costs[f"CPU per {kind} (µs)"] = (server.cpu_seconds() - cpu) * 1e6 / CONNECTIONS
+        return costs | {"resident memory per connection, mutual (KiB)": (server.rss_bytes() - memory) / 1024 / CONNECTIONS}
 
 
 def start(name, program):
     port, here = launch.free_port(), pathlib.Path.cwd()
     files = ["--tls-cert-file", here / "tls.crt", "--tls-key-file", here / "tls.key", "--tls-ca-cert-file", here / "ca.crt"]
-    server = launch.Server(name, program, cpus=[0], options=map(str, ["--tls-port", port, *files]))
+    server = launch.Server(name, program, cpus=[0], options=map(str, ["--tls-port", port, "--tls-auth-clients", "optional", *files]))
     server.tls_port = port
     return server
 
@@ -126,27 +144,32 @@ def measure(programs, options):
         for server in servers:
             server.wait_ready()
             once[server.name] = connection_costs(server)
+            context = client_context(False)
+            server.established = [running.enter_context(connect(context, server.tls_port)) for _ in range(50)]
             for data in (SMALL, LARGE):
                 memtier.memtier(server, f"{data} {memtier.FILL} --pipeline 16")
         for _ in range(options.rounds):
             for server in servers:
                 costs = {title: cpu_per_operation(server, args, options.seconds) for title, args in WORKLOADS.items()}
-                rounds[server.name].append(costs | latency(server, 2 * options.seconds))
+                costs["p99 without new connections (µs)"] = p99_us(server.established, options.seconds)
+                for is_mutual in (False, True):
+                    costs |= latency_during_handshakes(server, is_mutual, options.seconds)
+                rounds[server.name].append(costs)
         return {name: load.medians(rounds[name]) | once[name] for name in programs}
 
 
 def main():
     parser = launch.argument_parser(__doc__)
     parser.add_argument("--seconds", type=int, default=1, help="duration of each run")
-    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--rounds", type=int, default=3)
     options = parser.parse_args()
     programs = launch.parse(options.server)
+    os.sched_setaffinity(0, [1])
     with tempfile.TemporaryDirectory() as directory, contextlib.chdir(directory):
         make_certificates()
         results = list(measure(programs, options).values())
-    rows = [[title, *(report.number(result[title]) for result in results), f"{results[-1][title] / first:.2f}"]
-            for title, first in results[0].items()]  # fmt: skip
-    report.publish_table("tls", ["", *programs, "last / first"], rows, programs, options)
+    rows = [[title, *(report.number(result[title]) for result in results)] for title in results[0]]
+    report.publish_table("tls", ["", *programs], rows, programs, options)
 
 
 if __name__ == "__main__":

@@ -9,6 +9,7 @@ import struct
 import subprocess
 import threading
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import redis
@@ -248,6 +249,21 @@ def test_tls_is_enabled_at_run_time_with_an_encrypted_key_and_a_ca_directory(new
     assert config_set(client, settings | {"tls-key-file-pass": "secret"}) == "OK"
     info = info_dict(Client(port, tls=tls.context())("INFO", "server"))
     assert (info["tcp_port"], info["listener0"]) == (str(port), f"name=tls,bind=127.0.0.1,port={port}")
+
+
+@PROGRAMS
+def test_an_intermediate_is_sent_from_the_certificate_file_or_the_ca_file(new_server, program, tmp_path):
+    signer = tls.identity("ca", None)
+    for name, extension in (("middle", "keyUsage=keyCertSign"), ("leaf", "subjectAltName=DNS:localhost")):
+        made = SimpleNamespace(cert=tmp_path / f"{name}.crt", key=tmp_path / f"{name}.key")
+        tls.openssl(*tls.NEW_CERTIFICATE, "-subj", f"/CN={name}", "-keyout", made.key, "-out", made.cert,
+                    "-CA", signer.cert, "-CAkey", signer.key, "-addext", extension)
+        signer = made
+    admin = (server := new_server(program=program, tls=True)).client()
+    for directive, first in (("tls-cert-file", made.cert), ("tls-ca-cert-file", Path(tls.authority_file()))):
+        (tmp_path / "bundle").write_text(first.read_text() + (tmp_path / "middle.crt").read_text())
+        assert config_set(admin, {"tls-cert-file": made.cert, "tls-key-file": made.key} | {directive: tmp_path / "bundle"}) == "OK"
+        assert common_name(server.client()) == "leaf"
 
 
 @pytest.mark.smoke

@@ -10,6 +10,8 @@ import tempfile
 from pathlib import Path
 from types import SimpleNamespace
 
+NEW_CERTIFICATE = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes".split()
+
 
 def openssl(*words):
     subprocess.run(["openssl", *map(str, words)], check=True, capture_output=True)
@@ -31,8 +33,7 @@ def identity(name, authority="ca"):
         signer = identity(authority, None)
         signing = ["-CA", signer.cert, "-CAkey", signer.key, "-addext", "basicConstraints=CA:FALSE",
                    "-addext", "subjectAltName=IP:127.0.0.1,DNS:localhost"]
-    openssl("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", f"/CN={name}",
-            "-keyout", files.key, "-out", files.cert, *signing)
+    openssl(*NEW_CERTIFICATE, "-subj", f"/CN={name}", "-keyout", files.key, "-out", files.cert, *signing)
     return files
 
 
