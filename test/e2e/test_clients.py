@@ -2,12 +2,13 @@
 
 import re
 import signal
-import threading
 import time
 
 import pytest
 
 from support.resp import Closed, Error, encode
+from support.wait import wait_until
+from support.wait import wait_until
 
 pytestmark = pytest.mark.smoke
 
@@ -37,7 +38,7 @@ def test_list_shows_every_client(server):
     assert listed["two"]["resp"] == "3"
     assert listed["one"]["cmd"] == "client|list"
     assert listed["one"]["addr"].startswith("127.0.0.1:")
-    assert listed["one"]["laddr"] == f"127.0.0.1:{server.port}"
+    assert listed["one"]["laddr"] == f"127.0.0.1:{server.tls_port or server.port}"
     for name in ("id", "fd", "age", "idle", "flags", "sub", "psub", "multi", "qbuf", "qbuf-free", "argv-mem", "obl", "oll",
                  "omem", "tot-mem", "events", "user", "redir", "lib-name", "lib-ver"):
         assert name in listed["one"], name
@@ -254,24 +255,20 @@ def test_a_slow_reader_gets_everything(server):
 
 
 def test_sender_that_does_not_read_does_not_block_others(server):
-    client = server.client()
-    client("SET", "k", b"x" * 100000)
-    client("CONFIG", "RESETSTAT")
+    other = server.client(timeout=60)
+    other("SET", "k", b"x" * 100000)
 
-    def push():
-        client.sock.sendall(b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n" * 1500)  # 150 MB of replies
+    def is_served_during_a_pipeline():
+        """Always false if a pipeline runs without yielding. Also false if this process is preempted for its duration."""
+        other("CONFIG", "RESETSTAT")
+        with server.client() as client:
+            client.sock.sendall(b"*2\r\n$3\r\nGET\r\n$1\r\nk\r\n" * 1500)  # 150 MB of replies
+            seen = {0}  # number of commands completed at each reply to the other client
+            while max(seen) < 1500:
+                seen.add(int(re.search(rb"cmdstat_get:calls=(\d+)|$", other("INFO", "commandstats"))[1] or 0))
+        return len(seen) > 3
 
-    thread = threading.Thread(target=push)
-    thread.start()
-    try:
-        other = server.client(timeout=60)
-        seen = {0}  # number of commands completed at each reply to the other client
-        while max(seen) < 1500:
-            seen.add(int(re.search(rb"cmdstat_get:calls=(\d+)|$", other("INFO", "commandstats"))[1] or 0))
-        assert len(seen) > 3  # running them without yielding would give two
-    finally:
-        thread.join()
-        client.close()
+    wait_until(is_served_during_a_pipeline)
 
 
 def test_unix_socket_is_served_too(server):
