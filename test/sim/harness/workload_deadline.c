@@ -8,7 +8,7 @@ static void deadline_request(struct client *c) {
     client_command(c, "MULTI");
     for (unsigned k = 0; k < HARNESS_KEYS; k++) {
         char key[HARNESS_KEY_MAX];
-        harness_key(c->harness, "t", k, key);
+        harness_key(c->harness, "ttl", k, key);
         if (is_write)
             client_command(c, "SET %s 1 PX %u", key, ttl_ms);
         else
