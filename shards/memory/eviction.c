@@ -1,6 +1,7 @@
 /* eviction.c: publishes memory usage and decides when to evict.
  *
- * The total is an atomic to which each shard adds its change once that exceeds its slack. A command only reads it.
+ * The total is an atomic to which each shard adds its change once that exceeds its slack. In a full cache it
+ * changes all the time, so a shard that can evict reads it only once per message or iteration, and when it publishes.
  *
  *   total > maxmemory           a reclaim run starts; writes are admitted if any shard can evict
  *   total > maxmemory + margin  coordinators hold new writes back. Writes that are already in flight cannot wait, so
@@ -43,9 +44,12 @@ static bool eviction_has_limit(const struct shard *shard) {
 static void eviction_publish_bytes(struct shard *shard) {
     struct eviction *eviction = shard->eviction;
     uint64_t change = eviction_used_bytes(shard) - eviction->published_bytes;
-    if (change == 0)
+    if (change == 0) {
+        eviction->seen_bytes = atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed);
         return;
-    atomic_fetch_add_explicit(&shard->server->used_bytes, change, memory_order_relaxed); /* I2 */
+    }
+    eviction->seen_bytes =
+        atomic_fetch_add_explicit(&shard->server->used_bytes, change, memory_order_relaxed) + change; /* I2 */
     eviction->published_bytes += change;
     /* Evictions sample for themselves. More samples than configured would leave new keys less room under LFU. */
     if ((int64_t)change > 0 && shard->engine.stats.evicted == eviction->evicted_at_tick)
@@ -73,7 +77,12 @@ uint64_t eviction_total_bytes(struct shard *shard) {
         eviction_publish(shard);
         change = 0;
     }
-    uint64_t total = atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed) + change;
+    uint64_t now = shard->iteration + shard->stats.messages;
+    if (eviction->seen_at != now || !eviction->is_evictable) {
+        eviction->seen_at = now;
+        eviction->seen_bytes = atomic_load_explicit(&shard->server->used_bytes, memory_order_relaxed);
+    }
+    uint64_t total = eviction->seen_bytes + change;
     if (UNLIKELY(total < eviction->inherited_bytes))
         eviction->inherited_bytes = total;
     return total;

@@ -22,6 +22,8 @@ struct eviction_offer {
 struct eviction {
     struct eviction_offer offer;
     uint64_t published_bytes; /* our part of server->used_bytes */
+    uint64_t seen_bytes;      /* server->used_bytes as last read */
+    uint64_t seen_at;         /* the message or iteration in which it was read; see eviction.c */
     uint64_t slack_bytes;     /* a change up to this size need not be published */
     uint64_t lent_bytes;      /* of our entries that are lent to a transaction */
     uint64_t limit_bytes;     /* maxmemory at the last eviction_configure */
