@@ -115,15 +115,11 @@ def test_blocking_timeout(server, client, resp):
     assert blocked(server) == 0
 
 
-def test_timeouts_fire_in_deadline_order(server):
-    others = [(0.3 - 0.02 * i, start_blocked(server, "BLPOP", KEYS[i % 3], KEYS[i % 5], str(0.5 - 0.02 * i))) for i in range(10)]
-    ends = []
-    threads = [threading.Thread(target=lambda o=o, s=s: ends.append((s, o.reply()))) for s, o in others]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    assert [reply for _, reply in ends] == [None] * 10
+def test_timeouts_fire_when_later_clients_have_earlier_deadlines(server):
+    others = [server.client() for _ in range(10)]
+    for i, other in enumerate(others):  # not start_blocked: the first may time out before the last has blocked
+        other.send("BLPOP", KEYS[i % 3], KEYS[i % 5], str(0.5 - 0.02 * i))
+    assert [other.reply() for other in others] == [None] * 10
     assert blocked(server) == 0
 
 
