@@ -72,7 +72,7 @@ add_layer(shards/replication  USES ${feature} ${script_store} shards/memory ${du
 add_layer(shards/scripting    USES ${feature} ${script_store} shards/pubsub shards/memory ${durability} shards/acl
                                    shards/txn)
 add_layer(shards/migration    USES ${feature} ${script_store} shards/memory ${durability} shards/replication shards/txn)
-add_layer(shards/clients      USES ${feature} shards/blocking shards/acl)
+add_layer(shards/clients      USES ${feature} shards/memory shards/blocking shards/acl)
 add_layer(shards/gossip       USES ${feature} shards/pubsub shards/replication shards/migration)
 list(APPEND feature shards/gossip)
 add_layer(shards/control      USES ${feature} shards/pubsub shards/memory ${durability} shards/acl shards/scripting
@@ -98,6 +98,7 @@ layer_library(core_io lib_ssl)
 layer_library(core_script lib_lua)
 layer_library(shards_runtime lib_ck)
 layer_library(core_os lib_systemd)
+layer_library(core_os lib_hwloc)
 layer_library(shards_metrics lib_microhttpd)
 set(page ${CMAKE_SOURCE_DIR}/shards/metrics/status)
 embed_files(shards_metrics status_page.inc ${page}.html ${page}.css ${page}.js ${CHART_JS})

@@ -16,6 +16,7 @@ pkg_lib(lzf liblzf)
 pkg_lib(crypto libcrypto)
 pkg_lib(ssl openssl>=3.0)
 pkg_lib(systemd libsystemd)
+pkg_lib(hwloc hwloc>=2.5)
 pkg_lib(microhttpd libmicrohttpd>=0.9.71)
 
 # The status page's chart library, version 3 or 4, is built into the server. Elsewhere, pass -DCHART_JS=.../chart.min.js.

@@ -195,6 +195,7 @@ INCLUDERS = [
     (r"mimalloc.*\.h", r"core/base/mem\.c"),
     (r"openssl/.*", r"core/base/sha\d+\.[ch]|core/io/io_tls\.c|net/tls_context\.c"),
     (r"microhttpd\.h", r"shards/metrics/metrics_http\.c"),
+    (r"hwloc.*\.h", r"core/os/topology\.c"),
     (r"systemd/.*", r"core/os/process\.c"),
     (r"(.*/)?lzf\.h", r"core/ds/compress\.c"),
     (r"(lua|lauxlib|lualib|luaconf|lua-cjson)\.h", r"core/script/.*"),

@@ -161,6 +161,31 @@ void conn_secure(struct conn *conn) {
     tls_context_secure(conn->host->tls, conn->host->io, &conn->stream, TLS_ROLE_ACCEPT_CLIENT);
 }
 
+bool conn_detach(struct conn *conn) {
+    conn->is_detached = io_stream_detach(conn->host->io, &conn->stream);
+    return conn->is_detached;
+}
+
+void conn_set_host(struct conn *conn, struct conn_host *host) {
+    if (conn->host)
+        conn->host->conn_bytes -= conn->counted.total_bytes;
+    conn->host = host;
+    if (host)
+        host->conn_bytes += conn->counted.total_bytes;
+}
+
+bool conn_attach(struct conn *conn) {
+    if (io_stream_start(conn->host->io, &conn->stream, &conn_stream_ops, conn->stream.fd) != ERR_OK) {
+        conn_close(conn, CONN_CLOSED_BY_LIMIT);
+        conn_on_closed(&conn->stream);
+        return false;
+    }
+    conn->is_detached = false;
+    if (conn->close_asap)
+        io_stream_close(conn->host->io, &conn->stream);
+    return !conn->close_asap;
+}
+
 void conn_free(struct conn *conn) {
     must(conn->in_flight == 0);
     must(!link_is_linked(&conn->output_link));
@@ -191,7 +216,8 @@ void conn_close(struct conn *conn, enum conn_close_reason why) {
     link_remove(&conn->output_link);
     link_remove(&conn->paused_link);
     conn_leave_monitor(conn);
-    io_stream_close(conn->host->io, &conn->stream);
+    if (!conn->is_detached)
+        io_stream_close(conn->host->io, &conn->stream);
     if (conn->host->on_closing)
         conn->host->on_closing(conn);
 }

@@ -1,6 +1,6 @@
 /* conn.h: a client connection: socket, query buffer, output buffers and client state.
  *
- * A connection belongs to one shard for life; only the holder of that shard's baton may access it, and functions
+ * A connection belongs to one shard at a time; only the holder of that shard's baton may access it, and functions
  * that use the socket must run on the shard's own thread. It is freed once the socket is closed and in_flight is 0,
  * so cross-shard messages may carry a plain pointer to it.
  *
@@ -172,6 +172,14 @@ struct conn_counted {
     bool has_input; /* the total includes a query buffer or queued MULTI commands */
 };
 
+/* Where a connection's recent commands went (shards/clients/conn_move.h). */
+struct conn_votes {
+    uint32_t local;
+    uint32_t remote;
+    uint32_t lead; /* of `shard` over all other remote shards together */
+    uint32_t shard;
+};
+
 struct conn {
     struct io_stream stream;
     struct conn_host *host;
@@ -205,6 +213,7 @@ struct conn {
     uint64_t delay_until_slot;     /* output waits for the replies before this slot; 0: it is not waiting */
     int64_t delay_deadline_ns;     /* but no longer than this */
     bool is_socket_gone;
+    bool is_detached; /* between conn_detach and conn_attach */
     bool close_after_reply;
     bool close_asap;
     uint8_t close_reason; /* enum conn_close_reason */
@@ -222,7 +231,9 @@ struct conn {
     size_t output_before;      /* pending output bytes at its start */
     uint64_t routed_iteration; /* last iteration that routed a command to another shard */
     int routed_first;          /* its destination shard; -1: several */
-    uint64_t barrier;          /* accept no command until order.head reaches this slot */
+    struct conn_votes votes;
+    bool is_pinned;   /* another shard knows which shard it is on, so it must not move */
+    uint64_t barrier; /* accept no command until order.head reaches this slot */
     /* Commands up to this slot may emit keyspace events; set only if there are subscribers. */
     uint64_t events_until;
     struct blocked_client *blocked_client; /* the blocked command, or NULL */
@@ -295,6 +306,13 @@ struct conn *conn_new(struct conn_host *host, uint64_t id);
 
 /* Frees the connection. If it has a socket, call only from host->on_gone. */
 void conn_free(struct conn *conn);
+
+/* Moving to another shard: conn_detach, conn_set_host with NULL, then with the new host, and conn_attach. conn_detach
+ * needs is_blocked, a paused socket and no output; it fails like io_stream_detach. The connection may be closed before
+ * conn_attach, which returns false if it is closing or has been freed. */
+bool conn_detach(struct conn *conn) ATTR_MUST_USE;
+void conn_set_host(struct conn *conn, struct conn_host *host);
+bool conn_attach(struct conn *conn);
 
 /* Resumes processing `query` after on_command refused a command. May free the connection. */
 void conn_resume(struct conn *conn);

@@ -260,6 +260,13 @@ static void kernel_stream_send(struct io *io, struct io_stream *stream) {
     machine_resume(suspension);
 }
 
+static bool kernel_stream_detach(struct io *io, struct io_stream *stream) {
+    (void)io;
+    link_remove(&stream->link);
+    peer_of(stream)->stream = NULL;
+    return true;
+}
+
 static void kernel_stream_close(struct io *io, struct io_stream *stream) {
     (void)io, (void)stream;
     fputs("basalt-model: the server closed a connection; add `-- --loglevel verbose` to see why\n", stderr);
@@ -310,6 +317,7 @@ static const struct io_ops kernel_ops = {
     .stream_pause = kernel_stream_pause,
     .stream_resume = kernel_stream_resume,
     .stream_send = kernel_stream_send,
+    .stream_detach = kernel_stream_detach,
     .stream_close = kernel_stream_close,
     .file_submit = kernel_file_submit,
 };

@@ -193,6 +193,11 @@ size_t io_stream_send_now(struct io *io, struct io_stream *stream, struct bytes 
 /* io_stream_send_now for `count` pieces, at most IOV_MAX. */
 size_t io_stream_sendv_now(struct io *io, struct io_stream *stream, struct iovec *pieces, size_t count);
 
+/* Ends the use of a paused stream without TLS but leaves its socket open: stream->fd can go to io_stream_start of any
+ * io. No handler is called afterwards. Returns false, and does nothing, while the backend still receives or sends; a
+ * poll returns when that ends. Call between io_dispatch and io_poll, outside handlers. */
+bool io_stream_detach(struct io *io, struct io_stream *stream) ATTR_MUST_USE;
+
 /* Closes the socket. A send queued earlier in this iteration is attempted once, without blocking. on_closed follows
  * in a later dispatch. */
 void io_stream_close(struct io *io, struct io_stream *stream);

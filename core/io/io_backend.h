@@ -23,6 +23,7 @@ struct io_ops {
     void (*stream_pause)(struct io *io, struct io_stream *stream);
     void (*stream_resume)(struct io *io, struct io_stream *stream);
     void (*stream_send)(struct io *io, struct io_stream *stream);
+    bool (*stream_detach)(struct io *io, struct io_stream *stream); /* paused and not sending */
     void (*stream_close)(struct io *io, struct io_stream *stream);
     void (*file_submit)(struct io *io, struct io_file_op *op); /* NULL: io_pool.h runs them */
     void (*file_begin)(struct io *io, uint64_t waiter_count);  /* may be NULL */

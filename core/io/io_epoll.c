@@ -358,6 +358,11 @@ static void epoll_stream_send(struct io *io, struct io_stream *stream) {
     link_push_back(&epoll_of(io)->sends, &stream->link); /* I1 */
 }
 
+static bool epoll_stream_detach(struct io *io, struct io_stream *stream) {
+    unwatch(epoll_of(io), stream);
+    return true;
+}
+
 static void epoll_stream_close(struct io *io, struct io_stream *stream) {
     /* If a send is queued, send_prepared moves the stream to `closes`. */
     if (!link_is_linked(&stream->link))
@@ -398,6 +403,7 @@ static const struct io_ops epoll_ops = {
     .stream_pause = epoll_stream_watch,
     .stream_resume = epoll_stream_watch,
     .stream_send = epoll_stream_send,
+    .stream_detach = epoll_stream_detach,
     .stream_close = epoll_stream_close,
 };
 

@@ -2,7 +2,7 @@
  *
  * io_poll performs the sends, closes, reads, accepts and file operations that are due, in random order where io.h
  * guarantees none. All randomness comes from one seeded generator; nothing depends on addresses or real time.
- *   I1  A stream is on sim_io.streams from io_stream_start until its on_closed is reaped.
+ *   I1  A stream is on sim_io.streams from io_stream_start until it is detached or its on_closed is reaped.
  *   I2  io_due is at most the current time exactly if the next io_poll would return events or send.
  *
  * This scheduler interleaves whole event loop iterations. test/sim and test/model cover finer interleavings. */
@@ -373,6 +373,12 @@ static void sim_stream_send(struct io *io, struct io_stream *stream) {
     stream->flags |= SIM_PREPARED;
 }
 
+static bool sim_stream_detach(struct io *io, struct io_stream *stream) {
+    (void)io;
+    link_remove(&stream->link); /* I1 */
+    return true;
+}
+
 static void sim_stream_close(struct io *io, struct io_stream *stream) {
     (void)io;
     (void)stream; /* the next poll looks at the flag */
@@ -453,6 +459,7 @@ static const struct io_ops sim_ops = {
     .stream_pause = sim_stream_pause_or_resume,
     .stream_resume = sim_stream_pause_or_resume,
     .stream_send = sim_stream_send,
+    .stream_detach = sim_stream_detach,
     .stream_close = sim_stream_close,
     .file_submit = sim_file_submit,
 };

@@ -161,6 +161,13 @@ static void uring_stream_send(struct io *io, struct io_stream *stream) {
     io_uring_send__start(uring_of(io), stream);
 }
 
+static bool uring_stream_detach(struct io *io, struct io_stream *stream) {
+    if (stream->flags & (IO_STREAM_RECV_ARMED | IO_STREAM_RESENDING))
+        return false;
+    io_uring_ring__free_slot(uring_of(io), stream->backend_slot);
+    return true;
+}
+
 static void uring_stream_close(struct io *io, struct io_stream *stream) {
     io_uring_send__close(uring_of(io), stream);
 }
@@ -208,6 +215,7 @@ static const struct io_ops uring_ops = {
     .stream_pause = uring_stream_pause,
     .stream_resume = uring_stream_resume,
     .stream_send = uring_stream_send,
+    .stream_detach = uring_stream_detach,
     .stream_close = uring_stream_close,
     .file_begin = uring_file_begin,
 };

@@ -1,8 +1,8 @@
-/* cpu.c: finds the usable CPUs.
+/* cpu.c: finds the usable CPUs and places the shards on them.
  *
  * A container's quota (cgroup v2 cpu.max, v1 cpu.cfs_quota_us) limits CPU time regardless of affinity: with a quota
- * of 2 on a 48-core machine, 48 shards would all be throttled. By default shards are pinned only if each has its own
- * CPU; otherwise the scheduler does better. */
+ * of 2 on a 48-core machine, 48 shards would all be throttled. Such a server is not pinned. Nor is one that needs
+ * at most half of the cores: several of them on one machine would all choose the same CPUs. */
 #include "core/os/cpu.h"
 
 #include "core/base/mem.h"
@@ -13,19 +13,19 @@
 #include <stdlib.h>
 #include <string.h>
 
-static unsigned cpu_affinity(int *cpus, unsigned max) {
+static unsigned cpu_affinity(struct topology_cpu *cpus, unsigned max) {
     cpu_set_t set;
     unsigned count = 0;
     if (sched_getaffinity(0, sizeof set, &set) != 0)
         return 0;
     for (size_t cpu = 0; cpu < CPU_SETSIZE && count < max; cpu++)
         if (CPU_ISSET(cpu, &set))
-            cpus[count++] = (int)cpu;
+            cpus[count++].id = (int)cpu;
     return count;
 }
 
 /* Parses a list such as "0-3,8". Returns the count, or 0 if it is invalid. */
-static unsigned cpu_parse_list(const char *text, int *cpus, unsigned max) {
+static unsigned cpu_parse_list(const char *text, struct topology_cpu *cpus, unsigned max) {
     unsigned count = 0;
     while (*text) {
         char *end;
@@ -40,7 +40,7 @@ static unsigned cpu_parse_list(const char *text, int *cpus, unsigned max) {
                 return 0;
         }
         for (long cpu = from; cpu <= to && count < max; cpu++)
-            cpus[count++] = (int)cpu;
+            cpus[count++].id = (int)cpu;
         if (*end != ',' && *end != '\0')
             return 0;
         text = *end ? end + 1 : end;
@@ -48,33 +48,91 @@ static unsigned cpu_parse_list(const char *text, int *cpus, unsigned max) {
     return count;
 }
 
+/* ---- choosing CPUs ---- */
+
+struct cpu_candidate {
+    struct topology_cpu cpu;
+    unsigned thread; /* usable CPUs of its core before it */
+    unsigned rank;   /* CPUs of its node after it that have the same `thread` */
+};
+
+static int cpu_compare_numbers(unsigned a, unsigned b) {
+    return (a > b) - (a < b);
+}
+
+static int cpu_compare_preference(const void *left, const void *right) {
+    const struct cpu_candidate *a = left, *b = right;
+    if (a->thread != b->thread)
+        return cpu_compare_numbers(a->thread, b->thread);
+    return a->rank != b->rank ? cpu_compare_numbers(a->rank, b->rank)
+                              : cpu_compare_numbers(a->cpu.node, b->cpu.node);
+}
+
+static int cpu_compare_position(const void *left, const void *right) {
+    const struct cpu_candidate *a = left, *b = right;
+    return a->cpu.core != b->cpu.core ? cpu_compare_numbers(a->cpu.core, b->cpu.core)
+                                      : cpu_compare_numbers(a->thread, b->thread);
+}
+
+/* Returns the number of physical cores. Quadratic, for at most CPU_SETSIZE CPUs at start-up. */
+static unsigned cpu_rank(struct cpu_candidate *candidates, const struct topology_cpu *cpus, unsigned count) {
+    unsigned cores = 0;
+    for (unsigned i = 0; i < count; i++) {
+        candidates[i] = (struct cpu_candidate){.cpu = cpus[i]};
+        for (unsigned k = 0; k < i; k++)
+            candidates[i].thread += cpus[k].core == cpus[i].core;
+        cores += candidates[i].thread == 0;
+    }
+    for (unsigned i = 0; i < count; i++)
+        for (unsigned k = 0; k < count; k++)
+            candidates[i].rank += cpus[k].node == cpus[i].node &&
+                                  candidates[k].thread == candidates[i].thread && cpus[k].core > cpus[i].core;
+    return cores;
+}
+
+bool cpu_choose(struct topology_cpu *cpus, unsigned count, unsigned shard_count) {
+    if (shard_count > count || (shard_count == 1 && count > 1))
+        return false;
+    struct cpu_candidate *candidates = mem_alloc(count * sizeof *candidates);
+    (void)topology_locate(cpus, count);
+    bool is_dedicated = 2 * shard_count > cpu_rank(candidates, cpus, count);
+    qsort(candidates, count, sizeof *candidates, cpu_compare_preference);
+    qsort(candidates, shard_count, sizeof *candidates, cpu_compare_position);
+    for (unsigned i = 0; i < count; i++)
+        cpus[i] = candidates[i].cpu;
+    mem_free(candidates);
+    return is_dedicated;
+}
+
+/* ---- the plan ---- */
+
 bool cpu_plan_make(struct cpu_plan *plan, unsigned wanted, const char *list, unsigned shards_max, char *why,
                    size_t why_size) {
-    int usable_cpus[CPU_SETSIZE];
-    unsigned usable = cpu_affinity(usable_cpus, CPU_SETSIZE);
+    struct topology_cpu cpus[CPU_SETSIZE];
     bool has_list = list && list[0];
-    if (has_list) {
-        usable = cpu_parse_list(list, usable_cpus, CPU_SETSIZE);
-        if (usable == 0) {
-            snprintf(why, why_size, "cpu-list '%s' is not a list of CPUs such as 0-3,8", list);
-            return false;
-        }
-    }
-    if (usable == 0) {
-        usable = 1;
-        usable_cpus[0] = -1;
+    unsigned count = has_list ? cpu_parse_list(list, cpus, CPU_SETSIZE) : cpu_affinity(cpus, CPU_SETSIZE);
+    if (has_list && count == 0) {
+        snprintf(why, why_size, "cpu-list '%s' is not a list of CPUs such as 0-3,8", list);
+        return false;
     }
     unsigned quota = has_list ? 0 : cgroup_cpu_quota("");
-    unsigned available = quota && quota < usable ? quota : usable;
-    plan->usable = available;
-    plan->shard_count = wanted ? wanted : available;
+    plan->usable = count == 0 ? 1 : quota && quota < count ? quota : count;
+    plan->shard_count = wanted ? wanted : plan->usable;
     if (plan->shard_count > shards_max)
         plan->shard_count = shards_max;
     plan->cpus = mem_alloc(plan->shard_count * sizeof *plan->cpus);
-    bool may_pin = has_list || (available == usable && plan->shard_count == usable);
-    for (unsigned i = 0; i < plan->shard_count; i++)
-        plan->cpus[i] = may_pin ? usable_cpus[i % usable] : -1;
+    cpu_plan_unpin(plan);
+    if (has_list)
+        (void)topology_locate(cpus, count);
+    if (has_list || (plan->usable == count && cpu_choose(cpus, count, plan->shard_count)))
+        for (unsigned i = 0; i < plan->shard_count; i++)
+            plan->cpus[i] = cpus[i % count];
     return true;
+}
+
+void cpu_plan_unpin(struct cpu_plan *plan) {
+    for (unsigned i = 0; i < plan->shard_count; i++)
+        plan->cpus[i] = (struct topology_cpu){.id = -1};
 }
 
 void cpu_plan_free(struct cpu_plan *plan) {

@@ -1,5 +1,7 @@
-/* cpu.h: chooses the shard count and CPUs from the affinity mask, the cgroup quota and cpu-list. */
+/* cpu.h: chooses the shard count and CPUs from the affinity mask, the cgroup quota, the topology and cpu-list. */
 #pragma once
+
+#include "core/os/topology.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -7,16 +9,25 @@
 
 struct cpu_plan {
     unsigned shard_count;
-    int *cpus;       /* CPU of each shard; -1: not pinned */
-    unsigned usable; /* CPUs available to the process, limited by the quota */
+    struct topology_cpu *cpus; /* of each shard; id -1 and node 0: not pinned */
+    unsigned usable;           /* CPUs available to the process, limited by the quota */
 };
 
 /* Plans `wanted` shards (0: one per usable CPU). With a `list` ("0-3,8"; may be NULL), shards are pinned to its CPUs
- * round-robin; otherwise only if the affinity mask has exactly one usable CPU per shard. Returns false, with the
- * reason in `why`, if the list is invalid. */
+ * round-robin; otherwise as cpu_choose says, unless there is a quota. Returns false, with the reason in `why`, if
+ * the list is invalid. */
 bool cpu_plan_make(struct cpu_plan *plan, unsigned wanted, const char *list, unsigned shards_max, char *why,
                    size_t why_size);
 void cpu_plan_free(struct cpu_plan *plan);
+
+/* Leaves all shards of the plan to the scheduler. */
+void cpu_plan_unpin(struct cpu_plan *plan);
+
+/* Locates the CPUs, given their ids, and moves one for each shard to the front, in the order of the machine. It takes
+ * physical cores before their other hardware threads, and the same number from each NUMA node. A node's first cores,
+ * which get most interrupts by default, are taken last. Returns false if the shards should not be pinned: there are
+ * more of them than CPUs, or they would leave half of the cores free. */
+bool cpu_choose(struct topology_cpu *cpus, unsigned count, unsigned shard_count);
 
 /* Pins the calling thread; cpu -1 does nothing. False when the system refuses. */
 bool cpu_pin(int cpu);

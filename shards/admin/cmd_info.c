@@ -34,6 +34,20 @@ static const struct scatter_gather_ops info_ops = {
     .free_input = mem_free,
 };
 
+static const struct scatter_gather_ops info_first_ops = {
+    .result_bytes = sizeof(struct info_shard),
+    .collect = info_query_shard,
+    .finish = info_finish,
+    .is_first_only = true,
+    .free_input = mem_free,
+};
+
+/* The sections that need nothing from the other shards. A primary's offset is current once they have all answered. */
+static unsigned info_sections_of_first(const struct server *server) {
+    return 1u << INFO_SERVER | 1u << INFO_CPU | 1u << INFO_MODULES | 1u << INFO_CLUSTER |
+           1u << INFO_SENTINEL | (replication_info(server).has_backlog ? 0 : 1u << INFO_REPLICATION);
+}
+
 void cmd_info(struct exec *x) {
     unsigned sections = info_sections_wanted(x->argc, x->argv);
     struct info_query *input = mem_zalloc(sizeof *input);
@@ -41,5 +55,7 @@ void cmd_info(struct exec *x) {
     input->wants_commands = input->wants_times || (sections & (1u << INFO_COMMANDSTATS)) != 0;
     if ((sections & (1u << INFO_REPLICATION)) && !x->is_nested)
         replication_collect(x->host);
-    scatter_gather_start(x, &info_ops, input);
+    const struct shard *shard = x->host;
+    scatter_gather_start(x, sections & ~info_sections_of_first(shard->server) ? &info_ops : &info_first_ops,
+                         input);
 }

@@ -50,10 +50,12 @@ void info_put_shards(const struct info *info, struct buf *text) {
                    "shard_%u:cpu_usec=%" PRId64 ",clients=%" PRIu64 ",keys=%" PRIu64 ",calls=%" PRIu64
                    ",iterations=%" PRIu64 ",messages=%" PRIu64 ",batches=%" PRIu64 ",hops=%" PRIu64
                    ",visits=%" PRIu64 ",wakes=%" PRIu64 ",multicasts=%" PRIu64 ",txns=%" PRIu64
-                   ",locked_keys=%" PRIu64 ",waiters=%" PRIu64 "\r\n",
+                   ",locked_keys=%" PRIu64 ",waiters=%" PRIu64 ",moved_clients=%" PRIu64
+                   ",cpu=%d,node=%u\r\n",
                    s, a->cpu_us, a->clients, a->keys, a->calls, a->shard.iterations, a->shard.messages,
                    a->shard.batches, a->shard.hops, a->shard.visits, a->shard.wakes, a->shard.multicasts,
-                   a->shard.txns, a->locked_keys, a->waiters);
+                   a->shard.txns, a->locked_keys, a->waiters, a->shard.moved_clients,
+                   info->server->cpus.cpus[s].id, info->server->cpus.cpus[s].node);
     }
 }
 

@@ -1,16 +1,17 @@
 /* accept.c: distributes new connections to the shards.
  *
- * Each shard's connection count is an atomic that changes only here, so choosing a shard is a short scan. The socket
- * is sent in a message. Only the shard's own thread may register it with its ring, so the handler queues it and
- * wakes that thread. */
+ * Choosing a shard is a scan of a few cache lines (shard_loads.h). The socket is sent in a message. Only the shard's
+ * own thread may register it with its ring, so the handler queues it and wakes that thread. */
 #include "shards/clients/accept.h"
 
 #include "core/base/mem.h"
 #include "net/conn_user.h"
 #include "shards/acl/acl_enforce.h"
+#include "shards/clients/shard_loads.h"
 #include "shards/runtime/server.h"
 
 #include <arpa/inet.h>
+#include <limits.h>
 #include <stdio.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -63,13 +64,22 @@ static bool accept_is_protected(const struct server *server, int fd) {
     return false;
 }
 
+void accept_add_conn(struct shard *shard, struct conn *conn) {
+    link_push_back(&shard->conns, &conn->all_link);
+    conn->id_node.hash = conn->id;
+    hashtable_add(&shard->conns_by_id, &conn->id_node);
+    shard->conn_count++;
+    if (shard->host.on_memory_change != NULL)
+        shard->host.on_memory_change(conn); /* count the client even if it never sends anything */
+}
+
 static void accept_open(struct shard *shard, struct accepted_socket socket) {
     struct server *server = shard->server;
     listener_tune(socket.fd, shard->engine.config->tcp_keepalive);
     struct conn *conn = conn_open(&shard->host, socket.fd, socket.id);
     if (!conn) {
         atomic_fetch_sub(&server->conn_count, 1);
-        atomic_fetch_sub(&shard->load, 1);
+        atomic_fetch_sub(&shard->server->loads->conns[shard->index], 1);
         return;
     }
     conn->is_shard_port = socket.is_shard_port;
@@ -81,13 +91,8 @@ static void accept_open(struct shard *shard, struct accepted_socket socket) {
         conn_close_after_reply(conn, CONN_CLOSED_BY_LIMIT);
     }
     conn_user_begin(conn);
-    link_push_back(&shard->conns, &conn->all_link);
-    conn->id_node.hash = socket.id;
-    hashtable_add(&shard->conns_by_id, &conn->id_node);
-    shard->conn_count++;
+    accept_add_conn(shard, conn);
     shard->stats.connections++;
-    if (shard->host.on_memory_change != NULL)
-        shard->host.on_memory_change(conn); /* count the client even if it never sends anything */
 }
 
 static void accept_on_handoff(struct shard *shard, struct message *message) {
@@ -110,7 +115,7 @@ void accept_open_pending(struct shard *shard) {
         if (atomic_load_explicit(&shard->server->is_stopping, memory_order_relaxed)) {
             close(pending_conn->socket.fd);
             atomic_fetch_sub(&shard->server->conn_count, 1);
-            atomic_fetch_sub(&shard->load, 1);
+            atomic_fetch_sub(&shard->server->loads->conns[shard->index], 1);
         } else {
             accept_open(shard, pending_conn->socket);
         }
@@ -119,16 +124,13 @@ void accept_open_pending(struct shard *shard) {
 }
 
 static struct shard *accept_choose(struct server *server) {
-    struct shard *best = server->shards[0];
-    unsigned best_load = atomic_load_explicit(&best->load, memory_order_relaxed);
-    for (unsigned i = 1; i < server->shard_count; i++) {
-        unsigned load = atomic_load_explicit(&server->shards[i]->load, memory_order_relaxed);
-        if (load < best_load) {
-            best = server->shards[i];
-            best_load = load;
-        }
+    unsigned best = 0, fewest = UINT_MAX;
+    for (unsigned i = 0; i < server->shard_count; i++) {
+        unsigned count = atomic_load_explicit(&server->loads->conns[i], memory_order_relaxed);
+        best = count < fewest ? i : best;
+        fewest = count < fewest ? count : fewest;
     }
-    return best;
+    return server->shards[best];
 }
 
 /* `port_shard` is the shard on whose port the connection arrived, or NULL. */
@@ -149,7 +151,7 @@ static void accept_assign(const struct listener *listener, int fd, struct shard 
         return;
     }
     struct shard *target = port_shard ? port_shard : accept_choose(server);
-    atomic_fetch_add(&target->load, 1);
+    atomic_fetch_add(&server->loads->conns[target->index], 1);
     socket.id = atomic_fetch_add_explicit(&server->next_conn_id, 1, memory_order_relaxed) + 1;
     if (target == self) {
         accept_open(self, socket);
@@ -174,7 +176,7 @@ void accept_on_shard_port(struct io_listener *io, int fd) {
 void accept_on_closed(struct conn *conn) {
     struct shard *shard = conn->host->ctx;
     shard->conn_count--;
-    atomic_fetch_sub(&shard->load, 1);
+    atomic_fetch_sub(&shard->server->loads->conns[shard->index], 1);
     atomic_fetch_sub(&shard->server->conn_count, 1);
     conn_free(conn);
 }

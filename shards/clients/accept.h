@@ -26,5 +26,8 @@ void accept_open_pending(struct shard *shard);
 /* If `message` carries a new connection, queues it for accept_open_pending and returns true. */
 bool accept_handle_while_busy(struct shard *shard, struct message *message);
 
+/* Adds a connection of shard->host to the shard's lists. The caller holds the baton. */
+void accept_add_conn(struct shard *shard, struct conn *conn);
+
 /* conn_host callback: frees a closed connection that is no longer referenced. */
 void accept_on_closed(struct conn *conn);

@@ -193,7 +193,10 @@ static bool has_word(const struct request *r, const char *word) {
 
 static void tracking_collect(struct shard *shard, const void *input, void *result) {
     const struct request *r = input;
-    *(bool *)result = shard_find_conn(shard, redirect_id(r)) != NULL;
+    struct conn *target = shard_find_conn(shard, redirect_id(r));
+    *(bool *)result = target != NULL;
+    if (target != NULL)
+        target->is_pinned = true; /* the caller remembers its shard */
     if (has_word(r, "bcast"))
         tracking_begin_broadcast(shard);
 }
@@ -204,7 +207,7 @@ static void tracking_finish(struct shard *shard, struct scatter_gather *gather, 
         if (*(const bool *)scatter_gather_result(gather, i))
             found = (int)i;
     tracking_change(shard, scatter_gather_request(gather), found, out);
-    subscriber_index_remove(shard->server->subscribers, CONN_PREFIXES, 0, shard->index);
+    subscriber_index_remove(shard->server->subscribers, CONN_PREFIXES, BYTES_NONE, shard->index);
 }
 
 static const struct scatter_gather_ops tracking_ops = {
@@ -219,7 +222,7 @@ void cmd_client_tracking(struct exec *x) {
     if (!x->is_nested)
         x->conn->barrier = x->conn->order.next + 1; /* the slot of this command is the next */
     /* Register until all shards have answered: one that saw no BCAST client would stop reporting changes. */
-    subscriber_index_add(shard->server->subscribers, CONN_PREFIXES, 0, shard->index);
+    subscriber_index_add(shard->server->subscribers, CONN_PREFIXES, BYTES_NONE, shard->index);
     scatter_gather_start_with_request(x, &tracking_ops);
 }
 

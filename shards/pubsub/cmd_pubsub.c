@@ -7,10 +7,13 @@
 #include "core/ds/glob.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/topics.h"
+#include "shards/request/deferred.h"
 #include "shards/request/port_request.h"
 #include "shards/request/scatter_gather.h"
+#include "shards/runtime/cycles.h"
 #include "shards/runtime/server.h"
 #include "shards/slots/slot_check.h"
+#include "shards/stats/stats.h"
 
 /* ---- subscribing ---- */
 
@@ -59,18 +62,41 @@ static void unpin_all(struct shard *shard, const struct request *r) {
         pubsub_unpin(shard, subscribe_kind(r->command), r->argv[i]);
 }
 
-static void subscribe_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+static void subscribe_announced(struct shard *shard, struct deferred *deferred) {
+    const struct request *r = &deferred->request;
+    uint64_t begun = cycles_now();
+    struct resp_out out;
     struct buf error;
+    resp_out_init(&out, &deferred->reply, r->proto);
     buf_init(&error);
-    if (slot_check_is_served(shard, scatter_gather_request(gather), 0, &error)) /* the slot may have moved */
-        subscribe_all(shard, scatter_gather_request(gather), out);
+    if (slot_check_is_served(shard, r, 0, &error)) /* the slot may have moved */
+        subscribe_all(shard, r, &out);
     else
-        resp_error(out, buf_bytes(&error));
+        resp_error(&out, buf_bytes(&error));
     buf_deinit(&error);
-    unpin_all(shard, scatter_gather_request(gather));
+    unpin_all(shard, r);
+    stats_record_deferred(shard, r, &out, cycles_now() - begun);
+    deferred_reply(shard, deferred);
 }
 
-static const struct scatter_gather_ops subscribe_ops = {.finish = subscribe_finish};
+static void announce(struct shard *shard);
+
+static void announce_finish(struct shard *shard, struct scatter_gather *gather, struct resp_out *out) {
+    (void)gather, (void)out;
+    for (struct link *node; (node = link_pop_front(&shard->pubsub->announcing)) != NULL;)
+        subscribe_announced(shard, CONTAINER_OF(node, struct deferred, link));
+    announce(shard);
+}
+
+/* A shard has one scatter-gather at a time, for all topics that were pinned before it began. */
+static void announce(struct shard *shard) {
+    static const struct scatter_gather_ops ops = {.finish = announce_finish};
+    struct pubsub *pubsub = shard->pubsub;
+    if (!link_is_empty(&pubsub->announcing) || link_is_empty(&pubsub->unannounced))
+        return;
+    link_move_all(&pubsub->announcing, &pubsub->unannounced);
+    scatter_gather_start_silent(shard, &ops, NULL);
+}
 
 /* The scatter-gather is skipped with one shard and inside a transaction, where the client may receive an older
  * message. */
@@ -89,7 +115,9 @@ static void subscribe(struct exec *x) {
         return;
     }
     x->conn->barrier = x->conn->order.next + 1; /* the slot of this command is the next */
-    scatter_gather_start_with_request(x, &subscribe_ops);
+    x->is_gathering = true;
+    link_push_back(&shard->pubsub->unannounced, &deferred_begin(x)->link);
+    announce(shard);
 }
 
 static void unsubscribe_all(struct exec *x, enum conn_topic_kind kind) {

@@ -1,6 +1,9 @@
 /* notify.c: publishes an event on its keyspace and keyevent channels.
  *
- * The event is sent once per shard, and the receiving shard builds the two messages. */
+ * The event is sent once per shard, and the receiving shard builds the two messages.
+ *
+ *   I1  Collected events are sent before any other message of this shard, and before it writes to a socket.
+ *   I2  collected[i] is a batch exactly if i is in collected_for. */
 #include "shards/pubsub/notify.h"
 
 #include "core/base/mem.h"
@@ -12,14 +15,20 @@
 #include "shards/runtime/message.h"
 #include "shards/runtime/server.h"
 
-enum { NOTIFY_KEEP_BYTES = 4096 };
+enum { NOTIFY_KEEP_BYTES = 4096, NOTIFY_BATCH_BYTES_MAX = 16 << 10 };
 
+/* Followed by the key. */
 struct notify_event {
-    struct message message;
-    int db;
     const char *name; /* constant text */
     size_t key_len;
-    char key[];
+    int db;
+};
+
+/* The events for one shard. */
+struct notify_batch {
+    struct message message;
+    size_t len;
+    char events[];
 };
 
 /* Maps an event class to its notify-keyspace-events flag. */
@@ -64,22 +73,59 @@ static void notify_deliver(struct shard *shard, struct bytes by_key, struct byte
 }
 
 static void notify_arrive(struct shard *shard, struct message *message) {
-    struct notify_event *e = CONTAINER_OF(message, struct notify_event, message);
-    struct bytes key = bytes_of(e->key, e->key_len);
-    struct bytes by_key;
-    struct bytes by_event;
-    notify_channels(&shard->pubsub->notify_text, shard->engine.config->notify_keyspace_events, e->db, key,
-                    e->name, &by_key, &by_event);
-    notify_deliver(shard, by_key, by_event, key, e->name);
-    mem_free(e);
+    struct notify_batch *batch = CONTAINER_OF(message, struct notify_batch, message);
+    for (size_t at = 0; at < batch->len;) {
+        struct notify_event e;
+        memcpy(&e, batch->events + at, sizeof e);
+        struct bytes key = bytes_of(batch->events + at + sizeof e, e.key_len);
+        struct bytes by_key;
+        struct bytes by_event;
+        notify_channels(&shard->pubsub->notify_text, shard->engine.config->notify_keyspace_events, e.db, key,
+                        e.name, &by_key, &by_event);
+        notify_deliver(shard, by_key, by_event, key, e.name);
+        at += sizeof e + e.key_len;
+    }
+    mem_free(batch);
 }
 
-static void notify_send(struct shard *shard, unsigned to, int db, struct bytes key, const char *name) {
-    struct notify_event *e = mem_alloc(sizeof *e + key.len);
-    *e = (struct notify_event){.message.run = notify_arrive, .db = db, .name = name, .key_len = key.len};
+static void notify_send_collected(struct shard *shard) {
+    struct pubsub *pubsub = shard->pubsub;
+    struct shard_set set = pubsub->collected_for;
+    shard->outbox.send_collected = NULL;
+    pubsub->collected_for = (struct shard_set){{0}};
+    for (unsigned to = shard_set_next(&set, 0); to < SHARDS_MAX; to = shard_set_next(&set, to + 1)) {
+        shard_send(shard, to, &pubsub->collected[to]->message);
+        pubsub->collected[to] = NULL; /* I2 */
+    }
+}
+
+/* Returns the size of the batch. */
+static size_t notify_collect(struct shard *shard, unsigned to, struct notify_event e, struct bytes key) {
+    struct pubsub *pubsub = shard->pubsub;
+    if (pubsub->collected == NULL)
+        pubsub->collected = mem_zalloc(shard->server->shard_count * sizeof(struct notify_batch *));
+    struct notify_batch *batch = pubsub->collected[to];
+    size_t at = batch ? batch->len : 0;
+    size_t bytes = sizeof *batch + at + sizeof e + key.len;
+    if (batch == NULL || bytes > mem_usable(batch))
+        batch = pubsub->collected[to] = mem_realloc(batch, bytes + at);
+    batch->message = (struct message){.run = notify_arrive};
+    batch->len = at + sizeof e + key.len;
+    memcpy(batch->events + at, &e, sizeof e);
     if (key.len)
-        memcpy(e->key, key.ptr, key.len);
-    shard_send(shard, to, &e->message);
+        memcpy(batch->events + at + sizeof e, key.ptr, key.len);
+    shard_set_add(&pubsub->collected_for, to);
+    shard->outbox.send_collected = notify_send_collected; /* I1 */
+    return batch->len;
+}
+
+void notify_begin_batch(struct shard *shard) {
+    shard->pubsub->is_collecting = true;
+}
+
+void notify_end_batch(struct shard *shard) {
+    shard->pubsub->is_collecting = false;
+    shard_send_collected(shard); /* I1 */
 }
 
 void notify_publish(struct shard *shard, int db, struct bytes key, const char *name) {
@@ -95,10 +141,14 @@ void notify_publish(struct shard *shard, int db, struct bytes key, const char *n
         pubsub_find_shards(shard, command_get(COMMAND_PUBLISH), by_event, &more);
     for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
         subscribed.words[w] |= more.words[w];
+    struct notify_event event = {.name = name, .key_len = key.len, .db = db};
+    bool must_send = !shard->pubsub->is_collecting;
     for (unsigned to = shard_set_next(&subscribed, 0); to < SHARDS_MAX;
          to = shard_set_next(&subscribed, to + 1))
         if (to != shard->index)
-            notify_send(shard, to, db, key, name);
+            must_send |= notify_collect(shard, to, event, key) >= NOTIFY_BATCH_BYTES_MAX;
+    if (must_send)
+        shard_send_collected(shard);
     if (shard_set_has(&subscribed, shard->index))
         notify_deliver(shard, by_key, by_event, key, name);
 }

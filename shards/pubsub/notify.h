@@ -19,6 +19,11 @@ struct undo;
 /* Publishes an event that has passed the filter. `name` must be a static string. */
 void notify_publish(struct shard *shard, int db, struct bytes key, const char *name);
 
+/* The events between these calls share one message per shard, as far as their order with other messages allows. Do not
+ * write to a socket in between. */
+void notify_begin_batch(struct shard *shard);
+void notify_end_batch(struct shard *shard);
+
 /* Applies notify-keyspace-events to the shard. */
 void notify_configure(struct shard *shard);
 

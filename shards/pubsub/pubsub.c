@@ -38,6 +38,8 @@ struct topic_update {
 
 void pubsub_init(struct pubsub *pubsub) {
     *pubsub = (struct pubsub){.mutex = PTHREAD_MUTEX_INITIALIZER};
+    link_init_head(&pubsub->announcing);
+    link_init_head(&pubsub->unannounced);
     for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
         topics_init(&pubsub->of[kind], (enum conn_topic_kind)kind);
 }
@@ -46,6 +48,7 @@ void pubsub_deinit(struct pubsub *pubsub) {
     for (int kind = 0; kind < CONN_TOPIC_KINDS; kind++)
         topics_deinit(&pubsub->of[kind]);
     buf_deinit(&pubsub->text);
+    mem_free(pubsub->collected);
 }
 
 /* ---- topics of the whole server ---- */
@@ -77,9 +80,9 @@ static void pubsub_set_registered(struct shard *shard, enum conn_topic_kind kind
     struct server *server = shard->server;
     uint64_t hash = topic->node.hash;
     if (is_added)
-        subscriber_index_add(server->subscribers, kind, hash, shard->index); /* I1 */
+        subscriber_index_add(server->subscribers, kind, topic_name(topic), shard->index); /* I1 */
     else
-        subscriber_index_remove(server->subscribers, kind, hash, shard->index);
+        subscriber_index_remove(server->subscribers, kind, topic_name(topic), shard->index);
     unsigned home = (unsigned)(hash >> 32) % server->shard_count;
     if (home == shard->index) {
         pubsub_count_shard(shard->pubsub, kind, topic, is_added);
@@ -210,8 +213,7 @@ void pubsub_drop_foreign_channels(struct shard *shard) {
 
 unsigned pubsub_find_shards(const struct shard *shard, const struct command *command, struct bytes channel,
                             struct shard_set *shards_out) {
-    uint64_t hash = keyhash_hash(channel, shard->engine.hash_seed);
-    return subscriber_index_find(shard->server->subscribers, pubsub_kind(command), hash, shards_out);
+    return subscriber_index_find(shard->server->subscribers, pubsub_kind(command), channel, shards_out);
 }
 
 static uint64_t pubsub_count_locked(const struct pubsub *pubsub, enum conn_topic_kind kind,

@@ -26,9 +26,16 @@ struct pubsub {
     struct topics of[CONN_TOPIC_KINDS];
     uint32_t home_topics[CONN_TOPIC_KINDS]; /* subscribed topics whose home is this shard */
     uint32_t clients;                       /* local connections with subscriptions */
-    bool skips_ports;       /* while delivering an event about another shard's key: not to shard ports */
-    struct buf text;        /* scratch: the encoded message */
-    struct buf notify_text; /* scratch: the channel names of a keyspace event */
+    bool skips_ports; /* while delivering an event about another shard's key: not to shard ports */
+    /* Deferred SUBSCRIBE commands: those that the running scatter-gather announces, and those for the next one. */
+    struct link announcing;
+    struct link unannounced;
+    /* Between notify_begin_batch and notify_end_batch. */
+    bool is_collecting;
+    struct shard_set collected_for;
+    struct notify_batch **collected; /* per shard; allocated on first use */
+    struct buf text;                 /* scratch: the encoded message */
+    struct buf notify_text;          /* scratch: the channel names of a keyspace event */
 };
 
 void pubsub_init(struct pubsub *pubsub);

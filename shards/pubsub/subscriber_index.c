@@ -1,53 +1,116 @@
-/* subscriber_index.c: each row is contiguous, so a PUBLISH without subscribers reads one or two cache lines, which
- * stay cached on every CPU until subscriptions change. */
+/* subscriber_index.c: topics hash to rows, and a row has one bit per shard.
+ *
+ * A lookup reads one row for the channel and one for each length of pattern prefix. A row lies in one cache line, which
+ * stays cached on every CPU until subscriptions change. The table never grows, so readers need no protection.
+ *
+ *   I1  A shard's bit in a row is set exactly while its private table `counts` has a node for that row.
+ *   I2  prefix_lengths has the bit of a pattern before its row does. Bits are never cleared. */
 #include "shards/pubsub/subscriber_index.h"
 
+#include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/ds/glob.h"
 
-void subscriber_index_init(struct subscriber_index *index, unsigned shard_count) {
-    index->shard_count = shard_count;
-    index->counts = mem_zalloc((SUBSCRIBER_INDEX_ROWS + 2) * shard_count * sizeof *index->counts);
+_Static_assert(SUBSCRIBER_INDEX_PREFIX_BYTES_MAX < 64, "prefix_lengths has a bit for each length");
+
+struct row_count {
+    struct hashtable_node node; /* its hash is the row */
+    uint64_t topics;
+};
+
+void subscriber_index_init(struct subscriber_index *index, unsigned shard_count, uint64_t seed) {
+    *index = (struct subscriber_index){.seed = seed, .shard_count = shard_count, .row_bits = 1};
+    while (index->row_bits < shard_count)
+        index->row_bits *= 2;
+    index->words = mem_zalloc((size_t)SUBSCRIBER_INDEX_ROWS / 8 * index->row_bits);
+    index->counts = mem_zalloc(shard_count * sizeof *index->counts);
+}
+
+static bool free_count(void *ctx, struct hashtable_node *node) {
+    (void)ctx;
+    mem_free(CONTAINER_OF(node, struct row_count, node));
+    return true;
 }
 
 void subscriber_index_deinit(struct subscriber_index *index) {
-    mem_free(index->counts);
-}
-
-/* A channel and a shard channel of the same name have different rows. */
-static atomic_uint *subscriber_index_row(const struct subscriber_index *index, enum conn_topic_kind kind,
-                                         uint64_t hash) {
-    size_t row = (hash ^ kind) % SUBSCRIBER_INDEX_ROWS;
-    if (kind == CONN_PATTERNS || kind == CONN_PREFIXES)
-        row = SUBSCRIBER_INDEX_ROWS + (kind == CONN_PREFIXES);
-    return index->counts + row * index->shard_count;
-}
-
-void subscriber_index_add(struct subscriber_index *index, enum conn_topic_kind kind, uint64_t hash,
-                          unsigned shard) {
-    atomic_fetch_add_explicit(&subscriber_index_row(index, kind, hash)[shard], 1, memory_order_seq_cst);
-}
-
-void subscriber_index_remove(struct subscriber_index *index, enum conn_topic_kind kind, uint64_t hash,
-                             unsigned shard) {
-    unsigned before =
-        atomic_fetch_sub_explicit(&subscriber_index_row(index, kind, hash)[shard], 1, memory_order_release);
-    must(before != 0);
-}
-
-unsigned subscriber_index_find(const struct subscriber_index *index, enum conn_topic_kind kind, uint64_t hash,
-                               struct shard_set *shards_out) {
-    const atomic_uint *row = subscriber_index_row(index, kind, hash);
-    const atomic_uint *patterns = subscriber_index_row(index, CONN_PATTERNS, 0);
-    unsigned found = 0;
-    *shards_out = (struct shard_set){{0}};
     for (unsigned i = 0; i < index->shard_count; i++) {
-        bool has_subscribers =
-            atomic_load_explicit(&row[i], memory_order_acquire) != 0 ||
-            (kind == CONN_CHANNELS && atomic_load_explicit(&patterns[i], memory_order_acquire) != 0);
-        if (!has_subscribers)
-            continue;
-        shard_set_add(shards_out, i);
-        found++;
+        hashtable_remove_if(&index->counts[i], free_count, NULL);
+        hashtable_deinit(&index->counts[i]);
     }
-    return found;
+    mem_free(index->counts);
+    mem_free(index->words);
+}
+
+/* The part of a topic's name that selects its row. */
+static struct bytes indexed_name(enum conn_topic_kind kind, struct bytes name) {
+    if (kind != CONN_PATTERNS)
+        return name;
+    size_t len = 0;
+    while (len < name.len && len < SUBSCRIBER_INDEX_PREFIX_BYTES_MAX &&
+           glob_is_literal(bytes_of(name.ptr + len, 1)))
+        len++;
+    return bytes_of(name.ptr, len);
+}
+
+/* Row 0 is that of all tracking prefixes, which every write may look up. */
+static size_t row_of(const struct subscriber_index *index, enum conn_topic_kind kind, struct bytes indexed) {
+    return kind == CONN_PREFIXES
+               ? 0
+               : 1 + keyhash_hash(indexed, index->seed + kind) % (SUBSCRIBER_INDEX_ROWS - 1);
+}
+
+static void flip(struct subscriber_index *index, size_t row, unsigned shard) {
+    size_t bit = row * index->row_bits + shard;
+    atomic_fetch_xor_explicit(&index->words[bit / 64], UINT64_C(1) << bit % 64,
+                              memory_order_seq_cst); /* I1 */
+}
+
+void subscriber_index_add(struct subscriber_index *index, enum conn_topic_kind kind, struct bytes name,
+                          unsigned shard) {
+    struct bytes indexed = indexed_name(kind, name);
+    size_t row = row_of(index, kind, indexed);
+    if (kind == CONN_PATTERNS && !(atomic_load(&index->prefix_lengths) >> indexed.len & 1))
+        atomic_fetch_or(&index->prefix_lengths, UINT64_C(1) << indexed.len); /* I2 */
+    struct hashtable_node *node = hashtable_find(&index->counts[shard], row);
+    if (node != NULL) {
+        CONTAINER_OF(node, struct row_count, node)->topics++;
+        return;
+    }
+    struct row_count *count = mem_alloc(sizeof *count);
+    *count = (struct row_count){.node.hash = row, .topics = 1};
+    hashtable_add(&index->counts[shard], &count->node);
+    flip(index, row, shard);
+}
+
+void subscriber_index_remove(struct subscriber_index *index, enum conn_topic_kind kind, struct bytes name,
+                             unsigned shard) {
+    size_t row = row_of(index, kind, indexed_name(kind, name));
+    struct hashtable_node *node = hashtable_find(&index->counts[shard], row);
+    must(node != NULL);
+    struct row_count *count = CONTAINER_OF(node, struct row_count, node);
+    if (--count->topics != 0)
+        return;
+    hashtable_remove(&index->counts[shard], node);
+    mem_free(count);
+    flip(index, row, shard);
+}
+
+static void add_row(const struct subscriber_index *index, size_t row, struct shard_set *shards) {
+    size_t first = row * index->row_bits;
+    uint64_t mask = index->row_bits < 64 ? (UINT64_C(1) << index->row_bits) - 1 : UINT64_MAX;
+    for (unsigned w = 0; w * 64 < index->shard_count; w++)
+        shards->words[w] |=
+            atomic_load_explicit(&index->words[first / 64 + w], memory_order_acquire) >> first % 64 & mask;
+}
+
+unsigned subscriber_index_find(const struct subscriber_index *index, enum conn_topic_kind kind,
+                               struct bytes name, struct shard_set *shards_out) {
+    *shards_out = (struct shard_set){{0}};
+    add_row(index, row_of(index, kind, name), shards_out);
+    uint64_t lengths =
+        kind == CONN_CHANNELS ? atomic_load_explicit(&index->prefix_lengths, memory_order_acquire) : 0;
+    for (; lengths != 0 && (size_t)__builtin_ctzll(lengths) <= name.len; lengths &= lengths - 1)
+        add_row(index, row_of(index, CONN_PATTERNS, bytes_of(name.ptr, (size_t)__builtin_ctzll(lengths))),
+                shards_out);
+    return shard_set_count(shards_out);
 }

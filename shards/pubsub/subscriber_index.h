@@ -1,12 +1,12 @@
 /* subscriber_index.h: a server-wide table of the shards that may have subscribers for a channel.
  *
- * Messages go only to these shards. Channels hash to rows, and a row counts each shard's subscribed topics. Patterns
- * have their own row, which applies to every channel.
+ * Messages go only to these shards. The table is a filter: it may name a shard without a matching subscriber, which
+ * costs an unnecessary message. With n subscriptions in all, that happens to n / SUBSCRIBER_INDEX_ROWS shards per
+ * lookup, whatever the shard count. A pattern matches here if the channel starts with its literal prefix.
  *
- * A shard counts a topic, and waits until all shards have seen that (pubsub_pin), before it replies to SUBSCRIBE. A
- * hash collision only costs an unnecessary message.
+ * A shard adds a topic, and waits until all shards have seen that (pubsub_pin), before it replies to SUBSCRIBE.
  *
- * Any thread may read. Only a shard's baton holder writes its counters. */
+ * Any thread may read. Only a shard's baton holder adds and removes its topics. */
 #pragma once
 
 #include "core/base/shard_set.h"
@@ -14,22 +14,29 @@
 
 #include <stdatomic.h>
 
-enum { SUBSCRIBER_INDEX_ROWS = 1024 }; /* plus one for patterns, one for tracking prefixes */
+enum { SUBSCRIBER_INDEX_ROWS = 1 << 20, SUBSCRIBER_INDEX_PREFIX_BYTES_MAX = 48 };
 
+/* Fields are private. */
 struct subscriber_index {
-    atomic_uint *counts; /* (SUBSCRIBER_INDEX_ROWS + 2) * shard_count */
+    _Atomic uint64_t *words;
+    struct hashtable *counts; /* per shard */
+    uint64_t seed;
     unsigned shard_count;
+    unsigned row_bits;
+    _Atomic uint64_t prefix_lengths; /* bit n: some pattern has had a prefix of n bytes */
 };
 
-void subscriber_index_init(struct subscriber_index *index, unsigned shard_count);
+/* Reserves 128 KiB of address space per shard, of which only the pages that get a topic become resident. */
+void subscriber_index_init(struct subscriber_index *index, unsigned shard_count, uint64_t seed);
 void subscriber_index_deinit(struct subscriber_index *index);
 
-/* Increment and decrement the shard's count of subscribed topics. */
-void subscriber_index_add(struct subscriber_index *index, enum conn_topic_kind kind, uint64_t hash,
+/* Count a topic of `shard` in and out; it may be added several times. The name of a CONN_PREFIXES topic is ignored. */
+void subscriber_index_add(struct subscriber_index *index, enum conn_topic_kind kind, struct bytes name,
                           unsigned shard);
-void subscriber_index_remove(struct subscriber_index *index, enum conn_topic_kind kind, uint64_t hash,
+void subscriber_index_remove(struct subscriber_index *index, enum conn_topic_kind kind, struct bytes name,
                              unsigned shard);
 
-/* The shards that a message for this channel, or shard channel, must reach; returns their number. */
-unsigned subscriber_index_find(const struct subscriber_index *index, enum conn_topic_kind kind, uint64_t hash,
-                               struct shard_set *shards_out);
+/* The shards that a message for this channel or shard channel must reach, or those with CONN_PREFIXES topics. Returns
+ * their number. */
+unsigned subscriber_index_find(const struct subscriber_index *index, enum conn_topic_kind kind,
+                               struct bytes name, struct shard_set *shards_out);

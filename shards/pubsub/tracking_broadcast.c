@@ -42,7 +42,7 @@ static void broadcast_arrive(struct shard *shard, struct message *message) {
 
 bool tracking_broadcast(struct shard *shard, struct bytes name, uint64_t hash, uint64_t writer) {
     struct shard_set shards;
-    if (subscriber_index_find(shard->server->subscribers, CONN_PREFIXES, 0, &shards) == 0)
+    if (subscriber_index_find(shard->server->subscribers, CONN_PREFIXES, BYTES_NONE, &shards) == 0)
         return false;
     for (unsigned to = shard_set_next(&shards, 0); to < SHARDS_MAX; to = shard_set_next(&shards, to + 1)) {
         struct changed_key *key = mem_alloc(sizeof *key + name.len);

@@ -25,7 +25,7 @@ struct deferred {
     unsigned conditions;          /* that it waits for besides its key locks (lock_wait.h) */
     struct repl_chunk *repl_slot; /* reserved while it waits for key locks; may be NULL */
     bool is_refused;              /* already rejected; stays queued until it gets its locks */
-    struct link link;             /* shard->waiting_for_keys or save.flushed */
+    struct link link;             /* in the list of whoever holds it, such as shard->waiting_for_keys */
 };
 
 /* Gives a copy of the request. */

@@ -35,7 +35,29 @@ struct scatter_gather {
     struct scatter_gather_part parts[];
 };
 
-static void scatter_gather_free(struct scatter_gather *g) {
+/* server->gather_gate counts scatter-gathers in its low half and exclusions in its high half. Both sides add first and
+ * look afterwards, so at least one sees the other. */
+#define GATE_EXCLUSION (UINT64_C(1) << 32)
+
+bool scatter_gather_try_exclude(struct server *server) {
+    bool is_excluded = atomic_fetch_add(&server->gather_gate, GATE_EXCLUSION) % GATE_EXCLUSION == 0;
+    if (!is_excluded)
+        scatter_gather_end_exclusion(server);
+    return is_excluded;
+}
+
+void scatter_gather_end_exclusion(struct server *server) {
+    atomic_fetch_sub(&server->gather_gate, GATE_EXCLUSION);
+}
+
+static void scatter_gather_enter_gate(struct server *server) {
+    atomic_fetch_add(&server->gather_gate, 1);
+    for (unsigned spins = 0; atomic_load(&server->gather_gate) >= GATE_EXCLUSION; spins++)
+        baton_pause(spins);
+}
+
+static void scatter_gather_free(struct shard *shard, struct scatter_gather *g) {
+    atomic_fetch_sub(&shard->server->gather_gate, 1);
     if (g->ops->free_input)
         g->ops->free_input(g->input);
     mem_free(g->results);
@@ -45,7 +67,7 @@ static void scatter_gather_free(struct scatter_gather *g) {
 static void scatter_gather_finish(struct shard *shard, struct scatter_gather *g) {
     if (!g->deferred) {
         g->ops->finish(shard, g, NULL);
-        scatter_gather_free(g);
+        scatter_gather_free(shard, g);
         return;
     }
     struct resp_out out;
@@ -55,7 +77,7 @@ static void scatter_gather_finish(struct shard *shard, struct scatter_gather *g)
         stats_record_deferred(shard, &g->deferred->request, &out, cycles_now() - g->begun);
         deferred_reply(shard, g->deferred);
     }
-    scatter_gather_free(g);
+    scatter_gather_free(shard, g);
 }
 
 static void scatter_gather_on_result(struct shard *shard, struct message *message) {
@@ -116,7 +138,8 @@ static void scatter_gather_collect_inline(struct shard *shard, struct scatter_ga
 static void scatter_gather_send(struct shard *shard, struct deferred *deferred,
                                 const struct scatter_gather_ops *ops, void *input, uint64_t begun,
                                 bool is_inline) {
-    unsigned count = shard->server->shard_count;
+    unsigned count = ops->is_first_only ? 1 : shard->server->shard_count;
+    scatter_gather_enter_gate(shard->server);
     struct scatter_gather *g = mem_zalloc(sizeof *g + count * sizeof g->parts[0]);
     g->ops = ops;
     g->deferred = deferred;

@@ -22,6 +22,7 @@
 
 #include "core/exec/exec.h"
 
+struct server;
 struct shard;
 struct deferred;
 struct scatter_gather;
@@ -36,6 +37,8 @@ struct scatter_gather_ops {
     void (*finish)(struct shard *shard, struct scatter_gather *gather, struct resp_out *out);
     /* `collect` must run on the shard's own thread, not by a visitor: the shard is woken for it. */
     bool needs_thread;
+    /* Only shard 0 is asked. */
+    bool is_first_only;
     /* Frees the input; may be NULL. */
     void (*free_input)(void *input);
 };
@@ -63,3 +66,8 @@ void scatter_gather_run_waiting(struct shard *shard);
 
 /* Inside finish: returns the waiting request; NULL after scatter_gather_start_silent. */
 const struct request *scatter_gather_request(const struct scatter_gather *gather);
+
+/* Returns false if a scatter-gather is running. Otherwise none starts until scatter_gather_end_exclusion, so all later
+ * ones follow what the caller sends meanwhile. They spin: do nothing slow in between. Any thread. */
+bool scatter_gather_try_exclude(struct server *server);
+void scatter_gather_end_exclusion(struct server *server);

@@ -11,6 +11,7 @@
 #include "cluster/replication/repl_log.h"
 #include "core/base/keyhash.h"
 #include "core/cmd/generic/sort_plan.h"
+#include "shards/clients/conn_move.h"
 #include "shards/clients/protocol_abuse.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_state.h"
@@ -150,6 +151,7 @@ static void route_note_destination(struct shard *shard, struct conn *conn, unsig
 }
 
 ATTR_LINK_INLINE void route_to(struct shard *shard, struct conn *conn, unsigned owner, struct request *r) {
+    conn_move_vote(conn, shard->index, owner);
     if (owner == shard->index && (conn->routed_iteration != shard->iteration || INJECTED(LOCAL_OVERTAKES))) {
         route_run_local(shard, conn, r);
         return;

@@ -39,6 +39,7 @@ struct shard_stats {
     struct global_stop_stats global_stops[GLOBAL_STOP_CAUSES]; /* the global ones among `txns` */
     uint64_t connections;
     uint64_t rejected_connections;
+    uint64_t moved_clients;       /* taken over from other shards */
     uint64_t evicted_clients;     /* closed for maxmemory-clients */
     uint64_t output_limit_closes; /* clients closed for client-output-buffer-limit */
     uint64_t query_limit_closes;  /* clients closed for client-query-buffer-limit */

@@ -21,12 +21,14 @@ static void push(struct shard *from, unsigned to, struct message *message) {
 }
 
 void delivery_send(struct shard *from, unsigned to, struct message *message) {
+    shard_send_collected(from);
     message->stamp = NULL;
     message->number = INJECTED(STALE_NUMBER) ? STAMP_READY : stamp_clock_read(&from->server->stamp_clock);
     push(from, to, message);
 }
 
 void delivery_reply(struct shard *from, unsigned to, struct message *message) {
+    shard_send_collected(from);
     uint64_t seen = from->sequencer.highest;
     message->number = seen > from->last_stamp ? seen : from->last_stamp;
     push(from, to, message);
@@ -41,6 +43,7 @@ void delivery_post(struct shard *to, struct message *message) {
 
 static void multicast(struct shard *from, const struct shard_set *set, struct message *const *messages,
                       enum stamp_release release) {
+    shard_send_collected(from);
     unsigned count = shard_set_count(set);
     struct stamp *stamp = count > 1 && !INJECTED(NO_STAMP) ? stamp_new(count, release) : NULL;
     for (unsigned to = shard_set_next(set, 0), next; to < SHARDS_MAX; to = next) {

@@ -153,6 +153,7 @@ void outbox_notify(struct shard *shard) {
 
 void outbox_wake(struct shard *shard) {
     struct outbox *outbox = &shard->outbox;
+    shard_send_collected(shard);
     for (unsigned to = 0; to < shard->server->shard_count; to++)
         if (to != shard->index &&
             (shard_set_has(&outbox->to_notify, to) || shard_set_has(&outbox->notifying, to)))

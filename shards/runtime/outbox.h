@@ -23,12 +23,14 @@ struct outbox {
     struct shard_set to_notify; /* destinations not notified yet */
     struct shard_set notifying; /* destinations left in the current outbox_notify round */
     struct shard_set to_wake;   /* wake these instead of visiting: the work may be slow */
-    struct batch *free;         /* spare batches */
-    size_t free_bytes;          /* their memory */
-    size_t free_bytes_max;      /* set by memory_trim.h */
-    uint64_t outstanding;       /* batches that have not come back */
-    uint32_t sequence;          /* commands added since the last push */
-    bool is_timestamping;       /* replication needs batch->sent_ns */
+    /* Sends the messages that a feature has collected, and resets itself; NULL: there are none. */
+    void (*send_collected)(struct shard *shard);
+    struct batch *free;    /* spare batches */
+    size_t free_bytes;     /* their memory */
+    size_t free_bytes_max; /* set by memory_trim.h */
+    uint64_t outstanding;  /* batches that have not come back */
+    uint32_t sequence;     /* commands added since the last push */
+    bool is_timestamping;  /* replication needs batch->sent_ns */
 };
 
 void outbox_init(struct outbox *outbox, unsigned shard_count,

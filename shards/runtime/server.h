@@ -63,6 +63,7 @@ struct server {
     struct script_busy_shared *scripting;
     struct listeners *listeners;
     struct tls_context *tls;
+    struct shard_loads *loads;
     struct port_history *port_history;
     struct protocol_abuse *abuse;
     struct shutdown *shutdown;
@@ -83,6 +84,7 @@ struct server {
     /* Any thread. */
     struct stamp_clock stamp_clock;
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t next_conn_id;
+    _Atomic uint64_t gather_gate;                               /* scatter_gather.c */
     atomic_uint conn_count;                                     /* for maxclients */
     _Alignas(CACHE_LINE_BYTES) atomic_uint_fast64_t used_bytes; /* sum of what the shards last published */
     atomic_size_t client_bytes; /* memory of all clients; only with maxmemory-clients */

@@ -63,6 +63,7 @@ bool shard_run_inbox(struct shard *shard) {
 }
 
 uint64_t shard_next_txn_id(struct shard *shard) {
+    _Static_assert(SHARDS_MAX <= 1 << 8, "the shard fills the low byte");
     return (++shard->txn_count << 8) | shard->index;
 }
 

@@ -34,7 +34,6 @@ struct shard {
     struct io *io; /* io_wake only */
     bool is_open;  /* io may be woken; under server->start_mutex */
     struct baton baton;
-    atomic_uint load;                     /* connection count, for load balancing */
     atomic_bool wants_owner;              /* a visitor left work for the shard's own thread */
     atomic_bool is_waking;                /* its thread was woken for slow work: do not visit */
     atomic_uint_fast64_t published_dirty; /* engine.stats.dirty as of the last tick */
@@ -70,6 +69,7 @@ struct shard {
     struct migration *migration;
     struct prefetch *prefetch;
     struct busy_loop *busy_loop;
+    struct conn_move *conn_move;
 
     /* Baton holder only. */
     _Alignas(CACHE_LINE_BYTES) struct message *running; /* the inbox message being processed */
@@ -174,6 +174,12 @@ struct blob *shard_find_arg_blob(void *ctx, struct bytes arg);
 /* Takes a message and sends it to shard `to`, which may be the sender, in the order of delivery.h. The target is
  * visited or woken at the end of the iteration. */
 void shard_send(struct shard *from, unsigned to, struct message *message);
+
+/* Call before sending any message, so that it does not overtake those that were collected. */
+static inline void shard_send_collected(struct shard *shard) {
+    if (UNLIKELY(shard->outbox.send_collected != NULL))
+        shard->outbox.send_collected(shard);
+}
 
 /* Runs the messages that the sequencer gives; the caller holds the baton. Returns whether there was anything. */
 bool shard_run_inbox(struct shard *shard);

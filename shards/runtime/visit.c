@@ -60,6 +60,12 @@ void visit_wake_ack(struct shard *shard) {
     baton_fence(&shard->baton);
 }
 
+/* The kernel puts a page on the NUMA node that first writes it, so a visitor from elsewhere would misplace memory. */
+static bool visit_is_near(const struct shard *shard, const struct shard *target) {
+    const struct topology_cpu *cpus = shard->server->cpus.cpus;
+    return cpus[shard->index].node == cpus[target->index].node;
+}
+
 void visit(struct shard *shard, struct shard *target) {
     for (unsigned round = 0; round < VISIT_ROUNDS_MAX; round++) {
         if (!baton_is_free(&target->baton))
@@ -70,6 +76,10 @@ void visit(struct shard *shard, struct shard *target) {
         if (!atomic_load_explicit(&shard->server->is_visiting_on, memory_order_relaxed)) {
             shard->stats.wakes++;
             io_wake(target->io);
+            return;
+        }
+        if (!visit_is_near(shard, target)) {
+            visit_wake(shard, target);
             return;
         }
         if (!baton_try_take(&target->baton, BATON_VISITOR))

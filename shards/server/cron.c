@@ -10,6 +10,7 @@
 
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
+#include "shards/clients/conn_move.h"
 #include "shards/control/shutdown.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_epoch.h"
@@ -24,6 +25,7 @@
 #include "shards/memory/eviction.h"
 #include "shards/memory/memory_trim.h"
 #include "shards/memory/output_limit.h"
+#include "shards/pubsub/notify.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/replication/replication.h"
 #include "shards/request/busy.h"
@@ -51,7 +53,9 @@ void cron_remove_keys(struct shard *shard) {
         return;
     int64_t begun_ns = io_fresh_ns(shard->io);
     int64_t deadline_ns = begun_ns + (int64_t)CRON_SLICE_NS * shard->engine.config->active_expire_effort;
+    notify_begin_batch(shard);
     bool is_behind = !shard->engine.is_active_expiry_off && active_expire_cycle(shard, begun_ns, deadline_ns);
+    notify_end_batch(shard);
     int64_t again_ns = io_fresh_ns(shard->io) + CRON_PAUSE_NS;
     if (is_behind && again_ns < shard->next_tick_ns)
         shard->next_removal_ns = again_ns;
@@ -86,6 +90,7 @@ static void cron_client(struct shard *shard, struct conn *conn) {
         conn_trim(conn);
     if (conn->soft_limit_since_ms)
         output_limit_check(conn);
+    conn_move_consider(shard, conn);
 }
 
 /* Rotates the list: checked clients move to its end. */
@@ -130,6 +135,7 @@ void cron_run(struct shard *shard) {
     shard->next_tick_ns = io_now_ns(shard->io) + period_ns;
     bool is_loading = atomic_load_explicit(&shard->server->is_loading, memory_order_acquire);
     cron_remove_keys(shard);
+    conn_move_tick(shard);
     if (!shard->is_cron_paused) {
         cron_clients(shard, hz);
         tracking_enforce_limit(shard);

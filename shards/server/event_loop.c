@@ -20,6 +20,7 @@
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
 #include "shards/clients/accept.h"
+#include "shards/clients/conn_move.h"
 #include "shards/durability/aof.h"
 #include "shards/gossip/gossip_host.h"
 #include "shards/memory/client_eviction.h"
@@ -209,7 +210,9 @@ void event_loop_run_once(struct shard *shard, bool may_sleep) {
     txn_retry_blocked(shard);
     txn_retry_start_due(shard);
     txn_global_run_due(shard);
+    conn_move_before_dispatch(shard);
     io_dispatch(shard->io);
+    conn_move_after_dispatch(shard);
     if (UNLIKELY(shard->primary_conn != NULL))
         replication_apply(shard);
     if (shard->migration->tasks != NULL)

@@ -71,11 +71,10 @@ static void main_tune_kernel(struct server *server) {
 
 /* Turns off the features that a seccomp filter would kill the process for. */
 static void main_probe_syscalls(struct server *server) {
-    if (server->cpus.cpus[0] >= 0 && !syscall_probe_affinity()) {
+    if (server->cpus.cpus[0].id >= 0 && !syscall_probe_affinity()) {
         logger_log(&server->logger, LOGLEVEL_NOTICE,
                    "Shards are not pinned to CPUs: the system call filter denies sched_setaffinity");
-        for (unsigned i = 0; i < server->shard_count; i++)
-            server->cpus.cpus[i] = -1;
+        cpu_plan_unpin(&server->cpus);
     }
     if (server->backend != IO_EPOLL && !syscall_probe_io_uring()) {
         logger_log(&server->logger, LOGLEVEL_WARNING,

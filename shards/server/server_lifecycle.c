@@ -19,6 +19,7 @@
 #include "shards/acl/acl_update.h"
 #include "shards/clients/listeners.h"
 #include "shards/clients/protocol_abuse.h"
+#include "shards/clients/shard_loads.h"
 #include "shards/control/shutdown.h"
 #include "shards/durability/aof.h"
 #include "shards/durability/aof_rewrite.h"
@@ -95,6 +96,7 @@ struct server_block {
     struct acl_shared acl;
     struct script_busy_shared scripting;
     struct listeners listeners;
+    struct shard_loads loads;
     struct port_history port_history;
     struct protocol_abuse abuse;
     struct shutdown shutdown;
@@ -123,6 +125,7 @@ static struct server *server_alloc(void) {
     server->acl = &block->acl;
     server->scripting = &block->scripting;
     server->listeners = &block->listeners;
+    server->loads = &block->loads;
     server->port_history = &block->port_history;
     server->abuse = &block->abuse;
     server->shutdown = &block->shutdown;
@@ -171,7 +174,7 @@ struct server *server_new(struct config *config, const char *executable, char *w
     pthread_mutex_init(&server->start_mutex, NULL);
     pthread_mutex_init(&server->scripting->busy_mutex, NULL);
     pthread_cond_init(&server->start_changed, NULL);
-    subscriber_index_init(server->subscribers, server->shard_count);
+    subscriber_index_init(server->subscribers, server->shard_count, server->hash_seed);
     script_store_init(server->scripts);
     function_store_init(server->functions, config->redis_version);
     server->shards = mem_zalloc(server->shard_count * sizeof(struct shard *));
@@ -313,7 +316,7 @@ void *server_shard_main(void *context) {
     struct shard *shard = context;
     struct server *server = shard->server;
     char why[256] = "";
-    int cpu = server->cpus.cpus[shard->index];
+    int cpu = server->cpus.cpus[shard->index].id;
     if (!cpu_pin(cpu))
         logger_log(&server->logger, LOGLEVEL_WARNING, "Shard %u could not be pinned to CPU %d: %s",
                    shard->index, cpu, strerror(errno));

@@ -7,6 +7,7 @@
 #include "shards/acl/acl_update.h"
 #include "shards/blocking/blocking.h"
 #include "shards/blocking/wait_queue.h"
+#include "shards/clients/conn_move.h"
 #include "shards/durability/aof_state.h"
 #include "shards/durability/rdb_save.h"
 #include "shards/memory/client_eviction.h"
@@ -90,6 +91,7 @@ struct shard_block {
     struct functions functions;
     struct prefetch prefetch;
     struct busy_loop busy_loop;
+    struct conn_move conn_move;
 };
 
 static struct shard *shard_alloc(void) {
@@ -120,6 +122,7 @@ static struct shard *shard_alloc(void) {
     shard->functions = &block->functions;
     shard->prefetch = &block->prefetch;
     shard->busy_loop = &block->busy_loop;
+    shard->conn_move = &block->conn_move;
     return shard;
 }
 
@@ -170,6 +173,7 @@ struct shard *shard_new(struct server *server, unsigned index) {
         .may_replay_differ = shard_may_replay_differ,
         .on_flushed = index == 0 ? rdb_save_on_flushed : NULL,
     };
+    conn_move_init(shard->conn_move);
     monitor_init(shard->monitor);
     replication_init(shard);
     link_init_head(&shard->host.with_output);

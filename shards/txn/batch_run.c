@@ -6,6 +6,7 @@
 #include "shards/durability/aof.h"
 #include "shards/memory/eviction.h"
 #include "shards/memory/output_limit.h"
+#include "shards/pubsub/notify.h"
 #include "shards/request/pending_replies.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/batch.h"
@@ -175,6 +176,9 @@ void batch_run(struct shard *shard, struct message *message) {
     repl_log_observe(shard->repl_log, batch->sent_ns);
     if (batch->group != 0)
         repl_log_begin_group(shard->repl_log, batch->group, batch->group_size);
+    bool has_events = shard->engine.ops.on_event != NULL;
+    if (UNLIKELY(has_events))
+        notify_begin_batch(shard);
     for (uint32_t i = 0; i < batch->count; i++) {
         batch->at = i;
         if (i % BATCH_PREFETCH_ITEMS == 0 && i != 0)
@@ -187,6 +191,8 @@ void batch_run(struct shard *shard, struct message *message) {
         }
         batch_run_item(shard, batch, i, &args);
     }
+    if (UNLIKELY(has_events))
+        notify_end_batch(shard);
     shard->host.arg_blobs = outer_blobs;
     if (batch->commit_member)
         aof_end_group(shard);

@@ -80,6 +80,26 @@ def test_a_filter_that_allows_pinning_pins_only_the_shards(new_server):
     assert [os.sched_getaffinity(tid) for tid in threads_of(server)].count({CPUS[0]}) == 4
 
 
+@pytest.mark.skipif(len(CPUS) < 2, reason="needs two CPUs")
+def test_reading_the_topology_needs_no_denied_call(new_server):
+    """hwloc 2.9 calls sched_setaffinity on x86 unless told not to."""
+    server = new_server(start=False, shards=len(CPUS))
+    assert restrict(server, **debian_unit_filter()).start().client()("PING") == "PONG"
+
+
+@pytest.mark.skipif(CPUS[:2] != [0, 1], reason="the synthetic machines have CPUs 0 and 1")
+@pytest.mark.parametrize("machine,nodes", [("package:2 [numa] core:1 pu:1", ["0", "1"]), ("core:2 pu:1", ["0", "0"])])
+def test_shards_visit_only_their_own_numa_node(new_server, monkeypatch, machine, nodes):
+    monkeypatch.setenv("HWLOC_SYNTHETIC", machine)
+    client = new_server(shards=2, args={"cpu-list": "0,1"}).client()
+    for i in range(200):
+        assert client("SET", i, i) == "OK"
+    info = info_dict(client("INFO", "threads"))
+    shards = [dict(field.split("=") for field in info[f"shard_{i}"].split(",")) for i in range(2)]
+    assert [(shard["cpu"], shard["node"]) for shard in shards] == list(zip("01", nodes))
+    assert any(shard["visits"] != "0" for shard in shards) == (nodes[0] == nodes[1])
+
+
 @pytest.mark.parametrize("call", ["io_uring_setup", "io_uring_enter", "io_uring_register"])
 def test_a_filter_that_kills_on_io_uring_selects_epoll(new_server, call):
     server = restrict(new_server(start=False, backend="auto"), deny=[call]).start()

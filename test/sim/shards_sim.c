@@ -11,6 +11,7 @@ enum {
     SHARDS_SETTLE_STEPS = 200000,
     SHARDS_QUIET_STEPS = 2000,
     SHARDS_CLUSTER_ONE_IN = 10,
+    SHARDS_MOVES_ONE_IN = 10,
     SHARDS_REPLICA_ONE_IN = 5
 };
 
@@ -28,6 +29,8 @@ static void add_workloads(struct harness *h) {
         harness_add_workload(h, &workload_slots, 60);
         return;
     }
+    if (h->options.is_ticking_fast)
+        harness_add_workload(h, &workload_moves, 100);
     unsigned count = 0;
     while (harness_workloads[count])
         count++;
@@ -99,6 +102,7 @@ static bool shards_one(uint64_t seed) {
     struct node_options options = {
         .shards = 1 + (unsigned)rng_below(&rng, 5),
         .is_visiting_on = rng_below(&rng, 4) != 0,
+        .is_ticking_fast = seed % SHARDS_MOVES_ONE_IN == 3,
         .is_cluster = seed % SHARDS_CLUSTER_ONE_IN == 1,
     };
     must(harness_open(&h, seed, &options));

@@ -1,0 +1,185 @@
+/* conn_move.c: chooses a connection at a tick and hands it over in three steps.
+ *
+ *   1. When it has no request or output pending, its input is held and its socket paused.
+ *   2. When the backend has stopped receiving, the struct conn goes to the target in a message, with that input.
+ *   3. The target lists it at once. Its own thread starts the socket, and runs the input in the following iteration,
+ *      after all messages that were sent before that input arrived.
+ *
+ * The losing interleaving: CLIENT KILL reaches the target, the connection moves, CLIENT KILL reaches the source. Step 2
+ * therefore excludes scatter-gathers. One that begins later finds the message ahead of it in the target's inbox.
+ *
+ * Sockets cost a shard more than commands do, so all clients of a hot key must not gather on its owner. A shard takes
+ * one connection per tick, and only while it has neither much more work than the source nor too many connections.
+ *
+ *   I1  A connection is in the list of exactly one shard, or in a message that precedes every running scatter-gather.
+ *   I2  A connection in `arrivals` is not freed: its socket has not been closed yet. */
+#include "shards/clients/conn_move.h"
+
+#include "core/base/mem.h"
+#include "shards/clients/accept.h"
+#include "shards/clients/shard_loads.h"
+#include "shards/memory/client_eviction.h"
+#include "shards/request/busy.h"
+#include "shards/request/scatter_gather.h"
+#include "shards/runtime/server.h"
+#include "shards/runtime/yield.h"
+
+#include <limits.h>
+#include <unistd.h>
+
+enum {
+    MOVE_VOTES_MIN = BASALT_YIELD ? 4 : 256, /* the simulator's clients send few commands */
+    /* Rough costs, from docs/PERF.md. Measured CPU time would include spinning. */
+    WORK_READ_NS = 5500, /* with its send */
+    WORK_COMMAND_NS = 250,
+    WORK_HOP_NS = 150,
+};
+
+/* shard_loads.work is in microseconds per second, or this from a choice of the shard until its next tick. */
+#define WORK_RESERVED UINT_MAX
+
+struct moved_conn {
+    struct message message;
+    struct link link;
+    struct conn *conn;
+};
+
+void conn_move_init(struct conn_move *move) {
+    *move = (struct conn_move){0};
+    link_init_head(&move->arrivals);
+}
+
+/* ---- choosing ---- */
+
+void conn_move_tick(struct shard *shard) {
+    struct conn_move *move = shard->conn_move;
+    int64_t now_ns = io_now_ns(shard->io);
+    uint64_t work_ns = shard->host.reads * WORK_READ_NS + shard->engine.stats.commands * WORK_COMMAND_NS +
+                       shard->stats.hops * WORK_HOP_NS;
+    if (work_ns >= move->work_ns && now_ns > move->tick_ns) /* CONFIG RESETSTAT lowers the counters */
+        move->work = (unsigned)((double)(work_ns - move->work_ns) * 1e6 / (double)(now_ns - move->tick_ns));
+    move->work_ns = work_ns;
+    move->tick_ns = now_ns;
+    atomic_store_explicit(&shard->server->loads->work[shard->index], move->work, memory_order_relaxed);
+    if (!move->is_holding)
+        move->conn_id = 0; /* it was never idle */
+}
+
+/* True if nothing but its shard's lists refers to the connection. */
+static bool can_move(const struct conn *conn) {
+    return !conn->is_pinned && !conn->is_shard_port && !conn->is_tls && !conn->is_internal &&
+           !conn->is_monitor && !conn->can_receive_pushes && conn->client_class == CONFIG_CLASS_NORMAL &&
+           conn->repl_link == NULL && conn->migrate_job == NULL && conn->watch_count == 0 &&
+           !conn->is_queueing && conn->large_args == NULL && !conn->close_asap && !conn->close_after_reply &&
+           !conn_has_peer_left(conn) && !conn->is_detached;
+}
+
+static bool reserve_target(struct shard *shard, unsigned to) {
+    struct server *server = shard->server;
+    unsigned mean = atomic_load_explicit(&server->conn_count, memory_order_relaxed) / server->shard_count;
+    unsigned work = atomic_load_explicit(&server->loads->work[to], memory_order_relaxed);
+    return work <= shard->conn_move->work + shard->conn_move->work / 8 &&
+           atomic_load_explicit(&server->loads->conns[to], memory_order_relaxed) < mean + mean / 4 + 2 &&
+           atomic_compare_exchange_strong_explicit(&server->loads->work[to], &work, WORK_RESERVED,
+                                                   memory_order_relaxed, memory_order_relaxed);
+}
+
+void conn_move_consider(struct shard *shard, struct conn *conn) {
+    struct conn_votes votes = conn->votes;
+    uint64_t count = (uint64_t)votes.local + votes.remote;
+    if (count < MOVE_VOTES_MIN)
+        return;
+    conn->votes = (struct conn_votes){0};
+    bool has_majority = votes.lead >= votes.local + count / 2; /* three quarters of the commands */
+    if (has_majority && shard->engine.config->move_clients && shard->conn_move->conn_id == 0 &&
+        can_move(conn) && reserve_target(shard, votes.shard)) {
+        shard->conn_move->conn_id = conn->id;
+        shard->conn_move->to = votes.shard;
+    }
+}
+
+/* ---- the target ---- */
+
+static void on_arrival(struct shard *shard, struct message *message) {
+    struct moved_conn *moved = CONTAINER_OF(message, struct moved_conn, message);
+    struct conn *conn = moved->conn;
+    conn_set_host(conn, &shard->host);
+    conn->routed_iteration = conn->output_iteration = 0;
+    accept_add_conn(shard, conn); /* I1 */
+    shard->stats.moved_clients++;
+    if (atomic_load_explicit(&shard->server->is_stopping, memory_order_acquire)) {
+        conn_close(conn, CONN_CLOSED_BY_SHUTDOWN); /* the shard may have closed its clients already */
+        close(conn->stream.fd);
+        shard->host.on_gone(conn);
+        mem_free(moved);
+        return;
+    }
+    link_push_back(&shard->conn_move->arrivals, &moved->link);
+    atomic_store_explicit(&shard->wants_owner, true, memory_order_release);
+}
+
+static void start_arrivals(struct shard *shard) {
+    for (struct link *node; (node = link_pop_front(&shard->conn_move->arrivals)) != NULL;) {
+        struct conn *conn = CONTAINER_OF(node, struct moved_conn, link)->conn; /* I2 */
+        mem_free(CONTAINER_OF(node, struct moved_conn, link));
+        if (conn_attach(conn))
+            link_push_back(&shard->resume, &conn->paused_link);
+    }
+}
+
+/* ---- the source ---- */
+
+static bool is_idle(const struct conn *conn) {
+    return conn->in_flight == 0 && !conn->is_reading && conn_is_drained(conn) &&
+           !io_stream_is_borrowing(&conn->stream) && !link_is_linked(&conn->output_link) &&
+           !link_is_linked(&conn->paused_link);
+}
+
+void conn_move_before_dispatch(struct shard *shard) {
+    struct conn_move *move = shard->conn_move;
+    if (UNLIKELY(!link_is_empty(&move->arrivals)))
+        start_arrivals(shard);
+    if (LIKELY(move->conn_id == 0) || move->is_holding)
+        return;
+    struct conn *conn = shard_find_conn(shard, move->conn_id);
+    if (conn == NULL || conn->is_blocked || !can_move(conn) || !is_idle(conn))
+        return;
+    move->is_holding = conn->is_blocked = true;
+    io_stream_pause(shard->io, &conn->stream);
+}
+
+static void hand_over(struct shard *shard, struct conn *conn, unsigned to) {
+    struct moved_conn *moved = mem_alloc(sizeof *moved);
+    *moved = (struct moved_conn){.message.run = on_arrival, .conn = conn};
+    client_eviction_remove(conn);
+    link_remove(&conn->all_link);
+    hashtable_remove(&shard->conns_by_id, &conn->id_node);
+    shard->conn_count--;
+    conn_set_host(conn, NULL);
+    atomic_fetch_sub(&shard->server->loads->conns[shard->index], 1);
+    atomic_fetch_add(&shard->server->loads->conns[to], 1);
+    shard_send(shard, to, &moved->message);
+}
+
+void conn_move_after_dispatch(struct shard *shard) {
+    struct conn_move *move = shard->conn_move;
+    if (LIKELY(!move->is_holding))
+        return;
+    struct server *server = shard->server;
+    struct conn *conn = shard_find_conn(shard, move->conn_id);
+    bool is_cancelled = conn == NULL || !conn->is_blocked || !can_move(conn) || !is_idle(conn) ||
+                        busy_is_any(server) || atomic_load(&server->is_stopping) ||
+                        !scatter_gather_try_exclude(server);
+    if (!is_cancelled) {
+        bool is_detached = conn_detach(conn);
+        if (is_detached)
+            hand_over(shard, conn, move->to);
+        scatter_gather_end_exclusion(server);
+        if (!is_detached)
+            return;
+    }
+    move->is_holding = false;
+    move->conn_id = 0;
+    if (is_cancelled && conn != NULL && !link_is_linked(&conn->paused_link))
+        link_push_back(&shard->resume, &conn->paused_link);
+}

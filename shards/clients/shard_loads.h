@@ -1,0 +1,15 @@
+/* shard_loads.h: how many connections and how much work each shard has, for placing connections.
+ *
+ * The values are packed, so that comparing 64 shards reads four cache lines. They change only when a connection opens,
+ * closes or moves, and once per tick. Any thread; they publish no other data. */
+#pragma once
+
+#include "core/base/shard_set.h"
+
+#include <stdatomic.h>
+
+/* Per server; zero-initialize it. */
+struct shard_loads {
+    _Alignas(CACHE_LINE_BYTES) atomic_uint conns[SHARDS_MAX]; /* including those on their way to the shard */
+    atomic_uint work[SHARDS_MAX];                             /* see conn_move.c */
+};
