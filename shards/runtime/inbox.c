@@ -33,7 +33,7 @@ void __tsan_release(void *address);
 #define INBOX_ACQUIRE(address) ((void)(address))
 #endif
 
-enum { INBOX_BACKOFF_MIN = 4, INBOX_BACKOFF_MAX = 256 }; /* pauses */
+enum { INBOX_BACKOFF_MIN = 32, INBOX_BACKOFF_MAX = 256 }; /* pauses */
 
 struct inbox {
     _Alignas(CACHE_LINE_BYTES) struct ck_stack stack;
