@@ -8,7 +8,11 @@
 
 #include "core/base/mem.h"
 #include "shards/runtime/injected_bugs.h"
+#include "shards/runtime/spin.h"
 #include "shards/runtime/yield.h"
+
+/* The sender of a ready stamp is about to number it. Receivers that all did so at once would queue on the clock. */
+enum { STAMP_READY_SPINS = 8 };
 
 struct stamp *stamp_new(unsigned part_count, enum stamp_release release) {
     struct stamp *stamp = mem_zalloc_aligned(sizeof *stamp, CACHE_LINE_BYTES);
@@ -39,6 +43,10 @@ uint64_t stamp_close(struct stamp *stamp, struct stamp_clock *clock) {
 
 uint64_t stamp_read(struct stamp *stamp, struct stamp_clock *clock) {
     uint64_t number = atomic_load(&stamp->number);
+    for (unsigned spins = 0; UNLIKELY(number == STAMP_READY) && spins < STAMP_READY_SPINS; spins++) {
+        spin_pause();
+        number = atomic_load(&stamp->number);
+    }
     if (LIKELY(number != STAMP_READY))
         return number;
     return INJECTED(READY_IS_OPEN) ? STAMP_OPEN : stamp_draw(stamp, clock);
