@@ -1,6 +1,7 @@
 """The messages that an operation costs depend on the shards that it needs, not on how many there are."""
 
 import signal
+import statistics
 from pathlib import Path
 
 import pytest
@@ -12,7 +13,7 @@ from support.server import Server
 from support.wait import wait_until
 
 ARGS = {"move-clients": "no"}
-REPEATS = 5
+REPEATS = 9
 
 
 @pytest.fixture(scope="module", params=[2, 16, 64])
@@ -32,13 +33,13 @@ def first(sharded):
 
 
 def messages(client, operation):
-    """The lowest count of a few runs leaves out periodic messages."""
+    """The median of a few runs leaves out background messages, which can raise or lower a count."""
     counts = []
     for _ in range(REPEATS):
         with counting(client) as counted:
             operation()
         counts.append(counted.messages)
-    return min(counts)
+    return statistics.median(counts)
 
 
 def remote_keys(server, count):
@@ -73,15 +74,15 @@ def test_a_new_connection(sharded, first):
 
 def test_publish_beside_many_channels_and_other_patterns(sharded, first):
     for index in range(sharded.shards):
-        channels = [f"channel:{index}:{i}" for i in range(200)]
-        subscriber = sharded.client()
+        channels = [f"{i}:channel:{index}" for i in range(200)]
+        subscriber = client_on(sharded, 1) if index == 0 else sharded.client()
         subscriber.send_raw(encode("PSUBSCRIBE", f"other:{index}:*") + encode("SUBSCRIBE", *channels))
         for _ in range(1 + len(channels)):
             subscriber.read()
-    names = iter(range(REPEATS))  # the index may name a further shard for one channel in a hundred
+    names = iter(range(REPEATS))  # the index may name a further shard for a few names or prefixes in a hundred
 
     def publish():
-        assert first("PUBLISH", f"channel:0:{next(names)}", "x") == 1
+        assert first("PUBLISH", f"{next(names)}:channel:0", "x") == 1
 
     assert messages(first, publish) == 2
 
