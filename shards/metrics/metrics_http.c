@@ -8,7 +8,12 @@
 
 #include <microhttpd.h>
 
-enum { CONNECTIONS_MAX = 64, IDLE_TIMEOUT_S = 10 };
+enum {
+    CONNECTIONS_MAX = 64,
+    CONNECTIONS_PER_ADDRESS_MAX =
+        32, /* every byte restarts the timeout, so one slow peer could hold them all */
+    IDLE_TIMEOUT_S = 10,
+};
 
 struct metrics_http {
     struct MHD_Daemon *daemon;
@@ -103,6 +108,7 @@ struct metrics_http *metrics_http_start(struct server *server) {
     http->daemon = MHD_start_daemon(MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC, 0, NULL, NULL, on_request,
                                     http, MHD_OPTION_LISTEN_SOCKET, listener.io.fd,
                                     MHD_OPTION_CONNECTION_LIMIT, (unsigned)CONNECTIONS_MAX,
+                                    MHD_OPTION_PER_IP_CONNECTION_LIMIT, (unsigned)CONNECTIONS_PER_ADDRESS_MAX,
                                     MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)IDLE_TIMEOUT_S, MHD_OPTION_END);
     if (!http->daemon) {
         logger_log(&server->logger, LOGLEVEL_WARNING,

@@ -81,6 +81,16 @@ def test_the_port_is_read_only_and_on_loopback(new_server):
         wait_for_readiness(server, 200, "ready")
 
 
+def test_one_peer_cannot_take_all_connections(new_server):
+    server = start_with_metrics(new_server, shards=1)
+    address = ("127.0.0.1", server.args["metrics-port"])
+    with contextlib.ExitStack() as stack:
+        held = [stack.enter_context(socket.create_connection(address, 30, ("127.0.0.2", 0))) for _ in range(64)]
+        assert get(server, "/healthz")[0] == 200
+        held[0].sendall(b"GET /healthz HTTP/1.0\r\n\r\n")  # still open: the probe did not have to wait for its timeout
+        assert b" 200 " in held[0].recv(100)
+
+
 def test_a_port_in_use_stops_the_start(new_server):
     with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(ServerDied, match="status 1(.|\n)*Cannot listen for metrics"):
         new_server(shards=2, args={"metrics-port": taken.getsockname()[1]})
