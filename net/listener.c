@@ -35,6 +35,9 @@ static bool listener_address(const char *text, int port, struct sockaddr_storage
     memset(address, 0, sizeof *address);
     struct sockaddr_in *in = (struct sockaddr_in *)(void *)address;
     struct sockaddr_in6 *in6 = (struct sockaddr_in6 *)(void *)address;
+    text += text[0] == '-';
+    if (strcmp(text, "localhost") == 0)
+        text = "127.0.0.1";
     const char *v4 = strcmp(text, "*") == 0 ? "0.0.0.0" : text;
     const char *v6 = strcmp(text, "::*") == 0 ? "::" : text;
     if (inet_pton(AF_INET, v4, &in->sin_addr) == 1) {
@@ -50,6 +53,12 @@ static bool listener_address(const char *text, int port, struct sockaddr_storage
         return true;
     }
     return false;
+}
+
+bool listener_is_address(const char *address) {
+    struct sockaddr_storage where;
+    socklen_t len;
+    return listener_address(address, 0, &where, &len);
 }
 
 /* The kernel tears down an io_uring asynchronously, so a dead server's port stays bound for a few milliseconds.
@@ -68,12 +77,9 @@ enum err listener_open_tcp(struct listener *listener, const char *address, int p
                            size_t why_size) {
     struct sockaddr_storage where;
     socklen_t len;
-    bool is_optional = address[0] == '-';
-    if (is_optional)
-        address++;
-    if (strcmp(address, "localhost") == 0)
-        address = "127.0.0.1";
-    if (!listener_address(address, port, &where, &len)) {
+    bool is_valid = listener_address(address, port, &where, &len);
+    address += address[0] == '-';
+    if (!is_valid) {
         snprintf(why, why_size, "'%s' is not an IP address", address);
         return ERR_INVALID;
     }

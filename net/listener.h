@@ -19,6 +19,9 @@ struct listener {
 enum err listener_open_tcp(struct listener *listener, const char *address, int port, int backlog, char *why,
                            size_t why_size) ATTR_MUST_USE;
 
+/* True if listener_open_tcp understands the address, whether or not this host has it. */
+bool listener_is_address(const char *address);
+
 /* Listens on a UNIX socket, replacing an existing file. `mode` 0 keeps the default permissions. On failure writes
  * the reason to `why`. */
 enum err listener_open_unix(struct listener *listener, const char *path, unsigned mode, int backlog,

@@ -43,7 +43,12 @@ void gossip_host__wake(struct gossip_host *host) {
 
 /* ---- nodes.conf ---- */
 
-static bool check_config(const struct gossip_host *host, const struct config *config, struct buf *error_out) {
+int gossip_host_bus_port(const struct config *config) {
+    int client_port = config->tls_cluster ? config->tls_port : config->port;
+    return config->cluster_port ? config->cluster_port : client_port + BUS_PORT_OFFSET;
+}
+
+bool gossip_host_check(const struct config *config, struct buf *error_out) {
     const char *error = NULL;
     if (config->is_sentinel || (config->port == 0 && config->tls_port == 0))
         error = "cluster-enabled needs a TCP port and cannot be used by a sentinel";
@@ -52,7 +57,7 @@ static bool check_config(const struct gossip_host *host, const struct config *co
             "The cluster bus port follows port, or tls-port with tls-cluster yes; set that or cluster-port";
     else if (config->replicaof.count != 0)
         error = "replicaof directive not allowed in cluster mode: use CLUSTER REPLICATE";
-    else if (host->bus_port > UINT16_MAX)
+    else if (gossip_host_bus_port(config) > UINT16_MAX)
         error = "The cluster bus port, port + 10000, exceeds 65535; lower port or set cluster-port";
     else if (!config->cluster_config_file || !config->cluster_config_file[0])
         error = "cluster-config-file can't be empty";
@@ -114,8 +119,7 @@ struct gossip_host *gossip_host_open(struct config *config, struct buf *error_ou
     link_init_head(&host->waiting);
     host->lock_fd = -1;
     host->is_tls = config->tls_cluster;
-    int client_port = host->is_tls ? config->tls_port : config->port;
-    host->bus_port = config->cluster_port ? config->cluster_port : client_port + BUS_PORT_OFFSET;
+    host->bus_port = gossip_host_bus_port(config);
     host->clock_offset_ms = read_clock_ms(CLOCK_REALTIME) - read_clock_ms(CLOCK_BOOTTIME);
     host->gossip = gossip_new(&(struct gossip_options){
         .env = &gossip_bus__env,
@@ -126,7 +130,7 @@ struct gossip_host *gossip_host_open(struct config *config, struct buf *error_ou
         .is_tls = host->is_tls,
         .now_ms = gossip_host__now_ms(host),
     });
-    if (check_config(host, config, error_out) && lock_file(host, config, error_out) &&
+    if (gossip_host_check(config, error_out) && lock_file(host, config, error_out) &&
         load_file(host, error_out) && restore_role(host, config, error_out))
         return host;
     gossip_host_close(host);

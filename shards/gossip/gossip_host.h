@@ -1,5 +1,5 @@
 /* gossip_host.h: runs the cluster state machine (cluster/gossip) on the bus thread and applies its decisions to the
- * shards (ADR 60). Except for gossip_host_open and gossip_host_debug, the functions require server->gossip. */
+ * shards (ADR 60). Except for the first three and gossip_host_debug, the functions require server->gossip. */
 #pragma once
 
 #include "cluster/gossip/gossip.h"
@@ -12,6 +12,12 @@ struct gossip_host;
 struct server;
 struct shard;
 struct slot_set;
+
+/* The TCP port of the bus. It may exceed 65535. */
+int gossip_host_bus_port(const struct config *config);
+
+/* True if the configuration allows cluster mode; otherwise the reason is appended. Opens nothing. */
+bool gossip_host_check(const struct config *config, struct buf *error_out);
 
 /* Before server_new: locks and loads nodes.conf, sets `replicaof` in the configuration, and gives the value for
  * server->gossip. NULL: the reason is appended. */

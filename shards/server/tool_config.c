@@ -1,12 +1,18 @@
 /* tool_config.c: basalt-server --check-config. It makes the checks of a start without opening sockets or data files. */
+#include "net/listener.h"
 #include "net/tls_context.h"
 #include "shards/acl/acl_update.h"
+#include "shards/gossip/gossip_host.h"
 #include "shards/runtime/server.h"
 #include "shards/sentinel/sentinel_host.h"
 #include "shards/server/server_lifecycle.h"
 #include "shards/server/tool.h"
+#include "shards/slots/shard_ports.h"
 #include "shards/slots/slots.h"
 
+#include <errno.h>
+#include <libgen.h>
+#include <limits.h>
 #include <unistd.h>
 
 struct findings {
@@ -35,6 +41,61 @@ static void check_renames(const struct config *config, struct buf *errors) {
     command_names_free(names);
 }
 
+/* For a file that the server creates if it is missing. */
+static void check_writable(const char *directive, const char *path, struct buf *errors) {
+    char copy[PATH_MAX];
+    if (!path || !path[0] || access(path, W_OK) == 0)
+        return;
+    bool is_missing = errno == ENOENT;
+    snprintf(copy, sizeof copy, "%s", path);
+    if (!is_missing || access(dirname(copy), W_OK) != 0)
+        buf_printf(errors, "%s: cannot write to '%s': %s\n", directive, path, strerror(errno));
+}
+
+static void check_addresses(const struct config *config, struct buf *errors) {
+    const char *metrics = config->metrics_bind ? config->metrics_bind : "";
+    for (size_t i = 0; config_main_port(config) && i < config->bind.count; i++)
+        if (!listener_is_address(config->bind.items[i]))
+            buf_printf(errors, "bind: '%s' is not an IP address\n", config->bind.items[i]);
+    if (config->metrics_port && !listener_is_address(metrics))
+        buf_printf(errors, "metrics-bind: '%s' is not an IP address\n", metrics);
+}
+
+/* True if `bind` is certain to include metrics-bind. Otherwise metrics-port may repeat another port. */
+static bool binds_metrics_address(const struct config *config) {
+    const char *metrics = config->metrics_bind ? config->metrics_bind : "";
+    for (size_t i = 0; i < config->bind.count; i++) {
+        const char *address = config->bind.items[i];
+        if (strcmp(address, metrics) == 0 || (strcmp(address, "*") == 0 && !strchr(metrics, ':')))
+            return true;
+    }
+    return false;
+}
+
+static void check_ports(const struct config *config, unsigned shard_count, struct buf *errors) {
+    const struct {
+        const char *name;
+        int first, count; /* unused if `first` is 0 */
+    } ranges[] = {
+        {"port", config->port, 1},
+        {"tls-port", config->tls_port, 1},
+        {"the cluster bus", config->cluster_enabled ? gossip_host_bus_port(config) : 0, 1},
+        {"shard-ports", config->shard_ports ? shard_ports_port(config, 0) : 0, (int)shard_count},
+        {"metrics-port", binds_metrics_address(config) ? config->metrics_port : 0, 1},
+    };
+    for (size_t a = 0; a < COUNT_OF(ranges); a++) {
+        for (size_t b = a + 1; ranges[a].first && b < COUNT_OF(ranges); b++) {
+            int port = ranges[a].first > ranges[b].first ? ranges[a].first : ranges[b].first;
+            if (ranges[b].first && port < ranges[a].first + ranges[a].count &&
+                port < ranges[b].first + ranges[b].count)
+                buf_printf(errors, "%s and %s both use port %d\n", ranges[a].name, ranges[b].name, port);
+        }
+    }
+    if (config->shard_ports && shard_ports_port(config, shard_count - 1) > UINT16_MAX)
+        buf_printf(errors, "shard-ports needs %u consecutive ports up to 65535: set shard-port-base\n",
+                   shard_count);
+}
+
 /* Reports what server_new would refuse, and removes it from the configuration so that later checks can run. */
 static void check_layout(struct config *config, struct buf *errors) {
     char why[512];
@@ -42,10 +103,16 @@ static void check_layout(struct config *config, struct buf *errors) {
     const char *conflict = slots_prepare_config(config);
     if (conflict)
         buf_printf(errors, "%s\n", conflict);
-    if (cpu_plan_make(&plan, (unsigned)config->shards, config->cpu_list, SHARDS_MAX, why, sizeof why))
+    if (config->cluster_enabled && !gossip_host_check(config, errors))
+        buf_put_char(errors, '\n');
+    unsigned shard_count = 1;
+    if (cpu_plan_make(&plan, (unsigned)config->shards, config->cpu_list, SHARDS_MAX, why, sizeof why)) {
+        shard_count = plan.shard_count;
         cpu_plan_free(&plan);
-    else
+    } else {
         buf_printf(errors, "%s\n", why);
+    }
+    check_ports(config, shard_count, errors);
     config->cluster_enabled = config->shard_ports = false;
     config->shards = 1;
     must(config_put(config, CONFIG_cpu_list, BYTES_LIT(""), errors));
@@ -72,6 +139,8 @@ static void check_whole(struct config *config, const char *program, struct buf *
         buf_printf(errors, "dir: cannot enter '%s'\n", config->dir);
     if (!config_main_port(config) && !(config->unixsocket && config->unixsocket[0]))
         BUF_PUT_LIT(errors, "Configured to not listen anywhere: set port, tls-port or unixsocket.\n");
+    check_writable("logfile", config->logfile, errors);
+    check_addresses(config, errors);
     check_renames(config, errors);
     check_layout(config, errors);
     check_credentials(config, program, errors);

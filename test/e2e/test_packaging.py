@@ -30,6 +30,27 @@ def test_check_config_lists_everything_at_once(tmp_path):
     assert "secret" not in "".join(lines)
 
 
+@pytest.mark.parametrize("options, error", [
+    ("--logfile /missing/log", "logfile: cannot write"),
+    ("--bind 127.0.0.1 999.1.1.1", "bind: '999.1.1.1'"),
+    ("--metrics-port 9121 --metrics-bind nonsense", "metrics-bind: 'nonsense'"),
+    ("--metrics-port 6379", "port and metrics-port both use port 6379"),
+    ("--shard-ports yes --shards 4 --metrics-port 6383", "shard-ports and metrics-port both use port 6383"),
+    ("--shard-ports yes --shards 4 --port 65532", "4 consecutive ports"),
+    ("--cluster-enabled yes --cluster-port 6379", "port and the cluster bus"),
+    ("--cluster-enabled yes --port 60000", "exceeds 65535"),
+    ("--cluster-enabled yes --replicaof 127.0.0.1 1", "not allowed in cluster mode"),
+    ("--shard-ports yes --shards 4 --metrics-port 6384 --logfile new.log", None),
+    ("--bind localhost -::1 --metrics-bind 127.0.0.2 --metrics-port 6379", None),
+])
+def test_check_config_finds_what_would_stop_a_start(tmp_path, options, error):
+    path = tmp_path / "basalt.conf"
+    path.write_text(f"dir {tmp_path}\n")
+    output = tool("--check-config", path, *options.split(), code=1 if error else 0)
+    assert not error or (error in output and "\n1 wrong" in output)
+    assert list(tmp_path.iterdir()) == [path]
+
+
 def test_check_config_ends_an_include_cycle(tmp_path):
     path = tmp_path / "cycle.conf"
     path.write_text(f"include {path}\n" * 8)
@@ -50,7 +71,7 @@ def test_the_packaged_examples_are_valid(tmp_path, name, options):
     """Every commented example is enabled, except those that need files or CPUs, or contradict another."""
     text = re.sub(r"^# (?!tls-|aclfile|cpu-list|cluster-enabled)(?=[a-z-]+ .*[^.:]$)", "", (PACKAGE / name).read_text(), flags=re.MULTILINE)
     assert text.count("\nrequirepass") == 1
-    (tmp_path / name).write_text(text.replace("/var/lib/basalt", str(tmp_path)))
+    (tmp_path / name).write_text(re.sub("/var/(lib|log)/basalt", str(tmp_path), text))
     assert "0 wrong, 0 ignored" in tool("--check-config", tmp_path / name, *options)
 
 
