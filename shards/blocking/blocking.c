@@ -17,6 +17,7 @@
 #include "core/base/shard_set.h"
 #include "shards/blocking/blocked_client.h"
 #include "shards/blocking/wait_queue.h"
+#include "shards/durability/write_check.h"
 #include "shards/request/reply.h"
 #include "shards/runtime/shard.h"
 #include "shards/stats/stats.h"
@@ -138,6 +139,12 @@ void blocking_refuse(struct shard *shard, struct blocked_client *w, struct bytes
 
 /* ---- blocking ---- */
 
+/* True for a write that was admitted by a primary, and missed the unblocking of all clients at its demotion. */
+static bool is_demoted(const struct shard *shard, const struct request *r) {
+    return write_check_is_read_only(shard) && (r->command->flags & CMD_WRITE) &&
+           !(r->flags & REQUEST_FROM_PRIMARY);
+}
+
 static void begin(struct shard *shard, struct blocked_client *w) {
     struct blocking *blocking = shard->blocking;
     struct conn *conn = w->request.to.conn;
@@ -156,6 +163,8 @@ static void begin(struct shard *shard, struct blocked_client *w) {
     /* While the connection is being read, the reply slot is not open yet; on_abandoned follows the read. */
     if (conn->close_asap || (conn_has_peer_left(conn) && !conn->is_reading))
         blocking_conn_closing(conn);
+    else if (is_demoted(shard, &w->request) && !conn->is_reading)
+        blocking_refuse(shard, w, reply_err_text(REPLY_ERR_READONLY), true);
 }
 
 void blocking_begin(struct shard *shard, struct blocked_client *w) {

@@ -45,6 +45,10 @@ ATTR_LINK_INLINE bool write_check_has_replicas(const struct shard *shard) {
                config->min_replicas_to_write;
 }
 
+bool write_check_is_read_only(const struct shard *shard) {
+    return shard->engine.is_replica && shard->engine.config->replica_read_only;
+}
+
 bool write_check_is_stale(const struct shard *shard) {
     return !shard->engine.config->replica_serve_stale_data && atomic_load(&shard->server->is_replica) &&
            !atomic_load(&shard->server->is_link_up);

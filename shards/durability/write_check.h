@@ -23,5 +23,9 @@ bool write_check_aof(struct shard *shard, uint32_t flags, struct buf *error);
 bool write_check_replicas(const struct shard *shard, uint32_t flags, struct buf *error);
 bool write_check_has_replicas(const struct shard *shard);
 
+/* True once this shard belongs to a read-only replica. A request that was admitted earlier asks this before it starts
+ * something new, which might come too late for the replication stream. */
+bool write_check_is_read_only(const struct shard *shard);
+
 /* True on a replica that must refuse reads too: its link is down and replica-serve-stale-data is no. */
 bool write_check_is_stale(const struct shard *shard);

@@ -22,16 +22,11 @@
 
 enum { SCRIPTING_MEMORY_MAX = 1024 * 1024 * 1024 };
 
-/* Unlike admission this asks the engine, because a running script cannot wait for a role change to end. */
-static bool scripting_is_read_only(const struct shard *shard) {
-    return shard->engine.is_replica && shard->engine.config->replica_read_only;
-}
-
 static bool scripting_refuses(struct shard *shard, const struct script_run *run,
                               const struct command *command, struct buf *error) {
     if (run->has_written)
         return false;
-    if ((command->flags & CMD_WRITE) && scripting_is_read_only(shard)) {
+    if ((command->flags & CMD_WRITE) && write_check_is_read_only(shard)) {
         buf_put_bytes(error, reply_err_text(REPLY_ERR_READONLY));
         return true;
     }
@@ -193,7 +188,7 @@ static bool scripting_admit(struct shard *shard, struct script_run *run) {
     struct resp_out *out = run->x->out;
     shard->scripting->is_full = !eviction_free_memory(shard);
     if ((run->flags & (SCRIPT_HAS_FLAGS | SCRIPT_NO_WRITES)) == SCRIPT_HAS_FLAGS &&
-        scripting_is_read_only(shard)) {
+        write_check_is_read_only(shard)) {
         resp_err(out, REPLY_ERR_READONLY);
         return false;
     }

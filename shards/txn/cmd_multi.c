@@ -6,6 +6,7 @@
 #include "core/base/keyhash.h"
 #include "core/exec/key_view.h"
 #include "shards/acl/acl_enforce.h"
+#include "shards/durability/write_check.h"
 #include "shards/pubsub/pubsub.h"
 #include "shards/pubsub/tracking.h"
 #include "shards/request/exec_batch.h"
@@ -159,11 +160,20 @@ static void exec_run_at(struct exec *x, struct exec_batch *batch) {
         engine_set_clock(x->engine, own_us);
 }
 
+/* A retry may begin after the server has become a replica. Scripts check that themselves; other writes do not. */
+static bool exec_is_demoted(const struct exec *x, const struct exec_batch *batch) {
+    return batch->retry_subject != 0 && (batch->flags & CMD_WRITE) && !x->is_from_primary &&
+           write_check_is_read_only(x->host);
+}
+
 /* EXEC. Frees the batch, unless it is a part or is retried. */
 void cmd_exec(struct exec *x) {
     struct exec_batch *batch = exec_batch_of(x->argc, x->argv);
     if (!exec_is_clean(x, batch))
         resp_null_array(x->out);
+    else if (exec_is_demoted(x, batch))
+        resp_errorf(x->out, "EXECABORT Transaction discarded because of: %s",
+                    reply_err_text(REPLY_ERR_READONLY).ptr);
     else if (batch->retry_subject != 0 && x->engines == NULL)
         exec_attempt(x, batch);
     else if (batch->clock_us != 0)

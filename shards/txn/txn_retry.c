@@ -4,6 +4,7 @@
 #include "shards/txn/txn_retry.h"
 
 #include "core/base/mem.h"
+#include "shards/durability/write_check.h"
 #include "shards/pubsub/notify.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/request/deferred.h"
@@ -11,6 +12,7 @@
 #include "shards/request/exec_batch.h"
 #include "shards/runtime/shard.h"
 #include "shards/stats/monitor.h"
+#include "shards/txn/lock_wait.h"
 #include "shards/txn/txn_cross_shard.h"
 #include "shards/txn/txn_global.h"
 #include "shards/txn/txn_publishing.h"
@@ -89,6 +91,11 @@ bool txn_retry_may_try_first_key(const struct shard *shard, const struct command
 }
 
 static void start(struct shard *shard, struct request *r, const struct shard_set *subscribers) {
+    if ((r->command->flags & CMD_WRITE) && !(r->flags & REQUEST_FROM_PRIMARY) &&
+        write_check_is_read_only(shard)) {
+        lock_wait_refuse(shard, r, reply_err_text(REPLY_ERR_READONLY));
+        return;
+    }
     struct conn *conn = r->to.conn;
     conn->routed_iteration = shard->iteration;
     conn->routed_first = -1;
