@@ -74,12 +74,17 @@ static bool can_move(const struct conn *conn) {
            !conn_has_peer_left(conn) && !conn->is_detached;
 }
 
+/* A shard with this many connections takes no more by moves. */
+static unsigned conns_max(const struct server *server) {
+    unsigned mean = atomic_load_explicit(&server->conn_count, memory_order_relaxed) / server->shard_count;
+    return mean + mean / 4 + 2;
+}
+
 static bool reserve_target(struct shard *shard, unsigned to) {
     struct server *server = shard->server;
-    unsigned mean = atomic_load_explicit(&server->conn_count, memory_order_relaxed) / server->shard_count;
     unsigned work = atomic_load_explicit(&server->loads->work[to], memory_order_relaxed);
     return work <= shard->conn_move->work + shard->conn_move->work / 8 &&
-           atomic_load_explicit(&server->loads->conns[to], memory_order_relaxed) < mean + mean / 4 + 2 &&
+           atomic_load_explicit(&server->loads->conns[to], memory_order_relaxed) < conns_max(server) &&
            atomic_compare_exchange_strong_explicit(&server->loads->work[to], &work, WORK_RESERVED,
                                                    memory_order_relaxed, memory_order_relaxed);
 }
@@ -105,7 +110,8 @@ static void on_arrival(struct shard *shard, struct message *message) {
     struct conn *conn = moved->conn;
     conn_set_host(conn, &shard->host);
     conn->routed_iteration = conn->output_iteration = 0;
-    accept_add_conn(shard, conn); /* I1 */
+    conn->votes = (struct conn_votes){0}; /* they name this shard as a remote one */
+    accept_add_conn(shard, conn);         /* I1 */
     shard->stats.moved_clients++;
     if (atomic_load_explicit(&shard->server->is_stopping, memory_order_acquire)) {
         conn_close(conn, CONN_CLOSED_BY_SHUTDOWN); /* the shard may have closed its clients already */
@@ -157,7 +163,6 @@ static void hand_over(struct shard *shard, struct conn *conn, unsigned to) {
     shard->conn_count--;
     conn_set_host(conn, NULL);
     atomic_fetch_sub(&shard->server->loads->conns[shard->index], 1);
-    atomic_fetch_add(&shard->server->loads->conns[to], 1);
     shard_send(shard, to, &moved->message);
 }
 
@@ -167,17 +172,22 @@ void conn_move_after_dispatch(struct shard *shard) {
         return;
     struct server *server = shard->server;
     struct conn *conn = shard_find_conn(shard, move->conn_id);
-    bool is_cancelled = conn == NULL || !conn->is_blocked || !can_move(conn) || !is_idle(conn) ||
+    /* A reservation ends at the target's next tick, so other moves may have filled it since. */
+    bool is_full = atomic_fetch_add(&server->loads->conns[move->to], 1) >= conns_max(server);
+    bool is_detached = false;
+    bool is_cancelled = is_full || conn == NULL || !conn->is_blocked || !can_move(conn) || !is_idle(conn) ||
                         busy_is_any(server) || atomic_load(&server->is_stopping) ||
                         !scatter_gather_try_exclude(server);
     if (!is_cancelled) {
-        bool is_detached = conn_detach(conn);
+        is_detached = conn_detach(conn);
         if (is_detached)
             hand_over(shard, conn, move->to);
         scatter_gather_end_exclusion(server);
-        if (!is_detached)
-            return;
     }
+    if (!is_detached)
+        atomic_fetch_sub(&server->loads->conns[move->to], 1);
+    if (!is_detached && !is_cancelled)
+        return;
     move->is_holding = false;
     move->conn_id = 0;
     if (is_cancelled && conn != NULL && !link_is_linked(&conn->paused_link))
