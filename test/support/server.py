@@ -4,6 +4,7 @@ BASALT_SERVER names the binary; the default is the one in build/release, else bu
 without Basalt's own options, so the tests can also run against them.
 """
 
+import itertools
 import os
 import random
 import re
@@ -52,14 +53,22 @@ def is_redis(program):
     return Path(program).name in ("redis-server", "valkey-server")
 
 
-def free_port():
-    """Returns a port that is free now. Another process may bind it first, so callers must handle that.
-
-    Each pytest-xdist worker has its own set of ports. All are below Linux's ephemeral range, in which a client that connects
+def port_cycle():
+    """Each pytest-xdist worker has its own set of ports. All are below Linux's ephemeral range, in which a client that connects
     before the server listens can end up connected to itself."""
     worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:])
-    while True:
-        port = random.randrange(20000 + worker % 8, 32768, 8)
+    first = 20000 + worker % 8 * 1590
+    ports = range(first, first + 1500)  # shard ports follow their server's port, so the rest of the block stays unused
+    return itertools.cycle(random.sample(ports, len(ports)))
+
+
+PORTS = port_cycle()
+
+
+def free_port():
+    """Returns a port that is free now. It is not returned again soon, because a test may bind it later or restart a server on
+    it. Another process may bind it first, so callers must handle that."""
+    for port in PORTS:
         with socket.socket() as probe:
             try:
                 probe.bind(("127.0.0.1", port))
