@@ -33,6 +33,7 @@ struct order_shard {
     sem_t wake;
     unsigned entered; /* non-atomic, so that TSan checks the baton */
     atomic_uint inside;
+    pthread_mutex_t guard; /* see order_guard */
     unsigned last[SENDERS];
     atomic_uint full[SENDERS];  /* latest broadcast run here */
     struct order_message **log; /* messages in execution order */
@@ -73,15 +74,26 @@ static void order_run_one(struct order_run *run, struct order_shard *s, struct o
     s->log[s->log_count++] = m;
 }
 
+/* Without the compare-and-swap a baton gets two holders, which would corrupt the sequencer's lists, and the test would
+ * crash or spin instead of reporting them. That control alone therefore uses the sequencer under a mutex. */
+static void order_guard(struct order_run *run, struct order_shard *s, int (*action)(pthread_mutex_t *)) {
+    if (run->broken == RULE_CAS)
+        must(action(&s->guard) == 0);
+}
+
 /* Drains the inbox; the caller holds the baton. */
 static void order_drain(struct order_run *run, struct order_shard *s) {
     if (atomic_fetch_add(&s->inside, 1) != 0)
         order_fail(run, "two holders of a baton");
+    if (run->broken == RULE_CAS)
+        stress_pause(); /* let a second holder in, even on one CPU */
+    order_guard(run, s, pthread_mutex_lock);
     s->entered++;
     for (struct message *message = sequencer_take(&s->shard.sequencer), *next; message; message = next) {
         next = message->next;
         order_run_one(run, s, (struct order_message *)(void *)message);
     }
+    order_guard(run, s, pthread_mutex_unlock);
     atomic_fetch_sub(&s->inside, 1);
 }
 
@@ -89,7 +101,10 @@ static void order_drain(struct order_run *run, struct order_shard *s) {
 static bool order_release_baton(struct order_run *run, struct order_shard *s) {
     if (run->broken == RULE_RECHECK)
         stress_pause(); /* widen the race window */
-    return sequencer_release_baton(&s->shard.sequencer, &s->shard.baton) && run->broken != RULE_RECHECK;
+    order_guard(run, s, pthread_mutex_lock);
+    bool has_work = sequencer_release_baton(&s->shard.sequencer, &s->shard.baton);
+    order_guard(run, s, pthread_mutex_unlock);
+    return has_work && run->broken != RULE_RECHECK;
 }
 
 static void *order_owner_main(void *ctx) {
@@ -239,6 +254,7 @@ static bool order_holds(unsigned broken) {
         sequencer_init(&s->shard.sequencer, s->shard.inbox, &run->server.stamp_clock);
         s->log = mem_alloc((size_t)SENDERS * run->flushes * sizeof *s->log);
         sem_init(&s->wake, 0, 0);
+        pthread_mutex_init(&s->guard, NULL);
         owners[i] = (struct order_actor){run, i};
         stress_start(&own, order_owner_main, &owners[i]);
     }
@@ -260,6 +276,7 @@ static bool order_holds(unsigned broken) {
         mem_free(run->shards[i].log);
         inbox_free(run->shards[i].shard.inbox);
         sem_destroy(&run->shards[i].wake);
+        pthread_mutex_destroy(&run->shards[i].guard);
     }
     mem_free(run);
     return ok;
