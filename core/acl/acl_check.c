@@ -4,6 +4,7 @@
  * PSUBSCRIBE patterns are compared literally: `&news.*` allows the pattern `news.*`, but `&*.*` does not. */
 #include "core/acl/acl_check.h"
 
+#include "core/base/num.h"
 #include "core/ds/glob.h"
 
 /* The call being checked. */
@@ -11,9 +12,11 @@ struct call {
     const struct command *command;
     int argc;
     const struct bytes *argv;
+    int db;
+    int db_count;
     struct command_keys keys;
     bool has_keys; /* `keys` has been extracted */
-    int at;        /* argv index of the last denied key or channel */
+    int at;        /* argv index of the last denied database, key or channel */
 };
 
 /* Commands whose arguments are channels. Unsubscribing needs no channel permission. */
@@ -38,6 +41,50 @@ static bool allows_command(const struct acl_selector *selector, const struct cal
             return true;
     }
     return false;
+}
+
+/* ---- databases ---- */
+
+/* An argument that names no existing database is left to the handler, which rejects it. */
+static bool allows_database_at(const struct acl_selector *selector, struct call *call, int at) {
+    int64_t db;
+    if (!num_parse_int(call->argv[at], &db) || db < 0 || db >= call->db_count ||
+        acl_selector_has_database(selector, (int)db))
+        return true;
+    call->at = at;
+    return false;
+}
+
+static bool allows_every_database(const struct acl_selector *selector, int db_count) {
+    return selector->database_count >= (size_t)db_count && selector->databases[db_count - 1] == db_count - 1;
+}
+
+static bool uses_selected_database(const struct command *command) {
+    uint32_t data = 1U << CATEGORY_KEYSPACE | 1U << CATEGORY_READ | 1U << CATEGORY_WRITE;
+    return command->keyspec_count ? command->group != GROUP_PUBSUB
+                                  : (command_category_bits(command) & data) != 0;
+}
+
+static bool allows_databases(const struct acl_selector *selector, struct call *call) {
+    if (selector->has_all_databases)
+        return true;
+    switch (call->command->id) {
+    case COMMAND_SELECT: return allows_database_at(selector, call, 1);
+    case COMMAND_SWAPDB:
+        return allows_database_at(selector, call, 1) && allows_database_at(selector, call, 2);
+    case COMMAND_FLUSHALL: return allows_every_database(selector, call->db_count);
+    case COMMAND_MOVE:
+        if (!allows_database_at(selector, call, 2))
+            return false;
+        break;
+    case COMMAND_COPY:
+        for (int i = 3; i + 1 < call->argc; i++)
+            if (bytes_is_word(call->argv[i], "db") && !allows_database_at(selector, call, i + 1))
+                return false;
+        break;
+    default: break;
+    }
+    return acl_selector_has_database(selector, call->db) || !uses_selected_database(call->command);
 }
 
 /* ---- keys ---- */
@@ -110,6 +157,9 @@ static bool allows_channels(const struct acl_selector *selector, struct call *ca
 /* ---- complete check ---- */
 
 static enum acl_verdict check_selector(const struct acl_selector *selector, struct call *call) {
+    call->at = 0;
+    if (!allows_databases(selector, call))
+        return ACL_DENIED_DATABASE;
     if (!allows_command(selector, call))
         return ACL_DENIED_COMMAND;
     if (!allows_keys(selector, call))
@@ -117,23 +167,24 @@ static enum acl_verdict check_selector(const struct acl_selector *selector, stru
     return allows_channels(selector, call) ? ACL_ALLOWED : ACL_DENIED_CHANNEL;
 }
 
-static void call_init(struct call *call, const struct command *command, int argc, const struct bytes *argv) {
-    call->command = command;
-    call->argc = argc;
-    call->argv = argv;
+static void call_init(struct call *call, const struct acl_call *given) {
+    call->command = given->command;
+    call->argc = given->argc;
+    call->argv = given->argv;
+    call->db = given->db;
+    call->db_count = given->db_count;
     call->has_keys = false;
     call->at = 0;
     command_keys_init(&call->keys);
 }
 
-enum acl_verdict acl_check(const struct acl_user *user, const struct command *command, int argc,
-                           const struct bytes *argv, int *at_out) {
+enum acl_verdict acl_check(const struct acl_user *user, const struct acl_call *given, int *at_out) {
     struct call call;
-    enum acl_verdict worst = ACL_DENIED_COMMAND;
+    enum acl_verdict worst = ACL_DENIED_DATABASE;
     *at_out = 0;
     if (user->is_unlimited)
         return ACL_ALLOWED;
-    call_init(&call, command, argc, argv);
+    call_init(&call, given);
     for (size_t i = 0; i < user->selector_count; i++) {
         enum acl_verdict verdict = check_selector(&user->selectors[i], &call);
         if (verdict == ACL_ALLOWED) {
@@ -161,11 +212,10 @@ static bool reads_all(const struct acl_selector *selector) {
     return false;
 }
 
-bool acl_may_read_all(const struct acl_user *user, const struct command *command, int argc,
-                      const struct bytes *argv) {
+bool acl_may_read_all(const struct acl_user *user, const struct acl_call *given) {
     struct call call;
     bool is_allowed = user->is_unlimited;
-    call_init(&call, command, argc, argv);
+    call_init(&call, given);
     for (size_t i = 0; i < user->selector_count && !is_allowed; i++)
         is_allowed =
             reads_all(&user->selectors[i]) && check_selector(&user->selectors[i], &call) == ACL_ALLOWED;

@@ -1,6 +1,7 @@
 /* acl_check.h: ACL permission checks. Pure functions, usable from any thread.
  *
- * A call is allowed if a single selector permits the command, the required access to every key, and every channel. */
+ * A call is allowed if a single selector permits the command, every database, the required access to every key, and
+ * every channel. */
 #pragma once
 
 #include "core/acl/acl_user.h"
@@ -8,6 +9,7 @@
 /* If selectors deny a call for different reasons, the highest value is reported. */
 enum acl_verdict {
     ACL_ALLOWED,
+    ACL_DENIED_DATABASE,
     ACL_DENIED_COMMAND,
     ACL_DENIED_KEY,
     ACL_DENIED_CHANNEL,
@@ -16,13 +18,21 @@ enum acl_verdict {
     ACL_VERDICT_COUNT
 };
 
-/* Checks one call, whose arity must be valid. Sets *at_out to the argv index of the denied key or channel, or to 0. */
-enum acl_verdict acl_check(const struct acl_user *user, const struct command *command, int argc,
-                           const struct bytes *argv, int *at_out) ATTR_MUST_USE;
+/* A command to check. Its arity must be valid. */
+struct acl_call {
+    const struct command *command;
+    int argc;
+    const struct bytes *argv;
+    int db;       /* the selected database */
+    int db_count; /* of the server */
+};
+
+/* Sets *at_out to the argv index of the denied database, key or channel, or to 0. */
+enum acl_verdict acl_check(const struct acl_user *user, const struct acl_call *call,
+                           int *at_out) ATTR_MUST_USE;
 
 /* True if one selector allows both this call and reading any key, as SORT with BY or GET patterns requires. */
-bool acl_may_read_all(const struct acl_user *user, const struct command *command, int argc,
-                      const struct bytes *argv) ATTR_MUST_USE;
+bool acl_may_read_all(const struct acl_user *user, const struct acl_call *call) ATTR_MUST_USE;
 
 /* True if the user may subscribe to this channel or pattern. */
 bool acl_may_subscribe(const struct acl_user *user, struct bytes channel, bool is_pattern) ATTR_MUST_USE;

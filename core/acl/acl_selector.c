@@ -1,12 +1,20 @@
-/* acl_selector.c: applies command, key and channel rules.
+/* acl_selector.c: applies command, database, key and channel rules.
  *
  * Keyword rules are in a table; the others are dispatched on their first character. Pattern lists are short arrays,
  * searched linearly.
  *
- *   I1  A rule that allows or denies a command also removes that command's first-argument rules. */
+ *   I1  A rule that allows or denies a command also removes that command's first-argument rules.
+ *   I2  Applying command_rules in order gives `commands` and `first_args`. A rule is dropped only when a later one
+ *       decides about all the same commands. */
 #include "core/acl/acl_selector.h"
 
 #include "core/base/mem.h"
+#include "core/base/num.h"
+#include "core/command/command_absent.h"
+
+#include <ctype.h>
+#include <limits.h>
+#include <stdlib.h>
 
 const char *acl_error_text(enum acl_error error) {
     static const char *const texts[ACL_ERROR_COUNT] = {
@@ -24,6 +32,7 @@ const char *acl_error_text(enum acl_error error) {
             "The password hash must be exactly 64 characters and contain only lowercase hexadecimal "
             "characters",
         [ACL_ERROR_SUBCOMMAND] = "Allowing first-arg of a subcommand is not supported",
+        [ACL_ERROR_DATABASE] = "The provided database ID is out of range",
     };
     return texts[error];
 }
@@ -71,13 +80,15 @@ static void patterns_copy(const struct acl_patterns *list, struct acl_patterns *
 /* ---- lifecycle ---- */
 
 void acl_selector_init(struct acl_selector *selector, bool has_all_channels) {
-    *selector = (struct acl_selector){.has_all_channels = has_all_channels};
+    *selector = (struct acl_selector){.has_all_channels = has_all_channels, .has_all_databases = true};
 }
 
 void acl_selector_deinit(struct acl_selector *selector) {
     patterns_clear(&selector->keys);
     patterns_clear(&selector->channels);
     patterns_clear(&selector->first_args);
+    patterns_clear(&selector->command_rules);
+    mem_free(selector->databases);
 }
 
 void acl_selector_copy(const struct acl_selector *selector, struct acl_selector *copy_out) {
@@ -85,6 +96,11 @@ void acl_selector_copy(const struct acl_selector *selector, struct acl_selector 
     patterns_copy(&selector->keys, &copy_out->keys);
     patterns_copy(&selector->channels, &copy_out->channels);
     patterns_copy(&selector->first_args, &copy_out->first_args);
+    patterns_copy(&selector->command_rules, &copy_out->command_rules);
+    if (selector->databases) {
+        size_t bytes = selector->database_count * sizeof *selector->databases;
+        copy_out->databases = memcpy(mem_alloc(bytes), selector->databases, bytes);
+    }
 }
 
 /* ---- keyword rules ---- */
@@ -102,10 +118,14 @@ static void set_channels(struct acl_selector *selector, bool is_all) {
 static void set_commands(struct acl_selector *selector, bool is_all) {
     selector->commands = acl_commands_all(is_all);
     patterns_clear(&selector->first_args);
+    patterns_clear(&selector->command_rules);
 }
 
-/* Valkey 9.1 writes `alldbs` into the users that it saves. Here, every user may access all databases. */
-static void set_databases(ATTR_UNUSED struct acl_selector *selector, ATTR_UNUSED bool is_all) {
+static void set_databases(struct acl_selector *selector, bool is_all) {
+    selector->has_all_databases = is_all;
+    mem_free(selector->databases);
+    selector->databases = NULL;
+    selector->database_count = 0;
 }
 
 static const struct {
@@ -118,7 +138,7 @@ static const struct {
     {"&*", set_channels, true},          {"resetchannels", set_channels, false},
     {"allcommands", set_commands, true}, {"+@all", set_commands, true},
     {"nocommands", set_commands, false}, {"-@all", set_commands, false},
-    {"alldbs", set_databases, true},
+    {"alldbs", set_databases, true},     {"resetdbs", set_databases, false},
 };
 
 /* ---- commands ---- */
@@ -196,10 +216,8 @@ static enum acl_error allow_command(struct acl_selector *selector, struct bytes 
     return ACL_ERROR_NONE;
 }
 
-static enum acl_error apply_commands(struct acl_selector *selector, const struct acl_catalog *catalog,
-                                     struct bytes rule) {
-    bool is_in = rule.ptr[0] == '+';
-    struct bytes name = bytes_of(rule.ptr + 1, rule.len - 1);
+static enum acl_error change_named(struct acl_selector *selector, const struct acl_catalog *catalog,
+                                   struct bytes name, bool is_in) {
     if (name.len && name.ptr[0] == '@')
         return change_category(selector, catalog, bytes_of(name.ptr + 1, name.len - 1), is_in);
     if (is_in)
@@ -208,6 +226,81 @@ static enum acl_error apply_commands(struct acl_selector *selector, const struct
     if (!command)
         return ACL_ERROR_COMMAND;
     change_command(selector, command, false);
+    return ACL_ERROR_NONE;
+}
+
+/* I2. As in Redis, a rule replaces the earlier ones for its name and for that name's subcommands. */
+static void record_rule(struct acl_patterns *rules, struct bytes name, char sign) {
+    size_t kept = 0;
+    for (size_t i = 0; i < rules->count; i++) {
+        struct acl_pattern old = rules->items[i];
+        if (old.len >= name.len && bytes_equal_nocase(bytes_of(old.text, name.len), name) &&
+            (old.len == name.len || old.text[name.len] == '|'))
+            mem_free(old.text);
+        else
+            rules->items[kept++] = old;
+    }
+    rules->count = kept;
+    patterns_add(rules, name, (unsigned)sign);
+    for (char *at = rules->items[kept].text; *at; at++)
+        *at = (char)tolower((unsigned char)*at);
+}
+
+static enum acl_error apply_commands(struct acl_selector *selector, const struct acl_catalog *catalog,
+                                     struct bytes rule) {
+    struct bytes name = bytes_of(rule.ptr + 1, rule.len - 1);
+    enum acl_error error = change_named(selector, catalog, name, rule.ptr[0] == '+');
+    if (error == ACL_ERROR_COMMAND && command_absent_has(name))
+        error = ACL_ERROR_NONE;
+    if (error == ACL_ERROR_NONE)
+        record_rule(&selector->command_rules, name, rule.ptr[0]);
+    return error;
+}
+
+/* ---- databases ---- */
+
+static int compare_databases(const void *left, const void *right) {
+    return *(const int *)left - *(const int *)right; /* neither is negative */
+}
+
+bool acl_selector_has_database(const struct acl_selector *selector, int db) {
+    return selector->has_all_databases ||
+           (selector->databases &&
+            bsearch(&db, selector->databases, selector->database_count, sizeof db, compare_databases));
+}
+
+static enum acl_error parse_database(struct bytes text, int *db_out) {
+    int64_t value;
+    *db_out = 0;
+    while (text.len > 1 && text.ptr[0] == '0' && text.ptr[1] != '-')
+        text = bytes_of(text.ptr + 1, text.len - 1);
+    if (!num_parse_int(text, &value))
+        return ACL_ERROR_SYNTAX;
+    if (value < 0 || value > INT_MAX)
+        return ACL_ERROR_DATABASE;
+    *db_out = (int)value;
+    return ACL_ERROR_NONE;
+}
+
+/* Replaces the allowed databases with a comma-separated list. */
+static enum acl_error apply_databases(struct acl_selector *selector, struct bytes list) {
+    int *items = mem_alloc((list.len + 1) * sizeof *items);
+    size_t count = 0;
+    for (size_t begin = 0, end = 0; begin <= list.len; begin = ++end) {
+        while (end < list.len && list.ptr[end] != ',')
+            end++;
+        enum acl_error error = parse_database(bytes_of(list.ptr + begin, end - begin), &items[count++]);
+        if (error != ACL_ERROR_NONE) {
+            mem_free(items);
+            return error;
+        }
+    }
+    qsort(items, count, sizeof *items, compare_databases);
+    set_databases(selector, false);
+    selector->databases = items;
+    for (size_t i = 0; i < count; i++)
+        if (i == 0 || items[i] != items[i - 1])
+            items[selector->database_count++] = items[i];
     return ACL_ERROR_NONE;
 }
 
@@ -266,6 +359,8 @@ enum acl_error acl_selector_apply(struct acl_selector *selector, const struct ac
             return ACL_ERROR_NONE;
         }
     }
+    if (rule.len >= 3 && bytes_is_word(bytes_of(rule.ptr, 3), "db="))
+        return apply_databases(selector, bytes_of(rule.ptr + 3, rule.len - 3));
     switch (rule.len ? rule.ptr[0] : '\0') {
     case '+':
     case '-': return apply_commands(selector, catalog, rule);

@@ -1,7 +1,7 @@
-/* acl_selector.h: an ACL selector: a set of allowed commands, key patterns and channel patterns.
+/* acl_selector.h: an ACL selector: a set of allowed commands, databases, key patterns and channel patterns.
  *
  * A user has a root selector and optionally more, written in parentheses. Rules such as `+get`, `-@string`,
- * `~cache:*`, `%R~*` and `&news` are applied to a selector in order. */
+ * `~cache:*`, `%R~*`, `&news` and Valkey's `db=0,1` are applied to a selector in order. */
 #pragma once
 
 #include "core/acl/acl_commands.h"
@@ -16,6 +16,7 @@ enum acl_error {
     ACL_ERROR_NO_PASSWORD,  /* the password to remove does not exist */
     ACL_ERROR_HASH,         /* not 64 lower-case hexadecimal digits */
     ACL_ERROR_SUBCOMMAND,   /* first-argument rule on a subcommand */
+    ACL_ERROR_DATABASE,     /* negative, or above INT_MAX */
     ACL_ERROR_COUNT
 };
 
@@ -27,7 +28,7 @@ enum acl_permission { ACL_READ = 1, ACL_WRITE = 2 };
 struct acl_pattern {
     char *text;
     size_t len;
-    unsigned tag; /* key pattern: enum acl_permission bits; first argument: the command id */
+    unsigned tag; /* key pattern: enum acl_permission bits; first argument: the command id; rule: its sign */
 };
 
 struct acl_patterns {
@@ -39,12 +40,16 @@ struct acl_selector {
     struct acl_commands commands;
     bool has_all_keys;
     bool has_all_channels;
+    bool has_all_databases;
+    int *databases; /* ascending, without duplicates */
+    size_t database_count;
+    struct acl_patterns command_rules; /* since the last `+@all` or `-@all`, in lower case, for listings */
     struct acl_patterns keys;
     struct acl_patterns channels;
     struct acl_patterns first_args; /* `+select|0`: commands that may run with these first arguments only */
 };
 
-/* Initializes a selector with no commands and no keys. has_all_channels comes from `acl-pubsub-default`. */
+/* Initializes a selector with all databases, no commands and no keys. has_all_channels: see `acl-pubsub-default`. */
 void acl_selector_init(struct acl_selector *selector, bool has_all_channels);
 void acl_selector_deinit(struct acl_selector *selector);
 
@@ -54,6 +59,8 @@ void acl_selector_copy(const struct acl_selector *selector, struct acl_selector 
 /* Applies one rule. On error the selector is unchanged. */
 enum acl_error acl_selector_apply(struct acl_selector *selector, const struct acl_catalog *catalog,
                                   struct bytes rule) ATTR_MUST_USE;
+
+bool acl_selector_has_database(const struct acl_selector *selector, int db);
 
 /* True if `text` contains whitespace or NUL. Names and patterns must not, so that they can be saved in an ACL file. */
 bool acl_text_has_whitespace(struct bytes text);

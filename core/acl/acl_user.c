@@ -36,7 +36,7 @@ struct acl_user *acl_user_copy(const struct acl_user *user) {
     copy->id = user->id;
     copy->is_on = user->is_on;
     copy->is_nopass = user->is_nopass;
-    copy->sanitize = user->sanitize;
+    copy->skips_sanitizing = user->skips_sanitizing;
     if (user->password_count) {
         copy->passwords = mem_alloc(user->password_count * sizeof *copy->passwords);
         memcpy(copy->passwords, user->passwords, user->password_count * sizeof *copy->passwords);
@@ -61,14 +61,14 @@ void acl_user_free(struct acl_user *user) {
     mem_free(user);
 }
 
-void acl_user_seal(struct acl_user *user, const struct acl_catalog *catalog) {
+void acl_user_seal(struct acl_user *user) {
     const struct acl_selector *root = &user->selectors[0];
     struct acl_commands all = acl_commands_all(true);
     struct buf text;
     buf_init(&text);
-    user->is_unlimited =
-        root->has_all_keys && root->has_all_channels && memcmp(&root->commands, &all, sizeof all) == 0;
-    acl_describe_user(user, catalog, &text);
+    user->is_unlimited = root->has_all_keys && root->has_all_channels && root->has_all_databases &&
+                         memcmp(&root->commands, &all, sizeof all) == 0;
+    acl_describe_user(user, &text);
     buf_put_char(&text, '\0');
     user->rules = text.ptr;
     user->rules_len = text.len - 1;
@@ -95,11 +95,11 @@ static void set_resetpass(struct acl_user *user) {
 }
 
 static void set_skip_sanitize(struct acl_user *user) {
-    user->sanitize = ACL_SANITIZE_SKIP;
+    user->skips_sanitizing = true;
 }
 
 static void set_sanitize(struct acl_user *user) {
-    user->sanitize = ACL_SANITIZE_YES;
+    user->skips_sanitizing = false;
 }
 
 static void set_clearselectors(struct acl_user *user) {

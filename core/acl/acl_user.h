@@ -14,8 +14,6 @@ struct acl_rules {
     bool has_all_channels_by_default; /* acl-pubsub-default is allchannels */
 };
 
-enum acl_sanitize { ACL_SANITIZE_UNSET, ACL_SANITIZE_SKIP, ACL_SANITIZE_YES };
-
 struct acl_password {
     char hex[SHA256_HEX_BYTES]; /* SHA-256 of the password */
 };
@@ -27,15 +25,15 @@ struct acl_user {
     size_t name_len;
     bool is_on;
     bool is_nopass;
-    uint8_t sanitize; /* enum acl_sanitize; stored and reported only */
+    bool skips_sanitizing; /* stored and reported only: payloads are always validated */
     struct acl_password *passwords;
     size_t password_count;
     struct acl_selector *selectors; /* selectors[0] is the root selector */
     size_t selector_count;
 
     /* Computed by acl_user_seal. */
-    bool is_unlimited; /* may run every command on every key and channel */
-    char *rules;       /* canonical rules as in ACL LIST, without the name; NUL-terminated */
+    bool is_unlimited; /* may run every command on every database, key and channel */
+    char *rules;       /* as in ACL LIST, without the name; NUL-terminated */
     size_t rules_len;
 };
 
@@ -57,7 +55,7 @@ void acl_user_allow_all(struct acl_user *user, const struct acl_rules *rules);
 void acl_user_set_password(struct acl_user *user, struct bytes password);
 
 /* Computes the derived fields. The user must not be modified afterwards. */
-void acl_user_seal(struct acl_user *user, const struct acl_catalog *catalog);
+void acl_user_seal(struct acl_user *user);
 
 /* True if the user is enabled and accepts this password. Hashes are compared in constant time. */
 bool acl_user_authenticate(const struct acl_user *user, struct bytes password);

@@ -97,10 +97,10 @@ static void erase(struct acl_user **items, size_t count, size_t at) {
     memmove(&items[at], &items[at + 1], (count - at - 1) * sizeof *items);
 }
 
-void acl_users_put(struct acl_users *users, struct acl_user *user, const struct acl_catalog *catalog) {
+void acl_users_put(struct acl_users *users, struct acl_user *user) {
     size_t at = lower_bound(users, acl_user_name(user));
     struct acl_user *old = at < users->count ? users->by_name[at] : NULL;
-    acl_user_seal(user, catalog);
+    acl_user_seal(user);
     user->references = 1;
     if (old && bytes_equal(acl_user_name(old), acl_user_name(user))) {
         user->id = old->id;
@@ -125,7 +125,7 @@ void acl_users_put_default(struct acl_users *users, const struct acl_rules *rule
     struct acl_user *user = acl_user_new(default_name, rules);
     user->id = id;
     acl_user_allow_all(user, rules);
-    acl_users_put(users, user, rules->catalog);
+    acl_users_put(users, user);
 }
 
 bool acl_users_remove(struct acl_users *users, struct bytes name) {

@@ -32,7 +32,7 @@ const struct acl_user *acl_users_default(const struct acl_users *users);
 
 /* Seals and takes `user`. It replaces any user of the same name and inherits that user's id. Otherwise it gets a new
  * id if its id is 0. */
-void acl_users_put(struct acl_users *users, struct acl_user *user, const struct acl_catalog *catalog);
+void acl_users_put(struct acl_users *users, struct acl_user *user);
 
 /* Adds a `default` user with all permissions and no password, unless one exists. Every table needs a default user
  * before it is used. */

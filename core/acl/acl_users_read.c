@@ -1,5 +1,5 @@
-/* acl_users_read.c: parses an ACL file, which has one "user NAME RULE..." line per user. Blank lines are allowed.
- * Comments are errors, since ACL SAVE would discard them.
+/* acl_users_read.c: parses an ACL file, which has one "user NAME RULE..." line per user. Blank lines and
+ * comments are skipped; ACL SAVE does not keep them.
  *
  * As in Redis, all errors are collected into one message. Every unknown command is reported. Of the other invalid
  * rules, only the first on each line is reported, without its text, which may be a password. */
@@ -83,7 +83,7 @@ static void read_user(const struct parser *r, const struct bytes *args, size_t c
     struct acl_user *user = acl_user_new(name, r->rules);
     user->id = old ? old->id : 0;
     apply(r, user, args + 2, count - 2);
-    acl_users_put(r->users, user, r->rules->catalog);
+    acl_users_put(r->users, user);
 }
 
 static void read_lines(struct parser *r, struct bytes text) {
@@ -93,7 +93,7 @@ static void read_lines(struct parser *r, struct bytes text) {
         size_t len = newline ? (size_t)(newline - text.ptr) - begin : text.len - begin;
         struct bytes line = trim(bytes_of(text.ptr + begin, len));
         begin += len + 1;
-        if (line.len)
+        if (line.len && line.ptr[0] != '#')
             read_user(r, args, split_spaces(line, args));
     }
     mem_free(args);

@@ -6,6 +6,7 @@
 #include "core/command/command_names.h"
 
 #include "core/base/mem.h"
+#include "core/command/command_absent.h"
 
 struct added_name {
     char *name;
@@ -67,6 +68,8 @@ bool command_names_rename(struct command_names *names, struct bytes from, struct
                           const char **why_out) {
     const struct command *command = find_top(names, from);
     *why_out = "";
+    if (!command && command_absent_has(from) && from.ptr[0] != '@')
+        return true;
     if (!command) {
         *why_out = "No such command in rename-command";
         return false;

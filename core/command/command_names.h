@@ -16,8 +16,9 @@ void command_names_free(struct command_names *names);
 /* Restricts an empty mapping to the commands of a sentinel. */
 void command_names_select_sentinel(struct command_names *names);
 
-/* Renames the command currently called `from` (case-insensitive); an empty `to` disables it. Copies `to`. On failure
- * returns false, changes nothing and points *why_out to a static message. */
+/* Renames the command currently called `from` (case-insensitive); an empty `to` disables it. Copies `to`. Does
+ * nothing for a command in command_absent.h. On failure returns false, changes nothing and points *why_out to a static
+ * message. */
 bool command_names_rename(struct command_names *names, struct bytes from, struct bytes to,
                           const char **why_out);
 

@@ -16,6 +16,7 @@
 
 static const char *acl_enforce_exec_reason(enum acl_verdict verdict) {
     static const char *const texts[ACL_VERDICT_COUNT] = {
+        [ACL_DENIED_DATABASE] = "no permission to access the database",
         [ACL_DENIED_COMMAND] = "no permission to execute the command or subcommand",
         [ACL_DENIED_KEY] = "no permission to touch the specified keys",
         [ACL_DENIED_CHANNEL] = "no permission to access one of the channels used as arguments",
@@ -23,36 +24,36 @@ static const char *acl_enforce_exec_reason(enum acl_verdict verdict) {
     return texts[verdict];
 }
 
-static const char *acl_enforce_script_reason(enum acl_verdict verdict) {
-    static const char *const texts[ACL_VERDICT_COUNT] = {
-        [ACL_DENIED_COMMAND] = "can't run this command or subcommand",
-        [ACL_DENIED_KEY] = "can't access at least one of the keys mentioned in the command arguments",
-        [ACL_DENIED_CHANNEL] = "can't publish to the channel mentioned in the command",
-    };
-    return texts[verdict];
+/* The text names no key or channel: it may end up in the client's logs. */
+static void acl_enforce_put_reason(const struct command *command, const struct acl_denial *denial,
+                                   struct buf *error) {
+    static const char *const objects[ACL_VERDICT_COUNT] = {
+        [ACL_DENIED_DATABASE] = "database", [ACL_DENIED_KEY] = "a key", [ACL_DENIED_CHANNEL] = "a channel"};
+    if (denial->reason == ACL_DENIED_COMMAND)
+        buf_printf(error, "User %.*s has no permissions to run the '%s' command", (int)denial->user.len,
+                   denial->user.ptr, acl_command_of(command)->fullname);
+    else
+        buf_printf(error, "No permissions to access %s", objects[denial->reason]);
 }
 
-static void acl_enforce_put_error(const struct acl_request *request, enum acl_verdict verdict,
+static void acl_enforce_put_error(const struct command *command, const struct acl_denial *denial,
                                   struct buf *error) {
-    switch (request->context) {
+    switch (denial->context) {
     case ACL_CONTEXT_TOPLEVEL:
     case ACL_CONTEXT_QUEUED:
-        if (verdict == ACL_DENIED_COMMAND)
-            buf_printf(error, "NOPERM this user has no permissions to run the '%s' command",
-                       acl_command_of(request->command)->fullname);
-        else
-            buf_put_bytes(error, reply_err_text(verdict == ACL_DENIED_KEY ? REPLY_ERR_NOPERM_KEY
-                                                                          : REPLY_ERR_NOPERM_CHANNEL));
+        BUF_PUT_LIT(error, "NOPERM ");
+        acl_enforce_put_reason(command, denial, error);
         break;
     case ACL_CONTEXT_EXEC:
         buf_printf(
             error,
             "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC "
             "call. This command is no longer allowed for the following reason: %s",
-            acl_enforce_exec_reason(verdict));
+            acl_enforce_exec_reason(denial->reason));
         break;
     case ACL_CONTEXT_SCRIPT:
-        buf_printf(error, "ERR The user executing the script %s", acl_enforce_script_reason(verdict));
+        BUF_PUT_LIT(error, "ERR ACL failure in script: ");
+        acl_enforce_put_reason(command, denial, error);
         break;
     case ACL_CONTEXT_COUNT: break;
     }
@@ -60,17 +61,22 @@ static void acl_enforce_put_error(const struct acl_request *request, enum acl_ve
 
 /* ---- checks ---- */
 
+static struct acl_call acl_enforce_call(const struct shard *shard, const struct acl_request *request) {
+    return (struct acl_call){request->command, request->argc, request->argv, request->db,
+                             shard->engine.db_count};
+}
+
 /* The BY and GET patterns of SORT read undeclared keys. Syntax errors before the first pattern are left to the
  * handler. */
-static bool acl_enforce_check_patterns(const struct acl_user *user, const struct acl_request *request,
+static bool acl_enforce_check_patterns(const struct acl_user *user, const struct acl_call *call,
                                        struct buf *error) {
     struct sort_plan plan;
-    (void)!sort_plan_parse(&plan, request->command, request->argc, request->argv, NULL);
+    (void)!sort_plan_parse(&plan, call->command, call->argc, call->argv, NULL);
     int get_at = plan.get_count ? plan.gets[0] : 0;
     bool has_patterns = plan.by_at || get_at;
     bool is_by = plan.by_at && (!get_at || plan.by_at < get_at);
     sort_plan_deinit(&plan);
-    if (!has_patterns || acl_may_read_all(user, request->command, request->argc, request->argv))
+    if (!has_patterns || acl_may_read_all(user, call))
         return true;
     buf_printf(error, "ERR %s option of SORT denied due to insufficient ACL permissions.",
                is_by ? "BY" : "GET");
@@ -82,20 +88,20 @@ static bool acl_enforce_check_user(struct shard *shard, const struct conn *conn,
     int at = 0;
     if (acl_command_is_container(request->command))
         return true;
-    enum acl_verdict verdict =
-        user ? acl_check(user, request->command, request->argc, request->argv, &at) : ACL_DENIED_COMMAND;
+    struct acl_call call = acl_enforce_call(shard, request);
+    enum acl_verdict verdict = user ? acl_check(user, &call, &at) : ACL_DENIED_COMMAND;
     if (verdict == ACL_ALLOWED) {
         bool is_sort = request->command->id == COMMAND_SORT || request->command->id == COMMAND_SORT_RO;
-        return !is_sort || acl_enforce_check_patterns(user, request, error);
+        return !is_sort || acl_enforce_check_patterns(user, &call, error);
     }
     struct acl_denial denial = {
         .reason = verdict,
         .context = request->context,
         .object = at ? request->argv[at] : bytes_cstr(acl_command_of(request->command)->fullname),
-        .user = user ? acl_user_name(user) : BYTES_NONE,
+        .user = user ? acl_user_name(user) : BYTES_LIT(""),
     };
     acl_log_record(shard, conn, &denial);
-    acl_enforce_put_error(request, verdict, error);
+    acl_enforce_put_error(request->command, &denial, error);
     return false;
 }
 
@@ -124,7 +130,8 @@ bool acl_enforce_is_allowed(const struct shard *shard, const struct request *out
         return true;
     const struct acl_user *user = acl_users_find_id(shard->host.users, outer->user);
     int at;
-    return user && acl_check(user, request->command, request->argc, request->argv, &at) == ACL_ALLOWED;
+    struct acl_call call = acl_enforce_call(shard, request);
+    return user && acl_check(user, &call, &at) == ACL_ALLOWED;
 }
 
 void acl_enforce_on_auth_failure(struct conn *conn, struct bytes word, struct bytes user) {
@@ -166,7 +173,7 @@ static void acl_enforce_recheck_blocked(struct shard *shard, const struct conn *
     if (!conn->blocked_client || !conn->acl_user_id)
         return;
     const struct request *r = &conn->blocked_client->request;
-    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, r->command, r->argc, r->argv};
+    struct acl_request request = {ACL_CONTEXT_TOPLEVEL, r->command, r->argc, r->argv, r->db};
     struct buf error;
     buf_init(&error);
     if (!acl_enforce_check(shard, conn, &request, &error))

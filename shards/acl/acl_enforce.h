@@ -28,6 +28,7 @@ struct acl_request {
     const struct command *command;
     int argc;
     const struct bytes *argv;
+    int db; /* selected when the command runs */
 };
 
 /* Per server. Any thread may use the catalog and the atomic fields; the others belong to shard 0. */

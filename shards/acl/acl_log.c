@@ -147,6 +147,7 @@ static struct acl_log_entry *acl_log_find(const struct acl_log *log, const struc
 
 static void acl_log_count(struct shard *shard, enum acl_verdict reason) {
     switch (reason) {
+    case ACL_DENIED_DATABASE: shard->stats.denied_databases++; break;
     case ACL_DENIED_COMMAND: shard->stats.denied_commands++; break;
     case ACL_DENIED_KEY: shard->stats.denied_keys++; break;
     case ACL_DENIED_CHANNEL: shard->stats.denied_channels++; break;
@@ -239,7 +240,7 @@ static void acl_log_reply_entry(const struct acl_log_entry *e, int64_t now_ms, s
     static const char *const reasons[ACL_VERDICT_COUNT] = {
         [ACL_DENIED_COMMAND] = "command",      [ACL_DENIED_KEY] = "key",
         [ACL_DENIED_CHANNEL] = "channel",      [ACL_DENIED_LOGIN] = "auth",
-        [ACL_DENIED_CERTIFICATE] = "tls-cert",
+        [ACL_DENIED_CERTIFICATE] = "tls-cert", [ACL_DENIED_DATABASE] = "database",
     };
     resp_map(out, 10);
     resp_bulk_cstr(out, "count");

@@ -12,7 +12,7 @@
 struct acl_denial {
     enum acl_verdict reason;
     enum acl_context context;
-    struct bytes object; /* the command, key or channel; AUTH or HELLO for a failed login */
+    struct bytes object; /* the command, database, key or channel; AUTH or HELLO for a failed login */
     struct bytes user;
 };
 

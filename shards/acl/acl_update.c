@@ -115,7 +115,7 @@ void acl_update_init(struct server *server) {
     struct acl_rules rules = acl_update_rules(server);
     server->acl->users = acl_users_new(NULL);
     acl_users_put_default(server->acl->users, &rules, 0);
-    acl_users_put(server->acl->users, acl_update_new_default(server, server->acl->users), rules.catalog);
+    acl_users_put(server->acl->users, acl_update_new_default(server, server->acl->users));
 }
 
 void acl_update_deinit(struct server *server) {
@@ -124,7 +124,7 @@ void acl_update_deinit(struct server *server) {
 
 void acl_update_password(struct server *server) {
     struct acl_users *users = acl_users_copy(server->acl->users);
-    acl_users_put(users, acl_update_new_default(server, users), &server->acl->catalog);
+    acl_users_put(users, acl_update_new_default(server, users));
     scatter_gather_start_silent(server->shards[0], &acl_update_ops, acl_update_new(server, users));
 }
 
@@ -200,8 +200,6 @@ static bool acl_update_load_line(struct server *server, const struct config_list
         return false;
     }
     struct acl_user *user = acl_user_new(name, &rules);
-    if (acl_users_find(server->acl->users, name))
-        must(acl_user_apply(user, &rules, BYTES_LIT("reset")) == ACL_ERROR_NONE);
     struct bytes *words = mem_alloc(line->count * sizeof *words);
     for (size_t i = 1; i < line->count; i++)
         words[i - 1] = bytes_cstr(line->items[i]);
@@ -217,7 +215,7 @@ static bool acl_update_load_line(struct server *server, const struct config_list
             "The user '%s' is disabled (there is no 'on' modifier in the user description). Make sure this "
             "is not a configuration error.",
             user->name);
-    acl_users_put(server->acl->users, user, rules.catalog);
+    acl_users_put(server->acl->users, user);
     return true;
 }
 

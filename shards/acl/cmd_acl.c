@@ -54,36 +54,41 @@ void cmd_acl_list(struct exec *x) {
     buf_deinit(&line);
 }
 
-/* Writes three map entries: commands, keys and channels. */
-static void acl_reply_selector(struct exec *x, const struct acl_selector *selector) {
-    const struct shard *shard = x->host;
-    struct buf text;
-    buf_init(&text);
-    acl_describe_commands(selector, &shard->server->acl->catalog, &text);
-    resp_bulk_cstr(x->out, "commands");
-    resp_bulk(x->out, buf_bytes(&text));
-    text.len = 0;
-    acl_describe_keys(selector, &text);
-    resp_bulk_cstr(x->out, "keys");
-    resp_bulk(x->out, buf_bytes(&text));
-    text.len = 0;
-    acl_describe_channels(selector, &text);
-    resp_bulk_cstr(x->out, "channels");
-    resp_bulk(x->out, buf_bytes(&text));
+/* A selector's entries in ACL GETUSER. Valkey's `databases` appears only for users that are restricted to some. */
+static const struct {
+    const char *name;
+    void (*describe)(const struct acl_selector *selector, struct buf *text);
+} acl_selector_fields[] = {
+    {"commands", acl_describe_commands},
+    {"keys", acl_describe_keys},
+    {"channels", acl_describe_channels},
+    {"databases", acl_describe_databases},
+};
+
+static size_t acl_field_count(const struct acl_user *user) {
+    for (size_t i = 0; i < user->selector_count; i++)
+        if (!user->selectors[i].has_all_databases)
+            return COUNT_OF(acl_selector_fields);
+    return COUNT_OF(acl_selector_fields) - 1;
+}
+
+static void acl_reply_selector(struct exec *x, const struct acl_selector *selector, size_t field_count) {
+    struct buf text = {0};
+    for (size_t i = 0; i < field_count; i++) {
+        text.len = 0;
+        acl_selector_fields[i].describe(selector, &text);
+        resp_bulk_cstr(x->out, acl_selector_fields[i].name);
+        resp_bulk(x->out, buf_bytes(&text));
+    }
     buf_deinit(&text);
 }
 
 static void acl_reply_flags(struct exec *x, const struct acl_user *user) {
-    const char *flags[3];
-    size_t count = 0;
-    flags[count++] = user->is_on ? "on" : "off";
+    resp_set(x->out, user->is_nopass ? 3 : 2);
+    resp_bulk_cstr(x->out, user->is_on ? "on" : "off");
     if (user->is_nopass)
-        flags[count++] = "nopass";
-    if (user->sanitize != ACL_SANITIZE_UNSET)
-        flags[count++] = user->sanitize == ACL_SANITIZE_SKIP ? "skip-sanitize-payload" : "sanitize-payload";
-    resp_set(x->out, count);
-    for (size_t i = 0; i < count; i++)
-        resp_bulk_cstr(x->out, flags[i]);
+        resp_bulk_cstr(x->out, "nopass");
+    resp_bulk_cstr(x->out, user->skips_sanitizing ? "skip-sanitize-payload" : "sanitize-payload");
 }
 
 void cmd_acl_getuser(struct exec *x) {
@@ -92,19 +97,20 @@ void cmd_acl_getuser(struct exec *x) {
         resp_null(x->out);
         return;
     }
-    resp_map(x->out, 6);
+    size_t field_count = acl_field_count(user);
+    resp_map(x->out, 3 + field_count);
     resp_bulk_cstr(x->out, "flags");
     acl_reply_flags(x, user);
     resp_bulk_cstr(x->out, "passwords");
     resp_array(x->out, user->password_count);
     for (size_t i = 0; i < user->password_count; i++)
         resp_bulk(x->out, bytes_of(user->passwords[i].hex, SHA256_HEX_BYTES));
-    acl_reply_selector(x, &user->selectors[0]);
+    acl_reply_selector(x, &user->selectors[0], field_count);
     resp_bulk_cstr(x->out, "selectors");
     resp_array(x->out, user->selector_count - 1);
     for (size_t i = 1; i < user->selector_count; i++) {
-        resp_map(x->out, 3);
-        acl_reply_selector(x, &user->selectors[i]);
+        resp_map(x->out, field_count);
+        acl_reply_selector(x, &user->selectors[i], field_count);
     }
 }
 
@@ -141,10 +147,13 @@ static void acl_reply_verdict(struct exec *x, const struct command *command, enu
                               struct bytes object) {
     struct buf text;
     buf_init(&text);
+    buf_printf(&text, "User %.*s has no permissions to ", (int)x->argv[2].len, x->argv[2].ptr);
     if (verdict == ACL_DENIED_COMMAND)
-        buf_printf(&text, "This user has no permissions to run the '%s' command", command->fullname);
+        buf_printf(&text, "run the '%s' command", command->fullname);
+    else if (verdict == ACL_DENIED_DATABASE)
+        buf_printf(&text, "access database %.*s", (int)object.len, object.ptr);
     else
-        buf_printf(&text, "This user has no permissions to access the '%.*s' %s", (int)object.len, object.ptr,
+        buf_printf(&text, "access the '%.*s' %s", (int)object.len, object.ptr,
                    verdict == ACL_DENIED_KEY ? "key" : "channel");
     resp_bulk(x->out, buf_bytes(&text));
     buf_deinit(&text);
@@ -169,7 +178,8 @@ void cmd_acl_dryrun(struct exec *x) {
         return;
     }
     int at;
-    enum acl_verdict verdict = acl_check(user, command, argc, argv, &at);
+    struct acl_call call = {command, argc, argv, x->db, x->engine->db_count};
+    enum acl_verdict verdict = acl_check(user, &call, &at);
     if (verdict == ACL_ALLOWED)
         resp_ok(x->out);
     else
@@ -216,7 +226,7 @@ void cmd_acl_setuser(struct exec *x) {
     struct acl_user *user = old ? acl_user_copy(old) : acl_user_new(name, &rules);
     if (acl_user_apply_args(user, &rules, x->argv + 3, (size_t)x->argc - 3, &error)) {
         struct acl_users *users = acl_users_copy(server->acl->users);
-        acl_users_put(users, user, rules.catalog);
+        acl_users_put(users, user);
         acl_update_publish(x, users, -1);
     } else {
         acl_user_free(user);

@@ -188,6 +188,7 @@ static void info_add_counters(struct info_shard *sum, const struct info_shard *a
     sum->shard.denied_commands += a->shard.denied_commands;
     sum->shard.denied_keys += a->shard.denied_keys;
     sum->shard.denied_certificates += a->shard.denied_certificates;
+    sum->shard.denied_databases += a->shard.denied_databases;
     sum->shard.denied_channels += a->shard.denied_channels;
     sum->rates.commands += a->rates.commands;
     sum->rates.net_in_bytes += a->rates.net_in_bytes;

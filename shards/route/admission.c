@@ -108,7 +108,7 @@ const struct command *admission_check_client(struct shard *shard, struct conn *c
     }
     if (UNLIKELY(conn->acl_user_id)) {
         enum acl_context context = conn->is_queueing ? ACL_CONTEXT_QUEUED : ACL_CONTEXT_TOPLEVEL;
-        struct acl_request acl_request = {context, command, request->argc, request->argv};
+        struct acl_request acl_request = {context, command, request->argc, request->argv, multi_db(conn)};
         if (!acl_enforce_check(shard, conn, &acl_request, error))
             return NULL;
     }

@@ -65,7 +65,7 @@ static void exec_add_scope(struct exec_needs *needs, const struct shard *shard,
 }
 
 /* Also fills batch->keys and batch->retry_subject. */
-static struct exec_needs exec_find_needs(struct shard *shard, struct exec_batch *batch) {
+static struct exec_needs exec_find_needs(struct shard *shard, struct exec_batch *batch, bool has_acl) {
     struct exec_needs needs = {0};
     int64_t db = batch->db, selected;
     for (unsigned i = 0; i < batch->count; i++) {
@@ -78,6 +78,8 @@ static struct exec_needs exec_find_needs(struct shard *shard, struct exec_batch 
         if (item->command->id == COMMAND_SELECT && num_parse_int(item->argv[1], &selected) && selected >= 0 &&
             selected < shard->engine.db_count)
             db = selected;
+        /* EXEC checks permissions again. If it denies this SELECT, later commands use keys of another database. */
+        needs.all_shards |= has_acl && item->command->id == COMMAND_SELECT;
         unsigned first = batch->keys.count;
         key_list_add_command(&batch->keys, shard->server, item->command, item->argc, item->argv, (int)db);
         for (unsigned k = first + 1; k < batch->keys.count; k++)
@@ -122,7 +124,7 @@ static enum exec_mode exec_plan(const struct shard *shard, const struct exec_bat
 }
 
 static void multi_send(struct shard *shard, struct conn *conn, struct request *r, struct exec_batch *batch) {
-    struct exec_needs needs = exec_find_needs(shard, batch);
+    struct exec_needs needs = exec_find_needs(shard, batch, r->user != 0);
     unsigned owner = batch->keys.count != 0 ? batch->keys.items[0].owner : shard->index;
     enum exec_mode mode = exec_plan(shard, batch, &needs, owner);
     bool is_barrier = needs.conn || (batch->retry_subject != 0 && mode != EXEC_MODE_GLOBAL);

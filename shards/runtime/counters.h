@@ -47,5 +47,6 @@ struct shard_stats {
     uint64_t denied_commands;
     uint64_t denied_keys;
     uint64_t denied_channels;
+    uint64_t denied_databases;
     uint64_t denied_certificates;
 };

@@ -62,7 +62,7 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
     struct shard *shard = ctx;
     if ((command->flags & (CMD_WRITE | CMD_DENYOOM)) ||
         UNLIKELY(shard->current->user != 0 || shard->engine.is_replica || shard->slots)) {
-        struct acl_request acl_request = {ACL_CONTEXT_SCRIPT, command, argc, argv};
+        struct acl_request acl_request = {ACL_CONTEXT_SCRIPT, command, argc, argv, run->db};
         struct buf error;
         buf_init(&error);
         if (UNLIKELY(!acl_enforce_check_nested(shard, shard->current, &acl_request, &error) ||
@@ -98,8 +98,7 @@ static bool scripting_call(void *ctx, struct script_run *run, const struct comma
 static bool scripting_may_call(void *ctx, struct script_run *run, const struct command *command, int argc,
                                const struct bytes *argv) {
     const struct shard *shard = ctx;
-    struct acl_request acl_request = {ACL_CONTEXT_SCRIPT, command, argc, argv};
-    (void)run;
+    struct acl_request acl_request = {ACL_CONTEXT_SCRIPT, command, argc, argv, run->db};
     return acl_enforce_is_allowed(shard, shard->current, &acl_request);
 }
 

@@ -69,7 +69,7 @@ static bool exec_is_clean(struct exec *x, const struct exec_batch *batch) {
 /* ACL permissions may have changed since the command was queued. Returns false after appending the error. */
 static bool exec_is_allowed(struct exec *x, const struct nested_call *call) {
     struct shard *shard = x->host;
-    struct acl_request acl_request = {ACL_CONTEXT_EXEC, call->command, call->argc, call->argv};
+    struct acl_request acl_request = {ACL_CONTEXT_EXEC, call->command, call->argc, call->argv, *call->db};
     struct buf error;
     buf_init(&error);
     bool is_allowed = acl_enforce_check_nested(shard, shard->current, &acl_request, &error);
@@ -92,7 +92,7 @@ static void exec_note_tracking(struct conn *conn, const struct command *command,
 /* Delivers a message that another part of the transaction accounts for. */
 static void exec_deliver_copy(struct exec *x, const struct exec_batch_item *item) {
     struct shard *shard = x->host;
-    struct acl_request acl_request = {ACL_CONTEXT_EXEC, item->command, item->argc, item->argv};
+    struct acl_request acl_request = {ACL_CONTEXT_EXEC, item->command, item->argc, item->argv, x->db};
     uint64_t receivers = 0;
     if (acl_enforce_is_allowed(shard, shard->current, &acl_request))
         receivers = pubsub_deliver(shard, pubsub_kind(item->command), item->argv[1], item->argv[2]);

@@ -9,6 +9,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/num.h"
 #include "shards/request/exec_batch.h"
 #include "shards/request/key_list.h"
 #include "shards/runtime/server.h"
@@ -20,6 +21,7 @@ enum { MULTI_WATCH_BYTES = 64 }; /* approximate memory per watched key, excludin
 struct multi {
     struct exec_batch *queue; /* NULL: not between MULTI and EXEC */
     bool is_aborted;          /* a command was refused */
+    int db;                   /* selected after the queued commands */
     struct key_list watched;  /* owns the key names */
 };
 
@@ -64,10 +66,19 @@ bool multi_should_queue(const struct conn *conn, const struct command *command) 
 }
 
 void multi_queue(struct conn *conn, const struct command *command, int argc, const struct bytes *argv) {
+    const struct shard *shard = conn->host->ctx;
+    int64_t db;
+    if (command->id == COMMAND_SELECT && num_parse_int(argv[1], &db) && db >= 0 &&
+        db < shard->engine.db_count)
+        conn->multi->db = (int)db;
     if (conn->multi->is_aborted) /* EXEC will abort anyway */
         return;
     exec_batch_add(conn->multi->queue, command, argc, argv, conn->host->arg_blobs);
     multi_sync_conn(conn);
+}
+
+int multi_db(const struct conn *conn) {
+    return conn->is_queueing ? conn->multi->db : conn->db;
 }
 
 bool multi_is_aborted(const struct conn *conn) {
@@ -92,6 +103,7 @@ bool multi_open(struct conn *conn) {
     if (conn->is_queueing)
         return false;
     multi_get(conn)->queue = exec_batch_new();
+    conn->multi->db = conn->db;
     multi_sync_conn(conn);
     return true;
 }

@@ -19,6 +19,9 @@ bool multi_should_queue(const struct conn *conn, const struct command *command);
 /* Copies the command into the queue. The caller answers +QUEUED. */
 void multi_queue(struct conn *conn, const struct command *command, int argc, const struct bytes *argv);
 
+/* The database of the next command: that of the last queued SELECT, or the selected one. */
+int multi_db(const struct conn *conn);
+
 /* Records a rejected command. If MULTI is open, EXEC will fail with EXECABORT. */
 void multi_mark_aborted(struct conn *conn);
 bool multi_is_aborted(const struct conn *conn);

@@ -104,7 +104,7 @@ def test_concurrent_acl_changes_are_not_lost(new_server, shards):
             wanted = [["OK"], ["OK", "QUEUED", ["OK"]], ["OK", "OK"]][n % 3]
             assert [client.read() for _ in wanted] == wanted
     keys = " ".join(f"~{iteration}" for iteration in range(20))
-    assert users_of(clients[1])[1:] == [f"user u{n} off {keys} resetchannels -@all" for n in range(len(clients))]
+    assert users_of(clients[1])[1:] == [f"user u{n} off sanitize-payload {keys} resetchannels -@all" for n in range(len(clients))]
 
 
 def test_acl_log_merges_all_shards(acl_clients):
@@ -131,7 +131,7 @@ def test_acl_log_merges_all_shards(acl_clients):
     after = stats(admin)
     assert {name: after[name] - before[name] for name in after} == {
         "acl_access_denied_auth": 1, "acl_access_denied_cmd": 2 * SHARDS, "acl_access_denied_key": 2 * SHARDS,
-        "acl_access_denied_channel": 0, "acl_access_denied_tls_cert": 0}
+        "acl_access_denied_channel": 0, "acl_access_denied_tls_cert": 0, "acl_access_denied_db": 0}
     assert admin("CONFIG", "SET", "acllog-max-len", "1") == "OK"
     assert len(admin("ACL", "LOG")) == len(log)  # until a new entry is added
     assert admin("ACL", "LOG", "RESET") == "OK"
@@ -170,7 +170,7 @@ def test_config_rewrite_keeps_users(new_server):
     assert client("ACL", "SETUSER", "anna", "nopass", "~a\"b") == "OK"
     assert client("ACL", "SETUSER", "ben", "on", "+@read") == "OK"
     users = users_of(client)
-    assert users[0] == 'user anna on nopass ~a* ~a"b resetchannels -@all +get (~b* resetchannels -@all +set)'
+    assert users[0] == 'user anna on nopass sanitize-payload ~a* ~a"b resetchannels -@all +get (~b* resetchannels -@all +set)'
     assert client("CONFIG", "REWRITE") == "OK"
     assert conf.read_text().startswith("# mine\n")
     assert client("CONFIG", "REWRITE") == "OK"

@@ -16,9 +16,9 @@ static size_t split(struct bytes text, char at, struct bytes *lines) {
     return count;
 }
 
-static void seal(struct acl_user *user, const struct acl_catalog *catalog) {
+static void seal(struct acl_user *user) {
     mem_free(user->rules);
-    acl_user_seal(user, catalog);
+    acl_user_seal(user);
 }
 
 /* Loading the description as an ACL file must reproduce it. */
@@ -38,7 +38,8 @@ static void check_file(const struct acl_user *user, const struct acl_rules *rule
 static void check_commands(const struct acl_user *user) {
     static const struct bytes argv[] = {{"copy", 4}, {"a", 1}, {"b", 1}};
     int at;
-    enum acl_verdict verdict = acl_check(user, command_find(3, argv), 3, argv, &at);
+    enum acl_verdict verdict =
+        acl_check(user, &(struct acl_call){command_find(3, argv), 3, argv, 0, 16}, &at);
     must(!user->is_unlimited || verdict == ACL_ALLOWED);
     must((at != 0) == (verdict == ACL_DENIED_KEY));
     (void)!acl_user_authenticate(user, BYTES_LIT("x"));
@@ -58,12 +59,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct bytes *lines = mem_alloc((size + 1) * sizeof *lines);
     size_t count = split(text, '\n', lines);
     struct acl_user *user = acl_user_new(BYTES_LIT("u"), &rules);
-    acl_user_seal(user, &catalog);
+    acl_user_seal(user);
     for (size_t i = 0; i < count && i < 64; i++) {
         struct acl_user *before = acl_user_copy(user);
         enum acl_error error = acl_user_apply(user, &rules, lines[i]);
-        seal(before, &catalog);
-        seal(user, &catalog);
+        seal(before);
+        seal(user);
         must(error == ACL_ERROR_NONE || bytes_equal(acl_user_rules(before), acl_user_rules(user)));
         acl_user_free(before);
     }

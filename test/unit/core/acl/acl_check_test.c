@@ -25,7 +25,7 @@ static struct acl_user *make(const char *line) {
     struct acl_user *user = acl_user_new(BYTES_LIT("u"), &rules);
     cr_assert(acl_user_apply_args(user, &rules, words, count, &error), "%s: %.*s", line, (int)error.len,
               error.ptr);
-    acl_user_seal(user, &catalog);
+    acl_user_seal(user);
     return user;
 }
 
@@ -57,6 +57,21 @@ Test(acl_check, one_selector_must_allow_command_keys_and_channels) {
         {"+debug|object ~*", "debug reload", ACL_DENIED_COMMAND, 0},
         {"+config|get", "config get x", ACL_ALLOWED, 0},
         {"+config|get", "config set x y", ACL_DENIED_COMMAND, 0},
+        /* database 0 of 4 is selected */
+        {"+@all ~* db=0", "get k", ACL_ALLOWED, 0},
+        {"+@all ~* db=1", "get k", ACL_DENIED_DATABASE, 0},
+        {"+@all ~* resetdbs", "dbsize", ACL_DENIED_DATABASE, 0},
+        {"+@all &* resetdbs", "spublish c x", ACL_ALLOWED, 0},
+        {"+@all db=1", "select 1", ACL_ALLOWED, 0},
+        {"+@all db=1", "select 2", ACL_DENIED_DATABASE, 1},
+        {"+@all db=1", "select 4", ACL_ALLOWED, 0},
+        {"+@all db=1,2", "swapdb 1 2", ACL_ALLOWED, 0},
+        {"+@all db=1,2", "swapdb 1 3", ACL_DENIED_DATABASE, 2},
+        {"+@all ~* db=0", "move k 1", ACL_DENIED_DATABASE, 2},
+        {"+@all ~* db=0,2", "copy a b replace db 1", ACL_DENIED_DATABASE, 5},
+        {"+@all db=0,1,2,4", "flushall", ACL_DENIED_DATABASE, 0},
+        {"+@all db=0,1,2,3", "flushall", ACL_ALLOWED, 0},
+        {"+@all ~a db=0 (+@all ~b db=1)", "get b", ACL_DENIED_KEY, 1},
         /* movable keys */
         {"+@all ~k", "georadius k 1 1 1 m STORE dst", ACL_DENIED_KEY, 7},
         {"+@all ~k", "sort k STORE dst", ACL_DENIED_KEY, 3},
@@ -71,8 +86,8 @@ Test(acl_check, one_selector_must_allow_command_keys_and_channels) {
         const struct command *command = command_find(argc, argv);
         struct acl_user *user = make(table[i].rules);
         cr_assert_not_null(command, "%s", table[i].command);
-        cr_expect_eq(acl_check(user, command, argc, argv, &at), table[i].verdict, "%s: %s", table[i].rules,
-                     table[i].command);
+        cr_expect_eq(acl_check(user, &(struct acl_call){command, argc, argv, 0, 4}, &at), table[i].verdict,
+                     "%s: %s", table[i].rules, table[i].command);
         cr_expect_eq(at, table[i].at, "%s: %s: %d", table[i].rules, table[i].command, at);
         acl_user_free(user);
     }
@@ -106,8 +121,8 @@ Test(acl_check, undeclared_keys_need_read_access_to_all_keys) {
     struct bytes argv[] = {BYTES_LIT("sort"), BYTES_LIT("l"), BYTES_LIT("by"), BYTES_LIT("x*")};
     for (size_t i = 0; i < COUNT_OF(table); i++) {
         struct acl_user *user = make(table[i].rules);
-        cr_expect_eq(acl_may_read_all(user, command_find(4, argv), 4, argv), table[i].may, "%s",
-                     table[i].rules);
+        cr_expect_eq(acl_may_read_all(user, &(struct acl_call){command_find(4, argv), 4, argv, 0, 4}),
+                     table[i].may, "%s", table[i].rules);
         acl_user_free(user);
     }
 }

@@ -1,4 +1,4 @@
-/* Applying ACL rules, and their canonical form. */
+/* Applying ACL rules, and listing them. The listings are those of Redis 8.8.0, and of Valkey 9.1.0 for databases. */
 #include "core/acl/acl_user.h"
 
 #include "core/base/rng.h"
@@ -36,39 +36,50 @@ static struct acl_user *make(const char *line, struct buf *error) {
     size_t count = split(line, words);
     struct acl_user *user = acl_user_new(BYTES_LIT("anna"), &rules);
     if (acl_user_apply_args(user, &rules, words, count, error)) {
-        acl_user_seal(user, &catalog);
+        acl_user_seal(user);
         return user;
     }
     acl_user_free(user);
     return NULL;
 }
 
-Test(acl_user, rules_are_described_in_canonical_form) {
+Test(acl_user, rules_are_listed_as_given) {
     static const struct {
         const char *given, *canonical;
     } table[] = {
-        {"", "off resetchannels -@all"},
-        {"on nopass allkeys allchannels allcommands", "on nopass ~* &* +@all"},
+        {"", "off sanitize-payload resetchannels -@all"},
+        {"on nopass allkeys allchannels allcommands", "on nopass sanitize-payload ~* &* +@all"},
         {"reset", "off sanitize-payload resetchannels -@all"},
-        {">secret", "off #" SECRET_DIGEST " resetchannels -@all"},
-        {">secret >secret >x <x", "off #" SECRET_DIGEST " resetchannels -@all"},
-        {"#" SECRET_DIGEST " nopass", "off nopass resetchannels -@all"},
-        {"nopass >secret resetpass", "off resetchannels -@all"},
-        {"~a ~b ~a %R~c %W~c %r~d", "off ~a ~b ~c %R~d resetchannels -@all"},
-        {"&a &b &a", "off resetchannels &a &b -@all"},
-        {"+get +set -get", "off resetchannels -@all +set"},
-        {"+@all -get", "off resetchannels +@all -get"},
-        {"+@read -get", "off resetchannels -@all +@read -get"},
-        {"+@all -@dangerous", "off resetchannels +@all -@dangerous"},
-        {"+config|get", "off resetchannels -@all +config|get"},
-        {"+config -config|set", "off resetchannels -@all +config -config|set"},
-        {"+select|0 +SELECT|0 +select|1", "off resetchannels -@all +select|0 +select|1"},
-        {"+select|0 +select", "off resetchannels -@all +select"},
-        {"+select|0 -@connection", "off resetchannels -@all"},
-        {"+debug|object", "off resetchannels -@all +debug|object"},
+        {">secret", "off sanitize-payload #" SECRET_DIGEST " resetchannels -@all"},
+        {">secret >secret >x <x", "off sanitize-payload #" SECRET_DIGEST " resetchannels -@all"},
+        {"#" SECRET_DIGEST " nopass", "off nopass sanitize-payload resetchannels -@all"},
+        {"nopass >secret resetpass", "off sanitize-payload resetchannels -@all"},
+        {"~a ~b ~a %R~c %W~c %r~d", "off sanitize-payload ~a ~b ~c %R~d resetchannels -@all"},
+        {"&a &b &a", "off sanitize-payload resetchannels &a &b -@all"},
+        {"+get +set -get", "off sanitize-payload resetchannels -@all +set -get"},
+        {"+@all -get", "off sanitize-payload resetchannels +@all -get"},
+        {"+@read -get", "off sanitize-payload resetchannels -@all +@read -get"},
+        {"+@all -@dangerous", "off sanitize-payload resetchannels +@all -@dangerous"},
+        {"+config|get", "off sanitize-payload resetchannels -@all +config|get"},
+        {"+config -config|set", "off sanitize-payload resetchannels -@all +config -config|set"},
+        {"+select|0 +SELECT|0 +select|1", "off sanitize-payload resetchannels -@all +select|0 +select|1"},
+        {"+select|0 +select", "off sanitize-payload resetchannels -@all +select"},
+        {"+select|0 -@connection", "off sanitize-payload resetchannels -@all +select|0 -@connection"},
+        {"+@list -@stream -@slow +llen",
+         "off sanitize-payload resetchannels -@all +@list -@stream -@slow +llen"},
+        {"+GET +@LIST -@list +config|get +config",
+         "off sanitize-payload resetchannels -@all +get -@list +config"},
+        {"+get +getex -get +@all -set", "off sanitize-payload resetchannels +@all -set"},
+        {"+@all -MODULE|LOAD -vadd +JSON.GET -@search",
+         "off sanitize-payload resetchannels +@all -module|load -vadd +json.get -@search"},
+        {"db=7 DB=3,01,1 (resetdbs)",
+         "off sanitize-payload resetchannels db=1,3 -@all (resetchannels resetdbs -@all)"},
+        {"db=1 alldbs", "off sanitize-payload resetchannels -@all"},
+        {"db=1 reset", "off sanitize-payload resetchannels -@all"},
+        {"+debug|object", "off sanitize-payload resetchannels -@all +debug|object"},
         {"(~a +get) ( ~b )",
-         "off resetchannels -@all (~a resetchannels -@all +get) (~b resetchannels -@all)"},
-        {"(~a +get) clearselectors", "off resetchannels -@all"},
+         "off sanitize-payload resetchannels -@all (~a resetchannels -@all +get) (~b resetchannels -@all)"},
+        {"(~a +get) clearselectors", "off sanitize-payload resetchannels -@all"},
         {"skip-sanitize-payload on", "on skip-sanitize-payload resetchannels -@all"},
     };
     struct buf error;
@@ -95,6 +106,9 @@ Test(acl_user, rule_errors_match_redis) {
         {"(+nosuch)",
          "ERR Error in ACL SETUSER modifier '(+nosuch)': Unknown command or category name in ACL"},
         {"(~a +get", "ERR Unmatched parenthesis in acl selector starting at '(~a'."},
+        {"db=", "ERR Error in ACL SETUSER modifier 'db=': Syntax error"},
+        {"db=1,", "ERR Error in ACL SETUSER modifier 'db=1,': Syntax error"},
+        {"db=-1", "ERR Error in ACL SETUSER modifier 'db=-1': The provided database ID is out of range"},
         {"%X~a", "ERR Error in ACL SETUSER modifier '%X~a': Syntax error"},
         {"(%X~a)", "ERR Error in ACL SETUSER modifier '(%X~a)': Syntax error"},
         {"(~a))", "ERR Error in ACL SETUSER modifier '(~a))': Syntax error"},
@@ -171,7 +185,7 @@ Test(acl_user, a_description_round_trips_to_the_same_permissions) {
             cr_assert_eq(acl_user_apply(user, &rules, random_rule(&rng, scratch, sizeof scratch)),
                          ACL_ERROR_NONE);
         }
-        acl_user_seal(user, &catalog);
+        acl_user_seal(user);
         struct acl_user *again = make(user->rules, &error);
         cr_assert_not_null(again, "%s: %.*s", user->rules, (int)error.len, error.ptr);
         cr_assert_arr_eq(&again->selectors[0].commands, &user->selectors[0].commands,

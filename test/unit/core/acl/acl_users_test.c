@@ -21,14 +21,14 @@ static struct acl_users *begin(void) {
 }
 
 static void put(struct acl_users *users, const char *name) {
-    acl_users_put(users, acl_user_new(bytes_cstr(name), &rules), &catalog);
+    acl_users_put(users, acl_user_new(bytes_cstr(name), &rules));
 }
 
 Test(acl_users, the_default_user_has_all_permissions) {
     struct acl_users *users = begin();
     cr_assert_eq(users->count, 1);
     cr_assert(acl_users_default(users)->is_unlimited);
-    cr_assert_str_eq(acl_users_default(users)->rules, "on nopass ~* &* +@all");
+    cr_assert_str_eq(acl_users_default(users)->rules, "on nopass sanitize-payload ~* &* +@all");
     acl_users_free(users);
 }
 
@@ -64,7 +64,7 @@ Test(acl_users, modifying_a_copy_leaves_the_original_unchanged) {
     struct acl_users *new = acl_users_copy(old);
     struct acl_user *user = acl_user_copy(acl_users_find(new, BYTES_LIT("anna")));
     cr_assert_eq(acl_user_apply(user, &rules, BYTES_LIT("on")), ACL_ERROR_NONE);
-    acl_users_put(new, user, &catalog);
+    acl_users_put(new, user);
     cr_assert(acl_users_remove(new, BYTES_LIT("ben")));
     cr_assert_not(acl_users_find(old, BYTES_LIT("anna"))->is_on);
     cr_assert(acl_users_find(new, BYTES_LIT("anna"))->is_on);
@@ -82,12 +82,14 @@ Test(acl_users, files_are_read) {
     struct buf errors;
     buf_init(&errors);
     put(before, "anna");
-    struct acl_users *users = acl_users_read(
-        BYTES_LIT("\n  user anna on  nopass (~a +get)\r\n\nuser ben -@all"), "f", &rules, before, &errors);
+    struct acl_users *users =
+        acl_users_read(BYTES_LIT("\n  user anna on  nopass (~a +get)\r\n\n # comment\nuser ben -@all"), "f",
+                       &rules, before, &errors);
     cr_assert_not_null(users, "%.*s", (int)errors.len, errors.ptr);
     cr_assert_eq(users->count, 3);
     const struct acl_user *anna = acl_users_find(users, BYTES_LIT("anna"));
-    cr_assert_str_eq(anna->rules, "on nopass resetchannels -@all (~a resetchannels -@all +get)");
+    cr_assert_str_eq(anna->rules,
+                     "on nopass sanitize-payload resetchannels -@all (~a resetchannels -@all +get)");
     cr_assert_eq(anna->id, acl_users_find(before, BYTES_LIT("anna"))->id);
     cr_assert_eq(acl_users_default(users)->id, acl_users_default(before)->id);
     cr_assert(acl_users_default(users)->is_unlimited);
@@ -99,7 +101,7 @@ Test(acl_users, all_errors_in_a_file_are_reported_together) {
     static const struct {
         const char *text, *errors;
     } table[] = {
-        {"# comment", "f:1 should start with user keyword followed by the username. "},
+        {"comment", "f:1 should start with user keyword followed by the username. "},
         {"user", "f:1 should start with user keyword followed by the username. "},
         {"\nuser a\nuser a", "WARNING: Duplicate user 'a' found on line 3. "},
         {"user a\tb", "'f:1: username 'a\tb' contains invalid characters. "},
