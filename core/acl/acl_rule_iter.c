@@ -39,7 +39,7 @@ bool acl_rule_iter_next(struct acl_rule_iter *it, struct bytes *rule_out) {
 size_t acl_rule_find_unclosed(const struct bytes *args, size_t count) {
     size_t open = count;
     for (size_t i = 0; i < count; i++) {
-        if (is_opening(args[i]))
+        if (open == count && is_opening(args[i]))
             open = i;
         else if (open < count && is_closing(args[i]))
             open = count;
