@@ -66,6 +66,9 @@ bool cmd_open_no_touch(struct exec *x, struct bytes key, struct key_view *kv_out
  * out of memory, returns false without changing the key or replying. */
 bool cmd_str_try_store(struct key_view *kv, struct bytes value, int64_t expire_ms) ATTR_MUST_USE;
 
+/* Like cmd_str_try_store, for a value that does not derive from the old one (SET): publishes "overwritten". */
+bool cmd_str_try_overwrite(struct key_view *kv, struct bytes value, int64_t expire_ms) ATTR_MUST_USE;
+
 /* Like cmd_str_try_store, but replies with the error. */
 bool cmd_str_store(struct key_view *kv, struct bytes value, int64_t expire_ms) ATTR_MUST_USE;
 

@@ -7,7 +7,6 @@
 
 /* clang-format off */
 static const char *const names[] = {
-    "module|load", "module|loadex", "module|unload", "module", "module|list", "module|help",
     "vadd", "vcard", "vdim", "vemb", "vgetattr", "vinfo", "vismember", "vlinks", "vrandmember", "vrange", "vrem",
     "vsetattr", "vsim",
     "clusterscan", "cluster|flushslot",

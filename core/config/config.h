@@ -90,20 +90,28 @@ struct config_percentiles {
 
 /* Bits of notify_keyspace_events, with their letters. */
 enum config_notify {
-    CONFIG_NOTIFY_KEYSPACE = 1 << 0,  /* K */
-    CONFIG_NOTIFY_KEYEVENT = 1 << 1,  /* E */
-    CONFIG_NOTIFY_GENERIC = 1 << 2,   /* g */
-    CONFIG_NOTIFY_STRING = 1 << 3,    /* $ */
-    CONFIG_NOTIFY_LIST = 1 << 4,      /* l */
-    CONFIG_NOTIFY_SET = 1 << 5,       /* s */
-    CONFIG_NOTIFY_HASH = 1 << 6,      /* h */
-    CONFIG_NOTIFY_ZSET = 1 << 7,      /* z */
-    CONFIG_NOTIFY_EXPIRED = 1 << 8,   /* x */
-    CONFIG_NOTIFY_EVICTED = 1 << 9,   /* e */
-    CONFIG_NOTIFY_STREAM = 1 << 10,   /* t */
-    CONFIG_NOTIFY_KEY_MISS = 1 << 11, /* m, not part of A */
-    CONFIG_NOTIFY_MODULE = 1 << 13,   /* d */
-    CONFIG_NOTIFY_NEW = 1 << 14,      /* n, not part of A */
+    CONFIG_NOTIFY_KEYSPACE = 1 << 0,           /* K */
+    CONFIG_NOTIFY_KEYEVENT = 1 << 1,           /* E */
+    CONFIG_NOTIFY_GENERIC = 1 << 2,            /* g */
+    CONFIG_NOTIFY_STRING = 1 << 3,             /* $ */
+    CONFIG_NOTIFY_LIST = 1 << 4,               /* l */
+    CONFIG_NOTIFY_SET = 1 << 5,                /* s */
+    CONFIG_NOTIFY_HASH = 1 << 6,               /* h */
+    CONFIG_NOTIFY_ZSET = 1 << 7,               /* z */
+    CONFIG_NOTIFY_EXPIRED = 1 << 8,            /* x */
+    CONFIG_NOTIFY_EVICTED = 1 << 9,            /* e */
+    CONFIG_NOTIFY_STREAM = 1 << 10,            /* t */
+    CONFIG_NOTIFY_KEY_MISS = 1 << 11,          /* m, not part of A */
+    CONFIG_NOTIFY_MODULE = 1 << 13,            /* d */
+    CONFIG_NOTIFY_NEW = 1 << 14,               /* n, not part of A */
+    CONFIG_NOTIFY_OVERWRITTEN = 1 << 16,       /* o, not part of A */
+    CONFIG_NOTIFY_TYPE_CHANGED = 1 << 17,      /* c, not part of A */
+    CONFIG_NOTIFY_SUBKEYSPACE = 1 << 18,       /* S */
+    CONFIG_NOTIFY_SUBKEYEVENT = 1 << 19,       /* T */
+    CONFIG_NOTIFY_SUBKEYSPACE_ITEM = 1 << 20,  /* I */
+    CONFIG_NOTIFY_SUBKEYSPACE_EVENT = 1 << 21, /* V */
+    CONFIG_NOTIFY_SUBKEY_CHANNELS = CONFIG_NOTIFY_SUBKEYSPACE | CONFIG_NOTIFY_SUBKEYEVENT |
+                                    CONFIG_NOTIFY_SUBKEYSPACE_ITEM | CONFIG_NOTIFY_SUBKEYSPACE_EVENT,
     /* A: all but m and n */
     CONFIG_NOTIFY_ALL = CONFIG_NOTIFY_GENERIC | CONFIG_NOTIFY_STRING | CONFIG_NOTIFY_LIST |
                         CONFIG_NOTIFY_SET | CONFIG_NOTIFY_HASH | CONFIG_NOTIFY_ZSET | CONFIG_NOTIFY_EXPIRED |

@@ -470,11 +470,26 @@ static const struct {
     char letter;
     unsigned bits;
 } notify_letters[] = {
-    {'g', CONFIG_NOTIFY_GENERIC},  {'$', CONFIG_NOTIFY_STRING},   {'l', CONFIG_NOTIFY_LIST},
-    {'s', CONFIG_NOTIFY_SET},      {'h', CONFIG_NOTIFY_HASH},     {'z', CONFIG_NOTIFY_ZSET},
-    {'x', CONFIG_NOTIFY_EXPIRED},  {'e', CONFIG_NOTIFY_EVICTED},  {'t', CONFIG_NOTIFY_STREAM},
-    {'d', CONFIG_NOTIFY_MODULE},   {'n', CONFIG_NOTIFY_NEW},      {'K', CONFIG_NOTIFY_KEYSPACE},
-    {'E', CONFIG_NOTIFY_KEYEVENT}, {'m', CONFIG_NOTIFY_KEY_MISS},
+    {'g', CONFIG_NOTIFY_GENERIC},
+    {'$', CONFIG_NOTIFY_STRING},
+    {'l', CONFIG_NOTIFY_LIST},
+    {'s', CONFIG_NOTIFY_SET},
+    {'h', CONFIG_NOTIFY_HASH},
+    {'z', CONFIG_NOTIFY_ZSET},
+    {'x', CONFIG_NOTIFY_EXPIRED},
+    {'e', CONFIG_NOTIFY_EVICTED},
+    {'t', CONFIG_NOTIFY_STREAM},
+    {'d', CONFIG_NOTIFY_MODULE},
+    {'n', CONFIG_NOTIFY_NEW},
+    {'o', CONFIG_NOTIFY_OVERWRITTEN},
+    {'c', CONFIG_NOTIFY_TYPE_CHANGED},
+    {'K', CONFIG_NOTIFY_KEYSPACE},
+    {'E', CONFIG_NOTIFY_KEYEVENT},
+    {'m', CONFIG_NOTIFY_KEY_MISS},
+    {'S', CONFIG_NOTIFY_SUBKEYSPACE},
+    {'T', CONFIG_NOTIFY_SUBKEYEVENT},
+    {'I', CONFIG_NOTIFY_SUBKEYSPACE_ITEM},
+    {'V', CONFIG_NOTIFY_SUBKEYSPACE_EVENT},
 };
 
 static bool notify_set(struct config *cfg, void *field, const struct bytes *args, size_t count,
@@ -490,7 +505,7 @@ static bool notify_set(struct config *cfg, void *field, const struct bytes *args
             if (args[0].ptr[i] == notify_letters[k].letter)
                 bit = notify_letters[k].bits;
         if (bit == 0)
-            return reject(error_out, "Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
+            return reject(error_out, "Invalid event class character. Use 'Ag$lshzxeKEtmdnocaSTIV'.");
         bits |= bit;
     }
     *(unsigned *)field = bits;

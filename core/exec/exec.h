@@ -98,6 +98,15 @@ struct effect {
     const struct entry *entry; /* the new value; valid only if the command leaves the key in existence */
 };
 
+/* A keyspace notification. Everything is borrowed. */
+struct key_event {
+    int db;
+    unsigned event_class; /* enum event_class */
+    const char *name;     /* a static string */
+    struct bytes key;
+    struct bytes fields; /* "<length>:<name>" for each hash field, joined by commas; usually empty */
+};
+
 /* Callbacks from the engine to the shard that hosts it. */
 struct engine_ops {
     void *ctx;
@@ -108,7 +117,7 @@ struct engine_ops {
     /* A key may now be able to serve blocked clients; see exec_ready. May be NULL. */
     void (*on_ready)(void *ctx, int db, struct bytes key, uint64_t hash);
     /* Publishes a keyspace notification. May be NULL. */
-    void (*on_event)(void *ctx, int db, struct bytes key, unsigned event_class, const char *event);
+    void (*on_event)(void *ctx, const struct key_event *event);
     /* A key of this shard was created, modified or deleted (for WATCH and client tracking). Called at least once per
      * mutation, when its effect is emitted; for a lent key, when it is returned to its owner. May be NULL. */
     void (*on_changed)(void *ctx, int db, struct bytes key, uint64_t hash);
@@ -359,6 +368,8 @@ enum event_class {
     EVENT_STREAM = 1 << 8,
     EVENT_NEW = 1 << 9,
     EVENT_KEY_MISS = 1 << 10,
+    EVENT_OVERWRITTEN = 1 << 12,
+    EVENT_TYPE_CHANGED = 1 << 13,
 };
 
 /* Publishes the keyspace notification `name` ("set", "expire", "del" ...). Call it after the mutation. */

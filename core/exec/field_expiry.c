@@ -15,7 +15,7 @@ struct expired_fields {
     struct buf text;
     size_t ends[FIELD_EXPIRY_STEP];
     size_t count;
-    size_t total;
+    struct field_event *event;
 };
 
 bool field_expiry_reader_may_delete(const struct key_view *kv) {
@@ -35,7 +35,6 @@ static void flush_expired(struct expired_fields *fields) {
     effect_put(fields->kv, (int)(2 + fields->count), argv);
     --*effect_dirty_counter(fields->kv); /* expiry does not count as a change */
     fields->kv->x->engine->stats.expired_fields += fields->count;
-    fields->total += fields->count;
     fields->count = 0;
     buf_clear(&fields->text, SIZE_MAX);
 }
@@ -43,20 +42,21 @@ static void flush_expired(struct expired_fields *fields) {
 static void collect_expired(void *ctx, const struct hash_item *item) {
     struct expired_fields *fields = ctx;
     buf_put_bytes(&fields->text, item->field);
+    field_event_add(fields->event, fields->kv, item->field);
     fields->ends[fields->count++] = fields->text.len;
     if (fields->count == FIELD_EXPIRY_STEP)
         flush_expired(fields);
 }
 
-/* Removes up to about `max` expired fields, propagates that, and returns their number. */
-static size_t remove_expired(struct key_view *kv, size_t max) {
-    struct expired_fields fields = {.kv = kv};
+/* Removes up to about `max` expired fields, propagates that, and adds them to `event`. Returns false if none. */
+static bool remove_expired(struct key_view *kv, size_t max, struct field_event *event) {
+    struct expired_fields fields = {.kv = kv, .event = event};
     buf_init(&fields.text);
     (void)hash_remove_expired(kv->entry, kv->x->engine->now_ms, max,
                               (struct hash_visitor){collect_expired, &fields});
     flush_expired(&fields); /* I1 */
     buf_deinit(&fields.text);
-    return fields.total;
+    return event->count > 0;
 }
 
 void field_expiry_remove(struct key_view *kv, struct bytes field) {
@@ -70,10 +70,11 @@ void field_expiry_remove(struct key_view *kv, struct bytes field) {
 }
 
 void field_expiry_purge(struct key_view *kv) {
-    if (exec_is_replay(kv->x) || remove_expired(kv, SIZE_MAX) == 0)
+    struct field_event expired = {0};
+    if (exec_is_replay(kv->x) || !remove_expired(kv, SIZE_MAX, &expired))
         return;
     key_swap(kv, kv->entry);
-    exec_event(kv, EVENT_HASH, "hexpired");
+    field_event_publish(&expired, kv, "hexpired");
     if (hash_count(kv->entry) > 0)
         return;
     key_delete(kv); /* I2 */
@@ -82,9 +83,10 @@ void field_expiry_purge(struct key_view *kv) {
 
 bool field_expiry_step(struct exec *x, int db, struct entry *e, uint64_t hash) {
     struct key_view kv = {.x = x, .key = entry_key(e), .hash = hash, .db = db, .entry = e};
-    if (remove_expired(&kv, FIELD_EXPIRY_STEP) == 0)
+    struct field_event expired = {0};
+    if (!remove_expired(&kv, FIELD_EXPIRY_STEP, &expired))
         return false;
-    exec_event(&kv, EVENT_HASH, "hexpired");
+    field_event_publish(&expired, &kv, "hexpired");
     if (hash_count(e) > 0)
         return false;
     exec_event(&kv, EVENT_GENERIC, "del"); /* I2: the caller removes it at once */

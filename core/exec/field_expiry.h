@@ -4,7 +4,7 @@
  * publishes "hexpired", followed by "del" if it was the last field of the hash. */
 #pragma once
 
-#include "core/exec/key_view.h"
+#include "core/exec/field_event.h"
 #include "core/value/hash.h"
 
 /* True if a field with this expire time has expired. Always false during AOF replay, since the AOF contains the

@@ -157,11 +157,12 @@ static inline void key_note_writer(const struct exec *x, struct entry *e) {
         e->flags |= ENTRY_FLAG_LOCAL;
 }
 
-void key_put(struct key_view *kv, struct entry *e) {
+ATTR_HOT_INLINE enum key_overwrite key_store(struct key_view *kv, struct entry *e) {
     dcheck(e != NULL && (kv->x->lent == NULL || kv->x->lent->only_key == NULL || kv->hash != 0)); /* I5 */
     key_verify(e);
     key_note_writer(kv->x, e);
     bool is_new = kv->entry == NULL;
+    bool is_same_type = !is_new && entry_type(kv->entry) == entry_type(e);
     bool is_object =
         entry_payload(e) == ENTRY_OBJECT || (kv->entry && entry_payload(kv->entry) == ENTRY_OBJECT);
     if (is_new)
@@ -180,15 +181,28 @@ void key_put(struct key_view *kv, struct entry *e) {
     kv->entry = e;
     if (UNLIKELY(is_object))
         exec_ready(kv);
-    if (is_new)
-        exec_event(kv, EVENT_NEW, "new");
+    return is_new ? KEY_CREATED : is_same_type ? KEY_OVERWRITTEN : KEY_TYPE_CHANGED;
 }
 
-void key_put_as_new(struct key_view *kv, struct entry *e) {
-    bool dest_exists = kv->entry != NULL;
-    key_put(kv, e);
-    if (dest_exists)
+void key_publish_overwrite(struct key_view *kv, enum key_overwrite overwrite) {
+    if (overwrite != KEY_CREATED)
+        exec_event(kv, EVENT_OVERWRITTEN, "overwritten");
+    if (overwrite == KEY_TYPE_CHANGED)
+        exec_event(kv, EVENT_TYPE_CHANGED, "type_changed");
+}
+
+void key_put(struct key_view *kv, struct entry *e) {
+    enum key_overwrite overwrite = key_store(kv, e);
+    if (overwrite == KEY_CREATED)
         exec_event(kv, EVENT_NEW, "new");
+    else
+        key_publish_overwrite(kv, overwrite);
+}
+
+enum key_overwrite key_put_as_new(struct key_view *kv, struct entry *e) {
+    enum key_overwrite overwrite = key_store(kv, e);
+    exec_event(kv, EVENT_NEW, "new");
+    return overwrite;
 }
 
 void key_swap(struct key_view *kv, struct entry *updated) {
@@ -247,5 +261,6 @@ void exec_ready(struct key_view *kv) {
 void exec_event(struct key_view *kv, enum event_class event_class, const char *name) {
     struct engine *engine = kv->x->engine;
     if (UNLIKELY(engine->ops.on_event != NULL))
-        engine->ops.on_event(engine->ops.ctx, kv->db, kv->key, event_class, name);
+        engine->ops.on_event(engine->ops.ctx,
+                             &(struct key_event){kv->db, event_class, name, kv->key, BYTES_NONE});
 }

@@ -66,11 +66,18 @@ void key_expire_if_due(struct exec *x, struct bytes key);
 /* Makes a view opened for reading writable, so that a read command can remove expired fields. Finish with key_swap. */
 void key_edit(struct key_view *kv);
 
-/* Takes `e` and stores it under the key, freeing any previous entry. Sets kv->entry. */
+/* Takes `e` and stores it under the key, freeing any previous entry. Sets kv->entry. Publishes "new", or the events of
+ * key_publish_overwrite. */
 void key_put(struct key_view *kv, struct entry *e);
 
-/* Like key_put, but publishes the "new" event even if the key existed (RENAME, COPY, RESTORE). */
-void key_put_as_new(struct key_view *kv, struct entry *e);
+enum key_overwrite { KEY_CREATED, KEY_OVERWRITTEN, KEY_TYPE_CHANGED };
+
+/* Like key_put, but publishes "new" even if the key existed (RENAME, COPY, RESTORE). The caller passes the result to
+ * key_publish_overwrite after its own events. */
+enum key_overwrite key_put_as_new(struct key_view *kv, struct entry *e) ATTR_MUST_USE;
+
+/* Publishes "overwritten" and "type_changed", as far as they apply. */
+void key_publish_overwrite(struct key_view *kv, enum key_overwrite overwrite);
 
 /* Commits a modification of kv->entry. `updated` is the entry returned by the value function, which may have
  * reallocated it. */

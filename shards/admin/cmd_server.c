@@ -1,4 +1,4 @@
-/* cmd_server.c: TIME, LASTSAVE, LOLWUT, SHUTDOWN. */
+/* cmd_server.c: TIME, LASTSAVE, LOLWUT, MODULE, SHUTDOWN. */
 #include "core/cmd/cmd.h"
 #include "shards/control/shutdown.h"
 #include "shards/control/version.h"
@@ -59,9 +59,41 @@ void cmd_lolwut(struct exec *x) {
     struct buf text;
     buf_init(&text);
     lolwut_draw(&x->engine->rng, &text);
-    buf_printf(&text, "Basalt ver. %s\n", BASALT_VERSION);
+    buf_printf(&text, "Basalt ver. %s, compatible with Redis ver. %s\n", BASALT_VERSION,
+               x->engine->config->redis_version);
     resp_verbatim(x->out, "txt", buf_bytes(&text));
     buf_deinit(&text);
+}
+
+/* ---- MODULE: Basalt has no module API ---- */
+
+void cmd_module_list(struct exec *x) {
+    resp_array(x->out, 0);
+}
+
+/* MODULE LOAD and MODULE LOADEX */
+void cmd_module_load(struct exec *x) {
+    resp_errorf(x->out,
+                "ERR Error loading the extension: Basalt does not support modules. Keep the data that needs "
+                "this module on Redis.");
+}
+
+void cmd_module_unload(struct exec *x) {
+    resp_errorf(x->out, "ERR Error unloading module: no such module with that name");
+}
+
+void cmd_module_help(struct exec *x) {
+    static const char *const lines[] = {
+        "LIST",
+        "    The loaded modules: always none.",
+        "LOAD <path> [<arg> ...]",
+        "    Fails: Basalt does not support modules.",
+        "LOADEX <path> [CONFIG <name> <value> ...] [ARGS <arg> ...]",
+        "    Fails likewise.",
+        "UNLOAD <name>",
+        "    Fails: no module is loaded.",
+    };
+    cmd_reply_help(x, "MODULE", lines, COUNT_OF(lines));
 }
 
 /* ---- SHUTDOWN ---- */

@@ -1,13 +1,15 @@
-/* notify.c: publishes an event on its keyspace and keyevent channels.
+/* notify.c: publishes an event on the channels that are enabled.
  *
- * The event is sent once per shard, and the receiving shard builds the two messages.
+ * The event is sent once per shard, and the receiving shard builds the messages.
  *
  *   I1  Collected events are sent before any other message of this shard, and before it writes to a socket.
  *   I2  collected[i] is a batch exactly if i is in collected_for. */
 #include "shards/pubsub/notify.h"
 
 #include "core/base/mem.h"
+#include "core/base/num.h"
 #include "core/base/shard_set.h"
+#include "core/exec/field_event.h"
 #include "net/conn.h"
 #include "shards/pubsub/publish_txn.h"
 #include "shards/pubsub/pubsub.h"
@@ -17,10 +19,11 @@
 
 enum { NOTIFY_KEEP_BYTES = 4096, NOTIFY_BATCH_BYTES_MAX = 16 << 10 };
 
-/* Followed by the key. */
+/* Followed by the key and the fields. */
 struct notify_event {
     const char *name; /* constant text */
     size_t key_len;
+    size_t fields_len;
     int db;
 };
 
@@ -45,45 +48,100 @@ static unsigned notify_flag(unsigned event_class) {
     case EVENT_STREAM: return CONFIG_NOTIFY_STREAM;
     case EVENT_NEW: return CONFIG_NOTIFY_NEW;
     case EVENT_KEY_MISS: return CONFIG_NOTIFY_KEY_MISS;
+    case EVENT_OVERWRITTEN: return CONFIG_NOTIFY_OVERWRITTEN;
+    case EVENT_TYPE_CHANGED: return CONFIG_NOTIFY_TYPE_CHANGED;
     }
     return 0;
 }
 
-/* The two channels of an event, in one buffer. */
-static void notify_channels(struct buf *text, unsigned wanted, int db, struct bytes key, const char *name,
-                            struct bytes *by_key_out, struct bytes *by_event_out) {
-    buf_clear(text, NOTIFY_KEEP_BYTES);
-    buf_printf(text, "__keyspace@%d__:", db);
-    buf_put_bytes(text, key);
-    size_t at = text->len;
-    buf_printf(text, "__keyevent@%d__:%s", db, name);
-    *by_key_out = wanted & CONFIG_NOTIFY_KEYSPACE ? bytes_of(text->ptr, at) : BYTES_NONE;
-    *by_event_out = wanted & CONFIG_NOTIFY_KEYEVENT ? bytes_of(text->ptr + at, text->len - at) : BYTES_NONE;
+/* In the order of delivery. A template has K for the key, L for its length, E for the event, F for all fields and I for
+ * one of them. */
+static const struct notify_channel {
+    unsigned flag;
+    const char *prefix;  /* followed by the database */
+    const char *suffix;  /* template */
+    const char *payload; /* template */
+} notify_channels[] = {
+    {CONFIG_NOTIFY_KEYSPACE, "__keyspace@", "K", "E"},
+    {CONFIG_NOTIFY_KEYEVENT, "__keyevent@", "E", "K"},
+    {CONFIG_NOTIFY_SUBKEYSPACE, "__subkeyspace@", "K", "E|F"},
+    {CONFIG_NOTIFY_SUBKEYEVENT, "__subkeyevent@", "E", "L:K|F"},
+    {CONFIG_NOTIFY_SUBKEYSPACE_ITEM, "__subkeyspaceitem@", "K\nI", "E"},
+    {CONFIG_NOTIFY_SUBKEYSPACE_EVENT, "__subkeyspaceevent@", "E|K", "F"},
+};
+
+static void notify_expand(struct buf *text, const char *template, const struct key_event *e,
+                          struct bytes field) {
+    char number[NUM_INT_TEXT_MAX];
+    for (; *template; template ++)
+        switch (*template) {
+        case 'K': buf_put_bytes(text, e->key); break;
+        case 'L': buf_put(text, number, num_from_uint(number, e->key.len)); break;
+        case 'E': buf_put_bytes(text, bytes_cstr(e->name)); break;
+        case 'F': buf_put_bytes(text, e->fields); break;
+        case 'I': buf_put_bytes(text, field); break;
+        default: buf_put_char(text, *template);
+        }
 }
 
-static void notify_deliver(struct shard *shard, struct bytes by_key, struct bytes by_event, struct bytes key,
-                           const char *name) {
+/* Adds the shards that may have subscribers to `found`. If that is NULL, delivers the message on this shard instead. */
+static void notify_message(struct shard *shard, const struct notify_channel *channel,
+                           const struct key_event *e, struct bytes field, struct shard_set *found) {
+    struct buf *text = &shard->pubsub->notify_text;
+    char db[NUM_INT_TEXT_MAX];
+    buf_put_bytes(text, bytes_cstr(channel->prefix));
+    buf_put(text, db, num_from_int(db, e->db));
+    BUF_PUT_LIT(text, "__:");
+    notify_expand(text, channel->suffix, e, field);
+    if (found) {
+        struct shard_set more = {{0}};
+        pubsub_find_shards(shard, command_get(COMMAND_PUBLISH), buf_bytes(text), &more);
+        for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
+            found->words[w] |= more.words[w];
+    } else {
+        size_t at = text->len;
+        notify_expand(text, channel->payload, e, field);
+        pubsub_deliver(shard, CONN_CHANNELS, bytes_of(text->ptr, at),
+                       bytes_of(text->ptr + at, text->len - at));
+    }
+    buf_clear(text, NOTIFY_KEEP_BYTES);
+}
+
+/* Calls notify_message for each message of the event. */
+static void notify_messages(struct shard *shard, const struct key_event *e, struct shard_set *found) {
+    unsigned wanted = shard->engine.config->notify_keyspace_events;
+    if (e->fields.len == 0)
+        wanted &= ~(unsigned)CONFIG_NOTIFY_SUBKEY_CHANNELS;
+    for (const struct notify_channel *c = notify_channels; c < notify_channels + COUNT_OF(notify_channels);
+         c++) {
+        if (!(wanted & c->flag))
+            continue;
+        if (c->flag != CONFIG_NOTIFY_SUBKEYSPACE_ITEM)
+            notify_message(shard, c, e, BYTES_NONE, found);
+        else if (e->key.len == 0 ||
+                 !memchr(e->key.ptr, '\n', e->key.len)) /* the channel would be ambiguous */
+            for (struct bytes rest = e->fields; rest.len > 0;)
+                notify_message(shard, c, e, field_event_next_name(&rest), found);
+    }
+}
+
+static void notify_deliver(struct shard *shard, const struct key_event *e) {
     shard->pubsub->skips_ports =
-        shard->engine.config->shard_ports && shard_of_key(shard->server, key) != shard->index;
-    if (by_key.len)
-        pubsub_deliver(shard, CONN_CHANNELS, by_key, bytes_cstr(name));
-    if (by_event.len)
-        pubsub_deliver(shard, CONN_CHANNELS, by_event, key);
+        shard->engine.config->shard_ports && shard_of_key(shard->server, e->key) != shard->index;
+    notify_messages(shard, e, NULL);
     shard->pubsub->skips_ports = false;
 }
 
 static void notify_arrive(struct shard *shard, struct message *message) {
     struct notify_batch *batch = CONTAINER_OF(message, struct notify_batch, message);
     for (size_t at = 0; at < batch->len;) {
-        struct notify_event e;
-        memcpy(&e, batch->events + at, sizeof e);
-        struct bytes key = bytes_of(batch->events + at + sizeof e, e.key_len);
-        struct bytes by_key;
-        struct bytes by_event;
-        notify_channels(&shard->pubsub->notify_text, shard->engine.config->notify_keyspace_events, e.db, key,
-                        e.name, &by_key, &by_event);
-        notify_deliver(shard, by_key, by_event, key, e.name);
-        at += sizeof e + e.key_len;
+        struct notify_event header;
+        memcpy(&header, batch->events + at, sizeof header);
+        struct key_event e = {.db = header.db, .name = header.name};
+        e.key = bytes_of(batch->events + at + sizeof header, header.key_len);
+        e.fields = bytes_of(e.key.ptr + e.key.len, header.fields_len);
+        notify_deliver(shard, &e);
+        at += sizeof header + e.key.len + e.fields.len;
     }
     mem_free(batch);
 }
@@ -100,20 +158,23 @@ static void notify_send_collected(struct shard *shard) {
 }
 
 /* Returns the size of the batch. */
-static size_t notify_collect(struct shard *shard, unsigned to, struct notify_event e, struct bytes key) {
+static size_t notify_collect(struct shard *shard, unsigned to, const struct key_event *e) {
+    struct notify_event header = {e->name, e->key.len, e->fields.len, e->db};
     struct pubsub *pubsub = shard->pubsub;
     if (pubsub->collected == NULL)
         pubsub->collected = mem_zalloc(shard->server->shard_count * sizeof(struct notify_batch *));
     struct notify_batch *batch = pubsub->collected[to];
     size_t at = batch ? batch->len : 0;
-    size_t bytes = sizeof *batch + at + sizeof e + key.len;
+    size_t bytes = sizeof *batch + at + sizeof header + e->key.len + e->fields.len;
     if (batch == NULL || bytes > mem_usable(batch))
         batch = pubsub->collected[to] = mem_realloc(batch, bytes + at);
     batch->message = (struct message){.run = notify_arrive};
-    batch->len = at + sizeof e + key.len;
-    memcpy(batch->events + at, &e, sizeof e);
-    if (key.len)
-        memcpy(batch->events + at + sizeof e, key.ptr, key.len);
+    batch->len = bytes - sizeof *batch;
+    memcpy(batch->events + at, &header, sizeof header);
+    if (e->key.len)
+        memcpy(batch->events + at + sizeof header, e->key.ptr, e->key.len);
+    if (e->fields.len)
+        memcpy(batch->events + at + sizeof header + e->key.len, e->fields.ptr, e->fields.len);
     shard_set_add(&pubsub->collected_for, to);
     shard->outbox.send_collected = notify_send_collected; /* I1 */
     return batch->len;
@@ -128,32 +189,22 @@ void notify_end_batch(struct shard *shard) {
     shard_send_collected(shard); /* I1 */
 }
 
-void notify_publish(struct shard *shard, int db, struct bytes key, const char *name) {
-    unsigned wanted = shard->engine.config->notify_keyspace_events;
-    struct bytes by_key;
-    struct bytes by_event;
+/* Publishes an event that has passed the filter. */
+static void notify_publish(struct shard *shard, const struct key_event *event) {
     struct shard_set subscribed = {{0}};
-    struct shard_set more = {{0}};
-    notify_channels(&shard->pubsub->notify_text, wanted, db, key, name, &by_key, &by_event);
-    if (by_key.len)
-        pubsub_find_shards(shard, command_get(COMMAND_PUBLISH), by_key, &subscribed);
-    if (by_event.len)
-        pubsub_find_shards(shard, command_get(COMMAND_PUBLISH), by_event, &more);
-    for (unsigned w = 0; w < SHARD_SET_WORDS; w++)
-        subscribed.words[w] |= more.words[w];
-    struct notify_event event = {.name = name, .key_len = key.len, .db = db};
+    notify_messages(shard, event, &subscribed);
     bool must_send = !shard->pubsub->is_collecting;
     for (unsigned to = shard_set_next(&subscribed, 0); to < SHARDS_MAX;
          to = shard_set_next(&subscribed, to + 1))
         if (to != shard->index)
-            must_send |= notify_collect(shard, to, event, key) >= NOTIFY_BATCH_BYTES_MAX;
+            must_send |= notify_collect(shard, to, event) >= NOTIFY_BATCH_BYTES_MAX;
     if (must_send)
         shard_send_collected(shard);
     if (shard_set_has(&subscribed, shard->index))
-        notify_deliver(shard, by_key, by_event, key, name);
+        notify_deliver(shard, event);
 }
 
-/* The header of a held message, followed by the channel and payload, or by the key of an event. */
+/* The header of a held message, followed by the channel and payload, or by the key and fields of an event. */
 struct held_message {
     const struct command *command; /* NULL: an event */
     const char *event;
@@ -169,10 +220,12 @@ void notify_hold_message(struct undo *undo, const struct command *command, const
     buf_put_bytes(&undo->messages, argv[2]);
 }
 
-static void notify_hold_event(struct undo *undo, int db, struct bytes key, const char *name) {
-    struct held_message m = {.event = name, .db = db, .first_len = key.len};
+static void notify_hold_event(struct undo *undo, const struct key_event *e) {
+    struct held_message m = {
+        .event = e->name, .db = e->db, .first_len = e->key.len, .text_len = e->fields.len};
     buf_put(&undo->messages, &m, sizeof m);
-    buf_put_bytes(&undo->messages, key);
+    buf_put_bytes(&undo->messages, e->key);
+    buf_put_bytes(&undo->messages, e->fields);
 }
 
 void notify_release_held(const struct undo *undo) {
@@ -187,26 +240,27 @@ void notify_release_held(const struct undo *undo) {
         if (m.command)
             publish_txn_send(undo->x, m.command, first, text);
         else
-            notify_publish(undo->x->host, m.db, first, m.event);
+            notify_publish(undo->x->host,
+                           &(struct key_event){.db = m.db, .name = m.event, .key = first, .fields = text});
         at += sizeof m + m.first_len + m.text_len;
     }
 }
 
 /* engine_ops.on_event */
-static void notify_on_event(void *ctx, int db, struct bytes key, unsigned event_class, const char *name) {
+static void notify_on_event(void *ctx, const struct key_event *event) {
     struct shard *shard = ctx;
     unsigned wanted = shard->engine.config->notify_keyspace_events;
-    if (!(wanted & notify_flag(event_class)) || shard->engine.is_replaying)
+    if (!(wanted & notify_flag(event->event_class)) || shard->engine.is_replaying)
         return;
     if (UNLIKELY(shard->undo != NULL))
-        notify_hold_event(shard->undo, db, key, name);
+        notify_hold_event(shard->undo, event);
     else
-        notify_publish(shard, db, key, name);
+        notify_publish(shard, event);
 }
 
 void notify_configure(struct shard *shard) {
     unsigned wanted = shard->engine.config->notify_keyspace_events;
-    unsigned channels = CONFIG_NOTIFY_KEYSPACE | CONFIG_NOTIFY_KEYEVENT;
+    unsigned channels = CONFIG_NOTIFY_KEYSPACE | CONFIG_NOTIFY_KEYEVENT | CONFIG_NOTIFY_SUBKEY_CHANNELS;
     bool is_on = (wanted & channels) && (wanted & ~channels);
     shard->engine.ops.on_event = is_on ? notify_on_event : NULL;
 }

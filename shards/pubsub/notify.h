@@ -1,7 +1,14 @@
 /* notify.h: keyspace notifications.
  *
- *   __keyspace@<db>__:<key>    the message is the event name
- *   __keyevent@<db>__:<event>  the message is the key name
+ *   class  channel                                   message
+ *   K      __keyspace@<db>__:<key>                   <event>
+ *   E      __keyevent@<db>__:<event>                 <key>
+ *   S      __subkeyspace@<db>__:<key>                <event>|<fields>
+ *   T      __subkeyevent@<db>__:<event>              <key length>:<key>|<fields>
+ *   I      __subkeyspaceitem@<db>__:<key>\n<field>   <event>
+ *   V      __subkeyspaceevent@<db>__:<event>|<key>   <fields>
+ *
+ * The last four carry only events that name hash fields (key_event.fields).
  *
  * Handlers report every event (exec_event), and notify-keyspace-events filters them. When it is empty, an event
  * costs one comparison. An event is sent to the subscribers' shards before the command's reply, so subscribers
@@ -15,9 +22,6 @@
 struct command;
 struct shard;
 struct undo;
-
-/* Publishes an event that has passed the filter. `name` must be a static string. */
-void notify_publish(struct shard *shard, int db, struct bytes key, const char *name);
 
 /* The events between these calls share one message per shard, as far as their order with other messages allows. Do not
  * write to a socket in between. */

@@ -58,7 +58,7 @@ def test_every_line_has_the_form_that_parsers_expect(client):
 
 def test_server_section(server, client):
     found = info(client, "server")["Server"]
-    assert found["redis_version"] == "7.4.0"
+    assert found["redis_version"] == "8.8.0"
     assert re.fullmatch(r"\d+\.\d+\.\d+", found["basalt_version"])
     assert found["redis_mode"] == "standalone"
     assert found["tcp_port"] == str(server.port)

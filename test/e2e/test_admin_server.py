@@ -151,7 +151,7 @@ def test_time_has_microsecond_resolution(client):
 
 
 def test_lolwut_ends_with_the_version(client):
-    assert re.search(rb"Basalt ver\. \d+\.\d+\.\d+\n$", client("LOLWUT"))
+    assert re.search(rb"Basalt ver\. \d+\.\d+\.\d+, .*\n$", client("LOLWUT"))
     assert client("LOLWUT", "VERSION", "5") != b""
     assert client("LOLWUT", "VERSION", "x") == Error("ERR value is not an integer or out of range")
 
@@ -256,3 +256,18 @@ def test_lastsave_is_initially_the_start_time(server):
     info = info_dict(client("INFO", "persistence"))
     assert client("LASTSAVE") == int(info["rdb_last_save_time"])
     assert abs(client("LASTSAVE") - time.time()) < 100_000
+
+
+def test_there_are_no_modules(client):
+    assert client("MODULE", "LIST") == []
+    assert "does not support modules" in client("MODULE", "LOAD", "/no/such.so")
+    assert "does not support modules" in client("MODULE", "LOADEX", "/no/such.so", "ARGS", "a")
+    assert client("MODULE", "UNLOAD", "search") == "ERR Error unloading module: no such module with that name"
+    assert "LIST" in client("MODULE", "HELP")
+
+
+def test_the_version_is_that_of_redis_8_8(server):
+    client = server.client()
+    assert client("HELLO", 2)[3] == b"8.8.0"
+    assert client("EVAL", "return {redis.REDIS_VERSION, redis.REDIS_VERSION_NUM}", 0) == [b"8.8.0", 0x080800]
+    assert b"Redis ver. 8.8.0" in client("LOLWUT")

@@ -148,7 +148,7 @@ def test_a_restarted_script_does_not_lose_an_expiry(new_server, access):
 def test_an_expired_source_that_is_only_hidden_stays_out_of_the_result(new_server):
     """A read does not delete a key that is lent to a cross-shard transaction."""
     server = new_server(shards=4, args=AOF)
-    run(server.client(), "MULTI", "SET {b} 1", "SET {a}old b PXAT 1", "SET {a}new a", "BITOP OR {a}result {a}old {a}new", "EXEC")
+    run(server.client(), "MULTI", "SET {b} 1", "MSETEX 1 {a}old b PXAT 1", "SET {a}new a", "BITOP OR {a}result {a}old {a}new", "EXEC")
     assert server.client().do("GET {a}result") == b"a"
     assert_survives_kill(server)
 

@@ -16,9 +16,12 @@ def test_hashes_are_made_of_a_fieldset_and_values(client):
         assert client("HLEN", f"user:{i}") == 3
 
 
-def test_an_existing_key_is_replaced(client):
+def test_only_a_hash_is_replaced(client):
     client("HIMPORT", "PREPARE", "u", "a", "b")
     client("RPUSH", "k", "x")
+    assert client("HIMPORT", "SET", "k", "u", 1, 2).code == "WRONGTYPE"
+    assert client("LPOP", "k") == b"x"
+    client("HSET", "k", "old", "x")
     client("EXPIRE", "k", 100)
     assert client("HIMPORT", "SET", "k", "u", 1, 2) == "OK"
     assert client("TTL", "k") == -1
@@ -36,8 +39,8 @@ def test_errors_change_nothing(client):
     assert client("GET", "k") == b"v"
     assert client("HIMPORT", "PREPARE", "u", "x", "y", "x").code == "ERR"
     assert client("HIMPORT", "PREPARE", "u").code == "ERR"
-    assert client("HIMPORT", "SET", "k", "u", 1, 2) == "OK"
-    assert client("HGET", "k", "a") == b"1"
+    assert client("HIMPORT", "SET", "h", "u", 1, 2) == "OK"
+    assert client("HGET", "h", "a") == b"1"
 
 
 def test_fieldsets_belong_to_the_connection(server, client):
@@ -77,7 +80,7 @@ def test_imported_hashes_survive_a_restart(new_server):
     client = server.client()
     client("HIMPORT", "PREPARE", "u", "a", "b")
     for i in range(4):
-        client("SADD", f"k{i}", "x")
+        client("HSET", f"k{i}", "a", "x")
         client("HIMPORT", "SET", f"k{i}", "u", i, "w")
     assert server.terminate() == 0
     server.start()

@@ -189,8 +189,9 @@ void cmd_restore(struct exec *x) {
             cmd_delete(&kv);
         return;
     }
-    key_put_as_new(&kv, e);
+    enum key_overwrite overwrite = key_put_as_new(&kv, e);
     cmd_dump_set_access(x->engine, kv.entry, args.idle_seconds, args.frequency);
     put_effect(&kv, &args);
     exec_event(&kv, EVENT_GENERIC, "restore");
+    key_publish_overwrite(&kv, overwrite);
 }

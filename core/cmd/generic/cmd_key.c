@@ -86,10 +86,11 @@ static void rename_key(struct exec *x, bool is_nx) {
     if (is_same || (is_nx && dest_exists))
         return;
     struct entry *e = key_take(&from);
-    key_put_as_new(&to, entry_rekey(e, to.key));
+    enum key_overwrite overwrite = key_put_as_new(&to, entry_rekey(e, to.key));
     effect_move(&from, &to);
     exec_event(&from, EVENT_GENERIC, "rename_from");
     exec_event(&to, EVENT_GENERIC, "rename_to");
+    key_publish_overwrite(&to, overwrite);
 }
 
 /* RENAME key newkey */
@@ -137,9 +138,10 @@ void cmd_copy(struct exec *x) {
         cmd_reply_no_memory(x);
         return;
     }
-    key_put_as_new(&to, e);
+    enum key_overwrite overwrite = key_put_as_new(&to, e);
     cmd_effect_store(&to, true);
     exec_event(&to, EVENT_GENERIC, "copy_to");
+    key_publish_overwrite(&to, overwrite);
     resp_int(x->out, 1);
 }
 

@@ -8,8 +8,6 @@
 #include "core/value/digest.h"
 #include "core/value/entry_digest.h"
 
-#include <limits.h>
-
 /* Opens argv[2]. If the key is missing, replies with null and returns false. */
 static bool open_or_null(struct exec *x, struct key_view *kv_out) {
     if (key_open_quiet(x, x->argv[2], kv_out))
@@ -53,24 +51,11 @@ void cmd_object_idletime(struct exec *x) {
                              "some time to adjust."));
 }
 
-/* Emulates the refcount of Redis's shared small integers, which are disabled under LRU and LFU eviction. */
-static int64_t reference_count(const struct exec *x, const struct entry *e) {
-    enum { SHARED_INTS = 10000 };
-    enum evict_policy policy = x->engine->evict.policy;
-    bool tracks_access =
-        policy == EVICT_ALLKEYS_LRU || policy == EVICT_VOLATILE_LRU || evict_policy_has_frequency(policy);
-    int64_t value;
-    bool is_small_int = entry_type(e) == VALUE_STRING && entry_payload(e) == ENTRY_INT &&
-                        str_int(e, &value) && value >= 0 && value < SHARED_INTS;
-    bool is_shared = is_small_int && (x->engine->config->maxmemory == 0 || !tracks_access);
-    return is_shared ? INT_MAX : 1;
-}
-
-/* OBJECT REFCOUNT key */
+/* OBJECT REFCOUNT key. Keys never share a value. */
 void cmd_object_refcount(struct exec *x) {
     struct key_view kv;
     if (open_or_null(x, &kv))
-        resp_int(x->out, reference_count(x, kv.entry));
+        resp_int(x->out, 1);
 }
 
 /* OBJECT HELP */
@@ -162,10 +147,9 @@ void cmd_debug_object(struct exec *x) {
     int64_t idle_seconds = evict_policy_has_frequency(x->engine->evict.policy)
                                ? 0
                                : evict_idle_ms(kv.entry, x->engine->now_ms) / 1000;
-    buf_printf(&text,
-               "Value at:%p refcount:%lld encoding:%s serializedlength:%zu lru:%u lru_seconds_idle:%lld",
-               (const void *)kv.entry, (long long)reference_count(x, kv.entry), entry_encoding_name(kv.entry),
-               serialized_bytes(x, kv.entry), entry_lru(kv.entry), (long long)idle_seconds);
+    buf_printf(&text, "Value at:%p refcount:1 encoding:%s serializedlength:%zu lru:%u lru_seconds_idle:%lld",
+               (const void *)kv.entry, entry_encoding_name(kv.entry), serialized_bytes(x, kv.entry),
+               entry_lru(kv.entry), (long long)idle_seconds);
     if (entry_type(kv.entry) == VALUE_LIST)
         put_quicklist_info(x, kv.entry, &text);
     resp_simple(x->out, buf_bytes(&text));

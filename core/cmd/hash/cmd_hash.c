@@ -22,7 +22,7 @@ struct hash_limits cmd_hash_limits(const struct key_view *kv) {
 /* ---- shared helpers: lazy expiry and effects ---- */
 
 bool cmd_hash_find_one(struct key_view *kv, struct bytes field, enum cmd_hash_access access,
-                       size_t *expired_out, struct hash_item *item_out) {
+                       struct field_event *expired, struct hash_item *item_out) {
     if (kv->entry == NULL || !hash_find(kv->entry, field, item_out))
         return false;
     if (LIKELY(!field_expiry_is_past(kv->x, item_out->expire_ms)))
@@ -33,26 +33,27 @@ bool cmd_hash_find_one(struct key_view *kv, struct bytes field, enum cmd_hash_ac
         key_edit(kv);
     }
     field_expiry_remove(kv, field);
-    ++*expired_out;
+    field_event_add(expired, kv, field);
     return false;
 }
 
 bool cmd_hash_find(struct key_view *kv, struct bytes field, enum cmd_hash_access access,
                    struct hash_item *item_out) {
-    size_t expired = 0;
+    struct field_event expired = {0};
     bool exists = cmd_hash_find_one(kv, field, access, &expired, item_out);
-    if (UNLIKELY(expired > 0))
-        cmd_hash_close(kv, true, NULL);
+    if (UNLIKELY(expired.count > 0))
+        cmd_hash_close(kv, &expired, NULL, NULL);
     return exists;
 }
 
-void cmd_hash_close(struct key_view *kv, bool has_expired, const char *event) {
+void cmd_hash_close(struct key_view *kv, struct field_event *expired, struct field_event *changed,
+                    const char *name) {
     if (kv->entry != NULL)
         key_swap(kv, kv->entry);
-    if (has_expired)
-        exec_event(kv, EVENT_HASH, "hexpired");
-    if (event != NULL)
-        exec_event(kv, EVENT_HASH, event);
+    if (expired != NULL)
+        field_event_publish(expired, kv, "hexpired");
+    if (changed != NULL)
+        field_event_publish(changed, kv, name);
     if (kv->entry == NULL || hash_count(kv->entry) > 0)
         return;
     key_delete(kv);
@@ -121,7 +122,7 @@ static void set_pairs(struct exec *x, bool is_count_replied) {
         return;
     effect_put(&kv, 2 + 2 * (int)done, x->argv);
     *effect_dirty_counter(&kv) += done - 1;
-    exec_event(&kv, EVENT_HASH, "hset");
+    field_event_publish_pairs(&kv, "hset", &x->argv[2], done);
 }
 
 /* HSET key field value [field value ...] */
@@ -165,7 +166,7 @@ void cmd_hsetnx(struct exec *x) {
         return;
     resp_int(x->out, 1);
     effect_put_verbatim(&kv);
-    exec_event(&kv, EVENT_HASH, "hset");
+    field_event_publish_pairs(&kv, "hset", &x->argv[2], 1);
 }
 
 /* ---- increments ---- */
@@ -194,7 +195,7 @@ void cmd_hincrby(struct exec *x) {
         return;
     resp_int(x->out, value);
     effect_put_verbatim(&kv);
-    exec_event(&kv, EVENT_HASH, "hincrby");
+    field_event_publish_pairs(&kv, "hincrby", &x->argv[2], 1);
 }
 
 /* Propagates the field's new value as HSET, or as HSETEX if it has a TTL. */
@@ -251,7 +252,7 @@ void cmd_hincrbyfloat(struct exec *x) {
         return;
     resp_bulk(x->out, result);
     effect_field(&kv, x->argv[2], result, expire_ms);
-    exec_event(&kv, EVENT_HASH, "hincrbyfloat");
+    field_event_publish_pairs(&kv, "hincrbyfloat", &x->argv[2], 1);
 }
 
 /* ---- reading ---- */
@@ -273,7 +274,7 @@ void cmd_hget(struct exec *x) {
 void cmd_hmget(struct exec *x) {
     struct key_view kv;
     struct hash_item item;
-    size_t expired = 0;
+    struct field_event expired = {0};
     (void)key_open_read(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH))
         return;
@@ -284,8 +285,8 @@ void cmd_hmget(struct exec *x) {
         else
             resp_null(x->out);
     }
-    if (UNLIKELY(expired > 0))
-        cmd_hash_close(&kv, true, NULL);
+    if (UNLIKELY(expired.count > 0))
+        cmd_hash_close(&kv, &expired, NULL, NULL);
 }
 
 /* HSTRLEN key field */
@@ -319,16 +320,17 @@ void cmd_hlen(struct exec *x) {
 /* HDEL key field [field ...]. As in Redis, this counts expired fields that have not been removed yet. */
 void cmd_hdel(struct exec *x) {
     struct key_view kv;
-    int64_t removed = 0;
+    struct field_event removed = {0};
     bool exists = key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH))
         return;
     for (int i = 2; exists && i < x->argc; i++)
-        removed += hash_remove(kv.entry, x->argv[i]);
-    resp_int(x->out, removed);
-    if (removed == 0)
+        if (hash_remove(kv.entry, x->argv[i]))
+            field_event_add(&removed, &kv, x->argv[i]);
+    resp_int(x->out, (int64_t)removed.count);
+    if (removed.count == 0)
         return;
     effect_put_verbatim(&kv);
-    *effect_dirty_counter(&kv) += (uint64_t)removed - 1;
-    cmd_hash_close(&kv, false, "hdel");
+    *effect_dirty_counter(&kv) += removed.count - 1;
+    cmd_hash_close(&kv, NULL, &removed, "hdel");
 }

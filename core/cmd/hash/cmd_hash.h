@@ -21,14 +21,15 @@ enum cmd_hash_access {
 bool cmd_hash_find(struct key_view *kv, struct bytes field, enum cmd_hash_access access,
                    struct hash_item *item_out);
 
-/* cmd_hash_find for multi-field commands: increments *expired_out instead of publishing events, and may leave the
- * hash empty. Call cmd_hash_close after the last field. */
+/* cmd_hash_find for multi-field commands: adds an expired field to `expired` instead of publishing events, and may
+ * leave the hash empty. Call cmd_hash_close after the last field. */
 bool cmd_hash_find_one(struct key_view *kv, struct bytes field, enum cmd_hash_access access,
-                       size_t *expired_out, struct hash_item *item_out);
+                       struct field_event *expired, struct hash_item *item_out);
 
-/* Commits a modification of an open hash. Publishes "hexpired" if has_expired, then `event` (may be NULL), and
- * deletes the key if the hash is empty. */
-void cmd_hash_close(struct key_view *kv, bool has_expired, const char *event);
+/* Commits a modification of an open hash. Publishes "hexpired" for `expired`, then the event `name` for `changed`
+ * (either may be NULL), and deletes the key if the hash is empty. */
+void cmd_hash_close(struct key_view *kv, struct field_event *expired, struct field_event *changed,
+                    const char *name);
 
 /* `count` field-value pairs starting at argv[first]. */
 struct cmd_hash_pairs {

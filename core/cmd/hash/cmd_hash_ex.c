@@ -7,7 +7,7 @@
 /* ---- HGETEX, HGETDEL ---- */
 
 /* Replies with the field's value or null, and returns whether the field exists. */
-static bool reply_field(struct key_view *kv, struct bytes field, size_t *expired) {
+static bool reply_field(struct key_view *kv, struct bytes field, struct field_event *expired) {
     struct hash_item item;
     bool exists = cmd_hash_find_one(kv, field, CMD_HASH_WRITE, expired, &item);
     if (exists)
@@ -25,7 +25,7 @@ void cmd_hgetex(struct exec *x) {
     struct key_view kv;
     struct cmd_hash_args args;
     struct cmd_hash_ttl_update update;
-    size_t expired = 0;
+    struct field_event expired = {0};
     (void)key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_args_parse(x, &grammar, &args))
         return;
@@ -41,8 +41,8 @@ void cmd_hgetex(struct exec *x) {
     }
     if (updates_ttl)
         cmd_hash_ttl_update_end(&update);
-    else if (expired > 0)
-        cmd_hash_close(&kv, true, NULL);
+    else if (expired.count > 0)
+        cmd_hash_close(&kv, &expired, NULL, NULL);
 }
 
 /* HGETDEL key FIELDS numfields field [field ...] */
@@ -50,8 +50,8 @@ void cmd_hgetdel(struct exec *x) {
     struct key_view kv;
     struct cmd_hash_fields fields;
     struct cmd_hash_effect effect;
-    size_t expired = 0;
-    size_t removed = 0;
+    struct field_event expired = {0};
+    struct field_event removed = {0};
     (void)key_open_write(x, x->argv[1], &kv);
     if (!key_check_type(&kv, VALUE_HASH) || !cmd_hash_fields(x, 2, &fields))
         return;
@@ -63,12 +63,12 @@ void cmd_hgetdel(struct exec *x) {
             continue;
         (void)hash_remove(kv.entry, field);
         cmd_hash_effect_add(&effect, field);
-        removed++;
+        field_event_add(&removed, &kv, field);
     }
-    cmd_hash_effect_end(&effect, &kv, removed > 0);
-    *effect_dirty_counter(&kv) += removed > 0 ? (uint64_t)removed - 1 : 0;
-    if (removed + expired > 0)
-        cmd_hash_close(&kv, expired > 0, removed > 0 ? "hdel" : NULL);
+    cmd_hash_effect_end(&effect, &kv, removed.count > 0);
+    *effect_dirty_counter(&kv) += removed.count > 0 ? removed.count - 1 : 0;
+    if (removed.count + expired.count > 0)
+        cmd_hash_close(&kv, &expired, &removed, "hdel");
 }
 
 /* ---- HSETEX ---- */
@@ -95,8 +95,8 @@ static bool hsetex_parse(struct exec *x, struct hsetex_request *r) {
 
 /* Returns whether the conditions on the key (Valkey's NX and XX) and on the fields are satisfied. With FNX, FXX or
  * KEEPTTL, first removes named fields that have expired. */
-static bool hsetex_check_condition(struct key_view *kv, const struct hsetex_request *r, size_t *expired) {
-    bool is_met = true;
+static bool hsetex_check_condition(struct key_view *kv, const struct hsetex_request *r,
+                                   struct field_event *expired) {
     if (r->seen & (kv->entry != NULL ? OPT_NX : OPT_XX))
         return false;
     if ((r->seen & (HSETEX_CONDITIONS | OPT_KEEPTTL)) == 0)
@@ -106,9 +106,9 @@ static bool hsetex_check_condition(struct key_view *kv, const struct hsetex_requ
         struct bytes field = kv->x->argv[r->pairs.first + 2 * (int)i];
         bool exists = cmd_hash_find_one(kv, field, CMD_HASH_WRITE, expired, &item);
         if ((r->seen & CMD_HASH_FNX && exists) || (r->seen & CMD_HASH_FXX && !exists))
-            is_met = false;
+            return false;
     }
-    return is_met;
+    return true;
 }
 
 /* HSET key field value ..., or HSETEX key PXAT ms|KEEPTTL FIELDS count field value ... */
@@ -152,8 +152,11 @@ static void hsetex_delete(struct key_view *kv, const struct hsetex_request *r) {
     kv->x->engine->stats.expired_fields += r->pairs.count;
     resp_int(kv->x->out, 1);
     bool existed = kv->entry != NULL;
-    exec_event(kv, EVENT_HASH, "hset");
-    cmd_hash_close(kv, false, "hdel");
+    if (!existed)
+        exec_event(kv, EVENT_NEW, "new");
+    field_event_publish_pairs(kv, "hset", &kv->x->argv[r->pairs.first], r->pairs.count);
+    field_event_publish_pairs(kv, "hdel", &kv->x->argv[r->pairs.first], r->pairs.count);
+    cmd_hash_close(kv, NULL, NULL, NULL);
     if (!existed)
         exec_event(kv, EVENT_GENERIC, "del");
 }
@@ -163,7 +166,7 @@ static void hsetex_delete(struct key_view *kv, const struct hsetex_request *r) {
 void cmd_hsetex(struct exec *x) {
     struct key_view kv;
     struct hsetex_request r;
-    size_t expired = 0;
+    struct field_event expired = {0};
     size_t added;
     if (!hsetex_parse(x, &r))
         return;
@@ -172,12 +175,11 @@ void cmd_hsetex(struct exec *x) {
         return;
     if (!hsetex_check_condition(&kv, &r, &expired)) {
         resp_int(x->out, 0);
-        if (expired > 0)
-            cmd_hash_close(&kv, true, NULL);
+        if (expired.count > 0)
+            cmd_hash_close(&kv, &expired, NULL, NULL);
         return;
     }
-    if (expired > 0)
-        exec_event(&kv, EVENT_HASH, "hexpired");
+    field_event_publish(&expired, &kv, "hexpired");
     bool has_ttl = (r.seen & OPT_TIMES) != 0;
     if (has_ttl && r.expire_ms <= x->engine->now_ms && !exec_is_replay(x)) {
         hsetex_delete(&kv, &r);
@@ -189,11 +191,11 @@ void cmd_hsetex(struct exec *x) {
     else
         resp_int(x->out, 1);
     if (done == 0) {
-        cmd_hash_close(&kv, false, NULL);
+        cmd_hash_close(&kv, NULL, NULL, NULL);
         return;
     }
     hsetex_effect(&kv, &r, done);
-    exec_event(&kv, EVENT_HASH, "hset");
+    field_event_publish_pairs(&kv, "hset", &x->argv[r.pairs.first], done);
     if (has_ttl)
-        exec_event(&kv, EVENT_HASH, "hexpire");
+        field_event_publish_pairs(&kv, "hexpire", &x->argv[r.pairs.first], done);
 }

@@ -5,12 +5,14 @@
  *
  *   HIMPORT SET key fieldset field value [field value ...]
  *
- * Like SET, it replaces any existing value and its TTL. */
+ * It replaces an existing hash and its TTL. */
 #include "core/cmd/hash/cmd_hash.h"
 
 void cmd_himport_set(struct exec *x) {
     struct key_view kv;
     (void)key_open_write(x, x->argv[2], &kv);
+    if (!key_check_type(&kv, VALUE_HASH))
+        return;
     struct hash_limits limits = cmd_hash_limits(&kv);
     struct entry *e = hash_new_entry(kv.key);
     hash_reserve(e, &limits, (size_t)(x->argc - 4) / 2);
@@ -23,5 +25,5 @@ void cmd_himport_set(struct exec *x) {
     key_put(&kv, e);
     resp_ok(x->out);
     cmd_effect_full_value(&kv);
-    exec_event(&kv, EVENT_HASH, "hset");
+    field_event_publish_pairs(&kv, "hset", &x->argv[4], (size_t)(x->argc - 4) / 2);
 }

@@ -104,7 +104,7 @@ enum cmd_hash_ttl_result cmd_hash_ttl_update_field(struct cmd_hash_ttl_update *u
         (void)hash_set_expire(kv->entry, field, update->expire_ms);
     }
     cmd_hash_effect_add(&update->effect, field);
-    update->changed++;
+    field_event_add(&update->changed, kv, field);
     return update->is_past ? CMD_HASH_DELETED : CMD_HASH_TTL_UPDATED;
 }
 
@@ -114,13 +114,13 @@ void cmd_hash_ttl_update_end(struct cmd_hash_ttl_update *update) {
     bool has_ttl = update->expire_ms != HASH_NO_EXPIRE;
     const char *event = update->is_past ? "hdel" : has_ttl ? "hexpire" : "hpersist";
     if (!update->is_past)
-        update->effect.argv[update->count_at] = bytes_of(count, num_from_uint(count, update->changed));
+        update->effect.argv[update->count_at] = bytes_of(count, num_from_uint(count, update->changed.count));
     if (!update->is_past && has_ttl)
         update->effect.argv[2] = bytes_of(time, num_from_int(time, update->expire_ms));
-    cmd_hash_effect_end(&update->effect, update->kv, update->changed > 0);
-    if (has_ttl && update->changed > 0)
-        *effect_dirty_counter(update->kv) += update->changed - 1;
-    cmd_hash_close(update->kv, update->expired > 0, update->changed > 0 ? event : NULL);
+    cmd_hash_effect_end(&update->effect, update->kv, update->changed.count > 0);
+    if (has_ttl && update->changed.count > 0)
+        *effect_dirty_counter(update->kv) += update->changed.count - 1;
+    cmd_hash_close(update->kv, &update->expired, &update->changed, event);
 }
 
 /* The HEXPIRE family: key time [NX | XX | GT | LT] FIELDS numfields field [field ...] */

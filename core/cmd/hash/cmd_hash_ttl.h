@@ -45,8 +45,8 @@ struct cmd_hash_ttl_update {
     int64_t expire_ms;
     uint32_t condition;
     bool is_past; /* expire_ms has passed, so the fields are deleted */
-    size_t changed;
-    size_t expired;
+    struct field_event changed;
+    struct field_event expired;
     size_t count_at; /* index of numfields in effect.argv */
     struct cmd_hash_effect effect;
 };

@@ -1,8 +1,8 @@
 /* cmd_str.c: SET, GET and their single-key variants, DIGEST, and conditional deletes.
  *
  * All SET variants go through set_key, which checks the conditions, replies, stores the value, propagates `SET key
- * value [PXAT ms|KEEPTTL]`, and publishes "set" and "expire". An expire time in the past is stored like any other,
- * leaving an expired key. */
+ * value [PXAT ms|KEEPTTL]`, and publishes "set" and "expire". An expire time in the past deletes the key
+ * instead. */
 #include "core/base/keyhash.h"
 #include "core/cmd/opts.h"
 
@@ -93,8 +93,15 @@ static void set_key(struct exec *x, const struct set_request *r) {
     if (!is_allowed)
         return;
 
+    if (r->expire_ms != ENTRY_NO_EXPIRE && UNLIKELY(r->expire_ms <= x->engine->now_ms) &&
+        !exec_is_replay(x)) {
+        x->engine->stats.expired++;
+        if (kv.entry != NULL)
+            cmd_delete(&kv);
+        return;
+    }
     bool keep_ttl = (r->seen & OPT_KEEPTTL) != 0;
-    if (UNLIKELY(!cmd_str_try_store(&kv, r->value, keep_ttl ? cmd_expire_ms(&kv) : r->expire_ms))) {
+    if (UNLIKELY(!cmd_str_try_overwrite(&kv, r->value, keep_ttl ? cmd_expire_ms(&kv) : r->expire_ms))) {
         resp_undo(x->out, mark);
         cmd_reply_no_memory(x);
         return;
@@ -251,8 +258,8 @@ void cmd_delex(struct exec *x) {
         cmd_reply_arity(x);
         return;
     }
-    bool exists = key_open_write(x, x->argv[1], &kv);
-    if (x->argc == 4 && !opts_parse(x, 2, options, COUNT_OF(options), &opts)) {
+    bool exists = x->argc == 4 ? cmd_open_counted(x, x->argv[1], &kv) : key_open_write(x, x->argv[1], &kv);
+    if (exists && x->argc == 4 && !opts_parse(x, 2, options, COUNT_OF(options), &opts)) {
         resp_error(x->out, BYTES_LIT("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE"));
         return;
     }

@@ -25,15 +25,17 @@ static bool set_pairs(struct exec *x, int first, int64_t pairs, int64_t expire_m
         struct key_view kv;
         struct bytes value = x->argv[first + 2 * i + 1];
         (void)key_open_write(x, x->argv[first + 2 * i], &kv);
-        if (!cmd_str_store(&kv, value, keep_ttl ? cmd_expire_ms(&kv) : expire_ms))
+        if (UNLIKELY(!cmd_str_try_overwrite(&kv, value, keep_ttl ? cmd_expire_ms(&kv) : expire_ms))) {
+            cmd_reply_no_memory(x);
             return false;
+        }
         if (keep_ttl)
             cmd_effect_set_keepttl(&kv, value);
         else
             cmd_effect_set(&kv, value, expire_ms);
-        exec_event(&kv, EVENT_STRING, "set");
-        if (expire_ms != ENTRY_NO_EXPIRE)
+        if (expire_ms != ENTRY_NO_EXPIRE) /* before "set", unlike SET, as in Redis */
             exec_event(&kv, EVENT_GENERIC, "expire");
+        exec_event(&kv, EVENT_STRING, "set");
     }
     return true;
 }

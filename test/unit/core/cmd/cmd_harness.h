@@ -88,14 +88,13 @@ struct step {
     const char *events;
 };
 
-static void harness_on_event(void *ctx, int db, struct bytes key, unsigned event_class, const char *event) {
+static void harness_on_event(void *ctx, const struct key_event *event) {
     struct harness *h = ctx;
-    (void)db, (void)key;
-    if (event_class == EVENT_NEW)
+    if (event->event_class & (EVENT_NEW | EVENT_OVERWRITTEN | EVENT_TYPE_CHANGED))
         return;
     if (h->events.len > 0)
         buf_put_char(&h->events, ' ');
-    buf_put(&h->events, event, strlen(event));
+    buf_put(&h->events, event->name, strlen(event->name));
 }
 
 static inline void harness_init(struct harness *h) {

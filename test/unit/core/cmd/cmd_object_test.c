@@ -8,7 +8,7 @@
 STEPS_TEST(cmd_object, encodings_have_redis_names,
     {"SET k 12", "+OK"},
     {"OBJECT ENCODING k", "$3 int", "", ""},
-    {"OBJECT REFCOUNT k", ":2147483647", "", ""},
+    {"OBJECT REFCOUNT k", ":1", "", ""},
     {"APPEND k 3", ":3"},
     {"OBJECT ENCODING k", "$3 raw", "", ""},
     {"OBJECT REFCOUNT k", ":1", "", ""},
