@@ -132,7 +132,7 @@ SPECIAL_VALUES = {
     "latency-tracking-info-percentiles": "numbers, 0 to 100",
     "requirepass": "text",
     "masterauth": "text",
-    "notify-keyspace-events": "letters of Ag$lshzxeKEtmdn",
+    "notify-keyspace-events": "letters of Ag$lshzxeKEtmdnocaSTIV",
 }
 
 

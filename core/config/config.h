@@ -102,6 +102,7 @@ enum config_notify {
     CONFIG_NOTIFY_EVICTED = 1 << 9,            /* e */
     CONFIG_NOTIFY_STREAM = 1 << 10,            /* t */
     CONFIG_NOTIFY_KEY_MISS = 1 << 11,          /* m, not part of A */
+    CONFIG_NOTIFY_ARRAY = 1 << 12,             /* a */
     CONFIG_NOTIFY_MODULE = 1 << 13,            /* d */
     CONFIG_NOTIFY_NEW = 1 << 14,               /* n, not part of A */
     CONFIG_NOTIFY_OVERWRITTEN = 1 << 16,       /* o, not part of A */
@@ -115,7 +116,8 @@ enum config_notify {
     /* A: all but m and n */
     CONFIG_NOTIFY_ALL = CONFIG_NOTIFY_GENERIC | CONFIG_NOTIFY_STRING | CONFIG_NOTIFY_LIST |
                         CONFIG_NOTIFY_SET | CONFIG_NOTIFY_HASH | CONFIG_NOTIFY_ZSET | CONFIG_NOTIFY_EXPIRED |
-                        CONFIG_NOTIFY_EVICTED | CONFIG_NOTIFY_STREAM | CONFIG_NOTIFY_MODULE,
+                        CONFIG_NOTIFY_EVICTED | CONFIG_NOTIFY_STREAM | CONFIG_NOTIFY_MODULE |
+                        CONFIG_NOTIFY_ARRAY,
 };
 
 /* Bits of shutdown_on_sigint and shutdown_on_sigterm; 0 is "default". */

@@ -465,7 +465,7 @@ const struct config__special config__special_latency_tracking_info_percentiles =
 
 /* ---- notify-keyspace-events */
 
-/* In CONFIG GET order. `A` abbreviates the first ten. */
+/* In CONFIG GET order. `A` abbreviates the first eleven. */
 static const struct {
     char letter;
     unsigned bits;
@@ -480,6 +480,7 @@ static const struct {
     {'e', CONFIG_NOTIFY_EVICTED},
     {'t', CONFIG_NOTIFY_STREAM},
     {'d', CONFIG_NOTIFY_MODULE},
+    {'a', CONFIG_NOTIFY_ARRAY},
     {'n', CONFIG_NOTIFY_NEW},
     {'o', CONFIG_NOTIFY_OVERWRITTEN},
     {'c', CONFIG_NOTIFY_TYPE_CHANGED},

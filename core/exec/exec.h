@@ -368,6 +368,7 @@ enum event_class {
     EVENT_STREAM = 1 << 8,
     EVENT_NEW = 1 << 9,
     EVENT_KEY_MISS = 1 << 10,
+    EVENT_ARRAY = 1 << 11,
     EVENT_OVERWRITTEN = 1 << 12,
     EVENT_TYPE_CHANGED = 1 << 13,
 };

@@ -46,6 +46,7 @@ static unsigned notify_flag(unsigned event_class) {
     case EVENT_EXPIRED: return CONFIG_NOTIFY_EXPIRED;
     case EVENT_EVICTED: return CONFIG_NOTIFY_EVICTED;
     case EVENT_STREAM: return CONFIG_NOTIFY_STREAM;
+    case EVENT_ARRAY: return CONFIG_NOTIFY_ARRAY;
     case EVENT_NEW: return CONFIG_NOTIFY_NEW;
     case EVENT_KEY_MISS: return CONFIG_NOTIFY_KEY_MISS;
     case EVENT_OVERWRITTEN: return CONFIG_NOTIFY_OVERWRITTEN;

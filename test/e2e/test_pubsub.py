@@ -179,7 +179,7 @@ def test_redis_py(server):
     connection.close()
 
 
-@pytest.mark.parametrize("requested, shown", [("KEA", b"AKE"), ("Ex", b"xE"), ("", b""), ("Kg$lshzxetdnm", b"AnKm"), ("gE", b"gE")])
+@pytest.mark.parametrize("requested, shown", [("KEA", b"AKE"), ("Ex", b"xE"), ("", b""), ("Kg$lshzxetdanm", b"AnKm"), ("gE", b"gE")])
 def test_notify_keyspace_events_flags(server, requested, shown):
     client = server.client()
     assert client("CONFIG", "SET", "notify-keyspace-events", requested) == "OK"
