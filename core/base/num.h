@@ -59,3 +59,11 @@ static inline bool num_mul(int64_t a, int64_t b, int64_t *out) {
     *out = product;
     return true;
 }
+
+/* Moves bit i to bit 63 - i. */
+static inline uint64_t num_reverse_bits(uint64_t x) {
+    x = (x & 0x5555555555555555u) << 1 | (x >> 1 & 0x5555555555555555u);
+    x = (x & 0x3333333333333333u) << 2 | (x >> 2 & 0x3333333333333333u);
+    x = (x & 0x0f0f0f0f0f0f0f0fu) << 4 | (x >> 4 & 0x0f0f0f0f0f0f0f0fu);
+    return __builtin_bswap64(x);
+}

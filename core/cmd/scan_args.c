@@ -10,10 +10,11 @@ enum {
     SCAN_ARGS_MATCH = OPT_OWN,
     SCAN_ARGS_COUNT = OPT_OWN << 1,
     SCAN_ARGS_NOVALUES = OPT_OWN << 2,
+    SCAN_ARGS_NOSCORES = OPT_OWN << 3,
+    SCAN_ARGS_TYPE = OPT_OWN << 4,
 };
 
-bool scan_args_cursor(struct exec *x, int i, uint64_t *cursor_out) {
-    struct bytes text = x->argv[i];
+bool scan_args_parse_cursor(struct bytes text, uint64_t *cursor_out) {
     bool has_sign = text.len > 0 && (text.ptr[0] == '-' || text.ptr[0] == '+');
     bool ok = !has_sign || text.len > 1;
     uint64_t value = 0;
@@ -23,6 +24,11 @@ bool scan_args_cursor(struct exec *x, int i, uint64_t *cursor_out) {
              !__builtin_add_overflow(value, digit, &value);
     }
     *cursor_out = ok && has_sign && text.ptr[0] == '-' ? -value : value;
+    return ok;
+}
+
+bool scan_args_cursor(struct exec *x, int i, uint64_t *cursor_out) {
+    bool ok = scan_args_parse_cursor(x->argv[i], cursor_out);
     if (!ok)
         resp_err(x->out, REPLY_ERR_CURSOR);
     return ok;
@@ -32,28 +38,34 @@ struct bytes scan_args_pattern(struct bytes pattern) {
     return bytes_equal(pattern, BYTES_LIT("*")) ? BYTES_NONE : pattern.ptr == NULL ? BYTES_LIT("") : pattern;
 }
 
-bool scan_args_options(struct exec *x, int from, bool allow_novalues, struct scan_args *args) {
+bool scan_args_options(struct exec *x, int from, struct scan_args *args) {
     static const struct opt options[] = {
-        {"match", SCAN_ARGS_MATCH, 0, true},
-        {"count", SCAN_ARGS_COUNT, 0, true},
-        {"novalues", SCAN_ARGS_NOVALUES, 0, false},
+        {"match", SCAN_ARGS_MATCH, 0, true},        {"count", SCAN_ARGS_COUNT, 0, true},
+        {"novalues", SCAN_ARGS_NOVALUES, 0, false}, {"noscores", SCAN_ARGS_NOSCORES, 0, false},
+        {"type", SCAN_ARGS_TYPE, 0, true}, /* last, because only SCAN has it */
     };
     struct opts opts;
     int64_t count = 10;
-    bool is_parsed = opts_parse(x, from, options, COUNT_OF(options), &opts);
+    bool is_parsed =
+        opts_parse(x, from, options, COUNT_OF(options) - (x->command->id != COMMAND_SCAN), &opts);
     args->pattern = BYTES_NONE;
-    args->has_no_values = (opts.seen & SCAN_ARGS_NOVALUES) != 0;
+    args->has_no_values = (opts.seen & (SCAN_ARGS_NOVALUES | SCAN_ARGS_NOSCORES)) != 0;
     if ((opts.seen & SCAN_ARGS_COUNT) && !cmd_arg_int(x, opts_value_at(&opts, SCAN_ARGS_COUNT), &count))
         return false;
     if (count < 1 || !is_parsed) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return false;
     }
-    if (args->has_no_values && !allow_novalues) {
+    if ((opts.seen & SCAN_ARGS_NOVALUES) && x->command->id != COMMAND_HSCAN) {
         resp_error(x->out, BYTES_LIT("ERR NOVALUES option can only be used in HSCAN"));
         return false;
     }
+    if ((opts.seen & SCAN_ARGS_NOSCORES) && x->command->id != COMMAND_ZSCAN) {
+        resp_error(x->out, BYTES_LIT("ERR NOSCORES option can only be used in ZSCAN"));
+        return false;
+    }
     args->count = (size_t)count;
+    args->type = opts.seen & SCAN_ARGS_TYPE ? opts_value(x, &opts, SCAN_ARGS_TYPE) : BYTES_NONE;
     if (opts.seen & SCAN_ARGS_MATCH)
         args->pattern = scan_args_pattern(opts_value(x, &opts, SCAN_ARGS_MATCH));
     return true;

@@ -9,14 +9,18 @@ struct scan_args {
     uint64_t cursor;
     size_t count;
     struct bytes pattern; /* a NULL ptr matches everything */
-    bool has_no_values;   /* HSCAN NOVALUES */
+    struct bytes type;    /* SCAN TYPE; a NULL ptr matches everything */
+    bool has_no_values;   /* HSCAN NOVALUES, ZSCAN NOSCORES */
 };
 
-/* Parses argv[i] as a cursor. As in Redis, an empty string is 0 and a negative number wraps around. */
+/* Parses a cursor without replying. As in Redis, an empty string is 0 and a negative number wraps around. */
+bool scan_args_parse_cursor(struct bytes text, uint64_t *cursor_out) ATTR_MUST_USE;
+
+/* Parses argv[i] as a cursor. */
 bool scan_args_cursor(struct exec *x, int i, uint64_t *cursor_out) ATTR_MUST_USE;
 
-/* Parses MATCH, COUNT and, if allowed, NOVALUES from argv[from..]. Does not set args->cursor. */
-bool scan_args_options(struct exec *x, int from, bool allow_novalues, struct scan_args *args) ATTR_MUST_USE;
+/* Parses the options of the running command from argv[from..]. Does not set args->cursor. */
+bool scan_args_options(struct exec *x, int from, struct scan_args *args) ATTR_MUST_USE;
 
 /* True if `text` matches the MATCH pattern, or there is none. */
 bool scan_args_match(const struct scan_args *args, struct bytes text);

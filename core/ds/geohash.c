@@ -111,8 +111,24 @@ double geohash_distance(struct geohash_point a, struct geohash_point b) {
     return 2.0 * EARTH_RADIUS * asin(sqrt(u * u + cos(lat_a) * cos(lat_b) * v * v));
 }
 
+/* Counts the edges that a ray from the point to the east crosses. */
+static bool is_inside_polygon(const struct geohash_shape *shape, struct geohash_point point) {
+    bool is_inside = false;
+    struct geohash_point from = shape->vertices[shape->vertex_count - 1];
+    for (size_t i = 0; i < shape->vertex_count; i++) {
+        struct geohash_point to = shape->vertices[i];
+        if ((from.lat > point.lat) != (to.lat > point.lat))
+            is_inside ^=
+                point.lon < to.lon + (from.lon - to.lon) * (point.lat - to.lat) / (from.lat - to.lat);
+        from = to;
+    }
+    return is_inside;
+}
+
 bool geohash_is_inside(const struct geohash_shape *shape, struct geohash_point point, double *distance_out) {
     *distance_out = 0;
+    if (shape->vertices != NULL && !is_inside_polygon(shape, point))
+        return false;
     if (shape->is_box) {
         struct geohash_point same_lat = {shape->centre.lon, point.lat};
         if (lat_distance(point.lat, shape->centre.lat) > shape->height / 2 ||
@@ -120,7 +136,7 @@ bool geohash_is_inside(const struct geohash_shape *shape, struct geohash_point p
             return false;
     }
     *distance_out = geohash_distance(shape->centre, point);
-    return shape->is_box || !(*distance_out > shape->radius);
+    return shape->is_box || shape->vertices != NULL || !(*distance_out > shape->radius);
 }
 
 /* ---- covering ---- */
@@ -133,7 +149,34 @@ struct bounds {
     double lat_max;
 };
 
+static struct bounds polygon_bounds(const struct geohash_shape *shape) {
+    struct bounds b = {INFINITY, -INFINITY, INFINITY, -INFINITY};
+    for (const struct geohash_point *v = shape->vertices; v < shape->vertices + shape->vertex_count; v++)
+        b = (struct bounds){fmin(b.lon_min, v->lon), fmax(b.lon_max, v->lon), fmin(b.lat_min, v->lat),
+                            fmax(b.lat_max, v->lat)};
+    return b;
+}
+
+struct geohash_shape geohash_polygon(const struct geohash_point *vertices, size_t count) {
+    struct geohash_shape shape = {.vertices = vertices, .vertex_count = count};
+    double x = 0, y = 0, z = 0;
+    for (const struct geohash_point *v = vertices; v < vertices + count; v++) {
+        x += cos(radians(v->lat)) * cos(radians(v->lon));
+        y += cos(radians(v->lat)) * sin(radians(v->lon));
+        z += sin(radians(v->lat));
+    }
+    shape.centre = (struct geohash_point){degrees(atan2(y, x)), degrees(atan2(z, hypot(x, y)))};
+    struct bounds b = polygon_bounds(&shape);
+    for (unsigned corner = 0; corner < 4; corner++) { /* the radius only selects the step */
+        struct geohash_point point = {corner & 1 ? b.lon_max : b.lon_min, corner & 2 ? b.lat_max : b.lat_min};
+        shape.radius = fmax(shape.radius, geohash_distance(shape.centre, point));
+    }
+    return shape;
+}
+
 static struct bounds bounds_of(const struct geohash_shape *shape) {
+    if (shape->vertices != NULL)
+        return polygon_bounds(shape);
     double height = shape->is_box ? shape->height / 2 : shape->radius;
     double width = shape->is_box ? shape->width / 2 : shape->radius;
     double lat = shape->centre.lat;
@@ -199,6 +242,30 @@ static bool neighbours_cover(struct cell cell, const struct bounds *bounds) {
            !(cell_bounds(neighbour(cell, -1, 0)).lon_min > bounds->lon_min);
 }
 
+/* The centre cell for a polygon. Its centre may lie outside its bounds, even on the other side of the earth. */
+static struct cell polygon_cell(const struct geohash_shape *shape, const struct bounds *b) {
+    struct geohash_point inside = {fmin(fmax(shape->centre.lon, b->lon_min), b->lon_max),
+                                   fmin(fmax(shape->centre.lat, b->lat_min), b->lat_max)};
+    for (unsigned step = step_for(shape);; step--) {
+        uint32_t last = ((uint32_t)1 << step) - 1;
+        struct cell cell = cell_of(inside, step);
+        struct cell low = cell_of((struct geohash_point){b->lon_min, b->lat_min}, step);
+        struct cell high = cell_of((struct geohash_point){b->lon_max, b->lat_max}, step);
+        cell.column -= cell.column > last;
+        cell.row -= cell.row > last;
+        if (step == 1 || (low.column + 1 >= cell.column && high.column <= cell.column + 1 &&
+                          low.row + 1 >= cell.row && high.row <= cell.row + 1))
+            return cell;
+    }
+}
+
+static struct cell centre_cell(const struct geohash_shape *shape, const struct bounds *bounds) {
+    if (shape->vertices != NULL)
+        return polygon_cell(shape, bounds);
+    struct cell cell = cell_of(shape->centre, step_for(shape));
+    return cell.step > 1 && !neighbours_cover(cell, bounds) ? cell_of(shape->centre, cell.step - 1) : cell;
+}
+
 static struct geohash_range cell_range(struct cell cell) {
     uint64_t bits = interleave(cell.column, cell.row);
     unsigned shift = 2 * (GEOHASH_STEP_MAX - cell.step);
@@ -213,9 +280,7 @@ unsigned geohash_cover(const struct geohash_shape *shape,
     } order[GEOHASH_CELLS_MAX] = {{0, 0}, {0, 1},  {0, -1}, {1, 0},  {-1, 0},
                                   {1, 1}, {-1, 1}, {1, -1}, {-1, -1}};
     struct bounds bounds = bounds_of(shape);
-    struct cell centre = cell_of(shape->centre, step_for(shape));
-    if (centre.step > 1 && !neighbours_cover(centre, &bounds))
-        centre = cell_of(shape->centre, centre.step - 1);
+    struct cell centre = centre_cell(shape, &bounds);
     struct bounds middle = cell_bounds(centre);
     bool may_skip = centre.step >= 2; /* at step 1, opposite neighbours are the same cell */
     unsigned count = 0;
@@ -244,7 +309,7 @@ unsigned geohash_cover(const struct geohash_shape *shape,
 void geohash_check(const struct geohash_shape *shape, const struct geohash_range *ranges, unsigned count) {
     must(count >= 1 && count <= GEOHASH_CELLS_MAX);
     uint64_t size = ranges[0].to - ranges[0].from;
-    uint64_t centre = geohash_encode(shape->centre);
+    uint64_t centre = shape->vertices != NULL ? ranges[0].from : geohash_encode(shape->centre);
     must(__builtin_popcountll(size) == 1 && __builtin_ctzll(size) % 2 == 0);
     must(centre >= ranges[0].from && centre < ranges[0].to);
     for (unsigned i = 0; i < count; i++) {

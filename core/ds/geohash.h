@@ -21,13 +21,15 @@ struct geohash_point {
     double lat;
 };
 
-/* A search area: a circle or a box. */
+/* A search area: a circle, a box or a polygon. */
 struct geohash_shape {
     struct geohash_point centre;
     bool is_box;
     double radius; /* circle only; metres */
     double width;  /* box only; metres, edge to edge */
     double height;
+    const struct geohash_point *vertices; /* polygon only; borrowed */
+    size_t vertex_count;
 };
 
 /* The geohashes in [from, to). */
@@ -53,6 +55,11 @@ void geohash_text(struct geohash_point point, char text[GEOHASH_TEXT_BYTES]);
 
 /* Great-circle distance in metres, for an Earth radius of 6372797.560856 m. */
 double geohash_distance(struct geohash_point a, struct geohash_point b);
+
+/* The polygon with these valid points, at least three. Its edges are straight in longitude and latitude and do not
+ * cross the antimeridian; where they intersect, the even-odd rule applies. Its centre is the mean of the vertices on
+ * the sphere, as in Valkey. Testing a point costs O(count). */
+struct geohash_shape geohash_polygon(const struct geohash_point *vertices, size_t count);
 
 /* True if the point is inside the shape; *distance_out is then its distance from the centre. */
 bool geohash_is_inside(const struct geohash_shape *shape, struct geohash_point point, double *distance_out);

@@ -32,6 +32,7 @@
 
 #include "core/base/keyhash.h"
 #include "core/base/mem.h"
+#include "core/base/num.h"
 #include "core/ds/packed_node.h"
 
 #include <stdio.h>
@@ -562,13 +563,6 @@ bool packed_table_next(const struct packed_table *t, struct packed_at *at) {
     return at->node < t->node_count;
 }
 
-static uint64_t reversed(uint64_t x) {
-    x = (x & 0x5555555555555555u) << 1 | (x >> 1 & 0x5555555555555555u);
-    x = (x & 0x3333333333333333u) << 2 | (x >> 2 & 0x3333333333333333u);
-    x = (x & 0x0f0f0f0f0f0f0f0fu) << 4 | (x >> 4 & 0x0f0f0f0f0f0f0f0fu);
-    return __builtin_bswap64(x);
-}
-
 uint64_t packed_table_scan(const struct packed_table *t, uint64_t cursor, struct packed_visitor visitor) {
     size_t index = node_index(t, cursor);
     const struct packed_node *n = *node_ref(t, index);
@@ -579,7 +573,7 @@ uint64_t packed_table_scan(const struct packed_table *t, uint64_t cursor, struct
     uint64_t half = (t->mask >> 1) + 1;
     bool is_split = index >= half || index + half < t->node_count;
     uint64_t bits = is_split ? t->mask : t->mask >> 1; /* hash bits that select this node */
-    return reversed(reversed((cursor & bits) | ~bits) + 1);
+    return num_reverse_bits(num_reverse_bits((cursor & bits) | ~bits) + 1);
 }
 
 /* ---- snapshots ---- */

@@ -27,6 +27,8 @@
  * bytes per member; a lookup reads one or two cache lines and one member. */
 #include "core/ds/zset_dict.h"
 
+#include "core/base/num.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -233,19 +235,21 @@ static uint64_t segment_iter_next(struct segment_iter *w) {
 
 uint64_t zset_dict_scan(const struct zset_dict *dict, uint64_t cursor, size_t count,
                         struct zset_dict_visitor visitor) {
-    uint64_t hash = cursor << TAG_BITS; /* the smallest hash not seen yet */
+    uint64_t hash = num_reverse_bits(cursor); /* the smallest hash not seen yet */
     size_t seen = 0;
     for (;;) {
         const struct zset_dict_segment *s = *directory_at(dict, hash);
         unsigned tag = segment_tag(hash, s->depth);
         uint64_t first_hash = s->depth == 0 ? 0 : hash >> (64 - s->depth) << (64 - s->depth);
         struct segment_iter iter = {s, tag, segment_home(s, tag), false};
-        unsigned last_tag = tag;
+        /* A call ends only between two ranges of tags of about a slot each, so that the cursor has few bits. */
+        unsigned range_mask = ~0u << (TAG_BITS - (31 - __builtin_clz(s->cap)));
+        unsigned last_range = 0;
         for (uint64_t word; (word = segment_iter_next(&iter)) != 0;) {
-            unsigned word_tag = zset_member_word_tag(word);
-            if (seen >= count && word_tag != last_tag)
-                return (first_hash | (uint64_t)word_tag << (64 - TAG_BITS - s->depth)) >> TAG_BITS;
-            last_tag = word_tag;
+            unsigned range = zset_member_word_tag(word) & range_mask;
+            if (seen >= count && range != last_range)
+                return num_reverse_bits(first_hash | (uint64_t)range << (64 - TAG_BITS - s->depth));
+            last_range = range;
             visitor.visit(visitor.ctx, zset_member_of_word(word));
             seen++;
         }
@@ -254,7 +258,7 @@ uint64_t zset_dict_scan(const struct zset_dict *dict, uint64_t cursor, size_t co
         if (hash == 0)
             return 0;
         if (seen >= count)
-            return hash >> TAG_BITS;
+            return num_reverse_bits(hash);
     }
 }
 

@@ -47,8 +47,8 @@ void zset_dict_add(struct zset_dict *dict, struct zset_member *e, uint64_t hash)
 /* Removes a member, which must be present, without freeing it. */
 void zset_dict_remove(struct zset_dict *dict, const struct zset_member *e, uint64_t hash);
 
-/* Visits about `count` members and returns the next cursor, 0 at the end. Start with 0. Cursors are below 2^48. The
- * visitor must not modify the dict. */
+/* Visits about `count` (at least 1) members and returns the next cursor, 0 at the end. Start with 0. A cursor is the
+ * next hash with its bits reversed, so it is about as large as the dict. The visitor must not modify the dict. */
 uint64_t zset_dict_scan(const struct zset_dict *dict, uint64_t cursor, size_t count,
                         struct zset_dict_visitor visitor);
 

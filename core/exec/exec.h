@@ -30,10 +30,6 @@ struct undo;
 
 typedef void exec_handler(struct exec *x);
 
-enum {
-    ENGINE_CURSOR_SHARDS = 1024, /* a SCAN cursor is position * this + shard */
-};
-
 /* Per-engine counters. INFO sums them over all shards. */
 struct engine_stats {
     uint64_t commands;

@@ -4,7 +4,8 @@
  * and, unlike Redis's reverse-binary cursor, never returns a key twice. Each step visits all entries of one home
  * bucket, including displaced ones, and advances to the first hash of the next. A boundary has at most 24 prefix bits
  * and 16 subhash bits, so 40 bits represent it exactly. After a resize a position may fall inside a bucket; entries
- * before it are skipped.
+ * before it are skipped. A call ends at a multiple of a power of two that is about a bucket wide, so the position that
+ * it returns has at most 24 + 6 leading bits, and fewer in a small table.
  *
  * Random keys use rejection sampling. A random hash selects a segment with probability 2^-depth, which is accepted with
  * probability proportional to slots * 2^depth. Then one slot is chosen, so all slots are equally likely. An empty slot
@@ -19,12 +20,13 @@ enum {
 struct scan_state {
     struct keyspace_visitor visitor;
     uint64_t position;
+    uint64_t end; /* position at which this call stops */
     size_t visited;
 };
 
 static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
     struct scan_state *scan = ctx;
-    if (keyspace_position(hash) < scan->position)
+    if (keyspace_position(hash) < scan->position || keyspace_position(hash) >= scan->end)
         return;
     scan->visited++;
     scan->visitor.visit(scan->visitor.ctx, e, hash);
@@ -32,7 +34,7 @@ static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
 
 uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t count,
                        struct keyspace_visitor visitor) {
-    struct scan_state scan = {visitor, position, 0};
+    struct scan_state scan = {visitor, position, KEYSPACE_POSITION_END, 0};
     size_t buckets_max =
         count < SIZE_MAX / KEYSPACE_EMPTY_PER_ENTRY_MAX ? count * KEYSPACE_EMPTY_PER_ENTRY_MAX : SIZE_MAX;
     size_t buckets = 0;
@@ -52,9 +54,14 @@ uint64_t keyspace_scan(const struct keyspace *ks, uint64_t position, size_t coun
                             s->depth);
         else
             hash = directory_next_hash(&handle, hash);
-        buckets++;
-    } while (hash != 0 && scan.visited < count && buckets < buckets_max);
-    return hash == 0 ? KEYSPACE_POSITION_END : keyspace_position(hash);
+        bool is_done = scan.visited >= count || ++buckets >= buckets_max;
+        if (is_done && hash != 0 && scan.end == KEYSPACE_POSITION_END) {
+            unsigned bucket_bits = 31 - (unsigned)__builtin_clz(2 * s->bucket_count - 1); /* rounded up */
+            uint64_t low_bits = (KEYSPACE_POSITION_END >> (s->depth + bucket_bits)) - 1;
+            scan.end = (keyspace_position(hash) + low_bits) & ~low_bits;
+        }
+    } while (hash != 0 && keyspace_position(hash) < scan.end);
+    return scan.end;
 }
 
 /* A random entry of the segment (with a TTL if `expiring`), or NULL. If the chosen entry has only field TTLs, returns

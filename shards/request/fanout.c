@@ -116,6 +116,8 @@ void fanout_collect(struct shard *shard, struct fanout *f, unsigned part, struct
     dcheck(f->parts[part].shard == from);
     f->parts[part].lsn = lsn;
     f->parts[part].text = reply.text;
+    if (UNLIKELY(f->extend != NULL))
+        f->extend(shard, f);
     if (--f->pending != 0 || reply.source != NULL) {
         buf_put_span(&f->parts[part].reply, reply);
         f->parts[part].text = buf_span_all(&f->parts[part].reply).text;

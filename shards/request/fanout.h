@@ -39,6 +39,9 @@ struct fanout {
     uint16_t *key_part; /* MERGE_KEYS: which part holds the n-th key */
     /* If not NULL, writes the reply instead of fanout_merge. */
     void (*merge)(struct fanout *fanout, struct resp_out *out);
+    /* If not NULL, called with each reply in the last part's `text`; it may add and send one more part. For fan-outs
+     * whose parts run one after the other. */
+    void (*extend)(struct shard *shard, struct fanout *fanout);
     void *ctx;
 };
 

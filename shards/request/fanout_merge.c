@@ -115,6 +115,29 @@ static void merge_random(const struct fanout *f, struct resp_out *out, struct rn
     must(false);
 }
 
+/* SCAN: each part answered [count left, cursor, keys] (cmd_scan.h). */
+int64_t fanout_merge_count_left(const struct fanout_part *part) {
+    size_t header;
+    if (part->text.len < 4 || memcmp(part->text.ptr, "*3\r\n", 4) != 0)
+        return 0;
+    return merge_number(bytes_of(part->text.ptr + 4, part->text.len - 4), &header);
+}
+
+static void merge_cursor(struct fanout *f, int64_t now_ms, struct resp_out *out) {
+    int64_t cursor = 0;
+    for (unsigned i = 0; i < f->part_count; i++) {
+        struct bytes *text = &f->parts[i].text;
+        for (int line = 0; line < 3; line++) { /* the array header, the count and the cursor */
+            size_t header;
+            cursor = merge_number(*text, &header);
+            *text = bytes_of(text->ptr + header, text->len - header);
+        }
+    }
+    resp_array(out, 2);
+    resp_bulk_int(out, cursor);
+    merge_concat(f, now_ms, out);
+}
+
 /* Fills each part's text and clock; returns the latest clock. */
 static int64_t merge_split(struct fanout *f) {
     int64_t now_ms = 0;
@@ -155,8 +178,8 @@ void fanout_merge(struct fanout *f, struct resp_out *out, struct rng *rng) {
     case MERGE_KEYS: merge_keys(f, now_ms, out); return;
     case MERGE_CONCAT: merge_concat(f, now_ms, out); return;
     case MERGE_RANDOM: merge_random(f, out, rng); return;
-    case MERGE_NONE:
-    case MERGE_CURSOR: break;
+    case MERGE_CURSOR: merge_cursor(f, now_ms, out); return;
+    case MERGE_NONE: break;
     }
     must(false); /* not a command of several parts */
 }

@@ -11,3 +11,6 @@ void fanout_merge(struct fanout *fanout, struct resp_out *out, struct rng *rng);
 
 /* If a part was dropped over the client's limit, drops the whole reply and returns true. */
 bool fanout_merge_gaps(const struct fanout *f, struct resp_out *out);
+
+/* For a part of SCAN: how much of COUNT is left for the next shard. 0 if the reply is an error or was dropped. */
+int64_t fanout_merge_count_left(const struct fanout_part *part);

@@ -31,6 +31,7 @@
 #include "shards/request/port_request.h"
 #include "shards/request/reply.h"
 #include "shards/route/admission.h"
+#include "shards/route/route_scan.h"
 #include "shards/runtime/injected_bugs.h"
 #include "shards/runtime/server.h"
 #include "shards/scripting/script_busy.h"
@@ -253,11 +254,8 @@ static void route_all(struct shard *shard, struct conn *conn, struct request *r)
         return;
     }
     if (r->command->merge == MERGE_CURSOR) {
-        int64_t cursor = 0;
-        unsigned owner = 0;
-        if (r->argc > 1 && num_parse_int(r->argv[1], &cursor))
-            owner = (unsigned)(cursor & (ENGINE_CURSOR_SHARDS - 1));
-        route_to(shard, conn, owner < shard->server->shard_count ? owner : 0, r);
+        route_scan(shard, conn, route_open_ordered_slot(shard, conn), r);
+        conn->barrier = conn->order.next;
         return;
     }
     struct shard_set all = {{0}};

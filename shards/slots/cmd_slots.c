@@ -33,10 +33,9 @@ void cmd_readonly(struct exec *x) {
     resp_ok(x->out);
 }
 
-/* CLUSTER KEYSLOT key */
+/* CLUSTER KEYSLOT key. As in Valkey, it needs no cluster mode. */
 void cmd_cluster_keyslot(struct exec *x) {
-    if (require_cluster_or_port(x))
-        resp_int(x->out, keyhash_slot(x->argv[2]));
+    resp_int(x->out, keyhash_slot(x->argv[2]));
 }
 
 /* CLUSTER COUNTKEYSINSLOT slot */

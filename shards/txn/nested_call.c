@@ -5,7 +5,7 @@
  *   - In a global transaction, or with a single shard: everything.
  *
  * Whole-keyspace commands run once per shard, synchronously, and their replies are merged like a fan-out's
- * (fanout.h). */
+ * (fanout.h). SCAN walks over the engines itself. */
 #include "shards/txn/nested_call.h"
 
 #include "core/base/keyhash.h"
@@ -119,14 +119,6 @@ static struct exec nested_exec(const struct exec *outer, const struct nested_cal
 static void nested_run_all(const struct exec *outer, const struct nested_call *call, struct resp_out *out) {
     const struct shard *shard = outer->host;
     unsigned count = outer->engine->shard_count;
-    if (call->command->merge == MERGE_CURSOR) {
-        struct exec x = nested_exec(outer, call, out);
-        int64_t cursor = 0;
-        if (call->argc > 1 && num_parse_int(call->argv[1], &cursor))
-            x.engine = outer->engines[(unsigned)(cursor & (ENGINE_CURSOR_SHARDS - 1)) % count];
-        exec_run(&x);
-        return;
-    }
     struct fanout f = {.command = call->command, .proto = out->proto, .part_count = count};
     f.parts = mem_zalloc(count * sizeof *f.parts);
     for (unsigned i = 0; i < count; i++) {
@@ -237,6 +229,7 @@ enum nested_result nested_run(struct exec *outer, const struct nested_call *call
     } else if (himport_is_set(call->command)) {
         nested_import(outer, call, &out);
     } else if (outer->engines != NULL && call->command->scope == SCOPE_ALL &&
+               call->command->merge != MERGE_CURSOR &&
                !(port_request_is(&request) && port_request_is_local(call->command))) {
         nested_run_all(outer, call, &out);
     } else {

@@ -27,7 +27,7 @@ def test_digest_is_the_hash_of_the_value(client):
 
 @pytest.mark.parametrize("command, error", [
     ("BITCOUNT missing a b", "ERR value is not an integer or out of range"),
-    ("BITCOUNT missing 0", "ERR syntax error"),
+    ("BITCOUNT missing 0", 0),
     ("BITCOUNT missing 0 1 BITS", "ERR syntax error"),
     ("BITPOS missing 0 a", "ERR value is not an integer or out of range"),
     ("BITPOS missing 1 0 1 BITS", "ERR syntax error"),
@@ -103,7 +103,7 @@ def test_delex_deletes_under_a_condition(client):
     assert client("DELEX", "k", "IFEQ", "v") == 1
     assert client("EXISTS", "k") == 0
     assert isinstance(client("DELEX", "k", "IFEQ"), Error)
-    assert isinstance(client("DELEX", "k", "NOSUCH", "v"), Error)
+    assert client("DELEX", "k", "NOSUCH", "v") == 0  # Redis 8.8 checks the condition only if the key exists
 
 
 def test_msetex_sets_all_with_one_ttl(client):

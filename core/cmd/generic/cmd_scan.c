@@ -1,24 +1,25 @@
 /* cmd_scan.c: SCAN, KEYS and RANDOMKEY.
  *
- * Each shard scans its keys in ascending order of position (the upper bits of the key's hash). A cursor is position
- * * ENGINE_CURSOR_SHARDS + shard, so an iteration visits the shards in turn and needs no server state. Resizing a
- * table does not change positions, so a key that exists throughout is returned exactly once.
+ * Each shard scans its keys in ascending order of position (the upper bits of the key's hash), and an iteration visits
+ * the shards in turn. Resizing a table does not change positions, so a key that exists throughout is returned exactly
+ * once, without server state.
+ *
+ * A cursor is (position with its bits reversed) * shard count + shard. A scan stops at positions with few leading bits,
+ * so cursors are about as large as the number of buckets, and always below 2^30 * shard count.
  *
  * Expired keys are skipped. SCAN and RANDOMKEY delete them afterwards, because the scan callback must not modify the
  * table.
  *
  * KEYS on a large database continues as an incremental task, interleaved with other commands. It then gives the same
  * guarantee as SCAN. */
+#include "core/cmd/generic/cmd_scan.h"
+
 #include "core/base/mem.h"
 #include "core/cmd/scan_args.h"
 #include "core/ds/glob.h"
 #include "core/exec/hidden_slots.h"
 
 enum {
-    SCAN_MATCH = OPT_OWN,
-    SCAN_COUNT = OPT_OWN << 1,
-    SCAN_TYPE = OPT_OWN << 2,
-    SCAN_NOVALUES = OPT_OWN << 3,
     SCAN_RANDOM_TRIES = 10000,
     KEYS_STEP = 256,      /* keys scanned per step */
     KEYS_FIRST_STEPS = 4, /* steps run inline before deferring the rest */
@@ -29,6 +30,7 @@ struct scan {
     struct bytes pattern; /* ptr NULL: any */
     struct bytes type;    /* ptr NULL: any */
     struct resp_out *out;
+    size_t visited;
     size_t found;
     struct buf *expired;    /* collects expired key names, length-prefixed; may be NULL */
     struct exec_part *part; /* records keys that are about to expire; may be NULL */
@@ -54,6 +56,7 @@ static void scan_delete_expired(struct exec *x, struct buf *expired) {
 static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
     struct scan *scan = ctx;
     (void)hash;
+    scan->visited++;
     struct bytes key = entry_key(e);
     if (scan->pattern.ptr != NULL && !glob_match(scan->pattern, key, GLOB_CASE))
         return;
@@ -72,58 +75,64 @@ static void scan_visit(void *ctx, struct entry *e, uint64_t hash) {
     scan->found++;
 }
 
-/* Scans this shard's keys from `position` and returns the next cursor. */
-static uint64_t scan_step(struct exec *x, struct scan *scan, uint64_t position, size_t count) {
-    const struct engine *engine = x->engine;
+/* Converts a position to the cursor's quotient and back. */
+static uint64_t scan_reverse(uint64_t bits) {
+    return num_reverse_bits(bits) >> (64 - KEYSPACE_POSITION_BITS);
+}
+
+unsigned cmd_scan_first_shard(struct bytes cursor, unsigned shard_count) {
+    uint64_t value;
+    return scan_args_parse_cursor(cursor, &value) ? (unsigned)(value % shard_count) : 0;
+}
+
+/* Scans scan->engine from `position` and returns the next cursor. */
+static uint64_t scan_shard(struct exec *x, struct scan *scan, uint64_t position, size_t count) {
+    const struct engine *engine = scan->engine;
     struct keyspace *ks = engine_find_db(engine, x->db);
-    struct keyspace_visitor visitor = {scan_visit, scan};
-    if (ks != NULL && position < KEYSPACE_POSITION_END) {
-        position = keyspace_scan(ks, position, count, visitor);
+    if (ks != NULL) {
+        position = keyspace_scan(ks, position, count, (struct keyspace_visitor){scan_visit, scan});
         if (position < KEYSPACE_POSITION_END)
-            return position * ENGINE_CURSOR_SHARDS + engine->shard_index;
+            return scan_reverse(position) * engine->shard_count + engine->shard_index;
     }
-    return engine->shard_index + 1 < engine->shard_count && !exec_is_shard_only(x) ? engine->shard_index + 1
-                                                                                   : 0;
+    return exec_is_shard_only(x) ? 0 : (engine->shard_index + 1) % engine->shard_count;
+}
+
+/* Scans the shards that `x` can reach. Sets args->cursor to the next cursor and args->count to the part of it that is
+ * left for the next shard. */
+static void scan_shards(struct exec *x, struct scan *scan, struct scan_args *args) {
+    unsigned shard_count = x->engine->shard_count;
+    bool has_all_shards = x->engines != NULL && !exec_is_shard_only(x);
+    do {
+        scan->engine = has_all_shards ? x->engines[args->cursor % shard_count] : x->engine;
+        scan->visited = 0;
+        args->cursor = scan_shard(x, scan, scan_reverse(args->cursor / shard_count), args->count);
+        bool is_at_next_shard = args->cursor != 0 && args->cursor < shard_count;
+        args->count = is_at_next_shard && scan->visited < args->count ? args->count - scan->visited : 0;
+    } while (has_all_shards && args->count > 0);
 }
 
 /* SCAN cursor [MATCH pattern] [COUNT count] [TYPE type] */
 void cmd_scan(struct exec *x) {
-    static const struct opt options[] = {
-        {"match", SCAN_MATCH, 0, true},
-        {"count", SCAN_COUNT, 0, true},
-        {"type", SCAN_TYPE, 0, true},
-        {"novalues", SCAN_NOVALUES, 0, false},
-    };
-    uint64_t cursor;
-    int64_t count = 10;
-    struct opts opts;
-    if (!scan_args_cursor(x, 1, &cursor))
+    struct scan_args args;
+    if (!scan_args_cursor(x, 1, &args.cursor) || !scan_args_options(x, 2, &args))
         return;
-    bool is_parsed = opts_parse(x, 2, options, COUNT_OF(options), &opts);
-    if ((opts.seen & SCAN_COUNT) && !cmd_arg_int(x, opts_value_at(&opts, SCAN_COUNT), &count))
-        return;
-    if (count < 1 || !is_parsed) {
-        resp_err(x->out, REPLY_ERR_SYNTAX);
-        return;
-    }
-    if (opts.seen & SCAN_NOVALUES) {
-        resp_error(x->out, BYTES_LIT("ERR NOVALUES option can only be used in HSCAN"));
-        return;
-    }
     struct buf keys;
     struct buf expired;
     struct resp_out keys_out;
     buf_init(&keys);
     buf_init(&expired);
     resp_out_init(&keys_out, &keys, x->out->proto);
-    struct scan scan = {.engine = x->engine, .out = &keys_out, .expired = &expired};
-    if (opts.seen & SCAN_MATCH)
-        scan.pattern = scan_args_pattern(opts_value(x, &opts, SCAN_MATCH));
-    if (opts.seen & SCAN_TYPE)
-        scan.type = opts_value(x, &opts, SCAN_TYPE);
-    uint64_t next = scan_step(x, &scan, cursor / ENGINE_CURSOR_SHARDS, (size_t)count);
+    struct scan scan = {.pattern = args.pattern, .type = args.type, .out = &keys_out, .expired = &expired};
+    scan_shards(x, &scan, &args);
     scan_delete_expired(x, &expired);
-    scan_args_reply(x, next, scan.found);
+    if (x->part != NULL) {
+        resp_array(x->out, 3);
+        resp_int(x->out, (int64_t)args.count);
+        resp_int(x->out, (int64_t)args.cursor);
+        resp_array(x->out, scan.found);
+    } else {
+        scan_args_reply(x, args.cursor, scan.found);
+    }
     resp_raw(x->out, buf_bytes(&keys));
     buf_deinit(&keys);
     buf_deinit(&expired);

@@ -100,7 +100,7 @@ void cmd_hscan(struct exec *x) {
         scan_args_reply(x, 0, 0);
         return;
     }
-    if (!key_check_type(&kv, VALUE_HASH) || !scan_args_options(x, 3, true, &args))
+    if (!key_check_type(&kv, VALUE_HASH) || !scan_args_options(x, 3, &args))
         return;
     struct buf items;
     struct resp_out out;

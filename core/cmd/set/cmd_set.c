@@ -283,7 +283,7 @@ void cmd_sscan(struct exec *x) {
         scan_args_reply(x, 0, 0);
         return;
     }
-    if (!scan_args_options(x, 3, false, &args))
+    if (!scan_args_options(x, 3, &args))
         return;
     struct buf members;
     struct resp_out members_out;

@@ -125,17 +125,17 @@ static bool range_bits(struct bytes s, int64_t unit, int64_t start, int64_t end,
     return true;
 }
 
-/* BITCOUNT key [start end [BYTE | BIT]] */
+/* BITCOUNT key [start [end [BYTE | BIT]]]. Only Valkey allows a start without an end. */
 void cmd_bitcount(struct exec *x) {
     struct key_view kv;
     int64_t start = 0;
     int64_t end = -1;
     int64_t unit;
-    if (x->argc == 3 || x->argc > 5) {
+    if (x->argc > 5) {
         resp_err(x->out, REPLY_ERR_SYNTAX);
         return;
     }
-    if (x->argc > 3 && (!cmd_arg_int(x, 2, &start) || !cmd_arg_int(x, 3, &end)))
+    if ((x->argc > 2 && !cmd_arg_int(x, 2, &start)) || (x->argc > 3 && !cmd_arg_int(x, 3, &end)))
         return;
     if (!read_unit(x, 4, &unit))
         return;

@@ -1,6 +1,8 @@
 /* cmd_geo_search.c: GEOSEARCH, GEOSEARCHSTORE and the older GEORADIUS family, which share one implementation. */
 #include "core/cmd/zset/cmd_geo.h"
 
+#include "core/base/mem.h"
+
 #include <stdlib.h>
 
 /* Describes one command variant. */
@@ -19,7 +21,8 @@ struct geo_query {
     const struct geo_variant *variant;
     struct zset *z; /* NULL: no such key */
     struct geohash_shape shape;
-    double metres; /* metres per unit */
+    struct geohash_point *vertices; /* BYPOLYGON; owned */
+    double metres;                  /* metres per unit */
     bool has_centre_coords;
     bool has_centre_member;
     bool has_circle;
@@ -97,6 +100,25 @@ static bool read_box(struct exec *x, int i, struct geo_query *q) {
     return cmd_geo_arg_unit(x, i + 2, &q->metres);
 }
 
+/* BYPOLYGON count longitude latitude ..., with the count at argv[i]. Valkey has it, Redis does not. */
+static bool read_polygon(struct exec *x, int i, struct geo_query *q) {
+    int64_t count;
+    if (!num_parse_int(x->argv[i], &count)) {
+        resp_error(x->out, BYTES_LIT("ERR invalid number of vertices"));
+        return false;
+    }
+    if (count < 3 || count > (x->argc - i - 1) / 2) {
+        resp_error(x->out, BYTES_LIT("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices"));
+        return false;
+    }
+    q->vertices = mem_realloc(q->vertices, (size_t)count * sizeof *q->vertices);
+    for (int n = 0; n < count; n++)
+        if (!cmd_geo_arg_coords(x, i + 1 + 2 * n, &q->vertices[n]))
+            return false;
+    q->shape = geohash_polygon(q->vertices, (size_t)count);
+    return true;
+}
+
 static bool read_count(struct exec *x, int i, struct geo_query *q) {
     if (!cmd_arg_int(x, i, &q->count))
         return false;
@@ -132,6 +154,11 @@ static bool read_flag(struct bytes arg, struct geo_query *q) {
 static int read_shape(struct exec *x, int i, struct geo_query *q) {
     struct bytes arg = x->argv[i];
     int left = x->argc - i - 1;
+    bool has_other_shape = q->has_centre_member || q->has_centre_coords || q->has_circle || q->has_box;
+    if (left >= 2 && !has_other_shape && bytes_is_word(arg, "bypolygon"))
+        return read_polygon(x, i + 1, q) ? 2 + 2 * (int)q->shape.vertex_count : -1;
+    if (q->vertices != NULL)
+        return 0;
     if (left >= 1 && !q->has_centre_coords && bytes_is_word(arg, "frommember")) {
         q->has_centre_member = true;
         return q->z == NULL || read_member(x, i + 1, q) ? 2 : -1;
@@ -181,14 +208,15 @@ static bool read_options(struct exec *x, struct geo_query *q) {
 /* Checks for missing and conflicting options. Returns false after replying with an error. */
 static bool check_options(struct exec *x, const struct geo_query *q) {
     bool is_search = q->variant->kind == GEO_SEARCH;
+    bool needs_shape = is_search && q->vertices == NULL;
     int name_len = (int)x->argv[0].len;
     if (q->store_at != 0 && (q->with_dist || q->with_hash || q->with_coord))
         resp_errorf(x->out, "ERR %s is not compatible with WITHDIST, WITHHASH and WITHCOORD options",
                     is_search ? "GEOSEARCHSTORE" : "STORE option in GEORADIUS");
-    else if (is_search && !q->has_centre_member && !q->has_centre_coords)
+    else if (needs_shape && !q->has_centre_member && !q->has_centre_coords)
         resp_errorf(x->out, "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for %.*s", name_len,
                     x->argv[0].ptr);
-    else if (is_search && !q->has_circle && !q->has_box)
+    else if (needs_shape && !q->has_circle && !q->has_box)
         resp_errorf(x->out, "ERR exactly one of BYRADIUS and BYBOX can be specified for %.*s", name_len,
                     x->argv[0].ptr);
     else if (q->is_any && q->count == 0)
@@ -309,8 +337,10 @@ static void run(struct exec *x, const struct geo_variant *variant) {
     if (found == CMD_ZSET_WRONGTYPE)
         return;
     q.z = found == CMD_ZSET_OPEN ? &z : NULL;
-    if (!read_query(x, &q))
+    if (!read_query(x, &q)) {
+        mem_free(q.vertices);
         return;
+    }
     struct geo_list list = {.count = 0};
     buf_init(&list.points);
     buf_init(&list.names);
@@ -328,10 +358,12 @@ static void run(struct exec *x, const struct geo_variant *variant) {
         reply_points(x, &q, &list, count);
     buf_deinit(&list.points);
     buf_deinit(&list.names);
+    mem_free(q.vertices);
 }
 
 /* GEOSEARCH key FROMMEMBER member | FROMLONLAT longitude latitude BYRADIUS radius unit | BYBOX width height unit
- * [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH] */
+ * [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]
+ * BYPOLYGON count longitude latitude ... replaces both FROM... and BY... */
 void cmd_geosearch(struct exec *x) {
     run(x, &(struct geo_variant){.kind = GEO_SEARCH, .key_at = 1, .options_at = 2});
 }

@@ -232,17 +232,18 @@ static void zscan_visit(void *ctx, struct bytes name, double score) {
     if (!scan_args_match(scan->args, name))
         return;
     resp_bulk(&scan->out, name);
-    resp_bulk(&scan->out, bytes_of(text, num_from_double(text, score)));
-    scan->element_count += 2;
+    if (!scan->args->has_no_values)
+        resp_bulk(&scan->out, bytes_of(text, num_from_double(text, score)));
+    scan->element_count += scan->args->has_no_values ? 1 : 2;
 }
 
-/* ZSCAN key cursor [MATCH pattern] [COUNT count] */
+/* ZSCAN key cursor [MATCH pattern] [COUNT count] [NOSCORES] */
 void cmd_zscan(struct exec *x) {
     struct key_view kv;
     struct zset z;
     struct scan_args args;
     struct buf elements;
-    if (!scan_args_cursor(x, 2, &args.cursor) || !scan_args_options(x, 3, false, &args))
+    if (!scan_args_cursor(x, 2, &args.cursor) || !scan_args_options(x, 3, &args))
         return;
     enum cmd_zset_found found = cmd_zset_open_read(x, x->argv[1], &kv, &z);
     if (found == CMD_ZSET_WRONGTYPE)

@@ -35,7 +35,6 @@ STEPS_TEST(cmd_bit, bitcount_accepts_byte_and_bit_ranges,
     {"BITCOUNT s -2 -1", ":7", "", ""},
     {"BITCOUNT s 3 1", ":0", "", ""},
     {"BITCOUNT s -1 -2", ":0", "", ""},
-    {"BITCOUNT s 0", SYNTAX, "", ""},
     {"BITCOUNT s 0 1 WORD", SYNTAX, "", ""},
     {"BITCOUNT none", ":0", "", NULL})
 

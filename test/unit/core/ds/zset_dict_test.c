@@ -61,7 +61,7 @@ Test(zset_dict, scan_returns_stable_members_exactly_once) {
         do {
             cursor =
                 zset_dict_scan(&ix, cursor, counts[seed % 4], (struct zset_dict_visitor){count_visit, seen});
-            cr_assert_lt(cursor, (uint64_t)1 << 48);
+            cr_assert_lt(cursor, 8 * (STABLE + TRANSIENT));
             churn(&ix, &rng, 300, rng_below(&rng, 3) == 0 ? TRANSIENT : TRANSIENT / 16);
         } while (cursor != 0);
         zset_dict_check(&ix);

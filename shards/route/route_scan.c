@@ -1,0 +1,71 @@
+/* route_scan.c: SCAN as a fan-out that grows by one part whenever a shard ends before COUNT is used up.
+ *
+ * Most calls have one part. Asking all later shards at once would save round trips in a small database, but each of
+ * them would scan COUNT keys in a large one.
+ *
+ * The first part is routed like any command. The others are plain messages, because a reply may arrive during a visit,
+ * which cannot route. They follow the connection's earlier commands, which were pushed no later than the first part. */
+#include "shards/route/route_scan.h"
+
+#include "core/base/mem.h"
+#include "core/cmd/generic/cmd_scan.h"
+#include "shards/memory/output_limit.h"
+#include "shards/request/deferred.h"
+#include "shards/request/fanout.h"
+#include "shards/request/fanout_merge.h"
+#include "shards/runtime/server.h"
+#include "shards/txn/execute.h"
+
+static void scan_arrive(struct shard *shard, struct message *message) {
+    struct deferred *p = CONTAINER_OF(message, struct deferred, message);
+    p->owner = shard->index;
+    if (!execute_request(shard, &p->request, &p->reply, &p->lsn)) {
+        deferred_free(p); /* a copy waits for lent keys */
+        return;
+    }
+    p->undelivered_bytes = output_limit_count_reply(shard, p->request.to.conn, &p->reply, 0);
+    deferred_reply(shard, p);
+}
+
+/* fanout.extend: repeats the command on the next shard, with its first cursor and a last COUNT option. */
+static void scan_extend(struct shard *shard, struct fanout *f) {
+    const struct fanout_part *last = &f->parts[f->part_count - 1];
+    int64_t count_left = fanout_merge_count_left(last);
+    if (count_left == 0)
+        return;
+    unsigned next = last->shard + 1;
+    must(next < shard->server->shard_count);
+    char cursor[NUM_INT_TEXT_MAX];
+    char count[NUM_INT_TEXT_MAX];
+    struct request r = ((const struct deferred *)f->ctx)->request;
+    struct bytes *argv = mem_alloc((size_t)(r.argc + 2) * sizeof *argv);
+    memcpy(argv, r.argv, (size_t)r.argc * sizeof *argv);
+    argv[1] = bytes_of(cursor, num_from_uint(cursor, next));
+    argv[r.argc++] = BYTES_LIT("COUNT");
+    argv[r.argc++] = bytes_of(count, num_from_int(count, count_left));
+    r.argv = argv;
+    r.flags |= REQUEST_IS_PART;
+    r.to = (struct reply_to){.conn = f->conn,
+                             .fanout = f,
+                             .part = (uint16_t)fanout_add_part(f, next),
+                             .coordinator = (uint16_t)shard->index};
+    struct deferred *p = deferred_new(shard, &r);
+    mem_free(argv);
+    p->message.run = scan_arrive;
+    shard_send(shard, next, &p->message);
+}
+
+static void scan_merge(struct fanout *f, struct resp_out *out) {
+    deferred_free(f->ctx);
+    fanout_merge(f, out, NULL);
+}
+
+void route_scan(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request) {
+    unsigned shard_count = shard->server->shard_count;
+    unsigned first = cmd_scan_first_shard(request->argv[1], shard_count);
+    struct fanout *f = fanout_new(shard, conn, slot, request, shard_count - first, 0);
+    f->ctx = deferred_new(shard, request);
+    f->extend = scan_extend;
+    f->merge = scan_merge;
+    fanout_send(shard, f, fanout_add_part(f, first), request);
+}

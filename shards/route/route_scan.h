@@ -1,0 +1,10 @@
+/* route_scan.h: runs one SCAN on as many shards as its COUNT needs, one after the other. */
+#pragma once
+
+#include "shards/runtime/request.h"
+
+struct shard;
+
+/* Routes SCAN on a server with several shards and takes the slot. The connection's later commands must wait for the
+ * reply. Only on the shard's own thread. */
+void route_scan(struct shard *shard, struct conn *conn, uint64_t slot, const struct request *request);
