@@ -160,7 +160,10 @@ static void change_now(struct exec *x, struct gossip_host *host) {
     for (unsigned i = 0; i < host->server->shard_count; i++)
         request.has_keys |= has_keys(host->server->shards[i], x->command, x->argv);
     gossip_host__lock(host);
+    atomic_store(&host->is_in_transaction, true);
     run_change(host, &request);
+    pthread_cond_broadcast(&host->changed);
+    io_wake(host->server->shards[0]->io); /* for gossip_host_run */
     for (uint64_t version = gossip_version(host->gossip);
          host->saved_version < version && host->state != GOSSIP_BUS_STOPPED;)
         pthread_cond_wait(&host->changed, &host->mutex);

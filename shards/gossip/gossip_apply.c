@@ -80,8 +80,18 @@ static void resolve_names(struct gossip_host *host) {
     host->names.len = kept * sizeof *names;
 }
 
+/* I4: shard 0 runs its loop, so no global transaction is running. */
+static void end_transaction(struct gossip_host *host) {
+    gossip_host__lock(host);
+    atomic_store(&host->is_in_transaction, false);
+    pthread_cond_broadcast(&host->changed);
+    gossip_host__unlock(host);
+}
+
 void gossip_host_run(struct shard *shard) {
     struct gossip_host *host = shard->server->gossip;
+    if (UNLIKELY(atomic_load(&host->is_in_transaction)))
+        end_transaction(host);
     host->was_link_up |= atomic_load(&shard->server->is_link_up);
     if (host->is_stopped || host->busy_count != 0 ||
         (host->applying.version != 0 && !finish_update(shard, host)))

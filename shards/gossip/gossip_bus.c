@@ -144,12 +144,26 @@ static void save(struct gossip_host *host) {
     notify_shard(host);
 }
 
+/* I4. Under the mutex. */
+static void wait_for_transaction(struct gossip_host *host) {
+    while (atomic_load(&host->is_in_transaction) && host->state != GOSSIP_BUS_STOPPED) {
+        if (gossip_version(host->gossip) != host->saved_version) {
+            save(host);
+        } else {
+            pthread_cond_wait(&host->changed, &host->mutex);
+            gossip_host__unlock(host);
+            gossip_host__lock(host); /* updates the clock */
+        }
+    }
+}
+
 static void run_loop(struct gossip_host *host) {
     int64_t ticked_ms = 0, period_ms = 0;
     for (bool is_last = false; !is_last;) {
         int64_t wait_ms = ticked_ms + period_ms - gossip_host__now_ms(host);
         io_poll(host->sockets.io, wait_ms > 0 ? wait_ms * NS_PER_MS : 0);
         struct gossip *g = gossip_host__lock(host);
+        wait_for_transaction(host);
         int64_t now_ms = gossip_host__now_ms(host);
         is_last = host->state == GOSSIP_BUS_STOPPED;
         io_dispatch(host->sockets.io);

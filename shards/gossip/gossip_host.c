@@ -225,6 +225,7 @@ void gossip_host_stop(struct shard *shard) {
     struct gossip_host *host = shard->server->gossip;
     gossip_host__lock(host);
     host->state = GOSSIP_BUS_STOPPED;
+    pthread_cond_broadcast(&host->changed);
     gossip_host__unlock(host);
     gossip_host__wake(host);
     io_worker_free(host->worker);

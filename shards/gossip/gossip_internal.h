@@ -2,7 +2,9 @@
  *
  *   I1  `mutex` is never held while waiting for the disk, the network or a shard. `queue_mutex` may be taken under it.
  *   I2  applied_version <= saved_version <= gossip_version. The shards and other nodes see only saved versions.
- *   I3  a CLUSTER command is answered once the version that it saw is applied, so the client's next command sees it. */
+ *   I3  a CLUSTER command is answered once the version that it saw is applied, so the client's next command sees it.
+ *   I4  from a transaction's first change to its end, the bus thread only saves. Otherwise a heartbeat could reassign
+ *       a slot between the DELSLOTS and ADDSLOTS of `redis-cli --cluster fix`. */
 #pragma once
 
 #include "cluster/gossip/gossip.h"
@@ -38,7 +40,7 @@ struct gossip_host {
     struct link task;
 
     pthread_mutex_t mutex;
-    pthread_cond_t changed; /* state or saved_version */
+    pthread_cond_t changed; /* state, saved_version, is_in_transaction, or a transaction's change */
     struct gossip *gossip;
     enum gossip_bus_state state;
     uint64_t saved_version, applied_version;
@@ -52,6 +54,7 @@ struct gossip_host {
     struct io *sleeping_io; /* the bus thread's, if nobody has woken it since it last took `published` */
     struct buf published;   /* messages for other nodes */
 
+    atomic_bool is_in_transaction;   /* I4; written under `mutex`, by a holder of shard 0's baton */
     atomic_bool has_news;            /* for shard 0 */
     atomic_int_fast64_t saving_ms;   /* when the running save began; 0: none */
     atomic_size_t dropped_count;     /* messages, since the last warning */

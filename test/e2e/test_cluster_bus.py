@@ -46,6 +46,16 @@ def test_redis_cli_creates_a_cluster_that_survives_a_restart(new_server):
 
 
 @pytest.mark.parametrize("program", BASALT_AND_REDIS_8)
+def test_no_heartbeat_is_read_inside_a_transaction_that_changes_slots(new_server, program):
+    """`redis-cli --cluster fix` takes a slot like this. The sleep only gives the owner's heartbeats a chance to intrude."""
+    nodes = owner, taker = create_cluster(new_server, [None, program])
+    results = taker.client.pipeline("MULTI", "CLUSTER DELSLOTS 7", "DEBUG SLEEP 0.4", "CLUSTER ADDSLOTS 7", "CLUSTER BUMPEPOCH", "EXEC")[-1]
+    assert results[:3] == ["OK"] * 3
+    wait_for_agreement(nodes)
+    assert "7" in owner.nodes()[taker.id].slots
+
+
+@pytest.mark.parametrize("program", BASALT_AND_REDIS_8)
 def test_replies_of_a_single_node(new_server, program):
     node = Node(new_server, program=program, args={"cluster-announce-ip": "10.1.2.3", "cluster-announce-port": 7, "cluster-announce-hostname": "h"})
     me = node.id.encode()

@@ -64,6 +64,7 @@ def test_cluster_redirects_migrates_and_fails_over(new_server, peer):
     assert ours("MIGRATE", "127.0.0.1", theirs.port, "bar", 0, 30000) == "OK"
     assert ours("GET", "bar") == f"ASK 5061 127.0.0.1:{theirs.port}"
     assert theirs("CLUSTER", "SETSLOT", 5061, "NODE", theirs.id) == ours("CLUSTER", "SETSLOT", 5061, "NODE", theirs.id) == "OK"
+    assert theirs("SET", "{bar}2", 1) == "OK"  # WAIT covers only this connection's writes
     wait_for_replicas(theirs)
     wait_until(lambda: "5061" in our_replica.nodes()[theirs.id].slots)
     assert our_replica("CLUSTER", "FAILOVER", "TAKEOVER") == "OK"
