@@ -9,6 +9,7 @@ cases, and rule and model checks, each counted once per execution.
 
 import argparse
 import os
+import random
 import re
 import shutil
 import subprocess
@@ -284,6 +285,7 @@ class Tier:
     e2e_tests: tuple = ("test", "--ignore=test/model")  # the spin stage checks the models
     model_arguments: tuple = ()
     fuzz_seconds: int = 3  # per target
+    has_new_seed: bool = False  # otherwise randomised tests use fixed seeds
 
 
 TIERS = {
@@ -291,7 +293,7 @@ TIERS = {
                   e2e_tests=("test/e2e", "test/compat", "-m", "not slow")),
     "ci": Tier(),
     "long": Tier(stages=tuple(STAGES), release_target="all", asan_seeds=300, asan_matrix=0, e2e_matrix=0,
-                 model_arguments=("long",), fuzz_seconds=120),
+                 model_arguments=("long",), fuzz_seconds=120, has_new_seed=True),
 }
 
 
@@ -335,6 +337,8 @@ def main():
     started = time.monotonic()
     tally = Tally()
     os.environ["LC_ALL"] = "C.UTF-8"  # Criterion translates its summary
+    if tier.has_new_seed:
+        print("BASALT_SEED=" + os.environ.setdefault("BASALT_SEED", str(random.randrange(1 << 32))))
     summary = [run_stage(name, tier, tally) for name in STAGES if name in (names or tier.stages)]
     print(f"\n======== total: {time.monotonic() - started:.0f} s", *summary, sep="\n")
     print(f"{tally.passed} passed, {tally.failed} failed")

@@ -9,6 +9,7 @@ import fcntl
 import itertools
 import os
 import random
+import zlib
 from pathlib import Path
 
 import pytest
@@ -155,8 +156,9 @@ def buggy_server(tmp_path, long):
 
 @pytest.fixture
 def seed(request):
-    """A random seed, printed when the test fails; set BASALT_SEED to reproduce it."""
-    value = int(os.environ.get("BASALT_SEED") or random.randrange(1 << 32))
+    """BASALT_SEED if set; else new for each long run, and otherwise fixed for each case. Printed when the test fails."""
+    fixed = zlib.crc32(request.node.name.encode())
+    value = int(os.environ.get("BASALT_SEED") or (random.randrange(1 << 32) if request.config.long > 1 else fixed))
     request.node.user_properties.append(("seed", value))
     print(f"BASALT_SEED={value}")
     return value

@@ -2,11 +2,11 @@
 #include "net/reply_order.h"
 
 #include "core/base/rng.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 enum { MODEL_SLOTS = 4000, MODEL_OPEN_MAX = 300 };
 
@@ -32,13 +32,8 @@ static uint64_t model_release(uint64_t head, uint64_t next, struct buf *out) {
     return head;
 }
 
-static uint64_t seed_of_run(void) {
-    const char *given = getenv("BASALT_SEED");
-    return given ? strtoull(given, NULL, 10) : (uint64_t)time(NULL);
-}
-
 Test(reply_order, replies_are_released_in_request_order) {
-    uint64_t seed = seed_of_run();
+    uint64_t seed = test_seed();
     struct reply_order ro;
     struct buf out;
     struct buf expected;

@@ -2,8 +2,7 @@
  * large allocations fail. */
 #include "core/base/rng.h"
 #include "test/unit/core/cmd/cmd_harness.h"
-
-#include <time.h>
+#include "test/unit/seed.h"
 
 /* %k a key, %v a value, %V a long value, %i an integer, %n a small one, %t an expiry option, %o a bit offset */
 static const char *const templates[] = {
@@ -189,9 +188,8 @@ static void play(bool with_failures) {
     struct rng rng;
     struct buf line;
     struct buf effects;
-    uint64_t seed = (uint64_t)time(NULL);
+    uint64_t seed = test_seed();
     int64_t now_ms = HARNESS_START_MS;
-    printf("seed %llu\n", (unsigned long long)seed);
     rng_init(&rng, seed);
     harness_init(&h);
     buf_init(&line);

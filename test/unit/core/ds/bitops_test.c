@@ -2,10 +2,10 @@
 #include "core/base/mem.h"
 #include "core/base/rng.h"
 #include "core/ds/bitops.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
-#include <time.h>
 
 static bool naive_bit(struct bytes s, uint64_t at) {
     return at / 8 < s.len && ((unsigned char)s.ptr[at / 8] >> (7 - at % 8) & 1);
@@ -13,8 +13,7 @@ static bool naive_bit(struct bytes s, uint64_t at) {
 
 static struct rng seeded(void) {
     struct rng rng;
-    uint64_t seed = (uint64_t)time(NULL);
-    printf("seed %llu\n", (unsigned long long)seed);
+    uint64_t seed = test_seed();
     rng_init(&rng, seed);
     return rng;
 }

@@ -2,15 +2,14 @@
 #include "core/ds/hll.h"
 
 #include "core/base/rng.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 static uint64_t new_seed(struct rng *rng) {
-    uint64_t seed = (uint64_t)time(NULL);
-    printf("seed %llu\n", (unsigned long long)seed);
+    uint64_t seed = test_seed();
     rng_init(rng, seed);
     return seed;
 }

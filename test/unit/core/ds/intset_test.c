@@ -3,11 +3,11 @@
 
 #include "core/base/mem.h"
 #include "core/base/rng.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 enum { MODEL_MAX = 300 };
 
@@ -53,10 +53,9 @@ static void expect_same(const unsigned char *is, const struct model *model) {
 
 Test(intset, matches_model) {
     struct rng rng;
-    uint64_t seed = (uint64_t)time(NULL);
+    uint64_t seed = test_seed();
     struct model model = {.count = 0};
     unsigned char *is = intset_new();
-    printf("seed %llu\n", (unsigned long long)seed);
     rng_init(&rng, seed);
     for (int round = 0; round < 8000; round++) {
         int64_t number = draw(&rng, round);

@@ -3,10 +3,10 @@
 #include "core/base/mem.h"
 #include "core/base/rng.h"
 #include "core/ds/ordset.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
-#include <time.h>
 
 enum { MODEL_MAX = 4000 };
 
@@ -122,8 +122,7 @@ static void model_check(const struct model *m) {
 
 static struct rng seeded(void) {
     struct rng rng;
-    uint64_t seed = (uint64_t)time(NULL);
-    printf("seed %llu\n", (unsigned long long)seed);
+    uint64_t seed = test_seed();
     rng_init(&rng, seed);
     return rng;
 }

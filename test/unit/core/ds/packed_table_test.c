@@ -3,11 +3,11 @@
 #include "core/base/mem.h"
 #include "core/base/num.h"
 #include "core/ds/packed_node.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 enum { MODEL_MAX = 400, FIELD_MAX = 200, VALUE_MAX = 300 };
 
@@ -27,8 +27,7 @@ struct model {
 
 static struct rng seeded(void) {
     struct rng rng;
-    uint64_t seed = (uint64_t)time(NULL);
-    printf("seed %llu\n", (unsigned long long)seed);
+    uint64_t seed = test_seed();
     rng_init(&rng, seed);
     return rng;
 }

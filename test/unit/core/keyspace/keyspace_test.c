@@ -6,12 +6,12 @@
 #include "core/keyspace/keyspace_internal.h"
 #include "core/keyspace/keyspace_slots.h"
 #include "core/value/str.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 enum { SCANS = 4, KEY_TEXT_MAX = 24 };
 
@@ -281,16 +281,8 @@ static void run_model(uint64_t (*hash)(struct bytes, uint64_t), size_t universe,
     mem_free(m.ref);
 }
 
-/* A random seed; set TEST_SEED to reproduce a run. */
-static uint64_t new_seed(void) {
-    const char *given = getenv("TEST_SEED");
-    uint64_t seed = given ? strtoull(given, NULL, 10) : (uint64_t)time(NULL);
-    fprintf(stderr, "seed %" PRIu64 "\n", seed);
-    return seed;
-}
-
 Test(keyspace, matches_model_with_good_hash) {
-    uint64_t seed = new_seed();
+    uint64_t seed = test_seed();
     run_model(NULL, 10, 20000, seed);
     run_model(NULL, 300, 30000, seed);
     run_model(NULL, 20000, 200000, seed);
@@ -320,7 +312,7 @@ static uint64_t tags_equal(struct bytes key, uint64_t seed) {
 }
 
 Test(keyspace, matches_model_with_bad_hashes) {
-    uint64_t seed = new_seed();
+    uint64_t seed = test_seed();
     run_model(all_equal, 800, 8000, seed);
     run_model(few_values, 2000, 10000, seed);
     run_model(lower_bits_only, 3000, 20000, seed);

@@ -3,10 +3,10 @@
 #include "core/base/rng.h"
 #include "core/value/entry.h"
 #include "core/value/str.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
-#include <time.h>
 
 static struct bytes filled(char *room, size_t len, char with) {
     memset(room, with, len);
@@ -191,8 +191,7 @@ static struct entry *random_change(struct entry *e, struct model *model, struct 
 }
 
 Test(entry, random_string_edits_match_model) {
-    uint64_t seed = (uint64_t)time(NULL);
-    fprintf(stderr, "seed %llu\n", (unsigned long long)seed);
+    uint64_t seed = test_seed();
     struct rng rng;
     rng_init(&rng, seed);
     for (int round = 0; round < 200; round++) {

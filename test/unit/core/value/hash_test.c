@@ -5,12 +5,12 @@
 #include "core/ds/listpack.h"
 #include "core/value/digest.h"
 #include "core/value/entry_digest.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 enum { MODEL_MAX = 200, TEXT_MAX = 300 };
 
@@ -219,8 +219,7 @@ static void model_run(uint64_t seed, size_t fields_max, bool has_ttls) {
 }
 
 Test(hash, both_encodings_match_model) {
-    uint64_t seed = (uint64_t)time(NULL);
-    fprintf(stderr, "seed %llu\n", (unsigned long long)seed);
+    uint64_t seed = test_seed();
     static const size_t limits[] = {0, 1, 10, 1000};
     for (size_t i = 0; i < COUNT_OF(limits); i++) {
         for (uint64_t round = 0; round < 4; round++) {

@@ -2,11 +2,11 @@
 #include "core/value/set.h"
 
 #include "core/base/mem.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 enum { MODEL_MAX = 120, TEXT_MAX = 200 };
 
@@ -120,10 +120,9 @@ static void run_model(struct rng *rng, const struct set_rules *rules, bool has_t
 
 Test(set, matches_model_in_every_encoding) {
     struct rng rng;
-    uint64_t seed = (uint64_t)time(NULL);
+    uint64_t seed = test_seed();
     struct set_rules rules = small_rules();
     bool seen_encodings[3] = {false, false, false};
-    printf("seed %llu\n", (unsigned long long)seed);
     rng_init(&rng, seed);
     for (int run = 0; run < 40; run++)
         run_model(&rng, &rules, run % 2 == 0, seen_encodings);

@@ -3,10 +3,10 @@
 #include "core/base/rng.h"
 #include "core/value/stream_group.h"
 #include "core/value/stream_ops.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
-#include <time.h>
 
 enum { IDS = 400, CONSUMERS = 5, RELEASED = CONSUMERS, ABSENT };
 
@@ -116,8 +116,7 @@ static void model_check(struct model *t) {
 
 static void run_against_model(bool is_by_time_early) {
     struct model *t = mem_zalloc(sizeof(*t));
-    uint64_t seed = (uint64_t)time(NULL);
-    printf("seed %llu\n", (unsigned long long)seed);
+    uint64_t seed = test_seed();
     rng_init(&t->rng, seed);
     t->stream = stream_new();
     t->group = stream_add_group(t->stream, BYTES_LIT("group"), STREAM_ID_MAX, 0);

@@ -6,11 +6,11 @@
 #include "core/value/stream_group.h"
 #include "core/value/stream_iter.h"
 #include "core/value/stream_ops.h"
+#include "test/unit/seed.h"
 
 #include <criterion/criterion.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 enum { MODEL_MAX = 3000, PAIRS_MAX = 4, TEXT_MAX = 24 };
 
@@ -30,8 +30,7 @@ struct model {
 
 static struct model *model_new(void) {
     struct model *t = mem_zalloc(sizeof(*t));
-    uint64_t seed = (uint64_t)time(NULL);
-    printf("seed %llu\n", (unsigned long long)seed);
+    uint64_t seed = test_seed();
     rng_init(&t->rng, seed);
     t->stream = stream_new();
     return t;
