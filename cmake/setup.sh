@@ -11,7 +11,7 @@ set -eu
 
 tools="make cmake ninja-build pkgconf libjs-chart.js"
 libraries="libc6-dev liburing-dev libmimalloc-dev libck-dev libxxhash-dev liblua5.4-dev lua-cjson-dev liblzf-dev
-           libssl-dev libsystemd-dev libmicrohttpd-dev libhwloc-dev"
+           libssl-dev libsystemd-dev libmicrohttpd-dev libhwloc-dev libpcre2-dev"
 build="gcc $tools $libraries"
 test="git clang clang-format-19 clang-tidy libclang-rt-dev llvm libcriterion-dev libfuse3-dev spin binutils
       python3 python3-pytest python3-pytest-xdist redis-server redis-tools procps e2fsprogs iproute2 openssl

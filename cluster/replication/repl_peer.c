@@ -112,18 +112,19 @@ static const struct {
 } levels[REPL_LEVEL_COUNT] = {
     [REPL_LEVEL_REDIS_7] =
         {RDB_VERSION_COMMON,
-         "this replica cannot receive hash field TTLs, Redis 8 stream features (IDMP, XNACK, DELREF, ACKED) "
-         "or newer relayed commands; stop using them, or use a Redis 8.8 replica"},
+         "this replica cannot receive hash field TTLs, Redis 8 stream features (IDMP, XNACK, DELREF, ACKED), "
+         "arrays or newer relayed commands; stop using them, or use a Redis 8.8 replica"},
     [REPL_LEVEL_VALKEY_9] =
         {RDB_VERSION_VALKEY,
-         "this replica cannot receive Redis 8 stream features (IDMP, XNACK, DELREF, ACKED) or relayed Redis "
-         "8 commands; stop using them, or use a Redis 8.8 replica"},
+         "this replica cannot receive Redis 8 stream features (IDMP, XNACK, DELREF, ACKED), arrays or "
+         "relayed Redis 8 commands; stop using them, or use a Redis 8.8 replica"},
     [REPL_LEVEL_REDIS_8_0] = {RDB_VERSION_FIELD_TTL,
-                              "Redis 8.0 cannot receive IDMP, XNACK, DELREF, ACKED or newer relayed "
+                              "Redis 8.0 cannot receive IDMP, XNACK, DELREF, ACKED, arrays or newer relayed "
                               "commands; if this replica is newer, set repl-redis8-version"},
-    [REPL_LEVEL_REDIS_8_2] = {RDB_VERSION_FIELD_TTL,
-                              "Redis 8.2 cannot receive IDMP, XNACK or newer relayed commands; if this "
-                              "replica is 8.8, set repl-redis8-version"},
+    [REPL_LEVEL_REDIS_8_2] =
+        {RDB_VERSION_FIELD_TTL,
+         "Redis 8.2 cannot receive IDMP, XNACK, arrays or newer relayed commands; if this "
+         "replica is 8.8, set repl-redis8-version"},
     [REPL_LEVEL_REDIS_8] = {RDB_VERSION_REDIS_8_8,
                             "this replica cannot receive a relayed command that Redis 8.8 lacks"},
     [REPL_LEVEL_BASALT] = {RDB_VERSION_REDIS_8_8, "this replica cannot receive the data; upgrade it"},

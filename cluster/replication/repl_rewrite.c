@@ -133,19 +133,16 @@ void repl_rewrite(struct repl_log *log, const struct effect *effect) {
         size_t name_bytes;
         void (*rewrite)(struct repl_log *log, const struct effect *effect);
     } rules[] = {
-        RULE("xadd", check_trim),
-        RULE("xtrim", check_trim),
-        RULE("xnack", need_redis_8),
-        RULE("hsetex", rewrite_hsetex),
-        RULE("xdelex", need_redis_8_2),
-        RULE("restore", put_value),
-        RULE("xackdel", need_redis_8_2),
-        RULE("xcfgset", need_redis_8),
-        RULE("flushdb", rewrite_flush),
-        RULE("flushall", rewrite_flush),
-        RULE("function", rewrite_function),
-        RULE("hpersist", rewrite_hpersist),
-        RULE("hpexpireat", need_field_ttls),
+        RULE("xadd", check_trim),           RULE("arset", need_redis_8),
+        RULE("ardel", need_redis_8),        RULE("xtrim", check_trim),
+        RULE("xnack", need_redis_8),        RULE("armset", need_redis_8),
+        RULE("arring", need_redis_8),       RULE("arseek", need_redis_8),
+        RULE("hsetex", rewrite_hsetex),     RULE("xdelex", need_redis_8_2),
+        RULE("restore", put_value),         RULE("xackdel", need_redis_8_2),
+        RULE("xcfgset", need_redis_8),      RULE("flushdb", rewrite_flush),
+        RULE("arinsert", need_redis_8),     RULE("flushall", rewrite_flush),
+        RULE("function", rewrite_function), RULE("hpersist", rewrite_hpersist),
+        RULE("ardelrange", need_redis_8),   RULE("hpexpireat", need_field_ttls),
         RULE("xidmprecord", need_redis_8),
     };
     struct bytes name = effect->argv[0];

@@ -376,6 +376,7 @@ const char *command_group_name(enum command_group group) {
         [GROUP_GEO] = "geo",
         [GROUP_HYPERLOGLOG] = "hyperloglog",
         [GROUP_STREAM] = "stream",
+        [GROUP_ARRAY] = "array",
         [GROUP_PUBSUB] = "pubsub",
         [GROUP_SCRIPTING] = "scripting",
         [GROUP_TRANSACTIONS] = "transactions",

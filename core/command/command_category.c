@@ -53,6 +53,7 @@ static uint32_t group_bits(const struct command *c) {
         [GROUP_GEO] = BIT(GEO),
         [GROUP_HYPERLOGLOG] = BIT(HYPERLOGLOG),
         [GROUP_STREAM] = BIT(STREAM),
+        [GROUP_ARRAY] = BIT(ARRAY),
         [GROUP_SCRIPTING] = BIT(SCRIPTING),
         [GROUP_TRANSACTIONS] = BIT(TRANSACTION),
     };

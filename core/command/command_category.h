@@ -15,6 +15,7 @@
     X(LIST, "list")                                                                                          \
     X(HASH, "hash")                                                                                          \
     X(STRING, "string")                                                                                      \
+    X(ARRAY, "array")                                                                                        \
     X(BITMAP, "bitmap")                                                                                      \
     X(HYPERLOGLOG, "hyperloglog")                                                                            \
     X(GEO, "geo")                                                                                            \

@@ -61,7 +61,7 @@ static enum rdb_item file_refuse(struct rdb_file_reader *f, uint64_t offset, con
 }
 
 /* A module ID is nine 6-bit characters followed by a version. */
-static size_t module_name(uint64_t number, char name[RDB_MODULE_NAME_MAX]) {
+size_t rdb_file_module_name(uint64_t number, char name[RDB_MODULE_NAME_MAX]) {
     static const char letters[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     number >>= MODULE_VERSION_BITS;
     for (int i = RDB_MODULE_NAME_MAX - 1; i >= 0; i--, number >>= MODULE_LETTER_BITS)
@@ -107,7 +107,7 @@ static void file_refuse_module(struct rdb_file_reader *f) {
     char name[RDB_MODULE_NAME_MAX];
     char what[100];
     rdb_window_ensure(&f->window);
-    size_t len = module_name(rdb_reader_length(&f->window.reader), name);
+    size_t len = rdb_file_module_name(rdb_reader_length(&f->window.reader), name);
     snprintf(what, sizeof what, "belongs to the module type '%.*s'; modules are not supported", (int)len,
              name);
     (void)file_refuse_value(f, what);
@@ -167,7 +167,7 @@ static enum rdb_item file_read_module(struct rdb_file_reader *f, uint64_t at) {
     struct rdb_window *w = &f->window;
     uint64_t from = rdb_window_tell(w);
     rdb_window_ensure(w);
-    size_t len = module_name(rdb_reader_length(&w->reader), f->name.scratch);
+    size_t len = rdb_file_module_name(rdb_reader_length(&w->reader), f->name.scratch);
     f->name.bytes = bytes_of(f->name.scratch, len);
     rdb_window_seek(w, from);
     rdb_skip(w, rdb_layout_of(RDB_MODULE));
@@ -200,8 +200,6 @@ static enum rdb_item file_read_key(struct rdb_file_reader *f, unsigned type, uin
     f->layout = rdb_layout_of(f->type);
     if (f->layout != NULL)
         return RDB_ITEM_ENTRY;
-    if (f->type == RDB_ARRAY)
-        return file_refuse_value(f, "is an array (Redis 8.8); arrays are not supported");
     char what[80];
     snprintf(what, sizeof what, "is of type %u, which this version does not support", type);
     return file_refuse_value(f, what);

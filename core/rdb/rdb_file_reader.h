@@ -26,6 +26,9 @@ enum rdb_item {
 
 enum { RDB_FILE_WHY_MAX = 512, RDB_MODULE_NAME_MAX = 9 };
 
+/* Writes the name of the module type with this ID, without a NUL, and returns its length. */
+size_t rdb_file_module_name(uint64_t number, char name[RDB_MODULE_NAME_MAX]);
+
 struct rdb_file_reader {
     struct rdb_window window;
     unsigned version; /* of the file */

@@ -46,7 +46,7 @@ enum rdb_type {
     RDB_HASH_LISTPACK_EX = 25,    /* earliest time, one string: a listpack of field, value, time */
     RDB_STREAM_LISTPACKS_4 = 26,  /* adds the state of XADD IDMP */
     RDB_STREAM_LISTPACKS_5 = 27,  /* pending messages may have no consumer */
-    RDB_ARRAY = 28,               /* unsupported */
+    RDB_ARRAY = 28,               /* count, insert position, (index, kind, value) */
     RDB_HASH_VALKEY = 222,        /* Valkey's 22: count, (field, value, time or -1) */
     RDB_TYPE_NONE = 223,          /* an unknown Valkey type */
 };
@@ -67,6 +67,14 @@ enum {
 
     RDB_NODE_PLAIN = 1,  /* RDB_LIST_QUICKLIST_2: the node is one element */
     RDB_NODE_PACKED = 2, /* the node is a listpack */
+};
+
+/* How an element of RDB_ARRAY is written. */
+enum rdb_element {
+    RDB_ELEMENT_STRING,
+    RDB_ELEMENT_INT,    /* 8 bytes, little endian; Redis uses it for 62 bits */
+    RDB_ELEMENT_DOUBLE, /* stands for its shortest text, with ".0" after a whole number */
+    RDB_ELEMENT_SHORT,  /* a string of up to 7 bytes */
 };
 
 /* Opcodes. A record is [expiry] [access] type key body; the other opcodes come between records.

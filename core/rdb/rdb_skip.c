@@ -47,6 +47,25 @@ static void skip_module(struct rdb_window *w) {
     }
 }
 
+static void skip_array(struct rdb_window *w) {
+    rdb_window_ensure(w);
+    uint64_t count = rdb_reader_length(&w->reader);
+    rdb_window_ensure(w);
+    if (rdb_reader_length(&w->reader) != 0)
+        skip_length(w);
+    for (uint64_t i = 0; i < count && !rdb_reader_has_failed(&w->reader); i++) {
+        skip_length(w);
+        rdb_window_ensure(w);
+        switch (rdb_reader_length(&w->reader)) {
+        case RDB_ELEMENT_STRING:
+        case RDB_ELEMENT_SHORT: skip_string(w); break;
+        case RDB_ELEMENT_INT:
+        case RDB_ELEMENT_DOUBLE: rdb_window_skip(w, 8); break;
+        default: rdb_reader_fail(&w->reader); return;
+        }
+    }
+}
+
 /* Returns the position after the parenthesis that closes the current group. */
 static const char *after_group(const char *layout) {
     for (int depth = 1; depth != 0; layout++)
@@ -72,6 +91,7 @@ static void skip_parts(struct rdb_window *w, const char *layout) {
         case 's': skip_string(w); break;
         case 'd': skip_double_text(w); break;
         case 'i': rdb_window_skip(w, ID_BYTES); break;
+        case 'a': skip_array(w); break;
         case 'm': skip_module(w); break;
         case '(':
             skip_group(w, layout);

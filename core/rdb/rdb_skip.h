@@ -4,6 +4,7 @@
  *
  *   l   length                s   string             8, 4, 1   that many bytes
  *   d   double as text        i   16-byte stream ID  m         module value
+ *   a   array
  *   ( ) a count, then that many repetitions of the enclosed layout
  *
  * For example, a hash is (ss) and a sorted set (s8). */

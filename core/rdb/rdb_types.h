@@ -19,6 +19,7 @@ struct rdb_type_ops {
                           enum rdb_loaded *result_out);
 };
 
+extern const struct rdb_type_ops rdb_array_ops;
 extern const struct rdb_type_ops rdb_str_ops;
 extern const struct rdb_type_ops rdb_list_ops;
 extern const struct rdb_type_ops rdb_set_ops;

@@ -6,8 +6,9 @@
 enum { VALKEY_FIRST = 22 }; /* the first Valkey-specific type number */
 
 static const struct rdb_type_ops *const ops_by_value[VALUE_TYPE_COUNT] = {
-    [VALUE_STRING] = &rdb_str_ops, [VALUE_LIST] = &rdb_list_ops, [VALUE_SET] = &rdb_set_ops,
-    [VALUE_ZSET] = &rdb_zset_ops,  [VALUE_HASH] = &rdb_hash_ops, [VALUE_STREAM] = &rdb_stream_ops,
+    [VALUE_STRING] = &rdb_str_ops,  [VALUE_LIST] = &rdb_list_ops, [VALUE_SET] = &rdb_set_ops,
+    [VALUE_ZSET] = &rdb_zset_ops,   [VALUE_HASH] = &rdb_hash_ops, [VALUE_STREAM] = &rdb_stream_ops,
+    [VALUE_ARRAY] = &rdb_array_ops,
 };
 
 /* Indexed by RDB type; empty rows are unassigned or unsupported. */
@@ -46,6 +47,7 @@ static const struct {
                                 "Stream listpack"},
     [RDB_STREAM_LISTPACKS_5] = {&rdb_stream_ops, 14, "(ss)llllllll(slll(i8l)(s88(i))(i))ll(s(sll))ll",
                                 "Stream listpack"},
+    [RDB_ARRAY] = {&rdb_array_ops, 14, "a", "Array"},
 };
 
 unsigned rdb_version_of(enum rdb_type type) {

@@ -62,6 +62,7 @@ struct rdb_saver {
         struct rdb_hash_cursor hash;
         struct rank_cursor zset;
         struct rdb_stream_cursor stream;
+        uint64_t array_index; /* the next to write */
     } at;
 };
 

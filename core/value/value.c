@@ -3,6 +3,7 @@
  * A constant table needs no registration at startup and no mutable global, and a missing value_ops is a link error. */
 #include "core/value/value.h"
 
+#include "core/value/array.h"
 #include "core/value/hash.h"
 #include "core/value/list.h"
 #include "core/value/set.h"
@@ -20,6 +21,7 @@ static const struct {
     [VALUE_ZSET] = {"zset", &zset_ops},
     [VALUE_HASH] = {"hash", &hash_ops},
     [VALUE_STREAM] = {"stream", &stream_value_ops},
+    [VALUE_ARRAY] = {"array", &array_value_ops},
 };
 /* clang-format on */
 

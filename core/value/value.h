@@ -40,6 +40,7 @@ enum value_type {
     VALUE_ZSET,
     VALUE_HASH,
     VALUE_STREAM,
+    VALUE_ARRAY,
     VALUE_TYPE_COUNT,
 };
 
@@ -85,7 +86,7 @@ struct value_ops {
     void (*check)(const void *object, uint8_t encoding);
 };
 
-/* The name reported by TYPE: "string", "list", "set", "zset", "hash" or "stream". */
+/* The name reported by TYPE: "string", "list", "set", "zset", "hash", "stream" or "array". */
 const char *value_type_name(enum value_type type);
 
 /* The operations of an object type. `type` must not be VALUE_STRING. */

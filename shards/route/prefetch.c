@@ -26,11 +26,14 @@ void prefetch_lookahead(const struct conn *conn, struct bytes data) {
         keyspace_plan_add(&lookahead->plan, keyhash_hash(key, shard->engine.hash_seed), true);
 }
 
-/* Returns the argv index of the first field or member that the command looks up; 0: none. */
+/* Returns the argv index of the first field, member or index that the command looks up; 0: none. */
 static int prefetch_element_at(const struct command *command) {
     if (command->group == GROUP_HASH || command->group == GROUP_SET)
         return 2;
     switch (command->id) {
+    case COMMAND_ARGET:
+    case COMMAND_ARSET:
+    case COMMAND_ARDEL:
     case COMMAND_ZRANK:
     case COMMAND_ZREVRANK:
     case COMMAND_ZSCORE:

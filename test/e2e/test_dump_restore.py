@@ -222,7 +222,7 @@ def test_corrupt_payloads_are_rejected_or_yield_valid_values(new_server, shards,
             taken += 1
             exercise(client, "victim", rng)
         else:
-            assert isinstance(reply, Error) and str(reply) == "ERR Bad data format", reply
+            assert isinstance(reply, Error) and reply.startswith("ERR Bad data format"), reply
     assert taken > 0
     server.check()
 

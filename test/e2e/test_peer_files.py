@@ -68,8 +68,7 @@ def test_files_of_newer_servers(new_server, expected, name):
     assert describe(server.client()) == expected[name.split("-")[0]]
 
 
-@pytest.mark.parametrize("name, why", [("redis-8.8-array.rdb", "the value of key 'numbers' in database 0 is an array"),
-                                       ("redis-8.8-vectors.rdb", "belongs to the module type 'vectorset'")])
+@pytest.mark.parametrize("name, why", [("redis-8.8-vectors.rdb", "belongs to the module type 'vectorset'")])
 def test_unsupported_types_are_named_in_the_error(new_server, name, why):
     """Startup fails and leaves the file intact."""
     server = new_server(start=False, shards=2)

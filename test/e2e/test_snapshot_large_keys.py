@@ -9,7 +9,7 @@ from support.resp import Error
 from support.wait import wait_for_info, wait_until
 
 SIZE = 6000
-KEYS = ("hash", "set", "zset", "list", "stream", "bits")
+KEYS = ("hash", "set", "zset", "list", "stream", "array", "bits")
 FILL = """
 for i = 1, tonumber(ARGV[1]) do
     redis.call('HSET', 'hash', i, string.rep('v', i % 400))
@@ -17,6 +17,7 @@ for i = 1, tonumber(ARGV[1]) do
     redis.call('ZADD', 'zset', i, i)
     redis.call('RPUSH', 'list', 'element' .. i)
     redis.call('XADD', 'stream', i, 'f', i)
+    redis.call('ARINSERT', 'array', 'element' .. i)
 end
 redis.call('HEXPIRE', 'hash', 10000, 'FIELDS', 2, 5, 6)
 redis.call('XGROUP', 'CREATE', 'stream', 'g', 0)
@@ -24,7 +25,8 @@ redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'COUNT', 1000, 'STREAMS', 'stream', 
 return redis.call('SETBIT', 'bits', 20000000, 1)"""
 WRITES = ("HSET hash {} new", "HDEL hash {}", "HEXPIRE hash 9999 FIELDS 1 {}", "SADD set {}", "SMOVE set a member{}", "ZINCRBY zset 99 {}",
           "ZREM zset {}", "LPUSH list {}", "LMOVE list b RIGHT LEFT", "LSET list 2000 {}", "XADD stream MAXLEN 5900 * f {}",
-          "XACK stream g {}", "XREADGROUP GROUP g c{} COUNT 1 STREAMS stream >", "SETBIT bits {}000 1")  # fmt: skip
+          "XACK stream g {}", "XREADGROUP GROUP g c{} COUNT 1 STREAMS stream >", "SETBIT bits {}000 1",
+          "ARSET array {} new", "ARDEL array {}")  # fmt: skip
 
 
 def write_randomly(client, rng, count):
@@ -45,7 +47,8 @@ def state(client):
 @pytest.mark.parametrize("shards", (1, 4, 16))
 @pytest.mark.parametrize("kind", ("BGSAVE", "BGREWRITEAOF", "PSYNC"))
 def test_writes_to_large_values_during_a_snapshot(new_server, shards, kind, seed):
-    args = DEBUG | {"rdbcompression": "no", "shutdown-timeout": 0, "appendonly": "yes" if kind == "BGREWRITEAOF" else "no"}
+    args = DEBUG | {"rdbcompression": "no", "shutdown-timeout": 0, "repl-redis8-version": "8.8",
+                    "appendonly": "yes" if kind == "BGREWRITEAOF" else "no"}
     server, rng = new_server(shards=shards, args=args), random.Random(seed)
     client = server.client()
     assert client("EVAL", FILL, len(KEYS), *KEYS, SIZE) == 0

@@ -1,6 +1,7 @@
 /* Fuzz target: an untrusted RDB type byte and value. A loaded value must be valid and survive a save and reload. */
 #include "core/base/mem.h"
 #include "core/rdb/rdb_value.h"
+#include "core/value/array.h"
 #include "core/value/digest.h"
 #include "core/value/entry_digest.h"
 
@@ -37,6 +38,7 @@ static void check(const struct entry *e) {
     }
     case VALUE_HASH: hash_check(e); return;
     case VALUE_STREAM: stream_check(entry_object(e)); return;
+    case VALUE_ARRAY: sparse_array_check(&array_of(e)->elements); return;
     case VALUE_STRING:
     case VALUE_TYPE_COUNT: return;
     }

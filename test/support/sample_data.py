@@ -202,4 +202,5 @@ READERS = {
     "zset": read_zset,
     "hash": read_hash,
     "stream": read_stream,
+    "array": lambda client, key: (client("ARSCAN", key, 0, 2**64 - 2), client("ARNEXT", key)),
 }

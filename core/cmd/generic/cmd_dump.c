@@ -7,6 +7,7 @@
 #include "core/cmd/generic/cmd_dump.h"
 #include "core/cmd/opts.h"
 #include "core/rdb/rdb_dump.h"
+#include "core/rdb/rdb_file_reader.h"
 
 /* DUMP key */
 void cmd_dump(struct exec *x) {
@@ -114,6 +115,19 @@ static void reply_corrupt(struct exec *x) {
             ops->ctx, x->argv[3].len > 0 ? rdb_container_name((unsigned char)x->argv[3].ptr[0]) : "");
 }
 
+/* Replies that the payload belongs to a module, such as a vector set or JSON. Returns false if it does not. */
+static bool reply_module(struct exec *x) {
+    struct rdb_reader r;
+    char name[RDB_MODULE_NAME_MAX];
+    rdb_reader_init(&r, x->argv[3]);
+    if (rdb_reader_byte(&r) != RDB_MODULE || *r.at != RDB_LENGTH_64)
+        return false;
+    int len = (int)rdb_file_module_name(rdb_reader_length(&r), name);
+    resp_errorf(x->out, "%s: the value belongs to the module type '%.*s'; modules are not supported",
+                "ERR Bad data format", len, name);
+    return true;
+}
+
 /* Gives the entry deserialized from argv[3]. Returns NULL after replying with an error. */
 static struct entry *read_payload(struct exec *x, const struct restore *args) {
     if (!(x->engine->is_checksum_skipped ? rdb_dump_has_min_length(x->argv[3])
@@ -127,7 +141,7 @@ static struct entry *read_payload(struct exec *x, const struct restore *args) {
     struct entry *e = rdb_dump_load(x->argv[3], &load, &result);
     if (result == RDB_LOAD_NO_MEMORY)
         cmd_reply_no_memory(x);
-    else if (result != RDB_LOADED)
+    else if (result != RDB_LOADED && !reply_module(x))
         reply_corrupt(x);
     return e;
 }

@@ -50,7 +50,7 @@ static const char *const setup_commands[] = {
     "HSET longhash f v g 1%",  "ZADD zset 1 a 2 b",
     "ZADD longzset 1 1% 2 2%", "XADD stream 1-1 f v",
     "PFADD hll a b c",         "MSET copy 1 s1 abc s2 abc",
-    "SETBIT bits 100000 1",
+    "SETBIT bits 100000 1",    "ARRING array 3 a 1% b c",
 };
 
 /* A leading "+" marks commands that keep and propagate the work done before the failure. */
@@ -87,6 +87,10 @@ static const char *const oom_commands[] = {
     "ZRANGESTORE copy longzset 0 -1",
     "+GEOADD places 1 2 % 3 4 1%",
     "SORT longlist ALPHA STORE copy",
+    "ARSET array 0 d % 1%",
+    "ARMSET newarray 5 % 9 1%",
+    "ARINSERT array e %",
+    "ARRING array 2 % 2%",
 };
 
 static void add_key(void *ctx, struct entry *e, uint64_t hash) {

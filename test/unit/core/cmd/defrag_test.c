@@ -20,6 +20,8 @@ static const struct {
     {"SADD set %1$u %1$0200u", 500},
     {"ZADD zset 1 %1$u", 5000},
     {"RPUSH list %1$03000u", 400},
+    {"ARMSET array %1$u v %1$u00000 %1$u", 1000},
+    {"ARSET array %1$u000 %1$0200u", 30},
     {"XADD stream IDMP p%1$u i * f %1$0200u", 50},
     {"XADD stream IDMP p i%1$u * f %1$0200u", 1500},
     {"XGROUP CREATE stream g%1$u 0", 50},
@@ -85,6 +87,8 @@ Test(defrag, values_may_change_between_steps) {
         "ZADD zset %1$u %1$u",
         "XADD stream IDMP p%1$u j * f v",
         "LPUSH list %1$03000u",
+        "ARDELRANGE array %1$u000 %1$u999",
+        "ARSET array %1$u00 v",
         "SET s%1$u v",
     };
     struct heap *heap = heap_new();

@@ -34,6 +34,10 @@ static const struct kind {
       "XREADGROUP GROUP g? c??? COUNT 2 STREAMS k #", "XGROUP DELCONSUMER k g? c???", "XGROUP SETID k g? #",
       "XGROUP DESTROY k g#", "XGROUP CREATE k g# 0", "XNACK k g? FAIL IDS 1 #", "XTRIM k MINID ???"},
      "XTRIM k MAXLEN #"},
+    {{"ARINSERT k # ~", "ARSET k #000 #"},
+     {"ARSET k # ?", "ARSET k # ~", "ARMSET k #00? # #000 ~", "ARINSERT k # # #", "ARDEL k # #000",
+      "ARDELRANGE k 1? 2?? 1?000 2?000", "ARSEEK k #", "ARRING k 1?? #"},
+     "ARDELRANGE k ? #000"},
 };
 
 struct run {

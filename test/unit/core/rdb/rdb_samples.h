@@ -3,6 +3,7 @@
 
 #include "core/base/rng.h"
 #include "core/rdb/rdb_value.h"
+#include "core/value/array.h"
 #include "core/value/digest.h"
 #include "core/value/entry_digest.h"
 #include "core/value/str.h"
@@ -162,13 +163,26 @@ static inline struct entry *sample_set(struct rng *rng) {
     return entry_new_object(SAMPLE_KEY, VALUE_SET, (uint8_t)set.encoding, set.object);
 }
 
+static inline struct entry *sample_array(struct rng *rng) {
+    struct entry *e = array_new(SAMPLE_KEY);
+    size_t count = 1 + rng_below(rng, 60);
+    unsigned shift = 1 + (unsigned)rng_below(rng, 63);
+    for (size_t i = 0; i < count; i++) {
+        struct sample_text t;
+        sparse_array_put(&array_of(e)->elements, rng_next(rng) >> shift, sample_text(rng, &t));
+    }
+    array_of(e)->next = rng_below(rng, 2) ? rng_next(rng) >> shift : 0;
+    return e;
+}
+
 static const struct {
     const char *name;
     struct entry *(*make)(struct rng *rng);
     bool is_ordered; /* equal values are saved as equal bytes */
 } samples[] = {
-    {"str", sample_str, true},   {"list", sample_list, true},  {"set", sample_set, false},
-    {"zset", sample_zset, true}, {"hash", sample_hash, false}, {"stream", sample_stream, true},
+    {"str", sample_str, true},     {"list", sample_list, true},  {"set", sample_set, false},
+    {"zset", sample_zset, true},   {"hash", sample_hash, false}, {"stream", sample_stream, true},
+    {"array", sample_array, true},
 };
 
 /* Verifies every invariant of the value. */
@@ -188,6 +202,7 @@ static inline void sample_check(const struct entry *e) {
     }
     case VALUE_HASH: hash_check(e); break;
     case VALUE_STREAM: stream_check(entry_object(e)); break;
+    case VALUE_ARRAY: sparse_array_check(&array_of(e)->elements); break;
     case VALUE_STRING:
     case VALUE_TYPE_COUNT: break;
     }

@@ -1,0 +1,341 @@
+/* regex.c: implements regex.h with PCRE2. No other file depends on the library.
+ *
+ * A pattern is first rewritten into PCRE2's syntax. That passes on only what the dialect has, so PCRE2's recursion,
+ * lookaround and verbs cannot be reached. PCRE2's own match limit starts again at each position of the text, so the
+ * steps are counted in a callout instead. Source of the dialect and the messages: the replies of Redis 8.8.0. */
+#include "core/ds/regex.h"
+
+#include "core/base/buf.h"
+#include "core/base/mem.h"
+
+#define PCRE2_CODE_UNIT_WIDTH 8
+#include <pcre2.h>
+#include <stdio.h>
+
+enum {
+    REPEAT_MAX = 255,
+    BACKTRACK_KIB_MAX = 16 * 1024,
+    KEPT_STEPS_MAX = 1000, /* after a longer search, the memory for backtracking is freed */
+};
+
+struct regex {
+    pcre2_code *code;
+    pcre2_match_context *context;
+    pcre2_match_data *match; /* may be NULL */
+    uint64_t steps_left;
+    size_t position; /* in the text, at the previous step */
+};
+
+/* ---- rewriting ---- */
+
+#define INVALID(why) "invalid regular expression: " why
+
+struct rewriter {
+    const char *at;
+    const char *end;
+    struct buf out;
+    const char *error;
+    unsigned depth;
+    unsigned groups;
+    unsigned reference_end; /* the greatest back reference plus one */
+    bool can_repeat;        /* the output ends with something that PCRE2 can repeat */
+    size_t item_at;         /* where that starts in the output */
+    size_t group_at[64];
+};
+
+static bool take(struct rewriter *r, const char *text) {
+    size_t len = strlen(text);
+    if ((size_t)(r->end - r->at) < len || memcmp(r->at, text, len) != 0)
+        return false;
+    r->at += len;
+    return true;
+}
+
+static bool is_next(const struct rewriter *r, const char *set) {
+    return r->at < r->end && *r->at != '\0' && strchr(set, *r->at) != NULL;
+}
+
+static void fail(struct rewriter *r, const char *error) {
+    r->error = r->error != NULL ? r->error : error;
+    r->at = r->end;
+}
+
+static void put_byte(struct rewriter *r, unsigned byte) {
+    buf_printf(&r->out, "\\x%02x", byte & 0xff);
+}
+
+static void put_operator(struct rewriter *r, const char *text) {
+    buf_put_bytes(&r->out, bytes_cstr(text));
+    r->can_repeat = false;
+}
+
+/* Reads up to `digits_max` digits, saturating above 0xffff. Returns -1 if there is none. */
+static int read_number(struct rewriter *r, int base, int digits_max) {
+    int number = -1;
+    for (; digits_max > 0 && is_next(r, base == 10 ? "0123456789" : "0123456789abcdefABCDEF"); digits_max--) {
+        int digit = *r->at <= '9' ? *r->at - '0' : (*r->at | 0x20) - 'a' + 10;
+        number = number < 0 ? digit : number > 0xffff ? number : number * base + digit;
+        r->at++;
+    }
+    return number;
+}
+
+static void rewrite_hex(struct rewriter *r) {
+    bool has_braces = take(r, "{");
+    int byte = read_number(r, 16, has_braces ? 8 : 2);
+    if (has_braces && !take(r, "}"))
+        fail(r, INVALID("Missing '}'"));
+    if (byte > 0xff)
+        buf_put_bytes(&r->out, BYTES_LIT("[^\\x00-\\xff]"));
+    else
+        put_byte(r, byte < 0 ? 0 : (unsigned)byte);
+}
+
+static void rewrite_escape(struct rewriter *r) {
+    if (r->at == r->end) {
+        fail(r, INVALID("Trailing backslash"));
+    } else if (is_next(r, "0123456789")) {
+        unsigned end = (unsigned)(*r->at++ - '0') + 1;
+        r->reference_end = end > r->reference_end ? end : r->reference_end;
+        put_byte(r, 0);
+    } else if (is_next(r, "dDsSwWtnrfae")) {
+        buf_printf(&r->out, "\\%c", *r->at++);
+    } else if (is_next(r, "bB<>")) {
+        static const char *const forms[] = {"(?:\\b|\\A|\\z)", "(?:(?!\\A|\\z)\\B)", "(?:\\b(?=\\w))",
+                                            "(?:\\b(?<=\\w))"};
+        static const char letters[] = "bB<>";
+        buf_put_bytes(&r->out, bytes_cstr(forms[strchr(letters, *r->at++) - letters]));
+    } else if (take(r, "x")) {
+        rewrite_hex(r);
+    } else if (take(r, "Q")) {
+        for (r->can_repeat = false; r->at < r->end && !take(r, "\\E"); r->can_repeat = true) {
+            r->item_at = r->out.len;
+            put_byte(r, (unsigned char)*r->at++);
+        }
+    } else {
+        put_byte(r, (unsigned char)*r->at++);
+    }
+}
+
+static void rewrite_class_name(struct rewriter *r) {
+    static const char *const names[] = {"alnum:]", "alpha:]", "blank:]", "cntrl:]", "digit:]", "graph:]",
+                                        "lower:]", "print:]", "punct:]", "space:]", "upper:]", "xdigit:]"};
+    for (size_t i = 0; i < COUNT_OF(names); i++) {
+        if (take(r, names[i])) {
+            buf_printf(&r->out, "[:%s", names[i]);
+            return;
+        }
+    }
+    fail(r, INVALID("Unknown character class name"));
+}
+
+/* After "[". A backslash is literal here, and so is "]" at the start. */
+static void rewrite_bracket(struct rewriter *r) {
+    buf_put_bytes(&r->out, take(r, "^") ? BYTES_LIT("[^") : BYTES_LIT("["));
+    for (const char *first = r->at; r->at == first || !take(r, "]");) {
+        if (r->at == r->end) {
+            fail(r, INVALID("Missing ']'"));
+            return;
+        }
+        if (r->end - r->at > 2 && r->at[1] == '-' && r->at[2] != ']') {
+            buf_printf(&r->out, "\\x%02x-\\x%02x", (unsigned char)r->at[0], (unsigned char)r->at[2]);
+            r->at += 3;
+            if ((unsigned char)r->at[-3] > (unsigned char)r->at[-1])
+                fail(r, INVALID("Invalid character range"));
+        } else if (take(r, "[.") || take(r, "[=")) {
+            fail(r, INVALID("Unknown collating element"));
+        } else if (take(r, "[:")) {
+            rewrite_class_name(r);
+        } else if (*r->at == '-' && r->at != first && r->end - r->at > 1 && r->at[1] != ']') {
+            fail(r, INVALID("Invalid character range"));
+        } else {
+            put_byte(r, (unsigned char)*r->at++);
+        }
+    }
+    buf_put_char(&r->out, ']');
+}
+
+/* After "(?": a comment, or flags for a group or for the rest of the current one. Returns true if a group opens. */
+static bool rewrite_extension(struct rewriter *r) {
+    if (take(r, "#")) {
+        const char *close = memchr(r->at, ')', (size_t)(r->end - r->at));
+        r->at = close == NULL ? r->at : close + 1;
+        if (close == NULL)
+            fail(r, INVALID("Invalid regexp"));
+        return false;
+    }
+    const char *flag = "";
+    for (bool is_on = true; is_next(r, "inrU-"); r->at++) {
+        is_on = is_on && *r->at != '-';
+        flag = *r->at != 'i' ? flag : is_on ? "i" : "-i";
+    }
+    bool is_group = take(r, ":");
+    if (!is_group && !take(r, ")"))
+        fail(r, INVALID("Invalid regexp"));
+    if (is_group || *flag != '\0')
+        buf_printf(&r->out, "(?%s%c", flag, is_group ? ':' : ')');
+    return is_group;
+}
+
+static void rewrite_open(struct rewriter *r) {
+    r->can_repeat = false;
+    if (!take(r, "?")) {
+        r->groups++;
+        put_operator(r, "(?:");
+    } else if (!rewrite_extension(r)) {
+        return;
+    }
+    if (r->depth == COUNT_OF(r->group_at))
+        fail(r, INVALID("more than 64 nested groups"));
+    else
+        r->group_at[r->depth++] = r->item_at;
+}
+
+/* After "{". */
+static void rewrite_bounds(struct rewriter *r) {
+    int least = read_number(r, 10, INT32_MAX);
+    bool has_comma = take(r, ",");
+    int most = has_comma ? read_number(r, 10, INT32_MAX) : least;
+    if (most >= 0 && least > most)
+        fail(r, INVALID("Invalid contents of {}"));
+    if (least > REPEAT_MAX || most > REPEAT_MAX)
+        fail(r, INVALID("Maximum repetition in {} larger than 255"));
+    if (r->at == r->end)
+        fail(r, INVALID("Missing '}'"));
+    if (!take(r, "}") || (least < 0 && !has_comma))
+        fail(r, INVALID("Invalid contents of {}"));
+    buf_printf(&r->out, "{%d,", least < 0 ? 0 : least);
+    if (most >= 0)
+        buf_printf(&r->out, "%d", most);
+    buf_put_char(&r->out, '}');
+}
+
+/* Puts the last item into a group. */
+static void enclose_item(struct rewriter *r) {
+    size_t len = r->out.len - r->item_at;
+    buf_put(&r->out, "(?:)", 4);
+    memmove(r->out.ptr + r->item_at + 3, r->out.ptr + r->item_at, len);
+    memcpy(r->out.ptr + r->item_at, "(?:", 3);
+}
+
+/* A repetition may follow another one, or nothing. Whether it is lazy does not change which texts match. */
+static void rewrite_repetitions(struct rewriter *r) {
+    if (!r->can_repeat)
+        r->item_at = r->out.len;
+    for (bool needs_group = !r->can_repeat; is_next(r, "*+?{"); needs_group = true) {
+        if (needs_group)
+            enclose_item(r);
+        if (take(r, "{"))
+            rewrite_bounds(r);
+        else
+            buf_put_char(&r->out, *r->at++);
+        if (!take(r, "?") && is_next(r, "*+"))
+            fail(r, INVALID("Invalid use of repetition operators"));
+    }
+}
+
+static void rewrite_item(struct rewriter *r) {
+    char c = *r->at++;
+    r->item_at = r->out.len;
+    r->can_repeat = true;
+    if (c == ')' && r->depth > 0) {
+        r->item_at = r->group_at[--r->depth];
+        buf_put_char(&r->out, c);
+        return;
+    }
+    switch (c) {
+    case '\\': rewrite_escape(r); return;
+    case '[': rewrite_bracket(r); return;
+    case '(': rewrite_open(r); return;
+    case '|': put_operator(r, "|"); return;
+    case '.': buf_put_char(&r->out, c); return;
+    case '^':
+    case '$': buf_printf(&r->out, is_next(r, "*+?{") ? "(?:%c)" : "%c", c); return;
+    default: put_byte(r, (unsigned char)c); return;
+    }
+}
+
+static void rewrite(struct rewriter *r) {
+    while (r->at < r->end) {
+        if (is_next(r, "*+?{"))
+            rewrite_repetitions(r);
+        else
+            rewrite_item(r);
+    }
+    if (r->depth > 0)
+        fail(r, INVALID("Missing ')'"));
+    if (r->reference_end > r->groups + 1)
+        fail(r, INVALID("Invalid back reference"));
+    if (r->reference_end > 0)
+        fail(r, "regular expression backreferences are not supported");
+}
+
+/* ---- matching ---- */
+
+static int on_step(pcre2_callout_block *block, void *ctx) {
+    struct regex *regex = ctx;
+    size_t position = block->current_position;
+    uint64_t steps = 1 + (position > regex->position ? position - regex->position : 0);
+    regex->position = position;
+    if (steps >= regex->steps_left)
+        return PCRE2_ERROR_CALLOUT;
+    regex->steps_left -= steps;
+    return 0;
+}
+
+static pcre2_code *compile(struct bytes pattern, bool is_caseless, char *why_out) {
+    uint32_t options = PCRE2_AUTO_CALLOUT | PCRE2_DOTALL | PCRE2_DOLLAR_ENDONLY | PCRE2_NEVER_UTF |
+                       (is_caseless ? PCRE2_CASELESS : 0);
+    int error;
+    PCRE2_SIZE offset;
+    PCRE2_UCHAR text[120] = "";
+    pcre2_code *code = pcre2_compile((PCRE2_SPTR)(pattern.len != 0 ? pattern.ptr : ""), pattern.len, options,
+                                     &error, &offset, NULL);
+    if (code == NULL) {
+        (void)pcre2_get_error_message(error, text, sizeof text);
+        snprintf(why_out, REGEX_ERROR_MAX, INVALID("%s"), (const char *)text);
+    }
+    return code;
+}
+
+struct regex *regex_new(struct bytes pattern, bool is_caseless, char why_out[REGEX_ERROR_MAX]) {
+    struct rewriter r = {.at = pattern.ptr, .end = pattern.ptr + pattern.len};
+    rewrite(&r);
+    snprintf(why_out, REGEX_ERROR_MAX, "%s", r.error != NULL ? r.error : "");
+    pcre2_code *code = r.error != NULL ? NULL : compile(buf_bytes(&r.out), is_caseless, why_out);
+    buf_deinit(&r.out);
+    if (code == NULL)
+        return NULL;
+    struct regex *regex = mem_alloc(sizeof *regex);
+    *regex = (struct regex){.code = code, .context = pcre2_match_context_create(NULL)};
+    must(regex->context != NULL);
+    pcre2_set_callout(regex->context, on_step, regex);
+    pcre2_set_heap_limit(regex->context, BACKTRACK_KIB_MAX);
+    pcre2_set_match_limit(regex->context, UINT32_MAX);
+    return regex;
+}
+
+void regex_free(struct regex *regex) {
+    if (regex == NULL)
+        return;
+    pcre2_match_data_free(regex->match);
+    pcre2_match_context_free(regex->context);
+    pcre2_code_free(regex->code);
+    mem_free(regex);
+}
+
+bool regex_search(struct regex *regex, struct bytes text, uint64_t *steps_left) {
+    if (regex->match == NULL)
+        regex->match = pcre2_match_data_create(1, NULL);
+    regex->steps_left = *steps_left;
+    regex->position = 0;
+    int result = pcre2_match(regex->code, (PCRE2_SPTR)(text.len != 0 ? text.ptr : ""), text.len, 0, 0,
+                             regex->match, regex->context);
+    /* A command may have hundreds of patterns, and must not hold that memory for each. */
+    if (*steps_left - regex->steps_left > KEPT_STEPS_MAX) {
+        pcre2_match_data_free(regex->match);
+        regex->match = NULL;
+    }
+    *steps_left = result >= 0 || result == PCRE2_ERROR_NOMATCH ? regex->steps_left : 0;
+    return result >= 0;
+}
